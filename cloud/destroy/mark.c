@@ -67,10 +67,11 @@ bool destroy_has_begun(const struct destroy *destroy)
 static int check_holder(const struct destroy *destroy, struct reterr *err)
 {
 	const struct manifest *newest = &destroy->bucket.newest;
+	const bool stopped = newest->mark == MARK_STOPPED && uuid_is_zero(&newest->cluster);
 	const struct attach_store clone = {
 		.role = ATTACH_CLONE,
 		.block_size = newest->block_size,
-		.claim_from = newest->mark == MARK_STOPPED ? newest->session : destroy->claim_from,
+		.claim_from = stopped ? newest->session : destroy->claim_from,
 	};
 	const struct attach_decision decision =
 		attach_decide(&clone, &destroy->bucket, ATTACH_CLAIM);

@@ -123,6 +123,14 @@ def test_export(source, tmp_path):
         check_eq(sorted(os.listdir(base)), ["out.tar", "trace"], "the files")
 
 
+def test_key_import(tmp_path):
+    protofs("init", tmp_path / "store", "--cloud", f"file://{tmp_path}/bucket", "--key-file", "-", input="a long passphrase")
+    os.rename(tmp_path / "store/cloud.key", tmp_path / "key")
+    for base in repeated("key", "import", "store", "--key-file", tmp_path / "key",
+                         prepare=lambda base: run(["cp", "-a", tmp_path / "store", base])):
+        check_eq(read(f"{base}/store/cloud.key"), read(tmp_path / "key"), "the key")
+
+
 def test_destroy(source):
     for base in repeated("destroy", "file://BASE/bucket", "--yes", prepare=source.copy_bucket):
         check(not os.path.exists(f"{base}/bucket") or not os.listdir(f"{base}/bucket"), "the bucket is not empty")
