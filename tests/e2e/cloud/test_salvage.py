@@ -127,7 +127,7 @@ def test_a_compressed_block_costs_only_its_files():
 
 def test_an_encrypted_bucket_survives_a_corrupt_block_and_manifest():
     with temporary_dir() as base:
-        write(f"{base}/key", b"a long passphrase")
+        write(f"{base}/key", b"a long passphrase", mode=0o600)
         with owned("--key-file", f"{base}/key") as (site, mnt):
             site.keys = "--key-file", f"{base}/key"
             site.add(mnt, "a", "b", "c")

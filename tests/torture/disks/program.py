@@ -12,7 +12,7 @@ import time
 
 from disks.failcalls import KINDS, FailCalls, modes
 from disks.work import Work
-from lib import (PROTOFS, Failure, MountFailed, Pointer, Store, check, check_eq, check_in, flip, protofs, put, read, remove_tree,
+from lib import (PROTOFS, Failure, MountFailed, Pointer, Store, check, check_eq, check_in, flip, protofs, put, read,
                  run, write)
 
 GEOMETRY = ("--block-size", "64K")

@@ -121,7 +121,7 @@ class Scenario(abc.ABC):
             write(self.base / name, b"a passphrase", mode=0o600)
         self.protofs("init", self.store, "--block-size", BLOCK, *(["--cloud", self.url] if self.has_bucket else []), *self.key)
         if self.encrypted:  # unlike the passphrase, the recovery key is cheap to check
-            write(self.base / "key", self.protofs("key", "export", self.store).out.encode())
+            write(self.base / "key", self.protofs("key", "export", self.store).out.encode(), mode=0o600)
         for session in self.content.first_session, self.content.second_session:
             with self.mounted(self.store) as top:
                 session(top)
