@@ -40,8 +40,7 @@ int stores_open(const struct csi_config *config, struct reterr *err)
 				  ROOT_LENGTH_MAX);
 	CLEANUP(fd_close) int dir = open(config->state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir < 0 || flock(dir, LOCK_EX | LOCK_NB) < 0 ||
-	    (mkdirat(dir, "volumes", 0700) < 0 && errno != EEXIST) ||
-	    (mkdirat(dir, "deposed", 0700) < 0 && errno != EEXIST) || fsync(dir) < 0)
+	    (mkdirat(dir, "volumes", 0700) < 0 && errno != EEXIST) || fsync(dir) < 0)
 		return reterr_set(err, -errno, "cannot use '%s': %s", config->state_dir,
 				  errno == EWOULDBLOCK ? "another driver uses it"
 						       : strerror(errno));
@@ -97,6 +96,20 @@ int stores_load(const struct store_paths *paths, struct record *ret, struct rete
 	return 0;
 }
 
+/* An administrator may delete deposed/ itself at any time. */
+static int move_to_deposed(const struct csi_config *config, int dir, const char *name,
+			   const char *path)
+{
+	char deposed[STORES_PATH_SIZE];
+
+	if (mkdir(in_state(config, "deposed", deposed), 0700) < 0 && errno != EEXIST)
+		return -errno;
+	const int r = io_sync_parent(deposed);
+	if (r < 0)
+		return r;
+	return renameat(dir, name, AT_FDCWD, path) < 0 ? -errno : io_sync_parent(path);
+}
+
 int stores_keep(const struct csi_config *config, const char *key, bool current,
 		char ret[static STORES_PATH_SIZE], struct reterr *err)
 {
@@ -109,15 +122,17 @@ int stores_keep(const struct csi_config *config, const char *key, bool current,
 	(void)snprintf(ret, STORES_PATH_SIZE, "%s/deposed/%s-%s", config->state_dir, key,
 		       utc_format(clock_wall_ns(), now));
 	int r = dir_iter_open(AT_FDCWD, paths.dir, &it);
+	if (r == -ENOENT)
+		return 0;
 	while (dir_iter_next(&it, &r)) {
 		if (strncmp(it.name, aside, strlen(aside)) != 0 &&
 		    !(current && strcmp(it.name, "store") == 0))
 			continue;
-		r = renameat(it.fd, it.name, AT_FDCWD, ret) < 0 ? -errno : io_sync_parent(ret);
+		r = move_to_deposed(config, it.fd, it.name, ret);
 		if (r == 0)
 			return 1;
 	}
-	if (r == 0 || r == -ENOENT)
+	if (r == 0)
 		return 0;
 	return reterr_set(err, r, "cannot move a deposed store to '%s': %s", ret, strerror(-r));
 }

@@ -183,6 +183,7 @@ def test_a_cloud_volume_moves_once_its_pod_is_deleted(cluster):
     write(old.dir / "file", b"synced", sync=True)
     new.waits(old.name, "when that pod is deleted")
     old.delete()
+    shutil.rmtree(f"{a.state}/deposed", ignore_errors=True)  # an administrator has cleaned up
     for fault in (404, {"message": "no route"}), (200, {}):
         api.faults["pods"] = fault
         new.waits("needs the Kubernetes API")
@@ -198,6 +199,7 @@ def test_a_cloud_volume_moves_once_its_pod_is_deleted(cluster):
         write(old.dir / "file", b"too late", sync=True)
     assert "taken over" in cluster.event("VolumeMountLost")
     old.unpublish()
+    assert len(a.files("deposed/*")) == 1 and a.files("volumes/*/store") == []
     new.delete()
     old.waits("the pod that asks for it does not exist")
 
