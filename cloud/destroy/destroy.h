@@ -19,7 +19,7 @@ struct destroy_census {
 };
 
 struct destroy {
-	uint64_t claim_from; /* a session that may hold the filesystem; 0: none */
+	uint64_t claim_from; /* the newest session, which may still hold it; 0: any that has ended */
 	bool force;          /* go on if the holder cannot be found out */
 	void (*progress)(uint64_t more_objects);
 

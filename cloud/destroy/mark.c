@@ -76,6 +76,12 @@ static int check_holder(const struct destroy *destroy, struct reterr *err)
 	const struct attach_decision decision =
 		attach_decide(&clone, &destroy->bucket, ATTACH_CLAIM);
 
+	if (decision.verdict == VERDICT_CLAIM && destroy->claim_from &&
+	    destroy->claim_from != newest->session)
+		return reterr_set(
+			err, -EUSERS,
+			"host %s has used it since the claim that --claim-from names. To destroy it anyway, omit that option",
+			newest->host);
 	if (decision.verdict == VERDICT_CLAIM || decision.found == CASE_DESTROYING)
 		return 0;
 	return reterr_set(

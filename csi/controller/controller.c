@@ -30,8 +30,7 @@ static int check_capabilities(struct grpc_call *call, Csi__VolumeCapability *con
 
 static bool exists(const struct job *job)
 {
-	return job->owner.state != OWNER_EMPTY && job->owner.state != OWNER_DESTROYING &&
-	       !job_is_unfinished(job);
+	return job->owner.state != OWNER_EMPTY && !job_is_unfinished(job);
 }
 
 /* ---- CreateVolume ---- */
@@ -113,7 +112,7 @@ static int create_volume(void *arg, struct grpc_call *call, const void *message)
 	if (exists(&job))
 		return accept_existing(&job, settings.durability, request->capacity_range);
 	if (job.owner.state != OWNER_EMPTY)
-		r = job_destroy(&job);
+		r = job_destroy(&job, GRPC_ABORTED);
 	if (r == 0)
 		r = job_create(&job, &settings);
 	if (r < 0)
@@ -135,7 +134,7 @@ static int delete_volume(void *arg, struct grpc_call *call, const void *message)
 	if (r == 0)
 		r = job_begin(&job, request->secrets, request->n_secrets);
 	if (r == 0)
-		r = job_destroy(&job);
+		r = job_destroy(&job, GRPC_FAILED_PRECONDITION);
 	if (r == 0)
 		log_info("deleted %s", job.volume.url);
 	return r;

@@ -48,6 +48,8 @@ void job_done(struct job *job)
 
 bool job_is_unfinished(const struct job *job)
 {
+	if (job->owner.state == OWNER_DESTROYING)
+		return true;
 	return (job->owner.state == OWNER_HELD || job->owner.state == OWNER_STOPPED) &&
 	       strcmp(job->owner.host, job->config->host) == 0;
 }
@@ -145,7 +147,8 @@ int job_inspect(const struct job *job, struct job_settings *ret)
 	return 0;
 }
 
-int job_destroy(const struct job *job)
+/* Names the claim of a leftover, which another controller may have replaced by a volume since. */
+int job_destroy(const struct job *job, enum grpc_status if_held)
 {
 	const char *const args[] = {
 		"destroy",        job->volume.url,
@@ -155,5 +158,5 @@ int job_destroy(const struct job *job)
 	const struct csi_command destroy = {
 		.args = args, .with_key = true, .timeout_ms = DESTROY_TIMEOUT_MS};
 
-	return run(job, destroy, GRPC_FAILED_PRECONDITION);
+	return run(job, destroy, if_held);
 }

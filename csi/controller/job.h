@@ -29,14 +29,14 @@ MUST_CHECK int job_begin(struct job *job, Csi__Entry *const *secrets, size_t cou
 /* For CLEANUP: accepts a job that has not begun. */
 void job_done(struct job *job);
 
-/* An earlier job_create() was interrupted. No node has used the filesystem. */
+/* An earlier creation or destruction was interrupted, so the bucket has nothing to keep. */
 bool job_is_unfinished(const struct job *job);
 
 /* Creates a released filesystem where there is none. */
 MUST_CHECK int job_create(const struct job *job, const struct job_settings *settings);
 /* Reads the settings of an existing filesystem, whoever holds it. */
 MUST_CHECK int job_inspect(const struct job *job, struct job_settings *ret);
-/* Succeeds if there is no filesystem. FAILED_PRECONDITION a node holds it. */
-MUST_CHECK int job_destroy(const struct job *job);
+/* Succeeds if there is no filesystem. Fails with IF_HELD if another has it. */
+MUST_CHECK int job_destroy(const struct job *job, enum grpc_status if_held);
 
 #endif

@@ -543,7 +543,7 @@ Repeat an interrupted command. Takes the options of *THE BUCKET*, and *--key-fil
 	Only show what would be deleted.
 
 *--claim-from* _ID_
-	Destroy it even if this claim holds it. The refusal prints the ID.
+	Destroy it even if this claim holds it, but not if another has followed. The refusal prints the ID.
 
 *--force*
 	Destroy it even if its holder is unknown: the passphrase is lost, or the newest manifest is damaged, or none is left.

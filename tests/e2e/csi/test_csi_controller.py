@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from csi_lib import Driver, capability
-from lib import MIB, children_of, protofs, read_text, temporary_dir, wait_for
+from csi_lib import PROTOFS_CSI, Driver, capability
+from lib import MIB, PROTOFS, children_of, protofs, read_text, temporary_dir, wait_for, write
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 from s3_servers import Authority
@@ -206,3 +206,24 @@ def test_a_killed_deletion_is_finished(driver, s3, then):
     assert state_of(url, **secrets) == "destroying"
     driver.start().call(then, **requests[then])
     assert state_of(url, **secrets) == ("released" if then == "CreateVolume" else "empty")
+
+
+@pytest.mark.parametrize("state", ["held", "destroying"])
+def test_a_stalled_controller_spares_what_its_successor_created(driver, s3, state):
+    url, secrets, base = "s3://bucket/a", s3.environment(), Path(driver.base)
+    request = creation("s3://bucket", secrets=secrets)
+    assert kill_at_manifest(driver, s3, "*", "CreateVolume", **request)
+    if state == "destroying":
+        assert kill_at_manifest(driver.start(), s3, "*", "CreateVolume", **request)
+    assert state_of(url, **secrets) == state
+    stall = f'touch "{base}/stalled"; until [ -e "{base}/go" ]; do sleep 0.02; done'
+    write(base / "protofs", f'#!/bin/sh\nif [ "$1" = destroy ]; then {stall}; fi\nexec "{PROTOFS}" "$@"\n'.encode(), mode=0o755)
+    with Driver(base, "controller", name="old", program=[shutil.copy(PROTOFS_CSI, base)]) as old:
+        call = old.begin("CreateVolume", timeout=None, **request)
+        wait_for((base / "stalled").exists, "the old controller to stall")
+        driver.start().call("CreateVolume", **request)
+        owner = protofs("owner", url, "--json", env=clean_environment(**secrets)).out
+        (base / "go").touch()
+        wait_for(call.done, "the old controller's answer")
+        assert protofs("owner", url, "--json", env=clean_environment(**secrets)).out == owner
+        assert call.code().name == "ABORTED"
