@@ -6,9 +6,11 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/fd.h"
@@ -135,6 +137,21 @@ static int bind_target(struct publish *p)
 
 /* ---- A new pod ------------------------------------------------------------------------------- */
 
+/* A wrong kubeletDir that is a symbolic link to the right one still lets the driver register. */
+static int check_pod_directory(struct publish *p)
+{
+	char target[PATH_MAX];
+
+	(void)snprintf(target, sizeof(target), "%s", p->order->request->target_path);
+	const char *parent = dirname(target);
+	if (access(parent, F_OK) == 0)
+		return 0;
+	return grpc_fail(
+		p->call, GRPC_FAILED_PRECONDITION,
+		"the driver cannot see '%.500s': set the chart's node.kubeletDir to the part before /pods",
+		parent);
+}
+
 static int ask_cluster(struct publish *p)
 {
 	const struct kube *kube = p->a->kube;
@@ -232,7 +249,9 @@ static int undo_claim(struct publish *p)
 static int publish_first(struct publish *p)
 {
 	p->may_hold = p->a->record.state == RECORD_CLAIMING;
-	int r = ask_cluster(p);
+	int r = check_pod_directory(p);
+	if (r == 0)
+		r = ask_cluster(p);
 	if (r == 0)
 		r = begin_claim(p);
 	if (r == 0)

@@ -35,7 +35,7 @@ controller:
 
 node:
   stateDir: /var/lib/protofs-csi # holds the volumes' data: use a fast disk that survives a reboot
-  kubeletDir: /var/lib/kubelet
+  kubeletDir: /var/lib/kubelet # exactly as in the kubelet's --root-dir
   # At a graceful node shutdown, critical pods stop last.
   priorityClassName: system-node-critical
   terminationGracePeriodSeconds: 330

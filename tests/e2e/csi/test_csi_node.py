@@ -85,6 +85,9 @@ def test_a_pod_gets_only_its_directory(cluster):
         Pod(node, volume, subdir=subdir).waits("subdir", code="INVALID_ARGUMENT")
     Pod(node, volume, group="staff").waits("numeric", code="INVALID_ARGUMENT")
     Pod(node, volume, "cache_size=much").waits("cache_size", code="INVALID_ARGUMENT")
+    unseen = Pod(node, volume)
+    unseen.dir.parent.rmdir()
+    unseen.waits("node.kubeletDir")
     Pod(node, volume, create="false").waits("has no filesystem", code="NOT_FOUND")
     outside = cluster.api.account
     untouched = group_and_mode(outside)
