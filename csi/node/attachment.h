@@ -34,7 +34,7 @@ struct attachment_report {
 struct attachment {
 	const struct csi_config *config;
 	const struct kube *kube; /* NULL outside a cluster */
-	struct volume volume;    /* never locked itself; a thread locks a copy */
+	struct volume volume;    /* only its key; a thread locks a copy */
 	struct store_paths paths;
 	struct periodic *watcher;
 	struct attachment *next; /* under the node's lock */

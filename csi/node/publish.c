@@ -20,7 +20,7 @@
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"
 
-enum { RELEASE_WAIT_MS = 20000, MOUNT_POLL_MS = 25, QUOTA_MIN = 1 << 20 };
+enum { RELEASE_WAIT_MS = 20000, MOUNT_POLL_MS = 25 };
 
 struct publish {
 	struct attachment *a;

@@ -237,9 +237,7 @@ static bool read_pipes(struct child *child, uint64_t wait_ms)
 
 static bool is_cancelled(const struct csi_command *command)
 {
-	if (!command || !command->call)
-		return false;
-	return command->cancellable ? grpc_cancelled(command->call) : grpc_stopping(command->call);
+	return command && command->call && grpc_stopping(command->call);
 }
 
 /* Polls for the exit, since a daemon may keep the pipes open. Without COMMAND, nothing cancels. */

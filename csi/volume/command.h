@@ -18,7 +18,6 @@ struct csi_command {
 	/* only for command_run() */
 	uint64_t timeout_ms;
 	const struct grpc_call *call; /* if set, the command ends when the server stops */
-	bool cancellable;             /* ... and also when CALL is cancelled */
 	struct buf *output;           /* if set, receives standard output and a NUL */
 };
 

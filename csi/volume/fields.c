@@ -8,7 +8,7 @@
 #include "base/invariant.h"
 #include "csi/volume/volume.h"
 
-enum { QUOTA_MIN = 1 << 20, RPCS_MAX = 8 };
+enum { RPCS_MAX = 8 };
 
 /* None names a file, URL, port or identity, or affects ownership. protofs checks the values. */
 static const char *const mount_options[] = {

@@ -30,7 +30,7 @@ MUST_CHECK int fields_parameters(struct grpc_call *call, Csi__Entry *const *entr
 MUST_CHECK int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 				 struct attributes *ret);
 
-enum { ACCESS_OPTIONS_SIZE = 1024 };
+enum { QUOTA_MIN = 1 << 20, ACCESS_OPTIONS_SIZE = 1024 };
 
 struct access {
 	bool read_only;                    /* by the access mode, or the option ro */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/lock.h"
+#include "process/mountinfo.h"
 
 static struct mutex lock = MUTEX_INITIALIZER("csi.locked_volumes");
 static struct volume *locked; /* under LOCK */
@@ -33,8 +34,7 @@ bool volume_path_is_plain(const char *path)
 
 static bool is_below(const char *path, const char *root)
 {
-	const char *rest = after(path, root);
-	return rest && (*rest == '/' || strcmp(root, "/") == 0);
+	return mountinfo_is_below(path, root) && strcmp(path, root) != 0;
 }
 
 /* Why URL is refused, or NULL. The reason does not quote it, since it may hold a password. */
