@@ -57,8 +57,7 @@ int attachment_open(const struct csi_config *config, const struct kube *kube,
 
 	if (!a)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	*a = (struct attachment){
-		.config = config, .kube = kube, .idle_since_ms = clock_now_ms()};
+	*a = (struct attachment){.config = config, .kube = kube, .idle_since_ms = clock_now_ms()};
 	/* Not the whole struct: other threads change the link of a locked volume. */
 	memcpy(a->volume.key, volume->key, sizeof(volume->key));
 	stores_paths(config, volume->key, &a->paths);
