@@ -203,13 +203,14 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 	const uint64_t began_ms = clock_now_ms();
 	const bool releases = upload->goal == FINAL_GOAL_RELEASE;
 	const bool has_data = releases || final_upload_backlog(store) > 0;
+	const uint64_t mark_ms = upload->goal == FINAL_GOAL_OUTLAST ? STALL_MS : BRIEF_MS;
 
 	stall_init(&upload->stall, began_ms);
 	while ((!uploader_round_ended(uploader, ticket) ||
 		(releases && uploader_repairs(uploader))) &&
 	       !watch(upload)) {
 		const uint64_t now_ms = clock_now_ms(), idle_ms = now_ms - upload->stall.busy_ms;
-		if (!has_data && now_ms >= began_ms + BRIEF_MS)
+		if (!has_data && now_ms >= began_ms + mark_ms)
 			return;
 		if (is_stranded && idle_ms >= (is_stranded(arg) ? BRIEF_MS : STALL_MS)) {
 			(void)reterr_set(&upload->why, -EAGAIN,

@@ -76,7 +76,7 @@ static int demote(const struct store *store, const char *path, const struct atta
 		  struct reterr *err)
 {
 	const struct cloud_position position = manifest_position(&bucket->newest, &bucket->hash);
-	struct superblock superblock;
+	struct superblock superblock = {0};
 
 	int r = position_save(path, &position, err);
 	if (r == 0)

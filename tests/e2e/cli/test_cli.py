@@ -18,7 +18,7 @@ from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, 
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore", "destroy",
          "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",
-         "config", "export", "version")
+         "config", "export", "version", "owner", "release")
 
 
 @contextlib.contextmanager

@@ -248,11 +248,11 @@ def test_a_take_over_warns_unless_the_owner_has_stopped(site):
 
     _, a, b = site
     b.args.remove("--upload-interval=1h")  # a new property is a change, which rules out a take-back in place
-    a.mount()
+    a.mount("--stop-timeout=4min")
     a.save("file")
     stop(a)
     b.refuses(code=4, says=["stopped without releasing"])
-    b.mount("--take-over")
+    b.mount("--take-over", "--stop-timeout=4min")
     stop(b)
     check("clean stop" not in read_text(b.log), "a warning after a clean stop")
     b.mount()

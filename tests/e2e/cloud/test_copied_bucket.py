@@ -14,7 +14,7 @@ DATA = random_bytes(12 * MIB)
 def copied_bucket():
     """Yields the path of the copy, and that of the first block of the file in it."""
     with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
-        with store.mount() as mnt:
+        with store.mount("stop_timeout=1min") as mnt:
             write(mnt / "file", DATA, sync=True)
             flush(mnt)
         run(["cp", "-r", f"{there}/bucket", f"{there}/copy"])
