@@ -219,6 +219,7 @@ class Cluster:
         directory.mkdir(exist_ok=True)
         (directory / "objects").write_text(kubectl("get", "nodes,pods,pv,pvc", "--all-namespaces", "--output=wide"))
         (directory / "events").write_text(kubectl("events", "--all-namespaces"))
+        shutil.copy(self.s3.path("client.rgw.log"), directory / "s3.log")
         for node in self.nodes:
             run(["cp", "-rT", self.logs / node / "pods", directory / node], ok=None)
         return directory

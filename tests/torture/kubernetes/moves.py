@@ -204,12 +204,12 @@ def large(trial: Trial) -> None:
     """orderly moves of 1 GB"""
     with deployed(trial, "protofs-local") as database:
         query, row_size = database.client.query, 8000
-        query("create table large (data bytea); alter table large alter data set storage plain")
+        # With its WAL, the volume would be twice as large. An unlogged table survives only a clean shutdown.
+        query("create unlogged table large (data bytea); alter table large alter data set storage plain")
         query(f"insert into large select pg_read_binary_file('/dev/urandom', 0, {row_size}) "
               f"from generate_series(1, {LARGE_SIZE // row_size})")
         checksum = "select sum(hash_record(large)) from large"
         before = query(checksum)
-        query("checkpoint")
         for target in ("n2", "n1"):
             database.move(target)
             start = time.monotonic()

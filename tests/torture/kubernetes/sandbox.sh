@@ -23,7 +23,7 @@ check_host() {
 		[[ -w $group ]] || refuse "$group is not writable. Use a virtual machine instead of a container"
 	done < <(own_cgroups)
 	unshare --mount --net --pid --cgroup --fork true || refuse "it needs the right to create namespaces"
-	(($(awk '/^MemAvailable/ { print $2 }' /proc/meminfo) >= 8 << 20)) || refuse "it needs 8 GiB of free memory"
+	(($(awk '/^MemAvailable/ { print $2 }' /proc/meminfo) >= 10 << 20)) || refuse "it needs 10 GiB of free memory"
 }
 
 check_disk_and_kernel() {
