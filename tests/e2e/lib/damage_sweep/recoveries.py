@@ -157,7 +157,7 @@ class ClonedBucket(Salvage, Repair):
         return harm_to_bucket(fault, self.layout)
 
     def recover(self, fault: Fault) -> Report:
-        report = self.salvage("clone", self.url, self.store, "--take-over", *self.key)
+        report = self.salvage("clone", self.url, self.store, "--take-over", "--download=no", *self.key)
         if fault.path.startswith(("keys/", "keylog/")):  # the recovery key has opened the bucket
             self.protofs("key", "passwd", self.store, "--key-file", self.base / "passphrase")
         # A clone downloads on demand, so it finds a corrupt object only later, when the store exists.
