@@ -752,7 +752,7 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 *cache_max*=_SIZE_
 	Disk space for fetched blocks (a tenth of *disk_max*, or else of the disk up to 500 MB).
 
-*download*=*yes*|*no*
+*download*=yes|no
 	After a claim or take-over, make the bucket's data local in the background, as far as the disk allows (yes). With
 	*no*, and on clones, replicas and members of a cluster, data is fetched only when it is read.
 
