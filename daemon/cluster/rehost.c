@@ -230,9 +230,7 @@ static int prove(struct rehost *self, struct reterr *err)
 	struct identity identity;
 
 	if (!identity_exists(self->path))
-		return options->same_machine || options->take_over || options->take_back
-			       ? 0
-			       : prove_by_bucket(self, &candidate, err);
+		return options->same_machine ? 0 : prove_by_bucket(self, &candidate, err);
 	int r = identity_read(self->path, &identity, err);
 	if (r == 0)
 		r = state_read(identity.directory, &state, err);
@@ -267,6 +265,15 @@ static void forget(const struct rehost *self)
 		(void)!io_sync_dir(self->directory);
 }
 
+/* Such a store needs no proof. Like any copy, it claims the bucket before it serves. */
+static bool takes_over(const struct rehost *self)
+{
+	const struct options *options = self->options;
+
+	return (options->take_over || options->take_back) && !options->same_machine &&
+	       !identity_exists(self->path);
+}
+
 static int decide(struct rehost *self, struct reterr *err)
 {
 	struct lock_owner last = {0};
@@ -275,7 +282,7 @@ static int decide(struct rehost *self, struct reterr *err)
 	if (store_lock(&self->store, true, NULL) < 0)
 		return 0; /* the mount reports it */
 	int r = recall(self, &last);
-	if (self->options->read_only)
+	if (self->options->read_only || takes_over(self))
 		return 0;
 	if (r == 0)
 		r = prove(self, err);

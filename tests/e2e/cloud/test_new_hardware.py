@@ -84,6 +84,19 @@ def test_a_mount_without_the_bucket_proves_nothing():
         check(is_read_only(mnt.start()), "the clone is writable")
 
 
+def test_a_take_over_needs_the_bucket():
+    with owner() as (store, mnt):
+        mnt.kill9()
+        detach(mnt.path)
+        bucket = re.search("file://(.*)", read_text(store / "cloud.conf"))[1]
+        os.rename(bucket, f"{bucket}.away")
+        set_hardware(2)
+        for _ in range(2):
+            refused("mount", store, mnt.path, "--take-over", says=["cannot take over"])
+        os.rename(f"{bucket}.away", bucket)
+        save(mnt.remount("take_over"))
+
+
 def test_an_empty_bucket_proves_nothing():
     with owner() as (store, mnt):
         mnt.umount()
