@@ -9,6 +9,7 @@
 #include "admin/target/flush.h"
 #include "base/backoff.h"
 #include "base/clock.h"
+#include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/fusermount.h"
@@ -210,6 +211,18 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 						  : EXIT_CODE_DONE;
 }
 
+/* For a mount whose daemon had died. A member leaves the upload to the next leader. */
+static void warn_of_backlog(const char *store)
+{
+	struct lock_owner last;
+
+	if (lock_owner_find(store, &last) == 0 && !last.held && !last.closed &&
+	    store_is_in_cloud(store) && !store_is_clone(store) && !identity_exists(store))
+		log_warning("the daemon of '%s' had died, so its bucket may lack writes and is not "
+			    "released. Mount it again, or before a move run `protofs release`",
+			    store);
+}
+
 static int unmount(const struct umount *umount, const struct mountinfo *mount)
 {
 	bool dead = mountinfo_is_dead(mount);
@@ -239,6 +252,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 		/* Any process that holds the lock now serves another mount. */
 		log_info("removed the stale mount at '%s'; its daemon had exited",
 			 mount->mountpoint);
+		warn_of_backlog(mount->source);
 		return EXIT_CODE_DONE;
 	}
 	if (store_is_memory(mount->source) || umount->wait_ms == 0)

@@ -296,3 +296,11 @@ def test_what_cannot_be_claimed(site):
     server.conditional = False
     a.refuses(says=["conditional writes"])
     refused("release", a.store, env=a.env, says=["conditional writes"])
+
+
+def test_unmounting_a_dead_mount_says_that_it_releases_nothing(site):
+    _, a, _ = site
+    a.mount("--claim")
+    os.killpg(a.daemon.pid, signal.SIGKILL)
+    a.daemon.wait(PATIENCE)
+    check_in("protofs release", a.run("umount", a.mnt).err, "the warning")
