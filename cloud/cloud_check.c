@@ -621,7 +621,13 @@ static void check_newest(struct check *c)
 {
 	struct reterr finding;
 	const uint64_t mine = c->plan.chain.n;
-	if (c->options->in_cloud && c->newest == 0) {
+	if (c->options->clone && c->newest == 0) {
+		(void)reterr_set(
+			&finding, -ENOENT,
+			"there is no manifest, and a clone or a released store uploads nothing: "
+			"restore the bucket, or save this store's data with `protofs backup`");
+		found(c, &finding, false);
+	} else if (c->options->in_cloud && c->newest == 0) {
 		(void)reterr_set(&finding, -ENOENT,
 				 "there is no manifest, although this store was uploaded: unmount "
 				 "it, and run `protofs fsck --cloud` to list what is missing");

@@ -331,6 +331,15 @@ static int exchange(const char *a, const char *b)
 	return r < 0 ? -errno : io_sync_parent(a);
 }
 
+/* A former owner's data may be the last intact copy, whatever the bucket lists. */
+static bool is_empty_clone(const char *store)
+{
+	char path[PATH_MAX + sizeof("/segments")];
+
+	(void)snprintf(path, sizeof(path), "%s/segments", store);
+	return store_is_clone(store) && io_dir_is_empty(path) > 0;
+}
+
 struct deposed {
 	const struct mount *mount;
 	struct settings *settings; /* of its store */
@@ -356,7 +365,7 @@ static int replace(void *arg, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = exchange(aside, mount->store);
-	const bool is_spare = store_is_clone(aside); /* a clone has nothing of its own */
+	const bool is_spare = is_empty_clone(aside);
 	if (is_spare)
 		io_remove_tree(aside);
 	if (r < 0)
@@ -365,9 +374,15 @@ static int replace(void *arg, struct reterr *err)
 				  mount->store, aside, strerror(-r));
 	if (is_spare)
 		return 0;
-	log_warning("another machine has taken over '%s'. Changes that this one never uploaded are "
-		    "only in '%s': mount that with -o ro to copy them out, then delete it",
-		    deposed->settings->cloud, aside);
+	if (store_is_clone(aside))
+		log_warning(
+			"the store was copied or moved, so a new clone replaces it. Delete '%s' once `protofs scrub --cloud` finds the bucket intact",
+			aside);
+	else
+		log_warning(
+			"another machine has taken over '%s'. Changes that this one never uploaded are "
+			"only in '%s': mount that with -o ro to copy them out, then delete it",
+			deposed->settings->cloud, aside);
 	return 0;
 }
 

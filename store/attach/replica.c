@@ -137,6 +137,11 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	struct engine_stats stats;
 
 	engine_stats(clone->engine, &stats);
+	/* It would hold a bucket that it can neither write nor release. */
+	if (stats.read_only && clone->intent == ATTACH_CLAIM)
+		return reterr_set(
+			err, -EROFS,
+			"the store cannot be written: run `protofs fsck --cloud --repair` on it");
 	const struct timeline_writer writer = {.store = stats.store, .host = timeline_host(host)};
 	int r = catch_up(clone, err);
 	if (r == 0)

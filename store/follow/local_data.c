@@ -30,9 +30,16 @@ static int has_checksum(struct engine *engine, struct engine_segment *segment,
 	}
 	const struct hash sum = hash_stream_sum(stream);
 	hash_stream_free(stream);
-	if (r < 0)
-		return r == -EBADMSG ? 0 : r;
-	return hash_equal(&sum, &entry->sum);
+	return r < 0 ? r : hash_equal(&sum, &entry->sum);
+}
+
+/* The uploader needs the checksum after the claim, except of an inherited segment. */
+static int disown_if_damaged(struct engine *engine, struct engine_segment *segment,
+			     const struct manifest_segment *entry, struct reterr *err)
+{
+	return has_checksum(engine, segment, entry) == -EBADMSG
+		       ? engine_follow_disown(engine, segment, true, err)
+		       : 0;
 }
 
 static int reconcile(struct engine *engine, const struct manifest_segment *entry,
@@ -49,14 +56,16 @@ static int reconcile(struct engine *engine, const struct manifest_segment *entry
 	if (info.length == 0)
 		return engine_copy_remove(engine, &entry->uuid, err);
 	if (info.length == entry->length && engine_class_is_tree(info.class))
-		return 0;
+		return info.inherited || info.remote > 0
+			       ? 0
+			       : disown_if_damaged(engine, segment, entry, err);
 	/* The checksum of an incomplete download would cost the rest of it, before the mount. */
 	if (info.length == entry->length && entry->summed && engine_has_tables(segment))
 		same = has_checksum(engine, segment, entry);
-	if (same < 0)
+	if (same < 0 && same != -EBADMSG)
 		return reterr_set(err, same, "cannot compare segment %s with the bucket: %s",
 				  uuid_format(&entry->uuid, uuid), strerror(-same));
-	return engine_follow_disown(engine, segment, same, err);
+	return engine_follow_disown(engine, segment, same > 0, err);
 }
 
 int local_data_reconcile(struct engine *engine, const struct manifest_chain *chain,

@@ -216,3 +216,37 @@ def test_a_returning_store_keeps_its_data_if_the_bucket_is_not_the_one_it_left()
             refused("mount", first.dir, where, "-o", "claim,claim_timeout=0")
         with offline(first, first.cloud.dir) as mnt:
             check_eq(read(mnt / "last"), b"the only copy", "the file")
+
+
+def test_a_damaged_returning_store_does_not_block_the_bucket():
+    with clouded() as first:
+        data = upload(first, MIB)
+        protofs("release", first.dir)
+        part = parts(first)[0]
+        os.rename(part, f"{first.base}/part")
+        refused("mount", first.dir, make_dir(first, "refused"), "-o", "claim,claim_timeout=0", says=["fsck"])
+        check_in("released", protofs("owner", first.cloud.url).out, "the state")
+        os.rename(f"{first.base}/part", part)
+        flip(part.replace("/segments/", "/sealed/") + ".table", 200)
+        with first.mount(CLAIM) as mnt:
+            check_eq(read(mnt / "large"), data, "the file, with a corrupt table")
+            wait_for(lambda: cloud_of(mnt)["download_bytes"] >= len(data), "its download")
+
+
+def test_a_released_store_that_was_moved_keeps_the_last_copy():
+    with clouded() as first:
+        data = upload(first, MIB)
+        protofs("release", first.dir)
+        os.rename(first.dir, f"{first.base}/original")
+        shutil.copytree(f"{first.base}/original", first.dir)
+        with first.mount(CLAIM):
+            [aside] = glob.glob(f"{first.dir}.deposed-*")
+        os.rename(first.cloud.dir, f"{first.base}/away")
+        os.makedirs(f"{first.cloud.dir}/roots")
+        refused("fsck", aside, "--cloud", says=["there is no manifest"])
+        protofs("backup", aside, f"{first.base}/backup")
+        protofs("restore", f"{first.base}/backup", f"{first.base}/restored")
+        protofs("export", f"{first.base}/restored", "--to", f"{first.base}/files")
+        check_eq(read(f"{first.base}/files/large"), data, "the file")
+        shutil.rmtree(first.cloud.dir)
+        os.rename(f"{first.base}/away", first.cloud.dir)
