@@ -81,8 +81,6 @@ static int build_environment(const struct csi_command *command, struct words *en
 		add(env, "AWS_CONFIG_FILE=%s/" SECRET_PROFILE, dir);
 	else
 		add(env, "AWS_CONFIG_FILE=");
-	if (dir && secret_has(dir, SECRET_CA))
-		add(env, "AWS_CA_BUNDLE=%s/" SECRET_CA, dir);
 	return env->error;
 }
 

@@ -106,6 +106,9 @@ static int write_files(const char *dir, const struct slice values[KEYS])
 			r = buf_printf(&profile, "%s=%.*s\n", keys[key].setting,
 				       (int)values[key].size, (const char *)values[key].data);
 	}
+	/* A store would remember $AWS_CA_BUNDLE, and could not be opened once the file is gone. */
+	if (r == 0 && values[KEY_CA].size > 0)
+		r = buf_printf(&profile, "ca_bundle=%s/" SECRET_CA "\n", dir);
 	return r < 0 ? r : update_file(dir_fd, SECRET_PROFILE, buf_slice(&profile));
 }
 

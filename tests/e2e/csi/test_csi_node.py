@@ -114,7 +114,9 @@ def test_a_pod_gets_only_its_directory(cluster):
 
 def test_a_release_outlasts_timeouts_and_restarts_with_rotated_credentials(cluster, server):
     node, volume = cluster.node("a"), Volume(cluster, url="s3://bucket/db", secret=server.environment())
+    volume.secret["ca.crt"] = (cluster.api.account / "ca.crt").read_text()
     pod = Pod(node, volume).publish()
+    del volume.secret["ca.crt"]
     volume.secret.update(AWS_ACCESS_KEY_ID="new", AWS_SECRET_ACCESS_KEY="rotated")
     pod.publish()
     server.tokens = {"new": ("rotated", None)}
