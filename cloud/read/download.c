@@ -2,18 +2,46 @@
 #include "cloud/read/download.h"
 
 #include <string.h>
+#include <time.h>
 
 #include "base/clock.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
-enum { AHEAD_BLOCKS = 3, QUIET_MS = 200 };
+enum { AHEAD_BLOCKS = 3, QUIET_MS = 200, AWAIT_STEP_MS = 5, AWAIT_MAX_MS = 200 };
+
+/* Whether the fetches in flight could fill the cache. A small cache is always that full. */
+static bool is_nearly_full(struct block_cache *cache)
+{
+	const uint64_t in_flight = cache->buffers_max * cache->block_size;
+	struct block_cache_status status;
+
+	block_cache_status(cache, &status);
+	return status.size_max > 2 * in_flight && status.bytes + in_flight > status.size_max;
+}
+
+void reader_await_download(struct cloud_reader *reader)
+{
+	const struct timespec step = {.tv_nsec = AWAIT_STEP_MS * 1000000L};
+
+	for (unsigned waited_ms = 0; waited_ms < AWAIT_MAX_MS; waited_ms += AWAIT_STEP_MS) {
+		if (!atomic_load(&reader->draining) || !is_nearly_full(reader->cache))
+			return;
+		(void)nanosleep(&step, NULL);
+	}
+}
 
 int cloud_download_read(struct remote_reader *base, const struct uuid *segment, void *data,
 			size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
 	struct cloud_reader *reader = (struct cloud_reader *)base;
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head head;
 
+	if (offset % reader->block_size == 0) {
+		(void)block_key_of_block(segment, offset, key);
+		atomic_store(&reader->draining, block_cache_head(reader->cache, key, &head));
+	}
 	if (offset % reader->block_size == 0 && atomic_load(&reader->reads) == 0 &&
 	    clock_now_ms() >= atomic_load(&reader->read_ms) + QUIET_MS)
 		reader_ahead_of(reader, segment, offset, AHEAD_BLOCKS);
@@ -22,8 +50,10 @@ int cloud_download_read(struct remote_reader *base, const struct uuid *segment, 
 
 void cloud_download_set_running(struct remote_reader *base, bool running)
 {
-	struct block_cache *cache = ((struct cloud_reader *)base)->cache;
+	struct cloud_reader *reader = (struct cloud_reader *)base;
+	struct block_cache *cache = reader->cache;
 
+	atomic_store(&reader->draining, false);
 	mutex_lock(&cache->lock);
 	cache->downloading = running;
 	mutex_unlock(&cache->lock);

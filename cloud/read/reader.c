@@ -160,6 +160,8 @@ static int read_segment(struct cloud_reader *reader, enum read_access access,
 	if (reader_ahead(reader, segment, offset, size))
 		access = READ_WHOLE;
 	atomic_fetch_add(&reader->reads, 1);
+	if (access == READ_WHOLE)
+		reader_await_download(reader);
 	const int r = reader_read_blocks(reader, access, segment, data, size, offset, ret, err);
 	atomic_store(&reader->read_ms, clock_now_ms());
 	atomic_fetch_sub(&reader->reads, 1);

@@ -69,6 +69,7 @@ struct cloud_reader {
 	uint64_t (*length)(void *arg, const struct uuid *segment); /* optional */
 	void *length_arg;
 	atomic_bool stopped;
+	atomic_bool draining;          /* a download is copying blocks out of the cache */
 	atomic_uint reads;             /* in progress, without those of a download */
 	atomic_uint_least64_t read_ms; /* when the last of them ended */
 	struct mutex lock;             /* guards the rest */
@@ -159,6 +160,11 @@ bool reader_has_chunks(const struct cloud_reader *reader, uint64_t size);
 MUST_CHECK int reader_read_chunks(struct cloud_reader *reader, const struct block_key *object,
 				  enum read_access access, void *data, size_t size, uint64_t offset,
 				  struct reterr *err);
+
+/* ---- download.c ---- */
+
+/* Briefly delays a sequential read that would evict blocks before a download has copied them. */
+void reader_await_download(struct cloud_reader *reader);
 
 /* ---- peers.c ---- */
 
