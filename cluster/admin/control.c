@@ -21,6 +21,7 @@ struct service {
 	const struct identity *identity;
 	const struct control_request *request;
 	struct buf *answer; /* payload of CONTROL_DONE */
+	bool is_repeated;   /* a JOIN that has a receipt */
 };
 
 /* ---- Requests from members ------------------------------------------------------------------- */
@@ -199,6 +200,29 @@ static int find_renewing(struct service *service, struct cluster_config *ret, st
 			  "again with --new-authority here");
 }
 
+/* A repeated join adds no member, and never replaces a voter by an empty store. */
+static int find_joined(struct service *service, struct cluster_config *ret, struct reterr *err)
+{
+	const struct control_request *request = service->request;
+
+	cluster_get_config(service->cluster, ret);
+	const struct member *member = cluster_config_find(ret, node_of(ret, &request->store));
+	if (!member || member->votes || !join_token_made(request->secret, &request->store))
+		return reterr_set(err, -EACCES,
+				  "this join token was used, by a member that was since mounted or "
+				  "removed: `protofs cluster invite` issues another one");
+	ret->term = 0; /* as from cluster_add() */
+	return 0;
+}
+
+static int find_or_add(struct service *service, struct cluster_config *ret, struct reterr *err)
+{
+	if (service->request->type == CONTROL_RENEW)
+		return find_renewing(service, ret, err);
+	return service->is_repeated ? find_joined(service, ret, err)
+				    : add_on_leader(service, ret, err);
+}
+
 /* Reads the CA, with its key only if the requester needs a signature. */
 static int read_ca(const struct identity *identity, bool signs, struct ca *ret, struct reterr *err)
 {
@@ -232,9 +256,7 @@ static int admit(struct service *service, struct reterr *err)
 		r = ca_sign(buf_slice(&ca.certificate), buf_slice(&ca.key), request, UINT32_MAX, 0,
 			    &certificate, err);
 	if (r == 0)
-		r = service->request->type == CONTROL_RENEW
-			    ? find_renewing(service, &joined.config, err)
-			    : add_on_leader(service, &joined.config, err);
+		r = find_or_add(service, &joined.config, err);
 	if (r < 0)
 		return r;
 	joined.node = node_of(&joined.config, &service->request->store);
@@ -264,14 +286,24 @@ static int admit_in_layout(struct service *service, struct reterr *err)
 
 static int serve_token(struct service *service, struct reterr *err)
 {
+	const struct control_request *request = service->request;
 	uint64_t until_s;
 
-	int r = join_token_redeem(service->identity, service->request->secret, &until_s, err);
+	int r = join_token_has_receipt(service->identity, request->secret, &request->attempt, err);
+	if (r < 0)
+		return r;
+	service->is_repeated = r > 0;
+	if (service->is_repeated)
+		return admit_in_layout(service, err);
+	r = join_token_redeem(service->identity, request->secret, &until_s, err);
 	if (r < 0)
 		return r;
 	r = admit_in_layout(service, err);
 	if (r < 0)
-		join_token_restore(service->identity, service->request->secret, until_s);
+		join_token_restore(service->identity, request->secret, until_s);
+	else
+		join_token_keep_receipt(service->identity, request->secret, &request->attempt,
+					until_s);
 	return r;
 }
 
@@ -397,7 +429,7 @@ bool control_serve(struct cluster *cluster, const struct identity *identity, str
 {
 	CLEANUP(ca_secret_done) struct buf done = {.max = CONTROL_SIZE_MAX};
 	struct control_request request;
-	struct service service = {cluster, identity, &request, &done};
+	struct service service = {cluster, identity, &request, &done, false};
 	struct reterr err = {0};
 
 	if (type < CONTROL_TYPE_FIRST || type - CONTROL_TYPE_FIRST >= (int)ARRAY_SIZE(services) ||

@@ -78,6 +78,8 @@ int control_write_request(const struct control_request *request, struct buf *out
 		r = add_text(out, request->address);
 	if (r == 0)
 		r = add_slice(out, request->payload);
+	if (r == 0 && request->type == CONTROL_JOIN && !uuid_is_zero(&request->attempt))
+		r = buf_append(out, request->attempt.bytes, sizeof(request->attempt.bytes));
 	if (r == 0 && request->type == CONTROL_SET_COORDINATOR)
 		r = etcd_settings_write(&request->etcd, out);
 	return r;
@@ -97,6 +99,8 @@ int control_read_request(uint8_t type, struct slice payload, struct control_requ
 	request.valid_s = load_le32(fixed.data + 4);
 	memcpy(request.secret, fixed.data + 8, sizeof(request.secret));
 	memcpy(request.store.bytes, fixed.data + 24, sizeof(request.store.bytes));
+	if (type == CONTROL_JOIN && payload.size >= sizeof(request.attempt.bytes))
+		memcpy(request.attempt.bytes, payload.data, sizeof(request.attempt.bytes));
 	*ret = request;
 	return 0;
 }

@@ -54,6 +54,7 @@ struct control_request {
 	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD; STATUS from a member: its own */
 	struct slice payload; /* JOIN, RENEW: a CSR; STATUS: an offer; REHOST; or see rotation.c */
 	struct etcd_settings etcd; /* sent only with SET_COORDINATOR */
+	struct uuid attempt;       /* sent only with JOIN, unless zero; see join_token.h */
 };
 
 MUST_CHECK int control_write_request(const struct control_request *request, struct buf *out);

@@ -9,19 +9,23 @@
 #include <sys/random.h>
 
 #include <openssl/crypto.h>
+#include <openssl/sha.h>
 
 #include <protofs/clock.h>
 
 #include "base/hex.h"
+#include "base/layout.h"
 #include "base/lock.h"
 #include "cluster/transport/address.h"
 #include "cluster/transport/identity.h"
 
 #define TOKENS_FILE "words"
+#define RECEIPT_PREFIX "used " /* versions before 0.5.0 skip such a line */
 
 struct issued {
 	uint8_t secret[JOIN_SECRET_SIZE];
 	uint64_t until_s;
+	bool is_receipt;
 };
 
 struct tokens {
@@ -44,6 +48,19 @@ static void write_hex(const uint8_t *data, size_t size, char *ret)
 		(void)snprintf(ret + 2 * i, 3, "%02x", data[i]);
 }
 
+static int hash_secret(const uint8_t secret[static JOIN_SECRET_SIZE], const struct uuid *salt,
+		       uint8_t ret[static JOIN_SECRET_SIZE], struct reterr *err)
+{
+	uint8_t both[JOIN_SECRET_SIZE + sizeof(salt->bytes)], sum[SHA256_DIGEST_LENGTH];
+
+	memcpy(both, secret, JOIN_SECRET_SIZE);
+	memcpy(both + JOIN_SECRET_SIZE, salt->bytes, sizeof(salt->bytes));
+	if (!SHA256(both, sizeof(both), sum))
+		return reterr_set(err, -ENOMEM, "out of memory");
+	memcpy(ret, sum, JOIN_SECRET_SIZE);
+	return 0;
+}
+
 /* ---- The file --------------------------------------------------------------------------------- */
 
 /* Skips expired and malformed lines: at worst the operator issues another token. */
@@ -63,6 +80,9 @@ static int read_tokens(const struct identity *identity, struct tokens *ret, stru
 	char *rest = (char *)text.data, *line;
 	while (ret->count < JOIN_TOKENS_MAX && (line = strsep(&rest, "\n"))) {
 		struct issued *issued = &ret->issued[ret->count];
+		issued->is_receipt = strncmp(line, RECEIPT_PREFIX, strlen(RECEIPT_PREFIX)) == 0;
+		if (issued->is_receipt)
+			line += strlen(RECEIPT_PREFIX);
 		if (strlen(line) <= 2 * JOIN_SECRET_SIZE ||
 		    hex_parse(line, 2 * JOIN_SECRET_SIZE, issued->secret, JOIN_SECRET_SIZE) < 0)
 			continue;
@@ -81,11 +101,31 @@ static int write_tokens(const struct identity *identity, const struct tokens *to
 
 	for (unsigned i = 0; i < tokens->count; i++) {
 		write_hex(tokens->issued[i].secret, JOIN_SECRET_SIZE, digits);
-		int r = buf_printf(&text, "%s %" PRIu64 "\n", digits, tokens->issued[i].until_s);
+		int r = buf_printf(&text, "%s%s %" PRIu64 "\n",
+				   tokens->issued[i].is_receipt ? RECEIPT_PREFIX : "", digits,
+				   tokens->issued[i].until_s);
 		if (r < 0)
 			return reterr_set(err, r, "out of memory");
 	}
 	return identity_write_file(identity, TOKENS_FILE, buf_slice(&text), err);
+}
+
+/* Its index, or the count. */
+static unsigned find_token(const struct tokens *tokens,
+			   const uint8_t secret[static JOIN_SECRET_SIZE], bool is_receipt)
+{
+	unsigned at = 0;
+
+	while (at < tokens->count &&
+	       (tokens->issued[at].is_receipt != is_receipt ||
+		CRYPTO_memcmp(tokens->issued[at].secret, secret, JOIN_SECRET_SIZE) != 0))
+		at++;
+	return at;
+}
+
+static bool is_dropped_before(const struct issued *a, const struct issued *b)
+{
+	return a->is_receipt != b->is_receipt ? a->is_receipt : a->until_s < b->until_s;
 }
 
 static void add_token(struct tokens *tokens, const struct issued *issued)
@@ -97,7 +137,7 @@ static void add_token(struct tokens *tokens, const struct issued *issued)
 	} else {
 		at = 0;
 		for (unsigned i = 1; i < tokens->count; i++)
-			if (tokens->issued[i].until_s < tokens->issued[at].until_s)
+			if (is_dropped_before(&tokens->issued[i], &tokens->issued[at]))
 				at = i;
 	}
 	tokens->issued[at] = *issued;
@@ -149,13 +189,10 @@ int join_token_redeem(const struct identity *identity,
 		      struct reterr *err)
 {
 	struct tokens tokens;
-	unsigned at = 0;
 
 	mutex_lock(&lock);
 	int r = read_tokens(identity, &tokens, err);
-	while (r == 0 && at < tokens.count &&
-	       CRYPTO_memcmp(tokens.issued[at].secret, secret, JOIN_SECRET_SIZE) != 0)
-		at++;
+	const unsigned at = find_token(&tokens, secret, false);
 	if (r == 0 && at == tokens.count)
 		r = reterr_set(err, -EACCES,
 			       "this join token was used or has expired: `protofs cluster invite` "
@@ -178,12 +215,63 @@ void join_token_restore(const struct identity *identity,
 	(void)r; /* on failure, the operator issues another token */
 }
 
+void join_token_keep_receipt(const struct identity *identity,
+			     const uint8_t secret[static JOIN_SECRET_SIZE],
+			     const struct uuid *attempt, uint64_t until_s)
+{
+	struct issued receipt = {.until_s = until_s, .is_receipt = true};
+
+	/* On failure the join still succeeds, but cannot be repeated. */
+	if (!uuid_is_zero(attempt) && hash_secret(secret, attempt, receipt.secret, NULL) == 0)
+		(void)keep_token(identity, &receipt, NULL);
+}
+
+int join_token_has_receipt(const struct identity *identity,
+			   const uint8_t secret[static JOIN_SECRET_SIZE],
+			   const struct uuid *attempt, struct reterr *err)
+{
+	uint8_t receipt[JOIN_SECRET_SIZE];
+	struct tokens tokens;
+
+	int r = hash_secret(secret, attempt, receipt, err);
+	if (r < 0)
+		return r;
+	mutex_lock(&lock);
+	r = read_tokens(identity, &tokens, err);
+	mutex_unlock(&lock);
+	return r < 0 ? r : find_token(&tokens, receipt, true) < tokens.count;
+}
+
 int join_token_revoke_all(const struct identity *identity, struct reterr *err)
 {
 	mutex_lock(&lock);
 	int r = write_tokens(identity, &(struct tokens){.count = 0}, err);
 	mutex_unlock(&lock);
 	return r;
+}
+
+int join_token_store(const uint8_t secret[static JOIN_SECRET_SIZE], struct uuid *ret,
+		     struct reterr *err)
+{
+	const struct uuid no_attempt = {{0}};
+
+	const int r = hash_secret(secret, &no_attempt, ret->bytes, err);
+	if (r < 0)
+		return r;
+	/* The version and variant of a random UUID. */
+	ret->bytes[6] = (uint8_t)((ret->bytes[6] & 0x0f) | 0x40);
+	ret->bytes[8] = (uint8_t)((ret->bytes[8] & 0x3f) | 0x80);
+	return 0;
+}
+
+bool join_token_made(const uint8_t secret[static JOIN_SECRET_SIZE], const struct uuid *store)
+{
+	struct uuid made = {{0}};
+
+	if (join_token_store(secret, &made, NULL) < 0)
+		return false;
+	layout_encode(layout_of(store), &made);
+	return uuid_equal(&made, store);
 }
 
 int join_token_parse(const char *token_text, struct join_token *ret, struct reterr *err)

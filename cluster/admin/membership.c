@@ -199,11 +199,33 @@ static int ask_with_token(const struct join_token *token, struct control_request
 	return r;
 }
 
-int membership_join(const struct join_token *token, const struct uuid *store,
+int membership_join(const struct join_token *token, const struct uuid *attempt,
 		    struct membership *ret, struct reterr *err)
 {
-	return ask_with_token(
-		token, (struct control_request){.type = CONTROL_JOIN, .store = *store}, ret, err);
+	struct control_request request = {.type = CONTROL_JOIN, .attempt = *attempt};
+	struct cluster_config *config = &ret->state.config;
+
+	int r = join_token_store(token->secret, &request.store, err);
+	if (r == 0)
+		r = ask_with_token(token, request, ret, err);
+	/* A repetition may have another port. The others learn of it as after a move. */
+	for (unsigned i = 0; r == 0 && i < config->count; i++)
+		if (config->members[i].node == ret->identity.node)
+			memcpy(config->members[i].address, ret->identity.address,
+			       sizeof(config->members[i].address));
+	return r;
+}
+
+bool membership_has_joined(const char *store, const struct join_token *token,
+			   struct membership *ret)
+{
+	struct reterr ignored = {0};
+
+	if (identity_read(store, &ret->identity, &ignored) < 0 ||
+	    state_read(ret->identity.directory, &ret->state, &ignored) < 0)
+		return false;
+	const struct member *self = cluster_config_find(&ret->state.config, ret->identity.node);
+	return self && join_token_made(token->secret, &self->store);
 }
 
 int membership_enroll(const struct join_token *token, const struct uuid *store,

@@ -39,14 +39,18 @@ MUST_CHECK int membership_set_addresses(const char *listen, const char *address,
 MUST_CHECK int membership_found(const struct uuid *store, uint32_t node, uint64_t block_size,
 				struct membership *ret, struct reterr *err);
 /*
- * Joins a cluster. The caller then creates STORE with the id and block size of RET's identity.
+ * Joins a cluster. The caller then creates the store with the id and block size of RET's identity.
+ * It can be repeated with the same ATTEMPT (join_token.h).
  * Fails as link_dial() and join_token_redeem().
  */
-MUST_CHECK int membership_join(const struct join_token *token, const struct uuid *store,
+MUST_CHECK int membership_join(const struct join_token *token, const struct uuid *attempt,
 			       struct membership *ret, struct reterr *err);
 /* The same, if TOKEN's secret is a proof (secret.h). Replaces a member with the same address. */
 MUST_CHECK int membership_enroll(const struct join_token *token, const struct uuid *store,
 				 struct membership *ret, struct reterr *err);
+/* Whether STORE has joined with TOKEN. If so, RET gets its identity and state. */
+bool membership_has_joined(const char *store, const struct join_token *token,
+			   struct membership *ret);
 
 /* Durable on return. The store becomes a member only with the last write. */
 MUST_CHECK int membership_write(const struct membership *membership, const char *store,

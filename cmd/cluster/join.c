@@ -38,8 +38,9 @@ struct joining {
 	const char *listen, *address;
 	const char *mountpoint; /* NULL: the new member is not mounted */
 	bool made_mountpoint;
-	bool leave; /* --leave: abandon the previous cluster */
-	bool moved; /* STORE was a member already, and has a new address */
+	bool mounted; /* by an earlier run of the same command */
+	bool leave;   /* --leave: abandon the previous cluster */
+	bool moved;   /* STORE was a member already, and has a new address */
 	bool portable, has_layout;
 	enum layout layout;
 	struct own_ca own_ca;
@@ -369,10 +370,12 @@ static int build(const struct joining *joining, struct destination *destination,
 		r = destination_take(destination, &cause);
 	if (r == 0)
 		return 0;
-	return reterr_set(err, r,
-			  "%.250s. Its cluster expects it as member %" PRIu32
-			  ": remove that member with `protofs cluster remove`, and invite again",
-			  store_why(&cause, r), identity->node);
+	destination_keep(destination);
+	return reterr_set(
+		err, r,
+		"%.250s. Its cluster expects it as member %" PRIu32
+		": repeat this command, or remove that member with `protofs cluster remove`",
+		store_why(&cause, r), identity->node);
 }
 
 static bool is_mounted(const char *path)
@@ -422,18 +425,55 @@ static int mount_member(const struct joining *joining, struct reterr *err)
 			  r == -EIO ? "see above" : strerror(-r));
 }
 
+static bool is_mounted_there(const struct joining *joining)
+{
+	struct reterr ignored = {0};
+	struct stat ours, theirs;
+	char *store = NULL;
+
+	const bool same = is_mounted(joining->mountpoint) &&
+			  target_store(joining->mountpoint, &store, &ignored) == 0 &&
+			  stat(store, &theirs) == 0 && stat(joining->slots[0], &ours) == 0 &&
+			  ours.st_dev == theirs.st_dev && ours.st_ino == theirs.st_ino;
+	free(store);
+	return same;
+}
+
+/* Accepts only the store that the same token has made. */
+static int join_existing(struct joining *joining, struct reterr *err)
+{
+	const char *store = joining->slots[0];
+	struct destination leftover;
+	struct join_token token;
+
+	if (!identity_exists(store) || cluster_take_token(joining->token_text, &token, err) < 0 ||
+	    !membership_has_joined(store, &token, &joining->membership))
+		return reterr_set(
+			err, -ENOTEMPTY,
+			"the directory is not empty: a new member needs a new directory. To give "
+			"an existing member a new certificate, use `protofs cluster renew`");
+	if (destination_lock(store, &leftover, NULL) == 0)
+		destination_close(&leftover);
+	if (!joining->mountpoint)
+		return 0;
+	joining->mounted = is_mounted_there(joining);
+	return joining->mounted ? 0 : make_mountpoint(joining, err);
+}
+
+static bool may_have_lost_reply(int r)
+{
+	return r == -ETIMEDOUT || r == -ECONNRESET || r == -EPIPE;
+}
+
 static int join(struct joining *joining, struct reterr *err)
 {
 	CLEANUP(destination_close) struct destination destination = {0};
 	struct join_token token;
-	struct uuid uuid;
+	struct uuid attempt;
 
 	int r = destination_open(joining->slots[0], &destination, err);
 	if (r == -ENOTEMPTY)
-		(void)reterr_set(
-			err, r,
-			"the directory is not empty: a new member needs a new directory. To give "
-			"an existing member a new certificate, use `protofs cluster renew`");
+		return join_existing(joining, err);
 	if (r == 0)
 		r = cluster_take_token(joining->token_text, &token, err);
 	if (r == 0)
@@ -444,12 +484,12 @@ static int join(struct joining *joining, struct reterr *err)
 	if (r == 0 && joining->mountpoint)
 		r = make_mountpoint(joining, err);
 	if (r == 0)
-		r = uuid_random(&uuid);
+		r = destination_secret(&destination, &attempt, err);
 	if (r == 0)
-		r = membership_join(&token, &uuid, &joining->membership, err);
-	if (r < 0 && destination.interrupted)
-		log_warning(
-			"an interrupted attempt may have used its token. If `protofs cluster status` lists this member, run `protofs cluster remove`, and invite again");
+		r = membership_join(&token, &attempt, &joining->membership, err);
+	/* If the token was redeemed, only this attempt can still use it. */
+	if (r < 0 && (destination.interrupted || may_have_lost_reply(r)))
+		destination_keep(&destination);
 	if (r == 0)
 		r = build(joining, &destination, err);
 	if (r < 0 && joining->mountpoint && joining->made_mountpoint)
@@ -488,7 +528,7 @@ static int join_main(int argc, char **argv)
 	membership_done(&joining.membership);
 	if (r < 0 || !joining.mountpoint)
 		return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
-	r = mount_member(&joining, &err);
+	r = joining.mounted ? 0 : mount_member(&joining, &err);
 	if (r == 0 && isatty(STDERR_FILENO))
 		log_warning("it is catching up, and continues after ^C. `protofs cluster wait %s` "
 			    "shows its progress",

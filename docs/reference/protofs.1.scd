@@ -611,7 +611,8 @@ Prints a single-use join token, valid for _TIME_ (default 1h, at most 7d). With 
 ## cluster join [-m|--mount MNT]
 
 Creates a member, with *--listen* and *--address* as for *create*. _TOKEN_ '-' is read from standard input. Once mounted, the
-member is a learner until it has caught up, and then votes. *--mount* mounts it and waits for that.
+member is a learner until it has caught up, and then votes. *--mount* mounts it and waits for that. If the command is interrupted,
+repeat it before _TOKEN_ expires.
 
 ## cluster wait [-t|--timeout TIME]
 

@@ -1,4 +1,4 @@
-/* The marker's note is "" until the site is known to be ours. Then it is BEGUN, or "KEYID PATH". */
+/* The marker's note is "" until the site is ours. Then it is BEGUN, a secret, or "KEYID PATH". */
 #include "store/attach/destination.h"
 
 #include <errno.h>
@@ -11,6 +11,7 @@
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/uuid.h"
 #include "engine/meta/superblock.h"
 #include "engine/meta/unfinished.h"
 #include "store/config/bucket_format.h"
@@ -271,6 +272,16 @@ int destination_note_key(const struct destination *destination, const char *path
 	return write_note(destination, note, err);
 }
 
+int destination_secret(const struct destination *destination, struct uuid *ret, struct reterr *err)
+{
+	char note[UNFINISHED_NOTE_SIZE];
+
+	int r = unfinished_read(destination->marker, note);
+	if (r == 0 && uuid_parse(note, ret) < 0)
+		r = uuid_random(ret);
+	return r < 0 ? failed(r, err) : write_note(destination, uuid_format(ret, note), err);
+}
+
 /* ---- Closing ---- */
 
 static int take_in_place(struct destination *destination, struct reterr *err)
@@ -284,10 +295,14 @@ static int take_in_place(struct destination *destination, struct reterr *err)
 
 int destination_take(struct destination *destination, struct reterr *err)
 {
+	char note[UNFINISHED_NOTE_SIZE];
+
 	if (destination->state == DESTINATION_IN_PLACE)
 		return take_in_place(destination, err);
 	/* The marker outlives the rename, so it must no longer name the key. */
-	int r = write_note(destination, BEGUN, err);
+	int r = failed(unfinished_read(destination->marker, note), err);
+	if (r == 0 && strchr(note, ' '))
+		r = write_note(destination, BEGUN, err);
 	if (r < 0)
 		return r;
 	if (rename(destination->partial, destination->name) < 0)

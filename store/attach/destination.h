@@ -14,6 +14,7 @@
 #include "base/reterr.h"
 
 struct key_id;
+struct uuid;
 
 enum destination_state { DESTINATION_CLOSED, DESTINATION_BESIDE, DESTINATION_IN_PLACE };
 
@@ -46,6 +47,9 @@ MUST_CHECK int destination_open_in_place(const char *name, struct destination *r
 /* Announces that the new key ID will be written to PATH, so that it is deleted with the store. */
 MUST_CHECK int destination_note_key(const struct destination *destination, const char *path,
 				    const struct key_id *id, struct reterr *err);
+/* Instead of a key: a durable random secret, which a repetition of the command gets again. */
+MUST_CHECK int destination_secret(const struct destination *destination, struct uuid *ret,
+				  struct reterr *err);
 
 /* Makes NAME the finished store, durably. */
 MUST_CHECK int destination_take(struct destination *destination, struct reterr *err);

@@ -36,7 +36,7 @@ def repeated(*args, finished=None, prepare=lambda base: None):
     """Yields a new directory for each kill, after the repetition. That may say FINISHED, if only the exit was missing."""
     def command(base):
         prepare(base)
-        return [str(arg).replace("BASE", base) for arg in args]
+        return [str(arg() if callable(arg) else arg).replace("BASE", base) for arg in args]
     with temporary_dir() as base:
         calls = list(dict.fromkeys(traced(base, command(base))))
     check(calls, "no call was traced")
@@ -95,6 +95,53 @@ def test_an_unfinished_store_does_not_open_and_only_its_own_files_are_deleted(tm
 def test_cluster_create():
     for base in repeated("cluster", "create", "store", "--portable"):
         protofs("fsck", "store", cwd=base)
+
+
+@pytest.fixture
+def leader():
+    with Store(init=False) as store:
+        protofs("cluster", "create", store, "--layout", "files")
+        with store.mount() as mnt:
+            yield mnt
+
+
+def invite(leader):
+    return protofs("cluster", "invite", "-q", leader).out.strip()
+
+
+def others(leader):
+    return json.loads(protofs("cluster", "status", leader, "--json", ok=None).out)["members"][1:]
+
+
+def remove_others(leader):
+    for member in others(leader):
+        protofs("cluster", "remove", leader, str(member["node"]))
+
+
+def test_cluster_join(leader):
+    for base in repeated("cluster", "join", "store", lambda: invite(leader), prepare=lambda base: remove_others(leader)):
+        check_eq(len(others(leader)), 1, "the new members")
+        check_eq(sorted(os.listdir(base)), ["store", "trace"], "the files")
+        protofs("fsck", "store", cwd=base)
+
+
+def test_a_used_token_only_finishes_its_own_join(leader):
+    with temporary_dir() as base:
+        token, mnt = invite(leader), f"{base}/mnt"
+        args = ["cluster", "join", f"{base}/store", token, "--mount", mnt]
+        list(traced(base, args, "-P", f"{base}/store.partial/store", "-e", "inject=/^rename:signal=KILL"))
+        check_eq([member["votes"] for member in others(leader)], [False], "the new members' votes")
+        run(["cp", "-a", f"{base}/store.partial", f"{base}/copy.partial"])
+        refused("cluster", "join", f"{base}/other", token, says=["was used or has expired"])
+        protofs(*args, "--address", "127.0.0.1:0", ok=2)  # a failed repetition keeps the secret
+        try:
+            for _ in "unmounted", "mounted":
+                check_in("has everything, and votes", protofs(*args).out, "the output")
+            refused("cluster", "join", f"{base}/copy", token, says=["since mounted or removed"])
+            remove_others(leader)
+        finally:
+            protofs("umount", mnt, ok=None)
+        refused("cluster", "join", f"{base}/copy", token, says=["since mounted or removed"])
 
 
 def test_clone(source):

@@ -193,7 +193,9 @@ static void token(uint32_t valid_s, struct join_token *ret)
 static int join(const struct join_token *token, struct membership *ret, struct reterr *err)
 {
 	*ret = (struct membership){.identity = {.listen = "127.0.0.1:0", .address = "c:1"}};
-	return membership_join(token, &(struct uuid){{9}}, ret, err);
+	struct uuid attempt;
+	ck_assert_int_eq(uuid_random(&attempt), 0);
+	return membership_join(token, &attempt, ret, err);
 }
 
 START_TEST(every_member_reports_its_status)
