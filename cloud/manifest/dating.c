@@ -57,6 +57,7 @@ static int read_from(const struct dating *dating, uint64_t n, struct dated *ret)
 			      .is_full = manifest.since == 0 ||
 					 (manifest.slice > 0 && manifest.base == manifest.slice),
 			      .is_claim = manifest.is_claim,
+			      .has_root = manifest.root.seq > 0,
 			      .has_lost = manifest.lost.count > 0};
 	manifest_done(&manifest);
 	return 0;

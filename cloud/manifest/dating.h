@@ -12,7 +12,7 @@ struct dated {
 	uint64_t time_ns; /* 0: the manifest has no point, or no stamp */
 	uint64_t stamp_ns, stored_ns;
 	uint64_t epoch, clock_step, pruned; /* as in struct manifest */
-	bool is_full, is_claim, has_lost;
+	bool is_full, is_claim, has_root, has_lost;
 };
 
 /* What the remote's times can prove. In a copy of a bucket they may be those of the copying. */

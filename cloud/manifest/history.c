@@ -247,6 +247,10 @@ static int find_range(struct history *h, struct history_range *ret)
 	const struct dated *newest = &dating->newest;
 	uint64_t n = newest->n, oldest_ns = newest->time_ns;
 
+	if (newest->time_ns == 0 && !newest->has_root)
+		return reterr_set(dating->err, -ERANGE,
+				  "it has no recovery point yet: nothing was written to it, or its "
+				  "first upload has not finished");
 	if (newest->time_ns == 0)
 		return reterr_set(dating->err, -ERANGE,
 				  "its manifests predate version 0.3.0 and record no time: only "

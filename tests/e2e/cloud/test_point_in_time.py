@@ -158,3 +158,9 @@ def test_backups_and_copies_have_times():
         refused("history", mnt, says=["it is a mount"])
         shell(f"rm -f {copy}/.point-*")
         refused("restore", copy, f"{store.base}/new", "--at", "now", says=["no time"])
+
+
+def test_a_filesystem_that_was_never_written_has_no_history(tmp_path):
+    protofs("init", tmp_path / "store", "--cloud", f"file://{tmp_path}/bucket")
+    protofs("release", tmp_path / "store")
+    refused("history", tmp_path / "bucket", says=["no recovery point yet"])
