@@ -10,7 +10,7 @@ import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "packaging/helm/protofs-csi"
-IMAGES = {"image": {"repository": "localhost/protofs"}, "controller": {"sidecarRepository": "localhost"}}
+IMAGES = {"image": {"repository": "localhost:5000/protofs"}, "controller": {"sidecarRepository": "localhost"}}
 CLASS = {"url": "s3://bucket/volumes", "durability": "local", "secret": "bucket"}
 
 
@@ -47,6 +47,8 @@ def check_refusals():
         ("durability", {"storageClasses": {"a": CLASS | {"durability": "quorum"}}}),
         ("reclaimpolicy", {"storageClasses": {"a": CLASS | {"reclaimpolicy": "Retain"}}}),
         ("image.repository", {"image": {}}),
+        ("image.tag", {"image": {"repository": "localhost/protofs:1"}}),
+        ("secret", {"storageClasses": {"a": CLASS | {"secret": "other/bucket"}}}),
     ]:
         result = helm("template", **values)
         assert result.returncode != 0 and cause in result.stderr, (values, result.stderr)

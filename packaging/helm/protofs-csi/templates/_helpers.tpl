@@ -8,7 +8,8 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
 {{- define "protofs.image" -}}
-{{- $repository := required "Set image.repository to where you pushed the image of docker/Dockerfile" .Values.image.repository -}}
+{{- $repository := required "Set image.repository to where you pushed the image of docker/Dockerfile" .Values.image.repository }}
+{{- if contains ":" (base $repository) }}{{ fail "Move the tag from image.repository to image.tag" }}{{ end -}}
 image: {{ print $repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}

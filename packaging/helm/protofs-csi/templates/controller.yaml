@@ -1,5 +1,5 @@
 {{- if .Values.controller.enabled }}
-{{- $sidecars := required "Set controller.sidecarRepository to the registry and path of the images csi-provisioner and csi-resizer" .Values.controller.sidecarRepository -}}
+{{- $sidecars := required "Set controller.sidecarRepository to the registry and path of the images csi-provisioner and csi-resizer" .Values.controller.sidecarRepository | trimSuffix "/" -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
