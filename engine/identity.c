@@ -147,8 +147,8 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	if (e->opened.clone && e->options.member != ENGINE_FOLLOWER)
 		(void)reterr_set(
 			reason, -EROFS,
-			"it is a clone and read-only: --follow keeps it up to date, and --claim or --take-over "
-			"makes it the bucket's owner");
+			"it is a clone and read-only: mount it with --follow to keep it up to date, or with "
+			"--claim or --take-over to write");
 	if (!remote && !clone && writes && journal > 0)
 		complete(e, &here);
 	return 0;

@@ -14,6 +14,7 @@
 #include "base/array.h"
 #include "base/decimal.h"
 #include "base/io.h"
+#include "store/store.h"
 #include "tree/tree.h"
 
 bool target_snapshot_name_is_valid(const char *name)
@@ -51,13 +52,20 @@ MUST_CHECK static int change_mounted(struct target *target, const char *name, bo
 											   : 0;
 }
 
+MUST_CHECK static int writable_tree(struct target *target, struct tree **ret, struct reterr *err)
+{
+	const int r = target_direct_tree(target, ret, err);
+
+	return r != 0 ? r : engine_check_writable(target_direct_store(target)->engine, err);
+}
+
 MUST_CHECK static int change_direct(struct target *target, const char *name, bool create,
 				    struct reterr *err)
 {
 	struct tree_snapshot snapshot;
 	struct tree *tree;
 
-	int r = target_direct_tree(target, &tree, err);
+	int r = writable_tree(target, &tree, err);
 	if (r == 0)
 		r = create ? tree_snapshot_make(tree, name, &snapshot)
 			   : tree_snapshot_remove(tree, name);
@@ -86,6 +94,7 @@ int target_snapshot_rollback(struct target *target, const char *name, const char
 			     struct reterr *err)
 {
 	struct tree_snapshot snapshot;
+	struct engine_stats stats;
 	struct tree *tree;
 
 	if (target->ops->mounted)
@@ -93,7 +102,12 @@ int target_snapshot_rollback(struct target *target, const char *name, const char
 			err, -EBUSY,
 			"it is mounted: unmount it, and name the store. In a cluster, or to stay mounted, copy the files from '%.200s/snap'",
 			target_mount_of(target)->views_path);
-	int r = target_direct_tree(target, &tree, err);
+	engine_stats(target_direct_store(target)->engine, &stats);
+	if (stats.clone)
+		return reterr_set(
+			err, -EROFS,
+			"it is a clone and read-only. If its bucket is released, add --claim; otherwise roll back on the owner");
+	int r = writable_tree(target, &tree, err);
 	if (r == 0)
 		r = tree_snapshot_find(tree, name, &snapshot);
 	if (r == 0 && save_as)

@@ -216,6 +216,11 @@ static int found(struct joining *joining, const struct store *store, struct rete
 					 "address. If the other members are permanently lost, use --leave to "
 					 "create a new cluster");
 	}
+	if (store_is_clone(joining->directory))
+		return reterr_set(
+			err, -EROFS,
+			"it is a clone and read-only. Once no other machine writes to its bucket, "
+			"mount it with --take-over, unmount it, and repeat this");
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
 		r = check_settings(joining, err);

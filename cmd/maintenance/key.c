@@ -243,7 +243,7 @@ static int run_passwd(struct key_command *command, struct reterr *err)
 	if (store_is_clone(command->store))
 		return reterr_set(err, -EROFS,
 				  "a clone writes nothing to its bucket: run this on the owner, or "
-				  "take over first");
+				  "while this store is mounted with --claim or --take-over");
 	int r = need_key(command, err);
 	if (r == 0)
 		r = read_ring(command, &found, err);

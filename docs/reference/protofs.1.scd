@@ -362,6 +362,8 @@ backslashes appear as octal escapes. In JSON, a name that is not UTF-8 is null, 
 
 *rollback* atomically returns the files of an unmounted store to a snapshot, and waits for the upload. Snapshots, atoms, roots and _space/_
 stay. Without *--discard*, the present is first saved as a snapshot. Cluster members are refused.
+A released store needs *--claim*, which claims the bucket, rolls back, and releases it even if the rollback fails. It does not
+wait: the exit status is 4 if another store holds the bucket. If it is interrupted, repeat it.
 
 # ATOMS AND ROOTS
 

@@ -12,6 +12,7 @@
 #include "engine/meta/superblock.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
+#include "store/attach/replica.h"
 #include "store/config/settings.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
@@ -206,6 +207,66 @@ int release_store(const char *path, const struct settings *settings, struct rete
 		r = upload_all(&store, path, settings, err);
 	if (r == 0)
 		r = release_closed(&store, path, settings, err);
+	store_abandon(&store);
+	return r;
+}
+
+static int check_claim(const struct store *store, const char *path, const struct settings *settings,
+		       struct reterr *err)
+{
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+	struct reterr why = {0};
+
+	const int r = store_attach_claim(store, path, settings, 0, &bucket, &decision, &why);
+	if (decision.verdict == VERDICT_WAIT)
+		return reterr_set(
+			err, -EUSERS,
+			"host %s holds the bucket. Unmount it there, or run `protofs release STORE` there",
+			bucket.newest.host);
+	if (decision.verdict == VERDICT_CREATE || decision.verdict == VERDICT_DEPOSED ||
+	    (r == 0 && engine_was_moved(store->disk)))
+		return reterr_set(
+			err, -ESTALE,
+			"the store is new, deposed or a copy: first mount it with -o claim, and unmount it");
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
+}
+
+/* As in a daemon, the uploader expects the clone's claim, and so deposes nobody. */
+static int promote(struct store *store, const char *path, const struct settings *settings,
+		   struct reterr *err)
+{
+	const struct engine_options options = {.take_over = store_is_clone(path),
+					       .report = log_event};
+
+	int r = options.take_over ? replica_claim(store, path, settings, 0, err) : 0;
+	if (r == 0)
+		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
+	if (r == 0)
+		r = engine_check_writable(store->engine, err);
+	if (r == 0)
+		r = store_cloud_expect_position(store->cloud, err);
+	if (r == 0)
+		r = store_cloud_start(store->cloud, store->engine, false, false, err);
+	if (r == 0)
+		r = store_cloud_claim(store->cloud, NULL, err);
+	if (r == 0)
+		r = release_check_server(store, err);
+	return r < 0 ? r : store_shut(store, err);
+}
+
+int release_claim_store(const char *path, const struct settings *settings, struct reterr *err)
+{
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_lock(&store, true, err);
+	if (r == 0)
+		r = check_claim(&store, path, settings, err);
+	if (r == 0)
+		r = promote(&store, path, settings, err);
 	store_abandon(&store);
 	return r;
 }

@@ -33,6 +33,13 @@ MUST_CHECK int release_closed(const struct store *store, const char *path,
 /* All steps, for the unmounted store at PATH. */
 MUST_CHECK int release_store(const char *path, const struct settings *settings, struct reterr *err);
 
+/*
+ * The way back to step 1, in one attempt that may be repeated. It never creates a filesystem or replaces
+ * the store. -EUSERS another store holds the bucket; -ESTALE only a mount can claim; as attach_explain().
+ */
+MUST_CHECK int release_claim_store(const char *path, const struct settings *settings,
+				   struct reterr *err);
+
 /* Deletes the upload journal of a locked clone. A crash in step 2 can leave one. */
 MUST_CHECK int release_drop_journal(const struct store *store, struct reterr *err);
 

@@ -192,6 +192,49 @@ def test_a_claim_and_a_release_are_killed_at_their_manifests(site, arrives):
     b.has("file")
 
 
+def test_a_rollback_claims_and_releases(site):
+    server, a, b = site
+    rollback = "snapshot", "rollback", a.store, "--claim"
+    create_released(a)
+    b.mount("--claim")
+    b.save("kept")
+    b.run("snapshot", "create", b.mnt, "good")
+    b.save("undone")
+    refused(*rollback, "good", env=a.env, code=4, says=["host b"])
+    b.stop()
+    refused("snapshot", "rollback", b.store, "good", env=b.env, says=["add --claim"])
+    refused("snapshot", "delete", b.store, "good", env=b.env, says=["mount it", "--claim"])
+    shutil.copytree(a.store, f"{a.store}-copy")
+    refused("snapshot", "rollback", f"{a.store}-copy", "good", "--claim", env=a.env, says=["first mount it"])
+    refused(*rollback, "mistyped", env=a.env, says=["no snapshot"])
+    check_eq(a.owner()["state"], "released", "the state after a failure")
+    for skip in 0, 2, 2:  # as a clone, as a new owner, and later
+        lost = server.fault("hang", seconds=PATIENCE, effect=False, skip=skip, **MANIFEST)
+        a.daemon = subprocess.Popen([PROTOFS, *rollback, "good"], env=a.env, preexec_fn=die_with_parent, start_new_session=True)
+        wait_for(lambda: lost.hits, "the manifest")
+        a.kill()
+    a.run(*rollback, "good")
+    b.mount("--claim", "--claim-timeout=0")
+    b.has("kept")
+    check(not os.path.exists(f"{b.mnt}/undone"), "a later file has survived the rollback")
+
+
+def test_a_backup_continues_after_a_move_only_on_request(site):
+    _, a, b = site
+    backup = f"{a.store}-backup"
+    a.mount("--claim")
+    a.save("one")
+    a.run("backup", a.mnt, backup)
+    a.stop()
+    b.mount("--claim")
+    b.save("two")
+    refused("backup", b.mnt, backup, env=b.env, says=["remove roots/store"])
+    os.remove(f"{backup}/roots/store")
+    b.run("backup", b.mnt, backup)
+    a.run("export", backup, "--to", a.mnt)
+    a.has("one", "two")
+
+
 def test_an_exact_copy_does_not_finish_the_claim_of_its_original(site):
     _, a, _ = site
     create_released(a)

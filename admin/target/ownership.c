@@ -1,0 +1,53 @@
+/* Finds the store that a command names, and checks that it can claim and release. */
+#include "admin/target/ownership.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "cluster/transport/identity.h"
+#include "store/attach/release.h"
+#include "store/config/settings.h"
+#include "store/locate/locate.h"
+#include "store/store.h"
+
+static int resolve(const char *path, struct settings *settings, struct reterr *err)
+{
+	if (!store_exists(path))
+		return reterr_set(
+			err, -ENOENT,
+			"it is not a store; name the directory or URL of an unmounted one");
+	if (identity_exists(path))
+		return reterr_set(err, -EINVAL,
+				  "a cluster keeps its bucket, and elects the writer");
+	const int r = settings_resolve(path, store_is_in_cloud, settings, err);
+	if (r < 0)
+		return r;
+	return settings->cloud ? 0 : reterr_set(err, -EINVAL, "it has no bucket");
+}
+
+int target_claim(const char *name, struct reterr *err)
+{
+	CLEANUP(settings_done) struct settings settings = {0};
+	char *path = NULL;
+
+	int r = locate_path(name, &path, err);
+	if (r == 0)
+		r = resolve(path, &settings, err);
+	if (r == 0)
+		r = release_claim_store(path, &settings, err);
+	free(path);
+	return r;
+}
+
+int target_release(const char *name, struct settings *settings, struct reterr *err)
+{
+	char *path = NULL;
+
+	int r = locate_path(name, &path, err);
+	if (r == 0)
+		r = resolve(path, settings, err);
+	if (r == 0)
+		r = release_store(path, settings, err);
+	free(path);
+	return r;
+}
