@@ -103,7 +103,7 @@ static int confirm_claim(const struct store *store, struct reterr *err)
 	struct reterr why = {0};
 
 	if (!store_cloud_uploader(store->cloud) && engine_check_writable(store->engine, &why) < 0)
-		return reterr_set(err, -EROFS, "without claim, it can be read: %.450s", why.text);
+		return reterr_set(err, -EROFS, "%.430s. Mount it without claim", why.text);
 	const int r = store_cloud_claim(store->cloud, sleep_until_second_signal, err);
 	if (r < 0)
 		return r == -EROFS ? -EUSERS : r;

@@ -33,6 +33,10 @@ static struct engine_stats effective_stats(const struct status_report *report)
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
 			       "ordinary files can be changed only on the cluster's leader%s",
 			       stats.damaged ? ". This one is DAMAGED: see .ctl/errors" : "");
+	} else if (stats.clone && !stats.read_only && !stats.damaged) {
+		stats.read_only = true;
+		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
+			       "it has released its bucket, or is a clone");
 	}
 	return stats;
 }

@@ -61,7 +61,11 @@ static bool parse_progress(const char *text, struct stop_progress *ret)
 		return false;
 	ret->bytes = strtoull(line, &rest, 10);
 	ret->bandwidth = strtoull(rest, &rest, 10);
-	ret->durable = strtoull(rest, NULL, 10) == 1;
+	ret->durable = strtoull(rest, &rest, 10) == 1;
+	if (*rest == ' ') /* earlier versions end the line here */
+		ret->left_s = strtoull(rest, &rest, 10);
+	if (*rest == ' ')
+		copy_line(rest + 1, ret->cause, sizeof(ret->cause));
 	return true;
 }
 
@@ -140,7 +144,7 @@ bool lock_owner_await_upload(const char *path, uint64_t wait_ms)
 	char text[STOP_PROGRESS_TEXT_SIZE];
 	struct stop_progress left;
 	uint64_t total = 0;
-	bool waited = false;
+	bool waited = false, explained = false;
 
 	while (is_stopping(path, waited, &left) && clock_now_ms() - began_ms < wait_ms &&
 	       !is_signalled()) {
@@ -149,6 +153,12 @@ bool lock_owner_await_upload(const char *path, uint64_t wait_ms)
 				    path, lock_owner_progress_text(&left, text));
 			total = left.bytes;
 			progress_begin("uploading", total);
+		}
+		if (*left.cause && !explained && clock_now_ms() >= began_ms + SILENT_MS) {
+			log_warning("the upload fails, and is retried for at most %" PRIu64
+				    " s more (stop_timeout): %s",
+				    left.left_s, left.cause);
+			explained = true;
 		}
 		if (left.bytes < total)
 			progress_at(total - left.bytes);
@@ -180,8 +190,9 @@ void lock_owner_stopping(const char *path, const struct stop_progress *progress)
 {
 	char text[LOCK_SIZE];
 
-	(void)snprintf(text, sizeof(text), "%s%" PRIu64 " %" PRIu64 " %d\n", stopping_word,
-		       progress->bytes, progress->bandwidth, progress->durable);
+	(void)snprintf(text, sizeof(text), "%s%" PRIu64 " %" PRIu64 " %d %" PRIu64 " %.*s\n",
+		       stopping_word, progress->bytes, progress->bandwidth, progress->durable,
+		       progress->left_s, (int)strcspn(progress->cause, "\n"), progress->cause);
 	write_state(path, text);
 }
 

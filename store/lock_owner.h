@@ -2,7 +2,7 @@
  * A store's file `lock`, from which `protofs umount` learns how the daemon ended. Line 1 is the pid
  * of the last owner. A clean close appends the line "closed", and for an upload backlog its size,
  * then "fenced", "unreleased" or "cause TEXT". During the upload before that, the last line is
- * "stopping BYTES BANDWIDTH DURABLE".
+ * "stopping BYTES BANDWIDTH DURABLE SECONDS CAUSE".
  */
 #ifndef PROTOFS_STORE_LOCK_OWNER_H
 #define PROTOFS_STORE_LOCK_OWNER_H
@@ -25,9 +25,11 @@ struct backlog {
 
 /* The upload at a stop. */
 struct stop_progress {
-	uint64_t bytes;     /* that are left */
-	uint64_t bandwidth; /* the limit, or 0 */
-	bool durable;       /* all data is on the local disk */
+	uint64_t bytes;               /* that are left */
+	uint64_t bandwidth;           /* the limit, or 0 */
+	bool durable;                 /* all data is on the local disk */
+	uint64_t left_s;              /* until stop_timeout expires */
+	char cause[RETERR_TEXT_SIZE]; /* why the upload fails, or empty */
 };
 
 enum { STOP_PROGRESS_TEXT_SIZE = 2 * TEXT_SIZE_LENGTH + 64 };

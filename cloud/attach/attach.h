@@ -24,6 +24,7 @@ enum attach_role {
 
 struct attach_store {
 	enum attach_role role;
+	const char *path; /* for messages; may be NULL */
 	struct uuid uuid;
 	struct uuid cluster; /* zero: none */
 	uint64_t term;
@@ -117,6 +118,9 @@ struct attach_decision attach_decide(const struct attach_store *store,
  */
 int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
 		   struct attach_decision decision, struct reterr *err);
+
+/* Tells a CLONE that its bucket's directory is empty or missing. Returns -EIO: that may be an outage. */
+int attach_explain_unmounted(const struct attach_store *clone, struct reterr *err);
 
 /* take_over does not work twice, or two stores could alternate forever. */
 #define ATTACH_FENCED_ADVICE                                                                       \

@@ -1,12 +1,30 @@
 /* Says why a store may not use a bucket, and what the operator can do. */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "cloud/attach/attach.h"
 
-#define CLONE_ADVICE                                                                               \
-	"This clone keeps its current state. To accept the bucket as it is, delete the clone's "   \
-	"store (`protofs fsck MNT` names it), and clone or mount the URL again"
+#define CLONE_REPLACE "To accept the bucket as it is, delete the store and mount the URL again"
+#define CLONE_RESCUE                                                                               \
+	"A released store or clone cannot refill it: `protofs backup STORE DIR` and "              \
+	"`protofs restore DIR NEW` recover its local data. To start anew, delete the store"
+
+/* A clone's path comes last, so that a long one cannot cut off the advice. */
+static int tell(const struct attach_store *store, int r, const char *text, struct reterr *err)
+{
+	if (store->role == ATTACH_CLONE && store->path)
+		return reterr_set(err, r, "%s. The store is '%s'", text, store->path);
+	return reterr_set(err, r, "%s", text);
+}
+
+int attach_explain_unmounted(const struct attach_store *clone, struct reterr *err)
+{
+	return tell(clone, -EIO,
+		    "the bucket is missing: is its filesystem mounted? If so, it was "
+		    "lost or destroyed. " CLONE_RESCUE,
+		    err);
+}
 
 /*
  * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
@@ -21,13 +39,12 @@ static int explain_emptied(const struct attach_store *store, struct reterr *err)
 		"run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`";
 
 	if (store->role == ATTACH_CLONE)
-		text = "the bucket was emptied, or is a bucket of the same name on another server. "
-		       "Correct the endpoint, or restore its contents";
+		text = "the bucket was emptied or destroyed, or the endpoint is wrong. " CLONE_RESCUE;
 	else if (!uuid_is_zero(&store->cluster))
 		text = "the bucket is empty, though members of this cluster may have uploaded: "
 		       "check that all members use the same bucket and can reach it. If it is new, "
 		       "or to upload everything again, run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`";
-	(void)reterr_set(err, -ENOMEDIUM, "%s", text);
+	(void)tell(store, -ENOMEDIUM, text, err);
 	if (err)
 		err->answered = true;
 	return -ENOMEDIUM;
@@ -37,10 +54,10 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 			       struct reterr *err)
 {
 	if (store->role == ATTACH_CLONE)
-		return reterr_set(err, -EBADMSG,
-				  "the bucket was rolled back to manifest %" PRIu64
-				  ", which is older than this clone. " CLONE_ADVICE,
-				  newest->n);
+		return tell(
+			store, -EBADMSG,
+			"the bucket was rolled back to an older copy, or replaced. This store may have files that it lacks. " CLONE_REPLACE,
+			err);
 	if (uuid_is_zero(&store->cluster) && !uuid_equal(&newest->owner, &store->uuid))
 		return reterr_set(err, -EBADMSG,
 				  "the bucket was rolled back to an older copy, which another "
@@ -94,32 +111,38 @@ static int explain_other_owner(const struct attach_store *store, const struct ma
 static int explain_diverged(const struct attach_store *store, const struct manifest *newest,
 			    struct reterr *err)
 {
+	char text[RETERR_TEXT_SIZE];
+
 	if (store->role == ATTACH_NEW_STORE)
 		return explain_other_owner(store, newest, err);
-	return reterr_set(
-		err, -EROFS,
+	(void)snprintf(
+		text, sizeof(text),
 		"the bucket was replaced, or rolled back and written again: manifest %" PRIu64
 		" from host %s does not continue this store's history. %s",
 		newest->n, newest->host,
 		store->role == ATTACH_CLONE
-			? CLONE_ADVICE
+			? CLONE_REPLACE
 			: "This store is read-only, and may have files that the bucket lacks. "
 			  "Compare it with a new clone (`protofs clone URL NEW`), or upload it to "
 			  "a new, empty bucket (`cloud =` in cloud.conf)");
+	return tell(store, -EROFS, text, err);
 }
 
 static int explain_holder(const struct manifest *newest, struct reterr *err)
 {
+	const char *advice = "Unmount it there, or run `protofs release STORE` there.";
+
+	if (!uuid_is_zero(&newest->cluster))
+		advice = "It leads a cluster, which never releases its bucket.";
+	else if (newest->mark == MARK_STOPPED)
+		advice = "Run `protofs release STORE` there, with its directory or URL.";
 	return reterr_set(err, -EUSERS,
 			  "host %s holds the bucket%s. %s If that host is gone for good, add -o "
 			  "claim_from=%016" PRIx64 ", which gives up what it has not uploaded",
 			  newest->host,
 			  newest->mark == MARK_STOPPED ? ", and has stopped without releasing it"
 						       : "",
-			  uuid_is_zero(&newest->cluster)
-				  ? "Unmount it there, or run `protofs release STORE` there."
-				  : "It leads a cluster, which never releases its bucket.",
-			  newest->session);
+			  advice, newest->session);
 }
 
 int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,

@@ -591,9 +591,9 @@ static int reopen(struct dir_store *store, struct reterr *err)
 		return reterr_set(
 			err, -EIO,
 			"all objects uploaded to %.200s are missing: is its filesystem mounted? "
-			"Mount it, or restore its contents, and the upload resumes. Only if it is "
-			"permanently lost and this store owns it, create the directory \"roots\" "
-			"in it: everything on this disk is then uploaded again",
+			"Mount it, or restore its contents. If it is lost for good, save a released "
+			"store or clone with `protofs backup`. Only a writable store uploads everything "
+			"again, once you create the directory \"roots\" there",
 			store->path);
 	if (r < 0)
 		return fail(store, err, r, "open the directory", store->path);

@@ -18,6 +18,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/locate/locate.h"
+#include "store/locate/state_dir.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -196,6 +197,17 @@ static int delete_marked(const struct request *request, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "%.400s. Repeat this command to finish", why.text) : 0;
 }
 
+static void name_local_store(const char *url)
+{
+	char *path = NULL;
+
+	if (state_dir_path(url, &path, NULL) == 0 && store_exists(path))
+		(void)printf(
+			"this machine's store for that URL is '%s': delete it before you use the URL again\n",
+			path);
+	free(path);
+}
+
 static int delete_filesystem(struct request *request, struct reterr *err)
 {
 	struct block_store_status status;
@@ -208,6 +220,7 @@ static int delete_filesystem(struct request *request, struct reterr *err)
 	if (r < 0)
 		return r;
 	(void)puts("destroyed; local stores are not deleted");
+	name_local_store(request->settings.cloud);
 	block_store_status(request->stored, &status);
 	if (status.versions)
 		log_warning(

@@ -137,8 +137,10 @@ static int report_closed(const struct umount *umount, const char *store,
 		return EXIT_CODE_FAILED;
 	}
 	if (daemon->backlog.unreleased) {
-		log_error("'%s' is unmounted, but has not released its bucket%s%s%s", store,
-			  daemon->backlog.fenced ? "" : ": run `protofs release`", label, cause);
+		log_error("'%s' is unmounted, but has not released its bucket%s%s", store, label,
+			  cause);
+		if (!daemon->backlog.fenced)
+			log_error("once that is fixed, run `protofs release '%s'`", store);
 		return EXIT_CODE_FAILED;
 	}
 	if (daemon->backlog.fenced) {
@@ -219,8 +221,8 @@ static void warn_of_backlog(const char *store)
 	if (lock_owner_find(store, &last) == 0 && !last.held && !last.closed &&
 	    store_is_in_cloud(store) && !store_is_clone(store) && !identity_exists(store))
 		log_warning("the daemon of '%s' had died, so its bucket may lack writes and is not "
-			    "released. Mount it again, or before a move run `protofs release`",
-			    store);
+			    "released. Mount it again, or before a move run `protofs release '%s'`",
+			    store, store);
 }
 
 static int unmount(const struct umount *umount, const struct mountinfo *mount)

@@ -35,7 +35,10 @@ static int persist(struct final_upload *upload, const struct settings *settings,
 {
 	for (;;) {
 		const int r = release_closed(upload->store, upload->path, settings, err);
-		if (!store_attach_is_outage(r) || !final_upload_goes_on(upload, 0))
+		if (!store_attach_is_outage(r))
+			return r;
+		upload->failure = *err;
+		if (!final_upload_goes_on(upload, 0))
 			return r;
 		clock_sleep_ms(PAUSE_MS);
 	}
@@ -54,6 +57,7 @@ void final_release(struct final_upload *upload, const struct settings *settings,
 	backlog->unreleased = true;
 	backlog->fenced = r == -EUSERS;
 	(void)snprintf(backlog->cause, sizeof(backlog->cause), "%s", store_why(&why, r));
-	log_error("'%s' has not released its bucket%s. The cause: %s", upload->path,
-		  backlog->fenced ? "" : ": run `protofs release`", backlog->cause);
+	log_error("'%s' has not released its bucket. The cause: %s", upload->path, backlog->cause);
+	if (!backlog->fenced)
+		log_error("once that is fixed, run `protofs release '%s'`", upload->path);
 }

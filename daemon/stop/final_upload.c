@@ -57,15 +57,18 @@ static void abandon(struct final_upload *upload, const char *why)
 
 static void show_progress(struct final_upload *upload, uint64_t bytes, uint64_t now_ms)
 {
-	const struct stop_progress progress = {.bytes = bytes,
-					       .bandwidth = upload->bandwidth,
-					       .durable = upload->local == LOCAL_DURABLE};
+	struct stop_progress progress = {.bytes = bytes,
+					 .bandwidth = upload->bandwidth,
+					 .durable = upload->local == LOCAL_DURABLE};
 	const bool signalled = notify_signalled();
 	char text[STOP_PROGRESS_TEXT_SIZE];
 
 	if (now_ms < upload->shown_ms + SHOW_MS)
 		return;
 	upload->shown_ms = now_ms;
+	progress.left_s = (upload->timeout_ms - (now_ms - upload->began_ms)) / 1000 + 1;
+	if (upload->failure.code)
+		(void)snprintf(progress.cause, sizeof(progress.cause), "%s", upload->failure.text);
 	if (!store_is_memory(upload->path))
 		lock_owner_stopping(upload->path, &progress);
 	if (bytes == 0 || now_ms < upload->began_ms + LOG_FIRST_MS ||
@@ -131,12 +134,14 @@ static bool watch(struct final_upload *upload)
 		store_cloud_cancel(upload->store->cloud);
 		return true;
 	}
-	if (!stall_sample(&upload->stall, &uploader, &status.remote, clock_now_ms()) ||
-	    outlasts(upload, &uploader))
+	const bool stalls = stall_sample(&upload->stall, &uploader, &status.remote, clock_now_ms());
+	upload->failure = stalls && !uploader.error.code ? status.remote.last_error
+							 : uploader.error;
+	if (stalls && !upload->failure.code)
+		(void)reterr_set(&upload->failure, -ETIMEDOUT, "the bucket does not answer");
+	if (!stalls || outlasts(upload, &uploader))
 		return false;
-	abandon(upload, uploader.error.code             ? uploader.error.text
-			: status.remote.last_error.code ? status.remote.last_error.text
-							: "the bucket does not answer");
+	abandon(upload, upload->failure.text);
 	return true;
 }
 

@@ -39,7 +39,8 @@ struct final_upload {
 	bool signalled;                                                /* at the last message */
 	struct stall stall;
 	struct periodic *watchdog;
-	struct reterr why; /* it has given up */
+	struct reterr failure; /* that it is waiting out */
+	struct reterr why;     /* it has given up */
 };
 
 /* Brackets the serving of STORE's current engine. PATH and STORE are borrowed until the daemon ends. */

@@ -2,7 +2,10 @@
 #include "store/attach/attach.h"
 
 #include <errno.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/utc.h"
 #include "cloud/upload/attach.h"
@@ -17,6 +20,17 @@
 #include "store/store.h"
 
 enum { TIMEOUT_S = 3, RETRY_DEADLINE_MS = 500 };
+
+/* See block_store_dir_await(). */
+static bool looks_unmounted(const char *url)
+{
+	char path[PATH_MAX];
+
+	if (strncmp(url, "file://", strlen("file://")) != 0)
+		return false;
+	(void)snprintf(path, sizeof(path), "%s/roots", url + strlen("file://"));
+	return access(path, F_OK) < 0 && errno == ENOENT;
+}
 
 /*
  * Fails only if the settings are unusable. The first mount creates a missing directory. Unless
@@ -39,6 +53,9 @@ static int survey(const struct settings *settings, const struct attach_store *st
 	if (r < 0)
 		return ret->detail.code = r;
 	attach_survey(remote, store, ret);
+	if (store->role == ATTACH_CLONE && ret->detail.code == -EIO &&
+	    looks_unmounted(settings->cloud))
+		(void)attach_explain_unmounted(store, &ret->detail);
 	if (ret_denial && ret->content != ATTACH_UNREADABLE) {
 		struct reterr why = {0};
 		r = block_store_check_write(remote, &why);
@@ -135,6 +152,7 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 
 	if (describe(probe->path, store) < 0)
 		return -ECANCELED;
+	store->path = probe->path;
 	if (position_load(probe->path, &cloned, NULL) == 0)
 		store->seen = cloned.n;
 	const bool uploads = !probe->read_only &&
@@ -258,6 +276,7 @@ int store_attach_claim(const struct store *store, const char *path, const struct
 	const int r = describe_claimant(store, path, &self, &cloned, err);
 	if (r < 0)
 		return r;
+	self.path = path;
 	self.claim_from = claim_from;
 	store_attach_survey(settings, &self, ret_bucket);
 	*ret = attach_decide(&self, ret_bucket, ATTACH_CLAIM);

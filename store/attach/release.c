@@ -189,10 +189,27 @@ static int upload_all(struct store *store, const char *path, const struct settin
 	return r < 0 ? r : store_shut(store, err);
 }
 
-int release_store(const char *path, const struct settings *settings, struct reterr *err)
+static int release_locked(struct store *store, const char *path, const struct settings *settings,
+			  struct reterr *err)
 {
 	struct store_geometry geometry = {0};
-	struct attach_bucket bucket;
+	struct attach_bucket bucket = {0};
+
+	int r = store_geometry(store, &geometry, err);
+	if (r == 0)
+		r = holds(store, path, settings, &bucket, err);
+	if (r == 0 && bucket.newest.mark != MARK_RELEASED)
+		log_warning(
+			"this store has nothing to release: another one, on host %s, holds the bucket",
+			bucket.newest.host);
+	if (r <= 0)
+		return r;
+	r = geometry.clone ? 0 : upload_all(store, path, settings, err);
+	return r < 0 ? r : release_closed(store, path, settings, err);
+}
+
+int release_store(const char *path, const struct settings *settings, struct reterr *err)
+{
 	struct store store;
 
 	int r = store_disk(path, 0, err, &store);
@@ -200,13 +217,7 @@ int release_store(const char *path, const struct settings *settings, struct rete
 		return r;
 	r = store_lock(&store, true, err);
 	if (r == 0)
-		r = store_geometry(&store, &geometry, err);
-	if (r == 0 && !geometry.clone)
-		r = holds(&store, path, settings, &bucket, err);
-	if (r > 0)
-		r = upload_all(&store, path, settings, err);
-	if (r == 0)
-		r = release_closed(&store, path, settings, err);
+		r = release_locked(&store, path, settings, err);
 	store_abandon(&store);
 	return r;
 }

@@ -148,6 +148,7 @@ static int advance(struct catch_up *clone, const struct manifest_chain *chain, s
 
 	engine_stats(clone->engine, &stats);
 	struct attach_store store = {.role = ATTACH_CLONE,
+				     .path = clone->path,
 				     .uuid = stats.store,
 				     .block_size = stats.block_size,
 				     .claim_from = clone->claim_from,

@@ -131,6 +131,7 @@ def test_a_released_store_writes_nothing(site):
     create_released(a, "--quota=64M")
     check_eq([a.owner()[field] for field in ("state", "host")], ["released", "a"], "the owner")
     check("degraded" not in a.run("status", a.store).out, "a released store seems to have a backlog")
+    check_in("READ-ONLY: it has released", a.run("status", a.store).out, "the status")
     for command in ["put", a.store, __file__], ["gc", a.store], ["config", "set", a.store, "quota=1G"]:
         refused(*command, env=a.env, says=["read-only"])
     a.mount()
@@ -138,7 +139,7 @@ def test_a_released_store_writes_nothing(site):
     a.stop()
     b.mount("--claim", "--no-create")
     check_eq(shutil.disk_usage(b.mnt).total, 64 << 20, "the quota")
-    a.run("release", a.store)
+    check_in("on host b, holds", a.run("release", a.store).err, "the warning")
     check_eq(a.owner()["state"], "held", "the state after a repeated release")
 
 
@@ -249,7 +250,7 @@ def test_a_stop_that_cannot_upload_keeps_the_bucket(site):
     a.mount("--claim")
     server.fault("status", method="PUT", **DENIED)
     a.save("file")
-    refused("umount", a.mnt, says=["has not released", "AccessDenied"])
+    refused("umount", a.mnt, says=["has not released", "AccessDenied", f"protofs release '{a.store}'"])
     check_eq(a.daemon.wait(PATIENCE), 1, "the daemon's exit status")
     a.refuses(says=["AccessDenied"])
     server.clear()
@@ -294,7 +295,7 @@ def test_a_take_over_warns_unless_the_owner_has_stopped(site):
     a.mount("--stop-timeout=4min")
     a.save("file")
     stop(a)
-    b.refuses(code=4, says=["stopped without releasing"])
+    b.refuses(code=4, says=["stopped without releasing it. Run"])
     b.mount("--take-over", "--stop-timeout=4min")
     stop(b)
     check("clean stop" not in read_text(b.log), "a warning after a clean stop")
@@ -315,6 +316,7 @@ def test_a_given_stop_timeout_outlasts_an_outage(site):
     a.save("file")
     a.daemon.terminate()
     a.says("waits for the upload")
+    wait_for(lambda: "is its filesystem mounted?" in read_text(f"{a.store}/lock"), "the cause, for `umount`")
     os.rename(f"{bucket}-away", bucket)
     check_eq(a.daemon.wait(PATIENCE), 0, "the exit status")
     b.mount()
@@ -332,6 +334,37 @@ def test_a_signal_during_the_claim_releases(site):
     check_eq(a.owner()["state"], "released", "the state")
 
 
+def test_the_loser_of_a_creation_names_the_winner(site):
+    server, a, b = site
+    with held_manifests(server) as creation:
+        b.start("--claim", "--claim-timeout=0")
+        wait_for(lambda: creation.hits, "the first manifest")
+        a.mount("--claim")
+    check_eq(b.daemon.wait(PATIENCE), 4, "the exit status")
+    check_in("host a holds", read_text(b.log), "the refusal")
+
+
+def test_a_released_store_outlives_its_bucket(site):
+    _, a, b = site
+    url = b.args[1] = f"file://{a.store}-bucket"
+    a.args = ["mount", url, a.mnt]
+    a.env["XDG_STATE_HOME"] = a.store
+    a.mount("--claim")
+    a.save("file")
+    a.stop()
+    store = os.path.realpath(glob.glob(f"{a.store}/protofs/*/")[0])
+    check_in(os.path.basename(store), a.run("destroy", url, "--yes").out, "what is left")
+    check_in("no filesystem", a.run("destroy", url, "--yes").out, "a repetition")
+    a.refuses(says=["cannot refill", store])
+    a.run("backup", store, f"{a.store}/backup")
+    a.run("restore", f"{a.store}/backup", f"{a.store}/new")
+    b.mount("--claim")
+    a.refuses(says=["replaced", store])
+    a.args[1] = f"{a.store}/new"
+    a.mount()
+    a.has("file")
+
+
 def test_what_cannot_be_claimed(site):
     server, a, _ = site
     for option in "--ro", "--follow", "--take-over", "--claim-from=a":
@@ -346,4 +379,4 @@ def test_unmounting_a_dead_mount_says_that_it_releases_nothing(site):
     a.mount("--claim")
     os.killpg(a.daemon.pid, signal.SIGKILL)
     a.daemon.wait(PATIENCE)
-    check_in("protofs release", a.run("umount", a.mnt).err, "the warning")
+    check_in(f"protofs release '{a.store}'", a.run("umount", a.mnt).err, "the warning")
