@@ -9,6 +9,7 @@ need_conda() {
 	command -v micromamba >/dev/null || die "install micromamba, which fetches $* from conda-forge"
 	say "Installing $* into ${dir#"$root/"}"
 	rm -rf -- "$dir"
-	micromamba create -qy -p "$dir" --override-channels -c conda-forge "$@" >&2 || die "cannot install $*"
+	# --quiet would hide its errors too.
+	micromamba create -y -p "$dir" --override-channels -c conda-forge "$@" >/dev/null || die "cannot install $*"
 	echo "$*" >"$dir/specs"
 }
