@@ -205,7 +205,8 @@ def large(trial: Trial) -> None:
     with deployed(trial, "protofs-local") as database:
         query, row_size = database.client.query, 8000
         # With its WAL, the volume would be twice as large. An unlogged table survives only a clean shutdown.
-        query("create unlogged table large (data bytea); alter table large alter data set storage plain")
+        query("create unlogged table large (data bytea) with (autovacuum_enabled = off)")
+        query("alter table large alter data set storage plain")
         query(f"insert into large select pg_read_binary_file('/dev/urandom', 0, {row_size}) "
               f"from generate_series(1, {LARGE_SIZE // row_size})")
         checksum = "select sum(hash_record(large)) from large"
