@@ -13,7 +13,7 @@ enum exit_code {
 };
 
 /* For the result R of a command that may find its bucket held. */
-static inline enum exit_code exit_code_of(int r)
+static inline int exit_code_of(int r)
 {
 	if (r >= 0)
 		return EXIT_CODE_DONE;

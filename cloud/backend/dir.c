@@ -494,7 +494,9 @@ static int dir_delete_all(struct block_store *base, const char *const *keys, siz
 
 static int dir_delete(struct block_store *base, const char *key, struct reterr *err)
 {
-	return dir_delete_all(base, &key, 1, err);
+	const char *const keys[] = {key};
+
+	return dir_delete_all(base, keys, 1, err);
 }
 
 /* ---- Open ---- */
