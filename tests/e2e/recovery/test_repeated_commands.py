@@ -80,7 +80,8 @@ def test_an_unfinished_store_does_not_open_and_only_its_own_files_are_deleted(tm
     write(tmp_path / "secret", b"a long passphrase", mode=0o600)
     store, key = tmp_path / "store", tmp_path / "key"
     args = ["init", store, "--cloud", f"file://{tmp_path}/bucket", "--key-file", tmp_path / "secret", "--key-path", key]
-    list(traced(tmp_path, args, "-P", ".protofs-unfinished", "-e", "inject=unlinkat:signal=KILL"))
+    # That of the marker. Only root could select it by its path, since a process with a key is not dumpable.
+    kill_at(tmp_path, args, "unlinkat", 1)
     first = read(key)
     refused("put", store, "-", input="", says=["repeat `protofs init`"])
     for name in "notes", "segments/data":
