@@ -9,7 +9,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from lib import PATIENCE, PROTOFS, check_eq, check_in, check_output, die_with_parent, fail, next_number, wait_for
+from lib import PATIENCE, PROTOFS, check_eq, check_in, check_output, fail, next_number, wait_for
 from s3_lib import clean_environment
 
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # our children only exec
@@ -18,6 +18,8 @@ import grpc  # noqa: E402
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory  # noqa: E402
 
 PROTOFS_CSI = str(Path(PROTOFS).with_name("protofs-csi"))
+# A preexec_fn would replace vfork() by fork(), whose handler in grpcio 1.51 can hang despite that variable.
+DIE_WITH_PARENT = ("/usr/bin/setpriv", "--pdeathsig", "TERM")
 Field = descriptor_pb2.FieldDescriptorProto
 
 SERVICES = {
@@ -151,7 +153,7 @@ class Driver:
     def start(self):
         with self.log_path.open("a") as log:
             starts = self.log().count("listening on")
-            self.process = subprocess.Popen(self.command, env=self.env, stdout=log, stderr=log, preexec_fn=die_with_parent)
+            self.process = subprocess.Popen([*DIE_WITH_PARENT, *self.command], env=self.env, stdout=log, stderr=log)
         wait_for(lambda: self.log().count("listening on") > starts or self.process.poll() is not None, "the driver to listen")
         if self.process.poll() is not None:
             fail(f"the driver has exited: {self.log()}")
