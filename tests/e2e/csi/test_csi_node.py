@@ -11,7 +11,7 @@ import pytest
 
 from etcd_server import make_certificate
 from kubelet import Cluster, Pod, Volume
-from lib import Daemon, check_errno, detach, is_mounted, mounted_below, pause, protofs, read, run, wait_for, write
+from lib import check_errno, detach, is_mounted, mounted_below, pause, protofs, read, run, wait_for, write
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
@@ -176,9 +176,11 @@ def test_a_local_volume_leaves_a_dead_node_only_with_consent(cluster):
     kept = re.search("only in '(.*)'", cluster.event("VolumeStoreKept"))[1]
     old.unpublish()
     os.mkdir(rescue := f"{cluster.base}/rescue")
-    daemon = Daemon(kept, rescue, ["ro"])
-    assert read(f"{rescue}/data/unsent") == b"synced"
-    daemon.kill9()
+    protofs("mount", kept, rescue, "-o", "ro")  # Daemon would fork(): see csi_lib.py
+    try:
+        assert read(f"{rescue}/data/unsent") == b"synced"
+    finally:
+        protofs("umount", rescue, "--shared")
 
 
 def test_a_cloud_volume_moves_once_its_pod_is_deleted(cluster):
