@@ -16,6 +16,7 @@
 #include "base/hex.h"
 #include "base/layout.h"
 #include "base/lock.h"
+#include "cloud/backend/crypto_error.h"
 #include "cluster/transport/address.h"
 #include "cluster/transport/identity.h"
 
@@ -55,8 +56,11 @@ static int hash_secret(const uint8_t secret[static JOIN_SECRET_SIZE], const stru
 
 	memcpy(both, secret, JOIN_SECRET_SIZE);
 	memcpy(both + JOIN_SECRET_SIZE, salt->bytes, sizeof(salt->bytes));
-	if (!SHA256(both, sizeof(both), sum))
-		return reterr_set(err, -ENOMEM, "out of memory");
+	if (!SHA256(both, sizeof(both), sum)) {
+		const int code = crypto_error();
+		return reterr_set(err, code, "cannot hash the join token: %s",
+				  crypto_strerror(code));
+	}
 	memcpy(ret, sum, JOIN_SECRET_SIZE);
 	return 0;
 }
