@@ -1,8 +1,11 @@
-/* What background work needs to know about the durability barrier (engine_set_keeper). */
+/* What other modules need to know about the durability barrier (engine_set_keeper). */
 #ifndef PROTOFS_ENGINE_BARRIER_H
 #define PROTOFS_ENGINE_BARRIER_H
 
 #include "engine/engine.h"
+
+/* Whether commits wait for more than the local disk. */
+bool engine_has_barrier(struct engine *e);
 
 /* The size of the bucket's blocks if commits wait for the upload, else 0. */
 uint64_t engine_barrier_block_size(struct engine *e);

@@ -125,6 +125,19 @@ int dispatch_sync(struct fs_request *request)
 	return change_commit(request, NULL, 0);
 }
 
+int dispatch_commit_always(struct fs_request *request, uint64_t id)
+{
+	const uint64_t inode = node_kind(id) == NODE_TREE ? node_tree_inode(id) : TREE_TOP;
+
+	request_block_unrepeatable(request);
+	const struct remote_caller caller = request_caller(request);
+	const uint64_t start_us = meter_now_us();
+	int r = tree_sync(fs_state(request->fs, FS_MODULE_TREE), inode, &caller, &request->err);
+	meter_fsync(request, start_us);
+	request->uncommitted = r < 0;
+	return r;
+}
+
 int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 {
 	struct fs *fs = request->fs;
@@ -137,14 +150,7 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 	    !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)) ||
 	    bulk_has(&fs->bulk, request->pid, request->uid))
 		return r;
-	request_block_unrepeatable(request);
-	const struct remote_caller caller = request_caller(request);
-	const uint64_t start_us = meter_now_us();
-	r = tree_sync(fs_state(fs, FS_MODULE_TREE), in_tree ? node_tree_inode(id) : TREE_TOP,
-		      &caller, &request->err);
-	meter_fsync(request, start_us);
-	request->uncommitted = r < 0;
-	return r;
+	return dispatch_commit_always(request, id);
 }
 
 void dispatch_refresh_node(const struct fs_request *request, uint64_t id)

@@ -57,6 +57,8 @@ MUST_CHECK int dispatch_sync(struct fs_request *request);
  * sync, it commits the change. Returns the result to reply with.
  */
 MUST_CHECK int dispatch_commit(struct fs_request *request, uint64_t id, int r);
+/* Commits a successful change of the tree, whatever the mount options. */
+MUST_CHECK int dispatch_commit_always(struct fs_request *request, uint64_t id);
 
 /* dispatch_dir.c */
 void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);

@@ -3,7 +3,9 @@
 #include <fcntl.h>
 #include <string.h>
 
+#include "engine/barrier.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/core/reply/database_file.h"
 #include "fs/core/reply/listing.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/readdir_cache.h"
@@ -13,6 +15,7 @@
 #include "fs/posix/view_snap.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
+#include "tree/tree.h"
 
 /* The parent of a directory that a view synthesizes, or 0 if no listing shows that directory. */
 static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
@@ -317,6 +320,39 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 	reply_made(&request, r, parent, name, &entry);
 }
 
+/*
+ * SQLite commits by removing its journal. By default it does not sync that. With synchronous=EXTRA
+ * it does, but also reports success if it cannot open the directory, as when the daemon has died.
+ * At durability=local, a flush for each commit is left to the option dirsync.
+ */
+static bool must_commit_unlink(const struct fs_request *request, const char *name)
+{
+	uint64_t directory;
+
+	if (request->id == NODE_TOP)
+		directory = TREE_TOP;
+	else if (request->id == NODE_SPACE)
+		directory = TREE_SPACE;
+	else if (node_kind(request->id) == NODE_TREE)
+		directory = node_tree_inode(request->id);
+	else
+		return false;
+	return engine_has_barrier(request->engine) &&
+	       database_commits_by_unlink(fs_state(request->fs, FS_MODULE_TREE), directory, name);
+}
+
+MUST_CHECK static int unlink_name(struct fs_request *request, const struct view *view,
+				  const char *name)
+{
+	const uint64_t parent = request->id;
+	const bool must_commit = must_commit_unlink(request, name);
+
+	/* If the caller was killed during that read, NAME may be another file's by now. */
+	int r = request_interrupted(request) ? -EINTR : view->unlink(request, name);
+	return r == 0 && must_commit ? dispatch_commit_always(request, parent)
+				     : dispatch_commit(request, parent, r);
+}
+
 void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	struct fs_request request;
@@ -326,8 +362,8 @@ void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 	int r = change_begin(&request, view, view->unlink != NULL, "removing");
 	if (r == 0)
-		r = view->unlink(&request, name);
-	reply_error(&request, dispatch_commit(&request, parent, r));
+		r = unlink_name(&request, view, name);
+	reply_error(&request, r);
 	dispatch_refresh_name(&request, parent, name);
 }
 

@@ -127,6 +127,11 @@ void engine_set_keeper(struct engine *e, struct remote_keeper *keeper)
 	atomic_store(&e->keeper_cursor, 0);
 }
 
+bool engine_has_barrier(struct engine *e)
+{
+	return atomic_load(&e->keeper) != NULL;
+}
+
 uint64_t engine_barrier_block_size(struct engine *e)
 {
 	const struct remote_keeper *keeper = atomic_load(&e->keeper);

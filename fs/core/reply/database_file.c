@@ -28,6 +28,42 @@ enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags
 	return in_place && attr.size >= DATABASE_SIZE_MIN ? DATABASE_OTHER : DATABASE_NONE;
 }
 
+/* A journal starts with a magic number and a page count, which is -1 if SQLite does not sync. */
+static bool is_synced_journal(struct tree *tree, uint64_t directory, const char *name)
+{
+	enum { MAGIC_SIZE = 8 };
+	static const uint8_t unsynced[] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1,
+					   0x63, 0xd7, 0xff, 0xff, 0xff, 0xff};
+	uint8_t head[sizeof(unsynced)];
+	struct tree_attr attr;
+	size_t size = 0;
+
+	int r = tree_lookup(tree, directory, name, &attr);
+	if (r == -ENOENT || (r == 0 && !S_ISREG(attr.mode)))
+		return false;
+	if (r == 0)
+		r = tree_read(tree, attr.inode, head, sizeof(head), 0, &size);
+	return r < 0 || (size == sizeof(head) && memcmp(head, unsynced, MAGIC_SIZE) == 0 &&
+			 memcmp(head, unsynced, size) != 0);
+}
+
+/* A super-journal has no magic number. Its name ends in "-mj" and nine hexadecimal digits. */
+static bool is_super_journal(const char *suffix)
+{
+	return strncmp(suffix, "-mj", 3) == 0 && strlen(suffix + 3) == 9 &&
+	       strspn(suffix + 3, "0123456789ABCDEF") == 9;
+}
+
+bool database_commits_by_unlink(struct tree *tree, uint64_t directory, const char *name)
+{
+	const char *suffix = strrchr(name, '-');
+
+	if (!suffix)
+		return false;
+	return strcmp(suffix, "-journal") == 0 ? is_synced_journal(tree, directory, name)
+					       : is_super_journal(suffix);
+}
+
 struct search {
 	struct tree *tree;
 	database_side_file_fn *fn;

@@ -1,4 +1,4 @@
-/* Heuristics that recognize database files, whose ids are revoked at a failover (revoked.h). */
+/* Heuristics that recognize database files, which need protection from a failover (revoked.h). */
 #ifndef PROTOFS_FS_CORE_REPLY_DATABASE_FILE_H
 #define PROTOFS_FS_CORE_REPLY_DATABASE_FILE_H
 
@@ -20,5 +20,12 @@ enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags
  */
 typedef int database_side_file_fn(void *arg, uint64_t inode, bool is_wal_index);
 MUST_CHECK int database_side_files(struct tree *tree, database_side_file_fn *fn, void *arg);
+
+/*
+ * Whether SQLite commits a synced transaction by removing NAME from DIRECTORY. That holds for a
+ * rollback journal, unless synchronous=OFF, and for the super-journal of several databases. To be
+ * safe, an unreadable *-journal counts too.
+ */
+bool database_commits_by_unlink(struct tree *tree, uint64_t directory, const char *name);
 
 #endif

@@ -167,11 +167,6 @@ def test_commits_survive_each_change_of_the_leader():
                 change()
                 new = cluster.leader()
             for database in databases:
-                if change is changes[-1] and (database.journal, database.synchronous) == DEFAULT:
-                    with Program(new / database.name) as program:
-                        lost = database.committed - set(program.do("select number from a"))
-                    check(len(lost) <= 1, f"more than the last commit is lost: {lost}")
-                    database.committed -= lost
                 database.check(new / database.name)
             if change is changes[-2]:
                 first.start()
@@ -221,10 +216,12 @@ def test_a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
     with Cluster(3, "flush_interval=60s", network=True) as cluster, contextlib.ExitStack() as stack:
         old, others, database = cluster.leader(), cluster.followers(), Database(DEFAULT)
         before = database.create(stack.enter_context(Program(old / database.name)))
-        database.committed.remove(max(database.committed))
+        before.do("pragma synchronous = off")
+        before.do("insert into a values(-1, randomblob(300))")
         cluster.network.isolated = {old}
         new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
         with Program(new / database.name) as program:
+            check_eq(set(program.do("select number from a")), database.committed, "the commits that were synced")
             database.commit(program, 1)
         cluster.network.isolated = set()
         wait_for(lambda: old.role() == "follower", "the old leader follows")

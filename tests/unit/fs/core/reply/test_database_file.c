@@ -168,6 +168,43 @@ START_TEST(names_that_cannot_be_read_are_an_error)
 }
 END_TEST
 
+#define JOURNAL_MAGIC "\xd9\xd5\x05\xf9\x20\xa1\x63\xd7"
+
+static const struct {
+	const char *name, *head;
+	size_t size;
+	bool commits;
+} journals[] = {
+	{"my-app.db-journal", JOURNAL_MAGIC, 512, true},
+	{"unsynced-journal", JOURNAL_MAGIC "\xff\xff\xff\xff", 512, false},
+	{"rolled-back-journal", "", 512, false},
+	{"short-journal", JOURNAL_MAGIC, 11, false},
+	{"db-journal.old", JOURNAL_MAGIC, 512, false},
+	{"journal", JOURNAL_MAGIC, 512, false},
+	{"db-mj01ABEF9C3", "/db-journal", 12, true},
+	{"db-mj01ABEF9C3.old", "/db-journal", 12, false},
+	{"camera-mjpeg.video", "", 512, false},
+};
+
+START_TEST(name_and_header_tell_a_synced_journal)
+{
+	make_file(journals[_i].name, journals[_i].head, journals[_i].size);
+	ck_assert(database_commits_by_unlink(tree, TREE_TOP, journals[_i].name) ==
+		  journals[_i].commits);
+}
+END_TEST
+
+START_TEST(an_unreadable_journal_counts_as_synced)
+{
+	make_file("db-journal", "text", 1 << 20);
+	make("pipe-journal", S_IFIFO);
+	ck_assert(!database_commits_by_unlink(tree, TREE_TOP, "pipe-journal"));
+	ck_assert(!database_commits_by_unlink(tree, TREE_TOP, "missing-journal"));
+	break_disk();
+	ck_assert(database_commits_by_unlink(tree, TREE_TOP, "db-journal"));
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("fs: database_file");
@@ -179,6 +216,8 @@ int main(void)
 	tcase_add_test(tcase, an_unreadable_file_counts_as_sqlite);
 	tcase_add_test(tcase, side_files_are_found_by_their_names);
 	tcase_add_test(tcase, names_that_cannot_be_read_are_an_error);
+	tcase_add_loop_test(tcase, name_and_header_tell_a_synced_journal, 0, ARRAY_SIZE(journals));
+	tcase_add_test(tcase, an_unreadable_journal_counts_as_synced);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
