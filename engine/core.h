@@ -298,6 +298,8 @@ MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_sta
 /* The same with one flush, for one or more segments that are not retired. */
 MUST_CHECK int segment_record_all(struct engine_segment *const *segments, size_t count,
 				  enum catalogue_state state, struct reterr *err);
+/* Segment locked, APPENDING free: records its durable length, best effort. Drops the lock. */
+void segment_record_durable(struct engine_segment *segment);
 
 /* Runs STEP as the owner of SEALING. No lock held. -ENOENT the segment was removed. */
 MUST_CHECK int segment_with_sealing(struct engine_segment *segment, int (*step)(void *arg),

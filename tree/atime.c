@@ -133,7 +133,7 @@ MUST_CHECK static int prepare_log(struct tree *tree, bool urgent)
 		return -EAGAIN;
 	mutex_lock(&tree->log->lock);
 	if (may_be_uploaded(tree)) {
-		r = urgent ? log_commit_local(tree->log) : -EAGAIN;
+		r = urgent ? log_prepare_rotation(tree->log) : -EAGAIN;
 		if (r == 0)
 			r = log_rotate(tree->log);
 	}

@@ -313,6 +313,8 @@ static void gc_if_due(struct flusher *flusher)
 	if (r < 0 || engine_check_writable(gc->engine, NULL) < 0 ||
 	    clock_now_ms() < flusher->resume_ms)
 		return;
+	if (flusher->idle == 0 && !free_space_is_exhausted(gc))
+		(void)!log_rotate_early(gc->log); /* after a failure, a transaction rotates it */
 	if (gc_is_due(gc))
 		(void)!gc_run(gc, false); /* after a failure, the last case retries */
 	/* On a full disk, deleted files must free their space even if no further write arrives. */

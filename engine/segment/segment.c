@@ -7,7 +7,7 @@
 
 static struct catalogue_record record_of(struct engine_segment *segment, enum catalogue_state state)
 {
-	segment_lock(segment);
+	segment_assert_locked(segment);
 	struct part *last = segment->part_count ? segment->parts[segment->part_count - 1] : NULL;
 	/* Without an open part an OPEN record announces the next one. */
 	bool announced = state == CATALOGUE_OPEN && !segment->wal;
@@ -33,7 +33,6 @@ static struct catalogue_record record_of(struct engine_segment *segment, enum ca
 								: segment->frames_end,
 	};
 	record.length = state == CATALOGUE_OPEN ? record.part_start : segment->durable;
-	segment_unlock(segment);
 	return record;
 }
 
@@ -45,8 +44,12 @@ int segment_record_all(struct engine_segment *const *segments, size_t count,
 	invariant(count > 0);
 	if (!records)
 		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
-	for (size_t i = 0; i < count; i++)
+	for (size_t i = 0; i < count; i++) {
+		segment_lock(segments[i]);
+		segment_await(segments[i], SEGMENT_RECORDING);
 		records[i] = record_of(segments[i], state);
+		segment_unlock(segments[i]);
+	}
 	int r = catalogue_put_all(segment_engine(segments[0])->catalogue, records, count, err);
 	if (records != &one)
 		free(records);
@@ -64,6 +67,19 @@ int segment_record(struct engine_segment *segment, enum catalogue_state state, s
 	if (atomic_load(&segment->retired) && state != CATALOGUE_FORGOTTEN)
 		return 0;
 	return segment_record_all(&segment, 1, state, err);
+}
+
+void segment_record_durable(struct engine_segment *segment)
+{
+	invariant(!segment_claimed(segment, SEGMENT_APPENDING | SEGMENT_RECORDING));
+	if (atomic_load(&segment->retired))
+		return;
+	const struct catalogue_record record = record_of(segment, CATALOGUE_OPEN);
+	segment_take(segment, SEGMENT_RECORDING);
+	segment_unlock(segment);
+	(void)!catalogue_put(segment_engine(segment)->catalogue, &record, NULL);
+	segment_lock(segment);
+	segment_release(segment, SEGMENT_RECORDING);
 }
 
 uint64_t engine_segments_changed_ns(const struct engine *e)

@@ -52,6 +52,7 @@
  *   SEALING     seal ended parts and evict sealed ones
  *   IMPORTING   import the segment, which does not become SEALED until it is complete
  *   RESTORING   append bytes that this disk had lost, exempt from disk_max
+ *   RECORDING   write a catalogue record while appends go on. Later records wait for it
  *
  * Removal holds APPENDING, COMMITTING and SEALING until the files are gone. Claims on several
  * segments are taken in order of segment number.
@@ -100,6 +101,7 @@ enum segment_claim {
 	SEGMENT_SEALING = 8,
 	SEGMENT_IMPORTING = 16,
 	SEGMENT_RESTORING = 32,
+	SEGMENT_RECORDING = 64,
 };
 
 /*

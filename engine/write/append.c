@@ -9,6 +9,7 @@
 
 #include "engine/core.h"
 #include "engine/part/class.h"
+#include "engine/prepare.h"
 #include "engine/resident.h"
 
 /* ---- Starting and ending parts --------------------------------------------------------------- */
@@ -661,6 +662,24 @@ int engine_segment_atom(struct engine *e, struct engine_segment *segment, uint8_
 	if (r == 0)
 		wake_after(e, ENGINE_FRAME_HEADER_SIZE + size, wanted);
 	return r;
+}
+
+int engine_segment_prepare(struct engine *e, struct engine_segment *segment)
+{
+	int r = engine_check_writable(e, NULL);
+	if (r < 0)
+		return r;
+	segment_lock(segment);
+	await_end(segment);
+	if (segment->state == SEGMENT_NEW) {
+		segment_take(segment, SEGMENT_APPENDING);
+		segment_unlock(segment);
+		r = begin_part(segment, NULL);
+		segment_lock(segment);
+		segment_release(segment, SEGMENT_APPENDING);
+	}
+	segment_unlock(segment);
+	return r == -ENOSPC ? 0 : r;
 }
 
 void engine_segment_end(struct engine *e, struct engine_segment *segment)

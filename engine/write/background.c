@@ -263,12 +263,7 @@ static void record_durable(struct engine_segment *segment, uint64_t now_ms)
 	segment_lock(segment);
 	if (record_is_due(segment, now_ms) && !segment_claimed(segment, SEGMENT_APPENDING)) {
 		segment->wal->recorded = segment->wal->durable;
-		/* The next part's record comes after this one. */
-		segment_take(segment, SEGMENT_APPENDING);
-		segment_unlock(segment);
-		(void)!segment_record(segment, CATALOGUE_OPEN, NULL);
-		segment_lock(segment);
-		segment_release(segment, SEGMENT_APPENDING);
+		segment_record_durable(segment);
 	}
 	segment_unlock(segment);
 }

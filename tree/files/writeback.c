@@ -393,8 +393,11 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 	if (!file)
 		return 1;
 	waiting_wrlock(&file->lock);
-	if (background && file->staged_pages >= COMMIT_FIRST_PAGES)
+	if (background && file->staged_pages >= COMMIT_FIRST_PAGES) {
+		rwlock_unlock(&file->lock); /* no request for the file waits for this flush */
 		data_commit_local(files->log);
+		waiting_wrlock(&file->lock);
+	}
 	int r = writeback_file(files, file);
 	rwlock_unlock(&file->lock);
 	if (r < 0)

@@ -4,7 +4,7 @@
  *  1. Freeze the memtable. The end of its last transaction will be the new replay point.
  *  2. Compact it with each of the newest runs that is no larger than the inputs so far.
  *  3. Once the run and its data are durable, rotate the log twice. Two headers then name the
- *     new run set, so that one of them may be corrupted.
+ *     new run set, so that one of them may be corrupted. Transactions may come between them.
  *  4. Once they are durable, remove dead segments. Live are the runs, the log after the replay
  *     point, and every segment into which either points.
  *
@@ -130,7 +130,8 @@ MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
 
 /*
  * Under log.lock. The segment of the replay point stays resident, because a mount reads its header.
- * Starts a new one if the last may be remote, or large for the disk_max of any member.
+ * Starts a new one if the last may be remote, or large for the disk_max of any member, and
+ * releases the lock meanwhile.
  */
 MUST_CHECK static int leave_log_segment(struct collector *gc)
 {
@@ -140,7 +141,7 @@ MUST_CHECK static int leave_log_segment(struct collector *gc)
 	if (atomic_load(&gc->locality) == METADATA_LOCAL &&
 	    !(may_evict && atomic_load(&gc->log->replay_size) > LARGE))
 		return 0;
-	int r = log_commit_local(gc->log);
+	int r = log_prepare_rotation(gc->log);
 	return r < 0 ? r : log_rotate(gc->log);
 }
 
@@ -159,9 +160,6 @@ MUST_CHECK static int begin(struct collector *gc)
 	/* A damaged tree comes here only from tree_accept_loss(). */
 	bool has_log = gc->log->segment || !uuid_is_zero(&gc->log->previous) ||
 		       log_is_damaged(gc->log);
-	/* No crash may leave a run without any log: a mount takes that for damage. */
-	if (r == 0 && gc->index->run_set->count == 0)
-		r = log_commit_local(gc->log);
 	if (r == 0 && has_log && !log_is_damaged(gc->log))
 		r = leave_log_segment(gc);
 	if (r == 0 && has_log)
@@ -330,14 +328,14 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 	if (r < 0)
 		return r;
 	mutex_lock(&gc->log->lock);
-	r = log_commit_local(gc->log);
+	r = log_prepare_rotation(gc->log);
 	if (r == 0) {
 		frozen = index_install(gc->index, &set);
 		gc->log->replay = gc->frozen_at;
 		r = log_rotate(gc->log);
 	}
 	/* A disk too full for the second header must still get its space back. */
-	int second = r == 0 ? log_commit_local(gc->log) : 0;
+	int second = r == 0 ? log_prepare_rotation(gc->log) : 0;
 	if (r == 0 && second == 0)
 		second = log_rotate(gc->log);
 	mutex_unlock(&gc->log->lock);
@@ -428,7 +426,7 @@ static bool is_live(const struct collector *gc, const struct engine_segment_info
 		return true;
 	if (!known)
 		return false;
-	if (known == gc->log->data)
+	if (known == gc->log->data || known == gc->log->data_next)
 		return true;
 	if (atomic_load(&known->staged) > 0)
 		return true;
@@ -494,7 +492,10 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 				.purges = compaction == COMPACT_PURGE,
 				.relocation = relocation,
 				.yields = compaction != COMPACT_SMALL && takes_long(gc, count)};
-	r = engine_require_runs(gc->engine, NULL);
+	/* No crash may leave a run without any log: a mount takes that for damage. */
+	r = gc->index->run_set->count == 0 ? log_flush(gc->log) : 0;
+	if (r == 0)
+		r = engine_require_runs(gc->engine, NULL);
 	if (r == 0)
 		r = compact(gc, &job, &run);
 	struct run_set *old = run_set_get(gc->index->run_set);

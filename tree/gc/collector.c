@@ -182,8 +182,11 @@ MUST_CHECK static int empty_victims(struct collector *gc)
 MUST_CHECK static int end_open_victim(struct collector *gc, const struct plan *plan)
 {
 	for (size_t i = 0; i < plan->count; i++) {
-		if (plan->victims[i].open)
-			return data_segment_end(gc->log);
+		if (!plan->victims[i].open)
+			continue;
+		if (!free_space_is_exhausted(gc))
+			data_prepare_next(gc->log);
+		return data_segment_end(gc->log);
 	}
 	return 0;
 }
@@ -364,6 +367,7 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	if (r == 0) {
 		atomic_store(&gc->counted, plan.census.live);
 		r = reclaim(gc, goal, &plan, compacts);
+		data_drop_next(gc->log);
 		gc->forgone = r == 0 ? gain_left(goal, &plan) : 0;
 	}
 	if (gc_is_interrupted(gc)) /* the next mount must try again */

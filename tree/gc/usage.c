@@ -199,13 +199,13 @@ int usage_save(struct collector *gc)
 	if (!gc_is_large(gc) || !checkpoint_is_ours(gc))
 		return 0;
 	mutex_lock(&gc->log->lock);
-	if (!gc->log->segment || !checkpoint_has_changes(gc)) {
-		r = log_commit_local(gc->log);
+	const bool rotates = !gc->log->segment || !checkpoint_has_changes(gc);
+	if (rotates) {
+		r = log_prepare_rotation(gc->log);
 		r = r < 0 ? r : log_rotate(gc->log);
-		r = r < 0 ? r : log_commit_local(gc->log);
 	}
 	mutex_unlock(&gc->log->lock);
-	return r;
+	return r == 0 && rotates ? log_flush(gc->log) : r;
 }
 
 int usage_update(struct collector *gc, struct census *ret)

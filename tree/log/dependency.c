@@ -96,7 +96,7 @@ int dependency_drop_held_back(struct tree_log *log)
 	if (!log->read_only && log->is_held_back) {
 		r = log->segment ? 0 : log_rotate(log);
 		if (r == 0)
-			r = log_commit_local(log);
+			r = log_commit_locked(log);
 		log->is_held_back = r < 0;
 	}
 	mutex_unlock(&log->lock);

@@ -10,6 +10,7 @@
 
 #include "base/invariant.h"
 #include "base/waiting.h"
+#include "engine/prepare.h"
 #include "tree/log/log.h"
 
 int log_new(struct engine *e, const struct tree_options *options, struct tree_log **ret)
@@ -104,18 +105,26 @@ static struct totals totals_to_log(const struct tree_log *log, const struct tran
 	return totals;
 }
 
+/* Under log.lock. Every segment passes through log.next, so their UUIDs ascend along the chain. */
+MUST_CHECK static int name_next(struct tree_log *log)
+{
+	if (log->next)
+		return 0;
+	int r = engine_require_tree(log->engine, NULL);
+	return r < 0 ? r : segment_begin(log->index, ENGINE_CLASS_TREE_LOG, &log->next);
+}
+
 /* Starts a segment. Requires log.lock, which also keeps the run set stable. */
 MUST_CHECK static int log_begin(struct tree_log *log)
 {
 	uint8_t bytes[LOG_HEADER_SIZE_MAX];
-	struct tree_segment *segment;
 	uint64_t offset;
 
-	int r = engine_require_tree(log->engine, NULL);
-	if (r >= 0)
-		r = segment_begin(log->index, ENGINE_CLASS_TREE_LOG, &segment);
+	int r = name_next(log);
 	if (r < 0)
 		return r;
+	struct tree_segment *segment = log->next;
+	log->next = NULL;
 	struct log_header header = {
 		.tree = log->uuid,
 		.previous = log->previous,
@@ -221,7 +230,7 @@ int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *re
 	mutex_assert_held(&log->lock);
 	int r = log_append_adopted(log);
 	/* The log holds file data, so the collector must be able to empty its segments too. */
-	if (r == 0 && log->segment && log->end > log->end_max && log_commit_local(log) == 0)
+	if (r == 0 && log->segment && log->end > log->end_max && log_commit_locked(log) == 0)
 		r = log_rotate(log);
 	return r < 0 ? r : append(log, txn, ret);
 }
@@ -261,14 +270,24 @@ static size_t open_positions(const struct tree_log *log, uint64_t data_length,
 	return count;
 }
 
-int log_commit_local(struct tree_log *log)
+int log_commit_locked(struct tree_log *log)
 {
 	struct engine_position positions[OPEN_SEGMENTS_MAX];
 
 	int r = log_append_adopted(log);
 	if (r < 0)
 		return r;
-	const size_t count = open_positions(log, UINT64_MAX, positions);
+	const size_t count = open_positions(log, log->data_referenced, positions);
+	return count ? engine_commit_here(log->engine, positions, count, NULL) : 0;
+}
+
+int log_flush(struct tree_log *log)
+{
+	struct engine_position positions[OPEN_SEGMENTS_MAX];
+
+	waiting_lock(&log->lock);
+	const size_t count = open_positions(log, log->data_referenced, positions);
+	mutex_unlock(&log->lock);
 	return count ? engine_commit_here(log->engine, positions, count, NULL) : 0;
 }
 
@@ -341,6 +360,28 @@ bool log_is_replayed(const struct tree_log *log, enum engine_class class, const 
 	       memcmp(uuid, &log->replay.segment, sizeof(*uuid)) >= 0;
 }
 
+int log_prepare_rotation(struct tree_log *log)
+{
+	mutex_assert_held(&log->lock);
+	int r = name_next(log);
+	if (r < 0)
+		return r;
+	struct engine_segment *next = log->next->engine;
+	mutex_unlock(&log->lock);
+	r = engine_segment_prepare(log->engine, next);
+	if (r == 0)
+		r = log_flush(log);
+	waiting_lock(&log->lock);
+	if (r == 0)
+		r = log_commit_locked(log);
+	/* Not kept: a recovery point that has a header must have the runs too, so they come first. */
+	if (r < 0 && log->next) {
+		engine_segment_end(log->engine, log->next->engine);
+		log->next = NULL;
+	}
+	return r;
+}
+
 int log_rotate(struct tree_log *log)
 {
 	if (log->segment) {
@@ -351,4 +392,19 @@ int log_rotate(struct tree_log *log)
 		log->segment = NULL;
 	}
 	return log_begin(log);
+}
+
+int log_rotate_early(struct tree_log *log)
+{
+	enum { SIZE_MIN = 8 << 20 }; /* smaller segments fill up between two calls */
+	int r = 0;
+
+	mutex_lock(&log->lock);
+	if (log->segment && log->end > SIZE_MIN && log->end > log->end_max / 4 * 3) {
+		r = log_prepare_rotation(log);
+		if (r == 0)
+			r = log_rotate(log);
+	}
+	mutex_unlock(&log->lock);
+	return r;
 }

@@ -51,6 +51,7 @@ struct tree_log {
 	uint64_t seq;      /* sequence number of the last transaction */
 	uint64_t inode_last;
 	struct tree_segment *segment; /* the open log segment; NULL until one is needed */
+	struct tree_segment *next;    /* its successor, only during a rotation */
 	uint64_t end;                 /* of its last transaction */
 	uint64_t end_max;             /* the log is rotated beyond this */
 	struct uuid previous;         /* the preceding log segment */
@@ -65,9 +66,10 @@ struct tree_log {
 	struct engine_position atoms; /* the newest dependency, or zero */
 	bool is_held_back; /* replay has stopped at a dependency, and no durable header says so */
 
-	struct mutex data_lock;    /* serializes appends to DATA */
-	struct tree_segment *data; /* the open data segment; changed under both locks */
-	uint64_t data_max;         /* its size limit */
+	struct mutex data_lock;         /* serializes appends to DATA */
+	struct tree_segment *data;      /* the open data segment; changed under both locks */
+	struct tree_segment *data_next; /* its empty successor, or NULL; changed likewise */
+	uint64_t data_max;              /* its size limit */
 };
 
 static inline bool log_is_damaged(const struct tree_log *log)
@@ -144,15 +146,24 @@ void log_account(struct tree_log *log, uint64_t size, const uint8_t *header);
  */
 MUST_CHECK int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
 			  struct reterr *err);
+/* No lock held: makes the log and the data to which it points durable on the local disk. */
+MUST_CHECK int log_flush(struct tree_log *log);
+/* No lock held: rotates a log whose segment is nearly full, before a transaction has to. */
+MUST_CHECK int log_rotate_early(struct tree_log *log);
 
 /* The rest of this section requires log.lock. RET is the offset of the appended frame. */
 MUST_CHECK int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret);
 /* Appends a frame that is not a transaction. */
 MUST_CHECK int log_append_frame(struct tree_log *log, uint8_t format, const struct iovec *payload);
 MUST_CHECK int log_append_adopted(struct tree_log *log);
-/* Makes the log and all data durable on the local disk. */
-MUST_CHECK int log_commit_local(struct tree_log *log);
-/* After a commit: starts a log segment whose header records log.replay and the current runs. */
+/* As log_flush(), but all changes wait for it. Not for background work. */
+MUST_CHECK int log_commit_locked(struct tree_log *log);
+/*
+ * Releases log.lock to create the next segment and to flush the log. Then commits, under the lock,
+ * only what was logged meanwhile. After a success, log_rotate() needs no flush.
+ */
+MUST_CHECK int log_prepare_rotation(struct tree_log *log);
+/* Starts a segment whose header has log.replay and the current runs. The log must be durable. */
 MUST_CHECK int log_rotate(struct tree_log *log);
 /* Segment NUMBER is complete and locally durable. The next log_commit() includes it. */
 void log_note_ended(struct tree_log *log, uint32_t number);
@@ -194,6 +205,10 @@ void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages);
 void data_commit_local(struct tree_log *log);
 /* Ends the open data segment. Flushes it first, because an fsync flushes only the open one. */
 MUST_CHECK int data_segment_end(struct tree_log *log);
+/* Under gc.lock: creates the next data segment, so that no writer waits for that. Best effort. */
+void data_prepare_next(struct tree_log *log);
+/* Under gc.lock: removes that segment if it is still unused. */
+void data_drop_next(struct tree_log *log);
 
 /* ---- Dependencies on atoms (dependency.c) ---------------------------------------------------- */
 
