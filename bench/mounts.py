@@ -161,11 +161,22 @@ def disk_mib(pid: int) -> tuple[float, float]:
 
 @contextlib.contextmanager
 def stopped(*pids: int) -> Iterator[None]:
+    def send(pid: int, number: signal.Signals) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+
     with contextlib.ExitStack() as undo:
         for pid in pids:
-            undo.callback(os.kill, pid, signal.SIGCONT)
-            os.kill(pid, signal.SIGSTOP)
+            undo.callback(send, pid, signal.SIGCONT)
+            send(pid, signal.SIGSTOP)
         yield
+
+
+def children(pid: int) -> Iterator[int]:
+    for name in filter(str.isdecimal, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if f"\nPPid:\t{pid}\n".encode() in Path("/proc", name, "status").read_bytes():
+                yield int(name)
 
 
 def pin(pid):

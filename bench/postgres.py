@@ -53,6 +53,7 @@ class Interval:
 class Server:
     programs: Path
     home: Path  # private, and holds the server's socket; it has no TCP port
+    pid: int | None = None  # once it runs
 
     def process_options(self) -> dict[str, Any]:
         options = {"cwd": self.home, "env": {"PATH": os.defpath, "PGHOST": str(self.home), "PGUSER": "bench", "PGDATABASE": "postgres"}}
@@ -99,6 +100,19 @@ class Server:
                 if process.returncode == 0:
                     return
                 last, offset = now, offset + len(lines)
+
+    def whole_run(self, seconds: int) -> Interval:
+        (run,) = self.transactions(seconds, 1)
+        if not run.latencies_us:
+            raise BenchError("pgbench logged no transaction")
+        return run
+
+    @contextlib.contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Each child has a process group of its own."""
+        assert self.pid
+        with mounts.stopped(self.pid), mounts.stopped(*mounts.children(self.pid)):
+            yield
 
 
 def whole_lines(path: Path, offset: int) -> bytes:
@@ -159,7 +173,7 @@ def started(directory: Path, tiny: bool) -> Iterator[Server]:
                 if process.poll() is not None:
                     log.seek(0)
                     raise BenchError(f"postgres: exit {process.returncode}: {log.read()[-300:].strip()}")
-                yield server
+                yield Server(programs, home, process.pid)
             finally:
                 process.send_signal(signal.SIGQUIT)  # without a checkpoint; it kills its children after 5 s
                 process.wait(STALL_TIMEOUT_S)

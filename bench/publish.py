@@ -2,8 +2,8 @@
 """
 Writes a run's figures into the manual: docs/speed.svg, docs/soak.svg, and the marked passages of docs/reference/performance.md.
 
-The files are what `./dev bench --json` wrote for one commit on one default ext4: the set files, the group distant, and any
-soak runs. If a row is in several files, the last one counts.
+The files are what `./dev bench --json` wrote for one commit on one default ext4. Only the passages and charts of their groups
+change. If a row is in several files, the last one counts.
 """
 
 import argparse
@@ -22,7 +22,11 @@ from report import mark
 
 Row = dict[str, Any]  # as in the JSON
 # The last row of each group: a group that has it was not cut short.
-REQUIRED = ("tree-read", "fio-randwrite", "pgbench-load", "pgbench-zstd", "amplification-written", "bucket-sqlite-reused", "distant-scan")
+LAST_ROWS = {"tree": "tree-read", "fio": "fio-randwrite", "bucket": "bucket-sqlite-reused", "distant": "distant-scan", "soak": "soak-",
+             "database-commits": "database-overwrite-p99", "database-pgbench": "database-request-getxattr",
+             "pgbench": "pgbench-load", "pgbench-bucket": "pgbench-zstd", "amplification": "amplification-written"}
+CHART_GROUPS = ("tree", "fio", "database-commits", "database-pgbench", "distant")
+SIDES = {"mount": "protofs", "passthrough": "passthrough", "ext4": "ext4"}  # their titles
 
 
 class Unusable(Exception):
@@ -32,6 +36,7 @@ class Unusable(Exception):
 @dataclass
 class Run:
     identity: dict[str, Any] = field(default_factory=dict)  # what all of its files agree on
+    groups: set[str] = field(default_factory=set)
     rows: dict[str, Row] = field(default_factory=dict)
     failures: dict[str, str] = field(default_factory=dict)  # by row or group
 
@@ -45,6 +50,7 @@ class Run:
         if machine["file_system"] != "ext4" or not machine["journal"]:
             raise Unusable("it was not measured on ext4 with a journal; use --ext4, or such a directory as --dir")
         self.identity = identity
+        self.groups.update(found["groups"])
         for group in set(found["groups"]) - {"soak"}:  # one soak run does not make up for another
             self.failures.pop(group, None)
         for row in found["rows"]:
@@ -54,10 +60,11 @@ class Run:
                 self.failures.pop(row["row"], None)
                 self.rows[row["row"]] = row
 
-    def gaps(self) -> dict[str, str]:
-        """A row that failed or is missing must not vanish from the manual unnoticed."""
-        missing = [name for name in REQUIRED if name not in self.rows] + ([] if self.select("soak") else ["soak"])
-        return dict.fromkeys(missing, "is missing") | {name: f"failed: {error}" for name, error in self.failures.items()}
+    def gaps(self, groups: tuple[str, ...]) -> dict[str, str]:
+        """A row that failed or is missing must not vanish from the manual unnoticed. A row's first word is that of its group."""
+        prefixes = tuple(group.partition("-")[0] for group in groups)
+        return ({group: "is missing or incomplete" for group in groups if not self.select(LAST_ROWS[group])} |
+                {name: f"failed: {error}" for name, error in self.failures.items() if name.startswith(prefixes)})
 
     def select(self, *prefixes: str) -> list[Row]:
         return [row for prefix in prefixes for name, row in self.rows.items() if name.startswith(prefix) and name != "tree-beside"]
@@ -72,8 +79,6 @@ def load(paths: list[Path], force: bool) -> Run:
             raise Unusable(f"{path} is not what ./dev bench --json writes ({error!r})") from error
         except Unusable as error:
             raise Unusable(f"{path}: {error}") from error
-    if run.gaps() and not force:
-        raise Unusable("; ".join(f"{name} {why}" for name, why in run.gaps().items()))
     return run
 
 
@@ -84,6 +89,12 @@ def number(value: float) -> str:
 
 def median(row: Row) -> str:
     return mark(row["settled"]) + number(row["value"])
+
+
+def versus(row: Row, side: str) -> Row:
+    """ROW with its ratio to SIDE, which is its baseline or a further side."""
+    other = row["beside"].get(side)
+    return row | {"value": other["speedup"] ** (-1 if row["at_most"] else 1), "settled": other["settled"]} if other else row
 
 
 def milliseconds(row: Row, side: str) -> str:
@@ -97,7 +108,8 @@ def machine_text(run: Run) -> str:
 
 
 def draw_chart(run: Run) -> str:
-    files = {row["what"]: [chart.Bar(0, row["value"], median(row))] for row in run.select("tree", "fio", "pgbench") if not row["at_most"]}
+    local = [versus(row, "ext4") for row in run.select("tree", "fio", "database-overwrite", "database-pgbench", "pgbench")]
+    files = {row["what"]: [chart.Bar(0, row["value"], median(row))] for row in local if not row["at_most"]}
     requests = [row for row in run.select("distant") if "bare" in row["rates"]]
     distant = {row["what"]: [chart.Bar(2, 1 / row["value"], mark(row["settled"]) + milliseconds(row, "cloud"))] for row in requests}
     bare = {row["unit"]: f"a bare {row['unit'][:-1]} takes {milliseconds(row, 'bare')}" for row in reversed(requests)}
@@ -121,11 +133,14 @@ def bold_if(condition: bool, cell: str) -> str:
 
 
 def rows_table(head: list[str], rows: list[Row], cells: Callable[[Row], list[str]]) -> str:
-    """Goals and further sides are for developers, and stay in the run's own report."""
+    """Goals and the sides of --beside are for developers, and stay in the run's own report."""
     return table(["workload", *head], [[row["what"], *cells(row)] for row in rows])
 
 
-def to_ext4(row: Row) -> str:
+def ratio_to(side: str, row: Row) -> str:
+    if side not in row["rates"]:
+        return ""
+    row = versus(row, side)
     value = round(row["value"], 2)
     return bold_if(value > 1 if row["at_most"] else value < 1, median(row))
 
@@ -133,24 +148,45 @@ def to_ext4(row: Row) -> str:
 def files_passage(run: Run) -> str:
     def cells(row: Row) -> list[str]:
         bucket = run.rows.get(f"bucket-{row['row'].removeprefix('tree-')}")
-        return [number(row["rates"]["mount"]) + (" MiB" if row["operation"] == "MiB" else ""), to_ext4(row),
-                "-".join(map(number, row["interval"] or [])), number(row["drained"]), median(bucket) if bucket else ""]
+        return [number(row["rates"]["mount"]) + (" MiB" if row["operation"] == "MiB" else ""), ratio_to("ext4", row),
+                "-".join(map(number, row["interval"] or [])), number(row["drained"]), ratio_to("passthrough", row),
+                median(bucket) if bucket else ""]
 
-    return (rows_table(["per second", "to ext4", "interval", "drained", "bucket"], run.select("tree", "fio"), cells) +
+    return (rows_table(["per second", "to ext4", "interval", "drained", "to passthrough", "bucket"], run.select("tree", "fio"), cells) +
             "\n\n*Interval* is the median's 90 % confidence interval. *Drained* also charges both sides for the writes that they deferred.")
 
 
-def sustained_passage(run: Run) -> str:
-    def absolute(row: Row, rate: float) -> str:
-        return {"pgbench-p99": f"{number(1000 / rate)} ms", "pgbench-load": f"{number(1 / rate)} s"}.get(row["row"], f"{number(rate)} /s")
+def sides_table(rows: list[Row]) -> str:
+    def absolute(name: str, rate: float) -> str:
+        if name.endswith("-p99"):
+            return f"{number(1000 / rate)} ms"
+        return f"{number(1 / rate)} s" if name.endswith("-load") else f"{number(rate)} /s"
 
     def cells(row: Row) -> list[str]:
         if row["unit"] == "ratio":
-            return [*(absolute(row, row["rates"][side]) for side in ("mount", "ext4")), to_ext4(row)]
+            return [*(absolute(row["row"], row["rates"][side]) if side in row["rates"] else "" for side in SIDES),
+                    ratio_to("passthrough", row), ratio_to("ext4", row)]
         rate = f", at {number(row['rates']['bucket'])} /s" if "bucket" in row["rates"] else ""
-        return [f"{median(row)} {row['unit']}{rate}", "", ""]
+        return [f"{median(row)} {row['unit']}{rate}", "", "", "", ""]
 
-    return rows_table(["protofs", "ext4", "ratio"], run.select("pgbench", "amplification"), cells)
+    return rows_table([*SIDES.values(), "to passthrough", "to ext4"], rows, cells)
+
+
+def database_passage(run: Run) -> str:
+    def cells(row: Row, side: str) -> list[str]:
+        found = row["requests"].get(side)
+        return [f"{number(found[0])} us", number(found[1])] if found else ["", "none"]
+
+    requests = run.select("database-request")
+    text = sides_table([row for row in run.select("database") if row not in requests])
+    if not any(row["requests"] for row in requests):
+        return f"{text}\n\nThe latency of requests was {requests[0]['note'] if requests else 'not measured'}."
+    lines = [[row["row"].rpartition("-")[2].upper(), *cells(row, "mount"), *cells(row, "passthrough")] for row in requests]
+    return f"{text}\n\n" + table(["request under pgbench", "protofs", "per transaction", "passthrough", "per transaction"], lines)
+
+
+def sustained_passage(run: Run) -> str:
+    return sides_table(run.select("pgbench", "amplification"))
 
 
 def soak_passage(run: Run) -> str:
@@ -175,13 +211,28 @@ def distant_passage(run: Run) -> str:
     return rows_table(["result", "relative"], run.select("distant"), cells)
 
 
-def run_passage(run: Run) -> str:
-    gaps = f"\n**Failed or not measured:** {', '.join(run.gaps())}." if run.gaps() else ""
-    return (f"{machine_text(run)}.\nAll sides lie on a default ext4{' on a loop device' if run.identity['loop_device'] else ''}. "
-            f"{mark(False)} marks a figure that did not settle: another run may differ by more than a tenth.{gaps}")
+PASSAGES: dict[str, tuple[Callable[[Run], str], tuple[str, ...]]] = {  # and the groups that each needs
+    "files": (files_passage, ("tree", "fio", "bucket")),
+    "database": (database_passage, ("database-commits", "database-pgbench")),
+    "sustained": (sustained_passage, ("pgbench", "pgbench-bucket", "amplification")),
+    "soak": (soak_passage, ("soak",)),
+    "distant": (distant_passage, ("distant",))}
 
 
-PASSAGES = {"run": run_passage, "files": files_passage, "sustained": sustained_passage, "soak": soak_passage, "distant": distant_passage}
+def passages_of(run: Run, force: bool) -> dict[str, str]:
+    """Those of which RUN has a group. Each ends with its version and machine."""
+    found = {}
+    for name, (passage, groups) in PASSAGES.items():
+        if run.groups.isdisjoint(groups):
+            continue
+        gaps = run.gaps(groups)
+        if gaps and not force:
+            raise Unusable(f"the passage {name} needs {', '.join(groups)}: " + "; ".join(f"{gap} {why}" for gap, why in gaps.items()))
+        found[name] = (f"{passage(run)}\n\n{machine_text(run)}; a default ext4{' on a loop device' if run.identity['loop_device'] else ''}."
+                       + (f"\n**Failed or not measured:** {', '.join(gaps)}." if gaps else ""))
+    if not found:
+        raise Unusable(f"nothing to publish; measure some of the groups {', '.join(LAST_ROWS)}")
+    return found
 
 
 def filled(page: Path, passages: dict[str, str]) -> str:
@@ -204,14 +255,20 @@ def main() -> int:
     page = args.into / "docs/reference/performance.md"
     try:
         run = load(args.results, args.force)
-        outputs = {args.into / "docs/speed.svg": draw_chart(run),
-                   args.into / "docs/soak.svg": timeline.draw(run.select("soak"), machine_text(run)),
-                   page: filled(page, {name: passage(run) for name, passage in PASSAGES.items()})}
+        passages = passages_of(run, args.force)
+        outputs = {page: filled(page, passages)}
+        if missing := [group for group in CHART_GROUPS if group not in run.groups]:
+            print(f"docs/speed.svg is unchanged: it also needs {', '.join(missing)}")
+        else:
+            outputs[args.into / "docs/speed.svg"] = draw_chart(run)
+        if "soak" in passages:
+            outputs[args.into / "docs/soak.svg"] = timeline.draw(run.select("soak"), machine_text(run))
         for path, content in outputs.items():
             path.write_text(content, encoding="utf-8")
     except (Unusable, OSError) as error:
         print(f"publish: {error}", file=sys.stderr)
         return 1
+    print(f"Refreshed passages: {', '.join(passages)}")
     return 0
 
 

@@ -44,6 +44,7 @@ class Result:
     drained: float | None = None  # the ratio if each side's time includes the work that it deferred
     series: dict[str, list[tuple[float, float]]] = field(default_factory=dict)  # of a soak run: side -> (second, sample)
     thirds: list[float] = field(default_factory=list)                           # its level in each third of that run
+    requests: dict[str, tuple[float, float]] = field(default_factory=dict)      # side -> (mean microseconds, count a transaction)
 
     @property
     def verdict(self):

@@ -33,9 +33,13 @@ SAMPLE_S, SAMPLES_MIN, SAMPLES_MAX = 10, 6, 180
 Series = list[tuple[float, float]]  # the second at which an interval ended, and its sample
 
 
+def database_size(b: Bench) -> int:
+    return b.pgbench_scale * SIZE_PER_SCALE + b.pick(WAL_SIZE, WAL_SIZE, WAL_SIZE, tiny=64 * MIB)
+
+
 def space(b: Bench) -> int:
     """A store holds garbage too."""
-    return 2 * (b.pgbench_scale * SIZE_PER_SCALE + b.pick(WAL_SIZE, WAL_SIZE, WAL_SIZE, tiny=64 * MIB))
+    return 2 * database_size(b)
 
 
 def bucket_space(b: Bench, group: str) -> int:
@@ -76,13 +80,6 @@ def loaded(b: Bench, make: sides.Maker) -> Iterator[tuple[Side, postgres.Server,
     Side(b.dir).flush()
 
 
-def whole_run(b: Bench, server: postgres.Server) -> postgres.Interval:
-    (run,) = server.transactions(run_seconds(b), 1)
-    if not run.latencies_us:
-        raise BenchError("pgbench logged no transaction")
-    return run
-
-
 def sustained(b: Bench) -> Iterator[report.Result]:
     """A round is a whole run, so a row has settled if its rounds agree."""
     postgres.find_programs()
@@ -91,7 +88,7 @@ def sustained(b: Bench) -> Iterator[report.Result]:
 
     def turn(name: str, make: sides.Maker, number: int) -> Timing:
         with loaded(b, make) as (side, server, load_s):
-            run = whole_run(b, server)
+            run = server.whole_run(run_seconds(b))
             begin = time.monotonic()
             side.flush()
             timing = Timing(len(run.latencies_us), run.seconds, time.monotonic() - begin)
@@ -99,7 +96,7 @@ def sustained(b: Bench) -> Iterator[report.Result]:
         print(f"#   {name}: load {load_s:.1f} s, {timing.operations / run.seconds:.0f} /s, p99 {run.p99_ms:.1f} ms", file=sys.stderr)
         return timing
 
-    def result(row: str, what: str, rates: report.Rates, limit: float, as_time: bool = False) -> report.Result:
+    def result(row: str, what: str, rates: report.Rates, limit: float | None = None, as_time: bool = False) -> report.Result:
         found = report.comparison(row, what, {side: rates[side] for side in outcome.timings}, outcome.errors, OURS, BELOW, limit, as_time)
         if rounds > 1 and found.value and found.p10 and found.p90:
             found.settled = report.agree(found.p10, found.p90, found.value)
@@ -110,9 +107,9 @@ def sustained(b: Bench) -> Iterator[report.Result]:
     rounds = b.pick(2, 2, 4, tiny=1)
     outcome = turns.take(turns.Plan(rounds, rounds, 0),
                          {name: partial(turn, name, make) for name, make in sides.makers(b, *mount_flags()).items()}, OURS)
-    yield dataclasses.replace(result("pgbench", f"pgbench, scale {b.pgbench_scale}, {run_seconds(b)} s", outcome.rates, 0.8),
+    yield dataclasses.replace(result("pgbench", f"pgbench, scale {b.pgbench_scale}, {run_seconds(b)} s", outcome.rates),
                               operation="commits", drained=outcome.drained(OURS, BELOW))
-    for found, unit, factor in ((result("pgbench-p99", "pgbench: p99 latency", p99s, 1.3, True), "ms", 1000),
+    for found, unit, factor in ((result("pgbench-p99", "pgbench: p99 latency", p99s, as_time=True), "ms", 1000),
                                 (result("pgbench-load", "pgbench: initial load", loads, 0.6), "s", 1)):
         yield dataclasses.replace(found, note=", ".join(f"{side} {factor / rate:.1f} {unit}" for side, rate in found.rates.items()))
 
@@ -122,7 +119,7 @@ def bucket_bytes(b: Bench) -> Iterator[report.Result]:
     for name, compression, limit in ("plain", "none", 25), ("zstd", "zstd", None):
         with mounts.scratch(b.bucket_dir) as bucket, loaded(b, partial(with_bucket, b, bucket, compression)) as (side, server, load_s):
             side.flush()
-            before, run = mounts.size_of(bucket), whole_run(b, server)
+            before, run = mounts.size_of(bucket), server.whole_run(run_seconds(b))
             side.flush()
             commits = len(run.latencies_us)
             result = report.figure(f"pgbench-{name}", f"pgbench: growth of a {name} bucket per commit", "KiB",

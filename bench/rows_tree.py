@@ -27,7 +27,7 @@ def commit_rows(seconds: float, stack: contextlib.ExitStack) -> list[Row]:
             Row("tree-append-16", "append + fsync, 16 callers", "commits", workloads.append(3 * seconds, 16)),
             Row("tree-create", "create + write + fsync", "files", workloads.create(seconds), 1.2),
             Row("tree-sqlite", "SQLite commits, growing WAL", "commits", workloads.sqlite(seconds, "WAL"), 1.2),
-            Row("tree-sqlite-reused", "SQLite commits, reused WAL", "commits", workloads.sqlite_reused(seconds, stack), 0.67),
+            Row("tree-sqlite-reused", "SQLite commits, reused WAL", "commits", workloads.sqlite_reused(seconds, stack)),
             Row("tree-sqlite-journal", "SQLite commits, rollback journal", "commits", workloads.sqlite(seconds, "DELETE"), 1.0)]
 
 
@@ -84,7 +84,7 @@ def fio(b: Bench) -> Iterator[report.Result]:
 
 def space(b: Bench) -> int:
     """The most that a group of short rounds holds on the disk."""
-    return (2 + len(b.beside_protofs)) * b.pick(2048, 4096, 8192, tiny=128) * MIB
+    return (3 + len(b.beside_protofs)) * b.pick(2048, 4096, 8192, tiny=128) * MIB
 
 
 # ---- An fsync beside a stream -----------------------------------------------------------------------

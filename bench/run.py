@@ -3,8 +3,9 @@
 Measures protofs against its limits and its rivals, interleaved. ./dev bench runs it.
 
 Environment:
-  PROTOFS            the program; default build/release/bin/protofs
-  PROTOFS_BENCH_DIR  where the programs of bench/ were built; default build/release
+  PROTOFS                the program; default build/release/bin/protofs
+  PROTOFS_BENCH_DIR      where the programs of bench/ were built; default build/release
+  PROTOFS_FUSE_EXAMPLES  the directory of libfuse's passthrough_ll.c; default that of Debian's libfuse3-dev
 """
 
 import argparse
@@ -28,6 +29,7 @@ import rows
 import rows_bucket
 import rows_cloud
 import rows_cluster
+import rows_database
 import rows_names
 import rows_nfs
 import rows_postgres
@@ -40,15 +42,17 @@ from host import TOP
 from rows import GIB
 
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
-    name: group for module in (rows, rows_tree, rows_names, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs, rows_scale)
+    name: group
+    for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs, rows_scale)
     for name, group in module.GROUPS.items()}
-BESIDE_GROUPS = ["tree", "fio", "pgbench"]  # those in which --beside takes part
+BESIDE_GROUPS = ["tree", "fio", "pgbench", *rows_database.GROUPS]  # those in which the passthrough and --beside take part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
-        "files": [*BESIDE_GROUPS, "pgbench-bucket", "amplification", "bucket"],
+        "files": ["tree", "fio", "pgbench", "pgbench-bucket", "amplification", "bucket"], "database": list(rows_database.GROUPS),
         "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS), "scale": list(rows_scale.GROUPS)}
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
 SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant"], rows_tree.space)
-         | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | {"nfs": rows_nfs.space})
+         | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | dict.fromkeys(rows_database.GROUPS, rows_database.space)
+         | {"nfs": rows_nfs.space})
 
 
 def named_path(text: str) -> tuple[str, Path]:
@@ -90,7 +94,7 @@ def positive(text: str) -> int:
 
 
 def add_postgres_options(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_argument_group("pgbench, pgbench-bucket and soak")
+    group = parser.add_argument_group("database, pgbench, pgbench-bucket and soak")
     group.add_argument("--scale", dest="pgbench_scale", metavar="N", type=positive, help="of the database, 15 MiB each (default: 50)")
     group.add_argument("--bucket-dir", metavar="DIR", type=Path, default=Path("/dev/shm"),
                        help="holds the bucket; should not be on the disk to measure (default: /dev/shm)")
@@ -107,7 +111,7 @@ def make_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__.split("\n\n")[0].strip())
     scale = parser.add_mutually_exclusive_group()
     for name, text in (("quick", "fewer and shorter rounds; noisier"), ("long", "10 GiB stream, twice the rounds"),
-                       ("tiny", "only shows that the rows of files and distant work; the figures mean nothing")):
+                       ("tiny", "only shows that the rows of files, database and distant work; the figures mean nothing")):
         scale.add_argument(f"--{name}", dest="scale", action="store_const", const=name, default="default", help=text)
     parser.add_argument("--json", metavar="FILE", type=Path, help="also write the results there, each as soon as it is known")
     parser.add_argument("--budget", metavar="TIME", type=duration, help="for a row of short rounds to settle (default: 6s)")
@@ -194,6 +198,8 @@ def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, 
     if "bucket" in groups:
         found[sides.WITH_BUCKET] = "the same with a bucket, whose server shares the cores", host.BUCKET_FSYNC
     found[sides.BELOW] = f"the filesystem below: {below}", below.fsync
+    if set(BESIDE_GROUPS) & set(groups):
+        found[sides.PASSTHROUGH] = f"libfuse's example passthrough_ll with cache=always, on {below}", below.fsync
     if "distant" in groups:
         away = f"{distant.ROUND_TRIP_S * 1000:.0f} ms away, {distant.BYTES_PER_S / 1e6:.0f} MB/s a connection"
         found[sides.WITH_CLOUD] = f"protofs with durability=cloud and a bucket {away}", host.CLOUD_FSYNC

@@ -11,15 +11,16 @@ from functools import partial
 from pathlib import Path
 
 import mounts
+import passthrough
 import report
 import turns
 from rows import Bench
 from turns import Timing
 
 # The names in a result's rates. BELOW is the filesystem of the scratch directory, whatever its type.
-OURS, BELOW = "mount", "ext4"
+OURS, BELOW, PASSTHROUGH = "mount", "ext4", "passthrough"
 WITH_BUCKET, WITH_CLOUD, BARE = "bucket", "cloud", "bare"
-RESERVED = (OURS, BELOW, WITH_BUCKET, WITH_CLOUD, BARE)
+RESERVED = (OURS, BELOW, PASSTHROUGH, WITH_BUCKET, WITH_CLOUD, BARE)
 
 IDLE_LOAD = 0.02        # of one core
 IDLE_WINDOWS_MAX = 100
@@ -30,14 +31,18 @@ POLLING_S = 0.002       # a daemon that is stopped while it polls for requests c
 class Side:
     """A directory that belongs to the benchmark."""
     path: Path
-    store: Path | None = None    # if the benchmark has mounted protofs there
-    control: Path | None = None  # a write to it returns when that protofs has written everything
+    store: Path | None = None    # holds the data, if the benchmark has mounted PATH
+    control: Path | None = None  # a write to it returns when protofs has written everything
     pid: int | None = None       # of its daemon
+    before_many_files: Callable[[], None] = lambda: None  # no file may be open
 
     def flush(self) -> None:
         """Finishes delayed writes, which would otherwise slow down what is timed next."""
         if self.control:
             self.control.write_text("1", encoding="ascii")
+        self.flush_kernel()
+
+    def flush_kernel(self) -> None:
         fd = os.open(self.store or self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             if ctypes.CDLL(None, use_errno=True).syncfs(fd) < 0:
@@ -110,10 +115,25 @@ def new_directory(parent: Path) -> Iterator[Side]:
         yield Side(path)
 
 
+@contextlib.contextmanager
+def new_passthrough(parent: Path, *flags: str) -> Iterator[Side]:
+    def remount() -> None:
+        """The example keeps every file that it has seen open, in a list. It would slow down, and then run out of descriptors."""
+        mount.close()
+        mount.enter_context(passthrough.mounted(top / "source", top / "mnt", *flags))
+
+    with mounts.scratch(parent) as top, contextlib.ExitStack() as mount:
+        (top / "source").mkdir()
+        remount()
+        yield Side(top / "mnt", top / "source", before_many_files=remount)
+
+
 def makers(b: Bench, *flags: str) -> dict[str, Maker]:
-    """protofs, the filesystem below it, and what the command line puts beside them. FLAGS are for `protofs mount`."""
-    stores: dict[str, Maker] = {name: partial(new_store, one, *flags) for name, one in programs(b).items()}
-    return stores | {name: partial(new_directory, parent) for name, parent in {BELOW: b.dir, **b.beside}.items()}
+    """protofs, the passthrough, the filesystem below them, and what the command line adds. FLAGS are for the FUSE mounts."""
+    passthrough.program()  # fails before any side is measured
+    mounted: dict[str, Maker] = {name: partial(new_store, one, *flags) for name, one in programs(b).items()}
+    mounted[PASSTHROUGH] = partial(new_passthrough, b.dir, *flags)
+    return mounted | {name: partial(new_directory, parent) for name, parent in {BELOW: b.dir, **b.beside}.items()}
 
 
 @contextlib.contextmanager

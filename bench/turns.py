@@ -18,6 +18,7 @@ class Timing:
     operations: float
     seconds: float
     deferred_s: float = 0  # afterwards, until the side had finished its delayed work
+    p99_s: float = 0       # of one operation, if the workload times each
 
 
 # Does the work of one round, whose number it is given.

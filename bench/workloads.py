@@ -17,6 +17,7 @@ from pathlib import Path
 
 import mounts
 import processes
+import report
 from mounts import BenchError
 from sides import Side, Workload
 from turns import Timing
@@ -41,6 +42,7 @@ def timed(work: Callable[[], int]) -> Timing:
 
 
 def new_directory(side: Side, name: str) -> Path:
+    side.before_many_files()
     (side.path / name).mkdir()
     side.flush()
     return side.path / name
@@ -81,6 +83,27 @@ def append(seconds: float, callers: int, per_caller: bool = False) -> Workload:
             with open(side.path / f"log{index}", "ab", buffering=0) as file:
                 return repeat(seconds, commit)
         return processes.together(callers, caller, per_caller)
+    return workload
+
+
+def overwrite(seconds: float, pages: int) -> Workload:
+    """As PostgreSQL writes its WAL: in a file that exists, 16 commits rewrite a page of 8 KiB before the next page is begun."""
+    size = 2 * len(PAGE)
+
+    def workload(side: Side, number: int) -> Timing:
+        def commit(count: int) -> None:
+            page, begin = os.urandom(size), time.monotonic()
+            if os.pwrite(file.fileno(), page, count // 16 % pages * size) != size:
+                raise OSError("a write was cut short; is the filesystem full?")
+            os.fdatasync(file.fileno())
+            latencies.append(time.monotonic() - begin)
+
+        latencies: list[float] = []
+        write_file(path := side.path / f"overwrite{number}", 2 * PAGE, pages)
+        with open(path, "r+b", buffering=0) as file:
+            timing = timed(lambda: repeat(seconds, commit))
+        timing.p99_s = report.percentile(latencies, 0.99)
+        return timing
     return workload
 
 
@@ -160,7 +183,8 @@ def untar(project: Project, name: str) -> Workload:
 
 def clone(project: Project) -> Workload:
     """Leaves clone0, clone1 ... On the filesystem of the repository, git would link its objects instead of copying them."""
-    return lambda side, number: program(project, side.path, "git", "clone", "-q", "--no-hardlinks", project.repository, f"clone{number}")
+    return lambda side, number: program(project, new_directory(side, f"clone{number}"),
+                                        "git", "clone", "-q", "--no-hardlinks", project.repository, ".")
 
 
 def warm(project: Project, directory: str, *command: str) -> Workload:

@@ -12,7 +12,7 @@ declare -A installed_groups=(
 	[python]="python3-msgpack"
 	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime netbase
 		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone tinyproxy-bin
-		python3-grpcio python3-protobuf"
+		python3-grpcio python3-protobuf @fuse-examples"
 	[loop]="e2fsprogs mount"
 	[disks]="@loop xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"
@@ -21,7 +21,7 @@ declare -A installed_groups=(
 	[full]="@torture @containers @swift @haproxy @nfs @systemd @promtool zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-yaml python3-cryptography python3-zstandard"
-	[bench]="@postgres git rsync fio"
+	[bench]="@postgres @fuse-examples git rsync fio"
 	[package]="file dpkg-dev"
 	[rpm]="@package rpm debian-archive-keyring" # only for ./dev package, so not in "all"
 	[lintian]="lintian" # only for ./dev package, so not in "all"
@@ -38,6 +38,7 @@ declare -A installed_groups=(
 	[systemd]=""
 	[postgres]="tzdata"
 	[etcd]=""
+	[fuse-examples]="@build"
 	[promtool]=""
 	[all]="@full @lint @bench @package"
 )
@@ -51,6 +52,7 @@ server_packages() {
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
 	systemd) echo systemd libsystemd-shared libsystemd0 ;; # installing these libraries could upgrade the init system
 	containerd) echo containerd runc containernetworking-plugins dnsmasq-base ;;
+	fuse-examples) echo libfuse3-dev ;;
 	etcd) echo etcd-server ;;
 	promtool) apt-cache pkgnames promtool | grep -x promtool || echo prometheus ;; # Debian 12 ships it with the server
 	postgres) apt-cache depends postgresql postgresql-client | grep -oE 'postgresql(-client)?-[0-9]+$' | sort -u ;;
@@ -154,4 +156,8 @@ need() {
 	for group in $(expand "$@" | sed -nE 's/^@(ceph|containerd|etcd|swift|postgres|haproxy|nfs|systemd|promtool)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
+	# Slim images install packages without /usr/share/doc.
+	if [[ $(expand "$@") == *@fuse-examples* && ! -e /usr/share/doc/libfuse3-dev/examples/passthrough_ll.c ]]; then
+		unpack fuse-examples
+	fi
 }

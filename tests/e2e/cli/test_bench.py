@@ -13,7 +13,7 @@ import pytest
 
 import s3_servers
 import unpacked
-from lib import (CHECKOUT, FUSE_TYPE, PROTOFS, Store, check, check_eq, check_in, have, mounted_below, need, need_full_run,
+from lib import (CHECKOUT, FUSE_TYPE, PROTOFS, Store, check, check_eq, check_in, have, is_root, mounted_below, need, need_full_run,
                  read_text, run, temporary_dir, wait_for, write)
 
 COMMITS = ["append", "append-8", "append-16", "create", "sqlite", "sqlite-reused", "sqlite-journal"]
@@ -87,7 +87,7 @@ def test_the_file_rows_run_beside_another_filesystem_and_leave_it_as_it_was():
         text, found = bench(base, "tree", "--beside", f"other={other}")
         check_eq((os.listdir(other), read_text(f"{other}/mine")), (["mine"], "kept"), "the other filesystem")
         kind = run(["findmnt", "-nfo", "FSTYPE", "-d", "backward", "-T", base]).out.strip()
-    check_rows(found, TREE, ["mount", "ext4"], ["other"])
+    check_rows(found, TREE, ["mount", "ext4"], ["passthrough", "other"])
     check_eq(found["machine"]["file_system"], kind, "the filesystem below")
     check_in(FUSE_TYPE, found["sides"]["other"]["what"], "the other filesystem")
     for words in "protofs/other", f"the filesystem below: {kind}", "fsync: ", "journal", "commit ", os.uname().release:
@@ -98,7 +98,7 @@ def test_fio_runs_beside_another_protofs():
     need("fio")
     with temporary_dir() as base:
         _, found = bench(base, "fio", "--beside-protofs", f"old={PROTOFS}")
-    check_rows(found, ["fio-randread", "fio-randwrite"], ["mount", "ext4"], ["old"])
+    check_rows(found, ["fio-randread", "fio-randwrite"], ["mount", "ext4"], ["passthrough", "old"])
     for row in found["rows"]:  # of one round, so that the medians are the samples
         rates, old = row["rates"], row["beside"]["old"]
         check_eq((row["value"], old["value"], old["speedup"]),
@@ -110,10 +110,55 @@ def test_pgbench_runs_in_a_directory_that_is_closed_to_other_users():
     with temporary_dir() as base:
         os.chmod(base, 0o700)
         _, found = bench(base, "pgbench", "pgbench-bucket", "amplification")
-    check_rows(found | {"rows": found["rows"][:3]}, ["pgbench", "pgbench-p99", "pgbench-load"], ["mount", "ext4"])
-    check_eq([(row["limit"], row["at_most"]) for row in found["rows"][:4]], [(0.8, False), (1.3, True), (0.6, False), (25, True)], "goals")
+    check_rows(found | {"rows": found["rows"][:3]}, ["pgbench", "pgbench-p99", "pgbench-load"], ["mount", "ext4"], ["passthrough"])
+    check_eq([(row["limit"], row["at_most"]) for row in found["rows"][:4]],
+             [(None, False), (None, True), (0.6, False), (25, True)], "goals")
     check_eq([(row["row"], row["unit"]) for row in found["rows"][3:]],
              [("pgbench-plain", "KiB"), ("pgbench-zstd", "KiB"), ("amplification-read", "MiB"), ("amplification-written", "MiB")], "counts")
+
+
+def test_commits_of_databases_are_compared_with_the_passthrough():
+    with temporary_dir() as base:
+        os.mkdir(base := f"{base}/with,comma")
+        _, found = bench(base, "database-commits")
+    append, *rows = found["rows"]
+    check_rows(found | {"rows": [append]}, ["database-append"], ["mount", "ext4"], ["passthrough"])
+    check_rows(found | {"rows": rows}, ["database-sqlite", "database-overwrite", "database-overwrite-p99"],
+               ["mount", "passthrough"], ["ext4"])
+    check_eq([(row["limit"], row["at_most"]) for row in rows], [(0.9, False), (0.85, False), (2, True)], "goals")
+
+
+def test_pgbench_takes_turns_and_its_requests_are_traced_if_possible():
+    need_postgres()
+    need_full_run("three PostgreSQL servers")
+    with temporary_dir() as base:
+        _, found = bench(base, "database-pgbench")
+        probe = 'mount -t tracefs tracefs "$0" && ls "$0/events/fuse"'
+        traceable = is_root() and "fuse_request_end" in run(["unshare", "-m", "sh", "-c", probe, base], ok=None).out
+    check_rows(found | {"rows": found["rows"][:2]}, ["database-pgbench", "database-pgbench-p99"], ["mount", "passthrough"], ["ext4"])
+    fsync, written, _, _ = found["rows"][2:]
+    for row in fsync, written:
+        if not traceable:
+            check(row["value"] is None and row["note"].startswith("not measured: "), f"the row: {row}")
+        elif row["requests"] or tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 18):  # older ones may trace no ids
+            check_eq(set(row["requests"]), {"mount", "passthrough"}, f"the sides of {row}")
+            assert row["value"] == pytest.approx(row["requests"]["mount"][0] / row["requests"]["passthrough"][0])
+
+
+def test_requests_are_paired_by_their_ids_and_an_absent_kind_meets_its_goal():
+    check_eq(evaluate("""
+        import fuse_trace, mounts, rows_database
+        events = [(1, 8, ""), (2, 2, "FSYNC"), (3, 4, "GETATTR"), (5, 4, ""), (8, 2, ""), (9, 6, "GETXATTR"), (10, 6, ""), (11, 9, "WRITE")]
+        ours = fuse_trace.parse("".join(f" {second}.0: fuse_request_{'send' if kind else 'end'}: connection 7 req {request} "
+                                        + (f"opcode 1 (FUSE_{kind})" if kind else "len 16") for second, request, kind in events))
+        traces = {"mount": [(2, ours)], "passthrough": [(2, {"FSYNC": [1, 3], "WRITE": [1], "GETATTR": [2]})]}
+        rows = [rows_database.request_row(kind, traces, "") for kind in rows_database.REQUEST_GOALS]
+        found = [rows[0].requests, *((row.value, row.verdict) for row in rows)]
+        try:
+            fuse_trace.parse("# entries-in-buffer/entries-written: 5/9")
+        except mounts.BenchError:
+            found.append("overrun")
+        """), [{"mount": [6e6, 0.5], "passthrough": [2e6, 1]}, [3, "MISS"], [0, "ok"], [1, "ok"], [0.5, "ok"], "overrun"], "the rows")
 
 
 def test_a_soak_run_saves_its_samples_as_they_come_and_cleans_up_when_it_is_ended():
@@ -184,8 +229,10 @@ def test_space_is_checked_before_the_first_group():
 
 def test_a_missing_program_fails_its_rows():
     with temporary_dir() as base:
-        text, found = bench(base, "fio", "pgbench", ok=1, env=os.environ | {"PATH": base, "POSTGRES_BIN": ""})
-    check_eq([row["verdict"] for row in found["rows"]], ["FAILED"] * 2, "the verdicts")
+        text, found = bench(base, "fio", "pgbench", "tree", ok=1,
+                            env=os.environ | {"PATH": base, "POSTGRES_BIN": "", "PROTOFS_FUSE_EXAMPLES": base})
+    check_eq([row["verdict"] for row in found["rows"]], ["FAILED"] * 3, "the verdicts")
+    check_in(f"passthrough_ll.c is not in {base}; run ./dev deps bench", text, "the message")
     check_eq(text.count("is not installed (./dev deps bench)"), 2, f"the messages in {text}")
 
 
@@ -198,7 +245,7 @@ def test_a_side_that_fails_is_named_and_the_others_are_measured():
         _, found = bench(base, "fio", "--beside", f"other={base}/broken", ok=1, env=os.environ | {"PATH": f"{base}:{os.environ['PATH']}"})
         check_eq(os.listdir(f"{base}/broken"), [], "what stays there")
     for row in found["rows"]:
-        check(re.fullmatch("other: fio .*no room", row["error"]) and row["value"] > 0 and not row["beside"], f"the row: {row}")
+        check(re.fullmatch("other: fio .*no room", row["error"]) and row["value"] > 0 and list(row["beside"]) == ["passthrough"], str(row))
 
 
 def test_bad_arguments_are_refused_before_anything_is_measured():
@@ -235,7 +282,7 @@ def test_both_kinds_of_ext4_are_told_apart_and_the_loop_device_is_removed():
         run(["mount", "-o", "loop", f"{base}/image", plain])
         text, found = bench(plain, "fio", "--ext4", "--beside", f"plain={plain}")
         wait_for(lambda: f"{plain}/" not in run(["losetup", "-nO", "BACK-FILE"]).out, "the loop device to be detached")
-    check_rows(found, ["fio-randread", "fio-randwrite"], ["mount", "ext4"], ["plain"])
+    check_rows(found, ["fio-randread", "fio-randwrite"], ["mount", "ext4"], ["passthrough", "plain"])
     check_eq([found["machine"][key] for key in ("file_system", "journal", "loop_device")], ["ext4", True, True], "the filesystem")
     check_in(f"{plain}: ext4 without a journal", text, "the report")
     check_in("e2fsck", found["sides"]["plain"]["fsync"], "the promise without a journal")
@@ -271,23 +318,28 @@ def test_large_transfers_have_goals_only_beside_the_version_that_they_refer_to()
         """), [[1.5, "ok"], [1.5, "-"]], "the rows")
 
 
-def result(path, names, value, commit="abc1234", journal=True, **changes):
+def result(path, names, value, commit="abc1234", journal=True, groups=(), **changes):
     """Writes the JSON of a run in which every row has VALUE."""
     rows = [{"row": name, "what": f"<{name}>", "unit": "ratio", "value": value, "interval": [value, value], "settled": True, "drained": 4,
-             "limit": 1.3, "at_most": False, "verdict": "ok", "rates": {"mount": 1234, "ext4": 500, "cloud": 20, "bare": 40},
-             "operation": "files", "error": "", "beside": {"old": {"value": 3, "speedup": 7, "settled": True}}} | changes for name in names]
+             "limit": 1.3, "at_most": False, "verdict": "ok", "operation": "files", "error": "",
+             "rates": {"mount": 1234, "passthrough": 250, "ext4": 500, "cloud": 20, "bare": 40},
+             "beside": {"passthrough": {"value": 3, "speedup": 7, "settled": True}}} | changes for name in names]
     machine = {"commit": commit, "version": "1.2.3", "cpu": "Z80", "cpus": 2, "kernel": "6.1",
                "file_system": "ext4", "journal": journal, "loop_device": False}
-    write(path, json.dumps({"machine": machine, "scale": "default", "groups": [], "rows": rows}).encode())
+    write(path, json.dumps({"machine": machine, "scale": "default", "groups": groups, "rows": rows}).encode())
     return path
 
 
-def test_a_run_is_published_whole_or_not_at_all():
+def test_a_passage_is_published_whole_or_not_at_all():
     with temporary_dir() as base:
         os.makedirs(f"{base}/docs/reference")
         for page in "README.md", PAGE:
             shutil.copyfile(f"{CHECKOUT}/{page}", f"{base}/{page}")
-        whole = [result(f"{base}/files", [*TREE, "pgbench-p99", "pgbench-load", "bucket-append", "bucket-sqlite-reused"], 2),
+        whole = [result(f"{base}/files", [*TREE, "pgbench-p99", "pgbench-load", "bucket-append", "bucket-sqlite-reused"], 2,
+                        groups=["tree", "fio", "bucket", "pgbench", "distant", "soak"]),
+                 result(f"{base}/database", ["database-overwrite-p99", "database-request-getxattr"], 0.5, at_most=True,
+                        groups=["database-commits", "database-pgbench"], requests={"mount": [120, 0.5]},
+                        beside={"ext4": {"speedup": 0.25, "settled": False}}),
                  result(f"{base}/loss", ["tree-append-8", "fio-randwrite"], 0.5, settled=False, verdict="MISS"),
                  result(f"{base}/bytes", ["pgbench-zstd", "amplification-written"], 3, unit="KiB", at_most=True),
                  result(f"{base}/distant", ["distant-read", "distant-scan"], 2, unit="PUTs", at_most=True),
@@ -297,16 +349,21 @@ def test_a_run_is_published_whole_or_not_at_all():
         for files, says in ((whole[:-1], "soak is missing"), ([f"{base}/README.md"], "is not what ./dev bench"),
                             ([*whole, result(f"{base}/other", [], 1, commit="def5678")], "another run: commit"),
                             ([result(f"{base}/plain", [], 1, journal=False)], "not measured on ext4 with a journal"),
-                            ([*whole, failed], "failed: no room")):
+                            ([*whole, failed], "failed: no room"), ([f"{base}/other"], "nothing to publish")):
             check_in(says, script("publish", "--into", base, *files, ok=1).err, "the message")
         check_eq(read_text(f"{base}/{PAGE}"), read_text(f"{CHECKOUT}/{PAGE}"), "the page after the refusals")
+        script("publish", "--into", base, f"{base}/database")
+        old, new = (re.split("(?s)bench: database(.*?)<!-- end", read_text(f"{top}/{PAGE}")) for top in (CHECKOUT, base))
+        check_eq((new[::2], os.listdir(f"{base}/docs")), (old[::2], ["reference"]), "the other passages, and the charts")
+        for line in "| 0.81 ms | 4.00 ms | 2.00 ms | 0.50 | **≈4.00** |", "| GETXATTR | 120 us | 0.50 | | none |", "1.2.3, 2 cores of Z80":
+            check_in(line, new[1], "the passage")
         script("publish", "--into", base, "--force", *whole[:-1], f"{base}/other", failed)
-        check_in("not measured:** soak, tree-read.", read_text(f"{base}/{PAGE}"), "the page with gaps")
+        check_eq(re.findall(r"not measured:\*\* (.*)", read_text(f"{base}/{PAGE}")), ["tree-read.", "soak."], "the page's gaps")
 
         script("publish", "--into", base, failed, *whole)
-        for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | 4.00 | 2.00 |\n", "Version 1.2.3", "## Tuning",
-                     "| <tree-append-8> | 1,230 | **≈0.50** | 0.50-0.50 |", "| <pgbench-p99> | 0.81 ms | 2.00 ms |",
-                     "| <pgbench-zstd> | 3.00 KiB | | |\n", "| <distant-read> | 50 ms | 2.00 PUTs |\n",
+        for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | 4.00 | 7.00 | 2.00 |\n", "Version 1.2.3", "## Tuning",
+                     "| <tree-append-8> | 1,230 | **≈0.50** | 0.50-0.50 |", "| <pgbench-p99> | 0.81 ms | 4.00 ms | 2.00 ms |",
+                     "| <pgbench-zstd> | 3.00 KiB | | | | |\n", "| <distant-read> | 50 ms | 2.00 PUTs |\n",
                      "| scale 5, 10 min |", "| rate | 300 /s | 200 /s | 100 /s | **no** | 500 /s |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
         check_in(">2.00<", read_text(f"{base}/docs/speed.svg"), "the README's chart")
