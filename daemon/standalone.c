@@ -57,13 +57,10 @@ static int refuse_ownership(const struct reterr *why, int r, struct reterr *err)
 /* Opening binds a copy to its new place, and the next mount would then take it for the owner. */
 static int check_reachable(const struct settings *settings, struct reterr *err)
 {
-	const struct attach_store copy = {.role = ATTACH_WRITER};
-	struct attach_bucket bucket;
+	struct reterr why = {0};
 
-	store_attach_survey(settings, &copy, &bucket);
-	return bucket.content == ATTACH_UNREADABLE
-		       ? refuse_ownership(&bucket.detail, bucket.detail.code, err)
-		       : 0;
+	const int r = store_attach_reach(settings, &why);
+	return r < 0 ? refuse_ownership(&why, r, err) : 0;
 }
 
 /* A clone warns when it fences. Other stores leave the fence to their uploader. */

@@ -2,7 +2,8 @@
  * A wrapper that retries -EAGAIN with exponential backoff.
  *
  * Before attempt n + 1, a call waits rand(0, 1) x min(2^(n-1) s, DELAY_MAX) (full jitter), plus the
- * server's Retry-After. It fails instead if the wait would pass its deadline.
+ * server's Retry-After. It fails instead if the wait would pass its deadline. A short deadline lowers
+ * DELAY_MAX, so that the first wait cannot use it up.
  *
  * All calls share a token bucket. A retry takes tokens, and a success returns some. An empty bucket
  * means that the remote is down rather than busy: calls then wait the maximum delay, which limits
@@ -29,6 +30,7 @@ enum {
 	SLOW_PUT_MS = 45000, /* a put without progress would have timed out earlier */
 	DELAY_MAX_MS = 20000,
 	DELAY_FIRST_MS = 1000,
+	DELAYS_MIN = 3, /* that fit into any deadline */
 	TOKENS_MAX = 500,
 	TOKENS_RETRY = 5,
 };
@@ -250,6 +252,8 @@ int block_store_retrying_new(struct block_store *below, const struct retry_optio
 		retrying->options.deadline_ms = DEADLINE_MS;
 	if (!options->delay_max_ms)
 		retrying->options.delay_max_ms = DELAY_MAX_MS;
+	if (retrying->options.delay_max_ms > retrying->options.deadline_ms / DELAYS_MIN)
+		retrying->options.delay_max_ms = retrying->options.deadline_ms / DELAYS_MIN;
 	if (!options->clock)
 		retrying->options.clock = clock_system();
 	retrying->random = seed_of(&retrying->options);

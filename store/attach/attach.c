@@ -36,14 +36,14 @@ static bool looks_unmounted(const char *url)
  * Fails only if the settings are unusable. The first mount creates a missing directory. Unless
  * RET_DENIAL is NULL, it is set if a readable bucket refuses writes.
  */
-static int survey(const struct settings *settings, const struct attach_store *store,
+static int survey(const struct settings *settings, const struct attach_store *store, bool patient,
 		  struct attach_bucket *ret, struct reterr *ret_denial)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	struct block_store *remote;
 
 	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE};
-	options.retry.deadline_ms = RETRY_DEADLINE_MS;
+	options.retry.deadline_ms = patient ? 0 : RETRY_DEADLINE_MS;
 	options.await = store->role == ATTACH_CLONE || store->role == ATTACH_WRITER;
 	int r = cloud_open(settings->cloud, &options, &ret->detail, &remote);
 	if (r == -ENOENT && strncmp(settings->cloud, "file:", strlen("file:")) == 0) {
@@ -72,7 +72,21 @@ void store_attach_survey(const struct settings *settings, const struct attach_st
 	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE,
 				      .detail = settings->format.unusable};
 	if (!ret->detail.code)
-		(void)survey(settings, store, ret, NULL);
+		(void)survey(settings, store, false, ret, NULL);
+}
+
+int store_attach_reach(const struct settings *settings, struct reterr *err)
+{
+	const struct attach_store writer = {.role = ATTACH_WRITER};
+	struct attach_bucket bucket = {.content = ATTACH_UNREADABLE,
+				       .detail = settings->format.unusable};
+
+	if (!bucket.detail.code)
+		(void)survey(settings, &writer, true, &bucket, NULL);
+	if (bucket.content != ATTACH_UNREADABLE)
+		return 0;
+	return reterr_set(err, bucket.detail.code, "%s",
+			  store_why(&bucket.detail, bucket.detail.code));
 }
 
 int store_attach_new(const struct settings *settings, enum attach_intent intent, bool encrypts,
@@ -81,7 +95,7 @@ int store_attach_new(const struct settings *settings, enum attach_intent intent,
 	const struct attach_store none = {.role = ATTACH_NO_STORE, .encrypts = encrypts};
 	struct attach_bucket bucket;
 
-	(void)survey(settings, &none, &bucket, NULL);
+	(void)survey(settings, &none, false, &bucket, NULL);
 	const struct attach_decision decision = attach_decide(&none, &bucket, intent);
 	const int r = attach_explain(&none, &bucket, decision, err);
 	return r < 0 ? r : (int)decision.verdict;
@@ -157,13 +171,13 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 		store->seen = cloned.n;
 	const bool uploads = !probe->read_only &&
 			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
-	if (survey(probe->settings, store, &bucket, uploads ? ret_denial : NULL) < 0 &&
+	if (survey(probe->settings, store, false, &bucket, uploads ? ret_denial : NULL) < 0 &&
 	    probe->purpose != STORE_ATTACH_INIT)
 		return -ECANCELED;
 	*ret = attach_decide(store, &bucket, ATTACH_WRITE);
 	/* Until its uploader has begun, a store that took over has only the clone's position. */
 	if (ret->found == CASE_FOREIGN && position_load(probe->path, &store->position, NULL) == 0 &&
-	    store->position.n > 0 && survey(probe->settings, store, &bucket, NULL) == 0)
+	    store->position.n > 0 && survey(probe->settings, store, false, &bucket, NULL) == 0)
 		*ret = attach_decide(store, &bucket, ATTACH_WRITE);
 	return attach_explain(store, &bucket, *ret, err);
 }

@@ -17,6 +17,8 @@ MUST_CHECK int store_attach_new(const struct settings *settings, enum attach_int
 /* attach_survey() of the bucket in SETTINGS. Gives up retrying within a second. */
 void store_attach_survey(const struct settings *settings, const struct attach_store *store,
 			 struct attach_bucket *ret);
+/* Fails if a writer cannot read that bucket. Retries for as long as an upload does. */
+MUST_CHECK int store_attach_reach(const struct settings *settings, struct reterr *err);
 
 enum store_attach_purpose {
 	STORE_ATTACH_INIT,

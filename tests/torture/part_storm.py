@@ -334,24 +334,24 @@ def two_owners(report, seed, copied):
     with FaultServer(seed=rng.getrandbits(30)) as server, S3Store(server) as store, store.mount() as mnt:
         set_root(mnt, put(mnt, b"before"))
         flush(mnt)
-        with (copy_of(mnt) if copied else store.clone()) as other:
+        with (copy_of(mnt) if copied else store.clone()) as other, contextlib.ExitStack() as stack:
             s3_faults = S3Faults(server, rng)
             if copied:
                 check_read_only_copy(other)
                 mnt.start()
-            back = s3_faults.redraw() if copied else None
-            with other.mount("take_over", "upload_interval=50ms") as there:
-                if not copied:  # a clone needs its bucket to mount
-                    back = s3_faults.redraw()
-                deadline = time.monotonic() + rng.choice((0.2, 1.0))
-                while time.monotonic() < deadline:
-                    for one in (mnt, there):
-                        with contextlib.suppress(Failure, OSError):
-                            set_root(one, put(one, rng.randbytes(rng.choice((10, BLOCK, 3 * BLOCK)))))
-                if back:
-                    back()
-                s3_faults.heal()
-                judge_owners(store, mnt, there)
+            # A take-over needs its bucket, so it can outlast only faults that end.
+            with s3_faults.transient(3) if copied else contextlib.nullcontext():
+                there = stack.enter_context(other.mount("take_over", "upload_interval=50ms"))
+            back = None if copied else s3_faults.redraw()
+            deadline = time.monotonic() + rng.choice((0.2, 1.0))
+            while time.monotonic() < deadline:
+                for one in (mnt, there):
+                    with contextlib.suppress(Failure, OSError):
+                        set_root(one, put(one, rng.randbytes(rng.choice((10, BLOCK, 3 * BLOCK)))))
+            if back:
+                back()
+            s3_faults.heal()
+            judge_owners(store, mnt, there)
         check_eq(server.complaints, [], "what a good client does not do")
         for what, count in s3_faults.fired.items():
             report.injected(what, count)

@@ -579,6 +579,18 @@ def test_an_owner_whose_put_comes_late_overwrites_nothing():
                 check_eq(server.complaints, [], "what a good client does not do")
 
 
+def test_a_copy_takes_over_from_a_busy_server():
+    with FaultServer(seed=SEED) as server, S3Store(server) as store, CloneOf(store) as copy:
+        with store.mount() as mnt:
+            fill(mnt)
+        run(["cp", "-a", store.dir, copy.dir])
+        busy = server.fault("status", status=503, code="SlowDown", retry_after=1, method="LIST", times=1)
+        with copy.mount("take_over") as there:
+            check_eq(busy.hits, 1, "refused listings")
+            put(there, b"the new owner's")
+            check_uploaded(store, there)
+
+
 def test_of_two_concurrent_takeovers_one_wins():
     server = rgw()
     with S3Store(server) as store:

@@ -1,5 +1,7 @@
 """Injects seeded random faults into an S3 server until it is stopped."""
 
+import contextlib
+import threading
 import time
 
 SKEWS_S = (0, 0, 0, 3600, -3600, 7 * 86400)
@@ -47,6 +49,12 @@ def label(fault):
     return "S3 " + ", ".join([fault["kind"], *(m for m in more if m)])
 
 
+def is_wrong_reply(fault):
+    """Whether a client takes the fault for damage or a wrong endpoint, which it reports instead of waiting."""
+    unexplained = fault.args.get("status") == 400  # a reply to HEAD has no body that names the timeout
+    return unexplained or fault.kind in ("shorter", "corrupt", "listing", "garbage") or "drop" in fault.args
+
+
 class S3Faults:
     """Random faults on one fault server. .fired counts the faults that fired; .outages has the times of outages."""
 
@@ -72,6 +80,30 @@ class S3Faults:
             self.outages.append(time.monotonic())
             return lambda: self.server.start(port)
         return None
+
+    @contextlib.contextmanager
+    def transient(self, seconds):
+        """Draws faults. Within the block they end after SECONDS, and no reply is wrong. Then all but an outage resume."""
+        def end():
+            for _, fault in self.active:
+                fault.times = 0
+            if back:
+                back()
+
+        back = self.redraw()
+        for _, fault in self.active:
+            if is_wrong_reply(fault):
+                fault.times = 0
+        timer = threading.Timer(seconds, end)
+        timer.start()
+        try:
+            yield
+        finally:
+            if not back:
+                timer.cancel()
+            timer.join()
+            for _, fault in self.active:
+                fault.times = None
 
     def heal(self):
         self.server.clear()

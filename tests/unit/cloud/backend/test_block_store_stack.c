@@ -318,6 +318,18 @@ START_TEST(the_deadline_is_kept)
 }
 END_TEST
 
+START_TEST(a_short_deadline_leaves_time_for_retries)
+{
+	for (uint64_t seed = 1; seed <= 100; seed++) {
+		setup_retrying(seed, 500);
+		for (unsigned i = 0; i < 3; i++)
+			say(-EAGAIN, false, 0);
+		ck_assert_int_eq(put("x", NULL), 0);
+		block_store_free(store);
+	}
+}
+END_TEST
+
 START_TEST(a_failed_put_that_took_effect_succeeds)
 {
 	setup_retrying(1, 0);
@@ -706,6 +718,7 @@ int main(void)
 	tcase_add_test(tcase, the_delays_are_full_jitter);
 	tcase_add_test(tcase, the_remote_may_ask_for_a_retry_delay);
 	tcase_add_test(tcase, the_deadline_is_kept);
+	tcase_add_test(tcase, a_short_deadline_leaves_time_for_retries);
 	tcase_add_test(tcase, a_failed_put_that_took_effect_succeeds);
 	tcase_add_test(tcase, another_clients_put_is_a_conflict);
 	tcase_add_test(tcase, retries_slow_down_without_tokens);
