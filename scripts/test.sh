@@ -46,7 +46,9 @@ run_ctest() {
 # try_build PRESET [TARGET...]: a failed build counts as a failed test, and the run continues
 try_build() {
 	timed "build $1" build "$@" && return
-	outcomes+=("failed:$1:it does not build")
+	local errors
+	errors=$(build "$@" 2>&1 | grep -E 'error:|undefined reference|CMake Error' | sed -n 1,8p || true) # repeats only the failed step
+	outcomes+=("failed:$1:it does not build"$'\n'"$errors")
 	return 1
 }
 
@@ -74,7 +76,7 @@ run_suites() {
 
 # Replays each target's corpus, and fuzzes it briefly, one target per processor.
 test_fuzz() {
-	local target running=0 passed=build/fuzz/passed
+	local target cause running=0 passed=build/fuzz/passed
 	rm -rf "$passed"
 	mkdir -p "$passed"
 	for target in $(fuzz_targets); do
@@ -87,7 +89,8 @@ test_fuzz() {
 		if [[ -e $passed/$target ]]; then
 			outcomes+=("passed:fuzz/$target")
 		else
-			outcomes+=("failed:fuzz/$target:its input is in build/fuzz/findings")
+			cause=$(grep -aE -m 8 '^INFO: Seed|ERROR|SUMMARY|runtime error|invariant broken|^Base64' "build/fuzz/$target.log" || true)
+			outcomes+=("failed:fuzz/$target:its input is in build/fuzz/findings"$'\n'"$cause")
 		fi
 	done
 }

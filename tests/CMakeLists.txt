@@ -297,6 +297,8 @@ protofs_test(build.mount_helper LABELS build
 
 protofs_test(build.mutations LABELS build
 	COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/mutations/test_runner.py")
+protofs_test(build.summary LABELS build
+	COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/summary.py")
 if(TARGET protofs_engine_shared AND NOT PROTOFS_SANITIZE)
 	protofs_test(build.abi LABELS build
 		COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/abi.py"

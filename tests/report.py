@@ -23,9 +23,17 @@ CHECK_TOTAL = re.compile(r"^\d+%: Checks: (\d+),", re.MULTILINE)
 # What pytest prints with the options in pytest.ini
 PYTEST_SKIP = re.compile(r"^SKIPPED \[(\d+)\] .*?: (?:Skipped$|unconditional skip$)?(.*)$", re.MULTILINE)
 PYTEST_FAILURE = re.compile(r"^(?:FAILED|ERROR) \S+::(\S+)", re.MULTILINE)
-PYTEST_CAUSE = re.compile(r"^E   .{1,300}", re.MULTILINE)
+PYTEST_CAUSE = re.compile(r"^E   (.+)", re.MULTILINE)
+PYTEST_CAPTURED = re.compile(r"^-+ Captured std\w+ \w+ -+\n(.*?)(?=^[-=_]+ [^\n]* [-=_]+$)", re.MULTILINE | re.DOTALL)
 PYTEST_DURATION = re.compile(r"^([\d.]+)s call +\S+::(.+)$", re.MULTILINE)
 PYTEST_TOTAL = re.compile(r"(\d+) (?:passed|failed)(?=.* in [\d.]+s.* =+$)", re.MULTILINE)
+# In the first lines of pytest and of a torture part. The C simulations name their seed in the failure.
+SEED = re.compile(r"^(?:PROTOFS=.* (?=SEED=)|\w+: .*; (?=seed ))(.+\d)$", re.MULTILINE)
+CHECK_FAILURE = re.compile(r"^\S+:\d+:[FE]:.*", re.MULTILINE)
+FAILURE_START = re.compile(r"^(FAIL|SEED=\d+ fails|seed \d+, at |.*(invariant broken|lock rule broken|ERROR: |runtime error:))",
+                           re.MULTILINE)
+OUTER_FRAMES = re.compile(r'^Traceback .*\n(  .*\n)*(?=  File ")', re.MULTILINE)
+TORTURE_COUNTER = re.compile(r"^  (tried|injected) +[\d,]+  .*", re.MULTILINE)
 NO_REASON = ""
 NEEDS_FULL_RUN = "needs the full run"
 # Reasons that begin with one of these keys are counted together.
@@ -39,6 +47,25 @@ SANITIZERS = ("asan", "tsan")
 SLOWEST_SHOWN = 5
 SUITES_SHOWN = 3
 CAUSE_LINES_SHOWN = 8
+CAUSE_COLUMNS_SHOWN = 500
+
+
+def excerpt(output):
+    """The lines from the first failure on, or the last lines if OUTPUT marks none."""
+    output = TORTURE_COUNTER.sub("", OUTER_FRAMES.sub("", output))
+    start = FAILURE_START.search(output)
+    lines = [line for line in output[start.start() if start else 0:].splitlines() if line.strip()]
+    return lines[:CAUSE_LINES_SHOWN] if start else lines[-CAUSE_LINES_SHOWN:]
+
+
+def explain(output):
+    """A line with the failed cases and the seed of a suite, followed by the cause."""
+    if causes := PYTEST_CAUSE.findall(output):
+        printed = "".join(PYTEST_CAPTURED.findall(output))
+    else:
+        causes, printed = CHECK_FAILURE.findall(output), CHECK_FAILURE.sub("", output)
+    heading = ", ".join(PYTEST_FAILURE.findall(output) + SEED.findall(output)[:1])
+    return "\n".join([heading, *(causes[:CAUSE_LINES_SHOWN] + excerpt(printed) or ["no output"])])
 
 
 class Report:
@@ -86,9 +113,7 @@ class Report:
         elif status == "disabled":
             reasons = [NO_REASON]
         else:
-            last = output.strip().splitlines()[-1:] or ["no output"]
-            cases = ", ".join(PYTEST_FAILURE.findall(output) or last)
-            self.failed.append((name, "\n".join([cases, *PYTEST_CAUSE.findall(output)[:CAUSE_LINES_SHOWN]])))
+            self.failed.append((name, explain(output)))
         if prefix in SANITIZERS:
             reasons = ["too slow under a sanitizer; the release build runs it" if why.startswith(NEEDS_FULL_RUN) else why
                        for why in reasons]
@@ -116,7 +141,10 @@ class Report:
             print(f"CASES    {count:4}  ran in {prefix}")
         self.print_skips()
         for name, why in self.failed:
-            print(f"FAILED   {name}: {why}" if why else f"FAILED   {name}")
+            heading, *cause = why.split("\n")
+            print(f"FAILED   {name}: {heading}" if heading else f"FAILED   {name}")
+            for line in cause:
+                print(f"E   {line[:CAUSE_COLUMNS_SHOWN]}")
         print(
             f"{len(self.passed)} passed, {len(self.failed)} failed, {len(self.skipped)} skipped"
         )
