@@ -9,6 +9,7 @@ project(protofs
 option(PROTOFS_WERROR "Treat warnings as errors" OFF)
 option(PROTOFS_HARDEN "Build with the usual hardening flags" ON)
 option(PROTOFS_FUZZ "Build the fuzz targets with libFuzzer (needs clang)" OFF)
+option(PROTOFS_LINE_TABLES_ONLY "Limit debug information to what backtraces need" "$ENV{PROTOFS_LINE_TABLES_ONLY}")
 option(BUILD_TESTING "Build the tests" ON)
 set(PROTOFS_CSI AUTO CACHE STRING "Build the Kubernetes driver: ON, OFF, or AUTO if its libraries are installed")
 set(PROTOFS_SANITIZE "" CACHE STRING "Sanitizers to build with, as -fsanitize takes them")

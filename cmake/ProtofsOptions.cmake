@@ -43,6 +43,10 @@ target_compile_options(protofs_options INTERFACE
 	$<$<NOT:$<CONFIG:Debug>>:-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=>)
 target_link_options(protofs_options INTERFACE -Wl,--gc-sections -Wl,--as-needed)
 
+if(PROTOFS_LINE_TABLES_ONLY)
+	target_compile_options(protofs_options INTERFACE -g1)
+endif()
+
 # A sanitizer replaces the functions that _FORTIFY_SOURCE would check.
 if(PROTOFS_SANITIZE)
 	target_compile_options(protofs_options INTERFACE
