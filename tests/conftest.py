@@ -1,4 +1,6 @@
 """The fixtures and pytest hooks of the end-to-end tests. See e2e/README.md."""
+import atexit
+import gc
 import os
 import signal
 import stat
@@ -13,6 +15,8 @@ os.environ.setdefault("PROTOFS", str(BUILD / "bin/protofs"))
 os.environ.setdefault("FAILFS", str(BUILD / "tests/e2e/failfs"))
 os.environ.setdefault("S3_PROBE", str(BUILD / "tests/e2e/s3_probe"))
 sys.pycache_prefix, sys.dont_write_bytecode = str(BUILD / "pycache"), False
+os.environ["PROTOFS_TEST_CHEAP_KEYS"] = "1"  # see e2e/lib/cheap_keys.c
+atexit.register(gc.freeze)  # the final garbage collections would take a tenth of a second for each suite
 
 import deferred  # noqa: E402
 import lib  # noqa: E402
@@ -94,6 +98,12 @@ def guarded_suite(request, private_mounts):
 def seeded_case(request):
     """Each case has its own random numbers, so that it behaves the same when it runs alone."""
     lib.rng.seed(f"{lib.SEED} {request.node.name}")
+
+
+@pytest.fixture
+def real_key_cost(monkeypatch):
+    """New keys cost as much time and memory as in the release build."""
+    monkeypatch.delenv("PROTOFS_TEST_CHEAP_KEYS")
 
 
 @pytest.fixture(params=["builtin", pytest.param("etcd", marks=pytest.mark.full("etcd"))])

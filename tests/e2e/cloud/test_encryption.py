@@ -403,7 +403,7 @@ def test_no_request_to_a_real_server_shows_a_name_a_byte_or_a_key():
         check_eq(secrets_sent(rgw(), "--key-file", "-", "--compression", compression)[0], set(), "what was sent in the clear")
 
 
-def test_the_independent_script_decrypts_a_bucket():
+def test_the_independent_script_decrypts_a_bucket(real_key_cost):
     with encrypted() as store, Store(init=False) as restored:
         data, plain = words(300_000) + random_bytes(100_000), f"{store.base}/plain"
         upload(store, data)

@@ -499,7 +499,7 @@ def test_wrong_use_makes_no_store():
         check(not os.path.exists(a.store), "a store was made")
 
 
-def test_members_receive_the_key_and_every_leader_encrypts():
+def test_members_receive_the_key_and_every_leader_encrypts(real_key_cost):
     with Peers() as peers, Store(init=False) as clone:
         url, passphrase = f"file://{peers.base}/bucket", f"{peers.base}/passphrase"
         write(passphrase, b"the passphrase of the cluster", mode=0o600)

@@ -1,7 +1,9 @@
 /*
- * Linked into the program under AddressSanitizer, with --wrap=key_object_wrap: new keys get the lowest cost. scrypt takes half
- * a second for each command otherwise, in a library that the sanitizer does not check.
+ * Linked into debug builds of the program, with --wrap=key_object_wrap. If PROTOFS_TEST_CHEAP_KEYS is set, new keys get
+ * the lowest cost. scrypt takes half a second for each command otherwise.
  */
+#include <stdlib.h>
+
 #include "cloud/keys/key_object.h"
 
 __typeof__(key_object_wrap) __real_key_object_wrap, __wrap_key_object_wrap;
@@ -9,6 +11,7 @@ __typeof__(key_object_wrap) __real_key_object_wrap, __wrap_key_object_wrap;
 int __wrap_key_object_wrap(const struct master_key *key, struct slice passphrase, unsigned cost,
 			   bool compress, struct key_object *ret)
 {
-	(void)cost;
-	return __real_key_object_wrap(key, passphrase, KEY_COST_MIN, compress, ret);
+	if (getenv("PROTOFS_TEST_CHEAP_KEYS"))
+		cost = KEY_COST_MIN;
+	return __real_key_object_wrap(key, passphrase, cost, compress, ret);
 }

@@ -351,7 +351,7 @@ class Daemon:
                 self.process.kill()
                 self.process.wait()
                 fail(f"not mounted after {timeout} s: {' '.join(self.command)}\n{self.output()}")
-            let_time_pass(0.002, "between polls")
+            let_time_pass(0.01, "between polls")
 
     @property
     def pid(self):
