@@ -4,8 +4,10 @@ import contextlib
 import dataclasses
 import os
 import random
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -30,6 +32,7 @@ import s3_wire  # noqa: E402
 
 WRITE_ROUNDS_MAX = 10    # the server keeps all of them in memory
 GOALS_VERSION = "0.3.0"  # the goals of large transfers are relative to it
+UPLINK_MB_PER_S = 20     # that a copy saturates
 
 
 def with_bucket(b: Bench, prefix: str, *flags: str) -> contextlib.AbstractContextManager[Side]:
@@ -172,14 +175,47 @@ def distant_transfers(b: Bench, write_mib: int, read_mib: int) -> Iterator[repor
     yield transfer(b, "distant-scan", f"read {read_mib:,} MiB on a new clone", turns.take(plan, scans, WITH_CLOUD), 1.2)
 
 
+def fsyncs_beside_copy(side: Side, size_mib: int, pause_s: float) -> tuple[list[float], float]:
+    """The seconds of each small write and fsync until the copy is in the bucket, and the copy's MiB/s."""
+    piece, done, latencies = random.Random(1).randbytes(MIB), threading.Event(), []
+
+    def copy() -> float:
+        begin = time.monotonic()
+        try:
+            workloads.write_file(side.path / "large", piece, size_mib)
+            return size_mib / (time.monotonic() - begin)
+        finally:
+            done.set()
+
+    with open(side.path / "small", "wb", buffering=0) as small, ThreadPoolExecutor(1) as pool:
+        rate = pool.submit(copy)
+        while not done.wait(pause_s) or not latencies:
+            begin = time.monotonic()
+            small.write(PAGE)
+            os.fsync(small.fileno())
+            latencies.append(time.monotonic() - begin)
+        return latencies, rate.result()
+
+
+def distant_beside(b: Bench, server_endpoint: str, size_mib: int) -> Iterator[report.Result]:
+    with distant.proxy(server_endpoint, distant.Uplink(UPLINK_MB_PER_S * 1e6)) as endpoint:
+        b = dataclasses.replace(b, mount_env=(b.mount_env or {}) | {"AWS_ENDPOINT_URL": endpoint})
+        with synchronous_store(b, "beside") as side:
+            latencies, rate = fsyncs_beside_copy(side, size_mib, 0.5)
+    yield report.figure("distant-beside", f"fsync beside a copy, {UPLINK_MB_PER_S} MB/s uplink", "s", latencies, 1)
+    yield report.figure("distant-beside-worst", "the slowest such fsync", "s", [max(latencies)], 1)
+    yield report.figure("distant-beside-copy", "that copy", "MiB/s", [rate], at_most=False)
+
+
 def far_away(b: Bench) -> Iterator[report.Result]:
     write_mib, read_mib = b.pick(32, 128, 128, tiny=1), b.pick(128, 1024, 1024, tiny=1)
-    room = GIB + len(sides.programs(b)) * (WRITE_ROUNDS_MAX * write_mib + read_mib) * MIB * 3 // 2
+    room = GIB + len(sides.programs(b)) * ((WRITE_ROUNDS_MAX + 2) * write_mib + read_mib) * MIB * 3 // 2
     with rows_cloud.real_server(b, room) as (server, _), distant.proxy(server.endpoint) as endpoint:
         b = dataclasses.replace(b, mount_env=rows_cloud.environment(server) | {"AWS_ENDPOINT_URL": endpoint})
         with contextlib.closing(s3_wire.S3(endpoint, server.access_key, server.secret_key, server.region)) as client:
             yield from distant_fsync(b, client)
             yield from distant_read(b, client)
+        yield from distant_beside(b, server.endpoint, 2 * write_mib)
         yield from distant_transfers(b, write_mib, read_mib)
 
 

@@ -227,6 +227,7 @@ struct engine {
 	/* Atomic. */
 	struct frame_marks frame_marks;
 	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
+	atomic_bool keeper_uploads;             /* its level is "cloud" */
 	atomic_uint_least64_t keeper_cursor;    /* the remote has all changes before it */
 	struct space_flags space;
 	struct disk_limit limit;

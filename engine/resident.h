@@ -31,14 +31,17 @@ uint64_t engine_room(struct engine *e);
 MUST_CHECK int engine_await_room(struct engine *e);
 /* The disk is full: waits if an automatic limit calls for eviction. Returns whether to check again. */
 bool engine_await_disk(struct engine *e);
-/* No lock held: delays a write of SIZE bytes while the upload is far behind. */
-void engine_throttle(struct engine *e, uint64_t size);
+/*
+ * No lock held: delays a write of SIZE bytes while the upload is too far behind for disk_max, or for
+ * durability=cloud. Returns how many bytes the caller may buffer before it appends them.
+ */
+uint64_t engine_throttle(struct engine *e, uint64_t size);
 
 /* The callbacks get engine_options.room_arg, in any thread. */
 struct engine_eviction {
 	bool automatic;            /* the limit follows the free space of the disk */
 	void (*begins)(void *arg); /* an automatic limit takes effect; called once */
-	void (*throttle)(void *arg, uint64_t size);
+	uint64_t (*throttle)(void *arg, uint64_t size);
 };
 
 /* EVICTION must outlive the engine. */

@@ -1,7 +1,8 @@
-/* What writers at disk_max ask of the uploader. Any thread. */
+/* What throttled writers ask of the uploader. Any thread. */
 #ifndef PROTOFS_CLOUD_UPLOAD_PRESSURE_H
 #define PROTOFS_CLOUD_UPLOAD_PRESSURE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct uploader;
@@ -26,6 +27,17 @@ struct upload_pressure {
 };
 
 struct upload_pressure uploader_pressure(struct uploader *uploader);
+
+/* The state of the upload window (window.h). */
+struct upload_queue {
+	bool full;          /* more writes would delay commits; false during an outage or a stop */
+	uint64_t rate;      /* of the upload, in bytes a second; never 0 */
+	uint64_t delivered; /* bytes of full blocks since the start */
+};
+
+/* For a writer. It reads the source's current lengths, so no lock of the engine may be held. */
+struct upload_queue uploader_queue(struct uploader *uploader);
+
 /* A writer waits for eviction, which needs manifests. For a while, they follow each other closely. */
 void uploader_press(struct uploader *uploader);
 /* Replaces these two of uploader_options, also for transfers that are waiting. */

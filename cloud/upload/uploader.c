@@ -262,6 +262,23 @@ uint64_t uploader_bandwidth(const struct uploader *uploader)
 	return uploader->bandwidth;
 }
 
+/* Times the upload of a full block. Temporarily releases the lock. */
+static void exec_transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step,
+			  struct upload_result *result)
+{
+	const uint64_t size = step->kind == UPLOAD_BLOCK && !step->last ? io->block_size : 0;
+	const struct window_flight flight =
+		upload_window_send(&u->window, size, uploader_now_ms(u));
+
+	mutex_unlock(&u->lock);
+	upload_exec(io, &u->plan, step, result);
+	mutex_lock(&u->lock);
+	if (size > 0 && result->r == 0 && result->bytes > 0)
+		upload_window_deliver(&u->window, &flight, uploader_now_ms(u));
+	else
+		upload_window_cancel(&u->window, &flight);
+}
+
 static void transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step)
 {
 	struct upload_result result = {.r = -ECANCELED};
@@ -269,9 +286,7 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 	if (step->kind < UPLOAD_DELETE)
 		wait_bandwidth(u, step->to - step->from);
 	if (!u->stopping) {
-		mutex_unlock(&u->lock);
-		upload_exec(io, &u->plan, step, &result);
-		mutex_lock(&u->lock);
+		exec_transfer(u, io, step, &result);
 		/* Deletions are charged afterwards, and do not queue behind blocks. */
 		(void)take_bandwidth(u, result.deleted * DELETE_SIZE);
 	}

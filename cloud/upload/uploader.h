@@ -13,6 +13,7 @@
 #include "cloud/upload/gather.h"
 #include "cloud/upload/plan.h"
 #include "cloud/upload/usage.h"
+#include "cloud/upload/window.h"
 
 enum {
 	UPLOADER_AHEAD = 2, /* threads that read what is sent next, while the others send */
@@ -49,10 +50,12 @@ struct uploader {
 	uint64_t pressed_until_ms;  /* see uploader_press() */
 	bool fence_reported;
 	unsigned waiting;       /* callers waiting on DONE */
+	unsigned committing;    /* those of them that serve a commit of a client */
 	uint64_t free_us;       /* when the rate limit allows the next transfer */
 	uint64_t owed_until_ms; /* as FREE_US, for the transfers that have begun */
 	uint64_t waived_ms;     /* offset of the clock that these two use */
 	struct upload_gather gather;
+	struct upload_window window;
 	struct upload_plan plan;
 	struct upload_census census;
 	struct upload_usage usage;

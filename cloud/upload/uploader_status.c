@@ -69,9 +69,11 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
  */
 static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 {
+	const bool commits = w.caller && !w.whole;
 	int r;
 	mutex_lock(&u->lock);
 	u->waiting++;
+	u->committing += commits;
 	while ((r = judge(u, &w, err)) == -EAGAIN) {
 		/*
 		 * The segment that the round lacked is repaired or removed: wait for the next
@@ -88,6 +90,7 @@ static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 		uint64_t look_ms = uploader_now_ms(u) + CALLER_LOOK_MS;
 		uploader_wait(u, &u->done, w.caller && look_ms < w.until_ms ? look_ms : w.until_ms);
 	}
+	u->committing -= commits;
 	if (--u->waiting == 0)
 		(void)pthread_cond_broadcast(&u->left);
 	mutex_unlock(&u->lock);

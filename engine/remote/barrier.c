@@ -124,6 +124,7 @@ int barrier_sync(struct engine *e, struct remote_keeper *keeper, const struct re
 void engine_set_keeper(struct engine *e, struct remote_keeper *keeper)
 {
 	atomic_store(&e->keeper, keeper);
+	atomic_store(&e->keeper_uploads, keeper && strcmp(keeper->ops->level, "cloud") == 0);
 	atomic_store(&e->keeper_cursor, 0);
 }
 
@@ -134,8 +135,7 @@ bool engine_has_barrier(struct engine *e)
 
 uint64_t engine_barrier_block_size(struct engine *e)
 {
-	const struct remote_keeper *keeper = atomic_load(&e->keeper);
-	return keeper && strcmp(keeper->ops->level, "cloud") == 0 ? e->superblock.block_size : 0;
+	return atomic_load(&e->keeper_uploads) ? e->superblock.block_size : 0;
 }
 
 void engine_caller_left(struct engine *e)

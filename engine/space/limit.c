@@ -151,12 +151,13 @@ void limit_stats(struct engine *e, struct engine_stats *stats)
 
 /* ---- Waiting --------------------------------------------------------------------------------- */
 
-void engine_throttle(struct engine *e, uint64_t size)
+uint64_t engine_throttle(struct engine *e, uint64_t size)
 {
 	const struct engine_eviction *eviction = atomic_load(&e->limit.eviction);
 
-	if (eviction && engine_disk_max(e) > 0)
-		eviction->throttle(e->options.room_arg, size);
+	if (!eviction || (engine_disk_max(e) == 0 && !atomic_load(&e->keeper_uploads)))
+		return UINT64_MAX;
+	return eviction->throttle(e->options.room_arg, size);
 }
 
 bool limit_reclaim_pinned(struct engine *e, uint64_t frees)

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "engine/barrier.h"
 #include "engine/core.h"
 #include "engine/part/class.h"
 #include "engine/prepare.h"
@@ -298,6 +299,10 @@ static unsigned note_accepted(struct engine_segment *segment, uint64_t size)
 		wanted |= WANT_WRITER;
 	if (pending >= FLUSH_SIZE && pending - size < FLUSH_SIZE)
 		wanted |= WANT_FLUSHER;
+	/* Only a durable block is uploaded, and throttled writers wait for that. */
+	const uint64_t block_size = engine_barrier_block_size(segment_engine(segment));
+	if (block_size > 0 && segment->length % block_size < size)
+		wanted |= WANT_FLUSHER;
 	return wanted;
 }
 
@@ -437,7 +442,7 @@ static int append_within_quota(struct engine *e, struct engine_segment *segment,
 {
 	uint64_t taken;
 
-	engine_throttle(e, iov_total(iov, iov_count));
+	(void)engine_throttle(e, iov_total(iov, iov_count));
 	int r = quota_begin_append(e, iov_total(iov, iov_count), &taken);
 	if (r == 0)
 		r = append_iov(e, segment, iov, iov_count, wanted_offset, ret_offset);

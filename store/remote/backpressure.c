@@ -6,14 +6,19 @@
 #include "base/clock.h"
 #include "base/waiting.h"
 #include "cloud/evictor.h"
+#include "engine/barrier.h"
 #include "engine/resident.h"
 #include "store/remote/private.h"
 
 enum {
 	POLL_MS = 10,
-	STALL_MS = 30000,       /* with nothing to upload, and still no room */
-	EPISODE_GAP_MS = 1000,  /* a wait after such a pause starts afresh */
-	FOLLOWER_WAIT_MS = 500, /* an fsync may be waiting for this follower */
+	STALL_MS = 30000,        /* with nothing to upload, and still no room */
+	EPISODE_GAP_MS = 1000,   /* a wait after such a pause starts afresh */
+	FOLLOWER_WAIT_MS = 500,  /* an fsync may be waiting for this follower */
+	WINDOW_STEP = 256 << 10, /* bytes that are admitted between two checks of the window */
+	WINDOW_STALL_MS = 10000, /* a full window that does not move counts as an outage */
+	DIRTY_MS = 100,          /* dirty pages may take this long to upload, beyond DIRTY_MIN */
+	DIRTY_MIN = 1 << 20,
 };
 
 /* Under the lock. All writers share one sample. */
@@ -35,29 +40,90 @@ static void sample(struct store_cloud *cloud, uint64_t now_ms)
 			  : throttle_rate(b->upload.backlog, engine_backlog_max(cloud->engine));
 }
 
-void backpressure_throttle(void *arg, uint64_t size)
+/* Temporarily releases the lock. Returns whether the writer should go on waiting. */
+static bool pause_writer(struct store_cloud *cloud, uint64_t pause_ms)
 {
-	struct store_cloud *cloud = arg;
+	mutex_unlock(&cloud->backpressure.lock);
+	waiting_begin();
+	clock_sleep_ms(pause_ms);
+	const bool left = waiting_is_abandoned() || atomic_load(&cloud->stopping);
+	mutex_lock(&cloud->backpressure.lock);
+	return !left;
+}
+
+/* Under the lock. */
+static bool window_admits(struct store_cloud *cloud, uint64_t now_ms)
+{
+	struct backpressure *b = &cloud->backpressure;
+	struct uploader *uploader = atomic_load(&cloud->uploader);
+
+	if (!uploader)
+		return true;
+	if (b->admitted >= WINDOW_STEP || now_ms >= b->queue_ms + POLL_MS) {
+		const struct upload_queue queue = uploader_queue(uploader);
+		if (!b->queue.full || queue.delivered != b->queue.delivered)
+			b->moved_ms = now_ms;
+		b->queue = queue;
+		b->queue_ms = now_ms;
+		b->admitted = 0;
+	}
+	return !b->queue.full || now_ms >= b->moved_ms + WINDOW_STALL_MS;
+}
+
+/* Under the lock, which it releases to wait. */
+static void throttle_to_window(struct store_cloud *cloud, uint64_t size)
+{
+	struct backpressure *b = &cloud->backpressure;
+	const uint64_t began_ms = clock_now_ms();
+
+	b->delayed++;
+	for (uint64_t now_ms = began_ms; !window_admits(cloud, now_ms); now_ms = clock_now_ms()) {
+		const uint64_t end_ms =
+			began_ms + throttle_delay_ms(size, b->delayed, b->queue.rate);
+		if (now_ms >= end_ms ||
+		    !pause_writer(cloud, end_ms - now_ms < POLL_MS ? end_ms - now_ms : POLL_MS))
+			break;
+	}
+	b->delayed--;
+	b->admitted += size;
+}
+
+/* Under the lock, which it releases to wait. */
+static void throttle_to_disk_max(struct store_cloud *cloud, uint64_t size)
+{
 	struct backpressure *b = &cloud->backpressure;
 
-	mutex_lock(&b->lock);
 	const uint64_t ticket = throttle_ask(&b->throttle, size);
 	for (;;) {
 		const uint64_t now_ms = clock_now_ms();
 		sample(cloud, now_ms);
 		if (throttle_admits(&b->throttle, ticket, b->rate, now_ms))
 			break;
-		mutex_unlock(&b->lock);
-		waiting_begin();
-		clock_sleep_ms(POLL_MS);
-		const bool left = waiting_is_abandoned() || atomic_load(&cloud->stopping);
-		mutex_lock(&b->lock);
-		if (left) {
+		if (!pause_writer(cloud, POLL_MS)) {
 			throttle_cancel(&b->throttle, size);
 			break;
 		}
 	}
+}
+
+uint64_t backpressure_throttle(void *arg, uint64_t size)
+{
+	struct store_cloud *cloud = arg;
+	struct backpressure *b = &cloud->backpressure;
+	struct engine *engine = atomic_load(&cloud->engine);
+	uint64_t dirty_max = UINT64_MAX;
+
+	if (!engine)
+		return dirty_max;
+	mutex_lock(&b->lock);
+	if (engine_disk_max(engine) > 0)
+		throttle_to_disk_max(cloud, size);
+	if (engine_barrier_block_size(engine) > 0) {
+		throttle_to_window(cloud, size);
+		dirty_max = DIRTY_MIN + b->queue.rate * DIRTY_MS / 1000;
+	}
 	mutex_unlock(&b->lock);
+	return dirty_max;
 }
 
 /* Under the lock: asks for eviction, and returns whether a wait that BEGAN_MS may still succeed. */

@@ -8,6 +8,8 @@ enum {
 	RATE_MIN = 16 << 10,
 	BACKLOG_MIN = 32 << 20, /* a smaller maximum is filled before the uploader sees it */
 	BURST_MS = 100,
+	FULL_WINDOW_SHARE = 8, /* of the upload rate */
+	DELAY_MAX_MS = 10000,
 };
 
 uint64_t throttle_rate(uint64_t backlog, uint64_t backlog_max)
@@ -42,4 +44,11 @@ bool throttle_admits(struct throttle *throttle, uint64_t ticket, uint64_t rate, 
 void throttle_cancel(struct throttle *throttle, uint64_t size)
 {
 	throttle->granted += size;
+}
+
+uint64_t throttle_delay_ms(uint64_t size, unsigned writers, uint64_t upload_rate)
+{
+	const uint64_t delay_ms = 1 + size * writers * FULL_WINDOW_SHARE * 1000 / upload_rate;
+
+	return delay_ms < DELAY_MAX_MS ? delay_ms : DELAY_MAX_MS;
 }

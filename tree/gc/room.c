@@ -36,18 +36,31 @@ static bool try_take(struct collector *gc, uint64_t size)
 	return granted;
 }
 
+/* The throttle cannot see dirty pages, so it limits how many a writeback may append at once. */
+MUST_CHECK static int throttle(struct collector *gc, uint64_t size)
+{
+	const uint64_t dirty_max = engine_throttle(gc->engine, size);
+
+	int r = waiting_is_abandoned() ? -EINTR : 0;
+	while (r == 0 && files_size(gc->files) > dirty_max) {
+		waiting_begin();
+		r = writeback_oldest(gc->files, false);
+	}
+	return r;
+}
+
 int room_take(struct collector *gc, uint64_t size)
 {
+	int r = throttle(gc, size);
+	if (r < 0)
+		return r;
 	if (engine_disk_max(gc->engine) == 0) { /* a limit may take effect before the release */
 		(void)atomic_fetch_add(&gc->room_taken, size);
 		return 0;
 	}
-	engine_throttle(gc->engine, size);
-	if (waiting_is_abandoned())
-		return -EINTR;
 	for (bool again = false; !try_take(gc, size); again = true) {
 		waiting_begin();
-		int r = engine_await_room(gc->engine);
+		r = engine_await_room(gc->engine);
 		if (r == 0) /* dirty pages take room, but cannot be evicted */
 			r = writeback_all(gc->files, false);
 		if (r < 0 || waiting_is_abandoned())

@@ -299,7 +299,8 @@ def test_a_distant_bucket_is_measured_in_bare_requests():
     need_ceph()
     with temporary_dir() as base:
         _, found = bench(base, "distant")
-    *found["rows"], written, scanned = found["rows"]
+    *found["rows"], median, worst, copied, written, scanned = found["rows"]
+    check(0.025 <= median["value"] <= worst["value"] and copied["value"] > 0, f"beside a copy: {median}, {worst}, {copied}")
     check_rows(found | {"rows": [written, scanned]}, ["distant-write", "distant-scan"], ["cloud"])
     check_rows(found, ["distant-fsync", "distant-fsync-8", "distant-cluster", "distant-read", "distant-open"], ["cloud", "bare"])
     for row in found["rows"]:

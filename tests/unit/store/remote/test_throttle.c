@@ -65,6 +65,14 @@ START_TEST(writers_go_in_order_and_do_not_pay_for_one_that_left)
 }
 END_TEST
 
+START_TEST(a_full_window_delays_a_write_by_its_size)
+{
+	ck_assert_uint_le(throttle_delay_ms(4096, 2, 20 * MIB), 4);
+	ck_assert_uint_ge(throttle_delay_ms(MIB, 2, 20 * MIB), 800);
+	ck_assert_uint_eq(throttle_delay_ms(MIB, 1000, 1), 10000);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("throttle");
@@ -72,6 +80,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_writer_follows_the_upload, 0, (int)ARRAY_SIZE(cases));
 	tcase_add_test(tcase, the_curve_is_open_at_first_and_never_closes);
 	tcase_add_test(tcase, writers_go_in_order_and_do_not_pay_for_one_that_left);
+	tcase_add_test(tcase, a_full_window_delays_a_write_by_its_size);
 	Suite *suite = suite_create("throttle");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

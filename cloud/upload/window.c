@@ -1,0 +1,63 @@
+/* Measures the upload of blocks, and sizes the window; see window.h. */
+#include "cloud/upload/window.h"
+
+#include <stdbool.h>
+
+enum {
+	RATE_INITIAL = 2 << 20,
+	CONTENDED_MS = 10000,
+	/* The least delay, in percent of block_ms. What exceeds 100 lets the window grow. */
+	GAIN_ALONE = 200,
+	GAIN_CONTENDED = 125,
+};
+
+struct window_flight upload_window_send(struct upload_window *window, uint64_t size,
+					uint64_t now_ms)
+{
+	window->sent += size;
+	return (struct window_flight){
+		.size = size, .began_ms = now_ms, .delivered = window->delivered};
+}
+
+void upload_window_deliver(struct upload_window *window, const struct window_flight *flight,
+			   uint64_t now_ms)
+{
+	const uint64_t took_ms = now_ms > flight->began_ms ? now_ms - flight->began_ms : 1;
+	const bool alone = window->sent == flight->delivered + flight->size;
+
+	window->delivered += flight->size;
+	if (alone || window->block_ms == 0 || took_ms < window->block_ms)
+		window->block_ms = took_ms;
+	/* If the block was prompt, a low rate shows only that there was little to send. */
+	const uint64_t rate = (window->delivered - flight->delivered) * 1000 / took_ms;
+	if (rate > window->rate || took_ms > WINDOW_DELAY_MS)
+		window->rate = rate;
+}
+
+void upload_window_cancel(struct upload_window *window, const struct window_flight *flight)
+{
+	window->sent -= flight->size;
+}
+
+void upload_window_contend(struct upload_window *window, uint64_t now_ms)
+{
+	window->contended_until_ms = now_ms + CONTENDED_MS;
+}
+
+uint64_t upload_window_rate(const struct upload_window *window, uint64_t bandwidth)
+{
+	const uint64_t rate = window->rate > 0 ? window->rate : RATE_INITIAL;
+
+	return bandwidth > 0 && bandwidth < rate ? bandwidth : rate;
+}
+
+uint64_t upload_window_blocks(const struct upload_window *window, uint64_t bandwidth,
+			      uint64_t block_size, uint64_t now_ms)
+{
+	const uint64_t gain = now_ms < window->contended_until_ms ? GAIN_CONTENDED : GAIN_ALONE;
+	const uint64_t least_ms = window->block_ms * gain / 100;
+	const uint64_t delay_ms = least_ms > WINDOW_DELAY_MS ? least_ms : WINDOW_DELAY_MS;
+	const uint64_t size = upload_window_rate(window, bandwidth) * delay_ms / 1000;
+
+	return size > block_size ? (size + block_size / 2) / block_size : 1;
+}
