@@ -5,12 +5,14 @@ By default a few fixed seeds run. With SEED or SEQUENCES, that many sequences ru
 """
 import multiprocessing.connection
 import os
+import re
 import sys
+import tempfile
 import traceback
 
 import pytest
 
-from lib import SEED, Failure, check, die_with_parent, fail, remove_tree, temporary
+from lib import SEED, check, die_with_parent, fail, remove_tree, temporary
 from ownership.driver import Driver
 from ownership.machines import PAUSE_LIBRARY
 from ownership.model import TABLE
@@ -28,14 +30,26 @@ MOVE_SEEDS = [491, 351]
 pytestmark = pytest.mark.time_limit(60 * SEQUENCES)
 
 
+def log_ends(site, count):
+    """The log that changed last comes first."""
+    machines = sorted((one for one in site.machines if os.path.exists(one.log)), key=lambda one: -os.path.getmtime(one.log))
+    return [f"{machine.name}: {line}" for machine in machines for line in machine.said().splitlines()[-count:]]
+
+
 def report(seed, site, error):
-    cause = str(error) if isinstance(error, Failure) else traceback.format_exc()
-    logs = [f"{machine.name}: {line}" for machine in site.machines if os.path.exists(machine.log)
-            for line in machine.said().splitlines()[-5:]]
-    return "\n    ".join([f"SEED={seed} fails: {cause}", f"D={site.base}", *site.transcript, "# the ends of the logs", *logs])
+    """The summary of a test run keeps only the first eight lines, so those stand alone."""
+    calls = [f"{frame.name}:{frame.lineno}" for frame in traceback.extract_tb(error.__traceback__) if "/ownership/" in frame.filename]
+    steps = [line[2:] for line in site.transcript if re.match(r"# \S", line)]
+    commands = [line for line in site.transcript if not line.startswith("#")]
+    lines = [f"SEED={seed} fails: {type(error).__name__}: {' '.join(str(error).split())}",
+             f"in {' > '.join(calls)}",
+             f"the last of {len(steps)} steps: {', '.join(steps[-4:])}",
+             f"the last commands: {'; '.join(commands[-2:])}",
+             *log_ends(site, 1), traceback.format_exc(), *site.transcript, "# the ends of the logs", *log_ends(site, 5)]
+    return "\n".join(lines).replace(site.base, "$D") + f"\nD={site.base}"
 
 
-def run_sequence(seed, model, driver_class):
+def run_sequence(seed, model, driver_class, report_file):
     """Runs in a process of its own, whose exit code is the result."""
     die_with_parent()
     sequence = model(seed)
@@ -44,7 +58,7 @@ def run_sequence(seed, model, driver_class):
         driver.perform(sequence.do)
     except Exception as error:
         failure = report(seed, driver.site, error)
-        print(failure + "\n", end="")  # in one piece
+        report_file.write(failure.encode(errors="replace"))
     finally:
         if not (failure and os.environ.get("KEEP")):
             remove_tree(driver.site.base)
@@ -53,20 +67,26 @@ def run_sequence(seed, model, driver_class):
 
 def run_sequences(seeds, model=Sequence, driver_class=Driver):
     check(os.path.exists(PAUSE_LIBRARY), f"{PAUSE_LIBRARY} is missing: set PROTOFS_BUILD to the build directory")
-    waiting, running, failed = list(seeds), {}, []
+    waiting, running, failed = list(seeds), {}, {}
     while waiting or running:
         while waiting and len(running) < JOBS:
-            process = multiprocessing.get_context("fork").Process(target=run_sequence, args=[waiting[0], model, driver_class], daemon=True)
+            seed, report_file = waiting.pop(0), tempfile.TemporaryFile(buffering=0)
+            process = multiprocessing.get_context("fork").Process(
+                target=run_sequence, args=[seed, model, driver_class, report_file], daemon=True)
             process.start()
-            running[process.sentinel] = process, waiting.pop(0)
-        process, seed = running.pop(multiprocessing.connection.wait(running)[0])
+            running[process.sentinel] = process, seed, report_file
+        process, seed, report_file = running.pop(multiprocessing.connection.wait(running)[0])
         process.join()
-        if process.exitcode != 0:
-            failed.append(seed)
-            check(SEQUENCES, f"seed {seed} fails")  # only a random run goes on
+        with report_file:
+            if process.exitcode != 0:
+                report_file.seek(0)
+                failed[seed] = report_file.read().decode() or f"SEED={seed} fails with exit code {process.exitcode}, and no report"
+                check(SEQUENCES, failed[seed])  # only a random run goes on
+                print(failed[seed])
         if (done := len(seeds) - len(waiting) - len(running)) % 50 == 0:
             print(f"{done} of {len(seeds)} sequences, {len(failed)} failed")
-    check(not failed, f"these seeds fail: {sorted(failed)}")
+    if failed:
+        fail(f"these seeds fail: {sorted(failed)}\n{failed[min(failed)]}")
 
 
 def check_reached(model, seeds, missing):

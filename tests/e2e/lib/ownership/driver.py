@@ -33,6 +33,7 @@ class Driver:
             for action, args in actions:
                 getattr(self, action)(*args)
         finally:
+            self.site.is_recording = False
             with contextlib.ExitStack() as stack:
                 stack.callback(self.site.bucket.close)
                 for _, process in self.writes.values():

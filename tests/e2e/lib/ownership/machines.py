@@ -33,11 +33,12 @@ class Site:
     def __init__(self, base, bucket):
         self.base, self.bucket, self.url = base, bucket, bucket.url
         self.transcript = []
+        self.is_recording = True  # until the cleanup
         self.machines = []
 
     def record(self, who, *command):
         line = f"{who}$ {shlex.join(command)}".replace(PROTOFS, "protofs").replace(self.base, "$D")
-        if self.transcript[-1:] != [line]:
+        if self.is_recording and self.transcript[-1:] != [line]:
             self.transcript.append(line)
 
     def secret_file(self, name, text):
