@@ -1,9 +1,18 @@
 """A bucket in a directory or on a mock S3 server. Both keep a shelf of named versions, which can take its place."""
+import contextlib
 import glob
 import os
 
 from lib import read, run, write
 from s3_fault_server import FaultServer
+
+
+def link_objects(source, target):
+    """A flush does not wait for deletions, so the owner may still finish one in SOURCE."""
+    for key in glob.glob("*/*", root_dir=source):
+        os.makedirs(os.path.dirname(f"{target}/{key}"), exist_ok=True)
+        with contextlib.suppress(FileNotFoundError):
+            os.link(f"{source}/{key}", f"{target}/{key}")
 
 
 class DirectoryBucket:
@@ -32,7 +41,7 @@ class DirectoryBucket:
         elif not bucket.timeline:
             os.mkdir(new)
         if bucket.remains:
-            run(["cp", "-a", f"{old}/wal", new])
+            link_objects(f"{old}/wal", f"{new}/wal")
         os.rename(new, self.path)
 
 
