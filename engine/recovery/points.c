@@ -16,9 +16,10 @@
 #include "base/array.h"
 #include "base/cond.h"
 #include "engine/core.h"
+#include "engine/follow.h"
 
 struct point {
-	struct engine_point public; /* first; immutable */
+	struct engine_point public; /* first; only LAST can change, under points.lock */
 	struct engine *engine;      /* NULL once that is closed */
 	enum engine_pin pin;
 	atomic_bool broken;
@@ -330,6 +331,18 @@ void engine_point_release(struct engine_point *handle)
 	}
 	free(point->positions);
 	free(point);
+}
+
+void engine_point_pin_up_to(struct engine_point *handle, uint32_t last)
+{
+	struct engine *e = handle ? ((struct point *)handle)->engine : NULL;
+
+	if (!e)
+		return;
+	points_lock(e);
+	handle->last = last;
+	purge_unpinned(e);
+	points_unlock(e);
 }
 
 bool engine_point_is_broken(const struct engine_point *handle)

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/follow.h"
 #include "tree/log/log.h"
 #include "tree/log/replay.h"
 
@@ -173,9 +174,11 @@ MUST_CHECK static int follow_header(struct tree_log *log, const struct log_heade
 	return r;
 }
 
+/* -EINPROGRESS: nothing has changed, and the newest header lacks segments. */
 MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 {
 	struct log_header newest;
+	bool fell_back = false;
 
 	int r = header_newest(log, NULL, &newest, err);
 	if (r == 0 && log->seq > 0 && !engine_segment_find(log->engine, &log->previous))
@@ -186,50 +189,83 @@ MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 	while ((r = follow_header(log, &newest, err)) == -EINPROGRESS) {
 		const struct uuid below = newest.uuid;
 		if (is_superseded(log, &newest))
-			return 0;
+			return r;
 		r = header_newest(log, &below, &newest, err);
 		if (r <= 0 || memcmp(&newest.uuid, &log->previous, sizeof(below)) < 0)
-			return r < 0 ? r : 0;
+			return r < 0 ? r : -EINPROGRESS;
+		fell_back = true;
 	}
-	return r;
+	return r == 0 && fell_back ? -EINPROGRESS : r;
+}
+
+/* A member that is behind drops its state instead, since it may need the space. */
+static bool may_keep_pin(const struct tree_log *log)
+{
+	const struct tree_options *options = log->options;
+
+	return log->shown && !engine_point_is_broken(log->shown) && options->replica &&
+	       options->replica(options->arg) == TREE_REPLICA_IN_SYNC;
+}
+
+/* Returns a pin without the segments that were removed since log.shown was taken, or NULL. */
+static struct engine_point *take_next_pin(struct tree_log *log, uint64_t removals)
+{
+	struct engine_point *next;
+
+	if (!log->options->member || (log->shown && log->shown_removals == removals))
+		return NULL;
+	return engine_point_take(log->engine, ENGINE_PIN_BREAKABLE, &next) < 0 ? NULL : next;
 }
 
 /*
- * Pins the store's current segments, and returns the previous pin, to be released after the replay.
- * Files thus stay readable between the leader's deletions and the switch to their replacement.
+ * Replays all that has arrived. Files stay readable between the leader's deletions and the switch to
+ * their replacement, because
+ *
+ *  - during the replay, the pins include the segments that arrive, which it may adopt;
+ *  - the old pin is given up only by a replay that has reached the newest header.
+ *
+ * The caller releases RET_SPARE.
  */
-static struct engine_point *renew_pin(struct tree_log *log)
+MUST_CHECK static int follow_pinned(struct tree_log *log, struct engine_point **ret_spare,
+				    struct reterr *err)
 {
-	struct engine_point *old = log->shown;
-	const uint64_t removals = engine_segments_removed(log->engine);
+	const uint64_t removals = engine_segments_removed(log->engine), seq = log->seq;
+	uint32_t last = log->shown ? log->shown->last : 0;
+	struct engine_point *next = take_next_pin(log, removals);
+	bool any = false;
+	int r;
 
-	if (!log->options->member || (old && old->last == engine_number_last(log->engine) &&
-				      log->shown_removals == removals))
-		return NULL;
-	log->shown_removals = removals;
-	if (engine_point_take(log->engine, ENGINE_PIN_BREAKABLE, &log->shown) < 0)
-		log->shown = NULL;
-	return old;
+	engine_point_pin_up_to(log->shown, UINT32_MAX);
+	engine_point_pin_up_to(next, UINT32_MAX);
+	while ((r = follow(log, err)) == 1)
+		any = true;
+	const bool renews = next && (r == 0 || !may_keep_pin(log));
+	*ret_spare = renews ? log->shown : next;
+	if (renews) {
+		log->shown = next;
+		log->shown_removals = removals;
+	}
+	if (renews || any || log->seq != seq)
+		last = engine_number_last(log->engine);
+	engine_point_pin_up_to(log->shown, last);
+	return r < 0 && r != -EINPROGRESS ? r : any;
 }
 
 int log_follow(struct tree_log *log, struct reterr *err)
 {
 	struct reterr why = {0};
-	bool any = false;
-	int r;
+	struct engine_point *spare;
 
 	if (!log->options->follows || log->state == TREE_UNREACHABLE)
 		return -EINVAL;
 	mutex_lock(&log->follow_lock);
-	struct engine_point *old = renew_pin(log);
-	while ((r = follow(log, &why)) == 1)
-		any = true;
+	const int r = follow_pinned(log, &spare, &why);
 	mutex_unlock(&log->follow_lock);
-	engine_point_release(old);
+	engine_point_release(spare);
 	if (r < 0)
 		return reterr_set(err, r, "%s",
 				  why.code ? why.text : "the metadata log cannot be read");
-	return any ? 0 : -EAGAIN;
+	return r > 0 ? 0 : -EAGAIN;
 }
 
 static bool has_tree_segments(struct engine *engine)

@@ -526,6 +526,63 @@ START_TEST(a_follower_keeps_a_whole_state_between_two_points)
 }
 END_TEST
 
+static enum tree_replica is_in_sync(void *arg)
+{
+	(void)arg;
+	return TREE_REPLICA_IN_SYNC;
+}
+
+static void replicate_next_point(struct history *history, uint64_t inode)
+{
+	rewrite_and_collect(history, inode);
+	copy(history, true);
+	ck_assert_int_eq(engine_sync(history->follower.engine, NULL), 0);
+	remove_gone(history);
+}
+
+START_TEST(the_shown_state_stays_pinned_until_a_replay_replaces_it)
+{
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "a", .mode = S_IFREG | 0600};
+	struct history *history = calloc(1, sizeof(*history));
+	struct tree_attr attr;
+
+	ck_assert_ptr_nonnull(history);
+	struct member *follower = &history->follower;
+	history->random = 1;
+	member_new(&history->leader, 1, false);
+	member_new(follower, 2, true);
+	follower->tree->options.replica = is_in_sync;
+	const struct tree_new still = {.parent = TREE_TOP, .name = "b", .mode = S_IFREG | 0600};
+	ck_assert_int_eq(tree_make(history->leader.tree, &still, &attr), 0);
+	write_file(history, attr.inode);
+	ck_assert_int_eq(tree_make(history->leader.tree, &wanted, &attr), 0);
+	replicate_next_point(history, attr.inode);
+	catch_up(history);
+
+	/* The replay finds a header whose runs a still later point has removed. */
+	replicate_next_point(history, attr.inode);
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+	while ((segment = engine_segment_next(follower->engine, info.number))) {
+		engine_segment_info(follower->engine, segment, &info);
+		if (info.class == ENGINE_CLASS_TREE_RUN)
+			ck_assert_int_eq(engine_segment_remove(follower->engine, segment), 0);
+	}
+	ck_assert_int_eq(tree_follow(follower->tree, NULL), 0);
+	ck_assert_uint_eq(state_of(follower->tree), state_of(history->leader.tree));
+	ck_assert_uint_gt(engine_pinned_size(follower->engine), 0);
+
+	rewrite_and_collect(history, attr.inode);
+	catch_up(history);
+	ck_assert_uint_eq(engine_pinned_size(follower->engine), 0);
+	member_close(&history->leader);
+	member_close(follower);
+	disk_free(history->leader.disk);
+	disk_free(follower->disk);
+	free(history);
+}
+END_TEST
+
 static bool reports_a_loss(struct tree *tree)
 {
 	CLEANUP(buf_done) struct buf lost = {.max = 1 << 10};
@@ -638,6 +695,7 @@ int main(void)
 	tcase_add_test(tests, a_transaction_costs_the_same_with_many_segments);
 	tcase_add_test(tests, a_checkpoint_is_adopted_without_replay_or_reopening_of_old_runs);
 	tcase_add_test(tests, a_follower_keeps_a_whole_state_between_two_points);
+	tcase_add_test(tests, the_shown_state_stays_pinned_until_a_replay_replaces_it);
 	tcase_add_test(tests, a_follower_that_has_dropped_its_state_says_so);
 	tcase_add_test(tests, a_read_has_the_bytes_of_one_change);
 	suite_add_tcase(suite, tests);
