@@ -19,6 +19,7 @@ CHUNKS_MAX = 64     # on their way in one direction: several times what the link
 class Uplink:
     """A bottleneck that the requests of all connections share. They take turns, as under fair queueing."""
     TURN_S = 0.004
+    BURST_S = 0.02  # a thread that wakes late catches up
 
     def __init__(self, bytes_per_s: float) -> None:
         self.bytes_per_s, self.free, self.lock = bytes_per_s, 0.0, threading.Lock()
@@ -26,7 +27,7 @@ class Uplink:
     def receive(self, source: socket.socket) -> bytes:
         chunk = source.recv(int(self.bytes_per_s * self.TURN_S))
         with self.lock:
-            turn = max(self.free, time.monotonic())
+            turn = max(self.free, time.monotonic() - self.BURST_S)
             self.free = turn + len(chunk) / self.bytes_per_s
         time.sleep(max(0, turn - time.monotonic()))
         return chunk

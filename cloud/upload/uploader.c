@@ -276,7 +276,7 @@ static void exec_transfer(struct uploader *u, struct upload_io *io, const struct
 	if (size > 0 && result->r == 0 && result->bytes > 0)
 		upload_window_deliver(&u->window, &flight, uploader_now_ms(u));
 	else
-		upload_window_cancel(&u->window, &flight);
+		upload_window_cancel(&u->window, &flight, uploader_now_ms(u));
 }
 
 static void transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step)

@@ -16,15 +16,17 @@ enum { WINDOW_DELAY_MS = 300 };
 /* Starts zeroed. */
 struct upload_window {
 	uint64_t sent, delivered; /* bytes of the blocks that have begun, and ended */
-	uint64_t rate;            /* bytes a second; 0: not measured yet */
-	uint64_t block_ms;        /* the upload time of a block that has the uplink to itself */
+	uint64_t sent_ms;         /* when the newest began */
+	uint64_t load, load_ms; /* the bytes in flight, summed over each ms until LOAD_MS; wraps */
+	uint64_t rate;          /* bytes a second; 0: not measured yet */
+	uint64_t block_ms;      /* the upload time of a block that has the uplink to itself */
 	uint64_t contended_until_ms;
 };
 
 /* The upload of one full block. */
 struct window_flight {
 	uint64_t size, began_ms;
-	uint64_t delivered; /* the window's, at that time */
+	uint64_t delivered, load; /* the window's, at that time */
 };
 
 struct window_flight upload_window_send(struct upload_window *window, uint64_t size,
@@ -32,7 +34,8 @@ struct window_flight upload_window_send(struct upload_window *window, uint64_t s
 /* One of these two ends each flight. */
 void upload_window_deliver(struct upload_window *window, const struct window_flight *flight,
 			   uint64_t now_ms);
-void upload_window_cancel(struct upload_window *window, const struct window_flight *flight);
+void upload_window_cancel(struct upload_window *window, const struct window_flight *flight,
+			  uint64_t now_ms);
 
 /* A commit waits behind blocks of a writer. For a while, latency matters more than throughput. */
 void upload_window_contend(struct upload_window *window, uint64_t now_ms);

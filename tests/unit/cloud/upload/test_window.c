@@ -59,8 +59,20 @@ START_TEST(the_window_follows_a_link_that_slows_down)
 	ck_assert_uint_eq(settle(&window, &fast, &now_ms), TRANSFERS);
 	ck_assert_uint_eq(upload_window_blocks(&window, MB, BLOCK, now_ms), 1);
 	const struct window_flight failed = upload_window_send(&window, BLOCK, now_ms);
-	upload_window_cancel(&window, &failed);
+	upload_window_cancel(&window, &failed, now_ms);
 	ck_assert_uint_eq(settle(&window, &links[_i], &now_ms), links[_i].blocks);
+}
+END_TEST
+
+START_TEST(the_next_block_is_written_before_the_window_drains)
+{
+	struct upload_window window = {0};
+	uint64_t now_ms = 0;
+
+	for (uint64_t count = settle(&window, &links[0], &now_ms); count > 0; count--)
+		(void)upload_window_send(&window, BLOCK, now_ms);
+	ck_assert_uint_eq(upload_window_blocks(&window, 0, BLOCK, now_ms), 2);
+	ck_assert_uint_eq(upload_window_blocks(&window, 0, BLOCK, now_ms + window.block_ms), 3);
 }
 END_TEST
 
@@ -71,6 +83,7 @@ int main(void)
 	tcase_add_loop_test(tcase, the_window_fits_the_link, 0, (int)ARRAY_SIZE(links));
 	tcase_add_loop_test(tcase, the_window_follows_a_link_that_slows_down, 0,
 			    (int)ARRAY_SIZE(links));
+	tcase_add_test(tcase, the_next_block_is_written_before_the_window_drains);
 	Suite *suite = suite_create("window");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
