@@ -99,6 +99,8 @@ struct engine_segment {
 	/* Has a directory that missing.c has not inspected yet. Used only during the open. */
 	bool listed;
 
+	/* 0, or the number of the first point that may have its bytes: see points_begin_log(). */
+	atomic_uint_least64_t first_point;
 	/* 0, or the number of the first point that lacks it. Set under both locks by points.c. */
 	atomic_uint_least64_t retired;
 	struct engine_segment *retired_next; /* under points.lock */

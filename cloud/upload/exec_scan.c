@@ -39,6 +39,22 @@ static bool next_segment(struct upload_io *io, const struct upload_scan *scan, u
 	return true;
 }
 
+/*
+ * A log segment that was empty at the point stays so for this scan, whose other lengths may predate
+ * its header. Its commit has already asked for the next scan.
+ */
+static void hide_later_log(struct upload_io *io, struct source_segment *segment)
+{
+	struct source_segment unused;
+
+	if (segment->class != SOURCE_CLASS_TREE_LOG || segment->durable == 0 ||
+	    segment->number > io->point.last ||
+	    io->source->ops->point_find(io->source, &io->point, &segment->uuid, &unused))
+		return;
+	segment->durable = segment->length = 0;
+	segment->final = false;
+}
+
 static int add_new_segments(struct upload_io *io, struct upload_scan *scan)
 {
 	struct source_segment segment;
@@ -51,6 +67,8 @@ static int add_new_segments(struct upload_io *io, struct upload_scan *scan)
 				      sizeof(*scan->segments));
 		if (r < 0)
 			return r;
+		if (scan->pin == PIN_OPEN)
+			hide_later_log(io, &segment);
 		scan->segments[scan->count++] = segment;
 	}
 	return 0;

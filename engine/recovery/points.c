@@ -5,8 +5,9 @@
  * retired before it. No per-segment reference counts are needed, and commits take no part.
  *
  * The cut is made first, and lengths are read afterwards, in any order. That suffices, because a
- * root is published, and a log segment of the tree is created, only when its dependencies are
- * durable, and because a segment is removed only when its replacement is durable.
+ * root is published, and a log segment of the tree gets its header, only when its dependencies are
+ * durable, and because a segment is removed only when its replacement is durable. A log segment may
+ * be created long before that, so it stays empty in the points that precede its first append.
  *
  * Lock order: points.lock, then segment.lock or the root log's.
  */
@@ -256,6 +257,15 @@ int engine_pins_reclaim(struct engine *e, uint64_t wait_ms)
 
 /* ---- Points --------------------------------------------------------------------------------- */
 
+void points_begin_log(struct engine_segment *segment)
+{
+	struct engine *e = segment_engine(segment);
+
+	points_lock(e);
+	atomic_store(&segment->first_point, e->points.taken + 1);
+	points_unlock(e);
+}
+
 /* The durable length of SEGMENT (may be NULL) now, or 0 if POINT does not contain it. */
 static uint64_t current_length(const struct point *point, struct engine_segment *segment)
 {
@@ -265,8 +275,9 @@ static uint64_t current_length(const struct point *point, struct engine_segment 
 	/* An import counts once it is complete. The replica of one has a later epoch. */
 	const bool importing = segment->class == ENGINE_CLASS_RESTORED &&
 			       segment->state == SEGMENT_OPEN && segment->epoch <= 1;
-	const uint64_t length = importing || segment->state == SEGMENT_REMOVED ? 0
-									       : segment->durable;
+	const bool later = point->public.number < atomic_load(&segment->first_point);
+	const uint64_t length =
+		importing || later || segment->state == SEGMENT_REMOVED ? 0 : segment->durable;
 	segment_unlock(segment);
 	return length;
 }

@@ -24,6 +24,8 @@ struct points {
 void points_init(struct points *points);
 void points_done(struct points *points);
 
+/* No lock held, before the first append to a log segment of the tree: keeps it out of earlier points. */
+void points_begin_log(struct engine_segment *segment);
 /* Hides SEGMENT, whose removal is durable. Returns true if a point pins it and will purge it. */
 bool points_retire(struct engine_segment *segment);
 /*

@@ -655,6 +655,8 @@ int engine_segment_atom(struct engine *e, struct engine_segment *segment, uint8_
 	if (!engine_class_is_tree(segment->class) || format < ENGINE_FORMAT_OURS_MIN ||
 	    size + ENGINE_FRAME_HEADER_SIZE > APPEND_PIECE_MAX)
 		return -EINVAL;
+	if (segment->class == ENGINE_CLASS_TREE_LOG && atomic_load(&segment->first_point) == 0)
+		points_begin_log(segment);
 	segment_lock(segment);
 	await_end(segment);
 	if (segment->open_part == OPEN_PART_FAILED)

@@ -374,7 +374,7 @@ int log_prepare_rotation(struct tree_log *log)
 	waiting_lock(&log->lock);
 	if (r == 0)
 		r = log_commit_locked(log);
-	/* Not kept: a recovery point that has a header must have the runs too, so they come first. */
+	/* The next rotation starts with a fresh segment. */
 	if (r < 0 && log->next) {
 		engine_segment_end(log->engine, log->next->engine);
 		log->next = NULL;

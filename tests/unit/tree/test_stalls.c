@@ -333,6 +333,27 @@ START_TEST(prepared_segments_may_be_sealed_while_empty)
 }
 END_TEST
 
+START_TEST(a_point_omits_a_log_segment_whose_header_came_later)
+{
+	struct engine_point *before, *after;
+	struct engine_position at;
+
+	mutex_lock(&tree->log->lock);
+	ck_assert_int_eq(log_prepare_rotation(tree->log), 0);
+	const struct uuid next = tree->log->next->uuid;
+	mutex_unlock(&tree->log->lock);
+	/* Such a point reads its lengths at each lookup. */
+	ck_assert_int_eq(engine_point_take(engine, ENGINE_PIN_UPLOAD, &before), 0);
+	ck_assert_int_eq(write_and_sync(), 0);
+	ck_assert_int_eq(write_checkpoint(), 0);
+	ck_assert_int_eq(engine_point_take(engine, ENGINE_PIN_UPLOAD, &after), 0);
+	ck_assert(!engine_point_find(before, &next, &at));
+	ck_assert(engine_point_find(after, &next, &at));
+	engine_point_release(before);
+	engine_point_release(after);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("stalls");
@@ -347,6 +368,7 @@ int main(void)
 	tcase_add_test(tests, a_chmod_while_the_sealer_records_the_log);
 	tcase_add_test(tests, a_sync_between_the_steps_of_a_checkpoint_survives);
 	tcase_add_test(tests, prepared_segments_may_be_sealed_while_empty);
+	tcase_add_test(tests, a_point_omits_a_log_segment_whose_header_came_later);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

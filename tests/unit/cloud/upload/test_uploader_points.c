@@ -341,6 +341,41 @@ START_TEST(a_take_over_deletes_unlisted_blocks_and_collected_segments)
 }
 END_TEST
 
+static bool find_nothing(struct segment_source *from, const struct source_point *point,
+			 const struct uuid *uuid, struct source_segment *ret)
+{
+	(void)from;
+	(void)point;
+	(void)uuid;
+	(void)ret;
+	return false;
+}
+
+START_TEST(a_log_that_was_empty_at_the_point_waits_for_the_next_round)
+{
+	struct segment_source *base = writer.io.source;
+	const struct segment_source_ops *model_ops = base->ops;
+	struct segment_source_ops ops = *model_ops;
+
+	overwrite();
+	writer_settle(&writer, &random_state);
+	now_ms += INTERVAL_MS;
+	add_segment(CLASS_DATA, DATA_SIZE);
+	add_segment(SOURCE_CLASS_TREE_LOG, LOG_SIZE);
+	upload_plan_changed(writer.plan, now_ms);
+	ops.point_find = find_nothing;
+	base->ops = &ops;
+	run_until_round();
+	base->ops = model_ops;
+	upload_plan_changed(writer.plan, now_ms);
+	while (writer.plan->round.open)
+		run(1);
+	ck_assert_uint_eq(remote_state(), 1);
+	writer_settle(&writer, &random_state);
+	ck_assert_uint_eq(remote_state(), 2);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uploader: recovery points");
@@ -359,6 +394,7 @@ int main(void)
 	tcase_add_test(tcase, a_leader_carries_unless_a_member_is_old);
 	tcase_add_loop_test(tcase, a_leader_waits_briefly_to_carry_a_whole_point, 0, 2);
 	tcase_add_test(tcase, our_own_manifest_does_not_delay_a_deletion);
+	tcase_add_test(tcase, a_log_that_was_empty_at_the_point_waits_for_the_next_round);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
