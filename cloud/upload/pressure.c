@@ -105,7 +105,8 @@ struct upload_queue uploader_queue(struct uploader *u)
 	const bool works = !u->keeper_stopped && u->plan.phase != PHASE_RECOVER &&
 			   u->plan.source.looked && activity_of(&u->plan) != ACTIVITY_FAILING;
 	const bool full = works && window_is_full(u);
-	const struct upload_queue queue = {.full = full,
+	const struct upload_queue queue = {.works = works,
+					   .full = full,
 					   .rate = upload_window_rate(&u->window, u->bandwidth),
 					   .delivered = u->window.delivered};
 	mutex_unlock(&u->lock);

@@ -30,7 +30,8 @@ struct upload_pressure uploader_pressure(struct uploader *uploader);
 
 /* The state of the upload window (window.h). */
 struct upload_queue {
-	bool full;          /* more writes would delay commits; false during an outage or a stop */
+	bool works;         /* false during an outage or a stop */
+	bool full;          /* it works, and more writes would delay commits */
 	uint64_t rate;      /* of the upload, in bytes a second; never 0 */
 	uint64_t delivered; /* bytes of full blocks since the start */
 };

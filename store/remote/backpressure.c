@@ -51,15 +51,21 @@ static bool pause_writer(struct store_cloud *cloud, uint64_t pause_ms)
 	return !left;
 }
 
+/* Under the lock. During an outage, neither the window nor its limit on dirty pages applies. */
+static bool window_applies(const struct backpressure *b, uint64_t now_ms)
+{
+	return b->queue.works && now_ms < b->moved_ms + WINDOW_STALL_MS;
+}
+
 /* Under the lock. */
 static bool window_admits(struct store_cloud *cloud, uint64_t now_ms)
 {
 	struct backpressure *b = &cloud->backpressure;
 	struct uploader *uploader = atomic_load(&cloud->uploader);
 
-	if (!uploader)
-		return true;
-	if (b->admitted >= WINDOW_STEP || now_ms >= b->queue_ms + POLL_MS) {
+	if (!uploader) {
+		b->queue.works = false;
+	} else if (b->admitted >= WINDOW_STEP || now_ms >= b->queue_ms + POLL_MS) {
 		const struct upload_queue queue = uploader_queue(uploader);
 		if (!b->queue.full || queue.delivered != b->queue.delivered)
 			b->moved_ms = now_ms;
@@ -67,7 +73,7 @@ static bool window_admits(struct store_cloud *cloud, uint64_t now_ms)
 		b->queue_ms = now_ms;
 		b->admitted = 0;
 	}
-	return !b->queue.full || now_ms >= b->moved_ms + WINDOW_STALL_MS;
+	return !b->queue.full || !window_applies(b, now_ms);
 }
 
 /* Under the lock, which it releases to wait. */
@@ -120,7 +126,8 @@ uint64_t backpressure_throttle(void *arg, uint64_t size)
 		throttle_to_disk_max(cloud, size);
 	if (engine_barrier_block_size(engine) > 0) {
 		throttle_to_window(cloud, size);
-		dirty_max = DIRTY_MIN + b->queue.rate * DIRTY_MS / 1000;
+		if (window_applies(b, clock_now_ms()))
+			dirty_max = DIRTY_MIN + b->queue.rate * DIRTY_MS / 1000;
 	}
 	mutex_unlock(&b->lock);
 	return dirty_max;

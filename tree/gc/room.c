@@ -41,12 +41,15 @@ MUST_CHECK static int throttle(struct collector *gc, uint64_t size)
 {
 	const uint64_t dirty_max = engine_throttle(gc->engine, size);
 
-	int r = waiting_is_abandoned() ? -EINTR : 0;
-	while (r == 0 && files_size(gc->files) > dirty_max) {
+	if (waiting_is_abandoned())
+		return -EINTR;
+	while (files_size(gc->files) > dirty_max) {
 		waiting_begin();
-		r = writeback_oldest(gc->files, false);
+		/* A file that fails stays dirty, and its own fsync reports that. */
+		if (writeback_oldest(gc->files, false) != 0)
+			break;
 	}
-	return r;
+	return 0;
 }
 
 int room_take(struct collector *gc, uint64_t size)

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "engine/engine.h"
+#include "engine/resident.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/wait.h"
 #include "tree/core.h"
@@ -295,6 +296,37 @@ START_TEST(a_table_that_grows_by_zeros_is_stored_once)
 }
 END_TEST
 
+static uint64_t allow_no_dirty_pages(void *arg, uint64_t size)
+{
+	(void)arg;
+	(void)size;
+	return 0;
+}
+
+START_TEST(a_throttled_write_does_not_fail_for_another_file)
+{
+	static const struct engine_eviction eviction = {.throttle = allow_no_dirty_pages};
+	const struct engine_options limited = {.disk_max = 1 << 30};
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "g", .mode = S_IFREG | 0600};
+	struct tree_attr other;
+
+	ck_assert_int_eq(tree_make(tree, &wanted, &other), 0);
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, &limited, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &manual, NULL, &tree), 0);
+	ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
+	ck_assert_int_eq(engine_seal(engine, NULL, NULL), 0); /* a writeback must create a part */
+	engine_set_eviction(engine, &eviction);
+	sim_disk_fail_own(disk, SIM_CREATE, 1, -EMFILE);
+	ck_assert_int_eq(tree_write(tree, other.inode, "any", 3, 0, 0), 0);
+	ck_assert_uint_eq(sim_disk_failures(disk), 1);
+	ck_assert_uint_eq(dirty().files, 2);
+	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	check_bytes(0, "new");
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -313,6 +345,7 @@ int main(void)
 	tcase_add_test(tcase, a_commit_omits_an_unchanged_inode);
 	tcase_add_test(tcase, a_table_that_grows_by_zeros_is_stored_once);
 	tcase_add_loop_test(tcase, a_recent_page_does_not_undo_a_truncation, 0, 2);
+	tcase_add_test(tcase, a_throttled_write_does_not_fail_for_another_file);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
