@@ -167,16 +167,21 @@ static int set(struct tree *tree, struct file *file, void *arg)
 
 MUST_CHECK static int drop_capabilities(struct tree *tree, struct file *file)
 {
+	int state = CAPABILITIES_UNKNOWN;
+
 	/* Set before the lookup, so that it cannot hide a concurrent setxattr. */
-	if (atomic_exchange(&file->unprivileged, true))
+	if (!atomic_compare_exchange_strong(&file->capabilities, &state, CAPABILITIES_DROPPING))
 		return 0;
 	int r = xattr_probe(tree->index, file->inode, XATTR_CAPABILITY);
 	if (r == 0)
 		r = tree_removexattr(tree, file->inode, XATTR_CAPABILITY);
-	if (r == 0 || r == -ENODATA)
-		return 0;
-	atomic_store(&file->unprivileged, false);
-	return r;
+	if (r < 0 && r != -ENODATA) {
+		atomic_store(&file->capabilities, CAPABILITIES_UNKNOWN);
+		return r;
+	}
+	state = CAPABILITIES_DROPPING;
+	(void)atomic_compare_exchange_strong(&file->capabilities, &state, CAPABILITIES_NONE);
+	return 0;
 }
 
 int drop_privileges(struct tree *tree, struct file *file, uint32_t mode)

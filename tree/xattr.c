@@ -243,7 +243,7 @@ MUST_CHECK static int set_once(struct tree *tree, uint64_t number, const char *n
 	r = quota_end_txn(tree->gc, &txn, size_minus(inode_allocated(inode.stored), allocated), r);
 	struct file *file = file_find(tree->files, number);
 	if (file)
-		atomic_store(&file->unprivileged, false);
+		atomic_store(&file->capabilities, CAPABILITIES_UNKNOWN);
 	file_put(tree->files, file);
 	return r;
 }
@@ -368,8 +368,20 @@ MUST_CHECK static int xattr_get(struct tree_log *log, uint64_t inode, const char
 	return -EIO;
 }
 
+/* The kernel asks before the first write after each stat(2), so a database asks all the time. */
+static bool lacks_capabilities(struct tree *tree, uint64_t inode)
+{
+	struct file *file = file_find(tree->files, inode);
+	const bool lacks = file && atomic_load(&file->capabilities) == CAPABILITIES_NONE;
+
+	file_put(tree->files, file);
+	return lacks;
+}
+
 int tree_getxattr(struct tree *tree, uint64_t inode, const char *name, struct buf *ret)
 {
+	if (strcmp(name, XATTR_CAPABILITY) == 0 && lacks_capabilities(tree, inode))
+		return -ENODATA;
 	return xattr_get(tree->log, inode, name, ret);
 }
 

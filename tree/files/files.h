@@ -44,11 +44,14 @@ struct chunk {
 	struct page pages[CHUNK_PAGES];
 };
 
+/* What the writes to a file have found out about its security.capability, which they remove. */
+enum capabilities { CAPABILITIES_UNKNOWN, CAPABILITIES_DROPPING, CAPABILITIES_NONE };
+
 struct file {
 	uint64_t inode;
-	uint64_t serial;          /* differs each time that the inode enters the table */
-	atomic_bool rewritten;    /* truncated to zero since it was opened: see tree_release() */
-	atomic_bool unprivileged; /* known to have no capabilities, which saves writes a lookup */
+	uint64_t serial;         /* differs each time that the inode enters the table */
+	atomic_bool rewritten;   /* truncated to zero since it was opened: see tree_release() */
+	atomic_int capabilities; /* enum capabilities */
 
 	/* Protected by file_table.lock: */
 	struct hash_link link;
@@ -134,7 +137,7 @@ typedef bool file_page_fn(void *arg, uint64_t number, struct page *page);
 void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, void *arg);
 /* Drops the pages before END, which extent maps now cover. */
 void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end);
-/* Discards the pages for which FN returns true. */
+/* Discards the pages from FIRST on for which FN returns true; all of them if it is NULL. */
 void file_drop_pages(struct file_table *files, struct file *file, uint64_t first, file_page_fn *fn,
 		     void *arg);
 
@@ -155,7 +158,7 @@ MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
 MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
 /*
  * Writes back the oldest dirty file, and requeues it on failure. Returns 1 if there is none. With
- * BACKGROUND, flushes staged pages first, so that an fsync of another file need not wait for them.
+ * BACKGROUND, it takes longer, but requests wait neither for its locks nor for its flush.
  */
 MUST_CHECK int writeback_oldest(struct file_table *files, bool background);
 /* Likewise for every file that was written before the call. */
