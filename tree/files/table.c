@@ -394,17 +394,19 @@ void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, v
 typedef void page_end_fn(struct file_table *files, struct file *file, struct chunk *chunk,
 			 struct page *page);
 
-static void drop_pages(struct file_table *files, struct file *file, uint64_t first,
+/* Calls END for the dirty pages in [FIRST, LIMIT) that FN, if any, selects. */
+static void drop_pages(struct file_table *files, struct file *file, uint64_t first, uint64_t limit,
 		       file_page_fn *fn, void *arg, page_end_fn *end)
 {
 	size_t kept = chunk_at(file, first / CHUNK_PAGES);
 
 	for (size_t i = kept; i < file->chunk_count; i++) {
 		struct chunk *chunk = file->chunks[i];
-		for (unsigned j = 0; j < CHUNK_PAGES; j++) {
+		for (unsigned j = 0; j < CHUNK_PAGES && chunk->number * CHUNK_PAGES + j < limit;
+		     j++) {
 			struct page *page = &chunk->pages[j];
 			uint64_t number = chunk->number * CHUNK_PAGES + j;
-			if (is_dirty(page) && number >= first && fn(arg, number, page))
+			if (is_dirty(page) && number >= first && (!fn || fn(arg, number, page)))
 				end(files, file, chunk, page);
 		}
 		if (chunk->count) {
@@ -420,19 +422,12 @@ static void drop_pages(struct file_table *files, struct file *file, uint64_t fir
 void file_drop_pages(struct file_table *files, struct file *file, uint64_t first, file_page_fn *fn,
 		     void *arg)
 {
-	drop_pages(files, file, first, fn, arg, page_discard);
-}
-
-static bool is_before(void *arg, uint64_t number, struct page *page)
-{
-	const uint64_t *end = arg;
-	(void)page;
-	return number < *end;
+	drop_pages(files, file, first, UINT64_MAX, fn, arg, page_discard);
 }
 
 void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end)
 {
-	drop_pages(files, file, 0, is_before, &end, page_clear);
+	drop_pages(files, file, 0, end, NULL, NULL, page_clear);
 }
 
 static bool is_unfilled(void *arg, uint64_t number, struct page *page)
@@ -457,7 +452,7 @@ static void page_restore(struct file_table *files, struct file *file, struct chu
 
 void file_drop_unfilled(struct file_table *files, struct file *file, uint64_t first)
 {
-	drop_pages(files, file, first, is_unfilled, NULL, page_restore);
+	drop_pages(files, file, first, UINT64_MAX, is_unfilled, NULL, page_restore);
 }
 
 bool file_recent_key(const struct file *file, const struct extent_map *map, uint64_t page,

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include "base/invariant.h"
 #include "base/waiting.h"
@@ -12,8 +13,12 @@
 
 enum {
 	EMBED_PAGES_MAX = 16,
-	COMMIT_FIRST_PAGES = 256,     /* staged pages that justify a separate flush */
 	REUSE_DISTANCE_MAX = 1 << 20, /* from the end of the log */
+	STEPWISE_PAGES_MIN = 256,     /* dirty pages that justify a separate flush */
+	/* One step in the background holds its locks about as long as a flush takes. */
+	STEP_PAGES = 64,
+	STEP_CHUNKS = 16,
+	STEP_PAUSE_NS = 50000,
 };
 
 /* ---- Attributes of dirty files --------------------------------------------------------------- */
@@ -123,19 +128,20 @@ static bool stage_page(void *arg, uint64_t number, struct page *page)
 	return --staging->left > 0;
 }
 
-/* Appends up to COUNT NEW pages to the data segment, starting at page FIRST. */
-MUST_CHECK static int stage_some(struct file_table *files, struct file *file, uint64_t first,
+/* Appends up to COUNT NEW pages to the data segment, from page *NEXT on, and advances that. */
+MUST_CHECK static int stage_some(struct file_table *files, struct file *file, uint64_t *next,
 				 size_t count)
 {
 	struct staging staging = {.files = files, .file = file, .left = count};
 
-	file_each_page(file, first, stage_page, &staging);
+	file_each_page(file, *next, stage_page, &staging);
+	*next = staging.left > 0 ? UINT64_MAX : staging.next;
 	return staging.result < 0 ? staging.result : stage_atom(&staging);
 }
 
 void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk, bool appends)
 {
-	const uint64_t first = chunk * CHUNK_PAGES;
+	uint64_t first = chunk * CHUNK_PAGES;
 	struct extent_map map;
 
 	for (uint64_t number = first; number < first + CHUNK_PAGES; number++) {
@@ -145,7 +151,7 @@ void writeback_behind(struct file_table *files, struct file *file, uint64_t chun
 	}
 	if (appends ||
 	    (index_extent_map(files->index, file->inode, chunk, &map) == 0 && map.count == 0))
-		(void)!stage_some(files, file, first, CHUNK_PAGES);
+		(void)!stage_some(files, file, &first, CHUNK_PAGES);
 }
 
 /* ---- Mapping -------------------------------------------------------------------------------- */
@@ -162,6 +168,7 @@ struct mapping {
 	bool open;                                   /* MAP is loaded */
 	struct extent extent;                        /* being extended; unused if it has no pages */
 	uint64_t end;                                /* all earlier pages are in the transaction */
+	size_t chunks_left;                          /* that it may still begin */
 	bool full;                                   /* the transaction takes no more */
 	struct recent_key embedded[EMBED_PAGES_MAX]; /* with relative pointers */
 	unsigned embedded_count;
@@ -201,6 +208,7 @@ static int chunk_begin(struct mapping *mapping, uint64_t chunk)
 	if (r < 0)
 		return r;
 	mapping->chunk = chunk;
+	mapping->chunks_left--;
 	if (chunk == 0)
 		mapping->map = mapping->inode.map;
 	else
@@ -263,14 +271,15 @@ static bool map_page(void *arg, uint64_t number, struct page *page)
 			     .pages = 1};
 
 	if (!mapping->open || number / CHUNK_PAGES != mapping->chunk) {
-		if (!fits_another_chunk(mapping->txn)) {
+		if (mapping->chunks_left == 0 || !fits_another_chunk(mapping->txn)) {
 			mapping->full = true;
 			return false;
 		}
 		mapping->result = chunk_begin(mapping, number / CHUNK_PAGES);
 	}
 	if (mapping->result == 0 && page->pointer == 0) {
-		if (!fits_another_chunk(mapping->txn)) {
+		if (mapping->embedded_count == EMBED_PAGES_MAX ||
+		    !fits_another_chunk(mapping->txn)) {
 			mapping->full = true;
 			return false;
 		}
@@ -304,11 +313,11 @@ static bool is_same_inode(const struct inode *a, const struct inode *b)
 	return inode_store(b, second) == size && memcmp(first, second, size) == 0;
 }
 
-/* Maps as many pages as fit in one transaction. Clears file.written after the last page. */
-MUST_CHECK static int map_some(struct file_table *files, struct file *file)
+/* Maps the first dirty CHUNKS, as far as they fit in one transaction. Clears file.written after the last page. */
+MUST_CHECK static int map_some(struct file_table *files, struct file *file, size_t chunks)
 {
 	struct transaction txn;
-	struct mapping mapping = {.files = files, .txn = &txn, .file = file};
+	struct mapping mapping = {.files = files, .txn = &txn, .file = file, .chunks_left = chunks};
 
 	int r = txn_begin(files->log, &txn);
 	if (r < 0)
@@ -341,28 +350,21 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file)
 	return 0;
 }
 
-static bool every_page(void *arg, uint64_t number, struct page *page)
-{
-	(void)arg;
-	(void)number;
-	(void)page;
-	return true;
-}
-
 int writeback_file(struct file_table *files, struct file *file)
 {
+	uint64_t first = 0;
 	int r = 0;
 
 	if (!file->written)
 		return 0;
 	if (file->dirty_pages - file->staged_pages > EMBED_PAGES_MAX)
-		r = stage_some(files, file, 0, SIZE_MAX);
+		r = stage_some(files, file, &first, SIZE_MAX);
 	while (r == 0 && file->written)
-		r = map_some(files, file);
+		r = map_some(files, file, SIZE_MAX);
 	if (r != -ESTALE)
 		return r;
 	/* The file has been deleted. */
-	file_drop_pages(files, file, 0, every_page, NULL);
+	file_drop_pages(files, file, 0, NULL, NULL);
 	file_set_written(files, file, false);
 	return 0;
 }
@@ -385,6 +387,40 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 	return r;
 }
 
+/* ---- In the background ----------------------------------------------------------------------- */
+
+/* Sleeps, because the locks are not fair: a waiter would not get one that is retaken at once. */
+static void let_requests_pass(struct file *file)
+{
+	const struct timespec pause = {.tv_nsec = STEP_PAUSE_NS};
+
+	rwlock_unlock(&file->lock);
+	(void)nanosleep(&pause, NULL);
+	waiting_wrlock(&file->lock);
+}
+
+/*
+ * Does most of the work of writeback_file(), which must follow, and repeats what fails here. Drops
+ * file.lock between steps, whose number is fixed beforehand, because writes go on. The pages are
+ * flushed before they are mapped, or the next fsync of any file would have to flush them.
+ */
+static void write_back_in_steps(struct file_table *files, struct file *file)
+{
+	size_t stagings = (file->dirty_pages - file->staged_pages) / STEP_PAGES + 1;
+	size_t mappings = file->chunk_count / STEP_CHUNKS;
+
+	for (uint64_t next = 0; stagings > 0 && next != UINT64_MAX; stagings--) {
+		if (stage_some(files, file, &next, STEP_PAGES) < 0)
+			return;
+		let_requests_pass(file);
+	}
+	rwlock_unlock(&file->lock);
+	data_commit_local(files->log);
+	waiting_wrlock(&file->lock);
+	for (; mappings > 0 && file->written && map_some(files, file, STEP_CHUNKS) == 0; mappings--)
+		let_requests_pass(file);
+}
+
 /* Requires writeback_lock. */
 MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 {
@@ -393,11 +429,8 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 	if (!file)
 		return 1;
 	waiting_wrlock(&file->lock);
-	if (background && file->staged_pages >= COMMIT_FIRST_PAGES) {
-		rwlock_unlock(&file->lock); /* no request for the file waits for this flush */
-		data_commit_local(files->log);
-		waiting_wrlock(&file->lock);
-	}
+	if (background && file->dirty_pages >= STEPWISE_PAGES_MIN)
+		write_back_in_steps(files, file);
 	int r = writeback_file(files, file);
 	rwlock_unlock(&file->lock);
 	if (r < 0)
