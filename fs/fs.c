@@ -24,10 +24,10 @@
 
 #define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
 
-/*
- * On two CPUs, one receiver beat two with 1, 4 and 8 clients: a worker that blocks hands over
- * receiving, and the other requests take less time than waking a second thread.
- */
+/* Unless the user has set the number of receivers. Under pgbench, four gain no more than two. */
+enum { SPARE_RECEIVERS = 2 };
+
+/* Few, because a worker that blocks is replaced, and most requests take less time than a wakeup. */
 static unsigned receivers_default(void)
 {
 	enum { RECEIVERS_MAX = 4 };
@@ -41,8 +41,6 @@ static void options_fill(struct fs *fs, const struct fs_options *options)
 {
 	fs->options = *options;
 	fs->options.read_only |= fs_follows(fs);
-	if (fs->options.receivers == 0)
-		fs->options.receivers = receivers_default();
 	if (sysconf(_SC_NPROCESSORS_ONLN) < 2)
 		fs->options.spin_us = 0; /* spinning would starve the caller */
 	if (fs->options.blob_size_max == 0)
@@ -213,7 +211,10 @@ static int parts_new(struct fs *fs)
 {
 	const struct interrupt_watch_options watch = {
 		.begin = look_at_callers, .answered = caller_left, .arg = fs};
-	const struct workers_options workers = {.listeners = fs->options.receivers,
+	const unsigned receivers = fs->options.receivers;
+	const struct workers_options workers = {.listeners = receivers ? receivers
+								       : receivers_default(),
+						.spares = receivers ? 0 : SPARE_RECEIVERS,
 						.spin_us = fs->options.spin_us,
 						.ready = ready,
 						.tick = tick,

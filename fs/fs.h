@@ -145,7 +145,7 @@ struct fs_options {
 	uid_t uid;
 	gid_t gid;
 
-	/* Threads that wait for requests; 0: one per two CPUs, at most 4. */
+	/* Threads that wait for requests; 0: one per two CPUs, at most 4, and spares under load. */
 	unsigned receivers;
 	unsigned spin_us;         /* a receiver polls this long during a burst before it sleeps */
 	uint64_t blob_size_max;   /* of an atom written through atoms/in; 0 is the default */

@@ -229,7 +229,8 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	The kernel's read-ahead (8M), and its largest read request (1M, the maximum). More than 128K of read-ahead needs root.
 
 *receivers*=_N_, *spin*=_MICROSECONDS_
-	Workers that wait for requests (one per two CPUs), and how long they poll before sleeping (50; never on a busy machine).
+	Workers that wait for requests (one per two CPUs, and two more while requests overlap an *fsync*), and how long they
+	poll before sleeping (50; never during such an overlap or on a busy machine).
 
 *stop_timeout*=_TIME_
 	How long the daemon may upload its backlog after an unmount or a signal (default 4min; 0: not at all). It gives up

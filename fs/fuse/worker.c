@@ -8,6 +8,7 @@
 #include "base/invariant.h"
 #include "base/waiting.h"
 #include "fs/fuse/standby.h"
+#include "fs/fuse/time_slice.h"
 
 enum {
 	WORKERS_STACK_SIZE = 256 << 10,
@@ -111,6 +112,60 @@ static void workers_count_listener(struct workers *workers)
 	workers->is_standby_armed = false;
 }
 
+/* Lock held, and released here. Wakes or starts a worker if fewer than COUNT are listening. */
+static void workers_fill_and_unlock(struct workers *workers, unsigned count)
+{
+	struct worker *wake = NULL;
+
+	mutex_assert_held(&workers->lock);
+	if (workers->listening < count && !workers->ending) {
+		wake = workers->idle;
+		if (wake) {
+			workers->idle = wake->next_idle;
+			workers_count_listener(workers);
+		} else {
+			(void)workers_add(workers);
+		}
+	}
+	mutex_unlock(&workers->lock);
+	if (wake)
+		(void)sem_post(&wake->wake);
+}
+
+/* A cluster member has none: its listeners wait in poll(2), where each request wakes them all. */
+static unsigned workers_spares(const struct workers *workers)
+{
+	return callers_are_concurrent(&workers->callers) && !workers->connection.changes_role
+		       ? workers->options.spares
+		       : 0;
+}
+
+/* Between two requests of a listener: adds a spare listener, or ceases to be one. */
+static void worker_adjust_spares(struct worker *worker)
+{
+	struct workers *workers = worker->workers;
+	const unsigned spares = workers_spares(workers);
+	const unsigned most = workers->options.listeners + spares;
+
+	/* The other places stay vacant, so that a blocked worker can return without sleeping. */
+	if (workers->listening < spares) {
+		mutex_lock(&workers->lock);
+		workers_fill_and_unlock(workers, spares);
+	} else if (workers->listening > most) {
+		mutex_lock(&workers->lock);
+		worker->listening = workers->listening <= most;
+		workers->listening -= worker->listening ? 0 : 1;
+		mutex_unlock(&workers->lock);
+	}
+}
+
+static void worker_end_sync(struct worker *worker)
+{
+	if (worker->is_syncing)
+		callers_end_sync(&worker->workers->callers);
+	worker->is_syncing = false;
+}
+
 /* Waits until a listener is needed, and becomes one. Returns false at shutdown. */
 static bool worker_join(struct worker *worker)
 {
@@ -118,7 +173,7 @@ static bool worker_join(struct worker *worker)
 
 	mutex_lock(&workers->lock);
 	bool ending = workers->ending;
-	bool vacant = workers->listening < workers->options.listeners;
+	bool vacant = workers->listening < workers->options.listeners + workers_spares(workers);
 	bool keeps = !ending && !vacant && workers->idle_keeping < WORKERS_IDLE_KEEP_MAX;
 	worker_leave_large(worker);
 	if (worker->is_waiting)
@@ -152,7 +207,7 @@ CANCELLED_FRAME static int worker_await(struct worker *worker)
 {
 	struct workers *workers = worker->workers;
 
-	if (workers->spin.limit_ns == 0)
+	if (workers->spin.limit_ns == 0 || callers_are_concurrent(&workers->callers))
 		return connection_receive(&workers->connection, &worker->request);
 	const struct spin_wait wait =
 		spin_begin(&workers->spin, fuse_session_fd(workers->connection.session));
@@ -192,6 +247,7 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 
 	worker_self = worker;
 	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+	time_slice_shorten();
 
 	while (worker->listening || worker_join(worker)) {
 		workers_observe_waits();
@@ -207,13 +263,17 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 		worker->is_large = r > WORKERS_LARGE_SIZE;
 		worker->large_size = worker->is_large ? (size_t)r : 0;
 		worker->served = worker->request.mem;
+		worker->is_syncing = callers_note(&workers->callers, worker->served);
 		r = connection_serve(&workers->connection, &worker->request);
+		worker_end_sync(worker);
 		if (r < 0) {
 			workers_end(workers, r);
 			break;
 		}
 		if (!atomic_load(&workers->is_ready) && !atomic_exchange(&workers->is_ready, true))
 			workers->options.ready(workers->options.arg);
+		if (worker->listening)
+			worker_adjust_spares(worker);
 	}
 	return NULL;
 }
@@ -249,33 +309,13 @@ int workers_add(struct workers *workers)
 
 /* ---- Replacing a blocked worker -------------------------------------------------------------- */
 
-/* Lock held, and released here. Wakes or starts a worker if none is listening. */
-static void workers_replace_and_unlock(struct workers *workers)
-{
-	struct worker *wake = NULL;
-
-	mutex_assert_held(&workers->lock);
-	if (workers->listening == 0 && !workers->ending) {
-		wake = workers->idle;
-		if (wake) {
-			workers->idle = wake->next_idle;
-			workers_count_listener(workers);
-		} else {
-			(void)workers_add(workers);
-		}
-	}
-	mutex_unlock(&workers->lock);
-	if (wake)
-		(void)sem_post(&wake->wake);
-}
-
 void workers_on_unread_request(void *arg)
 {
 	struct workers *workers = arg;
 
 	mutex_lock(&workers->lock);
 	workers->eager = WORKERS_EAGER_COUNT;
-	workers_replace_and_unlock(workers);
+	workers_fill_and_unlock(workers, 1);
 }
 
 /* Lock held. Leaves the replacement of the last listener to the standby, if that is likely to pay. */
@@ -314,13 +354,16 @@ void workers_block(void)
 	if (workers_defer_replacement(workers))
 		mutex_unlock(&workers->lock);
 	else
-		workers_replace_and_unlock(workers);
+		workers_fill_and_unlock(workers, 1);
 }
 
 void workers_unblock(void)
 {
 	struct worker *worker = worker_self;
-	if (!worker || worker->listening || worker->is_waiting)
+	if (!worker)
+		return;
+	worker_end_sync(worker);
+	if (worker->listening || worker->is_waiting)
 		return;
 	/* The reply to a large read takes long to copy. */
 	if (worker->is_large_late || (worker->is_large && worker->large_size == 0))

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "base/lock.h"
+#include "fs/fuse/callers.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/spin.h"
 #include "fs/fuse/worker_pool.h"
@@ -23,6 +24,7 @@ struct worker {
 	bool is_large_blocked; /* counted in workers.large_blocked */
 	bool is_large_late;    /* counted in workers.large_late */
 	bool is_waiting;       /* its operation has called workers_wait_long() */
+	bool is_syncing;       /* counted in workers.callers */
 	size_t large_size;     /* of its request, if that is large; otherwise 0 */
 	bool listening;        /* counted in workers.listening */
 	struct worker *next;   /* pool's lock */
@@ -43,6 +45,7 @@ struct workers {
 	atomic_bool ended; /* the run has to end */
 	sem_t wake;        /* posted when ENDED is set, and by workers_poll() */
 	struct spin spin;
+	struct callers callers;
 	atomic_bool is_ready;
 	atomic_bool repeats; /* requests of the last run are left */
 
@@ -55,7 +58,7 @@ struct workers {
 	unsigned large_late;    /* workers that took a large buffer after blocking; lock */
 	size_t waiting_size;    /* the sum of large_size over the waiting workers; lock */
 	pthread_cond_t large_freed;
-	unsigned listening;      /* lock */
+	atomic_uint listening;   /* changes under the lock */
 	struct standby *standby; /* exists during a run */
 	bool is_standby_armed;   /* only while LISTENING is 0; lock */
 	unsigned eager;          /* replacements left that bypass the standby; lock */

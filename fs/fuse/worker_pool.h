@@ -6,7 +6,8 @@
  * A few listening workers read requests and serve them directly. Before an operation blocks, its
  * worker stops counting as a listener. If none is left, another worker is woken or started: at once
  * if callers have overlapped lately, and otherwise when a request arrives (standby.h). So no request
- * changes threads, and a blocked operation delays no other.
+ * changes threads, and a blocked operation delays no other. While callers are concurrent
+ * (callers.h), spare workers listen too, and none spins.
  *
  * At most WORKERS_THREADS_MAX operations block at once, among them 8 large writes and 8 large
  * reads. Further requests stay queued in the kernel. An operation that waits for the remote
@@ -28,6 +29,7 @@ struct connection;
 
 struct workers_options {
 	unsigned listeners; /* listening workers; at least 1 */
+	unsigned spares;    /* further listeners while callers are concurrent */
 	unsigned spin_us;
 	/* Called by a worker once per run, after the first request has been answered. */
 	void (*ready)(void *arg);

@@ -1,0 +1,62 @@
+"""How many workers wait for requests, and how they are scheduled."""
+import concurrent.futures
+import contextlib
+import os
+import re
+import threading
+
+import pytest
+
+from lib import Store, check_eq, read, wait_for
+
+
+def listeners(mnt):
+    """The threads that sleep in a read of /dev/fuse."""
+    found = []
+    for task in os.listdir(f"/proc/{mnt.pid}/task"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if b"fuse_dev" in read(f"/proc/{mnt.pid}/task/{task}/wchan"):
+                found.append(int(task))
+    return found
+
+
+def shows_time_slices():
+    return os.path.exists("/proc/self/sched") and b"se.slice" in read("/proc/self/sched")
+
+
+def commit_together(mnt, callers):
+    start = threading.Barrier(callers)
+
+    def commit(number):
+        with open(mnt / f"log{number}", "wb", 0) as file:
+            start.wait()
+            for _ in range(20):
+                file.write(b"x")
+                os.fsync(file.fileno())
+
+    with concurrent.futures.ThreadPoolExecutor(callers) as pool:
+        list(pool.map(commit, range(callers)))
+
+
+def test_spare_workers_listen_only_for_concurrent_callers():
+    usual = min(max(os.cpu_count() // 2, 1), 4)
+    with Store() as store, store.mount() as mnt:
+        wait_for(lambda: commit_together(mnt, 8) or len(listeners(mnt)) > usual, "spare listeners")
+        for _ in range(10):
+            commit_together(mnt, 1)
+        wait_for(lambda: len(listeners(mnt)) == usual, "the spares to leave")
+        commit_together(mnt, 1)
+        check_eq(listeners(mnt)[usual:], [], "spare listeners of a lone caller")
+
+
+def test_a_number_of_receivers_is_exact():
+    with Store() as store, store.mount("receivers=1") as mnt:
+        commit_together(mnt, 8)
+        wait_for(lambda: len(listeners(mnt)) == 1, "one listener")
+
+
+@pytest.mark.skipif(not shows_time_slices(), reason="this kernel has no time slices per thread")
+def test_workers_have_short_time_slices():
+    with Store() as store, store.mount() as mnt:
+        for task in wait_for(lambda: listeners(mnt), "a listener"):
+            check_eq(re.findall(rb"se\.slice\s*:\s*(\d+)", read(f"/proc/{task}/sched")), [b"100000"], "the time slice of a worker")
