@@ -37,6 +37,8 @@ enum disk_open_flags {
 	DISK_READ_EXACT = 1 << 5,
 	/* Drops the file's cached pages first, where supported, so that reads reach the device. */
 	DISK_READ_FRESH = 1 << 6,
+	/* Long writes are not issued in slices in favour of short commits. */
+	DISK_WRITE_WHOLE = 1 << 7,
 };
 
 struct disk;

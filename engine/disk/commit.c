@@ -38,7 +38,7 @@ struct round {
 	struct disk_ring *ring; /* NULL: worker threads */
 	size_t slice;           /* longer writes are issued first, in slices */
 	size_t count;
-	struct part parts[PARTS_MAX];
+	struct part *parts; /* space for PARTS_MAX */
 };
 
 /* ---- One part ---- */
@@ -188,14 +188,15 @@ static void add_writes(struct round *round, struct disk_job *job)
 	job->result = job_check(job);
 	if (job->result < 0)
 		return;
-	bool durable = job_is_single(job) && disk_write_size(&job->writes[0]) <= round->slice;
+	const size_t slice = posix_file_of(job->file)->writes_whole ? SIZE_MAX : round->slice;
+	bool durable = job_is_single(job) && disk_write_size(&job->writes[0]) <= slice;
 	if (durable)
 		job->result = JOB_DURABLE;
 	for (unsigned i = 0; i < job->write_count && job->result >= 0; i++) {
 		const size_t size = disk_write_size(&job->writes[i]);
-		if (size > round->slice)
-			job->result = write_slices(job, &job->writes[i], round->slice);
-		if (size == 0 || size > round->slice)
+		if (size > slice)
+			job->result = write_slices(job, &job->writes[i], slice);
+		if (size == 0 || size > slice)
 			continue;
 		struct part *part = &round->parts[round->count++];
 		*part = (struct part){.job = job, .write = &job->writes[i], .durable = durable};
@@ -225,7 +226,8 @@ static void settle(struct round *round)
 
 static void run_round(struct posix_disk *disk, struct disk_job *jobs, size_t count)
 {
-	struct round round = {.disk = disk, .slice = posix_share_slice(disk)};
+	struct part parts[PARTS_MAX];
+	struct round round = {.disk = disk, .slice = posix_share_slice(disk), .parts = parts};
 
 	for (size_t i = 0; i < count; i++)
 		add_writes(&round, &jobs[i]);

@@ -101,6 +101,7 @@ static int posix_open(struct disk *base, const char *path, unsigned flags, struc
 	if (flags & DISK_READ_FRESH)
 		(void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
 	/* If this fails, reads are buffered. */
+	file->writes_whole = flags & DISK_WRITE_WHOLE;
 	if ((flags & DISK_READ_ONCE) && !disk->no_direct)
 		file->once_fd =
 			openat(disk->dir_fd, path, O_RDONLY | O_DIRECT | O_CLOEXEC | O_NOFOLLOW);

@@ -39,7 +39,7 @@ enum {
 	/* Bounds of the preallocation window, which grows with the part. */
 	WAL_WINDOW_MIN = 64 << 10,
 	WAL_WINDOW = 16 << 20,
-	WAL_ZERO_SLICE = 1 << 20, /* one slice at a time: a commit waits for no more */
+	WAL_ZERO_SLICE = 2 << 20, /* one slice at a time: a commit waits for no more */
 	WAL_ZERO_AHEAD_MAX = 4 << 20,
 	/* The same for each copy of the table. */
 	WAL_TABLE_WINDOW_MIN = 16 << 10,
@@ -68,8 +68,10 @@ struct wal {
 	bool zeros_failed;                     /* pre-zeroing failed and is disabled */
 	bool zeroing;                          /* [zero_from, zero_to) is being written */
 	uint64_t zero_from, zero_to;
-	bool small_commits;   /* the last commit was small, so pre-zeroing pays */
-	uint64_t zero_credit; /* how far ahead it pays; see wal_zero_account() */
+	bool zero_whole;           /* in one request */
+	uint64_t commit_size_mean; /* of the last few commits */
+	bool small_commits;        /* the last commit was small, so pre-zeroing pays */
+	uint64_t zero_credit;      /* how far ahead it pays; see wal_zero_account() */
 	/* Blocks past DURABLE that are written back, but not yet flushed or in an entry. */
 	uint64_t ahead_from, ahead_to;
 	bool ahead_writing; /* a slice from AHEAD_TO is in flight */

@@ -5,6 +5,12 @@
 #include "engine/part/wal.h"
 #include "engine/part/wal_blocks.h"
 
+/*
+ * Each request of zeros does dirty metadata, and the commit beside it pays for that. So a slice is
+ * one request if it lasts for this many commits. Otherwise too many would meet that longer wait.
+ */
+enum { WHOLE_SLICE_COMMITS_MIN = 160, MEAN_COMMITS = 16 };
+
 /* One slice of zeros for all: never written to. */
 static const uint8_t *zeros(void)
 {
@@ -24,6 +30,7 @@ static struct iovec zero_iov(uint64_t size)
 
 void wal_zero_account(struct wal *wal, uint64_t size)
 {
+	wal->commit_size_mean = (wal->commit_size_mean * (MEAN_COMMITS - 1) + size) / MEAN_COMMITS;
 	wal->small_commits = size <= WAL_SMALL_COMMIT;
 	if (wal->small_commits)
 		wal->zero_credit = wal_min(wal->zero_credit + WAL_SMALL_COMMIT, WAL_ZERO_AHEAD_MAX);
@@ -71,12 +78,13 @@ bool wal_zero_claim(struct wal *wal, uint64_t *ret_offset, uint64_t *ret_size, b
 	uint64_t from = wal_block_ceil(wal->accepted);
 	if (from < wal->zeroed)
 		from = wal->zeroed;
-	if (from >= wal->accepted + zeros_ahead(wal) || from >= g->data_size)
+	if (from >= wal->accepted + zeros_ahead(wal) / 2 || from >= g->data_size)
 		return false;
 	*ret_offset = from;
 	*ret_size = wal_min(wal_min(WAL_ZERO_SLICE, zeros_ahead(wal)), g->data_size - from);
 	*ret_table = false;
 	wal->zeroing = true;
+	wal->zero_whole = wal->commit_size_mean <= WAL_ZERO_SLICE / WHOLE_SLICE_COMMITS_MIN;
 	wal->zero_from = from;
 	wal->zero_to = from + *ret_size;
 	return true;
@@ -95,7 +103,8 @@ int wal_zero_write(const struct wal *wal, uint64_t offset, uint64_t size, bool t
 		done += piece;
 	}
 	part_path(PART_DATA, &wal->segment, wal->start, path);
-	int r = disk_open(wal->disk, path, DISK_WRITE | DISK_DIRECT, &file);
+	const unsigned whole = wal->zero_whole ? DISK_WRITE_WHOLE : 0;
+	int r = disk_open(wal->disk, path, DISK_WRITE | DISK_DIRECT | whole, &file);
 	if (r < 0)
 		return r;
 	struct disk_job job = {.file = file, .write_count = 1};

@@ -641,6 +641,10 @@ START_TEST(test_long_writes_leave_room_for_short_commits)
 	ck_assert_int_eq(calls_of_long_write(stream, data, (uint64_t)2 * LONG_SIZE), 4);
 	ck_assert_int_eq(atomic_load(&calls[CALL_FDATASYNC]), 1);
 
+	struct disk_file *zeros = create("zeros", DISK_DIRECT | DISK_WRITE_WHOLE);
+	ck_assert_int_eq(calls_of_long_write(zeros, data, 0), 1);
+	disk_close(zeros);
+
 	fake_clock_advance_ms(&fake, 200);
 	ck_assert_int_eq(calls_of_long_write(stream, data, (uint64_t)3 * LONG_SIZE), 1);
 	disk_close(stream);
