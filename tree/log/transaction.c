@@ -83,10 +83,21 @@ static int declare_segment(struct transaction *txn, struct tree_segment *segment
 	return r;
 }
 
+/* The segment of POINTER, or NULL. Most extents of a map lie in that of the PREVIOUS one. */
+static struct tree_segment *segment_of(struct tree_log *log, uint64_t pointer,
+				       struct tree_segment *previous)
+{
+	const uint32_t number = pointer_segment(pointer);
+
+	return previous && previous->number == number ? previous
+						      : segment_by_number(log->index, number);
+}
+
 /* Declares the segments of unchanged extents too: a concurrent relocation drops them from the run. */
 int txn_put(struct transaction *txn, struct key key, const void *value, size_t size)
 {
 	const struct item item = {.key = key, .value = {.data = value, .size = size}};
+	struct tree_segment *segment = NULL;
 	struct extent_map map;
 	int r = 0;
 
@@ -94,8 +105,7 @@ int txn_put(struct transaction *txn, struct key key, const void *value, size_t s
 	const unsigned count = item_map(&item, &map) ? map.count : 0;
 	for (unsigned i = 0; r == 0 && i < count; i++) {
 		const struct extent *extent = &map.extents[i];
-		struct tree_segment *segment =
-			segment_by_number(txn->log->index, pointer_segment(extent->pointer));
+		segment = segment_of(txn->log, extent->pointer, segment);
 		if (segment) /* otherwise the data is embedded */
 			r = declare_segment(txn, segment,
 					    pointer_offset(extent->pointer) +
@@ -161,14 +171,15 @@ int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *
 static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, uint64_t seq,
 			     uint64_t self)
 {
+	struct tree_segment *segment = NULL;
+
 	for (size_t at = 0; at + EXTENT_SIZE <= size; at += EXTENT_SIZE) {
 		uint64_t pointer = load_le64(map + at + 4);
 		if (pointer_segment(pointer) == 0) {
 			pointer += self;
 			store_le64(map + at + 4, pointer);
 		}
-		struct tree_segment *segment =
-			segment_by_number(log->index, pointer_segment(pointer));
+		segment = segment_of(log, pointer, segment);
 		if (segment)
 			segment->last_reference = seq;
 	}
