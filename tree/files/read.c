@@ -31,6 +31,7 @@ static uint64_t piece_end(const struct piece *piece)
  */
 struct reading {
 	struct file_table *files;
+	const struct file *file;
 	uint8_t *data;
 	uint64_t offset, end;
 	struct piece span[SPAN_PIECES_MAX]; /* pending */
@@ -156,8 +157,33 @@ static void read_zeros(const struct reading *reading, uint64_t from, uint64_t to
 		memset(reading->data + (from - reading->offset), 0, (size_t)(to - from));
 }
 
-/* Reads the logged contents of INODE. */
-MUST_CHECK static int read_stored(struct reading *reading, uint64_t inode)
+/*
+ * Copies what the read needs of EXTENT, which begins at file offset BEGIN, if recent commits have
+ * logged it. A database reads its log back, and the kernel does not cache partly written pages.
+ */
+static bool read_recent(const struct reading *reading, const struct extent_map *map,
+			const struct extent *extent, uint64_t begin)
+{
+	const uint64_t end = begin + extent_stored(extent) < reading->end
+				     ? begin + extent_stored(extent)
+				     : reading->end;
+	uint8_t bytes[PAGE_SIZE_];
+	struct recent_key key;
+
+	for (uint64_t at = begin > reading->offset ? begin : reading->offset, size; at < end;
+	     at += size) {
+		if (!file_recent_key(reading->file, map, at / PAGE_SIZE_, &key) ||
+		    !recent_get(&reading->files->recent, &key, bytes))
+			return false;
+		size = page_used(at / PAGE_SIZE_, end) - at % PAGE_SIZE_;
+		memcpy(reading->data + (at - reading->offset), bytes + at % PAGE_SIZE_,
+		       (size_t)size);
+	}
+	return true;
+}
+
+/* Reads the logged contents of the file. */
+MUST_CHECK static int read_stored(struct reading *reading)
 {
 	uint64_t known = reading->offset;
 	struct extent_map map;
@@ -166,13 +192,15 @@ MUST_CHECK static int read_stored(struct reading *reading, uint64_t inode)
 	reading->count = 0;
 	for (uint64_t chunk = known / CHUNK_SIZE; r == 0 && chunk * CHUNK_SIZE < reading->end;
 	     chunk++) {
-		r = index_extent_map(reading->files->index, inode, chunk, &map);
+		r = index_extent_map(reading->files->index, reading->file->inode, chunk, &map);
 		for (unsigned i = 0; r == 0 && i < map.count; i++) {
 			const struct extent *extent = &map.extents[i];
 			uint64_t begin = chunk * CHUNK_SIZE + extent->first * (uint64_t)PAGE_SIZE_;
 			read_zeros(reading, known, begin);
 			known = begin + extent_stored(extent);
-			r = read_piece(reading, extent->pointer, begin, extent_stored(extent));
+			if (!read_recent(reading, &map, extent, begin))
+				r = read_piece(reading, extent->pointer, begin,
+					       extent_stored(extent));
 		}
 	}
 	read_zeros(reading, known, reading->end);
@@ -201,12 +229,13 @@ static bool read_page(void *arg, uint64_t number, struct page *page)
 int file_read(struct file_table *files, const struct file *file, uint8_t *data, size_t size,
 	      uint64_t offset)
 {
-	struct reading reading = {.files = files, .offset = offset, .end = offset + size};
+	struct reading reading = {
+		.files = files, .file = file, .offset = offset, .end = offset + size};
 	int r, tries = 0;
 
 	reading.data = data;
 	do
-		r = read_stored(&reading, file->inode);
+		r = read_stored(&reading);
 	while (r == -ENOENT && !files->log->options->follows && ++tries < READ_TRIES_MAX);
 	if (r == 0) {
 		file_each_page(file, offset / PAGE_SIZE_, read_page, &reading);

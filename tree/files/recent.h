@@ -1,6 +1,6 @@
 /*
- * Copies of the pages that small commits have embedded in the log. A database soon writes to such a
- * page again. The copy then saves a read, and shows whether the page has changed at all.
+ * Copies of the pages that small commits have embedded in the log. A database soon reads or
+ * rewrites such a page. The copy then saves a read, and shows whether the page has changed at all.
  *
  * A copy is found by the extent that stores it. Segments never change, so no copy can be stale.
  * The cache is direct-mapped, and holds up to 8 MiB: twice the default WAL of SQLite. Thread-safe.

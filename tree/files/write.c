@@ -15,25 +15,12 @@ static uint64_t range_end(const struct range *range)
 	return range->offset + range->size;
 }
 
-/* Copies the clean page NUMBER if a recent commit has logged it. Leaves errors to file_read(). */
-static bool page_recall(struct file_table *files, const struct file *file, uint64_t number,
-			uint8_t *bytes)
-{
-	struct extent_map map;
-	struct recent_key key;
-
-	return index_extent_map(files->index, file->inode, number / CHUNK_PAGES, &map) == 0 &&
-	       file_recent_key(file, &map, number, &key) && recent_get(&files->recent, &key, bytes);
-}
-
 /* Reads the current contents of page NUMBER, padded with zeros beyond the end of the file. */
 MUST_CHECK static int page_load(struct file_table *files, const struct file *file, uint64_t number,
 				uint64_t size, uint8_t *bytes)
 {
 	const size_t used = page_used(number, size);
 
-	if (used && !file_page(file, number) && page_recall(files, file, number, bytes))
-		return 0;
 	memset(bytes + used, 0, PAGE_SIZE_ - used);
 	return used ? file_read(files, file, bytes, used, number * PAGE_SIZE_) : 0;
 }

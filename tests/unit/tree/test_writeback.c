@@ -135,18 +135,21 @@ END_TEST
 START_TEST(every_change_of_contents_drops_capabilities)
 {
 	const char *name = "security.capability";
+	CLEANUP(buf_done) struct buf value = {.max = 16};
 	struct tree_attr attr = {.size = 3};
 	uint64_t copied;
 
 	ck_assert_int_eq(tree_hold(tree, inode), 0);
 	for (int i = 0; i < 4; i++) {
 		ck_assert_int_eq(tree_setxattr(tree, inode, name, "x", 1, 0), 0);
+		ck_assert_int_eq(tree_getxattr(tree, inode, name, &value), 0);
 		int r = i == 0   ? tree_write(tree, inode, "new", 3, 0, TREE_KEEP_SETID)
 			: i == 1 ? tree_set(tree, inode, TREE_SET_SIZE, &attr, &attr)
 			: i == 2 ? tree_allocate(tree, inode, 0, 0, 4096)
 				 : tree_copy(tree, inode, 0, inode, 4096, 4096, TREE_KEEP_SETID,
 					     &copied);
 		ck_assert_int_eq(r, 0);
+		ck_assert_int_eq(tree_getxattr(tree, inode, name, &value), -ENODATA);
 		ck_assert_int_eq(tree_removexattr(tree, inode, name), -ENODATA);
 	}
 	tree_release(tree, inode);
@@ -228,8 +231,10 @@ END_TEST
 START_TEST(a_page_of_a_recent_commit_is_not_read)
 {
 	put('a', PAGE_SIZE_, 0);
+	put('c', 2, PAGE_SIZE_);
 	(void)commit();
 	struct engine_segment *hidden = hide(tree->log->segment);
+	check_bytes(PAGE_SIZE_ - 1, "acc");
 	put('b', 1, 1);
 	tree->log->segment->engine = hidden;
 	check_bytes(0, "aba");
