@@ -83,6 +83,7 @@ struct file_table {
 	atomic_ullong growth; /* bytes that the quota has admitted, and that are not logged yet */
 	/* Held from dequeuing a file until it is logged, so that a flush cannot miss the file. */
 	struct mutex writeback_lock;
+	atomic_uint writeback_waiters; /* for that lock */
 	struct recent_pages recent;
 
 	struct mutex lock; /* protects the rest; a leaf */
@@ -158,7 +159,7 @@ MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
 MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
 /*
  * Writes back the oldest dirty file, and requeues it on failure. Returns 1 if there is none. With
- * BACKGROUND, it takes longer, but requests wait neither for its locks nor for its flush.
+ * BACKGROUND, it works in steps that let requests pass, until another writeback waits.
  */
 MUST_CHECK int writeback_oldest(struct file_table *files, bool background);
 /* Likewise for every file that was written before the call. */

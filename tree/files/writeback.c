@@ -389,20 +389,26 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 
 /* ---- In the background ----------------------------------------------------------------------- */
 
-/* Sleeps, because the locks are not fair: a waiter would not get one that is retaken at once. */
-static void let_requests_pass(struct file *file)
+/*
+ * Sleeps, because the locks are not fair: a waiter would not get one that is retaken at once. Returns
+ * false instead if a writer or a snapshot waits for the whole writeback.
+ */
+static bool let_requests_pass(struct file_table *files, struct file *file)
 {
 	const struct timespec pause = {.tv_nsec = STEP_PAUSE_NS};
 
+	if (atomic_load(&files->writeback_waiters) > 0)
+		return false;
 	rwlock_unlock(&file->lock);
 	(void)nanosleep(&pause, NULL);
 	waiting_wrlock(&file->lock);
+	return true;
 }
 
 /*
  * Does most of the work of writeback_file(), which must follow, and repeats what fails here. Drops
- * file.lock between steps, whose number is fixed beforehand, because writes go on. The pages are
- * flushed before they are mapped, or the next fsync of any file would have to flush them.
+ * file.lock between steps, whose number is fixed beforehand, because a fast writer outruns them.
+ * The pages are flushed before they are mapped, or the next fsync of any file would have to flush them.
  */
 static void write_back_in_steps(struct file_table *files, struct file *file)
 {
@@ -410,15 +416,24 @@ static void write_back_in_steps(struct file_table *files, struct file *file)
 	size_t mappings = file->chunk_count / STEP_CHUNKS;
 
 	for (uint64_t next = 0; stagings > 0 && next != UINT64_MAX; stagings--) {
-		if (stage_some(files, file, &next, STEP_PAGES) < 0)
+		if (stage_some(files, file, &next, STEP_PAGES) < 0 ||
+		    !let_requests_pass(files, file))
 			return;
-		let_requests_pass(file);
 	}
 	rwlock_unlock(&file->lock);
 	data_commit_local(files->log);
 	waiting_wrlock(&file->lock);
-	for (; mappings > 0 && file->written && map_some(files, file, STEP_CHUNKS) == 0; mappings--)
-		let_requests_pass(file);
+	for (; mappings > 0 && file->written; mappings--) {
+		if (map_some(files, file, STEP_CHUNKS) < 0 || !let_requests_pass(files, file))
+			return;
+	}
+}
+
+static void lock_writeback(struct file_table *files)
+{
+	atomic_fetch_add(&files->writeback_waiters, 1);
+	waiting_lock(&files->writeback_lock);
+	atomic_fetch_sub(&files->writeback_waiters, 1);
 }
 
 /* Requires writeback_lock. */
@@ -441,7 +456,7 @@ MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 
 int writeback_oldest(struct file_table *files, bool background)
 {
-	waiting_lock(&files->writeback_lock);
+	lock_writeback(files);
 	int r = flush_oldest(files, background);
 	mutex_unlock(&files->writeback_lock);
 	return r;
@@ -451,7 +466,7 @@ int writeback_all(struct file_table *files, bool background)
 {
 	int result = 0;
 
-	waiting_lock(&files->writeback_lock);
+	lock_writeback(files);
 	size_t left = files_dirty(files);
 	mutex_unlock(&files->writeback_lock);
 	for (; left > 0; left--) {

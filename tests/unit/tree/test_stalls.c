@@ -30,13 +30,16 @@ static pthread_mutex_t clock_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t ticked = PTHREAD_COND_INITIALIZER;
 static unsigned ticks; /* clock_lock */
 static atomic_bool is_slow;
+static atomic_uint flushing;     /* threads that wait for a tick */
 static atomic_bool has_recorded; /* a write to the catalogue has begun */
 
 static void await_tick(void)
 {
 	(void)pthread_mutex_lock(&clock_lock);
+	atomic_fetch_add(&flushing, 1);
 	for (const unsigned start = ticks; atomic_load(&is_slow) && ticks == start;)
 		(void)pthread_cond_wait(&ticked, &clock_lock);
+	atomic_fetch_sub(&flushing, 1);
 	(void)pthread_mutex_unlock(&clock_lock);
 }
 
@@ -270,6 +273,62 @@ START_TEST(a_write_during_writeback)
 }
 END_TEST
 
+enum { SCATTERED_CHUNKS = 300 };
+
+/* Fills a page in every STRIDE-th of the first chunks with BYTE, as a database's evictions do. */
+static void scatter(uint8_t byte, uint64_t stride)
+{
+	uint8_t page[PAGE];
+
+	memset(page, byte, sizeof(page));
+	for (uint64_t i = 0; i < SCATTERED_CHUNKS; i += stride)
+		ck_assert_int_eq(tree_write(tree, inode, page, PAGE, i * CHUNK_SIZE, 0), 0);
+}
+
+START_TEST(scattered_pages_are_flushed_and_then_mapped_in_steps)
+{
+	struct engine_segment_info data;
+	const uint64_t seq = log_last_seq(tree->log);
+
+	scatter(1, 1);
+	ck_assert_int_eq(write_back(), 0);
+	engine_segment_info(engine, tree->log->data->engine, &data);
+	ck_assert_uint_eq(data.durable, data.length);
+	ck_assert_uint_ge(log_last_seq(tree->log) - seq, SCATTERED_CHUNKS / 16);
+	ck_assert_uint_eq(files_size(tree->files), 0);
+}
+END_TEST
+
+START_TEST(changes_between_the_steps_of_a_writeback_win)
+{
+	static uint8_t head[20 * PAGE]; /* more than a step can embed */
+	struct task task = {.run = write_back};
+	struct tree_attr attr = {.size = 0};
+	const bool truncates = _i == 1;
+	uint8_t byte;
+	size_t size;
+
+	scatter(1, 1);
+	task_start(&task);
+	while (atomic_load(&flushing) == 0)
+		poll_pause();
+	if (truncates)
+		ck_assert_int_eq(tree_set(tree, inode, TREE_SET_SIZE, &attr, &attr), 0);
+	scatter(2, 2);
+	ck_assert_int_eq(tree_write(tree, inode, memset(head, 2, sizeof(head)), sizeof(head), 0, 0),
+			 0);
+	(void)task_finish(&task);
+	ck_assert_uint_eq(files_size(tree->files), 0);
+	ck_assert_int_eq(tree_read(tree, inode, &byte, 1, sizeof(head) - 1, &size), 0);
+	ck_assert_uint_eq(byte, 2);
+	for (uint64_t i = 0; i < SCATTERED_CHUNKS - 1; i++) {
+		ck_assert_int_eq(tree_read(tree, inode, &byte, 1, i * CHUNK_SIZE, &size), 0);
+		ck_assert_uint_eq(size, 1);
+		ck_assert_int_eq(byte, i % 2 == 0 ? 2 : !truncates);
+	}
+}
+END_TEST
+
 START_TEST(a_chmod_while_the_sealer_records_the_log)
 {
 	ck_assert_int_eq(engine_seal(engine, tree->log->data->engine, NULL), 0);
@@ -365,6 +424,8 @@ int main(void)
 	tcase_add_test(tests, a_long_write_during_a_collection);
 	tcase_add_test(tests, a_chmod_while_a_nearly_full_log_is_rotated);
 	tcase_add_test(tests, a_write_during_writeback);
+	tcase_add_test(tests, scattered_pages_are_flushed_and_then_mapped_in_steps);
+	tcase_add_loop_test(tests, changes_between_the_steps_of_a_writeback_win, 0, 2);
 	tcase_add_test(tests, a_chmod_while_the_sealer_records_the_log);
 	tcase_add_test(tests, a_sync_between_the_steps_of_a_checkpoint_survives);
 	tcase_add_test(tests, prepared_segments_may_be_sealed_while_empty);
