@@ -100,8 +100,8 @@ static int posix_open(struct disk *base, const char *path, unsigned flags, struc
 		(void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_RANDOM);
 	if (flags & DISK_READ_FRESH)
 		(void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
-	/* If this fails, reads are buffered. */
 	file->writes_whole = flags & DISK_WRITE_WHOLE;
+	/* If this fails, reads are buffered. */
 	if ((flags & DISK_READ_ONCE) && !disk->no_direct)
 		file->once_fd =
 			openat(disk->dir_fd, path, O_RDONLY | O_DIRECT | O_CLOEXEC | O_NOFOLLOW);

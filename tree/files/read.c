@@ -164,20 +164,18 @@ static void read_zeros(const struct reading *reading, uint64_t from, uint64_t to
 static bool read_recent(const struct reading *reading, const struct extent_map *map,
 			const struct extent *extent, uint64_t begin)
 {
-	const uint64_t end = begin + extent_stored(extent) < reading->end
-				     ? begin + extent_stored(extent)
-				     : reading->end;
-	uint8_t bytes[PAGE_SIZE_];
-	struct recent_key key;
+	const uint64_t end = begin + extent_stored(extent);
+	const uint64_t to = end < reading->end ? end : reading->end;
 
-	for (uint64_t at = begin > reading->offset ? begin : reading->offset, size; at < end;
-	     at += size) {
+	for (uint64_t at = begin > reading->offset ? begin : reading->offset; at < to;) {
+		const size_t inside = (size_t)(at % PAGE_SIZE_);
+		const size_t size = page_used(at / PAGE_SIZE_, to) - inside;
+		struct recent_key key;
 		if (!file_recent_key(reading->file, map, at / PAGE_SIZE_, &key) ||
-		    !recent_get(&reading->files->recent, &key, bytes))
+		    !recent_get(&reading->files->recent, &key, inside, size,
+				reading->data + (at - reading->offset)))
 			return false;
-		size = page_used(at / PAGE_SIZE_, end) - at % PAGE_SIZE_;
-		memcpy(reading->data + (at - reading->offset), bytes + at % PAGE_SIZE_,
-		       (size_t)size);
+		at += size;
 	}
 	return true;
 }

@@ -55,13 +55,14 @@ void recent_put(struct recent_pages *recent, const struct recent_key *key, const
 	mutex_unlock(&recent->lock);
 }
 
-bool recent_get(struct recent_pages *recent, const struct recent_key *key, uint8_t *ret_bytes)
+bool recent_get(struct recent_pages *recent, const struct recent_key *key, size_t offset,
+		size_t size, uint8_t *ret_bytes)
 {
 	mutex_lock(&recent->lock);
 	const uint8_t *copy = find(recent, key);
 	const bool found = copy != NULL;
 	if (found)
-		memcpy(ret_bytes, copy, PAGE_SIZE_);
+		memcpy(ret_bytes, copy + offset, size);
 	mutex_unlock(&recent->lock);
 	return found;
 }

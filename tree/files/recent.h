@@ -31,7 +31,8 @@ void recent_done(struct recent_pages *recent);
 /* BYTES is a whole page, padded with zeros. Without memory, no copy is kept. */
 void recent_put(struct recent_pages *recent, const struct recent_key *key, const uint8_t *bytes);
 /* Both return false if there is no copy. */
-bool recent_get(struct recent_pages *recent, const struct recent_key *key, uint8_t *ret_bytes);
+bool recent_get(struct recent_pages *recent, const struct recent_key *key, size_t offset,
+		size_t size, uint8_t *ret_bytes);
 bool recent_equals(struct recent_pages *recent, const struct recent_key *key, const uint8_t *bytes);
 
 #endif
