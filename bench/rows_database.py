@@ -19,7 +19,7 @@ from rows import Bench
 from sides import BELOW, OURS, PASSTHROUGH, Row, Side
 from turns import Timing
 
-REQUEST_GOALS = {"FSYNC": 1.2, "WRITE": 1.0, "GETATTR": 1.0, "GETXATTR": 1.0}
+REQUEST_GOALS = {"FSYNC": 1.2, "WRITE": 1.0, "GETATTR": 1.0, "READ": None, "GETXATTR": 1.0}
 RARE = 0.02  # fewer requests a transaction count as none
 
 Traces = list[tuple[int, fuse_trace.Latencies]]  # by round: the count of transactions, and their requests
