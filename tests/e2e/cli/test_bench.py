@@ -136,7 +136,7 @@ def test_pgbench_takes_turns_and_its_requests_are_traced_if_possible():
         probe = 'mount -t tracefs tracefs "$0" && ls "$0/events/fuse"'
         traceable = is_root() and "fuse_request_end" in run(["unshare", "-m", "sh", "-c", probe, base], ok=None).out
     check_rows(found | {"rows": found["rows"][:2]}, ["database-pgbench", "database-pgbench-p99"], ["mount", "passthrough"], ["ext4"])
-    fsync, written, _, _ = found["rows"][2:]
+    fsync, written, _, _, _ = found["rows"][2:]
     for row in fsync, written:
         if not traceable:
             check(row["value"] is None and row["note"].startswith("not measured: "), f"the row: {row}")
@@ -152,7 +152,7 @@ def test_requests_are_paired_by_their_ids_and_an_absent_kind_meets_its_goal():
         ours = fuse_trace.parse("".join(f" {second}.0: fuse_request_{'send' if kind else 'end'}: connection 7 req {request} "
                                         + (f"opcode 1 (FUSE_{kind})" if kind else "len 16") for second, request, kind in events))
         traces = {"mount": [(2, ours)], "passthrough": [(2, {"FSYNC": [1, 3], "WRITE": [1], "GETATTR": [2]})]}
-        rows = [rows_database.request_row(kind, traces, "") for kind in rows_database.REQUEST_GOALS]
+        rows = [rows_database.request_row(kind, traces, "") for kind in ("FSYNC", "WRITE", "GETATTR", "GETXATTR")]
         found = [rows[0].requests, *((row.value, row.verdict) for row in rows)]
         try:
             fuse_trace.parse("# entries-in-buffer/entries-written: 5/9")
