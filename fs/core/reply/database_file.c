@@ -13,7 +13,7 @@ enum { DATABASE_SIZE_MIN = 4096 }; /* lock files are smaller */
 enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags)
 {
 	static const char magic[] = "SQLite format 3";
-	char head[sizeof(magic)];
+	char head[sizeof(magic)] = {0};
 	struct tree_attr attr;
 	size_t size = 0;
 
@@ -34,7 +34,7 @@ static bool is_synced_journal(struct tree *tree, uint64_t directory, const char 
 	enum { MAGIC_SIZE = 8 };
 	static const uint8_t unsynced[] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1,
 					   0x63, 0xd7, 0xff, 0xff, 0xff, 0xff};
-	uint8_t head[sizeof(unsynced)];
+	uint8_t head[sizeof(unsynced)] = {0};
 	struct tree_attr attr;
 	size_t size = 0;
 
