@@ -177,6 +177,7 @@ def distant_transfers(b: Bench, write_mib: int, read_mib: int) -> Iterator[repor
 
 def fsyncs_beside_copy(side: Side, size_mib: int, pause_s: float) -> tuple[list[float], float]:
     """The seconds of each small write and fsync until the copy is in the bucket, and the copy's MiB/s."""
+    latencies: list[float]
     piece, done, latencies = random.Random(1).randbytes(MIB), threading.Event(), []
 
     def copy() -> float:
