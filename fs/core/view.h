@@ -221,8 +221,8 @@ struct view {
 	/* ---- Files */
 	int (*open)(struct fs_request *request, int flags, struct opened *ret);
 	/*
-	 * Fills DATA, or lets RET point to bytes that stay valid until RELEASE. RET's size is less than SIZE only at the end of
-	 * the file. FLAGS are those of the open file, whose O_DIRECT can change.
+	 * Fills DATA, or lets RET point to a constant: RELEASE can come before the reply has returned. RET's size is less than
+	 * SIZE only at the end of the file. FLAGS are those of the open file, whose O_DIRECT can change.
 	 */
 	int (*read)(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 		    uint64_t offset, struct slice *ret);

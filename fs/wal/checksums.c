@@ -214,11 +214,8 @@ static int sum_read(struct fs_request *request, uint64_t handle, int flags, void
 {
 	(void)request;
 	(void)flags;
-	(void)data;
 	const struct checksum_text *text = (const struct checksum_text *)(uintptr_t)handle;
-	uint64_t rest = offset < text->text.size ? text->text.size - offset : 0;
-	*ret = (struct slice){.data = rest > 0 ? text->text.data + offset : NULL,
-			      .size = size < rest ? size : (size_t)rest};
+	*ret = (struct slice){.data = data, .size = buf_read(&text->text, data, size, offset)};
 	return 0;
 }
 

@@ -72,14 +72,6 @@ int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
 	return r;
 }
 
-static struct slice part_of(const struct buf *text, uint64_t offset, size_t size)
-{
-	if (offset >= text->size)
-		return (struct slice){0};
-	const size_t rest = text->size - (size_t)offset;
-	return (struct slice){.data = text->data + offset, .size = size < rest ? size : rest};
-}
-
 int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 	      uint64_t offset, struct slice *ret)
 {
@@ -88,7 +80,8 @@ int text_read(struct fs_request *request, uint64_t handle, int flags, void *data
 
 	(void)flags;
 	if (offset >= text->spilled) {
-		*ret = part_of(&text->tail, offset - text->spilled, size);
+		got = buf_read(&text->tail, data, size, offset - text->spilled);
+		*ret = (struct slice){.data = data, .size = got};
 		return 0;
 	}
 	request_block(request);
@@ -97,10 +90,8 @@ int text_read(struct fs_request *request, uint64_t handle, int flags, void *data
 	const int r = fd_read_at(text->fd, data, wanted, offset, &got);
 	if (r < 0 || got < wanted)
 		return r < 0 ? r : -EIO;
-	const struct slice more = part_of(&text->tail, 0, size - got);
-	if (more.size > 0)
-		memcpy((char *)data + got, more.data, more.size);
-	*ret = (struct slice){.data = data, .size = got + more.size};
+	got += buf_read(&text->tail, (char *)data + got, size - got, 0);
+	*ret = (struct slice){.data = data, .size = got};
 	return 0;
 }
 
