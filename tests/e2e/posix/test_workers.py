@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from lib import Store, check_eq, read, wait_for
+from lib import Store, check_eq, has_work, read, wait_for
 
 
 def listeners(mnt):
@@ -52,7 +52,7 @@ def test_spare_workers_listen_only_for_concurrent_callers():
 def test_a_number_of_receivers_is_exact():
     with Store() as store, store.mount("receivers=1") as mnt:
         commit_together(mnt, 8)
-        wait_for(lambda: len(listeners(mnt)) == 1, "one listener")
+        wait_for(lambda: not has_work(mnt.pid) and len(listeners(mnt)) == 1, "one listener, with no worker still running")
 
 
 @pytest.mark.skipif(not shows_time_slices(), reason="this kernel has no time slices per thread")
