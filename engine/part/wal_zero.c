@@ -6,7 +6,7 @@
 #include "engine/part/wal_blocks.h"
 
 /*
- * Each request of zeros does dirty metadata, and the commit beside it pays for that. So a slice is
+ * Each request of zeros changes metadata, and the commit beside it pays for that. So a slice is
  * one request if it lasts for this many commits. Otherwise too many would meet that longer wait.
  */
 enum { WHOLE_SLICE_COMMITS_MIN = 160, MEAN_COMMITS = 16 };

@@ -406,9 +406,10 @@ static bool let_requests_pass(struct file_table *files, struct file *file)
 }
 
 /*
- * Does most of the work of writeback_file(), which must follow, and repeats what fails here. Drops
+ * Does most of the work of writeback_file(). That must follow, and retries what fails here. Drops
  * file.lock between steps, whose number is fixed beforehand, because a fast writer outruns them.
- * The pages are flushed before they are mapped, or the next fsync of any file would have to flush them.
+ * Unless another writeback waits, the pages are flushed before they are mapped. Otherwise the next
+ * fsync of any file flushes them.
  */
 static void write_back_in_steps(struct file_table *files, struct file *file)
 {
