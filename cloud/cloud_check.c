@@ -8,7 +8,7 @@
  * Objects are never overwritten, so repair deletes a corrupt object and uploads it again; a crash
  * in between leaves it missing, which the next repair fixes. Only the owner of the remote may
  * repair. An object that merely differs is replaced only from bytes on this disk: evicted or
- * inherited bytes could come from that very object.
+ * inherited bytes could come from that very object. upload_may_overrule() must agree, too.
  *
  * Lost ranges need no object, and are not compared.
  *
@@ -30,8 +30,9 @@
 enum { MISSING_REPORTED_MAX = 100 }; /* blocks of one gap reported individually */
 
 enum flaw {
-	FLAW_CORRUPT, /* no reader accepts the object */
-	FLAW_DIFFERS, /* it is intact, so the store may be at fault */
+	FLAW_CORRUPT,          /* no reader accepts the object */
+	FLAW_DIFFERS,          /* it is intact, so the store may be at fault */
+	FLAW_DIFFERS_UNSUMMED, /* likewise, but it has lost its own checksum */
 };
 
 struct check {
@@ -255,6 +256,15 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 	return c->here && possible && *ret_from < *ret_to && *ret_to <= durable;
 }
 
+static int may_overrule(struct check *c, uint64_t to, enum flaw flaw, struct reterr *why)
+{
+	const struct chain_segment *said = manifest_chain_find(&c->chain, &c->uuid);
+	const struct manifest_segment unlisted = {.uuid = c->uuid};
+
+	return upload_may_overrule(c->source, said ? &said->segment : &unlisted, to,
+				   flaw == FLAW_DIFFERS, c->mine, (size_t)c->block_size, why);
+}
+
 /* Deletes the object and uploads it again. On failure WHY says why it was left. */
 static int replace(struct check *c, const char *text, enum flaw flaw, struct reterr *why)
 {
@@ -272,7 +282,10 @@ static int replace(struct check *c, const char *text, enum flaw flaw, struct ret
 	if (block_key_parse(text, &key) < 0 || !should_have(c, &key, &from, &to))
 		return reterr_set(why, -ENODATA, "its data is not on this disk");
 	const bool local = c->source->ops->here(c->source, &c->uuid, from, to);
-	int r = local || flaw == FLAW_CORRUPT ? read_for_put(c, from, to, why) : -ENODATA;
+	int r = local && flaw != FLAW_CORRUPT ? may_overrule(c, to, flaw, why) : 0;
+	if (r < 0)
+		return r;
+	r = local || flaw == FLAW_CORRUPT ? read_for_put(c, from, to, why) : -ENODATA;
 	if (r < 0 && !local)
 		return reterr_set(
 			why, -ENODATA,
@@ -383,7 +396,9 @@ static int compare(struct check *c, const char *text, const struct segment_range
 				"cannot be compared: it cannot be read here");
 	struct hash mine = hash_of(c->mine, (size_t)size);
 	if (!hash_equal(&mine, &head.hash))
-		return reported(c, text, range, FLAW_DIFFERS, "differs from this store's data");
+		return reported(c, text, range,
+				head.recorded ? FLAW_DIFFERS : FLAW_DIFFERS_UNSUMMED,
+				"differs from this store's data");
 	return 0;
 }
 

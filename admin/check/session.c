@@ -158,9 +158,16 @@ static uint64_t on_required(void *arg, const struct uuid *segment, bool end_dama
 
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
-	const struct fsck_session *session = arg;
+	struct fsck_session *session = arg;
 	const char *outcome = session->options->mode == FSCK_REPAIR ? " (repaired)" : " (dry run)";
 
+	/* The repair has kept bytes that it could not verify. */
+	if (fixed && finding->code == -ENODATA) {
+		session->lost_data = true;
+		log_error("'%s': data loss: possibly, in %s", session->options->store,
+			  finding->text);
+		return;
+	}
 	log_error("'%s': %s%s", session->options->store, finding->text, fixed ? outcome : "");
 }
 

@@ -13,6 +13,13 @@
 /* The cache or a peer may have evicted bytes. But each read that fails costs many requests. */
 enum { FAILED_READS_MAX = 8 };
 
+enum fault {
+	FAULT_NONE,
+	FAULT_CORRUPT,
+	FAULT_DIFFERS,          /* from the source, and has no checksum of its own */
+	FAULT_DIFFERS_VERIFIED, /* from the source, although it matches its own checksum */
+};
+
 struct repair {
 	struct upload_io *io;
 	const struct upload_step *step;
@@ -64,8 +71,8 @@ static bool is_needed(const struct repair *m, const struct upload_step *object)
 	       upload_lost_skip(&m->lost, &object->segment, object->from) < object->to;
 }
 
-/* Downloads KEY. Returns 1 if it fails its checksum or differs from the source, else 0. -ENOENT. */
-static int is_corrupt(struct repair *m, const char *key, const struct upload_step *object)
+/* Downloads KEY. Returns its enum fault. -ENOENT. */
+static int examine(struct repair *m, const char *key, const struct upload_step *object)
 {
 	const struct segment_range range = {object->segment, object->from, object->to};
 	const size_t size = (size_t)(range.to - range.from);
@@ -75,35 +82,37 @@ static int is_corrupt(struct repair *m, const char *key, const struct upload_ste
 	int r = block_store_get(io->store, key, io->buffer, (size_t)io->block_size, &head,
 				&m->result->err);
 	if (r < 0)
-		return r == -EBADMSG || r == -EFBIG ? 1 : r;
+		return r == -EBADMSG || r == -EFBIG ? FAULT_CORRUPT : r;
 	if (head.size < size)
-		return 1;
+		return FAULT_CORRUPT;
 	const bool here = is_here(m, object);
 	if (!here && head.recorded)
-		return 0;
+		return FAULT_NONE;
 	segment_ranges_zero(&m->lost, &range, io->buffer);
 	const struct hash theirs = hash_of(io->buffer, size);
 	r = upload_read(io->source, &range.segment, range.from, range.to, io->buffer,
 			&m->result->err);
 	if (r < 0) /* a fault of this disk says nothing about the object */
-		return here ? 0 : r == -EBADMSG ? 1 : r;
+		return here ? FAULT_NONE : r == -EBADMSG ? FAULT_CORRUPT : r;
 	const struct hash mine = hash_of(io->buffer, size);
-	return !hash_equal(&mine, &theirs);
+	if (hash_equal(&mine, &theirs))
+		return FAULT_NONE;
+	return head.recorded ? FAULT_DIFFERS_VERIFIED : FAULT_DIFFERS;
 }
 
-/* Returns 1 if the LISTED object is not the one that OBJECT uploads, else 0. */
-static int is_bad(struct repair *m, const struct block_object *listed,
-		  const struct upload_step *object)
+/* Returns the enum fault of the LISTED object, which should be the one that OBJECT uploads. */
+static int fault_of(struct repair *m, const struct block_object *listed,
+		    const struct upload_step *object)
 {
 	const bool suspect = object->from < m->step->suspect_to &&
 			     object->to > m->step->suspect_from;
 
 	if (!is_needed(m, object))
-		return 0;
+		return FAULT_NONE;
 	if (!block_object_is_possible(listed, m->io->block_size) || listed->to < object->to)
-		return 1;
-	const int r = suspect ? is_corrupt(m, listed->text, object) : 0;
-	return r == -ENOENT ? 0 : r; /* a block has just replaced this delta */
+		return FAULT_CORRUPT;
+	const int r = suspect ? examine(m, listed->text, object) : FAULT_NONE;
+	return r == -ENOENT ? FAULT_NONE : r; /* a block has just replaced this delta */
 }
 
 static void pass(struct repair *m, uint64_t to)
@@ -208,6 +217,24 @@ static int fill_gap(struct repair *m, uint64_t to)
 	return r;
 }
 
+/* Whether KEY, which has FAULT, may be replaced. One that may not is reported. */
+static bool may_replace(struct repair *m, const char *key, const struct upload_step *object,
+			enum fault fault)
+{
+	struct upload_io *io = m->io;
+	struct reterr why = {0};
+
+	if (fault == FAULT_CORRUPT ||
+	    upload_may_overrule(io->source, &m->step->listed, object->to,
+				fault == FAULT_DIFFERS_VERIFIED, io->buffer, (size_t)io->block_size,
+				&why) == 0)
+		return true;
+	if (m->left.code == 0)
+		(void)reterr_set(&m->left, -EBADMSG, "%s differs from this store's data; %.300s",
+				 key, why.text);
+	return false;
+}
+
 static int repair_object(void *arg, const struct block_object *listed)
 {
 	struct repair *m = arg;
@@ -215,7 +242,9 @@ static int repair_object(void *arg, const struct block_object *listed)
 
 	int r = fill_gap(m, listed->from < m->step->to ? listed->from : m->step->to);
 	if (r == 0)
-		r = is_bad(m, listed, &object);
+		r = fault_of(m, listed, &object);
+	if (r > 0 && !may_replace(m, listed->text, &object, (enum fault)r))
+		r = 0;
 	if (r > 0)
 		r = upload_again(m, &object, listed->text);
 	else if (r == 0 && block_object_is_possible(listed, m->io->block_size))
@@ -252,7 +281,7 @@ static int scrub_delta(void *arg, const struct block_object *listed)
 	struct repair *m = arg;
 	const struct upload_step object = step_of(m, &listed->key);
 
-	m->result->r = is_bad(m, listed, &object);
+	m->result->r = fault_of(m, listed, &object);
 	pass(m, listed->to);
 	return m->result->r != 0 ? -ERANGE : 0;
 }
@@ -270,7 +299,7 @@ int upload_scrub(struct upload_io *io, const struct upload_step *step, struct re
 		return upload_explain(err, -ENOMEM);
 	(void)block_key_format(&key, text);
 	if (key.position < step->full && is_needed(&m, &block))
-		result.r = is_corrupt(&m, text, &block);
+		result.r = examine(&m, text, &block);
 	/* Until the sweep, a short last block may be a wrong guess for deltas. */
 	const bool lacks_last = result.r == -ENOENT && block.last;
 	if (key.position >= step->full || lacks_last) {
@@ -282,5 +311,5 @@ int upload_scrub(struct upload_io *io, const struct upload_step *step, struct re
 	}
 	if (result.r == -ENOENT)
 		return 1;
-	return result.r < 0 ? reterr_set(err, result.r, "%s", result.err.text) : result.r;
+	return result.r < 0 ? reterr_set(err, result.r, "%s", result.err.text) : result.r > 0;
 }

@@ -273,6 +273,8 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool blo
 		ret->full = s->full;
 		ret->suspect_from = s->suspect_from;
 		ret->suspect_to = s->suspect_to;
+		ret->listed = (struct manifest_segment){
+			.uuid = s->uuid, .length = s->listed, .summed = s->summed, .sum = s->sum};
 		s->repair_sent = true;
 		plan->repairs_out++;
 		upload_set_gaps(&plan->backoff, s, GAPS_REPAIRING);

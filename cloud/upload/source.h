@@ -52,6 +52,15 @@ MUST_CHECK int upload_sum(struct segment_source *source, struct upload_tails *ta
 			  const struct uuid *segment, uint64_t length, uint8_t *buffer, size_t size,
 			  struct hash *ret, struct reterr *err);
 
+/*
+ * Decides whether SOURCE may replace an object that differs from its bytes, which end at TO. A
+ * repair may have given corrupt bytes new checksums, so the one in the manifest's entry LISTED
+ * decides. Without it, an object that VERIFIES by its own checksum stays. -EPERM it must stay.
+ */
+MUST_CHECK int upload_may_overrule(struct segment_source *source,
+				   const struct manifest_segment *listed, uint64_t to,
+				   bool verifies, uint8_t *buffer, size_t size, struct reterr *err);
+
 /* Replays the journal into PLAN. -EBADMSG, -ENOMEM; the errors of SOURCE. */
 MUST_CHECK int upload_replay_journal(struct segment_source *source, struct upload_plan *plan,
 				     struct reterr *err);

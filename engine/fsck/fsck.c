@@ -13,8 +13,8 @@
  *    a commit of an open part    copied to lost+found/ (0xdb for unreadable blocks), and becomes a
  *                                lost range; later commits stay
  *    bytes without a checksum    become a lost range
- *    table or index of a part    the part is verified by its table, if that is intact, and becomes
- *                                an open part, which recovery seals again
+ *    table or index of a part    the part is verified by the checksums that remain, or else by the
+ *                                copies, and becomes an open part, which recovery seals again
  *    the data of a root          the newest intact root is published again; if there is none, the
  *                                root log moves to lost+found/ and starts empty
  *    the upload journal          copied to lost+found/, and truncated to its valid prefix

@@ -87,8 +87,12 @@ MUST_CHECK int fsck_check_segment(struct fsck *f, struct fsck_segment *segment);
  */
 MUST_CHECK int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 				 uint64_t *ret_end, struct reterr *finding);
-/* Checks the data of a sealed part whose index is corrupt: only intact data gets a new one. */
-MUST_CHECK int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start);
+/*
+ * Checks the data of a sealed part whose index or table is damaged, and whose file reaches END. Its
+ * corrupt chunks are recorded, which keeps fsck_unseal_parts() from giving them new checksums.
+ */
+MUST_CHECK int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
+				    uint64_t end);
 /* Checks an open part that ends at or before LIMIT, and sets the length of SEGMENT. */
 MUST_CHECK int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 			       uint64_t limit);
@@ -201,5 +205,7 @@ void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 /* Reports a repair. */
 void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Reports that a repair keeps BYTES of PART unverified: a fixed finding with the code -ENODATA. */
+void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t bytes);
 
 #endif

@@ -8,9 +8,12 @@
 
 #include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
+#include "engine/part/remains.h"
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
 #include "engine/part/wal.h"
+
+/* ---- Chunks ---------------------------------------------------------------------------------- */
 
 struct chunk_check {
 	struct fsck *f;
@@ -20,6 +23,7 @@ struct chunk_check {
 	struct segment_range chunk;
 	struct hash wanted;
 	bool local;
+	bool trusts_copies; /* WANTED may be damaged: a copy that verifies itself need not match it */
 };
 
 static int read_chunk(struct chunk_check *check)
@@ -50,44 +54,79 @@ static int lose_chunk(struct chunk_check *check)
 	return r < 0 ? r : fsck_set_lost(check->f, &check->chunk);
 }
 
-/* Restores a corrupt local chunk from a copy, or else records it. */
-static int repair_chunk(struct chunk_check *check)
+/* Results as for fsck_read_copies(). */
+static int fetch_chunk(struct chunk_check *check)
+{
+	const int found = fsck_read_copies(check->f, &check->chunk, check->data, &check->wanted);
+
+	return found == 0 && check->trusts_copies
+		       ? fsck_read_copies(check->f, &check->chunk, check->data, NULL)
+		       : found;
+}
+
+/* Without its record, a corrupt chunk of a part that has no table would get a new checksum. */
+static int record_chunk(struct chunk_check *check)
+{
+	check->segment->damaged = true;
+	fsck_set_corrupt(check->f, &check->chunk);
+	fsck_damaged_range(check->f, &check->chunk);
+	if (check->sealed->table ||
+	    segment_ranges_find(&check->f->damage.corrupt, &check->chunk, NULL))
+		return 0;
+	return -E2BIG;
+}
+
+/* Overwrites the chunk with DATA, which a copy has supplied. */
+static int restore_chunk(struct chunk_check *check)
 {
 	const struct segment_range *chunk = &check->chunk;
 	char text[UUID_TEXT_LENGTH + 1];
 	struct fsck *f = check->f;
 
-	const int found = fsck_read_copies(f, chunk, check->data, &check->wanted);
-	if (found < 0 && f->options.allow_data_loss)
-		return found;
-	f->unreachable = (struct reterr){0}; /* the chunk is left as it is */
-	if (found == 0 && f->options.allow_data_loss && f->pass == FSCK_PASS_REPAIR)
-		return lose_chunk(check);
-	const int r = found > 0 ? fsck_rewrite_chunk(f, check->sealed, chunk, check->data) : 0;
+	const int r = fsck_rewrite_chunk(f, check->sealed, chunk, check->data);
 	(void)uuid_format(&chunk->segment, text);
-	if (found > 0 && r == 0) {
+	if (r == 0) {
 		fsck_set_intact(f, chunk);
 		fsck_fixed(f,
 			   "segment %s: bytes %" PRIu64 " to %" PRIu64 " were restored from a copy",
 			   text, chunk->from, chunk->to);
 		return 0;
 	}
-	if (r < 0) {
-		f->result.unmended++;
-		fsck_damage(f, "segment %s: a copy has them, but they cannot be written here: %s",
-			    text, strerror(-r));
-	}
-	check->segment->damaged = true;
-	fsck_set_corrupt(f, chunk);
-	fsck_damaged_range(f, chunk);
-	return 0;
+	f->result.unmended++;
+	fsck_damage(f, "segment %s: a copy has them, but they cannot be written here: %s", text,
+		    strerror(-r));
+	return record_chunk(check);
+}
+
+/* Restores a corrupt local chunk from a copy, or else records it. */
+static int repair_chunk(struct chunk_check *check)
+{
+	struct fsck *f = check->f;
+
+	const int found = fetch_chunk(check);
+	if (found < 0 && f->options.allow_data_loss)
+		return found;
+	f->unreachable = (struct reterr){0}; /* the chunk is left as it is */
+	if (found == 0 && f->options.allow_data_loss && f->pass == FSCK_PASS_REPAIR)
+		return lose_chunk(check);
+	return found > 0 ? restore_chunk(check) : record_chunk(check);
+}
+
+static void report_chunk(const struct chunk_check *check, const char *fault)
+{
+	const struct segment_range *chunk = &check->chunk;
+	char text[UUID_TEXT_LENGTH + 1];
+
+	fsck_damage(check->f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s",
+		    uuid_format(&chunk->segment, text), chunk->from, chunk->to, fault,
+		    check->local ? "" : " in the bucket");
+	check->f->result.pages_damaged += check->local;
 }
 
 static int check_chunk(struct chunk_check *check)
 {
 	const struct segment_range *chunk = &check->chunk;
 	const size_t size = (size_t)(chunk->to - chunk->from);
-	char text[UUID_TEXT_LENGTH + 1];
 	struct fsck *f = check->f;
 
 	const bool read = read_chunk(check) == 0;
@@ -99,11 +138,7 @@ static int check_chunk(struct chunk_check *check)
 			return 0;
 		}
 	}
-	fsck_damage(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s",
-		    uuid_format(&chunk->segment, text), chunk->from, chunk->to,
-		    read ? "do not match their checksum" : "cannot be read",
-		    check->local ? "" : " in the bucket");
-	f->result.pages_damaged += check->local;
+	report_chunk(check, read ? "do not match their checksum" : "cannot be read");
 	return check->local ? repair_chunk(check) : 0;
 }
 
@@ -139,6 +174,170 @@ static int check_chunks(struct fsck *f, struct fsck_segment *segment, const stru
 	return r;
 }
 
+/* ---- A sealed part without a valid table ----------------------------------------------------- */
+
+struct untabled {
+	struct chunk_check check;
+	struct sealed part; /* has only its place and its data */
+	struct remains_page *pages;
+	uint8_t *local;      /* a chunk as this disk has it */
+	uint64_t known;      /* fsck_known_length() */
+	bool copies_ended;   /* they lack a chunk beyond KNOWN */
+	uint64_t unverified; /* bytes that neither a checksum nor a copy covers */
+};
+
+static void untabled_done(struct untabled *u)
+{
+	disk_close(u->part.data);
+	free(u->check.data);
+	free(u->pages);
+	free(u->local);
+}
+
+static int read_local(struct untabled *u, const struct segment_range *chunk)
+{
+	const int r = disk_read_full(u->part.data, u->local, (size_t)(chunk->to - chunk->from),
+				     chunk->from - u->part.header.start);
+	if (r == 0)
+		segment_ranges_zero(&u->check.f->damage.lost, chunk, u->local);
+	return r;
+}
+
+/* A copy that differs from an intact chunk is of another segment with this UUID. */
+static int probe_copies(struct untabled *u)
+{
+	const struct sealed_header *h = &u->part.header;
+	uint32_t intact = h->page_count, doubtful = 0;
+
+	for (uint32_t i = h->page_count; i-- > 0;)
+		if (u->pages[i].verdict == PAGE_INTACT)
+			intact = i;
+		else
+			doubtful++;
+	u->check.trusts_copies = true;
+	if (doubtful == 0 || intact == h->page_count)
+		return 0;
+	const struct segment_range chunk = fsck_chunk(h, intact);
+	int r = fsck_read_copies(u->check.f, &chunk, u->check.data, NULL);
+	if (r <= 0)
+		return r;
+	r = read_local(u, &chunk);
+	u->check.trusts_copies = memcmp(u->local, u->check.data, chunk.to - chunk.from) == 0;
+	return r;
+}
+
+/* Fetches as much of the chunk as the copies have, and sets RET_END to where that ends. */
+static int fetch_prefix(struct untabled *u, uint64_t *ret_end)
+{
+	struct segment_range range = u->check.chunk;
+
+	int r = u->copies_ended ? 0 : fetch_chunk(&u->check);
+	u->copies_ended |= r == 0 && range.to > u->known;
+	if (r == 0 && u->check.trusts_copies && range.from < u->known && u->known < range.to) {
+		range.to = u->known;
+		r = fsck_read_copies(u->check.f, &range, u->check.data, NULL);
+	}
+	*ret_end = r > 0 ? range.to : range.from;
+	return r < 0 ? r : 0;
+}
+
+/* Compares a chunk that no checksum covers with the copies, and prefers their bytes. */
+static int compare_chunk(struct untabled *u)
+{
+	struct chunk_check *check = &u->check;
+	const struct segment_range *chunk = &check->chunk;
+	uint64_t end;
+
+	int r = fetch_prefix(u, &end);
+	if (r == 0)
+		r = read_local(u, chunk);
+	if (r < 0)
+		return r;
+	const size_t fetched = (size_t)(end - chunk->from), rest = (size_t)(chunk->to - end);
+	u->unverified += rest;
+	if (memcmp(check->data, u->local, fetched) == 0) {
+		check->f->result.bytes_verified += fetched;
+		fsck_set_intact(check->f, chunk);
+		return 0;
+	}
+	memcpy(check->data + fetched, u->local + fetched, rest);
+	report_chunk(check, "differ from a copy, and have no checksum here");
+	r = fsck_keep_bytes(check->f, u->part.data, u->part.header.start, chunk);
+	return r < 0 ? r : restore_chunk(check);
+}
+
+/* The part is about to be read for its new checksums, which a bad sector would prevent. */
+static int blank_chunk(struct chunk_check *check)
+{
+	const int r = fsck_save_damage(check->f, NULL);
+
+	memset(check->data, 0, PART_PAGE_SIZE);
+	return r < 0 ? r : fsck_rewrite_chunk(check->f, check->sealed, &check->chunk, check->data);
+}
+
+static int check_untabled_chunk(struct untabled *u, const struct remains_page *page)
+{
+	struct chunk_check *check = &u->check;
+	const struct segment_range *chunk = &check->chunk;
+	struct fsck *f = check->f;
+	int r = 0;
+
+	check->wanted = page->checksum;
+	if (page->verdict == PAGE_INTACT) {
+		f->result.bytes_verified += chunk->to - chunk->from;
+		fsck_set_intact(f, chunk);
+		return 0;
+	}
+	const bool lost = segment_ranges_cover(&f->damage.lost, chunk);
+	if (page->verdict == PAGE_UNKNOWN)
+		return f->options.repair && !lost ? compare_chunk(u) : 0;
+	if (!lost) {
+		report_chunk(check, "do not match their checksum");
+		r = repair_chunk(check);
+	}
+	if (r == 0 && f->options.repair && segment_ranges_cover(&f->damage.lost, chunk))
+		r = blank_chunk(check);
+	return r;
+}
+
+/* Verifies RANGE, a part, by the checksums that remain, and then by the copies. */
+static int check_untabled(struct fsck *f, struct fsck_segment *segment,
+			  const struct segment_range *range)
+{
+	const uint64_t length = range->to - range->from;
+	struct untabled u = {
+		.check = {.f = f, .segment = segment, .sealed = &u.part, .local = true},
+		.part.header = {.segment = range->segment,
+				.start = range->from,
+				.length = length,
+				.page_count =
+					(uint32_t)((length + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE)},
+		.known = fsck_known_length(f, &range->segment),
+	};
+
+	u.check.data = malloc(PART_PAGE_SIZE);
+	u.local = malloc(PART_PAGE_SIZE);
+	int r = u.check.data && u.local ? 0 : -ENOMEM;
+	if (r == 0)
+		r = part_file_open(f->disk, PART_DATA, &range->segment, range->from, DISK_READ,
+				   &u.part.data);
+	if (r == 0)
+		r = remains_survey(f->disk, &range->segment, range->from, length, u.part.data,
+				   &u.pages);
+	if (r == 0)
+		r = probe_copies(&u);
+	for (uint32_t i = 0; r == 0 && i < u.part.header.page_count; i++) {
+		u.check.chunk = fsck_chunk(&u.part.header, i);
+		r = check_untabled_chunk(&u, &u.pages[i]);
+	}
+	if (r == 0 && u.unverified > 0)
+		fsck_unverified(f, range, u.unverified);
+	untabled_done(&u);
+	return r;
+}
+
+/* ---- Parts ----------------------------------------------------------------------------------- */
+
 static int short_part(struct fsck *f, const struct sealed *sealed, struct reterr *finding)
 {
 	const struct sealed_header *h = &sealed->header;
@@ -155,12 +354,15 @@ static int short_part(struct fsck *f, const struct sealed *sealed, struct reterr
 			  size, h->length);
 }
 
-int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start)
+int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t end)
 {
+	const struct segment_range range = {segment->record.uuid, start, end};
+	const bool wanted = f->options.deep || f->options.repair ||
+			    segment_ranges_find(&f->damage.corrupt, &range, NULL);
 	struct sealed *sealed;
 
-	if (sealed_open_unindexed(f->disk, &segment->record.uuid, start, &sealed) < 0)
-		return 0;
+	if (sealed_open_unindexed(f->disk, &range.segment, start, &sealed) < 0)
+		return wanted && start < end ? check_untabled(f, segment, &range) : 0;
 	const int r = sealed->missing ? 0 : check_chunks(f, segment, sealed);
 	sealed_close(sealed);
 	return r;

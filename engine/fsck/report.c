@@ -1,5 +1,6 @@
 /* Passes findings, repairs and progress to the caller of engine_fsck(). */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -49,5 +50,19 @@ void fsck_fixed(struct fsck *f, const char *format, ...)
 	(void)vsnprintf(finding.text, sizeof(finding.text), format, args);
 	va_end(args);
 	if (f->options.found)
+		f->options.found(f->options.arg, &finding, true);
+}
+
+void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t bytes)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	struct reterr finding;
+
+	(void)reterr_set(&finding, -ENODATA,
+			 "segment %s: %" PRIu64 " bytes of the part at byte %" PRIu64
+			 " could not be verified and were kept unchanged: they have neither a "
+			 "checksum nor a copy",
+			 uuid_format(&part->segment, text), bytes, part->from);
+	if (f->options.found && f->pass == FSCK_PASS_CHECK)
 		f->options.found(f->options.arg, &finding, true);
 }

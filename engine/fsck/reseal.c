@@ -1,6 +1,7 @@
 /*
  * Detects and repairs a sealed part whose checksum table or frame index is corrupt or missing. The
- * part gets a commit table, which makes it an open part, and recovery seals it again.
+ * part gets a commit table, which makes it an open part, and recovery seals it again. A part with a
+ * corrupt chunk stays as it is, until that chunk is restored or given up (part.c).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -146,7 +147,7 @@ int fsck_write_entries(struct fsck *f, struct disk_file *file, const struct uuid
 	return r;
 }
 
-/* Whether an interrupted repair has written the commit table already. */
+/* Whether the part has a commit table already, by which the check has verified it. */
 static int has_entries(struct reseal *reseal, bool *ret)
 {
 	uint64_t size;
@@ -175,8 +176,9 @@ static int drop_table(struct reseal *reseal)
 
 /* Sets RET if recovery must seal the part again. Leaves it unchanged if no repair is possible. */
 static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t start,
-		       uint64_t length, bool table_is_gone, bool *ret)
+		       uint64_t length, bool *ret)
 {
+	const struct segment_range range = {segment->record.uuid, start, start + length};
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reseal reseal = {
 		.f = f, .segment = segment->record.uuid, .start = start, .length = length};
@@ -190,8 +192,12 @@ static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t st
 	if (!reseal.piece)
 		r = -ENOMEM;
 	if (r == 0)
-		r = table_is_gone ? has_entries(&reseal, &is_open)
-				  : verify_by_table(&reseal, &has_table);
+		r = verify_by_table(&reseal, &has_table);
+	if (r == 0 && !has_table)
+		r = has_entries(&reseal, &is_open);
+	if (r == 0 && !has_table && !is_open &&
+	    (segment->unreadable || segment_ranges_find(&f->damage.corrupt, &range, NULL)))
+		r = -EBADMSG;
 	if (r == 0 && !is_open)
 		r = write_entries(&reseal);
 	if (r == 0)
@@ -200,11 +206,8 @@ static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t st
 	if (r == 0)
 		fsck_fixed(f,
 			   "segment %s: the part at byte %" PRIu64
-			   " is sealed again at the next open%s",
-			   uuid_format(&reseal.segment, text), start,
-			   has_table || is_open
-				   ? ""
-				   : "; its bytes could not be verified and were kept unchanged");
+			   " is sealed again at the next open",
+			   uuid_format(&reseal.segment, text), start);
 	free(reseal.piece);
 	disk_close(reseal.file);
 	/* The corrupt chunk was reported. Keep the table, which is what detects it. */
@@ -231,7 +234,7 @@ int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_an
 		if (gone < 0)
 			r = gone;
 		else if ((judged == -EBADMSG || gone) && end > start)
-			r = unseal_part(f, segment, start, end - start, gone, ret_any);
+			r = unseal_part(f, segment, start, end - start, ret_any);
 	}
 	part_list_done(&list);
 	return r;

@@ -183,12 +183,18 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 	int r = part_file_size(f->disk, uuid, found->start, &size);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	/* The file still has a commit table: sealing is unfinished, or a repair reopened it. */
-	if (size > f->geometry.data_size)
+	/*
+	 * The file has a commit table if sealing is unfinished, or a repair reopened it. A crash may
+	 * have torn one that lacks its second copy, so that one is used only if nothing else has the end.
+	 */
+	const bool end_known = limit != UINT64_MAX || segment->record.state == CATALOGUE_SEALED;
+	if (size >= part_table_offset(&f->geometry, PART_TABLE_COPIES) ||
+	    (size > f->geometry.data_size && !end_known))
 		return fsck_check_open(f, segment, found->start, limit);
-	r = fsck_check_unindexed(f, segment, found->start);
-	if (r == 0 && limit == UINT64_MAX)
-		r = bad_part_end(f, segment, found->start, &limit);
+	r = limit == UINT64_MAX ? bad_part_end(f, segment, found->start, &limit) : 0;
+	if (r == 0)
+		r = fsck_check_unindexed(f, segment, found->start,
+					 found->start + size < limit ? found->start + size : limit);
 	if (r < 0)
 		return r;
 	segment->length = found->start + size;

@@ -66,3 +66,43 @@ bool block_sums_match(const struct part_checksums *sums, uint64_t first, size_t 
 {
 	return blocks_match(sums->blocks + first, count, data);
 }
+
+bool block_votes_load(struct disk_file *file, uint64_t page, const uint8_t *data,
+		      struct block_votes *ret)
+{
+	uint8_t entries[PAGE_BLOCKS * ENTRY_SIZE];
+
+	if (!file || disk_read_full(file, entries, sizeof(entries), page * sizeof(entries)) < 0)
+		return false;
+	for (size_t i = 0; i < PAGE_BLOCKS; i++) {
+		const struct hash got = hash_of(data + i * DISK_BLOCK_SIZE, DISK_BLOCK_SIZE);
+		ret->entries[i] = load_le64(entries + i * ENTRY_SIZE);
+		ret->votes[i] = ret->entries[i] ^ load_le64(got.bytes);
+	}
+	return true;
+}
+
+static unsigned voters(const struct block_votes *votes, uint64_t vote)
+{
+	unsigned mask = 0;
+
+	for (unsigned i = 0; i < PAGE_BLOCKS; i++)
+		mask |= (unsigned)(votes->votes[i] == vote) << i;
+	return mask;
+}
+
+unsigned block_votes_for(const struct block_votes *votes, const struct hash *checksum)
+{
+	return voters(votes, load_le64(checksum->bytes));
+}
+
+/* Equal blocks with equal entries agree even if both are wrong, as zeroed ones do. */
+unsigned block_votes_agreed(const struct block_votes *votes)
+{
+	for (size_t i = 0; i < PAGE_BLOCKS; i++)
+		for (size_t j = 0; j < i; j++)
+			if (votes->votes[i] == votes->votes[j] &&
+			    votes->entries[i] != votes->entries[j])
+				return voters(votes, votes->votes[i]);
+	return 0;
+}

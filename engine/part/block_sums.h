@@ -23,4 +23,17 @@ bool block_sums_match_sealed(const struct sealed *sealed, uint64_t first, size_t
 bool block_sums_match(const struct part_checksums *sums, uint64_t first, size_t count,
 		      const uint8_t *data);
 
+/* What the blocks of a page say of its checksum. The vote of an intact block is that checksum's start. */
+struct block_votes {
+	uint64_t entries[PAGE_BLOCKS], votes[PAGE_BLOCKS];
+};
+
+/* DATA is the whole page PAGE. False if FILE is NULL, or lacks that page. */
+bool block_votes_load(struct disk_file *file, uint64_t page, const uint8_t *data,
+		      struct block_votes *ret);
+/* The blocks that vote for CHECKSUM, a bit each. */
+unsigned block_votes_for(const struct block_votes *votes, const struct hash *checksum);
+/* The same for the checksum on which two blocks with different contents agree; 0 if there is none. */
+unsigned block_votes_agreed(const struct block_votes *votes);
+
 #endif

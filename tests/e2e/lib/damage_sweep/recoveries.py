@@ -29,7 +29,7 @@ class Repair(Scenario):
 
 class StoppedStore(Repair):
     def harm(self, fault: Fault) -> Harm:
-        return harm_to_store(fault, self.layout)
+        return replace(harm_to_store(fault, self.layout), evidence=fault.path.endswith(".table"))
 
 
 class CrashedStore(StoppedStore):
@@ -60,6 +60,8 @@ class StoreAheadOfBucket(StoreWithBucket):
     def harm(self, fault: Fault) -> Harm:
         local = harm_to_store(fault, self.layout)
         ranges = tuple(lost for lost in local.ranges if lost.end > self.uploaded[lost.segment])
+        if fault.path.endswith(".table"):  # the bucket may lack the end of its part
+            return Harm(evidence=True)
         return replace(super().harm(fault), ranges=ranges, torn=local.torn if ranges else None)
 
 

@@ -646,6 +646,33 @@ START_TEST(a_scrub_replaces_corrupt_objects)
 }
 END_TEST
 
+/* As after a repair that had neither checksums nor the bucket. */
+START_TEST(changed_local_bytes_replace_no_object)
+{
+	const struct cloud_check_options check = {
+		.deep = true, .repair = true, .owner = &options.store};
+	struct cloud_check_result result;
+	uint64_t offset = 5 * BLOCK;
+
+	upload_first(_i);
+	stop();
+	segment->fork_at = offset + 8;
+	segment->fork_salt = 77;
+	ck_assert_int_eq(cloud_check(&source.source, remote, BLOCK, &check, &result, NULL), 0);
+	ck_assert_uint_gt(result.problems, 0);
+	ck_assert_uint_eq(result.fixed, 0);
+	start();
+	flush();
+	ck_assert_int_eq(uploader_scrub(uploader, &uuid, &offset, NULL), 1);
+	while (uploader_audit_status(uploader).unrepaired > 0 &&
+	       !strstr(uploader_audit_status(uploader).why.text, "it is kept"))
+		poll_pause();
+	stop();
+	segment->fork_salt = segment->salt;
+	check_bytes(remote, &source, &uuid, LENGTH);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uploader damage");
@@ -669,6 +696,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_sweep_keeps_the_deltas_that_a_segment_ends_in, 0, 2);
 	tcase_add_test(tcase, a_scrub_before_the_sweep_accepts_deltas_for_a_last_block);
 	tcase_add_loop_test(tcase, a_scrub_replaces_corrupt_objects, 0, 2);
+	tcase_add_loop_test(tcase, changed_local_bytes_replace_no_object, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -190,6 +190,38 @@ static void an_entry_is_gone(void)
 			      part_table_offset(&geometry, copy) + PART_ENTRY_SIZE, 1);
 }
 
+static void overwrite(enum part_file which, uint64_t offset, size_t size)
+{
+	static const uint8_t zeros[DISK_BLOCK_SIZE];
+	char path[DISK_PATH_MAX];
+	struct disk_file *file;
+
+	ck_assert_int_eq(disk_open(disk, file_of(which, 0, path), DISK_WRITE, &file), 0);
+	ck_assert_int_eq(disk_write_flush(file, zeros, size, offset), 0);
+	disk_close(file);
+}
+
+/* The first sector of the table has the checksum of this page. */
+enum { EARLY_PAGE = 5 * PART_PAGE_SIZE, LATE_PAGE = 40 * PART_PAGE_SIZE };
+
+static void table_and_data_are_wrong(void)
+{
+	overwrite(PART_TABLE, 0, DISK_SECTOR_SIZE);
+	overwrite(PART_DATA, EARLY_PAGE, DISK_SECTOR_SIZE);
+}
+
+static void table_is_gone_and_data_is_wrong(void)
+{
+	overwrite(PART_DATA, LATE_PAGE, DISK_SECTOR_SIZE);
+	remove_file(PART_TABLE, 0);
+}
+
+static void table_is_gone_and_data_is_wrong_and_short(void)
+{
+	table_is_gone_and_data_is_wrong();
+	cut(0, LATE_PAGE + DISK_BLOCK_SIZE);
+}
+
 static const struct harm {
 	const char *name;
 	void (*do_it)(void);
@@ -202,6 +234,10 @@ static const struct harm {
 	{"all parts are gone", all_is_gone},
 	{"a byte is wrong", a_byte_is_wrong},
 	{"an entry is gone", an_entry_is_gone},
+	{"table and data are wrong", table_and_data_are_wrong},
+	{"the table is gone, and data is wrong", table_is_gone_and_data_is_wrong},
+	{"the table is gone, and data is wrong and short",
+	 table_is_gone_and_data_is_wrong_and_short},
 };
 
 /* ---- Checking ------------------------------------------------------------------------------- */
@@ -390,6 +426,113 @@ START_TEST(a_copy_that_diverges_from_the_segment_is_not_used)
 }
 END_TEST
 
+/* ---- A bad table without a copy -------------------------------------------------------------- */
+
+static bool unverified;
+
+static void note_unverified(void *arg, const struct reterr *finding, bool fixed)
+{
+	(void)arg;
+	unverified |= fixed && finding->code == -ENODATA;
+}
+
+static int repair_alone(struct disk *of, bool allow_data_loss, struct engine_fsck_result *ret)
+{
+	const struct engine_fsck_options options = {
+		.repair = true, .allow_data_loss = allow_data_loss, .found = note_unverified};
+	return engine_fsck(of, &options, ret, NULL);
+}
+
+/* The page at LOST, if any, fails to read, and all other bytes are right. */
+static void assert_all_but(uint64_t lost)
+{
+	static uint8_t bytes[PART_PAGE_SIZE];
+	struct engine *e = open_engine();
+
+	for (uint64_t at = 0; at < LENGTH; at += sizeof(bytes)) {
+		size_t got = 0;
+		const int r = engine_read(e, engine_segment_find(e, &uuid), bytes, sizeof(bytes),
+					  at, 0, &got, NULL);
+		ck_assert_int_eq(r, at == lost ? -EBADMSG : 0);
+		ck_assert(r < 0 || memcmp(bytes, model.copies[0].data + at, got) == 0);
+	}
+	ck_assert_int_eq(engine_close(e, NULL), 0);
+}
+
+/*
+ * By _i, the data is intact, or is wrong where the table has kept its checksum. 2: a crash has torn
+ * the commit table that an earlier repair was writing.
+ */
+START_TEST(the_remains_of_a_table_verify_its_part)
+{
+	struct engine_fsck_result result;
+
+	fill(false);
+	overwrite(PART_TABLE, 0, DISK_SECTOR_SIZE);
+	if (_i == 1)
+		overwrite(PART_DATA, LATE_PAGE, DISK_SECTOR_SIZE);
+	if (_i == 2)
+		cut(0, part_geometry_of(BLOCK).data_size + DISK_BLOCK_SIZE);
+	ck_assert_int_eq(repair_alone(disk, false, &result), 0);
+	ck_assert_int_eq(result.fixed < result.problems, _i == 1);
+	ck_assert_int_eq(repair_alone(disk, true, &result), 0);
+	ck_assert_uint_eq(result.fixed, result.problems);
+	ck_assert(!unverified);
+	assert_all_but(_i == 1 ? LATE_PAGE : UINT64_MAX);
+}
+END_TEST
+
+START_TEST(bytes_that_nothing_verifies_are_kept_and_reported)
+{
+	struct engine_fsck_result result;
+
+	fill(false);
+	remove_file(PART_TABLE, 0);
+	ck_assert_int_eq(repair_alone(disk, true, &result), 0);
+	ck_assert(unverified);
+	assert_whole("a missing table");
+}
+END_TEST
+
+START_TEST(an_interrupted_repair_of_a_table_loses_nothing_more)
+{
+	struct engine_fsck_result result;
+	bool finished = false;
+
+	fill(false);
+	overwrite(PART_TABLE, 0, DISK_SECTOR_SIZE);
+	overwrite(PART_DATA, LATE_PAGE, DISK_SECTOR_SIZE);
+	struct disk *before = disk;
+	for (uint64_t n = 0; !finished; n += SAMPLE_STEP) {
+		struct disk *during = sim_disk_crash(before, n);
+		sim_disk_cut_after(during, n);
+		finished = repair_alone(during, true, &result) == 0 && !sim_disk_is_off(during);
+		disk = sim_disk_crash(during, n);
+		disk_free(during);
+		ck_assert_int_eq(repair_alone(disk, true, &result), 0);
+		assert_all_but(LATE_PAGE);
+		disk_free(disk);
+	}
+	disk = before;
+}
+END_TEST
+
+START_TEST(a_copy_that_differs_from_verified_bytes_replaces_no_others)
+{
+	struct engine_fsck_result result;
+
+	fill(false);
+	overwrite(PART_TABLE, 0, DISK_SECTOR_SIZE);
+	overwrite(PART_TABLE, 2 * DISK_SECTOR_SIZE, DISK_SECTOR_SIZE);
+	for (size_t i = 0; i < LENGTH; i++)
+		model.copies[0].data[i] ^= 1;
+	ck_assert_int_eq(repair(disk, &result), 0);
+	for (size_t i = 0; i < LENGTH; i++)
+		model.copies[0].data[i] ^= 1;
+	assert_whole("a foreign copy");
+}
+END_TEST
+
 int main(void)
 {
 	const int cases = 2 * (int)ARRAY_SIZE(harms);
@@ -402,6 +545,10 @@ int main(void)
 	tcase_add_loop_test(tcase, nothing_is_discarded_while_the_copy_is_unreachable, 0, cases);
 	tcase_add_test(tcase, data_without_a_copy_is_discarded);
 	tcase_add_test(tcase, a_copy_that_diverges_from_the_segment_is_not_used);
+	tcase_add_loop_test(tcase, the_remains_of_a_table_verify_its_part, 0, 3);
+	tcase_add_test(tcase, bytes_that_nothing_verifies_are_kept_and_reported);
+	tcase_add_test(tcase, an_interrupted_repair_of_a_table_loses_nothing_more);
+	tcase_add_test(tcase, a_copy_that_differs_from_verified_bytes_replaces_no_others);
 	tcase_set_timeout(tcase, 60);
 	suite_add_tcase(suite, tcase);
 

@@ -1,0 +1,92 @@
+"""A damaged checksum table costs no file, and lets no corrupt byte pass for a good one."""
+import errno
+import os
+from pathlib import Path
+
+import pytest
+
+from cloud_lib import flush
+from file_bucket import clouded
+from lib import MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, write
+
+LOSSY = "--allow-data-loss"
+
+
+class Files:
+    """Eight files in the first part of a data segment, in a stopped store."""
+
+    def __init__(self, store):
+        self.content = {f"file{n}": random_bytes(MIB // 4) for n in range(8)}
+        with store.mount() as mnt:
+            for name, data in self.content.items():
+                write(mnt / name, data)
+            write(mnt / ".ctl/sync", b"1")
+            if hasattr(store, "cloud"):
+                flush(mnt)
+        self.part = max(Path(store.dir).glob("segments/*/*"), key=os.path.getsize)
+        self.table, self.blocks = (Path(store.dir, "sealed", self.part.parent.name, self.part.name + suffix)
+                                   for suffix in (".table", ".blocks"))
+
+    def corrupt(self, name):
+        flip(self.part, read(self.part).index(self.content[name][MIB // 8:][:32]))
+
+    def need_blocks(self):
+        if not self.blocks.exists():
+            pytest.skip("the disk is too full for checksums of blocks")
+
+    def check(self, top, but=None):
+        for name, data in self.content.items():
+            if name == but:
+                check_errno(errno.EIO, name, read, f"{top}/{name}")
+            else:
+                check(read(f"{top}/{name}") == data, f"{name} differs")
+
+
+@pytest.mark.parametrize("source", ["bucket", "encoded bucket", "backup"])
+def test_a_copy_restores_what_no_checksum_covers(source, tmp_path):
+    write(tmp_path / "key", b"a passphrase", mode=0o600)
+    encoding = ["--compress=zstd", "--key-file", tmp_path / "key"] if source == "encoded bucket" else []
+    with Store() if source == "backup" else clouded(*encoding) as store:
+        files = Files(store)
+        options = ["--from", f"{store.base}/backup"] if source == "backup" else []
+        if options:
+            protofs("backup", store, options[1])
+        files.table.unlink()
+        files.blocks.unlink(missing_ok=True)
+        files.corrupt("file3")
+        if not options:
+            os.rename(store.cloud.dir, f"{store.base}/away")
+            write(store.cloud.dir, b"no directory")
+            check_in("unreachable", store.fsck("--repair", LOSSY, ok=1).err, "the repair without its bucket")
+            os.unlink(store.cloud.dir)
+            os.rename(f"{store.base}/away", store.cloud.dir)
+        store.fsck("--repair", *options)
+        store.fsck("--deep", *([] if options else ["--cloud"]))
+        with store.mount() as mnt:
+            files.check(mnt.path)
+
+
+def test_checksums_of_blocks_find_the_corrupt_file():
+    with Store() as store:
+        files = Files(store)
+        files.need_blocks()
+        files.table.unlink()
+        files.corrupt("file3")
+        store.fsck("--repair", ok=1)
+        check_in("data loss: 'file3'", store.fsck("--repair", LOSSY, ok=3).err, "the repair")
+        with store.mount() as mnt:
+            files.check(mnt.path, but="file3")
+
+
+def test_unverified_bytes_are_reported_and_never_replace_an_object():
+    with clouded() as store:
+        files = Files(store)
+        files.table.unlink()
+        files.blocks.unlink(missing_ok=True)
+        files.corrupt("file3")
+        uploaded, settings = store.cloud.assemble(files.part.parent.name), read(store / "cloud.conf")
+        write(store / "cloud.conf", b"# none\n")
+        check_in("could not be verified", store.fsck("--repair", ok=3).err, "the repair without the bucket")
+        write(store / "cloud.conf", settings)
+        check_in("it is kept", store.fsck("--deep", "--cloud", "--repair", ok=1).err, "the repair of the bucket")
+        check_eq(store.cloud.assemble(files.part.parent.name), uploaded, "the segment in the bucket")
