@@ -123,7 +123,7 @@ The leader uploads to the S3 server at $(s3_value "$2" AWS_ENDPOINT_URL), whose 
 }
 
 main() {
-	local dir program=$root/build/release/bin/protofs n token option='' emptied=no
+	local dir program=$root/build/dev/bin/protofs n token option='' emptied=no
 	if [[ ${1-} == --end || ${1-} == --s3 ]]; then
 		option=$1
 		shift
@@ -136,7 +136,7 @@ main() {
 	need_fuse
 	[[ $option != --s3 || ! -d $dir/1 || -d $dir/s3 ]] ||
 		die "the cluster in $dir was made without S3. Name a new directory: ./dev cluster --s3 DIR"
-	build release protofs
+	build dev protofs
 	mkdir -p -- "$dir"
 	[[ $option != --s3 ]] || mkdir -p -- "$dir/s3"
 	if [[ -d $dir/s3 ]] && ! s3_runs "$dir"; then

@@ -12,16 +12,20 @@ build_instrumented() {
 }
 
 main() {
-	local selection=(-LE '^(full|build)$') result=0
+	local selection=(-L '^short$' -LE '^build$') result=0
 	(($# <= 1)) || die "usage: ./dev coverage [PATTERN]"
-	(($# == 0)) || selection=(-R "$1")
+	if (($# == 0)); then
+		export PROTOFS_TEST_SHORT=1
+	else
+		selection=(-R "$1")
+	fi
 	need build test
 	need_fuse
 	say "Building build/coverage"
 	build_instrumented
 	find build/coverage -name '*.gcda' -delete
 	# Tests compare standard error, so gcov must not complain there if it cannot write its counts.
-	GCOV_ERROR_FILE=/dev/null PROTOFS_TEST_SHORT=1 timed tests ctest --test-dir build/coverage "${selection[@]}" \
+	GCOV_ERROR_FILE=/dev/null timed tests ctest --test-dir build/coverage "${selection[@]}" \
 		--parallel $((2 * $(nproc))) --no-tests=error --output-on-failure >&2 || result=$?
 	tests/coverage/summary.py build/coverage
 	((result == 0)) || die "some suites failed or none ran, so the coverage is incomplete"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# ./dev lint: formatting and static analysis. The checks use build/lint, so they can run during a build.
+# ./dev lint [--sample [BASE]]: formatting and static analysis. The checks use build/lint, so they can run during a build.
 
 jobs=$(nproc)
 
@@ -14,7 +14,7 @@ lint_format() {
 #   cppcheck    array bounds
 # The path-sensitive analysis of clang and gcc leaves tests and benchmarks out. The sanitizers check the tests.
 
-database=build/lint/once/compile_commands.json # each source once, as the preset dev compiles it
+database=build/lint/once/compile_commands.json # each chosen source once, as the preset dev compiles it
 
 # Debian 12 and 13 both have this version. Version 14 cannot tell the sign of -errno.
 tidy=(clang-tidy-19 --quiet --extra-arg=-fno-caret-diagnostics)
@@ -43,8 +43,8 @@ tidy_each() {
 
 lint_tidy() {
 	local result=0 modelled='/base/(hash_table|reterr)\.c$' # these define what the model replaces
-	sources product | grep -vE "$modelled" | tidy_each "$tidy_model" || result=1
-	sources product | grep -E "$modelled" | tidy_each || result=1
+	sources product | sed -E "\\#$modelled#d" | tidy_each "$tidy_model" || result=1
+	sources product | sed -E "\\#$modelled#!d" | tidy_each || result=1
 	# A test ends when realloc() fails, so it cannot leak the old buffer.
 	sources tests | tidy_each '--checks=-clang-analyzer-*,-bugprone-suspicious-realloc-usage' || result=1
 	return "$result"
@@ -56,7 +56,7 @@ lint_cppcheck() {
 
 lint_analyzer() {
 	local allocating
-	allocating=$(sources product | xargs -d '\n' grep -lE '\b(malloc|calloc|realloc|strn?dup)\(') || return
+	allocating=$(sources product | xargs -d '\n' grep -lE '\b(malloc|calloc|realloc|strn?dup)\(') || true # a sample may have none
 	jq -r --arg files "$allocating" --arg flags "${gcc_analyzer[*]}" '.[] | select(.file | IN($files | split("\n")[]))
 		| "cd \(.directory | @sh) && \(.command | sub(" -o [^ ]+"; "")) \($flags)"' "$database" |
 		xargs -r -d '\n' -n 1 -P "$jobs" sh -c
@@ -121,15 +121,47 @@ lint_includes() {
 		ctest --test-dir build/lint --output-on-failure -R '^build\.layering$' >&2
 }
 
+# Without a BASE, the change is what the upstream branch lacks. A checkout that cannot tell takes its last six hours.
+default_base() {
+	local base
+	base=$(checkout_git merge-base HEAD '@{upstream}') && [[ $base != $(checkout_git rev-parse HEAD) ]] ||
+		base=$(checkout_git rev-list -1 --before=$(($(checkout_git log -1 --format=%ct) - 6 * 3600)) HEAD)
+	echo "$base"
+}
+
+# sampled_sources BASE: the changed sources, those that include a changed header, and an eighth of all. Fails if the
+# change is unknown, or concerns the analyzers themselves.
+sampled_sources() {
+	local changed
+	changed=$(checkout_git diff --name-only "$1" -- && checkout_git ls-files --others --exclude-standard) || return
+	! grep -qE '(^|/)\.clang-tidy$|^tests/lint/model\.h$' <<<"$changed" || return
+	echo "$changed"
+	checkout_git grep -lF -f <(sed -nE 's|^(include/)?(.*\.h)$|\2|p' <<<"$changed") -- '*.c' || true
+	checkout_git ls-files '*.c' | sample 8
+}
+
+# choose_sources [--sample [BASE]]: writes the database
+choose_sources() {
+	local chosen=build/lint/once/chosen
+	if (($# > 0)) && choose_seed && sampled_sources "${2:-$(default_base)}" >"$chosen"; then
+		jq --arg root "$root/" --rawfile chosen "$chosen" '($chosen | split("\n") | INDEX(.)) as $set
+			| unique_by(.file) | map(select($set[.file | ltrimstr($root)]))' build/lint/compile_commands.json >"$database"
+		say "SEED=$SEED: analyzing $(jq length "$database") sources"
+	else
+		jq 'unique_by(.file)' build/lint/compile_commands.json >"$database"
+	fi
+}
+
 main() {
 	local check failed=()
+	[[ $# == 0 || ($1 == --sample && $# -le 2) ]] || die "usage: ./dev lint [--sample [BASE]]"
 	need build lint
 	export GLIBC_TUNABLES=$huge_pages
 	say "Configuring build/lint"
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null
 	cmake --build build/lint --target csi_messages >&2 # generates a header
 	mkdir -p build/lint/{cppcheck,once}
-	jq 'unique_by(.file)' build/lint/compile_commands.json >"$database"
+	choose_sources "$@"
 	for check in format includes shell chart planted cppcheck python tidy analyzer; do
 		timed "lint $check" "lint_$check" >&2 || failed+=("$check")
 	done

@@ -58,7 +58,7 @@ what_to_try() {
 # A mount hides the contents of its mountpoint. The default is therefore next to the store and not ~/protofs, where
 # `git clone` puts this checkout.
 main() {
-	local store mountpoint there program=$root/build/release/bin/protofs
+	local store mountpoint there program=$root/build/dev/bin/protofs
 	store=$(absolute "${1-${XDG_DATA_HOME:-$HOME/.local/share}/protofs/demo}")
 	mountpoint=$(absolute "${2-$store.mnt}")
 	need_fuse
@@ -67,8 +67,8 @@ main() {
 		die "$mountpoint is not empty, and a mount would hide what it holds." \
 			"Name an empty directory: ./dev run STORE MOUNTPOINT"
 	fi
-	say "This takes a minute or two on two idle processors, and longer if packages are missing"
-	build release protofs
+	say "This takes about a minute on two idle processors, and longer if packages are missing"
+	build dev protofs
 
 	if [[ -n $there ]]; then
 		say "The store is mounted already"

@@ -1,49 +1,24 @@
 # shellcheck shell=bash
-# ./dev test: runs the tests and prints one summary. tests/README.md describes its forms.
-#
-# tests/CMakeLists.txt labels the suites: "full" ones are left out of the short run, "root" ones check more as root, and
-# "sanitized" ones also run under the sanitizers.
+# ./dev test: runs the tests and prints one summary. tests/README.md describes its forms, and tests/CMakeLists.txt the
+# labels of the suites.
 
 jobs=$(nproc)
 
 source scripts/lib/fuzz.sh
 
-outcomes=()                      # arguments for tests/report.py
+outcomes=()                       # arguments for tests/report.py
 deferred=$root/build/dev/deferred # see tests/e2e/lib/deferred.py
+mounting='^(e2e\.|torture\.|build\.interfaces)'
 
-# run_ctest PRESET ARGUMENT...: the outcome is in its report, not in the exit code
-run_ctest() {
-	local preset=$1 reports=$root/build/$1/reports${PROTOFS_TEST_SHORT:+-short} wrapper=()
-	shift
-	rm -rf "$reports"
-	mkdir -p "$reports"
+# --sample runs one in so many. Of the end-to-end suites it takes cases, and of the others whole suites.
+declare -A one_in=([torture]=3 [release/e2e]=24 [asan/unit]=4 [asan/e2e]=8 [asan/fuzz]=3 [tsan/unit]=4 [tsan/e2e]=16)
 
-	# ThreadSanitizer does not support the address-space randomization of recent kernels.
-	if [[ $preset == tsan ]] && setarch "$(uname -m)" -R true 2>/dev/null; then
-		wrapper=(setarch "$(uname -m)" -R)
-	fi
-
-	# A daemon has no terminal, so sanitizer reports go to files. Two tests run per processor, because they spend
-	# half of their time waiting for a disk or a server. Small fake stacks save AddressSanitizer page faults.
-	ASAN_OPTIONS="detect_stack_use_after_return=1:max_uar_stack_size_log=17:log_path=$reports/asan:${ASAN_OPTIONS-}" \
-		UBSAN_OPTIONS="print_stacktrace=1:log_path=$reports/ubsan:${UBSAN_OPTIONS-}" \
-		TSAN_OPTIONS="second_deadlock_stack=1:suppressions=$root/tests/tsan.supp:log_path=$reports/tsan:${TSAN_OPTIONS-}" \
-		"${wrapper[@]}" ctest --preset "$preset" --parallel $((2 * jobs)) \
-		--test-output-size-passed 65536 --test-output-size-failed 1048576 \
-		--output-junit "$reports/ctest.xml" "$@" >&2 || true
-	outcomes+=("$preset=$reports/ctest.xml")
-
-	local report
-	for report in "$reports"/{asan,ubsan,tsan}.*; do
-		[[ -e $report ]] || continue
-		cat "$report" >&2
-		# A process that is killed during its leak check leaves a note, but no finding.
-		grep -qE 'SUMMARY|ERROR|FATAL|CHECK failed|runtime error|WARNING: ThreadSanitizer' "$report" || continue
-		outcomes+=("failed:$preset:a sanitizer's report, ${report#"$root/"}"$'\n'"$(head -n 20 "$report")")
-	done
+# suites PRESET CTEST-ARGUMENT...: the names of the selected suites
+suites() {
+	ctest --test-dir "build/$1" -N "${@:2}" | sed -n 's/^ *Test *#[0-9]*: //p'
 }
 
-# try_build PRESET [TARGET...]: a failed build counts as a failed test, and the run continues
+# try_build PRESET TARGET...: a failed build counts as a failed test, and the run continues
 try_build() {
 	timed "build $1" build "$@" && return
 	local errors
@@ -52,40 +27,102 @@ try_build() {
 	return 1
 }
 
-# suites PRESET CTEST-ARGUMENT...: the names of the selected suites
-suites() {
-	ctest --test-dir "build/$1" -N "${@:2}" | sed -n 's/^ *Test *#[0-9]*: //p'
+# run_ctest PRESET SUITE...: the outcome is in its report, not in the exit code
+run_ctest() {
+	local preset=$1 names=${*:2} report=build/$1/reports/${#outcomes[@]}.xml
+	mkdir -p "${report%/*}"
+	rm -f "$report"
+	# Two suites run per processor, because they spend half of their time waiting for a disk or a server.
+	ctest --preset "$preset" --parallel $((2 * jobs)) -R "^(${names// /|})$" \
+		--test-output-size-passed 1048576 --test-output-size-failed 1048576 --output-junit "$root/$report" >&2 || true
+	outcomes+=("$preset=$report")
 }
 
-# run_suites PRESET CTEST-ARGUMENT...: if this user cannot mount, the run fails, but the other suites still run
+# run_suites PRESET SUITE...: if this user cannot mount, the run fails, but the other suites still run. Sets `ran`.
 run_suites() {
-	local obstacle name mounting='^(e2e\.|torture\.|build\.interfaces)'
+	local preset=$1 obstacle name
+	shift
+	ran=()
+	(($# > 0)) && try_build "$preset" "${@/#/suite.}" || return 0
 	obstacle=$(fuse_obstacle)
 	if [[ -n $obstacle ]]; then
 		say "This run will fail: $obstacle"
-		outcomes+=("failed:$1:the suites that mount did not run. $obstacle")
-		for name in $(suites "$@" | grep -E "$mounting"); do
-			outcomes+=("skipped:$1/$name:needs a mount")
-			[[ -z ${PROTOFS_TEST_SHORT-} ]] || touch "$deferred/$name"
-		done
-		set -- "$@" -E "$mounting"
-		[[ -n $(suites "$@") ]] || return 0
+		outcomes+=("failed:$preset:the suites that mount did not run. $obstacle")
 	fi
-	timed "test $1" run_ctest "$@"
+	for name; do
+		[[ -n $obstacle && $name =~ $mounting ]] || ran+=("$name")
+	done
+	((${#ran[@]} == 0)) || timed "test $preset" run_ctest "$preset" "${ran[@]}"
 }
 
-# Replays each target's corpus, and fuzzes it briefly, one target per processor.
-test_fuzz() {
+# run_deferred SUITE...: runs what is left of these suites, and notes what is left then
+run_deferred() {
+	local name repeated=
+	rm -f "$deferred"/*.next
+	PROTOFS_TEST_DEFERRED=$deferred run_suites dev "$@"
+	((EUID == 0)) || repeated=$(suites dev -L '^root$' | xargs)
+	for name in "${ran[@]}"; do
+		if [[ -e $deferred/$name.next ]]; then
+			mv -- "$deferred/$name"{.next,}
+		elif [[ " $repeated " != *" $name "* ]]; then
+			rm -- "$deferred/$name"
+		fi
+	done
+}
+
+test_short() {
+	local names
+	need build short
+	configure dev
+	rm -rf "$deferred"
+	mkdir -p "$deferred"
+	{ suites dev -LE '^torture$' && suites dev -R '^torture\.mutation$'; } | (cd "$deferred" && xargs touch)
+	mapfile -t names < <(suites dev -L '^short$')
+	PROTOFS_TEST_SHORT=1 run_deferred "${names[@]}"
+}
+
+test_rest() {
+	local names
+	[[ -d $deferred ]] || die "test: --rest continues a short run. Run ./dev test first, or ./dev test --full"
+	need build full
+	mapfile -t names < <(find "$deferred" -type f ! -name '*.next' -printf '%f\n')
+	((${#names[@]} > 0)) || outcomes+=("passed:nothing was left")
+	try_build dev all || return 0
+	run_deferred "${names[@]}"
+}
+
+# sampled PRESET: the suites that --sample runs on that build
+sampled() {
+	case $1 in
+	dev) suites dev -L '^torture$' -E '^torture\.mutation$' | sample "${one_in[torture]}" ;;
+	*) suites "$1" -L '^e2e$' ;;&
+	asan | tsan) suites "$1" -L '^(unit|crash)$' | sample "${one_in[$1/unit]}" ;;&
+	asan) suites asan -L '^fuzz$' | sample "${one_in[asan/fuzz]}" ;;
+	esac
+}
+
+# Uses the processor time that waiting tests leave. try_build repeats a failed build, and shows its errors.
+build_samples() {
+	local preset names
+	for preset in release asan tsan; do
+		configure "$preset"
+		mapfile -t names < <(sampled "$preset")
+		build "$preset" "${names[@]/#/suite.}"
+	done
+}
+
+# fuzz_briefly TARGET...: one target per processor
+fuzz_briefly() {
 	local target cause running=0 passed=build/fuzz/passed
 	rm -rf "$passed"
 	mkdir -p "$passed"
-	for target in $(fuzz_targets); do
+	for target; do
 		((running < jobs)) || wait -n || true
 		running=$((running < jobs ? running + 1 : running))
-		{ fuzz_one "$target" 1 && touch "$passed/$target"; } &
+		{ fuzz_one asan "$target" 3 && touch "$passed/$target"; } &
 	done
 	wait
-	for target in $(fuzz_targets); do
+	for target; do
 		if [[ -e $passed/$target ]]; then
 			outcomes+=("passed:fuzz/$target")
 		else
@@ -95,54 +132,37 @@ test_fuzz() {
 	done
 }
 
-test_short() {
-	need build test
-	rm -rf "$deferred"
-	mkdir -p "$deferred"
-	try_build dev || return 0
-	PROTOFS_TEST_SHORT=1 PROTOFS_TEST_DEFERRED=$deferred run_suites dev -LE '^full$'
-	touch "$deferred/.complete"
-}
-
-# Uses the processor time that waiting tests leave. try_build repeats a failed build, and shows its errors.
-build_ahead() {
-	renice -n 19 -p "$BASHPID"
-	build asan sanitized_programs fuzz_targets
-	build tsan sanitized_programs
-}
-
-# Runs what the short run has skipped, or could not check without root. Its end-to-end cases use the release build.
-test_rest() {
-	local builder left
-	[[ -e $deferred/.complete ]] || die "test: the short run has not finished. Run ./dev test first, or ./dev test --full"
+test_sample() {
+	local preset names
 	need build full
-	build_ahead &>/dev/null &
-	builder=$!
-	if try_build dev; then
-		run_suites dev -L '^(full|root)$' -LE '^e2e$'
-	fi
-	if try_build release e2e_programs; then
-		left=$({ ls "$deferred" && suites release -L '^full$' -L '^e2e$'; } | paste -sd '|')
-		PROTOFS_TEST_DEFERRED=$deferred run_suites release -R "^($left)$"
-	fi
-	timed "wait for the sanitizer builds" wait "$builder" || true
-	if try_build asan sanitized_programs fuzz_targets; then
-		PROTOFS_TEST_SHORT=1 run_suites asan -L '^sanitized$'
-		timed fuzz test_fuzz
-	fi
-	if try_build tsan sanitized_programs; then
-		PROTOFS_TEST_SHORT=1 CK_EXCLUDE_TAGS=sequential run_suites tsan -L '^sanitized$'
-	fi
+	for preset in dev release asan tsan; do
+		configure "$preset"
+		mapfile -t names < <(sampled "$preset")
+		PROTOFS_TEST_SAMPLE=${one_in[$preset/e2e]-1} run_suites "$preset" "${names[@]}"
+		mapfile -t names < <(printf '%s\n' "${ran[@]}" | sed -n 's/^fuzz\.//p')
+		((${#names[@]} == 0)) || timed fuzz fuzz_briefly "${names[@]}"
+	done
 }
 
-# test_one SUITE [CASE...]: builds, and runs SUITE in the foreground
-test_one() {
+test_full() {
+	local pool
+	for pool in "${!one_in[@]}"; do
+		one_in[$pool]=1
+	done
+	test_short
+	SWEEP=. CALLS=all KILLS=all test_rest
+	test_sample
+}
+
+# prepare_one SUITE [CASE...]: builds SUITE, and sets `one` to its command
+prepare_one() {
 	local preset=${PRESET-dev} name
 	need build test
-	build "$preset"
+	configure "$preset"
 	name=$(suites "$preset" | grep -xF -e "$1" -e "e2e.$1" -e "unit.$1") ||
 		die "no suite \"$1\". These exist: $(suites "$preset" | xargs)"
 	shift
+	build "$preset" "suite.$name"
 	if [[ $name =~ ^(unit|crash)\. ]] && (($# > 0)); then
 		export CK_RUN_CASE=$1
 		shift
@@ -154,31 +174,56 @@ test_one() {
 		*) set -- -k "${cases// / or }" ;;
 		esac
 	fi
-	local command
-	mapfile -t command < <(ctest --test-dir "build/$preset" --show-only=json-v1 | jq -r --arg name "$name" \
+	mapfile -t one < <(ctest --test-dir "build/$preset" --show-only=json-v1 | jq -r --arg name "$name" \
 		'.tests[] | select(.name == $name) | (.properties[] | select(.name == "ENVIRONMENT").value[]), .command[]')
-	exec env "${command[@]}" "$@"
+	one=(env "${one[@]}" "$@")
+}
+
+# test_stress RUNS SUITE [CASE...]: several copies at once load the machine, and each run has another seed
+test_stress() {
+	local runs=${1-} copies=$((4 * jobs)) logs=build/stress copy run log
+	[[ $runs =~ ^[1-9][0-9]*$ && $# -ge 2 ]] || die "usage: ./dev test --stress RUNS SUITE [CASE...]"
+	shift
+	prepare_one "$@"
+	rm -rf "$logs"
+	mkdir -p "$logs"
+	say "Running $* $runs times, $copies at once"
+	for ((copy = 0; copy < copies; copy++)); do
+		for ((run = copy; run < runs; run += copies)); do
+			log=$logs/$((SEED + run))
+			if SEED=$((SEED + run)) "${one[@]}" &>"$log.log"; then rm "$log.log"; else mv "$log".{log,failed}; fi
+			! compgen -G "$logs/*.failed" >/dev/null || break
+		done &
+	done
+	wait
+	log=$(find "$logs" -name '*.failed' | sort | sed -n 1p)
+	[[ -n $log ]] || { say "All $runs runs passed" && exit; }
+	cat "$log"
+	die "a run failed. Again: SEED=$(basename "$log" .failed) ${PRESET:+PRESET=$PRESET }./dev test $*"
 }
 
 main() {
 	link_mtab
+	choose_seed
 	case ${1-} in
 	'' | --quick)
-		say "This takes about 20 minutes on two idle processors"
+		say "This takes about five minutes on two idle processors"
 		test_short
-		echo "Left to ./dev test --rest: the release build, the sanitizers, fuzzing, the cases below that say so," \
-			"and these suites: $(suites dev -L '^full$' | xargs)" | fold -s -w 120
+		echo "This was the short run. ./dev test --rest runs all other cases, and --sample a share of the sanitizers."
 		;;
 	--rest) test_rest ;;
+	--sample) test_sample ;;
+	--build-sample) build_samples && exit ;;
 	--full)
-		say "This takes about an hour on two idle processors"
-		test_short
-		outcomes=("${outcomes[@]/#dev=/short=}")
-		outcomes=("${outcomes[@]/#skipped:dev/skipped:short}")
-		[[ ! -e $deferred/.complete ]] || test_rest # the summary reports a failed build
+		say "This takes about three hours on two idle processors"
+		test_full
 		;;
+	--stress) test_stress "${@:2}" ;;
 	-*) die "test: unknown option \"$1\"; see ./dev help" ;;
-	*) test_one "$@" ;;
+	*)
+		prepare_one "$@"
+		exec "${one[@]}"
+		;;
 	esac
 	say "Total: $SECONDS s"
 	tests/report.py "${outcomes[@]}"

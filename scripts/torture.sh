@@ -61,7 +61,7 @@ main() {
 	need build torture
 	need_fuse
 	build dev
-	build asan fuzz_targets
+	build fuzz fuzz_targets
 	export PROTOFS=$root/build/dev/bin/protofs PROTOFS_BUILD=$root/build/dev \
 		FAILFS=$root/build/dev/tests/e2e/failfs S3_PROBE=$root/build/dev/tests/e2e/s3_probe
 	cd -- "$caller_dir"

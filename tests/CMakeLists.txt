@@ -24,24 +24,37 @@ set(timeout_s 1800)
 set(case_s 30)		# of a case that names no limit of its own
 set(case_patience 30)	# multiplies the limit of every case
 
-# Patterns of the suites that `./dev test` leaves to `./dev test --full`: they are slow, or need more packages.
-set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.client_kill9 e2e.stream e2e.cloud_s3
-	e2e.s3_client e2e.cluster_guide e2e.cluster_partitions e2e.containers crash.crash_faults unit.cluster.consensus.core
-	e2e.nfs e2e.cluster_etcd e2e.cluster_pair e2e.cluster_quorum unit.cluster.coordinator.coordinator
-	unit.cloud.upload.uploader_remove unit.engine.rootlog.faults)
-list(JOIN full_only "|" full_only)
-# Unit suites that check more as root
+# scripts/test.sh selects suites by their kind (unit, e2e, ...), and by these labels:
+#   short  `./dev test` runs it; of an end-to-end suite, the cases that are marked so
+#   root   it checks more as root
+
+# Patterns of the unit and build suites that are not short: they take seconds, or need more packages.
+set(not_short build.abi build.install build.consumer unit.cluster.consensus.core unit.cluster.coordinator.coordinator unit.cloud.upload.uploader_remove
+	unit.engine.rootlog.faults)
+list(JOIN not_short "|" not_short)
 set(more_as_root unit.cloud.s3.settings unit.engine.disk.disk unit.engine.disk.posix unit.fs.session)
 
-# protofs_test(<name> LABELS l... COMMAND c...)
+add_executable(measure measure.c)
+target_link_libraries(measure PRIVATE protofs_warnings)
+target_compile_definitions(measure PRIVATE _GNU_SOURCE)
+set_target_properties(measure PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests")
+
+# protofs_test(<name> LABELS l... [NEEDS target...] COMMAND [NAME=VALUE...] c...)
+# The target suite.<name> builds what the suite runs.
 function(protofs_test name)
-	cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LABELS;COMMAND")
-	if(name MATCHES "^(${full_only})$")
-		list(APPEND arg_LABELS full)
-	elseif(name IN_LIST more_as_root)
+	cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LABELS;NEEDS;COMMAND")
+	if(name MATCHES "^(unit|build)\\." AND NOT name MATCHES "^(${not_short})$")
+		list(APPEND arg_LABELS short)
+	endif()
+	if(name IN_LIST more_as_root)
 		list(APPEND arg_LABELS root)
 	endif()
-	add_test(NAME ${name} COMMAND ${arg_COMMAND} COMMAND_EXPAND_LISTS)
+	add_custom_target(suite.${name})
+	add_dependencies(suite.${name} measure ${arg_NEEDS})
+	if(PROTOFS_SANITIZE)
+		list(PREPEND arg_COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/sanitized.sh" ${PROTOFS_SANITIZE})
+	endif()
+	add_test(NAME ${name} COMMAND measure ${arg_COMMAND} COMMAND_EXPAND_LISTS)
 	set_tests_properties(${name} PROPERTIES
 		LABELS "${arg_LABELS}"
 		TIMEOUT ${timeout_s}
@@ -74,8 +87,6 @@ else()
 endif()
 
 # --- tests/unit ---
-# CI runs every unit suite under AddressSanitizer, and those with concurrent callers under ThreadSanitizer.
-add_custom_target(sanitized_programs)
 foreach(module IN LISTS modules)
 	file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
 		unit/${module}/test_*.c)
@@ -91,13 +102,7 @@ foreach(module IN LISTS modules)
 		target_link_options(${target} PRIVATE ${fast_linker})
 		string(REGEX REPLACE "^unit/(.*)test_" "\\1" name ${folder}/${stem})
 		string(REPLACE "/" "." name ${name})
-		set(labels unit)
-		file(STRINGS ${source} starts_threads REGEX "pthread_create|periodic_start" LIMIT_COUNT 1)
-		if(starts_threads OR NOT PROTOFS_SANITIZE STREQUAL "thread")
-			list(APPEND labels sanitized)
-			add_dependencies(sanitized_programs ${target})
-		endif()
-		protofs_test(unit.${name} LABELS ${labels} COMMAND ${target})
+		protofs_test(unit.${name} LABELS unit NEEDS ${target} COMMAND $<TARGET_FILE:${target}>)
 	endforeach()
 endforeach()
 target_compile_definitions(unit_cloud_encoding_test_vectors PRIVATE
@@ -116,7 +121,7 @@ foreach(source IN LISTS sources)
 		OUTPUT_NAME ${stem})
 	target_link_libraries(${target} PRIVATE protofs_testlib protofs_engine)
 	string(REGEX REPLACE "^test_" "" name ${stem})
-	protofs_test(crash.${name} LABELS crash COMMAND ${target})
+	protofs_test(crash.${name} LABELS crash NEEDS ${target} COMMAND $<TARGET_FILE:${target}>)
 endforeach()
 
 # --- tests/fuzz ---
@@ -134,14 +139,14 @@ foreach(source IN LISTS sources)
 		target_compile_options(${target} PRIVATE -fsanitize=fuzzer)
 		target_link_options(${target} PRIVATE -fsanitize=fuzzer)
 		# -runs=0: the corpus and nothing else
-		set(command ${target} -runs=0)
+		set(command $<TARGET_FILE:${target}> -runs=0)
 		if(IS_DIRECTORY "${corpus}")
 			list(APPEND command "${corpus}")
 		endif()
 	else()
 		protofs_program(${target} ${source} fuzz/replay_main.c)
 		target_link_options(${target} PRIVATE ${fast_linker})
-		set(command ${target} "${corpus}")
+		set(command $<TARGET_FILE:${target}> "${corpus}")
 	endif()
 	add_dependencies(fuzz_targets ${target})
 	set_target_properties(${target} PROPERTIES
@@ -152,23 +157,10 @@ foreach(source IN LISTS sources)
 	if(name MATCHES "^csi_")
 		target_link_libraries(${target} PRIVATE protofs_csi)
 	endif()
-	protofs_test(fuzz.${name} LABELS fuzz COMMAND ${command})
+	protofs_test(fuzz.${name} LABELS fuzz NEEDS ${target} COMMAND ${command})
 endforeach()
 
 # --- tests/e2e ---
-# Patterns of the suites that CI also runs under a sanitizer. `PRESET=asan ./dev test SUITE` runs any other.
-if(PROTOFS_SANITIZE STREQUAL "thread")
-	set(sanitized "atoms/(client|concurrent)" cloud/cloud_back cluster/cluster csi/csi_server "posix/(collector|mappings|snapshots)")
-else()
-	set(sanitized posix/.* "csi/csi_(controller|server)"
-		"atoms/(atoms|atoms_in|client|concurrent|lock|names|roots|space_.*|wal_in)"
-		"cli/(bad_input|config|ctl|gc|http|readme_tour|snapshot_command|stats|url_as_store)"
-		"cloud/cloud_(back|file_eviction|file_owners|health|removal)"
-		"cloud/(bare_restore|claim|copied_bucket|credentials|large_bucket|mount_url|one_round_trip|restore_url|s3_dialects)"
-		"cluster/cluster(_addresses|_inherited|_roles|_tier)?" cluster/kill_before_error
-		"recovery/(acknowledged|backup_lost|backup_restore|copy_back|damaged_copies|dirsync|fsck_files)")
-endif()
-list(JOIN sanitized "|" sanitized)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
@@ -179,10 +171,10 @@ set(long atoms_in backup_restore cli client_kill9 cluster cluster_sqlite cluster
 # Another python3 in PATH (pyenv, a venv) would not see the distribution's packages.
 set(pytest PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 /usr/bin/python3 -B -m pytest)
 
-# protofs_script(<label> <name> <labels> <command>...)
-function(protofs_script label name labels)
-	protofs_test(${label}.${name} LABELS ${labels}
-		COMMAND ${CMAKE_COMMAND} -E env PROTOFS=$<TARGET_FILE:protofs>
+# protofs_script(<label> <name> <labels> <needs> <command>...)
+function(protofs_script label name labels needs)
+	protofs_test(${label}.${name} LABELS ${labels} NEEDS ${needs}
+		COMMAND PROTOFS=$<TARGET_FILE:protofs>
 			FAILFS=$<TARGET_FILE:failfs> S3_PROBE=$<TARGET_FILE:s3_probe>
 			PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR}/e2e/lib PROTOFS_BUILD=${CMAKE_BINARY_DIR} ${ARGN})
 	if(name IN_LIST long)
@@ -200,13 +192,14 @@ if(TARGET protofs)
 	protofs_program(s3_probe e2e/lib/s3_probe.c)	# a block store in the hands of a script
 	target_link_libraries(s3_probe PRIVATE protofs_cloud)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
-	foreach(library other_fuse pause_commit pause_killed unreadable)	# preloaded into a daemon
+	foreach(library IN ITEMS late_reply other_fuse pause_commit pause_killed unreadable)	# preloaded into a daemon
 		add_library(${library} MODULE e2e/lib/${library}.c)
 		target_link_libraries(${library} PRIVATE protofs_warnings)
 		target_compile_definitions(${library} PRIVATE _GNU_SOURCE)
 		set_target_properties(${library} PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 			LIBRARY_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
 	endforeach()
+	target_link_libraries(late_reply PRIVATE PkgConfig::FUSE3)
 	target_link_libraries(pause_killed PRIVATE PkgConfig::FUSE3)
 	if(PROTOFS_SANITIZE MATCHES "address")
 		target_sources(protofs PRIVATE e2e/lib/leak_suppressions.c)
@@ -223,10 +216,11 @@ if(TARGET protofs)
 		string(REGEX REPLACE ".*/([^/]+)/test_([^/]+)\\.py$" "\\1/\\2" path "${script}")
 		cmake_path(GET path FILENAME name)
 		set(labels e2e)
-		if(path MATCHES "^(${sanitized})$")
-			list(APPEND labels sanitized)
+		file(STRINGS ${script} short_case REGEX "mark\\.short" LIMIT_COUNT 1)
+		if(short_case)
+			list(APPEND labels short)
 		endif()
-		protofs_script(e2e ${name} "${labels}" ${pytest} "${script}")
+		protofs_script(e2e ${name} "${labels}" e2e_programs ${pytest} "${script}")
 	endforeach()
 endif()
 
@@ -257,17 +251,21 @@ set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 
 if(TARGET protofs)
 	add_custom_target(e2e_programs)
-	add_dependencies(e2e_programs protofs failfs s3_probe other_fuse pause_commit pause_killed unreadable failcalls)
+	add_dependencies(e2e_programs protofs failfs s3_probe late_reply other_fuse pause_commit pause_killed unreadable failcalls)
 	if(TARGET protofs-csi)
 		add_dependencies(e2e_programs protofs-csi)
 	endif()
-	add_dependencies(sanitized_programs e2e_programs)
+	add_custom_target(torture_programs)
+	add_dependencies(torture_programs e2e_programs torture_disks torture_power torture_sim fuzz_targets)
+	if(TARGET simulate)
+		add_dependencies(torture_programs simulate)
+	endif()
 	file(GLOB scripts CONFIGURE_DEPENDS torture/part_*.py)
 	list(FILTER scripts EXCLUDE REGEX "/part_repeat\\.py$")	# it has no short form
 	foreach(script IN LISTS scripts)
 		cmake_path(GET script STEM stem)
 		string(REGEX REPLACE "^part_" "" name ${stem})
-		protofs_script(torture ${name} torture ${Python3_EXECUTABLE} -B "${script}")
+		protofs_script(torture ${name} torture torture_programs ${Python3_EXECUTABLE} -B "${script}")
 	endforeach()
 endif()
 
@@ -303,12 +301,12 @@ protofs_test(build.mutations LABELS build
 protofs_test(build.summary LABELS build
 	COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/summary.py")
 if(TARGET protofs_engine_shared AND NOT PROTOFS_SANITIZE)
-	protofs_test(build.abi LABELS build
+	protofs_test(build.abi LABELS build NEEDS protofs_engine_shared
 		COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/abi.py"
 			${CMAKE_C_COMPILER} $<TARGET_FILE:protofs_engine_shared>)
-	protofs_script(build interfaces build ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/interfaces.py")
-	protofs_script(build minimums build ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/minimums.py")
-	protofs_script(build portable build ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/portable.py")
+	protofs_script(build interfaces build e2e_programs ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/interfaces.py")
+	protofs_script(build minimums build e2e_programs ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/minimums.py")
+	protofs_script(build portable build e2e_programs ${pytest} "${CMAKE_CURRENT_SOURCE_DIR}/build/portable.py")
 	protofs_test(build.install LABELS build
 		COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/install.sh" ${CMAKE_COMMAND} "${CMAKE_BINARY_DIR}")
 	protofs_test(build.consumer LABELS build

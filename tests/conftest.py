@@ -5,6 +5,7 @@ import os
 import signal
 import stat
 import sys
+import zlib
 from pathlib import Path
 
 import pytest
@@ -39,16 +40,16 @@ def pytest_report_header():
     return f"PROTOFS={lib.PROTOFS} SEED={lib.SEED}"
 
 
-def sample(items):
-    """Under a sanitizer, PROTOFS_TEST_SAMPLE=N runs only N cases of a suite, evenly spaced."""
-    count = int(os.environ.get("PROTOFS_TEST_SAMPLE") or 0)
-    if not lib.SANITIZED or not 0 < count < len(items):
-        return items
-    return [items[n * len(items) // count] for n in range(count)]
-
-
 def pytest_collection_modifyitems(config, items):
-    chosen = sample([item for item in items if not deferred.is_done(item.nodeid)])
+    """Chooses the cases of the short run, of a later one, or of a sample. See README.md."""
+    chosen = [item for item in items if not deferred.is_done(item.nodeid)]
+    if os.environ.get("PROTOFS_TEST_SHORT"):
+        chosen = [item for item in chosen if item.get_closest_marker("short")]
+        for item in items:
+            if item not in chosen:
+                deferred.add(item.nodeid)
+    if items and (step := int(os.environ.get("PROTOFS_TEST_SAMPLE") or 0)):
+        chosen = chosen[(lib.SEED + zlib.crc32(items[0].path.name.encode())) % step::step]
     config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
     items[:] = chosen
 
@@ -56,8 +57,9 @@ def pytest_collection_modifyitems(config, items):
 def pytest_runtest_setup(item):
     for mark in item.iter_markers("root"):
         lib.need_root(*mark.args)
-    for mark in item.iter_markers("full"):
-        lib.need_full_run(*mark.args)
+    for mark in item.iter_markers("unsanitized"):
+        if lib.SANITIZED:
+            lib.skip(f"not under a sanitizer: {mark.args[0]}")
     helper = lib.have("fusermount3")
     if helper and not os.stat(helper).st_mode & stat.S_ISUID:
         lib.need_root(f"to mount, because {helper} lacks the setuid bit")
@@ -77,6 +79,8 @@ def pytest_sessionfinish(session, exitstatus):
         deferred.add(report.nodeid)
     if exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) and "skipped" in outcomes and "passed" not in outcomes:
         session.exitstatus = ALL_SKIPPED
+    elif exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and os.environ.get("PROTOFS_TEST_SAMPLE"):
+        session.exitstatus = pytest.ExitCode.OK
 
 
 @pytest.fixture(scope="module")
@@ -106,7 +110,7 @@ def real_key_cost(monkeypatch):
     monkeypatch.delenv("PROTOFS_TEST_CHEAP_KEYS")
 
 
-@pytest.fixture(params=["builtin", pytest.param("etcd", marks=pytest.mark.full("etcd"))])
+@pytest.fixture(params=["builtin", "etcd"])
 def each_coordinator(request, monkeypatch):
     """Runs the case twice. The second time, every Cluster uses etcd."""
     if request.param == "etcd":

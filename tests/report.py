@@ -1,15 +1,14 @@
 #!/usr/bin/env python3
-"""Summarizes test runs: cases, the slowest ones, skips by reason, failures, then "N passed, N failed, N skipped".
+"""Summarizes test runs: the time of the suites, skips by reason, failures, then "N passed, N failed, N skipped".
 
 usage: report.py RESULT...
 
-A RESULT is PREFIX=FILE, FILE being what `ctest --output-junit` wrote, or
-passed:NAME, failed:NAME:WHY, skipped:NAME:WHY, one outcome found elsewhere. The PREFIX "short"
-marks the first half of a full run. Its skips are omitted for the suites that the second half has taken up.
+A RESULT is PRESET=FILE, FILE being what `ctest --output-junit` wrote, or passed:NAME or failed:NAME:WHY, one outcome
+found elsewhere. If a suite ran twice, only its last skips count.
 
 Apart from pytest, a test that cannot run prints "SKIP: <reason>" and exits 77; one that can run but for some of its
-cases prints such a line for each. A skip without a reason is an error under CI=true, else a warning.
-Exits 1 if anything failed, or nothing ran at all.
+cases prints such a line for each. Under CI=true, a skip fails unless allowed_skips.txt lists its reason, and the times
+of all suites are shown. Exits 1 if anything failed, or nothing ran at all.
 """
 
 import os
@@ -17,6 +16,7 @@ import re
 import sys
 import xml.etree.ElementTree as ElementTree
 from collections import Counter, defaultdict
+from pathlib import Path
 
 SKIP_LINE = re.compile(r"^\s*SKIP: *(\S.*)$", re.MULTILINE)
 CHECK_TOTAL = re.compile(r"^\d+%: Checks: (\d+),", re.MULTILINE)
@@ -25,7 +25,6 @@ PYTEST_SKIP = re.compile(r"^SKIPPED \[(\d+)\] .*?: (?:Skipped$|unconditional ski
 PYTEST_FAILURE = re.compile(r"^(?:FAILED|ERROR) \S+::(\S+)", re.MULTILINE)
 PYTEST_CAUSE = re.compile(r"^E   (.+)", re.MULTILINE)
 PYTEST_CAPTURED = re.compile(r"^-+ Captured std\w+ \w+ -+\n(.*?)(?=^[-=_]+ [^\n]* [-=_]+$)", re.MULTILINE | re.DOTALL)
-PYTEST_DURATION = re.compile(r"^([\d.]+)s call +\S+::(.+)$", re.MULTILINE)
 PYTEST_TOTAL = re.compile(r"(\d+) (?:passed|failed)(?=.* in [\d.]+s.* =+$)", re.MULTILINE)
 # In the first lines of pytest and of a torture part. The C simulations name their seed in the failure.
 SEED = re.compile(r"^(?:PROTOFS=.* (?=SEED=)|\w+: .*; (?=seed ))(.+\d)$", re.MULTILINE)
@@ -34,16 +33,15 @@ FAILURE_START = re.compile(r"^(FAIL|SEED=\d+ fails|seed \d+, at |.*(invariant br
                            re.MULTILINE)
 OUTER_FRAMES = re.compile(r'^Traceback .*\n(  .*\n)*(?=  File ")', re.MULTILINE)
 TORTURE_COUNTER = re.compile(r"^  (tried|injected) +[\d,]+  .*", re.MULTILINE)
-NO_REASON = ""
-NEEDS_FULL_RUN = "needs the full run"
+CPU_LINE = re.compile(r"^CPU: ([\d.]+) s$", re.MULTILINE)  # from measure.c
+NO_REASON = "no reason given"
+NEEDS_ROOT = "needs root"
 # Reasons that begin with one of these keys are counted together.
 REMEDIES = {
-    NEEDS_FULL_RUN: "slow, or needs a large server: run ./dev test --rest",
-    "needs root": "needs root: run sudo ./dev test --rest",
+    NEEDS_ROOT: "needs root: run sudo ./dev test --rest",
     "not installed": "a program is missing: run ./dev deps full",
 }
-SECOND_HALF = ("dev", "release")  # the presets that take up the short run's skips
-SANITIZERS = ("asan", "tsan")
+IN_CI = os.environ.get("CI") == "true"
 SLOWEST_SHOWN = 5
 SUITES_SHOWN = 3
 CAUSE_LINES_SHOWN = 8
@@ -68,100 +66,107 @@ def explain(output):
     return "\n".join([heading, *(causes[:CAUSE_LINES_SHOWN] + excerpt(printed) or ["no output"])])
 
 
+def again(preset, suite, output):
+    """The command that repeats a failure."""
+    settings = [f"{name}={os.environ[name]}" for name in ("SEED", "SWEEP", "CALLS", "KILLS") if name in os.environ]
+    settings += [f"PRESET={preset}"] if preset != "dev" else []
+    cases = dict.fromkeys(case.partition("[")[0] for case in PYTEST_FAILURE.findall(output))
+    return " ".join(["again:", *settings, "./dev test", suite, *cases])
+
+
+def is_allowed(reason):
+    lines = Path(__file__).with_name("allowed_skips.txt").read_text().splitlines()
+    patterns = [line for line in lines if line and not line.startswith("#")]
+    return any(re.search(pattern, reason) for pattern in patterns) or (reason.startswith(NEEDS_ROOT) and os.geteuid() != 0)
+
+
 class Report:
     def __init__(self):
-        self.passed = []
+        self.passed = set()
         self.failed = []  # (name, why)
-        self.skipped = []  # (name, why); why may be NO_REASON
-        self.cases: Counter[str] = Counter()  # prefix -> cases that ran
-        self.durations = []  # (seconds, suite, case)
+        self.skipped = {}  # name -> a reason for each skipped case
+        self.cases: Counter[str] = Counter()  # preset -> cases that ran
+        self.times = []  # (processor seconds, wall seconds, name)
 
     def add_outcome(self, argument):
-        kind, name, why = (argument.split(":", 2) + [NO_REASON])[:3]
+        kind, name, why = (argument.split(":", 2) + [""])[:3]
         if kind == "passed":
-            self.passed.append(name)
-        elif kind == "failed":
-            self.failed.append((name, why))
+            self.passed.add(name)
         else:
-            self.skipped.append((name, why))
+            self.failed.append((name, why))
 
-    def add_junit(self, prefix, path):
+    def add_junit(self, preset, path):
         try:
             with open(path, "rb") as file:
                 # A test may print any byte; XML allows few control characters.
                 text = re.sub(rb"[\x00-\x08\x0b\x0c\x0e-\x1f]", b"?", file.read())
             suites = ElementTree.fromstring(text.decode("utf-8", "replace")).iter("testcase")
         except (OSError, ElementTree.ParseError) as error:
-            self.failed.append((prefix, f"ctest left no usable report: {error}"))
+            self.failed.append((preset, f"ctest left no usable report: {error}"))
             return
         for suite in suites:
-            self.add_suite(prefix, suite)
+            self.add_suite(preset, suite)
 
-    def add_suite(self, prefix, suite):
-        name = f"{prefix}/{suite.get('name')}"
+    def add_suite(self, preset, suite):
+        name = f"{preset}/{suite.get('name')}"
         output = suite.findtext("system-out") or ""
-        self.cases[prefix] += sum(map(int, CHECK_TOTAL.findall(output) + PYTEST_TOTAL.findall(output)))
-        self.durations += [(float(seconds), name, test) for seconds, test in PYTEST_DURATION.findall(output)]
+        self.cases[preset] += sum(map(int, CHECK_TOTAL.findall(output) + PYTEST_TOTAL.findall(output)))
+        self.times.append((sum(map(float, CPU_LINE.findall(output))), float(suite.get("time", 0)), name))
+        output = CPU_LINE.sub("", output)
         reasons = SKIP_LINE.findall(output) + [why for count, why in PYTEST_SKIP.findall(output) for _ in range(int(count))]
 
         skip = suite.find("skipped")
         status = suite.get("status")
         if status == "run":
-            self.passed.append(name)
-        elif status == "notrun" and skip is not None and "SKIP_" in skip.get("message", ""):
+            self.passed.add(name)
+        elif status == "disabled" or (status == "notrun" and skip is not None and "SKIP_" in skip.get("message", "")):
             reasons = reasons or [NO_REASON]
-        elif status == "disabled":
-            reasons = [NO_REASON]
         else:
-            self.failed.append((name, explain(output)))
-        if prefix in SANITIZERS:
-            reasons = ["too slow under a sanitizer; the release build runs it" if why.startswith(NEEDS_FULL_RUN) else why
-                       for why in reasons]
-        self.skipped += [(name, reason) for reason in reasons]
+            self.failed.append((name, f"{explain(output)}\n{again(preset, suite.get('name'), output)}"))
+        self.skipped[name] = [reason or NO_REASON for reason in reasons]
 
-    def drop_deferred_skips(self):
-        names = [name.partition("/") for name in self.passed + [name for name, _ in self.failed + self.skipped]]
-        taken_up = {f"short/{suite}" for prefix, _, suite in names if prefix in SECOND_HALF}
-        self.skipped = [(name, why) for name, why in self.skipped if name not in taken_up]
+    def skips(self):
+        return [(name, why) for name, reasons in self.skipped.items() for why in reasons]
+
+    def print_times(self):
+        print("TIME      CPU s  wall s")
+        for cpu, wall, name in sorted(self.times, reverse=True)[:None if IN_CI else SLOWEST_SHOWN]:
+            print(f"TIME    {cpu:7.1f} {wall:7.1f}  {name}")
+        for preset, count in self.cases.items():
+            cpu = sum(cpu for cpu, _, name in self.times if name.startswith(f"{preset}/"))
+            print(f"CASES    {count:4}  ran in {preset}, in {cpu:.0f} s of CPU")
 
     def print_skips(self):
         groups = defaultdict(list)
-        for name, why in self.skipped:
-            remedy = next((text for start, text in REMEDIES.items() if why.startswith(start)), why)
-            groups[remedy or "no reason given"].append(name)
+        for name, why in self.skips():
+            groups[next((text for start, text in REMEDIES.items() if why.startswith(start)), why)].append(name)
         for why, names in sorted(groups.items(), key=lambda group: -len(group[1])):
             suites = sorted(set(names))
             where = ", ".join(suites) if len(suites) <= SUITES_SHOWN else f"{len(suites)} suites"
             print(f"SKIPPED  {len(names):4}  {why} ({where})")
 
     def print(self):
-        for seconds, name, test in sorted(self.durations, reverse=True)[:SLOWEST_SHOWN]:
-            print(f"SLOWEST  {seconds:3.0f}s  {name} {test}")
-        for prefix, count in self.cases.items():
-            print(f"CASES    {count:4}  ran in {prefix}")
+        self.print_times()
         self.print_skips()
         for name, why in self.failed:
             heading, *cause = why.split("\n")
             print(f"FAILED   {name}: {heading}" if heading else f"FAILED   {name}")
             for line in cause:
                 print(f"E   {line[:CAUSE_COLUMNS_SHOWN]}")
-        print(
-            f"{len(self.passed)} passed, {len(self.failed)} failed, {len(self.skipped)} skipped"
-        )
+        print(f"{len(self.passed)} passed, {len(self.failed)} failed, {len(self.skips())} skipped")
 
 
 def main(arguments):
     report = Report()
     for argument in arguments:
-        if re.match(r"(passed|failed|skipped):", argument):
+        if re.match(r"(passed|failed):", argument):
             report.add_outcome(argument)
         else:
             report.add_junit(*argument.split("=", 1))
 
-    report.drop_deferred_skips()
-    unexplained = [name for name, why in report.skipped if why == NO_REASON]
-    if unexplained and os.environ.get("CI") == "true":
-        report.failed += [(name, "skipped without a reason") for name in unexplained]
+    if IN_CI:
+        report.failed += [(name, f"skipped for a reason that tests/allowed_skips.txt does not list: {why}")
+                          for name, why in dict.fromkeys(report.skips()) if not is_allowed(why)]
     if not report.passed and not report.failed:
         report.failed.append(("all", "not one test ran"))
     report.print()

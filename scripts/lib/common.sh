@@ -37,21 +37,47 @@ timed() {
 # For GLIBC_TUNABLES. Compilers and analyzers run several percent faster with huge pages.
 huge_pages=glibc.malloc.hugetlb=1
 
+declare -A configured
+
+# configure PRESET: once for each run of ./dev
 configure() {
-	cmake --preset "$1" --log-level=WARNING >/dev/null
+	case $1 in
+	asan | fuzz | tsan) need build fuzz ;;
+	dev | debug | release) need build ;;
+	*) die "unknown preset \"$1\": use dev, debug, release, asan, tsan or fuzz" ;;
+	esac
+	[[ -v configured[$1] ]] || cmake --preset "$1" --log-level=WARNING >/dev/null || return
+	configured[$1]=yes
 }
 
 # build PRESET [TARGET...]
 build() {
 	local preset=$1
 	shift
-	case $preset in
-	asan | tsan) need build fuzz ;;
-	dev | release) need build ;;
-	*) die "unknown preset \"$preset\": use dev, asan, tsan or release" ;;
-	esac
+	configure "$preset" || return
 	say "Building $preset"
-	configure "$preset" && GLIBC_TUNABLES=$huge_pages cmake --build --preset "$preset" --target "${@:-all}" >&2
+	GLIBC_TUNABLES=$huge_pages cmake --build --preset "$preset" --target "${@:-all}" >&2
+}
+
+# checkout_git ARGUMENT...: also works as root in a user's checkout
+checkout_git() {
+	git -c safe.directory="$root" "$@" 2>/dev/null
+}
+
+# All random choices and samples follow SEED. It follows the commit, so that a run can be repeated, and that the next
+# commit tries something else.
+choose_seed() {
+	local commit
+	if [[ -z ${SEED-} ]]; then
+		commit=$(checkout_git rev-parse HEAD) && SEED=$((16#${commit:0:7})) || SEED=$((SRANDOM >> 4))
+	fi
+	[[ $SEED =~ ^(0|[1-9][0-9]{0,9})$ ]] || die "SEED must be a number of at most ten digits, not \"$SEED\""
+	export SEED
+}
+
+# sample N: every Nth line of standard input. SEED chooses the first.
+sample() {
+	awk -v n="$1" -v first=$((SEED % $1)) '(NR - 1) % n == first'
 }
 
 mtab=/etc/mtab

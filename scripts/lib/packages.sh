@@ -10,9 +10,9 @@ declare -A installed_groups=(
 		libcurl4-openssl-dev libssl-dev libexpat1-dev libinih-dev libyajl-dev libmicrohttpd-dev libmount-dev libarchive-dev scdoc
 		libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler python3 ca-certificates"
 	[python]="python3-msgpack"
-	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime netbase
-		sqlite3 openssl python3-pytest python3-botocore python3-cryptography python3-zstandard restic borgbackup rclone tinyproxy-bin
-		python3-grpcio python3-protobuf @fuse-examples"
+	[short]="@python jq rsync attr xxhash xz-utils procps util-linux mount git netbase sqlite3 openssl python3-pytest
+		python3-cryptography python3-zstandard python3-grpcio python3-protobuf"
+	[test]="@short python3-lmdb strace zip unzip faketime python3-botocore restic borgbackup rclone tinyproxy-bin @fuse-examples"
 	[loop]="e2fsprogs mount"
 	[disks]="@loop xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"
@@ -20,7 +20,7 @@ declare -A installed_groups=(
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng gnuplot-nox"
 	[full]="@torture @containers @swift @haproxy @nfs @systemd @promtool zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
-	[lint]="clang-format clang-tidy-19 cppcheck shellcheck flake8 mypy jq python3-yaml python3-cryptography python3-zstandard"
+	[lint]="clang-format clang-tidy-19 cppcheck git shellcheck flake8 mypy jq python3-yaml python3-cryptography python3-zstandard"
 	[bench]="@postgres @fuse-examples git rsync fio"
 	[package]="file dpkg-dev"
 	[rpm]="@package rpm debian-archive-keyring" # only for ./dev package, so not in "all"

@@ -1,4 +1,5 @@
-"""The summary of a run shows the cause and the seed of a failure, for each kind of test."""
+"""The summary of a run shows the cause and the seed of a failure, for each kind of test, and judges skips."""
+import os
 import subprocess
 import sys
 import unittest
@@ -9,12 +10,17 @@ REPORT = Path(__file__).resolve().parents[1] / "report.py"
 NOISE = "progress\n" * 20
 
 
+def report(status, output, preset="dev", **env):
+    junit = f'<testcase name="suite" status="{status}" time="9.5"><system-out>{escape(output)}</system-out></testcase>'
+    return subprocess.run([sys.executable, REPORT, f"{preset}=/dev/stdin"], input=junit, stdout=subprocess.PIPE, text=True, check=False,
+                          env=env)
+
+
 class Summary(unittest.TestCase):
     def check(self, output, *wanted):
-        junit = f'<testcase name="suite" status="fail"><system-out>{escape(output)}</system-out></testcase>'
-        done = subprocess.run([sys.executable, REPORT, "dev=/dev/stdin"], input=junit, stdout=subprocess.PIPE, text=True, check=False)
+        done = report("fail", output)
         self.assertEqual(done.returncode, 1)
-        lines = [line for line in done.stdout.splitlines() if line.startswith(("FAILED", "E   "))]  # as .ci/run selects them
+        lines = [line for line in done.stdout.splitlines() if line.startswith(("FAILED", "E   "))]
         self.assertLess(len(lines), 20)
         for text in wanted:
             self.assertIn(text, "\n".join(lines))
@@ -36,6 +42,18 @@ class Summary(unittest.TestCase):
     def test_script(self):
         self.check(f"{NOISE}a page is missing\n1 problem\n", "a page is missing")
         self.check("", "no output")
+
+    def test_a_failure_prints_the_command_that_repeats_it(self):
+        said = report("fail", "FAILED test_a.py::test_b[1]\nFAILED test_a.py::test_b[2]\n", "asan", SEED="7").stdout
+        self.assertIn("again: SEED=7 PRESET=asan ./dev test suite test_b\n", said)
+
+    def test_a_suite_has_its_times(self):
+        self.assertRegex(report("run", "CPU: 3.20 s\n").stdout, r"TIME +3\.2 +9\.5  dev/suite")
+
+    def test_ci_allows_only_listed_skips(self):
+        for reason, code in ("not installed: radosgw", 1), ("this kernel has no overlayfs", 0), ("needs root", int(os.geteuid() == 0)):
+            self.assertEqual(report("run", f"SKIP: {reason}\n", CI="true").returncode, code, reason)
+            self.assertEqual(report("run", f"SKIP: {reason}\n").returncode, 0, reason)
 
 
 unittest.main()

@@ -7,7 +7,6 @@ The mutations are the tables of the *.toml files in this folder:
     fault = "what goes wrong"
     test = "unit/engine/test_roots"     # or "e2e/atoms/test_roots.py"
     case = "order"                      # optional for a unit test; an end-to-end case without its "test_"
-    always = true                       # optional: part of every sample
     [[NAME.edits]]
     file = "engine/write/roots.c"
     old = 'if (a && b)'                 # occurs exactly once, ignoring white space and comments
@@ -52,7 +51,6 @@ class Mutation:
     test: str
     edits: list[dict[str, str]]
     case: str = ""
-    always: bool = False
 
     @property
     def mounts(self) -> bool:
@@ -100,9 +98,10 @@ class Mutation:
             program = str(self.build(build, Path(scratch)))
             if self.mounts:
                 return first_failure(["/usr/bin/python3", "-B", "-m", "pytest", f"{TOP}/tests/{self.test}::test_{self.case}"], scratch,
-                                     {"PROTOFS": program, "PROTOFS_BUILD": str(build), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"})
+                                     {"PROTOFS": program, "PROTOFS_BUILD": str(build), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+                                      "PROTOFS_TEST_DEFERRED": ""})
             env = {"CK_TAP_LOG_FILE_NAME": "-", "CK_DEFAULT_TIMEOUT": "30", "CK_TIMEOUT_MULTIPLIER": "30", "TMPDIR": scratch,
-                   "PROTOFS_TEST_LONG": "1"}
+                   "PROTOFS_TEST_LONG": "1", "SEED": "0"}
             return first_failure([program], scratch, env | ({"CK_RUN_CASE": self.case} if self.case else {}))
 
 

@@ -97,7 +97,7 @@ def run(main, title, add_arguments=None):
     name = Path(sys.argv[0]).stem.removeprefix("part_")
     parser = argparse.ArgumentParser(description=title)
     parser.add_argument("--seconds", type=int, default=0, help="how long; 0, the default: the short form")
-    parser.add_argument("--seed", type=int, default=1, help="the random seed (default: 1)")
+    parser.add_argument("--seed", type=int, default=int(os.environ.get("SEED") or 1), help="the random seed (default: $SEED, or 1)")
     parser.add_argument("--out", type=Path, help="where the report goes, as JSON")
     if add_arguments:
         add_arguments(parser)

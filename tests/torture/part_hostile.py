@@ -47,7 +47,7 @@ def targets():
 
 def fuzzers():
     """The directory of libFuzzer's programs, or None."""
-    at = Path(os.environ.get("PROTOFS_FUZZ", part.TOP / "build" / "asan" / "tests" / "fuzz")).resolve()
+    at = Path(os.environ.get("PROTOFS_FUZZ", part.TOP / "build" / "fuzz" / "tests" / "fuzz")).resolve()
     return at if all((at / f"fuzz_{name}").exists() for name in targets()) else None
 
 
@@ -169,7 +169,7 @@ def main(report):
         long_form(report, programs)
         return
     report.note("corpora, and inputs made of them by chance, without libFuzzer: coverage guides nothing here"
-                + ("" if report.short else ", for build/asan is not built (./dev build asan)"))
+                + ("" if report.short else ", for build/fuzz is not built (./dev build fuzz)"))
     seed = report.seed
     short_form(report, work, seed)
     while report.seconds_left() > 0 and not report.failed():

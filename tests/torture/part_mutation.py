@@ -1,13 +1,12 @@
 #!/usr/bin/python3
 """Builds each mutant of tests/mutations, and requires its test to fail.
 
-The unmodified tests pass as suites of their own. The short form takes a fixed sample of the mutants. The long form takes
-all, repeatedly: a test must detect its mutant every time, in whatever order the threads run.
+The unmodified tests pass as suites of their own. The short form takes each mutant once. The long form
+repeats them: a test must detect its mutant every time, in whatever order the threads run.
 """
 import concurrent.futures
 import resource
 import sys
-import zlib
 
 import part
 
@@ -16,14 +15,11 @@ import mutations  # noqa: E402
 
 ROUNDS_MAX = 5
 JOBS = 2
-SAMPLE = 8  # one in so many
 
 
 def one_round(report):
-    chosen = [mutation for mutation in mutations.load()
-              if not report.short or mutation.always or zlib.crc32(mutation.name.encode()) % SAMPLE == 0]
     with concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
-        for mutation, run in [(mutation, pool.submit(mutation.run, part.build_dir())) for mutation in chosen]:
+        for mutation, run in [(mutation, pool.submit(mutation.run, part.build_dir())) for mutation in mutations.load()]:
             try:
                 run.result()
             except mutations.Undetected as error:

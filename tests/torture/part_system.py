@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the whole-system simulation of tests/system: its fixed seeds, or new ones until the time is up."""
+"""Runs the whole-system simulation of tests/system: one batch of seeds, or more until the time is up."""
 
 import itertools
 import subprocess
@@ -12,7 +12,7 @@ SEEDS_APART = 1_000_000  # so that runs with adjacent seeds do not overlap
 
 def main(report):
     program = part.build_dir() / "tests" / "system" / "simulate"
-    for first in itertools.count(1 if report.short else report.seed * SEEDS_APART % 2**63, BATCH):
+    for first in itertools.count(report.seed * SEEDS_APART % 2**63, BATCH):
         done = subprocess.run([program, str(first), str(BATCH)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         report.tried("seeds", BATCH)
         if done.returncode != 0:

@@ -518,11 +518,9 @@ def test_the_default_limit_is_2_gib():
         check_in("2147483648", errors_text(mnt), ".ctl/errors")
 
 
-@pytest.mark.full("a minute")
+@pytest.mark.unsanitized("it takes minutes")
 def test_the_oldest_links_make_room():
     """A client that keeps dropping files into atoms/in and never removes a name does not run out of links."""
-    if SANITIZED:
-        pytest.skip("takes minutes under a sanitizer")
     kept, count = 100_000, 103_000
     with Store() as store, store.mount() as mnt:
         held = os.open(mnt / "atoms/in/held", os.O_WRONLY | os.O_CREAT)

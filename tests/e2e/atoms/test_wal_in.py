@@ -7,8 +7,8 @@ import subprocess
 import sys
 
 from lib import (MIB, SANITIZED, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, have, need, new_uuid,
-                 parse_frames, random_bytes, read, read_text, rng, run, shell, temporary_dir, wait_blocked, write, write_all,
-                 xxh3)
+                 parse_frames, preloading, random_bytes, read, read_text, rng, run, shell, temporary_dir, wait_blocked, write,
+                 write_all, xxh3)
 
 
 def sums_of(data):
@@ -257,13 +257,9 @@ def test_an_interrupted_copy():
 
 def test_a_killed_copy_stays_staged_though_its_close_is_overtaken():
     script = "import os, sys\nos.write(int(sys.argv[1]), bytes(5000))\nprint(flush=True)\ninput()"
-    library = os.path.join(os.environ["PROTOFS_BUILD"], "tests/e2e/pause_killed.so")
     segment, data = new_uuid(), bytes(10_000)
     with Store() as store, temporary_dir() as paused:
-        env = os.environ | {"LD_PRELOAD": library, "PAUSE_KILLED": paused,
-                            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-        with store.mount(env=env) as mnt:
-            check(os.path.exists(library), f"{library} is missing")
+        with store.mount(env=preloading("pause_killed") | {"PAUSE_KILLED": paused}) as mnt:
             write(mnt / f"wal/in/{segment}.sum", sums_of(data))
             with open(mnt / f"wal/in/{segment}", "wb") as file, subprocess.Popen(
                     [sys.executable, "-c", script, str(file.fileno())], pass_fds=[file.fileno()],

@@ -11,7 +11,6 @@ RULES = f"{CHECKOUT}/packaging/prometheus/protofs.rules.yml"
 CASES = f"{CHECKOUT}/tests/e2e/cli/alerts.test.yml"
 
 
-@pytest.mark.full("promtool")
 def test_promtool_passes_the_rules():
     promtool = shutil.which("promtool", path=unpacked.environment("promtool")["PATH"])
     if not promtool:

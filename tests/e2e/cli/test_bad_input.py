@@ -9,7 +9,7 @@ import uuid
 
 import pytest
 
-from lib import (JSON, MIB, MSGPACK, RAW, SANITIZED, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
+from lib import (JSON, MIB, MSGPACK, RAW, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
                  errors_text, fail, flip, frame, is_mounted, new_uuid, parse_frames, protofs, publish, put, random_bytes, read,
                  short, temporary_dir, wait_for, write, xxh3)
 
@@ -366,6 +366,7 @@ def test_json_and_msgpack_are_checked_by_put():
 # ---- The clock ----
 
 
+@pytest.mark.unsanitized("its runtime and libfaketime both want to be loaded first")
 def test_the_clock_goes_backwards():
     """A store from the future: roots' times never go back, by-time stays sorted, and nothing is refused."""
     library = next((path for path in ("/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -373,8 +374,6 @@ def test_the_clock_goes_backwards():
                     if os.path.exists(path)), None)
     if not library:
         pytest.skip("not installed: faketime")
-    if SANITIZED:
-        pytest.skip("a sanitizer's runtime and libfaketime both want to be loaded first")
     with Store() as store:
         env = {"LD_PRELOAD": library, "FAKETIME": "+400d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         with store.mount(env=env) as mnt:

@@ -13,7 +13,7 @@ import pytest
 
 import s3_servers
 import unpacked
-from lib import (CHECKOUT, FUSE_TYPE, PROTOFS, Store, check, check_eq, check_in, have, is_root, mounted_below, need, need_full_run,
+from lib import (CHECKOUT, FUSE_TYPE, PROTOFS, Store, check, check_eq, check_in, have, is_root, mounted_below, need,
                  read_text, run, temporary_dir, wait_for, write)
 
 COMMITS = ["append", "append-8", "append-16", "create", "sqlite", "sqlite-reused", "sqlite-journal"]
@@ -57,7 +57,6 @@ def need_postgres():
 
 
 def need_ceph():
-    need_full_run("Ceph")
     try:
         s3_servers.Rgw()
     except s3_servers.NotInstalled as error:
@@ -72,7 +71,6 @@ def test_named_atoms_are_compared_with_files():
         check(rows["names-growth"]["value"] and rows["names-memory"]["value"], f"no result: {rows}")
 
 
-@pytest.mark.full("a cluster, and all commands")
 def test_the_scale_rows_cover_each_goal():
     with temporary_dir() as base:
         goals = {row["row"].split("-", 2)[2] for row in bench(base, "scale-bytes")[1]["rows"] if row["limit"]}
@@ -130,7 +128,6 @@ def test_commits_of_databases_are_compared_with_the_passthrough():
 
 def test_pgbench_takes_turns_and_its_requests_are_traced_if_possible():
     need_postgres()
-    need_full_run("three PostgreSQL servers")
     with temporary_dir() as base:
         _, found = bench(base, "database-pgbench")
         probe = 'mount -t tracefs tracefs "$0" && ls "$0/events/fuse"'

@@ -12,7 +12,7 @@ import subprocess
 
 import pytest
 
-from lib import (CHECKOUT, PATIENCE, PROTOFS, Store, check_errno, need, need_full_run, protofs, put, read_text, refused, run,
+from lib import (CHECKOUT, PATIENCE, PROTOFS, Store, check_errno, need, protofs, put, read_text, refused, run,
                  temporary_dir, write)
 
 SCRIPTS = f"{CHECKOUT}/packaging/completions"
@@ -195,8 +195,6 @@ def in_fish(lines, **kwargs):
 
 @pytest.mark.parametrize("name", ["bash", "zsh", "fish"])
 def test_completion_in_a_shell(name):
-    if name != "bash":
-        need_full_run(name)
     need(name)
     with Store() as store, store.mount() as mnt:
         write(f"{store.base}/a file", b"")

@@ -23,12 +23,12 @@ def checkout():
     with temporary_dir() as base:
         home, tools = f"{base}/it's a home", f"{base}/tools"
         clone = f"{home}/protofs"
-        os.makedirs(f"{clone}/build/release/bin")
+        os.makedirs(f"{clone}/build/dev/bin")
         os.mkdir(tools)
         shutil.copy(f"{CHECKOUT}/dev", clone)
         shutil.copytree(f"{CHECKOUT}/scripts", f"{clone}/scripts")
         write(f"{clone}/scripts/lib/packages.sh", b"need() { :; }\n")  # test_dev_packages.py tests the real one
-        shutil.copy(PROTOFS, f"{clone}/build/release/bin/protofs")
+        shutil.copy(PROTOFS, f"{clone}/build/dev/bin/protofs")
         for tool in ("cmake", "ln", "sudo"):
             write(f"{tools}/{tool}", b"#!/bin/sh\n")
             os.chmod(f"{tools}/{tool}", 0o755)

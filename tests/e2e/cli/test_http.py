@@ -8,8 +8,6 @@ import re
 import signal
 import socket
 
-import pytest
-
 from browser import browser
 from cloud_lib import faulty
 from cluster_lib import Cluster, free_port
@@ -156,7 +154,6 @@ HOSTILE = ("<img src=x onerror=document.title=1>", "<script>document.title=1", '
            "bad\udcc3", "w" * 200)
 
 
-@pytest.mark.full("a browser")
 def test_a_browser_shows_a_cluster_and_names_as_text():
     need("chromium")
     with Store() as store, browser() as tab:
@@ -199,7 +196,6 @@ def test_a_browser_shows_a_cluster_and_names_as_text():
             check_eq(tab.value("try { document.body.innerHTML = '<b>' } catch (error) { error.name }"), "TypeError", "the policy")
 
 
-@pytest.mark.full("a browser")
 def test_a_browser_never_shows_stale_data_as_healthy():
     need("chromium")
     with faulty() as (server, store), asked(store) as (mnt, ask), browser() as tab:
@@ -231,7 +227,6 @@ def test_a_browser_never_shows_stale_data_as_healthy():
         check_eq(tab.complaints(), [], "errors in the browser")
 
 
-@pytest.mark.full("a browser")
 def test_a_browser_shows_a_read_replica_and_a_member_through_its_roles():
     need("chromium")
     with browser() as tab:

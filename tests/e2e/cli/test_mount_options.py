@@ -8,10 +8,9 @@ import time
 
 import pytest
 
-from lib import (FUSE_TYPE, MIB, PROMPT, PROTOFS, Daemon, MountFailed, Pointer, Store, append, at_best, check, check_eq,
-                 check_errno, check_in, check_output, close_dead, daemon_pid, detach, fail, frame, is_mounted, new_uuid, protofs,
-                 publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_blocked, wait_durable, wait_for,
-                 write)
+from lib import (FUSE_TYPE, MIB, PROMPT, PROTOFS, Daemon, MountFailed, Pointer, Store, append, at_best, check, check_eq, check_errno,
+                 check_in, check_output, close_dead, daemon_pid, detach, fail, frame, is_mounted, new_uuid, preloading, protofs,
+                 publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_blocked, wait_durable, wait_for, write)
 
 
 def mount_refused(store, options=(), flags=(), code=2, says=()):
@@ -475,10 +474,7 @@ def test_capabilities_do_not_depend_on_libfuse(kernel):
             "DO_READDIRPLUS": 13, "READDIRPLUS_AUTO": 14, "PARALLEL_DIROPS": 18, "POSIX_ACL": 20, "MAX_PAGES": 22,
             "HANDLE_KILLPRIV_V2": 28}
     with Store() as store, temporary_dir() as scratch:
-        env = os.environ | kernel | {
-            "LD_PRELOAD": os.path.join(os.environ["PROTOFS_BUILD"], "tests/e2e/other_fuse.so"),
-            "INIT_FLAGS": f"{scratch}/flags",
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        env = kernel | preloading("other_fuse") | {"INIT_FLAGS": f"{scratch}/flags"}
         with store.mount(env=env) as mnt:
             os.close(os.open(mnt.path, os.O_TMPFILE | os.O_RDWR))
         offered, taken = map(int, read(f"{scratch}/flags").split())

@@ -68,9 +68,9 @@ def check_tour(steps, environment):
     check(len(steps) > 10, f"a tour of {len(steps)} commands")
     with temporary_dir() as base:
         home, checkout = f"{base}/home", f"{base}/protofs"
-        os.makedirs(f"{checkout}/build/release/bin")
+        os.makedirs(f"{checkout}/build/dev/bin")
         os.mkdir(home)
-        shutil.copy(PROTOFS, f"{checkout}/build/release/bin/protofs")
+        shutil.copy(PROTOFS, f"{checkout}/build/dev/bin/protofs")
         try:
             printed = typed([command for command, _ in steps], checkout, home, environment)
             check_eq(mounted_below(base), [], "mounts after the tour")

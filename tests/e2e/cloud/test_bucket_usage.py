@@ -58,7 +58,6 @@ def test_after_a_collection_a_crash_and_the_end_of_the_retention(init):
         check_usage(store, mnt, history=False)
 
 
-@pytest.mark.full("70 commits to the bucket")
 def test_after_roots_and_manifests_are_pruned():
     with faulty(*ZSTD, "--durability", "cloud") as (_, store), store.mount() as mnt:
         for number in range(70):
@@ -116,7 +115,6 @@ def test_the_figures_are_unknown_until_the_bucket_can_be_listed():
             check_usage(store, mnt)
 
 
-@pytest.mark.full("a rate takes ten seconds")
 def test_the_daily_upload_extrapolates_the_stored_bytes():
     with faulty(*ZSTD) as (_, store):
         began = time.monotonic()

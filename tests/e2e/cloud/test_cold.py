@@ -3,8 +3,6 @@ import contextlib
 import errno
 import os
 
-import pytest
-
 from cloud_lib import S3Store, cloud_of, faulty, flush, flush_and_stop
 from lib import (MIB, check, check_eq, check_errno, check_in, fail, protofs, random_bytes, read, refused, stats, temporary_dir,
                  wait_for, write)
@@ -123,7 +121,6 @@ def test_a_damaged_chunk_is_never_served():
         check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost after damage in transit")
 
 
-@pytest.mark.full("260 MiB of data")
 def test_the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
     with FaultServer(share=True) as server, S3Store(server, "--block-size", str(MIB), "--disk-max", "256M") as store:
         with store.mount() as mnt:

@@ -17,8 +17,6 @@ import threading
 import time
 from pathlib import Path
 
-import pytest
-
 from cloud_lib import BLOCK, PREFIX, flush
 from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, flat, flip, protofs, random_bytes, read, read_text,
                  refused, run, stats, temporary_dir, wait_for, words, write)
@@ -292,7 +290,6 @@ def test_a_terminal_asks_twice_and_shows_nothing():
         protofs("key", "import", store, "--key-file", "-", input=PASSPHRASE)
 
 
-@pytest.mark.full("many stores")
 def test_an_encrypted_bucket_for_a_whole_life():
     with encrypted() as store:
         old, big = random_bytes(200_000), random_bytes(24 * MIB)
@@ -395,7 +392,6 @@ def secrets_sent(server, *init_args):
     return {kind for kind, text in known.items() if any(text in stream for stream in recorder.streams)}, set(known)
 
 
-@pytest.mark.full("Ceph")
 def test_no_request_to_a_real_server_shows_a_name_a_byte_or_a_key():
     found, known = secrets_sent(rgw())
     check_eq(found, known, "what the search finds in the requests of a plain bucket")

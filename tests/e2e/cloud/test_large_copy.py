@@ -3,8 +3,6 @@ import contextlib
 import errno
 import os
 
-import pytest
-
 from cloud_lib import QUICK, flush
 from cluster_lib import Cluster
 from file_bucket import clouded, small_filesystem
@@ -68,7 +66,6 @@ def test_a_store_made_by_url_holds_more_than_its_disk():
         check(line.startswith("#"), "earlier versions would refuse the line")
 
 
-@pytest.mark.full("fills a disk of 160 MiB")
 def test_an_idle_mount_evicts_when_another_program_fills_the_disk():
     with small_disk(160) as base:
         with mounted_by_url(base) as mnt:
@@ -114,7 +111,6 @@ def test_a_bucket_on_the_same_disk_gets_no_eviction():
             check("disk_max" not in read_text(f"{base}/disk/store/cloud.conf"), "cloud.conf has a disk_max")
 
 
-@pytest.mark.full("thousands of files")
 def test_small_files_pass_through_disk_max_whatever_the_upload_interval():
     with clouded("--disk-max", "16M") as store, store.mount("upload_interval=1h") as mnt:
         for n in range(2500):
@@ -124,7 +120,6 @@ def test_small_files_pass_through_disk_max_whatever_the_upload_interval():
             check_eq(read(mnt / str(n)), PIECE[n:n + 16384], f"file {n}")
 
 
-@pytest.mark.full("a cluster")
 def test_a_cluster_made_from_such_a_store_goes_on_evicting():
     with small_disk(128) as base:
         with mounted_by_url(base):

@@ -1,7 +1,7 @@
 """
 Random sequences of every way to attach a store to a bucket, checked against a model. lib/ownership/ has the parts.
 
-By default a few fixed seeds run. With SEED or SEQUENCES, that many sequences run from SEED on, JOBS at a time.
+Fixed seeds reach every step. Then SEQUENCES further ones run from SEED on, JOBS at a time.
 """
 import multiprocessing.connection
 import os
@@ -14,13 +14,12 @@ import pytest
 
 from lib import SEED, check, die_with_parent, fail, remove_tree, temporary
 from ownership.driver import Driver
-from ownership.machines import PAUSE_LIBRARY
 from ownership.model import TABLE
 from ownership.move_driver import MoveDriver
 from ownership.moves import STEPS as MOVE_STEPS, Moves
 from ownership.sequence import STEPS, Sequence
 
-SEQUENCES = int(os.environ.get("SEQUENCES") or bool(os.environ.get("SEED")))
+SEQUENCES = int(os.environ.get("SEQUENCES") or 2)
 JOBS = int(os.environ.get("JOBS") or 3)
 # A change to sequence.py changes what each seed does. Check then that tests/mutations/ownership.toml is still detected.
 QUICK_SEEDS = [5799, 4396, 3078, 815, 310, 2959, 181, 396]
@@ -65,8 +64,7 @@ def run_sequence(seed, model, driver_class, report_file):
     sys.exit(1 if failure else 0)
 
 
-def run_sequences(seeds, model=Sequence, driver_class=Driver):
-    check(os.path.exists(PAUSE_LIBRARY), f"{PAUSE_LIBRARY} is missing: set PROTOFS_BUILD to the build directory")
+def run_sequences(seeds, model=Sequence, driver_class=Driver, go_on=False):
     waiting, running, failed = list(seeds), {}, {}
     while waiting or running:
         while waiting and len(running) < JOBS:
@@ -81,7 +79,7 @@ def run_sequences(seeds, model=Sequence, driver_class=Driver):
             if process.exitcode != 0:
                 report_file.seek(0)
                 failed[seed] = report_file.read().decode() or f"SEED={seed} fails with exit code {process.exitcode}, and no report"
-                check(SEQUENCES, failed[seed])  # only a random run goes on
+                check(go_on, failed[seed])
                 print(failed[seed])
         if (done := len(seeds) - len(waiting) - len(running)) % 50 == 0:
             print(f"{done} of {len(seeds)} sequences, {len(failed)} failed")
@@ -102,19 +100,21 @@ def test_the_fixed_seeds_reach_every_step_and_row():
     check_reached(Moves, MOVE_SEEDS, MOVE_STEPS.names())
 
 
-if SEQUENCES:
-    def test_random_sequences_follow_the_model():
-        run_sequences(range(SEED, SEED + SEQUENCES))
+def test_moves_follow_the_model():
+    run_sequences(MOVE_SEEDS, Moves, MoveDriver)
 
-    def test_random_moves_follow_the_model():
-        run_sequences(range(SEED, SEED + SEQUENCES), Moves, MoveDriver)
-else:
-    def test_moves_follow_the_model():
-        run_sequences(MOVE_SEEDS, Moves, MoveDriver)
 
-    def test_single_stores_follow_the_model():
-        run_sequences(QUICK_SEEDS)
+def test_single_stores_follow_the_model():
+    run_sequences(QUICK_SEEDS)
 
-    @pytest.mark.full("elections, and thousands of commits")
-    def test_clusters_keys_and_pruning_follow_the_model():
-        run_sequences(SLOW_SEEDS)
+
+def test_clusters_keys_and_pruning_follow_the_model():
+    run_sequences(SLOW_SEEDS)
+
+
+def test_random_sequences_follow_the_model():
+    run_sequences(range(SEED, SEED + SEQUENCES), go_on=True)
+
+
+def test_random_moves_follow_the_model():
+    run_sequences(range(SEED, SEED + SEQUENCES), Moves, MoveDriver, go_on=True)

@@ -9,8 +9,6 @@ import sqlite3
 import threading
 import time
 
-import pytest
-
 import s3_fault_server
 from cloud_lib import BLOCK, PREFIX, QUICK, S3Store, check_uploaded, cloud_of, faulty, flush, flush_and_stop, set_root
 from lib import (CHECKOUT, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, file_names, flip,
@@ -101,7 +99,6 @@ def test_files_snapshots_atoms_and_roots_follow():
         everything_follows(store)
 
 
-@pytest.mark.full("a real S3 server")
 def test_everything_follows_on_rgw():
     with S3Store(rgw()) as store:
         everything_follows(store)
@@ -118,7 +115,6 @@ def grant_as_in_the_guide(store, user, without=()):
     return store.env | {"AWS_ACCESS_KEY_ID": f"{user}-access", "AWS_SECRET_ACCESS_KEY": f"{user}-secret"}, statements
 
 
-@pytest.mark.full("a real S3 server")
 def test_the_iam_policy_of_the_guide_suffices_on_ceph():
     with S3Store(rgw(), init=False) as store, contextlib.closing(store.server.client()) as client:
         reader, reads = grant_as_in_the_guide(store, "reader", without=("s3:PutObject", "s3:DeleteObject"))
@@ -273,7 +269,6 @@ def test_a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
                 check_in("-o follow", mnt.output(), "what a frozen clone says")
 
 
-@pytest.mark.full("a thousand manifests")
 def test_a_replica_outlives_its_manifest():
     with faulty("--durability", "cloud", "--bucket-keep", "1s") as (server, store), store.mount() as owner:
         write(owner / "kept", b"kept", sync=True)
@@ -333,7 +328,6 @@ def test_a_clone_of_an_earlier_state_never_moves():
         flush(owner)
 
 
-@pytest.mark.full("twenty mounts")
 def test_twenty_replicas_follow_through_collections():
     with S3Store(rgw()) as store, store.mount("upload_interval=500ms") as owner, contextlib.ExitStack() as stack:
         kept = random_bytes(3 * BLOCK)

@@ -59,7 +59,6 @@ def test_questions_about_the_bucket_list_neither_all_objects_nor_all_manifests()
         check_flat(small, large, [task], requests=20)
 
 
-@pytest.mark.full("an optimized build")
 @pytest.mark.parametrize("files, size", [(4, 256 * MIB), (1000, 16 << 10)], ids=["bytes", "files"])
 def test_daily_tasks_cost_the_same_at_ten_times_the_size(files, size):
     def costs_at(directories):

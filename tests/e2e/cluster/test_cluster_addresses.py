@@ -41,7 +41,6 @@ def test_one_member_moves_and_tells_the_others():
         check_all_agree(cluster)
 
 
-@pytest.mark.full("an election")
 def test_all_members_move_at_once():
     with Cluster() as cluster:
         write(cluster.leader() / "before", b"kept", sync=True)
@@ -55,7 +54,6 @@ def test_all_members_move_at_once():
         check_eq(read(cluster.leader() / "before"), b"kept", "the file")
 
 
-@pytest.mark.full("members that stay away")
 def test_the_log_and_the_status_tell_of_lost_members():
     with Cluster(3, "election_timeout=1m") as cluster:
         leader, (one, two) = cluster.leader(), cluster.followers()
@@ -124,7 +122,6 @@ class Names:
             port.sendto(query[:2] + head + query[12:end] + has_address * bytes.fromhex("c00c000100010000003c00047f000001"), client)
 
 
-@pytest.mark.full("an election")
 def test_neither_an_election_nor_the_status_needs_a_name_server():
     names = Names()
     names.cluster = Cluster(network=names)

@@ -7,8 +7,6 @@ import os
 import signal
 import subprocess
 
-import pytest
-
 import protobase_lib as protobase
 from cluster_lib import Cluster
 from lib import (MIB, PATIENCE, PROTOFS, Pointer, check, check_eq, check_errno, check_in, errors_text, frame, new_uuid, pause,
@@ -195,7 +193,6 @@ def test_a_commit_on_a_follower_is_whole_or_fails_whatever_the_leader_removes():
         protobase.check_commits_while_removing(cluster.followers()[0], cluster.leader())
 
 
-@pytest.mark.full("a transfer of leadership")
 def test_a_failover_fails_only_the_commit_that_it_interrupts():
     script = """
 import subprocess, sys

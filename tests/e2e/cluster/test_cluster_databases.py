@@ -13,7 +13,7 @@ import pytest
 
 import unpacked
 from cluster_lib import Cluster, wait_same
-from lib import (PATIENCE, PROTOFS, check, check_eq, check_errno, check_in, need_full_run, need_root, read, read_text, run,
+from lib import (PATIENCE, PROTOFS, check, check_eq, check_errno, check_in, need_root, read, read_text, run,
                  wait_for, write)
 
 
@@ -195,7 +195,6 @@ def postgres_server(member):
 
 def check_old_server_undoes_nothing(end_leader):
     """It is idle when the leader changes, so that it lives on. Its shutdown writes the control file, by the full path."""
-    need_full_run("PostgreSQL")
     need_root("to run PostgreSQL as another user")
     if not unpacked.postgres_bin():
         pytest.skip("not installed: PostgreSQL")

@@ -2,8 +2,6 @@
 import os
 import shutil
 
-import pytest
-
 from cluster_lib import Cluster, Workload, free_port, wait_same
 from lib import Store, check, check_eq, need, protofs, read, refused, run, temporary_dir, write
 
@@ -60,7 +58,6 @@ def test_a_running_cluster_gets_a_new_ca():
         wait_same(cluster.members)
 
 
-@pytest.mark.full("several restarts")
 def test_an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
     with Cluster(3, STEADY) as cluster:
         last = cluster.members[-1]
@@ -80,7 +77,6 @@ def test_an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
         cluster.wait_in_sync()
 
 
-@pytest.mark.full("two clusters")
 def test_no_member_has_the_key_of_an_own_ca():
     need("openssl")
     with Cluster(2, STEADY) as cluster, Cluster(1) as other, temporary_dir() as base, Store(init=False) as third:

@@ -224,7 +224,6 @@ def test_a_handover_waits_for_a_clean_stop():
         wait_only_leader(cluster, new)
 
 
-@pytest.mark.full("an election")
 def test_a_deposed_member_changes_nothing_until_its_command_has_ended():
     with supervised_cluster() as cluster:
         old, others = cluster.leader(), cluster.followers()
@@ -253,7 +252,6 @@ def test_a_deposed_member_changes_nothing_until_its_command_has_ended():
         wait_only_leader(cluster, old)
 
 
-@pytest.mark.full("an election")
 def test_the_command_of_a_leader_that_is_cut_off_ends_before_the_next_starts():
     beats = 'trap "" TERM; until ! echo "$0" >>"$1"; do sleep 0.05; done'
     with Cluster(3, network=True) as cluster, temporary_dir() as top, contextlib.ExitStack() as stack:
@@ -308,7 +306,6 @@ def test_the_command_of_a_frozen_daemon_ends():
             supervisor.wait_says("child", len(children) + 1)
 
 
-@pytest.mark.full("pauses between restarts")
 def test_a_failing_command_gives_each_member_one_turn():
     with Cluster(2, "election_timeout=1m") as cluster, contextlib.ExitStack() as stack:
         old, new = cluster.leader(), cluster.followers()[0]
@@ -321,7 +318,6 @@ def test_a_failing_command_gives_each_member_one_turn():
         check("hands over" not in errors_text(new), "the leadership has returned at once")
 
 
-@pytest.mark.full("the grace period")
 def test_leadership_moves_to_a_supervisor_unless_that_is_paused():
     with Cluster(3, "election_timeout=1m") as cluster:
         first, (bare, supervised) = cluster.leader(), cluster.followers()

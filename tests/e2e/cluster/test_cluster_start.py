@@ -142,7 +142,6 @@ def test_a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
         check_eq(glob.glob(f"{peers.base}/*.partial"), [], "scratch directories")
 
 
-@pytest.mark.full("several restarts")
 def test_blank_peers_do_not_outvote_the_last_copy():
     with Peers() as peers:
         a, b, c = peers.all
@@ -167,7 +166,6 @@ def test_blank_peers_do_not_outvote_the_last_copy():
         peers.wait_shown("kept")
 
 
-@pytest.mark.full("etcd")
 def test_peers_find_each_other_in_etcd_and_found_nothing_when_it_forgets_them():
     with Etcd(tls=True) as etcd, Peers() as peers:
         a, b, c = peers.all
@@ -186,7 +184,6 @@ def test_peers_find_each_other_in_etcd_and_found_nothing_when_it_forgets_them():
         peers.wait_shown("kept")
 
 
-@pytest.mark.full("etcd")
 def test_blank_peers_found_nothing_beside_a_cluster_that_etcd_had_forgotten():
     with Etcd() as etcd, Peers() as peers:
         a, b, c = peers.all
@@ -297,7 +294,6 @@ def test_no_empty_cluster_is_founded_over_a_bucket_with_a_store():
         peers.wait_shown("kept")
 
 
-@pytest.mark.full("etcd")
 def test_an_encrypted_cluster_is_recovered_from_its_bucket_once():
     with Etcd() as etcd, Peers(2) as peers:
         a, b = peers.all

@@ -11,8 +11,6 @@ import shutil
 import threading
 import time
 
-import pytest
-
 from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush
 from cluster_lib import Cluster, Member
 from lib import (MIB, Store, check, check_eq, check_errno, check_in, next_number, protofs, random_bytes, read, read_text, stats,
@@ -183,7 +181,6 @@ def test_three_members_hold_more_than_their_disks_through_a_failover_and_a_join(
             protofs("fsck", member.store, "--deep", env=store.env)
 
 
-@pytest.mark.full("a cluster that fills its disks")
 def test_an_outage_fails_writes_at_the_limit_but_stalls_no_quorum_and_loses_nothing():
     files, recent = {}, {}
     with small_cluster() as (server, _, cluster):
@@ -204,7 +201,6 @@ def test_an_outage_fails_writes_at_the_limit_but_stalls_no_quorum_and_loses_noth
         check_files(old, files | recent)
 
 
-@pytest.mark.full("two members that are restarted")
 def test_a_follower_keeps_what_the_bucket_lacks_or_has_changed():
     files = {}
     with faulty() as (server, store), Cluster(2, QUICK, first_at=store.dir, env=store.env) as cluster:
@@ -232,7 +228,6 @@ def test_a_follower_keeps_what_the_bucket_lacks_or_has_changed():
         check_files(follower, files)
 
 
-@pytest.mark.full("a leader that is restarted")
 def test_an_idle_leader_evicts_once_it_has_a_limit():
     files = {}
     with faulty() as (_, store), Cluster(1, QUICK, first_at=store.dir, env=store.env) as cluster:
@@ -244,7 +239,6 @@ def test_an_idle_leader_evicts_once_it_has_a_limit():
         check_files(leader, files)
 
 
-@pytest.mark.full("a member that copies the store")
 def test_a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage():
     files = {}
     with small_cluster(count=1) as (server, _, cluster):
@@ -264,7 +258,6 @@ def test_a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage(
         check_files(leader, files)
 
 
-@pytest.mark.full("a member that is far behind")
 def test_a_member_that_is_elected_far_behind_does_not_download_the_store():
     files = {}
     with small_cluster() as (server, _, cluster):
@@ -284,7 +277,6 @@ def test_a_member_that_is_elected_far_behind_does_not_download_the_store():
         check_files(behind, files)
 
 
-@pytest.mark.full("a collection of evicted data")
 def test_snapshots_collection_scrub_and_backup_work_on_evicted_data():
     kept, garbage = {}, {}
     with small_cluster("bucket_keep=1s") as (server, store, cluster), temporary_dir() as top:

@@ -48,7 +48,6 @@ def test_the_daemon_dies(wrapper):
         check_eq([name for name in os.listdir(store.base) if name.startswith(".")], [], "sockets beside the mountpoint")
 
 
-@pytest.mark.full("an election")
 def test_the_leader_is_deposed(each_coordinator):
     with Cluster(3, network=True) as cluster:
         leader = cluster.leader()

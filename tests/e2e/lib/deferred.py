@@ -1,15 +1,15 @@
 """
-The cases that the short run leaves to `./dev test --rest`: those that it skipped, and those that check more as root.
+The cases that a run leaves to `./dev test --rest`: those that it leaves out or skips, and those that check more as root.
 
-The directory PROTOFS_TEST_DEFERRED has a file for each such suite, with one case per line. A file that names no case
-defers the whole suite. The functions take pytest's node id of a case or a module.
+The directory PROTOFS_TEST_DEFERRED has a file for each suite that has such cases, with one on each line. An empty file
+stands for the whole suite. A run writes to SUITE.next, which scripts/test.sh puts in its place afterwards, so an
+interrupted run changes nothing. The functions take pytest's node id of a case.
 """
 
 import os
 from pathlib import Path
 
 _DIRECTORY = os.environ.get("PROTOFS_TEST_DEFERRED")
-_SHORT = bool(os.environ.get("PROTOFS_TEST_SHORT"))
 
 
 def _locate(node):
@@ -18,16 +18,16 @@ def _locate(node):
 
 
 def add(node):
-    if _DIRECTORY and _SHORT and node:
+    if _DIRECTORY and node:
         path, case = _locate(node)
-        with path.open("a") as file:
+        with open(f"{path}.next", "a") as file:
             print(case, file=file)
 
 
 def is_done(node):
-    """This is the second run, and the short run has completed the case."""
-    if not _DIRECTORY or _SHORT:
+    """An earlier run has completed the case."""
+    if not _DIRECTORY:
         return False
     path, case = _locate(node)
-    cases = path.read_text().splitlines() if path.exists() else []
+    cases = path.read_text().splitlines()
     return any(cases) and case not in cases

@@ -219,6 +219,13 @@ def check_hole(path, data, start, end=None):
         check_eq(os.pread(file.fileno(), len(data), end), data[end:], "the bytes after it")
 
 
+def preloading(library):
+    """The environment that preloads a library of this folder into protofs."""
+    path = f"{os.environ.get('PROTOFS_BUILD', f'{CHECKOUT}/build/dev')}/tests/e2e/{library}.so"
+    check(os.path.exists(path), f"{path} is missing: set PROTOFS_BUILD to the build directory")
+    return {"LD_PRELOAD": path, "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+
+
 def have(program):
     return shutil.which(program)
 
@@ -241,10 +248,10 @@ def need_root(purpose):
         skip(f"needs root {purpose}")
 
 
-def need_full_run(what):
-    """Leaves the case to `./dev test --full`, because it needs WHAT: a large server, a browser, or minutes."""
-    if os.environ.get("PROTOFS_TEST_SHORT"):
-        skip(f"needs the full run, for {what}")
+def sample(items, count, purpose):
+    """COUNT of ITEMS, in their order. SEED and PURPOSE alone decide which, so that a case draws the same when it runs alone."""
+    places = random.Random(f"{SEED} {purpose}").sample(range(len(items)), min(count, len(items)))
+    return [items[place] for place in sorted(places)]
 
 
 BAD_OUTPUT = re.compile(

@@ -8,7 +8,7 @@ import tempfile
 import threading
 
 import s3_servers
-from lib import (PATIENCE, Failure, check, check_eq, check_output, die_with_parent, fail, need_full_run, remove_tree, skip,
+from lib import (PATIENCE, Failure, check, check_eq, check_output, die_with_parent, fail, remove_tree, skip,
                  suite_cleanup, temporary)
 
 S3_PROBE = os.environ.get("S3_PROBE")
@@ -18,8 +18,7 @@ _servers = {}  # kind -> running Server
 
 
 def need_server(kind):
-    """A server of this kind that has not been started. Skips the case in the short run, or if the server is missing."""
-    need_full_run("a real S3 server")
+    """A server of this kind that has not been started. Skips the case if the server is missing."""
     try:
         return s3_servers.SERVERS[kind]()
     except s3_servers.NotInstalled as error:

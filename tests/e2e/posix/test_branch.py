@@ -290,7 +290,6 @@ def test_a_failover_leaves_no_partial_branch():
 
 
 @pytest.mark.root("to run PostgreSQL as another user")
-@pytest.mark.full("PostgreSQL")
 def test_the_guide_branches_a_running_postgresql():
     programs = unpacked.postgres_bin() or skip("not installed: PostgreSQL")
     script, = re.findall(r"^```sh\n(.*?)^```", read_text(f"{CHECKOUT}/docs/guide/branches.md"), re.M | re.S)

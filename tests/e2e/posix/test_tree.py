@@ -294,7 +294,7 @@ def test_an_overlay_on_a_mount():
         write(mnt / "low/gone", b"low")
         options = f"lowerdir={mnt}/low,upperdir={mnt}/up,workdir={mnt}/work"
         if run(["mount", "-t", "overlay", "overlay", "-o", options, mnt / "merged"], ok=None).code != 0:
-            pytest.skip("there is no overlayfs here")
+            pytest.skip("this kernel has no overlayfs")
         try:
             append(mnt / "merged/file", b" and up")
             os.rename(mnt / "merged/file", mnt / "merged/renamed")

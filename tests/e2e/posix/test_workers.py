@@ -1,4 +1,4 @@
-"""How many workers wait for requests, and how they are scheduled."""
+"""How many workers wait for requests, how they are scheduled, and what they may hold while they reply."""
 import concurrent.futures
 import contextlib
 import os
@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from lib import Store, check_eq, has_work, read, wait_for
+from lib import Store, check, check_eq, has_work, preloading, protofs, put, read, temporary_dir, wait_blocked, wait_for, write
 
 
 def listeners(mnt):
@@ -60,3 +60,18 @@ def test_workers_have_short_time_slices():
     with Store() as store, store.mount() as mnt:
         for task in wait_for(lambda: listeners(mnt), "a listener"):
             check_eq(re.findall(rb"se\.slice\s*:\s*(\d+)", read(f"/proc/{task}/sched")), [b"100000"], "the time slice of a worker")
+
+
+@pytest.mark.parametrize("name", [".ctl/status", "wal/{segment}.sum", "roots/current", "atoms/{segment}/0.d/name"])
+def test_a_reply_survives_the_release_of_its_file(name):
+    with Store() as store, temporary_dir() as paused:
+        pointer = put(store, b'{"name": "a text that is longer than the header of a free chunk"}', "json")
+        protofs("root", "set", store, pointer)
+        with store.mount("receivers=4", env=preloading("late_reply") | {"LATE_REPLY": paused}) as mnt:
+            with open(mnt / name.format(segment=pointer.segment), "rb", buffering=0) as file:
+                wait_blocked(mnt)
+                write(f"{paused}/{os.getpid()}", b"")
+                check(file.read(4096), "the file is empty")
+            os.statvfs(mnt)  # follows the RELEASE
+            wait_blocked(mnt)
+            os.unlink(f"{paused}/{os.getpid()}")

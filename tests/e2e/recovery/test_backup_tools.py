@@ -18,7 +18,6 @@ from lib import (MIB, Store, append, check_eq, die_with_parent, frame, new_uuid,
                  wait_for, words, write, xxh3)
 from protobase_lib import ENVIRONMENT
 
-SLOW = pytest.mark.full("more runs of restic and borg")
 
 # Increments a counter for each line of its input, and prints it. Its segment stays open, and grows.
 CLIENT = """
@@ -196,7 +195,6 @@ def test_three_nights_of_an_owner():
         Nights(store.base, "--portable").all_three(mnt, mnt)
 
 
-@SLOW
 def test_three_nights_with_a_take_over():
     with clouded("--portable", "--layout", "files") as store:
         nights = Nights(store.base, "--layout", "files")
@@ -213,13 +211,11 @@ def test_three_nights_with_a_take_over():
                 nights.during_writes(new)
 
 
-@SLOW
 def test_three_nights_of_a_follower():
     with Store("--portable") as store, Cluster(2, first_at=store.dir, patient=True) as cluster:
         Nights(store.base).all_three(*cluster.members)
 
 
-@SLOW
 def test_three_nights_of_a_replica():
     with clouded("--portable") as store, store.mount() as owner:
         write(owner / "journal", b"")
@@ -236,7 +232,7 @@ def restore_again(tool, mnt):
         tool.restore(mnt)
 
 
-@pytest.mark.parametrize("name", [pytest.param(name, marks=[SLOW] if name in ("restic", "borg") else []) for name in GUIDE])
+@pytest.mark.parametrize("name", GUIDE)
 def test_a_restore_can_be_repeated_and_backed_up_again(name):
     writer = Writer()
     with Store("--portable") as store:

@@ -1,7 +1,8 @@
 """
 A fault costs only the files that it hits. See lib/damage_sweep/ for the rules.
 
-By default, a fixed sample of the faults is tried. SWEEP=REGEX tries all whose names match, and so SWEEP=. all of them.
+By default, each scenario tries its listed faults, and a few that SEED chooses. SWEEP=REGEX tries all whose names match,
+and so SWEEP=. all of them.
 """
 import contextlib
 import os
@@ -12,12 +13,13 @@ import pytest
 
 from damage_sweep import recoveries
 from damage_sweep.member import ClusterMember
-from lib import Failure, check, temporary_dir
+from lib import Failure, check, sample, temporary_dir
 
 SWEEP = os.environ.get("SWEEP")
 pytestmark = [pytest.mark.time_limit(24 * 3600)] if SWEEP else []
 
-SAMPLES = {
+DRAWN = 2
+LISTED = {
     recoveries.StoppedStore: ["catalogue:missing", "segments/run0/0:cut", "segments/log0/0:eio"],
     recoveries.CrashedStore: ["segments/data2/0:sector", "segments/log4/0:sector"],
     recoveries.StoreWithBucket: [],
@@ -37,14 +39,16 @@ SAMPLES = {
 }
 
 
-@pytest.mark.parametrize("kind", [kind for kind, sample in SAMPLES.items() if sample or SWEEP])
+@pytest.mark.parametrize("kind", LISTED)
 def test_a_fault_costs_only_what_it_hits(kind):
     with temporary_dir() as base, contextlib.ExitStack() as cleanup:
         scenario = kind(Path(base), cleanup)
         check(scenario.layout.run_count > 1, "the filesystem lacks several runs")
         faults = {fault.name: fault for fault in scenario.faults()}
-        names = [name for name in faults if re.search(SWEEP or f"^({'|'.join(SAMPLES[kind])})$", name)]
-        check(SWEEP or len(names) >= len(SAMPLES[kind]), f"of the sample, only {names} exist")
+        names = [name for name in faults if re.search(SWEEP or f"^({'|'.join(LISTED[kind])})$", name)]
+        check(SWEEP or len(names) >= len(LISTED[kind]), f"of the listed faults, only {names} exist")
+        if not SWEEP:
+            names += sample(sorted(set(faults) - set(names)), DRAWN, kind.__name__)
         if not names:
             pytest.skip("no fault matches SWEEP")
         failed = 0

@@ -1,7 +1,7 @@
 """Fails each system call of the administrative commands in turn, with EIO. A command must report an error or do its job.
 
 CALLS=all tries every call. CALLS=distinct tries only the last of those that differ just in UUIDs, numbers and data. A number
-tries that many per command, evenly spaced.
+tries that many of those per command, which SEED chooses.
 """
 import collections
 import contextlib
@@ -13,9 +13,9 @@ import shutil
 import pytest
 
 from lib import (LONG, MIB, PROTOFS, STRACE, Store, check, check_eq, check_in, check_output, flip, need, next_number, protofs, put,
-                 random_bytes, read, read_text, run, temporary_dir, write)
+                 random_bytes, read, read_text, run, sample, temporary_dir, write)
 
-CALLS = os.environ.get("CALLS", "distinct" if LONG else "1")
+CALLS = os.environ.get("CALLS", "distinct" if LONG else "3")
 TRACED = "/^(open|.*stat[^f]*$|.*access|read|pread|write|pwrite|getdents|.*xattr|f.*sync|rename|unlink|mkdir|rmdir|link|symlink" \
     "|ftruncate|fallocate|flock|lseek|ioctl|copy_file_range|.*chmod|.*chown|utimens)"
 FILES = {"dir/small": b"small", "dir/below/large": random_bytes(MIB + 5)}
@@ -63,8 +63,8 @@ def fail_each_call(base, trial, always=()):
     trial(attempt)
     calls = calls_of(trace)
     check(calls, "no call was traced")
-    step = len(calls) // int(CALLS) + 1 if CALLS.isdigit() else 1
-    chosen = sorted({*calls[step // 2::step], *(call for call in calls if call[0] in always)})
+    drawn = sample(calls, int(CALLS), "calls") if CALLS.isdigit() else calls
+    chosen = sorted({*drawn, *(call for call in calls if call[0] in always)})
     for name, number in chosen:
         options[:] = "-e", f"inject={name}:error=EIO:when={number}"
         try:

@@ -13,7 +13,7 @@ import tempfile
 import pytest
 
 from failing_disk import FLUSH, READ, WRITE, FailingDisk, as_root, forget_pages
-from lib import (MIB, SANITIZED, STRACE, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
+from lib import (MIB, STRACE, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
                  errors_text, fail, file_names, frame, is_read_only, need, new_uuid, next_number, open_files, protofs, publish,
                  put, random_bytes, read, read_text, rng, run, stats, temporary_dir, wait_for, write)
 
@@ -314,11 +314,10 @@ int openat64(int fd, const char *path, int flags, ...)
 """
 
 
+@pytest.mark.unsanitized("its runtime and a preload both want to be loaded first")
 def test_o_direct_is_refused():
     """As some filesystems do: commits are buffered, and as durable."""
     need("cc")
-    if SANITIZED:
-        pytest.skip("a sanitizer's runtime and a preload both want to be loaded first")
     with Store(*GEOMETRY) as store:
         write(f"{store.base}/refuse.c", NO_DIRECT.encode())
         run(["cc", "-O1", "-shared", "-fPIC", "-o", f"{store.base}/refuse.so", f"{store.base}/refuse.c"])

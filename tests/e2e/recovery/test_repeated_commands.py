@@ -1,6 +1,6 @@
 """Kills a command before a system call that changes a file, and repeats it unchanged.
 
-KILLS=all tries every such call. A number tries that many per command, evenly spaced.
+KILLS=all tries every such call. A number tries that many per command, which SEED chooses.
 """
 import collections
 import json
@@ -10,8 +10,8 @@ import subprocess
 
 import pytest
 
-from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, need, protofs, read, read_text, refused, run, temporary_dir,
-                 wait_for, write)
+from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, need, protofs, read, read_text, refused, run, sample,
+                 temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
@@ -40,8 +40,7 @@ def repeated(*args, finished=None, prepare=lambda base: None):
     with temporary_dir() as base:
         calls = list(dict.fromkeys(traced(base, command(base))))
     check(calls, "no call was traced")
-    step = len(calls) // int(KILLS) + 1 if KILLS.isdigit() else 1
-    for call in calls[step // 2::step]:
+    for call in sample(calls, int(KILLS), "kills") if KILLS.isdigit() else calls:
         print("killed at", call)
         with temporary_dir() as base:
             words = command(base)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from lib import MIB
+from lib import MIB, preloading
 
 from .layout import BLOCK, PART, SECTOR, Layout, Range, split
 
@@ -49,8 +49,7 @@ class Fault:
         """For every program that runs after the fault."""
         if self.kind is not Kind.READ_ERROR:
             return {}
-        return {"LD_PRELOAD": f"{os.environ['PROTOFS_BUILD']}/tests/e2e/unreadable.so", "PROTOFS_DISK_PATH": "threads",
-                "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        return preloading("unreadable") | {"PROTOFS_DISK_PATH": "threads"}
 
 
 def faults_of(directory: Path, layout: Layout) -> Iterator[Fault]:

@@ -8,11 +8,9 @@ import signal
 import subprocess
 
 from cluster_lib import free_port
-from lib import (CHECKOUT, KEEP_BACKLOG, PATIENCE, PROTOFS, check, check_output, detach, die_with_parent, mounted_below, pause,
+from lib import (KEEP_BACKLOG, PATIENCE, PROTOFS, check, check_output, detach, die_with_parent, mounted_below, pause, preloading,
                  protofs, read, read_text, stats, wait_for, write)
 from s3_lib import clean_environment
-
-PAUSE_LIBRARY = os.path.join(os.environ.get("PROTOFS_BUILD", f"{CHECKOUT}/build/dev"), "tests/e2e/pause_commit.so")
 
 
 def until(condition, what):
@@ -70,8 +68,7 @@ class Machine:
 
     def spawn(self, *args):
         self.site.record(self.name, PROTOFS, *args)
-        env = self.env | {"LD_PRELOAD": PAUSE_LIBRARY, "PAUSE_COMMIT": self.pause_request,
-                          "ASAN_OPTIONS": self.env.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        env = self.env | preloading("pause_commit") | {"PAUSE_COMMIT": self.pause_request}
         with open(self.log, "wb") as log:
             self.daemon = subprocess.Popen([PROTOFS, *args, "--spin=0"], env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                                            preexec_fn=die_with_parent)

@@ -1,0 +1,66 @@
+/*
+ * measure [NAME=VALUE...] PROGRAM [ARGUMENT...]
+ *
+ * Runs a suite, and prints its processor time for report.py. time(1) would miss the daemons that detach, so this process
+ * adopts them.
+ */
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { CANNOT_RUN = 127, SIGNALLED = 128 };
+
+static double seconds(struct timeval time)
+{
+	return (double)time.tv_sec + (double)time.tv_usec / 1e6;
+}
+
+static _Noreturn void give_up(const char *what)
+{
+	perror(what);
+	_exit(CANNOT_RUN);
+}
+
+static _Noreturn void execute(char **words)
+{
+	for (; words[1] && strchr(*words, '=') && **words != '/'; words++) {
+		if (putenv(*words) != 0)
+			give_up("putenv");
+	}
+	if (prctl(PR_SET_PDEATHSIG, SIGTERM) == 0)
+		execvp(*words, words);
+	give_up(*words);
+}
+
+int main(int argc, char **argv)
+{
+	struct rusage usage;
+	int status = 0;
+
+	if (argc < 2)
+		return CANNOT_RUN;
+	if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0)
+		give_up("prctl");
+	const pid_t suite = fork();
+	if (suite < 0)
+		give_up("fork");
+	if (suite == 0)
+		execute(argv + 1);
+
+	/* The suite gets the terminal's interrupt too, and needs time to unmount. */
+	(void)signal(SIGINT, SIG_IGN);
+	for (pid_t ended = 0; ended != suite;) {
+		ended = wait(&status);
+		if (ended < 0 && errno != EINTR)
+			give_up("wait");
+	}
+	if (getrusage(RUSAGE_CHILDREN, &usage) == 0)
+		(void)printf("\nCPU: %.2f s\n", seconds(usage.ru_utime) + seconds(usage.ru_stime));
+	return WIFEXITED(status) ? WEXITSTATUS(status) : SIGNALLED + WTERMSIG(status);
+}
