@@ -109,3 +109,13 @@ int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, voi
 	yajl_free(yajl);
 	return r;
 }
+
+uint8_t atom_pointers_guess_format(uint8_t first)
+{
+	/* fixmap and fixarray; then array 16 to map 32 */
+	if ((first >= 0x80 && first <= 0x9f) || (first >= 0xdc && first <= 0xdf))
+		return ENGINE_FORMAT_MSGPACK;
+	/* 0xef begins a byte-order mark. */
+	return first != 0 && strchr("{[ \t\r\n\xef", first) ? ENGINE_FORMAT_JSON
+							    : ENGINE_FORMAT_RAW;
+}

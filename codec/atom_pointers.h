@@ -21,4 +21,10 @@ typedef int atom_pointer_fn(void *arg, const struct engine_pointer *pointer);
 MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
 			     struct reterr *err);
 
+/*
+ * The format in which a payload that begins with the byte FIRST could be a map or an array, and so
+ * hold a pointer. Raw if there is none.
+ */
+uint8_t atom_pointers_guess_format(uint8_t first);
+
 #endif

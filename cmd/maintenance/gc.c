@@ -131,7 +131,7 @@ const struct command command_gc = {
 	       "--atoms follows {transaction_id, offset} in JSON and MessagePack atoms, from every "
 	       "root that `protofs prune` has kept and, in a portable filesystem, from every name in "
 	       "atoms/in. Do not use it if pointers are also stored in "
-	       "raw atoms, in files or in other systems: their atoms would be lost.",
+	       "other formats, in files or in other systems: their atoms would be lost.",
 	.examples = {"gc /srv/data", "gc /srv/data --atoms --dry-run"},
 	.options = gc_options,
 	.parser = parse_gc,

@@ -402,8 +402,8 @@ A segment that is 90 % live stays, unless it has corrupt or lost bytes. *--all* 
 data or name. A segment whose damaged bytes a file or snapshot still needs always stays, and is reported as _blocked_.
 
 *--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches through JSON and
-MessagePack atoms. Pointers in raw atoms, in files or elsewhere protect nothing. If clients may be running, that root must be ten
-minutes old; *--force* declares instead that no open transaction began before it.
+MessagePack atoms. A raw atom counts as one of them if its payload is valid in that format. Pointers in other raw atoms, in files or
+elsewhere protect nothing. If clients may be running, that root must be ten minutes old; *--force* declares instead that no open transaction began before it.
 
 In a portable filesystem, each name in _atoms/in_ protects atoms as a root does, and names without an atom are counted as
 _dangling_. Without a root, all segments that no name reaches are removed. That needs *--force* if one of them is less than ten

@@ -17,40 +17,18 @@
  * stays a regular file until the rename, although its atom exists. It is stored all the same, since
  * it may be a name like `.env.backup`.
  *
- * The final name selects the format: *.json or *.msgpack. Invalid content never fails a write: it
- * becomes a raw atom, and .ctl/errors reports that.
+ * The final name selects the format: *.json or *.msgpack; see in_convert.c for renames. Invalid
+ * content never fails a write: it becomes a raw atom, and .ctl/errors reports that.
  */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
-#include "codec/format_check.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/portable.h"
 #include "fs/space/space.h"
-
-/*
- * The format that NAME implies if CONTENT is valid in it. Otherwise raw, with the reason in WHY.
- * The caller holds content_lock.
- */
-static uint8_t format_for(const char *name, struct blob *content, struct reterr *why)
-{
-	struct reterr cause = {0};
-	char final[STAGING_NAME_SIZE];
-	const uint8_t format = in_name_format(name);
-
-	if (format == ENGINE_FORMAT_RAW)
-		return format;
-	int r = format_check(format, content->size, blob_source, content, &cause);
-	if (r == 0)
-		return format;
-	(void)in_name_is_temporary(name, final);
-	(void)reterr_set(why, r, "atoms/in/%s is a raw atom: %s", final,
-			 cause.text[0] ? cause.text : strerror(-r));
-	return ENGINE_FORMAT_RAW;
-}
 
 static struct named_atom atom_of(struct staging_file *file)
 {
@@ -74,16 +52,26 @@ bool in_file_describe(struct staging_file *file, struct named_atom *ret)
 	return true;
 }
 
+int in_append(struct fs_request *request, uint8_t format, uint64_t size, engine_source_fn *read,
+	      void *arg, struct engine_pointer *ret)
+{
+	const int r = space_holds_root(request) ? space_commit_files(request) : 0;
+
+	return r < 0 ? r : change_append_atom(request, format, size, read, arg, ret);
+}
+
 /* The caller holds content_lock. */
 MUST_CHECK static int append_content(struct fs_request *request, struct staging_file *file,
 				     const char *name)
 {
 	const uint64_t size = file->content.size;
 	struct reterr why = {0};
-	const uint8_t format = format_for(name, &file->content, &why);
+	uint8_t format = in_name_format(name);
 
-	int r = change_append_atom(request, format, size, blob_source, &file->content,
-				   &file->pointer);
+	if (format != ENGINE_FORMAT_RAW &&
+	    in_name_check(name, size, blob_source, &file->content, ENGINE_FORMAT_RAW, &why) < 0)
+		format = ENGINE_FORMAT_RAW;
+	int r = in_append(request, format, size, blob_source, &file->content, &file->pointer);
 	if (r < 0) {
 		why = request->err;
 		return reterr_set(&request->err, r,
@@ -128,9 +116,6 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 		return reterr_set(&request->err, r,
 				  "atoms/in/%s is incomplete, since %s: overwrite or remove it",
 				  name, why.text);
-	r = space_holds_root(request) ? space_commit_files(request) : 0;
-	if (r < 0)
-		return r;
 	naming_begin(fs_naming(request->fs));
 	r = append_content(request, file, name);
 	if (r == 0) {

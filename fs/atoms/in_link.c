@@ -72,7 +72,7 @@ static const struct view view_link = {
 	.any_member = true,
 };
 
-int in_link_show(struct fs *fs, struct staging_file *file, const struct named_atom *atom)
+MUST_CHECK static int link_new(struct fs *fs, const struct named_atom *atom, struct node **ret)
 {
 	struct link *link = calloc(1, sizeof(*link));
 	if (!link)
@@ -86,8 +86,28 @@ int in_link_show(struct fs *fs, struct staging_file *file, const struct named_at
 	int r = node_add(fs_nodes(fs), &link->node, &view_link, link_free);
 	if (r < 0)
 		free(link);
-	else if (!staging_replace(file, &link->node))
-		node_unref(fs_nodes(fs), &link->node, 1); /* unlinked meanwhile */
+	else
+		*ret = &link->node;
+	return r;
+}
+
+int in_link_show(struct fs *fs, struct staging_file *file, const struct named_atom *atom)
+{
+	struct node *link = NULL;
+
+	const int r = link_new(fs, atom, &link);
+	if (r == 0 && !staging_replace(file, link))
+		node_unref(fs_nodes(fs), link, 1); /* unlinked meanwhile */
+	return r;
+}
+
+int in_link_replace(struct fs *fs, const char *name, const struct named_atom *atom)
+{
+	struct node *link = NULL;
+
+	const int r = link_new(fs, atom, &link);
+	if (r == 0 && !staging_replace_result(in_of(fs)->staging, name, link))
+		node_unref(fs_nodes(fs), link, 1); /* evicted meanwhile */
 	return r;
 }
 

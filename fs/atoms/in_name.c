@@ -4,6 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "codec/format_check.h"
+#include "codec/render.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/core/portable.h"
@@ -39,6 +41,20 @@ uint8_t in_name_format(const char *name)
 	if (ends_with(final, ".json"))
 		return ENGINE_FORMAT_JSON;
 	return ends_with(final, ".msgpack") ? ENGINE_FORMAT_MSGPACK : ENGINE_FORMAT_RAW;
+}
+
+int in_name_check(const char *name, uint64_t size, engine_source_fn *read, void *arg,
+		  uint8_t fallback, struct reterr *why)
+{
+	struct reterr cause = {0};
+	char final[STAGING_NAME_SIZE];
+
+	const int r = format_check(in_name_format(name), size, read, arg, &cause);
+	if (r == 0)
+		return 0;
+	(void)in_name_is_temporary(name, final);
+	return reterr_set(why, r, "atoms/in/%s is a %s atom: %s", final,
+			  render_format_name(fallback), cause.text[0] ? cause.text : strerror(-r));
 }
 
 bool in_name_is_durable(const struct fs *fs, const char *name)

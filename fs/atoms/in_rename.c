@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "codec/render.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/core/portable.h"
 
@@ -15,7 +14,7 @@ struct rename {
 	unsigned flags;
 	struct staging_file *file; /* the staged file that FROM shows, with content_lock; or NULL */
 	bool has_atom;
-	struct named_atom atom; /* of a stored name, only the pointer */
+	struct named_atom atom;
 };
 
 MUST_CHECK static int rename_stored(struct fs_request *request, const struct rename *rename)
@@ -64,37 +63,42 @@ MUST_CHECK static int rename_locked(struct fs_request *request, struct rename *r
 				  "atoms/in: only names of atoms can be exchanged; close the "
 				  "files first");
 	struct node *node = staging_find(dir, rename->from);
-	if (!node) {
-		rename->has_atom = names_resolve(request, rename->from, &rename->atom.pointer) == 0;
+	if (!node)
 		return rename_stored(request, rename);
-	}
 	if (rename->file && node != &rename->file->node)
-		rename->file = NULL; /* closed while this request waited for its lock */
+		rename->file = NULL; /* it has become a link */
 	rename->has_atom = rename->file ? in_file_describe(rename->file, &rename->atom)
 					: in_link_describe(node, &rename->atom);
 	node_unref(fs_nodes(request->fs), node, 1);
 	return rename_staged(request, rename);
 }
 
-/* An atom is immutable, so a new suffix cannot change its format. */
-static void report_format(struct fs_request *request, const struct rename *rename)
+/* Returns the staged file of NAME with content_lock, or NULL. The atom of NAME then cannot change. */
+static struct staging_file *hold_file(const struct fs *fs, const char *name)
 {
-	const struct engine_pointer *pointer = &rename->atom.pointer;
-	const uint8_t format = in_name_format(rename->to);
-	struct engine_frame frame;
-	struct reterr event;
+	struct staging_file *file = staging_find_file(in_of(fs)->staging, name);
 
-	if (format == ENGINE_FORMAT_RAW || format == in_name_format(rename->from))
+	if (file)
+		mutex_lock(&file->content_lock);
+	return file;
+}
+
+static void release_file(struct fs *fs, struct staging_file *file)
+{
+	if (!file)
 		return;
-	struct engine_segment *segment = engine_segment_find(request->engine, &pointer->segment);
-	if (!segment || engine_frame_at(request->engine, segment, pointer->offset, &frame) < 0 ||
-	    frame.format == format)
-		return;
-	(void)reterr_set(&event, -EINVAL,
-			 "atoms/in/%s is a %s atom, since a rename keeps the format: write it "
-			 "under a name that ends in .%s",
-			 rename->to, render_format_name(frame.format), render_format_name(format));
-	fs_report(request->fs, &event);
+	mutex_unlock(&file->content_lock);
+	node_unref(fs_nodes(fs), &file->node, 1);
+}
+
+/* Converts the atom that an exchange moves from TO to FROM. Returns as in_convert(). */
+MUST_CHECK static int convert_target(struct fs_request *request, const char *from, const char *to)
+{
+	struct staging_file *file = hold_file(request->fs, to);
+
+	const int r = in_convert(request, to, from, file);
+	release_file(request->fs, file);
+	return r;
 }
 
 int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
@@ -102,21 +106,24 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
 		return -EINVAL;
 	request_block_unrepeatable(request);
-	struct node *node = staging_find(in_of(request->fs)->staging, from);
-	struct staging_file *file = node && node->view == &view_in_file ? staging_file_of(node)
-									: NULL;
+	const int target = flags & RENAME_EXCHANGE ? convert_target(request, from, to) : 0;
+	if (target < 0)
+		return target;
+	struct staging_file *file = hold_file(request->fs, from);
 	struct rename rename = {.from = from, .to = to, .flags = flags, .file = file};
 
-	if (file)
-		mutex_lock(&file->content_lock);
-	in_lock(request->fs);
-	int r = rename_locked(request, &rename);
-	in_unlock(request->fs);
-	if (file)
-		mutex_unlock(&file->content_lock);
-	if (node)
-		node_unref(fs_nodes(request->fs), node, 1);
-	if (r == 0 && rename.has_atom)
-		report_format(request, &rename);
+	int r = in_convert(request, from, to, file);
+	/*
+	 * The kernel would move the replaced link to the new name, and cannot invalidate it during a
+	 * rename. After ESTALE, it looks both names up again and repeats the request.
+	 */
+	if (r > 0 || target > 0)
+		r = -ESTALE;
+	if (r == 0) {
+		in_lock(request->fs);
+		r = rename_locked(request, &rename);
+		in_unlock(request->fs);
+	}
+	release_file(request->fs, file);
 	return r;
 }

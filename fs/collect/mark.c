@@ -2,6 +2,10 @@
  * Traces atoms depth-first. Atoms are immutable, so each is read once however many roots share it,
  * and a later root costs only what it has added. A named atom is marked only through its segment, so
  * names take no memory.
+ *
+ * A raw atom is searched too if its payload is valid JSON or MessagePack: up to version 0.5.0,
+ * `sed -i` turned records into such atoms. Their targets may have been collected already, so they
+ * are traced after the roots, and tolerate missing atoms as names do.
  */
 #include "fs/collect/mark.h"
 
@@ -11,6 +15,7 @@
 
 #include "base/le.h"
 #include "codec/atom_pointers.h"
+#include "codec/format_check.h"
 #include "codec/text.h"
 #include "engine/portable.h"
 #include "fs/collect/name_scan.h"
@@ -58,7 +63,7 @@ static int add_pointer(void *arg, const struct engine_pointer *pointer)
 		engine_segment_find(marks->run->engine, &pointer->segment);
 
 	if (!segment || pointer->offset >= WHOLE_SEGMENT) {
-		if (marks->of_name) /* a record may quote the pointers of another store */
+		if (marks->tolerant) /* a record may quote the pointers of another store */
 			return 0;
 		marks->at = *pointer;
 		return -ENOENT;
@@ -67,29 +72,98 @@ static int add_pointer(void *arg, const struct engine_pointer *pointer)
 	return r < 0 ? r : add(marks, engine_segment_number(segment), pointer->offset);
 }
 
-static int read_exactly(const struct marks *marks, struct engine_segment *segment, void *data,
-			size_t size, uint64_t offset, struct reterr *err)
+/* Raw bytes may resemble a pointer by accident, so POINTER counts only if an atom begins there. */
+static int add_pointer_in_raw(void *arg, const struct engine_pointer *pointer)
 {
+	struct marks *marks = arg;
+	struct engine *e = marks->run->engine;
+	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
+	struct engine_frame frame;
+
+	const int r = segment ? engine_frame_at(e, segment, pointer->offset, &frame) : -ENOENT;
+	if (r == -ENOENT || (r == 0 && frame.format > ENGINE_FORMAT_MSGPACK))
+		return 0;
+	if (r < 0) {
+		marks->at = *pointer;
+		return r;
+	}
+	if (marks->tolerant)
+		return add_pointer(marks, pointer);
+	marks->in_raw.max = MARKS_MAX * sizeof(*pointer);
+	return buf_append(&marks->in_raw, pointer, sizeof(*pointer));
+}
+
+/* The bytes of SEGMENT from START on. */
+struct source {
+	struct engine *engine;
+	struct engine_segment *segment;
+	uint64_t start;
+	struct reterr *err;
+	int error; /* of the last read */
+};
+
+/* A format_source_fn. -ENOENT the segment is too short. */
+static int read_exactly(void *arg, void *data, size_t size, uint64_t offset)
+{
+	struct source *source = arg;
 	size_t n = 0;
 
-	int r = engine_read(marks->run->engine, segment, data, size, offset, 0, &n, err);
-	return r == 0 && n < size ? -ENOENT : r;
+	const int r = engine_read(source->engine, source->segment, data, size,
+				  source->start + offset, 0, &n, source->err);
+	source->error = r == 0 && n < size ? -ENOENT : r;
+	return source->error;
+}
+
+/* Returns the format of a raw PAYLOAD that may hold pointers, or raw, or -errno. */
+static int detect_format(struct source *payload, uint64_t size)
+{
+	uint8_t first = 0;
+
+	int r = read_exactly(payload, &first, 1, 0);
+	const uint8_t format = atom_pointers_guess_format(first);
+	if (r < 0 || format == ENGINE_FORMAT_RAW)
+		return r < 0 ? r : ENGINE_FORMAT_RAW;
+	r = format_check(format, size, read_exactly, payload, &(struct reterr){0});
+	if (payload->error < 0 || r == -ENOMEM)
+		return r;
+	return r == 0 ? format : ENGINE_FORMAT_RAW;
+}
+
+/* Marks the atoms that a payload points to. */
+static int search(struct marks *marks, struct source *payload, uint64_t size, uint8_t stored)
+{
+	CLEANUP(buf_done) struct buf data = {.max = ATOM_POINTERS_PAYLOAD_MAX};
+	const bool is_raw = stored == ENGINE_FORMAT_RAW;
+
+	const int format = is_raw ? detect_format(payload, size) : stored;
+	if (format < 0 || format == ENGINE_FORMAT_RAW)
+		return format < 0 ? format : 0;
+	if (size > data.max)
+		return reterr_set(payload->err, -EFBIG, "it is too large to search for pointers");
+	int r = buf_append_zeros(&data, (size_t)size);
+	if (r == 0)
+		r = read_exactly(payload, data.data, data.size, 0);
+	return r < 0 ? r
+		     : atom_pointers((uint8_t)format, buf_slice(&data),
+				     is_raw ? add_pointer_in_raw : add_pointer, marks,
+				     payload->err);
 }
 
 /* Marks the atoms that the atom KEY points to. -ENOENT the atom marks.at does not exist. */
 static int scan(struct marks *marks, uint64_t key, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf payload = {.max = ATOM_POINTERS_PAYLOAD_MAX};
 	struct collection *run = marks->run;
 	struct engine_segment *segment =
 		engine_segment_at(run->engine, (uint32_t)(key >> OFFSET_BITS));
 	const uint64_t offset = key & WHOLE_SEGMENT;
+	struct source source = {
+		.engine = run->engine, .segment = segment, .start = offset, .err = err};
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 
 	if (!segment)
 		return reterr_set(err, -EAGAIN, "a reachable segment was removed meanwhile");
 	marks->at = (struct engine_pointer){*engine_segment_uuid(segment), offset};
-	int r = read_exactly(marks, segment, header, sizeof(header), offset, err);
+	int r = read_exactly(&source, header, sizeof(header), 0);
 	if (r < 0)
 		return r;
 	const uint64_t size = load_le64(header);
@@ -100,15 +174,8 @@ static int scan(struct marks *marks, uint64_t key, struct reterr *err)
 	run->result.reachable_bytes += sizeof(header) + size;
 	if (atomic_load(&run->phase) == COLLECT_MARKING)
 		atomic_store(&run->done, run->result.reachable_bytes);
-	if (format == ENGINE_FORMAT_RAW || size == 0)
-		return 0;
-	if (size > payload.max)
-		return reterr_set(err, -EFBIG, "it is too large to search for pointers");
-	r = buf_append_zeros(&payload, (size_t)size);
-	if (r == 0)
-		r = read_exactly(marks, segment, payload.data, payload.size,
-				 offset + sizeof(header), err);
-	return r < 0 ? r : atom_pointers(format, buf_slice(&payload), add_pointer, marks, err);
+	source.start += sizeof(header);
+	return size == 0 ? 0 : search(marks, &source, size, format);
 }
 
 static bool is_cancelled(const struct collection *run)
@@ -129,7 +196,7 @@ static int scan_unread(struct marks *marks, struct reterr *err)
 			return -E2BIG;
 		marks->unread = mark->next;
 		r = scan(marks, mark->key, err);
-		if (r == -ENOENT && marks->of_name)
+		if (r == -ENOENT && marks->tolerant)
 			r = 0;
 	}
 	return r;
@@ -152,7 +219,7 @@ static int trace(struct marks *marks, const struct engine_root *root, struct ret
 
 	marks->run->result.roots++;
 	marks->at = root->pointer;
-	marks->of_name = false;
+	marks->tolerant = false;
 	int r = add_pointer(marks, &root->pointer);
 	if (r == 0)
 		r = scan_unread(marks, &cause);
@@ -185,6 +252,32 @@ static int trace_number(struct marks *marks, uint64_t seq, struct reterr *err)
 			   : 0;
 }
 
+static int trace_in_raw(struct marks *marks, struct reterr *err)
+{
+	char text[TEXT_POINTER_LENGTH];
+	struct engine_pointer pointer;
+	struct reterr cause = {0};
+	int r = 0;
+
+	marks->tolerant = true;
+	for (size_t at = 0; r == 0 && at < marks->in_raw.size; at += sizeof(pointer)) {
+		(void)buf_read(&marks->in_raw, &pointer, sizeof(pointer), at);
+		r = add_pointer(marks, &pointer);
+	}
+	buf_clear(&marks->in_raw);
+	if (r == 0)
+		r = scan_unread(marks, &cause);
+	if (r == 0 || r == -ECANCELED)
+		return r;
+	if (r == -E2BIG)
+		return too_many(err);
+	return reterr_set(
+		err, r,
+		"through a raw atom, a root reaches the atom %s, whose pointers are unknown: %.250s. "
+		"If that root is obsolete, drop it with `protofs prune`",
+		text_pointer(&marks->at, text), cause.code ? cause.text : strerror(-r));
+}
+
 int marks_update_roots(struct marks *marks, struct reterr *err)
 {
 	struct engine *e = marks->run->engine;
@@ -199,7 +292,7 @@ int marks_update_roots(struct marks *marks, struct reterr *err)
 	int r = awaited ? add(marks, engine_segment_number(awaited), WHOLE_SEGMENT) : 0;
 	while (r == 0 && marks->next_root <= last)
 		r = trace_number(marks, marks->next_root++, err);
-	return r;
+	return r < 0 ? r : trace_in_raw(marks, err);
 }
 
 /* ---- Names ----------------------------------------------------------------------------------- */
@@ -213,7 +306,7 @@ static int scan_named(struct marks *marks, const struct engine_pointer *atom, st
 	if (!segment || atom->offset >= WHOLE_SEGMENT)
 		return -ENOENT;
 	const uint64_t key = key_of(engine_segment_number(segment), atom->offset);
-	marks->of_name = true;
+	marks->tolerant = true;
 	int r = add(marks, engine_segment_number(segment), WHOLE_SEGMENT);
 	if (r == 0 && !contains(marks, key))
 		r = scan(marks, key, err);
@@ -302,4 +395,5 @@ void marks_done(struct marks *marks)
 		free(mark);
 	}
 	hash_table_done(&marks->table);
+	buf_done(&marks->in_raw);
 }

@@ -2,6 +2,7 @@
 #ifndef PROTOFS_FS_COLLECT_MARK_H
 #define PROTOFS_FS_COLLECT_MARK_H
 
+#include "base/buf.h"
 #include "base/hash_table.h"
 #include "fs/collect/collect.h"
 
@@ -11,9 +12,10 @@ struct mark;
 struct marks {
 	struct collection *run;
 	uint64_t next_root; /* the oldest root that has not been traced */
-	bool of_name;       /* the current trace began at a name */
+	bool tolerant;      /* the current trace began at a name, or has passed a raw atom */
 	struct hash_table table;
 	struct mark *unread;      /* a stack of the marked atoms whose pointers are still unknown */
+	struct buf in_raw;        /* untraced pointers in the raw atoms that roots reach */
 	struct engine_pointer at; /* the atom being examined, for error messages */
 };
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/invariant.h"
 #include "fs/core/cluster/change.h"
 #include "fs/staging/internal.h"
 
@@ -112,6 +113,19 @@ struct node *staging_find(struct staging *dir, const char *text)
 	return node;
 }
 
+struct staging_file *staging_find_file(struct staging *dir, const char *text)
+{
+	mutex_lock(&dir->lock);
+	const struct staging_name *name = find(dir, text);
+	struct staging_file *file = name ? name->file : NULL;
+	if (file && is_done(name) && file->opens == 0)
+		file = NULL; /* its last reference may be gone */
+	if (file)
+		node_ref(&file->node, 1);
+	mutex_unlock(&dir->lock);
+	return file;
+}
+
 bool staging_replace(struct staging_file *file, struct node *node)
 {
 	struct staging *dir = file->dir;
@@ -123,6 +137,23 @@ bool staging_replace(struct staging_file *file, struct node *node)
 		old = file->name->node;
 		file->name->node = node;
 		file->name->hidden = false;
+	}
+	mutex_unlock(&dir->lock);
+	if (old)
+		node_unref(fs_nodes(dir->fs), old, 1);
+	return old != NULL;
+}
+
+bool staging_replace_result(struct staging *dir, const char *text, struct node *node)
+{
+	struct node *old = NULL;
+
+	mutex_lock(&dir->lock);
+	struct staging_name *name = find(dir, text);
+	if (name) {
+		invariant(is_done(name));
+		old = name->node;
+		name->node = node;
 	}
 	mutex_unlock(&dir->lock);
 	if (old)

@@ -161,9 +161,13 @@ MUST_CHECK int staging_file_name(struct staging_file *file, char name[static STA
  * reference with the caller, if FILE has no name.
  */
 MUST_CHECK bool staging_replace(struct staging_file *file, struct node *node);
+/* The same for NAME, whose file has been converted. Returns false if NAME is absent. */
+MUST_CHECK bool staging_replace_result(struct staging *dir, const char *name, struct node *node);
 
 /* Returns the node of NAME with a new reference, or NULL if it is absent or hidden. */
 struct node *staging_find(struct staging *dir, const char *name);
+/* Returns the file of NAME with a new reference, if NAME shows it or it is open. Otherwise NULL. */
+struct staging_file *staging_find_file(struct staging *dir, const char *name);
 
 /* Returns how many names there are, and the first one in RET. */
 size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE]);

@@ -1,5 +1,6 @@
 """atoms/in/: files that shells and tools write become atoms, one per close."""
 import contextlib
+import ctypes
 import errno
 import json
 import os
@@ -487,12 +488,64 @@ def test_a_writer_beyond_the_quota_makes_no_atom():
 
 
 @pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
-def test_a_rename_that_implies_another_format_is_reported(flags):
+def test_the_format_follows_a_rename(flags):
+    large = b"[" + b"1234567," * (MIB // 2) + b"0]"
+    cases = [("a.tmp", "a.json", b"{}", "json"), (".b.ABC123", "b.json", b"{}", "json"), ("new.json", "c.json", b"{}", "json"),
+             (".protofs-partial-1", "d.json", b"{}", "json"), ("tmp", "e.msgpack", msgpack.packb({"k": 1}), "msgpack"),
+             ("tmp", "bom.json", b"\xef\xbb\xbf{}\r\n", "json"), ("tmp", "large.json", large, "json"),
+             ("wrong.msgpack", "f.json", b"[1]", "json"), ("g.json", "g.bak", b"{}", "json"), ("tmp", "a.json", b"[2]", "json"),
+             ("tmp", "torn.json", b'{"torn": ', "raw"), ("tmp", "torn.msgpack", b"\x81", "raw")]
     with Store(*flags) as store, store.mount() as mnt:
-        for old, new, reported in ("a.tmp", "a.json", True), (".b.ABC123", "b.json", True), ("new.json", "c.json", False):
-            write(mnt / f"atoms/in/{old}", b"{}")
-            os.rename(mnt / f"atoms/in/{old}", mnt / f"atoms/in/{new}")
-            check_eq(f"atoms/in/{new} is a raw atom" in errors_text(mnt), reported, f"whether {new} is reported")
+        for old, new, data, want in cases:
+            old, path = mnt / f"atoms/in/{old}", mnt / f"atoms/in/{new}"
+            write(old, data)
+            os.utime(old, (5, 5), follow_symlinks=False)
+            content(old)  # the kernel may now cache the link
+            os.rename(old, path)
+            check_eq((format_of(path), os.lstat(path).st_mtime, os.path.lexists(old)), (want, 5, False), new)
+            check(content(path) == data, f"the content of {new}")
+            check_eq(f"atoms/in/{new} is a raw atom" in errors_text(mnt), want == "raw", f"whether {new} is reported")
+        check(os.strerror(errno.ESTALE) not in errors_text(mnt), "a repeated rename is reported")
+
+        top = mnt / "atoms/in"
+        run(["sed", "-i", "s/2/3/", f"{top}/a.json"])
+        check_eq((format_of(f"{top}/a.json"), content(f"{top}/a.json")), ("json", b"[3]"), "after sed -i")
+        write(f"{top}/tmp", b"[4]")
+        check_eq(ctypes.CDLL(None).renameat2(-1, f"{top}/a.json".encode(), -1, f"{top}/tmp".encode(), 2), 0, "RENAME_EXCHANGE")
+        check_eq((format_of(f"{top}/a.json"), content(f"{top}/a.json")), ("json", b"[4]"), "after an exchange")
+
+
+@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
+def test_the_format_follows_the_rename_of_an_open_file(flags):
+    with Store(*flags) as store, store.mount() as mnt:
+        for number, (synced, more) in enumerate([(False, b""), (True, b""), (True, b"\n")]):
+            path = mnt / f"atoms/in/{number}.json"
+            with open(mnt / "atoms/in/tmp", "wb", buffering=0) as file:
+                file.write(b"{}")
+                if synced:
+                    os.fsync(file)
+                os.rename(mnt / "atoms/in/tmp", path)
+                file.write(more)
+            check_eq((format_of(path), content(path)), ("json", b"{}" + more), f"case {number}")
+
+
+def test_a_rename_keeps_a_synced_atom_durable():
+    with Store() as store, store.mount("flush_interval=600000") as mnt:
+        write(mnt / "atoms/in/tmp", b"{}", sync=True)
+        os.rename(mnt / "atoms/in/tmp", mnt / "atoms/in/a.json")
+        path = mnt / f"atoms/{link(mnt / 'atoms/in/a.json')}"
+        mnt.kill9()
+        mnt.start()
+        check_eq((format_of(path), content(path)), ("json", b"{}"), "after a crash")
+
+
+def test_a_rename_without_room_keeps_the_old_record():
+    with Store("--portable") as store, store.mount() as mnt:
+        protofs("config", "set", mnt, "quota=3M")
+        write(mnt / "atoms/in/a.json", b"{}")
+        write(mnt / "atoms/in/tmp", b" " * (2 * MIB) + b"[]")
+        check_errno(errno.EDQUOT, "the rename", os.rename, mnt / "atoms/in/tmp", mnt / "atoms/in/a.json")
+        check_eq((content(mnt / "atoms/in/a.json"), len(content(mnt / "atoms/in/tmp"))), (b"{}", 2 * MIB + 2), "both names")
 
 
 def test_a_failed_write_can_be_repeated():

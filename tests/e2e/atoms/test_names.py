@@ -249,6 +249,10 @@ def test_a_replica_and_a_new_owner_have_the_names():
 def test_names_in_a_cluster():
     with Cluster(3, patient=True) as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
+        add(follower, "tmp", b"{}")
+        move(follower, "tmp", "a.json")
+        check_eq(os.getxattr(follower / "atoms/in/a.json", "user.protofs.format"), b"json", "a renamed record on a follower")
+        os.unlink(follower / "atoms/in/a.json")
         protofs("config", "set", leader, "portable=yes")
         want = {str(i): b"%d" % i for i in range(20)}
         for name, data in want.items():
@@ -256,7 +260,7 @@ def test_names_in_a_cluster():
         wait_for(lambda: len(os.listdir(follower / "atoms/in")) == len(want), "the names on a follower")
         check_errno(errno.EROFS, "a new name", os.open, follower / "atoms/in/new", os.O_WRONLY | os.O_CREAT)
         check_errno(errno.EROFS, "unlink", os.unlink, follower / "atoms/in/0")
-        check_errno(errno.EROFS, "rename", move, follower, "0", "1")
+        check_errno(errno.EROFS, "rename", move, follower, "0", "1.json")
         pointer = put(follower, b"put")
         check_eq(records(follower), want, "after put on the follower")
         os.symlink(f"../{pointer}", leader / "atoms/in/put")

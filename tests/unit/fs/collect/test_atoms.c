@@ -20,25 +20,35 @@ static struct engine_segment *first, *second; /* old and unreachable */
 static struct naming naming;
 static struct collection run;
 
-static void append(struct engine_segment *segment, const char *json)
+static void append_as(struct engine_segment *segment, uint8_t format, const char *payload)
 {
-	char frame[256] = {[ENGINE_FRAME_HEADER_SIZE - 1] = ENGINE_FORMAT_JSON};
-	const struct iovec iov = {frame, ENGINE_FRAME_HEADER_SIZE + strlen(json)};
+	uint8_t frame[256] = {[ENGINE_FRAME_HEADER_SIZE - 1] = format};
+	const struct iovec iov = {frame, ENGINE_FRAME_HEADER_SIZE + strlen(payload)};
 
-	store_le64((uint8_t *)frame, strlen(json));
-	memcpy(frame + ENGINE_FRAME_HEADER_SIZE, json, strlen(json) + 1);
+	store_le64(frame, strlen(payload));
+	memcpy(frame + ENGINE_FRAME_HEADER_SIZE, payload, strlen(payload) + 1);
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 }
 
-static struct engine_segment *segment_with(const char *json)
+static void append(struct engine_segment *segment, const char *json)
+{
+	append_as(segment, ENGINE_FORMAT_JSON, json);
+}
+
+static struct engine_segment *segment_of(uint8_t format, const char *payload)
 {
 	struct engine_segment *segment;
 	struct uuid uuid;
 
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
-	append(segment, json);
+	append_as(segment, format, payload);
 	return segment;
+}
+
+static struct engine_segment *segment_with(const char *json)
+{
+	return segment_of(ENGINE_FORMAT_JSON, json);
 }
 
 static struct engine_segment *pointing_to(const struct engine_segment *target, const char *offset)
@@ -223,6 +233,57 @@ START_TEST(a_named_atom_with_unknown_pointers_ends_the_run)
 	ck_assert(exists(first));
 }
 
+/* The text before and after the UUID of a segment. */
+static const struct raw_case {
+	const char *before, *after;
+	bool keeps;
+} raw_cases[] = {
+	{"{\"transaction_id\": \"", "\", \"offset\": 0}", true},
+	{"\xef\xbb\xbf[{\"transaction_id\": \"", "\", \"offset\": 0}]\r\n", true},
+	{"\n {\"offset\": 0, \"transaction_id\": \"", "\"}", true},
+	{"\x82\xa6offset\xa1\x30\xaetransaction_id\xd9\x24", "", true},
+	{"{\"transaction_id\": \"", "\", \"offset\": 1}", false}, /* no atom begins there */
+	{"{\"transaction_id\": \"", "\", \"offset\": 0", false},
+	{"\x89PNG\r\n", "", false},
+};
+
+static struct engine_segment *raw_pointing_to(const struct engine_segment *target,
+					      const struct raw_case *text)
+{
+	char payload[200], uuid[UUID_TEXT_LENGTH + 1];
+
+	(void)snprintf(payload, sizeof(payload), "%s%s%s", text->before,
+		       uuid_format(engine_segment_uuid(target), uuid), text->after);
+	return segment_of(ENGINE_FORMAT_RAW, payload);
+}
+
+enum reach { BY_ROOT, BY_ATOM, BY_NAME, REACHES };
+
+START_TEST(a_raw_record_keeps_what_it_points_to)
+{
+	const struct raw_case *text = &raw_cases[_i / REACHES];
+	const struct engine_segment *raw = raw_pointing_to(pointing_to(second, "0"), text);
+
+	if (_i % REACHES == BY_NAME)
+		name("record.json", raw, 0);
+	else
+		ck_assert_int_eq(publish(_i % REACHES == BY_ROOT ? raw : pointing_to(raw, "0")), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second) == text->keeps);
+}
+
+START_TEST(a_raw_record_may_reach_a_missing_atom)
+{
+	struct engine_segment *gone = segment_with("4"), *referrer = pointing_to(gone, "0");
+
+	ck_assert_int_eq(publish(raw_pointing_to(gone, raw_cases)), 0);
+	ck_assert_int_eq(publish(raw_pointing_to(referrer, raw_cases)), 0);
+	ck_assert_int_eq(engine_segment_remove(e, gone), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert_int_eq(publish(referrer), 0);
+	ck_assert_int_eq(collect(), -EBADMSG);
+}
+
 static void *name_once_awaited(void *arg)
 {
 	for (bool is_awaited = false; !is_awaited; poll_pause()) {
@@ -272,6 +333,9 @@ int main(void)
 	tcase_add_test(tcase, a_name_keeps_what_its_atom_points_to);
 	tcase_add_test(tcase, dangling_names_are_counted);
 	tcase_add_test(tcase, a_named_atom_with_unknown_pointers_ends_the_run);
+	tcase_add_loop_test(tcase, a_raw_record_keeps_what_it_points_to, 0,
+			    REACHES * ARRAY_SIZE(raw_cases));
+	tcase_add_test(tcase, a_raw_record_may_reach_a_missing_atom);
 	tcase_add_test(tcase, a_removal_waits_for_a_name_that_is_being_written);
 	tcase_add_test(tcase, the_wait_for_a_name_is_bounded);
 	tcase_set_timeout(tcase, 60);

@@ -1,0 +1,163 @@
+/*
+ * The final name selects the format, but `sed -i` and others close a file under a temporary name
+ * and then rename it. An atom is immutable, so the rename first appends a copy in the new format,
+ * and links the old name to that copy. Both atoms have the same payload, so a crash or an error
+ * between the two steps changes no content.
+ *
+ * A name without a known suffix keeps the format, so `mv a.json a.bak` copies nothing.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "codec/render.h"
+#include "fs/atoms/in_internal.h"
+#include "fs/collect/naming.h"
+#include "fs/core/cluster/change.h"
+#include "fs/core/portable.h"
+
+/* The payload of an atom. */
+struct payload {
+	struct fs_request *request;
+	struct engine_segment *segment;
+	struct engine_frame frame;
+	int error; /* of a read */
+};
+
+static int payload_source(void *arg, void *data, size_t size, uint64_t offset)
+{
+	struct payload *payload = arg;
+	size_t n = 0;
+
+	int r = engine_read(payload->request->engine, payload->segment, data, size,
+			    payload->frame.offset + ENGINE_FRAME_HEADER_SIZE + offset, 0, &n,
+			    &payload->request->err);
+	payload->error = r == 0 && n < size ? -EIO : r;
+	return payload->error;
+}
+
+static bool is_same(const struct engine_pointer *a, const struct engine_pointer *b)
+{
+	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
+}
+
+enum holder { HOLDER_NONE, HOLDER_FILE, HOLDER_LINK, HOLDER_TREE };
+
+/* Finds the atom that NAME shows, and returns an enum holder or -errno. The caller holds in_lock. */
+static int describe(struct fs_request *request, const char *name, struct staging_file *file,
+		    struct named_atom *ret)
+{
+	struct node *node = staging_find(in_of(request->fs)->staging, name);
+	struct entry entry = {0};
+
+	if (node) {
+		const int holder = in_link_describe(node, ret) ? HOLDER_LINK
+				   : file && node == &file->node && in_file_describe(file, ret)
+					   ? HOLDER_FILE
+					   : HOLDER_NONE;
+		node_unref(fs_nodes(request->fs), node, 1);
+		return holder;
+	}
+	int r = names_lookup(request, name, &entry);
+	*ret = (struct named_atom){.uid = entry.attr.st_uid,
+				   .gid = entry.attr.st_gid,
+				   .mtime_ns = attr_ns_of(&entry.attr.st_mtim)};
+	if (r == 0)
+		r = names_resolve(request, name, &ret->pointer);
+	if (r == -ENOENT || r == -EINVAL)
+		return HOLDER_NONE;
+	return r < 0 ? r : HOLDER_TREE;
+}
+
+/* Links NAME to COPY if it still shows ORIGINAL. Returns as in_convert(). With in_lock. */
+MUST_CHECK static int relink(struct fs_request *request, const char *name,
+			     struct staging_file *file, const struct engine_pointer *original,
+			     const struct engine_pointer *copy, uint64_t size)
+{
+	struct named_atom atom = {0};
+
+	const int holder = describe(request, name, file, &atom);
+	if (holder <= HOLDER_NONE || !is_same(&atom.pointer, original))
+		return holder < 0 ? holder : 0;
+	atom.pointer = *copy;
+	atom.size = size;
+	int r = holder == HOLDER_TREE   ? names_put(request, name, &atom)
+		: holder == HOLDER_LINK ? in_link_replace(request->fs, name, &atom)
+					: 0;
+	if (r < 0)
+		return r;
+	if (file && file->has_pointer && is_same(&file->pointer, original))
+		file->pointer = *copy;
+	return holder == HOLDER_TREE && !file;
+}
+
+/* The writer may have synced ORIGINAL, so its copy must be as durable. */
+MUST_CHECK static int commit_like(struct fs_request *request, const struct payload *original,
+				  const struct engine_pointer *copy)
+{
+	const uint64_t size = ENGINE_FRAME_HEADER_SIZE + original->frame.size;
+	struct engine_segment_info info;
+
+	engine_segment_info(request->engine, original->segment, &info);
+	if (info.durable < original->frame.offset + size && !fs_follows(request->fs))
+		return 0;
+	struct engine_segment *segment = engine_segment_find(request->engine, &copy->segment);
+	return segment ? change_commit(request, segment, copy->offset + size) : -EIO;
+}
+
+MUST_CHECK static int convert(struct fs_request *request, const char *from, const char *to,
+			      struct staging_file *file)
+{
+	struct payload payload = {.request = request};
+	struct named_atom atom = {0};
+	struct engine_pointer copy;
+	struct reterr why = {0};
+
+	in_lock(request->fs);
+	int r = describe(request, from, file, &atom);
+	in_unlock(request->fs);
+	if (r <= HOLDER_NONE)
+		return r;
+	payload.segment = engine_segment_find(request->engine, &atom.pointer.segment);
+	r = payload.segment ? engine_frame_at(request->engine, payload.segment, atom.pointer.offset,
+					      &payload.frame)
+			    : -ENOENT;
+	if (r < 0 || payload.frame.format == in_name_format(to))
+		return r == -ENOENT ? 0 : r; /* a dangling name can be renamed */
+
+	const uint64_t size = payload.frame.size;
+	if (in_name_check(to, size, payload_source, &payload, payload.frame.format, &why) < 0) {
+		if (payload.error == 0)
+			fs_report(request->fs, &why);
+		return payload.error;
+	}
+	if (in_name_is_durable(request->fs, from) || in_name_is_durable(request->fs, to))
+		r = request_check_leader(request);
+	if (r == 0)
+		r = in_append(request, in_name_format(to), size, payload_source, &payload, &copy);
+	if (r == 0)
+		r = commit_like(request, &payload, &copy);
+	if (r < 0)
+		return r;
+	in_lock(request->fs);
+	r = relink(request, from, file, &atom.pointer, &copy, size);
+	in_unlock(request->fs);
+	return r;
+}
+
+int in_convert(struct fs_request *request, const char *from, const char *to,
+	       struct staging_file *file)
+{
+	const uint8_t format = in_name_format(to);
+
+	if (format == ENGINE_FORMAT_RAW || format == in_name_format(from))
+		return 0;
+	naming_begin(fs_naming(request->fs));
+	const int r = convert(request, from, to, file);
+	naming_end(fs_naming(request->fs), NULL);
+	if (r >= 0)
+		return r;
+	const struct reterr why = request->err;
+	return reterr_set(&request->err, r == -EBADMSG ? -EIO : r,
+			  "atoms/in/%s cannot become a %s atom: %s", to, render_format_name(format),
+			  why.code == r ? why.text : strerror(-r));
+}
