@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/clock.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/portable.h"
@@ -139,22 +140,27 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 int names_symlink(struct fs_request *request, const char *name,
 		  const struct engine_pointer *pointer, struct entry *ret)
 {
-	const uint64_t id = enter(request);
-	char target[NAMES_TARGET_SIZE];
+	const struct named_atom atom = {.pointer = *pointer,
+					.uid = request->uid,
+					.gid = request->gid,
+					.mtime_ns = clock_wall_ns()};
 
-	(void)names_target(pointer, target);
+	int r = request_check_leader(request);
+	if (r < 0)
+		return r;
 	naming_begin(fs_naming(request->fs));
-	int r = view_tree.symlink(request, name, target, ret);
+	r = make_link(tree_of(request), name, &atom);
 	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
-	return leave_changed(request, id, r);
+	names_changed(request->fs);
+	return r < 0 ? r : names_lookup(request, name, ret);
 }
 
-int names_reserve(struct fs_request *request, const char *name, int flags, struct entry *ret,
-		  struct opened *ret_opened)
+int names_reserve(struct fs_request *request, const char *name, mode_t mode, int flags,
+		  struct entry *ret, struct opened *ret_opened)
 {
 	const uint64_t id = enter(request);
 	return leave_changed(request, id,
-			     view_tree.create(request, name, 0, flags, ret, ret_opened));
+			     view_tree.create(request, name, mode, flags, ret, ret_opened));
 }
 
 int names_unlink(struct fs_request *request, const char *name)

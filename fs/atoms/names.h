@@ -42,10 +42,11 @@ void names_changed(const struct fs *fs);
 /* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
 MUST_CHECK int names_put(struct fs_request *request, const char *name,
 			 const struct named_atom *atom);
-/* For a restore: a name whose atom may arrive later, and an empty placeholder file. -EEXIST. */
+/* For a restore: as names_put(), but the atom may arrive later. */
 MUST_CHECK int names_symlink(struct fs_request *request, const char *name,
 			     const struct engine_pointer *pointer, struct entry *ret);
-MUST_CHECK int names_reserve(struct fs_request *request, const char *name, int flags,
+/* For a restore: creates an empty placeholder file. -EEXIST. */
+MUST_CHECK int names_reserve(struct fs_request *request, const char *name, mode_t mode, int flags,
 			     struct entry *ret, struct opened *ret_opened);
 MUST_CHECK int names_unlink(struct fs_request *request, const char *name);
 MUST_CHECK int names_rename(struct fs_request *request, const char *from, const char *to,

@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "base/clock.h"
 #include "fs/copy/state.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
@@ -90,39 +89,6 @@ const struct view view_copy_incoming = {
 	.release = tree_node_release,
 	.resume = tree_node_resume,
 };
-
-/* ---- Whiteouts ------------------------------------------------------------------------------ */
-
-/* tar unlinks a file and creates it with O_EXCL. In between, a computed file is hidden from it. */
-static void whiteout_add(const struct fs_request *request, uint64_t id)
-{
-	enum { TIMEOUT_MS = 60000 };
-	struct copy_state *copy = copy_state_of(request);
-
-	mutex_lock(&copy->lock);
-	copy->whiteouts[copy->next_whiteout++ % COPY_WHITEOUTS_MAX] =
-		(struct whiteout){id, clock_now_ms() + TIMEOUT_MS, request->pid};
-	mutex_unlock(&copy->lock);
-}
-
-/* Whether ID is hidden from the caller. With END, it is visible afterwards. */
-static bool whiteout_find(const struct fs_request *request, uint64_t id, bool end)
-{
-	struct copy_state *copy = copy_state_of(request);
-	bool found = false;
-
-	mutex_lock(&copy->lock);
-	for (size_t i = 0; i < COPY_WHITEOUTS_MAX; i++) {
-		struct whiteout *whiteout = &copy->whiteouts[i];
-		if (whiteout->id != id)
-			continue;
-		found |= whiteout->thread == request->pid && whiteout->until_ms > clock_now_ms();
-		if (end)
-			whiteout->id = 0;
-	}
-	mutex_unlock(&copy->lock);
-	return found;
-}
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
@@ -214,7 +180,7 @@ int copy_file_lookup(struct fs_request *request, const char *name, struct entry 
 		r = find_place(request, name, &place); /* it may just have been imported */
 	}
 	if (r < 0 || place.computed.id == 0 || place.withheld ||
-	    whiteout_find(request, place.computed.id, false))
+	    copy_whiteout_hides(request, place.computed.id))
 		return r < 0 ? r : -ENOENT;
 	*ret = place.computed;
 	return 0;
@@ -231,7 +197,7 @@ int copy_file_mknod(struct fs_request *request, const char *name, mode_t mode, d
 	int r = find_place_to_change(request, name, &place);
 	if (r < 0)
 		return r;
-	(void)whiteout_find(request, place.computed.id, true);
+	copy_whiteout_end(request, place.computed.id);
 	if (is_piece(&place)) {
 		*ret = place.computed;
 		return 0;
@@ -266,7 +232,7 @@ int copy_file_unlink(struct fs_request *request, const char *name)
 	if (r < 0)
 		return r;
 	if (place.computed.id) {
-		whiteout_add(request, place.computed.id);
+		copy_whiteout_add(request, place.computed.id);
 		return 0;
 	}
 	r = incoming_unlink(tree_of(request), &place.dir, name);
@@ -313,7 +279,7 @@ int copy_file_rename(struct fs_request *request, const char *from, const char *t
 	if (source.computed.id)
 		return reterr_set(&request->err, -EPERM,
 				  "the files in .protofs/data cannot be renamed");
-	(void)whiteout_find(request, place.computed.id, true);
+	copy_whiteout_end(request, place.computed.id);
 	if (is_piece(&place)) {
 		r = overwrite_piece(request, from, &place);
 		return r < 0 ? r : incoming_unlink(tree_of(request), &place.dir, from);

@@ -1,13 +1,20 @@
 /*
  * .protofs/data/atoms/in: the stored names of atoms/in, as plain symlinks. A name may be copied in
  * before its atom. The kernel caches no entry, since atoms/in and leases show other files.
+ *
+ * A link here can be replaced, but not removed (whiteouts.c). tar and unzip first create a regular
+ * file as a placeholder, and make the symlinks at their end. They may never get there, so the
+ * placeholder for an existing link is stored under another name, and shadows the link only here.
  */
 #include "fs/atoms/names.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 
+#include "base/hash.h"
 #include "codec/text.h"
+#include "fs/atoms/in.h"
 #include "fs/copy/state.h"
 #include "tree/hidden.h"
 
@@ -31,12 +38,48 @@ static int links_getattr(struct fs_request *request, const uint64_t *handle, str
 	return r;
 }
 
+#define ASIDE_PREFIX ATOMS_IN_TRANSIENT "placeholder-"
+
+/* What the tree has for a name. An id is 0 if the file does not exist. */
+struct slot {
+	struct entry link, placeholder;
+	char placeholder_name[TREE_NAME_MAX + 1];
+};
+
+MUST_CHECK static int find_slot(struct fs_request *request, const char *name, struct slot *ret)
+{
+	char text[HASH_TEXT_LENGTH + 1];
+	struct entry entry = {0};
+
+	*ret = (struct slot){0};
+	(void)snprintf(ret->placeholder_name, sizeof(ret->placeholder_name), "%s", name);
+	int r = names_lookup(request, name, &entry);
+	if (r == 0 && S_ISLNK(entry.attr.st_mode)) {
+		const struct hash hash = hash_of(name, strlen(name));
+		ret->link = entry;
+		(void)snprintf(ret->placeholder_name, sizeof(ret->placeholder_name),
+			       ASIDE_PREFIX "%s", hash_format(&hash, text));
+		r = names_lookup(request, ret->placeholder_name, &entry);
+	}
+	if (r == 0)
+		ret->placeholder = entry;
+	return r == -ENOENT ? 0 : r;
+}
+
 static int links_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	const uint64_t lease = leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE);
+	struct slot slot;
 
-	return lease ? captured_lookup(request, lease, TREE_NAMES, name, ret)
-		     : uncached(names_lookup(request, name, ret), ret);
+	if (lease)
+		return captured_lookup(request, lease, TREE_NAMES, name, ret);
+	const int r = find_slot(request, name, &slot);
+	if (r < 0)
+		return r;
+	if (!slot.placeholder.id && (!slot.link.id || copy_whiteout_hides(request, slot.link.id)))
+		return -ENOENT;
+	*ret = slot.placeholder.id ? slot.placeholder : slot.link;
+	return uncached(0, ret);
 }
 
 static enum view_tree_verdict list_uncached(struct fs *fs, const char *name)
@@ -61,52 +104,98 @@ static int refuse(struct fs_request *request, const char *name)
 			  name);
 }
 
+MUST_CHECK static int begin_change(struct fs_request *request, const char *name, struct slot *ret)
+{
+	const int r = copy_begin_change(request);
+
+	return r < 0 ? r : find_slot(request, name, ret);
+}
+
+/* Call before a link takes the place of SLOT. If EXCLUSIVE, the caller must have unlinked it. */
+MUST_CHECK static int begin_replace(struct fs_request *request, const struct slot *slot,
+				    bool exclusive)
+{
+	if (exclusive && (slot->placeholder.id ||
+			  (slot->link.id && !copy_whiteout_hides(request, slot->link.id))))
+		return -EEXIST;
+	if (!slot->link.id)
+		return 0;
+	copy_whiteout_end(request, slot->link.id);
+	import_name_removing(copy_state_of(request)->import);
+	return slot->placeholder.id ? names_unlink(request, slot->placeholder_name) : 0;
+}
+
 static int links_symlink(struct fs_request *request, const char *name, const char *target,
 			 struct entry *ret)
 {
 	char canonical[NAMES_TARGET_SIZE];
 	struct engine_pointer pointer;
+	struct slot slot = {0};
 
 	if (text_parse_pointer(target, &pointer) < 0)
 		return refuse(request, name);
 	(void)names_target(&pointer, canonical);
-	int r = strcmp(target, canonical) == 0 ? copy_begin_change(request) : refuse(request, name);
+	int r = strcmp(target, canonical) == 0 ? begin_change(request, name, &slot)
+					       : refuse(request, name);
 	if (r == 0)
 		r = copy_check_importable(request, &pointer.segment);
+	if (r == 0)
+		r = begin_replace(request, &slot, true);
 	if (r == 0)
 		r = uncached(names_symlink(request, name, &pointer, ret), ret);
 	return r < 0 ? r : copy_import_name(request, &pointer);
 }
 
-/* GNU tar reserves each name with an empty file of mode 0, and makes the symlinks at its end. */
+/*
+ * The placeholder of GNU tar has mode 0. unzip writes the target into its placeholder, and reads it
+ * back. A tool that has followed a link only writes, or creates a temporary file with O_EXCL.
+ */
+static bool is_placeholder(mode_t mode, int flags)
+{
+	return (mode & 07777) == 0 || (flags & (O_ACCMODE | O_EXCL)) == O_RDWR;
+}
+
 static int links_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			struct entry *ret, struct opened *ret_opened)
 {
-	int r = (mode & 07777) == 0 ? copy_begin_change(request) : refuse(request, name);
-	return r < 0 ? r : uncached(names_reserve(request, name, flags, ret, ret_opened), ret);
-}
+	struct slot slot = {0};
 
-static int begin_removal(struct fs_request *request, const char *name)
-{
-	struct entry entry = {0};
-
-	int r = copy_begin_change(request);
-	if (r == 0 && names_lookup(request, name, &entry) == 0 && S_ISLNK(entry.attr.st_mode))
-		import_name_removing(copy_state_of(request)->import);
-	return r;
+	int r = is_placeholder(mode, flags) ? begin_change(request, name, &slot)
+					    : refuse(request, name);
+	if (r < 0)
+		return r;
+	r = names_reserve(request, slot.placeholder_name, mode & 0600, flags, ret, ret_opened);
+	return uncached(r, ret);
 }
 
 static int links_unlink(struct fs_request *request, const char *name)
 {
-	int r = begin_removal(request, name);
-	return r < 0 ? r : names_unlink(request, name);
+	struct slot slot = {0};
+
+	const int r = begin_change(request, name, &slot);
+	if (r < 0)
+		return r;
+	if (slot.link.id)
+		copy_whiteout_add(request, slot.link.id);
+	if (slot.placeholder.id)
+		return names_unlink(request, slot.placeholder_name);
+	return slot.link.id ? 0 : -ENOENT;
 }
 
 static int links_rename(struct fs_request *request, const char *from, const char *to,
 			unsigned flags)
 {
-	int r = flags & ~(unsigned)RENAME_NOREPLACE ? -EINVAL : begin_removal(request, to);
-	return r < 0 ? r : names_rename(request, from, to, flags);
+	struct slot source = {0}, target = {0};
+
+	int r = flags & ~(unsigned)RENAME_NOREPLACE ? -EINVAL
+						    : begin_change(request, from, &source);
+	if (r == 0 && source.placeholder.id)
+		r = refuse(request, from);
+	if (r == 0)
+		r = find_slot(request, to, &target);
+	if (r == 0)
+		r = begin_replace(request, &target, flags & RENAME_NOREPLACE);
+	return r < 0 ? r : names_rename(request, from, to, target.link.id ? 0 : flags);
 }
 
 const struct view view_copy_names = {

@@ -1,4 +1,7 @@
-/* .protofs/data/space: the auxiliary files of space/, without its segments, root and lock. */
+/*
+ * .protofs/data/space: the auxiliary files of space/, without its segments, root and lock. A file
+ * here can be replaced, but not removed (whiteouts.c).
+ */
 #include "fs/space/space.h"
 
 #include <errno.h>
@@ -42,8 +45,10 @@ static int files_lookup(struct fs_request *request, const char *name, struct ent
 	int r = begin_read(request, lease);
 	if (r < 0)
 		return r;
-	return lease ? captured_lookup(request, lease, TREE_SPACE, name, ret)
-		     : leave(request, space_file_lookup(request, name, ret));
+	if (lease)
+		return captured_lookup(request, lease, TREE_SPACE, name, ret);
+	r = leave(request, space_file_lookup(request, name, ret));
+	return r == 0 && copy_whiteout_hides(request, ret->id) ? -ENOENT : r;
 }
 
 /* The handle is the caller's lease, or 0. A walk of .protofs/data ends here. */
@@ -85,10 +90,24 @@ static int end_change(struct fs_request *request, int r)
 	return leave(request, r);
 }
 
+/* Whether NAME exists, but the caller has unlinked it. That whiteout then ends. */
+static bool take_whiteout(struct fs_request *request, const char *name)
+{
+	struct entry entry = {0};
+
+	if (leave(request, space_file_lookup(request, name, &entry)) < 0 ||
+	    !copy_whiteout_hides(request, entry.id))
+		return false;
+	copy_whiteout_end(request, entry.id);
+	return true;
+}
+
 static int files_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			struct entry *ret, struct opened *ret_opened)
 {
 	int r = begin_change(request, name);
+	if (r == 0 && take_whiteout(request, name))
+		r = leave(request, space_file_unlink(request, name));
 	if (r == 0)
 		r = space_file_create(request, name, mode, flags, ret, ret_opened);
 	/* The file is newer than the caller's capture. ESTALE makes the kernel look it up again. */
@@ -104,14 +123,22 @@ static int files_mknod(struct fs_request *request, const char *name, mode_t mode
 
 static int files_unlink(struct fs_request *request, const char *name)
 {
+	struct entry entry = {0};
+
 	int r = begin_change(request, name);
-	return r < 0 ? r : end_change(request, space_file_unlink(request, name));
+	if (r == 0)
+		r = leave(request, space_file_lookup(request, name, &entry));
+	if (r == 0)
+		copy_whiteout_add(request, entry.id);
+	return r;
 }
 
 static int files_rename(struct fs_request *request, const char *from, const char *to,
 			unsigned flags)
 {
 	int r = flags & ~(unsigned)RENAME_NOREPLACE ? -EINVAL : begin_change(request, to);
+	if (r == 0 && take_whiteout(request, to))
+		flags = 0;
 	return r < 0 ? r : end_change(request, space_file_rename(request, from, to, flags));
 }
 

@@ -8,7 +8,7 @@
 #include "fs/pack/piece.h"
 #include "fs/wal/leases.h"
 
-enum { COPY_WHITEOUTS_MAX = 16 };
+enum { COPY_WHITEOUTS_MAX = 256 };
 
 struct copy_state {
 	struct leases *leases;
@@ -20,7 +20,7 @@ struct copy_state {
 	size_t contents_capacity;
 	struct whiteout {
 		uint64_t id, until_ms;
-		pid_t thread;
+		pid_t process;
 	} whiteouts[COPY_WHITEOUTS_MAX];
 	size_t next_whiteout;
 };
@@ -48,6 +48,14 @@ MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir
 MUST_CHECK int copy_select(struct fs_request *request);
 /* Whether the segment is known to hold atoms. Does no I/O. */
 bool copy_includes(void *fs, const struct engine_segment_info *info);
+
+/* ---- whiteouts.c ---------------------------------------------------------------------------- */
+
+/* Hides the node ID from the calling process, in place of an unlink. */
+void copy_whiteout_add(const struct fs_request *request, uint64_t id);
+bool copy_whiteout_hides(const struct fs_request *request, uint64_t id);
+/* Shows ID to all processes again. */
+void copy_whiteout_end(const struct fs_request *request, uint64_t id);
 
 /* ---- directories.c -------------------------------------------------------------------------- */
 

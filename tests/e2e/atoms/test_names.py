@@ -72,7 +72,7 @@ def test_a_cached_listing_follows_every_change(mnt):
     check_listed(a=True, b=True)
     os.rename(f"{copied}/b", f"{copied}/c")
     check_listed(a=True, c=True)
-    os.unlink(f"{copied}/a")
+    os.unlink(mnt / "atoms/in/a")
     check_listed(c=True)
 
 

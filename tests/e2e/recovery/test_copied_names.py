@@ -1,13 +1,14 @@
 """Names and auxiliary files in .protofs/data. This process takes the leases; its children see the present."""
 import contextlib
 import os
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from cloud_lib import flush
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import Store, append, new_uuid, put, read, read_text, run, wait_for, write
+from lib import Store, append, need, new_uuid, put, read, read_text, run, wait_for, write
 
 DATA = ".protofs/data"
 NAMES, SPACE = f"{DATA}/atoms/in", f"{DATA}/space"
@@ -151,3 +152,29 @@ def test_a_placeholder_of_tar_is_not_copied(mnt):
     os.listdir(mnt / DATA)
     assert os.listdir(mnt / NAMES) == ["name"]
     os.unlink(mnt / "atoms/in/reserved")
+
+
+@pytest.mark.parametrize("command", ["rsync -a --delete ../empty/ .", "git init -q && git clean -fd", "rm -rf .protofs"],
+                         ids=["rsync", "git", "rm"])
+def test_a_tool_that_deletes_costs_no_name(mnt, command):
+    need(command.split()[0])
+    os.mkdir(mnt / "../empty")
+    run(["sh", "-c", command], cwd=mnt, ok=None)
+    mnt.remount()
+    assert [read(mnt / path) for path in ("atoms/in/name", "space/file", f"{NAMES}/name")] == [b"old"] * 3
+
+
+def test_a_name_stays_until_its_placeholder_is_replaced(mnt):
+    """Makes the calls of tar, which may be interrupted between any two."""
+    path, target = mnt / f"{NAMES}/name", f"../{put(mnt, b'new')}"
+    os.unlink(path)
+    os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0))
+    assert read(mnt / "atoms/in/name") == b"old"
+    with pytest.raises(PermissionError):
+        os.rename(path, mnt / f"{NAMES}/other")
+    os.unlink(path)
+    assert read(mnt / "atoms/in/name") == b"old"
+    with ThreadPoolExecutor() as other_thread:
+        other_thread.submit(os.symlink, target, path).result()
+    wait_for(lambda: read(mnt / "atoms/in/name") == b"new", "the new record")
+    assert os.listdir(mnt / "atoms/in") == ["name"]

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from cluster_lib import Cluster
-from lib import (MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, new_uuid, protofs,
-                 publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
+from lib import (MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need, new_uuid,
+                 protofs, publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
 
 DATA = ".protofs/data"
 # COPY has two nights, as cp leaves them. FIRST and LAST have one each.
@@ -234,6 +234,16 @@ def test_incremental_tar_has_the_new_atoms(mnt):
             run(["tar", "-g", f"{store.base}/state", "-cf", f"{store.base}/{night}.tar", "-C", source, "."])
             run(["tar", "-xf", f"{store.base}/{night}.tar", "-C", mnt])
             check_eq((problem(mnt), read(mnt / f"atoms/in/{night}")), (None, night.encode()), "the record")
+
+
+def test_unzip_restores_the_names_also_over_existing_ones(scene, mnt):
+    need("zip")
+    need("unzip")
+    archive = f"{mnt.store.base}/backup.zip"
+    run(["zip", "-qry0", archive, "."], cwd=scene.last)
+    for _ in range(2):
+        run(["unzip", "-qo", archive, "-d", mnt])
+        check_whole(scene, mnt)
 
 
 def test_a_collection_does_not_disturb_a_copy(scene, mnt):
