@@ -232,6 +232,7 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 	}
 	log_info("'%s' is mounted at '%s'", serve->store, serve->mountpoint);
 	r = fs_run(fs, &err);
+	serve->dropped_names = fs_volatile_names(fs);
 	if (r < 0)
 		log_error("'%s' has stopped: %s", serve->mountpoint, store_why(&err, r));
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;

@@ -235,7 +235,7 @@ static int finish(struct standalone *self, int code)
 	if (releases)
 		final_release(&serve->upload, &serve->options->settings, &obstacle, &backlog);
 	if (!store_is_memory(serve->store))
-		lock_owner_closed(serve->store, &backlog);
+		lock_owner_closed(serve->store, &backlog, serve->dropped_names);
 	return backlog.unreleased ? EXIT_CODE_FAILED : code;
 }
 

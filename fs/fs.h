@@ -222,6 +222,9 @@ MUST_CHECK int fs_ctl_text(struct fs *fs, const char *name, struct buf *out);
 struct health;
 void fs_health(struct fs *fs, struct health *ret);
 
+/* How many names in atoms/in end with this role, since the filesystem is not portable. Likewise. */
+uint64_t fs_volatile_names(struct fs *fs);
+
 /* Samples the counters of status/activity.h. Likewise. */
 struct activity;
 void fs_activity(struct fs *fs, struct activity *ret);

@@ -190,6 +190,11 @@ MUST_CHECK static int text_usage(const struct status_report *report, struct buf 
 			       text_size(usage->garbage, b));
 	if (r == 0 && report->portable)
 		r = buf_append_text(out, "portable   yes\n");
+	if (r == 0 && report->volatile_names > 0)
+		r = buf_printf(out,
+			       "names      %" PRIu64 " in atoms/in, lost at the unmount; "
+			       "`protofs config set MNT portable=yes` keeps them\n",
+			       report->volatile_names);
 	if (r == 0 && report->quota.limit > 0)
 		r = buf_printf(out, "quota      %s used of %s\n", text_size(report->quota.used, a),
 			       text_size(report->quota.limit, b));
@@ -332,6 +337,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_open(&w, JSON_MAP);
 	json_identity(&w, &stats, report->now_ns);
 	json_name_bool(&w, "portable", report->portable);
+	json_name_uint(&w, "volatile_names", report->volatile_names);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);
 	scrub_as_json(&report->scrub, &w);

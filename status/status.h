@@ -60,8 +60,9 @@ struct status_report {
 	bool has_cloud, has_members; /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;
-	uint64_t pinned_bytes; /* of removed segments that a copy in progress still reads */
-	bool has_usage;        /* whether the next two fields are valid */
+	uint64_t volatile_names; /* in atoms/in, which end with the mount */
+	uint64_t pinned_bytes;   /* of removed segments that a copy in progress still reads */
+	bool has_usage;          /* whether the next two fields are valid */
 	struct tree_usage usage;
 	uint64_t atom_bytes;
 	struct tree_quota quota;  /* zero if there is none, or if the usage is unknown */

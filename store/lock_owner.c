@@ -14,12 +14,13 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/decimal.h"
 #include "base/fd.h"
 #include "process/log.h"
 #include "process/progress.h"
 
 enum {
-	LOCK_SIZE = 128 + RETERR_TEXT_SIZE,
+	LOCK_SIZE = 160 + RETERR_TEXT_SIZE,
 	POLL_MS = 10,
 	SILENT_MS = 2000, /* after this long, a message explains the wait */
 	FROZEN_S = 60,    /* without an update of the progress */
@@ -27,7 +28,7 @@ enum {
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
 		  unreleased_line[] = "unreleased\n", stopping_word[] = "stopping ",
-		  cause_word[] = "cause ";
+		  names_word[] = "names ", cause_word[] = "cause ";
 
 static int open_lock(const char *path, int flags)
 {
@@ -106,6 +107,9 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	copy_line(after(text, cause_word), ret->backlog.cause, sizeof(ret->backlog.cause));
 	ret->backlog.fenced = after(text, fenced_line) != NULL;
 	ret->backlog.unreleased = after(text, unreleased_line) != NULL;
+	const char *names = after(text, names_word);
+	if (names)
+		(void)!decimal_take_digits(&names, &ret->dropped_names);
 	(void)parse_progress(text, &ret->progress);
 	return 0;
 }
@@ -196,15 +200,18 @@ void lock_owner_stopping(const char *path, const struct stop_progress *progress)
 	write_state(path, text);
 }
 
-void lock_owner_closed(const char *path, const struct backlog *backlog)
+void lock_owner_closed(const char *path, const struct backlog *backlog, uint64_t dropped_names)
 {
 	char text[LOCK_SIZE];
 
 	(void)snprintf(text, sizeof(text), "%s%s%s%s%s", closed_line, backlog->size,
-		       *backlog->size || backlog->unreleased ? "\n" : "",
+		       *backlog->size || backlog->unreleased || dropped_names ? "\n" : "",
 		       backlog->fenced ? fenced_line : "",
 		       backlog->unreleased ? unreleased_line : "");
-	const size_t used = strlen(text);
+	size_t used = strlen(text);
+	if (dropped_names > 0)
+		used += (size_t)snprintf(text + used, sizeof(text) - used, "%s%" PRIu64 "\n",
+					 names_word, dropped_names);
 	if (*backlog->cause)
 		(void)snprintf(text + used, sizeof(text) - used, "%s%.*s\n", cause_word,
 			       (int)strcspn(backlog->cause, "\n"), backlog->cause);

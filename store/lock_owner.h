@@ -1,8 +1,8 @@
 /*
  * A store's file `lock`, from which `protofs umount` learns how the daemon ended. Line 1 is the pid
  * of the last owner. A clean close appends the line "closed", and for an upload backlog its size,
- * then "fenced", "unreleased" or "cause TEXT". During the upload before that, the last line is
- * "stopping BYTES BANDWIDTH DURABLE SECONDS CAUSE".
+ * then "fenced", "unreleased", "names COUNT" or "cause TEXT". During the upload before that, the
+ * last line is "stopping BYTES BANDWIDTH DURABLE SECONDS CAUSE".
  */
 #ifndef PROTOFS_STORE_LOCK_OWNER_H
 #define PROTOFS_STORE_LOCK_OWNER_H
@@ -39,6 +39,7 @@ struct lock_owner {
 	bool held;                     /* a process holds the lock now */
 	bool closed;                   /* PID has closed the store, and all of it is durable */
 	struct backlog backlog;        /* if CLOSED */
+	uint64_t dropped_names;        /* likewise: of atoms/in, which were not stored */
 	struct stop_progress progress; /* otherwise; zero if no upload has begun */
 };
 
@@ -60,6 +61,6 @@ const char *lock_owner_progress_text(const struct stop_progress *progress,
 /* Records the progress of the upload at a stop. The caller holds the lock. */
 void lock_owner_stopping(const char *path, const struct stop_progress *progress);
 /* Records a clean close. The caller holds the lock. */
-void lock_owner_closed(const char *path, const struct backlog *backlog);
+void lock_owner_closed(const char *path, const struct backlog *backlog, uint64_t dropped_names);
 
 #endif

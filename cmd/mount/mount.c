@@ -172,6 +172,20 @@ static void warn(const struct mount *mount)
 			mount->store);
 }
 
+/* This mount will be refused, and the unmount that the refusal advises would drop the names. */
+static void warn_of_names(const struct mount *mount)
+{
+	CLEANUP(mountinfo_done) struct mountinfo other = {0};
+
+	if (mount->options.portable == OPTION_YES && mount->store &&
+	    !store_is_memory(mount->store) && mountinfo_of(mount->store, &other) == 0 &&
+	    !mountinfo_is_dead(&other) && !store_is_portable(mount->store))
+		log_warning(
+			"an unmount drops the names in atoms/in. To make the mounted filesystem "
+			"portable, run `protofs config set '%s' portable=yes`",
+			other.mountpoint);
+}
+
 int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 {
 	const char *given = mount->slots[1];
@@ -328,6 +342,7 @@ int mount_run(struct mount *mount)
 	int r = check(mount, &err);
 	if (r == 0 && mount->options.claim)
 		r = mount_claim_await(mount, mount_claim_try, &err);
+	warn_of_names(mount);
 	if (r == -EALREADY)
 		return EXIT_CODE_DONE;
 	if (r < 0) {

@@ -123,6 +123,11 @@ static int report_closed(const struct umount *umount, const char *store,
 {
 	const char *cause = daemon->backlog.cause, *label = *cause ? ". The cause: " : "";
 
+	if (daemon->dropped_names > 0)
+		log_warning("the unmount has dropped the names in atoms/in (%" PRIu64 "), because "
+			    "the filesystem is not portable. Their atoms remain. To keep future "
+			    "names, run `protofs config set '%s' portable=yes`",
+			    daemon->dropped_names, store);
 	if (!daemon->closed && daemon->progress.durable) {
 		log_error(
 			"'%s' is unmounted, but its daemon was killed or has failed during the final upload. "

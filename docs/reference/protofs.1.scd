@@ -272,6 +272,7 @@ Mounts are always *nosuid* and *nodev*, and store access times as with *lazytime
 
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
 bucket lacks. Fails if data could not be made durable locally, or a daemon with *claim* could not release.
+Warns if names in _atoms/in_ were dropped, because the filesystem is not *portable*.
 
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.

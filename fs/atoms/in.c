@@ -254,6 +254,11 @@ static const struct view view_in = {
 	.any_member = true,
 };
 
+uint64_t fs_volatile_names(struct fs *fs)
+{
+	return fs_is_portable(fs) ? 0 : staging_count_done(in_of(fs)->staging);
+}
+
 /* ---- The module ----------------------------------------------------------------------------- */
 
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)

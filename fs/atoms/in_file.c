@@ -126,6 +126,7 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 	naming_end(fs_naming(request->fs), NULL);
 	if (r < 0)
 		return r;
+	in_name_warn(request->fs, name);
 	file->has_pointer = true;
 	file->settled = file->changes;
 	return 0;

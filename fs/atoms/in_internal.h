@@ -14,6 +14,7 @@ struct atoms_in {
 	 * content_lock, and is held across calls of the tree.
 	 */
 	struct mutex lock;
+	atomic_bool has_warned; /* of names that are not stored */
 };
 
 static inline struct atoms_in *in_of(const struct fs *fs)
@@ -46,6 +47,9 @@ MUST_CHECK int in_name_check(const char *name, uint64_t size, engine_source_fn *
 			     uint8_t fallback, struct reterr *why);
 /* Whether a link of this name belongs in the tree rather than in memory. */
 bool in_name_is_durable(const struct fs *fs, const char *name);
+
+/* Call when NAME has become a link. Logs a warning for the first name that is not stored. */
+void in_name_warn(struct fs *fs, const char *name);
 
 /* ---- Links in memory (in_link.c) ------------------------------------------------------------ */
 

@@ -57,8 +57,27 @@ int in_name_check(const char *name, uint64_t size, engine_source_fn *read, void 
 			  render_format_name(fallback), cause.text[0] ? cause.text : strerror(-r));
 }
 
+static bool is_transient(const char *name)
+{
+	return strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) == 0;
+}
+
 bool in_name_is_durable(const struct fs *fs, const char *name)
 {
-	return fs_is_portable(fs) &&
-	       strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) != 0;
+	return fs_is_portable(fs) && !is_transient(name);
+}
+
+void in_name_warn(struct fs *fs, const char *name)
+{
+	const struct fs_options *options = fs_options(fs);
+	struct reterr warning = {0}; /* not an error, so not in .ctl/errors */
+
+	if (fs_is_portable(fs) || is_transient(name) || !options->log ||
+	    atomic_exchange(&in_of(fs)->has_warned, true))
+		return;
+	(void)snprintf(warning.text, sizeof(warning.text),
+		       "the names in atoms/in last only until the unmount. To keep them, run "
+		       "`protofs config set '%.300s' portable=yes`",
+		       options->mountpoint);
+	options->log(options->log_arg, &warning);
 }

@@ -64,6 +64,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.now_ns = clock_wall_ns(),
 		.role = role_of(options),
 		.portable = fs_is_portable(fs),
+		.volatile_names = fs_volatile_names(fs),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.disk_max_auto = engine_limit_is_auto(engine),
 		.fenced = fs_is_fenced(fs),

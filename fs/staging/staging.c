@@ -203,6 +203,14 @@ size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE])
 	return count;
 }
 
+size_t staging_count_done(struct staging *dir)
+{
+	mutex_lock(&dir->lock);
+	const size_t done = dir->done;
+	mutex_unlock(&dir->lock);
+	return done;
+}
+
 enum staging_presence staging_presence(struct staging *dir, const char *text)
 {
 	mutex_lock(&dir->lock);

@@ -172,6 +172,9 @@ struct staging_file *staging_find_file(struct staging *dir, const char *name);
 /* Returns how many names there are, and the first one in RET. */
 size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE]);
 
+/* Returns how many names refer to a result instead of a file. */
+size_t staging_count_done(struct staging *dir);
+
 /*
  * If more than DONE_MAX names are converted, removes the oldest that is not open, and copies it to
  * RET. Returns whether a name was removed.

@@ -238,3 +238,26 @@ def test_restore_prints_the_commands_for_a_file_copy(layout, stale):
         assert read(f"{new}.mnt/{file}") == b"newest" and read(f"{new}.mnt/.protofs/atoms/in/ada.json") == ADA
         assert Pointer.of_json(read_text(f"{new}.mnt/.protofs/space/space_root")) == pointer
         protofs("umount", f"{new}.mnt")
+
+
+def test_names_that_are_not_stored_draw_warnings():
+    advice = "portable=yes"
+    with Store() as store, store.mount() as mnt:
+        put(mnt, b"no name")
+        assert advice not in protofs("status", mnt).out + mnt.output()
+        for name in "a", "b":
+            write(names(mnt, name), ADA)
+        assert mnt.output().count(advice) == 1 and errors_text(mnt) == ""
+        assert advice in protofs("status", mnt).out and stats(mnt)["volatile_names"] == 2
+        assert advice in protofs("mount", store, mnt, "--portable", ok=1).err
+        said = protofs("umount", mnt, "--lazy").err
+        assert "dropped the names in atoms/in (2)" in said and advice in said and "bucket" not in said
+        mnt.daemon.wait()
+        mnt.ended()
+
+        mnt.start()
+        write(names(mnt, "kept"), ADA)
+        protofs("config", "set", mnt, advice)
+        assert advice not in protofs("status", mnt).out + protofs("umount", mnt, "--lazy").err
+        mnt.daemon.wait()
+        mnt.ended()
