@@ -19,6 +19,8 @@
 #include "engine/damage.h"
 #include "engine/disk.h"
 #include "engine/meta/superblock.h"
+#include "engine/portable.h"
+#include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/fs.h"
 #include "fs/pack/import.h"
@@ -32,6 +34,7 @@
 #include "store/remote/properties.h"
 #include "store/report.h"
 #include "store/store.h"
+#include "tree/hidden.h"
 #include "tree/owners.h"
 
 enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
@@ -575,10 +578,25 @@ static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
 	return r;
 }
 
+static int direct_resolve(struct target *target, const char *name, struct engine_pointer *ret,
+			  struct reterr *err)
+{
+	struct tree *tree = NULL;
+	struct tree_attr attr;
+
+	if (!engine_is_portable(direct_of(target)->engine) || strlen(name) > TREE_NAME_MAX)
+		return -ENOENT;
+	int r = target_direct_tree(target, &tree, err);
+	if (r == 0)
+		r = tree_lookup(tree, TREE_NAMES, name, &attr);
+	return r < 0 ? r : name_scan_target(tree, attr.inode, ret);
+}
+
 static const struct target_ops direct_ops = {
 	.close = direct_close,
 	.put = direct_put,
 	.sync = direct_sync,
+	.resolve = direct_resolve,
 	.cat = direct_cat,
 	.segments = direct_segments,
 	.atoms = direct_atoms,

@@ -300,6 +300,7 @@ static const struct target_ops mounted_ops = {
 	.put = target_mount_put,
 	.sync = mounted_sync,
 	.settle = mounted_settle,
+	.resolve = target_mount_resolve,
 	.cat = target_mount_cat,
 	.segments = mounted_segments,
 	.atoms = target_mount_atoms,

@@ -63,6 +63,8 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 
 MUST_CHECK int target_mount_put(struct target *target, struct source *source,
 				struct engine_pointer *ret, struct reterr *err);
+MUST_CHECK int target_mount_resolve(struct target *target, const char *name,
+				    struct engine_pointer *ret, struct reterr *err);
 MUST_CHECK int target_mount_cat(struct target *target, const struct engine_pointer *pointer,
 				enum target_form form, int out, struct reterr *err);
 MUST_CHECK int target_mount_atoms(struct target *target, const struct uuid *segment,

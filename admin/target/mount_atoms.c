@@ -38,21 +38,26 @@ static int copy_source(struct mounted *mounted, struct source *source, int fd, s
 	return 0;
 }
 
-/* The name in atoms/in has become a link to ../<uuid>/<offset>. */
+/* Reads PATH, a link to ../<uuid>/<offset>. -EINVAL it is another file. */
+static int read_link(const struct mounted *mounted, const char *path, struct engine_pointer *ret)
+{
+	char text[TEXT_POINTER_LENGTH + 16];
+
+	const ssize_t n = readlinkat(mounted->top, path, text, sizeof(text) - 1);
+	if (n < 0)
+		return -errno;
+	text[n] = '\0';
+	return text_parse_pointer(text, ret);
+}
+
 static int read_address(struct mounted *mounted, const char *path, struct engine_pointer *ret,
 			struct reterr *err)
 {
-	char link_text[TEXT_POINTER_LENGTH + 16];
-	ssize_t n = readlinkat(mounted->top, path, link_text, sizeof(link_text) - 1);
-	if (n < 0)
-		return target_mount_failed(mounted, -errno,
-					   "cannot read the address of the new atom", err);
-	link_text[n] = '\0';
-	int r = text_parse_pointer(link_text, ret);
-	if (r < 0)
-		return reterr_set(err, -EIO, "the new atom's address '%s' is not a valid pointer",
-				  link_text);
-	return 0;
+	const int r = read_link(mounted, path, ret);
+
+	return r < 0 ? target_mount_failed(mounted, r, "cannot read the address of the new atom",
+					   err)
+		     : 0;
 }
 
 /* The daemon falls back to a raw atom if it cannot validate the format that the name implies. */
@@ -111,6 +116,19 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 }
 
 /* ---- Atoms ---------------------------------------------------------------------------------- */
+
+int target_mount_resolve(struct target *target, const char *name, struct engine_pointer *ret,
+			 struct reterr *err)
+{
+	struct mounted *mounted = target_mount_of(target);
+	char path[sizeof("atoms/in/") + NAME_MAX];
+
+	if ((size_t)snprintf(path, sizeof(path), "atoms/in/%s", name) >= sizeof(path))
+		return -ENOENT;
+	const int r = read_link(mounted, path, ret);
+	return r == 0 || r == -ENOENT || r == -EINVAL ? r
+						      : target_mount_failed(mounted, r, path, err);
+}
 
 int target_mount_cat(struct target *target, const struct engine_pointer *pointer,
 		     enum target_form form, int out, struct reterr *err)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "codec/text.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -122,6 +123,36 @@ void target_close(struct target *target)
 	int r = target->ops->close(target, &err);
 	if (r < 0)
 		log_warning("'%s' was not closed cleanly: %s", path, store_why(&err, r));
+}
+
+int target_atom_parse(const char *text, struct target_atom *ret)
+{
+	static const char directory[] = "atoms/in/";
+	const char *slash = strrchr(text, '/'), *name = slash ? slash + 1 : text;
+	const size_t skipped = (size_t)(name - text), length = strlen(directory);
+	struct target_atom atom = {0};
+
+	if (text_parse_pointer(text, &atom.pointer) < 0) {
+		if (!*name ||
+		    (slash && (skipped < length || memcmp(name - length, directory, length) != 0)))
+			return -EINVAL;
+		atom.name = name;
+	}
+	*ret = atom;
+	return 0;
+}
+
+int target_atom_find(struct target *target, const struct target_atom *atom,
+		     struct engine_pointer *ret, struct reterr *err)
+{
+	if (!atom->name) {
+		*ret = atom->pointer;
+		return 0;
+	}
+	const int r = target->ops->resolve(target, atom->name, ret, err);
+	if (r != -ENOENT && r != -EINVAL)
+		return r;
+	return reterr_set(err, -ENOENT, "no atom is named '%.255s' in atoms/in", atom->name);
 }
 
 int target_root_newest(struct target *target, struct engine_root *ret, struct reterr *err)

@@ -62,6 +62,9 @@ struct target_ops {
 	 */
 	int (*settle)(struct target *target, struct reterr *err);
 
+	/* The atom that NAME in atoms/in links to. -ENOENT or -EINVAL, without ERR: there is none. */
+	int (*resolve)(struct target *target, const char *name, struct engine_pointer *ret,
+		       struct reterr *err);
 	/* Writes an atom to FD. -ENOENT no atom begins there. */
 	int (*cat)(struct target *target, const struct engine_pointer *pointer,
 		   enum target_form form, int fd, struct reterr *err);
@@ -162,6 +165,18 @@ MUST_CHECK int target_store(const char *path, char **ret, struct reterr *err);
 
 /* Accepts NULL. Logs a warning on failure. */
 void target_close(struct target *target);
+
+/* An atom as a user gives it: by its pointer, or by its name in atoms/in. */
+struct target_atom {
+	const char *name; /* borrowed; NULL if POINTER is set */
+	struct engine_pointer pointer;
+};
+
+/* A pointer or a name may be preceded by its directory in a mount. -EINVAL. */
+MUST_CHECK int target_atom_parse(const char *text, struct target_atom *ret);
+/* -ENOENT no atom has that name. */
+MUST_CHECK int target_atom_find(struct target *target, const struct target_atom *atom,
+				struct engine_pointer *ret, struct reterr *err);
 
 /* The newest root, RET->seq 0 if there is none. */
 MUST_CHECK int target_root_newest(struct target *target, struct engine_root *ret,

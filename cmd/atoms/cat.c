@@ -5,12 +5,11 @@
 #include "admin/target/target.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
-#include "codec/text.h"
 #include "process/log.h"
 #include "store/store.h"
 
 struct cat {
-	const char *slots[2]; /* WHERE POINTER */
+	const char *slots[2]; /* WHERE POINTER|NAME */
 	enum target_form form;
 };
 
@@ -48,17 +47,21 @@ static int cat_main(int argc, char **argv)
 	struct engine_pointer pointer;
 	struct reterr err = {0};
 	struct cat cat = {0};
+	struct target_atom atom;
 	struct target *target;
 
 	args_parse(&command_cat, argc, argv, &cat);
-	if (text_parse_pointer(cat.slots[1], &pointer) < 0) {
-		log_error("'%s' is not a pointer: <uuid>/<offset>", cat.slots[1]);
+	if (target_atom_parse(cat.slots[1], &atom) < 0) {
+		log_error("'%s' is not a pointer, <uuid>/<offset>, or a name in atoms/in",
+			  cat.slots[1]);
 		return EXIT_CODE_USAGE;
 	}
 	int code = target_open_for(cat.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = target->ops->cat(target, &pointer, cat.form, STDOUT_FILENO, &err);
+	int r = target_atom_find(target, &atom, &pointer, &err);
+	if (r == 0)
+		r = target->ops->cat(target, &pointer, cat.form, STDOUT_FILENO, &err);
 	if (r < 0)
 		log_error("cannot print atom %s of '%s': %s", cat.slots[1], target->path,
 			  store_why(&err, r));
@@ -69,9 +72,11 @@ static int cat_main(int argc, char **argv)
 const struct command command_cat = {
 	.name = "cat",
 	.summary = "print an atom",
-	.usage = "WHERE POINTER",
-	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>.",
-	.examples = {"cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json"},
+	.usage = "WHERE POINTER|NAME",
+	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>, or the atom "
+	       "that has NAME in atoms/in.",
+	.examples = {"cat /srv/data ada.json",
+		     "cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json"},
 	.options = cat_options,
 	.parser = parse_cat,
 	.run = cat_main,

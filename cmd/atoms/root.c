@@ -8,7 +8,6 @@
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
-#include "codec/text.h"
 #include "process/log.h"
 #include "store/store.h"
 
@@ -19,7 +18,7 @@ struct root_args {
 	const char *target;
 	enum action action;
 	const char *argument; /* required by set and rollback, optional for show */
-	struct engine_pointer pointer;
+	struct target_atom atom;
 	uint64_t seq;
 	uint64_t count;    /* of log */
 	uint64_t expected; /* of set and rollback */
@@ -44,8 +43,9 @@ static void take_arguments(struct argp_state *state)
 	if (action.count == 0)
 		return;
 	const char *arg = root->argument = action.arguments[0];
-	if (root->action == ACTION_SET && text_parse_pointer(arg, &root->pointer) < 0)
-		argp_error(state, "'%s' is not a pointer: <uuid>/<offset>", arg);
+	if (root->action == ACTION_SET && target_atom_parse(arg, &root->atom) < 0)
+		argp_error(state, "'%s' is not a pointer, <uuid>/<offset>, or a name in atoms/in",
+			   arg);
 	if (root->action != ACTION_SET &&
 	    (decimal_parse_digits(arg, &root->seq) < 0 || root->seq == 0))
 		argp_error(state, "'%s' is not a root number: roots are numbered from 1", arg);
@@ -112,11 +112,11 @@ static int list(struct target *target, const struct root_args *subcommand, struc
 
 static int publish(struct target *target, struct root_args *subcommand, struct reterr *err)
 {
-	struct engine_root wanted = {.pointer = subcommand->pointer}, root;
-	int r = 0;
+	struct engine_root wanted = {0}, root;
 
-	if (subcommand->action == ACTION_ROLLBACK)
-		r = target->ops->root(target, subcommand->seq, &wanted, err);
+	int r = subcommand->action == ACTION_ROLLBACK
+			? target->ops->root(target, subcommand->seq, &wanted, err)
+			: target_atom_find(target, &subcommand->atom, &wanted.pointer, err);
 	if (r == 0)
 		r = target->ops->publish(target, subcommand->expected, &wanted, &root, err);
 	if (r == 0)
@@ -154,18 +154,17 @@ const struct command command_root = {
 	.summary = "show, list or publish roots",
 	.usage = "show WHERE [SEQ]\n"
 		 "log WHERE\n"
-		 "set WHERE POINTER\n"
+		 "set WHERE POINTER|NAME\n"
 		 "rollback WHERE SEQ",
 	.doc = "Show, list or publish the roots of a store.\v"
 	       "Actions:\n"
 	       "  show      print the newest root, or root SEQ\n"
 	       "  log       list the retained roots, newest first\n"
-	       "  set       publish POINTER as the new root\n"
+	       "  set       publish POINTER, or the atom with NAME in atoms/in, as the root\n"
 	       "  rollback  publish the pointer of root SEQ again\n\n"
 	       "Publishing makes all earlier writes durable, and prints the new root.",
 	.examples = {"root show /srv/data", "root log /srv/data --count 10",
-		     "root set /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0",
-		     "root rollback /srv/data 41 --expect 42"},
+		     "root set /srv/data ada.json", "root rollback /srv/data 41 --expect 42"},
 	.options = root_options,
 	.store_first = true,
 	.parser = parse_root,

@@ -39,12 +39,12 @@ protofs cluster coordinator WHERE [embedded|URLS]
 protofs run MNT -- COMMAND [ARGUMENT...]
 protofs nfs DIR
 protofs put WHERE FILE...
-protofs cat WHERE POINTER
+protofs cat WHERE POINTER|NAME
 protofs ls segments|roots|cloud WHERE
 protofs ls atoms WHERE SEGMENT
 protofs root show WHERE [SEQ]
 protofs root log WHERE
-protofs root set WHERE POINTER
+protofs root set WHERE POINTER|NAME
 protofs root rollback WHERE SEQ
 protofs prune WHERE --keep-roots=N|AGE
 protofs ls|status|scrub|gc WHERE
@@ -377,6 +377,7 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 ## cat [-j|--json | -F|--frame]
 
 Prints an atom: its payload, indented JSON (base64 for raw data), or the stored frame with its header.
+Give its pointer, or its _NAME_ in _atoms/in_. An unmounted store has names only if it is portable.
 
 ## ls [segments|atoms|roots|cloud]
 
@@ -384,8 +385,8 @@ Lists segments (the default), a segment's atoms, the retained roots, or the buck
 
 ## root show|log|set|rollback [-n|--count N]
 
-*show* prints the newest root or root _SEQ_, and *log* the newest _N_ or all roots. *set* publishes a pointer, and *rollback*
-that of an earlier root, after making all earlier writes durable.
+*show* prints the newest root or root _SEQ_, and *log* the newest _N_ or all roots. *set* publishes a pointer or the atom of a _NAME_ in
+_atoms/in_, and *rollback* the pointer of an earlier root, after making all earlier writes durable. A root does not follow later changes of that name.
 
 *-e*, *--expect* _SEQ_
 	Compare-and-swap: publish only if _SEQ_ is still the newest root (0: there is none).

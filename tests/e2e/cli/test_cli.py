@@ -75,7 +75,7 @@ def test_wrong_use_is_2():
                  ["ls", "a", "atoms", "x"], ["ls", "a", "roots", "x"], ["root", "a"], ["root", "a", "drop"],
                  ["root", "a", "set"], ["root", "a", "rollback"], ["root", "a", "rollback", "0"],
                  ["root", "a", "rollback", "x"], ["root", "a", "log", "x"], ["root", "a", "log", "-n", "0"],
-                 ["root", "a", "set", "x"], ["cat", "a"], ["cat", "a", "x"],
+                 ["root", "a", "set", "x/0"], ["cat", "a"], ["cat", "a", "x/0"],
                  ["cat", "a", f"{new_uuid()}/0", "--json", "--frame"], ["put", "a"], ["put", "a", "-f", "xml", "b"],
                  ["prune", "a"], ["prune", "a", "-k", "0"], ["prune", "a", "-k", "soon"], ["prune", "a", "-k", "3y"],
                  ["status", "a", "--watch", "-n", "x"], ["bench", "-t", "0"], ["umount", "a", "-w", "never"]):

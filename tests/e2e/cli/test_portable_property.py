@@ -240,6 +240,26 @@ def test_restore_prints_the_commands_for_a_file_copy(layout, stale):
         protofs("umount", f"{new}.mnt")
 
 
+def test_cat_and_root_set_take_a_name():
+    def check_names(where):
+        for name in "ada.json", "atoms/in/ada.json", path:
+            assert protofs("cat", where, name).out == ADA.decode()
+        assert pointer in protofs("root", "set", where, "ada.json").out
+        for name in "empty", "missing", "..", "x" * 300:
+            refused("cat", where, name, says=["no atom is named"])
+        refused("root", "set", where, "missing", says=["no atom is named 'missing'"])
+        refused("cat", where, "elsewhere/ada.json", code=2, says=["is not a pointer"])
+
+    with Store("--portable") as store:
+        with store.mount() as mnt:
+            path = names(mnt, "ada.json")
+            write(path, ADA)
+            write(names(mnt, "empty"), b"")
+            pointer = os.readlink(path)[3:]
+            check_names(mnt)
+        check_names(store)
+
+
 def test_names_that_are_not_stored_draw_warnings():
     advice = "portable=yes"
     with Store() as store, store.mount() as mnt:
