@@ -196,6 +196,25 @@ def test_atoms_become_a_protobase_directory(out, layout, space):
         assert os.listdir(f"{out}/{space}") == ["space_root"]
 
 
+def test_atoms_go_back_into_a_mount(out):
+    record = "atoms/in/a.json"
+    with Store("--portable") as store, store.mount() as mnt, Store("--portable") as other, other.mount() as new:
+        write(mnt / record, b'{"n": 1}')
+        write(mnt / "file", b"old")
+        old = put(mnt, random_bytes(200_000))
+        protofs("root", "set", mnt, old)
+        protofs("backup", mnt, out)
+        os.unlink(mnt / record)
+        write(mnt / "file", b"new")
+        later = put(mnt, b"later")
+        for to in mnt, new:
+            assert export(out, "--overwrite", to=to) == ""
+            assert (read(to / "file"), os.getxattr(to / record, "user.protofs.format")) == (b"old", b"json")
+            assert read(to / f"atoms/{old}") == read(mnt / f"atoms/{old}") and str(old) in protofs("root", "show", to).out
+            assert not [name for name in os.listdir(to / "space") if name.startswith(".")]
+        assert read(mnt / f"atoms/{later}") == b"later"
+
+
 def test_undelete_into_an_encrypted_mount(out):
     url, key = f"file://{out}.bucket", f"{out}.key"
     write(key, b"correct horse battery staple\n", mode=0o600)
