@@ -16,6 +16,7 @@
 #include "admin/export/libarchive.h"
 #include "admin/export/partial.h"
 #include "admin/export/sink.h"
+#include "admin/export/tar_amend.h"
 #include "admin/export/tar_header.h"
 #include "base/fd.h"
 #include "base/hash.h"
@@ -35,6 +36,7 @@ struct tar {
 	locale_t utf8; /* libarchive takes the encoding of names from the locale; may be 0 */
 	struct archive *portable, *exact;
 	struct archive *writer; /* the one that has the current entry */
+	struct buf *header;     /* if set, it receives what the writers emit */
 	bool discards;          /* what the writers emit is dropped */
 	uint64_t size;          /* of the output */
 	uint64_t entry_start;   /* in the output */
@@ -66,6 +68,8 @@ static la_ssize_t emit(struct archive *writer, void *arg, const void *data, size
 
 	if (tar->discards)
 		return (la_ssize_t)size;
+	if (tar->header)
+		return buf_append(tar->header, data, size) < 0 ? -1 : (la_ssize_t)size;
 	if (fwrite(data, 1, size, tar->output) < size) {
 		libarchive.set_error(writer, errno, "%s", strerror(errno));
 		return -1;
@@ -76,14 +80,24 @@ static la_ssize_t emit(struct archive *writer, void *arg, const void *data, size
 
 /* ---- Entries --------------------------------------------------------------------------------- */
 
-static int write_header(struct tar *tar, struct archive_entry *header, struct reterr *err)
+static int write_header(struct tar *tar, struct archive_entry *header,
+			const struct export_entry *entry, struct reterr *err)
 {
+	CLEANUP(buf_done) struct buf written = {.max = SIZE_MAX};
+	CLEANUP(buf_done) struct buf amended = {.max = SIZE_MAX};
 	locale_t before = uselocale(tar->utf8);
-	const int status = libarchive.write_header(tar->writer, header);
 
+	tar->header = &written;
+	const int status = libarchive.write_header(tar->writer, header);
+	tar->header = NULL;
 	(void)uselocale(before);
 	/* A warning says that a name was stored as bytes. */
-	return status < ARCHIVE_WARN ? fail_writer(tar, err) : 0;
+	if (status < ARCHIVE_WARN)
+		return fail_writer(tar, err);
+	const int r = tar_amend(buf_slice(&written), entry, &amended);
+	if (r < 0)
+		return fail(tar, strerror(-r), err);
+	return emit(tar->writer, tar, amended.data, amended.size) < 0 ? fail_writer(tar, err) : 0;
 }
 
 static int tar_begin(struct sink *sink, const struct export_entry *entry, struct reterr *err)
@@ -97,7 +111,8 @@ static int tar_begin(struct sink *sink, const struct export_entry *entry, struct
 	tar->entry_start = tar->size;
 	tar->end = 0;
 	int r = tar_header_fill(header, entry);
-	r = r < 0 ? reterr_set(err, r, "its ACL is malformed") : write_header(tar, header, err);
+	r = r < 0 ? reterr_set(err, r, "its ACL is malformed")
+		  : write_header(tar, header, entry, err);
 	libarchive.entry_free(header);
 	return r;
 }

@@ -98,7 +98,7 @@ def fill_with_everything(mnt):
         write(mnt / f"docs/{name}", os.fsencode(name))
     write(mnt / "empty", b"")
     write(mnt / "large", random_bytes(2 * MIB + 1))
-    for name, offsets in ("sparse", [MIB, 3 * MIB + 5]), ("hole", []):
+    for name, offsets in ("sparse", [MIB, 3 * MIB + 5]), ("hole", []), (ODD_NAMES[-2] * 60, []):
         with open(mnt / name, "wb") as file:
             file.truncate(8 * MIB + 1)
             for offset in offsets:
@@ -107,10 +107,14 @@ def fill_with_everything(mnt):
     os.symlink("../nowhere/" + ODD_NAMES[-1] * 40, mnt / "symlink")
     os.mkfifo(mnt / "fifo", 0o640)
     os.setxattr(mnt / "large", "user.binary", bytes(range(256)))
-    os.setxattr(mnt / "large", "user.a=b", b"")
+    for name in "a=b", "my tag", "100%20", "caf\u00e9", "new\nline":
+        os.setxattr(mnt / "large", f"user.{name}", b"")
+    os.setxattr(mnt / "docs/sub.txt", "system.posix_acl_access", acl(6, 7, 0, 0, [(1234, 7)]))
     os.setxattr(mnt / "docs/a", "system.posix_acl_access", ACL)
     os.setxattr(mnt / "docs", "system.posix_acl_default", ACL)
     os.utime(mnt / "empty", ns=(1, -10**18))
+    os.utime(mnt / "hole", ns=(-1, -1_250_000_000))
+    os.utime(mnt / "sparse", ns=(0, -250_000_000))
     os.chmod(mnt / "large", 0o4755)
     os.chmod(mnt / "docs/sub", 0o1750)
     return describe(mnt)
@@ -134,6 +138,12 @@ def test_everything_is_preserved(site, out, kind, via):
     assert not VIEWS & set(os.listdir(out))
     assert sum(os.stat(f"{out}/{name}").st_blocks for name in ("sparse", "hole")) * 512 < MIB
     assert fingerprint(source) == before
+
+
+def test_a_mode_without_its_acl_allows_no_more(site, out):
+    protofs("export", site.store, "docs", "--tar", out)
+    with tarfile.open(out) as archive:
+        assert [oct(archive.getmember(f"docs/{name}").mode) for name in ("sub.txt", "a")] == ["0o600", "0o640"]
 
 
 @pytest.mark.parametrize("kind", SOURCES)
