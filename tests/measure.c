@@ -16,9 +16,13 @@
 
 enum { CANNOT_RUN = 127, SIGNALLED = 128 };
 
-static double seconds(struct timeval time)
+static double children_cpu_s(void)
 {
-	return (double)time.tv_sec + (double)time.tv_usec / 1e6;
+	struct rusage usage = {0};
+
+	(void)getrusage(RUSAGE_CHILDREN, &usage);
+	return (double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
+	       (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
 static _Noreturn void give_up(const char *what)
@@ -40,7 +44,7 @@ static _Noreturn void execute(char **words)
 
 int main(int argc, char **argv)
 {
-	struct rusage usage;
+	const double before_s = children_cpu_s(); /* of the shell that this process replaced */
 	int status = 0;
 
 	if (argc < 2)
@@ -60,7 +64,6 @@ int main(int argc, char **argv)
 		if (ended < 0 && errno != EINTR)
 			give_up("wait");
 	}
-	if (getrusage(RUSAGE_CHILDREN, &usage) == 0)
-		(void)printf("\nCPU: %.2f s\n", seconds(usage.ru_utime) + seconds(usage.ru_stime));
+	(void)printf("\nCPU: %.2f s\n", children_cpu_s() - before_s);
 	return WIFEXITED(status) ? WEXITSTATUS(status) : SIGNALLED + WTERMSIG(status);
 }
