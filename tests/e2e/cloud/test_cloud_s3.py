@@ -19,9 +19,9 @@ from collections import Counter
 
 from cloud_lib import (BLOCK, PREFIX, QUICK, CloneOf, S3Store, check_uploaded, cloud_of, faulty, flush, set_root, state_is,
                        upload_text, wal)
-from lib import (MIB, PATIENCE, PROMPT, PROTOFS, SEED, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno,
-                 check_in, errors_text, fail, frame, is_read_only, let_time_pass, new_uuid, prompt, protofs, put, random_bytes,
-                 read, read_text, rng, run, short, stats, temporary_dir, wait_blocked, wait_for, write)
+from lib import (MIB, PATIENCE, PROMPT, PROTOFS, SANITIZED, SEED, Failure, MountFailed, Pointer, Store, append, check, check_eq,
+                 check_errno, check_in, errors_text, fail, frame, is_read_only, let_time_pass, new_uuid, prompt, protofs, put,
+                 random_bytes, read, read_text, rng, run, short, stats, temporary_dir, wait_blocked, wait_for, write)
 from s3_fault_server import FaultServer, listing
 from s3_lib import block, clean_environment, rgw, swift
 
@@ -349,7 +349,7 @@ def test_a_server_that_hangs_takes_no_memory():
         check_eq(cloud_of(mnt)["failures"], 0, "requests that had failed by then")
         check_in("have made no progress", upload_text(mnt), ".ctl/upload")
         grown = mnt.daemon.memory()[1] - before
-        check(grown < 64 * MIB, f"{grown >> 20} MiB of memory for 200 MiB that cannot leave")
+        check(SANITIZED or grown < 64 * MIB, f"{grown >> 20} MiB of memory for 200 MiB that cannot leave")
         check(cloud_of(mnt)["bytes_behind"] >= 200 * MIB, "what is behind")
         for fault in hangs:
             fault.times = 0
