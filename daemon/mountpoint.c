@@ -14,6 +14,7 @@
 #include "process/mountinfo.h"
 #include "process/store_link.h"
 #include "store/config/options.h"
+#include "store/locate/locate.h"
 
 int mountpoint_state(const char *mountpoint, struct reterr *err)
 {
@@ -24,7 +25,7 @@ int mountpoint_state(const char *mountpoint, struct reterr *err)
 		return MOUNTPOINT_VACANT;
 	if (r < 0)
 		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
-	if (mountinfo_is_dead(&there))
+	if (locate_is_dead(&there))
 		return MOUNTPOINT_DEAD;
 	return reterr_set(err, -EBUSY, "'%.150s' is already mounted at '%.150s'; unmount it first",
 			  there.source, there.mountpoint);

@@ -25,6 +25,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
@@ -71,7 +72,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 		int r = open(serve, ret, err);
 		if (r != -EBUSY)
 			return r;
-		if (mountinfo_serving(serve->store, serve->mountpoint, &mount) == 0) {
+		if (locate_serving(serve->store, serve->mountpoint, &mount) == 0) {
 			const struct reterr cause = *err;
 			(void)reterr_set(err, r, "it is already mounted at '%.200s': %.200s",
 					 mount.mountpoint, cause.text);

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,6 +22,7 @@
 #include "daemon/mountpoint.h"
 #include "process/exit_code.h"
 #include "process/inherited.h"
+#include "process/killed.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/spawn.h"
@@ -28,6 +30,7 @@
 #define RESTART_VARIABLE "PROTOFS_RESTARTED"
 
 enum { PAUSE_MS = 500, PAUSE_MAX_MS = 32000, ARGUMENTS_MAX = 256, COMMAND_SIZE_MAX = 1 << 20 };
+enum { KILLED_POLL_MS = 3000 };
 
 static int pipe_fd = -1; /* the daemon's end, which stays open until it exits */
 
@@ -55,16 +58,21 @@ static int command_read(struct command *ret)
 	return r;
 }
 
-/* Returns when the daemon is gone: true if it had armed the watcher. */
-static bool await_end(int fd)
+/* Returns when the daemon is gone, or is killed and cannot exit: true if it had armed the watcher. */
+static bool await_end(int fd, pid_t daemon)
 {
+	struct pollfd pipe_end = {.fd = fd, .events = POLLIN};
 	bool armed = false;
 	char byte;
-	ssize_t n;
 
-	while ((n = read(fd, &byte, 1)) > 0 || (n < 0 && errno == EINTR))
-		armed = armed || n > 0;
-	return armed;
+	for (;;) {
+		const int ready = poll(&pipe_end, 1, KILLED_POLL_MS);
+		if (ready == 0 && killed_is_pending(daemon))
+			return armed;
+		if (ready > 0 && read(fd, &byte, 1) <= 0)
+			return armed;
+		armed = armed || ready > 0;
+	}
 }
 
 static bool is_dead(const char *mountpoint)
@@ -134,8 +142,10 @@ static void detach(int fd)
 NORETURN static void watch(int fd, const char *mountpoint, const char *log_path,
 			   const struct command *command)
 {
+	const pid_t daemon = getppid();
+
 	detach(fd);
-	const bool armed = await_end(STDIN_FILENO);
+	const bool armed = await_end(STDIN_FILENO, daemon);
 	if (!command)
 		_exit(mountpoint_clear(mountpoint, NULL) < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE);
 	if (armed) {

@@ -17,6 +17,7 @@
 #include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/fusermount.h"
+#include "process/killed.h"
 
 enum { MOUNT_OPTIONS_MAX = 16 << 10 };
 
@@ -177,20 +178,16 @@ void session_abort(void *arg)
 {
 	struct fs *fs = arg;
 	struct reterr why;
-	char path[64];
 
-	snprintf(path, sizeof(path), "/sys/fs/fuse/connections/%u/abort", minor(fs->device));
-	int fd = open(path, O_WRONLY | O_CLOEXEC);
-	int r = fd < 0 || write(fd, "1", 1) != 1 ? -errno : 0;
-	if (fd >= 0)
-		close(fd);
+	const int r = killed_abort_device(fs->device);
 	fs->aborted = r == 0;
 	if (r == 0)
 		return;
-	reterr_set(&why, r,
-		   "the kernel blocks the unmount, and %s cannot be written: %s; "
-		   "`umount -f` ends it",
-		   path, strerror(-r));
+	reterr_set(
+		&why, r,
+		"the kernel blocks the unmount, and /sys/fs/fuse/connections/%u/abort cannot be written: %s; "
+		"`umount -f` ends it",
+		minor(fs->device), strerror(-r));
 	fs_report(fs, &why);
 }
 

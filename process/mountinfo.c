@@ -12,7 +12,6 @@
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/dir_iter.h"
@@ -192,49 +191,36 @@ pid_t mountinfo_elsewhere(const struct mountinfo *mount)
 	return 0;
 }
 
-bool mountinfo_is_dead(const struct mountinfo *mount)
+/* The last component of PATH is a dead mount: what is above it still answers. */
+static int resolve_parent(char *path, char **ret)
 {
-	/* Not stat(2): the kernel may answer it from its cache, daemon or not. */
-	struct statfs st;
-	return statfs(mount->mountpoint, &st) < 0 && (errno == ENOTCONN || errno == ECONNABORTED);
-}
-
-int mountinfo_serving(const char *source, const char *replaced, struct mountinfo *ret)
-{
-	const int r = mountinfo_of(source, ret);
-
-	if (r < 0 || strcmp(ret->mountpoint, replaced) != 0 || !mountinfo_is_dead(ret))
-		return r;
-	mountinfo_done(ret);
-	return -ENOENT;
-}
-
-int mountinfo_resolve(const char *path, char **ret)
-{
-	char *real = realpath(path, NULL);
-	if (real) {
-		*ret = real;
-		return 0;
-	}
-	if (errno != ENOTCONN && errno != ECONNABORTED)
-		return -errno;
-
-	/* The last component is the dead mount: what is above it still answers. */
-	char *copy = strdup(path);
-	if (!copy)
-		return -ENOMEM;
-	size_t length = strlen(copy);
-	while (length > 1 && copy[length - 1] == '/')
-		copy[--length] = '\0';
-	char *slash = strrchr(copy, '/');
-	const char *name = slash ? slash + 1 : copy;
+	char *slash = strrchr(path, '/');
+	const char *name = slash ? slash + 1 : path;
 	if (slash)
 		*slash = '\0';
-	real = realpath(!slash ? "." : slash == copy ? "/" : copy, NULL);
+	char *real = realpath(!slash ? "." : slash == path ? "/" : path, NULL);
 	int r = real ? 0 : -errno;
 	if (real && asprintf(ret, "%s/%s", strcmp(real, "/") == 0 ? "" : real, name) < 0)
 		r = -ENOMEM;
 	free(real);
+	return r;
+}
+
+/* Without a trailing slash, realpath(3) does not enter the last component, so it asks no daemon there. */
+int mountinfo_resolve(const char *path, char **ret)
+{
+	size_t length = strlen(path);
+	while (length > 1 && path[length - 1] == '/')
+		length--;
+	char *copy = strndup(path, length);
+	if (!copy)
+		return -ENOMEM;
+	char *real = realpath(copy, NULL);
+	int r = real ? 0 : -errno;
+	if (r == 0)
+		*ret = real;
+	else if (r == -ENOTCONN || r == -ECONNABORTED)
+		r = resolve_parent(copy, ret);
 	free(copy);
 	return r;
 }

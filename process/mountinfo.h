@@ -59,11 +59,6 @@ MUST_CHECK int mountinfo_holding(const char *path, struct mountinfo *ret);
 /* A visible process whose mount namespace still has MOUNT after it was unmounted here, or 0. */
 pid_t mountinfo_elsewhere(const struct mountinfo *mount);
 
-/* Whether the mount's daemon has exited. This does access the mount, with statfs(2). */
-bool mountinfo_is_dead(const struct mountinfo *mount);
-/* As mountinfo_of(), but -ENOENT for a dead mount at REPLACED. Accesses no other: it may be frozen. */
-MUST_CHECK int mountinfo_serving(const char *source, const char *replaced, struct mountinfo *ret);
-
 /* Whether PATH is DIRECTORY or lies in it. Both are absolute and resolved. */
 bool mountinfo_is_below(const char *path, const char *directory);
 

@@ -114,6 +114,17 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	return 0;
 }
 
+pid_t lock_owner_pid(const char *path)
+{
+	char text[LOCK_SIZE] = "";
+	size_t n;
+
+	CLEANUP(fd_close) int fd = open_lock(path, O_RDONLY | O_NONBLOCK);
+	if (fd < 0 || fd_read_at(fd, text, sizeof(text) - 1, 0, &n) < 0)
+		return 0;
+	return (pid_t)strtol(text, NULL, 10);
+}
+
 /* Whether a live daemon is between its unmount and the release of its lock. WAS: at the last call. */
 static bool is_stopping(const char *path, bool was, struct stop_progress *ret)
 {

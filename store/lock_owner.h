@@ -45,6 +45,8 @@ struct lock_owner {
 
 /* Reads the lock file of the store in PATH. */
 MUST_CHECK int lock_owner_find(const char *path, struct lock_owner *ret);
+/* Only the pid, or 0. It does not test the lock, which can make another process fail to take it. */
+pid_t lock_owner_pid(const char *path);
 
 /*
  * Waits, and shows the progress, while a stopping daemon uploads the store in PATH. Returns false if none

@@ -29,7 +29,7 @@ static int open_mounted(const char *path, struct reterr *err, struct target **re
 
 	if (r == 0) {
 		r = refuse_inside(path, mount.mountpoint, err);
-		if (r == 0 && mountinfo_is_dead(&mount))
+		if (r == 0 && locate_is_dead(&mount))
 			r = reterr_set(
 				err, -ENOTCONN,
 				"its daemon is gone; `protofs umount` removes the mount, then "
@@ -46,7 +46,7 @@ static int open_mounted(const char *path, struct reterr *err, struct target **re
 	r = mountinfo_of(path, &mount);
 	if (r < 0)
 		return 1;
-	if (mountinfo_is_dead(&mount)) {
+	if (locate_is_dead(&mount)) {
 		r = 1;
 	} else {
 		log_info("'%s' is mounted: using '%s'", path, mount.mountpoint);

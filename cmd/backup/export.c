@@ -144,7 +144,7 @@ static int refuse_mounted(const struct request *request, struct reterr *err)
 
 	if (mountinfo_of(request->path, &mount) < 0)
 		return 0;
-	if (!mountinfo_is_dead(&mount))
+	if (!locate_is_dead(&mount))
 		r = reterr_set(err, -EBUSY,
 			       "it is mounted: use `cp -a` or tar on '%s%s%s', or unmount it%s",
 			       mount.mountpoint,

@@ -179,7 +179,7 @@ static void warn_of_names(const struct mount *mount)
 
 	if (mount->options.portable == OPTION_YES && mount->store &&
 	    !store_is_memory(mount->store) && mountinfo_of(mount->store, &other) == 0 &&
-	    !mountinfo_is_dead(&other) && !store_is_portable(mount->store))
+	    !locate_is_dead(&other) && !store_is_portable(mount->store))
 		log_warning(
 			"an unmount drops the names in atoms/in. To make the mounted filesystem "
 			"portable, run `protofs config set '%s' portable=yes`",
@@ -251,7 +251,7 @@ static bool is_repeated(const struct mount *mount)
 	    mountinfo_of(mount->store, &there) < 0)
 		return false;
 	if (mountinfo_resolve(mount->slots[1], &mountpoint) == 0)
-		same = strcmp(mountpoint, there.mountpoint) == 0 && !mountinfo_is_dead(&there);
+		same = strcmp(mountpoint, there.mountpoint) == 0 && !locate_is_dead(&there);
 	free(mountpoint);
 	mountinfo_done(&there);
 	return same;

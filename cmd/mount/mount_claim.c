@@ -24,6 +24,7 @@
 #include "process/mountinfo.h"
 #include "store/attach/attach.h"
 #include "store/attach/replica.h"
+#include "store/locate/locate.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
 
@@ -67,7 +68,7 @@ static int check_unused(const struct mount *mount, struct reterr *err)
 
 	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
 		return 0;
-	if (mountinfo_serving(mount->store, mount->mountpoint, &there) == 0)
+	if (locate_serving(mount->store, mount->mountpoint, &there) == 0)
 		return reterr_set(err, -EBUSY, "it is already mounted at '%.300s'",
 				  there.mountpoint);
 	return reterr_set(err, -EAGAIN, "process %d still uses the store", (int)user.pid);

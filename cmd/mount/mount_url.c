@@ -35,6 +35,7 @@
 #include "store/attach/destination.h"
 #include "store/config/cloud_url.h"
 #include "store/follow/position.h"
+#include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
@@ -282,7 +283,7 @@ static bool is_replaceable(const struct mount *mount)
 	if (mount->options.claim || (mount->options.store && !mount->options.take_back) ||
 	    store_is_clone(mount->store) || identity_exists(mount->store))
 		return false;
-	if (mountinfo_serving(mount->store, mount->mountpoint, &there) < 0)
+	if (locate_serving(mount->store, mount->mountpoint, &there) < 0)
 		return true;
 	mountinfo_done(&there);
 	return false;

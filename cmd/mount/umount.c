@@ -232,7 +232,7 @@ static void warn_of_backlog(const char *store)
 
 static int unmount(const struct umount *umount, const struct mountinfo *mount)
 {
-	bool dead = mountinfo_is_dead(mount);
+	bool dead = locate_is_dead(mount);
 	pid_t daemon = dead ? 0 : daemon_of(mount->source);
 	struct reterr why = {0};
 	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);

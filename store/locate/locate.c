@@ -5,13 +5,20 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
+#include "base/clock.h"
+#include "process/killed.h"
+#include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/locate/state_dir.h"
+#include "store/lock_owner.h"
 #include "store/store.h"
+
+enum { USUAL_EXIT_MS = 500, SLOW_EXIT_MS = 10000, POLL_MS = 10 };
 
 bool locate_is_url(const char *name)
 {
@@ -106,4 +113,44 @@ int locate_mount(const char *name, struct mountinfo *ret, struct reterr *err)
 		return r;
 	return reterr_set(err, r, "%s",
 			  locate_is_url(name) ? "it is not mounted" : "no store is mounted there");
+}
+
+static bool remains_killed(pid_t daemon, uint64_t wait_ms)
+{
+	const uint64_t deadline_ms = clock_now_ms() + wait_ms;
+
+	while (killed_is_pending(daemon)) {
+		if (clock_now_ms() >= deadline_ms)
+			return true;
+		clock_sleep_ms(POLL_MS);
+	}
+	return false;
+}
+
+bool locate_is_dead(const struct mountinfo *mount)
+{
+	const pid_t daemon = lock_owner_pid(mount->source);
+	struct statfs st; /* not stat(2): the kernel may answer that from its cache */
+
+	if (!remains_killed(daemon, USUAL_EXIT_MS))
+		return statfs(mount->mountpoint, &st) < 0 &&
+		       (errno == ENOTCONN || errno == ECONNABORTED);
+
+	const int r = killed_abort(mount);
+	if (remains_killed(daemon, SLOW_EXIT_MS) && r < 0)
+		log_warning(
+			"the daemon of '%s' was killed, but cannot exit until its connection is aborted (%s): "
+			"run `umount -f '%s'` as root",
+			mount->mountpoint, strerror(-r), mount->mountpoint);
+	return true;
+}
+
+int locate_serving(const char *source, const char *replaced, struct mountinfo *ret)
+{
+	const int r = mountinfo_of(source, ret);
+
+	if (r < 0 || strcmp(ret->mountpoint, replaced) != 0 || !locate_is_dead(ret))
+		return r;
+	mountinfo_done(ret);
+	return -ENOENT;
 }

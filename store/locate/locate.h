@@ -22,4 +22,12 @@ MUST_CHECK int locate_path(const char *name, char **ret, struct reterr *err);
 /* Finds the mount whose mountpoint, store or URL is NAME. -ENOENT there is none. */
 MUST_CHECK int locate_mount(const char *name, struct mountinfo *ret, struct reterr *err);
 
+/*
+ * Whether the mount's daemon has exited. If it was killed and cannot exit, this aborts its connection,
+ * and waits until it has released the store. It accesses the mount, so a frozen daemon blocks it.
+ */
+bool locate_is_dead(const struct mountinfo *mount);
+/* As mountinfo_of(), but -ENOENT for a dead mount at REPLACED. Accesses no other: it may be frozen. */
+MUST_CHECK int locate_serving(const char *source, const char *replaced, struct mountinfo *ret);
+
 #endif

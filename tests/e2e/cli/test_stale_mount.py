@@ -5,12 +5,17 @@ import fcntl
 import os
 import signal
 import subprocess
+import sys
 import threading
 import time
 
+import pytest
+
 from lib import (PATIENCE, PROTOFS, STRACE, Pointer, Store, append, at_best, check, check_eq, check_errno, check_in, children_of,
                  close_dead, daemon_pid, detach, exe_of, frame, is_mounted, let_time_pass, mounted_below, need, new_uuid, pause,
-                 protofs, publish, put, read, wait_blocked, wait_for, waits_for_daemon, write)
+                 preloading, protofs, publish, put, read, run, wait_blocked, wait_for, waits_for_daemon, write)
+
+CONNECTIONS = "/sys/fs/fuse/connections"
 
 
 def start_background(store, mountpoint, *options, ok=0):
@@ -160,6 +165,36 @@ def test_umount_of_a_dead_mount():
         mnt.kill9(clean=False)
         protofs("umount", mnt.path)
         check(not is_mounted(mnt.path), "a dead mount is still there after umount")
+
+
+@pytest.mark.root("to abort a connection")
+@pytest.mark.parametrize("remedy, fusectl", [("umount", False), ("umount", True), ("mount", False), ("restart", False)])
+def test_a_daemon_that_is_killed_in_its_own_writeback_is_cleared(remedy, fusectl):
+    """The thread that waits for the writeback cannot end, so the kernel does not abort the connection by itself."""
+    dirty = "import mmap, os\nm = mmap.mmap(os.open('file', os.O_RDWR), 0)\nm[0] = 1\nos.mkdir('snap/one')"
+    with Store() as store, contextlib.ExitStack() as cleanup:
+        path, env = f"{store.base}/m", os.environ | {"LATE_REPLY": store.base}
+        os.mkdir(path)
+        run(["mount", "-t", "fusectl" if fusectl else "tmpfs", "none", CONNECTIONS])
+        cleanup.callback(run, ["umount", CONNECTIONS])
+        protofs("mount", store, path, *(["-o", "restart"] if remedy == "restart" else []), env=env | preloading("late_reply"))
+        cleanup.callback(end, path)
+        cleanup.callback(run, ["umount", "-fci", path], ok=None)
+        write(f"{path}/file", b"synced", sync=True)
+        daemon = int(read(store / "lock").split()[0])
+        write(f"{store.base}/write", b"")
+        program = subprocess.Popen([sys.executable, "-c", dirty], cwd=path, stderr=subprocess.DEVNULL)
+        wait_for(lambda: not os.path.exists(f"{store.base}/write"), "the writeback")
+        os.kill(daemon, signal.SIGKILL)
+
+        if remedy == "umount":
+            protofs("umount", f"{path}/", timeout=PATIENCE)
+            check(not is_mounted(path), "it is still mounted")
+        if remedy != "restart":
+            protofs("mount", store, f"{path}/", timeout=PATIENCE)
+        program.wait(PATIENCE)
+        wait_for(lambda: run(["cat", f"{path}/file"], ok=None).out.endswith("ynced"), "the file in a new mount")
+        protofs("umount", path)
 
 
 def test_umount_of_a_busy_mount_says_so():

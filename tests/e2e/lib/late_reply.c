@@ -1,10 +1,12 @@
 /*
- * A library to preload: it lets the RELEASE of a file overtake the end of its last reply.
+ * A library to preload: it holds a worker at a reply.
  *
  *     LD_PRELOAD=late_reply.so LATE_REPLY=DIR protofs mount...
  *
  * While DIR/PID exists, a worker pauses after it has sent data to that process. It then aborts if the data has changed,
  * because the kernel could still have been copying it.
+ *
+ * If DIR/write exists, a worker removes it, and never answers its write.
  */
 #define FUSE_USE_VERSION 35
 
@@ -21,6 +23,7 @@ enum { POLL_US = 20000 };
 union next {
 	void *symbol;
 	int (*reply_buf)(fuse_req_t req, const char *buf, size_t size);
+	int (*reply_write)(fuse_req_t req, size_t count);
 };
 
 int fuse_reply_buf(fuse_req_t req, const char *buf, size_t size)
@@ -40,9 +43,21 @@ int fuse_reply_buf(fuse_req_t req, const char *buf, size_t size)
 	while (access(path, F_OK) == 0)
 		(void)usleep(POLL_US); /* sleeps: between polls */
 	if (memcmp(sent, buf, size) != 0) {
-		(void)fputs("invariant broken: a reply was freed while it was being sent\n", stderr);
+		(void)fputs("invariant broken: a reply was freed while it was being sent\n",
+			    stderr);
 		abort();
 	}
 	free(sent);
 	return r;
+}
+
+int fuse_reply_write(fuse_req_t req, size_t count)
+{
+	const union next next = {.symbol = dlsym(RTLD_NEXT, "fuse_reply_write")};
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/write", getenv("LATE_REPLY"));
+	if (unlink(path) == 0)
+		(void)pause();
+	return next.reply_write(req, count);
 }

@@ -1,0 +1,89 @@
+/* Recognizes a killed daemon that cannot exit, and frees it; see killed.h. */
+#include "process/killed.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include "base/dir_iter.h"
+#include "base/fd.h"
+#include "process/mountinfo.h"
+
+enum { PATH_SIZE = 320, STATUS_SIZE = 4096, NAME_SIZE = 32 };
+
+/* RET is empty if the process has ended. */
+static void read_text(const char *path, char *ret, size_t size)
+{
+	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
+	size_t got = 0;
+
+	ret[fd >= 0 && fd_read_at(fd, ret, size - 1, 0, &got) == 0 ? got : 0] = '\0';
+}
+
+/* A pid from another namespace can name an unrelated process here. */
+static bool runs_this_program(pid_t pid)
+{
+	char path[PATH_SIZE], name[NAME_SIZE];
+
+	(void)snprintf(path, sizeof(path), "/proc/%d/comm", (int)pid);
+	read_text(path, name, sizeof(name));
+	return strstr(name, "protofs");
+}
+
+/* The kernel ends the threads of a process by making SIGKILL pending for each. */
+static bool thread_is_killed(pid_t pid, const char *thread)
+{
+	static const char label[] = "\nSigPnd:";
+	char path[PATH_SIZE], status[STATUS_SIZE];
+
+	(void)snprintf(path, sizeof(path), "/proc/%d/task/%s/status", (int)pid, thread);
+	read_text(path, status, sizeof(status));
+	const char *mask = strstr(status, label);
+	return mask && strtoull(mask + strlen(label), NULL, 16) & 1ULL << (SIGKILL - 1);
+}
+
+bool killed_is_pending(pid_t pid)
+{
+	CLEANUP(dir_iter_close) struct dir_iter threads = {0};
+	char path[PATH_SIZE];
+
+	if (pid <= 0 || !runs_this_program(pid))
+		return false;
+	(void)snprintf(path, sizeof(path), "/proc/%d/task", (int)pid);
+	int r = dir_iter_open(AT_FDCWD, path, &threads);
+	while (dir_iter_next(&threads, &r)) {
+		if (thread_is_killed(pid, threads.name))
+			return true;
+	}
+	return false;
+}
+
+int killed_abort_device(dev_t device)
+{
+	char path[PATH_SIZE];
+
+	(void)snprintf(path, sizeof(path), "/sys/fs/fuse/connections/%u/abort", minor(device));
+	CLEANUP(fd_close) int fd = open(path, O_WRONLY | O_CLOEXEC);
+	return fd < 0 || write(fd, "1", 1) != 1 ? -errno : 0;
+}
+
+int killed_abort(const struct mountinfo *mount)
+{
+	const int r = killed_abort_device(mount->device);
+	if (r == 0 || geteuid() != 0)
+		return r;
+
+	/* A forced unmount aborts first. It then finds the mount busy, so the directory beneath stays covered. */
+	CLEANUP(fd_close) int busy = open(mount->mountpoint, O_PATH | O_CLOEXEC);
+	if (busy < 0)
+		return -errno;
+	return umount2(mount->mountpoint, MNT_FORCE | UMOUNT_NOFOLLOW) < 0 && errno != EBUSY
+		       ? -errno
+		       : 0;
+}

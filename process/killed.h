@@ -1,0 +1,23 @@
+/*
+ * A daemon can be killed while one of its threads waits for the mount's own writeback. That thread cannot end, and keeps
+ * /dev/fuse open. Every access to the mount then hangs, until another process aborts the connection.
+ */
+#ifndef PROTOFS_PROCESS_KILLED_H
+#define PROTOFS_PROCESS_KILLED_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#include "base/attr.h"
+
+struct mountinfo;
+
+/* Whether PID runs this program, and has a thread that was killed and has not ended. */
+bool killed_is_pending(pid_t pid);
+
+/* Fails all requests to the mount of DEVICE, through /sys/fs/fuse/connections. -errno. */
+MUST_CHECK int killed_abort_device(dev_t device);
+/* The same. Root needs no /sys. The mount stays in place. */
+MUST_CHECK int killed_abort(const struct mountinfo *mount);
+
+#endif
