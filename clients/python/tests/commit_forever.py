@@ -28,9 +28,10 @@ def commit(database, value):
 
 
 def main(mountpoint, name, client, reopen=False):
-    database = None
+    database, key, streak = None, "-1", 0
     for n in itertools.count():
         value = f"{client}.{os.getpid()}.{n}"
+        previous = key
         while True:
             try:
                 if database is None:
@@ -47,8 +48,9 @@ def main(mountpoint, name, client, reopen=False):
                 if type(error).__name__ != "ProtoLockingException":  # somebody else was faster
                     raise
         print(f"{key}={value}", flush=True)
+        streak = streak + 1 if int(key) == int(previous) + 1 else 0
         if n % 4 == 3:  # the winner of a conflict has a head start in the next one, and would starve the others
-            time.sleep(3 * min(time.monotonic() - began, 2))  # sleeps: gives the others a turn
+            time.sleep(min((3 + streak // 4) * (time.monotonic() - began), 10))  # sleeps: gives the others a turn
 
 
 main(*sys.argv[1:])
