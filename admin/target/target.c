@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "codec/text.h"
 #include "process/exit_code.h"
@@ -128,18 +129,20 @@ void target_close(struct target *target)
 int target_atom_parse(const char *text, struct target_atom *ret)
 {
 	static const char directory[] = "atoms/in/";
-	const char *slash = strrchr(text, '/'), *name = slash ? slash + 1 : text;
-	const size_t skipped = (size_t)(name - text), length = strlen(directory);
-	struct target_atom atom = {0};
+	const char *name =
+		text + (strncmp(text, directory, strlen(directory)) == 0 ? strlen(directory) : 0);
+	char link[TEXT_POINTER_LENGTH + 16] = "";
 
-	if (text_parse_pointer(text, &atom.pointer) < 0) {
-		if (!*name ||
-		    (slash && (skipped < length || memcmp(name - length, directory, length) != 0)))
-			return -EINVAL;
-		atom.name = name;
+	*ret = (struct target_atom){0};
+	if (text_parse_pointer(text, &ret->pointer) == 0)
+		return 0;
+	if (*name && !strchr(name, '/')) {
+		ret->name = name;
+		return 0;
 	}
-	*ret = atom;
-	return 0;
+	/* The path may lie in a backup or another mount, where the name has another atom. */
+	return readlink(text, link, sizeof(link) - 1) < 0 ? -EINVAL
+							  : text_parse_pointer(link, &ret->pointer);
 }
 
 int target_atom_find(struct target *target, const struct target_atom *atom,

@@ -172,7 +172,7 @@ struct target_atom {
 	struct engine_pointer pointer;
 };
 
-/* A pointer or a name may be preceded by its directory in a mount. -EINVAL. */
+/* TEXT is a pointer, a name with or without "atoms/in/", or the path of a link to an atom. -EINVAL. */
 MUST_CHECK int target_atom_parse(const char *text, struct target_atom *ret);
 /* -ENOENT no atom has that name. */
 MUST_CHECK int target_atom_find(struct target *target, const struct target_atom *atom,
