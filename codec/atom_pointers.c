@@ -1,6 +1,7 @@
 /* Renders an atom as compact JSON, which validates both formats, and searches that for pointers. */
 #include "codec/atom_pointers.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <string.h>
 #include <yajl/yajl_parse.h>
@@ -118,4 +119,58 @@ uint8_t atom_pointers_guess_format(uint8_t first)
 	/* 0xef begins a byte-order mark. */
 	return first != 0 && strchr("{[ \t\r\n\xef", first) ? ENGINE_FORMAT_JSON
 							    : ENGINE_FORMAT_RAW;
+}
+
+bool atom_pointers_is_like_json(struct slice start)
+{
+	bool has_mark = false;
+
+	for (size_t i = 0; i < start.size; i++) {
+		if (start.data[i] != '\0' && start.data[i] < '\t')
+			return false;
+		has_mark = has_mark || start.data[i] == '{' || start.data[i] == '"';
+	}
+	return has_mark;
+}
+
+/* Tries POINTER's segment with each number that begins in TEXT before END. */
+static int guess_offsets(const char *text, const char *end, struct engine_pointer pointer,
+			 atom_pointer_fn *fn, void *arg)
+{
+	int r = 0;
+
+	while (r == 0 && text < end) {
+		if (decimal_take_digits(&text, &pointer.offset) == 0)
+			r = fn(arg, &pointer);
+		else
+			text++;
+	}
+	return r;
+}
+
+int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg)
+{
+	const size_t near = ATOM_POINTERS_GUESS_SPAN / 4;
+	size_t size = 0;
+
+	for (size_t i = 0; i < text->size; i++) {
+		if (text->data[i] != '\0')
+			text->data[size++] = (uint8_t)tolower(text->data[i]);
+	}
+	text->size = size;
+	int r = buf_append_zeros(text, 1);
+	for (size_t at = 0; r == 0 && at + UUID_TEXT_LENGTH <= size; at++) {
+		const char *start = (const char *)text->data + at, *after = start;
+		struct engine_pointer pointer = {0};
+		if (uuid_take(&after, &pointer.segment) < 0)
+			continue;
+		const size_t rest = size - at - UUID_TEXT_LENGTH;
+		r = fn(arg, &pointer);
+		if (r == 0)
+			r = guess_offsets(start - (at < near ? at : near), start, pointer, fn, arg);
+		if (r == 0)
+			r = guess_offsets(after, after + (rest < near ? rest : near), pointer, fn,
+					  arg);
+	}
+	return r;
 }

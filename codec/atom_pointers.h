@@ -5,6 +5,7 @@
 #ifndef PROTOFS_CODEC_ATOM_POINTERS_H
 #define PROTOFS_CODEC_ATOM_POINTERS_H
 
+#include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "engine/engine.h"
@@ -26,5 +27,17 @@ MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_
  * hold a pointer. Raw if there is none.
  */
 uint8_t atom_pointers_guess_format(uint8_t first);
+
+/* Whether a payload that begins with START could be a record with mistakes: text with a brace or a quote. */
+bool atom_pointers_is_like_json(struct slice start);
+
+/* The guesses for one UUID depend on at most this many bytes before its end, and after its start. */
+enum { ATOM_POINTERS_GUESS_SPAN = 1024 };
+
+/*
+ * Calls FN for what might be a pointer in TEXT, which need not be valid: each UUID with the offset 0, and
+ * with each number near it. It removes the NULs from TEXT, and so reads UTF-16 too.
+ */
+MUST_CHECK int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg);
 
 #endif

@@ -3,9 +3,9 @@
  * and a later root costs only what it has added. A named atom is marked only through its segment, so
  * names take no memory.
  *
- * A raw atom is searched too if its payload is valid JSON or MessagePack: up to version 0.5.0,
- * `sed -i` turned records into such atoms. Their targets may have been collected already, so they
- * are traced after the roots, and tolerate missing atoms as names do.
+ * Raw atoms are searched too. A record with a mistake is stored raw, and so were those that `sed -i`
+ * edited up to version 0.5.0. Their targets may have been collected already, so they are traced
+ * after the roots, and tolerate missing atoms as names do.
  */
 #include "fs/collect/mark.h"
 
@@ -22,6 +22,7 @@
 #include "fs/collect/naming.h"
 
 enum { OFFSET_BITS = 38, MARKS_MAX = 1 << 25 /* about 2 GiB of memory */ };
+enum { GUESS_FIRST_SIZE = 4096, GUESS_WINDOW_SIZE = 1 << 20 };
 
 /* In place of an offset: the mark of the segment itself. */
 #define WHOLE_SEGMENT (((uint64_t)1 << OFFSET_BITS) - 1)
@@ -129,6 +130,28 @@ static int detect_format(struct source *payload, uint64_t size)
 	return r == 0 ? format : ENGINE_FORMAT_RAW;
 }
 
+/* Marks what a raw PAYLOAD might point to, if it looks like a record with a mistake. */
+static int guess(struct marks *marks, struct source *payload, uint64_t size)
+{
+	CLEANUP(buf_done) struct buf window = {.max = GUESS_WINDOW_SIZE + 1};
+	size_t wanted = GUESS_FIRST_SIZE;
+
+	/* The windows overlap, so that a UUID and its offset lie in one of them together. */
+	for (uint64_t at = 0;;
+	     at += wanted - ATOM_POINTERS_GUESS_SPAN, wanted = GUESS_WINDOW_SIZE) {
+		const bool is_last = size - at <= wanted;
+		buf_clear(&window);
+		int r = buf_append_zeros(&window, is_last ? (size_t)(size - at) : wanted);
+		if (r == 0)
+			r = read_exactly(payload, window.data, window.size, at);
+		if (r < 0 || (at == 0 && !atom_pointers_is_like_json(buf_slice(&window))))
+			return r;
+		r = atom_pointers_guess(&window, add_pointer_in_raw, marks);
+		if (r < 0 || is_last)
+			return r;
+	}
+}
+
 /* Marks the atoms that a payload points to. */
 static int search(struct marks *marks, struct source *payload, uint64_t size, uint8_t stored)
 {
@@ -137,7 +160,7 @@ static int search(struct marks *marks, struct source *payload, uint64_t size, ui
 
 	const int format = is_raw ? detect_format(payload, size) : stored;
 	if (format < 0 || format == ENGINE_FORMAT_RAW)
-		return format < 0 ? format : 0;
+		return format < 0 ? format : guess(marks, payload, size);
 	if (size > data.max)
 		return reterr_set(payload->err, -EFBIG, "it is too large to search for pointers");
 	int r = buf_append_zeros(&data, (size_t)size);

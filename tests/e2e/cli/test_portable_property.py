@@ -242,13 +242,13 @@ def test_restore_prints_the_commands_for_a_file_copy(layout, stale):
 
 def test_cat_and_root_set_take_a_name():
     def check_names(where):
-        for name in "ada.json", "atoms/in/ada.json", path:
+        for name in "ada.json", "atoms/in/ada.json", copy:
             assert protofs("cat", where, name).out == ADA.decode()
         assert pointer in protofs("root", "set", where, "ada.json").out
         for name in "empty", "missing", "..", "x" * 300:
             refused("cat", where, name, says=["no atom is named"])
         refused("root", "set", where, "missing", says=["no atom is named 'missing'"])
-        refused("cat", where, "elsewhere/ada.json", code=2, says=["is not a pointer"])
+        refused("cat", where, "/elsewhere/atoms/in/ada.json", code=2, says=["is not a pointer"])
 
     with Store("--portable") as store:
         with store.mount() as mnt:
@@ -256,8 +256,28 @@ def test_cat_and_root_set_take_a_name():
             write(path, ADA)
             write(names(mnt, "empty"), b"")
             pointer = os.readlink(path)[3:]
+            os.symlink(os.readlink(path), copy := f"{store.base}/a copy of the link")
             check_names(mnt)
         check_names(store)
+
+
+@pytest.mark.parametrize("text, encoding", [('{"v": a, "p": POINTER}', "ascii"), ('{"v": "é", "p": POINTER}', "latin-1"),
+                                            ('{"p": POINTER}', "utf-16"), ("{}\n" * 400_000 + "POINTER\n", "ascii")],
+                         ids=["typo", "latin-1", "utf-16", "lines"])
+def test_a_record_with_a_mistake_keeps_what_it_points_to(text, encoding):
+    with Store("--portable") as store:
+        leaf, garbage = put(store, b"leaf"), put(store, b"garbage")
+        with store.mount() as mnt:
+            write(names(mnt, "unreachable"), b"first in its segment")
+            write(names(mnt, "middle.json"), leaf.json())
+            middle = Pointer.parse(os.readlink(names(mnt, "middle.json"))[3:])
+            mnt.remount()
+            write(names(mnt, "record.json"), text.replace("POINTER", middle.json().decode()).encode(encoding))
+            for name in "unreachable", "middle.json":
+                os.unlink(names(mnt, name))
+        protofs("gc", store, "--atoms", "--force")
+        assert protofs("cat", store, leaf).out == "leaf"
+        refused("cat", store, garbage)
 
 
 def test_names_that_are_not_stored_draw_warnings():

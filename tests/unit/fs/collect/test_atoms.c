@@ -243,8 +243,10 @@ static const struct raw_case {
 	{"\n {\"offset\": 0, \"transaction_id\": \"", "\"}", true},
 	{"\x82\xa6offset\xa1\x30\xaetransaction_id\xd9\x24", "", true},
 	{"{\"transaction_id\": \"", "\", \"offset\": 1}", false}, /* no atom begins there */
-	{"{\"transaction_id\": \"", "\", \"offset\": 0", false},
-	{"\x89PNG\r\n", "", false},
+	{"{\"transaction_id\": \"", "\", \"offset\": 0", true},
+	{"{\"offset\": 0, \"v\": NaN, \"transaction_id\": \"", "\",}\n{}", true},
+	{"segment ", " is mentioned in a log", false},
+	{"\x89PNG\r\n\x01{", "", false},
 };
 
 static struct engine_segment *raw_pointing_to(const struct engine_segment *target,
