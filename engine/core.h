@@ -112,6 +112,7 @@ struct engine_segment {
 	atomic_uint removers;
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
 	atomic_bool asks;
+	atomic_bool table_failed; /* see engine_table_has_failed() */
 	_Atomic enum download_state download;
 	_Atomic enum residence residence;
 	struct segment_usage usage;
@@ -450,6 +451,13 @@ MUST_CHECK int barrier_sync(struct engine *e, struct remote_keeper *keeper,
  * the retry delay after a failure, so that 0 always means sealed.
  */
 MUST_CHECK int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr *err);
+/*
+ * Sets the frame state at REQUEST's start from the table of the part BEFORE it, which may be NULL.
+ * REQUEST may borrow CARRY, which has room for a frame header. No lock held.
+ */
+MUST_CHECK int segment_frames_before(struct engine_segment *segment, struct part *before,
+				     struct seal_request *request, uint8_t *carry,
+				     struct reterr *err);
 
 /* ---- stage.c -------------------------------------------------------------------------------- */
 

@@ -68,6 +68,9 @@ MUST_CHECK int engine_damage_lose(struct engine *e, const struct segment_ranges 
 MUST_CHECK int engine_damage_forget(struct engine *e, const struct uuid *segment,
 				    struct reterr *err);
 
+/* Whether a table of SEGMENT was unusable since the open, so that a copy must verify itself. */
+bool engine_table_has_failed(const struct engine_segment *segment);
+
 /* Bytes, which engine_scrub() adds to. */
 struct engine_scrubbed {
 	uint64_t verified, repaired, corrupt;
@@ -77,8 +80,9 @@ struct engine_scrubbed {
 /*
  * Verifies the checksum chunks that overlap [FROM, TO) on the disk, and with REMOTE also those that
  * only the bucket has. Skips lost ones. Restores a corrupt chunk from a peer or the bucket if it
- * can, and updates the CORRUPT ranges both ways. Corruption is not an error. -ENOENT the segment
- * was removed; or an error of an unreachable bucket.
+ * can, and updates the CORRUPT ranges both ways. At the start of a part, it also verifies and
+ * rebuilds its table. Corruption is not an error. -ENOENT the segment was removed; or an error of
+ * an unreachable bucket.
  */
 MUST_CHECK int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from,
 			    uint64_t to, bool remote, struct engine_scrubbed *result,

@@ -32,6 +32,11 @@ bool damage_find(struct engine_segment *segment, enum engine_damage kinds, uint6
 /* Record the result of a read. The segment's lock is not held. */
 void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t to);
 void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t to);
+/*
+ * If a local sealed part begins at START, verifies its table and index, and tries to rebuild them if
+ * they are damaged. Returns the size of the new checksums, or 0. No lock or claim held.
+ */
+uint64_t damage_heal_table(struct engine_segment *segment, uint64_t start);
 /* Durably drops the ranges of SEGMENT, whose files are gone. No lock held. */
 MUST_CHECK int damage_drop(struct engine_segment *segment);
 

@@ -151,6 +151,7 @@ static int scrub_chunks(struct scrub *scrub, const struct chunks *chunks)
 	struct chunks one;
 	int r = 0;
 
+	scrub->result->repaired += damage_heal_table(scrub->segment, chunks->from);
 	if (chunks->remote && !scrub->remote) /* a download that fails here is repeated */
 		(void)download_read(scrub->segment, scrub->buffer,
 				    (size_t)(chunks->to - chunks->from), chunks->from);

@@ -203,6 +203,21 @@ static int read_local(struct untabled *u, const struct segment_range *chunk)
 	return r;
 }
 
+/* Zeros stand in for the part before, so a MiB that begins there verifies nothing. */
+static int survey(struct untabled *u)
+{
+	const struct sealed_header *h = &u->part.header;
+	struct part_checksums *sums = NULL;
+	uint8_t *head = calloc(1, ENGINE_SUM_SIZE);
+
+	int r = head ? part_checksums_new(h->start, h->length, head, &sums) : -ENOMEM;
+	free(head);
+	if (r == 0)
+		r = remains_survey(u->check.f->disk, &h->segment, u->part.data, sums, &u->pages);
+	part_checksums_free(sums);
+	return r;
+}
+
 /* A copy that differs from an intact chunk is of another segment with this UUID. */
 static int probe_copies(struct untabled *u)
 {
@@ -322,8 +337,7 @@ static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 		r = part_file_open(f->disk, PART_DATA, &range->segment, range->from, DISK_READ,
 				   &u.part.data);
 	if (r == 0)
-		r = remains_survey(f->disk, &range->segment, range->from, length, u.part.data,
-				   &u.pages);
+		r = survey(&u);
 	if (r == 0)
 		r = probe_copies(&u);
 	for (uint32_t i = 0; r == 0 && i < u.part.header.page_count; i++) {

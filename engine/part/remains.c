@@ -11,17 +11,17 @@
 
 struct survey {
 	struct disk_file *table, *blocks; /* NULL if they do not open */
-	struct part_checksums *sums;      /* of the data as it is */
+	struct part_checksums *sums;      /* of the data as it is; borrowed */
 	struct remains_page *pages;
 	size_t page_count;
-	uint8_t *buffer; /* borrowed */
+	uint8_t *buffer;
 };
 
 static void survey_done(struct survey *s)
 {
 	disk_close(s->table);
 	disk_close(s->blocks);
-	part_checksums_free(s->sums);
+	free(s->buffer);
 	free(s->pages);
 }
 
@@ -121,20 +121,18 @@ static int read_pages(struct survey *s, struct disk_file *data, uint64_t length)
 	return 0;
 }
 
-int remains_survey(struct disk *disk, const struct uuid *segment, uint64_t start, uint64_t length,
-		   struct disk_file *data, struct remains_page **ret)
+int remains_survey(struct disk *disk, const struct uuid *segment, struct disk_file *data,
+		   struct part_checksums *sums, struct remains_page **ret)
 {
-	struct survey s = {.page_count = (size_t)((length + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE)};
+	const uint64_t length = sums->length_max;
+	struct survey s = {.sums = sums,
+			   .page_count = (size_t)((length + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE)};
 
-	(void)!part_file_open(disk, PART_TABLE, segment, start, DISK_READ, &s.table);
-	(void)!part_file_open(disk, PART_BLOCK_SUMS, segment, start, DISK_READ, &s.blocks);
+	(void)!part_file_open(disk, PART_TABLE, segment, sums->start, DISK_READ, &s.table);
+	(void)!part_file_open(disk, PART_BLOCK_SUMS, segment, sums->start, DISK_READ, &s.blocks);
 	s.pages = calloc(s.page_count + 1, sizeof(*s.pages));
-	uint8_t *buffer = calloc(1, ENGINE_SUM_SIZE);
-	s.buffer = buffer;
-	/* Zeros stand in for the part before, so a MiB that begins there does not match. */
-	int r = s.pages && buffer ? part_checksums_new(start, length, buffer, &s.sums) : -ENOMEM;
-	if (r == 0)
-		r = read_pages(&s, data, length);
+	s.buffer = malloc(PART_PAGE_SIZE);
+	int r = s.pages && s.buffer ? read_pages(&s, data, length) : -ENOMEM;
 	for (size_t i = 0; r == 0 && i < s.page_count; i++)
 		if (s.pages[i].verdict == PAGE_UNKNOWN)
 			s.pages[i].verdict = judge_in_context(&s, i);
@@ -143,6 +141,5 @@ int remains_survey(struct disk *disk, const struct uuid *segment, uint64_t start
 		s.pages = NULL;
 	}
 	survey_done(&s);
-	free(buffer);
 	return r;
 }

@@ -24,10 +24,10 @@ struct remains_page {
 };
 
 /*
- * Reads the first LENGTH bytes of DATA, the part of SEGMENT at START. RET gets an entry for each
- * page, malloc'ed. -ENODATA the file is shorter; -ENOMEM; the disk's errors.
+ * Feeds DATA, a part of SEGMENT, to the new SUMS, which give its start and its length. RET gets an
+ * entry for each page, malloc'ed. -ENODATA the file is shorter; -ENOMEM; the disk's errors.
  */
-MUST_CHECK int remains_survey(struct disk *disk, const struct uuid *segment, uint64_t start,
-			      uint64_t length, struct disk_file *data, struct remains_page **ret);
+MUST_CHECK int remains_survey(struct disk *disk, const struct uuid *segment, struct disk_file *data,
+			      struct part_checksums *sums, struct remains_page **ret);
 
 #endif

@@ -151,6 +151,7 @@ struct seal_request {
 	bool frames_bad;       /* nothing parses any more since an earlier part */
 	bool cached;           /* just read by recovery, so use the page cache */
 	bool downloaded;       /* it has no commit table, and WRITTEN covers it */
+	bool replaces;         /* a damaged table or index is no error, and is replaced */
 	const void *head;      /* the segment's bytes from the last MiB boundary to START */
 	/* From write time. If FRAMES covers the part, the part is not read. */
 	const struct part_checksums *written;

@@ -439,18 +439,31 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 	return 0;
 }
 
-/* Reads from a peer, relying on its checksums, when the local part cannot be opened. */
-static bool read_from_peer(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
+/* Reads from a peer or the remote, relying on their checksums. WHY says what is wrong here. */
+static bool read_elsewhere(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 			   const struct reterr *why)
 {
-	struct remote_reader *others = segment_engine(source->segment)->options.others;
+	struct engine *e = segment_engine(source->segment);
+	struct reterr event;
 
-	if (!others || !has_copy(source))
+	if (!has_copy(source))
 		return false;
 	atomic_store(&source->segment->asks, true);
-	if (remote_read(others, source->segment, data, size, offset, NULL) < 0)
+	atomic_store(&source->segment->table_failed, true);
+	if (e->options.others &&
+	    remote_read(e->options.others, source->segment, data, size, offset, NULL) == 0) {
+		report_peer_read(source, why);
+		return true;
+	}
+	if (!e->options.reader ||
+	    remote_read(e->options.reader, source->segment, data, size, offset, NULL) < 0)
 		return false;
-	report_peer_read(source, why);
+	if (!atomic_exchange(&source->part->copy_reported, true)) {
+		reterr_set(&event, -EBADMSG,
+			   "%.350s. The bytes were read from the bucket. Check the disk",
+			   why->text);
+		engine_report(e, &event);
+	}
 	return true;
 }
 
@@ -469,7 +482,7 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 			part = source->part;
 		} else if (r == -EBADMSG || r == -EIO) {
 			damage_set_corrupt(source->segment, part->start, part->end);
-			if (read_from_peer(source, offset, data, size, &why))
+			if (read_elsewhere(source, offset, data, size, &why))
 				return 0;
 		}
 		if (r < 0)

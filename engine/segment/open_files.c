@@ -173,15 +173,26 @@ void part_files_removed(struct engine *e, struct part *part)
 	part_unref(dropped);
 }
 
-void part_files_evicted(struct engine *e, struct part *part)
+static void retire_files(struct engine *e, struct part *part, bool evicted)
 {
 	struct sealed *sealed = NULL;
 
 	mutex_lock(&e->files.lock);
-	atomic_store(&part->remote, true);
+	if (evicted)
+		atomic_store(&part->remote, true);
 	part->retiring = part->sealed != NULL;
 	struct part *dropped = drop_unwanted_locked(e, part, &sealed);
 	mutex_unlock(&e->files.lock);
 	sealed_close(sealed);
 	part_unref(dropped);
+}
+
+void part_files_replaced(struct engine *e, struct part *part)
+{
+	retire_files(e, part, false);
+}
+
+void part_files_evicted(struct engine *e, struct part *part)
+{
+	retire_files(e, part, true);
 }

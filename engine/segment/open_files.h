@@ -24,6 +24,8 @@ MUST_CHECK int part_acquire_sealed(struct engine *e, const struct uuid *segment,
 void part_release_sealed(struct engine *e, struct part *part, struct sealed *sealed);
 /* Its segment was removed: closes the files, or has their last user do it. */
 void part_files_removed(struct engine *e, struct part *part);
+/* Its table and index were replaced: current readers may finish, new ones open them again. */
+void part_files_replaced(struct engine *e, struct part *part);
 /* The part was evicted: current readers may finish, new ones do not get the file. */
 void part_files_evicted(struct engine *e, struct part *part);
 

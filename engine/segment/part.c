@@ -69,6 +69,25 @@ static size_t next_sealed(const struct part_list *list, size_t at, uint64_t end)
 	return at < list->count && list->items[at].start < end ? at : list->count;
 }
 
+/*
+ * Counts a part below END that has lost its table as sealed, unless it lies within the part before.
+ * Otherwise that part would seem to hold its bytes.
+ */
+static void include_untabled(struct engine_segment *segment, struct part_list *list, uint64_t end)
+{
+	for (size_t i = 0; i < list->count && list->items[i].start < end; i++) {
+		struct part_found *found = &list->items[i];
+		uint64_t length = 0;
+
+		if (found->table || !(found->data || found->has_marker))
+			continue;
+		found->table = i == 0 ||
+			       sealed_peek_length(segment_engine(segment)->disk, &segment->uuid,
+						  found[-1].start, &length) < 0 ||
+			       length <= found->start - found[-1].start;
+	}
+}
+
 /* Segment locked: all or none. */
 static int push_listed(struct engine_segment *segment, const struct part_list *list)
 {
@@ -112,6 +131,8 @@ int segment_load_parts(struct engine_segment *segment, struct reterr *err)
 		return 0;
 
 	int r = part_list_load(segment_engine(segment)->disk, &segment->uuid, &list);
+	if (r == 0)
+		include_untabled(segment, &list, below);
 	/*
 	 * A crash before the first commit leaves a segment without bytes, hence without tables.
 	 */

@@ -11,10 +11,10 @@
 
 enum { SEAL_RETRY_MS = 60 * 1000 };
 
-/* The frame state at START, from the previous part's table. */
-static int frames_before(struct engine_segment *segment, struct part *before, uint64_t start,
-			 struct seal_request *request, uint8_t *carry, struct reterr *err)
+int segment_frames_before(struct engine_segment *segment, struct part *before,
+			  struct seal_request *request, uint8_t *carry, struct reterr *err)
 {
+	const uint64_t start = request->start;
 	struct engine *e = segment_engine(segment);
 	struct sealed *sealed;
 	size_t got = 0;
@@ -108,7 +108,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 		request.ret_damage = &damage;
 	int r = rewrite_recovered(part, err);
 	if (r == 0)
-		r = frames_before(segment, before, part->start, &request, carry, err);
+		r = segment_frames_before(segment, before, &request, carry, err);
 	if (r == 0)
 		r = segment_read_head(segment, part->start, &head, err);
 	if (r < 0)

@@ -417,7 +417,7 @@ int seal_part(const struct seal_request *request, struct sealed_header *ret, str
 			if (r < 0)
 				(void)reterr_set(err, r, "%s: %s", path, strerror(-r));
 		}
-	} else if (r == -ENOENT) {
+	} else if (r == -ENOENT || (request->replaces && (r == -EBADMSG || r == -EIO))) {
 		r = seal_fresh(request, data, ret, err);
 	} else {
 		(void)reterr_set(err, r, "segment part %s has a damaged table", path);

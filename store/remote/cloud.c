@@ -107,6 +107,17 @@ static bool has_lost(struct store_cloud *cloud, const struct segment_range *rang
 	return lost;
 }
 
+static bool table_has_failed(struct store_cloud *cloud, const struct uuid *uuid)
+{
+	mutex_lock(&cloud->engine_lock);
+	struct engine *engine = atomic_load(&cloud->engine);
+	const struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid)
+						      : NULL;
+	const bool failed = segment && engine_table_has_failed(segment);
+	mutex_unlock(&cloud->engine_lock);
+	return failed;
+}
+
 uint64_t store_cloud_generation(struct store_cloud *cloud)
 {
 	struct engine_stats stats = {0};
@@ -119,7 +130,7 @@ uint64_t store_cloud_generation(struct store_cloud *cloud)
 	return stats.parts_evicted;
 }
 
-/* The engine has checksums of the segments that were written here, but not of inherited ones. */
+/* The engine has checksums of the segments that were written here, unless a table has failed. */
 static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_length,
 			    uint64_t *ret_generation)
 {
@@ -132,7 +143,8 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 	*ret_length = info.durable;
 	*ret_generation = info.inherited ? store_cloud_generation(cloud) : 0;
 	/* A manifest's checksum cannot verify the bytes around a lost range. */
-	return info.inherited && !has_lost(cloud, &(struct segment_range){*uuid, 0, info.durable});
+	return (info.inherited || table_has_failed(cloud, uuid)) &&
+	       !has_lost(cloud, &(struct segment_range){*uuid, 0, info.durable});
 }
 
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)

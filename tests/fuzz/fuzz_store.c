@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "engine/damage.h"
 #include "engine/engine.h"
 #include "tests/lib/fixed_random.h"
 #include "tests/lib/remote_model.h"
@@ -261,6 +262,17 @@ static int no_record(void *arg, const void *record, size_t size)
 	return 0;
 }
 
+/* Whether only the cloud verifies some of SEGMENT: it is inherited, or a table proves unusable. */
+static bool relies_on_cloud(const struct view *v, struct engine_segment *segment,
+			    const struct engine_segment_info *info)
+{
+	static uint8_t bytes[PIECE];
+	size_t got;
+	for (uint64_t at = 0; at < info->length && at < PIECES_MAX * PIECE; at += PIECE)
+		(void)!engine_read(v->e, segment, bytes, PIECE, at, 0, &got, NULL);
+	return info->inherited || engine_table_has_failed(segment);
+}
+
 static void look(const struct view *v)
 {
 	struct engine_segment *segment = engine_segment_next(v->e, 0);
@@ -270,7 +282,7 @@ static void look(const struct view *v)
 		struct engine_segment_info info;
 		engine_segment_info(v->e, segment, &info);
 		const struct remote_copy *copy = NULL;
-		if (v->genuine && !(info.inherited && v->lies)) {
+		if (v->genuine && !(v->lies && relies_on_cloud(v, segment, &info))) {
 			copy = remote_model_find(&cloud, &info.uuid);
 			invariant(copy && info.length <= copy->length);
 		}

@@ -95,7 +95,7 @@ def test_a_member_whose_files_are_broken_shows_the_right_bytes():
             cluster.wait_in_sync()
         member = cluster.followers()[0]
         for pattern, spoil in (("segments/*/*", shorten), ("segments/*/*", flip_middle), ("sealed/*/*.table", flip_middle),
-                               ("sealed/*/*.index", flip_middle), ("sealed/*/*.index", os.unlink)):
+                               ("sealed/*/*.index", flip_middle), ("sealed/*/*.index", os.unlink), ("se*/*/*", flip_middle)):
             what = f"{spoil.__name__} of {pattern}"
             member.mount.umount()
             whole = {path: read(path) for path in glob.glob(f"{member.store.dir}/{pattern}")}
@@ -104,7 +104,7 @@ def test_a_member_whose_files_are_broken_shows_the_right_bytes():
             member.start()
             check_in("read from another member", errors_text(member), f"what the mount has found after {what}")
             check_eq([read(member / name) == content for name in names], [True, True], f"the bytes after {what}")
-            if pattern.startswith("segments"):  # data is repaired in place, but checksum tables and indexes are not
+            if pattern != "se*/*/*":  # data, or its table or index, is repaired in place, but not all at once
                 protofs("scrub", member)
             else:
                 check_in("cluster remove", protofs("scrub", member, ok=1).err, f"what scrub advises after {what}")

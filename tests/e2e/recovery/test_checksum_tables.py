@@ -7,7 +7,7 @@ import pytest
 
 from cloud_lib import flush
 from file_bucket import clouded
-from lib import MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, write
+from lib import MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, stats, write
 
 LOSSY = "--allow-data-loss"
 
@@ -29,6 +29,11 @@ class Files:
 
     def corrupt(self, name):
         flip(self.part, read(self.part).index(self.content[name][MIB // 8:][:32]))
+
+    def spoil_table(self):
+        """Destroys its first sector, which has the checksums of the first 24 chunks."""
+        with self.table.open("r+b") as file:
+            file.write(random_bytes(512))
 
     def need_blocks(self):
         if not self.blocks.exists():
@@ -90,3 +95,58 @@ def test_unverified_bytes_are_reported_and_never_replace_an_object():
         write(store / "cloud.conf", settings)
         check_in("it is kept", store.fsck("--deep", "--cloud", "--repair", ok=1).err, "the repair of the bucket")
         check_eq(store.cloud.assemble(files.part.parent.name), uploaded, "the segment in the bucket")
+
+
+@pytest.mark.parametrize("fault", ["sector", "missing", "index"])
+def test_a_mount_reads_around_a_bad_table_and_a_scrub_rebuilds_it(fault):
+    with clouded() as store:
+        files = Files(store)
+        files.blocks.unlink(missing_ok=True)
+        {"sector": files.spoil_table, "missing": files.table.unlink, "index": files.table.with_suffix(".index").unlink}[fault]()
+        with store.mount() as mnt:
+            files.check(mnt.path)
+            protofs("scrub", mnt)
+            check_eq(stats(mnt)["corrupt_bytes"], 0, "after the scrub")
+        store.fsck("--deep", "--cloud")
+
+
+def test_a_scrub_gives_corrupt_data_no_new_checksum():
+    with clouded() as store:
+        files = Files(store)
+        files.blocks.unlink(missing_ok=True)
+        files.spoil_table()
+        files.corrupt("file3")
+        with store.mount() as mnt:
+            refused("scrub", mnt)
+            files.check(mnt.path)
+        store.fsck("--repair")
+        store.fsck("--deep", "--cloud")
+
+
+def test_an_object_without_a_checksum_is_no_substitute_for_a_table():
+    with clouded() as store:
+        files = Files(store)
+        files.spoil_table()
+        wanted = files.content["file3"][MIB // 8:][:32]
+        path, = (path for path in Path(store.cloud.dir, "wal").glob("*/*") if wanted in read(path))
+        data = read(path).replace(wanted, bytes(32))
+        path.unlink()
+        write(path, data)
+        with store.mount() as mnt:
+            check_errno(errno.EIO, "file3", read, mnt / "file3")
+
+
+@pytest.mark.parametrize("mounted", [False, True])
+def test_the_remains_of_a_table_need_no_copy(mounted):
+    with Store() as store:
+        files = Files(store)
+        files.need_blocks()
+        files.spoil_table()
+        refused("scrub", store)  # records the whole part as corrupt
+        if not mounted:
+            store.fsck("--deep", "--repair", LOSSY)
+        with store.mount() as mnt:
+            if mounted:
+                protofs("scrub", mnt)
+            check_eq(stats(mnt)["corrupt_bytes"], 0, "after the repair")
+            files.check(mnt.path)

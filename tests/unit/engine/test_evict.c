@@ -629,6 +629,16 @@ static int unlink_of(struct engine_segment *segment, uint64_t start)
 	return disk_unlink(disk, path);
 }
 
+/* The part at PART is recorded as corrupt, and only the remote can supply it. */
+static void check_only_remote(struct engine_segment *segment, struct reterr *err)
+{
+	model.read_error = -ENOENT;
+	ck_assert_int_eq(read_byte(segment, PART + 5, err), -EBADMSG);
+	model.read_error = 0;
+	check_bytes(segment, PART, 1000, 0);
+	ck_assert(damage_find(segment, ENGINE_DAMAGE_CORRUPT, PART, PART + 1, NULL));
+}
+
 START_TEST(a_missing_part_without_a_marker_is_damage)
 {
 	struct engine_segment *segment = make_final();
@@ -644,7 +654,7 @@ START_TEST(a_missing_part_without_a_marker_is_damage)
 	close_engine();
 	open_engine(true);
 	segment = again(&uuid);
-	ck_assert_int_eq(read_byte(segment, PART + 5, &err), -EBADMSG);
+	check_only_remote(segment, &err);
 	ck_assert_ptr_nonnull(strstr(err.text, "missing"));
 	ck_assert_int_eq(engine_check_writable(e, NULL), -EROFS);
 	ck_assert_uint_eq(remote_of(segment), PART);
@@ -919,7 +929,7 @@ START_TEST(repair_does_not_take_a_remote_part_with_a_bad_table_for_an_open_one)
 	segment = again(&uuid);
 	check_bytes(segment, 0, PART, 0);
 	check_bytes(segment, 2 * PART, 1000, 0);
-	ck_assert_int_eq(read_byte(segment, PART, NULL), -EBADMSG);
+	check_only_remote(segment, NULL);
 }
 END_TEST
 
@@ -939,7 +949,7 @@ START_TEST(a_marker_of_the_wrong_size_is_damage)
 	disk_close(file);
 	ck_assert_uint_eq(check(false, false, false).problems, 1);
 	open_engine(true);
-	ck_assert_int_eq(read_byte(again(&foreign_uuid), PART, NULL), -EBADMSG);
+	check_only_remote(again(&foreign_uuid), NULL);
 }
 END_TEST
 
