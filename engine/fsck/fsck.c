@@ -19,7 +19,8 @@
  *                                root log moves to lost+found/ and starts empty
  *    the upload journal          copied to lost+found/, and truncated to its valid prefix
  *    the catalogue               rebuilt from its valid records and the segment directories
- *    a chunk of a sealed part    recorded as corrupt, or with ALLOW_DATA_LOSS as lost
+ *    a chunk of a sealed part    recorded as corrupt, or with ALLOW_DATA_LOSS as lost, except for
+ *                                blocks that match their own checksums
  */
 #include <errno.h>
 #include <stdlib.h>

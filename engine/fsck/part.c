@@ -8,6 +8,7 @@
 
 #include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
+#include "engine/part/block_sums.h"
 #include "engine/part/remains.h"
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
@@ -41,6 +42,54 @@ static int read_chunk(struct chunk_check *check)
 			      check->chunk.from - sealed->header.start - sealed->local_from);
 }
 
+/* Reads the chunk, and returns those of its blocks that match their own checksums, a bit each. */
+static unsigned intact_blocks(struct chunk_check *check)
+{
+	const struct sealed *sealed = check->sealed;
+	const uint64_t at = check->chunk.from - sealed->header.start;
+	struct block_votes votes;
+	size_t got = 0;
+
+	if (!sealed->blocks || check->chunk.to - check->chunk.from < PART_PAGE_SIZE ||
+	    disk_read_around(sealed->data, check->data, PART_PAGE_SIZE, at, &got, NULL) < 0 ||
+	    got < PART_PAGE_SIZE ||
+	    !block_votes_load(sealed->blocks, at / PART_PAGE_SIZE, check->data, &votes))
+		return 0;
+	const unsigned intact = block_votes_for(&votes, &check->wanted);
+	return intact || sealed->table ? intact : block_votes_agreed(&votes);
+}
+
+/*
+ * Gives up the blocks of DATA that are not INTACT. They become zeros, as in any copy, and the chunk
+ * gets a new checksum. It stays recorded as corrupt until then, so an interrupted repair resumes.
+ */
+static int lose_blocks(struct chunk_check *check, unsigned intact)
+{
+	const struct sealed_header *h = &check->sealed->header;
+	const struct segment_range *chunk = &check->chunk;
+	struct fsck *f = check->f;
+	int r = 0;
+
+	for (unsigned i = 0; r == 0 && i < PAGE_BLOCKS; i++) {
+		const uint64_t from = chunk->from + (uint64_t)i * DISK_BLOCK_SIZE;
+		if (!(intact >> i & 1))
+			r = fsck_set_lost(f, &(struct segment_range){h->segment, from,
+								     from + DISK_BLOCK_SIZE});
+	}
+	if (r == 0)
+		r = fsck_save_damage(f, NULL);
+	segment_ranges_zero(&f->damage.lost, chunk, check->data);
+	const struct hash checksum = hash_of(check->data, PART_PAGE_SIZE);
+	if (r == 0)
+		r = fsck_rewrite_chunk(f, check->sealed, chunk, check->data);
+	if (r == 0 && check->sealed->table)
+		r = seal_set_checksum(f->disk, h, (chunk->from - h->start) / PART_PAGE_SIZE,
+				      &checksum);
+	if (r == 0)
+		fsck_set_intact(f, chunk);
+	return r;
+}
+
 /* Garbage collection will remove the part, so the corrupt bytes are saved unless they are a hole. */
 static int lose_chunk(struct chunk_check *check)
 {
@@ -51,7 +100,10 @@ static int lose_chunk(struct chunk_check *check)
 	if (read_chunk(check) < 0 || !slice_is_zero(bytes))
 		r = fsck_keep_bytes(check->f, sealed->data ? sealed->data : sealed->marker,
 				    sealed->header.start + sealed->local_from, &check->chunk);
-	return r < 0 ? r : fsck_set_lost(check->f, &check->chunk);
+	if (r < 0)
+		return r;
+	const unsigned intact = intact_blocks(check);
+	return intact ? lose_blocks(check, intact) : fsck_set_lost(check->f, &check->chunk);
 }
 
 /* Results as for fsck_read_copies(). */
@@ -178,7 +230,7 @@ static int check_chunks(struct fsck *f, struct fsck_segment *segment, const stru
 
 struct untabled {
 	struct chunk_check check;
-	struct sealed part; /* has only its place and its data */
+	struct sealed part; /* has neither table nor index */
 	struct remains_page *pages;
 	uint8_t *local;      /* a chunk as this disk has it */
 	uint64_t known;      /* fsck_known_length() */
@@ -189,6 +241,7 @@ struct untabled {
 static void untabled_done(struct untabled *u)
 {
 	disk_close(u->part.data);
+	disk_close(u->part.blocks);
 	free(u->check.data);
 	free(u->pages);
 	free(u->local);
@@ -336,6 +389,8 @@ static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 	if (r == 0)
 		r = part_file_open(f->disk, PART_DATA, &range->segment, range->from, DISK_READ,
 				   &u.part.data);
+	(void)!part_file_open(f->disk, PART_BLOCK_SUMS, &range->segment, range->from, DISK_READ,
+			      &u.part.blocks);
 	if (r == 0)
 		r = survey(&u);
 	if (r == 0)

@@ -171,6 +171,13 @@ struct seal_request {
 MUST_CHECK int seal_part(const struct seal_request *request, struct sealed_header *ret,
 			 struct reterr *err);
 
+/*
+ * Durably replaces the checksum of PAGE in the table of PART. That of its MiB goes stale, so the page
+ * must have a lost range. Errors as for sealed_load_table().
+ */
+MUST_CHECK int seal_set_checksum(struct disk *disk, const struct sealed_header *part, uint64_t page,
+				 const struct hash *checksum);
+
 /* Finishes an interrupted seal by truncating the part to LENGTH. */
 MUST_CHECK int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start,
 			uint64_t length, struct reterr *err);

@@ -273,6 +273,29 @@ static int write_table(const struct sealing *s, const struct sealed_header *h)
 	return disk_sync_dir(disk, dir);
 }
 
+int seal_set_checksum(struct disk *disk, const struct sealed_header *part, uint64_t page,
+		      const struct hash *checksum)
+{
+	char dir[DISK_PATH_MAX], path[DISK_PATH_MAX];
+	struct sealed_header h;
+	void *table;
+
+	int r = sealed_load_table(disk, &part->segment, part->start, NULL, &h, &table);
+	if (r < 0)
+		return r;
+	invariant(page < h.page_count);
+	uint8_t *bytes = table;
+	const size_t summed = SEALED_HEADER_SIZE + ((size_t)h.page_count + h.mib_count) * HASH_SIZE;
+	memcpy(bytes + SEALED_HEADER_SIZE + page * HASH_SIZE, checksum->bytes, HASH_SIZE);
+	const struct hash sum = hash_of(bytes, summed);
+	memcpy(bytes + summed, sum.bytes, HASH_SIZE);
+	part_dir(PART_TABLE, &h.segment, dir);
+	part_path(PART_TABLE, &h.segment, h.start, path);
+	r = disk_replace_file(disk, dir, path, bytes, summed + HASH_SIZE);
+	free(table);
+	return r;
+}
+
 static int cut_data(struct disk_file *data, const struct uuid *segment, uint64_t start,
 		    uint64_t length, struct reterr *err)
 {

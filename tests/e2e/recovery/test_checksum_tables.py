@@ -10,6 +10,7 @@ from file_bucket import clouded
 from lib import MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, stats, write
 
 LOSSY = "--allow-data-loss"
+BLOCK, CHUNK = 4096, 64 << 10
 
 
 class Files:
@@ -150,3 +151,29 @@ def test_the_remains_of_a_table_need_no_copy(mounted):
                 protofs("scrub", mnt)
             check_eq(stats(mnt)["corrupt_bytes"], 0, "after the repair")
             files.check(mnt.path)
+
+
+@pytest.mark.parametrize("table", ["intact", "missing"])
+def test_a_repair_gives_up_only_the_corrupt_blocks(table):
+    with clouded() as store:
+        files = Files(store)
+        files.need_blocks()
+        stream, content = read(files.part), files.content["file3"]
+        chunk = (stream.index(content[:32]) // CHUNK + 1) * CHUNK
+        for block in 2, 9:
+            flip(files.part, chunk + block * BLOCK)
+        for path in Path(store.cloud.dir, "wal", files.part.parent.name).iterdir():
+            if int(path.name.split("+")[0]) == chunk:
+                path.unlink()
+        if table == "missing":
+            files.table.unlink()
+        store.fsck("--cloud", "--repair", LOSSY, ok=3)
+        store.fsck("--deep", "--cloud")
+        protofs("clone", store.cloud.url, f"{store.base}/clone", "--download=no")
+        for where in store.dir, f"{store.base}/clone":
+            with Store(init=False, at=where) as one, one.mount() as mnt:
+                check_eq(stats(mnt)["lost_bytes"], 2 * BLOCK, "what is lost")
+                files.check(mnt.path, but="file3")
+                with open(mnt / "file3", "rb", buffering=0) as file:
+                    at = chunk + 5 * BLOCK
+                    check_eq(os.pread(file.fileno(), 100, at - stream.index(content[:32])), stream[at:at + 100], "a neighbour")

@@ -104,7 +104,8 @@ def test_an_accepted_loss_is_listed_but_is_no_problem():
         check_in("lost earlier: 'file'", protofs("scrub", store).err, "scrub of the store")
         with store.mount() as mnt:
             check_in("lost earlier: 'file'", protofs("scrub", mnt).err, "scrub of the mount")
-            check_eq((reasons(mnt), damaged(mnt), stats(mnt)["lost_bytes"]), ([], ["lost: 'file'"], CHUNK), "the status")
+            lost = 4096 if glob.glob(store / "sealed/*/*.blocks") else CHUNK
+            check_eq((reasons(mnt), damaged(mnt), stats(mnt)["lost_bytes"]), ([], ["lost: 'file'"], lost), "the status")
             os.unlink(mnt / "file")
             check_eq(damaged(mnt), [], "the list without the file")
 
