@@ -66,6 +66,10 @@ int tree_lost(struct tree *tree, struct buf *ret)
 		return buf_printf(ret, "%s\n", tree->damage.text);
 	if (log_is_damaged(tree->log))
 		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
+	if (tree->log->passed_damage)
+		return buf_append_text(
+			ret, "the end of a data segment is damaged, so reading some files "
+			     "fails; `protofs fsck --allow-data-loss` names them\n");
 	/* A follower opens a run only when it has all referenced data, but drops it if full. */
 	if (tree->options.follows && log_is_between_points(tree->log))
 		return buf_append_text(ret,

@@ -147,6 +147,29 @@ static int recovered_bytes(void *arg, const void *data, size_t size)
 	return 0;
 }
 
+/* Feeds the gap as the disk has it, so that the pages which it shares with other commits match. */
+static int recovered_gap(void *arg, const struct part_scan *scan, const struct part_gap *gap)
+{
+	struct recovering *recovering = arg;
+	uint8_t block[DISK_BLOCK_SIZE];
+
+	int r = segment_ranges_add(&recovering->wal->gaps,
+				   &(struct segment_range){scan->segment, gap->from, gap->to});
+	for (uint64_t at = gap->from; r == 0 && at < gap->to; at += sizeof(block)) {
+		const size_t size = (size_t)wal_min(gap->to - at, sizeof(block));
+		size_t got = 0;
+
+		memset(block, 0, size);
+		/* Retrying many bad sectors can take hours, so read only the shared pages. */
+		if (!gap->unreadable || at - gap->from < PART_PAGE_SIZE ||
+		    gap->to - at < 2 * PART_PAGE_SIZE)
+			r = disk_read_around(scan->file, block, size, at - scan->start, &got, NULL);
+		if (r == 0)
+			r = recovered_bytes(recovering, block, size);
+	}
+	return r;
+}
+
 static int recover_tail(struct wal *wal, uint64_t length)
 {
 	wal->accepted = wal->durable = wal->reserved = length;
@@ -155,11 +178,19 @@ static int recover_tail(struct wal *wal, uint64_t length)
 	wal->tail = malloc(size + 1);
 	if (!wal->tail)
 		return -ENOMEM;
-	return disk_read_full(wal->file, wal->tail, size, wal->buffered);
+	if (wal->gaps.count == 0)
+		return disk_read_full(wal->file, wal->tail, size, wal->buffered);
+	size_t got = 0;
+	const int r = disk_read_around(wal->file, wal->tail, size, wal->buffered, &got, NULL);
+	if (r < 0 || got < size)
+		return r < 0 ? r : -EIO;
+	/* A block that has failed only now would pass for data. */
+	const struct hash read = hash_of(wal->tail, size), scanned = part_checksums_tail(wal->sums);
+	return hash_equal(&read, &scanned) ? 0 : -EIO;
 }
 
 int wal_recover(struct disk *disk, struct pool *pool, struct part_scan *scan, const void *head,
-		struct frame_scan *frames, struct wal **ret)
+		bool pass_gaps, struct frame_scan *frames, struct wal **ret)
 {
 	char path[DISK_PATH_MAX];
 	struct wal *wal = wal_new(disk, pool, &scan->geometry, &scan->segment, scan->start);
@@ -173,6 +204,7 @@ int wal_recover(struct disk *disk, struct pool *pool, struct part_scan *scan, co
 		r = disk_open(disk, path, DISK_READ, &wal->file); /* sealing reads it again */
 	scan->file = wal->file;
 	scan->bytes = recovered_bytes;
+	scan->gap = pass_gaps ? recovered_gap : NULL;
 	scan->arg = &recovering;
 	if (r == 0)
 		r = part_scan(scan);
@@ -264,6 +296,7 @@ void wal_free(struct wal *wal)
 	part_checksums_free(wal->sums);
 	hash_stream_free(wal->entry_hash);
 	buf_done(&wal->frames.sizes);
+	segment_ranges_done(&wal->gaps);
 	free(wal->first);
 	free(wal->block);
 	free(wal->tail);

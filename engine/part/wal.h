@@ -26,6 +26,7 @@
 
 #include <stdbool.h>
 
+#include "base/segment_ranges.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/part/checksums.h"
@@ -59,6 +60,7 @@ struct wal {
 	uint64_t start; /* stream offset of physical 0 */
 	uint64_t tag;
 	uint32_t epoch;
+	struct segment_ranges gaps; /* corrupt commits that wal_recover() has passed; never read */
 
 	/* Under the segment's lock. */
 	uint64_t buffered, durable, accepted, reserved;
@@ -130,10 +132,14 @@ MUST_CHECK int wal_open(struct disk *disk, struct pool *pool, const struct wal_o
 /*
  * Scans a part that a crash left open, without writing, and serves reads until it is sealed.
  * Advances FRAMES to the end of the part. SCAN reports torn and corrupt entries.
+ *
+ * With PASS_GAPS, it goes on after a corrupt commit whose end is known. The part's checksums then
+ * cover corrupt bytes, so it must never be sealed.
  */
 struct part_scan;
 MUST_CHECK int wal_recover(struct disk *disk, struct pool *pool, struct part_scan *scan,
-			   const void *head, struct frame_scan *frames, struct wal **ret);
+			   const void *head, bool pass_gaps, struct frame_scan *frames,
+			   struct wal **ret);
 /*
  * Rewrites and flushes the last commit of a recovered part. If its flush failed before the crash,
  * it exists only in the page cache. Earlier commits are known to be flushed.

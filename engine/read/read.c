@@ -171,6 +171,9 @@ static void record_page(const struct source *source, uint64_t page, bool intact)
 	const uint64_t from = source->part->start + page * PART_PAGE_SIZE;
 	const uint64_t to = from + page_size(source, page);
 
+	/* The checksums of a part with gaps do not prove that a page is intact. */
+	if (intact && source->part->wal && source->part->wal->gaps.count > 0)
+		return;
 	if (intact)
 		damage_set_intact(source->segment, from, to);
 	else if (!source->unverified) /* otherwise read_located() tries again */
@@ -519,11 +522,40 @@ static int read_lost(const struct segment_range *lost, uint8_t *data, unsigned f
 	return 0;
 }
 
+/* Segment locked: finds the first corrupt commit in RANGE that recovery has passed. */
+static struct part *find_gap(struct engine_segment *segment, const struct segment_range *range,
+			     struct segment_range *ret)
+{
+	segment_assert_locked(segment);
+	for (size_t i = 0; segment->state == SEGMENT_DAMAGED && i < segment->part_count; i++) {
+		struct part *part = segment->parts[i];
+		if (part->wal && segment_ranges_find(&part->wal->gaps, range, ret))
+			return part;
+	}
+	return NULL;
+}
+
+/* Drops the reference to SOURCE's part. */
+static int read_gap(const struct source *source, const struct segment_range *gap, uint8_t *data,
+		    size_t *ret, struct reterr *err)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	struct reterr why;
+
+	(void)reterr_set(&why, -EBADMSG,
+			 "segment %s: bytes %" PRIu64 " to %" PRIu64 " are in a corrupt commit",
+			 uuid_format(&gap->segment, text), gap->from, gap->to);
+	*ret = (size_t)(gap->to - gap->from);
+	const bool read = read_elsewhere(source, gap->from, data, *ret, &why);
+	part_unref(source->part);
+	return read ? 0 : reterr_set(err, why.code, "%s", why.text);
+}
+
 static int read_once(struct engine *e, struct engine_segment *segment, uint64_t offset,
 		     uint8_t *data, size_t size, unsigned flags, size_t *ret, struct reterr *err)
 {
-	struct segment_range lost;
-	struct source source;
+	struct segment_range lost, gap;
+	struct source source = {.segment = segment, .flags = flags};
 	size_t piece;
 
 	segment_lock(segment);
@@ -547,6 +579,15 @@ static int read_once(struct engine *e, struct engine_segment *segment, uint64_t 
 		}
 		size = (size_t)(lost.from - offset);
 	}
+	source.part = find_gap(segment,
+			       &(struct segment_range){segment->uuid, offset, offset + size}, &gap);
+	if (source.part && gap.from == offset) {
+		part_ref(source.part);
+		segment_unlock(segment);
+		return read_gap(&source, &gap, data, ret, err);
+	}
+	if (source.part)
+		size = (size_t)(gap.from - offset);
 	r = locate(segment, offset, data, size, flags, &source, &piece);
 	segment_unlock(segment);
 	if (r < 0) {

@@ -5,7 +5,8 @@
  *     scanned in order (part/scan.c). Nothing is written yet.
  *  2. The roots are checked (recover_roots.c): the last may be a torn publication, and the others prove
  *     that certain bytes were durable.
- *  3. Corruption, or missing durable bytes, leaves the store unchanged and read-only.
+ *  3. Corruption, or missing durable bytes, leaves the store unchanged and read-only. File data
+ *     after a corrupt commit stays readable.
  *  4. Otherwise a torn root is dropped and the scanned parts are sealed. Later bytes go to new
  *     parts under a new epoch, and later roots to a new file.
  */
@@ -89,6 +90,16 @@ static int damage_at(struct engine_segment *segment, uint64_t at, const char *wh
 	return 0;
 }
 
+static void note_gaps(struct engine_segment *segment, const struct segment_ranges *gaps)
+{
+	for (size_t i = 0; i < gaps->count; i++)
+		damage_set_corrupt(segment, gaps->items[i].from, gaps->items[i].to);
+	if (gaps->count > 0)
+		(void)damage_at(
+			segment, gaps->items[0].from,
+			"acknowledged bytes are unreadable, or do not match their checksum");
+}
+
 /* Returns 1 if another part may follow, or 0 if corruption ends the segment. */
 static int recover_part(struct engine_segment *segment, const struct part_found *found,
 			uint64_t limit)
@@ -120,12 +131,16 @@ static int recover_part(struct engine_segment *segment, const struct part_found 
 		return damage_at(segment, start, err.text);
 	if (r < 0)
 		return r;
-	r = wal_recover(e->disk, e->pool, &scan, head, &segment->frames, &wal);
+	/* File data is read by offset, so corruption stays local. A member has its peers for that. */
+	const bool pass_gaps = segment->class == ENGINE_CLASS_TREE_DATA &&
+			       e->options.member == ENGINE_ALONE;
+	r = wal_recover(e->disk, e->pool, &scan, head, pass_gaps, &segment->frames, &wal);
 	free(head);
 	if (r == -EIO)
 		return damage_at(segment, start, "the part cannot be read");
 	if (r < 0)
 		return r;
+	note_gaps(segment, &wal->gaps);
 	if (scan.length == 0)
 		wal_free(wal); /* never held a byte that was acknowledged */
 	else
@@ -173,8 +188,8 @@ static int recover_segment(struct engine_segment *segment)
 		return r;
 	r = recover_parts(segment, &list);
 	part_list_done(&list);
-	if (r <= 0)
-		return r;
+	if (r <= 0 || segment->state == SEGMENT_DAMAGED)
+		return r < 0 ? r : 0;
 	if (segment->length < recorded)
 		return damage_at(segment, segment->length, "bytes are missing");
 	/*

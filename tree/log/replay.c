@@ -175,7 +175,11 @@ int header_open_runs(struct tree_log *log, const struct log_header *header, stru
 
 /* ---- Replay --------------------------------------------------------------------------------- */
 
-/* Whether SEGMENT has LENGTH bytes. On a follower it may have arrived since it was declared. */
+/*
+ * Whether SEGMENT has LENGTH bytes. On a follower it may have arrived since it was declared. One that
+ * is damaged may have had them: their reads then fail, whereas an end of the replay would show this
+ * file and all later ones as they were before.
+ */
 static bool segment_has(struct tree_log *log, struct tree_segment *segment, uint64_t length)
 {
 	struct engine_segment_info info;
@@ -185,6 +189,11 @@ static bool segment_has(struct tree_log *log, struct tree_segment *segment, uint
 	if (!segment->engine)
 		return false;
 	engine_segment_info(log->engine, segment->engine, &info);
+	if (length > info.length && info.state == ENGINE_SEGMENT_DAMAGED &&
+	    !log->options->follows && !log->options->member) {
+		log->passed_damage = true;
+		return true;
+	}
 	return length <= info.length && info.state != ENGINE_SEGMENT_REMOVED;
 }
 

@@ -10,6 +10,9 @@ import os
 import re
 import shutil
 
+import pytest
+
+from file_bucket import clouded
 from lib import (Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_hole, check_in, errors_text,
                  fail, flip, frame, is_read_only, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, rng, run,
                  stats, temporary_dir, write)
@@ -341,6 +344,33 @@ def test_damage_before_the_end_of_an_open_part_is_no_torn_tail():
         check_hole(mnt / f"space/{name}", data, 6 * 8009, 7 * 8009)
         append(mnt / f"space/{new_uuid()}", frame(b"writable again"))
         mnt.umount()
+
+
+@pytest.mark.parametrize("fault", ["flip", "flip beside a bucket", "cut"])
+def test_damaged_file_data_after_a_crash_hides_no_later_file(fault):
+    with clouded() if "bucket" in fault else Store(*GEOMETRY) as store, store.mount() as mnt:
+        files = {f"file{n}": random_bytes(200_000) for n in range(5)} | {"note": b"in the log"}
+        for name, content in files.items():
+            write(mnt / name, content, sync=True)
+        if "bucket" in fault:
+            protofs("flush", mnt)
+        mnt.kill9()
+        wanted = files["file2"][100_000:][:32]
+        part, = (path for path in files_of(store) if "/segments/" in path and wanted in read(path))
+        (os.truncate if fault == "cut" else flip)(part, read(part).index(wanted))
+        failing = {"flip": ["file2"], "cut": [f"file{n}" for n in range(5)]}.get(fault, [])
+        mnt.start()
+        check(is_read_only(mnt), "the damaged store is writable")
+        for name, content in files.items():
+            if name in failing:
+                check_errno(errno.EIO, name, read, mnt / name)
+            else:
+                check(read(mnt / name) == content, f"{name} differs")
+        if fault == "flip":
+            check_eq(re.findall(r"'(file\d)'", read(mnt / ".ctl/lost").decode()), failing, ".ctl/lost")
+        elif fault == "cut":
+            check_in("reading some files fails", read(mnt / ".ctl/lost").decode(), ".ctl/lost")
+        mnt.umount(code=None)
 
 
 def test_a_torn_tail_is_dropped_silently():
