@@ -25,6 +25,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
+#include "store/config/settings_copy.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
@@ -260,6 +261,8 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.make_portable = options->portable == OPTION_YES,
 		.noprotect = options->noprotect,
 		.properties = properties_fs(store->properties),
+		.settings_missing = store_is_memory(serve->store) ? NULL
+								  : settings_copy_is_orphaned,
 		.fence_root = options->fence_root,
 		.fence_programs = options->fence_programs,
 		.allow_other = options->allow_other,

@@ -152,6 +152,8 @@ struct fs_options {
 	uint64_t read_ahead_size; /* bytes; 0 is 8 MiB */
 	uint32_t read_size_max;   /* of one request; 0: what the kernel wants */
 
+	/* Optional. Whether STORE has lost the file that names its bucket. Any thread. */
+	bool (*settings_missing)(const char *store);
 	const struct fs_cloud *cloud;     /* borrowed until fs_free; NULL: the store has none */
 	const struct fs_cluster *cluster; /* the same; NULL: the store belongs to none */
 	const struct fs_properties *properties; /* the same; may be NULL */

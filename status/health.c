@@ -52,6 +52,9 @@ static const struct {
 		 "the upload is incomplete: mount the store and run `protofs flush`"},
 	[HEALTH_CLOUD_UNSET] = {"cloud_unset", HEALTH_DEGRADED,
 				"some data is only in a bucket, and none is configured"},
+	[HEALTH_SETTINGS_MISSING] =
+		{"settings_missing", HEALTH_DEGRADED,
+		 "nothing is uploaded, because cloud.conf is missing: restore it and mount again, or delete cloud.conf.removed"},
 	[HEALTH_STALE] = {"stale", HEALTH_DEGRADED,
 			  "this read replica serves stale data until it reaches its bucket"},
 	[HEALTH_MEMBER_UNREACHABLE] = {"member_unreachable", HEALTH_DEGRADED,
@@ -113,6 +116,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_METADATA_UNAVAILABLE, report->metadata_error.text);
 	if (stats->segments_remote > 0 && !report->has_cloud)
 		add(health, HEALTH_CLOUD_UNSET, "");
+	else if (report->settings_missing)
+		add(health, HEALTH_SETTINGS_MISSING, "");
 	if (report->copy_incomplete.code)
 		add(health, HEALTH_COPY_INCOMPLETE, report->copy_incomplete.text);
 	if (report->read_from_peers)

@@ -30,6 +30,7 @@
 #include "process/progress.h"
 #include "status/status.h"
 #include "store/config/effective.h"
+#include "store/config/settings_copy.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/report.h"
@@ -43,6 +44,7 @@ struct direct {
 	struct target target;
 	struct settings settings; /* from the store's cloud.conf */
 	bool is_member;           /* of a cluster */
+	bool settings_missing;
 	struct scrub_record scrub;
 	struct store store;
 	struct engine *engine;
@@ -548,6 +550,7 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	struct status_report report;
 
 	store_report(direct->engine, &direct->settings, direct->is_member, &report);
+	report.settings_missing = direct->settings_missing;
 	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);
 	if (metadata_is_local(direct->engine) && open_tree(direct) == 0) {
 		struct reterr copy;
@@ -702,6 +705,7 @@ int target_direct_open(const char *path, enum target_access access, struct reter
 		return r;
 	}
 	direct->engine = direct->store.engine;
+	direct->settings_missing = settings_copy_is_orphaned(path);
 	scrub_record_load(path, &direct->scrub);
 	*ret = &direct->target;
 	return 0;

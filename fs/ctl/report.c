@@ -72,6 +72,8 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.metadata_remote = tree_residence(tree) == TREE_LOCALIZING,
 		.metadata_large = tree_residence(tree) == TREE_OVERSIZED,
 		.pinned_bytes = engine_pinned_size(engine),
+		.settings_missing = !options->cloud && options->settings_missing &&
+				    options->settings_missing(options->store),
 		.has_cloud = options->cloud != NULL,
 		.has_members = options->cluster != NULL,
 	};

@@ -109,6 +109,16 @@ bool settings_copy_follow(const char *store)
 	return faccessat(directory, SETTINGS_REMOVED_FILE, F_OK, 0) == 0;
 }
 
+bool settings_copy_is_orphaned(const char *store)
+{
+	CLEANUP(fd_close) int directory = open_store(store);
+
+	return directory >= 0 && faccessat(directory, SETTINGS_FILE, F_OK, 0) < 0 &&
+	       errno == ENOENT &&
+	       (faccessat(directory, SETTINGS_COPY_FILE, F_OK, 0) == 0 ||
+		faccessat(directory, SETTINGS_REMOVED_FILE, F_OK, 0) == 0);
+}
+
 const char *settings_copy_diagnose(const char *store)
 {
 	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};

@@ -24,6 +24,9 @@ enum { SETTINGS_SIZE_MAX = 16 << 10 };
  */
 bool settings_copy_follow(const char *store);
 
+/* Whether cloud.conf is missing, although its copy or SETTINGS_REMOVED_FILE shows that there was one. */
+bool settings_copy_is_orphaned(const char *store);
+
 /* Whether TEXT is the copy in DIRECTORY, cut short within a line. */
 bool settings_copy_continues(int directory, struct slice text);
 

@@ -151,5 +151,10 @@ def test_no_repair_undoes_an_edit_or_a_removal_of_the_settings():
         os.unlink(store / "cloud.conf")
         with store.mount() as mnt:
             check_in("nothing is uploaded", mnt.output(), "the warning")
+            check_in("settings_missing", protofs("status", mnt, "--json").out, "the mount's health")
+        check_in("settings_missing", protofs("status", store, "--json").out, "the store's health")
         store.fsck("--repair")
         check(not os.path.exists(store / "cloud.conf"), "the repair has attached the bucket again")
+        with store.mount() as mnt:
+            os.unlink(store / "cloud.conf.removed")
+            check("settings_missing" not in protofs("status", mnt, "--json").out, "health stays degraded without a bucket")
