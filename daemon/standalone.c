@@ -111,7 +111,7 @@ static int start_upload(const struct options *options, struct store *store, stru
 {
 	if (options->take_back)
 		warn_of_take_back(store, &options->settings);
-	engine_shed_evicted(store->engine);
+	engine_shed_evicted(store->engine, store_cloud_verifies, store->cloud);
 	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
 	const int r = store_cloud_start(store->cloud, store->engine,
 					options->take_over || options->take_back,

@@ -29,7 +29,10 @@ void engine_free_removed(struct engine *e);
  * From now on, the oldest wholly evicted segments of the tree lose their local checksums, and count
  * as inherited. Call it right after engine_open(), and never for the store of a cluster member, where
  * any segment may have to grow again.
+ *
+ * Nothing is shed while REMOTE_VERIFIES says that the remote lacks a checksum for each object. It is
+ * called by a background thread until the engine closes, and must not block.
  */
-void engine_shed_evicted(struct engine *e);
+void engine_shed_evicted(struct engine *e, bool (*remote_verifies)(void *arg), void *arg);
 
 #endif

@@ -512,8 +512,10 @@ static int dir_check_write(struct block_store *base, struct reterr *err)
 
 static void dir_status(struct block_store *base, struct block_store_status *ret)
 {
-	(void)base;
-	*ret = (struct block_store_status){.place = "directory", .conditional = true};
+	*ret = (struct block_store_status){.place = "directory",
+					   .conditional = true,
+					   .lacks_checksums =
+						   !atomic_load(&block_dir_of(base)->has_xattrs)};
 }
 
 static void dir_stop(struct block_store *base)
@@ -568,6 +570,11 @@ static void remove_leftovers(int dir_fd)
 	}
 }
 
+static bool supports_xattrs(int fd)
+{
+	return fd >= 0 && (fgetxattr(fd, XATTR_HASH, NULL, 0) >= 0 || errno == ENODATA);
+}
+
 /* False once the directory was renamed, deleted or hidden by a mount, or its filesystem has died. */
 static bool is_at_path(const struct dir_store *store)
 {
@@ -600,6 +607,7 @@ static int reopen(struct dir_store *store, struct reterr *err)
 	if (r < 0)
 		return fail(store, err, r, "open the directory", store->path);
 	remove_leftovers(fd);
+	atomic_store(&store->has_xattrs, supports_xattrs(fd));
 	int found = fd_take(&fd);
 	if (atomic_compare_exchange_strong(&store->dir_fd, &none, found))
 		return 0;
@@ -639,6 +647,7 @@ static int store_new(const char *dir, int fd, struct reterr *err, struct block_s
 	store->dir_fd = fd;
 	store->path = path;
 	store->awaited = fd < 0;
+	store->has_xattrs = supports_xattrs(fd);
 	*ret = &store->base;
 	return 0;
 }

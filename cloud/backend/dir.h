@@ -21,7 +21,8 @@ struct dir_store {
 	atomic_bool failed;       /* if AWAITED, the next call must reopen the directory */
 	atomic_ulong temporaries; /* counter for temporary file names */
 	atomic_bool stopped;
-	bool named_only; /* set before the first use */
+	atomic_bool has_xattrs; /* false until the directory is open */
+	bool named_only;        /* set before the first use */
 };
 
 static inline struct dir_store *block_dir_of(struct block_store *base)

@@ -480,6 +480,7 @@ static void codec_status(struct block_wrapper *wrapper, struct block_store_statu
 {
 	(void)wrapper;
 	status->encoded = true;
+	status->lacks_checksums = false;
 }
 
 static void codec_done(struct block_wrapper *wrapper)

@@ -206,6 +206,9 @@ bool shed_step(struct engine *e)
 	struct shed_queue *queue = &e->shed;
 	struct engine_segment *segment = NULL;
 
+	/* Otherwise one checksum would cover the segment, and one bad byte would cost all of it. */
+	if (!atomic_load(&queue->enabled) || !queue->remote_verifies(queue->arg))
+		return false;
 	mutex_lock(&queue->lock);
 	if (is_over_budget(e)) {
 		segment = engine_segment_at(e, queue->items[0].number);
@@ -223,7 +226,7 @@ bool shed_step(struct engine *e)
 	return r == 0 || r == -ENOTEMPTY;
 }
 
-void engine_shed_evicted(struct engine *e)
+void engine_shed_evicted(struct engine *e, bool (*remote_verifies)(void *arg), void *arg)
 {
 	if (e->options.member != ENGINE_ALONE || engine_check_writable(e, NULL) < 0)
 		return;
@@ -233,6 +236,8 @@ void engine_shed_evicted(struct engine *e)
 			note_result(segment, delete_files(segment));
 		(void)enqueue(&e->shed, segment);
 	}
+	e->shed.remote_verifies = remote_verifies;
+	e->shed.arg = arg;
 	atomic_store(&e->shed.enabled, true);
 	background_seal(e);
 }

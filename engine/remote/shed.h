@@ -14,6 +14,8 @@ enum {
 
 struct shed_queue {
 	atomic_bool enabled;
+	bool (*remote_verifies)(void *arg); /* set before ENABLED */
+	void *arg;
 	atomic_bool failing;      /* the last attempt has failed, and that is reported */
 	struct mutex lock;        /* of all below; precedes a segment's */
 	struct shed_entry *items; /* wholly evicted segments, oldest first */

@@ -97,6 +97,7 @@ struct block_store_status {
 	bool versions; /* the bucket is known to keep deleted objects as versions */
 	/* Objects are compressed or encrypted: ranges are verified, listed sizes are inferred. */
 	bool encoded;
+	bool lacks_checksums; /* objects may have none: a directory without extended attributes */
 	uint64_t requests[BLOCK_REQUESTS];
 	uint64_t bytes_sent, bytes_received; /* of bodies */
 	uint64_t retries;

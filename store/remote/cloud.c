@@ -211,6 +211,17 @@ int store_cloud_connect(struct store_cloud *cloud, struct reterr *err)
 	return r;
 }
 
+bool store_cloud_verifies(void *arg)
+{
+	struct store_cloud *cloud = arg;
+	struct block_store_status status;
+
+	if (!atomic_load(&cloud->connected))
+		return false;
+	block_store_status(cloud->remote, &status);
+	return !status.lacks_checksums;
+}
+
 int store_cloud_remote(struct store_cloud *cloud, struct reterr *err, struct block_store **ret)
 {
 	int r = store_cloud_connect(cloud, err);

@@ -12,6 +12,13 @@ from lib import (MIB, Failure, Store, check, check_eq, check_in, errors_text, fa
                  read_text, refused, run, stats, wait_for, write)
 
 
+def need_shedding(bucket):
+    try:
+        os.setxattr(bucket, "user.probe", b"")
+    except OSError:
+        pytest.skip("nothing is shed if the bucket lacks extended attributes, as on tmpfs before Linux 6.6")
+
+
 def test_disk_max_evicts_and_reads_come_back():
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         contents = {}
@@ -44,6 +51,7 @@ def test_disk_max_evicts_and_reads_come_back():
 
 def test_the_tables_of_old_evicted_data_leave_the_disk():
     with clouded("--disk-max", "16M") as store, store.mount(QUICK) as mnt:
+        need_shedding(store.base)
         piece, count = random_bytes(MIB // 8), 90
         data = piece * count
         with open(mnt / "old", "wb", buffering=0) as file:
@@ -95,6 +103,7 @@ def test_the_manifests_verify_what_is_shed_after_they_were_read():
         cloud = Cloud(store.base)
         protofs("init", store.dir, "--block-size", "64K", "--cloud", cloud.url, "--disk-max", "16M")
         with small_filesystem(cloud.dir, 128 * MIB), store.mount(QUICK) as mnt:
+            need_shedding(cloud.dir)
             first = shed_one("first")
             os.getxattr(mnt / f"wal/{first}", "user.protofs.xxh3")
             check(read(mnt / f"wal/{first}") == cloud.assemble(first), "the segment differs")

@@ -367,12 +367,20 @@ static unsigned shed_all(void)
 	return count;
 }
 
+static atomic_bool lacks_checksums;
+
+static bool remote_verifies(void *arg)
+{
+	(void)arg;
+	return !lacks_checksums;
+}
+
 /* Reopens the engine with so little space that every table is too much. */
 static void open_small(void)
 {
 	disk_max = 64 << 10;
 	open_engine();
-	engine_shed_evicted(e);
+	engine_shed_evicted(e, remote_verifies, NULL);
 }
 
 START_TEST(the_files_of_evicted_segments_level_off)
@@ -380,7 +388,7 @@ START_TEST(the_files_of_evicted_segments_level_off)
 	struct engine_stats stats;
 	struct engine_frame frame;
 
-	engine_shed_evicted(e);
+	engine_shed_evicted(e, remote_verifies, NULL);
 	struct engine_segment *oldest = evicted(true);
 	for (int i = 0; i < SHED_KEPT_MAX + 9; i++)
 		(void)evicted(false);
@@ -441,6 +449,19 @@ START_TEST(a_resident_segment_is_not_shed)
 	engine_set_resident(engine_segment_at(e, 1), true);
 	ck_assert_uint_eq(shed_all(), 2);
 	engine_set_resident(engine_segment_at(e, 1), false);
+	ck_assert_uint_eq(shed_all(), 0);
+}
+END_TEST
+
+START_TEST(nothing_is_shed_while_the_remote_lacks_checksums)
+{
+	(void)evicted(false);
+	close_engine();
+
+	lacks_checksums = true;
+	open_small();
+	ck_assert_uint_eq(shed_all(), 2);
+	lacks_checksums = false;
 	ck_assert_uint_eq(shed_all(), 0);
 }
 END_TEST
@@ -530,6 +551,7 @@ int main(void)
 	tcase_add_test(tests, the_files_of_evicted_segments_level_off);
 	tcase_add_test(tests, a_tail_damage_or_a_reader_keeps_the_files);
 	tcase_add_test(tests, a_resident_segment_is_not_shed);
+	tcase_add_test(tests, nothing_is_shed_while_the_remote_lacks_checksums);
 	tcase_add_test(tests, failures_to_shed_are_reported_once);
 	tcase_add_test(tests, tables_that_are_never_shed_leave_room_for_writes);
 	tcase_add_loop_test(tests, renumbering_and_shedding_survive_a_power_cut, 0, 2);

@@ -653,6 +653,24 @@ START_TEST(open_removes_unused_temporary_files)
 }
 END_TEST
 
+START_TEST(a_directory_says_whether_it_keeps_checksums)
+{
+	struct block_store_status status;
+	struct block_head head;
+
+	setup_kind(DIRECTORY);
+	put("roots/00000000000000000001", "a manifest");
+	block_store_free(store);
+	ck_assert_int_eq(block_store_dir_await(dir, NULL, &store), 0);
+	block_store_status(store, &status);
+	ck_assert(status.lacks_checksums);
+	ck_assert_int_eq(block_store_head(store, "roots/00000000000000000001", &head, NULL), 0);
+	block_store_status(store, &status);
+	ck_assert_int_eq(status.lacks_checksums, !head.recorded);
+	teardown_kind();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("block_store");
@@ -676,6 +694,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_directory_keeps_plain_bytes, 0, 2);
 	tcase_add_test(tcase, a_directory_with_foreign_entries);
 	tcase_add_test(tcase, open_removes_unused_temporary_files);
+	tcase_add_test(tcase, a_directory_says_whether_it_keeps_checksums);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
