@@ -11,7 +11,8 @@ deferred=$root/build/dev/deferred # see tests/e2e/lib/deferred.py
 mounting='^(e2e\.|torture\.|build\.interfaces)'
 
 # --sample runs one in so many. Of the end-to-end suites it takes cases, and of the others whole suites.
-declare -A one_in=([torture]=3 [release/e2e]=24 [asan/unit]=4 [asan/e2e]=8 [asan/fuzz]=3 [tsan/unit]=4 [tsan/e2e]=16)
+declare -A one_in=([torture]=3 [release/e2e]=30 [asan/unit]=5 [asan/e2e]=12 [asan/fuzz]=3 [tsan/unit]=4 [tsan/e2e]=6)
+threaded=threads # the label of the end-to-end suites for ThreadSanitizer
 
 # suites PRESET CTEST-ARGUMENT...: the names of the selected suites
 suites() {
@@ -95,7 +96,8 @@ test_rest() {
 sampled() {
 	case $1 in
 	dev) suites dev -L '^torture$' -E '^torture\.mutation$' | sample "${one_in[torture]}" ;;
-	*) suites "$1" -L '^e2e$' ;;&
+	release | asan) suites "$1" -L '^e2e$' ;;&
+	tsan) suites tsan -L "^$threaded\$" ;;&
 	asan | tsan) suites "$1" -L '^(unit|crash)$' | sample "${one_in[$1/unit]}" ;;&
 	asan) suites asan -L '^fuzz$' | sample "${one_in[asan/fuzz]}" ;;
 	esac
@@ -149,6 +151,7 @@ test_full() {
 	for pool in "${!one_in[@]}"; do
 		one_in[$pool]=1
 	done
+	threaded=e2e
 	test_short
 	SWEEP=. CALLS=all KILLS=all test_rest
 	test_sample

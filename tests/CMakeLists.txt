@@ -25,8 +25,9 @@ set(case_s 30)		# of a case that names no limit of its own
 set(case_patience 30)	# multiplies the limit of every case
 
 # scripts/test.sh selects suites by their kind (unit, e2e, ...), and by these labels:
-#   short  `./dev test` runs it; of an end-to-end suite, the cases that are marked so
-#   root   it checks more as root
+#   short    `./dev test` runs it; of an end-to-end suite, the cases that are marked so
+#   root     it checks more as root
+#   threads  CI's sample for ThreadSanitizer draws from this end-to-end suite
 
 # Patterns of the unit and build suites that are not short: they take seconds, or need more packages.
 set(not_short build.abi build.install build.consumer unit.cluster.consensus.core unit.cluster.coordinator.coordinator unit.cloud.upload.uploader_remove
@@ -161,6 +162,10 @@ foreach(source IN LISTS sources)
 endforeach()
 
 # --- tests/e2e ---
+# The suites that keep several threads of a daemon busy at once.
+set(threads bucket_audit checksum_tables client cloud_back cloud_file_eviction cloud_file_outages cloud_removal cloud_waits cluster
+	cluster_cloud cluster_hand_over cluster_roles cluster_run cold collector concurrent csi_node csi_server download gc http
+	listings mappings quota replicas scrub snapshots space_stress stop_upload upload_window workers)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
@@ -219,6 +224,9 @@ if(TARGET protofs)
 		file(STRINGS ${script} short_case REGEX "mark\\.short" LIMIT_COUNT 1)
 		if(short_case)
 			list(APPEND labels short)
+		endif()
+		if(name IN_LIST threads)
+			list(APPEND labels threads)
 		endif()
 		protofs_script(e2e ${name} "${labels}" e2e_programs ${pytest} "${script}")
 	endforeach()
