@@ -8,6 +8,8 @@ import time
 
 import msgpack
 
+import pytest
+
 from lib import (JSON, MIB, MSGPACK, RAW, SANITIZED, Store, append, check, check_eq, check_errno, check_in, errors_text, frame,
                  have, json_frame, msgpack_frame, new_uuid, publish, put, random_bytes, read, read_text, rng, run, shell,
                  temporary_dir, words, write, xxh3)
@@ -63,6 +65,7 @@ def test_frames_are_files():
         check_eq(read(mnt / f"atoms/{segment}/{offsets[3]}"), payloads[3], "payload after a remount")
 
 
+@pytest.mark.short
 def test_names_that_are_no_atoms():
     with Store() as store, store.mount() as mnt:
         segment, offsets = write_segment(mnt, [frame(b"abc"), frame(b"defg")])
@@ -77,6 +80,7 @@ def test_names_that_are_no_atoms():
             check_errno(errno.ENOENT, f"atoms/{name}", os.stat, mnt / f"atoms/{name}")
 
 
+@pytest.mark.short
 def test_atoms_appear_as_they_are_written():
     """No negative entry and no stale size hides what a client appends."""
     with Store() as store, store.mount() as mnt:
@@ -98,6 +102,7 @@ def test_atoms_appear_as_they_are_written():
                 seal(mnt)
 
 
+@pytest.mark.short
 def test_only_whole_frames_are_atoms():
     with Store() as store, store.mount() as mnt:
         segment, _ = write_segment(mnt, [frame(b"good"), b"\xff" * 40])
@@ -122,6 +127,7 @@ def test_json_views():
         check_eq(len(os.listdir(mnt / f"atoms/{segment}")), len(frames), "only payloads are listed")
 
 
+@pytest.mark.short
 def test_numbers_are_verbatim():
     text = b'[1.10, 1E400, -0.0, 123456789012345678901234567890, 0.1e-7, "\\u00e9\\/"]'
     with Store() as store, store.mount() as mnt:

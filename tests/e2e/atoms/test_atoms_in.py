@@ -45,6 +45,7 @@ def format_of(path):
     return os.getxattr(path, "user.protofs.format").decode()
 
 
+@pytest.mark.short
 def test_echo_makes_one_atom():
     with Store() as store, store.mount() as mnt:
         for sh in ("bash", "dash"):
@@ -59,6 +60,7 @@ def test_echo_makes_one_atom():
             check_eq(read(mnt / f"atoms/{pointer}"), b"hello\n", "the atom by its address")
 
 
+@pytest.mark.short
 def test_several_commands_write_one_atom():
     """Each command closes the descriptor when it ends, but the shell opened it: the atom is of the shell's close."""
     with Store() as store, store.mount() as mnt:
@@ -71,6 +73,7 @@ def test_several_commands_write_one_atom():
             check_eq(atom_count(mnt), count, f"atoms after {sh}: {script}")
 
 
+@pytest.mark.short
 def test_each_opener_makes_an_atom():
     """Two processes have one name open: each one's own close is an atom with what is there by then."""
     script = "import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND); os.write(fd, b'two'); os.close(fd)"
@@ -85,6 +88,7 @@ def test_each_opener_makes_an_atom():
         check_eq(atom_count(mnt), 2, "atoms")
 
 
+@pytest.mark.short
 def test_threads_are_their_process():
     """One thread opens the file, another one closes it: the name shows the atom right after that."""
     with Store() as store, store.mount() as mnt:

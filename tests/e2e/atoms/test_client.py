@@ -10,6 +10,8 @@ import subprocess
 import time
 import uuid
 
+import pytest
+
 import protodb_client as pdb
 from lib import (HERE, JSON, MIB, PATIENCE, RAW, Pointer, Store, append, check, check_eq, check_errno, check_in, die_with_parent,
                  fail, frame, need, new_uuid, publish, put, random_bytes, read, rng, run, shell, temporary_dir, wait_for, write)
@@ -94,6 +96,7 @@ def history_survives(mode):
         store.fsck("--deep")
 
 
+@pytest.mark.short
 def test_history_of_a_client_that_flushes_and_syncs_before_the_root():
     history_survives("shim")
 
@@ -133,6 +136,7 @@ def read_root(mnt):
     return Pointer.of_json(read(mnt / "space/space_root"))
 
 
+@pytest.mark.short
 def test_a_held_root_is_dropped_when_its_last_writer_closes():
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
@@ -153,6 +157,7 @@ def test_a_held_root_is_dropped_when_its_last_writer_closes():
         check_eq(json.loads(read(mnt / "roots/current"))["seq"], 2, "roots/current")
 
 
+@pytest.mark.short
 def test_a_client_that_outlives_a_restart_gets_an_error():
     """The restart discarded the client's segment. ProtoDB holds the lock while it publishes."""
     with Store() as store, store.mount() as mnt:
@@ -166,6 +171,7 @@ def test_a_client_that_outlives_a_restart_gets_an_error():
         check_eq(read_root(mnt), first, "space_root")
 
 
+@pytest.mark.short
 def test_a_root_that_is_copied_in_waits_for_its_segment():
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))

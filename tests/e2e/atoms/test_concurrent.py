@@ -10,6 +10,8 @@ import struct
 import time
 import traceback
 
+import pytest
+
 from lib import (MIB, PATIENCE, Pointer, Store, check, check_eq, fail, frame, json_frame, new_uuid, parse_frames, publish, put,
                  read, rng)
 
@@ -114,6 +116,7 @@ def test_two_processes_append_to_one_file():
         print(f"      2 x {count} records, {size >> 20} MiB, after kill -9 {counts}")
 
 
+@pytest.mark.short
 def test_many_writers_each_with_fsync_and_readers():
     writers, count = 6, 150 * SCALE
     with Store() as store, store.mount() as mnt:
@@ -150,6 +153,7 @@ def test_many_writers_each_with_fsync_and_readers():
             check_eq([check_record(f.payload) for f in frames], [(me, n) for n in range(count)], "all records")
 
 
+@pytest.mark.short
 def test_group_commit_serves_many_waiters():
     with Store() as store, store.mount() as mnt:
         def writer(name):
@@ -164,6 +168,7 @@ def test_group_commit_serves_many_waiters():
         check_eq(len(frames), 800, "records in the one file")
 
 
+@pytest.mark.short
 def test_atoms_in_from_many_processes():
     writers, count = 4, 100 * SCALE
     with Store() as store, store.mount() as mnt:
@@ -188,6 +193,7 @@ def test_atoms_in_from_many_processes():
         check_eq(len(targets), writers * count, "different atoms")
 
 
+@pytest.mark.short
 def test_readers_follow_the_root():
     count = 150 * SCALE
     with Store() as store, store.mount() as mnt:

@@ -10,6 +10,8 @@ import subprocess
 import threading
 import time
 
+import pytest
+
 from lib import (PATIENCE, PROMPT, Pointer, Store, at_best, check, check_eq, check_errno, die_with_parent, fail, publish, put,
                  read, wait_for, write)
 
@@ -80,6 +82,7 @@ UNLOCK = "fcntl.flock(fd, fcntl.LOCK_UN)"
 BUSY = os.strerror(errno.EAGAIN)
 
 
+@pytest.mark.short
 def test_nonblocking_answers_at_once():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b:
         check_eq(a.ask(TRY), "done", "the first lock")
@@ -89,6 +92,7 @@ def test_nonblocking_answers_at_once():
         check_eq(b.ask(TRY), "done", "LOCK_NB once it is free")
 
 
+@pytest.mark.short
 def test_shared_locks_share():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b, Other(mnt) as c:
         shared = "fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)"
@@ -102,6 +106,7 @@ def test_shared_locks_share():
         check_eq(a.ask(shared), BUSY, "a shared lock beside an exclusive one")
 
 
+@pytest.mark.short
 def test_a_waiter_gets_it_when_it_is_freed():
     with Store() as store, store.mount() as mnt, Other(mnt) as a, Other(mnt) as b:
         def change_hands():
@@ -119,6 +124,7 @@ def test_a_waiter_gets_it_when_it_is_freed():
         at_best(1, "changing hands", change_hands)
 
 
+@pytest.mark.short
 def test_waiters_each_get_it_once():
     with Store() as store, store.mount() as mnt, contextlib.ExitStack() as stack:
         others = [stack.enter_context(Other(mnt)) for _ in range(6)]

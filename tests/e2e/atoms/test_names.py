@@ -50,6 +50,7 @@ def test_tools_leave_names_with_their_times(mnt):
     check_eq({entry.stat(follow_symlinks=False).st_mtime for entry in os.scandir(mnt / "atoms/in")}, {10**9}, "times")
 
 
+@pytest.mark.short
 def test_a_name_that_looks_temporary_lasts(mnt):
     add(mnt, ".env.backup", b"a")
     add(mnt, ".old.abcdef", b"b")
@@ -57,6 +58,7 @@ def test_a_name_that_looks_temporary_lasts(mnt):
     check_lasting(mnt, {".env.backup": b"a", ".new.abcdef": b"b"})
 
 
+@pytest.mark.short
 def test_a_cached_listing_follows_every_change(mnt):
     def check_listed(**links):
         for _ in range(2):
@@ -82,6 +84,7 @@ def test_a_long_listing_has_each_name_once(mnt):
     check_eq(len(records(mnt)), 600, "names")
 
 
+@pytest.mark.short
 def test_rename_unlink_and_symlink(mnt):
     top = mnt / "atoms/in"
     for name in "abcd":
@@ -97,6 +100,7 @@ def test_rename_unlink_and_symlink(mnt):
     check_lasting(mnt, {"b": b"d", "d": b"a", "e": b"d"})
 
 
+@pytest.mark.short
 def test_a_restoring_tool_changes_cached_names(mnt):
     add(mnt, "a", b"a")
     add(mnt, "b", b"b")

@@ -7,6 +7,8 @@ import json
 import os
 import re
 
+import pytest
+
 from lib import Store, check, check_eq, check_in, let_time_pass, protofs, read_text, rng, run, temporary_dir, write
 from protobase_lib import ALONE, ENVIRONMENT, PACKAGE, Clients, check_commits_while_removing, names, python
 
@@ -27,6 +29,7 @@ space.close()
 """
 
 
+@pytest.mark.short
 def test_the_package_passes_its_own_tests():
     run(["/usr/bin/python3", "-m", "unittest", "discover", f"{PACKAGE}/tests"], env=ENVIRONMENT)
 
@@ -137,6 +140,7 @@ def test_names_lead_to_objects():
         check_in("not written by ProtoBase", names("ls", mnt, ok=1).err, "the error for a root that is not ProtoBase's")
 
 
+@pytest.mark.short
 def test_a_directory_without_a_mount_is_refused():
     with Store() as store, temporary_dir() as empty:
         for where, says in ((empty, f"`protofs mount STORE {empty}`"), (store, f"`protofs mount {store} MNT`")):
@@ -150,6 +154,7 @@ def test_a_directory_without_a_mount_is_refused():
             mnt.clean()
 
 
+@pytest.mark.short
 def test_errors_carry_the_reason_of_the_daemon():
     with Store() as store, store.mount() as mnt:
         done = python("""
@@ -165,6 +170,7 @@ except ProtofsError as error:
         check_in(done.out.strip(), read_text(mnt / ".ctl/errors"), ".ctl/errors")
 
 
+@pytest.mark.short
 def test_the_installed_package_has_the_version_of_the_program():
     with temporary_dir() as prefix:
         run(["cmake", "--install", os.environ["PROTOFS_BUILD"], "--prefix", prefix, "--component", "python"])

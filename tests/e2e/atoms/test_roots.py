@@ -8,6 +8,8 @@ import stat
 import threading
 import time
 
+import pytest
+
 from lib import (PROTOFS, STRACE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, need,
                  new_uuid, protofs, publish, read, run, temporary_dir, wait_for, xxh3)
 
@@ -39,6 +41,7 @@ def seqs(mnt):
     return sorted(int(n) for n in os.listdir(mnt / "roots") if n.isdigit())
 
 
+@pytest.mark.short
 def test_a_store_without_a_root():
     with Store() as store, store.mount() as mnt:
         check_eq(os.listdir(mnt / "roots"), ["by-time"], "roots/")
@@ -49,6 +52,7 @@ def test_a_store_without_a_root():
             check_errno(errno.ENOENT, name, os.stat, mnt / f"roots/{name}")
 
 
+@pytest.mark.short
 def test_what_a_root_says():
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 5)
@@ -89,6 +93,7 @@ def test_what_a_root_says():
         check_eq(current(mnt), 5, "current after kill -9")
 
 
+@pytest.mark.short
 def test_publish_an_atom_by_link():
     with Store() as store, store.mount() as mnt:
         a, b = put_atoms(mnt, 2)
@@ -105,6 +110,7 @@ def test_publish_an_atom_by_link():
         check_eq(Pointer.of_json(read(mnt / "roots/3")), a, "ln and mv -T")
 
 
+@pytest.mark.short
 def test_current_is_never_stale():
     """roots/current is up to date after a publication through space/, regardless of earlier lookups."""
     with Store() as store, store.mount() as mnt:

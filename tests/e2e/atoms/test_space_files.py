@@ -7,6 +7,8 @@ import stat
 import struct
 import uuid
 
+import pytest
+
 from lib import (MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, close_dead, errors_text, frame, have,
                  is_read_only, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, rng, run, shell, small_names,
                  wait_durable, wait_for, write)
@@ -18,6 +20,7 @@ FILES = 1100
 # ---- Auxiliary files ----
 
 
+@pytest.mark.short
 def test_small_files_survive_kill9():
     with Store() as store, store.mount() as mnt:
         space = mnt / "space"
@@ -56,6 +59,7 @@ def test_small_files_survive_kill9():
         store.fsck("--deep")
 
 
+@pytest.mark.short
 def test_small_files_edit_in_place():
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/notes"
@@ -110,6 +114,7 @@ def kept(mnt):
     return sum(os.stat(mnt / f"wal/{name}").st_size for name in os.listdir(mnt / "wal") if len(name) == 36)
 
 
+@pytest.mark.short
 def test_a_temporary_root_is_limited_in_size():
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/space_root.1.abc.tmp"
@@ -119,6 +124,7 @@ def test_a_temporary_root_is_limited_in_size():
         check_eq(read(path), bytes(MIB), "the full file")
 
 
+@pytest.mark.short
 def test_temporary_files_and_small_files_take_each_other_s_names():
     with Store() as store, store.mount() as mnt:
         temporary, kept_name = mnt / "space/space_root.old.tmp", mnt / "space/space_root.old"

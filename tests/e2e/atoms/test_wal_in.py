@@ -6,6 +6,8 @@ import stat
 import subprocess
 import sys
 
+import pytest
+
 from lib import (MIB, SANITIZED, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, have, need, new_uuid,
                  parse_frames, preloading, random_bytes, read, read_text, rng, run, shell, temporary_dir, wait_blocked, write,
                  write_all, xxh3)
@@ -44,6 +46,7 @@ def accept(mnt, segment):
         os.close(fd)
 
 
+@pytest.mark.short
 def test_sums_are_as_documented():
     """What wal/<uuid>.sum holds is what this test computes by itself."""
     with Store() as store, store.mount() as mnt:
@@ -55,6 +58,7 @@ def test_sums_are_as_documented():
         check_eq(read(mnt / f"wal/{segment}.sum"), sums_of(data), "the .sum of a sealed segment")
 
 
+@pytest.mark.short
 def test_either_order():
     with Store() as store, store.mount() as mnt:
         for order in (("", ".sum"), (".sum", "")):
@@ -107,6 +111,7 @@ def test_tools():
             check_eq(waiting(mnt), [], f"{way}: names that are left")
 
 
+@pytest.mark.short
 def test_damage_stays_out():
     with Store() as store, store.mount() as mnt:
         data = sample(5 * MIB)
@@ -129,6 +134,7 @@ def test_damage_stays_out():
             check_eq(read(mnt / f"wal/{segment}"), data, "the good copy")
 
 
+@pytest.mark.short
 def test_a_bad_sum():
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(2 * MIB)

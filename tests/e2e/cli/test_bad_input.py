@@ -27,6 +27,7 @@ def refused(*args, code=1, says=()):
 # ---- Stores ----
 
 
+@pytest.mark.short
 def test_what_is_not_a_store():
     with temporary_dir() as base:
         os.mkdir(f"{base}/mnt")
@@ -134,6 +135,7 @@ def test_a_superblock_that_is_damaged():
         store.fsck("--deep")
 
 
+@pytest.mark.short
 def test_a_store_that_is_in_use():
     with Store() as store, store.mount() as mnt:
         os.mkdir(f"{store.base}/second")
@@ -150,6 +152,7 @@ def test_a_store_that_is_in_use():
         check_eq(put(mnt, b"y").offset >= 0, True, "put through the mount")
 
 
+@pytest.mark.short
 def test_a_mountpoint_that_is_none():
     with Store() as store:
         write(f"{store.base}/file", b"x")
@@ -221,6 +224,7 @@ def test_frames_that_are_absurd():
         store.fsck("--deep", ok=(0, 1))
 
 
+@pytest.mark.short
 def test_frames_of_size_0_and_unknown_formats():
     with Store() as store, store.mount() as mnt:
         name = new_uuid()

@@ -61,6 +61,7 @@ def machine():
             wait_for(lambda: not daemon_pid(one.mnt), "the daemon and its watcher to end")
 
 
+@pytest.mark.short
 def test_no_write_lands_beneath_while_a_dead_mount_is_replaced():
     with machine() as one:
         one.need_guard()
@@ -94,6 +95,7 @@ def test_a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
         check_errno(errno.EPERM, "a write after the unmount", write, f"{one.mnt}/file", b"")
 
 
+@pytest.mark.short
 def test_a_guard_by_hand_needs_a_mount_and_can_be_undone():
     with machine() as one:
         one.need_guard()
@@ -123,6 +125,7 @@ def test_a_restart_keeps_what_was_set_since_the_mount():
             check_eq(values(), ["cloud", interval, "3h"], "the settings")
 
 
+@pytest.mark.short
 def test_a_killed_daemon_is_restarted():
     with machine() as one:
         one.mount(*([] if is_root() else ["restart"]))
@@ -165,6 +168,7 @@ def test_a_restart_keeps_the_flags_of_a_remount():
         write(f"{one.mnt}/file", b"")
 
 
+@pytest.mark.short
 def test_a_second_mount_does_not_wait_for_a_frozen_daemon():
     with Store() as store, store.mount() as mnt:
         os.mkdir(f"{store.base}/second")

@@ -82,6 +82,7 @@ def test_wrong_use_is_2():
         refused(*args, code=2)
 
 
+@pytest.mark.short
 def test_version_names_its_parts():
     text = protofs("version").out
     for pattern in (r"^protofs \d+\.\d+\.\d+$", r"^libfuse 3\.\d+", r"^liburing \d+\.\d+", r"^kernel Linux "):
@@ -89,6 +90,7 @@ def test_version_names_its_parts():
     check_eq(protofs("--version").out, text, "--version")
 
 
+@pytest.mark.short
 def test_output_that_cannot_be_written_is_an_error():
     with open("/dev/full", "wb") as full:
         done = subprocess.run([PROTOFS, "version"], stdout=full, stderr=subprocess.PIPE, text=True, check=False)
@@ -347,6 +349,7 @@ def test_roots_are_published_and_rolled_back():
                 check_in(key, log[0], "members of a root")
 
 
+@pytest.mark.short
 def test_roots_as_the_mount_shows_them():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"x")
@@ -415,6 +418,7 @@ def test_status_in_words_and_json():
 # ---- fsck, scrub, prune --------------------------------------------------------------------------
 
 
+@pytest.mark.short
 def test_fsck_and_scrub_of_a_sound_store():
     with both() as places:
         for where in places():

@@ -42,6 +42,7 @@ def test_every_help_ends_with_examples():
         assert example + "\n" in helps()[example.split()[2]]
 
 
+@pytest.mark.short
 def test_long_lists_of_options_have_headings():
     for name, text in helps().items():
         assert all(len(options_in(part)) <= 12 for part in text.split("\n\n")), name
@@ -78,6 +79,7 @@ def test_a_store_named_like_an_action_keeps_its_released_place():
             assert protofs(*typed.split(), cwd=store.base).out == protofs(*meant.split(), store).out
 
 
+@pytest.mark.short
 def test_misplaced_arguments_are_explained():
     refused("backup", "/x", code=2, says=["an argument is missing", "WHERE DIR"])
     refused("-q", "status", code=2, says=["expected a command before '-q'"])
@@ -87,6 +89,7 @@ def test_misplaced_arguments_are_explained():
         refused("backup", store, f"file://{store.base}/bucket", says=["not a URL"])
 
 
+@pytest.mark.short
 def test_a_mistyped_command_gets_a_suggestion():
     for typed, meant in (("unmount", "'umount'"), ("mont", "'mount'"), ("fcsk", "'fsck'"), ("clune", "'clone'"), ("LS", "'ls'"),
                          ("snapshots", "'snapshot'"), ("help snap", "'snapshot'"), ("stat", "'status' or 'stats'")):
@@ -95,6 +98,7 @@ def test_a_mistyped_command_gets_a_suggestion():
         refused(typed, code=2, says=[f"unknown command '{typed}'; see"])
 
 
+@pytest.mark.short
 def test_the_option_bucket_points_to_cloud():
     with temporary_dir() as top:
         url, store = f"file://{top}/bucket", f"{top}/store"

@@ -5,6 +5,8 @@ import json
 import os
 import time
 
+import pytest
+
 from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush, flush_and_stop
 from cluster_lib import Cluster
 from lib import (Store, append, check, check_eq, check_in, frame, new_uuid, protofs, put, random_bytes, read, read_text, refused,
@@ -57,6 +59,7 @@ def check_headers(server, since, sse, storage_class):
     check_eq({put.headers.get("x-amz-storage-class") for put in blocks}, {storage_class}, "the class of all blocks")
 
 
+@pytest.mark.short
 def test_each_retention_in_minutes_is_warned_of():
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store:
         with store.mount("snapshot_keep=6m", "bucket_keep=6m") as mnt:
@@ -64,6 +67,7 @@ def test_each_retention_in_minutes_is_warned_of():
                 check_in(f"{name} is taken as minutes", read_text(mnt.logs[-1]), "the log")
 
 
+@pytest.mark.short
 def test_get_shows_values_and_sources():
     with with_bucket("--bucket-keep", "48h", "--transfers", "3") as store, store.mount(QUICK, "bandwidth=9M") as mnt:
         want = {"durability": ("local", "default"), "upload_interval": ("50ms", "option"), "bucket_keep": ("2d", "filesystem"),
@@ -145,6 +149,7 @@ def test_an_edited_line_applies_and_a_stale_one_does_not():
         check_eq(get(store)["upload_interval"], ("5s", "default"), "without the line that applied")
 
 
+@pytest.mark.short
 def test_a_set_outranks_an_earlier_edit_that_the_mount_has_not_read():
     with with_bucket("--bucket-keep", "2d", "--upload-interval", "2s") as store:
         with store.mount() as mnt:
@@ -156,6 +161,7 @@ def test_a_set_outranks_an_earlier_edit_that_the_mount_has_not_read():
         check_stored(store, "after the unmount", bucket_keep="90d", upload_interval="4s")
 
 
+@pytest.mark.short
 def test_a_property_can_be_a_line_and_none_removes_it():
     with with_bucket("--snapshot-interval", "9d") as store:
         write(store / "cloud.conf", f"\ufeffQuota = 1.5 GB\r\ncloud = {store.url}\r\nsnapshot-interval = OFF\r\n".encode())

@@ -24,6 +24,7 @@ def command(mnt, name, data):
         os.close(fd)
 
 
+@pytest.mark.short
 def test_the_directory():
     with Store() as store, store.mount() as mnt:
         st = os.stat(mnt / ".ctl")
@@ -46,6 +47,7 @@ def test_the_directory():
         check_in(".ctl/attach-bucket needs a bucket: mount with --cloud", errors_text(mnt), ".ctl/errors")
 
 
+@pytest.mark.short
 def test_texts():
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
@@ -72,6 +74,7 @@ def test_texts():
             check_in(value["store"], read_text(f"{tmp}/status"), "cp")
 
 
+@pytest.mark.short
 def test_metrics_are_prometheus():
     """Every sample has HELP and TYPE before it, and counters end with _total."""
     with Store() as store, store.mount() as mnt:
@@ -98,6 +101,7 @@ def test_metrics_are_prometheus():
         check(seen["protofs_appends_total"] >= 1 and len(seen) > 15, f"samples: {seen}")
 
 
+@pytest.mark.short
 def test_a_snapshot_at_open():
     with Store() as store, store.mount() as mnt:
         with open(mnt / ".ctl/stats.json", "rb", buffering=0) as file:

@@ -10,6 +10,8 @@ import re
 import shutil
 import socket
 
+import pytest
+
 import s3_lib
 import s3_servers
 import s3_wire
@@ -47,6 +49,7 @@ def checkout():
         yield home, clone, dev, type_all
 
 
+@pytest.mark.short
 def test_what_it_prints_works_as_printed():
     with checkout() as (home, clone, dev, type_all):
         said = dev("run")
@@ -100,6 +103,7 @@ def test_a_cluster_with_s3_uploads_also_when_its_server_is_new():
             dev("cluster", "--end", ok=None)
 
 
+@pytest.mark.short
 def test_it_never_mounts_over_files():
     with checkout() as (home, clone, dev, _):
         for arguments, mountpoint in ((), f"{home}/.local/share/protofs/demo.mnt"), (("store", "."), clone):
@@ -110,6 +114,7 @@ def test_it_never_mounts_over_files():
             check_eq(mounted_below(home), [], "mounts")
 
 
+@pytest.mark.short
 def test_install_suggests_a_path_that_holds_the_program():
     with checkout() as (home, _, dev, _):
         hint = re.search("export PATH=.*", dev("install", f"{home}/prefix").err)[0]

@@ -81,6 +81,7 @@ def test_files_are_collected_mounted_or_not():
                 refused("gc", mnt, says=["read-only"])
 
 
+@pytest.mark.short
 def test_status_and_df_count_files():
     with Store() as store, store.mount() as mnt:
         for i in range(50):

@@ -8,6 +8,8 @@ import re
 import signal
 import socket
 
+import pytest
+
 from browser import browser
 from cloud_lib import faulty
 from cluster_lib import Cluster, free_port
@@ -37,6 +39,7 @@ def asked(store, *options):
         yield mnt, ask
 
 
+@pytest.mark.short
 def test_three_pages():
     with Store() as store, asked(store) as (mnt, ask):
         code, kind, text = ask("/metrics")
@@ -55,6 +58,7 @@ def test_three_pages():
             check_eq(ask(path, Host="evil.example")[0], 403, "another name for this machine")
 
 
+@pytest.mark.short
 def test_each_connection_has_its_own_thread():
     with Store() as store, asked(store) as (mnt, ask), contextlib.ExitStack() as stack:
         ask("/healthz")
@@ -66,6 +70,7 @@ def test_each_connection_has_its_own_thread():
         mnt.umount()
 
 
+@pytest.mark.short
 def test_nothing_of_a_text_is_html():
     with Store() as store, asked(store) as (mnt, ask):
         check_errno(errno.EINVAL, "a command", write, mnt / ".ctl/prune", b"x")
@@ -79,6 +84,7 @@ def test_nothing_of_a_text_is_html():
         check_in("&lt;b&gt;&amp;amp;.json", text, "the last errors")
 
 
+@pytest.mark.short
 def test_what_is_wrong_is_503():
     with Store() as store:
         pointer = put(store, random_bytes(MIB))

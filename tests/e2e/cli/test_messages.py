@@ -2,9 +2,12 @@
 import re
 from pathlib import Path
 
+import pytest
+
 from lib import check, check_eq
 
 
+@pytest.mark.short
 def test_the_quoted_messages_exist():
     top = Path(__file__).resolve().parents[3]
     page = (top / "docs/operations/messages.md").read_text(encoding="utf-8")

@@ -27,6 +27,7 @@ def mount_refused(store, options=(), flags=(), code=2, says=()):
     fail(f"a mount with {options or flags} was not refused")
 
 
+@pytest.mark.short
 def test_durability_that_cannot_be_had():
     with Store() as store:
         for level, missing in (("quorum", "peer"), ("cloud", "bucket")):
@@ -48,6 +49,7 @@ def test_unknown_options_are_refused():
         protofs("mount", store, ok=2)
 
 
+@pytest.mark.short
 def test_options_and_flags_are_the_same():
     with Store() as store:
         for mount in (store.mount("strict_root", "flush_interval=50ms"),
@@ -57,6 +59,7 @@ def test_options_and_flags_are_the_same():
                 check_errno(errno.ENODATA, "a dangling root with strict_root", publish, mnt, Pointer(new_uuid(), 0))
 
 
+@pytest.mark.short
 def test_a_time_without_its_unit_keeps_its_meaning():
     """It means milliseconds, as in 0.1.0, and draws a warning."""
     with Store(init=False) as store, Store(init=False) as clone:
@@ -113,6 +116,7 @@ def all_files(store):
     return [os.path.join(folder, name) for folder, _, names in os.walk(store.dir) for name in names]
 
 
+@pytest.mark.short
 def test_views_that_are_read_only_answer_erofs():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"x")

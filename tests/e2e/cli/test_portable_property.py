@@ -90,6 +90,7 @@ def test_it_travels_with_the_bucket():
                 assert is_portable(mnt) and read(names(mnt, "ada.json")) == ADA
 
 
+@pytest.mark.short
 def test_it_reaches_every_member():
     with Cluster(2, patient=True) as cluster:
         protofs("config", "set", cluster.leader(), "portable=yes")
@@ -113,6 +114,7 @@ def test_a_mount_by_url_takes_both_choices():
             refused("mount", url, mnt, "--store", f"{base}/{store}", "--layout", "standard", code=2, says=["layout is not standard"])
 
 
+@pytest.mark.short
 def test_the_python_package_finds_the_unlisted_views():
     with Store("--portable") as store, store.mount() as mnt:
         Clients(store, mnt)
@@ -161,6 +163,7 @@ def test_gc_keeps_names_that_change_meanwhile():
         assert read(names(mnt, "a")) == read(names(mnt, "b")) == b"59"
 
 
+@pytest.mark.short
 def test_rm_keeps_a_named_segment_and_dangling_names_are_reported():
     with Store("--portable") as store:
         with store.mount("noprotect") as mnt:

@@ -8,6 +8,8 @@ import shutil
 import subprocess
 import termios
 
+import pytest
+
 from cluster_lib import free_port
 from lib import CHECKOUT, PROTOFS, SEED, check, check_eq, mounted_below, protofs, read_text, shell, temporary_dir
 from s3_fault_server import FaultServer
@@ -84,6 +86,7 @@ def check_tour(steps, environment):
         check_eq(comparable(output, got), comparable(want, shown), f"what `{command}` prints")
 
 
+@pytest.mark.short
 def test_it_prints_what_it_shows():
     with FaultServer(seed=SEED) as server:
         server.make_bucket("my-bucket")

@@ -28,6 +28,7 @@ def complaints(top, mode, owner=(-1, -1), wrapper=()):
         return (server.count() == 0) + (f"{volume}/passphrase" in said)
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("mode", ["440", "640", "660", "444"])
 def test_modes(tmp_path, mode):
     passes = mode == "440" or (mode == "640" and is_root())

@@ -2,6 +2,8 @@
 import json
 import os
 
+import pytest
+
 from cluster_lib import Cluster
 from lib import (MIB, Store, check, check_eq, check_in, open_files, protofs, random_bytes, read, read_text, refused, wait_for,
                  write)
@@ -15,6 +17,7 @@ def listed(where):
     return {entry["name"]: entry for entry in snapshot("list", where)}
 
 
+@pytest.mark.short
 def test_a_long_difference_waits_on_the_disk_and_not_in_memory():
     with Store() as store, store.mount() as mnt:
         os.makedirs(mnt / (deep := "/".join(["d" * 250] * 14)))
@@ -62,6 +65,7 @@ def test_mounted_and_unmounted_stores_answer_alike():
             examine(store)
 
 
+@pytest.mark.short
 def test_wrong_use_is_refused():
     for args in (["take", "a"], ["list"], ["list", "a", "b"], ["diff", "a"], ["create", "a", "../x"], ["create", "a", ""],
                  ["delete", "a", ".."], ["create", "a", "x" * 256], ["delete", "a", "b", "--discard"]):
@@ -93,6 +97,7 @@ def test_a_rollback_reaches_the_bucket_and_can_be_undone():
             check_eq(list(listed(mnt)), ["good", saved], "the snapshots")
 
 
+@pytest.mark.short
 def test_a_copy_from_a_snapshot_shares_data_and_holes():
     data = random_bytes(MIB)
     with Store() as store, store.mount() as mnt:
@@ -110,6 +115,7 @@ def test_a_copy_from_a_snapshot_shares_data_and_holes():
         check(read(mnt / "file") == bytes(4 * MIB) + data, "the copy outlives the snapshot")
 
 
+@pytest.mark.short
 def test_the_schedule_deletes_only_its_own_snapshots():
     mine = "auto-2020-01-01T00-00-00Z"
     with Store() as store, store.mount("snapshot_interval=1s", "snapshot_keep=1s") as mnt:

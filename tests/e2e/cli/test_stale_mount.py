@@ -31,6 +31,7 @@ def end(mountpoint):
     detach(mountpoint)
 
 
+@pytest.mark.short
 def test_in_the_background():
     with Store() as store:
         mountpoint = f"{store.base}/m"
@@ -55,6 +56,7 @@ def test_in_the_background():
             end(mountpoint)
 
 
+@pytest.mark.short
 def test_errors_of_a_start_in_the_background_are_seen():
     with Store() as store:
         mountpoint = f"{store.base}/m"
@@ -65,6 +67,7 @@ def test_errors_of_a_start_in_the_background_are_seen():
             check(not is_mounted(mountpoint), "it is mounted")
 
 
+@pytest.mark.short
 def test_a_mount_that_is_interrupted_does_not_come_later():
     with Store() as store:
         mountpoint = f"{store.base}/m"
@@ -103,6 +106,7 @@ def test_signals_commit_and_unmount():
             store.fsck("--deep")
 
 
+@pytest.mark.short
 def test_a_signal_with_files_open():
     """Open files do not keep the daemon alive: pending requests are finished and committed."""
     with Store() as store, store.mount() as mnt:

@@ -10,6 +10,8 @@ import subprocess
 import termios
 import time
 
+import pytest
+
 from cloud_lib import cloud_of, faulty, flush
 from lib import (MIB, PATIENCE, PROTOFS, Store, append, check, check_eq, check_in, protofs, put, random_bytes, read, read_text,
                  refused, stats, wait_for, write)
@@ -45,6 +47,7 @@ def check_near(got, want, what):
     check(abs(got - want) <= 0.02 * want, f"{what}: {got}, not {want}")
 
 
+@pytest.mark.short
 def test_the_rates_add_up_to_the_work():
     with faulty() as (_, store), store.mount() as mnt:
         with watching(mnt, "--json") as process:
@@ -64,6 +67,7 @@ def test_the_rates_add_up_to_the_work():
         check(total(lines, "download") >= MIB / 2, f"downloaded: {lines}")
 
 
+@pytest.mark.short
 def test_a_slow_fsync_shows_in_the_latency_and_the_histogram():
     with faulty("--durability", "cloud") as (server, store), store.mount() as mnt, watching(mnt, "--json") as process:
         def histogram():
@@ -87,6 +91,7 @@ def test_a_slow_fsync_shows_in_the_latency_and_the_histogram():
         check_eq([added[key] for key in ('bucket{le="0.262144"}', 'bucket{le="+Inf"}', "count")], [0, 1, 1], "the histogram")
 
 
+@pytest.mark.short
 def test_a_pipe_gets_plain_lines_and_a_terminal_a_repeated_header():
     with Store() as store, store.mount() as mnt:
         lines = [line.split() for line in protofs("stats", store, "100ms", 3).out.splitlines()]
@@ -120,6 +125,7 @@ def test_it_ends_with_the_mount():
             refused("stats", store, *args, code=2)
 
 
+@pytest.mark.short
 def test_the_space_is_divided_among_files_snapshots_and_atoms():
     with Store() as store, store.mount() as mnt:
         def mebibytes():

@@ -2,6 +2,8 @@
 import json
 import os
 
+import pytest
+
 from lib import check_eq, protofs, read, refused, temporary_dir, write
 from s3_lib import clean_environment
 
@@ -50,6 +52,7 @@ def test_mounted_or_not():
         m.run("umount URL")
 
 
+@pytest.mark.short
 def test_without_a_store_the_message_says_what_to_do():
     with temporary_dir() as base:
         m = Machine(base)

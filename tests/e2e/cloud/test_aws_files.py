@@ -141,6 +141,7 @@ def test_generated_files_mean_what_they_mean_to_botocore():
             compare(s3, mock, home, want)
 
 
+@pytest.mark.short
 def test_a_closed_home_and_a_large_config_do_not_block_a_web_identity():
     with servers() as (s3, mock, top):
         env = {"AWS_WEB_IDENTITY_TOKEN_FILE": f"{top}/token", "AWS_ROLE_ARN": ARN + "r"}

@@ -4,6 +4,8 @@ import os
 import shutil
 import sys
 
+import pytest
+
 import bare_restore
 from cloud_lib import cloud_of
 from lib import (HERE, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, publish, put, random_bytes, read,
@@ -56,6 +58,7 @@ def check_restored(store, directory, pointer, payload):
         check_eq(read(f"{mnt}/space/notes.txt"), b"a small file", "an auxiliary file")
 
 
+@pytest.mark.short
 def test_a_directory_gives_everything_back():
     with temporary_dir() as top:
         remote, out = f"{top}/remote", f"{top}/out"
@@ -87,6 +90,7 @@ def test_a_bucket_gives_everything_back():
         check_restored(store, out, pointer, payload)
 
 
+@pytest.mark.short
 def test_the_comparison_finds_what_is_wrong():
     with temporary_dir() as remote, Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
         uploaded(store)

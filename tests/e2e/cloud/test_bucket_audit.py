@@ -3,6 +3,8 @@ import errno
 import os
 import pathlib
 
+import pytest
+
 from cloud_lib import BLOCK, cloud_of, flush
 from file_bucket import cloned, clouded
 from lib import check_eq, check_errno, check_in, flip, protofs, random_bytes, read, read_text, refused, stats, write
@@ -26,6 +28,7 @@ def check_healed(store, mnt):
         check_eq(read(there / "old"), DATA, "the clone's file")
 
 
+@pytest.mark.short
 def test_a_mount_uploads_expired_objects_and_replaces_corrupt_ones():
     with clouded() as store, store.mount() as mnt:
         write(mnt / "old", DATA)

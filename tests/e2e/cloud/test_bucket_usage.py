@@ -69,6 +69,7 @@ def test_after_roots_and_manifests_are_pruned():
         check_eq(stored(store, f"roots/{2:020d}"), 0, "the size of the second manifest")
 
 
+@pytest.mark.short
 def test_after_a_take_over_only_the_new_owner_knows():
     with faulty(*ZSTD) as (_, store):
         with store.mount() as old:

@@ -101,6 +101,7 @@ def held_manifests(server, **which):
         gate.set()
 
 
+@pytest.mark.short
 def test_one_command_starts_moves_and_returns(site):
     server, a, b = site
     write(f"{a.store}-key", b"correct horse battery staple\n", mode=0o600)
@@ -323,6 +324,7 @@ def test_a_given_stop_timeout_outlasts_an_outage(site):
     b.has("file")
 
 
+@pytest.mark.short
 def test_a_signal_during_the_claim_releases(site):
     server, a, _ = site
     create_released(a)
@@ -334,6 +336,7 @@ def test_a_signal_during_the_claim_releases(site):
     check_eq(a.owner()["state"], "released", "the state")
 
 
+@pytest.mark.short
 def test_the_loser_of_a_creation_names_the_winner(site):
     server, a, b = site
     with held_manifests(server) as creation:

@@ -10,6 +10,8 @@ import shutil
 import stat
 import subprocess
 
+import pytest
+
 from cloud_lib import BLOCK, faulty, flush
 from lib import (MIB, PATIENCE, Store, check, check_eq, check_errno, check_in, errors_text, prompt, protofs, random_bytes, read,
                  read_text, refused, run, small_names, stats, temporary_dir, wait_for, write)
@@ -87,6 +89,7 @@ def test_fsck_says_what_it_cannot_know_and_gives_nothing_up():
             check_eq(read(mnt / "file"), FILES["file"], "the file")
 
 
+@pytest.mark.short
 def test_a_clone_shows_its_files_when_the_cloud_is_back():
     with clone_without_its_bucket() as (clone, bucket, away), clone.mount() as mnt:
         check_files_are_unavailable(mnt)
@@ -105,6 +108,7 @@ def test_a_bucket_that_is_copied_back_counts_when_it_is_whole():
             check_files_are_back(mnt)
 
 
+@pytest.mark.short
 def test_a_mount_of_half_a_bucket_does_not_look_empty():
     with clone_without_its_bucket() as (clone, bucket, away):
         shutil.copytree(f"{away}/roots", f"{bucket}/roots")

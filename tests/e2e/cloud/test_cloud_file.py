@@ -19,6 +19,7 @@ from lib import (MIB, PATIENCE, PROTOFS, STRACE, Failure, Pointer, Store, append
                  stats, temporary_dir, wait_for, write)
 
 
+@pytest.mark.short
 def test_what_is_written_is_uploaded():
     with clouded() as store, store.mount() as mnt:
         pointers = [put(mnt, random_bytes(n)) for n in (10, BLOCK, 3 * BLOCK + 17, 100)]
@@ -42,6 +43,7 @@ def test_what_is_written_is_uploaded():
         check_eq(json.loads(protofs("status", store, "--json").out)["cloud"]["state"], "unmounted", "the same as JSON")
 
 
+@pytest.mark.short
 def test_nothing_to_upload_means_no_request():
     with clouded() as store, store.mount() as mnt:
         set_root(mnt, put(mnt, b"x" * 1000))
@@ -73,6 +75,7 @@ def test_a_flush_of_nothing_new_checks_the_remote():
             wait_for(lambda: "lost everything" in read_text(mnt.logs[-1]), "a message about it in the log")
 
 
+@pytest.mark.short
 def test_a_store_without_a_cloud_says_nothing_of_one():
     with Store() as store, store.mount() as mnt:
         names = os.listdir(mnt / ".ctl")
@@ -87,6 +90,7 @@ def test_a_store_without_a_cloud_says_nothing_of_one():
         check(is_mounted(str(mnt)), "umount --flush has unmounted it nevertheless")
 
 
+@pytest.mark.short
 def test_xattrs_tell_what_is_where():
     with clouded() as store, store.mount() as mnt:
         pointer = put(mnt, random_bytes(2 * BLOCK))

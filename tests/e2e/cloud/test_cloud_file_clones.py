@@ -5,12 +5,15 @@ import os
 import re
 import shutil
 
+import pytest
+
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
 from file_bucket import check_bucket, cloned, clouded, durable, fill
 from lib import (LISTED_VIEWS, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, is_read_only,
                  new_uuid, parse_frames, protofs, put, random_bytes, read, refused, run, stats, write)
 
 
+@pytest.mark.short
 def test_a_clone_holds_the_newest_root_and_all_bytes():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
@@ -30,6 +33,7 @@ def test_a_clone_holds_the_newest_root_and_all_bytes():
             check(stats(there)["bytes_remote"] > 0, "nothing is elsewhere?")
 
 
+@pytest.mark.short
 def test_a_name_lookup_in_a_clone_fetches_nothing():
     """Only listing the atoms of a segment reads it."""
     with clouded() as store, store.mount() as mnt:

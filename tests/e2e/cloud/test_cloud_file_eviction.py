@@ -114,6 +114,7 @@ def test_the_manifests_verify_what_is_shed_after_they_were_read():
             os.getxattr(mnt / f"wal/{second}", "user.protofs.xxh3")  # needs no object
 
 
+@pytest.mark.short
 def test_what_the_remote_has_lost_is_not_evicted():
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(4_000_000)

@@ -5,6 +5,8 @@ import os
 import re
 import shutil
 
+import pytest
+
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, tear, uploaded_tail
 from lib import (CHECKOUT, MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, flip, frame, is_read_only,
@@ -20,6 +22,7 @@ def journal_records(path):
     return records
 
 
+@pytest.mark.short
 def test_a_repaired_journal_makes_no_stranger_of_the_store():
     with clouded() as store:
         path = os.path.join(store.dir, "journal")
@@ -209,6 +212,7 @@ def test_a_lost_manifest_is_uploaded_again():
                 check_in(pointer.segment, read_text(f"{there}/roots/current"), "its root")
 
 
+@pytest.mark.short
 def test_a_stale_copy_is_fenced_though_its_next_manifest_is_missing():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
@@ -308,6 +312,7 @@ def test_scrub_cloud_reads_every_object_also_while_mounted():
         refused("scrub", store.dir, "--cloud", code=2, says=["no bucket"])
 
 
+@pytest.mark.short
 def test_ls_cloud_shows_the_objects():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)

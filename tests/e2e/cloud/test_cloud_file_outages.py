@@ -8,6 +8,8 @@ import signal
 import subprocess
 import sys
 
+import pytest
+
 from cloud_lib import cloud_of, flush, set_root, upload_text
 from file_bucket import check_bucket, clouded, durable, fill, small_filesystem, tear, uploaded_tail
 from lib import (MIB, PATIENCE, PROTOFS, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame,
@@ -21,6 +23,7 @@ def check_waits(mnt, *waiters):
     check(all(w.poll() is None for w in waiters), "a process did not wait for the full remote")
 
 
+@pytest.mark.short
 def test_a_bare_mountpoint_is_not_mistaken_for_the_remote():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
@@ -185,6 +188,7 @@ def test_scrub_distinguishes_an_unreachable_cloud_from_damage():
         check("is unreachable, so" not in done.err, f"scrub calls a reachable remote unreachable: {done.err}")
 
 
+@pytest.mark.short
 def test_a_backup_waits_for_no_cloud():
     """At durability=cloud, too: what is new is on this disk only, and needs the backup most."""
     with clouded("--durability", "cloud") as store, store.mount("flush_interval=1h") as mnt:
@@ -311,6 +315,7 @@ def waiter(how, path):
             process.kill()
 
 
+@pytest.mark.short
 def test_no_segment_takes_the_name_of_one_that_the_cloud_has():
     with clouded("--durability", "cloud") as store, store.mount() as mnt:
         name = new_uuid()

@@ -5,12 +5,15 @@ import json
 import os
 import shutil
 
+import pytest
+
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, make_dir, put_json
 from lib import (MIB, Failure, Store, check, check_eq, check_errno, check_in, is_read_only, need, need_root, protofs, put,
                  random_bytes, read, refused, run, temporary_dir, wait_for, write)
 
 
+@pytest.mark.short
 def test_of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
     with clouded() as store, store.mount() as mnt:
         segments, _ = fill(mnt)
@@ -146,6 +149,7 @@ def test_take_over_works_once_and_take_back_by_hand():
                 check_in("lone", cloud_of(there)["error"]["text"], "why it cannot be taken back")
 
 
+@pytest.mark.short
 def test_only_a_spent_take_over_mounts_without_its_bucket():
     with clouded() as store, Store(base=store.base, init=False) as copy:
         with store.mount("take_over") as mnt:
@@ -209,6 +213,7 @@ def test_an_older_copy_of_the_store_takes_nothing_back():
             check_eq(read(there / "space/file"), b"two", "the newest content")
 
 
+@pytest.mark.short
 def test_a_copied_store_is_read_only():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)

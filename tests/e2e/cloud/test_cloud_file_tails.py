@@ -4,12 +4,15 @@ import json
 import os
 import shutil
 
+import pytest
+
 from cloud_lib import BLOCK, cloud_of, flush, set_root, upload_text
 from file_bucket import check_bucket, cloned, clouded, fill, put_json, tear, uploaded_tail
 from lib import (MIB, Store, append, check, check_eq, check_errno, check_hole, check_in, flip, frame, new_uuid, protofs, put,
                  random_bytes, read, read_text, refused, stats, wait_for, write)
 
 
+@pytest.mark.short
 def test_local_damage_is_read_and_repaired_from_the_cloud():
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(10 * BLOCK)
@@ -162,6 +165,7 @@ def check_root_below(mnt, name, data, root):
     check_eq(len(protofs("root", mnt, "log").out.splitlines()), root["seq"], "roots")
 
 
+@pytest.mark.short
 def test_what_an_intact_root_needs_is_fetched_before_it_is_judged():
     with clouded() as store, store.mount() as mnt:
         name, data, root = root_below_the_tail(store, mnt)
@@ -211,6 +215,7 @@ def test_fsck_repair_goes_to_no_older_root_for_bytes_that_the_cloud_has():
             protofs("fsck", store.dir, "--deep", "--cloud")
 
 
+@pytest.mark.short
 def test_other_damage_keeps_nothing_from_coming_back():
     """The end of a sealed part is gone, and what a root needs of another segment."""
     with clouded() as store, store.mount() as mnt:

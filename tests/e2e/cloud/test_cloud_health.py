@@ -6,6 +6,8 @@ import os
 import pty
 import subprocess
 
+import pytest
+
 from cloud_lib import BLOCK, cloud_of, faulty, flush_and_stop, state_is, upload_text
 from cluster_lib import free_port
 from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, prompt, protofs, random_bytes, read, read_text,
@@ -54,6 +56,7 @@ def check_warned(fragment, url, env=None):
     wait_for(lambda: all(fragment in said for said in warnings_of_init_and_mount(url, env)), f"warnings with {fragment}")
 
 
+@pytest.mark.short
 def test_init_and_mount_warn_of_an_unusable_bucket():
     with FaultServer() as server:
         server.make_bucket("bucket")
@@ -66,6 +69,7 @@ def test_init_and_mount_warn_of_an_unusable_bucket():
             check_in("did not answer", protofs("init", store, "--cloud", "s3://bucket/c", env=env).err, "the warning")
 
 
+@pytest.mark.short
 def test_a_bucket_that_holds_another_store_points_to_clone():
     with with_directory() as store, store.mount() as mnt:
         write(mnt / "file", b"data")

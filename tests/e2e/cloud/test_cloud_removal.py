@@ -7,6 +7,8 @@ import os
 import shutil
 import time
 
+import pytest
+
 from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush, upload_text, wal
 from lib import (Store, append, check, check_eq, check_in, fail, frame, new_uuid, protofs, put, random_bytes, read, read_text,
                  temporary_dir, wait_for, write)
@@ -32,6 +34,7 @@ def store_in(cloud):
         yield store
 
 
+@pytest.mark.short
 def test_a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
     with temporary_dir() as bucket, store_in(f"file://{bucket}/b") as store:
         with store.mount(QUICK, "bucket_keep=1h") as mnt:
@@ -69,6 +72,7 @@ def test_a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
         check_in("cloud: clean", done.out, "fsck")
 
 
+@pytest.mark.short
 def test_a_bucket_deletes_many_objects_in_one_request():
     with faulty() as (server, store), store.mount("bucket_keep=1s") as mnt:
         names = [segment_of(mnt) for _ in range(3)]
@@ -80,6 +84,7 @@ def test_a_bucket_deletes_many_objects_in_one_request():
         check(cloud_of(mnt)["requests"]["delete"] < 2 * (SIZE // BLOCK), "a request for each object")
 
 
+@pytest.mark.short
 def test_a_bucket_that_refuses_deletes_is_reported_once():
     with faulty() as (server, store), store.mount("bucket_keep=1s") as mnt:
         name = segment_of(mnt)

@@ -10,6 +10,8 @@ import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from cloud_lib import faulty, flush_and_stop
 from cluster_lib import free_port
 from lib import (MIB, PATIENCE, PROMPT, check, check_eq, check_in, frame, protofs, put, random_bytes, read, run, stats, wait_for,
@@ -214,6 +216,7 @@ def test_requests_for_cold_metadata_delay_no_other():
             check_eq(os.pread(fds[kind], 2 * PAGE, middle), want, f"a file after its {kind}")
 
 
+@pytest.mark.short
 def test_the_write_of_a_killed_process_never_lands_on_a_later_one():
     data, page = random_bytes(CHUNK), random_bytes(PAGE)
     with cold(lambda mnt: copies(mnt, data, ["file"])) as (server, mnt, _, _), Outage(server, mnt, "GET") as outage:
@@ -265,6 +268,7 @@ def segments_size(store):
     return int(run(["du", "-sb", store / "segments"], ok=(0, 1)).out.split()[0])  # files come and go
 
 
+@pytest.mark.short
 def test_writers_that_wait_at_disk_max_can_be_killed_and_delay_no_other_request():
     port, data = free_port(), random_bytes(MIB)
     with faulty() as (server, store), store.mount("receivers=1", "disk_max=16M", f"http=127.0.0.1:{port}") as mnt, \

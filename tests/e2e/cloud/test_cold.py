@@ -3,6 +3,8 @@ import contextlib
 import errno
 import os
 
+import pytest
+
 from cloud_lib import S3Store, cloud_of, faulty, flush, flush_and_stop
 from lib import (MIB, check, check_eq, check_errno, check_in, fail, protofs, random_bytes, read, refused, stats, temporary_dir,
                  wait_for, write)
@@ -67,6 +69,7 @@ def check_cheap(mnt):
     check(0 < cost(mnt, PLACES[2])[1] <= 2 * CHUNK, "a read in the last block is expensive")
 
 
+@pytest.mark.short
 def test_a_small_read_costs_one_chunk_which_stays_cached():
     with cloned() as (server, mnt):
         check_cheap(mnt)
@@ -105,6 +108,7 @@ def test_many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
         check(len(ranges) <= 6, f"{len(ranges)} requests for chunks")
 
 
+@pytest.mark.short
 def test_a_clone_fetches_whole_blocks_where_chunks_have_no_checksums():
     with cloned(strip) as (server, mnt):
         check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost of the first read")

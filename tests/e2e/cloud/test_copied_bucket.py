@@ -4,6 +4,8 @@ import errno
 import glob
 import os
 
+import pytest
+
 from cloud_lib import flush
 from lib import MIB, Store, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, run, temporary_dir, write
 
@@ -21,6 +23,7 @@ def copied_bucket():
         yield f"{there}/copy", min(path for path in glob.glob(f"{there}/copy/wal/*/*") if os.path.getsize(path) == 5 * MIB)
 
 
+@pytest.mark.short
 def test_an_intact_copy_is_read_and_passes():
     with copied_bucket() as (copy, _), Store(init=False) as clone:
         check_eq(protofs("clone", f"file://{copy}", clone, "--take-over").err, "", "warnings")
@@ -42,6 +45,7 @@ def test_a_corrupt_copy_gives_errors_and_no_bytes():
             protofs("scrub", mnt, "--cloud", ok=1)
 
 
+@pytest.mark.short
 def test_clone_names_the_bytes_that_no_checksum_covers():
     with copied_bucket() as (copy, block), Store(init=False) as clone:
         os.unlink(f"{os.path.dirname(block)}/{5 * MIB:020}")

@@ -4,6 +4,8 @@ import errno
 import json
 import os
 
+import pytest
+
 from cloud_lib import BLOCK, S3Store, flush
 from credentials_server import CredentialsServer
 from lib import Store, check, check_eq, check_in, protofs, random_bytes, read, read_text, refused, temporary_dir, wait_for, write
@@ -55,6 +57,7 @@ def health(mnt):
     return json.loads(protofs("status", mnt, "--json").out)["health"]
 
 
+@pytest.mark.short
 def test_a_chain_of_roles_is_assumed_from_its_end():
     with world() as w:
         w.file("config", f"[default]\nrole_arn = {ARN}outer\nsource_profile = middle\nexternal_id = a+b=c\n"
@@ -70,6 +73,7 @@ def test_a_chain_of_roles_is_assumed_from_its_end():
         w.lists(code=ACCESS, says=["role/inner", "403 AccessDenied", "trust policy"])
 
 
+@pytest.mark.short
 def test_a_role_takes_each_credential_source():
     with world() as w:
         for source, kinds in ("EcsContainer", ["container"]), ("Ec2InstanceMetadata", ["instance"]):
@@ -80,6 +84,7 @@ def test_a_role_takes_each_credential_source():
         check_eq(column(w.lists("--profile", "p", **w.s3.environment()), "caller"), [w.s3.access_key], "the caller")
 
 
+@pytest.mark.short
 def test_a_web_identity_comes_from_variables_or_a_profile():
     with world() as w:
         token = w.file("token", w.mock.token + "\r\n")
@@ -93,6 +98,7 @@ def test_a_web_identity_comes_from_variables_or_a_profile():
         w.lists(code=ACCESS, says=token)
 
 
+@pytest.mark.short
 def test_a_process_gets_its_arguments_and_keeps_its_secrets():
     with world() as w:
         answer = json.dumps({"Version": 1, "AccessKeyId": w.s3.access_key, "SecretAccessKey": w.s3.secret_key})

@@ -49,6 +49,7 @@ def paused(store, *args, **request):
             process.wait(PATIENCE)
 
 
+@pytest.mark.short
 def test_only_its_own_objects_are_deleted():
     with uploaded() as (server, store):
         others = {f"{PREFIX}/{name}" for name in FOREIGN} | {f"{PREFIX}2/{manifest(1)}", manifest(1)}
@@ -127,6 +128,7 @@ def test_an_unknown_holder_needs_force(tmp_path, loss):
         check_eq(store.objects(), {}, "what is left")
 
 
+@pytest.mark.short
 def test_a_claim_that_comes_first_wins():
     with uploaded() as (_, store):
         with paused(store, "destroy", store.url, "--yes", method="PUT") as process, store.clone("--take-over"):
@@ -134,6 +136,7 @@ def test_a_claim_that_comes_first_wins():
         check_eq((process.returncode, store.objects()), (4, before), "the exit code and the objects")
 
 
+@pytest.mark.short
 def test_a_claim_that_comes_too_late_is_withdrawn(tmp_path):
     with uploaded() as (_, store):
         with paused(store, "clone", store.url, tmp_path / "new", "--take-over", method="PUT", key="*/roots/*") as process:
@@ -141,6 +144,7 @@ def test_a_claim_that_comes_too_late_is_withdrawn(tmp_path):
         check_eq((process.returncode, store.objects()), (1, {}), "the exit code and the objects")
 
 
+@pytest.mark.short
 def test_a_slow_destroy_spares_the_next_filesystem():
     with uploaded() as (server, store):
         whole = dict(server.buckets[store.bucket])

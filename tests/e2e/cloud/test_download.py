@@ -6,6 +6,8 @@ import os
 import shutil
 import threading
 
+import pytest
+
 from cloud_lib import BLOCK, cloud_of, faulty, flush
 from file_bucket import cloned, clouded, make_dir, small_filesystem
 from lib import (MIB, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, put, random_bytes, read,
@@ -45,6 +47,7 @@ def offline(store, bucket):
     os.rename(f"{bucket}.away", bucket)
 
 
+@pytest.mark.short
 def test_only_an_owner_that_wants_it_downloads():
     with clouded() as first:
         data = upload(first, 5 * MIB)

@@ -17,6 +17,8 @@ import threading
 import time
 from pathlib import Path
 
+import pytest
+
 from cloud_lib import BLOCK, PREFIX, flush
 from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, flat, flip, protofs, random_bytes, read, read_text,
                  refused, run, stats, temporary_dir, wait_for, words, write)
@@ -210,6 +212,7 @@ def test_a_retired_passphrase_does_not_come_back():
         protofs("key", "import", heir, "--key-file", "-", input="the second passphrase")
 
 
+@pytest.mark.short
 def test_the_recovery_key_trusts_nothing_in_keys():
     def compression_of_clone():
         with Store(init=False) as clone:
@@ -244,6 +247,7 @@ def test_a_restored_store_has_a_key_of_its_own():
         check_in("protofs key passwd", said, "the advice after a recovery key")
 
 
+@pytest.mark.short
 def test_a_killed_reader_leaves_no_plaintext_outside_its_store():
     with encrypted() as store, Store(init=False) as clone, temporary_dir() as scratch:
         data = random_bytes(2 * MIB)
@@ -255,6 +259,7 @@ def test_a_killed_reader_leaves_no_plaintext_outside_its_store():
         check_eq(os.listdir(scratch), [], "what is left in TMPDIR")
 
 
+@pytest.mark.short
 def test_a_process_that_holds_a_key_dumps_no_core():
     with encrypted() as store:
         fifo = f"{store.base}/fifo"
@@ -280,6 +285,7 @@ def on_terminal(args, *answers):
     return process.returncode, shown.decode()
 
 
+@pytest.mark.short
 def test_a_terminal_asks_twice_and_shows_nothing():
     with Store(init=False) as store:
         init = ["init", store.dir, "--cloud", f"file://{store.base}/bucket", "--encrypt"]

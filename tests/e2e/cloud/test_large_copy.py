@@ -3,6 +3,8 @@ import contextlib
 import errno
 import os
 
+import pytest
+
 from cloud_lib import QUICK, flush
 from cluster_lib import Cluster
 from file_bucket import clouded, small_filesystem
@@ -47,6 +49,7 @@ def mounted_by_url(base, *options):
         protofs("umount", mnt)
 
 
+@pytest.mark.short
 def test_a_store_made_by_url_holds_more_than_its_disk():
     with small_disk(128) as base, mounted_by_url(base) as mnt:
         copy_in(f"{mnt}/small", 32)
@@ -77,6 +80,7 @@ def test_an_idle_mount_evicts_when_another_program_fills_the_disk():
             wait_for(lambda: available(f"{base}/disk") > 24 * MIB, "eviction")
 
 
+@pytest.mark.short
 def test_a_store_that_does_not_evict_names_the_option():
     with small_disk(24) as base, mounted_by_url(base, "disk_max=off") as mnt:
         check(available(mnt) < 24 * MIB, "df does not show the disk")
@@ -98,12 +102,14 @@ def test_reading_does_not_fill_a_small_disk():
             copy_in(f"{mnt}/new", 8)
 
 
+@pytest.mark.short
 def test_a_limit_above_the_size_of_the_disk_draws_a_warning():
     with small_disk(64) as base, Store("--cloud", f"file://{base}/bucket", at=f"{base}/disk/store") as store:
         with store.mount("disk_max=50G") as mnt:
             check_in("disk_max exceeds the disk", mnt.output(), "the daemon's output")
 
 
+@pytest.mark.short
 def test_a_bucket_on_the_same_disk_gets_no_eviction():
     with temporary_dir() as base:
         os.mkdir(f"{base}/disk")

@@ -3,6 +3,8 @@ import glob
 import os
 import shutil
 
+import pytest
+
 from cloud_lib import BLOCK, QUICK, flush
 from cluster_lib import Cluster
 from lib import MIB, Store, check_eq, check_in, protofs, read, stats, temporary_dir, wait_for, write
@@ -30,6 +32,7 @@ def small_files(mnt, count):
     return [str(n) for n in range(count)]
 
 
+@pytest.mark.short
 def test_a_new_owner_copies_it():
     for in_a_run in False, True:
         with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as first, Store(init=False) as second:

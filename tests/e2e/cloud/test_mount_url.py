@@ -87,6 +87,7 @@ def share_and_take_over(a, b, *key):
         a.sees("two", b"from b")
 
 
+@pytest.mark.short
 def test_two_machines_share_a_directory():
     with machines() as (a, b):
         share_and_take_over(a, b)
@@ -151,6 +152,7 @@ def test_only_the_first_mount_needs_the_bucket():
             write(f"{a.mnt}/two", b"2", sync=True)
 
 
+@pytest.mark.short
 def test_mistakes_create_nothing():
     with machines() as (a, _):
         refused("mount", a.url, f"{a.mnt}/missing", env=a.env, says=["does not exist"])

@@ -6,6 +6,8 @@ import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 import bare_restore
 from cloud_lib import PREFIX, CloneOf, check_uploaded, cloud_of, faulty, flush, upload_text
 from lib import append, check, check_eq, check_errno, check_in, protofs, put, random_bytes, read, temporary_dir, wait_for, write
@@ -20,6 +22,7 @@ def owned(*init_args):
         yield server, store, mnt
 
 
+@pytest.mark.short
 def test_no_request_of_a_carried_commit_waits_for_100_continue():
     with owned("--block-size", "1M") as (server, store, mnt):
         for size in 56 << 10, 120 << 10:
@@ -28,6 +31,7 @@ def test_no_request_of_a_carried_commit_waits_for_100_continue():
         check_eq([seen.key for seen in server.log() if "expect" in seen.headers], [], "requests that asked first")
 
 
+@pytest.mark.short
 def test_a_commit_takes_one_round_trip():
     with owned() as (server, store, mnt):
         for commit in (lambda: append(mnt / "file", b"3" * 4096), lambda: write(mnt / "new", b"4", sync=True),
@@ -38,6 +42,7 @@ def test_a_commit_takes_one_round_trip():
         check_uploaded(store, mnt)
 
 
+@pytest.mark.short
 def test_an_encrypted_commit_takes_one_round_trip_and_is_not_compressed():
     with temporary_dir() as base:
         write(f"{base}/secret", b"correct horse battery staple", mode=0o600)
@@ -47,6 +52,7 @@ def test_an_encrypted_commit_takes_one_round_trip_and_is_not_compressed():
             check(server.received("PUT", MANIFESTS, since=mark) > 8192, "the manifest's size tells what was written")
 
 
+@pytest.mark.short
 def test_other_stores_carry_nothing():
     with faulty() as (_, store), store.mount(SLOW) as mnt:
         for _ in range(3):

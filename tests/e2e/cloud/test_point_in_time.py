@@ -5,6 +5,8 @@ import shutil
 import time
 from datetime import datetime
 
+import pytest
+
 from lib import (Store, check, check_eq, check_in, let_time_pass, protofs, put, random_bytes, read, refused, run, shell,
                  temporary_dir, wait_for, write)
 from wall_clock import WallClock
@@ -59,6 +61,7 @@ def test_every_uploaded_state_comes_back():
         check_eq(file_at("restore", f"{base}/backup", "now"), versions[0], "a restored backup of the clone")
 
 
+@pytest.mark.short
 def test_the_range_begins_after_deleted_segments():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         bucket = f"{base}/bucket"
@@ -160,6 +163,7 @@ def test_backups_and_copies_have_times():
         refused("restore", copy, f"{store.base}/new", "--at", "now", says=["no time"])
 
 
+@pytest.mark.short
 def test_a_filesystem_that_was_never_written_has_no_history(tmp_path):
     protofs("init", tmp_path / "store", "--cloud", f"file://{tmp_path}/bucket")
     protofs("release", tmp_path / "store")

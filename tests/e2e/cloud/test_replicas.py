@@ -9,6 +9,8 @@ import sqlite3
 import threading
 import time
 
+import pytest
+
 import s3_fault_server
 from cloud_lib import BLOCK, PREFIX, QUICK, S3Store, check_uploaded, cloud_of, faulty, flush, flush_and_stop, set_root
 from lib import (CHECKOUT, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, file_names, flip,
@@ -184,6 +186,7 @@ def test_sqlite_queries_of_the_guide_see_whole_transactions():
                 sqlite_is_consistent(owner, replica, mode)
 
 
+@pytest.mark.short
 def test_an_idle_replica_sends_one_request_a_poll():
     with faulty() as (server, store):
         with store.mount("upload_interval=200ms") as owner:

@@ -40,6 +40,7 @@ def test_on_rgw_the_past_becomes_a_filesystem_of_its_own(encrypted, tmp_path):
             assert read(there / "file") == old + b"forked"
 
 
+@pytest.mark.short
 def test_the_bucket_is_only_read_and_a_failure_leaves_no_store():
     data = random_bytes(5 * BLOCK)
     with faulty() as (server, store), CloneOf(store) as fork:

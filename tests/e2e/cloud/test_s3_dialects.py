@@ -3,6 +3,8 @@ import contextlib
 import errno
 import os
 
+import pytest
+
 from cloud_lib import faulty
 from lib import PROTOFS, Store, check, check_eq, check_in, protofs, refused, run, temporary_dir, wait_for
 from s3_fault_server import FaultServer
@@ -30,6 +32,7 @@ def init_says(url, env, *args, wrapper=()):
     return answered(init)
 
 
+@pytest.mark.short
 def test_a_block_may_be_listed_after_its_deltas():
     keys = [manifest(1), block(0), *(delta(0, n, n + 1) for n in range(4)), delta(8, 0, 1), block(16), delta(16, 0, 1),
             delta(24, 0, 1), delta(24, 1, 2)]
@@ -43,6 +46,7 @@ def test_a_block_may_be_listed_after_its_deltas():
                          f"the keys after {after}, in pages of {server.page_max}")
 
 
+@pytest.mark.short
 def test_s3_express_is_refused_by_name():
     url = "s3://data--use1-az4--x-s3/p"
     with FaultServer() as server, Store(init=False) as store:
@@ -53,6 +57,7 @@ def test_s3_express_is_refused_by_name():
         check_eq(server.count(), 0, "requests")
 
 
+@pytest.mark.short
 def test_only_a_listing_turns_403_into_a_missing_key():
     with bare() as (server, probe):
         def reads(key, code):
@@ -98,6 +103,7 @@ def test_the_probe_checks_the_permission_to_write_and_stores_nothing():
         check("cannot write" not in answered(lambda: mount("--ro")), "a read-only mount is warned")
 
 
+@pytest.mark.short
 def test_the_probe_finds_a_read_only_directory():
     as_user = ["setpriv", "--bounding-set", "-dac_override"] if os.geteuid() == 0 else []
     with temporary_dir() as top:

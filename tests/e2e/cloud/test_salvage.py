@@ -120,6 +120,7 @@ def test_a_block_costs_only_its_files():
         check_one_block(site, mnt, [(os.unlink, 0, "a"), (cut, 4, "b"), (corrupt, 7, "c")])
 
 
+@pytest.mark.short
 def test_a_compressed_block_costs_only_its_files():
     with owned("--compression", "zstd") as (site, mnt):
         check_one_block(site, mnt, [(cut, 4, "b")])
@@ -279,6 +280,7 @@ def test_an_earlier_clone_learns_of_the_loss():
             check_in("'a'", read_text(there / ".ctl/lost"), ".ctl/lost")
 
 
+@pytest.mark.short
 def test_a_refused_read_is_no_loss():
     with faulty() as (server, store):
         with store.mount() as mnt:

@@ -6,6 +6,8 @@ import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from cloud_lib import BLOCK, faulty, flush, state_is
 from lib import (PATIENCE, PROTOFS, Mount, append, check, check_eq, check_in, prompt, protofs, random_bytes, read, read_text,
                  wait_for, write)
@@ -44,6 +46,7 @@ def test_every_kind_of_stop_completes_the_bucket():
             check_complete(store)
 
 
+@pytest.mark.short
 def test_a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
     with behind() as (server, store, mnt):
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
@@ -103,6 +106,7 @@ def test_a_command_that_needs_the_store_waits_for_the_upload():
                 protofs("umount", mnt)
 
 
+@pytest.mark.short
 def test_a_stop_does_not_wait_for_the_bandwidth_of_earlier_uploads():
     with faulty() as (_, store), \
             store.mount("upload_interval=1h", "bandwidth=1K", "stop_timeout=30s") as mnt:
@@ -113,6 +117,7 @@ def test_a_stop_does_not_wait_for_the_bandwidth_of_earlier_uploads():
         check("not in its bucket" not in by_command(mnt), mnt.tail())
 
 
+@pytest.mark.short
 def test_a_kill_during_the_upload_loses_nothing():
     with behind("bandwidth=1K") as (_, store, mnt):
         with subprocess.Popen([PROTOFS, "umount", mnt], stderr=subprocess.PIPE, text=True) as umount:

@@ -27,12 +27,14 @@ def test_a_copy_stays_close_to_the_upload(name_of):
         check(lead < 4 * MIB, f"an fsync would have waited for {lead} bytes")
 
 
+@pytest.mark.short
 def test_a_copy_is_not_throttled_at_local_durability():
     with faulty() as (server, store), store.mount("bandwidth=64K", "stop_timeout=0") as mnt:
         lead = copy(server, mnt, 7 * MIB)
         check(lead > 4 * MIB, f"the copy was only {lead} bytes ahead")
 
 
+@pytest.mark.short
 def test_writes_pass_a_full_window_while_the_bucket_hangs():
     with faulty("--durability", "cloud") as (server, store), store.mount(SLOW) as mnt:
         write(mnt / "first", b"1", sync=True)

@@ -10,6 +10,8 @@ import signal
 import threading
 import time
 
+import pytest
+
 from cluster_lib import Cluster, Workload, picture, wait_same
 from failing_disk import WRITE, FailingDisk
 from lib import (MIB, PATIENCE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame,
@@ -137,6 +139,7 @@ def test_when_the_leader_dies_another_one_goes_on():
             member.store.fsck("--deep")
 
 
+@pytest.mark.short
 def test_without_a_majority_fsync_waits_and_reading_goes_on():
     """The leader of two members cannot be replaced, so it does not step down."""
     with Cluster(2) as cluster:

@@ -54,6 +54,7 @@ def test_all_members_move_at_once():
         check_eq(read(cluster.leader() / "before"), b"kept", "the file")
 
 
+@pytest.mark.short
 def test_the_log_and_the_status_tell_of_lost_members():
     with Cluster(3, "election_timeout=1m") as cluster:
         leader, (one, two) = cluster.leader(), cluster.followers()

@@ -7,6 +7,8 @@ import os
 import signal
 import subprocess
 
+import pytest
+
 import protobase_lib as protobase
 from cluster_lib import Cluster
 from lib import (MIB, PATIENCE, PROTOFS, Pointer, check, check_eq, check_errno, check_in, errors_text, frame, new_uuid, pause,
@@ -65,6 +67,7 @@ def test_all_members_count_under_one_lock():
             check_eq(errors_text(member), "", "errors")
 
 
+@pytest.mark.short
 def test_a_follower_takes_atoms_and_roots_as_any_mount():
     with Cluster(2) as cluster:
         leader, (follower,) = cluster.leader(), cluster.followers()

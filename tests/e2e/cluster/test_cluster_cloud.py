@@ -5,6 +5,8 @@ import json
 import os
 import shutil
 
+import pytest
+
 import bare_restore
 from cloud_lib import (BLOCK, QUICK, S3Store, check_uploaded, cloud_of, faulty, flush, flush_and_stop, set_root, state_is,
                        upload_text)
@@ -34,6 +36,7 @@ def check_files(mnt, files):
     check_eq({name: xxh3(read(mnt / name)) for name in files}, {name: xxh3(data) for name, data in files.items()}, "the files")
 
 
+@pytest.mark.short
 def test_a_founder_uploads_although_a_learner_has_joined_first():
     with temporary_dir() as bucket, Cluster(1) as cluster:
         founder = cluster.leader()
@@ -295,6 +298,7 @@ def test_a_member_that_was_a_clone_has_its_names_without_the_cloud_in_each_role(
                     wait_for(lambda: os.path.exists(member / "new") and read(member / "new") == files["new"], "the new file")
 
 
+@pytest.mark.short
 def test_an_unmounted_leader_reports_what_the_cloud_lacks():
     with faulty() as (server, store), cluster_of(store, count=1) as cluster:
         leader = cluster.leader()

@@ -12,6 +12,8 @@ import struct
 import time
 import uuid
 
+import pytest
+
 from cluster_lib import Cluster, Workload, wait_same
 from failing_disk import FailingDisk
 from lib import (MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, let_time_pass,
@@ -157,6 +159,7 @@ def fetch(member, pointer, size, asker):
     return b""
 
 
+@pytest.mark.short
 def test_only_members_get_bytes():
     with Cluster() as cluster:
         leader, (stays, goes) = cluster.leader(), cluster.followers()

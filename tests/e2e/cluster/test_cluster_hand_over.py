@@ -4,6 +4,8 @@ import os
 import signal
 import time
 
+import pytest
+
 from cluster_lib import Cluster, Workload, wait_same
 from lib import (MIB, check, check_eq, check_errno, check_in, let_time_pass, pause, protofs, random_bytes, read, wait_blocked,
                  wait_for, write)
@@ -76,6 +78,7 @@ def test_nothing_acknowledged_is_lost_while_the_leader_goes_round():
         wait_same(cluster.members)
 
 
+@pytest.mark.short
 def test_the_second_of_two_members_can_be_promoted_and_the_first_removed():
     with Cluster(2) as cluster:
         first, second = cluster.members

@@ -95,6 +95,7 @@ def test_a_member_without_a_whole_state_does_not_list_as_empty():
         check_in("file", os.listdir(new), "the listing")
 
 
+@pytest.mark.short
 def test_copies_of_a_follower_say_so_and_restore():
     with Cluster(2) as cluster:
         write(cluster.leader() / "file", b"content", sync=True)

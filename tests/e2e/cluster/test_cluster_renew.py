@@ -3,6 +3,8 @@ import os
 import shutil
 import stat
 
+import pytest
+
 from cluster_lib import Cluster, Workload, wait_same
 from lib import Store, check, check_eq, check_in, errors_text, protofs, read, refused, temporary_dir, wait_for, write
 
@@ -68,6 +70,7 @@ def test_old_keys_and_tokens_are_worthless():
         refused("cluster", "join", f"{base}/new", "-", input=fresh[:-32] + token.strip()[-32:], says=["was used"])
 
 
+@pytest.mark.short
 def test_a_damaged_certificate_is_replaced():
     with Cluster(2) as cluster:
         (member,), leader = cluster.followers(), cluster.leader()

@@ -88,6 +88,7 @@ def test_readers_go_on_when_their_member_becomes_the_leader():
         check_eq(os.pread(files[new][0], MIB, 0), content, "a file that was open, and is removed now")
 
 
+@pytest.mark.short
 def test_locks_and_those_who_wait_for_them_stay():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, followers, held, waiting = cluster.leader(), cluster.followers(), {}, {}

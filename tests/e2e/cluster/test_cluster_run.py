@@ -57,6 +57,7 @@ def check_fenced(mnt):
     check_in("old_program", reasons(mnt), "the health")
 
 
+@pytest.mark.short
 def test_it_follows_a_mount_that_comes_and_goes():
     with Store("--layout", "files") as store:
         mnt = store.mount()
@@ -100,6 +101,7 @@ def test_what_the_exit_of_the_command_means():
             refused("run", option, mnt, "--", "true", code=2, says=[option.split("=")[0]])
 
 
+@pytest.mark.short
 def test_it_says_why_a_path_is_no_mountpoint():
     with Store() as store, store.mount() as mnt:
         os.mkdir(mnt / "sub")
@@ -108,6 +110,7 @@ def test_it_says_why_a_path_is_no_mountpoint():
                 supervisor.wait_says(cause)
 
 
+@pytest.mark.short
 def test_a_copy_of_the_mount_starts_nothing():
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:
         run(["cp", "-r", mnt / ".ctl", copy])
@@ -118,6 +121,7 @@ def test_a_copy_of_the_mount_starts_nothing():
             supervisor.wait_says("it is not mounted")
 
 
+@pytest.mark.short
 def test_no_process_outlives_a_killed_supervisor_or_keeper():
     with Store() as store, store.mount() as mnt, serving(mnt) as first:
         pids = wait_started(first, mnt, [])

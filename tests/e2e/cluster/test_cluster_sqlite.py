@@ -8,6 +8,8 @@ import subprocess
 import sys
 import threading
 
+import pytest
+
 from cluster_lib import Cluster
 from lib import PATIENCE, check, check_eq, check_in, let_time_pass, next_number, run, short, wait_for
 
@@ -268,6 +270,7 @@ def test_a_connection_that_was_opened_on_a_follower_never_writes():
             database.check(new / database.name)
 
 
+@pytest.mark.short
 def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
     """No promise, but the reason for what docs/guide/replicas.md advises."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:

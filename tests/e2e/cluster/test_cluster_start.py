@@ -125,6 +125,7 @@ class Peers(contextlib.ExitStack):
         wait_for(lambda: all(map(shows, self.all)), f"all show {name}")
 
 
+@pytest.mark.short
 def test_a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
     with Peers() as peers:
         a, b, c = peers.all
@@ -243,6 +244,7 @@ def test_wait_waits_for_the_mount_and_a_moved_member_warns_of_its_options():
         a.wait_said(f"--address {a.address} is ignored, because this member is at {moved}")
 
 
+@pytest.mark.short
 def test_a_peer_with_another_secret_or_list_is_told_so():
     with Peers(2) as peers:
         a, b = peers.all

@@ -4,6 +4,8 @@ import os
 import signal
 import threading
 
+import pytest
+
 from cloud_lib import BLOCK, faulty, flush
 from cluster_lib import Cluster
 from lib import check, check_eq, random_bytes, read, write
@@ -53,6 +55,7 @@ def test_the_followers_stop_while_they_have_no_leader():
         terminate(*followers)
 
 
+@pytest.mark.short
 def test_a_leader_with_a_successor_does_not_wait_for_the_bucket():
     with behind() as (server, leader, followers, save):
         release = threading.Event()

@@ -4,6 +4,8 @@ import os
 import shutil
 import socket
 
+import pytest
+
 from cluster_lib import Cluster, Workload, wait_same
 from lib import (MIB, PATIENCE, Store, check, check_eq, errors_text, need, protofs, random_bytes, refused, run, temporary_dir,
                  wait_for, write)
@@ -72,6 +74,7 @@ def test_a_member_without_its_certificate_is_not_mounted_until_it_is_renewed():
         cluster.wait_in_sync()
 
 
+@pytest.mark.short
 def test_a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothing():
     """It has the same number, too."""
     with Cluster() as cluster, Store(init=False) as other:

@@ -11,6 +11,8 @@ import shutil
 import threading
 import time
 
+import pytest
+
 from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush
 from cluster_lib import Cluster, Member
 from lib import (MIB, Store, check, check_eq, check_errno, check_in, next_number, protofs, random_bytes, read, read_text, stats,
@@ -228,6 +230,7 @@ def test_a_follower_keeps_what_the_bucket_lacks_or_has_changed():
         check_files(follower, files)
 
 
+@pytest.mark.short
 def test_an_idle_leader_evicts_once_it_has_a_limit():
     files = {}
     with faulty() as (_, store), Cluster(1, QUICK, first_at=store.dir, env=store.env) as cluster:

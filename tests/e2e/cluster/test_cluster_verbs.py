@@ -9,6 +9,8 @@ import socket
 import stat
 import subprocess
 
+import pytest
+
 from cluster_lib import Cluster, free_port
 from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, protofs, put, random_bytes, read, read_text,
                  temporary_dir, wait_for, write)
@@ -49,6 +51,7 @@ def test_every_action_has_help():
     cluster("frobnicate", ok=2, says=["frobnicate"])
 
 
+@pytest.mark.short
 def test_a_store_with_data_becomes_the_first_member():
     with Store("--node", "7", "--block-size", "64K") as store:
         pointer = put(store, b"before")
@@ -62,6 +65,7 @@ def test_a_store_with_data_becomes_the_first_member():
             check_eq(status(store)["writer"], 7, "the leader, by the store's name")
 
 
+@pytest.mark.short
 def test_what_is_no_member_says_so():
     with Store() as store, temporary_dir() as base:
         for args in (["status", store], ["invite", store], ["wait", store], ["promote", store], ["remove", store, "2"]):
@@ -76,6 +80,7 @@ def test_what_is_no_member_says_so():
         check_eq(sorted(os.listdir(base)), ["full"], "what the refused ones have left")
 
 
+@pytest.mark.short
 def test_the_address_of_a_member_that_is_alone_can_change():
     port = free_port()
     with founded() as store, socket.create_server(("127.0.0.1", port)) as taken:
@@ -89,6 +94,7 @@ def test_the_address_of_a_member_that_is_alone_can_change():
             check_eq(status(mnt)["members"][0]["address"], f"127.0.0.1:{port}", "the address in the list")
 
 
+@pytest.mark.short
 def test_its_files_are_the_owners_alone():
     with founded() as store:
         check_eq(stat.S_IMODE(os.stat(store / "cluster").st_mode), 0o700, "the directory")

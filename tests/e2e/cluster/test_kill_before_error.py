@@ -74,6 +74,7 @@ def test_it_refuses_to_run_unprotected():
         check_in("make that writable", run([*CONTAINER, PROTOFS, "run", OPTION, mnt, "--", "true"], ok=1).err, "the message")
 
 
+@pytest.mark.short
 def test_malformed_requests_and_reports_are_refused():
     with Store() as store, store.mount() as mnt:
         check_errno(errno.EINVAL, "a path as the name", write, mnt / ".ctl/run", b"tripwire /../socket")

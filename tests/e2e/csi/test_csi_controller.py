@@ -79,6 +79,7 @@ def test_sizes(driver):
             assert driver.call("CreateVolume", **creation(f"file://{driver.base}/{size}", size))["volume"]["capacity_bytes"] == quota
 
 
+@pytest.mark.short
 def test_growth_is_left_to_the_node(driver):
     url = f"file://{driver.base}/a"
     assert [item["rpc"]["type"] for item in driver.call("ControllerGetCapabilities")["capabilities"]] == [1, 9, 13]
@@ -100,6 +101,7 @@ def test_names_stay_text(driver, s3):
     assert s3.buckets["bucket"] == {}
 
 
+@pytest.mark.short
 def test_bad_requests_create_nothing(driver):
     url = f"file://{driver.base}/volumes"
     options = "log=confidential", "take_over", "quota=1T", "spin=1,take_over", "spin=1\\", "noatime,suid", "spin", ""
@@ -129,6 +131,7 @@ def test_bad_requests_create_nothing(driver):
     assert "confidential" not in driver.log() and not os.path.exists(f"{driver.base}/volumes")
 
 
+@pytest.mark.short
 def test_bad_urls(s3):
     with temporary_dir() as base, Driver(base, "controller", f"--file-root={base}/root/") as driver:
         paths = "other", "root2", "root/../other", "root/%2e%2e/other", "root//a", "root/./a", "root/a\nb", "root/;", "root/" + "x" * 999
@@ -152,6 +155,7 @@ def test_a_secret_as_an_editor_saves_it(driver):
         assert s3.buckets["bucket"] == {} and "confidential" not in driver.log()
 
 
+@pytest.mark.short
 def test_an_unreadable_bucket_is_not_an_empty_one(driver, s3):
     wrong = s3.environment(AWS_SECRET_ACCESS_KEY="confidential")
     driver.refuses("CreateVolume", "UNAVAILABLE", "Signature", **creation("s3://bucket", secrets=wrong))

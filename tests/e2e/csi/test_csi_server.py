@@ -76,6 +76,7 @@ class Http2:
                 return "error" if flags & END_STREAM else "response"
 
 
+@pytest.mark.short
 def test_the_command_line(base):
     assert run([PROTOFS_CSI, "--version"]).out.split() == ["protofs-csi", protofs("--version").out.split()[1]]
     manual = (Path(__file__).parents[3] / "docs/reference/protofs-csi.8.scd").read_text()
@@ -89,11 +90,13 @@ def test_the_command_line(base):
     assert "too long" in run([PROTOFS_CSI, "controller", *paths, "--socket", f"{base}/{'s' * 108}"], ok=1).err
 
 
+@pytest.mark.short
 def test_protofs_needs_no_library_of_the_driver():
     needed = run(["objdump", "-p", PROTOFS]).out
     assert "libfuse" in needed and "nghttp2" not in needed and "protobuf" not in needed
 
 
+@pytest.mark.short
 def test_identity_and_registration(base, driver):
     assert driver.call("GetPluginInfo")["name"] == "csi.protofs"
     assert driver.call("GetPluginCapabilities") == {"capabilities": [{"service": {"type": 1}}, {"volume_expansion": {"type": 1}}]}
@@ -105,6 +108,7 @@ def test_identity_and_registration(base, driver):
         node.refuses("DeleteVolume", "UNIMPLEMENTED")
 
 
+@pytest.mark.short
 def test_only_a_dead_socket_is_replaced(base):
     with Driver(base, "controller") as first:
         assert os.stat(first.socket).st_mode & 0o777 == 0o600

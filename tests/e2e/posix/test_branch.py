@@ -56,6 +56,7 @@ def injected(call, effect, *args, trace="/dev/null"):
     return [*STRACE, "-o", trace, "-e", f"trace={call}", "-e", f"inject={call}:{effect}", PROTOFS, "branch", *args]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("layout", ["standard", "files"])
 def test_everything_is_kept_and_nothing_inherited(layout):
     with Store("--layout", layout) as store, store.mount("flush_interval=10m") as mnt:
@@ -90,6 +91,7 @@ def test_everything_is_kept_and_nothing_inherited(layout):
         check_only(mnt, "a", "outside", "parent")
 
 
+@pytest.mark.short
 def test_a_huge_sparse_file_stays_sparse():
     offsets = (5, 2**30 - 1, 2**50 + 77)
     with Store() as store, store.mount() as mnt:
@@ -150,6 +152,7 @@ def test_a_branch_shows_one_instant():
         writer.result()
 
 
+@pytest.mark.short
 def test_from_a_snapshot_and_into_the_source():
     with Store() as store, store.mount() as mnt:
         want = make_source(mnt / "old/a")

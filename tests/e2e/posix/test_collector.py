@@ -4,6 +4,8 @@ import os
 import random
 import re
 
+import pytest
+
 from lib import (MIB, Store, append, check, check_eq, frame, protofs, random_bytes, read, read_text, run, temporary_dir, wait_for,
                  write)
 
@@ -28,6 +30,7 @@ def test_an_idle_mount_collects_garbage():
         check_eq(read(mnt / "stays"), kept, "the file that stays")
 
 
+@pytest.mark.short
 def test_restored_segments_are_collected_but_not_those_of_clients():
     client = "01900000-0000-7000-8000-000000000001"  # ordered by time, like the UUIDs of the tree
     with Store() as store, Store(init=False) as other:

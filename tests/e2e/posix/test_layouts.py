@@ -29,6 +29,7 @@ def mount_of(path):
     return store.mount()
 
 
+@pytest.mark.short
 def test_views_are_listed_as_soon_as_they_hold_data():
     for add in (lambda mnt: put(mnt, b"atom"), lambda mnt: write(mnt / "space/notes", b""),
                 lambda mnt: append(mnt / f"space/{new_uuid()}", frame(b"atom"))):
@@ -74,6 +75,7 @@ def test_a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
         check_in(str(older), protofs("root", f"{store.base}/new", "show").out, "the root")
 
 
+@pytest.mark.short
 def test_the_standard_layout_has_all_views_below_one_name_too():
     with Store() as store, store.mount() as mnt:
         check_eq(sorted(os.listdir(mnt / ".protofs")), RESERVED, "the views")
@@ -119,6 +121,7 @@ def test_the_files_layout_survives_backup_clone_and_take_over():
         check_eq(os.listdir(f"{base}/clone/cloud_page_cache"), ["server_server-1"], "the cache of a named server")
 
 
+@pytest.mark.short
 def test_restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
     with Store("--layout", "files") as store, store.mount() as mnt:
         fill_home(mnt)

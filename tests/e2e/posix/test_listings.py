@@ -95,6 +95,7 @@ def directory():
         yield mnt / "d"
 
 
+@pytest.mark.short
 def test_a_repeated_listing_only_opens_the_directory():
     with Store() as store, store.mount("debug") as mnt:
         os.mkdir(mnt / "d")
@@ -113,6 +114,7 @@ def test_a_repeated_listing_only_opens_the_directory():
         wait_for(is_cached, "a cached listing after reclaim")
 
 
+@pytest.mark.short
 def test_a_listing_updates_the_access_time_without_further_requests():
     with Store() as store, store.mount("debug") as mnt:
         os.mkdir(mnt / "d")
@@ -130,6 +132,7 @@ def test_a_listing_updates_the_access_time_without_further_requests():
         wait_for(opens_without_getattr, "an open that keeps the attributes")
 
 
+@pytest.mark.short
 def test_an_earlier_listing_completes_the_cache(directory):
     names = add(directory, 300)
     with Handle(directory) as early, Handle(directory) as late:
@@ -140,6 +143,7 @@ def test_an_earlier_listing_completes_the_cache(directory):
         assert late.finish() == names
 
 
+@pytest.mark.short
 def test_seekdir_after_completing_an_abandoned_cache(directory):
     names = add(directory, 300)
     with Handle(directory) as abandoned:

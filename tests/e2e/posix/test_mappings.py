@@ -7,6 +7,8 @@ import signal
 import subprocess
 import sys
 
+import pytest
+
 from lib import MIB, Store, check_eq, close_dead, pause, read, temporary_dir, wait_for, waits_for_daemon, write
 
 DATA = b"mapped.." * 20000
@@ -25,6 +27,7 @@ def dirty_mapping(path):
         close_dead(fd)
 
 
+@pytest.mark.short
 def test_a_snapshot_includes_mapped_pages():
     with Store() as store, store.mount() as mnt, dirty_mapping(mnt / "f") as pages:
         os.mkdir(mnt / "snap/first")
@@ -44,6 +47,7 @@ def test_control_files_make_mapped_pages_durable():
             check_eq(read(mnt / "f"), DATA, f"after {command} to .ctl/{name}")
 
 
+@pytest.mark.short
 def test_a_clean_stop_keeps_mapped_pages():
     with Store() as store, store.mount() as mnt:
         with dirty_mapping(mnt / "f"):
@@ -52,6 +56,7 @@ def test_a_clean_stop_keeps_mapped_pages():
         check_eq(read(mnt / "f"), DATA, "the file")
 
 
+@pytest.mark.short
 def test_writeback_does_not_overwrite_a_later_mtime():
     with Store() as store, store.mount() as mnt:
         with dirty_mapping(mnt / "f"):
@@ -60,6 +65,7 @@ def test_writeback_does_not_overwrite_a_later_mtime():
         check_eq((os.stat(mnt / "f").st_mtime, read(mnt / "f")), (7, DATA), "the file")
 
 
+@pytest.mark.short
 def test_a_handled_signal_does_not_fail_a_command():
     libc = ctypes.CDLL(None)  # os.write() would retry after EINTR
     with Store() as store, store.mount() as mnt, open(mnt / ".ctl/sync", "wb") as control:

@@ -26,6 +26,7 @@ def listed_inodes(path):
     return found
 
 
+@pytest.mark.short
 def test_overlapping_listings_lose_no_name():
     with Store() as store, store.mount() as mnt:
         names = [f"{i:0200}" for i in range(650)]
@@ -42,6 +43,7 @@ def test_overlapping_listings_lose_no_name():
                 check_eq(len({entry.name for entry in (head, *late)}), len(names), "names in the later listing")
 
 
+@pytest.mark.short
 def test_inode_numbers_are_small_distinct_and_stable():
     with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"{}", "json")
@@ -61,6 +63,7 @@ def test_inode_numbers_are_small_distinct_and_stable():
         check_eq({name: os.lstat(mnt / name).st_ino for name in reversed(names)}, before, "after a remount")
 
 
+@pytest.mark.short
 def test_listings_report_the_inode_numbers_of_stat():
     with Store() as store, store.mount() as mnt:
         segment = put(mnt, b"x").segment
@@ -72,6 +75,7 @@ def test_listings_report_the_inode_numbers_of_stat():
             check_eq(listed, {name: os.lstat(mnt / f"{directory}/{name}").st_ino for name in listed}, directory)
 
 
+@pytest.mark.short
 def test_file_handles_in_snapshots_survive_a_remount():
     with Store() as store, store.mount() as mnt:
         for name in "st":

@@ -82,6 +82,7 @@ SIGNALLED = """if True:
 """
 
 
+@pytest.mark.short
 def test_a_signal_that_is_handled_interrupts_no_call():
     """A timer, a profiler, Go's runtime: SQLite takes EINTR from fsync for a failure of the disk."""
     with Store() as store, store.mount() as mnt:
@@ -89,6 +90,7 @@ def test_a_signal_that_is_handled_interrupts_no_call():
         check_eq(failed.strip(), "{}", f"what failed of {calls} calls")
 
 
+@pytest.mark.short
 def test_a_log_may_be_renamed():
     """logrotate renames it, and removes it later: the next line begins a new one."""
     with Store() as store:
@@ -104,6 +106,7 @@ def test_a_log_may_be_renamed():
             protofs("umount", f"{store.base}/mnt")
 
 
+@pytest.mark.short
 def test_a_mount_says_what_it_hides():
     """Programs that ran while nothing was mounted have written into the bare directory."""
     with Store() as store:
@@ -120,6 +123,7 @@ def test_a_mount_says_what_it_hides():
         check_eq(len(os.listdir(mnt)), 4, "files that are there again")
 
 
+@pytest.mark.short
 def test_a_terminal_gets_a_hint_where_files_go():
     with Store() as store:
         mnt = f"{store.base}/mnt"

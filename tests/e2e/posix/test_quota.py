@@ -3,6 +3,8 @@ import errno
 import mmap
 import os
 
+import pytest
+
 from cloud_lib import flush
 from cluster_lib import Cluster
 from lib import (MIB, Store, append, check_eq, check_errno, check_in, frame, new_uuid, protofs, put, read, refused, run, stats,
@@ -29,6 +31,7 @@ def check_full(where):
     check_errno(errno.EDQUOT, "one more byte", write, where / "more", b"x")
 
 
+@pytest.mark.short
 def test_a_quota_is_set_reached_lowered_and_removed():
     with Store() as store, store.mount() as mnt:
         refused("config", "set", mnt, "quota=10", code=2, says=["minimum is 1M"])
@@ -53,6 +56,7 @@ def test_a_quota_is_set_reached_lowered_and_removed():
         check_eq(df(mnt)[0], df(store)[0], "the size without a quota")
 
 
+@pytest.mark.short
 def test_branches_and_fallocate_count():
     with Store() as store, store.mount("quota=3M") as mnt:
         os.mkdir(mnt / "dir")
@@ -64,6 +68,7 @@ def test_branches_and_fallocate_count():
         wait_df(mnt, 3, 2, 1)
 
 
+@pytest.mark.short
 def test_the_writeback_of_a_mapping_passes_and_counts():
     with Store() as store, store.mount("quota=1M") as mnt:
         with open(mnt / "f", "w+b") as file:
@@ -76,6 +81,7 @@ def test_the_writeback_of_a_mapping_passes_and_counts():
         check_eq(read(mnt / "f"), 2 * DATA, "the file")
 
 
+@pytest.mark.short
 def test_atoms_count():
     with Store() as store:
         limit(store, "3M")

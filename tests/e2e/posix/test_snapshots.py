@@ -3,9 +3,12 @@ import errno
 import os
 import shutil
 
+import pytest
+
 from lib import MIB, Store, check, check_eq, check_errno, random_bytes, read, write
 
 
+@pytest.mark.short
 def test_files_come_back():
     with Store() as store, store.mount() as mnt:
         os.makedirs(mnt / "photos/2025")
@@ -35,6 +38,7 @@ def test_files_come_back():
         check(read(mnt / "photos/2025/a") == old["photos/2025/a"], "a deleted directory is back")
 
 
+@pytest.mark.short
 def test_they_are_read_only_and_go():
     with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"x")

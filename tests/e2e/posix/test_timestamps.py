@@ -1,9 +1,12 @@
 """The order and the range of timestamps."""
 import os
 
+import pytest
+
 from lib import Store, check, check_eq, read, write
 
 
+@pytest.mark.short
 def test_a_later_write_is_never_older_than_a_touch():
     with Store() as store, store.mount() as mnt:
         write(mnt / "stamp", b"")
@@ -13,6 +16,7 @@ def test_a_later_write_is_never_older_than_a_touch():
             check(os.stat(mnt / "out").st_mtime_ns >= os.stat(mnt / "stamp").st_mtime_ns, "the order of mtimes")
 
 
+@pytest.mark.short
 def test_times_out_of_range_are_clamped():
     with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"x")

@@ -34,6 +34,7 @@ def snapshot(top):
     return found
 
 
+@pytest.mark.short
 def test_the_first_thing_that_people_do():
     with Store() as store, store.mount() as mnt:
         check_eq(os.listdir(mnt), [], "an empty mount")
@@ -50,6 +51,7 @@ def test_the_first_thing_that_people_do():
         check_eq(os.listdir(mnt), [], "after rm -r *")
 
 
+@pytest.mark.short
 def test_a_tree_copied_in_and_out():
     """Modes, owners, times, links, attributes and holes survive cp -a, tar and a remount."""
     with Store() as store, store.mount() as mnt, temporary_dir() as name:
@@ -135,6 +137,7 @@ def try_getxattr(path, name):
     return None
 
 
+@pytest.mark.short
 def test_access_times():
     """As Linux keeps them by default: the first read after a change counts, and one in a day."""
     old = 10**18
@@ -326,6 +329,7 @@ def test_a_database_survives_kill_9():
                          ((round_ + 1) * 25, round_ * 25 + 24), "its rows")
 
 
+@pytest.mark.short
 def test_renamed_into_place():
     """After a crash a file has its old contents or its new ones, never none."""
     with Store() as store, store.mount() as mnt:

@@ -35,6 +35,7 @@ def found_atoms(mnt, name):
     return sorted(run(["grep", "-rl", name, "."], cwd=mnt / ".protofs/atoms", ok=None).out.split())
 
 
+@pytest.mark.short
 @each_layout
 def test_a_second_copy_overwrites_the_first(layout):
     with Store("--layout", layout) as store, store.mount() as mnt, Store(init=False) as restored:
@@ -54,6 +55,7 @@ def test_a_second_copy_overwrites_the_first(layout):
             run([*AS_USER, "chmod", "-R", "u+rwX", new])
 
 
+@pytest.mark.short
 @each_layout
 def test_owners_modes_and_times_are_ignored(layout):
     with Store("--layout", layout) as store, store.mount() as mnt:
@@ -96,6 +98,7 @@ def test_a_chmod_that_would_not_exclude_other_users_fails(layout):
         assert readable() == []
 
 
+@pytest.mark.short
 @each_layout
 def test_copying_back_names_restore(layout):
     with Store("--layout", layout) as store, store.mount() as mnt:
@@ -114,6 +117,7 @@ def test_rsync_of_extended_attributes_into_the_top_directory():
         assert os.getxattr(mnt, "user.protofs.store")
 
 
+@pytest.mark.short
 def test_the_kernel_caches_the_atoms_of_an_open_segment():
     with Store() as store, store.mount() as mnt:
         for name in ("ada", "bob"):

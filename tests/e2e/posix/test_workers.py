@@ -38,6 +38,7 @@ def commit_together(mnt, callers):
         list(pool.map(commit, range(callers)))
 
 
+@pytest.mark.short
 def test_spare_workers_listen_only_for_concurrent_callers():
     usual = min(max(os.cpu_count() // 2, 1), 4)
     with Store() as store, store.mount() as mnt:
@@ -49,6 +50,7 @@ def test_spare_workers_listen_only_for_concurrent_callers():
         check_eq(listeners(mnt)[usual:], [], "spare listeners of a lone caller")
 
 
+@pytest.mark.short
 def test_a_number_of_receivers_is_exact():
     with Store() as store, store.mount("receivers=1") as mnt:
         commit_together(mnt, 8)

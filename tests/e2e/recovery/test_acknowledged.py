@@ -1,6 +1,8 @@
 """What fsync has acknowledged is there when the daemon is killed at once; only what is durable leaves the machine."""
 import os
 
+import pytest
+
 from file_bucket import durable
 from lib import JSON, Store, append, check, check_eq, frame, new_uuid, protofs, random_bytes, read, wait_for, write
 
@@ -8,6 +10,7 @@ from lib import JSON, Store, append, check, check_eq, frame, new_uuid, protofs, 
 PATIENT = "flush_interval=60s"
 
 
+@pytest.mark.short
 def test_fsync_of_a_segment_is_durable_at_once():
     with Store() as store, store.mount(PATIENT) as mnt:
         name, data = new_uuid(), frame(random_bytes(5000))
@@ -17,6 +20,7 @@ def test_fsync_of_a_segment_is_durable_at_once():
         check_eq(read(mnt / f"space/{name}"), data, "what was synced before the kill -9")
 
 
+@pytest.mark.short
 def test_fsync_of_a_small_file_is_durable_at_once():
     with Store() as store, store.mount(PATIENT) as mnt:
         write(mnt / "space/note", b"synced", sync=True)
@@ -48,6 +52,7 @@ def test_fsync_reaches_what_is_shown_elsewhere():
             check_eq(read(mnt / f"wal/{name}"), frame(b"{}", JSON), f"what {way or 'MNT'} was synced for")
 
 
+@pytest.mark.short
 def test_fsync_of_a_new_atom_by_its_name():
     with Store() as store, store.mount(PATIENT) as mnt:
         write(mnt / "atoms/in/z", b"synced")
@@ -59,6 +64,7 @@ def test_fsync_of_a_new_atom_by_its_name():
         check_eq(read(mnt / f"atoms/{target}"), b"synced", "what was synced before the kill -9")
 
 
+@pytest.mark.short
 def test_only_durable_bytes_leave_the_machine():
     with Store(init=False) as store:
         bucket = os.path.join(store.base, "bucket")

@@ -73,6 +73,7 @@ def test_a_backup_carries_lost_ranges(scene, copy):
     check_eq(lost_by_restore(copy), HIT, "the lost files, without the .sum")
 
 
+@pytest.mark.short
 def test_a_plain_copy_carries_lost_ranges(scene, copy):
     sums = f"{copy}/{scene.segment}.sum"
     with scene.lossy.mount() as mnt:
@@ -90,6 +91,7 @@ def test_a_plain_copy_carries_lost_ranges(scene, copy):
     check_eq(lost_by_restore(copy, "--allow-data-loss"), HIT, "the lost files, with a corrupt .sum")
 
 
+@pytest.mark.short
 def test_a_backup_keeps_what_the_store_has_lost(scene, copy):
     shutil.copytree(scene.backup, copy)
     os.unlink(f"{copy}/roots/store")
@@ -100,6 +102,7 @@ def test_a_backup_keeps_what_the_store_has_lost(scene, copy):
     check_eq(lost_by_restore(copy), set(), "the lost files")
 
 
+@pytest.mark.short
 def test_an_intact_store_fills_the_holes_of_a_backup(scene, copy):
     protofs("backup", scene.lossy, copy)
     os.unlink(f"{copy}/roots/store")
@@ -107,6 +110,7 @@ def test_an_intact_store_fills_the_holes_of_a_backup(scene, copy):
     check_eq(lost_by_restore(copy), set(), "the lost files")
 
 
+@pytest.mark.short
 def test_a_repair_takes_no_filler_from_a_backup(scene, copy):
     protofs("backup", scene.lossy, copy)
     with Store(init=False) as store:

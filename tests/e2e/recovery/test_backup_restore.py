@@ -78,6 +78,7 @@ def restore_and_check(target, order="sums first", options=()):
         return chain
 
 
+@pytest.mark.short
 def test_cp_while_a_client_writes():
     with Store() as store, store.mount() as mnt:
         log, target = f"{store.base}/ack", f"{store.base}/backup"
@@ -91,6 +92,7 @@ def test_cp_while_a_client_writes():
         print(f"      {len(chain)} commits restored of {len(pdb.acknowledged(log))} that the client made")
 
 
+@pytest.mark.short
 def test_small_files_come_back():
     with Store() as store, store.mount() as mnt:
         target = f"{store.base}/backup"
@@ -161,6 +163,7 @@ def test_damage_in_the_copy_is_detected():
                 check_eq(read(again / f"wal/{name}"), data, "the good copy")
 
 
+@pytest.mark.short
 def test_a_torn_end_of_the_copy_is_kept():
     """A copy that is shorter or longer than its .sum file is imported with the bytes that the checksums verify."""
     with Store() as store, store.mount() as mnt:
@@ -181,6 +184,7 @@ def test_a_torn_end_of_the_copy_is_kept():
                 check_eq(read(again / f"wal/{name}"), data[:cut], f"the copy that was cut at {cut}")
 
 
+@pytest.mark.short
 def test_without_sums_it_enters_when_accepted():
     with Store() as store, store.mount() as mnt:
         name, data = new_uuid(), b"".join(frame(random_bytes(1000)) for _ in range(30))

@@ -87,6 +87,7 @@ def test_nothing_changes_under_a_copy(mounts, directory):
         assert shown(copied) == {"replaced": b"new", "moved": b"renamed", "added": b"!"}
 
 
+@pytest.mark.short
 def test_a_copy_has_what_was_not_synced(mnt):
     append(mnt / "space/file", b" and dirty")
     os.setxattr(mnt / "space/file", "user.a", b"1")
@@ -98,6 +99,7 @@ def test_a_copy_has_what_was_not_synced(mnt):
     assert os.getxattr(mnt / f"{SPACE}/file", *os.listxattr(mnt / f"{SPACE}/file")) == b"1"
 
 
+@pytest.mark.short
 def test_a_tool_that_has_listed_changes_the_present(mnt):
     def listed(path):
         os.listdir(mnt / DATA)
@@ -123,6 +125,7 @@ def test_a_tool_that_has_listed_changes_the_present(mnt):
     assert (os.stat(mnt / "space/file").st_mode, os.listxattr(mnt / "space/file")) == (0o100600, ["user.a"])
 
 
+@pytest.mark.short
 def test_a_name_may_be_the_first_thing_to_arrive():
     target = f"../{new_uuid()}/0"
     with Store() as store, store.mount() as mnt:
@@ -147,6 +150,7 @@ def test_only_names_and_auxiliary_files_are_taken(mnt):
     assert "rclone -l" in read_text(mnt / ".ctl/errors")
 
 
+@pytest.mark.short
 def test_a_placeholder_of_tar_is_not_copied(mnt):
     os.close(os.open(mnt / f"{NAMES}/reserved", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0))
     os.listdir(mnt / DATA)

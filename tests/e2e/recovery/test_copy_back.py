@@ -94,6 +94,7 @@ def put_back(top, mnt, path):
     shutil.copy2(top / path, mnt / str(path), follow_symlinks=False)
 
 
+@pytest.mark.short
 def test_an_earlier_night_can_be_created_after_a_later_one(scene, mnt):
     """cp uses O_EXCL in a directory that it has made."""
     copy(scene.last, mnt)
@@ -102,6 +103,7 @@ def test_an_earlier_night_can_be_created_after_a_later_one(scene, mnt):
     check_whole(scene, mnt)
 
 
+@pytest.mark.short
 def test_a_copy_without_symlinks_is_incomplete(scene, mnt):
     run(["rsync", "-r", f"{scene.last}/", mnt])
     check_eq(root_of(mnt), None, "the root")
@@ -227,6 +229,7 @@ def test_a_torn_last_atom_is_copied_too(scene, mnt):
         check_eq((problem(again), read(again / f"wal/{segment}")), (None, read(mnt / f"wal/{segment}")), "the segment")
 
 
+@pytest.mark.short
 def test_incremental_tar_has_the_new_atoms(mnt):
     with Store("--portable") as store, store.mount() as source:
         for night in "1", "2":
@@ -246,6 +249,7 @@ def test_unzip_restores_the_names_also_over_existing_ones(scene, mnt):
         check_whole(scene, mnt)
 
 
+@pytest.mark.short
 def test_a_collection_does_not_disturb_a_copy(scene, mnt):
     copy(scene.first, mnt)
     publish(mnt, put(mnt, b"later"))

@@ -216,6 +216,7 @@ def test_a_flip_in_the_data_of_a_sealed_part_is_named():
         store.fsck("--deep")
 
 
+@pytest.mark.short
 def test_damaged_bytes_of_a_sealed_part_are_repaired_from_a_backup():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
@@ -289,6 +290,7 @@ def damaged_space(store, mnt, which):
     return os.path.basename(os.path.dirname(part))
 
 
+@pytest.mark.short
 def test_a_file_of_space_whose_names_are_damaged_is_an_error():
     """It is not taken for one that never was."""
     with Store(*GEOMETRY) as store, store.mount() as mnt:
@@ -300,6 +302,7 @@ def test_a_file_of_space_whose_names_are_damaged_is_an_error():
         publish(mnt, put(mnt, b"roots can be published meanwhile"))
 
 
+@pytest.mark.short
 def test_a_file_that_cannot_be_read_keeps_no_root_from_going_out():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         damaged_space(store, mnt, -1)

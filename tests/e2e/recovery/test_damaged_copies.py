@@ -2,6 +2,8 @@
 import os
 import shutil
 
+import pytest
+
 from backup_lib import segments_in
 from lib import (MIB, Store, check_eq, check_in, file_names, flip, protofs, random_bytes, read, refused, shell, temporary_dir,
                  wait_for, write)
@@ -22,6 +24,7 @@ def cloned(url):
         return files_in(clone)
 
 
+@pytest.mark.short
 def test_verify_repairs_a_corrupt_backup():
     with Store() as store, store.mount() as mnt, Store(init=False) as new:
         backup, data = f"{store.base}/backup", random_bytes(3 * MIB)
@@ -46,6 +49,7 @@ def test_the_rest_of_a_corrupt_backup_can_be_restored():
             check_eq(read(restored / "intact"), intact, "the intact file")
 
 
+@pytest.mark.short
 def test_a_backup_inside_its_store_is_reported():
     with Store() as store, store.mount() as mnt:
         for inside in (mnt / "backup", store / "backup"):
@@ -76,6 +80,7 @@ def test_a_deleted_directory_is_reported_and_filled_again():
         check_eq(cloned(f"file://{base}/bucket"), {"a": data, "b": b"2"}, "the files at the URL")
 
 
+@pytest.mark.short
 def test_a_mount_must_not_hide_its_remote():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
         refused("mount", store, base, code=2, says=["hide its own bucket"])

@@ -77,6 +77,7 @@ def test_each_change_survives_a_crash(option):
             assert state(mnt) == want != before, name
 
 
+@pytest.mark.short
 def test_sync_also_commits_writes():
     with Store() as store, store.mount("sync", NO_FLUSH) as mnt:
         for name in "file", "space/small", f"space/{new_uuid()}":
@@ -102,6 +103,7 @@ def test_a_remount_switches_sync_and_refuses_dirsync():
         protofs(store, mnt, "-o", "remount,dirsync,noexec")
 
 
+@pytest.mark.short
 def test_a_branch_takes_few_commits():
     with Store() as store, store.mount("dirsync", NO_FLUSH) as mnt:
         os.mkdir(mnt / "a")
@@ -114,6 +116,7 @@ def test_a_branch_takes_few_commits():
         assert [read(mnt / f"b/{number}") for number in range(20)] == [b"data"] * 20
 
 
+@pytest.mark.short
 def test_only_the_thread_that_asks_is_exempt_and_only_until_it_closes():
     def commits():
         before = stats(mnt)["fsyncs"]
@@ -145,6 +148,7 @@ def test_changes_wait_for_the_bucket_and_share_its_commits():
             assert [os.listdir(there / name) for name in names] == [["new"]] * len(names)
 
 
+@pytest.mark.short
 def test_a_failed_commit_fails_the_change():
     with faulty("--durability", "cloud") as (server, store), store.mount("dirsync") as mnt:
         os.mkdir(mnt / "before")

@@ -51,6 +51,7 @@ def write_and_upload(top, mnt):
         check_eq((manifest["keep_ms"], manifest["interval_ms"]), (3000 * 86_400_000, 420_000), "the settings")
 
 
+@pytest.mark.short
 def test_the_owner_goes_on_and_its_clone_follows(release):
     with filesystems(release) as tops:
         for top in tops:

@@ -153,6 +153,7 @@ def test_a_backup_is_copied_into_a_mount():
                     mnt.remount()
 
 
+@pytest.mark.short
 def test_reading_leaves_the_store_to_the_earlier_version():
     with unpacked("stopped", "stopped.cloud") as places:
         for top, expected in places:

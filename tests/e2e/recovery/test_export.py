@@ -146,6 +146,7 @@ def test_a_mode_without_its_acl_allows_no_more(site, out):
         assert [oct(archive.getmember(f"docs/{name}").mode) for name in ("sub.txt", "a")] == ["0o600", "0o640"]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("kind", SOURCES)
 def test_a_snapshot(site, out, kind):
     refused("export", getattr(site, kind), "--snapshot", "friday", "--to", out, says=["friday", "monday"])
@@ -153,6 +154,7 @@ def test_a_snapshot(site, out, kind):
     assert contents(out) == {"docs/a": b"monday"}
 
 
+@pytest.mark.short
 def test_paths_may_overlap_or_be_missing(site, out):
     refused("export", site.backup, "docs/none", "empty/x", "--to", out, says=["'docs/none'", "'empty/x'"])
     assert not os.path.exists(out)
@@ -269,6 +271,7 @@ def test_one_file_costs_few_bytes(out):
 
 # ---- The destination ----
 
+@pytest.mark.short
 def test_nothing_is_overwritten_unasked(site, out):
     os.makedirs(f"{out}/docs", 0o700)
     write(f"{out}/docs/a", b"mine")
@@ -283,6 +286,7 @@ def test_nothing_is_overwritten_unasked(site, out):
     assert stat.S_IMODE(os.stat(f"{out}/docs").st_mode) == 0o700
 
 
+@pytest.mark.short
 def test_links_in_the_destination_are_not_followed(site, out):
     outside = f"{out}.outside"
     os.mkdir(out)

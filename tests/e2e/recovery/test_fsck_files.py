@@ -3,6 +3,8 @@ import contextlib
 import os
 import shutil
 
+import pytest
+
 from cloud_lib import flush
 from lib import (MIB, Store, check, check_eq, check_in, new_uuid, protofs, random_bytes, refused, stats, temporary_dir, wait_for,
                  write)
@@ -34,6 +36,7 @@ def check_order(text, first, second):
     check(0 <= text.find(first) < text.find(second), f"'{first}' does not precede '{second}': {text}")
 
 
+@pytest.mark.short
 def test_an_unlinked_open_file_is_clean_after_a_crash():
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "open", os.O_CREAT | os.O_WRONLY)
@@ -46,6 +49,7 @@ def test_an_unlinked_open_file_is_clean_after_a_crash():
         check_eq(store.fsck().err, "", "findings")
 
 
+@pytest.mark.short
 def test_the_files_of_a_clone_are_checked_through_its_cloud():
     with clone_of_files() as (clone, _):
         check_in("the files were not checked", clone.fsck().err, "the warning")
@@ -94,6 +98,7 @@ def test_a_loss_in_the_log_is_listed_first():
         store.fsck("--deep")
 
 
+@pytest.mark.short
 def test_an_unreadable_backup_is_not_an_empty_one():
     with Store() as store, temporary_dir() as there:
         with store.mount() as mnt:
@@ -105,6 +110,7 @@ def test_an_unreadable_backup_is_not_an_empty_one():
         refused("fsck", store, "--repair", "--from", f"{there}/backup", says=["the backup cannot be read"])
 
 
+@pytest.mark.short
 def test_a_failed_listing_is_not_an_empty_array():
     with Store() as store:
         check_eq(protofs("ls", store, "atoms", new_uuid(), "--json", ok=1).out, "[", "the output")

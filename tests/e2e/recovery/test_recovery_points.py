@@ -9,6 +9,8 @@ import subprocess
 import sys
 import threading
 
+import pytest
+
 from backup_lib import segments_in
 from lib import (MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_in, flip, frame, need, need_root,
                  new_uuid, protofs, publish, put, random_bytes, read, refused, run, shell, stats, temporary_dir, wait_for, write)
@@ -84,6 +86,7 @@ def test_backup_during_collections():
     copies_restore(PROTOFS + " backup {mnt} {copy}")
 
 
+@pytest.mark.short
 def test_a_listing_pins_its_point_until_its_process_exits():
     script = """if True:
         import os, shutil, sys
@@ -244,6 +247,7 @@ def test_a_writer_that_waits_for_the_uploader_does_not_delay_a_stop():
         mnt.terminate()
 
 
+@pytest.mark.short
 def test_a_stale_point_file_is_reported():
     """The shell's * does not match the point file."""
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:

@@ -71,6 +71,7 @@ def test_damage_degrades_health_until_its_files_are_gone(layout, views):
         check_eq((reasons(mnt), damaged(mnt)), ([], []), "after garbage collection")
 
 
+@pytest.mark.short
 def test_a_scrub_of_an_unmounted_store_is_remembered():
     with Store() as store:
         atom, auxiliary = random_bytes(MIB), random_bytes(MIB)

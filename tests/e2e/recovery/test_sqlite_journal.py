@@ -57,6 +57,7 @@ def test_the_last_commit_is_in_the_bucket(directory, sql):
             assert rows(there / directory) == 1
 
 
+@pytest.mark.short
 def test_a_database_that_never_syncs_does_not_wait_for_the_bucket():
     with faulty("--durability", "cloud") as (_, store), store.mount() as mnt:
         create(mnt)

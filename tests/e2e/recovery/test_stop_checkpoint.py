@@ -12,6 +12,7 @@ def runs(store):
     return [name for name in store.segments() for part in store.parts(name)[:1] if read(part)[8:9] == b"\x83"]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("option, flags", [("stop_timeout=60s", []), ("durability=cloud", ["--flush"]), ("stop_timeout=0", ["--flush"])])
 def test_the_bucket_may_lose_either_copy_of_a_run(option, flags):
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:

@@ -116,6 +116,7 @@ def misclassify(store, classes):
     write(store / "catalogue", data)
 
 
+@pytest.mark.short
 def test_files_that_an_earlier_repair_took_for_atoms():
     contents = Contents()
     with Store() as store:
@@ -129,6 +130,7 @@ def test_files_that_an_earlier_repair_took_for_atoms():
         contents.go_on(store, uploads=False)
 
 
+@pytest.mark.short
 def test_the_loss_of_the_newest_root_is_data_loss():
     with Store() as store:
         Contents().go_on(store, uploads=False)
@@ -137,6 +139,7 @@ def test_the_loss_of_the_newest_root_is_data_loss():
         check_in("newest root", store.fsck("--repair", ok=3).err, "the report")
 
 
+@pytest.mark.short
 def test_no_repair_undoes_an_edit_or_a_removal_of_the_settings():
     with clouded() as store:
         edited = read(store / "cloud.conf") + b"transfers = 3\n"
