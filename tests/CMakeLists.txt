@@ -29,9 +29,11 @@ set(case_patience 30)	# multiplies the limit of every case
 #   root     it checks more as root
 #   threads  CI's sample for ThreadSanitizer draws from this end-to-end suite
 
-# Patterns of the unit and build suites that are not short: they take seconds, or need more packages.
-set(not_short build.abi build.install build.consumer unit.cluster.consensus.core unit.cluster.coordinator.coordinator unit.cloud.upload.uploader_remove
-	unit.engine.rootlog.faults)
+# Patterns of the unit suites that are not short: each takes more than three seconds.
+set(not_short cloud.read.block_cache "cloud.upload.uploader_(crash|members|plan|remove|two|years)" cluster.cluster
+	cluster.consensus.core cluster.coordinator.coordinator cluster.transport.tls codec.format_check
+	"engine.(durability|evict|full_disk|restore_tail)" engine.fsck.copy engine.meta.catalogue_faults "engine.rootlog.(faults|root_log)"
+	store.adapters.segments "tree.(changes|damage|follow|meanwhile|rollback|space|sweep_steps|threads)")
 list(JOIN not_short "|" not_short)
 set(more_as_root unit.cloud.s3.settings unit.engine.disk.disk unit.engine.disk.posix unit.fs.session)
 
@@ -44,7 +46,7 @@ set_target_properties(measure PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINAR
 # The target suite.<name> builds what the suite runs.
 function(protofs_test name)
 	cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LABELS;NEEDS;COMMAND")
-	if(name MATCHES "^(unit|build)\\." AND NOT name MATCHES "^(${not_short})$")
+	if(name MATCHES "^unit\\." AND NOT name MATCHES "^unit\\.(${not_short})$")
 		list(APPEND arg_LABELS short)
 	endif()
 	if(name IN_LIST more_as_root)
