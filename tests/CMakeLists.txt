@@ -29,11 +29,11 @@ set(case_patience 30)	# multiplies the limit of every case
 #   root     it checks more as root
 #   threads  CI's sample for ThreadSanitizer draws from this end-to-end suite
 
-# Patterns of the unit suites that are not short: each takes more than three seconds.
+# Patterns of the unit suites that are not short: they take more than three seconds, or need root.
 set(not_short cloud.read.block_cache "cloud.upload.uploader_(crash|members|plan|remove|two|years)" cluster.cluster
 	cluster.consensus.core cluster.coordinator.coordinator cluster.transport.tls codec.format_check
 	"engine.(durability|evict|full_disk|restore_tail)" engine.fsck.copy engine.meta.catalogue_faults "engine.rootlog.(faults|root_log)"
-	store.adapters.segments "tree.(changes|damage|follow|meanwhile|rollback|space|sweep_steps|threads)")
+	fs.session store.adapters.segments "tree.(changes|damage|follow|meanwhile|rollback|space|sweep_steps|threads)")
 list(JOIN not_short "|" not_short)
 set(more_as_root unit.cloud.s3.settings unit.engine.disk.disk unit.engine.disk.posix unit.fs.session)
 
@@ -223,7 +223,7 @@ if(TARGET protofs)
 		string(REGEX REPLACE ".*/([^/]+)/test_([^/]+)\\.py$" "\\1/\\2" path "${script}")
 		cmake_path(GET path FILENAME name)
 		set(labels e2e)
-		file(STRINGS ${script} short_case REGEX "mark\\.short" LIMIT_COUNT 1)
+		file(STRINGS ${script} short_case REGEX "^@pytest\\.mark\\.short" LIMIT_COUNT 1)
 		if(short_case)
 			list(APPEND labels short)
 		endif()

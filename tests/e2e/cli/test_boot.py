@@ -61,7 +61,6 @@ def machine():
             wait_for(lambda: not daemon_pid(one.mnt), "the daemon and its watcher to end")
 
 
-@pytest.mark.short
 def test_no_write_lands_beneath_while_a_dead_mount_is_replaced():
     with machine() as one:
         one.need_guard()
@@ -95,7 +94,6 @@ def test_a_mountpoint_of_fstab_takes_no_write_while_it_is_bare():
         check_errno(errno.EPERM, "a write after the unmount", write, f"{one.mnt}/file", b"")
 
 
-@pytest.mark.short
 def test_a_guard_by_hand_needs_a_mount_and_can_be_undone():
     with machine() as one:
         one.need_guard()

@@ -93,6 +93,7 @@ def test_it_prints_what_it_shows():
         check_tour(tour(), clean_environment(**server.environment()))
 
 
+@pytest.mark.short
 def test_the_first_commands_make_a_backup_that_can_be_repeated():
     commands = re.search(r"^```\n(.*?)^```", read_text(README), re.S | re.M)[1].splitlines()
     with FaultServer(seed=SEED) as server, temporary_dir() as home:
@@ -108,11 +109,13 @@ def test_the_first_commands_make_a_backup_that_can_be_repeated():
     check_eq(printed[-2:], ['bye\n{"name": "ada"}\n', ""], "the restored file and atom")
 
 
+@pytest.mark.short
 def test_it_works_without_a_bucket():
     directory = re.search(r"`(url=file:.*?)`", read_text(README))[1]
     check_tour([(directory if command.startswith("url=") else command, lines) for command, lines in tour()], os.environ)
 
 
+@pytest.mark.short
 def test_five_commands_make_a_cluster():
     """Each machine is a directory, and its name stands for a port of this one."""
     commands = re.findall(r"^([ab])\$ (.*)$", read_text(README), re.M)

@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-import pytest
-
 from lib import PROTOFS, Store, check_eq, need, need_root, run
 
 HELPER = Path(__file__).resolve().parents[3] / "packaging/umount.protofs"
@@ -34,7 +32,6 @@ def check_prints(script, expected):
     check_eq(done.out.split(), expected, "the output")
 
 
-@pytest.mark.short
 def test_the_store_is_closed_when_umount_returns():
     check_prints("umount mnt; state", ["closed"])
 
@@ -43,7 +40,6 @@ def test_an_absolute_path_reaches_the_helper_too():
     check_prints('umount "$PWD/mnt"; state', ["closed"])
 
 
-@pytest.mark.short
 def test_another_fuse_filesystem_is_unmounted_though_its_server_hangs():
     check_prints("""
         exec 4<>/dev/fuse

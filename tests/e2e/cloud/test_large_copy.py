@@ -49,7 +49,6 @@ def mounted_by_url(base, *options):
         protofs("umount", mnt)
 
 
-@pytest.mark.short
 def test_a_store_made_by_url_holds_more_than_its_disk():
     with small_disk(128) as base, mounted_by_url(base) as mnt:
         copy_in(f"{mnt}/small", 32)
@@ -80,7 +79,6 @@ def test_an_idle_mount_evicts_when_another_program_fills_the_disk():
             wait_for(lambda: available(f"{base}/disk") > 24 * MIB, "eviction")
 
 
-@pytest.mark.short
 def test_a_store_that_does_not_evict_names_the_option():
     with small_disk(24) as base, mounted_by_url(base, "disk_max=off") as mnt:
         check(available(mnt) < 24 * MIB, "df does not show the disk")
@@ -102,7 +100,6 @@ def test_reading_does_not_fill_a_small_disk():
             copy_in(f"{mnt}/new", 8)
 
 
-@pytest.mark.short
 def test_a_limit_above_the_size_of_the_disk_draws_a_warning():
     with small_disk(64) as base, Store("--cloud", f"file://{base}/bucket", at=f"{base}/disk/store") as store:
         with store.mount("disk_max=50G") as mnt:

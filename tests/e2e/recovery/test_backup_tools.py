@@ -282,7 +282,6 @@ def test_a_copy_holds_only_live_data(layout):
         assert [line for line in tool.run(rsync, mnt).out.splitlines() if "/.point-" not in line and not line.startswith(".d..t")] == []
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("command", ["cp -aT MNT DIR", "rsync -a -@-1 MNT/ DIR"], ids=["cp", "rsync"])
 def test_a_copy_that_never_deletes_restores_its_newest_state(command):
     with Store("--portable") as store, store.mount() as mnt, Writer().on(mnt) as writer:

@@ -48,6 +48,7 @@ class Files:
                 check(read(f"{top}/{name}") == data, f"{name} differs")
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("source", ["bucket", "encoded bucket", "backup"])
 def test_a_copy_restores_what_no_checksum_covers(source, tmp_path):
     write(tmp_path / "key", b"a passphrase", mode=0o600)
