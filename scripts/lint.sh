@@ -159,7 +159,7 @@ main() {
 	export GLIBC_TUNABLES=$huge_pages
 	say "Configuring build/lint"
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null
-	cmake --build build/lint --target csi_messages >&2 # generates a header
+	cmake --build build/lint --target csi_messages suite.build.layering >&2 # the first generates a header
 	mkdir -p build/lint/{cppcheck,once}
 	choose_sources "$@"
 	for check in format includes shell chart planted cppcheck python tidy analyzer; do
