@@ -187,6 +187,7 @@ def test_a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
     """It is longer than a piece, so that a member which joins later would be sent more than its beginning."""
     with Cluster(2, network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
         leader, (late,) = cluster.leader(), cluster.followers()
+        write(leader / "first", b"", sync=True)  # a leader of two resigns only until the other has acknowledged the membership
         cluster.network.blocked = {(late, leader)}
         name = new_uuid()
         append(leader / f"space/{name}", frame(random_bytes(3 * MIB)), sync=False)
