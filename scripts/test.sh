@@ -11,8 +11,8 @@ deferred=$root/build/dev/deferred # see tests/e2e/lib/deferred.py
 mounting='^(e2e\.|torture\.|build\.interfaces)'
 
 # --sample runs one in so many. Of the end-to-end suites it takes cases, and of the others whole suites.
-declare -A one_in=([torture]=3 [release/e2e]=30 [asan/unit]=5 [asan/e2e]=12 [asan/fuzz]=3 [tsan/unit]=4 [tsan/e2e]=6)
-threaded=threads # the label of the end-to-end suites for ThreadSanitizer
+declare -A one_in=([build]=3 [torture]=3 [release/e2e]=20 [asan/unit]=6 [asan/e2e]=12 [asan/fuzz]=4 [tsan/unit]=2 [tsan/e2e]=4)
+threaded='^threads$' # the label of the suites for ThreadSanitizer
 
 # suites PRESET CTEST-ARGUMENT...: the names of the selected suites
 suites() {
@@ -92,13 +92,20 @@ test_rest() {
 	run_deferred "${names[@]}"
 }
 
-# sampled PRESET: the suites that --sample runs on that build
+# A build costs as much as its sample, so the others take turns beside AddressSanitizer's.
+sampled_presets() {
+	printf '%s\n' dev release tsan | sample "${one_in[build]}"
+	echo asan
+}
+
+# sampled PRESET: the suites that --sample runs on that build. SEED has chosen the build, and its quotient chooses these.
 sampled() {
+	local SEED=$((SEED / one_in[build])) label=.
+	[[ $1 != tsan ]] || label=$threaded
 	case $1 in
 	dev) suites dev -L '^torture$' -E '^torture\.mutation$' | sample "${one_in[torture]}" ;;
-	release | asan) suites "$1" -L '^e2e$' ;;&
-	tsan) suites tsan -L "^$threaded\$" ;;&
-	asan | tsan) suites "$1" -L '^(unit|crash)$' | sample "${one_in[$1/unit]}" ;;&
+	*) suites "$1" -L '^e2e$' -L "$label" ;;&
+	asan | tsan) suites "$1" -L '^(unit|crash)$' -L "$label" | sample "${one_in[$1/unit]}" ;;&
 	asan) suites asan -L '^fuzz$' | sample "${one_in[asan/fuzz]}" ;;
 	esac
 }
@@ -106,7 +113,7 @@ sampled() {
 # Uses the processor time that waiting tests leave. try_build repeats a failed build, and shows its errors.
 build_samples() {
 	local preset names
-	for preset in release asan tsan; do
+	for preset in $(sampled_presets | grep -vx dev); do
 		configure "$preset"
 		mapfile -t names < <(sampled "$preset")
 		build "$preset" "${names[@]/#/suite.}"
@@ -137,7 +144,7 @@ fuzz_briefly() {
 test_sample() {
 	local preset names
 	need build full
-	for preset in dev release asan tsan; do
+	for preset in $(sampled_presets); do
 		configure "$preset"
 		mapfile -t names < <(sampled "$preset")
 		PROTOFS_TEST_SAMPLE=${one_in[$preset/e2e]-1} run_suites "$preset" "${names[@]}"
@@ -151,7 +158,7 @@ test_full() {
 	for pool in "${!one_in[@]}"; do
 		one_in[$pool]=1
 	done
-	threaded=e2e
+	threaded=.
 	test_short
 	SWEEP=. CALLS=all KILLS=all test_rest
 	test_sample

@@ -27,7 +27,7 @@ set(case_patience 30)	# multiplies the limit of every case
 # scripts/test.sh selects suites by their kind (unit, e2e, ...), and by these labels:
 #   short    `./dev test` runs it; of an end-to-end suite, the cases that are marked so
 #   root     it checks more as root
-#   threads  CI's sample for ThreadSanitizer draws from this end-to-end suite
+#   threads  CI's sample for ThreadSanitizer draws from it
 
 # Patterns of the unit suites that are not short: they take more than three seconds, or need root.
 set(not_short cloud.read.block_cache "cloud.upload.uploader_(crash|members|plan|remove|two|years)" cluster.cluster
@@ -90,6 +90,8 @@ else()
 endif()
 
 # --- tests/unit ---
+# Here the product starts the threads, not the test.
+set(uses_threads "background|resolver|uploader_damage|writeback")
 foreach(module IN LISTS modules)
 	file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
 		unit/${module}/test_*.c)
@@ -105,7 +107,12 @@ foreach(module IN LISTS modules)
 		target_link_options(${target} PRIVATE ${fast_linker})
 		string(REGEX REPLACE "^unit/(.*)test_" "\\1" name ${folder}/${stem})
 		string(REPLACE "/" "." name ${name})
-		protofs_test(unit.${name} LABELS unit NEEDS ${target} COMMAND $<TARGET_FILE:${target}>)
+		set(labels unit)
+		file(STRINGS ${source} starts_threads REGEX "pthread_create|periodic_start" LIMIT_COUNT 1)
+		if(starts_threads OR stem MATCHES "^test_(${uses_threads})$")
+			list(APPEND labels threads)
+		endif()
+		protofs_test(unit.${name} LABELS ${labels} NEEDS ${target} COMMAND $<TARGET_FILE:${target}>)
 	endforeach()
 endforeach()
 target_compile_definitions(unit_cloud_encoding_test_vectors PRIVATE

@@ -68,7 +68,7 @@ def explain(output):
 
 def again(preset, suite, output):
     """The command that repeats a failure."""
-    settings = [f"{name}={os.environ[name]}" for name in ("SEED", "SWEEP", "CALLS", "KILLS") if name in os.environ]
+    settings = [f"{name}={os.environ[name]}" for name in ("SEED", "SWEEP", "DRAWN", "CALLS", "KILLS") if name in os.environ]
     settings += [f"PRESET={preset}"] if preset != "dev" else []
     cases = dict.fromkeys(case.partition("[")[0] for case in PYTEST_FAILURE.findall(output))
     return " ".join(["again:", *settings, "./dev test", suite, *cases])

@@ -84,7 +84,7 @@ def test_each_run_takes_what_the_earlier_ones_left(base):
 
 def test_the_sample_follows_the_commit(base):
     checkout = Checkout(base, f"{base}/mtab")
-    first, second, again = (checkout.test("--sample", commit=commit)[1] for commit in ("1234567", "1234568", "1234567"))
+    first, second, again = (checkout.test("--sample", commit=commit)[1] for commit in ("1234567", "123456a", "1234567"))
     check(first and second and not set(first) & set(second), f"two commits draw {first} and {second}")
     check_eq(again, first, "the sample of the same commit")
 
