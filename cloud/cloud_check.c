@@ -8,7 +8,8 @@
  * Objects are never overwritten, so repair deletes a corrupt object and uploads it again; a crash
  * in between leaves it missing, which the next repair fixes. Only the owner of the remote may
  * repair. An object that merely differs is replaced only from bytes on this disk: evicted or
- * inherited bytes could come from that very object. upload_may_overrule() must agree, too.
+ * inherited bytes could come from that very object. upload_may_overrule() must agree to any
+ * replacement from this disk, since a corrupt object may still have the only good copy of some bytes.
  *
  * Lost ranges need no object, and are not compared.
  *
@@ -259,10 +260,12 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 static int may_overrule(struct check *c, uint64_t to, enum flaw flaw, struct reterr *why)
 {
 	const struct chain_segment *said = manifest_chain_find(&c->chain, &c->uuid);
-	const struct manifest_segment unlisted = {.uuid = c->uuid};
+	struct manifest_segment listed = {.uuid = c->uuid};
 
-	return upload_may_overrule(c->source, said ? &said->segment : &unlisted, to,
-				   flaw == FLAW_DIFFERS, c->mine, (size_t)c->block_size, why);
+	if (said && !upload_lost_any(&c->lost_ranges, &c->uuid))
+		listed = said->segment;
+	return upload_may_overrule(c->source, &listed, to, flaw == FLAW_DIFFERS, c->mine,
+				   (size_t)c->block_size, why);
 }
 
 /* Deletes the object and uploads it again. On failure WHY says why it was left. */
@@ -282,7 +285,7 @@ static int replace(struct check *c, const char *text, enum flaw flaw, struct ret
 	if (block_key_parse(text, &key) < 0 || !should_have(c, &key, &from, &to))
 		return reterr_set(why, -ENODATA, "its data is not on this disk");
 	const bool local = c->source->ops->here(c->source, &c->uuid, from, to);
-	int r = local && flaw != FLAW_CORRUPT ? may_overrule(c, to, flaw, why) : 0;
+	int r = local ? may_overrule(c, to, flaw, why) : 0;
 	if (r < 0)
 		return r;
 	r = local || flaw == FLAW_CORRUPT ? read_for_put(c, from, to, why) : -ENODATA;

@@ -98,6 +98,25 @@ static struct manifest_segment entry_of(const struct upload_plan *plan,
 	return entry;
 }
 
+struct manifest_segment upload_listed_entry(const struct upload_plan *plan,
+					    const struct upload_segment *s)
+{
+	return (struct manifest_segment){
+		.uuid = s->uuid,
+		.length = s->listed,
+		.summed = s->summed && !upload_lost_any(&plan->lost.local, &s->uuid) &&
+			  !upload_lost_any(&plan->lost.listed, &s->uuid),
+		.sum = s->sum,
+	};
+}
+
+struct manifest_segment upload_unchecked_entry(const struct upload_plan *plan,
+					       const struct upload_segment *s)
+{
+	return s->sum_checked || s->inherited ? (struct manifest_segment){.summed = false}
+					      : upload_listed_entry(plan, s);
+}
+
 /* Whether DRAFT must repeat S. */
 static bool is_repeated(const struct upload_segment *s, const struct manifest *draft)
 {
@@ -167,8 +186,10 @@ static int choose_sums(struct upload_plan *plan)
 		if (upload_lost_any(&draft->lost, &entry->uuid))
 			entry->summed = false;
 		else
-			plan->draft.sum[i] = !entry->summed && !entry->gone &&
-					     (!s || may_sum(s, entry));
+			plan->draft.sum[i].wanted = !entry->summed && !entry->gone &&
+						    (!s || may_sum(s, entry));
+		if (s && plan->draft.sum[i].wanted)
+			plan->draft.sum[i].listed = upload_unchecked_entry(plan, s);
 	}
 	return 0;
 }
@@ -350,9 +371,10 @@ static bool note_gone(struct upload_plan *plan, struct upload_segment *s)
 	return first;
 }
 
-/* Applies one entry. Returns true if it is the segment's first since the newest run. */
-static bool note_listed(struct upload_plan *plan, const struct manifest_segment *entry)
+/* Applies entry I of the draft. Returns true if it is the segment's first since the newest run. */
+static bool note_listed(struct upload_plan *plan, size_t i)
 {
+	const struct manifest_segment *entry = &plan->draft.manifest.segments[i];
 	struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
 	if (!s)
 		return false; /* listed by an older session, and removed since */
@@ -364,6 +386,7 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 		      entry->ended != s->listed_ended;
 	s->summed = entry->summed;
 	s->sum = entry->sum;
+	s->sum_checked |= plan->draft.sum && plan->draft.sum[i].wanted;
 	if (!change)
 		return false;
 	bool first = s->listed_n <= upload_newest_run(&plan->chain);
@@ -386,7 +409,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	const bool waited = upload_removals_wait(plan);
 	upload_carry_done(plan, draft);
 	for (size_t i = 0; i < draft->segment_count; i++)
-		plan->since_run += note_listed(plan, &draft->segments[i]);
+		plan->since_run += note_listed(plan, i);
 	if (manifest_is_run(draft))
 		push_run(plan);
 	continue_slices(chain, draft);

@@ -30,16 +30,31 @@ enum {
 
 enum upload_draft_state { DRAFT_NONE, DRAFT_LISTED, DRAFT_SUMMED, DRAFT_PRINTED, DRAFT_SAVED };
 
+struct upload_draft_sum {
+	bool wanted;                    /* the entry's checksum must be computed */
+	struct manifest_segment listed; /* upload_unchecked_entry() of its segment */
+};
+
 struct upload_draft {
 	enum upload_draft_state state;
 	struct manifest manifest;
-	bool *sum;     /* per entry: its checksum must be computed */
-	bool closes;   /* it completes the round */
-	bool restarts; /* it begins to replace a broken chain */
+	struct upload_draft_sum *sum; /* per entry; NULL if the draft was loaded */
+	bool closes;                  /* it completes the round */
+	bool restarts;                /* it begins to replace a broken chain */
 	struct buf text;
 	struct hash hash;      /* of TEXT */
 	uint64_t confirmed_ms; /* when the last manifest was confirmed */
 };
+
+/* The entry of S in the newest manifest, with its checksum only if that applies to the store. */
+struct manifest_segment upload_listed_entry(const struct upload_plan *plan,
+					    const struct upload_segment *s);
+/*
+ * The same, with the checksum only until this session has checked it. A repair between two sessions
+ * may have given corrupt bytes new local checksums. They must supersede neither objects nor this checksum.
+ */
+struct manifest_segment upload_unchecked_entry(const struct upload_plan *plan,
+					       const struct upload_segment *s);
 
 /* Whether all uploads wait for a manifest, which needs no round. */
 bool upload_manifest_first(const struct upload_plan *plan);

@@ -199,7 +199,13 @@ void upload_send_object(struct upload_io *io, const struct upload_step *step,
 
 static void upload(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
 {
-	upload_read_object(io, step, ret);
+	if (!upload_has_buffer(io, ret))
+		return;
+	ret->r = upload_check_listed(io->source, &step->listed, io->buffer, (size_t)io->block_size,
+				     &ret->err);
+	ret->local = ret->r < 0;
+	if (ret->r == 0)
+		upload_read_object(io, step, ret);
 	if (ret->r == 0)
 		upload_send_object(io, step, ret);
 }

@@ -224,14 +224,16 @@ static bool may_replace(struct repair *m, const char *key, const struct upload_s
 	struct upload_io *io = m->io;
 	struct reterr why = {0};
 
-	if (fault == FAULT_CORRUPT ||
+	if ((fault == FAULT_CORRUPT && !is_here(m, object)) ||
 	    upload_may_overrule(io->source, &m->step->listed, object->to,
 				fault == FAULT_DIFFERS_VERIFIED, io->buffer, (size_t)io->block_size,
 				&why) == 0)
 		return true;
 	if (m->left.code == 0)
-		(void)reterr_set(&m->left, -EBADMSG, "%s differs from this store's data; %.300s",
-				 key, why.text);
+		(void)reterr_set(&m->left, -EBADMSG, "%s %s; %.300s", key,
+				 fault == FAULT_CORRUPT ? "is corrupt"
+							: "differs from this store's data",
+				 why.text);
 	return false;
 }
 

@@ -91,10 +91,20 @@ static void make_sums(struct upload_io *io, struct upload_draft *draft, struct u
 	}
 	for (size_t i = 0; i < draft->manifest.segment_count; i++) {
 		struct manifest_segment *entry = &draft->manifest.segments[i];
-		if (draft->sum[i])
-			entry->summed = upload_sum(io->source, &io->tails, &entry->uuid,
-						   entry->length, io->buffer,
-						   (size_t)io->block_size, &entry->sum, NULL) == 0;
+		if (!draft->sum[i].wanted)
+			continue;
+		const int r = upload_check_listed(io->source, &draft->sum[i].listed, io->buffer,
+						  (size_t)io->block_size, &ret->err);
+		if (r < 0) {
+			/* A delta that is not carried stops only its own segment. */
+			ret->unreadable = draft->manifest.carried_count > 0;
+			ret->local = !ret->unreadable;
+			ret->r = ret->local ? r : 0;
+			return;
+		}
+		entry->summed = upload_sum(io->source, &io->tails, &entry->uuid, entry->length,
+					   io->buffer, (size_t)io->block_size, &entry->sum,
+					   NULL) == 0;
 	}
 	for (size_t i = 0; i < draft->manifest.carried_count && !ret->unreadable; i++)
 		ret->unreadable = read_carried(io, &draft->manifest.carried[i]) < 0;

@@ -169,9 +169,11 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 {
 	if (step->kind == UPLOAD_BLOCK) {
 		upload_block_done(&plan->table, s, step->position);
+		s->sum_checked = true;
 		plan->blocks_uploaded++;
 	} else if (step->kind == UPLOAD_DELTA) {
 		upload_delta_done(&plan->table, s);
+		s->sum_checked = true;
 		plan->deltas_uploaded++;
 	} else if (step->kind == UPLOAD_COMPARE) {
 		s->compare_sent = false;

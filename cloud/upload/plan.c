@@ -273,8 +273,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool blo
 		ret->full = s->full;
 		ret->suspect_from = s->suspect_from;
 		ret->suspect_to = s->suspect_to;
-		ret->listed = (struct manifest_segment){
-			.uuid = s->uuid, .length = s->listed, .summed = s->summed, .sum = s->sum};
+		ret->listed = upload_listed_entry(plan, s);
 		s->repair_sent = true;
 		plan->repairs_out++;
 		upload_set_gaps(&plan->backoff, s, GAPS_REPAIRING);
@@ -286,6 +285,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool blo
 		ret->from = s->intent_from;
 		ret->to = s->intent_to;
 		ret->look_first = s->intent_tried;
+		ret->listed = upload_unchecked_entry(plan, s);
 		s->intent_sent = s->intent_tried = true;
 		return true;
 	}
@@ -295,6 +295,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool blo
 		ret->to = end;
 		ret->last = end - position < table->block_size;
 		ret->look_first = position < s->doubt;
+		ret->listed = upload_unchecked_entry(plan, s);
 		upload_block_sent(table, s, position);
 		return true;
 	}

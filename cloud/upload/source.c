@@ -221,6 +221,26 @@ int upload_sum(struct segment_source *source, struct upload_tails *tails,
 		       : r;
 }
 
+int upload_check_listed(struct segment_source *source, const struct manifest_segment *listed,
+			uint8_t *buffer, size_t size, struct reterr *err)
+{
+	CLEANUP(upload_tails_done) struct upload_tails tails = {0};
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct hash sum;
+
+	if (!listed->summed || listed->length == 0 ||
+	    !source->ops->here(source, &listed->uuid, listed->length - 1, listed->length) ||
+	    upload_sum(source, &tails, &listed->uuid, listed->length, buffer, size, &sum, NULL) <
+		    0 ||
+	    hash_equal(&sum, &listed->sum))
+		return 0;
+	return reterr_set(err, -EBADMSG,
+			  "segment %s: the local data contradicts the manifest's checksum, so its "
+			  "upload has stopped and its objects are kept; `protofs export` of the "
+			  "bucket has the files as they were uploaded",
+			  uuid_format(&listed->uuid, uuid));
+}
+
 int upload_may_overrule(struct segment_source *source, const struct manifest_segment *listed,
 			uint64_t to, bool verifies, uint8_t *buffer, size_t size,
 			struct reterr *err)

@@ -53,7 +53,15 @@ MUST_CHECK int upload_sum(struct segment_source *source, struct upload_tails *ta
 			  struct hash *ret, struct reterr *err);
 
 /*
- * Decides whether SOURCE may replace an object that differs from its bytes, which end at TO. A
+ * -EBADMSG the local bytes of a segment contradict the checksum in its manifest entry LISTED. Returns
+ * 0 if that cannot be decided on this disk. Reads less than a MiB of data.
+ */
+MUST_CHECK int upload_check_listed(struct segment_source *source,
+				   const struct manifest_segment *listed, uint8_t *buffer,
+				   size_t size, struct reterr *err);
+
+/*
+ * Decides whether SOURCE may replace a corrupt or differing object, which ends at TO. A
  * repair may have given corrupt bytes new checksums, so the one in the manifest's entry LISTED
  * decides. Without it, an object that VERIFIES by its own checksum stays. -EPERM it must stay.
  */

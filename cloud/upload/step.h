@@ -67,7 +67,7 @@ struct upload_step {
 	bool last;       /* final block: a longer object with this prefix is accepted */
 	uint64_t full;   /* REPAIR: blocks cover the bytes below it */
 	uint64_t suspect_from, suspect_to; /* REPAIR: as in struct upload_segment */
-	struct manifest_segment listed;    /* REPAIR: as the newest manifest has it */
+	struct manifest_segment listed;    /* if it has a checksum, the store must match it */
 	uint64_t n;                        /* the manifest; of COMPARE the segment's number */
 	struct hash pending;               /* REMOVE: of our manifest n + 1 */
 	bool has_pending;

@@ -92,6 +92,7 @@ struct upload_segment {
 	uint64_t listed, listed_n;
 	bool listed_ended, summed;
 	struct hash sum;
+	bool sum_checked; /* this session has computed SUM, or checked the store against it */
 
 	uint64_t target; /* how far the next delta reaches */
 

@@ -673,6 +673,31 @@ START_TEST(changed_local_bytes_replace_no_object)
 }
 END_TEST
 
+/* By _i, the next upload would be a delta, a carried delta, a full block, or the last block. */
+START_TEST(changed_local_bytes_supersede_no_object)
+{
+	struct reterr err = {0};
+
+	upload_first(0);
+	stop();
+	segment->fork_at = 6 * BLOCK + 8;
+	segment->fork_salt = 77;
+	options.policy.synchronous = _i == 1;
+	if (_i == 3)
+		segment->info.final = true;
+	else
+		source_model_append(&source, 1, _i == 2 ? BLOCK : 10);
+	start();
+	ck_assert_int_lt(uploader_flush(uploader, UINT64_MAX, NULL, &err), 0);
+	ck_assert_msg(strstr(err.text, "contradicts the manifest's checksum"), "%s", err.text);
+	stop();
+	segment->fork_salt = segment->salt;
+	check_bytes(remote, &source, &uuid, LENGTH);
+	start();
+	flush();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uploader damage");
@@ -697,6 +722,7 @@ int main(void)
 	tcase_add_test(tcase, a_scrub_before_the_sweep_accepts_deltas_for_a_last_block);
 	tcase_add_loop_test(tcase, a_scrub_replaces_corrupt_objects, 0, 2);
 	tcase_add_loop_test(tcase, changed_local_bytes_replace_no_object, 0, 2);
+	tcase_add_loop_test(tcase, changed_local_bytes_supersede_no_object, 0, 4);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
