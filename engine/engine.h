@@ -860,8 +860,10 @@ struct engine_fsck_options {
 		struct {
 			/*
 			 * With REPAIR: corrupt chunks of sealed parts and MISSING bytes become lost
-			 * for good if no copy has them. Other damage needs no permission, since the
-			 * store is read-only until it is given up. Reading lost bytes fails.
+			 * for good if no copy has them. A part without a valid table loses its
+			 * missing bytes, and its unverified ones get new checksums. Other damage needs
+			 * no permission, since the store is read-only until it is given up. Reading
+			 * lost bytes fails.
 			 */
 			bool allow_data_loss;
 			/* Optional, with REPAIR. All that the remote has lost; replaces GONE. */
@@ -872,6 +874,9 @@ struct engine_fsck_options {
 			 */
 			uint64_t (*required)(void *arg, const struct uuid *segment,
 					     bool end_damaged);
+			/* Optional, with REPAIR. Called for bytes with neither a checksum nor a copy. */
+			void (*unverified)(void *arg, const struct uuid *segment, uint64_t from,
+					   uint64_t to);
 		};
 	};
 };
@@ -892,6 +897,12 @@ struct engine_fsck_result {
 		struct {
 			/* Open segments of the tree's log whose end came from a copy, which may be behind. */
 			uint64_t logs_refilled;
+			/*
+			 * Segments with a part that has no valid table, and needs a copy or
+			 * ALLOW_DATA_LOSS. If there is one, the repair has only restored bytes
+			 * from the copies.
+			 */
+			uint64_t segments_undecided;
 		};
 	};
 };

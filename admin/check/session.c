@@ -25,6 +25,7 @@ void fsck_session_end(struct fsck_session *session)
 	disk_free(session->store.disk);
 	segment_ranges_done(&session->lost_before);
 	segment_ranges_done(&session->damaged);
+	segment_ranges_done(&session->unverified);
 	for (size_t i = 0; i < FSCK_REFERENCE_KINDS; i++)
 		segment_ranges_done(&session->referenced[i]);
 }
@@ -163,7 +164,7 @@ static void on_found(void *arg, const struct reterr *finding, bool fixed)
 
 	/* The repair has kept bytes that it could not verify. */
 	if (fixed && finding->code == -ENODATA) {
-		session->lost_data = true;
+		session->kept_unverified = true;
 		log_error("'%s': data loss: possibly, in %s", session->options->store,
 			  finding->text);
 		return;
@@ -176,6 +177,14 @@ static void on_damaged(void *arg, const struct uuid *segment, uint64_t from, uin
 	struct fsck_session *session = arg;
 
 	note_error(session, segment_ranges_add(&session->damaged,
+					       &(struct segment_range){*segment, from, to}));
+}
+
+static void on_unverified(void *arg, const struct uuid *segment, uint64_t from, uint64_t to)
+{
+	struct fsck_session *session = arg;
+
+	note_error(session, segment_ranges_add(&session->unverified,
 					       &(struct segment_range){*segment, from, to}));
 }
 
@@ -202,7 +211,7 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 			"'%s': data loss: possibly the last changes to files before the crash, unless the copy had them",
 			session->options->store);
 	}
-	if (r != 0 || after.readable >= before.expected)
+	if (r != 0 || result->segments_undecided > 0 || after.readable >= before.expected)
 		return r;
 	session->lost_data = true;
 	log_error("'%s': data loss: %sthe newest root%s", session->options->store,
@@ -222,6 +231,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->repair = session->options->mode != FSCK_CHECK;
 	options->found = on_found;
 	options->damaged = options->repair ? NULL : on_damaged; /* a repair stores them */
+	options->unverified = on_unverified;
 	options->progress = on_progress;
 	options->copies = session->copies.readers;
 	options->copy_count = session->copies.count;
@@ -245,8 +255,10 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	if (r == -EAGAIN && session->copies.geometry.in_cloud)
 		return reterr_set(err, r,
 				  "%.380s; to continue without data that only the bucket may have, "
-				  "remove `cloud` from its " SETTINGS_FILE,
-				  store_why(&cause, r));
+				  "%s its " SETTINGS_FILE,
+				  store_why(&cause, r),
+				  settings_exist(session->options->store) ? "remove `cloud` from"
+									  : "write `# none` into");
 	return explain(r, &cause, err);
 }
 
@@ -378,6 +390,10 @@ int fsck_session_repair_files(struct fsck_session *session, struct engine_fsck_r
 	if (r < 0)
 		return r;
 	name_lost(session, &damage.lost);
+	(void)fsck_files_name(&session->store, options->store, use_cloud, &session->unverified,
+			      "unverified");
+	if (result->segments_undecided > 0)
+		return segment_ranges_add_all(&session->damaged, &damage.corrupt);
 	/* While bytes are only corrupt, a copy may still complete the log. */
 	const bool may_drop = damage.corrupt.count == 0 && result->problems == result->fixed &&
 			      (options->allowed & FSCK_LOSS_LOCAL || damage.lost.count > 0);

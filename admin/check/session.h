@@ -50,11 +50,13 @@ struct fsck_session {
 	struct fsck_copies copies;
 	struct segment_ranges lost_before; /* when the session began */
 	struct segment_ranges damaged;     /* corrupt or missing, and neither restored nor lost */
+	struct segment_ranges unverified;  /* kept, with neither a checksum nor a copy */
 	/* What the tree needs beyond the ends of segments; loaded on demand. */
 	struct segment_ranges referenced[FSCK_REFERENCE_KINDS];
 	bool referenced_known[FSCK_REFERENCE_KINDS];
 	bool settings_damaged; /* cloud.conf, when the session began */
 	bool lost_data;        /* a file, an atom or a change was given up */
+	bool kept_unverified;  /* UNVERIFIED got new checksums */
 	bool rewrote;          /* the metadata, which may have removed damaged segments */
 	int error;             /* of a callback that cannot return one */
 };

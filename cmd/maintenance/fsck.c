@@ -96,7 +96,7 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static void print_result(const struct fsck *fsck, bool lost_data,
+static void print_result(const struct fsck *fsck, const struct fsck_session *session,
 			 const struct engine_fsck_result *result)
 {
 	char verified[TEXT_SIZE_LENGTH], unverified[TEXT_SIZE_LENGTH];
@@ -112,7 +112,7 @@ static void print_result(const struct fsck *fsck, bool lost_data,
 		json_name_uint(&w, "problems", result->problems);
 		json_name_uint(&w, "fixed", result->fixed);
 		json_name_uint(&w, "torn_bytes", result->torn_bytes);
-		json_name_bool(&w, "data_loss", lost_data);
+		json_name_bool(&w, "data_loss", session->lost_data || session->kept_unverified);
 		json_line_end(&w);
 		return;
 	}
@@ -277,7 +277,14 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 				? "if it has a bucket, the next mount downloads the data that its roots "
 				  "need; "
 				: "");
-	if (result->pages_damaged)
+	if (result->segments_undecided)
+		log_error(
+			"'%s': the repair has stopped, and has given up nothing: a part without a valid "
+			"checksum table has unverified or missing bytes. Repeat it with `--from DIR` if "
+			"you have a backup. Otherwise `--allow-data-loss` keeps the unverified bytes "
+			"as they are, and gives up the missing ones",
+			fsck->options.store);
+	else if (result->pages_damaged)
 		log_error("'%s': corrupt bytes in a sealed part can only be repaired from a copy: "
 			  "`protofs fsck --deep --repair` reads them from the bucket, or from a "
 			  "backup with `--from DIR`. Without a copy, `protofs fsck --repair "
@@ -323,17 +330,39 @@ static int end_dry_run(const struct fsck *fsck, struct fsck_session *session,
 	const bool incomplete = problems_remain(result);
 
 	result->fixed = 0;
-	print_result(fsck, session->lost_data, result);
+	print_result(fsck, session, result);
 	if (identity_exists(fsck->options.store))
 		fsck_advise_member(fsck->options.store);
 	else
-		log_error("'%s': nothing was changed. With --repair, %s%s", fsck->options.store,
-			  session->lost_data ? "the data listed above would be lost"
-					     : "no data would be lost",
-			  incomplete ? ", and problems would remain" : "");
+		log_error(
+			"'%s': nothing was changed. With --repair, %s%s", fsck->options.store,
+			session->lost_data ? "the data listed above would be lost"
+			: session->kept_unverified
+				? "the unverified data listed above would be kept, and may be corrupt"
+				: "no data would be lost",
+			incomplete ? ", and problems would remain" : "");
 	if (fsck->cloud)
 		(void)check_cloud(fsck, session);
 	return EXIT_CODE_FAILED;
+}
+
+/* Returns the exit code of a run that has left no problem. */
+static int report_loss(const char *path, const struct fsck_session *session)
+{
+	if (session->kept_unverified)
+		log_error(
+			"'%s' is repaired, but the unverified data may be corrupt. Keep the list above: "
+			"those files read without an error, and no later check names them. Compare "
+			"them with a copy, or replace them",
+			path);
+	if (session->lost_data)
+		log_error(
+			"'%s' is repaired, and data was lost. Keep the list above: .ctl/lost of the mount "
+			"names only the files that remain and give EIO. Delete those, or replace them, "
+			"for example by `protofs export` from a backup",
+			path);
+	return session->lost_data || session->kept_unverified ? EXIT_CODE_DATA_LOST
+							      : EXIT_CODE_DONE;
 }
 
 /* Segments, then files, then the cloud. Each stage relies on a clean result of the one before. */
@@ -358,7 +387,7 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	result.problems += files == FSCK_FILES_BAD;
 	result.problems += session->settings_damaged;
 	result.fixed += session->settings_damaged && fsck->repair;
-	print_result(fsck, session->lost_data, &result);
+	print_result(fsck, session, &result);
 	if (segments_bad)
 		advise(fsck, session, &result);
 	if (segments_bad || no_bucket || files == FSCK_FILES_BAD)
@@ -373,14 +402,7 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 		files = fsck_files_check(&session->store, path, true);
 	if (files == FSCK_FILES_BAD || problems_remain(&result))
 		return EXIT_CODE_FAILED;
-	if (code != EXIT_CODE_DONE || !session->lost_data)
-		return code;
-	log_error(
-		"'%s' is repaired, and data was lost. Keep the list above: .ctl/lost of the mount "
-		"names only the files that remain and give EIO. Delete those, or replace them, "
-		"for example by `protofs export` from a backup",
-		path);
-	return EXIT_CODE_DATA_LOST;
+	return code == EXIT_CODE_DONE ? report_loss(path, session) : code;
 }
 
 static int check_store(struct fsck *fsck)

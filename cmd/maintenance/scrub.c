@@ -121,9 +121,10 @@ static bool repair(struct scrub *scrub, struct target *target, const struct uuid
 		repaired += after < before ? before - after : 0;
 	}
 	if (repaired > 0)
-		log_warning("'%s': segment %s: %" PRIu64
-			    " corrupt bytes were restored from a copy. Check the disk",
-			    scrub->path, uuid_format(segment, uuid), repaired);
+		log_warning(
+			"'%s': segment %s: %" PRIu64
+			" bytes are readable again: their data, checksum table or index was repaired. Check the disk",
+			scrub->path, uuid_format(segment, uuid), repaired);
 	scrub->repaired += repaired;
 	return repaired > 0;
 }

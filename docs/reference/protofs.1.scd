@@ -436,6 +436,7 @@ Nothing is changed without *--repair*. If the metadata is only in the bucket, ch
 	With *--repair*, *give up for good* all bytes that no copy has, the changes after a gap in the metadata log and, with
 	*--cloud*, data that the bucket has lost. Without *--repair*, name exactly what that would lose; this dry run keeps its
 	writes in *TMPDIR*. Reads every local byte. *-a*, *--accept* allows only local losses, and *-g*, *--give-up* only the bucket's.
+	It also lets the repair give new checksums to bytes that have neither a checksum nor a copy; their files are named as unverified.
 
 ## scrub [-c|--cloud [--quick]]
 

@@ -8,6 +8,9 @@
  * minimum that lets recovery finish at the next open: catalogue, root log, segments, roots. It
  * survives a crash after any step, and a second run resumes it.
  *
+ * If a part without a valid table has unverified or missing bytes, the repair does not begin without
+ * ALLOW_DATA_LOSS. Its steps depend on each other, and would keep a later one from using a copy.
+ *
  *    corrupt or missing          repair
  *    one superblock copy         rewritten from the other
  *    a commit of an open part    copied to lost+found/ (0xdb for unreadable blocks), and becomes a
@@ -225,7 +228,7 @@ int engine_fsck(struct disk *disk, const struct engine_fsck_options *options,
 	if (r == 0 && options->repair)
 		r = fsck_save_damage(&f, err);
 	if (r == 0 && options->repair && f.result.problems) {
-		r = fsck_repair(&f, err);
+		r = f.result.segments_undecided ? 0 : fsck_repair(&f, err);
 		if (r == 0)
 			r = count_left(disk, options->deep, &left, err);
 		left += f.result.unmended;

@@ -32,6 +32,7 @@ struct fsck_segment {
 	bool damaged;        /* needs FSCK_PASS_REPAIR */
 	bool end_unknown;    /* its open part is gone, or has lost its commit tables */
 	bool end_damaged;    /* acknowledged bytes may have followed LENGTH */
+	bool undecided;      /* a part without a valid table needs a copy, or ALLOW_DATA_LOSS */
 	unsigned bad_tables; /* sealed parts whose table or index is damaged */
 	uint64_t open_start; /* of the last open part */
 	uint64_t torn;       /* bytes of that part beyond LENGTH */
@@ -205,7 +206,9 @@ void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 /* Reports a repair. */
 void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
-/* Reports that a repair keeps BYTES of PART unverified: a fixed finding with the code -ENODATA. */
+/* Passes RANGE, which may be empty, to the option `unverified`. */
+void fsck_unverified_range(struct fsck *f, const struct segment_range *range);
+/* Reports BYTES of PART as unverified: a finding with the code -ENODATA, fixed if loss is allowed. */
 void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t bytes);
 
 #endif

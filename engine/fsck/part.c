@@ -323,6 +323,7 @@ static int compare_chunk(struct untabled *u)
 		return r;
 	const size_t fetched = (size_t)(end - chunk->from), rest = (size_t)(chunk->to - end);
 	u->unverified += rest;
+	fsck_unverified_range(check->f, &(struct segment_range){chunk->segment, end, chunk->to});
 	if (memcmp(check->data, u->local, fetched) == 0) {
 		check->f->result.bytes_verified += fetched;
 		fsck_set_intact(check->f, chunk);
@@ -399,8 +400,10 @@ static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 		u.check.chunk = fsck_chunk(&u.part.header, i);
 		r = check_untabled_chunk(&u, &u.pages[i]);
 	}
-	if (r == 0 && u.unverified > 0)
+	if (r == 0 && u.unverified > 0) {
 		fsck_unverified(f, range, u.unverified);
+		segment->undecided |= !f->options.allow_data_loss;
+	}
 	untabled_done(&u);
 	return r;
 }

@@ -53,6 +53,12 @@ void fsck_fixed(struct fsck *f, const char *format, ...)
 		f->options.found(f->options.arg, &finding, true);
 }
 
+void fsck_unverified_range(struct fsck *f, const struct segment_range *range)
+{
+	if (f->options.unverified && f->pass == FSCK_PASS_CHECK && range->from < range->to)
+		f->options.unverified(f->options.arg, &range->segment, range->from, range->to);
+}
+
 void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t bytes)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -60,9 +66,9 @@ void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t 
 
 	(void)reterr_set(&finding, -ENODATA,
 			 "segment %s: %" PRIu64 " bytes of the part at byte %" PRIu64
-			 " could not be verified and were kept unchanged: they have neither a "
+			 " could not be verified and are kept unchanged: they have neither a "
 			 "checksum nor a copy",
 			 uuid_format(&part->segment, text), bytes, part->from);
 	if (f->options.found && f->pass == FSCK_PASS_CHECK)
-		f->options.found(f->options.arg, &finding, true);
+		f->options.found(f->options.arg, &finding, f->options.allow_data_loss);
 }

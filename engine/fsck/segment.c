@@ -198,10 +198,12 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 	if (r < 0)
 		return r;
 	segment->length = found->start + size;
-	if (f->options.repair && can_refetch(f, found))
+	if (f->options.repair && can_refetch(f, found)) {
 		r = reach(f, segment, limit);
-	else if (part_is_lost(f->disk, uuid, found))
+		segment->undecided |= segment->length < limit && !f->options.allow_data_loss;
+	} else if (part_is_lost(f->disk, uuid, found)) {
 		fsck_damaged_range(f, &(struct segment_range){*uuid, found->start, limit});
+	}
 	segment->length = limit;
 	return r;
 }
@@ -335,6 +337,7 @@ int fsck_check_segment(struct fsck *f, struct fsck_segment *segment)
 			r = check_length(f, segment);
 		part_list_done(&list);
 	}
+	f->result.segments_undecided += segment->undecided;
 	f->result.segments_remote += f->result.parts_remote > parts_remote;
 	f->result.torn_bytes += segment->end_damaged ? 0 : segment->torn;
 	if (r == 0 || r == -ENOMEM || f->unreachable.code || f->pass == FSCK_PASS_REPAIR)

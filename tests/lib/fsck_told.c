@@ -15,14 +15,24 @@ static void note(void *arg, const struct reterr *finding, bool fixed)
 		       finding->text);
 }
 
-struct engine_fsck_result fsck_telling(struct disk *disk, bool deep, bool repair)
+static struct engine_fsck_result run(struct disk *disk, struct engine_fsck_options options)
 {
-	const struct engine_fsck_options options = {.deep = deep, .repair = repair, .found = note};
 	struct engine_fsck_result result;
 	struct reterr err = {0};
 
+	options.found = note;
 	fsck_told[0] = '\0';
 	int r = engine_fsck(disk, &options, &result, &err);
 	ck_assert_msg(r == 0, "fsck: %d %s\n%s", r, err.text, fsck_told);
 	return result;
+}
+
+struct engine_fsck_result fsck_telling(struct disk *disk, bool deep, bool repair)
+{
+	return run(disk, (struct engine_fsck_options){.deep = deep, .repair = repair});
+}
+
+struct engine_fsck_result fsck_allowing_loss(struct disk *disk)
+{
+	return run(disk, (struct engine_fsck_options){.repair = true, .allow_data_loss = true});
 }

@@ -12,5 +12,7 @@ extern char fsck_told[64 << 10];
 
 /* Checks the store on DISK and, with REPAIR, repairs it. No engine may have it open. */
 struct engine_fsck_result fsck_telling(struct disk *disk, bool deep, bool repair);
+/* The same for a repair with ALLOW_DATA_LOSS. */
+struct engine_fsck_result fsck_allowing_loss(struct disk *disk);
 
 #endif

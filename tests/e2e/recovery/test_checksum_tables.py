@@ -90,13 +90,78 @@ def test_unverified_bytes_are_reported_and_never_replace_an_object():
         files = Files(store)
         files.table.unlink()
         files.blocks.unlink(missing_ok=True)
-        files.corrupt("file3")
+        files.corrupt("file7")
         uploaded, settings = store.cloud.assemble(files.part.parent.name), read(store / "cloud.conf")
         write(store / "cloud.conf", b"# none\n")
-        check_in("could not be verified", store.fsck("--repair", ok=3).err, "the repair without the bucket")
+        check_in("could not be verified", store.fsck("--repair", LOSSY, ok=3).err, "the repair without the bucket")
         write(store / "cloud.conf", settings)
         check_in("it is kept", store.fsck("--deep", "--cloud", "--repair", ok=1).err, "the repair of the bucket")
         check_eq(store.cloud.assemble(files.part.parent.name), uploaded, "the segment in the bucket")
+        with store.mount() as mnt:
+            refused("flush", mnt, says=["contradicts the manifest's checksum"])
+            check_in("contradicts the manifest's checksum", protofs("status", "-v", mnt, ok=(0, 1)).out, "the status")
+            mnt.kill9()
+        check_eq(store.cloud.assemble(files.part.parent.name), uploaded, "the segment after a mount")
+        files.table.unlink()
+        files.blocks.unlink(missing_ok=True)
+        store.fsck("--repair")
+        with store.mount() as mnt:
+            flush(mnt)
+            files.check(mnt.path)
+
+
+@pytest.mark.parametrize("fault", ["corrupt", "short"])
+def test_a_repair_without_permission_leaves_the_part_to_a_backup(fault):
+    with Store() as store:
+        files = Files(store)
+        protofs("backup", store, f"{store.base}/backup")
+        files.table.unlink()
+        if fault == "short":
+            os.truncate(files.part, 16 * CHUNK)
+        else:
+            files.blocks.unlink(missing_ok=True)
+            files.corrupt("file3")
+        before = read(files.part)
+        said = store.fsck("--repair", ok=1).err
+        check("--from" in said and LOSSY in said and "data loss" not in said, said)
+        check(read(files.part) == before and not files.table.exists(), "the part has changed")
+        store.fsck("--repair", "--from", f"{store.base}/backup")
+        with store.mount() as mnt:
+            files.check(mnt.path)
+
+
+def test_files_with_unverified_bytes_are_named():
+    with Store() as store:
+        files = Files(store)
+        files.table.unlink()
+        files.blocks.unlink(missing_ok=True)
+        for said in store.fsck(LOSSY, ok=1).err, store.fsck("--repair", LOSSY, ok=3).err:
+            check_in("unverified: 'file3'", said, "the files")
+            check("may be corrupt" in said and "was lost" not in said and "be lost" not in said, said)
+
+
+def test_unverified_bytes_do_not_replace_a_corrupt_object():
+    with clouded() as store:
+        files = Files(store)
+        files.table.unlink()
+        files.blocks.unlink(missing_ok=True)
+        files.corrupt("file1")
+        wanted = files.content["file1"][MIB // 8:][:32]
+        path, = (path for path in Path(store.cloud.dir, "wal").glob("*/*") if wanted in read(path))
+        flip(path, read(path).index(wanted) + BLOCK)
+        for options in [], [LOSSY]:
+            store.fsck("--deep", "--cloud", "--repair", *options, ok=1)
+            check(wanted in read(path), "the only good copy was replaced")
+
+
+def test_the_advice_fits_a_missing_cloud_conf():
+    with clouded() as store:
+        files = Files(store)
+        files.table.unlink()
+        files.blocks.unlink(missing_ok=True)
+        for path in Path(store.dir).glob("cloud.conf*"):
+            path.unlink()
+        check_in("write `# none` into", store.fsck("--repair", ok=1).err, "the advice")
 
 
 @pytest.mark.parametrize("fault", ["sector", "missing", "index"])

@@ -347,7 +347,7 @@ START_TEST(an_unreadable_table_or_index_is_rebuilt)
 	part_path(_i ? PART_INDEX : PART_TABLE, &whole, 0, path);
 	bad_sector_make(disk, path, 0, BAD_SECTOR_FOREVER);
 	ck_assert_uint_eq(fsck(false).problems, 1);
-	ck_assert_uint_eq(fsck(true).fixed, 1);
+	ck_assert_uint_eq((_i ? fsck(true) : fsck_allowing_loss(disk)).fixed, 1);
 	assert_goes_on();
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	(void)bad_sector_end(disk);

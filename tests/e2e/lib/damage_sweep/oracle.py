@@ -28,7 +28,8 @@ class Report:
 
 
 def named_files(text: str) -> set[str]:
-    return set(re.findall(r"'([^'\n]+)', from byte \d+ on", text))
+    """The files that TEXT names as lost. Unverified ones are kept."""
+    return set(re.findall(r"(?<!unverified: )'([^'\n]+)', from byte \d+ on", text))
 
 
 def check_none(paths: Iterable[str], what: str) -> None:

@@ -488,6 +488,10 @@ START_TEST(bytes_that_nothing_verifies_are_kept_and_reported)
 
 	fill(false);
 	remove_file(PART_TABLE, 0);
+	ck_assert_int_eq(repair_alone(disk, false, &result), 0);
+	ck_assert_uint_eq(result.segments_undecided, 1);
+	ck_assert_uint_eq(result.fixed, 0);
+	ck_assert(!unverified);
 	ck_assert_int_eq(repair_alone(disk, true, &result), 0);
 	ck_assert(unverified);
 	assert_whole("a missing table");
@@ -527,6 +531,8 @@ START_TEST(a_copy_that_differs_from_verified_bytes_replaces_no_others)
 	for (size_t i = 0; i < LENGTH; i++)
 		model.copies[0].data[i] ^= 1;
 	ck_assert_int_eq(repair(disk, &result), 0);
+	ck_assert_uint_eq(result.segments_undecided, 1);
+	ck_assert_int_eq(repair_alone(disk, true, &result), 0);
 	for (size_t i = 0; i < LENGTH; i++)
 		model.copies[0].data[i] ^= 1;
 	assert_whole("a foreign copy");

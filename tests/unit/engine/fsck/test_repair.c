@@ -412,7 +412,7 @@ START_TEST(an_unrepairable_part_costs_no_root)
 	}
 	ck_assert_uint_eq(fsck(false).problems, 1);
 	for (unsigned i = 0; i < 2; i++) {
-		(void)fsck(true);
+		(void)(_i == 2 && i == 1 ? fsck_allowing_loss(disk) : fsck(true));
 		ck_assert_msg(!strstr(fsck_told, "root"), "%s", fsck_told);
 	}
 	open_engine();
@@ -469,7 +469,7 @@ START_TEST(a_part_that_has_lost_its_table_stays)
 	else
 		rot_part(PART_TABLE, 0, 0);
 
-	ck_assert_uint_eq(fsck(true).fixed, 1);
+	ck_assert_uint_eq((_i ? fsck_allowing_loss(disk) : fsck(true)).fixed, 1);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	open_engine();
 	ck_assert(is_writable());
@@ -500,7 +500,9 @@ START_TEST(a_sealed_part_without_a_table_is_repaired)
 	}
 
 	ck_assert_uint_eq(fsck(false).problems, 1);
-	ck_assert_uint_eq(fsck(true).fixed, 1);
+	ck_assert_uint_eq(fsck(true).fixed, _i < 2);
+	if (_i == 2)
+		ck_assert_uint_eq(fsck_allowing_loss(disk).fixed, 1);
 	ck_assert_int_eq(!strstr(fsck_told, "kept unchanged"), _i < 2);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	open_engine();
