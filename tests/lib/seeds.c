@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-enum { LONG_FACTOR = 5, SEEDS_APART = 10000 };
+enum { LONG_FACTOR = 5 };
 
 bool is_long_run(void)
 {
@@ -13,11 +13,8 @@ bool is_long_run(void)
 struct seeds seeds_to_run(uint64_t first, uint64_t count)
 {
 	const char *seed = getenv("SIM_SEED"), *number = getenv("SIM_SEEDS");
-	const char *commit = getenv("SEED");
 	struct seeds seeds = {.first = first, .count = count};
 
-	if (commit)
-		seeds.first += strtoull(commit, NULL, 10) * SEEDS_APART;
 	if (is_long_run())
 		seeds.count *= LONG_FACTOR;
 	if (seed)

@@ -1,6 +1,6 @@
 /*
- * The seeds that a simulation runs. Each SEED has a range of its own. SIM_SEED=n selects one seed, SIM_SEEDS=n sets their
- * number, and PROTOFS_TEST_LONG=1 runs five times as many as usual.
+ * The seeds that a simulation runs. SIM_SEED=n selects one, SIM_SEEDS=n sets their number, and PROTOFS_TEST_LONG=1 runs
+ * five times as many as usual.
  */
 #ifndef PROTOFS_TESTS_LIB_SEEDS_H
 #define PROTOFS_TESTS_LIB_SEEDS_H

@@ -101,7 +101,7 @@ class Mutation:
                                      {"PROTOFS": program, "PROTOFS_BUILD": str(build), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
                                       "PROTOFS_TEST_DEFERRED": ""})
             env = {"CK_TAP_LOG_FILE_NAME": "-", "CK_DEFAULT_TIMEOUT": "30", "CK_TIMEOUT_MULTIPLIER": "30", "TMPDIR": scratch,
-                   "PROTOFS_TEST_LONG": "1", "SEED": "0"}
+                   "PROTOFS_TEST_LONG": "1"}
             return first_failure([program], scratch, env | ({"CK_RUN_CASE": self.case} if self.case else {}))
 
 
