@@ -217,7 +217,7 @@ main() {
 	choose_seed
 	case ${1-} in
 	'' | --quick)
-		say "This takes about five minutes on two idle processors"
+		say "This takes about three minutes on two idle processors"
 		test_short
 		echo "This was the short run. ./dev test --rest runs all other cases, and --sample a share of the sanitizers."
 		;;
@@ -225,7 +225,7 @@ main() {
 	--sample) test_sample ;;
 	--build-sample) build_samples && exit ;;
 	--full)
-		say "This takes about three hours on two idle processors"
+		say "This takes hours"
 		test_full
 		;;
 	--stress) test_stress "${@:2}" ;;
