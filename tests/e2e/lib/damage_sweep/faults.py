@@ -49,7 +49,7 @@ class Fault:
         """For every program that runs after the fault."""
         if self.kind is not Kind.READ_ERROR:
             return {}
-        return preloading("unreadable") | {"PROTOFS_DISK_PATH": "threads"}
+        return {**preloading("unreadable"), "PROTOFS_DISK_PATH": "threads"}
 
 
 def faults_of(directory: Path, layout: Layout) -> Iterator[Fault]:
