@@ -389,8 +389,9 @@ def judge_owners(store, mnt, there):
     winner, loser = (mnt, there) if states[1] == "fenced" else (there, mnt)
     check(is_read_only(loser), "the fenced store is writable")
     reason = lib.stats(loser)["read_only_reason"] + upload_text(loser)
-    # The reason names the remote's owner or, if the remote is ahead of the fenced store, advises a new clone.
-    check(os.uname().nodename in reason or "Clone " in reason, f"the words of the one who was fenced: {reason}")
+    # The reason names the remote's owner, or an object that it wrote first. If the remote is ahead, it advises a new clone.
+    check(any(words in reason for words in (os.uname().nodename, "has different contents", "Clone ")),
+          f"the words of the one who was fenced: {reason}")
     last = put(winner, b"the winner's last word")
     set_root(winner, last)
     flush(winner)
