@@ -12,7 +12,7 @@ static const struct lock_rule rules[] = {
 	/* daemon and admin */
 	{"daemon.member", .hold = LOCK_MAY_REQUEST},
 	{"daemon.timeline", .hold = LOCK_HOT},
-	{"admin.backup_view", .hold = LOCK_MAY_FLUSH},
+	{"admin.restore_view", .hold = LOCK_MAY_FLUSH},
 
 	/* fs: those that serialize the changes of one object, and then its tables */
 	{"fs.pack_import", .hold = LOCK_MAY_REPLICATE},

@@ -1,4 +1,4 @@
-/* Fills an empty store from a backup, a copy of a mount or a bucket. */
+/* Fills an empty store from a backup, a copy of a mount or a bucket; or only checks that it could. */
 #ifndef PROTOFS_ADMIN_BACKUP_RESTORE_H
 #define PROTOFS_ADMIN_BACKUP_RESTORE_H
 
@@ -7,7 +7,8 @@
 struct restore_result {
 	uint64_t segments, bytes, unverified;
 	bool has_root;
-	bool has_atoms; /* segments other than those of files */
+	bool has_atoms;  /* segments other than those of files */
+	bool incomplete; /* the restore needs the permission to lose data */
 };
 
 /*
@@ -16,5 +17,9 @@ struct restore_result {
  */
 MUST_CHECK int restore_run(struct restore_from *from, struct engine *e, struct restore_result *ret,
 			   struct reterr *err);
+
+/* Reads and logs the same as restore_run(), but stores nothing. A loss is no error. */
+MUST_CHECK int restore_check(struct restore_from *from, struct restore_result *ret,
+			     struct reterr *err);
 
 #endif

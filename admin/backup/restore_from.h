@@ -1,5 +1,9 @@
 /*
- * The source of `protofs restore`: a backup, a copy of a mount, or a bucket.
+ * The source that `restore`, `export` and `fsck` read: a backup, a copy of a mount, or a bucket.
+ *
+ * A source is a recovery point and a verified reader. Damage is no error: the source logs it, records
+ * it in its struct, and supplies what is left. The command decides what that means.
+ *
  * Functions return 0 or -errno, with the cause in ERR. Not thread-safe.
  */
 #ifndef PROTOFS_ADMIN_BACKUP_RESTORE_FROM_H
@@ -17,48 +21,120 @@
 struct engine;
 struct engine_root;
 struct restore_from;
+struct restore_view;
 struct settings;
+struct tree;
 
 typedef int restore_segment_fn(void *arg, const struct uuid *segment, uint64_t size);
+
+/* Numbers of leading bytes of a segment. */
+struct restore_coverage {
+	uint64_t recorded; /* that have a checksum, even if they are missing */
+	uint64_t verified; /* that READ either verifies or finds lost */
+};
 
 struct restore_from_ops {
 	/* -ENOENT if the source has no root. */
 	int (*root)(struct restore_from *from, struct engine_root *ret, struct reterr *err);
 	/* Optional. Each call finds the next older root. Returns 1, or 0 if there is none. */
 	int (*older_root)(struct restore_from *from, struct engine_root *ret, struct reterr *err);
-	/* Calls FN for each segment; its negative return ends the listing with that value. */
+	/* Calls FN for each segment, even a missing one. Its negative return ends the listing. */
 	int (*list)(struct restore_from *from, restore_segment_fn *fn, void *arg,
 		    struct reterr *err);
-	/*
-	 * Verifies SEGMENT and imports it into E. RET_UNVERIFIED counts the bytes without a
-	 * checksum. RET_BYTES is 0 if no segment was created.
-	 */
-	int (*import)(struct restore_from *from, struct engine *e, const struct uuid *segment,
-		      uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err);
-	/*
-	 * Instead of importing: opens an engine in memory that has all segments, and reads and
-	 * verifies their bytes on demand. Call it once. The engine lives until CLOSE.
-	 */
-	int (*view)(struct restore_from *from, struct engine **ret, struct reterr *err);
+	/* Reads RANGE of a listed segment. Passes missing and corrupt bytes to restore_from_lose(). */
+	int (*read)(struct restore_from *from, const struct segment_range *range, void *data,
+		    struct reterr *err);
+	/* Begins with restore_from_done(). */
 	void (*close)(struct restore_from *from);
+
+	/* The others are optional. */
+
+	/* For a source in which some bytes may have no checksum. */
+	int (*coverage)(struct restore_from *from, const struct uuid *segment,
+			struct restore_coverage *ret, struct reterr *err);
+	/* For a caller that has its own checksums. Returns as restore_from_read_intact(). */
+	int (*read_raw)(struct restore_from *from, const struct segment_range *range, void *data,
+			size_t *ret, struct reterr *err);
+	/* For a source that has a better view than LIST and READ give. */
+	int (*view)(struct restore_from *from, struct engine **ret, struct reterr *err);
+	/*
+	 * For a source whose segments hold only atoms: creates their names and the auxiliary files in
+	 * the empty TREE, and WITH_FILES also the ordinary files.
+	 */
+	int (*populate)(struct restore_from *from, struct tree *tree, bool with_files,
+			struct reterr *err);
+	/* Whether NAME in FILES_DIR is no ordinary file of the original. */
+	bool (*hides)(struct restore_from *from, const char *name);
 };
 
 struct restore_options {
-	bool accept;    /* restore what exists of incomplete or unverifiable segments */
-	bool on_demand; /* only some data will be read, so a large bucket is not listed in full */
-	uint64_t at_ns; /* choose the newest recovery point that is not after it; 0: the newest */
+	bool accept;     /* restore what exists of incomplete or unverifiable segments */
+	bool on_demand;  /* only some data will be read, so a large bucket is not listed in full */
+	bool for_repair; /* READ also supplies what COVERAGE shows beyond the point */
+	uint64_t at_ns;  /* choose the newest recovery point that is not after it; 0: the newest */
 };
 
 struct restore_from {
 	const struct restore_from_ops *ops;
 	struct restore_options options;
-	uint64_t time_ns;               /* of the chosen point; 0 if not recorded */
-	bool of_follower;               /* as in struct point_file */
-	enum layout layout;             /* of the original store; LAYOUT_STANDARD if not recorded */
-	struct segment_ranges accepted; /* what the source records as lost; CLOSE frees it */
+	uint64_t time_ns;      /* of the chosen point; 0 if not recorded */
+	bool of_follower;      /* as in struct point_file */
+	enum layout layout;    /* of the original store; LAYOUT_STANDARD if not recorded */
+	bool portable;         /* the original was, and no segment records that */
+	const char *files_dir; /* if set, has the ordinary files, without checksums */
+	bool unlisted;         /* no list of the segments shows whether one is missing */
+
+	/* What has been found so far. */
+	struct segment_ranges accepted;   /* the original had lost these already */
+	struct segment_ranges lost;       /* ACCEPTED, and the bytes that are missing or corrupt */
+	struct segment_ranges unverified; /* read without a checksum; as many as fit */
+	uint64_t problems;                /* that were logged */
+	bool incomplete;                  /* one of them is a RESTORE_FLAW_LOSS */
+
+	struct restore_view *view;
 };
 
-/* -ERANGE no point is as old as OPTIONS ask. */
+/* ---- For the commands ------------------------------------------------------------------------ */
+
+/* Reads RANGE, with zeros for its lost bytes. */
+MUST_CHECK int restore_from_read(struct restore_from *from, const struct segment_range *range,
+				 void *data, struct reterr *err);
+/* The same, but RET counts the bytes before the first lost one. -EBADMSG there are none. */
+MUST_CHECK int restore_from_read_intact(struct restore_from *from,
+					const struct segment_range *range, void *data, size_t *ret,
+					struct reterr *err);
+/* After RANGE was read: records its bytes that have no checksum, and adds their number to BYTES. */
+MUST_CHECK int restore_from_note_unverified(struct restore_from *from,
+					    const struct segment_range *range, uint64_t *bytes,
+					    struct reterr *err);
+/* Adds to E, which has all segments, what FROM keeps outside of them. */
+MUST_CHECK int restore_from_populate(struct restore_from *from, struct engine *e, bool with_files,
+				     struct reterr *err);
+/*
+ * Opens a read-only engine in memory that has all segments, and reads them on demand. Call it once.
+ * The engine lives until CLOSE.
+ */
+MUST_CHECK int restore_from_view(struct restore_from *from, struct engine **ret,
+				 struct reterr *err);
+
+/* ---- For the sources ------------------------------------------------------------------------- */
+
+enum restore_flaw {
+	RESTORE_FLAW_HARMLESS, /* another part of the source makes up for it */
+	RESTORE_FLAW_LOSS,     /* data may be missing or wrong */
+};
+
+/* Logs and records damage other than a range of bytes. */
+void restore_from_flaw(struct restore_from *from, enum restore_flaw kind, const char *format, ...)
+	PRINTF_LIKE(3, 4);
+/* Records RANGE as lost. If that is new, logs WHY, which may be NULL. -E2BIG, -ENOMEM. */
+MUST_CHECK int restore_from_lose(struct restore_from *from, const struct segment_range *range,
+				 const char *why);
+void restore_from_done(struct restore_from *from);
+
+/* ---- Opening --------------------------------------------------------------------------------- */
+
+/* -ERANGE no point is as old as OPTIONS ask; -ENOMEDIUM DIR is no backup. */
 MUST_CHECK int restore_from_backup(const char *dir, const struct restore_options *options,
 				   struct reterr *err, struct restore_from **ret);
 /* Only reads the bucket. SETTINGS have its URL and format, and are borrowed until the close. */

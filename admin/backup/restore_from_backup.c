@@ -6,21 +6,17 @@
 #include <sys/stat.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/backup_view.h"
+#include "admin/backup/backup_reader.h"
 #include "admin/backup/restore_from.h"
-#include "admin/backup/restore_segment.h"
-#include "base/io.h"
 #include "base/utc.h"
 #include "codec/point_file.h"
 #include "engine/engine.h"
 #include "process/log.h"
-#include "process/progress.h"
 
 struct backup {
 	struct restore_from from;
 	struct backup_dir dir;
-	struct backup_view *view;
-	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
+	struct backup_reader *reader;
 	bool suggested; /* an earlier point */
 };
 
@@ -38,21 +34,10 @@ static int backup_root(struct restore_from *from, struct engine_root *ret, struc
 	return backup_dir_is_damage(r) && dir->damage.code && !dir->has_list ? -ENOENT : r;
 }
 
-/* Includes the segments whose files are missing, so that their import reports them. */
 static int backup_list(struct restore_from *from, restore_segment_fn *fn, void *arg,
 		       struct reterr *err)
 {
-	const struct backup *backup = backup_of(from);
-	int r = 0;
-
-	if (backup->dir.point.time_ns == 0) {
-		r = backup_dir_list(&backup->dir, fn, arg, err);
-		return r < 0 ? r : backup_dir_list_missing(&backup->dir, fn, arg, err);
-	}
-	for (size_t i = 0; r == 0 && i < backup->dir.point.count; i++)
-		r = fn(arg, &backup->dir.point.segments[i].uuid,
-		       backup->dir.point.segments[i].length);
-	return r;
+	return backup_reader_list(backup_of(from)->reader, fn, arg, err);
 }
 
 /* An interrupted copy has the new point file, but only the segments of the previous one. */
@@ -61,75 +46,50 @@ static void suggest_earlier_point(struct backup *backup)
 	char time[UTC_TEXT_SIZE];
 	uint64_t oldest_ns, earlier_ns = 0;
 
-	if (backup->suggested || backup->dir.point.time_ns == 0 ||
+	backup->suggested = true;
+	if (backup->from.options.for_repair || backup->dir.point.time_ns == 0 ||
 	    backup_dir_points(&backup->dir, backup->dir.point.time_ns - 1, &oldest_ns, &earlier_ns,
 			      NULL) < 0 ||
 	    earlier_ns == 0)
 		return;
-	backup->suggested = true;
 	log_warning("if the last copy was interrupted, --at %s restores the one before",
 		    utc_format(earlier_ns, time));
 }
 
-static int backup_import(struct restore_from *from, struct engine *e, const struct uuid *segment,
-			 uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err)
+static int backup_read(struct restore_from *from, const struct segment_range *range, void *data,
+		       struct reterr *err)
 {
 	struct backup *backup = backup_of(from);
-	struct restore_segment job = {
-		.dir = &backup->dir,
-		.engine = e,
-		.uuid = segment,
-		.accept = from->options.accept,
-		.chunk = backup->chunk,
-		.accepted = &from->accepted,
-	};
 
-	const int r = restore_segment_import(&job, err);
-	if (r < 0 || job.damaged)
+	const int r = backup_reader_read(backup->reader, range, data, err);
+	if (!backup->suggested && from->problems > 0 && (from->incomplete || from->lost.count > 0))
 		suggest_earlier_point(backup);
-	*ret_bytes = job.length;
-	*ret_unverified = job.unverified;
 	return r;
 }
 
-struct viewing {
-	struct backup_view *view;
-	struct reterr *err;
-};
-
-static int add_to_view(void *arg, const struct uuid *segment, uint64_t size)
+static int backup_coverage(struct restore_from *from, const struct uuid *segment,
+			   struct restore_coverage *ret, struct reterr *err)
 {
-	const struct viewing *viewing = arg;
-	return backup_view_add(viewing->view, segment, size, viewing->err);
+	return backup_reader_coverage(backup_of(from)->reader, segment, ret, err);
 }
 
-static int backup_view(struct restore_from *from, struct engine **ret, struct reterr *err)
+static int backup_read_raw(struct restore_from *from, const struct segment_range *range, void *data,
+			   size_t *ret, struct reterr *err)
 {
-	struct backup *backup = backup_of(from);
-
-	int r = backup_view_open(&backup->dir, &backup->view, err);
-	if (r == 0)
-		r = backup_list(from, add_to_view, &(struct viewing){backup->view, err}, err);
-	if (r < 0)
-		return r;
-	*ret = backup_view_engine(backup->view);
-	if (from->time_ns == 0 && !engine_segment_next(*ret, 0))
-		return reterr_set(err, -ENOENT,
-				  "it holds no segment: specify a store, a bucket or a backup");
-	return 0;
+	return backup_reader_read_raw(backup_of(from)->reader, range, data, ret, err);
 }
-
-/* ---- Checking the directory ------------------------------------------------------------------ */
 
 static void backup_close(struct restore_from *from)
 {
 	struct backup *backup = backup_of(from);
-	backup_view_close(backup->view);
+
+	restore_from_done(from);
+	backup_reader_free(backup->reader);
 	backup_dir_close(&backup->dir);
-	segment_ranges_done(&from->accepted);
-	free(backup->chunk);
 	free(backup);
 }
+
+/* ---- Checking the directory ------------------------------------------------------------------ */
 
 /* Returns -ESTALE if SEGMENT's file was modified more than an hour after the point file. */
 static int check_mtime(void *arg, const struct uuid *segment, uint64_t size)
@@ -155,13 +115,9 @@ static int choose_point(struct backup *backup, struct reterr *err)
 	const int r = backup_dir_choose_point(dir, at_ns, &cause);
 	if (r < 0 && (r != -EBADMSG || at_ns))
 		return reterr_set(err, r, "%s", cause.text);
-	if (r < 0 && !backup->from.options.accept)
-		return reterr_set(
-			err, r,
-			"%s: copy wal/ again; or --allow-data-loss restores all segments that exist",
-			cause.text);
 	if (r < 0)
-		log_warning("%s: restoring all segments that exist", cause.text);
+		restore_from_flaw(&backup->from, RESTORE_FLAW_LOSS,
+				  "%s: using all segments that exist", cause.text);
 	backup->from.time_ns = dir->has_list ? dir->time_ns : dir->point.time_ns;
 	if (!at_ns && !dir->has_list && dir->point.time_ns &&
 	    backup_dir_list(dir, check_mtime, backup, NULL) == -ESTALE)
@@ -184,19 +140,21 @@ static bool spare_covers_all(struct backup_dir *dir)
 	       backup_dir_list_others(dir, check_covered, dir, NULL) == 0;
 }
 
-static int check_record(struct backup *backup, struct reterr *err)
+static void check_record(struct backup *backup)
 {
 	struct backup_dir *dir = &backup->dir;
-	const char *instead = dir->has_list ? "the point in roots/spare"
-					    : "all segments that exist, without a root";
 
+	if (dir->unfinished)
+		restore_from_flaw(&backup->from, RESTORE_FLAW_LOSS,
+				  "this backup was never finished, so segments may be missing; "
+				  "`protofs backup` finishes it");
 	if (dir->damage.code == 0 || (!dir->has_list && dir->point.time_ns))
-		return 0;
-	if (!backup->from.options.accept && !spare_covers_all(dir))
-		return reterr_set(err, -EBADMSG, "%s; --allow-data-loss restores %s",
-				  dir->damage.text, instead);
-	log_warning("%s; restoring %s", dir->damage.text, instead);
-	return 0;
+		return;
+	restore_from_flaw(&backup->from,
+			  spare_covers_all(dir) ? RESTORE_FLAW_HARMLESS : RESTORE_FLAW_LOSS,
+			  "%s; using %s", dir->damage.text,
+			  dir->has_list ? "the point in roots/spare"
+					: "all segments that exist, without a root");
 }
 
 struct others {
@@ -228,40 +186,59 @@ static int warn_unlisted(const struct backup *backup, struct reterr *err)
 	return r;
 }
 
-/* An unfinished backup has no segment list, so missing segments cannot be detected. */
-static int check_finished(const struct backup *backup, struct reterr *err)
+static int check_files(struct backup *backup, struct reterr *err)
 {
-	if (!backup->dir.unfinished)
-		return 0;
-	if (!backup->from.options.accept)
-		return reterr_set(
-			err, -ENODATA,
-			"this backup was never finished, so segments may be missing; `protofs "
-			"backup` finishes it, and --allow-data-loss restores what exists");
-	log_warning("'%s' was never finished: segments may be missing", backup->dir.path);
+	size_t count;
+
+	const int r = backup_dir_name_files(&backup->dir, &count, err);
+	if (r == 0 && count > 0)
+		restore_from_flaw(
+			&backup->from, RESTORE_FLAW_LOSS,
+			"%zu auxiliary files of space/ are left out: `cp` them into space/ "
+			"of the new mount",
+			count);
+	return r;
+}
+
+static int note_bytes(void *arg, const struct uuid *segment, uint64_t size)
+{
+	(void)segment;
+	*(bool *)arg |= size > 0;
 	return 0;
 }
 
-static int check_files(const struct backup *backup, struct reterr *err)
+static int check_not_empty(struct backup *backup, struct reterr *err)
 {
-	size_t count;
-	int r = backup_dir_name_files(&backup->dir, &count, err);
+	bool found = backup->from.time_ns != 0;
 
-	return r < 0 || count == 0 || backup->from.options.accept
-		       ? r
-		       : reterr_set(
-				 err, -ENODATA,
-				 "%zu auxiliary files of space/ would be left out; use "
-				 "--allow-data-loss, then `cp` them into space/ of the new mount",
-				 count);
+	const int r = found ? 0 : backup_list(&backup->from, note_bytes, &found, err);
+	if (r < 0 || found)
+		return r;
+	return reterr_set(
+		err, -ENOMEDIUM,
+		"it holds no segment, so it is not a store or a backup. A copy of a mount "
+		"that had only files has no checksums, and needs no restore: copy it into a new mount");
+}
+
+/* A repair takes single ranges, so it does not need a whole state. */
+static int check_state(struct backup *backup, struct reterr *err)
+{
+	if (backup->from.options.for_repair)
+		return 0;
+	check_record(backup);
+	int r = warn_unlisted(backup, err);
+	if (r == 0)
+		r = check_files(backup, err);
+	return r < 0 ? r : check_not_empty(backup, err);
 }
 
 static const struct restore_from_ops backup_ops = {
 	.root = backup_root,
 	.list = backup_list,
-	.import = backup_import,
-	.view = backup_view,
+	.read = backup_read,
 	.close = backup_close,
+	.coverage = backup_coverage,
+	.read_raw = backup_read_raw,
 };
 
 int restore_from_backup(const char *dir, const struct restore_options *options, struct reterr *err,
@@ -272,26 +249,21 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		return reterr_set(err, -ENOMEM, "out of memory");
 	backup->from.ops = &backup_ops;
 	backup->from.options = *options;
-	backup->chunk = io_alloc(ENGINE_SUM_SIZE);
 	backup->dir = (struct backup_dir){.top = -1, .segments = -1};
-	int r = backup->chunk ? backup_dir_open(dir, &backup->dir, err)
-			      : reterr_set(err, -ENOMEM, "out of memory");
-	if (r == 0)
-		r = check_finished(backup, err);
+	int r = backup_dir_open(dir, &backup->dir, err);
 	if (r == 0)
 		r = choose_point(backup, err);
 	if (r == 0)
-		r = check_record(backup, err);
+		r = backup_reader_new(&backup->dir, &backup->from, &backup->reader, err);
 	if (r == 0)
-		r = warn_unlisted(backup, err);
-	if (r == 0)
-		r = check_files(backup, err);
+		r = check_state(backup, err);
 	if (r < 0) {
 		backup_close(&backup->from);
 		return r;
 	}
 	backup->from.layout = backup->dir.layout;
 	backup->from.of_follower = backup->dir.of_follower;
+	backup->from.unlisted = !backup->dir.has_list && backup->dir.point.time_ns == 0;
 	*ret = &backup->from;
 	return 0;
 }

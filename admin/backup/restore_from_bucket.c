@@ -17,6 +17,7 @@
 #include "admin/backup/restore_from.h"
 #include "admin/backup/restore_loss.h"
 #include "admin/backup/salvage.h"
+#include "base/invariant.h"
 #include "cloud/manifest/chain.h"
 #include "cloud/manifest/history.h"
 #include "cloud/manifest/segment_checksum.h"
@@ -35,8 +36,10 @@ struct bucket {
 	struct restore_point point;
 	struct store_cloud *cloud;
 	struct store view;
-	struct source_root root; /* the last one that was handed out */
-	uint64_t root_manifest;  /* ... and the manifest that has it */
+	struct source_root root;          /* the last one that was handed out */
+	uint64_t root_manifest;           /* ... and the manifest that has it */
+	struct segment_range read;        /* from the start of a segment, without a gap */
+	struct segment_checksum checksum; /* ... and the checksum of those bytes */
 };
 
 static struct bucket *bucket_of(struct restore_from *from)
@@ -92,86 +95,71 @@ static int bucket_list(struct restore_from *from, restore_segment_fn *fn, void *
 	return r;
 }
 
-struct fetch {
-	struct bucket *bucket;
-	struct engine *engine;
-	const struct restore_segment *segment;
-	struct segment_checksum checksum;
-	struct reterr err;
-};
-
-static bool differs(const struct fetch *fetch)
+static bool differs(const struct bucket *bucket, const struct restore_segment *segment)
 {
-	return fetch->segment->summed &&
-	       segment_checksum_differs(&fetch->checksum, &fetch->segment->sum);
+	return segment->summed && segment_checksum_differs(&bucket->checksum, &segment->sum);
 }
 
-/* Makes the segment's corrupt objects lost ranges. */
-static int lose_corrupt(struct fetch *fetch)
+/* Makes the corrupt objects of SEGMENT lost ranges. */
+static int lose_corrupt(struct bucket *bucket, const struct restore_segment *segment,
+			struct reterr *err)
 {
-	struct restore_point *point = &fetch->bucket->point;
+	struct restore_from *from = &bucket->from;
 
-	fetch->err = (struct reterr){0};
-	int r = salvage_verify(fetch->bucket->cloud, point, fetch->segment, &fetch->err);
-	return r < 0 ? r : engine_damage_lose(fetch->engine, &point->lost, &fetch->err);
-}
-
-static int read_fetch(void *arg, void *data, size_t size, uint64_t offset)
-{
-	struct fetch *fetch = arg;
-	const struct bucket *bucket = fetch->bucket;
-	const struct segment_range range = {fetch->segment->uuid, offset, offset + size};
-
-	int r = salvage_read(bucket->cloud, &bucket->point, &range, data, &fetch->err);
-	if (salvage_is_damage(r) && (r = lose_corrupt(fetch)) == 0)
-		r = salvage_read(bucket->cloud, &bucket->point, &range, data, &fetch->err);
+	const int r = salvage_verify(bucket->cloud, &bucket->point, segment, err);
 	if (r < 0)
 		return r;
-	fetch->err = (struct reterr){0};
-	progress_add(size);
-	segment_checksum_add(&fetch->checksum, data, size);
-	r = differs(fetch) ? lose_corrupt(fetch) : 0;
-	if (r == 0 && differs(fetch))
-		return reterr_set(&fetch->err, -EIO,
-				  "it was corrupted during its download: try again");
+	from->problems += segment_ranges_bytes(&bucket->point.lost) >
+			  segment_ranges_bytes(&from->lost);
+	return segment_ranges_add_all(&from->lost, &bucket->point.lost);
+}
+
+/* The manifest has one checksum for SEGMENT, so the read that completes it compares that. */
+static int verify_read(struct bucket *bucket, const struct restore_segment *segment,
+		       const struct segment_range *range, const void *data, struct reterr *err)
+{
+	if (range->from == 0) {
+		segment_checksum_done(&bucket->checksum);
+		if (segment_checksum_init(&bucket->checksum, segment->length_manifest) < 0)
+			return reterr_set(err, -ENOMEM, "out of memory");
+		bucket->read = (struct segment_range){.segment = range->segment};
+	}
+	/* Reads at other offsets go through the view. */
+	invariant(uuid_equal(&bucket->read.segment, &range->segment) &&
+		  bucket->read.to == range->from);
+	bucket->read.to = range->to;
+	segment_checksum_add(&bucket->checksum, data, (size_t)(range->to - range->from));
+	const int r = differs(bucket, segment) ? lose_corrupt(bucket, segment, err) : 0;
+	if (r == 0 && differs(bucket, segment))
+		return reterr_set(err, -EIO, "it was corrupted during its download: try again");
 	return r;
 }
 
-/* The bytes of SEGMENT that are not lost, and that no checksum of a manifest covers. */
-static uint64_t count_unverified(const struct restore_point *point,
-				 const struct restore_segment *segment)
+static int bucket_read(struct restore_from *from, const struct segment_range *range, void *data,
+		       struct reterr *err)
 {
-	struct segment_range lost,
-		rest = {segment->uuid, segment->summed ? segment->length_manifest : 0,
-			segment->length};
-	uint64_t bytes = rest.to - rest.from;
+	struct bucket *bucket = bucket_of(from);
+	const struct restore_segment *segment =
+		restore_point_segment(&bucket->point, &range->segment);
+	struct reterr why = {0};
 
-	for (; segment_ranges_find(&point->lost, &rest, &lost); rest.from = lost.to)
-		bytes -= lost.to - lost.from;
-	return bytes;
+	int r = salvage_read(bucket->cloud, &bucket->point, range, data, &why);
+	if (salvage_is_damage(r) && (r = lose_corrupt(bucket, segment, &why)) == 0)
+		r = salvage_read(bucket->cloud, &bucket->point, range, data, &why);
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r))
+		     : verify_read(bucket, segment, range, data, err);
 }
 
-static int bucket_import(struct restore_from *from, struct engine *e, const struct uuid *uuid,
-			 uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err)
+static int bucket_coverage(struct restore_from *from, const struct uuid *uuid,
+			   struct restore_coverage *ret, struct reterr *err)
 {
 	struct bucket *bucket = bucket_of(from);
 	const struct restore_segment *segment = restore_point_segment(&bucket->point, uuid);
-	struct fetch fetch = {.bucket = bucket, .engine = e, .segment = segment};
-	struct reterr cause = {0};
 
-	*ret_bytes = segment ? segment->length : 0;
-	*ret_unverified = 0;
-	if (*ret_bytes == 0)
-		return 0;
-	int r = segment_checksum_init(&fetch.checksum, segment->length_manifest);
-	if (r == 0)
-		r = engine_damage_lose(e, &bucket->point.lost, &cause);
-	if (r == 0)
-		r = engine_import_from(e, uuid, segment->length, read_fetch, &fetch, &cause);
-	segment_checksum_done(&fetch.checksum);
-	*ret_unverified = count_unverified(&bucket->point, segment);
-	return r < 0 ? reterr_set(err, r, "%s", store_why(fetch.err.code ? &fetch.err : &cause, r))
-		     : 0;
+	(void)err;
+	ret->recorded = segment->summed ? segment->length_manifest : 0;
+	ret->verified = store_cloud_verifies(bucket->cloud) ? segment->length : ret->recorded;
+	return 0;
 }
 
 /* ---- Opening and closing --------------------------------------------------------------------- */
@@ -191,10 +179,11 @@ static int bucket_view(struct restore_from *from, struct engine **ret, struct re
 
 static void disconnect(struct bucket *bucket)
 {
+	restore_from_done(&bucket->from);
 	store_cloud_stop(bucket->cloud);
 	store_abandon(&bucket->view);
 	store_cloud_free(bucket->cloud);
-	segment_ranges_done(&bucket->from.accepted);
+	segment_checksum_done(&bucket->checksum);
 }
 
 static void bucket_close(struct restore_from *from)
@@ -209,7 +198,8 @@ static const struct restore_from_ops bucket_ops = {
 	.root = bucket_root,
 	.older_root = bucket_older_root,
 	.list = bucket_list,
-	.import = bucket_import,
+	.read = bucket_read,
+	.coverage = bucket_coverage,
 	.view = bucket_view,
 	.close = bucket_close,
 };
@@ -286,7 +276,12 @@ static int connect_bucket(struct bucket *bucket, const struct settings *settings
 	int r = store_cloud_new(&options, err, &bucket->cloud);
 	if (r == 0)
 		r = store_cloud_connect(bucket->cloud, err);
-	return r == 0 && point->gap > 0 ? salvage_add_vanished(bucket->cloud, point, err) : r;
+	if (r == 0 && point->gap > 0)
+		r = salvage_add_vanished(bucket->cloud, point, err);
+	/* warn_of_damage() has logged these. */
+	bucket->from.problems = point->missing.count + (point->gap > 0);
+	bucket->from.incomplete = point->gap > 0;
+	return r < 0 ? r : segment_ranges_add_all(&bucket->from.lost, &point->lost);
 }
 
 static int open_bucket(struct bucket *bucket, const struct settings *settings, struct reterr *err)

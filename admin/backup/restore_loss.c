@@ -4,8 +4,11 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/le.h"
+#include "base/utf8.h"
 #include "codec/text.h"
 #include "engine/damage.h"
+#include "fs/collect/name_scan.h"
 #include "fs/posix/view_top.h"
 #include "process/log.h"
 #include "store/store.h"
@@ -53,7 +56,8 @@ static void note_first_event(void *arg, const struct reterr *event)
 		naming->loss = *event;
 }
 
-void restore_loss_name_absent(const struct restore_from *from, struct engine *e)
+/* Logs the files whose data lies in absent segments, or beyond the ends of segments. */
+static void name_absent(const struct restore_from *from, struct engine *e)
 {
 	const struct tree_options options = {.no_flusher = true, .assume_data = true};
 	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
@@ -66,6 +70,70 @@ void restore_loss_name_absent(const struct restore_from *from, struct engine *e)
 	(void)!tree_close(tree, NULL); /* it was only read */
 }
 
+static int log_unverified(void *arg, const struct tree_owner *owner)
+{
+	(void)arg;
+	log_warning("unverified: %s", owner->text);
+	return 0;
+}
+
+int restore_loss_name_unverified(const struct restore_from *from, struct tree *tree)
+{
+	/* The search reads the view, and so may add to the set. */
+	CLEANUP(segment_ranges_done) struct segment_ranges unverified = {0};
+
+	const int r = segment_ranges_add_all(&unverified, &from->unverified);
+	return r < 0 ? r : tree_owners(tree, &unverified, log_unverified, NULL);
+}
+
+/* ---- Records ---- */
+
+struct records {
+	struct naming *naming;
+	struct engine *engine;
+	struct tree *tree;
+	const struct segment_ranges *lost;
+};
+
+/* Reads only the header, since a search for the frame would stop at an earlier loss. */
+static int record_is_lost(const struct records *records, const struct engine_pointer *atom)
+{
+	struct engine_segment *segment = engine_segment_find(records->engine, &atom->segment);
+	struct segment_range rest = {atom->segment, atom->offset, UINT64_MAX}, lost;
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+	size_t got = 0;
+
+	if (!segment || !segment_ranges_find(records->lost, &rest, &lost))
+		return 0;
+	const uint64_t intact = lost.from - atom->offset;
+	if (intact < sizeof(header))
+		return 1;
+	const int r = engine_read(records->engine, segment, header, sizeof(header), atom->offset, 0,
+				  &got, NULL);
+	if (r < 0)
+		return r == -EBADMSG ? 0 : r; /* the original had lost it */
+	return got < sizeof(header) || load_le64(header) > intact - sizeof(header);
+}
+
+static int name_record(void *arg, const struct scanned_name *name,
+		       const struct engine_pointer *atom)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
+	const struct records *records = arg;
+	char plain[TREE_NAME_MAX + 1];
+
+	const int r = record_is_lost(records, atom);
+	if (r <= 0)
+		return r;
+	if (buf_append_text(&text, "'atoms/in/") < 0 ||
+	    utf8_append_escaped(&text, name_scan_text(records->tree, name, plain)) < 0 ||
+	    buf_append(&text, "'", sizeof("'")) < 0)
+		return -ENOMEM;
+	return log_lost(records->naming, &(struct tree_owner){.text = (const char *)text.data});
+}
+
+/* ---- The whole ---- */
+
 static int name_owners(struct naming *naming, struct engine *e, struct tree *tree)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
@@ -75,7 +143,11 @@ static int name_owners(struct naming *naming, struct engine *e, struct tree *tre
 		r = segment_ranges_remove_all(&lost, &naming->from->accepted);
 	if (r == 0)
 		r = tree_owners(tree, &naming->from->accepted, log_lost_earlier, NULL);
-	return r < 0 ? r : tree_owners(tree, &lost, log_lost, naming);
+	if (r == 0)
+		r = tree_owners(tree, &lost, log_lost, naming);
+	if (r == 0 && lost.count > 0)
+		r = name_scan(tree, name_record, &(struct records){naming, e, tree, &lost});
+	return r < 0 ? r : restore_loss_name_unverified(naming->from, tree);
 }
 
 /* -EBADMSG the metadata is damaged. */
@@ -113,7 +185,7 @@ int restore_loss_name(const struct restore_from *from, struct engine *e, struct 
 		naming.loss.code = 0;
 	const bool whole = r == 0 && naming.loss.code == 0;
 	if (!whole || from->options.accept)
-		restore_loss_name_absent(from, e);
+		name_absent(from, e);
 	if (r < 0 && from->options.accept)
 		(void)reterr_set(why, -ENODATA,
 				 "the metadata is damaged, so files may be missing or outdated");
@@ -175,11 +247,7 @@ int restore_loss_choose_root(struct restore_from *from, struct engine *e, struct
 	if (r != 0)
 		return r;
 	(void)text_pointer(&root->pointer, lost);
-	if (!from->options.accept && !segment_ranges_find(&from->accepted, &atom, NULL))
-		return reterr_set(err, -ENODATA,
-				  "its root points at %s, and the copy has no complete atom there; "
-				  "--allow-data-loss restores the rest",
-				  lost);
+	from->incomplete |= !segment_ranges_find(&from->accepted, &atom, NULL);
 	while (r == 0 && from->ops->older_root && (r = from->ops->older_root(from, root, err)) > 0)
 		r = is_whole(e, &root->pointer, &atom, err);
 	if (r > 0)

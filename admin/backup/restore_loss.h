@@ -1,6 +1,6 @@
 /*
- * Says what a restore or a clone has lost, and refuses it unless the source allows data loss. The
- * engine E has the segments of FROM, and their lost ranges.
+ * Says what a restore or a clone has lost. The engine E has the segments of FROM, and their
+ * lost ranges.
  */
 #ifndef PROTOFS_ADMIN_BACKUP_RESTORE_LOSS_H
 #define PROTOFS_ADMIN_BACKUP_RESTORE_LOSS_H
@@ -14,12 +14,12 @@
  */
 MUST_CHECK int restore_loss_name(const struct restore_from *from, struct engine *e,
 				 struct reterr *why);
-/* Logs the files whose data lies in absent segments, or beyond the ends of segments. */
-void restore_loss_name_absent(const struct restore_from *from, struct engine *e);
+/* Logs only the files with bytes that were read without a checksum. */
+MUST_CHECK int restore_loss_name_unverified(const struct restore_from *from, struct tree *tree);
 
 /*
  * If the atom of ROOT is lost, says so, and replaces ROOT by the newest one whose atom is whole.
- * Returns 1, or 0 if no root is left. -ENODATA the loss is not allowed.
+ * Returns 1, or 0 if no root is left. A new loss makes FROM incomplete.
  */
 MUST_CHECK int restore_loss_choose_root(struct restore_from *from, struct engine *e,
 					struct engine_root *root, struct reterr *err);

@@ -12,7 +12,6 @@
 
 #include <protofs/remote.h>
 
-#include "admin/backup/backup_dir.h"
 #include "base/attr.h"
 #include "base/reterr.h"
 
@@ -23,7 +22,7 @@ MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, stru
 void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
 
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
-struct remote_reader *fsck_backup_raw(struct fsck_backup *backup);
+struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* NULL: it has none */
 
 /* The number of bytes of SEGMENT that the backup's checksums cover. */
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment);

@@ -51,7 +51,7 @@ int fsck_copies_open(const struct store *store, const char *path, bool repair, c
 	if (r == 0 && ret->geometry.in_cloud && repair)
 		r = add_cloud(path, ret, err);
 	ret->verified = ret->count;
-	if (ret->backup)
+	if (ret->backup && fsck_backup_raw(ret->backup))
 		ret->readers[ret->count++] = fsck_backup_raw(ret->backup);
 	return r;
 }

@@ -363,6 +363,7 @@ int export_run(struct export_source *source, const struct export_options *option
 	free(walk.data);
 	if (r < 0)
 		return reterr_set(err, r, "%s", store_why(&walk.stop, r));
+	export_source_conclude(source);
 	*ret = walk.result;
 	return 0;
 }

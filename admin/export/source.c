@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "admin/backup/restore_loss.h"
 #include "cluster/transport/identity.h"
 #include "process/log.h"
 #include "tree/loss.h"
@@ -55,8 +56,6 @@ static int find_point(const struct export_origin *origin, bool accept, struct re
 static int open_copy(const struct export_origin *origin, struct export_source *source,
 		     struct reterr *err)
 {
-	struct reterr reason;
-
 	int r = find_point(origin, false, err, &source->from);
 	if (r == -EBADMSG || r == -ENODATA) {
 		*err = (struct reterr){0};
@@ -64,15 +63,13 @@ static int open_copy(const struct export_origin *origin, struct export_source *s
 		r = find_point(origin, true, err, &source->from);
 	}
 	if (r == 0)
-		r = source->from->ops->view(source->from, &source->engine, err);
+		r = restore_from_view(source->from, &source->engine, err);
 	if (r < 0)
 		return r;
 	source->layout = source->from->layout;
 	source->may_follow = source->from->of_follower;
 	source->time_ns = source->from->time_ns;
-	/* A writable tree would scan its metadata as it opens. */
-	(void)reterr_set(&reason, -EROFS, "it is being exported");
-	engine_fence(source->engine, &reason);
+	source->damaged |= source->from->incomplete;
 	return 0;
 }
 
@@ -156,6 +153,15 @@ int export_source_open(const struct export_origin *origin, struct export_source 
 		return r;
 	source->tree = source->present;
 	return origin->snapshot ? open_snapshot(source, origin->snapshot, err) : 0;
+}
+
+void export_source_conclude(struct export_source *source)
+{
+	if (!source->from)
+		return;
+	source->damaged |= source->from->incomplete;
+	if (restore_loss_name_unverified(source->from, source->present) < 0)
+		log_warning("cannot list all files that no checksum verifies");
 }
 
 void export_source_close(struct export_source *source)
