@@ -9,9 +9,12 @@
 
 #include "base/array.h"
 #include "base/decimal.h"
+#include "base/hex.h"
 #include "codec/root_json.h"
 #include "engine/damage.h"
 #include "engine/portable.h"
+
+enum { NAME_DIGITS = 2 * sizeof(uint32_t) };
 
 static const char no_checksum[HASH_TEXT_LENGTH + 1] = "--------------------------------";
 
@@ -65,8 +68,29 @@ int point_file_of(struct engine *e, const struct engine_point *point, point_filt
 	return r;
 }
 
+int point_names_copy(const struct point_names *names, struct point_names *ret)
+{
+	const size_t size = names->checksums ? names->count * sizeof(*names->checksums) : 0;
+
+	*ret = (struct point_names){.count = names->count};
+	if (size == 0)
+		return 0;
+	ret->checksums = malloc(size);
+	if (!ret->checksums)
+		return -ENOMEM;
+	memcpy(ret->checksums, names->checksums, size);
+	return 0;
+}
+
+void point_names_done(struct point_names *names)
+{
+	free(names->checksums);
+	*names = (struct point_names){0};
+}
+
 void point_file_done(struct point_file *file)
 {
+	point_names_done(&file->names);
 	free(file->segments);
 	segment_ranges_done(&file->lost);
 	*file = (struct point_file){0};
@@ -87,6 +111,26 @@ static void write_lost(struct json_writer *w, const struct segment_ranges *lost)
 	json_close(w, JSON_ARRAY);
 }
 
+static void write_names(struct json_writer *w, const struct point_names *names)
+{
+	uint8_t bytes[sizeof(uint32_t)];
+
+	json_name_uint(w, "names", names->count);
+	if (!names->checksums)
+		return;
+	char *hex = malloc(names->count * NAME_DIGITS + 1);
+	if (!hex) {
+		w->error = -ENOMEM;
+		return;
+	}
+	for (size_t i = 0; i < names->count; i++) {
+		store_le32(bytes, names->checksums[i]);
+		hex_format(bytes, sizeof(bytes), hex + i * NAME_DIGITS);
+	}
+	json_name_string(w, "name_checksums", hex);
+	free(hex);
+}
+
 void point_file_members(struct json_writer *w, const struct point_file *file)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -94,8 +138,8 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	root_json_members_with_payload(w, &file->root);
 	if (file->of_follower)
 		json_name_bool(w, "follower", true);
-	if (file->names > 0)
-		json_name_uint(w, "names", file->names);
+	if (file->names.count > 0)
+		write_names(w, &file->names);
 	json_key(w, "segments");
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
@@ -144,16 +188,38 @@ static int add_row(void *arg, const char *uuid, const char *length, const char *
 	return point_file_add(arg, &segment);
 }
 
+static int parse_names(struct slice text, struct point_names *names)
+{
+	CLEANUP(buf_done) struct buf hex = {.max = text.size};
+	uint8_t bytes[sizeof(uint32_t)] = {0};
+
+	int r = root_parse_names(text, &names->count, &hex);
+	if (r < 0 || hex.size == 0)
+		return r;
+	if (hex.size % NAME_DIGITS != 0 || hex.size / NAME_DIGITS != names->count)
+		return -EINVAL;
+	names->checksums = calloc(names->count, sizeof(*names->checksums));
+	if (!names->checksums)
+		return -ENOMEM;
+	for (size_t i = 0; r == 0 && i < names->count; i++) {
+		r = hex_parse((const char *)hex.data + i * NAME_DIGITS, NAME_DIGITS, bytes,
+			      sizeof(bytes));
+		names->checksums[i] = load_le32(bytes);
+	}
+	return r;
+}
+
 int point_file_parse(struct slice text, struct point_file *file)
 {
 	file->of_follower = root_is_of_follower(text);
-	file->names = root_name_count(text);
 	file->portable = root_is_portable(text);
 	int r = root_parse(text, &file->root);
 	if (r == 0)
 		r = root_parse_payload(text, &file->root);
 	if (r == 0 || r == -ENOENT)
 		r = root_parse_lost(text, &file->lost);
+	if (r == 0)
+		r = parse_names(text, &file->names);
 	return r < 0 ? r : root_parse_rows(text, add_row, file);
 }
 

@@ -25,12 +25,21 @@ struct point_segment {
 	struct hash checksum; /* XXH3-128 of the XXH3-128s of each MiB below LENGTH */
 };
 
+/* The names that a copy of .protofs/data must have. */
+struct point_names {
+	uint64_t count;      /* "names" */
+	uint32_t *checksums; /* "name_checksums", ascending; NULL in a point of version 0.5.0 */
+};
+
+MUST_CHECK int point_names_copy(const struct point_names *names, struct point_names *ret);
+void point_names_done(struct point_names *names);
+
 struct point_file {
 	uint64_t time_ns;        /* from the name; not part of the text */
 	struct engine_root root; /* seq 0: none */
 	bool of_follower;        /* it may hold the beginning of a later state, too */
-	uint64_t names;          /* "names": how many a copy of .protofs/data must have */
 	bool portable;           /* see ROOT_JSON_PORTABLE */
+	struct point_names names;
 	struct point_segment *segments;
 	size_t count, capacity;
 	struct segment_ranges lost; /* the checksums take them as zeros */

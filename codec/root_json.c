@@ -28,14 +28,15 @@ enum key {
 	STORE,
 	ENCRYPTED,
 	NAMES,
+	NAME_CHECKSUMS,
 	UNKNOWN
 };
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",   "seq",        "time",      "node",
-	"payload",        "segments", "point_time", "lengths",   "checksums",
-	"follower",       "lost",     "store",      "encrypted", "names",
+	"transaction_id", "offset",     "seq",     "time",           "node",     "payload",
+	"segments",       "point_time", "lengths", "checksums",      "follower", "lost",
+	"store",          "encrypted",  "names",   "name_checksums",
 };
 
 struct document {
@@ -282,14 +283,17 @@ bool root_is_of_follower(struct slice text)
 	return document_parse(&doc, text) == 0 && doc.type[FOLLOWER] == LITERAL;
 }
 
-uint64_t root_name_count(struct slice text)
+int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums)
 {
 	CLEANUP(document_done) struct document doc = {0};
-	uint64_t count;
 
-	if (document_parse(&doc, text) < 0 || doc.type[NAMES] != NUMBER)
-		return 0;
-	return decimal_parse((const char *)doc.text[NAMES].data, &count) == 0 ? count : 0;
+	const int r = document_parse(&doc, text);
+	if (r < 0)
+		return r;
+	if (number(&doc, NAMES, ret_count) < 0)
+		*ret_count = 0;
+	const char *hex = member(&doc, NAME_CHECKSUMS, STRING);
+	return hex ? buf_append_text(ret_checksums, hex) : 0;
 }
 
 bool root_is_portable(struct slice text)

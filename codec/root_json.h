@@ -61,7 +61,7 @@ bool root_is_of_follower(struct slice text);
  */
 #define ROOT_JSON_PORTABLE "portable"
 bool root_is_portable(struct slice text);
-/* The member "names", or 0. */
-uint64_t root_name_count(struct slice text);
+/* The member "names", or 0. Appends the text of "name_checksums", if there is any. */
+MUST_CHECK int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums);
 
 #endif

@@ -12,7 +12,7 @@
  *          fails with -EBADMSG. A copy of the segment has zeros, old bytes or nothing in their
  *          place, so it must record the range *before* it stores any byte from there on.
  *
- * An engine that uploads or leads a cluster gains lost ranges only in segments that it does not
+ * An engine that uploads or leads a cluster gains lost ranges only in bytes that it does not
  * have yet. The ranges of a segment end when it is deleted.
  */
 #ifndef PROTOFS_ENGINE_DAMAGE_H

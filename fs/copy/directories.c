@@ -8,6 +8,7 @@
 #include <errno.h>
 
 #include "fs/copy/state.h"
+#include "fs/pack/name_check.h"
 #include "fs/posix/view_access.h"
 #include "tree/hidden.h"
 
@@ -312,9 +313,9 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 	}
 	CLEANUP(capture_put)
 	struct capture *names = captures_find(copy->captures, lease, TREE_NAMES);
-	uint64_t count = 0;
-	r = names ? import_count_names(names->tree, &count) : -ESTALE;
-	return r < 0 ? r : leases_list_point(copy->leases, request, lease, count, listing);
+	CLEANUP(point_names_done) struct point_names listed = {0};
+	r = names ? name_check_list(names->tree, &listed) : -ESTALE;
+	return r < 0 ? r : leases_list_point(copy->leases, request, lease, &listed, listing);
 }
 
 /* The names are captured before the point commits the atoms, so it has the atom of each name. */

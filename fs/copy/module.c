@@ -32,7 +32,6 @@ static struct import_target target_of(struct fs_request *request, struct remote_
 		.engine = request->engine,
 		.tree = tree_of(request),
 		.caller = ret_caller,
-		.replicated = fs_commits_elsewhere(request->fs),
 	};
 }
 
@@ -53,12 +52,12 @@ int copy_import(struct fs_request *request, const struct incoming_dir *dir, cons
 						&request->err));
 }
 
-int copy_import_name(struct fs_request *request, const struct engine_pointer *atom)
+int copy_import_name(struct fs_request *request, const struct import_name *name)
 {
 	struct remote_caller caller;
 	const struct import_target target = target_of(request, &caller);
 
-	return imported(request, import_name_added(copy_state_of(request)->import, &target, atom,
+	return imported(request, import_name_added(copy_state_of(request)->import, &target, name,
 						   &request->err));
 }
 

@@ -16,6 +16,7 @@
 #include "codec/text.h"
 #include "fs/atoms/in.h"
 #include "fs/copy/state.h"
+#include "fs/pack/name_check.h"
 #include "tree/hidden.h"
 
 /* Returns R. */
@@ -121,8 +122,17 @@ MUST_CHECK static int begin_replace(struct fs_request *request, const struct slo
 	if (!slot->link.id)
 		return 0;
 	copy_whiteout_end(request, slot->link.id);
-	import_name_removing(copy_state_of(request)->import);
 	return slot->placeholder.id ? names_unlink(request, slot->placeholder_name) : 0;
+}
+
+MUST_CHECK static int end_replace(struct fs_request *request, const char *name,
+				  const struct engine_pointer *atom, int added)
+{
+	char target[NAMES_TARGET_SIZE];
+
+	(void)names_target(atom, target);
+	const struct import_name link = {*atom, name_checksum(name, slice_of_text(target)), added};
+	return copy_import_name(request, &link);
 }
 
 static int links_symlink(struct fs_request *request, const char *name, const char *target,
@@ -143,7 +153,7 @@ static int links_symlink(struct fs_request *request, const char *name, const cha
 		r = begin_replace(request, &slot, true);
 	if (r == 0)
 		r = uncached(names_symlink(request, name, &pointer, ret), ret);
-	return r < 0 ? r : copy_import_name(request, &pointer);
+	return r < 0 ? r : end_replace(request, name, &pointer, slot.link.id ? 0 : 1);
 }
 
 /*
@@ -186,16 +196,21 @@ static int links_rename(struct fs_request *request, const char *from, const char
 			unsigned flags)
 {
 	struct slot source = {0}, target = {0};
+	struct engine_pointer pointer = {0};
 
 	int r = flags & ~(unsigned)RENAME_NOREPLACE ? -EINVAL
 						    : begin_change(request, from, &source);
 	if (r == 0 && source.placeholder.id)
 		r = refuse(request, from);
 	if (r == 0)
+		r = names_resolve(request, from, &pointer);
+	if (r == 0)
 		r = find_slot(request, to, &target);
 	if (r == 0)
 		r = begin_replace(request, &target, flags & RENAME_NOREPLACE);
-	return r < 0 ? r : names_rename(request, from, to, target.link.id ? 0 : flags);
+	if (r == 0)
+		r = names_rename(request, from, to, target.link.id ? 0 : flags);
+	return r < 0 ? r : end_replace(request, to, &pointer, target.link.id ? -1 : 0);
 }
 
 const struct view view_copy_names = {

@@ -37,7 +37,7 @@ MUST_CHECK int copy_begin_change(struct fs_request *request);
 /* Ends the captures of LEASE unless it exists. */
 void copy_check_lease(struct fs *fs, uint64_t lease);
 /* As import_name_added(). */
-MUST_CHECK int copy_import_name(struct fs_request *request, const struct engine_pointer *atom);
+MUST_CHECK int copy_import_name(struct fs_request *request, const struct import_name *name);
 /* As import_changed(). */
 MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir *dir,
 			   const char *name);

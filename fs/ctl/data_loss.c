@@ -30,7 +30,7 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 	if (r == 0 && copy.code)
 		r = buf_append_text(
 			out,
-			"copy: finish restoring the backup; the atoms that it lacks will read as EIO. If it lacks any, this needs a store without bucket or cluster\n"
+			"copy: finish restoring the backup; the atoms that it lacks will read as EIO\n"
 			"discard-copy: keep what is restored so far, and drop the rest of the backup\n");
 	if (r == 0 && staged > 0)
 		r = buf_printf(out,

@@ -14,7 +14,6 @@ struct import_target {
 	struct engine *engine;
 	struct tree *tree;
 	const struct remote_caller *caller; /* may be NULL */
-	bool replicated;                    /* to a bucket or to other members */
 };
 
 /* 0 if there is no such segment. */

@@ -7,16 +7,17 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 
 #include "base/decimal.h"
 #include "base/lock.h"
 #include "codec/pack_file.h"
 #include "codec/point_file.h"
+#include "fs/pack/name_check.h"
 #include "fs/pack/record.h"
+#include "fs/pack/unpack.h"
 #include "tree/hidden.h"
 
-enum { POINTS_MAX = 16, POINT_SIZE_MAX = 64 << 20 /* over 524,288 segments */ };
+enum { POINTS_MAX = 16 };
 
 static const struct incoming_dir points_dir = {.area = INCOMING_POINTS};
 
@@ -24,9 +25,15 @@ static const struct incoming_dir points_dir = {.area = INCOMING_POINTS};
 struct points {
 	struct pending {
 		uint64_t time_ns;
-		enum { POINT_UNREAD, POINT_CORRUPT, POINT_LACKS_BYTES, POINT_LACKS_NAMES } state;
+		enum {
+			POINT_UNREAD,
+			POINT_CORRUPT,
+			POINT_LACKS_BYTES,
+			POINT_LACKS_NAMES,
+			POINT_LACKS_ROOT
+		} state;
 		struct point_segment awaited; /* POINT_LACKS_BYTES: one that is too short */
-		uint64_t names_missing;       /* POINT_LACKS_NAMES: at least so many */
+		struct name_check names;      /* POINT_LACKS_NAMES: at least those are missing */
 	} items[POINTS_MAX + 1];
 	size_t count;
 	bool has_imported; /* one of the incoming points */
@@ -75,6 +82,13 @@ static int note_point(void *arg, const char *name)
 	return 0;
 }
 
+static void keep_points(struct points *points, size_t count)
+{
+	while (points->count > count)
+		name_check_done(&points->items[--points->count].names);
+}
+
+/* Replaces the points in RET. */
 static int list_points(struct tree *tree, struct points *ret)
 {
 	struct import_record record;
@@ -90,6 +104,7 @@ static int list_points(struct tree *tree, struct points *ret)
 		if (points.has_imported)
 			points.count = i;
 	}
+	keep_points(ret, 0);
 	*ret = points;
 	return 0;
 }
@@ -97,14 +112,9 @@ static int list_points(struct tree *tree, struct points *ret)
 /* -EINVAL it is incomplete or corrupt. */
 static int read_point(struct tree *tree, uint64_t time_ns, struct point_file *ret)
 {
-	CLEANUP(buf_done) struct buf text = {.max = POINT_SIZE_MAX};
-	char name[POINT_FILE_NAME_SIZE];
+	const struct copy_files files = incoming_files(tree);
 
-	ret->time_ns = time_ns;
-	int r = incoming_read(tree, &points_dir, point_file_name(time_ns, name), &text);
-	if (r < 0)
-		return r == -EFBIG || r == -ENOENT ? -EINVAL : r;
-	return point_file_parse_checked(buf_slice(&text), ret);
+	return unpack_point(&files, time_ns, ret);
 }
 
 static bool has_arrived(struct engine *e, const struct point_segment *segment)
@@ -131,21 +141,17 @@ static const struct point_segment *find_missing(struct engine *e, const struct p
 	return found;
 }
 
-/* Skips the placeholders of an interrupted tar. */
-static bool count_symlink(void *count, const char *name, uint64_t inode, uint32_t mode,
-			  uint64_t position)
+static int check_names(struct tree *tree, const struct point_file *file, struct name_check *check)
 {
-	(void)name;
-	(void)inode;
-	(void)position;
-	*(uint64_t *)count += S_ISLNK(mode);
-	return true;
-}
+	CLEANUP(point_names_done) struct point_names present = {0};
 
-int import_count_names(struct tree *tree, uint64_t *ret)
-{
-	*ret = 0;
-	return tree_list(tree, TREE_NAMES, 0, count_symlink, ret);
+	name_check_done(check);
+	int r = name_check_init(check, &file->names);
+	if (r == 0)
+		r = name_check_list(tree, &present);
+	for (size_t i = 0; r == 0 && i < present.count; i++)
+		(void)name_check_add(check, present.checksums[i]);
+	return r;
 }
 
 /* ---- Completing a point --------------------------------------------------------------------- */
@@ -155,20 +161,34 @@ static bool is_same(const struct engine_pointer *a, const struct engine_pointer 
 	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
 }
 
-static int skip_root(const struct import *import, const struct engine_pointer *root,
-		     const char *reason)
+static int explain_root(const struct engine_pointer *root, const char *reason, struct reterr *ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
+
+	return reterr_set(ret, -EEXIST,
+			  "the root of the restored copy, %s/%" PRIu64
+			  ", was not published, since %s",
+			  uuid_format(&root->segment, uuid), root->offset, reason);
+}
+
+static int refuse_root(const struct engine_pointer *root, struct reterr *err)
+{
+	return explain_root(root,
+			    "this filesystem has its own. If you want the copy's, publish it with "
+			    "`protofs root set`. Then write discard-copy to .ctl/allow-data-loss",
+			    err);
+}
+
+static int skip_lost_root(const struct import *import, const struct engine_pointer *root)
+{
 	struct reterr event;
 
-	(void)reterr_set(&event, -EEXIST,
-			 "the root of the restored copy, %s/%" PRIu64
-			 ", was not published, since %s. `protofs root set` publishes a root",
-			 uuid_format(&root->segment, uuid), root->offset, reason);
+	(void)explain_root(root, "its atom is lost. `protofs root set` publishes a root", &event);
 	import->report(import->arg, &event);
 	return 0;
 }
 
+/* -EEXIST a program has published another root. */
 static int publish(struct import *import, const struct import_target *target,
 		   const struct engine_root *root, struct import_record *record, struct reterr *err)
 {
@@ -188,11 +208,12 @@ static int publish(struct import *import, const struct import_target *target,
 		current.seq + 1 == record->root_seq ||
 		(current.seq == record->root_seq && is_same(&current.pointer, &record->root));
 	if (r == 0 && !was_imported)
-		return skip_root(import, &root->pointer, "this filesystem has its own");
+		return is_same(&current.pointer, &root->pointer) ? 0
+								 : refuse_root(&root->pointer, err);
 	r = segment ? engine_frame_at(target->engine, segment, root->pointer.offset, &frame)
 		    : -ENOENT;
 	if (r == -ENOENT || r == -EBADMSG)
-		return skip_root(import, &root->pointer, "its atom is lost");
+		return skip_lost_root(import, &root->pointer);
 
 	record->root_seq = current.seq + 1;
 	record->root = root->pointer;
@@ -240,22 +261,23 @@ static int examine(struct import *import, const struct import_target *target, st
 		if (!has_arrived(target->engine, missing))
 			break;
 	}
-	uint64_t names = 0;
-	r = missing ? 0 : import_count_names(target->tree, &names);
+	point->awaited = missing ? *missing : (struct point_segment){0};
+	r = missing ? 0 : check_names(target->tree, &file, &point->names);
 	if (r < 0)
 		return r;
-	if (!missing && names >= file.names) {
-		r = complete(import, target, &file, err);
-		return r < 0 ? r : 1;
+	if (missing) {
+		point->state = POINT_LACKS_BYTES;
+	} else if (name_check_explain(&point->names, &why) < 0) {
+		point->state = POINT_LACKS_NAMES;
+	} else {
+		why = (struct reterr){0};
+		r = complete(import, target, &file, &why);
+		if (r != -EEXIST)
+			return r < 0 ? reterr_set(err, r, "%s", why.code ? why.text : strerror(-r))
+				     : 1;
+		point->state = POINT_LACKS_ROOT;
+		import->report(import->arg, &why);
 	}
-	point->state = missing ? POINT_LACKS_BYTES : POINT_LACKS_NAMES;
-	point->awaited = missing ? *missing : (struct point_segment){0};
-	point->names_missing = file.names - names;
-	if (!missing)
-		(void)reterr_set(&why, -ENODATA,
-				 ".protofs/data/atoms/in lacks some of its %" PRIu64
-				 " names: the tool must copy all symlinks, as symlinks",
-				 file.names);
 	if (point == import->points.items)
 		set_problem(import, &why);
 	return 0;
@@ -274,7 +296,7 @@ static int review(struct import *import, const struct import_target *target, str
 						     has_arrived(target->engine, &point->awaited)))
 			r = examine(import, target, point, err);
 		if (r > 0) {
-			points->count = i;
+			keep_points(points, i);
 			points->has_imported = true;
 		}
 	}
@@ -338,9 +360,24 @@ int import_changed(struct import *import, const struct import_target *target,
 	return end(import, r < 0 ? r : reviewed);
 }
 
-int import_name_added(struct import *import, const struct import_target *target,
-		      const struct engine_pointer *atom, struct reterr *err)
+static void note_name(struct import *import, struct pending *point, const struct import_name *name)
 {
+	struct reterr why;
+
+	if (point->names.wanted.checksums || name->added > 0)
+		(void)name_check_add(&point->names, name->checksum);
+	else if (name->added < 0)
+		point->names.missing++;
+	if (name_check_explain(&point->names, &why) == 0)
+		point->state = POINT_UNREAD;
+	else if (point == import->points.items)
+		set_problem(import, &why);
+}
+
+int import_name_added(struct import *import, const struct import_target *target,
+		      const struct import_name *name, struct reterr *err)
+{
+	const struct engine_pointer *atom = &name->atom;
 	struct points *points = &import->points;
 	int r = 0;
 
@@ -355,18 +392,9 @@ int import_name_added(struct import *import, const struct import_target *target,
 			r = incoming_note(target->tree, &points_dir, "name");
 	}
 	for (size_t i = 0; i < points->count; i++)
-		if (points->items[i].state == POINT_LACKS_NAMES &&
-		    --points->items[i].names_missing == 0)
-			points->items[i].state = POINT_UNREAD;
+		if (points->items[i].state == POINT_LACKS_NAMES)
+			note_name(import, &points->items[i], name);
 	return end(import, r < 0 ? r : review(import, target, err));
-}
-
-void import_name_removing(struct import *import)
-{
-	mutex_lock(&import->lock);
-	for (size_t i = 0; i < import->points.count; i++)
-		import->points.items[i].names_missing++;
-	mutex_unlock(&import->lock);
 }
 
 /* 1, 0 or -errno. */
@@ -393,7 +421,10 @@ int import_check_complete(struct tree *tree, struct reterr *err)
 		return reterr_set(err, r,
 				  "cannot read the files that were copied into .protofs/data: %s",
 				  strerror(-r));
-	return r == 0 ? 0 : reterr_set(err, -EINPROGRESS, "some of .protofs/data has not arrived");
+	return r == 0 ? 0
+		      : reterr_set(
+				err, -EINPROGRESS,
+				"some of .protofs/data has not arrived, or its root is not published");
 }
 
 /* Enters IDLE. An error may leave the state CLEARING. */
@@ -413,7 +444,8 @@ static int clear(struct import *import, struct tree *tree)
 	const int cleared = incoming_clear(tree);
 	record.point_ns = 0;
 	r = import_record_save(tree, &record);
-	import->points = (struct points){0};
+	keep_points(&import->points, 0);
+	import->points.has_imported = false;
 	struct reterr problem = {0};
 	if (cleared < 0) /* what is left counts as an incomplete copy */
 		(void)reterr_set(&problem, cleared, "cannot delete the files that it has left: %s",
@@ -481,7 +513,11 @@ static int fill_newest(struct import *import, const struct import_target *target
 		if (r < 0)
 			*err = why;
 	}
-	return r < 0 ? r : complete(import, target, &file, err);
+	if (r == 0)
+		r = complete(import, target, &file, err);
+	if (r == -EEXIST)
+		set_problem(import, err);
+	return r;
 }
 
 int import_accept_loss(struct import *import, const struct import_target *target,
@@ -523,6 +559,7 @@ void import_free(struct import *import)
 {
 	if (!import)
 		return;
+	keep_points(&import->points, 0);
 	mutex_done(&import->lock);
 	mutex_done(&import->problem_lock);
 	free(import);

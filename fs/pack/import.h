@@ -7,6 +7,7 @@
  *	INCOMPLETE --import_accept_loss, import_discard--> CLEARING
  *	CLEARING --the incoming files are deleted--> IDLE
  *
+ * A copy also stays INCOMPLETE while the root of a program keeps its own root from being published.
  * In CLEARING the incoming files count for nothing, so no new one may arrive. After a crash or an
  * error, import_resume() or import_prepare() ends that state.
  *
@@ -22,11 +23,8 @@
 /* -EINPROGRESS if the state is INCOMPLETE. Sets ERR on any error. */
 MUST_CHECK int import_check_complete(struct tree *tree, struct reterr *err);
 
-/* Lists all stored names. */
-MUST_CHECK int import_count_names(struct tree *tree, uint64_t *ret);
-
 struct import;
-/* REPORT receives the reason why the root of a complete copy was not published. */
+/* REPORT receives the reason why the root of a copy was not published. */
 MUST_CHECK int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
 			  struct import **ret);
 void import_free(struct import *import); /* accepts NULL */
@@ -38,14 +36,23 @@ MUST_CHECK int import_prepare(struct import *import, struct tree *tree);
 /* Call after the file NAME was written, renamed or removed. */
 MUST_CHECK int import_changed(struct import *import, const struct import_target *target,
 			      const struct incoming_dir *dir, const char *name, struct reterr *err);
-/* Call after a name of ATOM was copied in, and before a copying tool removes or replaces a name. */
+
+struct import_name {
+	struct engine_pointer atom;
+	uint32_t checksum; /* name_checksum() */
+	int added;         /* by how many the names have grown: 1, 0 or -1 */
+};
+
+/* Call after a copying tool has created, replaced or renamed a name. */
 MUST_CHECK int import_name_added(struct import *import, const struct import_target *target,
-				 const struct engine_pointer *atom, struct reterr *err);
-void import_name_removing(struct import *import);
+				 const struct import_name *name, struct reterr *err);
 /* What an INCOMPLETE copy lacks; otherwise the code is 0. Never waits. */
 void import_problem(struct import *import, struct reterr *ret);
 
-/* Completes the newest readable point with lost ranges. -EINVAL no copy is incomplete. */
+/*
+ * Completes the newest readable point with lost ranges. -EINVAL no copy is incomplete; -EEXIST only
+ * its root is still missing, since the filesystem has its own.
+ */
 MUST_CHECK int import_accept_loss(struct import *import, const struct import_target *target,
 				  struct reterr *err);
 /* Deletes the incoming files, and keeps what was imported. -EINVAL likewise. */

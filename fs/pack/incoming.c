@@ -127,18 +127,42 @@ int incoming_exists(struct tree *tree, const struct incoming_dir *dir)
 	return r == 0 || r == -ENOENT ? r == 0 : r;
 }
 
-int incoming_read(struct tree *tree, const struct incoming_dir *dir, const char *name,
-		  struct buf *ret)
-{
-	struct tree_attr attr;
+/* ---- Reading -------------------------------------------------------------------------------- */
 
-	int r = incoming_lookup(tree, dir, name, &attr);
-	if (r < 0 || attr.size == 0)
-		return r;
-	r = attr.size > ret->max ? -EFBIG : buf_reserve(ret, (size_t)attr.size);
+static int list_stored(void *tree, const struct incoming_dir *dir, copy_name_fn *fn, void *arg)
+{
+	return incoming_list(tree, dir, fn, arg);
+}
+
+static int open_stored(void *tree, const struct incoming_dir *dir, const char *name,
+		       struct copy_file *ret)
+{
+	struct tree_attr attr = {0};
+
+	const int r = incoming_lookup(tree, dir, name, &attr);
 	if (r == 0)
-		r = tree_read(tree, attr.inode, ret->data, (size_t)attr.size, 0, &ret->size);
-	return r == -ESTALE ? -ENOENT : r;
+		*ret = (struct copy_file){true, attr.inode, attr.size, attr.mtime_ns};
+	return r;
+}
+
+static int read_stored(void *tree, const struct copy_file *file, void *data, size_t size,
+		       uint64_t offset)
+{
+	struct tree_attr now = {0};
+	size_t got = 0;
+
+	int r = tree_read(tree, file->handle, data, size, offset, &got);
+	if (r == 0)
+		r = tree_attr(tree, file->handle, &now);
+	if (r == -ESTALE || (r == 0 && (got < size || now.mtime_ns != file->mtime_ns)))
+		return -EBADMSG;
+	return r;
+}
+
+struct copy_files incoming_files(struct tree *tree)
+{
+	return (struct copy_files){
+		.list = list_stored, .open = open_stored, .read = read_stored, .self = tree};
 }
 
 /* ---- Listing -------------------------------------------------------------------------------- */

@@ -5,19 +5,8 @@
 #ifndef PROTOFS_FS_PACK_INCOMING_H
 #define PROTOFS_FS_PACK_INCOMING_H
 
-#include "base/uuid.h"
+#include "fs/pack/copy_files.h"
 #include "tree/tree.h"
-
-enum incoming_area {
-	INCOMING_POINTS, /* .protofs/data/ itself */
-	INCOMING_LOG,    /* its .log/<uuid>/ */
-	INCOMING_ATOMS,  /* its atoms/<uuid>/ */
-};
-
-struct incoming_dir {
-	enum incoming_area area;
-	struct uuid segment; /* zero for INCOMING_POINTS */
-};
 
 /* These behave like the tree's functions. A directory that does not exist is empty. */
 MUST_CHECK int incoming_lookup(struct tree *tree, const struct incoming_dir *dir, const char *name,
@@ -39,9 +28,8 @@ MUST_CHECK int incoming_list(struct tree *tree, const struct incoming_dir *dir,
 /* The last name of INODE. */
 MUST_CHECK int incoming_locate(struct tree *tree, uint64_t inode, struct incoming_dir *ret,
 			       char ret_name[static TREE_NAME_MAX + 1]);
-/* Fills the empty RET with the whole file. -EFBIG it exceeds RET's limit. */
-MUST_CHECK int incoming_read(struct tree *tree, const struct incoming_dir *dir, const char *name,
-			     struct buf *ret);
+/* Borrows TREE. */
+struct copy_files incoming_files(struct tree *tree);
 
 /* Empties TREE_INCOMING. */
 MUST_CHECK int incoming_clear(struct tree *tree);

@@ -35,7 +35,7 @@ struct pin {
 	struct leased_point file;   /* first; the leases share one reference */
 	struct engine_point *point; /* valid while LEASES > 0 */
 	bool portable;              /* as its file says, whose size must not change */
-	uint64_t names;             /* likewise */
+	struct point_names names;   /* likewise; valid while LEASES > 0 */
 	unsigned leases;            /* lock */
 };
 
@@ -87,6 +87,7 @@ static void end_lease(struct leases *leases, size_t index)
 		leases->options.ended(leases->fs, number);
 	if (is_last) {
 		engine_point_release(pin->point);
+		point_names_done(&pin->names);
 		node_unref(fs_nodes(leases->fs), &pin->file.node, 1);
 	}
 	mutex_lock(&leases->lock);
@@ -156,13 +157,15 @@ static void free_pin(struct node *node)
 }
 
 /* Under the lock: finds a pin of the same state as POINT, or moves POINT into a new pin. */
-static int pin_for(struct leases *leases, struct engine_point **point, uint64_t names,
-		   struct pin **ret)
+static int pin_for(struct leases *leases, struct engine_point **point,
+		   const struct point_names *names, struct pin **ret)
 {
-	CLEANUP(point_file_done) struct point_file file = {.names = names};
+	CLEANUP(point_file_done) struct point_file file = {0};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
 	int r = describe(leases, *point, &file);
+	if (r == 0)
+		r = point_names_copy(names, &file.names);
 	if (r == 0)
 		r = leases->options.print(&file, &text);
 	if (r < 0 || file.count == 0 || (*point)->root_unreadable)
@@ -184,12 +187,13 @@ static int pin_for(struct leases *leases, struct engine_point **point, uint64_t 
 	pin->file.time_ns = leases->last_time_ns;
 	pin->file.size = text.size;
 	pin->portable = file.portable;
-	pin->names = names;
 	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
 	if (r < 0) {
 		free(pin);
 		return r;
 	}
+	pin->names = file.names;
+	file.names = (struct point_names){0};
 	pin->point = *point;
 	*point = NULL;
 	*ret = pin;
@@ -251,8 +255,8 @@ static struct leased_point *join_walk(struct leases *leases, pid_t process)
 }
 
 /* Returns the point file with a reference, or NULL. */
-static int take(struct leases *leases, pid_t process, uint64_t lease, uint64_t names,
-		struct leased_point **ret)
+static int take(struct leases *leases, pid_t process, uint64_t lease,
+		const struct point_names *names, struct leased_point **ret)
 {
 	struct engine_point *point = NULL;
 	struct pin *pin = NULL;
@@ -288,7 +292,7 @@ int leases_opendir(struct fs_request *request, struct opened *ret)
 }
 
 int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
-		      uint64_t names, struct listing *listing)
+		      const struct point_names *names, struct listing *listing)
 {
 	const pid_t process = process_of(request);
 	struct leased_point *point = join_walk(leases, process);
@@ -429,7 +433,8 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
 	ret->portable = pin->portable;
-	ret->names = pin->names;
+	if (r == 0)
+		r = point_names_copy(&pin->names, &ret->names);
 	if (r == 0 && engine_point_is_broken(pin->point))
 		r = -ESTALE;
 	mutex_unlock(&leases->lock);

@@ -38,7 +38,7 @@ int leases_opendir(struct fs_request *request, struct opened *ret);
  * 1. There is none without a segment, or if the root is unreadable. Returns 1 if the reply is full.
  */
 MUST_CHECK int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
-				 uint64_t names, struct listing *listing);
+				 const struct point_names *names, struct listing *listing);
 /* Returns the node id of the leased point with this time, or 0. */
 uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns);
 /* Fills the zeroed RET with the point of NODE. -ESTALE it is no longer pinned. */

@@ -227,7 +227,8 @@ static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	if (offset == 0) {
 		request_block(request);
 		commit_writes(request);
-		r = leases_list_point(wal_leases(request), request, handle, 0, listing);
+		r = leases_list_point(wal_leases(request), request, handle,
+				      &(struct point_names){0}, listing);
 	}
 	if (r == 0 && offset < 2) {
 		r = fs_entry_of(request, NODE_WAL_IN, &entry);

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from cluster_lib import Cluster
-from lib import (MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need, new_uuid,
-                 protofs, publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
+from file_bucket import cloned, clouded
+from lib import (MIB, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need,
+                 new_uuid, protofs, publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
 
 DATA = ".protofs/data"
 # COPY has two nights, as cp leaves them. FIRST and LAST have one each.
@@ -178,8 +179,26 @@ def test_an_accepted_loss_costs_only_its_atoms_also_in_the_next_copy(scene, spoi
             check_whole(scene, again, lost)
             protofs("flush", again)
         protofs("clone", url, clone.dir)
-        with clone.mount() as cloned:
-            check_whole(scene, cloned, lost)
+        with clone.mount() as again:
+            check_whole(scene, again, lost)
+
+
+def accept_a_corrupt_record(spoilt, mnt, *wait):
+    """The records before it have left this disk by then."""
+    flip(spoilt / DATA / "atoms/in/last1", 3)
+    copy(spoilt, mnt)
+    run(wait)
+    write(mnt / ".ctl/allow-data-loss", b"copy\n")
+    run(wait)
+
+
+def test_a_corrupt_record_costs_only_itself_in_a_bucket(scene, spoilt):
+    with clouded() as store:
+        with store.mount() as mnt:
+            accept_a_corrupt_record(spoilt, mnt, PROTOFS, "flush", mnt)
+        protofs("fsck", store, "--cloud", "--deep")
+        with cloned(store) as clone, clone.mount() as mnt:
+            check_whole(scene, mnt, [scene.names["last1"]])
 
 
 def test_an_interrupted_night_gives_the_one_before(scene, mnt):
@@ -199,8 +218,13 @@ def test_a_filesystem_keeps_its_own_root_and_bytes(scene, mnt):
     own = put(mnt, b"own")
     publish(mnt, own)
     copy(scene.first, mnt)
-    check_eq((problem(mnt), root_of(mnt)), (None, own), "the problem and the root")
+    check_in(str(scene.old_root), problem(mnt), "the problem")
     check_in(str(scene.old_root), errors_text(mnt), ".ctl/errors")
+    mnt.remount()
+    check_errno(errno.EEXIST, "accepting a loss", write, mnt / ".ctl/allow-data-loss", b"copy")
+    check_in("discard-copy", problem(mnt), "the problem after a remount")
+    write(mnt / ".ctl/allow-data-loss", b"discard-copy")
+    check_eq((problem(mnt), root_of(mnt)), (None, own), "the problem and the root")
     atom = mnt / f"{DATA}/atoms/{scene.names['first1']}"
     check_errno(errno.EPERM, "other bytes", write, atom, bytes(100))
     write(f"{atom}.tmp", bytes(100))
@@ -263,13 +287,12 @@ def test_a_collection_does_not_disturb_a_copy(scene, mnt):
              {path.name: read(path) for path in (scene.first / packs).iterdir()}, "its packs")
 
 
-def test_a_restored_cluster_survives_its_leader(scene):
+def test_a_restored_cluster_survives_its_leader(scene, spoilt):
     with Cluster(3, patient=True) as cluster:
         leader = cluster.leader()
-        copy(scene.last, leader)
-        run(["sync", leader])
+        accept_a_corrupt_record(spoilt, leader, "sync", leader)
         leader.kill9()
-        check_whole(scene, cluster.leader())
+        check_whole(scene, cluster.leader(), [scene.names["last1"]])
 
 
 def test_the_stored_copy_of_version_5_goes_back(mnt):
@@ -286,11 +309,19 @@ def test_a_stray_file_is_refused(mnt):
     check_eq(os.stat(mnt / f"{DATA}/atoms/in").st_mode & 0o777, 0o711, "others cannot list the names, as in atoms/in")
 
 
+def test_a_name_with_another_target_is_reported_until_rsync_replaces_it(scene, spoilt, mnt):
+    run(["ln", "-sf", f"../{scene.names['last1']}", spoilt / DATA / "atoms/in/last2"])
+    copy(spoilt, mnt)
+    check_in("1 of its 12 names", problem(mnt), "the problem")
+    run(["rsync", "-a", f"{scene.last}/{DATA}/atoms/in/", mnt / f"{DATA}/atoms/in"])
+    check_whole(scene, mnt)
+
+
 def test_one_missing_name_is_reported_until_it_is_given_up(scene, spoilt, mnt):
-    os.unlink(spoilt / DATA / "atoms/in/last2")
+    os.rename(spoilt / DATA / "atoms/in/last2", spoilt / DATA / "atoms/in/no substitute")
     copy(spoilt, mnt)
     check_eq(root_of(mnt), None, "the root")
-    check_in("12 names", problem(mnt), "the problem")
+    check_in("1 of its 12 names", problem(mnt), "the problem")
     write(mnt / ".ctl/allow-data-loss", b"copy")
     check_eq((problem(mnt), root_of(mnt)), (None, scene.root), "the problem and the root")
 

@@ -1,0 +1,46 @@
+/*
+ * Access to the points and pieces of a copy of .protofs/data. They lie in the tree while a tool
+ * copies them into a mount (incoming.h), or in a directory (admin/backup/portable_copy.h).
+ */
+#ifndef PROTOFS_FS_PACK_COPY_FILES_H
+#define PROTOFS_FS_PACK_COPY_FILES_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/uuid.h"
+
+enum incoming_area {
+	INCOMING_POINTS, /* .protofs/data/ itself */
+	INCOMING_LOG,    /* its .log/<uuid>/ */
+	INCOMING_ATOMS,  /* its atoms/<uuid>/ */
+};
+
+struct incoming_dir {
+	enum incoming_area area;
+	struct uuid segment; /* zero for INCOMING_POINTS */
+};
+
+struct copy_file {
+	bool is_open;
+	uint64_t handle, size;
+	int64_t mtime_ns;
+};
+
+typedef int copy_name_fn(void *arg, const char *name);
+
+struct copy_files {
+	/* Calls FN for each name, until it fails. A directory that does not exist is empty. */
+	int (*list)(void *self, const struct incoming_dir *dir, copy_name_fn *fn, void *arg);
+	/* -ENOENT; -EBADMSG it is unreadable, or no regular file. */
+	int (*open)(void *self, const struct incoming_dir *dir, const char *name,
+		    struct copy_file *ret);
+	/* Reads exactly SIZE bytes. -EBADMSG the file is unreadable, or has changed since its open. */
+	int (*read)(void *self, const struct copy_file *file, void *data, size_t size,
+		    uint64_t offset);
+	void (*close)(const struct copy_file *file); /* may be NULL */
+	void *self;
+};
+
+#endif

@@ -1,0 +1,32 @@
+/*
+ * Finds out whether a copy has the names that its point lists. Each name has a checksum of its own,
+ * because a copy may also have names that were deleted since: cp keeps them.
+ */
+#ifndef PROTOFS_FS_PACK_NAME_CHECK_H
+#define PROTOFS_FS_PACK_NAME_CHECK_H
+
+#include "codec/point_file.h"
+
+struct tree;
+
+/* Of the symlink NAME and its TARGET. */
+uint32_t name_checksum(const char *name, struct slice target);
+/* Fills the zeroed RET with the stored names of TREE. */
+MUST_CHECK int name_check_list(struct tree *tree, struct point_names *ret);
+
+struct name_check {
+	struct point_names wanted;
+	bool *found; /* for each checksum */
+	uint64_t missing;
+};
+
+/* All of WANTED start as missing. RET needs name_check_done() even after an error. */
+MUST_CHECK int name_check_init(struct name_check *ret, const struct point_names *wanted);
+void name_check_done(struct name_check *check); /* accepts a zeroed one */
+
+/* Notes that a name is present. Returns whether it is wanted, as any is if the point only counts. */
+bool name_check_add(struct name_check *check, uint32_t checksum);
+/* Returns 0, or -ENODATA and how many names are missing. */
+int name_check_explain(const struct name_check *check, struct reterr *why);
+
+#endif
