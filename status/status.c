@@ -210,7 +210,11 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	struct health health;
 
 	health_evaluate(report, &health);
-	int r = text_engine(&stats, report->now_ns, out);
+	int r = buf_append_text(out, "health     ");
+	if (r == 0)
+		r = health_as_text(&health, true, out);
+	if (r == 0)
+		r = text_engine(&stats, report->now_ns, out);
 	if (r == 0)
 		r = text_usage(report, out);
 	if (r == 0)
@@ -228,9 +232,9 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	if (r == 0)
 		r = scrub_as_text(&report->scrub, out);
 	if (r == 0)
-		r = buf_printf(out, "errors     %" PRIu64 "%s\nhealth     ", stats.errors,
+		r = buf_printf(out, "errors     %" PRIu64 "%s\n", stats.errors,
 			       stats.errors > 0 ? " (see .ctl/errors)" : "");
-	return r < 0 ? r : health_as_text(&health, true, out);
+	return r;
 }
 
 /* ---- JSON and metrics ------------------------------------------------------------------------ */

@@ -94,7 +94,7 @@ def test_every_report_agrees_on_a_failing_upload():
             got, line = get(port, "/healthz")
             check_eq((got, line.split(":")[0]), (code, state), "/healthz")
             check_in("AccessDenied", line, "/healthz")
-            check_in(f"health     {line}", protofs("status", mnt).out, "protofs status")
+            assert protofs("status", mnt).out.startswith(f"health     {line}")
             check_in(f"<strong>{state}: ", get(port, "/")[1], "the page")
             check_in(f'protofs_health{{state="{state}"}} 1', get(port, "/metrics")[1], "the metrics")
             mnt.remount(f"http=127.0.0.1:{port}", "http_public")
