@@ -27,6 +27,11 @@ const struct command_group command_groups[] = {
 	{0},
 };
 
+static const struct command_group common = {
+	"Common commands",
+	{&command_init, &command_mount, &command_umount, &command_status, &command_config,
+	 &command_snapshot, &command_backup, &command_restore, &command_fsck, &command_cluster}};
+
 const struct command *commands_find(const char *name)
 {
 	for (const struct command_group *group = command_groups; group->heading; group++)
@@ -73,17 +78,44 @@ static void report_unknown(const char *typed)
 		log_error("unknown command '%s'; see `protofs --help`", typed);
 }
 
-static void print_help(void)
+static void print_group(const struct command_group *group)
 {
-	(void)puts(
-		"protofs is a filesystem with the fsync of a local disk, replicated to peers and\n"
-		"to S3. It stores files, instant snapshots of them (mkdir MNT/snap/NAME), and the\n"
-		"immutable records (atoms) of databases such as ProtoBase.\n\n"
-		"Usage: protofs COMMAND [ARGUMENT...]");
+	(void)printf("\n%s:\n", group->heading);
+	for (const struct command *const *command = group->commands; *command; command++)
+		(void)printf("  %-10s%s\n", (*command)->name, (*command)->summary);
+}
+
+static bool is_common(const struct command *command)
+{
+	for (const struct command *const *other = common.commands; *other; other++)
+		if (*other == command)
+			return true;
+	return false;
+}
+
+static void print_other_names(const struct command_group *group)
+{
+	(void)printf("  %-22s", group->heading);
+	for (const struct command *const *command = group->commands; *command; command++)
+		if (!is_common(*command))
+			(void)printf(" %s", (*command)->name);
+	(void)putchar('\n');
+}
+
+static void print_help(bool all)
+{
+	(void)puts("protofs is a filesystem for ordinary files and immutable records (atoms). It\n"
+		   "writes to the local disk, and keeps copies in S3 or on other machines.\n\n"
+		   "Usage: protofs COMMAND [ARGUMENT...]");
+	if (!all) {
+		print_group(&common);
+		(void)puts("\nOther commands, which `protofs --help-all` describes:");
+	}
 	for (const struct command_group *group = command_groups; group->heading; group++) {
-		(void)printf("\n%s:\n", group->heading);
-		for (const struct command *const *command = group->commands; *command; command++)
-			(void)printf("  %-10s%s\n", (*command)->name, (*command)->summary);
+		if (all)
+			print_group(group);
+		else
+			print_other_names(group);
 	}
 	(void)puts("\nSee `protofs COMMAND --help` and protofs(1) for details.\n"
 		   "Exit codes: 0 success, 1 failure, 2 usage error.\n\n"
@@ -128,13 +160,13 @@ static int run_help(const struct command *command, char *action)
 int commands_run(int argc, char **argv)
 {
 	const char *name = argc > 1 ? argv[1] : "";
-	const bool help = strcmp(name, "help") == 0;
+	const bool help = strcmp(name, "help") == 0, all = strcmp(name, "--help-all") == 0;
 
 	if (strcmp(name, "--version") == 0 || strcmp(name, "-V") == 0)
 		return run("version", command_version.run, 1, argv);
-	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || strcmp(name, "-?") == 0 ||
-	    (help && argc == 2)) {
-		print_help();
+	if (all || strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 ||
+	    strcmp(name, "-?") == 0 || (help && argc == 2)) {
+		print_help(all);
 		return EXIT_CODE_DONE;
 	}
 	const struct command *command = commands_find(help ? argv[2] : name);

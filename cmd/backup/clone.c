@@ -273,11 +273,13 @@ static int create(struct clone *clone, struct reterr *err)
 	return r;
 }
 
-int clone_store(const char *path, struct settings *settings, const struct key_args *keys,
-		struct reterr *err)
+int clone_store(const char *path, uint32_t node, struct settings *settings,
+		const struct key_args *keys, struct reterr *err)
 {
-	struct clone clone = {
-		.slots = {settings->cloud, path}, .settings = *settings, .keys = *keys};
+	struct clone clone = {.slots = {settings->cloud, path},
+			      .format.node = node,
+			      .settings = *settings,
+			      .keys = *keys};
 
 	int r = create(&clone, err);
 	restore_point_done(&clone.point);
@@ -409,7 +411,7 @@ static const struct argp_option clone_options[] = {
 	{"allow-data-loss", 'a', NULL, 0,
 	 "Verify all data, list the lost files, and clone the rest", 0},
 	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
-	{"node", 'n', "N", 0, "ID of this node, at least 1 (default 1)", 0},
+	{.name = "node", .key = 'n'},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -427,7 +429,7 @@ const struct command command_clone = {
 		     "clone s3://bucket/data /tmp/earlier --at '10 minutes ago'"},
 	.options = clone_options,
 	.rows = ROWS_STORE_WITHOUT_URL,
-	.common = "at full take-over endpoint key-file json",
+	.common = "at full take-over allow-data-loss endpoint credentials key-file json",
 	.parser = parse_clone,
 	.run = clone_main,
 };

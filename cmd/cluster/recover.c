@@ -194,7 +194,7 @@ static int take_bucket(struct recovery *recovery, struct reterr *err)
 		/* A clone would store them. As at any restart, they only override. */
 		const struct property_set options = recovery->settings.options;
 		recovery->settings.options = (struct property_set){0};
-		r = clone_store(recovery->clone, &recovery->settings, recovery->keys, err);
+		r = clone_store(recovery->clone, 0, &recovery->settings, recovery->keys, err);
 		recovery->settings.options = options;
 	}
 	return r < 0 || !store_is_clone(recovery->clone)

@@ -83,6 +83,8 @@ static void check_arguments(struct start *start, struct argp_state *state)
 			"only a bucket is encrypted or compressed: specify one with --cloud URL");
 	if (options->read_only || options->remount || options->store)
 		argp_error(state, "store, ro and remount are options of `protofs mount`");
+	if (options->node)
+		argp_error(state, "option node does not apply: the cluster numbers its members");
 	if (settings_check_member(&options->settings, true, &err) < 0)
 		argp_error(state, "%s", err.text);
 }
@@ -220,12 +222,14 @@ static int check_bucket(struct start *start, struct bootstrap **bootstrap, struc
 static int found(const struct start *start, struct membership *ret, struct reterr *err)
 {
 	const struct settings *settings = &start->mount.options.settings;
+	const uint64_t block_size = start->mount.options.block_size;
 	struct uuid store;
 
 	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
 	int r = layout_new_uuid(start->mount.layout, &store);
 	if (r == 0)
-		r = membership_found(&store, 1, ENGINE_BLOCK_SIZE_DEFAULT, ret, err);
+		r = membership_found(&store, 1, block_size ? block_size : ENGINE_BLOCK_SIZE_DEFAULT,
+				     ret, err);
 	ret->state.config.etcd = start->etcd;
 	if (r == 0 && settings->cloud)
 		r = settings_print(settings, &ret->settings);
@@ -530,8 +534,8 @@ const struct command command_cluster_start = {
 		      "        --etcd https://etcd:2379 --secret-file /etc/protofs/secret")},
 	.options = start_options,
 	.rows = ROWS_ALL,
-	.common = "peers secret-file address listen cloud allow-other",
-	.hidden = "ro read-only key-path size store",
+	.common = "peers etcd secret-file address listen recover cloud allow-other",
+	.hidden = "ro read-only key-path size store node",
 	.parser = parse_start,
 	.run = start_main,
 };

@@ -7,7 +7,7 @@
 #include <string.h>
 
 /* These lists are closed. A bar ends the shortest abbreviation, and the first match counts. */
-static const char everywhere[] = "q|uiet v|erbose hel|p usa|ge";
+static const char everywhere[] = "q|uiet v|erbose h|elp usa|ge";
 
 static const struct {
 	const char *command, *names;

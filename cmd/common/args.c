@@ -13,10 +13,26 @@
 
 enum { HELP_TEXT_SIZE = 4096 };
 
+/* The input of parse_common(). The command's own parser is its child. */
+struct parse {
+	const struct command *command;
+	struct flags *flags;
+	void *input; /* of the child */
+};
+
 static error_t parse_common(int key, char *arg, struct argp_state *state)
 {
+	const struct parse *parse = state->input;
+
 	(void)arg;
 	switch (key) {
+	case ARGP_KEY_INIT:
+		state->child_inputs[0] = parse->input;
+		return 0;
+	case FLAG_KEY_HELP_ALL:
+		flags_of(parse->command, parse->flags); /* undoes flags_abridge() */
+		argp_state_help(state, state->out_stream, ARGP_HELP_STD_HELP);
+		return 0;
 	case 'h':
 		argp_state_help(state, state->out_stream, ARGP_HELP_STD_HELP);
 		return 0;
@@ -82,16 +98,18 @@ static const char *render(void (*print)(const struct command *, FILE *),
 
 void args_parse(const struct command *command, int argc, char **argv, void *input)
 {
-	static const struct argp general = {.options = flags_general, .parser = parse_common};
-	static const struct argp_child children[] = {{.argp = &general}, {0}};
 	char usage[HELP_TEXT_SIZE] = "", doc[HELP_TEXT_SIZE] = "";
 	struct reterr err = {0};
 	struct flags flags;
 
 	flags_of(command, &flags);
+	flags_abridge(command, &flags);
+	const struct argp own = {.options = flags.count ? flags.options : NULL,
+				 .parser = command->parser};
+	const struct argp_child children[] = {{.argp = &own}, {0}};
 	const struct argp argp = {
-		.options = flags.count ? flags.options : NULL,
-		.parser = command->parser,
+		.options = flags_general,
+		.parser = parse_common,
 		.args_doc = command->actions ? render(print_usage_of_actions, command, usage)
 					     : command->usage,
 		.doc = render(print_doc, command, doc),
@@ -104,7 +122,8 @@ void args_parse(const struct command *command, int argc, char **argv, void *inpu
 		argp_help(&argp, stderr, ARGP_HELP_SEE, argv[0]);
 		exit(EXIT_CODE_USAGE);
 	}
-	if (r < 0 || argp_parse(&argp, argc, argv, 0, NULL, input) != 0)
+	if (r < 0 ||
+	    argp_parse(&argp, argc, argv, 0, NULL, &(struct parse){command, &flags, input}) != 0)
 		exit_without_memory();
 }
 

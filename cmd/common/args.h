@@ -1,6 +1,6 @@
 /*
- * Argument parsing with glibc's argp. Every subcommand gets -h, --help and --usage, and -v and -q
- * for the verbosity. A usage error prints its cause and exits with 2.
+ * Argument parsing with glibc's argp. Every subcommand gets -h, --help, --help-all and --usage, and
+ * -v and -q for the verbosity. A usage error prints its cause and exits with 2.
  */
 #ifndef PROTOFS_CMD_COMMON_ARGS_H
 #define PROTOFS_CMD_COMMON_ARGS_H

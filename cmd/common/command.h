@@ -33,7 +33,7 @@ struct command {
 	const struct argp_option *options;
 	enum command_rows rows;
 	/* Long options, separated by spaces. */
-	const char *common; /* the help lists these first, and the others under headings */
+	const char *common; /* the help lists these first; see also flags_abridge() */
 	const char *hidden; /* accepted, but of no use here */
 
 	/* If both of the first two arguments are actions, the first is the store, as it was in 0.3. */

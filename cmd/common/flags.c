@@ -12,6 +12,7 @@ enum { KEY_FIRST_ROW = 512 };
 const struct argp_option flags_general[] = {
 	{NULL, 0, NULL, 0, "General options:", -1},
 	{NULL, 'h', NULL, OPTION_HIDDEN, NULL, -1}, /* argp itself offers only -? */
+	{"help-all", FLAG_KEY_HELP_ALL, NULL, 0, "Give the help with every option", -1},
 	{"verbose", 'v', NULL, 0, "Log each step", -1},
 	{"quiet", 'q', NULL, 0, "Log only errors, and show no progress", -1},
 	{0},
@@ -136,6 +137,25 @@ void flags_of(const struct command *command, struct flags *ret)
 		if (shows_group(ret, group))
 			append(ret, (struct argp_option){.doc = heading, .group = group});
 	}
+}
+
+void flags_abridge(const struct command *command, struct flags *flags)
+{
+	if (command->rows == ROWS_NONE || command->rows == ROWS_CONNECTION)
+		return;
+	size_t kept = 0;
+	for (size_t i = 0; i < flags->count; i++) {
+		struct argp_option option = flags->options[i];
+		const bool is_common = option.group == SECTION_COMMON + 1;
+
+		if (!is_common && !option.name)
+			continue; /* a heading, which argp cannot hide */
+		if (!is_common)
+			option.flags |= OPTION_HIDDEN;
+		flags->options[kept++] = option;
+	}
+	flags->options[kept] = (struct argp_option){0};
+	flags->count = kept;
 }
 
 bool flags_begins(const char *name, const char *typed)

@@ -14,11 +14,15 @@ struct flags {
 	char names[FLAGS_MAX][FLAG_NAME_SIZE], helps[FLAGS_MAX][FLAG_HELP_SIZE];
 };
 
-/* -h, -v and -q, which every command takes besides. */
+enum { FLAG_KEY_HELP_ALL = 'H' << 8 };
+
+/* -h, --help-all, -v and -q, which every command takes besides. */
 extern const struct argp_option flags_general[];
 
 /* A row of option_table is spelled with '-'. */
 void flags_of(const struct command *command, struct flags *ret);
+/* If COMMAND takes all settings of a store, hides all but its common options from the help. */
+void flags_abridge(const struct command *command, struct flags *flags);
 /* Returns the row of option_table for the argp key KEY, or NULL. */
 const struct option_row *flags_row(int key);
 /* Whether NAME begins with TYPED, up to an '=' in that. TYPED may have '_' for '-'. */

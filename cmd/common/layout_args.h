@@ -1,4 +1,4 @@
-/* The options --layout and --portable of the subcommands that create a store. */
+/* The options that fix the shape of a new store, for the subcommands that create one. */
 #ifndef PROTOFS_CMD_COMMON_LAYOUT_ARGS_H
 #define PROTOFS_CMD_COMMON_LAYOUT_ARGS_H
 
@@ -6,11 +6,12 @@
 
 #include "base/layout.h"
 
-enum { LAYOUT_KEY = 'L', PORTABLE_KEY = 'P' << 8 };
+enum { LAYOUT_KEY = 'L', BLOCK_SIZE_KEY = 'b', NODE_KEY = 'n', PORTABLE_KEY = 'P' << 8 };
 
 /* clang-format off */
 #define PORTABLE_OPTION {.name = "portable", .key = PORTABLE_KEY}
 #define LAYOUT_OPTION {.name = "layout", .key = LAYOUT_KEY}
+#define GEOMETRY_OPTIONS {.name = "block-size", .key = BLOCK_SIZE_KEY}, {.name = "node", .key = NODE_KEY}
 /* clang-format on */
 
 /* Ends the program with a usage error if NAME is no layout. */

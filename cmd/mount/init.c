@@ -26,19 +26,25 @@ struct init {
 	bool portable;
 };
 
+/* Parses TEXT as the numeric mount option NAME. */
+static uint64_t parse_number(struct argp_state *state, const char *name, const char *text)
+{
+	const struct option_row *option = option_find(name);
+	struct options options = {0};
+	struct reterr err = {0};
+
+	if (option_set(option, &options, text, &err) < 0)
+		argp_error(state, "%s", err.text);
+	return option_number(option, &options);
+}
+
 static error_t parse_init(int key, char *arg, struct argp_state *state)
 {
 	struct init *init = state->input;
-	uint64_t number;
 
 	switch (key) {
-	case 'b':
-		number = args_value(state, "--block-size", VALUE_SIZE, arg, ENGINE_BLOCK_SIZE_MIN,
-				    ENGINE_BLOCK_SIZE_MAX);
-		if (number % ENGINE_BLOCK_SIZE_MIN != 0)
-			argp_error(state, "the block size must be a multiple of 64K, not '%s'",
-				   arg);
-		init->format.block_size = number;
+	case BLOCK_SIZE_KEY:
+		init->format.block_size = parse_number(state, "block_size", arg);
 		return 0;
 	case LAYOUT_KEY:
 		init->layout = layout_argument(state, arg);
@@ -46,9 +52,8 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 	case PORTABLE_KEY:
 		init->portable = true;
 		return 0;
-	case 'n':
-		number = args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
-		init->format.node = (uint32_t)number;
+	case NODE_KEY:
+		init->format.node = (uint32_t)parse_number(state, "node", arg);
 		return 0;
 	default:
 		if (key_args_parse(key, arg, state, &init->keys) ||
@@ -121,19 +126,21 @@ static int create(struct init *init, struct reterr *err)
 	return r < 0 ? r : destination_take(&to, err);
 }
 
-int init_store(const struct destination *to, struct settings *settings, const struct key_args *keys,
-	       enum layout layout, bool portable, struct reterr *err)
+int init_store(const struct destination *to, struct options *options, const struct key_args *keys,
+	       enum layout layout, struct reterr *err)
 {
-	struct init init = {.store = to->partial,
-			    .settings = *settings,
-			    .keys = *keys,
-			    .layout = layout,
-			    .portable = portable};
+	struct init init = {
+		.store = to->partial,
+		.format = {.block_size = options->block_size, .node = (uint32_t)options->node},
+		.settings = options->settings,
+		.keys = *keys,
+		.layout = layout,
+		.portable = options->portable == OPTION_YES};
 
 	int r = check_settings(&init, err);
 	if (r == 0)
 		r = build(&init, to, err);
-	*settings = init.settings;
+	options->settings = init.settings;
 	return r;
 }
 
@@ -168,13 +175,7 @@ static int init_main(int argc, char **argv)
 }
 
 static const struct argp_option init_options[] = {
-	{"block-size", 'b', "SIZE", 0,
-	 "Size of uploaded blocks (default 5M; a multiple of 64K, up to 64M)", 0},
-	LAYOUT_OPTION,
-	PORTABLE_OPTION,
-	KEY_OPTIONS,
-	{"node", 'n', "N", 0, "ID of this node, at least 1 (default 1)", 0},
-	{0},
+	GEOMETRY_OPTIONS, LAYOUT_OPTION, PORTABLE_OPTION, KEY_OPTIONS, {0},
 };
 
 const struct command command_init = {
@@ -187,7 +188,7 @@ const struct command command_init = {
 	.examples = {"init /srv/store", "init /srv/store --cloud s3://bucket/data --encrypt"},
 	.options = init_options,
 	.rows = ROWS_STORE,
-	.common = "cloud endpoint encrypt disk-max layout portable",
+	.common = "cloud endpoint credentials encrypt disk-max layout portable block-size",
 	.parser = parse_init,
 	.run = init_main,
 };

@@ -5,10 +5,10 @@
 #include "base/layout.h"
 #include "cmd/common/key_args.h"
 #include "store/attach/destination.h"
+#include "store/config/options.h"
 
-/* Builds a store with the default geometry in TO. May prompt. Completes SETTINGS. */
-MUST_CHECK int init_store(const struct destination *to, struct settings *settings,
-			  const struct key_args *keys, enum layout layout, bool portable,
-			  struct reterr *err);
+/* Builds a store in TO. May prompt. Completes the settings in OPTIONS. */
+MUST_CHECK int init_store(const struct destination *to, struct options *options,
+			  const struct key_args *keys, enum layout layout, struct reterr *err);
 
 #endif

@@ -2,11 +2,13 @@
 #include "cmd/mount/mount.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
+#include "base/text_size.h"
 #include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
@@ -63,6 +65,10 @@ static const char *option_of(int key)
 
 	if (key == LAYOUT_KEY)
 		return "layout";
+	if (key == BLOCK_SIZE_KEY)
+		return "block_size";
+	if (key == NODE_KEY)
+		return "node";
 	return option ? option->name : NULL;
 }
 
@@ -139,7 +145,11 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 static int check_permanent(const struct mount *mount, struct reterr *err)
 {
 	struct store_geometry geometry;
+	char size[TEXT_SIZE_LENGTH];
 
+	if (store_is_memory(mount->store) && (mount->options.block_size || mount->options.node))
+		return reterr_set(err, -EINVAL,
+				  "options block_size and node do not apply to a mem: store");
 	if (store_is_memory(mount->store) && mount->layout != LAYOUT_STANDARD)
 		return reterr_set(err, -EINVAL, "a mem: store always has the layout standard");
 	if (store_is_memory(mount->store) || store_geometry_at(mount->store, &geometry) < 0)
@@ -150,6 +160,16 @@ static int check_permanent(const struct mount *mount, struct reterr *err)
 			"the filesystem exists, and its layout is not %s. Mount it without that option, or "
 			"convert it with `protofs restore --layout %s`",
 			mount->options.layout, mount->options.layout);
+	if (mount->options.block_size && mount->options.block_size != geometry.block_size)
+		return reterr_set(
+			err, -EINVAL,
+			"the filesystem exists, and its block size is %s. Mount it without that option",
+			text_size(geometry.block_size, size));
+	if (mount->options.node && mount->options.node != geometry.node)
+		return reterr_set(err, -EINVAL,
+				  "the store exists, and is node %" PRIu32
+				  ". Mount it without that option",
+				  geometry.node);
 	if (mount->options.portable == OPTION_NO && geometry.portable)
 		return reterr_set(err, -EINVAL,
 				  "portable cannot be turned off: mount it without that option");
@@ -414,6 +434,7 @@ int mount_helper_main(int argc, char **argv)
 static const struct argp_option mount_options[] = {
 	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
 	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
+	GEOMETRY_OPTIONS,
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
 	{0},
@@ -436,7 +457,8 @@ const struct command command_mount = {
 		     "mount /srv/store /srv/data -o allow_other,snapshot_interval=1h"},
 	.options = mount_options,
 	.rows = ROWS_ALL,
-	.common = "foreground ro allow-other store endpoint encrypt disk-max portable",
+	.common =
+		"foreground ro read-only allow-other store endpoint credentials encrypt disk-max portable durability claim take-over",
 	.parser = parse_mount,
 	.run = mount_main,
 };

@@ -153,12 +153,9 @@ static int finish_owner(const struct mount *mount, struct destination *to, struc
 
 static int create_owner(struct mount *mount, struct destination *to, struct reterr *err)
 {
-	struct options *options = &mount->options;
-
 	int r = destination_clear(to, err);
 	if (r == 0)
-		r = init_store(to, &options->settings, &mount->keys, mount->layout,
-			       options->portable == OPTION_YES, err);
+		r = init_store(to, &mount->options, &mount->keys, mount->layout, err);
 	return r < 0 ? r : finish_owner(mount, to, err);
 }
 
@@ -174,7 +171,8 @@ static int resume_or_clone(struct mount *mount, struct destination *to, struct r
 		return r;
 	}
 	destination_close(to);
-	return clone_store(mount->store, &mount->options.settings, &mount->keys, err);
+	return clone_store(mount->store, (uint32_t)mount->options.node, &mount->options.settings,
+			   &mount->keys, err);
 }
 
 static int lock_destination(const struct mount *mount, struct destination *to, struct reterr *err)
@@ -362,7 +360,7 @@ static int replace(void *arg, struct reterr *err)
 	if (r != -EROFS)
 		return r;
 	name_aside(mount->store, aside);
-	r = clone_store(aside, deposed->settings, &mount->keys, err);
+	r = clone_store(aside, (uint32_t)mount->options.node, deposed->settings, &mount->keys, err);
 	if (r < 0)
 		return r;
 	r = exchange(aside, mount->store);

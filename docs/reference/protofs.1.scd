@@ -65,7 +65,8 @@ The _URL_ by which a store was mounted names it too, mounted or not. A store out
 only while you have it mounted.
 
 Every command takes *-h*, *--help* and *--usage*; *-v*, *--verbose*; and *-q*, *--quiet*, which leaves only errors and hides
-progress bars. Commands that print state take *-j*, *--json*.
+progress bars. Commands that print state take *-j*, *--json*. Where the list of commands or options is long, *--help* shows the
+common ones, and *--help-all* shows all.
 
 Options and the lines of _cloud.conf_ take these values. Units may be in either case, and may follow a space.
 
@@ -128,8 +129,11 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *encrypt*, *key_file*=_FILE_, *compression*=zstd|none, *--ask-passphrase*
 	For the first mount of a _URL_, as for *init* and *clone*. Later mounts ask for nothing, and fail if the store differs.
 
-*layout*=standard|files, *-L*
-	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the layout differs.
+*layout*=standard|files, *-L*, *block_size*=_SIZE_, *-b*
+	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the filesystem differs.
+
+*node*=_N_, *-n*
+	For the mount of a _URL_ that creates the local store, as for *init*. Any other mount fails if the store differs.
 
 *claim*
 	Mount only as the bucket's owner: create the filesystem, resume this store's, or claim a released one. While another

@@ -7,6 +7,7 @@
 
 #include "base/invariant.h"
 #include "cloud/cloud.h"
+#include "engine/engine.h"
 #include "store/config/cloud_url.h"
 #include "store/config/options.h"
 
@@ -70,6 +71,18 @@ static int check_class(const struct option_row *option, const char *value, struc
 	return s3_options_check_storage(&(struct s3_options){.storage_class = value}, err);
 }
 
+static int check_block_size(const struct option_row *option, const char *value, struct reterr *err)
+{
+	uint64_t size;
+
+	/* The parser reports what is no size at all. */
+	if (value_read(option->unit, value, option->min, option->max, &size, NULL) < 0 ||
+	    size % ENGINE_BLOCK_SIZE_MIN == 0)
+		return 0;
+	return reterr_set(err, -EINVAL, "the block size must be a multiple of 64K, not '%s'",
+			  value);
+}
+
 #define KIB UINT64_C(1024)
 #define MIB (KIB * KIB)
 #define GIB (MIB * KIB)
@@ -122,11 +135,11 @@ const struct option_row option_table[] = {
 	 HELP(SCRUB, "Verify the local disk in the background this often")},
 	{"scrub_bucket", FILESYSTEM(PROPERTY_SCRUB_BUCKET), ANSWER("yes|no"), .fallback = "no",
 	 .traits = NEEDS_WRITER,
-	 HELP(SCRUB, "That scrub also downloads and verifies the bucket")},
+	 HELP(SCRUB, "The background scrub also downloads and verifies the bucket")},
 	{"portable", FILESYSTEM(PROPERTY_PORTABLE),
 	 ANSWER(NULL), .field = offsetof(struct options, portable), .fallback = "no",
 	 .traits = TRAIT_PERMANENT,
-	 HELP(ATOMS, "Keep the names in atoms/in, and let any tool copy the mount out and back; permanent")},
+	 HELP(ATOMS, "Make any copy of the mount a backup. Without this, records lose their names at unmount. Cannot be undone")},
 	{"sse", FILESYSTEM(PROPERTY_SSE), CHOICE("AES256|aws:kms|aws:kms:dsse"), .fallback = "none",
 	 .traits = TRAIT_STICKY | TRAIT_MIRRORED | NEEDS_S3,
 	 HELP(ENCRYPTION, "Server-side encryption, instead of the bucket's own setting")},
@@ -149,7 +162,7 @@ const struct option_row option_table[] = {
 	{"disk_max", MACHINE(disk_max),
 	 RANGE(OPTION_LIMIT, VALUE_SIZE, "SIZE|auto|off", 16 * MIB, UINT64_MAX), .fallback = "off",
 	 .traits = TRAIT_LIVE,
-	 HELP(SPACE, "Evict uploaded data above this disk usage; a clone or a mount by URL saves auto")},
+	 HELP(SPACE, "Evict uploaded data above this disk usage; a clone or a mount by URL starts with auto")},
 	{"cache_max", MACHINE(cache_max), SIZE(MIB, UINT64_MAX),
 	 .fallback = "<=500MB", .traits = NEEDS_BUCKET,
 	 HELP(SPACE, "Disk space for downloaded blocks; by default a tenth of disk_max, or else of the disk")},
@@ -201,6 +214,11 @@ const struct option_row option_table[] = {
 	 HELP(ENCRYPTION, "Compress what is uploaded")},
 	{"layout", CREATION(layout), TEXT("standard|files"), .fallback = "standard",
 	 HELP(ATOMS, "Where space/, wal/, atoms/, roots/, snap/ and .ctl/ appear: in the top directory (standard), or only in .protofs/ (files)")},
+	{"block_size", CREATION(block_size), SIZE(ENGINE_BLOCK_SIZE_MIN, ENGINE_BLOCK_SIZE_MAX),
+	 .check = check_block_size, .fallback = "5M",
+	 HELP(UPLOAD, "Size of a new filesystem's uploaded blocks: a multiple of 64K, up to 64M")},
+	{"node", CREATION(node), NUMBER(VALUE_COUNT, "N", 1, UINT32_MAX), .fallback = "1",
+	 HELP(ATOMS, "The number that a new store records in the roots that it publishes")},
 
 	{"ro", MOUNT(read_only), FLAG, .alias = "read-only", .traits = TRAIT_REMOUNTS,
 	 HELP(OTHER, "Mount read-only; nothing is written to the store")},
@@ -263,14 +281,14 @@ const struct option_row option_table[] = {
 	{"follow", MOUNT(follow), FLAG,
 	 HELP(OWNERSHIP, "Mount a clone as a read replica, which follows its bucket")},
 	{"claim", MOUNT(claim), FLAG,
-	 HELP(OWNERSHIP, "Wait until the bucket is empty, released or this store's; release it at the stop")},
+	 HELP(OWNERSHIP, "Wait until the previous machine has released the bucket, and release it at unmount")},
 	{"claim_timeout", MOUNT(claim_timeout_ms), NUMBER(VALUE_TIMEOUT, "TIME", 0, 365 * (uint64_t)DAY_MS),
 	 .fallback = "365d",
 	 HELP(OWNERSHIP, "How long claim may wait; 0: it tries once")},
 	{"claim_from", MOUNT(claim_from), TEXT("ID"), .check = check_claim,
-	 HELP(OWNERSHIP, "Also claim a bucket that this claim holds, and lose what it has not uploaded")},
+	 HELP(OWNERSHIP, "Take the bucket from a dead machine, whose ID `protofs owner` prints; what it has not uploaded is lost")},
 	{"take_over", MOUNT(take_over), FLAG,
-	 HELP(OWNERSHIP, "Make a clone or copied store writable, fencing the original")},
+	 HELP(OWNERSHIP, "Become the writer without waiting; the previous machine turns read-only")},
 	{"take_back", MOUNT(take_back), FLAG,
 	 HELP(OWNERSHIP, "Reclaim a bucket that another store has taken over; never put this in fstab")},
 	{"same_machine", MOUNT(same_machine), FLAG,

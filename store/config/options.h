@@ -56,6 +56,7 @@ struct options {
 	char *store; /* NULL: in the state directory */
 	bool encrypt;
 	char *key_file, *compression, *layout;
+	uint64_t block_size, node;
 	struct settings settings; /* those of the machine and the filesystem */
 	struct buf given;         /* the names of all options, each with its NUL */
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */

@@ -25,8 +25,13 @@ def recorded(kind):
     return names
 
 
+def full_help(*command):
+    """Releases up to 0.5.0 have no --help-all."""
+    return protofs(*command, "--help-all", ok=None).out or protofs(*command, "--help").out
+
+
 def commands():
-    found = re.findall(r"^  ([a-z]+) ", protofs("--help").out, re.MULTILINE)
+    found = re.findall(r"^  ([a-z]+) ", full_help(), re.MULTILINE)
     if "cluster" in found:
         found += [f"cluster {action}" for action in re.findall(r"\.\.\.\] ([a-z]+)", protofs("cluster", "--help").out)]
     return found
@@ -34,7 +39,7 @@ def commands():
 
 def documented_flags():
     for command in commands():
-        text = protofs(*command.split(), "--help").out
+        text = full_help(*command.split())
         for letter, name, value in re.findall(r"^  (?:(-\w), |    )(--[\w-]+)(=?)", text, re.MULTILINE):
             yield from (f"flag {command} {flag}{value}" for flag in (letter, name) if flag)
             alias = f"flag {command} --{name[2:].replace('-', '_')}{value}"

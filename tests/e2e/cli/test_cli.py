@@ -52,7 +52,7 @@ def background(store, mountpoint, *flags, ok=0):
 def test_help_is_everywhere():
     text = protofs("--help").out
     for verb in VERBS:
-        check(re.search(rf"^  {verb} ", text, re.M), f"--help does not name {verb}")
+        check(re.search(rf"^  ({verb} |[A-Z].* {verb}\b)", text, re.M), f"--help does not name {verb}")
         own = protofs(verb, "--help").out
         check_in(f"Usage: protofs {verb}", own, f"{verb} --help")
         check_in("--verbose", own, f"{verb} --help")

@@ -20,11 +20,11 @@ SCRIPTS = f"{CHECKOUT}/packaging/completions"
 
 @functools.cache
 def helps():
-    """The help of each command, and of each action of `cluster`."""
-    names = re.findall(r"^  ([a-z]+) ", protofs("--help").out, re.M)
+    """The full help of each command, and of each action of `cluster`."""
+    names = re.findall(r"^  ([a-z]+) ", protofs("--help-all").out, re.M)
     names += [f"cluster {action}" for action in re.findall(r"^  ([a-z]+) ", protofs("cluster", "--help").out, re.M)]
     assert len(names) >= 38
-    return {name: protofs("help", *name.split()).out for name in names}
+    return {name: protofs(*name.split(), "--help-all").out for name in names}
 
 
 def options_in(text):
@@ -45,10 +45,23 @@ def test_every_help_ends_with_examples():
 @pytest.mark.short
 def test_long_lists_of_options_have_headings():
     for name, text in helps().items():
-        assert all(len(options_in(part)) <= 12 for part in text.split("\n\n")), name
+        assert all(len(options_in(part)) <= (15 if part.startswith(" Common") else 12) for part in text.split("\n\n")), name
     first = helps()["mount"].split("\n\n")[1]
     assert first.startswith(" Common options:") and "--read-only" in first
     assert "Other options" not in helps()["mount"], "a new option needs a section in store/config/option_table.c"
+
+
+@pytest.mark.short
+def test_the_plain_help_fits_two_screens():
+    assert len(re.findall(r"^  [a-z]+ ", protofs("--help").out, re.M)) == 10
+    for name in "", "init", "mount", "clone", "cluster start":
+        text = protofs("help", *name.split()).out
+        assert text.count("\n") <= 60 and "--help-all" in text, name
+    assert helps()["mount"].split("\n\n")[1] in protofs("mount", "--help").out
+
+
+def test_mount_has_every_option_of_init():
+    assert options_in(helps()["init"]) <= options_in(helps()["mount"])
 
 
 # ---- Arguments -----------------------------------------------------------------------------------

@@ -100,16 +100,24 @@ def test_it_reaches_every_member():
             assert excludes_older_versions(member.store)
 
 
-def test_a_mount_by_url_takes_both_choices():
+def test_a_mount_by_url_takes_the_choices_of_init():
     with temporary_dir() as base:
         url, mnt = f"file://{base}/bucket", f"{base}/mnt"
         os.mkdir(mnt)
         refused("mount", url, mnt, "--store", f"{base}/a", "-o", "layout=flat", code=2, says=["standard or files"])
         refused("mount", "mem:", mnt, "--layout", "files", code=2, says=["mem:"])
-        for store, *args in (["a", "--portable", "--layout", "files"], ["a", "-o", "portable,layout=files"], ["b", "--take-over"]):
+        refused("mount", "mem:", mnt, "--block-size", "1M", code=2, says=["mem:"])
+        refused("mount", url, mnt, "--store", f"{base}/a", "-b", "100K", code=2, says=["multiple of 64K"])
+        for store, node, args in (("a", 7, ["--portable", "--layout", "files", "--block-size", "1M", "-n", "7"]),
+                                  ("a", 7, ["-o", "portable,layout=files,block_size=1M,node=7"]),
+                                  ("b", 8, ["--take-over", "--node", "8"])):
             protofs("mount", url, mnt, "--store", f"{base}/{store}", *args)
             assert is_portable(mnt) and not os.path.exists(f"{mnt}/wal")
+            status = protofs("status", mnt).out
+            assert f", node {node}\n" in status and "blocks of 1.0 MiB\n" in status
             protofs("umount", mnt)
+        for option, says in ("block_size=2M", "block size is 1.0 MiB"), ("node=7", "is node 8"):
+            refused("mount", url, mnt, "--store", f"{base}/b", "-o", option, code=2, says=[says])
         for store in ("b", "c"):
             refused("mount", url, mnt, "--store", f"{base}/{store}", "--layout", "standard", code=2, says=["layout is not standard"])
 

@@ -129,12 +129,13 @@ class Peers(contextlib.ExitStack):
 def test_a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
     with Peers() as peers:
         a, b, c = peers.all
-        a.start()
+        a.start("--block-size", "1M")
         b.start()
         a.waits(f"peer {c.address}")
         write(f"{peers.base}/windows", b"\xef\xbb\xbf" + read(peers.secret).strip() + b"\r\n")
         c.start(secret=f"{peers.base}/windows")
         check_eq(sorted(peers.wait_voters()), [1, 2, 3], "the ids")
+        check_eq(stats(c.mnt)["block_size"], 1 << 20, "the founder's block size")
         peers.write("kept")
         a.lose_disk()
         a.start()

@@ -25,6 +25,8 @@ static const char *sample(const struct option_row *row, char text[static TEXT_SI
 		return "yes";
 	if (strcmp(row->name, "claim_from") == 0)
 		return "0123456789abcdef";
+	if (strcmp(row->name, "block_size") == 0)
+		return "128K";
 	if (row->max)
 		return value_print(row->unit, row->min + 1, text);
 	if (strchr(row->argument, '|')) {
