@@ -1,4 +1,4 @@
-"""The tour of README.md, typed as it is printed, in a terminal and in an empty home directory, prints what README.md shows."""
+"""The README's opening and the tour, typed in a terminal and in an empty home directory, print what those pages show."""
 import contextlib
 import os
 import pty
@@ -16,6 +16,7 @@ from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
 README = f"{CHECKOUT}/README.md"
+TOUR = f"{CHECKOUT}/docs/guide/tour.md"
 MARK = "=== the next command ==="
 # What differs from run to run. Equal UUIDs stay equal: they are numbered in the order in which they come.
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
@@ -25,12 +26,10 @@ CHANGING = (
 )
 
 
-def tour():
-    """The commands of the tour, each with the lines that README.md shows behind it."""
-    section = re.search(r"^## A tour\n(.*?)^## ", read_text(README), re.S | re.M)
-    check(section, "README.md has no tour")
-    steps = []
-    for line in "".join(re.findall(r"^```\n(.*?)^```", section[1], re.S | re.M)).splitlines():
+def steps_of(page: str) -> list[tuple[str, list[str]]]:
+    """The commands behind a plain prompt, each with the lines that PAGE shows as its output."""
+    steps: list[tuple[str, list[str]]] = []
+    for line in "".join(re.findall(r"^```\n(\$ .*?)^```", read_text(page), re.S | re.M)).splitlines():
         if line.startswith("$ "):
             steps.append((line.removeprefix("$ "), []))
         else:
@@ -87,38 +86,44 @@ def check_tour(steps, environment):
 
 
 @pytest.mark.short
-def test_it_prints_what_it_shows():
+def test_the_tour_prints_what_it_shows():
     with FaultServer(seed=SEED) as server:
         server.make_bucket("my-bucket")
-        check_tour(tour(), clean_environment(**server.environment()))
+        check_tour(steps_of(TOUR), clean_environment(**server.environment()))
 
 
 @pytest.mark.short
-def test_the_first_commands_make_a_backup_that_can_be_repeated():
-    commands = re.search(r"^```\n(.*?)^```", read_text(README), re.S | re.M)[1].splitlines()
-    with FaultServer(seed=SEED) as server, temporary_dir() as home:
+def test_the_readme_opens_with_a_backup_and_a_restore():
+    bucket, = re.findall(r"^    (protofs mount s3:.*)", read_text(README), re.M)
+    with FaultServer(seed=SEED) as server:
         server.make_bucket("my-bucket")
-        script = ["set -e", f"PATH={shlex.quote(os.path.dirname(PROTOFS))}:$PATH", *commands, "echo bye > data/hello.txt",
-                  commands[-1], "protofs umount data", "protofs init store", "protofs mount store data", "cp -aT backup data",
-                  "cat data/hello.txt data/atoms/in/ada.json"]
-        try:
-            printed = typed(script, home, home, clean_environment(**server.environment()))
-        finally:
-            for mountpoint in mounted_below(home):
-                protofs("umount", mountpoint)
-    check_eq(printed[-2:], ['bye\n{"name": "ada"}\n', ""], "the restored file and atom")
+        steps = [*steps_of(README), (f"{bucket} --quiet", []), ("protofs umount mnt --flush", [])]
+        check_tour(steps, clean_environment(**server.environment()))
 
 
 @pytest.mark.short
-def test_it_works_without_a_bucket():
-    directory = re.search(r"`(url=file:.*?)`", read_text(README))[1]
-    check_tour([(directory if command.startswith("url=") else command, lines) for command, lines in tour()], os.environ)
+def test_the_backup_of_the_readme_can_be_repeated():
+    steps = steps_of(README)
+    backup, = (step for step in steps if step[0].startswith("rsync"))
+    at = steps.index(backup)
+    restore = [(f"({command}\n) > /dev/null; echo $?", ["0"]) for command, _ in steps[at + 1:-1]]
+    check_tour([*steps[:at], ("echo 1 | tee mnt/gone > mnt/atoms/in/gone.json", []), backup,
+                ("rm mnt/gone mnt/atoms/in/gone.json && echo bye > mnt/hello.txt", []),
+                ("sed -i s/ada/grace/ mnt/atoms/in/ada.json && echo 2 > mnt/atoms/in/new.json", []), backup, *restore,
+                ("cat mnt/* mnt/atoms/in/*", ["bye", '{"name": "grace"}', "2"]),
+                ("protofs status mnt | sed -n 1p", ["health     ok"]), steps[-1]], os.environ)
+
+
+@pytest.mark.short
+def test_the_tour_works_without_a_bucket():
+    directory = re.search(r"`(url=file:.*?)`", read_text(TOUR))[1]
+    check_tour([(directory if command.startswith("url=") else command, lines) for command, lines in steps_of(TOUR)], os.environ)
 
 
 @pytest.mark.short
 def test_five_commands_make_a_cluster():
     """Each machine is a directory, and its name stands for a port of this one."""
-    commands = re.findall(r"^([ab])\$ (.*)$", read_text(README), re.M)
+    commands = re.findall(r"^([ab])\$ (.*)$", read_text(TOUR), re.M)
     check_eq(len(commands), 5, "commands for a cluster")
     meant = {"protofs": shlex.quote(PROTOFS)} | {f"{machine}:7420": f"127.0.0.1:{free_port()}" for machine in "ab"}
     with temporary_dir() as base:
