@@ -337,6 +337,7 @@ def test_a_wrong_region_is_reported_or_corrected():
             check(server.count(since=mark) <= 8, f"{server.count(since=mark)} requests for 4 calls that cannot succeed")
 
 
+@pytest.mark.unsanitized("its runtime and libfaketime both want to be loaded first")
 def test_a_clock_that_is_an_hour_off_is_corrected():
     need("faketime")
     for server in both_servers():
@@ -345,6 +346,9 @@ def test_a_clock_that_is_an_hour_off_is_corrected():
             with Probe(f"s3://{bucket}", *QUICK, env=server.environment(), wrapper=("faketime", "-f", shift)) as probe:
                 must(probe.put(manifest(1 if shift == "+1h" else 2), b"1"))
                 must(probe.list())
+
+
+def test_a_corrected_clock_costs_no_further_request():
     with faults() as (server, probe):
         server.clock_offset_s = 3600
         must(probe.put(block(0), b"1"))

@@ -12,6 +12,8 @@ class WallClock:
         libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         if not libraries:
             lib.skip("not installed: faketime")
+        if lib.SANITIZED:
+            lib.skip("not under a sanitizer: its runtime and libfaketime both want to be loaded first")
         self.file = file
         self.set(0)
         self.env = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": file, "FAKETIME_NO_CACHE": "1",
