@@ -82,6 +82,7 @@ struct restore_from {
 	enum layout layout;    /* of the original store; LAYOUT_STANDARD if not recorded */
 	bool portable;         /* the original was, and no segment records that */
 	const char *files_dir; /* if set, has the ordinary files, without checksums */
+	bool has_file_copies;  /* beside the segments that hold those files; they are not read */
 	bool unlisted;         /* no list of the segments shows whether one is missing */
 
 	/* What has been found so far. */
@@ -141,6 +142,12 @@ MUST_CHECK int restore_from_backup(const char *dir, const struct restore_options
 MUST_CHECK int restore_from_bucket(const struct settings *settings,
 				   const struct restore_options *options, struct reterr *err,
 				   struct restore_from **ret);
+/* The same, but if its manifests are damaged, that is a flaw, and the state is rebuilt. */
+MUST_CHECK int restore_from_bucket_remains(const struct settings *settings,
+					   const struct restore_options *options,
+					   struct reterr *err, struct restore_from **ret);
+/* If DIR is a bucket, or a download of one, sets its URL in SETTINGS. -EEXIST it is a backup too. */
+MUST_CHECK int restore_find_bucket(const char *dir, struct settings *settings, struct reterr *err);
 
 struct block_store;
 struct restore_point;

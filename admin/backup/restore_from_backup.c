@@ -263,6 +263,7 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 	}
 	backup->from.layout = backup->dir.layout;
 	backup->from.of_follower = backup->dir.of_follower;
+	backup->from.has_file_copies = backup->dir.of_mount;
 	backup->from.unlisted = !backup->dir.has_list && backup->dir.point.time_ns == 0;
 	*ret = &backup->from;
 	return 0;

@@ -7,6 +7,8 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,6 +16,7 @@
 #include <protofs/remote.h>
 #include <protofs/segment_source.h>
 
+#include "admin/backup/backup_dir.h"
 #include "admin/backup/restore_from.h"
 #include "admin/backup/restore_loss.h"
 #include "admin/backup/salvage.h"
@@ -311,6 +314,49 @@ int restore_from_bucket(const struct settings *settings, const struct restore_op
 	}
 	*ret = &bucket->from;
 	return 0;
+}
+
+int restore_from_bucket_remains(const struct settings *settings,
+				const struct restore_options *options, struct reterr *err,
+				struct restore_from **ret)
+{
+	struct restore_options accepting = *options;
+	struct reterr why = {0};
+
+	int r = restore_from_bucket(settings, options, &why, ret);
+	if (r != -EBADMSG && r != -ENODATA)
+		return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
+	accepting.accept = true;
+	r = restore_from_bucket(settings, &accepting, err, ret);
+	if (r < 0)
+		return r;
+	(*ret)->options = *options;
+	if (!(*ret)->incomplete)
+		restore_from_flaw(*ret, RESTORE_FLAW_LOSS, "%s", store_why(&why, -EBADMSG));
+	return 0;
+}
+
+int restore_find_bucket(const char *dir, struct settings *settings, struct reterr *err)
+{
+	char real[PATH_MAX];
+	bool is_bucket;
+
+	const int r = backup_dir_is_bucket(dir, &is_bucket, err);
+	if (r < 0 || !is_bucket)
+		return r;
+	if (store_cloud_is_backup(dir))
+		return reterr_set(
+			err, -EEXIST,
+			"it contains both a backup (roots/current and roots/store) and a bucket "
+			"(the numbered files in roots/). To use the backup, make a copy "
+			"without the numbered files. To use the bucket, run `protofs clone "
+			"file://DIR STORE` or `protofs export file://DIR`");
+	if (!realpath(dir, real))
+		return reterr_set(err, -errno, "%s", strerror(errno));
+	if (asprintf(&settings->cloud, "file://%s", real) >= 0)
+		return 0;
+	settings->cloud = NULL;
+	return reterr_set(err, -ENOMEM, "out of memory");
 }
 
 /* ---- For a clone ----------------------------------------------------------------------------- */

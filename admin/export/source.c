@@ -42,26 +42,15 @@ static int open_store(const struct export_origin *origin, struct export_source *
 	return 0;
 }
 
-static int find_point(const struct export_origin *origin, bool accept, struct reterr *err,
-		      struct restore_from **ret)
-{
-	const struct restore_options options = {
-		.accept = accept, .on_demand = true, .at_ns = origin->at_ns};
-
-	return origin->kind == EXPORT_BUCKET
-		       ? restore_from_bucket(origin->settings, &options, err, ret)
-		       : restore_from_backup(origin->path, &options, err, ret);
-}
-
 static int open_copy(const struct export_origin *origin, struct export_source *source,
 		     struct reterr *err)
 {
-	int r = find_point(origin, false, err, &source->from);
-	if (r == -EBADMSG || r == -ENODATA) {
-		*err = (struct reterr){0};
-		source->damaged = true;
-		r = find_point(origin, true, err, &source->from);
-	}
+	const struct restore_options options = {.on_demand = true, .at_ns = origin->at_ns};
+
+	int r = origin->kind == EXPORT_BUCKET
+			? restore_from_bucket_remains(origin->settings, &options, err,
+						      &source->from)
+			: restore_from_backup(origin->path, &options, err, &source->from);
 	if (r == 0)
 		r = restore_from_view(source->from, &source->engine, err);
 	if (r < 0)
@@ -69,7 +58,7 @@ static int open_copy(const struct export_origin *origin, struct export_source *s
 	source->layout = source->from->layout;
 	source->may_follow = source->from->of_follower;
 	source->time_ns = source->from->time_ns;
-	source->damaged |= source->from->incomplete;
+	source->damaged = source->from->incomplete;
 	return 0;
 }
 

@@ -10,7 +10,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "admin/backup/backup_dir.h"
 #include "admin/export/selection.h"
 #include "admin/target/target.h"
 #include "cmd/common/args.h"
@@ -129,11 +128,10 @@ static error_t parse_export(int key, char *arg, struct argp_state *state)
 
 /* ---- The source ------------------------------------------------------------------------------ */
 
-static int choose_bucket(struct request *request, const char *url, struct reterr *err)
+static int choose_bucket(struct request *request, struct reterr *err)
 {
 	request->origin.kind = EXPORT_BUCKET;
-	int r = settings_set(&request->settings, "cloud", url, err);
-	return r < 0 ? r : key_args_unlock(&request->keys, &request->settings, err);
+	return key_args_unlock(&request->keys, &request->settings, err);
 }
 
 /* The daemon holds the store's lock, and collects the segments that an export would read. */
@@ -176,28 +174,20 @@ static int choose_store(struct request *request, struct reterr *err)
 
 static int choose_source(struct request *request, struct reterr *err)
 {
-	char url[sizeof(FILE_SCHEME) + PATH_MAX];
-	bool is_bucket;
-
 	request->origin.settings = &request->settings;
-	if (locate_is_url(request->name))
-		return choose_bucket(request, request->name, err);
+	if (locate_is_url(request->name)) {
+		const int r = settings_set(&request->settings, "cloud", request->name, err);
+		return r < 0 ? r : choose_bucket(request, err);
+	}
 	int r = target_store(request->name, &request->path, err);
 	if (r < 0)
 		return r;
 	request->origin.path = request->path;
 	if (store_exists(request->path))
 		return choose_store(request, err);
-	r = backup_dir_is_bucket(request->path, &is_bucket, err);
 	request->origin.kind = EXPORT_BACKUP;
-	if (r < 0 || !is_bucket)
-		return r;
-	if (store_cloud_is_backup(request->path))
-		return reterr_set(err, -EEXIST,
-				  "it contains both a backup and a bucket; " FILE_SCHEME
-				  "DIR names the bucket");
-	(void)snprintf(url, sizeof(url), FILE_SCHEME "%s", request->path);
-	return choose_bucket(request, url, err);
+	r = restore_find_bucket(request->path, &request->settings, err);
+	return r < 0 || !request->settings.cloud ? r : choose_bucket(request, err);
 }
 
 /* Whether OUTPUT, which need not exist, lies in DIRECTORY. */

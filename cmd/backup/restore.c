@@ -167,6 +167,7 @@ static void print_summary(const struct restore *restore)
 		json_name_uint(&w, "bytes", result->bytes);
 		json_name_uint(&w, "unverified", result->unverified);
 		json_name_bool(&w, "root", result->has_root);
+		json_name_bool(&w, "complete", !result->incomplete);
 		at_json(&w, "time", restore->from->time_ns);
 		json_line_end(&w);
 		return;
@@ -179,6 +180,8 @@ static void print_summary(const struct restore *restore)
 		(void)printf("%" PRIu64
 			     " bytes have no checksum in the copy, and could not be verified\n",
 			     result->unverified);
+	if (result->incomplete)
+		(void)puts("incomplete: keep the warnings, which say what is missing");
 }
 
 static void advise_new_key(const struct restore *restore)
@@ -259,19 +262,6 @@ static int open_bucket(struct restore *restore, struct reterr *err)
 					   &restore->from);
 }
 
-static int open_bucket_directory(struct restore *restore, const char *dir, struct reterr *err)
-{
-	char real[PATH_MAX];
-
-	if (!realpath(dir, real))
-		return reterr_set(err, -errno, "%s", strerror(errno));
-	if (asprintf(&restore->source.cloud, "file://%s", real) < 0) {
-		restore->source.cloud = NULL;
-		return reterr_set(err, -ENOMEM, "out of memory");
-	}
-	return open_bucket(restore, err);
-}
-
 static const char *source_directory(const struct restore *restore)
 {
 	const char *dir = restore->slots[0];
@@ -279,27 +269,14 @@ static const char *source_directory(const struct restore *restore)
 	return strncmp(dir, "file://", strlen("file://")) == 0 ? dir + strlen("file://") : dir;
 }
 
-/* -EEXIST if DIR holds both a backup and a bucket, which may be of different stores. */
 static int open_from(struct restore *restore, struct reterr *err)
 {
 	const char *dir = source_directory(restore);
 
-	if (restore->source.cloud)
-		return open_bucket(restore, err);
-	bool is_bucket;
-	const int r = backup_dir_is_bucket(dir, &is_bucket, err);
+	const int r = restore->source.cloud ? 0 : restore_find_bucket(dir, &restore->source, err);
 	if (r < 0)
 		return r;
-	if (!is_bucket)
-		return open_backup(restore, dir, err);
-	if (store_cloud_is_backup(dir))
-		return reterr_set(
-			err, -EEXIST,
-			"it contains both a backup (roots/current and roots/store) and a bucket "
-			"(the numbered files in roots/). To use the backup, restore a copy "
-			"without the numbered files. To use the bucket, run `protofs clone "
-			"file://DIR STORE`");
-	return open_bucket_directory(restore, dir, err);
+	return restore->source.cloud ? open_bucket(restore, err) : open_backup(restore, dir, err);
 }
 
 /* Prints the commands that restore a copy of a portable mount. Returns false if it could not. */

@@ -1,4 +1,4 @@
-/* protofs fsck: checks a store, and repairs it. */
+/* protofs fsck: checks a store, and repairs it. fsck_backup.c checks a backup. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,6 +14,8 @@
 #include "base/json_writer.h"
 #include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/maintenance/fsck_backup.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "engine/engine.h"
@@ -27,6 +29,7 @@ enum { OPTION_ALLOW_DATA_LOSS = 256 };
 
 struct fsck {
 	struct fsck_session_options options;
+	struct fsck_backup_args backup;
 	bool cloud;
 	bool repair;
 	bool json;
@@ -48,6 +51,8 @@ static const struct argp_option fsck_options[] = {
 	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, 0},
 	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	AT_OPTION,
+	KEY_SECRET_OPTIONS,
 	{0},
 };
 
@@ -92,6 +97,8 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 			argp_error(state, "--give-up requires --cloud --repair");
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	default:
+		if (fsck_backup_parse(key, arg, state, &fsck->backup))
+			return 0;
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	}
 }
@@ -409,9 +416,13 @@ static int check_store(struct fsck *fsck)
 {
 	struct reterr err = {0};
 
-	int code = refuse_mountpoint(fsck->options.store);
-	if (code == EXIT_CODE_DONE)
-		code = refuse_foreign(fsck->options.store);
+	if (fsck->backup.given) {
+		log_error(
+			"cannot check '%s': --at, a passphrase and connection options apply only to a backup or a bucket",
+			fsck->options.store);
+		return EXIT_CODE_USAGE;
+	}
+	int code = refuse_foreign(fsck->options.store);
 	if (code == EXIT_CODE_DONE && fsck->repair)
 		code = refuse_member(fsck->options.store);
 	if (code != EXIT_CODE_DONE)
@@ -427,41 +438,75 @@ static int check_store(struct fsck *fsck)
 	return code;
 }
 
+static int check_backup(struct fsck *fsck)
+{
+	if (!fsck->repair && !fsck->cloud && !fsck->options.from)
+		return fsck_backup_run(fsck->options.store, &fsck->backup, fsck->json);
+	log_error("cannot check '%s': it is not a store, which --repair, --from and --cloud need. "
+		  "To repair a backup, run `protofs backup --verify`, or make the copy again",
+		  fsck->options.store);
+	return EXIT_CODE_FAILED;
+}
+
+/* A URL stands for its store on this machine. Without one, the bucket is checked as a backup. */
+static int check_url(struct fsck *fsck)
+{
+	struct reterr err = {0};
+	char *store = NULL;
+
+	const int r = locate_path(fsck->options.store, &store, &err);
+	if (r != -EINVAL &&
+	    (fsck->backup.given || (r == -ENOENT && !fsck->repair && !fsck->cloud))) {
+		free(store);
+		return check_backup(fsck);
+	}
+	if (r < 0) {
+		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
+		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	}
+	fsck->options.store = store;
+	const int code = check_store(fsck);
+	free(store);
+	return code;
+}
+
+static int check_path(struct fsck *fsck)
+{
+	const int code = refuse_mountpoint(fsck->options.store);
+
+	if (code != EXIT_CODE_DONE)
+		return code;
+	return fsck_backup_applies(fsck->options.store) ? check_backup(fsck) : check_store(fsck);
+}
+
 static int fsck_main(int argc, char **argv)
 {
 	struct fsck fsck = {0};
-	struct reterr err = {0};
+	int code = EXIT_CODE_USAGE;
 
 	args_parse(&command_fsck, argc, argv, &fsck);
-	if (store_is_memory(fsck.options.store)) {
+	if (store_is_memory(fsck.options.store))
 		log_error("cannot check 'mem:': such a store exists only while it is mounted");
-		return EXIT_CODE_USAGE;
-	}
-	char *store = NULL;
-	if (locate_is_url(fsck.options.store)) {
-		int r = locate_path(fsck.options.store, &store, &err);
-		if (r < 0) {
-			log_error("cannot check '%s': %s", fsck.options.store, store_why(&err, r));
-			return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-		}
-		fsck.options.store = store;
-	}
-	int code = check_store(&fsck);
-	free(store);
+	else
+		code = locate_is_url(fsck.options.store) ? check_url(&fsck) : check_path(&fsck);
+	settings_done(&fsck.backup.settings);
 	return code;
 }
 
 const struct command command_fsck = {
 	.name = "fsck",
-	.summary = "check and repair an unmounted store",
-	.usage = "STORE",
+	.summary = "check a backup, or check and repair an unmounted store",
+	.usage = "STORE|BACKUP",
 	.doc = "Check an unmounted store: its superblock, catalogue, root log, segments, files "
-	       "and snapshots.\v"
-	       "The exit code is 0 if the store is clean or was repaired without loss, 3 if it was "
+	       "and snapshots. Or read all of a BACKUP, which is anything that `protofs restore` "
+	       "takes, and name what is damaged or missing. A backup is never changed.\v"
+	       "The exit code is 0 if it is clean or was repaired without loss, 3 if it was "
 	       "repaired and data was lost, and 1 if problems remain.",
-	.examples = {"fsck /srv/store --deep", "fsck /srv/store --allow-data-loss",
+	.examples = {"fsck /backup/data", "fsck /srv/store --deep",
 		     "fsck /srv/store --repair --from /backup/data"},
 	.options = fsck_options,
+	.rows = ROWS_CONNECTION,
+	.common = "deep cloud repair from allow-data-loss at key-file json",
 	.parser = parse_fsck,
 	.run = fsck_main,
 };
