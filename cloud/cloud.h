@@ -19,6 +19,7 @@
 
 #include "base/attr.h"
 #include "base/hash.h"
+#include "base/lineage.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 
@@ -299,6 +300,7 @@ struct restore_point {
 	struct uuid owner;   /* the store that wrote it */
 	char owner_name[65]; /* its host */
 	struct cloud_position position;
+	struct lineage lineage;
 	uint64_t block_size;
 	struct cloud_policy policy;
 	struct source_root root;          /* seq 0: none was published */

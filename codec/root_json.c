@@ -7,6 +7,7 @@
 
 #include "base/decimal.h"
 #include "base/hex.h"
+#include "base/lineage.h"
 #include "base/utc.h"
 #include "base/utf8.h"
 #include "codec/text.h"
@@ -26,6 +27,7 @@ enum key {
 	FOLLOWER,
 	LOST,
 	STORE,
+	LINEAGE,
 	ENCRYPTED,
 	NAMES,
 	NAME_CHECKSUMS,
@@ -34,9 +36,9 @@ enum key {
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",     "seq",     "time",           "node",     "payload",
-	"segments",       "point_time", "lengths", "checksums",      "follower", "lost",
-	"store",          "encrypted",  "names",   "name_checksums",
+	"transaction_id", "offset",     "seq",       "time",      "node",           "payload",
+	"segments",       "point_time", "lengths",   "checksums", "follower",       "lost",
+	"store",          "lineage",    "encrypted", "names",     "name_checksums",
 };
 
 struct document {
@@ -352,7 +354,8 @@ int root_parse_lost(struct slice text, struct segment_ranges *ret)
 	return r;
 }
 
-int root_parse_origin(struct slice text, struct uuid *ret_store, bool *ret_encrypted)
+int root_parse_origin(struct slice text, struct uuid *ret_store, struct lineage *ret_lineage,
+		      bool *ret_encrypted)
 {
 	CLEANUP(document_done) struct document doc = {0};
 
@@ -360,6 +363,10 @@ int root_parse_origin(struct slice text, struct uuid *ret_store, bool *ret_encry
 	if (r < 0)
 		return r;
 	const char *uuid = member(&doc, STORE, STRING);
+	const char *lineage = member(&doc, LINEAGE, STRING);
+	*ret_lineage = (struct lineage){0};
+	if (lineage && lineage_parse(slice_of_text(lineage), ret_lineage) < 0)
+		return -EINVAL;
 	*ret_encrypted = doc.type[ENCRYPTED] == LITERAL;
 	return uuid ? uuid_parse(uuid, ret_store) : -ENOENT;
 }

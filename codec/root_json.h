@@ -42,8 +42,10 @@ typedef int root_row_fn(void *arg, const char *uuid, const char *length, const c
 MUST_CHECK int root_parse_rows(struct slice text, root_row_fn *fn, void *arg);
 /* Adds the ranges of the optional list "lost" to RET. Each is "<uuid>/<from>-<to>". */
 MUST_CHECK int root_parse_lost(struct slice text, struct segment_ranges *ret);
-/* A backup's "store" and "encrypted". -ENOENT they were not recorded. */
-MUST_CHECK int root_parse_origin(struct slice text, struct uuid *ret_store, bool *ret_encrypted);
+struct lineage;
+/* A backup's "store", optional "lineage" and "encrypted". -ENOENT they were not recorded. */
+MUST_CHECK int root_parse_origin(struct slice text, struct uuid *ret_store,
+				 struct lineage *ret_lineage, bool *ret_encrypted);
 
 /* Append space_root, and roots/<seq> with its newline. -ENOMEM, -EFBIG. */
 MUST_CHECK int root_json_print(const struct engine_pointer *pointer, struct buf *out);

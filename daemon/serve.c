@@ -26,6 +26,7 @@
 #include "process/mountinfo.h"
 #include "store/config/options.h"
 #include "store/config/settings_copy.h"
+#include "store/lineage.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
@@ -263,6 +264,7 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.properties = properties_fs(store->properties),
 		.settings_missing = store_is_memory(serve->store) ? NULL
 								  : settings_copy_is_orphaned,
+		.lineage = store_is_memory(serve->store) ? NULL : store_lineage,
 		.fence_root = options->fence_root,
 		.fence_programs = options->fence_programs,
 		.allow_other = options->allow_other,

@@ -122,6 +122,8 @@ enum fs_role {
 	FS_ROLES,
 };
 
+struct lineage;
+
 struct fs_options {
 	/* All strings are borrowed until fs_free. */
 	const char *mountpoint; /* an existing directory */
@@ -130,6 +132,9 @@ struct fs_options {
 	/* Further FUSE options, such as "noexec,sync", that pass fs_takes_option(); or NULL. */
 	const char *fuse_options;
 	unsigned long atime_flags; /* MS_NOATIME, MS_STRICTATIME, MS_NODIRATIME */
+	/* Optional: the lineage of STORE, for backups. May block on the disk. */
+	int (*lineage)(const char *store, struct engine *engine, struct lineage *ret,
+		       struct reterr *err);
 
 	bool read_only;      /* every path answers EROFS to changes */
 	bool encrypted;      /* the store encrypts its bucket, or would if it had one */

@@ -5,6 +5,9 @@
  * 2. Append to each segment's copy what it lacks. The previous point stays restorable.
  * 3. Replace roots/current, which names the new point's root, segments and time.
  * 4. Delete the segments that it does not name.
+ *
+ * If step 2 or 3 would discard something that the store may never have had, the previous point is first
+ * set aside (backup_preserve.h).
  */
 #include "admin/backup/backup.h"
 
@@ -18,6 +21,7 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
+#include "admin/backup/backup_lineage.h"
 #include "admin/backup/backup_preserve.h"
 #include "admin/backup/backup_segment.h"
 #include "admin/target/cloud_unreachable.h"
@@ -54,13 +58,16 @@ struct backup {
 	struct backup_result result;
 	struct target *target;
 	struct backup_dir dir;
-	uint8_t *chunk;           /* 2 * ENGINE_SUM_SIZE bytes */
-	struct point_file listed; /* the segments of RESULT, as copied */
-	uint64_t damaged;         /* segments that have lost data */
-	uint64_t missed;          /* unreadable segments whose copy is incomplete */
-	uint64_t kept;            /* unreadable segments whose copy is complete */
-	bool unreadable;          /* the last failure was a read of the store */
-	bool corrupt;             /* the store knows of corrupt bytes */
+	struct backup_origin origin; /* of the store, before the point was taken */
+	struct backup_origin copied; /* of the point */
+	bool succeeds;               /* the store descends from the previous point */
+	uint8_t *chunk;              /* 2 * ENGINE_SUM_SIZE bytes */
+	struct point_file listed;    /* the segments of RESULT, as copied */
+	uint64_t damaged;            /* segments that have lost data */
+	uint64_t missed;             /* unreadable segments whose copy is incomplete */
+	uint64_t kept;               /* unreadable segments whose copy is complete */
+	bool unreadable;             /* the last failure was a read of the store */
+	bool corrupt;                /* the store knows of corrupt bytes */
 	enum point_state point;
 	struct reterr missed_first, kept_first, loss;
 	unsigned pauses; /* so far, of PAUSES_MAX */
@@ -141,7 +148,7 @@ static const struct point_segment *find_unchanged(const struct backup *backup,
 {
 	const struct point_segment *before = backup_dir_find(&backup->dir, &found->uuid);
 
-	if (!before || backup->dir.adopted || backup->options->verify ||
+	if (!before || !backup->succeeds || backup->options->verify ||
 	    !uuid_is_ordered(&found->uuid))
 		return NULL;
 	return before->has_checksum && before->length == found->length &&
@@ -191,6 +198,22 @@ static int keep_copy(struct backup *backup, const struct uuid *segment,
 	return list_segment(backup, segment, sums);
 }
 
+/* The copy is longer than the segment, or has other bytes: the two have forked. */
+static int replace_copy(struct backup *backup, struct backup_segment *job, struct reterr *err)
+{
+	static const struct checksum_file none;
+
+	int r = backup_preserve(&backup->dir, err);
+	if (r < 0)
+		return r;
+	r = backup_dir_drop(&backup->dir, job->uuid);
+	if (r < 0)
+		return reterr_set(err, r, "cannot write to '%.200s': %s", backup->dir.path,
+				  strerror(-r));
+	job->old = &none;
+	return backup_segment_update(job, err);
+}
+
 static int copy_readable(struct backup *backup, const struct target_segment *found, bool verify,
 			 struct reterr *err)
 {
@@ -219,7 +242,12 @@ static int copy_readable(struct backup *backup, const struct target_segment *fou
 		.verify = verify,
 		.chunks = backup->chunk,
 	};
-	r = backup_segment_update(&job, err);
+	/* Without its .sum, nothing shows that a fork would overwrite the copy with the same bytes. */
+	job.diverged = r < 0 && !backup->succeeds && backup_dir_find(&backup->dir, &found->uuid);
+	if (!job.diverged)
+		r = backup_segment_update(&job, err);
+	if (job.diverged)
+		r = replace_copy(backup, &job, err);
 	backup->unreadable = job.unreadable;
 	backup->result.copied += job.copied;
 	if (r == 0)
@@ -248,7 +276,7 @@ static int copy_segment(struct backup *backup, const struct target_segment *foun
 				      0 &&
 			      is_copied(backup, found, &sums);
 	/* Avoid another timeout of the remote for each segment. */
-	if (complete && backup->kept) {
+	if (complete && backup->kept && backup->succeeds) {
 		backup->kept++;
 		return keep_copy(backup, &found->uuid, &sums);
 	}
@@ -262,7 +290,7 @@ static int copy_segment(struct backup *backup, const struct target_segment *foun
 	if (!backup->unreadable || ends_all(r))
 		return reterr_set(err, r, "%s", why);
 	(void)uuid_format(&found->uuid, uuid);
-	if (complete) {
+	if (complete && (backup->succeeds || uuid_is_ordered(&found->uuid))) {
 		backup->kept_first = cause;
 		backup->kept++;
 		return keep_copy(backup, &found->uuid, &sums);
@@ -341,7 +369,8 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	backup->listed.portable = point.portable;
 	if (point.time_ns)
 		backup->result.time_ns = point.time_ns;
-	r = backup_preserve(&backup->dir, &point.lost, err);
+	if (backup_gains_loss(&backup->dir, &point.lost))
+		r = backup_preserve(&backup->dir, err);
 	return r < 0 ? r : restrict_to(&point, segments);
 }
 
@@ -381,23 +410,6 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 	return drops_segments(&backup->dir, segments) ? POINT_WORSE : POINT_DOUBTFUL;
 }
 
-/* Refuses to replace a backup that has a root by one without. */
-static int check_older(struct backup *backup, struct reterr *err)
-{
-	struct engine_root older;
-	int r = backup_dir_read_root(&backup->dir, &older, NULL);
-
-	if (r < 0 && r != -ENOENT)
-		return reterr_set(
-			err, r,
-			"its root is unreadable (%s), and the store has none: choose another directory",
-			strerror(-r));
-	return r == -ENOENT ? 0
-			    : reterr_set(err, -EEXIST,
-					 "it holds a root, and the store has none: choose another "
-					 "directory");
-}
-
 /* Takes a point and copies it. RET_BROKEN: its pin did not hold. */
 static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *err)
 {
@@ -405,10 +417,11 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 
 	point_file_done(&backup->listed);
 	int r = take_point(backup, &segments, err);
-	if (r == 0 && backup->result.root.seq == 0)
-		r = check_older(backup, err);
+	if (r == 0)
+		r = backup_origin_of(backup->target, &backup->copied, err);
 	if (r < 0)
 		return r;
+	lineage_close(&backup->copied.lineage, clock_wall_ns());
 	backup->point = judge_point(backup, &segments);
 	*ret_broken = segments.removed;
 	backup->result.segments = backup->result.bytes = backup->damaged = 0;
@@ -496,27 +509,15 @@ static void settle(struct backup *backup)
 	backup->result.incomplete = true;
 }
 
-static int count_segment(void *arg, const struct uuid *segment, uint64_t size)
-{
-	(void)segment;
-	(void)size;
-	++*(uint64_t *)arg;
-	return 0;
-}
-
 /* Deletes what the new point does not name, unless it may be the last copy of something. */
 static int drop_obsolete(struct backup *backup, struct reterr *err)
 {
 	uint64_t count = 0;
 
-	int r = backup_dir_list_others(&backup->dir, count_segment, &count, err);
+	int r = backup_dir_list_others(&backup->dir, backup_dir_count, &count, err);
 	if (r < 0)
 		return r;
-	if (count > 0 && backup->dir.adopted)
-		log_warning("'%s' has %" PRIu64
-			    " segments that this store lacks; the next backup deletes them",
-			    backup->dir.path, count);
-	else if (count > 0 && backup->point != POINT_WHOLE)
+	if (count > 0 && backup->point != POINT_WHOLE)
 		log_warning("keeping %" PRIu64
 			    " old segments, since the store may have lost data; see "
 			    "`protofs scrub`",
@@ -545,6 +546,31 @@ static int note_encryption(struct backup *backup, struct reterr *err)
 	return r;
 }
 
+static int commit(struct backup *backup, struct reterr *err)
+{
+	struct backup_dir *dir = &backup->dir;
+
+	int r = backup_is_forked(dir, &backup->origin, &backup->listed, err);
+	if (r > 0)
+		r = backup_preserve(dir, err);
+	if (r == 0)
+		r = backup_dir_commit(dir, &backup->listed, &backup->copied, err);
+	if (r == 0 && dir->preserved[0])
+		log_warning(
+			"the previous backup may have data that the store has lost or never had, and is kept in '%s/%s': get missing files with `protofs export`, then delete it",
+			dir->path, dir->preserved);
+	return r;
+}
+
+static int begin(struct backup *backup, struct reterr *err)
+{
+	int r = backup_check_related(&backup->dir, backup->target, &backup->origin, err);
+	if (r == 0)
+		r = backup_dir_begin(&backup->dir, &backup->origin.store, err);
+	backup->succeeds = backup_is_succeeded(&backup->dir, &backup->origin);
+	return r;
+}
+
 static int advance(struct backup *backup, struct reterr *err)
 {
 	struct backup_result *result = &backup->result;
@@ -559,7 +585,7 @@ static int advance(struct backup *backup, struct reterr *err)
 	backup->listed.root = result->root;
 	backup->listed.time_ns = result->time_ns;
 	if (r == 0)
-		r = backup_dir_commit(&backup->dir, &backup->listed, err);
+		r = commit(backup, err);
 	return r < 0 ? r : drop_obsolete(backup, err);
 }
 
@@ -567,15 +593,16 @@ int backup_run(struct target *target, const char *dir, const struct backup_optio
 	       struct backup_result *ret, struct reterr *err)
 {
 	struct backup backup = {.options = options, .target = target};
-	struct uuid store;
 
-	int r = target->ops->uuid(target, &store, err);
+	int r = backup_origin_of(target, &backup.origin, err);
 	if (r == 0)
-		r = backup_dir_make(dir, &store, &backup.dir, err);
+		r = backup_dir_make(dir, &backup.dir, err);
 	if (r < 0)
 		return r;
 	backup.chunk = io_alloc(2 * (size_t)ENGINE_SUM_SIZE);
-	r = backup.chunk ? advance(&backup, err) : -ENOMEM;
+	r = backup.chunk ? begin(&backup, err) : -ENOMEM;
+	if (r == 0)
+		r = advance(&backup, err);
 	backup_dir_close(&backup.dir);
 	free(backup.chunk);
 	point_file_done(&backup.listed);

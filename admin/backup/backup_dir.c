@@ -68,6 +68,16 @@ void backup_dir_close(struct backup_dir *dir)
 	point_file_done(&dir->point);
 }
 
+/* The unfinished run that has set the state aside may have replaced segments in wal/. */
+static int use_preserved(struct backup_dir *dir, struct reterr *err)
+{
+	CLEANUP(fd_close) int top = open_below(dir->top, dir->preserved);
+
+	fd_close(&dir->segments);
+	const int r = dir->segments = top < 0 ? top : open_below(top, "wal");
+	return r < 0 ? reterr_set(err, r, "%s/wal: %s", dir->preserved, strerror(-r)) : 0;
+}
+
 int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err)
 {
 	static const char *const candidates[] = {"wal", "space", "."};
@@ -101,6 +111,8 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 		(void)reterr_set(err, r, "%s", strerror(-r));
 	else
 		r = backup_record_read(&dir, err);
+	if (r == 0 && dir.preserved[0])
+		r = use_preserved(&dir, err);
 	if (r < 0) {
 		backup_dir_close(&dir);
 		return r;
@@ -166,8 +178,7 @@ static int lock_top(const struct backup_dir *dir, struct reterr *err)
 	return 0;
 }
 
-int backup_dir_make(const char *path, const struct uuid *store, struct backup_dir *ret,
-		    struct reterr *err)
+int backup_dir_make(const char *path, struct backup_dir *ret, struct reterr *err)
 {
 	struct backup_dir dir = {.path = path, .top = -1, .segments = -1};
 	int r = mkdir(path, DIR_MODE) == 0 || errno == EEXIST ? 0 : -errno;
@@ -196,7 +207,7 @@ int backup_dir_make(const char *path, const struct uuid *store, struct backup_di
 	if (r >= 0)
 		r = io_sync_parent(path);
 	if (r >= 0) {
-		r = backup_record_claim(&dir, store, err);
+		r = backup_record_read(&dir, err);
 		if (r < 0)
 			goto fail;
 		*ret = dir;
@@ -371,18 +382,30 @@ int backup_dir_list_others(const struct backup_dir *dir, backup_dir_fn *fn, void
 	return list_files(dir, "", false, fn, arg, err);
 }
 
-static int drop_segment(void *arg, const struct uuid *segment, uint64_t size)
+int backup_dir_count(void *arg, const struct uuid *segment, uint64_t size)
+{
+	(void)segment;
+	(void)size;
+	++*(uint64_t *)arg;
+	return 0;
+}
+
+int backup_dir_drop(const struct backup_dir *dir, const struct uuid *segment)
 {
 	static const char *const suffixes[] = {"", ".sum"};
-	const struct backup_dir *dir = arg;
 	char name[NAME_SIZE];
 
-	(void)size;
 	for (size_t i = 0; i < ARRAY_SIZE(suffixes); i++)
 		if (unlinkat(dir->segments, file_name(segment, suffixes[i], name), 0) < 0 &&
 		    errno != ENOENT)
 			return -errno;
 	return 0;
+}
+
+static int drop_segment(void *arg, const struct uuid *segment, uint64_t size)
+{
+	(void)size;
+	return backup_dir_drop(arg, segment);
 }
 
 int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err)

@@ -1,12 +1,12 @@
 /*
  * A backup directory. It consists of plain files, laid out like a copy of a mount's views.
  *
- *   roots/current   the recovery point (codec/point_file.h), plus "point_time", "store" and
- *                   "encrypted". Older versions wrote only the root, "segments" and "point_time"
+ *   roots/current   the recovery point (codec/point_file.h), plus "point_time", "store", "lineage"
+ *                   and "encrypted". Older versions wrote only the root, "segments" and "point_time"
  *   roots/spare     a copy of it
  *   roots/encrypted empty. A backup is plaintext and holds no key, but notes that its store encrypts
  *                   its bucket, so that a restored store does not upload plaintext by mistake
- *   roots/store     the UUID of the store; written first
+ *   roots/store     the UUID of the store that was copied last; created first
  *   wal/<uuid>      a segment, byte for byte
  *   wal/<uuid>.sum  its checksums (codec/checksum_file.h)
  *   before-loss-*   earlier states (backup_preserve.h)
@@ -32,6 +32,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/layout.h"
+#include "base/lineage.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
@@ -39,6 +40,13 @@
 #include "codec/point_file.h"
 
 #define BACKUP_DIR_PRESERVED "before-loss-"
+enum { BACKUP_DIR_PRESERVED_SIZE = sizeof(BACKUP_DIR_PRESERVED) + 20 };
+
+/* Where a recovery point comes from. */
+struct backup_origin {
+	struct uuid store;
+	struct lineage lineage;
+};
 
 struct backup_dir {
 	const char *path;   /* borrowed */
@@ -48,12 +56,14 @@ struct backup_dir {
 	bool of_mount;      /* a recursive copy of a mount, so other names are ordinary files */
 	enum layout layout; /* of the original store, if recorded */
 	bool unfinished;    /* no backup has completed: roots/current is missing */
-	bool adopted;       /* when writing: roots/store was missing */
 	uint64_t time_ns;   /* of the backup; 0 if not recorded */
 	bool of_follower;   /* as in struct point_file */
 	bool encrypted;     /* when writing, the caller may set it */
 	bool has_store;     /* STORE is known */
 	struct uuid store;
+	struct lineage lineage; /* has only STORE in an older backup, and is empty in a manual copy */
+	/* The subdirectory in which the state is set aside, or "". A commit leaves it unchanged. */
+	char preserved[BACKUP_DIR_PRESERVED_SIZE];
 	bool has_list;   /* LIST is known */
 	struct buf list; /* of struct uuid, sorted */
 	/* Sorted by UUID. Time 0: the copy records none, or backup_dir_choose_point() is due. */
@@ -71,11 +81,13 @@ static inline bool backup_dir_is_damage(int r)
 /* For reading. -ENOENT there is no such directory; -EINVAL it is a store; -EMEDIUMTYPE see portable_copy.h. */
 MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
 /*
- * Opens or creates PATH for a backup of STORE. -ENOTEMPTY it has unrelated files; -EEXIST it is
- * another store's backup, or a bucket; -EBUSY another backup is writing to it.
+ * Opens or creates PATH for writing. -ENOTEMPTY it has unrelated files; -EEXIST it is a bucket; -EBUSY
+ * another backup is writing to it.
  */
-MUST_CHECK int backup_dir_make(const char *path, const struct uuid *store, struct backup_dir *ret,
-			       struct reterr *err);
+MUST_CHECK int backup_dir_make(const char *path, struct backup_dir *ret, struct reterr *err);
+/* Marks a new DIR as a backup of STORE. Call it before any segment is written. */
+MUST_CHECK int backup_dir_begin(struct backup_dir *dir, const struct uuid *store,
+				struct reterr *err);
 /* Whether PATH is the directory of a bucket, with manifests in roots/. */
 MUST_CHECK int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err);
 /* The field ENCRYPTED of the backup at PATH. */
@@ -87,9 +99,11 @@ MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_
 				    struct reterr *err);
 /* Commits a backup durably. */
 MUST_CHECK int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
-				 struct reterr *err);
+				 const struct backup_origin *origin, struct reterr *err);
 /* Whether SEGMENT belongs to the backup. Without a list, every segment does. */
 bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment);
+/* Deletes the files of SEGMENT. */
+MUST_CHECK int backup_dir_drop(const struct backup_dir *dir, const struct uuid *segment);
 /* Deletes the files of the segments that the committed backup does not list. */
 MUST_CHECK int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err);
 
@@ -124,6 +138,7 @@ MUST_CHECK int backup_dir_read_line(int fd, const struct checksum_file *sums, si
 
 /* Called for each segment's file; a negative return ends the listing with that value. */
 typedef int backup_dir_fn(void *arg, const struct uuid *segment, uint64_t size);
+backup_dir_fn backup_dir_count; /* increments the uint64_t at ARG */
 MUST_CHECK int backup_dir_list(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
 			       struct reterr *err);
 /* The same for each file of a segment that does not belong to the backup. */

@@ -3,14 +3,15 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "process/log.h"
 
 /* Whether DIR has neither the bytes of RANGE nor a record of their loss. */
 static bool is_new_loss(const struct backup_dir *dir, const struct segment_range *range)
@@ -46,17 +47,42 @@ static int link_files(int from, int to, const char *name)
 	return r < 0 ? r : io_sync_dir(copy);
 }
 
-int backup_preserve(const struct backup_dir *dir, const struct segment_ranges *lost,
-		    struct reterr *err)
+bool backup_gains_loss(const struct backup_dir *dir, const struct segment_ranges *lost)
 {
-	char name[sizeof(BACKUP_DIR_PRESERVED) + 20];
-	bool needed = false;
+	for (size_t i = 0; dir->has_list && i < lost->count; i++)
+		if (is_new_loss(dir, &lost->items[i]))
+			return true;
+	return false;
+}
 
-	for (size_t i = 0; dir->has_list && !needed && i < lost->count; i++)
-		needed = is_new_loss(dir, &lost->items[i]);
-	if (!needed)
+static char *name_of(uint64_t time_ns, char name[static BACKUP_DIR_PRESERVED_SIZE])
+{
+	(void)snprintf(name, BACKUP_DIR_PRESERVED_SIZE, BACKUP_DIR_PRESERVED "%" PRIu64, time_ns);
+	return name;
+}
+
+/* The record is linked after the segments, and repeats the other files of roots/. */
+int backup_find_preserved(struct backup_dir *dir, struct reterr *err)
+{
+	char name[BACKUP_DIR_PRESERVED_SIZE], path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/%s", name_of(dir->time_ns, name), dir->record);
+	if (dir->time_ns == 0)
 		return 0;
-	(void)snprintf(name, sizeof(name), BACKUP_DIR_PRESERVED "%" PRIu64, dir->time_ns);
+	if (faccessat(dir->top, path, F_OK, 0) == 0)
+		memcpy(dir->preserved, name, sizeof(name));
+	else if (errno != ENOENT)
+		return reterr_set(err, -errno, "%s: %s", name, strerror(errno));
+	return 0;
+}
+
+int backup_preserve(struct backup_dir *dir, struct reterr *err)
+{
+	char name[BACKUP_DIR_PRESERVED_SIZE];
+
+	if (dir->preserved[0])
+		return 0;
+	(void)name_of(dir->time_ns ? dir->time_ns : clock_wall_ns(), name);
 	CLEANUP(fd_close) int top = make_directory(dir->top, name);
 	int r = top < 0 ? top : link_files(dir->top, top, "wal");
 	if (r == 0)
@@ -64,10 +90,8 @@ int backup_preserve(const struct backup_dir *dir, const struct segment_ranges *l
 	if (r < 0)
 		return reterr_set(
 			err, r,
-			"the store has lost data that this backup may have, and linking it into %s failed (%s): back up to another directory",
+			"this backup may have data that the store lacks, and linking it into %s failed (%s): back up to another directory",
 			name, strerror(-r));
-	log_warning(
-		"the store has lost data, so the previous backup is kept in '%s/%s': get the lost files with `protofs export`, then delete it",
-		dir->path, name);
+	memcpy(dir->preserved, name, sizeof(name));
 	return 0;
 }

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/backup/backup_preserve.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
@@ -90,7 +91,7 @@ static int parse_record(struct backup_dir *dir, struct slice text)
 	dir->of_follower = root_is_of_follower(text);
 	if (root_parse_point_time(text, &dir->time_ns) < 0)
 		dir->time_ns = 0;
-	r = root_parse_origin(text, &dir->store, &encrypted);
+	r = root_parse_origin(text, &dir->store, &dir->lineage, &encrypted);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	dir->has_store = true;
@@ -139,17 +140,32 @@ bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment)
 
 /* ---- The store ------------------------------------------------------------------------------ */
 
-/* RET_STORE is the result of reading roots/store, which only `protofs backup` writes. */
-static int read_all(struct backup_dir *dir, int *ret_store, struct reterr *err)
+/* Only `protofs backup` writes that file. */
+static int read_store(const struct backup_dir *dir, struct uuid *ret)
 {
 	CLEANUP(fd_close) int fd = openat(dir->top, STORE, O_RDONLY | O_CLOEXEC);
 	char text[UUID_TEXT_LENGTH + 1] = "";
+
+	const int r = fd < 0 ? -errno : fd_read_at(fd, text, UUID_TEXT_LENGTH, 0, &(size_t){0});
+	return r == 0 && uuid_parse(text, ret) < 0 ? -EBADMSG : r;
+}
+
+static int write_store(const struct backup_dir *dir, const struct uuid *store, struct reterr *err)
+{
+	char line[UUID_TEXT_LENGTH + 2] = "";
+	struct uuid old = {{0}};
+
+	if (read_store(dir, &old) == 0 && uuid_equal(&old, store))
+		return 0;
+	uuid_format(store, line)[UUID_TEXT_LENGTH] = '\n';
+	return replace(dir, STORE, slice_of_text(line), err);
+}
+
+int backup_record_read(struct backup_dir *dir, struct reterr *err)
+{
 	struct uuid store = {{0}};
 
-	int found = fd < 0 ? -errno : fd_read_at(fd, text, UUID_TEXT_LENGTH, 0, &(size_t){0});
-	if (found == 0 && uuid_parse(text, &store) < 0)
-		found = -EBADMSG;
-	*ret_store = found;
+	const int found = read_store(dir, &store);
 	dir->made = !is_absent(found);
 	dir->encrypted = faccessat(dir->top, ENCRYPTED, F_OK, 0) == 0;
 	if (!dir->encrypted && !is_absent(-errno))
@@ -157,7 +173,7 @@ static int read_all(struct backup_dir *dir, int *ret_store, struct reterr *err)
 	const int r = read_records(dir, err);
 	if (r < 0)
 		return r;
-	if (found == 0) {
+	if (found == 0 && !dir->has_store) {
 		dir->store = store;
 		dir->has_store = true;
 	}
@@ -165,32 +181,22 @@ static int read_all(struct backup_dir *dir, int *ret_store, struct reterr *err)
 		return is_absent(found) || found == -EBADMSG ? 0 : failed(STORE, found, err);
 	dir->made = true;
 	dir->layout = layout_of(&dir->store);
-	return 0;
+	if (dir->lineage.count == 0)
+		lineage_advance(&dir->lineage, &dir->store, dir->time_ns);
+	return backup_find_preserved(dir, err);
 }
 
-int backup_record_read(struct backup_dir *dir, struct reterr *err)
+int backup_dir_begin(struct backup_dir *dir, const struct uuid *store, struct reterr *err)
 {
-	return read_all(dir, &(int){0}, err);
-}
+	uint64_t segments = 0;
 
-int backup_record_claim(struct backup_dir *dir, const struct uuid *store, struct reterr *err)
-{
-	char line[UUID_TEXT_LENGTH + 2] = "";
-	int found;
-
-	const int r = read_all(dir, &found, err);
-	if (r < 0)
+	/* The segments of a manual copy do not count as this store's before the commit. */
+	const int r = dir->made ? 0 : backup_dir_list(dir, backup_dir_count, &segments, err);
+	if (r < 0 || dir->made || segments > 0)
 		return r;
-	dir->adopted = is_absent(found);
-	if (!dir->adopted && !(dir->has_store && uuid_equal(&dir->store, store)))
-		return reterr_set(
-			err, -EEXIST,
-			"it is the backup of another store: choose another directory, or, if this "
-			"store continues from that backup, remove roots/store there");
 	dir->store = *store;
 	dir->made = dir->has_store = true;
-	uuid_format(store, line)[UUID_TEXT_LENGTH] = '\n';
-	return found == 0 ? 0 : replace(dir, STORE, slice_of_text(line), err);
+	return write_store(dir, store, err);
 }
 
 /* ---- The root ------------------------------------------------------------------------------- */
@@ -297,16 +303,18 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 		     : 0;
 }
 
-int backup_dir_commit(struct backup_dir *dir, const struct point_file *point, struct reterr *err)
+int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
+		      const struct backup_origin *origin, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 	struct json_writer w = {.out = &text, .style = JSON_LINE};
-	char time[UTC_TEXT_SIZE];
+	char time[UTC_TEXT_SIZE], lineage[LINEAGE_TEXT_SIZE];
 
 	json_open(&w, JSON_MAP);
 	point_file_members(&w, point);
 	json_name_string(&w, "point_time", utc_format(point->time_ns, time));
-	json_name_uuid(&w, "store", &dir->store);
+	json_name_uuid(&w, "store", &origin->store);
+	json_name_string(&w, "lineage", lineage_format(&origin->lineage, lineage));
 	if (dir->encrypted)
 		json_name_bool(&w, "encrypted", true);
 	json_line_end(&w);
@@ -318,6 +326,8 @@ int backup_dir_commit(struct backup_dir *dir, const struct point_file *point, st
 		r = replace(dir, SPARE, buf_slice(&text), err);
 	if (r == 0)
 		r = replace(dir, CURRENT, buf_slice(&text), err);
+	if (r == 0)
+		r = write_store(dir, &origin->store, err);
 	return r < 0 ? r : parse_record(dir, buf_slice(&text));
 }
 

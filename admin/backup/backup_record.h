@@ -6,8 +6,5 @@
 
 /* Fills DIR from them. A damaged file is not an error: see DIR->damage. */
 MUST_CHECK int backup_record_read(struct backup_dir *dir, struct reterr *err);
-/* The same for a writer. Binds DIR to STORE, or verifies that it is bound to it. */
-MUST_CHECK int backup_record_claim(struct backup_dir *dir, const struct uuid *store,
-				   struct reterr *err);
 
 #endif

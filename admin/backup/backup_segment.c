@@ -35,13 +35,10 @@ static int mismatch(const struct backup_segment *job, uint64_t offset, const cha
 			  uuid_format(job->uuid, uuid), offset, what);
 }
 
-static int diverged(const struct backup_segment *job, struct reterr *err)
+static int diverged(struct backup_segment *job)
 {
-	char uuid[UUID_TEXT_LENGTH + 1];
-	return reterr_set(err, -ESTALE,
-			  "segment %s in '%.150s' is not an earlier state of this one: back up "
-			  "to another directory",
-			  uuid_format(job->uuid, uuid), job->dir->path);
+	job->diverged = true;
+	return -ESTALE;
 }
 
 static int write_failed(const struct backup_segment *job, int r, struct reterr *err)
@@ -131,7 +128,7 @@ static int merge_line(struct update *update, size_t line, struct reterr *err)
 	if (r < 0)
 		return r;
 	sum->hash = hash_of(merged, (size_t)sum->length);
-	return checksum_file_verify(job->source, line, merged) ? 0 : diverged(job, err);
+	return checksum_file_verify(job->source, line, merged) ? 0 : diverged(job);
 }
 
 /* Computes the new checksums, and checks that the copy is a prefix of the segment. */
@@ -141,7 +138,7 @@ static int plan(struct update *update, struct reterr *err)
 	struct checksum_file *new = &update->new;
 
 	if (old->length > source->length)
-		return diverged(update->job, err);
+		return diverged(update->job);
 	new->sums = calloc(source->count + 1, sizeof(*new->sums));
 	if (!new->sums)
 		return -ENOMEM;
@@ -154,7 +151,7 @@ static int plan(struct update *update, struct reterr *err)
 			r = merge_line(update, i, err);
 		else if (old->sums[i].length == source->sums[i].length &&
 			 !is_unchanged(old, source, i))
-			r = diverged(update->job, err);
+			r = diverged(update->job);
 	}
 	return r;
 }
@@ -215,6 +212,15 @@ static int record_holes(const struct update *update, struct reterr *err)
 	return r;
 }
 
+/* Invariant 1 for a LINE that has grown, which plan() cannot compare. The first chunk holds it. */
+static bool changes_old_bytes(const struct backup_segment *job, size_t line)
+{
+	const struct checksum_file *old = job->old;
+
+	return line < old->count && lose_alike(old, job->source, checksum_file_range(old, line)) &&
+	       !checksum_file_verify(old, line, job->chunks);
+}
+
 static int copy_line(const struct update *update, size_t line, struct reterr *err)
 {
 	struct backup_segment *job = update->job;
@@ -222,6 +228,8 @@ static int copy_line(const struct update *update, size_t line, struct reterr *er
 	struct segment_range rest = checksum_file_range(job->source, line), piece;
 
 	int r = read_source(job, line, err);
+	if (r == 0 && changes_old_bytes(job, line))
+		return diverged(job);
 	while (r == 0 && rest.from < rest.to) {
 		if (take_piece(&job->source->lost, &rest, &piece))
 			continue;

@@ -16,9 +16,10 @@ struct backup_segment {
 
 	uint64_t copied; /* result: bytes */
 	bool unreadable; /* result: the failure was a read of the store */
+	bool diverged;   /* result: it failed since the copy is no earlier state of the segment */
 };
 
-/* OLD stays valid after a failure. -ESTALE the copy is not an earlier state of the segment. */
+/* OLD stays valid after a failure. */
 MUST_CHECK int backup_segment_update(struct backup_segment *job, struct reterr *err);
 
 #endif

@@ -14,6 +14,7 @@
 
 #include "base/attr.h"
 #include "base/layout.h"
+#include "base/lineage.h"
 #include "base/reterr.h"
 #include "base/segment_ranges.h"
 #include "base/uuid.h"
@@ -77,6 +78,8 @@ struct restore_options {
 struct restore_from {
 	const struct restore_from_ops *ops;
 	struct restore_options options;
+	/* Empty if not recorded. */
+	struct lineage lineage;
 	uint64_t time_ns;      /* of the chosen point; 0 if not recorded */
 	bool of_follower;      /* as in struct point_file */
 	enum layout layout;    /* of the original store; LAYOUT_STANDARD if not recorded */

@@ -262,6 +262,7 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		return r;
 	}
 	backup->from.layout = backup->dir.layout;
+	backup->from.lineage = backup->dir.lineage;
 	backup->from.of_follower = backup->dir.of_follower;
 	backup->from.has_file_copies = backup->dir.of_mount;
 	backup->from.unlisted = !backup->dir.has_list && backup->dir.point.time_ns == 0;

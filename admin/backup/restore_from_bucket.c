@@ -270,6 +270,7 @@ static int connect_bucket(struct bucket *bucket, const struct settings *settings
 	};
 
 	bucket->from.layout = layout_of(&point->owner);
+	bucket->from.lineage = point->lineage;
 	bucket->from.time_ns = point->time_ns;
 	bucket->root = point->root;
 	bucket->root_manifest = point->manifest;

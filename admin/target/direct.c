@@ -1,6 +1,7 @@
 /* The target for an unmounted store: opens the engine in this process. */
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,6 +32,7 @@
 #include "status/status.h"
 #include "store/config/effective.h"
 #include "store/config/settings_copy.h"
+#include "store/lineage.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/report.h"
@@ -42,6 +44,7 @@ enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 
 struct direct {
 	struct target target;
+	char directory[PATH_MAX];
 	struct settings settings; /* from the store's cloud.conf */
 	bool is_member;           /* of a cluster */
 	bool settings_missing;
@@ -572,6 +575,11 @@ static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *e
 	return 0;
 }
 
+static int direct_lineage(struct target *target, struct lineage *ret, struct reterr *err)
+{
+	return store_lineage(direct_of(target)->directory, direct_of(target)->engine, ret, err);
+}
+
 static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
 {
 	struct superblock superblock;
@@ -616,6 +624,7 @@ static const struct target_ops direct_ops = {
 	.collect = direct_collect,
 	.status = direct_status,
 	.uuid = direct_uuid,
+	.lineage = direct_lineage,
 	.encrypts = direct_encrypts,
 };
 
@@ -699,6 +708,7 @@ int target_direct_open(const char *path, enum target_access access, struct reter
 	if (!direct)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	direct->target.ops = &direct_ops;
+	(void)snprintf(direct->directory, sizeof(direct->directory), "%s", path);
 	int r = open_direct(direct, path, access, err);
 	if (r < 0) {
 		free_direct(direct);

@@ -18,6 +18,7 @@
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/lineage.h"
 #include "codec/point_file.h"
 #include "codec/text.h"
 #include "process/views.h"
@@ -264,6 +265,18 @@ static int mounted_uuid(struct target *target, struct uuid *ret, struct reterr *
 	return r < 0 ? reterr_set(err, r, "%s: invalid UUID", name) : 0;
 }
 
+static int mounted_lineage(struct target *target, struct lineage *ret, struct reterr *err)
+{
+	static const char name[] = "user.protofs.lineage";
+	struct mounted *mounted = target_mount_of(target);
+	char text[LINEAGE_TEXT_SIZE];
+
+	int r = target_mount_attribute(mounted->mountpoint, name, text, sizeof(text));
+	if (r == 0 && text[0])
+		r = lineage_parse(slice_of_text(text), ret);
+	return r < 0 ? target_mount_failed(mounted, r, name, err) : 0;
+}
+
 /* For a daemon that is too old to say: reads its store, if that is visible. */
 static int store_encrypts(const struct mounted *mounted, bool *ret)
 {
@@ -318,6 +331,7 @@ static const struct target_ops mounted_ops = {
 	.note_gaps = mounted_note_gaps,
 	.status = mounted_status,
 	.uuid = mounted_uuid,
+	.lineage = mounted_lineage,
 	.encrypts = mounted_encrypts,
 };
 

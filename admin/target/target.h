@@ -21,6 +21,7 @@
 struct buf;
 struct collect_options;
 struct collect_result;
+struct lineage;
 struct point_file;
 struct source;
 struct store;
@@ -137,6 +138,8 @@ struct target_ops {
 	int (*status)(struct target *target, bool json, struct buf *ret, struct reterr *err);
 	/* The store's UUID. Any user who can read the mount can get it. */
 	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
+	/* As store_lineage(). An older daemon leaves RET unchanged. May be NULL. */
+	int (*lineage)(struct target *target, struct lineage *ret, struct reterr *err);
 	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be NULL. */
 	int (*encrypts)(struct target *target, bool *ret, struct reterr *err);
 };

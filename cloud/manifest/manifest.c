@@ -150,6 +150,14 @@ static void put_archive(struct json_writer *w, const struct manifest_archive *ar
 	json_name_uint(w, "archive_bytes", archive->bytes);
 }
 
+static void put_lineage(struct json_writer *w, const struct lineage *lineage)
+{
+	char text[LINEAGE_TEXT_SIZE];
+
+	if (lineage->count > 0)
+		json_name_string(w, "lineage", lineage_format(lineage, text));
+}
+
 static void put_since(struct json_writer *w, const struct manifest *m)
 {
 	if (m->since != m->n - 1) {
@@ -223,6 +231,7 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 		json_name_uint(w, "term", m->term);
 	}
 	put_timeline(w, m);
+	put_lineage(w, &m->lineage);
 	json_name_uint(w, "block_size", m->block_size);
 	put_policy(w, &m->policy);
 	if (m->point_ns > 0)

@@ -125,6 +125,7 @@ struct manifest {
 	bool is_claim;                 /* the first of its session: see timeline.h */
 	struct cloud_claim last_claim; /* before this manifest; none after one of an older version */
 	uint64_t pruned;               /* only claims are left below this number */
+	struct lineage lineage;        /* as its session began: see timeline_lineage() */
 	uint64_t block_size;
 	struct cloud_policy policy;
 	uint64_t point_ns;   /* time of the newest whole recovery point; 0: none, or not recorded */

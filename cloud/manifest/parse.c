@@ -36,6 +36,7 @@ enum member {
 	MEMBER_PREVIOUS,
 	MEMBER_OWNER,
 	MEMBER_HOST,
+	MEMBER_LINEAGE,
 	MEMBER_EPOCH,
 	MEMBER_SESSION,
 	MEMBER_CLUSTER,
@@ -107,6 +108,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_PREVIOUS] = {"previous", AT_TOP, KIND_STRING, 0, true},
 	[MEMBER_OWNER] = {"owner", AT_TOP, KIND_STRING, 0, true},
 	[MEMBER_HOST] = {"host", AT_TOP, KIND_STRING, 0, true},
+	[MEMBER_LINEAGE] = {"lineage", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_EPOCH] = {"epoch", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
 	[MEMBER_SESSION] = {"session", AT_TOP, KIND_STRING, 0, true},
 	[MEMBER_CLUSTER] = {"cluster", AT_TOP, KIND_STRING, 0, false},
@@ -448,6 +450,8 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 		return take_uuid(text, size, &m->cluster);
 	case MEMBER_ARCHIVE_LAST:
 		return take_uuid(text, size, &m->archive.last);
+	case MEMBER_LINEAGE:
+		return lineage_parse((struct slice){text, size}, &m->lineage) == 0;
 	case MEMBER_HOST:
 		return take_host(text, size, m->host);
 	case MEMBER_STATE:

@@ -188,6 +188,7 @@ int rebuild_claim(struct block_store *store, const struct restore_point *point,
 
 	CLEANUP(manifest_done) struct manifest claim = manifest_head(&last);
 	claim.root = point->root;
+	claim.lineage = point->lineage;
 	r = list_segments(point, &claim);
 	if (r == 0)
 		r = segment_ranges_add_all(&claim.lost, &last.lost);

@@ -10,6 +10,7 @@
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/rebuild.h"
 #include "cloud/manifest/segment_cover.h"
+#include "cloud/manifest/timeline.h"
 
 static int compare_uuid(const void *uuid, const void *segment)
 {
@@ -93,6 +94,7 @@ static int fill(const struct manifest_chain *chain, const struct coverage *found
 		.manifest = chain->newest.n,
 		.time_ns = chain->newest.point_ns,
 		.owner = chain->newest.owner,
+		.lineage = timeline_lineage_for(chain, NULL),
 		.position = manifest_position(&chain->newest, &chain->hash),
 		.block_size = chain->newest.block_size,
 		.policy = chain->newest.policy,

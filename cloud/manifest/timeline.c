@@ -66,6 +66,49 @@ int timeline_includes(struct block_store *store, const struct manifest *newest,
 	return whole && newest->epoch >= position->epoch;
 }
 
+struct lineage timeline_lineage(const struct manifest *manifest)
+{
+	const struct uuid *writer = uuid_is_zero(&manifest->cluster) ? &manifest->owner
+								     : &manifest->cluster;
+	struct lineage lineage = manifest->lineage;
+	uint64_t own_ns = 0;
+	bool inherited = false; /* the point is dated by the clock of an earlier writer */
+
+	for (size_t i = 0; i < lineage.count; i++) {
+		if (uuid_equal(&lineage.writers[i].id, writer))
+			own_ns = lineage.writers[i].until_ns;
+		else
+			inherited |= lineage.writers[i].until_ns == manifest->point_ns;
+	}
+	lineage_advance(&lineage, writer, inherited ? own_ns : manifest->point_ns);
+	if (manifest->point_ns == 0) /* the bucket is still being filled */
+		lineage_disclaim(&lineage);
+	return lineage;
+}
+
+static uint64_t digest_of(const struct manifest_chain *chain)
+{
+	const struct source_root *root = &chain->newest.root;
+	uint64_t digest = root->seq ? lineage_digest_term(&root->segment, root->offset) : 0;
+
+	for (size_t i = 0; i < chain->count; i++)
+		digest += lineage_digest_term(&chain->segments[i].segment.uuid,
+					      chain->segments[i].segment.length);
+	return digest;
+}
+
+struct lineage timeline_lineage_for(const struct manifest_chain *chain,
+				    const struct uuid *successor)
+{
+	struct lineage lineage = timeline_lineage(&chain->newest);
+	const size_t earlier =
+		lineage.count - (successor && lineage_ends_with(&lineage, successor));
+
+	if (earlier > 0 && lineage.writers[earlier - 1].digest == 0)
+		lineage.writers[earlier - 1].digest = digest_of(chain);
+	return lineage;
+}
+
 int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err)
 {
 	uint64_t next = 0;
@@ -173,6 +216,7 @@ int timeline_claim(struct block_store *store, const struct manifest *last, const
 	}
 	content.segment_count = content.carried_count = 0;
 	content.since = last->n;
+	content.lineage = timeline_lineage(last);
 	return timeline_append(store, &position, &content, writer, err);
 }
 

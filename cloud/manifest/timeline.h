@@ -22,6 +22,12 @@ MUST_CHECK int timeline_includes(struct block_store *store, const struct manifes
 				 const struct hash *hash, const struct cloud_position *position,
 				 struct reterr *err);
 
+/* The lineage of the state that MANIFEST describes. Unlike the timeline, it outlasts the bucket. */
+struct lineage timeline_lineage(const struct manifest *manifest);
+/* The same for the whole CHAIN, with its digest as the state that SUCCESSOR (may be NULL) was handed. */
+struct lineage timeline_lineage_for(const struct manifest_chain *chain,
+				    const struct uuid *successor);
+
 /* -EEXIST there is a manifest after N. */
 MUST_CHECK int timeline_check_end(struct block_store *store, uint64_t n, struct reterr *err);
 /* Rules 2 and 3 for the claim N that was just put. -EEXIST; under rule 3 the claim is also deleted. */

@@ -77,6 +77,13 @@ void upload_verify(struct upload_io *io, const struct upload_plan *plan,
 void upload_put_manifest(struct upload_io *io, const struct upload_plan *plan,
 			 const struct upload_step *step, struct upload_result *ret);
 
+/* exec_lineage.c. They take the lineage from plan->chain_read, give it to the draft, and save that. */
+MUST_CHECK int upload_lineage_recover(const struct upload_io *io, struct upload_plan *plan,
+				      struct upload_result *ret);
+MUST_CHECK int upload_lineage_draft(const struct upload_io *io, struct upload_plan *plan,
+				    struct upload_result *ret);
+void upload_lineage_confirm(const struct upload_io *io, struct upload_plan *plan);
+
 /* exec_attach.c */
 void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
 		    struct upload_result *ret);

@@ -160,6 +160,8 @@ void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct
 		return;
 	ret->r = carried_put_all(io->store, &plan->chain_read.newest, &ret->err);
 	if (ret->r == 0)
+		ret->r = upload_lineage_recover(io, plan, ret);
+	if (ret->r == 0)
 		plan_sweep(io, plan, ret);
 }
 

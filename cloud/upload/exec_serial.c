@@ -161,10 +161,14 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		upload_check_owner(io, plan, step->claiming, ret);
 		break;
 	case UPLOAD_SUM:
-		make_sums(io, &plan->draft, ret);
+		ret->r = upload_lineage_draft(io, plan, ret);
+		if (ret->r == 0)
+			make_sums(io, &plan->draft, ret);
 		break;
 	case UPLOAD_MANIFEST:
 		upload_put_manifest(io, plan, step, ret);
+		if (ret->r == 0)
+			upload_lineage_confirm(io, plan);
 		break;
 	case UPLOAD_AGE:
 		find_old(io, step, ret);

@@ -101,6 +101,8 @@ struct upload_plan {
 	struct upload_audit audit;
 	struct manifest_chain chain_read; /* RECOVER */
 	struct coverage coverage;
+	struct lineage lineage; /* only serial steps use these two: see exec_lineage.c */
+	bool lineage_saved;
 
 	/* Steps in flight. */
 	bool serial_out;

@@ -157,6 +157,8 @@ static int build(struct clone *clone, struct reterr *err)
 	if (r == 0)
 		r = position_save(clone->destination.partial, &clone->point.position, err);
 	if (r == 0)
+		r = lineage_record(clone->destination.partial, &clone->point.lineage, err);
+	if (r == 0)
 		r = bucket_keys_install(clone->destination.partial, &clone->settings, err);
 	if (r == 0)
 		r = settings_save(clone->destination.partial, &clone->settings, err);
@@ -186,6 +188,8 @@ static int find_point(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	clone->salvaged = r > 0;
+	if (clone->salvaged)
+		lineage_disclaim(&clone->point.lineage);
 	if (clone->point.unverifiable > 0)
 		log_warning("%" PRIu64
 			    " bytes cannot be verified: no manifest has their checksum, and "

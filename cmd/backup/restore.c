@@ -133,6 +133,16 @@ static int restore_properties(const char *path, struct engine *engine, struct re
 	return r;
 }
 
+/* The new store continues the filesystem of its source. */
+static int restore_lineage(const struct restore *restore, struct reterr *err)
+{
+	struct lineage lineage = restore->from->lineage;
+
+	if (restore->options.accept)
+		lineage_disclaim(&lineage);
+	return lineage_record(restore->destination.partial, &lineage, err);
+}
+
 static int fill(struct restore *restore, struct reterr *err)
 {
 	const struct engine_options options = {.strict_root = true};
@@ -212,7 +222,9 @@ static int restore_all(struct restore *restore, struct reterr *err)
 		r = store_make(restore->destination.partial, &format, err);
 	if (r < 0)
 		return r;
-	r = fill(restore, err);
+	r = restore_lineage(restore, err);
+	if (r == 0)
+		r = fill(restore, err);
 	if (r == 0 && !restore->no_encrypt)
 		r = bucket_keys_install(restore->destination.partial, &restore->settings, err);
 	if (r < 0)

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "cloud/manifest/timeline.h"
 #include "engine/damage.h"
 #include "engine/follow.h"
 #include "store/adapters/segments.h"
@@ -184,6 +185,9 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 		r = apply_root(clone->engine, &chain.newest.root, err);
 	if (r == 0)
 		r = apply_removals(clone->engine, &chain, err);
+	const struct lineage lineage = timeline_lineage(&chain.newest);
+	if (r == 0)
+		r = lineage_record(clone->path, &lineage, err);
 	if (r < 0)
 		return r;
 	clone->applied = chain.newest.n;

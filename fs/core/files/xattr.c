@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/lineage.h"
 #include "codec/render.h"
 #include "engine/engine.h"
 #include "tree/owners.h"
@@ -98,6 +99,19 @@ static uint64_t in_cloud(const struct fs_request *request, const struct uuid *se
 
 /* ---- The top directory ---------------------------------------------------------------------- */
 
+static int get_lineage(struct fs_request *request, struct buf *ret)
+{
+	const struct fs_options *options = fs_options(request->fs);
+	char text[LINEAGE_TEXT_SIZE];
+	struct lineage lineage;
+
+	if (!options->lineage)
+		return -ENODATA;
+	request_block(request);
+	const int r = options->lineage(options->store, request->engine, &lineage, NULL);
+	return r < 0 ? r : buf_append_text(ret, lineage_format(&lineage, text));
+}
+
 int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -105,6 +119,8 @@ int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 
 	if (strcmp(name, PREFIX "encrypted") == 0)
 		return buf_append_text(ret, fs_options(request->fs)->encrypted ? "1" : "0");
+	if (strcmp(name, PREFIX "lineage") == 0)
+		return get_lineage(request, ret);
 	if (strcmp(name, store_name) != 0)
 		return -ENODATA;
 	request_block(request);

@@ -14,6 +14,7 @@
  *
  *   user.protofs.files.FROM-TO  segments: which ordinary files have bytes there (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
+ *   user.protofs.lineage        the top directory: see base/lineage.h (not listed)
  *
  * Any other name is -ENODATA at once: the kernel asks for security.capability at every write.
  */

@@ -1,0 +1,200 @@
+/*
+ * Lineages decide where they can. Versions up to 0.5.0 recorded none, and neither does a copy of wal/,
+ * so the contents are a second proof of identity: a common segment, or the UUID of the file tree.
+ */
+#include "admin/backup/backup_lineage.h"
+
+#include <string.h>
+
+#include "admin/target/segments.h"
+#include "base/fd.h"
+#include "engine/part/frame.h"
+#include "tree/lsm/log_header.h"
+
+enum { HEAD_SIZE = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX };
+
+int backup_origin_of(struct target *target, struct backup_origin *ret, struct reterr *err)
+{
+	*ret = (struct backup_origin){0};
+	int r = target->ops->uuid(target, &ret->store, err);
+	if (r == 0 && target->ops->lineage)
+		r = target->ops->lineage(target, &ret->lineage, err);
+	if (ret->lineage.count == 0)
+		lineage_advance(&ret->lineage, &ret->store, LINEAGE_OPEN);
+	lineage_name(&ret->lineage);
+	return r;
+}
+
+/* ---- Identity ------------------------------------------------------------------------------- */
+
+/* Sets RET if HEAD, the start of a segment, has a log header. */
+static void take_tree(struct slice head, struct uuid *ret)
+{
+	struct log_header header;
+	struct slice payload;
+	uint64_t size;
+	uint8_t format;
+
+	if (frame_header_take(&head, &size, &format) == 0 && format == FORMAT_LOG_HEADER &&
+	    size <= head.size && slice_take(&head, (size_t)size, &payload) == 0 &&
+	    log_header_parse(payload, &header) == 0)
+		*ret = header.tree;
+}
+
+/* The log is among the newest of the sorted SEGMENTS. Without a tree, RET stays zero. */
+static int find_tree(struct target *target, const struct segments *segments, struct uuid *ret,
+		     struct reterr *err)
+{
+	for (size_t i = segments->count; i-- > 0 && uuid_is_zero(ret);) {
+		const struct target_segment *segment = &segments->items[i];
+		uint8_t head[HEAD_SIZE];
+		size_t size = 0;
+		if (!uuid_is_ordered(&segment->uuid) || segment->length == 0)
+			continue;
+		const int r = target->ops->read(target, &segment->uuid, head, sizeof(head), 0,
+						false, &size, err);
+		if (r < 0 && r != -ENOENT)
+			return r;
+		take_tree((struct slice){head, size}, ret);
+	}
+	return 0;
+}
+
+struct comparison {
+	const struct backup_dir *dir;
+	const struct segments *segments; /* of the store */
+	struct uuid tree;                /* likewise */
+	struct reterr *err;
+	bool has_data, related;
+};
+
+static int compare_name(void *arg, const struct uuid *segment, uint64_t size)
+{
+	struct comparison *c = arg;
+
+	c->has_data |= size > 0;
+	c->related |= segments_find(c->segments, segment) != NULL;
+	return 0;
+}
+
+static int compare_tree(void *arg, const struct uuid *segment, uint64_t size)
+{
+	struct comparison *c = arg;
+	struct uuid tree = {{0}};
+	uint8_t head[HEAD_SIZE];
+	size_t got = 0;
+
+	if (c->related || size == 0 || !uuid_is_ordered(segment))
+		return 0;
+	CLEANUP(fd_close) int fd = backup_dir_open_segment(c->dir, segment, false, c->err);
+	if (fd < 0)
+		return fd;
+	const int r = fd_read_at(fd, head, sizeof(head), 0, &got);
+	if (r < 0)
+		return reterr_set(c->err, r, "cannot read its segments: %s", strerror(-r));
+	take_tree((struct slice){head, got}, &tree);
+	c->related = uuid_equal(&tree, &c->tree);
+	return 0;
+}
+
+int backup_check_related(const struct backup_dir *dir, struct target *target,
+			 const struct backup_origin *origin, struct reterr *err)
+{
+	CLEANUP(segments_done) struct segments segments = {0};
+	struct comparison c = {.dir = dir, .segments = &segments, .err = err};
+
+	/* A manual copy names no owner, and counts as a fork. */
+	if (!dir->made || backup_is_succeeded(dir, origin) ||
+	    lineage_is_related(&dir->lineage, &origin->lineage))
+		return 0;
+	int r = segments_list(target, &segments, err);
+	if (r < 0)
+		return r;
+	segments_sort(&segments);
+	r = backup_dir_list(dir, compare_name, &c, err);
+	if (r < 0 || c.related || !c.has_data)
+		return r;
+	r = find_tree(target, &segments, &c.tree, err);
+	if (r == 0 && !uuid_is_zero(&c.tree))
+		r = backup_dir_list(dir, compare_tree, &c, err);
+	if (r < 0 || c.related)
+		return r;
+	return reterr_set(err, -EEXIST,
+			  "it is the backup of another filesystem: choose another directory. If "
+			  "that filesystem is lost, `protofs restore` brings it back from here");
+}
+
+/* ---- Descent -------------------------------------------------------------------------------- */
+
+static uint64_t digest_of(const struct point_file *point)
+{
+	const struct engine_pointer *root = &point->root.pointer;
+	uint64_t digest = point->root.seq ? lineage_digest_term(&root->segment, root->offset) : 0;
+
+	for (size_t i = 0; i < point->count; i++)
+		digest += lineage_digest_term(&point->segments[i].uuid, point->segments[i].length);
+	return digest;
+}
+
+static bool is_same_store(const struct backup_dir *dir, const struct backup_origin *origin)
+{
+	return dir->has_store && uuid_equal(&dir->store, &origin->store);
+}
+
+bool backup_is_succeeded(const struct backup_dir *dir, const struct backup_origin *origin)
+{
+	return is_same_store(dir, origin) ||
+	       lineage_includes(&origin->lineage, &dir->lineage, digest_of(&dir->point));
+}
+
+static struct uuid newest_of_tree(const struct point_file *point)
+{
+	struct uuid newest = {{0}};
+
+	for (size_t i = 0; i < point->count; i++) {
+		const struct uuid *uuid = &point->segments[i].uuid;
+		if (uuid_is_ordered(uuid) && memcmp(uuid, &newest, sizeof(newest)) > 0)
+			newest = *uuid;
+	}
+	return newest;
+}
+
+/* The members of a cluster are one writer, so their lineage does not show that one of them lags. */
+static bool lags(const struct backup_dir *dir, const struct backup_origin *origin,
+		 const struct point_file *point)
+{
+	const struct lineage *lineage = &origin->lineage;
+
+	if (is_same_store(dir, origin) ||
+	    !lineage_ends_with(&dir->lineage, &lineage->writers[lineage->count - 1].id))
+		return false;
+	const struct uuid old = newest_of_tree(&dir->point), new = newest_of_tree(point);
+	return point->root.seq < dir->point.root.seq || memcmp(&new, &old, sizeof(new)) < 0;
+}
+
+/* Returns 1 if POINT lacks a segment of DIR, else 0. */
+static int drops_segment(const struct backup_dir *dir, const struct point_file *point,
+			 struct reterr *err)
+{
+	uint64_t count = 0, kept = 0;
+
+	const int r = backup_dir_list(dir, backup_dir_count, &count, err);
+	for (size_t i = 0; i < point->count; i++)
+		kept += backup_dir_lists(dir, &point->segments[i].uuid);
+	return r < 0 ? r : kept < count;
+}
+
+int backup_is_forked(const struct backup_dir *dir, const struct backup_origin *origin,
+		     const struct point_file *point, struct reterr *err)
+{
+	struct engine_root old;
+
+	const bool succeeds = backup_is_succeeded(dir, origin) && !lags(dir, origin, point);
+	if (succeeds && point->root.seq > 0)
+		return 0;
+	const int r = backup_dir_read_root(dir, &old, NULL);
+	if (r != -ENOENT && (r < 0 || old.pointer.offset != point->root.pointer.offset ||
+			     !uuid_equal(&old.pointer.segment, &point->root.pointer.segment)))
+		return 1;
+	return succeeds ? 0 : drops_segment(dir, point, err);
+}

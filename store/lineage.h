@@ -1,0 +1,13 @@
+/* The lineage of the state that a store has now. */
+#ifndef PROTOFS_STORE_LINEAGE_H
+#define PROTOFS_STORE_LINEAGE_H
+
+#include "base/lineage.h"
+
+struct engine;
+
+/* Adds the store at PATH, which ENGINE has open, and its cluster to the writers in its file. */
+MUST_CHECK int store_lineage(const char *path, struct engine *engine, struct lineage *ret,
+			     struct reterr *err);
+
+#endif
