@@ -616,12 +616,6 @@ def test_backup_spares_what_it_does_not_know():
         check_eq(os.listdir(base), ["file"], "a directory that is no backup")
         os.makedirs(f"{base}/disk/lost+found")
         protofs("backup", store, f"{base}/disk")
-        # A copy that is not an earlier state of the segment is not overwritten.
-        protofs("backup", store, f"{base}/backup")
-        path = f"{base}/backup/wal/{pointer.segment}"
-        text = read_text(f"{path}.sum").split()
-        write(f"{path}.sum", f"{text[0]} {text[1]} {'0' * 32}\n".encode())
-        refused("backup", store, f"{base}/backup", says=[pointer.segment, "earlier state"])
         # An interrupted backup is completed, and corruption in a range that is copied again is repaired.
         protofs("backup", store, f"{base}/second")
         os.truncate(f"{base}/second/wal/{pointer.segment}", 50)

@@ -221,22 +221,6 @@ def test_a_rollback_claims_and_releases(site):
     check(not os.path.exists(f"{b.mnt}/undone"), "a later file has survived the rollback")
 
 
-def test_a_backup_continues_after_a_move_only_on_request(site):
-    _, a, b = site
-    backup = f"{a.store}-backup"
-    a.mount("--claim")
-    a.save("one")
-    a.run("backup", a.mnt, backup)
-    a.stop()
-    b.mount("--claim")
-    b.save("two")
-    refused("backup", b.mnt, backup, env=b.env, says=["remove roots/store"])
-    os.remove(f"{backup}/roots/store")
-    b.run("backup", b.mnt, backup)
-    a.run("export", backup, "--to", a.mnt)
-    a.has("one", "two")
-
-
 def test_an_exact_copy_does_not_finish_the_claim_of_its_original(site):
     _, a, _ = site
     create_released(a)

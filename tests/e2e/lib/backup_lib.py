@@ -3,7 +3,7 @@ import json
 import os
 
 import protodb_client as pdb
-from lib import Pointer, check_eq, protofs, read, run, wait_for, write
+from lib import Pointer, check_eq, protofs, read, run, temporary_dir, wait_for, write
 
 
 def backup_root(mnt, target):
@@ -47,3 +47,10 @@ def forget_checksums(backup):
         del current[member]
     write(f"{backup}/roots/current", json.dumps(current).encode())
     os.unlink(f"{backup}/roots/spare")
+
+
+def exported(source: str) -> dict[str, bytes]:
+    """The regular files in the top directory of a backup or a store."""
+    with temporary_dir() as out:
+        protofs("export", source, "--to", out)
+        return {entry.name: read(entry.path) for entry in os.scandir(out) if entry.is_file()}

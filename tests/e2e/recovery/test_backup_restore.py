@@ -314,7 +314,7 @@ def test_what_a_store_was_taken_back_from_is_not_restored():
         check_eq(restored_small_file(half, "config"), b"bad 4", "the auxiliary file in the older backup")
 
 
-def test_a_root_in_a_backup_is_not_replaced_by_none():
+def test_a_root_in_a_backup_is_set_aside_before_none_replaces_it():
     with Store() as store, store.mount() as mnt:
         target, snapshot = f"{store.base}/backup", f"{store.base}/snapshot"
         mnt.umount()
@@ -325,8 +325,8 @@ def test_a_root_in_a_backup_is_not_replaced_by_none():
         protofs("backup", mnt, target)
         take_back(store, mnt, snapshot)
         write(mnt / "space/config", b"new")
-        check_in("it holds a root", protofs("backup", mnt, target, ok=1).err, "what backup says")
-        check_eq(restored_segment(target, pointer.segment), b"wanted", "what the backup leads to")
+        aside = re.search(r"is kept in '(.*?)'", protofs("backup", mnt, target).err)[1]
+        check_eq(restored_segment(aside, pointer.segment), b"wanted", "what the backup leads to")
 
 
 def test_a_backup_with_older_sums_keeps_the_older_root():
@@ -709,7 +709,7 @@ def test_a_backup_is_for_its_owner():
                 check_eq(oct(mode), oct(0o700), f"mode of {name}{folder}")
 
 
-def test_a_directory_holds_one_store():
+def test_a_directory_holds_one_filesystem():
     """Another store's root would replace the one that leads to everything in the backup."""
     with Store() as store, Store() as other:
         target = f"{store.base}/backup"
@@ -719,28 +719,10 @@ def test_a_directory_holds_one_store():
         before = read(f"{target}/roots/current")
         with other.mount() as mnt:
             for where in (other, mnt):
-                check_in("another store", protofs("backup", where, target, ok=1).err, "the message")
+                check_in("another filesystem", protofs("backup", where, target, ok=1).err, "the message")
         check_eq((read(f"{target}/roots/current"), len(segments_in(f"{target}/wal"))), (before, 1), "the backup")
         with store.mount() as mnt:
             protofs("backup", mnt, target)  # by any way to it, it is the same store
-        # A restored store is a new store, and may continue the backup only if the operator allows it.
-        with Store(init=False) as restored:
-            protofs("restore", target, restored.dir)
-            protofs("root", restored, "set", str(put(restored, b"later")))
-            check_in("remove roots/store", protofs("backup", restored, target, ok=1).err, "what to do")
-            os.unlink(f"{target}/roots/store")
-            protofs("backup", restored, target)
-            check_eq(len(segments_in(f"{target}/wal")), 2, "segments in the continued backup")
-
-
-def test_a_directory_holds_one_store_also_without_a_root():
-    with Store() as store, Store() as other, store.mount() as mnt, other.mount() as mnt2:
-        target = f"{store.base}/backup"
-        for where in (mnt, mnt2):
-            write(where / "space/notes", b"a small file is no root", sync=True)
-        protofs("backup", mnt, target)
-        check_in("another store", protofs("backup", mnt2, target, ok=1).err, "the message")
-        check_eq(segments_in(f"{target}/wal"), segments_in(mnt / "wal"), "the segments in the backup")
 
 
 @pytest.mark.root("to become another user")

@@ -177,7 +177,6 @@ def test_a_store_that_has_lost_data_does_not_replace_its_backup():
         protofs("backup", store, backup)
         with lacking.mount() as mnt:
             shell(f"cp {backup}/wal/{max(segments_in(f'{backup}/wal'))}* {mnt}/wal/in/")
-        os.unlink(f"{backup}/roots/store")
         refused("backup", lacking, backup, says=["keeps its previous state"])
         with restored(backup) as new:
             check_eq(read(new / "thesis"), data, "the file")

@@ -1,0 +1,52 @@
+"""A filesystem that version 0.5.0 has moved goes on from each of its stores, and keeps its backup."""
+import glob
+import os
+
+import pytest
+
+from backup_lib import exported, segments_in
+from lib import CHECKOUT, Store, check_eq, protofs, read, refused, temporary_dir, write
+from stored_cluster import make_original, unpack
+from stored_roles import FILES, FIRST, SECOND
+
+NEW = {"new": b"written by a later version\n"}
+
+
+@pytest.fixture
+def base():
+    with temporary_dir() as top:
+        unpack(f"{CHECKOUT}/tests/e2e/stores/roles/5.tar.xz", top)
+        for superblock in glob.glob(f"{top}/*/*/superblock"):
+            make_original(os.path.dirname(superblock))
+        yield top
+
+
+@pytest.mark.parametrize("state, name, option, files", [
+    pytest.param("released", "second", "claim", SECOND, marks=pytest.mark.short, id="released"),
+    pytest.param("released", "first", "claim", SECOND, id="returning"),
+    pytest.param("released", "clone", "claim", SECOND, id="clone"),
+    pytest.param("held", "second", "claim", FILES["held"], id="crashed-owner"),
+    pytest.param("held", "first", "take_over", SECOND, id="take-over"),
+])
+def test_a_store_becomes_the_owner_and_hands_on(base, state, name, option, files):
+    top = f"{base}/{state}"
+    with Store(init=False, at=f"{top}/{name}") as store:
+        with store.mount(option, "stop_timeout=1min") as mnt:
+            check_eq({path: read(mnt / path) for path in files}, files, "the files")
+            check_eq(set(segments_in(mnt / "wal")) & set(segments_in(f"{top}/backup/wal")), set(), "common segments")
+            write(mnt / "new", NEW["new"], sync=True)
+            protofs("backup", mnt, f"{top}/backup")
+        protofs("release", store)
+        store.fsck("--deep", "--cloud")
+    earlier = glob.glob(f"{top}/backup/before-loss-*")
+    with Store(init=False, at=f"{top}/{'first' if name == 'clone' else 'clone'}") as store:
+        with store.mount("claim", "stop_timeout=1min") as mnt:
+            protofs("gc", mnt)
+            protofs("backup", mnt, f"{top}/backup")
+    check_eq(exported(f"{top}/backup"), files | NEW, "the backup")
+    check_eq(glob.glob(f"{top}/backup/before-loss-*"), earlier, "the states set aside, after a move by this version")
+
+
+def test_a_backup_without_a_lineage_refuses_a_stranger(base):
+    refused("backup", f"{base}/held/second", f"{base}/released/backup", says=["another filesystem"])
+    check_eq(exported(f"{base}/released/backup")["first"], FIRST["first"], "the backup")

@@ -1,0 +1,161 @@
+"""One backup job follows its filesystem: a successor continues, a fork sets the old state aside, a stranger is refused."""
+import contextlib
+import glob
+import os
+import shutil
+
+import pytest
+
+from backup_lib import exported, segments_in
+from cluster_lib import Cluster
+from lib import MIB, Store, append, check, check_eq, frame, new_uuid, protofs, put, read, refused, temporary_dir, write
+
+
+class Site:
+    def __init__(self, base):
+        self.base, self.url, self.backup = base, f"file://{base}/bucket", f"{base}/backup"
+        protofs("init", f"{base}/a", "--cloud", self.url, "--upload-interval=1h")
+
+    @contextlib.contextmanager
+    def mounted(self, name, *options):
+        if not os.path.exists(f"{self.base}/{name}"):
+            protofs("clone", self.url, f"{self.base}/{name}")
+        with Store(init=False, at=f"{self.base}/{name}") as store, store.mount("stop_timeout=1min", *options) as mnt:
+            yield mnt
+
+    def back_up(self, where):
+        protofs("backup", where, self.backup)
+
+    def states(self):
+        """The version in each state that is set aside, and then that in the backup."""
+        return [exported(path)["file"][0] for path in [*sorted(glob.glob(f"{self.backup}/before-loss-*")), self.backup]]
+
+    def turn_over(self, mnt, version):
+        """Backs up a version for which the backup must drop segments."""
+        save(mnt, version)
+        protofs("gc", mnt)
+        check(set(segments_in(f"{self.backup}/wal")) - set(segments_in(mnt / "wal")), "no segment was collected")
+        self.back_up(mnt)
+
+
+def save(mnt, version):
+    write(mnt / "file", bytes([version]) * (MIB // 4), sync=True)
+
+
+@pytest.fixture
+def site():
+    with temporary_dir() as base:
+        yield Site(base)
+
+
+@pytest.mark.short
+def test_a_backup_follows_moves_and_a_return(site):
+    with site.mounted("a", "claim") as mnt:
+        save(mnt, 1)
+        site.back_up(mnt)
+    with site.mounted("b", "claim") as mnt:
+        save(mnt, 2)
+    with site.mounted("c", "claim") as mnt:
+        site.turn_over(mnt, 3)
+    site.back_up(f"{site.base}/c")  # later than its last upload
+    with site.mounted("a", "claim") as mnt:
+        site.turn_over(mnt, 4)
+    check_eq(site.states(), [4], "the versions")
+
+
+@pytest.mark.parametrize("uploaded, collects, states", [(True, True, [3]), (False, True, [2, 3]), (False, False, [2, 1])])
+def test_a_take_over_sets_aside_only_what_was_never_uploaded(site, uploaded, collects, states):
+    with site.mounted("a") as mnt:
+        save(mnt, 1)
+        protofs("flush", mnt)
+        if not uploaded:
+            save(mnt, 2)
+        site.back_up(mnt)
+        mnt.kill9()
+    with site.mounted("b", "take_over") as mnt:
+        if collects:
+            site.turn_over(mnt, 3)
+        site.back_up(mnt)
+    check_eq(site.states(), states, "the versions")
+
+
+@pytest.mark.parametrize("source", ["backup", "bucket"])
+def test_a_restored_store_continues_and_its_original_is_then_a_fork(site, source):
+    with site.mounted("a") as mnt:
+        save(mnt, 1)
+        site.back_up(mnt)
+    protofs("restore", f"{site.base}/{source}", f"{site.base}/b")
+    with site.mounted("b") as mnt:
+        site.turn_over(mnt, 2)
+    check_eq(site.states(), [2], "the versions")
+    site.back_up(f"{site.base}/a")
+    check_eq(site.states(), [2, 1], "the versions")
+
+
+def test_a_backup_follows_a_failover_and_a_lagging_member_is_a_fork(site):
+    with Cluster(3) as cluster:
+        first = cluster.elect(cluster.members[0])
+        save(first, 1)
+        site.back_up(first)
+        cluster.wait_in_sync()
+        cluster.wait_failover_ready()
+        first.kill9()
+        site.turn_over(cluster.elect(cluster.leader()), 2)
+        check_eq(site.states(), [2], "the versions")
+        site.back_up(first.store)
+        check_eq(site.states(), [2, 1], "the versions")
+
+
+def test_a_filesystem_of_atoms_keeps_its_identity_and_a_damaged_record_heals(site):
+    """Neither a file tree nor a common segment shows that the stores are related."""
+    segment = new_uuid()
+    with site.mounted("a") as mnt:
+        append(mnt / f"space/{segment}", frame(b"first"))
+        site.back_up(mnt)
+    with site.mounted("b", "take_over", "noprotect") as mnt:
+        os.unlink(mnt / f"space/{segment}")
+    write(f"{site.base}/b/lineage", b"damaged")
+    with site.mounted("b") as mnt:
+        pointer = put(mnt, b"second")
+    site.back_up(f"{site.base}/b")
+    check_eq(sorted(os.listdir(site.backup)), ["roots", "wal"], "the backup")
+    check_eq(segments_in(f"{site.backup}/wal"), [pointer.segment], "its segments")
+
+
+@pytest.mark.short
+def test_a_fork_that_fails_leaves_the_previous_state_restorable():
+    """Two copies of a store have appended different bytes to a segment."""
+    def restored(source):
+        with temporary_dir() as out:
+            protofs("export", source, "--to", out)
+            return read(f"{out}/space/{segment}")
+
+    with Store() as store, Store(init=False) as fork:
+        backup, segment = f"{store.base}/backup", new_uuid()
+        shutil.copytree(store, fork)
+        for where, data in (store, b"one"), (fork, b"another"):
+            with where.mount() as mnt:
+                append(mnt / f"space/{segment}", frame(data))
+        protofs("backup", store, backup)
+        os.mkdir(f"{backup}/roots/spare.tmp")
+        refused("backup", fork, backup, says=["roots/spare"])
+        check_eq(restored(backup), frame(b"one"), "the backup after the failure")
+        os.rmdir(f"{backup}/roots/spare.tmp")
+        warning = protofs("backup", fork, backup).err
+        (aside,) = glob.glob(f"{backup}/before-loss-*")
+        check(aside in warning, warning)
+        check_eq((restored(aside), restored(backup)), (frame(b"one"), frame(b"another")), "both states")
+
+
+@pytest.mark.parametrize("lost", [(), ("store",), ("current", "spare")])
+def test_a_stranger_is_refused(site, lost):
+    with site.mounted("a") as mnt:
+        save(mnt, 1)
+        site.back_up(mnt)
+    for name in lost:
+        os.unlink(f"{site.backup}/roots/{name}")
+    before = sorted(glob.glob(f"{site.backup}/*/*"))
+    with Store() as other, other.mount() as mnt:
+        save(mnt, 2)
+        refused("backup", mnt, site.backup, says=["another filesystem"])
+    check_eq(sorted(glob.glob(f"{site.backup}/*/*")), before, "the backup")
