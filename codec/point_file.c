@@ -68,6 +68,26 @@ int point_file_of(struct engine *e, const struct engine_point *point, point_filt
 	return r;
 }
 
+/* The UUID is the first member of a segment. */
+static int by_uuid(const void *first, const void *second)
+{
+	return memcmp(first, second, sizeof(struct uuid));
+}
+
+void point_file_sort(struct point_file *file)
+{
+	if (file->count > 0)
+		qsort(file->segments, file->count, sizeof(*file->segments), by_uuid);
+}
+
+const struct point_segment *point_file_find(const struct point_file *file,
+					    const struct uuid *segment)
+{
+	if (file->count == 0)
+		return NULL;
+	return bsearch(segment, file->segments, file->count, sizeof(*file->segments), by_uuid);
+}
+
 int point_names_copy(const struct point_names *names, struct point_names *ret)
 {
 	const size_t size = names->checksums ? names->count * sizeof(*names->checksums) : 0;

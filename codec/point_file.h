@@ -58,6 +58,11 @@ MUST_CHECK int point_file_of(struct engine *e, const struct engine_point *point,
 MUST_CHECK int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
 void point_file_done(struct point_file *file);
 
+/* Sorts the segments by UUID, as point_file_find() needs. That returns NULL if there is none. */
+void point_file_sort(struct point_file *file);
+const struct point_segment *point_file_find(const struct point_file *file,
+					    const struct uuid *segment);
+
 /* Appends the text. Its size does not depend on which checksums are known. */
 MUST_CHECK int point_file_print(const struct point_file *file, struct buf *out);
 /* Writes its members into an open map. */

@@ -137,7 +137,7 @@ static int check_names(const char *path, int top, struct reterr *err)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (portable_copy_refuse(path, NULL) == -EMEDIUMTYPE)
+	if (portable_copy_is(path))
 		return reterr_set(err, -ENOTEMPTY,
 				  "it is a file copy of a portable mount: update it with the tool "
 				  "that made it, or specify an empty or new directory");
@@ -240,7 +240,7 @@ int backup_dir_is_encrypted(const char *path, bool *ret, struct reterr *err)
 {
 	CLEANUP(backup_dir_close) struct backup_dir dir = {.top = -1, .segments = -1};
 
-	const int r = backup_dir_open(path, &dir, err);
+	const int r = portable_copy_is(path) ? 0 : backup_dir_open(path, &dir, err);
 	*ret = dir.encrypted;
 	return r;
 }

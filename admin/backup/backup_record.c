@@ -67,8 +67,7 @@ static int parse_point(struct backup_dir *dir, struct slice text, uint64_t time_
 	}
 	point->time_ns = time_ns;
 	dir->of_follower = point->of_follower;
-	if (point->count > 0)
-		qsort(point->segments, point->count, sizeof(*point->segments), compare_uuids);
+	point_file_sort(point);
 	return 0;
 }
 
@@ -383,8 +382,5 @@ int backup_dir_choose_point(struct backup_dir *dir, uint64_t at_ns, struct reter
 const struct point_segment *backup_dir_find(const struct backup_dir *dir,
 					    const struct uuid *segment)
 {
-	if (dir->point.count == 0)
-		return NULL;
-	return bsearch(segment, dir->point.segments, dir->point.count, sizeof(*dir->point.segments),
-		       compare_uuids);
+	return point_file_find(&dir->point, segment);
 }

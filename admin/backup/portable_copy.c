@@ -1,18 +1,16 @@
-/* Examines the names in a directory, and words the commands that copy it back. */
+/* Recognizes a copy by the names in its directories, and opens its pieces. */
 #include "admin/backup/portable_copy.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/xattr.h>
+#include <unistd.h>
 
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "codec/point_file.h"
-
-#define DATA LAYOUT_DIRECTORY "/data"
 
 static const char *const views[] = {"space", "wal", "atoms", "roots", ".ctl", "snap"};
 
@@ -30,12 +28,18 @@ static bool is_view(const char *name)
 static bool belongs_in_data(const char *name)
 {
 	return point_file_parse_name(name, &(uint64_t){0}) || strcmp(name, "atoms") == 0 ||
-	       strcmp(name, "log") == 0 || strcmp(name, "space") == 0;
+	       strcmp(name, ".log") == 0 || strcmp(name, "space") == 0;
 }
 
 static bool belongs_in_wal(const char *name)
 {
 	return uuid_take(&name, &(struct uuid){{0}}) == 0 && strcmp(name, ".sum") == 0;
+}
+
+static bool is_any(const char *name)
+{
+	(void)name;
+	return true;
 }
 
 /* Whether DIRECTORY exists, and has a name that MATCHES: 1, 0 or -errno. */
@@ -79,88 +83,150 @@ static bool is_mount(const char *path)
 	return getxattr(path, "user.protofs.encrypted", NULL, 0) >= 0;
 }
 
-int portable_copy_find(const char *path, struct portable_copy *ret)
+/* What is left of a backup must not pass for files. Returns 1, 0 or -errno. */
+static int has_only_files(int top)
 {
-	struct portable_copy copy;
+	if (faccessat(top, "wal/", F_OK, 0) == 0 ||
+	    faccessat(top, LAYOUT_DIRECTORY "/wal/", F_OK, 0) == 0)
+		return 0;
+	return has_name(top, ".", is_any);
+}
 
-	if (!realpath(path, copy.top))
+int portable_copy_open(const char *path, struct portable_copy *ret)
+{
+	*ret = (struct portable_copy){.fd = -1};
+	if (!realpath(path, ret->top))
 		return -errno;
-	cut_suffix(copy.top, "/" DATA);
-	cut_suffix(copy.top, "/" LAYOUT_DIRECTORY);
-	CLEANUP(fd_close) int top = open(copy.top, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	cut_suffix(ret->top, "/" PORTABLE_DATA);
+	cut_suffix(ret->top, "/" LAYOUT_DIRECTORY);
+	CLEANUP(fd_close) int top = open(ret->top, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	if (top < 0)
 		return -errno;
-	int r = is_mount(copy.top) ? 0 : has_name(top, DATA, belongs_in_data);
+	if (is_mount(ret->top))
+		return -EMEDIUMTYPE;
+	int r = has_name(top, PORTABLE_DATA, belongs_in_data);
+	ret->has_data = r > 0;
+	if (r == 0)
+		r = has_only_files(top);
 	if (r <= 0)
-		return r;
-	r = find_layout(top, &copy);
-	if (r < 0)
-		return r;
-	*ret = copy;
-	return 1;
+		return r < 0 ? r : -EMEDIUMTYPE;
+	ret->fd = openat(top, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	r = ret->fd < 0 ? -errno : find_layout(top, ret);
+	return r < 0 ? r : 0;
 }
 
 int portable_copy_refuse(const char *path, struct reterr *err)
 {
-	struct portable_copy copy = {.has_old_views = false};
+	struct portable_copy copy;
 
-	int r = portable_copy_find(path, &copy);
-	if (r <= 0)
-		return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
-	return reterr_set(
-		err, -EMEDIUMTYPE,
-		"it is a file copy of a portable mount%s. Read its files as they are, and "
-		"its records in " DATA "/atoms/in. `protofs restore` shows how to copy it back",
-		copy.has_old_views ? ", and its wal/ may be outdated" : "");
+	const int r = portable_copy_open(path, &copy);
+	fd_close(&copy.fd);
+	if (r < 0 && r != -EMEDIUMTYPE)
+		return reterr_set(err, r, "%s", strerror(-r));
+	if (!copy.has_data)
+		return 0;
+	return reterr_set(err, -EMEDIUMTYPE,
+			  "it is a file copy of a portable mount, which only `protofs restore`, "
+			  "`export` and `fsck` read");
 }
 
-/* ---- Copying it back ------------------------------------------------------------------------- */
+/* ---- Its contents ---------------------------------------------------------------------------- */
 
-/* Makes PATH, without trailing slashes, one word of a shell. RET ends in a NUL. */
-static int quote(const char *path, struct buf *ret)
+bool portable_copy_hides(const struct portable_copy *copy, const char *name)
 {
-	size_t length = strlen(path);
-	bool is_plain = true;
-
-	while (length > 1 && path[length - 1] == '/')
-		length--;
-	for (size_t i = 0; i < length; i++)
-		is_plain &= isalnum((unsigned char)path[i]) || strchr("/._-", path[i]);
-	/* It could be taken for an option, or by rsync for a host. */
-	const bool needs_dot = *path == '-' || path[strcspn(path, ":/")] == ':';
-	int r = buf_printf(ret, "%s%s", needs_dot ? "./" : "", is_plain ? "" : "'");
-	for (size_t i = 0; r == 0 && i < length; i++)
-		r = path[i] == '\'' ? buf_append_text(ret, "'\\''") : buf_append(ret, &path[i], 1);
-	if (r == 0 && !is_plain)
-		r = buf_append_text(ret, "'");
-	return r < 0 ? r : buf_append(ret, "", 1);
+	return strcmp(name, LAYOUT_DIRECTORY) == 0 ||
+	       (copy->has_old_views && copy->layout == LAYOUT_STANDARD && is_view(name));
 }
 
-static int print_tool(const struct portable_copy *copy, struct buf *out)
+static bool is_segment(const char *name)
 {
-	const char *parent = copy->layout == LAYOUT_FILES ? LAYOUT_DIRECTORY "/" : "";
+	return uuid_parse(name, &(struct uuid){{0}}) == 0;
+}
 
-	int r = buf_append_text(out, copy->has_old_views ? "  rsync -aHAX" : "  cp -aT");
-	for (size_t i = 0; r == 0 && copy->has_old_views && i < ARRAY_SIZE(views); i++)
-		r = buf_printf(out, " --exclude=/%s%s", parent, views[i]);
+int portable_copy_has_atoms(const struct portable_copy *copy)
+{
+	int r = has_name(copy->fd, PORTABLE_DATA "/.log", is_segment);
+	if (r == 0)
+		r = has_name(copy->fd, PORTABLE_DATA "/atoms", is_segment);
+	return r != 0 ? r : has_name(copy->fd, PORTABLE_DATA "/atoms/in", is_any);
+}
+
+static char *path_of(const struct incoming_dir *dir, const char *name, char path[static PATH_MAX])
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	if (dir->area == INCOMING_POINTS)
+		(void)snprintf(path, PATH_MAX, PORTABLE_DATA "/%s", name);
+	else
+		(void)snprintf(path, PATH_MAX, PORTABLE_DATA "/%s/%s/%s",
+			       dir->area == INCOMING_LOG ? ".log" : "atoms",
+			       uuid_format(&dir->segment, uuid), name);
+	return path;
+}
+
+/* A bad sector costs its file, as a bad checksum does. */
+static int as_damage(int r)
+{
+	return r == -EIO || r == -EUCLEAN || r == -ENOTDIR || r == -ELOOP ? -EBADMSG : r;
+}
+
+static int64_t stamp_of(const struct stat *st)
+{
+	return (int64_t)(((uint64_t)st->st_mtim.tv_sec << 30) + (uint64_t)st->st_mtim.tv_nsec);
+}
+
+static int list_pieces(void *self, const struct incoming_dir *dir, copy_name_fn *fn, void *arg)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	const struct portable_copy *copy = self;
+	char path[PATH_MAX];
+
+	int r = dir_iter_open(copy->fd, path_of(dir, "", path), &it);
+	if (r == -ENOENT || r == -ENOTDIR)
+		return 0;
+	while (dir_iter_next(&it, &r))
+		r = fn(arg, it.name);
 	return r;
 }
 
-int portable_copy_commands(const struct portable_copy *copy, const char *store, struct buf *out)
+static int open_piece(void *self, const struct incoming_dir *dir, const char *name,
+		      struct copy_file *ret)
 {
-	CLEANUP(buf_done) struct buf quoted_top = {.max = out->max};
-	CLEANUP(buf_done) struct buf quoted_store = {.max = out->max};
+	const struct portable_copy *copy = self;
+	char path[PATH_MAX];
+	struct stat st;
 
-	int r = quote(copy->top, &quoted_top);
-	if (r == 0)
-		r = quote(store, &quoted_store);
-	if (r < 0)
-		return r;
-	const char *from = (const char *)quoted_top.data, *to = (const char *)quoted_store.data;
-	r = buf_printf(
-		out, "  protofs init %s --portable%s\n  mkdir %s.mnt\n  protofs mount %s %s.mnt\n",
-		to, copy->layout == LAYOUT_FILES ? " --layout files" : "", to, to, to);
-	if (r == 0)
-		r = print_tool(copy, out);
-	return r < 0 ? r : buf_printf(out, " %s/ %s.mnt\n  protofs status %s.mnt\n", from, to, to);
+	CLEANUP(fd_close)
+	int fd = openat(copy->fd, path_of(dir, name, path),
+			O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+	if (fd < 0 || fstat(fd, &st) < 0)
+		return as_damage(-errno);
+	if (!S_ISREG(st.st_mode))
+		return -EBADMSG;
+	*ret = (struct copy_file){true, (uint64_t)fd_take(&fd), (uint64_t)st.st_size,
+				  stamp_of(&st)};
+	return 0;
+}
+
+static int read_piece(void *self, const struct copy_file *file, void *data, size_t size,
+		      uint64_t offset)
+{
+	struct stat st;
+	size_t got = 0;
+
+	(void)self;
+	const int r = fd_read_at((int)file->handle, data, size, offset, &got);
+	if (r < 0 || fstat((int)file->handle, &st) < 0)
+		return as_damage(r < 0 ? r : -errno);
+	return got == size && stamp_of(&st) == file->stamp ? 0 : -EBADMSG;
+}
+
+static void close_piece(const struct copy_file *file)
+{
+	(void)close((int)file->handle);
+}
+
+struct copy_files portable_copy_pieces(struct portable_copy *copy)
+{
+	return (struct copy_files){list_pieces, open_piece, read_piece, close_piece, copy};
 }

@@ -1,28 +1,44 @@
 /*
- * Recognizes a file copy of a portable mount. It has no log: it is restored by copying it into a new
- * mount. Any views beside its .protofs/data are left from before the filesystem became portable.
+ * A file copy of a portable mount: ordinary files, and the atoms in .protofs/data. Any views beside
+ * that directory are left from before the filesystem became portable.
  */
 #ifndef PROTOFS_ADMIN_BACKUP_PORTABLE_COPY_H
 #define PROTOFS_ADMIN_BACKUP_PORTABLE_COPY_H
 
+#include <errno.h>
 #include <limits.h>
 
-#include "base/buf.h"
 #include "base/layout.h"
 #include "base/reterr.h"
+#include "fs/pack/copy_files.h"
+
+#define PORTABLE_DATA LAYOUT_DIRECTORY "/data"
 
 struct portable_copy {
 	char top[PATH_MAX];
+	int fd;             /* of TOP */
+	bool has_data;      /* .protofs/data, which a mount without atoms does not list */
 	enum layout layout; /* one that hides none of its files */
 	bool has_old_views; /* where LAYOUT has them */
 };
 
-/* Returns 1 if PATH is such a copy, or its .protofs or .protofs/data; else 0 or -errno. */
-MUST_CHECK int portable_copy_find(const char *path, struct portable_copy *ret);
-/* For users of a backup directory. -EMEDIUMTYPE PATH is such a copy. */
+/*
+ * PATH is the copy, or its .protofs or .protofs/data. The caller closes RET->fd, even after an error.
+ * -EMEDIUMTYPE it has neither .protofs/data nor just ordinary files.
+ */
+MUST_CHECK int portable_copy_open(const char *path, struct portable_copy *ret);
+/* For users of a backup directory. -EMEDIUMTYPE PATH is a copy with .protofs/data. */
 MUST_CHECK int portable_copy_refuse(const char *path, struct reterr *err);
-/* Appends indented shell commands that restore COPY into the new STORE, mounted at STORE.mnt. */
-MUST_CHECK int portable_copy_commands(const struct portable_copy *copy, const char *store,
-				      struct buf *out);
+static inline bool portable_copy_is(const char *path)
+{
+	return portable_copy_refuse(path, NULL) == -EMEDIUMTYPE;
+}
+
+/* Whether NAME in its top directory is no ordinary file. */
+bool portable_copy_hides(const struct portable_copy *copy, const char *name);
+/* Whether it has any trace of an atom or a name: 1, 0 or -errno. */
+MUST_CHECK int portable_copy_has_atoms(const struct portable_copy *copy);
+/* Borrows COPY. */
+struct copy_files portable_copy_pieces(struct portable_copy *copy);
 
 #endif

@@ -100,11 +100,11 @@ int restore_from_read_intact(struct restore_from *from, const struct segment_ran
 	return 0;
 }
 
-int restore_from_populate(struct restore_from *from, struct engine *e, bool with_files,
+int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
 			  struct reterr *err)
 {
 	const struct tree_options options = {
-		.uid = geteuid(), .gid = getegid(), .no_flusher = !with_files};
+		.uid = geteuid(), .gid = getegid(), .no_flusher = !with_data};
 	struct tree *tree;
 
 	int r = from->portable ? engine_require_portable(e, err) : 0;
@@ -113,7 +113,7 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 	r = tree_open(e, &options, err, &tree);
 	if (r < 0)
 		return r;
-	r = from->ops->populate(from, tree, with_files, err);
+	r = from->ops->populate(from, tree, with_data, err);
 	const int closed = tree_close(tree, r < 0 ? NULL : err);
 	return r < 0 ? r : closed;
 }

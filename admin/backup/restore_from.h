@@ -59,13 +59,13 @@ struct restore_from_ops {
 	/* For a source that has a better view than LIST and READ give. */
 	int (*view)(struct restore_from *from, struct engine **ret, struct reterr *err);
 	/*
-	 * For a source whose segments hold only atoms: creates their names and the auxiliary files in
-	 * the empty TREE, and WITH_FILES also the ordinary files.
+	 * For a source whose segments hold only atoms: creates their names and all files in the empty
+	 * TREE. Unless WITH_DATA, regular files are holes, and OPEN_FILE gives their data.
 	 */
-	int (*populate)(struct restore_from *from, struct tree *tree, bool with_files,
+	int (*populate)(struct restore_from *from, struct tree *tree, bool with_data,
 			struct reterr *err);
-	/* Whether NAME in FILES_DIR is no ordinary file of the original. */
-	bool (*hides)(struct restore_from *from, const char *name);
+	/* Returns a descriptor, which is borrowed until the next call; or -errno. */
+	int (*open_file)(struct restore_from *from, uint64_t inode);
 };
 
 struct restore_options {
@@ -92,6 +92,7 @@ struct restore_from {
 	struct segment_ranges accepted;   /* the original had lost these already */
 	struct segment_ranges lost;       /* ACCEPTED, and the bytes that are missing or corrupt */
 	struct segment_ranges unverified; /* read without a checksum; as many as fit */
+	uint64_t files, files_bytes;      /* in FILES_DIR, without directories */
 	uint64_t problems;                /* that were logged */
 	bool incomplete;                  /* one of them is a RESTORE_FLAW_LOSS */
 
@@ -112,7 +113,7 @@ MUST_CHECK int restore_from_note_unverified(struct restore_from *from,
 					    const struct segment_range *range, uint64_t *bytes,
 					    struct reterr *err);
 /* Adds to E, which has all segments, what FROM keeps outside of them. */
-MUST_CHECK int restore_from_populate(struct restore_from *from, struct engine *e, bool with_files,
+MUST_CHECK int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
 				     struct reterr *err);
 /*
  * Opens a read-only engine in memory that has all segments, and reads them on demand. Call it once.
@@ -141,6 +142,9 @@ void restore_from_done(struct restore_from *from);
 /* -ERANGE no point is as old as OPTIONS ask; -ENOMEDIUM DIR is no backup. */
 MUST_CHECK int restore_from_backup(const char *dir, const struct restore_options *options,
 				   struct reterr *err, struct restore_from **ret);
+/* The same for a copy of a mount without its log, which restore_from_backup() recognizes. */
+MUST_CHECK int restore_from_portable(const char *dir, const struct restore_options *options,
+				     struct reterr *err, struct restore_from **ret);
 /* Only reads the bucket. SETTINGS have its URL and format, and are borrowed until the close. */
 MUST_CHECK int restore_from_bucket(const struct settings *settings,
 				   const struct restore_options *options, struct reterr *err,

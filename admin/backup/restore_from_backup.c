@@ -7,6 +7,7 @@
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/backup_reader.h"
+#include "admin/backup/portable_copy.h"
 #include "admin/backup/restore_from.h"
 #include "base/utc.h"
 #include "codec/point_file.h"
@@ -212,12 +213,7 @@ static int check_not_empty(struct backup *backup, struct reterr *err)
 	bool found = backup->from.time_ns != 0;
 
 	const int r = found ? 0 : backup_list(&backup->from, note_bytes, &found, err);
-	if (r < 0 || found)
-		return r;
-	return reterr_set(
-		err, -ENOMEDIUM,
-		"it holds no segment, so it is not a store or a backup. A copy of a mount "
-		"that had only files has no checksums, and needs no restore: copy it into a new mount");
+	return r < 0 || found ? r : -ENOMEDIUM;
 }
 
 /* A repair takes single ranges, so it does not need a whole state. */
@@ -244,6 +240,8 @@ static const struct restore_from_ops backup_ops = {
 int restore_from_backup(const char *dir, const struct restore_options *options, struct reterr *err,
 			struct restore_from **ret)
 {
+	if (portable_copy_is(dir))
+		return restore_from_portable(dir, options, err, ret);
 	struct backup *backup = calloc(1, sizeof(*backup));
 	if (!backup)
 		return reterr_set(err, -ENOMEM, "out of memory");
@@ -259,7 +257,7 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		r = check_state(backup, err);
 	if (r < 0) {
 		backup_close(&backup->from);
-		return r;
+		return r == -ENOMEDIUM ? restore_from_portable(dir, options, err, ret) : r;
 	}
 	backup->from.layout = backup->dir.layout;
 	backup->from.lineage = backup->dir.lineage;

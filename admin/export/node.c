@@ -9,6 +9,7 @@
 
 #include "base/array.h"
 #include "base/clock.h"
+#include "base/fd.h"
 #include "base/le.h"
 #include "codec/root_json.h"
 #include "fs/collect/name_scan.h"
@@ -330,13 +331,41 @@ int export_node_xattrs(struct export_source *source, struct export_node node,
 
 /* ---- Contents -------------------------------------------------------------------------------- */
 
+/* A file copy keeps the data of its files outside the tree. */
+static bool has_plain_files(const struct export_source *source)
+{
+	return source->from && source->from->ops->open_file;
+}
+
+static int seek_file(struct export_source *source, uint64_t inode, uint64_t offset, int whence,
+		     uint64_t *ret)
+{
+	if (!has_plain_files(source))
+		return tree_seek(source->tree, inode, offset, whence, ret);
+	const int fd = source->from->ops->open_file(source->from, inode);
+	if (fd < 0)
+		return fd;
+	const off_t found = lseek(fd, (off_t)offset, whence);
+	*ret = (uint64_t)found;
+	return found < 0 ? -errno : 0;
+}
+
+static int read_file(struct export_source *source, uint64_t inode, void *data, size_t size,
+		     uint64_t offset, size_t *ret)
+{
+	if (!has_plain_files(source))
+		return tree_read(source->tree, inode, data, size, offset, ret);
+	const int fd = source->from->ops->open_file(source->from, inode);
+	return fd < 0 ? fd : fd_read_at(fd, data, size, offset, ret);
+}
+
 /* -ENXIO only a hole follows OFFSET. */
-static int next_extent(struct tree *tree, uint64_t inode, uint64_t offset,
+static int next_extent(struct export_source *source, uint64_t inode, uint64_t offset,
 		       struct export_extent *ret)
 {
-	int r = tree_seek(tree, inode, offset, SEEK_DATA, &ret->from);
+	int r = seek_file(source, inode, offset, SEEK_DATA, &ret->from);
 	if (r == 0)
-		r = tree_seek(tree, inode, ret->from, SEEK_HOLE, &ret->to);
+		r = seek_file(source, inode, ret->from, SEEK_HOLE, &ret->to);
 	return r == 0 && ret->to <= ret->from ? -EBADMSG : r;
 }
 
@@ -353,7 +382,9 @@ int export_node_contents(struct export_source *source, struct export_node node,
 	for (uint64_t at = 0; r == 0 && S_ISREG(entry->attr.mode) && at < entry->attr.size;) {
 		struct export_extent extent = {at, entry->attr.size};
 		if (node.kind == EXPORT_NODE_TREE)
-			r = next_extent(source->tree, node.id, at, &extent);
+			r = next_extent(source, node.id, at, &extent);
+		if (r == 0 && extent.to > entry->attr.size)
+			r = -ESTALE; /* a plain file has grown */
 		if (r == 0)
 			r = array_reserve(&entry->extents, &entry->extent_capacity,
 					  entry->extent_count + 1, sizeof(extent));
@@ -373,7 +404,7 @@ int export_node_read(struct export_source *source, struct export_node node, void
 	if (node.kind == EXPORT_NODE_RECORD)
 		return read_frame(source, node, data, size, ENGINE_FRAME_HEADER_SIZE + offset);
 	if (node.kind == EXPORT_NODE_TREE) {
-		r = tree_read(source->tree, node.id, data, size, offset, &got);
+		r = read_file(source, node.id, data, size, offset, &got);
 	} else if (node.kind == EXPORT_NODE_SEGMENT) {
 		r = engine_read(source->engine, segment_of(source, node), data, size, offset, 0,
 				&got, NULL);

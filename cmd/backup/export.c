@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,6 +20,7 @@
 #include "process/inherited.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/attach/destination.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 
@@ -190,24 +190,13 @@ static int choose_source(struct request *request, struct reterr *err)
 	return r < 0 || !request->settings.cloud ? r : choose_bucket(request, err);
 }
 
-/* Whether OUTPUT, which need not exist, lies in DIRECTORY. */
-static bool is_inside(const char *output, const char *directory)
-{
-	char copy[PATH_MAX], real[PATH_MAX], top[PATH_MAX];
-
-	(void)snprintf(copy, sizeof(copy), "%s", output);
-	return realpath(directory, top) &&
-	       (realpath(output, real) || realpath(dirname(copy), real)) &&
-	       mountinfo_is_below(real, top);
-}
-
 static int check_apart(const struct request *request, struct reterr *err)
 {
 	const char *output = output_of(request), *url = request->settings.cloud;
 	const bool is_local = url && strncmp(url, FILE_SCHEME, strlen(FILE_SCHEME)) == 0;
 
-	if (output && ((request->path && is_inside(output, request->path)) ||
-		       (is_local && is_inside(output, url + strlen(FILE_SCHEME)))))
+	if (output && ((request->path && destination_is_inside(output, request->path)) ||
+		       (is_local && destination_is_inside(output, url + strlen(FILE_SCHEME)))))
 		return reterr_set(err, -EINVAL, "'%s' lies inside the source: choose another place",
 				  output);
 	return 0;

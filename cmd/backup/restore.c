@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/portable_copy.h"
 #include "admin/backup/restore.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
@@ -33,8 +32,6 @@
 #include "store/store.h"
 
 enum { OPTION_NO_ENCRYPT = 256 };
-
-enum { COMMANDS_SIZE_MAX = 1 << 20 };
 
 struct restore {
 	const char *slots[2]; /* DIR|URL STORE */
@@ -175,7 +172,7 @@ static void print_summary(const struct restore *restore)
 		struct json_writer w = json_line_begin(stdout);
 		json_name_uint(&w, "segments", result->segments);
 		json_name_uint(&w, "bytes", result->bytes);
-		json_name_uint(&w, "unverified", result->unverified);
+		json_name_uint(&w, "unverified", result->unverified + restore->from->files_bytes);
 		json_name_bool(&w, "root", result->has_root);
 		json_name_bool(&w, "complete", !result->incomplete);
 		at_json(&w, "time", restore->from->time_ns);
@@ -184,6 +181,11 @@ static void print_summary(const struct restore *restore)
 	}
 	(void)printf("%" PRIu64 " segments, %s%s\n", result->segments,
 		     text_size(result->bytes, bytes), result->has_root ? ", and their root" : "");
+	if (restore->from->files)
+		(void)printf("%" PRIu64
+			     " %s, %s, as found: a file copy has no checksums for files\n",
+			     restore->from->files, restore->from->files == 1 ? "file" : "files",
+			     text_size(restore->from->files_bytes, bytes));
 	if (restore->options.at_ns)
 		at_print(restore->from->time_ns);
 	if (result->unverified)
@@ -213,6 +215,10 @@ static int restore_all(struct restore *restore, struct reterr *err)
 {
 	struct engine_format_options format = {0};
 
+	if (restore->from->files_dir &&
+	    destination_is_inside(restore->slots[1], restore->from->files_dir))
+		return reterr_set(err, -EINVAL,
+				  "the store would lie inside the copy: choose another place");
 	if (restore->has_layout)
 		restore->from->layout = restore->layout;
 	int r = destination_open(restore->slots[1], &restore->destination, err);
@@ -291,26 +297,6 @@ static int open_from(struct restore *restore, struct reterr *err)
 	return restore->source.cloud ? open_bucket(restore, err) : open_backup(restore, dir, err);
 }
 
-/* Prints the commands that restore a copy of a portable mount. Returns false if it could not. */
-static bool advise_copying_back(const struct restore *restore)
-{
-	CLEANUP(buf_done) struct buf commands = {.max = COMMANDS_SIZE_MAX};
-	struct portable_copy copy;
-
-	if (portable_copy_find(source_directory(restore), &copy) <= 0 ||
-	    portable_copy_commands(&copy, restore->slots[1], &commands) < 0)
-		return false;
-	if (copy.has_old_views)
-		log_warning(
-			"the wal/ in '%s' may be outdated; to restore that state, name wal/ itself",
-			copy.top);
-	log_error(
-		"nothing was restored: '%s' is a file copy of a portable mount. Copy it into a new mount:",
-		copy.top);
-	(void)fwrite(commands.data, 1, commands.size, stderr);
-	return true;
-}
-
 static int restore_main(int argc, char **argv)
 {
 	struct restore restore = {0};
@@ -327,9 +313,8 @@ static int restore_main(int argc, char **argv)
 	settings_done(&restore.source);
 	if (r == 0)
 		return EXIT_CODE_DONE;
-	if (r != -EMEDIUMTYPE || !advise_copying_back(&restore))
-		log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],
-			  store_why(&err, r));
+	log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],
+		  store_why(&err, r));
 	return EXIT_CODE_FAILED;
 }
 

@@ -89,7 +89,7 @@ static int leave_changed(struct fs_request *request, uint64_t id, int r)
 	return leave(request, id, r);
 }
 
-MUST_CHECK static int make_link(struct tree *tree, const char *name, const struct named_atom *atom)
+int names_make_link(struct tree *tree, const char *name, const struct named_atom *atom)
 {
 	char target[NAMES_TARGET_SIZE];
 	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
@@ -131,7 +131,7 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 		.length = atom->pointer.offset + ENGINE_FRAME_HEADER_SIZE + atom->size};
 	r = end.segment ? tree_depend_on(tree, &end, &caller, &request->err) : -ENOENT;
 	if (r == 0)
-		r = make_link(tree, name, atom);
+		r = names_make_link(tree, name, atom);
 	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : NULL);
 	names_changed(request->fs);
 	return r;
@@ -149,7 +149,7 @@ int names_symlink(struct fs_request *request, const char *name,
 	if (r < 0)
 		return r;
 	naming_begin(fs_naming(request->fs));
-	r = make_link(tree_of(request), name, &atom);
+	r = names_make_link(tree_of(request), name, &atom);
 	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
 	names_changed(request->fs);
 	return r < 0 ? r : names_lookup(request, name, ret);

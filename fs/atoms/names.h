@@ -26,6 +26,9 @@ enum { NAMES_TARGET_SIZE = 3 + UUID_TEXT_LENGTH + 1 + 20 + 1 };
 /* Formats the target of a symlink to POINTER, and returns its length. */
 size_t names_target(const struct engine_pointer *pointer, char ret[static NAMES_TARGET_SIZE]);
 
+/* Creates or replaces NAME in a tree that is not mounted. The atom must be durable. */
+MUST_CHECK int names_make_link(struct tree *tree, const char *name, const struct named_atom *atom);
+
 /* -ENOENT. */
 MUST_CHECK int names_lookup(struct fs_request *request, const char *name, struct entry *ret);
 /* -ENOENT; -EINVAL if NAME is not a symlink to an atom. */

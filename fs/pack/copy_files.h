@@ -25,7 +25,7 @@ struct incoming_dir {
 struct copy_file {
 	bool is_open;
 	uint64_t handle, size;
-	int64_t mtime_ns;
+	int64_t stamp; /* changes with its contents */
 };
 
 typedef int copy_name_fn(void *arg, const char *name);

@@ -154,7 +154,7 @@ static int read_stored(void *tree, const struct copy_file *file, void *data, siz
 	int r = tree_read(tree, file->handle, data, size, offset, &got);
 	if (r == 0)
 		r = tree_attr(tree, file->handle, &now);
-	if (r == -ESTALE || (r == 0 && (got < size || now.mtime_ns != file->mtime_ns)))
+	if (r == -ESTALE || (r == 0 && (got < size || now.mtime_ns != file->stamp)))
 		return -EBADMSG;
 	return r;
 }

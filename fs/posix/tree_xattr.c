@@ -5,23 +5,12 @@
 #include "fs/core/files/xattr.h"
 #include "fs/posix/tree_node.h"
 
-/* Whether NAME is in a namespace that Linux defines. */
-static bool is_supported_xattr(const char *name)
-{
-	static const char *const spaces[] = {"user.", "trusted.", "security.", "system.posix_acl_"};
-
-	for (size_t i = 0; i < ARRAY_SIZE(spaces); i++)
-		if (strncmp(name, spaces[i], strlen(spaces[i])) == 0)
-			return name[strlen(spaces[i])];
-	return false;
-}
-
 int tree_node_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
 	int r = request->id == NODE_TOP ? xattr_top(request, name, ret) : -ENODATA;
 	if (r != -ENODATA)
 		return r;
-	if (!is_supported_xattr(name))
+	if (!xattr_is_supported(name))
 		return -ENOTSUP;
 	r = tree_getxattr(tree_of(request), inode_of(request->id), name, ret);
 	/*
@@ -51,7 +40,7 @@ int tree_node_setxattr(struct fs_request *request, const char *name, const void 
 {
 	if (xattr_is_ours(name))
 		return 0; /* copied from another mount, and meaningless here */
-	if (!is_supported_xattr(name))
+	if (!xattr_is_supported(name))
 		return -ENOTSUP;
 	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(request))
 		flags |= TREE_XATTR_DROP_SETGID;
@@ -63,7 +52,7 @@ int tree_node_removexattr(struct fs_request *request, const char *name)
 {
 	if (request->id == NODE_TOP && xattr_is_ours(name))
 		return 0; /* rsync -X removes every listed attribute that its source lacks */
-	if (!is_supported_xattr(name))
+	if (!xattr_is_supported(name))
 		return -ENOTSUP;
 	int r = tree_node_changed(request,
 				  tree_removexattr(tree_of(request), inode_of(request->id), name));

@@ -3,7 +3,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -14,6 +16,7 @@
 #include "base/uuid.h"
 #include "engine/meta/superblock.h"
 #include "engine/meta/unfinished.h"
+#include "process/mountinfo.h"
 #include "store/config/bucket_format.h"
 #include "store/store.h"
 #include "store/unfinished.h"
@@ -336,4 +339,14 @@ void destination_close(struct destination *destination)
 	destination_keep(destination);
 	if (owns_site)
 		(void)rmdir(destination->site);
+}
+
+bool destination_is_inside(const char *path, const char *directory)
+{
+	char copy[PATH_MAX], real[PATH_MAX], top[PATH_MAX];
+
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	return realpath(directory, top) &&
+	       (realpath(path, real) || realpath(dirname(copy), real)) &&
+	       mountinfo_is_below(real, top);
 }

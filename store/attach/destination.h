@@ -58,4 +58,7 @@ void destination_keep(struct destination *destination);
 /* Deletes a store that was neither taken nor kept. Accepts a zeroed one, or one that failed to open. */
 void destination_close(struct destination *destination);
 
+/* Whether PATH, which need not exist, lies in DIRECTORY. */
+bool destination_is_inside(const char *path, const char *directory);
+
 #endif

@@ -34,6 +34,16 @@ static enum xattr xattr_of(const char *name)
 	return (enum xattr)i;
 }
 
+bool xattr_is_supported(const char *name)
+{
+	static const char *const spaces[] = {"user.", "trusted.", "security.", "system.posix_acl_"};
+
+	for (size_t i = 0; i < ARRAY_SIZE(spaces); i++)
+		if (strncmp(name, spaces[i], strlen(spaces[i])) == 0)
+			return name[strlen(spaces[i])];
+	return false;
+}
+
 bool xattr_is_ours(const char *name)
 {
 	return strcmp(name, store_name) == 0 || xattr_of(name) != XATTR_OTHER;

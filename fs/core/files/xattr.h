@@ -29,6 +29,8 @@ struct engine_root;
  * Whether NAME is one of these. Copying tools set them on the copy, which is accepted and ignored.
  */
 bool xattr_is_ours(const char *name);
+/* Whether NAME is in a namespace that Linux defines. */
+bool xattr_is_supported(const char *name);
 
 /* For struct view's getxattr and listxattr. They may block. */
 MUST_CHECK int xattr_segment(struct fs_request *request, struct engine_segment *segment,

@@ -9,7 +9,7 @@ import tarfile
 import pytest
 
 from cluster_lib import Cluster
-from lib import (PROTOFS, Pointer, Store, append, check_errno, errors_text, frame, is_read_only, need, new_uuid, protofs, put,
+from lib import (Pointer, Store, append, check_errno, errors_text, frame, is_read_only, new_uuid, protofs, put,
                  random_bytes, read, read_text, refused, run, shell, stats, temporary_dir, wait_for, write)
 from protobase_lib import Clients, names as databases
 
@@ -224,8 +224,7 @@ def test_backup_restore_and_export_keep_names(layout):
 
 @pytest.mark.parametrize("stale", [False, True])
 @pytest.mark.parametrize("layout", ["standard", "files"])
-def test_restore_prints_the_commands_for_a_file_copy(layout, stale):
-    need("rsync")
+def test_restore_takes_the_portable_state_of_a_file_copy(layout, stale):
     with Store("--layout", layout) as store:
         copy, new = f"{store.base}/Ada's copy", f"{store.base}/new store"
         file = "space" if layout == "files" else "file"
@@ -238,17 +237,15 @@ def test_restore_prints_the_commands_for_a_file_copy(layout, stale):
             write(names(mnt, "ada.json"), ADA)
             write(mnt / file, b"newest")
             run(["cp", "-aT", mnt, copy])
-        for args in (["export", copy, "--to", new], ["history", copy], ["backup", store, copy],
-                     ["fsck", "--repair", "--from", copy, store], ["restore", "--allow-data-loss", f"{copy}/.protofs/data", new]):
+        for args in ["history", copy], ["backup", store, copy]:
             assert "file copy of a portable mount" in protofs(*args, ok=(1, 2)).err
-        said = protofs("restore", copy, new, ok=1).err
-        assert ("may be outdated" in said) == stale and not os.path.exists(new)
-        commands = [line for line in said.splitlines() if line.startswith("  ")]
-        shell(" && ".join(commands), env={**os.environ, "PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"})
-        assert sorted(os.listdir(f"{new}.mnt")) == [".protofs", file]
-        assert read(f"{new}.mnt/{file}") == b"newest" and read(f"{new}.mnt/.protofs/atoms/in/ada.json") == ADA
-        assert Pointer.of_json(read_text(f"{new}.mnt/.protofs/space/space_root")) == pointer
-        protofs("umount", f"{new}.mnt")
+        refused("restore", f"{copy}/.protofs/data", f"{copy}/new", says=["inside the copy"])
+        assert ("may be outdated" in protofs("restore", copy, new).err) == stale
+        assert excludes_older_versions(new)
+        with mount_of(new) as mnt:
+            assert sorted(os.listdir(mnt)) == [".protofs", file]
+            assert read(mnt / file) == b"newest" and read(names(mnt, "ada.json")) == ADA
+            assert Pointer.of_json(read_text(mnt / ".protofs/space/space_root")) == pointer
 
 
 def test_cat_and_root_set_take_a_name():

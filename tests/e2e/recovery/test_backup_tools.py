@@ -182,6 +182,8 @@ class Nights:
                 # Recent versions of rclone start over after they trip on the temporary files of the killed run.
                 started_over = tool.name == "rclone" and contents(mnt).root == later.root
                 check_restored(tool, mnt, later if started_over else self.saved)
+            if tool.name in ("cp", "rsync"):
+                check_eq(protofs("fsck", tool.copy).err, "", f"the warnings about the copy of {tool.name}")
 
     def all_three(self, owner, source):
         with self.writer.on(owner):
@@ -284,10 +286,17 @@ def test_a_copy_holds_only_live_data(layout):
 
 @pytest.mark.parametrize("command", ["cp -aT MNT DIR", "rsync -a -@-1 MNT/ DIR"], ids=["cp", "rsync"])
 def test_a_copy_that_never_deletes_restores_its_newest_state(command):
-    with Store("--portable") as store, store.mount() as mnt, Writer().on(mnt) as writer:
+    with Store("--portable") as store, store.mount() as mnt, Writer().on(mnt) as writer, Store(init=False) as other:
         tool = Tool(command.split()[0], store.base)
         for _ in range(3):
             writer.change_records()
             tool.run(command, mnt)
         with restored(tool) as new:
             check_restored(tool, new, contents(mnt))
+        protofs("restore", tool.copy, other.dir)
+        with other.mount() as new:
+            check_restored(tool, new, contents(mnt))
+            successor = Writer()
+            successor.commits, successor.numbers = writer.commits, writer.numbers
+            with successor.on(new):
+                successor.change_records()

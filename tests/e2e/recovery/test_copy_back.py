@@ -4,12 +4,14 @@ import contextlib
 import errno
 import json
 import os
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+from backup_tools import UNPRIVILEGED
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
 from lib import (MIB, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need,
@@ -86,6 +88,15 @@ def check_whole(scene, mnt, lost=()):
             check_eq(read(mnt / f"atoms/{pointer}"), data, f"the atom {pointer}")
 
 
+@contextlib.contextmanager
+def restored(source, *options):
+    with Store(init=False) as store:
+        protofs("restore", source, store.dir, *options)
+        with store.mount() as mounted:
+            yield mounted
+        store.fsck()
+
+
 def files_of(top):
     return sorted(path.relative_to(top) for path in top.rglob("*") if not path.is_dir())
 
@@ -154,9 +165,11 @@ FAULTS = {"missing": os.unlink, "flipped": lambda path: flip(path, 12), "short":
 def test_a_bad_file_is_named_and_no_root_is_published(scene, spoilt, mnt, victim, fault):
     path = min((spoilt / DATA).glob(victim))
     FAULTS[fault](path)
+    named = ".point-" if victim == ".point-*" else path.parent.name
+    check_in(named, protofs("fsck", spoilt, ok=1).err, "the check of the copy")
     copy(spoilt, mnt)
     check_eq(root_of(mnt), None, "the root")
-    check_in(".point-" if victim == ".point-*" else path.parent.name, problem(mnt), "the problem")
+    check_in(named, problem(mnt), "the problem")
     put_back(scene.last, mnt, path.relative_to(spoilt))
     check_whole(scene, mnt)
 
@@ -166,6 +179,10 @@ def test_an_accepted_loss_costs_only_its_atoms_also_in_the_next_copy(scene, spoi
     os.unlink(sorted((spoilt / DATA).glob(".log/*/*.pack"))[1])
     lost = [scene.names["first1"], *(pointer for pointer, data in scene.atoms.items() if pointer.segment == scene.client
                                      and pointer.offset < 8 * MIB and pointer.offset + len(frame(data)) > 4 * MIB)]
+    with restored(spoilt, "--allow-data-loss") as new, temporary_dir() as again:
+        check_whole(scene, new, lost)
+        copy(new, again)
+        check_in("already lost", protofs("fsck", again).err, "the check of the next copy")
     copy(spoilt, mnt)
     check_in("copy: ", read_text(mnt / ".ctl/allow-data-loss"), "the decisions")
     write(mnt / ".ctl/allow-data-loss", b"copy\n")
@@ -296,10 +313,16 @@ def test_a_restored_cluster_survives_its_leader(scene, spoilt):
 
 
 def test_the_stored_copy_of_version_5_goes_back(mnt):
-    run(["tar", "-xf", Path(__file__).parent.parent / "stores/copies/5.tar.xz", "-C", mnt])
-    paths = "hello.txt", "space/notes", f"atoms/{root_of(mnt)}", f"atoms/{pointer_of(mnt, 'ada.json')}.d/name"
-    check_eq([read_text(mnt / path).strip() for path in paths], ["hi", "aux", "root", "ada"], "the contents")
-    check_eq(problem(mnt), None, "the problem")
+    with temporary_dir() as top:
+        for target in mnt, top:
+            run(["tar", "-xf", Path(__file__).parent.parent / "stores/copies/5.tar.xz", "-C", target])
+        paths = "hello.txt", "space/notes", f"atoms/{root_of(mnt)}", f"atoms/{pointer_of(mnt, 'ada.json')}.d/name"
+        with restored(top) as new:
+            for each in mnt, new:
+                check_eq([read_text(each / path).strip() for path in paths], ["hi", "aux", "root", "ada"], "the contents")
+                check_eq((problem(each), root_of(each)), (None, root_of(mnt)), "the problem and the root")
+        os.unlink(f"{top}/{DATA}/atoms/in/ada.json")
+        check_in("lacks 1 of", protofs("fsck", top, ok=1).err, "the missing name")
 
 
 def test_a_stray_file_is_refused(mnt):
@@ -403,3 +426,71 @@ def test_one_process_may_list_and_another_read(mnt):
         run(["tar", "-cf", f"{store.base}/tar", "-C", source, "-T", "-"], input=paths)
         run(["tar", "-xf", f"{store.base}/tar", "-C", mnt])
     check_eq(read(mnt / "atoms/in/state"), b"old", "the record")
+
+
+# ---- Without a mount. test_backup_matrix.py has more kinds of damage ----
+
+@pytest.mark.short
+def test_a_restored_store_gives_the_same_copy(scene):
+    check_in("not checked: ordinary files", protofs("fsck", scene.copy).out, "the limits of fsck")
+    with restored(scene.copy) as mnt:
+        check_whole(scene, mnt)
+        run(["diff", "-r", "--no-dereference", "--exclude", ".point-*", scene.last, mnt])
+
+
+def test_restore_names_the_night_before_an_interrupted_one(scene):
+    with temporary_dir() as top:
+        copy(scene.first, top)
+        shutil.copy(next(scene.last.glob(f"{DATA}/.point-*")), f"{top}/{DATA}")
+        for options in re.search(r"--at \S+", protofs("fsck", top, ok=1).err)[0].split(), ["--allow-data-loss"]:
+            with restored(top, *options) as mnt:
+                check_eq(root_of(mnt), scene.old_root, f"the root with {options}")
+
+
+def test_an_older_point_does_not_pass_for_the_newest(scene, spoilt):
+    os.unlink(next(spoilt.glob(f"{DATA}/.point-*")))
+    copy(scene.first, spoilt)
+    check_in("last point file is missing", protofs("fsck", spoilt, ok=1).err, "the problem")
+    with restored(spoilt, "--allow-data-loss") as mnt:
+        check_whole(scene._replace(root=scene.old_root), mnt)
+
+
+def test_a_name_that_cp_has_kept_is_no_damage():
+    with Store("--portable") as store, store.mount() as mnt, temporary_dir() as top:
+        for name in "deleted", "kept":
+            write(mnt / f"atoms/in/{name}", name.encode())
+            copy(mnt, top)
+            os.unlink(mnt / f"atoms/in/{name}")
+            mnt.remount()
+            protofs("gc", mnt, "--atoms", "--force")
+        check_in("'deleted'", protofs("fsck", top).err, "the warning")
+        with restored(top) as new:
+            check_eq([read(new / f"atoms/in/{name}") for name in ("deleted", "kept")], [b"deleted", b"kept"], "the records")
+
+
+@pytest.mark.parametrize("offset, neighbours", [(0, "first5 last0"), (0xffffff, "first5 last0 last2")])
+def test_a_corrupt_offset_in_an_index_costs_only_its_neighbours(scene, spoilt, offset, neighbours):
+    index = max((spoilt / DATA).glob(".log/*/*.index"))  # from first4 on
+    entries = read(index)
+    write(index, entries[:24] + offset.to_bytes(3, "little") + entries[27:])
+    lost = set(re.findall(r"cannot restore 'atoms/in/(\w+)'", protofs("fsck", spoilt, ok=1).err))
+    check_eq(lost, {"last1", *neighbours.split()}, "the lost records")
+    with restored(spoilt, "--allow-data-loss") as mnt:
+        check_whole(scene, mnt, [scene.names[name] for name in lost])
+
+
+def test_an_unreadable_file_makes_a_copy_incomplete(spoilt):
+    need("setpriv")
+    write(spoilt / "secret", b"data", mode=0)
+    with temporary_dir() as top:
+        for command in ["fsck", spoilt], ["restore", spoilt, f"{top}/store"], ["export", spoilt, "--to", f"{top}/files"]:
+            check_in("cannot read 'secret'", run([*UNPRIVILEGED, PROTOFS, *command], ok=1).err, command[0])
+
+
+def test_a_copy_with_only_files_is_never_called_whole(spoilt):
+    write(spoilt / "file", b"data")
+    shutil.rmtree(spoilt / ".protofs")
+    for command in ["fsck", spoilt], ["restore", spoilt, f"{spoilt}.store"]:
+        refused(*command, says=["had no atoms, or the copy lacks them"])
+    with restored(spoilt, "--allow-data-loss") as mnt:
+        check_eq(read(mnt / "file"), b"data", "the file")

@@ -140,6 +140,21 @@ def test_everything_is_preserved(site, out, kind, via):
     assert fingerprint(source) == before
 
 
+def test_everything_in_a_portable_copy_is_preserved(out):
+    with Store("--portable") as store, Store(init=False) as new:
+        copy = f"{store.base}/copy"
+        with store.mount() as mnt:
+            expected = fill_with_everything(mnt)
+            put(mnt, b"an atom")
+            run(["cp", "-aT", mnt, copy])
+        assert export(copy, to=out) == protofs("restore", copy, new.dir).err == ""
+        with new.mount() as mnt:
+            for top in out, mnt:
+                assert describe(top) == expected
+                assert sum(os.stat(f"{top}/{name}").st_blocks for name in ("sparse", "hole")) * 512 < MIB
+        new.fsck()
+
+
 def test_a_mode_without_its_acl_allows_no_more(site, out):
     protofs("export", site.store, "docs", "--tar", out)
     with tarfile.open(out) as archive:
