@@ -639,10 +639,10 @@ static void check_newest(struct check *c)
 {
 	struct reterr finding;
 	const uint64_t mine = c->plan.chain.n;
-	if (c->options->clone && c->newest == 0) {
+	if (c->options->clone && mine == 0 && c->newest == 0) {
 		(void)reterr_set(
 			&finding, -ENOENT,
-			"there is no manifest, and a clone or a released store uploads nothing: "
+			"there is no manifest, and a clone uploads nothing: "
 			"restore the bucket, or save this store's data with `protofs backup`");
 		found(c, &finding, false);
 	} else if (c->options->in_cloud && c->newest == 0) {

@@ -185,7 +185,11 @@ static int commit_point(void *arg, const struct remote_caller *caller, struct re
 /* Peers also connect while the store is closed. */
 static bool is_portable(void *arg)
 {
-	return store_is_portable(((const struct self *)arg)->serve->store);
+	const struct self *self = arg;
+	struct store_description description;
+
+	return store_describe_at(self->serve->store, &description, NULL) == 0 &&
+	       description.portable;
 }
 
 static uint32_t yield(void *arg)
@@ -509,8 +513,11 @@ static int run_role(void *arg)
 /* A copied store may lack acknowledged data, or run beside the original and vote twice. */
 static int check_not_copied(const struct store *store, struct reterr *err)
 {
-	if (!engine_was_moved(store->disk))
-		return 0;
+	struct store_description description;
+
+	const int r = store_describe(store, &description, err);
+	if (r < 0 || !description.moved)
+		return r;
 	if (identity_is_rehosted(store->disk))
 		return reterr_set(err, -ESTALE,
 				  "it may be a copy, and a copy cannot act as a cluster member");
@@ -543,15 +550,14 @@ static int print_settings(const struct settings *settings, struct buf *ret, stru
 }
 
 /* Creates a file:// remote only if no member can have used it; otherwise it may be unmounted. */
-static int create_remote(const struct self *self, struct reterr *err)
+static int create_remote(const struct self *self, bool in_cloud, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
 	struct settings stored = {0};
 	struct block_store *remote;
 
 	int r = settings_load(serve->store, &stored, err);
-	const bool is_new = !stored.cloud ||
-			    (is_sole_voter(self) && !store_is_in_cloud(serve->store));
+	const bool is_new = !stored.cloud || (is_sole_voter(self) && !in_cloud);
 	settings_done(&stored);
 	if (r < 0 || !serve->options->settings.cloud || !is_new)
 		return r;
@@ -587,13 +593,13 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 {
 	const struct serve *serve = self->serve;
 	const struct bucket_format *format = &serve->options->settings.format;
-	struct store_geometry geometry;
+	struct store_description description;
 
 	int r = identity_read(serve->store, &self->identity, err);
 	if (r == 0)
-		r = store_geometry(&self->store, &geometry, err);
+		r = store_describe(&self->store, &description, err);
 	if (r == 0) /* before it can vote */
-		r = membership_check_store(&self->identity, &geometry.uuid, err);
+		r = membership_check_store(&self->identity, &description.uuid, err);
 	if (r == 0)
 		r = print_settings(&serve->options->settings, settings, err);
 	const struct cluster_options options = {
@@ -623,7 +629,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		r = peer_registry_keep(serve->registry, serve->secret, &self->identity,
 				       &self->registry, err);
 	if (r == 0)
-		r = create_remote(self, err);
+		r = create_remote(self, description.in_cloud, err);
 	if (r < 0) {
 		peer_registry_close(self->registry);
 		cluster_close(self->cluster);

@@ -7,21 +7,18 @@
 #include <errno.h>
 
 #include "base/clock.h"
-#include "cloud/upload/hurry.h"
 #include "daemon/state/notify.h"
 #include "daemon/state/space_watch.h"
 #include "daemon/stop/final_release.h"
 #include "engine/age.h"
 #include "process/exit_code.h"
 #include "process/log.h"
-#include "store/attach/attach.h"
-#include "store/attach/release.h"
+#include "store/attach/acquire.h"
 #include "store/attach/replica.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/downloader.h"
-#include "store/remote/stop.h"
 #include "store/store.h"
 
 struct standalone {
@@ -44,47 +41,7 @@ static int open_replica(const struct serve *serve, struct store *store, struct r
 	if (r < 0)
 		return r;
 	notify_queue_reports();
-	return store_cloud_start_replica(store->cloud, notify_replicated, err);
-}
-
-static int refuse_ownership(const struct reterr *why, int r, struct reterr *err)
-{
-	return reterr_set(err, r == -EINVAL ? -EIO : r, "it cannot take over: %.420s%s",
-			  store_why(why, r),
-			  r == -ENOMEDIUM ? " on a mount without take_over and take_back" : "");
-}
-
-/* Opening binds a copy to its new place, and the next mount would then take it for the owner. */
-static int check_reachable(const struct settings *settings, struct reterr *err)
-{
-	struct reterr why = {0};
-
-	const int r = store_attach_reach(settings, &why);
-	return r < 0 ? refuse_ownership(&why, r, err) : 0;
-}
-
-/* A clone warns when it fences. Other stores leave the fence to their uploader. */
-static void warn_of_take_back(const struct store *store, const struct settings *settings)
-{
-	const struct attach_store former = {.role = ATTACH_WRITER};
-	struct attach_bucket bucket;
-	struct engine_stats stats;
-
-	engine_stats(store->engine, &stats);
-	store_attach_survey(settings, &former, &bucket);
-	if (bucket.content == ATTACH_FILESYSTEM)
-		store_attach_warn_of_loss(&bucket.newest, &stats.store);
-}
-
-/* A store that turns out to be fenced is mounted read-only, so that its files can be copied out. */
-static int await_ownership(const struct store *store, bool is_copy, struct reterr *err)
-{
-	struct reterr why = {0};
-
-	if (!is_copy && !store_cloud_must_claim(store->cloud))
-		return 0;
-	const int r = store_cloud_claim(store->cloud, notify_sleep, &why);
-	return r == 0 || r == -EROFS ? 0 : refuse_ownership(&why, r, err);
+	return replica_start(store, notify_replicated, err);
 }
 
 /* After one signal the claim goes on, so that the stop can release the bucket. */
@@ -94,64 +51,38 @@ static bool sleep_until_second_signal(uint64_t ms)
 	return !notify_signalled_again();
 }
 
-/* Unlike a take-over, a claim never ends in a read-only mount. */
-static int confirm_claim(const struct store *store, struct reterr *err)
+static int prepare_upload(const void *arg, struct store *store, struct reterr *err)
 {
-	struct reterr why = {0};
+	const struct serve *serve = arg;
 
-	if (!store_cloud_uploader(store->cloud) && engine_check_writable(store->engine, &why) < 0)
-		return reterr_set(err, -EROFS, "%.430s. Mount it without claim", why.text);
-	const int r = store_cloud_claim(store->cloud, sleep_until_second_signal, err);
-	if (r < 0)
-		return r == -EROFS ? -EUSERS : r;
-	return release_check_server(store, err);
-}
-
-static int start_upload(const struct options *options, struct store *store, struct reterr *err)
-{
-	if (options->take_back)
-		warn_of_take_back(store, &options->settings);
 	engine_shed_evicted(store->engine, store_cloud_verifies, store->cloud);
 	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
-	const int r = store_cloud_start(store->cloud, store->engine,
-					options->take_over || options->take_back,
-					options->take_back, err);
-	struct uploader *uploader = store_cloud_uploader(store->cloud);
-	if (uploader)
-		uploader_resume(uploader);
-	return r;
+	if (serve->options->read_only || store_is_memory(serve->store))
+		return 0;
+	return settings_remember(serve->store, &serve->options->settings, err);
 }
 
 static int open_engine(const struct serve *serve, struct store *store, struct reterr *err)
 {
 	const struct options *options = serve->options;
-	struct engine_options engine_options = serve_engine_options(serve);
+	const struct engine_options engine_options = serve_engine_options(serve);
+	const struct acquire how = {
+		.path = serve->store,
+		.settings = &options->settings,
+		.intent = options->claim             ? ATTACH_CLAIM
+			  : engine_options.take_over ? ATTACH_TAKE_OVER
+						     : ATTACH_WRITE,
+		.take_back = options->take_back,
+		.checked = options->cloned,
+		.opened = prepare_upload,
+		.wait = options->claim ? sleep_until_second_signal : notify_sleep,
+		.arg = serve,
+	};
 
 	if (options->follow)
 		return open_replica(serve, store, err);
-	int r = engine_options.take_over
-			? replica_fence_owner(store, serve->store, &options->settings,
-					      options->cloned, err)
-			: 0;
-	const bool is_copy = engine_options.take_over && options->settings.cloud &&
-			     engine_was_moved(store->disk) && store_is_in_cloud(serve->store);
-	if (r == 0 && is_copy)
-		r = check_reachable(&options->settings, err);
-	/* The mount command has put the claim of such a clone, so its uploader deposes nobody. */
-	engine_options.take_over |= options->claim && store_is_clone(serve->store);
-	if (r == 0)
-		r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
-					  &engine_options, err);
-	if (r == 0 && store->cloud && options->claim)
-		r = store_cloud_expect_position(store->cloud, err);
-	if (r == 0 && store->cloud)
-		r = start_upload(options, store, err);
-	if (r == 0 && store->cloud && !options->read_only && !store_is_memory(serve->store))
-		r = settings_remember(serve->store, &options->settings, err);
-	if (r < 0 || !store->cloud)
-		return r;
-	r = options->claim ? confirm_claim(store, err) : await_ownership(store, is_copy, err);
-	return r < 0 ? r : downloader_start(store->cloud, err);
+	const int r = acquire_open(store, &how, &engine_options, err);
+	return r < 0 || !store->cloud ? r : downloader_start(store->cloud, err);
 }
 
 static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)

@@ -76,6 +76,15 @@ static struct disk_identity with_missing(struct disk_identity known,
 	return known;
 }
 
+static int locate(struct disk *disk, struct disk_identity *ret, struct reterr *err)
+{
+	const int r = disk->ops->identity(disk, ret);
+
+	return r < 0 ? reterr_set(err, r, "the store's directory cannot be identified: %s",
+				  strerror(-r))
+		     : 0;
+}
+
 /* Binds the store to this location, and clears the given feature bits. */
 static int settle(struct engine *e, const struct disk_identity *here, uint64_t ro_compat_clear,
 		  struct reterr *err)
@@ -125,10 +134,9 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	const bool writes = !e->options.read_only && !sb->read_only;
 	struct disk_identity here = {0};
 
-	int r = ops->identity(e->disk, &here);
+	int r = locate(e->disk, &here, err);
 	if (r < 0)
-		return reterr_set(err, r, "the store's directory cannot be identified: %s",
-				  strerror(-r));
+		return r;
 	bool clone = sb->ro_compat & SUPERBLOCK_RO_COMPAT_CLONE;
 	long original_user = ops->original_user ? ops->original_user(e->disk) : 0;
 	bool remote = differs(&sb->identity, &here) || original_user;
@@ -141,7 +149,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 				  strerror(-journal));
 	e->opened.moved = remote;
 	e->opened.clone = clone;
-	e->opened.copied = remote && journal > 0;
+	e->opened.copied = remote && !clone && journal > 0;
 	if (e->opened.copied)
 		explain_copy(&sb->identity, &here, original_user, reason);
 	if (e->opened.clone && e->options.member != ENGINE_FOLLOWER)
@@ -154,13 +162,19 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	return 0;
 }
 
-bool engine_was_moved(struct disk *disk)
+int identity_differs(struct disk *disk, const struct superblock *sb, struct reterr *err)
 {
 	struct disk_identity here = {0};
+
+	const int r = locate(disk, &here, err);
+	return r < 0 ? r : differs(&sb->identity, &here);
+}
+
+bool engine_was_moved(struct disk *disk)
+{
 	struct superblock sb;
 
-	return superblock_read(disk, &sb, NULL) == 0 && disk->ops->identity(disk, &here) == 0 &&
-	       differs(&sb.identity, &here);
+	return superblock_read(disk, &sb, NULL) == 0 && identity_differs(disk, &sb, NULL) > 0;
 }
 
 bool identity_is_rehosted(struct disk *disk)
@@ -194,10 +208,9 @@ int identity_settle(struct engine *e, struct reterr *err)
 	struct disk_identity here = {0};
 	struct superblock next;
 
-	int r = e->disk->ops->identity(e->disk, &here);
+	int r = locate(e->disk, &here, err);
 	if (r < 0)
-		return reterr_set(err, r, "the store's directory cannot be identified: %s",
-				  strerror(-r));
+		return r;
 	/* Another thread may be changing the superblock, for the first file of the tree. */
 	superblock_change_begin(e, &next);
 	const bool moved = differs(&next.identity, &here);

@@ -1,4 +1,4 @@
-/* A store whose machine has other hardware now. DISK is a directory, and has no open engine. */
+/* Whether a store is still in its place. DISK has no open engine. */
 #ifndef PROTOFS_ENGINE_IDENTITY_H
 #define PROTOFS_ENGINE_IDENTITY_H
 
@@ -8,10 +8,14 @@
 #include "base/reterr.h"
 
 struct disk;
+struct superblock;
+
+/* Returns 1 if DISK is not where its superblock SB was bound, and otherwise 0. */
+MUST_CHECK int identity_differs(struct disk *disk, const struct superblock *sb, struct reterr *err);
 
 /*
  * Whether the store has kept its directory and machine-id, but not its hardware or the id of its disk.
- * That describes both a resized virtual machine and its clone.
+ * That describes both a resized virtual machine and its clone. DISK must be a directory.
  */
 bool identity_is_rehosted(struct disk *disk);
 

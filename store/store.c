@@ -12,12 +12,15 @@
 
 #include "base/fd.h"
 #include "base/io.h"
+#include "cluster/transport/identity.h"
 #include "codec/text.h"
 #include "engine/age.h"
 #include "engine/disk.h"
 #include "engine/disk/path.h"
 #include "engine/engine.h"
+#include "engine/identity.h"
 #include "engine/meta/journal.h"
+#include "engine/meta/log_file.h"
 #include "engine/meta/superblock.h"
 #include "engine/meta/unfinished.h"
 #include "engine/part/format.h"
@@ -64,6 +67,14 @@ static int chosen_disk_path(struct reterr *err, enum disk_path *ret)
 		wanted);
 }
 
+/* A daemon that is stopping may still release the store, so this waits for it. */
+static int open_disk(const char *path, enum disk_path how, struct reterr *err, struct disk **ret)
+{
+	inherited_limits();
+	(void)lock_owner_await_upload(path, UINT64_MAX);
+	return disk_posix_open(path, how, err, ret);
+}
+
 int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struct store *ret)
 {
 	struct disk *disk;
@@ -81,9 +92,7 @@ int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struc
 		r = chosen_disk_path(err, &disk_path);
 		if (r < 0)
 			return r;
-		inherited_limits();
-		(void)lock_owner_await_upload(path, UINT64_MAX);
-		r = disk_posix_open(path, disk_path, err, &disk);
+		r = open_disk(path, disk_path, err, &disk);
 	}
 	if (r < 0)
 		return r;
@@ -143,44 +152,86 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	}
 }
 
-int store_geometry(const struct store *store, struct store_geometry *ret, struct reterr *err)
+/* A member that has lost member.conf must not become a writable store beside its cluster. */
+static int has_membership(struct disk *disk)
 {
-	struct reterr cause = {0};
+	int r = log_file_exists(disk, CLUSTER_DIRECTORY "/" MEMBER_CONF);
+	if (r == 0)
+		r = log_file_exists(disk, CLUSTER_DIRECTORY "/" CLUSTER_COMMIT_FILE);
+	return r == -ENOTDIR ? 0 : r;
+}
+
+static int describe(struct disk *disk, struct store_description *ret, struct reterr *err)
+{
 	struct superblock superblock;
 
-	int r = superblock_read(store->disk, &superblock, &cause);
-	int journal = r == 0 ? journal_exists(store->disk) : r;
+	const int r = superblock_read(disk, &superblock, err);
+	if (r < 0)
+		return r;
+	const int journal = journal_exists(disk);
 	if (journal < 0)
-		return explain(journal, &cause, err);
-	*ret = (struct store_geometry){
+		return reterr_set(err, journal, "cannot open its journal: %s", strerror(-journal));
+	const int member = has_membership(disk);
+	if (member < 0)
+		return reterr_set(err, member,
+				  "cannot open " CLUSTER_DIRECTORY "/" MEMBER_CONF ": %s",
+				  strerror(-member));
+	const int moved = identity_differs(disk, &superblock, err);
+	if (moved < 0)
+		return moved;
+	*ret = (struct store_description){
 		.uuid = superblock.store,
 		.block_size = superblock.block_size,
 		.node = superblock.node,
-		.in_cloud = journal > 0 || (superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE) != 0,
-		.clone = superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE,
+		.in_cloud = journal || superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE,
+		.moved = moved,
 		.portable = superblock.incompat & SUPERBLOCK_INCOMPAT_PORTABLE,
 		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
 	};
+	if (member)
+		ret->role = STORE_MEMBER;
+	else if (superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE)
+		ret->role = journal ? STORE_RELEASED : STORE_CLONE;
+	else
+		ret->role = ret->in_cloud ? STORE_OWNER : STORE_LOCAL;
 	return 0;
 }
 
-int store_geometry_at(const char *path, struct store_geometry *ret)
+int store_describe(const struct store *store, struct store_description *ret, struct reterr *err)
 {
-	struct store store;
+	struct reterr cause = {0};
 
-	int r = store_disk(path, 0, NULL, &store);
+	const int r = describe(store->disk, ret, &cause);
+	return r < 0 ? explain(r, &cause, err) : 0;
+}
+
+int store_describe_at(const char *path, struct store_description *ret, struct reterr *err)
+{
+	struct store store = {0};
+
+	if (store_is_memory(path)) {
+		*ret = (struct store_description){.role = STORE_LOCAL};
+		return 0;
+	}
+	int r = open_disk(path, DISK_PATH_BUFFERED, err, &store.disk);
 	if (r < 0)
 		return r;
-	r = store_geometry(&store, ret, NULL);
+	r = store_describe(&store, ret, err);
 	store_abandon(&store);
 	return r;
 }
 
-bool store_is_portable(const char *path)
+static int has_uploaded(const char *path, struct reterr *err)
 {
-	struct store_geometry geometry;
+	struct store_description store = {0};
 
-	return store_geometry_at(path, &geometry) == 0 && geometry.portable;
+	const int r = store_describe_at(path, &store, err);
+	return r == -ENOENT ? 0 : r < 0 ? r : store.in_cloud;
+}
+
+int store_resolve_settings(const char *path, struct settings *given, struct reterr *err)
+{
+	return settings_resolve(store_is_memory(path) ? NULL : path, has_uploaded, given, err);
 }
 
 int store_mark_portable(const char *path, struct reterr *err)
@@ -213,21 +264,6 @@ bool store_exists(const char *path)
 	if (fstatat(directory, SUPERBLOCK_PATH, &st, 0) == 0)
 		return S_ISREG(st.st_mode);
 	return superblock_file_read(directory, &spare) == 0;
-}
-
-bool store_is_clone(const char *path)
-{
-	struct store_geometry geometry;
-	return store_geometry_at(path, &geometry) == 0 && geometry.clone;
-}
-
-bool store_is_in_cloud(const char *path)
-{
-	struct store_geometry geometry = {0};
-
-	const int r = store_geometry_at(path, &geometry);
-	/* After these errors the store may still open, so the answer must be the safe one. */
-	return geometry.in_cloud || r == -EIO || r == -ENOMEM || r == -EMFILE || r == -ENFILE;
 }
 
 int store_lock(struct store *store, bool exclusive, struct reterr *err)
@@ -265,13 +301,27 @@ static int refuse_unfinished(struct disk *disk, struct reterr *err)
 		"its creation has not finished: repeat `protofs init` or `protofs cluster create`");
 }
 
-int store_open(struct store *store, const struct engine_options *options, struct reterr *err)
+/* Sets `opened`. The first look keeps a lock file out of a directory that is no store. */
+static int lock_and_describe(struct store *store, const struct engine_options *options,
+			     struct reterr *err)
 {
 	struct reterr cause = {0};
 
 	int r = refuse_unfinished(store->disk, &cause);
 	if (r == 0)
-		r = engine_open(store->disk, options, &cause, &store->engine);
+		r = superblock_exists(store->disk, &cause);
+	if (r < 0)
+		return explain(r, &cause, err);
+	r = store_lock(store, !options->read_only, err);
+	return r < 0 ? r : store_describe(store, &store->opened, err);
+}
+
+static int open_engine(struct store *store, const struct engine_options *options,
+		       struct reterr *err)
+{
+	struct reterr cause = {0};
+
+	const int r = engine_open(store->disk, options, &cause, &store->engine);
 	if (r == 0) {
 		engine_free_removed(store->engine);
 		warn_of_limit(store->engine);
@@ -281,29 +331,28 @@ int store_open(struct store *store, const struct engine_options *options, struct
 	return explain(r, &cause, err);
 }
 
-/* Locks the store first, because the block cache is inside it. */
+int store_open(struct store *store, const struct engine_options *options, struct reterr *err)
+{
+	const int r = lock_and_describe(store, options, err);
+
+	return r < 0 ? r : open_engine(store, options, err);
+}
+
+/* The store is locked, because the block cache is inside it. */
 static int add_cloud(struct store *store, const char *path, const struct settings *settings,
 		     enum store_cloud_use use, const struct engine_options *options,
 		     struct reterr *err)
 {
-	struct store_geometry geometry;
-
-	int r = refuse_unfinished(store->disk, err);
-	if (r == 0)
-		r = store_geometry(store, &geometry, err);
-	if (r == 0)
-		r = store_lock(store, !options->read_only, err);
-	if (r < 0)
-		return r;
 	const struct store_cloud_options cloud = {
 		.settings = settings,
 		.properties = store->properties,
 		.store = store_is_memory(path) ? NULL : path,
-		.block_size = geometry.block_size,
-		.node = geometry.node,
-		.in_cloud = geometry.in_cloud,
+		.block_size = store->opened.block_size,
+		.node = store->opened.node,
+		.in_cloud = store->opened.in_cloud,
 		.read_only = options->read_only,
-		.member = options->member != ENGINE_ALONE && !geometry.clone,
+		.member = options->member != ENGINE_ALONE &&
+			  !store_role_follows(store->opened.role),
 		.claim = use == STORE_CLOUD_CLAIM,
 		.keep_all = use == STORE_CLOUD_FETCH,
 		.report = options->report,
@@ -325,7 +374,7 @@ void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret)
 static int open_with_properties(struct store *store, const struct engine_options *options,
 				struct reterr *err)
 {
-	int r = store_open(store, options, err);
+	int r = open_engine(store, options, err);
 	if (r == 0)
 		properties_attach_superblock(store->properties, store->engine);
 	return r;
@@ -362,14 +411,17 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 {
 	struct engine_options with = *options;
 
-	if (properties_new(store_is_memory(path) ? NULL : path, settings, options,
-			   &store->properties) < 0)
+	int r = lock_and_describe(store, options, err);
+	if (r < 0)
+		return r;
+	if (properties_new(store_is_memory(path) ? NULL : path, store->opened.role == STORE_MEMBER,
+			   settings, options, &store->properties) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	/* A member refetches lost data from its peers. Its upload journal may be stale. */
 	with.witnesses = options->member == ENGINE_ALONE || !settings->cloud;
 	if (!settings->cloud)
 		return open_without_cloud(store, path, &with, err);
-	int r = add_cloud(store, path, settings, use, options, err);
+	r = add_cloud(store, path, settings, use, options, err);
 	if (r == 0 && use != STORE_CLOUD_READ)
 		r = store_cloud_connect(store->cloud, err);
 	if (r < 0)

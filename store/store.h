@@ -18,11 +18,39 @@ struct properties;
 struct settings;
 struct store_cloud;
 
+/* attach/acquire.h has the transitions between OWNER, RELEASED and CLONE. */
+enum store_role {
+	STORE_LOCAL,    /* has never uploaded */
+	STORE_OWNER,    /* has uploaded. Only the bucket can tell whether it was deposed since */
+	STORE_RELEASED, /* a dormant owner: read-only, but it has kept its upload journal */
+	STORE_CLONE,    /* shows a state of the bucket */
+	STORE_MEMBER,   /* of a cluster */
+};
+
+/* Whether a store in ROLE is read-only until it acquires its bucket. */
+static inline bool store_role_follows(enum store_role role)
+{
+	return role == STORE_RELEASED || role == STORE_CLONE;
+}
+
+/* What is known of a store before its engine is opened. */
+struct store_description {
+	struct uuid uuid;
+	uint64_t block_size;
+	uint32_t node;
+	enum store_role role;
+	bool in_cloud; /* it has data in a bucket, or may have */
+	bool moved;    /* it was copied or moved to this directory, disk or machine */
+	bool portable;
+	bool fixed; /* a clone of a chosen state, which it must keep */
+};
+
 struct store {
 	struct disk *disk;
-	struct engine *engine;         /* NULL until store_open */
-	struct store_cloud *cloud;     /* NULL: none is configured, or it was not opened */
-	struct properties *properties; /* NULL until store_open_with_cloud */
+	struct store_description opened; /* what store_open found; a take-over ends that role */
+	struct engine *engine;           /* NULL until store_open */
+	struct store_cloud *cloud;       /* NULL: none is configured, or it was not opened */
+	struct properties *properties;   /* NULL until store_open_with_cloud */
 };
 
 #define STORE_MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
@@ -46,28 +74,15 @@ MUST_CHECK int store_format(const char *path, const struct engine_format_options
 MUST_CHECK int store_make(const char *path, const struct engine_format_options *options,
 			  struct reterr *err);
 
-/* What is known of a store before its engine is opened. */
-struct store_geometry {
-	struct uuid uuid;
-	uint64_t block_size;
-	uint32_t node;
-	bool in_cloud; /* it has data in a cloud, or may have */
-	bool portable;
-	bool clone; /* it is a clone that has not taken over */
-	bool fixed; /* ... and shows a chosen state, which it must keep */
-};
-
-/* Reads the superblock, after store_disk(). Errors as store_open(). */
-MUST_CHECK int store_geometry(const struct store *store, struct store_geometry *ret,
+/* Reads no data, and needs only store_disk(). Hold the lock if the result decides anything. Errors as store_open(). */
+MUST_CHECK int store_describe(const struct store *store, struct store_description *ret,
 			      struct reterr *err);
-/* The same for the store at PATH, which need not be open. */
-MUST_CHECK int store_geometry_at(const char *path, struct store_geometry *ret);
+/* The same for the store at PATH, which need not be open. "mem:" is a LOCAL store without a geometry. */
+MUST_CHECK int store_describe_at(const char *path, struct store_description *ret,
+				 struct reterr *err);
+/* settings_resolve() for the store at PATH. */
+MUST_CHECK int store_resolve_settings(const char *path, struct settings *given, struct reterr *err);
 
-/* The in_cloud flag of the store at PATH; true after an I/O error, false if it is no store. */
-bool store_is_in_cloud(const char *path);
-/* Likewise, its clone flag. */
-bool store_is_clone(const char *path);
-bool store_is_portable(const char *path);
 /* Gives the new, closed store in PATH the property `portable`. */
 MUST_CHECK int store_mark_portable(const char *path, struct reterr *err);
 /* Locks the store before its engine is opened. -EBUSY another process holds the lock. */

@@ -185,11 +185,13 @@ struct opened {
 };
 
 /* Runs the uploader until it is done. If this is interrupted, the next mount continues. */
-static int upload(struct opened *in, struct reterr *err)
+static int upload(const struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
 {
 	struct store_cloud *cloud = in->store->cloud;
 
 	store_cloud_skip_audit(cloud); /* the check reports what it would repair silently */
+	if (fsck->attach)
+		store_cloud_allow_refill(cloud);
 	int r = store_cloud_start(cloud, in->store->engine, false, false, err);
 	if (r < 0)
 		return r;
@@ -208,7 +210,7 @@ static int record_lost(struct cloud_fsck *fsck, struct opened *in, struct reterr
 	int r = cloud_chain_lacks_lost(&in->source.source, in->remote, &in->stats.store, err);
 	if (r < 0 || (r == 0 && !fsck->rewritten))
 		return r;
-	const int uploaded = upload(in, &why);
+	const int uploaded = upload(fsck, in, &why);
 	fsck->flushed = uploaded == 0;
 	if (fsck->flushed)
 		return 0;
@@ -227,12 +229,14 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 		return 0;
 	int r = cloud_chain_check(&in->source.source, in->remote, &in->stats.store,
 				  in->stats.block_size, &finding, err);
-	if (r <= 0)
+	if (r == -ENOMEDIUM && fsck->attach)
+		(void)reterr_set(&finding, r, "the bucket is empty");
+	else if (r <= 0)
 		return r < 0 ? r : record_lost(fsck, in, err);
 	r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store,
 			      in->stats.block_size, &why);
 	if (r == 0)
-		r = upload(in, &why);
+		r = upload(fsck, in, &why);
 	if (r < 0) { /* the check finds it again */
 		log_error("'%s', cloud: no new manifest was written: %s", fsck->store,
 			  store_why(&why, r));
@@ -280,38 +284,28 @@ int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 
 /* ---- Through a mount ------------------------------------------------------------------------ */
 
-static int geometry_of(const char *path, struct store_geometry *ret, struct reterr *err)
-{
-	struct store store;
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_geometry(&store, ret, err);
-	store_abandon(&store);
-	return r;
-}
-
 static int check_target(struct cloud_fsck *fsck, struct target *target,
 			const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 	struct target_source source;
 	struct block_store *remote;
 
-	int r = geometry_of(fsck->store, &geometry, err);
+	int r = store_describe_at(fsck->store, &description, err);
 	if (r == 0)
 		r = target_source_init(&source, target, err);
 	if (r < 0)
 		return r;
-	enum store_cloud_open_mode how = geometry.in_cloud ? STORE_CLOUD_AWAIT
-							   : STORE_CLOUD_EXISTING;
-	fsck->in_cloud = geometry.in_cloud;
-	fsck->clone = geometry.clone;
+	enum store_cloud_open_mode how = description.in_cloud ? STORE_CLOUD_AWAIT
+							      : STORE_CLOUD_EXISTING;
+	fsck->in_cloud = description.in_cloud;
+	fsck->clone = store_role_follows(description.role);
 	fsck->target = target;
 	fsck->format = &settings->format;
 	r = store_cloud_open_remote(settings, how, err, &remote);
 	if (r == 0) {
-		r = check(fsck, &source.source, remote, geometry.block_size, NULL, ret_left, err);
+		r = check(fsck, &source.source, remote, description.block_size, NULL, ret_left,
+			  err);
 		block_store_free(remote);
 	}
 	target_source_done(&source);

@@ -19,6 +19,7 @@ struct cloud_fsck {
 	const char *store; /* the directory */
 	bool deep;         /* download and compare every object */
 	bool repair;       /* upload what is missing */
+	bool attach;       /* ... even to an empty bucket that may be on the wrong server */
 	bool json;
 	bool rewritten; /* a repair has replaced metadata that the manifests still list */
 	/* If set, receives each range that is neither remote, local nor lost, and nothing is printed. */

@@ -9,9 +9,9 @@
 
 static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr *err)
 {
-	const struct store_geometry *store = &copies->geometry;
+	const struct store_description *store = &copies->geometry;
 
-	int r = settings_resolve(path, store_is_in_cloud, &copies->settings, err);
+	int r = store_resolve_settings(path, &copies->settings, err);
 	if (r < 0)
 		return r;
 	if (!copies->settings.cloud) {
@@ -45,7 +45,7 @@ int fsck_copies_open(const struct store *store, const char *path, bool repair, c
 		return reterr_set(err, -EINVAL, "'%.200s': %.300s", backup, why.text);
 	if (ret->backup)
 		ret->readers[ret->count++] = fsck_backup_verified(ret->backup);
-	r = store_geometry(store, &ret->geometry, err);
+	r = store_describe(store, &ret->geometry, err);
 	if (r == 0 && ret->geometry.in_cloud)
 		r = fsck_journal_load(store->disk, &ret->geometry, &ret->journal, err);
 	if (r == 0 && ret->geometry.in_cloud && repair)

@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "cluster/transport/identity.h"
 #include "engine/damage.h"
 #include "process/log.h"
 #include "store/config/settings.h"
@@ -53,7 +52,7 @@ MUST_CHECK static int open_engine(struct open_tree *open, enum access access, st
 MUST_CHECK static int open_files(struct open_tree *open, enum access access, struct reterr *err)
 {
 	const struct tree_options options = {.no_flusher = true,
-					     .member = identity_exists(open->path),
+					     .member = open->store->opened.role == STORE_MEMBER,
 					     .assume_data = access == ACCESS_ASSUME_DATA,
 					     .report = on_event,
 					     .arg = open};
@@ -111,7 +110,7 @@ MUST_CHECK static int check_namespace(struct open_tree *open, bool *ret_bad)
 static void report_corruption(const struct open_tree *open)
 {
 	log_error("'%s': %s", open->path, open->corruption.text);
-	if (identity_exists(open->path))
+	if (open->store->opened.role == STORE_MEMBER)
 		fsck_advise_member(open->path);
 	else if (open->tree && tree_is_damaged(open->tree))
 		log_error("'%s': if you have a backup, `protofs fsck --deep --repair --from DIR` "
@@ -136,7 +135,8 @@ enum fsck_files fsck_files_check(struct store *store, const char *path, bool use
 	if (r < 0 && !unchecked)
 		log_error("'%s': cannot check whether files have lost bytes: %s", path,
 			  store_why(err.code ? &err : &open.notice, r));
-	else if (r == 0 && open.notice.code && !identity_exists(path)) /* a follower may lag */
+	else if (r == 0 && open.notice.code &&
+		 store->opened.role != STORE_MEMBER) /* a follower may lag */
 		log_warning("'%s': %s", path, open.notice.text);
 	if (open.corruption.code)
 		report_corruption(&open);

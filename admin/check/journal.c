@@ -9,32 +9,8 @@
 
 #include "base/array.h"
 #include "cloud/cloud.h"
-#include "engine/meta/journal.h"
+#include "store/adapters/journal.h"
 #include "store/store.h"
-
-/* ---- A segment_source that offers only the journal ------------------------------------------- */
-
-struct journal_source {
-	struct segment_source source;
-	struct journal *journal;
-};
-
-static struct journal *journal_of(struct segment_source *source)
-{
-	return ((struct journal_source *)source)->journal;
-}
-
-static int source_load(struct segment_source *source, segment_source_record_fn *fn, void *arg,
-		       struct reterr *err)
-{
-	return journal_load(journal_of(source), fn, arg, err);
-}
-
-static const struct segment_source_ops journal_ops = {
-	.journal_load = source_load,
-};
-
-/* ---- Known lengths --------------------------------------------------------------------------- */
 
 static int note(void *arg, const struct uuid *segment, uint64_t length)
 {
@@ -71,17 +47,16 @@ static void merge(struct fsck_journal *journal)
 	journal->count = kept;
 }
 
-int fsck_journal_load(struct disk *disk, const struct store_geometry *store,
+int fsck_journal_load(struct disk *disk, const struct store_description *store,
 		      struct fsck_journal *ret, struct reterr *err)
 {
-	struct journal_source source = {.source.ops = &journal_ops};
+	CLEANUP(store_journal_done) struct store_journal source = {0};
 	struct fsck_journal journal = {0};
 
-	int r = journal_new(disk, &store->uuid, true, &source.journal);
+	int r = store_journal_init(&source, disk, &store->uuid, true);
 	if (r == 0)
 		r = upload_witness(&source.source, &store->uuid, store->block_size, note, &journal,
 				   NULL, err);
-	journal_free(source.journal);
 	if (r < 0 && r != -EBADMSG) {
 		fsck_journal_done(&journal);
 		return r;

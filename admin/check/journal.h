@@ -10,7 +10,7 @@
 #include "base/uuid.h"
 
 struct disk;
-struct store_geometry;
+struct store_description;
 
 struct fsck_journal {
 	struct fsck_journal_segment {
@@ -21,7 +21,7 @@ struct fsck_journal {
 };
 
 /* Loads the valid prefix of the journal, if any. engine_fsck() reports its corruption. */
-MUST_CHECK int fsck_journal_load(struct disk *disk, const struct store_geometry *store,
+MUST_CHECK int fsck_journal_load(struct disk *disk, const struct store_description *store,
 				 struct fsck_journal *ret, struct reterr *err);
 void fsck_journal_done(struct fsck_journal *journal); /* accepts a zeroed one */
 

@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include "admin/backup/restore_loss.h"
-#include "cluster/transport/identity.h"
 #include "process/log.h"
 #include "tree/loss.h"
 
@@ -36,7 +35,7 @@ static int open_store(const struct export_origin *origin, struct export_source *
 	source->engine = source->store.engine;
 	engine_stats(source->engine, &stats);
 	source->layout = layout_of(&stats.store);
-	source->may_follow = identity_exists(origin->path);
+	source->may_follow = source->store.opened.role == STORE_MEMBER;
 	source->damaged = stats.damaged || stats.catalogue_damaged ||
 			  has_damaged_segment(source->engine);
 	return 0;

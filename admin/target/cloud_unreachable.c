@@ -27,14 +27,17 @@ static int ask(const struct settings *settings, struct reterr *err)
 
 bool cloud_is_unreachable(const char *path, struct reterr *ret)
 {
+	struct store_description description;
 	struct settings settings = {0};
 	struct reterr err = {0};
 	char *store = NULL;
 
 	int r = target_store(path, &store, &err);
 	if (r == 0)
-		r = settings_resolve(store, store_is_in_cloud, &settings, &err);
-	bool unreachable = r == 0 && settings.cloud && store_is_in_cloud(store) &&
+		r = store_resolve_settings(store, &settings, &err);
+	if (r == 0)
+		r = store_describe_at(store, &description, &err);
+	bool unreachable = r == 0 && settings.cloud && description.in_cloud &&
 			   ask(&settings, ret) < 0;
 	settings_done(&settings);
 	free(store);

@@ -86,22 +86,22 @@ int target_config_set(struct target *target, const char *text, struct reterr *er
 
 static int edit_file(const char *path, struct settings *changes, struct reterr *err)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 	struct store store;
 
 	int r = store_disk(path, 0, err, &store);
 	if (r < 0)
 		return r;
-	r = store_geometry(&store, &geometry, err);
+	r = store_describe(&store, &description, err);
 	if (r == 0)
 		r = store_lock(&store, true, err);
 	if (r == 0)
-		r = settings_resolve(path, store_is_in_cloud, changes, err);
+		r = store_resolve_settings(path, changes, err);
 	if (r == 0 && !changes->cloud)
 		r = reterr_set(err, -EINVAL,
 			       "the settings of " SETTINGS_FILE " need a bucket: add cloud=URL");
 	if (r == 0)
-		r = store_cloud_check_sizes(changes, geometry.block_size, err);
+		r = store_cloud_check_sizes(changes, description.block_size, err);
 	if (r == 0)
 		r = settings_edit(path, changes, err);
 	store_abandon(&store);

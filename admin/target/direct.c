@@ -13,7 +13,6 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "cluster/transport/identity.h"
 #include "codec/point_file.h"
 #include "codec/render.h"
 #include "codec/text.h"
@@ -465,7 +464,7 @@ static int direct_prune(struct target *target, uint64_t keep_from, bool dry_run,
 static int open_tree(struct direct *direct)
 {
 	const struct tree_options options = {.no_flusher = true,
-					     .member = identity_exists(direct->target.path),
+					     .member = direct->is_member,
 					     .only_copy = !direct->is_member &&
 							  !direct->settings.cloud};
 
@@ -677,7 +676,12 @@ static int open_direct(struct direct *direct, const char *path, enum target_acce
 		.read_only = access == TARGET_READ,
 		.strict_root = true,
 	};
-	direct->is_member = identity_exists(path);
+	struct store_description description;
+
+	int r = store_describe_at(path, &description, err);
+	if (r < 0)
+		return r;
+	direct->is_member = description.role == STORE_MEMBER;
 	/* A direct write would bypass replication. */
 	if (access != TARGET_READ && direct->is_member)
 		return reterr_set(err, -EROFS,
@@ -685,10 +689,10 @@ static int open_direct(struct direct *direct, const char *path, enum target_acce
 	direct->chunk = io_alloc(CHUNK_SIZE);
 	if (!direct->chunk)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	int r = store_disk(path, 0, err, &direct->store);
+	r = store_disk(path, 0, err, &direct->store);
 	if (r < 0)
 		return r;
-	r = settings_resolve(path, store_is_in_cloud, &direct->settings, err);
+	r = store_resolve_settings(path, &direct->settings, err);
 	enum store_cloud_use use = cloud_use(direct, access);
 	/* Log why an upload is delayed. */
 	if (use == STORE_CLOUD_UPLOAD)

@@ -281,12 +281,12 @@ static int mounted_lineage(struct target *target, struct lineage *ret, struct re
 static int store_encrypts(const struct mounted *mounted, bool *ret)
 {
 	CLEANUP(bucket_format_done) struct bucket_format format = {0};
-	struct store_geometry geometry;
+	struct store_description description;
 	char *store = NULL;
 
 	int r = target_store(mounted->mountpoint, &store, NULL);
 	if (r == 0)
-		r = store_geometry_at(store, &geometry);
+		r = store_describe_at(store, &description, NULL);
 	if (r == 0)
 		bucket_format_load(store, NULL, &format);
 	free(store);

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "cluster/transport/identity.h"
+#include "store/attach/acquire.h"
 #include "store/attach/release.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
@@ -12,14 +12,19 @@
 
 static int resolve(const char *path, struct settings *settings, struct reterr *err)
 {
+	struct store_description description;
+
 	if (!store_exists(path))
 		return reterr_set(
 			err, -ENOENT,
 			"it is not a store; name the directory or URL of an unmounted one");
-	if (identity_exists(path))
+	int r = store_describe_at(path, &description, err);
+	if (r < 0)
+		return r;
+	if (description.role == STORE_MEMBER)
 		return reterr_set(err, -EINVAL,
 				  "a cluster keeps its bucket, and elects the writer");
-	const int r = settings_resolve(path, store_is_in_cloud, settings, err);
+	r = store_resolve_settings(path, settings, err);
 	if (r < 0)
 		return r;
 	return settings->cloud ? 0 : reterr_set(err, -EINVAL, "it has no bucket");
@@ -34,7 +39,7 @@ int target_claim(const char *name, struct reterr *err)
 	if (r == 0)
 		r = resolve(path, &settings, err);
 	if (r == 0)
-		r = release_claim_store(path, &settings, err);
+		r = acquire_store(path, &settings, err);
 	free(path);
 	return r;
 }

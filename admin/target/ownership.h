@@ -7,7 +7,7 @@
 
 struct settings;
 
-/* As release_claim_store(), with the store's saved settings. */
+/* As acquire_store(), with the store's saved settings. */
 MUST_CHECK int target_claim(const char *name, struct reterr *err);
 
 /* As release_store(). The store's saved settings are added to SETTINGS. */

@@ -7,8 +7,12 @@
 
 #define CLONE_REPLACE "To accept the bucket as it is, delete the store and mount the URL again"
 #define CLONE_RESCUE                                                                               \
-	"A released store or clone cannot refill it: `protofs backup STORE DIR` and "              \
+	"A clone cannot refill it: `protofs backup STORE DIR` and "                                \
 	"`protofs restore DIR NEW` recover its local data. To start anew, delete the store"
+
+#define REFILL                                                                                     \
+	"To upload everything again, run `protofs fsck --cloud --repair --attach-bucket STORE`"
+#define ON_LAST_OWNER " on the last machine that had the filesystem mounted"
 
 /* A clone's path comes last, so that a long one cannot cut off the advice. */
 static int tell(const struct attach_store *store, int r, const char *text, struct reterr *err)
@@ -20,10 +24,13 @@ static int tell(const struct attach_store *store, int r, const char *text, struc
 
 int attach_explain_unmounted(const struct attach_store *clone, struct reterr *err)
 {
-	return tell(clone, -EIO,
-		    "the bucket is missing: is its filesystem mounted? If so, it was "
-		    "lost or destroyed. " CLONE_RESCUE,
-		    err);
+	char text[RETERR_TEXT_SIZE];
+
+	(void)snprintf(
+		text, sizeof(text),
+		"the bucket is missing: is its filesystem mounted? If so, it was lost or destroyed. %s",
+		clone->released ? REFILL ON_LAST_OWNER : CLONE_RESCUE);
+	return tell(clone, -EIO, text, err);
 }
 
 /*
@@ -36,9 +43,13 @@ static int explain_emptied(const struct attach_store *store, struct reterr *err)
 		"the bucket is empty, though this store was uploaded: it may be a bucket of the "
 		"same name on another server. Correct the endpoint, the region or the profile, or "
 		"restore its contents, and the upload resumes. To upload everything again instead, "
-		"run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`";
+		"run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`, or without a mount "
+		"`protofs fsck --cloud --repair --attach-bucket STORE`";
 
-	if (store->role == ATTACH_CLONE)
+	if (store->released)
+		text = "the bucket was emptied or destroyed, or the endpoint is wrong. " REFILL
+			ON_LAST_OWNER;
+	else if (store->role == ATTACH_CLONE)
 		text = "the bucket was emptied or destroyed, or the endpoint is wrong. " CLONE_RESCUE;
 	else if (!uuid_is_zero(&store->cluster))
 		text = "the bucket is empty, though members of this cluster may have uploaded: "
@@ -53,7 +64,8 @@ static int explain_emptied(const struct attach_store *store, struct reterr *err)
 static int explain_rolled_back(const struct attach_store *store, const struct manifest *newest,
 			       struct reterr *err)
 {
-	if (store->role == ATTACH_CLONE)
+	if (store->role == ATTACH_CLONE &&
+	    !(store->released && uuid_equal(&newest->owner, &store->uuid)))
 		return tell(
 			store, -EBADMSG,
 			"the bucket was rolled back to an older copy, or replaced. This store may have files that it lacks. " CLONE_REPLACE,
@@ -156,6 +168,10 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 	switch (decision.found) {
 	case CASE_UNREADABLE:
 	case CASE_UNCOVERED:
+		if (store->released && bucket->detail.code == -EBADMSG)
+			return reterr_set(err, -EBADMSG,
+					  "%.400s; run `protofs fsck --cloud --repair STORE`",
+					  bucket->detail.text);
 		if (err)
 			*err = bucket->detail;
 		return bucket->detail.code;

@@ -1,4 +1,4 @@
-/* attach_decide() for a store whose uploader is not running. Nothing here changes the store. */
+/* attach_decide() for a store whose uploader is not running. */
 #ifndef PROTOFS_CLOUD_UPLOAD_ATTACH_H
 #define PROTOFS_CLOUD_UPLOAD_ATTACH_H
 
@@ -8,6 +8,16 @@
 /* Reads STORE's position from its journal. Of SOURCE it uses only JOURNAL_LOAD. -EBADMSG, -ENOMEM. */
 MUST_CHECK int upload_load_position(struct segment_source *source, struct attach_store *store,
 				    struct reterr *err);
+
+enum upload_resumption { UPLOAD_RESUME_CHECK, UPLOAD_RESUME_SAVE };
+
+/*
+ * Returns 1 if the journal describes the remote at STORE's position, since only the store's own empty
+ * claims lie between the two. Otherwise 0. SAVE then moves the journal there, by SOURCE's JOURNAL_REPLACE.
+ */
+MUST_CHECK int upload_resume(struct segment_source *source, struct block_store *remote,
+			     const struct attach_store *store, enum upload_resumption how,
+			     struct reterr *err);
 
 struct upload_candidate {
 	struct timeline_writer writer; /* a member's term is the one in which it would lead */

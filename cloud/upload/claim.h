@@ -16,6 +16,9 @@ struct uploader;
  */
 void uploader_expect(struct uploader *uploader, const struct cloud_position *position);
 
+/* While it is held: confirms an empty remote in advance, as uploader_accept_empty() does afterwards. */
+void uploader_allow_refill(struct uploader *uploader);
+
 /* Whether this session takes over. False if that option is spent. */
 bool uploader_must_claim(struct uploader *uploader);
 

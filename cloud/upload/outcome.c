@@ -336,6 +336,9 @@ void upload_plan_claim(struct upload_plan *plan)
 
 uint64_t upload_plan_finish(struct upload_plan *plan, uint64_t now_ms)
 {
+	/* A session that has had nothing to upload must claim before it can record its stop. */
+	if (plan->chain.n > 0 && plan->mark != MARK_STOPPED)
+		upload_plan_claim(plan);
 	plan->last_round = upload_plan_want(plan, now_ms);
 	return plan->last_round;
 }

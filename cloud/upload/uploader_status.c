@@ -216,6 +216,13 @@ void uploader_expect(struct uploader *u, const struct cloud_position *position)
 	mutex_unlock(&u->lock);
 }
 
+void uploader_allow_refill(struct uploader *u)
+{
+	mutex_lock(&u->lock);
+	u->plan.emptiness = EMPTY_CONFIRMED;
+	mutex_unlock(&u->lock);
+}
+
 bool uploader_must_claim(struct uploader *u)
 {
 	mutex_lock(&u->lock);

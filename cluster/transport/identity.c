@@ -20,8 +20,6 @@
 
 enum { CONF_SIZE_MAX = 16 << 10, LINE_SIZE_MAX = 512 };
 
-#define MEMBER_CONF "member.conf"
-
 static int set_directory(const char *store, struct identity *identity, struct reterr *err)
 {
 	int length = snprintf(identity->directory, sizeof(identity->directory),
@@ -29,24 +27,6 @@ static int set_directory(const char *store, struct identity *identity, struct re
 	if (length < 0 || (size_t)length >= sizeof(identity->directory))
 		return reterr_set(err, -ENAMETOOLONG, "the path of the store is too long");
 	return 0;
-}
-
-static bool may_have(const char *store, const char *name)
-{
-	char path[PATH_MAX];
-	struct stat st;
-
-	(void)snprintf(path, sizeof(path), "%s/" CLUSTER_DIRECTORY "/%s", store, name);
-	if (lstat(path, &st) == 0)
-		return true;
-	/* A store that cannot be entered at all fails with a better message when it is opened. */
-	return errno != ENOENT && errno != ENOTDIR && access(store, X_OK) == 0;
-}
-
-/* A member that has lost member.conf must not become a writable store beside its cluster. */
-bool identity_exists(const char *store)
-{
-	return may_have(store, MEMBER_CONF) || may_have(store, CLUSTER_COMMIT_FILE);
 }
 
 /* ---- Reading ---------------------------------------------------------------------------------- */
@@ -176,7 +156,7 @@ int identity_read(const char *store, struct identity *ret, struct reterr *err)
 	CLEANUP(fd_close)
 	int fd = open(identity.directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	r = fd < 0 ? -errno : io_read_file(fd, MEMBER_CONF, &text);
-	if (r == -ENOENT && identity_exists(store))
+	if (r == -ENOENT && fd >= 0 && faccessat(fd, CLUSTER_COMMIT_FILE, F_OK, 0) == 0)
 		return reterr_set(
 			err, -EBADMSG,
 			"'%.250s/" MEMBER_CONF

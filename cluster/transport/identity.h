@@ -25,6 +25,7 @@
 #include "cluster/link.h"
 
 #define CLUSTER_DIRECTORY "cluster"
+#define MEMBER_CONF "member.conf"
 #define CLUSTER_COMMIT_FILE "committed" /* in that directory, once the member has run */
 #define TRUSTED_FILE "trusted.pem"
 #define NEXT_KEY_FILE "next.key"
@@ -41,8 +42,6 @@ struct identity {
 	uint64_t block_size;                  /* the same in the stores of all members */
 };
 
-/* Whether STORE is a cluster member. True also if a lookup error hides the answer. */
-bool identity_exists(const char *store);
 /* -ENOENT: STORE is not a member; -EBADMSG, -EACCES. ERR names the file. */
 MUST_CHECK int identity_read(const char *store, struct identity *ret, struct reterr *err);
 

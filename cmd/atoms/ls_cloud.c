@@ -78,19 +78,14 @@ static int on_object(void *arg, const char *key, uint64_t size)
 static int find_cache(const char *path, const struct settings *settings, struct listing *listing,
 		      struct reterr *err)
 {
-	struct store_geometry geometry;
-	struct store store;
+	struct store_description description;
 
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_geometry(&store, &geometry, err);
-	store_abandon(&store);
+	const int r = store_describe_at(path, &description, err);
 	if (r < 0)
 		return r;
 	char number[DECIMAL_SIZE];
 	int n = snprintf(listing->cache, sizeof(listing->cache), "%s/cloud_page_cache/server_%s",
-			 path, settings_server_id(settings, geometry.node, number));
+			 path, settings_server_id(settings, description.node, number));
 	return n > 0 && (size_t)n < sizeof(listing->cache)
 		       ? 0
 		       : reterr_set(err, -ENAMETOOLONG, "the store's path is too long");

@@ -18,7 +18,6 @@
 #include "base/layout.h"
 #include "base/utc.h"
 #include "cloud/cloud.h"
-#include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"
@@ -31,6 +30,7 @@
 #include "process/log.h"
 #include "status/cloud.h"
 #include "store/adapters/segments.h"
+#include "store/attach/acquire.h"
 #include "store/attach/bucket_keys.h"
 #include "store/attach/clone_fetch.h"
 #include "store/attach/destination.h"
@@ -203,16 +203,16 @@ static int find_point(struct clone *clone, struct reterr *err)
 static int take_over(const char *path, const struct settings *settings, uint64_t manifest,
 		     bool accept_loss, struct reterr *err)
 {
-	const struct engine_options options = {.take_over = true, .report = log_event};
+	const struct acquire how = {.path = path,
+				    .settings = settings,
+				    .intent = ATTACH_TAKE_OVER,
+				    .checked = manifest};
 	struct store store;
 
 	int r = store_disk(path, 0, err, &store);
 	if (r < 0)
 		return r;
-	r = replica_fence_owner(&store, path, settings, manifest, err);
-	if (r == 0)
-		r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_UPLOAD, &options,
-					  err);
+	r = acquire_open(&store, &how, &(struct engine_options){.report = log_event}, err);
 	if (r == 0 && accept_loss)
 		r = restore_loss_accept(store.engine, err);
 	if (r == 0)
@@ -307,17 +307,18 @@ static bool has_same_url(const struct clone *clone)
 /* Whether the command asks for the newest state, and STORE is an earlier clone of the URL. */
 static bool is_refreshed(const struct clone *clone)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 
 	return !clone->options.at_ns && !clone->options.accept && has_same_url(clone) &&
-	       store_geometry_at(clone->slots[1], &geometry) == 0 && geometry.clone;
+	       store_describe_at(clone->slots[1], &description, NULL) == 0 &&
+	       store_role_follows(description.role);
 }
 
 static int refresh(struct clone *clone, struct reterr *err)
 {
 	struct store store;
 
-	int r = settings_resolve(clone->slots[1], store_is_in_cloud, &clone->settings, err);
+	int r = store_resolve_settings(clone->slots[1], &clone->settings, err);
 	if (r == 0)
 		r = store_disk(clone->slots[1], 0, err, &store);
 	if (r < 0)
@@ -329,10 +330,12 @@ static int refresh(struct clone *clone, struct reterr *err)
 /* Whether STORE is a clone of the URL whose take-over has begun, and may have been interrupted. */
 static bool is_taking_over(const struct clone *clone)
 {
+	struct store_description description;
 	struct cloud_position cloned = {0};
 
 	return clone->take_over && !clone->options.accept && has_same_url(clone) &&
-	       !identity_exists(clone->slots[1]) &&
+	       store_describe_at(clone->slots[1], &description, NULL) == 0 &&
+	       description.role != STORE_MEMBER &&
 	       position_load(clone->slots[1], &cloned, NULL) == 0 && cloned.n > 0;
 }
 
@@ -341,8 +344,7 @@ static int prepare(struct clone *clone, struct reterr *err)
 	if (is_refreshed(clone))
 		return refresh(clone, err);
 	if (is_taking_over(clone)) {
-		const int r =
-			settings_resolve(clone->slots[1], store_is_in_cloud, &clone->settings, err);
+		const int r = store_resolve_settings(clone->slots[1], &clone->settings, err);
 		return r < 0 ? r : find_point(clone, err);
 	}
 	if (!clone->full)
@@ -352,13 +354,16 @@ static int prepare(struct clone *clone, struct reterr *err)
 
 static int run(struct clone *clone, struct reterr *err)
 {
+	struct store_description description;
+
 	int r = prepare(clone, err);
 	if (r < 0)
 		return r;
 	if (clone->take_over) {
 		r = take_over(clone->slots[1], &clone->settings, clone->point.manifest,
 			      clone->options.accept || clone->salvaged, err);
-		if (r == -EBADMSG && !store_is_clone(clone->slots[1]))
+		if (r == -EBADMSG && store_describe_at(clone->slots[1], &description, NULL) == 0 &&
+		    description.role == STORE_OWNER)
 			log_warning(
 				"'%s' was created, but the bucket has a corrupt object. To list the lost files and go on, remove that store and repeat this command with --allow-data-loss",
 				clone->slots[1]);

@@ -157,7 +157,7 @@ static int refuse_mounted(const struct request *request, struct reterr *err)
 /* The past of a store lies in its bucket, for which the store has the settings and the key. */
 static int choose_store(struct request *request, struct reterr *err)
 {
-	int r = settings_resolve(request->path, store_is_in_cloud, &request->settings, err);
+	int r = store_resolve_settings(request->path, &request->settings, err);
 	if (r < 0)
 		return r;
 	request->origin.kind = request->origin.at_ns ? EXPORT_BUCKET : EXPORT_STORE;

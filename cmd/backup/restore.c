@@ -118,7 +118,7 @@ static int restore_properties(const char *path, struct engine *engine, struct re
 	struct properties *properties;
 	struct property_file file;
 
-	if (properties_new(path, &none, &(struct engine_options){0}, &properties) < 0)
+	if (properties_new(path, false, &none, &(struct engine_options){0}, &properties) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	properties_attach_superblock(properties, engine);
 	int r = properties_learn(properties, engine, err);
@@ -213,6 +213,7 @@ static void advise_new_key(const struct restore *restore)
 
 static int restore_all(struct restore *restore, struct reterr *err)
 {
+	struct store_description description;
 	struct engine_format_options format = {0};
 
 	if (restore->from->files_dir &&
@@ -240,7 +241,7 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (restore->result.has_atoms && !restore->result.has_root &&
-	    !store_is_portable(restore->slots[1]))
+	    store_describe_at(restore->slots[1], &description, NULL) == 0 && !description.portable)
 		log_warning(
 			"'%s' holds no root, so '%s' has none yet: publish one with `protofs root "
 			"set`",

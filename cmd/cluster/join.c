@@ -197,9 +197,9 @@ static int check_settings(const struct joining *joining, struct reterr *err)
 static int found(struct joining *joining, const struct store *store, struct reterr *err)
 {
 	const struct identity *addresses = &joining->membership.identity;
-	struct store_geometry geometry;
+	const struct store_description *opened = &store->opened;
 
-	if (identity_exists(joining->directory) && !joining->leave) {
+	if (opened->role == STORE_MEMBER && !joining->leave) {
 		if (joining->etcd.urls[0])
 			return reterr_set(
 				err, -EBUSY,
@@ -216,7 +216,7 @@ static int found(struct joining *joining, const struct store *store, struct rete
 					 "address. If the other members are permanently lost, use --leave to "
 					 "create a new cluster");
 	}
-	if (store_is_clone(joining->directory))
+	if (store_role_follows(opened->role))
 		return reterr_set(
 			err, -EROFS,
 			"it is a clone and read-only. Once no other machine writes to its bucket, "
@@ -225,9 +225,7 @@ static int found(struct joining *joining, const struct store *store, struct rete
 	if (r == 0)
 		r = check_settings(joining, err);
 	if (r == 0)
-		r = store_geometry(store, &geometry, err);
-	if (r == 0)
-		r = membership_found(&geometry.uuid, geometry.node, geometry.block_size,
+		r = membership_found(&opened->uuid, opened->node, opened->block_size,
 				     &joining->membership, err);
 	joining->membership.state.config.etcd = joining->etcd;
 	return r < 0 ? r : write_membership(joining, err);
@@ -236,14 +234,14 @@ static int found(struct joining *joining, const struct store *store, struct rete
 static int check_choices(const struct joining *joining, const struct store *store,
 			 struct reterr *err)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 
-	int r = store_geometry(store, &geometry, err);
-	if (r == 0 && joining->has_layout && layout_of(&geometry.uuid) != joining->layout)
+	int r = store_describe(store, &description, err);
+	if (r == 0 && joining->has_layout && layout_of(&description.uuid) != joining->layout)
 		r = reterr_set(
 			err, -EINVAL,
 			"it has a different layout, which only `protofs restore --layout` can change");
-	if (r == 0 && joining->portable && !geometry.portable)
+	if (r == 0 && joining->portable && !description.portable)
 		r = reterr_set(
 			err, -EINVAL,
 			"it exists, and is not portable: first run `protofs config set %.300s portable=yes`",
@@ -253,16 +251,19 @@ static int check_choices(const struct joining *joining, const struct store *stor
 
 static int create_of_existing(struct joining *joining, struct reterr *err)
 {
-	/* Adopt a moved store, unless it uploads or is a member: its original may still run. */
-	bool moves = !store_is_in_cloud(joining->directory) &&
-		     (joining->leave || !identity_exists(joining->directory));
-	const struct engine_options options = {.take_over = moves, .report = log_event};
+	struct store_description description;
 	struct reterr cause = {0};
 	struct store store;
 
-	int r = store_disk(joining->directory, 0, err, &store);
+	int r = store_describe_at(joining->directory, &description, err);
+	if (r == 0)
+		r = store_disk(joining->directory, 0, err, &store);
 	if (r < 0)
 		return r;
+	/* Adopt a moved store, unless it uploads or is a member: its original may still run. */
+	const bool moves = !description.in_cloud &&
+			   (joining->leave || description.role != STORE_MEMBER);
+	const struct engine_options options = {.take_over = moves, .report = log_event};
 	r = store_open(&store, &options, err);
 	if (r == -EBUSY)
 		(void)reterr_set(err, r, "it is in use: unmount it first");
@@ -448,10 +449,12 @@ static bool is_mounted_there(const struct joining *joining)
 static int join_existing(struct joining *joining, struct reterr *err)
 {
 	const char *store = joining->slots[0];
+	struct store_description description;
 	struct destination leftover;
 	struct join_token token;
 
-	if (!identity_exists(store) || cluster_take_token(joining->token_text, &token, err) < 0 ||
+	if (store_describe_at(store, &description, NULL) < 0 || description.role != STORE_MEMBER ||
+	    cluster_take_token(joining->token_text, &token, err) < 0 ||
 	    !membership_has_joined(store, &token, &joining->membership))
 		return reterr_set(
 			err, -ENOTEMPTY,

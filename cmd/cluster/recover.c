@@ -45,7 +45,7 @@ int recovery_init(struct recovery *recovery, const struct identity *survivor,
 	int r = name_paths(recovery, err);
 	if (r < 0 || !survivor)
 		return r;
-	r = settings_resolve(recovery->store, store_is_in_cloud, &recovery->settings, err);
+	r = store_resolve_settings(recovery->store, &recovery->settings, err);
 	if (r == 0)
 		r = key_args_check_store(recovery->keys, recovery->store, err);
 	if (r == 0)
@@ -88,10 +88,10 @@ static int unlock(struct recovery *recovery, struct reterr *err)
 
 static bool wrote(const char *store, const struct manifest *manifest)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 
-	return store_geometry_at(store, &geometry) == 0 &&
-	       uuid_equal(&geometry.uuid, &manifest->owner);
+	return store_describe_at(store, &description, NULL) == 0 &&
+	       uuid_equal(&description.uuid, &manifest->owner);
 }
 
 /* A bucket that a single store wrote last goes by the ID of that store. */
@@ -143,13 +143,14 @@ enum { STALE = 1 }; /* the bucket has something that the store lacks */
 
 static int found_in_open(const struct store *store, struct membership *ret, struct reterr *err)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
-		r = store_geometry(store, &geometry, err);
+		r = store_describe(store, &description, err);
 	if (r == 0)
-		r = membership_found(&geometry.uuid, geometry.node, geometry.block_size, ret, err);
+		r = membership_found(&description.uuid, description.node, description.block_size,
+				     ret, err);
 	if (r < 0 || !store->cloud)
 		return r;
 	const struct store_attach_candidate founder = {
@@ -163,14 +164,17 @@ static int found_in(const struct recovery *recovery, const char *path,
 		    const struct identity *addresses, struct reterr *err)
 {
 	CLEANUP(membership_done) struct membership membership = {.identity = *addresses};
-	/* A moved store is adopted as by `cluster create --leave`. */
-	const struct engine_options options = {.take_over = !store_is_in_cloud(path),
-					       .report = log_event};
+	struct store_description description;
 	struct store store;
 
-	int r = store_disk(path, 0, err, &store);
+	int r = store_describe_at(path, &description, err);
+	if (r == 0)
+		r = store_disk(path, 0, err, &store);
 	if (r < 0)
 		return r;
+	/* A moved store is adopted as by `cluster create --leave`. */
+	const struct engine_options options = {.take_over = !description.in_cloud,
+					       .report = log_event};
 	r = store_open_with_cloud(&store, path, &recovery->settings, STORE_CLOUD_LOOK, &options,
 				  err);
 	if (r == 0)
@@ -187,6 +191,7 @@ static int found_in(const struct recovery *recovery, const char *path,
 /* The clone of an earlier attempt was never mounted, so it holds nothing that the bucket lacks. */
 static int take_bucket(struct recovery *recovery, struct reterr *err)
 {
+	struct store_description description;
 	int r = 0;
 
 	if (!recovery->resumes) {
@@ -197,7 +202,9 @@ static int take_bucket(struct recovery *recovery, struct reterr *err)
 		r = clone_store(recovery->clone, 0, &recovery->settings, recovery->keys, err);
 		recovery->settings.options = options;
 	}
-	return r < 0 || !store_is_clone(recovery->clone)
+	if (r == 0)
+		r = store_describe_at(recovery->clone, &description, err);
+	return r != 0 || description.role != STORE_CLONE
 		       ? r
 		       : clone_take_over(recovery->clone, &recovery->settings, err);
 }

@@ -433,9 +433,11 @@ static void register_again(const struct start *start, const struct identity *ide
 
 static int prepare(struct start *start, struct reterr *err)
 {
-	const bool blank = !identity_exists(start->mount.slots[0]);
 	struct identity identity;
-	const bool known = !blank && identity_read(start->mount.slots[0], &identity, NULL) == 0;
+	const int membership = identity_read(start->mount.slots[0], &identity, NULL);
+	const bool known = membership == 0;
+	const bool blank = membership == -ENOENT ||
+			   (!known && !store_exists(start->mount.slots[0]));
 	const bool survivor = known && uuid_equal(&identity.cluster, &start->recovery.id);
 
 	if (start->mount.options.claim)

@@ -9,10 +9,10 @@
 
 #include "admin/check/cloud.h"
 #include "admin/check/files.h"
+#include "admin/check/owner.h"
 #include "admin/check/session.h"
 #include "base/dir_iter.h"
 #include "base/json_writer.h"
-#include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/maintenance/fsck_backup.h"
@@ -25,14 +25,16 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum { OPTION_ALLOW_DATA_LOSS = 256 };
+enum { OPTION_ALLOW_DATA_LOSS = 256, OPTION_ATTACH_BUCKET };
 
 struct fsck {
 	struct fsck_session_options options;
 	struct fsck_backup_args backup;
 	bool cloud;
 	bool repair;
+	bool attach_bucket;
 	bool json;
+	bool claimed; /* the store was released, and owns its bucket for this repair */
 };
 
 static const struct argp_option fsck_options[] = {
@@ -47,6 +49,9 @@ static const struct argp_option fsck_options[] = {
 	 0},
 	{"allow-data-loss", OPTION_ALLOW_DATA_LOSS, NULL, 0,
 	 "List the files whose bytes no copy has. With --repair, give up those bytes for good; with --cloud, also those that the bucket has lost",
+	 0},
+	{"attach-bucket", OPTION_ATTACH_BUCKET, NULL, 0,
+	 "With --cloud --repair: confirm that the empty bucket is the right one, and upload everything again",
 	 0},
 	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, 0},
 	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, 0},
@@ -81,6 +86,9 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 		fsck->options.allowed |= key == 'a' ? FSCK_LOSS_LOCAL : FSCK_LOSS_ANY;
 		fsck->options.deep |= key == 'a';
 		return 0;
+	case OPTION_ATTACH_BUCKET:
+		fsck->attach_bucket = true;
+		return 0;
 	case 'j':
 		fsck->json = true;
 		return 0;
@@ -95,6 +103,8 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 			argp_error(state, "--accept requires --repair");
 		if (fsck->options.allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))
 			argp_error(state, "--give-up requires --cloud --repair");
+		if (fsck->attach_bucket && !(fsck->cloud && fsck->repair))
+			argp_error(state, "--attach-bucket requires --cloud --repair");
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	default:
 		if (fsck_backup_parse(key, arg, state, &fsck->backup))
@@ -228,6 +238,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.store = fsck->options.store,
 		.deep = fsck->options.deep_cloud,
 		.repair = fsck->repair,
+		.attach = fsck->attach_bucket,
 		.json = fsck->json,
 		.rewritten = session->rewrote,
 	};
@@ -256,7 +267,15 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 /* A repair could drop data that the member has acknowledged to its cluster. */
 static int refuse_member(const char *store)
 {
-	if (!identity_exists(store))
+	struct store_description description;
+	struct reterr err = {0};
+
+	const int r = store_describe_at(store, &description, &err);
+	if (r < 0) {
+		log_error("cannot check '%s': %s", store, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	if (description.role != STORE_MEMBER)
 		return EXIT_CODE_DONE;
 	log_error("cannot repair '%s'", store);
 	fsck_advise_member(store);
@@ -267,12 +286,12 @@ static int refuse_member(const char *store)
 static void advise(const struct fsck *fsck, struct fsck_session *session,
 		   const struct engine_fsck_result *result)
 {
-	if (engine_was_moved(session->store.disk))
+	if (session->copies.geometry.moved)
 		log_error(
 			"'%s' was copied or moved here: if it was copied while it was mounted, copy "
 			"it again after `protofs umount`, or use `protofs backup`",
 			fsck->options.store);
-	if (identity_exists(fsck->options.store)) {
+	if (session->copies.geometry.role == STORE_MEMBER) {
 		fsck_advise_member(fsck->options.store);
 		return;
 	}
@@ -304,13 +323,24 @@ static bool problems_remain(const struct engine_fsck_result *result)
 	return result->problems > result->fixed;
 }
 
+static enum acquire_scope scope_of(const struct fsck *fsck)
+{
+	if (fsck->attach_bucket)
+		return ACQUIRE_EMPTY;
+	return fsck->cloud ? ACQUIRE_DAMAGED : ACQUIRE_INTACT;
+}
+
 /* Sets RET_BAD if the segments on this disk still have problems. */
-static int check_segments(const struct fsck *fsck, struct fsck_session *session,
+static int check_segments(struct fsck *fsck, struct fsck_session *session,
 			  struct engine_fsck_result *result, bool *ret_bad, struct reterr *err)
 {
 	const bool repairs = fsck->options.mode != FSCK_CHECK;
 
-	int r = fsck_session_check(session, result, err);
+	int r = fsck->attach_bucket ? fsck_owner_create_bucket(session, err) : 0;
+	if (r == 0)
+		r = fsck_session_check(session, result, err);
+	if (r == 0 && fsck->repair && (fsck->cloud || fsck->options.allowed))
+		fsck->claimed = fsck_owner_claim(session, scope_of(fsck));
 	*ret_bad = problems_remain(result);
 	if (r == 0 && repairs && fsck->cloud && !*ret_bad)
 		r = fsck_session_repair_remote(session, result, err);
@@ -338,7 +368,7 @@ static int end_dry_run(const struct fsck *fsck, struct fsck_session *session,
 
 	result->fixed = 0;
 	print_result(fsck, session, result);
-	if (identity_exists(fsck->options.store))
+	if (session->copies.geometry.role == STORE_MEMBER)
 		fsck_advise_member(fsck->options.store);
 	else
 		log_error(
@@ -434,6 +464,8 @@ static int check_store(struct fsck *fsck)
 		return EXIT_CODE_FAILED;
 	}
 	code = check_all(fsck, &session);
+	if (fsck->claimed && !fsck_owner_release(&session))
+		code = EXIT_CODE_FAILED;
 	fsck_session_end(&session);
 	return code;
 }

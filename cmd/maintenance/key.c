@@ -218,11 +218,10 @@ static int replace_in_store(const struct key_command *command, const struct key_
 }
 
 /* Also before the first upload: a running daemon would otherwise put the old key object. */
-static int replace_in_bucket(const struct key_command *command, const struct key_object *object,
-			     struct reterr *err)
+static int replace_in_bucket(const struct key_command *command, bool in_cloud,
+			     const struct key_object *object, struct reterr *err)
 {
-	const enum store_cloud_open_mode how =
-		store_is_in_cloud(command->store) ? STORE_CLOUD_AWAIT : STORE_CLOUD_CREATE;
+	const enum store_cloud_open_mode how = in_cloud ? STORE_CLOUD_AWAIT : STORE_CLOUD_CREATE;
 	struct block_store *remote;
 
 	int r = store_cloud_open_remote(&command->settings, how, err, &remote);
@@ -239,12 +238,16 @@ static int run_passwd(struct key_command *command, struct reterr *err)
 	const struct bucket_format *format = &command->settings.format;
 	struct bucket_survey found;
 	struct key_object object;
+	struct store_description description;
 
-	if (store_is_clone(command->store))
+	int r = store_describe_at(command->store, &description, err);
+	if (r < 0)
+		return r;
+	if (store_role_follows(description.role))
 		return reterr_set(err, -EROFS,
 				  "a clone writes nothing to its bucket: run this on the owner, or "
 				  "while this store is mounted with --claim or --take-over");
-	int r = need_key(command, err);
+	r = need_key(command, err);
 	if (r == 0)
 		r = read_ring(command, &found, err);
 	if (r == 0)
@@ -256,7 +259,7 @@ static int run_passwd(struct key_command *command, struct reterr *err)
 	if (r < 0)
 		return key_object_explain(r, "set the passphrase", KEY_COST_DEFAULT, err);
 	if (command->settings.cloud)
-		r = replace_in_bucket(command, &object, err);
+		r = replace_in_bucket(command, description.in_cloud, &object, err);
 	else
 		r = replace_in_store(command, &object, err);
 	if (r == 0)

@@ -14,7 +14,6 @@
 #include "base/io.h"
 #include "base/json_writer.h"
 #include "base/slice.h"
-#include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
@@ -293,8 +292,11 @@ static void advise(const struct scrub *scrub, const struct target *target)
 			  target->path, why.text);
 	if (unreachable && scrub->unread >= scrub->problems)
 		return;
+	struct store_description description;
 	char *store = NULL;
-	const bool member = target_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
+	const bool member = target_store(scrub->path, &store, NULL) == 0 &&
+			    store_describe_at(store, &description, NULL) == 0 &&
+			    description.role == STORE_MEMBER;
 	if (member && target->ops->mounted)
 		fsck_advise_member(store);
 	else if (member)

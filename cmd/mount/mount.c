@@ -9,7 +9,6 @@
 
 #include "base/clock.h"
 #include "base/text_size.h"
-#include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
 #include "cmd/common/layout_args.h"
@@ -131,20 +130,22 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 }
 
 /* A directory that is not a store is reported later, when it is opened. */
+static int describe(struct mount *mount, struct reterr *err)
+{
+	return store_exists(mount->store) ? store_describe_at(mount->store, &mount->found, err) : 0;
+}
+
 static int resolve_settings(struct mount *mount, struct reterr *err)
 {
-	const char *store = store_is_memory(mount->store) ? NULL : mount->store;
-
-	int r = settings_resolve(store, store_is_in_cloud, &mount->options.settings, err);
+	int r = store_resolve_settings(mount->store, &mount->options.settings, err);
 	return r < 0 ? r
 		     : settings_check_member(&mount->options.settings,
-					     store && identity_exists(store), err);
+					     mount->found.role == STORE_MEMBER, err);
 }
 
 /* Refuses options that contradict a permanent choice of the filesystem. */
 static int check_permanent(const struct mount *mount, struct reterr *err)
 {
-	struct store_geometry geometry;
 	char size[TEXT_SIZE_LENGTH];
 
 	if (store_is_memory(mount->store) && (mount->options.block_size || mount->options.node))
@@ -152,25 +153,25 @@ static int check_permanent(const struct mount *mount, struct reterr *err)
 				  "options block_size and node do not apply to a mem: store");
 	if (store_is_memory(mount->store) && mount->layout != LAYOUT_STANDARD)
 		return reterr_set(err, -EINVAL, "a mem: store always has the layout standard");
-	if (store_is_memory(mount->store) || store_geometry_at(mount->store, &geometry) < 0)
+	if (uuid_is_zero(&mount->found.uuid))
 		return 0;
-	if (mount->options.layout && layout_of(&geometry.uuid) != mount->layout)
+	if (mount->options.layout && layout_of(&mount->found.uuid) != mount->layout)
 		return reterr_set(
 			err, -EINVAL,
 			"the filesystem exists, and its layout is not %s. Mount it without that option, or "
 			"convert it with `protofs restore --layout %s`",
 			mount->options.layout, mount->options.layout);
-	if (mount->options.block_size && mount->options.block_size != geometry.block_size)
+	if (mount->options.block_size && mount->options.block_size != mount->found.block_size)
 		return reterr_set(
 			err, -EINVAL,
 			"the filesystem exists, and its block size is %s. Mount it without that option",
-			text_size(geometry.block_size, size));
-	if (mount->options.node && mount->options.node != geometry.node)
+			text_size(mount->found.block_size, size));
+	if (mount->options.node && mount->options.node != mount->found.node)
 		return reterr_set(err, -EINVAL,
 				  "the store exists, and is node %" PRIu32
 				  ". Mount it without that option",
-				  geometry.node);
-	if (mount->options.portable == OPTION_NO && geometry.portable)
+				  mount->found.node);
+	if (mount->options.portable == OPTION_NO && mount->found.portable)
 		return reterr_set(err, -EINVAL,
 				  "portable cannot be turned off: mount it without that option");
 	return 0;
@@ -183,9 +184,8 @@ static void warn(const struct mount *mount)
 
 	mount_boot_warn(mount);
 	mount_unused_warn(mount);
-	settings_warn(settings, identity_exists(mount->store));
-	if (!settings->cloud && !store_is_memory(mount->store) && !mount->options.read_only &&
-	    store_is_in_cloud(mount->store))
+	settings_warn(settings, mount->found.role == STORE_MEMBER);
+	if (!settings->cloud && !mount->options.read_only && mount->found.in_cloud)
 		log_warning(
 			"'%s' had a bucket, but none is configured now, so nothing is uploaded; "
 			"set `cloud = URL` in its " SETTINGS_FILE ", or pass --cloud URL",
@@ -199,7 +199,7 @@ static void warn_of_names(const struct mount *mount)
 
 	if (mount->options.portable == OPTION_YES && mount->store &&
 	    !store_is_memory(mount->store) && mountinfo_of(mount->store, &other) == 0 &&
-	    !locate_is_dead(&other) && !store_is_portable(mount->store))
+	    !locate_is_dead(&other) && !mount->found.portable)
 		log_warning(
 			"an unmount drops the names in atoms/in. To make the mounted filesystem "
 			"portable, run `protofs config set '%s' portable=yes`",
@@ -304,6 +304,8 @@ static int check(struct mount *mount, struct reterr *err)
 		r = reterr_set(err, -EINVAL,
 			       "option follow cannot be combined with take_over or take_back");
 	if (r == 0)
+		r = describe(mount, err);
+	if (r == 0)
 		r = mount_claim_check(mount, err);
 	if (r == 0 && locate_is_url(mount->slots[0]))
 		r = prepare_url(mount, err);
@@ -329,7 +331,7 @@ static void probe(const struct mount *mount)
 {
 	const struct options *options = &mount->options;
 	const bool shared = options->take_over || options->take_back ||
-			    identity_exists(mount->store);
+			    mount->found.role == STORE_MEMBER;
 
 	if (!options->follow && !options->claim) /* a replica uploads nothing, and a claim fails */
 		store_attach_warn(mount->store, &options->settings,
@@ -396,8 +398,8 @@ int mount_run(struct mount *mount)
 		}
 	}
 	/* A read-only mount of a member's store does not join the cluster. */
-	bool is_member = !store_is_memory(serve.store) && !mount->options.read_only &&
-			 !mount->options.follow && identity_exists(serve.store);
+	bool is_member = !mount->options.read_only && !mount->options.follow &&
+			 mount->found.role == STORE_MEMBER;
 	int code = is_member ? member_run(&serve) : standalone_run(&serve);
 	daemon_fail(&daemon, code);
 	return code;

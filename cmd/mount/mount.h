@@ -9,13 +9,15 @@
 #include "cluster/admin/expected.h"
 #include "cmd/common/key_args.h"
 #include "store/config/options.h"
+#include "store/store.h"
 
 struct etcd_settings;
 struct secret;
 
 struct mount {
-	const char *slots[2]; /* STORE and MNT as they were given */
-	char *store;          /* absolute, without symlinks; "mem:" */
+	const char *slots[2];           /* STORE and MNT as they were given */
+	char *store;                    /* absolute, without symlinks; "mem:" */
+	struct store_description found; /* the store, once it exists and before any claim */
 	char *mountpoint;
 	bool foreground;
 	bool is_helper; /* called by mount(8) */

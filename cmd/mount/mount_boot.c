@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "base/decimal.h"
-#include "cluster/transport/identity.h"
 #include "cmd/mount/mount.h"
 #include "daemon/guard/guard.h"
 #include "daemon/watcher.h"
@@ -127,8 +126,8 @@ void mount_boot_warn(const struct mount *mount)
 	const bool has_bucket = cloud && strncmp(cloud, "s3:", strlen("s3:")) == 0;
 	struct fstab_line line;
 
-	if ((has_bucket || identity_exists(mount->store)) && fstab_find(mount->mountpoint, &line) &&
-	    !line.netdev)
+	if ((has_bucket || mount->found.role == STORE_MEMBER) &&
+	    fstab_find(mount->mountpoint, &line) && !line.netdev)
 		log_warning("add _netdev to the line of '%s' in fstab, or a shutdown may stop the "
 			    "network before the last data is sent",
 			    mount->mountpoint);

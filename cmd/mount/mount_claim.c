@@ -1,10 +1,4 @@
-/*
- * Each attempt asks attach_decide() anew, in a child, so a kill at any point needs no cleanup:
- *
- *    CREATE, CLAIM   an owner goes on to its daemon; a clone first puts its claim
- *    DEPOSED         a clone replaces the store, and decides again
- *    WAIT, HOLD      the next attempt follows after a pause
- */
+/* Repeats a claim until it succeeds. Each attempt decides anew, in a child, so a kill needs no cleanup. */
 #include "cmd/mount/mount_claim.h"
 
 #include <errno.h>
@@ -14,16 +8,14 @@
 
 #include "base/backoff.h"
 #include "base/clock.h"
-#include "cluster/transport/identity.h"
 #include "cmd/mount/mount.h"
 #include "cmd/mount/mount_url.h"
 #include "daemon/state/notify.h"
-#include "engine/engine.h"
 #include "process/child.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/attach/acquire.h"
 #include "store/attach/attach.h"
-#include "store/attach/replica.h"
 #include "store/locate/locate.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
@@ -47,7 +39,7 @@ int mount_claim_check(const struct mount *mount, struct reterr *err)
 		return reterr_set(
 			err, -EINVAL,
 			"option claim cannot be combined with ro, follow, take_over or take_back");
-	if (store_is_memory(mount->store) || identity_exists(mount->store))
+	if (store_is_memory(mount->store) || mount->found.role == STORE_MEMBER)
 		return reterr_set(err, -EINVAL,
 				  "option claim applies neither to a mem: store nor to a cluster");
 	return 0;
@@ -74,58 +66,41 @@ static int check_unused(const struct mount *mount, struct reterr *err)
 	return reterr_set(err, -EAGAIN, "process %d still uses the store", (int)user.pid);
 }
 
-/* Returns 1 if the store is now a clone, and 0 if it is an owner. */
-static int prepare(void *arg, struct reterr *err)
+static int decide(void *how, struct reterr *err)
 {
-	struct mount *mount = arg;
-	struct attach_decision decision;
-	struct attach_bucket bucket;
-	struct store store;
-
-	int r = check_unused(mount, err);
-	if (r == 0)
-		r = store_disk(mount->store, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_attach_claim(&store, mount->store, &mount->options.settings, claim_from(mount),
-			       &bucket, &decision, err);
-	const bool moved = engine_was_moved(store.disk);
-	store_abandon(&store);
-	if (decision.verdict == VERDICT_CREATE && mount->options.no_create)
-		return mount_url_refuse_creation(err);
-	/* Copies of a clone share its UUID, and could mistake each other's claim for their own. */
-	if (decision.verdict == VERDICT_DEPOSED || (decision.found == CASE_AVAILABLE && moved))
-		r = mount_url_replace(mount, err);
-	return r < 0 ? r : store_is_clone(mount->store);
+	return acquire_decide(how, err);
 }
 
-static int put_claim(void *arg, struct reterr *err)
+static int put_claim(void *how, struct reterr *err)
 {
-	const struct mount *mount = arg;
-	struct store store;
-
-	int r = store_disk(mount->store, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = replica_claim(&store, mount->store, &mount->options.settings, claim_from(mount), err);
-	store_abandon(&store);
-	return r;
+	return acquire_put_claim(how, err);
 }
 
 int mount_claim_try(struct mount *mount, struct reterr *err)
 {
+	struct mount_replacement replacement = {.mount = mount,
+						.settings = &mount->options.settings};
+	struct acquire how = {.path = mount->store,
+			      .settings = &mount->options.settings,
+			      .intent = ATTACH_CLAIM,
+			      .no_create = mount->options.no_create,
+			      .claim_from = claim_from(mount),
+			      .clone = mount_url_clone,
+			      .arg = &replacement};
 	sigset_t before;
 
 	if (!mount->options.settings.cloud && store_exists(mount->store))
 		return reterr_set(err, -EINVAL, "option claim needs a bucket");
-	int r = child_call(prepare, mount, 0, err);
+	int r = check_unused(mount, err);
+	if (r == 0)
+		r = child_call(decide, &how, 0, err);
 	if (r <= 0)
 		return r;
 	/* A signal now waits for the daemon, which releases what was claimed. */
 	(void)sigprocmask(SIG_BLOCK, NULL, &before);
 	if (mount->foreground)
 		notify_block_signals();
-	r = child_call(put_claim, mount, 0, err);
+	r = child_call(put_claim, &how, 0, err);
 	if (r < 0)
 		(void)sigprocmask(SIG_SETMASK, &before, NULL);
 	return r;

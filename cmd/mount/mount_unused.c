@@ -5,7 +5,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cluster/transport/identity.h"
 #include "process/log.h"
 #include "store/config/options.h"
 #include "store/locate/locate.h"
@@ -74,7 +73,7 @@ static void warn_of_mount(const struct mount *mount)
 
 	warn(options, NAMES("user_id", "group_id"), "in protofs; see uid and gid");
 	/* A member can get its bucket from the cluster later. */
-	if (store_is_memory(mount->store) || !identity_exists(mount->store)) {
+	if (mount->found.role != STORE_MEMBER) {
 		warn_of_need(options, NEEDS_CLUSTER, "outside a cluster");
 		warn_of_bucket(options);
 		if (!locate_is_url(mount->slots[0]))
@@ -83,7 +82,7 @@ static void warn_of_mount(const struct mount *mount)
 	if (options->read_only || options->follow) {
 		warn_of_need(options, NEEDS_WRITER, "on a read-only mount");
 		warn(options, NAMES("strictatime"), "on a read-only mount");
-		if (!store_is_portable(mount->store))
+		if (!mount->found.portable)
 			warn(options, NAMES("portable"), "on a read-only mount");
 	}
 	if (!options->allow_other)

@@ -16,28 +16,25 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/fd.h"
 #include "base/io.h"
-#include "cluster/transport/identity.h"
 #include "cmd/backup/clone.h"
 #include "cmd/common/key_args.h"
 #include "cmd/mount/init.h"
 #include "cmd/mount/mount.h"
-#include "engine/engine.h"
 #include "process/child.h"
 #include "process/fstab.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/attach/destination.h"
 #include "store/config/cloud_url.h"
 #include "store/follow/position.h"
 #include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
-#include "store/remote/cloud.h"
 #include "store/store.h"
 
 /* ---- Locating the store ---------------------------------------------------------------------- */
@@ -80,43 +77,19 @@ int mount_url_locate(struct mount *mount, struct reterr *err)
 
 /* ---- Creating it ----------------------------------------------------------------------------- */
 
-/* Uploads the first manifest, so that the next machine finds the cloud taken. */
-static int claim(const char *path, struct reterr *err)
-{
-	struct settings settings = {0};
-	struct store store;
-
-	int r = settings_load(path, &settings, err);
-	if (r == 0)
-		r = store_disk(path, 0, err, &store);
-	if (r == 0) {
-		r = store_open_with_cloud(&store, path, &settings, STORE_CLOUD_CLAIM,
-					  &(struct engine_options){0}, err);
-		/* A flush would wait for ever if another creator has won, with another key. */
-		if (r == 0)
-			r = store_cloud_claim(store.cloud, NULL, err);
-		if (r == 0)
-			r = store_cloud_flush_all(store.cloud, err);
-		if (r == 0)
-			r = store_close(&store, err);
-		else
-			store_abandon(&store);
-	}
-	settings_done(&settings);
-	return r;
-}
-
 /* Returns 1 if the new store in TO has uploaded the newest manifest, else 0; -errno if that is unknown. */
 static int owns_bucket(const struct mount *mount, const struct destination *to, struct reterr *err)
 {
 	struct settings settings = mount->options.settings; /* borrows the strings */
-	struct store_geometry geometry;
+	struct store_description description;
 	struct attach_bucket bucket;
 
-	if (store_geometry_at(to->partial, &geometry) < 0 || !geometry.in_cloud || geometry.clone)
+	if (store_describe_at(to->partial, &description, NULL) < 0 ||
+	    description.role != STORE_OWNER)
 		return 0;
-	const struct attach_store store = {
-		.role = ATTACH_NEW_STORE, .uuid = geometry.uuid, .block_size = geometry.block_size};
+	const struct attach_store store = {.role = ATTACH_NEW_STORE,
+					   .uuid = description.uuid,
+					   .block_size = description.block_size};
 	bucket_format_load(to->partial, settings.key_path, &settings.format);
 	store_attach_survey(&settings, &store, &bucket);
 	bucket_format_done(&settings.format);
@@ -135,7 +108,7 @@ static int finish_owner(const struct mount *mount, struct destination *to, struc
 	bucket_format_load(to->partial, options->settings.key_path, &format);
 	int r = key_args_check_store(&mount->keys, to->partial, err);
 	if (r == 0)
-		r = claim(to->partial, err);
+		r = acquire_new_bucket(to->partial, err);
 	if (r == 0)
 		r = destination_take(to, err);
 	if (r < 0) {
@@ -195,13 +168,6 @@ static enum attach_intent intent_of(const struct options *options)
 	return options->read_only || options->follow ? ATTACH_READ : ATTACH_WRITE;
 }
 
-int mount_url_refuse_creation(struct reterr *err)
-{
-	return reterr_set(
-		err, -ENOENT,
-		"the bucket has no filesystem, and no_create forbids creating one. Are the URL and the endpoint right?");
-}
-
 /* Runs in a child: the daemon must inherit no thread, TLS state or passphrase. */
 static int create(void *arg, struct reterr *err)
 {
@@ -221,7 +187,7 @@ static int create(void *arg, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (r == VERDICT_CREATE && mount->options.no_create)
-		return mount_url_refuse_creation(err);
+		return acquire_refuse_creation(err);
 	settings_default_disk_max(settings, mount->store);
 	const int locked = lock_destination(mount, &to, err);
 	if (locked < 0)
@@ -268,8 +234,8 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 			err, -EINVAL,
 			"its local store uses the endpoint %.80s, not %.80s. For another server's "
 			"bucket, add --store DIR; if it has moved, set `endpoint` in %.150s/" SETTINGS_FILE,
-			saved->endpoint ? saved->endpoint : "its profile's endpoint or AWS",
-			endpoint, mount->store);
+			saved->endpoint ? saved->endpoint : "of its profile or of AWS", endpoint,
+			mount->store);
 	return 0;
 }
 
@@ -279,7 +245,7 @@ static bool is_replaceable(const struct mount *mount)
 	struct mountinfo there;
 
 	if (mount->options.claim || (mount->options.store && !mount->options.take_back) ||
-	    store_is_clone(mount->store) || identity_exists(mount->store))
+	    mount->found.role != STORE_OWNER)
 		return false;
 	if (locate_serving(mount->store, mount->mountpoint, &there) < 0)
 		return true;
@@ -287,114 +253,29 @@ static bool is_replaceable(const struct mount *mount)
 	return false;
 }
 
-/* -EROFS the bucket has something that the store at PATH lacks. */
-static int check_covers(const char *path, const struct settings *settings, struct reterr *err)
+int mount_url_clone(const void *arg, const char *path, struct reterr *err)
 {
-	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
-	struct store store;
+	const struct mount_replacement *replacement = arg;
+	const struct mount *mount = replacement->mount;
 
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_LOOK,
-				  &(struct engine_options){.read_only = true}, err);
-	if (r == 0)
-		r = store_attach_check(&store, &candidate, err);
-	store_abandon(&store);
-	return r;
+	return clone_store(path, (uint32_t)mount->options.node, replacement->settings, &mount->keys,
+			   err);
 }
 
-static void name_aside(const char *store, char ret[static PATH_MAX])
+/* Runs in a child, like create(). */
+static int replace(void *how, struct reterr *err)
 {
-	time_t now = time(NULL);
-	char date[32];
-	struct tm utc;
-
-	do {
-		(void)strftime(date, sizeof(date), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
-		(void)snprintf(ret, PATH_MAX, "%s.deposed-%s", store, date);
-		now++;
-	} while (access(ret, F_OK) == 0);
-}
-
-/* Swaps two directories, atomically where the filesystem can. */
-static int exchange(const char *a, const char *b)
-{
-	char between[PATH_MAX + sizeof(".partial")];
-
-	int r = renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE);
-	if (r < 0 && errno == EINVAL) {
-		(void)snprintf(between, sizeof(between), "%s.partial", a);
-		r = rename(a, between) < 0 || rename(b, a) < 0 ? -1 : rename(between, b);
-	}
-	return r < 0 ? -errno : io_sync_parent(a);
-}
-
-/* A former owner's data may be the last intact copy, whatever the bucket lists. */
-static bool is_empty_clone(const char *store)
-{
-	char path[PATH_MAX + sizeof("/segments")];
-
-	(void)snprintf(path, sizeof(path), "%s/segments", store);
-	return store_is_clone(store) && io_dir_is_empty(path) > 0;
-}
-
-struct deposed {
-	const struct mount *mount;
-	struct settings *settings; /* of its store */
-};
-
-/*
- * Replaces a deposed owner by a clone with its settings and its key. The clone is made first, so the
- * machine never forgets that key. Runs in a child, like create().
- */
-static int replace(void *arg, struct reterr *err)
-{
-	const struct deposed *deposed = arg;
-	const struct mount *mount = deposed->mount;
-	char aside[PATH_MAX];
-
-	/* A store that lacks nothing is taken back as it is, with its unsent changes. */
-	int r = mount->options.take_back ? check_covers(mount->store, deposed->settings, err)
-					 : -EROFS;
-	if (r != -EROFS)
-		return r;
-	name_aside(mount->store, aside);
-	r = clone_store(aside, (uint32_t)mount->options.node, deposed->settings, &mount->keys, err);
-	if (r < 0)
-		return r;
-	r = exchange(aside, mount->store);
-	const bool is_spare = is_empty_clone(aside);
-	if (is_spare)
-		io_remove_tree(aside);
-	if (r < 0)
-		return reterr_set(err, r,
-				  "cannot exchange '%.200s' with its replacement '%.200s': %s",
-				  mount->store, aside, strerror(-r));
-	if (is_spare)
-		return 0;
-	if (store_is_clone(aside))
-		log_warning(
-			"the store was copied or moved, so a new clone replaces it. Delete '%s' once `protofs scrub --cloud` finds the bucket intact",
-			aside);
-	else
-		log_warning(
-			"another machine has taken over '%s'. Changes that this one never uploaded are "
-			"only in '%s': mount that with -o ro to copy them out, then delete it",
-			deposed->settings->cloud, aside);
-	return 0;
-}
-
-int mount_url_replace(struct mount *mount, struct reterr *err)
-{
-	struct deposed deposed = {.mount = mount, .settings = &mount->options.settings};
-
-	return replace(&deposed, err);
+	return acquire_replace(how, ACQUIRE_DEPOSED, err);
 }
 
 static int handle_deposed(const struct mount *mount, struct settings *saved, struct reterr *err)
 {
-	struct deposed deposed = {.mount = mount, .settings = saved};
+	struct mount_replacement replacement = {.mount = mount, .settings = saved};
+	struct acquire how = {.path = mount->store,
+			      .settings = saved,
+			      .take_back = mount->options.take_back,
+			      .clone = mount_url_clone,
+			      .arg = &replacement};
 
 	/* Else two machines with take_over in fstab would depose each other at every boot. */
 	if (mount->options.take_over && !mount->options.take_back)
@@ -402,7 +283,7 @@ static int handle_deposed(const struct mount *mount, struct settings *saved, str
 			err, -EROFS,
 			"another machine has taken it over from this one. Mount it without take_over "
 			"for a read replica, or once with --take-back to write here again");
-	return child_call(replace, &deposed, 0, err);
+	return child_call(replace, &how, 0, err);
 }
 
 static int check_store(struct mount *mount, struct reterr *err)
@@ -461,8 +342,10 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 	int r = store_exists(mount->store) ? check_store(mount, err) : 0;
 	if (r == 0 && !store_exists(mount->store))
 		r = create_in_child(mount, err);
+	if (r == 0)
+		r = store_describe_at(mount->store, &mount->found, err);
 	if (r < 0 || options->claim || options->take_over || options->take_back ||
-	    !store_is_clone(mount->store))
+	    !store_role_follows(mount->found.role))
 		return r;
 	if (!options->follow && !options->read_only)
 		log_warning(

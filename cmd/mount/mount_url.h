@@ -6,6 +6,7 @@
 #include "base/reterr.h"
 
 struct mount;
+struct settings;
 
 /* Sets `store`, which may not exist yet, and the option `cloud`. -EINVAL options conflict. */
 MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);
@@ -16,9 +17,12 @@ MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);
  */
 MUST_CHECK int mount_url_prepare(struct mount *mount, struct reterr *err);
 
-/* In a child, once the settings are resolved: puts a new clone in the store's place. */
-MUST_CHECK int mount_url_replace(struct mount *mount, struct reterr *err);
-/* Explains that no_create forbids a claim of an empty bucket. Returns -ENOENT. */
-int mount_url_refuse_creation(struct reterr *err);
+struct mount_replacement {
+	const struct mount *mount;
+	struct settings *settings; /* of the store that is replaced */
+};
+
+/* The callback CLONE of struct acquire, for a struct mount_replacement. */
+MUST_CHECK int mount_url_clone(const void *arg, const char *path, struct reterr *err);
 
 #endif

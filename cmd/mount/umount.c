@@ -9,7 +9,6 @@
 #include "admin/target/flush.h"
 #include "base/backoff.h"
 #include "base/clock.h"
-#include "cluster/transport/identity.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/fusermount.h"
@@ -221,10 +220,11 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 /* For a mount whose daemon had died. A member leaves the upload to the next leader. */
 static void warn_of_backlog(const char *store)
 {
+	struct store_description description;
 	struct lock_owner last;
 
 	if (lock_owner_find(store, &last) == 0 && !last.held && !last.closed &&
-	    store_is_in_cloud(store) && !store_is_clone(store) && !identity_exists(store))
+	    store_describe_at(store, &description, NULL) == 0 && description.role == STORE_OWNER)
 		log_warning("the daemon of '%s' had died, so its bucket may lack writes and is not "
 			    "released. Mount it again, or before a move run `protofs release '%s'`",
 			    store, store);

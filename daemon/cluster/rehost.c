@@ -46,6 +46,7 @@ struct rehost {
 	const char *path;
 	int directory;
 	const struct options *options;
+	struct store_description description;
 	struct store store; /* locked */
 	bool closed;        /* on the old hardware */
 };
@@ -55,7 +56,7 @@ static int prove_by_bucket(struct rehost *self, const struct store_attach_candid
 {
 	const struct settings *settings = &self->options->settings;
 
-	if (!settings->cloud && store_is_in_cloud(self->path))
+	if (!settings->cloud && self->description.in_cloud)
 		return reterr_set(err, -ESTALE, "this mount does not use the store's bucket");
 	if (!settings->cloud) /* a copy could disturb no other store */
 		return 0;
@@ -229,7 +230,7 @@ static int prove(struct rehost *self, struct reterr *err)
 	struct member_state state;
 	struct identity identity;
 
-	if (!identity_exists(self->path))
+	if (self->description.role != STORE_MEMBER)
 		return options->same_machine ? 0 : prove_by_bucket(self, &candidate, err);
 	int r = identity_read(self->path, &identity, err);
 	if (r == 0)
@@ -271,7 +272,7 @@ static bool takes_over(const struct rehost *self)
 	const struct options *options = self->options;
 
 	return (options->take_over || options->take_back) && !options->same_machine &&
-	       !identity_exists(self->path);
+	       self->description.role != STORE_MEMBER;
 }
 
 static int decide(struct rehost *self, struct reterr *err)
@@ -309,16 +310,15 @@ static int open_and_decide(void *arg, struct reterr *err)
 }
 
 /* Only a member and the owner of a bucket are bound to their hardware. */
-static bool needs_proof(const char *path)
+static bool needs_proof(struct rehost *self)
 {
-	struct store_geometry geometry;
+	const enum store_role role = self->description.role;
 	struct store store;
 
-	if (store_disk(path, 0, NULL, &store) < 0)
+	if (!self->description.moved || (role != STORE_MEMBER && role != STORE_OWNER) ||
+	    store_disk(self->path, 0, NULL, &store) < 0)
 		return false;
-	const bool needs = identity_is_rehosted(store.disk) &&
-			   store_geometry(&store, &geometry, NULL) == 0 &&
-			   (identity_exists(path) || (geometry.in_cloud && !geometry.clone));
+	const bool needs = identity_is_rehosted(store.disk);
 	store_abandon(&store);
 	return needs;
 }
@@ -331,9 +331,9 @@ void rehost_store(const char *path, const struct options *options)
 	struct rehost self = {.path = path, .directory = directory, .options = options};
 	struct reterr err = {0};
 
-	if (directory < 0)
-		return;
-	if (!needs_proof(path)) {
+	if (directory < 0 || store_describe_at(path, &self.description, NULL) < 0)
+		return; /* the mount reports it */
+	if (!needs_proof(&self)) {
 		forget(&self);
 		return;
 	}

@@ -434,7 +434,12 @@ Nothing is changed without *--repair*. If the metadata is only in the bucket, ch
 	A backup or another mount to repair from. Implies reading every byte; only data that matches its checksums is taken.
 
 *-c*, *--cloud*
-	Also check each object's size and checksum. With *--repair*, upload missing and corrupt ones again and, as the owner, corrupt ones.
+	Also check each object's size and checksum. With *--repair*, upload missing ones again and, as the owner, corrupt ones and lost
+	manifests. A released store claims its bucket for the repair and releases it again, unless another store has written since.
+
+*--attach-bucket*
+	With *--cloud --repair*, confirm that the empty bucket is the right one, and upload everything again. Run it on the last
+	machine that had the filesystem mounted: an empty bucket cannot tell whether there was a later owner.
 
 *--allow-data-loss*
 	With *--repair*, *give up for good* all bytes that no copy has, the changes after a gap in the metadata log and, with

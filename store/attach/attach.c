@@ -15,6 +15,7 @@
 #include "store/adapters/segments.h"
 #include "store/config/effective.h"
 #include "store/config/settings.h"
+#include "store/follow/dormant.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
@@ -103,40 +104,31 @@ int store_attach_new(const struct settings *settings, enum attach_intent intent,
 
 /* ---- A store that is not open ---------------------------------------------------------------- */
 
-/* The upload journal, without the cost of opening the engine. */
-struct journal_source {
-	struct segment_source source;
-	struct journal *journal;
-};
-
-static int load_journal(struct segment_source *source, segment_source_record_fn *fn, void *arg,
-			struct reterr *err)
+/* A clone's position is left to the caller. */
+static int describe_open(const struct store *store, struct attach_store *ret,
+			 struct store_description *ret_description, struct reterr *err)
 {
-	return journal_load(((struct journal_source *)source)->journal, fn, arg, err);
-}
-
-static int describe_open(const struct store *store, struct attach_store *ret)
-{
-	static const struct segment_source_ops ops = {.journal_load = load_journal};
-	struct journal_source from = {.source.ops = &ops};
-	struct store_geometry geometry;
-
-	int r = store_geometry(store, &geometry, NULL);
-	if (r == 0)
-		r = journal_new(store->disk, &geometry.uuid, true, &from.journal);
+	int r = store_describe(store, ret_description, err);
 	if (r < 0)
 		return r;
-	*ret = (struct attach_store){.uuid = geometry.uuid, .block_size = geometry.block_size};
-	r = upload_load_position(&from.source, ret, NULL);
-	journal_free(from.journal);
-	if (geometry.in_cloud)
-		ret->role = geometry.clone ? ATTACH_CLONE : ATTACH_WRITER;
-	return r;
+	*ret = (struct attach_store){.role = ATTACH_CLONE,
+				     .released = ret_description->role == STORE_RELEASED,
+				     .uuid = ret_description->uuid,
+				     .block_size = ret_description->block_size};
+	if (store_role_follows(ret_description->role))
+		return 0;
+	r = dormant_read(store->disk, ret, NULL);
+	if (r < 0)
+		return reterr_set(err, r, "its upload journal cannot be read; see `protofs fsck`");
+	if (ret_description->in_cloud)
+		ret->role = ATTACH_WRITER;
+	return 0;
 }
 
 /* The mount reports a store that cannot be read. */
 static int describe(const char *path, struct attach_store *ret)
 {
+	struct store_description description;
 	struct store store;
 
 	*ret = (struct attach_store){.role = ATTACH_NEW_STORE};
@@ -145,7 +137,7 @@ static int describe(const char *path, struct attach_store *ret)
 	int r = store_disk(path, 0, NULL, &store);
 	if (r < 0)
 		return r;
-	r = describe_open(&store, ret);
+	r = describe_open(&store, ret, &description, NULL);
 	store_abandon(&store);
 	return r;
 }
@@ -257,25 +249,36 @@ bool store_attach_is_deposed(const char *path, const struct settings *settings, 
 static int describe_claimant(const struct store *store, const char *path, struct attach_store *ret,
 			     struct cloud_position *ret_cloned, struct reterr *err)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 
-	int r = store_geometry(store, &geometry, err);
-	if (r < 0)
+	int r = describe_open(store, ret, &description, err);
+	ret->path = path;
+	if (r < 0 || ret->position.n > 0)
 		return r;
-	r = describe_open(store, ret);
-	if (r < 0)
-		return reterr_set(err, r, "its upload journal cannot be read; see `protofs fsck`");
-	if (!geometry.clone && ret->position.n > 0)
-		return 0;
+	if (ret->role == ATTACH_CLONE) {
+		r = dormant_position(ret->released ? store->disk : NULL, ret, err);
+		if (description.moved) /* a manifest with its UUID may be the original's */
+			ret->uuid = (struct uuid){{0}};
+		return r;
+	}
 	r = position_load(path, ret_cloned, err);
 	ret->seen = ret_cloned->n;
-	if (geometry.clone || (ret_cloned->n > 0 && journal_exists(store->disk) == 0))
-		ret->position = *ret_cloned;
-	else if (ret_cloned->n ==
-		 0) /* its first manifest is unconfirmed; the uploader decides again */
+	if (ret_cloned->n == 0) /* its first manifest is unconfirmed; the uploader decides again */
 		ret->role = ATTACH_NEW_STORE;
-	if (geometry.clone && engine_was_moved(store->disk))
-		ret->uuid = (struct uuid){{0}}; /* a manifest with its UUID may be the original's */
+	else if (journal_exists(store->disk) == 0)
+		ret->position = *ret_cloned;
+	return r;
+}
+
+int store_attach_position(const struct store *store, const char *path, struct cloud_position *ret,
+			  struct reterr *err)
+{
+	struct cloud_position cloned;
+	struct attach_store self = {0};
+
+	const int r = describe_claimant(store, path, &self, &cloned, err);
+	if (r == 0)
+		*ret = self.position;
 	return r;
 }
 
@@ -290,7 +293,6 @@ int store_attach_claim(const struct store *store, const char *path, const struct
 	const int r = describe_claimant(store, path, &self, &cloned, err);
 	if (r < 0)
 		return r;
-	self.path = path;
 	self.claim_from = claim_from;
 	store_attach_survey(settings, &self, ret_bucket);
 	*ret = attach_decide(&self, ret_bucket, ATTACH_CLAIM);

@@ -48,6 +48,9 @@ MUST_CHECK int store_attach_claim(const struct store *store, const char *path,
 				  const struct settings *settings, uint64_t claim_from,
 				  struct attach_bucket *ret_bucket, struct attach_decision *ret,
 				  struct reterr *err);
+/* The position that such a decision starts from. Its number is 0 if the store has none. */
+MUST_CHECK int store_attach_position(const struct store *store, const char *path,
+				     struct cloud_position *ret, struct reterr *err);
 /* Whether the error R may end without the operator's help. */
 bool store_attach_is_outage(int r);
 /* Warns unless the writer of NEWEST, whom the store SELF deposes, had uploaded everything. */

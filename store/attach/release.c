@@ -1,4 +1,4 @@
-/* Turns an owner into a clone, and then marks its bucket. release.h has the steps. */
+/* Makes an owner read-only, and then marks its bucket. acquire.h has the states. */
 #include "store/attach/release.h"
 
 #include <errno.h>
@@ -6,13 +6,10 @@
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/hurry.h"
 #include "codec/text.h"
-#include "engine/disk.h"
 #include "engine/engine.h"
-#include "engine/meta/journal_format.h"
 #include "engine/meta/superblock.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
-#include "store/attach/replica.h"
 #include "store/config/settings.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
@@ -60,18 +57,6 @@ int release_check_uploaded(const struct store *store, struct reterr *err)
 	return engine_check_writable(store->engine, err);
 }
 
-int release_drop_journal(const struct store *store, struct reterr *err)
-{
-	struct disk *disk = store->disk;
-
-	int r = disk->ops->unlink(disk, JOURNAL_PATH);
-	if (r == 0)
-		r = disk->ops->sync_dir(disk, "");
-	if (r == 0 || r == -ENOENT)
-		return 0;
-	return reterr_set(err, r, "cannot delete the upload journal: %s", strerror(-r));
-}
-
 /* The superblock is the commit point: an owner's journal outranks the position's file. */
 static int demote(const struct store *store, const char *path, const struct attach_bucket *bucket,
 		  struct reterr *err)
@@ -87,8 +72,7 @@ static int demote(const struct store *store, const char *path, const struct atta
 	superblock.compat |= SUPERBLOCK_COMPAT_INHERITS;
 	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
 	superblock.incompat |= SUPERBLOCK_INCOMPAT_REMOTE;
-	r = superblock_write(store->disk, &superblock, err);
-	return r < 0 ? r : release_drop_journal(store, err);
+	return superblock_write(store->disk, &superblock, err);
 }
 
 static void storage_of(void *manifest, struct cloud_storage *ret)
@@ -96,15 +80,14 @@ static void storage_of(void *manifest, struct cloud_storage *ret)
 	*ret = ((const struct manifest *)manifest)->policy.storage;
 }
 
-/* The mark is a claim, so it also fences every copy of this store. */
-static int put_mark(const struct settings *settings, const struct attach_bucket *bucket,
-		    struct reterr *err)
+int release_put_mark(const struct settings *settings, const struct attach_bucket *bucket,
+		     enum manifest_mark mark, struct reterr *err)
 {
 	CLEANUP(manifest_done) struct manifest last = {0};
 	struct cloud_options options = store_cloud_backend_options(settings);
 	char host[MANIFEST_HOST_MAX + 1];
 	const struct timeline_writer writer = {
-		.store = bucket->newest.owner, .host = timeline_host(host), .mark = MARK_RELEASED};
+		.store = bucket->newest.owner, .host = timeline_host(host), .mark = mark};
 	struct block_store *remote;
 	struct hash hash;
 
@@ -152,7 +135,7 @@ static int release_once(const struct store *store, const char *path,
 	if (r <= 0 || bucket.content != ATTACH_FILESYSTEM)
 		return r < 0 ? r : 0;
 	r = demote(store, path, &bucket, err);
-	return r < 0 ? r : put_mark(settings, &bucket, err);
+	return r < 0 ? r : release_put_mark(settings, &bucket, MARK_RELEASED, err);
 }
 
 int release_closed(const struct store *store, const char *path, const struct settings *settings,
@@ -183,19 +166,20 @@ static int upload_all(struct store *store, const char *path, const struct settin
 	if (r == 0)
 		r = store_cloud_flush_all(store->cloud, err);
 	if (r == -EROFS && release_check_uploaded(store, NULL) == -EUSERS)
-		return -EUSERS;
+		r = -EUSERS;
 	if (r == 0)
 		r = release_check_uploaded(store, err);
-	return r < 0 ? r : store_shut(store, err);
+	const int shut = store_shut(store, r < 0 ? NULL : err);
+	return r < 0 ? r : shut;
 }
 
-static int release_locked(struct store *store, const char *path, const struct settings *settings,
-			  struct reterr *err)
+int release_locked(struct store *store, const char *path, const struct settings *settings,
+		   struct reterr *err)
 {
-	struct store_geometry geometry = {0};
+	struct store_description description = {0};
 	struct attach_bucket bucket = {0};
 
-	int r = store_geometry(store, &geometry, err);
+	int r = store_describe(store, &description, err);
 	if (r == 0)
 		r = holds(store, path, settings, &bucket, err);
 	if (r == 0 && bucket.newest.mark != MARK_RELEASED)
@@ -204,7 +188,7 @@ static int release_locked(struct store *store, const char *path, const struct se
 			bucket.newest.host);
 	if (r <= 0)
 		return r;
-	r = geometry.clone ? 0 : upload_all(store, path, settings, err);
+	r = store_role_follows(description.role) ? 0 : upload_all(store, path, settings, err);
 	return r < 0 ? r : release_closed(store, path, settings, err);
 }
 
@@ -218,66 +202,6 @@ int release_store(const char *path, const struct settings *settings, struct rete
 	r = store_lock(&store, true, err);
 	if (r == 0)
 		r = release_locked(&store, path, settings, err);
-	store_abandon(&store);
-	return r;
-}
-
-static int check_claim(const struct store *store, const char *path, const struct settings *settings,
-		       struct reterr *err)
-{
-	struct attach_decision decision;
-	struct attach_bucket bucket;
-	struct reterr why = {0};
-
-	const int r = store_attach_claim(store, path, settings, 0, &bucket, &decision, &why);
-	if (decision.verdict == VERDICT_WAIT)
-		return reterr_set(
-			err, -EUSERS,
-			"host %s holds the bucket. Unmount it there, or run `protofs release STORE` there",
-			bucket.newest.host);
-	if (decision.verdict == VERDICT_CREATE || decision.verdict == VERDICT_DEPOSED ||
-	    (r == 0 && engine_was_moved(store->disk)))
-		return reterr_set(
-			err, -ESTALE,
-			"the store is new, deposed or a copy: first mount it with -o claim, and unmount it");
-	return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
-}
-
-/* As in a daemon, the uploader expects the clone's claim, and so deposes nobody. */
-static int promote(struct store *store, const char *path, const struct settings *settings,
-		   struct reterr *err)
-{
-	const struct engine_options options = {.take_over = store_is_clone(path),
-					       .report = log_event};
-
-	int r = options.take_over ? replica_claim(store, path, settings, 0, err) : 0;
-	if (r == 0)
-		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
-	if (r == 0)
-		r = engine_check_writable(store->engine, err);
-	if (r == 0)
-		r = store_cloud_expect_position(store->cloud, err);
-	if (r == 0)
-		r = store_cloud_start(store->cloud, store->engine, false, false, err);
-	if (r == 0)
-		r = store_cloud_claim(store->cloud, NULL, err);
-	if (r == 0)
-		r = release_check_server(store, err);
-	return r < 0 ? r : store_shut(store, err);
-}
-
-int release_claim_store(const char *path, const struct settings *settings, struct reterr *err)
-{
-	struct store store;
-
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_lock(&store, true, err);
-	if (r == 0)
-		r = check_claim(&store, path, settings, err);
-	if (r == 0)
-		r = promote(&store, path, settings, err);
 	store_abandon(&store);
 	return r;
 }

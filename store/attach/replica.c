@@ -10,31 +10,32 @@
 #include "engine/damage.h"
 #include "process/log.h"
 #include "store/adapters/segments.h"
+#include "store/attach/acquire.h"
 #include "store/attach/attach.h"
-#include "store/attach/release.h"
 #include "store/config/settings.h"
 #include "store/follow/catch_up.h"
+#include "store/follow/dormant.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
 
 int replica_check(const struct store *store, const struct settings *settings, struct reterr *err)
 {
-	struct store_geometry geometry;
+	struct store_description description;
 
-	int r = store_geometry(store, &geometry, err);
+	int r = store_describe(store, &description, err);
 	if (r < 0)
 		return r;
 	if (!settings->cloud)
 		return reterr_set(err, -EINVAL, "it has no bucket to follow");
-	if (!geometry.clone)
+	if (!store_role_follows(description.role))
 		return reterr_set(
 			err, -EINVAL,
 			"only a clone can follow a bucket, and this store may hold changes "
 			"that were never uploaded. Run `protofs clone %.200s NEW` and "
 			"`protofs mount -o follow NEW MNT`",
 			settings->cloud);
-	if (geometry.fixed)
+	if (description.fixed)
 		return reterr_set(
 			err, -EINVAL,
 			"it was cloned with --at or --allow-data-loss, and keeps that state: "
@@ -42,6 +43,16 @@ int replica_check(const struct store *store, const struct settings *settings, st
 			"gives the newest state",
 			settings->cloud);
 	return 0;
+}
+
+static struct disk *disk_if_released(const struct store *store)
+{
+	return store->opened.role == STORE_RELEASED ? store->disk : NULL;
+}
+
+int replica_start(const struct store *store, void (*applied)(void *arg), struct reterr *err)
+{
+	return store_cloud_start_replica(store->cloud, disk_if_released(store), applied, err);
 }
 
 /* Opens STORE to follow. */
@@ -54,12 +65,11 @@ static int begin(struct store *store, const char *path, const struct settings *s
 	if (r == 0)
 		r = replica_check(store, settings, err);
 	if (r == 0)
-		r = release_drop_journal(store, err);
-	if (r == 0)
 		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
 	if (r == 0)
 		r = store_cloud_remote(store->cloud, err, &clone->remote);
 	clone->engine = store->engine;
+	clone->released = disk_if_released(store);
 	clone->path = path;
 	return r;
 }
@@ -162,38 +172,36 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	return r;
 }
 
-int replica_claim(struct store *store, const char *path, const struct settings *settings,
-		  uint64_t claim_from, struct reterr *err)
+/* Lets the uploader continue after the claim. On a full disk, it reads its state from the bucket instead. */
+static int resume(const struct store *store, const struct catch_up *clone, struct reterr *err)
 {
-	CLEANUP(restore_point_done) struct restore_point point = {0};
-	struct catch_up clone = {.intent = ATTACH_CLAIM, .claim_from = claim_from};
+	struct attach_store self = {.path = clone->path,
+				    .uuid = store->opened.uuid,
+				    .block_size = store->opened.block_size};
 
-	int r = begin(store, path, settings, &clone, err);
+	int r = dormant_position(store->disk, &self, err);
 	if (r == 0)
-		r = check_objects(&clone, &point, err);
-	if (r == 0)
-		r = fence(&clone, store->properties, err);
-	return end(store, r, err);
+		r = dormant_resume(store->disk, clone->remote, &self, UPLOAD_RESUME_SAVE, err);
+	if (r == 0 || r == -ENOSPC)
+		return dormant_end(store->disk, err);
+	return r < 0 ? r : 0;
 }
 
-int replica_fence_owner(struct store *store, const char *path, const struct settings *settings,
-			uint64_t manifest, struct reterr *err)
+int replica_fence(struct store *store, const struct acquire *how, struct reterr *err)
 {
 	CLEANUP(restore_point_done) struct restore_point point = {0};
-	struct store_geometry geometry;
-	struct catch_up clone = {.intent = ATTACH_TAKE_OVER, .applied = manifest};
-	struct reterr why = {0};
+	struct catch_up clone = {
+		.intent = how->intent, .claim_from = how->claim_from, .applied = how->checked};
 
-	int r = store_geometry(store, &geometry, err);
-	if (r < 0 || !geometry.clone || !settings->cloud)
-		return r;
-	r = begin(store, path, settings, &clone, &why);
-	if (r == 0 && manifest == 0)
-		r = check_objects(&clone, &point, &why);
-	if (r == 0 || (r == -ENOENT && clone.remote))
-		r = fence(&clone, store->properties, &why);
-	r = end(store, r, &why);
-	if (r == 0 || r == -EINVAL)
-		return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
-	return reterr_set(err, r, "it cannot take over: %.450s", store_why(&why, r));
+	int r = begin(store, how->path, how->settings, &clone, err);
+	if (r == 0)
+		r = catch_up_dormant(&clone, err);
+	/* A dormant owner repairs its bucket afterwards, as any owner does. */
+	if (r == 0 && how->checked == 0)
+		r = check_objects(&clone, &point, err);
+	if (r >= 0 || (r == -ENOENT && clone.remote))
+		r = fence(&clone, store->properties, err);
+	if (r == 0 && clone.released)
+		r = resume(store, &clone, err);
+	return end(store, r, err);
 }

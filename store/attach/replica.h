@@ -7,6 +7,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
+struct acquire;
 struct restore_point;
 struct settings;
 struct store;
@@ -27,17 +28,14 @@ MUST_CHECK int replica_refresh(struct store *store, const char *path,
 
 /*
  * The same, but fences the owner before the last step, so that the clone has all that the owner
- * ever confirmed. The caller then opens STORE with take_over. Does nothing unless STORE is a clone.
- * After an error STORE is still a clone, and may try again.
- * MANIFEST is 0, or the one whose checked state the clone was given a moment ago.
+ * ever confirmed. After an error STORE is still read-only, and may try again. ATTACH_CLAIM is a
+ * compare-and-swap: -EUSERS another store holds the bucket.
  */
-MUST_CHECK int replica_fence_owner(struct store *store, const char *path,
-				   const struct settings *settings, uint64_t manifest,
-				   struct reterr *err);
+MUST_CHECK int replica_fence(struct store *store, const struct acquire *how, struct reterr *err);
 
-/* The same for ATTACH_CLAIM, as a compare-and-swap. -EUSERS another store holds the bucket. */
-MUST_CHECK int replica_claim(struct store *store, const char *path, const struct settings *settings,
-			     uint64_t claim_from, struct reterr *err);
+/* As store_cloud_start_replica(), for a STORE that has passed replica_check() and is open. */
+MUST_CHECK int replica_start(const struct store *store, void (*applied)(void *arg),
+			     struct reterr *err);
 
 /* Fences the owner of a damaged bucket for the new clone STORE, as rebuild_claim(). */
 MUST_CHECK int replica_repair_bucket(const struct settings *settings,

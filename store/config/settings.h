@@ -138,7 +138,7 @@ MUST_CHECK int settings_load(const char *store, struct settings *ret, struct ret
 bool settings_name_url(const char *store, const char *url);
 /* Whether cloud.conf exists and is not blank. Such a file without a URL disables the cloud. */
 bool settings_exist(const char *store);
-typedef bool settings_uploaded_fn(const char *store);
+typedef int settings_uploaded_fn(const char *store, struct reterr *err); /* 1, 0 or -errno */
 /*
  * Completes GIVEN from the saved settings of STORE (NULL for mem:). -EINVAL the settings conflict,
  * or GIVEN changes the URL although the store HAS_UPLOADED to the old one.

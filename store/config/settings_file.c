@@ -390,13 +390,18 @@ static int check_url(const char *store, settings_uploaded_fn *has_uploaded,
 {
 	bool moved = store && stored->cloud && given->cloud &&
 		     strcmp(stored->cloud, given->cloud) != 0;
-	if (moved && has_uploaded(store))
+	const char *cloud = given->cloud ? given->cloud : stored->cloud;
+	const bool blank = !cloud && store && has_file(store) && !settings_exist(store);
+	const int uploaded = moved || blank ? has_uploaded(store, err) : 0;
+
+	if (uploaded < 0)
+		return uploaded;
+	if (moved && uploaded)
 		return reterr_set(err, -EINVAL,
 				  "its bucket is '%s', and its uploaded data is not at '%s': copy "
 				  "all objects there, then change the line in %s",
 				  stored->cloud, given->cloud, SETTINGS_FILE);
-	const char *cloud = given->cloud ? given->cloud : stored->cloud;
-	if (!cloud && store && has_file(store) && !settings_exist(store) && has_uploaded(store))
+	if (blank && uploaded)
 		return reterr_set(
 			err, -EINVAL,
 			"its %s is empty, perhaps after a failed save, but it was uploaded to a "

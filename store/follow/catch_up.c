@@ -12,6 +12,7 @@
 #include "engine/damage.h"
 #include "engine/follow.h"
 #include "store/adapters/segments.h"
+#include "store/follow/dormant.h"
 #include "store/follow/local_data.h"
 #include "store/follow/position.h"
 
@@ -140,21 +141,28 @@ static int apply_removals(struct engine *engine, const struct manifest_chain *ch
 	return r;
 }
 
-/* Moves the position before the state, so that the clone never shows more than it has recorded. */
-static int advance(struct catch_up *clone, const struct manifest_chain *chain, struct reterr *err)
+static struct attach_store store_of(const struct catch_up *clone)
 {
-	const struct cloud_position next = manifest_position(&chain->newest, &chain->hash);
-	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
 	struct engine_stats stats;
 
 	engine_stats(clone->engine, &stats);
-	struct attach_store store = {.role = ATTACH_CLONE,
+	return (struct attach_store){.role = ATTACH_CLONE,
+				     .released = clone->released != NULL,
 				     .path = clone->path,
 				     .uuid = stats.store,
 				     .block_size = stats.block_size,
 				     .claim_from = clone->claim_from,
 				     .root_seq = stats.roots_last};
-	int r = position_load(clone->path, &store.position, err);
+}
+
+/* Moves the position before the state, so that the clone never shows more than it has recorded. */
+static int advance(struct catch_up *clone, const struct manifest_chain *chain, struct reterr *err)
+{
+	const struct cloud_position next = manifest_position(&chain->newest, &chain->hash);
+	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
+	struct attach_store store = store_of(clone);
+
+	int r = dormant_position(clone->released, &store, err);
 	if (r < 0)
 		return r;
 	if (next.n > 0)
@@ -162,17 +170,64 @@ static int advance(struct catch_up *clone, const struct manifest_chain *chain, s
 	r = attach_explain(&store, &bucket, attach_decide(&store, &bucket, clone->intent), err);
 	if (r < 0)
 		clone->applied = 0; /* another manifest may come to have its number */
+	else
+		r = local_data_check_lost(clone->engine, &chain->newest.lost, err);
 	return r < 0 || next.n == store.position.n ? r : position_save(clone->path, &next, err);
+}
+
+int catch_up_dormant(struct catch_up *clone, struct reterr *err)
+{
+	if (!clone->released)
+		return 0;
+	struct attach_store store = store_of(clone);
+	struct attach_bucket bucket;
+	uint64_t n = 0;
+
+	int r = manifest_find_last(clone->remote, clone->applied, err, &n);
+	if (r < 0 || n == 0 || n == clone->applied)
+		return r < 0 ? r : n > 0;
+	store.seen = n;
+	attach_survey(clone->remote, &store, &bucket);
+	if (bucket.content != ATTACH_FILESYSTEM)
+		return attach_explain(&store, &bucket,
+				      attach_decide(&store, &bucket, clone->intent), err);
+	store.position = manifest_position(&bucket.newest, &bucket.hash);
+	r = dormant_resume(clone->released, clone->remote, &store, UPLOAD_RESUME_CHECK, err);
+	if (r <= 0)
+		return r;
+	r = advance(clone, &(struct manifest_chain){.newest = bucket.newest, .hash = bucket.hash},
+		    err);
+	if (r < 0)
+		return r;
+	clone->applied = bucket.newest.n;
+	clone->newest = bucket.newest;
+	return 1;
+}
+
+static int become_clone(struct catch_up *clone, struct reterr *err)
+{
+	const int r = clone->released ? dormant_end(clone->released, err) : 0;
+
+	if (r == 0)
+		clone->released = NULL;
+	return r;
 }
 
 int catch_up(struct catch_up *clone, struct reterr *err)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
 
-	int r = manifest_feed_poll(clone->remote, clone->applied, err, &chain);
+	int r = catch_up_dormant(clone, err);
+	if (r != 0)
+		return r < 0 ? r : 0;
+	if (clone->released) /* all of its segments must be compared, not only the changed ones */
+		clone->applied = 0;
+	r = manifest_feed_poll(clone->remote, clone->applied, err, &chain);
 	if (r <= 0)
 		return r;
 	r = advance(clone, &chain, err);
+	if (r == 0)
+		r = become_clone(clone, err);
 	if (r == 0)
 		r = local_data_reconcile(clone->engine, &chain, err);
 	if (r == 0)

@@ -10,7 +10,8 @@
 struct catch_up {
 	struct engine *engine;
 	struct block_store *remote;
-	const char *path; /* of the clone */
+	const char *path;      /* of the clone */
+	struct disk *released; /* its disk while it is a released store; otherwise NULL */
 	enum attach_intent intent;
 	uint64_t claim_from;    /* as in struct attach_store */
 	uint64_t applied;       /* the manifest whose state the clone is known to have; 0: none */
@@ -20,8 +21,12 @@ struct catch_up {
 /*
  * After a failure the clone may have a part of the changes, and the next call repeats them. Errors as
  * manifest_feed_poll(), and as attach_explain() if the remote does not continue the clone's position.
+ * -ENOTEMPTY as local_data_check_lost().
  */
 MUST_CHECK int catch_up(struct catch_up *clone, struct reterr *err);
+
+/* Its first step. Returns 1 if nobody has written since the store's release, so that there is nothing to apply. */
+MUST_CHECK int catch_up_dormant(struct catch_up *clone, struct reterr *err);
 
 /* Gives a new store the segments and the lost ranges of POINT. -EBADMSG a class is unknown. */
 MUST_CHECK int catch_up_inherit(struct engine *engine, const struct restore_point *point,

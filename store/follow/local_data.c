@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "engine/damage.h"
 #include "engine/follow.h"
 
 enum { SUMS_AT_ONCE = 64 };
@@ -76,4 +77,42 @@ int local_data_reconcile(struct engine *engine, const struct manifest_chain *cha
 	for (size_t i = 0; r == 0 && i < chain->count; i++)
 		r = reconcile(engine, &chain->segments[i].segment, err);
 	return r;
+}
+
+/* Parts begin and end at blocks, so one look at each block is enough. */
+static bool has_any(struct engine *engine, const struct segment_range *range)
+{
+	struct engine_segment *segment = engine_segment_find(engine, &range->segment);
+	struct engine_segment_info info;
+
+	if (!segment || !engine_has_parts(segment))
+		return false;
+	engine_segment_info(engine, segment, &info);
+	for (uint64_t at = range->from; at < range->to && at < info.length;
+	     at += ENGINE_BLOCK_SIZE_MIN - at % ENGINE_BLOCK_SIZE_MIN)
+		if (engine_is_here(segment, at, at + 1))
+			return true;
+	return false;
+}
+
+int local_data_check_lost(struct engine *engine, const struct segment_ranges *lost,
+			  struct reterr *err)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges damaged = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges intact = {0};
+
+	int r = segment_ranges_add_all(&intact, lost);
+	if (r == 0)
+		r = engine_damage_list(engine, ENGINE_DAMAGE_ANY, &damaged);
+	if (r == 0)
+		r = segment_ranges_remove_all(&intact, &damaged);
+	if (r < 0)
+		return reterr_set(err, r, "cannot list the lost ranges: %s", strerror(-r));
+	for (size_t i = 0; i < intact.count; i++)
+		if (has_any(engine, &intact.items[i]))
+			return reterr_set(
+				err, -ENOTEMPTY,
+				"a later owner has given up data that this store still has. Rename the store, and mount the URL "
+				"again. Then recover the files in .ctl/lost with `protofs export RENAMED --to DIR`");
+	return 0;
 }

@@ -12,4 +12,8 @@
 MUST_CHECK int local_data_reconcile(struct engine *engine, const struct manifest_chain *chain,
 				    struct reterr *err);
 
+/* -ENOTEMPTY this disk has bytes of LOST, which a later owner has given up. They may be the last copy. */
+MUST_CHECK int local_data_check_lost(struct engine *engine, const struct segment_ranges *lost,
+				     struct reterr *err);
+
 #endif

@@ -121,6 +121,7 @@ int poller_start(const struct poller_options *options, struct poller **ret)
 	poller->clone = (struct catch_up){.engine = options->engine,
 					  .remote = options->remote,
 					  .path = options->path,
+					  .released = options->released,
 					  .intent = ATTACH_READ};
 	poller->current_ms = clock_now_ms();
 	poller->pause_ms = PAUSE_FAILED_MS;

@@ -7,6 +7,7 @@
 
 struct block_store;
 struct cloud_status;
+struct disk;
 struct engine;
 struct poller;
 
@@ -14,6 +15,7 @@ struct poller;
 struct poller_options {
 	struct engine *engine; /* see engine/follow.h */
 	struct block_store *remote;
+	struct disk *released;                                 /* as in struct catch_up */
 	const char *path;                                      /* of the clone */
 	void (*applied)(void *arg);                            /* after each successful poll */
 	void (*report)(void *arg, const struct reterr *event); /* when a failure begins and ends */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/buf.h"
 #include "base/fd.h"
@@ -70,4 +71,15 @@ int position_save(const char *store, const struct cloud_position *position, stru
 	return r < 0 ? reterr_set(err, r, "cannot write '%.300s/" POSITION_FILE "': %s", store,
 				  strerror(-r))
 		     : 0;
+}
+
+int position_remove(const char *store, struct reterr *err)
+{
+	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	const int r = dir < 0 || unlinkat(dir, POSITION_FILE, 0) < 0 ? -errno : io_sync_dir(dir);
+	if (r == 0 || r == -ENOENT)
+		return 0;
+	return reterr_set(err, r, "cannot delete '%.300s/" POSITION_FILE "': %s", store,
+			  strerror(-r));
 }

@@ -15,4 +15,7 @@ MUST_CHECK int position_load(const char *store, struct cloud_position *ret, stru
 MUST_CHECK int position_save(const char *store, const struct cloud_position *position,
 			     struct reterr *err);
 
+/* For an owner whose journal has taken the place of the file. */
+MUST_CHECK int position_remove(const char *store, struct reterr *err);
+
 #endif

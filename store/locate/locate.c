@@ -41,12 +41,12 @@ struct wanted {
 static bool is_wanted(const void *arg, const char *store, uid_t user)
 {
 	const struct wanted *wanted = arg;
-	struct store_geometry geometry = {0};
+	struct store_description description = {0};
 
 	if (user != geteuid() || store_is_memory(store) || strcmp(store, wanted->except) == 0)
 		return false;
-	return settings_name_url(store, wanted->url) && store_geometry_at(store, &geometry) == 0 &&
-	       !geometry.fixed;
+	return settings_name_url(store, wanted->url) &&
+	       store_describe_at(store, &description, NULL) == 0 && !description.fixed;
 }
 
 static int find_mounted(const char *url, char **ret, struct reterr *err)

@@ -20,7 +20,6 @@
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/follow/poller.h"
-#include "store/follow/position.h"
 #include "store/remote/key_keeper.h"
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
@@ -278,9 +277,14 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 	return 0;
 }
 
-int store_cloud_expect_position(struct store_cloud *cloud, struct reterr *err)
+void store_cloud_expect(struct store_cloud *cloud, const struct cloud_position *position)
 {
-	return position_load(cloud->store, &cloud->expected, err);
+	cloud->expected = *position;
+}
+
+void store_cloud_allow_refill(struct store_cloud *cloud)
+{
+	cloud->may_refill = true;
 }
 
 void store_cloud_skip_audit(struct store_cloud *cloud)
@@ -326,6 +330,8 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	if (r < 0)
 		return r;
 	uploader_expect(uploader, &cloud->expected);
+	if (cloud->may_refill)
+		uploader_allow_refill(uploader);
 	atomic_store(&cloud->uploader, uploader);
 	engine_set_eviction(engine, &cloud->eviction);
 	properties_attach_uploader(cloud->options.properties, engine, uploader);
@@ -363,12 +369,13 @@ int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms), stru
 	return r < 0 ? r : 0;
 }
 
-int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *arg),
-			      struct reterr *err)
+int store_cloud_start_replica(struct store_cloud *cloud, struct disk *released,
+			      void (*applied)(void *arg), struct reterr *err)
 {
 	const struct poller_options options = {.engine = cloud->engine,
 					       .remote = cloud->remote,
 					       .path = cloud->store,
+					       .released = released,
 					       .applied = applied,
 					       .report = cloud->options.report,
 					       .arg = cloud->options.report_arg};

@@ -16,6 +16,8 @@
 
 struct block_store;
 struct cloud_options;
+struct cloud_position;
+struct disk;
 struct engine;
 struct engine_options;
 struct fs_cloud;
@@ -94,11 +96,13 @@ bool store_cloud_must_claim(struct store_cloud *cloud);
 MUST_CHECK int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms),
 				 struct reterr *err);
 
-/* Call before store_cloud_start(): uploader_expect() of the position that the store had as a clone. */
-MUST_CHECK int store_cloud_expect_position(struct store_cloud *cloud, struct reterr *err);
+/* Call before store_cloud_start(): as uploader_expect(). */
+void store_cloud_expect(struct store_cloud *cloud, const struct cloud_position *position);
 
 /* Call before store_cloud_start(): the uploader does not audit the bucket. */
 void store_cloud_skip_audit(struct store_cloud *cloud);
+/* Likewise: as uploader_allow_refill(). */
+void store_cloud_allow_refill(struct store_cloud *cloud);
 
 /* As store_cloud_start(), for a leader. REPORT replaces that of the options: a cloud error is no disk error. */
 MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
@@ -109,10 +113,11 @@ MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine
 
 /*
  * For a clone that was opened as ENGINE_FOLLOWER, instead of an uploader: follows the remote until
- * store_cloud_stop(). APPLIED gets the options' report_arg, which needs a report callback.
+ * store_cloud_stop(). APPLIED gets the options' report_arg, which needs a report callback. RELEASED is
+ * as in struct catch_up.
  */
-MUST_CHECK int store_cloud_start_replica(struct store_cloud *cloud, void (*applied)(void *arg),
-					 struct reterr *err);
+MUST_CHECK int store_cloud_start_replica(struct store_cloud *cloud, struct disk *released,
+					 void (*applied)(void *arg), struct reterr *err);
 
 /*
  * For a member in either role, once a leader's uploader runs: reads from PEERS (borrowed) before the

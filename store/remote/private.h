@@ -22,6 +22,7 @@ struct store_cloud {
 	struct fs_cloud fs;
 	struct store_cloud_options options;
 	char *store; /* an owned copy of options.store */
+	bool may_refill;
 	bool skips_audit;
 	struct cloud_position expected; /* for uploader_expect() */
 

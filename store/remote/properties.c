@@ -13,7 +13,6 @@
 #include "base/lock.h"
 #include "cloud/cloud.h"
 #include "cluster/cluster.h"
-#include "cluster/transport/identity.h"
 #include "engine/engine.h"
 #include "engine/portable.h"
 #include "fs/fs.h"
@@ -551,7 +550,7 @@ const struct fs_properties *properties_fs(struct properties *p)
 
 /* ---- Lifecycle ------------------------------------------------------------------------------- */
 
-int properties_new(const char *store, const struct settings *settings,
+int properties_new(const char *store, bool is_member, const struct settings *settings,
 		   const struct engine_options *options, struct properties **ret)
 {
 	const bool saves = store && !options->read_only;
@@ -572,7 +571,7 @@ int properties_new(const char *store, const struct settings *settings,
 	p->settings = settings;
 	defaults_resolve(settings, store, &p->defaults);
 	p->store = path;
-	p->is_member = store && identity_exists(store);
+	p->is_member = is_member;
 	p->follows = options->member == ENGINE_FOLLOWER;
 	if (store) /* an earlier role may have written it since SETTINGS were loaded */
 		property_file_load(store, &p->file);

@@ -27,7 +27,7 @@ struct tree;
 struct uploader;
 
 /* STORE is NULL for mem:. SETTINGS is borrowed. OPTIONS are those of the engine. -ENOMEM. */
-MUST_CHECK int properties_new(const char *store, const struct settings *settings,
+MUST_CHECK int properties_new(const char *store, bool is_member, const struct settings *settings,
 			      const struct engine_options *options, struct properties **ret);
 void properties_free(struct properties *properties); /* accepts NULL */
 

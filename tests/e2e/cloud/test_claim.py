@@ -224,8 +224,10 @@ def test_a_rollback_claims_and_releases(site):
 def test_an_exact_copy_does_not_finish_the_claim_of_its_original(site):
     _, a, _ = site
     create_released(a)
+    position = read(f"{a.store}/cloud.position")
     a.mount("--claim")
     a.kill()
+    write(f"{a.store}/cloud.position", position)
     os.remove(f"{a.store}/journal")  # as in a copy whose daemon has not claimed yet
     a.refuses(code=4)
 
@@ -342,7 +344,7 @@ def test_a_released_store_outlives_its_bucket(site):
     store = os.path.realpath(glob.glob(f"{a.store}/protofs/*/")[0])
     check_in(os.path.basename(store), a.run("destroy", url, "--yes").out, "what is left")
     check_in("no filesystem", a.run("destroy", url, "--yes").out, "a repetition")
-    a.refuses(says=["cannot refill", store])
+    a.refuses(says=["--attach-bucket", store])
     a.run("backup", store, f"{a.store}/backup")
     a.run("restore", f"{a.store}/backup", f"{a.store}/new")
     b.mount("--claim")
@@ -351,6 +353,102 @@ def test_a_released_store_outlives_its_bucket(site):
     a.mount()
     a.has("file")
 
+
+# ---- A released store is a dormant owner -----------------------------------------------------------
+
+DATA = bytes(range(251)) * 1000
+
+
+def objects(server, folder=""):
+    return sorted(key for key in server.buckets["bucket"] if key.startswith(f"data/{folder}"))
+
+
+def data_object(server):
+    return next(key for key in objects(server, "wal/") if DATA[:100000] in server.buckets["bucket"][key].data)
+
+
+def session(machine, name, data=None):
+    machine.mount("--claim", "--claim-timeout=0")
+    write(f"{machine.mnt}/{name}", data or name.encode())
+    machine.stop()
+
+
+@pytest.mark.short
+def test_a_released_store_resumes_unchanged(site):
+    _, a, _ = site
+    frame = b"\1\0\0\0\0\0\0\0\0x"
+    for option in "--claim", "--claim", "--follow", "--claim", "--take-over":
+        a.mount(option)
+        if option != "--follow":
+            with open(f"{a.mnt}/space/11111111-1111-4111-8111-111111111111", "ab") as segment:
+                segment.write(frame)
+        a.stop()
+    a.run("fsck", "--cloud", "--deep", a.store)
+
+
+@pytest.mark.parametrize("fault", ["object", "first manifest", "last upload", "release", "corrupt release", "rollback", "everything"])
+def test_a_released_store_repairs_its_bucket(site, fault):
+    server, a, b = site
+    bucket = server.buckets["bucket"]
+    session(a, "data", DATA)
+    older = dict(bucket)
+    session(a, "later")
+    manifests = objects(server, "roots/")
+    for key in {"object": [data_object(server)], "first manifest": manifests[:1], "last upload": manifests[-2:-1],
+                "release": manifests[-1:], "corrupt release": []}.get(fault, objects(server)):
+        del bucket[key]
+    repair = ["fsck", "--cloud", "--repair", a.store]
+    if fault == "corrupt release":
+        server.put("bucket", manifests[-1], b"{")
+    if fault == "rollback":
+        bucket.update(older)
+    if fault in ("corrupt release", "rollback", "everything"):
+        a.refuses(says=["protofs fsck --cloud --repair"])
+        a.run("fsck", "--cloud", a.store, ok=1)
+    if fault == "everything":
+        refused(*repair, env=a.env, says=["--attach-bucket"])
+        refused("put", a.store, __file__, env=a.env, says=["read-only"])
+        check_eq(objects(server), [], "the bucket without a confirmation")
+        repair.append("--attach-bucket")
+    a.run(*repair)
+    b.mount("--claim", "--claim-timeout=0")
+    b.has("later")
+    check_eq(read(f"{b.mnt}/data"), DATA, "the data")
+
+
+def test_a_repair_deposes_no_later_owner(site):
+    server, a, b = site
+    session(a, "one")
+    b.mount("--claim")
+    claim = b.owner()["claim"]
+    a.run("fsck", "--cloud", "--repair", "--attach-bucket", a.store)
+    check_eq(b.owner()["claim"], claim, "the claim")
+    refused("put", a.store, __file__, env=a.env, says=["read-only"])
+
+
+def test_a_returning_store_keeps_the_last_copy(site):
+    server, a, b = site
+    session(a, "data", DATA)
+    del server.buckets["bucket"][data_object(server)]
+    b.run("clone", URL, b.store, "--take-over", "--allow-data-loss")
+    b.run("release", b.store)
+    refused(*a.args, "--take-over", env=a.env, says=["this store still has"])
+    a.mount("--claim")
+    aside, = a.litter()
+    a.says(f"protofs export '{aside.rstrip('/')}'")
+    a.run("export", aside, "--to", b.mnt)
+    check_eq(read(f"{b.mnt}/data"), DATA, "the file")
+
+
+def test_a_mount_that_wrote_nothing_records_its_stop(site):
+    _, a, _ = site
+    a.mount("--stop-timeout=4min")
+    flush(a.mnt)
+    a.stop()
+    check_eq(a.owner()["state"], "stopped", "the state")
+
+
+# ---- Refusals --------------------------------------------------------------------------------------
 
 def test_what_cannot_be_claimed(site):
     server, a, _ = site

@@ -29,10 +29,8 @@ START_TEST(survives_a_round_trip)
 	struct reterr err = {0};
 	struct stat st;
 
-	ck_assert(!identity_exists(top));
 	ck_assert_int_eq(identity_read(top, &found, &err), -ENOENT);
 	members_add(&members, "a", 4000000000, CA_FOREVER, &written);
-	ck_assert(identity_exists(store));
 	ck_assert_int_eq(identity_read(store, &found, &err), 0);
 	ck_assert(uuid_equal(&found.cluster, &members.cluster));
 	ck_assert_uint_eq(found.node, 4000000000);
@@ -59,7 +57,6 @@ START_TEST(a_failed_lookup_does_not_make_a_member_standalone)
 
 	(void)snprintf(path, sizeof(path), "%s/cluster", top);
 	ck_assert_int_eq(symlink("cluster", path), 0); /* unlike EACCES, ELOOP also stops root */
-	ck_assert(identity_exists(top));
 	ck_assert_int_eq(identity_read(top, &found, NULL), -ELOOP);
 }
 END_TEST

@@ -261,7 +261,7 @@ START_TEST(an_explicit_no_overrides_a_saved_yes)
 	set(&settings, "virtual_host", NULL);
 	ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 	set(&given, "virtual_host", "no");
-	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
+	ck_assert_int_eq(store_resolve_settings(store, &given, &err), 0);
 	ck_assert_int_eq(given.virtual_host, OPTION_NO);
 }
 END_TEST
@@ -288,7 +288,7 @@ START_TEST(mount_options_override_saved_settings)
 	set(&given, "transfers", "5");
 	set(&given, "durability", "local");
 	set(&given, "cloud", "file:///a");
-	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
+	ck_assert_int_eq(store_resolve_settings(store, &given, &err), 0);
 	ck_assert_str_eq(given.cloud, "file:///a");
 	ck_assert_uint_eq(given.transfers, 5);
 	ck_assert_int_eq(effective_durability(&given, &given.saved.values, false),
@@ -314,16 +314,15 @@ START_TEST(an_emptied_file_is_no_decision)
 		write_file(emptied[i]);
 		ck_assert(!settings_exist(store));
 		if (i == 0) {
-			ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err),
-					 0);
+			ck_assert_int_eq(store_resolve_settings(store, &given, &err), 0);
 			make_journal();
 		}
-		ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
+		ck_assert_int_eq(store_resolve_settings(store, &given, &err), -EINVAL);
 		ck_assert_ptr_nonnull(strstr(err.text, "cloud = URL"));
 	}
 	write_file("# none\n");
 	ck_assert(settings_exist(store));
-	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
+	ck_assert_int_eq(store_resolve_settings(store, &given, &err), 0);
 	io_remove_tree(store);
 	ck_assert_int_eq(mkdir(store, 0700), 0);
 }
@@ -335,11 +334,11 @@ START_TEST(another_cloud_is_refused_after_an_upload)
 	set(&settings, "cloud", "file:///a");
 	ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 	set(&given, "cloud", "file:///b");
-	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
+	ck_assert_int_eq(store_resolve_settings(store, &given, &err), 0);
 	ck_assert_str_eq(given.cloud, "file:///b");
 
 	make_journal();
-	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
+	ck_assert_int_eq(store_resolve_settings(store, &given, &err), -EINVAL);
 	ck_assert_ptr_nonnull(strstr(err.text, "file:///a"));
 	ck_assert_ptr_nonnull(strstr(err.text, "file:///b"));
 	io_remove_tree(store);
@@ -350,10 +349,10 @@ END_TEST
 START_TEST(some_settings_need_a_cloud)
 {
 	set(&given, "durability", "cloud");
-	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
+	ck_assert_int_eq(store_resolve_settings(store, &given, &err), -EINVAL);
 	ck_assert_ptr_nonnull(strstr(err.text, "needs a bucket"));
 	set(&settings, "disk_max", "1G");
-	ck_assert_int_eq(settings_resolve(NULL, store_is_in_cloud, &settings, &err), -EINVAL);
+	ck_assert_int_eq(store_resolve_settings("mem:", &settings, &err), -EINVAL);
 	ck_assert_ptr_nonnull(strstr(err.text, "needs a bucket"));
 }
 END_TEST
@@ -361,8 +360,8 @@ END_TEST
 START_TEST(a_memory_cloud_is_refused_for_durable_data)
 {
 	set(&given, "cloud", "mem:");
-	ck_assert_int_eq(settings_resolve(NULL, store_is_in_cloud, &given, &err), 0);
-	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
+	ck_assert_int_eq(store_resolve_settings("mem:", &given, &err), 0);
+	ck_assert_int_eq(store_resolve_settings(store, &given, &err), -EINVAL);
 }
 END_TEST
 

@@ -1,0 +1,19 @@
+/* A segment_source that offers only the upload journal, without the cost of opening the engine. */
+#ifndef PROTOFS_STORE_ADAPTERS_JOURNAL_H
+#define PROTOFS_STORE_ADAPTERS_JOURNAL_H
+
+#include <protofs/segment_source.h>
+
+#include "engine/meta/journal.h"
+
+struct store_journal {
+	struct segment_source source;
+	struct journal *journal;
+};
+
+/* As journal_new(). */
+MUST_CHECK int store_journal_init(struct store_journal *self, struct disk *disk,
+				  const struct uuid *store, bool read_only);
+void store_journal_done(struct store_journal *self); /* accepts a zeroed one */
+
+#endif

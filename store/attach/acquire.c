@@ -1,0 +1,234 @@
+/* Performs the verdicts of attach_decide() for a store that wants to write. acquire.h has the steps. */
+#include "store/attach/acquire.h"
+
+#include <errno.h>
+
+#include "cloud/upload/hurry.h"
+#include "engine/engine.h"
+#include "process/log.h"
+#include "store/attach/attach.h"
+#include "store/attach/release.h"
+#include "store/attach/replica.h"
+#include "store/config/settings.h"
+#include "store/follow/position.h"
+#include "store/remote/cloud.h"
+#include "store/remote/stop.h"
+#include "store/store.h"
+
+/* ---- Before a claim ---- */
+
+int acquire_refuse_creation(struct reterr *err)
+{
+	return reterr_set(
+		err, -ENOENT,
+		"the bucket has no filesystem, and no_create forbids creating one. Are the URL and the endpoint right?");
+}
+
+int acquire_decide(const struct acquire *how, struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+	struct store_description description;
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+
+	int r = store_disk(how->path, 0, err, &store);
+	if (r == 0)
+		r = store_describe(&store, &description, err);
+	if (r != 0)
+		return r;
+	r = store_attach_claim(&store, how->path, how->settings, how->claim_from, &bucket,
+			       &decision, err);
+	if (decision.verdict == VERDICT_CREATE && how->no_create)
+		return acquire_refuse_creation(err);
+	/* Copies of a clone share its UUID, and could mistake each other's claim for their own. */
+	const bool is_copy = decision.found == CASE_AVAILABLE && description.moved;
+	if (decision.verdict != VERDICT_DEPOSED && !is_copy)
+		return r < 0 ? r : store_role_follows(description.role);
+	r = acquire_replace(how, is_copy ? ACQUIRE_COPIED : ACQUIRE_DEPOSED, err);
+	return r < 0 ? r : 1;
+}
+
+static int fence_at_path(const struct acquire *how, struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+
+	const int r = store_disk(how->path, 0, err, &store);
+	return r < 0 ? r : replica_fence(&store, how, err);
+}
+
+int acquire_put_claim(const struct acquire *how, struct reterr *err)
+{
+	int r = fence_at_path(how, err);
+	if (r != -ENOTEMPTY)
+		return r;
+	r = acquire_replace(how, ACQUIRE_LAST_COPY, err);
+	return r < 0 ? r : fence_at_path(how, err);
+}
+
+/* ---- Opening as the owner ---- */
+
+static int refuse_take_over(const struct reterr *why, int r, struct reterr *err)
+{
+	return reterr_set(err, r == -EINVAL ? -EIO : r, "it cannot take over: %.420s%s",
+			  store_why(why, r),
+			  r == -ENOMEDIUM ? " on a mount without take_over and take_back" : "");
+}
+
+static int prepare_take_over(struct store *store, const struct acquire *how,
+			     const struct store_description *description, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	int r = store_role_follows(description->role) ? replica_fence(store, how, &why) : 0;
+	if (r < 0)
+		return reterr_set(err, r, "%s%.480s",
+				  r == -EINVAL ? "" : "it cannot take over: ", store_why(&why, r));
+	/* Opening binds a copy to its new place, and the next mount would then take it for the owner. */
+	if (description->moved && description->in_cloud)
+		r = store_attach_reach(how->settings, &why);
+	return r < 0 ? refuse_take_over(&why, r, err) : 0;
+}
+
+/* A clone warns when it fences. Other stores leave the fence to their uploader. */
+static void warn_of_take_back(const struct store *store, const struct settings *settings)
+{
+	const struct attach_store former = {.role = ATTACH_WRITER};
+	struct attach_bucket bucket;
+
+	store_attach_survey(settings, &former, &bucket);
+	if (bucket.content == ATTACH_FILESYSTEM)
+		store_attach_warn_of_loss(&bucket.newest, &store->opened.uuid);
+}
+
+static int start_upload(struct store *store, const struct acquire *how, struct reterr *err)
+{
+	if (how->take_back)
+		warn_of_take_back(store, how->settings);
+	int r = how->opened ? how->opened(how->arg, store, err) : 0;
+	if (r == 0)
+		r = store_cloud_start(store->cloud, store->engine, how->intent == ATTACH_TAKE_OVER,
+				      how->take_back, err);
+	struct uploader *uploader = store_cloud_uploader(store->cloud);
+	if (uploader)
+		uploader_resume(uploader);
+	return r;
+}
+
+/* A store that turns out to be fenced stays open, so that its files can be copied out. */
+static int confirm_take_over(const struct store *store, const struct acquire *how,
+			     struct reterr *err)
+{
+	const bool is_copy = store->opened.moved && store->opened.in_cloud;
+	struct reterr why = {0};
+
+	if (!is_copy && store->opened.role != STORE_RELEASED &&
+	    !store_cloud_must_claim(store->cloud))
+		return 0;
+	const int r = store_cloud_claim(store->cloud, how->wait, &why);
+	return r == 0 || r == -EROFS ? 0 : refuse_take_over(&why, r, err);
+}
+
+/* Unlike a take-over, a claim never ends in a read-only mount. */
+static int confirm_claim(const struct store *store, const struct acquire *how, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	if (!store_cloud_uploader(store->cloud) && engine_check_writable(store->engine, &why) < 0)
+		return reterr_set(err, -EROFS, "%.430s. Mount it without claim", why.text);
+	int r = store_cloud_claim(store->cloud, how->wait, err);
+	if (r < 0)
+		return r == -EROFS ? -EUSERS : r;
+	r = release_check_server(store, err);
+	/* If the journal were lost, this old position would make the store look deposed. */
+	return r < 0 ? r : position_remove(how->path, err);
+}
+
+int acquire_open(struct store *store, const struct acquire *how,
+		 const struct engine_options *options, struct reterr *err)
+{
+	struct store_description description = {0};
+	struct cloud_position expected = {0};
+	struct engine_options with = *options;
+
+	int r = how->intent == ATTACH_WRITE ? 0 : store_describe(store, &description, err);
+	if (r == 0 && how->intent == ATTACH_TAKE_OVER && how->settings->cloud)
+		r = prepare_take_over(store, how, &description, err);
+	/* The uploader may continue only the claim that the store has put, and so deposes nobody. */
+	if (r == 0 && how->intent == ATTACH_CLAIM)
+		r = store_attach_position(store, how->path, &expected, err);
+	with.take_over = how->intent == ATTACH_TAKE_OVER || store_role_follows(description.role);
+	if (r == 0)
+		r = store_open_with_cloud(store, how->path, how->settings, STORE_CLOUD_LOOK, &with,
+					  err);
+	if (r < 0 || !store->cloud)
+		return r;
+	store_cloud_expect(store->cloud, &expected);
+	r = start_upload(store, how, err);
+	if (r < 0 || how->intent == ATTACH_WRITE)
+		return r;
+	return how->intent == ATTACH_CLAIM ? confirm_claim(store, how, err)
+					   : confirm_take_over(store, how, err);
+}
+
+/* ---- Without a mount ---- */
+
+static int check_claim(const struct store *store, const struct acquire *how, bool moved,
+		       struct reterr *err)
+{
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+	struct reterr why = {0};
+
+	const int r =
+		store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, &why);
+	if (decision.verdict == VERDICT_WAIT)
+		return reterr_set(
+			err, -EUSERS,
+			"host %s holds the bucket. Unmount it there, or run `protofs release STORE` there",
+			bucket.newest.host);
+	if (decision.verdict == VERDICT_CREATE || decision.verdict == VERDICT_DEPOSED ||
+	    (r == 0 && moved))
+		return reterr_set(
+			err, -ESTALE,
+			"the store is new, deposed or a copy: first mount it with -o claim, and unmount it");
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
+}
+
+int acquire_store(const char *path, const struct settings *settings, struct reterr *err)
+{
+	const struct acquire how = {.path = path, .settings = settings, .intent = ATTACH_CLAIM};
+	CLEANUP(store_abandon) struct store store = {0};
+	struct store_description description;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r == 0)
+		r = store_lock(&store, true, err);
+	if (r == 0)
+		r = store_describe(&store, &description, err);
+	if (r == 0)
+		r = check_claim(&store, &how, description.moved, err);
+	if (r == 0 && store_role_follows(description.role))
+		r = replica_fence(&store, &how, err);
+	if (r == 0)
+		r = acquire_open(&store, &how, &(struct engine_options){.report = log_event}, err);
+	return r < 0 ? r : store_shut(&store, err);
+}
+
+int acquire_new_bucket(const char *path, struct reterr *err)
+{
+	CLEANUP(settings_done) struct settings settings = {0};
+	CLEANUP(store_abandon) struct store store = {0};
+
+	int r = settings_load(path, &settings, err);
+	if (r == 0)
+		r = store_disk(path, 0, err, &store);
+	if (r == 0)
+		r = store_open_with_cloud(&store, path, &settings, STORE_CLOUD_CLAIM,
+					  &(struct engine_options){0}, err);
+	/* A flush would wait for ever if another creator has won, with another key. */
+	if (r == 0)
+		r = store_cloud_claim(store.cloud, NULL, err);
+	if (r == 0)
+		r = store_cloud_flush_all(store.cloud, err);
+	return r < 0 ? r : store_shut(&store, err);
+}

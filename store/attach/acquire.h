@@ -1,0 +1,106 @@
+/*
+ * How a standalone store becomes the owner of its bucket. release.h is the way back.
+ *
+ *      store               bucket
+ *   1. OWNER               held by it
+ *   2. RELEASED or CLONE   held by it   after a crash, this store alone may claim or release
+ *   3. RELEASED or CLONE   another's, or released
+ *
+ *   step     commit point                                before it
+ *   1 -> 2   the superblock gains the clone bit          everything is uploaded, and the position saved
+ *   2 -> 3   a claim with the mark "released"
+ *   3 -> 2   a claim that changes nothing                the store catches up
+ *   2 -> 1   the superblock loses the clone bit          it catches up again, and advances its journal
+ *
+ * The clone bit keeps every program and every earlier version from writing. A RELEASED store becomes a
+ * CLONE only when it applies another store's manifest (follow/dormant.h).
+ */
+#ifndef PROTOFS_STORE_ATTACH_ACQUIRE_H
+#define PROTOFS_STORE_ATTACH_ACQUIRE_H
+
+#include "cloud/attach/attach.h"
+
+struct engine_options;
+struct settings;
+struct store;
+
+/* The pointers are borrowed. */
+struct acquire {
+	const char *path;
+	const struct settings *settings;
+	enum attach_intent intent;
+	bool take_back;      /* with ATTACH_TAKE_OVER */
+	bool no_create;      /* with ATTACH_CLAIM: refuse an empty bucket */
+	uint64_t claim_from; /* as in struct attach_store */
+	uint64_t checked; /* the manifest whose checked state the clone was given a moment ago, or 0 */
+
+	/* All are optional. */
+	int (*clone)(const void *arg, const char *path,
+		     struct reterr *err); /* makes a replacement store */
+	int (*opened)(const void *arg, struct store *store,
+		      struct reterr *err); /* before the uploader starts */
+	bool (*wait)(uint64_t ms);         /* as for store_cloud_claim() */
+	const void *arg;
+};
+
+/*
+ * A mount with ATTACH_CLAIM repeats these two before it forks its daemon. The first puts nothing in the
+ * bucket, and returns 1 if the second, step 3 -> 2, is needed. Either may replace the store.
+ * -EUSERS another store holds the bucket; as attach_explain().
+ */
+MUST_CHECK int acquire_decide(const struct acquire *how, struct reterr *err);
+MUST_CHECK int acquire_put_claim(const struct acquire *how, struct reterr *err);
+
+/*
+ * After store_disk(): takes the remaining steps, opens STORE, and starts its uploader. With ATTACH_WRITE
+ * the role stays, and nothing waits for the bucket. A take-over that finds itself fenced is read-only.
+ */
+MUST_CHECK int acquire_open(struct store *store, const struct acquire *how,
+			    const struct engine_options *options, struct reterr *err);
+
+/*
+ * All steps of a claim for an unmounted store, in one attempt that may be repeated. It never creates a
+ * filesystem or replaces the store: -ESTALE only a mount can claim.
+ */
+MUST_CHECK int acquire_store(const char *path, const struct settings *settings, struct reterr *err);
+
+/* Uploads the first manifest of the new store at PATH, so that the next machine finds the bucket taken. */
+MUST_CHECK int acquire_new_bucket(const char *path, struct reterr *err);
+
+/* Explains that no_create forbids a claim of an empty bucket. Returns -ENOENT. */
+int acquire_refuse_creation(struct reterr *err);
+
+/* ---- replace.c ---- */
+
+enum acquire_cause {
+	ACQUIRE_DEPOSED,
+	ACQUIRE_COPIED,
+	ACQUIRE_LAST_COPY, /* it has bytes that a later owner has given up */
+};
+
+/*
+ * Puts a new clone in the store's place, and keeps the store as PATH.deposed-TIME unless it has no data.
+ * A store that takes back and lacks nothing stays as it is, with its unsent changes.
+ */
+MUST_CHECK int acquire_replace(const struct acquire *how, enum acquire_cause cause,
+			       struct reterr *err);
+
+/* ---- wake.c ---- */
+
+/* Each includes those before it. */
+enum acquire_scope {
+	ACQUIRE_INTACT,  /* a bucket that ends with the store's release */
+	ACQUIRE_DAMAGED, /* one that has lost that end */
+	ACQUIRE_EMPTY,   /* an empty one that may be on the wrong server */
+};
+
+/*
+ * Makes a locked, RELEASED store the owner for a repair, without opening its engine. Returns 1 if it did,
+ * and the caller ends with release_locked(). Returns 0 if another store has written since, or if the
+ * bucket is beyond SCOPE.
+ */
+MUST_CHECK int acquire_for_repair(struct store *store, const char *path,
+				  const struct settings *settings, enum acquire_scope scope,
+				  struct reterr *err);
+
+#endif

@@ -1,0 +1,115 @@
+/* Sets a store aside. Its replacement is made first, so the machine never forgets the bucket's key. */
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/io.h"
+#include "engine/engine.h"
+#include "process/log.h"
+#include "store/attach/acquire.h"
+#include "store/attach/attach.h"
+#include "store/config/settings.h"
+#include "store/store.h"
+
+/* -EROFS the bucket has something that the store at PATH lacks. */
+static int check_covers(const char *path, const struct settings *settings, struct reterr *err)
+{
+	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
+	struct store store;
+
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_LOOK,
+				  &(struct engine_options){.read_only = true}, err);
+	if (r == 0)
+		r = store_attach_check(&store, &candidate, err);
+	store_abandon(&store);
+	return r;
+}
+
+static void name_aside(const char *store, char ret[static PATH_MAX])
+{
+	time_t now = time(NULL);
+	char date[32];
+	struct tm utc;
+
+	do {
+		(void)strftime(date, sizeof(date), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+		(void)snprintf(ret, PATH_MAX, "%s.deposed-%s", store, date);
+		now++;
+	} while (access(ret, F_OK) == 0);
+}
+
+/* Swaps two directories, atomically where the filesystem can. */
+static int exchange(const char *a, const char *b)
+{
+	char between[PATH_MAX + sizeof(".partial")];
+
+	int r = renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE);
+	if (r < 0 && errno == EINVAL) {
+		(void)snprintf(between, sizeof(between), "%s.partial", a);
+		r = rename(a, between) < 0 || rename(b, a) < 0 ? -1 : rename(between, b);
+	}
+	return r < 0 ? -errno : io_sync_parent(a);
+}
+
+/* A former owner's data may be the last intact copy, whatever the bucket lists. */
+static bool is_empty_clone(const char *store)
+{
+	char path[PATH_MAX + sizeof("/segments")];
+	struct store_description description;
+
+	(void)snprintf(path, sizeof(path), "%s/segments", store);
+	return store_describe_at(store, &description, NULL) == 0 &&
+	       store_role_follows(description.role) && io_dir_is_empty(path) > 0;
+}
+
+static void advise(enum acquire_cause cause, const char *url, const char *aside)
+{
+	switch (cause) {
+	case ACQUIRE_DEPOSED:
+		log_warning(
+			"another machine has taken over '%s'. Changes that this one never uploaded are "
+			"only in '%s': mount that with -o ro to copy them out, then delete it",
+			url, aside);
+		break;
+	case ACQUIRE_COPIED:
+		log_warning(
+			"the store was copied or moved, so a new clone replaces it. Delete '%s' once `protofs scrub --cloud` finds the bucket intact",
+			aside);
+		break;
+	case ACQUIRE_LAST_COPY:
+		log_warning(
+			"a later owner has given up data that this machine still has, so a new clone replaces its store. "
+			"Recover the files in .ctl/lost with `protofs export '%s' --to DIR`, then delete that store",
+			aside);
+		break;
+	}
+}
+
+int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct reterr *err)
+{
+	char aside[PATH_MAX];
+
+	int r = how->take_back ? check_covers(how->path, how->settings, err) : -EROFS;
+	if (r != -EROFS)
+		return r;
+	name_aside(how->path, aside);
+	r = how->clone(how->arg, aside, err);
+	if (r < 0)
+		return r;
+	r = exchange(aside, how->path);
+	if (is_empty_clone(aside))
+		io_remove_tree(aside);
+	else if (r == 0)
+		advise(cause, how->settings->cloud, aside);
+	if (r < 0)
+		return reterr_set(err, r,
+				  "cannot exchange '%.200s' with its replacement '%.200s': %s",
+				  how->path, aside, strerror(-r));
+	return 0;
+}

@@ -1,0 +1,28 @@
+/*
+ * The upload journal of a released store. While no other store has written, it still describes the
+ * bucket, and the store can resume as the owner that it was. It is deleted before the store applies
+ * another's manifest, which makes the store a clone.
+ */
+#ifndef PROTOFS_STORE_FOLLOW_DORMANT_H
+#define PROTOFS_STORE_FOLLOW_DORMANT_H
+
+#include "cloud/upload/attach.h"
+
+struct disk;
+
+/* As upload_load_position(), for any store that is not open. */
+MUST_CHECK int dormant_read(struct disk *disk, struct attach_store *store, struct reterr *err);
+
+/* Sets STORE's position from its file. If that is lost, the journal on RELEASED stands in, unless that is NULL. */
+MUST_CHECK int dormant_position(struct disk *released, struct attach_store *store,
+				struct reterr *err);
+
+/* As upload_resume(). */
+MUST_CHECK int dormant_resume(struct disk *disk, struct block_store *remote,
+			      const struct attach_store *store, enum upload_resumption how,
+			      struct reterr *err);
+
+/* Deletes the journal durably. The caller holds the store's lock. */
+MUST_CHECK int dormant_end(struct disk *disk, struct reterr *err);
+
+#endif
