@@ -430,9 +430,9 @@ def test_a_backup_that_fails_still_is_the_older_one():
 
 
 def documented_recipe(store, mnt):
-    """The steps of a backup by copy as docs/guide/backups.md prints them, to be typed in STORE.base, where MNT and DIR are."""
-    found = re.search(r"```\n(cat MNT/roots/current > .*?)```", read_text(f"{CHECKOUT}/docs/guide/backups.md"), re.S)
-    check(found, "docs/guide/backups.md has no recipe")
+    """The steps of a backup by copy as docs/reference/backups.md prints them, to be typed in STORE.base, where MNT and DIR are."""
+    found = re.search(r"```\n(cat MNT/roots/current > .*?)```", read_text(f"{CHECKOUT}/docs/reference/backups.md"), re.S)
+    check(found, "docs/reference/backups.md has no recipe")
     steps = found[1].strip().split("\n")
     check_eq(len(steps), 3, "steps of the recipe")
     os.symlink(mnt, f"{store.base}/MNT")
@@ -480,7 +480,7 @@ def test_the_documented_recipe_for_an_ordinary_user():
 
 
 def test_ordinary_files_come_back_by_copy():
-    """As docs/guide/backups.md says: at the next mount of a store that has none of its own."""
+    """As docs/reference/backups.md says: at the next mount of a store that has none of its own."""
     need("rsync")
     with Store() as store, store.mount() as mnt:
         os.mkdir(mnt / "notes")
