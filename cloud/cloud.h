@@ -21,6 +21,7 @@
 #include "base/hash.h"
 #include "base/lineage.h"
 #include "base/reterr.h"
+#include "base/root_history.h"
 #include "base/uuid.h"
 
 /* ---- Backends ---- */
@@ -291,6 +292,7 @@ struct restore_segment {
 	bool summed;              /* SUM is known */
 	/* Of [0, LENGTH_MANIFEST): XXH3-128 of the XXH3-128s of each SOURCE_SUM_SIZE, the last one short. */
 	struct hash sum;
+	uint64_t created_ns, modified_ns; /* 0: not recorded */
 };
 
 /* What the bucket holds, as of one manifest. */
@@ -303,7 +305,8 @@ struct restore_point {
 	struct lineage lineage;
 	uint64_t block_size;
 	struct cloud_policy policy;
-	struct source_root root;          /* seq 0: none was published */
+	struct source_root root; /* seq 0: none was published */
+	struct root_history history;
 	struct restore_segment *segments; /* by UUID */
 	size_t segment_count;
 	uint64_t unverifiable; /* bytes that neither a manifest nor object metadata has a checksum of */

@@ -112,6 +112,7 @@ void point_file_done(struct point_file *file)
 {
 	point_names_done(&file->names);
 	free(file->segments);
+	point_details_done(&file->details);
 	segment_ranges_done(&file->lost);
 	*file = (struct point_file){0};
 }
@@ -185,6 +186,7 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	json_close(w, JSON_ARRAY);
 	if (file->lost.count > 0)
 		write_lost(w, &file->lost);
+	point_details_members(w, &file->details);
 }
 
 int point_file_print(const struct point_file *file, struct buf *out)
@@ -240,6 +242,8 @@ int point_file_parse(struct slice text, struct point_file *file)
 		r = root_parse_lost(text, &file->lost);
 	if (r == 0)
 		r = parse_names(text, &file->names);
+	if (r == 0)
+		r = point_details_parse(text, &file->details);
 	return r < 0 ? r : root_parse_rows(text, add_row, file);
 }
 

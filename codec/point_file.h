@@ -12,6 +12,7 @@
 #include "base/json_writer.h"
 #include "base/segment_ranges.h"
 #include "base/slice.h"
+#include "codec/point_details.h"
 #include "engine/engine.h"
 
 #define POINT_FILE_PREFIX ".point-"
@@ -40,6 +41,7 @@ struct point_file {
 	bool of_follower;        /* it may hold the beginning of a later state, too */
 	bool portable;           /* see ROOT_JSON_PORTABLE */
 	struct point_names names;
+	struct point_details details; /* point_file_of() leaves them out */
 	struct point_segment *segments;
 	size_t count, capacity;
 	struct segment_ranges lost; /* the checksums take them as zeros */

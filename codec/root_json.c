@@ -31,14 +31,40 @@ enum key {
 	ENCRYPTED,
 	NAMES,
 	NAME_CHECKSUMS,
+	BLOCK_SIZE,
+	COMPRESSED,
+	FIRST_ROOT,
+	EARLIER_ROOTS,
+	TIMES,
+	DETAILS_CHECKSUM,
 	UNKNOWN
 };
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",     "seq",       "time",      "node",           "payload",
-	"segments",       "point_time", "lengths",   "checksums", "follower",       "lost",
-	"store",          "lineage",    "encrypted", "names",     "name_checksums",
+	"transaction_id",
+	"offset",
+	"seq",
+	"time",
+	"node",
+	"payload",
+	"segments",
+	"point_time",
+	"lengths",
+	"checksums",
+	"follower",
+	"lost",
+	"store",
+	"lineage",
+	"encrypted",
+	"names",
+	"name_checksums",
+	"block_size",
+	"compressed",
+	"first_root",
+	"earlier_roots",
+	"times",
+	"details_checksum",
 };
 
 struct document {
@@ -331,6 +357,18 @@ int root_parse_rows(struct slice text, root_row_fn *fn, void *arg)
 			break;
 		r = uuid && length && checksum ? fn(arg, uuid, length, checksum) : -EINVAL;
 	}
+	return r;
+}
+
+int root_parse_details(struct slice text, root_value_fn *fn, void *arg)
+{
+	CLEANUP(document_done) struct document doc = {0};
+	const char *value;
+
+	int r = document_parse(&doc, text);
+	for (enum key key = BLOCK_SIZE; key <= DETAILS_CHECKSUM; key++)
+		for (size_t at = 0; r == 0 && (value = next_element(&doc, key, &at));)
+			r = fn(arg, key_names[key], value);
 	return r;
 }
 

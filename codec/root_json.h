@@ -40,6 +40,9 @@ MUST_CHECK int root_parse_point_time(struct slice text, uint64_t *ret_ns);
 /* Calls FN for each row of a point file's parallel lists, until FN returns an error. */
 typedef int root_row_fn(void *arg, const char *uuid, const char *length, const char *checksum);
 MUST_CHECK int root_parse_rows(struct slice text, root_row_fn *fn, void *arg);
+/* Likewise for each value or list element of a point's details. Their checksum comes last. */
+typedef int root_value_fn(void *arg, const char *name, const char *text);
+MUST_CHECK int root_parse_details(struct slice text, root_value_fn *fn, void *arg);
 /* Adds the ranges of the optional list "lost" to RET. Each is "<uuid>/<from>-<to>". */
 MUST_CHECK int root_parse_lost(struct slice text, struct segment_ranges *ret);
 struct lineage;

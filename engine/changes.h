@@ -18,7 +18,7 @@ MUST_CHECK int engine_changes(struct engine *e, uint64_t *cursor, engine_change_
 /* The tree's segments are those of its classes, and imports with the ordered UUIDs that it makes. */
 struct engine_shares {
 	uint64_t file_bytes;     /* in the tree's segments and those with auxiliary files */
-	uint64_t other_bytes;    /* in the rest */
+	uint64_t other_bytes;    /* in the rest, except for root batches */
 	uint32_t other_segments; /* not the tree's, empty ones included */
 };
 

@@ -16,6 +16,7 @@
 #include "engine/damage/damage_table.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "engine/history/batches.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/superblock.h"
@@ -213,6 +214,8 @@ struct engine {
 	struct points points;
 	struct open_files files;
 	struct publisher publisher;
+	struct batch_index batches;
+	struct batch_writer batch_writer;
 	struct background background;
 	struct engine_state state;
 	struct superblock_writer superblock_writer;
@@ -376,9 +379,9 @@ MUST_CHECK int segment_adopt_part(struct engine_segment *segment, struct slice s
 
 /* ---- inherit.c ------------------------------------------------------------------------------- */
 
-/* Durably adds one or more segments, or none. CREATED_NS has their times; NULL: now. */
+/* Durably adds one or more segments, or none. */
 MUST_CHECK int inherit_group(struct engine *e, const struct engine_inherited *inherited,
-			     const uint64_t *created_ns, size_t count, struct reterr *err);
+			     size_t count, struct reterr *err);
 
 /* ---- restore_tail.c -------------------------------------------------------------------------- */
 

@@ -130,6 +130,8 @@ static void init_locks(struct engine *e)
 	points_init(&e->points);
 	open_files_init(&e->files);
 	publisher_init(&e->publisher);
+	batch_index_init(&e->batches);
+	batch_writer_init(&e->batch_writer);
 	background_init(&e->background);
 	engine_state_init(&e->state);
 	superblock_writer_init(&e->superblock_writer);
@@ -159,6 +161,8 @@ static void destroy(struct engine *e)
 	change_log_done(&e->changes);
 	points_done(&e->points);
 	publisher_done(&e->publisher);
+	batch_index_done(&e->batches);
+	batch_writer_done(&e->batch_writer);
 	background_done(&e->background);
 	engine_state_done(&e->state);
 	superblock_writer_done(&e->superblock_writer);

@@ -513,7 +513,10 @@ PROTOFS_API void engine_root_try_dangling(struct engine *e);
  * is published if complete, and otherwise dropped and reported.
  */
 PROTOFS_API void engine_root_drop_dangling(struct engine *e, const struct engine_pointer *pointer);
-/* The root SEQ. -ENOENT there never was one, or it was pruned. */
+/*
+ * The root SEQ. -ENOENT there never was one, or it was pruned. For an old root that came with a
+ * clone, this and engine_root_since may return the remote reader's errors.
+ */
 PROTOFS_API MUST_CHECK int engine_root_get(struct engine *e, uint64_t seq, struct engine_root *ret);
 /* The oldest and the newest kept seq; both 0 if there is none. */
 PROTOFS_API void engine_root_range(struct engine *e, uint64_t *ret_first, uint64_t *ret_last);
@@ -723,7 +726,13 @@ struct engine_inherited {
 	bool fileless; /* see engine_segment_fileless */
 	uint64_t length;
 	uint32_t node, epoch;
-	uint64_t reserved[4];
+	union {
+		uint64_t reserved[4];
+		struct {
+			uint64_t created_ns;  /* 0: now */
+			uint64_t modified_ns; /* 0: now */
+		};
+	};
 };
 PROTOFS_API MUST_CHECK int engine_inherit(struct engine *e,
 					  const struct engine_inherited *inherited,

@@ -1,7 +1,8 @@
 /*
  * Moves a clone to a later state of its remote. The engine must have been opened as
- * ENGINE_FOLLOWER: the clone then accepts these calls and engine_copy_remove(), and stays read-only
- * for everything else. Each change is durable on return. One caller at a time, beside any readers.
+ * ENGINE_FOLLOWER: the clone then accepts these calls, engine_history_adopt() and engine_copy_remove(),
+ * and stays read-only for everything else. Each change is durable on return.
+ * One caller at a time, beside any readers.
  */
 #ifndef PROTOFS_ENGINE_FOLLOW_H
 #define PROTOFS_ENGINE_FOLLOW_H
@@ -19,9 +20,6 @@ bool engine_has_tables(struct engine_segment *segment);
  */
 MUST_CHECK int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool keep,
 				    struct reterr *err);
-/* Makes ROOT the newest root, unless it is already. Roots between two calls are not kept. */
-MUST_CHECK int engine_follow_root(struct engine *e, const struct engine_root *root,
-				  struct reterr *err);
 
 /* Like COUNT calls of engine_inherit(), but with a few flushes in all. After a failure some may exist. */
 MUST_CHECK int engine_inherit_all(struct engine *e, const struct engine_inherited *inherited,

@@ -107,6 +107,12 @@ int engine_require_runs(struct engine *e, struct reterr *err)
 	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_RUNS, 0, err);
 }
 
+void engine_fixed_settings(const struct engine *e, uint64_t *ret_block_size, bool *ret_compressed)
+{
+	*ret_block_size = e->superblock.block_size;
+	*ret_compressed = e->superblock.incompat & SUPERBLOCK_INCOMPAT_COMPRESSED;
+}
+
 bool engine_is_portable(struct engine *e)
 {
 	struct superblock_writer *writer = &e->superblock_writer;

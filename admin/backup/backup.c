@@ -365,6 +365,8 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	backup->result.root = point.root;
+	backup->listed.details = point.details;
+	point.details = (struct point_details){0};
 	backup->listed.of_follower = point.of_follower;
 	backup->listed.portable = point.portable;
 	if (point.time_ns)

@@ -19,6 +19,7 @@ struct restore {
 	struct engine *engine; /* NULL while a check reads the segments */
 	struct restore_result result;
 	struct engine_root root;
+	uint64_t newest_seq; /* of the source; ROOT is an older one if that is lost */
 	uint64_t total;
 	uint64_t lost_bytes;        /* that ENGINE knows of */
 	const struct uuid *segment; /* being read */
@@ -67,6 +68,7 @@ static int read_and_drop(struct restore *restore, uint64_t size)
 static int read_segment(void *arg, const struct uuid *segment, uint64_t size)
 {
 	struct restore *restore = arg;
+	const struct segment_times times = point_details_times(&restore->from->details, segment);
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr cause = {0};
 	int r;
@@ -77,7 +79,7 @@ static int read_segment(void *arg, const struct uuid *segment, uint64_t size)
 	if (size > ENGINE_FOREIGN_LENGTH_MAX)
 		r = reterr_set(&cause, -EFBIG, "it is larger than 64 GiB");
 	else if (restore->engine)
-		r = engine_import_from(restore->engine, segment, size, read_piece, restore, &cause);
+		r = engine_import_dated(restore->engine, &times, size, read_piece, restore, &cause);
 	else
 		r = read_and_drop(restore, size);
 	if (r == 0)
@@ -103,6 +105,7 @@ static int read_all(struct restore *restore)
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(restore->err, r, "%s", store_why(&why, r));
 	restore->result.has_root = r == 0;
+	restore->newest_seq = restore->root.seq;
 	r = from->ops->list(from, add_size, restore, restore->err);
 	progress_begin(restore->engine ? "restoring" : "verifying", restore->total);
 	if (r == 0)
@@ -157,13 +160,20 @@ static int accept_losses(struct restore *restore)
 
 /* ---- The whole ------------------------------------------------------------------------------ */
 
+/* Without its history, the root becomes number 1. */
 static int publish_root(const struct restore *restore)
 {
 	const struct engine_root *root = &restore->root;
 	struct reterr cause = {0};
+	const struct root_history *history = &restore->from->details.history;
+	int r;
 
-	const int r = engine_root_publish(restore->engine, ENGINE_ROOT_EXPECT_ANY, &root->pointer,
-					  root->payload, root->payload_size, NULL, &cause);
+	if (history->first > 0 && root->seq == restore->newest_seq &&
+	    root_history_is_valid(history, root->seq))
+		r = engine_history_adopt(restore->engine, history, root, &cause);
+	else
+		r = engine_root_publish(restore->engine, ENGINE_ROOT_EXPECT_ANY, &root->pointer,
+					root->payload, root->payload_size, NULL, &cause);
 	return r < 0 ? reterr_set(restore->err, r, "its root: %s", store_why(&cause, r)) : 0;
 }
 

@@ -218,6 +218,7 @@ void restore_from_done(struct restore_from *from)
 		mutex_done(&from->view->lock);
 		free(from->view);
 	}
+	point_details_done(&from->details);
 	segment_ranges_done(&from->accepted);
 	segment_ranges_done(&from->lost);
 	segment_ranges_done(&from->unverified);

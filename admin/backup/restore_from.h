@@ -18,6 +18,7 @@
 #include "base/reterr.h"
 #include "base/segment_ranges.h"
 #include "base/uuid.h"
+#include "codec/point_details.h"
 
 struct engine;
 struct engine_root;
@@ -87,6 +88,7 @@ struct restore_from {
 	const char *files_dir; /* if set, has the ordinary files, without checksums */
 	bool has_file_copies;  /* beside the segments that hold those files; they are not read */
 	bool unlisted;         /* no list of the segments shows whether one is missing */
+	struct point_details details;
 
 	/* What has been found so far. */
 	struct segment_ranges accepted;   /* the original had lost these already */

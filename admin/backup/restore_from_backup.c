@@ -255,6 +255,8 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		r = backup_reader_new(&backup->dir, &backup->from, &backup->reader, err);
 	if (r == 0)
 		r = check_state(backup, err);
+	if (r == 0 && point_details_copy(&backup->dir.point.details, &backup->from.details) < 0)
+		r = reterr_set(err, -ENOMEM, "out of memory");
 	if (r < 0) {
 		backup_close(&backup->from);
 		return r == -ENOMEDIUM ? restore_from_portable(dir, options, err, ret) : r;

@@ -58,9 +58,7 @@ static int bucket_root(struct restore_from *from, struct engine_root *ret, struc
 
 	if (root->seq == 0)
 		return reterr_set(err, -ENOENT, "its newest manifest names no root");
-	int r = store_segments_root(root, ret, err);
-	ret->seq = 0; /* the new store assigns the seq */
-	return r;
+	return store_segments_root(root, ret, err);
 }
 
 static int bucket_older_root(struct restore_from *from, struct engine_root *ret, struct reterr *err)
@@ -258,6 +256,21 @@ int restore_choose_point(struct block_store *remote, const struct restore_option
 	return r;
 }
 
+static int describe_details(const struct restore_point *point, const struct settings *settings,
+			    struct point_details *ret)
+{
+	ret->block_size = point->block_size;
+	ret->compressed = settings->format.compressed;
+	int r = root_history_copy(&point->history, &ret->history);
+	for (size_t i = 0; r == 0 && i < point->segment_count; i++) {
+		const struct restore_segment *s = &point->segments[i];
+		if (s->modified_ns > 0)
+			r = point_details_add(ret, &(struct segment_times){s->uuid, s->created_ns,
+									   s->modified_ns});
+	}
+	return r;
+}
+
 /* Prepares BUCKET to read its point. */
 static int connect_bucket(struct bucket *bucket, const struct settings *settings,
 			  struct reterr *err)
@@ -274,6 +287,8 @@ static int connect_bucket(struct bucket *bucket, const struct settings *settings
 	bucket->from.time_ns = point->time_ns;
 	bucket->root = point->root;
 	bucket->root_manifest = point->manifest;
+	if (describe_details(point, settings, &bucket->from.details) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
 	if (segment_ranges_add_all(&bucket->from.accepted, &point->lost) < 0 ||
 	    segment_ranges_remove_all(&bucket->from.accepted, &point->missing) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory for the lost ranges");
@@ -400,6 +415,8 @@ static int choose_root(struct bucket *bucket, struct engine *e, struct reterr *e
 		bucket->point.root = bucket->root;
 		bucket->point.root.seq = seq + 1;
 	}
+	if (bucket->point.root.seq != seq)
+		root_history_done(&bucket->point.history);
 	return r < 0 ? r : 0;
 }
 

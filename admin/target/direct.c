@@ -18,6 +18,7 @@
 #include "codec/text.h"
 #include "engine/damage.h"
 #include "engine/disk.h"
+#include "engine/history.h"
 #include "engine/meta/superblock.h"
 #include "engine/portable.h"
 #include "fs/collect/name_scan.h"
@@ -315,6 +316,8 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 		r = direct->point->root_unreadable
 			    ? -EIO
 			    : point_file_of(direct->engine, direct->point, NULL, NULL, ret);
+	if (r == 0)
+		r = point_details_of(direct->engine, direct->point, &ret->details);
 	if (r == 0 && engine_point_is_broken(direct->point))
 		r = -EAGAIN;
 	return r < 0 ? reterr_set(err, r, "cannot take a recovery point: %s", strerror(-r)) : 0;
@@ -446,6 +449,7 @@ static int direct_publish(struct target *target, uint64_t expected,
 		return read_failed(r, &wanted->pointer.segment, wanted->pointer.offset, err);
 	r = engine_root_publish(direct_of(target)->engine, expected, &wanted->pointer,
 				wanted->payload, wanted->payload_size, ret, &cause);
+	engine_history_sync(direct_of(target)->engine);
 	if (r == -ESTALE)
 		return reterr_set(err, r, "the newest root is %" PRIu64 ", not %" PRIu64, ret->seq,
 				  expected);
@@ -458,7 +462,12 @@ static int direct_publish(struct target *target, uint64_t expected,
 static int direct_prune(struct target *target, uint64_t keep_from, bool dry_run,
 			uint64_t *ret_dropped, struct reterr *err)
 {
-	return engine_root_prune(direct_of(target)->engine, keep_from, dry_run, ret_dropped, err);
+	struct engine *e = direct_of(target)->engine;
+
+	const int r = engine_root_prune(e, keep_from, dry_run, ret_dropped, err);
+	if (!dry_run)
+		engine_history_sync(e);
+	return r;
 }
 
 static int open_tree(struct direct *direct)

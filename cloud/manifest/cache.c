@@ -42,7 +42,9 @@ static size_t count_entries(const struct manifest_cache *cache)
 	for (size_t i = 0; i < MANIFEST_CACHE_SLOTS; i++)
 		if (cache->slots[i])
 			count += cache->slots[i]->manifest.segment_count +
-				 cache->slots[i]->manifest.lost.count;
+				 cache->slots[i]->manifest.lost.count +
+				 cache->slots[i]->manifest.history.records.size /
+					 sizeof(struct manifest_segment);
 	return count;
 }
 

@@ -315,6 +315,30 @@ static int reserve(struct manifest_chain *chain, size_t more, struct reterr *err
 	return 0;
 }
 
+/* Manifests are read from the newest back, so M can only add older roots. */
+static int absorb_roots(struct manifest *newest, const struct manifest *m)
+{
+	CLEANUP(root_history_done) struct root_history own = {0};
+	const struct root_entry root = {
+		.seq = m->root.seq,
+		.segment = m->root.segment,
+		.offset = m->root.offset,
+		.time_ns = m->root.time_ns,
+		.node = m->root.node,
+		.payload = {m->root.payload, m->root.payload_size},
+	};
+
+	if (newest->history.first == 0 || m->history.first == 0)
+		return 0;
+	int r = root_history_add(&own, &root);
+	if (r == 0)
+		r = root_history_prepend(&newest->history, buf_slice(&own.records),
+					 newest->root.seq);
+	return r < 0 ? r
+		     : root_history_prepend(&newest->history, buf_slice(&m->history.records),
+					    newest->root.seq);
+}
+
 static int absorb(struct manifest_chain *chain, const struct manifest *m, const struct hash *hash,
 		  struct reterr *err)
 {
@@ -325,6 +349,8 @@ static int absorb(struct manifest_chain *chain, const struct manifest *m, const 
 		chain->segments[chain->count++] =
 			(struct chain_segment){.segment = m->segments[i], .n = m->n};
 	chain->archive = m->archive;
+	if (absorb_roots(&chain->newest, m) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory for the earlier roots");
 	if (!manifest_is_run(m))
 		return 0;
 	if (chain->run_count == MANIFEST_RUNS_MAX)

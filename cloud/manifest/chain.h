@@ -31,6 +31,7 @@ struct manifest_run {
 	uint64_t n;
 	struct hash hash;
 	uint64_t entries;
+	uint64_t root_seq; /* its root, if this session wrote it with a history; else 0 */
 };
 
 struct chain_segment {
@@ -39,9 +40,9 @@ struct chain_segment {
 };
 
 struct manifest_chain {
-	struct manifest newest;         /* of its lists, only LOST */
-	struct hash hash;               /* of its bytes */
-	bool has_metadata;              /* its object has kept its checksum */
+	struct manifest newest; /* of its lists, only LOST, and the HISTORY of the whole chain */
+	struct hash hash;       /* of its bytes */
+	bool has_metadata;      /* its object has kept its checksum */
 	struct chain_segment *segments; /* COUNT live segments, sorted by UUID */
 	size_t count, capacity;
 	size_t gone;    /* removed segments that follow them, also sorted */

@@ -46,6 +46,7 @@ static int ask_to_yield(struct block_store *store, struct manifest head, struct 
 	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
 
 	head.segment_count = head.carried_count = 0;
+	head.history = (struct root_history){0};
 	head.since = 0;
 	int r = manifest_print(&head, &text);
 	return r < 0 ? reterr_set(err, r, "out of memory for a manifest")

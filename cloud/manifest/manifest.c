@@ -10,6 +10,9 @@
 #include "base/hex.h"
 #include "base/json_writer.h"
 
+/* What a manifest includes. It gives up details before it would exceed MANIFEST_SIZE_MAX. */
+enum detail { DETAIL_ALL, DETAIL_NO_TIMES, DETAIL_NO_EARLIER_ROOTS };
+
 static void put_hash(struct json_writer *w, const char *name, const struct hash *hash)
 {
 	char text[HASH_TEXT_LENGTH + 1];
@@ -37,7 +40,8 @@ static void put_root(struct json_writer *w, const struct source_root *root)
 	json_close(w, JSON_MAP);
 }
 
-static void put_segment(struct json_writer *w, const struct manifest_segment *segment)
+static void put_segment(struct json_writer *w, const struct manifest_segment *segment,
+			enum detail detail)
 {
 	json_open(w, JSON_MAP);
 	json_name_uuid(w, "uuid", &segment->uuid);
@@ -47,6 +51,10 @@ static void put_segment(struct json_writer *w, const struct manifest_segment *se
 		json_name_bool(w, "ended", true);
 	if (segment->summed)
 		put_hash(w, "sum", &segment->sum);
+	if (segment->modified_ns > 0 && detail == DETAIL_ALL) {
+		json_name_uint(w, "created", segment->created_ns);
+		json_name_uint(w, "modified", segment->modified_ns);
+	}
 	json_close(w, JSON_MAP);
 }
 
@@ -216,8 +224,10 @@ static enum manifest_version version_of(const struct manifest *m)
 	return has_gone(m) ? MANIFEST_VERSION_GONE : MANIFEST_VERSION_FIRST;
 }
 
-static int put_manifest(struct json_writer *w, const struct manifest *m)
+static int put_manifest(struct json_writer *w, const struct manifest *m, enum detail detail)
 {
+	const struct root_history only_first = {.first = m->history.first};
+
 	json_open(w, JSON_MAP);
 	json_name_uint(w, "version", version_of(m));
 	json_name_uint(w, "n", m->n);
@@ -246,11 +256,12 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 		put_since(w, m);
 	if (m->root.seq > 0)
 		put_root(w, &m->root);
+	root_history_members(w, detail == DETAIL_NO_EARLIER_ROOTS ? &only_first : &m->history);
 	json_key(w, "segments");
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < m->segment_count; i++)
 		if (!m->segments[i].gone)
-			put_segment(w, &m->segments[i]);
+			put_segment(w, &m->segments[i], detail);
 	json_close(w, JSON_ARRAY);
 	if (has_gone(m))
 		put_gone(w, m);
@@ -266,8 +277,15 @@ int manifest_print(const struct manifest *manifest, struct buf *ret)
 {
 	if (manifest->segment_count > MANIFEST_SEGMENTS_MAX)
 		return -E2BIG;
-	struct json_writer w = {.out = ret, .style = JSON_COMPACT};
-	return put_manifest(&w, manifest);
+	const size_t start = ret->size;
+	int r = -EFBIG;
+	for (enum detail detail = DETAIL_ALL; r == -EFBIG && detail <= DETAIL_NO_EARLIER_ROOTS;
+	     detail++) {
+		struct json_writer w = {.out = ret, .style = JSON_COMPACT};
+		ret->size = start;
+		r = put_manifest(&w, manifest, detail);
+	}
+	return r;
 }
 
 bool manifest_archive_is_valid(const struct manifest_archive *archive, uint64_t newest)
@@ -305,6 +323,7 @@ struct manifest manifest_head(const struct manifest *manifest)
 	head.carried = NULL;
 	head.segment_count = head.carried_count = 0;
 	head.lost = (struct segment_ranges){0};
+	head.history.records = (struct buf){0};
 	return head;
 }
 
@@ -314,6 +333,7 @@ void manifest_done(struct manifest *manifest)
 	for (size_t i = 0; i < manifest->carried_count; i++)
 		free(manifest->carried[i].bytes);
 	free(manifest->carried);
+	buf_done(&manifest->history.records);
 	segment_ranges_done(&manifest->lost);
 	*manifest = manifest_head(manifest);
 }

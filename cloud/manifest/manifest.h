@@ -67,6 +67,7 @@ struct manifest_segment {
 	bool ended;      /* nothing follows LENGTH, ever */
 	bool summed;     /* SUM is known */
 	struct hash sum; /* XXH3-128 of the XXH3-128s of each of its MiB, the last one short */
+	uint64_t created_ns, modified_ns; /* 0: not recorded, as for the tree's segments */
 };
 
 /* The manifest from which the retention counts for ENTRY, which manifest N lists as gone. */
@@ -130,7 +131,8 @@ struct manifest {
 	struct cloud_policy policy;
 	uint64_t point_ns;   /* time of the newest whole recovery point; 0: none, or not recorded */
 	uint64_t clock_step; /* the last manifest at which POINT_NS decreased; 0: none */
-	struct source_root root;           /* seq 0: none yet */
+	struct source_root root;     /* seq 0: none yet */
+	struct root_history history; /* omits the roots that a reader finds by following SINCE */
 	struct manifest_segment *segments; /* by UUID, each once */
 	size_t segment_count;
 	struct manifest_delta *carried; /* by segment, each once */
@@ -153,7 +155,7 @@ bool manifest_is_run(const struct manifest *manifest);
 /* HASH is that of its bytes. */
 struct cloud_position manifest_position(const struct manifest *manifest, const struct hash *hash);
 
-/* A copy without the lists, which needs no manifest_done(). */
+/* A copy without the lists and the earlier roots, which needs no manifest_done(). */
 struct manifest manifest_head(const struct manifest *manifest);
 
 void manifest_done(struct manifest *manifest); /* accepts a zeroed one */

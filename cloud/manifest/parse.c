@@ -67,6 +67,8 @@ enum member {
 	MEMBER_ARCHIVE_BYTES,
 	MEMBER_ARCHIVE_LAST,
 	MEMBER_ROOT,
+	MEMBER_FIRST_ROOT,
+	MEMBER_EARLIER_ROOTS,
 	MEMBER_SEGMENTS,
 	MEMBER_GONE,
 	MEMBER_GONE_AT,
@@ -83,6 +85,8 @@ enum member {
 	MEMBER_SEGMENT_LENGTH,
 	MEMBER_SEGMENT_ENDED,
 	MEMBER_SEGMENT_SUM,
+	MEMBER_SEGMENT_CREATED,
+	MEMBER_SEGMENT_MODIFIED,
 	MEMBER_DELTA_KEY,
 	MEMBER_DELTA_FRAME,
 	MEMBER_DELTA_BYTES,
@@ -139,6 +143,8 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_ARCHIVE_BYTES] = {"archive_bytes", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_ARCHIVE_LAST] = {"archive_last", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_ROOT] = {"root", AT_TOP, KIND_MAP, 0, false},
+	[MEMBER_FIRST_ROOT] = {"first_root", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_EARLIER_ROOTS] = {"earlier_roots", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_SEGMENTS] = {"segments", AT_TOP, KIND_LIST, 0, true},
 	[MEMBER_GONE] = {"gone", AT_TOP, KIND_LIST, 0, false},
 	[MEMBER_GONE_AT] = {"gone_at", AT_TOP, KIND_LIST, BLOCK_KEY_POSITION_MAX, false},
@@ -155,6 +161,8 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_SEGMENT_LENGTH] = {"length", AT_SEGMENT, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
 	[MEMBER_SEGMENT_ENDED] = {"ended", AT_SEGMENT, KIND_TRUE, 0, false},
 	[MEMBER_SEGMENT_SUM] = {"sum", AT_SEGMENT, KIND_STRING, 0, false},
+	[MEMBER_SEGMENT_CREATED] = {"created", AT_SEGMENT, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_SEGMENT_MODIFIED] = {"modified", AT_SEGMENT, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_DELTA_KEY] = {"key", AT_DELTA, KIND_STRING, 0, true},
 	[MEMBER_DELTA_FRAME] = {"first_frame", AT_DELTA, KIND_NUMBER, MANIFEST_CARRIED_SIZE_MAX,
 				false},
@@ -301,6 +309,12 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->root.offset;
 	case MEMBER_ROOT_TIME:
 		return &m->root.time_ns;
+	case MEMBER_FIRST_ROOT:
+		return &m->history.first;
+	case MEMBER_SEGMENT_CREATED:
+		return &last_segment(p)->created_ns;
+	case MEMBER_SEGMENT_MODIFIED:
+		return &last_segment(p)->modified_ns;
 	case MEMBER_SEGMENT_LENGTH:
 		return &last_segment(p)->length;
 	case MEMBER_DELTA_FRAME:
@@ -527,6 +541,14 @@ static int on_bytes(struct parse *p, const unsigned char *text, size_t size)
 		       : bad_member(p, "is malformed");
 }
 
+static int on_earlier_roots(struct parse *p, const unsigned char *text, size_t size)
+{
+	const int r = root_history_parse(&p->m->history, (struct slice){text, size});
+	if (r == -ENOMEM)
+		return no_memory(p);
+	return r == 0 ? 1 : bad_member(p, "is malformed");
+}
+
 static int on_string(void *arg, const unsigned char *text, size_t size)
 {
 	struct parse *p = arg;
@@ -537,6 +559,8 @@ static int on_string(void *arg, const unsigned char *text, size_t size)
 		return r == 0;
 	if (p->member == MEMBER_DELTA_BYTES)
 		return on_bytes(p, text, size);
+	if (p->member == MEMBER_EARLIER_ROOTS)
+		return on_earlier_roots(p, text, size);
 	return take_string(p, text, size) ? 1 : bad_member(p, "is malformed");
 }
 
@@ -770,6 +794,8 @@ static int judge(struct parse *p)
 		m->last_claim.session = m->session;
 	if (refers_ahead(m))
 		return bad(p, "it refers to a later manifest");
+	if (!root_history_is_valid(&m->history, m->root.seq))
+		return bad(p, "its earlier roots do not precede its root");
 	if (!full && m->n == 1)
 		return bad(p, "the first manifest must be full");
 	if (!full && !since) {

@@ -168,6 +168,8 @@ static int list_segments(const struct restore_point *point, struct manifest *cla
 				.summed = segment->summed &&
 					  segment->length == segment->length_manifest,
 				.sum = segment->sum,
+				.created_ns = segment->created_ns,
+				.modified_ns = segment->modified_ns,
 			};
 	}
 	return 0;
@@ -190,6 +192,8 @@ int rebuild_claim(struct block_store *store, const struct restore_point *point,
 	claim.root = point->root;
 	claim.lineage = point->lineage;
 	r = list_segments(point, &claim);
+	if (r == 0)
+		r = root_history_copy(&point->history, &claim.history);
 	if (r == 0)
 		r = segment_ranges_add_all(&claim.lost, &last.lost);
 	if (r == 0)

@@ -88,6 +88,8 @@ static int fill(const struct manifest_chain *chain, const struct coverage *found
 			.unlisted = chain->segments[i].n == 0,
 			.summed = said->summed,
 			.sum = said->sum,
+			.created_ns = said->created_ns,
+			.modified_ns = said->modified_ns,
 		};
 	}
 	*ret = (struct restore_point){
@@ -107,6 +109,8 @@ static int fill(const struct manifest_chain *chain, const struct coverage *found
 		.trusted = found->trusted,
 	};
 	memcpy(ret->owner_name, chain->newest.host, sizeof(chain->newest.host));
+	if (root_history_copy(&chain->newest.history, &ret->history) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory for the earlier roots");
 	return fill_lost(chain, found, ret, err);
 }
 
@@ -248,6 +252,7 @@ void restore_point_done(struct restore_point *point)
 	free(point->segments);
 	point->segments = NULL;
 	point->segment_count = 0;
+	root_history_done(&point->history);
 	segment_ranges_done(&point->lost);
 	segment_ranges_done(&point->missing);
 }

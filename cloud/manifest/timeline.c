@@ -215,6 +215,7 @@ int timeline_claim(struct block_store *store, const struct manifest *last, const
 			return r == -EEXIST ? -EBADMSG : r;
 	}
 	content.segment_count = content.carried_count = 0;
+	content.history.records = (struct buf){0};
 	content.since = last->n;
 	content.lineage = timeline_lineage(last);
 	return timeline_append(store, &position, &content, writer, err);

@@ -55,10 +55,27 @@ static bool is_last(const struct upload_plan *plan, uint64_t scan)
 	return plan->last_round > 0 && scan >= plan->last_round;
 }
 
+/* The oldest retained root for a manifest whose root is NEWEST; 0 if there is none. */
+static uint64_t first_root(const struct upload_plan *plan, uint64_t newest)
+{
+	const uint64_t local = plan->source.first_root, listed = plan->chain.first_root;
+	const uint64_t first = local > listed ? local : listed;
+
+	return first < newest ? first : newest;
+}
+
+bool upload_history_is_stale(const struct upload_plan *plan)
+{
+	const struct upload_chain *chain = &plan->chain;
+	const uint64_t first = first_root(plan, chain->root.seq);
+
+	return first > chain->first_root && (chain->first_root > 0 || first < chain->root.seq);
+}
+
 bool upload_has_news(const struct upload_plan *plan)
 {
 	const bool stops = is_last(plan, plan->round.scan) && plan->mark != MARK_STOPPED;
-	bool news = !upload_round_reached(&plan->round) ||
+	bool news = !upload_round_reached(&plan->round) || upload_history_is_stale(plan) ||
 		    (!plan->round.lacks && (stops || plan->round.root.seq > plan->chain.root.seq ||
 					    plan->audit.chain == CHAIN_PARTLY_READ));
 	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
@@ -194,6 +211,38 @@ static int choose_sums(struct upload_plan *plan)
 	return 0;
 }
 
+/* The root up to which a reader finds the history by following DRAFT's SINCE; 0: unknown. */
+static uint64_t roots_listed(const struct upload_chain *chain, const struct manifest *draft)
+{
+	if (draft->since == 0 || draft->slice > 0 || chain->first_root == 0)
+		return 0;
+	if (draft->since == chain->n)
+		return chain->root.seq;
+	for (unsigned i = 0; i < chain->run_count; i++)
+		if (chain->runs[i].n == draft->since)
+			return chain->runs[i].root_seq;
+	return 0;
+}
+
+/* Chooses the retained roots that neither an earlier manifest nor a listed root batch has. */
+static void choose_roots(struct upload_plan *plan)
+{
+	struct manifest *draft = &plan->draft.manifest;
+	const uint64_t newest = draft->root.seq, listed = roots_listed(&plan->chain, draft);
+	uint64_t *from = &plan->draft.roots_from;
+
+	draft->history.first = first_root(plan, newest);
+	*from = listed < draft->history.first ? draft->history.first : listed + 1;
+	for (size_t i = 0; root_batch_end(*from) <= newest && i < draft->segment_count; i++)
+		root_batch_raise_end(&draft->segments[i].uuid, draft->segments[i].length, newest,
+				     from);
+	for (size_t i = 0; root_batch_end(*from) <= newest && i < plan->table.count; i++) {
+		const struct upload_segment *s = &plan->table.segments[i];
+		if (s->here)
+			root_batch_raise_end(&s->uuid, s->listed, newest, from);
+	}
+}
+
 static int prepare(struct upload_plan *plan, bool claim)
 {
 	const struct upload_chain *chain = &plan->chain;
@@ -247,6 +296,8 @@ static int prepare(struct upload_plan *plan, bool claim)
 		r = fill(plan, changes, going);
 	if (r == 0)
 		r = choose_sums(plan);
+	if (r == 0)
+		choose_roots(plan);
 	return r < 0 ? r : upload_carry_list(plan, &plan->draft.manifest);
 }
 
@@ -336,8 +387,11 @@ static void push_run(struct upload_plan *plan)
 			memmove(&chain->runs[1], &chain->runs[2],
 				(chain->run_count - 1) * sizeof(*chain->runs));
 	}
-	chain->runs[chain->run_count++] = (struct manifest_run){
-		.n = draft->n, .hash = plan->draft.hash, .entries = draft->segment_count};
+	chain->runs[chain->run_count++] =
+		(struct manifest_run){.n = draft->n,
+				      .hash = plan->draft.hash,
+				      .entries = draft->segment_count,
+				      .root_seq = draft->history.first > 0 ? draft->root.seq : 0};
 	plan->since_run = 0;
 }
 
@@ -418,6 +472,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->epoch = draft->epoch;
 	chain->claim = manifest_position(draft, &plan->draft.hash).claim;
 	chain->root = draft->root;
+	chain->first_root = draft->history.first;
 	chain->point_ns = draft->point_ns;
 	chain->clock_step = draft->clock_step;
 	chain->owner = draft->owner;
@@ -470,6 +525,7 @@ void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *
 		chain->claim = manifest_position(&read->newest, &read->hash).claim;
 		chain->pruned = read->newest.pruned;
 		chain->root = read->newest.root;
+		chain->first_root = read->newest.history.first;
 		chain->point_ns = read->newest.point_ns;
 		chain->clock_step = read->newest.clock_step;
 		chain->run_count = read->run_count;
@@ -505,7 +561,7 @@ void upload_chain_step_back(struct upload_plan *plan, struct cloud_position end)
 	plan->chain.n = n;
 	plan->chain.hash = end.hash;
 	plan->chain.claim = end.claim;
-	plan->chain.pruned = 0;
+	plan->chain.pruned = plan->chain.first_root = 0;
 	if (plan->chain.archive.to > n)
 		plan->chain.archive.to = n;
 	if (plan->chain.archive.from >= n)

@@ -39,6 +39,7 @@ struct upload_draft {
 	enum upload_draft_state state;
 	struct manifest manifest;
 	struct upload_draft_sum *sum; /* per entry; NULL if the draft was loaded */
+	uint64_t roots_from;          /* the first earlier root that it lists */
 	bool closes;                  /* it completes the round */
 	bool restarts;                /* it begins to replace a broken chain */
 	struct buf text;
@@ -56,6 +57,8 @@ struct manifest_segment upload_listed_entry(const struct upload_plan *plan,
 struct manifest_segment upload_unchecked_entry(const struct upload_plan *plan,
 					       const struct upload_segment *s);
 
+/* Whether the manifests retain pruned roots, or lack earlier ones. */
+bool upload_history_is_stale(const struct upload_plan *plan);
 /* Whether all uploads wait for a manifest, which needs no round. */
 bool upload_manifest_first(const struct upload_plan *plan);
 /* Whether the next manifest has something new to say about the live SEGMENT. */

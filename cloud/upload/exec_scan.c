@@ -180,6 +180,9 @@ int upload_run_scan(struct upload_io *io, struct upload_scan *scan, struct remot
 		r = scan_once(io, scan, majority);
 	while (r == 0 && scan->pin == PIN_OPEN &&
 	       io->source->ops->point_broken(io->source, &io->point));
+	/* After the segments, so that no manifest retains a root whose atoms it lists as gone. */
+	if (io->source->ops->root_oldest)
+		scan->first_root = io->source->ops->root_oldest(io->source);
 	/* Last, because the ranges of an imported segment are recorded before its bytes. */
 	segment_ranges_done(&scan->lost);
 	return r < 0 ? r : upload_read_lost(io->source, &scan->lost);

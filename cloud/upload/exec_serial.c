@@ -79,13 +79,35 @@ static int read_carried(struct upload_io *io, struct manifest_delta *delta)
 	return upload_read(io->source, &key->segment, from, to, delta->bytes, NULL);
 }
 
+/* Adds the times of the segments with atoms, and the earlier roots. */
+static int add_history(struct segment_source *source, struct upload_draft *draft,
+		       struct reterr *err)
+{
+	struct manifest *manifest = &draft->manifest;
+	struct source_segment local;
+
+	for (size_t i = 0; i < manifest->segment_count; i++) {
+		struct manifest_segment *entry = &manifest->segments[i];
+		if (entry->gone || entry->class >= SOURCE_CLASS_TREE_LOG ||
+		    !source->ops->find(source, &entry->uuid, &local))
+			continue;
+		entry->created_ns = local.created_ns;
+		entry->modified_ns = local.modified_ns;
+	}
+	if (manifest->history.first == 0 || !source->ops->root_history)
+		return 0;
+	const int r = source->ops->root_history(source, draft->roots_from, manifest->root.seq,
+						&manifest->history);
+	return r < 0 ? reterr_set(err, r, "cannot read the earlier roots: %s", strerror(-r)) : 0;
+}
+
 /* A checksum that cannot be computed is omitted. The read error is reported by a later step. */
 static void make_sums(struct upload_io *io, struct upload_draft *draft, struct upload_result *ret)
 {
 	if (!io->buffer)
 		io->buffer = malloc((size_t)io->block_size);
-	if (!io->buffer) {
-		ret->r = -ENOMEM;
+	ret->r = io->buffer ? add_history(io->source, draft, &ret->err) : -ENOMEM;
+	if (ret->r < 0) {
 		ret->local = true;
 		return;
 	}

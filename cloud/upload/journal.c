@@ -95,11 +95,12 @@ static int record_extension(struct buf *record, const struct upload_chain *chain
 				   chain->claim.session, chain->clock_step, chain->base,
 				   chain->slice,         archive->from,     archive->to,
 				   archive->segments,    archive->bytes};
-	uint8_t bytes[sizeof(values) + sizeof(archive->last.bytes)];
+	uint8_t bytes[sizeof(values) + sizeof(archive->last.bytes) + 8];
 
 	for (size_t i = 0; i < ARRAY_SIZE(values); i++)
 		store_le64(bytes + 8 * i, values[i]);
 	memcpy(bytes + sizeof(values), archive->last.bytes, sizeof(archive->last.bytes));
+	store_le64(bytes + sizeof(bytes) - 8, chain->first_root);
 	return upload_record_manifest(record, 0, (struct slice){bytes, sizeof(bytes)});
 }
 
@@ -312,8 +313,11 @@ static int take_lists(struct slice in, struct upload_chain *chain)
 	uint64_t *const values[] = {&chain->base, &chain->slice,      &archive->from,
 				    &archive->to, &archive->segments, &archive->bytes};
 
-	const int r = take_le64s(&in, values, ARRAY_SIZE(values));
-	return r < 0 ? r : take_bytes(&in, archive->last.bytes, sizeof(archive->last.bytes));
+	int r = take_le64s(&in, values, ARRAY_SIZE(values));
+	if (r == 0)
+		r = take_bytes(&in, archive->last.bytes, sizeof(archive->last.bytes));
+	/* Version 0.5.0 ends here. */
+	return r < 0 || in.size == 0 ? r : slice_take_le64(&in, &chain->first_root);
 }
 
 /* Version 0.3.0 wrote only the point's time, and 0.4.0 nothing after the clock step. */

@@ -35,6 +35,7 @@ struct upload_chain {
 	uint64_t slice;           /* the first slice of an incomplete full list; 0: none */
 	struct manifest_archive archive;
 	struct source_root root;
+	uint64_t first_root; /* the oldest retained one; 0: the manifests may lack earlier roots */
 	unsigned run_count;
 	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first, newer ones after it */
 };

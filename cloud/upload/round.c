@@ -405,6 +405,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 	if (scan->root.seq > plan->source.root.seq)
 		note_change(plan);
 	plan->source.root = scan->root;
+	plan->source.first_root = scan->first_root;
 	for (size_t i = 0; i < scan->count && r == 0; i++)
 		r = take_one(plan, &scan->segments[i], i < scan->asked ? scan->seen[i] : SEEN_HERE);
 	upload_lost_scanned(plan, &scan->lost);
@@ -429,7 +430,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 bool upload_dirty(const struct upload_plan *plan)
 {
 	if (plan->source.root.seq > plan->chain.root.seq || upload_manifest_first(plan) ||
-	    upload_audit_repairs(plan))
+	    upload_audit_repairs(plan) || upload_history_is_stale(plan))
 		return true;
 	/* A change of owner needs a manifest even if nothing else has changed. */
 	if (plan->phase == PHASE_CLAIM &&

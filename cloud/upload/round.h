@@ -60,6 +60,7 @@ struct upload_scan {
 	bool has_old_member;  /* likewise */
 	uint32_t point_last;
 	struct source_root root;
+	uint64_t first_root;
 	uint32_t after; /* segments above it are new */
 	/* First the requested ones, then new ones. LENGTH is what a point needs of each. */
 	struct source_segment *segments;
@@ -87,6 +88,7 @@ struct upload_source {
 	bool ask_all;            /* a full scan is needed */
 	uint64_t losses;         /* losses found that the journal did not record */
 	struct source_root root; /* the newest known */
+	uint64_t first_root;     /* the oldest retained one; 0: none, or unknown */
 	bool pinned;             /* a point may be held */
 	bool closing;            /* the store is about to close, so no writer may wait for a pin */
 	uint64_t behind_ms;  /* time of the oldest change that the remote's point lacks; 0: none */

@@ -20,7 +20,7 @@ enum upload_kind {
 	UPLOAD_RECOVER,
 	UPLOAD_VERIFY,
 	UPLOAD_OWNER, /* fencing without conditional writes */
-	UPLOAD_SUM,   /* checksums of the draft's segments, and the bytes that it carries */
+	UPLOAD_SUM,   /* the draft's checksums, times, earlier roots and carried bytes */
 	UPLOAD_MANIFEST,
 	UPLOAD_AGE, /* find the manifests past their retention */
 	UPLOAD_PARTS,

@@ -257,7 +257,8 @@ struct core {
 	uint64_t cursor;   /* in the store's change feed; 0: the next scan visits all segments */
 	uint64_t removals; /* the store's counter, before the last scan */
 	struct source_root root; /* newest root at the last scan */
-	uint64_t root_first;     /* and the oldest one */
+	uint64_t root_first;     /* the first one of the root log */
+	uint64_t root_oldest;    /* the oldest retained one, which may be in a root batch */
 
 	struct segment *segments;
 	uint32_t segment_count, segment_capacity;

@@ -406,8 +406,8 @@ static bool next_work(struct core *core, struct peer *peer, struct core_step *re
 /* A follower keeps the newest root that it knows to be committed, since its readers see that one. */
 static void next_prune(const struct core *core, struct peer *peer, struct core_step *ret)
 {
-	const uint64_t first = core->root_first < peer->commit_root ? core->root_first
-								    : peer->commit_root;
+	const uint64_t first = core->root_oldest < peer->commit_root ? core->root_oldest
+								     : peer->commit_root;
 
 	if (peer->version < MESSAGE_VERSION_PRUNE || first <= peer->root_pruned + 1)
 		return;

@@ -309,6 +309,9 @@ int core_load_segments(struct core *core)
 
 	core->source->ops->root(core->source, &core->root);
 	core->root_first = core->source->ops->root_first(core->source);
+	core->root_oldest = core->source->ops->root_oldest
+				    ? core->source->ops->root_oldest(core->source)
+				    : core->root_first;
 	int r = core->writable
 			? segment_source_changes(core->source, &core->cursor, scan_changed, core)
 			: -ESTALE;

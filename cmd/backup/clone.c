@@ -1,6 +1,6 @@
 /*
  * protofs clone: creates a store from a bucket's manifests. The store records the segments, their
- * lengths and the root, and fetches data on demand.
+ * lengths and the roots, and fetches data on demand.
  */
 #include "cmd/backup/clone.h"
 
@@ -29,7 +29,6 @@
 #include "fs/fs.h"
 #include "process/log.h"
 #include "status/cloud.h"
-#include "store/adapters/segments.h"
 #include "store/attach/acquire.h"
 #include "store/attach/bucket_keys.h"
 #include "store/attach/clone_fetch.h"
@@ -105,15 +104,13 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 
 static int make_clone(const struct clone *clone, struct engine *e, struct reterr *err)
 {
-	const struct source_root *from = &clone->point.root;
-	struct engine_root root;
+	const bool fixed = (clone->options.at_ns || clone->options.accept) && !clone->take_over;
 
-	int r = store_segments_root(from, &root, err);
-	if (r == 0 && (clone->options.at_ns || clone->options.accept) && !clone->take_over)
-		r = engine_fix_clone(e, err);
-	if (r < 0)
-		return r;
-	r = engine_make_clone(e, from->seq ? &root : NULL, err);
+	int r = fixed ? engine_fix_clone(e, err) : 0;
+	if (r == 0)
+		r = engine_make_clone(e, NULL, err);
+	if (r == 0)
+		r = catch_up_roots(e, &clone->point.root, &clone->point.history, err);
 	return r == -EINVAL ? -EBADMSG : r; /* the root points outside the segments */
 }
 
@@ -389,10 +386,15 @@ static int run(struct clone *clone, struct reterr *err)
 	return 0;
 }
 
-/* Whether `--full` resumes the download of an existing clone of the same URL. */
+/* Whether `--full` only resumes the download, because STORE is an owner or keeps a chosen state. */
 static bool is_resumed(const struct clone *clone)
 {
-	return clone->full && !clone->take_over && !clone->options.at_ns && has_same_url(clone);
+	struct store_description description;
+
+	if (!clone->full || clone->take_over || clone->options.at_ns || !has_same_url(clone))
+		return false;
+	return !is_refreshed(clone) ||
+	       (store_describe_at(clone->slots[1], &description, NULL) == 0 && description.fixed);
 }
 
 static int clone_main(int argc, char **argv)

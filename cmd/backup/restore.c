@@ -214,7 +214,7 @@ static void advise_new_key(const struct restore *restore)
 static int restore_all(struct restore *restore, struct reterr *err)
 {
 	struct store_description description;
-	struct engine_format_options format = {0};
+	struct engine_format_options format = {.block_size = restore->from->details.block_size};
 
 	if (restore->from->files_dir &&
 	    destination_is_inside(restore->slots[1], restore->from->files_dir))
@@ -267,7 +267,13 @@ static int open_backup(struct restore *restore, const char *dir, struct reterr *
 				  "the original encrypted its bucket. Pass --encrypt to set a new "
 				  "passphrase, or --no-encrypt");
 	r = key_args_create(&restore->keys, &restore->settings, err);
-	return r < 0 ? r : restore_from_backup(dir, &restore->options, err, &restore->from);
+	if (r == 0)
+		r = restore_from_backup(dir, &restore->options, err, &restore->from);
+	/* A first encryption turns compression on, as it does for `init`. */
+	if (r == 0 && restore->from->details.block_size > 0 && !restore->keys.has_compression &&
+	    encrypted == restore->keys.encrypt)
+		restore->settings.format.compressed = restore->from->details.compressed;
+	return r;
 }
 
 /* The new store gets a new key, or objects of its bucket would authenticate in this one. */

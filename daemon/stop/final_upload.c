@@ -10,6 +10,7 @@
 #include "daemon/state/lifecycle.h"
 #include "daemon/state/notify.h"
 #include "engine/engine.h"
+#include "engine/history.h"
 #include "fs/fs.h"
 #include "process/log.h"
 #include "status/cloud.h"
@@ -197,6 +198,7 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 	if (!uploader || !final_upload_goes_on(upload, 0))
 		return;
 	/* Closing the store reports errors. */
+	engine_history_sync(store->engine);
 	if (engine_sync_here(store->engine, NULL) == 0 && upload->local == LOCAL_WRITTEN_BACK)
 		upload->local = LOCAL_DURABLE;
 	upload->bandwidth = uploader_bandwidth(uploader);

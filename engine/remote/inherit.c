@@ -32,20 +32,20 @@ static int check(const struct engine_inherited *inherited, struct reterr *err)
 }
 
 /* Adds the segment in memory. Sets RET if it was added, also after a failure. */
-static int add(struct engine *e, const struct engine_inherited *inherited, uint64_t created_ns,
+static int add(struct engine *e, const struct engine_inherited *inherited, uint64_t now_ns,
 	       struct engine_segment **ret, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	const int r = segment_add_inherited(e, inherited, created_ns, ret);
+	const int r = segment_add_inherited(e, inherited, now_ns, ret);
 	if (r == -EEXIST)
 		return reterr_set(err, r, "segment %s already exists",
 				  uuid_format(&inherited->uuid, text));
 	return r < 0 ? r : segment_clear_predecessors(*ret, err);
 }
 
-int inherit_group(struct engine *e, const struct engine_inherited *inherited,
-		  const uint64_t *created_ns, size_t count, struct reterr *err)
+int inherit_group(struct engine *e, const struct engine_inherited *inherited, size_t count,
+		  struct reterr *err)
 {
 	struct engine_segment **segments =
 		(struct engine_segment **)calloc(count + 1, sizeof(*segments));
@@ -60,7 +60,7 @@ int inherit_group(struct engine *e, const struct engine_inherited *inherited,
 		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE, 0,
 				       err);
 	for (size_t i = 0; r == 0 && i < count; i++)
-		r = add(e, &inherited[i], created_ns ? created_ns[i] : now_ns, &segments[i], err);
+		r = add(e, &inherited[i], now_ns, &segments[i], err);
 	if (r == 0)
 		r = segment_record_all(segments, count, CATALOGUE_SEALED, err);
 	for (size_t i = 0; r < 0 && i < count && segments[i]; i++) {
@@ -79,7 +79,7 @@ int engine_inherit_all(struct engine *e, const struct engine_inherited *inherite
 {
 	int r = engine_check_writable(e, err);
 
-	return r < 0 || count == 0 ? r : inherit_group(e, inherited, NULL, count, err);
+	return r < 0 || count == 0 ? r : inherit_group(e, inherited, count, err);
 }
 
 int engine_inherit(struct engine *e, const struct engine_inherited *inherited, struct reterr *err)
@@ -107,40 +107,19 @@ static int check_empty(struct engine *e, struct reterr *err)
 	return 0;
 }
 
-static int check_root(struct engine *e, const struct engine_root *root, struct reterr *err)
-{
-	struct engine_segment *segment = engine_segment_find(e, &root->pointer.segment);
-	char text[UUID_TEXT_LENGTH + 1];
-
-	(void)uuid_format(&root->pointer.segment, text);
-	if (!segment || !segment->inherited)
-		return reterr_set(err, -EINVAL,
-				  "the root points into segment %s, which does not exist", text);
-	if (root->pointer.offset >= segment->length)
-		return reterr_set(err, -EINVAL,
-				  "the root points at byte %" PRIu64
-				  " of segment %s, whose length is %" PRIu64,
-				  root->pointer.offset, text, segment->length);
-	if (root->seq == 0 || root->seq >= (uint64_t)1 << 62 ||
-	    root->payload_size > ENGINE_ROOT_PAYLOAD_MAX)
-		return reterr_set(err, -EINVAL, "%" PRIu64 " is not a valid root number",
-				  root->seq);
-	return 0;
-}
-
 int engine_make_clone(struct engine *e, const struct engine_root *root, struct reterr *err)
 {
 	int r = engine_check_writable(e, err);
 	if (r == 0)
 		r = check_empty(e, err);
 	if (r == 0 && root)
-		r = check_root(e, root, err);
+		r = history_check_root(e, root, err);
 	/* Set first, so that a clone interrupted by a crash is never writable. */
 	if (r == 0)
 		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE,
 				       SUPERBLOCK_RO_COMPAT_CLONE, err);
 	if (r == 0 && root)
-		r = roots_begin(e, root, err);
+		r = roots_begin(e, root, 1, err);
 	if (r == 0)
 		engine_changed(e);
 	return r;
@@ -224,7 +203,7 @@ int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool 
 }
 
 /* Returns the previous length. */
-static uint64_t set_length(struct engine_segment *segment, uint64_t length)
+static uint64_t set_length(struct engine_segment *segment, uint64_t length, uint64_t modified_ns)
 {
 	struct engine *e = segment_engine(segment);
 
@@ -234,7 +213,7 @@ static uint64_t set_length(struct engine_segment *segment, uint64_t length)
 	segment->length = segment->durable = segment->sealed = segment->remote = length;
 	segment->frames_end = length;
 	change_log_note(segment);
-	segment->modified_ns = e->clock->wall_ns(e->clock);
+	segment->modified_ns = modified_ns ? modified_ns : e->clock->wall_ns(e->clock);
 	segment_unlock(segment);
 	return before;
 }
@@ -248,33 +227,16 @@ int engine_follow_segment(struct engine *e, const struct engine_inherited *inher
 	if (r < 0)
 		return r;
 	if (!segment || !segment->inherited)
-		return inherit_group(e, inherited, NULL, 1, err);
+		return inherit_group(e, inherited, 1, err);
 	r = check(inherited, err);
 	if (r == 0 && segment->has_parts)
 		r = engine_follow_disown(e, segment, false, err);
 	if (r < 0)
 		return r;
-	const uint64_t before = set_length(segment, inherited->length);
+	const uint64_t before = set_length(segment, inherited->length, inherited->modified_ns);
 	r = segment_record(segment, CATALOGUE_SEALED, err);
-	if (r < 0)
-		(void)set_length(segment,
-				 before); /* so that the caller's next attempt records it */
+	if (r < 0) /* so that the caller's next attempt records it */
+		(void)set_length(segment, before, 0);
 	engine_changed(e);
-	return r;
-}
-
-int engine_follow_root(struct engine *e, const struct engine_root *root, struct reterr *err)
-{
-	uint64_t first, last;
-
-	engine_root_range(e, &first, &last);
-	int r = check_follows(e, err);
-	if (r < 0 || root->seq <= last)
-		return r;
-	r = check_root(e, root, err);
-	if (r == 0)
-		r = roots_skip_to(e, root, err);
-	if (r == 0)
-		engine_changed(e);
 	return r;
 }

@@ -141,29 +141,35 @@ void root_log_range(struct root_log *log, uint64_t *ret_first, uint64_t *ret_las
 	mutex_unlock(&log->lock);
 }
 
+uint64_t root_log_pruned(struct root_log *log)
+{
+	mutex_lock(&log->lock);
+	const uint64_t pruned = log->kept.pruned;
+	mutex_unlock(&log->lock);
+	return pruned;
+}
+
 /* The first readable record in [FROM, END): 0, -ENOENT if there is none, or the disk's error. */
-static int next_readable(struct root_log *log, uint64_t from, uint64_t end, struct root_record *ret)
+static int next_readable(root_get_fn *get, void *arg, uint64_t from, uint64_t end,
+			 struct root_record *ret)
 {
 	for (uint64_t seq = from; seq < end; seq++) {
-		int r = root_log_get(log, seq, ret);
+		int r = get(arg, seq, ret);
 		if (r != -EBADMSG && r != -ENOENT)
 			return r;
 	}
 	return -ENOENT;
 }
 
-int root_log_since(struct root_log *log, uint64_t time_ns, struct root_record *ret)
+int root_search(root_get_fn *get, void *arg, uint64_t first, uint64_t end, uint64_t time_ns,
+		struct root_record *ret)
 {
-	uint64_t low, high; /* all below LOW are older, all from HIGH on are not */
+	uint64_t low = first, high = end; /* all below LOW are older, all from HIGH on are not */
 	struct root_record record;
-	root_log_range(log, &low, &high);
-	if (high == 0)
-		return -ENOENT;
-	uint64_t end = ++high;
 
 	while (low < high) {
 		uint64_t middle = low + (high - low) / 2;
-		int r = next_readable(log, middle, high, &record);
+		int r = next_readable(get, arg, middle, high, &record);
 		if (r < 0 && r != -ENOENT)
 			return r;
 		if (r == 0 && record.root.time_ns < time_ns)
@@ -171,7 +177,20 @@ int root_log_since(struct root_log *log, uint64_t time_ns, struct root_record *r
 		else
 			high = middle;
 	}
-	return next_readable(log, low, end, ret);
+	return next_readable(get, arg, low, end, ret);
+}
+
+static int get_logged(void *log, uint64_t seq, struct root_record *ret)
+{
+	return root_log_get(log, seq, ret);
+}
+
+int root_log_since(struct root_log *log, uint64_t time_ns, struct root_record *ret)
+{
+	uint64_t first, last;
+
+	root_log_range(log, &first, &last);
+	return root_search(get_logged, log, first, last + 1, time_ns, ret);
 }
 
 /* ---- Check ---- */

@@ -179,7 +179,8 @@ static void find_first(struct repairer *p)
 		notify(p,
 		       "the roots before %" PRIu64 " are discarded: one of their files is missing",
 		       first);
-	p->kept = (struct root_log_kept){.first = first, .acknowledged = p->last};
+	p->kept = (struct root_log_kept){
+		.first = first, .acknowledged = p->last, .pruned = log->kept.pruned};
 }
 
 /* ---- 2: records to replace by placeholders ---- */

@@ -25,19 +25,11 @@ static uint8_t *slot_of(struct root_log *log, uint64_t index)
 	return log->block + index % ROOT_LOG_BLOCK_RECORDS * ROOT_LOG_RECORD_SIZE;
 }
 
-/* The slot for SEQ is in the current file, has space, and its block is in memory. */
-static int prepare_slot(struct root_log *log, uint64_t seq)
+/* The slot for SEQ, which is in the current file, has space, and its block is in memory. */
+static int allocate_slot(struct root_log *log, uint64_t seq)
 {
-	int r = root_log_settle_cut(log);
-	if (r < 0)
-		return r;
-	bool unusable = log->poisoned || !log->file || seq - log->first >= ROOT_LOG_FILE_RECORDS;
-	r = unusable ? root_log_roll(log, seq) : 0;
-	if (r < 0)
-		return r;
-
 	uint64_t index = seq - log->first;
-	r = root_log_allocate(log, (index / ROOT_LOG_BLOCK_RECORDS + 1) * DISK_BLOCK_SIZE);
+	int r = root_log_allocate(log, (index / ROOT_LOG_BLOCK_RECORDS + 1) * DISK_BLOCK_SIZE);
 	if (r < 0 || index % ROOT_LOG_BLOCK_RECORDS != 0)
 		return r;
 
@@ -46,6 +38,17 @@ static int prepare_slot(struct root_log *log, uint64_t seq)
 	log->block_seq = seq;
 	mutex_unlock(&log->lock);
 	return 0;
+}
+
+/* The same, after starting a new file if the current one cannot take SEQ. */
+static int prepare_slot(struct root_log *log, uint64_t seq)
+{
+	int r = root_log_settle_cut(log);
+	if (r < 0)
+		return r;
+	bool unusable = log->poisoned || !log->file || seq - log->first >= ROOT_LOG_FILE_RECORDS;
+	r = unusable ? root_log_roll(log, seq) : 0;
+	return r < 0 ? r : allocate_slot(log, seq);
 }
 
 /* PREVIOUS is the hash of the record before RECORD. */
@@ -176,26 +179,46 @@ int root_log_put_after_gap(struct root_log *log, const struct root_record *recor
 
 /* ---- A first record with a late seq ---- */
 
-/*
- * Owns "kept". Writes the root's file while "kept" voids all records after the last (truncate.c),
- * then makes this root the first. Readers see the new first and last record in one step.
- */
-static int begin(struct root_log *log, const struct root_record *record)
+/* Durably fills the new current file. LAST has the epoch, and becomes the last record. */
+static int write_all(struct root_log *log, const struct engine_root *roots, size_t count,
+		     struct root_log_entry *last)
 {
-	const uint64_t seq = record->root.seq;
-	const struct root_log_kept old = {
-		.first = log->kept.first, .acknowledged = log->last.record.root.seq, .cut = true};
-	const struct root_log_kept next = {.first = seq, .acknowledged = seq};
-	struct root_log_entry first = {.record = *record};
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		r = allocate_slot(log, roots[i].seq);
+		if (r < 0)
+			return r;
+		last->record.root = roots[i];
+		last->previous = last->self;
+		last->self = root_log_encode(&last->record, &last->previous, slot_of(log, i));
+		if ((i + 1) % ROOT_LOG_BLOCK_RECORDS == 0 || i + 1 == count)
+			r = write_block_unflushed(log, roots[i].seq);
+	}
+	return r < 0 ? r : disk_flush(log->file);
+}
+
+/*
+ * Owns "kept". Writes the roots' file while "kept" voids all records after the last (truncate.c),
+ * then makes it the first. Readers see the new first and last record in one step.
+ */
+static int begin(struct root_log *log, const struct engine_root *roots, size_t count,
+		 uint32_t epoch)
+{
+	const struct root_log_kept old = {.first = log->kept.first,
+					  .acknowledged = log->last.record.root.seq,
+					  .pruned = log->kept.pruned,
+					  .cut = true};
+	const struct root_log_kept next = {
+		.first = roots[0].seq, .acknowledged = roots[count - 1].seq, .pruned = old.pruned};
+	struct root_log_entry last = {.record.epoch = epoch};
 
 	log->unsettled = true;
 	int r = root_log_keep(log, &old);
 	if (r == 0)
-		r = root_log_roll(log, seq);
-	if (r == 0) {
-		first.self = root_log_encode(record, &first.previous, log->block);
-		r = root_log_write_block(log, seq);
-	}
+		r = root_log_roll(log, next.first);
+	if (r == 0)
+		r = write_all(log, roots, count, &last);
 	if (r == 0)
 		r = root_log_write_kept(log->disk, &next);
 	if (r < 0)
@@ -203,29 +226,31 @@ static int begin(struct root_log *log, const struct root_record *record)
 	log->unsettled = false;
 	mutex_lock(&log->lock);
 	log->kept = next;
-	log->last = first;
+	log->last = last;
 	mutex_unlock(&log->lock);
 	return 0;
 }
 
-int root_log_begin(struct root_log *log, const struct root_record *record)
+int root_log_begin(struct root_log *log, const struct engine_root *roots, size_t count,
+		   uint32_t epoch)
 {
-	const uint64_t seq = record->root.seq, last = log->last.record.root.seq;
+	const uint64_t seq = roots[0].seq, last = log->last.record.root.seq;
 
 	if (log->read_only)
 		return -EROFS;
 	invariant(!log->prepared);
-	if (seq <= last || (last == 0 && log->kept.first > 1) || seq > ROOT_LOG_SEQ_MAX)
+	if (seq <= last || (last == 0 && log->kept.first > 1) ||
+	    roots[count - 1].seq > ROOT_LOG_SEQ_MAX || count > ROOT_LOG_FILE_RECORDS)
 		return -EINVAL;
 	int r = root_log_settle_cut(log);
 	if (r < 0)
 		return r;
 	root_log_claim_kept(log);
-	r = begin(log, record);
+	r = begin(log, roots, count, epoch);
 	root_log_release_kept(log);
 	/* Remove the files before it; a failure is harmless. */
 	if (r == 0)
-		(void)!root_log_prune(log, seq, NULL);
+		(void)!root_log_trim(log, seq, NULL);
 	return r;
 }
 
@@ -383,7 +408,7 @@ static int unlink_dropped(struct root_log *log, struct reterr *err)
 	return result;
 }
 
-int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
+static int drop_below(struct root_log *log, uint64_t keep_from, bool prunes, struct reterr *err)
 {
 	if (log->read_only)
 		return reterr_set(err, -EROFS, "the root log is open for reading only");
@@ -391,10 +416,14 @@ int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
 
 	struct root_log_kept next;
 	int r = 0;
-	uint64_t before = log->kept.first; /* stable while we own "kept" */
+	const struct root_log_kept before = log->kept; /* stable while we own "kept" */
 	(void)next_kept(log, keep_from, &next);
+	if (keep_from > next.first)
+		keep_from = next.first;
+	if (prunes && keep_from > 1 && keep_from > next.pruned)
+		next.pruned = keep_from;
 	/* Rewrite `kept` even for leftover files: they may go only once it is durable. */
-	if (next.first != before || has_dropped(log)) {
+	if (next.first != before.first || next.pruned != before.pruned || has_dropped(log)) {
 		r = root_log_keep(log, &next);
 		if (r < 0)
 			(void)reterr_set(err, r, "cannot write %s: %s", ROOT_LOG_KEPT_PATH,
@@ -404,6 +433,16 @@ int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
 	}
 	root_log_release_kept(log);
 	return r;
+}
+
+int root_log_trim(struct root_log *log, uint64_t keep_from, struct reterr *err)
+{
+	return drop_below(log, keep_from, false, err);
+}
+
+int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
+{
+	return drop_below(log, keep_from, true, err);
 }
 
 uint64_t root_log_disk_size(struct root_log *log)

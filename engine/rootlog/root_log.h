@@ -74,10 +74,12 @@ MUST_CHECK bool root_log_last_is_acknowledged(const struct root_log *log);
 MUST_CHECK int root_log_cut_last(struct root_log *log, struct reterr *err);
 
 /*
- * Replaces all records, if any, by RECORD, atomically and durably. Needs the publish lock, with
- * nothing prepared. -EINVAL its seq is invalid or not above the last; -EROFS; the disk's errors.
+ * Replaces all records, if any, by COUNT consecutive ROOTS, atomically and durably. Needs the publish
+ * lock, with nothing prepared. -EINVAL a seq is invalid or not above the last, or they exceed one
+ * file; -EROFS; the disk's errors.
  */
-MUST_CHECK int root_log_begin(struct root_log *log, const struct root_record *record);
+MUST_CHECK int root_log_begin(struct root_log *log, const struct engine_root *roots, size_t count,
+			      uint32_t epoch);
 
 /*
  * Truncates the log after SEQ (0: entirely), atomically and durably. Needs the publish lock, with
@@ -129,12 +131,20 @@ void root_log_range(struct root_log *log, uint64_t *ret_first, uint64_t *ret_las
  * there is none; the disk's errors.
  */
 MUST_CHECK int root_log_since(struct root_log *log, uint64_t time_ns, struct root_record *ret);
+/* The same among the records in [FIRST, END) of another source. GET returns as root_log_get. */
+typedef int root_get_fn(void *arg, uint64_t seq, struct root_record *ret);
+MUST_CHECK int root_search(root_get_fn *get, void *arg, uint64_t first, uint64_t end,
+			   uint64_t time_ns, struct root_record *ret);
 
 /*
  * Discards the records below KEEP_FROM, never the last, atomically and durably. Space is freed in
  * whole files. -EROFS.
  */
+MUST_CHECK int root_log_trim(struct root_log *log, uint64_t keep_from, struct reterr *err);
+/* The same, and records that their copies in root batches are void too. */
 MUST_CHECK int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err);
+/* The seq below which roots were pruned, or 0. */
+uint64_t root_log_pruned(struct root_log *log);
 
 /*
  * At a clean shutdown, durably marks all records as acknowledged: an unreadable one is then

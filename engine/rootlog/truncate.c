@@ -124,8 +124,10 @@ static int find_new_last(struct root_log *log, uint64_t seq, struct root_log_ent
 static int cut(struct root_log *log, const struct root_log_entry *last)
 {
 	const uint64_t seq = last->record.root.seq;
-	const struct root_log_kept next = {
-		.first = seq ? log->kept.first : 1, .acknowledged = seq, .cut = true};
+	const struct root_log_kept next = {.first = seq ? log->kept.first : 1,
+					   .acknowledged = seq,
+					   .pruned = log->kept.pruned,
+					   .cut = true};
 
 	int r = root_log_keep(log, &next);
 	log->unsettled = r < 0;

@@ -34,6 +34,7 @@ static struct segment_totals totals_of(const struct engine_segment *segment)
 		.bytes = segment->length,
 		.bytes_remote = segment->remote,
 		.file_bytes = of_tree || segment->class == ENGINE_CLASS_META ? segment->length : 0,
+		.batch_bytes = uuid_is_root_batch(&segment->uuid) ? segment->length : 0,
 	};
 }
 
@@ -43,12 +44,15 @@ void change_log_count(struct engine_segment *segment)
 	const struct segment_totals old = segment->totals;
 	const struct segment_totals now = totals_of(segment);
 
+	if (now.batch_bytes != old.batch_bytes)
+		batch_index_note(&segment_engine(segment)->batches, &segment->uuid, now.bytes);
 	segment->totals = now;
 	mutex_lock(&log->lock);
 	log->totals.segments += now.segments - old.segments;
 	log->totals.segments_remote += now.segments_remote - old.segments_remote;
 	log->totals.other_segments += now.other_segments - old.other_segments;
 	log->totals.file_bytes += now.file_bytes - old.file_bytes;
+	log->totals.batch_bytes += now.batch_bytes - old.batch_bytes;
 	log->totals.bytes += now.bytes - old.bytes;
 	log->totals.bytes_remote += now.bytes_remote - old.bytes_remote;
 	mutex_unlock(&log->lock);
@@ -90,7 +94,8 @@ struct engine_shares engine_shares(struct engine *e)
 	const struct segment_totals totals = current_totals(e, NULL);
 
 	return (struct engine_shares){.file_bytes = totals.file_bytes,
-				      .other_bytes = totals.bytes - totals.file_bytes,
+				      .other_bytes =
+					      totals.bytes - totals.file_bytes - totals.batch_bytes,
 				      .other_segments = totals.other_segments};
 }
 

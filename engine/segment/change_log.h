@@ -20,6 +20,7 @@ struct segment_totals {
 	uint32_t segments, segments_remote;
 	uint32_t other_segments; /* this and FILE_BYTES: see struct engine_shares */
 	uint64_t bytes, bytes_remote, file_bytes;
+	uint64_t batch_bytes; /* in root batches */
 };
 
 struct change_log {

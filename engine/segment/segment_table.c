@@ -129,7 +129,7 @@ int segment_set_inherited(struct engine_segment *segment, uint64_t length)
 }
 
 int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
-			  uint64_t created_ns, struct engine_segment **ret)
+			  uint64_t now_ns, struct engine_segment **ret)
 {
 	struct engine_segment *segment;
 
@@ -140,7 +140,8 @@ int segment_add_inherited(struct engine *e, const struct engine_inherited *inher
 		segment->node = inherited->node;
 		segment->epoch = inherited->epoch;
 		segment->flags = inherited->fileless ? CATALOGUE_FILELESS : 0;
-		segment->created_ns = segment->modified_ns = created_ns;
+		segment->created_ns = inherited->created_ns ? inherited->created_ns : now_ns;
+		segment->modified_ns = inherited->modified_ns ? inherited->modified_ns : now_ns;
 		r = segment_set_inherited(segment, inherited->length);
 		if (r < 0)
 			segment_enter(segment, SEGMENT_REMOVED);

@@ -34,7 +34,7 @@ MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t n
 			   enum engine_class class, struct engine_segment **ret);
 /* The same for an inherited segment, which becomes visible fully initialized. */
 MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
-				     uint64_t created_ns, struct engine_segment **ret);
+				     uint64_t now_ns, struct engine_segment **ret);
 /* Segment locked, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
 MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
 /* As engine_segment_next, retired ones included. */

@@ -257,7 +257,8 @@ static bool is_exempt(struct engine_segment *segment)
 	const bool exempt = segment_claimed(segment, SEGMENT_RESTORING) ||
 			    (segment_claimed(segment, SEGMENT_IMPORTING) && segment->length > 0);
 	segment_unlock(segment);
-	return exempt;
+	/* The sealer writes root batches, and eviction depends on that thread. */
+	return exempt || uuid_is_root_batch(&segment->uuid);
 }
 
 /* The tree holds locks. It has admitted its bytes, but an automatic limit may have dropped since. */

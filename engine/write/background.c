@@ -351,6 +351,8 @@ static void *sealer_main(void *arg)
 			seal_round(e);
 		if (!engine_is_read_only(e) && shed_step(e))
 			background_seal(e);
+		if (batch_writer_step(e))
+			background_seal(e);
 		if (clock_now_ms() >= copied_ms + ROOT_COPY_MS && !engine_is_read_only(e)) {
 			root_log_copy_newest(e->root_log);
 			copied_ms = clock_now_ms();

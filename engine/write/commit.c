@@ -555,7 +555,8 @@ size_t commit_dirty_positions(struct engine *e, bool tree, struct engine_positio
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
 		if (list[i]->durable < list[i]->length &&
-		    (tree || !engine_class_is_tree(list[i]->class)))
+		    (tree ||
+		     !(engine_class_is_tree(list[i]->class) || uuid_is_root_batch(&list[i]->uuid))))
 			positions[n++] = (struct engine_position){.segment = list[i],
 								  .length = list[i]->length};
 		segment_unlock(list[i]);

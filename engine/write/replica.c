@@ -151,7 +151,6 @@ int engine_copy_inherited(struct engine *e, const struct engine_copied *segments
 			  const uint64_t *lengths, size_t count, struct reterr *err)
 {
 	struct engine_inherited inherited[ENGINE_COPY_INHERITED_MAX];
-	uint64_t created_ns[ENGINE_COPY_INHERITED_MAX];
 
 	_Static_assert((int)ENGINE_COPY_INHERITED_MAX <= (int)CATALOGUE_GROUP_MAX, "one flush");
 	invariant(count > 0 && count <= ENGINE_COPY_INHERITED_MAX);
@@ -164,10 +163,10 @@ int engine_copy_inherited(struct engine *e, const struct engine_copied *segments
 							 .length = lengths[i],
 							 .node = copied->node,
 							 .epoch = 1};
-		created_ns[i] = copied->created_ns;
+		inherited[i].created_ns = inherited[i].modified_ns = copied->created_ns;
 		r = prepare_inherited(e, copied, err);
 	}
-	return r != 0 ? r : inherit_group(e, inherited, created_ns, count, err);
+	return r != 0 ? r : inherit_group(e, inherited, count, err);
 }
 
 int engine_copy_remove(struct engine *e, const struct uuid *uuid, struct reterr *err)
@@ -251,10 +250,9 @@ static int lower_born_root(struct engine_segment *segment, uint64_t seq, struct 
 static uint64_t newest_up_to(struct engine *e, uint64_t seq)
 {
 	struct engine_root root;
-	uint64_t first, last;
+	const uint64_t first = engine_logged_first(e);
 
-	engine_root_range(e, &first, &last);
-	while (seq >= first && engine_root_get(e, seq, &root) == -ENOENT)
+	while (seq >= first && engine_logged_root(e, seq, &root) == -ENOENT)
 		seq--;
 	return seq >= first ? seq : 0;
 }

@@ -274,6 +274,8 @@ static int publish_validated(struct engine *e, struct engine_root *root, struct 
 	}
 	drop_dangling(e);
 	atomic_fetch_add(&e->counters.roots_published, 1);
+	if (root->seq % ROOT_BATCH_ROOTS == 0)
+		batch_writer_wake(e);
 	return 0;
 }
 
@@ -404,24 +406,25 @@ int engine_root_publish_for(struct engine *e, uint64_t expected,
 }
 
 /* Owns PUBLISHING. */
-static int begin_log(struct engine *e, const struct engine_root *root, struct reterr *err)
+static int begin_log(struct engine *e, const struct engine_root *roots, size_t count,
+		     struct reterr *err)
 {
-	const struct root_record record = {.root = *root, .epoch = newest(e).epoch};
+	const uint32_t epoch = newest(e).epoch;
 
-	int r = root_log_begin(e->root_log, &record);
+	int r = root_log_begin(e->root_log, roots, count, epoch);
 	if (r == -ENOSPC && reserve_release(e)) {
-		r = root_log_begin(e->root_log, &record);
+		r = root_log_begin(e->root_log, roots, count, epoch);
 		reserve_restore(e);
 	}
-	return r < 0 ? reterr_set(err, r, "root %" PRIu64 " cannot be written: %s", root->seq,
+	return r < 0 ? reterr_set(err, r, "root %" PRIu64 " cannot be written: %s", roots->seq,
 				  strerror(-r))
 		     : 0;
 }
 
-int roots_begin(struct engine *e, const struct engine_root *root, struct reterr *err)
+int roots_begin(struct engine *e, const struct engine_root *roots, size_t count, struct reterr *err)
 {
 	take_publishing(e);
-	int r = begin_log(e, root, err);
+	int r = begin_log(e, roots, count, err);
 	release_publishing(e);
 	return r;
 }
@@ -432,7 +435,7 @@ int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *
 	const uint64_t last = newest(e).root.seq;
 	int r = 0;
 	if (last == 0)
-		r = begin_log(e, root, err);
+		r = begin_log(e, root, 1, err);
 	else if (root->seq == last + 1)
 		r = write_root(e, root, err);
 	else
@@ -442,24 +445,16 @@ int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *
 	return r;
 }
 
-/* Owns PUBLISHING. Each skipped root takes a placeholder, so the history is bounded. */
+/* Owns PUBLISHING. Each skipped root takes a placeholder. */
 static int skip_to(struct engine *e, const struct engine_root *root, struct reterr *err)
 {
-	enum { HISTORY_MAX = 4096 };
-	const struct root_record record = {.root = *root, .epoch = newest(e).epoch};
-	uint64_t first, last;
+	const struct root_record last = newest(e), record = {.root = *root, .epoch = last.epoch};
 
-	root_log_range(e->root_log, &first, &last);
-	if (last == 0)
-		return begin_log(e, root, err);
-	int r = last - first > HISTORY_MAX ? root_log_prune(e->root_log, last, err) : 0;
-	if (r < 0)
-		return r;
-	if (root->seq == last + 1)
+	if (root->seq == last.root.seq + 1)
 		return write_root(e, root, err);
-	r = root_log_put_after_gap(e->root_log, &record);
+	int r = root_log_put_after_gap(e->root_log, &record);
 	if (r == -EINVAL) /* the gap is too wide for placeholders */
-		return begin_log(e, root, err);
+		return begin_log(e, root, 1, err);
 	return r < 0 ? reterr_set(err, r, "root %" PRIu64 " cannot be written: %s", root->seq,
 				  strerror(-r))
 		     : 0;
@@ -608,29 +603,6 @@ int engine_root_dangling(struct engine *e, struct engine_root *ret)
 	return r;
 }
 
-int engine_root_get(struct engine *e, uint64_t seq, struct engine_root *ret)
-{
-	struct root_record record;
-	int r = root_log_get(e->root_log, seq, &record);
-	if (r == 0)
-		*ret = record.root;
-	return r;
-}
-
-void engine_root_range(struct engine *e, uint64_t *ret_first, uint64_t *ret_last)
-{
-	root_log_range(e->root_log, ret_first, ret_last);
-}
-
-int engine_root_since(struct engine *e, uint64_t time_ns, struct engine_root *ret)
-{
-	struct root_record record;
-	int r = root_log_since(e->root_log, time_ns, &record);
-	if (r == 0)
-		*ret = record.root;
-	return r;
-}
-
 int roots_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
 		struct reterr *err)
 {
@@ -638,11 +610,12 @@ int roots_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64_t *re
 	int r = 0;
 
 	take_publishing(e);
-	root_log_range(e->root_log, &first, &last);
+	engine_root_range(e, &first, &last);
 	if (keep_from > last)
 		keep_from = last;
 	uint64_t dropped = keep_from > first ? keep_from - first : 0;
-	if (dropped && !dry_run)
+	/* A follower may receive the batch with the pruned roots later. */
+	if (!dry_run && (dropped || e->options.member == ENGINE_FOLLOWER))
 		r = root_log_prune(e->root_log, keep_from, err);
 	release_publishing(e);
 	if (ret_dropped)
@@ -656,7 +629,9 @@ int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64
 	int r = dry_run ? 0 : engine_check_writable(e, err);
 	if (r == 0)
 		r = roots_prune(e, keep_from, dry_run, ret_dropped, err);
-	if (r == 0 && !dry_run && e->options.member == ENGINE_WRITER)
-		engine_changed(e); /* the followers prune too */
+	if (r == 0 && !dry_run) {
+		batch_writer_wake(e);
+		engine_changed(e); /* the bucket and the followers prune too */
+	}
 	return r;
 }

@@ -25,8 +25,9 @@ void publisher_done(struct publisher *publisher);
 /* Fills in the dropped roots. */
 void publisher_stats(struct publisher *publisher, struct engine_stats *stats);
 
-/* Starts an empty log with ROOT, whose bytes are remote, keeping its seq. */
-MUST_CHECK int roots_begin(struct engine *e, const struct engine_root *root, struct reterr *err);
+/* Replaces the log by COUNT consecutive ROOTS of another store, which are newer than its own. */
+MUST_CHECK int roots_begin(struct engine *e, const struct engine_root *roots, size_t count,
+			   struct reterr *err);
 /* Publishes ROOT as it was published by another member. -EINVAL it does not follow the newest one. */
 MUST_CHECK int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *err);
 /* Publishes ROOT, which is newer than the newest one, without the roots between them. */

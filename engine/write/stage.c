@@ -155,6 +155,13 @@ static bool is_sealed(struct engine_segment *segment)
 int engine_import_from(struct engine *e, const struct uuid *uuid, uint64_t size,
 		       engine_source_fn *read, void *arg, struct reterr *err)
 {
+	return engine_import_dated(e, &(struct segment_times){.uuid = *uuid}, size, read, arg, err);
+}
+
+int engine_import_dated(struct engine *e, const struct segment_times *times, uint64_t size,
+			engine_source_fn *read, void *arg, struct reterr *err)
+{
+	const struct uuid *uuid = &times->uuid;
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment;
 
@@ -181,6 +188,10 @@ int engine_import_from(struct engine *e, const struct uuid *uuid, uint64_t size,
 	r = copy_in(segment, size, read, arg, err);
 	if (r == 0) {
 		segment_lock(segment);
+		if (times->modified_ns > 0) {
+			segment->created_ns = times->created_ns;
+			segment->modified_ns = times->modified_ns;
+		}
 		segment_release(segment, SEGMENT_IMPORTING);
 		segment_unlock(segment);
 	}

@@ -9,6 +9,7 @@
 
 #include "base/array.h"
 #include "base/clock.h"
+#include "base/root_history.h"
 #include "engine/part/class.h"
 #include "engine/portable.h"
 #include "fs/collect/mark.h"
@@ -97,6 +98,8 @@ int collect_unless_named(struct collection *run, struct engine_segment *segment,
 /* An imported segment has lost its class, so it may belong to the file tree. */
 static bool holds_only_atoms(const struct engine_segment_info *info)
 {
+	if (uuid_is_root_batch(&info->uuid))
+		return false;
 	if (info->class == ENGINE_CLASS_RESTORED)
 		return !info->small_files && !uuid_is_ordered(&info->uuid);
 	return info->class == ENGINE_CLASS_FOREIGN || info->class == ENGINE_CLASS_LOG;
@@ -123,8 +126,10 @@ static bool is_in_use(const struct sweep *sweep, const struct engine_segment_inf
 		return true;
 	if (oldest->seq == 0 && engine_is_portable(sweep->run->engine))
 		return info->created_ns >= sweep->began_ns || info->modified_ns >= sweep->began_ns;
-	/* Copying tools set modified_ns back, but cannot change born_root. */
-	return info->born_root >= oldest->seq || info->modified_ns > oldest->time_ns;
+	/* Copying tools set modified_ns back. A clone lacks born_root, but has the creation time. */
+	const uint64_t written_ns = info->modified_ns > info->created_ns ? info->modified_ns
+									 : info->created_ns;
+	return info->born_root >= oldest->seq || written_ns > oldest->time_ns;
 }
 
 static void defer(struct sweep *sweep, const struct engine_segment_info *info)

@@ -19,7 +19,7 @@ static enum content content_of(struct fs *fs, const struct engine_segment_info *
 {
 	struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
 
-	if (info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class))
+	if (segment_file_is_collectable(info))
 		return CONTENT_FILES;
 	if (!segment_file_holds_tree(info))
 		return CONTENT_ATOMS;

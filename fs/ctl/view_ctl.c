@@ -27,6 +27,7 @@
 #include "base/clock.h"
 #include "base/lock.h"
 #include "engine/engine.h"
+#include "engine/history.h"
 #include "fs/core/files/text.h"
 #include "fs/core/portable.h"
 #include "fs/core/run_host.h"
@@ -176,6 +177,7 @@ MUST_CHECK static int sync_all(struct fs_request *request)
 /* For backups: commits the log even if some file's dirty pages cannot be written. */
 MUST_CHECK static int sync_locally(struct fs_request *request)
 {
+	engine_history_sync(request->engine);
 	int flushed = view_tree_flush(request->fs);
 	int r = engine_sync_here(request->engine, flushed < 0 ? NULL : &request->err);
 	return flushed < 0 ? flushed : r;

@@ -9,6 +9,7 @@
 
 #include "base/decimal.h"
 #include "engine/engine.h"
+#include "engine/history.h"
 #include "fs/core/cluster/visible_roots.h"
 #include "fs/roots/pending.h"
 
@@ -65,11 +66,15 @@ static int prune_slice(struct fs_request *request, uint64_t first, uint64_t keep
 {
 	uint64_t count = keep_from - first < SLICE ? keep_from - first : SLICE;
 
+	memset(times, 0, count * sizeof(*times));
 	for (uint64_t i = 0; i < count; i++) {
 		struct engine_root root;
-		/* A root that a repair has discarded has no name. */
-		times[i] = engine_root_get(request->engine, first + i, &root) == 0 ? root.time_ns
-										   : 0;
+		const int found = engine_root_get(request->engine, first + i, &root);
+		/* An unreadable root has no name. The others of its batch would fail as slowly. */
+		if (found == 0)
+			times[i] = root.time_ns;
+		else if (found != -ENOENT && first + i < engine_logged_first(request->engine))
+			i = root_batch_end(first + i) - first - 1;
 	}
 	int r = engine_root_prune(request->engine, first + count, false, NULL, &request->err);
 	for (uint64_t i = 0; r == 0 && i < count; i++)

@@ -17,6 +17,7 @@
 
 #include "base/decimal.h"
 #include "engine/engine.h"
+#include "engine/history.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/cluster/visible_roots.h"
 #include "fs/posix/view_access.h"
@@ -301,6 +302,7 @@ static int module_roots_start(struct fs *fs, struct reterr *err, void **ret_stat
 	fs_set_view(fs, NODE_ROOT, &view_root);
 	fs_add_fixed(fs, NODE_ROOTS, &view_roots);
 	fs_add_fixed(fs, NODE_ROOTS_BY_TIME, &view_roots_by_time);
+	engine_history_start(fs_engine(fs));
 	*ret_state = pending_table;
 	return 0;
 }

@@ -32,11 +32,12 @@ static const unsigned timeouts_s[] = {
 };
 
 struct pin {
-	struct leased_point file;   /* first; the leases share one reference */
-	struct engine_point *point; /* valid while LEASES > 0 */
-	bool portable;              /* as its file says, whose size must not change */
-	struct point_names names;   /* likewise; valid while LEASES > 0 */
-	unsigned leases;            /* lock */
+	struct leased_point file;     /* first; the leases share one reference */
+	struct engine_point *point;   /* valid while LEASES > 0 */
+	bool portable;                /* as its file says, whose size must not change */
+	struct point_names names;     /* likewise; valid while LEASES > 0 */
+	struct point_details details; /* likewise */
+	unsigned leases;              /* lock */
 };
 
 struct lease {
@@ -88,6 +89,7 @@ static void end_lease(struct leases *leases, size_t index)
 	if (is_last) {
 		engine_point_release(pin->point);
 		point_names_done(&pin->names);
+		point_details_done(&pin->details);
 		node_unref(fs_nodes(leases->fs), &pin->file.node, 1);
 	}
 	mutex_lock(&leases->lock);
@@ -166,6 +168,8 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 	int r = describe(leases, *point, &file);
 	if (r == 0)
 		r = point_names_copy(names, &file.names);
+	if (r == 0 && !leases->options.includes) /* it describes the whole store */
+		r = point_details_of(fs_engine(leases->fs), *point, &file.details);
 	if (r == 0)
 		r = leases->options.print(&file, &text);
 	if (r < 0 || file.count == 0 || (*point)->root_unreadable)
@@ -194,6 +198,8 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 	}
 	pin->names = file.names;
 	file.names = (struct point_names){0};
+	pin->details = file.details;
+	file.details = (struct point_details){0};
 	pin->point = *point;
 	*point = NULL;
 	*ret = pin;
@@ -435,6 +441,8 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 	ret->portable = pin->portable;
 	if (r == 0)
 		r = point_names_copy(&pin->names, &ret->names);
+	if (r == 0)
+		r = point_details_copy(&pin->details, &ret->details);
 	if (r == 0 && engine_point_is_broken(pin->point))
 		r = -ESTALE;
 	mutex_unlock(&leases->lock);

@@ -43,6 +43,7 @@ struct source_segment {
 	 * Time of the first byte, or 0. Distinguishes segments that reuse a UUID, across restarts.
 	 */
 	uint64_t created_ns;
+	uint64_t modified_ns; /* of the last append, or 0 */
 };
 
 struct source_root {
@@ -76,6 +77,7 @@ struct source_point {
 enum source_pin { SOURCE_PIN_BREAKABLE, SOURCE_PIN_UPLOAD };
 
 struct buf;
+struct root_history;
 struct segment_source;
 
 /* Called without locks held, from any thread, and returns at once. */
@@ -88,10 +90,10 @@ typedef int segment_source_change_fn(void *arg, uint32_t number, const struct uu
 struct segment_source_ops {
 	/* The newest root. Any later NEXT shows its dependencies as durable. */
 	void (*root)(struct segment_source *source, struct source_root *ret);
-	/* The root SEQ, for a cluster. -ENOENT it is not kept here. */
+	/* The root SEQ, for a cluster. -ENOENT the root log lacks it. */
 	int (*root_at)(struct segment_source *source, uint64_t seq, struct source_root *ret,
 		       struct reterr *err);
-	/* The seq below which all roots are pruned, for a cluster. */
+	/* The first root of the root log, for a cluster. */
 	uint64_t (*root_first)(struct segment_source *source);
 
 	/*
@@ -223,6 +225,14 @@ struct segment_source_ops {
 	 * take it by segment_sink's INHERIT. Does no I/O.
 	 */
 	bool (*inheritable)(struct segment_source *source, const struct source_segment *segment);
+
+	/* For a store that may have root batches; otherwise both may be NULL. */
+
+	/* The oldest retained root, which may precede ROOT_FIRST. 0: there is none. */
+	uint64_t (*root_oldest)(struct segment_source *source);
+	/* Adds the roots in [FROM, TO) that the root log has to HISTORY. */
+	int (*root_history)(struct segment_source *source, uint64_t from, uint64_t to,
+			    struct root_history *history);
 };
 
 #define SOURCE_SUMMARY_MAX ((size_t)64 << 20)

@@ -9,6 +9,7 @@
 #include "engine/changes.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
+#include "engine/history.h"
 #include "engine/resident.h"
 #include "engine/tier.h"
 
@@ -61,7 +62,7 @@ static int source_root_at(struct segment_source *source, uint64_t seq, struct so
 			  struct reterr *err)
 {
 	struct engine_root root;
-	int r = engine_root_get(engine_of(source), seq, &root);
+	int r = engine_logged_root(engine_of(source), seq, &root);
 
 	if (r < 0)
 		return reterr_set(err, r, "root %" PRIu64 " is not kept", seq);
@@ -70,6 +71,17 @@ static int source_root_at(struct segment_source *source, uint64_t seq, struct so
 }
 
 static uint64_t source_root_first(struct segment_source *source)
+{
+	return engine_logged_first(engine_of(source));
+}
+
+static int source_root_history(struct segment_source *source, uint64_t from, uint64_t to,
+			       struct root_history *history)
+{
+	return engine_history_read(engine_of(source), from, to, history);
+}
+
+static uint64_t source_root_oldest(struct segment_source *source)
 {
 	uint64_t first, last;
 
@@ -124,6 +136,7 @@ static bool describe(struct engine *e, struct engine_segment *segment, struct so
 		.durable = uploadable_length(&info),
 		.length = readable(&info),
 		.created_ns = info.created_ns,
+		.modified_ns = info.modified_ns,
 	};
 	return info.state != ENGINE_SEGMENT_REMOVED;
 }
@@ -481,6 +494,8 @@ static const struct segment_source_ops source_ops = {
 	.root = source_root,
 	.root_at = source_root_at,
 	.root_first = source_root_first,
+	.root_oldest = source_root_oldest,
+	.root_history = source_root_history,
 	.next = source_next,
 	.find = source_find,
 	.removed = source_removed,

@@ -1,6 +1,6 @@
 /*
  * Applies manifests to a clone's catalogue; no data is fetched. The order is that of a recovery
- * point: lost ranges, data, the tree's log that points into it, the root, and last the removals. Neither a
+ * point: lost ranges, data, the tree's log that points into it, the roots, and last the removals. Neither a
  * reader nor a restart therefore finds a reference to bytes that the clone lacks.
  */
 #include "store/follow/catch_up.h"
@@ -11,6 +11,7 @@
 #include "cloud/manifest/timeline.h"
 #include "engine/damage.h"
 #include "engine/follow.h"
+#include "engine/history.h"
 #include "store/adapters/segments.h"
 #include "store/follow/dormant.h"
 #include "store/follow/local_data.h"
@@ -32,6 +33,8 @@ static int describe(const struct manifest_segment *entry, uint32_t node, uint64_
 		.class = fileless ? ENGINE_CLASS_RESTORED : (enum engine_class)entry->class,
 		.fileless = fileless,
 		.length = entry->length,
+		.created_ns = entry->created_ns,
+		.modified_ns = entry->modified_ns,
 		.node = node ? node : 1,
 		.epoch = epoch < UINT32_MAX ? (uint32_t)epoch : UINT32_MAX,
 	};
@@ -49,7 +52,12 @@ int catch_up_inherit(struct engine *engine, const struct restore_point *point, s
 	for (size_t i = 0; r == 0 && i < point->segment_count; i++) {
 		const struct restore_segment *segment = &point->segments[i];
 		const struct manifest_segment entry = {
-			.uuid = segment->uuid, .length = segment->length, .class = segment->class};
+			.uuid = segment->uuid,
+			.length = segment->length,
+			.class = segment->class,
+			.created_ns = segment->created_ns,
+			.modified_ns = segment->modified_ns,
+		};
 		if (entry.length > 0)
 			r = describe(&entry, point->root.node, point->position.epoch, &all[count++],
 				     err);
@@ -108,14 +116,15 @@ static int apply_segments(struct engine *engine, const struct manifest_chain *ch
 	return r;
 }
 
-static int apply_root(struct engine *engine, const struct source_root *from, struct reterr *err)
+int catch_up_roots(struct engine *engine, const struct source_root *newest,
+		   const struct root_history *history, struct reterr *err)
 {
 	struct engine_root root;
 
-	if (from->seq == 0)
+	if (newest->seq == 0)
 		return 0;
-	int r = store_segments_root(from, &root, err);
-	return r < 0 ? r : engine_follow_root(engine, &root, err);
+	int r = store_segments_root(newest, &root, err);
+	return r < 0 ? r : engine_history_adopt(engine, history, &root, err);
 }
 
 /* A whole state no longer mentions the segments that were removed long ago. */
@@ -237,7 +246,7 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 	if (r == 0)
 		r = apply_segments(clone->engine, &chain, true, err);
 	if (r == 0)
-		r = apply_root(clone->engine, &chain.newest.root, err);
+		r = catch_up_roots(clone->engine, &chain.newest.root, &chain.newest.history, err);
 	if (r == 0)
 		r = apply_removals(clone->engine, &chain, err);
 	const struct lineage lineage = timeline_lineage(&chain.newest);

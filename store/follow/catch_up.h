@@ -31,5 +31,8 @@ MUST_CHECK int catch_up_dormant(struct catch_up *clone, struct reterr *err);
 /* Gives a new store the segments and the lost ranges of POINT. -EBADMSG a class is unknown. */
 MUST_CHECK int catch_up_inherit(struct engine *engine, const struct restore_point *point,
 				struct reterr *err);
+/* Then gives it the roots. -EINVAL NEWEST points outside the segments. */
+MUST_CHECK int catch_up_roots(struct engine *engine, const struct source_root *newest,
+			      const struct root_history *history, struct reterr *err);
 
 #endif

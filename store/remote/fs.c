@@ -8,6 +8,7 @@
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/usage/metering.h"
 #include "engine/engine.h"
+#include "engine/history.h"
 #include "status/cloud.h"
 #include "store/follow/poller.h"
 #include "store/remote/private.h"
@@ -169,6 +170,7 @@ static int flush(struct store_cloud *cloud, uint64_t timeout_ms, const struct re
 		return reterr_set(err, -EROFS,
 				  "this mount is read-only and uploads nothing to '%s'",
 				  cloud->options.settings->cloud);
+	engine_history_sync(cloud->engine);
 	int r = properties_check_known(cloud->options.properties, err);
 	return r < 0 ? r : uploader_flush(cloud->uploader, timeout_ms, caller, err);
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "base/root_history.h"
 #include "engine/damage.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/atom_memo.h"
@@ -14,7 +15,8 @@ enum { SEGMENT_FILE_LONG_READ = 64 << 10, SEGMENT_FILE_STAT_UNIT = 512 };
 
 bool segment_file_is_collectable(const struct engine_segment_info *info)
 {
-	return info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class);
+	return info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class) ||
+	       uuid_is_root_batch(&info->uuid);
 }
 
 bool segment_file_is_stable(const struct engine_segment_info *info, uint64_t end)
@@ -53,7 +55,7 @@ static bool begins_with_files(struct fs_request *request, uint32_t number)
 
 bool segment_file_holds_tree(const struct engine_segment_info *info)
 {
-	return engine_class_is_tree(info->class) ||
+	return engine_class_is_tree(info->class) || uuid_is_root_batch(&info->uuid) ||
 	       (info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid));
 }
 

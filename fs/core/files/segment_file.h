@@ -11,8 +11,8 @@
 #include "fs/core/view.h"
 
 /*
- * Whether the segment holds data of the tree. A restored copy has lost its class, but only the tree
- * uses ordered UUIDs.
+ * Whether the segment holds data of the tree, or is a root batch. A restored copy has lost its class,
+ * but only the tree uses ordered UUIDs.
  */
 bool segment_file_holds_tree(const struct engine_segment_info *info);
 /* Whether garbage collection may remove the segment unknown to the kernel. */

@@ -148,7 +148,7 @@ START_TEST(power_cuts_around_a_late_begin)
 			ck_assert_int_eq(root_log_create(disk), 0);
 			open_log();
 			sim_disk_cut_after(disk, n);
-			bool done = root_log_begin(root_log, &first) == 0;
+			bool done = root_log_begin(root_log, &first.root, 1, first.epoch) == 0;
 			off = sim_disk_is_off(disk);
 			ck_assert(done || off);
 			lose_power(seed, seed % 4 * 3);
@@ -170,7 +170,7 @@ START_TEST(power_cuts_around_a_new_beginning)
 		for (uint64_t seed = 0; seed < SEEDS; seed++) {
 			begin(seed + 1);
 			sim_disk_cut_after(disk, n);
-			bool done = root_log_begin(root_log, &first) == 0;
+			bool done = root_log_begin(root_log, &first.root, 1, first.epoch) == 0;
 			off = sim_disk_is_off(disk);
 			ck_assert(done || off);
 			lose_power(seed, seed % 4 * 3);
@@ -196,7 +196,8 @@ static bool fail_once(enum sim_kind kind, uint64_t nth, uint64_t to, int code, u
 	if (to == LATE)
 		ck_assert_int_eq(root_log_cut_above(root_log, 0), 0);
 	sim_disk_fail(disk, kind, nth, code, false);
-	int r = to == LATE ? root_log_begin(root_log, &first) : root_log_cut_above(root_log, to);
+	int r = to == LATE ? root_log_begin(root_log, &first.root, 1, first.epoch)
+			   : root_log_cut_above(root_log, to);
 	bool met = sim_disk_failures(disk) > 0;
 	sim_disk_fail(disk, kind, 0, 0, false);
 	ck_assert(r == 0 || met);

@@ -1,0 +1,56 @@
+/* The root batches of a store. engine/history.h has their interface. */
+#ifndef PROTOFS_ENGINE_HISTORY_BATCHES_H
+#define PROTOFS_ENGINE_HISTORY_BATCHES_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "base/lock.h"
+#include "engine/history.h"
+
+enum { ROOT_BATCH_FORMAT = 0x8b }; /* of a batch's only frame */
+
+struct batch_index {
+	atomic_uint_least64_t oldest;  /* first root of any batch since the open; 0: none */
+	atomic_uint_least64_t changes; /* counts changes of the batches' segments */
+	atomic_bool reported;          /* a corrupt record of the root log */
+	struct mutex lock;
+	struct loaded_batch *cached; /* lock: the last one that was read, or NULL */
+};
+
+struct batch_writer {
+	atomic_bool started;
+	atomic_bool due; /* a batch may be missing or obsolete */
+	struct mutex lock;
+	pthread_cond_t changed;
+	bool writing; /* lock: the claim on the batches, held across I/O */
+	bool failed;  /* WRITING: the last pass reported an error */
+};
+
+/* ---- read.c ---- */
+
+void batch_index_init(struct batch_index *index);
+void batch_index_done(struct batch_index *index);
+/* The batch SEGMENT now has LENGTH bytes; 0 if it was removed. Takes no lock. */
+void batch_index_note(struct batch_index *index, const struct uuid *segment, uint64_t length);
+/* Iterates over the batches, complete or not. INFO starts zeroed. */
+struct engine_segment *batch_next(struct engine *e, struct engine_segment_info *info,
+				  struct root_batch *ret);
+struct engine_root root_of_entry(const struct root_entry *entry);
+
+/* ---- adopt.c ---- */
+
+/* -EINVAL ROOT of another store is invalid, or points outside the segments. Does no I/O. */
+MUST_CHECK int history_check_root(struct engine *e, const struct engine_root *root,
+				  struct reterr *err);
+
+/* ---- write.c ---- */
+
+void batch_writer_init(struct batch_writer *writer);
+void batch_writer_done(struct batch_writer *writer);
+/* Roots were pruned, or have completed a batch. */
+void batch_writer_wake(struct engine *e);
+/* For the sealer: does some of the work. Returns whether more is left. */
+bool batch_writer_step(struct engine *e);
+
+#endif
