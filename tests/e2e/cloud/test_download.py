@@ -230,6 +230,8 @@ def test_a_damaged_returning_store_does_not_block_the_bucket():
         refused("mount", first.dir, make_dir(first, "refused"), "-o", "claim,claim_timeout=0", says=["fsck"])
         check_in("released", protofs("owner", first.cloud.url).out, "the state")
         os.rename(f"{first.base}/part", part)
+        with cloned(first) as second, second.mount(CLAIM):
+            pass
         flip(part.replace("/segments/", "/sealed/") + ".table", 200)
         with first.mount(CLAIM) as mnt:
             check_eq(read(mnt / "large"), data, "the file, with a corrupt table")
@@ -246,7 +248,7 @@ def test_a_released_store_that_was_moved_keeps_the_last_copy():
             [aside] = glob.glob(f"{first.dir}.deposed-*")
         os.rename(first.cloud.dir, f"{first.base}/away")
         os.makedirs(f"{first.cloud.dir}/roots")
-        refused("fsck", aside, "--cloud", says=["there is no manifest"])
+        refused("fsck", aside, "--cloud", says=["the bucket has no manifests"])
         protofs("backup", aside, f"{first.base}/backup")
         protofs("restore", f"{first.base}/backup", f"{first.base}/restored")
         protofs("export", f"{first.base}/restored", "--to", f"{first.base}/files")
