@@ -118,6 +118,19 @@ static int sums_of(struct backup *backup, const struct target_segment *found,
 			  uuid_format(&found->uuid, uuid));
 }
 
+/* Whether SUMS have a hole that no finished backup has recorded. The store may have those bytes. */
+static bool has_new_hole(const struct backup *backup, const struct uuid *segment,
+			 const struct checksum_file *sums)
+{
+	for (size_t i = 0; i < sums->lost.count; i++) {
+		const struct segment_range hole = {*segment, sums->lost.items[i].from,
+						   sums->lost.items[i].to};
+		if (!segment_ranges_cover(&backup->dir.point.lost, &hole))
+			return true;
+	}
+	return false;
+}
+
 /*
  * Whether the copy of FOUND, which has SUMS, is complete. The length suffices, since segments only
  * grow and an uploaded UUID is never reused.
@@ -127,7 +140,8 @@ static bool is_copied(struct backup *backup, const struct target_segment *found,
 {
 	struct stat st;
 
-	if (is_damaged(found) || sums->length == 0 || sums->length != found->length)
+	if (is_damaged(found) || sums->length == 0 || sums->length != found->length ||
+	    has_new_hole(backup, &found->uuid, sums))
 		return false;
 	CLEANUP(fd_close) int fd = backup_dir_open_segment(&backup->dir, &found->uuid, false, NULL);
 	bool whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums->length;

@@ -5,6 +5,8 @@
  * 2. Nothing is written to a range that the store has lost. If the copy has those bytes from an
  *    earlier backup, its .sum keeps verifying them, and so differs from the store's.
  * 3. Otherwise the range is a hole in the file, which the .sum records before the hole exists.
+ * 4. Bytes that the store cannot read now become such a hole too, so that the bytes after them are
+ *    saved. The update fails all the same, and a later one fills the hole.
  */
 #include "admin/backup/backup_segment.h"
 
@@ -16,12 +18,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/fd.h"
 #include "process/log.h"
 #include "process/progress.h"
+#include "store/store.h"
+
+enum {
+	SURVEY_PIECE_SIZE = 4096,
+	SURVEY_WAIT_MS_MAX = 5000, /* in all reads of a segment that fail */
+};
 
 struct update {
 	struct backup_segment *job;
+	bool salvages; /* the job's source counts unreadable bytes as lost */
 	int fd;
 	uint64_t size;            /* of the file at the start */
 	struct checksum_file new; /* of the copy at the end */
@@ -46,23 +56,6 @@ static int write_failed(const struct backup_segment *job, int r, struct reterr *
 	return reterr_set(err, r, "cannot write to '%.200s': %s", job->dir->path, strerror(-r));
 }
 
-/* Reads and verifies LINE of the store, into the first chunk. */
-static int read_source(struct backup_segment *job, size_t line, struct reterr *err)
-{
-	const struct engine_sum *sum = &job->source->sums[line];
-	size_t n = 0;
-
-	int r = job->target->ops->read(job->target, job->uuid, job->chunks, (size_t)sum->length,
-				       sum->offset, false, &n, err);
-	if (r == 0 && (n < sum->length || !checksum_file_verify(job->source, line, job->chunks)))
-		r = mismatch(job, sum->offset,
-			     "these bytes do not match their checksum; see `protofs scrub`", err);
-	job->unreadable = r < 0;
-	return r;
-}
-
-/* ---- Planning ------------------------------------------------------------------------------- */
-
 /* Splits off the start of REST that is either all in SET or all outside. Returns whether it is in. */
 static bool take_piece(const struct segment_ranges *set, struct segment_range *rest,
 		       struct segment_range *ret)
@@ -77,6 +70,51 @@ static bool take_piece(const struct segment_ranges *set, struct segment_range *r
 	rest->from = ret->to;
 	return inside;
 }
+
+/* Reads PIECE of a line into its place in the first chunk. */
+static int read_piece(const struct backup_segment *job, const struct segment_range *piece,
+		      struct reterr *err)
+{
+	const size_t size = (size_t)(piece->to - piece->from);
+	size_t n = 0;
+
+	const int r = job->target->ops->read(job->target, job->uuid,
+					     job->chunks + piece->from % ENGINE_SUM_SIZE, size,
+					     piece->from, false, &n, err);
+	return r == 0 && n < size ? mismatch(job, piece->from + n,
+					     "the segment ends too early; see `protofs scrub`", err)
+				  : r;
+}
+
+/* Reads and verifies LINE of the store, into the first chunk. */
+static int read_source(struct backup_segment *job, size_t line, struct reterr *err)
+{
+	struct segment_range rest = checksum_file_range(job->source, line), piece;
+	int r = 0;
+
+	while (r == 0 && rest.from < rest.to)
+		if (!take_piece(&job->source->lost, &rest, &piece))
+			r = read_piece(job, &piece, err);
+	if (r == 0 && !checksum_file_verify(job->source, line, job->chunks))
+		r = mismatch(job, job->source->sums[line].offset,
+			     "these bytes do not match their checksum; see `protofs scrub`", err);
+	job->unreadable = r < 0;
+	job->line = line;
+	return r;
+}
+
+static int duplicate(const struct checksum_file *file, struct checksum_file *ret)
+{
+	ret->sums = calloc(file->count + 1, sizeof(*ret->sums));
+	if (!ret->sums)
+		return -ENOMEM;
+	memcpy(ret->sums, file->sums, file->count * sizeof(*ret->sums));
+	ret->count = file->count;
+	ret->length = file->length;
+	return segment_ranges_add_all(&ret->lost, &file->lost);
+}
+
+/* ---- Planning ------------------------------------------------------------------------------- */
 
 /* Whether A and B have lost the same bytes of RANGE. */
 static bool lose_alike(const struct checksum_file *a, const struct checksum_file *b,
@@ -109,7 +147,7 @@ static int merge_line(struct update *update, size_t line, struct reterr *err)
 	uint8_t *merged = job->chunks, *kept = job->chunks + ENGINE_SUM_SIZE;
 
 	int r = backup_dir_read_line(update->fd, job->old, line, kept);
-	if (r == -EBADMSG || r == -ENODATA)
+	if ((r == -EBADMSG || r == -ENODATA) && !update->salvages)
 		return 0;
 	/* The error may pass, and these bytes have no other copy. */
 	if (r < 0)
@@ -135,17 +173,10 @@ static int merge_line(struct update *update, size_t line, struct reterr *err)
 static int plan(struct update *update, struct reterr *err)
 {
 	const struct checksum_file *old = update->job->old, *source = update->job->source;
-	struct checksum_file *new = &update->new;
 
 	if (old->length > source->length)
 		return diverged(update->job);
-	new->sums = calloc(source->count + 1, sizeof(*new->sums));
-	if (!new->sums)
-		return -ENOMEM;
-	memcpy(new->sums, source->sums, source->count * sizeof(*new->sums));
-	new->count = source->count;
-	new->length = source->length;
-	int r = segment_ranges_add_all(&new->lost, &source->lost);
+	int r = duplicate(source, &update->new);
 	for (size_t i = 0; r == 0 && i < old->count; i++) {
 		if (!lose_alike(old, source, checksum_file_range(old, i)))
 			r = merge_line(update, i, err);
@@ -269,7 +300,7 @@ static int copy_lines(const struct update *update, struct reterr *err)
 	return r < 0 ? r : backup_dir_write_checksums(job->dir, job->uuid, new, err);
 }
 
-int backup_segment_update(struct backup_segment *job, struct reterr *err)
+static int update_copy(struct backup_segment *job, bool salvages, struct reterr *err)
 {
 	CLEANUP(fd_close) int fd = backup_dir_open_segment(job->dir, job->uuid, true, err);
 	struct stat st;
@@ -278,10 +309,91 @@ int backup_segment_update(struct backup_segment *job, struct reterr *err)
 		return fd;
 	if (fstat(fd, &st) < 0)
 		return write_failed(job, -errno, err);
-	struct update update = {.job = job, .fd = fd, .size = (uint64_t)st.st_size};
+	struct update update = {
+		.job = job, .salvages = salvages, .fd = fd, .size = (uint64_t)st.st_size};
 	int r = plan(&update, err);
 	if (r == 0)
 		r = copy_lines(&update, err);
 	checksum_file_done(&update.new);
+	return r;
+}
+
+/* ---- A segment with unreadable bytes -------------------------------------------------------- */
+
+struct survey {
+	struct backup_segment job;
+	struct checksum_file readable; /* the store's, with the unreadable bytes as lost */
+	uint64_t waited_ms;
+};
+
+/* An unreachable bucket makes each read of evicted bytes wait for a timeout. */
+static bool try_read(struct survey *survey, const struct segment_range *piece)
+{
+	const uint64_t began_ms = clock_now_ms();
+	struct reterr ignored = {0};
+
+	if (survey->waited_ms < SURVEY_WAIT_MS_MAX &&
+	    read_piece(&survey->job, piece, &ignored) == 0)
+		return true;
+	survey->waited_ms += clock_now_ms() - began_ms;
+	return false;
+}
+
+/* Reads HOLE from both ends, and returns what is left of it. */
+static struct segment_range find_hole(struct survey *survey, struct segment_range hole)
+{
+	while (hole.from < hole.to) {
+		const uint64_t from = (hole.to - 1) / SURVEY_PIECE_SIZE * SURVEY_PIECE_SIZE;
+		if (!try_read(survey, &(struct segment_range){.from = from, .to = hole.to}))
+			break;
+		hole.to = from;
+	}
+	while (hole.to - hole.from > SURVEY_PIECE_SIZE &&
+	       try_read(survey, &(struct segment_range){.from = hole.from,
+							.to = hole.from + SURVEY_PIECE_SIZE}))
+		hole.from += SURVEY_PIECE_SIZE;
+	return hole;
+}
+
+/* The store verifies each read, so the rest of a line with a hole may get a new checksum. */
+static int survey_line(struct survey *survey, size_t line)
+{
+	const struct segment_range range = checksum_file_range(&survey->readable, line);
+	const struct segment_range hole = find_hole(survey, range);
+
+	if (hole.from == hole.to)
+		return 0;
+	const int r = segment_ranges_add(&survey->readable.lost, &hole);
+	segment_ranges_zero(&survey->readable.lost, &range, survey->job.chunks);
+	survey->readable.sums[line].hash =
+		hash_of(survey->job.chunks, (size_t)(range.to - range.from));
+	return r;
+}
+
+/* Invariant 4. The survey runs backwards, because the oldest parts are evicted first. */
+static void salvage(struct backup_segment *job)
+{
+	struct survey survey = {.job = *job};
+	struct reterr why = {0};
+
+	survey.job.source = &survey.readable;
+	int r = duplicate(job->source, &survey.readable);
+	for (size_t line = job->source->count; r == 0 && line-- > job->line;)
+		r = survey_line(&survey, line);
+	const struct segment_range added = {.from = job->old->length, .to = job->source->length};
+	if (r == 0 && !segment_ranges_cover(&survey.readable.lost, &added))
+		r = update_copy(&survey.job, true, &why);
+	if (r < 0)
+		log_warning("cannot copy the readable bytes of a segment: %s", store_why(&why, r));
+	job->copied = survey.job.copied;
+	checksum_file_done(&survey.readable);
+}
+
+int backup_segment_update(struct backup_segment *job, struct reterr *err)
+{
+	const int r = update_copy(job, false, err);
+
+	if (job->unreadable && r != -ENOENT && job->old->length < job->source->length)
+		salvage(job);
 	return r;
 }

@@ -16,10 +16,14 @@ struct backup_segment {
 
 	uint64_t copied; /* result: bytes */
 	bool unreadable; /* result: the failure was a read of the store */
+	size_t line;     /* result: of SOURCE, at that read */
 	bool diverged;   /* result: it failed since the copy is no earlier state of the segment */
 };
 
-/* OLD stays valid after a failure. */
+/*
+ * The bytes that OLD verifies survive a failure. If the store cannot read some bytes, the others are
+ * still copied, and the .sum lists the hole as lost.
+ */
 MUST_CHECK int backup_segment_update(struct backup_segment *job, struct reterr *err);
 
 #endif

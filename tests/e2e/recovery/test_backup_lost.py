@@ -190,3 +190,19 @@ def test_the_mount_tells_a_backup_of_encryption(copy):
     check_in("is encrypted", said, "the warning")
     os.unlink(f"{copy}/roots/encrypted")
     refused("restore", copy, f"{copy}.new", says=["--no-encrypt"])
+
+
+def test_a_failed_backup_saves_the_readable_bytes_and_a_later_one_the_rest(scene, copy):
+    with Store(init=False) as store:
+        protofs("restore", scene.backup, store.dir)
+        part, = store.parts(scene.segment)
+        flip(part, MIB + 100_000)
+        for _ in range(2):
+            refused("backup", store, copy, says=["cannot be read now"])
+        with Store(init=False) as new:
+            protofs("restore", copy, new.dir, "--allow-data-loss")
+            with new.mount() as mnt:
+                check_eq(unreadable(mnt), {"f1"}, "the lost files")
+        flip(part, MIB + 100_000)
+        protofs("backup", store, copy)
+    check_eq(lost_by_restore(copy), set(), "the lost files")
