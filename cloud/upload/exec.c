@@ -201,9 +201,7 @@ static void upload(struct upload_io *io, const struct upload_step *step, struct 
 {
 	if (!upload_has_buffer(io, ret))
 		return;
-	ret->r = upload_check_listed(io->source, &step->listed, io->buffer, (size_t)io->block_size,
-				     &ret->err);
-	ret->local = ret->r < 0;
+	upload_check_segment(io, &step->listed, ret);
 	if (ret->r == 0)
 		upload_read_object(io, step, ret);
 	if (ret->r == 0)

@@ -57,6 +57,12 @@ void upload_send_object(struct upload_io *io, const struct upload_step *step,
 /* exec_repair.c */
 void upload_repair(struct upload_io *io, const struct upload_step *step, struct upload_result *ret);
 /*
+ * Fails if the store contradicts what the remote has of the segment LISTED. The manifest's checksum
+ * decides or, where it cannot, the deltas that the next block would supersede. Needs IO's buffer.
+ */
+void upload_check_segment(struct upload_io *io, const struct manifest_segment *listed,
+			  struct upload_result *ret);
+/*
  * Downloads the block at SUSPECT_FROM of a REPAIR step, or the deltas from there on. Returns 1 if
  * they need that repair, else 0.
  */

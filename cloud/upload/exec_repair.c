@@ -275,6 +275,44 @@ void upload_repair(struct upload_io *io, const struct upload_step *step, struct 
 	}
 }
 
+/* ---- Before the first upload of a session ---- */
+
+static int compare_delta(void *arg, const struct block_object *listed)
+{
+	struct repair *m = arg;
+	const struct upload_step object = step_of(m, &listed->key);
+
+	const int r = object.kind == UPLOAD_DELTA ? fault_of(m, listed, &object) : FAULT_NONE;
+	if (r != FAULT_DIFFERS_VERIFIED)
+		return r < 0 ? r : 0;
+	m->result->local = true;
+	return reterr_set(&m->result->err, -EBADMSG,
+			  "the local data contradicts the intact object %s, " UPLOAD_STOPPED_ADVICE,
+			  listed->text);
+}
+
+void upload_check_segment(struct upload_io *io, const struct manifest_segment *listed,
+			  struct upload_result *ret)
+{
+	const uint64_t position = listed->length - listed->length % io->block_size;
+	const struct upload_step tail = {
+		.to = listed->length, .suspect_from = position, .suspect_to = listed->length};
+	CLEANUP(repair_done) struct repair m = {.io = io, .step = &tail, .result = ret};
+	char key[BLOCK_KEY_MAX + 1];
+
+	int r = upload_check_listed(io->source, listed, io->buffer, (size_t)io->block_size,
+				    &ret->err);
+	const bool undecided = r == 0 && position < listed->length;
+	if (undecided)
+		r = upload_read_lost(io->source, &m.lost);
+	ret->local = r < 0;
+	if (undecided && r == 0)
+		r = block_list_segment(io->store, &listed->uuid,
+				       block_key_of_block(&listed->uuid, position, key),
+				       compare_delta, &m, &ret->err);
+	ret->r = r < 0 ? r : 0;
+}
+
 /* ---- Scrubbing ---- */
 
 /* Missing deltas are left to the audit, which knows when they are superseded. */

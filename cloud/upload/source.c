@@ -229,16 +229,14 @@ int upload_check_listed(struct segment_source *source, const struct manifest_seg
 	struct hash sum;
 
 	if (!listed->summed || listed->length == 0 ||
-	    !source->ops->here(source, &listed->uuid, listed->length - 1, listed->length) ||
-	    upload_sum(source, &tails, &listed->uuid, listed->length, buffer, size, &sum, NULL) <
-		    0 ||
-	    hash_equal(&sum, &listed->sum))
+	    upload_sum(source, &tails, &listed->uuid, listed->length, buffer, size, &sum, NULL) < 0)
 		return 0;
-	return reterr_set(err, -EBADMSG,
-			  "segment %s: the local data contradicts the manifest's checksum, so its "
-			  "upload has stopped and its objects are kept; `protofs export` of the "
-			  "bucket has the files as they were uploaded",
-			  uuid_format(&listed->uuid, uuid));
+	if (hash_equal(&sum, &listed->sum))
+		return 1;
+	return reterr_set(
+		err, -EBADMSG,
+		"segment %s: the local data contradicts the manifest's checksum, " UPLOAD_STOPPED_ADVICE,
+		uuid_format(&listed->uuid, uuid));
 }
 
 int upload_may_overrule(struct segment_source *source, const struct manifest_segment *listed,

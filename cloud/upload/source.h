@@ -52,9 +52,12 @@ MUST_CHECK int upload_sum(struct segment_source *source, struct upload_tails *ta
 			  const struct uuid *segment, uint64_t length, uint8_t *buffer, size_t size,
 			  struct hash *ret, struct reterr *err);
 
+#define UPLOAD_STOPPED_ADVICE                                                                      \
+	"so its upload has stopped and its objects are kept; `protofs export` of the bucket has the files as they were uploaded"
+
 /*
  * -EBADMSG the local bytes of a segment contradict the checksum in its manifest entry LISTED. Returns
- * 0 if that cannot be decided on this disk. Reads less than a MiB of data.
+ * 1 if they match it, and 0 if that cannot be decided. Reads or fetches less than a MiB of data.
  */
 MUST_CHECK int upload_check_listed(struct segment_source *source,
 				   const struct manifest_segment *listed, uint8_t *buffer,

@@ -673,6 +673,29 @@ START_TEST(changed_local_bytes_replace_no_object)
 }
 END_TEST
 
+/* By _i, the segment has a lost range and so no checksum, or its last part is evicted. */
+START_TEST(changed_local_bytes_are_found_in_an_incomplete_segment)
+{
+	struct reterr err = {0};
+
+	if (_i == 0)
+		segment->lost_to = 10;
+	upload_first(0);
+	stop();
+	segment->fork_at = 6 * BLOCK + 8;
+	segment->fork_salt = 77;
+	segment->evicted = _i == 1 ? LENGTH : 0;
+	source_model_append(&source, 1, BLOCK);
+	start();
+	ck_assert_int_lt(uploader_flush(uploader, UINT64_MAX, NULL, &err), 0);
+	ck_assert_msg(strstr(err.text, "the local data contradicts"), "%s", err.text);
+	stop();
+	segment->fork_salt = segment->salt;
+	start();
+	flush();
+}
+END_TEST
+
 /* By _i, the next upload would be a delta, a carried delta, a full block, or the last block. */
 START_TEST(changed_local_bytes_supersede_no_object)
 {
@@ -723,6 +746,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_scrub_replaces_corrupt_objects, 0, 2);
 	tcase_add_loop_test(tcase, changed_local_bytes_replace_no_object, 0, 2);
 	tcase_add_loop_test(tcase, changed_local_bytes_supersede_no_object, 0, 4);
+	tcase_add_loop_test(tcase, changed_local_bytes_are_found_in_an_incomplete_segment, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
