@@ -7,6 +7,9 @@
  *   - the reader is sequential, or the object has already cost CHUNK_FETCHES_MAX requests;
  *   - nothing can verify the chunk, as in a clone of what an older version uploaded;
  *   - the chunk is damaged or short.
+ *
+ * A corrupt object is read in chunks by any reader. So a bad byte costs one chunk, whether or not the
+ * store has checksums of its own.
  */
 #include <errno.h>
 #include <string.h>
@@ -26,6 +29,11 @@ struct chunk_read {
 	uint64_t object_size;        /* as far as it is known: a segment may have grown */
 	uint64_t chunk_size;
 };
+
+static uint64_t id_of(const char *key)
+{
+	return hash64_of(key, strlen(key));
+}
 
 /* Describes the chunk that holds byte OFFSET of the object. */
 static struct cache_chunk chunk_at(const struct chunk_read *read, uint64_t offset)
@@ -72,9 +80,11 @@ static bool admit(const struct chunk_read *read, enum read_access access)
 {
 	struct cloud_reader *reader = read->reader;
 	const struct uuid *segment = &read->object->segment;
-	const uint64_t id = hash64_of(read->key, strlen(read->key));
+	const uint64_t id = id_of(read->key);
 	struct chunk_count *count = &reader->chunk_counts[id % READER_CHUNK_COUNTS_MAX];
 
+	if (access == READ_SALVAGE)
+		return true;
 	if (block_cache_is_coming(reader->cache, read->key))
 		return false;
 	mutex_lock(&reader->lock);
@@ -112,7 +122,7 @@ static int read_chunk(const struct chunk_read *read, const struct cache_chunk *c
 	}
 	const int r =
 		block_cache_read_chunk(cache, chunk, data, size, offset - chunk->offset, &why);
-	if (r == CHUNK_UNVERIFIED && access == READ_CHUNK) {
+	if (r == CHUNK_UNVERIFIED && access != READ_CHUNK_UNVERIFIED) {
 		note_unsummed(read);
 		return 0;
 	}
@@ -121,6 +131,31 @@ static int read_chunk(const struct chunk_read *read, const struct cache_chunk *c
 	if (err)
 		*err = why;
 	return r;
+}
+
+/* Sets the object's size. Returns 1, or 0 if it is not to be read in chunks. */
+static int measure(struct chunk_read *read, enum read_access access, struct reterr *err)
+{
+	const struct block_key *object = read->object;
+	struct cloud_reader *reader = read->reader;
+	struct block_head head;
+
+	read->object_size =
+		object->kind == BLOCK_KEY_DELTA
+			? object->to - object->from
+			: reader_block_length(reader, &object->segment, object->position);
+	if (access != READ_SALVAGE)
+		return read->object_size != UINT64_MAX &&
+		       reader_has_chunks(reader, read->object_size);
+	if (!reader->chunks || reader->block_size <= read->chunk_size)
+		return 0;
+	if (read->object_size == UINT64_MAX) {
+		const int r = block_store_head(reader->store, read->key, &head, err);
+		if (r < 0)
+			return r == -EBADMSG ? 0 : r;
+		read->object_size = head.size < reader->block_size ? head.size : reader->block_size;
+	}
+	return read->object_size > read->chunk_size;
 }
 
 int reader_read_chunks(struct cloud_reader *reader, const struct block_key *object,
@@ -132,17 +167,15 @@ int reader_read_chunks(struct cloud_reader *reader, const struct block_key *obje
 				  .chunk_size = chunk_size_of(reader->block_size)};
 	struct block_head head;
 	const uint64_t end = offset + size;
-	int r = 1;
 
-	read.object_size =
-		object->kind == BLOCK_KEY_DELTA
-			? object->to - object->from
-			: reader_block_length(reader, &object->segment, object->position);
-	if (read.object_size == UINT64_MAX || !reader_has_chunks(reader, read.object_size) ||
-	    end > read.object_size ||
-	    block_cache_head(reader->cache, block_key_format(object, read.key), &head))
+	if (id_of(block_key_format(object, read.key)) == atomic_load(&reader->corrupt_id))
+		access = READ_SALVAGE;
+	int r = measure(&read, access, err);
+	if (r <= 0)
+		return r;
+	if (end > read.object_size || block_cache_head(reader->cache, read.key, &head))
 		return 0;
-	if (size > read.chunk_size)
+	if (size > read.chunk_size && access != READ_SALVAGE)
 		access = READ_WHOLE;
 	for (uint64_t at = offset; r == 1 && at < end;) {
 		const struct cache_chunk chunk = chunk_at(&read, at);
@@ -151,4 +184,20 @@ int reader_read_chunks(struct cloud_reader *reader, const struct block_key *obje
 		at = chunk.offset + chunk.size;
 	}
 	return r;
+}
+
+int reader_salvage_chunks(struct cloud_reader *reader, const struct block_key *object, void *data,
+			  size_t size, uint64_t offset, struct reterr *err)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct reterr why = {0};
+
+	/* This spares its next reads the download of the whole object. */
+	atomic_store(&reader->corrupt_id, id_of(block_key_format(object, key)));
+	const int r = reader_read_chunks(reader, object, READ_SALVAGE, data, size, offset, &why);
+	if (r == 0)
+		return -EBADMSG;
+	if (err)
+		*err = why;
+	return r < 0 ? r : 0;
 }

@@ -57,6 +57,10 @@ static int read_block(struct cloud_reader *reader, const struct location *locati
 	if (r == 0)
 		r = block_cache_read(reader->cache, key, data, size, location->offset, &got, &head,
 				     err);
+	if (r == -EBADMSG) {
+		got = size;
+		r = reader_salvage_chunks(reader, &block, data, size, location->offset, err);
+	}
 	*ret_there = r >= 0;
 	if (r < 0)
 		return reader_fail(err, r);

@@ -27,6 +27,7 @@ enum read_access {
 	READ_WHOLE,
 	READ_CHUNK,
 	READ_CHUNK_UNVERIFIED, /* the caller has checksums */
+	READ_SALVAGE,          /* the object is corrupt, so only its chunks can be verified */
 };
 
 struct chunk_count {
@@ -69,6 +70,7 @@ struct cloud_reader {
 	uint64_t (*length)(void *arg, const struct uuid *segment); /* optional */
 	void *length_arg;
 	atomic_bool stopped;
+	_Atomic uint64_t corrupt_id;   /* the hash of the key of the last corrupt object */
 	atomic_bool draining;          /* a download is copying blocks out of the cache */
 	atomic_uint reads;             /* in progress, without those of a download */
 	atomic_uint_least64_t read_ms; /* when the last of them ended */
@@ -160,6 +162,13 @@ bool reader_has_chunks(const struct cloud_reader *reader, uint64_t size);
 MUST_CHECK int reader_read_chunks(struct cloud_reader *reader, const struct block_key *object,
 				  enum read_access access, void *data, size_t size, uint64_t offset,
 				  struct reterr *err);
+
+/*
+ * The same after a read of the whole OBJECT has found it corrupt. Returns 0, or -EBADMSG with ERR
+ * unchanged if a chunk of the range cannot be verified either.
+ */
+MUST_CHECK int reader_salvage_chunks(struct cloud_reader *reader, const struct block_key *object,
+				     void *data, size_t size, uint64_t offset, struct reterr *err);
 
 /* ---- download.c ---- */
 

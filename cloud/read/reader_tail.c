@@ -286,6 +286,12 @@ static int read_delta(struct cloud_reader *reader, const struct tail *tail,
 	(void)block_key_format(&object, key);
 	r = block_cache_read(reader->cache, key, data, (size_t)(to - from), from - delta->from,
 			     &got, &head, err);
+	if (r == -EBADMSG) {
+		r = reader_salvage_chunks(reader, &object, data, (size_t)(to - from),
+					  from - delta->from, err);
+		if (r == 0)
+			return 0;
+	}
 	if (r < 0)
 		return reader_fail(err, r);
 	if (head.size != delta->to - delta->from || got != to - from)
