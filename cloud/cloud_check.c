@@ -268,17 +268,21 @@ static int may_overrule(struct check *c, uint64_t to, enum flaw flaw, struct ret
 				   (size_t)c->block_size, why);
 }
 
-/* Deletes the object and uploads it again. On failure WHY says why it was left. */
+/*
+ * Deletes the object and uploads it again. On failure WHY says why it was left. A check takes the same
+ * steps up to the deletion, so that it promises only what a repair does.
+ */
 static int replace(struct check *c, const char *text, enum flaw flaw, struct reterr *why)
 {
 	struct block_key key;
 	uint64_t from, to;
 	if (c->lost)
 		return leave_lost(why);
-	if (!c->options->repair)
+	/* A check through a mount knows neither the owner, nor what is on its disk. */
+	if (!c->options->owner && !c->options->repair)
 		return reterr_set(why, -EBADMSG,
-				  "`protofs fsck --cloud --repair` uploads it again");
-	if (!c->owns)
+				  "the bucket's owner can replace it if it has a verified copy");
+	if (!c->owns && (c->options->repair || c->options->copied || c->result.fenced))
 		return reterr_set(
 			why, -EPERM,
 			"only the store that owns the bucket can upload it again, while unmounted");
@@ -295,6 +299,10 @@ static int replace(struct check *c, const char *text, enum flaw flaw, struct ret
 			"it is kept, since its data is not on this disk: it may be the only copy");
 	if (r < 0)
 		return r;
+	if (!c->options->repair)
+		return reterr_set(why, -EBADMSG,
+				  "`protofs fsck --cloud --repair%s` uploads it again",
+				  c->options->deep ? " --deep" : "");
 	r = block_store_delete(c->store, text, why);
 	if (r < 0 && r != -ENOENT)
 		return r;

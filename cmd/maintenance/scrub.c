@@ -334,8 +334,8 @@ static int scrub_cloud(const struct scrub *scrub, struct target *target)
 	}
 	if (left && fsck.requeued)
 		log_error("the bucket of '%s' has problems; the mount re-uploads the missing "
-			  "objects and replaces the corrupt ones. `protofs flush` waits for "
-			  "that, and says what is left",
+			  "objects and replaces the corrupt ones, if it has a verified copy. "
+			  "`protofs flush` waits for that, and says what is left",
 			  scrub->path);
 	else if (left)
 		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "

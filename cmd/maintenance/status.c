@@ -93,17 +93,31 @@ MUST_CHECK static int damage_as_json(struct slice list, struct buf *out)
 	return r < 0 ? r : buf_append_text(out, "\n}\n");
 }
 
+/* Whether LIST has only ranges that a repair has given up. No later repair restores those. */
+static bool is_all_lost(struct slice list)
+{
+	const size_t length = strlen(TREE_DAMAGE_LOST);
+
+	for (struct slice line; slice_line(&list, &line);)
+		if (line.size < length || memcmp(line.data, TREE_DAMAGE_LOST, length) != 0)
+			return false;
+	return true;
+}
+
 MUST_CHECK static int damage_as_text(struct slice list, struct buf *out)
 {
-	if (list.size == 0)
-		return buf_append_text(out, "\nNo file is known to be damaged.\n");
-	return buf_printf(
-		out,
-		"\n%.*s\n"
+	static const char for_corrupt[] =
 		"To repair corrupt data from the bucket or another member, run `protofs scrub MNT`.\n"
 		"To repair it from a backup, unmount and run `protofs fsck --repair --from DIR STORE`.\n"
-		"Otherwise replace or delete these files and snapshots, and run `protofs gc MNT`.\n",
-		(int)list.size, (const char *)list.data);
+		"Otherwise replace or delete these files and snapshots, and run `protofs gc MNT`.\n";
+	static const char for_lost[] =
+		"A repair has given up this data. `protofs export` gets the files from an earlier backup.\n"
+		"Replace or delete these files and snapshots, and run `protofs gc MNT`.\n";
+
+	if (list.size == 0)
+		return buf_append_text(out, "\nNo file is known to be damaged.\n");
+	return buf_printf(out, "\n%.*s\n%s", (int)list.size, (const char *)list.data,
+			  is_all_lost(list) ? for_lost : for_corrupt);
 }
 
 MUST_CHECK static int add_damage(struct target *target, bool json, struct buf *out)
