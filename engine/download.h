@@ -1,6 +1,6 @@
 /*
  * A download is a durable local copy of a run that is inherited, or that an earlier version has
- * evicted. Only reads use it: for the catalogue, the uploader and peers, the segment stays remote.
+ * evicted. Its bytes count as local, but the segment's record and parts stay as they are.
  * It is deleted with its segment.
  *
  * Other inherited segments must stay evictable, and are downloaded into sealed parts instead.

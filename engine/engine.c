@@ -334,17 +334,20 @@ static int check_known(void *arg, const struct uuid *uuid)
 }
 
 /*
- * Loads the part lists of evicted segments; others load lazily. After a failure, the next read
- * retries and returns the error.
+ * Finds out which bytes are remote: loads the part lists of evicted segments, and looks for downloads.
+ * Other lists load lazily. After a failure, the next read retries and returns the error.
  */
 static void load_remote(struct engine *e)
 {
 	struct engine_segment *segment;
 
 	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
-	     number = engine_segment_number(segment))
+	     number = engine_segment_number(segment)) {
 		if (segment->flags & CATALOGUE_REMOTE)
 			(void)!segment_load_parts(segment, NULL);
+		if (segment->remote > 0)
+			(void)download_size(segment);
+	}
 }
 
 static int load(struct engine *e, struct reterr *err)

@@ -113,16 +113,16 @@ int fsck_stream_copies(struct fsck *f, const struct segment_range *range, fsck_b
 	return r < 0 ? r : 0;
 }
 
-int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
+int fsck_copy_differs(struct fsck *f, const struct fsck_segment *segment)
 {
 	const uint64_t size = segment->length < COMPARE_SIZE ? segment->length : COMPARE_SIZE;
-	struct segment_range range = {segment->record.uuid, segment->length - size,
-				      segment->length};
+	const struct segment_range range = {segment->record.uuid, segment->length - size,
+					    segment->length};
 	size_t here = 0;
 
 	if (copies_of(f, &range.segment, NULL).count == 0)
 		return 0;
-	uint8_t *local = calloc(1, 2 * COMPARE_SIZE + 1);
+	uint8_t *local = calloc(1, 2 * (size_t)COMPARE_SIZE);
 	if (!local)
 		return -ENOMEM;
 	uint8_t *copy = local + COMPARE_SIZE;
@@ -132,12 +132,49 @@ int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
 			: part_list_read(f->disk, &range.segment, range.from, local, (size_t)size,
 					 &here);
 	segment_ranges_zero(&f->damage.lost, &range, local);
-	range.to++; /* one extra byte proves that the copy is longer */
-	if (r == 0)
+	if (r == 0 && size > 0 && here == size)
 		r = fsck_read_copies(f, &range, copy, NULL);
-	const bool same = r == 1 && (here < size || memcmp(local, copy, size) == 0);
+	const bool differs = r == 1 && memcmp(local, copy, size) != 0;
 	free(local);
-	return r < 0 ? r : same;
+	return r < 0 ? r : differs;
+}
+
+static int copies_have(struct fsck *f, const struct uuid *segment, uint64_t offset)
+{
+	uint8_t byte;
+
+	return fsck_read_copies(f, &(struct segment_range){*segment, offset, offset + 1}, &byte,
+				NULL);
+}
+
+int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
+{
+	int r = copies_have(f, &segment->record.uuid, segment->length);
+	if (r <= 0)
+		return r;
+	r = fsck_copy_differs(f, segment);
+	return r < 0 ? r : !r;
+}
+
+/* Probes in steps of the smallest block, and then bisects the last step. */
+int fsck_measure_hole(struct fsck *f, struct segment_range *hole)
+{
+	const uint64_t known = fsck_known_length(f, &hole->segment);
+	const uint64_t end = known < hole->to ? known : hole->to;
+	uint64_t lacking = hole->from, found = UINT64_MAX;
+
+	while (lacking + 1 < end && lacking + 1 < found) {
+		const uint64_t step = found == UINT64_MAX ? PART_PAGE_SIZE : (found - lacking) / 2;
+		const uint64_t at = step < end - lacking ? lacking + step : end - 1;
+		const int r = copies_have(f, &hole->segment, at);
+		if (r < 0)
+			return r;
+		if (r > 0)
+			hole->to = found = at;
+		else
+			lacking = at;
+	}
+	return 0;
 }
 
 uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment)

@@ -8,8 +8,9 @@
  * minimum that lets recovery finish at the next open: catalogue, root log, segments, roots. It
  * survives a crash after any step, and a second run resumes it.
  *
- * If a part without a valid table has unverified or missing bytes, the repair does not begin without
- * ALLOW_DATA_LOSS. Its steps depend on each other, and would keep a later one from using a copy.
+ * If a sealed part has lost its table and has unverified or missing bytes, or is gone altogether, the
+ * repair does not begin without ALLOW_DATA_LOSS. Its steps depend on each other, and would keep a
+ * later one from using a copy.
  *
  *    corrupt or missing          repair
  *    one superblock copy         rewritten from the other

@@ -32,7 +32,7 @@ struct fsck_segment {
 	bool damaged;        /* needs FSCK_PASS_REPAIR */
 	bool end_unknown;    /* its open part is gone, or has lost its commit tables */
 	bool end_damaged;    /* acknowledged bytes may have followed LENGTH */
-	bool undecided;      /* a part without a valid table needs a copy, or ALLOW_DATA_LOSS */
+	bool undecided;      /* missing or unverified bytes need a copy, or ALLOW_DATA_LOSS */
 	unsigned bad_tables; /* sealed parts whose table or index is damaged */
 	uint64_t open_start; /* of the last open part */
 	uint64_t torn;       /* bytes of that part beyond LENGTH */
@@ -127,12 +127,17 @@ void fsck_reopen(struct catalogue_record *record);
 MUST_CHECK int fsck_check_evicted(struct fsck *f, const struct sealed *sealed);
 MUST_CHECK int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment);
 
+/* ---- download.c ------------------------------------------------------------------------------ */
+
+/* Returns 1, or 0 if the segment of RECORD has no download. */
+MUST_CHECK int fsck_check_download(struct fsck *f, const struct catalogue_record *record);
+
 /* ---- rebuild.c ------------------------------------------------------------------------------- */
 
 /* In a repair: extends SEGMENT with new parts, up to TO or as far as the copies reach. */
 MUST_CHECK int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to);
-/* Extends SEGMENT up to TO with a lost range. */
-MUST_CHECK int fsck_fill_as_lost(struct fsck *f, struct fsck_segment *segment, uint64_t to);
+/* After fsck_fill(): extends SEGMENT up to TO, with a lost range for each hole in the copies. */
+MUST_CHECK int fsck_fill_with_losses(struct fsck *f, struct fsck_segment *segment, uint64_t to);
 /* Replaces the open part that SCAN has just passed, gaps included. -EAGAIN it reads otherwise now. */
 MUST_CHECK int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment,
 				 struct part_scan *scan);
@@ -150,7 +155,11 @@ MUST_CHECK int fsck_read_copies(struct fsck *f, const struct segment_range *rang
 typedef int fsck_bytes_fn(void *arg, const void *data, size_t size);
 MUST_CHECK int fsck_stream_copies(struct fsck *f, const struct segment_range *range,
 				  fsck_bytes_fn *fn, void *arg);
-/* Returns 1 if a copy is longer than SEGMENT, and has its last bytes: a UUID may have been reused. */
+/* Returns 1 if a copy contradicts the last bytes of SEGMENT: a UUID may have been reused. */
+MUST_CHECK int fsck_copy_differs(struct fsck *f, const struct fsck_segment *segment);
+/* The copies lack the first byte of HOLE. Shortens HOLE to where they resume. */
+MUST_CHECK int fsck_measure_hole(struct fsck *f, struct segment_range *hole);
+/* Returns 1 if a copy has the byte after SEGMENT, and does not differ. */
 MUST_CHECK int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment);
 struct segment_range fsck_chunk(const struct sealed_header *h, uint64_t page);
 /* Overwrites CHUNK in the part, or in its eviction marker. */

@@ -163,16 +163,29 @@ int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 	return r < 0 ? r : 0;
 }
 
-int fsck_fill_as_lost(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+/* Gives up the next bytes, as far as the copies lack them, and restores what follows up to TO. */
+static int pass_hole(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+{
+	struct segment_range hole = {segment->record.uuid, segment->length, to};
+
+	int r = fsck_copy_differs(f, segment);
+	if (r == 0)
+		r = fsck_measure_hole(f, &hole);
+	while (r >= 0 && segment->length < hole.to)
+		r = add_part(f, segment, hole.to, FILL_AS_LOST);
+	return r < 0 ? r : fsck_fill(f, segment, to);
+}
+
+int fsck_fill_with_losses(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
 	struct disk_space space = {0};
 
 	int r = f->disk->ops->space(f->disk, &space);
 	if (r == 0 && to - segment->length > space.total + f->geometry.data_size)
 		return -EFBIG; /* this disk cannot have held them */
-	while (r >= 0 && segment->length < to)
-		r = add_part(f, segment, to, FILL_AS_LOST);
-	return r < 0 ? r : 0;
+	while (r == 0 && segment->length < to)
+		r = pass_hole(f, segment, to);
+	return r;
 }
 
 /* ---- An open part with corrupt commits ------------------------------------------------------- */

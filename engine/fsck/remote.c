@@ -150,7 +150,11 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 	struct inherited_check check = {.f = f, .segment = segment};
 	uint64_t remote = 0;
 
-	int r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check);
+	segment->length = record->length;
+	int r = fsck_check_download(f, record);
+	if (r != 0)
+		return r < 0 ? r : 0;
+	r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check);
 	if (r == 0 && check.wanted)
 		r = fill_ranges(&check);
 	for (size_t i = 0; i < check.remote.count; i++)

@@ -21,12 +21,19 @@ static int reach(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 	if (r < 0 || segment->length >= to)
 		return r;
 	if (f->pass == FSCK_PASS_REPAIR)
-		return fsck_fill_as_lost(f, segment, to);
+		return fsck_fill_with_losses(f, segment, to);
 	segment->damaged = true;
 	fsck_damage(f, "segment %s: bytes from %" PRIu64 " on are missing: no part holds them",
 		    uuid_format(&segment->record.uuid, text), segment->length);
 	fsck_damaged_range(f, &(struct segment_range){segment->record.uuid, segment->length, to});
 	return 0;
+}
+
+/* The bytes below END were in a sealed part. A repair gives up missing ones only with permission. */
+static void guard_sealed(const struct fsck *f, struct fsck_segment *segment, uint64_t end)
+{
+	if (f->options.repair && !f->options.allow_data_loss && segment->length < end)
+		segment->undecided = true;
 }
 
 /* Whether an evicted part can be replaced: without a copy, that would hide the bucket's bytes. */
@@ -200,7 +207,7 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 	segment->length = found->start + size;
 	if (f->options.repair && can_refetch(f, found)) {
 		r = reach(f, segment, limit);
-		segment->undecided |= segment->length < limit && !f->options.allow_data_loss;
+		guard_sealed(f, segment, limit);
 	} else if (part_is_lost(f->disk, uuid, found)) {
 		fsck_damaged_range(f, &(struct segment_range){*uuid, found->start, limit});
 	}
@@ -256,15 +263,18 @@ static int check_parts(struct fsck *f, struct fsck_segment *segment, const struc
 			continue;
 		}
 		r = reach(f, segment, found->start);
+		if (segment->torn == 0) /* otherwise the gap is the end of an open part */
+			guard_sealed(f, segment, found->start);
 		if (r == 0)
 			r = check_part(f, segment, found, limit);
 	}
 	return r;
 }
 
-/* Reports that SEGMENT is shorter than KNOWN. In a repair the copies have failed, so it is lost. */
+/* Reports that SEGMENT is shorter than KNOWN. In a repair, the copies have failed. */
 static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_t known)
 {
+	const bool lost = f->options.repair && !segment->undecided;
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr finding;
 
@@ -276,8 +286,8 @@ static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_
 					   : "; the next mount tries to restore them");
 	f->result.problems++;
 	if (f->options.found)
-		f->options.found(f->options.arg, &finding, f->options.repair);
-	if (f->options.repair && f->options.lost)
+		f->options.found(f->options.arg, &finding, lost);
+	if (lost && f->options.lost)
 		f->options.lost(f->options.arg, &segment->record.uuid, segment->length,
 				segment->record.created_ns);
 }
@@ -298,6 +308,7 @@ static int check_length(struct fsck *f, struct fsck_segment *segment)
 	int r = fsck_fill(f, segment, known > recorded ? known : recorded);
 	if (r < 0)
 		return r;
+	guard_sealed(f, segment, record->length);
 	f->result.logs_refilled += !sealed_state && segment->end_unknown && segment->filled &&
 				   record->class == ENGINE_CLASS_TREE_LOG;
 	/* Sealed parts never grow, so the record is of an older segment with this UUID. */

@@ -23,6 +23,14 @@ bool download_may_exist(const struct engine_segment *segment)
 	return segment->class == ENGINE_CLASS_TREE_RUN || segment->class == ENGINE_CLASS_RESTORED;
 }
 
+/* A whole download does not count as remote in the engine's totals. */
+static void recount(struct engine_segment *segment)
+{
+	segment_lock(segment);
+	change_log_count(segment);
+	segment_unlock(segment);
+}
+
 static enum download_state state_of(struct engine *e, struct engine_segment *segment)
 {
 	enum download_state known = atomic_load(&segment->download);
@@ -39,7 +47,10 @@ static enum download_state state_of(struct engine *e, struct engine_segment *seg
 	if (r < 0 && r != -ENOENT)
 		return DOWNLOAD_UNKNOWN;
 	const enum download_state found = r == 0 ? DOWNLOAD_WHOLE : DOWNLOAD_NONE;
-	return atomic_compare_exchange_strong(&segment->download, &known, found) ? found : known;
+	if (!atomic_compare_exchange_strong(&segment->download, &known, found))
+		return known;
+	recount(segment);
+	return found;
 }
 
 static struct engine_segment_info info_of(struct engine *e, struct engine_segment *segment)
@@ -85,6 +96,7 @@ bool download_read(struct engine_segment *segment, uint8_t *data, size_t size, u
 				 path);
 		engine_report(e, &event);
 	}
+	recount(segment);
 	return false;
 }
 
@@ -156,6 +168,7 @@ MUST_CHECK static int publish(void *arg)
 		r = disk_sync_dir(disk, download->dir);
 	if (r == 0)
 		atomic_store(&download->segment->download, DOWNLOAD_WHOLE);
+	recount(download->segment);
 	disk_usage_touch(download->segment);
 	return r;
 }

@@ -63,7 +63,7 @@ bool engine_is_here(struct engine_segment *segment, uint64_t from, uint64_t to)
 		uint64_t end = last ? segment->length : segment->parts[i + 1]->start;
 		here = part->start >= to || end <= from || !atomic_load(&part->remote);
 	}
-	here = here && to <= segment->length;
+	here = (here || atomic_load(&segment->download) == DOWNLOAD_WHOLE) && to <= segment->length;
 	segment_unlock(segment);
 	return here;
 }

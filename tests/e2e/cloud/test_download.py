@@ -255,3 +255,29 @@ def test_a_released_store_that_was_moved_keeps_the_last_copy():
         check_eq(read(f"{first.base}/files/large"), data, "the file")
         shutil.rmtree(first.cloud.dir)
         os.rename(f"{first.base}/away", first.cloud.dir)
+
+
+def test_a_moved_store_is_checked_and_refills_a_bucket_like_the_original():
+    with faulty() as (server, first):
+        data = upload(first, MIB)
+        with first.mount() as mnt:
+            for n in range(500):  # a smaller run would be rewritten, not downloaded
+                write(mnt / f"{n:0200}", b"")
+            protofs("gc", mnt)
+            flush(mnt)
+        with first.clone("--take-over") as second:
+            with second.mount() as mnt:
+                wait_for(lambda: stats(mnt)["bytes_remote"] == 0, "the download")
+                flush(mnt)
+            check("only in the bucket" not in second.fsck("--deep").out, "the check skips local bytes")
+            flip(glob.glob(second / "sealed/*/download")[0], 100)
+            check_in("download: bytes 0 to", second.fsck("--deep", ok=1).err, "the finding")
+            protofs("fsck", second, "--deep", "--repair", env=first.env)
+            shutil.rmtree(second / "cloud_page_cache")
+            server.buckets[first.bucket].clear()
+            with second.mount() as mnt:
+                wait_for(lambda: "attach-bucket" in read_text(mnt / ".ctl/upload"), "the question")
+                write(mnt / ".ctl/attach-bucket", b"1")
+                flush(mnt)
+        with first.clone() as third, third.mount() as mnt:
+            check_eq(read(mnt / "large"), data, "the file")

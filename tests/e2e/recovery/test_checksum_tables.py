@@ -1,12 +1,13 @@
 """A damaged checksum table costs no file, and lets no corrupt byte pass for a good one."""
 import errno
 import os
+import shutil
 from pathlib import Path
 
 import pytest
 
 from cloud_lib import flush
-from file_bucket import clouded
+from file_bucket import cloned, clouded
 from lib import MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, stats, write
 
 LOSSY = "--allow-data-loss"
@@ -30,6 +31,10 @@ class Files:
 
     def corrupt(self, name):
         flip(self.part, read(self.part).index(self.content[name][MIB // 8:][:32]))
+
+    def object_of(self, store, name):
+        path, = (path for path in Path(store.cloud.dir, "wal").glob("*/*") if self.content[name][MIB // 8:][:32] in read(path))
+        return path
 
     def spoil_table(self):
         """Destroys its first sector, which has the checksums of the first 24 chunks."""
@@ -95,7 +100,8 @@ def test_unverified_bytes_are_reported_and_never_replace_an_object():
         write(store / "cloud.conf", b"# none\n")
         check_in("could not be verified", store.fsck("--repair", LOSSY, ok=3).err, "the repair without the bucket")
         write(store / "cloud.conf", settings)
-        check_in("it is kept", store.fsck("--deep", "--cloud", "--repair", ok=1).err, "the repair of the bucket")
+        for options in [], ["--repair"]:
+            check_in("it is kept", store.fsck("--deep", "--cloud", *options, ok=1).err, "the finding")
         check_eq(store.cloud.assemble(files.part.parent.name), uploaded, "the segment in the bucket")
         with store.mount() as mnt:
             refused("flush", mnt, says=["contradicts the manifest's checksum"])
@@ -110,24 +116,68 @@ def test_unverified_bytes_are_reported_and_never_replace_an_object():
             files.check(mnt.path)
 
 
-@pytest.mark.parametrize("fault", ["corrupt", "short"])
+@pytest.mark.parametrize("fault", ["corrupt", "short", "gone"])
 def test_a_repair_without_permission_leaves_the_part_to_a_backup(fault):
     with Store() as store:
         files = Files(store)
         protofs("backup", store, f"{store.base}/backup")
         files.table.unlink()
-        if fault == "short":
+        if fault == "gone":
+            files.part.unlink()
+        elif fault == "short":
             os.truncate(files.part, 16 * CHUNK)
         else:
             files.blocks.unlink(missing_ok=True)
             files.corrupt("file3")
-        before = read(files.part)
+        before = [read(part) for part in files.part.parent.iterdir()]
         said = store.fsck("--repair", ok=1).err
         check("--from" in said and LOSSY in said and "data loss" not in said, said)
-        check(read(files.part) == before and not files.table.exists(), "the part has changed")
+        check([read(part) for part in files.part.parent.iterdir()] == before and not files.table.exists(), "the part has changed")
         store.fsck("--repair", "--from", f"{store.base}/backup")
         with store.mount() as mnt:
             files.check(mnt.path)
+
+
+def test_a_hole_in_the_copy_of_a_part_costs_only_its_own_bytes():
+    with clouded() as store:
+        files = Files(store)
+        files.object_of(store, "file3").unlink()
+        files.table.unlink()
+        os.truncate(files.part, CHUNK)
+        for _ in range(2):
+            check_in("has given up nothing", store.fsck("--repair", ok=1).err, "the repair without permission")
+        store.fsck("--cloud", "--repair", LOSSY, ok=3)
+        with store.mount() as mnt:
+            files.check(mnt.path, but="file3")
+            check_eq(stats(mnt)["lost_bytes"], CHUNK, "what is lost")
+            advice = protofs("status", "-v", mnt).out
+            check("protofs export" in advice and "--from" not in advice, advice)
+
+
+def test_a_clone_reads_the_intact_chunks_of_a_corrupt_delta():
+    with clouded(block="5M") as first:
+        files = Files(first)
+        flip(files.object_of(first, "file0"), 1000)
+        with cloned(first) as store, store.mount() as mnt:
+            files.check(mnt.path, but="file0")
+
+
+@pytest.mark.parametrize("encrypted", [False, True])
+def test_a_corrupt_object_costs_one_chunk_without_local_checksums(encrypted, tmp_path):
+    write(tmp_path / "key", b"a passphrase", mode=0o600)
+    key = ["--key-file", tmp_path / "key"] if encrypted else []
+    with clouded(*key, block="1M") as first:
+        files = Files(first)
+        path = min(Path(first.cloud.dir, "wal", files.part.parent.name).iterdir())
+        flip(path, 1000)
+        with cloned(first, "--take-over", "--download=no", *key) as store:
+            with store.mount() as mnt:
+                files.check(mnt.path, but="file0")
+            shutil.rmtree(store / "cloud_page_cache")
+            store.fsck("--deep", "--cloud", "--repair", LOSSY, ok=3)
+            store.fsck("--deep", "--cloud")
+            with store.mount() as mnt:
+                files.check(mnt.path, but="file0")
 
 
 def test_files_with_unverified_bytes_are_named():

@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/superblock.h"
+#include "tests/lib/fsck_told.h"
 
 enum { BLOCK = 64 << 10, LENGTH = 5000 };
 
@@ -92,8 +93,8 @@ START_TEST(an_open_record_beyond_the_data_is_reported)
 	ck_assert_uint_eq(check(false).problems, 1);
 	ck_assert_ptr_nonnull(strstr(last_finding, "bytes from 5000 on are missing"));
 	ck_assert(opens_damaged());
-	struct engine_fsck_result result = check(true);
-	ck_assert_uint_eq(result.fixed, 1);
+	ck_assert_uint_eq(check(true).fixed, 0);
+	ck_assert_uint_eq(fsck_allowing_loss(disk).fixed, 1);
 	ck_assert(!opens_damaged());
 	ck_assert_uint_eq(check(false).problems, 0);
 }

@@ -636,7 +636,8 @@ START_TEST(an_acknowledged_root_whose_bytes_are_lost_is_repaired)
 	for (enum part_file file = PART_DATA; file <= PART_INDEX; file++)
 		unlink_part(file, &uuid);
 
-	(void)fsck(true);
+	ck_assert_uint_eq(fsck(true).segments_undecided, 1);
+	(void)fsck_allowing_loss(disk);
 	ck_assert_msg((strstr(fsck_told, "is published again") == NULL) == _i, "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
