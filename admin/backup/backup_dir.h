@@ -97,6 +97,8 @@ void backup_dir_close(struct backup_dir *dir); /* accepts one that failed to ope
 /* Only RET->pointer is always set. -ENOENT there is no root; -EBADMSG it is malformed. */
 MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret,
 				    struct reterr *err);
+/* -EBADMSG DIR should have a copy of its record, and that is missing, unreadable or different. */
+MUST_CHECK int backup_dir_check_spare(const struct backup_dir *dir, struct reterr *err);
 /* Commits a backup durably. */
 MUST_CHECK int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
 				 const struct backup_origin *origin, struct reterr *err);

@@ -204,7 +204,8 @@ static int compare_witnesses(struct backup_reader *reader, struct copy *copy, st
 		return r < 0 ? r : 0;
 	if (copy->sums.lost.count > 0) /* the file may be older than that loss */
 		return try_point(reader, copy, err);
-	if (covered > length && verifiable(copy) >= length)
+	/* A repair has a use for the further checksums. */
+	if (reader->from->options.for_repair && covered > length && verifiable(copy) >= length)
 		return 0;
 	if (!fault->code && (covered == length || (covered < length && reader->dir->made)))
 		(void)reterr_set(fault, -EBADMSG, "%s.sum does not match the recovery point",
@@ -274,6 +275,11 @@ static int record_damage(struct backup_reader *reader, const struct copy *copy,
 	else if (fault->code && !copy->open_error)
 		restore_from_flaw(from, RESTORE_FLAW_LOSS, "%s, so the segment cannot be verified",
 				  fault->text);
+	/* A longer .sum vouches for the bytes, but not for the point's length. */
+	if (copy->point == POINT_DIFFERS && copy->sums.length > copy->length &&
+	    copy->sums.lost.count == 0)
+		restore_from_flaw(from, RESTORE_FLAW_LOSS,
+				  "segment %s: it does not match the recovery point", copy->name);
 	if (copy->point == POINT_DIFFERS)
 		return lose(reader, copy, verifiable(copy), UINT64_MAX,
 			    "it does not match its checksum: the copy is corrupt");

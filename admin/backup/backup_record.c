@@ -129,6 +129,28 @@ static int read_records(struct backup_dir *dir, struct reterr *err)
 	return 0;
 }
 
+int backup_dir_check_spare(const struct backup_dir *dir, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf current = {.max = POINT_FILE_SIZE_MAX};
+	CLEANUP(buf_done) struct buf spare = {.max = POINT_FILE_SIZE_MAX};
+
+	if (!dir->has_list || dir->point.time_ns == 0 || dir->damage.code)
+		return 0;
+	int r = io_read_file(dir->top, CURRENT, &current);
+	if (r < 0)
+		return failed(CURRENT, r, err);
+	r = io_read_file(dir->top, SPARE, &spare);
+	if (r < 0)
+		return reterr_set(err, is_absent(r) || backup_dir_is_damage(r) ? -EBADMSG : r,
+				  SPARE ": %s", strerror(-r));
+	if (spare.size == current.size && spare.size > 0 &&
+	    memcmp(spare.data, current.data, spare.size) == 0)
+		return 0;
+	return reterr_set(err, -EBADMSG,
+			  SPARE " differs from " CURRENT
+				": one of them is damaged, or a backup was interrupted");
+}
+
 bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment)
 {
 	return !dir->has_list ||

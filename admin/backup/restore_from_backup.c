@@ -158,6 +158,16 @@ static void check_record(struct backup *backup)
 					: "all segments that exist, without a root");
 }
 
+static int check_spare(struct backup *backup, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	const int r = backup_dir_check_spare(&backup->dir, &why);
+	if (r == -EBADMSG)
+		restore_from_flaw(&backup->from, RESTORE_FLAW_HARMLESS, "%s", why.text);
+	return r < 0 && r != -EBADMSG ? reterr_set(err, r, "%s", why.text) : 0;
+}
+
 struct others {
 	struct uuid first;
 	uint64_t count;
@@ -222,7 +232,9 @@ static int check_state(struct backup *backup, struct reterr *err)
 	if (backup->from.options.for_repair)
 		return 0;
 	check_record(backup);
-	int r = warn_unlisted(backup, err);
+	int r = check_spare(backup, err);
+	if (r == 0)
+		r = warn_unlisted(backup, err);
 	if (r == 0)
 		r = check_files(backup, err);
 	return r < 0 ? r : check_not_empty(backup, err);
