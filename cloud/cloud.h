@@ -309,6 +309,7 @@ struct restore_point {
 	struct root_history history;
 	struct restore_segment *segments; /* by UUID */
 	size_t segment_count;
+	bool has_metadata;     /* the objects have kept their checksums */
 	uint64_t unverifiable; /* bytes that neither a manifest nor object metadata has a checksum of */
 	struct segment_ranges lost;    /* the bytes of SEGMENTS that cannot be read */
 	struct segment_ranges missing; /* ... of those, the ones that no manifest records as lost */
@@ -423,6 +424,7 @@ struct uploader_options {
 	bool audit; /* compare the remote with the journal, at the start and daily: upload/audit.h */
 	const char *directory; /* optional, borrowed: for the files of upload/census_file.h */
 	bool claim;            /* upload the first manifest even if the store is empty */
+	bool restoring;        /* manifests have MARK_RESTORING until uploader_finish() */
 	struct uploader_member member;
 	struct cloud_policy policy; /* recorded in the manifests; see also upload/carry.h */
 	bool held;                  /* send no request until uploader_set_policy() */

@@ -353,7 +353,8 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 		.read_only = options->read_only,
 		.member = options->member != ENGINE_ALONE &&
 			  !store_role_follows(store->opened.role),
-		.claim = use == STORE_CLOUD_CLAIM,
+		.claim = use >= STORE_CLOUD_CLAIM,
+		.restoring = use == STORE_CLOUD_RESTORE,
 		.keep_all = use == STORE_CLOUD_FETCH,
 		.report = options->report,
 		.report_arg = options->report_arg,
@@ -436,7 +437,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 		r = cloud_witness_learn(store->engine, store->cloud, err);
 	if (r == 0 && with.witnesses)
 		r = cloud_witness_restore(store->engine, err);
-	if (r == 0 && (use == STORE_CLOUD_UPLOAD || use == STORE_CLOUD_CLAIM))
+	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
 		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
 	return r;
 }

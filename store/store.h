@@ -94,11 +94,12 @@ MUST_CHECK int store_open(struct store *store, const struct engine_options *opti
 
 /* The same with the cloud that SETTINGS name, if any. SETTINGS is borrowed until the close. */
 enum store_cloud_use {
-	STORE_CLOUD_READ,   /* connected by the first read that needs it */
-	STORE_CLOUD_LOOK,   /* connected at once, so that invalid settings fail the open */
-	STORE_CLOUD_FETCH,  /* and every block read is cached, up to cache_max */
-	STORE_CLOUD_UPLOAD, /* and the uploader runs, unless the store is read-only */
-	STORE_CLOUD_CLAIM,  /* and it uploads a manifest even if the store is empty */
+	STORE_CLOUD_READ,    /* connected by the first read that needs it */
+	STORE_CLOUD_LOOK,    /* connected at once, so that invalid settings fail the open */
+	STORE_CLOUD_FETCH,   /* and every block read is cached, up to cache_max */
+	STORE_CLOUD_UPLOAD,  /* and the uploader runs, unless the store is read-only */
+	STORE_CLOUD_CLAIM,   /* and it uploads a manifest even if the store is empty */
+	STORE_CLOUD_RESTORE, /* and its manifests say that the filesystem is not complete yet */
 };
 MUST_CHECK int store_open_with_cloud(struct store *store, const char *path,
 				     const struct settings *settings, enum store_cloud_use use,

@@ -10,13 +10,16 @@
 
 #include "admin/backup/restore_loss.h"
 #include "engine/damage.h"
+#include "engine/resident.h"
 #include "process/log.h"
 #include "process/progress.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 struct restore {
 	struct restore_from *from;
 	struct engine *engine; /* NULL while a check reads the segments */
+	struct store_cloud *cloud;
 	struct restore_result result;
 	struct engine_root root;
 	uint64_t newest_seq; /* of the source; ROOT is an older one if that is lost */
@@ -65,10 +68,25 @@ static int read_and_drop(struct restore *restore, uint64_t size)
 	return r;
 }
 
+/* At disk_max, an append fails during an outage of the bucket. A flush outlasts it. */
+static int import(struct restore *restore, uint64_t size, struct reterr *err)
+{
+	const struct segment_times times =
+		point_details_times(&restore->from->details, restore->segment);
+	struct engine *e = restore->engine;
+	const uint64_t limit = restore->cloud ? engine_disk_max(e) : 0;
+
+	int r = limit > 0 && engine_disk_charged(e) > limit
+			? store_cloud_flush_all(restore->cloud, err)
+			: 0;
+	if (r == 0)
+		r = engine_import_dated(e, &times, size, read_piece, restore, err);
+	return r;
+}
+
 static int read_segment(void *arg, const struct uuid *segment, uint64_t size)
 {
 	struct restore *restore = arg;
-	const struct segment_times times = point_details_times(&restore->from->details, segment);
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr cause = {0};
 	int r;
@@ -79,7 +97,7 @@ static int read_segment(void *arg, const struct uuid *segment, uint64_t size)
 	if (size > ENGINE_FOREIGN_LENGTH_MAX)
 		r = reterr_set(&cause, -EFBIG, "it is larger than 64 GiB");
 	else if (restore->engine)
-		r = engine_import_dated(restore->engine, &times, size, read_piece, restore, &cause);
+		r = import(restore, size, &cause);
 	else
 		r = read_and_drop(restore, size);
 	if (r == 0)
@@ -177,10 +195,10 @@ static int publish_root(const struct restore *restore)
 	return r < 0 ? reterr_set(restore->err, r, "its root: %s", store_why(&cause, r)) : 0;
 }
 
-int restore_run(struct restore_from *from, struct engine *e, struct restore_result *ret,
-		struct reterr *err)
+int restore_run(struct restore_from *from, struct engine *e, struct store_cloud *cloud,
+		struct restore_result *ret, struct reterr *err)
 {
-	struct restore restore = {.from = from, .engine = e, .err = err};
+	struct restore restore = {.from = from, .engine = e, .cloud = cloud, .err = err};
 
 	int r = read_all(&restore);
 	if (r == 0)

@@ -4,6 +4,8 @@
 
 #include "admin/backup/restore_from.h"
 
+struct store_cloud;
+
 struct restore_result {
 	uint64_t segments, bytes, unverified;
 	bool has_root;
@@ -13,10 +15,11 @@ struct restore_result {
 
 /*
  * Imports the segments and the root of FROM into E. Logs each file that cannot be restored, and then
- * fails unless FROM allows data loss. After a failure, the store must be discarded.
+ * fails unless FROM allows data loss. After a failure, the store must be discarded. CLOUD is NULL,
+ * or uploads the segments of E.
  */
-MUST_CHECK int restore_run(struct restore_from *from, struct engine *e, struct restore_result *ret,
-			   struct reterr *err);
+MUST_CHECK int restore_run(struct restore_from *from, struct engine *e, struct store_cloud *cloud,
+			   struct restore_result *ret, struct reterr *err);
 
 /* Reads and logs the same as restore_run(), but stores nothing. A loss is no error. */
 MUST_CHECK int restore_check(struct restore_from *from, struct restore_result *ret,

@@ -159,7 +159,7 @@ static int bucket_coverage(struct restore_from *from, const struct uuid *uuid,
 
 	(void)err;
 	ret->recorded = segment->summed ? segment->length_manifest : 0;
-	ret->verified = store_cloud_verifies(bucket->cloud) ? segment->length : ret->recorded;
+	ret->verified = bucket->point.has_metadata ? segment->length : ret->recorded;
 	return 0;
 }
 

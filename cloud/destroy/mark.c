@@ -63,7 +63,10 @@ bool destroy_has_begun(const struct destroy *destroy)
 	return destroy->bucket.newest.mark == MARK_DESTROYING;
 }
 
-/* The table decides as for the claim of a new clone. An owner that has stopped counts as named. */
+/*
+ * The table decides as for the claim of a new clone. An owner that has stopped counts as named, and so
+ * does a restore, which has no data of its own.
+ */
 static int check_holder(const struct destroy *destroy, struct reterr *err)
 {
 	const struct manifest *newest = &destroy->bucket.newest;
@@ -71,7 +74,8 @@ static int check_holder(const struct destroy *destroy, struct reterr *err)
 	const struct attach_store clone = {
 		.role = ATTACH_CLONE,
 		.block_size = newest->block_size,
-		.claim_from = stopped ? newest->session : destroy->claim_from,
+		.claim_from = stopped || newest->mark == MARK_RESTORING ? newest->session
+									: destroy->claim_from,
 	};
 	const struct attach_decision decision =
 		attach_decide(&clone, &destroy->bucket, ATTACH_CLAIM);

@@ -145,7 +145,7 @@ static int probe_state(struct history *h, uint64_t n)
 	if (r == 0)
 		r = restore_point_of(h->dating.store, &chain, &query, h->dating.err, &point);
 	if (r < 0)
-		return r == -ENOENT || r == -EBADMSG ? STATE_LOST : r;
+		return r == -ENOENT || r == -EBADMSG || r == -EINPROGRESS ? STATE_LOST : r;
 	if (point.missing.count == 0) {
 		const struct manifest_chain before = h->intact;
 		h->intact = chain;

@@ -87,10 +87,9 @@ static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
 const char *manifest_mark_name(enum manifest_mark mark)
 {
 	static const char *const names[MANIFEST_MARKS] = {
-		[MARK_HELD] = "held",
-		[MARK_STOPPED] = "stopped",
-		[MARK_RELEASED] = "released",
-		[MARK_DESTROYING] = "destroying",
+		[MARK_HELD] = "held",           [MARK_STOPPED] = "stopped",
+		[MARK_RELEASED] = "released",   [MARK_DESTROYING] = "destroying",
+		[MARK_RESTORING] = "restoring",
 	};
 	return names[mark];
 }

@@ -103,6 +103,7 @@ enum manifest_mark {
 	MARK_STOPPED,    /* it ended with everything uploaded, but may have written offline since */
 	MARK_RELEASED,   /* the same, and it writes nothing before it has claimed again */
 	MARK_DESTROYING, /* it deletes the filesystem */
+	MARK_RESTORING,  /* it fills the bucket from a backup, and lists only a part of that */
 	MANIFEST_MARKS
 };
 

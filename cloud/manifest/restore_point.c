@@ -65,6 +65,7 @@ static int fill_lost(const struct manifest_chain *chain, const struct coverage *
 		point->unverifiable +=
 			segment->length - (segment->summed ? segment->length_manifest : 0);
 	}
+	point->has_metadata = chain->has_metadata;
 	if (!chain->has_metadata)
 		point->unverifiable -= segment_ranges_bytes(&point->lost);
 	return r;
@@ -168,6 +169,12 @@ static int find(struct block_store *store, const struct manifest_chain *chain,
 	CLEANUP(coverage_done) struct coverage found = {0};
 	struct restore_point point = {.manifest = 0};
 
+	/* A later manifest that is corrupt may have finished the restore. */
+	if (chain->newest.mark == MARK_RESTORING && chain->gap <= chain->newest.n)
+		return reterr_set(err, -EINPROGRESS,
+				  "the bucket holds an unfinished restore by host %s. If that has "
+				  "stopped, run `protofs destroy URL`, and repeat it",
+				  chain->newest.host);
 	int r = coverage_find(store, chain, query, err, &found);
 	/*
 	 * A sample has only some of the later objects. A successor would also have to download their

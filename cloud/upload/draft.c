@@ -282,9 +282,11 @@ static int prepare(struct upload_plan *plan, bool claim)
 	bool whole = plan->draft.closes && !plan->round.lacks;
 	if (!claim && is_last(plan, whole ? plan->round.scan : plan->round.closed))
 		plan->draft.manifest.mark = MARK_STOPPED;
+	else if (plan->restoring)
+		plan->draft.manifest.mark = MARK_RESTORING;
 	if (whole && plan->round.root.seq > chain->root.seq)
 		plan->draft.manifest.root = plan->round.root;
-	if (whole && plan->round.point_ns > 0)
+	if (whole && plan->round.point_ns > 0 && plan->draft.manifest.mark != MARK_RESTORING)
 		plan->draft.manifest.point_ns = plan->round.point_ns;
 	if (plan->draft.manifest.point_ns < chain->point_ns)
 		plan->draft.manifest.clock_step = chain->n + 1;

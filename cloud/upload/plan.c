@@ -16,6 +16,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.take_over = options->take_over || options->take_back,
 		.take_back = options->take_back,
 		.claim = options->claim,
+		.restoring = options->restoring,
 		.member = options->member,
 		.policy = options->policy,
 		.conditional = options->conditional,

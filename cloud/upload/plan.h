@@ -60,7 +60,7 @@ struct upload_plan {
 	struct hash remote_id;
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t interval_ms, session;
-	bool take_over, take_back, claim, conditional, trust_truncated;
+	bool take_over, take_back, claim, restoring, conditional, trust_truncated;
 	struct cloud_position expected; /* see uploader_expect() */
 	struct uploader_member member;
 	struct cloud_policy policy;
@@ -123,7 +123,7 @@ struct upload_plan_options {
 	 * TAKE_OVER continues another store's manifests, unless this store has owned the remote
 	 * before; so an option left in fstab cannot depose a later owner. TAKE_BACK overrides that.
 	 */
-	bool take_over, take_back, claim, conditional;
+	bool take_over, take_back, claim, restoring, conditional;
 	bool trust_truncated; /* trust the remaining records of a truncated journal */
 	bool carry;           /* see carry.h */
 	bool audit;           /* see audit.h */

@@ -270,7 +270,8 @@ bool upload_compact_due(const struct upload_plan *plan)
 			     (UPLOAD_SEGMENTS_MAX - plan->table.count + plan->table.vacant) / 2;
 	/* The next session reads the mark from the last manifest, which a compaction drops. */
 	return plan->journal.compact || crowded ||
-	       (plan->journal.bytes > limit && plan->mark == MARK_HELD);
+	       (plan->journal.bytes > limit &&
+		(plan->mark == MARK_HELD || plan->mark == MARK_RESTORING));
 }
 
 static int compact_segments(struct upload_plan *plan, size_t *next)

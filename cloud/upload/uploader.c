@@ -353,6 +353,7 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.take_over = options->take_over,
 		.take_back = options->take_back,
 		.claim = options->claim,
+		.restoring = options->restoring,
 		.audit = options->audit,
 		.member = options->member,
 	};

@@ -4,14 +4,13 @@
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/restore.h"
+#include "admin/backup/restore_store.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -27,8 +26,6 @@
 #include "store/attach/destination.h"
 #include "store/config/option_table.h"
 #include "store/locate/locate.h"
-#include "store/remote/cloud.h"
-#include "store/remote/properties.h"
 #include "store/store.h"
 
 enum { OPTION_NO_ENCRYPT = 256 };
@@ -38,8 +35,9 @@ struct restore {
 	struct restore_options options;
 	struct key_args keys;
 	bool no_encrypt;
-	struct settings settings; /* the format of the new store */
-	struct settings source;   /* the URL and format of a bucket */
+	struct settings settings;             /* of the new store */
+	const struct option_row *needs_cloud; /* one of those, if any was given */
+	struct settings source;               /* the URL and format of a bucket */
 	bool json;
 	bool has_layout;
 	enum layout layout;
@@ -61,28 +59,57 @@ static const struct argp_option restore_options[] = {
 	{0},
 };
 
+static const char *directory_of(const char *name)
+{
+	return strncmp(name, "file://", strlen("file://")) == 0 ? name + strlen("file://") : name;
+}
+
 /* A file:// URL stands for its directory, which may also hold a backup. */
 static void take_url(struct argp_state *state, struct restore *restore)
 {
 	const char *source = restore->slots[0];
 	struct reterr err = {0};
 
-	if (!locate_is_url(source) || strncmp(source, "file://", strlen("file://")) == 0 ||
-	    access(source, F_OK) == 0)
+	if (!locate_is_url(source) || directory_of(source) != source || access(source, F_OK) == 0)
 		return;
 	if (settings_set(&restore->source, "cloud", source, &err) < 0)
 		argp_error(state, "%s", err.text);
 }
 
+/* Connection options apply to both buckets. */
+static error_t take_setting(struct argp_state *state, int key, const char *arg,
+			    struct restore *restore)
+{
+	const struct option_row *row = flags_row(key);
+
+	if (!(row->traits & TRAIT_CONNECTS))
+		restore->needs_cloud = row;
+	else if (row->kind != OPTION_CLOUD)
+		(void)settings_flag(state, key, arg, &restore->source);
+	return settings_flag(state, key, arg, &restore->settings);
+}
+
+static void check_settings(struct argp_state *state, const struct restore *restore)
+{
+	const char *url = restore->settings.cloud;
+
+	if (restore->settings.key_path)
+		argp_error(
+			state,
+			"key_path does not apply to a restore: configure the new store afterwards");
+	if (restore->needs_cloud && !url)
+		argp_error(state, "%s does not apply to a restore without --cloud URL",
+			   restore->needs_cloud->name);
+	if (url && store_is_memory(url))
+		argp_error(state, "data uploaded to mem: is lost when the restore ends");
+}
+
 static error_t parse_restore(int key, char *arg, struct argp_state *state)
 {
 	struct restore *restore = state->input;
-	const struct option_row *row = flags_row(key);
 
-	if (row && !(row->traits & TRAIT_CONNECTS))
-		argp_error(state,
-			   "%s does not apply to a restore: configure the new store afterwards",
-			   row->name);
+	if (flags_row(key))
+		return take_setting(state, key, arg, restore);
 	switch (key) {
 	case 'a':
 		restore->options.accept = true;
@@ -101,33 +128,14 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 		restore->no_encrypt = true;
 		return 0;
 	case ARGP_KEY_SUCCESS:
+		check_settings(state, restore);
 		take_url(state, restore);
 		return 0;
 	default:
-		if (key_args_parse(key, arg, state, &restore->keys) ||
-		    settings_flag(state, key, arg, &restore->source) == 0)
+		if (key_args_parse(key, arg, state, &restore->keys))
 			return 0;
 		return args_positional(state, key, arg, restore->slots, ARRAY_SIZE(restore->slots));
 	}
-}
-
-/* Gives the new store its copy of the restored properties. */
-static int restore_properties(const char *path, struct engine *engine, struct reterr *err)
-{
-	const struct settings none = {0};
-	struct properties *properties;
-	struct property_file file;
-
-	if (properties_new(path, false, &none, &(struct engine_options){0}, &properties) < 0)
-		return reterr_set(err, -ENOMEM, "out of memory");
-	properties_attach_superblock(properties, engine);
-	int r = properties_learn(properties, engine, err);
-	properties_free(properties);
-	property_file_load(path, &file);
-	if (*file.values.of[PROPERTY_SNAPSHOT_INTERVAL].value)
-		log_warning(
-			"the snapshot schedule is restored too, and deletes scheduled snapshots past snapshot_keep. To keep them, run `protofs config set STORE snapshot_interval=` before you mount");
-	return r;
 }
 
 /* The new store continues the filesystem of its source. */
@@ -142,25 +150,40 @@ static int restore_lineage(const struct restore *restore, struct reterr *err)
 
 static int fill(struct restore *restore, struct reterr *err)
 {
-	const struct engine_options options = {.strict_root = true};
-	struct store store;
+	const char *path = restore->destination.partial;
+	struct settings *settings = &restore->settings;
 
-	int r = store_disk(restore->destination.partial, 0, err, &store);
+	int r = restore_lineage(restore, err);
+	if (r == 0 && !restore->no_encrypt)
+		r = bucket_keys_install(path, settings, err);
 	if (r < 0)
 		return r;
-	r = store_open(&store, &options, err);
-	if (r < 0) {
-		store_abandon(&store);
-		return r;
-	}
-	r = restore_run(restore->from, store.engine, &restore->result, err);
-	if (r == 0)
-		r = restore_properties(restore->destination.partial, store.engine, err);
-	struct reterr cause = {0};
-	int closed = store_close(&store, &cause);
-	if (r == 0 && closed < 0)
-		r = reterr_set(err, closed, "%s", store_why(&cause, closed));
+	if (settings->cloud)
+		return restore_store_uploading(restore->from, path, settings, &restore->result,
+					       err);
+	r = restore_store_local(restore->from, path, &restore->result, err);
+	if (r == -ENOSPC)
+		log_warning(
+			"if the data does not fit on this disk, --cloud URL restores it into a bucket");
 	return r;
+}
+
+static int prepare_bucket(struct restore *restore, struct reterr *err)
+{
+	struct settings *settings = &restore->settings;
+	const char *copy = restore->from->files_dir;
+
+	if (copy && !settings_is_s3(settings) &&
+	    destination_is_inside(directory_of(settings->cloud), copy))
+		return reterr_set(err, -EINVAL,
+				  "the bucket would lie inside the copy: choose another place");
+	settings_default_disk_max(settings, restore->slots[1]);
+	int r = settings_take_environment(settings, err);
+	if (r == 0)
+		r = settings_check(settings, err);
+	if (r == 0)
+		r = settings_check_member(settings, false, err);
+	return r < 0 ? r : restore_store_check_bucket(settings, err);
 }
 
 static void print_summary(const struct restore *restore)
@@ -222,18 +245,15 @@ static int restore_all(struct restore *restore, struct reterr *err)
 				  "the store would lie inside the copy: choose another place");
 	if (restore->has_layout)
 		restore->from->layout = restore->layout;
-	int r = destination_open(restore->slots[1], &restore->destination, err);
+	int r = restore->settings.cloud ? prepare_bucket(restore, err) : 0;
+	if (r == 0)
+		r = destination_open(restore->slots[1], &restore->destination, err);
 	if (r == 0)
 		r = layout_new_uuid(restore->from->layout, &format.store);
 	if (r == 0)
 		r = store_make(restore->destination.partial, &format, err);
-	if (r < 0)
-		return r;
-	r = restore_lineage(restore, err);
 	if (r == 0)
 		r = fill(restore, err);
-	if (r == 0 && !restore->no_encrypt)
-		r = bucket_keys_install(restore->destination.partial, &restore->settings, err);
 	if (r < 0)
 		return r;
 	r = destination_take(&restore->destination, err);
@@ -287,16 +307,9 @@ static int open_bucket(struct restore *restore, struct reterr *err)
 					   &restore->from);
 }
 
-static const char *source_directory(const struct restore *restore)
-{
-	const char *dir = restore->slots[0];
-
-	return strncmp(dir, "file://", strlen("file://")) == 0 ? dir + strlen("file://") : dir;
-}
-
 static int open_from(struct restore *restore, struct reterr *err)
 {
-	const char *dir = source_directory(restore);
+	const char *dir = directory_of(restore->slots[0]);
 
 	const int r = restore->source.cloud ? 0 : restore_find_bucket(dir, &restore->source, err);
 	if (r < 0)
@@ -329,15 +342,18 @@ const struct command command_restore = {
 	.name = "restore",
 	.summary = "create an independent store from a backup or a bucket",
 	.usage = "DIR|URL STORE",
-	.doc = "Create a writable STORE from a backup, a copy of a mount, or a bucket, and "
-	       "verify all data. STORE must be missing or an empty directory.\v"
-	       "The source is only read. STORE holds all data, and has no bucket until you "
-	       "mount it with --cloud and a new URL.",
+	.doc = "Create a writable STORE from a backup, a copy of a mount, or a bucket, and verify "
+	       "all data that has checksums. STORE must be missing or an empty directory.\v"
+	       "The source is only read. With --cloud, STORE uploads to that empty bucket during the "
+	       "restore, so the data need not fit on the disk. Otherwise STORE has no bucket.",
 	.examples = {"restore /backup/data /srv/store",
-		     "restore s3://bucket/data /srv/store --at '2 hours ago'"},
+		     "restore s3://bucket/data /srv/store --at '2 hours ago'",
+		     "restore /backup/data /srv/store --cloud s3://bucket/new"},
 	.options = restore_options,
-	.rows = ROWS_CONNECTION,
-	.common = "at allow-data-loss layout json",
+	.rows = ROWS_STORE,
+	.hidden = "key-path",
+	.common =
+		"at allow-data-loss cloud disk-max endpoint encrypt no-encrypt key-file layout json",
 	.parser = parse_restore,
 	.run = restore_main,
 };

@@ -104,7 +104,7 @@ const struct command command_owner = {
 	.usage = "URL",
 	.doc = "Print the state of the bucket at URL, the host that wrote last, the ID of its "
 	       "claim, and the time of the newest uploaded state.\v"
-	       "The state is empty, held, stopped, released or destroying. A stopped owner has "
+	       "The state is empty, held, stopped, released, restoring or destroying. A stopped owner has "
 	       "uploaded everything, but keeps the bucket.",
 	.examples = {"owner s3://bucket/data"},
 	.options = owner_options,

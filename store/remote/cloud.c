@@ -317,6 +317,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.take_over = take_over,
 		.take_back = take_back,
 		.claim = cloud->options.claim,
+		.restoring = cloud->options.restoring,
 		.member = cloud->member,
 		.held = true,
 		.audit = !cloud->skips_audit,

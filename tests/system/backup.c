@@ -123,7 +123,7 @@ struct disk *backup_restore(unsigned *ret_oldest)
 		"opening the backup", &err);
 	struct disk *disk = machine_format(1);
 	struct engine *engine = machine_open_offline("restoring", disk, false);
-	require(restore_run(from, engine, &result, &err), "restoring", &err);
+	require(restore_run(from, engine, NULL, &result, &err), "restoring", &err);
 	require(engine_close(engine, &err), "restoring", &err);
 	from->ops->close(from);
 	*ret_oldest = latest_oldest;

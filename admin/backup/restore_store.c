@@ -1,0 +1,135 @@
+/* Opens and closes the store that a restore fills, with or without a bucket. */
+#include "admin/backup/restore_store.h"
+
+#include <errno.h>
+
+#include "cloud/upload/hurry.h"
+#include "engine/engine.h"
+#include "process/log.h"
+#include "store/attach/attach.h"
+#include "store/remote/cloud.h"
+#include "store/remote/properties.h"
+#include "store/remote/stop.h"
+#include "store/store.h"
+
+/* Gives the store in PATH, whose engine is E, the properties of the tree in SOURCE. */
+static int copy_properties(const char *path, struct engine *e, struct engine *source,
+			   struct reterr *err)
+{
+	const struct settings none = {0};
+	struct properties *properties;
+	struct property_file file;
+
+	if (properties_new(path, false, &none, &(struct engine_options){0}, &properties) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	properties_attach_superblock(properties, e);
+	int r = properties_learn(properties, source, err);
+	properties_free(properties);
+	property_file_load(path, &file);
+	if (*file.values.of[PROPERTY_SNAPSHOT_INTERVAL].value)
+		log_warning(
+			"the snapshot schedule is restored too, and deletes scheduled snapshots past snapshot_keep. To keep them, run `protofs config set STORE snapshot_interval=` before you mount");
+	return r;
+}
+
+static int open_local(const char *path, struct store *store, struct reterr *err)
+{
+	const int r = store_disk(path, 0, err, store);
+
+	return r < 0 ? r : store_open(store, &(struct engine_options){.strict_root = true}, err);
+}
+
+int restore_store_local(struct restore_from *from, const char *path, struct restore_result *ret,
+			struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+
+	int r = open_local(path, &store, err);
+	if (r == 0)
+		r = restore_run(from, store.engine, NULL, ret, err);
+	if (r == 0)
+		r = copy_properties(path, store.engine, store.engine, err);
+	return r < 0 ? r : store_close(&store, err);
+}
+
+/* ---- Into a bucket --------------------------------------------------------------------------- */
+
+int restore_store_check_bucket(const struct settings *settings, struct reterr *err)
+{
+	const int r = store_attach_new(settings, ATTACH_WRITE, settings->format.encrypted, err);
+
+	if (r < 0 || r == VERDICT_CREATE)
+		return r < 0 ? r : 0;
+	return reterr_set(
+		err, -EEXIST,
+		"'%.200s' already holds a filesystem: choose an empty prefix. If `protofs "
+		"owner URL` shows an unfinished restore, `protofs destroy URL` deletes it",
+		settings->cloud);
+}
+
+/* Properties such as sse must apply to the first object, so they are read from the source. */
+static int copy_properties_early(struct restore_from *from, const char *path, struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+	struct engine *view = NULL;
+
+	if (from->ops->populate) /* a file copy records no other property */
+		return from->portable ? store_mark_portable(path, err) : 0;
+	int r = restore_from_view(from, &view, err);
+	if (r == 0)
+		r = open_local(path, &store, err);
+	if (r == 0)
+		r = copy_properties(path, store.engine, view, err);
+	return r < 0 ? r : store_close(&store, err);
+}
+
+static int claim(const char *path, const struct settings *settings, struct store *store,
+		 struct reterr *err)
+{
+	const struct engine_options options = {.strict_root = true, .report = log_event};
+
+	int r = store_disk(path, 0, err, store);
+	if (r == 0)
+		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_RESTORE, &options,
+					  err);
+	return r < 0 ? r : store_cloud_claim(store->cloud, NULL, err);
+}
+
+/* The manifest that records a clean stop commits the restore. */
+static int commit(struct store *store, struct reterr *err)
+{
+	const int r = engine_sync_here(store->engine, err);
+	if (r < 0)
+		return r;
+	(void)uploader_finish(store_cloud_uploader(store->cloud));
+	return store_cloud_flush_all(store->cloud, err);
+}
+
+int restore_store_uploading(struct restore_from *from, const char *path,
+			    const struct settings *settings, struct restore_result *ret,
+			    struct reterr *err)
+{
+	CLEANUP(settings_done) struct settings saved = {0};
+	CLEANUP(store_abandon) struct store store = {0};
+
+	int r = copy_properties_early(from, path, err);
+	if (r == 0)
+		r = settings_save(path, settings, err);
+	if (r == 0)
+		r = settings_save_properties(path, settings, err);
+	if (r == 0)
+		r = settings_load(path, &saved, err);
+	if (r == 0)
+		r = claim(path, &saved, &store, err);
+	if (r != 0)
+		return r;
+	r = restore_run(from, store.engine, store.cloud, ret, err);
+	if (r == 0)
+		r = commit(&store, err);
+	if (r == 0)
+		return store_close(&store, err);
+	log_warning(
+		"the restore into '%s' is unfinished: run `protofs destroy` on that URL before you repeat it",
+		settings->cloud);
+	return r;
+}
