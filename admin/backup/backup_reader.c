@@ -258,15 +258,29 @@ static int lose_absent(struct backup_reader *reader, const struct copy *copy)
 	return lose(reader, copy, copy->size, UINT64_MAX, why.text);
 }
 
+/*
+ * The lost ranges in a .sum are those of the original. But a backup's point has them too, so any others
+ * there are bytes that a failed backup could not read.
+ */
+static int lose_holes(struct backup_reader *reader, const struct copy *copy)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges holes = {0};
+	const bool may_be_new = reader->dir->unfinished || (reader->dir->made && copy->listed);
+
+	int r = checksum_file_list_lost(&copy->sums, &copy->uuid, copy->length, &holes);
+	for (size_t i = 0; r == 0 && i < holes.count; i++)
+		r = restore_from_lose(reader->from, &holes.items[i],
+				      may_be_new ? "a failed backup has left a hole in it" : NULL);
+	return r < 0 || may_be_new ? r : segment_ranges_add_all(&reader->from->accepted, &holes);
+}
+
 /* Records what is known before any MiB is read. */
 static int record_damage(struct backup_reader *reader, const struct copy *copy,
 			 const struct reterr *fault)
 {
 	struct restore_from *from = reader->from;
 
-	int r = checksum_file_list_lost(&copy->sums, &copy->uuid, copy->length, &from->accepted);
-	if (r == 0)
-		r = checksum_file_list_lost(&copy->sums, &copy->uuid, copy->length, &from->lost);
+	const int r = lose_holes(reader, copy);
 	/* A repair also asks for the segments that are newer than the backup. */
 	if (r < 0 || (from->options.for_repair && !copy->listed))
 		return r;

@@ -211,6 +211,17 @@ int restore_from_view(struct restore_from *from, struct engine **ret, struct ret
 	return 0;
 }
 
+bool restore_from_update_view(struct restore_from *from)
+{
+	struct restore_view *view = from ? from->view : NULL;
+
+	if (!view)
+		return false;
+	const uint64_t known = engine_damage_bytes(view->store.engine, ENGINE_DAMAGE_LOST);
+	return engine_damage_lose(view->store.engine, &from->lost, NULL) == 0 &&
+	       engine_damage_bytes(view->store.engine, ENGINE_DAMAGE_LOST) > known;
+}
+
 void restore_from_done(struct restore_from *from)
 {
 	if (from->view) {

@@ -123,6 +123,11 @@ MUST_CHECK int restore_from_populate(struct restore_from *from, struct engine *e
  */
 MUST_CHECK int restore_from_view(struct restore_from *from, struct engine **ret,
 				 struct reterr *err);
+/*
+ * An engine reads whole pages, so it fails beside a lost range that it does not know yet. This tells it
+ * the ranges that its reads have found. Returns whether a failed read is worth repeating. Accepts NULL.
+ */
+bool restore_from_update_view(struct restore_from *from);
 
 /* ---- For the sources ------------------------------------------------------------------------- */
 

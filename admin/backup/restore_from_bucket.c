@@ -107,7 +107,7 @@ static int lose_corrupt(struct bucket *bucket, const struct restore_segment *seg
 {
 	struct restore_from *from = &bucket->from;
 
-	const int r = salvage_verify(bucket->cloud, &bucket->point, segment, err);
+	const int r = salvage_verify(bucket->cloud, &bucket->point, segment, SALVAGE_CHUNKS, err);
 	if (r < 0)
 		return r;
 	from->problems += segment_ranges_bytes(&bucket->point.lost) >
@@ -391,7 +391,7 @@ static int verify_segments(struct bucket *bucket, struct reterr *err)
 		const struct restore_segment *segment = &point->segments[i];
 		const struct segment_range all = {segment->uuid, 0, segment->length};
 		if (bucket->from.options.accept || segment_ranges_find(&point->missing, &all, NULL))
-			r = salvage_verify(bucket->cloud, point, segment, err);
+			r = salvage_verify(bucket->cloud, point, segment, SALVAGE_OBJECTS, err);
 		progress_add(segment->length);
 	}
 	progress_end();

@@ -17,9 +17,16 @@ bool salvage_is_damage(int r);
 MUST_CHECK int salvage_read(struct store_cloud *cloud, const struct restore_point *point,
 			    const struct segment_range *range, void *data, struct reterr *err);
 
+/* What a corrupt object costs. */
+enum salvage_unit {
+	SALVAGE_OBJECTS, /* all of it, for a store that goes on reading this bucket */
+	SALVAGE_CHUNKS,  /* the chunks that do not verify by themselves */
+};
+
 /* Downloads SEGMENT. Logs its corrupt objects, and adds their bytes to the lost ranges of POINT. */
 MUST_CHECK int salvage_verify(struct store_cloud *cloud, struct restore_point *point,
-			      const struct restore_segment *segment, struct reterr *err);
+			      const struct restore_segment *segment, enum salvage_unit unit,
+			      struct reterr *err);
 
 /* Gives the unlisted segments of POINT their classes, and drops logs that must not be replayed. */
 MUST_CHECK int salvage_classify(struct block_store *remote, struct restore_point *point,

@@ -7,6 +7,7 @@
 #include "admin/backup/salvage.h"
 #include "base/array.h"
 #include "cloud/backend/block_list.h"
+#include "cloud/backend/chunk_sums.h"
 #include "cloud/manifest/segment_checksum.h"
 #include "process/log.h"
 #include "store/remote/cloud.h"
@@ -51,6 +52,7 @@ int salvage_read(struct store_cloud *cloud, const struct restore_point *point,
 struct verification {
 	struct store_cloud *cloud;
 	struct restore_point *point;
+	enum salvage_unit unit;
 	uint64_t *edges;
 	size_t count, capacity;
 	uint8_t *block;
@@ -92,6 +94,29 @@ static int lose(struct verification *v, const struct segment_range *range, const
 	return restore_point_lose(v->point, range, v->err);
 }
 
+static int lose_chunks(struct verification *v, const struct segment_range *piece, const char *why)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges bad = {0};
+	const uint64_t size = chunk_size_of(v->point->block_size);
+	struct reterr cause = {0};
+	int r = 0;
+
+	for (struct segment_range chunk = *piece; chunk.from < piece->to; chunk.from = chunk.to) {
+		chunk.to = piece->to - chunk.from > size ? chunk.from + size : piece->to;
+		r = salvage_read(v->cloud, v->point, &chunk, v->block, &cause);
+		if (r == 0)
+			segment_checksum_add(&v->checksum, v->block,
+					     (size_t)(chunk.to - chunk.from));
+		else if (!salvage_is_damage(r))
+			return reterr_set(v->err, r, "%s", cause.text);
+		else if ((r = segment_ranges_add(&bad, &chunk)) < 0)
+			return r;
+	}
+	for (size_t i = 0; r == 0 && i < bad.count; i++)
+		r = lose(v, &bad.items[i], why);
+	return r;
+}
+
 static int verify_piece(struct verification *v, const struct segment_range *piece)
 {
 	struct reterr why = {0};
@@ -102,7 +127,8 @@ static int verify_piece(struct verification *v, const struct segment_range *piec
 	for (unsigned i = 0; i < ATTEMPTS && salvage_is_damage(r); i++)
 		r = salvage_read(v->cloud, v->point, piece, v->block, &why);
 	if (salvage_is_damage(r))
-		return lose(v, piece, why.text);
+		return v->unit == SALVAGE_CHUNKS ? lose_chunks(v, piece, why.text)
+						 : lose(v, piece, why.text);
 	if (r < 0)
 		return reterr_set(v->err, r, "%s", why.text);
 	segment_checksum_add(&v->checksum, v->block, (size_t)(piece->to - piece->from));
@@ -131,10 +157,11 @@ static int verify_pieces(struct verification *v, const struct restore_segment *s
 }
 
 int salvage_verify(struct store_cloud *cloud, struct restore_point *point,
-		   const struct restore_segment *segment, struct reterr *err)
+		   const struct restore_segment *segment, enum salvage_unit unit,
+		   struct reterr *err)
 {
 	CLEANUP(verification_done)
-	struct verification v = {.cloud = cloud, .point = point, .err = err};
+	struct verification v = {.cloud = cloud, .point = point, .unit = unit, .err = err};
 	struct block_store *remote;
 
 	v.block = malloc((size_t)point->block_size);

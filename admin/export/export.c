@@ -85,6 +85,31 @@ static int explain_read(struct walk *walk, int r)
 			  is_lost ? "data is corrupt or lost" : strerror(-r));
 }
 
+static bool should_retry(const struct walk *walk, int r)
+{
+	return r < 0 && restore_from_update_view(walk->source->from);
+}
+
+static int read_data(struct walk *walk, struct export_node node, size_t size, uint64_t offset)
+{
+	int r;
+
+	do
+		r = export_node_read(walk->source, node, walk->data, size, offset);
+	while (should_retry(walk, r));
+	return explain_read(walk, r);
+}
+
+static int read_attr(struct walk *walk, struct export_node node, struct tree_attr *ret)
+{
+	int r;
+
+	do
+		r = export_node_attr(walk->source, node, ret);
+	while (should_retry(walk, r));
+	return explain_read(walk, r);
+}
+
 /* ---- Hard links ------------------------------------------------------------------------------ */
 
 static void remember_name(struct walk *walk, const struct export_entry *entry)
@@ -140,8 +165,7 @@ static int transfer(struct walk *walk, struct export_node node, const struct exp
 		const uint64_t end = entry->extents[i].to;
 		for (uint64_t at = entry->extents[i].from; r == 0 && at < end; at += READ_SIZE) {
 			const size_t size = end - at < READ_SIZE ? (size_t)(end - at) : READ_SIZE;
-			r = explain_read(
-				walk, export_node_read(walk->source, node, walk->data, size, at));
+			r = read_data(walk, node, size, at);
 			if (r == 0 && sink)
 				r = sink->ops->write(sink, (struct slice){walk->data, size}, at,
 						     &walk->why);
@@ -283,7 +307,7 @@ static void visit(struct walk *walk, struct export_node node, const char *name,
 	const size_t parent = strlen(walk->path);
 
 	(void)snprintf(walk->path + parent, PATH_SIZE - parent, "%s%s", parent ? "/" : "", name);
-	if (explain_read(walk, export_node_attr(walk->source, node, &entry.attr)) < 0)
+	if (read_attr(walk, node, &entry.attr) < 0)
 		fail(walk, "cannot export", entry.path);
 	else if (S_ISDIR(entry.attr.mode))
 		visit_directory(walk, node, &entry, selection);

@@ -102,6 +102,8 @@ static int replay(struct export_source *source, bool assume_data, struct reterr 
 static int open_present(struct export_source *source, struct reterr *err)
 {
 	int r = replay(source, source->damaged, err);
+	while (restore_from_update_view(source->from))
+		r = replay(source, source->damaged, err);
 	if (r < 0)
 		return r;
 	if (source->event.code)

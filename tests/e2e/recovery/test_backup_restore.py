@@ -347,22 +347,6 @@ def test_a_backup_with_older_sums_keeps_the_older_root():
         check_eq(Pointer.of_json(read(f"{target}/roots/current")), second, "the root in the next backup")
 
 
-def test_restore_refuses_a_damaged_backup():
-    with Store() as store, store.mount() as mnt:
-        target = f"{store.base}/backup"
-        name = new_uuid()
-        append(mnt / f"space/{name}", b"".join(frame(random_bytes(50_000)) for _ in range(30)))
-        publish(mnt, Pointer(name, 0))
-        protofs("backup", mnt, target)
-        victims = [os.path.join(folder, file) for folder, _, files in os.walk(target) for file in files
-                   if file.startswith(name) and not file.endswith(".sum")]
-        check_eq(len(victims), 1, f"files of segment {name} in the backup")
-        flip(victims[0], 777_777)
-        with Store(init=False) as other:
-            done = protofs("restore", target, other.dir, ok=1)
-            check_in(name, done.err + done.out, "the message names the segment")
-
-
 def test_restore_misses_a_segment():
     """The root needs one segment; a client's atoms are in another, whose loss only its .sum reveals."""
     with Store() as store:

@@ -36,19 +36,6 @@ def test_verify_repairs_a_corrupt_backup():
         check_eq(files_in(new), {"file": data}, "the restored files")
 
 
-def test_the_rest_of_a_corrupt_backup_can_be_restored():
-    with Store() as store, store.mount() as mnt, Store(init=False) as new:
-        backup, intact = f"{store.base}/backup", random_bytes(MIB)
-        write(mnt / "intact", intact, sync=True)
-        write(mnt / "corrupt", random_bytes(2 * MIB), sync=True)
-        protofs("backup", mnt, backup)
-        corrupt(backup)
-        refused("restore", backup, new.dir, says=["corrupt", "--allow-data-loss"])
-        check_in("'corrupt'", protofs("restore", backup, new.dir, "--allow-data-loss").err, "the loss")
-        with new.mount() as restored:
-            check_eq(read(restored / "intact"), intact, "the intact file")
-
-
 @pytest.mark.short
 def test_a_backup_inside_its_store_is_reported():
     with Store() as store, store.mount() as mnt:

@@ -1,0 +1,214 @@
+"""Each kind of damage to each kind of backup: `fsck`, `restore`, `export` and `fsck --from` must agree on what is lost."""
+import collections
+import json
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from backup_lib import forget_checksums
+from lib import MIB, PROTOFS, STRACE, Store, flip, need, protofs, random_bytes, read, refused, run, temporary_dir, write
+
+FILES = {f"f{n}": random_bytes(750_000) for n in range(4)}  # f1 and f2 have bytes in the second MiB of their segment
+RECORDS = {f"atoms/in/r{n}": random_bytes(600_000) for n in range(4)}  # r0 and r1 have bytes in the first MiB of theirs
+ROOT = "atoms/in/r3"
+CONTENTS = FILES | RECORDS
+
+
+@pytest.fixture(scope="module")
+def originals():
+    """A directory with the store, and one backup of each kind."""
+    with temporary_dir() as base, Store("--portable", "--cloud", f"file://{base}/bucket", "--block-size", "1M") as store:
+        with store.mount("upload_interval=1h") as mnt:
+            for name, data in CONTENTS.items():
+                write(mnt / name, data, sync=True)
+            protofs("root", mnt, "set", os.readlink(mnt / ROOT))
+            protofs("flush", mnt)
+            protofs("backup", mnt, f"{base}/backup")
+            run(["cp", "-r", "--no-preserve=mode", mnt / "wal", f"{base}/log"])
+            run(["cp", "-aT", mnt, f"{base}/portable"])
+            run(["chmod", "-R", "u+w", f"{base}/portable"])
+        forget_checksums(shutil.copytree(f"{base}/backup", f"{base}/old"))
+        protofs("restore", f"{base}/backup", f"{base}/store")  # without a bucket, from which a repair would read
+        yield Path(base)
+
+
+@pytest.fixture
+def scratch():
+    with temporary_dir() as base:
+        yield Path(base)
+
+
+# ---- Places in a copy, and faults ----
+
+def regular_files(top):
+    return sorted(path for path in top.rglob("*") if path.is_file() and not path.is_symlink())
+
+
+def bytes_of(name, offset=400_000):
+    needle = CONTENTS[name][offset:offset + 16]
+    return lambda top: [(path, at) for path in regular_files(top) if (at := read(path).find(needle)) >= 0]
+
+
+def sum_of(name):
+    return lambda top: [(f"{path}.sum", 80) for path, _ in bytes_of(name)(top)]  # in the checksum of the second MiB
+
+
+def newest(pattern):
+    return lambda top: [(max(top.glob(pattern)), 20)]
+
+
+def alter(path, at):
+    """Leaves the text well-formed."""
+    text = read(path)
+    write(path, text[:at] + (b"1" if text[at:at + 1] == b"0" else b"0") + text[at + 1:])
+
+
+PLACES = {
+    "file": bytes_of("f1"),
+    "boundary": bytes_of("f2", 100),  # in the page in which f1 ends
+    "record": bytes_of("atoms/in/r0"),
+    "sum": sum_of("f1"),
+    "current": newest("roots/current"),
+    "spare": newest("roots/spare"),
+    "point": newest("**/.point-*"),
+    "manifest": newest("roots/0*"),
+}
+FAULTS = {"flip": flip, "cut": os.truncate, "alter": alter, "remove": lambda path, at: os.unlink(path)}
+
+# A verdict is the first word of fsck's last line. UNVERIFIED files come back, but no repair takes their bytes.
+Row = collections.namedtuple("Row", "kinds damage verdict lost unverified", defaults=("", ""))
+MATRIX = [
+    Row("backup log old bucket portable", "", "clean"),
+    Row("backup log old", "flip file", "incomplete", "f1 f2"),
+    Row("backup log old", "cut boundary", "incomplete", "f2 f3", "f1 f2"),
+    Row("backup old", "remove file", "incomplete", "f0 f1 f2 f3"),
+    Row("backup log", "flip record", "incomplete", "r0 r1"),
+    Row("log", "remove record", "incomplete", "r0 r1 r2 r3"),
+    Row("backup log", "alter sum", "damaged"),
+    Row("backup log", "cut sum", "damaged"),
+    Row("backup log", "remove sum", "damaged"),
+    Row("backup log", "remove sum, flip file", "incomplete", "f0 f1 f2 f3"),
+    Row("old", "alter sum", "incomplete", "f1 f2"),
+    Row("old", "remove sum", "incomplete", "", "f0 f1 f2 f3"),
+    Row("backup", "cut current", "damaged"),
+    Row("old", "remove current", "incomplete"),
+    Row("backup", "cut spare", "damaged"),
+    Row("log portable", "cut point", "incomplete"),
+    Row("bucket", "flip file", "incomplete", "f1"),
+    Row("bucket", "remove file", "incomplete", "f1 f2"),
+    Row("bucket", "remove record", "incomplete", "r0 r1"),
+    Row("bucket", "cut manifest", "incomplete"),
+    Row("portable", "flip record", "incomplete", "r0"),
+    Row("portable", "cut record", "incomplete", "r0"),
+    Row("portable", "remove record", "incomplete", "r0"),
+]
+CELLS = [pytest.param(kind, row, id=f"{kind}-{row.damage or 'intact'}", marks=[pytest.mark.short] * (row.damage == "alter sum"))
+         for row in MATRIX for kind in row.kinds.split()]
+
+
+def damaged_copy(original, damage, copy):
+    run(["cp", "-a", original, copy])
+    for fault, place in (step.split() for step in damage.split(", ") if step):
+        found = PLACES[place](copy)
+        assert found, f"the copy has no {place}"
+        for path, at in found:
+            FAULTS[fault](path, at)
+    return copy
+
+
+# ---- What the commands say and bring back ----
+
+def named(label, done):
+    return set(re.findall(rf"{label} '(?:atoms/in/)?([fr]\d)'", done.err))
+
+
+def absent_from(top):
+    """What is there must be right."""
+    assert not [name for name, data in CONTENTS.items() if (top / name).exists() and read(top / name) != data]
+    return {os.path.basename(name) for name in CONTENTS if not (top / name).exists()}
+
+
+def unreadable_in(store):
+    protofs("export", store, "--to", f"{store}.files", ok=(0, 1))
+    return absent_from(Path(f"{store}.files"))
+
+
+def lost_by_repair(original, copy, store, names):
+    """The store loses the segments of NAMES with their checksums, so only the copy can vouch for their bytes."""
+    run(["cp", "-a", original, store])
+    for segment in {path.parent.name for name in names for path, _ in bytes_of(name)(store / "segments")}:
+        for folder in "segments", "sealed":
+            shutil.rmtree(store / folder / segment)
+    protofs("fsck", store, "--repair", "--allow-data-loss", "--from", copy, ok=(0, 3))
+    return unreadable_in(store)
+
+
+@pytest.mark.parametrize("kind, row", CELLS)
+def test_the_commands_agree(originals, scratch, kind, row):
+    copy, new = damaged_copy(originals / kind, row.damage, scratch / "copy"), scratch / "new"
+    lost, unverified, incomplete = set(row.lost.split()), set(row.unverified.split()), row.verdict == "incomplete"
+    before = {path: path.lstat().st_ctime_ns for path in (copy, *copy.rglob("*"))}
+
+    checked = protofs("fsck", copy, ok=int(row.verdict != "clean"))
+    assert checked.out.splitlines()[-1].startswith(row.verdict)
+    assert bool(checked.err) == (row.verdict != "clean")
+    assert (named("cannot restore", checked), named("unverified:", checked)) == (lost, unverified)
+
+    if incomplete:
+        assert named("cannot restore", refused("restore", copy, new, says=["--allow-data-loss"])) == lost
+        assert not new.exists()
+    restored = protofs("restore", copy, new, "--json", *["--allow-data-loss"] * incomplete)
+    assert json.loads(restored.out)["complete"] != incomplete
+    assert (named("not restored:", restored), named("unverified:", restored)) == (lost, unverified)
+    assert unreadable_in(new) == lost
+
+    exported = protofs("export", copy, "--to", scratch / "files", ok=int(incomplete))
+    assert (named("cannot export", exported), named("unverified:", exported) - lost) == (lost, unverified - lost)
+    assert absent_from(scratch / "files") == lost
+
+    if kind != "bucket":  # a store reads only its own
+        names = [ROOT] if kind == "portable" else [ROOT, "f1"]  # such a copy has no segments of files
+        assert lost_by_repair(originals / "store", copy, scratch / "repaired", names) == lost | unverified
+    assert {path: path.lstat().st_ctime_ns for path in (copy, *copy.rglob("*"))} == before
+
+
+# ---- fsck alone ----
+
+def test_fsck_says_what_it_cannot_vouch_for(originals, scratch):
+    assert "not checked" not in protofs("fsck", originals / "log").out
+    assert "not checked: ordinary files" in protofs("fsck", originals / "portable").out
+    copy = damaged_copy(originals / "log", "remove point", scratch / "copy")
+    assert "not checked: whether segments are missing" in protofs("fsck", copy).out
+    (sums, _), = sum_of("f1")(copy)
+    write(sums, b"".join(read(sums).splitlines(keepends=True)[:2]))  # as if the segment had grown after this was copied
+    done = protofs("fsck", copy, "--json")
+    assert json.loads(done.out)["bytes_unverified"] == os.path.getsize(sums.removesuffix(".sum")) - 2 * MIB
+    assert named("unverified:", done) == {"f2", "f3"}
+
+
+def test_a_wrong_length_in_the_point_is_noticed(originals, scratch):
+    copy = damaged_copy(originals / "log", "", scratch / "copy")
+    (segment, _), (path, _) = bytes_of(ROOT)(copy) + PLACES["point"](copy)
+    point = json.loads(read(path))
+    point["lengths"][point["segments"].index(segment.name)] -= 1
+    write(path, json.dumps(point).encode())
+    assert "does not match the recovery point" in protofs("fsck", copy, ok=1).err
+
+
+def test_an_intact_backup_is_read_once(originals, scratch):
+    need("strace")
+    (segment, _), = bytes_of("f1")(originals / "backup")
+    run([*STRACE, "-o", scratch / "calls", "-P", segment, "-e", "trace=read,pread64", PROTOFS, "restore", originals / "backup", scratch / "new"])
+    assert sum(map(int, re.findall(rb"= (\d+)$", read(scratch / "calls"), re.M))) == segment.stat().st_size
+
+
+@pytest.mark.short
+def test_fsck_tells_stores_from_backups(originals, scratch):
+    refused("fsck", scratch, says=["not a store or a backup"])
+    refused("fsck", originals / "backup", "--repair", says=["backup --verify"])
+    refused("fsck", originals / "backup", "--at", "2 days ago", says=["earliest"])
+    refused("fsck", originals / "store", "--at", "2 days ago", code=2, says=["only to a backup"])
+    assert json.loads(protofs("fsck", f"file://{originals}/bucket", "--json").out)["complete"]
