@@ -1,5 +1,5 @@
 /*
- * The text is "FILESYSTEM/FILLS", and then " ID/UNTIL_NS/DIGEST" for each writer. Numbers are decimal.
+ * The text is "FILESYSTEM/FILLED_NS", and then " ID/UNTIL_NS/DIGEST" for each writer. Numbers are decimal.
  * A store's file has that line, and a second one with the XXH3-128 of the text.
  */
 #include "base/lineage.h"
@@ -51,8 +51,8 @@ void lineage_merge(struct lineage *lineage, const struct lineage *later)
 {
 	if (!uuid_is_zero(&later->filesystem))
 		lineage->filesystem = later->filesystem;
-	if (later->fills > lineage->fills)
-		lineage->fills = later->fills;
+	if (later->filled_ns > lineage->filled_ns)
+		lineage->filled_ns = later->filled_ns;
 	for (size_t i = 0; i < later->count; i++)
 		push(lineage, later->writers[i]);
 	lineage_name(lineage);
@@ -116,7 +116,7 @@ char *lineage_format(const struct lineage *lineage, char text[static LINEAGE_TEX
 	char id[UUID_TEXT_LENGTH + 1];
 
 	size_t size = (size_t)snprintf(text, LINEAGE_TEXT_SIZE, "%s/%" PRIu64,
-				       uuid_format(&lineage->filesystem, id), lineage->fills);
+				       uuid_format(&lineage->filesystem, id), lineage->filled_ns);
 	for (size_t i = 0; i < lineage->count; i++) {
 		const struct lineage_writer *writer = &lineage->writers[i];
 		size += (size_t)snprintf(text + size, LINEAGE_TEXT_SIZE - size,
@@ -140,7 +140,7 @@ int lineage_parse(struct slice text, struct lineage *ret)
 	if (text.size == 0 || text.size >= sizeof(copy))
 		return -EBADMSG;
 	memcpy(copy, text.data, text.size);
-	if (uuid_take(&at, &lineage.filesystem) < 0 || !take_number(&at, &lineage.fills))
+	if (uuid_take(&at, &lineage.filesystem) < 0 || !take_number(&at, &lineage.filled_ns))
 		return -EBADMSG;
 	while (at < copy + text.size) {
 		struct lineage_writer writer;

@@ -31,7 +31,7 @@ struct lineage_writer {
 /* Zeroed: nothing is recorded. */
 struct lineage {
 	struct uuid filesystem; /* the ID of the first known writer */
-	uint64_t fills;         /* how often the filesystem was uploaded into an empty bucket */
+	uint64_t filled_ns;     /* when it last began in an empty bucket; only grows */
 	size_t count;
 	struct lineage_writer writers[LINEAGE_WRITERS_MAX]; /* each once, the newest last */
 };

@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 
+#include "base/clock.h"
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/exec.h"
 
@@ -71,7 +72,10 @@ int upload_lineage_draft(const struct upload_io *io, struct upload_plan *plan,
 	if (!lineage_ends_with(&draft->lineage, writer_of(plan)))
 		lineage_advance(&draft->lineage, writer_of(plan), 0);
 	lineage_name(&draft->lineage);
-	draft->lineage.fills += draft->n == 1;
+	if (draft->n == 1) {
+		const uint64_t now_ns = clock_wall_ns(), last_ns = plan->lineage.filled_ns;
+		draft->lineage.filled_ns = now_ns > last_ns ? now_ns : last_ns + 1;
+	}
 	return 0;
 }
 
