@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "cloud/attach/attach.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
@@ -113,15 +114,17 @@ static int remove_damaged(struct block_store *remote, uint64_t n, struct reterr 
 }
 
 /* The manifests after N are missing: continue the chain from N. */
-static int step_back(struct upload_plan *plan, struct block_store *remote, uint64_t n,
-		     const struct hash *hash, struct reterr *err)
+static int step_back(struct upload_plan *plan, const struct lineage *lineage,
+		     struct block_store *remote, uint64_t n, const struct hash *hash,
+		     struct reterr *err)
 {
 	struct manifest manifest;
 	struct hash read;
 	int r = manifest_get(remote, n, err, &manifest, &read, NULL);
 	if (r < 0 && r != -EBADMSG)
 		return r;
-	bool ours = r < 0 || uuid_equal(&manifest.owner, &plan->store);
+	const struct attach_store store = {.uuid = plan->store, .lineage = *lineage};
+	const bool ours = r < 0 || attach_may_roll_forward(&store, &manifest);
 	if (r == 0)
 		manifest_done(&manifest);
 	if (!ours)
@@ -177,8 +180,8 @@ static int check_only_copies(struct segment_source *source, struct reterr *err)
 }
 
 /* Adjusts PLAN to the newest manifest that the remote has. */
-static int find_end(struct upload_plan *plan, struct segment_source *source,
-		    struct block_store *remote, struct reterr *err)
+static int find_end(struct upload_plan *plan, const struct lineage *lineage,
+		    struct segment_source *source, struct block_store *remote, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
@@ -200,11 +203,11 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	if (n > plan->chain.n)
 		return not_ours(n, err);
 	if (n < plan->chain.n)
-		return step_back(plan, remote, n, &head.hash, err);
+		return step_back(plan, lineage, remote, n, &head.hash, err);
 	if (hash_equal(&head.hash, &plan->chain.hash))
 		return 0;
 	r = remove_damaged(remote, n, err);
-	return r < 0 ? r : find_end(plan, source, remote, err);
+	return r < 0 ? r : find_end(plan, lineage, source, remote, err);
 }
 
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
@@ -217,7 +220,8 @@ static int replace_journal(struct segment_source *source, struct upload_plan *pl
 }
 
 int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
-		      const struct uuid *store, uint64_t block_size, struct reterr *err)
+		      const struct uuid *store, const struct lineage *lineage, uint64_t block_size,
+		      struct reterr *err)
 {
 	struct upload_plan plan = {0};
 
@@ -225,7 +229,7 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 	if (r == 0 && (plan.backoff.state == UPLOADER_FENCED || plan.chain.n == 0))
 		r = reterr_set(err, -EROFS, "this store does not own the bucket");
 	if (r == 0)
-		r = find_end(&plan, source, remote, err);
+		r = find_end(&plan, lineage, source, remote, err);
 	if (r == 0)
 		r = replace_journal(source, &plan, err);
 	upload_plan_done(&plan);

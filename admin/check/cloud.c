@@ -233,8 +233,11 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 		(void)reterr_set(&finding, r, "the bucket is empty");
 	else if (r <= 0)
 		return r < 0 ? r : record_lost(fsck, in, err);
-	r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store,
-			      in->stats.block_size, &why);
+	struct lineage lineage;
+	r = lineage_load_intact(fsck->store, &lineage, &why);
+	if (r == 0)
+		r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store, &lineage,
+				      in->stats.block_size, &why);
 	if (r == 0)
 		r = upload(fsck, in, &why);
 	if (r < 0) { /* the check finds it again */

@@ -29,6 +29,7 @@ struct attach_store {
 	struct uuid cluster; /* zero: none */
 	uint64_t term;
 	uint64_t block_size;
+	struct lineage lineage; /* as in its file; may be empty */
 	/* The last manifest that it wrote or, as a clone, showed. Its number is 0 if unknown. */
 	struct cloud_position position;
 	struct hash pending; /* of a manifest after it, whose upload is unconfirmed; zero: none */
@@ -68,6 +69,8 @@ enum attach_case {
 	CASE_UNUSED,  /* a new store, and no manifest */
 	CASE_EMPTIED, /* any other store, and no manifest */
 	CASE_DESTROYING,
+	CASE_REFILLED_AVAILABLE,
+	CASE_REFILLED,    /* another store of its filesystem has filled the bucket anew */
 	CASE_ROLLED_BACK, /* the bucket ends before the store's position */
 	CASE_DIVERGED,
 	CASE_INTERRUPTED, /* a clone holds the bucket: its claim or its release is unfinished */
@@ -111,6 +114,12 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 /* Pure. */
 struct attach_decision attach_decide(const struct attach_store *store,
 				     const struct attach_bucket *bucket, enum attach_intent intent);
+
+/*
+ * Pure. Whether STORE has all of the state in NEWEST, the end of a bucket that was rolled back, so that a
+ * repair may continue from there.
+ */
+bool attach_may_roll_forward(const struct attach_store *store, const struct manifest *newest);
 
 /*
  * Returns 0 if the verdict is CREATE, CLONE, FOLLOW or CLAIM. Otherwise ERR says why not, and what to

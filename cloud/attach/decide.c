@@ -1,5 +1,6 @@
 /* The one place that decides whose a bucket is. No I/O, clock or state. */
 #include "cloud/attach/attach.h"
+#include "cloud/manifest/timeline.h"
 
 static const enum attach_verdict table[ATTACH_CASES][ATTACH_INTENTS] = {
 	/* read, write, take over, claim */
@@ -10,6 +11,9 @@ static const enum attach_verdict table[ATTACH_CASES][ATTACH_INTENTS] = {
 	[CASE_UNUSED] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_CREATE, VERDICT_CREATE},
 	[CASE_EMPTIED] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD, VERDICT_REFUSE},
 	[CASE_DESTROYING] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_REFUSE, VERDICT_REFUSE},
+	[CASE_REFILLED_AVAILABLE] = {VERDICT_HOLD, VERDICT_DEPOSED, VERDICT_DEPOSED,
+				     VERDICT_DEPOSED},
+	[CASE_REFILLED] = {VERDICT_HOLD, VERDICT_DEPOSED, VERDICT_DEPOSED, VERDICT_WAIT},
 	[CASE_ROLLED_BACK] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_REFUSE, VERDICT_REFUSE},
 	[CASE_DIVERGED] = {VERDICT_HOLD, VERDICT_FENCE, VERDICT_REFUSE, VERDICT_REFUSE},
 	[CASE_INTERRUPTED] = {VERDICT_FOLLOW, VERDICT_FOLLOW, VERDICT_CLAIM, VERDICT_CLAIM},
@@ -27,6 +31,30 @@ static const enum attach_verdict table[ATTACH_CASES][ATTACH_INTENTS] = {
 static bool went_back(const struct attach_store *store, const struct manifest *newest)
 {
 	return newest->n < store->position.n || newest->root.seq < store->root_seq;
+}
+
+/* A refill begins a new timeline. A store of version 0.5.0 has no lineage, but the bucket's may name it. */
+static bool is_refilled(const struct attach_store *store, const struct attach_bucket *bucket)
+{
+	const struct manifest *newest = &bucket->newest;
+	struct lineage own = store->lineage;
+
+	lineage_advance(&own, &store->uuid, 0);
+	return bucket->diverged && newest->lineage.filled_ns > own.filled_ns &&
+	       !uuid_equal(&newest->owner, &store->uuid) &&
+	       lineage_is_related(&own, &newest->lineage);
+}
+
+bool attach_may_roll_forward(const struct attach_store *store, const struct manifest *newest)
+{
+	struct lineage found = timeline_lineage(newest);
+	struct lineage_writer *writer = &found.writers[found.count - 1];
+
+	/* A claim that keeps the inherited state may be that of a predecessor that runs again. */
+	if (newest->is_claim && newest->mark == MARK_HELD && writer->until_ns > 0)
+		writer->until_ns++;
+	return uuid_equal(&newest->owner, &store->uuid) ||
+	       lineage_includes(&store->lineage, &found, 0);
 }
 
 static bool is_available(const struct attach_store *store, const struct manifest *newest)
@@ -78,6 +106,9 @@ static enum attach_case classify(const struct attach_store *store,
 		return store->role == ATTACH_NEW_STORE ? CASE_UNUSED : CASE_EMPTIED;
 	if (bucket->newest.mark == MARK_DESTROYING)
 		return CASE_DESTROYING;
+	if (is_refilled(store, bucket))
+		return is_available(store, &bucket->newest) ? CASE_REFILLED_AVAILABLE
+							    : CASE_REFILLED;
 	if (went_back(store, &bucket->newest))
 		return CASE_ROLLED_BACK;
 	if (bucket->diverged || bucket->newest.block_size != store->block_size)

@@ -5,7 +5,7 @@
 
 #include "cloud/attach/attach.h"
 
-#define CLONE_REPLACE "To accept the bucket as it is, delete the store and mount the URL again"
+#define CLONE_REPLACE "To accept the bucket as it is, rename the store and mount the URL again"
 #define CLONE_RESCUE                                                                               \
 	"A clone cannot refill it: `protofs backup STORE DIR` and "                                \
 	"`protofs restore DIR NEW` recover its local data. To start anew, delete the store"
@@ -70,7 +70,7 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 			store, -EBADMSG,
 			"the bucket was rolled back to an older copy, or replaced. This store may have files that it lacks. " CLONE_REPLACE,
 			err);
-	if (uuid_is_zero(&store->cluster) && !uuid_equal(&newest->owner, &store->uuid))
+	if (uuid_is_zero(&store->cluster) && !attach_may_roll_forward(store, newest))
 		return reterr_set(err, -EBADMSG,
 				  "the bucket was rolled back to an older copy, which another "
 				  "store on host %s wrote last. Restore the newer state. If it is "
@@ -140,6 +140,17 @@ static int explain_diverged(const struct attach_store *store, const struct manif
 	return tell(store, -EROFS, text, err);
 }
 
+static int explain_refilled(const struct attach_store *store, const struct manifest *newest,
+			    struct reterr *err)
+{
+	if (store->role != ATTACH_CLONE)
+		return explain_other_owner(store, newest, err);
+	return tell(
+		store, -EROFS,
+		"another store has filled the bucket anew, so this one cannot catch up. A mount with --claim or --take-over replaces it. For a replica, rename the store and mount the URL again",
+		err);
+}
+
 static int explain_holder(const struct manifest *newest, struct reterr *err)
 {
 	const char *advice = "Unmount it there, or run `protofs release STORE` there.";
@@ -190,6 +201,9 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 				  "host %s has begun to destroy this filesystem. If that was "
 				  "interrupted, repeat `protofs destroy URL`",
 				  bucket->newest.host);
+	case CASE_REFILLED_AVAILABLE:
+	case CASE_REFILLED:
+		return explain_refilled(store, &bucket->newest, err);
 	case CASE_ROLLED_BACK:
 		return explain_rolled_back(store, &bucket->newest, err);
 	case CASE_DIVERGED:

@@ -38,6 +38,11 @@ static struct attach_store describe(const struct upload_plan *plan)
 	};
 }
 
+static int load_lineage(const struct upload_io *io, struct attach_store *store, struct reterr *err)
+{
+	return io->directory ? lineage_load_intact(io->directory, &store->lineage, err) : 0;
+}
+
 /* Returns as attach_explain(). A running uploader cannot refuse, so that verdict fences it. */
 static int conclude(struct attach_store store, const struct attach_bucket *bucket,
 		    enum attach_intent intent, bool may_refill, struct upload_result *ret)
@@ -56,11 +61,14 @@ static int conclude(struct attach_store store, const struct attach_bucket *bucke
 int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
 		      const struct upload_step *step, struct upload_result *ret)
 {
-	const struct attach_store store = describe(plan);
+	struct attach_store store = describe(plan);
 	struct attach_bucket bucket;
 
+	int r = load_lineage(io, &store, &ret->err);
+	if (r < 0)
+		return r;
 	attach_survey(io->store, &store, &bucket);
-	int r = conclude(store, &bucket, ATTACH_WRITE, step->may_refill, ret);
+	r = conclude(store, &bucket, ATTACH_WRITE, step->may_refill, ret);
 	if (r < 0 || ret->empty)
 		return r;
 	/* A copy of this store, or another member, has won the race for the first manifest. */
@@ -121,7 +129,9 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 		store.position = plan->expected;
 	if (plan->expected.n > 0 || has_inherited(io->source))
 		store.role = ATTACH_WRITER;
-	int r = read_chain(io, plan, &ret->err);
+	int r = load_lineage(io, &store, &ret->err);
+	if (r == 0)
+		r = read_chain(io, plan, &ret->err);
 	if (r == 0)
 		attach_survey_from(io->store, &store, &chain->newest, &chain->hash, &bucket);
 	else if (r != -ENOENT)

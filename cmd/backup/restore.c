@@ -138,12 +138,12 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* The new store continues the filesystem of its source. */
-static int restore_lineage(const struct restore *restore, struct reterr *err)
+/* The new store continues the filesystem of its source, and succeeds it once it is COMPLETE. */
+static int restore_lineage(const struct restore *restore, bool complete, struct reterr *err)
 {
 	struct lineage lineage = restore->from->lineage;
 
-	if (restore->options.accept)
+	if (!complete)
 		lineage_disclaim(&lineage);
 	return lineage_record(restore->destination.partial, &lineage, err);
 }
@@ -153,7 +153,7 @@ static int fill(struct restore *restore, struct reterr *err)
 	const char *path = restore->destination.partial;
 	struct settings *settings = &restore->settings;
 
-	int r = restore_lineage(restore, err);
+	int r = restore_lineage(restore, false, err);
 	if (r == 0 && !restore->no_encrypt)
 		r = bucket_keys_install(path, settings, err);
 	if (r < 0)
@@ -254,6 +254,8 @@ static int restore_all(struct restore *restore, struct reterr *err)
 		r = store_make(restore->destination.partial, &format, err);
 	if (r == 0)
 		r = fill(restore, err);
+	if (r == 0)
+		r = restore_lineage(restore, !restore->result.incomplete, err);
 	if (r < 0)
 		return r;
 	r = destination_take(&restore->destination, err);

@@ -364,6 +364,8 @@ int mount_run(struct mount *mount)
 	int r = check(mount, &err);
 	if (r == 0 && mount->options.claim)
 		r = mount_claim_await(mount, mount_claim_try, &err);
+	else if (r == 0 && mount->options.take_over)
+		r = mount_claim_prepare_take_over(mount, &err);
 	warn_of_names(mount);
 	if (r == -EALREADY)
 		return EXIT_CODE_DONE;

@@ -106,6 +106,27 @@ int mount_claim_try(struct mount *mount, struct reterr *err)
 	return r;
 }
 
+static int replace_refilled(void *how, struct reterr *err)
+{
+	return acquire_replace_refilled(how, err);
+}
+
+int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err)
+{
+	const struct settings *settings = &mount->options.settings;
+	struct mount_replacement replacement = {.mount = mount,
+						.settings = &mount->options.settings};
+	struct acquire how = {.path = mount->store,
+			      .settings = settings,
+			      .clone = mount_url_clone,
+			      .arg = &replacement};
+
+	if (!settings->cloud || !store_role_follows(mount->found.role) || mount->options.cloned ||
+	    check_unused(mount, NULL) < 0)
+		return 0;
+	return child_call(replace_refilled, &how, 0, err);
+}
+
 /* ---- Waiting ---- */
 
 static void exit_at_once(int number)

@@ -20,4 +20,7 @@ MUST_CHECK int mount_claim_await(struct mount *mount, mount_claim_fn *step, stru
 /* The last such step, for a store that exists. The daemon then has the bucket confirm its session. */
 MUST_CHECK int mount_claim_try(struct mount *mount, struct reterr *err);
 
+/* With take_over instead: replaces an unused clone that cannot catch up, as a claim would. */
+MUST_CHECK int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err);
+
 #endif

@@ -470,7 +470,8 @@ Copies the store to plain files in _DIR_, incrementally and while it is in use. 
 it does not need are deleted from _DIR_.
 
 It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
-_DIR_ is in use or belongs to another store.
+_DIR_ is in use or belongs to another filesystem. Any store of the same filesystem continues the backup. If it may lack
+something that the backup has, the previous state is kept in _DIR/before-loss-TIME_.
 
 ## restore
 

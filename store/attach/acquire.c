@@ -24,6 +24,24 @@ int acquire_refuse_creation(struct reterr *err)
 		"the bucket has no filesystem, and no_create forbids creating one. Are the URL and the endpoint right?");
 }
 
+static bool is_refilled(struct attach_decision decision)
+{
+	return decision.found == CASE_REFILLED || decision.found == CASE_REFILLED_AVAILABLE;
+}
+
+int acquire_replace_refilled(const struct acquire *how, struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+
+	const int r = store_disk(how->path, 0, err, &store);
+	if (r < 0)
+		return r;
+	(void)!store_attach_claim(&store, how->path, how->settings, 0, &bucket, &decision, NULL);
+	return is_refilled(decision) ? acquire_replace(how, ACQUIRE_REFILLED, err) : 0;
+}
+
 int acquire_decide(const struct acquire *how, struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
@@ -44,7 +62,8 @@ int acquire_decide(const struct acquire *how, struct reterr *err)
 	const bool is_copy = decision.found == CASE_AVAILABLE && description.moved;
 	if (decision.verdict != VERDICT_DEPOSED && !is_copy)
 		return r < 0 ? r : store_role_follows(description.role);
-	r = acquire_replace(how, is_copy ? ACQUIRE_COPIED : ACQUIRE_DEPOSED, err);
+	const enum acquire_cause cause = is_refilled(decision) ? ACQUIRE_REFILLED : ACQUIRE_DEPOSED;
+	r = acquire_replace(how, is_copy ? ACQUIRE_COPIED : cause, err);
 	return r < 0 ? r : 1;
 }
 

@@ -50,6 +50,8 @@ struct acquire {
  */
 MUST_CHECK int acquire_decide(const struct acquire *how, struct reterr *err);
 MUST_CHECK int acquire_put_claim(const struct acquire *how, struct reterr *err);
+/* Before a clone takes over: replaces it if its bucket was refilled. acquire_open() judges all else. */
+MUST_CHECK int acquire_replace_refilled(const struct acquire *how, struct reterr *err);
 
 /*
  * After store_disk(): takes the remaining steps, opens STORE, and starts its uploader. With ATTACH_WRITE
@@ -75,6 +77,7 @@ int acquire_refuse_creation(struct reterr *err);
 enum acquire_cause {
 	ACQUIRE_DEPOSED,
 	ACQUIRE_COPIED,
+	ACQUIRE_REFILLED,  /* the bucket has begun a new timeline */
 	ACQUIRE_LAST_COPY, /* it has bytes that a later owner has given up */
 };
 

@@ -139,7 +139,7 @@ static int describe(const char *path, struct attach_store *ret)
 		return r;
 	r = describe_open(&store, ret, &description, NULL);
 	store_abandon(&store);
-	return r;
+	return r < 0 ? r : lineage_load_intact(path, &ret->lineage, NULL);
 }
 
 struct probe {
@@ -253,6 +253,8 @@ static int describe_claimant(const struct store *store, const char *path, struct
 
 	int r = describe_open(store, ret, &description, err);
 	ret->path = path;
+	if (r == 0 && !description.fixed) /* no verdict may replace a clone of a chosen state */
+		r = lineage_load_intact(path, &ret->lineage, err);
 	if (r < 0 || ret->position.n > 0)
 		return r;
 	if (ret->role == ATTACH_CLONE) {

@@ -82,6 +82,12 @@ static void advise(enum acquire_cause cause, const char *url, const char *aside)
 			"the store was copied or moved, so a new clone replaces it. Delete '%s' once `protofs scrub --cloud` finds the bucket intact",
 			aside);
 		break;
+	case ACQUIRE_REFILLED:
+		log_warning(
+			"another store has filled the bucket anew, so a new clone replaces this one. If files are missing, "
+			"recover them with `protofs export '%s' --to DIR`. Then delete that store",
+			aside);
+		break;
 	case ACQUIRE_LAST_COPY:
 		log_warning(
 			"a later owner has given up data that this machine still has, so a new clone replaces its store. "

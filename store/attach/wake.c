@@ -89,7 +89,7 @@ static int may_refill(const struct wake *wake, enum acquire_scope scope, struct 
 	if (wake->decision.found == CASE_EMPTIED)
 		return scope == ACQUIRE_EMPTY || cloud_check_remote(wake->remote, NULL) == 0;
 	return wake->decision.found == CASE_ROLLED_BACK &&
-	       uuid_equal(&wake->bucket.newest.owner, &wake->owner.uuid);
+	       attach_may_roll_forward(&wake->owner, &wake->bucket.newest);
 }
 
 /* Returns 1 if the store may become the owner. */
@@ -136,6 +136,8 @@ int acquire_for_repair(struct store *store, const char *path, const struct setti
 	wake.owner = (struct attach_store){.uuid = description.uuid,
 					   .block_size = description.block_size};
 	r = dormant_read(store->disk, &wake.owner, err);
+	if (r == 0)
+		r = lineage_load_intact(path, &wake.owner.lineage, err);
 	if (r < 0 || wake.owner.position.n == 0)
 		return r;
 	r = store_cloud_open_remote(settings, STORE_CLOUD_AWAIT, err, &wake.remote);

@@ -172,6 +172,8 @@ static int advance(struct catch_up *clone, const struct manifest_chain *chain, s
 	struct attach_store store = store_of(clone);
 
 	int r = dormant_position(clone->released, &store, err);
+	if (r == 0)
+		r = lineage_load_intact(clone->path, &store.lineage, err);
 	if (r < 0)
 		return r;
 	if (next.n > 0)

@@ -94,7 +94,6 @@ def test_a_plain_copy_carries_lost_ranges(scene, copy):
 @pytest.mark.short
 def test_a_backup_keeps_what_the_store_has_lost(scene, copy):
     shutil.copytree(scene.backup, copy)
-    os.unlink(f"{copy}/roots/store")
     flip(f"{copy}/wal/{scene.segment}", 5)  # so that all of it is copied again
     protofs("backup", scene.lossy, copy, "--verify")
     with scene.lossy.mount() as mnt:
@@ -105,7 +104,6 @@ def test_a_backup_keeps_what_the_store_has_lost(scene, copy):
 @pytest.mark.short
 def test_an_intact_store_fills_the_holes_of_a_backup(scene, copy):
     protofs("backup", scene.lossy, copy)
-    os.unlink(f"{copy}/roots/store")
     protofs("backup", scene.intact, copy)
     check_eq(lost_by_restore(copy), set(), "the lost files")
 

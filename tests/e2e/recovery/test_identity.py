@@ -8,7 +8,8 @@ import pytest
 
 from backup_lib import exported, segments_in
 from cluster_lib import Cluster
-from lib import MIB, Store, append, check, check_eq, frame, new_uuid, protofs, put, read, refused, temporary_dir, write
+from lib import (MIB, Store, append, check, check_eq, frame, new_uuid, protofs, put, read, refused, stats, temporary_dir, wait_for,
+                 write)
 
 
 class Site:
@@ -160,3 +161,49 @@ def test_a_stranger_is_refused(site, lost):
         save(mnt, 2)
         refused("backup", mnt, site.backup, says=["another filesystem"])
     check_eq(sorted(glob.glob(f"{site.backup}/*/*")), before, "the backup")
+
+
+def hand_over(site):
+    """The store `b` succeeds `a`, and has all data. Returns a copy of the bucket as `a` left it."""
+    with site.mounted("a", "claim") as mnt:
+        save(mnt, 1)
+    older = shutil.copytree(f"{site.base}/bucket", f"{site.base}/older")
+    with site.mounted("b", "claim") as mnt:
+        save(mnt, 2)
+        site.back_up(mnt)
+        wait_for(lambda: stats(mnt)["bytes_remote"] == 0, "the download")
+    return older
+
+
+@pytest.mark.parametrize("option, by", [("claim", "owner"), ("take_over", "backup")])
+def test_a_former_store_returns_to_a_refilled_bucket(site, option, by):
+    hand_over(site)
+    shutil.rmtree(f"{site.base}/bucket")
+    os.makedirs(f"{site.base}/bucket/roots")
+    if by == "owner":
+        protofs("fsck", "--cloud", "--repair", "--attach-bucket", f"{site.base}/b")
+    else:
+        protofs("restore", site.backup, f"{site.base}/c")
+        with site.mounted("c", f"cloud={site.url}") as mnt:
+            protofs("flush", mnt)
+    with site.mounted("a", option) as mnt:
+        check_eq(read(mnt / "file")[0], 2, "the version")
+        site.turn_over(mnt, 3)
+    check_eq(site.states(), [3], "the versions in the backup")
+    (aside,) = glob.glob(f"{site.base}/a.deposed-*")
+    check_eq(exported(aside)["file"][0], 1, "the version in the former store")
+
+
+@pytest.mark.parametrize("forked", [False, True])
+def test_a_successor_repairs_a_bucket_that_was_rolled_back_to_its_predecessor(site, forked):
+    older = hand_over(site)
+    for _ in range(2):  # so that the fork has fewer manifests
+        with site.mounted("b", "claim"):
+            pass
+    shutil.rmtree(f"{site.base}/bucket")
+    os.rename(older, f"{site.base}/bucket")
+    if forked:
+        with site.mounted("a", "claim") as mnt:
+            save(mnt, 3)
+    protofs("fsck", "--cloud", "--repair", f"{site.base}/b", ok=1 if forked else 0)
+    check_eq(exported(site.url)["file"][0], 3 if forked else 2, "the version in the bucket")

@@ -6,14 +6,17 @@
 
 #include "cloud/attach/attach.h"
 
-/* Store 1, perhaps of cluster 9, meets a bucket whose manifest 10 store OWNER wrote in term 5, session 6. */
+/*
+ * Store 1, perhaps of cluster 9, meets a bucket whose manifest 10 store OWNER wrote in term 5, session 6.
+ * The store is of filesystem 3, whose bucket was filled at time 4.
+ */
 static const struct example {
 	const char *row;
-	uint64_t position, term, root, block_size, from, epoch;
+	uint64_t position, term, root, block_size, from, epoch, filled;
 	enum manifest_mark mark;
 	enum attach_role role;
 	enum attach_content content;
-	uint8_t owner, cluster;
+	uint8_t owner, cluster, filesystem;
 	bool diverged, uncovered, pending;
 } examples[] = {
 #define WRITER .role = ATTACH_WRITER, .content = ATTACH_FILESYSTEM
@@ -26,6 +29,11 @@ static const struct example {
 	{"| never uploaded |", .role = ATTACH_NEW_STORE, .content = ATTACH_NOTHING},
 	{"| any | no manifest", .role = ATTACH_WRITER, .content = ATTACH_NOTHING},
 	{"| any | no manifest", .role = ATTACH_CLONE, .content = ATTACH_NOTHING},
+#define APART .diverged = true, .position = 11
+	{"| refilled, and available", CLONE, APART, .filesystem = 3, .filled = 5, .from = 6},
+	{"| refilled by", WRITER, APART, .filesystem = 3, .filled = 5},
+	{"| any | rolled back", WRITER, APART, .filesystem = 3, .filled = 4},
+	{"| any | rolled back", CLONE, APART, .filesystem = 2, .filled = 5},
 	{"| any | rolled back", WRITER, .owner = 1, .position = 11, .diverged = true},
 	{"| any | rolled back", CLONE, .position = 11},
 	{"| any | rolled back", CLONE, .root = 1},
@@ -89,6 +97,7 @@ static struct attach_decision decide(const struct example *e, enum attach_intent
 {
 	const struct attach_store store = {.role = e->role,
 					   .uuid = {{1}},
+					   .lineage = {.filesystem = {{3}}, .filled_ns = 4},
 					   .cluster = {{e->term ? 9 : 0}},
 					   .term = e->term,
 					   .block_size = e->block_size,
@@ -101,6 +110,8 @@ static struct attach_decision decide(const struct example *e, enum attach_intent
 							.owner = {{e->owner}},
 							.cluster = {{e->cluster}},
 							.term = 5,
+							.lineage.filesystem = {{e->filesystem}},
+							.lineage.filled_ns = e->filled,
 							.session = 6,
 							.epoch = e->epoch,
 							.mark = e->mark},
@@ -141,11 +152,28 @@ START_TEST(the_manual_has_the_table)
 }
 END_TEST
 
+START_TEST(a_repair_continues_only_a_state_that_the_store_includes)
+{
+	struct attach_store store = {.uuid = {{1}}};
+	struct manifest newest = {.owner = {{2}}, .point_ns = 100};
+
+	ck_assert(!attach_may_roll_forward(&store, &newest));
+	lineage_advance(&store.lineage, &newest.owner, 100);
+	for (newest.point_ns = 99; newest.point_ns <= 101; newest.point_ns++) {
+		newest.is_claim = false;
+		ck_assert_int_eq(attach_may_roll_forward(&store, &newest), newest.point_ns <= 100);
+		newest.is_claim = true;
+		ck_assert_int_eq(attach_may_roll_forward(&store, &newest), newest.point_ns < 100);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("attach");
 	TCase *tcase = tcase_create("decide");
 	tcase_add_test(tcase, the_manual_has_the_table);
+	tcase_add_test(tcase, a_repair_continues_only_a_state_that_the_store_includes);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

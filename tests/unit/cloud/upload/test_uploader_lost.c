@@ -673,7 +673,8 @@ static int check_chain(void)
 static void renew_chain(void)
 {
 	struct reterr err = {0};
-	int r = cloud_chain_renew(&source.source, remote, &store, BLOCK, &err);
+	int r = cloud_chain_renew(&source.source, remote, &store, &(struct lineage){0}, BLOCK,
+				  &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -755,7 +756,9 @@ START_TEST(a_remote_that_has_advanced_is_left_alone)
 	source_model_copy(&source, &copy);
 	uint64_t newest = upload_some(), writes = copy.journal_writes;
 	remove_manifests(newest - 1, newest - 1);
-	ck_assert_int_eq(cloud_chain_renew(&copy.source, remote, &store, BLOCK, &err), -EROFS);
+	ck_assert_int_eq(
+		cloud_chain_renew(&copy.source, remote, &store, &(struct lineage){0}, BLOCK, &err),
+		-EROFS);
 	ck_assert_ptr_nonnull(strstr(err.text, "not written by this store"));
 	ck_assert_uint_eq(copy.journal_writes, writes);
 	source_model_done(&copy);
