@@ -103,8 +103,7 @@ int restore_from_read_intact(struct restore_from *from, const struct segment_ran
 int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
 			  struct reterr *err)
 {
-	const struct tree_options options = {
-		.uid = geteuid(), .gid = getegid(), .no_flusher = !with_data};
+	const struct tree_options options = {.uid = geteuid(), .gid = getegid()};
 	struct tree *tree;
 
 	int r = from->portable ? engine_require_portable(e, err) : 0;
@@ -119,6 +118,9 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 }
 
 /* ---- The view -------------------------------------------------------------------------------- */
+
+/* Allocated as needed, for the metadata of a file copy. */
+#define VIEW_SIZE_MAX ((uint64_t)64 << 30)
 
 /* A store in memory that inherits the segments, as a clone does. The source is its remote. */
 struct restore_view {
@@ -183,7 +185,7 @@ static int open_view(struct restore_from *from, struct engine **ret, struct rete
 	view->reader.ops = &ops;
 	view->from = from;
 	mutex_init(&view->lock, "admin.restore_view");
-	int r = store_disk("mem:", STORE_MEMORY_SIZE_DEFAULT, err, &view->store);
+	int r = store_disk("mem:", VIEW_SIZE_MAX, err, &view->store);
 	if (r == 0)
 		r = store_open(&view->store, &(struct engine_options){.reader = &view->reader},
 			       err);

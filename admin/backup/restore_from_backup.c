@@ -9,6 +9,7 @@
 #include "admin/backup/backup_reader.h"
 #include "admin/backup/portable_copy.h"
 #include "admin/backup/restore_from.h"
+#include "base/dir_iter.h"
 #include "base/utc.h"
 #include "codec/point_file.h"
 #include "engine/engine.h"
@@ -211,6 +212,21 @@ static int check_files(struct backup *backup, struct reterr *err)
 	return r;
 }
 
+/* A mount that is not portable keeps its names only in memory, so its log lacks them. */
+static void warn_of_names(const struct backup_dir *dir)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+
+	if (!dir->of_mount || dir->point.portable)
+		return;
+	int r = dir_iter_open(dir->top, "atoms/in", &it);
+	if (dir_iter_next(&it, &r))
+		log_warning(
+			"the original was not portable, so a restore has its atoms, but not the names in "
+			"atoms/in, such as '%s'",
+			it.name);
+}
+
 static int note_bytes(void *arg, const struct uuid *segment, uint64_t size)
 {
 	(void)segment;
@@ -232,6 +248,7 @@ static int check_state(struct backup *backup, struct reterr *err)
 	if (backup->from.options.for_repair)
 		return 0;
 	check_record(backup);
+	warn_of_names(&backup->dir);
 	int r = check_spare(backup, err);
 	if (r == 0)
 		r = warn_unlisted(backup, err);

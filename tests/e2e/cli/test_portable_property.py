@@ -298,6 +298,8 @@ def test_names_that_are_not_stored_draw_warnings():
         assert mnt.output().count(advice) == 1 and errors_text(mnt) == ""
         assert advice in protofs("status", mnt).out and stats(mnt)["volatile_names"] == 2
         assert advice in protofs("mount", store, mnt, "--portable", ok=1).err
+        run(["cp", "-aT", mnt, f"{store.base}/copy"])
+        assert "but not the names in atoms/in" in protofs("fsck", f"{store.base}/copy").err
         said = protofs("umount", mnt, "--lazy").err
         assert "dropped the names in atoms/in (2)" in said and advice in said and "bucket" not in said
         mnt.daemon.wait()
