@@ -160,3 +160,15 @@ int flush_mount(const char *mountpoint, enum flush_mode mode)
 	flush.fd = fd;
 	return flush_opened(&flush);
 }
+
+uint64_t flush_volatile_names(const char *mountpoint)
+{
+	const char *path[] = {"volatile_names", NULL};
+	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
+	yajl_val stats = top < 0 ? NULL : read_stats(&(struct flush){.top = top});
+	yajl_val names = stats ? yajl_tree_get(stats, path, yajl_t_number) : NULL;
+	const uint64_t count = YAJL_IS_INTEGER(names) ? (uint64_t)YAJL_GET_INTEGER(names) : 0;
+
+	yajl_tree_free(stats);
+	return count;
+}

@@ -2,11 +2,15 @@
 #ifndef PROTOFS_ADMIN_TARGET_FLUSH_H
 #define PROTOFS_ADMIN_TARGET_FLUSH_H
 
+#include <stdint.h>
+
 #include "base/attr.h"
 
 enum flush_mode { FLUSH_ONLY, FLUSH_FOR_UNMOUNT /* includes the checkpoint of the unmount */ };
 
 /* Shows progress, logs any failure, and returns an exit code. A signal ends only the wait. */
 MUST_CHECK int flush_mount(const char *mountpoint, enum flush_mode mode);
+/* How many names in atoms/in an unmount would drop, which no flush saves; 0 if that is unknown. */
+uint64_t flush_volatile_names(const char *mountpoint);
 
 #endif

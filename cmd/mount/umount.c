@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "admin/target/flush.h"
 #include "base/backoff.h"
@@ -23,6 +24,7 @@ enum {
 	OPTION_SHARED,
 	WAIT_DEFAULT_MS = 60000,
 	WAIT_SILENT_MS = 2000, /* after this long, a message explains the wait */
+	NAMES_GRACE_MS = 5000,
 	POLL_MIN_MS = 1,
 	POLL_MAX_MS = 50,
 };
@@ -230,13 +232,29 @@ static void warn_of_backlog(const char *store)
 			    store, store);
 }
 
+/* A question or a refusal would break scripts, so a user at a terminal gets time to interrupt. */
+static void warn_of_names(const char *mountpoint)
+{
+	const uint64_t count = isatty(STDERR_FILENO) ? flush_volatile_names(mountpoint) : 0;
+
+	if (count == 0)
+		return;
+	log_warning("in %d seconds, the unmount drops the names in atoms/in (%" PRIu64
+		    "). To keep them, "
+		    "press Ctrl-C, and run `protofs config set '%s' portable=yes`",
+		    NAMES_GRACE_MS / 1000, count, mountpoint);
+	clock_sleep_ms(NAMES_GRACE_MS);
+}
+
 static int unmount(const struct umount *umount, const struct mountinfo *mount)
 {
 	bool dead = locate_is_dead(mount);
 	pid_t daemon = dead ? 0 : daemon_of(mount->source);
 	struct reterr why = {0};
-	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);
 
+	if (!dead && !store_is_memory(mount->source))
+		warn_of_names(mount->mountpoint);
+	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);
 	if (r == -EBUSY)
 		log_error(
 			"cannot unmount '%s': it is busy: files in it are open, or it is a working "

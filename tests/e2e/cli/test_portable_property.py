@@ -3,13 +3,15 @@ import concurrent.futures
 import errno
 import json
 import os
+import pty
 import re
+import subprocess
 import tarfile
 
 import pytest
 
 from cluster_lib import Cluster
-from lib import (Pointer, Store, append, check_errno, errors_text, frame, is_read_only, new_uuid, protofs, put,
+from lib import (PROTOFS, Pointer, Store, append, check_errno, errors_text, frame, is_read_only, new_uuid, protofs, put,
                  random_bytes, read, read_text, refused, run, shell, stats, temporary_dir, wait_for, write)
 from protobase_lib import Clients, names as databases
 
@@ -286,6 +288,17 @@ def test_a_record_with_a_mistake_keeps_what_it_points_to(text, encoding):
         protofs("gc", store, "--atoms", "--force")
         assert protofs("cat", store, leaf).out == "leaf"
         refused("cat", store, garbage)
+
+
+def test_umount_at_a_terminal_warns_before_it_drops_names():
+    with Store() as store, store.mount() as mnt:
+        write(names(mnt, "a"), ADA)
+        master, terminal = pty.openpty()
+        # The open file keeps the mount, however late the signal comes.
+        with open(master) as screen, open(mnt / "file", "w"), subprocess.Popen([PROTOFS, "umount", mnt], stderr=terminal) as umount:
+            os.close(terminal)
+            assert "drops the names in atoms/in (1)" in screen.readline()
+            umount.terminate()
 
 
 def test_names_that_are_not_stored_draw_warnings():
