@@ -326,7 +326,7 @@ static int copy_file(struct walk *walk, struct file *file)
 		return r;
 	if (S_ISDIR(file->st.st_mode))
 		r = copy_children(walk, file->fd, file->inode);
-	else if (S_ISREG(file->st.st_mode))
+	else if (file->fd >= 0)
 		r = copy_data(walk, file);
 	if (r == UNREADABLE) {
 		r = tree_unlink(walk->tree, file->parent, file->name);

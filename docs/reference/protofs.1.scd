@@ -276,7 +276,8 @@ Mounts are always *nosuid* and *nodev*, and store access times as with *lazytime
 
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
 bucket lacks. Fails if data could not be made durable locally, or a daemon with *claim* could not release.
-Warns if names in _atoms/in_ were dropped, because the filesystem is not *portable*.
+Warns if names in _atoms/in_ were dropped, because the filesystem is not *portable*. At a terminal, it warns beforehand
+too, and waits five seconds for Ctrl-C.
 
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.
@@ -479,7 +480,8 @@ Creates a verified store from a backup, a plain copy of a mount, a ProtoBase dir
 only when it is complete. Roots are renumbered, and restored segments are read-only. If a file cannot be restored, the
 command names it and fails.
 
-For a file copy of a portable mount, it prints the commands that copy it into a new mount, and exits with 1.
+In a file copy of a portable mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
+ordinary files needs *--allow-data-loss*, because nothing shows whether it is complete.
 
 A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable, holds all data, and has no bucket.
 
@@ -856,7 +858,7 @@ Prints the versions of protofs, its libraries and the kernel.
 The top directory holds your files. The views below are always in _.protofs/_, unless an older store has a file of that name, and
 with the standard layout also at the top. All but _snap/_ and _.ctl/_ are listed once the store has an atom, a root or a file in _space/_, so
 *cp -a* or *rsync -a* of the mount is a backup that *restore* accepts. A portable filesystem lists only _.protofs/data_ instead,
-and such a backup is restored by copying it into a new mount.
+and such a backup can also be copied back into a new mount.
 
 |[ _snap/_
 :< snapshots of all files: *mkdir* takes one, *rmdir* deletes it
