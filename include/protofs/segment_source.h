@@ -198,8 +198,8 @@ struct segment_source_ops {
 
 	/*
 	 * Adds the lost ranges (engine/damage.h) to RET, without I/O. All reads and checksums have
-	 * zeros in their place, so a copy must record a range before it stores those. The ranges of a
-	 * segment do not change once NEXT or FIND has shown a byte of it. May be NULL: there are none.
+	 * zeros in their place, so a copy must record a range before it stores those. No range is
+	 * added below a length that NEXT or FIND has shown. May be NULL: there are none.
 	 */
 	int (*lost)(struct segment_source *source, struct segment_ranges *ret);
 	/* Reports that the remote lacks RANGE, of which it had the only copy. May be NULL. */
