@@ -7,7 +7,8 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 # SYNOPSIS
 
 ```
-protofs init|fsck STORE
+protofs init STORE
+protofs fsck STORE|BACKUP
 protofs mount STORE|URL MNT
 protofs umount|flush MNT
 protofs owner URL
@@ -422,6 +423,11 @@ minutes old, or comes from a client or a restore.
 
 Checks an unmounted store: its log, and the link counts, directory entries and extents of its files. Each problem is one line.
 Nothing is changed without *--repair*. If the metadata is only in the bucket, checking the files needs *--cloud*.
+
+A _BACKUP_ is anything that *restore* takes. The command reads all of it, changes nothing, and names what is damaged or missing.
+
+*--at* _TIME_
+	The state of the _BACKUP_ to check, as for *restore*.
 
 *-d*, *--deep*
 	Verify every local byte; with *--cloud*, every object too.
