@@ -297,7 +297,7 @@ too, and waits five seconds for Ctrl-C.
 ## owner
 
 Prints the bucket's state, the host that wrote last, the ID of its claim, and the time of the newest recovery point. It only reads.
-The state is *empty*, *held*, *stopped*, *released* or *destroying*. A stopped owner has uploaded everything, but keeps the bucket,
+The state is *empty*, *held*, *stopped*, *released*, *restoring* or *destroying*. A stopped owner has uploaded everything, but keeps the bucket,
 and may have written offline since. An encrypted bucket needs *--key-file* or *--ask-passphrase*.
 
 ## release
@@ -483,13 +483,18 @@ something that the backup has, the previous state is kept in _DIR/before-loss-TI
 ## restore
 
 Creates a verified store from a backup, a plain copy of a mount, a ProtoBase directory, a bucket or its download. _STORE_ appears
-only when it is complete. Roots are renumbered, and restored segments are read-only. If a file cannot be restored, the
+only when it is complete. Restored segments are read-only. If a file cannot be restored, the
 command names it and fails.
 
 In a file copy of a portable mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
 ordinary files needs *--allow-data-loss*, because nothing shows whether it is complete.
 
-A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable, holds all data, and has no bucket.
+A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable. Without *--cloud*, it holds all data, and has no bucket.
+
+*--cloud* _URL_
+	Upload to this empty prefix during the restore, and evict above *--disk-max* (default auto), so that the data need not fit on the
+	disk. Takes the options of *THE BUCKET*, as *init* does; connection options apply to both buckets. Nothing can open the bucket
+	before the restore has finished. After a failure, *destroy* it, and repeat the command.
 
 *--at* _TIME_
 	As for *clone*. A backup holds one state, and a copy of _wal/_ one for each of its point files.

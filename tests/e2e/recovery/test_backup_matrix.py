@@ -201,7 +201,8 @@ def test_a_wrong_length_in_the_point_is_noticed(originals, scratch):
 def test_an_intact_backup_is_read_once(originals, scratch):
     need("strace")
     (segment, _), = bytes_of("f1")(originals / "backup")
-    run([*STRACE, "-o", scratch / "calls", "-P", segment, "-e", "trace=read,pread64", PROTOFS, "restore", originals / "backup", scratch / "new"])
+    run([*STRACE, "-o", scratch / "calls", "-P", segment, "-e", "trace=read,pread64",
+         PROTOFS, "restore", originals / "backup", scratch / "new"])
     assert sum(map(int, re.findall(rb"= (\d+)$", read(scratch / "calls"), re.M))) == segment.stat().st_size
 
 
