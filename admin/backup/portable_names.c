@@ -88,9 +88,12 @@ static int add_link(struct links *links, int directory, const char *name)
 	int r = read_link(directory, name, &link, &checksum);
 	if (r < 0 && r != -EINVAL && r != -EIO)
 		return r;
-	const bool listed = r == 0 && name_check_add(&links->check, checksum);
 	const struct point_segment *segment = point_file_find(links->point, &link.atom.segment);
-	if (r < 0 || !segment || link.atom.offset >= segment->length) {
+	const bool resolves = r == 0 && segment && link.atom.offset < segment->length;
+	/* Only a checksum can show that a name had no atom in the original either. */
+	const bool listed = r == 0 && (resolves || links->point->names.checksums) &&
+			    name_check_add(&links->check, checksum);
+	if (!resolves) {
 		group_add(&links->unusable, name);
 		return 0;
 	}

@@ -73,6 +73,7 @@ PLACES = {
     "sum": sum_of("f1"),
     "current": newest("roots/current"),
     "spare": newest("roots/spare"),
+    "index": newest("**/*.index"),
     "point": newest("**/.point-*"),
     "manifest": newest("roots/0*"),
 }
@@ -104,6 +105,9 @@ MATRIX = [
     Row("portable", "flip record", "incomplete", "r0"),
     Row("portable", "cut record", "incomplete", "r0"),
     Row("portable", "remove record", "incomplete", "r0"),
+    Row("portable", "flip index", "incomplete", "r2"),
+    Row("portable", "remove index", "incomplete", "r0 r1 r2 r3"),
+    Row("portable", "remove point", "incomplete"),
 ]
 CELLS = [pytest.param(kind, row, id=f"{kind}-{row.damage or 'intact'}", marks=[pytest.mark.short] * (row.damage == "alter sum"))
          for row in MATRIX for kind in row.kinds.split()]

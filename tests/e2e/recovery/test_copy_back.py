@@ -342,6 +342,8 @@ def test_a_name_with_another_target_is_reported_until_rsync_replaces_it(scene, s
 
 def test_one_missing_name_is_reported_until_it_is_given_up(scene, spoilt, mnt):
     os.rename(spoilt / DATA / "atoms/in/last2", spoilt / DATA / "atoms/in/no substitute")
+    for command in ["fsck", spoilt], ["restore", spoilt, f"{mnt.store.base}/new"], ["export", spoilt, "--to", f"{mnt.store.base}/files"]:
+        check_in("1 of its 12 names", protofs(*command, ok=1).err, command[0])
     copy(spoilt, mnt)
     check_eq(root_of(mnt), None, "the root")
     check_in("1 of its 12 names", problem(mnt), "the problem")
