@@ -282,7 +282,7 @@ static int replace(struct check *c, const char *text, enum flaw flaw, struct ret
 	if (!c->options->owner && !c->options->repair)
 		return reterr_set(why, -EBADMSG,
 				  "the bucket's owner can replace it if it has a verified copy");
-	if (!c->owns && (c->options->repair || c->options->copied || c->result.fenced))
+	if (!c->owns && (c->options->repair || c->plan.chain.n == 0 || c->result.fenced))
 		return reterr_set(
 			why, -EPERM,
 			"only the store that owns the bucket can upload it again, while unmounted");

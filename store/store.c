@@ -29,6 +29,7 @@
 #include "store/config/settings.h"
 #include "store/config/settings_copy.h"
 #include "store/config/superblock_file.h"
+#include "store/files.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/local_loss.h"
@@ -415,6 +416,8 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	int r = lock_and_describe(store, options, err);
 	if (r < 0)
 		return r;
+	if (!options->read_only && !store_is_memory(path))
+		(void)store_files_check(store->disk, path, store->opened.role, STORE_FILES_MOUNT);
 	if (properties_new(store_is_memory(path) ? NULL : path, store->opened.role == STORE_MEMBER,
 			   settings, options, &store->properties) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");

@@ -67,33 +67,21 @@ static int read_damage(const struct fsck_session *session, struct damage_file *r
 	return r < 0 ? r : 0;
 }
 
-/* Without its bucket, a dry run would name the wrong losses. */
-static int check_settings(struct fsck_session *session, struct reterr *err)
+static int check_small_files(struct fsck_session *session, struct reterr *err)
 {
-	const char *store = session->options->store;
-	const char *fault = settings_copy_diagnose(store);
-	struct reterr finding;
+	const struct fsck_session_options *options = session->options;
+	struct store_description store;
 
-	session->settings_damaged = fault != NULL;
-	if (!fault)
-		return 0;
-	if (session->options->mode == FSCK_REPAIR) {
-		const int r = settings_copy_restore(store, err);
-		if (r == 0)
-			log_error("'%s': " SETTINGS_FILE
-				  " was %s, and is restored as it was last used (repaired)",
-				  store, fault);
-		return r;
-	}
-	(void)reterr_set(&finding, -EBADMSG,
-			 SETTINGS_FILE
-			 " is %s: run `protofs fsck --repair`, or copy " SETTINGS_COPY_FILE
-			 " over it. To go on without a bucket, write `# none` into it",
-			 fault);
-	if (session->options->mode == FSCK_DRY_RUN)
-		return reterr_set(err, finding.code, "%s", finding.text);
-	log_error("'%s': %s", store, finding.text);
-	return 0;
+	int r = store_describe(&session->store, &store, err);
+	if (r == 0)
+		session->small_files = store_files_check(
+			session->store.disk, options->store, store.role,
+			options->mode == FSCK_REPAIR ? STORE_FILES_REPAIR : STORE_FILES_CHECK);
+	/* Without its bucket, a repair would give up the wrong bytes. */
+	if (r == 0 && options->mode != FSCK_CHECK &&
+	    settings_copy_diagnose(options->store, NULL) < 0)
+		r = reterr_set(err, -EBADMSG, "its " SETTINGS_FILE " must be restored first");
+	return r;
 }
 
 int fsck_session_begin(const struct fsck_session_options *options, struct fsck_session *session,
@@ -107,7 +95,7 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 		return r;
 	r = lock(session->store.disk, options->mode == FSCK_REPAIR, err);
 	if (r == 0)
-		r = check_settings(session, err);
+		r = check_small_files(session, err);
 	if (r == 0 && options->mode == FSCK_DRY_RUN)
 		r = disk_overlay_new(session->store.disk, &session->store.disk);
 	if (r == 0)

@@ -18,6 +18,7 @@
 #include "admin/check/files.h"
 #include "base/attr.h"
 #include "base/reterr.h"
+#include "store/files.h"
 #include "store/store.h"
 
 struct engine_fsck_result;
@@ -54,11 +55,11 @@ struct fsck_session {
 	/* What the tree needs beyond the ends of segments; loaded on demand. */
 	struct segment_ranges referenced[FSCK_REFERENCE_KINDS];
 	bool referenced_known[FSCK_REFERENCE_KINDS];
-	bool settings_damaged; /* cloud.conf, when the session began */
-	bool lost_data;        /* a file, an atom or a change was given up */
-	bool kept_unverified;  /* UNVERIFIED got new checksums */
-	bool rewrote;          /* the metadata, which may have removed damaged segments */
-	int error;             /* of a callback that cannot return one */
+	struct store_files_result small_files; /* when the session began */
+	bool lost_data;                        /* a file, an atom or a change was given up */
+	bool kept_unverified;                  /* UNVERIFIED got new checksums */
+	bool rewrote; /* the metadata, which may have removed damaged segments */
+	int error;    /* of a callback that cannot return one */
 };
 
 /* -ENOENT not a store; -EBUSY it is in use; -EINVAL invalid backup or cloud settings. */

@@ -52,22 +52,29 @@ void census_file_save(const char *directory, const struct census_summary *summar
 	(void)!io_replace_file(dir, SUMMARY_FILE, file.data, file.size, 0600);
 }
 
-void census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger)
+int census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger)
 {
 	CLEANUP(fd_close) int dir = open_directory(directory);
 	CLEANUP(buf_done) struct buf file = {.max = AT_LEDGER + LEDGER_PRINTED_MAX};
 
 	*ret = (struct census_summary){0};
 	*ret_ledger = (struct buf){.max = LEDGER_PRINTED_MAX};
-	if (dir < 0 || io_read_file(dir, SUMMARY_FILE, &file) < 0 || file.size < AT_LEDGER ||
-	    memcmp(file.data, magic, AT_SUM) != 0 ||
-	    load_le64(file.data + AT_SUM) != checksum(&file) ||
-	    buf_append(ret_ledger, file.data + AT_LEDGER, file.size - AT_LEDGER) < 0)
-		return;
+	if (dir < 0)
+		return directory ? -errno : -ENOENT;
+	int r = io_read_file(dir, SUMMARY_FILE, &file);
+	if (r < 0)
+		return r;
+	if (file.size < AT_LEDGER || memcmp(file.data, magic, AT_SUM) != 0 ||
+	    load_le64(file.data + AT_SUM) != checksum(&file))
+		return -EBADMSG;
+	r = buf_append(ret_ledger, file.data + AT_LEDGER, file.size - AT_LEDGER);
+	if (r < 0)
+		return r;
 	memcpy(ret->remote_id.bytes, file.data + AT_REMOTE, HASH_SIZE);
 	memcpy(ret->manifest.bytes, file.data + AT_MANIFEST, HASH_SIZE);
 	ret->audited_ns = load_le64(file.data + AT_AUDITED);
 	ret->counted_ns = load_le64(file.data + AT_COUNTED);
+	return 0;
 }
 
 static int failed(int r, const char *verb, const char *directory, const char *name,

@@ -14,10 +14,11 @@ struct census_summary {
 	uint64_t counted_ns; /* when the ledger last began with a listing */
 };
 
-/* A summary only spares a listing, so these report no error. Without a valid file, RET is zeroed. */
+/* A summary only spares a listing, so a failure to save it is no error. */
 void census_file_save(const char *directory, const struct census_summary *summary,
 		      struct slice ledger);
-void census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger);
+/* RET is zeroed after an error. -ENOENT; -EBADMSG. */
+int census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger);
 
 /* A missing summary is no error. */
 MUST_CHECK int census_file_remove(const char *directory, struct reterr *err);

@@ -67,6 +67,9 @@ MUST_CHECK int identity_write(const struct identity *identity, struct reterr *er
 
 struct listener;
 
+/* Loads the certificates and the key, as a connection would. ERR names the file. */
+MUST_CHECK int tls_check_files(const struct identity *identity, struct reterr *err);
+
 /*
  * Connects to member NODE at ADDRESS. -EACCES: the server's certificate is not NODE's; -ENOMEDIUM:
  * the server claims to be a blank peer.

@@ -214,6 +214,15 @@ int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *e
 	return 0;
 }
 
+int tls_check_files(const struct identity *identity, struct reterr *err)
+{
+	SSL_CTX *context = NULL;
+
+	const int r = load(identity, &context, err);
+	SSL_CTX_free(context);
+	return r;
+}
+
 int tls_context_anonymous(SSL_CTX **ret, struct reterr *err)
 {
 	*ret = new_context();

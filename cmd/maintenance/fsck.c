@@ -422,8 +422,8 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	if (!no_bucket && !segments_bad)
 		files = fsck_files_check(&session->store, path, false);
 	result.problems += files == FSCK_FILES_BAD;
-	result.problems += session->settings_damaged;
-	result.fixed += session->settings_damaged && fsck->repair;
+	result.problems += session->small_files.damaged;
+	result.fixed += session->small_files.fixed;
 	print_result(fsck, session, &result);
 	if (segments_bad)
 		advise(fsck, session, &result);

@@ -17,23 +17,27 @@ enum { FIELDS = 16, FIELDS_SIZE = FIELDS * 8, FILE_SIZE = FIELDS_SIZE + sizeof(s
 
 _Static_assert(sizeof(struct scrub_record) == FIELDS_SIZE, "the record is a stored format");
 
-void scrub_record_load(const char *store, struct scrub_record *ret)
+int scrub_record_load(const char *store, struct scrub_record *ret)
 {
 	CLEANUP(buf_done) struct buf file = {.max = (size_t)2 * FILE_SIZE};
 	CLEANUP(fd_close) int fd = store ? open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
 	uint64_t fields[FIELDS];
 
 	*ret = (struct scrub_record){0};
-	if (fd < 0 || io_read_file(fd, RECORD_FILE, &file) < 0 || file.size != FILE_SIZE)
-		return;
+	if (fd < 0)
+		return store ? -errno : -ENOENT;
+	const int r = io_read_file(fd, RECORD_FILE, &file);
+	if (r < 0 || file.size != FILE_SIZE)
+		return r < 0 ? r : -EBADMSG;
 	const struct hash hash = hash_of(file.data, FIELDS_SIZE);
 	if (memcmp(&hash, file.data + FIELDS_SIZE, sizeof(hash)) != 0)
-		return;
+		return -EBADMSG;
 	for (size_t i = 0; i < FIELDS; i++)
 		fields[i] = load_le64(file.data + 8 * i);
 	memcpy(ret, fields, sizeof(*ret));
 	if (ret->pass.phase > SCRUB_BUCKET)
 		ret->pass = (struct scrub_pass){0};
+	return 0;
 }
 
 int scrub_record_save(const char *store, const struct scrub_record *record, struct reterr *err)

@@ -28,8 +28,11 @@ struct scrub_record {
 	struct scrub_pass pass;
 };
 
-/* STORE is the directory. NULL stands for a store in memory, which keeps no record. */
-void scrub_record_load(const char *store, struct scrub_record *ret);
+/*
+ * STORE is the directory. NULL stands for a store in memory, which keeps no record. RET is zeroed after
+ * an error. -ENOENT; -EBADMSG.
+ */
+int scrub_record_load(const char *store, struct scrub_record *ret);
 MUST_CHECK int scrub_record_save(const char *store, const struct scrub_record *record,
 				 struct reterr *err);
 

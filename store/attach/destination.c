@@ -18,6 +18,7 @@
 #include "engine/meta/unfinished.h"
 #include "process/mountinfo.h"
 #include "store/config/bucket_format.h"
+#include "store/files.h"
 #include "store/store.h"
 #include "store/unfinished.h"
 
@@ -90,21 +91,14 @@ static bool is_neutral(const char *name)
 /* Whether a creation makes NAME in the site, perhaps as a temporary file. */
 static bool is_built(const struct destination *destination, const char *name)
 {
-	static const char *const in_place[] = {
-		SUPERBLOCK_PATH, SUPERBLOCK_CONF_PATH, "catalogue",       "catalogue.mirror",
-		"rootlog",       "segments",           "sealed",          "staging",
-		"properties",    "cloud.conf",         "cloud.conf.copy", KEY_FILE,
-		"cloud.wrapped", "cloud.keylog",       "cluster"};
 	const char *dot = strrchr(name, '.');
 	const bool is_temporary = dot && (strcmp(dot, ".tmp") == 0 || strcmp(dot, ".new") == 0);
 	const size_t length = is_temporary ? (size_t)(dot - name) : strlen(name);
 
 	if (destination->state == DESTINATION_BESIDE) /* `cluster start` has a certificate there */
 		return strcmp(name, "store") == 0 || strcmp(name, "cluster") == 0;
-	for (size_t i = 0; i < ARRAY_SIZE(in_place); i++)
-		if (strlen(in_place[i]) == length && strncmp(name, in_place[i], length) == 0)
-			return true;
-	return false;
+	const struct store_file *file = store_file_find(name, length);
+	return file && file->initial;
 }
 
 static bool has_entry(const struct destination *destination, const char *name)

@@ -20,17 +20,45 @@
 
 enum { LOCK_WAIT_MS = 30000, LOCK_POLL_MS = 10 };
 
-static void load(int directory, const struct key_id *id, struct key_record *ret)
+static int read_record(int directory, struct key_record *ret)
 {
-	CLEANUP(buf_done) struct buf record = {.max = KEY_RECORD_SIZE_MAX};
-	CLEANUP(buf_done) struct buf wrapped = {.max = KEY_OBJECT_SIZE};
+	CLEANUP(buf_done) struct buf file = {.max = KEY_RECORD_SIZE_MAX};
+
+	const int r = io_read_file(directory, RECORD_FILE, &file);
+	return r == 0 && key_record_parse(buf_slice(&file), ret) < 0 ? -EBADMSG : r;
+}
+
+static int read_object(int directory, struct key_object *ret)
+{
+	CLEANUP(buf_done) struct buf file = {.max = KEY_OBJECT_SIZE};
+
+	const int r = io_read_file(directory, OBJECT_FILE, &file);
+	return r == 0 && key_object_parse(buf_slice(&file), ret) < 0 ? -EBADMSG : r;
+}
+
+int key_files_check_record(const char *store)
+{
+	CLEANUP(fd_close) int directory = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	struct key_record record;
+
+	return directory < 0 ? -errno : read_record(directory, &record);
+}
+
+int key_files_check_object(const char *store)
+{
+	CLEANUP(fd_close) int directory = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	struct key_object object;
 
-	if (io_read_file(directory, RECORD_FILE, &record) < 0 ||
-	    key_record_parse(buf_slice(&record), ret) < 0 || !key_id_equal(&ret->object.id, id))
+	return directory < 0 ? -errno : read_object(directory, &object);
+}
+
+static void load(int directory, const struct key_id *id, struct key_record *ret)
+{
+	struct key_object object;
+
+	if (read_record(directory, ret) < 0 || !key_id_equal(&ret->object.id, id))
 		*ret = (struct key_record){0};
-	if (io_read_file(directory, OBJECT_FILE, &wrapped) < 0 ||
-	    key_object_parse(buf_slice(&wrapped), &object) < 0 || !key_id_equal(&object.id, id))
+	if (read_object(directory, &object) < 0 || !key_id_equal(&object.id, id))
 		return;
 	if (ret->state == KEY_RECORD_NONE)
 		*ret = key_record_of(&object);

@@ -20,7 +20,7 @@ static const char *checksum(const uint8_t *data, size_t size,
 	return hash_format(&hash, text);
 }
 
-void property_file_load(const char *store, struct property_file *ret)
+int property_file_load(const char *store, struct property_file *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
 	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -28,15 +28,17 @@ void property_file_load(const char *store, struct property_file *ret)
 	char sum[HASH_TEXT_LENGTH + 1];
 
 	*ret = (struct property_file){0};
-	if (fd < 0 || io_read_file(fd, PROPERTY_FILE, &text) < 0)
-		return;
+	const int r = fd < 0 ? -errno : io_read_file(fd, PROPERTY_FILE, &text);
+	if (r < 0)
+		return r;
 	struct slice rest = buf_slice(&text);
 	if (property_set_take(&rest, &file.values) < 0 ||
-	    property_set_take(&rest, &file.lines) < 0 || rest.size < HASH_TEXT_LENGTH)
-		return;
-	if (memcmp(rest.data, checksum(text.data, text.size - rest.size, sum), HASH_TEXT_LENGTH) ==
-	    0)
-		*ret = file;
+	    property_set_take(&rest, &file.lines) < 0 || rest.size < HASH_TEXT_LENGTH ||
+	    memcmp(rest.data, checksum(text.data, text.size - rest.size, sum), HASH_TEXT_LENGTH) !=
+		    0)
+		return -EBADMSG;
+	*ret = file;
+	return 0;
 }
 
 int property_file_save(const char *store, const struct property_file *file, struct reterr *err)

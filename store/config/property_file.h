@@ -15,8 +15,8 @@ struct property_file {
 	struct property_set lines;
 };
 
-/* A file that cannot be read counts as missing: the tree has the values too. */
-void property_file_load(const char *store, struct property_file *ret);
+/* After an error, RET counts as missing: the tree has the values too. -ENOENT; -EBADMSG. */
+int property_file_load(const char *store, struct property_file *ret);
 /* Replaces the file, durably. */
 MUST_CHECK int property_file_save(const char *store, const struct property_file *file,
 				  struct reterr *err);

@@ -119,7 +119,18 @@ bool settings_copy_is_orphaned(const char *store)
 		faccessat(directory, SETTINGS_REMOVED_FILE, F_OK, 0) == 0);
 }
 
-const char *settings_copy_diagnose(const char *store)
+int settings_copy_check(const char *store)
+{
+	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};
+	CLEANUP(fd_close) int directory = open_store(store);
+	struct slice copy;
+
+	const int r = directory < 0 ? directory : read_copy(directory, &file, &copy);
+	return r < 0 && r != -ENOENT && settings_copy_is_orphaned(store) ? 0 : r;
+}
+
+/* What is wrong with cloud.conf, if the copy can replace it; otherwise NULL. */
+static const char *fault_of(const char *store)
 {
 	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};
 	CLEANUP(buf_done) struct buf text = {.max = SETTINGS_SIZE_MAX};
@@ -134,6 +145,19 @@ const char *settings_copy_diagnose(const char *store)
 	if (r == -EIO)
 		return "unreadable";
 	return r < 0 ? NULL : damage_of(buf_slice(&text), copy);
+}
+
+int settings_copy_diagnose(const char *store, struct reterr *why)
+{
+	const char *fault = fault_of(store);
+
+	if (!fault)
+		return 0;
+	return reterr_set(why, -EBADMSG,
+			  SETTINGS_FILE
+			  " is %s: run `protofs fsck --repair`, or copy " SETTINGS_COPY_FILE
+			  " over it. To go on without a bucket, write `# none` into it",
+			  fault);
 }
 
 int settings_copy_restore(const char *store, struct reterr *err)

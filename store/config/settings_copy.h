@@ -30,8 +30,10 @@ bool settings_copy_is_orphaned(const char *store);
 /* Whether TEXT is the copy in DIRECTORY, cut short within a line. */
 bool settings_copy_continues(int directory, struct slice text);
 
-/* What is wrong with cloud.conf, such as "missing", if the copy can replace it; otherwise NULL. */
-const char *settings_copy_diagnose(const char *store);
+/* Parses the copy, unless it is the last trace of cloud.conf. -ENOENT; -EBADMSG. */
+MUST_CHECK int settings_copy_check(const char *store);
+/* -EBADMSG cloud.conf is damaged or missing, and the copy can replace it. */
+MUST_CHECK int settings_copy_diagnose(const char *store, struct reterr *why);
 /* Replaces cloud.conf, which moves to cloud.conf.damaged. */
 MUST_CHECK int settings_copy_restore(const char *store, struct reterr *err);
 

@@ -1,19 +1,26 @@
-"""The loss of one of the store's own small files costs nothing, also if the data is evicted or inherited."""
+"""The loss of one of the store's own small files costs nothing, in any role, and also if the data is evicted or inherited."""
+import collections
+import contextlib
 import glob
 import os
+import re
+from pathlib import Path
 
 import pytest
 
 from cloud_lib import flush, set_root
-from file_bucket import clouded, put_json
+from cluster_lib import Cluster
+from file_bucket import cloned, clouded, put_json
 from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, stats, wait_for, write, xxh3
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
+          "empty": lambda path: os.truncate(path, 0),
           "missing": os.unlink}
-HEALED_BY_A_MOUNT = ("catalogue", "catalogue.mirror", "superblock", "protofs.conf", "cloud.conf.copy", "rootlog/newest",
-                     "cloud.wrapped", "cloud.keylog")
-HEALED_BY_FSCK = ("catalogue", "superblock", "cloud.conf", "journal", "rootlog/kept", "rootlog/0*")
+Row = collections.namedtuple("Row", "name kind fields")
+TABLE = [Row(*row) for row in re.findall(r'\{"(.+?)", STORE_FILE_(\w+),([^}]*)', (Path(__file__).parents[3] / "store/files.c").read_text())]
+# The files of the essential directories. The damage sweep covers the segments.
+CONTENTS = {"rootlog": ["rootlog/0*"], "cluster": [f"cluster/{name}" for name in ("member.conf", "state", "ca.pem", "node.pem", "node.key")]}
 
 
 def spoil(path, offset):
@@ -26,7 +33,7 @@ class Contents:
     def __init__(self):
         self.files, self.root = {}, None
 
-    def extend(self, mnt, size=100_000):
+    def extend(self, mnt, size):
         name = f"file {len(self.files)}"
         self.files[name] = random_bytes(size)
         write(mnt / name, self.files[name], sync=True)
@@ -38,37 +45,102 @@ class Contents:
             check_eq(read(mnt / name), data, name)
         check_eq(Pointer.of_json(read(mnt / "roots/current")), self.root, "the root")
 
-    def go_on(self, store, uploads=True):
+    def use(self, mnt):
+        if self.files:
+            self.check(mnt)
+        self.extend(mnt, 10_000 if self.files else 100_000)
+
+    def look(self, store):
         with store.mount() as mnt:
-            if self.files:
-                self.check(mnt)
-            self.extend(mnt)
+            self.check(mnt)
+
+    def go_on(self, store, *options, uploads=True):
+        with store.mount(*options) as mnt:
+            self.use(mnt)
             if uploads:
                 flush(mnt)
 
 
-@pytest.mark.parametrize("fault", FAULTS)
-def test_each_file_of_a_store_that_has_inherited_its_data(fault):
+@contextlib.contextmanager
+def store_in_role(role, passphrase):
+    """An unmounted store, and a function that mounts it, checks its contents, and adds to them if it may."""
     contents = Contents()
-    with Store(init=False) as store, Store(init=False) as clone:
-        write(f"{store.base}/passphrase", b"the passphrase of a test\n", mode=0o600)
-        with clouded("--encrypt", "--key-file", f"{store.base}/passphrase") as first:
+    if role == "local":
+        with Store() as store:
+            yield store, lambda: contents.go_on(store, uploads=False)
+    elif role == "member":
+        with Cluster(1) as cluster:
+            member = cluster.leader()
+            member.mount.umount()
+
+            def use_member():
+                member.start()
+                contents.use(cluster.leader().mount)
+                member.mount.umount()
+            yield member.store, use_member
+    else:
+        with clouded("--encrypt", "--key-file", passphrase) as first:
             contents.go_on(first)
             key = ("--key-file", first / "cloud.key")
-            protofs("clone", first.cloud.url, store, "--take-over", *key)
-            contents.go_on(store)
-            for name in HEALED_BY_A_MOUNT:
-                FAULTS[fault](store / name)
-                contents.go_on(store)
+            with cloned(first, *key, *([] if role == "clone" else ["--take-over"])) as store:
+                options = ["claim", "claim_timeout=0", "stop_timeout=2m"] if role == "released" else []
+                yield store, lambda: contents.look(store) if role == "clone" else contents.go_on(store, *options)
+                store.fsck("--deep", "--cloud")
+            with cloned(first, *key) as clone:
+                contents.look(clone)
+
+
+def harm_replaceable(store, use, rows, fault):
+    parsed = [row.name for row in rows if re.search(r"\.check = (?!NULL)", row.fields)]
+    for row in rows:
+        if os.path.isfile(store / row.name):
+            FAULTS[fault](store / row.name)
+        elif row.name in parsed and fault != "missing":
+            write(store / row.name, b"" if fault == "empty" else b"left over")
+    if fault != "missing":
+        said = store.fsck(ok=1).err
+        for name in parsed:
+            check_in(f"{name} is corrupt", said, "the findings")
+    use()
+
+
+def harm_essential(store, use, path, fault):
+    """The mount works after a repair, or fsck names the file."""
+    intact = read(path)
+    FAULTS[fault](path)
+    done = store.fsck(*([] if os.path.isdir(store / "cluster") else ["--repair"]), ok=(0, 1))
+    if done.code == 0:
+        use()
+        return
+    name = os.path.relpath(path, store.dir)
+    check(os.path.isdir(store / "cluster") or name in ("cloud.key", "cloud.position"), f"{name} is not repaired: {done.err}")
+    check_in("root" if name.startswith("rootlog") else os.path.basename(name), done.err, "the finding")
+    write(path, intact, mode=0o600)
+
+
+@pytest.mark.parametrize("role", ["local", "owner", "released", "clone", "member"])
+def test_each_file_in_each_role(role, tmp_path):
+    write(tmp_path / "passphrase", b"the passphrase of a test\n", mode=0o600)
+    essential = [row for row in TABLE if row.kind == "ESSENTIAL" or (role == "clone" and "clone_needs" in row.fields)]
+    replaceable = [row for row in TABLE if row not in essential]
+    with store_in_role(role, tmp_path / "passphrase") as (store, use):
+        use()
+        if role in ("local", "member"):  # without a cloud.conf, its copy would mean that it was lost
+            replaceable = [row for row in replaceable if row.name != "cloud.conf.copy"]
+        for fault in FAULTS if role == "owner" else ["sector", "empty", "missing"]:
+            check_eq(set(os.listdir(store.dir)) - {row.name for row in TABLE}, set(), "files that the table lacks")
+            for rows in replaceable[0::2], replaceable[1::2]:  # never a file together with its spare copy
+                print(fault, [row.name for row in rows])
+                harm_replaceable(store, use, rows, fault)
+                if role == "clone":  # only a mount that writes to the store rebuilds them
+                    with store.mount("follow"):
+                        pass
             store.fsck()
-            for name in HEALED_BY_FSCK:
-                FAULTS[fault](max(glob.glob(store / name)))
-                store.fsck("--repair")
-                contents.go_on(store)
-            store.fsck("--deep", "--cloud")
-            protofs("clone", first.cloud.url, clone, *key)
-            with clone.mount() as mnt:
-                contents.check(mnt)
+            for pattern in (pattern for row in essential for pattern in CONTENTS.get(row.name, [row.name])):
+                print(fault, pattern)
+                if paths := list(filter(os.path.isfile, glob.glob(store / pattern))):
+                    harm_essential(store, use, max(paths), fault)
+        use()
 
 
 @pytest.mark.parametrize("lost", ["catalogue", "catalogue*", "journal"])
