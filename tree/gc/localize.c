@@ -58,6 +58,26 @@ int localize_runs(struct collector *gc)
 	return result;
 }
 
+int localize_superseded_runs(struct collector *gc, uint32_t *after)
+{
+	struct engine_segment_info info;
+	struct engine_segment *segment;
+
+	for (; (segment = engine_segment_next(gc->engine, *after));
+	     *after = engine_segment_number(segment)) {
+		engine_segment_info(gc->engine, segment, &info);
+		if (info.class != ENGINE_CLASS_TREE_RUN ||
+		    !engine_needs_remote(gc->engine, segment))
+			continue;
+		const int r = free_space_fits_checkpoint(gc)
+				      ? engine_download(gc->engine, segment, &gc->stopping)
+				      : -ENOSPC;
+		if (r < 0 && r != -ENOENT && r != -EBADMSG)
+			return r;
+	}
+	return 0;
+}
+
 /* ---- The log --------------------------------------------------------------------------------- */
 
 bool localize_is_due(struct collector *gc)

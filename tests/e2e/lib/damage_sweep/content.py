@@ -71,6 +71,11 @@ class Content:
         self._create(top, "files/tail-last", LARGE)
         upload()
 
+    def session_elsewhere(self, top: Path) -> None:
+        self._create(top, "files/away-large", LARGE)
+        self._replace(top, "files/old-03", SMALL)
+        self._publish(top)
+
     def _note(self, name: str, changes: dict[str, bytes]) -> None:
         self.steps.append(Step(name, {path: [self.files.get(path, Gone.MISSING)] for path in changes}))
         self.files.update(changes)

@@ -69,7 +69,12 @@ class Layout:
             self.ranges[f"atoms/{pointer}"] = [Range(pointer.segment, pointer.offset, pointer.offset + HEADER.size + len(data))]
 
     def segments(self, kind: str) -> list[str]:
-        return [segment for segment in self.streams if self.kinds[segment] == kind]
+        return [segment for segment, found in self.kinds.items() if found == kind]
+
+    def add_later_segments(self, bucket: Path) -> None:
+        """Gives labels to the segments that only BUCKET shows."""
+        for path in sorted(bucket.glob("wal/*")):
+            self.kinds.setdefault(path.name, "later")
 
     def label(self, path: str) -> str:
         """PATH with a name such as data2 for its UUID, which differs from run to run."""

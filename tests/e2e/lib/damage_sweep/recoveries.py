@@ -1,14 +1,15 @@
 """The scenarios on one machine, by the command that recovers them."""
+import json
 import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
 
-from lib import MIB, append, check, check_in, frame, wait_for
+from lib import MIB, append, check, check_in, frame, read, wait_for
 
 from .faults import Fault, Harm, Kind, harm_to_backup, harm_to_bucket, harm_to_store
 from .oracle import Report
-from .scenario import LOSSY, Scenario, empty, unchanged
+from .scenario import CLAIM, LOSSY, Scenario, empty, unchanged
 
 REPAIRED_WITH_LOSS = 3
 
@@ -100,6 +101,50 @@ class EvictedBucket(EvictedStore):
 
     def harm(self, fault: Fault) -> Harm:
         return Harm(tuple(lost for lost in harm_to_bucket(fault, self.layout).ranges if any(map(lost.overlaps, self.evicted))))
+
+
+# ---- The same after a release, a move, and a move there and back ----
+
+class ReleasedStore(Repair):
+    has_bucket = claims = True
+
+
+class ReleasedBucket(ReleasedStore):
+    target = "bucket"
+
+
+class MovedStore(ReleasedStore):
+    """The store has inherited all data, and has downloaded it."""
+
+    def prepare(self) -> None:
+        empty(self.store)
+        self.protofs("clone", self.url, self.store)
+        self.download()
+
+    def download(self) -> None:
+        with self.mounted(self.store) as top:
+            wait_for(lambda: json.loads(read(top / ".ctl/stats.json"))["bytes_remote"] == 0, "the download")
+        shutil.rmtree(self.store / "cloud_page_cache")
+        self.layout.add_later_segments(self.bucket)
+
+
+class MovedBucket(MovedStore):
+    target = "bucket"
+
+
+class ReturnedStore(MovedStore):
+    """The store has its own segments, and those of another owner."""
+
+    def prepare(self) -> None:
+        self.protofs("clone", self.url, self.scratch / "away")
+        with self.mounted(self.scratch / "away", *CLAIM) as top:
+            self.content.session_elsewhere(top)
+        empty(self.scratch)
+        self.download()
+
+
+class ReturnedBucket(ReturnedStore):
+    target = "bucket"
 
 
 # ---- The store is intact, and heals its copy ----

@@ -16,6 +16,7 @@ from .layout import BLOCK, Layout, open_parts_are_recorded
 from .oracle import Oracle, Report, check_none, describe
 
 LOSSY = "--allow-data-loss"
+CLAIM = ("claim", "claim_timeout=0")
 
 
 class Scenario(abc.ABC):
@@ -25,6 +26,7 @@ class Scenario(abc.ABC):
     has_bucket = False
     has_backup = False
     encrypted = False
+    claims = False  # each mount of the store claims the bucket, and releases it
     last_options: tuple[str, ...] = ()  # of the mount that writes the tail
 
     def __init__(self, base: Path, cleanup: contextlib.ExitStack) -> None:
@@ -108,6 +110,8 @@ class Scenario(abc.ABC):
 
     @contextlib.contextmanager
     def mounted(self, directory: Path, *options: str, crash: bool = False) -> Iterator[Path]:
+        if self.claims and directory == self.store:
+            options = (*options, *CLAIM)
         with Store(init=False, at=str(directory), base=self.base) as store, store.mount("spin=0", "stop_timeout=1m", *options) as mnt:
             try:
                 yield Path(mnt)
