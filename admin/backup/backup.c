@@ -582,6 +582,8 @@ static int begin(struct backup *backup, struct reterr *err)
 {
 	int r = backup_check_related(&backup->dir, backup->target, &backup->origin, err);
 	if (r == 0)
+		r = backup_check_current(&backup->dir, backup->target, &backup->origin, err);
+	if (r == 0)
 		r = backup_dir_begin(&backup->dir, &backup->origin.store, err);
 	backup->succeeds = backup_is_succeeded(&backup->dir, &backup->origin);
 	return r;

@@ -147,6 +147,37 @@ bool backup_is_succeeded(const struct backup_dir *dir, const struct backup_origi
 	       lineage_includes(&origin->lineage, &dir->lineage, digest_of(&dir->point));
 }
 
+/* The digest of the state that ORIGIN's writer handed on to a later writer of DIR, or 0. */
+static uint64_t handed_on(const struct backup_dir *dir, const struct backup_origin *origin)
+{
+	for (size_t i = 0; i + 1 < dir->lineage.count; i++)
+		if (lineage_ends_with(&origin->lineage, &dir->lineage.writers[i].id))
+			return dir->lineage.writers[i].digest;
+	return 0;
+}
+
+int backup_check_current(const struct backup_dir *dir, struct target *target,
+			 const struct backup_origin *origin, struct reterr *err)
+{
+	CLEANUP(segments_done) struct segments segments = {0};
+	CLEANUP(point_file_done) struct point_file point = {0};
+	const uint64_t digest = handed_on(dir, origin);
+
+	/* A store that has refilled the bucket is the one that the operator chose to continue. */
+	if (digest == 0 || digest == digest_of(&dir->point) || backup_is_succeeded(dir, origin) ||
+	    origin->lineage.filled_ns > dir->lineage.filled_ns)
+		return 0;
+	int r = segments_list(target, &segments, err); /* renews a mount's point */
+	if (r < 0)
+		return r;
+	r = target->ops->point(target, &point, err);
+	if (r < 0 || digest_of(&point) != digest)
+		return r == -ENOENT ? 0 : r;
+	return reterr_set(
+		err, -ESTALE,
+		"the backup is newer than this store, and is left unchanged: another store has continued the filesystem. Back up that store, or choose another directory for this one");
+}
+
 static struct uuid newest_of_tree(const struct point_file *point)
 {
 	struct uuid newest = {{0}};

@@ -1,4 +1,4 @@
-/* How a store relates to the state in a backup: as its successor, as a fork, or as a stranger. */
+/* How a store relates to the state in a backup: as a successor, a predecessor, a fork or a stranger. */
 #ifndef PROTOFS_ADMIN_BACKUP_BACKUP_LINEAGE_H
 #define PROTOFS_ADMIN_BACKUP_BACKUP_LINEAGE_H
 
@@ -14,6 +14,10 @@ MUST_CHECK int backup_check_related(const struct backup_dir *dir, struct target 
 
 /* Whether ORIGIN is known to descend from the state in DIR. */
 bool backup_is_succeeded(const struct backup_dir *dir, const struct backup_origin *origin);
+
+/* -ESTALE another writer has continued from the present state of TARGET, and DIR holds its work. */
+MUST_CHECK int backup_check_current(const struct backup_dir *dir, struct target *target,
+				    const struct backup_origin *origin, struct reterr *err);
 
 /*
  * Returns 1 if committing POINT of ORIGIN would drop a segment or a root that ORIGIN may never have had,

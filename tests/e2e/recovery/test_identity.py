@@ -89,8 +89,10 @@ def test_a_restored_store_continues_and_its_original_is_then_a_fork(site, source
     with site.mounted("b") as mnt:
         site.turn_over(mnt, 2)
     check_eq(site.states(), [2], "the versions")
+    with site.mounted("a") as mnt:
+        save(mnt, 3)
     site.back_up(f"{site.base}/a")
-    check_eq(site.states(), [2, 1], "the versions")
+    check_eq(site.states(), [2, 3], "the versions")
 
 
 def test_a_backup_follows_a_failover_and_a_lagging_member_is_a_fork(site):
@@ -173,6 +175,18 @@ def hand_over(site):
         site.back_up(mnt)
         wait_for(lambda: stats(mnt)["bytes_remote"] == 0, "the download")
     return older
+
+
+def test_the_job_of_a_former_machine_does_not_turn_the_backup_back(site):
+    hand_over(site)
+    former = f"{site.base}/a"
+    refused("backup", former, site.backup, says=["the backup is newer"])
+    site.back_up(f"{site.base}/b")
+    check_eq(site.states(), [2], "the versions")
+    shutil.rmtree(f"{site.base}/bucket")
+    protofs("fsck", "--cloud", "--repair", "--attach-bucket", former)
+    site.back_up(former)
+    check_eq(site.states(), [2, 1], "the versions, once the former store has refilled the bucket")
 
 
 @pytest.mark.parametrize("option, by", [("claim", "owner"), ("take_over", "backup")])
