@@ -218,8 +218,11 @@ void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *s)
 /* Records that the segment was removed locally. */
 static void upload_note_removed(struct upload_plan *plan, struct upload_segment *s)
 {
+	/* The comparison of a reimported segment may have noticed its removal before this scan. */
+	const bool was_here = s->here || (s->number > 0 && s->lost_at == 0);
+
 	/* If this disk has lost the segment, the remote has the only copy. */
-	if (!s->here && s->lost)
+	if (!was_here && s->lost)
 		return;
 	if (s->left_in == 0)
 		s->left_in = plan->source.scans;

@@ -261,6 +261,13 @@ static void run_world(uint64_t seed, enum kind kind)
 
 enum { SEEDS = THOROUGH ? 4 : 1 };
 
+/* With this seed, a reimported segment is removed just before it is compared. */
+START_TEST(test_removed_before_its_comparison)
+{
+	run_world(453918520002, RETURNING);
+}
+END_TEST
+
 START_TEST(test_removals)
 {
 	const struct seeds seeds = seeds_to_run(1, SEEDS);
@@ -481,6 +488,7 @@ int main(void)
 	TCase *tcase = tcase_create("removals");
 	tcase_set_timeout(tcase, 60);
 	tcase_add_loop_test(tcase, test_removals, 0, KINDS);
+	tcase_add_test(tcase, test_removed_before_its_comparison);
 	tcase_add_test(tcase, test_old_manifests);
 	tcase_add_test(tcase, test_journal_lost);
 	tcase_add_test(tcase, test_damaged);
