@@ -841,7 +841,7 @@ the bucket, not to the local store or a backup, and cannot be changed later. Oth
 	Compress what is uploaded (default: zstd with *--encrypt*, otherwise none). A clone inherits it.
 
 *--no-encrypt*
-	For *restore*: the new store uploads plaintext, although the original encrypted its bucket.
+	For *restore*: the new store uploads uncompressed plaintext, although the original encrypted its bucket.
 
 *restore* gives an encrypting store a new key: export its recovery key. From an encrypted bucket, the store keeps the passphrase, or
 has none if the recovery key was given. With *--encrypt*, the source may be a plain bucket.

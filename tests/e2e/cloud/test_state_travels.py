@@ -57,7 +57,8 @@ def test_every_copy_has_the_state(url, tmp_path, count):
             shutil.copytree(mnt / "wal", tmp_path / "plain/wal", ignore=shutil.ignore_patterns("in"))
         protofs("backup", store, tmp_path / "offline")
     for command, source, *options in (("restore", tmp_path / "online"), ("restore", tmp_path / "offline"), ("restore", tmp_path / "plain"),
-                                      ("restore", url), ("clone", url, "--take-over"), ("clone", url)):
+                                      ("restore", url), ("restore", tmp_path / "online", "--cloud", f"{url}2"), ("clone", f"{url}2"),
+                                      ("clone", url, "--take-over"), ("clone", url)):
         with Store(init=False) as copy:
             protofs(command, source, copy, *options)
             with copy.mount() as mnt:
