@@ -1,0 +1,118 @@
+"""
+Whole lives of a filesystem, checked against a model after each step. lib/life/ has the parts.
+
+The fixed lives take every step once. Then LIVES fresh ones run from SEED on, JOBS at a time. LIFE replaces those by the
+plan that a failure has printed.
+"""
+import os
+
+import pytest
+
+from lib import SEED, fail, need
+from life.plan import OPERATIONS, Plan
+from life.runner import run_lives, shrink
+
+LIVES = int(os.environ.get("LIVES") or 3)
+JOBS = int(os.environ.get("JOBS") or 3)
+SHRINK_S = float(os.environ.get("SHRINK") or 60)
+CEPH_SHARE = 20  # one life in so many
+
+# tests/mutations/ownership.toml relies on the first two groups.
+TAKE_OVERS = [
+    "cloud: misdirect_blank_machine remains, misdirect_replica rolled_back, misdirect_replica diverged, misdirect_owner diverged",
+    "lazy: seize b running, follow a, seize c committing, use_deposed_store, move a umount, take_back stopped, take_back writing",
+    "s3: configure sse, misdirect_blank_machine empty, misdirect_replica empty, misdirect_owner empty, misdirect_new_store",
+    "encrypted: change_passphrase, misdirect_blank_machine unreachable, misdirect_replica unreachable, misdirect_owner foreign,"
+    " misdirect_owner rolled_back, misdirect_new_store",
+]
+CLAIMS = [
+    "claim lazy portable: seize b backed_up, use_deposed_store, move a release, use_released_store, stop_in_outage c,"
+    " stop_for_two_waiters, lose_disk b",
+    "claim cloud: kill_in_claim b released, kill_in_stop release, lose_race c holds, misdirect_released_store unreachable,"
+    " create_stranger raced, seize a running",
+]
+REPAIRS_AND_RESTORES = [
+    "claim portable quota: write, root rollback, snapshot, roll_back_snapshot, gc atoms, exceed_quota, restart umount,"
+    " kill_during snapshot umount, try_restore cp, copy_back rsync",
+    "claim encrypted: move b signal, damage_store data_and_table stopped, damage_bucket manifest missing stopped, lose_bucket stopped,"
+    " move a signal, roll_back_bucket stopped advice, damage_both nothing, export bucket",
+    "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed",
+    "claim evicting small_blocks: heal_bucket, return_with_last_copy, restore backup, evict",
+]
+CLUSTERS_AND_PRUNING = [
+    "cluster cloud: promote, misdirect_cluster unreachable, force_both_members",
+    "cluster encrypted: recover_cluster, take_over_cluster",
+    "short_retention: pause_while_pruning committing, pause_while_pruning claiming",
+]
+FULL_DISKS = ["claim small_disk: fill_disk running, move b signal, fill_disk crashing"]
+
+pytestmark = pytest.mark.time_limit(120 * LIVES)
+
+
+def check_fixed(lives):
+    need("rsync")
+    for fault in list(run_lives(map(Plan.parse, lives), JOBS)):
+        if fault:
+            fail(str(fault))
+
+
+def check_fresh(plans):
+    need("rsync")
+    faults = []
+    for count, fault in enumerate(run_lives(plans, JOBS), 1):
+        if fault:
+            faults.append(fault)
+            print(f"LIFE='{fault.plan}' fails: {fault.error}")
+        if count % 50 == 0 or count == len(plans):
+            print(f"{count} of {len(plans)} lives, {len(faults)} failed")
+    if faults:
+        fail(str(shrink(min(faults, key=lambda fault: len(fault.plan.steps)), SHRINK_S)))
+
+
+def draw(seeds, *traits):
+    return [Plan.draw(seed, traits, excluded=["small_disk"] if os.geteuid() != 0 else []) for seed in seeds]
+
+
+def test_the_fixed_lives_take_every_step():
+    lives = TAKE_OVERS + CLAIMS + REPAIRS_AND_RESTORES + CLUSTERS_AND_PRUNING + FULL_DISKS
+    assert {step.name for life in lives for step in Plan.parse(life).steps} == set(OPERATIONS)
+
+
+def test_a_printed_plan_can_be_repeated():
+    for plan in draw(range(SEED, SEED + 100)):
+        assert Plan.parse(str(plan)) == plan
+
+
+def test_shrinking_keeps_only_what_the_failure_needs():
+    plan = Plan.parse("claim lazy portable quota: write, move b release #4, snapshot, exceed_quota, gc all, write, restart umount")
+    shrunk = plan.shrink(lambda plan: "lazy" in plan.traits and {"move", "gc"} <= {step.name for step in plan.steps})
+    assert str(shrunk) == "claim lazy: move b release #4, gc all, restart umount"
+
+
+def test_take_overs():
+    check_fixed(TAKE_OVERS)
+
+
+def test_claims():
+    check_fixed(CLAIMS)
+
+
+def test_repairs_and_restores():
+    check_fixed(REPAIRS_AND_RESTORES)
+
+
+def test_clusters_and_pruning():
+    check_fixed(CLUSTERS_AND_PRUNING)
+
+
+@pytest.mark.root("for a small tmpfs")
+def test_full_disks():
+    check_fixed(FULL_DISKS)
+
+
+def test_fresh_lives():
+    check_fresh([Plan.parse(os.environ["LIFE"])] if os.environ.get("LIFE") else draw(range(SEED, SEED + LIVES)))
+
+
+def test_fresh_on_ceph():
+    check_fresh(draw(range(SEED + LIVES, SEED + 2 * LIVES, CEPH_SHARE), "s3", "ceph"))

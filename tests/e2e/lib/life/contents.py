@@ -1,0 +1,99 @@
+"""What a filesystem must hold, and how a mount or an export is compared with that."""
+import errno
+import json
+import os
+from dataclasses import dataclass, field
+
+from lib import HEADER, LISTED_VIEWS, Pointer, check, check_eq, read
+
+Files = dict[str, bytes]  # by path
+
+
+class Lost(bytes):
+    """A file of which a repair has given up some bytes. It gives EIO, unless a backup has brought them back."""
+
+
+def read_or_none(path: str) -> bytes | None:
+    try:
+        return bytes(read(path))
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return None
+
+
+def paths_below(top: str, folder: str = "") -> list[str]:
+    with os.scandir(f"{top}/{folder}") as entries:
+        found = [(folder + entry.name, entry.is_dir()) for entry in entries if entry.name not in LISTED_VIEWS | {".protofs"}]
+    return [path for name, is_folder in found for path in (paths_below(top, f"{name}/") if is_folder else [name])]
+
+
+def check_paths(top: str, files: Files) -> None:
+    found = set(paths_below(top))
+    check(found == set(files), f"{top} lacks {sorted(set(files) - found)}, and should not have {sorted(found - set(files))}")
+
+
+def check_bytes(top: str, files: Files) -> None:
+    for path, data in files.items():
+        found = read_or_none(f"{top}/{path}")
+        if found is None:
+            check(isinstance(data, Lost), f"{top}/{path} gives EIO")
+        else:
+            check_eq(found, data, f"{top}/{path}")
+
+
+def check_files(top: str, files: Files) -> None:
+    check_paths(top, files)
+    check_bytes(top, files)
+
+
+def roots_of(mnt: str) -> dict[int, bytes]:
+    return {number: read(f"{mnt}/roots/{number}") for number in sorted(map(int, filter(str.isdigit, os.listdir(f"{mnt}/roots"))))}
+
+
+@dataclass
+class Contents:
+    files: Files = field(default_factory=dict)
+    snapshots: dict[str, Files] = field(default_factory=dict)
+    atoms: dict[Pointer, bytes] = field(default_factory=dict)  # JSON records; each may point to an earlier one
+    names: dict[str, Pointer] = field(default_factory=dict)  # only those that a portable filesystem stores
+    roots: dict[int, bytes] = field(default_factory=dict)  # the files of roots/, with pointer and time
+    settings: dict[str, str] = field(default_factory=dict)
+
+    def root_pointers(self) -> list[Pointer]:
+        return [Pointer.of_json(text) for text in self.roots.values()]
+
+    def readable(self) -> Files:
+        return {path: data for path, data in self.files.items() if not isinstance(data, Lost)}
+
+    def lost(self) -> list[str]:
+        return [path for path, data in self.files.items() if isinstance(data, Lost)]
+
+    def forget_unreachable_atoms(self) -> None:
+        reached = {*self.root_pointers(), *self.names.values()}
+        for pointer, record in reversed(self.atoms.items()):
+            if pointer in reached and (link := json.loads(record)["link"]):
+                reached.add(Pointer(link["transaction_id"], link["offset"]))
+        self.atoms = {pointer: record for pointer, record in self.atoms.items() if pointer in reached}
+
+    def check_mount(self, mnt: str) -> None:
+        check_files(mnt, self.files)
+        check_eq(sorted(os.listdir(f"{mnt}/snap")), sorted(self.snapshots), f"the snapshots of {mnt}")
+        for name, files in self.snapshots.items():
+            check_files(f"{mnt}/snap/{name}", files)
+        check_bytes(f"{mnt}/atoms", {str(pointer): record for pointer, record in self.atoms.items()})
+        if self.settings["portable"] == "yes":
+            found = {name: Pointer.parse(os.readlink(f"{mnt}/atoms/in/{name}")[3:]) for name in os.listdir(f"{mnt}/atoms/in")}
+            check_eq(found, self.names, f"the names of {mnt}")
+        self._check_newest_root(mnt)
+
+    def check_export(self, top: str) -> None:
+        check_files(top, self.readable() | {path: self.files[path] for path in self.lost() if os.path.exists(f"{top}/{path}")})
+        for pointer, record in self.atoms.items():
+            check_eq(read(f"{top}/space/{pointer.segment}")[pointer.offset + HEADER.size:][:len(record)], record, f"the atom {pointer}")
+        check_bytes(f"{top}/atoms/in", {name: self.atoms[pointer] for name, pointer in self.names.items()})
+        self._check_newest_root(top)
+
+    def _check_newest_root(self, top: str) -> None:
+        if self.roots:
+            check_eq(Pointer.of_json(read(f"{top}/space/space_root")), self.root_pointers()[-1], f"the root of {top}")

@@ -1,0 +1,193 @@
+"""Steps on one machine: changes, garbage collection, lack of space, restarts and kills."""
+import contextlib
+import errno
+import os
+import signal
+
+import lib
+from lib import MIB, check, check_errno, let_time_pass, wait_for
+
+from ..machines import FAILED
+from ..plan import step
+from ..world import DISK_MAX, SIZES, World, eventually
+
+SETTINGS = {"durability": ("cloud", "local"), "upload_interval": ("150ms", "200ms"), "bucket_keep": ("3d", "30d"),
+            "snapshot_keep": ("5d", "90d"), "sse": ("AES256",), "storage_class": ("STANDARD_IA", "ONEZONE_IA")}
+
+
+@step(5)
+def write(world: World) -> None:
+    """Overwrites or extends a file, truncates one, renames one, and deletes one."""
+    files, rng, mnt = world.contents.files, world.random, world.owner.mnt
+    world.work()
+    world.write_file()
+    path, data = rng.choice(list(world.contents.readable().items()))
+    at, patch = rng.randint(0, len(data)), world.new_bytes(rng.choice(SIZES))
+    with open(f"{mnt}/{path}", "r+b") as file:
+        file.seek(at)
+        file.write(patch)
+    files[path] = data[:at] + patch + data[at + len(patch):]
+
+    path, data = rng.choice(list(world.contents.readable().items()))
+    os.truncate(f"{mnt}/{path}", size := rng.randint(0, len(data)))
+    files[path] = data[:size]
+
+    path = rng.choice(list(files))
+    os.rename(f"{mnt}/{path}", f"{mnt}/{path}-renamed")
+    files[f"{path}-renamed"] = files.pop(path)
+    world.delete_file(rng.choice(list(files)))
+
+
+@step(2, "set rollback")
+def root(world: World, how: str) -> None:
+    if how == "set":
+        pointer = world.store_record()
+        argument: object = pointer
+    else:
+        world.commit()
+        argument, pointer = world.random.choice(list(zip(world.contents.roots, world.contents.root_pointers()))[:-1])
+    world.owner.run("root", how, world.owner.mnt, str(argument))
+    world.expect_root(pointer)
+
+
+@step(3)
+def snapshot(world: World) -> None:
+    """From the third on, each replaces an older one."""
+    snapshots, name = world.contents.snapshots, world.new_name("snapshot")
+    if len(snapshots) >= 2:
+        world.owner.run("snapshot", "delete", world.owner.mnt, old := world.random.choice(list(snapshots)))
+        del snapshots[old]
+    world.owner.run("snapshot", "create", world.owner.mnt, name)
+    snapshots[name] = dict(world.contents.files)
+    write(world)
+
+
+@step(1.5, needs="-cluster")
+def roll_back_snapshot(world: World) -> None:
+    if not world.contents.snapshots:
+        snapshot(world)
+    name, files = world.random.choice(list(world.contents.snapshots.items()))
+    world.stop_owner()
+    world.owner.run("snapshot", "rollback", world.owner.store, name, "--discard", *["--claim"] * ("claim" in world.traits))
+    world.contents.files = dict(files)
+    world.mount_owner()
+
+
+@step(5, "files all atoms")
+def gc(world: World, kind: str) -> None:
+    contents, mnt = world.contents, world.owner.mnt
+    write(world)
+    if kind == "atoms":
+        for name in list(contents.names)[:1]:
+            os.unlink(f"{mnt}/atoms/in/{name}")
+            del contents.names[name]
+        world.owner.run("prune", mnt, "--keep-roots=2", "--yes")
+        contents.roots = dict(list(contents.roots.items())[-2:])
+        contents.forget_unreachable_atoms()
+    world.owner.run("gc", mnt, *{"files": "", "all": "--all", "atoms": "--atoms --force"}[kind].split())
+
+
+@step(2, {"durability": "-cluster", "upload_interval": "", "bucket_keep": "-short_retention", "snapshot_keep": "",
+          "sse": "s3 -ceph", "storage_class": "s3 -ceph"})
+def configure(world: World, name: str) -> None:
+    world.configure(name, world.random.choice([value for value in SETTINGS[name] if value != world.contents.settings.get(name)]
+                                              or SETTINGS[name]))
+
+
+@step(2, needs="encrypted")
+def change_passphrase(world: World) -> None:
+    retired, world.passphrase, visitor = world.passphrase, world.new_passphrase(), world.visitor()
+    world.owner.run("key", "passwd", world.owner.mnt, "--key-file", world.passphrase)
+    world.write_file()
+    world.flush()
+    for passphrase, code in (retired, FAILED), (world.passphrase, 0):
+        visitor.run("clone", world.site.url, visitor.store, "--key-file", passphrase, ok=code)
+
+
+# ---- Space ----
+
+@step(8, needs="evicting")
+def evict(world: World) -> None:
+    """A file of the size of disk_max pushes older data out."""
+    world.write_file(max(SIZES))
+    world.control("seal")
+    before, ballast = world.owner.status()["parts_evicted"], f"{world.owner.mnt}/ballast"
+    lib.write(ballast, b"ballast\n" * (DISK_MAX // 8), sync=True)
+    wait_for(lambda: world.owner.status()["parts_evicted"] > before, "an eviction")
+    os.unlink(ballast)
+    if world.random.random() < 0.7:
+        world.owner.run("gc", world.owner.mnt)
+
+
+def write_until_refused(world: World, error: int) -> None:
+    def fill() -> None:
+        for _ in range(64):
+            lib.append(path, b"surplus\n" * (MIB // 8))
+    path = f"{world.owner.mnt}/surplus"
+    check_errno(error, "writing without space", fill)
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(path)
+    world.contents.check_mount(world.owner.mnt)
+
+
+@step(2, needs="quota")
+def exceed_quota(world: World) -> None:
+    quota = world.contents.settings["quota"]
+    world.configure("quota", "1M")
+    write_until_refused(world, errno.EDQUOT)
+    world.configure("quota", quota)
+    world.work()
+
+
+@step(6, "running crashing", needs="small_disk -evicting")
+def fill_disk(world: World, how: str) -> None:
+    """Another program takes all free space for a while."""
+    world.work()
+    filler = f"{world.owner.home}/filler"
+    world.site.note(f"the disk of {world.owner.name} is filled")
+    with open(filler, "wb") as file, world.site.frozen():
+        disk = os.statvfs(filler)
+        os.posix_fallocate(file.fileno(), 0, disk.f_bavail * disk.f_frsize)
+    write_until_refused(world, errno.ENOSPC)
+    if how == "crashing":
+        world.control("sync", "disk")
+        world.owner.crash()
+    os.unlink(filler)
+    if how == "crashing":
+        world.mount_owner()
+    eventually(lambda: lib.write(f"{world.owner.mnt}/surplus", bytes(max(SIZES)), sync=True))
+    os.unlink(f"{world.owner.mnt}/surplus")
+    world.work()
+
+
+# ---- Restarts ----
+
+@step(3, "signal umount")
+def restart(world: World, how: str) -> None:
+    world.work()
+    world.write_file(sync=False)
+    world.stop_owner(how)
+    world.mount_owner()
+    world.commit()
+
+
+@step(5, "flush gc snapshot backup", {"mount": "", "umount": "-cluster"})
+def kill_during(world: World, command: str, cleaner: str) -> None:
+    """The command CLEANER has to remove the dead mount."""
+    owner, name = world.owner, world.new_name("snapshot")
+    write(world)
+    world.control("sync")
+    world.write_file()
+    args = {"flush": [owner.mnt], "gc": [owner.mnt, "--all"], "snapshot": ["create", owner.mnt, name], "backup": [owner.mnt, world.backup]}
+    with owner.in_background(command, *args[command]) as process:
+        let_time_pass(world.random.uniform(0, 0.03), "the moment of the kill")
+        owner.kill(signal.SIGKILL)
+        owner.wait_exit(-signal.SIGKILL)
+    if cleaner == "umount":
+        owner.run("umount", owner.mnt, ok=(0, FAILED))
+        check(not owner.is_mounted(), "umount leaves the dead mount")
+    check(world.holder()["state"] == "held" or "claim" not in world.traits, "a crashed owner does not hold its bucket")
+    world.mount_owner()
+    if command == "snapshot" and (process.returncode == 0 or name in os.listdir(f"{world.owner.mnt}/snap")):
+        world.contents.snapshots[name] = dict(world.contents.files)
+    world.commit()
