@@ -168,6 +168,13 @@ static int explain_holder(const struct manifest *newest, struct reterr *err)
 			  advice, newest->session);
 }
 
+/* An owner can replace a damaged manifest, whether it has released the bucket or not. */
+static bool fsck_can_repair(const struct attach_store *store, const struct attach_bucket *bucket)
+{
+	return bucket->content == ATTACH_UNREADABLE && bucket->detail.code == -EBADMSG &&
+	       (store->released || (store->role == ATTACH_WRITER && uuid_is_zero(&store->cluster)));
+}
+
 int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
 		   struct attach_decision decision, struct reterr *err)
 {
@@ -179,7 +186,7 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 	switch (decision.found) {
 	case CASE_UNREADABLE:
 	case CASE_UNCOVERED:
-		if (store->released && bucket->detail.code == -EBADMSG)
+		if (fsck_can_repair(store, bucket))
 			return reterr_set(err, -EBADMSG,
 					  "%.400s; run `protofs fsck --cloud --repair STORE`",
 					  bucket->detail.text);

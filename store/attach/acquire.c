@@ -147,13 +147,23 @@ static int confirm_take_over(const struct store *store, const struct acquire *ho
 	return r == 0 || r == -EROFS ? 0 : refuse_take_over(&why, r, err);
 }
 
+static int refuse_read_only(struct engine *engine, const struct reterr *why, struct reterr *err)
+{
+	struct engine_stats stats;
+
+	engine_stats(engine, &stats);
+	return reterr_set(err, -EROFS, "%.400s. %s", why->text,
+			  stats.damaged ? "Run `protofs fsck --cloud --repair STORE`"
+					: "Mount it without claim");
+}
+
 /* Unlike a take-over, a claim never ends in a read-only mount. */
 static int confirm_claim(const struct store *store, const struct acquire *how, struct reterr *err)
 {
 	struct reterr why = {0};
 
 	if (!store_cloud_uploader(store->cloud) && engine_check_writable(store->engine, &why) < 0)
-		return reterr_set(err, -EROFS, "%.430s. Mount it without claim", why.text);
+		return refuse_read_only(store->engine, &why, err);
 	int r = store_cloud_claim(store->cloud, how->wait, err);
 	if (r < 0)
 		return r == -EROFS ? -EUSERS : r;
