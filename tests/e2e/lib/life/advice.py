@@ -13,7 +13,7 @@ from .machines import FAILED, LOST_DATA
 from .world import World
 
 LOSSY = "--allow-data-loss"
-CONFIRMATIONS = {"attach": r"\.ctl/attach-bucket", "mkdir": r'create the directory "roots"|mkdir[^`]*/roots'}
+PHRASES = {"flush": "`protofs flush` waits", "attach": r"\.ctl/attach-bucket", "mkdir": 'create the directory "roots"'}
 
 
 class Operator:
@@ -33,6 +33,8 @@ class Operator:
         advice = [one for one in self._advice_in(message) if one not in self.followed]
         check(advice, f"no usable advice after {self.followed} in: {message}")
         self.followed.append(advice[0])
+        if advice[0] == "flush":  # the next look at the mount begins with one
+            return
         if advice[0] == "attach":
             self.world.control("attach-bucket")
             return
@@ -54,7 +56,7 @@ class Operator:
             self.follow(done.err + done.out)
 
     def _advice_in(self, message: str) -> list[str]:
-        advice = [name for name, pattern in CONFIRMATIONS.items() if re.search(pattern, message)]
+        advice = [name for name, pattern in PHRASES.items() if re.search(pattern, message)]
         if "attach" in advice and not self.machine.is_running():
             advice.remove("attach")
         for command in re.findall(r"`protofs fsck([^`]*)`", message):
