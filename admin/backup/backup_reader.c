@@ -146,7 +146,7 @@ static int copy_lost(const struct point_file *point, const struct uuid *segment,
 static int compute_sums(struct backup_reader *reader, struct copy *copy, size_t kept,
 			struct reterr *err)
 {
-	CLEANUP(checksum_file_done) struct checksum_file sums = {.length = copy->listed->length};
+	struct checksum_file sums = {.length = copy->listed->length};
 	uint8_t *data = malloc(CHUNK_SIZE);
 	struct reterr why = {0};
 
@@ -167,17 +167,18 @@ static int compute_sums(struct backup_reader *reader, struct copy *copy, size_t 
 	free(data);
 	if (r == 0)
 		r = matches_point(copy, &sums);
+	if (r > 0) {
+		checksum_file_done(&copy->sums);
+		copy->sums = sums;
+		return 1;
+	}
+	checksum_file_done(&sums);
 	if (r == 0 || backup_dir_is_damage(r))
 		return 0;
-	if (r < 0)
-		return reterr_set(err, r, "%s", why.code ? why.text : strerror(-r));
-	checksum_file_done(&copy->sums);
-	copy->sums = sums;
-	sums = (struct checksum_file){0};
-	return 1;
+	return reterr_set(err, r, "%s", why.code ? why.text : strerror(-r));
 }
 
-/* Leaves POINT_UNTRIED. A .sum that is only older or newer than the point saves most of the reads. */
+/* Compares the file with the point. A .sum that is only older or newer saves most of the reads. */
 static int try_point(struct backup_reader *reader, struct copy *copy, struct reterr *err)
 {
 	const size_t shared =
@@ -192,7 +193,7 @@ static int try_point(struct backup_reader *reader, struct copy *copy, struct ret
 	return 0;
 }
 
-/* FAULT is that of the .sum, and is set if the point shows one. */
+/* Sets FAULT if the point shows that the .sum is damaged. */
 static int compare_witnesses(struct backup_reader *reader, struct copy *copy, struct reterr *fault,
 			     struct reterr *err)
 {

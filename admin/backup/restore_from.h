@@ -43,7 +43,10 @@ struct restore_from_ops {
 	/* Calls FN for each segment, even a missing one. Its negative return ends the listing. */
 	int (*list)(struct restore_from *from, restore_segment_fn *fn, void *arg,
 		    struct reterr *err);
-	/* Reads RANGE of a listed segment. Passes missing and corrupt bytes to restore_from_lose(). */
+	/*
+	 * Reads RANGE of a listed segment, and passes missing and corrupt bytes to restore_from_lose().
+	 * If the source has a VIEW, each segment must be read in order.
+	 */
 	int (*read)(struct restore_from *from, const struct segment_range *range, void *data,
 		    struct reterr *err);
 	/* Begins with restore_from_done(). */

@@ -17,7 +17,7 @@
 
 struct fsck_backup;
 
-/* -ENOENT no such directory; -EINVAL not a backup; -ENOMEM. */
+/* Errors as restore_from_backup(). */
 MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
 void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cloud_lib import faulty, flush
 from lib import MIB, Store, append, flip, frame, new_uuid, protofs, random_bytes, read, refused, run, temporary_dir, write
 
 SEGMENTS = {f"space/{new_uuid()}": frame(random_bytes(4 * MIB)) for _ in range(10)}
@@ -82,3 +83,16 @@ def test_nothing_opens_an_unfinished_bucket(originals, new):
     protofs("destroy", new.url, "--yes")
     assert "incomplete" in protofs(*restore, "--allow-data-loss").out
     assert "'file'" in protofs("export", new.url, "--to", f"{new.base}/files", ok=1).err
+
+
+def test_restored_properties_apply_to_the_first_object(new):
+    with faulty() as (server, store):
+        with store.mount() as mnt:
+            protofs("config", "set", mnt, "sse=AES256")
+            write(mnt / "file", FILES["file"], sync=True)
+            flush(mnt)
+        earlier, url = len(server.log("PUT")), f"s3://{store.bucket}/restored"
+        protofs("restore", store.url, new.dir, "--cloud", url, env=store.env)
+        assert {put.headers.get("x-amz-server-side-encryption") for put in server.log("PUT")[earlier:]} == {"AES256"}
+        protofs("export", url, "--to", f"{new.base}/files", env=store.env)
+        assert read(f"{new.base}/files/file") == FILES["file"]
