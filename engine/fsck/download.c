@@ -14,12 +14,6 @@ struct download_check {
 	uint8_t *data; /* a chunk */
 };
 
-static void download_check_done(struct download_check *check)
-{
-	disk_close(check->file);
-	free(check->data);
-}
-
 /* Records CHUNK as lost, before its zeros get a checksum. */
 static int lose_chunk(struct download_check *check, const struct segment_range *chunk)
 {
@@ -77,7 +71,7 @@ static int check_chunk(struct download_check *check, const struct segment_range 
 
 int fsck_check_download(struct fsck *f, const struct catalogue_record *record)
 {
-	CLEANUP(download_check_done) struct download_check check = {.f = f};
+	struct download_check check = {.f = f};
 	const struct sealed_header whole = {.segment = record->uuid, .length = record->length};
 	uint64_t size = 0;
 
@@ -94,5 +88,7 @@ int fsck_check_download(struct fsck *f, const struct catalogue_record *record)
 		    segment_ranges_find(&f->damage.corrupt, &chunk, NULL))
 			r = check_chunk(&check, &chunk);
 	}
+	free(check.data);
+	disk_close(check.file);
 	return r < 0 ? r : 1;
 }

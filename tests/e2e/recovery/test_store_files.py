@@ -17,8 +17,9 @@ FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.base
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
           "empty": lambda path: os.truncate(path, 0),
           "missing": os.unlink}
+SOURCE = Path(__file__).parents[3] / "store/files.c"
 Row = collections.namedtuple("Row", "name kind fields")
-TABLE = [Row(*row) for row in re.findall(r'\{"(.+?)", STORE_FILE_(\w+),([^}]*)', (Path(__file__).parents[3] / "store/files.c").read_text())]
+TABLE = [Row(*row) for row in re.findall(r'\{"(.+?)", STORE_FILE_(\w+),([^}]*)', SOURCE.read_text())]
 # The files of the essential directories. The damage sweep covers the segments.
 CONTENTS = {"rootlog": ["rootlog/0*"], "cluster": [f"cluster/{name}" for name in ("member.conf", "state", "ca.pem", "node.pem", "node.key")]}
 
