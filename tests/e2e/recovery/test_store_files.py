@@ -21,7 +21,8 @@ SOURCE = Path(__file__).parents[3] / "store/files.c"
 Row = collections.namedtuple("Row", "name kind fields")
 TABLE = [Row(*row) for row in re.findall(r'\{"(.+?)", STORE_FILE_(\w+),([^}]*)', SOURCE.read_text())]
 # The files of the essential directories. The damage sweep covers the segments.
-CONTENTS = {"rootlog": ["rootlog/0*"], "cluster": [f"cluster/{name}" for name in ("member.conf", "state", "ca.pem", "node.pem", "node.key")]}
+CONTENTS = {"rootlog": ["rootlog/0*"],
+            "cluster": [f"cluster/{name}" for name in ("member.conf", "state", "ca.pem", "node.pem", "node.key")]}
 
 
 def spoil(path, offset):
