@@ -205,7 +205,7 @@ static int prepare(struct bench *bench, struct store *store, struct reterr *err)
 	if (r == 0)
 		r = store_disk(path, 0, err, store);
 	if (r == 0)
-		r = store_open(store, NULL, err);
+		r = store_open(store, &(struct engine_options){0}, err);
 	bench->engine = store->engine;
 	return r;
 }

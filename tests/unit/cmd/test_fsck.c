@@ -24,7 +24,7 @@ static int fsck_with_file(uint32_t mode)
 	(void)snprintf(path, sizeof(path), "%s/store", dir);
 	ck_assert_int_eq(store_make(path, &(struct engine_format_options){0}, NULL), 0);
 	ck_assert_int_eq(store_disk(path, 0, NULL, &store), 0);
-	ck_assert_int_eq(store_open(&store, NULL, NULL), 0);
+	ck_assert_int_eq(store_open(&store, &(struct engine_options){0}, NULL), 0);
 	ck_assert_int_eq(tree_open(store.engine, &(struct tree_options){0}, NULL, &tree), 0);
 	ck_assert_int_eq(tree_make(tree, &file, &attr), 0);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
