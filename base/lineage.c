@@ -193,7 +193,9 @@ int lineage_load_intact(const char *store, struct lineage *ret, struct reterr *e
 {
 	struct reterr why = {0};
 
-	const int r = lineage_load(store, ret, &why);
+	int r = lineage_load(store, ret, &why);
+	if (r == -EIO) /* only a lasting error is damage */
+		r = lineage_load(store, ret, &why);
 	return r == 0 || r == -EBADMSG || r == -EIO ? 0 : reterr_set(err, r, "%s", why.text);
 }
 

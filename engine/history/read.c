@@ -252,7 +252,9 @@ static int add_logged(struct engine *e, uint64_t seq, struct root_history *histo
 {
 	struct engine_root root;
 
-	const int r = engine_logged_root(e, seq, &root);
+	int r = engine_logged_root(e, seq, &root);
+	if (r == -EIO) /* only a lasting error is damage */
+		r = engine_logged_root(e, seq, &root);
 	if (r == -EBADMSG || r == -EIO) {
 		report_unreadable(e, seq, r);
 		return 0;
