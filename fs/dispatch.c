@@ -22,6 +22,7 @@
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
+#include "tree/acl.h"
 #include "tree/tree.h"
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
@@ -442,6 +443,31 @@ static int refuse_xattr(struct fs_request *request, const char *name)
 	return -ENOTSUP;
 }
 
+/* `tar --acls` sets each mode as an ACL too, and would warn once for every record that it restores. */
+static bool is_copied_acl(const struct fs_request *request, const struct view *view,
+			  const char *name)
+{
+	return (view->within == NODE_COPY || view == request->fs->incoming ||
+		request->id == NODE_VIEWS) &&
+	       (strcmp(name, ACL_ACCESS) == 0 || strcmp(name, ACL_DEFAULT) == 0);
+}
+
+/* For a view that stores no ACLs: one that a mode can express acts as chmod(2). */
+static int set_acl_as_mode(struct fs_request *request, const struct view *view, const char *name,
+			   struct slice acl)
+{
+	struct entry entry = {.id = request->id};
+
+	const int r = view->getattr(request, NULL, &entry);
+	if (r < 0)
+		return r;
+	uint32_t mode = entry.attr.st_mode;
+	if (strcmp(name, ACL_ACCESS) != 0 || acl_to_mode(acl, &mode) != 0)
+		return -ENOTSUP;
+	const struct setting setting = {.valid = SET_MODE, .attr.st_mode = mode};
+	return apply_setting(request, view, NULL, &setting, &entry);
+}
+
 /* cp sets a mode as an ACL, and falls back to chmod(2) after ENOTSUP, but not after EROFS. */
 static int may_change_xattr(struct fs_request *request, const struct view *view)
 {
@@ -456,9 +482,13 @@ static void dispatch_setxattr(fuse_req_t req, fuse_ino_t id, const char *name, c
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 	int r = may_change_xattr(&request, view);
-	if (r == 0)
-		r = view->setxattr ? view->setxattr(&request, name, value, size, flags)
-				   : refuse_xattr(&request, name);
+	if (r == 0 && view->setxattr)
+		r = view->setxattr(&request, name, value, size, flags);
+	else if (r == 0 && is_copied_acl(&request, view, name))
+		r = set_acl_as_mode(&request, view, name,
+				    (struct slice){(const uint8_t *)value, size});
+	else if (r == 0)
+		r = refuse_xattr(&request, name);
 	reply_error(&request, dispatch_commit(&request, id, r));
 }
 
@@ -469,9 +499,10 @@ static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 	int r = may_change_xattr(&request, view);
-	if (r == 0)
-		r = view->removexattr ? view->removexattr(&request, name)
-				      : refuse_xattr(&request, name);
+	if (r == 0 && view->removexattr)
+		r = view->removexattr(&request, name);
+	else if (r == 0 && !is_copied_acl(&request, view, name))
+		r = refuse_xattr(&request, name);
 	reply_error(&request, dispatch_commit(&request, id, r));
 }
 
