@@ -27,4 +27,10 @@ enum { TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22 };
 /* Writes a NUL too, and returns TEXT. */
 char *text_pointer(const struct engine_pointer *pointer, char text[static TEXT_POINTER_LENGTH]);
 
+/* The ending of a regular noun that follows COUNT. */
+static inline const char *text_plural(uint64_t count)
+{
+	return count == 1 ? "" : "s";
+}
+
 #endif

@@ -140,7 +140,9 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	const char *why = store_why(cause, r);
 	switch (-r) {
 	case ENOENT:
-		return reterr_set(err, r, "it is not a store; create one with `protofs init`");
+		return reterr_set(
+			err, r,
+			"it is not a store; create one with `protofs init`, or from a backup with `protofs restore`");
 	case EBUSY:
 		return reterr_set(err, r, "%.400s; unmount it first", why);
 	case ENOTSUP:

@@ -84,6 +84,10 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	struct backup_dir dir = {.path = path, .segments = -1};
 	struct stat st;
 
+	if (stat(path, &st) == 0 && S_ISREG(st.st_mode))
+		return reterr_set(
+			err, -ENOTDIR,
+			"it is a file, not a directory; if it is an archive, unpack it first");
 	int r = portable_copy_refuse(path, err);
 	if (r < 0)
 		return r;
@@ -103,6 +107,7 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	}
 	for (size_t i = 0; i < ARRAY_SIZE(candidates); i++) {
 		dir.segments = open_below(dir.top, candidates[i]);
+		dir.in_space = strcmp(candidates[i], "space") == 0;
 		if (dir.segments != -ENOENT && dir.segments != -ENOTDIR)
 			break;
 	}

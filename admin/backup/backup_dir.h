@@ -54,6 +54,7 @@ struct backup_dir {
 	int segments;       /* the directory of the segment files */
 	bool made;          /* by `protofs backup`, not by hand */
 	bool of_mount;      /* a recursive copy of a mount, so other names are ordinary files */
+	bool in_space;      /* SEGMENTS is space/, which holds no ordinary files */
 	enum layout layout; /* of the original store, if recorded */
 	bool unfinished;    /* no backup has completed: roots/current is missing */
 	uint64_t time_ns;   /* of the backup; 0 if not recorded */

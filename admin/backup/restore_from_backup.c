@@ -227,6 +227,26 @@ static void warn_of_names(const struct backup_dir *dir)
 			it.name);
 }
 
+/* An export, or a copy of a mount without wal/, has ordinary files that no segment holds. */
+static int check_beside_space(struct backup *backup, struct reterr *err)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+
+	int r = dir_iter_open(backup->dir.top, ".", &it);
+	while (dir_iter_next(&it, &r)) {
+		if (strcmp(it.name, "space") == 0 || strcmp(it.name, "roots") == 0 ||
+		    strcmp(it.name, "lost+found") == 0)
+			continue;
+		restore_from_flaw(
+			&backup->from, RESTORE_FLAW_LOSS,
+			"it has no wal/, so only space/ is read. All other files, such as '%s', are left "
+			"out: `cp -a` them into the new mount",
+			it.name);
+		return 0;
+	}
+	return r < 0 ? reterr_set(err, r, "cannot list its files: %s", strerror(-r)) : 0;
+}
+
 static int note_bytes(void *arg, const struct uuid *segment, uint64_t size)
 {
 	(void)segment;
@@ -254,7 +274,9 @@ static int check_state(struct backup *backup, struct reterr *err)
 		r = warn_unlisted(backup, err);
 	if (r == 0)
 		r = check_files(backup, err);
-	return r < 0 ? r : check_not_empty(backup, err);
+	if (r == 0)
+		r = check_not_empty(backup, err);
+	return r == 0 && backup->dir.in_space ? check_beside_space(backup, err) : r;
 }
 
 static const struct restore_from_ops backup_ops = {

@@ -309,8 +309,8 @@ static int accept_only_files(struct portable *p, struct reterr *err)
 		return reterr_set(
 			err, -ENOMEDIUM,
 			"it holds no segment and no checksum, so it is not a store or a backup that can be "
-			"verified. If it is a copy of a mount, that had no atoms, or the copy lacks them: "
-			"`protofs restore --allow-data-loss` restores its files");
+			"verified. If it is a copy of a mount, `protofs restore --allow-data-loss` restores its "
+			"files. That loses nothing if the mount had no records");
 	restore_from_flaw(
 		&p->from, RESTORE_FLAW_LOSS,
 		"it has only ordinary files. If the original had atoms, they are missing");

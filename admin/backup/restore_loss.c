@@ -9,6 +9,7 @@
 #include "codec/text.h"
 #include "engine/damage.h"
 #include "fs/collect/name_scan.h"
+#include "fs/pack/import.h"
 #include "fs/posix/view_top.h"
 #include "process/log.h"
 #include "store/store.h"
@@ -160,9 +161,16 @@ static int examine(struct naming *naming, struct engine *e, struct tree *tree, s
 		r = name_owners(naming, e, tree);
 	if (r < 0) {
 		log_warning("cannot list all affected files: %s", strerror(-r));
-		return r;
+		/* A damaged tree may have no directory of names to list. */
+		return r == -EIO && tree_is_damaged(tree) ? -EBADMSG : r;
 	}
-	return tree_is_damaged(tree) ? -EBADMSG : top_check_layout(tree, naming->from->layout, err);
+	if (tree_is_damaged(tree))
+		return -EBADMSG;
+	if (import_check_complete(tree, NULL) == -EINPROGRESS)
+		log_warning(
+			"the original was only partly restored from a file copy, so records or the root "
+			"may be missing. After a restore, `protofs status` says how to finish");
+	return top_check_layout(tree, naming->from->layout, err);
 }
 
 int restore_loss_name(const struct restore_from *from, struct engine *e, struct reterr *why)

@@ -56,8 +56,9 @@ static void print_summary(const struct backup *backup, const struct backup_resul
 		json_line_end(&w);
 		return;
 	}
-	(void)printf("%" PRIu64 " segments, %s, of which %s were copied; ", result->segments,
-		     text_size(result->bytes, bytes), text_size(result->copied, copied));
+	(void)printf("%" PRIu64 " segment%s, %s, of which %s were copied; ", result->segments,
+		     text_plural(result->segments), text_size(result->bytes, bytes),
+		     text_size(result->copied, copied));
 	if (result->root.seq)
 		(void)printf("root %" PRIu64 "\n", result->root.seq);
 	else

@@ -189,6 +189,7 @@ static int prepare_bucket(struct restore *restore, struct reterr *err)
 static void print_summary(const struct restore *restore)
 {
 	const struct restore_result *result = &restore->result;
+	const char *root = result->segments == 1 ? ", and its root" : ", and their root";
 	char bytes[TEXT_SIZE_LENGTH];
 
 	if (restore->json) {
@@ -202,12 +203,13 @@ static void print_summary(const struct restore *restore)
 		json_line_end(&w);
 		return;
 	}
-	(void)printf("%" PRIu64 " segments, %s%s\n", result->segments,
-		     text_size(result->bytes, bytes), result->has_root ? ", and their root" : "");
+	(void)printf("%" PRIu64 " segment%s, %s%s\n", result->segments,
+		     text_plural(result->segments), text_size(result->bytes, bytes),
+		     result->has_root ? root : "");
 	if (restore->from->files)
 		(void)printf("%" PRIu64
-			     " %s, %s, as found: a file copy has no checksums for files\n",
-			     restore->from->files, restore->from->files == 1 ? "file" : "files",
+			     " file%s, %s, as found: a file copy has no checksums for files\n",
+			     restore->from->files, text_plural(restore->from->files),
 			     text_size(restore->from->files_bytes, bytes));
 	if (restore->options.at_ns)
 		at_print(restore->from->time_ns);
@@ -263,7 +265,8 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (restore->result.has_atoms && !restore->result.has_root &&
-	    store_describe_at(restore->slots[1], &description, NULL) == 0 && !description.portable)
+	    store_describe_at(restore->slots[1], &description, NULL) == 0 &&
+	    (!description.portable || restore->from->unlisted))
 		log_warning(
 			"'%s' holds no root, so '%s' has none yet: publish one with `protofs root "
 			"set`",

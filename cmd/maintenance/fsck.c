@@ -133,9 +133,11 @@ static void print_result(const struct fsck *fsck, const struct fsck_session *ses
 		json_line_end(&w);
 		return;
 	}
-	(void)printf("%" PRIu64 " segments, %" PRIu64 " parts, %" PRIu64 " frames, %" PRIu64
-		     " roots, %s verified\n",
-		     result->segments, result->parts, result->frames, result->roots,
+	(void)printf("%" PRIu64 " segment%s, %" PRIu64 " part%s, %" PRIu64 " frame%s, %" PRIu64
+		     " root%s, %s verified\n",
+		     result->segments, text_plural(result->segments), result->parts,
+		     text_plural(result->parts), result->frames, text_plural(result->frames),
+		     result->roots, text_plural(result->roots),
 		     text_size(result->bytes_verified, verified));
 	if (result->bytes_unverified)
 		(void)printf("%s are only in the bucket and were not read%s\n",

@@ -1,6 +1,7 @@
 /* Reads a backup as a restore does, and prints the verdict and its limits. */
 #include "cmd/maintenance/fsck_backup.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -39,7 +40,7 @@ bool fsck_backup_applies(const char *path)
 	CLEANUP(fd_close) int top = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
 	if (top < 0)
-		return false;
+		return errno == ENOTDIR; /* perhaps an archive */
 	/* The ordinary files in a copy of a mount may have any names. */
 	if (has(top, LAYOUT_DIRECTORY "/") || has(top, "roots/by-time/"))
 		return true;
@@ -78,8 +79,8 @@ static void print_text(const struct restore_from *from, const struct restore_res
 {
 	char size[TEXT_SIZE_LENGTH];
 
-	(void)printf("%" PRIu64 " segments%s, %s verified\n", result->segments,
-		     result->has_root ? " and their root" : "",
+	(void)printf("%" PRIu64 " segment%s%s, %s verified\n", result->segments,
+		     text_plural(result->segments), result->has_root ? " and the root" : "",
 		     text_size(bytes_verified(from, result), size));
 	if (from->time_ns)
 		at_print(from->time_ns);
@@ -89,6 +90,8 @@ static void print_text(const struct restore_from *from, const struct restore_res
 	if (from->unlisted)
 		(void)puts(
 			"not checked: whether segments are missing, since no recovery point lists them");
+	if (from->unlisted && result->has_atoms && !result->has_root)
+		(void)puts("not checked: whether the original had a root; this copy has none");
 	if (from->files_dir)
 		(void)puts(
 			"not checked: ordinary files, for which this kind of copy has no checksums");

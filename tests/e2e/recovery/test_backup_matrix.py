@@ -179,6 +179,36 @@ def test_the_commands_agree(originals, scratch, kind, row):
     assert {path: path.lstat().st_ctime_ns for path in (copy, *copy.rglob("*"))} == before
 
 
+def test_atoms_outlive_all_metadata(originals, scratch):
+    copy = damaged_copy(originals / "backup", "", scratch / "copy")
+    (atoms, _), = bytes_of(ROOT)(copy)
+    for path in (copy / "wal").iterdir():
+        if path.stem != atoms.name:
+            path.unlink()
+    assert protofs("fsck", copy, ok=1).out.splitlines()[-1].startswith("incomplete")
+    refused("restore", copy, scratch / "new", says=["--allow-data-loss"])
+    assert json.loads(protofs("restore", copy, scratch / "new", "--allow-data-loss", "--json").out)["root"]
+    assert protofs("cat", scratch / "new", f"{atoms.name}/0", text=False).out == RECORDS["atoms/in/r0"]
+
+
+def test_files_beside_space_are_not_dropped_silently(originals, scratch):
+    protofs("export", originals / "backup", "space", "f0", "--to", scratch / "copy")
+    done = protofs("restore", scratch / "copy", scratch / "new", "--allow-data-loss")
+    assert "such as 'f0', are left out" in done.err
+    assert done.out.startswith("1 segment, ")
+
+
+def test_a_root_is_not_dropped_silently(originals, scratch):
+    assert "whether the original had a root" in protofs("fsck", originals / "backup/wal").out
+    assert "holds no root" in protofs("restore", originals / "backup/wal", scratch / "new").err
+
+
+def test_an_archive_must_be_unpacked(scratch):
+    write(scratch / "copy.tar", bytes(1024))
+    for command, *rest in ["fsck"], ["restore", scratch / "new"], ["export", "--to", scratch / "files"]:
+        refused(command, scratch / "copy.tar", *rest, says=["unpack it first"])
+
+
 # ---- fsck alone ----
 
 def test_fsck_says_what_it_cannot_vouch_for(originals, scratch):

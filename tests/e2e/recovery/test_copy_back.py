@@ -14,7 +14,7 @@ import pytest
 from backup_tools import UNPRIVILEGED
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import (MIB, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need,
+from lib import (MIB, PROTOFS, Pointer, Store, acl, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need,
                  new_uuid, protofs, publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
 
 DATA = ".protofs/data"
@@ -121,8 +121,24 @@ def test_a_copy_without_symlinks_is_incomplete(scene, mnt):
     check_eq(root_of(mnt), None, "the root")
     check_in("symlinks", problem(mnt), "the problem")
     check_in(".point-", run(["cp", "-a", mnt, f"{mnt.store.base}/backup"], ok=1).err, "a backup meanwhile")
+    protofs("backup", mnt, f"{mnt.store.base}/log")
+    check_in("only partly restored", protofs("fsck", f"{mnt.store.base}/log").err, "a backup of the log")
+    with restored(f"{mnt.store.base}/log") as again:
+        check(problem(again), "its restore is incomplete too")
     copy(scene.last, mnt)
     check_whole(scene, mnt)
+
+
+def test_tar_sets_modes_as_acls_without_warnings(scene, spoilt):
+    with Store() as store, store.mount("allow_other") as mnt:
+        archive = f"{store.base}/copy.tar"
+        os.chmod(spoilt / DATA, 0o700)
+        run(["tar", "-cf", archive, "--acls", "-C", spoilt, "."])
+        check_eq(run(["tar", "-xpf", archive, "--acls", "--warning=no-timestamp", "-C", mnt]).err, "", "the warnings")
+        check_eq(os.stat(mnt / DATA).st_mode & 0o777, 0o700, "the mode")
+        check_errno(errno.ENOTSUP, "an ACL that names a user", os.setxattr,
+                    mnt / DATA, "system.posix_acl_access", acl(7, 0, 5, 0, [(1, 5)]))
+        check_whole(scene, mnt)
 
 
 @pytest.mark.parametrize("order", ["sorted", "reversed", "shuffled", "parallel"])
@@ -493,6 +509,6 @@ def test_a_copy_with_only_files_is_never_called_whole(spoilt):
     write(spoilt / "file", b"data")
     shutil.rmtree(spoilt / ".protofs")
     for command in ["fsck", spoilt], ["restore", spoilt, f"{spoilt}.store"]:
-        refused(*command, says=["had no atoms, or the copy lacks them"])
+        refused(*command, says=["loses nothing if the mount had no records"])
     with restored(spoilt, "--allow-data-loss") as mnt:
         check_eq(read(mnt / "file"), b"data", "the file")
