@@ -52,6 +52,11 @@ def bytes_of(name, offset=400_000):
     return lambda top: [(path, at) for path in regular_files(top) if (at := read(path).find(needle)) >= 0]
 
 
+def metadata(top):
+    """The tree's segments have UUIDs of version 7, and only that of the files' data is large."""
+    return [(path, path.stat().st_size // 2) for path in top.glob("wal/????????-????-7???-????-????????????") if path.stat().st_size < MIB]
+
+
 def sum_of(name):
     return lambda top: [(f"{path}.sum", 80) for path, _ in bytes_of(name)(top)]  # in the checksum of the second MiB
 
@@ -70,6 +75,7 @@ PLACES = {
     "file": bytes_of("f1"),
     "boundary": bytes_of("f2", 100),  # in the page in which f1 ends
     "record": bytes_of("atoms/in/r0"),
+    "metadata": metadata,
     "sum": sum_of("f1"),
     "current": newest("roots/current"),
     "spare": newest("roots/spare"),
@@ -177,6 +183,19 @@ def test_the_commands_agree(originals, scratch, kind, row):
         names = [ROOT] if kind == "portable" else [ROOT, "f1"]  # such a copy has no segments of files
         assert lost_by_repair(originals / "store", copy, scratch / "repaired", names) == lost | unverified
     assert {path: path.lstat().st_ctime_ns for path in (copy, *copy.rglob("*"))} == before
+
+
+@pytest.mark.parametrize("fault", ["flip", "cut"])
+def test_the_commands_agree_on_damaged_metadata(originals, scratch, fault):
+    copy = damaged_copy(originals / "backup", f"{fault} metadata", scratch / "copy")
+    assert not json.loads(protofs("fsck", copy, "--json", ok=1).out)["complete"]
+    assert not json.loads(protofs("restore", copy, scratch / "new", "--allow-data-loss", "--json").out)["complete"]
+    protofs("export", copy, "--to", scratch / "files", ok=1)
+    protofs("export", scratch / "new", "--to", scratch / "restored")
+    exported, restored = ({name: read(top / name) for name in CONTENTS if (top / name).exists()}
+                          for top in (scratch / "files", scratch / "restored"))
+    assert exported == restored != CONTENTS
+    assert all(CONTENTS[name].startswith(data) for name, data in restored.items())  # the log may end before a file was written
 
 
 def test_atoms_outlive_all_metadata(originals, scratch):
