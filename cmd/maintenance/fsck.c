@@ -491,6 +491,8 @@ static int check_url(struct fsck *fsck)
 	const int r = locate_path(fsck->options.store, &store, &err);
 	if (r != -EINVAL &&
 	    (fsck->backup.given || (r == -ENOENT && !fsck->repair && !fsck->cloud))) {
+		if (!fsck->backup.given)
+			log_warning("only the bucket is checked, because %s", err.text);
 		free(store);
 		return check_backup(fsck);
 	}
