@@ -6,8 +6,9 @@
  * that are not on this disk. Any other bytes are merely not uploaded yet.
  *
  * Objects are never overwritten, so repair deletes a corrupt object and uploads it again; a crash
- * in between leaves it missing, which the next repair fixes. Only the owner of the remote may
- * repair. An object that merely differs is replaced only from bytes on this disk: evicted or
+ * in between leaves it missing, which the next repair fixes. A store that does not own the remote
+ * replaces only a corrupt object, and only with local bytes that the manifest's checksum confirms.
+ * An object that merely differs is replaced only from bytes on this disk: evicted or
  * inherited bytes could come from that very object. upload_may_overrule() must agree to any
  * replacement from this disk, since a corrupt object may still have the only good copy of some bytes.
  *
@@ -26,6 +27,7 @@
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/chain.h"
+#include "cloud/manifest/restore_point.h"
 #include "cloud/upload/source.h"
 
 enum { MISSING_REPORTED_MAX = 100 }; /* blocks of one gap reported individually */
@@ -257,15 +259,27 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 	return c->here && possible && *ret_from < *ret_to && *ret_to <= durable;
 }
 
-static int may_overrule(struct check *c, uint64_t to, enum flaw flaw, struct reterr *why)
+static int may_overrule(struct check *c, uint64_t to, bool needs_proof, struct reterr *why)
 {
 	const struct chain_segment *said = manifest_chain_find(&c->chain, &c->uuid);
 	struct manifest_segment listed = {.uuid = c->uuid};
 
 	if (said && !upload_lost_any(&c->lost_ranges, &c->uuid))
 		listed = said->segment;
-	return upload_may_overrule(c->source, &listed, to, flaw == FLAW_DIFFERS, c->mine,
+	return upload_may_overrule(c->source, &listed, to, needs_proof, c->mine,
 				   (size_t)c->block_size, why);
+}
+
+/* Whether this disk has the bytes of the object, and the manifest's checksum confirms them. */
+static bool has_confirmed_copy(struct check *c, const char *text)
+{
+	struct block_key key;
+	uint64_t from, to;
+
+	return c->options->owner && block_key_parse(text, &key) == 0 &&
+	       should_have(c, &key, &from, &to) &&
+	       c->source->ops->here(c->source, &c->uuid, from, to) &&
+	       may_overrule(c, to, true, NULL) == 0;
 }
 
 /*
@@ -282,14 +296,15 @@ static int replace(struct check *c, const char *text, enum flaw flaw, struct ret
 	if (!c->options->owner && !c->options->repair)
 		return reterr_set(why, -EBADMSG,
 				  "the bucket's owner can replace it if it has a verified copy");
-	if (!c->owns && (c->options->repair || c->plan.chain.n == 0 || c->result.fenced))
+	if (!c->owns && (c->options->repair || c->plan.chain.n == 0 || c->result.fenced) &&
+	    !(flaw == FLAW_CORRUPT && has_confirmed_copy(c, text)))
 		return reterr_set(
 			why, -EPERM,
 			"only the store that owns the bucket can upload it again, while unmounted");
 	if (block_key_parse(text, &key) < 0 || !should_have(c, &key, &from, &to))
 		return reterr_set(why, -ENODATA, "its data is not on this disk");
 	const bool local = c->source->ops->here(c->source, &c->uuid, from, to);
-	int r = local ? may_overrule(c, to, flaw, why) : 0;
+	int r = local ? may_overrule(c, to, flaw == FLAW_DIFFERS, why) : 0;
 	if (r < 0)
 		return r;
 	r = local || flaw == FLAW_CORRUPT ? read_for_put(c, from, to, why) : -ENODATA;
@@ -323,7 +338,8 @@ static bool damaged(struct check *c, const char *text, enum flaw flaw, const cha
 
 static void orphan(struct check *c)
 {
-	c->result.orphans++;
+	/* If the manifests are unreadable, any object may be needed. */
+	c->result.orphans += c->newest == 0 || c->chain.newest.n > 0;
 }
 
 /* Gets the object's checksum: from its metadata or, with DEEP or lost bytes, from its bytes. */
@@ -625,7 +641,10 @@ static int read_chain(struct check *c)
 	if (r == -ENOENT)
 		return 0;
 	if (r == -EBADMSG || r == -E2BIG) {
-		found(c, &why, false);
+		struct reterr finding = why;
+		if (r == -EBADMSG && c->options->clone)
+			(void)restore_point_refuse(why.text, &finding);
+		found(c, &finding, false);
 		if (c->options->gaps)
 			c->options->gaps(c->options->arg, NULL);
 		return 0;

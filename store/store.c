@@ -331,6 +331,11 @@ static int open_engine(struct store *store, const struct engine_options *options
 		return 0;
 	}
 	store->engine = NULL;
+	if (r == -ENOENT && superblock_exists(store->disk, NULL) == 0)
+		return reterr_set(
+			err, -EBADMSG,
+			"the store is incomplete: %.400s; run `protofs fsck --repair STORE`",
+			store_why(&cause, r));
 	return explain(r, &cause, err);
 }
 

@@ -17,6 +17,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/adapters/segments.h"
+#include "store/attach/attach.h"
 #include "store/config/settings.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
@@ -250,6 +251,23 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	return 0;
 }
 
+/*
+ * Fails if the bucket's history lacks the state of a clone. A comparison would take the clone's newer
+ * data for a backlog, and a repair would upload it into another history.
+ */
+static int check_history(const struct cloud_fsck *fsck, const struct store *store,
+			 const struct settings *settings, struct reterr *err)
+{
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+	struct reterr why = {0};
+
+	const int r = store_attach_claim(store, fsck->store, settings, 0, &bucket, &decision, &why);
+	if (decision.found != CASE_ROLLED_BACK && decision.found != CASE_DIVERGED)
+		return 0; /* the check reports all else */
+	return reterr_set(err, r, "%s", why.text);
+}
+
 static int check_store(struct cloud_fsck *fsck, struct store *store,
 		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
@@ -259,6 +277,8 @@ static int check_store(struct cloud_fsck *fsck, struct store *store,
 	engine_stats(store->engine, &in.stats);
 	store_segments_init(&in.source, store->engine);
 	int r = store_cloud_remote(store->cloud, err, &in.remote);
+	if (r == 0 && in.stats.clone && !fsck->gone)
+		r = check_history(fsck, store, settings, err);
 	if (r == 0)
 		r = repair_chain(fsck, &in, err);
 	return r < 0 ? r

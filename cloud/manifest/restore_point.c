@@ -149,7 +149,7 @@ int restore_point_refuse(const char *why, struct reterr *err)
 {
 	return reterr_set(
 		err, -EBADMSG,
-		"%.210s; run `protofs fsck --cloud --repair` on the store that owns the bucket. If it "
+		"%.210s; run `protofs fsck --cloud --repair` on the store that wrote to the bucket last. If it "
 		"is gone, `protofs clone URL NEW --take-over --allow-data-loss` recovers the rest, as "
 		"does `protofs restore URL NEW --allow-data-loss`",
 		why);

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/clock.h"
 #include "process/log.h"
@@ -23,10 +24,11 @@ void final_release_upload(struct final_upload *upload, struct reterr *ret_obstac
 	final_upload_run(upload, NULL, NULL);
 	const int uploaded = release_check_uploaded(store, &why);
 	const int r = uploaded < 0 ? uploaded : published;
+	const bool adds = upload->why.code && strcmp(upload->why.text, why.text) != 0;
 	*ret_obstacle = (struct reterr){0};
 	if (r < 0)
-		(void)reterr_set(ret_obstacle, r, "%s%s%s", store_why(&why, r),
-				 upload->why.code ? ": " : "", upload->why.text);
+		(void)reterr_set(ret_obstacle, r, "%s%s%s", store_why(&why, r), adds ? ": " : "",
+				 adds ? upload->why.text : "");
 	else if (upload->state == FINAL_UPLOAD_ABANDONED)
 		*ret_obstacle = upload->why;
 }

@@ -8,8 +8,8 @@ import pytest
 
 from backup_lib import exported, segments_in
 from cluster_lib import Cluster
-from lib import (MIB, Store, append, check, check_eq, frame, new_uuid, protofs, put, read, refused, stats, temporary_dir, wait_for,
-                 write)
+from lib import (MIB, Store, append, check, check_eq, flip, frame, new_uuid, protofs, put, read, refused, stats, temporary_dir,
+                 wait_for, write)
 
 
 class Site:
@@ -221,3 +221,49 @@ def test_a_successor_repairs_a_bucket_that_was_rolled_back_to_its_predecessor(si
             save(mnt, 3)
     protofs("fsck", "--cloud", "--repair", f"{site.base}/b", ok=1 if forked else 0)
     check_eq(exported(site.url)["file"][0], 3 if forked else 2, "the version in the bucket")
+
+
+@pytest.mark.parametrize("store, claims", [("clone", 0), ("b", 4)])
+def test_fsck_neither_passes_nor_fills_a_bucket_whose_history_lacks_the_store(site, store, claims):
+    older = hand_over(site)
+    protofs("clone", site.url, f"{site.base}/clone", "--full")
+    shutil.rmtree(f"{site.base}/bucket")
+    os.rename(older, f"{site.base}/bucket")
+    for _ in range(claims):  # so that the fork has more manifests
+        with site.mounted("a", "claim"):
+            pass
+    before = sorted(glob.glob(f"{site.base}/bucket/**", recursive=True))
+    done = protofs("fsck", "--cloud", "--repair", f"{site.base}/{store}", ok=1)
+    check("rolled back" in done.err, done.err)
+    check_eq(sorted(glob.glob(f"{site.base}/bucket/**", recursive=True)), before, "the bucket")
+
+
+def test_a_former_owner_replaces_a_corrupt_object_that_its_successor_never_fetched(site):
+    with site.mounted("a", "claim") as mnt:
+        save(mnt, 1)
+    with site.mounted("b", "claim", "download=no") as mnt:
+        write(mnt / "other", b"later")
+    for path in glob.glob(f"{site.base}/bucket/wal/*/*"):
+        if os.path.getsize(path) >= MIB // 8:
+            flip(path, 5000)
+    done = protofs("fsck", "--cloud", "--deep", "--repair", f"{site.base}/a")
+    check("(repaired)" in done.err, done.err)
+    check_eq(exported(site.url)["file"], bytes([1]) * (MIB // 4), "the file in the bucket")
+
+
+def test_a_former_owner_names_the_store_that_can_replace_a_corrupt_manifest(site):
+    hand_over(site)
+    flip(max(glob.glob(f"{site.base}/bucket/roots/0*")), 50)
+    done = protofs("fsck", "--cloud", "--repair", f"{site.base}/a", ok=1)
+    check("wrote to the bucket last" in done.err, done.err)
+    check("nothing needs them" not in done.out, done.out)
+    protofs("fsck", "--cloud", "--repair", f"{site.base}/b")
+    check_eq(exported(site.url)["file"][0], 2, "the version in the bucket")
+
+
+def test_a_store_without_its_root_log_is_still_a_store(site):
+    store = f"{site.base}/a"
+    shutil.rmtree(f"{store}/rootlog")
+    refused("status", store, says=["rootlog", "fsck --repair"])
+    protofs("fsck", "--repair", store)
+    protofs("status", store)
