@@ -65,10 +65,10 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 			       struct reterr *err)
 {
 	if (store->role == ATTACH_CLONE &&
-	    !(store->released && uuid_equal(&newest->owner, &store->uuid)))
+	    !(store->released && attach_may_roll_forward(store, newest)))
 		return tell(
 			store, -EBADMSG,
-			"the bucket was rolled back to an older copy, or replaced. This store may have files that it lacks. " CLONE_REPLACE,
+			"the bucket was rolled back to an older copy, or replaced. This store may have files that it lacks: `protofs export STORE --to DIR` saves them. " CLONE_REPLACE,
 			err);
 	if (uuid_is_zero(&store->cluster) && !attach_may_roll_forward(store, newest))
 		return reterr_set(err, -EBADMSG,
@@ -188,8 +188,9 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 	case CASE_UNCOVERED:
 		if (fsck_can_repair(store, bucket))
 			return reterr_set(err, -EBADMSG,
-					  "%.400s; run `protofs fsck --cloud --repair STORE`",
-					  bucket->detail.text);
+					  "%.350s; run `protofs fsck --cloud --repair STORE`%s",
+					  bucket->detail.text,
+					  store->released ? ON_LAST_OWNER : "");
 		if (err)
 			*err = bucket->detail;
 		return bucket->detail.code;

@@ -219,6 +219,7 @@ def test_a_successor_repairs_a_bucket_that_was_rolled_back_to_its_predecessor(si
     if forked:
         with site.mounted("a", "claim") as mnt:
             save(mnt, 3)
+    refused("release", f"{site.base}/b", says=["protofs export" if forked else "fsck --cloud --repair"])
     protofs("fsck", "--cloud", "--repair", f"{site.base}/b", ok=1 if forked else 0)
     check_eq(exported(site.url)["file"][0], 3 if forked else 2, "the version in the bucket")
 
@@ -254,6 +255,7 @@ def test_a_former_owner_replaces_a_corrupt_object_that_its_successor_never_fetch
 def test_a_former_owner_names_the_store_that_can_replace_a_corrupt_manifest(site):
     hand_over(site)
     flip(max(glob.glob(f"{site.base}/bucket/roots/0*")), 50)
+    refused("release", f"{site.base}/a", says=["on the last machine"])
     done = protofs("fsck", "--cloud", "--repair", f"{site.base}/a", ok=1)
     check("wrote to the bucket last" in done.err, done.err)
     check("nothing needs them" not in done.out, done.out)

@@ -992,7 +992,7 @@ static void put_wrong(const char *key, size_t size)
 	ck_assert_int_eq(block_store_put(below, key, wrong, size, BLOCK_NO_FRAME, NULL), 0);
 }
 
-/* Deleted and put again, by the owner alone. */
+/* The owner replaces any wrong object. Another store replaces only the two truncated ones. */
 START_TEST(test_check_replaces)
 {
 	const struct uuid me = source_model_uuid(9), stranger = source_model_uuid(1);
@@ -1018,11 +1018,16 @@ START_TEST(test_check_replaces)
 		(void)check_as(deep, false, &me);
 		ck_assert_uint_ge(findings, 4);
 		ck_assert_ptr_nonnull(strstr(last_finding.text, "fsck --cloud --repair"));
-		const struct uuid *const others[] = {NULL, &stranger};
-		for (unsigned i = 0; i < 2; i++) {
-			(void)check_as(deep, true, others[i]);
-			ck_assert_uint_eq(fixes, 0);
-		}
+		(void)check_as(deep, true, NULL);
+		ck_assert_uint_eq(fixes, 0);
+		source.segments[0].info.durable--; /* the manifest's checksum cannot confirm it */
+		(void)check_as(deep, true, &stranger);
+		ck_assert_uint_eq(fixes, 0);
+		source.segments[0].info.durable++;
+		(void)check_as(deep, true, &stranger);
+		ck_assert_uint_eq(fixes, 2);
+		for (unsigned i = 0; i < 4; i++)
+			put_wrong(keys[i], sizes[i]);
 		(void)check_as(deep, true, &me);
 		ck_assert_uint_eq(findings, 4);
 		ck_assert_uint_eq(fixes, 4);
