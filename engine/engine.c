@@ -406,6 +406,21 @@ static void heal_metadata(struct engine *e)
 		report_healed(e, CATALOGUE_PATH);
 }
 
+/* A clone that does not follow its bucket writes nothing, so it cannot heal. */
+static void report_unhealed(struct engine *e)
+{
+	struct reterr event;
+
+	if (e->options.read_only || e->opened.catalogue_damaged ||
+	    !catalogue_was_restored(e->catalogue))
+		return;
+	(void)reterr_set(
+		&event, -EBADMSG,
+		"%s is corrupt or missing, and its mirror is used: run `protofs fsck --repair`",
+		CATALOGUE_PATH);
+	engine_report(e, &event);
+}
+
 int engine_open(struct disk *disk, const struct engine_options *options, struct reterr *err,
 		struct engine **ret)
 {
@@ -420,6 +435,8 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 	if (r < 0)
 		return reterr_set(err, r, "the store cannot be opened: %s", strerror(-r));
 	r = load(e, err);
+	if (r == 0 && e->opened.clone && engine_is_read_only(e))
+		report_unhealed(e);
 	if (r == 0 && !engine_is_read_only(e)) {
 		e->opened.writable = true;
 		heal_metadata(e);
@@ -470,6 +487,9 @@ int engine_close(struct engine *e, struct reterr *err)
 			r = sealed;
 		(void)!catalogue_heal(e->catalogue,
 				      NULL); /* a full disk may have broken the mirror */
+		/* An inherited segment may have no file that would reveal the loss of its record. */
+		if (superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_INHERITS)
+			catalogue_checkpoint(e->catalogue);
 		/* Clean-shutdown marks: an unreadable last record is now corrupt, not torn. */
 		if (r == 0)
 			r = root_log_mark(e->root_log, err);

@@ -60,6 +60,7 @@ struct catalogue {
 	/* The leader's. */
 	struct log_file log;    /* read-only also if it is damaged */
 	struct log_file mirror; /* FOUND: none is kept */
+	uint64_t base_count;    /* records that the header counts */
 	bool last_is_mark;
 	uint8_t buffer[GROUP_MAX * CATALOGUE_RECORD_SIZE];
 };
@@ -226,6 +227,8 @@ static int rewrite_with(struct catalogue *c, const struct put *group, size_t cou
 	if (r < 0)
 		return r;
 	r = log_file_replace(&c->log, &draft);
+	if (r == 0)
+		c->base_count = next.count;
 	if (r == 0 && mirrored)
 		catalogue_mirror_replace(&c->mirror, buf_slice(&contents));
 	return r < 0 && r != -ENOSPC ? -EIO : r;
@@ -426,6 +429,12 @@ int catalogue_heal(struct catalogue *c, struct reterr *err)
 	return 0;
 }
 
+void catalogue_checkpoint(struct catalogue *c)
+{
+	if (!c->log.read_only && slots_used(c) > c->base_count && rewrite_with(c, NULL, 0) == 0)
+		c->last_is_mark = false;
+}
+
 /* ---- Open and close ---- */
 
 struct loading {
@@ -516,6 +525,7 @@ static int load(struct catalogue *c, struct reterr *err)
 	c->log.end = catalogue_slot_offset(scan.end);
 	c->log.allocated = catalogue_slot_offset(scan.slots);
 	c->last_is_mark = scan.last_is_mark && !scan.torn; /* truncated with a torn tail */
+	c->base_count = scan.base_count;
 	c->was_torn = scan.torn || scan.restored;
 	c->was_restored = scan.restored && !scan.damaged;
 	if (c->mirror.state == LOG_FILE_READY && c->mirror.end != c->log.end)

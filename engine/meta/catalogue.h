@@ -112,6 +112,12 @@ MUST_CHECK bool catalogue_was_restored(const struct catalogue *c);
 /* Rewrites the catalogue and its mirror unless they agree, and keeps the mirror from then on. */
 MUST_CHECK int catalogue_heal(struct catalogue *c, struct reterr *err);
 
+/*
+ * Rewrites the catalogue unless its header counts all records. The loss of its last sectors then
+ * reads as corruption, even if that takes the mark too. Best effort. No other call may be running.
+ */
+void catalogue_checkpoint(struct catalogue *c);
+
 /* Frees C and writes nothing. Accepts NULL. No other call may be running. */
 void catalogue_close(struct catalogue *c);
 

@@ -199,7 +199,6 @@ struct scanner {
 	const struct uuid *store;
 	catalogue_visit_fn *visit;
 	void *arg;
-	uint32_t base_count;
 	bool header_damaged;
 	bool end_found;
 	bool unreadable; /* a block could not be read */
@@ -326,7 +325,7 @@ static int scan_header(struct scanner *s, struct reterr *err)
 	r = catalogue_decode_header((struct slice){.data = block.data, .size = size}, &header);
 	if (r == -ENOTSUP)
 		return reterr_set(err, r, "%s has an unsupported format version", CATALOGUE_PATH);
-	s->base_count = header.base_count;
+	s->scan.base_count = header.base_count;
 	s->header_damaged = r < 0 || !uuid_equal(&header.store, s->store);
 	s->scan.generation = header.generation;
 	if (!s->mirror)
@@ -362,8 +361,8 @@ int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror
 	const uint64_t mirrored = mirror ? mirror->end : 0;
 	if (s.scan.slots < mirrored)
 		s.scan.slots = mirrored;
-	s.acknowledged = s.base_count > mirrored ? s.base_count : mirrored;
-	s.scan.settled = s.base_count;
+	s.acknowledged = s.scan.base_count > mirrored ? s.scan.base_count : mirrored;
+	s.scan.settled = s.scan.base_count;
 
 	r = for_each_slot(&s, 0, first_pass);
 	if (r < 0)

@@ -60,6 +60,7 @@ MUST_CHECK int catalogue_check(const struct catalogue_record *record, struct ret
 
 /* What a file holds. */
 struct catalogue_scan {
+	uint64_t base_count;
 	uint64_t end;      /* the first slot that does not verify, or the number of slots */
 	uint64_t slots;    /* capacity at the file's current size */
 	uint64_t settled;  /* slots below it are known to be on the medium */

@@ -235,3 +235,19 @@ def test_no_repair_undoes_an_edit_or_a_removal_of_the_settings():
         with store.mount() as mnt:
             os.unlink(store / "cloud.conf.removed")
             check("settings_missing" not in protofs("status", mnt, "--json").out, "health stays degraded without a bucket")
+
+
+def test_a_clone_that_lost_its_records_does_not_pass_for_empty():
+    contents = Contents()
+    with clouded() as first:
+        contents.go_on(first)
+        with cloned(first) as store:
+            spoil(store / "catalogue", 4096)
+            with store.mount() as mnt:
+                contents.check(mnt)
+                check_in("its mirror is used", mnt.output(), "the warning")
+            for fault in "sector", "missing":
+                FAULTS[fault](store / "catalogue.mirror")
+                check_in("catalogue", store.fsck(ok=1).err, "the finding")
+                with store.mount() as mnt:
+                    check_in("the store is damaged", protofs("status", mnt, ok=(0, 1)).out, "the health")
