@@ -332,6 +332,7 @@ int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_
 		r = run(session, &options, &remote, err);
 	result->problems += remote.problems;
 	result->fixed += remote.fixed;
+	result->segments_undecided += remote.segments_undecided;
 	segment_ranges_done(&missing.ranges);
 	return r < 0 ? r : session->error;
 }

@@ -110,6 +110,55 @@ struct inherited_check {
 	bool wanted;                  /* the segment should become local */
 };
 
+static int check_remote(struct inherited_check *check, const struct segment_range *range)
+{
+	if (range->from == range->to)
+		return 0;
+	const int r = search_copies(check->f, NULL, range);
+	check->wanted |= r > 0;
+	return r < 0 ? r : segment_ranges_add(&check->remote, range);
+}
+
+/* Verifies PART like one that was written here. The repair seals it again. */
+static int adopt_part(struct inherited_check *check, const struct segment_range *part)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	fsck_damage(check->f, "segment %s: the part at byte %" PRIu64 " has no valid table",
+		    uuid_format(&part->segment, text), part->from);
+	check->wanted = true;
+	check->segment->bad_tables++;
+	return fsck_check_unindexed(check->f, check->segment, part->from, part->to);
+}
+
+/* REST has no valid part. But one with a bad table may hold the last copy of what the bucket lacks. */
+static int check_gap(struct inherited_check *check, struct segment_range rest)
+{
+	CLEANUP(part_list_done) struct part_list list = {0};
+	struct fsck *f = check->f;
+	struct segment_range missing;
+	int r = 0;
+
+	if (f->options.repair && f->pass == FSCK_PASS_CHECK && find_missing(f, &rest, &missing))
+		r = part_list_load(f->disk, &rest.segment, &list);
+	for (size_t i = 0; r == 0 && i < list.count && list.items[i].start < rest.to; i++) {
+		const uint64_t start = list.items[i].start;
+		uint64_t size = 0;
+
+		if (start >= rest.from && list.items[i].data)
+			r = part_file_size(f->disk, &rest.segment, start, &size);
+		const struct segment_range part = {rest.segment, start, start + size};
+		if (size == 0 || size > f->geometry.data_size || part.to > rest.to ||
+		    !find_missing(f, &part, &missing))
+			continue;
+		r = check_remote(check, &(struct segment_range){rest.segment, rest.from, start});
+		if (r == 0)
+			r = adopt_part(check, &part);
+		rest.from = part.to;
+	}
+	return r < 0 ? r : check_remote(check, &rest);
+}
+
 static int check_range(void *arg, enum inherited_kind kind, uint64_t start, uint64_t end)
 {
 	struct inherited_check *check = arg;
@@ -121,10 +170,8 @@ static int check_range(void *arg, enum inherited_kind kind, uint64_t start, uint
 			: 0;
 	if (r > 0)
 		return 0;
-	if (r == 0 || r == -EBADMSG) /* a mount downloads a part with a bad table again */
-		r = search_copies(check->f, NULL, &range);
-	check->wanted |= r > 0;
-	return r < 0 ? r : segment_ranges_add(&check->remote, &range);
+	/* A bad table alone is no finding: a mount downloads its part again. */
+	return r == 0 || r == -EBADMSG ? check_gap(check, range) : r;
 }
 
 /* Returns 1 if the copies had all remote ranges. Until then, the new parts are ignored. */
@@ -155,7 +202,8 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 	if (r != 0)
 		return r < 0 ? r : 0;
 	r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check);
-	if (r == 0 && check.wanted)
+	f->result.segments_undecided += segment->undecided;
+	if (r == 0 && check.wanted && !segment->undecided)
 		r = fill_ranges(&check);
 	for (size_t i = 0; i < check.remote.count; i++)
 		remote += check.remote.items[i].to - check.remote.items[i].from;
@@ -167,6 +215,8 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 		record->epoch++; /* not an interrupted import */
 		return 0;
 	}
+	f->result.unmended += segment->bad_tables;
+	segment->bad_tables = 0; /* recovery seals no part of an inherited segment */
 	f->result.segments_remote += remote > 0;
 	f->result.bytes_remote += remote;
 	/* They have no local checksums: the bucket's reader verifies them. */

@@ -110,6 +110,52 @@ static int continue_before(struct part_download *download)
 	return r;
 }
 
+static int probe_remote(const struct part_download *download, struct remote_reader *from,
+			uint64_t at, uint64_t end)
+{
+	uint8_t *piece = malloc(APPEND_PIECE_MAX);
+	int r = piece ? 0 : -ENOMEM;
+
+	for (; r >= 0 && at < end; at += APPEND_PIECE_MAX)
+		r = remote_read(from, download->segment, piece,
+				(size_t)smaller(APPEND_PIECE_MAX, end - at), at, download->err);
+	free(piece);
+	return r < 0 ? r : 0;
+}
+
+static bool was_sealed(struct disk *disk, const struct uuid *segment,
+		       const struct part_found *found)
+{
+	struct disk_file *index = NULL;
+
+	const int r = part_file_open(disk, PART_INDEX, segment, found->start, DISK_READ, &index);
+	disk_close(index);
+	return found->table || r != -ENOENT;
+}
+
+/* A part with a bad table may hold the last copy. It is left to fsck unless FROM has all its bytes. */
+static int check_replaceable(const struct part_download *download, struct remote_reader *from)
+{
+	CLEANUP(part_list_done) struct part_list list = {0};
+	const struct uuid *uuid = &download->segment->uuid;
+	struct disk *disk = segment_engine(download->segment)->disk;
+
+	int r = part_list_load(disk, uuid, &list);
+	for (size_t i = 0; r == 0 && i < list.count && list.items[i].start < download->end; i++) {
+		const struct part_found *found = &list.items[i];
+		uint64_t size = 0;
+
+		if (found->start < download->bare->start || !found->data ||
+		    !was_sealed(disk, uuid, found))
+			continue;
+		r = part_file_size(disk, uuid, found->start, &size);
+		if (r == 0)
+			r = probe_remote(download, from, found->start,
+					 smaller(found->start + size, download->bare->end));
+	}
+	return r;
+}
+
 static int clear_files(void *arg)
 {
 	const struct part_download *download = arg;
@@ -220,6 +266,8 @@ int engine_download_part(struct engine *e, struct engine_segment *segment,
 		r = choose(&download);
 	if (r == 0)
 		r = continue_before(&download);
+	if (r == 0)
+		r = check_replaceable(&download, from);
 	if (r < 0)
 		return r;
 	r = segment_with_sealing(segment, create_file, &download);

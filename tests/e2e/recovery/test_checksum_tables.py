@@ -8,7 +8,8 @@ import pytest
 
 from cloud_lib import flush
 from file_bucket import cloned, clouded
-from lib import MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, stats, write
+from lib import (MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, stats, wait_for,
+                 write)
 
 LOSSY = "--allow-data-loss"
 BLOCK, CHUNK = 4096, 64 << 10
@@ -152,6 +153,33 @@ def test_a_hole_in_the_copy_of_a_part_costs_only_its_own_bytes():
             check_eq(stats(mnt)["lost_bytes"], CHUNK, "what is lost")
             advice = protofs("status", "-v", mnt).out
             check("protofs export" in advice and "--from" not in advice, advice)
+
+
+@pytest.mark.parametrize("fault", ["header", "checksum", "all gone"])
+def test_a_downloaded_part_without_its_table_replaces_a_lost_object(fault):
+    with clouded() as first:
+        files = Files(first)
+        with cloned(first, "--take-over") as store:
+            with store.mount() as mnt:
+                wait_for(lambda: stats(mnt)["bytes_remote"] == 0, "the download")
+                flush(mnt)
+            shutil.rmtree(store / "cloud_page_cache")
+            files.object_of(first, "file3").unlink()
+            table = Path(store.dir, files.table.relative_to(first.dir))
+            if fault == "all gone":
+                shutil.rmtree(table.parent)
+                check_in(LOSSY, store.fsck("--cloud", "--repair", ok=1).err, "the advice")
+                check_in("could not be verified", store.fsck("--cloud", "--repair", LOSSY, ok=3).err, "the report")
+            else:
+                flip(table, 0 if fault == "header" else 300)
+                if fault == "header":
+                    with store.mount() as mnt:
+                        wait_for(lambda: "download" in mnt.output(), "the failure of the download")
+                store.fsck("--cloud", "--repair")
+            with store.mount() as mnt:
+                files.check(mnt.path)
+                flush(mnt)
+            store.fsck("--deep", "--cloud")
 
 
 def test_a_clone_reads_the_intact_chunks_of_a_corrupt_delta():
