@@ -156,7 +156,15 @@ int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
 	return r < 0 ? r : !r;
 }
 
-/* Probes in steps of the smallest block, and then bisects the last step. */
+/* The smallest block of a bucket, or less near the segment's last block, which may consist of deltas. */
+static uint64_t probe_step(const struct fsck *f, uint64_t at, uint64_t known)
+{
+	const uint64_t last_block = known - known % f->superblock.block_size;
+
+	return at + PART_PAGE_SIZE > last_block ? DISK_BLOCK_SIZE : PART_PAGE_SIZE;
+}
+
+/* Probes in steps, and then bisects the last one. */
 int fsck_measure_hole(struct fsck *f, struct segment_range *hole)
 {
 	const uint64_t known = fsck_known_length(f, &hole->segment);
@@ -164,7 +172,8 @@ int fsck_measure_hole(struct fsck *f, struct segment_range *hole)
 	uint64_t lacking = hole->from, found = UINT64_MAX;
 
 	while (lacking + 1 < end && lacking + 1 < found) {
-		const uint64_t step = found == UINT64_MAX ? PART_PAGE_SIZE : (found - lacking) / 2;
+		const uint64_t step = found == UINT64_MAX ? probe_step(f, lacking, known)
+							  : (found - lacking) / 2;
 		const uint64_t at = step < end - lacking ? lacking + step : end - 1;
 		const int r = copies_have(f, &hole->segment, at);
 		if (r < 0)

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "engine/fsck/fsck.h"
 #include "engine/part/scan.h"
@@ -190,13 +191,53 @@ int fsck_fill_with_losses(struct fsck *f, struct fsck_segment *segment, uint64_t
 
 /* ---- An open part with corrupt commits ------------------------------------------------------- */
 
-static int append_commit(struct new_part *part, const struct segment_range *commit,
-			 const struct hash *checksum)
+struct patch {
+	uint8_t *data;
+	size_t at;
+};
+
+static int patch_bytes(void *arg, const void *data, size_t size)
+{
+	struct patch *patch = arg;
+
+	memcpy(patch->data + patch->at, data, size);
+	patch->at += size;
+	return 0;
+}
+
+/* Overlays the bytes in FILE with the pieces that the copies have. Returns 1 if they then match. */
+static int patch_commit(const struct new_part *part, struct disk_file *file,
+			const struct segment_range *commit, const struct hash *checksum,
+			uint8_t *data)
+{
+	const size_t size = (size_t)(commit->to - commit->from);
+	struct patch patch = {.data = data};
+	size_t got;
+
+	memset(data, 0, size);
+	int r = disk_read_around(file, data, size, commit->from - part->start, &got, NULL);
+	while (r == 0 && patch.at < size) {
+		struct segment_range rest = {commit->segment, commit->from + patch.at, commit->to};
+
+		r = fsck_stream_copies(part->f, &rest, patch_bytes, &patch);
+		rest.from = commit->from + patch.at;
+		if (r == 0)
+			r = fsck_measure_hole(part->f, &rest);
+		patch.at = (size_t)(rest.to - commit->from);
+	}
+	const struct hash found = hash_of(data, size);
+	return r < 0 ? r : hash_equal(&found, checksum);
+}
+
+static int append_commit(struct new_part *part, struct disk_file *file,
+			 const struct segment_range *commit, const struct hash *checksum)
 {
 	const size_t size = (size_t)(commit->to - commit->from);
 	uint8_t *data = malloc(size);
 
 	int r = data ? fsck_read_copies(part->f, commit, data, checksum) : -ENOMEM;
+	if (r == 0 && part->f->options.copies_verified > 0)
+		r = patch_commit(part, file, commit, checksum, data);
 	if (r == 1)
 		r = new_part_append(part, data, size);
 	free(data);
@@ -211,7 +252,7 @@ static int replace_gap(void *arg, const struct part_scan *scan, const struct par
 
 	part->segment->length = gap->from;
 	if (gap->checksum)
-		r = append_commit(part, &range, gap->checksum);
+		r = append_commit(part, scan->file, &range, gap->checksum);
 	else if ((r = fsck_copy_continues(part->f, part->segment)) > 0)
 		r = fsck_stream_copies(part->f, &range, new_part_append, part);
 	if (r == 0)

@@ -2,6 +2,7 @@
 import errno
 import os
 import shutil
+import uuid
 from pathlib import Path
 
 import pytest
@@ -153,6 +154,36 @@ def test_a_hole_in_the_copy_of_a_part_costs_only_its_own_bytes():
             check_eq(stats(mnt)["lost_bytes"], CHUNK, "what is lost")
             advice = protofs("status", "-v", mnt).out
             check("protofs export" in advice and "--from" not in advice, advice)
+
+
+def test_a_small_delta_between_two_lost_ones_is_restored():
+    with clouded(block="1M") as store:
+        pieces = [random_bytes(size) for size in (300_000, 140_000, 40_000, 140_000, 100_000)]
+        with store.mount() as mnt:
+            segment = str(uuid.uuid4())
+            for piece in pieces:
+                write(mnt / f"space/{segment}", piece, flags=os.O_WRONLY | os.O_CREAT | os.O_APPEND, sync=True)
+                flush(mnt)
+        deltas = sorted(Path(store.cloud.dir, "wal", segment).iterdir())
+        check_eq(len(deltas), len(pieces), "the deltas")
+        for path in deltas[1], deltas[3], *Path(store.dir).glob(f"se*/{segment}/*"):
+            path.unlink()
+        check_in("bytes 440000 to 480000, which were missing here, were restored", store.fsck("--repair", LOSSY, ok=3).err, "the report")
+
+
+def test_a_copy_of_the_corrupt_piece_restores_a_whole_commit():
+    with clouded() as store:
+        data, segment = random_bytes(3 * CHUNK), str(uuid.uuid4())
+        with store.mount() as mnt:
+            for _ in range(3):
+                write(mnt / f"space/{segment}", data, flags=os.O_WRONLY | os.O_CREAT | os.O_APPEND, sync=True)
+            flush(mnt)
+            mnt.kill9()
+        flip(min(Path(store.dir, "segments", segment).iterdir()), CHUNK + 100)
+        min(Path(store.cloud.dir, "wal", segment).iterdir()).unlink()
+        store.fsck("--cloud", "--repair")
+        with store.mount() as mnt:
+            check(read(mnt / f"space/{segment}") == 3 * data, "the segment differs")
 
 
 @pytest.mark.parametrize("fault", ["header", "checksum", "all gone"])
