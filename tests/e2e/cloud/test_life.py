@@ -23,7 +23,7 @@ TAKE_OVERS = [
     "lazy: seize b running, follow a, seize c committing, use_deposed_store, move a umount, take_back stopped, take_back writing",
     "s3: configure sse, misdirect_blank_machine empty, misdirect_replica empty, misdirect_owner empty, misdirect_new_store",
     "encrypted: change_passphrase, misdirect_blank_machine unreachable, misdirect_replica unreachable, misdirect_owner foreign,"
-    " misdirect_owner rolled_back, misdirect_new_store",
+    " misdirect_owner rolled_back, misdirect_new_store, take_back_older_bucket",
 ]
 CLAIMS = [
     "claim lazy portable: seize b backed_up, use_deposed_store, move a release, use_released_store, stop_in_outage c,"
@@ -35,7 +35,7 @@ REPAIRS_AND_RESTORES = [
     "claim portable quota: write, root rollback, snapshot, roll_back_snapshot, gc atoms, exceed_quota, restart umount,"
     " kill_during snapshot umount, try_restore cp, copy_back rsync",
     "claim encrypted: move b signal, damage_store data_and_table stopped, damage_bucket manifest missing stopped, lose_bucket stopped,"
-    " move a signal, roll_back_bucket stopped advice, damage_both nothing, export bucket",
+    " move a signal, roll_back_bucket move stopped, move b signal, damage_both nothing, export bucket",
     "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed",
     "claim evicting small_blocks: heal_bucket, return_with_last_copy, restore backup, evict",
 ]

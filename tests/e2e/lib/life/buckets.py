@@ -112,7 +112,7 @@ class MockBucket(Bucket[dict[str, Object]]):
         self.server.put("bucket", PREFIX + key, data, self.buckets["bucket"][PREFIX + key].headers)
 
     def delete(self, key: str) -> None:
-        del self.buckets["bucket"][PREFIX + key]
+        self.buckets["bucket"].pop(PREFIX + key, None)
 
     def copy(self, keys: list[str]) -> dict[str, Object]:
         return {PREFIX + key: found for key in keys if (found := self.buckets["bucket"].get(PREFIX + key))}

@@ -76,13 +76,13 @@ class Site:
         self.swap_bucket(original, "back")
 
     @contextlib.contextmanager
-    def no_commit(self) -> Iterator[None]:
-        """Data objects do not count: an owner sends them before it can know that it was deposed."""
+    def no_commit(self, may_prune: bool = False) -> Iterator[None]:
+        """Before a running owner can know that the bucket is not its own, it may send data objects, and delete expired manifests."""
         def commits() -> set[str]:
             return {*self.bucket.keys("roots/"), *self.bucket.keys("keys/")}
         before = commits()
         yield
-        check_eq(commits() ^ before, set(), "objects that were added or deleted without an owner")
+        check_eq(commits() - before if may_prune else commits() ^ before, set(), "objects that were added or deleted without an owner")
 
 
 class Machine:

@@ -183,10 +183,12 @@ def kill_during(world: World, command: str, cleaner: str) -> None:
         let_time_pass(world.random.uniform(0, 0.03), "the moment of the kill")
         owner.kill(signal.SIGKILL)
         owner.wait_exit(-signal.SIGKILL)
+    if command == "backup":
+        owner.run("fsck", world.backup)
     if cleaner == "umount":
         owner.run("umount", owner.mnt, ok=(0, FAILED))
         check(not owner.is_mounted(), "umount leaves the dead mount")
-    check(world.holder()["state"] == "held" or "claim" not in world.traits, "a crashed owner does not hold its bucket")
+    check("claim" not in world.traits or world.holder()["state"] == "held", "a crashed owner does not hold its bucket")
     world.mount_owner()
     if command == "snapshot" and (process.returncode == 0 or name in os.listdir(f"{world.owner.mnt}/snap")):
         world.contents.snapshots[name] = dict(world.contents.files)

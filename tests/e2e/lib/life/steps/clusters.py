@@ -78,7 +78,7 @@ def take_over_cluster(world: World) -> None:
     world.back_up()
     world.flush()
     world.owner.lose_disk()
-    with world.site.no_commit():
+    with world.site.no_commit(may_prune="short_retention" in world.traits):
         check_no_owner(world, PendingWrite(world, cluster.leader), FENCE)
         check_no_owner(world, PendingWrite(world, cluster.mount()), FENCE)
         force(cluster.other, False)

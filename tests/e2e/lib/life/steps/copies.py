@@ -1,12 +1,14 @@
 """Steps that read a copy of the filesystem: the continued backup, the bucket, or a portable copy by cp or rsync."""
-import copy
+import contextlib
 import os
 import shutil
+from collections.abc import Iterator
+from dataclasses import replace
 
-from lib import Pointer, check_eq, check_in, run
+from lib import check_eq, check_in, run
 
 from ..contents import Contents, roots_of
-from ..machines import FAILED, Machine
+from ..machines import FAILED, Machine, Role
 from ..plan import step
 from ..world import World
 
@@ -29,13 +31,25 @@ def locate(world: World, source: str) -> list[str]:
     return [path]
 
 
+@contextlib.contextmanager
+def readable(world: World, source: str) -> Iterator[list[str]]:
+    """Only an unmounted store can be read. With short retention, a running owner may delete the state that is being read."""
+    stops = world.owner.is_running() and (source == "store" or source == "bucket" and "short_retention" in world.traits)
+    if stops:
+        world.stop_owner()
+    yield [world.owner.store] if source == "store" else locate(world, source)
+    if stops:
+        world.mount_owner()
+
+
 def check_restored(world: World, source: str, machine: Machine) -> Contents:
-    """A restore may renumber the roots. A portable copy has only the newest, and no snapshots."""
-    contents, pointers = copy.copy(world.contents), world.contents.root_pointers()
-    contents.roots = roots_of(machine.mnt)
+    """A portable copy has no snapshots, and only the newest root, which gets a new number."""
+    contents = world.contents
     if source in TOOLS:
-        contents.snapshots, pointers = {}, pointers[-1:]
-    check_eq([Pointer.of_json(text) for text in contents.roots.values()], pointers, "the restored roots")
+        contents = replace(contents, snapshots={}, roots=roots_of(machine.mnt))
+        check_eq(contents.root_pointers(), world.contents.root_pointers()[-1:], "the restored root")
+    else:
+        check_eq(roots_of(machine.mnt), contents.roots, "the restored roots")
     contents.check_mount(machine.mnt)
     return contents
 
@@ -43,7 +57,8 @@ def check_restored(world: World, source: str, machine: Machine) -> Contents:
 @step(4, SOURCES)
 def try_restore(world: World, source: str) -> None:
     visitor = world.visitor()
-    visitor.run("restore", *locate(world, source), visitor.store, *(["--no-encrypt"] if source == "backup" and world.key_flags else []))
+    with readable(world, source) as where:
+        visitor.run("restore", *where, visitor.store, *(["--no-encrypt"] if source == "backup" and world.key_flags else []))
     visitor.spawn("mount", "-f", visitor.store, visitor.mnt)
     visitor.wait_mounted()
     check_restored(world, source, visitor)
@@ -53,23 +68,21 @@ def try_restore(world: World, source: str) -> None:
 
 @step(3, SOURCES | {"store": ""})
 def export(world: World, source: str) -> None:
-    if source == "store":
-        world.stop_owner()
-    where = [world.owner.store] if source == "store" else locate(world, source)
-    done = world.owner.run("export", *where, "--to", top := world.new_path("export"), ok=(0, FAILED))
+    with readable(world, source) as where:
+        done = world.owner.run("export", *where, "--to", top := world.new_path("export"), ok=(0, FAILED))
     omitted = [path for path in world.contents.lost() if not os.path.exists(f"{top}/{path}")]
     check_eq(done.code, FAILED if omitted else 0, f"the exit status of export, which says {done.err!r}")
     world.contents.check_export(top)
     for path in omitted:
         check_in(path, done.err, "what export says")
-    if source == "store":
-        world.mount_owner()
 
 
-def lose_everything(world: World, survivor: Machine | None = None) -> None:
+def lose_all_but(world: World, survivors: list[Machine]) -> None:
+    """The bucket is lost too."""
     world.check_no_plaintext()
     for machine in world.machines.values():
-        if machine is not survivor:
+        machine.can_follow = False
+        if machine not in survivors:
             machine.lose_disk()
     world.site.swap_bucket(world.bucket.copy([]), "empty")
     world.open_segment, world.key_flags = None, []
@@ -77,16 +90,17 @@ def lose_everything(world: World, survivor: Machine | None = None) -> None:
 
 @step(3, "backup bucket", needs="-cluster")
 def restore(world: World, source: str) -> None:
-    """All else is lost. The life goes on with the restored store, an empty bucket, and the same backup directory."""
+    """The life goes on with the restored store, an empty bucket and the same backup. Former owners remain, unless the key changes."""
     where, machine = locate(world, source), world.machines["b"]
     world.owner.crash()
     machine.lose_disk()
+    survivors = [machine, *(one for one in world.others() if one.role in (Role.RELEASED, Role.DEPOSED) and not world.key_flags)]
     if source == "backup":
-        lose_everything(world)
+        lose_all_but(world, survivors)
         machine.run("restore", *where, machine.store, "--cloud", *world.bucket.address, *world.encryption_flags(), *world.disk_flags())
     else:
         machine.run("restore", *where, machine.store)
-        lose_everything(world, machine)
+        lose_all_but(world, survivors)
         world.mount(machine, "--cloud", *world.bucket.address)
         machine.stop()
     world.owner = machine
@@ -100,7 +114,7 @@ def restore(world: World, source: str) -> None:
 def copy_back(world: World, tool: str) -> None:
     """All but a portable copy is lost. The tool copies that into a new filesystem."""
     (path,), contents = locate(world, tool), world.contents
-    lose_everything(world)
+    lose_all_but(world, [])
     shutil.rmtree(world.backup)
     world.owner = world.machines["b" if "small_blocks" in world.traits else "a"]
     world.create()

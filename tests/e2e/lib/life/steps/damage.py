@@ -14,7 +14,7 @@ from ..contents import Lost, read_or_none
 from ..machines import FAILED, Role
 from ..plan import step
 from ..world import SMALL_BLOCK, World
-from .moves import acquire
+from .moves import acquire, move
 
 STATES = "stopped crashed"
 
@@ -134,16 +134,18 @@ def lose_bucket(world: World, state: str) -> None:
     recover(world)
 
 
-@step(2, STATES, {"advice": "", "take_back": "-claim"}, needs="-cluster")
-def roll_back_bucket(world: World, state: str, remedy: str) -> None:
-    """A take-back either uploads everything or says why not, depending on the layout of the segments."""
+@step(3, "write move", STATES, needs="-cluster")
+def roll_back_bucket(world: World, undone: str, state: str) -> None:
     older = world.site.copy_bucket()
-    world.work()
+    if undone == "move":
+        former = world.owner
+        move(world, "c", "signal")
+        former.can_follow = False
+    else:
+        world.work()
     bring_down(world, state)
     world.drop_replicas()
     world.site.swap_bucket(older, "rolled back")
-    if remedy == "take_back":
-        world.mount(world.owner, "--take-back")
     recover(world)
 
 

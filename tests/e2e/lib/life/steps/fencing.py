@@ -4,13 +4,14 @@ import errno
 import os
 from collections.abc import Iterator
 
-from lib import check_eq, check_in, wait_for, write
+from lib import check, check_eq, check_in, wait_for, write
 
 from ..contents import check_paths
 from ..machines import FAILED, HELD, Machine, Role
 from ..plan import step
 from ..table import FENCE, HOLD, REFUSE, TABLE, check_no_owner, check_refused, check_row, row
 from ..world import MACHINES, PendingWrite, World, check_refuses_writes
+from .copies import try_restore
 from .moves import acquire, check_deposed, kill_at, move, pause_in_commit, same_claim, seize
 
 COMMITS_PER_FULL_MANIFEST = 1100  # at most; only manifests before a full one are deleted
@@ -27,10 +28,11 @@ def follow(world: World, name: str) -> None:
     if not machine.by_url and machine.role in (Role.BLANK, Role.DEPOSED):
         machine.lose_disk()
         machine.run("clone", *world.bucket.address, machine.store, *world.key_flags)
-        world.mount(machine)
-        world.check_follows(machine)
-        world.check_settings(machine)
-        machine.stop()
+        if "short_retention" not in world.traits:  # a clone that does not follow lasts only as long as its objects
+            world.mount(machine)
+            world.check_follows(machine)
+            world.check_settings(machine)
+            machine.stop()
     follows_by_default = machine.by_url and machine.role is not Role.RELEASED
     world.mount(machine, *([] if follows_by_default else ["--follow"]))
     if machine.role is Role.DEPOSED:
@@ -224,15 +226,34 @@ def misdirect_owner(world: World, kind: str) -> None:
     version, owner = prepare_bucket(world, kind), world.owner
     seen_as = "unreadable" if kind == "foreign" and "encrypted" in world.traits else kind
     outcome = FENCE if FENCE in TABLE["writer", seen_as] else HOLD
-    with world.site.other_bucket(version, kind), world.site.no_commit():
-        check_no_owner(world, first := PendingWrite(world, owner), outcome)
-        writes = [first, *check_row(world, owner, "writer", seen_as)]
+    with world.site.other_bucket(version, kind):
+        with world.site.no_commit(may_prune="short_retention" in world.traits):
+            check_no_owner(world, first := PendingWrite(world, owner), outcome)
+        with world.site.no_commit():
+            writes = [first, *check_row(world, owner, "writer", seen_as)]
     world.contents.files |= owner.only_here
     world.in_doubt = {one.path: one.data for one in writes if one.path not in owner.only_here}
     if outcome is FENCE:
         remount_after_fence(world)
     else:
         world.mount_owner()
+
+
+@step(1, needs="-claim -cluster")
+def take_back_older_bucket(world: World) -> None:
+    """Depending on the layout of its segments, the store either uploads everything, or reports that it cannot."""
+    older, owner = prepare_bucket(world, "rolled_back"), world.owner
+    world.stop_owner()
+    world.drop_replicas()
+    newer = world.site.swap_bucket(older, "rolled back")
+    world.start(owner, "--take-back")
+    if owner.comes_up() and owner.run("flush", owner.mnt, ok=(0, FAILED)).code == 0:
+        try_restore(world, "bucket")
+    else:
+        check(not owner.is_running() or owner.complaints(), f"{owner.name} cannot upload, but is healthy")
+        owner.crash()
+        world.site.swap_bucket(newer, "back")
+        remount_after_fence(world)
 
 
 @step(1, WRONG_BUCKETS, needs="claim")
