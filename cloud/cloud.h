@@ -603,10 +603,11 @@ MUST_CHECK int cloud_chain_lacks_lost(struct segment_source *source, struct bloc
 				      const struct uuid *store, struct reterr *err);
 /*
  * Records in the journal that the uploader must write a full manifest when it starts. No uploader
- * may be running. LINEAGE is the store's. -EROFS another store owns the remote.
+ * may be running. LINEAGE is the store's; it changes if the remote was rolled back, and the caller
+ * then records it. -EROFS another store owns the remote.
  */
 MUST_CHECK int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
-				 const struct uuid *store, const struct lineage *lineage,
+				 const struct uuid *store, struct lineage *lineage,
 				 uint64_t block_size, struct reterr *err);
 
 #endif

@@ -114,9 +114,8 @@ static int remove_damaged(struct block_store *remote, uint64_t n, struct reterr 
 }
 
 /* The manifests after N are missing: continue the chain from N. */
-static int step_back(struct upload_plan *plan, const struct lineage *lineage,
-		     struct block_store *remote, uint64_t n, const struct hash *hash,
-		     struct reterr *err)
+static int step_back(struct upload_plan *plan, struct lineage *lineage, struct block_store *remote,
+		     uint64_t n, const struct hash *hash, struct reterr *err)
 {
 	struct manifest manifest;
 	struct hash read;
@@ -131,6 +130,9 @@ static int step_back(struct upload_plan *plan, const struct lineage *lineage,
 		return not_ours(n, err);
 	const struct cloud_position damaged = {.n = n, .hash = *hash};
 	upload_chain_step_back(plan, r == 0 ? manifest_position(&manifest, hash) : damaged);
+	/* Other stores may have a position among the lost manifests. To them, this is a refill. */
+	if (lineage->count > 0)
+		lineage->filled_ns++;
 	return 0;
 }
 
@@ -180,7 +182,7 @@ static int check_only_copies(struct segment_source *source, struct reterr *err)
 }
 
 /* Adjusts PLAN to the newest manifest that the remote has. */
-static int find_end(struct upload_plan *plan, const struct lineage *lineage,
+static int find_end(struct upload_plan *plan, struct lineage *lineage,
 		    struct segment_source *source, struct block_store *remote, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -220,7 +222,7 @@ static int replace_journal(struct segment_source *source, struct upload_plan *pl
 }
 
 int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
-		      const struct uuid *store, const struct lineage *lineage, uint64_t block_size,
+		      const struct uuid *store, struct lineage *lineage, uint64_t block_size,
 		      struct reterr *err)
 {
 	struct upload_plan plan = {0};

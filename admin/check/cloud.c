@@ -240,6 +240,8 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 		r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store, &lineage,
 				      in->stats.block_size, &why);
 	if (r == 0)
+		r = lineage_record(fsck->store, &lineage, &why);
+	if (r == 0)
 		r = upload(fsck, in, &why);
 	if (r < 0) { /* the check finds it again */
 		log_error("'%s', cloud: no new manifest was written: %s", fsck->store,
