@@ -30,9 +30,12 @@ void engine_free_removed(struct engine *e);
  * as inherited. Call it right after engine_open(), and never for the store of a cluster member, where
  * any segment may have to grow again.
  *
- * Nothing is shed while REMOTE_VERIFIES says that the remote lacks a checksum for each object. It is
- * called by a background thread until the engine closes, and must not block.
+ * REMOTE_VERIFIES returns 1 if the remote has a checksum for each object of SEGMENT, and 0 to keep
+ * its files. After -EAGAIN it is asked again, at the latest upon engine_shed_resume(). It is called
+ * by a background thread until the engine closes, and must not block.
  */
-void engine_shed_evicted(struct engine *e, bool (*remote_verifies)(void *arg), void *arg);
+typedef int engine_verifies_fn(void *arg, const struct uuid *segment);
+void engine_shed_evicted(struct engine *e, engine_verifies_fn *remote_verifies, void *arg);
+void engine_shed_resume(struct engine *e);
 
 #endif

@@ -206,17 +206,23 @@ bool shed_step(struct engine *e)
 	struct shed_queue *queue = &e->shed;
 	struct engine_segment *segment = NULL;
 
-	/* Otherwise one checksum would cover the segment, and one bad byte would cost all of it. */
-	if (!atomic_load(&queue->enabled) || !queue->remote_verifies(queue->arg))
+	if (!atomic_load(&queue->enabled))
 		return false;
 	mutex_lock(&queue->lock);
-	if (is_over_budget(e)) {
+	if (is_over_budget(e))
 		segment = engine_segment_at(e, queue->items[0].number);
-		memmove(queue->items, queue->items + 1, --queue->count * sizeof(*queue->items));
-	}
 	mutex_unlock(&queue->lock);
 	if (!segment)
 		return false;
+	/* Otherwise one checksum would cover the segment, and one bad byte would cost all of it. */
+	const int verifies = queue->remote_verifies(queue->arg, &segment->uuid);
+	if (verifies < 0)
+		return false;
+	mutex_lock(&queue->lock); /* other threads only append */
+	memmove(queue->items, queue->items + 1, --queue->count * sizeof(*queue->items));
+	mutex_unlock(&queue->lock);
+	if (!verifies)
+		return true;
 	/* After other failures the files stay, until its next eviction or the next mount. */
 	const int r = shed(segment);
 	if (r == -EBUSY)
@@ -226,7 +232,7 @@ bool shed_step(struct engine *e)
 	return r == 0 || r == -ENOTEMPTY;
 }
 
-void engine_shed_evicted(struct engine *e, bool (*remote_verifies)(void *arg), void *arg)
+void engine_shed_evicted(struct engine *e, engine_verifies_fn *remote_verifies, void *arg)
 {
 	if (e->options.member != ENGINE_ALONE || engine_check_writable(e, NULL) < 0)
 		return;
@@ -239,5 +245,10 @@ void engine_shed_evicted(struct engine *e, bool (*remote_verifies)(void *arg), v
 	e->shed.remote_verifies = remote_verifies;
 	e->shed.arg = arg;
 	atomic_store(&e->shed.enabled, true);
+	background_seal(e);
+}
+
+void engine_shed_resume(struct engine *e)
+{
 	background_seal(e);
 }

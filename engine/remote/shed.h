@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "base/lock.h"
+#include "engine/age.h"
 #include "engine/engine.h"
 
 enum {
@@ -14,7 +15,7 @@ enum {
 
 struct shed_queue {
 	atomic_bool enabled;
-	bool (*remote_verifies)(void *arg); /* set before ENABLED */
+	engine_verifies_fn *remote_verifies; /* set before ENABLED */
 	void *arg;
 	atomic_bool failing;      /* the last attempt has failed, and that is reported */
 	struct mutex lock;        /* of all below; precedes a segment's */

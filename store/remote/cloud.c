@@ -210,17 +210,6 @@ int store_cloud_connect(struct store_cloud *cloud, struct reterr *err)
 	return r;
 }
 
-bool store_cloud_verifies(void *arg)
-{
-	struct store_cloud *cloud = arg;
-	struct block_store_status status;
-
-	if (!atomic_load(&cloud->connected))
-		return false;
-	block_store_status(cloud->remote, &status);
-	return !status.lacks_checksums;
-}
-
 int store_cloud_remote(struct store_cloud *cloud, struct reterr *err, struct block_store **ret)
 {
 	int r = store_cloud_connect(cloud, err);
@@ -437,6 +426,7 @@ void store_cloud_stop(struct store_cloud *cloud)
 	if (!cloud)
 		return;
 	cloud->fs.stop(cloud);
+	shed_probe_stop(cloud);
 	downloader_free(cloud->downloader);
 	cloud->downloader = NULL;
 	poller_free(cloud->poller);

@@ -70,8 +70,8 @@ struct remote_reader *store_cloud_reader(struct store_cloud *cloud);
 /* Call once the engine is open. The reader takes segment lengths from it. */
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine);
 
-/* Whether the bucket is known to keep a checksum for each object. ARG is a store_cloud. No I/O. */
-bool store_cloud_verifies(void *arg);
+/* An engine_verifies_fn (engine/age.h). ARG is a store_cloud. */
+MUST_CHECK int store_cloud_verifies(void *arg, const struct uuid *segment);
 
 /* Connects, and lends the backend to a subcommand that accesses it directly. */
 MUST_CHECK int store_cloud_remote(struct store_cloud *cloud, struct reterr *err,

@@ -16,6 +16,7 @@
 #include "store/remote/cloud.h"
 #include "store/remote/corruption.h"
 #include "store/remote/downloader.h"
+#include "store/remote/shed_probe.h"
 
 struct store_cloud {
 	struct remote_reader reader; /* for the engine: connects lazily, then forwards to BLOCKS */
@@ -41,6 +42,7 @@ struct store_cloud {
 	struct corruption corruption;
 	struct backpressure backpressure;
 	struct engine_eviction eviction;
+	struct shed_probe shed_probe;
 
 	_Atomic(struct engine *) engine; /* from store_cloud_set_engine() to store_cloud_stop() */
 	struct mutex engine_lock;        /* held to set it, and by threads that outlive it */

@@ -81,6 +81,25 @@ def test_the_tables_of_old_evicted_data_leave_the_disk():
         flush(mnt)
 
 
+def test_a_segment_that_was_copied_without_metadata_keeps_its_tables():
+    with clouded() as store:
+        need_shedding(store.base)
+        for name, parts in ("copied", 1), ("uploaded", 90):
+            with store.mount() as mnt, open(mnt / name, "wb", buffering=0) as file:
+                for _ in range(parts):
+                    file.write(random_bytes(MIB if parts == 1 else MIB // 8))
+                    os.fsync(file.fileno())
+                    write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+                flush(mnt)
+        copied, uploaded = sorted(s for s in store.cloud.segments() if len(store.cloud.assemble(s)) >= MIB)
+        for block in list(os.scandir(f"{store.cloud.dir}/wal/{copied}")):
+            os.replace(shutil.copyfile(block, f"{store.cloud.dir}/.copy"), block)
+        with store.mount("disk_max=16M", QUICK) as mnt:
+            write(mnt / "new", random_bytes(MIB) * 23)
+            wait_for(lambda: not os.path.exists(store / f"segments/{uploaded}"), "the later segment to be shed")
+            check(os.path.exists(store / f"sealed/{copied}"), "the only fine checksums are gone")
+
+
 def test_the_manifests_verify_what_is_shed_after_they_were_read():
     def shed_one(name):
         """Returns a new segment that is shed, and whose first block has no checksum."""

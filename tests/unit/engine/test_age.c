@@ -369,9 +369,10 @@ static unsigned shed_all(void)
 
 static atomic_bool lacks_checksums;
 
-static bool remote_verifies(void *arg)
+static int remote_verifies(void *arg, const struct uuid *segment)
 {
 	(void)arg;
+	(void)segment;
 	return !lacks_checksums;
 }
 
@@ -461,7 +462,9 @@ START_TEST(nothing_is_shed_while_the_remote_lacks_checksums)
 	lacks_checksums = true;
 	open_small();
 	ck_assert_uint_eq(shed_all(), 2);
+	close_engine();
 	lacks_checksums = false;
+	open_small();
 	ck_assert_uint_eq(shed_all(), 0);
 }
 END_TEST
