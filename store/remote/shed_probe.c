@@ -67,7 +67,7 @@ int store_cloud_verifies(void *arg, const struct uuid *segment)
 		probe->verdict = -EAGAIN;
 		periodic_wake(probe->worker);
 	}
-	if (!probe->worker && !atomic_load(&cloud->stopping)) /* the next call retries a failure */
+	if (!probe->worker && !probe->stopped) /* the next call retries a failure */
 		(void)!periodic_start("shed probe", run_probe, cloud, 0, &probe->worker);
 	const int verdict = probe->verdict;
 	mutex_unlock(&cloud->engine_lock);
@@ -79,6 +79,7 @@ void shed_probe_stop(struct store_cloud *cloud)
 	mutex_lock(&cloud->engine_lock);
 	struct periodic *worker = cloud->shed_probe.worker;
 	cloud->shed_probe.worker = NULL;
+	cloud->shed_probe.stopped = true;
 	mutex_unlock(&cloud->engine_lock);
 	periodic_stop(&worker);
 }

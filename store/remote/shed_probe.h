@@ -13,11 +13,12 @@ struct store_cloud;
 /* Guarded by the cloud's engine_lock. */
 struct shed_probe {
 	struct periodic *worker; /* starts with the first question */
+	bool stopped;
 	struct uuid segment;
 	int verdict; /* on SEGMENT, as store_cloud_verifies() returns it */
 };
 
-/* The cloud must be stopping, and its engine still open. */
+/* Waits for a running request. The engine must still be open. */
 void shed_probe_stop(struct store_cloud *cloud);
 
 #endif
