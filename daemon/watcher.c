@@ -67,7 +67,9 @@ static bool await_end(int fd, pid_t daemon)
 
 	for (;;) {
 		const int ready = poll(&pipe_end, 1, KILLED_POLL_MS);
-		if (ready == 0 && killed_is_pending(daemon))
+		if (ready < 0 && errno != EINTR)
+			clock_sleep_ms(KILLED_POLL_MS);
+		if (ready <= 0 && killed_is_pending(daemon))
 			return armed;
 		if (ready > 0 && read(fd, &byte, 1) <= 0)
 			return armed;
