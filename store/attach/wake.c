@@ -55,7 +55,11 @@ static int claim(struct wake *wake, struct reterr *err)
 		r = decide(wake, err);
 	if (r == -EEXIST || r == -EUSERS)
 		return 0;
-	return r < 0 ? r : follow_claims(wake, UPLOAD_RESUME_SAVE, err);
+	if (r == 0)
+		r = follow_claims(wake, UPLOAD_RESUME_SAVE, err);
+	if (r < 0) /* the claim may be in the bucket, and would keep other machines waiting */
+		(void)!release_closed(wake->store, wake->path, wake->settings, NULL);
+	return r;
 }
 
 /* Deletes a corrupt manifest that has the number of this store's release, or a lower one. */
