@@ -9,7 +9,7 @@
 
 static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr *err)
 {
-	const struct store_description *store = &copies->geometry;
+	const struct store_description *store = &copies->description;
 
 	int r = store_resolve_settings(path, &copies->settings, err);
 	if (r < 0)
@@ -45,10 +45,10 @@ int fsck_copies_open(const struct store *store, const char *path, bool repair, c
 		return reterr_set(err, -EINVAL, "'%.200s': %.300s", backup, why.text);
 	if (ret->backup)
 		ret->readers[ret->count++] = fsck_backup_verified(ret->backup);
-	r = store_describe(store, &ret->geometry, err);
-	if (r == 0 && ret->geometry.in_cloud)
-		r = fsck_journal_load(store->disk, &ret->geometry, &ret->journal, err);
-	if (r == 0 && ret->geometry.in_cloud && repair)
+	r = store_describe(store, &ret->description, err);
+	if (r == 0 && ret->description.in_cloud)
+		r = fsck_journal_load(store->disk, &ret->description, &ret->journal, err);
+	if (r == 0 && ret->description.in_cloud && repair)
 		r = add_cloud(path, ret, err);
 	ret->verified = ret->count;
 	if (ret->backup && fsck_backup_raw(ret->backup))

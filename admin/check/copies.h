@@ -24,7 +24,7 @@ struct fsck_copies {
 	size_t count;
 	size_t verified; /* number of leading readers that verify their data */
 
-	struct store_description geometry;
+	struct store_description description;
 	struct fsck_journal journal;
 	struct fsck_backup *backup;
 	struct store_cloud *cloud;

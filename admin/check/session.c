@@ -240,7 +240,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 			SEGMENT_RANGES_MAX);
 	if (r == 0)
 		return session->error;
-	if (r == -EAGAIN && session->copies.geometry.in_cloud)
+	if (r == -EAGAIN && session->copies.description.in_cloud)
 		return reterr_set(err, r,
 				  "%.380s; to continue without data that only the bucket may have, "
 				  "%s its " SETTINGS_FILE,
@@ -278,7 +278,7 @@ static int find_corrupt_objects(struct missing *missing, const struct segment_ra
 {
 	const struct fsck_copies *copies = &missing->session->copies;
 	struct remote_reader *reader = store_cloud_reader(copies->cloud);
-	const uint64_t block_size = copies->geometry.block_size;
+	const uint64_t block_size = copies->description.block_size;
 	const struct fetch bucket = {.copies = &reader, .count = 1, .segment = &recorded->segment};
 	struct segment_range piece = *recorded;
 
@@ -318,7 +318,7 @@ int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_
 	 * A bad last sector looks torn, but may have held several manifests. The store would then
 	 * take itself for an older copy, whereas a gap makes it reread the bucket.
 	 */
-	int r = journal_repair(session->store.disk, &session->copies.geometry.uuid, err);
+	int r = journal_repair(session->store.disk, &session->copies.description.uuid, err);
 	if (r < 0 || result->segments_remote == 0)
 		return r;
 	r = cloud_fsck(&look, &session->store, &left, err);

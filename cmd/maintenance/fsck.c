@@ -260,7 +260,8 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 	if (options.bytes_gone)
 		log_error(
 			"'%s': roots cannot be uploaded, because some data is neither in the "
-			"bucket nor on this disk: restore the bucket from a copy. Without a copy, "
+			"bucket nor on this disk: restore the bucket from a copy, or run this repair on a former owner. "
+			"Without a copy, "
 			"`protofs fsck --cloud --repair --allow-data-loss` discards that data",
 			fsck->options.store);
 	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
@@ -288,12 +289,12 @@ static int refuse_member(const char *store)
 static void advise(const struct fsck *fsck, struct fsck_session *session,
 		   const struct engine_fsck_result *result)
 {
-	if (session->copies.geometry.moved)
+	if (session->copies.description.moved)
 		log_error(
 			"'%s' was copied or moved here: if it was copied while it was mounted, copy "
 			"it again after `protofs umount`, or use `protofs backup`",
 			fsck->options.store);
-	if (session->copies.geometry.role == STORE_MEMBER) {
+	if (session->copies.description.role == STORE_MEMBER) {
 		fsck_advise_member(fsck->options.store);
 		return;
 	}
@@ -370,7 +371,7 @@ static int end_dry_run(const struct fsck *fsck, struct fsck_session *session,
 
 	result->fixed = 0;
 	print_result(fsck, session, result);
-	if (session->copies.geometry.role == STORE_MEMBER)
+	if (session->copies.description.role == STORE_MEMBER)
 		fsck_advise_member(fsck->options.store);
 	else
 		log_error(
