@@ -4,9 +4,9 @@ import errno
 import os
 from collections.abc import Iterator
 
-from lib import check, check_eq, check_in, wait_for, write
+from lib import check, check_eq, check_in, publish, put, wait_for, write
 
-from ..contents import check_paths
+from ..contents import check_paths, roots_of
 from ..machines import FAILED, HELD, Machine, Role
 from ..plan import step
 from ..table import FENCE, HOLD, REFUSE, TABLE, check_no_owner, check_refused, check_row, row
@@ -154,7 +154,11 @@ def prepare_bucket(world: World, kind: str) -> object:
         newest, original = world.bucket.manifests()[-1], site.swap_bucket(version, "another")
         with strangers(world) if kind == "foreign" else contextlib.nullcontext():
             world.mount(visitor, "--durability=cloud", *(["--take-over"] if kind == "diverged" else world.format_flags()))
-        while max(world.bucket.manifests(), default=0) < newest + 10:  # a shorter history passes for a rollback
+        # A history with fewer roots or manifests would pass for a rollback.
+        pointer = put(visitor.mnt, b"other")
+        while max(roots_of(visitor.mnt), default=0) < max(world.contents.roots):
+            publish(visitor.mnt, pointer)
+        while world.bucket.manifests()[-1] < newest + 10:
             write(f"{visitor.mnt}/other", b"other", sync=True)
         visitor.stop()
         version = site.swap_bucket(original, "back")
