@@ -137,6 +137,10 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 	owners_report_lost(tree);
 	(void)gc_count_live(tree->gc);
 	r = tree_has_own_log(tree) ? tree_remove_orphans(tree) : 0;
+	if (r == -EROFS) { /* the uploader has fenced the store since the check above */
+		tree->log->read_only = true;
+		return 0;
+	}
 	promises_recount(tree->gc, false);
 	if (r < 0 || tree->options.no_flusher)
 		return r;
