@@ -54,7 +54,7 @@ def use_released_store(world: World) -> None:
         machine.wait_mounted()
         check_refuses_writes(machine)
         machine.stop()
-        machine.run("release", machine.store)
+        machine.run("release", machine.store, ok=0 if machine.can_follow else HELD)  # a refill deposes it
 
 
 @step(1.5, needs="-cluster")
