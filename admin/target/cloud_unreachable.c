@@ -27,7 +27,7 @@ static int ask(const struct settings *settings, struct reterr *err)
 
 bool cloud_is_unreachable(const char *path, struct reterr *ret)
 {
-	struct store_description description;
+	struct store_description description = {0};
 	struct settings settings = {0};
 	struct reterr err = {0};
 	char *store = NULL;
