@@ -224,6 +224,17 @@ static int become_clone(struct catch_up *clone, struct reterr *err)
 	return r;
 }
 
+/* A lineage may understate the state, so a full disk need not stop the clone. */
+static int record_lineage(const struct catch_up *clone, const struct manifest *newest,
+			  struct reterr *err)
+{
+	const struct lineage lineage = timeline_lineage(newest);
+	struct reterr why = {0};
+
+	const int r = lineage_record(clone->path, &lineage, &why);
+	return r == 0 || r == -ENOSPC ? 0 : reterr_set(err, r, "%s", why.text);
+}
+
 int catch_up(struct catch_up *clone, struct reterr *err)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
@@ -251,9 +262,8 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 		r = catch_up_roots(clone->engine, &chain.newest.root, &chain.newest.history, err);
 	if (r == 0)
 		r = apply_removals(clone->engine, &chain, err);
-	const struct lineage lineage = timeline_lineage(&chain.newest);
 	if (r == 0)
-		r = lineage_record(clone->path, &lineage, err);
+		r = record_lineage(clone, &chain.newest, err);
 	if (r < 0)
 		return r;
 	clone->applied = chain.newest.n;
