@@ -103,9 +103,11 @@ def test_many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
         check_eq(costs, [CHUNK] * 6 + [BIG_BLOCK, 0, 0], "the bytes that each read fetched")
     with cloned() as (server, mnt):
         mark = server.mark()
-        check_eq(read(mnt / "file"), DATA, "the file")
-        ranges = [seen for seen in server.log("GET", since=mark) if "range" in seen.headers]
-        check(len(ranges) <= 6, f"{len(ranges)} requests for chunks")
+        with open(mnt / "file", "rb", buffering=0) as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)  # the kernel's read-ahead arrives in any order
+            check_eq(b"".join(iter(lambda: file.read(CHUNK // 4), b"")), DATA, "the file")
+        ranges = [seen.headers["range"] for seen in server.log("GET", since=mark) if "range" in seen.headers]
+        check_eq(ranges, [f"bytes=0-{CHUNK - 1}"], "the requests for chunks")
 
 
 @pytest.mark.short
