@@ -133,13 +133,13 @@ def check_in(needle, haystack, what):
 def check_errno(want, what, function, *args, **kwargs):
     """FUNCTION must fail with errno WANT, or one of them where WANT is a tuple."""
     wants = want if isinstance(want, tuple) else (want,)
-    if {errno.EROFS, errno.EPERM} & set(wants) and not is_root():
-        wants += (errno.EACCES,)  # the kernel checks the mode first; only root is sure to get the daemon's own refusal
     names = " or ".join(errno.errorcode[w] for w in wants)
     try:
         result = function(*args, **kwargs)
     except OSError as error:
-        if error.errno not in wants:
+        # The kernel checks the mode first, so only root is sure to get the daemon's own refusal.
+        by_mode = error.errno == errno.EACCES and {errno.EROFS, errno.EPERM} & set(wants) and not is_root()
+        if error.errno not in wants and not by_mode:
             fail(f"{what}: got {errno.errorcode.get(error.errno, error.errno)} ({error}), want {names}")
         return error.errno
     fail(f"{what}: succeeded with {short(result)}, want {names}")
