@@ -6,7 +6,7 @@ The mutations are the tables of the *.toml files in this folder:
     [NAME]
     fault = "what goes wrong"
     test = "unit/engine/test_roots"     # or "e2e/atoms/test_roots.py"
-    case = "order"                      # optional for a unit test; an end-to-end case without its "test_"
+    case = "order"                      # optional for a unit test; an end-to-end case without its "test_", perhaps with its [ID]
     [[NAME.edits]]
     file = "engine/write/roots.c"
     old = 'if (a && b)'                 # occurs exactly once, ignoring white space and comments
@@ -71,7 +71,8 @@ class Mutation:
     def validate(self) -> None:
         self.sources()
         test = TOP / "tests" / (self.test if self.mounts else f"{self.test}.c")
-        if not test.exists() or not re.search(rf"def test_{self.case}\(" if self.mounts else rf"\b{self.case}\b", test.read_text()):
+        case = self.case.partition("[")[0]
+        if not test.exists() or not re.search(rf"def test_{case}\(" if self.mounts else rf"\b{case}\b", test.read_text()):
             raise Undetected(f"there is no test {self.test} {self.case}")
 
     def build(self, build: Path, scratch: Path) -> Path:
@@ -84,8 +85,7 @@ class Mutation:
             compiler = shlex.split(compile_commands(build)[str(TOP / file)])
             output([*compiler[:compiler.index("-o")], "-w", "-g0", "-c", str(source), "-o", objects[-1]], build)
         target = "bin/protofs" if self.mounts else f"tests/{self.test}"
-        linker = shlex.split(output(["ninja", "-t", "commands", "-s", target], build).split("&&")[1])
-        linker = [word for word in linker if "--dependency-file" not in word]
+        linker = link_command(build, target)
         program = scratch / Path(target).name
         at = linker.index("-o")
         output([*linker[:at], *objects, "-Wl,-S", "-o", str(program), *linker[at + 2:]], build)
@@ -112,6 +112,12 @@ def load() -> list[Mutation]:
 @functools.cache
 def compile_commands(build: Path) -> dict[str, str]:
     return {entry["file"]: entry["command"] for entry in json.loads((build / "compile_commands.json").read_text())}
+
+
+@functools.cache
+def link_command(build: Path, target: str) -> list[str]:
+    words = shlex.split(output(["ninja", "-t", "commands", "-s", target], build).split("&&")[1])
+    return [word for word in words if "--dependency-file" not in word]
 
 
 def output(command: list[str], cwd: Path) -> str:

@@ -89,12 +89,18 @@ def test_shrinking_keeps_only_what_the_failure_needs():
     assert str(shrunk) == "claim lazy: move b release #4, gc all, restart umount"
 
 
-def test_take_overs():
-    check_fixed(TAKE_OVERS)
+def traits_of(life):
+    return life.partition(":")[0]
 
 
-def test_claims():
-    check_fixed(CLAIMS)
+@pytest.mark.parametrize("life", TAKE_OVERS, ids=traits_of)
+def test_take_overs(life):
+    check_fixed([life])
+
+
+@pytest.mark.parametrize("life", CLAIMS, ids=traits_of)
+def test_claims(life):
+    check_fixed([life])
 
 
 def test_repairs_and_restores():
