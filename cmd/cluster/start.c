@@ -45,6 +45,7 @@ struct start {
 	/* While the store is missing, or is to be recovered. */
 	struct recovery recovery;
 	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
+	struct reterr keyless;   /* if set, why this peer can join a cluster, but not found one */
 	struct identity addresses;
 	struct destination destination;
 	struct reterr waits_for; /* as last logged */
@@ -225,6 +226,8 @@ static int found(const struct start *start, struct membership *ret, struct reter
 	const uint64_t block_size = start->mount.options.block_size;
 	struct uuid store;
 
+	if (start->keyless.code)
+		return reterr_set(err, start->keyless.code, "%s", start->keyless.text);
 	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
 	int r = layout_new_uuid(start->mount.layout, &store);
 	if (r == 0)
@@ -340,6 +343,9 @@ static int make_store(struct start *start, struct reterr *err)
 		return recovery_run(&start->recovery, &start->addresses, err);
 	r = outcome < 0 ? outcome
 			: cluster_make_store(&membership, start->destination.partial, err);
+	if (r == 0 && outcome == BOOTSTRAP_FOUNDER)
+		r = settings_save_properties(start->destination.partial,
+					     &start->mount.options.settings, err);
 	if (r == 0)
 		r = destination_take(&start->destination, err);
 	if (r < 0)
@@ -455,7 +461,7 @@ static int prepare(struct start *start, struct reterr *err)
 		r = recovery_init(&start->recovery, survivor ? &identity : NULL,
 				  &start->mount.options.settings, &start->etcd, err);
 	if (r == 0 && blank && !recovers(start))
-		r = key_args_create(&start->mount.keys, &start->founder, err);
+		r = key_args_try_create(&start->mount.keys, &start->founder, &start->keyless, err);
 	if (r < 0)
 		return r;
 	secret_args_warn(start->secret_file);

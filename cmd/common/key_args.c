@@ -77,15 +77,15 @@ static int generate(const struct passphrase *passphrase, struct bucket_format *f
 	return 0;
 }
 
-static int ask_and_generate(const char *file, struct bucket_format *format, struct reterr *err)
+static int ask_and_generate(const char *file, struct passphrase *secret,
+			    struct bucket_format *format, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase passphrase = {0};
-
-	const int r = passphrase_read_new(file, &passphrase, err);
-	return r < 0 ? r : generate(&passphrase, format, err);
+	const int r = passphrase_read_new(file, secret, err);
+	return r < 0 ? r : generate(secret, format, err);
 }
 
-int key_args_create(const struct key_args *args, struct settings *settings, struct reterr *err)
+static int create(const struct key_args *args, struct settings *settings, struct passphrase *secret,
+		  struct reterr *err)
 {
 	settings->format.compressed = args->has_compression ? args->compress : args->encrypt;
 	if (!args->encrypt)
@@ -95,7 +95,26 @@ int key_args_create(const struct key_args *args, struct settings *settings, stru
 				  "'%.200s' already exists: key_path must be a new file",
 				  settings->key_path);
 	int r = check_empty(settings, err);
-	return r < 0 ? r : ask_and_generate(args->file, &settings->format, err);
+	return r < 0 ? r : ask_and_generate(args->file, secret, &settings->format, err);
+}
+
+int key_args_create(const struct key_args *args, struct settings *settings, struct reterr *err)
+{
+	CLEANUP(passphrase_done) struct passphrase secret = {0};
+	return create(args, settings, &secret, err);
+}
+
+int key_args_try_create(const struct key_args *args, struct settings *settings,
+			struct reterr *ret_refusal, struct reterr *err)
+{
+	CLEANUP(passphrase_done) struct passphrase secret = {0};
+	struct reterr why = {0};
+
+	const int r = create(args, settings, &secret, &why);
+	if (r < 0 && !passphrase_is_recovery_key(&secret))
+		return reterr_set(err, r, "%s", why.text);
+	*ret_refusal = why;
+	return 0;
 }
 
 static int adopt_unencrypted(const struct key_args *args, enum bucket_kind kind,
@@ -163,7 +182,7 @@ int key_args_rekey(const struct key_args *args, struct settings *settings,
 		log_warning("the source is not encrypted, so its contents cannot be authenticated");
 		settings->format.compressed = kind == BUCKET_COMPRESSED;
 		ret->compressed = !args->has_compression || args->compress;
-		return ask_and_generate(args->file, ret, err);
+		return ask_and_generate(args->file, &secret, ret, err);
 	}
 	const int r = unlock(args, settings, &secret, err);
 	ret->compressed = settings->format.compressed;

@@ -87,10 +87,20 @@ int passphrase_read(const char *file, struct passphrase *ret, struct reterr *err
 					     : r;
 }
 
+bool passphrase_is_recovery_key(const struct passphrase *passphrase)
+{
+	struct master_key key;
+
+	if (passphrase->text.size == 0)
+		return false;
+	const int r = recovery_key_parse(passphrase->text, &key);
+	explicit_bzero(&key, sizeof(key));
+	return r == 0 || recovery_key_has_prefix(passphrase->text);
+}
+
 int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr *err)
 {
 	CLEANUP(passphrase_done) struct passphrase again = {0};
-	struct master_key key;
 
 	int r = file ? read_file(file, ret, err) : ask("New passphrase: ", ret, err);
 	if (r < 0)
@@ -98,9 +108,7 @@ int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr 
 	if (ret->text.size < PASSPHRASE_SIZE_MIN)
 		return reterr_set(err, -EINVAL, "the passphrase must have at least %d characters",
 				  PASSPHRASE_SIZE_MIN);
-	r = recovery_key_parse(ret->text, &key);
-	explicit_bzero(&key, sizeof(key));
-	if (r == 0 || recovery_key_has_prefix(ret->text))
+	if (passphrase_is_recovery_key(ret))
 		return reterr_set(err, -EINVAL,
 				  "expected a new passphrase, but this is a recovery key");
 	if (file)

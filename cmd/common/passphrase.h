@@ -17,6 +17,8 @@ struct passphrase {
 MUST_CHECK int passphrase_read(const char *file, struct passphrase *ret, struct reterr *err);
 /* The same for a new passphrase: it has a minimum size, and the terminal asks twice. */
 MUST_CHECK int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr *err);
+/* Also true for a mistyped one, and after passphrase_read_new() has refused it. */
+bool passphrase_is_recovery_key(const struct passphrase *passphrase);
 /* Wipes it. */
 void passphrase_done(struct passphrase *passphrase);
 

@@ -297,6 +297,18 @@ def test_no_empty_cluster_is_founded_over_a_bucket_with_a_store():
         peers.wait_shown("kept")
 
 
+def test_a_recovery_key_founds_no_cluster():
+    with Peers(1) as peers:
+        (a,), base = peers.all, peers.base
+        write(f"{base}/key", b"a passphrase", mode=0o600)
+        protofs("init", f"{base}/other", "--cloud", f"file://{base}/other.bucket", "--key-file", f"{base}/key")
+        write(f"{base}/key", protofs("key", "export", f"{base}/other").out.encode())
+        a.start("--cloud", f"file://{base}/bucket", "--key-file", f"{base}/key")
+        check_eq(a.process.wait(PATIENCE), 2, "the exit code")
+        check_in("this is a recovery key", read_text(a.log), "the log")
+        check(not os.path.exists(a.store), "a store was made")
+
+
 def test_an_encrypted_cluster_is_recovered_from_its_bucket_once():
     with Etcd() as etcd, Peers(2) as peers:
         a, b = peers.all
