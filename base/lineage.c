@@ -1,6 +1,6 @@
 /*
- * The text is "FILESYSTEM/FILLED_NS", and then " ID/UNTIL_NS/DIGEST" for each writer. Numbers are decimal.
- * A store's file has that line, and a second one with the XXH3-128 of the text.
+ * The text is "FILESYSTEM/FILLED_NS/CLAIMED_NS", and then " ID/UNTIL_NS/DIGEST" for each writer.
+ * Numbers are decimal. A store's file has that line, and a second one with the XXH3-128 of the text.
  */
 #include "base/lineage.h"
 
@@ -53,6 +53,8 @@ void lineage_merge(struct lineage *lineage, const struct lineage *later)
 		lineage->filesystem = later->filesystem;
 	if (later->filled_ns > lineage->filled_ns)
 		lineage->filled_ns = later->filled_ns;
+	if (later->claimed_ns > lineage->claimed_ns)
+		lineage->claimed_ns = later->claimed_ns;
 	for (size_t i = 0; i < later->count; i++)
 		push(lineage, later->writers[i]);
 	lineage_name(lineage);
@@ -100,6 +102,14 @@ bool lineage_includes(const struct lineage *lineage, const struct lineage *earli
 	return known && last->until_ns > 0 && known->until_ns >= last->until_ns;
 }
 
+/* A store that was restored from an earlier state has an old claim too, but is a new writer. */
+bool lineage_is_deposed(const struct lineage *lineage, const struct lineage *later)
+{
+	return lineage->count > 0 && lineage->claimed_ns > 0 &&
+	       lineage->claimed_ns < later->claimed_ns &&
+	       find(later, &lineage->writers[lineage->count - 1].id);
+}
+
 uint64_t lineage_digest_term(const struct uuid *segment, uint64_t offset)
 {
 	uint8_t bytes[sizeof(*segment) + sizeof(offset)];
@@ -115,8 +125,9 @@ char *lineage_format(const struct lineage *lineage, char text[static LINEAGE_TEX
 {
 	char id[UUID_TEXT_LENGTH + 1];
 
-	size_t size = (size_t)snprintf(text, LINEAGE_TEXT_SIZE, "%s/%" PRIu64,
-				       uuid_format(&lineage->filesystem, id), lineage->filled_ns);
+	size_t size = (size_t)snprintf(text, LINEAGE_TEXT_SIZE, "%s/%" PRIu64 "/%" PRIu64,
+				       uuid_format(&lineage->filesystem, id), lineage->filled_ns,
+				       lineage->claimed_ns);
 	for (size_t i = 0; i < lineage->count; i++) {
 		const struct lineage_writer *writer = &lineage->writers[i];
 		size += (size_t)snprintf(text + size, LINEAGE_TEXT_SIZE - size,
@@ -140,7 +151,8 @@ int lineage_parse(struct slice text, struct lineage *ret)
 	if (text.size == 0 || text.size >= sizeof(copy))
 		return -EBADMSG;
 	memcpy(copy, text.data, text.size);
-	if (uuid_take(&at, &lineage.filesystem) < 0 || !take_number(&at, &lineage.filled_ns))
+	if (uuid_take(&at, &lineage.filesystem) < 0 || !take_number(&at, &lineage.filled_ns) ||
+	    !take_number(&at, &lineage.claimed_ns))
 		return -EBADMSG;
 	while (at < copy + text.size) {
 		struct lineage_writer writer;

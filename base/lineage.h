@@ -32,6 +32,7 @@ struct lineage_writer {
 struct lineage {
 	struct uuid filesystem; /* the ID of the first known writer */
 	uint64_t filled_ns;     /* when it last began in an empty bucket; only grows */
+	uint64_t claimed_ns;    /* when a writer last claimed its bucket; only grows */
 	size_t count;
 	struct lineage_writer writers[LINEAGE_WRITERS_MAX]; /* each once, the newest last */
 };
@@ -53,6 +54,8 @@ bool lineage_is_related(const struct lineage *a, const struct lineage *b);
 /* Whether LINEAGE descends from the state that has the lineage EARLIER and DIGEST (0: unknown). */
 bool lineage_includes(const struct lineage *lineage, const struct lineage *earlier,
 		      uint64_t digest);
+/* Whether the bucket was claimed for LATER after the newest writer of LINEAGE last held it. */
+bool lineage_is_deposed(const struct lineage *lineage, const struct lineage *later);
 /* A state's digest is the sum of this for the end of each segment, and for the root's pointer. */
 uint64_t lineage_digest_term(const struct uuid *segment, uint64_t offset);
 

@@ -28,6 +28,7 @@ enum key {
 	LOST,
 	STORE,
 	LINEAGE,
+	BOOKMARK,
 	ENCRYPTED,
 	NAMES,
 	NAME_CHECKSUMS,
@@ -42,29 +43,12 @@ enum key {
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id",
-	"offset",
-	"seq",
-	"time",
-	"node",
-	"payload",
-	"segments",
-	"point_time",
-	"lengths",
-	"checksums",
-	"follower",
-	"lost",
-	"store",
-	"lineage",
-	"encrypted",
-	"names",
-	"name_checksums",
-	"block_size",
-	"compressed",
-	"first_root",
-	"earlier_roots",
-	"times",
-	"details_checksum",
+	"transaction_id", "offset",         "seq",        "time",
+	"node",           "payload",        "segments",   "point_time",
+	"lengths",        "checksums",      "follower",   "lost",
+	"store",          "lineage",        "bookmark",   "encrypted",
+	"names",          "name_checksums", "block_size", "compressed",
+	"first_root",     "earlier_roots",  "times",      "details_checksum",
 };
 
 struct document {
@@ -393,7 +377,7 @@ int root_parse_lost(struct slice text, struct segment_ranges *ret)
 }
 
 int root_parse_origin(struct slice text, struct uuid *ret_store, struct lineage *ret_lineage,
-		      bool *ret_encrypted)
+		      uint64_t *ret_bookmark, bool *ret_encrypted)
 {
 	CLEANUP(document_done) struct document doc = {0};
 
@@ -404,6 +388,10 @@ int root_parse_origin(struct slice text, struct uuid *ret_store, struct lineage 
 	const char *lineage = member(&doc, LINEAGE, STRING);
 	*ret_lineage = (struct lineage){0};
 	if (lineage && lineage_parse(slice_of_text(lineage), ret_lineage) < 0)
+		return -EINVAL;
+	const char *bookmark = member(&doc, BOOKMARK, STRING);
+	*ret_bookmark = 0;
+	if (bookmark && decimal_parse_digits(bookmark, ret_bookmark) < 0)
 		return -EINVAL;
 	*ret_encrypted = doc.type[ENCRYPTED] == LITERAL;
 	return uuid ? uuid_parse(uuid, ret_store) : -ENOENT;

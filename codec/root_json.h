@@ -46,9 +46,10 @@ MUST_CHECK int root_parse_details(struct slice text, root_value_fn *fn, void *ar
 /* Adds the ranges of the optional list "lost" to RET. Each is "<uuid>/<from>-<to>". */
 MUST_CHECK int root_parse_lost(struct slice text, struct segment_ranges *ret);
 struct lineage;
-/* A backup's "store", optional "lineage" and "encrypted". -ENOENT they were not recorded. */
+/* A backup's "store", optional "lineage", "bookmark" and "encrypted". -ENOENT they were not recorded. */
 MUST_CHECK int root_parse_origin(struct slice text, struct uuid *ret_store,
-				 struct lineage *ret_lineage, bool *ret_encrypted);
+				 struct lineage *ret_lineage, uint64_t *ret_bookmark,
+				 bool *ret_encrypted);
 
 /* Append space_root, and roots/<seq> with its newline. -ENOMEM, -EFBIG. */
 MUST_CHECK int root_json_print(const struct engine_pointer *pointer, struct buf *out);

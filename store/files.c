@@ -119,6 +119,7 @@ static const struct store_file files[] = {
 
 	{"scrub", STORE_FILE_DISPOSABLE, .check = check_scrub},
 	{"cloud.audit", STORE_FILE_DISPOSABLE, .check = check_audit},
+	{"bookmarks", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.sweep", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.conf.removed", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.conf.damaged", STORE_FILE_DISPOSABLE, .check = NULL},

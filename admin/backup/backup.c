@@ -3,7 +3,7 @@
  *
  * 1. Pin a point of the store.
  * 2. Append to each segment's copy what it lacks. The previous point stays restorable.
- * 3. Replace roots/current, which names the new point's root, segments and time.
+ * 3. Leave a bookmark in the store. Replace roots/current, which names the new point and that bookmark.
  * 4. Delete the segments that it does not name.
  *
  * If step 2 or 3 would discard something that the store may never have had, the previous point is first
@@ -562,10 +562,35 @@ static int note_encryption(struct backup *backup, struct reterr *err)
 	return r;
 }
 
+/* A store on a full or read-only disk must still be backed up. The previous bookmark then stays. */
+static void leave_bookmark(struct backup *backup)
+{
+	struct target *target = backup->target;
+
+	backup->copied.bookmark = backup->origin.bookmark;
+	const int r = target->ops->add_bookmark
+			      ? target->ops->add_bookmark(target, &backup->copied.bookmark)
+			      : 0;
+	if (r < 0 && r != -ENODATA)
+		log_info("cannot record this backup in '%s': %s", target->path, strerror(-r));
+}
+
+/* An unreadable bookmark counts as missing, which at worst sets a state aside without need. */
+static void find_bookmark(struct backup *backup)
+{
+	struct target *target = backup->target;
+	const uint64_t bookmark = backup->dir.bookmark;
+
+	if (bookmark && target->ops->find_bookmark &&
+	    target->ops->find_bookmark(target, bookmark) > 0)
+		backup->origin.bookmark = bookmark;
+}
+
 static int commit(struct backup *backup, struct reterr *err)
 {
 	struct backup_dir *dir = &backup->dir;
 
+	leave_bookmark(backup);
 	int r = backup_is_forked(dir, &backup->origin, &backup->listed, err);
 	if (r > 0)
 		r = backup_preserve(dir, err);
@@ -580,6 +605,7 @@ static int commit(struct backup *backup, struct reterr *err)
 
 static int begin(struct backup *backup, struct reterr *err)
 {
+	find_bookmark(backup);
 	int r = backup_check_related(&backup->dir, backup->target, &backup->origin, err);
 	if (r == 0)
 		r = backup_check_current(&backup->dir, backup->target, &backup->origin, err);

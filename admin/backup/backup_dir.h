@@ -1,8 +1,9 @@
 /*
  * A backup directory. It consists of plain files, laid out like a copy of a mount's views.
  *
- *   roots/current   the recovery point (codec/point_file.h), plus "point_time", "store", "lineage"
- *                   and "encrypted". Older versions wrote only the root, "segments" and "point_time"
+ *   roots/current   the recovery point (codec/point_file.h), plus "point_time", "store", "lineage",
+ *                   "bookmark" and "encrypted". Older versions wrote only the root, "segments"
+ *                   and "point_time"
  *   roots/spare     a copy of it
  *   roots/encrypted empty. A backup is plaintext and holds no key, but notes that its store encrypts
  *                   its bucket, so that a restored store does not upload plaintext by mistake
@@ -46,6 +47,7 @@ enum { BACKUP_DIR_PRESERVED_SIZE = sizeof(BACKUP_DIR_PRESERVED) + 20 };
 struct backup_origin {
 	struct uuid store;
 	struct lineage lineage;
+	uint64_t bookmark; /* one that the store has (base/bookmark.h), or 0 */
 };
 
 struct backup_dir {
@@ -63,6 +65,7 @@ struct backup_dir {
 	bool has_store;     /* STORE is known */
 	struct uuid store;
 	struct lineage lineage; /* has only STORE in an older backup, and is empty in a manual copy */
+	uint64_t bookmark;      /* left in STORE; 0: none */
 	/* The subdirectory in which the state is set aside, or "". A commit leaves it unchanged. */
 	char preserved[BACKUP_DIR_PRESERVED_SIZE];
 	bool has_list;   /* LIST is known */

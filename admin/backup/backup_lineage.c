@@ -1,6 +1,6 @@
 /*
  * Lineages decide where they can. Versions up to 0.5.0 recorded none, and neither does a copy of wal/,
- * so the contents are a second proof of identity: a common segment, or the UUID of the file tree.
+ * so the contents are a second proof of identity: the UUID of the file tree, or the bytes of a segment.
  */
 #include "admin/backup/backup_lineage.h"
 
@@ -11,7 +11,7 @@
 #include "engine/part/frame.h"
 #include "tree/lsm/log_header.h"
 
-enum { HEAD_SIZE = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX };
+enum { HEAD_SIZE = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX, COMPARE_SIZE = 32 << 10 };
 
 int backup_origin_of(struct target *target, struct backup_origin *ret, struct reterr *err)
 {
@@ -26,6 +26,11 @@ int backup_origin_of(struct target *target, struct backup_origin *ret, struct re
 }
 
 /* ---- Identity ------------------------------------------------------------------------------- */
+
+static bool is_same_store(const struct backup_dir *dir, const struct backup_origin *origin)
+{
+	return dir->has_store && uuid_equal(&dir->store, &origin->store);
+}
 
 /* Sets RET if HEAD, the start of a segment, has a log header. */
 static void take_tree(struct slice head, struct uuid *ret)
@@ -62,18 +67,37 @@ static int find_tree(struct target *target, const struct segments *segments, str
 
 struct comparison {
 	const struct backup_dir *dir;
+	struct target *target;
 	const struct segments *segments; /* of the store */
 	struct uuid tree;                /* likewise */
 	struct reterr *err;
 	bool has_data, related;
 };
 
-static int compare_name(void *arg, const struct uuid *segment, uint64_t size)
+/* Clients choose the UUIDs in space/, so the store must also have all the bytes of the backup's copy. */
+static int compare_bytes(void *arg, const struct uuid *segment, uint64_t size)
 {
 	struct comparison *c = arg;
+	const struct target_segment *found = segments_find(c->segments, segment);
+	uint8_t copied[COMPARE_SIZE], stored[COMPARE_SIZE];
 
 	c->has_data |= size > 0;
-	c->related |= segments_find(c->segments, segment) != NULL;
+	if (c->related || size == 0 || !found || found->length < size)
+		return 0;
+	CLEANUP(fd_close) int fd = backup_dir_open_segment(c->dir, segment, false, c->err);
+	if (fd < 0)
+		return fd;
+	for (uint64_t at = 0; at < size; at += COMPARE_SIZE) {
+		size_t wanted = 0, got = 0;
+		int r = fd_read_at(fd, copied, sizeof(copied), at, &wanted);
+		if (r < 0)
+			return reterr_set(c->err, r, "cannot read its segments: %s", strerror(-r));
+		r = c->target->ops->read(c->target, segment, stored, wanted, at, false, &got,
+					 c->err);
+		if (r < 0 || got != wanted || memcmp(copied, stored, got) != 0)
+			return r == -ENOENT ? 0 : r;
+	}
+	c->related = true;
 	return 0;
 }
 
@@ -101,23 +125,22 @@ int backup_check_related(const struct backup_dir *dir, struct target *target,
 			 const struct backup_origin *origin, struct reterr *err)
 {
 	CLEANUP(segments_done) struct segments segments = {0};
-	struct comparison c = {.dir = dir, .segments = &segments, .err = err};
+	struct comparison c = {.dir = dir, .target = target, .segments = &segments, .err = err};
 
 	/* A manual copy names no owner, and counts as a fork. */
-	if (!dir->made || backup_is_succeeded(dir, origin) ||
+	if (!dir->made || is_same_store(dir, origin) ||
 	    lineage_is_related(&dir->lineage, &origin->lineage))
 		return 0;
 	int r = segments_list(target, &segments, err);
 	if (r < 0)
 		return r;
 	segments_sort(&segments);
-	r = backup_dir_list(dir, compare_name, &c, err);
-	if (r < 0 || c.related || !c.has_data)
-		return r;
 	r = find_tree(target, &segments, &c.tree, err);
 	if (r == 0 && !uuid_is_zero(&c.tree))
 		r = backup_dir_list(dir, compare_tree, &c, err);
-	if (r < 0 || c.related)
+	if (r == 0)
+		r = backup_dir_list(dir, compare_bytes, &c, err);
+	if (r < 0 || c.related || !c.has_data)
 		return r;
 	return reterr_set(err, -EEXIST,
 			  "it is the backup of another filesystem: choose another directory. If "
@@ -136,15 +159,11 @@ static uint64_t digest_of(const struct point_file *point)
 	return digest;
 }
 
-static bool is_same_store(const struct backup_dir *dir, const struct backup_origin *origin)
-{
-	return dir->has_store && uuid_equal(&dir->store, &origin->store);
-}
-
 bool backup_is_succeeded(const struct backup_dir *dir, const struct backup_origin *origin)
 {
-	return is_same_store(dir, origin) ||
-	       lineage_includes(&origin->lineage, &dir->lineage, digest_of(&dir->point));
+	if (is_same_store(dir, origin))
+		return origin->bookmark == dir->bookmark;
+	return lineage_includes(&origin->lineage, &dir->lineage, digest_of(&dir->point));
 }
 
 /* The digest of the state that ORIGIN's writer handed on to a later writer of DIR, or 0. */
@@ -162,20 +181,27 @@ int backup_check_current(const struct backup_dir *dir, struct target *target,
 	CLEANUP(segments_done) struct segments segments = {0};
 	CLEANUP(point_file_done) struct point_file point = {0};
 	const uint64_t digest = handed_on(dir, origin);
+	const bool deposed = lineage_is_deposed(&origin->lineage, &dir->lineage);
 
 	/* A store that has refilled the bucket is the one that the operator chose to continue. */
-	if (digest == 0 || digest == digest_of(&dir->point) || backup_is_succeeded(dir, origin) ||
+	if ((digest == 0 && !deposed) || backup_is_succeeded(dir, origin) ||
 	    origin->lineage.filled_ns > dir->lineage.filled_ns)
 		return 0;
 	int r = segments_list(target, &segments, err); /* renews a mount's point */
 	if (r < 0)
 		return r;
 	r = target->ops->point(target, &point, err);
-	if (r < 0 || digest_of(&point) != digest)
+	if (r < 0)
 		return r == -ENOENT ? 0 : r;
+	const bool unchanged = digest_of(&point) == digest;
+	if (unchanged ? digest == digest_of(&dir->point) : !deposed)
+		return 0;
 	return reterr_set(
 		err, -ESTALE,
-		"the backup is newer than this store, and is left unchanged: another store has continued the filesystem. Back up that store, or choose another directory for this one");
+		"the backup is newer than this store, and is left unchanged: another store has continued the filesystem. %s",
+		unchanged
+			? "Back up that store, or choose another directory for this one"
+			: "This store may have changes that were never uploaded: back it up to another directory before you delete it");
 }
 
 static struct uuid newest_of_tree(const struct point_file *point)

@@ -15,7 +15,7 @@ MUST_CHECK int backup_check_related(const struct backup_dir *dir, struct target 
 /* Whether ORIGIN is known to descend from the state in DIR. */
 bool backup_is_succeeded(const struct backup_dir *dir, const struct backup_origin *origin);
 
-/* -ESTALE another writer has continued from the present state of TARGET, and DIR holds its work. */
+/* -ESTALE DIR holds the work of a writer that has succeeded or deposed TARGET. */
 MUST_CHECK int backup_check_current(const struct backup_dir *dir, struct target *target,
 				    const struct backup_origin *origin, struct reterr *err);
 

@@ -6,6 +6,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -90,7 +92,7 @@ static int parse_record(struct backup_dir *dir, struct slice text)
 	dir->of_follower = root_is_of_follower(text);
 	if (root_parse_point_time(text, &dir->time_ns) < 0)
 		dir->time_ns = 0;
-	r = root_parse_origin(text, &dir->store, &dir->lineage, &encrypted);
+	r = root_parse_origin(text, &dir->store, &dir->lineage, &dir->bookmark, &encrypted);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	dir->has_store = true;
@@ -329,13 +331,15 @@ int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
 {
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 	struct json_writer w = {.out = &text, .style = JSON_LINE};
-	char time[UTC_TEXT_SIZE], lineage[LINEAGE_TEXT_SIZE];
+	char time[UTC_TEXT_SIZE], lineage[LINEAGE_TEXT_SIZE], bookmark[DECIMAL_SIZE];
 
 	json_open(&w, JSON_MAP);
 	point_file_members(&w, point);
 	json_name_string(&w, "point_time", utc_format(point->time_ns, time));
 	json_name_uuid(&w, "store", &origin->store);
 	json_name_string(&w, "lineage", lineage_format(&origin->lineage, lineage));
+	(void)snprintf(bookmark, sizeof(bookmark), "%" PRIu64, origin->bookmark);
+	json_name_string(&w, "bookmark", bookmark);
 	if (dir->encrypted)
 		json_name_bool(&w, "encrypted", true);
 	json_line_end(&w);

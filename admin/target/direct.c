@@ -9,6 +9,7 @@
 #include "admin/target/gc.h"
 #include "admin/target/input.h"
 #include "admin/target/target.h"
+#include "base/bookmark.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/fd.h"
@@ -583,6 +584,16 @@ static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *e
 	return 0;
 }
 
+static int direct_add_bookmark(struct target *target, uint64_t *ret)
+{
+	return bookmark_add(direct_of(target)->directory, ret);
+}
+
+static int direct_find_bookmark(struct target *target, uint64_t bookmark)
+{
+	return bookmark_find(direct_of(target)->directory, bookmark);
+}
+
 static int direct_lineage(struct target *target, struct lineage *ret, struct reterr *err)
 {
 	return store_lineage(direct_of(target)->directory, direct_of(target)->engine, ret, err);
@@ -633,6 +644,8 @@ static const struct target_ops direct_ops = {
 	.status = direct_status,
 	.uuid = direct_uuid,
 	.lineage = direct_lineage,
+	.add_bookmark = direct_add_bookmark,
+	.find_bookmark = direct_find_bookmark,
 	.encrypts = direct_encrypts,
 };
 

@@ -277,6 +277,32 @@ static int mounted_lineage(struct target *target, struct lineage *ret, struct re
 	return r < 0 ? target_mount_failed(mounted, r, name, err) : 0;
 }
 
+static int read_number(struct target *target, const char *name, uint64_t *ret)
+{
+	char text[DECIMAL_SIZE];
+
+	const int r = target_mount_attribute(target_mount_of(target)->mountpoint, name, text,
+					     sizeof(text));
+	if (r < 0)
+		return r;
+	return text[0] ? decimal_parse_digits(text, ret) : -ENODATA;
+}
+
+static int mounted_add_bookmark(struct target *target, uint64_t *ret)
+{
+	return read_number(target, "user.protofs.bookmark.new", ret);
+}
+
+static int mounted_find_bookmark(struct target *target, uint64_t bookmark)
+{
+	char name[64];
+	uint64_t found = 0;
+
+	(void)snprintf(name, sizeof(name), "user.protofs.bookmark.%" PRIu64, bookmark);
+	const int r = read_number(target, name, &found);
+	return r < 0 ? r : found != 0;
+}
+
 /* For a daemon that is too old to say: reads its store, if that is visible. */
 static int store_encrypts(const struct mounted *mounted, bool *ret)
 {
@@ -332,6 +358,8 @@ static const struct target_ops mounted_ops = {
 	.status = mounted_status,
 	.uuid = mounted_uuid,
 	.lineage = mounted_lineage,
+	.add_bookmark = mounted_add_bookmark,
+	.find_bookmark = mounted_find_bookmark,
 	.encrypts = mounted_encrypts,
 };
 

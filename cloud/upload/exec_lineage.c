@@ -58,6 +58,14 @@ static int fetch(const struct upload_io *io, struct upload_plan *plan, struct re
 	return r;
 }
 
+/* LAST_NS may come from a clock that is ahead. */
+static uint64_t now_after(uint64_t last_ns)
+{
+	const uint64_t now_ns = clock_wall_ns();
+
+	return now_ns > last_ns ? now_ns : last_ns + 1;
+}
+
 int upload_lineage_draft(const struct upload_io *io, struct upload_plan *plan,
 			 struct upload_result *ret)
 {
@@ -72,10 +80,10 @@ int upload_lineage_draft(const struct upload_io *io, struct upload_plan *plan,
 	if (!lineage_ends_with(&draft->lineage, writer_of(plan)))
 		lineage_advance(&draft->lineage, writer_of(plan), 0);
 	lineage_name(&draft->lineage);
-	if (draft->n == 1) {
-		const uint64_t now_ns = clock_wall_ns(), last_ns = plan->lineage.filled_ns;
-		draft->lineage.filled_ns = now_ns > last_ns ? now_ns : last_ns + 1;
-	}
+	if (draft->n == 1)
+		draft->lineage.filled_ns = now_after(plan->lineage.filled_ns);
+	if (draft->is_claim)
+		draft->lineage.claimed_ns = now_after(plan->lineage.claimed_ns);
 	return 0;
 }
 

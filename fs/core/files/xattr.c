@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/bookmark.h"
 #include "base/lineage.h"
 #include "codec/render.h"
 #include "engine/engine.h"
@@ -122,8 +123,24 @@ static int get_lineage(struct fs_request *request, struct buf *ret)
 	return r < 0 ? r : buf_append_text(ret, lineage_format(&lineage, text));
 }
 
+/* A read adds the bookmark, because the kernel refuses setxattr(2) on a read-only mount. */
+static int get_bookmark(struct fs_request *request, const char *which, struct buf *ret)
+{
+	const struct fs_options *options = fs_options(request->fs);
+	const bool adds = strcmp(which, "new") == 0;
+	uint64_t bookmark = 0;
+
+	if (!options->lineage || (!adds && decimal_parse_digits(which, &bookmark) < 0))
+		return -ENODATA;
+	request_block(request);
+	const int r = adds ? bookmark_add(options->store, &bookmark)
+			   : bookmark_find(options->store, bookmark);
+	return r < 0 ? r : buf_printf(ret, "%" PRIu64, adds ? bookmark : (uint64_t)r);
+}
+
 int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 {
+	static const char bookmark[] = PREFIX "bookmark.";
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_stats stats;
 
@@ -131,6 +148,8 @@ int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 		return buf_append_text(ret, fs_options(request->fs)->encrypted ? "1" : "0");
 	if (strcmp(name, PREFIX "lineage") == 0)
 		return get_lineage(request, ret);
+	if (strncmp(name, bookmark, strlen(bookmark)) == 0)
+		return get_bookmark(request, name + strlen(bookmark), ret);
 	if (strcmp(name, store_name) != 0)
 		return -ENODATA;
 	request_block(request);

@@ -165,7 +165,8 @@ def test_new_data_is_backed_up_while_the_cloud_is_unreachable():
             check_eq(protofs("cat", other, str(pointer)).out, "the only copy", "the restored atom")
             other.fsck("--deep")
         protofs("backup", store, half)  # the cloud is back
-        roots = [json.loads(read(f"{target}/roots/current")) | {"point_time": None, "lineage": None} for target in (half, whole)]
+        roots = [json.loads(read(f"{target}/roots/current")) | dict.fromkeys(("point_time", "lineage", "bookmark"))
+                 for target in (half, whole)]
         check_eq(roots[0], roots[1], "the root when all is there")
 
 

@@ -3,6 +3,7 @@ import contextlib
 import glob
 import os
 import shutil
+import struct
 
 import pytest
 
@@ -151,6 +152,48 @@ def test_a_fork_that_fails_leaves_the_previous_state_restorable():
         check_eq((restored(aside), restored(backup)), (frame(b"one"), frame(b"another")), "both states")
 
 
+@pytest.mark.parametrize("mounted", [False, True])
+def test_a_copy_of_a_store_continues_only_the_backups_that_preceded_it(site, mounted):
+    def turn_over(name, version):
+        with site.mounted(name) as mnt:
+            save(mnt, version)
+            protofs("gc", mnt, "--all")
+            if mounted:
+                site.back_up(mnt)
+        if not mounted:
+            site.back_up(f"{site.base}/{name}")
+
+    protofs("init", original := f"{site.base}/original")
+    turn_over("original", 1)
+    for name in "first", "second":
+        shutil.copytree(original, f"{site.base}/{name}")
+    turn_over("first", 2)
+    check_eq(site.states(), [2], "the versions")
+    turn_over("second", 3)
+    turn_over("second", 4)
+    check_eq(site.states(), [2, 4], "the versions")
+
+
+def test_a_new_bookmark_replaces_the_oldest(site):
+    path, full = f"{site.base}/a/bookmarks", struct.Struct("<4096Q")
+    write(path, full.pack(*range(4096, 0, -1)))
+    for _ in range(2):
+        site.back_up(f"{site.base}/a")
+    check_eq(sorted(full.unpack(read(path)))[:-2], list(range(3, 4097)), "the earlier bookmarks")
+
+
+def test_a_common_segment_proves_identity_only_by_its_bytes(site):
+    segment, first = new_uuid(), frame(bytes(100_000))
+    for name, rest in ("ours", frame(b"one")), ("other", frame(b"two")), ("new", b""), ("imported", frame(b"one") + frame(b"more")):
+        protofs("init", f"{site.base}/{name}")
+        with site.mounted(name) as mnt:
+            append(mnt / f"space/{segment}", first + rest)
+            if name in ("other", "new"):
+                refused("backup", mnt, site.backup, says=["another filesystem"])
+            else:
+                site.back_up(mnt)
+
+
 @pytest.mark.parametrize("lost", [(), ("store",), ("current", "spare")])
 def test_a_stranger_is_refused(site, lost):
     with site.mounted("a") as mnt:
@@ -187,6 +230,42 @@ def test_the_job_of_a_former_machine_does_not_turn_the_backup_back(site):
     protofs("fsck", "--cloud", "--repair", "--attach-bucket", former)
     site.back_up(former)
     check_eq(site.states(), [2, 1], "the versions, once the former store has refilled the bucket")
+
+
+@pytest.mark.parametrize("successor", ["clone", "copy"])
+def test_a_deposed_store_with_unsent_changes_leaves_the_backup_to_its_successor(site, successor):
+    deposed = f"{site.base}/a"
+    with site.mounted("a") as mnt:
+        save(mnt, 1)
+        protofs("flush", mnt)
+        save(mnt, 2)
+        mnt.kill9()
+    if successor == "copy":
+        shutil.copytree(deposed, f"{site.base}/b")
+    with site.mounted("b", "take_over") as mnt:
+        save(mnt, 3)
+        protofs("flush", mnt)
+        site.back_up(mnt)
+        refused("backup", deposed, site.backup, says=["the backup is newer", "never uploaded"])
+        site.turn_over(mnt, 4)
+    check_eq(site.states(), [4], "the versions")
+    protofs("backup", deposed, f"{site.base}/other")
+    check_eq(exported(f"{site.base}/other")["file"][0], 2, "the unsent version")
+
+
+def test_the_backup_returns_to_a_store_that_takes_the_bucket_back(site):
+    with site.mounted("a") as mnt:
+        save(mnt, 1)
+        protofs("flush", mnt)
+    with site.mounted("b", "take_over") as mnt:
+        save(mnt, 2)
+        site.back_up(mnt)
+        mnt.kill9()
+    with site.mounted("a", "take_back") as mnt:
+        protofs("flush", mnt)
+        site.turn_over(mnt, 3)
+    refused("backup", f"{site.base}/b", site.backup, says=["the backup is newer"])
+    check_eq(site.states(), [2, 3], "the versions")
 
 
 @pytest.mark.parametrize("option, by", [("claim", "owner"), ("take_over", "backup")])

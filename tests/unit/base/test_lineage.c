@@ -61,7 +61,7 @@ END_TEST
 START_TEST(each_prefix_of_the_longest_text_is_refused_or_canonical)
 {
 	char text[LINEAGE_TEXT_SIZE], again[LINEAGE_TEXT_SIZE];
-	struct lineage longest = {.filled_ns = UINT64_MAX}, parsed = {0};
+	struct lineage longest = {.filled_ns = UINT64_MAX, .claimed_ns = UINT64_MAX}, parsed = {0};
 
 	for (unsigned i = 0; i < LINEAGE_WRITERS_MAX; i++) {
 		lineage_advance(&longest, ID(i), UINT64_MAX);
