@@ -32,8 +32,8 @@ CLAIMS = [
     " create_stranger raced, seize a running",
 ]
 REPAIRS_AND_RESTORES = [
-    "claim portable quota: write, root rollback, snapshot, roll_back_snapshot, gc atoms, exceed_quota, restart umount,"
-    " kill_during snapshot umount, try_restore cp, copy_back rsync",
+    "claim portable quota: write, root rollback, snapshot, roll_back_snapshot, gc files, rewrite_record sed, exceed_quota,"
+    " restart umount, kill_during snapshot umount, try_restore cp, copy_back rsync",
     "claim encrypted: move b signal, damage_store data_and_table stopped, damage_bucket manifest missing stopped, lose_bucket stopped,"
     " move a signal, roll_back_bucket move stopped, move b signal, damage_both nothing, export bucket",
     "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed",
@@ -41,7 +41,7 @@ REPAIRS_AND_RESTORES = [
 ]
 CLUSTERS_AND_PRUNING = [
     "cluster cloud: promote, misdirect_cluster unreachable, force_both_members",
-    "cluster encrypted: recover_cluster, take_over_cluster",
+    "cluster encrypted quota: recover_cluster, take_over_cluster",
     "short_retention: pause_while_pruning committing, pause_while_pruning claiming",
 ]
 FULL_DISKS = ["claim small_disk: fill_disk running, move b signal, fill_disk crashing"]

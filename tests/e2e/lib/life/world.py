@@ -145,8 +145,6 @@ class World:
         else:
             self.mount_owner(*self.creation_flags())
             check(self.cluster or "created a new" in self.owner.said(), "a filesystem is created without a message")
-        if self.cluster and "quota" in self.traits:
-            self.configure("quota", self.contents.settings["quota"])  # to `cluster start`, it is an option of one mount
         self.export_key()
 
     def export_key(self) -> None:
@@ -272,7 +270,10 @@ class World:
         record, name, folder = self.new_record(), f"{SECRET}{self.random.randrange(4)}.json", f"{self.owner.mnt}/atoms/in"
         write(f"{folder}/new.json", record)
         os.rename(f"{folder}/new.json", f"{folder}/{name}")
-        pointer: Pointer = Pointer.parse(os.readlink(f"{folder}/{name}")[3:])
+        return self.expect_record(name, record)
+
+    def expect_record(self, name: str, record: bytes) -> Pointer:
+        pointer: Pointer = Pointer.parse(os.readlink(f"{self.owner.mnt}/atoms/in/{name}")[3:])
         self.site.note(f"{self.owner.name} stores atoms/in/{name} as {pointer}")
         self.contents.atoms[pointer] = record
         if self.contents.settings["portable"] == "yes":

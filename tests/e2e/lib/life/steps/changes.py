@@ -1,6 +1,7 @@
 """Steps on one machine: changes, garbage collection, lack of space, restarts and kills."""
 import contextlib
 import errno
+import json
 import os
 import signal
 
@@ -9,7 +10,7 @@ from lib import MIB, check, check_errno, let_time_pass, wait_for
 
 from ..machines import FAILED
 from ..plan import step
-from ..world import DISK_MAX, SIZES, World, eventually
+from ..world import DISK_MAX, SECRET, SIZES, World, eventually
 
 SETTINGS = {"durability": ("cloud", "local"), "upload_interval": ("150ms", "200ms"), "bucket_keep": ("3d", "30d"),
             "snapshot_keep": ("5d", "90d"), "sse": ("AES256",), "storage_class": ("STANDARD_IA", "ONEZONE_IA")}
@@ -36,6 +37,25 @@ def write(world: World) -> None:
     os.rename(f"{mnt}/{path}", f"{mnt}/{path}-renamed")
     files[f"{path}-renamed"] = files.pop(path)
     world.delete_file(rng.choice(list(files)))
+
+
+@step(2, "sed mv")
+def rewrite_record(world: World, tool: str) -> None:
+    """The tool renames a temporary file over a record. Only the new version points to another record, which a collection must keep."""
+    contents, mnt = world.contents, world.owner.mnt
+    world.open_segment = None
+    world.commit()
+    target, world.open_segment = contents.root_pointers()[-1], None
+    name = f"{world.new_name(SECRET)}.json"
+    path, link = f"{mnt}/atoms/in/{name}", json.dumps(json.loads(target.json()))
+    lib.write(path, b'{"link": null}')
+    script = f"sed -i 's/null/{link}/' {path}" if tool == "sed" else f"sed 's/null/{link}/' {path} >{path}.tmp && mv {path}.tmp {path}"
+    world.site.record(world.owner.name, "sh", "-c", script)
+    lib.run(["sh", "-c", script])
+    pointer = world.expect_record(name, f'{{"link": {link}}}'.encode())
+    world.owner.run("root", "set", mnt, name)
+    world.expect_root(pointer)
+    gc(world, "atoms")
 
 
 @step(2, "set rollback")

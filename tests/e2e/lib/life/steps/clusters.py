@@ -31,7 +31,7 @@ def recover_cluster(world: World) -> None:
     for member in cluster.members:
         member.lose_disk()
     for member in cluster.members:
-        cluster.spawn(member, *world.encryption_flags())
+        cluster.spawn(member, *world.key_flags)
     advice = wait_for(lambda: re.search(r"`--recover (\S+)`", "".join(member.said() for member in cluster.members)), "the advice")
     for member in cluster.members:
         member.crash()

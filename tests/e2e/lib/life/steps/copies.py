@@ -1,7 +1,6 @@
 """Steps that read a copy of the filesystem: the continued backup, the bucket, or a portable copy by cp or rsync."""
 import contextlib
 import os
-import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -58,6 +57,9 @@ def check_restored(world: World, source: str, machine: Machine) -> Contents:
 def try_restore(world: World, source: str) -> None:
     visitor = world.visitor()
     with readable(world, source) as where:
+        if source == "bucket" and world.key_flags:  # with the passphrase, a restore would run scrypt twice
+            visitor.run("owner", *where)
+            where = [world.site.url, *world.key_flags]
         visitor.run("restore", *where, visitor.store, *(["--no-encrypt"] if source == "backup" and world.key_flags else []))
     visitor.spawn("mount", "-f", visitor.store, visitor.mnt)
     visitor.wait_mounted()
@@ -112,10 +114,9 @@ def restore(world: World, source: str) -> None:
 
 @step(1.5, "cp rsync", needs="portable -cluster")
 def copy_back(world: World, tool: str) -> None:
-    """All but a portable copy is lost. The tool copies that into a new filesystem."""
+    """All but a portable copy is lost. The tool copies that into a new filesystem, which continues the backup."""
     (path,), contents = locate(world, tool), world.contents
     lose_all_but(world, [])
-    shutil.rmtree(world.backup)
     world.owner = world.machines["b" if "small_blocks" in world.traits else "a"]
     world.create()
     run([*(word for word in TOOLS[tool] if word != "--delete"), f"{path}/", world.owner.mnt])

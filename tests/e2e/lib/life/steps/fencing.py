@@ -4,7 +4,7 @@ import errno
 import os
 from collections.abc import Iterator
 
-from lib import check, check_eq, check_in, publish, put, wait_for, write
+from lib import check, check_eq, check_in, publish, put, read, wait_for, write
 
 from ..contents import check_paths, roots_of
 from ..machines import FAILED, HELD, Machine, Role
@@ -62,6 +62,10 @@ def use_deposed_store(world: World) -> None:
     if not any(machine.role is Role.DEPOSED for machine in world.others()):
         seize(world, "c", "crashed")
     machine = next(machine for machine in world.others() if machine.role is Role.DEPOSED)
+    world.back_up()
+    record = read(f"{world.backup}/roots/current")
+    machine.run("backup", machine.store, world.backup, ok=FAILED)
+    check_eq(read(f"{world.backup}/roots/current"), record, "the backup after the job of a deposed store")
     with same_claim(world):
         machine.run("release", machine.store, ok=HELD)
         if machine.by_url:
