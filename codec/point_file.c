@@ -99,12 +99,14 @@ int point_names_copy(const struct point_names *names, struct point_names *ret)
 	if (!ret->checksums)
 		return -ENOMEM;
 	memcpy(ret->checksums, names->checksums, size);
-	return 0;
+	ret->list = names->list ? strdup(names->list) : NULL;
+	return names->list && !ret->list ? -ENOMEM : 0;
 }
 
 void point_names_done(struct point_names *names)
 {
 	free(names->checksums);
+	free(names->list);
 	*names = (struct point_names){0};
 }
 
@@ -150,6 +152,8 @@ static void write_names(struct json_writer *w, const struct point_names *names)
 	}
 	json_name_string(w, "name_checksums", hex);
 	free(hex);
+	if (names->list)
+		json_name_string(w, "name_list", names->list);
 }
 
 void point_file_members(struct json_writer *w, const struct point_file *file)
@@ -159,6 +163,8 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	root_json_members_with_payload(w, &file->root);
 	if (file->of_follower)
 		json_name_bool(w, "follower", true);
+	if (file->layout == LAYOUT_FILES)
+		json_name_string(w, "layout", "files");
 	if (file->names.count > 0)
 		write_names(w, &file->names);
 	json_key(w, "segments");
@@ -215,7 +221,7 @@ static int parse_names(struct slice text, struct point_names *names)
 	CLEANUP(buf_done) struct buf hex = {.max = text.size};
 	uint8_t bytes[sizeof(uint32_t)] = {0};
 
-	int r = root_parse_names(text, &names->count, &hex);
+	int r = root_parse_names(text, &names->count, &hex, &names->list);
 	if (r < 0 || hex.size == 0)
 		return r;
 	if (hex.size % NAME_DIGITS != 0 || hex.size / NAME_DIGITS != names->count)
@@ -240,6 +246,8 @@ int point_file_parse(struct slice text, struct point_file *file)
 		r = root_parse_payload(text, &file->root);
 	if (r == 0 || r == -ENOENT)
 		r = root_parse_lost(text, &file->lost);
+	if (r == 0)
+		r = root_parse_layout(text, &file->layout);
 	if (r == 0)
 		r = parse_names(text, &file->names);
 	if (r == 0)

@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/json_writer.h"
+#include "base/layout.h"
 #include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "codec/point_details.h"
@@ -30,8 +31,10 @@ struct point_segment {
 struct point_names {
 	uint64_t count;      /* "names" */
 	uint32_t *checksums; /* "name_checksums", ascending; NULL in a point of version 0.5.0 */
+	char *list; /* "name_list": in that order, escaped, each followed by '/'; or NULL */
 };
 
+/* RET needs point_names_done() even after a failure. */
 MUST_CHECK int point_names_copy(const struct point_names *names, struct point_names *ret);
 void point_names_done(struct point_names *names);
 
@@ -40,6 +43,7 @@ struct point_file {
 	struct engine_root root; /* seq 0: none */
 	bool of_follower;        /* it may hold the beginning of a later state, too */
 	bool portable;           /* see ROOT_JSON_PORTABLE */
+	enum layout layout;      /* LAYOUT_STANDARD if not recorded */
 	struct point_names names;
 	struct point_details details; /* point_file_of() leaves them out */
 	struct point_segment *segments;

@@ -32,6 +32,8 @@ enum key {
 	ENCRYPTED,
 	NAMES,
 	NAME_CHECKSUMS,
+	NAME_LIST,
+	LAYOUT,
 	BLOCK_SIZE,
 	COMPRESSED,
 	FIRST_ROOT,
@@ -43,12 +45,13 @@ enum key {
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",         "seq",        "time",
-	"node",           "payload",        "segments",   "point_time",
-	"lengths",        "checksums",      "follower",   "lost",
-	"store",          "lineage",        "bookmark",   "encrypted",
-	"names",          "name_checksums", "block_size", "compressed",
-	"first_root",     "earlier_roots",  "times",      "details_checksum",
+	"transaction_id", "offset",           "seq",        "time",
+	"node",           "payload",          "segments",   "point_time",
+	"lengths",        "checksums",        "follower",   "lost",
+	"store",          "lineage",          "bookmark",   "encrypted",
+	"names",          "name_checksums",   "name_list",  "layout",
+	"block_size",     "compressed",       "first_root", "earlier_roots",
+	"times",          "details_checksum",
 };
 
 struct document {
@@ -295,7 +298,19 @@ bool root_is_of_follower(struct slice text)
 	return document_parse(&doc, text) == 0 && doc.type[FOLLOWER] == LITERAL;
 }
 
-int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums)
+int root_parse_layout(struct slice text, enum layout *ret)
+{
+	CLEANUP(document_done) struct document doc = {0};
+
+	const int r = document_parse(&doc, text);
+	if (r < 0)
+		return r;
+	const char *name = member(&doc, LAYOUT, STRING);
+	return layout_parse(name ? name : "standard", ret);
+}
+
+int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums,
+		     char **ret_list)
 {
 	CLEANUP(document_done) struct document doc = {0};
 
@@ -304,6 +319,10 @@ int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_che
 		return r;
 	if (number(&doc, NAMES, ret_count) < 0)
 		*ret_count = 0;
+	const char *list = member(&doc, NAME_LIST, STRING);
+	*ret_list = list ? strdup(list) : NULL;
+	if (list && !*ret_list)
+		return -ENOMEM;
 	const char *hex = member(&doc, NAME_CHECKSUMS, STRING);
 	return hex ? buf_append_text(ret_checksums, hex) : 0;
 }

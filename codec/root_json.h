@@ -15,6 +15,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/json_writer.h"
+#include "base/layout.h"
 #include "base/reterr.h"
 #include "base/segment_ranges.h"
 #include "base/slice.h"
@@ -67,7 +68,13 @@ bool root_is_of_follower(struct slice text);
  */
 #define ROOT_JSON_PORTABLE "portable"
 bool root_is_portable(struct slice text);
-/* The member "names", or 0. Appends the text of "name_checksums", if there is any. */
-MUST_CHECK int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums);
+/* The member "layout", or LAYOUT_STANDARD. */
+MUST_CHECK int root_parse_layout(struct slice text, enum layout *ret);
+/*
+ * The member "names", or 0. Appends the text of "name_checksums", if there is any. RET_LIST is
+ * "name_list" or NULL; the caller frees it, even after an error.
+ */
+MUST_CHECK int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums,
+				char **ret_list);
 
 #endif

@@ -88,6 +88,9 @@ static const struct {
 	[HEALTH_COPY_INCOMPLETE] =
 		{"copy_incomplete", HEALTH_DEGRADED,
 		 "a backup is only partly restored: copy it in again, or read .ctl/allow-data-loss"},
+	[HEALTH_RESTORE_INCOMPLETE] =
+		{"restore_incomplete", HEALTH_DEGRADED,
+		 "it was restored from an incomplete backup: to accept the loss, run `echo restore > MNT/.protofs/.ctl/allow-data-loss`"},
 };
 
 /* ---- Evaluation ----------------------------------------------------------------------------- */
@@ -120,6 +123,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_SETTINGS_MISSING, "");
 	if (report->copy_incomplete.code)
 		add(health, HEALTH_COPY_INCOMPLETE, report->copy_incomplete.text);
+	if (report->restore_incomplete)
+		add(health, HEALTH_RESTORE_INCOMPLETE, "");
 	if (report->read_from_peers)
 		add(health, HEALTH_REPLICA_DAMAGED, "");
 	if (report->role == STATUS_READER || stats->clone)

@@ -51,6 +51,7 @@ struct status_report {
 	bool metadata_remote;          /* a writer has some metadata only in the cloud */
 	bool metadata_large;           /* it takes more than its share of disk_max */
 	bool settings_missing;         /* it has no bucket because its cloud.conf is gone */
+	bool restore_incomplete;       /* `restore` has lost data, which is not acknowledged */
 	struct reterr copy_incomplete; /* what a copy into .protofs/data lacks; code 0: nothing */
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */

@@ -83,13 +83,19 @@ static bool is_mount(const char *path)
 	return getxattr(path, "user.protofs.encrypted", NULL, 0) >= 0;
 }
 
+/* An empty disk has lost+found. */
+static bool is_content(const char *name)
+{
+	return strcmp(name, "lost+found") != 0;
+}
+
 /* What is left of a backup must not pass for files. Returns 1, 0 or -errno. */
 static int has_only_files(int top)
 {
 	if (faccessat(top, "wal/", F_OK, 0) == 0 ||
 	    faccessat(top, LAYOUT_DIRECTORY "/wal/", F_OK, 0) == 0)
 		return 0;
-	return has_name(top, ".", is_any);
+	return has_name(top, ".", is_content);
 }
 
 int portable_copy_open(const char *path, struct portable_copy *ret)
@@ -149,6 +155,62 @@ int portable_copy_has_atoms(const struct portable_copy *copy)
 	if (r == 0)
 		r = has_name(copy->fd, PORTABLE_DATA "/atoms", is_segment);
 	return r != 0 ? r : has_name(copy->fd, PORTABLE_DATA "/atoms/in", is_any);
+}
+
+static bool has_trace(int top, const char *directory, char path[static PATH_MAX])
+{
+	static const char *const traces[] = {LAYOUT_DIRECTORY,  "atoms/in",    "roots/current",
+					     "roots/spare",     "roots/store", "protofs.conf",
+					     "catalogue.mirror"};
+	struct stat st;
+
+	for (size_t i = 0; i < ARRAY_SIZE(traces); i++) {
+		(void)snprintf(path, PATH_MAX, "%s%s%s", directory, *directory ? "/" : "",
+			       traces[i]);
+		if (fstatat(top, path, &st, AT_SYMLINK_NOFOLLOW) == 0)
+			return true;
+	}
+	return false;
+}
+
+int portable_copy_find_trace(const struct portable_copy *copy, char ret[static PATH_MAX])
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	struct stat st;
+
+	if (has_trace(copy->fd, "", ret))
+		return 1;
+	int r = dir_iter_open(copy->fd, ".", &it);
+	while (dir_iter_next(&it, &r))
+		if (fstatat(copy->fd, it.name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+		    S_ISDIR(st.st_mode) && has_trace(copy->fd, it.name, ret))
+			return 1;
+	return r;
+}
+
+static bool skip(const char **path, const char *prefix)
+{
+	const bool found = strncmp(*path, prefix, strlen(prefix)) == 0;
+
+	if (found)
+		*path += strlen(prefix);
+	return found;
+}
+
+/* An absolute target proves nothing, since it may lie in another mount. */
+bool portable_copy_is_record_link(const char *target, unsigned depth)
+{
+	(void)skip(&target, "./");
+	for (; depth > 0; depth--)
+		if (!skip(&target, "../"))
+			return false;
+	if (skip(&target, LAYOUT_DIRECTORY "/"))
+		(void)skip(&target, "data/");
+	if (skip(&target, "atoms/in/"))
+		return *target != '\0';
+	if (skip(&target, "atoms/") || skip(&target, "space/"))
+		return uuid_take(&target, &(struct uuid){{0}}) == 0;
+	return skip(&target, "roots/current");
 }
 
 static char *path_of(const struct incoming_dir *dir, const char *name, char path[static PATH_MAX])

@@ -59,19 +59,26 @@ struct file {
 	uint64_t parent, inode; /* in the tree */
 };
 
-/* Returns UNREADABLE, or R if the copy is not to blame. */
-static int unreadable(struct walk *walk, const char *part, int r)
+/* Reports a loss in the current file. */
+static int report(struct walk *walk, const char *part, const char *why)
 {
 	CLEANUP(buf_done) struct buf path = {.max = SIZE_MAX};
 
-	if (r == -ENOMEM || r == -EMFILE || r == -ENFILE)
-		return r;
 	if (utf8_append_escaped(&path, *walk->path ? walk->path : ".") < 0 ||
 	    buf_append(&path, "", 1) < 0)
 		return -ENOMEM;
 	restore_from_flaw(walk->from, RESTORE_FLAW_LOSS, "cannot read %s'%.380s': %s", part,
-			  (const char *)path.data, strerror(-r));
-	return UNREADABLE;
+			  (const char *)path.data, why);
+	return 0;
+}
+
+/* Returns UNREADABLE, or R if the copy is not to blame. */
+static int unreadable(struct walk *walk, const char *part, int r)
+{
+	if (r == -ENOMEM || r == -EMFILE || r == -ENFILE)
+		return r;
+	r = report(walk, part, strerror(-r));
+	return r < 0 ? r : UNREADABLE;
 }
 
 /* ---- Attributes ------------------------------------------------------------------------------ */
@@ -282,6 +289,15 @@ void portable_files_done(struct portable_files *files)
 
 /* ---- The walk -------------------------------------------------------------------------------- */
 
+/* A link to a record shows that the mount had a .protofs. */
+static int check_link(struct walk *walk, const char *target)
+{
+	if (walk->copy->has_data || !portable_copy_is_record_link(target, walk->depth - 1))
+		return 0;
+	return report(walk, "the target of ",
+		      "it is a record, and the copy has lost " PORTABLE_DATA);
+}
+
 static int make(struct walk *walk, struct file *file)
 {
 	struct tree_attr attr = portable_files_attr(&file->st, !walk->files);
@@ -303,7 +319,9 @@ static int make(struct walk *walk, struct file *file)
 		if (file->fd < 0)
 			return unreadable(walk, "", file->fd);
 	}
-	const int r = tree_make(walk->tree, &wanted, &attr);
+	int r = wanted.target ? check_link(walk, wanted.target) : 0;
+	if (r == 0)
+		r = tree_make(walk->tree, &wanted, &attr);
 	file->inode = attr.inode;
 	return r == 0 && walk->files && file->fd >= 0 ? note_origin(walk->files, file) : r;
 }

@@ -144,11 +144,23 @@ static int store_links(struct links *links, struct tree *tree)
 	return r;
 }
 
+static void report_missing(struct name_check *check, struct restore_from *from)
+{
+	struct name_cursor cursor = check->first;
+	struct reterr why;
+	struct slice name;
+
+	while (name_check_next_missing(check, &cursor, &name))
+		log_warning("missing or changed name: 'atoms/in/%.*s'", (int)name.size,
+			    (const char *)name.data);
+	if (name_check_explain(check, &why) < 0)
+		restore_from_flaw(from, RESTORE_FLAW_LOSS, "%s", why.text);
+}
+
 int portable_names_load(const struct portable_copy *copy, const struct point_file *point,
 			struct restore_from *from, struct tree *tree, struct reterr *err)
 {
 	CLEANUP(links_done) struct links links = {.point = point, .names.max = TREE_REPORT_MAX};
-	struct reterr why;
 
 	int r = name_check_init(&links.check, &point->names);
 	if (r == 0)
@@ -157,8 +169,7 @@ int portable_names_load(const struct portable_copy *copy, const struct point_fil
 		r = store_links(&links, tree);
 	if (r < 0)
 		return reterr_set(err, r, NAMES ": %s", strerror(-r));
-	if (name_check_explain(&links.check, &why) < 0)
-		restore_from_flaw(from, RESTORE_FLAW_LOSS, "%s", why.text);
+	report_missing(&links.check, from);
 	group_warn(&links.unlisted,
 		   "keeping names that its point does not list (cp keeps deleted names)");
 	group_warn(&links.unusable, "skipping entries that link to no atom of the copy");

@@ -205,6 +205,8 @@ int restore_run(struct restore_from *from, struct engine *e, struct store_cloud 
 		r = restore_from_populate(from, e, true, err);
 	if (r == 0)
 		r = accept_losses(&restore);
+	if (r == 0 && restore.result.incomplete)
+		r = restore_loss_mark(e, err);
 	if (r == 0 && restore.result.has_root)
 		r = publish_root(&restore);
 	if (r == 0)

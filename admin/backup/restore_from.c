@@ -104,12 +104,13 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 			  struct reterr *err)
 {
 	const struct tree_options options = {.uid = geteuid(), .gid = getegid()};
-	struct tree *tree;
+	struct tree *tree = NULL;
 
-	int r = from->portable ? engine_require_portable(e, err) : 0;
-	if (r < 0 || !from->ops->populate)
-		return r;
-	r = tree_open(e, &options, err, &tree);
+	if (!from->ops->populate)
+		return 0;
+	int r = engine_require_portable(e, err);
+	if (r == 0)
+		r = tree_open(e, &options, err, &tree);
 	if (r < 0)
 		return r;
 	r = from->ops->populate(from, tree, with_data, err);

@@ -87,8 +87,8 @@ struct restore_from {
 	uint64_t time_ns;      /* of the chosen point; 0 if not recorded */
 	bool of_follower;      /* as in struct point_file */
 	enum layout layout;    /* of the original store; LAYOUT_STANDARD if not recorded */
-	bool portable;         /* the original was, and no segment records that */
 	const char *files_dir; /* if set, has the ordinary files, without checksums */
+	bool only_files;       /* FILES_DIR does not show whether the original had atoms */
 	bool has_file_copies;  /* beside the segments that hold those files; they are not read */
 	bool unlisted;         /* no list of the segments shows whether one is missing */
 	struct point_details details;
@@ -117,7 +117,7 @@ MUST_CHECK int restore_from_read_intact(struct restore_from *from,
 MUST_CHECK int restore_from_note_unverified(struct restore_from *from,
 					    const struct segment_range *range, uint64_t *bytes,
 					    struct reterr *err);
-/* Adds to E, which has all segments, what FROM keeps outside of them. */
+/* Adds to E, which has all segments, what FROM keeps outside of them. E then becomes portable. */
 MUST_CHECK int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
 				     struct reterr *err);
 /*

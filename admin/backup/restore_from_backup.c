@@ -266,7 +266,7 @@ static int check_not_empty(struct backup *backup, struct reterr *err)
 static int check_state(struct backup *backup, struct reterr *err)
 {
 	if (backup->from.options.for_repair)
-		return 0;
+		return check_not_empty(backup, err);
 	check_record(backup);
 	warn_of_names(&backup->dir);
 	int r = check_spare(backup, err);
@@ -312,7 +312,8 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		backup_close(&backup->from);
 		return r == -ENOMEDIUM ? restore_from_portable(dir, options, err, ret) : r;
 	}
-	backup->from.layout = backup->dir.layout;
+	backup->from.layout = backup->dir.point.layout == LAYOUT_FILES ? LAYOUT_FILES
+								       : backup->dir.layout;
 	backup->from.lineage = backup->dir.lineage;
 	backup->from.of_follower = backup->dir.of_follower;
 	backup->from.has_file_copies = backup->dir.of_mount;

@@ -116,6 +116,8 @@ static int choose_point(struct portable *p, struct reterr *err)
 			r > 0 ? POINT_FILE_PREFIX "*" : point_file_name(search.found_ns, name),
 			r > 0 ? "missing" : "incomplete or corrupt");
 	p->from.time_ns = p->root_ns = p->point.time_ns;
+	if (p->point.layout != LAYOUT_STANDARD)
+		p->from.layout = p->point.layout;
 	point_file_sort(&p->point);
 	r = segment_ranges_add_all(&p->from.accepted, &p->point.lost);
 	return explain(r < 0 ? r : segment_ranges_add_all(&p->from.lost, &p->point.lost), err);
@@ -302,15 +304,22 @@ static const struct restore_from_ops portable_ops = {
 	.open_file = portable_open_file,
 };
 
-/* Nothing tells the copy of a mount without atoms from one that lacks .protofs, or from any directory. */
-static int accept_only_files(struct portable *p, struct reterr *err)
+/* A mount without atoms lists no .protofs, so its copy counts as whole unless something contradicts that. */
+static int check_only_files(struct portable *p, struct reterr *err)
 {
+	char trace[PATH_MAX];
+
+	if (p->from.options.for_repair)
+		return reterr_set(err, -ENOMEDIUM, "it holds no segment that a repair could use");
+	const int r = portable_copy_find_trace(&p->copy, trace);
+	if (r <= 0)
+		return r < 0 ? reterr_set(err, r, "cannot list its files: %s", strerror(-r)) : 0;
 	if (!p->from.options.accept)
 		return reterr_set(
 			err, -ENOMEDIUM,
-			"it holds no segment and no checksum, so it is not a store or a backup that can be "
-			"verified. If it is a copy of a mount, `protofs restore --allow-data-loss` restores its "
-			"files. That loses nothing if the mount had no records");
+			"it holds no segment, but '%.200s' is part of a store or a backup. If that is in a "
+			"subdirectory, specify it. `protofs restore --allow-data-loss` restores only ordinary files",
+			trace);
 	restore_from_flaw(
 		&p->from, RESTORE_FLAW_LOSS,
 		"it has only ordinary files. If the original had atoms, they are missing");
@@ -332,10 +341,10 @@ int restore_from_portable(const char *dir, const struct restore_options *options
 	p->from = (struct restore_from){.ops = &portable_ops,
 					.options = *options,
 					.layout = p->copy.layout,
-					.portable = p->copy.has_data,
+					.only_files = !p->copy.has_data,
 					.files_dir = p->copy.top};
 	if (r == 0 && !p->copy.has_data)
-		r = accept_only_files(p, err);
+		r = check_only_files(p, err);
 	if (r == 0)
 		r = choose_point(p, err);
 	if (r == 0 && !options->at_ns)

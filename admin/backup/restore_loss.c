@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <unistd.h>
 
 #include "base/le.h"
 #include "base/utf8.h"
@@ -10,6 +11,7 @@
 #include "engine/damage.h"
 #include "fs/collect/name_scan.h"
 #include "fs/pack/import.h"
+#include "fs/pack/record.h"
 #include "fs/posix/view_top.h"
 #include "process/log.h"
 #include "store/store.h"
@@ -21,6 +23,7 @@
 struct naming {
 	const struct restore_from *from;
 	uint64_t paths;
+	bool is_partial;    /* the original was only partly restored */
 	struct reterr loss; /* the first one that replay reported */
 };
 
@@ -151,6 +154,20 @@ static int name_owners(struct naming *naming, struct engine *e, struct tree *tre
 	return r < 0 ? r : restore_loss_name_unverified(naming->from, tree);
 }
 
+bool restore_loss_is_partial(struct tree *tree)
+{
+	struct reterr why = {0};
+
+	const int r = tree_is_damaged(tree) ? 0 : import_check_complete(tree, &why);
+	if (r == -EINPROGRESS)
+		log_warning(
+			"the original was only partly restored from a file copy, so records or the root "
+			"may be missing. After a restore, `protofs status` says how to finish");
+	else if (r < 0)
+		log_warning("%s", why.text);
+	return r < 0;
+}
+
 /* -EBADMSG the metadata is damaged. */
 static int examine(struct naming *naming, struct engine *e, struct tree *tree, struct reterr *err)
 {
@@ -166,14 +183,11 @@ static int examine(struct naming *naming, struct engine *e, struct tree *tree, s
 	}
 	if (tree_is_damaged(tree))
 		return -EBADMSG;
-	if (import_check_complete(tree, NULL) == -EINPROGRESS)
-		log_warning(
-			"the original was only partly restored from a file copy, so records or the root "
-			"may be missing. After a restore, `protofs status` says how to finish");
+	naming->is_partial = restore_loss_is_partial(tree);
 	return top_check_layout(tree, naming->from->layout, err);
 }
 
-int restore_loss_name(const struct restore_from *from, struct engine *e, struct reterr *why)
+int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr *why)
 {
 	struct naming naming = {.from = from};
 	const struct tree_options options = {
@@ -188,6 +202,7 @@ int restore_loss_name(const struct restore_from *from, struct engine *e, struct 
 	}
 	if (r < 0 && r != -EBADMSG)
 		return reterr_set(why, r, "%s", store_why(&cause, r));
+	from->incomplete |= naming.is_partial;
 	/* A follower receives segments in any order, so its whole state may not be its newest. */
 	if (r == 0 && from->of_follower && !from->options.accept)
 		naming.loss.code = 0;
@@ -221,6 +236,20 @@ int restore_loss_accept(struct engine *e, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "cannot make the files writable: %.400s",
 				  store_why(&why, r))
 		     : closed;
+}
+
+int restore_loss_mark(struct engine *e, struct reterr *err)
+{
+	const struct tree_options options = {
+		.uid = geteuid(), .gid = getegid(), .no_flusher = true};
+	struct tree *tree;
+
+	int r = tree_open(e, &options, err, &tree);
+	if (r < 0)
+		return r;
+	r = restore_mark_save(tree, true);
+	const int closed = tree_close(tree, r < 0 ? NULL : err);
+	return r < 0 ? reterr_set(err, r, "cannot record the loss: %s", strerror(-r)) : closed;
 }
 
 /* ---- The root ---- */

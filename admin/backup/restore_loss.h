@@ -10,10 +10,11 @@
 /*
  * Logs each lost file, in the present and in snapshots, and the changes that a damaged log costs.
  * Returns 1 if anything is lost that FROM had not given up before; WHY then has a summary. Also
- * refuses a layout that hides a file.
+ * refuses a layout that hides a file. A partly restored original makes FROM incomplete.
  */
-MUST_CHECK int restore_loss_name(const struct restore_from *from, struct engine *e,
-				 struct reterr *why);
+MUST_CHECK int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr *why);
+/* Whether TREE was itself only partly restored when it was copied, or cannot tell. Warns if so. */
+bool restore_loss_is_partial(struct tree *tree);
 /* Logs only the files with bytes that were read without a checksum. */
 MUST_CHECK int restore_loss_name_unverified(const struct restore_from *from, struct tree *tree);
 
@@ -26,5 +27,7 @@ MUST_CHECK int restore_loss_choose_root(struct restore_from *from, struct engine
 
 /* Makes the files writable if their log is damaged, and gives metadata its second copy again. */
 MUST_CHECK int restore_loss_accept(struct engine *e, struct reterr *err);
+/* Degrades the health of the filesystem until the operator acknowledges the loss. */
+MUST_CHECK int restore_loss_mark(struct engine *e, struct reterr *err);
 
 #endif

@@ -74,7 +74,7 @@ static int copy_properties_early(struct restore_from *from, const char *path, st
 	struct engine *view = NULL;
 
 	if (from->ops->populate) /* a file copy records no other property */
-		return from->portable ? store_mark_portable(path, err) : 0;
+		return store_mark_portable(path, err);
 	int r = restore_from_view(from, &view, err);
 	if (r == 0)
 		r = open_local(path, &store, err);
@@ -92,7 +92,13 @@ static int claim(const char *path, const struct settings *settings, struct store
 	if (r == 0)
 		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_RESTORE, &options,
 					  err);
-	return r < 0 ? r : store_cloud_claim(store->cloud, NULL, err);
+	if (r == 0)
+		r = store_cloud_claim(store->cloud, NULL, err);
+	if (r < 0) /* another store may have won the bucket, so the advice has a condition */
+		log_warning(
+			"if `protofs owner` shows an unfinished restore in '%s', run `protofs destroy` on that URL before you repeat it",
+			settings->cloud);
+	return r;
 }
 
 /* The manifest that records a clean stop commits the restore. */

@@ -150,6 +150,7 @@ void export_source_conclude(struct export_source *source)
 	if (!source->from)
 		return;
 	source->damaged |= source->from->incomplete;
+	source->damaged |= restore_loss_is_partial(source->present);
 	if (restore_loss_name_unverified(source->from, source->present) < 0)
 		log_warning("cannot list all files that no checksum verifies");
 }

@@ -26,6 +26,7 @@
 #include "fs/collect/naming.h"
 #include "fs/fs.h"
 #include "fs/pack/import.h"
+#include "fs/pack/record.h"
 #include "fs/scrub/record.h"
 #include "process/inherited.h"
 #include "process/log.h"
@@ -569,6 +570,7 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 		status_count_files(&report, direct->tree);
 		if (import_check_complete(direct->tree, &copy) == -EINPROGRESS)
 			report.copy_incomplete = copy;
+		report.restore_incomplete = restore_mark_load(direct->tree) > 0;
 	}
 	int r = json ? status_as_json(&report, ret) : status_as_text(&report, ret);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;

@@ -218,7 +218,12 @@ static void print_summary(const struct restore *restore)
 			     " bytes have no checksum in the copy, and could not be verified\n",
 			     result->unverified);
 	if (result->incomplete)
-		(void)puts("incomplete: keep the warnings, which say what is missing");
+		(void)printf(
+			"incomplete: %s\n"
+			"health stays degraded until you run `echo restore > MNT/.protofs/.ctl/allow-data-loss`\n",
+			log_shows(LOG_LEVEL_WARNING)
+				? "keep the warnings, which say what is missing"
+				: "`protofs fsck` on the source says what is missing");
 }
 
 static void advise_new_key(const struct restore *restore)
@@ -271,6 +276,9 @@ static int restore_all(struct restore *restore, struct reterr *err)
 			"'%s' holds no root, so '%s' has none yet: publish one with `protofs root "
 			"set`",
 			restore->slots[0], restore->slots[1]);
+	if (restore->from->only_files)
+		log_warning("'%s' has no .protofs, so '%s' has no records", restore->slots[0],
+			    restore->slots[1]);
 	print_summary(restore);
 	if (restore->settings.format.encrypted)
 		advise_new_key(restore);

@@ -67,7 +67,7 @@ static void print_json(const struct restore_from *from, const struct restore_res
 	json_name_uint(&w, "bytes_verified", bytes_verified(from, result));
 	json_name_uint(&w, "bytes_unverified", result->unverified);
 	json_name_bool(&w, "files_unverified", from->files_dir != NULL);
-	json_name_bool(&w, "segments_unlisted", from->unlisted);
+	json_name_bool(&w, "segments_unlisted", from->unlisted || from->only_files);
 	json_name_bool(&w, "root", result->has_root);
 	json_name_uint(&w, "problems", count_problems(from, result));
 	json_name_bool(&w, "complete", !result->incomplete);
@@ -92,6 +92,9 @@ static void print_text(const struct restore_from *from, const struct restore_res
 			"not checked: whether segments are missing, since no recovery point lists them");
 	if (from->unlisted && result->has_atoms && !result->has_root)
 		(void)puts("not checked: whether the original had a root; this copy has none");
+	if (from->only_files)
+		(void)puts(
+			"not checked: whether the original had records; this copy has no .protofs");
 	if (from->files_dir)
 		(void)puts(
 			"not checked: ordinary files, for which this kind of copy has no checksums");
@@ -101,6 +104,8 @@ static void print_text(const struct restore_from *from, const struct restore_res
 		(void)puts("incomplete: `protofs restore --allow-data-loss` restores the rest");
 	else if (from->problems > 0)
 		(void)puts("damaged, but a restore would lose nothing");
+	else if (from->only_files)
+		(void)puts("no damage found, but nothing could be verified");
 	else
 		(void)puts("clean");
 }

@@ -909,7 +909,7 @@ These files in _.ctl/_ take commands:
 |  _allow-data-loss_ (also _accept_)
 :  reading lists pending decisions; a UUID imports that segment of _wal/in/_ without checksums; "space" discards unreadable changes to auxiliary files of
    0.1.0; "cloud" confirms that an empty bucket is the right one; "copy" completes a partly restored _.protofs/data_, whose missing atoms then
-   read as EIO; "discard-copy" keeps only what is restored so far
+   read as EIO; "discard-copy" keeps only what is restored so far; "restore" accepts what *protofs restore* has lost, so that health is no longer degraded
 
 The unlisted directories _<offset>.d_, _roots/<seq>.d_ and _roots/current.d_ show a JSON or MessagePack atom's values. Maps and
 lists are directories, scalars are files (_value_ at the top), and a map of _transaction_id_ and _offset_ is a link to that atom.

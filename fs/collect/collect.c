@@ -5,6 +5,7 @@
 
 #include "fs/collect/atoms.h"
 #include "fs/pack/import.h"
+#include "fs/pack/record.h"
 #include "tree/tree.h"
 
 static int collect_files(struct collection *run)
@@ -36,11 +37,21 @@ static int collect_files(struct collection *run)
 	return 0;
 }
 
+/* -EINPROGRESS atoms may look unreachable only because a restore lacks their names or their root. */
+static int check_restored(struct tree *tree, struct reterr *err)
+{
+	const int r = restore_mark_load(tree);
+
+	if (r != 0)
+		return r < 0 ? r : -EINPROGRESS;
+	return import_check_complete(tree, err);
+}
+
 int collect_run(struct collection *run, struct reterr *err)
 {
 	int r = run->options.dry_run ? 0 : engine_check_writable(run->engine, err);
 	if (r == 0 && run->options.atoms && !tree_is_damaged(run->tree))
-		r = import_check_complete(run->tree, err);
+		r = check_restored(run->tree, err);
 	if (r == -EINPROGRESS)
 		return reterr_set(
 			err, -EBUSY,

@@ -5,6 +5,7 @@
 #include "fs/copy/copy.h"
 #include "fs/copy/state.h"
 #include "fs/core/portable.h"
+#include "fs/pack/record.h"
 #include "fs/posix/tree_node.h"
 #include "fs/space/space.h"
 
@@ -90,27 +91,50 @@ void copy_problem(struct fs *fs, struct reterr *ret)
 	import_problem(copy->import, ret);
 }
 
+bool copy_restore_is_incomplete(struct fs *fs)
+{
+	struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
+
+	return atomic_load(&copy->restore_incomplete);
+}
+
+int copy_acknowledge_restore(struct fs_request *request)
+{
+	request_block_unrepeatable(request);
+	const struct remote_caller caller = request_caller(request);
+	int r = request_check_leader(request);
+	if (r == 0 && !copy_restore_is_incomplete(request->fs))
+		return reterr_set(&request->err, -EINVAL, "no restore has lost data");
+	if (r == 0)
+		r = restore_mark_save(tree_of(request), false);
+	if (r == 0)
+		r = tree_sync(tree_of(request), TREE_SPACE, &caller, &request->err);
+	if (r == 0)
+		atomic_store(&copy_state_of(request)->restore_incomplete, false);
+	return r;
+}
+
 /* A follower leaves the state to its leader, and a damaged tree has been reported. */
-static void resume(struct fs *fs, struct tree *tree, struct import *import)
+static void resume(struct fs *fs, struct tree *tree, struct copy_state *copy)
 {
 	struct reterr event;
 
-	if (!fs_is_portable(fs) || fs_follows(fs) || tree_is_damaged(tree))
+	if (fs_follows(fs) || tree_is_damaged(tree))
 		return;
-	int r = import_resume(import, tree, engine_check_writable(fs->engine, NULL) == 0);
-	if (r == 0)
+	int r = restore_mark_load(tree);
+	atomic_store(&copy->restore_incomplete, r > 0);
+	if (r >= 0 && fs_is_portable(fs))
+		r = import_resume(copy->import, tree, engine_check_writable(fs->engine, NULL) == 0);
+	if (r >= 0)
 		return;
-	(void)reterr_set(&event, r,
-			 "cannot check the files that were copied into .protofs/data: %s",
+	(void)reterr_set(&event, r, "cannot check whether a restore is incomplete: %s",
 			 strerror(-r));
 	fs_report(fs, &event);
 }
 
 void copy_resume(struct fs *fs, struct tree *tree)
 {
-	const struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
-
-	resume(fs, tree, copy->import);
+	resume(fs, tree, fs_state(fs, FS_MODULE_COPY));
 }
 
 static void report(void *fs, const struct reterr *event)
@@ -155,7 +179,7 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 		copy_stop(fs, copy);
 		return r;
 	}
-	resume(fs, fs_state(fs, FS_MODULE_TREE), copy->import);
+	resume(fs, fs_state(fs, FS_MODULE_TREE), copy);
 	fs_add_fixed(fs, NODE_COPY, &view_copy);
 	fs_add_fixed(fs, NODE_COPY_LOG, &view_copy_segments);
 	fs_add_fixed(fs, NODE_COPY_ATOMS, &view_copy_segments);

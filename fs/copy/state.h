@@ -14,6 +14,7 @@ struct copy_state {
 	struct leases *leases;
 	struct captures *captures;
 	struct import *import;
+	atomic_bool restore_incomplete; /* caches restore_mark_load(), so that status never waits */
 
 	struct mutex lock; /* a leaf; protects the fields below */
 	uint8_t *contents; /* by segment number: what selection.c has found */

@@ -32,6 +32,10 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 			out,
 			"copy: finish restoring the backup; the atoms that it lacks will read as EIO\n"
 			"discard-copy: keep what is restored so far, and drop the rest of the backup\n");
+	if (r == 0 && copy_restore_is_incomplete(request->fs))
+		r = buf_append_text(
+			out,
+			"restore: go on without the data that `protofs restore` could not bring back\n");
 	if (r == 0 && staged > 0)
 		r = buf_printf(out,
 			       "UUID: import that segment without checksums, although it may be "
@@ -51,6 +55,8 @@ int data_loss_allow(struct fs_request *request, const char *text)
 		return copy_accept_loss(request);
 	if (strcmp(text, "discard-copy") == 0)
 		return copy_discard(request);
+	if (strcmp(text, "restore") == 0)
+		return copy_acknowledge_restore(request);
 	if (strcmp(text, "cloud") == 0 && cloud)
 		return cloud->accept_empty(cloud->arg, &request->err);
 	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(request, &uuid) : -EINVAL;

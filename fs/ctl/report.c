@@ -74,6 +74,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.pinned_bytes = engine_pinned_size(engine),
 		.settings_missing = !options->cloud && options->settings_missing &&
 				    options->settings_missing(options->store),
+		.restore_incomplete = copy_restore_is_incomplete(fs),
 		.has_cloud = options->cloud != NULL,
 		.has_members = options->cluster != NULL,
 	};

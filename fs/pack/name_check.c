@@ -4,10 +4,12 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include "base/array.h"
+#include "base/utf8.h"
 #include "tree/hidden.h"
 
 static uint32_t hash32_of(struct slice text)
@@ -25,9 +27,11 @@ uint32_t name_checksum(const char *name, struct slice target)
 struct links {
 	struct link {
 		uint64_t inode;
-		uint32_t name_hash;
+		size_t name; /* an offset in NAMES */
+		uint32_t checksum;
 	} * items;
 	size_t count, capacity;
+	struct buf names;
 	int error;
 };
 
@@ -41,8 +45,10 @@ static bool note_link(void *arg, const char *name, uint64_t inode, uint32_t mode
 		return true;
 	links->error = array_reserve((void *)&links->items, &links->capacity, links->count + 1,
 				     sizeof(*links->items));
-	if (links->error == 0)
-		links->items[links->count++] = (struct link){inode, hash32_of(slice_of_text(name))};
+	if (links->error < 0)
+		return false;
+	links->items[links->count++] = (struct link){.inode = inode, .name = links->names.size};
+	links->error = buf_append(&links->names, name, strlen(name) + 1);
 	return links->error == 0;
 }
 
@@ -60,38 +66,74 @@ static int by_value(const void *first, const void *second)
 	return (*a > *b) - (*a < *b);
 }
 
+static int by_checksum(const void *first, const void *second)
+{
+	const struct link *a = first, *b = second;
+	const int order = by_value(&a->checksum, &b->checksum);
+
+	return order ? order : by_inode(a, b);
+}
+
+static const char *name_of(const struct links *links, const struct link *link)
+{
+	return (const char *)links->names.data + link->name;
+}
+
 /* Reads the targets in the order in which the tree stores them. */
-static int sum_links(struct tree *tree, struct links *links, struct point_names *ret)
+static int sum_links(struct tree *tree, struct links *links)
 {
 	CLEANUP(buf_done) struct buf target = {.max = PATH_MAX};
+	size_t kept = 0;
 
-	ret->checksums = calloc(links->count, sizeof(*ret->checksums));
-	if (!ret->checksums)
-		return -ENOMEM;
 	qsort(links->items, links->count, sizeof(*links->items), by_inode);
 	for (size_t i = 0; i < links->count; i++) {
+		struct link link = links->items[i];
 		buf_clear(&target);
-		const int r = tree_readlink(tree, links->items[i].inode, &target);
+		const int r = tree_readlink(tree, link.inode, &target);
 		if (r == -EINVAL || r == -ESTALE) /* it was removed meanwhile */
 			continue;
 		if (r < 0)
 			return r;
-		ret->checksums[ret->count++] = links->items[i].name_hash ^
-					       hash32_of(buf_slice(&target));
+		link.checksum = name_checksum(name_of(links, &link), buf_slice(&target));
+		links->items[kept++] = link;
 	}
-	qsort(ret->checksums, ret->count, sizeof(*ret->checksums), by_value);
+	links->count = kept;
 	return 0;
+}
+
+static int describe_links(struct links *links, struct point_names *ret)
+{
+	CLEANUP(buf_done) struct buf list = {.max = POINT_FILE_SIZE_MAX};
+	int r = 0;
+
+	ret->checksums = calloc(links->count, sizeof(*ret->checksums));
+	if (!ret->checksums)
+		return -ENOMEM;
+	qsort(links->items, links->count, sizeof(*links->items), by_checksum);
+	for (size_t i = 0; r == 0 && i < links->count; i++) {
+		ret->checksums[ret->count++] = links->items[i].checksum;
+		r = utf8_append_escaped(&list, name_of(links, &links->items[i]));
+		if (r == 0)
+			r = buf_append_text(&list, "/");
+	}
+	if (r < 0)
+		return r;
+	ret->list = strndup((const char *)list.data, list.size);
+	return ret->list ? 0 : -ENOMEM;
 }
 
 int name_check_list(struct tree *tree, struct point_names *ret)
 {
-	struct links links = {0};
+	struct links links = {.names.max = POINT_FILE_SIZE_MAX};
 
 	int r = tree_list(tree, TREE_NAMES, 0, note_link, &links);
 	if (r == 0)
 		r = links.error;
 	if (r == 0 && links.count > 0)
-		r = sum_links(tree, &links, ret);
+		r = sum_links(tree, &links);
+	if (r == 0 && links.count > 0)
+		r = describe_links(&links, ret);
+	buf_done(&links.names);
 	free(links.items);
 	return r;
 }
@@ -104,6 +146,7 @@ int name_check_init(struct name_check *ret, const struct point_names *wanted)
 	const int r = point_names_copy(wanted, &ret->wanted);
 	if (r < 0 || !ret->wanted.checksums)
 		return r;
+	ret->first.rest = ret->wanted.list;
 	ret->found = calloc(wanted->count, sizeof(*ret->found));
 	return ret->found ? 0 : -ENOMEM;
 }
@@ -138,12 +181,37 @@ bool name_check_add(struct name_check *check, uint32_t checksum)
 	return true;
 }
 
-int name_check_explain(const struct name_check *check, struct reterr *why)
+bool name_check_next_missing(const struct name_check *check, struct name_cursor *cursor,
+			     struct slice *ret)
 {
+	while (cursor->rest && cursor->index < check->wanted.count) {
+		const char *name = cursor->rest, *end = strchr(name, '/');
+		cursor->rest = end ? end + 1 : NULL;
+		if (end && !check->found[cursor->index++]) {
+			*ret = (struct slice){.data = (const uint8_t *)name,
+					      .size = (size_t)(end - name)};
+			return true;
+		}
+	}
+	return false;
+}
+
+int name_check_explain(struct name_check *check, struct reterr *why)
+{
+	struct name_cursor cursor = check->first;
+	char example[NAME_MAX + 16] = "";
+	struct slice name;
+
 	if (check->missing == 0)
 		return 0;
+	if (name_check_next_missing(check, &cursor, &name)) {
+		/* An import calls this for each name, so the next search starts here. */
+		check->first = (struct name_cursor){cursor.index - 1, (const char *)name.data};
+		(void)snprintf(example, sizeof(example), ", such as '%.*s'", (int)name.size,
+			       (const char *)name.data);
+	}
 	return reterr_set(why, -ENODATA,
 			  ".protofs/data/atoms/in lacks %" PRIu64 " of its %" PRIu64
-			  " names: the tool must copy all symlinks, as symlinks and unchanged",
-			  check->missing, check->wanted.count);
+			  " names%s: the tool must copy all symlinks, as symlinks and unchanged",
+			  check->missing, check->wanted.count, example);
 }

@@ -14,10 +14,16 @@ uint32_t name_checksum(const char *name, struct slice target);
 /* Fills the zeroed RET with the stored names of TREE. */
 MUST_CHECK int name_check_list(struct tree *tree, struct point_names *ret);
 
+struct name_cursor {
+	size_t index;
+	const char *rest; /* of point_names.list */
+};
+
 struct name_check {
 	struct point_names wanted;
 	bool *found; /* for each checksum */
 	uint64_t missing;
+	struct name_cursor first; /* no name before it is missing */
 };
 
 /* All of WANTED start as missing. RET needs name_check_done() even after an error. */
@@ -26,7 +32,10 @@ void name_check_done(struct name_check *check); /* accepts a zeroed one */
 
 /* Notes that a name is present. Returns whether it is wanted, as any is if the point only counts. */
 bool name_check_add(struct name_check *check, uint32_t checksum);
-/* Returns 0, or -ENODATA and how many names are missing. */
-int name_check_explain(const struct name_check *check, struct reterr *why);
+/* CURSOR starts as a copy of FIRST. RET is escaped. Finds nothing if the point only counts. */
+bool name_check_next_missing(const struct name_check *check, struct name_cursor *cursor,
+			     struct slice *ret);
+/* Returns 0, or -ENODATA with the number of missing names and one of them. */
+int name_check_explain(struct name_check *check, struct reterr *why);
 
 #endif

@@ -1,6 +1,6 @@
 /*
  * The record is an extended attribute of TREE_INCOMING: the point's time, the root's number
- * and its offset as u64, and the UUID of its segment.
+ * and its offset as u64, and the UUID of its segment. The mark is a one-byte attribute of TREE_SPACE.
  */
 #include "fs/pack/record.h"
 
@@ -10,6 +10,7 @@
 #include "tree/tree.h"
 
 static const char attribute[] = "protofs.imported";
+static const char mark_attribute[] = "protofs.restore_incomplete";
 
 enum { RECORD_SIZE = 40 };
 
@@ -39,4 +40,22 @@ int import_record_save(struct tree *tree, const struct import_record *record)
 	store_le64(value + 16, record->root.offset);
 	memcpy(value + 24, record->root.segment.bytes, sizeof(struct uuid));
 	return tree_setxattr(tree, TREE_INCOMING, attribute, value, sizeof(value), 0);
+}
+
+int restore_mark_load(struct tree *tree)
+{
+	CLEANUP(buf_done) struct buf value = {.max = 1};
+
+	const int r = tree_getxattr(tree, TREE_SPACE, mark_attribute, &value);
+	if (r < 0)
+		return r == -ENODATA ? 0 : r;
+	return value.size == 1 ? value.data[0] != 0 : -EBADMSG;
+}
+
+int restore_mark_save(struct tree *tree, bool incomplete)
+{
+	const uint8_t value = incomplete;
+
+	return tree_set_space_xattr(tree, mark_attribute, (struct slice){.data = &value, .size = 1},
+				    false);
 }

@@ -21,4 +21,12 @@ MUST_CHECK int import_record_load(struct tree *tree, struct import_record *ret);
 /* Durable after the next tree_sync(). */
 MUST_CHECK int import_record_save(struct tree *tree, const struct import_record *record);
 
+/*
+ * Whether `protofs restore` has lost data, and the operator has not acknowledged that: 1, 0 or
+ * -errno. A filesystem need not be portable to have this mark.
+ */
+MUST_CHECK int restore_mark_load(struct tree *tree);
+/* Durable after the next tree_sync(). */
+MUST_CHECK int restore_mark_save(struct tree *tree, bool incomplete);
+
 #endif

@@ -19,6 +19,7 @@
 #include "base/clock.h"
 #include "base/lock.h"
 #include "base/periodic.h"
+#include "fs/posix/view_top.h"
 
 enum { LEASES_MAX = 64, TICK_MS = 500, WALK_IDLE_MS = 60000 };
 
@@ -148,6 +149,7 @@ static struct pin *pin_named(const struct leases *leases, uint64_t time_ns)
 static int describe(const struct leases *leases, const struct engine_point *point,
 		    struct point_file *ret)
 {
+	ret->layout = top_layout(leases->fs);
 	ret->of_follower = fs_follows(leases->fs);
 	return point_file_of(fs_engine(leases->fs), point, leases->options.includes, leases->fs,
 			     ret);

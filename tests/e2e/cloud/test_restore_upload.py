@@ -83,6 +83,17 @@ def test_nothing_opens_an_unfinished_bucket(originals, new):
     protofs("destroy", new.url, "--yes")
     assert "incomplete" in protofs(*restore, "--allow-data-loss").out
     assert "'file'" in protofs("export", new.url, "--to", f"{new.base}/files", ok=1).err
+    shutil.rmtree(new.dir)
+    protofs("clone", new.url, new.dir, "--take-over")
+    with new.mount() as mnt:
+        assert "restore_incomplete" in protofs("status", mnt, "--json").out
+
+
+def test_a_failed_claim_names_the_remedy(originals, new):
+    with faulty() as (server, store):
+        server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
+        refused("restore", originals / "small", new.dir, "--cloud", f"s3://{store.bucket}/restored", env=store.env,
+                says=["AccessDenied", "protofs owner", "protofs destroy"])
 
 
 def test_restored_properties_apply_to_the_first_object(new):

@@ -127,10 +127,19 @@ def test_restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
         fill_home(mnt)
         copy, new = f"{store.base}/segments", f"{store.base}/new"
         run(["cp", "-a", mnt / ".protofs/wal", copy])
-        refused("restore", copy, new, says=["--layout files"])
-        protofs("restore", "--layout", "files", copy, new)
+        refused("restore", "--layout", "standard", copy, new, says=["--layout files"])
+        protofs("restore", copy, new)
         with mount_of(new) as restored:
             check_home(restored)
+
+
+def test_a_portable_copy_records_its_layout():
+    with Store("--layout", "files", "--portable") as store, store.mount() as mnt:
+        write(mnt / ".protofs/atoms/in/record", b"data")
+        run(["cp", "-aT", mnt, f"{store.base}/copy"])
+        protofs("restore", f"{store.base}/copy", f"{store.base}/new")
+        with mount_of(f"{store.base}/new") as restored:
+            fill_home(restored)
 
 
 def test_followers_have_the_layout_of_their_cluster():

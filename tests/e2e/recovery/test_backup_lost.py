@@ -64,7 +64,7 @@ def copy():
 
 
 def test_a_backup_carries_lost_ranges(scene, copy):
-    with scene.lossy.mount() as mnt:
+    with scene.lossy.mount("noatime") as mnt:  # so that the reads change nothing
         check_eq(unreadable(mnt), HIT, "the lost files")
         check_eq(protofs("backup", mnt, copy).err, "", "the diagnostics")
     check_eq(json.loads(protofs("backup", scene.lossy, copy, "--verify", "--json").out)["copied"], 0, "bytes copied again")

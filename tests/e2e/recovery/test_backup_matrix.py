@@ -146,6 +146,10 @@ def unreadable_in(store):
     return absent_from(Path(f"{store}.files"))
 
 
+def is_marked_incomplete(where):
+    return "restore_incomplete" in protofs("status", where, "--json").out
+
+
 def lost_by_repair(original, copy, store, names):
     """The store loses the segments of NAMES with their checksums, so only the copy can vouch for their bytes."""
     run(["cp", "-a", original, store])
@@ -174,6 +178,7 @@ def test_the_commands_agree(originals, scratch, kind, row):
     assert json.loads(restored.out)["complete"] != incomplete
     assert (named("not restored:", restored), named("unverified:", restored)) == (lost, unverified)
     assert unreadable_in(new) == lost
+    assert is_marked_incomplete(new) == incomplete
 
     exported = protofs("export", copy, "--to", scratch / "files", ok=int(incomplete))
     assert (named("cannot export", exported), named("unverified:", exported) - lost) == (lost, unverified - lost)
@@ -196,6 +201,47 @@ def test_the_commands_agree_on_damaged_metadata(originals, scratch, fault):
                           for top in (scratch / "files", scratch / "restored"))
     assert exported == restored != CONTENTS
     assert all(CONTENTS[name].startswith(data) for name, data in restored.items())  # the log may end before a file was written
+
+
+@pytest.mark.parametrize("target, whole", [
+    ("../file", True), ("../atoms/in", True), ("../.protofs/snap/monday", True), ("atoms/in/r0", True), ("/other/atoms/in/r0", True),
+    ("../atoms/in/r0", False), ("../.protofs/data/atoms/in/r0", False), ("../roots/current", False)])
+def test_a_copy_needs_no_records_unless_it_links_to_one(scratch, target, whole):
+    copy = scratch / "copy"
+    (copy / "dir").mkdir(parents=True)
+    write(copy / "file", b"data")
+    os.symlink(target, copy / "dir/link")
+    for command, *rest in ["restore", scratch / "new"], ["export", "--to", scratch / "files"], ["fsck"]:
+        done = protofs(command, copy, *rest, ok=int(not whole))
+        assert ("'dir/link'" in done.err) != whole
+    assert "not checked: whether the original had records" in done.out and "clean" not in done.out
+    assert read(scratch / "files/file") == b"data"
+
+
+@pytest.mark.parametrize("trace", [".protofs", "roots/spare", "mnt/.protofs", "store/protofs.conf"])
+def test_a_part_or_the_parent_of_a_backup_does_not_pass_for_files(scratch, trace):
+    path = scratch / "copy" / trace
+    path.parent.mkdir(parents=True)
+    (path.mkdir if path.name == ".protofs" else path.touch)()
+    write(scratch / "copy/f0", FILES["f0"])
+    refused("fsck", scratch / "copy", says=[f"'{trace}'"])
+    assert "incomplete" in protofs("restore", scratch / "copy", scratch / "new", "--allow-data-loss").out
+    assert "f0" not in unreadable_in(scratch / "new")
+
+
+def test_a_loss_degrades_health_until_it_is_accepted(originals, scratch):
+    copy = damaged_copy(originals / "backup", "flip file", scratch / "copy")
+    with Store(init=False) as store:
+        assert "`protofs fsck`" in protofs("restore", "-q", copy, store.dir, "--allow-data-loss").out
+        with store.mount() as mnt:
+            assert "degraded" in protofs("status", mnt).out
+            assert read(mnt / ".ctl/allow-data-loss").startswith(b"restore: ")
+            refused("gc", mnt, "--atoms", says=["partly restored"])
+            write(mnt / ".protofs/.ctl/allow-data-loss", b"restore\n")
+            assert not is_marked_incomplete(mnt)
+            mnt.kill9()
+            mnt.start()
+            assert not is_marked_incomplete(mnt)
 
 
 def test_atoms_outlive_all_metadata(originals, scratch):
@@ -261,7 +307,10 @@ def test_an_intact_backup_is_read_once(originals, scratch):
 
 @pytest.mark.short
 def test_fsck_tells_stores_from_backups(originals, scratch):
+    (scratch / "lost+found").mkdir()
     refused("fsck", scratch, says=["not a store or a backup"])
+    write(scratch / "file", b"data")
+    refused("fsck", originals / "store", "--repair", "--from", scratch, says=["no segment"])
     refused("fsck", originals / "backup", "--repair", says=["backup --verify"])
     refused("fsck", originals / "backup", "--at", "2 days ago", says=["earliest"])
     refused("fsck", originals / "store", "--at", "2 days ago", code=2, says=["only to a backup"])

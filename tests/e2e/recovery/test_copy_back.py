@@ -122,8 +122,9 @@ def test_a_copy_without_symlinks_is_incomplete(scene, mnt):
     check_in("symlinks", problem(mnt), "the problem")
     check_in(".point-", run(["cp", "-a", mnt, f"{mnt.store.base}/backup"], ok=1).err, "a backup meanwhile")
     protofs("backup", mnt, f"{mnt.store.base}/log")
-    check_in("only partly restored", protofs("fsck", f"{mnt.store.base}/log").err, "a backup of the log")
-    with restored(f"{mnt.store.base}/log") as again:
+    for command, *rest in ["fsck"], ["restore", f"{mnt.store.base}/new"], ["export", "--to", f"{mnt.store.base}/files"]:
+        check_in("only partly restored", protofs(command, f"{mnt.store.base}/log", *rest, ok=1).err, command)
+    with restored(f"{mnt.store.base}/log", "--allow-data-loss") as again:
         check(problem(again), "its restore is incomplete too")
     copy(scene.last, mnt)
     check_whole(scene, mnt)
@@ -362,7 +363,7 @@ def test_one_missing_name_is_reported_until_it_is_given_up(scene, spoilt, mnt):
         check_in("1 of its 12 names", protofs(*command, ok=1).err, command[0])
     copy(spoilt, mnt)
     check_eq(root_of(mnt), None, "the root")
-    check_in("1 of its 12 names", problem(mnt), "the problem")
+    check_in("1 of its 12 names, such as 'last2'", problem(mnt), "the problem")
     write(mnt / ".ctl/allow-data-loss", b"copy")
     check_eq((problem(mnt), root_of(mnt)), (None, scene.root), "the problem and the root")
 
@@ -473,6 +474,17 @@ def test_an_older_point_does_not_pass_for_the_newest(scene, spoilt):
         check_whole(scene._replace(root=scene.old_root), mnt)
 
 
+def test_fsck_names_each_missing_name():
+    shown = {"plain": "plain", 'é "quoted"': 'é "quoted"', "two\nlines": r"two\x0alines", "\udcff": r"\xff", "n" * 255: "n" * 255}
+    with Store("--portable") as store, store.mount() as mnt, temporary_dir() as top:
+        for name in "kept", *shown:
+            write(mnt / f"atoms/in/{name}", b"data")
+        copy(mnt, top)
+        for name in shown:
+            os.unlink(f"{top}/{DATA}/atoms/in/{name}")
+        check_eq(set(re.findall("name: 'atoms/in/(.*)'", protofs("fsck", top, ok=1).err)), set(shown.values()), "the names")
+
+
 def test_a_name_that_cp_has_kept_is_no_damage():
     with Store("--portable") as store, store.mount() as mnt, temporary_dir() as top:
         for name in "deleted", "kept":
@@ -503,12 +515,3 @@ def test_an_unreadable_file_makes_a_copy_incomplete(spoilt):
     with temporary_dir() as top:
         for command in ["fsck", spoilt], ["restore", spoilt, f"{top}/store"], ["export", spoilt, "--to", f"{top}/files"]:
             check_in("cannot read 'secret'", run([*UNPRIVILEGED, PROTOFS, *command], ok=1).err, command[0])
-
-
-def test_a_copy_with_only_files_is_never_called_whole(spoilt):
-    write(spoilt / "file", b"data")
-    shutil.rmtree(spoilt / ".protofs")
-    for command in ["fsck", spoilt], ["restore", spoilt, f"{spoilt}.store"]:
-        refused(*command, says=["loses nothing if the mount had no records"])
-    with restored(spoilt, "--allow-data-loss") as mnt:
-        check_eq(read(mnt / "file"), b"data", "the file")

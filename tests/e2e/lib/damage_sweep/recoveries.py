@@ -216,6 +216,8 @@ class EncryptedBucket(ClonedBucket):
 
 
 class RestoredBucket(ClonedBucket):
+    restores = True
+
     def keeps_bucket(self) -> bool:
         return False
 
@@ -226,6 +228,7 @@ class RestoredBucket(ClonedBucket):
 
 class RestoredBackup(Salvage):
     target = "backup"
+    restores = True
     has_backup = True
 
     def harm(self, fault: Fault) -> Harm:

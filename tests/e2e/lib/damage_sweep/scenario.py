@@ -26,6 +26,7 @@ class Scenario(abc.ABC):
     has_bucket = False
     has_backup = False
     encrypted = False
+    restores = False  # the recovery is `protofs restore`
     claims = False  # each mount of the store claims the bucket, and releases it
     last_options: tuple[str, ...] = ()  # of the mount that writes the tail
 
@@ -79,6 +80,9 @@ class Scenario(abc.ABC):
         with self.mounted(self.store, *([] if self.keeps_bucket() else [f"cloud={url}"])) as top:
             seen = self.content.observe(top)
             oracle.judge(seen, report, read_text(top / ".ctl/lost"))
+            if self.restores and report.loss:
+                check("restore_incomplete" in self.health(top), "an incomplete restore looks healthy")
+                write(top / ".ctl/allow-data-loss", b"restore")
             if self.keeps_bucket() and _root_dangles(seen):
                 seen[ROOT] = _new_root(top)
             write(top / "afterwards", b"new", sync=True)
