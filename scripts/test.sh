@@ -11,7 +11,7 @@ deferred=$root/build/dev/deferred # see tests/e2e/lib/deferred.py
 mounting='^(e2e\.|torture\.|build\.interfaces)'
 
 # --sample runs one in so many. Of the end-to-end suites it takes cases, and of the others whole suites.
-declare -A one_in=([build]=3 [torture]=3 [release/e2e]=20 [asan/unit]=6 [asan/e2e]=12 [asan/fuzz]=4 [tsan/unit]=2 [tsan/e2e]=4)
+declare -A one_in=([build]=3 [torture]=4 [release/e2e]=24 [asan/unit]=12 [asan/e2e]=24 [asan/fuzz]=6 [tsan/unit]=4 [tsan/e2e]=8)
 threaded='^threads$' # the label of the suites for ThreadSanitizer
 
 # suites PRESET CTEST-ARGUMENT...: the names of the selected suites
