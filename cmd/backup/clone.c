@@ -249,8 +249,8 @@ static void print_summary(const struct clone *clone)
 		json_line_end(&w);
 		return;
 	}
-	(void)printf("%zu segment%s, %s, as of manifest %" PRIu64 "\n", point->segment_count,
-		     text_plural(point->segment_count), text_size(size, bytes), point->manifest);
+	(void)printf("%zu segments, %s, as of manifest %" PRIu64 "\n", point->segment_count,
+		     text_size(size, bytes), point->manifest);
 	if (point->root.seq)
 		(void)printf("root %" PRIu64 ", published %s\n", point->root.seq, time);
 	else

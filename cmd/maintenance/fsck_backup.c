@@ -70,7 +70,7 @@ static void print_json(const struct restore_from *from, const struct restore_res
 	json_name_bool(&w, "segments_unlisted", from->unlisted || from->only_files);
 	json_name_bool(&w, "root", result->has_root);
 	json_name_uint(&w, "problems", count_problems(from, result));
-	json_name_bool(&w, "complete", !result->incomplete);
+	json_name_bool(&w, "complete", !result->incomplete && !from->only_files);
 	at_json(&w, "time", from->time_ns);
 	json_line_end(&w);
 }
@@ -105,7 +105,7 @@ static void print_text(const struct restore_from *from, const struct restore_res
 	else if (from->problems > 0)
 		(void)puts("damaged, but a restore would lose nothing");
 	else if (from->only_files)
-		(void)puts("no damage found, but nothing could be verified");
+		(void)puts("nothing to verify: it is not a store, and has only ordinary files");
 	else
 		(void)puts("clean");
 }
@@ -133,7 +133,7 @@ int fsck_backup_run(const char *name, struct fsck_backup_args *args, bool json)
 		print_json(from, &result);
 	else
 		print_text(from, &result);
-	const bool is_clean = r == 0 && count_problems(from, &result) == 0;
+	const bool is_clean = r == 0 && count_problems(from, &result) == 0 && !from->only_files;
 	if (from)
 		from->ops->close(from);
 	return is_clean ? EXIT_CODE_DONE : EXIT_CODE_FAILED;

@@ -6,7 +6,6 @@
 #include "base/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
-#include "codec/text.h"
 #include "fs/collect/report.h"
 #include "process/log.h"
 #include "store/store.h"
@@ -80,16 +79,13 @@ static void print_text(const struct collect_options *options, const struct colle
 			     text_size(result->postponed_bytes, a));
 	if (result->blocked_segments > 0)
 		(void)printf("blocked   %s in %" PRIu64
-			     " segment%s with damaged files: replace those that .ctl/lost lists\n",
-			     text_size(result->blocked_bytes, a), result->blocked_segments,
-			     text_plural(result->blocked_segments));
+			     " segments with damaged files: replace those that .ctl/lost lists\n",
+			     text_size(result->blocked_bytes, a), result->blocked_segments);
 	if (options->atoms)
-		(void)printf("atoms     %s %s in %" PRIu64 " segment%s; %s reachable from %" PRIu64
-			     " root%s\n",
+		(void)printf("atoms     %s %s in %" PRIu64 " segments; %s reachable from %" PRIu64
+			     " roots\n",
 			     text_size(result->removed_bytes, a), freed, result->removed_segments,
-			     text_plural(result->removed_segments),
-			     text_size(result->reachable_bytes, b), result->roots,
-			     text_plural(result->roots));
+			     text_size(result->reachable_bytes, b), result->roots);
 	if (result->names > 0)
 		(void)printf("names     %" PRIu64 " in atoms/in, whose atoms count as reachable\n",
 			     result->names);
@@ -99,10 +95,9 @@ static void print_text(const struct collect_options *options, const struct colle
 			" names have no atom: `find MNT/.protofs/atoms/in -xtype l` lists them\n",
 			result->dangling_names);
 	if (result->deferred_segments > 0)
-		(void)printf("deferred  %s in %" PRIu64 " %s open, or newer than the oldest root\n",
-			     text_size(result->deferred_bytes, a), result->deferred_segments,
-			     result->deferred_segments == 1 ? "segment that is"
-							    : "segments that are");
+		(void)printf("deferred  %s in %" PRIu64
+			     " segments that are open, or newer than the oldest root\n",
+			     text_size(result->deferred_bytes, a), result->deferred_segments);
 }
 
 static int gc_main(int argc, char **argv)

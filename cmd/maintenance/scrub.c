@@ -274,9 +274,8 @@ static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *
 		json_name_uint(&w, "repaired_bytes", scrub->repaired);
 		json_line_end(&w);
 	} else {
-		(void)printf("%zu segment%s, %s read and verified, %" PRIu64 " problems\n",
-			     segments.count, text_plural(segments.count),
-			     text_size(scrub->bytes, bytes), scrub->problems);
+		(void)printf("%zu segments, %s read and verified, %" PRIu64 " problems\n",
+			     segments.count, text_size(scrub->bytes, bytes), scrub->problems);
 	}
 	segments_done(&segments);
 	return 0;

@@ -212,7 +212,7 @@ def test_a_copy_needs_no_records_unless_it_links_to_one(scratch, target, whole):
     write(copy / "file", b"data")
     os.symlink(target, copy / "dir/link")
     for command, *rest in ["restore", scratch / "new"], ["export", "--to", scratch / "files"], ["fsck"]:
-        done = protofs(command, copy, *rest, ok=int(not whole))
+        done = protofs(command, copy, *rest, ok=int(not whole or command == "fsck"))  # any directory looks like this one
         assert ("'dir/link'" in done.err) != whole
     assert "not checked: whether the original had records" in done.out and "clean" not in done.out
     assert read(scratch / "files/file") == b"data"
