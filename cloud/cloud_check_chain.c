@@ -95,24 +95,6 @@ static int not_ours(uint64_t n, struct reterr *err)
 			  "manifest %" PRIu64 " in the bucket was not written by this store", n);
 }
 
-/*
- * Manifest N differs from what the journal records. Objects are never overwritten, so a valid
- * manifest belongs to another store. An invalid one is corrupt and is deleted, since it would fence
- * every later session.
- */
-static int remove_damaged(struct block_store *remote, uint64_t n, struct reterr *err)
-{
-	char key[BLOCK_KEY_MAX + 1];
-	struct manifest manifest;
-	struct hash hash;
-	int r = manifest_get(remote, n, err, &manifest, &hash, NULL);
-	if (r == 0) {
-		manifest_done(&manifest);
-		return not_ours(n, err);
-	}
-	return r == -EBADMSG ? block_store_delete(remote, block_key_of_manifest(n, key), err) : r;
-}
-
 /* The manifests after N are missing: continue the chain from N. */
 static int step_back(struct upload_plan *plan, struct lineage *lineage, struct block_store *remote,
 		     uint64_t n, const struct hash *hash, struct reterr *err)
@@ -120,16 +102,13 @@ static int step_back(struct upload_plan *plan, struct lineage *lineage, struct b
 	struct manifest manifest;
 	struct hash read;
 	int r = manifest_get(remote, n, err, &manifest, &read, NULL);
-	if (r < 0 && r != -EBADMSG)
+	if (r < 0)
 		return r;
+	manifest_done(&manifest);
 	const struct attach_store store = {.uuid = plan->store, .lineage = *lineage};
-	const bool ours = r < 0 || attach_may_roll_forward(&store, &manifest);
-	if (r == 0)
-		manifest_done(&manifest);
-	if (!ours)
+	if (!attach_may_roll_forward(&store, &manifest))
 		return not_ours(n, err);
-	const struct cloud_position damaged = {.n = n, .hash = *hash};
-	upload_chain_step_back(plan, r == 0 ? manifest_position(&manifest, hash) : damaged);
+	upload_chain_step_back(plan, manifest_position(&manifest, hash));
 	/* Other stores may have a position among the lost manifests. To them, this is a refill. */
 	if (lineage->count > 0)
 		lineage->filled_ns++;
@@ -206,10 +185,7 @@ static int find_end(struct upload_plan *plan, struct lineage *lineage,
 		return not_ours(n, err);
 	if (n < plan->chain.n)
 		return step_back(plan, lineage, remote, n, &head.hash, err);
-	if (hash_equal(&head.hash, &plan->chain.hash))
-		return 0;
-	r = remove_damaged(remote, n, err);
-	return r < 0 ? r : find_end(plan, lineage, source, remote, err);
+	return hash_equal(&head.hash, &plan->chain.hash) ? 0 : not_ours(n, err);
 }
 
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,

@@ -73,7 +73,7 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 			  : engine_options.take_over ? ATTACH_TAKE_OVER
 						     : ATTACH_WRITE,
 		.take_back = options->take_back,
-		.checked = options->cloned,
+		.checked = options->new_store,
 		.opened = prepare_upload,
 		.wait = options->claim ? sleep_until_second_signal : notify_sleep,
 		.arg = serve,

@@ -197,6 +197,7 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 		ret->role = journal ? STORE_RELEASED : STORE_CLONE;
 	else
 		ret->role = ret->in_cloud ? STORE_OWNER : STORE_LOCAL;
+	ret->in_repair = ret->role == STORE_OWNER && superblock.compat & SUPERBLOCK_COMPAT_REPAIR;
 	return 0;
 }
 
@@ -316,7 +317,14 @@ static int lock_and_describe(struct store *store, const struct engine_options *o
 	if (r < 0)
 		return explain(r, &cause, err);
 	r = store_lock(store, !options->read_only, err);
-	return r < 0 ? r : store_describe(store, &store->opened, err);
+	if (r == 0)
+		r = store_describe(store, &store->opened, err);
+	if (r == 0 && store->opened.in_repair && !options->read_only && !store->ends_repair)
+		return reterr_set(
+			err, -EROFS,
+			"the repair of its bucket has not finished: run `protofs fsck --cloud "
+			"--repair STORE`. Until then, it can be mounted with -o ro");
+	return r;
 }
 
 static int open_engine(struct store *store, const struct engine_options *options,

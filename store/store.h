@@ -42,7 +42,8 @@ struct store_description {
 	bool in_cloud; /* it has data in a bucket, or may have */
 	bool moved;    /* it was copied or moved to this directory, disk or machine */
 	bool portable;
-	bool fixed; /* a clone of a chosen state, which it must keep */
+	bool fixed;     /* a clone of a chosen state, which it must keep */
+	bool in_repair; /* an OWNER only for a repair, which may not have claimed the bucket yet */
 };
 
 struct store {
@@ -51,6 +52,7 @@ struct store {
 	struct engine *engine;           /* NULL until store_open */
 	struct store_cloud *cloud;       /* NULL: none is configured, or it was not opened */
 	struct properties *properties;   /* NULL until store_open_with_cloud */
+	bool ends_repair; /* set by fsck and by a release, which may write a store that is IN_REPAIR */
 };
 
 #define STORE_MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)

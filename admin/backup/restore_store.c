@@ -6,6 +6,7 @@
 #include "cloud/upload/hurry.h"
 #include "engine/engine.h"
 #include "process/log.h"
+#include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
@@ -86,14 +87,8 @@ static int copy_properties_early(struct restore_from *from, const char *path, st
 static int claim(const char *path, const struct settings *settings, struct store *store,
 		 struct reterr *err)
 {
-	const struct engine_options options = {.strict_root = true, .report = log_event};
+	const int r = acquire_for_restore(store, path, settings, err);
 
-	int r = store_disk(path, 0, err, store);
-	if (r == 0)
-		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_RESTORE, &options,
-					  err);
-	if (r == 0)
-		r = store_cloud_claim(store->cloud, NULL, err);
 	if (r < 0) /* another store may have won the bucket, so the advice has a condition */
 		log_warning(
 			"if `protofs owner` shows an unfinished restore in '%s', run `protofs destroy` on that URL before you repeat it",

@@ -17,6 +17,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/adapters/segments.h"
+#include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/config/settings.h"
 #include "store/remote/cloud.h"
@@ -221,6 +222,15 @@ static int record_lost(struct cloud_fsck *fsck, struct opened *in, struct reterr
 				   store_why(&why, uploaded));
 }
 
+/* A refill that was interrupted before its first manifest has already forgotten the old bucket. */
+static int resume_refill(const struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
+{
+	struct cloud_position position;
+
+	const int r = store_attach_position(in->store, fsck->store, &position, err);
+	return r < 0 || position.n > 0 ? r : upload(fsck, in, err);
+}
+
 /* Repairs the manifest chain. Comes first, because the objects are compared with the manifests. */
 static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
 {
@@ -230,12 +240,17 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 		return 0;
 	int r = cloud_chain_check(&in->source.source, in->remote, &in->stats.store,
 				  in->stats.block_size, &finding, err);
+	if (r == 0 && fsck->attach)
+		r = resume_refill(fsck, in, err);
 	if (r == -ENOMEDIUM && fsck->attach)
 		(void)reterr_set(&finding, r, "the bucket is empty");
 	else if (r <= 0)
 		return r < 0 ? r : record_lost(fsck, in, err);
 	struct lineage lineage;
-	r = lineage_load_intact(fsck->store, &lineage, &why);
+	r = acquire_clear_corrupt_end(in->store, fsck->store, in->remote,
+				      fsck->attach ? ACQUIRE_EMPTY : ACQUIRE_DAMAGED, &why);
+	if (r == 0)
+		r = lineage_load_intact(fsck->store, &lineage, &why);
 	if (r == 0)
 		r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store, &lineage,
 				      in->stats.block_size, &why);

@@ -27,10 +27,9 @@ bool fsck_owner_release(struct fsck_session *session)
 
 	const int r = release_locked(&session->store, path, &session->copies.settings, &err);
 	if (r < 0)
-		log_error(
-			"'%s' has claimed its bucket for the repair, and cannot release it: %s. Once that is "
-			"fixed, mount this store, or run `protofs release '%s'`",
-			path, store_why(&err, r), path);
+		log_error("'%s' cannot release its bucket after the repair: %s. Once that is "
+			  "fixed, repeat the repair, or run `protofs release '%s'`",
+			  path, store_why(&err, r), path);
 	return r == 0;
 }
 

@@ -37,6 +37,7 @@ struct attach_store {
 	uint64_t root_seq;   /* of a clone */
 	uint64_t claim_from; /* the session that ATTACH_CLAIM may depose; 0: none */
 	bool released;       /* a clone that can resume as the owner, and so repair the bucket */
+	bool fenced;         /* its journal records a fence, which only a take-back lifts */
 	bool encrypts;       /* without a store: a new one would */
 };
 

@@ -57,6 +57,18 @@ bool attach_may_roll_forward(const struct attach_store *store, const struct mani
 	       lineage_includes(&store->lineage, &found, 0);
 }
 
+static bool is_same_cluster(const struct attach_store *store, const struct manifest *newest)
+{
+	return !uuid_is_zero(&store->cluster) && uuid_equal(&store->cluster, &newest->cluster);
+}
+
+/* A writer must not outlast another's claim just because that history is still the shorter one. */
+static bool has_rival(const struct attach_store *store, const struct manifest *newest)
+{
+	return store->role != ATTACH_CLONE && !is_same_cluster(store, newest) &&
+	       !attach_may_roll_forward(store, newest);
+}
+
 static bool is_available(const struct attach_store *store, const struct manifest *newest)
 {
 	return newest->mark == MARK_RELEASED ||
@@ -77,8 +89,7 @@ static enum attach_case classify_writer(const struct attach_store *store,
 					const struct attach_bucket *bucket)
 {
 	const struct manifest *newest = &bucket->newest;
-	const bool same_cluster = !uuid_is_zero(&store->cluster) &&
-				  uuid_equal(&store->cluster, &newest->cluster);
+	const bool same_cluster = is_same_cluster(store, newest);
 
 	if (same_cluster && newest->term > store->term)
 		return CASE_LATER_TERM;
@@ -110,7 +121,7 @@ static enum attach_case classify(const struct attach_store *store,
 		return is_available(store, &bucket->newest) ? CASE_REFILLED_AVAILABLE
 							    : CASE_REFILLED;
 	if (went_back(store, &bucket->newest))
-		return CASE_ROLLED_BACK;
+		return has_rival(store, &bucket->newest) ? CASE_DIVERGED : CASE_ROLLED_BACK;
 	if (bucket->diverged || bucket->newest.block_size != store->block_size)
 		return CASE_DIVERGED;
 	return store->role == ATTACH_CLONE ? classify_clone(store, &bucket->newest)

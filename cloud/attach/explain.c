@@ -70,13 +70,6 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 			store, -EBADMSG,
 			"the bucket was rolled back to an older copy, or replaced. This store may have files that it lacks: `protofs export STORE --to DIR` saves them. " CLONE_REPLACE,
 			err);
-	if (uuid_is_zero(&store->cluster) && !attach_may_roll_forward(store, newest))
-		return reterr_set(err, -EBADMSG,
-				  "the bucket was rolled back to an older copy, which another "
-				  "store on host %s wrote last. Restore the newer state. If it is "
-				  "lost, copy this store's files out; those that it inherited may "
-				  "be gone. Then clone the bucket, take it over, and copy them in",
-				  newest->host);
 	return reterr_set(
 		err, -EBADMSG,
 		"the bucket was rolled back to an older copy: manifest %" PRIu64

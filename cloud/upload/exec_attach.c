@@ -25,6 +25,7 @@ static struct attach_store describe(const struct upload_plan *plan)
 
 	return (struct attach_store){
 		.role = uploaded ? ATTACH_WRITER : ATTACH_NEW_STORE,
+		.fenced = plan->backoff.state == UPLOADER_FENCED,
 		.uuid = plan->store,
 		.cluster = plan->member.cluster,
 		.term = plan->member.term,

@@ -28,6 +28,7 @@ struct repair {
 	uint64_t covered;      /* by the objects so far */
 	unsigned failed_reads; /* in a row */
 	struct reterr left;    /* the first thing that cannot be repaired; code 0: none */
+	bool has_copy;         /* as in struct upload_result */
 };
 
 static void repair_done(struct repair *m)
@@ -170,6 +171,7 @@ static int delete_bad(struct repair *m, const char *key)
 	const int r = upload_usage_delete(m->io->store, &key, &stored.size, 1, err);
 	if (r != -EACCES)
 		return r < 0 ? r : 1;
+	m->has_copy = true;
 	if (m->left.code == 0)
 		(void)reterr_set(
 			&m->left, -EBADMSG,
@@ -229,6 +231,7 @@ static bool may_replace(struct repair *m, const char *key, const struct upload_s
 				fault == FAULT_DIFFERS_VERIFIED, io->buffer, (size_t)io->block_size,
 				&why) == 0)
 		return true;
+	m->has_copy = true;
 	if (m->left.code == 0)
 		(void)reterr_set(&m->left, -EBADMSG, "%s %s; %.300s", key,
 				 fault == FAULT_CORRUPT ? "is corrupt"
@@ -268,6 +271,7 @@ void upload_repair(struct upload_io *io, const struct upload_step *step, struct 
 	if (r < 0 && ret->r == 0)
 		ret->err = err;
 	ret->r = r < 0 ? r : fill_gap(&m, step->to);
+	ret->has_copy = m.has_copy || ret->r < 0;
 	if (ret->r == 0 && m.left.code) {
 		ret->r = m.left.code;
 		ret->err = m.left;

@@ -15,6 +15,8 @@ uint64_t uploader_finish(struct uploader *uploader);
 void uploader_resume(struct uploader *uploader);
 /* Whether it is uploading objects again that the remote has lost. */
 bool uploader_repairs(struct uploader *uploader);
+/* Whether its only failure is that the remote has lost bytes which this store lacks too. */
+bool uploader_only_lacks_copies(struct uploader *uploader);
 /* Whether the round of TICKET has ended. It may lack segments that are unreadable. */
 bool uploader_round_ended(struct uploader *uploader, uint64_t ticket);
 

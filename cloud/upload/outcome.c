@@ -191,6 +191,24 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 	upload_note_progress(&plan->round, s);
 }
 
+/*
+ * Inherited deltas need not be merged into a last block. If they are corrupt, that is damage to the
+ * remote, and must not keep the round from its end. Returns whether S is such a segment.
+ */
+static bool keep_corrupt_deltas(struct upload_plan *plan, struct upload_segment *s)
+{
+	const struct segment_range deltas = {s->uuid, s->full, s->durable};
+
+	if (!s->inherited || !s->checked || upload_covered(s) != s->durable ||
+	    s->durable - s->full >= plan->table.block_size ||
+	    upload_audit_note_corrupt(plan, &deltas) < 0)
+		return false;
+	s->checked = false;
+	upload_note_repaired(&plan->backoff, s);
+	upload_note_progress(&plan->round, s);
+	return true;
+}
+
 /* The segment is unreadable locally; the others continue. */
 static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct upload_segment *s,
 			    const struct upload_result *result)
@@ -199,7 +217,7 @@ static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct up
 		upload_note_unreadable(plan, s);
 		return;
 	}
-	if (s->lost && s->lost_at > 0)
+	if ((s->lost && s->lost_at > 0) || (result->r == -EBADMSG && keep_corrupt_deltas(plan, s)))
 		return;
 	upload_note_broken(&plan->backoff, s, now_ms, &result->err);
 	upload_round_without(&plan->round, s);
@@ -292,6 +310,7 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 		plan->serial_out = false;
 	if (step->kind == UPLOAD_REPAIR) {
 		s->repair_sent = false;
+		s->has_copy = result.has_copy;
 		plan->repairs_out--;
 	}
 	if (plan->backoff.state == UPLOADER_FENCED)

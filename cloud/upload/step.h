@@ -81,17 +81,18 @@ struct upload_step {
 };
 
 struct upload_result {
-	int r;                    /* 0 or -errno */
-	bool local;               /* the failure is local */
-	bool remote_read;         /* reading evicted bytes from the remote failed */
-	bool fenced;              /* another store owns the remote */
-	bool superseded;          /* ... which is a later leader of this cluster */
-	bool weak;                /* the remote lacks conditional writes */
-	bool empty;               /* the remote is empty, and is to be filled again */
-	bool corrupt_end;         /* the confirmed manifest is corrupt */
-	bool owes_sweep;          /* of RECOVER: see sweep.h */
-	bool more;                /* of REMOVE: not all is deleted yet */
-	bool unreadable;          /* of SUM: a delta cannot be carried */
+	int r;            /* 0 or -errno */
+	bool local;       /* the failure is local */
+	bool remote_read; /* reading evicted bytes from the remote failed */
+	bool fenced;      /* another store owns the remote */
+	bool superseded;  /* ... which is a later leader of this cluster */
+	bool weak;        /* the remote lacks conditional writes */
+	bool empty;       /* the remote is empty, and is to be filled again */
+	bool corrupt_end; /* the confirmed manifest is corrupt */
+	bool owes_sweep;  /* of RECOVER: see sweep.h */
+	bool has_copy;    /* of REPAIR: a bad object stays, although the store may have its bytes */
+	bool more;        /* of REMOVE: not all is deleted yet */
+	bool unreadable;  /* of SUM: a delta cannot be carried */
 	struct hash yield;        /* of MANIFEST: identifies a request to yield; zero: none */
 	uint64_t pruned;          /* of REMOVE: only claims are left below this manifest */
 	size_t deleted;           /* objects deleted by this step */

@@ -112,6 +112,7 @@ struct upload_segment {
 	uint64_t lost_at;
 	bool compare_sent; /* the comparison is running */
 	bool repair_sent;  /* a repair is running; GAPS may have changed since it began */
+	bool has_copy;     /* with GAPS_LEFT: this store may have bytes that it could not upload */
 	enum upload_gaps gaps;
 	uint64_t suspect_from, suspect_to; /* the repair downloads these objects too; to 0: none */
 	uint64_t audit_to,

@@ -158,6 +158,20 @@ bool uploader_repairs(struct uploader *u)
 	return repairs;
 }
 
+bool uploader_only_lacks_copies(struct uploader *u)
+{
+	const struct upload_backoff *backoff = &u->plan.backoff;
+	const struct upload_table *table = &u->plan.table;
+
+	mutex_lock(&u->lock);
+	bool only = backoff->damage.gaps_left > 0 && backoff->damage.broken == 0 &&
+		    backoff->state != UPLOADER_FENCED && !upload_in_backoff(backoff);
+	for (size_t i = 0; only && i < table->count; i++)
+		only = table->segments[i].gaps != GAPS_LEFT || !table->segments[i].has_copy;
+	mutex_unlock(&u->lock);
+	return only;
+}
+
 bool uploader_round_ended(struct uploader *u, uint64_t ticket)
 {
 	mutex_lock(&u->lock);

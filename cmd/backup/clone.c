@@ -197,13 +197,11 @@ static int find_point(struct clone *clone, struct reterr *err)
 
 /* ---- Taking over ---------------------------------------------------------------------------- */
 
-static int take_over(const char *path, const struct settings *settings, uint64_t manifest,
+static int take_over(const char *path, const struct settings *settings, bool is_new,
 		     bool accept_loss, struct reterr *err)
 {
-	const struct acquire how = {.path = path,
-				    .settings = settings,
-				    .intent = ATTACH_TAKE_OVER,
-				    .checked = manifest};
+	const struct acquire how = {
+		.path = path, .settings = settings, .intent = ATTACH_TAKE_OVER, .checked = is_new};
 	struct store store;
 
 	int r = store_disk(path, 0, err, &store);
@@ -221,7 +219,7 @@ static int take_over(const char *path, const struct settings *settings, uint64_t
 
 int clone_take_over(const char *path, const struct settings *settings, struct reterr *err)
 {
-	return take_over(path, settings, 0, false, err);
+	return take_over(path, settings, false, false, err);
 }
 
 /* ---- The subcommand -------------------------------------------------------------------------- */
@@ -327,13 +325,8 @@ static int refresh(struct clone *clone, struct reterr *err)
 /* Whether STORE is a clone of the URL whose take-over has begun, and may have been interrupted. */
 static bool is_taking_over(const struct clone *clone)
 {
-	struct store_description description;
-	struct cloud_position cloned = {0};
-
 	return clone->take_over && !clone->options.accept && has_same_url(clone) &&
-	       store_describe_at(clone->slots[1], &description, NULL) == 0 &&
-	       description.role != STORE_MEMBER &&
-	       position_load(clone->slots[1], &cloned, NULL) == 0 && cloned.n > 0;
+	       acquire_can_continue(clone->slots[1]);
 }
 
 static int prepare(struct clone *clone, struct reterr *err)
@@ -351,13 +344,14 @@ static int prepare(struct clone *clone, struct reterr *err)
 
 static int run(struct clone *clone, struct reterr *err)
 {
+	const bool is_new = !store_exists(clone->slots[1]);
 	struct store_description description;
 
 	int r = prepare(clone, err);
 	if (r < 0)
 		return r;
 	if (clone->take_over) {
-		r = take_over(clone->slots[1], &clone->settings, clone->point.manifest,
+		r = take_over(clone->slots[1], &clone->settings, is_new,
 			      clone->options.accept || clone->salvaged, err);
 		if (r == -EBADMSG && store_describe_at(clone->slots[1], &description, NULL) == 0 &&
 		    description.role == STORE_OWNER)

@@ -466,6 +466,7 @@ static int check_store(struct fsck *fsck)
 		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
+	session.store.ends_repair = true;
 	code = check_all(fsck, &session);
 	if (fsck->claimed && !fsck_owner_release(&session))
 		code = EXIT_CODE_FAILED;

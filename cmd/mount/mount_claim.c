@@ -121,8 +121,8 @@ int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err)
 			      .clone = mount_url_clone,
 			      .arg = &replacement};
 
-	if (!settings->cloud || !store_role_follows(mount->found.role) || mount->options.cloned ||
-	    check_unused(mount, NULL) < 0)
+	if (!settings->cloud || !store_role_follows(mount->found.role) ||
+	    mount->options.new_store || check_unused(mount, NULL) < 0)
 		return 0;
 	return child_call(replace_refilled, &how, 0, err);
 }

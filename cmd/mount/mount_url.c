@@ -32,7 +32,6 @@
 #include "store/attach/attach.h"
 #include "store/attach/destination.h"
 #include "store/config/cloud_url.h"
-#include "store/follow/position.h"
 #include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
 #include "store/store.h"
@@ -204,14 +203,10 @@ static int create(void *arg, struct reterr *err)
 /* A take-over need not check the bucket again that a new clone has just checked. */
 static int create_in_child(struct mount *mount, struct reterr *err)
 {
-	struct cloud_position position = {0};
-
 	int r = child_call(create, mount, 0, err);
 	if (r == -EUSERS) /* a clone finds out who has won */
 		r = child_call(create, mount, 0, err);
-	if (r == 0)
-		r = position_load(mount->store, &position, err);
-	mount->options.cloned = position.n;
+	mount->options.new_store = r == 0;
 	return r;
 }
 
@@ -223,19 +218,20 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 {
 	const struct settings *given = &mount->options.settings;
 	const char *endpoint = settings_endpoint(given);
+	/* A named store without a saved endpoint uses the environment's, as in `mount STORE`. */
+	const char *used = mount->options.store ? settings_endpoint(saved) : saved->endpoint;
 
 	if (!saved->cloud || strcmp(saved->cloud, given->cloud) != 0)
 		return reterr_set(
 			err, -EINVAL,
 			"the store '%.200s' belongs to %.150s; choose another store with --store DIR",
 			mount->store, saved->cloud ? saved->cloud : "no bucket");
-	if (endpoint && !(saved->endpoint && cloud_url_same_endpoint(endpoint, saved->endpoint)))
+	if (endpoint && !(used && cloud_url_same_endpoint(endpoint, used)))
 		return reterr_set(
 			err, -EINVAL,
 			"its local store uses the endpoint %.80s, not %.80s. For another server's "
 			"bucket, add --store DIR; if it has moved, set `endpoint` in %.150s/" SETTINGS_FILE,
-			saved->endpoint ? saved->endpoint : "of its profile or of AWS", endpoint,
-			mount->store);
+			used ? used : "of its profile or of AWS", endpoint, mount->store);
 	return 0;
 }
 

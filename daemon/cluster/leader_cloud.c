@@ -12,6 +12,7 @@
 #include "engine/engine.h"
 #include "fs/fs.h"
 #include "status/cloud.h"
+#include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/remote/cloud.h"
 
@@ -50,12 +51,14 @@ static bool owns_bucket(const struct leader_cloud *leader, uint64_t wait_ms)
 }
 
 /* A leader that asks for the bucket and does not get it is read-only. */
-static bool takes_bucket(struct leader_cloud *leader)
+static bool gets_bucket(struct leader_cloud *leader, uint64_t wait_ms)
 {
 	struct reterr why = {0}, reason;
 
-	const int r = store_cloud_claim(leader->store->cloud, notify_sleep, &why);
+	const int r = acquire_for_leader(leader->store, notify_sleep, &why);
 	if (r == 0)
+		return owns_bucket(leader, wait_ms);
+	if (r > 0)
 		leader->take_over = leader->take_back = false;
 	if (r < 0 && !atomic_load(&leader->fenced)) {
 		(void)reterr_set(&reason, -EROFS,
@@ -64,7 +67,7 @@ static bool takes_bucket(struct leader_cloud *leader)
 				 store_why(&why, r));
 		fence(leader, &reason, false);
 	}
-	return r == 0;
+	return r > 0;
 }
 
 int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
@@ -91,10 +94,7 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 					 take_over, leader->take_back, notify_report, err);
 	if (r < 0)
 		return r;
-	const bool owns =
-		store_cloud_must_claim(leader->store->cloud)
-			? takes_bucket(leader)
-			: owns_bucket(leader, status.fenced[0] ? ANSWER_IF_FENCED_MS : ANSWER_MS);
+	const bool owns = gets_bucket(leader, status.fenced[0] ? ANSWER_IF_FENCED_MS : ANSWER_MS);
 	if (!status.fenced[0] || atomic_load(&leader->fenced))
 		return 0;
 	if (owns)

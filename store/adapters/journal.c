@@ -1,6 +1,8 @@
 /* Passes the journal operations of a segment_source to the file. */
 #include "store/adapters/journal.h"
 
+#include "cloud/upload/attach.h"
+
 static struct journal *journal_of(struct segment_source *source)
 {
 	return ((struct store_journal *)source)->journal;
@@ -32,4 +34,12 @@ void store_journal_done(struct store_journal *self)
 {
 	journal_free(self->journal);
 	self->journal = NULL;
+}
+
+int store_journal_position(struct disk *disk, struct attach_store *store, struct reterr *err)
+{
+	CLEANUP(store_journal_done) struct store_journal journal = {0};
+
+	const int r = store_journal_init(&journal, disk, &store->uuid, true);
+	return r < 0 ? r : upload_load_position(&journal.source, store, err);
 }

@@ -6,6 +6,8 @@
 
 #include "engine/meta/journal.h"
 
+struct attach_store;
+
 struct store_journal {
 	struct segment_source source;
 	struct journal *journal;
@@ -15,5 +17,9 @@ struct store_journal {
 MUST_CHECK int store_journal_init(struct store_journal *self, struct disk *disk,
 				  const struct uuid *store, bool read_only);
 void store_journal_done(struct store_journal *self); /* accepts a zeroed one */
+
+/* As upload_load_position(), for any store whose uploader is not running. */
+MUST_CHECK int store_journal_position(struct disk *disk, struct attach_store *store,
+				      struct reterr *err);
 
 #endif

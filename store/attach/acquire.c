@@ -6,6 +6,7 @@
 #include "cloud/upload/hurry.h"
 #include "engine/engine.h"
 #include "process/log.h"
+#include "store/adapters/journal.h"
 #include "store/attach/attach.h"
 #include "store/attach/release.h"
 #include "store/attach/replica.h"
@@ -22,6 +23,16 @@ int acquire_refuse_creation(struct reterr *err)
 	return reterr_set(
 		err, -ENOENT,
 		"the bucket has no filesystem, and no_create forbids creating one. Are the URL and the endpoint right?");
+}
+
+bool acquire_can_continue(const char *path)
+{
+	struct store_description description;
+	struct cloud_position cloned = {0};
+
+	return store_describe_at(path, &description, NULL) == 0 &&
+	       description.role != STORE_MEMBER && position_load(path, &cloned, NULL) == 0 &&
+	       cloned.n > 0;
 }
 
 static bool is_refilled(struct attach_decision decision)
@@ -119,11 +130,39 @@ static void warn_of_take_back(const struct store *store, const struct settings *
 		store_attach_warn_of_loss(&bucket.newest, &store->opened.uuid);
 }
 
+static bool may_repair(const struct store *store)
+{
+	struct attach_store self = {.uuid = store->opened.uuid,
+				    .block_size = store->opened.block_size};
+
+	return store_journal_position(store->disk, &self, NULL) == 0 && !self.fenced;
+}
+
+/*
+ * A take-back drops the store's position, without which no repair can continue a bucket that was rolled
+ * back. So there it begins only if it can succeed.
+ */
+static int check_take_back(const struct store *store, const struct acquire *how, struct reterr *err)
+{
+	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+	struct reterr why = {0};
+
+	const int r =
+		store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, &why);
+	if (decision.found == CASE_ROLLED_BACK && may_repair(store) &&
+	    store_attach_check(store, &candidate, NULL) < 0)
+		return refuse_take_over(&why, r, err);
+	warn_of_take_back(store, how->settings);
+	return 0;
+}
+
 static int start_upload(struct store *store, const struct acquire *how, struct reterr *err)
 {
-	if (how->take_back)
-		warn_of_take_back(store, how->settings);
-	int r = how->opened ? how->opened(how->arg, store, err) : 0;
+	int r = how->take_back ? check_take_back(store, how, err) : 0;
+	if (r == 0 && how->opened)
+		r = how->opened(how->arg, store, err);
 	if (r == 0)
 		r = store_cloud_start(store->cloud, store->engine, how->intent == ATTACH_TAKE_OVER,
 				      how->take_back, err);
@@ -179,7 +218,9 @@ int acquire_open(struct store *store, const struct acquire *how,
 	struct cloud_position expected = {0};
 	struct engine_options with = *options;
 
-	int r = how->intent == ATTACH_WRITE ? 0 : store_describe(store, &description, err);
+	int r = options->read_only ? 0 : acquire_after_repair(store, how, err);
+	if (r == 0 && how->intent != ATTACH_WRITE)
+		r = store_describe(store, &description, err);
 	if (r == 0 && how->intent == ATTACH_TAKE_OVER && how->settings->cloud)
 		r = prepare_take_over(store, how, &description, err);
 	/* The uploader may continue only the claim that the store has put, and so deposes nobody. */
@@ -197,6 +238,14 @@ int acquire_open(struct store *store, const struct acquire *how,
 		return r;
 	return how->intent == ATTACH_CLAIM ? confirm_claim(store, how, err)
 					   : confirm_take_over(store, how, err);
+}
+
+int acquire_for_leader(const struct store *store, bool (*wait)(uint64_t ms), struct reterr *err)
+{
+	if (!store_cloud_must_claim(store->cloud))
+		return 0;
+	const int r = store_cloud_claim(store->cloud, wait, err);
+	return r < 0 ? r : 1;
 }
 
 /* ---- Without a mount ---- */
@@ -243,20 +292,34 @@ int acquire_store(const char *path, const struct settings *settings, struct rete
 	return r < 0 ? r : store_shut(&store, err);
 }
 
+static int claim_new(struct store *store, const char *path, const struct settings *settings,
+		     enum store_cloud_use use, const struct engine_options *options,
+		     struct reterr *err)
+{
+	int r = store_disk(path, 0, err, store);
+	if (r == 0)
+		r = store_open_with_cloud(store, path, settings, use, options, err);
+	return r < 0 ? r : store_cloud_claim(store->cloud, NULL, err);
+}
+
+int acquire_for_restore(struct store *store, const char *path, const struct settings *settings,
+			struct reterr *err)
+{
+	const struct engine_options options = {.strict_root = true, .report = log_event};
+
+	return claim_new(store, path, settings, STORE_CLOUD_RESTORE, &options, err);
+}
+
 int acquire_new_bucket(const char *path, struct reterr *err)
 {
 	CLEANUP(settings_done) struct settings settings = {0};
 	CLEANUP(store_abandon) struct store store = {0};
 
 	int r = settings_load(path, &settings, err);
-	if (r == 0)
-		r = store_disk(path, 0, err, &store);
-	if (r == 0)
-		r = store_open_with_cloud(&store, path, &settings, STORE_CLOUD_CLAIM,
-					  &(struct engine_options){0}, err);
 	/* A flush would wait for ever if another creator has won, with another key. */
 	if (r == 0)
-		r = store_cloud_claim(store.cloud, NULL, err);
+		r = claim_new(&store, path, &settings, STORE_CLOUD_CLAIM,
+			      &(struct engine_options){0}, err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
 	return r < 0 ? r : store_shut(&store, err);

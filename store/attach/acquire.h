@@ -32,7 +32,7 @@ struct acquire {
 	bool take_back;      /* with ATTACH_TAKE_OVER */
 	bool no_create;      /* with ATTACH_CLAIM: refuse an empty bucket */
 	uint64_t claim_from; /* as in struct attach_store */
-	uint64_t checked; /* the manifest whose checked state the clone was given a moment ago, or 0 */
+	bool checked;        /* the clone was made a moment ago, which has checked the bucket */
 
 	/* All are optional. */
 	int (*clone)(const void *arg, const char *path,
@@ -69,6 +69,20 @@ MUST_CHECK int acquire_store(const char *path, const struct settings *settings, 
 /* Uploads the first manifest of the new store at PATH, so that the next machine finds the bucket taken. */
 MUST_CHECK int acquire_new_bucket(const char *path, struct reterr *err);
 
+/* The same for a restore. It leaves STORE open, and the bucket marked as incomplete. */
+MUST_CHECK int acquire_for_restore(struct store *store, const char *path,
+				   const struct settings *settings, struct reterr *err);
+
+/*
+ * For a leader whose uploader has started. If it takes over or back, waits for its claim and returns 1.
+ * Otherwise returns 0 at once. WAIT and the errors are those of store_cloud_claim().
+ */
+MUST_CHECK int acquire_for_leader(const struct store *store, bool (*wait)(uint64_t ms),
+				  struct reterr *err);
+
+/* Whether PATH is a standalone store that was cloned, so that a take-over may begin or continue there. */
+bool acquire_can_continue(const char *path);
+
 /* Explains that no_create forbids a claim of an empty bucket. Returns -ENOENT. */
 int acquire_refuse_creation(struct reterr *err);
 
@@ -98,12 +112,26 @@ enum acquire_scope {
 };
 
 /*
- * Makes a locked, RELEASED store the owner for a repair, without opening its engine. Returns 1 if it did,
- * and the caller ends with release_locked(). Returns 0 if another store has written since, or if the
- * bucket is beyond SCOPE.
+ * Makes a locked, RELEASED store the owner for a repair, without opening its engine. Returns 1 if it or an
+ * unfinished repair did, and the caller ends with release_locked(). Returns 0 if another store has written
+ * since, or if the bucket is beyond SCOPE.
  */
 MUST_CHECK int acquire_for_repair(struct store *store, const char *path,
 				  const struct settings *settings, enum acquire_scope scope,
 				  struct reterr *err);
+/* Makes a store whose repair has claimed the bucket, but has not finished, an ordinary owner. */
+MUST_CHECK int acquire_after_repair(struct store *store, const struct acquire *how,
+				    struct reterr *err);
+
+/* ---- corrupt_end.c ---- */
+
+/*
+ * For a locked OWNER or RELEASED store without an uploader: moves its corrupt manifests from the end of
+ * REMOTE to lost+found/. -EROFS they follow another store's; -ENOMEDIUM no manifest is valid, which only
+ * ACQUIRE_EMPTY accepts.
+ */
+MUST_CHECK int acquire_clear_corrupt_end(const struct store *store, const char *path,
+					 struct block_store *remote, enum acquire_scope scope,
+					 struct reterr *err);
 
 #endif

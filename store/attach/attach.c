@@ -12,6 +12,7 @@
 #include "engine/meta/journal.h"
 #include "process/child.h"
 #include "process/log.h"
+#include "store/adapters/journal.h"
 #include "store/adapters/segments.h"
 #include "store/config/effective.h"
 #include "store/config/settings.h"
@@ -117,7 +118,7 @@ static int describe_open(const struct store *store, struct attach_store *ret,
 				     .block_size = ret_description->block_size};
 	if (store_role_follows(ret_description->role))
 		return 0;
-	r = dormant_read(store->disk, ret, NULL);
+	r = store_journal_position(store->disk, ret, NULL);
 	if (r < 0)
 		return reterr_set(err, r, "its upload journal cannot be read; see `protofs fsck`");
 	if (ret_description->in_cloud)

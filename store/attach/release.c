@@ -45,7 +45,9 @@ int release_check_uploaded(const struct store *store, struct reterr *err)
 	engine_stats(store->engine, &stats); /* first: a commit moves bytes from here to STATUS */
 	uploader_status(uploader, &status);
 	const uint64_t bytes = status.bytes_behind + stats.bytes_pending;
-	if (status.state == UPLOADER_FENCED || status.state == UPLOADER_FAILED)
+	/* Holding the bucket would not bring such bytes back. */
+	const bool has_loss = uploader_only_lacks_copies(uploader);
+	if (status.state == UPLOADER_FENCED || (status.state == UPLOADER_FAILED && !has_loss))
 		return reterr_set(err, status.state == UPLOADER_FENCED ? -EUSERS : -EBUSY, "%s",
 				  status.error.text);
 	if (bytes > 0 || status.root_seq < stats.roots_last)
@@ -54,6 +56,8 @@ int release_check_uploaded(const struct store *store, struct reterr *err)
 	if (uploader_repairs(uploader))
 		return reterr_set(err, -EBUSY,
 				  "the bucket has lost objects that only this store has");
+	if (has_loss)
+		log_warning("the bucket stays damaged: %s", status.error.text);
 	return engine_check_writable(store->engine, err);
 }
 
@@ -70,6 +74,7 @@ static int demote(const struct store *store, const char *path, const struct atta
 	if (r < 0)
 		return r;
 	superblock.compat |= SUPERBLOCK_COMPAT_INHERITS;
+	superblock.compat &= ~SUPERBLOCK_COMPAT_REPAIR;
 	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
 	superblock.incompat |= SUPERBLOCK_INCOMPAT_REMOTE;
 	return superblock_write(store->disk, &superblock, err);
@@ -111,14 +116,19 @@ int release_put_mark(const struct settings *settings, const struct attach_bucket
 static int holds(const struct store *store, const char *path, const struct settings *settings,
 		 struct attach_bucket *ret, struct reterr *err)
 {
+	struct store_description description;
 	struct attach_decision decision;
 	struct reterr why = {0};
 
-	const int r = store_attach_claim(store, path, settings, 0, ret, &decision, &why);
-	if (decision.found == CASE_AVAILABLE || decision.found == CASE_FOLLOWED)
+	int r = store_describe(store, &description, err);
+	if (r < 0)
+		return r;
+	r = store_attach_claim(store, path, settings, 0, ret, &decision, &why);
+	const bool is_taken = decision.verdict == VERDICT_WAIT ||
+			      decision.verdict == VERDICT_DEPOSED || decision.found == CASE_FOREIGN;
+	if (decision.found == CASE_AVAILABLE || (is_taken && store_role_follows(description.role)))
 		return 0;
-	if (decision.found == CASE_OUTDATED || decision.found == CASE_SUCCEEDED ||
-	    decision.found == CASE_FOREIGN)
+	if (is_taken)
 		return reterr_set(err, -EUSERS,
 				  "another store, on host %s, has taken the bucket. Mount this one "
 				  "with -o ro to copy out what it never uploaded",
@@ -147,11 +157,24 @@ int release_closed(const struct store *store, const char *path, const struct set
 	return r == -EEXIST ? release_once(store, path, settings, err) : r;
 }
 
+static int flush(struct store_cloud *cloud, struct reterr *err)
+{
+	struct uploader *uploader = store_cloud_uploader(cloud);
+	int r;
+
+	/* Such a loss ends a flush early, while the rest is still being uploaded. */
+	do
+		r = store_cloud_flush_all(cloud, err);
+	while (r == -ETIMEDOUT && uploader_only_lacks_copies(uploader));
+	return r == -EROFS && uploader_only_lacks_copies(uploader) ? 0 : r;
+}
+
 static int upload_all(struct store *store, const char *path, const struct settings *settings,
 		      struct reterr *err)
 {
 	const struct engine_options options = {.report = log_event};
 
+	store->ends_repair = true;
 	int r = store_open_with_cloud(store, path, settings, STORE_CLOUD_UPLOAD, &options, err);
 	if (r == 0)
 		r = engine_check_writable(store->engine, err);
@@ -164,7 +187,7 @@ static int upload_all(struct store *store, const char *path, const struct settin
 	if (r == 0)
 		r = engine_sync_here(store->engine, err);
 	if (r == 0)
-		r = store_cloud_flush_all(store->cloud, err);
+		r = flush(store->cloud, err);
 	if (r == -EROFS && release_check_uploaded(store, NULL) == -EUSERS)
 		r = -EUSERS;
 	if (r == 0)

@@ -15,6 +15,7 @@
 #include "store/config/settings.h"
 #include "store/follow/catch_up.h"
 #include "store/follow/dormant.h"
+#include "store/follow/position.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
@@ -190,14 +191,17 @@ static int resume(const struct store *store, const struct catch_up *clone, struc
 int replica_fence(struct store *store, const struct acquire *how, struct reterr *err)
 {
 	CLEANUP(restore_point_done) struct restore_point point = {0};
-	struct catch_up clone = {
-		.intent = how->intent, .claim_from = how->claim_from, .applied = how->checked};
+	struct catch_up clone = {.intent = how->intent, .claim_from = how->claim_from};
+	struct cloud_position checked = {0};
 
 	int r = begin(store, how->path, how->settings, &clone, err);
+	if (r == 0 && how->checked)
+		r = position_load(how->path, &checked, err);
+	clone.applied = checked.n;
 	if (r == 0)
 		r = catch_up_dormant(&clone, err);
 	/* A dormant owner repairs its bucket afterwards, as any owner does. */
-	if (r == 0 && how->checked == 0)
+	if (r == 0 && checked.n == 0)
 		r = check_objects(&clone, &point, err);
 	if (r >= 0 || (r == -ENOENT && clone.remote))
 		r = fence(&clone, store->properties, err);

@@ -3,14 +3,18 @@
  *
  * If the bucket has lost its last manifests, no claim can follow them. The store is then in the state of
  * an owner with such a bucket, and the repair's first manifest is the conditional write that decides.
+ * That manifest needs the repaired store, so the store must become writable first. The superblock's repair
+ * bit keeps all other writers out until then, and tells a repeated repair that it owes the release.
  */
 #include <errno.h>
 
 #include "engine/meta/superblock.h"
 #include "process/log.h"
+#include "store/adapters/journal.h"
 #include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/attach/release.h"
+#include "store/config/settings.h"
 #include "store/follow/dormant.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
@@ -45,6 +49,40 @@ static int follow_claims(const struct wake *wake, enum upload_resumption how, st
 	return r < 0 ? r : 1;
 }
 
+static int make_owner(struct disk *disk, bool for_repair, struct reterr *err)
+{
+	struct superblock superblock;
+
+	const int r = superblock_read(disk, &superblock, err);
+	if (r < 0)
+		return r;
+	superblock.ro_compat &= ~SUPERBLOCK_RO_COMPAT_CLONE;
+	if (for_repair)
+		superblock.compat |= SUPERBLOCK_COMPAT_REPAIR;
+	else
+		superblock.compat &= ~SUPERBLOCK_COMPAT_REPAIR;
+	return superblock_write(disk, &superblock, err);
+}
+
+static int promote(const struct wake *wake, struct reterr *err)
+{
+	const int r = make_owner(wake->store->disk, true, err);
+
+	return r < 0 ? r : 1;
+}
+
+/* The claim may be in the bucket, where it would keep other machines waiting. */
+static void withdraw(const struct wake *wake)
+{
+	struct reterr why = {0};
+
+	const int r = release_closed(wake->store, wake->path, wake->settings, &why);
+	if (r < 0)
+		log_error(
+			"'%s' may still hold its bucket: %s. Once that is fixed, run `protofs release '%s'`",
+			wake->path, store_why(&why, r), wake->path);
+}
+
 static int claim(struct wake *wake, struct reterr *err)
 {
 	int r = follow_claims(wake, UPLOAD_RESUME_CHECK, err);
@@ -57,26 +95,11 @@ static int claim(struct wake *wake, struct reterr *err)
 		return 0;
 	if (r == 0)
 		r = follow_claims(wake, UPLOAD_RESUME_SAVE, err);
-	if (r < 0) /* the claim may be in the bucket, and would keep other machines waiting */
-		(void)!release_closed(wake->store, wake->path, wake->settings, NULL);
+	if (r > 0)
+		r = promote(wake, err);
+	if (r <= 0)
+		withdraw(wake);
 	return r;
-}
-
-/* Deletes a corrupt manifest that has the number of this store's release, or a lower one. */
-static int remove_corrupt_end(struct wake *wake, struct reterr *err)
-{
-	CLEANUP(manifest_done) struct manifest manifest = {0};
-	char key[BLOCK_KEY_MAX + 1];
-	struct hash hash;
-	uint64_t n = 0;
-
-	const int r = manifest_find_last(wake->remote, wake->owner.position.n, err, &n);
-	if (r < 0 || n == 0 || n > wake->owner.position.n + 1 ||
-	    manifest_get(wake->remote, n, NULL, &manifest, &hash, NULL) != -EBADMSG)
-		return r;
-	log_warning("'%s', cloud: %s is corrupt, and is written again", wake->path,
-		    block_key_of_manifest(n, key));
-	return block_store_delete(wake->remote, key, err);
 }
 
 /* Returns 1 if the bucket has lost its end in a way that SCOPE allows the owner to repair. */
@@ -96,10 +119,12 @@ static int may_refill(const struct wake *wake, enum acquire_scope scope, struct 
 	       attach_may_roll_forward(&wake->owner, &wake->bucket.newest);
 }
 
-/* Returns 1 if the store may become the owner. */
+/* Returns 1 if the store has become the owner. */
 static int take_bucket(struct wake *wake, enum acquire_scope scope, struct reterr *err)
 {
-	int r = scope == ACQUIRE_INTACT ? 0 : remove_corrupt_end(wake, err);
+	int r = scope == ACQUIRE_INTACT ? 0
+					: acquire_clear_corrupt_end(wake->store, wake->path,
+								    wake->remote, scope, err);
 	if (r < 0)
 		return r;
 	r = decide(wake, err);
@@ -108,24 +133,13 @@ static int take_bucket(struct wake *wake, enum acquire_scope scope, struct reter
 	if (wake->decision.found == CASE_UNREADABLE)
 		return r;
 	r = may_refill(wake, scope, err);
-	if (r > 0)
-		log_warning(
-			"'%s' writes its own state to the bucket. If another machine has had the filesystem "
-			"since this one released it, those changes are only in that machine's store",
-			wake->path);
-	return r;
-}
-
-static int promote(const struct wake *wake, struct reterr *err)
-{
-	struct superblock superblock;
-
-	int r = superblock_read(wake->store->disk, &superblock, err);
-	if (r < 0)
+	if (r <= 0)
 		return r;
-	superblock.ro_compat &= ~SUPERBLOCK_RO_COMPAT_CLONE;
-	r = superblock_write(wake->store->disk, &superblock, err);
-	return r < 0 ? r : 1;
+	log_warning(
+		"'%s' writes its own state to the bucket. If another machine has had the filesystem "
+		"since this one released it, those changes are only in that machine's store",
+		wake->path);
+	return promote(wake, err);
 }
 
 int acquire_for_repair(struct store *store, const char *path, const struct settings *settings,
@@ -135,11 +149,13 @@ int acquire_for_repair(struct store *store, const char *path, const struct setti
 	struct store_description description;
 
 	int r = store_describe(store, &description, err);
-	if (r < 0 || description.role != STORE_RELEASED || description.moved)
+	if (r < 0 || description.moved)
 		return r;
+	if (description.role != STORE_RELEASED)
+		return description.in_repair;
 	wake.owner = (struct attach_store){.uuid = description.uuid,
 					   .block_size = description.block_size};
-	r = dormant_read(store->disk, &wake.owner, err);
+	r = store_journal_position(store->disk, &wake.owner, err);
 	if (r == 0)
 		r = lineage_load_intact(path, &wake.owner.lineage, err);
 	if (r < 0 || wake.owner.position.n == 0)
@@ -149,5 +165,36 @@ int acquire_for_repair(struct store *store, const char *path, const struct setti
 		return r;
 	r = take_bucket(&wake, scope, err);
 	block_store_free(wake.remote);
-	return r > 0 ? promote(&wake, err) : r;
+	return r;
+}
+
+static bool holds_bucket(const struct store *store, const struct acquire *how,
+			 const struct uuid *self)
+{
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+
+	return how->settings->cloud &&
+	       store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, NULL) ==
+		       0 &&
+	       decision.found == CASE_OURS && uuid_equal(&bucket.newest.owner, self) &&
+	       bucket.newest.mark != MARK_RELEASED;
+}
+
+int acquire_after_repair(struct store *store, const struct acquire *how, struct reterr *err)
+{
+	struct store_description description;
+
+	/* Opening the store reports a failure. */
+	if (store_describe(store, &description, NULL) < 0 || !description.in_repair)
+		return 0;
+	int r = store_lock(store, true, err);
+	if (r == 0) /* the repair may have ended before the lock */
+		r = store_describe(store, &description, err);
+	if (r < 0 || !description.in_repair)
+		return r;
+	/* A take-back and a copy write nothing before their own claim. */
+	if (how->take_back || description.moved || holds_bucket(store, how, &description.uuid))
+		return make_owner(store->disk, false, err);
+	return 0;
 }

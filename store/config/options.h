@@ -34,7 +34,7 @@ struct options {
 	bool claim;
 	char *claim_from; /* owned; 16 hexadecimal digits, or NULL */
 	uint64_t claim_timeout_ms;
-	uint64_t cloned; /* no option: the manifest that this command has cloned the store at, or 0 */
+	bool new_store; /* no option: this command has created or cloned the store */
 	bool no_create;
 	struct option_owner uid, gid;
 	uint64_t flush_interval_ms; /* 0 here and below: the engine's, or the mount's, default */

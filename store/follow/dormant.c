@@ -1,4 +1,4 @@
-/* Reads, advances and deletes the journal of a store whose uploader is not running. */
+/* Reads, advances and deletes the journal of a released store. */
 #include "store/follow/dormant.h"
 
 #include <errno.h>
@@ -8,21 +8,14 @@
 #include "store/adapters/journal.h"
 #include "store/follow/position.h"
 
-int dormant_read(struct disk *disk, struct attach_store *store, struct reterr *err)
-{
-	CLEANUP(store_journal_done) struct store_journal journal = {0};
-
-	const int r = store_journal_init(&journal, disk, &store->uuid, true);
-	return r < 0 ? r : upload_load_position(&journal.source, store, err);
-}
-
 int dormant_position(struct disk *released, struct attach_store *store, struct reterr *err)
 {
 	struct attach_store owner = *store;
 	struct reterr why = {0};
 
 	const int r = position_load(store->path, &store->position, &why);
-	if (released && store->position.n == 0 && dormant_read(released, &owner, NULL) == 0)
+	if (released && store->position.n == 0 &&
+	    store_journal_position(released, &owner, NULL) == 0)
 		store->position = owner.position;
 	return r < 0 && store->position.n == 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }

@@ -10,9 +10,6 @@
 
 struct disk;
 
-/* As upload_load_position(), for any store that is not open. */
-MUST_CHECK int dormant_read(struct disk *disk, struct attach_store *store, struct reterr *err);
-
 /* Sets STORE's position from its file. If that is lost, the journal on RELEASED stands in, unless that is NULL. */
 MUST_CHECK int dormant_position(struct disk *released, struct attach_store *store,
 				struct reterr *err);

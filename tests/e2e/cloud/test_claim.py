@@ -88,7 +88,7 @@ def site():
 
 
 def create_released(machine, *args):
-    machine.run("init", machine.store, "--cloud", URL, "--endpoint", machine.env["AWS_ENDPOINT_URL"], *args)
+    machine.run("init", machine.store, "--cloud", URL, *args)
     machine.run("release", machine.store)
 
 
@@ -411,9 +411,120 @@ def test_a_released_store_repairs_its_bucket(site, fault):
         check_eq(objects(server), [], "the bucket without a confirmation")
         repair.append("--attach-bucket")
     a.run(*repair)
+    if fault == "corrupt release":
+        check_eq([read(path) for path in glob.glob(f"{a.store}/lost+found/manifest.*")], [b"{"], "the copies")
     b.mount("--claim", "--claim-timeout=0")
     b.has("later")
     check_eq(read(f"{b.mnt}/data"), DATA, "the data")
+
+
+def replace_bucket(server, contents):
+    server.buckets["bucket"] = dict(contents)
+
+
+@pytest.mark.parametrize("option", ["--claim", "--take-over"])
+def test_a_repair_leaves_the_corrupt_manifest_of_a_stranger(site, option):
+    server, a, b = site
+    create_released(b)
+    server.put("bucket", objects(server, "roots/")[-1], b"{")
+    foreign = dict(server.buckets["bucket"])
+    replace_bucket(server, {})
+    create_released(a)
+    a.mount(option)
+    a.stop()
+    replace_bucket(server, foreign)
+    before = objects(server, "roots/")
+    check_in("another store, on host b", a.run("fsck", "--cloud", "--repair", "--attach-bucket", a.store, ok=1).err, "the refusal")
+    check_eq(objects(server, "roots/"), before, "the manifests")
+
+
+def test_a_repair_that_cannot_withdraw_its_claim_says_so(site):
+    server, a, _ = site
+    create_released(a)
+    server.fault("status", effect=True, **MANIFEST | DENIED)
+    check_in(f"protofs release '{a.store}'", a.run("fsck", "--cloud", "--repair", a.store, ok=None).err, "the advice")
+
+
+@pytest.mark.parametrize("fault, arrives", [("rollback", False), ("rollback", True), ("everything", False), ("everything", True)])
+def test_a_repair_is_killed_at_its_claim(site, fault, arrives):
+    server, a, b = site
+    create_released(a)
+    older = dict(server.buckets["bucket"])
+    session(a, "later")
+    replace_bucket(server, older if fault == "rollback" else {})
+    repair = ["fsck", "--cloud", "--repair", "--attach-bucket", a.store]
+    claim = server.fault("hang", seconds=PATIENCE, effect=arrives, **MANIFEST)
+    a.daemon = subprocess.Popen([PROTOFS, *repair], env=a.env, preexec_fn=die_with_parent, start_new_session=True)
+    wait_for(lambda: claim.hits and (not arrives or a.owner()["state"] == "held"), "the claim")
+    a.kill()
+    refused("put", a.store, __file__, env=a.env, says=["has not finished"])
+    if not arrives:
+        refused(*a.args, env=a.env, says=["has not finished"])
+    if arrives and fault == "everything":  # it holds the bucket, so a mount may finish the upload
+        session(a, "more")
+    else:
+        a.run(*repair)
+    b.mount("--claim", "--claim-timeout=0")
+    b.has("later")
+
+
+def test_a_claim_of_a_rolled_back_bucket_fences_its_running_owner(site):
+    server, a, b = site
+    create_released(a, "--durability=cloud")
+    older = dict(server.buckets["bucket"])
+    a.mount("--claim")
+    names = [f"file{i}" for i in range(10)]  # so that b's history stays the shorter one
+    for name in names:
+        a.save(name)
+    a.daemon.send_signal(signal.SIGSTOP)  # after seeing only the rollback, it would wait a minute
+    os.waitpid(a.daemon.pid, os.WUNTRACED)
+    replace_bucket(server, older)
+    b.mount("--claim")
+    a.daemon.send_signal(signal.SIGCONT)
+    check_errno((errno.EROFS, errno.EIO), "an fsync", a.save, "late")
+    a.says("does not continue this store's history")
+    check_errno(errno.EROFS, "a change", os.mkdir, f"{a.mnt}/dir")
+    a.has(*names)
+    b.save("other")
+
+
+def test_a_take_back_of_a_rolled_back_bucket_names_the_repair(site):
+    server, a, b = site
+    session(b, "one")
+    older = dict(server.buckets["bucket"])
+    session(b, "data", DATA)
+    a.mount("--take-over")
+    a.save("two")
+    wait_for(lambda: json.loads(a.run("status", "--json", a.mnt).out)["cloud"]["download_pending_bytes"] == 0, "the download")
+    a.stop()
+    replace_bucket(server, older)
+    refused(*a.args, "--take-back", env=a.env, says=["protofs fsck --cloud --repair"])
+    a.run("fsck", "--cloud", "--repair", a.store)
+    a.run("export", URL, "--to", b.mnt)
+    b.has("one", "two")
+    check_eq(read(f"{b.mnt}/data"), DATA, "the data")
+
+
+def test_a_loss_that_the_owner_cannot_repair_does_not_stop_its_release(site):
+    server, a, b = site
+    session(a, "data", DATA)
+    key = data_object(server)
+    stored = server.buckets["bucket"][key]
+    stored.data = stored.data[::-1]
+    b.mount("--claim")
+    check_errno(errno.EIO, "a read", read, f"{b.mnt}/data")
+    check_in("does not have either", b.run("flush", b.mnt, ok=1).err, "the flush")
+    b.save("one")
+    b.run("umount", b.mnt)
+    check_eq(b.owner()["state"], "released", "the state")
+    del server.buckets["bucket"][key]
+    b.mount("--claim")
+    b.save("two")
+    b.kill()
+    check_in("stays damaged", b.run("release", b.store).err, "the warning")
+    a.run("fsck", "--cloud", "--repair", a.store)
+    a.mount("--claim", "--claim-timeout=0")
+    a.has("one", "two")
 
 
 def test_a_repair_deposes_no_later_owner(site):

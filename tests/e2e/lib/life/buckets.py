@@ -43,11 +43,6 @@ class Bucket(ABC, Generic[Version]):
     def close(self) -> None:
         pass
 
-    @property
-    def address(self) -> list[str]:
-        """For commands that create a store, and do not save the environment's endpoint in it."""
-        return [self.url, *(["--endpoint", self.env["AWS_ENDPOINT_URL"]] if self.env else [])]
-
     def manifests(self) -> list[int]:
         return [int(os.path.basename(key)) for key in self.keys("roots/")]
 

@@ -61,7 +61,7 @@ def check_no_owner(world: World, write: PendingWrite, outcome: Outcome) -> None:
         if outcome is HOLD:
             check("read_only" not in machine.complaints(), f"{machine.name} is fenced, but should wait for its bucket")
             check(waits_for_bucket or write.is_acknowledged(), "a write that needs no bucket fails")
-        elif world.bucket.manifests()[-1] >= machine.status()["cloud"]["manifest"]:  # a shorter history passes for a rollback
+        else:
             wait_for(lambda: "read_only" in machine.complaints(), f"{machine.name} is fenced")
             write.is_acknowledged()
             check_refuses_writes(machine)

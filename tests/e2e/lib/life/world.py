@@ -140,7 +140,7 @@ class World:
     def create(self) -> None:
         self.contents, self.key_flags, self.open_segment = Contents(settings=self.initial_settings()), [], None
         if "small_blocks" in self.traits:
-            self.owner.run("init", self.owner.store, "--cloud", *self.bucket.address, *self.creation_flags())
+            self.owner.run("init", self.owner.store, "--cloud", self.site.url, *self.creation_flags())
             self.mount_owner()
         else:
             self.mount_owner(*self.creation_flags())

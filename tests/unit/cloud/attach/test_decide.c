@@ -32,7 +32,8 @@ static const struct example {
 #define APART .diverged = true, .position = 11
 	{"| refilled, and available", CLONE, APART, .filesystem = 3, .filled = 5, .from = 6},
 	{"| refilled by", WRITER, APART, .filesystem = 3, .filled = 5},
-	{"| any | rolled back", WRITER, APART, .filesystem = 3, .filled = 4},
+	{"| any | diverged", WRITER, APART, .filesystem = 3, .filled = 4},
+	{"| any | rolled back", WRITER, APART, .cluster = 9, .term = 6},
 	{"| any | rolled back", CLONE, APART, .filesystem = 2, .filled = 5},
 	{"| any | rolled back", WRITER, .owner = 1, .position = 11, .diverged = true},
 	{"| any | rolled back", CLONE, .position = 11},

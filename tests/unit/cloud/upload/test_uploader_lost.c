@@ -718,6 +718,10 @@ START_TEST(a_lost_manifest_is_uploaded_again)
 		break;
 	case 4:
 		put_garbage(newest);
+		ck_assert_int_eq(cloud_chain_renew(&source.source, remote, &store,
+						   &(struct lineage){0}, BLOCK, NULL),
+				 -EROFS);
+		remove_manifests(newest, newest); /* as fsck does, once it has a copy */
 		break;
 	default:
 		remove_manifests(1, newest);

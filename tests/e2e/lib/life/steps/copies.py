@@ -99,11 +99,11 @@ def restore(world: World, source: str) -> None:
     survivors = [machine, *(one for one in world.others() if one.role in (Role.RELEASED, Role.DEPOSED) and not world.key_flags)]
     if source == "backup":
         lose_all_but(world, survivors)
-        machine.run("restore", *where, machine.store, "--cloud", *world.bucket.address, *world.encryption_flags(), *world.disk_flags())
+        machine.run("restore", *where, machine.store, "--cloud", world.site.url, *world.encryption_flags(), *world.disk_flags())
     else:
         machine.run("restore", *where, machine.store)
         lose_all_but(world, survivors)
-        world.mount(machine, "--cloud", *world.bucket.address)
+        world.mount(machine, "--cloud", world.site.url)
         machine.stop()
     world.owner = machine
     world.export_key()

@@ -4,14 +4,16 @@ import errno
 import os
 from collections.abc import Iterator
 
-from lib import check, check_eq, check_in, publish, put, read, wait_for, write
+from lib import check_eq, check_in, publish, put, read, wait_for, write
 
+from ..advice import Operator
 from ..contents import check_paths, roots_of
 from ..machines import FAILED, HELD, Machine, Role
 from ..plan import step
 from ..table import FENCE, HOLD, REFUSE, TABLE, check_no_owner, check_refused, check_row, row
 from ..world import MACHINES, PendingWrite, World, check_refuses_writes
 from .copies import try_restore
+from .damage import bring_down
 from .moves import acquire, check_deposed, kill_at, move, pause_in_commit, same_claim, seize
 
 COMMITS_PER_FULL_MANIFEST = 1100  # at most; only manifests before a full one are deleted
@@ -27,7 +29,7 @@ def follow(world: World, name: str) -> None:
         machine.lose_disk()
     if not machine.by_url and machine.role in (Role.BLANK, Role.DEPOSED):
         machine.lose_disk()
-        machine.run("clone", *world.bucket.address, machine.store, *world.key_flags)
+        machine.run("clone", world.site.url, machine.store, *world.key_flags)
         if "short_retention" not in world.traits:  # a clone that does not follow lasts only as long as its objects
             world.mount(machine)
             world.check_follows(machine)
@@ -54,7 +56,7 @@ def use_released_store(world: World) -> None:
         machine.wait_mounted()
         check_refuses_writes(machine)
         machine.stop()
-        machine.run("release", machine.store, ok=0 if machine.can_follow else HELD)  # a refill deposes it
+        machine.run("release", machine.store)
 
 
 @step(1.5, needs="-cluster")
@@ -249,19 +251,18 @@ def misdirect_owner(world: World, kind: str) -> None:
 
 @step(1, needs="-claim -cluster")
 def take_back_older_bucket(world: World) -> None:
-    """Depending on the layout of its segments, the store either uploads everything, or reports that it cannot."""
+    """Depending on the layout of its segments, the store either uploads everything, or names the repair."""
     older, owner = prepare_bucket(world, "rolled_back"), world.owner
-    world.stop_owner()
+    bring_down(world, "stopped")
     world.drop_replicas()
-    newer = world.site.swap_bucket(older, "rolled back")
+    world.site.swap_bucket(older, "rolled back")
     world.start(owner, "--take-back")
-    if owner.comes_up() and owner.run("flush", owner.mnt, ok=(0, FAILED)).code == 0:
-        try_restore(world, "bucket")
-    else:
-        check(not owner.is_running() or owner.complaints(), f"{owner.name} cannot upload, but is healthy")
-        owner.crash()
-        world.site.swap_bucket(newer, "back")
-        remount_after_fence(world)
+    operator = Operator(world, has_backup="evicting" in world.traits)
+    if not owner.comes_up():
+        owner.wait_refused(FAILED)
+        operator.follow(owner.said())
+    operator.restore_service()
+    try_restore(world, "bucket")
 
 
 @step(1, WRONG_BUCKETS, needs="claim")

@@ -46,7 +46,7 @@ def acquire(world: World, machine: Machine, by_force: bool = False) -> None:
     elif machine.role is Role.DEPOSED:
         world.start(machine, "--take-back", by_url=True)
     elif machine.role is Role.BLANK and not machine.by_url:
-        machine.run("clone", *world.bucket.address, machine.store, "--take-over", *world.key_flags)
+        machine.run("clone", world.site.url, machine.store, "--take-over", *world.key_flags)
         world.start(machine)
     else:
         world.start(machine, "--take-over")

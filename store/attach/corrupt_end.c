@@ -1,0 +1,106 @@
+/*
+ * Moves corrupt manifests from the end of a bucket to the store's lost+found/. Such a manifest does not
+ * say who wrote it, so the last valid one must show that the bucket has a state of this store.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cloud/manifest/chain.h"
+#include "engine/meta/lost_found.h"
+#include "process/log.h"
+#include "store/adapters/journal.h"
+#include "store/attach/acquire.h"
+#include "store/store.h"
+
+/* Sets RET to the number of the newest manifest, and returns 1 if that is corrupt and not after LAST. */
+static int find_corrupt(struct block_store *remote, uint64_t last, uint64_t *ret,
+			struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest manifest = {0};
+	struct hash hash;
+
+	const int r = manifest_find_last(remote, last, err, ret);
+	if (r < 0 || *ret == 0 || *ret > last)
+		return r;
+	return manifest_get(remote, *ret, NULL, &manifest, &hash, NULL) == -EBADMSG;
+}
+
+static int check_ours(struct block_store *remote, const struct attach_store *owner, uint64_t n,
+		      enum acquire_scope scope, struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest valid = {0};
+	struct reterr why = {0};
+	struct hash hash;
+
+	const int r = manifest_get_until(remote, n - 1, &why, &valid, &hash, NULL);
+	if (r == 0 ? attach_may_roll_forward(owner, &valid)
+		   : r == -ENOENT && scope == ACQUIRE_EMPTY)
+		return 0;
+	if (r == -ENOENT)
+		return reterr_set(
+			err, -ENOMEDIUM,
+			"no valid manifest shows whose the bucket is. If it is this store's, run "
+			"`protofs fsck --cloud --repair --attach-bucket STORE`");
+	if (r < 0)
+		return reterr_set(err, r, "%s", store_why(&why, r));
+	return reterr_set(err, -EROFS,
+			  "manifest %" PRIu64 " is corrupt, and follows one of another store, on "
+			  "host %s. Check the URL and the endpoint, or run the repair there",
+			  n, valid.host);
+}
+
+/* Copies the stored bytes, unverified and still encrypted. An unreadable object leaves an empty copy. */
+static int keep_copy(struct disk *disk, struct block_store *remote, uint64_t n,
+		     char ret_path[static DISK_PATH_MAX], struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = MANIFEST_SIZE_MAX};
+	char key[BLOCK_KEY_MAX + 1], name[sizeof("manifest.") + DECIMAL_SIZE];
+	struct reterr why = {0};
+	size_t size = 0;
+
+	(void)block_key_of_manifest(n, key);
+	(void)snprintf(name, sizeof(name), "manifest.%" PRIu64, n);
+	int r = buf_reserve(&bytes, bytes.max);
+	if (r == 0)
+		r = block_store_get_range(codec_stored(remote), key, bytes.data, bytes.max, 0,
+					  &size, &why);
+	if (r == 0 || r == -EBADMSG)
+		r = lost_found_path(disk, name, ret_path);
+	if (r == 0)
+		r = disk_replace_file(disk, LOST_FOUND, ret_path, bytes.data, size);
+	return r < 0 ? reterr_set(err, r, "cannot copy %s to " LOST_FOUND "/: %.300s", key,
+				  store_why(&why, r))
+		     : 0;
+}
+
+int acquire_clear_corrupt_end(const struct store *store, const char *path,
+			      struct block_store *remote, enum acquire_scope scope,
+			      struct reterr *err)
+{
+	char key[BLOCK_KEY_MAX + 1], copy[DISK_PATH_MAX];
+	struct store_description description;
+	uint64_t n = 0;
+
+	int r = store_describe(store, &description, err);
+	if (r < 0)
+		return r;
+	struct attach_store owner = {.uuid = description.uuid,
+				     .block_size = description.block_size};
+	r = store_journal_position(store->disk, &owner, err);
+	if (r == 0)
+		r = lineage_load_intact(path, &owner.lineage, err);
+	/* The mark of a release follows the last manifest in the journal. */
+	for (uint64_t last = owner.position.n + (description.role == STORE_RELEASED);
+	     r == 0 && (r = find_corrupt(remote, last, &n, err)) > 0; last = n - 1) {
+		r = check_ours(remote, &owner, n, scope, err);
+		if (r == 0)
+			r = keep_copy(store->disk, remote, n, copy, err);
+		if (r == 0)
+			r = block_store_delete(remote, block_key_of_manifest(n, key), err);
+		if (r == 0)
+			log_warning("'%s', cloud: %s is corrupt, and was moved to %s", path, key,
+				    copy);
+	}
+	return r;
+}
