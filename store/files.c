@@ -78,13 +78,13 @@ static int diagnose_membership(const char *store, struct reterr *why)
 
 	int r = identity_read(store, &identity, why);
 	if (r < 0)
-		return r;
+		return r == -ENOENT ? 0 : r; /* -ENOENT: the store is not a member */
 	r = state_read(identity.directory, &state, why);
 	if (r == 0)
 		r = machine_table_load(&identity, &machines, why);
 	if (r == 0)
 		r = tls_check_files(&identity, why);
-	return r == -ENOENT ? -EBADMSG : r;
+	return r;
 }
 
 /* ---- The table ---- */
@@ -154,7 +154,7 @@ static void check_essential(struct check *c, const struct store_file *file)
 	struct reterr why = {0};
 
 	int r = file->diagnose && c->mode != STORE_FILES_MOUNT ? file->diagnose(c->path, &why) : 0;
-	if (r == 0 || r == -ENOENT)
+	if (r == 0)
 		return;
 	c->result.damaged++;
 	if (c->mode == STORE_FILES_REPAIR && file->restore)
@@ -185,6 +185,16 @@ static void set_aside(struct check *c, const char *name, const char *fault)
 			    c->path, name, fault, kept);
 }
 
+/* Only -EIO says that the file itself is bad. */
+static const char *read_error_advice(int r)
+{
+	if (r == -EIO)
+		return "Check the disk; `protofs fsck --repair` sets the file aside, and no data is lost";
+	if (r == -EACCES || r == -EPERM)
+		return "Check its owner and mode";
+	return "Try again when that is fixed";
+}
+
 static void check_replaceable(struct check *c, const struct store_file *file)
 {
 	const int r = file->check ? file->check(c->path) : 0;
@@ -203,8 +213,8 @@ static void check_replaceable(struct check *c, const struct store_file *file)
 		 c->mode == STORE_FILES_REPAIR) /* a mount hopes that the error passes */
 		set_aside(c, file->name, "unreadable");
 	else
-		log_error("'%s': cannot read %s: %s. The file may be deleted", c->path, file->name,
-			  strerror(-r));
+		log_error("'%s': cannot read %s: %s. %s", c->path, file->name, strerror(-r),
+			  read_error_advice(r));
 }
 
 struct store_files_result store_files_check(struct disk *disk, const char *path,

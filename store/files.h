@@ -14,9 +14,9 @@ struct store_file {
 	const char *name; /* relative to the store */
 	enum store_file_class class;
 	/*
-	 * The parsers. -ENOENT the file is absent, as it may be; -EBADMSG it is corrupt, or needed and
-	 * missing; or the error of the read. A file has none if engine_open() and engine_fsck() parse
-	 * it, or if any content is valid.
+	 * The parsers. They return -EBADMSG for a corrupt file, or the error of the read. CHECK may
+	 * return -ENOENT for an absent file; every error of DIAGNOSE is damage. A file has no parser if
+	 * engine_open() and engine_fsck() parse it, or if any content is valid.
 	 */
 	int (*check)(const char *store);
 	int (*diagnose)(const char *store, struct reterr *why); /* of an essential file */
