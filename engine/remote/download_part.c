@@ -123,17 +123,10 @@ static int probe_remote(const struct part_download *download, struct remote_read
 	return r < 0 ? r : 0;
 }
 
-static bool was_sealed(struct disk *disk, const struct uuid *segment,
-		       const struct part_found *found)
-{
-	struct disk_file *index = NULL;
-
-	const int r = part_file_open(disk, PART_INDEX, segment, found->start, DISK_READ, &index);
-	disk_close(index);
-	return found->table || r != -ENOENT;
-}
-
-/* A part with a bad table may hold the last copy. It is left to fsck unless FROM has all its bytes. */
+/*
+ * A file without a valid table may hold the last copy, whether it has lost the table or its download
+ * was interrupted. It is left to fsck unless FROM has all its bytes.
+ */
 static int check_replaceable(const struct part_download *download, struct remote_reader *from)
 {
 	CLEANUP(part_list_done) struct part_list list = {0};
@@ -145,8 +138,7 @@ static int check_replaceable(const struct part_download *download, struct remote
 		const struct part_found *found = &list.items[i];
 		uint64_t size = 0;
 
-		if (found->start < download->bare->start || !found->data ||
-		    !was_sealed(disk, uuid, found))
+		if (found->start < download->bare->start || !found->data)
 			continue;
 		r = part_file_size(disk, uuid, found->start, &size);
 		if (r == 0)
