@@ -112,6 +112,19 @@ static int read_verified(struct remote_reader *reader, const struct uuid *segmen
 	return r;
 }
 
+/* The failed read has recorded a lost range, unless it began beyond the backup's checksums. */
+static int next_piece(struct remote_reader *reader, const struct uuid *segment, uint64_t offset,
+		      uint64_t *ret, struct reterr *err)
+{
+	const struct restore_from *from = ((struct reader *)reader)->backup->from;
+	const struct segment_range rest = {*segment, offset, UINT64_MAX};
+	struct segment_range lost;
+
+	(void)err;
+	*ret = segment_ranges_find(&from->lost, &rest, &lost) ? lost.to : UINT64_MAX;
+	return 0;
+}
+
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup)
 {
 	return &backup->verified.reader;
@@ -127,7 +140,8 @@ struct remote_reader *fsck_backup_raw(struct fsck_backup *backup)
 int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err)
 {
 	static const struct remote_reader_ops raw_ops = {.read = read_raw};
-	static const struct remote_reader_ops verified_ops = {.read = read_verified};
+	static const struct remote_reader_ops verified_ops = {.read = read_verified,
+							      .next_piece = next_piece};
 	const struct restore_options options = {.for_repair = true};
 	struct fsck_backup *backup = calloc(1, sizeof(*backup));
 

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "cloud/backend/chunk_sums.h"
 #include "cloud/read/block_cache.h"
 
 /* Attempts before a race with the uploader is taken for a missing object. */
@@ -186,6 +187,56 @@ static int reader_read_unverified(struct remote_reader *base, const struct uuid 
 			    ret, err);
 }
 
+/* ---- Pieces: each chunk of a block or delta can be readable on its own ---- */
+
+struct piece_search {
+	uint64_t chunk_size;
+	uint64_t after, next; /* offsets in the block */
+};
+
+static void note_chunks(struct piece_search *search, uint64_t from, uint64_t to)
+{
+	if (from <= search->after)
+		from += ((search->after - from) / search->chunk_size + 1) * search->chunk_size;
+	if (from < to && from < search->next)
+		search->next = from;
+}
+
+static int note_delta(void *arg, const char *text, uint64_t size)
+{
+	struct block_key key;
+
+	(void)size;
+	if (block_key_parse(text, &key) == 0 && key.kind == BLOCK_KEY_DELTA)
+		note_chunks(arg, key.from, key.to);
+	return 0;
+}
+
+static int reader_next_piece(struct remote_reader *base, const struct uuid *segment,
+			     uint64_t offset, uint64_t *ret, struct reterr *err)
+{
+	struct cloud_reader *reader = reader_of(base);
+	const struct location location = location_of(reader, segment, offset);
+	struct piece_search search = {.chunk_size = chunk_size_of(reader->block_size),
+				      .after = location.offset,
+				      .next = reader->block_size};
+	char prefix[BLOCK_KEY_MAX + 1];
+
+	if (offset > BLOCK_KEY_POSITION_MAX) {
+		*ret = UINT64_MAX;
+		return 0;
+	}
+	note_chunks(&search, 0, reader->block_size);
+	(void)block_key_of_block(segment, location.position, prefix);
+	int r = block_cache_keys(reader->cache, prefix, note_delta, &search);
+	if (r == 0)
+		r = block_store_list(reader->store, prefix, "", note_delta, &search, err);
+	if (r < 0)
+		return reader_fail(err, r);
+	*ret = location.position + search.next;
+	return 0;
+}
+
 /* ---- Frames ---- */
 
 /* Gets a block's metadata from the cache, or by a HEAD. */
@@ -295,6 +346,7 @@ static const struct remote_reader_ops reader_ops = {
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
 	.read_unverified = reader_read_unverified,
+	.next_piece = reader_next_piece,
 };
 
 /* Limits read-ahead so that it does not evict its own blocks from the cache. */

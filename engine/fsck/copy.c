@@ -156,15 +156,32 @@ int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
 	return r < 0 ? r : !r;
 }
 
-/* The smallest block of a bucket, or less near the segment's last block, which may consist of deltas. */
-static uint64_t probe_step(const struct fsck *f, uint64_t at, uint64_t known)
+/* The copies lack the byte at OFFSET. Lowers *NEXT to the first offset at which one may resume. */
+static int find_next_piece(struct fsck *f, const struct uuid *segment, uint64_t offset,
+			   uint64_t *next)
 {
-	const uint64_t last_block = known - known % f->superblock.block_size;
+	const struct fetch copies = copies_of(f, segment, NULL);
 
-	return at + PART_PAGE_SIZE > last_block ? DISK_BLOCK_SIZE : PART_PAGE_SIZE;
+	for (size_t i = 0; i < copies.count; i++) {
+		struct remote_reader *copy = copies.copies[i];
+		uint64_t at = 0;
+		struct reterr why = {0};
+
+		int r = copy && copy->ops->next_piece
+				? copy->ops->next_piece(copy, segment, offset, &at, &why)
+				: 0;
+		r = fetched(f, r, &why);
+		if (r < 0)
+			return r;
+		if (at <= offset) /* this copy cannot tell */
+			at = offset + DISK_BLOCK_SIZE;
+		if (at < *next)
+			*next = at;
+	}
+	return 0;
 }
 
-/* Probes in steps, and then bisects the last one. */
+/* Probes piece by piece, and then bisects the last step for a copy that cannot name its pieces. */
 int fsck_measure_hole(struct fsck *f, struct segment_range *hole)
 {
 	const uint64_t known = fsck_known_length(f, &hole->segment);
@@ -172,10 +189,12 @@ int fsck_measure_hole(struct fsck *f, struct segment_range *hole)
 	uint64_t lacking = hole->from, found = UINT64_MAX;
 
 	while (lacking + 1 < end && lacking + 1 < found) {
-		const uint64_t step = found == UINT64_MAX ? probe_step(f, lacking, known)
-							  : (found - lacking) / 2;
-		const uint64_t at = step < end - lacking ? lacking + step : end - 1;
-		const int r = copies_have(f, &hole->segment, at);
+		const bool bisects = found != UINT64_MAX;
+		uint64_t at = bisects ? lacking + (found - lacking) / 2 : end - 1;
+
+		int r = bisects ? 0 : find_next_piece(f, &hole->segment, lacking, &at);
+		if (r == 0)
+			r = copies_have(f, &hole->segment, at);
 		if (r < 0)
 			return r;
 		if (r > 0)

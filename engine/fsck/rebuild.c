@@ -244,25 +244,36 @@ static int append_commit(struct new_part *part, struct disk_file *file,
 	return r;
 }
 
+/* Appends what the copies have of GAP, up to their next hole, and gives up that hole. */
+static int replace_piece(struct new_part *part, const struct part_scan *scan,
+			 const struct part_gap *gap)
+{
+	struct segment_range range = {scan->segment, part->end, gap->to}, hole = range;
+
+	int r = gap->checksum ? append_commit(part, scan->file, &range, gap->checksum)
+			      : fsck_stream_copies(part->f, &range, new_part_append, part);
+	range.to = hole.from = part->end;
+	if (r == 0 && !gap->checksum)
+		r = fsck_measure_hole(part->f, &hole);
+	if (r < 0)
+		return r;
+	if (range.to > range.from)
+		report_restored(part->f, &range, "did not match their checksum");
+	return hole.from < hole.to ? new_part_skip(part, hole.to) : 0;
+}
+
 static int replace_gap(void *arg, const struct part_scan *scan, const struct part_gap *gap)
 {
 	struct new_part *part = arg;
-	struct segment_range range = {scan->segment, gap->from, gap->to};
-	int r;
+	const struct segment_range range = {scan->segment, gap->from, gap->to};
 
 	part->segment->length = gap->from;
-	if (gap->checksum)
-		r = append_commit(part, scan->file, &range, gap->checksum);
-	else if ((r = fsck_copy_continues(part->f, part->segment)) > 0)
-		r = fsck_stream_copies(part->f, &range, new_part_append, part);
-	if (r == 0)
-		r = fsck_keep_bytes(part->f, scan->file, scan->start, &range);
-	if (r < 0)
-		return r;
-	range.to = part->end;
-	if (range.to > range.from)
-		report_restored(part->f, &range, "did not match their checksum");
-	return part->end < gap->to ? new_part_skip(part, gap->to) : 0;
+	int r = gap->checksum ? 0 : fsck_copy_differs(part->f, part->segment);
+	if (r > 0)
+		r = new_part_skip(part, gap->to);
+	while (r == 0 && part->end < gap->to)
+		r = replace_piece(part, scan, gap);
+	return r < 0 ? r : fsck_keep_bytes(part->f, scan->file, scan->start, &range);
 }
 
 int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment, struct part_scan *scan)

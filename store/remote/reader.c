@@ -60,6 +60,15 @@ static int reader_frame_before(struct remote_reader *reader, const struct uuid *
 		     : cloud->blocks->ops->frame_before(cloud->blocks, segment, offset, ret, err);
 }
 
+static int reader_next_piece(struct remote_reader *reader, const struct uuid *segment,
+			     uint64_t offset, uint64_t *ret, struct reterr *err)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	return r < 0 ? r : cloud->blocks->ops->next_piece(cloud->blocks, segment, offset, ret, err);
+}
+
 /* Stops the backend first, so that a hung fetch releases the readers that wait for it. */
 static void reader_stop(struct remote_reader *reader)
 {
@@ -81,6 +90,7 @@ const struct remote_reader_ops store_cloud_reader_ops = {
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
 	.read_unverified = reader_read_unverified,
+	.next_piece = reader_next_piece,
 };
 
 struct remote_reader *store_cloud_reader(struct store_cloud *cloud)

@@ -158,7 +158,7 @@ def test_a_hole_in_the_copy_of_a_part_costs_only_its_own_bytes():
 
 def test_a_small_delta_between_two_lost_ones_is_restored():
     with clouded(block="1M") as store:
-        pieces = [random_bytes(size) for size in (300_000, 140_000, 40_000, 140_000, 100_000)]
+        pieces = [random_bytes(size) for size in (300_000, 140_000, 100, 140_000, 100_000)]
         with store.mount() as mnt:
             segment = str(uuid.uuid4())
             for piece in pieces:
@@ -168,7 +168,7 @@ def test_a_small_delta_between_two_lost_ones_is_restored():
         check_eq(len(deltas), len(pieces), "the deltas")
         for path in deltas[1], deltas[3], *Path(store.dir).glob(f"se*/{segment}/*"):
             path.unlink()
-        check_in("bytes 440000 to 480000, which were missing here, were restored", store.fsck("--repair", LOSSY, ok=3).err, "the report")
+        check_in("bytes 440000 to 440100, which were missing here, were restored", store.fsck("--repair", LOSSY, ok=3).err, "the report")
 
 
 def test_a_copy_of_the_corrupt_piece_restores_a_whole_commit():
@@ -199,13 +199,15 @@ def test_a_downloaded_part_without_its_table_replaces_a_lost_object(fault):
             table = Path(store.dir, files.table.relative_to(first.dir))
             if fault == "all gone":
                 shutil.rmtree(table.parent)
+            else:
+                flip(table, 0 if fault == "header" else 300)
+            if fault != "checksum":
+                with store.mount() as mnt:
+                    wait_for(lambda: "download" in mnt.output(), "the failure of the download")
+            if fault == "all gone":
                 check_in(LOSSY, store.fsck("--cloud", "--repair", ok=1).err, "the advice")
                 check_in("could not be verified", store.fsck("--cloud", "--repair", LOSSY, ok=3).err, "the report")
             else:
-                flip(table, 0 if fault == "header" else 300)
-                if fault == "header":
-                    with store.mount() as mnt:
-                        wait_for(lambda: "download" in mnt.output(), "the failure of the download")
                 store.fsck("--cloud", "--repair")
             with store.mount() as mnt:
                 files.check(mnt.path)
