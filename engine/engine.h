@@ -886,6 +886,14 @@ struct engine_fsck_options {
 			/* Optional, with REPAIR. Called for bytes with neither a checksum nor a copy. */
 			void (*unverified)(void *arg, const struct uuid *segment, uint64_t from,
 					   uint64_t to);
+			/*
+			 * Optional, with REPAIR. Called if the catalogue may have lost inherited
+			 * segments, which need not have files. Lists the store's segments in the
+			 * remote, in an array that the engine frees. An error stops the repair before
+			 * it changes anything. Without this, the possible loss counts as UNMENDED.
+			 */
+			int (*list_remote)(void *arg, struct engine_inherited **ret,
+					   size_t *ret_count, struct reterr *err);
 		};
 	};
 };

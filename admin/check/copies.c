@@ -4,6 +4,9 @@
 #include <errno.h>
 
 #include "admin/check/backup.h"
+#include "store/follow/catch_up.h"
+#include "store/follow/dormant.h"
+#include "store/follow/position.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -71,4 +74,39 @@ uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segmen
 	uint64_t there = fsck_journal_length(&copies->journal, segment);
 	uint64_t saved = copies->backup ? fsck_backup_length(copies->backup, segment) : 0;
 	return there > saved ? there : saved;
+}
+
+/* Whether POINT is the last state that the store has written or, as a clone, shown. */
+static bool is_own_state(const struct store_description *store, struct disk *disk, const char *path,
+			 const struct restore_point *point)
+{
+	struct attach_store owner = {.uuid = store->uuid, .block_size = store->block_size};
+	struct cloud_position shown;
+
+	const uint64_t written = dormant_read(disk, &owner, NULL) == 0 ? owner.position.n : 0;
+	if (point->manifest < written)
+		return false;
+	if (position_load(path, &shown, NULL) == 0 &&
+	    hash_equal(&shown.hash, &point->position.hash))
+		return true;
+	/* The journal may lack the confirmation of the last manifest. */
+	return uuid_equal(&point->owner, &store->uuid) &&
+	       (written == 0 || point->manifest <= written + 1);
+}
+
+int fsck_copies_list_bucket(struct fsck_copies *copies, struct disk *disk, const char *path,
+			    struct engine_inherited **ret, size_t *ret_count, struct reterr *err)
+{
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	struct block_store *remote;
+
+	if (!copies->cloud)
+		return reterr_set(err, -ENOENT, "no bucket is configured");
+	int r = store_cloud_remote(copies->cloud, err, &remote);
+	if (r == 0)
+		r = restore_point_find_holes(remote, RESTORE_BOUNDED, err, &point);
+	if (r == 0 && !is_own_state(&copies->description, disk, path, &point))
+		r = reterr_set(err, -ESTALE,
+			       "the bucket has changed since this store last used it");
+	return r < 0 ? r : catch_up_describe(&point, ret, ret_count, err);
 }

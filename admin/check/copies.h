@@ -16,6 +16,7 @@
 #include "store/config/settings.h"
 #include "store/store.h"
 
+struct engine_inherited;
 struct fsck_backup;
 struct store_cloud;
 
@@ -42,5 +43,13 @@ void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 
 /* The length that SEGMENT once had; 0 if unknown. */
 uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment);
+
+/*
+ * Lists the segments that the store on DISK, in directory PATH, has in its bucket. The caller frees
+ * RET. -ESTALE the bucket holds another state; the errors of restore_point_find_holes().
+ */
+MUST_CHECK int fsck_copies_list_bucket(struct fsck_copies *copies, struct disk *disk,
+				       const char *path, struct engine_inherited **ret,
+				       size_t *ret_count, struct reterr *err);
 
 #endif

@@ -145,6 +145,37 @@ static uint64_t on_required(void *arg, const struct uuid *segment, bool end_dama
 	return rest.from;
 }
 
+/*
+ * A store that lacks segments would look healthy, and its uploader would remove them from the bucket.
+ * So only a store without a bucket may give them up.
+ */
+static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_count,
+			  struct reterr *err)
+{
+	struct fsck_session *session = arg;
+	const char *path = session->options->store;
+	struct reterr why = {0};
+
+	if (!session->copies.cloud && settings_exist(path) &&
+	    session->options->allowed == FSCK_LOSS_ANY) {
+		session->lost_data = true;
+		log_error("'%s': data loss: any segments that only its bucket had", path);
+		*ret = NULL;
+		*ret_count = 0;
+		return 0;
+	}
+	const int r = fsck_copies_list_bucket(&session->copies, session->store.disk, path, ret,
+					      ret_count, &why);
+	if (r == 0)
+		return 0;
+	return reterr_set(
+		err, -EBADMSG,
+		"its catalogue can only be rebuilt from its bucket: %.220s. Repeat the repair "
+		"when that is fixed, or make a new clone. If the bucket is lost, write `# none` "
+		"into its " SETTINGS_FILE ", and add --allow-data-loss",
+		store_why(&why, r));
+}
+
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
 	struct fsck_session *session = arg;
@@ -226,6 +257,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->copies_verified = session->copies.verified;
 	options->known = on_known;
 	options->required = on_required;
+	options->list_remote = on_list_remote;
 	options->arg = session;
 	progress_begin("checking", 0);
 	int r = options->repair ? repair_store(session, options, result, &cause)

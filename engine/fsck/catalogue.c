@@ -3,6 +3,7 @@
  *
  * Corruption removes records and never adds any. So a segment may have a stale record or none, and
  * a removed segment may appear beside the one that reused its UUID or number. The files decide.
+ * An inherited segment need not have files, so its record is restored from the remote's list.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -235,6 +236,127 @@ void fsck_reopen_if_stale(struct fsck *f, struct fsck_segment *segment,
 		fsck_reopen(record);
 }
 
+/* ---- Lost records of inherited segments ------------------------------------------------------ */
+
+/* Stops the walk with -EEXIST at the first evicted part. */
+static int find_evicted(void *arg, const struct uuid *uuid)
+{
+	CLEANUP(part_list_done) struct part_list list = {0};
+
+	const int r = part_list_load(arg, uuid, &list);
+	for (size_t i = 0; r == 0 && i < list.count; i++)
+		if (list.items[i].has_marker && !list.items[i].data)
+			return -EEXIST;
+	return 0;
+}
+
+/*
+ * Whether the store began as a clone. An old clone without the superblock flag and without its
+ * records is recognised by having remote data but no evicted part.
+ */
+static bool inherits(const struct fsck *f)
+{
+	for (size_t i = 0; i < f->segment_count; i++)
+		if (f->segments[i].record.flags & CATALOGUE_INHERITED)
+			return true;
+	return f->superblock.compat & SUPERBLOCK_COMPAT_INHERITS ||
+	       f->superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE ||
+	       (f->superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE &&
+		part_list_segments(f->disk, find_evicted, f->disk) != -EEXIST);
+}
+
+static bool may_lack_inherited(const struct fsck *f)
+{
+	return f->catalogue_damaged && !f->catalogue_mirrored && inherits(f);
+}
+
+static uint32_t last_number(const struct fsck *f)
+{
+	uint32_t last = 0;
+
+	for (size_t i = 0; i < f->segment_count; i++)
+		if (f->segments[i].record.number > last)
+			last = f->segments[i].record.number;
+	for (size_t i = 0; i < f->removed_count; i++)
+		if (f->removed[i].number > last)
+			last = f->removed[i].number;
+	return last;
+}
+
+/*
+ * Returns 1 if this disk may have bytes of the segment that the remote lacks: an open part, a longer
+ * segment, or a new one with the same UUID. The repair then adopts its files.
+ */
+static int is_ahead_of_remote(struct fsck *f, const struct engine_inherited *remote)
+{
+	CLEANUP(part_list_done) struct part_list list = {0};
+	uint64_t size = 0;
+
+	int r = part_list_has_bytes(f->disk, &f->geometry, &remote->uuid);
+	if (r > 0)
+		r = part_list_load(f->disk, &remote->uuid, &list);
+	if (r < 0 || list.count == 0)
+		return r;
+	const struct part_found *last = &list.items[list.count - 1];
+	r = last->data ? part_file_size(f->disk, &remote->uuid, last->start, &size) : 0;
+	if (r < 0)
+		return r;
+	const struct fsck_segment local = {.record.uuid = remote->uuid,
+					   .length = last->start + size};
+	if (size > f->geometry.data_size || local.length > remote->length)
+		return 1;
+	return engine_class_is_tree(remote->class) ? 0 : fsck_copy_differs(f, &local);
+}
+
+static int restore_record(struct fsck *f, const struct engine_inherited *remote,
+			  uint32_t *number_last)
+{
+	struct fsck_segment *segment = fsck_find_segment(f, &remote->uuid);
+
+	/* In a clone that follows its remote, the segment may have grown since that record. */
+	if (segment && segment->record.flags & CATALOGUE_INHERITED &&
+	    segment->record.length < remote->length)
+		segment->record.length = segment->record.frames_next = remote->length;
+	if (segment || is_removed(f, &remote->uuid))
+		return 0;
+	int r = is_ahead_of_remote(f, remote);
+	if (r == 0)
+		r = add_segment(f, &segment);
+	if (r != 0)
+		return r < 0 ? r : 0;
+	const uint64_t unknown_ns = f->superblock.created_ns;
+	segment->record = (struct catalogue_record){
+		.uuid = remote->uuid,
+		.number = ++*number_last,
+		.node = remote->node,
+		.epoch = remote->epoch,
+		.class = (uint8_t)remote->class,
+		.state = CATALOGUE_SEALED,
+		.flags = CATALOGUE_INHERITED | (remote->fileless ? CATALOGUE_FILELESS : 0),
+		.length = remote->length,
+		.frames_next = remote->length,
+		.created_ns = remote->created_ns ? remote->created_ns : unknown_ns,
+		.modified_ns = remote->modified_ns ? remote->modified_ns : unknown_ns,
+	};
+	return 0;
+}
+
+int fsck_restore_inherited(struct fsck *f, struct reterr *err)
+{
+	struct engine_inherited *remote = NULL;
+	size_t count = 0;
+
+	if (!f->options.repair || !f->options.list_remote || !may_lack_inherited(f))
+		return 0;
+	uint32_t number_last = last_number(f);
+	int r = f->options.list_remote(f->options.arg, &remote, &count, err);
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = restore_record(f, &remote[i], &number_last);
+	free(remote);
+	sort(f);
+	return r;
+}
+
 /* ---- The repair ----------------------------------------------------------------------------- */
 
 static int ignore_record(void *arg, const struct catalogue_record *record)
@@ -335,39 +457,10 @@ static void report_half_imports(struct fsck *f)
 				   f->segments[i].length);
 }
 
-static bool has_evicted(const struct fsck *f)
-{
-	bool found = false;
-
-	for (size_t i = 0; i < f->segment_count && !found; i++) {
-		struct part_list list;
-		if (part_list_load(f->disk, &f->segments[i].record.uuid, &list) < 0)
-			continue;
-		for (size_t k = 0; k < list.count; k++)
-			found |= list.items[k].has_marker && !list.items[k].data;
-		part_list_done(&list);
-	}
-	return found;
-}
-
-/*
- * Whether the store began as a clone. An old clone without the superblock flag and without its
- * records is recognised by having remote data but no evicted part.
- */
-static bool inherits(const struct fsck *f)
-{
-	for (size_t i = 0; i < f->segment_count; i++)
-		if (f->segments[i].record.flags & CATALOGUE_INHERITED)
-			return true;
-	return f->superblock.compat & SUPERBLOCK_COMPAT_INHERITS ||
-	       f->superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE ||
-	       (f->superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE && !has_evicted(f));
-}
-
-/* An inherited segment has no local files, so the loss of its record cannot be detected. */
+/* Without the remote's list, no later check can detect that an inherited segment is missing. */
 static void report_inherited(struct fsck *f)
 {
-	if (f->catalogue_mirrored || !inherits(f))
+	if (f->options.list_remote || !may_lack_inherited(f))
 		return;
 	f->result.unmended++;
 	fsck_damage(f, "catalogue: segments that this clone has inherited may be missing now, and "
@@ -402,15 +495,9 @@ static int rebuild_catalogue(struct fsck *f, struct reterr *err)
 
 int fsck_repair_catalogue(struct fsck *f, struct reterr *err)
 {
-	struct unknown unknown = {.f = f};
+	struct unknown unknown = {.f = f, .number_last = last_number(f)};
 	int r = 0;
 
-	for (size_t i = 0; i < f->segment_count; i++)
-		if (f->segments[i].record.number > unknown.number_last)
-			unknown.number_last = f->segments[i].record.number;
-	for (size_t i = 0; i < f->removed_count; i++)
-		if (f->removed[i].number > unknown.number_last)
-			unknown.number_last = f->removed[i].number;
 	if (f->catalogue_damaged) {
 		r = part_list_segments(f->disk, adopt_unknown, &unknown);
 		sort(f);

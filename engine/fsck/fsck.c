@@ -22,7 +22,8 @@
  *    the data of a root          the newest intact root is published again; if there is none, the
  *                                root log moves to lost+found/ and starts empty
  *    the upload journal          copied to lost+found/, and truncated to its valid prefix
- *    the catalogue               rebuilt from its valid records and the segment directories
+ *    the catalogue               rebuilt from its valid records, the segment directories, and
+ *                                the remote's list of segments
  *    a chunk of a sealed part    recorded as corrupt, or with ALLOW_DATA_LOSS as lost, except for
  *                                blocks that match their own checksums
  */
@@ -77,7 +78,10 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 	else if (f->superblock.bad_copies)
 		fsck_damage(f,
 			    "superblock: one of its two copies is damaged; the other one is used");
+	struct reterr why = {0};
 	r = fsck_check_catalogue(f);
+	if (r == 0)
+		r = fsck_restore_inherited(f, &why);
 	for (size_t i = 0; i < f->segment_count && r == 0; i++)
 		r = fsck_check_segment(f, &f->segments[i]);
 	if (r == 0)
@@ -86,6 +90,8 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 		r = check_journal(f);
 	if (f->unreachable.code)
 		return refuse_unreachable(f, err);
+	if (r < 0 && why.code)
+		return reterr_set(err, r, "%s", why.text);
 	if (r < 0)
 		return reterr_set(err, r, "the check cannot continue: %s", strerror(-r));
 	return 0;

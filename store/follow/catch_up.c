@@ -41,14 +41,15 @@ static int describe(const struct manifest_segment *entry, uint32_t node, uint64_
 	return 0;
 }
 
-int catch_up_inherit(struct engine *engine, const struct restore_point *point, struct reterr *err)
+int catch_up_describe(const struct restore_point *point, struct engine_inherited **ret,
+		      size_t *ret_count, struct reterr *err)
 {
 	struct engine_inherited *all = calloc(point->segment_count + 1, sizeof(*all));
 	size_t count = 0;
 
 	if (!all)
 		return reterr_set(err, -ENOMEM, "out of memory for a list of segments");
-	int r = engine_damage_lose(engine, &point->lost, err);
+	int r = 0;
 	for (size_t i = 0; r == 0 && i < point->segment_count; i++) {
 		const struct restore_segment *segment = &point->segments[i];
 		const struct manifest_segment entry = {
@@ -62,6 +63,23 @@ int catch_up_inherit(struct engine *engine, const struct restore_point *point, s
 			r = describe(&entry, point->root.node, point->position.epoch, &all[count++],
 				     err);
 	}
+	if (r < 0) {
+		free(all);
+		return r;
+	}
+	*ret = all;
+	*ret_count = count;
+	return 0;
+}
+
+int catch_up_inherit(struct engine *engine, const struct restore_point *point, struct reterr *err)
+{
+	struct engine_inherited *all = NULL;
+	size_t count = 0;
+
+	int r = catch_up_describe(point, &all, &count, err);
+	if (r == 0)
+		r = engine_damage_lose(engine, &point->lost, err);
 	if (r == 0)
 		r = engine_inherit_all(engine, all, count, err);
 	free(all);

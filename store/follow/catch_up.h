@@ -28,7 +28,10 @@ MUST_CHECK int catch_up(struct catch_up *clone, struct reterr *err);
 /* Its first step. Returns 1 if nobody has written since the store's release, so that there is nothing to apply. */
 MUST_CHECK int catch_up_dormant(struct catch_up *clone, struct reterr *err);
 
-/* Gives a new store the segments and the lost ranges of POINT. -EBADMSG a class is unknown. */
+/* Lists the segments of POINT, in an array that the caller frees. -EBADMSG a class is unknown. */
+MUST_CHECK int catch_up_describe(const struct restore_point *point, struct engine_inherited **ret,
+				 size_t *ret_count, struct reterr *err);
+/* Gives a new store those segments, and the lost ranges of POINT. */
 MUST_CHECK int catch_up_inherit(struct engine *engine, const struct restore_point *point,
 				struct reterr *err);
 /* Then gives it the roots. -EINVAL NEWEST points outside the segments. */

@@ -241,7 +241,7 @@ def test_other_damage_keeps_nothing_from_coming_back():
         check_eq(json.loads(protofs("root", mnt, "show", "--json").out), root, "the root")
 
 
-def test_fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
+def test_fsck_repair_restores_an_inherited_record_and_a_tail_together():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -253,7 +253,7 @@ def test_fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
             with open(other / "catalogue", "r+b") as file:  # the record of an inherited segment
                 file.seek(4096 + 40)
                 file.write(b"\xff\xff\xff\xff")
-            refused("fsck", other.dir, "--repair", says=["clone it again", "restored from"])
+            check_in("restored from", other.fsck("--repair").err, "the report")
             there.start()
             check_eq(read(there / f"space/{name}"), data, "the segment after the repair")
 

@@ -251,3 +251,58 @@ def test_a_clone_that_lost_its_records_does_not_pass_for_empty():
                 check_in("catalogue", store.fsck(ok=1).err, "the finding")
                 with store.mount() as mnt:
                     check_in("the store is damaged", protofs("status", mnt, ok=(0, 1)).out, "the health")
+            store.fsck("--repair")
+            contents.look(store)
+            contents.go_on(first)
+            lose_catalogue(store)
+            refused("fsck", store, "--repair", says=["has changed", "new clone"])
+
+
+def lose_catalogue(store):
+    for name in "catalogue", "catalogue.mirror":
+        spoil(store / name, 4096)
+
+
+@pytest.mark.parametrize("state", ["lazy", "released", "crashed"])
+def test_a_moved_store_gets_its_catalogue_from_the_bucket(state):
+    contents = Contents()
+    options = ["claim", "claim_timeout=0", "stop_timeout=2m"] if state == "released" else []
+    with clouded() as first:
+        contents.go_on(first)
+        with cloned(first, "--take-over", *([] if state == "released" else ["--download=no"])) as store:
+            with store.mount("upload_interval=1h", *options) as mnt:
+                contents.use(mnt)
+                flush(mnt)
+                if state == "crashed":
+                    contents.use(mnt)
+                    mnt.kill9()
+            lose_catalogue(store)
+            if state == "lazy":  # its uploader must not take the segments for removed
+                with store.mount() as mnt:
+                    refused("flush", mnt)
+            os.rename(first.cloud.dir, f"{first.base}/away")
+            refused("fsck", store, "--repair", "--allow-data-loss", says=["rebuilt from its bucket"])
+            check_in("catalogue", store.fsck(ok=1).err, "the finding after a failed repair")
+            os.rename(f"{first.base}/away", first.cloud.dir)
+            store.fsck("--repair")
+            contents.go_on(store, *options)
+            store.fsck("--deep", "--cloud")
+        with cloned(first) as clone:
+            contents.look(clone)
+
+
+def test_without_its_bucket_a_lost_catalogue_is_data_loss():
+    with clouded() as first:
+        Contents().go_on(first)
+        with cloned(first, "--take-over") as store:
+            lose_catalogue(store)
+            write(store / "cloud.conf", b"# none\n")
+            refused("fsck", store, "--repair", says=["--allow-data-loss"])
+            check_in("only its bucket had", store.fsck("--repair", "--allow-data-loss", ok=3).err, "the report")
+
+
+def test_a_file_that_does_not_open_is_not_condemned():
+    with Store() as store:
+        os.symlink("scrub", store / "scrub")  # unlike a mode, a loop also stops root
+        refused("fsck", store, "--repair", says=["cannot read scrub", "Try again"])
+        check(os.path.islink(store / "scrub"), "the repair has removed the file")
