@@ -4,8 +4,8 @@
 #include <errno.h>
 
 #include "admin/check/backup.h"
+#include "store/adapters/journal.h"
 #include "store/follow/catch_up.h"
-#include "store/follow/dormant.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
@@ -83,7 +83,8 @@ static bool is_own_state(const struct store_description *store, struct disk *dis
 	struct attach_store owner = {.uuid = store->uuid, .block_size = store->block_size};
 	struct cloud_position shown;
 
-	const uint64_t written = dormant_read(disk, &owner, NULL) == 0 ? owner.position.n : 0;
+	const uint64_t written = store_journal_position(disk, &owner, NULL) == 0 ? owner.position.n
+										 : 0;
 	if (point->manifest < written)
 		return false;
 	if (position_load(path, &shown, NULL) == 0 &&
