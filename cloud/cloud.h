@@ -187,6 +187,10 @@ MUST_CHECK int codec_probe_compression(struct block_store *store,
 /* The layer below the codec in the stack STORE, whose listings have stored sizes; STORE if it has none. */
 struct block_store *codec_stored(struct block_store *store);
 
+/* Computes the tag that authenticates HOST's tombstone N. Returns 1, or 0 and zeros if STORE has no key. */
+MUST_CHECK int codec_tombstone_tag(struct block_store *store, uint64_t n, const char *host,
+				   struct hash *ret, struct reterr *err);
+
 /* ---- The stack ---- */
 
 struct cloud_options {

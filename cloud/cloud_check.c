@@ -445,6 +445,17 @@ static void pass_gap(struct check *c, uint64_t to)
 	c->covered = to;
 }
 
+/* Its bytes are not lost, so a repair neither replaces them nor gives them up. */
+static void report_archived(struct check *c, const struct block_object *object)
+{
+	struct reterr finding;
+
+	(void)reterr_set(&finding, -EBADMSG, "%s is archived: " BLOCK_ARCHIVED_ADVICE,
+			 object->text);
+	found(c, &finding, false);
+	progress(c, object->size);
+}
+
 static int check_object(struct check *c, const struct block_object *object)
 {
 	const char *text = object->text;
@@ -479,6 +490,8 @@ static int check_object(struct check *c, const struct block_object *object)
 		range.to = from + c->block_size < c->listed ? from + c->block_size : c->listed;
 		r = reported(c, text, &range, FLAW_CORRUPT, "is too short");
 		progress(c, size);
+	} else if (object->archived) {
+		report_archived(c, object);
 	} else {
 		r = compare(c, text, &range);
 	}

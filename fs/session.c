@@ -23,8 +23,9 @@ enum { MOUNT_OPTIONS_MAX = 16 << 10 };
 
 void session_init(void *userdata, struct fuse_conn_info *conn)
 {
-	const struct fs *fs = userdata;
+	struct fs *fs = userdata;
 
+	atomic_store(&fs->initialized, true);
 	/* libfuse ends the session unless this equals the mount option. */
 	conn->max_read = fs->options.read_size_max;
 }
@@ -220,6 +221,11 @@ int fs_mount(struct fs *fs, struct reterr *err)
 		fs_report(fs, &warning);
 	fs->mounted = true;
 	fs->device = device_there(fs);
+	/* No worker runs yet, so that reply was not the one of fuse/connection.c. */
+	if (atomic_load(&fs->initialized))
+		return reterr_set(
+			err, -ENOTSUP,
+			"this libfuse has answered the kernel's INIT itself, so ACLs would not be enforced: use a libfuse that was built without sync-init=always");
 	mount_flags_add(fs->mount_flags, fs->options.mountpoint,
 			fs->options.atime_flags & (MS_STRICTATIME | MS_NODIRATIME));
 	if (fs->opens && fcntl(fuse_session_fd(fs->session), F_SETFL, O_NONBLOCK) < 0)

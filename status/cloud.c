@@ -292,7 +292,9 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 	if (r == 0)
 		r = buf_printf(
 			out, "writers    a second one is %s\n",
-			status->conditional
+			status->remote.unproven
+				? "not known to be refused: the next upload tests the bucket"
+			: status->conditional
 				? "refused by the bucket (conditional writes)"
 				: "detected before each upload, but not refused by the bucket");
 	if (r == 0)

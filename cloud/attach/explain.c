@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cloud/attach/attach.h"
+#include "cloud/manifest/chain.h"
 
 #define CLONE_REPLACE "To accept the bucket as it is, rename the store and mount the URL again"
 #define CLONE_RESCUE                                                                               \
@@ -31,6 +32,16 @@ int attach_explain_unmounted(const struct attach_store *clone, struct reterr *er
 		"the bucket is missing: is its filesystem mounted? If so, it was lost or destroyed. %s",
 		clone->released ? REFILL ON_LAST_OWNER : CLONE_RESCUE);
 	return tell(clone, -EIO, text, err);
+}
+
+static int explain_tombstone(const struct manifest *tombstone, struct reterr *err)
+{
+	if (tombstone->unauthenticated)
+		return manifest_refuse_unauthenticated(tombstone->n, err);
+	return reterr_set(err, -EIDRM,
+			  "host %s has begun to destroy this filesystem. If that was "
+			  "interrupted, repeat `protofs destroy URL`",
+			  tombstone->host);
 }
 
 /*
@@ -198,10 +209,7 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 	case CASE_EMPTIED:
 		return explain_emptied(store, err);
 	case CASE_DESTROYING:
-		return reterr_set(err, -EIDRM,
-				  "host %s has begun to destroy this filesystem. If that was "
-				  "interrupted, repeat `protofs destroy URL`",
-				  bucket->newest.host);
+		return explain_tombstone(&bucket->newest, err);
 	case CASE_REFILLED_AVAILABLE:
 	case CASE_REFILLED:
 		return explain_refilled(store, &bucket->newest, err);

@@ -58,6 +58,10 @@ static bool take_key(const char **text, struct block_key *key)
 		key->kind = BLOCK_KEY_RECORD;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
+	if (skip(text, BLOCK_KEY_PROBES)) {
+		key->kind = BLOCK_KEY_PROBE;
+		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
+	}
 	key->kind = BLOCK_KEY_OWNER;
 	return skip(text, "owner");
 }
@@ -98,6 +102,10 @@ char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_M
 		break;
 	case BLOCK_KEY_RECORD:
 		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_RECORDS "%020" PRIu64,
+				  key->position);
+		break;
+	case BLOCK_KEY_PROBE:
+		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_PROBES "%020" PRIu64,
 				  key->position);
 		break;
 	case BLOCK_KEY_OWNER:

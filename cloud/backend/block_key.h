@@ -12,11 +12,12 @@
 #include "base/attr.h"
 #include "base/uuid.h"
 
-/* Key prefixes: of blocks and deltas, of manifests, of key objects, and of key records. */
+/* Key prefixes: of blocks and deltas, of manifests, of key objects, of key records, and of probes. */
 #define BLOCK_KEY_SEGMENTS "wal/"
 #define BLOCK_KEY_MANIFESTS "roots/"
 #define BLOCK_KEY_KEYS "keys/"
 #define BLOCK_KEY_RECORDS "keylog/"
+#define BLOCK_KEY_PROBES "probes/"
 
 enum block_key_kind {
 	BLOCK_KEY_BLOCK,   /* wal/<uuid>/<position> */
@@ -25,6 +26,7 @@ enum block_key_kind {
 	BLOCK_KEY_OWNER,   /* owner */
 	BLOCK_KEY_WRAPPED, /* keys/<n> */
 	BLOCK_KEY_RECORD,  /* keylog/<n> */
+	BLOCK_KEY_PROBE,   /* probes/<n> */
 };
 
 enum {

@@ -7,11 +7,23 @@
 
 #include "cloud/backend/block_key.h"
 
+/* Calls the method LIST_ENTRIES, or LIST if STORE has only that. */
+MUST_CHECK int block_list_entries(struct block_store *store, const char *prefix, const char *after,
+				  block_store_entry_fn *fn, void *arg, struct reterr *err);
+/* The method LIST of a store that has LIST_ENTRIES. */
+MUST_CHECK int block_list_by_entries(struct block_store *store, const char *prefix,
+				     const char *after, block_store_list_fn *fn, void *arg,
+				     struct reterr *err);
+
+#define BLOCK_ARCHIVED_ADVICE                                                                      \
+	"remove the lifecycle rule that archives objects, restore them, and copy them to a readable storage class"
+
 struct block_object {
 	const char *text; /* its key */
 	struct block_key key;
 	uint64_t size;     /* as the listing says */
 	uint64_t from, to; /* the byte range that it holds of its segment */
+	bool archived;     /* as in struct block_entry */
 };
 
 /* A negative return ends the listing with that value. */

@@ -7,14 +7,15 @@
 #include <string.h>
 
 #include "base/lock.h"
+#include "cloud/backend/block_list.h"
 
 /* ---- From a call to the method of the store below ---- */
 
-static int emit(void *arg, const char *key, uint64_t size)
+static int emit(void *arg, const struct block_entry *entry)
 {
 	struct block_call *call = arg;
-	int r = call->fn(call->arg, key, size);
-	(void)snprintf(call->after, sizeof(call->after), "%s", key);
+	int r = call->fn(call->arg, entry);
+	(void)snprintf(call->after, sizeof(call->after), "%s", entry->key);
 	call->ended = r < 0;
 	return r;
 }
@@ -44,10 +45,13 @@ int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call, s
 		return block_store_head(below, call->key, call->ret_head, err);
 	case BLOCK_LIST:
 		memcpy(after, call->after, sizeof(after)); /* the callback updates call->after */
-		return block_store_list(below, call->key, after, emit, call, err);
+		return block_list_entries(below, call->key, after, emit, call, err);
 	case BLOCK_DELETE:
 		return block_store_delete(below, call->key, err);
 	case BLOCK_DELETE_ALL:
+		/* -EOPNOTSUPP must reach the top of the stack, so that each key is retried alone. */
+		if (below->ops->delete_all)
+			return below->ops->delete_all(below, call->keys, call->size, err);
 		return block_store_delete_all(below, call->keys, call->size, err);
 	}
 	return -EINVAL;
@@ -121,7 +125,7 @@ static int wrapper_head(struct block_store *base, const char *key, struct block_
 }
 
 static int wrapper_list(struct block_store *base, const char *prefix, const char *after,
-			block_store_list_fn *fn, void *arg, struct reterr *err)
+			block_store_entry_fn *fn, void *arg, struct reterr *err)
 {
 	struct block_call call = {.method = BLOCK_LIST, .key = prefix, .fn = fn, .arg = arg};
 	/* This may cut AFTER. No key is longer, so the same keys are greater than it. */
@@ -145,6 +149,11 @@ static int wrapper_delete_all(struct block_store *base, const char *const *keys,
 static int wrapper_check_write(struct block_store *base, struct reterr *err)
 {
 	return block_store_check_write(wrapper_of(base)->below, err);
+}
+
+static int wrapper_has_foreign(struct block_store *base, struct reterr *err)
+{
+	return block_store_has_foreign(wrapper_of(base)->below, err);
 }
 
 static void wrapper_status(struct block_store *base, struct block_store_status *ret)
@@ -181,10 +190,12 @@ static const struct block_store_ops wrapper_ops = {
 	.get_range = wrapper_get_range,
 	.get_chunks = wrapper_get_chunks,
 	.head = wrapper_head,
-	.list = wrapper_list,
+	.list = block_list_by_entries,
+	.list_entries = wrapper_list,
 	.delete = wrapper_delete,
 	.delete_all = wrapper_delete_all,
 	.check_write = wrapper_check_write,
+	.has_foreign = wrapper_has_foreign,
 	.status = wrapper_status,
 	.stop = wrapper_stop,
 	.free = wrapper_free,

@@ -33,7 +33,7 @@ struct block_call {
 	struct block_head *ret_head;
 	struct chunk_sums *ret_sums; /* set if BLOCK_GET_RANGE stands for get_chunks */
 
-	block_store_list_fn *fn;
+	block_store_entry_fn *fn;
 	void *arg;
 	/* The last key passed to FN. A retried listing resumes after it. */
 	char after[BLOCK_KEY_MAX + 1];

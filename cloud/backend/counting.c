@@ -92,6 +92,8 @@ static int counting_around(struct block_wrapper *wrapper, struct block_call *cal
 	const uint64_t since_ms = atomic_exchange(&counting->moved_ms, clock_now_ms());
 	(void)atomic_fetch_sub(&counting->running, 1);
 
+	if (r == -EOPNOTSUPP && call->method == BLOCK_DELETE_ALL)
+		return r; /* single deletions follow, and are counted */
 	const int outcome = call->ended ? 0 : r;
 	count_request(counting, call, outcome);
 	note_outcome(counting, outcome, &details, since_ms);

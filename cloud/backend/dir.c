@@ -544,6 +544,7 @@ static const struct block_store_ops dir_ops = {
 	.delete = dir_delete,
 	.delete_all = dir_delete_all,
 	.check_write = dir_check_write,
+	.has_foreign = block_dir_has_foreign,
 	.status = dir_status,
 	.stop = dir_stop,
 	.free = dir_free,

@@ -38,6 +38,7 @@ MUST_CHECK int block_dir_enter(int parent_fd, const char *name);
 
 MUST_CHECK int block_dir_list(struct block_store *base, const char *prefix, const char *after,
 			      block_store_list_fn *fn, void *arg, struct reterr *err);
+MUST_CHECK int block_dir_has_foreign(struct block_store *base, struct reterr *err);
 
 /* As on a filesystem without O_TMPFILE, for tests. Called before anything else. */
 void block_store_dir_use_names(struct block_store *base);

@@ -1,6 +1,6 @@
 /*
- * Lists the file:// backend in key order: keylog/, keys/, owner, roots/, then wal/ and its segments. One
- * directory is read and sorted at a time. Names that are not keys, and symlinks, are skipped.
+ * Lists the file:// backend in key order: keylog/, keys/, owner, probes/, roots/, then wal/ and its segments.
+ * One directory is read and sorted at a time. Names that are not keys, and symlinks, are skipped.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -171,10 +171,39 @@ int block_dir_list(struct block_store *base, const char *prefix, const char *aft
 	if (r >= 0)
 		r = emit(&l, fd, "", "owner");
 	if (r >= 0)
+		r = list_below(&l, fd, "probes", BLOCK_KEY_PROBES, list_files);
+	if (r >= 0)
 		r = list_below(&l, fd, "roots", "roots/", list_files);
 	if (r >= 0)
 		r = list_below(&l, fd, "wal", "wal/", list_segments);
 	if (r == -EIO || r == -ESTALE)
 		atomic_store(&store->failed, true);
 	return r < 0 ? reterr_set(err, r, "cannot list \"%.100s\": %s", prefix, strerror(-r)) : 0;
+}
+
+/* Hidden names include temporary files, and the snapshots of a NAS. */
+static bool is_foreign(const char *name)
+{
+	static const char *const known[] = {"keylog", "keys", "owner",     "probes",
+					    "roots",  "wal",  "lost+found"};
+
+	for (size_t i = 0; i < ARRAY_SIZE(known); i++)
+		if (strcmp(name, known[i]) == 0)
+			return false;
+	return name[0] != '.';
+}
+
+int block_dir_has_foreign(struct block_store *base, struct reterr *err)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	struct dir_store *store = block_dir_of(base);
+
+	int r = block_dir_admit(store, NULL, err);
+	if (r < 0)
+		return r;
+	r = dir_iter_open(store->dir_fd, ".", &it);
+	while (dir_iter_next(&it, &r))
+		if (is_foreign(it.name))
+			return 1;
+	return r < 0 ? reterr_set(err, r, "cannot list %.300s: %s", store->path, strerror(-r)) : 0;
 }

@@ -53,6 +53,7 @@ int block_dir_remove(const char *path, bool may_be_open, struct reterr *err)
 	(void)unlinkat(top, BLOCK_KEY_SEGMENTS, AT_REMOVEDIR);
 	(void)unlinkat(top, BLOCK_KEY_KEYS, AT_REMOVEDIR);
 	(void)unlinkat(top, BLOCK_KEY_RECORDS, AT_REMOVEDIR);
+	(void)unlinkat(top, BLOCK_KEY_PROBES, AT_REMOVEDIR);
 	if (unlinkat(top, BLOCK_KEY_MANIFESTS, AT_REMOVEDIR) < 0 && errno != ENOENT)
 		return 0;
 	const int r = io_sync_dir(top);

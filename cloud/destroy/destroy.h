@@ -7,7 +7,8 @@
  * 3. destroy_unmark() deletes the tombstone.
  *
  * After a crash, the tombstone tells the next attempt to go on with step 2. It is never encoded, since
- * the key may be lost, and step 2 deletes the key objects. STORED is the bucket, opened without a codec.
+ * the key may be lost, and step 2 deletes the key objects. Instead it has a tag, which must be valid
+ * while an encrypted filesystem has manifests left. STORED is the bucket, opened without a codec.
  */
 #ifndef PROTOFS_CLOUD_DESTROY_DESTROY_H
 #define PROTOFS_CLOUD_DESTROY_DESTROY_H
@@ -27,6 +28,8 @@ struct destroy {
 	uint64_t n;              /* of the newest manifest; 0: none */
 	struct hash stored_hash; /* of its object */
 	struct attach_bucket bucket;
+	struct hash tag; /* for a tombstone after N; zeros without a key */
+	bool distrusted; /* N is a tombstone whose tag is invalid, or needs the key to be checked */
 };
 
 /* Reads the newest manifest. One that is damaged, or needs another codec, makes the bucket unreadable. */
@@ -34,7 +37,7 @@ MUST_CHECK int destroy_survey(struct destroy *destroy, struct block_store *remot
 			      struct reterr *err);
 bool destroy_has_begun(const struct destroy *destroy);
 
-/* Whether the surveyed filesystem may be destroyed. Pure. -EUSERS it is held; -EPERM that needs FORCE. */
+/* Whether the surveyed filesystem may be destroyed. Pure. -EUSERS it is held; -EPERM, -EIDRM that needs FORCE. */
 MUST_CHECK int destroy_check(const struct destroy *destroy, struct reterr *err);
 
 MUST_CHECK int destroy_count(const struct destroy *destroy, struct block_store *stored,

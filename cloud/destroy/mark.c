@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "cloud/backend/probe.h"
 #include "cloud/destroy/destroy.h"
 #include "cloud/manifest/timeline.h"
 
@@ -36,7 +37,7 @@ static int read_stored_hash(struct block_store *stored, uint64_t n, struct hash 
 	return r == -ENOENT || r == -EBADMSG ? 0 : r;
 }
 
-int destroy_survey(struct destroy *destroy, struct block_store *remote, struct reterr *err)
+static int survey_newest(struct destroy *destroy, struct block_store *remote, struct reterr *err)
 {
 	CLEANUP(manifest_done) struct manifest newest = {0};
 	struct attach_bucket *bucket = &destroy->bucket;
@@ -56,6 +57,35 @@ int destroy_survey(struct destroy *destroy, struct block_store *remote, struct r
 	bucket->content = ATTACH_FILESYSTEM;
 	bucket->newest = manifest_head(&newest);
 	return 0;
+}
+
+static int note_key(void *arg, const char *key, uint64_t size)
+{
+	(void)key;
+	(void)size;
+	*(bool *)arg = true;
+	return 0;
+}
+
+int destroy_survey(struct destroy *destroy, struct block_store *remote, struct reterr *err)
+{
+	char host[MANIFEST_HOST_MAX + 1];
+	uint64_t first = 0;
+
+	destroy->distrusted = false;
+	int r = survey_newest(destroy, remote, err);
+	if (r == 0)
+		r = codec_tombstone_tag(remote, destroy->n + 1, timeline_host(host), &destroy->tag,
+					err);
+	if (r < 0)
+		return r;
+	if (!destroy_has_begun(destroy) || (r > 0 && !destroy->bucket.newest.unauthenticated))
+		return 0;
+	/* The sweep deletes the key objects after the manifests, so the tag can be checked until then. */
+	r = manifest_find_next(remote, 0, err, &first);
+	if (r < 0 || first == destroy->n)
+		return r;
+	return block_store_list(remote, BLOCK_KEY_KEYS, "", note_key, &destroy->distrusted, err);
 }
 
 bool destroy_has_begun(const struct destroy *destroy)
@@ -101,13 +131,15 @@ int destroy_check(const struct destroy *destroy, struct reterr *err)
 	const struct attach_bucket *bucket = &destroy->bucket;
 	const char *why = bucket->detail.text;
 
-	if (bucket->content == ATTACH_FILESYSTEM)
+	if (bucket->content == ATTACH_FILESYSTEM && !destroy->distrusted)
 		return check_holder(destroy, err);
 	if (bucket->content == ATTACH_NOTHING || destroy->force)
 		return 0;
+	if (bucket->newest.unauthenticated)
+		return manifest_refuse_unauthenticated(destroy->n, err);
 	if (bucket->content == ATTACH_REMAINS)
 		why = "it holds objects of a filesystem, but no manifest (roots/)";
-	else if (bucket->detail.code == -ENOKEY)
+	else if (bucket->detail.code == -ENOKEY || destroy->distrusted)
 		why = "it is encrypted, and neither --key-file nor --ask-passphrase was given";
 	return reterr_set(err, -EPERM,
 			  "%.300s, so its holder is unknown. If you are sure that it is mounted "
@@ -115,23 +147,20 @@ int destroy_check(const struct destroy *destroy, struct reterr *err)
 			  why);
 }
 
-/* Deletes keys that no filesystem has. Otherwise a denial would leave it whole, but unusable. */
+/* After the tombstone, a denial would leave the filesystem whole, but unusable. */
 static int check_may_delete(struct block_store *stored, struct reterr *err)
 {
-	const struct uuid none = {{0}};
-	char key[BLOCK_KEY_MAX + 1];
 	struct reterr why = {0};
 
-	int r = block_store_delete(stored, block_key_of_manifest(0, key), &why);
-	if (r == 0)
-		r = block_store_delete(stored, block_key_of_block(&none, 0, key), &why);
-	return r < 0 ? reterr_set(err, r, "%.400s. Nothing was changed", why.text) : 0;
+	const int r = probe_delete(stored, &why);
+	return r < 0 ? reterr_set(err, r, "%.400s. Nothing was changed in the filesystem", why.text)
+		     : 0;
 }
 
 int destroy_mark(struct destroy *destroy, struct block_store *stored, struct reterr *err)
 {
 	/* Nothing is taken from the last manifest, which may be encrypted. */
-	const struct cloud_position last = {.n = destroy->n, .epoch = 1};
+	const struct cloud_position last = {.n = destroy->n, .hash = destroy->tag, .epoch = 1};
 	const struct manifest content = {.since = destroy->n, .block_size = TOMBSTONE_BLOCK_SIZE};
 	char host[MANIFEST_HOST_MAX + 1];
 	const struct timeline_writer writer = {.host = timeline_host(host),
@@ -147,7 +176,7 @@ int destroy_mark(struct destroy *destroy, struct block_store *stored, struct ret
 	if (r == 0 && hash_equal(&hash, &destroy->stored_hash))
 		r = timeline_append(stored, &last, &content, &writer, err);
 	if (r == 0 || r == -EEXIST) /* another's tombstone is as good */
-		r = destroy_survey(destroy, stored, err);
+		r = survey_newest(destroy, stored, err);
 	if (r == 0 && !destroy_has_begun(destroy))
 		return reterr_set(
 			err, -EUSERS,

@@ -49,7 +49,7 @@ static int note_found(void *arg, const char *key, uint64_t size)
 static int visit_contents(struct block_store *stored, block_store_list_fn *fn, void *arg,
 			  struct reterr *err)
 {
-	static const char *const prefixes[] = {BLOCK_KEY_KEYS, BLOCK_KEY_RECORDS,
+	static const char *const prefixes[] = {BLOCK_KEY_KEYS, BLOCK_KEY_RECORDS, BLOCK_KEY_PROBES,
 					       BLOCK_KEY_SEGMENTS};
 	bool has_owner = false;
 

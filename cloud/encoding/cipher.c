@@ -48,6 +48,18 @@ int codec_key_id(const uint8_t key[static CODEC_KEY_SIZE], uint8_t ret[static CO
 	return derive(key, "protofs 3 key id", (struct slice){0}, ret, CODEC_KEY_ID_SIZE);
 }
 
+int cipher_tombstone_tag(const uint8_t *master, uint64_t n, const char *host, struct hash *ret)
+{
+	uint8_t context[CIPHER_CONTEXT_MAX];
+	const size_t length = strnlen(host, sizeof(context) - sizeof(n));
+
+	store_le64(context, n);
+	memcpy(context + sizeof(n), host, length);
+	return derive(master, "protofs 3 tombstone",
+		      (struct slice){.data = context, .size = sizeof(n) + length}, ret->bytes,
+		      sizeof(ret->bytes));
+}
+
 int cipher_new(const uint8_t *master, struct cipher **ret)
 {
 	struct cipher *cipher = calloc(1, sizeof(*cipher));

@@ -33,4 +33,8 @@ MUST_CHECK int cipher_seal(struct cipher *cipher, uint32_t part, struct slice pl
 MUST_CHECK int cipher_open(struct cipher *cipher, uint32_t part, const uint8_t *sealed, size_t size,
 			   uint8_t *out);
 
+/* A MAC of the number and the host of a tombstone, which is not encrypted. */
+MUST_CHECK int cipher_tombstone_tag(const uint8_t *master, uint64_t n, const char *host,
+				    struct hash *ret);
+
 #endif

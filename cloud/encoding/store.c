@@ -16,6 +16,7 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/backend/crypto_error.h"
+#include "cloud/encoding/cipher.h"
 #include "cloud/encoding/object.h"
 
 enum {
@@ -408,8 +409,10 @@ struct listing {
 	struct reterr *err;
 };
 
-static int emit(void *arg, const char *text, uint64_t stored_size)
+static int emit(void *arg, const struct block_entry *stored)
 {
+	const char *text = stored->key;
+	struct block_entry plain = *stored;
 	const struct listing *listing = arg;
 	const struct block_call *call = listing->call;
 	struct codec_store *store = listing->store;
@@ -420,17 +423,19 @@ static int emit(void *arg, const char *text, uint64_t stored_size)
 
 	if (block_key_parse(text, &key) < 0 ||
 	    (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA))
-		return call->fn(call->arg, text, stored_size);
-	const uint64_t size = object_implied_size(&key, stored_size);
-	if (size > 0)
-		return call->fn(call->arg, text, size);
+		return call->fn(call->arg, stored);
+	plain.size = object_implied_size(&key, stored->size);
+	if (plain.size > 0)
+		return call->fn(call->arg, &plain);
 	int r = workspace_take(store, &work);
 	if (r < 0)
 		return cannot_code(r, text, listing->err);
-	r = inspect(store, &work, text, stored_size, &why, &header);
+	r = inspect(store, &work, text, stored->size, &why, &header);
 	workspace_return(store, &work);
-	if (r == 0)
-		return call->fn(call->arg, text, header.size);
+	if (r == 0) {
+		plain.size = header.size;
+		return call->fn(call->arg, &plain);
+	}
 	if (r == -ENOENT)
 		return 0; /* deleted since it was listed */
 	if (listing->err)
@@ -459,8 +464,8 @@ static int codec_around(struct block_wrapper *wrapper, struct block_call *call, 
 	struct workspace work;
 
 	if (call->method == BLOCK_LIST)
-		return block_store_list(wrapper->below, call->key, call->after, emit,
-					&(struct listing){store, call, err}, err);
+		return block_list_entries(wrapper->below, call->key, call->after, emit,
+					  &(struct listing){store, call, err}, err);
 	if (call->method != BLOCK_DELETE_ALL) {
 		/* Key objects must be readable before the master key is known. */
 		if (strncmp(call->key, "keys/", strlen("keys/")) == 0)
@@ -499,6 +504,19 @@ struct block_store *codec_stored(struct block_store *store)
 {
 	const struct block_wrapper *codec = block_wrapper_find(store, &codec_ops);
 	return codec ? codec->below : store;
+}
+
+int codec_tombstone_tag(struct block_store *store, uint64_t n, const char *host, struct hash *ret,
+			struct reterr *err)
+{
+	const struct codec_store *codec =
+		(struct codec_store *)block_wrapper_find(store, &codec_ops);
+
+	*ret = (struct hash){{0}};
+	if (!codec || !codec->options.encrypt)
+		return 0;
+	const int r = cipher_tombstone_tag(codec->options.key, n, host, ret);
+	return r < 0 ? cannot_code(r, "a tombstone", err) : 1;
 }
 
 int block_store_codec_new(struct block_store *below, const struct codec_options *options,

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/lock.h"
+#include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/encoding/object.h"
 #include "cloud/manifest/chain.h"
@@ -177,21 +178,22 @@ struct merge {
 	uint64_t sizes[MANIFEST_CARRIED_MAX];
 };
 
-/* Emits the carried keys before KEY, then KEY. NULL stands for the end of the listing. */
-static int emit(void *arg, const char *key, uint64_t size)
+/* Emits the carried keys before ENTRY, then ENTRY. NULL stands for the end of the listing. */
+static int emit(void *arg, const struct block_entry *entry)
 {
 	struct merge *m = arg;
 
 	for (; m->next < m->count; m->next++) {
-		const int order = key ? strcmp(m->keys[m->next], key) : -1;
+		const struct block_entry carried = {.key = m->keys[m->next],
+						    .size = m->sizes[m->next]};
+		const int order = entry ? strcmp(carried.key, entry->key) : -1;
 		if (order > 0)
 			break;
-		int r = order < 0 ? m->call->fn(m->call->arg, m->keys[m->next], m->sizes[m->next])
-				  : 0;
+		int r = order < 0 ? m->call->fn(m->call->arg, &carried) : 0;
 		if (r < 0)
 			return r;
 	}
-	return key ? m->call->fn(m->call->arg, key, size) : 0;
+	return entry ? m->call->fn(m->call->arg, entry) : 0;
 }
 
 static int list(struct carried_store *store, const struct block_call *call, struct reterr *err)
@@ -206,8 +208,8 @@ static int list(struct carried_store *store, const struct block_call *call, stru
 			m.sizes[m.count++] = manifest_delta_size(delta);
 	}
 	mutex_unlock(&store->lock);
-	int r = block_store_list(store->wrapper.below, call->key, call->after, emit, &m, err);
-	return r < 0 ? r : emit(&m, NULL, 0);
+	int r = block_list_entries(store->wrapper.below, call->key, call->after, emit, &m, err);
+	return r < 0 ? r : emit(&m, NULL);
 }
 
 static int carried_around(struct block_wrapper *wrapper, struct block_call *call,

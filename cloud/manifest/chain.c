@@ -221,15 +221,31 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	int r = get_from(store, n, err, ret, ret_hash, ret_head);
 	if (r != -EIDRM)
 		return r;
-	/* A tombstone is never encoded. Nothing authenticates it, so it can only make a store stop. */
+	/* A tombstone is never encoded. Even without a valid tag it occupies its number, and so fences. */
 	CLEANUP(manifest_done) struct manifest plain = {0};
+	struct hash tag = {{0}};
 	r = get_from(codec_stored(store), n, err, &plain, ret_hash, ret_head);
+	if (r == 0)
+		r = codec_tombstone_tag(store, n, plain.host, &tag, err);
 	if (r < 0)
 		return r;
 	*ret = (struct manifest){
 		.n = n, .mark = MARK_DESTROYING, .is_claim = true, .session = plain.session};
+	ret->unauthenticated = r > 0 && !hash_equal(&tag, &plain.previous);
 	memcpy(ret->host, plain.host, sizeof(ret->host));
 	return 0;
+}
+
+int manifest_refuse_unauthenticated(uint64_t n, struct reterr *err)
+{
+	char key[BLOCK_KEY_MAX + 1];
+
+	return reterr_set(
+		err, -EIDRM,
+		"%s marks this filesystem as being destroyed, but was not written with its key. "
+		"If you began that, finish with `protofs destroy --force URL`. "
+		"Otherwise delete that object, and check who can write to the bucket",
+		block_key_of_manifest(n, key));
 }
 
 /* Bisects for the last manifest below N; 0 if there is none. */
@@ -418,6 +434,8 @@ static int start(struct block_store *store, struct manifest_chain *chain, uint64
 		return reterr_set(err, -EBADMSG, "all its manifests (roots/) are corrupt");
 	if (r < 0)
 		return r;
+	if (newest.unauthenticated)
+		return manifest_refuse_unauthenticated(newest.n, err);
 	if (newest.mark == MARK_DESTROYING)
 		return object_refuse_tombstone(err);
 	chain->gap = newest.n < n ? n : 0;

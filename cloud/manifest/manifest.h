@@ -111,7 +111,7 @@ const char *manifest_mark_name(enum manifest_mark mark);
 
 struct manifest {
 	uint64_t n;             /* 1 is the first */
-	struct hash previous;   /* of the bytes of n-1; zeros for n = 1 */
+	struct hash previous;   /* of the bytes of n-1; zeros for n = 1; a tombstone's tag */
 	uint64_t since;         /* below n; 0: the list is full */
 	struct hash since_hash; /* of the bytes of SINCE; given if it is neither 0 nor n-1 */
 	uint64_t slice; /* it is a slice of the list that begins with this manifest; 0: none */
@@ -120,6 +120,7 @@ struct manifest {
 	struct uuid owner; /* the store that wrote it */
 	char host[MANIFEST_HOST_MAX + 1];
 	enum manifest_mark mark;
+	bool unauthenticated; /* set by manifest_get(): a tombstone that lacks the tag of the reader's key */
 	uint64_t epoch;                /* grows with each session that writes here */
 	uint64_t session;              /* random; distinguishes copies of one store */
 	struct uuid cluster;           /* which the owner leads; zero: none */

@@ -12,9 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/backoff.h"
 #include "base/hash.h"
 #include "cloud/backend/block_key.h"
+#include "cloud/backend/block_list.h"
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/s3/block_store.h"
 
@@ -22,7 +22,6 @@ enum {
 	CONNECTIONS_MAX = 64,
 	CONNECT_TIMEOUT_MS = 10000,
 	STALL_TIMEOUT_MS = 30000,
-	PROOF_PAUSE_MAX = 1024,
 };
 
 #define META_HASH "x-amz-meta-xxh3"
@@ -132,6 +131,11 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	return r < 0 ? r : s3_request_check(&request, err);
 }
 
+static int refuse_existing(const char *key, struct reterr *err)
+{
+	return reterr_set(err, -EEXIST, "PUT %s: the object already exists", key);
+}
+
 /* For servers without conditional writes: HEAD, then PUT. */
 static int put_if_absent(struct s3_store *store, const char *key, const void *data, size_t size,
 			 uint64_t first_frame, struct reterr *err)
@@ -140,61 +144,91 @@ static int put_if_absent(struct s3_store *store, const char *key, const void *da
 	struct s3_error error;
 	int r = s3_store_head(&store->base, key, &head, err);
 	if (r == 0)
-		return reterr_set(err, -EEXIST, "PUT %s: the object already exists", key);
+		return refuse_existing(key, err);
 	if (r != -ENOENT)
 		return r;
 	s3_forget(err);
 	return put_object(store, key, data, size, first_frame, false, &error, err);
 }
 
+static void advance_condition(struct s3_store *store, enum s3_condition to)
+{
+	enum s3_condition from = atomic_load(&store->condition);
+
+	while (from < to && !atomic_compare_exchange_weak(&store->condition, &from, to))
+		continue;
+}
+
 /*
- * Detects a server that silently ignores If-None-Match, by putting the first manifest of each
- * process twice. A server that is too busy to answer, as Cloudflare R2 is for a second after each
- * write of a key, is probed again with backoff.
+ * Detects a server that silently ignores If-None-Match, by putting a stored manifest again. Google
+ * and Cloudflare R2 throttle that for a second. The whole put then fails with -EAGAIN, so that its
+ * retry repeats the test. After other errors, the next manifest does.
  */
-static void prove_condition(struct s3_store *store, const char *key, const void *data, size_t size,
-			    uint64_t first_frame)
+static int test_condition(struct s3_store *store, const char *key, const void *data, size_t size,
+			  uint64_t first_frame, struct reterr *err)
+{
+	struct s3_error error;
+
+	const int r = put_object(store, key, data, size, first_frame, true, &error, err);
+	advance_condition(store, r == 0         ? CONDITION_LACKING
+				 : r == -EEXIST ? CONDITION_HONOURED
+						: CONDITION_IN_DOUBT);
+	if (r == -EAGAIN)
+		return r;
+	s3_forget(err);
+	return 0;
+}
+
+/* Returns 0 if the manifest KEY is absent. If an earlier attempt has stored it, the test is repeated. */
+static int check_absent(struct s3_store *store, const char *key, const void *data, size_t size,
+			uint64_t first_frame, struct reterr *err)
+{
+	const struct hash hash = hash_of(data, size);
+	struct block_head head;
+
+	int r = s3_store_head(&store->base, key, &head, err);
+	if (r == -ENOENT) {
+		s3_forget(err);
+		return 0;
+	}
+	if (r == 0 && hash_equal(&head.hash, &hash))
+		r = test_condition(store, key, data, size, first_frame, err);
+	return r < 0 ? r : refuse_existing(key, err);
+}
+
+static bool is_manifest(const char *key)
 {
 	struct block_key parsed;
-	struct s3_error error;
-	if (block_key_parse(key, &parsed) < 0 || parsed.kind != BLOCK_KEY_ROOT ||
-	    atomic_exchange(&store->proved, true))
-		return;
-	if (store->proof_in > 0) {
-		store->proof_in--;
-		atomic_store(&store->proved, false);
-		return;
-	}
-	int r = put_object(store, key, data, size, first_frame, true, &error, NULL);
-	if (r == 0)
-		atomic_store(&store->conditional, false);
-	else if (r != -EEXIST) { /* inconclusive */
-		store->proof_pause = (unsigned)backoff_next(store->proof_pause, 1, PROOF_PAUSE_MAX);
-		store->proof_in = store->proof_pause - 1;
-		atomic_store(&store->proved, false);
-	}
+	return block_key_parse(key, &parsed) == 0 && parsed.kind == BLOCK_KEY_ROOT;
 }
 
 static int s3_put(struct block_store *base, const char *key, const void *data, size_t size,
 		  uint64_t first_frame, struct reterr *err)
 {
 	struct s3_store *store = s3_store_of(base);
+	const enum s3_condition condition = atomic_load(&store->condition);
+	const bool tests = condition < CONDITION_HONOURED && is_manifest(key);
 	struct s3_error error;
+
 	int r = block_check_size(key, size, err);
+	if (r == 0 && tests && condition == CONDITION_IN_DOUBT)
+		r = check_absent(store, key, data, size, first_frame, err);
 	if (r < 0)
 		return r;
-	if (!atomic_load(&store->conditional))
+	if (condition == CONDITION_LACKING)
 		return put_if_absent(store, key, data, size, first_frame, err);
 
 	r = put_object(store, key, data, size, first_frame, true, &error, err);
-	if (r == 0)
-		prove_condition(store, key, data, size, first_frame);
+	if (tests && r == 0)
+		return test_condition(store, key, data, size, first_frame, err);
+	if (tests && r == -EEXIST)
+		advance_condition(store, CONDITION_HONOURED);
 	if (error.status != 501)
 		return r;
 	r = put_if_absent(store, key, data, size, first_frame, err);
 	/* It succeeded without the condition, so the server does not support that. */
 	if (r == 0 || r == -EEXIST)
-		atomic_store(&store->conditional, false);
+		advance_condition(store, CONDITION_LACKING);
 	return r;
 }
 
@@ -217,7 +251,7 @@ static int s3_replace(struct block_store *base, const char *key, const void *dat
  */
 static int s3_check_write(struct block_store *base, struct reterr *err)
 {
-	static const char name[] = "write-probe";
+	static const char name[] = S3_WRITE_PROBE;
 	struct s3_store *store = s3_store_of(base);
 	struct sigv4_pair headers[5] = {{"Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA=="}};
 	const size_t count =
@@ -258,9 +292,11 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 {
 	struct s3_store *store = s3_store_of(base);
 	struct s3_client *client = &store->client;
+	const enum s3_condition condition = atomic_load(&store->condition);
 	*ret = (struct block_store_status){
 		.place = "s3",
-		.conditional = atomic_load(&store->conditional),
+		.conditional = condition != CONDITION_LACKING,
+		.unproven = condition < CONDITION_HONOURED,
 		.anonymous = true,
 		.versions = atomic_load(&store->versions),
 		.bytes_sent = atomic_load(&client->bytes_sent),
@@ -296,10 +332,12 @@ static const struct block_store_ops s3_ops = {
 	.get_range = s3_store_get_range,
 	.get_chunks = s3_store_get_chunks,
 	.head = s3_store_head,
-	.list = s3_store_list,
+	.list = block_list_by_entries,
+	.list_entries = s3_store_list,
 	.delete = s3_store_delete,
 	.delete_all = s3_store_delete_all,
 	.check_write = s3_check_write,
+	.has_foreign = s3_store_has_foreign,
 	.status = s3_status,
 	.stop = s3_stop,
 	.free = s3_free,
@@ -320,7 +358,7 @@ static int store_new(const struct s3_options *options, struct s3_settings *setti
 	store->base.ops = &s3_ops;
 	store->storage = options->storage;
 	store->storage_arg = options->storage_arg;
-	atomic_init(&store->conditional, true);
+	atomic_init(&store->condition, CONDITION_UNTESTED);
 	*ret = &store->base;
 	return 0;
 }

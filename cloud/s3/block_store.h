@@ -11,18 +11,24 @@
 #include "cloud/cloud.h"
 #include "cloud/s3/client.h"
 
+#define S3_WRITE_PROBE "write-probe"
+
+/* What is known of If-None-Match on the server. The state only moves down this list. */
+enum s3_condition {
+	CONDITION_UNTESTED,
+	CONDITION_IN_DOUBT, /* the test had no result: a HEAD precedes the put of a manifest */
+	CONDITION_HONOURED,
+	CONDITION_LACKING, /* rejected or ignored: a HEAD precedes every put */
+};
+
 struct s3_store {
 	struct block_store base;
 	struct s3_client client;
 	void (*storage)(void *arg, struct cloud_storage *ret); /* as in struct s3_options */
 	void *storage_arg;
-	/* Whether If-None-Match works there: true until the server says 501, or ignores it. */
-	atomic_bool conditional;
+	_Atomic enum s3_condition condition;
 	atomic_bool one_by_one; /* the server lacks DeleteObjects */
 	atomic_bool versions;   /* the bucket has versioning enabled */
-	atomic_bool proved;     /* conditional writes are confirmed, or being probed */
-	/* Owned by the thread that set PROVED: manifests until the next probe, and the backoff. */
-	unsigned proof_in, proof_pause;
 };
 
 static inline struct s3_store *s3_store_of(struct block_store *base)
@@ -62,7 +68,8 @@ MUST_CHECK int s3_store_get_chunks(struct block_store *base, const char *key, vo
 MUST_CHECK int s3_store_head(struct block_store *base, const char *key, struct block_head *ret,
 			     struct reterr *err);
 MUST_CHECK int s3_store_list(struct block_store *base, const char *prefix, const char *after,
-			     block_store_list_fn *fn, void *arg, struct reterr *err);
+			     block_store_entry_fn *fn, void *arg, struct reterr *err);
+MUST_CHECK int s3_store_has_foreign(struct block_store *base, struct reterr *err);
 
 MUST_CHECK int s3_store_delete(struct block_store *base, const char *key, struct reterr *err);
 MUST_CHECK int s3_store_delete_all(struct block_store *base, const char *const *keys, size_t count,

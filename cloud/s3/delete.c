@@ -1,6 +1,6 @@
 /*
- * Deletes S3 objects, up to 1000 per DeleteObjects request. On a server without that request, they
- * are deleted one by one.
+ * Deletes S3 objects, up to 1000 per DeleteObjects request. On a server without that request, the
+ * caller deletes them one by one.
  */
 #include <errno.h>
 #include <string.h>
@@ -137,18 +137,16 @@ int s3_store_delete_all(struct block_store *base, const char *const *keys, size_
 			struct reterr *err)
 {
 	struct s3_store *store = s3_store_of(base);
-	if (count > 1 && !atomic_load(&store->one_by_one)) {
-		int r = delete_at_once(store, keys, count, err);
-		if (r == 0 || r == -EAGAIN || r == -ECANCELED || r == -ENOMEM || r == -EINVAL)
-			return r;
-	}
-	int r = 0;
-	for (size_t i = 0; i < count && r == 0; i++) {
-		s3_forget(err);
-		r = s3_store_delete(base, keys[i], err);
-		/* Single deletes work, so the server lacks DeleteObjects. */
-		if (r == 0 && count > 1)
-			atomic_store(&store->one_by_one, true);
-	}
-	return r;
+	if (count < 2 || atomic_load(&store->one_by_one))
+		return -EOPNOTSUPP;
+	int r = delete_at_once(store, keys, count, err);
+	if (r == 0 || r == -EAGAIN || r == -ECANCELED || r == -ENOMEM || r == -EINVAL)
+		return r;
+	s3_forget(err);
+	r = s3_store_delete(base, keys[0], err);
+	if (r < 0)
+		return r;
+	/* Single deletes work, so the server lacks DeleteObjects. */
+	atomic_store(&store->one_by_one, true);
+	return -EOPNOTSUPP;
 }

@@ -24,6 +24,7 @@ enum {
 struct entry {
 	char key[BLOCK_KEY_MAX + 1];
 	uint64_t size;
+	bool archived;
 };
 
 struct listing {
@@ -36,6 +37,7 @@ struct listing {
 	struct s3_xml_list *xml;
 	struct s3_xml_page page;
 	bool unordered;
+	bool foreign;       /* a name was not a key */
 	struct buf entries; /* struct entry, sorted: received, and not yet delivered */
 	char delivered[BLOCK_KEY_MAX + 1]; /* the last key that the caller has; at first AFTER */
 };
@@ -57,7 +59,7 @@ static bool same_block(const char *a, const char *b)
 	return length == strcspn(b, "+") && memcmp(a, b, length) == 0;
 }
 
-static int insert(struct listing *listing, const char *key, uint64_t size)
+static int insert(struct listing *listing, const char *key, uint64_t size, bool archived)
 {
 	size_t at = count_of(listing);
 	int r = buf_append_zeros(&listing->entries, sizeof(struct entry));
@@ -70,6 +72,7 @@ static int insert(struct listing *listing, const char *key, uint64_t size)
 		entries[at] = entries[at - 1];
 	(void)snprintf(entries[at].key, sizeof(entries[at].key), "%s", key);
 	entries[at].size = size;
+	entries[at].archived = archived;
 	listing->unordered |= strcmp(key, at > 0 ? entries[at - 1].key : listing->delivered) <= 0;
 	return listing->unordered ? -EIO : 0;
 }
@@ -88,14 +91,15 @@ static size_t count_settled(const struct listing *listing)
 	return strchr(key, '+') && !same_block(key, listing->delivered) ? first : count;
 }
 
-static int deliver(struct listing *listing, block_store_list_fn *fn, void *arg)
+static int deliver(struct listing *listing, block_store_entry_fn *fn, void *arg)
 {
 	struct entry *entries = entries_of(listing);
 	const size_t count = count_settled(listing);
 	if (count == 0)
 		return 0;
 	for (size_t i = 0; i < count; i++) {
-		int r = fn(arg, entries[i].key, entries[i].size);
+		int r = fn(arg, &(struct block_entry){entries[i].key, entries[i].size,
+						      entries[i].archived});
 		if (r < 0)
 			return r;
 	}
@@ -115,15 +119,21 @@ static const char *behind_prefix(const char *text, const char *prefix)
 	return text;
 }
 
-static int on_entry(void *arg, const char *name, uint64_t size)
+static int on_entry(void *arg, const char *name, uint64_t size, const char *storage_class)
 {
 	struct listing *listing = arg;
 	const char *key = behind_prefix(name, listing->store->client.settings.prefix);
-	if (!key || strlen(key) > BLOCK_KEY_MAX || block_key_parse(key, NULL) < 0 ||
-	    strncmp(key, listing->prefix, strlen(listing->prefix)) != 0 ||
+	if (!key)
+		return 0;
+	if (block_key_parse(key, NULL) < 0) {
+		/* Consoles create an empty object for each folder. */
+		listing->foreign |= size > 0 && strcmp(key, S3_WRITE_PROBE) != 0;
+		return 0;
+	}
+	if (strncmp(key, listing->prefix, strlen(listing->prefix)) != 0 ||
 	    strcmp(key, listing->after) <= 0)
 		return 0;
-	return insert(listing, key, size);
+	return insert(listing, key, size, s3_is_archive_class(storage_class));
 }
 
 static int take_page(void *arg, const struct s3_headers *headers, const void *data, size_t size)
@@ -203,7 +213,7 @@ static int next_page(struct listing *listing, struct reterr *err)
 }
 
 /* 1 there is another page, 0 that was the last one. */
-static int list_page(struct listing *listing, block_store_list_fn *fn, void *arg,
+static int list_page(struct listing *listing, block_store_entry_fn *fn, void *arg,
 		     struct reterr *err)
 {
 	int r = read_page(listing, err);
@@ -214,19 +224,12 @@ static int list_page(struct listing *listing, block_store_list_fn *fn, void *arg
 	return listing->page.truncated ? next_page(listing, err) : 0;
 }
 
-int s3_store_list(struct block_store *base, const char *prefix, const char *after,
-		  block_store_list_fn *fn, void *arg, struct reterr *err)
+static struct listing *listing_new(struct s3_store *store, const char *prefix, const char *after)
 {
-	struct s3_store *store = s3_store_of(base);
 	const char *ours = store->client.settings.prefix;
-	/* No key is longer than that, so none begins with it, or comes after it with such a start. */
-	if (strlen(prefix) > BLOCK_KEY_MAX || strlen(after) > BLOCK_KEY_MAX)
-		return reterr_set(err, -EINVAL, "LIST %.100s: the prefix or start key is too long",
-				  prefix);
-
 	struct listing *listing = calloc(1, sizeof(*listing));
 	if (!listing)
-		return reterr_set(err, -ENOMEM, "LIST %s: %s", prefix, strerror(ENOMEM));
+		return NULL;
 	listing->store = store;
 	listing->prefix = prefix;
 	listing->after = after;
@@ -239,12 +242,43 @@ int s3_store_list(struct block_store *base, const char *prefix, const char *afte
 	if (*after)
 		(void)snprintf(listing->start_after, sizeof(listing->start_after), "%s%s", ours,
 			       after);
+	return listing;
+}
+
+static void listing_free(struct listing *listing)
+{
+	buf_done(&listing->entries);
+	free(listing);
+}
+
+int s3_store_list(struct block_store *base, const char *prefix, const char *after,
+		  block_store_entry_fn *fn, void *arg, struct reterr *err)
+{
+	/* No key is longer than that, so none begins with it, or comes after it with such a start. */
+	if (strlen(prefix) > BLOCK_KEY_MAX || strlen(after) > BLOCK_KEY_MAX)
+		return reterr_set(err, -EINVAL, "LIST %.100s: the prefix or start key is too long",
+				  prefix);
+
+	struct listing *listing = listing_new(s3_store_of(base), prefix, after);
+	if (!listing)
+		return reterr_set(err, -ENOMEM, "LIST %s: %s", prefix, strerror(ENOMEM));
 	int r = 1;
 	for (unsigned pages = 0; r == 1; pages++)
 		r = pages < PAGES_MAX
 			    ? list_page(listing, fn, arg, err)
 			    : refuse(listing, -E2BIG, "the listing has too many pages", err);
-	buf_done(&listing->entries);
-	free(listing);
+	listing_free(listing);
 	return r;
+}
+
+/* Reads only the first page. */
+int s3_store_has_foreign(struct block_store *base, struct reterr *err)
+{
+	struct listing *listing = listing_new(s3_store_of(base), "", "");
+	if (!listing)
+		return reterr_set(err, -ENOMEM, "LIST: %s", strerror(ENOMEM));
+	const int r = read_page(listing, err);
+	const bool foreign = listing->foreign;
+	listing_free(listing);
+	return r < 0 ? r : foreign;
 }

@@ -42,8 +42,8 @@ static int request_object(struct s3_request *request, struct s3_store *store, st
 	if (r != -EACCES || !is_denied(&request->error))
 		return r;
 
-	const int listed =
-		s3_store_list(&store->base, request->call.what, "", compare_first, request, &why);
+	const int listed = block_store_list(&store->base, request->call.what, "", compare_first,
+					    request, &why);
 	if (listed == -EACCES)
 		return r;
 	s3_forget(err);

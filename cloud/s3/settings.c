@@ -123,6 +123,11 @@ static int take_encryption(struct loading *loading)
 			       "sse_kms_key");
 }
 
+bool s3_is_archive_class(const char *name)
+{
+	return strcasecmp(name, "GLACIER") == 0 || strcasecmp(name, "DEEP_ARCHIVE") == 0;
+}
+
 /* Other servers have classes of their own, so only those known to be archives are refused. */
 static int take_storage_class(struct loading *loading)
 {
@@ -130,7 +135,7 @@ static int take_storage_class(struct loading *loading)
 	const char *name = given(loading->options->storage_class);
 	if (!name)
 		return 0;
-	if (strcasecmp(name, "GLACIER") == 0 || strcasecmp(name, "DEEP_ARCHIVE") == 0)
+	if (s3_is_archive_class(name))
 		return reterr_set(
 			loading->err, -EINVAL,
 			"objects of storage class %s cannot be read until they are restored: "

@@ -32,4 +32,7 @@ MUST_CHECK int s3_settings_load(const struct s3_options *options, struct reterr 
 				struct s3_settings *ret);
 void s3_settings_done(struct s3_settings *settings); /* accepts a zeroed one */
 
+/* Whether objects of this storage class must be restored before they can be read. */
+bool s3_is_archive_class(const char *name);
+
 #endif

@@ -336,6 +336,7 @@ struct s3_xml_list {
 	/* The entry that is being read */
 	bool has_key, has_size;
 	char key[KEY_SIZE];
+	char storage_class[S3_CODE_SIZE];
 	uint64_t size;
 };
 
@@ -367,9 +368,11 @@ static int list_entry(struct s3_xml_list *list)
 	if (!whole || ++list->entries > S3_PAGE_MAX)
 		return -EBADMSG;
 	/* A foreign key from a server that does not encode. Our keys have no percent sign. */
-	if (!decode(list->key))
-		return 0;
-	return list->fn(list->arg, list->key, list->size);
+	const int r = decode(list->key)
+			      ? list->fn(list->arg, list->key, list->size, list->storage_class)
+			      : 0;
+	list->storage_class[0] = '\0';
+	return r;
 }
 
 static int entry_element(struct s3_xml_list *list, const char *text)
@@ -382,6 +385,8 @@ static int entry_element(struct s3_xml_list *list, const char *text)
 		list->has_key = true;
 	} else if (is_name(&list->reader, 3, "Size")) {
 		list->has_size = decimal_parse_digits(text, &list->size) == 0;
+	} else if (is_name(&list->reader, 3, "StorageClass")) {
+		copy_text(list->storage_class, sizeof(list->storage_class), text);
 	}
 	return 0;
 }

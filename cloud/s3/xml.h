@@ -62,9 +62,10 @@ struct s3_xml_page {
 
 /*
  * Called for each entry. KEY is always URL-decoded, since the encoding may be declared after the
- * keys; a plus is kept, and may stand for a space. A negative return ends the parse.
+ * keys; a plus is kept, and may stand for a space. STORAGE_CLASS may be "". A negative return ends
+ * the parse.
  */
-typedef int s3_xml_entry_fn(void *arg, const char *key, uint64_t size);
+typedef int s3_xml_entry_fn(void *arg, const char *key, uint64_t size, const char *storage_class);
 
 struct s3_xml_list;
 

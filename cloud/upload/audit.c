@@ -2,6 +2,7 @@
 #include "cloud/upload/audit.h"
 
 #include <errno.h>
+#include <inttypes.h>
 
 #include "cloud/backend/block_list.h"
 #include "cloud/encoding/object.h"
@@ -11,6 +12,7 @@
 
 void upload_audit_begin(struct upload_plan *plan)
 {
+	plan->audit.archived_so_far = 0;
 	for (size_t i = 0; i < plan->table.count; i++) {
 		struct upload_segment *s = &plan->table.segments[i];
 		s->audit_to = upload_covered(s);
@@ -29,21 +31,23 @@ static uint64_t plain_size(const struct upload_table *table, const struct upload
 	return size == 0 && last && stored_size > OBJECT_PREFIX_SIZE ? table->block_size : size;
 }
 
-bool upload_audit_object(struct upload_plan *plan, const char *text, uint64_t size, bool encoded,
+bool upload_audit_object(struct upload_plan *plan, const struct block_entry *entry, bool encoded,
 			 struct block_object *ret)
 {
-	struct block_object object = {.text = text};
+	struct block_object object = {.text = entry->key, .archived = entry->archived};
 	const struct block_key *key = &object.key;
 
-	if (block_key_parse(text, &object.key) < 0 ||
+	if (block_key_parse(entry->key, &object.key) < 0 ||
 	    (key->kind != BLOCK_KEY_BLOCK && key->kind != BLOCK_KEY_DELTA))
 		return false;
 	struct upload_segment *s = upload_table_find(&plan->table, &key->segment);
-	object.size = encoded && s ? plain_size(&plan->table, s, key, size) : size;
+	object.size = encoded && s ? plain_size(&plan->table, s, key, entry->size) : entry->size;
 	const uint64_t from = key->position + key->from, to = from + object.size;
 	object.from = from;
 	object.to = to;
 	*ret = object;
+	if (entry->archived && s && s->here && from < s->audit_to && to > s->audit_found)
+		plan->audit.archived_so_far++;
 	if (s && block_object_is_possible(&object, plan->table.block_size) &&
 	    from <= s->audit_found && to > s->audit_found)
 		s->audit_found = upload_lost_skip(&plan->lost.local, &s->uuid, to);
@@ -61,6 +65,8 @@ void upload_audit_end(struct upload_plan *plan, uint64_t now_ns)
 		    upload_plan_note_gaps(plan, &s->uuid) == 0)
 			plan->audit.needs_manifest = true;
 	}
+	plan->audit.archived = plan->audit.archived_so_far;
+	plan->audit.archived_so_far = 0;
 	plan->audit.ended_ns = now_ns;
 	plan->audit.problems = upload_audit_unrepaired(plan, &why);
 	if (plan->audit.problems > 0)
@@ -114,7 +120,12 @@ uint64_t upload_audit_unrepaired(const struct upload_plan *plan, struct reterr *
 			why, -EBADMSG,
 			"the bucket has a missing or corrupt manifest, which a full one is "
 			"replacing; check that no lifecycle rule expires objects");
-	return damage->gaps + (chain != CHAIN_INTACT);
+	else if (plan->audit.archived > 0)
+		(void)reterr_set(why, -EBADMSG,
+				 "the bucket has %" PRIu64
+				 " archived objects, which cannot be read: " BLOCK_ARCHIVED_ADVICE,
+				 plan->audit.archived);
+	return damage->gaps + (chain != CHAIN_INTACT) + (plan->audit.archived > 0);
 }
 
 bool upload_audit_repairs(const struct upload_plan *plan)

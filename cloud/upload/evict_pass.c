@@ -23,6 +23,7 @@ struct cover {
 	struct block_object *objects; /* without TEXT; only an owner's go on after a gap */
 	size_t count, capacity;
 	bool inherited; /* its deltas count for an owner too */
+	bool archived;  /* the listing ended at an object that cannot be read */
 	struct buf block;
 	struct segment_ranges lost; /* need no object */
 };
@@ -39,6 +40,9 @@ static int take_object(void *arg, const struct block_object *object)
 	    (owner && !cover->inherited && object->key.kind != BLOCK_KEY_BLOCK) ||
 	    !block_object_is_possible(object, cover->pass->block_size))
 		return 0;
+	cover->archived = object->archived && object->from < cover->wanted;
+	if (cover->archived)
+		return -ERANGE;
 	if (array_reserve(&cover->objects, &cover->capacity, cover->count + 1, sizeof(*object)) < 0)
 		return -ENOMEM;
 	cover->objects[cover->count] = *object;
@@ -56,6 +60,7 @@ static int list_cover(struct cover *cover, const struct source_part *part, struc
 	cover->wanted = part->away;
 	cover->end = from - from % cover->pass->block_size;
 	cover->count = 0;
+	cover->archived = false;
 	if (cover->end > 0)
 		(void)block_key_of_block(&part->segment, cover->end - 1, after);
 	cover->end = upload_lost_skip(&cover->lost, &part->segment, cover->end);
@@ -188,6 +193,11 @@ static int prove(struct evict_pass *pass, struct cover *cover, struct source_par
 	if (r < 0)
 		return r;
 	why->code = 0; /* a listing that was ended early may have set it */
+	if (cover->archived) {
+		(void)reterr_set(why, -ENODATA,
+				 "its copy in the bucket is archived: " BLOCK_ARCHIVED_ADVICE);
+		return UNPROVEN;
+	}
 	if (cover->end < part->away) {
 		if (pass->role == EVICT_OWNER)
 			return fill_gaps(cover, part, why);

@@ -88,9 +88,17 @@ static void report_news(struct uploader *u)
 		report(u, &event);
 }
 
+/* A step that began at STORAGE_CHANGES may have failed on a setting that was corrected since. */
+static void retry_if_corrected(struct uploader *u, uint64_t storage_changes)
+{
+	if (storage_changes != u->storage_changes)
+		upload_retry_now(&u->plan.backoff, uploader_now_ms(u));
+}
+
 static void planner_step(struct uploader *u, struct upload_io *io, const struct upload_step *step)
 {
 	struct upload_result result;
+	const uint64_t storage_changes = u->storage_changes;
 	uint64_t began_ms = uploader_now_ms(u);
 	if (step->kind == UPLOAD_SCAN && u->plan.source.scan.pin == PIN_OPEN)
 		u->gather = (struct upload_gather){0};
@@ -101,6 +109,7 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	mutex_lock(&u->lock);
 	uint64_t now_ms = uploader_now_ms(u);
 	upload_plan_done_step(&u->plan, now_ms, step, &result);
+	retry_if_corrected(u, storage_changes);
 	upload_usage_follow(u, step, &result);
 	if (step->kind == UPLOAD_MANIFEST && result.r == 0 && u->plan.carry.enabled)
 		upload_gather_begin(&u->gather, u->waiting, now_ms, now_ms - began_ms);
@@ -137,9 +146,19 @@ static void take_policy(struct uploader *u)
 	plan->carry.enabled = policy->synchronous && u->bandwidth == 0;
 }
 
+static bool is_same_storage(const struct cloud_storage *a, const struct cloud_storage *b)
+{
+	return strcmp(a->sse, b->sse) == 0 && strcmp(a->kms_key, b->kms_key) == 0 &&
+	       strcmp(a->class, b->class) == 0;
+}
+
 void uploader_set_policy(struct uploader *u, const struct cloud_policy *policy)
 {
 	mutex_lock(&u->lock);
+	if (!is_same_storage(&u->policy.storage, &policy->storage)) {
+		u->storage_changes++;
+		upload_retry_now(&u->plan.backoff, uploader_now_ms(u));
+	}
 	u->policy = *policy;
 	u->held = false;
 	(void)pthread_cond_signal(&u->planner_work);
@@ -282,6 +301,7 @@ static void exec_transfer(struct uploader *u, struct upload_io *io, const struct
 static void transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step)
 {
 	struct upload_result result = {.r = -ECANCELED};
+	const uint64_t storage_changes = u->storage_changes;
 	(void)pthread_cond_signal(&u->work);
 	if (step->kind < UPLOAD_DELETE)
 		wait_bandwidth(u, step->to - step->from);
@@ -291,6 +311,7 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 		(void)take_bandwidth(u, result.deleted * DELETE_SIZE);
 	}
 	upload_plan_done_step(&u->plan, uploader_now_ms(u), step, &result);
+	retry_if_corrected(u, storage_changes);
 	(void)pthread_cond_signal(&u->planner_work);
 	if (step->kind == UPLOAD_REPAIR)
 		(void)pthread_cond_broadcast(&u->done);

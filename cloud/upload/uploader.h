@@ -48,6 +48,7 @@ struct uploader {
 	uint64_t disk_max;          /* likewise */
 	_Atomic uint64_t bandwidth; /* also read without the lock */
 	uint64_t pressed_until_ms;  /* see uploader_press() */
+	uint64_t storage_changes;   /* counts the changes of POLICY.storage */
 	bool fence_reported;
 	unsigned waiting;       /* callers waiting on DONE */
 	unsigned committing;    /* those of them that serve a commit of a client */

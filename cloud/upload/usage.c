@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/backoff.h"
+#include "cloud/backend/block_list.h"
 #include "cloud/upload/uploader.h"
 #include "cloud/usage/metering.h"
 
@@ -217,7 +218,7 @@ struct listing {
 	bool encoded;
 };
 
-static int count_object(void *arg, const char *key, uint64_t size)
+static int count_object(void *arg, const struct block_entry *entry)
 {
 	const struct listing *listing = arg;
 	struct uploader *u = listing->uploader;
@@ -226,9 +227,9 @@ static int count_object(void *arg, const char *key, uint64_t size)
 	mutex_lock(&u->lock);
 	const bool wanted = !u->stopping && u->census.number == listing->number;
 	if (wanted) {
-		(void)snprintf(u->census.cursor, sizeof(u->census.cursor), "%s", key);
+		(void)snprintf(u->census.cursor, sizeof(u->census.cursor), "%s", entry->key);
 		struct block_object object;
-		if (upload_audit_object(&u->plan, key, size, listing->encoded, &object))
+		if (upload_audit_object(&u->plan, entry, listing->encoded, &object))
 			upload_sweep_object(&u->usage.sweep, &u->plan, &object);
 		if (++u->census.listed > COVERAGE_SMALL_MAX &&
 		    u->census.awaited == AWAITED_IF_SMALL) {
@@ -237,7 +238,7 @@ static int count_object(void *arg, const char *key, uint64_t size)
 		}
 		mutex_lock(&listing->metering->lock);
 		if (ledger->state == LEDGER_COUNTING)
-			ledger_count(ledger, key, size);
+			ledger_count(ledger, entry->key, entry->size);
 		mutex_unlock(&listing->metering->lock);
 	}
 	mutex_unlock(&u->lock);
@@ -254,8 +255,8 @@ static int list_rest(struct listing *listing, const char *prefix)
 	const int order = strncmp(cursor, prefix, strlen(prefix));
 	if (order > 0)
 		return 0;
-	return block_store_list(metering->wrapper.below, prefix, order == 0 ? cursor : "",
-				count_object, listing, &err);
+	return block_list_entries(metering->wrapper.below, prefix, order == 0 ? cursor : "",
+				  count_object, listing, &err);
 }
 
 static bool census_due(const struct uploader *u)

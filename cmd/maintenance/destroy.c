@@ -103,8 +103,10 @@ static int survey(struct request *request, struct reterr *err)
 	const struct destroy *destroy = &request->destroy;
 
 	int r = survey_once(request, err);
-	if (r < 0 || destroy->n == 0 || destroy_has_begun(destroy))
+	if (r < 0 || destroy->n == 0)
 		return r;
+	if (destroy_has_begun(destroy) && (!destroy->distrusted || destroy->force))
+		return 0;
 	if (!request->keys.encrypt && destroy->bucket.detail.code != -EMEDIUMTYPE)
 		return 0;
 	r = key_args_unlock(&request->keys, &request->settings, err);

@@ -118,6 +118,7 @@ static int finish_owner(const struct mount *mount, struct destination *to, struc
 	log_warning("created a new, %s filesystem at '%s'; its local store is '%s'",
 		    format.encrypted ? "encrypted" : "unencrypted", options->settings.cloud,
 		    mount->store);
+	store_attach_warn_of_foreign(&options->settings);
 	if (format.encrypted)
 		key_args_advise(mount->store);
 	return 0;
@@ -125,7 +126,10 @@ static int finish_owner(const struct mount *mount, struct destination *to, struc
 
 static int create_owner(struct mount *mount, struct destination *to, struct reterr *err)
 {
-	int r = destination_clear(to, err);
+	int r = mount->options.claim ? store_attach_precheck_server(&mount->options.settings, err)
+				     : 0;
+	if (r == 0)
+		r = destination_clear(to, err);
 	if (r == 0)
 		r = init_store(to, &mount->options, &mount->keys, mount->layout, err);
 	return r < 0 ? r : finish_owner(mount, to, err);

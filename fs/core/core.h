@@ -80,7 +80,8 @@ struct fs {
 	struct fuse_session *session; /* from fs_mount on */
 	bool mounted; /* used only by the thread that calls fs_mount, fs_run and fs_unmount */
 	bool aborted; /* likewise; session_abort() has ended the connection */
-	dev_t device; /* of the mount, from fs_mount on; 0: unknown */
+	atomic_bool initialized; /* libfuse has processed an INIT */
+	dev_t device;            /* of the mount, from fs_mount on; 0: unknown */
 };
 
 extern const struct module *const fs_modules[FS_MODULES];

@@ -9,6 +9,7 @@
  *   wal/<uuid>/<position>+<from>-<to>  a delta: bytes [from, to) after position, 10 digits each
  *   roots/<n>                          a manifest: its number, 20 digits
  *   owner                              the store that uploads here
+ *   probes/<n>                         a short-lived test of the server
  * Other keys never reach a path or URL, and are omitted from listings: stored names are untrusted.
  *
  * Threads: methods are thread-safe, also on one key. They may block until STOP, and hold no lock
@@ -27,6 +28,7 @@
 #ifndef PROTOFS_BLOCK_STORE_H
 #define PROTOFS_BLOCK_STORE_H
 
+#include <errno.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -98,6 +100,7 @@ struct block_store_status {
 	/* Objects are compressed or encrypted: ranges are verified, listed sizes are inferred. */
 	bool encoded;
 	bool lacks_checksums; /* objects may have none: a directory without extended attributes */
+	bool unproven;        /* CONDITIONAL is only assumed: the put of a manifest will test it */
 	uint64_t requests[BLOCK_REQUESTS];
 	uint64_t bytes_sent, bytes_received; /* of bodies */
 	uint64_t retries;
@@ -116,6 +119,15 @@ struct block_store_status {
 
 /* A negative return ends the listing with that value. */
 typedef int block_store_list_fn(void *arg, const char *key, uint64_t size);
+
+struct block_entry {
+	const char *key;
+	uint64_t size;
+	bool archived; /* its storage class cannot be read without a restore, as GLACIER */
+};
+
+/* As block_store_list_fn. */
+typedef int block_store_entry_fn(void *arg, const struct block_entry *entry);
 
 struct block_store_ops {
 	const char *name; /* "memory", "directory", ...: shown by status */
@@ -169,7 +181,10 @@ struct block_store_ops {
 	/* Removes a block, durably. 0, also if there was none. */
 	int (*delete)(struct block_store *store, const char *key, struct reterr *err);
 
-	/* Optional batch delete of at most 1000 keys; not atomic. */
+	/*
+	 * Optional batch delete of at most 1000 keys; not atomic. -EOPNOTSUPP the server has none:
+	 * block_store_delete_all() then deletes each key by a call of its own.
+	 */
 	int (*delete_all)(struct block_store *store, const char *const *keys, size_t count,
 			  struct reterr *err);
 
@@ -185,6 +200,13 @@ struct block_store_ops {
 
 	/* Optional. Asks once whether a put would be permitted, and stores nothing. -EACCES; -ENOSPC. */
 	int (*check_write)(struct block_store *store, struct reterr *err);
+
+	/* Optional. LIST for a backend that has storage classes. */
+	int (*list_entries)(struct block_store *store, const char *prefix, const char *after,
+			    block_store_entry_fn *fn, void *arg, struct reterr *err);
+
+	/* Optional. Returns 1 if a brief look finds an object whose name is not a key, else 0. */
+	int (*has_foreign)(struct block_store *store, struct reterr *err);
 };
 
 /* Implementations put this first in their own struct. */
@@ -254,9 +276,11 @@ MUST_CHECK static inline int block_store_delete_all(struct block_store *store,
 						    const char *const *keys, size_t count,
 						    struct reterr *err)
 {
-	int r = 0;
-	if (store->ops->delete_all)
-		return store->ops->delete_all(store, keys, count, err);
+	int r = store->ops->delete_all ? store->ops->delete_all(store, keys, count, err)
+				       : -EOPNOTSUPP;
+	if (r != -EOPNOTSUPP)
+		return r;
+	r = 0;
 	for (size_t i = 0; i < count && r == 0; i++)
 		r = block_store_delete(store, keys[i], err);
 	return r;
@@ -265,6 +289,11 @@ MUST_CHECK static inline int block_store_delete_all(struct block_store *store,
 MUST_CHECK static inline int block_store_check_write(struct block_store *store, struct reterr *err)
 {
 	return store->ops->check_write ? store->ops->check_write(store, err) : 0;
+}
+
+MUST_CHECK static inline int block_store_has_foreign(struct block_store *store, struct reterr *err)
+{
+	return store->ops->has_foreign ? store->ops->has_foreign(store, err) : 0;
 }
 
 static inline void block_store_status(struct block_store *store, struct block_store_status *ret)

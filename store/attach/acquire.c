@@ -71,8 +71,12 @@ int acquire_decide(const struct acquire *how, struct reterr *err)
 		return acquire_refuse_creation(err);
 	/* Copies of a clone share its UUID, and could mistake each other's claim for their own. */
 	const bool is_copy = decision.found == CASE_AVAILABLE && description.moved;
-	if (decision.verdict != VERDICT_DEPOSED && !is_copy)
-		return r < 0 ? r : store_role_follows(description.role);
+	const bool replaces = decision.verdict == VERDICT_DEPOSED || is_copy;
+	if (!replaces && (r < 0 || store_role_follows(description.role)))
+		return r < 0 ? r : 1; /* replica_fence() checks the server */
+	r = store_attach_precheck_server(how->settings, err);
+	if (r < 0 || !replaces)
+		return r;
 	const enum acquire_cause cause = is_refilled(decision) ? ACQUIRE_REFILLED : ACQUIRE_DEPOSED;
 	r = acquire_replace(how, is_copy ? ACQUIRE_COPIED : cause, err);
 	return r < 0 ? r : 1;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/utc.h"
+#include "cloud/backend/probe.h"
 #include "cloud/upload/attach.h"
 #include "engine/meta/journal.h"
 #include "process/child.h"
@@ -21,7 +22,7 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { TIMEOUT_S = 3, RETRY_DEADLINE_MS = 500 };
+enum { TIMEOUT_S = 3, RETRY_DEADLINE_MS = 500, PRECHECK_DEADLINE_MS = 5000 };
 
 /* See block_store_dir_await(). */
 static bool looks_unmounted(const char *url)
@@ -101,6 +102,57 @@ int store_attach_new(const struct settings *settings, enum attach_intent intent,
 	const struct attach_decision decision = attach_decide(&none, &bucket, intent);
 	const int r = attach_explain(&none, &bucket, decision, err);
 	return r < 0 ? r : (int)decision.verdict;
+}
+
+int store_attach_refuse_server(struct reterr *err)
+{
+	return reterr_set(err, -ENOTSUP,
+			  "the server lacks conditional writes, so two machines could claim at "
+			  "once. Mount this store without claim, and move it with take_over");
+}
+
+int store_attach_check_server(struct block_store *remote, struct reterr *err)
+{
+	const int r = probe_conditional_put(codec_stored(remote), err);
+
+	if (r < 0)
+		return r;
+	return r > 0 ? 0 : store_attach_refuse_server(err);
+}
+
+int store_attach_precheck_server(const struct settings *settings, struct reterr *err)
+{
+	struct cloud_options options = store_cloud_backend_options(settings);
+	struct block_store *remote;
+	struct reterr why = {0};
+
+	options.retry.deadline_ms = PRECHECK_DEADLINE_MS;
+	if (cloud_open(settings->cloud, &options, &why, &remote) < 0)
+		return 0;
+	const int r = store_attach_check_server(remote, &why);
+	block_store_free(remote);
+	return r == -ENOTSUP ? store_attach_refuse_server(err) : 0;
+}
+
+void store_attach_warn_of_foreign(const struct settings *settings)
+{
+	const struct cloud_options options = store_cloud_backend_options(settings);
+	struct block_store *remote = NULL;
+	struct reterr why = {0};
+
+	int r = cloud_open(settings->cloud, &options, &why, &remote);
+	if (r == 0)
+		r = block_store_has_foreign(remote, &why);
+	block_store_free(remote);
+	if (r > 0)
+		log_warning(
+			"'%s' already has other objects. They are left alone, and will not appear as files. "
+			"To import them, copy them into the mount with cp, `aws s3 sync` or rclone; "
+			"that is easiest if the filesystem has an empty prefix of its own",
+			settings->cloud);
+	else if (r < 0 && r != -ENOENT) /* the first mount creates a missing directory */
+		log_warning("cannot check whether '%s' has other objects: %s", settings->cloud,
+			    why.text);
 }
 
 /* ---- A store that is not open ---------------------------------------------------------------- */
@@ -196,6 +248,8 @@ static int warn(void *arg, struct reterr *err)
 	const int r = run_probe(probe, &store, &decision, &denial, err);
 	if (denial.code)
 		warn_of_bucket(probe->settings, "cannot write to the bucket", denial.text);
+	if (r == 0 && probe->purpose == STORE_ATTACH_INIT && decision.verdict == VERDICT_CREATE)
+		store_attach_warn_of_foreign(probe->settings);
 	if (r == 0 || r == -ECANCELED)
 		return 0;
 	if (decision.found == CASE_UNREADABLE)

@@ -14,6 +14,16 @@ struct store;
 MUST_CHECK int store_attach_new(const struct settings *settings, enum attach_intent intent,
 				bool encrypts, struct reterr *err);
 
+/* For a new filesystem: logs a warning if its prefix has objects of another program. */
+void store_attach_warn_of_foreign(const struct settings *settings);
+
+/* Checks that the server has the conditional writes that a claim needs. -ENOTSUP it does not. */
+MUST_CHECK int store_attach_check_server(struct block_store *remote, struct reterr *err);
+/* Likewise, before a store is created or changed. Other failures are left to the claim, which tests again. */
+MUST_CHECK int store_attach_precheck_server(const struct settings *settings, struct reterr *err);
+/* Explains and returns that -ENOTSUP. */
+int store_attach_refuse_server(struct reterr *err);
+
 /* attach_survey() of the bucket in SETTINGS. Gives up retrying within a second. */
 void store_attach_survey(const struct settings *settings, const struct attach_store *store,
 			 struct attach_bucket *ret);

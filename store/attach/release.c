@@ -26,11 +26,7 @@ int release_check_server(const struct store *store, struct reterr *err)
 
 	if (uploader)
 		uploader_status(uploader, &status);
-	if (status.conditional)
-		return 0;
-	return reterr_set(err, -ENOTSUP,
-			  "the server lacks conditional writes, so two machines could claim at "
-			  "once. Mount this store without claim, and move it with take_over");
+	return status.conditional ? 0 : store_attach_refuse_server(err);
 }
 
 int release_check_uploaded(const struct store *store, struct reterr *err)

@@ -157,6 +157,8 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 	int r = catch_up(clone, err);
 	if (r == 0)
 		r = inherit(clone, properties, err);
+	if (r == 0 && clone->intent == ATTACH_CLAIM)
+		r = store_attach_check_server(clone->remote, err);
 	if (r == 0)
 		r = manifest_feed_fence(clone->remote, clone->applied,
 					clone->intent == ATTACH_CLAIM ? clone->newest.session : 0,

@@ -98,6 +98,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	ret->conditional = ret->remote.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
+	ret->conditional &= !ret->remote.unproven;
 	if (cloud->poller)
 		poller_status(cloud->poller, ret);
 	downloader_status(cloud->downloader, ret);

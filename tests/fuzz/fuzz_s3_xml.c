@@ -17,12 +17,12 @@ struct seen {
 	uint64_t sum;
 };
 
-static int on_entry(void *arg, const char *key, uint64_t size)
+static int on_entry(void *arg, const char *key, uint64_t size, const char *storage_class)
 {
 	struct seen *seen = arg;
 	invariant(strlen(key) <= 3 * 1024);
 	seen->count++;
-	seen->sum = seen->sum * 31 + hash64_of(key, strlen(key)) + size;
+	seen->sum = seen->sum * 31 + hash64_of(key, strlen(key)) + size + strlen(storage_class);
 	return 0;
 }
 

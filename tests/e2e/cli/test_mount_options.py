@@ -483,3 +483,10 @@ def test_capabilities_do_not_depend_on_libfuse(kernel):
             os.close(os.open(mnt.path, os.O_TMPFILE | os.O_RDWR))
         offered, taken = map(int, read(f"{scratch}/flags").split())
         check_eq(hex(taken), hex(offered & sum(1 << bit for bit in bits.values())), "the flags of the reply to INIT")
+
+
+def test_a_libfuse_that_answers_init_itself_is_refused(tmp_path):
+    with Store() as store:
+        env = preloading("other_fuse") | {"INIT_FLAGS": f"{store.base}/flags", "INIT_SYNC": "1"}
+        check_in("ACLs would not be enforced", protofs("mount", store, tmp_path, env=env, ok=1).err, "the refusal")
+        check(not is_mounted(str(tmp_path)), "the mount was left behind")

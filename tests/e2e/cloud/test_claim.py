@@ -562,11 +562,26 @@ def test_a_mount_that_wrote_nothing_records_its_stop(site):
 # ---- Refusals --------------------------------------------------------------------------------------
 
 def test_what_cannot_be_claimed(site):
-    server, a, _ = site
+    _, a, _ = site
     for option in "--ro", "--follow", "--take-over", "--claim-from=a":
         a.refuses(option, code=2)
-    server.conditional = False
-    a.refuses(says=["conditional writes"])
+
+
+@pytest.mark.parametrize("condition", ["rejected", "ignored"])
+def test_a_claim_without_conditional_writes_changes_nothing(site, condition):
+    server, a, b = site
+    server.conditional, server.overwrites = False, condition == "ignored"
+
+    def is_refused(machine, *args):
+        before = dict(server.buckets["bucket"])
+        machine.refuses(*args, says=["conditional writes"])
+        check_eq(server.buckets["bucket"], before, "the objects")
+
+    is_refused(a)
+    a.mount()
+    a.stop()
+    is_refused(a)
+    is_refused(b, "--claim-from", a.owner()["claim"])
     refused("release", a.store, env=a.env, says=["conditional writes"])
 
 

@@ -88,6 +88,54 @@ def test_it_asks_first_and_a_denial_changes_nothing():
             check_eq(store.objects(), left, f"the objects after {answer}")
 
 
+def test_a_retention_policy_leaves_the_filesystem_usable(tmp_path):
+    with uploaded() as (server, store):
+        before, server.retains = set(store.objects()), True
+        for _ in range(2):
+            check_in("RetentionPolicyNotMet", destroy(store, ok=1).err, "the refusal")
+        check_eq(set(store.objects()), before | {f"{PREFIX}/probes/{0:020}"}, "the objects")
+        protofs("export", store.url, "--to", tmp_path / "copy", env=store.env)
+        server.retains = False
+        server.put(store.bucket, f"{PREFIX}/probes/{7:020}", b"of an interrupted claim")
+        destroy(store)
+        check_eq(store.objects(), {}, "what is left")
+
+
+def test_a_failed_single_deletion_is_repeated_alone():
+    with uploaded() as (server, store):
+        for n in range(1, 10):
+            server.put(store.bucket, f"{PREFIX}/{block(n)}", b"x")
+        server.fault("status", method="DELETE", key="", status=501, code="NotImplemented", times=None)
+        server.fault("status", method="DELETE", key=f"*/{block(9)}", status=503)
+        destroy(store)
+        check_eq([server.count("DELETE", f"*/{block(n)}") for n in (8, 9)], [1, 2], "attempts")
+
+
+def test_a_tombstone_that_was_written_without_the_key_is_not_trusted(tmp_path):
+    write(tmp_path / "key", b"a long passphrase", mode=0o600)
+    key = ["--key-file", tmp_path / "key"]
+    with uploaded(*key) as (server, store):
+        whole = set(store.objects())
+        server.fault("status", method="DELETE", status=403, code="AccessDenied", skip=3, times=None)
+        destroy(store, "--force", ok=1)
+        server.clear()
+        [tombstone] = set(store.objects()) - whole
+        check_in("--key-file", destroy(store, ok=1).err, "the refusal")
+        for verb, argument in ("destroy", "--yes"), ("clone", tmp_path / "new"):
+            refused(verb, store.url, argument, *key, env=store.env, says=["not written with its key"])
+        with store.mount() as mnt:
+            wait_for(lambda: "not written with its key" in upload_text(mnt), "the owner's complaint")
+        objects = server.buckets[store.bucket]
+        marked = dict(objects)
+        del objects[tombstone]
+        with store.mount("take_back") as mnt:
+            write(mnt / "more", b"data")
+            flush(mnt)
+        server.buckets[store.bucket] = marked
+        destroy(store, "--force")
+        check_eq(store.objects(), {}, "what is left")
+
+
 @pytest.mark.parametrize("kind", ["plain", "compressed", "encrypted"])
 def test_an_interruption_at_each_deletion(tmp_path, kind):
     write(tmp_path / "key", b"a long passphrase", mode=0o600)
@@ -96,7 +144,7 @@ def test_an_interruption_at_each_deletion(tmp_path, kind):
     with uploaded(*key, *["--compression", "zstd"] * (kind == "compressed")) as (server, store):
         key = key and ["--key-file", store / "cloud.key"]  # spares scrypt
         whole = dict(server.buckets[store.bucket])
-        for done in 2, 3, 4:  # after the two probes: the manifests, the rest, and the tombstone
+        for done in 3, 4, 5:  # after the three probes: the manifests, the rest, and the tombstone
             server.buckets[store.bucket].update(whole)
             server.fault("status", method="DELETE", status=403, code="AccessDenied", skip=done, times=None)
             check_in("Repeat this command", destroy(store, *key, ok=1).err, "the advice")
@@ -104,7 +152,7 @@ def test_an_interruption_at_each_deletion(tmp_path, kind):
             for verb, *more in ["clone", "--take-over"], ["clone", "--at", "now"], ["restore", "--allow-data-loss"]:
                 refused(verb, store.url, tmp_path / "new", *more, *key, env=store.env, says=["protofs destroy"])
             check_in("destroying", protofs("owner", store.url, *key, env=store.env).out, "the state")
-            if done == 3:
+            if done == 4:
                 refused("mount", store, tmp_path / "mnt", "--claim", env=store.env, says=["protofs destroy"])
                 with store.mount() as mnt:
                     wait_for(state_is(mnt, "fenced"), "the fencing of the old store")
@@ -131,7 +179,7 @@ def test_an_unknown_holder_needs_force(tmp_path, loss):
 @pytest.mark.short
 def test_a_claim_that_comes_first_wins():
     with uploaded() as (_, store):
-        with paused(store, "destroy", store.url, "--yes", method="PUT") as process, store.clone("--take-over"):
+        with paused(store, "destroy", store.url, "--yes", method="PUT", key="*/roots/*") as process, store.clone("--take-over"):
             before = store.objects()
         check_eq((process.returncode, store.objects()), (4, before), "the exit code and the objects")
 

@@ -1,12 +1,13 @@
-"""Where S3 servers differ from AWS's usual behaviour: the order of listings, 403 for a missing key, and write permissions."""
+"""Where S3 servers differ from AWS's usual behaviour: listings, missing keys, permissions, conditions and storage classes."""
 import contextlib
 import errno
 import os
 
 import pytest
 
-from cloud_lib import faulty
-from lib import PROTOFS, Store, check, check_eq, check_in, protofs, refused, run, temporary_dir, wait_for
+from cloud_lib import cloud_of, faulty, flush, state_is, upload_text
+from lib import (MIB, PROTOFS, Store, check, check_eq, check_in, protofs, random_bytes, read, read_text, refused, run,
+                 temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
 from s3_lib import Probe, block, check_get, clean_environment, delta, manifest, must
 
@@ -109,3 +110,59 @@ def test_the_probe_finds_a_read_only_directory():
     with temporary_dir() as top:
         os.mkdir(f"{top}/bucket", 0o500)
         check_in("cannot write to", init_says(f"file://{top}/bucket", None, wrapper=as_user), "the warning")
+
+
+def test_throttling_does_not_hide_that_the_condition_is_ignored():
+    with FaultServer() as server, Probe("s3://bucket/p", env=server.environment()) as probe:
+        server.make_bucket("bucket")
+        server.overwrites = True
+        server.fault("status", method="PUT", status=429, code="SlowDown", skip=1)
+        must(probe.put(manifest(1), b"ours"))
+        check_eq(must(probe.status())["conditional"], 0, "conditional")
+        server.put("bucket", f"p/{manifest(2)}", b"the claim of a new owner")
+        must(probe.put(manifest(2), b"ours"), -errno.EEXIST)
+
+
+@pytest.mark.parametrize("compression", ["none", "zstd"])
+def test_archived_objects_are_reported_and_their_data_is_not_evicted(compression):
+    data = random_bytes(18 * MIB)
+    with faulty("--compression", compression, "--block-size", "64K") as (server, store):
+        with store.mount() as mnt:
+            write(mnt / "file", data, sync=True)
+            write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+            flush(mnt)
+        server.archived = {key for key, stored in server.buckets[store.bucket].items() if len(stored.data) >= 64 << 10}
+        check_in("is archived", protofs("fsck", store, "--cloud", env=store.env, ok=1).err, "the finding")
+        with store.mount("disk_max=16M") as mnt:
+            wait_for(lambda: "its copy in the bucket is archived" in read_text(mnt / ".ctl/errors"), "the evictor's refusal")
+            wait_for(lambda: cloud_of(mnt)["unrepaired"], "the audit's finding")
+            check_in("archived objects", protofs("status", mnt, ok=(0, 1)).out, "the status")
+            check(read(mnt / "file") == data, "the file differs")
+            server.archived = set()
+            write(mnt / ".ctl/flush", b"audit")
+            wait_for(lambda: not cloud_of(mnt)["unrepaired"], "a clean audit")
+
+
+def test_a_corrected_storage_class_resumes_the_upload():
+    with faulty() as (server, store), store.mount("upload_interval=100ms") as mnt:
+        flush(mnt)
+        server.fault("status", method="PUT", status=400, code="InvalidStorageClass", retry_after=3600, times=None)
+        write(mnt / "file", b"data", sync=True)
+        wait_for(lambda: state_is(mnt, "paused")() and not cloud_of(mnt)["in_flight"], "the pause")
+        server.clear()
+        protofs("config", "set", mnt, "storage_class=STANDARD_IA")
+        wait_for(state_is(mnt, "idle"), "the upload")
+        check_in("(conditional writes)", upload_text(mnt), "what the upload has proved")
+
+
+def test_a_new_filesystem_warns_of_other_objects(tmp_path):
+    with faulty() as (server, store):
+        for name, data in ("folder/", b""), ("folder/photo", b"x"):
+            server.put(store.bucket, f"other/{name}", data)
+            said = init_says(f"s3://{store.bucket}/other", store.env)
+            check_eq("will not appear" in said, bool(data), f"whether '{said}' warns")
+    for name in "bucket/photos", "mnt":
+        os.makedirs(tmp_path / name)
+    said = protofs("mount", f"file://{tmp_path}/bucket", tmp_path / "mnt", "--store", tmp_path / "store").err
+    protofs("umount", tmp_path / "mnt")
+    check_in("will not appear", said, "the warning of mount")

@@ -2,10 +2,11 @@
  * A library to preload: it imitates other versions of libfuse and Linux, and records the capabilities
  * that a mount negotiates.
  *
- *     LD_PRELOAD=other_fuse.so INIT_FLAGS=FILE [INIT_SHORT=1] protofs mount...
+ *     LD_PRELOAD=other_fuse.so INIT_FLAGS=FILE [INIT_SHORT=1] [INIT_SYNC=1] protofs mount...
  *
  * Custom I/O is disabled, as since libfuse 3.18.3. With INIT_SHORT, INIT has 16 bytes, as before
- * Linux 5.17. FILE receives the flags that the kernel offered, and those of the reply.
+ * Linux 5.17. FILE receives the flags that the kernel offered, and those of the reply. With
+ * INIT_SYNC, libfuse answers INIT while it mounts, as 3.19 can.
  */
 #undef _FORTIFY_SOURCE /* which would define read() inline */
 
@@ -26,10 +27,15 @@ struct short_init {
 	uint32_t major, minor, max_readahead, flags;
 };
 
+struct fuse_session;
+
 union next {
 	void *symbol;
 	ssize_t (*read)(int fd, void *data, size_t size);
 	ssize_t (*writev)(int fd, const struct iovec *parts, int count);
+	int (*mount)(struct fuse_session *session, const char *path);
+	int (*receive)(struct fuse_session *session, void *request);
+	void (*process)(struct fuse_session *session, const void *request);
 };
 
 /* The INIT that this thread has yet to answer. */
@@ -37,6 +43,7 @@ static _Thread_local struct short_init pending;
 
 int fuse_session_custom_io(void);
 int fuse_session_custom_io_317(void);
+int fuse_session_mount(struct fuse_session *session, const char *path);
 
 int fuse_session_custom_io(void)
 {
@@ -46,6 +53,20 @@ int fuse_session_custom_io(void)
 int fuse_session_custom_io_317(void)
 {
 	return -ENOTSUP;
+}
+
+int fuse_session_mount(struct fuse_session *session, const char *path)
+{
+	static uint64_t
+		request[16]; /* a struct fuse_buf; its header conflicts with the stubs above */
+	const union next mount = {.symbol = dlsym(RTLD_NEXT, "fuse_session_mount")};
+	const union next receive = {.symbol = dlsym(RTLD_NEXT, "fuse_session_receive_buf")};
+	const union next process = {.symbol = dlsym(RTLD_NEXT, "fuse_session_process_buf")};
+
+	const int r = mount.mount(session, path);
+	if (r == 0 && getenv("INIT_SYNC") && receive.receive(session, request) > 0)
+		process.process(session, request);
+	return r;
 }
 
 static ssize_t note_init(void *data, ssize_t size)

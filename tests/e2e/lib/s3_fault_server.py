@@ -134,6 +134,9 @@ class FaultServer:
         self.expired = set()      # access keys, or session tokens
         self.buckets = {}         # name -> {key: Object}
         self.conditional = True   # False: 501 to If-None-Match
+        self.overwrites = False   # If-None-Match is ignored
+        self.retains = False      # a retention policy: no object can be deleted
+        self.archived = set()     # keys in DEEP_ARCHIVE
         self.locked = False       # as with Object Lock: a PUT needs a checksum of its body
         self.clock_offset_s = 0   # of this server's clock
         self.page_max = 1000      # entries of a listing
@@ -229,6 +232,8 @@ class FaultServer:
             self.complaints = []
             self.connections = 0
             self.expired.clear()
+            self.archived.clear()
+            self.overwrites = self.retains = False
             self.conditional, self.locked, self.clock_offset_s, self.page_max = True, False, 0, 1000
             self.tokens = {self.access_key: (self.secret_key, None)}
 
@@ -607,6 +612,10 @@ def perform(server, request):
             return list_objects(server, request, objects)
         if request.kind == "PUT":
             return put_object(server, request, objects)
+        if request.kind == "GET" and request.key in server.archived:
+            raise Refused(403, "InvalidObjectState", "the object is archived")
+        if request.kind == "DELETE" and server.retains and (not request.key or request.key in objects):
+            raise Refused(403, "RetentionPolicyNotMet", "the object is retained")
         if request.kind in ("GET", "HEAD"):
             return get_object(request, objects)
         if request.kind == "DELETE" and not request.key:
@@ -629,7 +638,7 @@ def put_object(server, request, objects):
             server.complain(f"Content-MD5 of {request.key}")
         raise Refused(400, "BadDigest", "the Content-MD5 does not match")
     condition = request.headers.get("if-none-match")
-    if condition is not None:
+    if condition is not None and not server.overwrites:
         if not server.conditional or condition != "*":
             raise Refused(501, "NotImplemented", "If-None-Match")
         if request.key in objects:
@@ -685,15 +694,16 @@ def list_objects(server, request, objects):
     entries = server.entries(objects, prefix, after)
     page = list(itertools.islice(entries, min(server.page_max, int(params.get("max-keys", 1000)))))
     token = page[-1][0] + server.sort_suffix if page and next(entries, None) else None
-    return Answer(200, listing(page, prefix, token, params.get("encoding-type") == "url").encode())
+    return Answer(200, listing(page, prefix, token, params.get("encoding-type") == "url", archived=server.archived).encode())
 
 
-def listing(entries, prefix="", next_token=None, encoded=True, truncated=None):
+def listing(entries, prefix="", next_token=None, encoded=True, truncated=None, archived=()):
     """A ListBucketResult of ENTRIES (key, size, etag). Any of it may be nonsense."""
     def name(key):
         return key if is_plain(key) else escape(s3_wire.quote(key, safe="-_.~/") if encoded else key)
     text = "".join(f"<Contents><Key>{name(key)}</Key><LastModified>2026-01-02T03:04:05.000Z</LastModified>"
-                   f"<ETag>&quot;{escape(etag)}&quot;</ETag><Size>{size}</Size><StorageClass>STANDARD</StorageClass>"
+                   f"<ETag>&quot;{escape(etag)}&quot;</ETag><Size>{size}</Size>"
+                   f"<StorageClass>{'DEEP_ARCHIVE' if key in archived else 'STANDARD'}</StorageClass>"
                    "</Contents>" for key, size, etag in entries)
     truncated = next_token is not None if truncated is None else truncated
     return ('<?xml version="1.0" encoding="UTF-8"?>\n<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">'

@@ -245,41 +245,43 @@ START_TEST(a_server_that_ignores_the_condition)
 }
 END_TEST
 
-START_TEST(a_server_that_keeps_the_condition)
+#define STORED "HTTP/1.1 200 OK\n" ETAG_HELLO
+#define HAS_HELLO "HTTP/1.1 200 OK\nContent-Length: 5\nx-amz-meta-xxh3: " HASH_HELLO "\n"
+
+static struct block_store_status status_now(void)
 {
-	OPEN({.head = "HTTP/1.1 200 OK\n" ETAG_HELLO}, {.head = "HTTP/1.1 503 Slow Down\n"},
-	     /* Nothing was learnt. */
-	     {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO}, {.head = "HTTP/1.1 412 P\n"},
-	     /* And now it is known. */
-	     {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO});
 	struct block_store_status status;
-	ck_assert_int_eq(put(ROOT1, "hello"), 0);
-	ck_assert_int_eq(put(ROOT2, "hello"), 0);
-	ck_assert_int_eq(put("roots/00000000000000000003", "hello"), 0);
-	ck_assert_int_eq(err.code, 0);
 	block_store_status(store, &status);
-	ck_assert(status.conditional);
-	ck_assert_uint_eq(status.requests[BLOCK_REQUEST_PUT], 5);
+	return status;
+}
+
+START_TEST(a_throttled_test_of_the_condition_is_repeated)
+{
+	OPEN({.head = STORED}, {.head = "HTTP/1.1 429 Too Many Requests\n"},
+	     /* The retry. */
+	     {.head = HAS_HELLO}, {.head = "HTTP/1.1 412 P\n"},
+	     /* And now it is known. */
+	     {.head = STORED});
+	ck_assert_int_eq(put(ROOT1, "hello"), -EAGAIN);
+	ck_assert_uint_ge(err.retry_after_ms, 1000);
+	ck_assert(status_now().unproven);
+	ck_assert_int_eq(put(ROOT1, "hello"), -EEXIST);
+	ck_assert(status_now().conditional && !status_now().unproven);
+	ck_assert_int_eq(put(ROOT2, "hello"), 0);
 	done();
 }
 END_TEST
 
-START_TEST(a_server_that_takes_a_key_once_a_second)
+START_TEST(no_manifest_is_overwritten_while_the_condition_is_in_doubt)
 {
-	static struct script_reply replies[12];
-	static const unsigned asked[] = {1, 3, 6,
-					 11}; /* the first, the second, the fourth, the eighth */
-	for (size_t i = 0; i < ARRAY_SIZE(replies); i++)
-		replies[i].head = "HTTP/1.1 200 OK\n" ETAG_HELLO;
-	for (size_t i = 0; i < ARRAY_SIZE(asked); i++)
-		replies[asked[i]].head = "HTTP/1.1 429 Too Many Requests\n";
-	clean_environment();
-	open_with(NULL, replies, ARRAY_SIZE(replies));
-	for (unsigned n = 1; n <= 8; n++) {
-		char key[32];
-		(void)snprintf(key, sizeof(key), "roots/%020u", n);
-		ck_assert_int_eq(put(key, "hello"), 0);
-	}
+	OPEN({.head = STORED},
+	     {.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("AccessDenied", "")},
+	     {.head = HAS_HELLO});
+	ck_assert_int_eq(put(ROOT1, "hello"), 0);
+	ck_assert_int_eq(err.code, 0);
+	ck_assert_int_eq(put(ROOT2, "other"), -EEXIST);
+	ck_assert_str_eq(script.requests[2].method, "HEAD");
+	ck_assert(status_now().unproven);
 	done();
 }
 END_TEST
@@ -636,13 +638,6 @@ static int delete_several(void)
 
 #define DELETED(inner) "<DeleteResult><Deleted><Key>x</Key></Deleted>" inner "</DeleteResult>"
 
-static bool keeps_versions(void)
-{
-	struct block_store_status status;
-	block_store_status(store, &status);
-	return status.versions;
-}
-
 START_TEST(deletes_several_at_once)
 {
 	static const char head[] = "HTTP/1.1 200 OK\nTransfer-Encoding: chunked\n";
@@ -659,9 +654,9 @@ START_TEST(deletes_several_at_once)
 	ck_assert_int_eq(delete_several(), 0);
 	ck_assert_int_eq(delete_several(), -EAGAIN);
 	ck_text("busy");
-	ck_assert(!keeps_versions());
+	ck_assert(!status_now().versions);
 	ck_assert_int_eq(delete_several(), 0);
-	ck_assert(keeps_versions());
+	ck_assert(status_now().versions);
 	done();
 }
 END_TEST
@@ -672,12 +667,13 @@ START_TEST(deletes_several_one_by_one)
 	OPEN({.head = "HTTP/1.1 501 Not Implemented\n", .body = ERROR_XML("NotImplemented", "")},
 	     {.head = "HTTP/1.1 204 No Content\n"}, {.head = "HTTP/1.1 204 No Content\n"},
 	     {.head = "HTTP/1.1 204 No Content\n"}, {.head = "HTTP/1.1 204 No Content\n"},
+	     {.head = "HTTP/1.1 204 No Content\n"},
 	     {.head = "HTTP/1.1 204 No Content\nx-amz-delete-marker: true\n"},
 	     {.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("AccessDenied", "")});
 	ck_assert_int_eq(delete_several(), 0);
 	ck_assert_int_eq(delete_several(), -EACCES);
-	ck_assert_uint_eq(script.done, 7);
-	ck_assert(keeps_versions());
+	ck_assert_uint_eq(script.done, 8);
+	ck_assert(status_now().versions);
 	done();
 }
 END_TEST
@@ -1119,8 +1115,8 @@ int main(void)
 	tcase_add_test(tcase, one_of_two_puts_wins);
 	tcase_add_test(tcase, a_server_without_conditional_puts);
 	tcase_add_test(tcase, a_server_that_ignores_the_condition);
-	tcase_add_test(tcase, a_server_that_keeps_the_condition);
-	tcase_add_test(tcase, a_server_that_takes_a_key_once_a_second);
+	tcase_add_test(tcase, a_throttled_test_of_the_condition_is_repeated);
+	tcase_add_test(tcase, no_manifest_is_overwritten_while_the_condition_is_in_doubt);
 	tcase_add_test(tcase, a_501_for_another_reason);
 	tcase_add_test(tcase, any_web_server_says_200);
 	tcase_add_test(tcase, only_the_owner_is_replaced);

@@ -140,7 +140,7 @@ static int list_segments(const struct block_call *call)
 					      .segment = uuid_of(number),
 					      .to = 1};
 		if (strcmp(block_key_format(&key, text), call->after) > 0)
-			r = call->fn(call->arg, text, 1);
+			r = call->fn(call->arg, &(struct block_entry){.key = text, .size = 1});
 	}
 	return r;
 }
