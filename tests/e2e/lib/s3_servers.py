@@ -369,13 +369,25 @@ rgw crypt s3 kms encryption keys = {self.kms_key}={"A" * 43}=
 
 # ---- OpenStack Swift -----------------------------------------------------------------------------
 
+# swift-ring-builder would need nine runs, each of which spends a second on its imports.
+BUILD_RINGS = """
+import json, sys
+from swift.common.ring import RingBuilder
+for name, port in json.loads(sys.argv[1]).items():
+    builder = RingBuilder(part_power=4, replicas=1, min_part_hours=0)
+    builder.add_dev({"region": 1, "zone": 1, "ip": "127.0.0.1", "port": port, "replication_ip": "127.0.0.1", "replication_port": port,
+                     "device": "d1", "weight": 1})
+    builder.rebalance()
+    builder.get_ring().save(f"{name}.ring.gz")
+"""
+
+
 class Swift(Server):
-    """OpenStack Swift with s3api: answers 501 to conditional PUTs. Ready in about 6 s."""
+    """OpenStack Swift with s3api: answers 501 to conditional PUTs."""
 
     name = "swift"
     group = "swift"
-    programs = ("memcached", "swift-proxy-server", "swift-account-server", "swift-container-server", "swift-object-server",
-                "swift-ring-builder")
+    programs = ("memcached", "swift-proxy-server", "swift-account-server", "swift-container-server", "swift-object-server")
     access_key = "ci:s3"
     filters = ("catch_errors", "gatekeeper", "memcache", "listing_formats", "bulk", "s3api", "tempauth", "slo", "dlo",
                "versioned_writes", "symlink")
@@ -401,11 +413,8 @@ class Swift(Server):
         self.endpoint = f"http://127.0.0.1:{port}"
         os.makedirs(self.path("srv", "d1"))
         self._write("swift.conf", "[swift-hash]\nswift_hash_path_suffix = ci\n")
+        self._run("/usr/bin/python3", "-c", BUILD_RINGS, json.dumps(dict(zip(names, ports))))
         for name, where in zip(names, ports):
-            builder = self.path(f"{name}.builder")
-            self._run(*self._command("swift-ring-builder"), builder, "create", "4", "1", "0")
-            self._run(*self._command("swift-ring-builder"), builder, "add", f"r1z1-127.0.0.1:{where}/d1", "1")
-            self._run(*self._command("swift-ring-builder"), builder, "rebalance")
             self._write(f"{name}-server.conf", self._common(where) +
                         f"devices = {self.dir}/srv\nmount_check = false\n[pipeline:main]\npipeline = {name}-server\n"
                         f"[app:{name}-server]\nuse = egg:swift#{name}\n")
