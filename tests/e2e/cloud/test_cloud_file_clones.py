@@ -106,8 +106,8 @@ def test_a_full_clone_needs_no_remote():
                     check_eq(set(cloud_of(there)["requests"].values()), {0}, "requests of a full clone")
                     check(cloud_of(there)["cache_hits"] > 0, "the cache was not asked")
             os.rmdir(store.cloud.dir)
-            # Nor do read-only users, which add only the scrub's result to the clone.
-            files = sorted(["scrub", *(name for _, _, names in os.walk(other.dir) for name in names)])
+            # Nor do read-only users, which add only the scrub's result and the backup's bookmark to the clone.
+            files = sorted(["scrub", "bookmarks", *(name for _, _, names in os.walk(other.dir) for name in names)])
             with other.mount("ro") as there:
                 check_eq(wal(there), segments, "the segments of the clone, read-only")
             check_eq(protofs("cat", other, str(pointer), text=False).out, content, "protofs cat of the clone")
