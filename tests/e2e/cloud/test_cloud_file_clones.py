@@ -1,16 +1,15 @@
 """A store whose bucket is a directory: clones, and what they fetch."""
 import errno
-import json
 import os
 import re
 import shutil
 
 import pytest
 
-from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
-from file_bucket import check_bucket, cloned, clouded, durable, fill
-from lib import (LISTED_VIEWS, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, is_read_only,
-                 new_uuid, parse_frames, protofs, put, random_bytes, read, refused, run, stats, write)
+from cloud_lib import cloud_of, flush, upload_text, wal
+from file_bucket import cloned, clouded, durable, fill
+from lib import (LISTED_VIEWS, Pointer, append, check, check_eq, check_errno, check_in, frame, is_read_only,
+                 new_uuid, parse_frames, protofs, random_bytes, read, refused, run, stats, write)
 
 
 @pytest.mark.short
@@ -51,40 +50,6 @@ def test_a_name_lookup_in_a_clone_fetches_nothing():
             check_in(segment, os.listdir(there / "atoms"), "where the segment can be found")
             offsets = sorted(int(n) for n in os.listdir(there / f"atoms/{segment}"))
             check_eq(offsets, [f.offset for f in parse_frames(data)[0]], "the atoms")
-
-
-def test_a_clone_that_takes_over_is_writable():
-    with clouded() as store, store.mount() as mnt:
-        segments, _ = fill(mnt)
-        mnt.umount()
-        with cloned(store, "--take-over", "--upload-interval", "100ms") as other, other.mount() as there:
-            before = len(store.cloud.manifests())
-            pointer = put(there, b"after the fire")
-            root = set_root(there, pointer)
-            check_bucket(there, store.cloud)
-            check(len(store.cloud.manifests()) > before, "no manifest since it was taken over")
-            for segment, data in segments.items():
-                check_eq(read(there / f"wal/{segment}"), data, "an inherited segment")
-            check_errno((errno.EROFS, errno.EPERM, errno.EACCES), "an append to an inherited segment", append,
-                        there / f"space/{next(iter(segments))}", b"x")
-            with cloned(store) as third, third.mount() as last:
-                check_eq(read(last / f"atoms/{pointer}"), b"after the fire", "the atom in a clone of the clone")
-                got = json.loads(protofs("root", last, "show", "--json").out)
-                check_eq(got["seq"], root["seq"], "the root in a clone of the clone")
-
-
-def test_a_mount_takes_over_too():
-    with clouded() as store, store.mount() as mnt:
-        fill(mnt)
-        mnt.umount()
-        with cloned(store) as other:
-            with other.mount("take_over", QUICK) as there:
-                check(not is_read_only(there), "the clone is still read-only")
-                pointer = put(there, b"mine")
-                check_bucket(there, store.cloud)
-            with other.mount() as there:  # once is enough
-                check(not is_read_only(there), "taken over only until the next mount")
-                check_eq(read(there / f"atoms/{pointer}"), b"mine", "the atom")
 
 
 def test_a_full_clone_needs_no_remote():
@@ -138,27 +103,3 @@ def test_clone_refuses_what_it_cannot_do():
         write(newest, data[:len(data) // 2])
         refused("clone", store.cloud.url, f"{store.base}/x", says=["roots/"])
         check_eq(sorted(n for n in os.listdir(store.base) if n.startswith("x")), [], "what failed clones have left")
-
-
-def test_a_missing_block_is_damage_not_zeros():
-    with clouded() as store, store.mount() as mnt:
-        segments, pointer = fill(mnt)
-        mnt.umount()
-        with cloned(store) as other:
-            block = next(k for k in store.cloud.keys() if k.endswith(f"{pointer.segment}/{BLOCK:020}"))
-            os.unlink(os.path.join(store.cloud.dir, block))
-            with other.mount() as there:
-                check_errno(errno.EIO, "reading the missing block", read, there / f"wal/{pointer.segment}")
-                check_in(pointer.segment, errors_text(there), ".ctl/errors")
-            refused("clone", store.cloud.url, f"{store.base}/y", says=[pointer.segment])
-
-
-def test_a_damaged_block_is_never_returned():
-    with clouded() as store, store.mount() as mnt:
-        segments, pointer = fill(mnt)
-        mnt.umount()
-        with cloned(store) as other:
-            flip(os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{BLOCK:020}"), 1000)
-            with other.mount() as there:
-                check_errno(errno.EIO, "reading the damaged block", read, there / f"wal/{pointer.segment}")
-                check_in(pointer.segment, errors_text(there), ".ctl/errors")

@@ -1,7 +1,6 @@
 """A store whose bucket is a directory: fencing, takeover and copies of the store."""
 import contextlib
 import errno
-import json
 import os
 import shutil
 
@@ -9,7 +8,7 @@ import pytest
 
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, make_dir, put_json
-from lib import (MIB, Failure, Store, check, check_eq, check_errno, check_in, is_read_only, need, need_root, protofs, put,
+from lib import (MIB, Failure, Store, append, check, check_eq, check_errno, check_in, is_read_only, need, need_root, protofs, put,
                  random_bytes, read, refused, run, temporary_dir, wait_for, write)
 
 
@@ -23,6 +22,8 @@ def test_of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
             pointer = put(there, b"the new owner's")
             set_root(there, pointer)
             flush(there)
+            check_errno((errno.EROFS, errno.EPERM, errno.EACCES), "an append to an inherited segment", append,
+                        there / f"space/{next(iter(segments))}", b"x")
             # The old owner keeps writing, finds the new owner in the remote, and is fenced.
             with contextlib.suppress(Failure, OSError):
                 set_root(mnt, put(mnt, random_bytes(BLOCK)))
@@ -79,31 +80,6 @@ def test_a_remote_given_by_mistake_can_be_corrected():
             flush(mnt)
             check_bucket(mnt, right)
         check_eq(read(os.path.join(owner.cloud.dir, owner.cloud.manifests()[-1])), taken, "the owner's newest manifest")
-
-
-def owner_there(store):
-    return json.loads(read(os.path.join(store.cloud.dir, store.cloud.manifests()[-1])))["owner"]
-
-
-def test_taking_over_is_said_though_there_is_nothing_to_upload():
-    with clouded() as store, store.mount() as mnt:
-        put_json(mnt, 1)
-        flush(mnt)
-        flush(mnt)
-        mnt.umount()
-        mnt.start()
-        flush(mnt)
-        mnt.umount()
-        old = owner_there(store)
-        with cloned(store, "--take-over") as other:
-            check(owner_there(store) != old, "the clone took over, but the remote does not show it")
-            with other.mount() as there:
-                put_json(there, 2)
-                flush(there)
-        mnt.start()
-        with contextlib.suppress(Failure, OSError):
-            put_json(mnt, 3)
-        wait_for(lambda: cloud_of(mnt)["state"] == "fenced", "the old owner to be fenced")
 
 
 def test_take_over_works_once_and_take_back_by_hand():

@@ -347,22 +347,6 @@ def test_a_backup_with_older_sums_keeps_the_older_root():
         check_eq(Pointer.of_json(read(f"{target}/roots/current")), second, "the root in the next backup")
 
 
-def test_restore_misses_a_segment():
-    """The root needs one segment; a client's atoms are in another, whose loss only its .sum reveals."""
-    with Store() as store:
-        target, kept, gone = f"{store.base}/backup", put(store, b"kept"), put(store, b"gone")
-        protofs("root", store, "set", str(kept))
-        protofs("backup", store, target)
-        check(kept.segment != gone.segment, "both atoms are in one segment")
-        os.unlink(f"{target}/wal/{gone.segment}")
-        with Store(init=False) as other:
-            done = protofs("restore", target, other.dir, ok=1)
-            check_in(gone.segment, done.err, "the message names the segment")
-            check_in("--allow-data-loss", done.err, "the message says how to proceed")
-            check_in(gone.segment, protofs("restore", target, other.dir, "--accept").err, "the warning")
-            check_eq(protofs("cat", other.dir, str(kept), text=False).out, b"kept", "the segment that is there")
-
-
 def restored_segment(target, name):
     """The bytes of segment NAME in a store that is made of the backup TARGET."""
     with Store(init=False) as other:

@@ -40,7 +40,7 @@ LISTED = {
     recoveries.ClonedBucket: ["roots/2:missing", "wal/run0/0:sector", "wal/atoms1/131072.*:sector"],
     recoveries.EncryptedBucket: ["wal/data2/65536:missing"],
     recoveries.RestoredBucket: ["wal/data2/65536:sector"],
-    recoveries.RestoredBackup: ["wal/data0:sector-last"],
+    recoveries.RestoredBackup: ["wal/data0:sector-last", "wal/atoms0:missing"],
     ClusterMember: ["segments/data0/0:sector", "cluster/member.conf:missing"],
 }
 
