@@ -551,6 +551,8 @@ MUST_CHECK int cloud_check_remote(struct block_store *remote, struct reterr *err
 /* Whether SEGMENT was removed by the store that uploads to REMOTE: its objects may be deleted. */
 bool cloud_is_removed(struct block_store *remote, const struct uuid *segment);
 
+enum { CLOUD_CLASS_FOREIGN = 2 }; /* in a manifest: a client appends to the segment */
+
 struct cloud_check_options {
 	bool deep;   /* get every object and compare its bytes; else sizes and recorded checksums */
 	bool repair; /* put what is missing, from SOURCE */
@@ -563,6 +565,8 @@ struct cloud_check_options {
 	bool copied;   /* SOURCE is a copy of the owner, which may be alive: nothing is deleted */
 	bool clone;    /* SOURCE is a read-only clone: the owner may have removed its segments */
 	bool in_cloud; /* without a journal: SOURCE may have been uploaded before */
+	struct remote_reader
+		*backup; /* optional: REPAIR takes from it the segments that SOURCE lacks */
 	/* Called for each finding. FIXED: it was repaired. */
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
 	/* Optional. Called once for each segment with unrepaired objects, and with NULL for a broken chain. */

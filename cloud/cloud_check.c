@@ -12,6 +12,8 @@
  * inherited bytes could come from that very object. upload_may_overrule() must agree to any
  * replacement from this disk, since a corrupt object may still have the only good copy of some bytes.
  *
+ * A former owner lacks the segments of its successors. A backup stands in for those, on the same terms.
+ *
  * Lost ranges need no object, and are not compared.
  *
  * If the journal marks a segment as lost, the remote has acknowledged bytes that this disk no
@@ -28,6 +30,7 @@
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/chain.h"
 #include "cloud/manifest/restore_point.h"
+#include "cloud/manifest/segment_checksum.h"
 #include "cloud/upload/source.h"
 
 enum { MISSING_REPORTED_MAX = 100 }; /* blocks of one gap reported individually */
@@ -37,6 +40,9 @@ enum flaw {
 	FLAW_DIFFERS,          /* it is intact, so the store may be at fault */
 	FLAW_DIFFERS_UNSUMMED, /* likewise, but it has lost its own checksum */
 };
+
+/* Whether the backup stands in for a segment. */
+enum stand_in { STAND_IN_UNTRIED, STAND_IN_NONE, STAND_IN_CONFIRMED };
 
 struct check {
 	struct segment_source *source;
@@ -63,6 +69,7 @@ struct check {
 	struct uuid uuid;
 	bool here; /* the source has it */
 	bool lost; /* ... with bytes that differ from those uploaded */
+	enum stand_in stand_in;
 	struct source_segment segment;
 	uint64_t local_start; /* bytes below this offset are not on this disk */
 	uint64_t listed;      /* bytes that the remote must hold */
@@ -97,6 +104,57 @@ static void progress(struct check *c, uint64_t bytes)
 		c->options->progress(c->options->arg, c->done, c->total);
 }
 
+/* ---- The backup ---- */
+
+/* Reads at most a block into MINE. */
+static int read_backup(struct check *c, uint64_t from, uint64_t to, struct reterr *why)
+{
+	struct remote_reader *backup = c->options->backup;
+
+	for (uint64_t at = from; at < to;) {
+		size_t got = 0;
+		const int r = backup->ops->read(backup, &c->uuid, c->mine + (at - from),
+						(size_t)(to - at), at, &got, why);
+		if (r < 0 || got == 0)
+			return r < 0 ? r : reterr_set(why, -ENODATA, "the backup ends too early");
+		at += got;
+	}
+	return 0;
+}
+
+static bool backup_matches(struct check *c, const struct manifest_segment *listed)
+{
+	CLEANUP(segment_checksum_done) struct segment_checksum sum = {0};
+
+	if (segment_checksum_init(&sum, listed->length) < 0)
+		return false;
+	for (uint64_t at = 0; at < listed->length; at += c->block_size) {
+		const uint64_t rest = listed->length - at;
+		const uint64_t size = rest < c->block_size ? rest : c->block_size;
+		if (read_backup(c, at, at + size, NULL) < 0)
+			return false;
+		segment_checksum_add(&sum, c->mine, (size_t)size);
+	}
+	return !segment_checksum_differs(&sum, &listed->sum);
+}
+
+/* The first call for a segment reads all of it, to compare it with the manifest's checksum. */
+static bool backup_stands_in(struct check *c)
+{
+	if (c->stand_in != STAND_IN_UNTRIED)
+		return c->stand_in == STAND_IN_CONFIRMED;
+	const struct chain_segment *said = manifest_chain_find(&c->chain, &c->uuid);
+	c->stand_in = STAND_IN_NONE;
+	if (c->here || !c->options->repair || !c->options->backup || !said ||
+	    !said->segment.summed || !backup_matches(c, &said->segment))
+		return false;
+	c->stand_in = STAND_IN_CONFIRMED;
+	c->segment = (struct source_segment){.durable = said->segment.length,
+					     .final = said->segment.ended,
+					     .foreign = said->segment.class == CLOUD_CLASS_FOREIGN};
+	return true;
+}
+
 /* ---- What is missing ------------------------------------------------------------------------ */
 
 static int leave_lost(struct reterr *why)
@@ -113,7 +171,8 @@ static int read_for_put(struct check *c, uint64_t from, uint64_t to, struct rete
 		return reterr_set(
 			why, -EPERM,
 			"no manifest records its lost bytes yet: mount the bucket's owner");
-	return upload_read(c->source, &c->uuid, from, to, c->mine, why);
+	return c->here ? upload_read(c->source, &c->uuid, from, to, c->mine, why)
+		       : read_backup(c, from, to, why);
 }
 
 /*
@@ -225,7 +284,8 @@ static uint64_t missing(struct check *c, uint64_t from, uint64_t to)
 		struct reterr why = {0};
 		const uint64_t position = from - from % c->block_size;
 		const uint64_t block_end = position + c->block_size;
-		bool can_be_put = c->options->repair && c->here && from < c->segment.durable;
+		bool can_be_put = c->options->repair && (c->here || backup_stands_in(c)) &&
+				  from < c->segment.durable;
 		bool rest = reported == MISSING_REPORTED_MAX && !can_be_put;
 		uint64_t end = to < block_end || rest ? to : block_end;
 		(void)block_key_of_block(&c->uuid, position, text);
@@ -256,7 +316,8 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 		*ret_to = durable;
 	bool possible = key->position % c->block_size == 0 &&
 			(key->kind == BLOCK_KEY_BLOCK || key->to <= c->block_size);
-	return c->here && possible && *ret_from < *ret_to && *ret_to <= durable;
+	return (c->here || c->stand_in == STAND_IN_CONFIRMED) && possible && *ret_from < *ret_to &&
+	       *ret_to <= durable;
 }
 
 static int may_overrule(struct check *c, uint64_t to, bool needs_proof, struct reterr *why)
@@ -297,7 +358,7 @@ static int replace(struct check *c, const char *text, enum flaw flaw, struct ret
 		return reterr_set(why, -EBADMSG,
 				  "the bucket's owner can replace it if it has a verified copy");
 	if (!c->owns && (c->options->repair || c->plan.chain.n == 0 || c->result.fenced) &&
-	    !(flaw == FLAW_CORRUPT && has_confirmed_copy(c, text)))
+	    !(flaw == FLAW_CORRUPT && (backup_stands_in(c) || has_confirmed_copy(c, text))))
 		return reterr_set(
 			why, -EPERM,
 			"only the store that owns the bucket can upload it again, while unmounted");
@@ -539,6 +600,7 @@ static void enter(struct check *c, const struct uuid *uuid)
 	const struct chain_segment *said = manifest_chain_find(&c->chain, uuid);
 	c->any = true;
 	c->uuid = *uuid;
+	c->stand_in = STAND_IN_UNTRIED;
 	c->here = c->source->ops->find(c->source, uuid, &c->segment);
 	const struct upload_segment *known = upload_table_find(&c->plan.table, uuid);
 	c->lost = known && (known->lost || (c->here && upload_is_recreated(known, &c->segment)));

@@ -141,6 +141,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 		.copied = stats && (stats->clone || stats->copied),
 		.in_cloud = fsck->in_cloud,
 		.clone = stats ? stats->clone : fsck->clone,
+		.backup = fsck->backup,
 		.found = on_finding,
 		.gaps = on_gaps,
 		.progress = on_progress,

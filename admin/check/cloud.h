@@ -12,6 +12,7 @@ struct block_store;
 struct bucket_format;
 struct segment_range;
 struct segment_source;
+struct remote_reader;
 struct store;
 struct target;
 
@@ -22,6 +23,7 @@ struct cloud_fsck {
 	bool attach;       /* ... even to an empty bucket that may be on the wrong server */
 	bool json;
 	bool rewritten; /* a repair has replaced metadata that the manifests still list */
+	struct remote_reader *backup; /* as in struct cloud_check_options */
 	/* If set, receives each range that is neither remote, local nor lost, and nothing is printed. */
 	void (*gone)(void *arg, const struct segment_range *range);
 	void *gone_arg;

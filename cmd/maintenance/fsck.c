@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/check/backup.h"
 #include "admin/check/cloud.h"
 #include "admin/check/files.h"
 #include "admin/check/owner.h"
@@ -243,6 +244,8 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.attach = fsck->attach_bucket,
 		.json = fsck->json,
 		.rewritten = session->rewrote,
+		.backup = session->copies.backup ? fsck_backup_verified(session->copies.backup)
+						 : NULL,
 	};
 	struct reterr err = {0};
 	uint64_t left = 0;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cloud/cloud.h"
 #include "engine/changes.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
@@ -30,6 +31,8 @@ static void describe_root(const struct engine_root *root, struct source_root *re
 		.node = root->node,
 		.payload_size = root->payload_size,
 	};
+	_Static_assert((int)CLOUD_CLASS_FOREIGN == (int)ENGINE_CLASS_FOREIGN,
+		       "the class of a client");
 	_Static_assert(sizeof(ret->payload) == sizeof(root->payload), "the payload of a root");
 	memcpy(ret->payload, root->payload, root->payload_size);
 }

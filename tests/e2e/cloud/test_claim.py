@@ -527,6 +527,23 @@ def test_a_loss_that_the_owner_cannot_repair_does_not_stop_its_release(site):
     a.has("one", "two")
 
 
+def test_an_outdated_store_repairs_the_objects_of_its_successor_from_a_backup(site):
+    server, a, b = site
+    create_released(a)
+    session(b, "data", DATA)
+    b.run("backup", b.store, backup := f"{b.store}-backup")
+    bucket, key = server.buckets["bucket"], data_object(server)
+    intact = bucket[key].data
+    repair = ["fsck", "--cloud", "--deep", "--repair", a.store]
+    bucket[key].data = intact[::-1]
+    a.run(*repair, ok=1)
+    a.run(*repair, "--from", backup)
+    check_eq(bucket.pop(key).data, intact, "the replaced object")
+    a.run(*repair, "--from", backup)
+    a.mount("--claim", "--claim-timeout=0")
+    check_eq(read(f"{a.mnt}/data"), DATA, "the data")
+
+
 def test_a_repair_deposes_no_later_owner(site):
     server, a, b = site
     session(a, "one")
