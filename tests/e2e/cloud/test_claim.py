@@ -66,6 +66,9 @@ class Machine:
     def owner(self, *args):
         return json.loads(self.run("owner", URL, "--json", *args).out)
 
+    def status(self):
+        return json.loads(self.run("status", "--json", self.mnt, ok=None).out)
+
     def save(self, name):
         write(f"{self.mnt}/{name}", name.encode(), sync=True)
 
@@ -483,6 +486,7 @@ def test_a_claim_of_a_rolled_back_bucket_fences_its_running_owner(site):
     a.daemon.send_signal(signal.SIGCONT)
     check_errno((errno.EROFS, errno.EIO), "an fsync", a.save, "late")
     a.says("does not continue this store's history")
+    wait_for(lambda: "read_only" in [one["reason"] for one in a.status()["health"]["reasons"]], "the fence")
     check_errno(errno.EROFS, "a change", os.mkdir, f"{a.mnt}/dir")
     a.has(*names)
     b.save("other")
@@ -490,18 +494,18 @@ def test_a_claim_of_a_rolled_back_bucket_fences_its_running_owner(site):
 
 def test_a_take_back_of_a_rolled_back_bucket_names_the_repair(site):
     server, a, b = site
-    session(b, "one")
-    older = dict(server.buckets["bucket"])
     session(b, "data", DATA)
+    older = dict(server.buckets["bucket"])
+    del older[data_object(server)]  # so that no layout lets the take-back succeed
     a.mount("--take-over")
     a.save("two")
-    wait_for(lambda: json.loads(a.run("status", "--json", a.mnt).out)["cloud"]["download_pending_bytes"] == 0, "the download")
+    wait_for(lambda: a.status()["cloud"]["download_pending_bytes"] == 0, "the download")
     a.stop()
     replace_bucket(server, older)
     refused(*a.args, "--take-back", env=a.env, says=["protofs fsck --cloud --repair"])
     a.run("fsck", "--cloud", "--repair", a.store)
     a.run("export", URL, "--to", b.mnt)
-    b.has("one", "two")
+    b.has("two")
     check_eq(read(f"{b.mnt}/data"), DATA, "the data")
 
 
