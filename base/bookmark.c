@@ -1,5 +1,6 @@
 /*
  * A bookmark is the time of its creation in ns, since a resumed snapshot may repeat random numbers.
+ * Its lowest bits name its series.
  * The file is an array of little-endian u64. It needs no checksum: a corrupt entry matches no backup.
  */
 #include "base/bookmark.h"
@@ -68,9 +69,11 @@ static int insert(int fd, uint64_t bookmark)
 	return r;
 }
 
-int bookmark_add(const char *store, uint64_t *ret)
+int bookmark_add(const char *store, uint64_t previous, uint64_t *ret)
 {
-	const uint64_t bookmark = clock_wall_ns();
+	const uint64_t now_ns = clock_wall_ns();
+	const uint64_t bookmark =
+		now_ns - now_ns % LINEAGE_SERIES + (previous ? previous : now_ns) % LINEAGE_SERIES;
 
 	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir < 0)
@@ -87,17 +90,33 @@ int bookmark_add(const char *store, uint64_t *ret)
 	return r;
 }
 
-int bookmark_find(const char *store, uint64_t bookmark)
+static int load(const char *store, struct table *ret)
 {
-	struct table table;
-
+	ret->count = 0;
 	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir < 0)
 		return -errno;
 	CLEANUP(fd_close) int fd = openat(dir, BOOKMARK_FILE, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
-	int r = read_table(fd, &table);
+	return read_table(fd, ret);
+}
+
+void bookmark_hand_on(const char *store, uint64_t time_ns, struct lineage *lineage)
+{
+	struct table table;
+
+	const int r = load(store, &table);
+	for (size_t i = 0; r == 0 && i < table.count; i++)
+		if (load_le64(table.entries[i]) <= time_ns)
+			lineage_add_bookmark(lineage, load_le64(table.entries[i]));
+}
+
+int bookmark_find(const char *store, uint64_t bookmark)
+{
+	struct table table;
+
+	int r = load(store, &table);
 	for (size_t i = 0; r == 0 && i < table.count; i++)
 		r = load_le64(table.entries[i]) == bookmark;
 	return r;

@@ -1,5 +1,6 @@
 /*
- * The text is "FILESYSTEM/FILLED_NS/CLAIMED_NS", and then " ID/UNTIL_NS/DIGEST" for each writer.
+ * The text is "FILESYSTEM/FILLED_NS/CLAIMED_NS/TERM", "/BOOKMARK" for each bookmark,
+ * and then " ID/UNTIL_NS/DIGEST" for each writer.
  * Numbers are decimal. A store's file has that line, and a second one with the XXH3-128 of the text.
  */
 #include "base/lineage.h"
@@ -41,6 +42,22 @@ void lineage_advance(struct lineage *lineage, const struct uuid *writer, uint64_
 	push(lineage, (struct lineage_writer){.id = *writer, .until_ns = until_ns});
 }
 
+void lineage_add_bookmark(struct lineage *lineage, uint64_t bookmark)
+{
+	uint64_t *slot = lineage->bookmarks;
+
+	for (size_t i = 0; i < LINEAGE_BOOKMARKS_MAX; i++) {
+		const bool same = lineage->bookmarks[i] % LINEAGE_SERIES ==
+				  bookmark % LINEAGE_SERIES;
+		if (same || lineage->bookmarks[i] < *slot)
+			slot = &lineage->bookmarks[i];
+		if (same)
+			break;
+	}
+	if (bookmark > *slot)
+		*slot = bookmark;
+}
+
 void lineage_name(struct lineage *lineage)
 {
 	if (uuid_is_zero(&lineage->filesystem) && lineage->count > 0)
@@ -55,6 +72,8 @@ void lineage_merge(struct lineage *lineage, const struct lineage *later)
 		lineage->filled_ns = later->filled_ns;
 	if (later->claimed_ns > lineage->claimed_ns)
 		lineage->claimed_ns = later->claimed_ns;
+	for (size_t i = 0; i < LINEAGE_BOOKMARKS_MAX; i++)
+		lineage_add_bookmark(lineage, later->bookmarks[i]);
 	for (size_t i = 0; i < later->count; i++)
 		push(lineage, later->writers[i]);
 	lineage_name(lineage);
@@ -125,9 +144,13 @@ char *lineage_format(const struct lineage *lineage, char text[static LINEAGE_TEX
 {
 	char id[UUID_TEXT_LENGTH + 1];
 
-	size_t size = (size_t)snprintf(text, LINEAGE_TEXT_SIZE, "%s/%" PRIu64 "/%" PRIu64,
+	size_t size = (size_t)snprintf(text, LINEAGE_TEXT_SIZE,
+				       "%s/%" PRIu64 "/%" PRIu64 "/%" PRIu64,
 				       uuid_format(&lineage->filesystem, id), lineage->filled_ns,
-				       lineage->claimed_ns);
+				       lineage->claimed_ns, lineage->term);
+	for (size_t i = 0; i < LINEAGE_BOOKMARKS_MAX && lineage->bookmarks[i]; i++)
+		size += (size_t)snprintf(text + size, LINEAGE_TEXT_SIZE - size, "/%" PRIu64,
+					 lineage->bookmarks[i]);
 	for (size_t i = 0; i < lineage->count; i++) {
 		const struct lineage_writer *writer = &lineage->writers[i];
 		size += (size_t)snprintf(text + size, LINEAGE_TEXT_SIZE - size,
@@ -152,8 +175,11 @@ int lineage_parse(struct slice text, struct lineage *ret)
 		return -EBADMSG;
 	memcpy(copy, text.data, text.size);
 	if (uuid_take(&at, &lineage.filesystem) < 0 || !take_number(&at, &lineage.filled_ns) ||
-	    !take_number(&at, &lineage.claimed_ns))
+	    !take_number(&at, &lineage.claimed_ns) || !take_number(&at, &lineage.term))
 		return -EBADMSG;
+	for (size_t i = 0; i < LINEAGE_BOOKMARKS_MAX && *at == '/'; i++)
+		if (!take_number(&at, &lineage.bookmarks[i]) || lineage.bookmarks[i] == 0)
+			return -EBADMSG;
 	while (at < copy + text.size) {
 		struct lineage_writer writer;
 		if (*at++ != ' ' || uuid_take(&at, &writer.id) < 0 ||

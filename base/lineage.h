@@ -16,10 +16,15 @@
 #define LINEAGE_FILE "lineage"
 /* As UNTIL_NS: the state is the writer's own, and includes all its work. */
 #define LINEAGE_OPEN UINT64_MAX
+/* As TERM: the member is not in sync with the leader of its term, so it may yet drop data. */
+#define LINEAGE_UNSYNCED UINT64_MAX
 
 enum {
-	LINEAGE_WRITERS_MAX = 32, /* older ones are forgotten */
-	LINEAGE_TEXT_SIZE = (LINEAGE_WRITERS_MAX + 1) * (UUID_TEXT_LENGTH + 2 * DECIMAL_SIZE + 1),
+	LINEAGE_WRITERS_MAX = 32,  /* older ones are forgotten */
+	LINEAGE_BOOKMARKS_MAX = 8, /* likewise */
+	LINEAGE_SERIES = 65536,    /* the bookmarks of one backup directory are equal modulo this */
+	LINEAGE_TEXT_SIZE = (LINEAGE_WRITERS_MAX + 1) * (UUID_TEXT_LENGTH + 2 * DECIMAL_SIZE + 1) +
+			    (LINEAGE_BOOKMARKS_MAX + 1) * DECIMAL_SIZE,
 };
 
 struct lineage_writer {
@@ -33,12 +38,16 @@ struct lineage {
 	struct uuid filesystem; /* the ID of the first known writer */
 	uint64_t filled_ns;     /* when it last began in an empty bucket; only grows */
 	uint64_t claimed_ns;    /* when a writer last claimed its bucket; only grows */
+	uint64_t term;          /* of a member that has peers, else 0; never inherited */
+	uint64_t bookmarks[LINEAGE_BOOKMARKS_MAX]; /* the newest of each series, then zeros */
 	size_t count;
 	struct lineage_writer writers[LINEAGE_WRITERS_MAX]; /* each once, the newest last */
 };
 
 /* Makes WRITER the newest. */
 void lineage_advance(struct lineage *lineage, const struct uuid *writer, uint64_t until_ns);
+/* Records that the state descends from a store that had BOOKMARK (bookmark.h). */
+void lineage_add_bookmark(struct lineage *lineage, uint64_t bookmark);
 /* Continues LINEAGE with that of a LATER state, which prevails. Then names the filesystem, if needed. */
 void lineage_merge(struct lineage *lineage, const struct lineage *later);
 /* Gives a filesystem without an identity that of its oldest writer. */

@@ -99,6 +99,11 @@ MUST_CHECK int cluster_barrier_check_portable(struct remote_keeper *barrier, str
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
 MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
 				    struct reterr *err);
+/*
+ * Any member: waits up to 5 s until the leader's data is committed on two or more members.
+ * Returns this member's term, or 0 if that is not confirmed.
+ */
+uint64_t cluster_confirm(struct cluster *cluster);
 /* The newest root that is known to be committed. UINT64_MAX: all are, or the leader is too old. */
 uint64_t cluster_visible_root(struct cluster *cluster);
 /* Leader: waits until its newest root is committed, for 5 s at most. */

@@ -192,6 +192,11 @@ static bool is_portable(void *arg)
 	       description.portable;
 }
 
+static uint64_t confirm(void *arg)
+{
+	return cluster_confirm(((struct self *)arg)->cluster);
+}
+
 static uint32_t yield(void *arg)
 {
 	return cluster_yield(((struct self *)arg)->cluster);
@@ -328,6 +333,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .lock = lock,
 					 .unlock = unlock,
 					 .commit_point = commit_point,
+					 .confirm = confirm,
 					 .yield = yield,
 					 .visible_root = visible_root,
 					 .await_root = await_root,

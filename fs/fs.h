@@ -79,7 +79,8 @@ struct fs_cluster {
 	void (*unlock)(void *arg);
 	/* As cluster_commit_point; returns at once with durability=local. */
 	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
-	uint32_t (*yield)(void *arg); /* as cluster_yield */
+	uint64_t (*confirm)(void *arg); /* as cluster_confirm */
+	uint32_t (*yield)(void *arg);   /* as cluster_yield */
 	/* As cluster_visible_root and cluster_await_root; with durability=local all are visible. */
 	uint64_t (*visible_root)(void *arg);
 	void (*await_root)(void *arg);

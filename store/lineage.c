@@ -1,9 +1,23 @@
 /* The file has what a store has inherited. Its own part follows from its role, so no write updates it. */
 #include "store/lineage.h"
 
+#include "base/bookmark.h"
+#include "base/clock.h"
+#include "cluster/consensus/state.h"
 #include "cluster/transport/identity.h"
 #include "engine/engine.h"
 #include "store/store.h"
+
+static uint64_t term_of(const struct identity *member)
+{
+	struct member_state state;
+
+	if (state_read(member->directory, &state, NULL) < 0)
+		return LINEAGE_UNSYNCED;
+	if (state.config.count == 1)
+		return 0;
+	return state.term > 0 && state.config.term == state.term ? state.term : LINEAGE_UNSYNCED;
+}
 
 int store_lineage(const char *path, struct engine *engine, struct lineage *ret, struct reterr *err)
 {
@@ -18,7 +32,10 @@ int store_lineage(const char *path, struct engine *engine, struct lineage *ret, 
 	if (!stats.clone || ret->count == 0 || lineage_ends_with(ret, &stats.store))
 		lineage_advance(ret, &stats.store, LINEAGE_OPEN);
 	lineage_name(ret);
+	bookmark_hand_on(path, clock_wall_ns(), ret);
 	r = identity_read(path, &member, &why);
+	if (r != -ENOENT)
+		ret->term = r == 0 ? term_of(&member) : LINEAGE_UNSYNCED;
 	if (r == 0)
 		lineage_advance(ret, &member.cluster, LINEAGE_OPEN);
 	/* A member with a corrupt membership must still be backed up. */

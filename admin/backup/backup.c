@@ -437,6 +437,8 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 		r = backup_origin_of(backup->target, &backup->copied, err);
 	if (r < 0)
 		return r;
+	if (backup->copied.lineage.term != backup->origin.lineage.term)
+		backup->copied.lineage.term = backup->origin.lineage.term = LINEAGE_UNSYNCED;
 	lineage_close(&backup->copied.lineage, clock_wall_ns());
 	backup->point = judge_point(backup, &segments);
 	*ret_broken = segments.removed;
@@ -569,10 +571,12 @@ static void leave_bookmark(struct backup *backup)
 
 	backup->copied.bookmark = backup->origin.bookmark;
 	const int r = target->ops->add_bookmark
-			      ? target->ops->add_bookmark(target, &backup->copied.bookmark)
+			      ? target->ops->add_bookmark(target, backup->dir.bookmark,
+							  &backup->copied.bookmark)
 			      : 0;
 	if (r < 0 && r != -ENODATA)
 		log_info("cannot record this backup in '%s': %s", target->path, strerror(-r));
+	lineage_add_bookmark(&backup->copied.lineage, backup->copied.bookmark);
 }
 
 /* An unreadable bookmark counts as missing, which at worst sets a state aside without need. */
@@ -591,6 +595,7 @@ static int commit(struct backup *backup, struct reterr *err)
 	struct backup_dir *dir = &backup->dir;
 
 	leave_bookmark(backup);
+	backup_confirm(backup->target, &backup->listed, &backup->copied.lineage);
 	int r = backup_is_forked(dir, &backup->origin, &backup->listed, err);
 	if (r > 0)
 		r = backup_preserve(dir, err);

@@ -159,11 +159,41 @@ static uint64_t digest_of(const struct point_file *point)
 	return digest;
 }
 
+void backup_confirm(struct target *target, const struct point_file *point, struct lineage *lineage)
+{
+	struct lineage_writer *cluster = &lineage->writers[lineage->count - 1];
+	uint64_t term = 0;
+
+	if (lineage->term == 0 ||
+	    (target->ops->confirm && target->ops->confirm(target, &term) == 0 &&
+	     term == lineage->term))
+		return;
+	cluster->until_ns = 0;
+	cluster->digest = digest_of(point);
+}
+
+/* Whether DIR has an unconfirmed point of a member, and there may have been an election since. */
+static bool may_be_undone(const struct backup_dir *dir, const struct backup_origin *origin)
+{
+	const struct lineage *old = &dir->lineage;
+
+	return old->term > 0 && old->count > 0 && old->writers[old->count - 1].until_ns == 0 &&
+	       (old->term == LINEAGE_UNSYNCED || old->term != origin->lineage.term);
+}
+
 bool backup_is_succeeded(const struct backup_dir *dir, const struct backup_origin *origin)
 {
+	static const struct lineage unknown;
+	bool bookmarked = origin->bookmark == dir->bookmark;
+
 	if (is_same_store(dir, origin))
-		return origin->bookmark == dir->bookmark;
-	return lineage_includes(&origin->lineage, &dir->lineage, digest_of(&dir->point));
+		return bookmarked && !may_be_undone(dir, origin);
+	for (size_t i = 0; i < LINEAGE_BOOKMARKS_MAX; i++)
+		bookmarked |= origin->lineage.bookmarks[i] == dir->bookmark;
+	/* A time alone proves nothing: an outdated copy of the store reaches later times too. */
+	const bool same_history = bookmarked || dir->lineage.term > 0;
+	return lineage_includes(&origin->lineage, same_history ? &dir->lineage : &unknown,
+				digest_of(&dir->point));
 }
 
 /* The digest of the state that ORIGIN's writer handed on to a later writer of DIR, or 0. */
@@ -182,10 +212,12 @@ int backup_check_current(const struct backup_dir *dir, struct target *target,
 	CLEANUP(point_file_done) struct point_file point = {0};
 	const uint64_t digest = handed_on(dir, origin);
 	const bool deposed = lineage_is_deposed(&origin->lineage, &dir->lineage);
+	/* The operator chose to continue with a store that has refilled the bucket, or taken it back. */
+	const bool chosen = origin->lineage.filled_ns == dir->lineage.filled_ns
+				    ? origin->lineage.claimed_ns > dir->lineage.claimed_ns
+				    : origin->lineage.filled_ns > dir->lineage.filled_ns;
 
-	/* A store that has refilled the bucket is the one that the operator chose to continue. */
-	if ((digest == 0 && !deposed) || backup_is_succeeded(dir, origin) ||
-	    origin->lineage.filled_ns > dir->lineage.filled_ns)
+	if ((digest == 0 && !deposed) || chosen || backup_is_succeeded(dir, origin))
 		return 0;
 	int r = segments_list(target, &segments, err); /* renews a mount's point */
 	if (r < 0)
@@ -225,6 +257,9 @@ static bool lags(const struct backup_dir *dir, const struct backup_origin *origi
 	if (is_same_store(dir, origin) ||
 	    !lineage_ends_with(&dir->lineage, &lineage->writers[lineage->count - 1].id))
 		return false;
+	if (lineage->writers[lineage->count - 1].until_ns == LINEAGE_OPEN && /* not a replica */
+	    (lineage->term == LINEAGE_UNSYNCED || lineage->term < dir->lineage.term))
+		return true;
 	const struct uuid old = newest_of_tree(&dir->point), new = newest_of_tree(point);
 	return point->root.seq < dir->point.root.seq || memcmp(&new, &old, sizeof(new)) < 0;
 }
@@ -249,6 +284,9 @@ int backup_is_forked(const struct backup_dir *dir, const struct backup_origin *o
 	const bool succeeds = backup_is_succeeded(dir, origin) && !lags(dir, origin, point);
 	if (succeeds && point->root.seq > 0)
 		return 0;
+	/* A former leader keeps the end of its log, although the new leader's tree ignores it. */
+	if (!succeeds && may_be_undone(dir, origin) && digest_of(point) != digest_of(&dir->point))
+		return 1;
 	const int r = backup_dir_read_root(dir, &old, NULL);
 	if (r != -ENOENT && (r < 0 || old.pointer.offset != point->root.pointer.offset ||
 			     !uuid_equal(&old.pointer.segment, &point->root.pointer.segment)))

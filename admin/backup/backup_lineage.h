@@ -12,6 +12,9 @@ MUST_CHECK int backup_origin_of(struct target *target, struct backup_origin *ret
 MUST_CHECK int backup_check_related(const struct backup_dir *dir, struct target *target,
 				    const struct backup_origin *origin, struct reterr *err);
 
+/* If TARGET is a member, and a failover could lose a part of POINT, records that in its LINEAGE. */
+void backup_confirm(struct target *target, const struct point_file *point, struct lineage *lineage);
+
 /* Whether ORIGIN is known to descend from the state in DIR. */
 bool backup_is_succeeded(const struct backup_dir *dir, const struct backup_origin *origin);
 

@@ -586,9 +586,9 @@ static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *e
 	return 0;
 }
 
-static int direct_add_bookmark(struct target *target, uint64_t *ret)
+static int direct_add_bookmark(struct target *target, uint64_t previous, uint64_t *ret)
 {
-	return bookmark_add(direct_of(target)->directory, ret);
+	return bookmark_add(direct_of(target)->directory, previous, ret);
 }
 
 static int direct_find_bookmark(struct target *target, uint64_t bookmark)

@@ -288,9 +288,12 @@ static int read_number(struct target *target, const char *name, uint64_t *ret)
 	return text[0] ? decimal_parse_digits(text, ret) : -ENODATA;
 }
 
-static int mounted_add_bookmark(struct target *target, uint64_t *ret)
+static int mounted_add_bookmark(struct target *target, uint64_t previous, uint64_t *ret)
 {
-	return read_number(target, "user.protofs.bookmark.new", ret);
+	char name[64];
+
+	(void)snprintf(name, sizeof(name), "user.protofs.bookmark.after.%" PRIu64, previous);
+	return read_number(target, name, ret);
 }
 
 static int mounted_find_bookmark(struct target *target, uint64_t bookmark)
@@ -301,6 +304,11 @@ static int mounted_find_bookmark(struct target *target, uint64_t bookmark)
 	(void)snprintf(name, sizeof(name), "user.protofs.bookmark.%" PRIu64, bookmark);
 	const int r = read_number(target, name, &found);
 	return r < 0 ? r : found != 0;
+}
+
+static int mounted_confirm(struct target *target, uint64_t *ret_term)
+{
+	return read_number(target, "user.protofs.confirmed", ret_term);
 }
 
 /* For a daemon that is too old to say: reads its store, if that is visible. */
@@ -360,6 +368,7 @@ static const struct target_ops mounted_ops = {
 	.lineage = mounted_lineage,
 	.add_bookmark = mounted_add_bookmark,
 	.find_bookmark = mounted_find_bookmark,
+	.confirm = mounted_confirm,
 	.encrypts = mounted_encrypts,
 };
 

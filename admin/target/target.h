@@ -141,8 +141,10 @@ struct target_ops {
 	/* As store_lineage(). An older daemon leaves RET unchanged. May be NULL. */
 	int (*lineage)(struct target *target, struct lineage *ret, struct reterr *err);
 	/* As bookmark_add() and bookmark_find(). -ENODATA an older daemon. Both may be NULL. */
-	int (*add_bookmark)(struct target *target, uint64_t *ret);
+	int (*add_bookmark)(struct target *target, uint64_t previous, uint64_t *ret);
 	int (*find_bookmark)(struct target *target, uint64_t bookmark);
+	/* As cluster_confirm(). May be NULL. */
+	int (*confirm)(struct target *target, uint64_t *ret_term);
 	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be NULL. */
 	int (*encrypts)(struct target *target, bool *ret, struct reterr *err);
 };

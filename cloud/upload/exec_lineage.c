@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 
+#include "base/bookmark.h"
 #include "base/clock.h"
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/exec.h"
@@ -80,6 +81,8 @@ int upload_lineage_draft(const struct upload_io *io, struct upload_plan *plan,
 	if (!lineage_ends_with(&draft->lineage, writer_of(plan)))
 		lineage_advance(&draft->lineage, writer_of(plan), 0);
 	lineage_name(&draft->lineage);
+	if (io->directory)
+		bookmark_hand_on(io->directory, draft->point_ns, &draft->lineage);
 	if (draft->n == 1)
 		draft->lineage.filled_ns = now_after(plan->lineage.filled_ns);
 	if (draft->is_claim)

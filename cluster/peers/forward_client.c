@@ -10,12 +10,14 @@
 
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
+#include "cluster/services/barrier.h"
 #include "cluster/services/recorder.h"
 #include "cluster/services/root_lock.h"
 
 enum {
 	POLL_MS = 100,          /* for an interrupted caller, a failover or an unmount */
 	LEADER_WAIT_MS = 10000, /* for an election */
+	CONFIRM_MS = 5000,
 	COPY_WAIT_MS = 30000,
 };
 
@@ -292,4 +294,27 @@ void forward_close(struct cluster *cluster)
 		pooled_link_close(&cluster->pool[i]);
 	pooled_link_close(&cluster->lock_connection);
 	root_lock_release(cluster, &cluster->locker);
+}
+
+static bool is_past(void *deadline_ms)
+{
+	return clock_now_ms() >= *(const uint64_t *)deadline_ms;
+}
+
+uint64_t cluster_confirm(struct cluster *cluster)
+{
+	static const struct request all = {.kind = REQUEST_SYNC, .at.length = REQUEST_SYNC_POINT};
+	uint64_t deadline_ms = clock_now_ms() + CONFIRM_MS, seq;
+	const struct remote_caller caller = {.gone = is_past, .arg = &deadline_ms};
+	const struct core *core = &cluster->core;
+
+	int r = cluster_commit_point(cluster, &caller, NULL);
+	if (r == -EROFS)
+		r = cluster_forward(cluster, &all, &caller, &seq, NULL);
+	mutex_lock(&cluster->lock);
+	/* The partner of a sole voter can be forced to lead without its data. */
+	const bool shared = cluster_config_majority(&core->state.config) > 1;
+	const uint64_t term = r == 0 && shared ? core->state.term : 0;
+	mutex_unlock(&cluster->lock);
+	return term;
 }

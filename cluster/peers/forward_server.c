@@ -6,6 +6,7 @@
 
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
+#include "cluster/services/barrier.h"
 #include "cluster/services/recorder.h"
 #include "cluster/services/root_lock.h"
 
@@ -41,6 +42,9 @@ static int serve_with_store(struct cluster *cluster, const struct request *reque
 	int r = server->serve(server, request, &caller, &answer->published, &answer->result);
 	if (r == 0 && request->kind == REQUEST_APPEND && request->data.size > 0)
 		cluster->keeper.ops->expect(&cluster->keeper, &end, 1);
+	if (r == 0 && request->kind == REQUEST_SYNC && uuid_is_zero(&request->at.segment) &&
+	    request->at.length == REQUEST_SYNC_POINT)
+		r = cluster_commit_point(cluster, &caller, &answer->result);
 	mutex_lock(&cluster->lock);
 	if (--cluster->users == 0)
 		(void)pthread_cond_broadcast(&cluster->idle);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/bookmark.h"
 #include "base/lineage.h"
@@ -127,13 +128,18 @@ static int get_lineage(struct fs_request *request, struct buf *ret)
 static int get_bookmark(struct fs_request *request, const char *which, struct buf *ret)
 {
 	const struct fs_options *options = fs_options(request->fs);
-	const bool adds = strcmp(which, "new") == 0;
+	const bool adds = strncmp(which, "after.", strlen("after.")) == 0;
 	uint64_t bookmark = 0;
 
-	if (!options->lineage || (!adds && decimal_parse_digits(which, &bookmark) < 0))
+	if (!options->lineage ||
+	    decimal_parse_digits(which + (adds ? strlen("after.") : 0), &bookmark) < 0)
 		return -ENODATA;
+	/* Other users could displace all bookmarks. */
+	if (adds && request->uid != 0 && request->uid != geteuid() &&
+	    !(options->uid_set && request->uid == options->uid))
+		return -EACCES;
 	request_block(request);
-	const int r = adds ? bookmark_add(options->store, &bookmark)
+	const int r = adds ? bookmark_add(options->store, bookmark, &bookmark)
 			   : bookmark_find(options->store, bookmark);
 	return r < 0 ? r : buf_printf(ret, "%" PRIu64, adds ? bookmark : (uint64_t)r);
 }
@@ -141,6 +147,7 @@ static int get_bookmark(struct fs_request *request, const char *which, struct bu
 int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 {
 	static const char bookmark[] = PREFIX "bookmark.";
+	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_stats stats;
 
@@ -150,6 +157,10 @@ int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 		return get_lineage(request, ret);
 	if (strncmp(name, bookmark, strlen(bookmark)) == 0)
 		return get_bookmark(request, name + strlen(bookmark), ret);
+	if (cluster && strcmp(name, PREFIX "confirmed") == 0) {
+		request_block(request);
+		return buf_printf(ret, "%" PRIu64, cluster->confirm(cluster->arg));
+	}
 	if (strcmp(name, store_name) != 0)
 		return -ENODATA;
 	request_block(request);

@@ -1,16 +1,18 @@
 """One backup job follows its filesystem: a successor continues, a fork sets the old state aside, a stranger is refused."""
 import contextlib
 import glob
+import json
 import os
 import shutil
 import struct
+import sys
 
 import pytest
 
 from backup_lib import exported, segments_in
-from cluster_lib import Cluster
-from lib import (MIB, Store, append, check, check_eq, flip, frame, new_uuid, protofs, put, read, refused, stats, temporary_dir,
-                 wait_for, write)
+from cluster_lib import Cluster, wait_same
+from lib import (MIB, Store, append, check, check_eq, flip, frame, new_uuid, protofs, put, read, refused, run, stats,
+                 temporary_dir, wait_for, write)
 
 
 class Site:
@@ -27,6 +29,12 @@ class Site:
 
     def back_up(self, where):
         protofs("backup", where, self.backup)
+
+    def back_up_confirmed(self, member):
+        """Begins a new backup. Returns whether its lineage vouches for the cluster's work."""
+        shutil.rmtree(self.backup, ignore_errors=True)
+        self.back_up(member)
+        return json.loads(read(f"{self.backup}/roots/current"))["lineage"].split("/")[-2] != "0"
 
     def states(self):
         """The version in each state that is set aside, and then that in the backup."""
@@ -96,11 +104,13 @@ def test_a_restored_store_continues_and_its_original_is_then_a_fork(site, source
     check_eq(site.states(), [2, 3], "the versions")
 
 
-def test_a_backup_follows_a_failover_and_a_lagging_member_is_a_fork(site):
+@pytest.mark.parametrize("source", [0, 1], ids=["leader", "follower"])
+def test_a_backup_follows_a_failover_and_a_lagging_member_is_a_fork(site, source):
     with Cluster(3) as cluster:
         first = cluster.elect(cluster.members[0])
         save(first, 1)
-        site.back_up(first)
+        cluster.wait_in_sync()
+        wait_for(lambda: site.back_up_confirmed(cluster.members[source]), "a backup that the cluster confirms in time")
         cluster.wait_in_sync()
         cluster.wait_failover_ready()
         first.kill9()
@@ -109,6 +119,37 @@ def test_a_backup_follows_a_failover_and_a_lagging_member_is_a_fork(site):
         check_eq(site.states(), [2], "the versions")
         site.back_up(first.store)
         check_eq(site.states(), [2, 1], "the versions")
+
+
+@pytest.mark.parametrize("count", [3, 2], ids=["elected", "forced"])
+def test_a_backup_keeps_what_a_failover_has_lost(site, count):
+    with Cluster(count, "durability=local", patient=True, etcd=False) as cluster:
+        first, *others = cluster.members
+        save(first, 1)
+        cluster.wait_in_sync()
+        wait_same(cluster.members)
+        for member in others:
+            member.kill9()
+        save(first, 2)
+        site.back_up(first)
+        first.kill9()
+        second_job = shutil.copytree(site.backup, f"{site.base}/second")
+        for member in others:
+            member.start()
+        if count == 2:
+            wait_for(lambda: protofs("cluster", "promote", "--force", others[0], ok=(0, 1)).code == 0, "the promotion")
+        leader = cluster.leader()
+        save(leader, 3)
+        protofs("gc", leader, "--all")
+        site.back_up(leader)
+        check_eq(site.states(), [2, 3], "the versions")
+        if count == 3:
+            first.start()
+            cluster.wait_in_sync()
+            wait_same(cluster.members)
+            site.backup = second_job
+            site.back_up(first)
+            check_eq(site.states(), [2, 3], "the versions, if the job stays on the former leader")
 
 
 def test_a_filesystem_of_atoms_keeps_its_identity_and_a_damaged_record_heals(site):
@@ -172,6 +213,41 @@ def test_a_copy_of_a_store_continues_only_the_backups_that_preceded_it(site, mou
     turn_over("second", 3)
     turn_over("second", 4)
     check_eq(site.states(), [2, 4], "the versions")
+
+
+@pytest.mark.parametrize("through", ["bucket", "other"])
+@pytest.mark.parametrize("outdated, states", [(False, [4]), (True, [2, 4])])
+def test_a_copy_hands_on_only_the_backups_that_preceded_it(site, through, outdated, states):
+    """A second job, which runs more often, neither vouches for the first nor displaces its bookmark."""
+    protofs("init", original := f"{site.base}/original")
+    for version in 1, 2:
+        with site.mounted("original") as mnt:
+            save(mnt, version)
+            site.back_up(mnt)
+        if version == (1 if outdated else 2):
+            shutil.copytree(original, f"{site.base}/copy")
+    os.makedirs(f"{site.base}/new")
+    with site.mounted("copy", f"cloud=file://{site.base}/new/bucket") as mnt:
+        for _ in range(9):
+            protofs("backup", mnt, f"{site.base}/new/other")
+        save(mnt, 3)
+        protofs("backup", mnt, f"{site.base}/new/other")
+        protofs("flush", mnt)
+    protofs("restore", f"{site.base}/new/{through}", f"{site.base}/b")
+    with site.mounted("b") as mnt:
+        site.turn_over(mnt, 4)
+    check_eq(site.states(), states, "the versions")
+
+
+@pytest.mark.root("to become another user")
+def test_another_user_cannot_add_bookmarks():
+    with Store() as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        bookmark = int(os.getxattr(mnt.path, "user.protofs.bookmark.after.0"))
+        for name, code in (bookmark, 0), ("after.0", 1):
+            script = f"import os; os.getxattr({mnt.path!r}, 'user.protofs.bookmark.{name}')"
+            run([sys.executable, "-c", script], ok=code, user=65534, group=65534, extra_groups=[], cwd="/")
+        check_eq(read(store / "bookmarks"), struct.pack("<Q", bookmark), "the bookmarks")
 
 
 def test_a_new_bookmark_replaces_the_oldest(site):
@@ -262,7 +338,7 @@ def test_the_backup_returns_to_a_store_that_takes_the_bucket_back(site):
         site.back_up(mnt)
         mnt.kill9()
     with site.mounted("a", "take_back") as mnt:
-        protofs("flush", mnt)
+        site.back_up(mnt)
         site.turn_over(mnt, 3)
     refused("backup", f"{site.base}/b", site.backup, says=["the backup is newer"])
     check_eq(site.states(), [2, 3], "the versions")

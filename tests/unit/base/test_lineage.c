@@ -63,6 +63,9 @@ START_TEST(each_prefix_of_the_longest_text_is_refused_or_canonical)
 	char text[LINEAGE_TEXT_SIZE], again[LINEAGE_TEXT_SIZE];
 	struct lineage longest = {.filled_ns = UINT64_MAX, .claimed_ns = UINT64_MAX}, parsed = {0};
 
+	longest.term = LINEAGE_UNSYNCED;
+	for (unsigned i = 0; i <= LINEAGE_BOOKMARKS_MAX; i++)
+		lineage_add_bookmark(&longest, UINT64_MAX - i);
 	for (unsigned i = 0; i < LINEAGE_WRITERS_MAX; i++) {
 		lineage_advance(&longest, ID(i), UINT64_MAX);
 		longest.writers[i].digest = UINT64_MAX;
@@ -71,7 +74,7 @@ START_TEST(each_prefix_of_the_longest_text_is_refused_or_canonical)
 	for (struct slice prefix = {whole.data, 0}; prefix.size <= whole.size; prefix.size++)
 		if (lineage_parse(prefix, &parsed) != -EBADMSG)
 			ck_assert(slice_is_text(prefix, lineage_format(&parsed, again)));
-	ck_assert_mem_eq(parsed.writers, longest.writers, sizeof(longest.writers));
+	ck_assert_mem_eq(&parsed, &longest, sizeof(longest));
 }
 END_TEST
 
