@@ -134,8 +134,10 @@ MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, si
 	int r = segment_read(e, run->segment, data, size, offset);
 	if (r != -EBADMSG && r != -EIO)
 		return r;
+	/* A copy in an unreachable remote is not corrupt. */
+	const bool unreachable = r == -EIO && engine_needs_remote(e, run->segment);
 	r = read_spare(e, run, data, size, offset, r);
-	if (r < 0)
+	if (r < 0 || unreachable)
 		return r;
 	/* A lost range was reported when it was accepted. */
 	if (!atomic_exchange(&run->fell_back, true) && run->report &&

@@ -31,7 +31,7 @@ LISTED = {
     recoveries.EvictedBucket: ["wal/data0/65536:missing"],
     recoveries.ReleasedStore: ["journal:missing"],
     recoveries.ReleasedBucket: [],
-    recoveries.MovedStore: ["segments/data0/0:sector"],
+    recoveries.MovedStore: ["segments/data0/0:sector", "sealed/run[01]/download:missing"],
     recoveries.MovedBucket: [],
     recoveries.ReturnedStore: [],
     recoveries.ReturnedBucket: ["wal/atoms1/0:sector"],
