@@ -46,7 +46,7 @@ MUST_CHECK int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret
 #define TREE_DAMAGE_LOST "lost: "
 
 /*
- * The text of .ctl/lost: the lines of tree_lost(), and then a line with one of these prefixes for
+ * The start of .ctl/lost: the lines of tree_lost(), and then a line with one of these prefixes for
  * each owner of a range in engine/damage.h. After an error, the list is incomplete.
  */
 MUST_CHECK int tree_damage_list(struct tree *tree, struct buf *ret);

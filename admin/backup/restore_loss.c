@@ -5,11 +5,9 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include "base/le.h"
-#include "base/utf8.h"
 #include "codec/text.h"
 #include "engine/damage.h"
-#include "fs/collect/name_scan.h"
+#include "fs/collect/name_damage.h"
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
 #include "fs/posix/view_top.h"
@@ -90,52 +88,6 @@ int restore_loss_name_unverified(const struct restore_from *from, struct tree *t
 	return r < 0 ? r : tree_owners(tree, &unverified, log_unverified, NULL);
 }
 
-/* ---- Records ---- */
-
-struct records {
-	struct naming *naming;
-	struct engine *engine;
-	struct tree *tree;
-	const struct segment_ranges *lost;
-};
-
-/* Reads only the header, since a search for the frame would stop at an earlier loss. */
-static int record_is_lost(const struct records *records, const struct engine_pointer *atom)
-{
-	struct engine_segment *segment = engine_segment_find(records->engine, &atom->segment);
-	struct segment_range rest = {atom->segment, atom->offset, UINT64_MAX}, lost;
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
-	size_t got = 0;
-
-	if (!segment || !segment_ranges_find(records->lost, &rest, &lost))
-		return 0;
-	const uint64_t intact = lost.from - atom->offset;
-	if (intact < sizeof(header))
-		return 1;
-	const int r = engine_read(records->engine, segment, header, sizeof(header), atom->offset, 0,
-				  &got, NULL);
-	if (r < 0)
-		return r == -EBADMSG ? 0 : r; /* the original had lost it */
-	return got < sizeof(header) || load_le64(header) > intact - sizeof(header);
-}
-
-static int name_record(void *arg, const struct scanned_name *name,
-		       const struct engine_pointer *atom)
-{
-	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
-	const struct records *records = arg;
-	char plain[TREE_NAME_MAX + 1];
-
-	const int r = record_is_lost(records, atom);
-	if (r <= 0)
-		return r;
-	if (buf_append_text(&text, "'atoms/in/") < 0 ||
-	    utf8_append_escaped(&text, name_scan_text(records->tree, name, plain)) < 0 ||
-	    buf_append(&text, "'", sizeof("'")) < 0)
-		return -ENOMEM;
-	return log_lost(records->naming, &(struct tree_owner){.text = (const char *)text.data});
-}
-
 /* ---- The whole ---- */
 
 static int name_owners(struct naming *naming, struct engine *e, struct tree *tree)
@@ -146,11 +98,9 @@ static int name_owners(struct naming *naming, struct engine *e, struct tree *tre
 	if (r == 0)
 		r = segment_ranges_remove_all(&lost, &naming->from->accepted);
 	if (r == 0)
-		r = tree_owners(tree, &naming->from->accepted, log_lost_earlier, NULL);
+		r = name_damage_owners(e, tree, &naming->from->accepted, log_lost_earlier, NULL);
 	if (r == 0)
-		r = tree_owners(tree, &lost, log_lost, naming);
-	if (r == 0 && lost.count > 0)
-		r = name_scan(tree, name_record, &(struct records){naming, e, tree, &lost});
+		r = name_damage_owners(e, tree, &lost, log_lost, naming);
 	return r < 0 ? r : restore_loss_name_unverified(naming->from, tree);
 }
 
@@ -178,7 +128,6 @@ static int examine(struct naming *naming, struct engine *e, struct tree *tree, s
 		r = name_owners(naming, e, tree);
 	if (r < 0) {
 		log_warning("cannot list all affected files: %s", strerror(-r));
-		/* A damaged tree may have no directory of names to list. */
 		return r == -EIO && tree_is_damaged(tree) ? -EBADMSG : r;
 	}
 	if (tree_is_damaged(tree))

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/damage.h"
+#include "fs/collect/name_damage.h"
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "tree/check/check.h"
@@ -178,7 +179,9 @@ static int find_owners(struct open_tree *open, const struct segment_ranges *rang
 		return r;
 	engine_stats(open->store->engine, &stats);
 	r = open_files(open, stats.damaged ? ACCESS_ASSUME_DATA : ACCESS_READ, err);
-	return r < 0 ? r : tree_owners(open->tree, ranges, log_owner, naming);
+	return r < 0 ? r
+		     : name_damage_owners(open->store->engine, open->tree, ranges, log_owner,
+					  naming);
 }
 
 bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
@@ -197,6 +200,30 @@ bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
 		log_error("'%s': cannot list all affected files: %s", path, store_why(&err, r));
 	(void)close_tree(&open, NULL); /* read-only */
 	return naming.any || r < 0;
+}
+
+void fsck_files_name_given_up(struct store *store, const char *path, bool use_cloud,
+			      const char *backup)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
+	struct naming naming = {.path = path, .label = "lost earlier"};
+	struct reterr err = {0};
+
+	int r = open_tree(&open, ACCESS_READ, &err);
+	if (r == 0)
+		r = engine_damage_list_live(store->engine, ENGINE_DAMAGE_LOST, &lost);
+	if (r == 0)
+		r = name_damage_owners(store->engine, open.tree, &lost, log_owner, &naming);
+	if (r < 0)
+		log_error("'%s': cannot list all affected files: %s", path, store_why(&err, r));
+	if (naming.any)
+		log_warning(
+			"'%s': bytes that were given up stay lost, even if the backup has them. "
+			"Get those files or records with `protofs export '%s' PATH --to DIR`, "
+			"and copy them into the mount",
+			path, backup);
+	(void)close_tree(&open, NULL); /* read-only */
 }
 
 void fsck_files_referenced(struct store *store, const char *path, bool use_cloud,

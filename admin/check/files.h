@@ -21,6 +21,9 @@ enum fsck_files fsck_files_check(struct store *store, const char *path, bool use
 /* Logs "LABEL: file" for each file with data in RANGES. Returns false only if there is none. */
 bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
 		     const struct segment_ranges *ranges, const char *label);
+/* Logs the paths whose bytes were given up earlier, and how to get them from BACKUP. */
+void fsck_files_name_given_up(struct store *store, const char *path, bool use_cloud,
+			      const char *backup);
 
 enum fsck_references {
 	FSCK_CHECKPOINTED, /* these bytes were durable */

@@ -22,6 +22,7 @@
 #include "engine/history.h"
 #include "engine/meta/superblock.h"
 #include "engine/portable.h"
+#include "fs/collect/name_damage.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/fs.h"
@@ -512,7 +513,9 @@ int target_direct_upload(struct target *target, struct reterr *err)
 static int direct_lost(struct target *target, struct buf *ret)
 {
 	int r = open_tree(direct_of(target));
-	return r < 0 ? r : tree_damage_list(direct_of(target)->tree, ret);
+	return r < 0 ? r
+		     : name_damage_list(direct_of(target)->store.engine, direct_of(target)->tree,
+					ret);
 }
 
 static int direct_collect(struct target *target, const struct collect_options *options,

@@ -427,6 +427,9 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	const bool no_bucket = cloud_is_unknown(fsck, &result);
 	if (!no_bucket && !segments_bad)
 		files = fsck_files_check(&session->store, path, false);
+	if (fsck->options.from && session->lost_before.count > 0 && !session->lost_data)
+		fsck_files_name_given_up(&session->store, path, session->copies.cloud != NULL,
+					 fsck->options.from);
 	result.problems += files == FSCK_FILES_BAD;
 	result.problems += session->small_files.damaged;
 	result.fixed += session->small_files.fixed;

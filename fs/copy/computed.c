@@ -10,6 +10,7 @@
 #include "fs/copy/state.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"
+#include "fs/pack/record.h"
 #include "fs/posix/view_access.h"
 
 enum { PIECE_TIMEOUT_S = 60 };
@@ -172,7 +173,9 @@ static int point_open(struct fs_request *request, int flags, struct opened *ret)
 	request_block(request);
 	/* As the newest point of a backup, it would hide the root and the atoms that are missing here. */
 	int r = import_check_complete(fs_state(request->fs, FS_MODULE_TREE), &request->err);
-	if (r == -EINPROGRESS)
+	if (r == 0) /* a file copy cannot carry this mark */
+		r = restore_mark_load(fs_state(request->fs, FS_MODULE_TREE));
+	if (r == -EINPROGRESS || r > 0)
 		return reterr_set(
 			&request->err, -EIO,
 			"this filesystem is only partly restored, and cannot be backed up yet: see `protofs status`");

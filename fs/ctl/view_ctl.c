@@ -28,6 +28,7 @@
 #include "base/lock.h"
 #include "engine/engine.h"
 #include "engine/history.h"
+#include "fs/collect/name_damage.h"
 #include "fs/core/files/text.h"
 #include "fs/core/portable.h"
 #include "fs/core/run_host.h"
@@ -142,7 +143,7 @@ static int make_errors(struct fs_request *request, struct buf *out)
 static int make_lost(struct fs_request *request, struct buf *out)
 {
 	out->max = TREE_REPORT_MAX;
-	return tree_damage_list(fs_state(request->fs, FS_MODULE_TREE), out);
+	return name_damage_list(request->engine, fs_state(request->fs, FS_MODULE_TREE), out);
 }
 
 static int make_gc(struct fs_request *request, struct buf *out)

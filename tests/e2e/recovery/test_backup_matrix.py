@@ -244,6 +244,31 @@ def test_a_loss_degrades_health_until_it_is_accepted(originals, scratch):
             assert not is_marked_incomplete(mnt)
 
 
+def test_a_lost_record_is_named_in_the_store_and_its_copies(originals, scratch):
+    record = "atoms/in/r0"
+    copy = damaged_copy(originals / "portable", "flip record", scratch / "copy")
+    with Store(init=False) as store:
+        protofs("restore", copy, store.dir, "--allow-data-loss")
+        with store.mount() as mnt:
+            assert re.findall(rb"lost: 'atoms/in/(.*)'", read(mnt / ".ctl/lost")) == [b"r0"]
+            run(["cp", "-aT", mnt, scratch / "early"], ok=1)
+            write(mnt / ".ctl/allow-data-loss", b"restore")
+            run(["cp", "-aT", mnt, scratch / "later"])
+        assert f"lost: '{record}'" in protofs("status", "-v", store.dir).out
+        repair = store.fsck("--deep", "--repair", "--from", originals / "portable")
+    assert named("lost earlier:", repair) == {"r0"} and "protofs export" in repair.err
+    refused("restore", scratch / "early", scratch / "new", says=["--allow-data-loss"])
+    assert named("already lost in the original:", protofs("fsck", scratch / "later")) == {"r0"}
+    protofs("export", scratch / "later", ROOT, "--to", scratch / "files")
+    assert read(scratch / "files" / ROOT) == RECORDS[ROOT]
+
+
+def test_a_repair_names_the_record_that_it_gives_up(originals, scratch):
+    store = damaged_copy(originals / "store", "flip record", scratch / "store")
+    assert named("damaged:", protofs("fsck", store, "--deep", ok=1)) == {"r0"}
+    assert named("data loss:", protofs("fsck", store, "--deep", "--repair", "--allow-data-loss", ok=3)) == {"r0"}
+
+
 def test_atoms_outlive_all_metadata(originals, scratch):
     copy = damaged_copy(originals / "backup", "", scratch / "copy")
     (atoms, _), = bytes_of(ROOT)(copy)

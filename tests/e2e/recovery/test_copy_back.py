@@ -198,6 +198,7 @@ def test_an_accepted_loss_costs_only_its_atoms_also_in_the_next_copy(scene, spoi
                                      and pointer.offset < 8 * MIB and pointer.offset + len(frame(data)) > 4 * MIB)]
     with restored(spoilt, "--allow-data-loss") as new, temporary_dir() as again:
         check_whole(scene, new, lost)
+        write(new / ".ctl/allow-data-loss", b"restore")
         copy(new, again)
         check_in("already lost", protofs("fsck", again).err, "the check of the next copy")
     copy(spoilt, mnt)

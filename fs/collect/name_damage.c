@@ -1,0 +1,144 @@
+/*
+ * Only its header says where an atom ends, and reading that may cost a download. Atoms do not
+ * overlap, so a first scan finds the last named atom before each range. The second scan reads only
+ * the headers of those atoms.
+ */
+#include "fs/collect/name_damage.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/le.h"
+#include "base/utf8.h"
+#include "engine/damage.h"
+#include "fs/collect/name_scan.h"
+
+struct search {
+	struct engine *engine;
+	struct tree *tree;
+	const struct segment_ranges *ranges;
+	tree_owner_fn *fn;
+	void *arg;
+	uint64_t *nearest; /* for each range, the offset of the last named atom before it */
+	bool has_candidates;
+};
+
+static int compare_ends(const void *a, const void *b)
+{
+	const struct segment_range *left = a, *right = b;
+	const int order = memcmp(&left->segment, &right->segment, sizeof(left->segment));
+
+	return order ? order : (left->to > right->to) - (left->to < right->to);
+}
+
+/* The first range in the segment of ATOM that ends after its start, or NULL. */
+static const struct segment_range *next_range(const struct segment_ranges *ranges,
+					      const struct engine_pointer *atom)
+{
+	struct segment_range rest = {atom->segment, atom->offset, UINT64_MAX}, overlap;
+
+	if (!segment_ranges_find(ranges, &rest, &overlap))
+		return NULL;
+	return bsearch(&overlap, ranges->items, ranges->count, sizeof(overlap), compare_ends);
+}
+
+static int note_nearest(void *arg, const struct scanned_name *name,
+			const struct engine_pointer *atom)
+{
+	struct search *search = arg;
+	const struct segment_range *range = next_range(search->ranges, atom);
+
+	(void)name;
+	if (!range)
+		return 0;
+	uint64_t *nearest = &search->nearest[range - search->ranges->items];
+	if (*nearest < atom->offset && atom->offset < range->from)
+		*nearest = atom->offset;
+	search->has_candidates = true;
+	return 0;
+}
+
+/* Reads only the header, since a search for the frame would stop at an earlier loss. */
+static int is_affected(const struct search *search, const struct engine_pointer *atom)
+{
+	struct engine_segment *segment = engine_segment_find(search->engine, &atom->segment);
+	const struct segment_range *range = next_range(search->ranges, atom);
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+	size_t got = 0;
+
+	if (!segment || !range || atom->offset < search->nearest[range - search->ranges->items])
+		return 0;
+	const uint64_t intact = range->from > atom->offset ? range->from - atom->offset : 0;
+	if (intact < sizeof(header))
+		return 1;
+	const int r = engine_read(search->engine, segment, header, sizeof(header), atom->offset, 0,
+				  &got, NULL);
+	if (r < 0)
+		return r == -EBADMSG ? 0 : r; /* that damage belongs to another report */
+	return got < sizeof(header) || load_le64(header) > intact - sizeof(header);
+}
+
+static int announce(void *arg, const struct scanned_name *name, const struct engine_pointer *atom)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
+	const struct search *search = arg;
+	char plain[TREE_NAME_MAX + 1];
+
+	const int r = is_affected(search, atom);
+	if (r <= 0)
+		return r;
+	if (buf_append_text(&text, "'atoms/in/") < 0 ||
+	    utf8_append_escaped(&text, name_scan_text(search->tree, name, plain)) < 0 ||
+	    buf_append(&text, "'", sizeof("'")) < 0)
+		return -ENOMEM;
+	return search->fn(search->arg, &(struct tree_owner){.text = (const char *)text.data});
+}
+
+static int find_records(struct engine *e, struct tree *tree, const struct segment_ranges *ranges,
+			tree_owner_fn *fn, void *arg)
+{
+	struct search search = {.engine = e, .tree = tree, .ranges = ranges, .fn = fn, .arg = arg};
+
+	if (ranges->count == 0)
+		return 0;
+	search.nearest = calloc(ranges->count, sizeof(*search.nearest));
+	int r = search.nearest ? name_scan(tree, note_nearest, &search) : -ENOMEM;
+	if (r == 0 && search.has_candidates)
+		r = name_scan(tree, announce, &search);
+	free(search.nearest);
+	/* A damaged tree may have no directory of names. Each caller reports that damage. */
+	return r == -EIO && tree_is_damaged(tree) ? 0 : r;
+}
+
+int name_damage_owners(struct engine *e, struct tree *tree, const struct segment_ranges *ranges,
+		       tree_owner_fn *fn, void *arg)
+{
+	const int r = tree_owners(tree, ranges, fn, arg);
+
+	return r < 0 ? r : find_records(e, tree, ranges, fn, arg);
+}
+
+static int print_corrupt(void *arg, const struct tree_owner *owner)
+{
+	return buf_printf(arg, TREE_DAMAGE_CORRUPT "%s\n", owner->text);
+}
+
+static int print_lost(void *arg, const struct tree_owner *owner)
+{
+	return buf_printf(arg, TREE_DAMAGE_LOST "%s\n", owner->text);
+}
+
+int name_damage_list(struct engine *e, struct tree *tree, struct buf *ret)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {0}, lost = {0};
+
+	int r = tree_damage_list(tree, ret);
+	if (r == 0)
+		r = engine_damage_list_live(e, ENGINE_DAMAGE_CORRUPT, &corrupt);
+	if (r == 0)
+		r = find_records(e, tree, &corrupt, print_corrupt, ret);
+	if (r == 0)
+		r = engine_damage_list_live(e, ENGINE_DAMAGE_LOST, &lost);
+	return r < 0 ? r : find_records(e, tree, &lost, print_lost, ret);
+}
