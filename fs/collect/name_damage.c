@@ -13,6 +13,7 @@
 #include "base/utf8.h"
 #include "engine/damage.h"
 #include "fs/collect/name_scan.h"
+#include "tree/hidden.h"
 
 struct search {
 	struct engine *engine;
@@ -133,7 +134,11 @@ int name_damage_list(struct engine *e, struct tree *tree, struct buf *ret)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {0}, lost = {0};
 
+	const size_t before = ret->size;
 	int r = tree_damage_list(tree, ret);
+	/* A member that is catching up shows no names, and the list already says so. */
+	if (r == 0 && (ret->size == before || tree_has_entries(tree, TREE_NAMES) == -EIO))
+		return 0;
 	if (r == 0)
 		r = engine_damage_list_live(e, ENGINE_DAMAGE_CORRUPT, &corrupt);
 	if (r == 0)
