@@ -40,16 +40,6 @@ static int check_empty(void *arg, const char *name, bool is_dir)
 	return 0;
 }
 
-static int make_directories(struct disk *disk)
-{
-	static const char *const dirs[] = {"segments", "sealed", "staging"};
-	int r = 0;
-
-	for (size_t i = 0; i < ARRAY_SIZE(dirs) && r == 0; i++)
-		r = disk_mkdir(disk, dirs[i]);
-	return r;
-}
-
 static int fill_superblock(struct disk *disk, const struct engine_format_options *options,
 			   struct superblock *sb)
 {
@@ -99,7 +89,7 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 	if (r == 0)
 		r = fill_superblock(disk, options, &sb);
 	if (r == 0)
-		r = make_directories(disk);
+		r = part_dirs_create(disk, err);
 	if (r == 0)
 		r = catalogue_create(disk, &sb.store);
 	if (r == 0)
@@ -380,6 +370,8 @@ static int load(struct engine *e, struct reterr *err)
 	if (!engine_is_read_only(e)) {
 		stage_clear(e);
 		reserve_open(e);
+		/* If this fails, the write that needs the directory reports it. */
+		(void)!part_dirs_create(e->disk, NULL);
 	}
 	r = engine_recover(e, err);
 	if (r == 0)

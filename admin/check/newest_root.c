@@ -7,12 +7,19 @@
 #include "engine/meta/superblock.h"
 #include "engine/rootlog/root_log.h"
 
-static int note_open_atoms(void *arg, const struct catalogue_record *record)
-{
-	bool *crashed = arg;
+struct atom_segments {
+	bool any;
+	bool open; /* the store has crashed */
+};
 
-	*crashed |= record->state == CATALOGUE_OPEN &&
-		    !engine_class_is_tree((enum engine_class)record->class);
+static int note_atoms(void *arg, const struct catalogue_record *record)
+{
+	struct atom_segments *atoms = arg;
+
+	if (!engine_class_is_tree((enum engine_class)record->class)) {
+		atoms->any = true;
+		atoms->open |= record->state == CATALOGUE_OPEN;
+	}
 	return 0;
 }
 
@@ -21,22 +28,24 @@ int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
 	struct catalogue *catalogue = NULL;
 	struct superblock superblock;
 	struct root_log *log;
-	bool crashed = false;
+	struct atom_segments atoms = {0};
 	uint64_t first;
 
 	*ret = (struct fsck_newest_root){0};
 	int r = superblock_read(disk, &superblock, NULL);
 	if (r == 0)
-		r = catalogue_open(disk, &superblock.store, true, note_open_atoms, &crashed, NULL,
+		r = catalogue_open(disk, &superblock.store, true, note_atoms, &atoms, NULL,
 				   &catalogue);
 	catalogue_close(catalogue);
 	if (r < 0 && r != -EBADMSG && r != -ENOENT)
 		return r;
 	r = root_log_open(disk, true, NULL, &log);
+	if (r == -ENOENT && atoms.any) /* rootlog/ is gone, and any atom may have been the root */
+		ret->expected = UINT64_MAX;
 	if (!log)
 		return r == -ENOENT ? 0 : r;
 	root_log_range(log, &first, &ret->readable);
-	ret->expected = root_log_expected(log, crashed);
+	ret->expected = root_log_expected(log, atoms.open);
 	root_log_close(log);
 	return 0;
 }

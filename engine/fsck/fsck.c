@@ -229,6 +229,8 @@ int engine_fsck(struct disk *disk, const struct engine_fsck_options *options,
 	int r = superblock_exists(disk, err);
 	if (r == 0)
 		r = disk->ops->lock(disk, options->repair, err);
+	if (r == 0 && options->repair)
+		r = part_dirs_create(disk, err);
 	if (r < 0)
 		return r;
 	r = fsck_check(&f, err);

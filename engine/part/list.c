@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/array.h"
 #include "engine/part/class.h"
@@ -179,6 +180,33 @@ int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg)
 	struct segment_dirs dirs = {.fn = fn, .arg = arg};
 	int r = disk_list(disk, "segments", visit_segment, &dirs);
 	return r == -ENOENT ? 0 : r;
+}
+
+static int stop_listing(void *arg, const char *name, bool is_dir)
+{
+	(void)arg;
+	(void)name;
+	(void)is_dir;
+	return -EEXIST;
+}
+
+int part_dirs_create(struct disk *disk, struct reterr *err)
+{
+	static const char *const dirs[] = {"segments", "sealed", "staging"};
+
+	for (size_t i = 0; i < ARRAY_SIZE(dirs); i++) {
+		int r = disk_list(disk, dirs[i], stop_listing, NULL);
+		if (r == 0 || r == -EEXIST)
+			continue;
+		if (r != -ENOENT)
+			return reterr_set(err, r, "cannot list %s: %s", dirs[i], strerror(-r));
+		r = disk_mkdir(disk, dirs[i]);
+		if (r == 0)
+			r = disk_sync_dir(disk, "");
+		if (r < 0)
+			return reterr_set(err, r, "cannot create %s: %s", dirs[i], strerror(-r));
+	}
+	return 0;
 }
 
 int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,

@@ -68,6 +68,12 @@ static inline bool part_list_goes_on(const struct part_list *list, uint64_t leng
 typedef int segment_dir_fn(void *arg, const struct uuid *segment);
 MUST_CHECK int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg);
 
+/*
+ * Durably creates those of segments/, sealed/ and staging/ that are missing. That hides no loss:
+ * the catalogue says what they must hold, and readers treat a missing directory as an empty one.
+ */
+MUST_CHECK int part_dirs_create(struct disk *disk, struct reterr *err);
+
 /* 1 if SEGMENT's directories hold bytes, 0 if all that is left is of a first append that failed. */
 MUST_CHECK int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 				   const struct uuid *segment);

@@ -4,6 +4,7 @@ import contextlib
 import glob
 import os
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -143,6 +144,34 @@ def test_each_file_in_each_role(role, tmp_path):
                 if paths := list(filter(os.path.isfile, glob.glob(store / pattern))):
                     harm_essential(store, use, max(paths), fault)
         use()
+
+
+@pytest.mark.parametrize("lost, source", [
+    ("segments", "backup"), ("segments/*", "bucket"), ("sealed", "bucket"), ("sealed/*", "backup"),
+    ("segments sealed staging", "bucket"), ("rootlog", "bucket"), ("staging cloud_page_cache", None), ("cloud_page_cache/*/", None)])
+def test_each_missing_directory(lost, source, tmp_path):
+    contents = Contents()
+    uploads = source != "backup"
+    with clouded() if uploads else Store() as store:
+        contents.go_on(store, *(["stop_timeout=2m"] if uploads else []), uploads=uploads)
+        if not uploads:
+            protofs("backup", store, tmp_path / "backup")
+        for pattern in lost.split():
+            paths = glob.glob(store / pattern)
+            check(paths, f"the store has no {pattern}")
+            for path in paths:
+                shutil.rmtree(path)
+        store.fsck(ok=1 if source else 0)
+        if lost == "segments":  # a repair without a copy creates the directory, which must not hide the loss
+            store.fsck("--repair", ok=1)
+            with store.mount() as mnt:
+                check_in("the store is damaged", protofs("status", mnt).out, "the health")
+        if source:
+            copy = ["--cloud"] if uploads else ["--from", tmp_path / "backup"]
+            store.fsck("--deep", "--repair", *copy, ok=3 if lost == "rootlog" else 0)
+        contents.go_on(store, uploads=uploads)
+        check(os.path.isdir(store / "staging"), "staging/ is still missing")
+        store.fsck("--deep")
 
 
 @pytest.mark.parametrize("lost", ["catalogue", "catalogue*", "journal"])
