@@ -104,8 +104,10 @@ static void log_state(const struct serve *serve, struct engine *engine)
 			    "with `-o follow`, and `-o claim` or `-o take_over` makes it writable",
 			    serve->store);
 	else if (stats.copied && stats.read_only)
-		log_warning("'%s' was copied or moved and is read-only: `protofs mount -o "
-			    "take_over` makes it writable, if no other copy is in use",
+		log_warning("'%s' was copied or moved and is read-only. If no other copy has used "
+			    "the bucket since, `-o take_over` makes it writable. Otherwise "
+			    "`protofs mount URL MNT -o take_back --store DIR` sets this copy "
+			    "aside, and continues from the bucket",
 			    serve->store);
 	else if (engine_needs_room(engine))
 		log_warning("'%s' is mounted read-only until its disk has free space: %s",

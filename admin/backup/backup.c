@@ -575,7 +575,11 @@ static void leave_bookmark(struct backup *backup)
 							  &backup->copied.bookmark)
 			      : 0;
 	if (r < 0 && r != -ENODATA)
-		log_info("cannot record this backup in '%s': %s", target->path, strerror(-r));
+		log_warning(
+			"cannot record this backup in '%s': %s. The backup is valid, but backing up "
+			"an older copy of the store could replace it unnoticed. To prevent that, "
+			"repeat it as the store's owner, when the store's disk is writable",
+			target->path, strerror(-r));
 	lineage_add_bookmark(&backup->copied.lineage, backup->copied.bookmark);
 }
 

@@ -205,6 +205,12 @@ static uint64_t handed_on(const struct backup_dir *dir, const struct backup_orig
 	return 0;
 }
 
+/* The newest writer is neither the store nor its cluster, so the store has no changes of its own. */
+static bool is_replica(const struct lineage *lineage)
+{
+	return lineage->count > 0 && lineage->writers[lineage->count - 1].until_ns != LINEAGE_OPEN;
+}
+
 int backup_check_current(const struct backup_dir *dir, struct target *target,
 			 const struct backup_origin *origin, struct reterr *err)
 {
@@ -228,6 +234,11 @@ int backup_check_current(const struct backup_dir *dir, struct target *target,
 	const bool unchanged = digest_of(&point) == digest;
 	if (unchanged ? digest == digest_of(&dir->point) : !deposed)
 		return 0;
+	if (is_replica(&origin->lineage))
+		return reterr_set(
+			err, -ESTALE,
+			"the backup is newer than this store, and is left unchanged: this clone is "
+			"out of date. Let it catch up (mount it with -o follow), or choose another directory");
 	return reterr_set(
 		err, -ESTALE,
 		"the backup is newer than this store, and is left unchanged: another store has continued the filesystem. %s",
@@ -257,7 +268,7 @@ static bool lags(const struct backup_dir *dir, const struct backup_origin *origi
 	if (is_same_store(dir, origin) ||
 	    !lineage_ends_with(&dir->lineage, &lineage->writers[lineage->count - 1].id))
 		return false;
-	if (lineage->writers[lineage->count - 1].until_ns == LINEAGE_OPEN && /* not a replica */
+	if (!is_replica(lineage) &&
 	    (lineage->term == LINEAGE_UNSYNCED || lineage->term < dir->lineage.term))
 		return true;
 	const struct uuid old = newest_of_tree(&dir->point), new = newest_of_tree(point);

@@ -13,6 +13,7 @@
 #include "admin/backup/portable_names.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "base/utc.h"
 #include "fs/pack/unpack.h"
 #include "process/inherited.h"
@@ -326,6 +327,21 @@ static int check_only_files(struct portable *p, struct reterr *err)
 	return 0;
 }
 
+/* A bucket is recognized by its manifests, so one that has lost them ends up here. */
+static int refuse_unknown(const struct portable_copy *copy, struct reterr *err)
+{
+	char wal[PATH_MAX + sizeof("/wal")];
+
+	(void)snprintf(wal, sizeof(wal), "%s/wal", copy->top);
+	if (io_dir_is_empty(wal) != 0)
+		return reterr_set(err, -ENOMEDIUM,
+				  "it holds no segment, so it is not a store or a backup");
+	return reterr_set(
+		err, -ENOMEDIUM,
+		"it is not a store or a backup, although it has wal/. If it is a bucket, its manifests "
+		"(roots/) are missing: restore them, or run `protofs fsck --cloud STORE` on its owner");
+}
+
 int restore_from_portable(const char *dir, const struct restore_options *options,
 			  struct reterr *err, struct restore_from **ret)
 {
@@ -334,9 +350,7 @@ int restore_from_portable(const char *dir, const struct restore_options *options
 	if (!p)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	int r = portable_copy_open(dir, &p->copy);
-	r = r == -EMEDIUMTYPE ? reterr_set(err, -ENOMEDIUM,
-					   "it holds no segment, so it is not a store or a backup")
-			      : explain(r, err);
+	r = r == -EMEDIUMTYPE ? refuse_unknown(&p->copy, err) : explain(r, err);
 	p->pieces = portable_copy_pieces(&p->copy);
 	p->from = (struct restore_from){.ops = &portable_ops,
 					.options = *options,

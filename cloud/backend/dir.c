@@ -600,7 +600,7 @@ static int reopen(struct dir_store *store, struct reterr *err)
 	if (r == -ENOENT)
 		return reterr_set(
 			err, -EIO,
-			"all objects uploaded to %.200s are missing: is its filesystem mounted? "
+			"the manifests (roots/) in %.200s are missing: is its filesystem mounted? "
 			"Mount it, or restore its contents. If it is lost for good, save a released "
 			"store or clone with `protofs backup`. Only a writable store uploads everything "
 			"again, once you create the directory \"roots\" there",

@@ -308,6 +308,32 @@ def test_the_job_of_a_former_machine_does_not_turn_the_backup_back(site):
     check_eq(site.states(), [2, 1], "the versions, once the former store has refilled the bucket")
 
 
+def test_the_advice_for_outdated_stores_works(site):
+    with site.mounted("a") as mnt:
+        save(mnt, 1)
+        protofs("flush", mnt)
+    shutil.copytree(f"{site.base}/a", f"{site.base}/copy")
+    protofs("clone", site.url, f"{site.base}/replica")
+    with site.mounted("a") as mnt:
+        save(mnt, 2)
+        protofs("flush", mnt)
+        site.back_up(mnt)
+    refused("backup", f"{site.base}/replica", site.backup, says=["the backup is newer", "catch up"])
+    with site.mounted("copy") as mnt:
+        wait_for(lambda: "-o take_back --store DIR" in mnt.output(), "the advice")
+    mnt = f"{site.base}/mnt"
+    os.mkdir(mnt)
+    protofs("mount", site.url, mnt, "-o", "take_back", "--store", f"{site.base}/copy")
+    try:
+        write(f"{mnt}/new", b"writable", sync=True)
+    finally:
+        protofs("umount", mnt)
+    os.mkdir(f"{site.base}/copy/bookmarks")  # unlike a mode, this also stops root
+    assert "cannot record this backup" in protofs("backup", f"{site.base}/copy", site.backup).err
+    shutil.rmtree(f"{site.base}/bucket/roots")
+    refused("fsck", f"{site.base}/bucket", says=["(roots/) are missing"])
+
+
 @pytest.mark.parametrize("successor", ["clone", "copy"])
 def test_a_deposed_store_with_unsent_changes_leaves_the_backup_to_its_successor(site, successor):
     deposed = f"{site.base}/a"
