@@ -39,6 +39,8 @@ void root_log_copy_newest(struct root_log *log)
 
 uint64_t root_log_expected(const struct root_log *log, bool crashed)
 {
-	return crashed && (log->end_damaged || log->file_count == 0) ? UINT64_MAX
+	const bool may_lag = crashed || log->kept_lost;
+
+	return may_lag && (log->end_damaged || log->file_count == 0) ? UINT64_MAX
 								     : log->kept.acknowledged;
 }

@@ -99,6 +99,7 @@ static int load_kept(struct root_log *log, struct reterr *err)
 	if (r == 0)
 		r = root_log_decode_kept((struct slice){.data = bytes, .size = size}, &log->kept);
 	if (r < 0) {
+		log->kept_lost = true;
 		/* Fall back to keeping every record. */
 		log->kept = (struct root_log_kept){.first = log->file_count ? log->firsts[0] : 1};
 		return reterr_set(err, -EBADMSG, "%s is %s", ROOT_LOG_KEPT_PATH,

@@ -156,7 +156,7 @@ MUST_CHECK int root_log_mark(struct root_log *log, struct reterr *err);
 void root_log_copy_newest(struct root_log *log);
 /*
  * For a read-only log: the seq that a repair must reach to lose no newer root. UINT64_MAX if the
- * store has CRASHED and the log's end is damaged, so that this is unknown.
+ * log's end is damaged, and the store has CRASHED or lost rootlog/kept, so that this is unknown.
  */
 uint64_t root_log_expected(const struct root_log *log, bool crashed);
 

@@ -31,6 +31,7 @@ struct root_log {
 	atomic_bool read_only; /* set by open, cut_last and put_after_gap */
 	bool unreadable;       /* set by open: a bad block may hide a record after `last` */
 	bool end_damaged;      /* set by open: so may corruption */
+	bool kept_lost;        /* KEPT is a default, since its file is missing or corrupt */
 
 	struct hash copied; /* of the record that root_log_copy_newest has last saved */
 

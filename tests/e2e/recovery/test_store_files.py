@@ -148,7 +148,8 @@ def test_each_file_in_each_role(role, tmp_path):
 
 @pytest.mark.parametrize("lost, source", [
     ("segments", "backup"), ("segments/*", "bucket"), ("sealed", "bucket"), ("sealed/*", "backup"),
-    ("segments sealed staging", "bucket"), ("rootlog", "bucket"), ("staging cloud_page_cache", None), ("cloud_page_cache/*/", None)])
+    ("segments sealed staging", "bucket"), ("rootlog", "bucket"), ("staging cloud_page_cache", None), ("cloud_page_cache/*/", None),
+    ("rootlog/*", "bucket")])
 def test_each_missing_directory(lost, source, tmp_path):
     contents = Contents()
     uploads = source != "backup"
@@ -160,7 +161,7 @@ def test_each_missing_directory(lost, source, tmp_path):
             paths = glob.glob(store / pattern)
             check(paths, f"the store has no {pattern}")
             for path in paths:
-                shutil.rmtree(path)
+                (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
         store.fsck(ok=1 if source else 0)
         if lost == "segments":  # a repair without a copy creates the directory, which must not hide the loss
             store.fsck("--repair", ok=1)
@@ -168,7 +169,7 @@ def test_each_missing_directory(lost, source, tmp_path):
                 check_in("the store is damaged", protofs("status", mnt).out, "the health")
         if source:
             copy = ["--cloud"] if uploads else ["--from", tmp_path / "backup"]
-            store.fsck("--deep", "--repair", *copy, ok=3 if lost == "rootlog" else 0)
+            store.fsck("--deep", "--repair", *copy, ok=3 if "rootlog" in lost else 0)
         contents.go_on(store, uploads=uploads)
         check(os.path.isdir(store / "staging"), "staging/ is still missing")
         store.fsck("--deep")
