@@ -151,11 +151,12 @@ static int check_only_copies(struct segment_source *source, struct reterr *err)
 			r = read_all(source, &absent.items[i]);
 		segment_ranges_done(&absent);
 		if (r < 0 && r != -ENOMEM)
-			return reterr_set(err, -ENODATA,
-					  "no manifest is left in the bucket, and data of segment "
-					  "%s is not on this disk: restore the bucket from a copy, "
-					  "or mount the store to upload the rest",
-					  uuid_format(&s.uuid, uuid));
+			return reterr_set(
+				err, -ENODATA,
+				"no manifest is left in the bucket, and data of segment "
+				"%s is not on this disk: restore the bucket from a copy, "
+				"add --from BACKUP, or mount the store to upload the rest",
+				uuid_format(&s.uuid, uuid));
 	}
 	return r < 0 ? upload_explain(err, r) : 0;
 }

@@ -208,7 +208,9 @@ static int do_attach_bucket(struct fs_request *request, const char *text)
 	if (stats.bytes_remote > 0)
 		return reterr_set(
 			&request->err, -ENODATA,
-			"some data is only in the previous bucket: correct the endpoint, or see .ctl/allow-data-loss");
+			"some data is only in the previous bucket: correct the endpoint. If that bucket is lost, unmount, "
+			"and run `protofs fsck --cloud --repair --attach-bucket --from BACKUP STORE`. "
+			"Without a backup, see .ctl/allow-data-loss");
 	return cloud->accept_empty(cloud->arg, &request->err);
 }
 

@@ -4,6 +4,7 @@ An operator who knows only the program's messages, and does what they say.
 The operator gives fsck the bucket and, if the step allows it, the backup. Data is given up only if the step has destroyed
 its last copy. A message without usable advice fails the life, and so does advice that has been followed in vain.
 """
+import errno
 import os
 import re
 
@@ -36,7 +37,7 @@ class Operator:
         if advice[0] == "flush":  # the next look at the mount begins with one
             return
         if advice[0] == "attach":
-            self.world.control("attach-bucket")
+            self._attach()
             return
         if self.machine.is_started:
             self.machine.interrupt(0, FAILED)
@@ -54,6 +55,13 @@ class Operator:
             self.losses += done.out + done.err
         elif done.code == FAILED:
             self.follow(done.err + done.out)
+
+    def _attach(self) -> None:
+        try:
+            self.world.control("attach-bucket")
+        except OSError as refusal:
+            check(refusal.errno == errno.ENODATA and "evicting" in self.world.traits, f"attach-bucket: {refusal}")
+            self.follow(read_text(f"{self.machine.mnt}/.ctl/errors").partition("only in the previous bucket")[2])
 
     def _advice_in(self, message: str) -> list[str]:
         advice = [name for name, pattern in PHRASES.items() if re.search(pattern, message)]

@@ -38,7 +38,7 @@ def begin(world: World) -> None:
     world.create()
     world.work()
     if "evicting" in world.traits:
-        changes.evict(world)
+        changes.evict(world, "nothing")
 
 
 def end(world: World) -> None:

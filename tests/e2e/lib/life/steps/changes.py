@@ -126,16 +126,16 @@ def change_passphrase(world: World) -> None:
 
 # ---- Space ----
 
-@step(8, needs="evicting")
-def evict(world: World) -> None:
-    """A file of the size of disk_max pushes older data out."""
+@step(8, "gc nothing", needs="evicting")
+def evict(world: World, then: str) -> None:
+    """A file of the size of disk_max pushes older data out. A gc brings the data of small segments back."""
     world.write_file(max(SIZES))
     world.control("seal")
     before, ballast = world.owner.status()["parts_evicted"], f"{world.owner.mnt}/ballast"
     lib.write(ballast, b"ballast\n" * (DISK_MAX // 8), sync=True)
     wait_for(lambda: world.owner.status()["parts_evicted"] > before, "an eviction")
     os.unlink(ballast)
-    if world.random.random() < 0.7:
+    if then == "gc":
         world.owner.run("gc", world.owner.mnt)
 
 
