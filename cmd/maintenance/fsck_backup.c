@@ -105,7 +105,7 @@ static void print_text(const struct restore_from *from, const struct restore_res
 	else if (from->problems > 0)
 		(void)puts("damaged, but a restore would lose nothing");
 	else if (from->only_files)
-		(void)puts("nothing to verify: it is not a store, and has only ordinary files");
+		(void)puts("nothing to verify");
 	else
 		(void)puts("clean");
 }
@@ -133,6 +133,10 @@ int fsck_backup_run(const char *name, struct fsck_backup_args *args, bool json)
 		print_json(from, &result);
 	else
 		print_text(from, &result);
+	if (r == 0 && from->only_files)
+		log_error(
+			"cannot check '%s': it is not a store, and has only ordinary files, without checksums",
+			name);
 	const bool is_clean = r == 0 && count_problems(from, &result) == 0 && !from->only_files;
 	if (from)
 		from->ops->close(from);
