@@ -141,7 +141,7 @@ int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *
 {
 	static const struct remote_reader_ops raw_ops = {.read = read_raw};
 	static const struct remote_reader_ops verified_ops = {.read = read_verified,
-							      .next_piece = next_piece};
+							      .optional.next_piece = next_piece};
 	const struct restore_options options = {.for_repair = true};
 	struct fsck_backup *backup = calloc(1, sizeof(*backup));
 

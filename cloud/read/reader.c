@@ -345,8 +345,7 @@ static const struct remote_reader_ops reader_ops = {
 	.read = reader_read,
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
-	.read_unverified = reader_read_unverified,
-	.next_piece = reader_next_piece,
+	.optional = {.read_unverified = reader_read_unverified, .next_piece = reader_next_piece},
 };
 
 /* Limits read-ahead so that it does not evict its own blocks from the cache. */

@@ -167,8 +167,8 @@ static int find_next_piece(struct fsck *f, const struct uuid *segment, uint64_t 
 		uint64_t at = 0;
 		struct reterr why = {0};
 
-		int r = copy && copy->ops->next_piece
-				? copy->ops->next_piece(copy, segment, offset, &at, &why)
+		int r = copy && copy->ops->optional.next_piece
+				? copy->ops->optional.next_piece(copy, segment, offset, &at, &why)
 				: 0;
 		r = fetched(f, r, &why);
 		if (r < 0)

@@ -43,15 +43,18 @@ struct remote_reader_ops {
 		int (*read_unverified)(struct remote_reader *reader, const struct uuid *segment,
 				       void *data, size_t size, uint64_t offset, size_t *ret,
 				       struct reterr *err);
+		/* An initializer sets only one member of a union, so this repeats READ_UNVERIFIED. */
 		struct {
-			void (*reserved_for_read_unverified)(void);
+			int (*read_unverified)(struct remote_reader *reader,
+					       const struct uuid *segment, void *data, size_t size,
+					       uint64_t offset, size_t *ret, struct reterr *err);
 			/*
 			 * Optional. READ has found the byte at OFFSET lost or corrupt. Sets RET to
 			 * the next offset at which READ may succeed. Errors as for READ.
 			 */
 			int (*next_piece)(struct remote_reader *reader, const struct uuid *segment,
 					  uint64_t offset, uint64_t *ret, struct reterr *err);
-		};
+		} optional;
 	};
 };
 

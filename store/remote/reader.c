@@ -66,7 +66,9 @@ static int reader_next_piece(struct remote_reader *reader, const struct uuid *se
 	struct store_cloud *cloud = cloud_of(reader);
 	waiting_begin();
 	int r = store_cloud_connect(cloud, err);
-	return r < 0 ? r : cloud->blocks->ops->next_piece(cloud->blocks, segment, offset, ret, err);
+	return r < 0 ? r
+		     : cloud->blocks->ops->optional.next_piece(cloud->blocks, segment, offset, ret,
+							       err);
 }
 
 /* Stops the backend first, so that a hung fetch releases the readers that wait for it. */
@@ -89,8 +91,7 @@ const struct remote_reader_ops store_cloud_reader_ops = {
 	.read = reader_read,
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
-	.read_unverified = reader_read_unverified,
-	.next_piece = reader_next_piece,
+	.optional = {.read_unverified = reader_read_unverified, .next_piece = reader_next_piece},
 };
 
 struct remote_reader *store_cloud_reader(struct store_cloud *cloud)
