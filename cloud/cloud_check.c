@@ -265,7 +265,7 @@ static void report_missing(struct check *c, const char *text, uint64_t from, uin
 		"%s or its deltas: bytes %" PRIu64 " to %" PRIu64
 		" of the segment are missing%s%s%.200s",
 		text, from, to,
-		gone ? ", and are not on this disk either: only a copy of the bucket can have them"
+		gone ? ", and are not on this disk either: only a copy of the bucket or a backup can have them"
 		     : "",
 		why->code ? ", and cannot be uploaded: " : "", why->code ? why->text : "");
 	found(c, &finding, fixed);

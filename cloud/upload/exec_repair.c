@@ -137,9 +137,10 @@ static void report_left(struct repair *m, const struct upload_step *object)
 		(void)reterr_set(
 			&m->left, -EBADMSG,
 			"segment %s: the bucket has lost its bytes %" PRIu64 " to %" PRIu64
-			", which this disk does not have either: only a copy of the bucket can "
-			"have them. Without one, unmount and run `protofs fsck --cloud --deep "
-			"--repair --allow-data-loss`",
+			", which this disk does not have either: only a copy of the bucket or a "
+			"backup can have them. Unmount, and run `protofs fsck --cloud --deep "
+			"--repair --from BACKUP STORE`. Without a copy, run `protofs fsck "
+			"--cloud --deep --repair --allow-data-loss`",
 			uuid_format(&range.segment, uuid), range.from, range.to);
 }
 

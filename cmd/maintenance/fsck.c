@@ -263,8 +263,8 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 	if (options.bytes_gone)
 		log_error(
 			"'%s': roots cannot be uploaded, because some data is neither in the "
-			"bucket nor on this disk: restore the bucket from a copy, or run this repair on a former owner. "
-			"Without a copy, "
+			"bucket nor on this disk: restore the bucket from a copy, add --from BACKUP, "
+			"or run this repair on a former owner. Without a copy, "
 			"`protofs fsck --cloud --repair --allow-data-loss` discards that data",
 			fsck->options.store);
 	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
