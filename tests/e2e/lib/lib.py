@@ -418,8 +418,11 @@ def pause(pid):
     """Sends SIGSTOP and waits until all threads of PID have stopped: on a busy machine some keep running for a while."""
     def runs(task):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/task/{task}/stat") as file:
-            return file.read().rpartition(")")[2].split()[0] not in "TtZX"
+            state = file.read().rpartition(")")[2].split()[0]
+            # A thread that waits for its own stopped mount stays in the kernel, and stops only when it returns.
+            return state not in "TtZX" and (state == "R" or time.monotonic() - start < PROMPT)
         return False
+    start = time.monotonic()
     os.kill(pid, signal.SIGSTOP)
     wait_for(lambda: not any(map(runs, os.listdir(f"/proc/{pid}/task"))), f"process {pid} to stop", interval=0.001)
 
