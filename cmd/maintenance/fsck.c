@@ -473,6 +473,7 @@ static int check_store(struct fsck *fsck)
 		return EXIT_CODE_FAILED;
 	}
 	session.store.ends_repair = true;
+	session.store.freeze_cache = true;
 	code = check_all(fsck, &session);
 	if (fsck->claimed && !fsck_owner_release(&session))
 		code = EXIT_CODE_FAILED;

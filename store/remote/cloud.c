@@ -34,7 +34,7 @@ enum {
 
 static bool cache_is_temporary(const struct store_cloud *cloud)
 {
-	return cloud->options.read_only || !cloud->options.store;
+	return cloud->options.read_only || cloud->options.freeze_cache || !cloud->options.store;
 }
 
 /* Decrypted blocks never reach a disk outside the store. */

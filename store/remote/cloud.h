@@ -40,10 +40,11 @@ struct store_cloud_options {
 	bool in_cloud; /* the store has uploaded data, or may have */
 	/* Never write to the store's directory: read its cache, and fetch into a temporary one. */
 	bool read_only;
-	bool member;    /* of a cluster */
-	bool claim;     /* upload the first manifest even if the store is empty */
-	bool restoring; /* as in struct uploader_options */
-	bool keep_all;  /* cache every block read, even if the disk is slower than the cloud */
+	bool freeze_cache; /* the same for the cache alone */
+	bool member;       /* of a cluster */
+	bool claim;        /* upload the first manifest even if the store is empty */
+	bool restoring;    /* as in struct uploader_options */
+	bool keep_all;     /* cache every block read, even if the disk is slower than the cloud */
 	/* Receives background events; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;

@@ -149,6 +149,26 @@ def test_fsck_cloud_tells_what_is_nowhere():
         check_eq(store.cloud.manifests(), [], "manifests after that")
 
 
+def test_a_repair_does_not_displace_the_last_copy_from_the_cache():
+    large, small = (f"{digit * 8}-0000-4000-8000-000000000000" for digit in "0f")  # in the order of the check
+    data = frame(b"the last copy")
+    with clouded() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)))
+            append(mnt / f"space/{small}", data)
+            flush(mnt)
+        with cloned(store, "--take-over", "--download=no", "--cache-max=2M") as other:
+            with other.mount("stop_timeout=2m") as mnt:
+                flush(mnt)
+                read(mnt / f"space/{small}")
+                search = ["grep", "-rq", "--exclude=.*", "the last copy", other / "cloud_page_cache"]
+                wait_for(lambda: run(search, ok=None).code == 0, "the block to be cached")
+            shutil.rmtree(f"{store.cloud.url.removeprefix('file://')}/wal/{small}")
+            other.fsck("--deep", "--cloud", "--repair")
+        with cloned(store) as last, last.mount() as mnt:
+            check_eq(read(mnt / f"space/{small}"), data, "the segment that only the cache had")
+
+
 def test_what_a_cloud_has_lost_for_good_can_be_discarded():
     """The loss hits evicted parts and a clone's inherited segments. Roots can still be published afterwards."""
     def check_discard(where, url):
