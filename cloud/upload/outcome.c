@@ -282,6 +282,9 @@ static void judge_remote(struct upload_plan *plan, const struct upload_result *r
 /* Whether this success shows that the failed component works again. */
 static bool ends_backoff(const struct upload_plan *plan, enum upload_kind kind)
 {
+	/* An empty bucket accepts the transfers that were in flight when it was found empty. */
+	if (kind >= UPLOAD_BLOCK && plan->backoff.error.code == -ENOMEDIUM)
+		return false;
 	const bool is_request = kind >= UPLOAD_BLOCK || (kind >= UPLOAD_RECOVER &&
 							 kind != UPLOAD_SUM && kind < UPLOAD_PARTS);
 	return is_request || (plan->backoff.local && kind != UPLOAD_SCAN && kind != UPLOAD_UNPIN &&
