@@ -156,6 +156,12 @@ static int wrapper_has_foreign(struct block_store *base, struct reterr *err)
 	return block_store_has_foreign(wrapper_of(base)->below, err);
 }
 
+static int wrapper_inspect(struct block_store *base, enum block_question question, int64_t *ret,
+			   struct reterr *err)
+{
+	return block_store_inspect(wrapper_of(base)->below, question, ret, err);
+}
+
 static void wrapper_status(struct block_store *base, struct block_store_status *ret)
 {
 	struct block_wrapper *wrapper = wrapper_of(base);
@@ -196,6 +202,7 @@ static const struct block_store_ops wrapper_ops = {
 	.delete_all = wrapper_delete_all,
 	.check_write = wrapper_check_write,
 	.has_foreign = wrapper_has_foreign,
+	.inspect = wrapper_inspect,
 	.status = wrapper_status,
 	.stop = wrapper_stop,
 	.free = wrapper_free,

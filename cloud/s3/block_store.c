@@ -249,10 +249,9 @@ static int s3_replace(struct block_store *base, const char *key, const void *dat
  * Sends a PUT with a wrong checksum. A server checks the permission before the body, and stores
  * nothing, so no version is left behind. Bucket policies may demand the other headers.
  */
-static int s3_check_write(struct block_store *base, struct reterr *err)
+int s3_try_wrong_checksum(struct s3_store *store, struct reterr *err)
 {
 	static const char name[] = S3_WRITE_PROBE;
-	struct s3_store *store = s3_store_of(base);
 	struct sigv4_pair headers[5] = {{"Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA=="}};
 	const size_t count =
 		1 + storage_headers(&store->client.settings.storage, name, headers + 1);
@@ -283,7 +282,14 @@ static int s3_check_write(struct block_store *base, struct reterr *err)
 		return r == -ECANCELED ? r : 0;
 	}
 	/* Servers name the mismatch BadDigest, InvalidDigest or otherwise. */
-	return request.error.status == 400 && r != -ENOSPC ? 0 : r;
+	return request.error.status == 400 && r != -ENOSPC ? 1 : r;
+}
+
+static int s3_check_write(struct block_store *base, struct reterr *err)
+{
+	const int r = s3_try_wrong_checksum(s3_store_of(base), err);
+
+	return r < 0 ? r : 0;
 }
 
 /* ---- Status and lifecycle ---- */
@@ -338,6 +344,7 @@ static const struct block_store_ops s3_ops = {
 	.delete_all = s3_store_delete_all,
 	.check_write = s3_check_write,
 	.has_foreign = s3_store_has_foreign,
+	.inspect = s3_store_inspect,
 	.status = s3_status,
 	.stop = s3_stop,
 	.free = s3_free,
@@ -358,6 +365,7 @@ static int store_new(const struct s3_options *options, struct s3_settings *setti
 	store->base.ops = &s3_ops;
 	store->storage = options->storage;
 	store->storage_arg = options->storage_arg;
+	store->page_max = options->page_max ? options->page_max : S3_PAGE_MAX;
 	atomic_init(&store->condition, CONDITION_UNTESTED);
 	*ret = &store->base;
 	return 0;

@@ -26,6 +26,7 @@ struct s3_store {
 	struct s3_client client;
 	void (*storage)(void *arg, struct cloud_storage *ret); /* as in struct s3_options */
 	void *storage_arg;
+	unsigned page_max;
 	_Atomic enum s3_condition condition;
 	atomic_bool one_by_one; /* the server lacks DeleteObjects */
 	atomic_bool versions;   /* the bucket has versioning enabled */
@@ -70,6 +71,10 @@ MUST_CHECK int s3_store_head(struct block_store *base, const char *key, struct b
 MUST_CHECK int s3_store_list(struct block_store *base, const char *prefix, const char *after,
 			     block_store_entry_fn *fn, void *arg, struct reterr *err);
 MUST_CHECK int s3_store_has_foreign(struct block_store *base, struct reterr *err);
+MUST_CHECK int s3_store_inspect(struct block_store *base, enum block_question question,
+				int64_t *ret, struct reterr *err);
+/* Returns 1 if the server refuses a PUT with a wrong checksum, else 0. Leaves no object. */
+MUST_CHECK int s3_try_wrong_checksum(struct s3_store *store, struct reterr *err);
 
 MUST_CHECK int s3_store_delete(struct block_store *base, const char *key, struct reterr *err);
 MUST_CHECK int s3_store_delete_all(struct block_store *base, const char *const *keys, size_t count,

@@ -145,10 +145,12 @@ static int take_page(void *arg, const struct s3_headers *headers, const void *da
 
 static int request_page(struct listing *listing, struct reterr *err)
 {
+	char page_max[16];
+	(void)snprintf(page_max, sizeof(page_max), "%u", listing->store->page_max);
 	const struct sigv4_pair query[] = {
 		{"list-type", "2"},
 		{"encoding-type", "url"},
-		{"max-keys", "1000"},
+		{"max-keys", page_max},
 		{"prefix", listing->object_prefix},
 		listing->token[0] ? (struct sigv4_pair){"continuation-token", listing->token}
 				  : (struct sigv4_pair){"start-after", listing->start_after},

@@ -14,7 +14,7 @@
 enum {
 	DEPTH_MAX = 16,
 	DEPTH_S3 = 3,    /* in S3's documents, elements further in are of no interest */
-	DEPTH_NAMED = 4, /* the same in those of STS */
+	DEPTH_NAMED = 5, /* the same in those of STS, and in lifecycle rules */
 	NAME_SIZE = 40,
 	KEY_SIZE = 3 * 1024 + 1,               /* 1,024 bytes, each of them escaped, and a NUL */
 	TEXT_SIZE = S3_SESSION_TOKEN_SIZE + 1, /* a truncated text is too long for any use */
@@ -274,6 +274,41 @@ int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *r
 		r = parse_piece(reader, NULL, 0, true);
 	reader_done(reader);
 	explicit_bzero(reader->text, sizeof(reader->text));
+	return r;
+}
+
+/* ---- A bucket's configuration ---- */
+
+struct config_reader {
+	struct reader reader;
+	const char *root;
+	s3_xml_element_fn *fn;
+	void *arg;
+};
+
+static int config_element(struct reader *reader, const char *text)
+{
+	const struct config_reader *config = (struct config_reader *)reader;
+	if (!is_name(reader, 1, config->root))
+		return -EBADMSG;
+	if (reader->depth > 1)
+		config->fn(config->arg, reader->names[reader->depth - 2],
+			   reader->names[reader->depth - 1], text);
+	return 0;
+}
+
+int s3_xml_config_parse(const void *data, size_t size, const char *root, s3_xml_element_fn *fn,
+			void *arg)
+{
+	struct config_reader config = {.root = root, .fn = fn, .arg = arg};
+	struct reader *reader = &config.reader;
+	int r = reader_init(reader, S3_PAGE_SIZE_MAX, config_element);
+	reader->depth_wanted = DEPTH_NAMED;
+	if (r == 0)
+		r = reader_feed(reader, data, size);
+	if (r == 0)
+		r = parse_piece(reader, NULL, 0, true);
+	reader_done(reader);
 	return r;
 }
 

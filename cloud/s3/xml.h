@@ -55,6 +55,12 @@ struct s3_xml_session {
 /* -EBADMSG malformed, or a credential is too long; -ENOMEM. */
 MUST_CHECK int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *ret);
 
+typedef void s3_xml_element_fn(void *arg, const char *parent, const char *name, const char *text);
+
+/* Calls FN at the end of each element below ROOT. -EBADMSG: it is no such document; -ENOMEM. */
+MUST_CHECK int s3_xml_config_parse(const void *data, size_t size, const char *root,
+				   s3_xml_element_fn *fn, void *arg);
+
 struct s3_xml_page {
 	bool truncated;
 	char token[S3_TOKEN_SIZE]; /* of the next page; "" none */

@@ -129,6 +129,16 @@ struct block_entry {
 /* As block_store_list_fn. */
 typedef int block_store_entry_fn(void *arg, const struct block_entry *entry);
 
+/* What the method INSPECT can find out about a server, and the meaning of its answer. */
+enum block_question {
+	BLOCK_ASK_CHECKSUMS,  /* 1 if it refuses a put with a wrong checksum, else 0 */
+	BLOCK_ASK_VERSIONING, /* 1 if it keeps deleted objects, else 0 */
+	BLOCK_ASK_LIFECYCLE,  /* BLOCK_RULE_* of the rules that apply to current objects */
+	BLOCK_ASK_CLOCK,      /* its clock minus ours, in seconds */
+};
+
+enum { BLOCK_RULE_EXPIRES = 1, BLOCK_RULE_ARCHIVES = 2 };
+
 struct block_store_ops {
 	const char *name; /* "memory", "directory", ...: shown by status */
 
@@ -207,6 +217,13 @@ struct block_store_ops {
 
 	/* Optional. Returns 1 if a brief look finds an object whose name is not a key, else 0. */
 	int (*has_foreign)(struct block_store *store, struct reterr *err);
+
+	/*
+	 * Optional. Asks the server once, and stores nothing. -ENOSYS there is no server. After any
+	 * other error, the answer is unknown.
+	 */
+	int (*inspect)(struct block_store *store, enum block_question question, int64_t *ret,
+		       struct reterr *err);
 };
 
 /* Implementations put this first in their own struct. */
@@ -294,6 +311,13 @@ MUST_CHECK static inline int block_store_check_write(struct block_store *store, 
 MUST_CHECK static inline int block_store_has_foreign(struct block_store *store, struct reterr *err)
 {
 	return store->ops->has_foreign ? store->ops->has_foreign(store, err) : 0;
+}
+
+MUST_CHECK static inline int block_store_inspect(struct block_store *store,
+						 enum block_question question, int64_t *ret,
+						 struct reterr *err)
+{
+	return store->ops->inspect ? store->ops->inspect(store, question, ret, err) : -ENOSYS;
 }
 
 static inline void block_store_status(struct block_store *store, struct block_store_status *ret)
