@@ -202,7 +202,7 @@ def in_bash(lines, **kwargs):
 
 
 def in_zsh(lines, **kwargs):
-    return press_tab(["zsh", "-fi"], "bindkey -e; fpath=($SCRIPTS $fpath); autoload compinit; compinit -uD", lines, **kwargs)
+    return press_tab(["zsh", "-fi"], "bindkey -e; fpath=($SCRIPTS $fpath); autoload compinit; compinit -u -D", lines, **kwargs)
 
 
 def in_fish(lines, **kwargs):
