@@ -61,10 +61,11 @@ struct fsck_segment *fsck_find_segment(struct fsck *f, const struct uuid *uuid)
 				 : NULL;
 }
 
-static bool is_removed(const struct fsck *f, const struct uuid *uuid)
+static const struct catalogue_record *find_removed(const struct fsck *f, const struct uuid *uuid)
 {
-	return f->removed_count &&
-	       bsearch(uuid, f->removed, f->removed_count, sizeof(*f->removed), by_uuid);
+	return f->removed_count
+		       ? bsearch(uuid, f->removed, f->removed_count, sizeof(*f->removed), by_uuid)
+		       : NULL;
 }
 
 /* Lost records at the end look like a torn tail, but the files of their segments remain. */
@@ -73,7 +74,7 @@ static int check_known(void *arg, const struct uuid *uuid)
 	struct fsck *f = arg;
 	char text[UUID_TEXT_LENGTH + 1];
 
-	if (fsck_find_segment(f, uuid) || is_removed(f, uuid))
+	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
 		return 0;
 	int r = part_list_has_bytes(f->disk, &f->geometry, uuid);
 	if (r <= 0)
@@ -317,7 +318,7 @@ static int restore_record(struct fsck *f, const struct engine_inherited *remote,
 	if (segment && segment->record.flags & CATALOGUE_INHERITED &&
 	    segment->record.length < remote->length)
 		segment->record.length = segment->record.frames_next = remote->length;
-	if (segment || is_removed(f, &remote->uuid))
+	if (segment || find_removed(f, &remote->uuid))
 		return 0;
 	int r = is_ahead_of_remote(f, remote);
 	if (r == 0)
@@ -386,13 +387,19 @@ struct unknown {
 };
 
 /*
- * Whether the UUID of a removed segment was reused, and that record lost. Remains of the removed
- * segment itself would lack a part, because parts are deleted first.
+ * Whether the UUID of the REMOVED segment may have been reused, and that record lost. If a point pinned
+ * the segment at a crash, its own files are still intact. Otherwise they lack a part.
  */
-static int uuid_was_reused(struct fsck *f, const struct uuid *uuid)
+static int uuid_was_reused(struct fsck *f, const struct catalogue_record *removed)
 {
+	const struct uuid *uuid = &removed->uuid;
+	const struct engine_inherited remote = {.uuid = *uuid,
+						.class = (enum engine_class)removed->class,
+						.length = removed->length};
 	struct part_list list;
 
+	if (engine_class_is_tree(remote.class))
+		return 0;
 	int r = part_list_load(f->disk, uuid, &list);
 	if (r < 0)
 		return r;
@@ -400,7 +407,11 @@ static int uuid_was_reused(struct fsck *f, const struct uuid *uuid)
 	for (size_t i = 0; i < list.count; i++)
 		whole &= list.items[i].data || part_is_remote(&list.items[i]);
 	part_list_done(&list);
-	return whole ? part_list_has_bytes(f->disk, &f->geometry, uuid) : 0;
+	if (!whole)
+		return 0;
+	return removed->flags & CATALOGUE_INHERITED
+		       ? is_ahead_of_remote(f, &remote)
+		       : part_list_has_bytes(f->disk, &f->geometry, uuid);
 }
 
 static const char *describe_class(enum engine_class class)
@@ -422,8 +433,8 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 
 	if (fsck_find_segment(f, uuid))
 		return 0;
-	bool removed = is_removed(f, uuid);
-	int r = removed ? uuid_was_reused(f, uuid)
+	const struct catalogue_record *removed = find_removed(f, uuid);
+	int r = removed ? uuid_was_reused(f, removed)
 			: part_list_has_bytes(f->disk, &f->geometry, uuid);
 	if (r <= 0)
 		return r;
