@@ -168,6 +168,7 @@ void upload_note_repaired(struct upload_backoff *backoff, struct upload_segment 
 	if (!s->broken)
 		return;
 	s->broken = false;
+	s->broken_to = 0;
 	if (--backoff->damage.broken == 0)
 		backoff->news = true;
 }

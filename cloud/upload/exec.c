@@ -197,15 +197,26 @@ void upload_send_object(struct upload_io *io, const struct upload_step *step,
 	leave(io->sending);
 }
 
+static void advise_repair(struct reterr *err)
+{
+	const struct reterr cause = *err;
+
+	(void)reterr_set(err, cause.code, "%.300s. " UPLOAD_NOWHERE_ADVICE, cause.text);
+}
+
 static void upload(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
 {
 	if (!upload_has_buffer(io, ret))
 		return;
 	upload_check_segment(io, &step->listed, ret);
-	if (ret->r == 0)
-		upload_read_object(io, step, ret);
+	if (ret->r < 0)
+		return;
+	upload_read_object(io, step, ret);
 	if (ret->r == 0)
 		upload_send_object(io, step, ret);
+	else if (ret->r == -EBADMSG &&
+		 !io->source->ops->here(io->source, &step->segment, step->from, step->to))
+		advise_repair(&ret->err);
 }
 
 /* ---- Deleting ------------------------------------------------------------------------------- */

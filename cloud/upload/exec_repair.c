@@ -138,9 +138,7 @@ static void report_left(struct repair *m, const struct upload_step *object)
 			&m->left, -EBADMSG,
 			"segment %s: the bucket has lost its bytes %" PRIu64 " to %" PRIu64
 			", which this disk does not have either: only a copy of the bucket or a "
-			"backup can have them. Unmount, and run `protofs fsck --cloud --deep "
-			"--repair --from BACKUP STORE`. Without a copy, run `protofs fsck "
-			"--cloud --deep --repair --allow-data-loss`",
+			"backup can have them. " UPLOAD_NOWHERE_ADVICE,
 			uuid_format(&range.segment, uuid), range.from, range.to);
 }
 

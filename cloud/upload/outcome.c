@@ -210,7 +210,8 @@ static bool keep_corrupt_deltas(struct upload_plan *plan, struct upload_segment 
 }
 
 /* The segment is unreadable locally; the others continue. */
-static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct upload_segment *s,
+static void transfer_broken(struct upload_plan *plan, uint64_t now_ms,
+			    const struct upload_step *step, struct upload_segment *s,
 			    const struct upload_result *result)
 {
 	if (result->r == -ENOENT || !s->here) {
@@ -220,6 +221,8 @@ static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct up
 	if ((s->lost && s->lost_at > 0) || (result->r == -EBADMSG && keep_corrupt_deltas(plan, s)))
 		return;
 	upload_note_broken(&plan->backoff, s, now_ms, &result->err);
+	if ((step->kind == UPLOAD_BLOCK || step->kind == UPLOAD_DELTA) && step->to > s->broken_to)
+		s->broken_to = step->to;
 	upload_round_without(&plan->round, s);
 }
 
@@ -263,7 +266,7 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 		upload_note_gaps_left(&plan->backoff, s, &result->err);
 	else if (s && result->r != -ENOMEM &&
 		 (result->local || (result->remote_read && gives_up(plan, now_ms, s))))
-		transfer_broken(plan, now_ms, s, result);
+		transfer_broken(plan, now_ms, step, s, result);
 	else if (plan->backoff.state != UPLOADER_FENCED)
 		try_later(plan, now_ms, result);
 }
@@ -325,7 +328,8 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 	if (result.r == 0 && transfer) {
 		transfer_done(plan, step, s);
 		s->remote_read_failures = 0;
-		if (!s->lost)
+		/* One readable block says nothing about the others. */
+		if (!s->lost && (step->kind == UPLOAD_COMPARE || upload_covered(s) >= s->broken_to))
 			upload_note_repaired(&plan->backoff, s);
 	} else if (result.r == 0)
 		serial_done(plan, now_ms, step, &result);

@@ -102,6 +102,7 @@ struct upload_segment {
 
 	bool broken;                   /* unreadable locally, and skipped ... */
 	uint64_t broken_until_ms;      /* ... until then */
+	uint64_t broken_to;            /* the end of the last object that could not be read */
 	unsigned remote_read_failures; /* consecutive failures to read evicted bytes */
 	/*
 	 * The remote has bytes that this disk lost. Local bytes from LOST_AT on may conflict with

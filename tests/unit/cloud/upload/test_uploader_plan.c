@@ -372,6 +372,47 @@ START_TEST(test_unreadable)
 }
 END_TEST
 
+/* By _i, the failure is: an evicted block that the bucket has lost; an empty bucket. */
+START_TEST(test_a_concurrent_success_hides_no_failure)
+{
+	struct upload_result results[2];
+	struct upload_step steps[2];
+	struct rig rig;
+
+	rig_up(&rig, BLOCK);
+	source_model_append(&rig.source, rig.log, BLOCK);
+	writer_settle(&rig.writer, &rig.random);
+	struct upload_plan *plan = rig.writer.plan;
+	source_model_append(&rig.source, rig.log, 2 * BLOCK);
+	rig.source.segments[0].evicted = 2 * BLOCK;
+	rig.source.segments[0].uncached = true;
+	upload_plan_changed(plan, now_ms);
+	while (upload_plan_serial(plan, now_ms, &steps[0])) {
+		upload_exec(&rig.writer.io, plan, &steps[0], &results[0]);
+		upload_plan_done_step(plan, now_ms, &steps[0], &results[0]);
+	}
+	for (size_t i = 0; i < 2; i++) {
+		ck_assert(upload_plan_transfer(plan, now_ms, &steps[i]));
+		upload_exec(&rig.writer.io, plan, &steps[i], &results[i]);
+	}
+	ck_assert_ptr_nonnull(strstr(results[0].err.text, "--from BACKUP"));
+	ck_assert_int_eq(results[1].r, 0);
+	if (_i == 1)
+		results[0] = (struct upload_result){.r = -ENOMEDIUM};
+	for (size_t i = 0; i < 2; i++)
+		upload_plan_done_step(plan, now_ms, &steps[i], &results[i]);
+	ck_assert(_i == 0 ? plan->backoff.damage.broken == 1
+			  : plan->backoff.state == UPLOADER_PAUSED);
+
+	rig.source.segments[0].uncached = false;
+	now_ms += UPLOAD_PROBE_MS;
+	writer_settle(&rig.writer, &rig.random);
+	ck_assert_uint_eq(plan->backoff.damage.broken, 0);
+	ck_assert_uint_eq(plan->table.segments[0].listed, 3 * BLOCK);
+	rig_down(&rig);
+}
+END_TEST
+
 /* Bytes to upload that only the remote has, as of a clone that took over: it may fail to give them, for a while. */
 START_TEST(test_unreadable_afar)
 {
@@ -927,6 +968,7 @@ int main(void)
 	tcase_add_test(tcase, test_full_remote_without_work);
 	tcase_add_test(tcase, test_journal_full);
 	tcase_add_test(tcase, test_unreadable);
+	tcase_add_loop_test(tcase, test_a_concurrent_success_hides_no_failure, 0, 2);
 	tcase_add_test(tcase, test_unreadable_afar);
 	tcase_add_test(tcase, test_small_behind_large);
 	tcase_add_test(tcase, test_many_small_rounds);
