@@ -124,6 +124,14 @@ static int get_lineage(struct fs_request *request, struct buf *ret)
 	return r < 0 ? r : buf_append_text(ret, lineage_format(&lineage, text));
 }
 
+static bool is_from_owner(const struct fs_request *request)
+{
+	const struct fs_options *options = fs_options(request->fs);
+
+	return request->uid == 0 || request->uid == geteuid() ||
+	       (options->uid_set && request->uid == options->uid);
+}
+
 /* A read adds the bookmark, because the kernel refuses setxattr(2) on a read-only mount. */
 static int get_bookmark(struct fs_request *request, const char *which, struct buf *ret)
 {
@@ -135,8 +143,7 @@ static int get_bookmark(struct fs_request *request, const char *which, struct bu
 	    decimal_parse_digits(which + (adds ? strlen("after.") : 0), &bookmark) < 0)
 		return -ENODATA;
 	/* Other users could displace all bookmarks. */
-	if (adds && request->uid != 0 && request->uid != geteuid() &&
-	    !(options->uid_set && request->uid == options->uid))
+	if (adds && !is_from_owner(request))
 		return -EACCES;
 	request_block(request);
 	const int r = adds ? bookmark_add(options->store, bookmark, &bookmark)
@@ -158,6 +165,9 @@ int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 	if (strncmp(name, bookmark, strlen(bookmark)) == 0)
 		return get_bookmark(request, name + strlen(bookmark), ret);
 	if (cluster && strcmp(name, PREFIX "confirmed") == 0) {
+		/* Other users could keep all workers waiting. */
+		if (!is_from_owner(request))
+			return -EACCES;
 		request_block(request);
 		return buf_printf(ret, "%" PRIu64, cluster->confirm(cluster->arg));
 	}
