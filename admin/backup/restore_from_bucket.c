@@ -21,6 +21,7 @@
 #include "admin/backup/restore_loss.h"
 #include "admin/backup/salvage.h"
 #include "base/invariant.h"
+#include "cloud/attach/attach.h"
 #include "cloud/manifest/chain.h"
 #include "cloud/manifest/history.h"
 #include "cloud/manifest/segment_checksum.h"
@@ -230,6 +231,18 @@ static void warn_of_damage(const struct restore_point *point, const struct resto
 	}
 }
 
+/* Tells an unused prefix from a filesystem that has lost its manifests. */
+static void explain_no_manifest(struct block_store *remote, struct reterr *cause)
+{
+	const struct attach_store none = {.role = ATTACH_NO_STORE};
+	struct attach_bucket bucket;
+
+	attach_survey(remote, &none, &bucket);
+	if (bucket.content == ATTACH_NOTHING || bucket.content == ATTACH_REMAINS)
+		(void)attach_explain(&none, &bucket, attach_decide(&none, &bucket, ATTACH_READ),
+				     cause);
+}
+
 int restore_choose_point(struct block_store *remote, const struct restore_options *options,
 			 struct reterr *err, struct restore_point *ret)
 {
@@ -245,10 +258,10 @@ int restore_choose_point(struct block_store *remote, const struct restore_option
 		r = restore_point_find_left(remote, &cause, ret);
 	else
 		r = restore_point_find_holes(remote, flags | RESTORE_CHECK_TAILS, &cause, ret);
+	if (r == -ENOENT)
+		explain_no_manifest(remote, &cause);
 	if (r < 0)
-		return reterr_set(err, r, "%s%s",
-				  r == -ENOENT ? "no store was ever uploaded there: " : "",
-				  store_why(&cause, r));
+		return reterr_set(err, r, "%s", store_why(&cause, r));
 	warn_of_damage(ret, options);
 	r = salvage_classify(remote, ret, err);
 	if (r < 0)
