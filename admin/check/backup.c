@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "admin/backup/restore_from.h"
+#include "engine/engine.h"
 #include "store/store.h"
 
 struct reader {
@@ -133,6 +134,24 @@ struct remote_reader *fsck_backup_verified(struct fsck_backup *backup)
 struct remote_reader *fsck_backup_raw(struct fsck_backup *backup)
 {
 	return backup->from->ops->read_raw ? &backup->raw.reader : NULL;
+}
+
+int fsck_backup_roots(struct fsck_backup *backup, struct engine_root *ret,
+		      const struct root_history **ret_history, struct reterr *err)
+{
+	static const struct root_history none;
+	struct restore_from *from = backup->from;
+	struct reterr why = {0};
+
+	const int r = from->ops->root(from, ret, &why);
+	if (r < 0 && r != -ENOENT && r != -EBADMSG)
+		return reterr_set(err, r, "the backup cannot be read: %.400s", store_why(&why, r));
+	if (r < 0)
+		ret->seq = 0;
+	*ret_history = root_history_is_valid(&from->details.history, ret->seq)
+			       ? &from->details.history
+			       : &none;
+	return 0;
 }
 
 /* ---- Opening and closing --------------------------------------------------------------------- */

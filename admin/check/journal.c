@@ -52,16 +52,18 @@ int fsck_journal_load(struct disk *disk, const struct store_description *store,
 {
 	CLEANUP(store_journal_done) struct store_journal source = {0};
 	struct fsck_journal journal = {0};
+	struct source_root root = {0};
 
 	int r = store_journal_init(&source, disk, &store->uuid, true);
 	if (r == 0)
 		r = upload_witness(&source.source, &store->uuid, store->block_size, note, &journal,
-				   NULL, err);
+				   &root, err);
 	if (r < 0 && r != -EBADMSG) {
 		fsck_journal_done(&journal);
 		return r;
 	}
 	merge(&journal);
+	journal.root_seq = root.seq;
 	*ret = journal;
 	return 0;
 }

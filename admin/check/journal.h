@@ -18,6 +18,7 @@ struct fsck_journal {
 		uint64_t length;
 	} * segments; /* by UUID */
 	size_t count, capacity;
+	uint64_t root_seq; /* of the newest root that was uploaded; 0 if unknown */
 };
 
 /* Loads the valid prefix of the journal, if any. engine_fsck() reports its corruption. */

@@ -214,6 +214,32 @@ static void on_progress(void *arg, uint64_t done, uint64_t total)
 	progress_at(done);
 }
 
+/* Takes lost roots from the backup, unless the next mount finds them in the bucket. Updates NOW. */
+static int restore_roots(struct fsck_session *session, struct fsck_newest_root *now,
+			 struct reterr *err)
+{
+	const struct fsck_copies *copies = &session->copies;
+	const char *path = session->options->store;
+	const struct root_history *history;
+	struct engine_root root;
+
+	if (!copies->backup || store_role_follows(copies->description.role))
+		return 0;
+	int r = fsck_backup_roots(copies->backup, &root, &history, err);
+	if (r < 0 || root.seq <= now->readable ||
+	    (copies->cloud && root.seq <= copies->journal.root_seq))
+		return r;
+	/* The cloud would write into the store's directory, past the overlay of a dry run. */
+	const bool use_cloud = copies->cloud && session->options->mode == FSCK_REPAIR;
+	r = fsck_files_adopt_roots(&session->store, path, use_cloud, history, &root, err);
+	if (r == 0)
+		r = fsck_newest_root(session->store.disk, now);
+	if (r == 0 && now->readable == root.seq)
+		log_error("'%s': root %" PRIu64 " %s restored from the backup", path, root.seq,
+			  session->options->mode == FSCK_REPAIR ? "is" : "would be");
+	return r;
+}
+
 static int repair_store(struct fsck_session *session, const struct engine_fsck_options *options,
 			struct engine_fsck_result *result, struct reterr *err)
 {
@@ -224,6 +250,8 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 		r = engine_fsck(session->store.disk, options, result, err);
 	if (r == 0)
 		r = fsck_newest_root(session->store.disk, &after);
+	if (r == 0 && result->segments_undecided == 0 && after.readable < before.expected)
+		r = restore_roots(session, &after, err);
 	if (r == 0 && result->logs_refilled > 0) {
 		session->lost_data = true;
 		log_error(

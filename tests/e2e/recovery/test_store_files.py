@@ -149,7 +149,7 @@ def test_each_file_in_each_role(role, tmp_path):
 @pytest.mark.parametrize("lost, source", [
     ("segments", "backup"), ("segments/*", "bucket"), ("sealed", "bucket"), ("sealed/*", "backup"),
     ("segments sealed staging", "bucket"), ("rootlog", "bucket"), ("staging cloud_page_cache", None), ("cloud_page_cache/*/", None),
-    ("rootlog/*", "bucket")])
+    ("rootlog/*", "bucket"), ("rootlog", "backup"), ("rootlog/0*", "backup")])
 def test_each_missing_directory(lost, source, tmp_path):
     contents = Contents()
     uploads = source != "backup"
@@ -169,10 +169,32 @@ def test_each_missing_directory(lost, source, tmp_path):
                 check_in("the store is damaged", protofs("status", mnt).out, "the health")
         if source:
             copy = ["--cloud"] if uploads else ["--from", tmp_path / "backup"]
-            store.fsck("--deep", "--repair", *copy, ok=3 if "rootlog" in lost else 0)
+            store.fsck("--deep", "--repair", *copy, ok=3 if lost in ("rootlog", "rootlog/*") else 0)
         contents.go_on(store, uploads=uploads)
         check(os.path.isdir(store / "staging"), "staging/ is still missing")
         store.fsck("--deep")
+
+
+def test_a_repaired_catalogue_brings_back_no_collected_segment(tmp_path):
+    contents = Contents()
+    with Store() as store:
+        contents.go_on(store, uploads=False)
+        with store.mount() as mnt:
+            protofs("backup", mnt, tmp_path / "backup")  # its point keeps the files of the segments that gc removes
+            protofs("gc", "--all", mnt)
+            mnt.kill9()
+        os.unlink(store / "catalogue")
+        repair = store.fsck("--repair")
+        check("restores it from its mirror" in repair.err and "adopted" not in repair.err, repair.err)
+        contents.go_on(store, uploads=False)
+
+
+def test_a_bucket_without_manifests_is_not_called_unused(tmp_path):
+    with clouded() as store:
+        Contents().go_on(store)
+        shutil.rmtree(f"{store.cloud.dir}/roots")
+        for command in "clone", "restore":
+            check_in("(roots/)", protofs(command, store.cloud.url, tmp_path / command, ok=1).err, command)
 
 
 @pytest.mark.parametrize("lost", ["catalogue", "catalogue*", "journal"])
