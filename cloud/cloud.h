@@ -45,8 +45,14 @@ struct cloud_storage {
 	char sse[16], kms_key[192], class[64];
 };
 
+/* The APIs that the HTTP backend speaks. */
+enum cloud_service { CLOUD_S3, CLOUD_GOOGLE, CLOUD_AZURE };
+
+/* The defaults below are those of CLOUD_S3. The other services have variables of their own. */
 struct s3_options {
-	const char *bucket;
+	enum cloud_service service;
+	const char *account;  /* Azure's storage account */
+	const char *bucket;   /* or Azure's container */
 	const char *prefix;   /* without slashes at its ends; NULL or "": none */
 	const char *endpoint; /* https://host[:port]; NULL: AWS_ENDPOINT_URL, the profile's, AWS */
 	const char *sts_endpoint; /* may have a path; NULL: AWS_ENDPOINT_URL_STS, then as above */
@@ -62,7 +68,7 @@ struct s3_options {
 	/* Optional: replaces those three with valid values, for each PUT. Any thread. */
 	void (*storage)(void *arg, struct cloud_storage *ret);
 	void *storage_arg;
-	bool instance_role; /* credentials may come from EC2's metadata service */
+	bool instance_role; /* credentials may come from the machine's metadata service */
 	bool virtual_host;  /* bucket.host/key instead of host/bucket/key */
 	/* http:// beyond this machine too; also by PROTOFS_S3_ALLOW_HTTP=1. Else -EINVAL. */
 	bool allow_http;
@@ -196,14 +202,14 @@ MUST_CHECK int codec_tombstone_tag(struct block_store *store, uint64_t n, const 
 
 struct cloud_options {
 	struct codec_options codec;
-	struct s3_options s3; /* bucket and prefix come from the URL */
+	struct s3_options s3; /* service, account, bucket and prefix come from the URL */
 	struct retry_options retry;
 	uint64_t memory_size_max; /* of mem:; 0: 1 GiB */
 	bool make;                /* file:///: the directory is made if it is not there */
 	bool await;               /* file:///: blocks were put there; see block_store_dir_await */
 };
 
-/* The whole stack for s3://bucket/prefix, file:///dir or mem:. -EINVAL no such URL. */
+/* The whole stack for a bucket's URL, file:///dir or mem:. -EINVAL no such URL. */
 MUST_CHECK int cloud_open(const char *url, const struct cloud_options *options, struct reterr *err,
 			  struct block_store **ret);
 

@@ -49,8 +49,10 @@ static int emit(void *arg, const struct block_entry *entry)
 {
 	const struct walk *walk = arg;
 	const char *text = entry->key;
-	struct block_object object = {
-		.text = text, .size = entry->size, .archived = entry->archived};
+	struct block_object object = {.text = text,
+				      .size = entry->size,
+				      .archived = entry->archived,
+				      .tiered = entry->tiered};
 
 	if (strncmp(text, walk->prefix, strlen(walk->prefix)) != 0 ||
 	    block_key_parse(text, &object.key) < 0)

@@ -21,9 +21,9 @@ MUST_CHECK int block_list_by_entries(struct block_store *store, const char *pref
 struct block_object {
 	const char *text; /* its key */
 	struct block_key key;
-	uint64_t size;     /* as the listing says */
-	uint64_t from, to; /* the byte range that it holds of its segment */
-	bool archived;     /* as in struct block_entry */
+	uint64_t size;         /* as the listing says */
+	uint64_t from, to;     /* the byte range that it holds of its segment */
+	bool archived, tiered; /* as in struct block_entry */
 };
 
 /* A negative return ends the listing with that value. */

@@ -17,11 +17,14 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/s3/block_store.h"
+#include "cloud/s3/checksum.h"
 
 enum {
-	CONNECTIONS_MAX = 64,
+	CONNECTIONS_MAX = 3 * CLOUD_TRANSFERS_MAX, /* uploads, downloads, and all the rest */
 	CONNECT_TIMEOUT_MS = 10000,
 	STALL_TIMEOUT_MS = 30000,
+	CRC_SIZE_MIN = 64 << 10,
+	CRC_TEST_BYTES = 64 << 20, /* uploaded before a test of CRCs is worth its request */
 };
 
 #define META_HASH "x-amz-meta-xxh3"
@@ -71,13 +74,18 @@ int s3_request_check(const struct s3_request *request, struct reterr *err)
 
 /*
  * Adds up to three headers, and returns how many. Only full blocks get the storage class: the other
- * objects are small and soon deleted, and colder classes bill a minimum size and age.
+ * objects are small and soon deleted, and colder classes bill a minimum size and age. The headers
+ * point into STORAGE.
  */
-static size_t storage_headers(const struct cloud_storage *storage, const char *key,
-			      struct sigv4_pair *headers)
+static size_t storage_headers(const struct s3_store *store, const char *key,
+			      struct cloud_storage *storage, struct sigv4_pair *headers)
 {
 	struct block_key parsed;
 	size_t count = 0;
+
+	*storage = store->client.settings.storage;
+	if (store->storage)
+		store->storage(store->storage_arg, storage);
 	if (storage->sse[0] || storage->kms_key[0])
 		headers[count++] = (struct sigv4_pair){"x-amz-server-side-encryption",
 						       storage->sse[0] ? storage->sse : "aws:kms"};
@@ -90,6 +98,104 @@ static size_t storage_headers(const struct cloud_storage *storage, const char *k
 	return count;
 }
 
+/*
+ * Sends a PUT with the wrong CHECKSUM, and returns 0 if the server accepts it. A server checks the
+ * permission before the body, and stores nothing, so no version is left behind. Bucket policies may
+ * demand the other headers.
+ */
+static int put_corrupt(struct s3_store *store, const struct sigv4_pair *checksum,
+		       struct s3_error *ret_error, struct reterr *err)
+{
+	static const char name[] = S3_WRITE_PROBE;
+	struct sigv4_pair headers[5] = {*checksum};
+	struct cloud_storage storage;
+	const size_t count = 1 + storage_headers(store, name, &storage, headers + 1);
+	struct s3_request request = {.call = {.kind = BLOCK_REQUEST_PUT,
+					      .method = "PUT",
+					      .what = name,
+					      .headers = headers,
+					      .header_count = count + 1,
+					      .body = name,
+					      .body_size = strlen(name)}};
+
+	headers[count] = (struct sigv4_pair){"If-None-Match", "*"};
+	(void)snprintf(request.object, sizeof(request.object), "%s%s",
+		       store->client.settings.prefix, name);
+	request.call.object = request.object;
+	int r = s3_request_do(&request, store, err);
+	if (request.error.status == 501) { /* no conditional writes */
+		request.call.header_count = count;
+		r = s3_request_do(&request, store, err);
+	}
+	*ret_error = request.error;
+	if (r < 0 && r != -EEXIST)
+		return r;
+	request.call = (struct s3_call){.kind = BLOCK_REQUEST_DELETE,
+					.method = "DELETE",
+					.object = request.object,
+					.what = name};
+	/* If this fails, the object stays, and listings skip it. */
+	r = s3_request_do(&request, store, err);
+	return r == -ECANCELED ? r : 0;
+}
+
+static void retest_crc_later(struct s3_store *store)
+{
+	atomic_store(&store->crc_bytes, 0);
+	atomic_store(&store->crc, CRC_UNTESTED);
+}
+
+/* Whether to send a CRC with SIZE bytes. One caller tests the server, while the others use MD5. */
+static bool uses_crc(struct s3_store *store, size_t size)
+{
+	static const struct sigv4_pair wrong = {"x-amz-checksum-crc32c", "AAAAAA=="};
+	enum s3_crc_support support = CRC_UNTESTED;
+	struct s3_error error;
+
+	if (size < CRC_SIZE_MIN || !s3_crc_is_fast() ||
+	    atomic_fetch_add(&store->crc_bytes, size) < CRC_TEST_BYTES)
+		return false;
+	if (!atomic_compare_exchange_strong(&store->crc, &support, CRC_UNUSED))
+		return support == CRC_VERIFIED;
+	const int r = put_corrupt(store, &wrong, &error, NULL);
+	if (r < 0 && s3_error_is_mismatch(&error)) {
+		atomic_store(&store->crc, CRC_VERIFIED);
+		return true;
+	}
+	if (r == -EAGAIN)
+		retest_crc_later(store);
+	return false;
+}
+
+/* Sends the PUT REQUEST with a checksum, for which its HEADERS have room. */
+static int send_checked(struct s3_store *store, struct s3_request *request,
+			struct sigv4_pair *headers, struct reterr *err)
+{
+	struct s3_call *call = &request->call;
+	struct sigv4_pair *checksum = &headers[call->header_count++];
+	const bool crc = uses_crc(store, call->body_size);
+	int r;
+
+	if (crc) {
+		s3_crc(call->body, call->body_size, request->checksum);
+		*checksum = (struct sigv4_pair){"x-amz-checksum-crc32c", request->checksum};
+		call->has_checksum = true;
+		r = s3_request_do(request, store, err);
+		if (r == 0 || (request->error.status != 400 && request->error.status != 501))
+			return r;
+		s3_forget(err);
+	}
+	*checksum = (struct sigv4_pair){"Content-MD5", request->checksum};
+	call->has_checksum =
+		sigv4_md5(call->body_size ? call->body : "", call->body_size, request->checksum);
+	if (!call->has_checksum)
+		call->header_count--;
+	r = s3_request_do(request, store, err);
+	if (crc && r == 0) /* the server may refuse correct CRCs too */
+		retest_crc_later(store);
+	return r;
+}
+
 static int put_object(struct s3_store *store, const char *key, const void *data, size_t size,
 		      uint64_t first_frame, bool conditional, struct s3_error *ret_error,
 		      struct reterr *err)
@@ -97,8 +203,9 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	struct s3_request request;
 	struct sigv4_pair headers[8];
 	struct chunk_sums sums;
+	struct cloud_storage storage;
 	size_t count = 0;
-	char hash_text[HASH_TEXT_LENGTH + 1], frame_text[24], md5_text[SIGV4_MD5_TEXT_SIZE];
+	char hash_text[HASH_TEXT_LENGTH + 1], frame_text[24];
 
 	*ret_error = (struct s3_error){0};
 	int r = s3_request_init(&request, store, BLOCK_REQUEST_PUT, "PUT", key, err);
@@ -112,21 +219,14 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	}
 	if (chunk_sums_of(data, size, &sums))
 		headers[count++] = (struct sigv4_pair){META_CHUNKS, sums.text};
-	/* Object Lock requires a checksum, and some servers refuse the newer x-amz-checksum-*. */
-	request.call.has_md5 = sigv4_md5(size ? data : "", size, md5_text);
-	if (request.call.has_md5)
-		headers[count++] = (struct sigv4_pair){"Content-MD5", md5_text};
 	if (conditional)
 		headers[count++] = (struct sigv4_pair){"If-None-Match", "*"};
-	struct cloud_storage storage = store->client.settings.storage;
-	if (store->storage)
-		store->storage(store->storage_arg, &storage);
-	count += storage_headers(&storage, key, headers + count);
+	count += storage_headers(store, key, &storage, headers + count);
 	request.call.headers = headers;
 	request.call.header_count = count;
 	request.call.body = data;
 	request.call.body_size = size;
-	r = s3_request_do(&request, store, err);
+	r = send_checked(store, &request, headers, err);
 	*ret_error = request.error;
 	return r < 0 ? r : s3_request_check(&request, err);
 }
@@ -245,44 +345,14 @@ static int s3_replace(struct block_store *base, const char *key, const void *dat
 				  err);
 }
 
-/*
- * Sends a PUT with a wrong checksum. A server checks the permission before the body, and stores
- * nothing, so no version is left behind. Bucket policies may demand the other headers.
- */
 int s3_try_wrong_checksum(struct s3_store *store, struct reterr *err)
 {
-	static const char name[] = S3_WRITE_PROBE;
-	struct sigv4_pair headers[5] = {{"Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA=="}};
-	const size_t count =
-		1 + storage_headers(&store->client.settings.storage, name, headers + 1);
-	struct s3_request request = {.call = {.kind = BLOCK_REQUEST_PUT,
-					      .method = "PUT",
-					      .what = name,
-					      .headers = headers,
-					      .header_count = count + 1,
-					      .body = name,
-					      .body_size = strlen(name)}};
+	static const struct sigv4_pair md5 = {"Content-MD5", "AAAAAAAAAAAAAAAAAAAAAA=="};
+	struct s3_error error;
 
-	headers[count] = (struct sigv4_pair){"If-None-Match", "*"};
-	(void)snprintf(request.object, sizeof(request.object), "%s%s",
-		       store->client.settings.prefix, name);
-	request.call.object = request.object;
-	int r = s3_request_do(&request, store, err);
-	if (request.error.status == 501) { /* no conditional writes */
-		request.call.header_count = count;
-		r = s3_request_do(&request, store, err);
-	}
-	if (r == 0 || r == -EEXIST) { /* the server ignores Content-MD5 */
-		request.call = (struct s3_call){.kind = BLOCK_REQUEST_DELETE,
-						.method = "DELETE",
-						.object = request.object,
-						.what = name};
-		/* If this fails, the object stays, and listings skip it. */
-		r = s3_request_do(&request, store, err);
-		return r == -ECANCELED ? r : 0;
-	}
+	const int r = put_corrupt(store, &md5, &error, err);
 	/* Servers name the mismatch BadDigest, InvalidDigest or otherwise. */
-	return request.error.status == 400 && r != -ENOSPC ? 1 : r;
+	return error.status == 400 && r != -ENOSPC ? 1 : r;
 }
 
 static int s3_check_write(struct block_store *base, struct reterr *err)

@@ -21,6 +21,12 @@ enum s3_condition {
 	CONDITION_LACKING, /* rejected or ignored: a HEAD precedes every put */
 };
 
+enum s3_crc_support {
+	CRC_UNTESTED,
+	CRC_UNUSED,   /* the test is running, or the server has failed it */
+	CRC_VERIFIED, /* the server has refused a wrong CRC */
+};
+
 struct s3_store {
 	struct block_store base;
 	struct s3_client client;
@@ -28,8 +34,10 @@ struct s3_store {
 	void *storage_arg;
 	unsigned page_max;
 	_Atomic enum s3_condition condition;
-	atomic_bool one_by_one; /* the server lacks DeleteObjects */
-	atomic_bool versions;   /* the bucket has versioning enabled */
+	_Atomic enum s3_crc_support crc;
+	_Atomic uint64_t crc_bytes; /* of the puts that a CRC would speed up */
+	atomic_bool one_by_one;     /* the server lacks DeleteObjects */
+	atomic_bool versions;       /* the bucket has versioning enabled */
 };
 
 static inline struct s3_store *s3_store_of(struct block_store *base)
@@ -41,6 +49,7 @@ static inline struct s3_store *s3_store_of(struct block_store *base)
 struct s3_request {
 	struct s3_call call;
 	char object[S3_OBJECT_SIZE];
+	char checksum[SIGV4_MD5_TEXT_SIZE]; /* of a PUT's body */
 	struct s3_headers headers;
 	struct s3_error error;
 };

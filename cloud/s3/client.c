@@ -520,7 +520,7 @@ static int send_hashed(struct s3_client *client, const struct s3_call *call,
 }
 
 /*
- * SHA-256 is the largest cost of uploading a block, on both ends. The signed Content-MD5 detects
+ * SHA-256 is the largest cost of uploading a block, on both ends. The signed checksum detects
  * corruption, so SHA-256 is needed only against tampering on a network without TLS.
  */
 static bool may_skip_sha256(struct s3_client *client, const struct s3_call *call)
@@ -528,7 +528,7 @@ static bool may_skip_sha256(struct s3_client *client, const struct s3_call *call
 	enum { SIZE_MIN = 1 << 20 };
 	const struct s3_endpoint *endpoint = &client->settings.endpoint;
 
-	return call->has_md5 && call->body_size >= SIZE_MIN &&
+	return call->has_checksum && call->body_size >= SIZE_MIN &&
 	       (endpoint->tls || endpoint->loopback) && !atomic_load(&client->needs_sha256);
 }
 

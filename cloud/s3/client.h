@@ -52,7 +52,7 @@ struct s3_call {
 	size_t header_count;
 	const void *body;
 	size_t body_size;
-	bool has_md5; /* HEADERS include the Content-MD5 of BODY */
+	bool has_checksum; /* HEADERS include the MD5 or CRC of BODY */
 	/*
 	 * Takes the body of a reply with status 200 or 206; HEADERS are whole by then. As the body
 	 * of struct http_sink. NULL: the body is of no interest. BEGIN comes before each attempt.

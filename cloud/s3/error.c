@@ -129,6 +129,13 @@ bool s3_error_is(const struct s3_error *error, const char *code)
 	return strcmp(error->code, code) == 0;
 }
 
+bool s3_error_is_mismatch(const struct s3_error *error)
+{
+	return s3_error_is(error, "BadDigest") || s3_error_is(error, "InvalidDigest") ||
+	       s3_error_is(error, "XAmzContentChecksumMismatch") ||
+	       s3_error_is(error, "CrcMismatch");
+}
+
 static void copy_text(char *to, size_t size, const char *text)
 {
 	(void)snprintf(to, size, "%s", text);

@@ -28,6 +28,8 @@ MUST_CHECK int s3_error_from(const struct s3_headers *headers, const void *body,
 
 /* Whether S3 said CODE. */
 bool s3_error_is(const struct s3_error *error, const char *code);
+/* Whether the server found that the body does not match its MD5 or CRC. */
+bool s3_error_is_mismatch(const struct s3_error *error);
 
 /*
  * Sets ERR to "PUT wal/...: 403 AccessDenied: message (request id ...); what to do", without anything

@@ -94,6 +94,8 @@ static void take_amazon(struct s3_headers *headers, const char *name, const char
 		copy_text(headers->request_id, sizeof(headers->request_id), value);
 	else if (strcasecmp(name, "bucket-region") == 0 && s3_region_valid(value))
 		copy_text(headers->region, sizeof(headers->region), value);
+	else if (strcasecmp(name, "archive-status") == 0)
+		headers->archived = true;
 	else if (strcasecmp(name, "delete-marker") == 0)
 		headers->delete_marker = strcasecmp(value, "true") == 0;
 	else if (strcasecmp(name, "server-side-encryption") == 0)

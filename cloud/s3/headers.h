@@ -36,6 +36,7 @@ struct s3_headers {
 	uint64_t first_frame;        /* x-amz-meta-first-frame, or BLOCK_NO_FRAME */
 	char etag[BLOCK_ETAG_SIZE];  /* without quotes */
 	bool etag_opaque;            /* server-side encryption: the ETag is no MD5 */
+	bool archived;               /* x-amz-archive-status */
 	bool delete_marker;          /* what was deleted stays as an old version */
 	char region[S3_REGION_SIZE]; /* x-amz-bucket-region, if valid */
 	char request_id[S3_REQUEST_ID_SIZE];

@@ -24,7 +24,7 @@ enum {
 struct entry {
 	char key[BLOCK_KEY_MAX + 1];
 	uint64_t size;
-	bool archived;
+	bool archived, tiered;
 };
 
 struct listing {
@@ -59,7 +59,8 @@ static bool same_block(const char *a, const char *b)
 	return length == strcspn(b, "+") && memcmp(a, b, length) == 0;
 }
 
-static int insert(struct listing *listing, const char *key, uint64_t size, bool archived)
+static int insert(struct listing *listing, const char *key, uint64_t size,
+		  const char *storage_class)
 {
 	size_t at = count_of(listing);
 	int r = buf_append_zeros(&listing->entries, sizeof(struct entry));
@@ -72,7 +73,8 @@ static int insert(struct listing *listing, const char *key, uint64_t size, bool 
 		entries[at] = entries[at - 1];
 	(void)snprintf(entries[at].key, sizeof(entries[at].key), "%s", key);
 	entries[at].size = size;
-	entries[at].archived = archived;
+	entries[at].archived = s3_is_archive_class(storage_class);
+	entries[at].tiered = strcmp(storage_class, "INTELLIGENT_TIERING") == 0;
 	listing->unordered |= strcmp(key, at > 0 ? entries[at - 1].key : listing->delivered) <= 0;
 	return listing->unordered ? -EIO : 0;
 }
@@ -99,7 +101,7 @@ static int deliver(struct listing *listing, block_store_entry_fn *fn, void *arg)
 		return 0;
 	for (size_t i = 0; i < count; i++) {
 		int r = fn(arg, &(struct block_entry){entries[i].key, entries[i].size,
-						      entries[i].archived});
+						      entries[i].archived, entries[i].tiered});
 		if (r < 0)
 			return r;
 	}
@@ -133,7 +135,7 @@ static int on_entry(void *arg, const char *name, uint64_t size, const char *stor
 	if (strncmp(key, listing->prefix, strlen(listing->prefix)) != 0 ||
 	    strcmp(key, listing->after) <= 0)
 		return 0;
-	return insert(listing, key, size, s3_is_archive_class(storage_class));
+	return insert(listing, key, size, storage_class);
 }
 
 static int take_page(void *arg, const struct s3_headers *headers, const void *data, size_t size)

@@ -100,6 +100,7 @@ static void fill_head(const struct s3_headers *headers, uint64_t size, struct bl
 		.first_frame = headers->first_frame,
 		.modified_ns = headers->modified_s * 1000000000,
 		.recorded = headers->has_hash,
+		.archived = headers->archived,
 	};
 	memcpy(ret->etag, headers->etag, sizeof(ret->etag));
 	if (headers->has_hash)

@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "cloud/backend/block_list.h"
+#include "cloud/cloud.h"
 #include "cloud/upload/source.h"
 
 enum { OBJECTS_MAX = 4096 }; /* of one part: its blocks, and the deltas of the last one */
@@ -23,7 +24,7 @@ struct cover {
 	struct block_object *objects; /* without TEXT; only an owner's go on after a gap */
 	size_t count, capacity;
 	bool inherited; /* its deltas count for an owner too */
-	bool archived;  /* the listing ended at an object that cannot be read */
+	bool archived;  /* one of the objects cannot be read */
 	struct buf block;
 	struct segment_ranges lost; /* need no object */
 };
@@ -52,6 +53,27 @@ static int take_object(void *arg, const struct block_object *object)
 	return object->to < cover->wanted ? 0 : -ERANGE;
 }
 
+/* Asks for each object whose listing does not say whether it is archived. */
+static int check_tiers(struct cover *cover, struct reterr *err)
+{
+	for (size_t i = 0; i < cover->count && !cover->archived; i++) {
+		const struct block_object *object = &cover->objects[i];
+		char key[BLOCK_KEY_MAX + 1];
+		struct block_head head;
+
+		if (!object->tiered || object->from >= cover->wanted)
+			continue;
+		const int r = block_store_head(codec_stored(cover->pass->store),
+					       block_key_format(&object->key, key), &head, err);
+		if (r == -ENOENT && object->key.kind == BLOCK_KEY_DELTA)
+			continue; /* a new block has just replaced it */
+		if (r < 0)
+			return r;
+		cover->archived = head.archived;
+	}
+	return 0;
+}
+
 static int list_cover(struct cover *cover, const struct source_part *part, struct reterr *err)
 {
 	const uint64_t from = part->away - part->size;
@@ -66,7 +88,7 @@ static int list_cover(struct cover *cover, const struct source_part *part, struc
 	cover->end = upload_lost_skip(&cover->lost, &part->segment, cover->end);
 	int r = block_list_segment(cover->pass->store, &part->segment, after, take_object, cover,
 				   err);
-	return r == -ERANGE ? 0 : r;
+	return r == 0 || r == -ERANGE ? check_tiers(cover, err) : r;
 }
 
 /* Uploads the block at FROM again, from local bytes only. */

@@ -68,6 +68,7 @@ struct block_head {
 	 */
 	struct hash hash;
 	bool recorded;
+	bool archived; /* it cannot be read without a restore */
 };
 
 enum { CHUNK_SUMS_SIZE = 249 };
@@ -88,7 +89,7 @@ enum block_request {
 };
 
 struct block_store_status {
-	const char *place; /* "s3", "directory", "memory": static */
+	const char *place; /* "s3", "gs", "az", "directory", "memory": static */
 	/*
 	 * Whether the backend has conditional puts. Otherwise PUT checks and then writes, and two
 	 * racing puts can both succeed.
@@ -124,6 +125,7 @@ struct block_entry {
 	const char *key;
 	uint64_t size;
 	bool archived; /* its storage class cannot be read without a restore, as GLACIER */
+	bool tiered;   /* only HEAD tells whether it is archived, as in INTELLIGENT_TIERING */
 };
 
 /* As block_store_list_fn. */

@@ -143,6 +143,36 @@ def test_archived_objects_are_reported_and_their_data_is_not_evicted(compression
             wait_for(lambda: not cloud_of(mnt)["unrepaired"], "a clean audit")
 
 
+def test_the_archive_tiers_of_intelligent_tiering_stop_eviction():
+    with faulty("--compression", "zstd", "--block-size", "64K") as (server, store):
+        with store.mount() as mnt:
+            write(mnt / "file", random_bytes(18 * MIB), sync=True)
+            write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+            flush(mnt)
+        server.tiering = True
+        server.archived = {key for key, stored in server.buckets[store.bucket].items() if len(stored.data) >= 64 << 10}
+        with store.mount("disk_max=16M") as mnt:
+            wait_for(lambda: "its copy in the bucket is archived" in read_text(mnt / ".ctl/errors"), "the evictor's refusal")
+            check_eq(len(read(mnt / "file")), 18 * MIB, "readable bytes")
+
+
+@pytest.mark.parametrize("support", ["verified", "ignored", "refused"])
+def test_a_crc_replaces_md5_only_where_a_wrong_one_was_refused(support):
+    data = random_bytes((64 << 10) + 3)
+    with bare() as (server, probe):
+        def checksums(position):
+            must(probe.put(block(position), data))
+            return set(server.log("PUT")[-1].headers) & {"content-md5", "x-amz-checksum-crc32c"}
+
+        server.crc = support
+        must(probe.put(block(0), bytes(64 * MIB)))
+        for position in 1, 2:
+            check_eq(checksums(position), {"x-amz-checksum-crc32c" if support == "verified" else "content-md5"}, "checksums")
+        check_eq((server.count("PUT"), len(server.buckets["bucket"])), (4, 3), "requests and objects")
+        server.crc = "refused"
+        check_eq(checksums(3), {"content-md5"}, "checksums after the server has changed")
+
+
 def test_a_corrected_storage_class_resumes_the_upload():
     with faulty() as (server, store), store.mount("upload_interval=100ms") as mnt:
         flush(mnt)

@@ -137,6 +137,8 @@ class FaultServer:
         self.overwrites = False   # If-None-Match is ignored
         self.retains = False      # a retention policy: no object can be deleted
         self.archived = set()     # keys in DEEP_ARCHIVE
+        self.tiering = False      # all objects are in INTELLIGENT_TIERING: only a HEAD shows which are archived
+        self.crc = "refused"      # or "ignored", or "verified"
         self.locked = False       # as with Object Lock: a PUT needs a checksum of its body
         self.clock_offset_s = 0   # of this server's clock
         self.page_max = 1000      # entries of a listing
@@ -581,7 +583,7 @@ class Connection:
                                  request.headers, signed, payload_hash)
         if want != fields["Signature"] or scope[0] != request.headers["x-amz-date"][:8]:
             raise Refused(403, "SignatureDoesNotMatch", "the signature is another")
-        if payload_hash == "UNSIGNED-PAYLOAD" and "content-md5" in signed:
+        if payload_hash == "UNSIGNED-PAYLOAD" and {"content-md5", "x-amz-checksum-crc32c"} & set(signed):
             return
         if payload_hash != hashlib.sha256(request.body).hexdigest():
             self.server.complain(f"payload hash {payload_hash}")
@@ -617,7 +619,10 @@ def perform(server, request):
         if request.kind == "DELETE" and server.retains and (not request.key or request.key in objects):
             raise Refused(403, "RetentionPolicyNotMet", "the object is retained")
         if request.kind in ("GET", "HEAD"):
-            return get_object(request, objects)
+            answer = get_object(request, objects)
+            if server.tiering and request.key in server.archived:
+                answer.headers["x-amz-archive-status"] = "ARCHIVE_ACCESS"
+            return answer
         if request.kind == "DELETE" and not request.key:
             return delete_objects(server, request, objects)
         if request.kind == "DELETE":
@@ -630,7 +635,12 @@ def put_object(server, request, objects):
     if request.query:
         raise Refused(501, "NotImplemented", request.query)
     md5 = request.headers.get("content-md5")
-    if server.locked and not md5:
+    crc = request.headers.get("x-amz-checksum-crc32c")
+    if crc and server.crc == "refused":
+        raise Refused(400, "InvalidArgument", "unsupported header")
+    if crc and server.crc == "verified" and crc != s3_wire.crc32c_base64(request.body):
+        raise Refused(400, "BadDigest", "the CRC32C does not match")
+    if server.locked and not (md5 or crc):
         raise Refused(400, "InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object "
                       "requests with Object Lock parameters")
     if md5 and md5 != base64.b64encode(hashlib.md5(request.body).digest()).decode():
@@ -644,7 +654,7 @@ def put_object(server, request, objects):
         if request.key in objects:
             raise Refused(412, "PreconditionFailed", "there is one")
     kept = {k: v for k, v in request.headers.items() if k.startswith("x-amz-meta-") or k == "content-type"}
-    payload_hash = md5 or request.headers["x-amz-content-sha256"]  # it is right, or we would not be here
+    payload_hash = md5 or crc or request.headers["x-amz-content-sha256"]  # it is right, or we would not be here
     made = Object(request.body, kept, server.shared.get(payload_hash) if server.shared is not None else None)
     objects[request.key] = made
     if server.shared is not None:
@@ -694,7 +704,8 @@ def list_objects(server, request, objects):
     entries = server.entries(objects, prefix, after)
     page = list(itertools.islice(entries, min(server.page_max, int(params.get("max-keys", 1000)))))
     token = page[-1][0] + server.sort_suffix if page and next(entries, None) else None
-    return Answer(200, listing(page, prefix, token, params.get("encoding-type") == "url", archived=server.archived).encode())
+    text = listing(page, prefix, token, params.get("encoding-type") == "url", archived=server.archived)
+    return Answer(200, (re.sub(r"(?<=<StorageClass>)\w+", "INTELLIGENT_TIERING", text) if server.tiering else text).encode())
 
 
 def listing(entries, prefix="", next_token=None, encoded=True, truncated=None, archived=()):

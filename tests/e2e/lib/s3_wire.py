@@ -177,6 +177,15 @@ def md5_base64(data):
     return base64.b64encode(hashlib.md5(data).digest()).decode()
 
 
+def crc32c_base64(data: bytes) -> str:
+    crc = 0xffffffff
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
+    return base64.b64encode((crc ^ 0xffffffff).to_bytes(4, "big")).decode()
+
+
 if __name__ == "__main__":
     print(__doc__, file=sys.stderr)
     sys.exit(2)
