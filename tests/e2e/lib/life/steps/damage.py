@@ -7,7 +7,7 @@ on stores with a history.
 import os
 from pathlib import Path
 
-from lib import check, check_in, flip, wait_for
+from lib import check, check_in, flip, remove_tree, wait_for
 
 from ..advice import LOSSY, Operator
 from ..contents import Lost, read_or_none
@@ -131,6 +131,9 @@ def lose_bucket(world: World, state: str) -> None:
     world.site.swap_bucket(world.bucket.copy([]), "empty")
     if state == "running":
         world.write_file(sync=False)
+    elif "evicting" in world.traits and world.random.random() > 0.5:  # the cache would hide the loss of evicted data
+        world.site.record(world.owner.name, "rm", "-r", cache := f"{world.owner.store}/cloud_page_cache")
+        remove_tree(cache)
     recover(world)
 
 
