@@ -23,7 +23,7 @@ const struct command_group command_groups[] = {
 	 {&command_put, &command_cat, &command_ls, &command_root, &command_prune}},
 	{"Maintenance",
 	 {&command_status, &command_stats, &command_fsck, &command_scrub, &command_gc, &command_key,
-	  &command_destroy, &command_bench, &command_version}},
+	  &command_probe, &command_destroy, &command_bench, &command_version}},
 	{0},
 };
 

@@ -28,6 +28,7 @@ extern const struct command command_key;
 extern const struct command command_ls;
 extern const struct command command_mount;
 extern const struct command command_owner;
+extern const struct command command_probe;
 extern const struct command command_prune;
 extern const struct command command_put;
 extern const struct command command_release;

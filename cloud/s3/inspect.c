@@ -48,7 +48,9 @@ static int get_config(struct s3_store *store, const struct config *config, void 
 					      .arg = &reply}};
 
 	int r = s3_request_do(&request, store, err);
-	if (s3_error_is(&request.error, "NoSuchLifecycleConfiguration")) {
+	/* Garage reports an absent configuration by a 404 without a body. */
+	if (s3_error_is(&request.error, "NoSuchLifecycleConfiguration") ||
+	    (r == -ENOENT && !request.error.code[0])) {
 		s3_forget(err);
 		return 0;
 	}

@@ -14,7 +14,7 @@
 enum {
 	DEPTH_MAX = 16,
 	DEPTH_S3 = 3,    /* in S3's documents, elements further in are of no interest */
-	DEPTH_NAMED = 5, /* the same in those of STS, and in lifecycle rules */
+	DEPTH_NAMED = 6, /* the same in those of STS, and in lifecycle rules */
 	NAME_SIZE = 40,
 	KEY_SIZE = 3 * 1024 + 1,               /* 1,024 bytes, each of them escaped, and a NUL */
 	TEXT_SIZE = S3_SESSION_TOKEN_SIZE + 1, /* a truncated text is too long for any use */

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 
 #include "admin/target/snapshots.h"
@@ -11,6 +10,7 @@
 #include "base/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
+#include "process/interrupt.h"
 #include "process/log.h"
 
 struct branch_args {
@@ -18,26 +18,6 @@ struct branch_args {
 	const char *snapshot;
 	bool json;
 };
-
-static atomic_int caught; /* a signal's number */
-
-static void note_signal(int number)
-{
-	atomic_store(&caught, number);
-}
-
-/* The first signal lets the branch remove its temporaries. A second one ends the process. */
-static void catch_signals(void)
-{
-	static const int numbers[] = {SIGINT, SIGTERM, SIGHUP};
-	const struct sigaction action = {.sa_handler = note_signal,
-					 .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
-	struct sigaction before;
-
-	for (size_t i = 0; i < ARRAY_SIZE(numbers); i++)
-		if (sigaction(numbers[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN)
-			(void)sigaction(numbers[i], &action, NULL);
-}
 
 static error_t parse_branch(int key, char *arg, struct argp_state *state)
 {
@@ -89,14 +69,13 @@ static int branch_main(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&command_branch, argc, argv, &args);
-	catch_signals();
 	const struct branch_options options = {.source = args.slots[0],
 					       .dest = args.slots[1],
 					       .snapshot = args.snapshot,
-					       .stop = &caught};
+					       .stop = interrupt_catch()};
 	const int r = branch_run(&options, &result, &err);
-	if (r == -EINTR && atomic_load(&caught))
-		(void)raise(atomic_load(&caught));
+	if (r == -EINTR)
+		interrupt_raise();
 	if (r < 0) {
 		log_error("cannot branch '%s' to '%s': %s", options.source, options.dest, err.text);
 		return EXIT_CODE_FAILED;

@@ -94,11 +94,12 @@ static void add_row(struct flags *flags, const struct command *command,
 {
 	const int key = KEY_FIRST_ROW + (int)(row - option_table);
 	char *dashed = flags->names[row - option_table];
-	const bool unused = command->rows == ROWS_CONNECTION && !(row->traits & TRAIT_CONNECTS);
 
 	(void)snprintf(dashed, FLAG_NAME_SIZE, "%s", row->name);
 	for (char *c = dashed; (c = strchr(c, '_'));)
 		*c = '-';
+	const bool unused = command->rows == ROWS_CONNECTION && !(row->traits & TRAIT_CONNECTS) &&
+			    !lists(command->common, dashed);
 	add_option(flags, command,
 		   (struct argp_option){
 			   .name = dashed, .key = key, .flags = unused ? OPTION_HIDDEN : 0});

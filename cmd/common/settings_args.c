@@ -4,10 +4,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/common/args.h"
 #include "cmd/common/flags.h"
 #include "process/log.h"
 #include "store/config/cloud_url.h"
 #include "store/config/effective.h"
+#include "store/locate/locate.h"
 
 /* VALUE may be NULL. */
 static void warn_of_unit(const struct settings *settings, const struct option_row *option,
@@ -36,6 +38,23 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 		argp_error(state, "%s", err.text);
 	warn_of_unit(settings, option, value);
 	return 0;
+}
+
+error_t settings_url_args(struct argp_state *state, int key, char *arg, struct settings *settings,
+			  const char **ret_url)
+{
+	struct reterr err = {0};
+
+	if (key == ARGP_KEY_ARG && state->arg_num == 0) {
+		if (!locate_is_url(arg))
+			argp_error(state, "expected s3://BUCKET/PREFIX or file:///DIR, not '%s'",
+				   arg);
+		if (settings_set(settings, "cloud", arg, &err) < 0)
+			argp_error(state, "%s", err.text);
+	}
+	if (settings_flag(state, key, arg, settings) == 0)
+		return 0;
+	return args_positional(state, key, arg, ret_url, 1);
 }
 
 /* An option in fstab is easily forgotten when the property is changed. */

@@ -17,12 +17,10 @@
 #include "codec/text.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/locate/locate.h"
+#include "store/config/cloud_url.h"
 #include "store/locate/state_dir.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
-
-#define FILE_SCHEME "file://"
 
 enum { OPTION_CLAIM_FROM = 256, OPTION_FORCE };
 
@@ -39,7 +37,6 @@ struct request {
 static error_t parse_destroy(int key, char *arg, struct argp_state *state)
 {
 	struct request *request = state->input;
-	struct reterr err = {0};
 
 	switch (key) {
 	case 'y':
@@ -58,29 +55,17 @@ static error_t parse_destroy(int key, char *arg, struct argp_state *state)
 				"--claim-from needs the 16 hex digits that `protofs owner` prints");
 		request->destroy.claim_from = strtoull(arg, NULL, 16);
 		return 0;
-	case ARGP_KEY_ARG:
-		if (state->arg_num == 0 && !locate_is_url(arg))
-			argp_error(state, "expected s3://BUCKET/PREFIX or file:///DIR, not '%s'",
-				   arg);
-		if (state->arg_num == 0 && settings_set(&request->settings, "cloud", arg, &err) < 0)
-			argp_error(state, "%s", err.text);
-		break;
 	default:
-		if (key_args_parse(key, arg, state, &request->keys) ||
-		    settings_flag(state, key, arg, &request->settings) == 0)
+		if (key_args_parse(key, arg, state, &request->keys))
 			return 0;
-		break;
+		return settings_url_args(state, key, arg, &request->settings, &request->url);
 	}
-	return args_positional(state, key, arg, &request->url, 1);
 }
 
 /* NULL unless the bucket is a directory. */
 static const char *directory_of(const struct request *request)
 {
-	const char *url = request->settings.cloud;
-
-	return strncmp(url, FILE_SCHEME, strlen(FILE_SCHEME)) == 0 ? url + strlen(FILE_SCHEME)
-								   : NULL;
+	return cloud_url_directory(request->settings.cloud);
 }
 
 /* ---- Looking --------------------------------------------------------------------------------- */

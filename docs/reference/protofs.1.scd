@@ -27,6 +27,7 @@ protofs restore DIR|URL STORE
 protofs clone URL STORE
 protofs export STORE|URL|BACKUP [PATH...]
 protofs history URL|DIR
+protofs probe URL
 protofs destroy URL
 protofs cluster start STORE MNT
 protofs cluster create STORE
@@ -558,6 +559,18 @@ then 1, as it is if an attribute is lost or the source's metadata is damaged.
 ## history
 
 Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. Takes the options of *THE BUCKET*.
+
+## probe
+
+Tests what protofs assumes of the bucket at _URL_, and measures its latency and throughput. It ends with verdicts for a single owner,
+*--claim*, eviction and *destroy*: *yes*, *no* or *unknown*. It writes under a prefix of its own below _URL_, and deletes its objects, also after
+an interruption. The exit code is 1 if a verdict is *no*, if objects may remain, or if the probe cannot finish. Takes the options of *THE BUCKET*.
+
+*--size* _SIZE_
+	Upload and download at most this much to measure the throughput. The default is 75M, and the maximum 1G. 0 omits the measurement.
+
+*-j*, *--json*
+	Print JSON, without names or secrets.
 
 ## destroy
 

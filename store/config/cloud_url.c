@@ -139,6 +139,13 @@ int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
 }
 
+const char *cloud_url_directory(const char *url)
+{
+	static const char scheme[] = "file://";
+
+	return strncmp(url, scheme, strlen(scheme)) == 0 ? url + strlen(scheme) : NULL;
+}
+
 int cloud_url_print(const char *url, struct buf *out)
 {
 	bool is_file = begins(url, file_scheme);

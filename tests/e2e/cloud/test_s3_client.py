@@ -12,10 +12,12 @@ import time
 import pytest
 
 from lib import (MIB, PROMPT, SEED, check, check_eq, fail, has_work, let_time_pass, need, new_uuid, prompt, random_bytes, run,
-                 temporary_dir, wait_for, write, xxh3)
+                 temporary_dir, wait_for, write)
+from probe_lib import probe_report, remarks
 from s3_fault_server import FaultServer, listing
 from s3_lib import UUID, Probe, block, check_get, delta, manifest, must, new_bucket, rgw, swift
 from s3_servers import Authority, free_ports
+from s3_wire import md5_base64
 
 AGAIN, ACCESS, NOENT, EXIST, BADMSG, TIMEDOUT, IO, INVAL = (
     -errno.EAGAIN, -errno.EACCES, -errno.ENOENT, -errno.EEXIST, -errno.EBADMSG, -errno.ETIMEDOUT, -errno.EIO, -errno.EINVAL)
@@ -40,77 +42,43 @@ def stored(server, key):
 
 # ---- What works ----------------------------------------------------------------------------------
 
-def round_trip(server, *options, tls=False, env=None):
+def probed(server, *options, tls=False, env=None, bucket=None, size="0"):
+    """The remarks of `protofs probe`."""
+    bucket = bucket or new_bucket(server)
+    report = probe_report(f"s3://{bucket}/a/b", server.environment(tls) | (env or {}), *options, size=size)
+    with contextlib.closing(server.client()) as client:
+        check_eq(list(client.list(bucket)), [], "what the probe has left")
+    return remarks(report)
+
+
+def test_rgw_passes_the_probe_over_tls():
+    check_eq(probed(rgw(), tls=True, size="5M"), {}, "remarks")
+    with Probe(f"s3://{new_bucket(rgw())}", "--ca", rgw().ca, env=rgw().environment(True) | {"AWS_CA_BUNDLE": ""}) as probe:
+        must(probe.put(block(0), b"1"))
+
+
+def test_the_probe_reads_the_settings_of_rgw_by_virtual_host():
+    server = rgw()
     bucket = new_bucket(server)
-    data, small = random_bytes(5 * MIB + 17), b"{}"
-    with Probe(f"s3://{bucket}/a/b", *options, env=server.environment(tls) | (env or {})) as probe:
-        must(probe.put(block(0), data, first_frame=9))
-        must(probe.put(delta(5 * MIB, 0, 2), small))
-        must(probe.put(manifest(1), b""))
-        check_get(probe, block(0), data)
-        check_get(probe, delta(5 * MIB, 0, 2), small)
-        check_get(probe, manifest(1), b"")
-        head = must(probe.head(block(0)))
-        check_eq((head["size"], head["recorded"], head["hash"], head["first_frame"]), (len(data), 1, xxh3(data), 9),
-                 "what HEAD says")
-        check_eq(must(probe.range(block(0), 4 * MIB, 100))["data"], data[4 * MIB:][:100], "a range")
-        check_eq(must(probe.range(block(0), len(data) - 3, 100))["data"], data[-3:], "a range over the end")
-        check_eq(must(probe.range(block(0), len(data) + 5, 100))["data"], b"", "a range behind the end")
-        must(probe.put(block(0), b"other bytes"), EXIST)
-        check_eq(must(probe.list())["keys"], [[manifest(1), 0], [block(0), len(data)], [delta(5 * MIB, 0, 2), 2]], "all keys")
-        check_eq(must(probe.list("wal/"))["keys"], [[block(0), len(data)], [delta(5 * MIB, 0, 2), 2]], "keys of wal/")
-        check_eq(must(probe.list("wal/", block(0)))["keys"], [[delta(5 * MIB, 0, 2), 2]], "keys behind the first")
-        must(probe.delete(block(0)))
-        must(probe.delete(block(0)))
-        must(probe.get(block(0)), NOENT)
-        must(probe.head(block(0)), NOENT)
-        must(probe.range(block(0), 0, 1), NOENT)
-        must(probe.call("replace", "owner", probe.file(b"first")))
-        must(probe.call("replace", "owner", probe.file(b"second")))
-        check_get(probe, "owner", b"second")
+    rule = "<Rule><ID>r</ID><Filter><Prefix>a/</Prefix></Filter><Status>Enabled</Status><Expiration><Days>9</Days></Expiration></Rule>"
+    body = f"<LifecycleConfiguration>{rule}</LifecycleConfiguration>".encode()
+    with contextlib.closing(server.client()) as client:
+        client.must("PUT", f"/{bucket}", "lifecycle=", body=body, headers={"content-md5": md5_base64(body)})
+    env = {"AWS_ENDPOINT_URL": server.endpoint.replace("127.0.0.1", "localhost")}
+    check_eq(probed(server, "--virtual-host", env=env, bucket=bucket, size="5M"),
+             {"lifecycle": "failed", "single_owner": "no", "claim": "no", "eviction": "no"}, "remarks")
+
+
+def test_swift_passes_the_probe_without_conditions():
+    check_eq(probed(swift(), size="5M"),
+             {"conditional": "failed", "races": "unknown", "claim": "no", "lifecycle": "unknown", "eviction": "unknown"}, "remarks")
+
+
+def test_an_invalid_key_is_never_sent():
+    with faults() as (server, probe):
         for key in ("wal/../../etc/passwd", "roots/1", "/owner", "OWNER"):
             must(probe.get(key), INVAL)
-        with contextlib.closing(server.client()) as client:
-            names = [entry.key for entry in client.list(bucket)]
-            check_eq(sorted(names), sorted("a/b/" + k for k in ("owner", manifest(1), delta(5 * MIB, 0, 2))), "the bucket")
-        return must(probe.status())
-
-
-def test_rgw_stores_and_returns_blocks():
-    status = round_trip(rgw())
-    check_eq(status["conditional"], 1, "RGW knows If-None-Match")
-    check_eq(status["failures"], 0, "failures")
-
-
-def test_rgw_over_tls():
-    server = rgw()
-    round_trip(server, tls=True)
-    round_trip(server, "--ca", server.ca, tls=True, env={"AWS_CA_BUNDLE": ""})
-
-
-def test_rgw_by_virtual_host():
-    server = rgw()
-    endpoint = server.endpoint.replace("127.0.0.1", "localhost")
-    round_trip(server, "--virtual-host", 1, env={"AWS_ENDPOINT_URL": endpoint})
-
-
-def test_swift_stores_and_returns_blocks_without_conditions():
-    status = round_trip(swift())
-    check_eq(status["conditional"], 0, "Swift answers 501 to If-None-Match")
-
-
-def test_fault_server_stores_and_returns_blocks():
-    with FaultServer() as server:
-        round_trip(server_like(server))
-        check_eq(server.complaints, [], "what a good client does not do")
-
-
-def server_like(fault_server):
-    """The fault server, as round_trip sees servers."""
-    class Like:
-        environment = staticmethod(lambda tls=False: fault_server.environment())
-        client = staticmethod(fault_server.client)
-    return Like()
+        check_eq(server.count(), 0, "requests")
 
 
 def test_a_thousand_and_more_keys_list_in_order():
@@ -120,19 +88,6 @@ def test_a_thousand_and_more_keys_list_in_order():
         keys = must(probe.list(f"wal/{uuid}/"))["keys"]
         check_eq(keys, [[block(16 * i, uuid), 16] for i in range(1105)], "1105 keys")
         check_eq(len(must(probe.list("-", block(16 * 1000, uuid)))["keys"]), 104, "keys behind the 1001st")
-
-
-def test_of_many_writers_of_one_key_one_wins():
-    server, uuid = rgw(), new_uuid()
-    bucket = new_bucket(server)
-    with contextlib.ExitStack() as stack:
-        probes = [stack.enter_context(Probe(f"s3://{bucket}", env=server.environment())) for _ in range(4)]
-        for number in range(10):
-            for i, probe in enumerate(probes):
-                probe.start("put", block(number, uuid), probe.file(b"writer %d" % i))
-            codes = [probe.finish()["code"] for probe in probes]
-            check_eq(sorted(codes), [EXIST, EXIST, EXIST, 0], "codes of four writers")
-            check_get(probes[0], block(number, uuid), b"writer %d" % codes.index(0))
 
 
 def test_connections_are_kept_and_nothing_is_asked_twice():

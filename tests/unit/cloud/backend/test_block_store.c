@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +15,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/dir.h"
 #include "cloud/cloud.h"
+#include "cloud/probe/probe.h"
 #include "tests/lib/faulty_store.h"
 
 #define U1 "01234567-89ab-cdef-0123-456789abcdef"
@@ -283,16 +283,6 @@ START_TEST(ranges)
 }
 END_TEST
 
-START_TEST(an_empty_block)
-{
-	setup_kind(_i);
-	put("owner", "");
-	check_content("owner", "");
-	ck_assert_uint_eq(list("", ""), 1);
-	teardown_kind();
-}
-END_TEST
-
 START_TEST(missing_objects)
 {
 	setup_kind(_i);
@@ -490,67 +480,21 @@ START_TEST(too_large)
 }
 END_TEST
 
-/* ---- Races ---- */
-
-enum { THREADS = 8, ROUNDS = 40 };
-
-struct racer {
-	pthread_t thread;
-	pthread_barrier_t *barrier;
-	unsigned id;
-	bool won[ROUNDS];
-};
-
-static void *race(void *arg)
+/* The probe includes empty objects, batches and races. */
+START_TEST(the_probe_passes)
 {
-	struct racer *racer = arg;
-	char key[BLOCK_KEY_MAX + 1], text[32];
-	for (unsigned i = 0; i < ROUNDS; i++) {
-		(void)snprintf(key, sizeof(key), "roots/%020u", i);
-		(void)snprintf(text, sizeof(text), "racer %u", racer->id);
-		(void)pthread_barrier_wait(racer->barrier);
-		int r = block_store_put(store, key, text, strlen(text), BLOCK_NO_FRAME, NULL);
-		ck_assert(r == 0 || r == -EEXIST);
-		racer->won[i] = r == 0;
-		if (r == -EEXIST) { /* after -EEXIST, the winner's object must be readable */
-			char data[32];
-			size_t size;
-			ck_assert_int_eq(block_store_get_range(store, key, data, sizeof(data), 0,
-							       &size, NULL),
-					 0);
-			ck_assert_uint_eq(size, strlen(text));
-		}
-	}
-	return NULL;
-}
+	struct probe_report report;
+	struct reterr err = {0};
 
-START_TEST(one_concurrent_put_wins)
-{
 	setup_kind(_i);
-	struct racer racers[THREADS] = {{0}};
-	pthread_barrier_t barrier;
-	ck_assert_int_eq(pthread_barrier_init(&barrier, NULL, THREADS), 0);
-	for (unsigned i = 0; i < THREADS; i++) {
-		racers[i].id = i;
-		racers[i].barrier = &barrier;
-		ck_assert_int_eq(pthread_create(&racers[i].thread, NULL, race, &racers[i]), 0);
-	}
-	for (unsigned i = 0; i < THREADS; i++)
-		ck_assert_int_eq(pthread_join(racers[i].thread, NULL), 0);
-	for (unsigned round = 0; round < ROUNDS; round++) {
-		unsigned winners = 0;
-		for (unsigned i = 0; i < THREADS; i++) {
-			if (!racers[i].won[round])
-				continue;
-			char key[BLOCK_KEY_MAX + 1], text[32];
-			(void)snprintf(key, sizeof(key), "roots/%020u", round);
-			(void)snprintf(text, sizeof(text), "racer %u", i);
-			check_content(key, text);
-			winners++;
-		}
-		ck_assert_uint_eq(winners, 1);
-	}
-	(void)pthread_barrier_destroy(&barrier);
+	const struct probe_options options = {
+		.bucket = store, .scratch = store, .block_size = 4096, .transfer_max = 65536};
+	ck_assert_msg(probe_run(&options, &report, &err) == 0, "%s", err.text);
+	for (size_t i = 0; i < PROBE_CHECKS; i++)
+		ck_assert_msg(report.findings[i].result <= PROBE_WARNING, "%s: %s",
+			      report.findings[i].name, report.findings[i].detail);
+	ck_assert_int_eq(report.leftover.code, 0);
+	ck_assert_uint_eq(list("", ""), 0);
 	teardown_kind();
 }
 END_TEST
@@ -682,13 +626,12 @@ int main(void)
 	tcase_add_loop_test(tcase, only_the_owner_is_replaced, 0, KINDS);
 	tcase_add_loop_test(tcase, stop_ends_every_call, 0, KINDS);
 	tcase_add_loop_test(tcase, ranges, 0, KINDS);
-	tcase_add_loop_test(tcase, an_empty_block, 0, KINDS);
 	tcase_add_loop_test(tcase, missing_objects, 0, KINDS);
 	tcase_add_loop_test(tcase, no_path_from_a_hostile_key, 0, KINDS);
 	tcase_add_loop_test(tcase, listings_are_sorted_and_bounded, 0, KINDS);
 	tcase_add_loop_test(tcase, a_listing_can_be_ended_and_can_delete, 0, KINDS);
 	tcase_add_loop_test(tcase, too_large, 0, KINDS);
-	tcase_add_loop_test(tcase, one_concurrent_put_wins, 0, KINDS);
+	tcase_add_loop_test(tcase, the_probe_passes, 0, KINDS);
 	tcase_add_test(tcase, keys_have_one_spelling);
 	tcase_add_test(tcase, memory_has_a_limit);
 	tcase_add_loop_test(tcase, a_directory_keeps_plain_bytes, 0, 2);

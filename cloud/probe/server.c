@@ -1,0 +1,111 @@
+/* The checks that store nothing: permissions, the bucket's settings and the server's clock. */
+#include <inttypes.h>
+
+#include "cloud/backend/block_list.h"
+#include "cloud/probe/checks.h"
+
+enum { SKEW_MAX_S = 60, ENTRIES_MAX = 1000 };
+
+struct glance {
+	size_t entries;
+	bool archived;
+};
+
+static int note_entry(void *arg, const struct block_entry *entry)
+{
+	struct glance *glance = arg;
+
+	glance->archived |= entry->archived;
+	return ++glance->entries < ENTRIES_MAX ? 0 : -EOVERFLOW;
+}
+
+/* Returns 1 if one of the first blocks of a filesystem is archived, else 0. */
+static int find_archived(struct block_store *bucket, struct reterr *err)
+{
+	struct glance glance = {0};
+
+	const int r = block_list_entries(bucket, BLOCK_KEY_SEGMENTS, "", note_entry, &glance, err);
+	return r < 0 && glance.entries < ENTRIES_MAX ? r : glance.archived;
+}
+
+int probe_access(struct block_store *bucket, struct reterr *err)
+{
+	int r = find_archived(bucket, err);
+	if (r < 0)
+		return r;
+	/* This is not retried. The checks will meet any other lasting error. */
+	r = block_store_check_write(bucket, err);
+	return r == -EACCES || r == -ENOSPC ? r : 0;
+}
+
+static enum probe_result ask(struct block_store *store, enum block_question question, int64_t *ret,
+			     struct reterr *err)
+{
+	const int r = block_store_inspect(store, question, ret, err);
+
+	return r == -ENOSYS ? PROBE_SKIPPED : r < 0 ? PROBE_UNKNOWN : PROBE_OK;
+}
+
+int probe_check_checksums(struct probe *probe, struct reterr *err)
+{
+	int64_t refuses = 0;
+
+	const enum probe_result result = ask(probe->store, BLOCK_ASK_CHECKSUMS, &refuses, err);
+	if (result == PROBE_OK && !refuses)
+		return probe_explain(
+			err, PROBE_FAILED,
+			"the server would store an upload that was corrupted in transit: keep all data local with disk_max=off");
+	return (int)result;
+}
+
+int probe_check_lifecycle(struct probe *probe, struct reterr *err)
+{
+	struct block_store *bucket = probe->options->bucket;
+	int64_t rules = 0;
+
+	const int r = find_archived(bucket, err);
+	if (r != 0)
+		return r < 0 ? r
+			     : probe_explain(err, PROBE_FAILED,
+					     "objects are archived: " BLOCK_ARCHIVED_ADVICE);
+	const enum probe_result result = ask(bucket, BLOCK_ASK_LIFECYCLE, &rules, err);
+	if (rules & BLOCK_RULE_EXPIRES)
+		return probe_explain(
+			err, PROBE_FAILED,
+			"a lifecycle rule will delete the filesystem's objects: remove it, or choose another prefix");
+	if (rules & BLOCK_RULE_ARCHIVES)
+		return probe_explain(
+			err, PROBE_FAILED,
+			"a lifecycle rule will archive the filesystem's objects: remove it, or choose another prefix");
+	if (result == PROBE_UNKNOWN) {
+		const struct reterr why = *err;
+
+		(void)reterr_set(err, why.code, "%.400s. Check the rules yourself", why.text);
+	}
+	return (int)result;
+}
+
+int probe_check_versioning(struct probe *probe, struct reterr *err)
+{
+	int64_t enabled = 0;
+
+	const enum probe_result result = ask(probe->store, BLOCK_ASK_VERSIONING, &enabled, err);
+	if (enabled)
+		return probe_explain(
+			err, PROBE_WARNING,
+			"deleted objects, also those of this probe, are billed until a lifecycle rule expires noncurrent versions");
+	return (int)result;
+}
+
+int probe_check_clock(struct probe *probe, struct reterr *err)
+{
+	struct probe_report *report = probe->report;
+
+	const enum probe_result result = ask(probe->store, BLOCK_ASK_CLOCK, &report->skew_s, err);
+	report->has_skew = result == PROBE_OK;
+	if (imaxabs(report->skew_s) > SKEW_MAX_S)
+		return probe_explain(
+			err, PROBE_WARNING,
+			"they differ by more than a minute: check this machine's clock, which dates the restore points");
+	return (int)result;
+}
