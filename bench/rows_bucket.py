@@ -148,13 +148,13 @@ def distant_read(b: Bench, client: s3_wire.S3) -> list[report.Result]:
                                                 ("distant-open", "open and read on a new clone", True, None))]
 
 
-def transfer(b: Bench, row: str, what: str, outcome: turns.Outcome, goal: float) -> report.Result:
+def transfer(b: Bench, row: str, what: str, outcome: turns.Outcome, goal: float, goal_version: str = GOALS_VERSION) -> report.Result:
     """In MiB/s or, with --beside-protofs, relative to the first such program."""
     baseline = next(iter(b.beside_protofs), WITH_CLOUD)
     result = report.comparison(row, what, outcome.rates, outcome.errors, WITH_CLOUD, baseline, None)
     if b.beside_protofs:
         version = mounts.run(b.beside_protofs[baseline], "--version").split()[1]
-        result.limit, result.note = goal if version == GOALS_VERSION else None, f"against version {version}"
+        result.limit, result.note = goal if version == goal_version else None, f"against version {version}"
     elif not result.error:
         result = report.figure(row, what, "MiB/s", list(outcome.rates[WITH_CLOUD].values()), at_most=False)
     result.rates, result.operation = report.median_rates(outcome.rates), "MiB"

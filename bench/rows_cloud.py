@@ -387,15 +387,16 @@ def memory(b):
 
 def round_trip(b, server, name, size, secret):
     """Writes and uploads SIZE bytes, and reads them on a clone: the rate in MiB/s and the daemon's peak memory, for each."""
+    fixed = f"transfers={6 if secret else 8}"  # the goal for memory applies to the initial number
     with mounts.scratch(b.dir) as top:
         mounts.run(b.protofs, "init", top / "store", "--cloud", url(name), *secret, env=environment(server))
-        with mounted(b, server, top / "store") as (point, pid):
+        with mounted(b, server, top / "store", fixed) as (point, pid):
             start, segment = time.monotonic(), Segment(point)
             segment.write(size)
             mounts.run(b.protofs, "flush", point)
             written = size / MIB / (time.monotonic() - start), mounts.memory_mib(pid, "VmHWM")
         mounts.run(b.protofs, "clone", url(name), top / "clone", *secret, env=environment(server))
-        with mounted(b, server, top / "clone") as (point, pid), open(point / "wal" / segment.name, "rb", buffering=0) as file:
+        with mounted(b, server, top / "clone", fixed) as (point, pid), open(point / "wal" / segment.name, "rb", buffering=0) as file:
             start = time.monotonic()
             while file.readinto(CALL):
                 pass

@@ -27,6 +27,7 @@ import mounts
 import report
 import rows
 import rows_bucket
+import rows_bulk
 import rows_cloud
 import rows_cluster
 import rows_database
@@ -43,14 +44,15 @@ from rows import GIB
 
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
     name: group
-    for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_cloud, rows_cluster, rows_nfs, rows_scale)
+    for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_bulk, rows_cloud, rows_cluster,
+                   rows_nfs, rows_scale)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench", *rows_database.GROUPS]  # those in which the passthrough and --beside take part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
         "files": ["tree", "fio", "pgbench", "pgbench-bucket", "amplification", "bucket"], "database": list(rows_database.GROUPS),
         "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS), "scale": list(rows_scale.GROUPS)}
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
-SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant"], rows_tree.space)
+SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant", "bulk"], rows_tree.space)
          | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | dict.fromkeys(rows_database.GROUPS, rows_database.space)
          | {"nfs": rows_nfs.space})
 
@@ -144,7 +146,7 @@ def parse_args() -> argparse.Namespace:
         if names.count(name) > 1:
             parser.error(f"two sides are named {name}")
     for option, given, groups in (("--beside", args.beside, BESIDE_GROUPS),
-                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant"])):
+                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant", "bulk"])):
         if given and not set(groups) & set(args.rows):
             parser.error(f"{option} takes part only in {', '.join(groups)}")
     if "soak" not in args.rows and (args.chart or args.ext4_duration or args.duration != duration(parser.get_default("duration"))):
@@ -200,12 +202,13 @@ def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, 
     found[sides.BELOW] = f"the filesystem below: {below}", below.fsync
     if set(BESIDE_GROUPS) & set(groups):
         found[sides.PASSTHROUGH] = f"libfuse's example passthrough_ll with cache=always, on {below}", below.fsync
-    if "distant" in groups:
+    if {"distant", "bulk"} & set(groups):
         away = f"{distant.ROUND_TRIP_S * 1000:.0f} ms away, {distant.BYTES_PER_S / 1e6:.0f} MB/s a connection"
         found[sides.WITH_CLOUD] = f"protofs with durability=cloud and a bucket {away}", host.CLOUD_FSYNC
+    if "distant" in groups:
         found[sides.BARE] = "one PUT or GET of 4 KiB to that bucket", "none; an answered PUT is in the bucket"
     for name, program in bench.beside_protofs.items():
-        found[name] = f"{program} on {below}", f"as for {sides.OURS}" + (f" and {sides.WITH_CLOUD}" if "distant" in groups else "")
+        found[name] = f"{program} on {below}", f"as for {sides.OURS}" + (f" and {sides.WITH_CLOUD}" if sides.WITH_CLOUD in found else "")
     for name, directory in bench.beside.items():
         other = host.file_system(directory)
         found[name] = f"{directory}: {other}", other.fsync

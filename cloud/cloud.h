@@ -232,6 +232,7 @@ struct block_cache_options {
 	 * files, a smaller cache is kept in memory.
 	 */
 	bool temporary;
+	unsigned transfers; /* fixes the concurrent fetches, but not below the initial 8; 0: adaptive */
 	const struct clock *clock; /* NULL: the system's */
 };
 
@@ -363,7 +364,7 @@ void restore_point_done(struct restore_point *point); /* accepts a zeroed one */
 
 struct cloud_reader_options {
 	uint64_t block_size;
-	uint64_t read_ahead_blocks; /* read-ahead window; 0: 8 */
+	uint64_t read_ahead_blocks; /* read-ahead window, before it adapts; 0: 8 */
 	bool chunks; /* small reads at random fetch a chunk of a block; needs LENGTH */
 	/*
 	 * Optional. Returns a segment's length, or UINT64_MAX if unknown, so that read-ahead wastes
@@ -417,7 +418,7 @@ struct uploader_member {
 
 struct uploader_options {
 	uint64_t block_size;
-	unsigned transfers; /* at once, CLOUD_TRANSFERS_MAX at most; 0: 8 */
+	unsigned transfers; /* at once, CLOUD_TRANSFERS_MAX at most; 0: adaptive */
 	uint64_t bandwidth; /* bytes a second; 0: no limit */
 	uint64_t disk_max;  /* the source's parts are evicted above it; 0: never */
 	struct uuid store;  /* the owner recorded in manifests */

@@ -91,7 +91,7 @@ endif()
 
 # --- tests/unit ---
 # Here the product starts the threads, not the test.
-set(uses_threads "background|resolver|uploader_damage|writeback")
+set(uses_threads "background|concurrency|resolver|uploader_damage|writeback")
 foreach(module IN LISTS modules)
 	file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
 		unit/${module}/test_*.c)

@@ -8,6 +8,7 @@
 
 #include "base/cond.h"
 #include "base/fd.h"
+#include "base/memory.h"
 #include "cloud/backend/block_key.h"
 
 #define SIZE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
@@ -344,8 +345,32 @@ static void conds_init(struct block_cache *cache)
 	cond_init_monotonic(&cache->work);
 }
 
+/* The buffers grow to less than half of the cache, so that prefetches do not evict each other. */
+static void init_concurrency(struct block_cache *cache, uint64_t size_max, bool encoded,
+			     unsigned fixed)
+{
+	const unsigned min = cache->threads_max < CACHE_FETCHES_MIN ? cache->threads_max
+								    : CACHE_FETCHES_MIN;
+	const unsigned wanted = fixed > 0 && fixed < CLOUD_TRANSFERS_MAX ? fixed
+									 : CLOUD_TRANSFERS_MAX;
+	unsigned max = min;
+
+	while (max < wanted &&
+	       (cache->buffers_max + max + 1 - min) * cache->block_size < size_max / 2)
+		max++;
+	const struct concurrency_options options = {
+		.min = fixed > 0 ? max : min,
+		.max = max,
+		.transfer_size = cache->block_size * (encoded ? 2 : 1),
+		.memory_available = memory_available,
+	};
+	cache->fetches_min = min;
+	concurrency_init(&cache->concurrency, &options);
+}
+
 static void cache_free(struct block_cache *cache)
 {
+	concurrency_done(&cache->concurrency);
 	cache_table_done(&cache->table);
 	(void)pthread_cond_destroy(&cache->work);
 	(void)pthread_cond_destroy(&cache->changed);
@@ -383,6 +408,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	uint64_t size_max = options->size_max ? options->size_max : SIZE_MAX_DEFAULT;
 	if (options->temporary)
 		size_max = cache_make_temporary(cache, options->dir, size_max);
+	init_concurrency(cache, size_max, remote.encoded, options->transfers);
 	int r = cache_table_init(&cache->table, size_max, options->block_size);
 	if (r < 0)
 		(void)reterr_set(err, r, "out of memory for the cache");

@@ -18,11 +18,14 @@
 #include <stdint.h>
 
 #include "base/lock.h"
+#include "cloud/backend/concurrency.h"
 #include "cloud/cloud.h"
 #include "cloud/read/block_cache_file.h"
 #include "cloud/read/block_cache_table.h"
 
+/* The limits on threads and buffers rise by cache_growth(). */
 enum {
+	CACHE_FETCHES_MIN = 8,      /* where the limit on concurrent fetches starts */
 	CACHE_THREADS_MAX = 10,     /* workers, which prefetch and write to disk */
 	CACHE_DISK_WRITERS_MAX = 2, /* workers that may write while fetches are queued */
 	CACHE_BUFFERS_MIN = 4,
@@ -82,11 +85,13 @@ struct block_cache {
 	int lent_fd;             /* directory of the read-only second cache; -1: none */
 	char name[NAME_MAX + 1]; /* of the directory: server_<id> */
 	uint64_t block_size;
-	unsigned buffers_max;
+	unsigned buffers_max, fetches_min;
 	bool keep_all;
 
 	_Atomic(struct remote_reader *) peers; /* asked before BELOW; NULL: there are none */
 	atomic_uint_least64_t from_peers;      /* objects that they have supplied */
+
+	struct concurrency concurrency;
 
 	struct mutex lock;
 	pthread_cond_t changed; /* a fetch, entry or buffer changed state, or the cache stopped */
@@ -102,7 +107,7 @@ struct block_cache {
 	struct fetch *queue[CACHE_QUEUE_MAX]; /* the oldest first */
 	size_t queue_count;
 
-	void *idle[CACHE_BUFFERS_MAX]; /* free buffers */
+	void *idle[CACHE_BUFFERS_MAX + CLOUD_TRANSFERS_MAX]; /* free buffers */
 	unsigned idle_count;
 	unsigned buffers_used;
 	/*
@@ -111,12 +116,13 @@ struct block_cache {
 	 * after CACHE_PARKED_MS without use. So a full disk does not turn every small read into a
 	 * GET.
 	 */
-	struct fetch *parked[CACHE_BUFFERS_MAX];
+	struct fetch *parked[CACHE_BUFFERS_MAX + CLOUD_TRANSFERS_MAX];
 	unsigned parked_count;
 	uint64_t parked_ms; /* when one was used last, of CLOCK_MONOTONIC */
 
-	pthread_t threads[CACHE_THREADS_MAX];
+	pthread_t threads[CACHE_THREADS_MAX + CLOUD_TRANSFERS_MAX];
 	unsigned thread_count, threads_max, threads_idle;
+	unsigned prefetchers;  /* workers that are fetching */
 	unsigned disk_writers; /* workers that are writing to disk */
 
 	bool dirty; /* the mappings have changed since their export */
@@ -126,6 +132,17 @@ struct block_cache {
 	uint64_t hits, misses, evictions, damaged, read_ahead;
 	int unwritten; /* the first error that kept a block off the disk */
 };
+
+/* The fetches allowed beyond FETCHES_MIN. Each adds a worker and a buffer. Needs no lock. */
+static inline unsigned cache_growth(const struct block_cache *cache)
+{
+	return concurrency_limit(&cache->concurrency) - cache->fetches_min;
+}
+
+static inline unsigned cache_buffers_limit(const struct block_cache *cache)
+{
+	return cache->buffers_max + cache_growth(cache);
+}
 
 /* ---- block_cache_store.c: the files ---- */
 

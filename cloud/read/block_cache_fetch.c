@@ -1,8 +1,8 @@
 /*
  * Fetches into the block cache: one fetch per key, the buffer pool, and the prefetch workers.
  *
- * A fetch holds one of BUFFERS_MAX buffers until its last reader has copied the bytes. There are at
- * least two more buffers than workers, so prefetching never starves a demand read.
+ * A fetch holds a buffer until its last reader has copied the bytes. There are at least two more
+ * buffers than prefetches, so prefetching never starves a demand read.
  *
  * Readers do not wait for the cache's disk: a large block is parked in memory while a worker writes
  * it. If buffers run out, blocks that were read to their end are dropped unwritten. Failing that,
@@ -36,7 +36,7 @@ static void buffer_unmap(struct block_cache *cache, void *buffer)
 /* Temporarily releases the lock. NULL: stopped, or no memory. */
 static void *buffer_take(struct block_cache *cache)
 {
-	while (cache->buffers_used >= cache->buffers_max && !cache->stopped) {
+	while (cache->buffers_used >= cache_buffers_limit(cache) && !cache->stopped) {
 		if (!unpark(cache) && !keep_parked(cache, true))
 			cond_wait(&cache->changed, &cache->lock);
 	}
@@ -56,10 +56,12 @@ static void *buffer_take(struct block_cache *cache)
 static void buffer_give(struct block_cache *cache, void *buffer)
 {
 	mutex_assert_held(&cache->lock);
-	invariant(cache->idle_count < CACHE_BUFFERS_MAX);
+	invariant(cache->idle_count < ARRAY_SIZE(cache->idle));
 	cache->buffers_used--;
 	cache->idle[cache->idle_count++] = buffer;
-	while (cache->buffers_used <= cache->parked_count && cache->idle_count > IDLE_BUFFERS)
+	while (cache->idle_count > IDLE_BUFFERS &&
+	       (cache->buffers_used <= cache->parked_count ||
+		cache->buffers_used + cache->idle_count > cache_buffers_limit(cache)))
 		buffer_unmap(cache, cache->idle[--cache->idle_count]);
 	(void)pthread_cond_broadcast(&cache->changed);
 }
@@ -157,7 +159,7 @@ static bool unpark(struct block_cache *cache)
 static void park(struct block_cache *cache, struct fetch *fetch)
 {
 	mutex_assert_held(&cache->lock);
-	invariant(cache->parked_count < CACHE_BUFFERS_MAX);
+	invariant(cache->parked_count < ARRAY_SIZE(cache->parked));
 	cache->parked[cache->parked_count++] = fetch;
 	cache->parked_ms = clock_now_ms();
 	cache_wake(cache); /* a worker must release it later */
@@ -253,8 +255,13 @@ static int download(struct block_cache *cache, struct fetch *fetch, void *buffer
 		return 0;
 	if (fetch->chunk.source)
 		return download_chunk(cache, fetch, buffer);
+	const struct concurrency_flight flight =
+		concurrency_begin(&cache->concurrency, cache->clock->now_ms(cache->clock));
 	int r = block_store_get(cache->below, fetch->file.key, buffer, (size_t)cache->block_size,
 				head, &fetch->err);
+	concurrency_end(&cache->concurrency, &flight,
+			concurrency_outcome_of(r, head->size == cache->block_size),
+			cache->clock->now_ms(cache->clock));
 	if (r == 0 && head->first_frame >= head->size)
 		head->first_frame = BLOCK_NO_FRAME;
 	return r;
@@ -324,6 +331,26 @@ static void wait_for_work(struct block_cache *cache, uint64_t due_ms)
 	cache->threads_idle--;
 }
 
+static bool may_prefetch(const struct block_cache *cache)
+{
+	return cache->queue_count > 0 &&
+	       cache->prefetchers < cache->threads_max + cache_growth(cache);
+}
+
+/* Runs the oldest queued fetch. Temporarily releases the lock. */
+static void prefetch(struct block_cache *cache)
+{
+	struct fetch *fetch = cache->queue[0];
+
+	cache_fetch_take(cache, fetch);
+	fetch->ahead = true;
+	cache->prefetchers++;
+	if (may_prefetch(cache))
+		cache_wake(cache);
+	cache_fetch_run(cache, fetch);
+	cache->prefetchers--;
+}
+
 /* One step of a worker. Temporarily releases the lock. */
 static void work_once(struct block_cache *cache)
 {
@@ -332,11 +359,8 @@ static void work_once(struct block_cache *cache)
 	if ((cache->disk_writers < CACHE_DISK_WRITERS_MAX || cache->queue_count == 0) &&
 	    keep_parked(cache, false))
 		return;
-	if (cache->queue_count > 0) {
-		struct fetch *fetch = cache->queue[0];
-		cache_fetch_take(cache, fetch);
-		fetch->ahead = true;
-		cache_fetch_run(cache, fetch);
+	if (may_prefetch(cache)) {
+		prefetch(cache);
 	} else if (export_ms <= clock_now_ms()) {
 		export_now(cache);
 	} else if (unpark_ms <= clock_now_ms()) {
@@ -364,7 +388,7 @@ void cache_wake(struct block_cache *cache)
 		(void)pthread_cond_signal(&cache->work);
 		return;
 	}
-	if (cache->thread_count == cache->threads_max || cache->closing)
+	if (cache->thread_count >= cache->threads_max + cache_growth(cache) || cache->closing)
 		return;
 	/* Workers block all signals. If none can be started, only prefetching is lost. */
 	sigset_t all, before;

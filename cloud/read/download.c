@@ -13,7 +13,7 @@ enum { AHEAD_BLOCKS = 3, QUIET_MS = 200, AWAIT_STEP_MS = 5, AWAIT_MAX_MS = 200 }
 /* Whether the fetches in flight could fill the cache. A small cache is always that full. */
 static bool is_nearly_full(struct block_cache *cache)
 {
-	const uint64_t in_flight = cache->buffers_max * cache->block_size;
+	const uint64_t in_flight = cache_buffers_limit(cache) * cache->block_size;
 	struct block_cache_status status;
 
 	block_cache_status(cache, &status);

@@ -1,20 +1,40 @@
 /*
  * Read-ahead for sequential readers. The window starts at two blocks, and doubles with each block
- * reached. Random reads prefetch nothing.
+ * reached. Long streams also share the fetches that the cache adds on a fast link. Random reads
+ * prefetch nothing.
  *
  * Streams are recognised by their next offset, with slack for multi-threaded readers. A new stream
  * replaces a non-sequential one if possible, so that random reads do not evict sequential ones.
+ * A large file spans segments, so a stream that starts one may succeed a stream that ends another.
  */
+#include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
-enum { WINDOW_FIRST = 2 };
+enum {
+	WINDOW_FIRST = 2,
+	SERVED_PART = 3, /* a window beyond AHEAD_MAX is at most this fraction of what was read */
+};
 
 #define SLACK ((uint64_t)2 << 20)       /* reordering that still counts as sequential */
+#define SLACK_LONG ((uint64_t)16 << 20) /* in a stream this long: twice the kernel's read-ahead */
 #define DENSE_MIN ((uint64_t)256 << 10) /* bytes read before prefetching starts */
+
+static uint64_t length_of(const struct stream *stream)
+{
+	return stream->inherited + stream->served;
+}
+
+/* The largest window that the stream's length justifies. */
+static uint64_t earned_by(const struct cloud_reader *reader, const struct stream *stream)
+{
+	return length_of(stream) / reader->block_size / SERVED_PART;
+}
 
 static bool continues(const struct stream *stream, const struct uuid *segment, uint64_t offset)
 {
-	return stream->used && offset <= stream->next + SLACK && offset + SLACK >= stream->next &&
+	const uint64_t slack = length_of(stream) >= SLACK_LONG ? SLACK_LONG : SLACK;
+
+	return stream->used && offset <= stream->next + slack && offset + slack >= stream->next &&
 	       uuid_equal(&stream->segment, segment);
 }
 
@@ -33,6 +53,20 @@ static struct stream *least(struct cloud_reader *reader)
 	return least;
 }
 
+/* Returns the length of a long stream that has just reached the end of its segment, or 0. */
+static uint64_t inherit(struct cloud_reader *reader)
+{
+	for (size_t i = 0; i < READER_STREAMS_MAX; i++) {
+		struct stream *stream = &reader->streams[i];
+		if (stream->ending && stream->used + READER_STREAMS_MAX > reader->uses &&
+		    earned_by(reader, stream) > reader->ahead_max) {
+			stream->ending = false;
+			return length_of(stream);
+		}
+	}
+	return 0;
+}
+
 static struct stream *stream_at(struct cloud_reader *reader, const struct uuid *segment,
 				uint64_t offset)
 {
@@ -43,8 +77,13 @@ static struct stream *stream_at(struct cloud_reader *reader, const struct uuid *
 			stream = &reader->streams[i];
 	}
 	if (!stream) {
+		const uint64_t inherited = offset < 2 * reader->block_size ? inherit(reader) : 0;
 		stream = least(reader);
-		*stream = (struct stream){.segment = *segment, .start = offset, .next = offset};
+		*stream = (struct stream){.segment = *segment,
+					  .start = offset,
+					  .next = offset,
+					  .inherited = inherited,
+					  .resized = reader->uses};
 	}
 	stream->used = ++reader->uses;
 	return stream;
@@ -87,6 +126,33 @@ static uint64_t end_block(const struct cloud_reader *reader, uint64_t length)
 	return length / reader->block_size + (length % reader->block_size != 0);
 }
 
+/* Counts STREAM, and the other sequential streams that were read since it entered its previous block. */
+static unsigned count_active(const struct cloud_reader *reader, const struct stream *stream)
+{
+	unsigned count = 1;
+
+	for (size_t i = 0; i < READER_STREAMS_MAX; i++) {
+		const struct stream *other = &reader->streams[i];
+		count += other != stream && other->window > 0 && !other->ending &&
+			 other->used > stream->resized;
+	}
+	return count;
+}
+
+static void resize_window(const struct cloud_reader *reader, struct stream *stream)
+{
+	const uint64_t earned = earned_by(reader, stream);
+	uint64_t max =
+		reader->ahead_max + cache_growth(reader->cache) / count_active(reader, stream);
+
+	if (max > earned)
+		max = earned > reader->ahead_max ? earned : reader->ahead_max;
+	stream->window = stream->window == 0 ? WINDOW_FIRST : 2 * stream->window;
+	if (stream->window > max || stream->inherited > 0)
+		stream->window = max;
+	stream->resized = stream->used;
+}
+
 /* Returns the blocks to prefetch, all below END. The lock is held. */
 static struct blocks advance(struct cloud_reader *reader, struct stream *stream, uint64_t offset,
 			     size_t size, uint64_t end)
@@ -102,12 +168,9 @@ static struct blocks advance(struct cloud_reader *reader, struct stream *stream,
 		return (struct blocks){0};
 
 	uint64_t block = last_block(reader, stream);
-	if (stream->window == 0)
-		stream->window = WINDOW_FIRST;
-	else if (block > before)
-		stream->window *= 2;
-	if (stream->window > reader->ahead_max)
-		stream->window = reader->ahead_max;
+	stream->ending = block + 2 >= end;
+	if (stream->window == 0 || block > before)
+		resize_window(reader, stream);
 
 	struct blocks blocks = {.from = block + 1, .to = block + 1 + stream->window};
 	uint64_t tail = tail_block(reader, &stream->segment);

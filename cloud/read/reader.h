@@ -55,9 +55,12 @@ struct stream {
 	struct uuid segment;
 	uint64_t start, next; /* the range read so far */
 	uint64_t served;      /* bytes */
+	uint64_t inherited;   /* bytes that its reader has read from earlier segments */
+	bool ending;          /* NEXT is near the end of the segment */
 	uint64_t ahead;       /* blocks below this one are prefetched */
 	uint64_t window;      /* blocks to prefetch; 0: not known to be sequential */
 	uint64_t used;        /* LRU stamp; 0: free slot */
+	uint64_t resized;     /* USED when WINDOW was last set */
 };
 
 struct cloud_reader {

@@ -28,14 +28,23 @@ void upload_io_done(struct upload_io *io)
 	io->buffer = NULL;
 }
 
+void upload_gate_resize(struct upload_gate *gate, unsigned width)
+{
+	mutex_lock(&gate->lock);
+	if (width > gate->width)
+		(void)pthread_cond_broadcast(&gate->left);
+	gate->width = width;
+	mutex_unlock(&gate->lock);
+}
+
 static void enter(struct upload_gate *gate)
 {
 	if (!gate)
 		return;
 	mutex_lock(&gate->lock);
-	while (gate->free == 0)
+	while (gate->inside >= gate->width)
 		cond_wait(&gate->left, &gate->lock);
-	gate->free--;
+	gate->inside++;
 	mutex_unlock(&gate->lock);
 }
 
@@ -44,7 +53,7 @@ static void leave(struct upload_gate *gate)
 	if (!gate)
 		return;
 	mutex_lock(&gate->lock);
-	gate->free++;
+	gate->inside--;
 	(void)pthread_cond_signal(&gate->left);
 	mutex_unlock(&gate->lock);
 }
@@ -155,18 +164,22 @@ out:
 	ret->r = r < 0 ? r : 0;
 }
 
+size_t upload_buffer_size(const struct upload_io *io)
+{
+	return ((size_t)io->block_size + HUGE_PAGE_SIZE - 1) / HUGE_PAGE_SIZE * HUGE_PAGE_SIZE;
+}
+
 bool upload_has_buffer(struct upload_io *io, struct upload_result *ret)
 {
-	const size_t pages = ((size_t)io->block_size + HUGE_PAGE_SIZE - 1) / HUGE_PAGE_SIZE;
 	if (io->buffer)
 		return true;
-	io->buffer = aligned_alloc(HUGE_PAGE_SIZE, pages * HUGE_PAGE_SIZE);
+	io->buffer = aligned_alloc(HUGE_PAGE_SIZE, upload_buffer_size(io));
 	if (!io->buffer) {
 		ret->r = reterr_set(&ret->err, -ENOMEM, "out of memory for a block");
 		ret->local = true;
 		return false;
 	}
-	(void)madvise(io->buffer, pages * HUGE_PAGE_SIZE, MADV_HUGEPAGE);
+	(void)madvise(io->buffer, upload_buffer_size(io), MADV_HUGEPAGE);
 	return true;
 }
 
@@ -181,6 +194,19 @@ void upload_read_object(struct upload_io *io, const struct upload_step *step,
 		blame(io, &step->segment, step->from, step->to, ret->r, ret);
 }
 
+static void put_timed(struct upload_io *io, const struct upload_step *step, const char *key,
+		      struct upload_result *ret)
+{
+	const struct concurrency_flight flight =
+		concurrency_begin(io->concurrency, io->clock->now_ms(io->clock));
+	const uint64_t before = ret->bytes;
+
+	put(io, step, key, ret);
+	concurrency_end(io->concurrency, &flight,
+			concurrency_outcome_of(ret->r, ret->bytes - before == io->block_size),
+			io->clock->now_ms(io->clock));
+}
+
 void upload_send_object(struct upload_io *io, const struct upload_step *step,
 			struct upload_result *ret)
 {
@@ -192,8 +218,12 @@ void upload_send_object(struct upload_io *io, const struct upload_step *step,
 		.from = step->from - step->position,
 		.to = step->to - step->position,
 	};
+	(void)block_key_format(&key, text);
 	enter(io->sending);
-	put(io, step, block_key_format(&key, text), ret);
+	if (io->concurrency)
+		put_timed(io, step, text, ret);
+	else
+		put(io, step, text, ret);
 	leave(io->sending);
 }
 

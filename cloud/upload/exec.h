@@ -7,17 +7,22 @@
 #include <stdint.h>
 
 #include <protofs/block_store.h>
+#include <protofs/clock.h>
 #include <protofs/segment_source.h>
 
 #include "base/lock.h"
+#include "cloud/backend/concurrency.h"
 #include "cloud/upload/source.h"
 
 /* A counting semaphore. */
 struct upload_gate {
-	struct mutex lock; /* guards FREE */
+	struct mutex lock; /* guards the rest */
 	pthread_cond_t left;
-	unsigned free;
+	unsigned inside, width;
 };
+
+/* Threads that are inside stay there. */
+void upload_gate_resize(struct upload_gate *gate, unsigned width);
 
 /* The I/O context of one thread. */
 struct upload_io {
@@ -32,6 +37,9 @@ struct upload_io {
 	 * concurrent requests, while further threads read ahead.
 	 */
 	struct upload_gate *reading, *sending;
+	/* Optional. Learns from CLOCK how long the requests inside SENDING take. */
+	struct concurrency *concurrency;
+	const struct clock *clock;
 	/* Optional. Waits until the rate limit lets a repair send SIZE bytes. False: it must stop. */
 	bool (*pace)(void *arg, uint64_t size);
 	void *pace_arg;
@@ -46,6 +54,8 @@ void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct up
 		 struct upload_result *ret);
 void upload_io_done(struct upload_io *io);
 
+/* A block, rounded up to huge pages. */
+size_t upload_buffer_size(const struct upload_io *io);
 /* Allocates IO's buffer on first use. Without memory, sets RET and returns false. */
 bool upload_has_buffer(struct upload_io *io, struct upload_result *ret);
 /* The two halves of a BLOCK or DELTA step. The buffer holds the object in between. */

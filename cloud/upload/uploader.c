@@ -2,6 +2,7 @@
  * The uploader's threads. A planner runs the serial steps and reports events; each transfer thread
  * holds at most one block. There is no queue: an idle thread asks the plan (plan.h) for its next
  * step. The planner wakes one transfer thread, and each that finds a step wakes the next.
+ * Threads are added when the limit on transfers (backend/concurrency.h) grows.
  *
  * One lock guards the plan. It is never held across I/O or a callback.
  */
@@ -14,11 +15,12 @@
 #include <unistd.h>
 
 #include "base/cond.h"
+#include "base/memory.h"
 #include "cloud/upload/hurry.h"
 
 enum {
-	TRANSFERS_DEFAULT = 8,
-	TRANSFERS_DEFAULT_ENCODED = 6, /* the codec holds a second buffer for each */
+	TRANSFERS_MIN = 8,
+	TRANSFERS_MIN_ENCODED = 6, /* the codec holds a second buffer for each */
 	INTERVAL_DEFAULT_MS = 5000,
 	INTERVAL_PRESSED_MS = 250,
 	KEEP_DEFAULT_MS = 86400000,
@@ -281,6 +283,23 @@ uint64_t uploader_bandwidth(const struct uploader *uploader)
 	return uploader->bandwidth;
 }
 
+static void *transferrer(void *arg);
+
+/* Applies the current limit on transfers, and starts the threads that it needs. */
+static int follow_concurrency(struct uploader *u)
+{
+	int r = 0;
+
+	mutex_assert_held(&u->lock);
+	u->transfers_max = concurrency_limit(&u->concurrency);
+	upload_gate_resize(&u->sending, u->transfers_max);
+	while (r == 0 && !u->stopping && u->thread_count <= u->transfers_max + UPLOADER_AHEAD) {
+		r = pthread_create(&u->threads[u->thread_count], NULL, transferrer, u);
+		u->thread_count += r == 0;
+	}
+	return -r;
+}
+
 /* Times the upload of a full block. Temporarily releases the lock. */
 static void exec_transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step,
 			  struct upload_result *result)
@@ -292,6 +311,7 @@ static void exec_transfer(struct uploader *u, struct upload_io *io, const struct
 	mutex_unlock(&u->lock);
 	upload_exec(io, &u->plan, step, result);
 	mutex_lock(&u->lock);
+	(void)follow_concurrency(u); /* without more threads, the upload is only slower */
 	if (size > 0 && result->r == 0 && result->bytes > 0)
 		upload_window_deliver(&u->window, &flight, uploader_now_ms(u));
 	else
@@ -338,7 +358,8 @@ static void *transferrer(void *arg)
 	while (!u->stopping) {
 		if (upload_usage_count(u))
 			continue;
-		if (!u->held && upload_plan_transfer(&u->plan, uploader_now_ms(u), &step))
+		if (!u->held && u->plan.transfers_out < u->transfers_max + UPLOADER_AHEAD &&
+		    upload_plan_transfer(&u->plan, uploader_now_ms(u), &step))
 			transfer(u, &io, &step);
 		else
 			await_work(u, &io);
@@ -409,22 +430,22 @@ static void stop_threads(struct uploader *u)
 	mutex_unlock(&u->lock);
 }
 
-static int start_threads(struct uploader *u, unsigned transferrers)
+static int start_threads(struct uploader *u)
 {
-	int r = pthread_create(&u->threads[0], NULL, planner, u);
+	mutex_lock(&u->lock);
+	int r = -pthread_create(&u->threads[0], NULL, planner, u);
 	u->thread_count = r == 0;
-	while (r == 0 && u->thread_count <= transferrers) {
-		r = pthread_create(&u->threads[u->thread_count], NULL, transferrer, u);
-		u->thread_count += r == 0;
-	}
-	return -r;
+	if (r == 0)
+		r = follow_concurrency(u);
+	mutex_unlock(&u->lock);
+	return r;
 }
 
-static void init_gate(struct upload_gate *gate, unsigned free)
+static void init_gate(struct upload_gate *gate, unsigned width)
 {
 	mutex_init(&gate->lock, "cloud.upload_gate");
 	(void)pthread_cond_init(&gate->left, NULL);
-	gate->free = free;
+	gate->width = width;
 }
 
 static void destroy_gate(struct upload_gate *gate)
@@ -433,7 +454,7 @@ static void destroy_gate(struct upload_gate *gate)
 	mutex_done(&gate->lock);
 }
 
-static void init_sync(struct uploader *u, unsigned transfers)
+static void init_sync(struct uploader *u)
 {
 	mutex_init(&u->lock, "cloud.uploader");
 	cond_init_monotonic(&u->work);
@@ -442,14 +463,14 @@ static void init_sync(struct uploader *u, unsigned transfers)
 	cond_init_monotonic(&u->done);
 	cond_init_monotonic(&u->left);
 	init_gate(&u->reading, 1);
-	init_gate(&u->sending, transfers);
-	u->transfers_max = transfers;
+	init_gate(&u->sending, concurrency_limit(&u->concurrency));
 }
 
 static void destroy(struct uploader *u)
 {
 	upload_plan_done(&u->plan);
 	upload_usage_done(&u->usage);
+	concurrency_done(&u->concurrency);
 	destroy_gate(&u->sending);
 	destroy_gate(&u->reading);
 	(void)pthread_cond_destroy(&u->left);
@@ -468,12 +489,21 @@ static bool possible(const struct uploader_options *options)
 	       options->transfers <= CLOUD_TRANSFERS_MAX;
 }
 
-static unsigned default_transfers(struct block_store *store)
+static void init_concurrency(struct uploader *u, unsigned fixed)
 {
 	struct block_store_status status;
 
-	block_store_status(store, &status);
-	return status.encoded ? TRANSFERS_DEFAULT_ENCODED : TRANSFERS_DEFAULT;
+	block_store_status(u->io.store, &status);
+	struct concurrency_options options = {
+		.min = status.encoded ? TRANSFERS_MIN_ENCODED : TRANSFERS_MIN,
+		.max = CLOUD_TRANSFERS_MAX,
+		.transfer_size =
+			upload_buffer_size(&u->io) + (status.encoded ? u->io.block_size : 0),
+		.memory_available = memory_available,
+	};
+	if (fixed > 0)
+		options.min = options.max = fixed;
+	concurrency_init(&u->concurrency, &options);
 }
 
 int uploader_start(struct segment_source *source, struct block_store *store,
@@ -483,7 +513,6 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	if (!possible(options))
 		return reterr_set(err, -EINVAL, "invalid uploader options");
 	struct uploader *u = calloc(1, sizeof(*u));
-	unsigned transfers = options->transfers > 0 ? options->transfers : default_transfers(store);
 	if (!u)
 		return reterr_set(err, -ENOMEM, "out of memory for the uploader");
 	u->clock = options->clock ? options->clock : clock_system();
@@ -492,6 +521,8 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	u->io.directory = options->directory;
 	u->io.reading = &u->reading;
 	u->io.sending = &u->sending;
+	u->io.concurrency = &u->concurrency;
+	u->io.clock = u->clock;
 	u->io.pace = pace;
 	u->io.pace_arg = u;
 	u->bandwidth = options->bandwidth;
@@ -500,7 +531,8 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	u->held = options->held;
 	u->report = options->report;
 	u->report_arg = options->report_arg;
-	init_sync(u, transfers);
+	init_concurrency(u, options->transfers);
+	init_sync(u);
 	uploader_keeper_init(u);
 
 	int r = make_plan(u, options);
@@ -511,7 +543,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 		upload_usage_load(u);
 		take_policy(u);
 		source->ops->listen(source, source_changed, u);
-		r = start_threads(u, transfers + UPLOADER_AHEAD);
+		r = start_threads(u);
 		if (r < 0) {
 			source->ops->listen(source, NULL, NULL);
 			stop_threads(u);

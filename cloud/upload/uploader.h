@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "base/lock.h"
+#include "cloud/backend/concurrency.h"
 #include "cloud/cloud.h"
 #include "cloud/upload/exec.h"
 #include "cloud/upload/gather.h"
@@ -25,12 +26,10 @@ struct uploader {
 	/* Fixed. */
 	struct upload_io io; /* each thread has a copy, with a buffer of its own */
 	struct upload_gate reading, sending;
-	unsigned transfers_max; /* that SENDING admits */
+	struct concurrency concurrency;
 	const struct clock *clock;
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
-	pthread_t threads[1 + CLOUD_TRANSFERS_MAX + UPLOADER_AHEAD];
-	unsigned thread_count;
 
 	/* A change awaits the next scan, so further notifications can skip the lock. */
 	atomic_bool changed;
@@ -41,6 +40,9 @@ struct uploader {
 	pthread_cond_t planner_work; /* for the planner */
 	pthread_cond_t done;         /* for callers that wait for an upload */
 	pthread_cond_t left;         /* the last such caller has returned */
+	pthread_t threads[1 + CLOUD_TRANSFERS_MAX + UPLOADER_AHEAD];
+	unsigned thread_count;  /* with the planner; constant once STOPPING is set */
+	unsigned transfers_max; /* that SENDING admits */
 	bool stopping;
 	bool keeper_stopped;
 	bool held;                  /* as in struct uploader_options */

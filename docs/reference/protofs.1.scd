@@ -779,7 +779,9 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	How long data in an incomplete block may wait (default 5s). A shorter interval costs more requests.
 
 *transfers*=_N_, *bandwidth*=_RATE_
-	Parallel uploads (8, or 6 with encryption or compression; at most 64), and their total rate (unlimited).
+	A fixed number of parallel transfers in each direction (at most 64), and the total rate of uploads (unlimited).
+	By default, the number starts at about 8, and grows while that raises the throughput and memory is available.
+	A number below 8 limits only uploads.
 
 *bucket_keep*=_AGE_
 	How long the bucket retains removed data, and so how long a clone stays complete (default 1d).

@@ -61,6 +61,7 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 				      : store_cloud_cache_max(settings, cloud->store),
 		.block_size = cloud->options.block_size,
 		.keep_all = cloud->options.keep_all,
+		.transfers = (unsigned)settings->transfers,
 	};
 	return block_cache_open(&options, cloud->remote, err, &cloud->cache);
 }

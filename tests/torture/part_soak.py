@@ -48,6 +48,7 @@ class Soak:
         self.begin = time.monotonic()
         self.clock = WallClock(os.path.join(store.base, "clock"))
         self.mount = lib.Mount(store, "upload_interval=500ms", "segment_size=8M", f"disk_max={DISK_MAX}",
+                               "transfers=8",  # otherwise a late backlog adds threads, which would look like a leak
                                env={**store.env, **self.clock.env})
         self.before = {}
 

@@ -305,6 +305,12 @@ def test_a_distant_bucket_is_measured_in_bare_requests():
         check(row["rates"]["bare"] <= 40, f"the proxy did not delay: {row}")  # no machine can make it faster
 
 
+def test_bulk_transfers_are_measured_in_both_directions():
+    with temporary_dir() as base:
+        _, found = bench(base, "bulk")
+    check_rows(found, ["bulk-upload", "bulk-download"], ["cloud"])
+
+
 def test_large_transfers_have_goals_only_beside_the_version_that_they_refer_to():
     check_eq(evaluate("""
         import types, mounts, rows_bucket, turns

@@ -19,6 +19,7 @@ from s3_lib import clean_environment, new_bucket, rgw
 
 ROUNDS = int(os.environ.get("ROUNDS") or (200 if LONG else 40))
 COMPARE_EVERY = 25
+TRANSFERS = 8
 INTERVAL = "upload_interval=10ms"
 
 pytestmark = pytest.mark.time_limit(1000 + 5 * ROUNDS)
@@ -78,7 +79,7 @@ def die_and_live(server, bucket, rounds, heal=None):
     """Rounds of work and death, then, after HEAL, a life in which all is uploaded. Returns the segments' bytes."""
     source, writer = source_of(server, bucket), Writer()
     with Store("--block-size", str(BLOCK), "--cloud", f"s3://{bucket}/{PREFIX}") as store:
-        mount = store.mount(INTERVAL, env=clean_environment(**server.environment()))
+        mount = store.mount(INTERVAL, f"transfers={TRANSFERS}", env=clean_environment(**server.environment()))
         for number in range(rounds):
             mount.start()
             writer.burst(mount, rng.choice((0.0, 0.02, 0.1, 0.3)))
@@ -132,7 +133,7 @@ def test_what_is_acknowledged_at_cloud_survives_the_machine():
 
 
 def test_nothing_is_uploaded_twice_but_what_was_on_its_way():
-    rounds, transfers = max(16, ROUNDS // 8), 8  # transfers at once are 8 by default
+    rounds = max(16, ROUNDS // 8)
     with FaultServer() as server:
         server.make_bucket("bucket")
         die_and_live(server, "bucket", rounds)
@@ -140,7 +141,7 @@ def test_nothing_is_uploaded_twice_but_what_was_on_its_way():
         stored = Counter(put.key for put in puts if put.status == 200)
         twice = {key: count for key, count in stored.items() if count > 1}
         check(not twice, f"stored twice: {twice}")
-        check(len(puts) - len(stored) <= rounds * transfers, f"{len(puts)} PUTs for {len(stored)} objects in {rounds} rounds")
+        check(len(puts) - len(stored) <= rounds * TRANSFERS, f"{len(puts)} PUTs for {len(stored)} objects in {rounds} rounds")
         check_eq(server.complaints, [], "what a good client does not do")
 
 

@@ -155,6 +155,7 @@ class FaultServer:
         self._listener = None
         self._open = set()
         self.port = 0
+        self.connection_type = Connection
 
     # ---- What tests use
 
@@ -285,7 +286,7 @@ class FaultServer:
                 with self._lock:
                     self._open.discard(raw)
                     self._open.add(sock)
-            Connection(self, sock, number).serve()
+            self.connection_type(self, sock, number).serve()
         except Gone as gone:
             reset = gone.reset
         except (OSError, ValueError):

@@ -23,6 +23,7 @@ static struct block_cache *cache;
 static struct remote_reader *reader;
 static uint8_t bytes[SEGMENT_MAX]; /* of the segment */
 static struct uuid uuid;
+static unsigned transfers; /* fixed, so that the number of requests does not depend on timing */
 
 static char *block_key(uint64_t number, char key[static BLOCK_KEY_MAX + 1])
 {
@@ -82,6 +83,7 @@ static void open_reader(uint64_t cache_blocks)
 		.server = "1",
 		.size_max = cache_blocks * (BLOCK + 4096),
 		.block_size = BLOCK,
+		.transfers = transfers,
 	};
 	const struct cloud_reader_options reader_options = {.block_size = BLOCK,
 							    .length = length_known};
@@ -100,6 +102,7 @@ static void setup(void)
 {
 	const struct faulty_options none = {.seed = 1};
 	temp_dir_make(dir);
+	transfers = 8;
 	known_length = UINT64_MAX;
 	ck_assert_int_eq(uuid_parse("01234567-89ab-cdef-0123-456789abcdef", &uuid), 0);
 	uint64_t x = 1;
@@ -586,6 +589,43 @@ START_TEST(sequential_reads_trigger_readahead)
 }
 END_TEST
 
+START_TEST(only_a_long_stream_reads_further_ahead)
+{
+	static const struct {
+		uint64_t read, ahead;
+	} steps[] = {{20, 8}, {28, 9}, {40, 11}};
+	uint64_t block = 0;
+
+	close_reader();
+	transfers = 11;
+	open_reader(400);
+	put_segment();
+	for (size_t i = 0; i < ARRAY_SIZE(steps); i++) {
+		for (; block < steps[i].read; block++)
+			ck_assert_uint_eq(check_read(block * BLOCK, BLOCK), BLOCK);
+		while (requests(BLOCK_REQUEST_GET) < block + steps[i].ahead)
+			poll_pause();
+		wait_until_others_block();
+		ck_assert_uint_eq(requests(BLOCK_REQUEST_GET), block + steps[i].ahead);
+	}
+}
+END_TEST
+
+START_TEST(a_long_stream_keeps_its_window_in_the_next_segment)
+{
+	known_length = SEGMENT_MAX;
+	put_segment();
+	read_in_order();
+	uuid.bytes[0]++;
+	put_segment();
+	ck_assert_uint_eq(check_read(0, BLOCK), BLOCK);
+	while (requests(BLOCK_REQUEST_GET) < 40 + 1 + 8)
+		poll_pause();
+	wait_until_others_block();
+	ck_assert_uint_eq(requests(BLOCK_REQUEST_GET), 40 + 1 + 8);
+}
+END_TEST
+
 START_TEST(nothing_is_requested_past_a_known_end)
 {
 	known_length = SEGMENT_MAX;
@@ -772,6 +812,8 @@ int main(void)
 	tcase_add_test(tcase, frames_that_a_remote_has_lost);
 	tcase_add_test(tcase, sequential_reads_trigger_readahead);
 	tcase_add_test(tcase, nothing_is_requested_past_a_known_end);
+	tcase_add_test(tcase, only_a_long_stream_reads_further_ahead);
+	tcase_add_test(tcase, a_long_stream_keeps_its_window_in_the_next_segment);
 	tcase_add_test(tcase, random_reads_trigger_no_readahead);
 	tcase_add_loop_test(tcase, many_readers, 1, 3);
 	tcase_add_loop_test(tcase, many_readers, 30, 32);
