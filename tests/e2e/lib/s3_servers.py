@@ -394,7 +394,9 @@ class Swift(Server):
 
     def _common(self, port):
         return (f"[DEFAULT]\nbind_ip = 127.0.0.1\nbind_port = {port}\nuser = {self.user}\nswift_dir = {self.dir}\n"
-                f"workers = 0\nlog_address = {self.dir}/no-syslog\n")
+                f"workers = 0\nlog_address = {self.dir}/no-syslog\n"
+                # After a timeout, listings would lack the object until an updater runs, and there is none.
+                "container_update_timeout = 60\nnode_timeout = 60\nconn_timeout = 60\n")
 
     def _command(self, program):
         """Swift has no option that replaces /etc/swift/swift.conf, so a wrapper sets the directory and then runs PROGRAM."""
