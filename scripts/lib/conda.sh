@@ -13,3 +13,18 @@ need_conda() {
 	micromamba create -y -p "$dir" --override-channels -c conda-forge "$@" >/dev/null || die "cannot install $*"
 	echo "$*" >"$dir/specs"
 }
+
+# need_azurite: Microsoft's emulator of Azure Blob Storage, from npm. It needs a newer Node.js than Debian's.
+need_azurite() {
+	local dir=$root/build/servers/azurite pinned=$root/scripts/lib/azurite
+	! cmp -s "$pinned/package-lock.json" "$dir/installed" || return 0
+	if ! command -v micromamba >/dev/null; then
+		say "Azurite needs micromamba, which is missing: its tests will be skipped"
+		return
+	fi
+	need_conda azurite nodejs=22
+	cp -- "$pinned"/package*.json "$dir"
+	PATH=$dir/bin:$PATH env -C "$dir" npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
+		die "cannot install Azurite"
+	cp -- "$pinned/package-lock.json" "$dir/installed"
+}

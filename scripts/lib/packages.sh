@@ -18,7 +18,7 @@ declare -A installed_groups=(
 	[network]="iproute2 nftables"
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng gnuplot-nox"
-	[full]="@torture @containers @swift @haproxy @nfs @systemd @promtool zsh fish chromium abigail-tools"
+	[full]="@torture @containers @swift @azurite @haproxy @nfs @systemd @promtool zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck git shellcheck flake8 mypy jq python3-yaml python3-cryptography python3-zstandard"
 	[bench]="@postgres @fuse-examples git rsync fio"
@@ -33,6 +33,7 @@ declare -A installed_groups=(
 	[containerd]=""
 	[ceph]="openssl"
 	[swift]=""
+	[azurite]=""
 	[haproxy]=""
 	[nfs]="@network @loop @haproxy user-mode-linux kmod curl netbase"
 	[systemd]=""
@@ -156,6 +157,7 @@ need() {
 	for group in $(expand "$@" | sed -nE 's/^@(ceph|containerd|etcd|swift|postgres|haproxy|nfs|systemd|promtool)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
+	[[ $(expand "$@") != *@azurite* ]] || need_azurite
 	# Slim images install packages without /usr/share/doc.
 	if [[ $(expand "$@") == *@fuse-examples* && ! -e /usr/share/doc/libfuse3-dev/examples/passthrough_ll.c ]]; then
 		unpack fuse-examples
