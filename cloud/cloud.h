@@ -18,6 +18,7 @@
 #include <protofs/segment_source.h>
 
 #include "base/attr.h"
+#include "base/bucket_url.h"
 #include "base/hash.h"
 #include "base/lineage.h"
 #include "base/reterr.h"
@@ -44,9 +45,6 @@ MUST_CHECK int block_store_dir_await(const char *dir, struct reterr *err, struct
 struct cloud_storage {
 	char sse[16], kms_key[192], class[64];
 };
-
-/* The APIs that the HTTP backend speaks. */
-enum cloud_service { CLOUD_S3, CLOUD_GOOGLE, CLOUD_AZURE };
 
 /* The defaults below are those of CLOUD_S3. The other services have variables of their own. */
 struct s3_options {

@@ -7,7 +7,7 @@
  *    verifying  checks each GET against the object's checksum
  *    retrying   retries transient errors
  *    counting   counts every attempt
- *    backend    s3://bucket[/prefix], file:///dir or mem:
+ *    backend    s3://, gs://, az://, file:///dir or mem:
  */
 #include <errno.h>
 #include <stdio.h>
@@ -20,7 +20,8 @@
 #include "cloud/usage/metering.h"
 
 #define MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
-#define FORMS "s3://bucket/prefix, file:///directory or mem:"
+#define FORMS                                                                                      \
+	"az://account/container/prefix, gs://bucket/prefix, s3://bucket/prefix, file:///directory or mem:"
 
 /* The rest of URL after SCHEME, or NULL. */
 static const char *behind(const char *url, const char *scheme)
@@ -93,28 +94,34 @@ static int open_directory(const char *dir, const struct cloud_options *options, 
 	return r < 0 ? r : block_store_dir_open(dir, err, ret);
 }
 
-/* ---- s3://bucket/prefix; the S3 client validates the names ---- */
+/* ---- SCHEME://[account/]bucket/prefix; the S3 client validates the names ---- */
 
-static int open_s3(const char *url, const char *rest, const struct cloud_options *options,
-		   struct reterr *err, struct block_store **ret)
+/* Ends TEXT at its first slash, and returns the rest. */
+static char *split(char *text)
 {
-	char *bucket = strdup(rest);
-	if (!bucket)
+	char *rest = strchrnul(text, '/');
+	if (*rest)
+		*rest++ = '\0';
+	return rest;
+}
+
+static int open_bucket(const char *url, const char *rest, const struct cloud_options *options,
+		       struct reterr *err, struct block_store **ret)
+{
+	const struct bucket_scheme *scheme = bucket_url_scheme(url);
+	char *names = strdup(rest);
+	if (!names)
 		return reterr_set(err, -ENOMEM, "out of memory for the bucket");
-	char *prefix = strchr(bucket, '/');
-	if (prefix)
-		*prefix++ = '\0';
-	else
-		prefix = bucket + strlen(bucket);
+	char *bucket = scheme->has_account ? split(names) : names;
+	char *prefix = split(bucket);
 	size_t length = strlen(prefix);
 	if (length > 0 && prefix[length - 1] == '/')
 		prefix[length - 1] = '\0';
 
 	int r;
 	if (!*bucket) {
-		r = reterr_set(err, -EINVAL,
-			       "%.200s has no bucket name: use s3://bucket or s3://bucket/prefix",
-			       url);
+		r = reterr_set(err, -EINVAL, "%.200s has no bucket name: use %s or %s/prefix", url,
+			       scheme->form, scheme->form);
 	} else if (strpbrk(prefix, "?#")) {
 		r = reterr_set(err, -EINVAL,
 			       "%.200s: the URL cannot contain \"?\" or \"#\": pass settings as "
@@ -122,11 +129,13 @@ static int open_s3(const char *url, const char *rest, const struct cloud_options
 			       url);
 	} else {
 		struct s3_options s3 = options->s3;
+		s3.service = scheme->service;
+		s3.account = scheme->has_account ? names : NULL;
 		s3.bucket = bucket;
 		s3.prefix = prefix;
 		r = block_store_s3_open(&s3, err, ret);
 	}
-	free(bucket);
+	free(names);
 	return r;
 }
 
@@ -135,9 +144,9 @@ static int open_s3(const char *url, const char *rest, const struct cloud_options
 static int open_remote(const char *url, const struct cloud_options *options, struct reterr *err,
 		       struct block_store **ret)
 {
-	const char *rest = behind(url, "s3://");
+	const char *rest = bucket_url_rest(url);
 	if (rest)
-		return open_s3(url, rest, options, err, ret);
+		return open_bucket(url, rest, options, err, ret);
 	rest = behind(url, "file://");
 	if (rest)
 		return open_directory(rest, options, err, ret);

@@ -2,6 +2,7 @@
 #ifndef PROTOFS_CSI_CONFIG_H
 #define PROTOFS_CSI_CONFIG_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct csi_config {
@@ -11,6 +12,7 @@ struct csi_config {
 	const char *socket;
 	const char *state_dir; /* exists */
 	const char *file_root; /* NULL: file:// is refused */
+	bool pod_identity;     /* volumes on Azure and Google may use the identity of this pod */
 
 	/* only on a node */
 	const char *run_dir; /* exists */

@@ -25,6 +25,7 @@ enum {
 	KEY_STATE_DIR,
 	KEY_NAME,
 	KEY_FILE_ROOT,
+	KEY_POD_IDENTITY,
 	KEY_NODE,
 	KEY_RUN_DIR,
 	KEY_SERVICE_ACCOUNT,
@@ -39,6 +40,8 @@ static const struct argp_option options[] = {
 	 "A node's stores, or the controller's temporary files", 0},
 	{"name", KEY_NAME, "NAME", 0, "The driver's name (default csi.protofs)", 0},
 	{"file-root", KEY_FILE_ROOT, "DIR", 0, "Allow file:// volumes below DIR", 0},
+	{"pod-identity", KEY_POD_IDENTITY, NULL, 0,
+	 "Let az:// and gs:// volumes without credentials use this pod's identity", 0},
 	{.doc = "On a node:"},
 	{"node", KEY_NODE, "NAME", 0, "The node's name in Kubernetes", 0},
 	{"run-dir", KEY_RUN_DIR, "DIR", 0, "A tmpfs for mountpoints", 0},
@@ -137,6 +140,9 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		return 0;
 	case KEY_FILE_ROOT:
 		config->file_root = parse_path(state, arg);
+		return 0;
+	case KEY_POD_IDENTITY:
+		config->pod_identity = true;
 		return 0;
 	case KEY_NODE:
 		config->host = arg;

@@ -44,7 +44,7 @@ static const struct {
 		{"cloud_corrupt", HEALTH_DEGRADED,
 		 "the bucket has missing or corrupt objects: run `protofs scrub --cloud` on its owner"},
 	[HEALTH_CLOUD_CREDENTIALS] = {"cloud_credentials", HEALTH_DEGRADED,
-				      "the S3 credentials cannot be renewed"},
+				      "the bucket's credentials cannot be renewed"},
 	[HEALTH_CLOUD_KEY] = {"cloud_key", HEALTH_DEGRADED,
 			      "the bucket's key object needs repair: see `protofs key status`"},
 	[HEALTH_CLOUD_INCOMPLETE] =

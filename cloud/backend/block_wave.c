@@ -2,8 +2,8 @@
 #include "cloud/backend/block_wave.h"
 
 #include <pthread.h>
-#include <string.h>
 
+#include "base/bucket_url.h"
 #include "base/invariant.h"
 
 struct call {
@@ -21,7 +21,7 @@ size_t block_wave_width(struct block_store *store)
 	struct block_store_status status = {0};
 
 	block_store_status(store, &status);
-	return status.place && strcmp(status.place, "s3") == 0 ? BLOCK_WAVE_MAX : 1;
+	return bucket_scheme_exists(status.place) ? BLOCK_WAVE_MAX : 1;
 }
 
 static void *run(void *arg)

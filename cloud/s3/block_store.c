@@ -1,6 +1,7 @@
 /*
  * The S3 backend. A block is the object <prefix>/<key>, with its checksums and first frame in
- * x-amz-meta-xxh3, x-amz-meta-chunks and x-amz-meta-first-frame.
+ * x-amz-meta-xxh3, x-amz-meta-chunks and x-amz-meta-first-frame. dialects/ has Google's and Azure's
+ * names for these and other headers.
  *
  * A put sends If-None-Match: *, so the server lets one of two stores win. If the server rejects or
  * ignores that header, each put is preceded by a HEAD, and the status reports the weaker fencing. A
@@ -26,10 +27,6 @@ enum {
 	CRC_SIZE_MIN = 64 << 10,
 	CRC_TEST_BYTES = 64 << 20, /* uploaded before a test of CRCs is worth its request */
 };
-
-#define META_HASH "x-amz-meta-xxh3"
-#define META_CHUNKS "x-amz-meta-chunks"
-#define META_FIRST_FRAME "x-amz-meta-first-frame"
 
 int s3_request_init(struct s3_request *request, struct s3_store *store, enum block_request kind,
 		    const char *method, const char *key, struct reterr *err)
@@ -83,6 +80,8 @@ static size_t storage_headers(const struct s3_store *store, const char *key,
 	struct block_key parsed;
 	size_t count = 0;
 
+	if (!s3_store_dialect(store)->has_storage_options)
+		return 0;
 	*storage = store->client.settings.storage;
 	if (store->storage)
 		store->storage(store->storage_arg, storage);
@@ -118,7 +117,7 @@ static int put_corrupt(struct s3_store *store, const struct sigv4_pair *checksum
 					      .body = name,
 					      .body_size = strlen(name)}};
 
-	headers[count] = (struct sigv4_pair){"If-None-Match", "*"};
+	headers[count] = s3_store_dialect(store)->create_only;
 	(void)snprintf(request.object, sizeof(request.object), "%s%s",
 		       store->client.settings.prefix, name);
 	request.call.object = request.object;
@@ -139,6 +138,15 @@ static int put_corrupt(struct s3_store *store, const struct sigv4_pair *checksum
 	return r == -ECANCELED ? r : 0;
 }
 
+static struct sigv4_pair crc_header(const struct s3_store *store, const void *data, size_t size,
+				    char text[static SIGV4_MD5_TEXT_SIZE])
+{
+	const struct sigv4_pair *header = &s3_store_dialect(store)->crc;
+
+	s3_crc(data, size, stpcpy(text, header->value));
+	return (struct sigv4_pair){header->name, text};
+}
+
 static void retest_crc_later(struct s3_store *store)
 {
 	atomic_store(&store->crc_bytes, 0);
@@ -148,15 +156,16 @@ static void retest_crc_later(struct s3_store *store)
 /* Whether to send a CRC with SIZE bytes. One caller tests the server, while the others use MD5. */
 static bool uses_crc(struct s3_store *store, size_t size)
 {
-	static const struct sigv4_pair wrong = {"x-amz-checksum-crc32c", "AAAAAA=="};
+	char text[SIGV4_MD5_TEXT_SIZE];
 	enum s3_crc_support support = CRC_UNTESTED;
 	struct s3_error error;
 
-	if (size < CRC_SIZE_MIN || !s3_crc_is_fast() ||
+	if (size < CRC_SIZE_MIN || !s3_store_dialect(store)->crc.name || !s3_crc_is_fast() ||
 	    atomic_fetch_add(&store->crc_bytes, size) < CRC_TEST_BYTES)
 		return false;
 	if (!atomic_compare_exchange_strong(&store->crc, &support, CRC_UNUSED))
 		return support == CRC_VERIFIED;
+	const struct sigv4_pair wrong = crc_header(store, "", 0, text);
 	const int r = put_corrupt(store, &wrong, &error, NULL);
 	if (r < 0 && s3_error_is_mismatch(&error)) {
 		atomic_store(&store->crc, CRC_VERIFIED);
@@ -177,8 +186,7 @@ static int send_checked(struct s3_store *store, struct s3_request *request,
 	int r;
 
 	if (crc) {
-		s3_crc(call->body, call->body_size, request->checksum);
-		*checksum = (struct sigv4_pair){"x-amz-checksum-crc32c", request->checksum};
+		*checksum = crc_header(store, call->body, call->body_size, request->checksum);
 		call->has_checksum = true;
 		r = s3_request_do(request, store, err);
 		if (r == 0 || (request->error.status != 400 && request->error.status != 501))
@@ -212,15 +220,18 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	if (r < 0)
 		return r;
 	struct hash hash = hash_of(data, size);
-	headers[count++] = (struct sigv4_pair){META_HASH, hash_format(&hash, hash_text)};
+	headers[count++] = (struct sigv4_pair){s3_store_dialect(store)->meta_hash,
+					       hash_format(&hash, hash_text)};
 	if (first_frame != BLOCK_NO_FRAME) {
 		(void)snprintf(frame_text, sizeof(frame_text), "%" PRIu64, first_frame);
-		headers[count++] = (struct sigv4_pair){META_FIRST_FRAME, frame_text};
+		headers[count++] =
+			(struct sigv4_pair){s3_store_dialect(store)->meta_first_frame, frame_text};
 	}
 	if (chunk_sums_of(data, size, &sums))
-		headers[count++] = (struct sigv4_pair){META_CHUNKS, sums.text};
+		headers[count++] =
+			(struct sigv4_pair){s3_store_dialect(store)->meta_chunks, sums.text};
 	if (conditional)
-		headers[count++] = (struct sigv4_pair){"If-None-Match", "*"};
+		headers[count++] = s3_store_dialect(store)->create_only;
 	count += storage_headers(store, key, &storage, headers + count);
 	request.call.headers = headers;
 	request.call.header_count = count;
@@ -370,7 +381,7 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 	struct s3_client *client = &store->client;
 	const enum s3_condition condition = atomic_load(&store->condition);
 	*ret = (struct block_store_status){
-		.place = "s3",
+		.place = bucket_scheme_of(client->settings.service)->name,
 		.conditional = condition != CONDITION_LACKING,
 		.unproven = condition < CONDITION_HONOURED,
 		.anonymous = true,
@@ -437,6 +448,7 @@ static int store_new(const struct s3_options *options, struct s3_settings *setti
 	store->storage_arg = options->storage_arg;
 	store->page_max = options->page_max ? options->page_max : S3_PAGE_MAX;
 	atomic_init(&store->condition, CONDITION_UNTESTED);
+	atomic_init(&store->one_by_one, !s3_store_dialect(store)->deletes_batches);
 	*ret = &store->base;
 	return 0;
 }

@@ -45,6 +45,11 @@ static inline struct s3_store *s3_store_of(struct block_store *base)
 	return (struct s3_store *)base;
 }
 
+static inline const struct s3_dialect *s3_store_dialect(const struct s3_store *store)
+{
+	return s3_dialect_of(store->client.settings.service);
+}
+
 /* A request about one block. The key is shown in messages; OBJECT is where it lies in the bucket. */
 struct s3_request {
 	struct s3_call call;

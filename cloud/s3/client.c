@@ -13,7 +13,7 @@
 enum {
 	URL_MAX = 16 << 10,
 	HEADER_TEXT_MAX = 16 << 10, /* of the signed headers: a session token is the longest */
-	AUTHORIZATION_MAX = 4096,
+	AUTHORIZATION_MAX = 8192,
 	RELOAD_MS = 5000, /* between reloads of the credentials file */
 	SKEW_MIN_S = 300, /* a smaller skew does not explain a refusal */
 	CLOCK_LIMIT_S = 1 << 30,
@@ -109,20 +109,18 @@ static int on_body(void *arg, const void *data, size_t size)
 
 struct message {
 	struct buf url, path, query, host, headers, authorization;
-	char date[SIGV4_DATE_SIZE];
-	struct sigv4_pair pairs[SIGV4_PAIRS_MAX];
-	size_t pair_count;
+	struct s3_signing signing;
 	struct http_request http;
 };
 
 static void message_done(struct message *message)
 {
-	buf_done(&message->url);
+	s3_secret_buf_done(&message->url); /* a SAS */
 	buf_done(&message->path);
 	buf_done(&message->query);
 	buf_done(&message->host);
 	s3_secret_buf_done(&message->headers); /* the session token */
-	buf_done(&message->authorization);
+	s3_secret_buf_done(&message->authorization);
 }
 
 static int end_text(struct buf *buf)
@@ -146,6 +144,9 @@ static int make_address(const struct attempt *attempt, struct message *message)
 	if (r == 0)
 		r = end_text(&message->host);
 	if (r == 0)
+		r = buf_append_text(&message->path, endpoint->path);
+	if (r == 0 &&
+	    (message->path.size == 0 || message->path.data[message->path.size - 1] != '/'))
 		r = buf_append_text(&message->path, "/");
 	if (r == 0 && !endpoint->virtual_host)
 		r = sigv4_encode(&message->path, settings->bucket, false);
@@ -157,85 +158,91 @@ static int make_address(const struct attempt *attempt, struct message *message)
 		r = end_text(&message->path);
 	if (r == 0)
 		r = sigv4_query(&message->query, call->query, call->query_count);
-	if (r == 0)
-		r = end_text(&message->query);
-	if (r == 0)
-		r = buf_printf(&message->url, "%s://%s%s%s%s", endpoint->tls ? "https" : "http",
-			       text_of(&message->host), text_of(&message->path),
-			       call->query_count ? "?" : "", text_of(&message->query));
-	return r < 0 ? r : end_text(&message->url);
+	return r < 0 ? r : end_text(&message->query);
 }
 
-static void add_pair(struct message *message, const char *name, const char *value)
+static int make_url(const struct attempt *attempt, struct message *message)
 {
-	invariant(message->pair_count < SIGV4_PAIRS_MAX);
-	message->pairs[message->pair_count++] = (struct sigv4_pair){name, value};
+	const bool has_query = attempt->call->query_count > 0;
+	const bool has_sas = attempt->credentials->kind == S3_CREDENTIALS_SAS;
+
+	int r = has_sas ? s3_secret_buf_init(&message->url, URL_MAX) : 0;
+	if (r == 0)
+		r = buf_printf(&message->url, "%s://%s%s%s%s",
+			       attempt->client->settings.endpoint.tls ? "https" : "http",
+			       text_of(&message->host), text_of(&message->path),
+			       has_query ? "?" : "", text_of(&message->query));
+	if (r == 0 && has_sas)
+		r = buf_printf(&message->url, "%s%s", has_query ? "&" : "?",
+			       attempt->credentials->token);
+	return r < 0 ? r : end_text(&message->url);
 }
 
 static int sign(const struct attempt *attempt, struct message *message)
 {
 	const struct s3_call *call = attempt->call;
-	const struct s3_credentials *credentials = attempt->credentials;
+	const struct s3_settings *settings = &attempt->client->settings;
+	const bool bearer = attempt->credentials->kind == S3_CREDENTIALS_BEARER;
+	struct s3_signing *signing = &message->signing;
 
-	add_pair(message, "Host", text_of(&message->host));
-	add_pair(message, "x-amz-content-sha256", attempt->payload_sha256);
-	add_pair(message, "x-amz-date", message->date);
-	if (credentials->token[0])
-		add_pair(message, "x-amz-security-token", credentials->token);
-	for (size_t i = 0; i < call->header_count; i++)
-		add_pair(message, call->headers[i].name, call->headers[i].value);
-
-	const struct sigv4_request request = {
+	*signing = (struct s3_signing){
 		.method = call->method,
 		.path = text_of(&message->path),
 		.query = text_of(&message->query),
-		.headers = message->pairs,
-		.header_count = message->pair_count,
+		.parameters = call->query,
+		.parameter_count = call->query_count,
+		.body_size = call->body_size,
 		.payload_sha256 = attempt->payload_sha256,
-	};
-	const struct sigv4_identity identity = {
-		.key_id = credentials->key_id,
-		.secret = credentials->secret,
+		.credentials = attempt->credentials,
+		.account = settings->chain.account,
 		.region = attempt->region,
-		.service = "s3",
+		.time_s = attempt->time_s > 0 ? (uint64_t)attempt->time_s : 0,
 	};
-	int r = buf_append_text(&message->authorization, "Authorization: ");
+	s3_signing_add(signing, "Host", text_of(&message->host));
+	for (size_t i = 0; i < call->header_count; i++)
+		s3_signing_add(signing, call->headers[i].name, call->headers[i].value);
+	int r = bearer ? s3_secret_buf_init(&message->authorization, AUTHORIZATION_MAX) : 0;
 	if (r == 0)
-		r = sigv4_authorization(&request, &identity, message->date,
-					&message->authorization);
-	return r < 0 ? r : end_text(&message->authorization);
+		r = s3_dialect_of(settings->service)->sign(signing, &message->authorization);
+	if (r == 0 && bearer)
+		r = buf_printf(&message->authorization, "Bearer %s", attempt->credentials->token);
+	if (r < 0 || message->authorization.size == 0)
+		return r;
+	r = end_text(&message->authorization);
+	s3_signing_add(signing, "Authorization", text_of(&message->authorization));
+	return r;
 }
 
-/* "Name: value" of each signed header, and the signature. */
+/* "Name: value" of each header. */
 static int make_lines(struct message *message)
 {
+	const struct s3_signing *signing = &message->signing;
 	size_t at[SIGV4_PAIRS_MAX];
 	int r = 0;
-	invariant(message->pair_count < HTTP_HEADERS_MAX);
+	invariant(signing->header_count <= HTTP_HEADERS_MAX);
 	/* Reserve everything now: realloc() would leave a copy of the token in freed memory. */
 	r = buf_reserve(&message->headers, message->headers.max);
-	for (size_t i = 0; i < message->pair_count && r == 0; i++) {
+	for (size_t i = 0; i < signing->header_count && r == 0; i++) {
 		at[i] = message->headers.size;
-		r = buf_printf(&message->headers, "%s: %s", message->pairs[i].name,
-			       message->pairs[i].value);
+		r = buf_printf(&message->headers, "%s: %s", signing->headers[i].name,
+			       signing->headers[i].value);
 		if (r == 0)
 			r = end_text(&message->headers);
 	}
 	if (r < 0)
 		return r;
-	for (size_t i = 0; i < message->pair_count; i++)
+	for (size_t i = 0; i < signing->header_count; i++)
 		message->http.headers[i] = text_of(&message->headers) + at[i];
-	message->http.headers[message->pair_count] = text_of(&message->authorization);
-	message->http.header_count = message->pair_count + 1;
+	message->http.header_count = signing->header_count;
 	return 0;
 }
 
 static int make_message(struct attempt *attempt, struct message *message)
 {
 	const struct s3_call *call = attempt->call;
-	int r = sigv4_date(attempt->time_s > 0 ? (uint64_t)attempt->time_s : 0, message->date);
+	int r = make_address(attempt, message);
 	if (r == 0)
-		r = make_address(attempt, message);
+		r = make_url(attempt, message);
 	if (r == 0)
 		r = sign(attempt, message);
 	if (r == 0)
@@ -323,8 +330,9 @@ static bool correct_clock(const struct attempt *attempt, const struct s3_error *
 	int64_t off_s = date_s - attempt->time_s;
 	bool said = s3_error_is(error, "RequestTimeTooSkewed") ||
 		    s3_error_is(error, "RequestExpired");
-	/* A reply to HEAD has no body to say so. */
-	bool silent = error->status == 403 && error->code[0] == '\0' &&
+	/* A reply to HEAD has no body to say so, and Azure has no code for it. */
+	bool silent = error->status == 403 &&
+		      (error->code[0] == '\0' || attempt->headers.error_code[0]) &&
 		      (off_s > SKEW_MIN_S || off_s < -SKEW_MIN_S);
 	if (date_s == 0 || !(said || silent) || off_s == 0)
 		return false;
@@ -350,14 +358,16 @@ static bool correct_region(const struct attempt *attempt, const struct s3_error 
 
 static bool credentials_refused(const struct s3_error *error)
 {
-	static const char *const codes[] = {"ExpiredToken", "InvalidAccessKeyId", "InvalidToken",
-					    "TokenRefreshRequired", "SignatureDoesNotMatch"};
+	static const char *const codes[] = {"ExpiredToken",          "InvalidAccessKeyId",
+					    "InvalidToken",          "TokenRefreshRequired",
+					    "SignatureDoesNotMatch", "InvalidSecurity",
+					    "AuthenticationFailed",  "AuthorizationFailure"};
 	for (size_t i = 0; i < ARRAY_SIZE(codes); i++) {
 		if (s3_error_is(error, codes[i]))
 			return true;
 	}
-	return error->code[0] == '\0' &&
-	       (error->status == 400 || error->status == 401 || error->status == 403);
+	return error->status == 401 ||
+	       (error->code[0] == '\0' && (error->status == 400 || error->status == 403));
 }
 
 /* Whether a reload of the credentials is due. If so, the caller must do it. */
@@ -417,14 +427,17 @@ static unsigned correct(const struct attempt *attempt, const struct s3_error *er
 
 /* ---- A call ---- */
 
-/* Removes the session token from a server's error message. */
+/* Removes the credentials from a server's error message. */
 static void redact(const struct attempt *attempt, struct s3_error *error)
 {
 	char start[16] = "";
 	(void)snprintf(start, sizeof(start), "%.15s", attempt->credentials->token);
 	if ((start[0] && strstr(error->message, start)) ||
-	    strstr(error->message, attempt->credentials->secret))
+	    (attempt->credentials->secret[0] &&
+	     strstr(error->message, attempt->credentials->secret)))
 		error->message[0] = '\0';
+	if (attempt->credentials->kind == S3_CREDENTIALS_SAS)
+		error->location[strcspn(error->location, "?")] = '\0';
 }
 
 static const char *verb_of(const struct s3_call *call)
@@ -466,6 +479,7 @@ static int try_once(struct attempt *attempt, struct s3_error *error, struct rete
 	if (r < 0)
 		return reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what, strerror(-r));
 	redact(attempt, error);
+	error->meanings = s3_dialect_of(attempt->client->settings.service)->errors;
 	error->fixed_keys = !attempt->client->renewer &&
 			    !attempt->client->settings.chain.source.again;
 	if (s3_error_is(error, "NoSuchKey"))
@@ -544,6 +558,8 @@ static bool may_demand_sha256(int r, const struct s3_error *error)
 int s3_client_call(struct s3_client *client, const struct s3_call *call,
 		   struct s3_headers *ret_headers, struct s3_error *ret_error, struct reterr *err)
 {
+	if (!s3_dialect_of(client->settings.service)->signs_body)
+		return send_call(client, call, NULL, ret_headers, ret_error, err);
 	if (!may_skip_sha256(client, call))
 		return send_hashed(client, call, ret_headers, ret_error, err);
 	int r = send_call(client, call, "UNSIGNED-PAYLOAD", ret_headers, ret_error, err);

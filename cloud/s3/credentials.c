@@ -354,15 +354,14 @@ static size_t size_max_of(int fd)
 	return (size_t)st.st_size + MARGIN;
 }
 
-int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
-		struct s3_credentials *credentials, struct s3_profile *ret, struct reterr *err)
+int s3_file_parse(const char *path, bool private, s3_parse_fn *parse, void *arg, struct reterr *err)
 {
-	if (kind != S3_INI_PRIVATE && is_absent(path))
+	if (!private && is_absent(path))
 		return 0;
 	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 	if (fd < 0)
 		return reterr_set(err, -EACCES, "cannot open %s: %s", path, strerror(errno));
-	int r = kind == S3_INI_PRIVATE ? check_private(fd, path, err) : 0;
+	int r = private ? check_private(fd, path, err) : 0;
 	if (r < 0)
 		return r;
 
@@ -377,8 +376,7 @@ int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
 	if (r == 0 && size > 0 && memchr(text, '\0', size))
 		r = reterr_set(err, -EINVAL, "%s is not plain text: save it as UTF-8", path);
 	if (r == 0) {
-		r = s3_ini_parse((struct slice){.data = text, .size = size}, kind, name,
-				 credentials, ret, &line);
+		r = parse(arg, (struct slice){.data = text, .size = size}, &line);
 		if (r == -EINVAL)
 			(void)reterr_set(err, r,
 					 "%s, line %u: the line is too long, or is neither "
@@ -389,4 +387,25 @@ int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
 	}
 	s3_secret_free(text, room);
 	return r;
+}
+
+struct wanted {
+	enum s3_ini_kind kind;
+	const char *name;
+	struct s3_credentials *credentials;
+	struct s3_profile *profile;
+};
+
+static int parse_profile(void *arg, struct slice text, unsigned *ret_line)
+{
+	const struct wanted *wanted = arg;
+	return s3_ini_parse(text, wanted->kind, wanted->name, wanted->credentials, wanted->profile,
+			    ret_line);
+}
+
+int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
+		struct s3_credentials *credentials, struct s3_profile *ret, struct reterr *err)
+{
+	struct wanted wanted = {kind, name, credentials, ret};
+	return s3_file_parse(path, kind == S3_INI_PRIVATE, parse_profile, &wanted, err);
 }

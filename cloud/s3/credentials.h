@@ -26,9 +26,16 @@ enum {
 	S3_INI_SIZE_MAX = 16 << 20,
 };
 
+enum s3_credentials_kind {
+	S3_CREDENTIALS_KEY,    /* SECRET signs each request */
+	S3_CREDENTIALS_BEARER, /* TOKEN is sent in a header */
+	S3_CREDENTIALS_SAS,    /* TOKEN is appended to the query */
+};
+
 /* Immutable once shared, and reference-counted. The last unref wipes it. */
 struct s3_credentials {
 	atomic_uint refs;
+	enum s3_credentials_kind kind;
 	char key_id[S3_KEY_ID_SIZE];
 	char secret[S3_SECRET_SIZE];
 	char token[S3_SESSION_TOKEN_SIZE]; /* "" none */
@@ -98,5 +105,11 @@ MUST_CHECK int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char
 MUST_CHECK int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
 			   struct s3_credentials *credentials, struct s3_profile *ret,
 			   struct reterr *err);
+
+/* Returns 0, -ENOMEM, or -EINVAL with the number of the malformed line. TEXT has no NUL. */
+typedef int s3_parse_fn(void *arg, struct slice text, unsigned *ret_line);
+/* Reads a file into secret memory, and calls PARSE. Rules and errors are those of s3_ini_read(). */
+MUST_CHECK int s3_file_parse(const char *path, bool private, s3_parse_fn *parse, void *arg,
+			     struct reterr *err);
 
 #endif

@@ -90,10 +90,12 @@ static bool is_loopback(const char *host)
 
 static int bad(struct reterr *err, const char *url, const char *why)
 {
-	/* The URL may contain a user and password, which must not be shown. */
+	/* The URL may contain a user and password or a SAS, which must not be shown. */
 	const char *at = strrchr(url, '@');
-	return reterr_set(err, -EINVAL, "endpoint \"%s%.200s\": %s", at ? "..." : "", at ? at : url,
-			  why);
+	const char *shown = at ? at : url;
+	const size_t length = strcspn(shown, "?");
+	return reterr_set(err, -EINVAL, "endpoint \"%s%.*s\": %s", at ? "..." : "",
+			  length < 200 ? (int)length : 200, shown, why);
 }
 
 static int parse_url(const char *url, struct s3_endpoint *ret, struct reterr *err)
@@ -207,8 +209,8 @@ void s3_endpoint_sts(const char *region, bool fips, bool dual_stack, struct s3_e
 		       dual_stack ? partition->dual_stack_domain : partition->domain);
 }
 
-int s3_endpoint_parse_sts(const char *url, bool allow_http, struct reterr *err,
-			  struct s3_endpoint *ret)
+int s3_endpoint_parse_path(const char *url, bool allow_http, struct reterr *err,
+			   struct s3_endpoint *ret)
 {
 	char server[S3_STS_URL_SIZE];
 	const char *scheme_end = strstr(url, "://");

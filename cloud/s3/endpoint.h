@@ -18,7 +18,7 @@ struct s3_endpoint {
 	bool fips, dual_stack;   /* AWS endpoint variants */
 	bool virtual_host;       /* bucket.host/key, not host/bucket/key */
 	char host[S3_HOST_SIZE]; /* host[:port], as the header Host has it; of AWS's S3 "" */
-	char path[256];          /* only of an STS; at least "/" */
+	char path[256];          /* at least "/" if it may have one, else "" */
 };
 
 /* 3 to 63 letters, digits, dots, dashes and underscores; the first one a letter or a digit. */
@@ -39,9 +39,9 @@ MUST_CHECK int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *
 
 /* AWS's Security Token Service in REGION. */
 void s3_endpoint_sts(const char *region, bool fips, bool dual_stack, struct s3_endpoint *ret);
-/* Another STS: as s3_endpoint_parse(), but URL may have a path. */
-MUST_CHECK int s3_endpoint_parse_sts(const char *url, bool allow_http, struct reterr *err,
-				     struct s3_endpoint *ret);
+/* As s3_endpoint_parse(), but URL may have a path. */
+MUST_CHECK int s3_endpoint_parse_path(const char *url, bool allow_http, struct reterr *err,
+				      struct s3_endpoint *ret);
 void s3_endpoint_sts_url(const struct s3_endpoint *sts, char ret[static S3_STS_URL_SIZE]);
 
 #endif

@@ -9,13 +9,6 @@
 
 enum { TOO_MANY_WAIT_MS = 1000 };
 
-struct meaning {
-	const char *code; /* S3 error code; NULL: match by status */
-	unsigned status;
-	int error;
-	const char *advice; /* what to do; may be "" */
-};
-
 #define ADVICE_KEYS "check the access key and its secret"
 #define ADVICE_RENEW "renew the session's credentials"
 #define ADVICE_POLICY                                                                              \
@@ -27,7 +20,7 @@ struct meaning {
 #define ADVICE_SPACE "free space there, or raise the quota"
 
 /* Error codes are matched before statuses, which are ambiguous. Includes compatible servers. */
-static const struct meaning by_code[] = {
+static const struct s3_meaning by_code[] = {
 	{"NoSuchKey", 0, -ENOENT, ""},
 	{"NoSuchBucket", 0, -EACCES, ADVICE_BUCKET},
 	{"InvalidBucketName", 0, -EACCES, ADVICE_BUCKET},
@@ -66,7 +59,7 @@ static const struct meaning by_code[] = {
 	{"InvalidObjectState", 0, -EIO, "the object is archived: restore it"},
 };
 
-static const struct meaning by_status[] = {
+static const struct s3_meaning by_status[] = {
 	{NULL, 301, -EACCES, ADVICE_REGION},
 	{NULL, 302, -EACCES, "check the endpoint"},
 	{NULL, 307, -EAGAIN, ADVICE_REGION},
@@ -88,22 +81,26 @@ static const struct meaning by_status[] = {
 };
 
 /* Proxies in front of S3 have their own statuses, such as Cloudflare's 520 to 524. */
-static const struct meaning passing = {NULL, 0, -EAGAIN, ADVICE_BUSY};
-static const struct meaning refused = {NULL, 0, -EACCES, ""};
-static const struct meaning outlived = {
+static const struct s3_meaning passing = {NULL, 0, -EAGAIN, ADVICE_BUSY};
+static const struct s3_meaning refused = {NULL, 0, -EACCES, ""};
+static const struct s3_meaning outlived = {
 	NULL, 0, -EACCES,
 	"credentials from the environment cannot be renewed: mount again with new ones, or use "
 	"credentials=FILE, which is reloaded"};
-static const struct meaning no_s3 = {NULL, 0, -EIO, "invalid S3 reply: check the endpoint"};
-static const struct meaning unknown = {NULL, 0, -EIO, ""};
+static const struct s3_meaning no_s3 = {NULL, 0, -EIO, "invalid S3 reply: check the endpoint"};
+static const struct s3_meaning unknown = {NULL, 0, -EIO, ""};
 
 static bool is_expired(const struct s3_error *error)
 {
 	return s3_error_is(error, "ExpiredToken") || s3_error_is(error, "TokenRefreshRequired");
 }
 
-static const struct meaning *meaning_of(const struct s3_error *error)
+static const struct s3_meaning *meaning_of(const struct s3_error *error)
 {
+	for (const struct s3_meaning *row = error->meanings; row && row->error; row++) {
+		if (row->code ? s3_error_is(error, row->code) : row->status == error->status)
+			return row;
+	}
 	if (error->fixed_keys && is_expired(error))
 		return &outlived;
 	for (size_t i = 0; i < ARRAY_SIZE(by_code); i++) {
@@ -157,7 +154,9 @@ int s3_error_from(const struct s3_headers *headers, const void *body, size_t siz
 	/* Cloudflare's R2 takes one write a second for each key, and does not say so. */
 	if (ret->status == 429 && ret->retry_after_ms == 0)
 		ret->retry_after_ms = TOO_MANY_WAIT_MS;
-	copy_text(ret->code, sizeof(ret->code), xml.code);
+	copy_text(ret->code, sizeof(ret->code), xml.code[0] ? xml.code : headers->error_code);
+	if (headers->error_code[0]) /* Azure adds lines with the request id and the time */
+		xml.message[strcspn(xml.message, "\n")] = '\0';
 	copy_text(ret->message, sizeof(ret->message), xml.message);
 	copy_text(ret->request_id, sizeof(ret->request_id),
 		  xml.request_id[0] ? xml.request_id : headers->request_id);
@@ -179,7 +178,7 @@ static void make_printable(char *text)
 int s3_error_render(const struct s3_error *error, const char *method, const char *what,
 		    struct reterr *err)
 {
-	const struct meaning *meaning = meaning_of(error);
+	const struct s3_meaning *meaning = meaning_of(error);
 	char region[S3_REGION_SIZE + 32] = "";
 	char location[S3_LOCATION_SIZE + 32] = "";
 	char id[S3_REQUEST_ID_SIZE + 32] = "";

@@ -10,7 +10,16 @@
 #include "cloud/s3/headers.h"
 #include "cloud/s3/xml.h"
 
+struct s3_meaning {
+	const char *code; /* S3 error code; NULL: match by status */
+	unsigned status;
+	int error;
+	const char *advice; /* what to do; may be "" */
+};
+
 struct s3_error {
+	/* Set by the caller, or NULL: the rows that override S3's. A zeroed row ends them. */
+	const struct s3_meaning *meanings;
 	unsigned status;         /* HTTP's */
 	char code[S3_CODE_SIZE]; /* S3's; "" it gave none */
 	char message[S3_MESSAGE_SIZE];

@@ -81,17 +81,19 @@ static void take_metadata(struct s3_headers *headers, const char *name, const ch
 				    hash_parse(value, &headers->hash) == 0;
 	else if (strcasecmp(name, "chunks") == 0)
 		copy_text(headers->chunks.text, sizeof(headers->chunks.text), value);
-	else if (strcasecmp(name, "first-frame") == 0 &&
+	else if ((strcasecmp(name, "first-frame") == 0 || strcasecmp(name, "firstframe") == 0) &&
 		 decimal_parse_digits(value, &headers->first_frame) < 0)
 		headers->first_frame = BLOCK_NO_FRAME;
 }
 
-static void take_amazon(struct s3_headers *headers, const char *name, const char *value)
+static void take_vendor(struct s3_headers *headers, const char *name, const char *value)
 {
 	if (strncasecmp(name, "meta-", 5) == 0)
 		take_metadata(headers, name + 5, value);
 	else if (strcasecmp(name, "request-id") == 0)
 		copy_text(headers->request_id, sizeof(headers->request_id), value);
+	else if (strcasecmp(name, "error-code") == 0)
+		copy_text(headers->error_code, sizeof(headers->error_code), value);
 	else if (strcasecmp(name, "bucket-region") == 0 && s3_region_valid(value))
 		copy_text(headers->region, sizeof(headers->region), value);
 	else if (strcasecmp(name, "archive-status") == 0)
@@ -100,14 +102,16 @@ static void take_amazon(struct s3_headers *headers, const char *name, const char
 		headers->delete_marker = strcasecmp(value, "true") == 0;
 	else if (strcasecmp(name, "server-side-encryption") == 0)
 		headers->etag_opaque |= strcasecmp(value, "AES256") != 0;
-	else if (strcasecmp(name, "server-side-encryption-customer-algorithm") == 0)
+	else if (strcasecmp(name, "server-side-encryption-customer-algorithm") == 0 ||
+		 strcasecmp(name, "encryption-kms-key-name") == 0)
 		headers->etag_opaque = true;
 }
 
 static void take_field(struct s3_headers *headers, const char *name, const char *value)
 {
-	if (strncasecmp(name, "x-amz-", 6) == 0)
-		take_amazon(headers, name + 6, value);
+	if (strncasecmp(name, "x-amz-", 6) == 0 || strncasecmp(name, "x-goog-", 7) == 0 ||
+	    strncasecmp(name, "x-ms-", 5) == 0)
+		take_vendor(headers, strchr(name + 2, '-') + 1, value);
 	else if (strcasecmp(name, "content-length") == 0)
 		headers->has_length = decimal_parse_digits(value, &headers->length) == 0;
 	else if (strcasecmp(name, "transfer-encoding") == 0)

@@ -1,6 +1,6 @@
 /*
  * The fields of an S3 reply header that protofs uses. The input is untrusted: a malformed line is
- * skipped, which leaves its field unset.
+ * skipped, which leaves its field unset. The prefixes x-goog- and x-ms- count as x-amz-.
  */
 #ifndef PROTOFS_CLOUD_S3_HEADERS_H
 #define PROTOFS_CLOUD_S3_HEADERS_H
@@ -39,6 +39,7 @@ struct s3_headers {
 	bool archived;               /* x-amz-archive-status */
 	bool delete_marker;          /* what was deleted stays as an old version */
 	char region[S3_REGION_SIZE]; /* x-amz-bucket-region, if valid */
+	char error_code[64];         /* x-ms-error-code, also in the reply to a HEAD */
 	char request_id[S3_REQUEST_ID_SIZE];
 	char location[S3_LOCATION_SIZE]; /* where a redirect points, to be shown */
 };

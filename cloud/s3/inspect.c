@@ -46,7 +46,10 @@ static int get_config(struct s3_store *store, const struct config *config, void 
 					      .take = take_config,
 					      .begin = begin_config,
 					      .arg = &reply}};
+	const char *advice = s3_store_dialect(store)->config_advice;
 
+	if (advice)
+		return reterr_set(err, -EOPNOTSUPP, "%s", advice);
 	int r = s3_request_do(&request, store, err);
 	/* Garage reports an absent configuration by a 404 without a body. */
 	if (s3_error_is(&request.error, "NoSuchLifecycleConfiguration") ||

@@ -1,5 +1,5 @@
 /*
- * Lists S3 objects with ListObjectsV2. Each page is buffered, so no connection is held while the
+ * Lists objects with ListObjectsV2 or List Blobs. Each page is buffered, so no connection is held while the
  * callback runs. Foreign keys are skipped.
  *
  * Callers get byte order. The server may list a block and its deltas in any order: with versioning,
@@ -62,6 +62,7 @@ static bool same_block(const char *a, const char *b)
 static int insert(struct listing *listing, const char *key, uint64_t size,
 		  const char *storage_class)
 {
+	const char *archive = s3_store_dialect(listing->store)->list.archive_class;
 	size_t at = count_of(listing);
 	int r = buf_append_zeros(&listing->entries, sizeof(struct entry));
 	if (r < 0)
@@ -73,7 +74,8 @@ static int insert(struct listing *listing, const char *key, uint64_t size,
 		entries[at] = entries[at - 1];
 	(void)snprintf(entries[at].key, sizeof(entries[at].key), "%s", key);
 	entries[at].size = size;
-	entries[at].archived = s3_is_archive_class(storage_class);
+	entries[at].archived = s3_is_archive_class(storage_class) ||
+			       (archive && strcmp(storage_class, archive) == 0);
 	entries[at].tiered = strcmp(storage_class, "INTELLIGENT_TIERING") == 0;
 	listing->unordered |= strcmp(key, at > 0 ? entries[at - 1].key : listing->delivered) <= 0;
 	return listing->unordered ? -EIO : 0;
@@ -147,16 +149,19 @@ static int take_page(void *arg, const struct s3_headers *headers, const void *da
 
 static int request_page(struct listing *listing, struct reterr *err)
 {
+	const struct s3_dialect *dialect = s3_store_dialect(listing->store);
 	char page_max[16];
 	(void)snprintf(page_max, sizeof(page_max), "%u", listing->store->page_max);
-	const struct sigv4_pair query[] = {
-		{"list-type", "2"},
-		{"encoding-type", "url"},
-		{"max-keys", page_max},
-		{"prefix", listing->object_prefix},
-		listing->token[0] ? (struct sigv4_pair){"continuation-token", listing->token}
-				  : (struct sigv4_pair){"start-after", listing->start_after},
-	};
+	struct sigv4_pair query[5] = {
+		dialect->list.fixed[0], dialect->list.fixed[1], {dialect->list.page_max, page_max}};
+	size_t count = 3;
+
+	if (listing->object_prefix[0] || !dialect->list.omits_empty_prefix)
+		query[count++] = (struct sigv4_pair){"prefix", listing->object_prefix};
+	if (listing->token[0])
+		query[count++] = (struct sigv4_pair){dialect->list.token, listing->token};
+	else if (listing->start_after[0])
+		query[count++] = (struct sigv4_pair){dialect->list.start, listing->start_after};
 	const struct s3_call call = {
 		.kind = BLOCK_REQUEST_LIST,
 		.method = "GET",
@@ -164,7 +169,7 @@ static int request_page(struct listing *listing, struct reterr *err)
 		.verb = "LIST",
 		.what = listing->what,
 		.query = query,
-		.query_count = listing->token[0] || listing->start_after[0] ? 5 : 4,
+		.query_count = count,
 		.take = take_page,
 		.arg = listing,
 	};

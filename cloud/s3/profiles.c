@@ -14,6 +14,12 @@ const char *s3_variable(const char *name)
 	return value && *value ? value : NULL;
 }
 
+bool s3_switch(const char *name)
+{
+	const char *value = s3_variable(name);
+	return value && strcmp(value, "1") == 0;
+}
+
 int s3_copy_setting(struct reterr *err, char *to, size_t size, const char *text, const char *what)
 {
 	size_t length = strlen(text);

@@ -44,6 +44,8 @@ MUST_CHECK int s3_keys_check_pair(const struct s3_credentials *keys, const char 
 
 /* An environment variable; NULL if it is unset or empty. */
 const char *s3_variable(const char *name);
+/* Whether an environment variable is 1. */
+bool s3_switch(const char *name);
 /* Copies TEXT, or returns -EINVAL with a message that WHAT is too long. */
 MUST_CHECK int s3_copy_setting(struct reterr *err, char *to, size_t size, const char *text,
 			       const char *what);

@@ -336,7 +336,7 @@ int s3_store_head(struct block_store *base, const char *key, struct block_head *
 	if (r < 0)
 		return r;
 	r = request_object(&request, store, err);
-	if (r == -ENOENT)
+	if (r == -ENOENT && !request.headers.error_code[0])
 		return confirm_absence(store, key, err);
 	if (r < 0 && request.error.status == 400)
 		return explain_bad_request(store, key, r, err);

@@ -25,6 +25,12 @@ static const char *given(const char *text)
 	return text && *text ? text : NULL;
 }
 
+/* NULL for S3. AWS's variables and files do not apply to the other services. */
+static const struct s3_login *login_of(const struct s3_options *options)
+{
+	return s3_dialect_of(options->service)->login;
+}
+
 /* ---- Bucket and prefix ---- */
 
 /* Rejects components that a URL would normalize, and bytes that a listing cannot return. */
@@ -61,12 +67,27 @@ int s3_check_bucket_kind(const char *bucket, struct reterr *err)
 	return 0;
 }
 
+static int check_account(const char *account, struct reterr *err)
+{
+	const size_t length = strspn(account, "abcdefghijklmnopqrstuvwxyz0123456789");
+
+	if (length >= 3 && length <= 24 && !account[length])
+		return 0;
+	return reterr_set(
+		err, -EINVAL,
+		"invalid storage account \"%.80s\": in az://ACCOUNT/CONTAINER/PREFIX, it has 3 to 24 lower-case letters and digits",
+		account);
+}
+
 static int take_place(struct loading *loading)
 {
 	const struct s3_options *options = loading->options;
 	struct s3_settings *settings = loading->settings;
 	const char *prefix = given(options->prefix);
 
+	settings->service = options->service;
+	if (options->account && check_account(options->account, loading->err) < 0)
+		return -EINVAL;
 	if (!options->bucket || !s3_bucket_valid(options->bucket))
 		return reterr_set(loading->err, -EINVAL,
 				  "invalid bucket name \"%.80s\": use 3 to 63 letters, digits, "
@@ -167,6 +188,8 @@ static int take_region(struct loading *loading)
 {
 	const char *region = first_of(loading->options->region, s3_variable("AWS_REGION"),
 				      s3_variable("AWS_DEFAULT_REGION"), loading->profile.region);
+	if (login_of(loading->options))
+		region = "none";
 	if (!region)
 		region = "us-east-1";
 	char *to = loading->settings->region;
@@ -209,8 +232,7 @@ static int find_endpoint(const struct loading *loading, const char *variable,
 
 static bool allows_http(const struct loading *loading)
 {
-	const char *allow = s3_variable("PROTOFS_S3_ALLOW_HTTP");
-	return loading->options->allow_http || (allow && strcmp(allow, "1") == 0);
+	return loading->options->allow_http || s3_switch("PROTOFS_S3_ALLOW_HTTP");
 }
 
 static int take_sts(struct loading *loading)
@@ -230,10 +252,10 @@ static int take_sts(struct loading *loading)
 				  &url);
 	if (r < 0 || !url)
 		return r;
-	return s3_endpoint_parse_sts(url, allows_http(loading), loading->err, &chain->sts);
+	return s3_endpoint_parse_path(url, allows_http(loading), loading->err, &chain->sts);
 }
 
-static int take_endpoint(struct loading *loading)
+static int take_s3_endpoint(struct loading *loading)
 {
 	const struct s3_options *options = loading->options;
 	struct s3_endpoint *endpoint = &loading->settings->endpoint;
@@ -271,6 +293,41 @@ static int take_endpoint(struct loading *loading)
 	return 0;
 }
 
+/* Azure's own host names begin with the account. A token would be valid at another account's too. */
+static int check_account_host(const char *account, const char *host, struct reterr *err)
+{
+	const size_t length = strcspn(host, ".");
+
+	if (strcasestr(host, ".fabric.microsoft.com"))
+		return reterr_set(err, -EINVAL,
+				  "OneLake cannot list from a given key: use a storage account");
+	if (strcasestr(host, ".blob.core.") &&
+	    (length != strlen(account) || strncasecmp(host, account, length) != 0))
+		return reterr_set(
+			err, -EINVAL,
+			"the endpoint %.200s belongs to another storage account than \"%s\"", host,
+			account);
+	return 0;
+}
+
+static int take_endpoint(struct loading *loading)
+{
+	const struct s3_options *options = loading->options;
+	const struct s3_login *login = login_of(options);
+	struct s3_endpoint *endpoint = &loading->settings->endpoint;
+	const char *account = options->account;
+	char own[S3_ENDPOINT_SIZE];
+
+	if (!login)
+		return take_s3_endpoint(loading);
+	(void)snprintf(own, sizeof(own), "https://%s%s%s", account ? account : "",
+		       account ? "." : "", login->host);
+	const int r = s3_endpoint_parse_path(
+		first_of(options->endpoint, loading->profile.endpoint, own, NULL),
+		allows_http(loading), loading->err, endpoint);
+	return r == 0 && account ? check_account_host(account, endpoint->host, loading->err) : r;
+}
+
 static int take_proxies(struct loading *loading)
 {
 	struct s3_settings *settings = loading->settings;
@@ -279,7 +336,7 @@ static int take_proxies(struct loading *loading)
 
 	int r = s3_proxy_choose(loading->options, &settings->endpoint, login, loading->err,
 				&settings->proxy);
-	if (r < 0 || chain->role_count == 0)
+	if (r < 0 || !chain->sts.host[0])
 		return r;
 	return s3_proxy_choose(loading->options, &chain->sts, login, loading->err,
 			       &chain->sts_proxy);
@@ -288,8 +345,9 @@ static int take_proxies(struct loading *loading)
 static int take_ca_bundle(struct loading *loading)
 {
 	struct s3_settings *settings = loading->settings;
-	const char *path = first_of(loading->options->ca_bundle, s3_variable("AWS_CA_BUNDLE"),
-				    loading->profile.ca_bundle, NULL);
+	const char *variable = login_of(loading->options) ? NULL : s3_variable("AWS_CA_BUNDLE");
+	const char *path =
+		first_of(loading->options->ca_bundle, variable, loading->profile.ca_bundle, NULL);
 	if (!path)
 		return 0;
 	int r = s3_absolute_path(path, settings->ca_bundle, loading->err);
@@ -307,6 +365,11 @@ static const char *profile_name(const struct s3_options *options)
 
 static int take_identity(struct loading *loading)
 {
+	const struct s3_login *login = login_of(loading->options);
+
+	if (login)
+		return s3_login_resolve(login, loading->options, loading->err, &loading->profile,
+					&loading->settings->chain);
 	return s3_chain_resolve(loading->options, profile_name(loading->options), loading->err,
 				&loading->profile, &loading->settings->chain);
 }
@@ -341,14 +404,29 @@ bool s3_find_proxy_to_save(const struct s3_options *options, char ret[static S3_
 	return s3_proxy_check(ret, NULL) == 0;
 }
 
+const char *s3_environment_endpoint(const struct s3_options *options, struct s3_url *room)
+{
+	const char *ignored = s3_variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS");
+
+	if (login_of(options)) {
+		s3_login_environment_endpoint(login_of(options), options, room->text);
+		return given(room->text);
+	}
+	if (ignored && strcasecmp(ignored, "true") == 0)
+		return NULL;
+	return first_of(s3_variable("AWS_ENDPOINT_URL_S3"), s3_variable("AWS_ENDPOINT_URL"), NULL,
+			NULL);
+}
+
 void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *arg)
 {
 	CLEANUP(s3_settings_done) struct s3_settings settings = {.bucket = "any"};
 	struct loading loading = {.options = options, .settings = &settings};
 	const struct s3_endpoint *server = &settings.endpoint;
 	char url[S3_STS_URL_SIZE];
+	const struct s3_login *login = login_of(options);
 
-	found(arg, "profile", profile_name(options));
+	found(arg, "profile", login ? "none" : profile_name(options));
 	found(arg, "proxy_bypass",
 	      first_of(s3_variable("no_proxy"), s3_variable("NO_PROXY"), "none", NULL));
 	if (take_identity(&loading) < 0 || take_region(&loading) < 0 ||
@@ -359,7 +437,11 @@ void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *a
 	found(arg, "proxy", *settings.proxy.url ? settings.proxy.url : "none");
 	found(arg, "ca_bundle", *settings.ca_bundle ? settings.ca_bundle : "system");
 	(void)snprintf(url, sizeof(url), "%s://%s", server->tls ? "https" : "http", server->host);
-	found(arg, "endpoint", server->aws ? "AWS" : url);
+	if (login)
+		found(arg, "endpoint",
+		      first_of(options->endpoint, loading.profile.endpoint, login->name, NULL));
+	else
+		found(arg, "endpoint", server->aws ? "AWS" : url);
 	s3_endpoint_sts_url(&settings.chain.sts, url);
 	found(arg, "sts_endpoint", settings.chain.role_count > 0 ? url : "none");
 }

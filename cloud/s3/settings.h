@@ -2,7 +2,7 @@
  * The effective S3 settings. Each comes from the first of: option, environment, profile (in the
  * named credentials file, or else in ~/.aws).
  *
- * providers/chain.h says where the credentials come from.
+ * providers/chain.h and providers/login.h say where the credentials come from.
  */
 #ifndef PROTOFS_CLOUD_S3_SETTINGS_H
 #define PROTOFS_CLOUD_S3_SETTINGS_H
@@ -11,12 +11,14 @@
 #include "base/reterr.h"
 #include "cloud/cloud.h"
 #include "cloud/s3/credentials.h"
+#include "cloud/s3/dialects/dialect.h"
 #include "cloud/s3/endpoint.h"
 #include "cloud/s3/providers/chain.h"
 
 enum { S3_PREFIX_SIZE = 513 };
 
 struct s3_settings {
+	enum cloud_service service;
 	char bucket[S3_BUCKET_SIZE];
 	char prefix[S3_PREFIX_SIZE]; /* "" or with a slash at its end */
 	char region[S3_REGION_SIZE];

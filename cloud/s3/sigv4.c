@@ -15,8 +15,12 @@
 #include "cloud/backend/crypto_error.h"
 #include "cloud/s3/secret.h"
 
-#define ALGORITHM "AWS4-HMAC-SHA256"
-#define TERMINATOR "aws4_request"
+static const struct {
+	const char *prefix, *terminator;
+} vendors[] = {
+	[SIGV4_AMAZON] = {"AWS4", "aws4_request"},
+	[SIGV4_GOOGLE] = {"GOOG4", "goog4_request"},
+};
 
 enum {
 	SHA256_SIZE = 32,
@@ -260,8 +264,8 @@ int sigv4_canonical_request(const struct sigv4_request *request, struct buf *ret
 
 static int append_scope(const struct sigv4_identity *identity, const char *date, struct buf *ret)
 {
-	return buf_printf(ret, "%.*s/%s/%s/" TERMINATOR, DATE_DAY_SIZE, date, identity->region,
-			  identity->service);
+	return buf_printf(ret, "%.*s/%s/%s/%s", DATE_DAY_SIZE, date, identity->region,
+			  identity->service, vendors[identity->vendor].terminator);
 }
 
 int sigv4_string_to_sign(const struct sigv4_request *request, const struct sigv4_identity *identity,
@@ -274,7 +278,7 @@ int sigv4_string_to_sign(const struct sigv4_request *request, const struct sigv4
 	if (r == 0)
 		r = sigv4_sha256(canonical.data, canonical.size, sum);
 	if (r == 0)
-		r = buf_printf(ret, ALGORITHM "\n%s\n", date);
+		r = buf_printf(ret, "%s-HMAC-SHA256\n%s\n", vendors[identity->vendor].prefix, date);
 	if (r == 0)
 		r = append_scope(identity, date, ret);
 	return r < 0 ? r : buf_printf(ret, "\n%s", sum);
@@ -295,8 +299,10 @@ static int hmac_step(uint8_t key[static SHA256_SIZE], const void *data, size_t s
 static int signing_key(const struct sigv4_identity *identity, const char *date,
 		       uint8_t key[static SHA256_SIZE])
 {
+	const char *terminator = vendors[identity->vendor].terminator;
 	char secret[SECRET_MAX + sizeof("AWS4")];
-	int length = snprintf(secret, sizeof(secret), "AWS4%s", identity->secret);
+	int length = snprintf(secret, sizeof(secret), "%s%s", vendors[identity->vendor].prefix,
+			      identity->secret);
 	int r = -EINVAL;
 	if (length > 0 && (size_t)length < sizeof(secret))
 		r = HMAC(EVP_sha256(), secret, length, (const uint8_t *)date, DATE_DAY_SIZE, key,
@@ -308,7 +314,7 @@ static int signing_key(const struct sigv4_identity *identity, const char *date,
 		r = hmac_step(key, identity->region, strlen(identity->region));
 	if (r == 0)
 		r = hmac_step(key, identity->service, strlen(identity->service));
-	return r < 0 ? r : hmac_step(key, TERMINATOR, strlen(TERMINATOR));
+	return r < 0 ? r : hmac_step(key, terminator, strlen(terminator));
 }
 
 int sigv4_authorization(const struct sigv4_request *request, const struct sigv4_identity *identity,
@@ -333,7 +339,8 @@ int sigv4_authorization(const struct sigv4_request *request, const struct sigv4_
 
 	r = headers_init(&headers, request);
 	if (r == 0)
-		r = buf_printf(ret, ALGORITHM " Credential=%s/", identity->key_id);
+		r = buf_printf(ret, "%s-HMAC-SHA256 Credential=%s/",
+			       vendors[identity->vendor].prefix, identity->key_id);
 	if (r == 0)
 		r = append_scope(identity, date, ret);
 	if (r == 0)

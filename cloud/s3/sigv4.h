@@ -35,9 +35,13 @@ struct sigv4_request {
 	const char *payload_sha256; /* hex */
 };
 
+/* Google uses the same algorithm under other names. */
+enum sigv4_vendor { SIGV4_AMAZON, SIGV4_GOOGLE };
+
 struct sigv4_identity {
 	const char *key_id, *secret;
 	const char *region, *service;
+	enum sigv4_vendor vendor;
 };
 
 /* 64 lower-case hex digits. -ENOMEM; -EIO OpenSSL failed, as it can in sigv4_authorization(). */

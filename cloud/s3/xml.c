@@ -14,7 +14,7 @@
 enum {
 	DEPTH_MAX = 16,
 	DEPTH_S3 = 3,    /* in S3's documents, elements further in are of no interest */
-	DEPTH_NAMED = 6, /* the same in those of STS, and in lifecycle rules */
+	DEPTH_NAMED = 6, /* the same in those of STS and Azure, and in lifecycle rules */
 	NAME_SIZE = 40,
 	KEY_SIZE = 3 * 1024 + 1,               /* 1,024 bytes, each of them escaped, and a NUL */
 	TEXT_SIZE = S3_SESSION_TOKEN_SIZE + 1, /* a truncated text is too long for any use */
@@ -362,8 +362,26 @@ int s3_xml_deleted_parse(const void *data, size_t size, struct s3_xml_deleted *r
 
 /* ---- A page of a listing ---- */
 
+/* The names of a listing's elements. */
+struct list_format {
+	const char *root, *entry, *key;
+	const char *details, *size, *storage_class; /* DETAILS is the parent of the other two */
+	const char *token;
+	const char *truncated; /* NULL: a token says so */
+	unsigned entry_depth;
+	bool encoded; /* keys have percent escapes */
+};
+
+static const struct list_format list_formats[] = {
+	{"ListBucketResult", "Contents", "Key", "Contents", "Size", "StorageClass",
+	 "NextContinuationToken", "IsTruncated", 2, true},
+	{"EnumerationResults", "Blob", "Name", "Properties", "Content-Length", "AccessTier",
+	 "NextMarker", NULL, 3, false}, /* Azure */
+};
+
 struct s3_xml_list {
 	struct reader reader;
+	const struct list_format *format;
 	s3_xml_entry_fn *fn;
 	void *arg;
 	struct s3_xml_page page;
@@ -395,7 +413,7 @@ static bool decode(char *text)
 	return true;
 }
 
-/* The end of <Contents>. */
+/* The end of an entry. */
 static int list_entry(struct s3_xml_list *list)
 {
 	bool whole = list->has_key && list->has_size;
@@ -403,24 +421,30 @@ static int list_entry(struct s3_xml_list *list)
 	if (!whole || ++list->entries > S3_PAGE_MAX)
 		return -EBADMSG;
 	/* A foreign key from a server that does not encode. Our keys have no percent sign. */
-	const int r = decode(list->key)
+	const int r = !list->format->encoded || decode(list->key)
 			      ? list->fn(list->arg, list->key, list->size, list->storage_class)
 			      : 0;
 	list->storage_class[0] = '\0';
 	return r;
 }
 
+static bool is_child(const struct reader *reader, const char *parent, const char *name)
+{
+	return is_name(reader, reader->depth, name) && is_name(reader, reader->depth - 1, parent);
+}
+
 static int entry_element(struct s3_xml_list *list, const char *text)
 {
-	if (is_name(&list->reader, 3, "Key")) {
+	const struct list_format *format = list->format;
+	if (is_child(&list->reader, format->entry, format->key)) {
 		/* A truncated key exceeds S3's own limit. */
 		if (list->reader.text_size >= KEY_SIZE - 1)
 			return -EBADMSG;
 		copy_text(list->key, sizeof(list->key), text);
 		list->has_key = true;
-	} else if (is_name(&list->reader, 3, "Size")) {
+	} else if (is_child(&list->reader, format->details, format->size)) {
 		list->has_size = decimal_parse_digits(text, &list->size) == 0;
-	} else if (is_name(&list->reader, 3, "StorageClass")) {
+	} else if (is_child(&list->reader, format->details, format->storage_class)) {
 		copy_text(list->storage_class, sizeof(list->storage_class), text);
 	}
 	return 0;
@@ -428,14 +452,14 @@ static int entry_element(struct s3_xml_list *list, const char *text)
 
 static int page_element(struct s3_xml_list *list, const char *text)
 {
-	if (is_name(&list->reader, 2, "Contents"))
-		return list_entry(list);
-	if (is_name(&list->reader, 2, "IsTruncated")) {
+	const struct list_format *format = list->format;
+	if (format->truncated && is_name(&list->reader, 2, format->truncated)) {
 		list->page.truncated = strcmp(text, "true") == 0;
-	} else if (is_name(&list->reader, 2, "NextContinuationToken")) {
+	} else if (is_name(&list->reader, 2, format->token)) {
 		if (list->reader.text_size >= S3_TOKEN_SIZE)
 			return -EBADMSG;
 		copy_text(list->page.token, sizeof(list->page.token), text);
+		list->page.truncated |= !format->truncated && *text;
 	}
 	return 0;
 }
@@ -443,10 +467,15 @@ static int page_element(struct s3_xml_list *list, const char *text)
 static int list_element(struct reader *reader, const char *text)
 {
 	struct s3_xml_list *list = (struct s3_xml_list *)reader;
-	if (!is_name(reader, 1, "ListBucketResult"))
+	for (size_t i = 0; !list->format && i < ARRAY_SIZE(list_formats); i++) {
+		if (is_name(reader, 1, list_formats[i].root))
+			list->format = &list_formats[i];
+	}
+	if (!list->format)
 		return -EBADMSG;
-	if (reader->depth == 3)
-		return is_name(reader, 2, "Contents") ? entry_element(list, text) : 0;
+	const unsigned depth = list->format->entry_depth;
+	if (reader->depth >= depth && is_name(reader, depth, list->format->entry))
+		return reader->depth == depth ? list_entry(list) : entry_element(list, text);
 	return reader->depth == 2 ? page_element(list, text) : 0;
 }
 
@@ -460,6 +489,7 @@ int s3_xml_list_new(s3_xml_entry_fn *fn, void *arg, struct s3_xml_list **ret)
 		free(list);
 		return r;
 	}
+	list->reader.depth_wanted = DEPTH_NAMED;
 	list->fn = fn;
 	list->arg = arg;
 	*ret = list;

@@ -67,7 +67,7 @@ struct s3_xml_page {
 };
 
 /*
- * Called for each entry. KEY is always URL-decoded, since the encoding may be declared after the
+ * Called for each entry. S3's KEY is always URL-decoded, since the encoding may be declared after the
  * keys; a plus is kept, and may stand for a space. STORAGE_CLASS may be "". A negative return ends
  * the parse.
  */

@@ -11,6 +11,7 @@
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/restore_store.h"
+#include "base/bucket_url.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -173,7 +174,7 @@ static int prepare_bucket(struct restore *restore, struct reterr *err)
 	struct settings *settings = &restore->settings;
 	const char *copy = restore->from->files_dir;
 
-	if (copy && !settings_is_s3(settings) &&
+	if (copy && !bucket_url_scheme(settings->cloud) &&
 	    destination_is_inside(directory_of(settings->cloud), copy))
 		return reterr_set(err, -EINVAL,
 				  "the bucket would lie inside the copy: choose another place");

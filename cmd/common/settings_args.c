@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/bucket_url.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
 #include "process/log.h"
@@ -47,7 +48,7 @@ error_t settings_url_args(struct argp_state *state, int key, char *arg, struct s
 
 	if (key == ARGP_KEY_ARG && state->arg_num == 0) {
 		if (!locate_is_url(arg))
-			argp_error(state, "expected s3://BUCKET/PREFIX or file:///DIR, not '%s'",
+			argp_error(state, "expected " BUCKET_URL_FORMS " or file:///DIR, not '%s'",
 				   arg);
 		if (settings_set(settings, "cloud", arg, &err) < 0)
 			argp_error(state, "%s", err.text);
@@ -78,6 +79,21 @@ static void warn_of_override(const struct settings *settings, enum property_id i
 			    *stored->value ? stored->value : "the default");
 }
 
+/* A filesystem that was copied from S3 keeps these settings, so they are not refused. */
+static void warn_of_storage(const struct settings *settings)
+{
+	static const enum property_id ids[] = {PROPERTY_SSE, PROPERTY_SSE_KMS_KEY,
+					       PROPERTY_STORAGE_CLASS};
+
+	if (!bucket_url_scheme(settings->cloud) || settings_is_s3(settings))
+		return;
+	for (size_t i = 0; i < ARRAY_SIZE(ids); i++)
+		if (*effective_value(settings, &settings->saved.values, ids[i]))
+			log_warning(
+				"%s has no effect without an S3 bucket: the bucket's default applies",
+				property_name(ids[i]));
+}
+
 void settings_warn(const struct settings *settings, bool is_member)
 {
 	const struct property_set *values = &settings->saved.values;
@@ -86,6 +102,7 @@ void settings_warn(const struct settings *settings, bool is_member)
 	const char *level =
 		option_durability_name(effective_durability(settings, values, is_member));
 
+	warn_of_storage(settings);
 	if (sts && *sts && settings->sts_endpoint &&
 	    !cloud_url_same_endpoint(sts, settings->sts_endpoint))
 		log_warning("AWS_ENDPOINT_URL_STS is ignored, because sts_endpoint is %s",

@@ -10,6 +10,7 @@
 
 #include "base/utc.h"
 #include "cloud/backend/dir_remove.h"
+#include "cloud/s3/resolved.h"
 #include "cmd/common/args.h"
 #include "cmd/common/key_args.h"
 #include "cmd/common/settings_args.h"
@@ -136,7 +137,8 @@ static int examine(struct request *request, struct reterr *err)
 static void describe(const struct request *request)
 {
 	const struct attach_bucket *bucket = &request->destroy.bucket;
-	const char *endpoint = settings_endpoint(&request->settings);
+	struct s3_url room;
+	const char *endpoint = settings_endpoint(&request->settings, &room);
 	char bytes[TEXT_SIZE_LENGTH], time[UTC_TEXT_SIZE];
 
 	(void)printf("bucket    %s\n", request->settings.cloud);

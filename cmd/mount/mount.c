@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/bucket_url.h"
 #include "base/clock.h"
 #include "base/text_size.h"
 #include "cmd/common/args.h"
@@ -449,8 +450,8 @@ const struct command command_mount = {
 	.summary = "mount a store or a bucket",
 	.usage = "STORE|URL MNT",
 	.doc = "Mount a store or a bucket at MNT.\v"
-	       "STORE is a directory, or mem: for a temporary store in memory. URL is "
-	       "s3://BUCKET/PREFIX or file:///DIR, and its local store is created if "
+	       "STORE is a directory, or mem: for a temporary store in memory. URL is " BUCKET_URL_FORMS
+	       " or file:///DIR, and its local store is created if "
 	       "necessary. A bucket that another machine owns is mounted as a read "
 	       "replica.\n\n"
 	       "-o also takes noexec, noatime, nodiratime and strictatime. With dirsync, every "

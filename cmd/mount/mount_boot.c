@@ -9,6 +9,7 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include "base/bucket_url.h"
 #include "base/decimal.h"
 #include "cmd/mount/mount.h"
 #include "daemon/guard/guard.h"
@@ -123,7 +124,7 @@ int mount_boot_resume(struct mount *mount)
 void mount_boot_warn(const struct mount *mount)
 {
 	const char *cloud = mount->options.settings.cloud;
-	const bool has_bucket = cloud && strncmp(cloud, "s3:", strlen("s3:")) == 0;
+	const bool has_bucket = bucket_url_scheme(cloud) != NULL;
 	struct fstab_line line;
 
 	if ((has_bucket || mount->found.role == STORE_MEMBER) &&

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/bucket_url.h"
 #include "process/log.h"
 #include "store/config/options.h"
 #include "store/locate/locate.h"
@@ -63,8 +64,11 @@ static void warn_of_bucket(const struct options *options)
 		warn_of_need(options, NEEDS_BUCKET, "without a bucket");
 	if (!cloud && !getenv("PROTOFS_STOP_TIMEOUT"))
 		warn(options, NAMES("stop_timeout"), "without a bucket");
-	if (!cloud || strncmp(cloud, "s3:", strlen("s3:")) != 0)
+	if (!bucket_url_scheme(cloud))
 		warn_of_need(options, NEEDS_S3, "without an S3 bucket");
+	else if (!settings_is_s3(&options->settings))
+		warn(options, NAMES("region", "profile", "sts_endpoint", "virtual_host"),
+		     "without an S3 bucket");
 }
 
 static void warn_of_mount(const struct mount *mount)

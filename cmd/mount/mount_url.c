@@ -20,6 +20,7 @@
 
 #include "base/fd.h"
 #include "base/io.h"
+#include "cloud/s3/resolved.h"
 #include "cmd/backup/clone.h"
 #include "cmd/common/key_args.h"
 #include "cmd/mount/init.h"
@@ -221,9 +222,11 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 			    struct reterr *err)
 {
 	const struct settings *given = &mount->options.settings;
-	const char *endpoint = settings_endpoint(given);
+	struct s3_url rooms[2];
+	const char *endpoint = settings_endpoint(given, &rooms[0]);
 	/* A named store without a saved endpoint uses the environment's, as in `mount STORE`. */
-	const char *used = mount->options.store ? settings_endpoint(saved) : saved->endpoint;
+	const char *used = mount->options.store ? settings_endpoint(saved, &rooms[1])
+						: saved->endpoint;
 
 	if (!saved->cloud || strcmp(saved->cloud, given->cloud) != 0)
 		return reterr_set(

@@ -64,7 +64,17 @@ static int build_argv(const struct csi_command *command, struct words *argv)
 	return argv->error;
 }
 
-/* A volume has only the identity of its Secret, never the driver's. */
+static void inherit(struct words *env, const char *pattern)
+{
+	for (char **variable = environ; *variable; variable++)
+		if (fnmatch(pattern, *variable, FNM_EXTMATCH) == 0)
+			add(env, "%s", *variable);
+}
+
+/*
+ * A volume has either the identity of its Secret or, if allowed, the driver's. So a Secret cannot
+ * send the driver's token to an endpoint of its choice.
+ */
 static int build_environment(const struct csi_command *command, struct words *env)
 {
 	static const char inherited[] =
@@ -72,9 +82,14 @@ static int build_environment(const struct csi_command *command, struct words *en
 		"@(http|https|all|no)_proxy|@(HTTPS|ALL|NO)_PROXY|@(A|L|T|UB)SAN_OPTIONS)=*";
 	const char *dir = command->secret_dir;
 
-	for (char **variable = environ; *variable; variable++)
-		if (fnmatch(inherited, *variable, FNM_EXTMATCH) == 0)
-			add(env, "%s", *variable);
+	inherit(env, inherited);
+	if (dir && secret_has(dir, SECRET_VARIABLES)) {
+		add(env, "PROTOFS_CREDENTIALS_FILE=%s/" SECRET_VARIABLES, dir);
+	} else if (command->config->pod_identity) {
+		inherit(env,
+			"@(AZURE_*|GOOGLE_APPLICATION_CREDENTIALS|GCE_METADATA_HOST|STORAGE_EMULATOR_HOST)=*");
+		add(env, "PROTOFS_MANAGED_IDENTITY=1");
+	}
 	add(env, "PROTOFS_HOSTNAME=%s", command->config->host);
 	add(env, "AWS_SHARED_CREDENTIALS_FILE="); /* an empty one hides that in ~/.aws */
 	if (dir)

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/bucket_url.h"
 #include "base/invariant.h"
 #include "csi/volume/volume.h"
 
@@ -95,8 +96,9 @@ int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t
 			"unknown parameter '%.100s'; a StorageClass has url and durability",
 			unknown);
 	if (!url)
-		return grpc_fail(call, GRPC_INVALID_ARGUMENT,
-				 "set the StorageClass's parameter url to s3://BUCKET/PREFIX");
+		return grpc_fail(
+			call, GRPC_INVALID_ARGUMENT,
+			"set the StorageClass's parameter url to one of " BUCKET_URL_FORMS);
 	int r = check_durability(call, durability);
 	if (r == 0)
 		*ret = (struct parameters){.url = url, .durability = durability};

@@ -1,4 +1,4 @@
-/* Writes a Secret as an AWS profile, a CA bundle and a key file. */
+/* Writes a Secret as an AWS profile, Azure's and Google's variables, a CA bundle and key files. */
 #include "csi/volume/secret.h"
 
 #include <ctype.h>
@@ -11,13 +11,23 @@
 #include "base/io.h"
 #include "base/utf8.h"
 
-enum key { KEY_ID, KEY_SECRET, KEY_TOKEN, KEY_ENDPOINT, KEY_REGION, KEY_CA, KEY_PASSPHRASE, KEYS };
+enum key {
+	KEY_ID,
+	KEY_SECRET,
+	KEY_TOKEN,
+	KEY_ENDPOINT,
+	KEY_REGION,
+	KEY_CA,
+	KEY_PASSPHRASE,
+	KEY_GOOGLE,
+	KEY_VARIABLES, /* from here on, they are lines of SECRET_VARIABLES */
+};
 enum { PROFILE_SIZE_MAX = 65536 };
 
 static const struct {
 	const char *name;
-	const char *setting; /* in the profile; NULL: the value is the file NAME */
-} keys[KEYS] = {
+	const char *setting; /* in the profile; NULL: a variable, or else the file NAME */
+} keys[] = {
 	[KEY_ID] = {"AWS_ACCESS_KEY_ID", "aws_access_key_id"},
 	[KEY_SECRET] = {"AWS_SECRET_ACCESS_KEY", "aws_secret_access_key"},
 	[KEY_TOKEN] = {"AWS_SESSION_TOKEN", "aws_session_token"},
@@ -25,7 +35,22 @@ static const struct {
 	[KEY_REGION] = {"AWS_REGION", "region"},
 	[KEY_CA] = {SECRET_CA, NULL},
 	[KEY_PASSPHRASE] = {SECRET_PASSPHRASE, NULL},
+	[KEY_GOOGLE] = {SECRET_GOOGLE_KEY, NULL},
+	[KEY_VARIABLES] = {"AZURE_STORAGE_CONNECTION_STRING", NULL},
+	{"AZURE_STORAGE_ACCOUNT", NULL},
+	{"AZURE_STORAGE_KEY", NULL},
+	{"AZURE_STORAGE_SAS_TOKEN", NULL},
+	{"AZURE_STORAGE_SERVICE_ENDPOINT", NULL},
+	{"AZURE_TENANT_ID", NULL},
+	{"AZURE_CLIENT_ID", NULL},
+	{"AZURE_CLIENT_SECRET", NULL},
+	{"AZURE_AUTHORITY_HOST", NULL},
+	{"GS_ACCESS_KEY_ID", NULL},
+	{"GS_SECRET_ACCESS_KEY", NULL},
+	{"STORAGE_EMULATOR_HOST", NULL},
 };
+
+enum { KEYS = ARRAY_SIZE(keys) };
 
 /* Drops what an editor or `echo` adds: a byte-order mark, and final line ends. */
 static struct slice trim(const char *text)
@@ -63,7 +88,7 @@ static int take_entry(struct grpc_call *call, const Csi__Entry *entry, struct sl
 	if (key == KEY_PASSPHRASE && value.size == 0)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT,
 				 "the Secret's passphrase is empty; set it, or remove the key");
-	if (keys[key].setting && !is_word(value))
+	if ((keys[key].setting || key >= KEY_VARIABLES) && !is_word(value))
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT,
 				 "the Secret's %s must be one line without spaces or quotes",
 				 entry->key);
@@ -88,6 +113,23 @@ static int update_file(int dir_fd, const char *name, struct slice content)
 	return io_replace_file(dir_fd, name, content.data, content.size, 0600);
 }
 
+static int write_variables(int dir_fd, const char *dir, const struct slice values[KEYS])
+{
+	CLEANUP(buf_done) struct buf text = {.max = PROFILE_SIZE_MAX};
+	int r = 0;
+
+	for (size_t key = KEY_VARIABLES; r == 0 && key < KEYS; key++)
+		if (values[key].size > 0)
+			r = buf_printf(&text, "%s=%.*s\n", keys[key].name, (int)values[key].size,
+				       (const char *)values[key].data);
+	if (r == 0 && values[KEY_GOOGLE].size > 0)
+		r = buf_printf(&text, "GOOGLE_APPLICATION_CREDENTIALS=%s/" SECRET_GOOGLE_KEY "\n",
+			       dir);
+	if (r == 0 && text.size > 0 && values[KEY_CA].size > 0)
+		r = buf_printf(&text, "ca_bundle=%s/" SECRET_CA "\n", dir);
+	return r < 0 ? r : update_file(dir_fd, SECRET_VARIABLES, buf_slice(&text));
+}
+
 static int write_files(const char *dir, const struct slice values[KEYS])
 {
 	CLEANUP(buf_done) struct buf profile = {.max = PROFILE_SIZE_MAX};
@@ -99,7 +141,7 @@ static int write_files(const char *dir, const struct slice values[KEYS])
 		return -errno;
 
 	int r = buf_append_text(&profile, "[default]\n");
-	for (size_t key = 0; r == 0 && key < KEYS; key++) {
+	for (size_t key = 0; r == 0 && key < KEY_VARIABLES; key++) {
 		if (!keys[key].setting)
 			r = update_file(dir_fd, keys[key].name, values[key]);
 		else if (values[key].size > 0) /* after a space, # would begin a comment */
@@ -109,6 +151,8 @@ static int write_files(const char *dir, const struct slice values[KEYS])
 	/* A store would remember $AWS_CA_BUNDLE, and could not be opened once the file is gone. */
 	if (r == 0 && values[KEY_CA].size > 0)
 		r = buf_printf(&profile, "ca_bundle=%s/" SECRET_CA "\n", dir);
+	if (r == 0)
+		r = write_variables(dir_fd, dir, values);
 	return r < 0 ? r : update_file(dir_fd, SECRET_PROFILE, buf_slice(&profile));
 }
 

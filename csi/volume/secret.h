@@ -6,6 +6,8 @@
 #include "csi/grpc/grpc.h"
 
 #define SECRET_PROFILE "aws"
+#define SECRET_VARIABLES "variables" /* of Azure and Google */
+#define SECRET_GOOGLE_KEY "key.json"
 #define SECRET_CA "ca.crt"
 #define SECRET_PASSPHRASE "passphrase"
 

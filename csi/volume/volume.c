@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <stdio.h>
 
+#include "base/bucket_url.h"
 #include "base/lock.h"
 #include "process/mountinfo.h"
 
@@ -40,13 +41,13 @@ static bool is_below(const char *path, const char *root)
 /* Why URL is refused, or NULL. The reason does not quote it, since it may hold a password. */
 static const char *url_fault(const struct csi_config *config, const char *url)
 {
-	const char *bucket = after(url, "s3://"), *path = after(url, "file://");
+	const char *bucket = bucket_url_rest(url), *path = after(url, "file://");
 
 	if (!bucket && (!path || *path != '/'))
-		return "must be s3://BUCKET/PREFIX or file:///DIR";
+		return "must be " BUCKET_URL_FORMS " or file:///DIR";
 	if (!volume_path_is_plain(bucket ? bucket : path + 1))
 		return "must have no control character, and no empty, . or .. component";
-	/* S3 URLs cannot have these. In a directory's name, protofs would decode %2e%2e to "..". */
+	/* Buckets' URLs cannot have these. In a directory's name, protofs would decode %2e%2e to "..". */
 	if (strpbrk(url, "%;?#") || url[strlen(url) - 1] == ' ')
 		return "must not contain '%', ';', '?' or '#', or end with a space";
 	if (bucket && strcspn(bucket, "@:") < strcspn(bucket, "/"))

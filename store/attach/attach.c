@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/bucket_url.h"
 #include "base/utc.h"
 #include "cloud/backend/probe.h"
 #include "cloud/upload/attach.h"
@@ -261,7 +262,7 @@ static int warn(void *arg, struct reterr *err)
 			"'%s' already holds another store, so this one cannot upload there. To use "
 			"that store here, run `protofs clone %s STORE`; otherwise choose an empty prefix",
 			url, url);
-	else if (decision.found != CASE_EMPTIED || strncmp(url, "s3:", strlen("s3:")) == 0)
+	else if (decision.found != CASE_EMPTIED || bucket_url_scheme(url))
 		log_warning("'%s': %s", url, err->text); /* an emptied directory is filled again */
 	return 0;
 }

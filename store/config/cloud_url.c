@@ -9,11 +9,11 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/bucket_url.h"
 #include "base/buf.h"
 #include "base/hex.h"
 #include "process/log.h"
 
-static const char s3_scheme[] = "s3://";
 static const char file_scheme[] = "file:";
 
 static bool begins(const char *text, const char *with)
@@ -26,7 +26,9 @@ bool cloud_url_has_password(const char *url)
 	const char *authority = strstr(url, "://");
 	const char *at = authority ? strchr(authority, '@') : NULL;
 	const char *path = authority ? strchr(authority + 3, '/') : NULL;
-	return at && (!path || at < path);
+	const bool has_sas = authority && !begins(url, file_scheme) &&
+			     strstr(strchrnul(url, '?'), "sig=");
+	return has_sas || (at && (!path || at < path));
 }
 
 static size_t length_without_slash(const char *url)
@@ -54,8 +56,8 @@ void cloud_url_warn_of_escapes(const char *url)
 
 	while (*at && !is_escape(at))
 		at++;
-	if (*at && begins(url, s3_scheme))
-		log_warning("option cloud: S3 takes the '%.3s' in '%s' literally", at, url);
+	if (*at && bucket_url_scheme(url))
+		log_warning("option cloud: a bucket takes the '%.3s' in '%s' literally", at, url);
 }
 
 static void decode(char *path)
@@ -114,27 +116,29 @@ static int read_file(const char *typed, char **ret, struct reterr *err)
 	return n < 0 ? reterr_set(err, -ENOMEM, "out of memory") : 0;
 }
 
-static int read_s3(const char *typed, char **ret, struct reterr *err)
+static int read_bucket(const char *typed, const char *scheme, char **ret, struct reterr *err)
 {
-	int n = asprintf(ret, "%s%s", s3_scheme, typed + strlen(s3_scheme));
+	int n = asprintf(ret, "%s%s", scheme, typed + strlen(scheme));
 	if (n < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	while ((size_t)n > strlen(s3_scheme) && (*ret)[n - 1] == '/')
+	while ((size_t)n > strlen(scheme) + strlen("://") && (*ret)[n - 1] == '/')
 		(*ret)[--n] = '\0';
 	return 0;
 }
 
 int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 {
-	if (begins(typed, s3_scheme))
-		return read_s3(typed, ret, err);
+	const struct bucket_scheme *scheme = bucket_url_scheme(typed);
+
+	if (scheme)
+		return read_bucket(typed, scheme->name, ret, err);
 	if (begins(typed, file_scheme))
 		return read_file(typed, ret, err);
 	if (strcmp(typed, "mem:") != 0)
-		return reterr_set(
-			err, -EINVAL,
-			"option cloud: expected s3://BUCKET/PREFIX, file:///DIR or mem:, not '%s'",
-			typed);
+		return reterr_set(err, -EINVAL,
+				  "option cloud: expected " BUCKET_URL_FORMS
+				  ", file:///DIR or mem:, not '%s'",
+				  typed);
 	*ret = strdup(typed);
 	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
 }

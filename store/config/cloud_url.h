@@ -1,5 +1,5 @@
 /*
- * Cloud URLs: s3://BUCKET/PREFIX, file:///DIR or mem:. Equivalent spellings are normalized to one
+ * Cloud URLs: a bucket's URL, file:///DIR or mem:. Equivalent spellings are normalized to one
  * string. Percent escapes are decoded in a directory but, as in AWS's tools, not in an S3 prefix.
  */
 #ifndef PROTOFS_STORE_CONFIG_CLOUD_URL_H
@@ -24,7 +24,7 @@ const char *cloud_url_directory(const char *url);
 /* Whether two S3 endpoints differ at most in case and a trailing slash. */
 bool cloud_url_same_endpoint(const char *a, const char *b);
 
-/* Detects user:password@, which would leak into process lists, logs and the store. */
+/* Detects user:password@ and a SAS, which would leak into process lists, logs and the store. */
 bool cloud_url_has_password(const char *url);
 /* For a new cloud: warns if an S3 prefix contains a percent escape, which is not decoded. */
 void cloud_url_warn_of_escapes(const char *url);

@@ -19,7 +19,7 @@ static int check_no_password(const struct option_row *option, const char *url, s
 		err, -EINVAL,
 		"option %s: the URL must not contain a user name or password; credentials "
 		"come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws, or "
-		"credentials=FILE",
+		"credentials=FILE; a SAS belongs in AZURE_STORAGE_SAS_TOKEN",
 		option->name);
 }
 
@@ -152,7 +152,7 @@ const struct option_row option_table[] = {
 
 	{"cloud", MACHINE(cloud), .kind = OPTION_CLOUD, .argument = "URL", .check = check_no_password,
 	 .fallback = "none", .traits = TRAIT_CONNECTS | TRAIT_LITERAL,
-	 HELP(BUCKET, "The bucket: s3://BUCKET/PREFIX or file:///DIR")},
+	 HELP(BUCKET, "The bucket: " BUCKET_URL_FORMS " or file:///DIR")},
 	{"transfers", MACHINE(transfers), NUMBER(VALUE_COUNT, "N", 1, CLOUD_TRANSFERS_MAX),
 	 .fallback = "none", .traits = NEEDS_BUCKET,
 	 HELP(UPLOAD, "Fixed number of concurrent transfers, up to 64; otherwise it adapts to the link")},
@@ -171,14 +171,14 @@ const struct option_row option_table[] = {
 	 HELP(SPACE, "After a claim or take-over, make the bucket's data local in the background")},
 	{"endpoint", MACHINE(endpoint), TEXT("URL"), .check = check_endpoint,
 	 .fallback = "${AWS_ENDPOINT_URL:-AWS}", .traits = TRAIT_CONNECTS | NEEDS_S3,
-	 HELP(BUCKET, "The S3 server, which the profile may also name")},
+	 HELP(BUCKET, "The bucket's server, which a profile or connection string may also name")},
 	{"sts_endpoint", MACHINE(sts_endpoint), TEXT("URL"), .check = check_endpoint,
 	 .fallback = "${AWS_ENDPOINT_URL_STS:-AWS}", .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(CREDENTIALS, "The STS server, which the profile may also name")},
 	{"proxy", MACHINE(proxy), TEXT("URL"), .check = check_proxy,
 	 .fallback = "${https_proxy:-none}",
 	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
-	 HELP(BUCKET, "The proxy for requests to S3 and STS")},
+	 HELP(BUCKET, "The proxy for requests to the bucket and its token service")},
 	{"proxy_bypass", MACHINE(proxy_bypass), TEXT("HOSTS"), .fallback = "${no_proxy:-none}",
 	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
 	 HELP(BUCKET, "Hosts to reach without the proxy")},
@@ -193,10 +193,10 @@ const struct option_row option_table[] = {
 	 HELP(CREDENTIALS, "Profile in ~/.aws")},
 	{"credentials", MACHINE(credentials), PATH("FILE"), .fallback = "none",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
-	 HELP(CREDENTIALS, "A file like ~/.aws/credentials, readable by its owner only")},
+	 HELP(CREDENTIALS, "A file like ~/.aws/credentials, or with Azure's or Google's, readable by its owner only")},
 	{"instance_role", MACHINE(instance_role), ANSWER(NULL), .fallback = "no",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
-	 HELP(CREDENTIALS, "Allow credentials from EC2's instance metadata service")},
+	 HELP(CREDENTIALS, "Allow credentials from the metadata service of EC2, Azure or Google Cloud")},
 	{"ca_bundle", MACHINE(ca_bundle), PATH("FILE"), .fallback = "${AWS_CA_BUNDLE:-system}",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(BUCKET, "Certificates to trust")},

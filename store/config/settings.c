@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "cloud/cloud.h"
+#include "cloud/s3/resolved.h"
 #include "process/log.h"
 
 void settings_done(struct settings *settings)
@@ -214,23 +215,24 @@ static const char *variable(const char *name, const char *fallback)
 
 bool settings_is_s3(const struct settings *settings)
 {
-	return settings->cloud && strncmp(settings->cloud, "s3://", strlen("s3://")) == 0;
+	return bucket_url_scheme(settings->cloud) == bucket_scheme_of(CLOUD_S3);
 }
 
-const char *settings_endpoint(const struct settings *settings)
+const char *settings_endpoint(const struct settings *settings, struct s3_url *room)
 {
-	const char *ignored = variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", NULL);
+	const struct s3_options s3 = settings_route(settings);
 
-	if (!settings_is_s3(settings))
+	if (!bucket_url_scheme(settings->cloud))
 		return NULL;
-	if (settings->endpoint || (ignored && strcasecmp(ignored, "true") == 0))
-		return settings->endpoint;
-	return variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
+	return settings->endpoint ? settings->endpoint : s3_environment_endpoint(&s3, room);
 }
 
 struct s3_options settings_route(const struct settings *settings)
 {
-	return (struct s3_options){.endpoint = settings->endpoint,
+	const struct bucket_scheme *scheme = bucket_url_scheme(settings->cloud);
+
+	return (struct s3_options){.service = scheme ? scheme->service : CLOUD_S3,
+				   .endpoint = settings->endpoint,
 				   .sts_endpoint = settings->sts_endpoint,
 				   .region = settings->region,
 				   .ca_bundle = settings->ca_bundle,
@@ -248,7 +250,7 @@ static void take_proxy(struct settings *settings)
 	char url[S3_PROXY_URL_SIZE];
 	struct reterr why;
 
-	if (!settings_is_s3(settings) || !s3_find_proxy_to_save(&s3, url))
+	if (!bucket_url_scheme(settings->cloud) || !s3_find_proxy_to_save(&s3, url))
 		return;
 	if ((bypass && settings_set(settings, "proxy_bypass", bypass, &why) < 0) ||
 	    (!settings->proxy && settings_set(settings, "proxy", url, &why) < 0))
@@ -275,13 +277,14 @@ int settings_take_environment(struct settings *settings, struct reterr *err)
 	const struct {
 		const char *name, *given, *value;
 	} rows[] = {
-		{"endpoint", settings->endpoint, settings_endpoint(settings)},
 		{"region", settings->region, variable("AWS_REGION", "AWS_DEFAULT_REGION")},
 		{"profile", settings->profile,
 		 has_credentials ? NULL : variable("AWS_PROFILE", "AWS_DEFAULT_PROFILE")},
 		{"ca_bundle", settings->ca_bundle, variable("AWS_CA_BUNDLE", NULL)},
 	};
-	int r = 0;
+	struct s3_url room;
+	const char *endpoint = settings->endpoint ? NULL : settings_endpoint(settings, &room);
+	int r = endpoint ? settings_set(settings, "endpoint", endpoint, err) : 0;
 
 	for (size_t i = 0; r == 0 && settings_is_s3(settings) && i < ARRAY_SIZE(rows); i++)
 		if (!rows[i].given && rows[i].value)
@@ -351,7 +354,7 @@ int settings_check(const struct settings *settings, struct reterr *err)
 				      .sse_kms_key = property_line(settings, PROPERTY_SSE_KMS_KEY)};
 
 	if (settings_is_s3(settings) &&
-	    s3_check_bucket_kind(settings->cloud + strlen("s3://"), err) < 0)
+	    s3_check_bucket_kind(bucket_url_rest(settings->cloud), err) < 0)
 		return -EINVAL;
 	if (settings->cloud)
 		return settings_is_s3(settings) ? s3_options_check_storage(&s3, err) : 0;

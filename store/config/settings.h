@@ -22,6 +22,7 @@
 struct buf;
 struct cloud_policy;
 struct s3_options;
+struct s3_url;
 
 #define SETTINGS_FILE "cloud.conf"
 
@@ -106,8 +107,8 @@ void settings_warn_of_retention(enum property_id id, const char *value,
 bool settings_is_s3(const struct settings *settings);
 /* The settings that select a profile, and the servers to contact. Borrows their strings. */
 struct s3_options settings_route(const struct settings *settings);
-/* The S3 endpoint that the option or else the environment names; NULL if neither does. */
-const char *settings_endpoint(const struct settings *settings);
+/* The endpoint that the option or else the environment names, or NULL. It may lie in ROOM. */
+const char *settings_endpoint(const struct settings *settings, struct s3_url *room);
 /* Fills endpoints, region, profile and CA bundle from the environment, so that they can be saved. */
 MUST_CHECK int settings_take_environment(struct settings *settings, struct reterr *err);
 

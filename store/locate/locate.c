@@ -8,6 +8,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "base/bucket_url.h"
 #include "base/clock.h"
 #include "process/killed.h"
 #include "process/log.h"
@@ -81,7 +82,7 @@ int locate_path(const char *name, char **ret, struct reterr *err)
 		return resolve(name, ret, err);
 	int r = cloud_url_read(name, &url, err);
 	if (r == -EINVAL)
-		return reterr_set(err, r, "the URL must be s3://BUCKET/PREFIX or file:///DIR");
+		return reterr_set(err, r, "the URL must be " BUCKET_URL_FORMS " or file:///DIR");
 	if (r < 0)
 		return r;
 	r = state_dir_path(url, &store, err);

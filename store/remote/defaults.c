@@ -20,7 +20,7 @@ static void put(void *arg, const char *name, const char *value)
 
 static void resolve_s3(const struct settings *settings, struct resolved_defaults *defaults)
 {
-	if (settings_is_s3(settings)) {
+	if (bucket_url_scheme(settings->cloud)) {
 		const struct s3_options s3 = settings_route(settings);
 		s3_resolve(&s3, put, defaults);
 		return;

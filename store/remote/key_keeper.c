@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "base/bucket_url.h"
 #include "base/lock.h"
 #include "base/periodic.h"
 #include "cloud/backend/block_list.h"
@@ -139,7 +140,7 @@ static uint64_t check(void *arg)
 		audit.problem = (struct reterr){0};
 	publish(keeper, ticket, &audit);
 	block_store_status(keeper->wrapper.below, &status);
-	if (strcmp(status.place, "s3") != 0)
+	if (!bucket_scheme_exists(status.place))
 		return PAUSE_MS;
 	return audit.problem.code ? PAUSE_S3_PROBLEM_MS : PAUSE_S3_MS;
 }

@@ -25,20 +25,25 @@ enum s3_origin {
 	S3_ORIGIN_WEB_IDENTITY, /* a token, with which the last of ROLES is assumed */
 	S3_ORIGIN_CONTAINER,
 	S3_ORIGIN_INSTANCE,
+	S3_ORIGIN_LOGIN, /* Azure and Google: see login.h */
 };
 
 /* An origin, and the roles that are assumed with it: the last one first. */
 struct s3_chain {
 	enum s3_origin origin;
 	struct s3_credentials *keys;   /* S3_ORIGIN_KEYS; owned */
-	struct s3_source source;       /* of KEYS */
+	struct s3_source source;       /* of KEYS, or of LOGIN's variables */
 	char command[S3_COMMAND_SIZE]; /* S3_ORIGIN_PROCESS */
 	char directory[S3_PATH_SIZE];  /* in which COMMAND runs, since a daemon leaves it; "" any */
 	char token_file[S3_PATH_SIZE]; /* of a web identity or a container; "" none */
 	char url[S3_URL_SIZE];         /* of the container's or instance's endpoint */
 	struct s3_role roles[S3_ROLES_MAX];
 	unsigned role_count;
-	/* Set by the caller, if there are roles. */
+	/* S3_ORIGIN_LOGIN */
+	const struct s3_login *login;
+	char account[S3_BUCKET_SIZE]; /* Azure's; "" unknown */
+	bool asks_metadata;
+	/* The token service. If there are roles, the caller sets it. */
 	struct s3_endpoint sts;
 	struct http_proxy sts_proxy;
 	char region[S3_REGION_SIZE];

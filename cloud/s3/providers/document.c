@@ -70,8 +70,8 @@ bool s3_credentials_usable(const struct s3_credentials *credentials)
 }
 
 struct document {
-	struct s3_credentials *credentials;
-	char version[8], expiration[64];
+	const struct s3_member *members;
+	size_t count;
 	unsigned depth;
 	char *to; /* where the next value belongs; NULL: it is of no interest */
 	size_t size;
@@ -80,22 +80,11 @@ struct document {
 static int on_key(void *arg, const unsigned char *name, size_t size)
 {
 	struct document *document = arg;
-	struct s3_credentials *credentials = document->credentials;
-	const struct {
-		const char *name;
-		char *to;
-		size_t size;
-	} members[] = {
-		{"AccessKeyId", credentials->key_id, sizeof(credentials->key_id)},
-		{"SecretAccessKey", credentials->secret, sizeof(credentials->secret)},
-		{"SessionToken", credentials->token, sizeof(credentials->token)},
-		{"Token", credentials->token, sizeof(credentials->token)},
-		{"Expiration", document->expiration, sizeof(document->expiration)},
-		{"Version", document->version, sizeof(document->version)},
-	};
+	const struct s3_member *members = document->members;
 	document->to = NULL;
-	for (size_t i = 0; i < ARRAY_SIZE(members) && document->depth == 1; i++) {
-		if (slice_is_text((struct slice){.data = name, .size = size}, members[i].name)) {
+	for (size_t i = 0; i < document->count; i++) {
+		if (members[i].depth == document->depth &&
+		    slice_is_text((struct slice){.data = name, .size = size}, members[i].name)) {
 			document->to = members[i].to;
 			document->size = members[i].size;
 		}
@@ -131,24 +120,11 @@ static int on_close(void *arg)
 {
 	struct document *document = arg;
 	document->depth--;
+	document->to = NULL;
 	return 1;
 }
 
-/* Returns what is wrong with a well-formed document, or NULL. */
-static const char *check(const struct document *document, bool versioned)
-{
-	if (versioned && strcmp(document->version, "1") != 0)
-		return "lacks \"Version\": 1";
-	if (!s3_credentials_usable(document->credentials))
-		return "has no usable AccessKeyId, SecretAccessKey or token";
-	if (document->expiration[0] &&
-	    s3_time_parse(document->expiration, &document->credentials->expires_s) < 0)
-		return "has an Expiration that is not an RFC 3339 time";
-	return NULL;
-}
-
-int s3_document_parse(struct slice text, bool versioned, struct s3_credentials *ret,
-		      const char **ret_why)
+int s3_members_parse(struct slice text, const struct s3_member *members, size_t count)
 {
 	static const yajl_callbacks callbacks = {
 		.yajl_number = on_number,
@@ -159,15 +135,43 @@ int s3_document_parse(struct slice text, bool versioned, struct s3_credentials *
 		.yajl_start_array = on_open,
 		.yajl_end_array = on_close,
 	};
-	struct document document = {.credentials = ret};
+	struct document document = {.members = members, .count = count};
 	yajl_handle parser = yajl_alloc(&callbacks, NULL, &document);
-	*ret_why = "does not fit into memory";
 	if (!parser)
 		return -ENOMEM;
 	const bool parsed = text.size > 0 &&
 			    yajl_parse(parser, text.data, text.size) == yajl_status_ok &&
 			    yajl_complete_parse(parser) == yajl_status_ok;
 	yajl_free(parser);
-	*ret_why = parsed ? check(&document, versioned) : "is not JSON, or has an overlong value";
+	return parsed ? 0 : -EBADMSG;
+}
+
+int s3_document_parse(struct slice text, bool versioned, struct s3_credentials *ret,
+		      const char **ret_why)
+{
+	char version[8] = "", expiration[64] = "";
+	const struct s3_member members[] = {
+		{"AccessKeyId", ret->key_id, sizeof(ret->key_id), 1},
+		{"SecretAccessKey", ret->secret, sizeof(ret->secret), 1},
+		{"SessionToken", ret->token, sizeof(ret->token), 1},
+		{"Token", ret->token, sizeof(ret->token), 1},
+		{"Expiration", expiration, sizeof(expiration), 1},
+		{"Version", version, sizeof(version), 1},
+	};
+
+	const int r = s3_members_parse(text, members, ARRAY_SIZE(members));
+	if (r < 0) {
+		*ret_why = r == -ENOMEM ? "does not fit into memory"
+					: "is not JSON, or has an overlong value";
+		return r;
+	}
+	if (versioned && strcmp(version, "1") != 0)
+		*ret_why = "lacks \"Version\": 1";
+	else if (!s3_credentials_usable(ret))
+		*ret_why = "has no usable AccessKeyId, SecretAccessKey or token";
+	else if (expiration[0] && s3_time_parse(expiration, &ret->expires_s) < 0)
+		*ret_why = "has an Expiration that is not an RFC 3339 time";
+	else
+		*ret_why = NULL;
 	return *ret_why ? -EBADMSG : 0;
 }

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "cloud/s3/providers/provider.h"
+#include "cloud/s3/providers/login.h"
 #include "cloud/s3/secret.h"
 
 void s3_reply_done(struct s3_reply *reply)
@@ -43,6 +43,21 @@ int s3_fetch_http(struct http_transport *transport, const struct http_request *r
 				  r == -EFBIG ? "the reply has more than 64 KiB" : cause.text);
 	ret->body.data[ret->body.size] = '\0';
 	return 0;
+}
+
+int s3_fetch_form(const struct sigv4_pair *fields, size_t count, struct buf *ret)
+{
+	enum { FORM_SIZE_MAX = 4 * S3_DOCUMENT_SIZE_MAX }; /* escaping triples a token */
+
+	int r = s3_secret_buf_init(ret, FORM_SIZE_MAX);
+	for (size_t i = 0; i < count && r == 0; i++) {
+		if (!fields[i].value || !fields[i].value[0])
+			continue;
+		r = buf_printf(ret, "%s%s=", ret->size ? "&" : "", fields[i].name);
+		if (r == 0)
+			r = sigv4_encode(ret, fields[i].value, false);
+	}
+	return r;
 }
 
 int s3_fetch_status_error(unsigned status)
@@ -88,6 +103,8 @@ static int fetch_origin(const struct s3_fetch *fetch, struct reterr *err,
 	}
 	if (s3_credentials_new(ret) < 0)
 		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
+	if (chain->origin == S3_ORIGIN_LOGIN)
+		return s3_login_fetch(fetch, err, *ret);
 	if (chain->origin == S3_ORIGIN_PROCESS)
 		return s3_process_fetch(fetch, err, *ret);
 	return chain->origin == S3_ORIGIN_CONTAINER ? s3_container_fetch(fetch, err, *ret)

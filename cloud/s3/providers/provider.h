@@ -2,7 +2,8 @@
  * The providers of temporary credentials. Each call makes one attempt, bounded in time and size.
  *
  * Errors are -EAGAIN if the attempt may succeed unchanged, -ECANCELED, -ENOMEM, or another code for
- * a refusal. Messages never quote what a provider returned, except for the error text of STS.
+ * a refusal. Messages never quote what a provider returned, except for the error text of a token
+ * service.
  */
 #ifndef PROTOFS_CLOUD_S3_PROVIDERS_PROVIDER_H
 #define PROTOFS_CLOUD_S3_PROVIDERS_PROVIDER_H
@@ -12,6 +13,7 @@
 #include "base/buf.h"
 #include "cloud/s3/http_transport.h"
 #include "cloud/s3/providers/chain.h"
+#include "cloud/s3/sigv4.h"
 
 enum {
 	S3_DOCUMENT_SIZE_MAX = 64 << 10, /* of a reply, a program's output and a token file */
@@ -42,6 +44,8 @@ void s3_reply_done(struct s3_reply *reply);
 /* Returns 0 for any complete reply. RET is zeroed or was used before. WHO starts the message. */
 MUST_CHECK int s3_fetch_http(struct http_transport *transport, const struct http_request *request,
 			     const char *who, struct reterr *err, struct s3_reply *ret);
+/* Encodes the FIELDS that have a value. RET is zeroed, and then secret. -ENOMEM; -EFBIG. */
+MUST_CHECK int s3_fetch_form(const struct sigv4_pair *fields, size_t count, struct buf *ret);
 /* -EAGAIN for a status that is worth another attempt, otherwise -EACCES. */
 int s3_fetch_status_error(unsigned status);
 /* Reads a token as a C string, without white space at its end. RET is zeroed, and then secret. */
@@ -49,6 +53,16 @@ MUST_CHECK int s3_fetch_token_file(const char *path, struct reterr *err, struct 
 
 /* ---- document.c ---- */
 
+/* Where to copy a string or number of a JSON document. */
+struct s3_member {
+	const char *name;
+	char *to;
+	size_t size;
+	unsigned depth; /* 1: in the outermost object */
+};
+
+/* -EBADMSG it is not JSON, or a value does not fit; -ENOMEM. */
+MUST_CHECK int s3_members_parse(struct slice text, const struct s3_member *members, size_t count);
 /* Parses an RFC 3339 time after 1970. -EBADMSG. */
 MUST_CHECK int s3_time_parse(const char *text, uint64_t *ret_s);
 /* Whether there are a key and a secret, and all can be sent in a header. */

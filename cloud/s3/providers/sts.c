@@ -13,7 +13,6 @@
 #define FORM "application/x-www-form-urlencoded; charset=utf-8"
 
 enum {
-	FORM_SIZE_MAX = 4 * S3_DOCUMENT_SIZE_MAX, /* escaping triples a token */
 	LINES_SIZE_MAX = 16 << 10,
 	SKEW_MIN_S = 300, /* a smaller skew does not explain a refusal */
 };
@@ -46,15 +45,7 @@ static int make_form(struct assumption *assumption, const struct s3_role *role, 
 		{"DurationSeconds", role->duration},
 		{"WebIdentityToken", assumption->caller ? "" : (char *)assumption->token.data},
 	};
-	int r = s3_secret_buf_init(&assumption->form, FORM_SIZE_MAX);
-	for (size_t i = 0; i < ARRAY_SIZE(fields) && r == 0; i++) {
-		if (!fields[i].value[0])
-			continue;
-		r = buf_printf(&assumption->form, "%s%s=", i ? "&" : "", fields[i].name);
-		if (r == 0)
-			r = sigv4_encode(&assumption->form, fields[i].value, false);
-	}
-	return r;
+	return s3_fetch_form(fields, ARRAY_SIZE(fields), &assumption->form);
 }
 
 /* Adds the signed headers to REQUEST. LINES holds their text, and never moves. */
@@ -79,7 +70,7 @@ static int sign(const struct assumption *assumption, uint64_t time_s, struct buf
 		.payload_sha256 = payload,
 	};
 	const struct sigv4_identity identity = {caller->key_id, caller->secret, chain->region,
-						"sts"};
+						"sts", SIGV4_AMAZON};
 
 	int r = s3_secret_buf_init(lines, LINES_SIZE_MAX);
 	if (r == 0)

@@ -10,13 +10,18 @@ image:
 # StorageClasses by name. For example:
 #
 #   protofs:
-#     url: s3://my-bucket/volumes   # each volume is a prefix below it
+#     url: s3://my-bucket/volumes   # or gs:// or az://. Each volume is a prefix below it
 #     durability: local             # required. A dead node loses its last writes with local, and none with cloud.
 #     secret: protofs               # in the driver's namespace
 #     reclaimPolicy: Delete         # or Retain
 #     mountOptions: [upload_interval=1s]
 #     default: false
 storageClasses: {}
+
+# Lets az:// and gs:// volumes whose Secret has no credentials use the workload or managed identity of the driver's pods.
+podIdentity:
+  enabled: false
+  serviceAccountAnnotations: {} # such as azure.workload.identity/client-id or iam.gke.io/gcp-service-account
 
 # Creates, grows and deletes volumes. Static volumes need no controller.
 controller:

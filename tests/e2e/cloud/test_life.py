@@ -15,6 +15,7 @@ from life.runner import run_lives, shrink
 LIVES = int(os.environ.get("LIVES") or 3)
 JOBS = int(os.environ.get("JOBS") or 3)
 SHRINK_S = float(os.environ.get("SHRINK") or 60)
+AZURITE_LIVES = int(os.environ.get("AZURITE_LIVES") or 0)  # fresh ones
 CEPH_SHARE = 20  # one life in so many
 
 # tests/mutations/ownership.toml relies on the first two groups.
@@ -122,3 +123,8 @@ def test_fresh_lives():
 
 def test_fresh_on_ceph():
     check_fresh(draw(range(SEED + LIVES, SEED + 2 * LIVES, CEPH_SHARE), "s3", "ceph"))
+
+
+def test_on_azurite():
+    check_fixed(["s3 azurite claim cloud small_blocks: seize b running, use_deposed_store, move a release, export bucket"])
+    check_fresh(draw(range(SEED, SEED + AZURITE_LIVES), "s3", "azurite"))

@@ -10,10 +10,12 @@ from pathlib import Path
 import pytest
 
 from csi_lib import PROTOFS_CSI, Driver, capability
+from google_mock import GoogleMock
 from lib import MIB, PROTOFS, children_of, protofs, read_text, temporary_dir, wait_for, write
 from s3_fault_server import FaultServer
-from s3_lib import clean_environment
+from s3_lib import clean_environment, new_bucket, shared
 from s3_servers import Authority
+from token_service import token_service
 
 SIZE = 64 * MIB
 MOUNT_OPTIONS = """rw noexec nosuid nodev sync dirsync noatime nodiratime relatime strictatime bandwidth=100M bucket_keep=2d cache_max=64M
@@ -162,6 +164,30 @@ def test_an_unreadable_bucket_is_not_an_empty_one(driver, s3):
     driver.refuses("DeleteVolume", "UNAVAILABLE", "Signature", volume_id="s3://bucket/a", secrets=wrong)
     driver.refuses("DeleteVolume", "UNAVAILABLE", "NoSuchBucket", volume_id="s3://missing/a", secrets=s3.environment())
     assert "confidential" not in driver.log()
+
+
+def test_a_volume_on_azure(driver):
+    azure = shared("azurite-oauth")
+    url, secrets = azure.url_start + new_bucket(azure), azure.environment() | {"ca.crt": read_text(azure.ca)}
+    driver.call("CreateVolume", **creation(url, secrets=secrets))
+    driver.refuses("CreateVolume", "ALREADY_EXISTS", **creation(url, SIZE + 1, secrets=secrets))
+    driver.call("DeleteVolume", volume_id=f"{url}/a", secrets=secrets)
+    assert azure.secret_key not in driver.log()
+
+
+@pytest.mark.parametrize("options", [[], ["--pod-identity"]], ids=["secret", "pod"])
+def test_a_volume_has_the_identity_of_its_secret_or_of_the_pod(options):
+    with GoogleMock() as google, token_service("confidential") as service, temporary_dir() as base:
+        google.make_bucket("bucket")
+        google.bearers = ["confidential"]
+        endpoint = {"STORAGE_EMULATOR_HOST": google.endpoint}
+        key = {"key.json": json.dumps({"type": "authorized_user", "refresh_token": "confidential", "token_uri": service.url})}
+        with Driver(base, "controller", *options, env=endpoint | {"GCE_METADATA_HOST": service.host}) as driver:
+            driver.call("CreateVolume", **creation("gs://bucket", secrets={} if options else endpoint | key))
+            assert {asked.line.split()[0] for asked in service.asked} == {"GET" if options else "POST"}
+            wrong = google.environment(GS_SECRET_ACCESS_KEY="confidential")
+            driver.refuses("DeleteVolume", "UNAVAILABLE", "Signature", volume_id="gs://bucket/a", secrets=wrong)
+            assert "confidential" not in driver.log()
 
 
 def kill_at_manifest(driver, s3, key, method, **request):

@@ -47,7 +47,8 @@ os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"  # 
 os.umask(0o022)  # Debian 13 gives users 002
 
 # `init` and `mount` probe the bucket if they find credentials. The user's own would send the request to AWS.
-for _name in [name for name in os.environ if name.startswith("AWS_")]:
+_CLOUD_VARIABLES = "AWS_", "AZURE_", "GOOGLE_", "GS_", "CLOUDSDK_", "PROTOFS_CREDENTIALS_FILE", "PROTOFS_MANAGED_IDENTITY"
+for _name in [name for name in os.environ if name.startswith(_CLOUD_VARIABLES)]:
     del os.environ[_name]
 os.environ.update(AWS_SHARED_CREDENTIALS_FILE="/nonexistent", AWS_CONFIG_FILE="/nonexistent")
 

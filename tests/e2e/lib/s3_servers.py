@@ -25,6 +25,7 @@ import time
 import uuid
 from pathlib import Path
 
+import azure_wire
 import s3_wire
 import unpacked
 
@@ -104,6 +105,7 @@ class Server:
 
     name = group = ""  # GROUP: of packages, see scripts/lib/packages.sh
     programs = ()
+    url_start = "s3://"  # before the name of a bucket
     conditional = False  # whether it knows If-None-Match
     endpoint = endpoint_tls = ca = None
     access_key, secret_key, region = "ciaccess", "cisecret", "us-east-1"
@@ -438,7 +440,45 @@ class Swift(Server):
         return text + "".join(f"[filter:{f}]\nuse = egg:swift#{f}\n{special.get(f, '')}" for f in self.filters)
 
 
-SERVERS = {"rgw": Rgw, "swift": Swift}
+class Azurite(Server):
+    """Microsoft's emulator of Azure Blob Storage. ACCESS_KEY is the account."""
+
+    name = group = "azurite"
+    programs = ("bin/node", "node_modules/.bin/azurite-blob")
+    conditional = True
+    access_key, secret_key, url_start = "account", "Secret+/" * 10 + "AAAAAA==", "az://account/"
+
+    def environment(self, **more):
+        string = f"AccountName={self.access_key};AccountKey={self.secret_key};BlobEndpoint={self.endpoint};"
+        return {"AZURE_STORAGE_CONNECTION_STRING": string} | more
+
+    def client(self):
+        return azure_wire.Azure(self.endpoint, self.access_key, self.secret_key, ca=self.ca)
+
+    def _which(self, program):
+        return shutil.which(unpacked.SERVERS / self.group / program)
+
+    def _environ(self):
+        return super()._environ() | {"AZURITE_ACCOUNTS": f"{self.access_key}:{self.secret_key}"}
+
+    def _start(self, *options):
+        port, = free_ports(1)
+        self.endpoint = f"{'https' if self.ca else 'http'}://127.0.0.1:{port}/{self.access_key}"
+        self._spawn("azurite", *map(self._which, self.programs), "--disableTelemetry", "--inMemoryPersistence", "--silent",
+                    "--blobHost", "127.0.0.1", "--blobPort", port, "--blobKeepAliveTimeout", 600, *options)
+        self._await_port(port, "azurite")
+
+
+class AzuriteOAuth(Azurite):
+    """It also takes access tokens, for which it needs TLS."""
+
+    def _start(self):
+        authority = Authority(self.path("tls"))
+        self.ca, (certificate, key) = authority.ca, authority.certificate("azurite")
+        super()._start("--oauth", "basic", "--cert", certificate, "--key", key)
+
+
+SERVERS = {"rgw": Rgw, "swift": Swift, "azurite": Azurite, "azurite-oauth": AzuriteOAuth}
 
 
 def main():

@@ -58,16 +58,17 @@ def canonical_query(query):
     return "&".join(f"{name}={value}" for name, value in sorted(pairs))
 
 
-def signature(secret, scope, date, method, path, query, headers, signed, payload_hash):
+def signature(secret, scope, date, method, path, query, headers, signed, payload_hash, vendor="AWS4"):
     """SCOPE is (day, region, service); HEADERS a dict with lower-case names; SIGNED sorted names."""
     canonical = "\n".join([
         method, canonical_path(path), canonical_query(query),
         *(f"{name}:{' '.join(headers[name].split())}" for name in signed), "",
         ";".join(signed), payload_hash])
-    to_sign = "\n".join([ALGORITHM, date, "/".join([*scope, "aws4_request"]),
+    scope = (*scope, f"{vendor.lower()}_request")
+    to_sign = "\n".join([f"{vendor}-HMAC-SHA256", date, "/".join(scope),
                          hashlib.sha256(canonical.encode()).hexdigest()])
-    key = ("AWS4" + secret).encode()
-    for part in (*scope, "aws4_request"):
+    key = (vendor + secret).encode()
+    for part in scope:
         key = hmac.new(key, part.encode(), hashlib.sha256).digest()
     return hmac.new(key, to_sign.encode(), hashlib.sha256).hexdigest()
 
@@ -106,7 +107,9 @@ class S3:
         headers["authorization"] = (f"{ALGORITHM} Credential={self.access_key}/{'/'.join(scope)}/aws4_request, "
                                     f"SignedHeaders={';'.join(signed)}, Signature={sign}")
         headers["content-length"] = str(len(body))
-        target = path + ("?" + query if query else "")
+        return self.send(method, path + ("?" + query if query else ""), headers, body)
+
+    def send(self, method, target, headers, body):
         for last in (False, True):
             try:
                 self.connection.request(method, target, body=body, headers=headers)

@@ -7,6 +7,13 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{- define "protofs.podLabels" -}}
+{{ include "protofs.labels" . }}
+{{- if hasKey ((.Values.podIdentity).serviceAccountAnnotations | default dict) "azure.workload.identity/client-id" }}
+azure.workload.identity/use: "true"
+{{- end }}
+{{- end }}
+
 {{- define "protofs.image" -}}
 {{- $repository := required "Set image.repository to where you pushed the image of docker/Dockerfile" .Values.image.repository }}
 {{- if contains ":" (base $repository) }}{{ fail "Move the tag from image.repository to image.tag" }}{{ end -}}
@@ -49,6 +56,9 @@ metadata:
   name: protofs-csi-{{ last . }}
   namespace: {{ quote $top.Release.Namespace }}
   labels: {{- include "protofs.labels" $top | nindent 4 }}
+  {{- with ($top.Values.podIdentity).serviceAccountAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -16,7 +16,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: protofs-csi-controller
-        {{- include "protofs.labels" . | nindent 8 }}
+        {{- include "protofs.podLabels" . | nindent 8 }}
     spec:
       {{- include "protofs.pod" (list . "controller") | nindent 6 }}
       securityContext:
@@ -28,7 +28,7 @@ spec:
         - name: driver
           {{- include "protofs.image" . | nindent 10 }}
           command: [protofs-csi, controller]
-          args: [--socket=/csi/csi.sock, --state-dir=/tmp/state]
+          args: [--socket=/csi/csi.sock, --state-dir=/tmp/state{{ if (.Values.podIdentity).enabled }}, --pod-identity{{ end }}]
           env: {{ toJson .Values.env }}
           {{- include "protofs.unprivileged" . | nindent 10 }}
           volumeMounts:

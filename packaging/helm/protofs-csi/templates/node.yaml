@@ -15,7 +15,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: protofs-csi-node
-        {{- include "protofs.labels" . | nindent 8 }}
+        {{- include "protofs.podLabels" . | nindent 8 }}
       annotations:
         # Otherwise a scale-down stops the driver while it still releases volumes.
         cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
@@ -32,6 +32,9 @@ spec:
             - --node=$(NODE)
             - {{ print "--state-dir=" .Values.node.stateDir | quote }}
             - --run-dir=/run/protofs-csi
+            {{- if (.Values.podIdentity).enabled }}
+            - --pod-identity
+            {{- end }}
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- range .Values.env }}

@@ -122,7 +122,7 @@ class MockBucket(Bucket[dict[str, Object]]):
 class RealBucket(Bucket[dict[str, Object]]):
     def __init__(self, server: Any) -> None:
         self.client, self.name, self.exists = server.client(), new_bucket(server), True
-        self.url, self.env = f"s3://{self.name}/{PREFIX[:-1]}", server.environment()
+        self.url, self.env = f"{server.url_start}{self.name}/{PREFIX[:-1]}", server.environment()
 
     def close(self) -> None:
         self.swap(None)
@@ -142,7 +142,7 @@ class RealBucket(Bucket[dict[str, Object]]):
 
     def copy(self, keys: list[str]) -> dict[str, Object]:
         replies = {key: self.client.must("GET", f"/{self.name}/{PREFIX}{key}", want=(200, 404)) for key in keys}
-        return {key: Object(reply.body, {name: value for name, value in reply.headers.items() if name.startswith("x-amz-meta-")})
+        return {key: Object(reply.body, {name: value for name, value in reply.headers.items() if "-meta-" in name})
                 for key, reply in replies.items() if reply.status == 200}
 
     def swap(self, version: dict[str, Object] | None) -> dict[str, Object] | None:
@@ -157,8 +157,9 @@ class RealBucket(Bucket[dict[str, Object]]):
     def _remove(self) -> dict[str, Object]:
         """A request that was in flight can add an object meanwhile."""
         removed: dict[str, Object] = {}
-        while self.client.must("DELETE", f"/{self.name}", want=(204, 409)).status == 409:
+        while True:
             for key in self.keys():
                 removed |= self.copy([key])
                 self.delete(key)
-        return removed
+            if self.client.must("DELETE", f"/{self.name}", want=(204, 409)).status != 409:
+                return removed

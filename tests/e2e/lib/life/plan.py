@@ -27,6 +27,7 @@ TRAITS = {
     "cluster": 0.06,
     "s3": 0.15,              # on a mock server; otherwise the bucket is a directory
     "ceph": 0,               # with s3: on a real server
+    "azurite": 0,            # with s3: on Azure's emulator
 }
 NOT_IN_A_CLUSTER = {"claim", "small_blocks", "evicting", "small_disk"}
 

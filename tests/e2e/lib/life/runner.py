@@ -11,7 +11,7 @@ from multiprocessing.connection import Connection
 from typing import Any
 
 from lib import PATIENCE, die_with_parent, fail, remove_tree, temporary
-from s3_lib import rgw
+from s3_lib import shared
 
 from .buckets import Bucket, DirectoryBucket, MockBucket, RealBucket
 from .machines import Site
@@ -32,6 +32,11 @@ class Fault:
     def __str__(self) -> str:
         """The summary of a test run keeps only the first eight lines, so those stand alone."""
         return f"LIFE='{self.plan}' fails\n{self.error}\nin {self.calls}\n{self.details}"
+
+
+def real_server(plan: Plan) -> Any:
+    """Starts the server that the plan names. None if it names none."""
+    return shared("rgw") if "ceph" in plan.traits else shared("azurite") if "azurite" in plan.traits else None
 
 
 def begin(world: World) -> None:
@@ -87,7 +92,8 @@ def child(plan: Plan, result: Connection) -> None:
     base, fault = temporary(), None
     bucket: Bucket[Any] = DirectoryBucket(base)
     if "s3" in plan.traits:
-        bucket = RealBucket(rgw()) if "ceph" in plan.traits else MockBucket()
+        server = real_server(plan)
+        bucket = RealBucket(server) if server else MockBucket()
     site = Site(base, bucket)
     try:
         fault = live(plan, site)
@@ -105,8 +111,8 @@ def run_lives(plans: Iterable[Plan], jobs: int = 1) -> Iterator[Fault | None]:
     """Yields the result of each life as it ends."""
     context, waiting = multiprocessing.get_context("fork"), list(plans)
     running: dict[Any, tuple[Plan, Any]] = {}
-    if any("ceph" in plan.traits for plan in waiting):
-        rgw()
+    for plan in waiting:
+        real_server(plan)
     while waiting or running:
         while waiting and len(running) < jobs:
             plan, (reader, writer) = waiting.pop(0), context.Pipe(duplex=False)
