@@ -358,10 +358,10 @@ static bool correct_region(const struct attempt *attempt, const struct s3_error 
 
 static bool credentials_refused(const struct s3_error *error)
 {
-	static const char *const codes[] = {"ExpiredToken",          "InvalidAccessKeyId",
-					    "InvalidToken",          "TokenRefreshRequired",
-					    "SignatureDoesNotMatch", "InvalidSecurity",
-					    "AuthenticationFailed",  "AuthorizationFailure"};
+	static const char *const codes[] = {
+		"ExpiredToken",         "InvalidAccessKeyId",    "InvalidToken",
+		"TokenRefreshRequired", "SignatureDoesNotMatch", "InvalidSecurity",
+		"AuthenticationFailed", "AuthorizationFailure",  "InvalidAuthenticationInfo"};
 	for (size_t i = 0; i < ARRAY_SIZE(codes); i++) {
 		if (s3_error_is(error, codes[i]))
 			return true;

@@ -42,10 +42,14 @@ static void take_range(struct s3_headers *headers, const char *value)
 		return;
 	value += 6;
 	if (decimal_take_digits(&value, &first) < 0 || *value++ != '-' ||
-	    decimal_take_digits(&value, &last) < 0 || *value++ != '/' || first > last)
+	    decimal_take_digits(&value, &last) < 0 || *value++ != '/')
 		return;
 	if (strcmp(value, "*") != 0 && (decimal_parse_digits(value, &total) < 0 || total <= last))
 		return;
+	if (first > last) {
+		headers->range_at_end = first == total;
+		return;
+	}
 	headers->has_range = true;
 	headers->range_first = first;
 	headers->range_last = last;

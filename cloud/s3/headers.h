@@ -23,7 +23,8 @@ enum {
 struct s3_headers {
 	unsigned status; /* 0: no status line yet */
 	bool has_length, chunked, has_range;
-	uint64_t length;                  /* Content-Length */
+	bool range_at_end; /* an empty range, which Azurite sends instead of status 416 */
+	uint64_t length;   /* Content-Length */
 	uint64_t range_first, range_last; /* Content-Range */
 	uint64_t range_total;             /* UINT64_MAX: absent */
 	uint64_t date_s;                  /* Unix time; 0: absent, as below */

@@ -229,7 +229,7 @@ int s3_store_get_chunks(struct block_store *base, const char *key, void *data, s
 	if (body.refused)
 		return s3_request_refuse(&request, r, body.refused, err);
 	/* The range starts past the end. A missing object would be 404. */
-	if (request.error.status == 416) {
+	if (request.error.status == 416 || (r == 0 && request.headers.range_at_end)) {
 		s3_forget(err);
 		*ret = 0;
 		return 0;

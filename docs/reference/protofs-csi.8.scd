@@ -43,6 +43,10 @@ Paths must be absolute.
 *--file-root* _DIR_
 	Allow file:// volumes below _DIR_, which the controller and all nodes must share.
 
+*--pod-identity*
+	If a volume's Secret has no key for Azure or Google, an az:// or gs:// volume uses the workload or managed identity of
+	this pod. *protofs* then gets Azure's variables, *GOOGLE_APPLICATION_CREDENTIALS*, *GCE_METADATA_HOST* and *STORAGE_EMULATOR_HOST*.
+
 *-v*, *--verbose*
 	Log each step.
 
@@ -76,7 +80,8 @@ An unknown parameter, attribute, key or mount option is an error.
 ## Parameters of a StorageClass
 
 *url*
-	Required: s3://BUCKET/PREFIX, without "%", ";", "?", "#" or a ".." component.
+	Required: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://ACCOUNT/CONTAINER/PREFIX,
+	without "%", ";", "?", "#" or a ".." component.
 	A volume is created at URL/NAME. In NAME, each byte other than an ASCII letter, a digit
 	or a dash becomes an underscore and two hex digits.
 
@@ -99,10 +104,17 @@ An unknown parameter, attribute, key or mount option is an error.
 Values are UTF-8 text. A byte-order mark and final line ends are ignored.
 
 *AWS_ACCESS_KEY_ID*, *AWS_SECRET_ACCESS_KEY*, *AWS_SESSION_TOKEN*
-	The credentials. A volume never uses the identity of the driver's pod or of its node.
+	The credentials for s3://. Such a volume never uses the identity of the driver's pod or of its node.
 
 *AWS_ENDPOINT_URL*, *AWS_REGION*
 	The server and the bucket's region.
+
+*AZURE_STORAGE_CONNECTION_STRING*, *AZURE_STORAGE_ACCOUNT*, *AZURE_STORAGE_KEY*, *AZURE_STORAGE_SAS_TOKEN*,
+*AZURE_TENANT_ID*, *AZURE_CLIENT_ID*, *AZURE_CLIENT_SECRET*, *AZURE_STORAGE_SERVICE_ENDPOINT*, *AZURE_AUTHORITY_HOST*
+	For az://, as in *protofs*(1).
+
+*key.json*, *GS_ACCESS_KEY_ID*, *GS_SECRET_ACCESS_KEY*, *STORAGE_EMULATOR_HOST*
+	For gs://: the key of a service account, or an HMAC key, and another server.
 
 *ca.crt*
 	The certificates to trust, instead of the system's.

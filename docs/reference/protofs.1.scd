@@ -109,7 +109,7 @@ Mounts the store and returns when it is usable. A dead mount at _MNT_ is removed
 in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable, uploads its backlog and exits. It logs to syslog or, with *-f*,
 *--foreground*, to standard error.
 
-With a _URL_, *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
+With a _URL_, such as *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
 _~/.local/state/protofs_. The first mount creates it, and saves the options of *THE BUCKET* in it, with the endpoints, region,
 profile and CA bundle of the environment. An empty prefix becomes a new filesystem. One that another machine owns is mounted as a
 read replica, unless *claim* or *take_over* is given. A store in that directory whose bucket was taken over is renamed to
@@ -764,12 +764,13 @@ The unit *protofs-nfs@*_NAME_ reads DIRECTORY and OPTIONS from _/etc/protofs/nfs
 
 # THE BUCKET
 
-A store can upload to an S3 bucket or a directory. These are options of *mount*, flags of *init* and *clone*, and lines
+A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a directory. These are options of *mount*, flags of *init* and *clone*, and lines
 *name = value* of _cloud.conf_, where a *#* after a space starts a comment unless the value is in double quotes. *init* and
 *mount* probe the bucket briefly, and warn if it is unusable or holds another store.
 
 *cloud*=_URL_
-	*s3://*_BUCKET_/_PREFIX_ or *file:///*_DIR_; for a *mem:* store also *mem:*. A store that has uploaded refuses another URL.
+	*s3://*_BUCKET_/_PREFIX_, *gs://*_BUCKET_/_PREFIX_, *az://*_ACCOUNT_/_CONTAINER_/_PREFIX_
+	or *file:///*_DIR_; for a *mem:* store also *mem:*. A store that has uploaded refuses another URL.
 	%20 is a space in _DIR_, but literal in _PREFIX_.
 
 *durability*=local|quorum|cloud
@@ -803,14 +804,14 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 
 *endpoint*=_URL_, *region*=_NAME_, *virtual_host*
 	The server as https://HOST[:PORT], the bucket's region, and virtual-host addressing. The defaults come from the
-	environment and _~/.aws/config_.
+	environment and _~/.aws/config_. Azure and Google take only *endpoint*, which may have a path.
 
 *sts_endpoint*=_URL_
 	The Security Token Service at which roles are assumed, as https://HOST[:PORT][/PATH]. The default is
 	*AWS_ENDPOINT_URL_STS*, *AWS_ENDPOINT_URL*, the profile's endpoint, or else AWS.
 
 *proxy*=_URL_, *proxy_bypass*=_HOSTS_
-	The proxy for requests to S3 and STS, and the hosts to reach without it, separated by commas or spaces.
+	The proxy for requests to the bucket and its token service, and the hosts to reach without it, separated by commas or spaces.
 	They override *https_proxy* and *no_proxy*, which the first mount of a URL saves here. The URL takes no password:
 	put *proxy_login* = _NAME_:_PASSWORD_ into the credentials file or profile.
 
@@ -818,12 +819,13 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600 or 0440, or on a read-only mount,
 	which is reloaded when its keys expire. A profile
 	may name a role, a web identity or a *credential_process*. Temporary credentials are renewed before they expire.
+	For Azure and Google, _FILE_ has their variables as _NAME_=_VALUE_ lines, or is the JSON key of a service account.
 
 *instance_role*
-	Allow credentials from EC2's instance metadata service, which is otherwise never contacted.
+	Allow credentials from the metadata service of EC2, Azure or Google Cloud, which is otherwise never contacted.
 
 *sse*=_KIND_, *sse_kms_key*=_KEY_
-	Server-side encryption of new objects: AES256, aws:kms or aws:kms:dsse. A key's id, ARN or alias implies aws:kms.
+	Server-side encryption of new objects in S3: AES256, aws:kms or aws:kms:dsse. A key's id, ARN or alias implies aws:kms.
 
 *storage_class*=_CLASS_
 	The storage class of new full blocks, such as STANDARD_IA. GLACIER and DEEP_ARCHIVE are refused.
@@ -959,6 +961,23 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 *AWS_EC2_METADATA_DISABLED*,
 *AWS_ENDPOINT_URL_S3*, *AWS_IGNORE_CONFIGURED_ENDPOINT_URLS*, *AWS_USE_FIPS_ENDPOINT*, *AWS_USE_DUALSTACK_ENDPOINT*
 	As for AWS's tools.
+
+*AZURE_STORAGE_CONNECTION_STRING*, *AZURE_STORAGE_KEY*, *AZURE_STORAGE_ACCOUNT_KEY*, *AZURE_STORAGE_SAS_TOKEN*,
+*AZURE_CLIENT_SECRET*, *AZURE_FEDERATED_TOKEN_FILE*
+	The credentials for az://, in this order. The last two need *AZURE_TENANT_ID* and *AZURE_CLIENT_ID*. With a key or SAS,
+	*AZURE_STORAGE_ACCOUNT* must be unset or agree with the URL.
+
+*AZURE_STORAGE_SERVICE_ENDPOINT* or *AZURE_STORAGE_ENDPOINT*, *AZURE_AUTHORITY_HOST*, *AZURE_POD_IDENTITY_AUTHORITY_HOST*
+	Azure's storage, token and metadata services.
+
+*GS_ACCESS_KEY_ID* with *GS_SECRET_ACCESS_KEY*, *GOOGLE_OAUTH_ACCESS_TOKEN*, *GOOGLE_APPLICATION_CREDENTIALS*
+	The credentials for gs://, in this order. Then come gcloud's default credentials, in *CLOUDSDK_CONFIG* or _~/.config/gcloud_.
+
+*STORAGE_EMULATOR_HOST*, *GCE_METADATA_HOST*
+	Google's storage and metadata services.
+
+*PROTOFS_CREDENTIALS_FILE*, *PROTOFS_MANAGED_IDENTITY*
+	For az:// and gs://: the default of *credentials*, and 1 for *instance_role*. The store does not save them.
 
 *PROTOFS_S3_ALLOW_HTTP*
 	1 allows an unencrypted http:// endpoint beyond loopback.

@@ -68,6 +68,13 @@ def check_text_stays_text():
     assert readable_secrets(items) == [("Role", ["007"])]
 
 
+def check_pod_identity():
+    assert "identity" not in json.dumps(render())
+    identity = {"enabled": True, "serviceAccountAnnotations": {"azure.workload.identity/client-id": "id"}}
+    text = json.dumps(render(podIdentity=identity, storageClasses={"a": CLASS | {"url": "az://account/container"}}))
+    assert [text.count(part) for part in ('"--pod-identity"', 'identity/use": "true"', 'client-id": "id"')] == [2, 2, 2]
+
+
 if __name__ == "__main__":
-    for check in check_lint, check_version, check_refusals, check_secrets, check_text_stays_text:
+    for check in check_lint, check_version, check_refusals, check_secrets, check_text_stays_text, check_pod_identity:
         check()

@@ -30,6 +30,7 @@ static const struct s3_meaning errors[] = {
 	{"Md5Mismatch", 0, -EAGAIN, "the data was corrupted in transit"},
 	{"ContainerNotFound", 0, -EACCES, ADVICE_CONTAINER},
 	{"InvalidResourceName", 0, -EACCES, ADVICE_CONTAINER},
+	{"InvalidAuthenticationInfo", 0, -EACCES, ADVICE_LOGIN},
 	{"AuthenticationFailed", 0, -EACCES, ADVICE_LOGIN},
 	{"AuthorizationPermissionMismatch", 0, -EACCES,
 	 "an identity needs the role Storage Blob Data Contributor, and a SAS the permissions rwdl"},

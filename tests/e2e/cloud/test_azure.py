@@ -3,11 +3,12 @@ import base64
 import contextlib
 import errno
 import json
+import time
 
 import pytest
 
 from azure_wire import account_sas
-from lib import protofs, read_text, wait_for, write
+from lib import protofs, read_text, write
 from probe_lib import probe_report, remarks
 from s3_lib import Probe, block, clean_environment, delta, must, new_bucket, shared
 from token_service import token_service
@@ -47,7 +48,7 @@ def check_access(azure, *options, **env):
 
 def test_the_probe_passes(azure):
     report = probe_report(azure.url, azure.environment(), "--ca-bundle", azure.ca)
-    assert remarks(report) == {}
+    assert remarks(report) == dict.fromkeys(["lifecycle", "versioning", "eviction"], "unknown")
     assert azure.direct.list(azure.container) == []
 
 
@@ -81,9 +82,10 @@ def test_a_file_hides_the_environment_and_is_read_again(azure, tmp_path):
     path.touch(0o600)
     write(path, b"AZURE_STORAGE_KEY=b2xk")
     with client(azure, "--credentials", path, **azure.environment()) as probe:
-        must(probe.head(block(0)), -errno.EACCES)
+        must(probe.put(block(0), b"x"), -errno.EACCES, "key or token")
         write(path, f'\ufeff# rotated\r\nexport AZURE_STORAGE_KEY="{azure.secret_key}"\r\n'.encode())
-        wait_for(lambda: probe.head(block(0))["code"] == -errno.ENOENT, "the new key")
+        time.sleep(5)  # sleeps: a refusal causes at most one renewal in that time
+        must(probe.put(block(0), b"x"))
 
 
 def test_mistakes_are_explained_without_secrets(azure):

@@ -23,7 +23,7 @@ class Azure(S3):
         parts = [query, "restype=container" if path.count("/") == 1 else "", account_sas(self.access_key, self.secret_key)]
         blob = {"x-ms-blob-type": "BlockBlob"} if method == "PUT" and not any(parts[:2]) else {}
         return self.send(method, f"/{self.access_key}{quote(path, '/')}?{'&'.join(filter(None, parts))}",
-                         {"x-ms-version": VERSION} | blob | (headers or {}), body)
+                         {"x-ms-version": VERSION, "connection": "close"} | blob | (headers or {}), body)
 
     def must(self, method: str, path: str, *args: Any, want: tuple[int, ...] = (200,), **kwargs: Any) -> Any:
         """Azure has other statuses for success, and 404 for the deletion of a missing blob."""

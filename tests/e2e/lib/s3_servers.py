@@ -465,7 +465,7 @@ class Azurite(Server):
         port, = free_ports(1)
         self.endpoint = f"{'https' if self.ca else 'http'}://127.0.0.1:{port}/{self.access_key}"
         self._spawn("azurite", *map(self._which, self.programs), "--disableTelemetry", "--inMemoryPersistence", "--silent",
-                    "--blobHost", "127.0.0.1", "--blobPort", port, "--blobKeepAliveTimeout", 600, *options)
+                    "--blobHost", "127.0.0.1", "--blobPort", port, *options)
         self._await_port(port, "azurite")
 
 
