@@ -1,5 +1,5 @@
 """
-Real S3 servers on loopback, for tests and benchmarks: Debian's Ceph RADOS gateway and OpenStack Swift.
+Real servers on loopback, for tests and benchmarks: Debian's Ceph RADOS gateway and OpenStack Swift, and Microsoft's Azurite.
 
     with s3_servers.Rgw() as server:
         client = server.client()                    # s3_wire.S3
@@ -482,7 +482,7 @@ SERVERS = {"rgw": Rgw, "swift": Swift, "azurite": Azurite, "azurite-oauth": Azur
 
 
 def main():
-    """Runs a server until Ctrl-C, for a look by hand: s3_servers.py rgw|swift [BUCKET]"""
+    """Runs a server until Ctrl-C, for a look by hand: s3_servers.py rgw|swift|azurite [BUCKET]"""
     if len(sys.argv) not in (2, 3) or sys.argv[1] not in SERVERS:
         print(f"usage: s3_servers.py {'|'.join(SERVERS)} [BUCKET]", file=sys.stderr)
         sys.exit(2)
