@@ -208,8 +208,6 @@ static const char *find_file(const struct s3_variables *variables, char path[sta
 	const char *config = s3_login_identity(variables, "CLOUDSDK_CONFIG");
 	const char *home = s3_login_identity(variables, "HOME");
 
-	if (variables->is_json)
-		return variables->chain->source.path;
 	if (named || (!config && !home))
 		return named;
 	(void)snprintf(path, S3_PATH_SIZE, "%s%s/application_default_credentials.json",
@@ -243,6 +241,8 @@ static int grant(const struct s3_variables *variables, struct reterr *err, struc
 	const struct s3_chain *chain = variables->chain;
 	char path[S3_PATH_SIZE];
 
+	if (variables->is_json)
+		return grant_file(variables, chain->source.path, err, ret);
 	if (id || secret)
 		return grant_key(id, secret, err, ret);
 	if (token)

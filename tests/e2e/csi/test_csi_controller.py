@@ -185,8 +185,8 @@ def test_a_volume_has_the_identity_of_its_secret_or_of_the_pod(options):
         with Driver(base, "controller", *options, env=endpoint | {"GCE_METADATA_HOST": service.host}) as driver:
             driver.call("CreateVolume", **creation("gs://bucket", secrets={} if options else endpoint | key))
             assert {asked.line.split()[0] for asked in service.asked} == {"GET" if options else "POST"}
-            wrong = google.environment(GS_SECRET_ACCESS_KEY="confidential")
-            driver.refuses("DeleteVolume", "UNAVAILABLE", "Signature", volume_id="gs://bucket/a", secrets=wrong)
+            driver.refuses("DeleteVolume", "UNAVAILABLE", "no Google credentials", volume_id="gs://bucket/a",
+                           secrets=endpoint if options else {})
             assert "confidential" not in driver.log()
 
 
