@@ -18,7 +18,7 @@ from lib import Failure, check, sample, temporary_dir
 SWEEP = os.environ.get("SWEEP")
 pytestmark = [pytest.mark.time_limit(24 * 3600)] if SWEEP else []
 
-DRAWN = int(os.environ.get("DRAWN") or 0)
+DRAWN = int(os.environ.get("DRAWN") or 1)
 LISTED = {
     recoveries.StoppedStore: ["catalogue:missing", "segments/run0/0:cut", "segments/log0/0:eio"],
     recoveries.CrashedStore: ["segments/data2/0:sector", "segments/log4/0:sector"],
@@ -45,7 +45,7 @@ LISTED = {
 }
 
 
-@pytest.mark.parametrize("kind", [kind for kind, listed in LISTED.items() if listed or DRAWN or SWEEP])
+@pytest.mark.parametrize("kind", LISTED)
 def test_a_fault_costs_only_what_it_hits(kind):
     with temporary_dir() as base, contextlib.ExitStack() as cleanup:
         scenario = kind(Path(base), cleanup)
