@@ -186,6 +186,25 @@ static void write_message(enum log_level level, const char *message)
 	}
 }
 
+/* Messages repeat the user's arguments, and a URL may have a password or Azure's signature. */
+static void hide_secrets(char *message)
+{
+	for (char *url = message; (url = strstr(url, "://"));) {
+		url += strlen("://");
+		const size_t length = strcspn(url, " '\"");
+		const char *host = memrchr(url, '@', strcspn(url, "/ '\""));
+		char *password = host ? memchr(url, ':', (size_t)(host - url)) : NULL;
+		char *signature = memmem(url, length, "sig=", strlen("sig="));
+
+		if (password)
+			memset(password + 1, '*', (size_t)(host - password - 1));
+		if (signature && strchr("?&", signature[-1])) {
+			signature += strlen("sig=");
+			memset(signature, '*', strcspn(signature, "& '\""));
+		}
+	}
+}
+
 PRINTF_LIKE(2, 0)
 static void log_va(enum log_level level, const char *format, va_list args)
 {
@@ -195,6 +214,7 @@ static void log_va(enum log_level level, const char *format, va_list args)
 	if (!log_shows(level))
 		return;
 	(void)vsnprintf(message, sizeof(message), format, args);
+	hide_secrets(message);
 	write_message(level, message);
 	errno = saved_errno;
 }

@@ -938,3 +938,10 @@ def test_progress_is_for_terminals():
         os.truncate(f"{base}/large", 512 * MIB)
         out = run([*terminal, f"{PROTOFS} put -q {store} {base}/large", "/dev/null"], text=False).out
         check(b"\x1b" not in out, "a bar under -q")
+
+
+@pytest.mark.parametrize("url", ["s3://key:confidential@bucket/data", "az://account/box?sv=1&sig=confidential&sp=r"])
+def test_no_message_repeats_the_secret_in_a_url(url):
+    for command in "status", "history", "fsck", "ls", "flush":
+        said = protofs(command, url, ok=(1, 2)).err
+        assert said and "confidential" not in said
