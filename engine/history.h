@@ -23,6 +23,9 @@ MUST_CHECK int engine_import_dated(struct engine *e, const struct segment_times 
 
 void engine_fixed_settings(const struct engine *e, uint64_t *ret_block_size, bool *ret_compressed);
 
+struct engine_root root_of_entry(const struct root_entry *entry);
+struct root_entry entry_of_root(const struct engine_root *root); /* borrows the payload */
+
 /* From now on, a writable engine writes and removes root batches in the background. */
 void engine_history_start(struct engine *e);
 /* Does that work now. A failure is reported, and the work is retried later. */

@@ -4,7 +4,9 @@
 #include <errno.h>
 
 #include "admin/check/backup.h"
+#include "engine/history.h"
 #include "store/adapters/journal.h"
+#include "store/adapters/segments.h"
 #include "store/follow/catch_up.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
@@ -66,6 +68,7 @@ void fsck_copies_done(struct fsck_copies *copies)
 	(void)store_cloud_free(copies->cloud); /* read-only */
 	settings_done(&copies->settings);
 	fsck_journal_done(&copies->journal);
+	buf_done(&copies->roots);
 	*copies = (struct fsck_copies){0};
 }
 
@@ -95,19 +98,82 @@ static bool is_own_state(const struct store_description *store, struct disk *dis
 	       (written == 0 || point->manifest <= written + 1);
 }
 
-int fsck_copies_list_bucket(struct fsck_copies *copies, struct disk *disk, const char *path,
-			    struct engine_inherited **ret, size_t *ret_count, struct reterr *err)
+static int find_own_point(struct fsck_copies *copies, struct disk *disk, const char *path,
+			  struct restore_point *ret, struct reterr *err)
 {
-	CLEANUP(restore_point_done) struct restore_point point = {0};
 	struct block_store *remote;
 
 	if (!copies->cloud)
 		return reterr_set(err, -ENOENT, "no bucket is configured");
 	int r = store_cloud_remote(copies->cloud, err, &remote);
 	if (r == 0)
-		r = restore_point_find_holes(remote, RESTORE_BOUNDED, err, &point);
-	if (r == 0 && !is_own_state(&copies->description, disk, path, &point))
+		r = restore_point_find_holes(remote, RESTORE_BOUNDED, err, ret);
+	if (r == 0 && !is_own_state(&copies->description, disk, path, ret))
 		r = reterr_set(err, -ESTALE,
 			       "the bucket has changed since this store last used it");
+	return r;
+}
+
+int fsck_copies_list_bucket(struct fsck_copies *copies, struct disk *disk, const char *path,
+			    struct engine_inherited **ret, size_t *ret_count, struct reterr *err)
+{
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+
+	const int r = find_own_point(copies, disk, path, &point, err);
 	return r < 0 ? r : catch_up_describe(&point, ret, ret_count, err);
+}
+
+static int add_roots(struct fsck_copies *copies, const struct root_history *history,
+		     const struct engine_root *newest, struct reterr *err)
+{
+	CLEANUP(root_history_done) struct root_history last = {0};
+	const struct root_entry entry = entry_of_root(newest);
+
+	if (newest->seq > 0 &&
+	    (root_history_add(&last, &entry) < 0 ||
+	     buf_append(&copies->roots, history->records.data, history->records.size) < 0 ||
+	     buf_append(&copies->roots, last.records.data, last.records.size) < 0))
+		return reterr_set(err, -ENOMEM, "out of memory for the roots");
+	return 0;
+}
+
+/* A bucket that is lost, damaged or taken over has no roots to offer. */
+static int load_roots(struct fsck_copies *copies, struct disk *disk, const char *path,
+		      struct reterr *err)
+{
+	CLEANUP(restore_point_done) struct restore_point point = {0};
+	const struct root_history *history;
+	struct engine_root root;
+
+	copies->roots.max = 2 * (ROOT_HISTORY_ROOTS_MAX + 1) * sizeof(root);
+	int r = find_own_point(copies, disk, path, &point, err);
+	if (r == 0) {
+		r = store_segments_root(&point.root, &root, err);
+		if (r == 0)
+			r = add_roots(copies, &point.history, &root, err);
+	} else if (r == -ENOENT || r == -ENOMEDIUM || r == -EBADMSG || r == -ESTALE) {
+		r = 0;
+	}
+	if (r < 0 || !copies->backup)
+		return r;
+	r = fsck_backup_roots(copies->backup, &root, &history, err);
+	return r < 0 ? r : add_roots(copies, history, &root, err);
+}
+
+int fsck_copies_find_root(struct fsck_copies *copies, struct disk *disk, const char *path,
+			  uint64_t seq, struct engine_root *ret, struct reterr *err)
+{
+	struct root_entry entry;
+
+	const int r = copies->has_roots ? 0 : load_roots(copies, disk, path, err);
+	if (r < 0)
+		return r;
+	copies->has_roots = true;
+	for (struct slice rest = buf_slice(&copies->roots); root_entry_take(&rest, &entry);) {
+		if (entry.seq == seq) {
+			*ret = root_of_entry(&entry);
+			return 0;
+		}
+	}
+	return -ENOENT;
 }

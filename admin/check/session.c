@@ -176,6 +176,14 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		store_why(&why, r));
 }
 
+static int on_find_root(void *arg, uint64_t seq, struct engine_root *ret, struct reterr *err)
+{
+	struct fsck_session *session = arg;
+
+	return fsck_copies_find_root(&session->copies, session->store.disk, session->options->store,
+				     seq, ret, err);
+}
+
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
 	struct fsck_session *session = arg;
@@ -235,8 +243,8 @@ static int restore_roots(struct fsck_session *session, struct fsck_newest_root *
 	if (r == 0)
 		r = fsck_newest_root(session->store.disk, now);
 	if (r == 0 && now->readable == root.seq)
-		log_error("'%s': root %" PRIu64 " %s restored from the backup", path, root.seq,
-			  session->options->mode == FSCK_REPAIR ? "is" : "would be");
+		log_error("'%s': the roots up to %" PRIu64 " %s restored from the backup", path,
+			  root.seq, session->options->mode == FSCK_REPAIR ? "are" : "would be");
 	return r;
 }
 
@@ -265,7 +273,8 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 		  before.expected == UINT64_MAX ? "possibly " : "",
 		  session->copies.cloud
 			  ? ", unless it was uploaded; the next mount then restores it"
-			  : "");
+		  : session->copies.backup ? ", unless the backup has it"
+					   : "");
 	return 0;
 }
 
@@ -286,6 +295,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->known = on_known;
 	options->required = on_required;
 	options->list_remote = on_list_remote;
+	options->find_root = on_find_root;
 	options->arg = session;
 	progress_begin("checking", 0);
 	int r = options->repair ? repair_store(session, options, result, &cause)

@@ -280,12 +280,30 @@ static void lower_births(struct fsck *f, uint64_t last)
 	}
 }
 
+/* A root of another filesystem points into no segment of this one. */
+static int find_copy(void *arg, uint64_t seq, struct root_record *ret)
+{
+	struct fsck *f = arg;
+	struct reterr why = {0};
+
+	*ret = (struct root_record){0};
+	const int r = f->options.find_root
+			      ? f->options.find_root(f->options.arg, seq, &ret->root, &why)
+			      : -ENOENT;
+	if (r < 0 && r != -ENOENT)
+		f->unreachable = why;
+	if (r < 0)
+		return r;
+	const struct fsck_segment *segment = fsck_find_segment(f, &ret->root.pointer.segment);
+	return segment && ret->root.pointer.offset < segment->length ? 0 : -ENOENT;
+}
+
 static int repair_damaged_log(struct fsck *f, struct reterr *err)
 {
 	struct root_log *log;
 	uint64_t first, last;
 
-	int r = root_log_repair(f->disk, root_fixed, f, err);
+	int r = root_log_repair(f->disk, find_copy, root_fixed, f, err);
 	if (r == 0)
 		r = root_log_open(f->disk, true, err, &log);
 	if (r < 0)

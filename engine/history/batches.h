@@ -36,7 +36,6 @@ void batch_index_note(struct batch_index *index, const struct uuid *segment, uin
 /* Iterates over the batches, complete or not. INFO starts zeroed. */
 struct engine_segment *batch_next(struct engine *e, struct engine_segment_info *info,
 				  struct root_batch *ret);
-struct engine_root root_of_entry(const struct root_entry *entry);
 
 /* ---- adopt.c ---- */
 

@@ -72,6 +72,18 @@ struct engine_root root_of_entry(const struct root_entry *entry)
 	return root;
 }
 
+struct root_entry entry_of_root(const struct engine_root *root)
+{
+	return (struct root_entry){
+		.seq = root->seq,
+		.segment = root->pointer.segment,
+		.offset = root->pointer.offset,
+		.time_ns = root->time_ns,
+		.node = root->node,
+		.payload = {root->payload, root->payload_size},
+	};
+}
+
 /* ---- Batches --------------------------------------------------------------------------------- */
 
 /* The complete batch that ends at END, or NULL. RET_SIZE excludes what a repair has given up. */
@@ -261,14 +273,7 @@ static int add_logged(struct engine *e, uint64_t seq, struct root_history *histo
 	}
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
-	const struct root_entry entry = {
-		.seq = seq,
-		.segment = root.pointer.segment,
-		.offset = root.pointer.offset,
-		.time_ns = root.time_ns,
-		.node = root.node,
-		.payload = {root.payload, root.payload_size},
-	};
+	const struct root_entry entry = entry_of_root(&root);
 	return root_history_add(history, &entry);
 }
 

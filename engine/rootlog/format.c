@@ -49,7 +49,8 @@
  * A lost record is a placeholder with only a seq and a time. It replaces an unreadable record, or
  * fills the gap before a root restored from the remote (root_log_put_after_gap). It carries the
  * hash that its successor expects, which keeps the chain intact. Open zeroes unacknowledged
- * placeholders that no real record follows.
+ * placeholders that no real record follows. If a backup or the bucket has the root, the placeholder
+ * also gets its pointer and payload, and reads return those.
  *
  * While `kept` has version 2, records and files above `acknowledged` are void (truncate.c).
  *
@@ -132,10 +133,10 @@ struct hash root_log_encode(const struct root_record *record, const struct hash 
 	return self;
 }
 
-void root_log_encode_lost(uint64_t seq, uint64_t time_ns, const struct hash *previous,
+void root_log_encode_lost(const struct engine_root *root, const struct hash *previous,
 			  const struct hash *stands_for, uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
 {
-	struct root_record record = {.root = {.seq = seq, .time_ns = time_ns}};
+	const struct root_record record = {.root = *root};
 	(void)root_log_encode(&record, previous, bytes);
 	store_le32(bytes + FLAGS_OFFSET, FLAG_LOST);
 	memcpy(bytes + STANDS_FOR_OFFSET, stands_for->bytes, HASH_SIZE);

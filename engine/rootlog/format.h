@@ -35,7 +35,7 @@ struct hash root_log_encode(const struct root_record *record, const struct hash 
 			    uint8_t bytes[static ROOT_LOG_RECORD_SIZE]);
 
 /* A placeholder for a record that is lost; STANDS_FOR is the hash that the next record names. */
-void root_log_encode_lost(uint64_t seq, uint64_t time_ns, const struct hash *previous,
+void root_log_encode_lost(const struct engine_root *root, const struct hash *previous,
 			  const struct hash *stands_for,
 			  uint8_t bytes[static ROOT_LOG_RECORD_SIZE]);
 
@@ -46,6 +46,13 @@ struct root_log_entry {
 	struct hash self;     /* the hash that the successor carries */
 	bool lost;            /* only a placeholder, made by repair */
 };
+
+/* A placeholder has its root only if the repair found that in a copy. */
+static inline bool root_log_has_root(const struct root_log_entry *entry)
+{
+	return !entry->lost || !uuid_is_zero(&entry->record.root.pointer.segment);
+}
+
 /* 0; -ENODATA short; -ENOENT all zero: never written, or cut; -EBADMSG. */
 MUST_CHECK int root_log_decode(struct slice in, struct root_log_entry *ret);
 

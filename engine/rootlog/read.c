@@ -103,7 +103,7 @@ static int get_from_memory(struct root_log *log, uint64_t seq, struct root_recor
 
 	struct root_log_entry entry;
 	r = root_log_decode((struct slice){.data = bytes, .size = sizeof(bytes)}, &entry);
-	if (r == 0 && entry.lost)
+	if (r == 0 && !root_log_has_root(&entry))
 		return -ENOENT;
 	if (r < 0 || entry.record.root.seq != seq)
 		return 0; /* the cached block is corrupt; try the disk */
@@ -119,7 +119,7 @@ int root_log_get(struct root_log *log, uint64_t seq, struct root_record *ret)
 
 	struct root_log_entry entry;
 	r = root_log_read_record(log, seq, &entry);
-	if (r == 0 && entry.lost)
+	if (r == 0 && !root_log_has_root(&entry))
 		return -ENOENT;
 	if (r == 0) {
 		*ret = entry.record;
@@ -231,7 +231,7 @@ static void check_entry(struct checker *c, uint64_t first, uint64_t seq, struct 
 		c->before.record.root.seq = 0;
 		return;
 	}
-	if (!entry.lost)
+	if (root_log_has_root(&entry))
 		c->result.records++;
 	if (before->record.root.seq + 1 == seq && before->record.root.seq != 0) {
 		if (!hash_equal(&entry.previous, &before->self))

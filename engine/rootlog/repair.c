@@ -3,7 +3,8 @@
  *
  * A read-only open finds L, the last valid record that is not a placeholder. If `newest` has a
  * later one, that starts a new file and becomes L. Then:
- *  1. Records before a missing file are discarded by raising `first`.
+ *  1. Records before a missing file are discarded by raising `first`. If a copy has the last
+ *     roots of that file, an empty file first takes its place.
  *  2. Records from `first` to L that are invalid or break the hash chain become placeholders.
  *  3. `kept` is set to {first, L}, which voids everything after L.
  *  4. Files after L + 1 or before `first` move to lost+found/.
@@ -21,6 +22,7 @@
 
 #include "base/array.h"
 #include "base/invariant.h"
+#include "base/root_history.h"
 #include "engine/meta/lost_found.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
@@ -30,6 +32,7 @@ enum { BAD_MAX = 1 << 20, CHUNK_SIZE = 64 << 10 };
 struct repairer {
 	struct root_log *log;
 	struct disk *disk;
+	root_get_fn *copy;
 	root_log_found_fn *fixed;
 	void *arg;
 	struct root_log_kept kept; /* as it will be */
@@ -56,6 +59,19 @@ static void PRINTF_LIKE(2, 3) notify(const struct repairer *p, const char *forma
 	va_end(args);
 	if (p->fixed)
 		p->fixed(p->arg, &event);
+}
+
+static int get_copy(const struct repairer *p, uint64_t seq, struct root_record *ret)
+{
+	return p->copy ? p->copy(p->arg, seq, ret) : -ENOENT;
+}
+
+/* Makes the log see a new file. */
+static int reopen(struct repairer *p)
+{
+	root_log_close(p->log);
+	const int r = root_log_open(p->disk, true, NULL, &p->log);
+	return p->log ? 0 : r;
 }
 
 /* ---- lost+found ---- */
@@ -166,7 +182,7 @@ static int move_to_lost_found(const struct repairer *p, uint64_t first)
 
 /* ---- 1: where the log begins ---- */
 
-static void find_first(struct repairer *p)
+static uint64_t first_after_gaps(const struct repairer *p)
 {
 	const struct root_log *log = p->log;
 	uint64_t first = log->kept.first > log->firsts[0] ? log->kept.first : log->firsts[0];
@@ -175,6 +191,37 @@ static void find_first(struct repairer *p)
 		    log->firsts[i] > first)
 			first = log->firsts[i];
 	}
+	return first;
+}
+
+/* The store keeps older roots in its root batches. */
+static int replace_missing_file(struct repairer *p)
+{
+	const uint64_t end = first_after_gaps(p);
+	char path[ROOT_LOG_PATH_SIZE];
+	struct root_record copy;
+	uint64_t first = end;
+
+	for (uint64_t seq = end - 1;
+	     seq >= p->log->kept.first && end - seq <= ROOT_HISTORY_ROOTS_MAX; seq--) {
+		const int r = get_copy(p, seq, &copy);
+		if (r == 0)
+			first = seq;
+		else if (r != -ENOENT)
+			return r;
+	}
+	if (first == end)
+		return 0;
+	const int r = disk_replace_file(p->disk, ROOT_LOG_DIR, root_log_path(first, path), zeros,
+					sizeof(zeros));
+	return r < 0 ? r : reopen(p);
+}
+
+static void find_first(struct repairer *p)
+{
+	const struct root_log *log = p->log;
+	const uint64_t first = first_after_gaps(p);
+
 	if (first != log->kept.first)
 		notify(p,
 		       "the roots before %" PRIu64 " are discarded: one of their files is missing",
@@ -254,12 +301,21 @@ static int write_off(struct repairer *p)
 			r = root_log_read_record(p->log, seq - 1, &before);
 		if (r < 0)
 			return r;
-		root_log_encode_lost(seq, next.record.root.time_ns, &before.self, &next.previous,
-				     bytes);
+		struct root_record copy;
+		r = get_copy(p, seq, &copy);
+		if (r < 0 && r != -ENOENT)
+			return r;
+		const bool restored = r == 0 && copy.root.time_ns <= next.record.root.time_ns &&
+				      copy.root.time_ns >= before.record.root.time_ns;
+		if (!restored)
+			copy.root = (struct engine_root){.seq = seq,
+							 .time_ns = next.record.root.time_ns};
+		root_log_encode_lost(&copy.root, &before.self, &next.previous, bytes);
 		r = overwrite(p, seq, bytes);
 		if (r < 0)
 			return r;
-		notify(p, "root %" PRIu64 " cannot be read, and is marked as lost", seq);
+		notify(p, "root %" PRIu64 " cannot be read, and is %s", seq,
+		       restored ? "restored from a copy" : "marked as lost");
 	}
 	return 0;
 }
@@ -409,10 +465,8 @@ static int restore_newest(struct repairer *p)
 	       "root %" PRIu64
 	       " is restored from its copy; if the store had crashed, later roots may be lost",
 	       seq);
-	root_log_close(p->log);
-	r = root_log_open(p->disk, true, NULL, &p->log);
 	p->last = seq;
-	return p->log ? 0 : r;
+	return reopen(p);
 }
 
 static int repair(struct repairer *p, struct reterr *err)
@@ -420,6 +474,8 @@ static int repair(struct repairer *p, struct reterr *err)
 	uint64_t acknowledged = p->log->kept.acknowledged;
 	p->last = find_last(p->log);
 	int r = restore_newest(p);
+	if (r == 0 && p->last >= p->log->kept.first)
+		r = replace_missing_file(p);
 	if (r < 0)
 		return reterr_set(err, r, "cannot repair %s: %s", ROOT_LOG_DIR, strerror(-r));
 	if (p->last < p->log->kept.first)
@@ -448,9 +504,11 @@ static int is_sound(struct root_log *log)
 	return r < 0 ? r : checked.problems == 0;
 }
 
-int root_log_repair(struct disk *disk, root_log_found_fn *fixed, void *arg, struct reterr *err)
+int root_log_repair(struct disk *disk, root_get_fn *copy, root_log_found_fn *fixed, void *arg,
+		    struct reterr *err)
 {
-	CLEANUP(repairer_done) struct repairer p = {.disk = disk, .fixed = fixed, .arg = arg};
+	CLEANUP(repairer_done)
+	struct repairer p = {.disk = disk, .copy = copy, .fixed = fixed, .arg = arg};
 	int r = root_log_open(disk, true, err, &p.log);
 	if (!p.log)
 		return r == -ENOENT ? reset_log(&p, err) : r;

@@ -130,8 +130,8 @@ static int write_lost(struct root_log *log, uint64_t to)
 		r = prepare_slot(log, seq);
 		if (r < 0)
 			return r;
-		root_log_encode_lost(seq, time_ns, &previous, &gap_hash,
-				     slot_of(log, seq - log->first));
+		root_log_encode_lost(&(struct engine_root){.seq = seq, .time_ns = time_ns},
+				     &previous, &gap_hash, slot_of(log, seq - log->first));
 		previous = gap_hash;
 		bool full = (seq - log->first + 1) % ROOT_LOG_BLOCK_RECORDS == 0;
 		if (full || seq + 1 == to)

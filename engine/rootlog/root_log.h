@@ -178,11 +178,12 @@ MUST_CHECK int root_log_check(struct root_log *log, bool deep, root_log_found_fn
  * Repairs a closed log with minimal loss: unreadable records become placeholders, or are dropped at
  * the end, and history before a missing file is discarded. Saves what it changes as
  * lost+found/rootlog.<seq>, and reports it to FIXED (may be NULL). After a crash, run it again.
+ * COPY (may be NULL) supplies earlier roots that would be lost.
  * Returns 0 if the log is now sound, though possibly empty; -EAGAIN if a read error proved
  * transient, and nothing was discarded; or the disk's error.
  */
-MUST_CHECK int root_log_repair(struct disk *disk, root_log_found_fn *fixed, void *arg,
-			       struct reterr *err);
+MUST_CHECK int root_log_repair(struct disk *disk, root_get_fn *copy, root_log_found_fn *fixed,
+			       void *arg, struct reterr *err);
 
 /*
  * Moves all roots to lost+found/, when none has its bytes any more. Otherwise as root_log_repair.

@@ -136,7 +136,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	root_log_close(log);
 
 	/* A log that opens with errors can be repaired, unless nothing is left of it. */
-	if (damaged && root_log_repair(disk, NULL, NULL, NULL) == 0) {
+	if (damaged && root_log_repair(disk, NULL, NULL, NULL, NULL) == 0) {
 		invariant(open_log(disk, false, &log) == 0);
 		publish(disk, log, last_of(log) + 1);
 		read_all(log);

@@ -175,6 +175,21 @@ def test_each_missing_directory(lost, source, tmp_path):
         store.fsck("--deep")
 
 
+@pytest.mark.parametrize("source", ["backup", "bucket"])
+@pytest.mark.parametrize("fault", [os.unlink, lambda path: spoil(path, 0)], ids=["missing", "sector"])
+def test_earlier_roots_come_back(source, fault, tmp_path):
+    with clouded() if source == "bucket" else Store() as store:
+        with store.mount("stop_timeout=2m" if source == "bucket" else "rw") as mnt:
+            for number in range(6):
+                set_root(mnt, put_json(mnt, number))
+        protofs("backup", store, tmp_path / "backup")
+        roots = protofs("root", "log", store, "--json").out
+        fault(min(glob.glob(store / "rootlog/0*")))
+        store.fsck("--deep", "--repair", *(["--from", tmp_path / "backup"] if source == "backup" else []))
+        check_eq(protofs("root", "log", store, "--json").out, roots, "the roots")
+        store.fsck("--deep")
+
+
 def test_a_repaired_catalogue_brings_back_no_collected_segment(tmp_path):
     contents = Contents()
     with Store() as store:

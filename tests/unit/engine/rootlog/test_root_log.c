@@ -918,11 +918,11 @@ static void check_repaired(uint64_t first, uint64_t last, uint64_t lost)
 	root_log_close(root_log);
 	root_log = NULL;
 	fixes = 0;
-	int r = root_log_repair(disk, count_fix, NULL, &err);
+	int r = root_log_repair(disk, NULL, count_fix, NULL, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_gt(fixes, 0);
 	fixes = 0;
-	ck_assert_int_eq(root_log_repair(disk, count_fix, NULL, &err), 0);
+	ck_assert_int_eq(root_log_repair(disk, NULL, count_fix, NULL, &err), 0);
 	ck_assert_uint_eq(fixes, 0);
 
 	reopen_ok();
@@ -978,7 +978,7 @@ START_TEST(neighbours_far_records_and_forgeries_are_repaired)
 	flip(1, 11 * ROOT_LOG_RECORD_SIZE, 0);
 	root_log_close(root_log);
 	root_log = NULL;
-	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL), 0);
+	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
 	reopen_ok();
 	for (uint64_t seq = 10; seq <= 12; seq++)
 		ck_assert_int_eq(root_log_get(root_log, seq, &record), -ENOENT);
@@ -1013,7 +1013,7 @@ START_TEST(lost_files_are_repaired)
 	ck_assert_int_eq(disk_unlink(disk, root_log_path(6, path)), 0);
 	root_log_close(root_log);
 	root_log = NULL;
-	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL), 0);
+	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
 	reopen_ok();
 	for (uint64_t seq = 1; seq <= 12; seq++)
 		ck_assert_int_eq(root_log_get(root_log, seq, &record),
@@ -1027,7 +1027,7 @@ START_TEST(lost_files_are_repaired)
 	ck_assert_int_eq(disk_unlink(disk, ROOT_LOG_KEPT_PATH), 0);
 	root_log_close(root_log);
 	root_log = NULL;
-	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL), 0);
+	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
 	reopen_ok();
 	check_all(11, 26);
 }
@@ -1109,11 +1109,11 @@ START_TEST(a_transient_read_error_loses_no_root)
 		struct disk_ops refusing = *plain_ops;
 		refusing.read = refuse_some;
 		disk->ops = &refusing;
-		int r = root_log_repair(disk, NULL, NULL, NULL);
+		int r = root_log_repair(disk, NULL, NULL, NULL, NULL);
 		refused = refusals_left < refusals;
 		disk->ops = plain_ops;
 		if (r < 0)
-			ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL), 0);
+			ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
 		reopen_ok();
 		ck_assert_uint_eq(last_seq(), last);
 		for (uint64_t seq = 1; seq <= last; seq++) {
@@ -1142,7 +1142,7 @@ START_TEST(a_sound_log_is_left_alone)
 	root_log_close(root_log);
 	root_log = NULL;
 	fixes = 0;
-	ck_assert_int_eq(root_log_repair(disk, count_fix, NULL, NULL), 0);
+	ck_assert_int_eq(root_log_repair(disk, NULL, count_fix, NULL, NULL), 0);
 	ck_assert_uint_eq(fixes, 0);
 	reopen_ok();
 	check_all(1, 9);

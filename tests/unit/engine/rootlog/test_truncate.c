@@ -127,7 +127,7 @@ START_TEST(power_cuts_around_a_cut)
 			ck_assert(done || off);
 			lose_power(seed, seed % 4 * 3);
 			if (seed % 3 == 0) /* which has nothing to do */
-				ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL), 0);
+				ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
 			open_log();
 			uint64_t last = last_seq();
 			ck_assert(last == to || (last == LAST && !done));
