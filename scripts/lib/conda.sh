@@ -24,7 +24,9 @@ need_azurite() {
 	fi
 	need_conda azurite nodejs=22
 	cp -- "$pinned"/package*.json "$dir"
-	PATH=$dir/bin:$PATH env -C "$dir" npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
+	# Node.js ignores the system's certificates unless it is told.
+	NODE_EXTRA_CA_CERTS=${NODE_EXTRA_CA_CERTS-/etc/ssl/certs/ca-certificates.crt} PATH=$dir/bin:$PATH \
+		env -C "$dir" npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
 		die "cannot install Azurite"
 	cp -- "$pinned/package-lock.json" "$dir/installed"
 }
