@@ -99,7 +99,8 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 		if (fsck->repair || fsck->options.allowed)
 			fsck->options.mode = fsck->repair ? FSCK_REPAIR : FSCK_DRY_RUN;
 		if (fsck->options.from && fsck->options.mode == FSCK_CHECK)
-			argp_error(state, "--from requires --repair");
+			argp_error(state,
+				   "--from requires --repair, or --allow-data-loss for a dry run");
 		if (fsck->options.allowed == FSCK_LOSS_LOCAL && !fsck->repair)
 			argp_error(state, "--accept requires --repair");
 		if (fsck->options.allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))
@@ -509,6 +510,9 @@ static int check_url(struct fsck *fsck)
 		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
+	if (!fsck->cloud)
+		log_warning("only the local store '%s' is checked: add --cloud for its bucket",
+			    store);
 	fsck->options.store = store;
 	const int code = check_store(fsck);
 	free(store);

@@ -145,7 +145,7 @@ static uint64_t time_left_ms(const struct mount *mount)
 int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *err)
 {
 	uint64_t pause_ms = 0, told_ms = 0;
-	struct reterr told = {0};
+	struct reterr told = {0}, seen = {0};
 
 	/* The kernel ignores the default action for a container's first process. */
 	if (getpid() == 1) {
@@ -160,7 +160,11 @@ int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *
 			return 0;
 		if ((r != -EUSERS && !store_attach_is_outage(r)) || left_ms == 0)
 			return reterr_set(err, r, "%s", store_why(&why, r));
-		if (r != told.code || (r == -EUSERS && strcmp(why.text, told.text) != 0) ||
+		/* A holder stops just before it releases, so only a state that lasts is news. */
+		const bool is_news = strcmp(why.text, told.text) != 0 &&
+				     strcmp(why.text, seen.text) == 0;
+		seen = why;
+		if (r != told.code || (r == -EUSERS && is_news) ||
 		    clock_now_ms() - told_ms >= REMIND_MS) {
 			(void)reterr_set(&told, r, "%s", store_why(&why, r));
 			told_ms = clock_now_ms();

@@ -15,11 +15,16 @@ static int check_no_password(const struct option_row *option, const char *url, s
 {
 	if (!cloud_url_has_password(url))
 		return 0;
+	if (strstr(url, "sig="))
+		return reterr_set(
+			err, -EINVAL,
+			"option %s: the URL must not contain a SAS: put that into AZURE_STORAGE_SAS_TOKEN",
+			option->name);
 	return reterr_set(
 		err, -EINVAL,
 		"option %s: the URL must not contain a user name or password; credentials "
 		"come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws, or "
-		"credentials=FILE; a SAS belongs in AZURE_STORAGE_SAS_TOKEN",
+		"credentials=FILE",
 		option->name);
 }
 

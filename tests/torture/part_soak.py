@@ -30,7 +30,7 @@ CLIENTS = (Writer, Writer, Writer, Publisher, SmallWriter, SmallWriter, AtomWrit
 DISK_MAX = 64 * MIB
 
 # Allowed growth of each series over the second half: a fraction of its mean, and an absolute amount that is always accepted. The
-# engine keeps 128 sealed parts open and the S3 client 64 connections, which a short run has not all used yet.
+# engine keeps 128 sealed parts open and the S3 client its connections, which a short run has not all used yet.
 BOUNDS = {"memory": (0.25, 16 * MIB), "descriptors": (0.25, 96), "threads": (0.25, 24), "disk": (0.25, 16 * MIB),
           "requests": (1.0, 50)}
 UNITS = {"memory": "bytes", "descriptors": "", "threads": "", "disk": "bytes", "requests": "a second", "throughput": "bytes a second",

@@ -75,7 +75,7 @@ static int grant_key(struct slice text, struct reterr *err, struct s3_grant *ret
 	if (size < 0)
 		return reterr_set(
 			err, -EACCES,
-			"the storage account's key is not Base64: copy it whole, with its final \"==\"");
+			"the storage account's key is not Base64: copy only the key, with its final \"==\". A SAS and a connection string have their own variables");
 	return 0;
 }
 

@@ -73,7 +73,7 @@ int s3_fetch_token_file(const char *path, struct reterr *err, struct buf *ret)
 	if (r == 0)
 		r = fd_read_at(fd, ret->data, S3_DOCUMENT_SIZE_MAX, 0, &size);
 	if (r < 0)
-		return reterr_set(err, r, "cannot read the token file %.200s: %s", path,
+		return reterr_set(err, r, "cannot read the credentials in %.200s: %s", path,
 				  strerror(-r));
 	ret->size = size;
 	if (size == S3_DOCUMENT_SIZE_MAX)
