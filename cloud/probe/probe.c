@@ -62,12 +62,13 @@ static const struct check checks[] = {
 /* clang-format on */
 static_assert(ARRAY_SIZE(checks) == PROBE_CHECKS, "the report has a finding for each check");
 
-static bool can_run(const struct probe_report *report, size_t index)
+/* The earliest check that keeps check INDEX from running, or else INDEX. */
+static size_t find_obstacle(const struct probe_report *report, size_t index)
 {
-	for (size_t i = 0; i < index; i++)
-		if (checks[i].run == checks[index].after)
-			return report->findings[i].result == PROBE_OK;
-	return true;
+	for (size_t i = index; i-- > 0;)
+		if (checks[i].run == checks[index].after && report->findings[i].result != PROBE_OK)
+			index = i;
+	return index;
 }
 
 /* Returns an error that says nothing of the assumption, and so ends the probe. */
@@ -96,7 +97,8 @@ static struct probe_verdict judge(const struct probe_report *report, unsigned us
 									   : PROBE_WARNING;
 
 		if ((check->needed_by & use) && result > accepted && result > verdict.result)
-			verdict = (struct probe_verdict){result, check->name};
+			verdict = (struct probe_verdict){result,
+							 checks[find_obstacle(report, i)].name};
 	}
 	return verdict;
 }
@@ -115,7 +117,7 @@ int probe_run(const struct probe_options *options, struct probe_report *ret, str
 							  .result = PROBE_UNKNOWN};
 		if (r == 0)
 			r = probe_may_continue(&probe, err);
-		if (r == 0 && can_run(ret, i))
+		if (r == 0 && find_obstacle(ret, i) == i)
 			r = run_check(&probe, i, err);
 		if (r == 0 && options->progress)
 			options->progress(1);
