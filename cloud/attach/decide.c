@@ -53,6 +53,10 @@ bool attach_may_roll_forward(const struct attach_store *store, const struct mani
 	/* A claim that keeps the inherited state may be that of a predecessor that runs again. */
 	if (newest->is_claim && newest->mark == MARK_HELD && writer->until_ns > 0)
 		writer->until_ns++;
+	/* A new writer has no point of its own yet. Any of its points follows an earlier claim. */
+	else if (writer->until_ns == 0 && newest->point_ns > 0 &&
+		 found.claimed_ns < store->lineage.claimed_ns)
+		writer->until_ns = 1;
 	return uuid_equal(&newest->owner, &store->uuid) ||
 	       lineage_includes(&store->lineage, &found, 0);
 }

@@ -38,6 +38,7 @@ REPAIRS_AND_RESTORES = [
     "claim encrypted: move b signal, damage_store data_and_table stopped, damage_bucket manifest missing stopped, lose_bucket stopped,"
     " move a signal, roll_back_bucket move stopped, move b signal, damage_both nothing, export bucket",
     "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed",
+    "claim lazy: stop_for_two_waiters, roll_back_bucket move crashed",
     "claim evicting small_blocks: lose_bucket running, heal_bucket, return_with_last_copy, restore backup, evict gc",
 ]
 CLUSTERS_AND_PRUNING = [
