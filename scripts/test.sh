@@ -160,7 +160,7 @@ test_full() {
 	done
 	threaded=.
 	test_short
-	SWEEP=. CALLS=all KILLS=all test_rest
+	SWEEP=. CALLS=all KILLS=all TEST_TIMEOUT=86000 test_rest
 	test_sample
 }
 

@@ -21,6 +21,8 @@ endif()
 
 # Timeouts only catch hangs: on a busy machine a test can take twenty times as long.
 set(timeout_s 1800)
+# ./dev test --full lets these try every fault, which takes hours. Their own watchdog ends a shorter run.
+set(exhaustive_suites e2e.damage_sweep e2e.failed_calls e2e.repeated_commands)
 set(case_s 30)		# of a case that names no limit of its own
 set(case_patience 30)	# multiplies the limit of every case
 
@@ -58,6 +60,9 @@ function(protofs_test name)
 		list(PREPEND arg_COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/sanitized.sh" ${PROTOFS_SANITIZE})
 	endif()
 	add_test(NAME ${name} COMMAND measure ${arg_COMMAND} COMMAND_EXPAND_LISTS)
+	if(name IN_LIST exhaustive_suites)
+		set(timeout_s 86400)
+	endif()
 	set_tests_properties(${name} PROPERTIES
 		LABELS "${arg_LABELS}"
 		TIMEOUT ${timeout_s}
