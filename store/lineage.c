@@ -19,18 +19,17 @@ static uint64_t term_of(const struct identity *member)
 	return state.term > 0 && state.config.term == state.term ? state.term : LINEAGE_UNSYNCED;
 }
 
-int store_lineage(const char *path, struct engine *engine, struct lineage *ret, struct reterr *err)
+int store_lineage_of(const char *path, const struct uuid *store, bool is_clone, struct lineage *ret,
+		     struct reterr *err)
 {
-	struct engine_stats stats;
 	struct identity member;
 	struct reterr why = {0};
 
 	int r = lineage_load_intact(path, ret, err);
 	if (r < 0)
 		return r;
-	engine_stats(engine, &stats);
-	if (!stats.clone || ret->count == 0 || lineage_ends_with(ret, &stats.store))
-		lineage_advance(ret, &stats.store, LINEAGE_OPEN);
+	if (!is_clone || ret->count == 0 || lineage_ends_with(ret, store))
+		lineage_advance(ret, store, LINEAGE_OPEN);
 	lineage_name(ret);
 	bookmark_hand_on(path, clock_wall_ns(), ret);
 	r = identity_read(path, &member, &why);
@@ -42,4 +41,12 @@ int store_lineage(const char *path, struct engine *engine, struct lineage *ret, 
 	if (r == 0 || r == -ENOENT || r == -EBADMSG || r == -EIO)
 		return 0;
 	return reterr_set(err, r, "%s", store_why(&why, r));
+}
+
+int store_lineage(const char *path, struct engine *engine, struct lineage *ret, struct reterr *err)
+{
+	struct engine_stats stats;
+
+	engine_stats(engine, &stats);
+	return store_lineage_of(path, &stats.store, stats.clone, ret, err);
 }

@@ -25,6 +25,7 @@ struct engine_root;
 struct restore_from;
 struct restore_view;
 struct settings;
+struct store_description;
 struct tree;
 
 typedef int restore_segment_fn(void *arg, const struct uuid *segment, uint64_t size);
@@ -60,6 +61,9 @@ struct restore_from_ops {
 	/* For a caller that has its own checksums. Returns as restore_from_read_intact(). */
 	int (*read_raw)(struct restore_from *from, const struct segment_range *range, void *data,
 			size_t *ret, struct reterr *err);
+	/* Returns 1 if STORE, in directory PATH, is known to descend from the source's state, else 0. */
+	int (*precedes)(struct restore_from *from, const char *path,
+			const struct store_description *store, struct reterr *err);
 	/* For a source that has a better view than LIST and READ give. */
 	int (*view)(struct restore_from *from, struct engine **ret, struct reterr *err);
 	/*

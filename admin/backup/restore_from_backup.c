@@ -6,14 +6,18 @@
 #include <sys/stat.h>
 
 #include "admin/backup/backup_dir.h"
+#include "admin/backup/backup_lineage.h"
 #include "admin/backup/backup_reader.h"
 #include "admin/backup/portable_copy.h"
 #include "admin/backup/restore_from.h"
+#include "base/bookmark.h"
 #include "base/dir_iter.h"
 #include "base/utc.h"
 #include "codec/point_file.h"
 #include "engine/engine.h"
 #include "process/log.h"
+#include "store/lineage.h"
+#include "store/store.h"
 
 struct backup {
 	struct restore_from from;
@@ -34,6 +38,19 @@ static int backup_root(struct restore_from *from, struct engine_root *ret, struc
 	const int r = backup_dir_read_root(dir, ret, err);
 	/* check_record() has reported the damage. */
 	return backup_dir_is_damage(r) && dir->damage.code && !dir->has_list ? -ENOENT : r;
+}
+
+static int backup_precedes(struct restore_from *from, const char *path,
+			   const struct store_description *store, struct reterr *err)
+{
+	const struct backup_dir *dir = &backup_of(from)->dir;
+	struct backup_origin origin = {.store = store->uuid};
+
+	if (dir->bookmark && bookmark_find(path, dir->bookmark) > 0)
+		origin.bookmark = dir->bookmark;
+	const int r = store_lineage_of(path, &store->uuid, store_role_follows(store->role),
+				       &origin.lineage, err);
+	return r < 0 ? r : backup_is_succeeded(dir, &origin);
 }
 
 static int backup_list(struct restore_from *from, restore_segment_fn *fn, void *arg,
@@ -286,6 +303,7 @@ static const struct restore_from_ops backup_ops = {
 	.close = backup_close,
 	.coverage = backup_coverage,
 	.read_raw = backup_read_raw,
+	.precedes = backup_precedes,
 };
 
 int restore_from_backup(const char *dir, const struct restore_options *options, struct reterr *err,

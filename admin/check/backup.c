@@ -136,14 +136,18 @@ struct remote_reader *fsck_backup_raw(struct fsck_backup *backup)
 	return backup->from->ops->read_raw ? &backup->raw.reader : NULL;
 }
 
-int fsck_backup_roots(struct fsck_backup *backup, struct engine_root *ret,
+int fsck_backup_roots(struct fsck_backup *backup, const char *path,
+		      const struct store_description *store, struct engine_root *ret,
 		      const struct root_history **ret_history, struct reterr *err)
 {
 	static const struct root_history none;
 	struct restore_from *from = backup->from;
 	struct reterr why = {0};
 
-	const int r = from->ops->root(from, ret, &why);
+	int r = from->ops->precedes ? from->ops->precedes(from, path, store, err) : 0;
+	if (r < 0)
+		return r;
+	r = r > 0 ? from->ops->root(from, ret, &why) : -ENOENT;
 	if (r < 0 && r != -ENOENT && r != -EBADMSG)
 		return reterr_set(err, r, "the backup cannot be read: %.400s", store_why(&why, r));
 	if (r < 0)

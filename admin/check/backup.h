@@ -18,6 +18,7 @@
 struct engine_root;
 struct fsck_backup;
 struct root_history;
+struct store_description;
 
 /* Errors as restore_from_backup(). */
 MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
@@ -26,8 +27,12 @@ void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
 struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* NULL: it has none */
 
-/* Its newest root, or seq 0, and the earlier ones. RET_HISTORY is borrowed until the close. */
-MUST_CHECK int fsck_backup_roots(struct fsck_backup *backup, struct engine_root *ret,
+/*
+ * Its newest root, or seq 0, and the earlier ones. RET_HISTORY is borrowed until the close. A fork gives
+ * the same numbers to other roots, so there are none unless STORE, in directory PATH, descends from the backup.
+ */
+MUST_CHECK int fsck_backup_roots(struct fsck_backup *backup, const char *path,
+				 const struct store_description *store, struct engine_root *ret,
 				 const struct root_history **ret_history, struct reterr *err);
 
 /* The number of bytes of SEGMENT that the backup's checksums cover. */

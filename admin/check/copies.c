@@ -156,7 +156,7 @@ static int load_roots(struct fsck_copies *copies, struct disk *disk, const char 
 	}
 	if (r < 0 || !copies->backup)
 		return r;
-	r = fsck_backup_roots(copies->backup, &root, &history, err);
+	r = fsck_backup_roots(copies->backup, path, &copies->description, &root, &history, err);
 	return r < 0 ? r : add_roots(copies, history, &root, err);
 }
 

@@ -29,6 +29,7 @@ int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
 	struct superblock superblock;
 	struct root_log *log;
 	struct atom_segments atoms = {0};
+	struct root_record newest;
 	uint64_t first;
 
 	*ret = (struct fsck_newest_root){0};
@@ -45,6 +46,8 @@ int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
 	if (!log)
 		return r == -ENOENT ? 0 : r;
 	root_log_range(log, &first, &ret->readable);
+	if (root_log_last(log, &newest) == 0)
+		ret->time_ns = newest.root.time_ns;
 	ret->expected = root_log_expected(log, atoms.open);
 	root_log_close(log);
 	return 0;

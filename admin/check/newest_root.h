@@ -6,6 +6,7 @@
 
 struct fsck_newest_root {
 	uint64_t readable;
+	uint64_t time_ns;  /* of that root */
 	uint64_t expected; /* see root_log_expected() */
 };
 

@@ -222,7 +222,10 @@ static void on_progress(void *arg, uint64_t done, uint64_t total)
 	progress_at(done);
 }
 
-/* Takes lost roots from the backup, unless the next mount finds them in the bucket. Updates NOW. */
+/*
+ * Takes the newest roots from the backup, unless the next mount finds them in the bucket. An earlier repair
+ * may have given them up. A root that was set since then stays, although its number is lower. Updates NOW.
+ */
 static int restore_roots(struct fsck_session *session, struct fsck_newest_root *now,
 			 struct reterr *err)
 {
@@ -233,8 +236,8 @@ static int restore_roots(struct fsck_session *session, struct fsck_newest_root *
 
 	if (!copies->backup || store_role_follows(copies->description.role))
 		return 0;
-	int r = fsck_backup_roots(copies->backup, &root, &history, err);
-	if (r < 0 || root.seq <= now->readable ||
+	int r = fsck_backup_roots(copies->backup, path, &copies->description, &root, &history, err);
+	if (r < 0 || root.seq <= now->readable || root.time_ns < now->time_ns ||
 	    (copies->cloud && root.seq <= copies->journal.root_seq))
 		return r;
 	/* The cloud would write into the store's directory, past the overlay of a dry run. */
@@ -258,7 +261,7 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 		r = engine_fsck(session->store.disk, options, result, err);
 	if (r == 0)
 		r = fsck_newest_root(session->store.disk, &after);
-	if (r == 0 && result->segments_undecided == 0 && after.readable < before.expected)
+	if (r == 0 && result->segments_undecided == 0)
 		r = restore_roots(session, &after, err);
 	if (r == 0 && result->logs_refilled > 0) {
 		session->lost_data = true;
@@ -269,12 +272,13 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 	if (r != 0 || result->segments_undecided > 0 || after.readable >= before.expected)
 		return r;
 	session->lost_data = true;
-	log_error("'%s': data loss: %sthe newest root%s", session->options->store,
-		  before.expected == UINT64_MAX ? "possibly " : "",
-		  session->copies.cloud
-			  ? ", unless it was uploaded; the next mount then restores it"
-		  : session->copies.backup ? ", unless the backup has it"
-					   : "");
+	log_error(
+		"'%s': data loss: %sthe newest root%s", session->options->store,
+		before.expected == UINT64_MAX ? "possibly " : "",
+		session->copies.cloud ? ", unless it was uploaded; the next mount then restores it"
+		: session->copies.backup
+			? ", unless it came back from the backup. Roots come only from a `protofs backup` that this store descends from"
+			: "");
 	return 0;
 }
 

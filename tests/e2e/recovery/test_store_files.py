@@ -2,6 +2,7 @@
 import collections
 import contextlib
 import glob
+import json
 import os
 import re
 import shutil
@@ -12,7 +13,7 @@ import pytest
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json
-from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, stats, wait_for, write, xxh3
+from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, run, stats, wait_for, write, xxh3
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
@@ -190,6 +191,51 @@ def test_earlier_roots_come_back(source, fault, tmp_path):
         store.fsck("--deep")
 
 
+def lose_roots(store):
+    for path in store / "rootlog/newest", *glob.glob(store / "rootlog/0*"):
+        os.unlink(path)
+
+
+@pytest.mark.parametrize("forked_by", ["restore", "copy"])
+def test_no_root_comes_from_a_fork(forked_by, tmp_path):
+    with Store() as store, Store(init=False) as fork:
+        with store.mount() as mnt:
+            common, ours, theirs = (put_json(mnt, number) for number in range(3))
+            set_root(mnt, common)
+        protofs("backup", store, tmp_path / "common")
+        roots = protofs("root", "log", store, "--json").out
+        if forked_by == "restore":
+            protofs("restore", tmp_path / "common", fork)
+        else:
+            run(["cp", "-aT", store.dir, fork.dir])
+        protofs("root", "set", store, ours)
+        protofs("root", "set", fork, theirs)
+        protofs("backup", fork, tmp_path / "fork")
+        for damaged in store, fork:
+            lose_roots(damaged)
+        check_in("descends from", store.fsck("--repair", "--from", tmp_path / "fork", ok=3).err, "the report")
+        check_eq(json.loads(protofs("root", "log", store, "--json").out), [], "the roots")
+        # Both descend from the first backup. For the store, this is also how a killed repair continues.
+        for damaged, code in (store, 0), (fork, 3):
+            damaged.fsck("--repair", "--from", tmp_path / "common", ok=code)
+            check_eq(protofs("root", "log", damaged, "--json").out, roots, "the common roots")
+
+
+def test_a_root_that_was_set_after_a_loss_stays(tmp_path):
+    with Store() as store:
+        with store.mount() as mnt:
+            atoms = [put_json(mnt, number) for number in range(3)]
+            for atom in atoms:
+                set_root(mnt, atom)
+        protofs("backup", store, tmp_path / "backup")
+        lose_roots(store)
+        store.fsck("--repair", ok=3)
+        protofs("root", "set", store, atoms[0])
+        roots = protofs("root", "log", store, "--json").out
+        store.fsck("--repair", "--from", tmp_path / "backup")
+        check_eq(protofs("root", "log", store, "--json").out, roots, "the roots")
+
+
 def test_a_repaired_catalogue_brings_back_no_collected_segment(tmp_path):
     contents = Contents()
     with Store() as store:
@@ -275,8 +321,7 @@ def test_files_that_an_earlier_repair_took_for_atoms():
 def test_the_loss_of_the_newest_root_is_data_loss():
     with Store() as store:
         Contents().go_on(store, uploads=False)
-        for path in store / "rootlog/newest", *glob.glob(store / "rootlog/0*"):
-            os.unlink(path)
+        lose_roots(store)
         check_in("newest root", store.fsck("--repair", ok=3).err, "the report")
 
 
