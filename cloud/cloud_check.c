@@ -546,12 +546,17 @@ static int check_object(struct check *c, const struct block_object *object)
 	/* A block that is neither full nor the last one. */
 	bool cut = !delta && size < c->block_size && from + size < c->listed;
 	struct segment_range range = {c->uuid, from, from + size};
+	const int archived = object->tiered
+				     ? block_is_archived(codec_stored(c->store), text, c->err)
+				     : object->archived;
+	if (archived < 0)
+		return archived;
 	int r = 0;
 	if (cut) {
 		range.to = from + c->block_size < c->listed ? from + c->block_size : c->listed;
 		r = reported(c, text, &range, FLAW_CORRUPT, "is too short");
 		progress(c, size);
-	} else if (object->archived) {
+	} else if (archived) {
 		report_archived(c, object);
 	} else {
 		r = compare(c, text, &range);

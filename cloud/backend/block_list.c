@@ -89,3 +89,14 @@ bool block_object_is_possible(const struct block_object *object, uint64_t block_
 	return key->kind == BLOCK_KEY_BLOCK ||
 	       (key->to <= block_size && object->size == key->to - key->from);
 }
+
+int block_is_archived(struct block_store *store, const char *key, struct reterr *err)
+{
+	struct block_head head;
+	struct reterr why = {0};
+
+	const int r = block_store_head(store, key, &head, &why);
+	if (r < 0)
+		return r == -ENOENT ? 0 : reterr_set(err, r, "%s", why.text);
+	return head.archived;
+}

@@ -36,6 +36,9 @@ MUST_CHECK int block_list_segment(struct block_store *store, const struct uuid *
 MUST_CHECK int block_list_manifests(struct block_store *store, const char *after, block_list_fn *fn,
 				    void *arg, struct reterr *err);
 
+/* Returns 1 if the tiered object KEY is archived, else 0, also if it is gone. STORE must not decode. */
+MUST_CHECK int block_is_archived(struct block_store *store, const char *key, struct reterr *err);
+
 /* Whether the object's position and size are valid for BLOCK_SIZE. */
 bool block_object_is_possible(const struct block_object *object, uint64_t block_size);
 

@@ -362,8 +362,8 @@ int s3_try_wrong_checksum(struct s3_store *store, struct reterr *err)
 	struct s3_error error;
 
 	const int r = put_corrupt(store, &md5, &error, err);
-	/* Servers name the mismatch BadDigest, InvalidDigest or otherwise. */
-	return error.status == 400 && r != -ENOSPC ? 1 : r;
+	/* Some servers have no code for a mismatch. A timeout or an expired token is a 400 too. */
+	return s3_error_is_mismatch(&error) || (error.status == 400 && r == -EACCES) ? 1 : r;
 }
 
 static int s3_check_write(struct block_store *base, struct reterr *err)

@@ -130,7 +130,7 @@ bool s3_error_is_mismatch(const struct s3_error *error)
 {
 	return s3_error_is(error, "BadDigest") || s3_error_is(error, "InvalidDigest") ||
 	       s3_error_is(error, "XAmzContentChecksumMismatch") ||
-	       s3_error_is(error, "CrcMismatch");
+	       s3_error_is(error, "CrcMismatch") || s3_error_is(error, "Md5Mismatch");
 }
 
 static void copy_text(char *to, size_t size, const char *text)

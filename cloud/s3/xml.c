@@ -262,16 +262,21 @@ static int session_element(struct reader *reader, const char *text)
 	return 0;
 }
 
+/* Parses a whole document. READER is initialized. */
+static int parse_document(struct reader *reader, const void *data, size_t size)
+{
+	reader->depth_wanted = DEPTH_NAMED;
+	const int r = reader_feed(reader, data, size);
+	return r < 0 ? r : parse_piece(reader, NULL, 0, true);
+}
+
 int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *ret)
 {
 	struct session_reader session = {.ret = ret};
 	struct reader *reader = &session.reader;
 	int r = reader_init(reader, S3_ERROR_SIZE_MAX, session_element);
-	reader->depth_wanted = DEPTH_NAMED;
 	if (r == 0)
-		r = reader_feed(reader, data, size);
-	if (r == 0)
-		r = parse_piece(reader, NULL, 0, true);
+		r = parse_document(reader, data, size);
 	reader_done(reader);
 	explicit_bzero(reader->text, sizeof(reader->text));
 	return r;
@@ -303,11 +308,8 @@ int s3_xml_config_parse(const void *data, size_t size, const char *root, s3_xml_
 	struct config_reader config = {.root = root, .fn = fn, .arg = arg};
 	struct reader *reader = &config.reader;
 	int r = reader_init(reader, S3_PAGE_SIZE_MAX, config_element);
-	reader->depth_wanted = DEPTH_NAMED;
 	if (r == 0)
-		r = reader_feed(reader, data, size);
-	if (r == 0)
-		r = parse_piece(reader, NULL, 0, true);
+		r = parse_document(reader, data, size);
 	reader_done(reader);
 	return r;
 }

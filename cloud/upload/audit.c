@@ -122,7 +122,7 @@ uint64_t upload_audit_unrepaired(const struct upload_plan *plan, struct reterr *
 			"replacing; check that no lifecycle rule expires objects");
 	else if (plan->audit.archived > 0)
 		(void)reterr_set(why, -EBADMSG,
-				 "the bucket has %" PRIu64
+				 "the audit found %" PRIu64
 				 " archived objects, which cannot be read: " BLOCK_ARCHIVED_ADVICE,
 				 plan->audit.archived);
 	return damage->gaps + (chain != CHAIN_INTACT) + (plan->audit.archived > 0);

@@ -216,11 +216,11 @@ struct listing {
 	uint64_t number;
 	char cursor[BLOCK_KEY_MAX + 1]; /* where this attempt began */
 	bool encoded;
+	uint64_t tiered; /* such objects so far */
 };
 
-static int count_object(void *arg, const struct block_entry *entry)
+static int count_object(const struct listing *listing, const struct block_entry *entry)
 {
-	const struct listing *listing = arg;
 	struct uploader *u = listing->uploader;
 	struct ledger *ledger = &listing->metering->ledger;
 
@@ -245,6 +245,22 @@ static int count_object(void *arg, const struct block_entry *entry)
 	return wanted ? 0 : -ECANCELED;
 }
 
+/* Each answer costs a request. An archive tier takes many objects, so a sample reveals it. */
+static int take_entry(void *arg, const struct block_entry *listed)
+{
+	enum { TIER_SAMPLE = 64 };
+	struct listing *listing = arg;
+	struct block_entry entry = *listed;
+
+	if (entry.tiered && listing->tiered++ % TIER_SAMPLE == 0) {
+		const int r = block_is_archived(listing->metering->wrapper.below, entry.key, NULL);
+		if (r < 0)
+			return r;
+		entry.archived = r > 0;
+	}
+	return count_object(listing, &entry);
+}
+
 /* Lists the keys with PREFIX that the census has not passed. */
 static int list_rest(struct listing *listing, const char *prefix)
 {
@@ -256,7 +272,7 @@ static int list_rest(struct listing *listing, const char *prefix)
 	if (order > 0)
 		return 0;
 	return block_list_entries(metering->wrapper.below, prefix, order == 0 ? cursor : "",
-				  count_object, listing, &err);
+				  take_entry, listing, &err);
 }
 
 static bool census_due(const struct uploader *u)

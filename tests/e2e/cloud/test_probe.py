@@ -3,6 +3,7 @@ import contextlib
 import json
 import os
 import pty
+import re
 import signal
 import subprocess
 import threading
@@ -146,6 +147,8 @@ MISBEHAVIOURS = {
     "lost pages": (answering(lambda r: "continuation-token" in r.params, Answer(200, b"<ListBucketResult/>")),
                    "listing failed no no no no"),
     "ignored checksums": (ignoring("content-md5", "x-amz-checksum-", when=lambda r: r.kind == "PUT"), "checksums failed yes yes no yes"),
+    "timeout at the checksum": (fault("status", method="PUT", key="*/write-probe", status=400, code="RequestTimeout", retry_after=100),
+                                "checksums unknown yes yes unknown yes"),
     "rejected condition": (setting(conditional=False), "conditional failed yes no yes yes"),
     "ignored condition": (throttled_overwrites, "conditional failed yes no yes yes"),
     "two winners": (ignoring("if-none-match", when=lambda r: r.key.endswith(f"roots/{2:020}")), "races failed yes no yes yes"),
@@ -190,6 +193,7 @@ def test_only_rules_for_the_current_objects_of_this_prefix_count(server):
         server.rules = f"{harmless}<Rule>{rule}</Rule>{harmless}"
         done = refused("probe", URL, env=env_of(server), says=[f"Delete everything under '{URL}/protofs-probe-"])
         assert says in " ".join(done.out.split()), rule
+    assert re.search(r'Safe for --claim\? +unknown: see "delete"', done.out), "a verdict names the first obstacle"
 
 
 @pytest.mark.parametrize("refusal", [

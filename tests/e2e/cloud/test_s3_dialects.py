@@ -123,14 +123,15 @@ def test_throttling_does_not_hide_that_the_condition_is_ignored():
         must(probe.put(manifest(2), b"ours"), -errno.EEXIST)
 
 
-@pytest.mark.parametrize("compression", ["none", "zstd"])
-def test_archived_objects_are_reported_and_their_data_is_not_evicted(compression):
+@pytest.mark.parametrize("compression, tiering", [("none", False), ("zstd", False), ("zstd", True)])
+def test_archived_objects_are_reported_and_their_data_is_not_evicted(compression, tiering):
     data = random_bytes(18 * MIB)
     with faulty("--compression", compression, "--block-size", "64K") as (server, store):
         with store.mount() as mnt:
             write(mnt / "file", data, sync=True)
             write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
             flush(mnt)
+        server.tiering = tiering
         server.archived = {key for key, stored in server.buckets[store.bucket].items() if len(stored.data) >= 64 << 10}
         check_in("is archived", protofs("fsck", store, "--cloud", env=store.env, ok=1).err, "the finding")
         with store.mount("disk_max=16M") as mnt:
@@ -141,19 +142,6 @@ def test_archived_objects_are_reported_and_their_data_is_not_evicted(compression
             server.archived = set()
             write(mnt / ".ctl/flush", b"audit")
             wait_for(lambda: not cloud_of(mnt)["unrepaired"], "a clean audit")
-
-
-def test_the_archive_tiers_of_intelligent_tiering_stop_eviction():
-    with faulty("--compression", "zstd", "--block-size", "64K") as (server, store):
-        with store.mount() as mnt:
-            write(mnt / "file", random_bytes(18 * MIB), sync=True)
-            write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
-            flush(mnt)
-        server.tiering = True
-        server.archived = {key for key, stored in server.buckets[store.bucket].items() if len(stored.data) >= 64 << 10}
-        with store.mount("disk_max=16M") as mnt:
-            wait_for(lambda: "its copy in the bucket is archived" in read_text(mnt / ".ctl/errors"), "the evictor's refusal")
-            check_eq(len(read(mnt / "file")), 18 * MIB, "readable bytes")
 
 
 @pytest.mark.parametrize("support", ["verified", "ignored", "refused"])
