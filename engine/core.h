@@ -17,6 +17,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/history/batches.h"
+#include "engine/locate.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/superblock.h"
@@ -61,13 +62,12 @@ enum { ENGINE_READ_HEAL = 1 << 18 };
 struct part {
 	atomic_uint refs;
 	uint64_t start;
-	uint64_t end;              /* once ended; the open part ends at the segment's length */
-	struct wal *wal;           /* open, or ended and not sealed yet; owned */
-	bool bare;                 /* of an inherited segment: remote, without a table */
-	atomic_bool remote;        /* evicted; table and index stay local */
-	atomic_bool copy_reported; /* a read from another copy has been reported */
-	atomic_ullong used_ns;     /* when it was last read, or sealed */
-	atomic_uint sidecar_size;  /* size of table and index; 0 until measured */
+	uint64_t end;    /* once ended; the open part ends at the segment's length */
+	struct wal *wal; /* open, or ended and not sealed yet; owned */
+	_Atomic enum engine_location location; /* never changes to or from ABSENT */
+	atomic_bool copy_reported;             /* a read from another copy has been reported */
+	atomic_ullong used_ns;                 /* when it was last read, or sealed */
+	atomic_uint sidecar_size;              /* size of table and index; 0 until measured */
 	atomic_ullong kept_size;   /* bytes kept in its eviction marker; set with the above */
 	struct part *successor;    /* the same file once it is sealed; holds a reference */
 	struct engine *awaited_by; /* see points_await_close() */
@@ -335,7 +335,7 @@ void segment_purge(struct engine_segment *segment);
 /* ---- part.c: the parts of a segment --------------------------------------------------------- */
 
 MUST_CHECK int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret);
-MUST_CHECK int part_new_bare(uint64_t length, struct part **ret);
+MUST_CHECK int part_new_absent(uint64_t length, struct part **ret);
 void part_ref(struct part *part);
 void part_unref(struct part *part); /* frees the WAL with the last reference; accepts NULL */
 /* Segment locked: appends to the segment's parts; takes over the reference. */
@@ -363,8 +363,6 @@ MUST_CHECK int remote_read(struct remote_reader *reader, struct engine_segment *
 /* The same through READER's read_unverified, which it must have. The caller verifies the bytes. */
 MUST_CHECK int remote_read_unverified(struct remote_reader *reader, struct engine_segment *segment,
 				      void *data, size_t size, uint64_t offset, struct reterr *err);
-/* Whether reading OFFSET needs the remote. Takes the lock. */
-bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset);
 
 /* ---- evict.c, summary.c: evicted parts of a replica ------------------------------------------ */
 

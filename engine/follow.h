@@ -12,9 +12,6 @@
 /* Adds the segment, or gives it the new length. -EINVAL invalid, or not a following clone. */
 MUST_CHECK int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
 				     struct reterr *err);
-/* Whether SEGMENT may have parts on this disk, if only evicted ones, and whether they cover it. */
-bool engine_has_parts(const struct engine_segment *segment);
-bool engine_has_tables(struct engine_segment *segment);
 /*
  * Makes a non-empty segment of a former owner an inherited one. Unless KEEP, its parts are deleted.
  */

@@ -15,14 +15,6 @@
 /* A flag of engine_read: uses no other copy, and returns -EREMOTE for evicted bytes. */
 enum { ENGINE_READ_LOCAL = 1 << 16 };
 
-struct engine_sealed {
-	uint64_t start, end;
-	bool evicted; /* the remote has all that its marker lacks */
-};
-
-/* Finds the sealed part that holds OFFSET. False for an open part and for an inherited segment. */
-bool engine_sealed_at(struct engine_segment *segment, uint64_t offset, struct engine_sealed *ret);
-
 /* Fills RET with the summary of the sealed part at START. -ENOENT; -EBADMSG; -EFBIG above RET->max. */
 MUST_CHECK int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf *ret,
 				struct reterr *err);

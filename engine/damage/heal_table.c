@@ -116,7 +116,7 @@ static bool needs_table(struct engine_segment *segment, const struct part *part,
 	struct sealed *sealed;
 
 	/* A new index would lack the frames after a lost header. */
-	if (part->wal || atomic_load(&part->remote) ||
+	if (part->wal || part->location != ENGINE_LOCAL ||
 	    damage_find(segment, ENGINE_DAMAGE_LOST, part->start, part->end, NULL))
 		return false;
 	const int r = sealed_open(segment_engine(segment)->disk, &segment->uuid, part->start, false,

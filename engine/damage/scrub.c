@@ -25,7 +25,7 @@ static bool chunks_at(struct engine_segment *segment, uint64_t from, uint64_t to
 	const uint64_t start = part ? part->start : 0;
 	const bool ended = part && (!part->wal || part->wal != segment->wal);
 	const uint64_t end = ended && part->end < segment->durable ? part->end : segment->durable;
-	ret->remote = part && atomic_load(&part->remote);
+	ret->remote = part && part->location != ENGINE_LOCAL;
 	segment_unlock(segment);
 	part_unref(part);
 	if (from >= to || from >= end)
@@ -87,9 +87,9 @@ uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from)
 		return from;
 	segment_lock(segment);
 	struct part *part = segment_part_at(segment, from);
-	uint64_t to = part && part->bare ? part->end : from;
+	uint64_t to = part && part->location == ENGINE_ABSENT ? part->end : from;
 	segment_unlock(segment);
-	if (part && !part->bare && atomic_load(&part->remote))
+	if (part && part->location == ENGINE_EVICTED)
 		to = marker_start(segment, part);
 	part_unref(part);
 	if (to <= from || download_size(segment) > 0)

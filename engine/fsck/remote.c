@@ -159,13 +159,13 @@ static int check_gap(struct inherited_check *check, struct segment_range rest)
 	return r < 0 ? r : check_remote(check, &rest);
 }
 
-static int check_range(void *arg, enum inherited_kind kind, uint64_t start, uint64_t end)
+static int check_range(void *arg, enum engine_location location, uint64_t start, uint64_t end)
 {
 	struct inherited_check *check = arg;
 	const struct segment_range range = {check->segment->record.uuid, start, end};
 	struct reterr finding = {0};
 
-	int r = kind == INHERITED_LOCAL
+	int r = location == ENGINE_LOCAL
 			? fsck_check_sealed(check->f, check->segment, start, &end, &finding)
 			: 0;
 	if (r > 0)

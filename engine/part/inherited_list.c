@@ -46,13 +46,12 @@ int inherited_list_walk(struct disk *disk, const struct uuid *segment, uint64_t 
 		if (measured < 0 || found->start < at || size == 0 || size > length - found->start)
 			continue;
 		if (found->start > at)
-			r = fn(arg, INHERITED_GAP, at, found->start);
+			r = fn(arg, ENGINE_ABSENT, at, found->start);
 		at = found->start + size;
 		if (r == 0)
-			r = fn(arg, found->data ? INHERITED_LOCAL : INHERITED_EVICTED, found->start,
-			       at);
+			r = fn(arg, found->data ? ENGINE_LOCAL : ENGINE_EVICTED, found->start, at);
 	}
-	return r == 0 && at < length ? fn(arg, INHERITED_GAP, at, length) : r;
+	return r == 0 && at < length ? fn(arg, ENGINE_ABSENT, at, length) : r;
 }
 
 static int clear_part(struct disk *disk, const struct uuid *segment, uint64_t start)

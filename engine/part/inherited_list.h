@@ -8,11 +8,11 @@
 #ifndef PROTOFS_ENGINE_PART_INHERITED_LIST_H
 #define PROTOFS_ENGINE_PART_INHERITED_LIST_H
 
+#include "engine/locate.h"
 #include "engine/part/list.h"
 
-enum inherited_kind { INHERITED_GAP, INHERITED_LOCAL, INHERITED_EVICTED };
-
-typedef int inherited_range_fn(void *arg, enum inherited_kind kind, uint64_t start, uint64_t end);
+typedef int inherited_range_fn(void *arg, enum engine_location location, uint64_t start,
+			       uint64_t end);
 
 /* Calls FN for consecutive ranges that cover [0, LENGTH), until it fails. */
 MUST_CHECK int inherited_list_walk(struct disk *disk, const struct uuid *segment, uint64_t length,

@@ -186,7 +186,7 @@ static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame 
 static bool lacks_index(struct engine_segment *segment)
 {
 	return segment->inherited &&
-	       (!engine_has_tables(segment) ||
+	       (engine_bytes_in(segment, ENGINE_ABSENT) > 0 ||
 		damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, NULL));
 }
 
@@ -199,15 +199,15 @@ static int list_frames(struct engine *e, struct engine_segment *segment, uint64_
 
 	*ret = 0;
 	int r = segment_load_parts(segment, NULL);
-	bool bare = lacks_index(segment);
-	for (size_t at = 0; r == 0 && n < count && !bare; at++) {
+	bool absent = lacks_index(segment);
+	for (size_t at = 0; r == 0 && n < count && !absent; at++) {
 		uint64_t end;
 		size_t got = 0;
 		struct part *part = part_from(segment, from, at, &end);
 		if (!part)
 			break;
-		bare = part->bare;
-		if (!bare)
+		absent = part->location == ENGINE_ABSENT;
+		if (!absent)
 			r = part_frames(&walk, part, end, from, frames + n, count - n, &got);
 		part_unref(part);
 		/* Offsets must increase, or a listing would never end. */
@@ -216,7 +216,7 @@ static int list_frames(struct engine *e, struct engine_segment *segment, uint64_
 		n += got;
 	}
 	/* The segment may have been shed meanwhile. */
-	if (bare || lacks_index(segment) ||
+	if (absent || lacks_index(segment) ||
 	    ((r == -EBADMSG || r == -EIO) && (e->options.others || segment->inherited))) {
 		n = 0;
 		r = follow_headers(&walk, from, frames, count, &n);
@@ -425,7 +425,7 @@ int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 
 	frame_scan_init(&scan, 0, 0, NULL);
 	if (!known && part) {
-		invariant(!part->wal && !part->bare);
+		invariant(!part->wal && part->location != ENGINE_ABSENT);
 		r = part_acquire_sealed(e, &segment->uuid, part, err, &sealed);
 		if (r == 0) {
 			r = segment_frames_behind(segment, sealed, last, &scan, err);

@@ -28,7 +28,7 @@ _Static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "engine.h exports t
 struct source {
 	struct engine_segment *segment;
 	struct part *part;     /* referenced */
-	struct sealed *sealed; /* NULL: the part's WAL, or a bare part */
+	struct sealed *sealed; /* NULL: the part's WAL, or an absent part */
 	bool remote;           /* the bytes come from the reader */
 	bool unverified;       /* ... which may leave their verification to the part's table */
 	uint64_t readable;     /* length of the part's prefix that this source serves */
@@ -235,14 +235,15 @@ static int check_page(const struct source *source, uint64_t page, uint8_t *data,
 {
 	struct hash wanted = {0};
 
-	/* A bare part has no checksums: the reader has verified it. */
-	int known = source->part->bare ? 0 : page_checksum(source, page, &wanted);
+	/* An absent part has no checksums: the reader has verified it. */
+	int known = source->part->location == ENGINE_ABSENT ? 0
+							    : page_checksum(source, page, &wanted);
 	if (known < 0) {
 		record_page(source, page, false);
 		return reterr_set(why, known, "a page's checksum cannot be read: %s",
 				  strerror(-known));
 	}
-	if (r == 0 && !source->part->bare) {
+	if (r == 0 && source->part->location != ENGINE_ABSENT) {
 		struct hash got = hash_of(data, page_size(source, page));
 		if (!hash_equal(&got, &wanted))
 			r = damaged(source, page, "do not match their checksum", why);
@@ -477,7 +478,7 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	struct part *part = source->part;
 	int r = 0;
 
-	if (!part->wal && !part->bare) {
+	if (!part->wal && part->location != ENGINE_ABSENT) {
 		struct reterr why = {0};
 		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
 		if ((r == -EBADMSG || r == -EIO) && source->segment->inherited) {
@@ -491,9 +492,10 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 		if (r < 0)
 			return why.code ? reterr_set(err, r, "%s", why.text) : r;
 	}
-	source->remote = part->bare || (source->sealed && !source->sealed->data);
-	source->unverified = source->remote && !part->bare && e->options.reader &&
-			     e->options.reader->ops->read_unverified;
+	source->remote = part->location == ENGINE_ABSENT ||
+			 (source->sealed && !source->sealed->data);
+	source->unverified = source->remote && part->location != ENGINE_ABSENT &&
+			     e->options.reader && e->options.reader->ops->read_unverified;
 	r = read_source(source, offset - part->start, data, size, err);
 	if (r == -EBADMSG && source->unverified) { /* the reader retries, and names a bad object */
 		source->unverified = false;

@@ -38,7 +38,7 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 	if (!part)
 		return -EBADMSG;
 	int r = 0;
-	if (part->bare) {
+	if (part->location == ENGINE_ABSENT) {
 		r = computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
 	} else if (part->wal) {
 		*ret = part->wal->sums->mibs[mib - part->wal->sums->mib_first];

@@ -168,7 +168,7 @@ void points_close(struct engine *e, bool purge)
 
 void points_await_close(struct engine *e, struct part *part)
 {
-	if (atomic_load(&part->remote)) /* frees next to nothing, and its readers are slow */
+	if (part->location != ENGINE_LOCAL) /* frees next to nothing, and its readers are slow */
 		return;
 	points_lock(e);
 	part->awaited_by = e;

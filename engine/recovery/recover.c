@@ -30,7 +30,7 @@ static int adopt(struct engine_segment *segment, uint64_t start, uint64_t end, s
 		wal_free(wal);
 		return r;
 	}
-	atomic_store(&part->remote, remote);
+	part->location = remote ? ENGINE_EVICTED : ENGINE_LOCAL;
 	atomic_store(&part->used_ns, segment->modified_ns);
 	segment_lock(segment);
 	r = segment_push_part(segment, part);

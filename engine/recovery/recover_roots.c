@@ -94,7 +94,7 @@ static bool read_header(struct audit *audit, struct engine_segment *segment, uin
 		return r == 0;
 	}
 	/* Do not fetch evicted bytes: the network may be down. */
-	if (segment_is_remote_at(segment, offset) || segment_is_remote_at(segment, end - 1))
+	if (!engine_is_here(segment, offset, end))
 		return false;
 	return engine_read(e, segment, header, ENGINE_FRAME_HEADER_SIZE, offset, 0, &got, NULL) ==
 		       0 &&

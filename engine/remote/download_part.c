@@ -1,12 +1,12 @@
 /*
- * Downloads the start of a bare part into a sealed one. The steps, and the state after a crash:
+ * Downloads the start of an absent part into a sealed one. The steps, and the state after a crash:
  *
  *   1. delete leftovers, and create the part's file   it has no table, and is ignored
  *   2. fetch, write and flush its bytes               the same
  *   3. seal it (seal.c)                               it is local, once its table has its name
  *
  * Steps 1 and 3 own SEALING, which excludes the segment's removal. Step 2 waits for the remote, and
- * owns nothing; its reference to the bare part prevents shedding.
+ * owns nothing; its reference to the absent part prevents shedding.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -24,7 +24,7 @@ enum {
 
 struct part_download {
 	struct engine_segment *segment;
-	struct part *bare, *before; /* referenced; BEFORE may be NULL */
+	struct part *absent, *before; /* referenced; BEFORE may be NULL */
 	uint64_t end;
 	struct disk_file *file;
 	struct part_checksums *sums;
@@ -36,7 +36,7 @@ static void part_download_done(struct part_download *download)
 {
 	disk_close(download->file);
 	part_checksums_free(download->sums);
-	part_unref(download->bare);
+	part_unref(download->absent);
 	part_unref(download->before);
 }
 
@@ -52,10 +52,11 @@ uint64_t engine_download_pending(struct engine *e, struct engine_segment *segmen
 	segment_lock(segment);
 	const bool shed = segment->flags & CATALOGUE_REMOTE;
 	segment_unlock(segment);
-	return shed || !engine_needs_remote(e, segment) ? 0 : inherited_parts_bare_size(segment);
+	return shed || !engine_needs_remote(e, segment) ? 0
+							: engine_bytes_in(segment, ENGINE_ABSENT);
 }
 
-/* Chooses the range. It ends with a block or with the bare part, so that no block is needed twice. */
+/* Chooses the range. It ends with a block or with the absent part, so that no block is needed twice. */
 static int choose(struct part_download *download)
 {
 	struct engine_segment *segment = download->segment;
@@ -64,21 +65,22 @@ static int choose(struct part_download *download)
 	uint64_t total = 0;
 
 	segment_lock(segment);
-	for (size_t i = 0; i < segment->part_count && !download->bare; i++) {
-		if (!segment->parts[i]->bare || segment->flags & CATALOGUE_REMOTE)
+	for (size_t i = 0; i < segment->part_count && !download->absent; i++) {
+		if (segment->parts[i]->location != ENGINE_ABSENT ||
+		    segment->flags & CATALOGUE_REMOTE)
 			continue;
-		part_ref(download->bare = segment->parts[i]);
+		part_ref(download->absent = segment->parts[i]);
 		if (i > 0)
 			part_ref(download->before = segment->parts[i - 1]);
 	}
 	segment_unlock(segment);
-	if (!download->bare)
+	if (!download->absent)
 		return -ENOENT;
-	const uint64_t room = limit_download_room(e, &total), start = download->bare->start;
+	const uint64_t room = limit_download_room(e, &total), start = download->absent->start;
 	const uint64_t size = smaller(smaller(PART_SIZE, e->geometry.data_size),
 				      smaller(limit_part_size(e), total / DISK_SHARE));
 	const uint64_t end = start + (size > block ? size : block);
-	download->end = smaller(end - end % block, download->bare->end);
+	download->end = smaller(end - end % block, download->absent->end);
 	return download->end - start > room ? -ENOSPC : 0;
 }
 
@@ -87,7 +89,7 @@ static int continue_before(struct part_download *download)
 {
 	struct engine_segment *segment = download->segment;
 	struct engine *e = segment_engine(segment);
-	const uint64_t start = download->bare->start;
+	const uint64_t start = download->absent->start;
 	struct reterr why = {0};
 	struct sealed *sealed;
 	uint8_t *head = NULL;
@@ -138,12 +140,12 @@ static int check_replaceable(const struct part_download *download, struct remote
 		const struct part_found *found = &list.items[i];
 		uint64_t size = 0;
 
-		if (found->start < download->bare->start || !found->data)
+		if (found->start < download->absent->start || !found->data)
 			continue;
 		r = part_file_size(disk, uuid, found->start, &size);
 		if (r == 0)
 			r = probe_remote(download, from, found->start,
-					 smaller(found->start + size, download->bare->end));
+					 smaller(found->start + size, download->absent->end));
 	}
 	return r;
 }
@@ -153,7 +155,8 @@ static int clear_files(void *arg)
 	const struct part_download *download = arg;
 
 	return inherited_list_clear(segment_engine(download->segment)->disk,
-				    &download->segment->uuid, download->bare->start, download->end);
+				    &download->segment->uuid, download->absent->start,
+				    download->end);
 }
 
 static int create_file(void *arg)
@@ -168,7 +171,7 @@ static int create_file(void *arg)
 	if (r == -EEXIST || r == 0)
 		r = clear_files(download);
 	if (r == 0)
-		r = part_file_open(disk, PART_DATA, uuid, download->bare->start,
+		r = part_file_open(disk, PART_DATA, uuid, download->absent->start,
 				   DISK_WRITE | DISK_CREATE, &download->file);
 	if (r == 0)
 		r = disk_sync_dir(disk, dir);
@@ -189,7 +192,7 @@ static int copy(struct part_download *download, struct remote_reader *from, int 
 	struct engine_segment *segment = download->segment;
 	const uint64_t block = segment_engine(segment)->superblock.block_size;
 	uint8_t *piece = malloc(APPEND_PIECE_MAX);
-	uint64_t at = download->bare->start, flushed = at;
+	uint64_t at = download->absent->start, flushed = at;
 	int r = piece ? 0 : -ENOMEM;
 
 	while (r == 0 && at < download->end && !is_removed(segment)) {
@@ -216,7 +219,7 @@ static int publish(void *arg)
 	const struct part_download *download = arg;
 	struct engine_segment *segment = download->segment;
 	struct engine *e = segment_engine(segment);
-	const uint64_t start = download->bare->start;
+	const uint64_t start = download->absent->start;
 	const struct seal_request request = {
 		.disk = e->disk,
 		.geometry = e->geometry,
@@ -242,7 +245,7 @@ static int publish(void *arg)
 	(void)!part_file_open(e->disk, PART_DATA, &segment->uuid, start, DISK_READ_FRESH,
 			      &uncached);
 	disk_close(uncached);
-	return inherited_parts_add(segment, download->bare, start + header.length);
+	return inherited_parts_add(segment, download->absent, start + header.length);
 }
 
 int engine_download_part(struct engine *e, struct engine_segment *segment,
@@ -274,6 +277,6 @@ int engine_download_part(struct engine *e, struct engine_segment *segment,
 		(void)!segment_with_sealing(segment, clear_files, &download);
 		return r;
 	}
-	*ret_end = download.bare->start + download.sums->length;
+	*ret_end = download.absent->start + download.sums->length;
 	return fetched;
 }

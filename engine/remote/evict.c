@@ -65,7 +65,8 @@ static uint64_t kept_from(const struct engine_segment *segment, const struct par
 /* Segment locked: the offset from which PART is currently local. */
 static uint64_t local_from(const struct part *part)
 {
-	return atomic_load(&part->remote) ? part->end - atomic_load(&part->kept_size) : part->start;
+	return part->location != ENGINE_LOCAL ? part->end - atomic_load(&part->kept_size)
+					      : part->start;
 }
 
 static struct part *find_part(struct engine_segment *segment, uint64_t start)
@@ -85,8 +86,8 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 	char text[UUID_TEXT_LENGTH + 1];
 	(void)uuid_format(&segment->uuid, text);
 
-	if (segment->state == SEGMENT_REMOVED || !part || part->bare ||
-	    (atomic_load(&part->remote) && atomic_load(&part->kept_size) == 0))
+	if (segment->state == SEGMENT_REMOVED || !part || part->location == ENGINE_ABSENT ||
+	    (part->location != ENGINE_LOCAL && atomic_load(&part->kept_size) == 0))
 		return reterr_set(err, -ENOENT, "segment %s: no such part is on this disk", text);
 	if (segment_claimed(segment, SEGMENT_IMPORTING))
 		return reterr_set(err, -EBUSY, "segment %s is still being imported", text);
@@ -176,7 +177,7 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 		      struct reterr *err)
 {
 	struct engine *e = segment_engine(segment);
-	bool here = !atomic_load(&part->remote);
+	bool here = part->location == ENGINE_LOCAL;
 	struct sealed *sealed;
 
 	/* Fetched bytes can only be verified with an intact table and index. */

@@ -140,16 +140,6 @@ static int check_follows(struct engine *e, struct reterr *err)
 	return engine_check_running(e, err);
 }
 
-bool engine_has_parts(const struct engine_segment *segment)
-{
-	return !segment->inherited || segment->has_parts;
-}
-
-bool engine_has_tables(struct engine_segment *segment)
-{
-	return inherited_parts_bare_size(segment) == 0;
-}
-
 /* Owns SEALING. */
 static int record_inherited(void *arg)
 {

@@ -8,14 +8,13 @@
 #include "base/array.h"
 #include "engine/part/inherited_list.h"
 
-static int new_part(const struct engine_segment *segment, enum inherited_kind kind, uint64_t start,
-		    uint64_t end, struct part **ret)
+static int new_part(const struct engine_segment *segment, enum engine_location location,
+		    uint64_t start, uint64_t end, struct part **ret)
 {
 	const int r = part_new(start, end, NULL, ret);
 	if (r < 0)
 		return r;
-	(*ret)->bare = kind == INHERITED_GAP;
-	atomic_store(&(*ret)->remote, kind != INHERITED_LOCAL);
+	(*ret)->location = location;
 	atomic_store(&(*ret)->used_ns, segment->modified_ns);
 	return 0;
 }
@@ -26,9 +25,9 @@ static void recount(struct engine_segment *segment)
 	segment->remote = 0;
 	for (size_t i = 0; i < segment->part_count; i++) {
 		const struct part *part = segment->parts[i];
-		if (atomic_load(&part->remote))
+		if (part->location != ENGINE_LOCAL)
 			segment->remote += part->end - part->start;
-		if (!part->bare)
+		if (part->location != ENGINE_ABSENT)
 			segment->has_parts = true;
 	}
 	change_log_count(segment);
@@ -46,12 +45,12 @@ static size_t index_of(const struct engine_segment *segment, const struct part *
 	return at;
 }
 
-static int push_range(void *arg, enum inherited_kind kind, uint64_t start, uint64_t end)
+static int push_range(void *arg, enum engine_location location, uint64_t start, uint64_t end)
 {
 	struct engine_segment *segment = arg;
 	struct part *part = NULL;
 
-	int r = new_part(segment, kind, start, end, &part);
+	int r = new_part(segment, location, start, end, &part);
 	if (r == 0)
 		r = segment_push_part(segment, part);
 	if (r < 0)
@@ -71,31 +70,19 @@ int inherited_parts_load(struct engine_segment *segment)
 	return r;
 }
 
-uint64_t inherited_parts_bare_size(struct engine_segment *segment)
-{
-	uint64_t size = 0;
-
-	segment_lock(segment);
-	for (size_t i = 0; i < segment->part_count; i++)
-		if (segment->parts[i]->bare)
-			size += segment->parts[i]->end - segment->parts[i]->start;
-	segment_unlock(segment);
-	return size;
-}
-
-int inherited_parts_add(struct engine_segment *segment, struct part *bare, uint64_t end)
+int inherited_parts_add(struct engine_segment *segment, struct part *absent, uint64_t end)
 {
 	struct part *local = NULL, *rest = NULL;
 
 	segment_lock(segment);
-	const size_t at = index_of(segment, bare);
+	const size_t at = index_of(segment, absent);
 	invariant(at < segment->part_count);
 	int r = array_reserve(&segment->parts, &segment->part_capacity, segment->part_count + 1,
 			      sizeof(*segment->parts));
 	if (r == 0)
-		r = new_part(segment, INHERITED_LOCAL, bare->start, end, &local);
-	if (r == 0 && end < bare->end)
-		r = new_part(segment, INHERITED_GAP, end, bare->end, &rest);
+		r = new_part(segment, ENGINE_LOCAL, absent->start, end, &local);
+	if (r == 0 && end < absent->end)
+		r = new_part(segment, ENGINE_ABSENT, end, absent->end, &rest);
 	if (rest) {
 		for (size_t i = segment->part_count++; i > at + 1; i--)
 			segment->parts[i] = segment->parts[i - 1];
@@ -106,24 +93,24 @@ int inherited_parts_add(struct engine_segment *segment, struct part *bare, uint6
 		recount(segment);
 	}
 	segment_unlock(segment);
-	part_unref(r == 0 ? bare : local);
+	part_unref(r == 0 ? absent : local);
 	return r;
 }
 
 int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 			   const struct reterr *why)
 {
-	struct part *bad = *part, *bare = NULL;
+	struct part *bad = *part, *absent = NULL;
 	struct reterr event;
 
 	segment_lock(segment);
-	const int r = new_part(segment, INHERITED_GAP, bad->start, bad->end, &bare);
+	const int r = new_part(segment, ENGINE_ABSENT, bad->start, bad->end, &absent);
 	const size_t at = index_of(segment, bad);
 	const bool replaced = r == 0 && at < segment->part_count &&
 			      !segment_claimed(segment, SEGMENT_SEALING);
 	if (replaced) {
-		part_ref(bare);
-		segment->parts[at] = bare;
+		part_ref(absent);
+		segment->parts[at] = absent;
 		recount(segment);
 	}
 	segment_unlock(segment);
@@ -138,7 +125,7 @@ int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 		engine_report(segment_engine(segment), &event);
 	}
 	part_unref(bad);
-	*part = bare;
+	*part = absent;
 	return 0;
 }
 
@@ -152,7 +139,7 @@ int inherited_parts_drop(struct engine_segment *segment)
 		r = segment_remove_dir(segment, PART_DATA);
 	atomic_store(&segment->download, DOWNLOAD_UNKNOWN);
 	if (r == 0)
-		r = part_new_bare(segment->length, &list[0]);
+		r = part_new_absent(segment->length, &list[0]);
 	if (r < 0) {
 		free((void *)list);
 		return r;

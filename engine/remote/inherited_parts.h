@@ -2,7 +2,7 @@
  * The parts of an inherited segment. They cover it without gaps, and each is in one of these states:
  *
  *            download              eviction               shedding
- *    BARE  ------------>  LOCAL  ------------>  EVICTED  ---------->  BARE, with CATALOGUE_REMOTE
+ *    ABSENT  ------------>  LOCAL  ------------>  EVICTED  ---------->  ABSENT, with CATALOGUE_REMOTE
  *          <------------
  *           bad table
  *
@@ -16,16 +16,15 @@
 
 #include "engine/core.h"
 
-/* At open: replaces the one bare part by those that the disk has. */
+/* At open: replaces the one absent part by those that the disk has. */
 MUST_CHECK int inherited_parts_load(struct engine_segment *segment);
-/* The size of its bare parts. Takes the lock. */
-uint64_t inherited_parts_bare_size(struct engine_segment *segment);
-/* Owns SEALING: BARE is now a sealed part up to END. -ENOMEM. */
-MUST_CHECK int inherited_parts_add(struct engine_segment *segment, struct part *bare, uint64_t end);
-/* Exchanges the reference to *PART, whose files are unusable, for one to a bare part. -ENOMEM. */
+/* Owns SEALING: ABSENT is now a sealed part up to END. -ENOMEM. */
+MUST_CHECK int inherited_parts_add(struct engine_segment *segment, struct part *absent,
+				   uint64_t end);
+/* Exchanges the reference to *PART, whose files are unusable, for one to an absent part. -ENOMEM. */
 MUST_CHECK int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 				      const struct reterr *why);
-/* Owns SEALING: durably deletes all its files, which leaves one bare part. */
+/* Owns SEALING: durably deletes all its files, which leaves one absent part. */
 MUST_CHECK int inherited_parts_drop(struct engine_segment *segment);
 
 #endif

@@ -41,29 +41,3 @@ int remote_read_unverified(struct remote_reader *reader, struct engine_segment *
 
 	return remote_read(&adapter.base, segment, data, size, offset, err);
 }
-
-bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset)
-{
-	(void)!segment_load_parts(segment, NULL); /* a read will return the error */
-	segment_lock(segment);
-	struct part *part = offset < segment->length ? segment_part_at(segment, offset) : NULL;
-	segment_unlock(segment);
-	bool remote = part && atomic_load(&part->remote);
-	part_unref(part);
-	return remote;
-}
-
-bool engine_is_here(struct engine_segment *segment, uint64_t from, uint64_t to)
-{
-	bool here = segment_load_parts(segment, NULL) == 0;
-	segment_lock(segment);
-	for (size_t i = 0; i < segment->part_count && here; i++) {
-		const struct part *part = segment->parts[i];
-		bool last = i + 1 == segment->part_count;
-		uint64_t end = last ? segment->length : segment->parts[i + 1]->start;
-		here = part->start >= to || end <= from || !atomic_load(&part->remote);
-	}
-	here = (here || atomic_load(&segment->download) == DOWNLOAD_WHOLE) && to <= segment->length;
-	segment_unlock(segment);
-	return here;
-}

@@ -2,7 +2,7 @@
  * Shedding turns a wholly evicted segment of the tree into an inherited one, which has no files. The
  * checksums in the bucket then verify its bytes. The steps, and the state after a crash:
  *
- *   1. replace its parts in memory by one bare part   it is still evicted
+ *   1. replace its parts in memory by one absent part   it is still evicted
  *   2. record it as inherited, also in the mirror     it is inherited, and its files are ignored
  *   3. delete sealed/<uuid>, then segments/<uuid>     the latter makes the next mount repeat this
  */
@@ -54,7 +54,7 @@ static int close_part(struct engine_segment *segment, struct part *part)
 	struct engine *e = segment_engine(segment);
 	struct sealed *sealed;
 
-	if (part->bare)
+	if (part->location == ENGINE_ABSENT)
 		return 0;
 	int r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
 	if (r < 0)
@@ -67,20 +67,20 @@ static int close_part(struct engine_segment *segment, struct part *part)
 }
 
 /* Segment locked: step 1. -EBUSY a reader has a part, and would miss its table. */
-static int make_bare(struct engine_segment *segment)
+static int make_absent(struct engine_segment *segment)
 {
-	struct part *bare;
+	struct part *absent;
 
 	segment_assert_locked(segment);
 	for (size_t i = 0; i < segment->part_count; i++)
 		if (atomic_load(&segment->parts[i]->refs) > 1)
 			return -EBUSY;
-	int r = part_new_bare(segment->length, &bare);
+	int r = part_new_absent(segment->length, &absent);
 	if (r < 0)
 		return r;
 	while (segment->part_count > 0)
 		part_unref(segment->parts[--segment->part_count]);
-	segment->parts[segment->part_count++] = bare;
+	segment->parts[segment->part_count++] = absent;
 	segment->frames_end = segment->length;
 	segment->loaded = LOADED_PARTS;
 	disk_usage_touch(segment);
@@ -111,7 +111,7 @@ static int shed_claimed(struct engine_segment *segment)
 	if (r < 0)
 		return r;
 	segment_lock(segment);
-	r = make_bare(segment);
+	r = make_absent(segment);
 	segment_unlock(segment);
 	if (r == 0)
 		r = segment_record(segment, CATALOGUE_SEALED, NULL);

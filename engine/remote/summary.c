@@ -29,22 +29,10 @@ static struct part *sealed_part_at(struct engine_segment *segment, uint64_t offs
 	segment_lock(segment);
 	struct part *part = offset < segment->sealed ? segment_part_at(segment, offset) : NULL;
 	segment_unlock(segment);
-	if (!part || (!part->wal && !part->bare))
+	if (!part || (!part->wal && part->location != ENGINE_ABSENT))
 		return part;
 	part_unref(part);
 	return NULL;
-}
-
-bool engine_sealed_at(struct engine_segment *segment, uint64_t offset, struct engine_sealed *ret)
-{
-	struct part *part = sealed_part_at(segment, offset);
-
-	if (!part)
-		return false;
-	*ret = (struct engine_sealed){
-		.start = part->start, .end = part->end, .evicted = atomic_load(&part->remote)};
-	part_unref(part);
-	return true;
 }
 
 static int append_file(struct buf *to, struct disk_file *file)
@@ -212,7 +200,7 @@ static int add_part(struct engine_segment *segment, const struct sealed *sealed,
 		r = part_new(header->start, end, NULL, &part);
 	if (r < 0)
 		return r;
-	atomic_store(&part->remote, true);
+	part->location = ENGINE_EVICTED;
 	atomic_store(&part->kept_size, header->length - sealed->local_from);
 	segment_lock(segment);
 	r = segment_push_part(segment, part);

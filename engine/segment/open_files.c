@@ -122,7 +122,7 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 
 	mutex_lock(&e->files.lock);
 	/* A descriptor opened just before the eviction would pin the part's space. */
-	bool outdated = mine->data && atomic_load(&part->remote);
+	bool outdated = mine->data && part->location != ENGINE_LOCAL;
 	if (!part->sealed && !part->removed && !outdated) {
 		if (e->files.count == SEALED_OPEN_MAX)
 			evicted_part = evict_locked(e, &evicted);
@@ -179,7 +179,7 @@ static void retire_files(struct engine *e, struct part *part, bool evicted)
 
 	mutex_lock(&e->files.lock);
 	if (evicted)
-		atomic_store(&part->remote, true);
+		part->location = ENGINE_EVICTED;
 	part->retiring = part->sealed != NULL;
 	struct part *dropped = drop_unwanted_locked(e, part, &sealed);
 	mutex_unlock(&e->files.lock);

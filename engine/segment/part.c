@@ -19,13 +19,12 @@ int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret)
 	return 0;
 }
 
-int part_new_bare(uint64_t length, struct part **ret)
+int part_new_absent(uint64_t length, struct part **ret)
 {
 	int r = part_new(0, length, NULL, ret);
 	if (r < 0)
 		return r;
-	(*ret)->bare = true;
-	atomic_store(&(*ret)->remote, true);
+	(*ret)->location = ENGINE_ABSENT;
 	return 0;
 }
 
@@ -54,7 +53,7 @@ int segment_push_part(struct engine_segment *segment, struct part *part)
 	if (r < 0)
 		return r;
 	segment->parts[segment->part_count++] = part;
-	if (!part->bare)
+	if (part->location != ENGINE_ABSENT)
 		disk_usage_touch(segment);
 	return 0;
 }
@@ -102,7 +101,7 @@ static int push_listed(struct engine_segment *segment, const struct part_list *l
 		uint64_t end = i < list->count ? list->items[i].start : segment->sealed;
 		r = part_new(found->start, end, NULL, &part);
 		if (r == 0) {
-			atomic_store(&part->remote, part_is_remote(found));
+			part->location = part_is_remote(found) ? ENGINE_EVICTED : ENGINE_LOCAL;
 			atomic_store(&part->used_ns, segment->modified_ns);
 			remote += part_is_remote(found) ? end - found->start : 0;
 			r = segment_push_part(segment, part);

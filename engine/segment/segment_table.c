@@ -112,7 +112,7 @@ int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number, enum
 int segment_set_inherited(struct engine_segment *segment, uint64_t length)
 {
 	struct part *part;
-	int r = part_new_bare(length, &part);
+	int r = part_new_absent(length, &part);
 	if (r < 0)
 		return r;
 	r = segment_push_part(segment, part);

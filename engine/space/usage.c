@@ -74,9 +74,9 @@ uint64_t part_measure(struct engine_segment *segment, struct part *part)
 {
 	uint64_t size = atomic_load(&part->sidecar_size);
 
-	if (size || part->bare || part->wal)
+	if (size || part->location == ENGINE_ABSENT || part->wal)
 		return size;
-	const bool remote = atomic_load(&part->remote);
+	const bool remote = part->location != ENGINE_LOCAL;
 	if (remote && segment->class == ENGINE_CLASS_TREE_DATA)
 		size = summary_size(part->end - part->start);
 	else
@@ -109,7 +109,7 @@ static bool count_part(struct engine_segment *segment, size_t at, enum usage_kin
 		return part != NULL;
 
 	const uint64_t sidecars = part_measure(segment, part);
-	if (atomic_load(&part->remote)) {
+	if (part->location != ENGINE_LOCAL) {
 		bytes->of[USAGE_METADATA] += sidecars;
 		bytes->of[kind] += atomic_load(&part->kept_size);
 	} else {

@@ -315,6 +315,13 @@ static int publish_held(struct engine *e)
 	return r;
 }
 
+static bool is_remote(struct engine_segment *segment, uint64_t offset)
+{
+	struct engine_range range;
+
+	return engine_locate(segment, offset, &range) == 0 && range.location != ENGINE_LOCAL;
+}
+
 /*
  * Checks a remote pointer before PUBLISHING is taken, since a fetch may take minutes. 1: a complete
  * frame; 0: check it under the claim; or an error.
@@ -324,8 +331,7 @@ static int probe_remote(struct engine *e, const struct engine_pointer *pointer, 
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
 	uint64_t last = pointer->offset + ENGINE_FRAME_HEADER_SIZE - 1;
 
-	if (!segment || (!segment_is_remote_at(segment, pointer->offset) &&
-			 !segment_is_remote_at(segment, last)))
+	if (!segment || (!is_remote(segment, pointer->offset) && !is_remote(segment, last)))
 		return 0;
 	int r = check_pointer(e, pointer, err);
 	return r < 0 ? r : !r;

@@ -10,6 +10,7 @@
 
 #include "engine/damage.h"
 #include "engine/follow.h"
+#include "engine/locate.h"
 
 enum { SUMS_AT_ONCE = 64 };
 
@@ -51,17 +52,20 @@ static int reconcile(struct engine *engine, const struct manifest_segment *entry
 	struct engine_segment_info info;
 	int same = 0;
 
-	if (!segment || entry->length == 0 || !engine_has_parts(segment))
+	if (!segment || entry->length == 0)
 		return 0;
 	engine_segment_info(engine, segment, &info);
 	if (info.length == 0)
 		return engine_copy_remove(engine, &entry->uuid, err);
+	const uint64_t absent = engine_bytes_in(segment, ENGINE_ABSENT);
+	if (absent == info.length)
+		return 0;
 	if (info.length == entry->length && engine_class_is_tree(info.class))
 		return info.inherited || info.remote > 0
 			       ? 0
 			       : disown_if_damaged(engine, segment, entry, err);
 	/* The checksum of an incomplete download would cost the rest of it, before the mount. */
-	if (info.length == entry->length && entry->summed && engine_has_tables(segment))
+	if (info.length == entry->length && entry->summed && absent == 0)
 		same = has_checksum(engine, segment, entry);
 	if (same < 0 && same != -EBADMSG)
 		return reterr_set(err, same, "cannot compare segment %s with the bucket: %s",
@@ -85,7 +89,7 @@ static bool has_any(struct engine *engine, const struct segment_range *range)
 	struct engine_segment *segment = engine_segment_find(engine, &range->segment);
 	struct engine_segment_info info;
 
-	if (!segment || !engine_has_parts(segment))
+	if (!segment || engine_bytes_in(segment, ENGINE_LOCAL) == 0)
 		return false;
 	engine_segment_info(engine, segment, &info);
 	for (uint64_t at = range->from; at < range->to && at < info.length;

@@ -5,6 +5,7 @@
 #include <stddef.h>
 
 #include "base/invariant.h"
+#include "engine/locate.h"
 #include "engine/tier.h"
 #include "store/remote/cloud.h"
 
@@ -44,7 +45,7 @@ static int summarize(struct segment_source *source, const struct source_segment 
 	struct engine_segment *segment = engine_segment_find_readable(e, &wanted->uuid);
 	const uint64_t offset = wanted->length;
 	struct engine_segment_info info;
-	struct engine_sealed part;
+	struct engine_range part;
 
 	if (!segment)
 		return -ENOENT;
@@ -54,10 +55,11 @@ static int summarize(struct segment_source *source, const struct source_segment 
 	if (offset == info.sealed && info.length - offset >= SEAL_SIZE_MIN &&
 	    uploaded_length(tier, &info) >= info.length)
 		(void)!engine_seal(e, segment, NULL); /* otherwise its bytes are sent */
-	if (!engine_sealed_at(segment, offset, &part))
+	if (engine_locate(segment, offset, &part) < 0 || !part.sealed)
 		return -ENOENT;
 	*ret_end = part.end;
-	if (part.start != offset || (!part.evicted && uploaded_length(tier, &info) < part.end))
+	if (part.start != offset ||
+	    (part.location == ENGINE_LOCAL && uploaded_length(tier, &info) < part.end))
 		return -ENOENT;
 	return engine_summarize(segment, offset, ret, NULL);
 }

@@ -1,0 +1,39 @@
+/*
+ * Where the bytes of a segment are. Each part is in one of three states:
+ *
+ *   state     on this disk                 verified by
+ *   LOCAL     its bytes and its table      the table
+ *   EVICTED   its table, perhaps a tail    the table
+ *   ABSENT    nothing                      the checksums in the bucket
+ *
+ *              download               eviction                 shedding
+ *    ABSENT  ------------>  LOCAL  ------------>  EVICTED  ------------>  ABSENT
+ *            <------------         <------------
+ *              bad table       download of metadata
+ *
+ * Corrupt and lost ranges (damage.h) are independent of these states, and so is the block cache.
+ * An answer may be outdated when it is returned. No call waits for the remote.
+ */
+#ifndef PROTOFS_ENGINE_LOCATE_H
+#define PROTOFS_ENGINE_LOCATE_H
+
+#include "engine/engine.h"
+
+enum engine_location { ENGINE_LOCAL, ENGINE_EVICTED, ENGINE_ABSENT };
+
+struct engine_range {
+	uint64_t start, end; /* its pages of ENGINE_PAGE_SIZE count from START */
+	enum engine_location location;
+	bool sealed; /* otherwise it is local, and has no table yet */
+};
+
+/*
+ * Describes the part that holds OFFSET. -ENOENT the segment ends before it; -EBADMSG the part is
+ * missing; or the error of listing the parts.
+ */
+MUST_CHECK int engine_locate(struct engine_segment *segment, uint64_t offset,
+			     struct engine_range *ret);
+/* How many bytes of SEGMENT are in this state. Does not read the disk. */
+uint64_t engine_bytes_in(struct engine_segment *segment, enum engine_location location);
+
+#endif
