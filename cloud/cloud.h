@@ -215,11 +215,24 @@ MUST_CHECK int cloud_open(const char *url, const struct cloud_options *options, 
 
 struct block_cache;
 
+struct block_cache_budget {
+	uint64_t size_max;
+	uint64_t reach; /* the size that it could get; a larger working set counts as a scan */
+};
+
+/*
+ * Says what the cache may take now, if a writer WANTED that many more bytes. False: that is not known
+ * yet. Any thread calls it, without the cache's lock.
+ */
+typedef bool block_cache_budget_fn(void *arg, uint64_t wanted, struct block_cache_budget *ret);
+
 struct block_cache_options {
 	const char *dir; /* the store's directory; the cache is cloud_page_cache/server_<id>/ in it */
-	const char *lent;   /* a second store whose cache is read only; NULL: none */
-	const char *server; /* the <id>; NAME_MAX bytes at most, with its prefix */
-	uint64_t size_max;  /* bytes of disk, a hard limit; 0: 500 MB */
+	const char *lent;              /* a second store whose cache is read only; NULL: none */
+	const char *server;            /* the <id>; NAME_MAX bytes at most, with its prefix */
+	uint64_t size_max;             /* bytes of disk, a hard limit; 0: 500 MB */
+	block_cache_budget_fn *budget; /* replaces SIZE_MAX every second; NULL: that is fixed */
+	void *budget_arg;
 	uint64_t block_size;
 	/*
 	 * Write every block to disk, even if readers must wait. Otherwise a slow disk skips some.
@@ -237,6 +250,7 @@ struct block_cache_options {
 struct block_cache_status {
 	uint64_t hits, misses, evictions, damaged; /* since open */
 	uint64_t blocks, bytes, size_max;
+	uint64_t pinned;     /* of BYTES; they do not count against SIZE_MAX */
 	uint64_t read_ahead; /* blocks fetched before they were asked for */
 	uint64_t from_peers; /* objects that came from a cluster's members, not from the remote */
 };
@@ -262,6 +276,10 @@ MUST_CHECK int block_cache_read(struct block_cache *cache, const char *key, void
 void block_cache_want(struct block_cache *cache, const char *key);
 /* From now on, asks PEERS (borrowed; only its READ is used) before the store below. */
 void block_cache_set_peers(struct block_cache *cache, struct remote_reader *peers);
+/* Asks for the budget now, and evicts down to it. */
+void block_cache_fit(struct block_cache *cache, uint64_t wanted);
+/* The bytes of the objects that were read more than once, and were last used at TIME_NS or later. */
+uint64_t block_cache_hot_since(struct block_cache *cache, uint64_t time_ns);
 void block_cache_stop(struct block_cache *cache);
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret);
 

@@ -10,6 +10,7 @@
 #include "base/fd.h"
 #include "base/memory.h"
 #include "cloud/backend/block_key.h"
+#include "cloud/backend/chunk_sums.h"
 
 #define SIZE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
 
@@ -30,74 +31,6 @@ struct request {
 	size_t *ret;
 	struct block_head *ret_head;
 };
-
-/* Whether R means a corrupt cache file rather than a failure of the system. */
-static bool is_damage(int r)
-{
-	return r == -EBADMSG || r == -ENOENT || r == -EIO || r == -EINVAL || r == -EUCLEAN;
-}
-
-/* Verifies a file on first use. -EAGAIN it was dropped. Temporarily releases the lock. */
-static int verify(struct block_cache *cache, struct cache_entry *entry)
-{
-	entry->busy = true;
-	mutex_unlock(&cache->lock);
-	if (!entry->sums) /* owned by the thread that set BUSY */
-		entry->sums = calloc(cache_file_pages(entry->file.head.size), sizeof(*entry->sums));
-	int r = entry->unnamed
-			? cache_file_verify_fd(entry->fd, &entry->file, entry->sums)
-			: cache_file_verify(cache_dir_of(cache, entry), &entry->file, entry->sums);
-	mutex_lock(&cache->lock);
-	entry->busy = false;
-	entry->verified = r == 0;
-	(void)pthread_cond_broadcast(&cache->changed);
-	if (!is_damage(r))
-		return r;
-	cache->damaged++;
-	cache_drop(cache, entry);
-	return -EAGAIN;
-}
-
-/* Temporarily releases the lock. -EAGAIN repeat the lookup. */
-static int read_entry(struct block_cache *cache, struct cache_entry *entry,
-		      const struct request *request)
-{
-	if (entry->busy) {
-		cond_wait(&cache->changed, &cache->lock);
-		return -EAGAIN;
-	}
-	int r = entry->verified ? 0 : verify(cache, entry);
-	if (r < 0)
-		return r;
-
-	entry->pins++;
-	cache_table_touch(&cache->table, entry, request->size, cache->clock->now_ms(cache->clock));
-	mutex_unlock(&cache->lock);
-	struct block_head head = entry->file.head;
-	size_t got;
-	if (entry->unnamed)
-		r = cache_file_read_fd(entry->fd, &entry->file, entry->sums, request->data,
-				       request->size, request->offset, &got);
-	else
-		r = cache_file_read(cache_dir_of(cache, entry), &entry->file, entry->sums,
-				    request->data, request->size, request->offset, &got);
-	mutex_lock(&cache->lock);
-	if (--entry->pins == 0)
-		(void)pthread_cond_broadcast(&cache->changed);
-	if (r == 0) {
-		*request->ret = got;
-		if (request->ret_head)
-			*request->ret_head = head;
-		return 0;
-	}
-	if (!is_damage(r))
-		return r;
-	if (!entry->busy) {
-		cache->damaged++;
-		cache_drop(cache, entry);
-	}
-	return -EAGAIN;
-}
 
 /* Copies from a completed fetch. The caller holds a reference, but not the lock. */
 static int read_fetch(const struct fetch *fetch, const struct request *request, struct reterr *err)
@@ -156,7 +89,8 @@ static int attempt(struct block_cache *cache, const struct request *request, boo
 	if (!fetch) {
 		struct cache_entry *entry = cache_table_find(&cache->table, &request->id);
 		if (entry) {
-			int r = read_entry(cache, entry, request);
+			int r = cache_read_entry(cache, entry, request->data, request->size,
+						 request->offset, request->ret, request->ret_head);
 			*again = r == -EAGAIN;
 			cache->hits += r == 0;
 			return r < 0 && !*again
@@ -289,32 +223,52 @@ bool block_cache_is_coming(struct block_cache *cache, const char *key)
 	return coming;
 }
 
+/* Temporarily releases the lock. -EAGAIN repeat the lookup. */
+static int find_head(struct block_cache *cache, const struct hash *id, struct block_head *ret)
+{
+	struct cache_entry *entry = cache_table_find(&cache->table, id);
+	size_t got;
+
+	for (const struct fetch *fetch = cache->fetches; fetch; fetch = fetch->next) {
+		if (hash_equal(&fetch->id, id) && fetch->state == FETCH_DONE && fetch->r == 0 &&
+		    !fetch->partial) {
+			*ret = fetch->file.head;
+			return 0;
+		}
+	}
+	if (!entry || entry->chunks != CACHE_WHOLE)
+		return -ENOENT;
+	const int r = cache_read_entry(cache, entry, NULL, 0, 0, &got, ret);
+	return r == 0 && entry->chunks != CACHE_WHOLE ? -ENOENT : r;
+}
+
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret)
 {
-	struct hash id = hash_of(key, strlen(key));
+	const struct hash id = hash_of(key, strlen(key));
+	int r = -EAGAIN;
+
 	mutex_lock(&cache->lock);
-	const struct cache_entry *entry = cache_table_find(&cache->table, &id);
-	const struct fetch *fetch = entry ? NULL : cache_fetch_find(cache, &id);
-	bool landed = fetch && fetch->state == FETCH_DONE && fetch->r == 0;
-	if (entry)
-		*ret = entry->file.head;
-	else if (landed)
-		*ret = fetch->file.head;
+	while (r == -EAGAIN)
+		r = find_head(cache, &id, ret);
 	mutex_unlock(&cache->lock);
-	return entry || landed;
+	return r == 0;
 }
 
 int block_cache_keys(struct block_cache *cache, const char *prefix, block_cache_key_fn *fn,
 		     void *arg)
 {
-	const size_t length = strlen(prefix);
 	const struct cache_entry *entry = NULL;
-	int r = 0;
+	char text[BLOCK_KEY_MAX + 1];
+	struct block_key key = {0};
 
+	(void)snprintf(text, sizeof(text), "%.*s", (int)strcspn(prefix, "+"), prefix);
+	int r = block_key_parse(text, &key);
+	const struct cache_block block = {key.segment, key.position};
 	mutex_lock(&cache->lock);
-	while (r == 0 && (entry = cache_table_next(&cache->table, entry)) != NULL)
-		if (strncmp(entry->file.key, prefix, length) == 0)
-			r = fn(arg, entry->file.key, entry->file.head.size);
+	while (r == 0 && (entry = cache_table_next_of(&cache->table, &block, entry)))
+		if (entry->chunks == CACHE_WHOLE &&
+		    strncmp(cache_entry_key(entry, text), prefix, strlen(prefix)) == 0)
+			r = fn(arg, text, entry->size);
 	mutex_unlock(&cache->lock);
 	return r;
 }
@@ -322,13 +276,15 @@ int block_cache_keys(struct block_cache *cache, const char *prefix, block_cache_
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret)
 {
 	mutex_lock(&cache->lock);
+	const uint64_t pinned = cache->table.lists[CACHE_PINNED].bytes;
 	*ret = (struct block_cache_status){
 		.hits = cache->hits,
 		.misses = cache->misses,
 		.evictions = cache->evictions,
 		.damaged = cache->damaged,
 		.blocks = cache->table.by_id.count,
-		.bytes = cache->used + cache->reserved,
+		.bytes = cache_table_size(&cache->table) + cache->reserved + pinned,
+		.pinned = pinned,
 		.size_max = cache->table.size_max,
 		.read_ahead = cache->read_ahead,
 		.from_peers = atomic_load(&cache->from_peers),
@@ -372,6 +328,7 @@ static void cache_free(struct block_cache *cache)
 {
 	concurrency_done(&cache->concurrency);
 	cache_table_done(&cache->table);
+	free(cache->pins);
 	(void)pthread_cond_destroy(&cache->work);
 	(void)pthread_cond_destroy(&cache->changed);
 	mutex_done(&cache->lock);
@@ -399,6 +356,9 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	cache->dir_fd = cache->lent_fd = -1;
 	(void)snprintf(cache->name, sizeof(cache->name), "server_%s", options->server);
 	cache->block_size = options->block_size;
+	cache->chunk_size = (uint32_t)chunk_size_of(options->block_size);
+	cache->budget = options->budget;
+	cache->budget_arg = options->budget_arg;
 	cache->buffers_max = (unsigned)buffers;
 	cache->keep_all = options->keep_all;
 	cache->threads_max = cache->buffers_max - CACHE_BUFFERS_ASKED < CACHE_THREADS_MAX
@@ -409,11 +369,13 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	if (options->temporary)
 		size_max = cache_make_temporary(cache, options->dir, size_max);
 	init_concurrency(cache, size_max, remote.encoded, options->transfers);
-	int r = cache_table_init(&cache->table, size_max, options->block_size);
+	int r = cache_table_init(&cache->table, size_max);
 	if (r < 0)
 		(void)reterr_set(err, r, "out of memory for the cache");
 	else
 		r = cache_load(cache, options->dir, options->lent, err);
+	if (r == 0 && (r = cache_upkeep_start(cache)) < 0)
+		(void)reterr_set(err, r, "cannot start the cache: %s", strerror(-r));
 	if (r < 0) {
 		cache_free(cache);
 		return r;
@@ -437,8 +399,7 @@ int block_cache_close(struct block_cache *cache)
 		return 0;
 	block_cache_stop(cache);
 	cache_fetches_done(cache);
-	if (cache->dirty)
-		cache_export(cache);
+	cache_upkeep_stop(cache);
 	int r = cache->unwritten < 0 ? cache->unwritten : cache->evictions > 0 ? -ENOSPC : 0;
 	r = cache->keep_all ? r : 0;
 	cache_free(cache);

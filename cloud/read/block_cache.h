@@ -34,12 +34,11 @@ enum {
 	CACHE_BUFFERS_ASKED = 2,       /* buffers reserved for demand reads */
 	CACHE_PARKED_MS = 2000,
 	CACHE_QUEUE_MAX = 64,
-	CACHE_EXPORT_MS = 5000,
+	CACHE_FILES_MAX = 1 << 17, /* of a cache that follows a budget; bounds its memory */
 };
 
 #define CACHE_BUFFERS_SIZE                                                                         \
 	((uint64_t)128 << 20) /* of all buffers, unless CACHE_BUFFERS_MIN is more */
-#define CACHE_MAPPINGS "cache_mappings.json"
 
 enum flight_state {
 	FETCH_QUEUED,  /* waits for a worker or the first reader */
@@ -69,6 +68,9 @@ struct fetch {
 	bool ahead;      /* a prefetch that no reader has joined */
 	bool unwritten;  /* done, and waiting to be written to disk */
 	bool passed;     /* a reader has reached its end */
+	bool partial;    /* it has only the SIZE bytes at FROM, which are whole chunks */
+	uint64_t from;
+	size_t size;
 	unsigned refs;
 	void *buffer; /* of the cache's; NULL if it failed */
 	int r;
@@ -85,6 +87,10 @@ struct block_cache {
 	int lent_fd;             /* directory of the read-only second cache; -1: none */
 	char name[NAME_MAX + 1]; /* of the directory: server_<id> */
 	uint64_t block_size;
+	uint32_t chunk_size;
+	block_cache_budget_fn *budget;
+	void *budget_arg;
+	struct periodic *upkeep;
 	unsigned buffers_max, fetches_min;
 	bool keep_all;
 
@@ -99,8 +105,10 @@ struct block_cache {
 	bool stopped, closing;
 	bool downloading; /* see download.h */
 	struct cache_table table;
-	uint64_t used;     /* bytes of disk of all entries */
-	uint64_t reserved; /* of those that are being written */
+	struct cache_writer *writers;
+	struct cache_block *pins; /* sorted */
+	size_t pin_count;
+	uint64_t reserved; /* bytes of disk that are being written */
 	uint64_t files;    /* written so far, for temporary names */
 
 	struct fetch *fetches;
@@ -125,9 +133,10 @@ struct block_cache {
 	unsigned prefetchers;  /* workers that are fetching */
 	unsigned disk_writers; /* workers that are writing to disk */
 
-	bool dirty; /* the mappings have changed since their export */
-	bool exporting;
-	uint64_t exported_ms; /* of CLOCK_MONOTONIC; 0 never */
+	bool dirty;        /* files have changed since the last export */
+	bool pins_changed; /* the saved index lacks a pinned file */
+	bool saving;
+	uint64_t save_ms; /* the earliest next export, of CLOCK_MONOTONIC */
 
 	uint64_t hits, misses, evictions, damaged, read_ahead;
 	int unwritten; /* the first error that kept a block off the disk */
@@ -144,7 +153,12 @@ static inline unsigned cache_buffers_limit(const struct block_cache *cache)
 	return cache->buffers_max + cache_growth(cache);
 }
 
-/* ---- block_cache_store.c: the files ---- */
+static inline uint64_t cache_now_ns(const struct block_cache *cache)
+{
+	return cache->clock->wall_ns(cache->clock);
+}
+
+/* ---- block_cache_load.c ---- */
 
 /* Makes CACHE temporary, before cache_load(). Returns its size limit, at most LIMIT. */
 uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64_t limit);
@@ -155,18 +169,50 @@ uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64
  */
 MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char *lent,
 			  struct reterr *err);
-/* The bytes that an object of SIZE counts against the limit. */
-uint64_t cache_charge(const struct block_cache *cache, uint64_t size);
-/* Writes the fetched object to disk; false if there is no space. Temporarily releases the lock. */
-bool cache_keep(struct block_cache *cache, struct fetch *fetch);
-/* Removes an ENTRY that the caller has not pinned. Temporarily releases the lock. */
-void cache_drop(struct block_cache *cache, struct cache_entry *entry);
 
-/* Where the file of ENTRY lies. */
-static inline int cache_dir_of(const struct block_cache *cache, const struct cache_entry *entry)
-{
-	return entry->lent ? cache->lent_fd : cache->dir_fd;
-}
+/* ---- block_cache_store.c: the files. The lock is held unless noted ---- */
+
+/* The bytes that CHUNKS of an object of SIZE count against the limit. Needs no lock. */
+uint64_t cache_charge(const struct block_cache *cache, uint64_t size, uint32_t chunks);
+/* Without the lock. Returns a new descriptor of ENTRY's file. Errors as cache_file_load(). */
+MUST_CHECK int cache_open_entry(const struct block_cache *cache, int dir_fd,
+				const struct cache_entry *entry, int access,
+				struct cache_header *ret);
+/* CACHE_WHOLE, or the chunks of a sparse file. One that was made for another size has none. */
+uint32_t cache_chunks_on_disk(const struct block_cache *cache, const struct hash *id,
+			      uint64_t object_size);
+bool cache_is_writing(const struct block_cache *cache, const struct cache_block *block);
+
+/* Records a read from the buffer of FETCH. OFFSET is in the object. */
+void cache_note_read(struct block_cache *cache, const struct fetch *fetch, uint64_t offset,
+		     size_t size);
+/* Whether FETCH fits without an eviction. */
+bool cache_has_space(const struct block_cache *cache, const struct fetch *fetch);
+/* Whether its object is being read a second time, so that it should reach the disk. */
+bool cache_is_reread(const struct block_cache *cache, const struct fetch *fetch);
+/* The admission policy. It spares the disk useless writes during a scan that exceeds the cache. */
+bool cache_is_worth(const struct block_cache *cache, const struct fetch *fetch);
+
+/* The rest temporarily release the lock. */
+
+/* As cache_file_read(). -EAGAIN repeat the lookup: ENTRY was busy, or damaged and dropped. */
+MUST_CHECK int cache_read_entry(struct block_cache *cache, struct cache_entry *entry, void *data,
+				size_t size, uint64_t offset, size_t *ret,
+				struct block_head *ret_head);
+/* Adds PIECE to the file of its object. WARM as in a fetch. -ENOSPC; the system's errors. */
+MUST_CHECK int cache_write(struct block_cache *cache, const struct cache_file *file,
+			   const struct cache_piece *piece, bool warm);
+/* The same for a completed fetch. Returns whether it succeeded. */
+bool cache_keep(struct block_cache *cache, struct fetch *fetch);
+/* Removes an ENTRY that is not busy. */
+void cache_drop(struct block_cache *cache, struct cache_entry *entry);
+/* Evicts until NEED more bytes fit, or returns false. COLDEST leaves probation no share. */
+bool cache_make_space(struct block_cache *cache, uint64_t need, bool coldest);
+
+/* ---- block_cache_ranges.c ---- */
+
+/* The lock is held. */
+bool cache_is_pinned(const struct block_cache *cache, const struct cache_block *block);
 
 /* ---- block_cache_fetch.c: fetches in flight ---- */
 
@@ -192,10 +238,17 @@ void cache_wake(struct block_cache *cache);
 /* Joins the workers, writes completed fetches to disk, and drops queued ones. */
 void cache_fetches_done(struct block_cache *cache);
 
-/* ---- block_cache_export.c ---- */
+/* ---- block_cache_upkeep.c ---- */
 
-/* Without the lock, by one caller at a time. Writes the mappings. */
-void cache_export(struct block_cache *cache);
+enum cache_save_reason { CACHE_SAVE_CHANGES, CACHE_SAVE_PINS, CACHE_SAVE_FINAL };
+
+/* Call after cache_load(). -ENOMEM; -EAGAIN no thread. */
+MUST_CHECK int cache_upkeep_start(struct block_cache *cache);
+void cache_upkeep_stop(struct block_cache *cache);
+/* The lock is held. */
+void cache_mark_dirty(struct block_cache *cache);
+/* Saves the index. Temporarily releases the lock. */
+MUST_CHECK int cache_save(struct block_cache *cache, enum cache_save_reason reason);
 
 /* ---- peers.c ---- */
 
@@ -218,11 +271,11 @@ MUST_CHECK int block_cache_read_chunk(struct block_cache *cache, const struct ca
 void block_cache_want_chunk(struct block_cache *cache, const struct cache_chunk *chunk);
 /* Whether KEY is being fetched. */
 bool block_cache_is_coming(struct block_cache *cache, const char *key);
-/* Gets the metadata of KEY if it is cached. */
+/* Gets the metadata of KEY if it was cached as a whole. */
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret);
 /*
- * Calls FN, under the cache's lock and in no order, for each cached key with PREFIX. A non-zero
- * return ends the walk and is the result.
+ * Calls FN, under the cache's lock and in no order, for each whole cached object with PREFIX,
+ * which begins with the key of a block. A non-zero return ends the walk and is the result.
  */
 typedef int block_cache_key_fn(void *arg, const char *key, uint64_t size);
 MUST_CHECK int block_cache_keys(struct block_cache *cache, const char *prefix,

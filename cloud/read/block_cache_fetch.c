@@ -123,17 +123,12 @@ static void end(struct block_cache *cache, struct fetch *fetch)
 	cache_fetch_unref(cache, fetch);
 }
 
-static bool has_space(const struct block_cache *cache, const struct fetch *fetch)
-{
-	return cache->used + cache->reserved + cache_charge(cache, fetch->file.head.size) <=
-	       cache->table.size_max;
-}
-
 /* Whether it is unused, and on disk or not worth writing. The lock is held. */
 static bool is_spent(const struct block_cache *cache, const struct fetch *fetch)
 {
 	mutex_assert_held(&cache->lock);
-	const bool needed = cache->keep_all || (cache->downloading && has_space(cache, fetch));
+	const bool needed = cache->keep_all || cache_is_reread(cache, fetch) ||
+			    (cache->downloading && cache_has_space(cache, fetch));
 	return fetch->refs == 1 && (!fetch->unwritten || (fetch->passed && !needed));
 }
 
@@ -149,8 +144,6 @@ static bool unpark(struct block_cache *cache)
 	struct fetch *fetch = cache->parked[i];
 	memmove((void *)(cache->parked + i), (void *)(cache->parked + i + 1),
 		(--cache->parked_count - i) * sizeof(struct fetch *));
-	if (fetch->unwritten)
-		cache_table_pass(&cache->table, &fetch->id);
 	end(cache, fetch);
 	return true;
 }
@@ -165,19 +158,11 @@ static void park(struct block_cache *cache, struct fetch *fetch)
 	cache_wake(cache); /* a worker must release it later */
 }
 
-/* Whether the admission policy wants it on disk. The lock is held. */
-static bool is_worth(const struct block_cache *cache, const struct fetch *fetch)
-{
-	mutex_assert_held(&cache->lock);
-	return cache->keep_all || has_space(cache, fetch) ||
-	       cache_table_is_worth(&cache->table, &fetch->id, cache->clock->now_ms(cache->clock));
-}
-
 static struct fetch *find_unkept(const struct block_cache *cache, bool all)
 {
 	for (unsigned i = 0; i < cache->parked_count; i++) {
 		struct fetch *fetch = cache->parked[i];
-		if (fetch->unwritten && (all || is_worth(cache, fetch)))
+		if (fetch->unwritten && (all || cache_is_worth(cache, fetch)))
 			return fetch;
 	}
 	return NULL;
@@ -206,9 +191,7 @@ void cache_fetch_touch(struct block_cache *cache, struct fetch *fetch, uint64_t 
 {
 	mutex_assert_held(&cache->lock);
 	fetch->passed |= offset + size >= fetch->file.head.size;
-	struct cache_entry *entry = cache_table_find(&cache->table, &fetch->id);
-	if (entry)
-		cache_table_touch(&cache->table, entry, size, cache->clock->now_ms(cache->clock));
+	cache_note_read(cache, fetch, offset, size);
 	if (cache->parked_count)
 		cache->parked_ms = clock_now_ms();
 }
@@ -296,27 +279,6 @@ void cache_fetch_run(struct block_cache *cache, struct fetch *fetch)
 
 /* ---- Threads ---- */
 
-/* The lock is held. 0: now. UINT64_MAX: there is nothing to export. */
-static uint64_t export_due_ms(const struct block_cache *cache)
-{
-	mutex_assert_held(&cache->lock);
-	if (!cache->dirty || cache->exporting)
-		return UINT64_MAX;
-	return cache->exported_ms + CACHE_EXPORT_MS;
-}
-
-/* Temporarily releases the lock. */
-static void export_now(struct block_cache *cache)
-{
-	cache->dirty = false;
-	cache->exporting = true;
-	mutex_unlock(&cache->lock);
-	cache_export(cache);
-	mutex_lock(&cache->lock);
-	cache->exporting = false;
-	cache->exported_ms = clock_now_ms();
-}
-
 /* Temporarily releases the lock. */
 static void wait_for_work(struct block_cache *cache, uint64_t due_ms)
 {
@@ -354,20 +316,17 @@ static void prefetch(struct block_cache *cache)
 /* One step of a worker. Temporarily releases the lock. */
 static void work_once(struct block_cache *cache)
 {
-	uint64_t export_ms = export_due_ms(cache);
 	uint64_t unpark_ms = cache->parked_count ? cache->parked_ms + CACHE_PARKED_MS : UINT64_MAX;
 	if ((cache->disk_writers < CACHE_DISK_WRITERS_MAX || cache->queue_count == 0) &&
 	    keep_parked(cache, false))
 		return;
 	if (may_prefetch(cache)) {
 		prefetch(cache);
-	} else if (export_ms <= clock_now_ms()) {
-		export_now(cache);
 	} else if (unpark_ms <= clock_now_ms()) {
 		if (!unpark(cache) && !keep_parked(cache, true))
 			cache->parked_ms = clock_now_ms(); /* all are in use */
 	} else {
-		wait_for_work(cache, export_ms < unpark_ms ? export_ms : unpark_ms);
+		wait_for_work(cache, unpark_ms);
 	}
 }
 

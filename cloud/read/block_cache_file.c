@@ -19,8 +19,10 @@
 static const uint8_t magic[8] = {'p', 'r', 'o', 't', 'o', 'b', 'l', 'k'};
 
 enum {
-	VERSION = 1,
+	VERSION_WHOLE = 1,
+	VERSION_SPARSE = 2,
 	FLAG_RECORDED = 1,
+	FLAG_SUMMED = 2,
 	OFFSET_VERSION = 8,
 	OFFSET_FLAGS = 12,
 	OFFSET_SIZE = 16,
@@ -30,12 +32,16 @@ enum {
 	OFFSET_KEY_LENGTH = 56,
 	OFFSET_ETAG = 60,
 	OFFSET_KEY = OFFSET_ETAG + BLOCK_ETAG_SIZE,
+	OFFSET_CHUNK_SIZE = 260,
+	OFFSET_CHUNKS = 264,
+	OFFSET_PAGE_SUMS = 272,
 	OFFSET_SUM = 4080,
 	DISK_UNIT = 4096,
-	CHUNK_SIZE = 256 << 10,
+	PAGE_MIN = 64 << 10,
+	CHUNKS_MAX = 31,
 };
 
-static uint64_t pages_of(uint64_t size)
+static uint64_t round_to_disk(uint64_t size)
 {
 	return (size + DISK_UNIT - 1) / DISK_UNIT * DISK_UNIT;
 }
@@ -48,19 +54,46 @@ char *cache_file_name(const char *key, char name[static CACHE_FILE_NAME_SIZE])
 
 uint64_t cache_file_disk(uint64_t size)
 {
-	return CACHE_FILE_HEADER_SIZE + pages_of(size);
+	return CACHE_FILE_HEADER_SIZE + round_to_disk(size);
+}
+
+static size_t page_size(uint64_t object_size)
+{
+	size_t size = PAGE_MIN;
+
+	while ((uint64_t)size * CACHE_FILE_PAGES < object_size)
+		size *= 2;
+	return size;
+}
+
+size_t cache_file_pages(uint64_t size)
+{
+	return (size_t)((size + page_size(size) - 1) / page_size(size));
+}
+
+uint32_t cache_chunks_of(uint64_t chunk_size, uint64_t offset, uint64_t size)
+{
+	const uint64_t first = offset / chunk_size;
+	const uint64_t end = (offset + size + chunk_size - 1) / chunk_size;
+
+	invariant(end <= CHUNKS_MAX);
+	return size ? (1U << end) - (1U << first) : 0;
 }
 
 /* ---- The header ---- */
 
-void cache_file_encode(const struct cache_file *file, uint8_t bytes[static CACHE_FILE_HEADER_SIZE])
+void cache_file_encode(const struct cache_header *header,
+		       uint8_t bytes[static CACHE_FILE_HEADER_SIZE])
 {
+	const struct cache_file *file = &header->file;
+	const bool whole = header->chunks == CACHE_WHOLE;
 	size_t length = strlen(file->key);
 	invariant(length <= BLOCK_KEY_MAX);
 	memset(bytes, 0, CACHE_FILE_HEADER_SIZE);
 	memcpy(bytes, magic, sizeof(magic));
-	store_le32(bytes + OFFSET_VERSION, VERSION);
-	store_le32(bytes + OFFSET_FLAGS, file->head.recorded ? FLAG_RECORDED : 0);
+	store_le32(bytes + OFFSET_VERSION, whole ? VERSION_WHOLE : VERSION_SPARSE);
+	store_le32(bytes + OFFSET_FLAGS, (file->head.recorded ? FLAG_RECORDED : 0U) |
+						 (header->summed ? FLAG_SUMMED : 0U));
 	store_le64(bytes + OFFSET_SIZE, file->head.size);
 	store_le64(bytes + OFFSET_FIRST_FRAME, file->head.first_frame);
 	store_le64(bytes + OFFSET_MODIFIED, file->head.modified_ns);
@@ -68,11 +101,39 @@ void cache_file_encode(const struct cache_file *file, uint8_t bytes[static CACHE
 	store_le32(bytes + OFFSET_KEY_LENGTH, (uint32_t)length);
 	memcpy(bytes + OFFSET_ETAG, file->head.etag, strnlen(file->head.etag, BLOCK_ETAG_SIZE - 1));
 	memcpy(bytes + OFFSET_KEY, file->key, length);
+	store_le32(bytes + OFFSET_CHUNK_SIZE, whole ? 0 : header->chunk_size);
+	store_le32(bytes + OFFSET_CHUNKS, whole ? 0 : header->chunks);
+	for (size_t i = 0; i < CACHE_FILE_PAGES; i++)
+		store_le64(bytes + OFFSET_PAGE_SUMS + 8 * i, header->sums[i]);
 	struct hash sum = hash_of(bytes, OFFSET_SUM);
 	memcpy(bytes + OFFSET_SUM, sum.bytes, HASH_SIZE);
 }
 
-int cache_file_decode(struct slice bytes, struct cache_file *ret)
+static int decode_pages(const uint8_t *data, const struct cache_file *file,
+			struct cache_header *ret)
+{
+	const uint32_t version = load_le32(data + OFFSET_VERSION);
+	const uint32_t chunk_size = load_le32(data + OFFSET_CHUNK_SIZE);
+	const uint32_t chunks = load_le32(data + OFFSET_CHUNKS);
+	const bool summed = load_le32(data + OFFSET_FLAGS) & FLAG_SUMMED;
+	const uint64_t size = file->head.size;
+	const size_t pages = cache_file_pages(size);
+
+	if (version != VERSION_WHOLE &&
+	    (version != VERSION_SPARSE || !summed || chunk_size < page_size(size) ||
+	     chunk_size & (chunk_size - 1) || size > (uint64_t)chunk_size * CHUNKS_MAX ||
+	     chunks & ~cache_chunks_of(chunk_size, 0, size)))
+		return -EBADMSG;
+	*ret = (struct cache_header){.file = *file,
+				     .chunk_size = chunk_size,
+				     .chunks = version == VERSION_WHOLE ? CACHE_WHOLE : chunks,
+				     .summed = summed};
+	for (size_t i = 0; i < pages; i++)
+		ret->sums[i] = load_le64(data + OFFSET_PAGE_SUMS + 8 * i);
+	return 0;
+}
+
+int cache_file_decode(struct slice bytes, struct cache_header *ret)
 {
 	struct slice header;
 	int r = slice_take(&bytes, CACHE_FILE_HEADER_SIZE, &header);
@@ -81,8 +142,7 @@ int cache_file_decode(struct slice bytes, struct cache_file *ret)
 	const uint8_t *data = header.data;
 	struct hash sum = hash_of(data, OFFSET_SUM);
 	if (memcmp(data, magic, sizeof(magic)) != 0 ||
-	    memcmp(data + OFFSET_SUM, sum.bytes, HASH_SIZE) != 0 ||
-	    load_le32(data + OFFSET_VERSION) != VERSION)
+	    memcmp(data + OFFSET_SUM, sum.bytes, HASH_SIZE) != 0)
 		return -EBADMSG;
 
 	struct cache_file file = {
@@ -102,8 +162,7 @@ int cache_file_decode(struct slice bytes, struct cache_file *ret)
 	if (file.head.etag[BLOCK_ETAG_SIZE - 1] || strlen(file.key) != length ||
 	    block_key_parse(file.key, NULL) < 0)
 		return -EBADMSG;
-	*ret = file;
-	return 0;
+	return decode_pages(data, &file, ret);
 }
 
 /* ---- Writing ---- */
@@ -133,7 +192,7 @@ static int write_all(int fd, struct iovec *parts, int count)
 /* Writes with O_DIRECT. -EINVAL the filesystem does not support it. */
 static int write_direct(int fd, uint8_t *header, uint8_t *data, size_t size)
 {
-	size_t whole = (size_t)pages_of(size);
+	size_t whole = (size_t)round_to_disk(size);
 	struct iovec parts[] = {
 		{.iov_base = header, .iov_len = CACHE_FILE_HEADER_SIZE},
 		{.iov_base = data, .iov_len = whole},
@@ -147,49 +206,90 @@ static int write_direct(int fd, uint8_t *header, uint8_t *data, size_t size)
 	return r;
 }
 
-static int write_buffered(int fd, uint8_t *header, uint8_t *data, size_t size)
+static int write_at(int fd, const void *data, size_t size, uint64_t offset)
 {
-	struct iovec parts[] = {
-		{.iov_base = header, .iov_len = CACHE_FILE_HEADER_SIZE},
-		{.iov_base = data, .iov_len = size},
-	};
-	if (fcntl(fd, F_SETFL, 0) < 0 || lseek(fd, 0, SEEK_SET) < 0)
+	return lseek(fd, (off_t)offset, SEEK_SET) < 0 ? -errno : fd_write(fd, data, size);
+}
+
+static void add_piece(struct cache_header *header, const struct cache_piece *piece)
+{
+	const size_t page = page_size(header->file.head.size);
+	const uint8_t *data = piece->data;
+
+	invariant(piece->from + piece->size <= header->file.head.size);
+	for (size_t at = 0; at < piece->size; at += page)
+		header->sums[(piece->from + at) / page] =
+			hash64_of(data + at, piece->size - at < page ? piece->size - at : page);
+	header->summed = true;
+	header->chunks |= piece->partial
+				  ? cache_chunks_of(header->chunk_size, piece->from, piece->size)
+				  : CACHE_WHOLE;
+}
+
+static int flush_piece(int fd, const struct cache_piece *piece)
+{
+	return piece->flush && fdatasync(fd) < 0 ? -errno : 0;
+}
+
+/* The header comes last, so that it names no chunk that a crash has left out. */
+static int write_buffered(int fd, const uint8_t *header, const struct cache_piece *piece)
+{
+	int r = write_at(fd, piece->data, piece->size, CACHE_FILE_HEADER_SIZE + piece->from);
+	if (r == 0)
+		r = flush_piece(fd, piece);
+	return r < 0 ? r : write_at(fd, header, CACHE_FILE_HEADER_SIZE, 0);
+}
+
+int cache_file_extend(int fd, struct cache_header *header, const struct cache_piece *piece)
+{
+	uint8_t bytes[CACHE_FILE_HEADER_SIZE];
+
+	add_piece(header, piece);
+	cache_file_encode(header, bytes);
+	const int r = write_buffered(fd, bytes, piece);
+	return r < 0 ? r : flush_piece(fd, piece);
+}
+
+static int write_object(int fd, struct cache_header *header, const struct cache_piece *piece)
+{
+	_Alignas(DISK_UNIT) uint8_t bytes[CACHE_FILE_HEADER_SIZE];
+	const bool direct = piece->size >= CACHE_FILE_DIRECT_MIN &&
+			    piece->size == header->file.head.size &&
+			    round_to_disk(piece->size) <= piece->capacity &&
+			    (uintptr_t)piece->data % DISK_UNIT == 0;
+
+	if (piece->partial &&
+	    ftruncate(fd, (off_t)(CACHE_FILE_HEADER_SIZE + header->file.head.size)) < 0)
 		return -errno;
-	return write_all(fd, parts, ARRAY_SIZE(parts));
+	add_piece(header, piece);
+	cache_file_encode(header, bytes);
+	int r = direct ? write_direct(fd, bytes, piece->data, piece->size) : -EINVAL;
+	if (direct && fcntl(fd, F_SETFL, 0) < 0)
+		return -errno;
+	if (r == -EINVAL)
+		r = write_buffered(fd, bytes, piece);
+	return r < 0 ? r : flush_piece(fd, piece);
 }
 
-static int write_object(int fd, const struct cache_file *file, void *data, size_t capacity)
-{
-	_Alignas(DISK_UNIT) uint8_t header[CACHE_FILE_HEADER_SIZE];
-	const size_t size = (size_t)file->head.size;
-	const bool direct = size >= CACHE_FILE_DIRECT_MIN && pages_of(size) <= capacity &&
-			    (uintptr_t)data % DISK_UNIT == 0;
-
-	cache_file_encode(file, header);
-	const int r = direct ? write_direct(fd, header, data, size) : -EINVAL;
-	return r == -EINVAL ? write_buffered(fd, header, data, size) : r;
-}
-
-int cache_file_write_unnamed(int dir_fd, const struct cache_file *file, void *data, size_t capacity)
+int cache_file_write_unnamed(int dir_fd, struct cache_header *header,
+			     const struct cache_piece *piece)
 {
 	int fd = dir_fd < 0 ? memfd_create("protofs-cache", MFD_CLOEXEC)
 			    : openat(dir_fd, ".", O_TMPFILE | O_RDWR | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return -errno;
-	int r = write_object(fd, file, data, capacity);
-	if (r == 0 && fcntl(fd, F_SETFL, 0) < 0) /* reads are not aligned for O_DIRECT */
-		r = -errno;
+	int r = write_object(fd, header, piece);
 	if (r < 0)
 		fd_close(&fd);
 	return r < 0 ? r : fd;
 }
 
-int cache_file_write(int dir_fd, uint64_t number, const struct cache_file *file, void *data,
-		     size_t capacity)
+int cache_file_write(int dir_fd, uint64_t number, struct cache_header *header,
+		     const struct cache_piece *piece)
 {
 	char temporary[64], name[CACHE_FILE_NAME_SIZE];
 	(void)snprintf(temporary, sizeof(temporary), CACHE_FILE_TEMPORARY "%" PRIu64, number);
-	(void)cache_file_name(file->key, name);
+	(void)cache_file_name(header->file.key, name);
 
 	int fd = openat(dir_fd, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC,
 			0600);
@@ -197,7 +297,7 @@ int cache_file_write(int dir_fd, uint64_t number, const struct cache_file *file,
 		return -errno;
 	int r = fd_give_to_owner(fd, dir_fd);
 	if (r == 0)
-		r = write_object(fd, file, data, capacity);
+		r = write_object(fd, header, piece);
 	if (close(fd) < 0 && r == 0)
 		r = -errno;
 	if (r == 0 && renameat(dir_fd, temporary, dir_fd, name) < 0)
@@ -209,172 +309,132 @@ int cache_file_write(int dir_fd, uint64_t number, const struct cache_file *file,
 
 /* ---- Reading ---- */
 
-static int open_file(int dir_fd, const char *name, int *ret_fd)
+static int open_file(int dir_fd, const char *name, int access)
 {
 	/* O_NONBLOCK, so that a FIFO of that name cannot hang the open. */
-	int fd = openat(dir_fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-	if (fd < 0)
-		return errno == ELOOP ? -EINVAL : -errno;
-	*ret_fd = fd;
-	return 0;
+	const int fd = openat(dir_fd, name, access | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+
+	return fd >= 0 ? fd : errno == ELOOP ? -EINVAL : -errno;
 }
 
-static int load(int fd, const char *name, struct cache_file *ret, uint64_t *ret_used_ns)
+int cache_file_open(int dir_fd, const struct hash *id, int access)
+{
+	char name[CACHE_FILE_NAME_SIZE];
+
+	return open_file(dir_fd, hash_format(id, name), access);
+}
+
+int cache_file_load(int fd, const struct hash *id, struct cache_header *ret)
 {
 	struct stat st;
 	uint8_t bytes[CACHE_FILE_HEADER_SIZE];
-	char own_name[CACHE_FILE_NAME_SIZE];
-	struct cache_file file;
 	size_t size;
+
 	if (fstat(fd, &st) < 0)
 		return -errno;
 	if (!S_ISREG(st.st_mode))
 		return -EINVAL;
-	int r = fd_read_at(fd, bytes, sizeof(bytes), 0, &size);
+	const int r = fd_read_at(fd, bytes, sizeof(bytes), 0, &size);
 	if (r < 0)
 		return r;
-	r = cache_file_decode((struct slice){.data = bytes, .size = size}, &file);
-	if (r < 0)
+	if (cache_file_decode((struct slice){.data = bytes, .size = size}, ret) < 0 ||
+	    (uint64_t)st.st_size != CACHE_FILE_HEADER_SIZE + ret->file.head.size)
 		return -EBADMSG;
-	if ((uint64_t)st.st_size != CACHE_FILE_HEADER_SIZE + file.head.size ||
-	    strcmp(cache_file_name(file.key, own_name), name) != 0)
-		return -EBADMSG;
-	*ret = file;
-	*ret_used_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000U + (uint64_t)st.st_mtim.tv_nsec;
+	const struct hash found = hash_of(ret->file.key, strlen(ret->file.key));
+	return hash_equal(&found, id) ? 0 : -EBADMSG;
+}
+
+static bool has_chunks(const struct cache_header *header, uint64_t offset, uint64_t size)
+{
+	const uint64_t end = header->file.head.size;
+
+	return header->chunks == CACHE_WHOLE ||
+	       (offset <= end && size <= end - offset &&
+		!(cache_chunks_of(header->chunk_size, offset, size) & ~header->chunks));
+}
+
+bool cache_file_is_complete(const char *path, const char *key)
+{
+	CLEANUP(fd_close) int fd = open_file(AT_FDCWD, path, O_RDONLY);
+	const struct hash id = hash_of(key, strlen(key));
+	struct cache_header header = {0};
+
+	return fd >= 0 && cache_file_load(fd, &id, &header) == 0 &&
+	       has_chunks(&header, 0, header.file.head.size);
+}
+
+/* Reads the page of SIZE bytes at AT, and computes its checksum. */
+static int read_page(int fd, uint8_t *page, size_t size, uint64_t at, uint64_t *ret_sum)
+{
+	size_t got;
+	const int r = fd_read_at(fd, page, size, CACHE_FILE_HEADER_SIZE + at, &got);
+
+	if (r < 0 || got < size)
+		return r < 0 ? r : -EBADMSG;
+	*ret_sum = hash64_of(page, size);
 	return 0;
 }
 
-int cache_file_load(int dir_fd, const char *name, struct cache_file *ret, uint64_t *ret_used_ns)
+int cache_file_verify(int fd, struct cache_header *header)
 {
-	CLEANUP(fd_close) int fd = -1;
-	int r = open_file(dir_fd, name, &fd);
-	return r < 0 ? r : load(fd, name, ret, ret_used_ns);
-}
-
-size_t cache_file_pages(uint64_t size)
-{
-	return (size_t)((size + CACHE_FILE_PAGE - 1) / CACHE_FILE_PAGE);
-}
-
-static void sum_pages(const void *data, uint64_t size, uint64_t *sums)
-{
-	const uint8_t *bytes = data;
-	for (uint64_t at = 0; at < size; at += CACHE_FILE_PAGE) {
-		uint64_t page = size - at < CACHE_FILE_PAGE ? size - at : CACHE_FILE_PAGE;
-		sums[at / CACHE_FILE_PAGE] = hash64_of(bytes + at, (size_t)page);
-	}
-}
-
-static int hash_rest(int fd, uint64_t size, uint64_t *sums, struct hash *ret)
-{
-	_Static_assert(CHUNK_SIZE % CACHE_FILE_PAGE == 0, "whole pages in a chunk");
+	const struct cache_file *file = &header->file;
+	const size_t end = (size_t)file->head.size, step = page_size(end);
 	struct hash_stream *stream = NULL;
-	uint8_t *chunk = malloc(CHUNK_SIZE);
-	int r = chunk ? hash_stream_new(&stream) : -ENOMEM;
-	for (uint64_t at = 0; r == 0 && at < size;) {
-		size_t got, want = size - at < CHUNK_SIZE ? (size_t)(size - at) : CHUNK_SIZE;
-		r = fd_read_at(fd, chunk, want, CACHE_FILE_HEADER_SIZE + at, &got);
-		if (r == 0 && got < want)
-			r = -EBADMSG;
-		if (r == 0)
-			hash_stream_update(stream, chunk, got);
-		if (r == 0 && sums)
-			sum_pages(chunk, got, sums + at / CACHE_FILE_PAGE);
-		at += want;
-	}
-	if (r == 0)
-		*ret = hash_stream_sum(stream);
-	hash_stream_free(stream);
-	free(chunk);
-	return r;
-}
+	uint8_t *page = malloc(step);
 
-int cache_file_verify_fd(int fd, const struct cache_file *file, uint64_t *sums)
-{
-	char name[CACHE_FILE_NAME_SIZE];
-	struct cache_file found = {0};
-	struct hash hash = {0};
-	uint64_t used_ns;
-	int r = load(fd, cache_file_name(file->key, name), &found, &used_ns);
-	/* SUMS was sized for the expected length. */
-	if (r == 0 && found.head.size != file->head.size)
-		r = -EBADMSG;
-	if (r == 0)
-		r = hash_rest(fd, found.head.size, sums, &hash);
+	int r = page ? hash_stream_new(&stream) : -ENOMEM;
+	for (size_t at = 0; r == 0 && at < end; at += step) {
+		const size_t size = end - at < step ? end - at : step;
+		r = read_page(fd, page, size, at, &header->sums[at / step]);
+		if (r == 0)
+			hash_stream_update(stream, page, size);
+	}
+	const struct hash hash = r == 0 ? hash_stream_sum(stream) : (struct hash){0};
+	hash_stream_free(stream);
+	free(page);
 	if (r < 0)
 		return r;
 	return hash_equal(&hash, &file->head.hash) ? 0 : -EBADMSG;
 }
 
-int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums)
-{
-	CLEANUP(fd_close) int fd = -1;
-	char name[CACHE_FILE_NAME_SIZE];
-	int r = open_file(dir_fd, cache_file_name(file->key, name), &fd);
-	return r < 0 ? r : cache_file_verify_fd(fd, file, sums);
-}
-
-/* The page at AT, whole, into PAGE; RET is its size. */
-static int read_page(int fd, const struct cache_file *file, uint64_t sum, uint64_t at,
-		     uint8_t *page, size_t *ret)
-{
-	uint64_t rest = file->head.size - at;
-	size_t got, size = (size_t)(rest < CACHE_FILE_PAGE ? rest : CACHE_FILE_PAGE);
-	int r = fd_read_at(fd, page, size, CACHE_FILE_HEADER_SIZE + at, &got);
-	if (r < 0)
-		return r;
-	*ret = size;
-	return got == size && hash64_of(page, size) == sum ? 0 : -EBADMSG;
-}
-
 /* Reads whole pages directly into DATA, and partial ones through a bounce buffer. */
-static int read_pages(int fd, const struct cache_file *file, const uint64_t *sums, uint8_t *data,
-		      size_t size, uint64_t offset)
+static int read_pages(int fd, const struct cache_header *header, uint8_t *data, size_t size,
+		      size_t offset)
 {
+	const size_t end = (size_t)header->file.head.size, step = page_size(end);
 	uint8_t *page = NULL;
 	int r = 0;
-	for (uint64_t done = 0; r == 0 && done < size;) {
-		uint64_t in_page = (offset + done) % CACHE_FILE_PAGE, at = offset + done - in_page;
-		uint64_t whole = file->head.size - at < CACHE_FILE_PAGE ? file->head.size - at
-									: CACHE_FILE_PAGE;
-		uint64_t take = size - done < whole - in_page ? size - done : whole - in_page;
-		bool direct = in_page == 0 && take == whole;
-		size_t got = 0;
-		if (!direct && !page && !(page = malloc(CACHE_FILE_PAGE)))
+
+	for (size_t done = 0; r == 0 && done < size;) {
+		const size_t in_page = (offset + done) % step, at = offset + done - in_page;
+		const size_t whole = end - at < step ? end - at : step;
+		const size_t take = size - done < whole - in_page ? size - done : whole - in_page;
+		const bool direct = take == whole;
+		uint64_t sum = 0;
+		if (!direct && !page && !(page = malloc(step)))
 			return -ENOMEM;
-		r = read_page(fd, file, sums[at / CACHE_FILE_PAGE], at, direct ? data + done : page,
-			      &got);
+		r = read_page(fd, direct ? data + done : page, whole, at, &sum);
+		if (r == 0 && sum != header->sums[at / step])
+			r = -EBADMSG;
 		if (r == 0 && !direct)
-			memcpy(data + done, page + in_page, (size_t)take);
+			memcpy(data + done, page + in_page, take);
 		done += take;
 	}
 	free(page);
 	return r;
 }
 
-int cache_file_read_fd(int fd, const struct cache_file *file, const uint64_t *sums, void *data,
-		       size_t size, uint64_t offset, size_t *ret)
+int cache_file_read(int fd, const struct cache_header *header, void *data, size_t size,
+		    uint64_t offset, size_t *ret)
 {
-	*ret = 0;
-	if (offset >= file->head.size)
-		return 0;
-	if (size > file->head.size - offset)
-		size = (size_t)(file->head.size - offset);
-	if (sums) {
-		int r = read_pages(fd, file, sums, data, size, offset);
-		*ret = r == 0 ? size : 0;
-		return r;
-	}
-	int r = fd_read_at(fd, data, size, CACHE_FILE_HEADER_SIZE + offset, ret);
-	return r == 0 && *ret < size ? -EBADMSG : r;
-}
+	const uint64_t rest = offset < header->file.head.size ? header->file.head.size - offset : 0;
 
-int cache_file_read(int dir_fd, const struct cache_file *file, const uint64_t *sums, void *data,
-		    size_t size, uint64_t offset, size_t *ret)
-{
-	CLEANUP(fd_close) int fd = -1;
-	char name[CACHE_FILE_NAME_SIZE];
-	*ret = 0;
-	int r = open_file(dir_fd, cache_file_name(file->key, name), &fd);
-	return r < 0 ? r : cache_file_read_fd(fd, file, sums, data, size, offset, ret);
+	if (!has_chunks(header, offset, size))
+		return -ENODATA;
+	if (size > rest)
+		size = (size_t)rest;
+	const int r = read_pages(fd, header, data, size, (size_t)offset);
+	if (r == 0)
+		*ret = size;
+	return r;
 }

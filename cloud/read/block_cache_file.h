@@ -1,10 +1,10 @@
 /*
- * A file of the cache: one object and what is known of it. Its name is the XXH3-128 of the object's
+ * A file of the cache: one object, or some of its chunks. Its name is the XXH3-128 of the object's
  * key, 32 hex digits, so that no key ever becomes a path.
  *
  *    0  8    "protoblk"
- *    8  u32  version, 1
- *   12  u32  flags: 1 the remote knew the checksum (RECORDED)
+ *    8  u32  version: 1 the whole object; 2 a sparse file, in which [24, 56) and the etag are unknown
+ *   12  u32  flags: 1 the remote knew the checksum (RECORDED); 2 the page checksums are present
  *   16  u64  size of the object
  *   24  u64  its first frame, 2^64-1 none or unknown
  *   32  u64  when it was stored, by the remote's clock; 0 unknown
@@ -12,20 +12,23 @@
  *   56  u32  length of the key
  *   60  72   the remote's mark of the bytes (etag), NUL-padded; the last byte is NUL
  *  132  128  the key, NUL-padded
- *  260       zeros
+ *  260  u32  version 2: the size of a chunk, a power of two
+ *  264  u32  version 2: a bit for each chunk that is present
+ *  272  u64  XXH3-64 of each page, 448 times. A page has 64 KiB, doubled until they cover the object
+ * 3856       zeros
  * 4080  16   XXH3-128 of [0, 4080)
  * 4096       the object
  *
- * It is valid if and only if magic, version and the header's checksum match, the key is one, is this name's
- * and this length, the file has 4096 + size bytes, and their checksum matches. Nothing is flushed: what is
- * there is validated by this rule at its first use since it was written, and since a start; what fails it is
- * dropped, since it can be fetched again.
+ * A page is valid if and only if magic, version and the header's checksum match, the key is well-formed
+ * and agrees with the name, the file has 4096 + size bytes, and the page's checksum matches. A file without
+ * page checksums is verified as a whole. Every read checks this rule, so files need no flush.
  *
- * All functions work in DIR_FD, follow no symlink, and return -errno of the system besides what they name.
+ * The functions follow no symlink, and return -errno of the system besides what they name.
  */
 #ifndef PROTOFS_CLOUD_READ_BLOCK_CACHE_FILE_H
 #define PROTOFS_CLOUD_READ_BLOCK_CACHE_FILE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -38,7 +41,11 @@
 enum {
 	CACHE_FILE_HEADER_SIZE = 4096,
 	CACHE_FILE_NAME_SIZE = HASH_TEXT_LENGTH + 1,
+	CACHE_FILE_PAGES = 448,
 };
+
+/* As a set of chunks: the object was fetched whole, so its metadata is known. */
+#define CACHE_WHOLE UINT32_MAX
 
 #define CACHE_FILE_TEMPORARY ".tmp-"
 /* The smallest object that is written with O_DIRECT. */
@@ -49,49 +56,65 @@ struct cache_file {
 	struct block_head head;
 };
 
-void cache_file_encode(const struct cache_file *file, uint8_t bytes[static CACHE_FILE_HEADER_SIZE]);
+struct cache_header {
+	struct cache_file file;
+	uint32_t chunk_size, chunks;
+	bool summed; /* SUMS is valid */
+	uint64_t sums[CACHE_FILE_PAGES];
+};
+
+/*
+ * An object or, if PARTIAL, a run of its chunks. A large object in a page-aligned buffer of CAPACITY
+ * bytes is written with O_DIRECT, which saves a copy; the rest of its last 4 KiB is then zeroed.
+ */
+struct cache_piece {
+	void *data;
+	size_t size, capacity;
+	bool partial;
+	uint64_t from;
+	bool flush; /* it is durable before it changes an existing file */
+};
+
+/* The chunks that SIZE bytes at OFFSET overlap. */
+uint32_t cache_chunks_of(uint64_t chunk_size, uint64_t offset, uint64_t size);
+
+void cache_file_encode(const struct cache_header *header,
+		       uint8_t bytes[static CACHE_FILE_HEADER_SIZE]);
 /* -ENODATA shorter than a header; -EBADMSG not valid, as far as the header tells. */
-MUST_CHECK int cache_file_decode(struct slice bytes, struct cache_file *ret);
+MUST_CHECK int cache_file_decode(struct slice bytes, struct cache_header *ret);
 
 /* The name of KEY's file. Returns NAME. */
 char *cache_file_name(const char *key, char name[static CACHE_FILE_NAME_SIZE]);
-/* The bytes of disk that a file with an object of SIZE takes. */
+/* The bytes of disk that a file with SIZE bytes of an object takes. */
 uint64_t cache_file_disk(uint64_t size);
-
-/*
- * Writes the object under a temporary name made from NUMBER, then renames it. A large object in a
- * page-aligned buffer of CAPACITY bytes is written with O_DIRECT, which saves a copy; the rest of
- * its last page in DATA is then zeroed.
- */
-MUST_CHECK int cache_file_write(int dir_fd, uint64_t number, const struct cache_file *file,
-				void *data, size_t capacity);
-/* Reads the header. -EBADMSG invalid header, name or length; -EINVAL not a regular file. */
-MUST_CHECK int cache_file_load(int dir_fd, const char *name, struct cache_file *ret,
-			       uint64_t *ret_used_ns);
-/*
- * Once a file is verified, an XXH3-64 of each chunk of this size is kept in memory. Later reads are
- * checked against these, since a disk can corrupt data at any time.
- */
-#define CACHE_FILE_PAGE ((uint64_t)64 << 10)
+/* The page checksums that an object of SIZE has. */
 size_t cache_file_pages(uint64_t size);
 
-/* Validates the whole file, and fills SUMS (may be NULL). -EBADMSG; -ENOMEM. */
-MUST_CHECK int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums);
-/*
- * Reads from the object; the read is short only at its end. -EBADMSG the file is truncated, or a
- * chunk does not match SUMS (may be NULL); -ENOMEM.
- */
-MUST_CHECK int cache_file_read(int dir_fd, const struct cache_file *file, const uint64_t *sums,
-			       void *data, size_t size, uint64_t offset, size_t *ret);
+/* These three add PIECE to HEADER, whose FILE and CHUNK_SIZE are set. */
 
+/* Writes a file under a temporary name made from NUMBER, then renames it. */
+MUST_CHECK int cache_file_write(int dir_fd, uint64_t number, struct cache_header *header,
+				const struct cache_piece *piece);
+/* Returns the descriptor of a new file without a name. If DIR_FD is -1, it is in memory. */
+MUST_CHECK int cache_file_write_unnamed(int dir_fd, struct cache_header *header,
+					const struct cache_piece *piece);
+/* Extends the sparse file from which HEADER was loaded. */
+MUST_CHECK int cache_file_extend(int fd, struct cache_header *header,
+				 const struct cache_piece *piece);
+
+/* Returns a descriptor. ID is the hash of the key. -EINVAL a symlink. */
+MUST_CHECK int cache_file_open(int dir_fd, const struct hash *id, int access);
+/* Reads the header. -EBADMSG invalid header, key or length; -EINVAL not a regular file. */
+MUST_CHECK int cache_file_load(int fd, const struct hash *id, struct cache_header *ret);
+/* Verifies a whole object, and computes its page checksums. -EBADMSG; -ENOMEM. */
+MUST_CHECK int cache_file_verify(int fd, struct cache_header *header);
 /*
- * The same for a file without a name, which vanishes with its descriptor. Writing returns that
- * descriptor. If DIR_FD is -1, the file is in memory.
+ * Reads verified bytes; the read is short only at the end of a whole object. -ENODATA a chunk is
+ * absent; -EBADMSG; -ENOMEM.
  */
-MUST_CHECK int cache_file_write_unnamed(int dir_fd, const struct cache_file *file, void *data,
-					size_t capacity);
-MUST_CHECK int cache_file_verify_fd(int fd, const struct cache_file *file, uint64_t *sums);
-MUST_CHECK int cache_file_read_fd(int fd, const struct cache_file *file, const uint64_t *sums,
-				  void *data, size_t size, uint64_t offset, size_t *ret);
+MUST_CHECK int cache_file_read(int fd, const struct cache_header *header, void *data, size_t size,
+			       uint64_t offset, size_t *ret);
+/* Whether the file at PATH has a valid header, and all bytes of KEY. */
+bool cache_file_is_complete(const char *path, const char *key);
 
 #endif

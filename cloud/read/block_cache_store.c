@@ -1,334 +1,393 @@
 /*
- * The block cache's directory: loading it, adding files and evicting them.
+ * Reads, writes and evicts the block cache's files.
  *
- * `used + reserved <= size_max` always holds: RESERVED counts a file before it is created, and USED
- * until it is unlinked. Every file has a header, so this also bounds the table.
+ * Space is reserved before it is written, and stays charged until its file is unlinked. So the
+ * unpinned files never grow beyond the limit.
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/array.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
-#include "base/invariant.h"
 #include "cloud/read/block_cache.h"
 
-enum {
-	MEMORY_SIZE = 32 << 20, /* a cache in memory holds this much, and MEMORY_BLOCKS more */
-	MEMORY_BLOCKS = 2,
-	DESCRIPTORS_PART = 4, /* a temporary cache uses this fraction of RLIMIT_NOFILE */
-};
+/* ---- Space ---- */
 
-/* ---- Eviction and insertion ---- */
-
-uint64_t cache_charge(const struct block_cache *cache, uint64_t size)
+uint64_t cache_charge(const struct block_cache *cache, uint64_t size, uint32_t chunks)
 {
-	const uint64_t disk = cache_file_disk(size);
+	const uint64_t present = (uint64_t)__builtin_popcount(chunks) * cache->chunk_size;
+	const uint64_t disk = cache_file_disk(present < size ? present : size);
+
 	return disk > cache->charge_min ? disk : cache->charge_min;
 }
 
-/* ENTRY is busy and unpinned, so the caller owns it. Temporarily releases the lock. */
+/* Makes ENTRY, which is not busy, the caller's alone. Temporarily releases the lock. */
+static void claim(struct block_cache *cache, struct cache_entry *entry)
+{
+	entry->busy = true;
+	while (entry->readers > 0)
+		cond_wait(&cache->changed, &cache->lock);
+}
+
+/* Temporarily releases the lock. */
 static void unlink_entry(struct block_cache *cache, struct cache_entry *entry, bool remember)
 {
+	const bool named = !cache->temporary && entry->list != CACHE_LENT;
 	char name[CACHE_FILE_NAME_SIZE];
-	(void)cache_file_name(entry->file.key, name);
+
+	claim(cache, entry);
 	mutex_unlock(&cache->lock);
-	if (entry->unnamed)
-		fd_close(&entry->fd);
-	else if (!entry->lent)
-		(void)unlinkat(cache->dir_fd, name, 0);
+	fd_close(&entry->fd);
+	if (named)
+		(void)unlinkat(cache->dir_fd, hash_format(&entry->id, name), 0);
 	mutex_lock(&cache->lock);
-	invariant(cache->used >= entry->disk);
-	cache->used -= entry->disk;
 	cache_table_remove(&cache->table, entry, remember);
-	cache->dirty = true;
 	cache_entry_free(entry);
+	cache_mark_dirty(cache);
 	(void)pthread_cond_broadcast(&cache->changed);
 }
 
 void cache_drop(struct block_cache *cache, struct cache_entry *entry)
 {
-	entry->busy = true;
-	while (entry->pins > 0)
-		cond_wait(&cache->changed, &cache->lock);
 	unlink_entry(cache, entry, false);
 }
 
-/* Evicts until NEED bytes can be reserved, or returns false. Temporarily releases the lock. */
-static bool reserve_space(struct block_cache *cache, uint64_t need, bool warm)
+static bool fits(const struct block_cache *cache, uint64_t need)
 {
-	if (need > cache->table.size_max)
-		return false;
-	while (cache->table.size_max - need < cache->used + cache->reserved) {
-		struct cache_entry *victim = warm ? cache_table_coldest(&cache->table)
-						  : cache_table_victim(&cache->table);
-		if (!victim)
+	const struct cache_table *table = &cache->table;
+	const uint64_t count = table->lists[CACHE_PROBATION].count + table->lists[CACHE_MAIN].count;
+
+	return cache_table_size(table) + cache->reserved + need <= table->size_max &&
+	       (!cache->budget || need == 0 || count < CACHE_FILES_MAX);
+}
+
+bool cache_make_space(struct block_cache *cache, uint64_t need, bool coldest)
+{
+	while (!fits(cache, need)) {
+		struct cache_entry *victim = coldest ? cache_table_coldest(&cache->table)
+						     : cache_table_victim(&cache->table);
+		if (!victim || need > cache->table.size_max)
 			return false;
-		victim->busy = true;
 		cache->evictions++;
 		unlink_entry(cache, victim, true);
 	}
-	cache->reserved += need;
 	return true;
 }
 
-static void add_entry(struct block_cache *cache, struct cache_entry *entry)
+/* ---- Reading ---- */
+
+/* Whether R means a corrupt cache file rather than a failure of the system. */
+static bool is_damage(int r)
 {
-	mutex_assert_held(&cache->lock);
-	invariant(!cache_table_find(&cache->table, &entry->id));
-	cache->used += entry->disk;
-	cache_table_insert(&cache->table, entry, cache->clock->now_ms(cache->clock));
-	cache->dirty |= !entry->lent;
+	return r == -EBADMSG || r == -ENOENT || r == -EIO || r == -EINVAL || r == -EUCLEAN;
 }
 
-static struct cache_entry *entry_new(const struct cache_file *file)
+int cache_open_entry(const struct block_cache *cache, int dir_fd, const struct cache_entry *entry,
+		     int access, struct cache_header *ret)
 {
-	struct cache_entry *entry = calloc(1, sizeof(*entry));
-	if (!entry)
-		return NULL;
-	entry->id = hash_of(file->key, strlen(file->key));
-	entry->file = *file;
-	entry->disk = cache_file_disk(file->head.size);
-	return entry;
+	CLEANUP(fd_close)
+	int fd = entry->fd < 0 ? cache_file_open(dir_fd, &entry->id, access)
+			       : fcntl(entry->fd, F_DUPFD_CLOEXEC, 0);
+	if (fd < 0)
+		return entry->fd < 0 ? fd : -EMFILE;
+	const int r = cache_file_load(fd, &entry->id, ret);
+	if (r < 0)
+		return r;
+	if (ret->chunks != CACHE_WHOLE && ret->chunk_size != cache->chunk_size)
+		return -EBADMSG;
+	return fd_take(&fd);
 }
 
-static bool not_kept(struct block_cache *cache, struct cache_entry *entry, int why)
+/* Makes ENTRY agree with its file. The saved index may have been out of date. */
+static void adopt(struct block_cache *cache, struct cache_entry *entry,
+		  const struct cache_header *header)
 {
-	mutex_assert_held(&cache->lock);
-	cache_entry_free(entry);
-	if (cache->unwritten == 0)
-		cache->unwritten = why;
-	return false;
+	entry->size = (uint32_t)header->file.head.size;
+	entry->chunks = header->chunks;
+	if (entry->list != CACHE_LENT)
+		cache_table_charge(&cache->table, entry,
+				   cache_charge(cache, entry->size, entry->chunks));
 }
 
-static int write_entry(const struct block_cache *cache, uint64_t number, void *data,
-		       struct cache_entry *entry)
+/* Without the lock. Supplies the page checksums of a file from an older version. */
+static int supply_sums(struct block_cache *cache, struct cache_entry *entry, int fd,
+		       struct cache_header *header)
 {
-	const size_t capacity = (size_t)cache->block_size;
+	const size_t size = cache_file_pages(header->file.head.size) * sizeof(uint64_t);
 
-	if (!cache->temporary)
-		return cache_file_write(cache->dir_fd, number, &entry->file, data, capacity);
-	entry->fd = cache_file_write_unnamed(cache->dir_fd, &entry->file, data, capacity);
-	entry->unnamed = entry->fd >= 0;
-	return entry->unnamed ? 0 : entry->fd;
-}
-
-static bool keep(struct block_cache *cache, const struct fetch *fetch)
-{
-	struct cache_entry *entry = entry_new(&fetch->file);
-	if (!entry)
-		return not_kept(cache, NULL, -ENOMEM);
-	entry->disk = cache_charge(cache, fetch->file.head.size);
-	if (!reserve_space(cache, entry->disk, fetch->warm))
-		return not_kept(cache, entry, -ENOSPC);
-	uint64_t number = cache->files++;
-	mutex_unlock(&cache->lock);
-	int r = write_entry(cache, number, fetch->buffer, entry);
 	mutex_lock(&cache->lock);
-	cache->reserved -= entry->disk;
-	if (r < 0) /* a full disk, most likely */
-		return not_kept(cache, entry, r);
-	add_entry(cache, entry);
-	if (fetch->warm)
-		cache_table_promote(&cache->table, entry);
-	cache_wake(cache);
-	return true;
+	const bool known = entry->sums && entry->sums[0] == size;
+	if (known)
+		memcpy(header->sums, entry->sums + 1, size);
+	mutex_unlock(&cache->lock);
+	const int r = known ? 0 : cache_file_verify(fd, header);
+	uint64_t *sums = known || r < 0 ? NULL : malloc(sizeof(*sums) + size);
+	if (!sums)
+		return r;
+	sums[0] = size;
+	memcpy(sums + 1, header->sums, size);
+	mutex_lock(&cache->lock);
+	free(entry->sums);
+	entry->sums = sums;
+	mutex_unlock(&cache->lock);
+	return 0;
+}
+
+int cache_read_entry(struct block_cache *cache, struct cache_entry *entry, void *data, size_t size,
+		     uint64_t offset, size_t *ret, struct block_head *ret_head)
+{
+	const int dir_fd = entry->list == CACHE_LENT ? cache->lent_fd : cache->dir_fd;
+	struct cache_header header = {0};
+
+	if (entry->busy) {
+		cond_wait(&cache->changed, &cache->lock);
+		return -EAGAIN;
+	}
+	entry->readers++;
+	mutex_unlock(&cache->lock);
+	int fd = cache_open_entry(cache, dir_fd, entry, O_RDONLY, &header);
+	int r = fd < 0                       ? fd
+		: header.summed || size == 0 ? 0
+					     : supply_sums(cache, entry, fd, &header);
+	if (r == 0)
+		r = cache_file_read(fd, &header, data, size, offset, ret);
+	fd_close(&fd);
+	mutex_lock(&cache->lock);
+	if (--entry->readers == 0 && entry->busy)
+		(void)pthread_cond_broadcast(&cache->changed);
+	if (r == 0 || r == -ENODATA)
+		adopt(cache, entry, &header);
+	if (r == 0)
+		cache_table_read(&cache->table, &entry->id, entry->size, offset, size,
+				 cache_now_ns(cache));
+	if (r == 0 && ret_head)
+		*ret_head = header.file.head;
+	if (!is_damage(r))
+		return r;
+	if (!entry->busy) {
+		cache->damaged++;
+		cache_drop(cache, entry);
+	}
+	return -EAGAIN;
+}
+
+uint32_t cache_chunks_on_disk(const struct block_cache *cache, const struct hash *id,
+			      uint64_t object_size)
+{
+	const struct cache_entry *entry = cache_table_find(&cache->table, id);
+
+	return entry && (entry->chunks == CACHE_WHOLE || entry->size == object_size) ? entry->chunks
+										     : 0;
+}
+
+/* ---- Writing ---- */
+
+/* A call of cache_write(). An object has one at a time. */
+struct cache_writer {
+	struct cache_writer *next;
+	struct cache_entry *entry; /* the new one, which is not in the table yet */
+	struct cache_entry *old;   /* claimed; may be NULL */
+	bool extends;              /* OLD's file; otherwise it is replaced */
+	struct cache_piece piece;
+	struct cache_header header;
+};
+
+bool cache_is_writing(const struct block_cache *cache, const struct cache_block *block)
+{
+	const struct cache_writer *writer = cache->writers;
+
+	while (writer && memcmp(&writer->entry->block, block, sizeof(*block)) != 0)
+		writer = writer->next;
+	return writer != NULL;
+}
+
+static bool is_contended(const struct block_cache *cache, const struct hash *id)
+{
+	const struct cache_entry *entry = cache_table_find(&cache->table, id);
+	const struct cache_writer *writer = cache->writers;
+
+	while (writer && !hash_equal(&writer->entry->id, id))
+		writer = writer->next;
+	return writer || (entry && entry->busy);
+}
+
+/* Without the lock. -EBADMSG the file must be replaced. */
+static int extend_file(const struct block_cache *cache, struct cache_writer *writer)
+{
+	struct cache_header header = {0};
+	CLEANUP(fd_close)
+	int fd = cache_open_entry(cache, cache->dir_fd, writer->old, O_RDWR, &header);
+
+	if (fd < 0)
+		return is_damage(fd) ? -EBADMSG : fd;
+	if (header.file.head.size != writer->entry->size || header.chunks == CACHE_WHOLE)
+		return -EBADMSG;
+	writer->header = header;
+	const int r = cache_file_extend(fd, &writer->header, &writer->piece);
+	if (r == 0)
+		writer->entry->fd = fd_take(&writer->old->fd);
+	return r;
+}
+
+/* Without the lock. */
+static int write_file(const struct block_cache *cache, struct cache_writer *writer, uint64_t number)
+{
+	int r = writer->extends ? extend_file(cache, writer) : -EBADMSG;
+
+	if (r != -EBADMSG)
+		return r;
+	if (!cache->temporary)
+		return cache_file_write(cache->dir_fd, number, &writer->header, &writer->piece);
+	r = cache_file_write_unnamed(cache->dir_fd, &writer->header, &writer->piece);
+	writer->entry->fd = r < 0 ? -1 : r;
+	return r < 0 ? r : 0;
+}
+
+static bool is_pinned(const struct block_cache *cache, const struct cache_writer *writer)
+{
+	return cache_is_pinned(cache, &writer->entry->block) ||
+	       (writer->old && writer->old->list == CACHE_PINNED);
+}
+
+/* Puts the new entry in the place of the old one. */
+static void publish(struct block_cache *cache, struct cache_writer *writer, bool warm)
+{
+	struct cache_entry *entry = writer->entry, *old = writer->old;
+
+	if (is_pinned(cache, writer))
+		entry->list = CACHE_PINNED;
+	else if (warm || (old && old->list == CACHE_MAIN))
+		entry->list = CACHE_MAIN;
+	entry->used_ns = cache_now_ns(cache);
+	entry->flushed = writer->piece.flush;
+	if (old)
+		cache_table_remove(&cache->table, old, false);
+	cache_table_insert(&cache->table, entry);
+	if (old)
+		entry->use = old->use;
+	cache_entry_free(old);
+	adopt(cache, entry, &writer->header);
+	cache->pins_changed |= entry->list == CACHE_PINNED;
+	cache_mark_dirty(cache);
+	writer->entry = writer->old = NULL;
+}
+
+/* Temporarily releases the lock. */
+static int write_chunks(struct block_cache *cache, struct cache_writer *writer, uint32_t chunks,
+			bool warm)
+{
+	struct cache_entry *old = cache_table_find(&cache->table, &writer->entry->id);
+	const uint32_t size = writer->entry->size;
+
+	writer->old = old;
+	if (old)
+		claim(cache, old);
+	writer->extends = old && writer->piece.partial && old->list != CACHE_LENT &&
+			  old->size == size;
+	writer->piece.flush = old && old->list == CACHE_PINNED;
+	uint64_t need = writer->extends
+				? cache_charge(cache, size, chunks | old->chunks) - old->disk
+				: cache_charge(cache, size, chunks);
+	if (is_pinned(cache, writer))
+		need = 0;
+	else if (!cache_make_space(cache, need, warm))
+		return -ENOSPC;
+	const uint64_t number = cache->files++;
+	cache->reserved += need;
+	mutex_unlock(&cache->lock);
+	const int r = write_file(cache, writer, number);
+	mutex_lock(&cache->lock);
+	cache->reserved -= need;
+	if (r == 0)
+		publish(cache, writer, warm);
+	return r;
+}
+
+int cache_write(struct block_cache *cache, const struct cache_file *file,
+		const struct cache_piece *piece, bool warm)
+{
+	const struct hash id = hash_of(file->key, strlen(file->key));
+	const uint32_t chunks =
+		piece->partial ? cache_chunks_of(cache->chunk_size, piece->from, piece->size)
+			       : CACHE_WHOLE;
+	struct cache_writer writer = {.piece = *piece,
+				      .header = {.file = *file, .chunk_size = cache->chunk_size}};
+	struct block_key key;
+
+	if (block_key_parse(file->key, &key) < 0)
+		return -EINVAL;
+	while (is_contended(cache, &id))
+		cond_wait(&cache->changed, &cache->lock);
+	if (!(chunks & ~cache_chunks_on_disk(cache, &id, file->head.size)))
+		return 0;
+	writer.entry = cache_entry_new(&id, &key);
+	if (!writer.entry)
+		return -ENOMEM;
+	writer.entry->size = (uint32_t)file->head.size;
+	if (piece->partial)
+		writer.header.file.head =
+			(struct block_head){.size = file->head.size, .first_frame = BLOCK_NO_FRAME};
+	writer.next = cache->writers;
+	cache->writers = &writer;
+
+	const int r = write_chunks(cache, &writer, chunks, warm);
+	struct cache_writer **link = &cache->writers;
+	while (*link != &writer)
+		link = &(*link)->next;
+	*link = writer.next;
+	if (writer.old)
+		writer.old->busy = false;
+	cache_entry_free(writer.entry);
+	(void)pthread_cond_broadcast(&cache->changed);
+	return r;
+}
+
+/* ---- For fetches ---- */
+
+static size_t size_of(const struct fetch *fetch)
+{
+	return fetch->partial ? fetch->size : (size_t)fetch->file.head.size;
 }
 
 bool cache_keep(struct block_cache *cache, struct fetch *fetch)
 {
+	const struct cache_piece piece = {.data = fetch->buffer,
+					  .size = size_of(fetch),
+					  .capacity = fetch->partial ? fetch->size
+								     : (size_t)cache->block_size,
+					  .partial = fetch->partial,
+					  .from = fetch->partial ? fetch->from : 0};
+
 	fetch->writing = true;
-	const bool kept = keep(cache, fetch);
+	const int r = cache_write(cache, &fetch->file, &piece, fetch->warm);
 	fetch->writing = false;
+	if (cache->unwritten == 0)
+		cache->unwritten = r;
 	(void)pthread_cond_broadcast(&cache->changed);
-	return kept;
+	return r == 0;
 }
 
-/* ---- The directory ---- */
-
-/* Opens or creates the directory NAME. A file of that name is replaced. */
-static int enter(int parent_fd, const char *name)
+void cache_note_read(struct block_cache *cache, const struct fetch *fetch, uint64_t offset,
+		     size_t size)
 {
-	const int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
-	int fd = openat(parent_fd, name, flags);
-	if (fd < 0 && (errno == ENOTDIR || errno == ELOOP))
-		(void)unlinkat(parent_fd, name, 0);
-	if (fd >= 0)
-		return fd;
-	if (mkdirat(parent_fd, name, 0700) < 0 && errno != EEXIST)
-		return -errno;
-	fd = openat(parent_fd, name, flags);
-	int r = fd < 0 ? -errno : fd_give_to_owner(fd, parent_fd);
-	if (r < 0)
-		fd_close(&fd);
-	return r < 0 ? r : fd;
+	cache_table_read(&cache->table, &fetch->id, fetch->file.head.size, offset, size,
+			 cache_now_ns(cache));
 }
 
-static int open_dir(const char *dir, const char *name)
+bool cache_has_space(const struct block_cache *cache, const struct fetch *fetch)
 {
-	int store_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (store_fd < 0)
-		return -errno;
-	int all_fd = enter(store_fd, "cloud_page_cache");
-	(void)close(store_fd);
-	if (all_fd < 0)
-		return all_fd;
-	int fd = enter(all_fd, name);
-	(void)close(all_fd);
-	return fd;
+	return fits(cache, cache_charge(cache, size_of(fetch), CACHE_WHOLE));
 }
 
-uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64_t limit)
+bool cache_is_reread(const struct block_cache *cache, const struct fetch *fetch)
 {
-	const uint64_t memory_max = MEMORY_SIZE + MEMORY_BLOCKS * cache->block_size;
-	CLEANUP(fd_close) int probe = dir ? open(dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600) : -1;
-	struct rlimit descriptors;
-
-	cache->temporary = true;
-	if (dir && probe >= 0)
-		cache->dir_fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	if (cache->dir_fd < 0 && limit > memory_max)
-		limit = memory_max;
-	if (getrlimit(RLIMIT_NOFILE, &descriptors) == 0)
-		cache->charge_min = limit / (descriptors.rlim_cur / DESCRIPTORS_PART + 1);
-	return limit;
+	return cache_table_is_reread(&cache->table, &fetch->id, fetch->file.head.size);
 }
 
-/* ---- Loading existing files ---- */
-
-struct found {
-	struct cache_entry *entry;
-	uint64_t used_ns;
-};
-
-struct findings {
-	int fd;    /* of the directory */
-	bool lent; /* it is only read */
-	struct found *found;
-	size_t count, capacity;
-};
-
-static void findings_done(struct findings *findings)
+bool cache_is_worth(const struct block_cache *cache, const struct fetch *fetch)
 {
-	for (size_t i = 0; i < findings->count; i++)
-		cache_entry_free(findings->found[i].entry);
-	free(findings->found);
-}
-
-static int add_finding(struct findings *findings, const struct cache_file *file, uint64_t used_ns)
-{
-	int r = array_reserve(&findings->found, &findings->capacity, findings->count + 1,
-			      sizeof(*findings->found));
-	if (r < 0)
-		return r;
-	struct cache_entry *entry = entry_new(file);
-	if (!entry)
-		return -ENOMEM;
-	entry->lent = findings->lent;
-	entry->disk = findings->lent ? 0 : entry->disk;
-	findings->found[findings->count++] = (struct found){.entry = entry, .used_ns = used_ns};
-	return 0;
-}
-
-/* Examines one directory entry. Foreign files are left alone. */
-static int look_at(struct block_cache *cache, struct findings *findings, const char *name)
-{
-	struct hash id;
-	struct cache_file file;
-	uint64_t used_ns;
-	if (strncmp(name, CACHE_FILE_TEMPORARY, strlen(CACHE_FILE_TEMPORARY)) == 0) {
-		if (!findings->lent)
-			(void)unlinkat(findings->fd, name, 0);
-		return 0;
-	}
-	if (strlen(name) != HASH_TEXT_LENGTH || hash_parse(name, &id) < 0)
-		return 0;
-	int r = cache_file_load(findings->fd, name, &file, &used_ns);
-	if (r == 0)
-		return add_finding(findings, &file, used_ns);
-	if (r == -EINVAL || r == -ENOENT || findings->lent)
-		return 0;
-	cache->damaged++;
-	(void)unlinkat(findings->fd, name, 0);
-	return 0;
-}
-
-static int look_around(struct block_cache *cache, struct findings *findings)
-{
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
-
-	int r = dir_iter_open(findings->fd, ".", &it);
-	while (dir_iter_next(&it, &r))
-		r = look_at(cache, findings, it.name);
-	return r;
-}
-
-static int compare_age(const void *a, const void *b)
-{
-	const struct found *left = a, *right = b;
-	return left->used_ns < right->used_ns ? -1 : left->used_ns > right->used_ns;
-}
-
-/* Inserts the files, and evicts down to the limit, which may have been lowered. */
-static void fill_table(struct block_cache *cache, struct findings *findings)
-{
-	if (findings->count)
-		qsort(findings->found, findings->count, sizeof(*findings->found), compare_age);
-	mutex_lock(&cache->lock);
-	for (size_t i = 0; i < findings->count; i++) {
-		struct cache_entry *entry = findings->found[i].entry;
-		if (cache_table_find(&cache->table, &entry->id))
-			cache_entry_free(entry); /* this cache has its own copy */
-		else
-			add_entry(cache, entry);
-	}
-	findings->count = 0;
-	(void)reserve_space(cache, 0, false);
-	cache->evictions = 0;
-	mutex_unlock(&cache->lock);
-}
-
-/* Errors are ignored: what the second cache cannot supply is fetched. */
-static void load_lent(struct block_cache *cache, const char *dir)
-{
-	char path[PATH_MAX];
-
-	int n = snprintf(path, sizeof(path), "%s/cloud_page_cache/%s", dir, cache->name);
-	if (n < 0 || (size_t)n >= sizeof(path))
-		return;
-	cache->lent_fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	CLEANUP(findings_done) struct findings findings = {.fd = cache->lent_fd, .lent = true};
-	if (cache->lent_fd >= 0 && look_around(cache, &findings) == 0)
-		fill_table(cache, &findings);
-}
-
-static int load_own(struct block_cache *cache, const char *dir, struct reterr *err)
-{
-	CLEANUP(findings_done) struct findings findings = {0};
-	int fd = open_dir(dir, cache->name);
-	if (fd < 0)
-		return reterr_set(err, fd, "cannot open the cache %s/cloud_page_cache/%s: %s", dir,
-				  cache->name, strerror(-fd));
-	cache->dir_fd = findings.fd = fd;
-	int r = look_around(cache, &findings);
-	if (r < 0)
-		return reterr_set(err, r, "cannot read the cache %s/cloud_page_cache/%s: %s", dir,
-				  cache->name, strerror(-r));
-	fill_table(cache, &findings);
-	return 0;
-}
-
-int cache_load(struct block_cache *cache, const char *dir, const char *lent, struct reterr *err)
-{
-	const int r = cache->temporary ? 0 : load_own(cache, dir, err);
-	if (r == 0 && lent)
-		load_lent(cache, lent);
-	return r;
+	return cache->keep_all || cache_has_space(cache, fetch) || cache_is_reread(cache, fetch) ||
+	       !cache_table_is_scanning(&cache->table, cache_now_ns(cache));
 }

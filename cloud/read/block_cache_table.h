@@ -1,9 +1,14 @@
 /*
- * The block cache's index, with the scan-resistant 2Q replacement policy.
+ * The block cache's table of files, with a scan-resistant replacement policy after 2Q.
  *
- * A new object enters a FIFO probation queue. It is promoted to the main LRU list if it is read
- * again some seconds later, if 1.5 times its size is read, or if it is fetched again while its id
- * is in the ghost list. Probation is evicted first while it holds a quarter of the space or more.
+ *   list       holds                          is evicted
+ *   PROBATION  objects that were read once    first, down to cache_table_probation_max(); FIFO
+ *   MAIN       objects that were read again   next; LRU
+ *   PINNED     objects of pinned blocks       never
+ *   LENT       files of another cache         never
+ *
+ * An object counts as read again only if the same bytes were, so a scan promotes nothing in whatever
+ * order it reads. Ghosts remember the reads of objects that have no file.
  *
  * The table does no I/O, and relies on the cache's lock.
  */
@@ -17,69 +22,106 @@
 #include "base/attr.h"
 #include "base/hash.h"
 #include "base/hash_table.h"
-#include "cloud/read/block_cache_file.h"
+#include "cloud/backend/block_key.h"
+#include "cloud/read/block_cache_ranges.h"
+
+enum cache_list_id { CACHE_PROBATION, CACHE_MAIN, CACHE_PINNED, CACHE_LENT, CACHE_LISTS };
+
+/* How an object was read. */
+struct cache_use {
+	uint64_t seen;   /* a bit for each 64th of the object */
+	uint64_t served; /* bytes */
+};
 
 struct cache_entry {
 	struct hash id; /* of its key: the name of its file */
-	struct cache_file file;
-	uint64_t disk; /* bytes charged to this cache */
-	bool lent;     /* the file is another cache's: it is only read */
-	bool unnamed;  /* the file exists only as FD */
-	int fd;
-	bool verified;  /* its checksum was checked by this process */
-	uint64_t *sums; /* of its pages, if it is verified; NULL: there was no memory */
-	bool busy;      /* being verified or removed */
-	unsigned pins;  /* active readers, which prevent eviction */
-	/* Private to the table. */
-	bool main;
-	uint64_t admitted_ms;
-	uint64_t served; /* bytes read of it while on probation */
+	/* Its key; see cache_entry_key(). */
+	struct cache_block block;
+	uint32_t from, to;
+	enum block_key_kind kind;
+
+	uint32_t size;   /* of the object */
+	uint32_t chunks; /* that the file holds, or CACHE_WHOLE */
+	int fd;          /* of a file without a name, or -1 */
+	unsigned readers;
+	bool busy;    /* being extended, replaced or removed; it has no new readers */
+	bool flushed; /* by this process */
+	uint64_t *sums; /* of a verified file whose header has none: their size, then one for each page */
+
+	/* For the replacement policy. LIST and DISK change only through the table. */
+	enum cache_list_id list;
+	uint32_t disk; /* bytes charged to this cache */
+	uint64_t used_ns;
+	struct cache_use use;
 	struct cache_entry *older, *newer;
-	struct hash_link link;
+	struct hash_link by_id, by_block;
 };
 
 struct cache_list {
 	struct cache_entry *oldest, *newest;
-	uint64_t bytes;
+	uint64_t bytes, count;
 };
+
+struct cache_ghost;
 
 struct cache_table {
-	uint64_t size_max;
-	struct hash_table by_id;
-	struct cache_list probation, main;
-	struct hash *gone; /* the ghost list, a ring */
-	size_t gone_max, gone_count, gone_next;
+	uint64_t size_max;   /* of PROBATION and MAIN */
+	uint64_t size_first; /* SIZE_MAX at the start */
+	uint64_t reach;      /* a ghost expires after this much TRAFFIC */
+	uint64_t traffic;    /* bytes that were read for the first time, or evicted unread */
+	struct hash_table by_id, by_block;
+	struct cache_list lists[CACHE_LISTS];
+	struct cache_ghost *ghosts;
 };
 
-/* BLOCK_SIZE determines the length of the ghost list. -ENOMEM. */
-MUST_CHECK int cache_table_init(struct cache_table *table, uint64_t size_max, uint64_t block_size);
+/* NULL: out of memory. */
+struct cache_entry *cache_entry_new(const struct hash *id, const struct block_key *key);
 void cache_entry_free(struct cache_entry *entry); /* accepts NULL */
+/* Returns TEXT. */
+char *cache_entry_key(const struct cache_entry *entry, char text[static BLOCK_KEY_MAX + 1]);
+
+/* -ENOMEM. */
+MUST_CHECK int cache_table_init(struct cache_table *table, uint64_t size_max);
 /* Frees the entries, too. */
 void cache_table_done(struct cache_table *table);
 
+/* The bytes that count against SIZE_MAX. */
+uint64_t cache_table_size(const struct cache_table *table);
+/* The space that a scan is sure of, and the most that it takes from MAIN. */
+uint64_t cache_table_probation_max(const struct cache_table *table);
+
 struct cache_entry *cache_table_find(const struct cache_table *table, const struct hash *id);
-/* Takes ownership of ENTRY, whose id, file and disk are set. The id must be new. */
-void cache_table_insert(struct cache_table *table, struct cache_entry *entry, uint64_t now_ms);
-/* Records a read of SIZE bytes. */
-void cache_table_touch(struct cache_table *table, struct cache_entry *entry, uint64_t size,
-		       uint64_t now_ms);
-/* Makes ENTRY the newest of the main list. */
-void cache_table_promote(struct cache_table *table, struct cache_entry *entry);
-/* Like cache_table_victim, but leaves probation no share, so that warmed blocks can fill the cache. */
-struct cache_entry *cache_table_coldest(const struct cache_table *table);
-/* Returns the next entry to evict that is neither pinned nor busy, or NULL. */
-struct cache_entry *cache_table_victim(const struct cache_table *table);
-/*
- * Admission policy for a full cache. Returns false if the victim is as recent and no more used than
- * the new block, as during a large scan, which spares the disk useless writes.
- */
-bool cache_table_is_worth(const struct cache_table *table, const struct hash *id, uint64_t now_ms);
-/* Adds a block that was not admitted to the ghost list. */
-void cache_table_pass(struct cache_table *table, const struct hash *id);
-/* Passes ownership of ENTRY to the caller. REMEMBER adds it to the ghost list. */
-void cache_table_remove(struct cache_table *table, struct cache_entry *entry, bool remember);
-/* Iterates in eviction order. Start with NULL; NULL is returned at the end. */
+/* Iterates list by list, oldest first. Start with NULL; NULL is returned at the end. */
 struct cache_entry *cache_table_next(const struct cache_table *table,
 				     const struct cache_entry *entry);
+/* The same for BLOCK and its deltas, in no order. */
+struct cache_entry *cache_table_next_of(const struct cache_table *table,
+					const struct cache_block *block,
+					const struct cache_entry *entry);
+
+/* Takes ownership of ENTRY, whose id must be new. Its ghost may promote it. */
+void cache_table_insert(struct cache_table *table, struct cache_entry *entry);
+/* Passes ownership of ENTRY to the caller. REMEMBER leaves a ghost. */
+void cache_table_remove(struct cache_table *table, struct cache_entry *entry, bool remember);
+void cache_table_charge(struct cache_table *table, struct cache_entry *entry, uint64_t disk);
+/* Makes ENTRY the newest of LIST. */
+void cache_table_move(struct cache_table *table, struct cache_entry *entry,
+		      enum cache_list_id list);
+/* Makes ENTRY the newest of MAIN, if it is evictable. */
+void cache_table_promote(struct cache_table *table, struct cache_entry *entry);
+
+/* Records a read of SIZE bytes at OFFSET of an object, which need not have an entry. */
+void cache_table_read(struct cache_table *table, const struct hash *id, uint64_t object_size,
+		      uint64_t offset, uint64_t size, uint64_t now_ns);
+/* Whether the object is in MAIN, or would enter it. */
+bool cache_table_is_reread(const struct cache_table *table, const struct hash *id,
+			   uint64_t object_size);
+
+/* Returns the next entry to evict that is neither being read nor busy, or NULL. */
+struct cache_entry *cache_table_victim(const struct cache_table *table);
+/* The same, but leaves probation no share. */
+struct cache_entry *cache_table_coldest(const struct cache_table *table);
+/* Whether the victim is itself new, as during a scan that exceeds the cache. */
+bool cache_table_is_scanning(const struct cache_table *table, uint64_t now_ns);
 
 #endif

@@ -1,7 +1,6 @@
 /* The reader's and the cache's share in a background download. */
 #include "cloud/read/download.h"
 
-#include <string.h>
 #include <time.h>
 
 #include "base/clock.h"
@@ -59,30 +58,11 @@ void cloud_download_set_running(struct remote_reader *base, bool running)
 	mutex_unlock(&cache->lock);
 }
 
-static bool lies_within(const struct cache_file *file, const char *uuid, uint64_t end)
-{
-	struct block_key key;
-
-	return strstr(file->key, uuid) && block_key_parse(file->key, &key) == 0 &&
-	       key.position + key.from + file->head.size <= end;
-}
-
 void cloud_download_release(struct remote_reader *base, const struct uuid *segment, uint64_t end)
 {
-	struct block_cache *cache = ((struct cloud_reader *)base)->cache;
-	struct cache_entry *entry = NULL;
-	char uuid[UUID_TEXT_LENGTH + 1];
+	const struct cloud_reader *reader = (struct cloud_reader *)base;
+	const uint64_t position = end - end % reader->block_size;
+	const bool last = reader_block_length(reader, segment, position) <= end - position;
 
-	(void)uuid_format(segment, uuid);
-	mutex_lock(&cache->lock);
-	for (unsigned i = 0; i < cache->parked_count; i++)
-		if (lies_within(&cache->parked[i]->file, uuid, end))
-			cache->parked[i]->unwritten = false;
-	while ((entry = cache_table_next(&cache->table, entry))) {
-		if (entry->busy || !lies_within(&entry->file, uuid, end))
-			continue;
-		cache_drop(cache, entry);
-		entry = NULL; /* the table may have changed */
-	}
-	mutex_unlock(&cache->lock);
+	(void)block_cache_drop(reader->cache, segment, 0, last ? end : position);
 }

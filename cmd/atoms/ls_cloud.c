@@ -33,7 +33,7 @@ static bool is_cached(const struct listing *listing, const char *key, char path[
 {
 	char name[CACHE_FILE_NAME_SIZE];
 	int n = snprintf(path, PATH_MAX, "%s/%s", listing->cache, cache_file_name(key, name));
-	return n > 0 && n < PATH_MAX && access(path, F_OK) == 0;
+	return n > 0 && n < PATH_MAX && cache_file_is_complete(path, key);
 }
 
 static void print_object(struct listing *listing, const char *key, const struct block_head *head)

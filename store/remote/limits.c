@@ -68,6 +68,13 @@ static uint64_t parts_max(const struct store_cloud *cloud)
 			: 0;
 }
 
+uint64_t store_cloud_budget(struct store_cloud *cloud)
+{
+	const uint64_t disk_max = settings_disk_size(cloud->options.settings);
+
+	return disk_max ? disk_max : disk_capacity(cloud->store);
+}
+
 uint64_t store_cloud_upload_disk_max(const struct store_cloud *cloud)
 {
 	if (cloud->options.member) /* it has an evictor instead */

@@ -76,6 +76,8 @@ void store_cloud_init_fs(struct store_cloud *cloud);
 
 /* limits.c. STORE is NULL for mem:. */
 uint64_t store_cloud_cache_max(const struct settings *settings, const char *store);
+/* The most that parts and cache may take together: disk_max, or what the disk has for them. */
+uint64_t store_cloud_budget(struct store_cloud *cloud);
 /* The uploader's limit. It is below the engine's, so that concurrent writes still find space. */
 uint64_t store_cloud_upload_disk_max(const struct store_cloud *cloud);
 void store_cloud_warn_of_size(const struct store_cloud *cloud);

@@ -15,22 +15,26 @@ enum { SUMMED = 4080 };
 
 static void judge(struct slice bytes)
 {
-	struct cache_file file, again;
+	struct cache_header header, decoded;
 	uint8_t encoded[CACHE_FILE_HEADER_SIZE];
-	int r = cache_file_decode(bytes, &file);
+	int r = cache_file_decode(bytes, &header);
 	invariant(r == 0 || (r == -ENODATA && bytes.size < CACHE_FILE_HEADER_SIZE) ||
 		  r == -EBADMSG);
 	if (r < 0)
 		return;
+	const struct cache_file file = header.file;
 	invariant(block_key_parse(file.key, NULL) == 0);
 	invariant(file.head.size <= BLOCK_STORE_SIZE_MAX);
 	invariant(file.head.first_frame == BLOCK_NO_FRAME ||
 		  file.head.first_frame < file.head.size);
 	invariant(strnlen(file.head.etag, BLOCK_ETAG_SIZE) < BLOCK_ETAG_SIZE);
 
-	cache_file_encode(&file, encoded);
+	cache_file_encode(&header, encoded);
 	struct slice whole = {.data = encoded, .size = sizeof(encoded)};
-	invariant(cache_file_decode(whole, &again) == 0);
+	invariant(cache_file_decode(whole, &decoded) == 0);
+	invariant(decoded.chunks == header.chunks &&
+		  memcmp(decoded.sums, header.sums, sizeof(header.sums)) == 0);
+	const struct cache_file again = decoded.file;
 	invariant(strcmp(again.key, file.key) == 0 && strcmp(again.head.etag, file.head.etag) == 0);
 	invariant(again.head.size == file.head.size &&
 		  again.head.first_frame == file.head.first_frame &&

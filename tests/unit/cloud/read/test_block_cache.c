@@ -948,10 +948,13 @@ START_TEST(any_number_is_kept)
 	put_large(1);
 	open_large(5, true);
 	for (unsigned i = 0; i < 1 << 17; i++) {
-		struct cache_entry *entry = calloc(1, sizeof(*entry));
+		const struct hash id = hash_of(&i, sizeof(i));
+		const struct block_key key = {.kind = BLOCK_KEY_ROOT, .position = i};
+		struct cache_entry *entry = cache_entry_new(&id, &key);
 		ck_assert_ptr_nonnull(entry);
-		entry->id = hash_of(&i, sizeof(i));
-		cache_table_insert(&cache->table, entry, 0);
+		mutex_lock(&cache->lock);
+		cache_table_insert(&cache->table, entry);
+		mutex_unlock(&cache->lock);
 	}
 	check_large(0);
 	int r = block_cache_close(cache);

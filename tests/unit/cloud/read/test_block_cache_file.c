@@ -8,13 +8,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/fd.h"
 #include "cloud/read/block_cache_file.h"
 #include "tests/lib/temp_dir.h"
 
 #define KEY "wal/01234567-89ab-cdef-0123-456789abcdef/00000000000005242880+0000000000-0000000010"
 
 static char dir[64];
-static int dir_fd;
+static int dir_fd, loaded_fd = -1;
 
 static void setup(void)
 {
@@ -25,11 +26,12 @@ static void setup(void)
 
 static void teardown(void)
 {
+	fd_close(&loaded_fd);
 	(void)close(dir_fd);
 	temp_dir_remove(dir);
 }
 
-static struct cache_file sample(const void *data, size_t size)
+static struct cache_header sample(const void *data, size_t size)
 {
 	struct cache_file file = {
 		.key = KEY,
@@ -40,7 +42,31 @@ static struct cache_file sample(const void *data, size_t size)
 			 .hash = hash_of(data, size),
 			 .recorded = true},
 	};
-	return file;
+	return (struct cache_header){.file = file, .chunks = CACHE_WHOLE};
+}
+
+static int write_whole(struct cache_header *header, void *data, size_t capacity)
+{
+	const struct cache_piece piece = {
+		.data = data, .size = (size_t)header->file.head.size, .capacity = capacity};
+	return cache_file_write(dir_fd, 1, header, &piece);
+}
+
+static int load(const char *key, struct cache_header *ret)
+{
+	const struct hash id = hash_of(key, strlen(key));
+
+	fd_close(&loaded_fd);
+	loaded_fd = cache_file_open(dir_fd, &id, O_RDONLY);
+	return loaded_fd < 0 ? loaded_fd : cache_file_load(loaded_fd, &id, ret);
+}
+
+static int verify(void)
+{
+	struct cache_header header;
+	const int r = load(KEY, &header);
+
+	return r < 0 ? r : cache_file_verify(loaded_fd, &header);
 }
 
 static void check_same(const struct cache_file *a, const struct cache_file *b)
@@ -57,10 +83,10 @@ static void check_same(const struct cache_file *a, const struct cache_file *b)
 START_TEST(a_header_round_trips)
 {
 	uint8_t bytes[CACHE_FILE_HEADER_SIZE];
-	struct cache_file file = sample("0123456789", 10), back;
+	struct cache_header file = sample("0123456789", 10), back;
 	cache_file_encode(&file, bytes);
 	ck_assert_int_eq(cache_file_decode((struct slice){bytes, sizeof(bytes)}, &back), 0);
-	check_same(&file, &back);
+	check_same(&file.file, &back.file);
 	for (size_t size = 0; size < sizeof(bytes); size++)
 		ck_assert_int_eq(cache_file_decode((struct slice){bytes, size}, &back), -ENODATA);
 }
@@ -70,7 +96,7 @@ END_TEST
 START_TEST(a_damaged_header_is_refused)
 {
 	uint8_t bytes[CACHE_FILE_HEADER_SIZE];
-	struct cache_file file = sample("0123456789", 10), back;
+	struct cache_header file = sample("0123456789", 10), back;
 	cache_file_encode(&file, bytes);
 	for (size_t i = 0; i < sizeof(bytes); i++) {
 		for (unsigned bit = 0; bit < 8; bit += 3) {
@@ -113,7 +139,7 @@ START_TEST(a_hostile_header_is_refused)
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(changes); i++) {
 		uint8_t bytes[CACHE_FILE_HEADER_SIZE];
-		struct cache_file file = sample("0123456789", 10), back;
+		struct cache_header file = sample("0123456789", 10), back;
 		cache_file_encode(&file, bytes);
 		bool tail = changes[i].offset ==
 			    132 + 127; /* zeros behind the key are not validated */
@@ -132,30 +158,26 @@ START_TEST(a_file_round_trips)
 		uint8_t *data = malloc(sizes[i] + 1), *back = malloc(sizes[i] + 10);
 		for (size_t k = 0; k < sizes[i]; k++)
 			data[k] = (uint8_t)(k * 7 + k / 256);
-		struct cache_file file = sample(data, sizes[i]), found;
+		struct cache_header file = sample(data, sizes[i]), found;
 		char name[CACHE_FILE_NAME_SIZE];
-		uint64_t used_ns = 0;
 		size_t size;
-		ck_assert_int_eq(cache_file_write(dir_fd, i, &file, data, sizes[i]), 0);
-		ck_assert_int_eq(
-			cache_file_load(dir_fd, cache_file_name(KEY, name), &found, &used_ns), 0);
-		check_same(&file, &found);
-		ck_assert_uint_gt(used_ns, 0);
-		ck_assert_int_eq(cache_file_verify(dir_fd, &found, NULL), 0);
-		ck_assert_int_eq(
-			cache_file_read(dir_fd, &found, NULL, back, sizes[i] + 10, 0, &size), 0);
+		ck_assert_int_eq(write_whole(&file, data, sizes[i]), 0);
+		ck_assert_int_eq(load(KEY, &found), 0);
+		check_same(&file.file, &found.file);
+		ck_assert_int_eq(verify(), 0);
+		ck_assert_int_eq(cache_file_read(loaded_fd, &found, back, sizes[i] + 10, 0, &size),
+				 0);
 		ck_assert_uint_eq(size, sizes[i]);
 		ck_assert_mem_eq(back, data, size);
 		for (uint64_t at = 0; at < sizes[i] + 20; at += 37 + sizes[i] / 50) {
-			ck_assert_int_eq(cache_file_read(dir_fd, &found, NULL, back, 5, at, &size),
-					 0);
+			ck_assert_int_eq(cache_file_read(loaded_fd, &found, back, 5, at, &size), 0);
 			uint64_t rest = at < sizes[i] ? sizes[i] - at : 0;
 			ck_assert_uint_eq(size, rest < 5 ? rest : 5);
 			if (size)
 				ck_assert_mem_eq(back, data + at, size);
 		}
 		struct stat st;
-		ck_assert_int_eq(fstatat(dir_fd, name, &st, 0), 0);
+		ck_assert_int_eq(fstatat(dir_fd, cache_file_name(KEY, name), &st, 0), 0);
 		ck_assert_uint_eq(st.st_mode & 07777, 0600);
 		ck_assert_uint_le((uint64_t)st.st_size, cache_file_disk(sizes[i]));
 		free(data);
@@ -178,17 +200,16 @@ START_TEST(a_large_file_round_trips)
 		memset(data, 0xee, capacity);
 		for (size_t k = 0; k < want; k++)
 			data[k] = (uint8_t)(k * 7 + k / 256 + i);
-		struct cache_file file = sample(data, want);
+		struct cache_header file = sample(data, want);
 		/*
 		 * The second time the buffer has no space to pad the last page, which takes the
 		 * other write path.
 		 */
-		ck_assert_int_eq(
-			cache_file_write(dir_fd, i, &file, data, i % 2 ? want - 1 : capacity), 0);
+		ck_assert_int_eq(write_whole(&file, data, i % 2 ? want - 1 : capacity), 0);
 		ck_assert_int_eq(fstatat(dir_fd, cache_file_name(KEY, name), &st, 0), 0);
 		ck_assert_uint_eq((uint64_t)st.st_size, CACHE_FILE_HEADER_SIZE + want);
-		ck_assert_int_eq(cache_file_verify(dir_fd, &file, NULL), 0);
-		ck_assert_int_eq(cache_file_read(dir_fd, &file, NULL, back, capacity, 0, &size), 0);
+		ck_assert_int_eq(verify(), 0);
+		ck_assert_int_eq(cache_file_read(loaded_fd, &file, back, capacity, 0, &size), 0);
 		ck_assert_uint_eq(size, want);
 		ck_assert_mem_eq(back, data, want);
 	}
@@ -197,23 +218,19 @@ START_TEST(a_large_file_round_trips)
 }
 END_TEST
 
-/*
- * After the first verification each page has its own checksum: a read fails only if it covers the
- * corrupt page.
- */
+/* A read fails only if it covers the corrupt page. */
 START_TEST(pages_are_compared)
 {
 	enum { SIZE = 3 * 65536 + 4444, AT = 2 * 65536 + 100 };
 	static uint8_t data[SIZE], back[SIZE];
-	uint64_t sums[4];
 	char name[CACHE_FILE_NAME_SIZE];
 	size_t size;
 	for (size_t k = 0; k < SIZE; k++)
 		data[k] = (uint8_t)(k * 7 + k / 256 + k / 65536);
-	struct cache_file file = sample(data, SIZE);
+	struct cache_header file = sample(data, SIZE);
 	ck_assert_uint_eq(cache_file_pages(SIZE), 4);
-	ck_assert_int_eq(cache_file_write(dir_fd, 1, &file, data, SIZE), 0);
-	ck_assert_int_eq(cache_file_verify(dir_fd, &file, sums), 0);
+	ck_assert_int_eq(write_whole(&file, data, SIZE), 0);
+	ck_assert_int_eq(verify(), 0);
 	int fd = openat(dir_fd, cache_file_name(KEY, name), O_RDWR);
 	ck_assert_int_ge(fd, 0);
 	for (unsigned damaged = 0; damaged < 2; damaged++) {
@@ -222,7 +239,8 @@ START_TEST(pages_are_compared)
 				size_t end = at + want < SIZE ? at + want : SIZE;
 				bool meets = damaged && at / 65536 <= AT / 65536 &&
 					     (end - 1) / 65536 >= AT / 65536;
-				int r = cache_file_read(dir_fd, &file, sums, back, want, at, &size);
+				size = 0;
+				int r = cache_file_read(loaded_fd, &file, back, want, at, &size);
 				ck_assert_int_eq(r, meets ? -EBADMSG : 0);
 				ck_assert_uint_eq(size, meets ? 0 : end - at);
 				ck_assert_mem_eq(back, meets ? back : data + at, size);
@@ -231,7 +249,7 @@ START_TEST(pages_are_compared)
 		uint8_t byte = (uint8_t)(data[AT] ^ 1);
 		ck_assert_int_eq(pwrite(fd, &byte, 1, CACHE_FILE_HEADER_SIZE + AT), 1);
 	}
-	ck_assert_int_eq(cache_file_read(dir_fd, &file, sums, back, 10, SIZE, &size), 0);
+	ck_assert_int_eq(cache_file_read(loaded_fd, &file, back, 10, SIZE, &size), 0);
 	ck_assert_uint_eq(size, 0);
 	(void)close(fd);
 }
@@ -243,26 +261,25 @@ START_TEST(a_damaged_file_is_found)
 	enum { SIZE = 1000 };
 	uint8_t data[SIZE], byte;
 	char name[CACHE_FILE_NAME_SIZE];
-	uint64_t used_ns;
 	memset(data, 7, sizeof(data));
-	struct cache_file file = sample(data, SIZE), found;
-	ck_assert_int_eq(cache_file_write(dir_fd, 1, &file, data, SIZE), 0);
+	struct cache_header file = sample(data, SIZE), found;
+	ck_assert_int_eq(write_whole(&file, data, SIZE), 0);
 	int fd = openat(dir_fd, cache_file_name(KEY, name), O_RDWR | O_CLOEXEC);
 	for (off_t at = 0; at < CACHE_FILE_HEADER_SIZE + SIZE; at++) {
 		ck_assert_int_eq(pread(fd, &byte, 1, at), 1);
 		byte ^= 0x10;
 		ck_assert_int_eq(pwrite(fd, &byte, 1, at), 1);
-		ck_assert_int_eq(cache_file_verify(dir_fd, &file, NULL), -EBADMSG);
+		ck_assert_int_eq(verify(), -EBADMSG);
 		byte ^= 0x10;
 		ck_assert_int_eq(pwrite(fd, &byte, 1, at), 1);
 	}
-	ck_assert_int_eq(cache_file_verify(dir_fd, &file, NULL), 0);
+	ck_assert_int_eq(verify(), 0);
 	ck_assert_int_eq(pwrite(fd, &byte, 1, CACHE_FILE_HEADER_SIZE + SIZE), 1);
-	ck_assert_int_eq(cache_file_verify(dir_fd, &file, NULL), -EBADMSG);
+	ck_assert_int_eq(verify(), -EBADMSG);
 	for (off_t size = CACHE_FILE_HEADER_SIZE + SIZE - 1; size >= 0; size -= 13) {
 		ck_assert_int_eq(ftruncate(fd, size), 0);
-		ck_assert_int_eq(cache_file_verify(dir_fd, &file, NULL), -EBADMSG);
-		ck_assert_int_eq(cache_file_load(dir_fd, name, &found, &used_ns), -EBADMSG);
+		ck_assert_int_eq(verify(), -EBADMSG);
+		ck_assert_int_eq(load(KEY, &found), -EBADMSG);
 	}
 	(void)close(fd);
 }
@@ -272,26 +289,25 @@ START_TEST(foreign_files)
 {
 	char name[CACHE_FILE_NAME_SIZE], other[CACHE_FILE_NAME_SIZE];
 	char x[] = "x";
-	struct cache_file file = sample(x, 1), found;
-	uint64_t used_ns;
+	struct cache_header file = sample(x, 1), found;
 	(void)cache_file_name(KEY, name);
-	ck_assert_int_eq(cache_file_load(dir_fd, name, &found, &used_ns), -ENOENT);
+	ck_assert_int_eq(load(KEY, &found), -ENOENT);
 	ck_assert_int_eq(symlinkat("/etc/passwd", dir_fd, name), 0);
-	ck_assert_int_eq(cache_file_load(dir_fd, name, &found, &used_ns), -EINVAL);
+	ck_assert_int_eq(load(KEY, &found), -EINVAL);
 	ck_assert_int_eq(unlinkat(dir_fd, name, 0), 0);
 	ck_assert_int_eq(mkfifoat(dir_fd, name, 0600), 0);
-	ck_assert_int_eq(cache_file_load(dir_fd, name, &found, &used_ns), -EINVAL);
+	ck_assert_int_eq(load(KEY, &found), -EINVAL);
 	ck_assert_int_eq(unlinkat(dir_fd, name, 0), 0);
 	ck_assert_int_eq(mkdirat(dir_fd, name, 0700), 0);
-	ck_assert_int_eq(cache_file_load(dir_fd, name, &found, &used_ns), -EINVAL);
-	ck_assert_int_lt(cache_file_write(dir_fd, 1, &file, x, 1), 0);
+	ck_assert_int_eq(load(KEY, &found), -EINVAL);
+	ck_assert_int_lt(write_whole(&file, x, 1), 0);
 	ck_assert_int_lt(faccessat(dir_fd, CACHE_FILE_TEMPORARY "1", F_OK, 0), 0);
 	ck_assert_int_eq(unlinkat(dir_fd, name, AT_REMOVEDIR), 0);
 
 	/* A valid file under another key's name. */
-	ck_assert_int_eq(cache_file_write(dir_fd, 1, &file, x, 1), 0);
+	ck_assert_int_eq(write_whole(&file, x, 1), 0);
 	ck_assert_int_eq(renameat(dir_fd, name, dir_fd, cache_file_name("owner", other)), 0);
-	ck_assert_int_eq(cache_file_load(dir_fd, other, &found, &used_ns), -EBADMSG);
+	ck_assert_int_eq(load("owner", &found), -EBADMSG);
 }
 END_TEST
 

@@ -15,7 +15,7 @@ static uint64_t used, hits, misses;
 
 static void setup(void)
 {
-	ck_assert_int_eq(cache_table_init(&table, ROOM * DISK, DISK), 0);
+	ck_assert_int_eq(cache_table_init(&table, ROOM * DISK), 0);
 	now_ms = 1000;
 	used = hits = misses = 0;
 }
@@ -48,7 +48,7 @@ static void reserve_space(void)
 }
 
 /* As the cache does: reads SIZE bytes of a block, which comes in if it is not there. */
-static void use(unsigned number, uint64_t size)
+static void use(unsigned number, uint64_t offset, uint64_t size)
 {
 	struct hash id = id_of(number);
 	struct cache_entry *entry = cache_table_find(&table, &id);
@@ -56,22 +56,21 @@ static void use(unsigned number, uint64_t size)
 	misses += entry == NULL;
 	if (!entry) {
 		reserve_space();
-		entry = calloc(1, sizeof(*entry));
-		entry->id = id;
+		entry = cache_entry_new(&id, &(struct block_key){.position = number});
 		entry->disk = DISK;
-		entry->file.head.size = BLOCK;
-		cache_table_insert(&table, entry, now_ms);
+		entry->size = BLOCK;
+		cache_table_insert(&table, entry);
 		used += DISK;
 	}
-	cache_table_touch(&table, entry, size, now_ms);
-	ck_assert_uint_eq(table.probation.bytes + table.main.bytes, used);
+	cache_table_read(&table, &id, BLOCK, offset, size, now_ms * 1000000);
+	ck_assert_uint_eq(cache_table_size(&table), used);
 }
 
 /* From its beginning to its end, in pieces. */
 static void scan(unsigned number)
 {
 	for (unsigned i = 0; i < 8; i++)
-		use(number, BLOCK / 8);
+		use(number, i * BLOCK / 8, BLOCK / 8);
 	now_ms += 10;
 }
 
@@ -82,7 +81,7 @@ START_TEST(the_oldest_block_is_evicted_first)
 	for (unsigned i = 0; i < 2 * ROOM; i++)
 		ck_assert(has(i) == (i >= ROOM));
 	ck_assert_uint_eq(table.by_id.count, ROOM);
-	ck_assert_uint_eq(table.main.bytes, 0);
+	ck_assert_uint_eq(table.lists[CACHE_MAIN].bytes, 0);
 }
 END_TEST
 
@@ -98,7 +97,7 @@ START_TEST(a_scan_does_not_evict_hot_blocks)
 		scan(i);
 	hits = misses = 0;
 	for (unsigned i = 0; i < ROOM * 3 / 4; i++)
-		use(i, 1);
+		use(i, 0, 1);
 	ck_assert_uint_eq(misses, 0);
 }
 END_TEST
@@ -131,34 +130,49 @@ START_TEST(a_quickly_refetched_block_stays_cached)
 }
 END_TEST
 
-static bool is_worth(unsigned number)
-{
-	struct hash id = id_of(number);
-	return cache_table_is_worth(&table, &id, now_ms);
-}
-
 START_TEST(scanned_blocks_do_not_displace_recent_ones)
 {
-	const struct hash seen = id_of(1001);
+	const struct hash id = id_of(1001);
 	for (unsigned i = 0; i < ROOM; i++)
 		scan(i);
-	ck_assert(!is_worth(1000));
-	ck_assert(!is_worth(1001));
-	cache_table_pass(&table, &seen);
-	cache_table_pass(&table, &seen);
-	ck_assert_uint_eq(table.gone_count, 1);
-	ck_assert(is_worth(1001)); /* it comes back */
-	now_ms += 60 * 1000;
-	ck_assert(is_worth(1000)); /* that scan is over */
+	ck_assert(cache_table_is_scanning(&table, now_ms * 1000000));
+	ck_assert(!cache_table_is_scanning(&table, (now_ms + 60000) * 1000000));
+	for (unsigned reads = 1; reads <= 2; reads++) {
+		cache_table_read(&table, &id, BLOCK, 0, BLOCK, 0);
+		ck_assert(cache_table_is_reread(&table, &id, BLOCK) == (reads == 2));
+	}
 }
 END_TEST
 
-START_TEST(pinned_and_busy_blocks_are_not_evicted)
+/* It returns to each block many times, also after the block's eviction. */
+START_TEST(a_slow_shuffled_scan_promotes_nothing)
+{
+	for (unsigned i = 0; i < 8 * 2 * ROOM; i++) {
+		const unsigned piece = i * 77 % (8 * 2 * ROOM);
+		use(piece / 8, piece % 8 * BLOCK / 8, BLOCK / 8);
+		now_ms += 10000;
+		ck_assert_uint_eq(table.lists[CACHE_MAIN].count, 0);
+	}
+}
+END_TEST
+
+START_TEST(a_repeated_scan_is_promoted_only_within_reach)
+{
+	enum { BLOCKS = 10000 };
+
+	table.reach = (_i ? 2 * BLOCKS : BLOCKS / 2) * (uint64_t)DISK;
+	for (unsigned i = 0; i < BLOCKS + 10; i++)
+		use(i % BLOCKS, 0, BLOCK);
+	ck_assert_uint_eq(table.lists[CACHE_MAIN].count, _i ? 10 : 0);
+}
+END_TEST
+
+START_TEST(blocks_in_use_are_not_evicted)
 {
 	for (unsigned i = 0; i < ROOM; i++)
 		scan(i);
 	struct hash first = id_of(0), second = id_of(1);
-	cache_table_find(&table, &first)->pins = 1;
+	cache_table_find(&table, &first)->readers = 1;
 	cache_table_find(&table, &second)->busy = true;
 	for (unsigned i = 1000; i < 1000 + 10 * ROOM; i++)
 		scan(i);
@@ -166,7 +180,7 @@ START_TEST(pinned_and_busy_blocks_are_not_evicted)
 	struct cache_entry *entry = NULL;
 	size_t count = 0;
 	while ((entry = cache_table_next(&table, entry)) != NULL) {
-		entry->pins = 1;
+		entry->readers = 1;
 		count++;
 	}
 	ck_assert_uint_eq(count, table.by_id.count);
@@ -184,7 +198,7 @@ START_TEST(a_hot_set_among_random_reads)
 		unsigned draw = (unsigned)(random >> 40);
 		bool is_hot = draw % 2 == 0;
 		uint64_t before = hits;
-		use(is_hot ? draw / 2 % 30 : 100 + draw / 2 % 10000, 100);
+		use(is_hot ? draw / 2 % 30 : 100 + draw / 2 % 10000, 0, 128);
 		now_ms += 100;
 		if (i > 10000 && is_hot) {
 			hot++;
@@ -201,7 +215,7 @@ START_TEST(no_memory)
 	if (!fault_alloc_available())
 		return;
 	fault_alloc_fail(1);
-	int r = cache_table_init(&none, 1 << 20, 1 << 16);
+	int r = cache_table_init(&none, 1 << 20);
 	ck_assert(fault_alloc_stop());
 	ck_assert_int_lt(r, 0);
 }
@@ -217,8 +231,10 @@ int main(void)
 	tcase_add_test(tcase, a_block_read_fully_twice_stays_cached);
 	tcase_add_test(tcase, a_quickly_refetched_block_stays_cached);
 	tcase_add_test(tcase, scanned_blocks_do_not_displace_recent_ones);
-	tcase_add_test(tcase, pinned_and_busy_blocks_are_not_evicted);
+	tcase_add_test(tcase, blocks_in_use_are_not_evicted);
 	tcase_add_test(tcase, a_hot_set_among_random_reads);
+	tcase_add_test(tcase, a_slow_shuffled_scan_promotes_nothing);
+	tcase_add_loop_test(tcase, a_repeated_scan_is_promoted_only_within_reach, 0, 2);
 	tcase_add_test(tcase, no_memory);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -1,0 +1,46 @@
+/*
+ * The block cache by ranges of segments, whichever objects hold them. No function sends a request.
+ * Any thread may call them, without the cache's lock.
+ */
+#ifndef PROTOFS_CLOUD_READ_BLOCK_CACHE_RANGES_H
+#define PROTOFS_CLOUD_READ_BLOCK_CACHE_RANGES_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/uuid.h"
+
+struct block_cache;
+
+struct cache_block {
+	struct uuid segment;
+	uint64_t position; /* a multiple of the block size */
+};
+
+/* How many bytes of [FROM, TO) are on the cache's disk. */
+uint64_t block_cache_held(struct block_cache *cache, const struct uuid *segment, uint64_t from,
+			  uint64_t to);
+/* Reads verified bytes. -ENOENT not all are on the cache's disk; the system's errors. */
+MUST_CHECK int block_cache_read_range(struct block_cache *cache, const struct uuid *segment,
+				      uint64_t offset, void *data, size_t size);
+/* Makes the files that overlap the range recently used. That does not count as a second read. */
+void block_cache_touch(struct block_cache *cache, const struct uuid *segment, uint64_t from,
+		       uint64_t to);
+/* Removes the unpinned files that overlap the range. Returns their bytes of disk. */
+uint64_t block_cache_drop(struct block_cache *cache, const struct uuid *segment, uint64_t from,
+			  uint64_t to);
+/* Caches the first SIZE bytes of a block, which the caller has verified. -ENOSPC; -ENOMEM; -EIO. */
+MUST_CHECK int block_cache_put(struct block_cache *cache, const struct uuid *segment,
+			       uint64_t position, void *data, size_t size);
+
+/*
+ * Replaces the set of pinned blocks. Their files, also later ones, are never evicted, and do not
+ * count against the cache's limit. -ENOMEM.
+ */
+MUST_CHECK int block_cache_set_pins(struct block_cache *cache, const struct cache_block *blocks,
+				    size_t count);
+/* Makes the pinned files durable. After a restart they stay pinned until the set is replaced. */
+MUST_CHECK int block_cache_flush_pins(struct block_cache *cache);
+
+#endif

@@ -1,0 +1,110 @@
+/* Fits the block cache to its budget, and saves its index, in a thread of its own. */
+#include "base/clock.h"
+#include "base/periodic.h"
+#include "cloud/read/block_cache.h"
+#include "cloud/read/block_cache_index.h"
+
+enum {
+	FIT_MS = 1000,
+	SAVE_MS = 5000,
+	SAVE_MS_PER_FILE = 5, /* so saving writes at most about 70 KB a second */
+};
+
+void block_cache_fit(struct block_cache *cache, uint64_t wanted)
+{
+	struct block_cache_budget budget;
+
+	if (!cache->budget || !cache->budget(cache->budget_arg, wanted, &budget))
+		return;
+	mutex_lock(&cache->lock);
+	cache->table.size_max = budget.size_max;
+	cache->table.reach = budget.reach;
+	(void)cache_make_space(cache, 0, true);
+	mutex_unlock(&cache->lock);
+}
+
+uint64_t block_cache_hot_since(struct block_cache *cache, uint64_t time_ns)
+{
+	const struct cache_list *list = &cache->table.lists[CACHE_MAIN];
+
+	mutex_lock(&cache->lock);
+	uint64_t bytes = list->bytes;
+	for (const struct cache_entry *entry = list->oldest; entry && entry->used_ns < time_ns;
+	     entry = entry->newer)
+		bytes -= entry->disk;
+	mutex_unlock(&cache->lock);
+	return bytes;
+}
+
+void cache_mark_dirty(struct block_cache *cache)
+{
+	if (!cache->dirty)
+		periodic_wake(cache->upkeep);
+	cache->dirty = true;
+}
+
+int cache_save(struct block_cache *cache, enum cache_save_reason reason)
+{
+	CLEANUP(cache_index_done) struct cache_index index = {0};
+
+	while (cache->saving)
+		cond_wait(&cache->changed, &cache->lock);
+	const bool flush = cache->table.lists[CACHE_PINNED].count > 0;
+	int r = cache_index_of(&cache->table, &index);
+	if (r < 0)
+		return r;
+	index.final = reason == CACHE_SAVE_FINAL;
+	cache->saving = true;
+	cache->pins_changed = false;
+	mutex_unlock(&cache->lock);
+	r = cache_index_save(cache->dir_fd, &index, flush);
+	if (reason != CACHE_SAVE_PINS) /* the next export makes up for a failed one */
+		(void)!cache_index_export(cache->dir_fd, &index, cache->chunk_size);
+	mutex_lock(&cache->lock);
+	cache->saving = false;
+	cache->pins_changed |= flush && r < 0;
+	(void)pthread_cond_broadcast(&cache->changed);
+	return r;
+}
+
+static uint64_t upkeep(void *arg)
+{
+	struct block_cache *cache = arg;
+
+	block_cache_fit(cache, 0);
+	mutex_lock(&cache->lock);
+	if (cache->dirty && clock_now_ms() >= cache->save_ms) {
+		cache->dirty = false;
+		(void)!cache_save(cache, CACHE_SAVE_CHANGES);
+		cache->save_ms = clock_now_ms() + SAVE_MS +
+				 (uint64_t)cache->table.by_id.count * SAVE_MS_PER_FILE;
+	}
+	const bool idle = !cache->dirty && (!cache->budget || cache->table.by_id.count == 0);
+	mutex_unlock(&cache->lock);
+	return idle ? PERIODIC_IDLE : FIT_MS;
+}
+
+int cache_upkeep_start(struct block_cache *cache)
+{
+	struct cache_table *table = &cache->table;
+
+	if (cache->temporary)
+		return 0;
+	mutex_lock(&cache->lock);
+	/* Nothing is evicted before the budget is known. A fixed limit may have been lowered. */
+	if (cache->budget && table->size_max < cache_table_size(table))
+		table->size_max = cache_table_size(table);
+	(void)cache_make_space(cache, 0, false);
+	cache->evictions = 0;
+	mutex_unlock(&cache->lock);
+	return periodic_start("cache", upkeep, cache, FIT_MS, &cache->upkeep);
+}
+
+void cache_upkeep_stop(struct block_cache *cache)
+{
+	periodic_stop(&cache->upkeep);
+	mutex_lock(&cache->lock);
+	if (!cache->temporary && (cache->dirty || cache->table.by_id.count > 0))
+		(void)!cache_save(cache, CACHE_SAVE_FINAL);
+	mutex_unlock(&cache->lock);
+}
