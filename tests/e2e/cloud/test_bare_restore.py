@@ -7,7 +7,7 @@ import sys
 import pytest
 
 import bare_restore
-from cloud_lib import cloud_of
+from cloud_lib import cloud_of, settle
 from lib import (HERE, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, publish, put, random_bytes, read,
                  rng, run, temporary_dir, wait_for, write)
 from s3_lib import clean_environment, new_bucket, rgw
@@ -34,6 +34,7 @@ def uploaded(store, env=None):
     mount.start()
     found = fill(mount)
     wait_for(lambda: cloud_of(mount)["bytes_behind"] == 0, "the tails are uploaded as deltas")
+    settle(mount)
     append(f"{mount}/space/{new_uuid()}", frame(b"the last one"))
     protofs("umount", mount, "--flush")
     mount.daemon.wait()

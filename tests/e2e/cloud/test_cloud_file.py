@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
+from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush, set_root, upload_text, wal
 from file_bucket import Cloud, check_bucket, cloned, clouded, durable, fill, make_dir
 from lib import (MIB, PATIENCE, PROTOFS, STRACE, Failure, Pointer, Store, append, check, check_eq, check_errno, check_in, flip,
                  frame, is_mounted, let_time_pass, need, new_uuid, protofs, put, random_bytes, read, read_text, refused, rng, run,
@@ -171,14 +171,18 @@ def test_umount_flush_shows_how_far_it_is():
     terminal = ["script", "-qec"]
     if run([*terminal, "true", "/dev/null"], ok=None).code != 0:
         pytest.skip("no pseudo-terminals here: is /dev/pts mounted?")
-    with clouded("--bandwidth", "1M") as store:
-        mnt = make_dir(store, "m")
-        protofs("mount", store.dir, mnt)
-        try:
-            put(mnt, random_bytes(3 * MIB))
-        finally:
-            out = run([*terminal, f"{PROTOFS} umount --flush {mnt}", "/dev/null"], text=False).out
-        check(re.search(rb"uploading +\d+ % [#.]+", out), f"no bar: {out[:300]!r}")
+    with faulty() as (server, store):
+        mnt, screen, answer = make_dir(store, "m"), f"{store.base}/screen", threading.Event()
+        server.fault("hold", until=answer, method="PUT", key="*/wal/*", times=None)
+        protofs("mount", store.dir, mnt, env=store.env)
+        put(mnt, random_bytes(3 * BLOCK))
+        command = [*terminal, f"{PROTOFS} umount --flush {mnt}", "/dev/null"]
+        with open(screen, "wb") as out, subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out) as umount:
+            try:
+                wait_for(lambda: re.search(rb"uploading +\d+ % [#.]+", read(screen)), "a progress bar")
+            finally:
+                answer.set()
+        check_eq(umount.returncode, 0, "the exit code of umount")
         check(not is_mounted(mnt), "it is still mounted")
 
 
@@ -265,13 +269,13 @@ def test_kill9_of_the_daemon_loses_nothing_and_uploads_nothing_twice():
             pointer = put(mnt, random_bytes(rng.randrange(1, 4 * BLOCK)))
             root = set_root(mnt, pointer)
             let_time_pass(rng.random() * 0.3, "the kill lands anywhere")
-            before = {k: os.stat(os.path.join(store.cloud.dir, k)).st_mtime_ns for k in store.cloud.keys()}
             mnt.kill9()
+            before = {k: os.stat(os.path.join(store.cloud.dir, k)).st_mtime_ns for k in store.cloud.keys()}
             mnt.start()
             check_bucket(mnt, store.cloud)
             for key, mtime in before.items():
                 path = os.path.join(store.cloud.dir, key)
-                if os.path.exists(path):
+                with contextlib.suppress(FileNotFoundError):  # a superseded delta
                     check_eq(os.stat(path).st_mtime_ns, mtime, f"{key} was written again in round {i}")
             check_eq(cloud_of(mnt)["root_seq"], root["seq"], "the root in the cloud")
 

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root
+from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, settle
 from file_bucket import Cloud, clouded, small_filesystem
 from lib import (MIB, Failure, Store, check, check_eq, check_in, errors_text, fail, flip, protofs, put, random_bytes, read,
                  read_text, refused, run, stats, wait_for, write)
@@ -65,7 +65,7 @@ def test_the_tables_of_old_evicted_data_leave_the_disk():
         mnt.start()
         write(mnt / "new", data * 2)
         wait_for(lambda: not os.path.exists(store / f"segments/{segment}"), "the segment to be shed")
-        check(not os.path.exists(store / f"sealed/{segment}"), "its tables are left")
+        wait_for(lambda: not os.path.exists(store / f"sealed/{segment}"), "the removal of its tables")
         flush(mnt)
         mnt.remount()
         check(read(mnt / "old") == data, "the file differs")
@@ -141,7 +141,7 @@ def test_what_the_remote_has_lost_is_not_evicted():
         flush(mnt)
         mnt.umount()
         with store.mount("disk_max=16M", "segment_size=2M", QUICK) as mnt:
-            flush(mnt)  # so that the audit does not find it first
+            settle(mnt)  # so that the audit does not find it first
             shutil.rmtree(f"{store.cloud.dir}/wal/{pointer.segment}")
             for _ in range(6):
                 put(mnt, random_bytes(4_000_000))
@@ -207,8 +207,7 @@ def test_at_disk_max_writes_end_with_enospc_and_recover_by_themselves():
             check_in("No space left", str(error), "the message of put at disk_max")
         else:
             fail("60 MiB went into a store whose disk_max is 16 MiB while its cloud is full")
-        used = sum(os.stat(os.path.join(d, n)).st_blocks * 512 for d, _, names in os.walk(store.dir) for n in names
-                   if n != "reserve")
+        used = int(run(["du", "-sB1", "--exclude=reserve", store], ok=(0, 1)).out.split()[0])  # files come and go
         check(used < 24 * MIB, f"the store takes {used} bytes")
         check_in("disk_max is reached", errors_text(mnt), ".ctl/errors")
         check_in("disk_max   REACHED", read_text(mnt / ".ctl/status"), ".ctl/status")

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, upload_text, wal
+from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, settle, upload_text, wal
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, tear, uploaded_tail
 from lib import (CHECKOUT, MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, flip, frame, is_read_only,
                  new_uuid, protofs, put, random_bytes, read, read_text, refused, run, stats, wait_for, write)
@@ -325,7 +325,7 @@ def test_scrub_cloud_reads_every_object_also_while_mounted():
         flip(os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{BLOCK:020}"), 77)
         done = refused("scrub", mnt, "--cloud", says=[pointer.segment, f"{BLOCK:020}"])
         check_in("1 problems", done.out, "scrub --cloud of a damaged object")
-        flush(mnt)  # or the mount may write to the bucket while it is emptied
+        settle(mnt)
         empty_bucket(store)
         refused("scrub", mnt, "--cloud", says=["there is no manifest"])
     with Store() as store:
@@ -348,8 +348,8 @@ def test_ls_cloud_shows_the_objects():
         check_in(store.cloud.keys()[0], protofs("ls", store, "cloud").out, "ls as text")
         with cloned(store) as other, other.mount() as there:
             wal(there)
-            cached = [o for o in json.loads(protofs("ls", there, "cloud", "--json").out) if o["cached"]]
-            check(cached, "nothing is in the cache of a clone that was read")
+            cached = wait_for(lambda: [o for o in json.loads(protofs("ls", there, "cloud", "--json").out) if o["cached"]],
+                              "a cached object")
             for entry in cached:
                 check(os.path.exists(entry["cache_path"]), f"{entry['cache_path']} is not there")
     with Store() as store:
@@ -436,7 +436,7 @@ def test_the_manual_restores_by_hand():
         append(mnt / f"space/{new_uuid()}", frame(random_bytes(2 * BLOCK + 100)))
         flush(mnt)
         append(mnt / f"space/{new_uuid()}", frame(b"x" * 100))
-        flush(mnt)
+        settle(mnt)
         want = {n: d for n, d in wal(mnt).items() if d}
         run(["bash", "-euc", script, "restore-segments", store.cloud.dir, f"{store.base}/out"])
         got = {n: read(f"{store.base}/out/{n}") for n in os.listdir(f"{store.base}/out")}

@@ -92,12 +92,12 @@ def test_the_mount_works_while_the_remote_refuses_and_then_recovers():
         write(f"{store.cloud.dir}/.filler", b"x" * (4 * MIB - 512 * 1024))
         contents = [random_bytes(MIB) for _ in range(4)]
         pointers = [put(mnt, data) for data in contents]
-        wait_for(lambda: cloud_of(mnt)["error"], "an error of the full cloud")
-        cloud = cloud_of(mnt)
+        # A small object may still fit, which clears the error until the next block fails.
+        cloud = wait_for(lambda: (now := cloud_of(mnt))["error"] and now, "an error of the full cloud")
         check(cloud["state"] in ("waiting", "paused"), f"the state is {cloud['state']}")
         check(cloud["bytes_behind"] > 0 and cloud["seconds_behind"] > 0, f"it is not behind: {cloud}")
-        check_in("next attempt in", upload_text(mnt), ".ctl/upload")
-        check_in("now, cloud", errors_text(mnt), ".ctl/errors")
+        wait_for(lambda: "next attempt in" in upload_text(mnt), "the next attempt in .ctl/upload")
+        wait_for(lambda: "now, cloud" in errors_text(mnt), "the error in .ctl/errors")
         set_root(mnt, pointers[-1])
         for pointer, data in zip(pointers, contents):
             check_eq(read(mnt / f"atoms/{pointer}"), data, "an atom while the cloud is full")

@@ -104,7 +104,7 @@ def test_take_over_works_once_and_take_back_by_hand():
             # The fence is recorded locally, so it holds without the remote.
             os.rename(store.cloud.dir, f"{store.base}/away")
             with store.mount("take_over", QUICK) as mnt2:
-                wait_for(lambda: is_read_only(mnt2), "the fence that the journal knows of")
+                wait_for(lambda: is_read_only(mnt2) and cloud_of(mnt2)["state"] == "fenced", "the fence that the journal knows of")
                 check_eq(cloud_of(mnt2)["error"]["text"], text, "what it says")
             os.rename(f"{store.base}/away", store.cloud.dir)
             check_eq(store.cloud.manifests(), manifests, "manifests after a second take_over")

@@ -17,8 +17,8 @@ import threading
 import time
 from collections import Counter
 
-from cloud_lib import (BLOCK, PREFIX, QUICK, CloneOf, S3Store, check_uploaded, cloud_of, faulty, flush, set_root, state_is,
-                       upload_text, wal)
+from cloud_lib import (BLOCK, PREFIX, QUICK, CloneOf, S3Store, check_uploaded, cloud_of, faulty, flush, set_root, settle,
+                       state_is, upload_text, wal)
 from lib import (MIB, PATIENCE, PROMPT, PROTOFS, SANITIZED, SEED, Failure, MountFailed, Pointer, Store, append, check, check_eq,
                  check_errno, check_in, errors_text, fail, frame, is_read_only, let_time_pass, new_uuid, prompt, protofs, put,
                  random_bytes, read, read_text, rng, run, short, stats, temporary_dir, wait_blocked, wait_for, write)
@@ -32,7 +32,7 @@ def fill(mnt, size=5 * BLOCK + 3):
         pointer = put(mnt, random_bytes(n))
     append(f"{mnt}/space/{new_uuid()}", frame(random_bytes(3 * BLOCK)))
     set_root(mnt, pointer)
-    flush(mnt)
+    settle(mnt)
     return wal(mnt), pointer
 
 
@@ -41,7 +41,7 @@ def whole_life(store, *options, says="idle", log_says=""):
     with store.mount(*options) as mnt:
         segments, pointer = fill(mnt)
         check_uploaded(store, mnt)
-        check_in(says, upload_text(mnt), ".ctl/upload")
+        wait_for(lambda: says in upload_text(mnt), f"'{says}' in .ctl/upload")
         check_in(log_says, mnt.output(), "the log")
         mnt.umount()
     shutil.rmtree(store.dir)
@@ -130,7 +130,7 @@ def test_a_brown_out_and_a_restart_are_not_felt():
         finally:
             server.start_gateway()
         check_uploaded(store, mnt)
-        check_eq(cloud_of(mnt)["state"], "idle", "the state once all is there")
+        wait_for(state_is(mnt, "idle"), "an idle uploader")
         check_eq(cloud_of(mnt)["error"], None, "the error once all is there")
 
 
@@ -175,7 +175,7 @@ def test_a_server_that_is_not_there_is_waited_for_and_named():
                          env=os.environ | keys) as mnt:
             put(mnt, b"local all the same")
             wait_for(state_is(mnt, "waiting"), "an uploader that waits")
-            check_in("connect", errors_text(mnt).lower(), "the cause in .ctl/errors")
+            wait_for(lambda: "connect" in errors_text(mnt).lower(), "the cause in .ctl/errors")
             wait_for(lambda: "next attempt in" in upload_text(mnt), "the next attempt in .ctl/upload")
             check(cloud_of(mnt)["bytes_behind"] > 0, "nothing is behind, though the server accepted nothing")
             with prompt("an unmount without a server"):
@@ -218,8 +218,8 @@ def test_a_refusal_is_distinguished_from_an_unreachable_server():
         refuses.times = 0
         busy = server.fault("status", status=522, times=None)
         mnt.remount()
-        wait_for(lambda: "WAITING: the bucket returns an error" in upload_text(mnt), "a server that is busy")
-        check_in("522", upload_text(mnt), ".ctl/upload")
+        text = wait_for(lambda: "WAITING: the bucket returns an error" in (now := upload_text(mnt)) and now, "a server that is busy")
+        check_in("522", text, ".ctl/upload")
         busy.times = 0
         wait_for(state_is(mnt, "idle"), "the upload to resume")
 
@@ -343,11 +343,12 @@ def test_a_server_that_hangs_takes_no_memory():
         hangs = [server.fault("stall", at=0, seconds=600, times=None, method="PUT"), server.fault("hang", seconds=600, times=None)]
         before = mnt.daemon.memory()[1]
         name = f"{mnt}/space/{new_uuid()}"
-        for _ in range(200):
-            append(name, b"y" * MIB)
+        append(name, b"y" * MIB)  # the rest may take longer than a request's timeout
         wait_for(state_is(mnt, "waiting"), "a report of a server that hangs")
         check_eq(cloud_of(mnt)["failures"], 0, "requests that had failed by then")
         check_in("have made no progress", upload_text(mnt), ".ctl/upload")
+        for _ in range(200):
+            append(name, b"y" * MIB)
         grown = mnt.daemon.memory()[1] - before
         check(SANITIZED or grown < 64 * MIB, f"{grown >> 20} MiB of memory for 200 MiB that cannot leave")
         check(cloud_of(mnt)["bytes_behind"] >= 200 * MIB, "what is behind")

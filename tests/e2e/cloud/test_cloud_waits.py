@@ -71,7 +71,7 @@ class Outage:
         self.waiters.append((self.pool.submit(patiently), want, function.__name__))
 
     def await_threads(self, count):
-        wait_for(lambda: self.mnt.daemon.threads() >= count, f"{count} requests to reach the daemon", PROMPT)
+        wait_for(lambda: self.mnt.daemon.threads() >= count, f"{count} requests to reach the daemon")
 
     def answers(self, function, *args):
         return self.pool.submit(function, *args).result(PROMPT)

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from cloud_lib import S3Store, cloud_of, faulty, flush, flush_and_stop
+from cloud_lib import S3Store, cloud_of, faulty, flush, flush_and_stop, settle
 from lib import (MIB, check, check_eq, check_errno, check_in, fail, protofs, random_bytes, read, refused, stats, temporary_dir,
                  wait_for, write)
 from s3_fault_server import FaultServer
@@ -137,6 +137,7 @@ def test_the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
                 flush(mnt)
             wait_for(lambda: stats(mnt)["bytes_remote"] >= len(DATA), "the file to be evicted")
             mnt.remount()
+            settle(mnt)
             for thing in server.buckets["bucket"].values():
                 thing.headers.pop("x-amz-meta-chunks", None)
             check(0 < cost(mnt, PLACES[0])[1] <= 2 * CHUNK, "a read is expensive")

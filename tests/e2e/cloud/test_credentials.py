@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from cloud_lib import BLOCK, S3Store, flush
+from cloud_lib import BLOCK, S3Store, flush, settle
 from credentials_server import CredentialsServer
 from lib import Store, check, check_eq, check_in, protofs, random_bytes, read, read_text, refused, temporary_dir, wait_for, write
 from s3_fault_server import FaultServer
@@ -244,7 +244,7 @@ def test_rgw_grants_a_role_and_stores_with_kms_in_a_class():
             protofs("init", store, *store.init_args, env=env)
             with store.mount() as mnt:
                 write(mnt / "file", data)
-                flush(mnt)
+                settle(mnt)
             with contextlib.closing(server.client(tls=True)) as client:
                 heads = {e.key: client.request("HEAD", f"/{store.bucket}/{e.key}").headers for e in client.list(store.bucket)}
             for key, head in heads.items():

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from cloud_lib import BLOCK, cloud_of, faulty, flush
+from cloud_lib import BLOCK, cloud_of, faulty, flush, settle
 from file_bucket import cloned, clouded, make_dir, small_filesystem
 from lib import (MIB, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, put, random_bytes, read,
                  read_text, refused, stats, wait_for, write)
@@ -21,7 +21,7 @@ def upload(store, size):
     with store.mount() as mnt:
         write(mnt / "large", data, sync=True)
         write(mnt / "small", b"in the log", sync=True)
-        flush(mnt)
+        settle(mnt)
     return data
 
 
@@ -166,12 +166,12 @@ def test_a_returning_store_fetches_only_what_it_lacks():
                 os.unlink(mnt / "garbage")
                 protofs("gc", mnt)
             for n, store in enumerate((first, second, first)):
-                had = set(os.listdir(store / "sealed"))
+                lacked = set(first.cloud.segments()) - set(os.listdir(store / "sealed"))
                 with store.mount(CLAIM) as mnt:
                     wait_local(mnt)
                     check_eq({name: read(mnt / name) for name in files}, files, "the files")
                     check_eq(protofs("cat", mnt, str(atom), text=False).out, files["large"], "the atom")
-                    new = sum(len(first.cloud.assemble(name)) for name in set(store.segments()) - had)
+                    new = sum(len(first.cloud.assemble(name)) for name in set(store.segments()) & lacked)
                     check(cloud_of(mnt)["bytes_received"] < new + MIB // 2, f"return {n} has fetched old data")
                     files[str(n)] = random_bytes(4 * BLOCK)
                     write(mnt / str(n), files[str(n)], sync=True)

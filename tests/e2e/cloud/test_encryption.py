@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from cloud_lib import BLOCK, PREFIX, flush
+from cloud_lib import BLOCK, PREFIX, cloud_of, flush
 from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, flat, flip, protofs, random_bytes, read, read_text,
                  refused, run, stats, temporary_dir, wait_for, words, write)
 from s3_lib import clean_environment, new_bucket, rgw
@@ -429,7 +429,7 @@ def test_sqlite_commits_are_compressed():
             for _ in range(3000):
                 db.execute("insert into t(name, body) values (?, ?)", (random_bytes(8).hex(), words(400)))
             flush(mnt)
-            plain = sum(entry.stat().st_size for entry in os.scandir(mnt / "wal") if entry.is_file())
+            plain = cloud_of(mnt)["bytes_uploaded"]  # the segments themselves may have been collected by now
         stored = sum(map(len, contents(f"{store.base}/bucket").values()))
     print(f"      {stored / MIB:.1f} MiB in the bucket for {plain / MIB:.1f} MiB")
     check(plain > 30 * MIB and stored <= 12 * MIB, f"{stored} bytes in the bucket for {plain}")

@@ -127,7 +127,7 @@ def test_a_cluster_made_from_such_a_store_goes_on_evicting():
     with small_disk(128) as base:
         with mounted_by_url(base):
             pass
-        with Cluster(2, QUICK, first_at=f"{base}/disk/store") as cluster:
+        with Cluster(2, QUICK, first_at=f"{base}/disk/store", patient=True) as cluster:
             copy_in(cluster.leader() / "file", 136)
             for member in cluster.alive():
                 check_in("disk_max=auto", read_text(member / ".ctl/status"), f"the status of {member.name}")

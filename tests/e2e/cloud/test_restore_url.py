@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from cloud_lib import BLOCK, PREFIX, CloneOf, S3Store, faulty, flush
+from cloud_lib import BLOCK, PREFIX, CloneOf, S3Store, faulty, flush, settle
 from lib import append, protofs, random_bytes, read, refused, write
 from s3_lib import rgw
 
@@ -12,7 +12,7 @@ from s3_lib import rgw
 def upload(mnt, data):
     """Returns a time at which the bucket's newest state has DATA."""
     write(mnt / "file", data, sync=True)
-    flush(mnt)
+    settle(mnt)
     return "@%d.%09d" % divmod(time.time_ns(), 10**9)
 
 

@@ -23,7 +23,7 @@ AGAIN, ACCESS, NOENT, EXIST, BADMSG, TIMEDOUT, IO, INVAL = (
     -errno.EAGAIN, -errno.EACCES, -errno.ENOENT, -errno.EEXIST, -errno.EBADMSG, -errno.ETIMEDOUT, -errno.EIO, -errno.EINVAL)
 BARE = ("--bare", 1)
 QUICK = ("--delay-ms", 50)           # between two attempts
-SHORT = (*QUICK, "--deadline-ms", 3000)  # gives up soon
+SHORT = (*QUICK, "--deadline-ms", 3000)  # gives up soon, so not for a call that needs a retry to succeed
 
 
 @contextlib.contextmanager
@@ -34,6 +34,15 @@ def faults(*options, **server):
         with Probe("s3://bucket/some/prefix", *(options or QUICK), env=s.environment()) as probe:
             yield s, probe
         check_eq(s.complaints, [], "what a good client does not do")
+
+
+def attempts_until_deadline(seconds, call, says):
+    """CALL keeps trying for SECONDS. How many attempts fit into them depends on the machine."""
+    start = time.monotonic()
+    error = must(call(), TIMEDOUT, says)["error"]
+    took = time.monotonic() - start
+    check(seconds - 0.1 < took < PROMPT, f"a deadline of {seconds} s took {took:.1f} s")
+    return int(re.search(r"attempts: (\d+)", error)[1])
 
 
 def stored(server, key):
@@ -326,10 +335,9 @@ def test_a_port_without_a_listener():
         must(probe.put(block(0), b"1"), AGAIN, str(port))
         must(probe.list(), AGAIN, str(port))
     with Probe("s3://bucket", "--deadline-ms", 1000, *QUICK, env=env) as probe:
-        with prompt("a deadline of a second"):
-            must(probe.get(block(0)), TIMEDOUT, str(port))
+        attempts = attempts_until_deadline(1, lambda: probe.get(block(0)), str(port))
         status = must(probe.status())
-        check(status["retries"] > 1, f"{status['retries']} retries within a second")
+        check_eq(status["retries"], attempts - 1, "retries")
         check("127.0.0.1" in status["last_error"], f"the last error: {status['last_error']}")
 
 
@@ -363,8 +371,7 @@ def test_certificates_are_checked():
             with Probe("s3://bucket", *BARE, "--ca", authority.ca, env=right.environment()) as probe:
                 must(probe.put(block(0), b"1"))
             with Probe("s3://bucket", *BARE, "--ca", os.path.join(top, "nothing"), env=right.environment()) as probe:
-                answer = probe.finish(1) if probe.process.poll() is not None else probe.put(block(0), b"1")
-                check(answer["code"] < 0, "a CA bundle that is not there")
+                must(probe.finish(), INVAL, "CA bundle")
             plain = right.endpoint.replace("https", "http")
             with Probe("s3://bucket", *BARE, env=right.environment(AWS_ENDPOINT_URL=plain)) as probe:
                 must(probe.put(block(0), b"1"), (AGAIN, IO, ACCESS))
@@ -446,9 +453,8 @@ def test_retry_after_is_kept():
 def test_retries_end_in_an_endless_storm():
     with faults(*SHORT) as (server, probe):
         server.fault("status", status=503, code="SlowDown", times=None)
-        with prompt("a deadline of 3 s"):
-            must(probe.put(block(0), b"1"), TIMEDOUT, "SlowDown")
-        check(4 <= server.count() <= 400, f"{server.count()} requests within 3 s, at most 50 ms apart")
+        attempts = attempts_until_deadline(3, lambda: probe.put(block(0), b"1"), "SlowDown")
+        check(attempts == server.count() <= 400, f"{server.count()} requests within 3 s, at most 50 ms apart")
         server.heal()
         must(probe.put(block(0), b"1"))
 
@@ -484,8 +490,8 @@ def test_a_hang_ends():
 
 
 def test_a_slow_body_is_no_hang():
-    with faults(*BARE, "--stall-ms", 1500) as (server, probe):
-        data = random_bytes(3000)
+    with faults(*BARE, "--stall-ms", 5000) as (server, probe):
+        data = random_bytes(7000)
         must(probe.put(block(0), data))
         server.fault("drip", method="GET", rate=1000)
         check_get(probe, block(0), data)
@@ -541,14 +547,19 @@ def test_a_brown_out_of_a_real_server():
         check_get(probe, block(1), data)
 
 
-def test_stop_ends_what_waits():
+def test_stop_ends_what_waits(tmp_path):
+    os.mkfifo(tmp_path / "stop")
     waits = ({"kind": "hang", "seconds": 60}, {"kind": "status", "status": 503, "code": "SlowDown", "retry_after": 600})
     for fault in waits:
-        with faults("--stall-ms", 60_000, "--deadline-ms", 600_000) as (server, probe):
+        with faults("--stall-ms", 60_000, "--deadline-ms", 6_000_000) as (server, probe):
             server.fault(**fault, times=None)
-            must(probe.call("stop", 300))
+            must(probe.call("stop", tmp_path / "stop"))
+            probe.start("put", block(0), probe.file(b"1"))
+            wait_for(lambda: any(seen.status or seen.fault == "hang" for seen in server.log()), "the request")
+            wait_for(lambda: not has_work(probe.process.pid), "the client to wait")
             with prompt("a stop"):
-                must(probe.put(block(0), b"1"), -errno.ECANCELED)
+                write(tmp_path / "stop", b"")
+                must(probe.finish(), -errno.ECANCELED)
             must(probe.get(block(0)), -errno.ECANCELED)
             check_eq(server.count(), 1, "requests")
 
@@ -605,13 +616,15 @@ def test_damaged_bodies_are_tried_again_and_never_returned():
     data = random_bytes(200_000)
     once = ({"kind": "cut", "at": 0}, {"kind": "cut", "at": 1000}, {"kind": "cut", "at": 199_999, "reset": True},
             {"kind": "reset"}, {"kind": "close"})
-    with faults(*SHORT) as (server, probe):
+    with faults() as (server, probe):
         must(probe.put(block(0), data))
         for fault in once:
             server.fault(**fault, method="GET")
             check_get(probe, block(0), data)
             server.fault(**fault, method="GET")
             check_eq(must(probe.range(block(0), 1000, 150_000))["data"], data[1000:151_000], "a range")
+    with faults(*SHORT) as (server, probe):
+        must(probe.put(block(0), data))
         wrong = ({"kind": "corrupt", "at": 77}, {"kind": "shorter", "by": 1}, {"kind": "shorter", "by": 200_000},
                  {"kind": "cut", "at": 5})
         for fault in wrong:
@@ -669,10 +682,13 @@ def test_lost_metadata_are_said_to_be_lost():
 
 def test_answers_without_bounds_are_bounded():
     huge = b"x" * (80 * MIB)
-    with faults(*SHORT) as (server, probe):
+    with faults() as (server, probe):
         must(probe.put(block(0), b"1"))
         server.fault("status", status=500, body=huge, times=2)
         check_get(probe, block(0), b"1")
+        most = probe.memory()
+    with faults(*SHORT) as (server, probe):
+        must(probe.put(block(0), b"1"))
         server.put("bucket", "some/prefix/" + block(1), huge)
         must(probe.get(block(1)), (-errno.EFBIG, BADMSG, TIMEDOUT))
         server.fault("header", set={f"x-amz-meta-{i}": "y" * 1000 for i in range(90)}, method="GET")
@@ -685,7 +701,7 @@ def test_answers_without_bounds_are_bounded():
             server.fault("header", set={"content-length": size}, method="HEAD", times=1)
             answer = probe.head(block(0))
             check(answer["code"] != 0 or answer["size"] <= 1 << 63, f"a head of {size} bytes")
-        most = probe.memory()
+        most = max(most, probe.memory())
         check(most < 300 * MIB, f"the client took {most >> 20} MiB")
 
 

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from cloud_lib import cloud_of, faulty, flush, state_is, upload_text
+from cloud_lib import cloud_of, faulty, flush, settle, state_is, upload_text
 from lib import (MIB, PROTOFS, Store, check, check_eq, check_in, protofs, random_bytes, read, read_text, refused, run,
                  temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
@@ -130,7 +130,7 @@ def test_archived_objects_are_reported_and_their_data_is_not_evicted(compression
         with store.mount() as mnt:
             write(mnt / "file", data, sync=True)
             write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
-            flush(mnt)
+            settle(mnt)
         server.tiering = tiering
         server.archived = {key for key, stored in server.buckets[store.bucket].items() if len(stored.data) >= 64 << 10}
         check_in("is archived", protofs("fsck", store, "--cloud", env=store.env, ok=1).err, "the finding")

@@ -10,7 +10,7 @@ import time
 import pytest
 
 import bare_restore
-from cloud_lib import BLOCK, faulty, flush, flush_and_stop, set_root, state_is
+from cloud_lib import BLOCK, faulty, flush, flush_and_stop, set_root, settle, state_is
 from lib import (Pointer, Store, check, check_eq, check_errno, check_in, flip, protofs, put, random_bytes, read, read_text,
                  refused, run, temporary_dir, wait_for, write)
 
@@ -31,7 +31,7 @@ class Site:
         for name in names:
             self.files[name] = random_bytes(3 * BLOCK)
             write(mnt / name, self.files[name], sync=True)
-        flush(mnt)
+        settle(mnt)
 
     def manifests(self):
         return sorted(glob.glob(f"{self.bucket}/roots/*"))
@@ -285,6 +285,7 @@ def test_a_refused_read_is_no_loss():
     with faulty() as (server, store):
         with store.mount() as mnt:
             write(mnt / "a", random_bytes(3 * BLOCK), sync=True)
+            settle(mnt)
             flush_and_stop(mnt)
         before = store.objects()
         for key in f"/{BLOCK:020}", f"roots/{2:020}":

@@ -161,6 +161,7 @@ def test_a_local_volume_leaves_a_dead_node_only_with_consent(cluster):
     twin = api.add(f"nodes/{name}twin", taints=[{"key": "node.kubernetes.io/out-of-service"}])
     a, b, volume = cluster.node(f"{name}a"), cluster.node("b"), Volume(cluster)
     old, new = Pod(a, volume).publish(), Pod(b, volume, durability="cloud")  # the holder's durability counts
+    protofs("flush", *a.files("volumes/*/store"))  # the first round ignores upload_interval
     write(old.dir / "unsent", b"synced", sync=True)
     a.power_off()
     new.waits(f"node {a.name} for pod apps/{old.name}", "even synced", f"kubectl taint node {a.name} ")

@@ -187,7 +187,15 @@ def compare(source, store, complete=True):
             problems.append(f"{uuid} is up there, and not in the store")
             continue
         for piece in pieces:
-            theirs, ours = remote.get(piece.key), local[uuid].read(piece.start, piece.end)
+            try:
+                theirs = remote.get(piece.key)
+            except (KeyError, s3_wire.S3Error):
+                # The server may carry out a daemon's last deletion after that daemon has ended.
+                superseded = any(other != piece and other.start <= piece.start and piece.end <= other.end for other in pieces)
+                if superseded and piece.key not in dict(source.list()):
+                    continue
+                raise
+            ours = local[uuid].read(piece.start, piece.end)
             if theirs != ours:
                 at = next((i for i, (a, b) in enumerate(zip(theirs, ours)) if a != b), min(len(theirs), len(ours)))
                 problems.append(f"{piece.key}: differs from byte {piece.start + at} on ({len(theirs)} bytes there, {len(ours)} here)")

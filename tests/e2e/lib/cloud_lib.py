@@ -4,7 +4,7 @@ import json
 import os
 
 import bare_restore
-from lib import SEED, Store, check, check_eq, protofs, read, read_text, stats, write, xxh3
+from lib import SEED, Store, check, check_eq, protofs, read, read_text, stats, wait_for, write, xxh3
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment, new_bucket
 
@@ -68,6 +68,13 @@ def upload_text(mnt):
 
 def flush(mnt):
     write(f"{mnt}/.ctl/flush", b"1", flags=os.O_WRONLY)
+
+
+def settle(mnt):
+    """Flushes, and waits until the bucket has stopped changing. A flush alone returns before superseded deltas are deleted."""
+    flush(mnt)
+    # Another flush keeps a background commit from waiting for a long upload_interval.
+    wait_for(lambda: cloud_of(mnt)["state"] == "idle" or flush(mnt), "an idle uploader")
 
 
 def set_root(mnt, pointer):

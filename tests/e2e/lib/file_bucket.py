@@ -5,7 +5,7 @@ import os
 import re
 import subprocess
 
-from cloud_lib import BLOCK, cloud_of, flush, set_root, wal
+from cloud_lib import BLOCK, cloud_of, flush, set_root, settle, wal
 from lib import Store, append, check, check_eq, fail, frame, new_uuid, protofs, put, random_bytes, read, skip, wait_for, write
 
 
@@ -102,7 +102,7 @@ def fill(mnt):
     append(mnt / f"space/{new_uuid()}", frame(random_bytes(3 * BLOCK)))
     write(mnt / "space/notes", b"a small file", sync=True)
     set_root(mnt, pointer)
-    flush(mnt)
+    settle(mnt)
     return wal(mnt), pointer
 
 

@@ -11,7 +11,7 @@
  *   put KEY FILE [FIRST_FRAME]   replace KEY FILE    get KEY FILE    range KEY OFFSET SIZE FILE
  *   head KEY   list PREFIX|- [AFTER]   delete KEY   status
  *   many UUID COUNT SIZE THREADS           puts COUNT blocks of SIZE bytes of a segment, THREADS at a time
- *   stop MS                                 in so much time from now, whatever runs then
+ *   stop FIFO                              stops the store once a writer opens FIFO
  *
  * Each answers with one line of JSON: {"code": 0 or -errno, "error": "...", "retry_after_ms": N, ...}. Exit code: 0 the last
  * one succeeded, 1 it failed, 2 wrong use.
@@ -26,7 +26,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/hash.h"
@@ -233,16 +232,16 @@ static int do_status(struct probe *p)
 
 struct stop {
 	struct block_store *store;
-	uint64_t ms;
+	char fifo[LINE_SIZE];
 };
 
 static void *stop_later(void *arg)
 {
 	const struct stop *stop = arg;
-	struct timespec t = {.tv_sec = (time_t)(stop->ms / 1000),
-			     .tv_nsec = (long)(stop->ms % 1000) * 1000000};
+	const int fd = open(stop->fifo, O_RDONLY | O_CLOEXEC);
 
-	(void)nanosleep(&t, NULL); /* sleeps: the delay that the test asked for */
+	if (fd >= 0)
+		(void)close(fd);
 	block_store_stop(stop->store);
 	return NULL;
 }
@@ -253,8 +252,7 @@ static int do_stop(struct probe *p)
 	static struct stop stop;
 	pthread_t thread;
 
-	if (number(p->words[1], &stop.ms) < 0)
-		return -EINVAL;
+	(void)snprintf(stop.fifo, sizeof(stop.fifo), "%s", p->words[1]);
 	stop.store = p->store;
 	int r = pthread_create(&thread, NULL, stop_later, &stop);
 	return r == 0 ? -pthread_detach(thread) : -r;
