@@ -97,7 +97,8 @@ def test_the_comparison_finds_what_is_wrong():
         uploaded(store)
         source = bare_restore.Directory(remote)
         check_eq(bare_restore.compare(source, store.dir), [], "problems")
-        keys = [key for key, size in source.list() if bare_restore.KEY.fullmatch(key) and size > 10]
+        keys = [piece.key for pieces in bare_restore.Place(source).segments.values() for piece in pieces
+                if piece.end - piece.start > 10 and not bare_restore.is_superseded(piece, pieces)]
         key = rng.choice(keys)
         flip(f"{remote}/{key}", 5)
         check_in(key, "\n".join(bare_restore.compare(source, store.dir)), "problems with a flipped bit")

@@ -11,7 +11,7 @@ import threading
 
 import pytest
 
-from cloud_lib import flush
+from cloud_lib import drain, flush
 from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_errno, check_in, detach, die_with_parent, is_mounted, protofs,
                  read, read_text, refused, temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
@@ -363,6 +363,7 @@ DATA = bytes(range(251)) * 1000
 
 
 def objects(server, folder=""):
+    drain(server)
     return sorted(key for key in server.buckets["bucket"] if key.startswith(f"data/{folder}"))
 
 
@@ -594,6 +595,7 @@ def test_a_claim_without_conditional_writes_changes_nothing(site, condition):
     server.conditional, server.overwrites = False, condition == "ignored"
 
     def is_refused(machine, *args):
+        drain(server)
         before = dict(server.buckets["bucket"])
         machine.refuses(*args, says=["conditional writes"])
         check_eq(server.buckets["bucket"], before, "the objects")

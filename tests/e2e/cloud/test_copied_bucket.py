@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from cloud_lib import flush
+from cloud_lib import settle
 from lib import MIB, Store, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, run, temporary_dir, write
 
 DATA = random_bytes(12 * MIB)
@@ -18,7 +18,7 @@ def copied_bucket():
     with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
         with store.mount("stop_timeout=1min") as mnt:
             write(mnt / "file", DATA, sync=True)
-            flush(mnt)
+            settle(mnt)
         run(["cp", "-r", f"{there}/bucket", f"{there}/copy"])
         yield f"{there}/copy", min(path for path in glob.glob(f"{there}/copy/wal/*/*") if os.path.getsize(path) == 5 * MIB)
 

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from cloud_lib import PREFIX, faulty, flush, state_is, upload_text
+from cloud_lib import PREFIX, drain, faulty, flush, state_is, upload_text
 from lib import PATIENCE, PROTOFS, Store, check, check_eq, check_in, protofs, refused, wait_for, write
 from s3_lib import block, manifest
 
@@ -24,6 +24,7 @@ def fill(store):
 def uploaded(*init_args):
     with faulty(*init_args) as (server, store):
         fill(store)
+        drain(server)
         yield server, store
 
 

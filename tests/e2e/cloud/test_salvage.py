@@ -10,7 +10,7 @@ import time
 import pytest
 
 import bare_restore
-from cloud_lib import BLOCK, faulty, flush, flush_and_stop, set_root, settle, state_is
+from cloud_lib import BLOCK, drain, faulty, flush, flush_and_stop, set_root, settle, state_is
 from lib import (Pointer, Store, check, check_eq, check_errno, check_in, flip, protofs, put, random_bytes, read, read_text,
                  refused, run, temporary_dir, wait_for, write)
 
@@ -285,8 +285,8 @@ def test_a_refused_read_is_no_loss():
     with faulty() as (server, store):
         with store.mount() as mnt:
             write(mnt / "a", random_bytes(3 * BLOCK), sync=True)
-            settle(mnt)
             flush_and_stop(mnt)
+        drain(server)
         before = store.objects()
         for key in f"/{BLOCK:020}", f"roots/{2:020}":
             refusal = server.fault("status", status=403, code="AccessDenied", method="GET", key=f"*{key}", times=None)

@@ -174,6 +174,10 @@ class Segment:
         return self.parts[-1][1] if self.parts else 0
 
 
+def is_superseded(piece, pieces):
+    return any(other != piece and other.start <= piece.start and piece.end <= other.end for other in pieces)
+
+
 def compare(source, store, complete=True):
     """
     What differs, as a list of texts. COMPLETE: the segments are there to their ends; otherwise the store may be ahead. An open
@@ -191,8 +195,7 @@ def compare(source, store, complete=True):
                 theirs = remote.get(piece.key)
             except (KeyError, s3_wire.S3Error):
                 # The server may carry out a daemon's last deletion after that daemon has ended.
-                superseded = any(other != piece and other.start <= piece.start and piece.end <= other.end for other in pieces)
-                if superseded and piece.key not in dict(source.list()):
+                if is_superseded(piece, pieces) and piece.key not in dict(source.list()):
                     continue
                 raise
             ours = local[uuid].read(piece.start, piece.end)

@@ -77,6 +77,13 @@ def settle(mnt):
     wait_for(lambda: cloud_of(mnt)["state"] == "idle" or flush(mnt), "an idle uploader")
 
 
+def drain(server):
+    """Once its clients have ended, waits until a fault server has served their last requests. A stop does not await deletions."""
+    with contextlib.closing(server.client()) as client:
+        client.request("GET", "/")  # connections are accepted in order
+    wait_for(lambda: server.open_connections() == 0, "the last requests to take effect")
+
+
 def set_root(mnt, pointer):
     return json.loads(protofs("root", mnt, "set", str(pointer), "--json").out)
 
