@@ -320,6 +320,7 @@ bool tree_names_segment(struct tree *tree, struct engine_segment *segment);
 struct tree_estimate {
 	uint64_t live, garbage;
 	uint64_t freed, copied;
+	uint64_t download; /* the evicted bytes of the segments from which it copies */
 	uint64_t blocked_segments,
 		blocked; /* segments with damaged live bytes, and their garbage */
 };

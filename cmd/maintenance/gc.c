@@ -74,6 +74,9 @@ static void print_text(const struct collect_options *options, const struct colle
 
 	(void)printf("files     %s %s by copying %s; %s live\n", text_size(result->freed_bytes, a),
 		     freed, text_size(result->copied_bytes, b), text_size(result->live_bytes, c));
+	if (result->download_bytes > 0)
+		(void)printf("download  up to %s from the bucket\n",
+			     text_size(result->download_bytes, a));
 	if (result->postponed_bytes > 0)
 		(void)printf("postponed %s until a file is changed, which ends a restore\n",
 			     text_size(result->postponed_bytes, a));

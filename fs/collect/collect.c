@@ -34,6 +34,7 @@ static int collect_files(struct collection *run)
 	}
 	run->result.freed_bytes = dry_run ? estimate.freed : after.freed - before.freed;
 	run->result.copied_bytes = dry_run ? estimate.copied : after.copied;
+	run->result.download_bytes = dry_run ? estimate.download : 0;
 	return 0;
 }
 

@@ -34,6 +34,7 @@ static const struct {
 	{"live_bytes", offsetof(struct collect_result, live_bytes)},
 	{"freed_bytes", offsetof(struct collect_result, freed_bytes)},
 	{"copied_bytes", offsetof(struct collect_result, copied_bytes)},
+	{"download_bytes", offsetof(struct collect_result, download_bytes)},
 	{"postponed_bytes", offsetof(struct collect_result, postponed_bytes)},
 	{"blocked_segments", offsetof(struct collect_result, blocked_segments)},
 	{"blocked_bytes", offsetof(struct collect_result, blocked_bytes)},

@@ -322,6 +322,8 @@ static bool needs_copies(struct collector *gc, const struct plan *plan, bool com
 MUST_CHECK static int reclaim(struct collector *gc, const struct goal *goal, struct plan *plan,
 			      bool compacted)
 {
+	if (!goal->forced)
+		plan_weigh_downloads(plan);
 	if (goal->percent == LIVE_PERCENT_BUSY) {
 		if (needs_copies(gc, plan, compacted))
 			atomic_store(&gc->deferred, plan_defer(plan, allowance(gc, &plan->census)));

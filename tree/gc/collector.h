@@ -152,7 +152,7 @@ struct goal {
 	uint64_t size;
 	uint64_t lack; /* what a waiting writer lacked before the collection took any space; or 0 */
 	bool yields;   /* stop after a step during which writers were busy */
-	bool forced;   /* rewrite all runs, whatever that gains */
+	bool forced;   /* rewrite all runs and download victims, whatever that gains */
 };
 
 /* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */
@@ -210,6 +210,8 @@ MUST_CHECK int plan_make(struct collector *gc, unsigned percent, struct plan *re
 uint64_t plan_defer(struct plan *plan, uint64_t allowance);
 /* Drops the victims that have live bytes. */
 void plan_keep_dead(struct plan *plan);
+/* Drops the victims that may have more live bytes to download than garbage. */
+void plan_weigh_downloads(struct plan *plan);
 void plan_done(struct plan *plan);
 MUST_CHECK int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret);
 

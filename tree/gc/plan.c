@@ -171,19 +171,51 @@ uint64_t plan_defer(struct plan *plan, uint64_t allowance)
 	return plan->kept - kept;
 }
 
-void plan_keep_dead(struct plan *plan)
+static void keep_victims(struct plan *plan, bool (*wanted)(const struct candidate *))
 {
 	size_t count = 0;
 
 	for (size_t i = 0; i < plan->count; i++) {
 		const struct candidate victim = plan->victims[i];
-		if (victim.live == 0)
+		if (wanted(&victim)) {
 			plan->victims[count++] = victim;
-		else
+		} else {
 			plan->kept += victim.length - victim.live;
+			plan->copied -= victim.live;
+		}
 	}
 	plan->count = count;
-	plan->copied = 0;
+}
+
+static bool is_dead(const struct candidate *c)
+{
+	return c->live == 0;
+}
+
+void plan_keep_dead(struct plan *plan)
+{
+	keep_victims(plan, is_dead);
+}
+
+static bool is_worth_download(const struct candidate *c)
+{
+	return c->small || c->damage != DAMAGE_NONE ||
+	       size_min(c->live, c->remote) <= c->length - c->live;
+}
+
+void plan_weigh_downloads(struct plan *plan)
+{
+	keep_victims(plan, is_worth_download);
+}
+
+/* Live bytes are fetched in whole blocks, with the garbage between them. */
+static uint64_t download_max(const struct plan *plan)
+{
+	uint64_t size = 0;
+
+	for (size_t i = 0; i < plan->count; i++)
+		size += is_dead(&plan->victims[i]) ? 0 : plan->victims[i].remote;
+	return size;
 }
 
 void plan_done(struct plan *plan)
@@ -205,6 +237,7 @@ int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *
 					      .garbage = plan.census.garbage,
 					      .freed = size_minus(plan.census.garbage, plan.kept),
 					      .copied = plan.copied,
+					      .download = download_max(&plan),
 					      .blocked_segments = plan.blocked_segments,
 					      .blocked = plan.blocked};
 	plan_done(&plan);
