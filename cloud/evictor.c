@@ -53,6 +53,30 @@ bool evictor_wake(struct evictor *evictor)
 	return !atomic_load(&evictor->failing);
 }
 
+static struct evict_pass pass_of(struct segment_source *source, struct block_store *store,
+				 const struct evictor_options *options, const atomic_bool *stopping)
+{
+	return (struct evict_pass){.source = source,
+				   .store = store,
+				   .block_size = options->block_size,
+				   .role = options->uploader ? EVICT_LEADER : EVICT_FOLLOWER,
+				   .uploader = options->uploader,
+				   .holds = uploader_holds,
+				   .note_gaps = uploader_note_gaps,
+				   .stopping = stopping};
+}
+
+int evictor_evict(struct segment_source *source, struct block_store *store,
+		  const struct evictor_options *options, struct source_part *part,
+		  struct reterr *err)
+{
+	const atomic_bool never = false;
+	struct evict_pass pass = pass_of(source, store, options, &never);
+
+	const int r = evict_pass_run(&pass, part, 1);
+	return pass.why.code ? reterr_set(err, pass.why.code, "%s", pass.why.text) : r;
+}
+
 int evictor_start(struct segment_source *source, struct block_store *store,
 		  const struct evictor_options *options, struct evictor **ret)
 {
@@ -62,15 +86,7 @@ int evictor_start(struct segment_source *source, struct block_store *store,
 		return -ENOMEM;
 	evictor->options = *options;
 	evictor->eviction.disk_max = UPLOAD_DISK_MAX_AUTO;
-	evictor->eviction.pass =
-		(struct evict_pass){.source = source,
-				    .store = store,
-				    .block_size = options->block_size,
-				    .role = options->uploader ? EVICT_LEADER : EVICT_FOLLOWER,
-				    .uploader = options->uploader,
-				    .holds = uploader_holds,
-				    .note_gaps = uploader_note_gaps,
-				    .stopping = &evictor->stopping};
+	evictor->eviction.pass = pass_of(source, store, options, &evictor->stopping);
 	const int r =
 		periodic_start("evictor", run_steps, evictor, FIRST_PASS_MS, &evictor->worker);
 	if (r < 0)

@@ -26,4 +26,12 @@ void evictor_free(struct evictor *evictor);
 /* Asks for a pass soon, without blocking. False: the remote failed in the last one. */
 bool evictor_wake(struct evictor *evictor);
 
+/*
+ * Evicts one PART in the calling thread, whatever the disk usage, after the same proof. An owner passes
+ * its uploader, as a leader does. Returns 0 also if the part is busy, or not uploaded yet.
+ */
+MUST_CHECK int evictor_evict(struct segment_source *source, struct block_store *store,
+			     const struct evictor_options *options, struct source_part *part,
+			     struct reterr *err);
+
 #endif

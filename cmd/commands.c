@@ -14,7 +14,7 @@
 const struct command_group command_groups[] = {
 	{"Mounting",
 	 {&command_init, &command_mount, &command_umount, &command_flush, &command_warm,
-	  &command_config, &command_owner, &command_release}},
+	  &command_cache, &command_config, &command_owner, &command_release}},
 	{"Snapshots and backups",
 	 {&command_snapshot, &command_branch, &command_backup, &command_restore, &command_clone,
 	  &command_export, &command_history}},

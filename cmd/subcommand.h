@@ -14,6 +14,7 @@ struct command;
 extern const struct command command_backup;
 extern const struct command command_bench;
 extern const struct command command_branch;
+extern const struct command command_cache;
 extern const struct command command_cat;
 extern const struct command command_clone;
 extern const struct command command_cluster;

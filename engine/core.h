@@ -29,6 +29,7 @@
 #include "engine/read/frame_marks.h"
 #include "engine/recovery/points.h"
 #include "engine/remote/shed.h"
+#include "engine/remote/survey.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/segment/change_log.h"
 #include "engine/segment/listen.h"
@@ -71,6 +72,9 @@ struct part {
 	atomic_ullong kept_size;   /* bytes kept in its eviction marker; set with the above */
 	struct part *successor;    /* the same file once it is sealed; holds a reference */
 	struct engine *awaited_by; /* see points_await_close() */
+	/* Numbers of surveys (retention.h), or 0: */
+	uint64_t sealed_after;
+	atomic_ullong spared_by;
 	/* Under open_files.lock: */
 	struct sealed *sealed; /* open files of a sealed part; NULL until needed */
 	bool removed;          /* its files are not kept open any more */
@@ -237,6 +241,7 @@ struct engine {
 	atomic_uint_least64_t keeper_cursor;    /* the remote has all changes before it */
 	struct space_flags space;
 	struct disk_limit limit;
+	struct surveys surveys;
 	struct engine_counters counters;
 	atomic_uint_least64_t segments_changed_ns; /* last creation or removal */
 	atomic_bool read_other_copy;               /* a corrupt range was read from a peer */

@@ -1,9 +1,10 @@
-/* The ioctls of fs/warm.h and fs/core/bulk.h. */
+/* The ioctls of fs/warm.h, fs/cache/ioctl.h and fs/core/bulk.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "engine/engine.h"
+#include "fs/cache/keeper.h"
 #include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/warm.h"
@@ -18,33 +19,34 @@ enum {
 
 _Static_assert((int)WARM_BLOCKS_MAX >= (int)CHUNK_BLOCKS_MAX, "one chunk fits into a reply");
 
-/* Adds the remote blocks of EXTENT. False if LIST is full. */
-static bool add_extent(struct fs_request *request, const struct tree_extent *extent,
-		       uint64_t block_size, struct warm_list *list)
+struct block_listing {
+	struct engine *engine;
+	uint64_t block_size;
+	struct warm_list *list;
+};
+
+/* A located_fn that adds the remote blocks. -EOVERFLOW: the list is full. */
+static int add_blocks(void *arg, const struct located *located)
 {
+	const struct block_listing *listing = arg;
+	const uint64_t from = located->pages.from, block_size = listing->block_size;
+	struct warm_list *list = listing->list;
 	struct engine_segment_info info;
 
-	engine_segment_info(request->engine, extent->segment, &info);
-	/* The engine reads whole pages, which are aligned with blocks only in inherited segments. */
-	const uint64_t margin = info.inherited ? 0 : ENGINE_PAGE_SIZE;
-	const uint64_t from = extent->offset > margin ? extent->offset - margin : 0;
-	const uint64_t end = extent->offset + extent->size;
-	const uint64_t to = end + margin < info.length ? end + margin : info.length;
-
-	if (engine_is_here(extent->segment, extent->offset, end))
-		return true;
-	for (uint64_t at = from - from % block_size; at < to; at += block_size) {
+	if (located->local)
+		return 0;
+	engine_segment_info(listing->engine, located->segment, &info);
+	for (uint64_t at = from - from % block_size; at < located->pages.to; at += block_size) {
 		const struct warm_block *last = list->count ? &list->blocks[list->count - 1] : NULL;
 		const uint64_t size = info.length - at < block_size ? info.length - at : block_size;
-		if ((last && last->position == at && uuid_equal(&last->segment, &info.uuid)) ||
-		    engine_is_here(extent->segment, at, at + size))
+		if (last && last->position == at && uuid_equal(&last->segment, &info.uuid))
 			continue;
 		if (list->count == WARM_BLOCKS_MAX)
-			return false;
+			return -EOVERFLOW;
 		list->blocks[list->count++] = (struct warm_block){
 			.segment = info.uuid, .position = at, .size = size, .offset = list->offset};
 	}
-	return true;
+	return 0;
 }
 
 static int list_blocks(struct fs_request *request, const struct view *view, struct warm_list *list)
@@ -52,14 +54,14 @@ static int list_blocks(struct fs_request *request, const struct view *view, stru
 	struct engine_stats stats;
 
 	engine_stats(request->engine, &stats);
+	struct block_listing listing = {request->engine, stats.block_size, list};
 	for (unsigned n = 0; n < CHUNKS_MAX && list->offset < list->end; n++) {
 		struct tree_extents extents;
-		const int r = view->extents(request, list->offset, &extents);
+		int r = view->extents(request, list->offset, &extents);
+		for (size_t i = 0; r == 0 && i < extents.count; i++)
+			r = locate_extent(&extents.items[i], add_blocks, &listing);
 		if (r < 0)
-			return r;
-		for (size_t i = 0; i < extents.count; i++)
-			if (!add_extent(request, &extents.items[i], stats.block_size, list))
-				return n > 0 ? 0 : -EOVERFLOW;
+			return r == -EOVERFLOW && n > 0 ? 0 : r;
 		list->offset = extents.next;
 	}
 	return 0;
@@ -138,6 +140,15 @@ static void serve_check(struct fs_request *request, const void *in)
 		reply_ioctl(request, &need, 0);
 }
 
+static void serve_cache(struct fs_request *request, const void *in)
+{
+	struct cache_call call;
+
+	memcpy(&call, in, sizeof(call));
+	keeper_serve(request, &call);
+	reply_ioctl(request, &call, sizeof(call));
+}
+
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
@@ -153,6 +164,11 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 	if (command == BULK_CHECK && flags & FUSE_IOCTL_DIR && in_size == _IOC_SIZE(command)) {
 		if (dispatch_begin(&request, req, id, &view))
 			serve_check(&request, in);
+		return;
+	}
+	if (command == CACHE_CALL && in_size == _IOC_SIZE(command) && out_size == in_size) {
+		if (dispatch_begin(&request, req, id, &view))
+			serve_cache(&request, in);
 		return;
 	}
 	if ((command != WARM_LIST && command != WARM_FETCH) || flags & FUSE_IOCTL_DIR ||

@@ -62,6 +62,7 @@ struct fs_cloud {
 	int (*accept_empty)(void *arg, struct reterr *err);
 	/* Fetches the block at POSITION onto the cache's disk. May be NULL. */
 	int (*warm)(void *arg, const struct uuid *segment, uint64_t position, struct reterr *err);
+	const struct fs_cache_backend *cache; /* may be NULL; needs WARM */
 	/* Cancels current and future waits for the remote, so that requests can finish. */
 	void (*stop)(void *arg);
 	void *arg;

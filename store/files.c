@@ -10,6 +10,7 @@
 #include "cluster/format/machine_table.h"
 #include "cluster/transport/identity.h"
 #include "engine/meta/lost_found.h"
+#include "fs/cache/pin_list.h"
 #include "fs/scrub/record.h"
 #include "process/log.h"
 #include "store/config/key_files.h"
@@ -59,6 +60,13 @@ static int check_position(const char *store)
 static int check_scrub(const char *store)
 {
 	return scrub_record_load(store, &(struct scrub_record){0});
+}
+
+static int check_pins(const char *store)
+{
+	CLEANUP(buf_done) struct buf pins = {0};
+
+	return pin_list_load(store, &pins);
 }
 
 static int check_audit(const char *store)
@@ -118,6 +126,7 @@ static const struct store_file files[] = {
 	 .diagnose = diagnose_position, .clone_needs = true},
 
 	{"scrub", STORE_FILE_DISPOSABLE, .check = check_scrub},
+	{"pins", STORE_FILE_DISPOSABLE, .check = check_pins},
 	{"cloud.audit", STORE_FILE_DISPOSABLE, .check = check_audit},
 	{"bookmarks", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.sweep", STORE_FILE_DISPOSABLE, .check = NULL},

@@ -47,6 +47,7 @@ struct warming {
 	uint64_t files, bytes, cache_size;
 	struct stat views; /* their directory */
 	bool failed;
+	bool pinned; /* the daemon has found that the files fit */
 
 	atomic_size_t next; /* the job to start */
 	atomic_uint running;
@@ -82,7 +83,7 @@ static int compare_jobs(const void *a, const void *b)
 
 static bool fits(const struct warming *w)
 {
-	return w->bytes + w->count * BLOCK_OVERHEAD <= w->cache_size;
+	return w->pinned || w->bytes + w->count * BLOCK_OVERHEAD <= w->cache_size;
 }
 
 static int add_block(struct warming *w, const char *path, const struct warm_block *block)
@@ -268,6 +269,16 @@ static void report_failures(const struct warming *w)
 		log_error("cannot warm '%s'%s: %.399s", job->path, others,
 			  job->fetch.why[0] ? job->fetch.why : strerror((int)-job->fetch.result));
 	}
+}
+
+bool warm_pinned(const char *path, const char *mountpoint)
+{
+	CLEANUP(warming_done) struct warming w = {.pinned = true};
+
+	list_path(&w, path, mountpoint);
+	fetch_all(&w);
+	report_failures(&w);
+	return !w.failed && atomic_load(&w.done) == w.bytes;
 }
 
 int warm_paths(char *const *paths)

@@ -2,7 +2,11 @@
 #ifndef PROTOFS_ADMIN_TARGET_WARM_H
 #define PROTOFS_ADMIN_TARGET_WARM_H
 
+#include <stdbool.h>
+
 /* PATHS ends with NULL. Prints a summary, logs errors, and returns an exit code. */
 int warm_paths(char *const *paths);
+/* For a PATH that is pinned in the mount. Logs errors, and returns whether there was none. */
+bool warm_pinned(const char *path, const char *mountpoint);
 
 #endif

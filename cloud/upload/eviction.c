@@ -113,10 +113,22 @@ static void rest(struct upload_eviction *eviction, uint64_t now_ms)
 	eviction->state = eviction->again ? EVICTION_LIST : EVICTION_IDLE;
 }
 
+/* Removes the hottest candidates from FIRST on, up to half of the space. */
+static void retain_hot(struct upload_eviction *eviction, size_t first)
+{
+	while (eviction->part_count > first) {
+		const uint64_t size = eviction->parts[eviction->part_count - 1].size;
+		if (eviction->retained + size > eviction->pass.threshold / 2)
+			break;
+		eviction->retained += size;
+		eviction->part_count--;
+	}
+}
+
 void upload_eviction_listed(struct upload_eviction *eviction, const struct upload_table *table,
 			    bool unreachable, uint64_t now_ms)
 {
-	size_t kept = 0;
+	size_t kept = 0, colder = SIZE_MAX; /* candidates before the first part that is none */
 	/* While above the limit, search again for parts that are sealed later. */
 	eviction->again = eviction->part_count > 0 || eviction->pass.used > eviction->limit ||
 			  eviction->disk_max == UPLOAD_DISK_MAX_AUTO;
@@ -124,8 +136,13 @@ void upload_eviction_listed(struct upload_eviction *eviction, const struct uploa
 	for (size_t i = 0; !unreachable && i < eviction->part_count; i++)
 		if (!table || is_evictable(table, &eviction->parts[i]))
 			eviction->parts[kept++] = eviction->parts[i];
+		else if (colder == SIZE_MAX)
+			colder = kept;
 	eviction->part_count = kept;
-	if (kept > 0 || trouble_of(eviction) != (eviction->reported & TROUBLE_OVER))
+	eviction->retained = 0;
+	if (eviction->uploading)
+		retain_hot(eviction, colder);
+	if (eviction->part_count > 0 || trouble_of(eviction) != (eviction->reported & TROUBLE_OVER))
 		eviction->state = EVICTION_EVICT;
 	else
 		rest(eviction, now_ms);

@@ -35,6 +35,7 @@ struct upload_eviction {
 	uint64_t limit, used_before;   /* at this search, and after the previous one */
 	int error;                     /* of the remote, since this search */
 	bool uploading;      /* more will become evictable, so the excess is not reported */
+	uint64_t retained;   /* evictable bytes that stay, because colder ones are being uploaded */
 	unsigned reported;   /* a set of enum trouble */
 	uint64_t trouble_ms; /* since when trouble has lasted without progress, or 0 */
 	struct source_part parts[UPLOAD_PARTS_MAX];

@@ -20,7 +20,8 @@ struct upload_pressure uploader_pressure(struct uploader *u)
 
 	mutex_lock(&u->lock);
 	struct upload_pressure pressure = {.activity = activity_of(&u->plan),
-					   .uploaded = u->plan.bytes_uploaded};
+					   .uploaded = u->plan.bytes_uploaded,
+					   .retained = u->plan.eviction.retained};
 	for (size_t i = 0; u->plan.phase != PHASE_RECOVER && i < table->active_count; i++) {
 		const struct upload_segment *s = &table->segments[table->active[i]];
 		const uint64_t covered = upload_covered(s);

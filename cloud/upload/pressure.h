@@ -24,6 +24,7 @@ struct upload_pressure {
 	 * round ends, and the next round's log accumulates meanwhile.
 	 */
 	uint64_t backlog;
+	uint64_t retained; /* uploaded bytes that stay local, since the backlog is colder */
 };
 
 struct upload_pressure uploader_pressure(struct uploader *uploader);

@@ -14,6 +14,11 @@ protofs umount|flush MNT
 protofs owner URL
 protofs release STORE
 protofs warm PATH...
+protofs cache status PATH...
+protofs cache pin PATH...
+protofs cache unpin PATH...
+protofs cache evict PATH...
+protofs cache list MNT
 protofs config get WHERE [SETTING...]
 protofs config set WHERE SETTING=VALUE...
 protofs snapshot create WHERE [NAME]
@@ -317,6 +322,21 @@ each mount runs at its start and daily. It does not wait for the audit of a buck
 Fetches files and directories of one mount from the bucket into its cache. Fetches nothing if their blocks
 exceed *cache_max*. It follows no symbolic link below _PATH_, and enters a snapshot only if _PATH_ names it.
 
+## cache status|pin|unpin|evict|list
+
+Shows or chooses which ordinary files of a mount with a bucket are on this disk. Only the mount's owner and root may use it.
+Each action prints a row for each _PATH_, with everything below it; *list* prints one for each pin. With *--json*, the rows are an array of
+objects with _path_, _files_, _local_bytes_, _cached_bytes_, _remote_bytes_, _pending_bytes_, _uploaded_ and _pinned_.
+
+Local and cached bytes are on this disk, and remote ones only in the bucket. Pending bytes are local, and not known to be uploaded.
+_uploaded_ is *yes*, *no*, *data* if the bucket has the contents but lacks some recent metadata of the filesystem, or *unknown*
+on a mount that does not upload.
+
+*pin* downloads _PATH_, and keeps whatever has that path on this machine's disk until *unpin*. It refuses pins beyond half of the store's
+space. If only the download fails, the pin stays, and the mount keeps trying.
+
+*evict* drops _PATH_ from the cache. It also uploads and evicts the parts that consist at least half of its files. It leaves pinned files alone.
+
 ## status [-w|--watch [-n|--count N]]
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
@@ -404,7 +424,8 @@ Drops all roots but the newest _N_, or those younger than _AGE_. The newest alwa
 
 ## gc [--all] [-a|--atoms [-f|--force]] [-n|--dry-run]
 
-Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate.
+Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate,
+which includes the most that would be downloaded from the bucket.
 In a restored store, the collection is postponed until a file has been changed.
 
 A segment that is 90 % live stays, unless it has corrupt or lost bytes. *--all* rewrites every segment that holds any deleted

@@ -14,6 +14,7 @@
 #include "engine/part/block_sums.h"
 #include "engine/part/list.h"
 #include "engine/remote/inherited_parts.h"
+#include "engine/retention.h"
 #include "engine/tier.h"
 
 /*
@@ -503,8 +504,8 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	}
 	if (source->sealed)
 		part_release_sealed(e, part, source->sealed);
-	if (!part->wal &&
-	    !(source->flags & ENGINE_READ_DISK)) /* a scrub must not reorder eviction */
+	/* A scrub must not reorder eviction either. */
+	if (!part->wal && !(source->flags & (ENGINE_READ_UNTOUCHED | ENGINE_READ_DISK)))
 		atomic_store_explicit(&part->used_ns, e->clock->wall_ns(e->clock),
 				      memory_order_relaxed);
 	return r;

@@ -24,6 +24,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/retention.h"
 #include "engine/tier.h"
 
 enum {
@@ -95,6 +96,8 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 		return reterr_set(err, -EBUSY, "segment %s holds metadata", text);
 	if (part->wal)
 		return reterr_set(err, -EBUSY, "segment %s: the part is not sealed yet", text);
+	if (survey_keeps(segment_engine(segment), part))
+		return reterr_set(err, -EBUSY, "segment %s: the part may hold pinned files", text);
 	if (kept_from(segment, part, final) <= local_from(part))
 		return reterr_set(err, -EBUSY,
 				  "segment %s: the part is needed to append to its segment", text);
@@ -291,6 +294,8 @@ int engine_segment_fileless(struct engine *e, struct engine_segment *segment, st
 
 /* ---- Eviction candidates --------------------------------------------------------------------- */
 
+#define USED_LAST ((uint64_t)1 << 63) /* sorts a part behind all others, but still by its use */
+
 /* Inserts into PARTS, sorted by used_ns, keeping the COUNT least recently used. */
 static size_t insert_part(struct engine_part *parts, size_t n, size_t count,
 			  const struct engine_part *part)
@@ -313,7 +318,33 @@ static uint64_t last_use(const struct engine_segment *segment, const struct part
 	segment_assert_locked(segment);
 	bool by_mounts = segment_has_files(segment) || segment->class == ENGINE_CLASS_TREE_RUN ||
 			 segment->class == ENGINE_CLASS_TREE_LOG;
-	return by_mounts ? UINT64_MAX : atomic_load(&part->used_ns);
+	return atomic_load(&part->used_ns) | (by_mounts ? USED_LAST : 0);
+}
+
+/* Segment locked: false if PART, which may be NULL, is no candidate. */
+static bool describe_part(struct engine_segment *segment, const struct part *part, bool final,
+			  struct engine_part *ret)
+{
+	if (!part || check_part(segment, part, final, NULL) < 0)
+		return false;
+	const uint64_t away = kept_from(segment, part, final);
+	*ret = (struct engine_part){.segment = segment,
+				    .start = part->start,
+				    .end = part->end,
+				    .away = away,
+				    .size = away - local_from(part),
+				    .used_ns = last_use(segment, part)};
+	return true;
+}
+
+bool engine_part_evictable(struct engine_segment *segment, uint64_t start, struct engine_part *ret)
+{
+	const bool final = is_final(segment_engine(segment), segment);
+
+	segment_lock(segment);
+	const bool evictable = describe_part(segment, find_part(segment, start), final, ret);
+	segment_unlock(segment);
+	return evictable;
 }
 
 static int compare_numbers(const void *a, const void *b)
@@ -330,6 +361,7 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 	const size_t local_count = disk_usage_local(e, &local);
 	size_t n = 0;
 
+	survey_request(e);
 	if (local)
 		qsort(local, local_count, sizeof(*local), compare_numbers);
 	for (size_t at = 0; local && at < local_count; at++) {
@@ -337,21 +369,16 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 		bool final = is_final(e, segment);
 		segment_lock(segment);
 		for (size_t i = 0; i < segment->part_count; i++) {
-			const struct part *part = segment->parts[i];
-			if (check_part(segment, part, final, NULL) < 0)
-				continue;
-			uint64_t away = kept_from(segment, part, final);
-			struct engine_part found = {.segment = segment,
-						    .start = part->start,
-						    .end = part->end,
-						    .away = away,
-						    .size = away - local_from(part),
-						    .used_ns = last_use(segment, part)};
-			n = insert_part(parts, n, count, &found);
+			struct engine_part found;
+			if (describe_part(segment, segment->parts[i], final, &found))
+				n = insert_part(parts, n, count, &found);
 		}
 		segment_unlock(segment);
 	}
 	free(local);
+	for (size_t i = 0; i < n; i++)
+		if (parts[i].used_ns & USED_LAST)
+			parts[i].used_ns = UINT64_MAX;
 	return n;
 }
 

@@ -138,6 +138,7 @@ static int replace_part(struct engine_segment *segment, struct part *ended)
 	if (r < 0)
 		return r;
 	atomic_store(&sealed->used_ns, clock->wall_ns(clock));
+	sealed->sealed_after = atomic_load(&segment_engine(segment)->surveys.begun);
 	for (size_t i = 0; i < segment->part_count; i++) {
 		if (segment->parts[i] != ended)
 			continue;

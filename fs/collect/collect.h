@@ -22,7 +22,7 @@ struct collect_options {
 
 struct collect_result {
 	uint64_t live_bytes, freed_bytes, copied_bytes; /* of files and snapshots */
-	uint64_t download_bytes; /* of a dry run: an upper bound */
+	uint64_t download_bytes;                        /* of a dry run: an upper bound */
 	uint64_t postponed_bytes;                 /* garbage that stays until a file is changed */
 	uint64_t blocked_segments, blocked_bytes; /* garbage that stays with damaged files */
 	uint64_t roots, reachable_atoms, reachable_bytes;

@@ -363,6 +363,7 @@ enum fs_module {
 	FS_MODULE_VALUES,
 	FS_MODULE_ROOTS,
 	FS_MODULE_COPY,
+	FS_MODULE_CACHE,
 	FS_MODULE_CTL,
 	FS_MODULES,
 };
@@ -397,7 +398,7 @@ struct module {
 /* fs/modules.c lists them. */
 extern const struct module module_top, module_tree, module_snap, module_space, module_wal,
 	module_wal_in, module_atoms, module_atoms_in, module_values, module_roots, module_copy,
-	module_ctl;
+	module_cache, module_ctl;
 
 void *fs_state(const struct fs *fs, enum fs_module module);
 

@@ -9,6 +9,7 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
+#include "tree/placement.h"
 
 enum { STAT_UNIT = 512 };
 
@@ -189,6 +190,8 @@ int tree_node_hold(const struct fs_request *request, uint64_t id, int flags)
 	r = mappings_track(&request->fs->mappings, id, flags);
 	if (r < 0)
 		tree_release(tree_of(request), inode_of(id));
+	else if (request->fs->options.cloud && (flags & O_ACCMODE) != O_WRONLY)
+		tree_note_reader(tree_of(request), inode_of(id));
 	return r;
 }
 

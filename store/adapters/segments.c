@@ -12,6 +12,7 @@
 #include "engine/engine.h"
 #include "engine/history.h"
 #include "engine/resident.h"
+#include "engine/retention.h"
 #include "engine/tier.h"
 
 enum { SUMS_BATCH = 64, SMALL_FILES_PART = 4 };
@@ -207,7 +208,7 @@ static int read_segment(struct engine *e, const struct uuid *uuid, void *data, s
 	if (left == 0)
 		return 0;
 	return engine_read(e, segment, data, left < size ? (size_t)left : size, offset,
-			   flags | ENGINE_READ_FILL, ret, err);
+			   flags | ENGINE_READ_FILL | ENGINE_READ_UNTOUCHED, ret, err);
 }
 
 static int source_read(struct segment_source *source, const struct uuid *uuid, void *data,
@@ -383,6 +384,19 @@ static size_t without_small_files(struct engine *e, const struct engine_part *pa
 	return needed || bytes > charged / SMALL_FILES_PART ? n : others;
 }
 
+struct source_part store_segments_describe_part(const struct engine_part *part)
+{
+	return (struct source_part){
+		.segment = *engine_segment_uuid(part->segment),
+		.number = engine_segment_number(part->segment),
+		.start = part->start,
+		.end = part->end,
+		.away = part->away,
+		.size = part->size,
+		.used_ns = part->used_ns,
+	};
+}
+
 static size_t source_parts(struct segment_source *source, struct source_part *ret, size_t count)
 {
 	struct engine_part *parts = calloc(count ? count : 1, sizeof(*parts));
@@ -391,15 +405,7 @@ static size_t source_parts(struct segment_source *source, struct source_part *re
 	size_t n = sealed_parts(engine_of(source), parts, count);
 	n = without_small_files(engine_of(source), parts, n);
 	for (size_t i = 0; i < n; i++)
-		ret[i] = (struct source_part){
-			.segment = *engine_segment_uuid(parts[i].segment),
-			.number = engine_segment_number(parts[i].segment),
-			.start = parts[i].start,
-			.end = parts[i].end,
-			.away = parts[i].away,
-			.size = parts[i].size,
-			.used_ns = parts[i].used_ns,
-		};
+		ret[i] = store_segments_describe_part(&parts[i]);
 	free(parts);
 	return n;
 }

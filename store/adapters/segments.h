@@ -36,4 +36,7 @@ struct engine_copied store_segments_copied(const struct source_segment *segment)
 MUST_CHECK int store_segments_root(const struct source_root *root, struct engine_root *ret,
 				   struct reterr *err);
 
+struct engine_part;
+struct source_part store_segments_describe_part(const struct engine_part *part);
+
 #endif

@@ -8,6 +8,7 @@
 #include "cloud/evictor.h"
 #include "engine/barrier.h"
 #include "engine/resident.h"
+#include "engine/retention.h"
 #include "store/remote/private.h"
 
 enum {
@@ -20,6 +21,15 @@ enum {
 	DIRTY_MS = 100,          /* dirty pages may take this long to upload, beyond DIRTY_MIN */
 	DIRTY_MIN = 1 << 20,
 };
+
+/* Pinned files and files in use take space that the backlog could have had. */
+static uint64_t rate_for(struct engine *engine, const struct upload_pressure *upload)
+{
+	const uint64_t space = engine_backlog_max(engine), most = space / 4 * 3;
+	const uint64_t retained = upload->retained + engine_retained(engine);
+
+	return throttle_rate(upload->backlog, space - (retained < most ? retained : most));
+}
 
 /* Under the lock. All writers share one sample. */
 static void sample(struct store_cloud *cloud, uint64_t now_ms)
@@ -37,7 +47,7 @@ static void sample(struct store_cloud *cloud, uint64_t now_ms)
 	/* During an outage, writers may use all the space that is left. */
 	b->rate = !uploader || b->upload.activity == ACTIVITY_FAILING
 			  ? THROTTLE_OPEN
-			  : throttle_rate(b->upload.backlog, engine_backlog_max(cloud->engine));
+			  : rate_for(cloud->engine, &b->upload);
 }
 
 /* Temporarily releases the lock. Returns whether the writer should go on waiting. */

@@ -17,6 +17,8 @@
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
+#include "engine/retention.h"
+#include "fs/cache/pin_list.h"
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/follow/poller.h"
@@ -32,7 +34,7 @@ enum {
 
 /* ---- Backend, cache and reader --------------------------------------------------------------- */
 
-static bool cache_is_temporary(const struct store_cloud *cloud)
+bool store_cloud_cache_is_temporary(const struct store_cloud *cloud)
 {
 	return cloud->options.read_only || cloud->options.freeze_cache || !cloud->options.store;
 }
@@ -42,7 +44,7 @@ static const char *cache_directory(const struct store_cloud *cloud)
 {
 	const char *tmpdir = getenv("TMPDIR");
 
-	if (!cache_is_temporary(cloud) || cloud->options.settings->format.encrypted)
+	if (!store_cloud_cache_is_temporary(cloud) || cloud->options.settings->format.encrypted)
 		return cloud->options.store;
 	return tmpdir && *tmpdir ? tmpdir : "/tmp";
 }
@@ -50,7 +52,7 @@ static const char *cache_directory(const struct store_cloud *cloud)
 static int open_cache(struct store_cloud *cloud, struct reterr *err)
 {
 	const struct settings *settings = cloud->options.settings;
-	const bool temporary = cache_is_temporary(cloud);
+	const bool temporary = store_cloud_cache_is_temporary(cloud);
 	char number[DECIMAL_SIZE];
 	const struct block_cache_options options = {
 		.dir = cache_directory(cloud),
@@ -149,6 +151,11 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)
 {
+	CLEANUP(buf_done) struct buf pins = {0};
+
+	/* Eviction may start before the mount does. */
+	if (engine && cloud->store && pin_list_load(cloud->store, &pins) == 0)
+		engine_require_surveys(engine, pins.size > 0);
 	mutex_lock(&cloud->engine_lock);
 	atomic_store(&cloud->engine, engine);
 	mutex_unlock(&cloud->engine_lock);

@@ -284,6 +284,7 @@ void store_cloud_init_fs(struct store_cloud *cloud)
 		.scrub = fs_scrub,
 		.accept_empty = fs_accept_empty,
 		.warm = fs_warm,
+		.cache = &store_cloud_cache_backend,
 		.stop = fs_stop_waiting,
 		.arg = cloud,
 	};

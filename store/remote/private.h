@@ -73,6 +73,8 @@ int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *s
 uint64_t store_cloud_generation(struct store_cloud *cloud);
 
 void store_cloud_init_fs(struct store_cloud *cloud);
+extern const struct fs_cache_backend store_cloud_cache_backend;
+bool store_cloud_cache_is_temporary(const struct store_cloud *cloud);
 
 /* limits.c. STORE is NULL for mem:. */
 uint64_t store_cloud_cache_max(const struct settings *settings, const char *store);

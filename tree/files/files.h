@@ -56,9 +56,10 @@ struct file {
 	/* Protected by file_table.lock: */
 	struct hash_link link;
 	struct file *dirty_next;
-	unsigned users;                 /* operations in progress */
-	unsigned holders;               /* open handles */
-	bool dirty;                     /* queued for writeback */
+	unsigned users;   /* operations in progress */
+	unsigned holders; /* open handles */
+	bool dirty;       /* queued for writeback */
+	bool has_reader;  /* one of the handles could read, since the first was opened */
 	TAILQ_ENTRY(file) written_link; /* while WRITTEN is set */
 	uint64_t written_ms;            /* when it was set */
 
@@ -94,6 +95,7 @@ struct file_table {
 	/* Oldest first. A file stays queued until its writeback ends. */
 	TAILQ_HEAD(file_queue, file) written;
 	size_t dirty_count, written_count;
+	uint64_t *opened; /* for files_take_in_use(), or NULL: inodes by their low bits; 0 is none */
 };
 
 /* ---- The table (table.c): file.lock is not required ------------------------------------------ */
@@ -112,6 +114,9 @@ bool file_is_held(struct file_table *files, uint64_t inode);       /* once per t
 void file_note_dirty(struct file_table *files, struct file *file); /* queues it for writeback */
 size_t files_dirty(struct file_table *files);                      /* length of that queue */
 size_t files_size(const struct file_table *files);
+/* These two implement tree_note_reader() and tree_take_in_use(). */
+void files_note_reader(struct file_table *files, uint64_t inode);
+size_t files_take_in_use(struct file_table *files, uint64_t *ret, size_t max);
 void files_account(struct file_table *files, struct tree_dirty *ret);
 /* In a transaction: advances the ctime of INODE, also beyond that of its unlogged writes. */
 void files_touch(struct file_table *files, uint64_t number, struct inode *inode);

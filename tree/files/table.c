@@ -53,6 +53,7 @@ void files_free(struct file_table *files)
 	recent_done(&files->recent);
 	mutex_done(&files->lock);
 	mutex_done(&files->writeback_lock);
+	free(files->opened);
 	free(files);
 }
 
@@ -130,6 +131,40 @@ bool file_hold(struct file_table *files, struct file *file)
 	const bool is_late = files->unheld == file->inode;
 	mutex_unlock(&files->lock);
 	return is_late;
+}
+
+enum { OPENED_MAX = 4096 };
+
+void files_note_reader(struct file_table *files, uint64_t inode)
+{
+	mutex_lock(&files->lock);
+	find(files, inode)->has_reader = true;
+	if (!files->opened)
+		files->opened = calloc(OPENED_MAX, sizeof(*files->opened));
+	if (files->opened)
+		files->opened[inode % OPENED_MAX] = inode;
+	mutex_unlock(&files->lock);
+}
+
+size_t files_take_in_use(struct file_table *files, uint64_t *ret, size_t max)
+{
+	struct hash_link *link = NULL;
+	size_t count = 0;
+
+	mutex_lock(&files->lock);
+	uint64_t *opened = files->opened;
+	files->opened = NULL;
+	while (count < max && (link = hash_table_next(&files->by_inode, link))) {
+		const struct file *file = HASH_ENTRY(link, struct file, link);
+		if (file->has_reader && file->holders > 0)
+			ret[count++] = file->inode;
+	}
+	mutex_unlock(&files->lock);
+	for (size_t i = 0; opened && i < OPENED_MAX && count < max; i++)
+		if (opened[i] != 0)
+			ret[count++] = opened[i];
+	free(opened);
+	return count;
 }
 
 bool file_unhold(struct file_table *files, struct file *file)

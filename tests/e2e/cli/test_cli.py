@@ -17,7 +17,7 @@ from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, 
                  random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore", "destroy",
-         "probe", "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "snapshot", "branch",
+         "probe", "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "cache", "snapshot", "branch",
          "config", "export", "version", "owner", "release")
 
 

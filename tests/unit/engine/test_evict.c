@@ -12,6 +12,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
+#include "engine/retention.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
@@ -1282,6 +1283,36 @@ START_TEST(a_final_segment_gets_no_atom_that_waited_for_space)
 }
 END_TEST
 
+START_TEST(surveys_decide_which_parts_may_go)
+{
+	struct engine_part parts[4];
+
+	engine_require_surveys(e, true);
+	engine_survey_begin(e);
+	struct engine_segment *segment = make_final();
+	engine_survey_end(e, 0);
+	ck_assert_uint_eq(engine_parts(e, parts, 4), 0); /* sealed during the survey */
+	ck_assert(engine_wants_survey(e));
+
+	/* Without the next survey, a store above its limit gives up all but the spared part. */
+	engine_survey_begin(e);
+	fake_clock_advance_ms(&fake, 60000);
+	engine_spare(segment, 0);
+	engine_limit_resize(e, (uint64_t)100 * PART);
+	ck_assert_uint_eq(engine_parts(e, parts, 4), 0);
+	engine_limit_resize(e, PART);
+	ck_assert_uint_eq(engine_parts(e, parts, 4), 2);
+	engine_survey_end(e, 0);
+	ck_assert_uint_eq(engine_parts(e, parts, 4), 2);
+
+	engine_survey_begin(e);
+	ck_assert_int_eq(engine_evict(e, segment, 0, PART, NULL), -EBUSY);
+	engine_survey_end(e, 0);
+	ck_assert_uint_eq(engine_parts(e, parts, 4), 3);
+	ck_assert_uint_eq(parts[2].start, 0); /* it was touched */
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("evict");
@@ -1314,6 +1345,7 @@ int main(void)
 	tcase_add_test(tcase, repair_of_the_catalogue_finds_evicted_parts);
 	tcase_add_test(tcase, repair_does_not_take_a_remote_part_with_a_bad_table_for_an_open_one);
 	tcase_add_test(tcase, a_marker_of_the_wrong_size_is_damage);
+	tcase_add_test(tcase, surveys_decide_which_parts_may_go);
 	tcase_add_test(tcase, eviction_during_reads);
 	tcase_add_test(tcase, eviction_on_a_full_disk);
 	tcase_add_test(tcase, eviction_is_atomic_under_enomem);

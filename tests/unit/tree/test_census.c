@@ -239,6 +239,31 @@ START_TEST(an_idle_tree_relocates_what_pays)
 }
 END_TEST
 
+/* There is no bucket, so an attempt to download is an error. */
+START_TEST(an_evicted_segment_stays_until_half_of_it_is_garbage)
+{
+	const struct goal idle = {.percent = LIVE_PERCENT_IDLE};
+	struct engine_part parts[16];
+
+	OK(engine_seal(engine, NULL, NULL));
+	for (size_t i = engine_parts(engine, parts, ARRAY_SIZE(parts)); i-- > 0;)
+		if (parts[i].size >= MIB)
+			OK(engine_evict(engine, parts[i].segment, 0, parts[i].away, NULL));
+	for (uint64_t at = 0; at < SIZE; at += MIB)
+		OK(tree_allocate(tree, big, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, at,
+				 _i ? MIB / 8 * 5 : MIB / 8 * 3));
+	if (_i == 0) {
+		OK(gc_run_idle(tree->gc));
+		const uint64_t censuses = atomic_load(&tree->gc->censuses);
+		OK(gc_run_idle(tree->gc));
+		ck_assert_uint_eq(atomic_load(&tree->gc->censuses), censuses);
+	}
+	mutex_lock(&tree->gc->lock);
+	ck_assert_int_eq(gc_collect(tree->gc, &idle) < 0, _i);
+	mutex_unlock(&tree->gc->lock);
+}
+END_TEST
+
 START_TEST(a_census_writes_due_checkpoints_and_ends_at_a_stop)
 {
 	struct tree_estimate estimate;
@@ -421,6 +446,7 @@ int main(void)
 	tcase_add_loop_test(large, snapshots_that_hold_little_expire_without_a_rewrite, 0, 2);
 	tcase_add_loop_test(large, a_snapshot_that_holds_much_is_reclaimed_after_a_remount, 0, 2);
 	tcase_add_test(large, an_idle_tree_relocates_what_pays);
+	tcase_add_loop_test(large, an_evicted_segment_stays_until_half_of_it_is_garbage, 0, 2);
 	tcase_add_test(large, a_census_writes_due_checkpoints_and_ends_at_a_stop);
 	tcase_add_test(large, a_waiting_writer_gets_a_rewrite_only_if_that_gives_it_space);
 	tcase_add_test(large, young_tombstones_go_without_a_rewrite);

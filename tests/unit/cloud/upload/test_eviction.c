@@ -125,6 +125,42 @@ START_TEST(an_owner_reports_its_excess_once_the_upload_ends)
 }
 END_TEST
 
+static const struct {
+	const char *parts; /* the coldest first: 'u' is uploaded, and 'p' pending */
+	bool uploading;
+	size_t evicted, retained;
+} orders[] = {
+	{"uup", true, 2, 0},
+	{"upu", true, 1, 1},
+	{"upu", false, 2, 0},
+	{"puuuuu", true, 2, 3},
+};
+
+START_TEST(hot_parts_stay_while_colder_ones_are_uploaded)
+{
+	enum { PART = LIMIT / 8 };
+	struct upload_segment *segment;
+	struct upload_table table;
+
+	upload_table_init(&table, PART);
+	ck_assert_int_eq(upload_table_add(&table, &(struct uuid){0}, &segment), 0);
+	segment->here = true;
+	segment->listed_n = 1;
+	segment->full = segment->listed = PART;
+	begin(EVICT_OWNER, LIMIT);
+	upload_eviction_list(&eviction);
+	eviction.part_count = strlen(orders[_i].parts);
+	for (size_t i = 0; i < eviction.part_count; i++)
+		eviction.parts[i] = (struct source_part){
+			.size = PART, .end = orders[_i].parts[i] == 'u' ? PART : 2 * PART};
+	eviction.uploading = orders[_i].uploading;
+	upload_eviction_listed(&eviction, &table, false, 0);
+	ck_assert_uint_eq(eviction.part_count, orders[_i].evicted);
+	ck_assert_uint_eq(eviction.retained, orders[_i].retained * PART);
+	upload_table_done(&table);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("eviction");
@@ -133,6 +169,8 @@ int main(void)
 	tcase_add_test(tests, a_member_reports_lasting_trouble_once);
 	tcase_add_test(tests, an_owner_hurries_unless_the_remote_has_failed);
 	tcase_add_test(tests, an_owner_reports_its_excess_once_the_upload_ends);
+	tcase_add_loop_test(tests, hot_parts_stay_while_colder_ones_are_uploaded, 0,
+			    ARRAY_SIZE(orders));
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

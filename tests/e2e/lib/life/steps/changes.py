@@ -4,6 +4,7 @@ import errno
 import json
 import os
 import signal
+from typing import Any
 
 import lib
 from lib import MIB, check, check_errno, let_time_pass, wait_for
@@ -137,6 +138,44 @@ def evict(world: World, then: str) -> None:
     os.unlink(ballast)
     if then == "gc":
         world.owner.run("gc", world.owner.mnt)
+
+
+def cache(world: World, action: str, path: str) -> Any:
+    return json.loads(world.owner.run("cache", action, "--json", f"{world.owner.mnt}/{path}").out)[0]
+
+
+def write_own_part(world: World) -> str:
+    """A file that is large enough to be evicted while its segment is open."""
+    world.control("sync")
+    world.control("seal")
+    return world.write_file(2 * MIB)
+
+
+@step(4, needs="evicting")
+def evict_by_path(world: World) -> None:
+    path = write_own_part(world)
+    eventually(lambda: check(cache(world, "evict", path)["remote_bytes"] > 0, f"{path} stays local"))
+
+
+@step(4, "local evicted", "running remounted crashed", needs="evicting")
+def pin(world: World, where: str, then: str) -> None:
+    """A pinned file outlasts evictions and a collection, and needs no bucket."""
+    path = write_own_part(world)
+    if where == "evicted":
+        cache(world, "evict", path)
+    cache(world, "pin", path)
+    if then == "remounted":
+        restart(world, "signal")
+    elif then == "crashed":
+        world.owner.crash()
+        world.mount_owner()
+    evict(world, "gc")
+    eventually(lambda: check(cache(world, "status", path)["remote_bytes"] == 0, f"{path} is not local"))
+    world.flush()
+    with world.site.other_bucket(None, "unreachable"), open(f"{world.owner.mnt}/{path}", "rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        check(file.read() == world.contents.files[path], f"{path} has other bytes")
+    check(not cache(world, "unpin", path)["pinned"], f"{path} stays pinned")
 
 
 def write_until_refused(world: World, error: int) -> None:

@@ -1,0 +1,173 @@
+/* Finds the mount of a path, and sends it the ioctl of fs/cache/ioctl.h. */
+#include "admin/target/cache.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "admin/target/warm.h"
+#include "base/fd.h"
+#include "base/reterr.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+
+enum { PIN_ROUNDS = 3 }; /* files may move into a directory during its download */
+
+static const char *const verbs[] = {
+	[CACHE_STATUS] = "report on",      [CACHE_PIN] = "pin",
+	[CACHE_UNPIN] = "unpin",           [CACHE_EVICT] = "evict",
+	[CACHE_LIST] = "list the pins of",
+};
+
+struct session {
+	struct mountinfo mount;
+	int top;
+	bool exists; /* the path does */
+	struct cache_call call;
+	struct reterr err;
+};
+
+static void session_done(struct session *session)
+{
+	fd_close(&session->top);
+	mountinfo_done(&session->mount);
+}
+
+/* Resolves the longest start of PATH that exists, since a pin outlasts its file. RET_REST is the remainder. */
+static int resolve_start(const char *path, char ret[static PATH_MAX], const char **ret_rest)
+{
+	char start[PATH_MAX];
+	size_t length = strlen(path);
+
+	if (length == 0 || length >= sizeof(start))
+		return length ? -ENAMETOOLONG : -ENOENT;
+	memcpy(start, path, length + 1);
+	while (!realpath(length ? start : ".", ret)) {
+		if ((errno != ENOENT && errno != ENOTDIR) || length == 0)
+			return -errno;
+		const char *slash = strrchr(start, '/');
+		length = slash == start ? 1 : slash ? (size_t)(slash - start) : 0;
+		start[length] = '\0';
+	}
+	*ret_rest = path + length;
+	return 0;
+}
+
+/* Appends the components of NAMES to PATH, with single slashes between them. */
+static bool append_names(char path[static CACHE_PATH_SIZE], const char *names)
+{
+	while (*(names += strspn(names, "/"))) {
+		const size_t used = strlen(path), length = strcspn(names, "/");
+		if (used + 1 + length >= CACHE_PATH_SIZE)
+			return false;
+		(void)snprintf(path + used, CACHE_PATH_SIZE - used, "%s%.*s", used ? "/" : "",
+			       (int)length, names);
+		names += length;
+	}
+	return true;
+}
+
+static int session_open(struct session *session, const char *path)
+{
+	char real[PATH_MAX] = "", *relative = session->call.path;
+	const char *rest = "";
+	struct stat st;
+
+	int r = resolve_start(path, real, &rest);
+	if (r < 0 || stat(real, &st) < 0)
+		return r < 0 ? r : -errno;
+	session->exists = !*rest;
+	r = mountinfo_holding(real, &session->mount);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	if (r < 0 || session->mount.device != st.st_dev)
+		return *rest ? -ENOENT
+			     : reterr_set(&session->err, -EINVAL, "it is not in a protofs mount");
+	if (!append_names(relative, real + strlen(session->mount.mountpoint)) ||
+	    !append_names(relative, rest))
+		return -ENAMETOOLONG;
+	if (!*relative)
+		*relative = '.';
+	session->top = open(session->mount.mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return session->top < 0 ? -errno : 0;
+}
+
+static int send_call(struct session *session)
+{
+	struct cache_call *call = &session->call;
+
+	if (ioctl(session->top, CACHE_CALL, call) < 0)
+		return errno != ENOTTY
+			       ? -errno
+			       : reterr_set(
+					 &session->err, -ENOTTY,
+					 "its daemon is an older version: mount the store again");
+	call->path[sizeof(call->path) - 1] = '\0';
+	if (call->result < 0 && call->why[0])
+		return reterr_set(&session->err, call->result, "%.500s", call->why);
+	if (call->result == -ENOENT && session->exists)
+		return reterr_set(&session->err, -ENOENT,
+				  "it is no ordinary file, but in a snapshot or another view");
+	if (call->result == -EBADMSG)
+		return reterr_set(&session->err, -EBADMSG,
+				  "it has damaged files: run `protofs fsck`");
+	return call->result;
+}
+
+static bool succeeded(const struct session *session, const char *path, int r)
+{
+	if (r < 0)
+		log_error("cannot %s '%s': %s", verbs[session->call.action], path,
+			  session->err.code ? session->err.text : strerror(-r));
+	return r == 0;
+}
+
+/* The daemon would download too, but a block at a time. Pinning again flushes the blocks. */
+static int download(struct session *session, const char *path)
+{
+	bool fetched = true;
+	int r = 0;
+
+	for (int i = 0; r == 0 && fetched && i < PIN_ROUNDS && session->call.report.remote; i++) {
+		fetched = warm_pinned(path, session->mount.mountpoint);
+		r = send_call(session);
+	}
+	return r;
+}
+
+bool cache_apply(enum cache_action action, const char *path, cache_report_fn *fn, void *arg)
+{
+	CLEANUP(session_done) struct session session = {.top = -1, .call.action = action};
+
+	int r = session_open(&session, path);
+	if (r == 0)
+		r = send_call(&session);
+	if (r == 0 && action == CACHE_PIN)
+		r = download(&session, path);
+	if (!succeeded(&session, path, r))
+		return false;
+	fn(arg, path, &session.call.report);
+	if (action != CACHE_PIN || session.call.report.remote == 0)
+		return true;
+	log_error("'%s' is pinned, but not all of it is on this disk yet. The mount keeps trying",
+		  path);
+	return false;
+}
+
+bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg)
+{
+	CLEANUP(session_done) struct session session = {.top = -1, .call.action = CACHE_LIST};
+	char *pin = session.call.path, whole[PATH_MAX + CACHE_PATH_SIZE];
+
+	int r = session_open(&session, path);
+	*pin = '\0';
+	while (r == 0 && (r = send_call(&session)) == 0 && *pin) {
+		(void)snprintf(whole, sizeof(whole), "%s/%s", session.mount.mountpoint, pin);
+		fn(arg, strcmp(pin, ".") == 0 ? session.mount.mountpoint : whole,
+		   &session.call.report);
+	}
+	return succeeded(&session, path, r);
+}

@@ -1,0 +1,298 @@
+/* The actions of `protofs cache`. Each runs in the worker that serves its ioctl. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "engine/resident.h"
+#include "engine/retention.h"
+#include "fs/cache/keeper.h"
+#include "fs/cache/pin_list.h"
+#include "fs/core/core.h"
+#include "fs/posix/view_tree.h"
+#include "status/cloud.h"
+#include "tree/placement.h"
+
+struct job {
+	struct keeper *keeper;
+	struct fs_request *request;
+	struct cache_call *call;
+	bool uploads;           /* this mount does */
+	bool logged;            /* all earlier writes are */
+	struct footprint local; /* of an eviction */
+	struct reterr err;
+};
+
+/* ---- The report ---- */
+
+static int count_bytes(void *arg, const struct located *located)
+{
+	struct job *job = arg;
+	const struct fs_cloud *cloud = job->keeper->cloud;
+	struct cache_report *report = &job->call->report;
+	const struct segment_range *bytes = &located->bytes;
+	const uint64_t size = bytes->to - bytes->from;
+
+	if (located->local) {
+		const uint64_t safe = cloud->safe_length(cloud->arg, &bytes->segment);
+		report->local += size;
+		report->pending += MIN(size, bytes->to - MIN(safe, bytes->to));
+	} else {
+		const uint64_t cached = cloud->cache->held(cloud->arg, bytes);
+		report->cached += cached;
+		report->remote += size - cached;
+	}
+	return 0;
+}
+
+static bool metadata_is_uploaded(const struct keeper *keeper)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment;
+
+	while ((segment = engine_segment_next(keeper->engine, info.number))) {
+		engine_segment_info(keeper->engine, segment, &info);
+		/* A restored segment may be of any kind. */
+		if ((info.class == ENGINE_CLASS_TREE_LOG || info.class == ENGINE_CLASS_TREE_RUN ||
+		     info.class == ENGINE_CLASS_RESTORED) &&
+		    keeper->cloud->safe_length(keeper->cloud->arg, &info.uuid) < info.length)
+			return false;
+	}
+	return true;
+}
+
+static enum cache_uploaded judge_upload(const struct job *job)
+{
+	const bool data = job->logged && job->call->report.pending == 0;
+
+	if (data && metadata_is_uploaded(job->keeper))
+		return CACHE_UPLOADED_YES;
+	if (!job->uploads)
+		return CACHE_UPLOADED_UNKNOWN;
+	return data ? CACHE_UPLOADED_DATA : CACHE_UPLOADED_NO;
+}
+
+static int make_report(struct job *job)
+{
+	struct keeper *keeper = job->keeper;
+	struct cache_report *report = &job->call->report;
+	struct keeper_walk walk = {
+		.keeper = keeper, .request = job->request, .fn = count_bytes, .arg = job};
+
+	const int r = keeper_walk_path(&walk, job->call->path);
+	report->files = walk.files;
+	report->uploaded = judge_upload(job);
+	mutex_lock(&keeper->lock);
+	report->pinned = pin_list_covering(&keeper->pins, job->call->path) != NULL;
+	mutex_unlock(&keeper->lock);
+	return r;
+}
+
+/* ---- Pins. All require the lock ---- */
+
+/* Unless STRICT, trouble with pinned files is left for the thread to report. */
+static int survey(struct job *job, bool strict)
+{
+	CLEANUP(footprint_done) struct footprint footprint = {0};
+
+	job->keeper->resurvey = true;
+	const int r = keeper_survey(job->keeper, job->request, &footprint, &job->err);
+	return !strict && (r == -EFBIG || r == -EBADMSG) ? 0 : r;
+}
+
+static int set_pinned(struct job *job, bool pinned)
+{
+	CLEANUP(footprint_done) struct footprint footprint = {0};
+	CLEANUP(buf_done) struct buf pins = {0};
+	struct keeper *keeper = job->keeper;
+
+	int r = pin_list_edit(&keeper->pins, job->call->path, pinned, &pins);
+	if (r == -EFBIG)
+		return reterr_set(&job->err, r, "too many paths are pinned: pin their directories");
+	if (r == 0 && pins.size == keeper->pins.size)
+		return survey(job, pinned);
+	if (r == 0 && pinned)
+		r = keeper_measure(keeper, &pins, job->request, &footprint, &job->err);
+	if (r < 0)
+		return r;
+	r = pin_list_save(fs_options(keeper->fs)->store, &pins);
+	if (r < 0)
+		return reterr_set(&job->err, r, "cannot save the pins: %s", strerror(-r));
+	const struct buf old = keeper->pins;
+	keeper->pins = pins;
+	pins = old;
+	return survey(job, pinned);
+}
+
+static int refuse_pinned(struct job *job, const char *pin)
+{
+	return reterr_set(&job->err, -EBUSY, "'%.200s/%.200s' is pinned: unpin that first",
+			  fs_options(job->keeper->fs)->mountpoint, pin);
+}
+
+static void next_pin(const struct buf *pins, char path[static CACHE_PATH_SIZE])
+{
+	const char *next = NULL;
+
+	for (const char *pin = NULL; (pin = pin_list_next(pins, pin));)
+		if (strcmp(pin, path) > 0 && (!next || strcmp(pin, next) < 0))
+			next = pin;
+	(void)snprintf(path, CACHE_PATH_SIZE, "%s", next ? next : "");
+}
+
+/* The share of an action that concerns the pins. */
+static int apply_to_pins(struct job *job, bool exists)
+{
+	struct cache_call *call = job->call;
+	const char *pin = pin_list_covering(&job->keeper->pins, call->path);
+	const bool listed = pin && strcmp(pin, call->path) == 0;
+
+	if (call->action == CACHE_LIST) {
+		next_pin(&job->keeper->pins, call->path);
+		return 0;
+	}
+	if (!exists && !listed)
+		return -ENOENT;
+	if (call->action == CACHE_STATUS)
+		return 0;
+	if (!job->keeper->thread)
+		return reterr_set(&job->err, -EROFS,
+				  "this mount's store is read-only, or only in memory");
+	if (call->action == CACHE_PIN || (call->action == CACHE_UNPIN && listed))
+		return set_pinned(job, call->action == CACHE_PIN);
+	return pin ? refuse_pinned(job, pin) : 0;
+}
+
+/* ---- Eviction ---- */
+
+static int drop_or_collect(void *arg, const struct located *located)
+{
+	struct job *job = arg;
+	const struct fs_cloud *cloud = job->keeper->cloud;
+
+	cloud->cache->drop(cloud->arg, &located->pages);
+	return located->local ? footprint_add(&job->local, located) : 0;
+}
+
+/* Advances to the next part that consists at least half of the job's files. */
+static bool next_victim(const struct job *job, struct part_cells *part)
+{
+	while (footprint_next_part(&job->local, part))
+		if (part->file_bytes * 2 >= part->head->part.end - part->head->part.start)
+			return true;
+	return false;
+}
+
+static int seal_and_upload(struct job *job)
+{
+	const struct fs_cloud *cloud = job->keeper->cloud;
+	const struct remote_caller caller = request_caller(job->request);
+	bool pending = false;
+
+	int r = job->uploads ? tree_sync(keeper_tree(job->keeper), TREE_TOP, &caller, &job->err)
+			     : 0;
+	for (struct part_cells part = {0}; r == 0 && next_victim(job, &part);) {
+		const struct cell *head = part.head;
+		if (!head->part.sealed)
+			r = engine_seal(job->keeper->engine, head->segment, &job->err);
+		pending |= !head->part.sealed ||
+			   cloud->safe_length(cloud->arg, &head->needed.segment) < head->part.end;
+	}
+	return r == 0 && pending && job->uploads ? cloud->flush(cloud->arg, &caller, &job->err) : r;
+}
+
+static int survey_unlocked(struct job *job)
+{
+	mutex_lock(&job->keeper->lock);
+	const int r = survey(job, false);
+	mutex_unlock(&job->keeper->lock);
+	return r;
+}
+
+static int evict(struct job *job)
+{
+	struct keeper *keeper = job->keeper;
+	struct keeper_walk walk = {
+		.keeper = keeper, .request = job->request, .fn = drop_or_collect, .arg = job};
+
+	job->local = (struct footprint){.block_size = keeper->block_size, .size_max = UINT64_MAX};
+	int r = survey_unlocked(job); /* a cached file may just have moved to a pinned path */
+	if (r == 0)
+		r = keeper_walk_path(&walk, job->call->path);
+	if (r < 0 || job->local.count == 0)
+		return r;
+	if (!engine_evicts(keeper->engine))
+		return reterr_set(
+			&job->err, -EPERM,
+			"this mount keeps its data local: that changes with disk_max=auto, "
+			"unless it is read-only");
+	footprint_sort(&job->local);
+	r = seal_and_upload(job);
+	if (r == 0)
+		r = survey_unlocked(job);
+	for (struct part_cells cells = {0}; r == 0 && next_victim(job, &cells);) {
+		struct engine_part part;
+		if (keeper_is_cancelled(keeper, job->request))
+			r = -ECANCELED;
+		else if (engine_part_evictable(cells.head->segment, cells.head->part.start, &part))
+			r = keeper->cloud->cache->evict(keeper->cloud->arg, &part, &job->err);
+	}
+	return r;
+}
+
+/* ---- The ioctl ---- */
+
+static int check_call(struct job *job)
+{
+	const struct fs_request *request = job->request;
+
+	if (job->call->action > CACHE_LIST || !memchr(job->call->path, 0, CACHE_PATH_SIZE) ||
+	    (job->call->action != CACHE_LIST && !job->call->path[0]))
+		return -EINVAL;
+	if (request->uid != 0 && request->uid != request->fs->uid)
+		return reterr_set(&job->err, -EACCES, "only the mount's owner or root may do that");
+	if (request->id != NODE_TOP)
+		return reterr_set(&job->err, -EXDEV,
+				  "it is in a bind mount: use its path in the whole mount");
+	if (!job->keeper)
+		return reterr_set(&job->err, -ENOTSUP,
+				  "the mount has no bucket, so all its data is local");
+	return view_tree_check_readable(request->fs, &job->err);
+}
+
+static int run_job(struct job *job)
+{
+	struct keeper *keeper = job->keeper;
+	struct cloud_status status;
+	uint64_t inode;
+
+	keeper->cloud->status(keeper->cloud->arg, &status);
+	job->uploads = status.state != CLOUD_READING && status.state != CLOUD_FOLLOWING;
+	/* Pages that find no space stay dirty. An eviction or an unpin may be the remedy. */
+	job->logged = view_tree_flush(keeper->fs) == 0;
+	int r = tree_resolve(keeper_tree(keeper), job->call->path, &inode);
+	if (r < 0 && r != -ENOENT && job->call->action != CACHE_UNPIN)
+		return r;
+	mutex_lock(&keeper->lock);
+	r = apply_to_pins(job, r == 0);
+	mutex_unlock(&keeper->lock);
+	if (r == 0 && job->call->action == CACHE_EVICT)
+		r = evict(job);
+	return r < 0 || !job->call->path[0] ? r : make_report(job);
+}
+
+void keeper_serve(struct fs_request *request, struct cache_call *call)
+{
+	struct job job = {
+		.keeper = fs_state(request->fs, FS_MODULE_CACHE), .request = request, .call = call};
+
+	request_block_cancellable(request);
+	call->report = (struct cache_report){0};
+	int r = check_call(&job);
+	if (r == 0)
+		r = run_job(&job);
+	footprint_done(&job.local);
+	call->result = r;
+	(void)snprintf(call->why, sizeof(call->why), "%.511s",
+		       r < 0 && job.err.code == r ? job.err.text : "");
+}

@@ -1,0 +1,107 @@
+/* The block cache and the evictor as fs/cache sees them. A mount's cloud is always connected. */
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "cloud/evictor.h"
+#include "cloud/read/block_cache_ranges.h"
+#include "engine/retention.h"
+#include "fs/cache/backend.h"
+#include "store/remote/private.h"
+
+static uint64_t backend_budget(void *arg)
+{
+	return store_cloud_cache_is_temporary(arg) ? 0 : store_cloud_budget(arg);
+}
+
+static struct block_cache *cache_of(const struct store_cloud *cloud)
+{
+	return cloud->cache;
+}
+
+static uint64_t backend_held(void *arg, const struct segment_range *range)
+{
+	return block_cache_held(cache_of(arg), &range->segment, range->from, range->to);
+}
+
+static void backend_touch(void *arg, const struct segment_range *range)
+{
+	block_cache_touch(cache_of(arg), &range->segment, range->from, range->to);
+}
+
+static void backend_drop(void *arg, const struct segment_range *range)
+{
+	(void)block_cache_drop(cache_of(arg), &range->segment, range->from, range->to);
+}
+
+static int backend_set_pins(void *arg, const struct segment_range *ranges, size_t count)
+{
+	const struct store_cloud *cloud = arg;
+	struct cache_block *blocks = calloc(count + 1, sizeof(*blocks));
+
+	if (!blocks)
+		return -ENOMEM;
+	for (size_t i = 0; i < count; i++)
+		blocks[i] = (struct cache_block){
+			.segment = ranges[i].segment,
+			.position = ranges[i].from - ranges[i].from % cloud->options.block_size};
+	const int r = block_cache_set_pins(cloud->cache, blocks, count);
+	free(blocks);
+	return r;
+}
+
+static int backend_flush_pins(void *arg)
+{
+	return block_cache_flush_pins(cache_of(arg));
+}
+
+static int backend_copy(void *arg, struct engine_segment *segment, uint64_t position)
+{
+	struct store_cloud *cloud = arg;
+	struct engine_segment_info info;
+	size_t size = 0;
+
+	engine_segment_info(cloud->engine, segment, &info);
+	const uint64_t end = MIN(position + cloud->options.block_size, info.durable);
+	if (end <= position)
+		return -ENODATA;
+	/* A failover may still replace a member's bytes, but never the bucket's. */
+	if (cloud->options.member)
+		return cloud->fs.warm(cloud, &info.uuid, position, NULL);
+	void *data = malloc(end - position);
+	if (!data)
+		return -ENOMEM;
+	int r = engine_read(cloud->engine, segment, data, end - position, position,
+			    ENGINE_READ_UNTOUCHED, &size, NULL);
+	if (r == 0)
+		r = block_cache_put(cloud->cache, &info.uuid, position, data, size);
+	free(data);
+	return r;
+}
+
+static int backend_evict(void *arg, const struct engine_part *part, struct reterr *err)
+{
+	struct store_cloud *cloud = arg;
+	const struct evictor_options options = {.block_size = cloud->options.block_size,
+						.uploader = cloud->uploader};
+	struct source_part described = store_segments_describe_part(part);
+
+	if (!options.uploader && !cloud->evictor)
+		return reterr_set(err, -EROFS, "a read-only mount evicts only from its cache");
+	/* As for any eviction, the bucket must be known to be this store's. */
+	const int r = options.uploader ? store_cloud_claim(cloud, NULL, err) : 0;
+	return r < 0 ? r
+		     : evictor_evict(&cloud->source.source, cloud->remote, &options, &described,
+				     err);
+}
+
+const struct fs_cache_backend store_cloud_cache_backend = {
+	.budget = backend_budget,
+	.held = backend_held,
+	.touch = backend_touch,
+	.drop = backend_drop,
+	.set_pins = backend_set_pins,
+	.flush_pins = backend_flush_pins,
+	.copy = backend_copy,
+	.evict = backend_evict,
+};

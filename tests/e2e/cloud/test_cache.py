@@ -1,0 +1,184 @@
+"""`protofs cache`, and which files eviction and the collector leave alone."""
+import contextlib
+import json
+import os
+import sqlite3
+
+import pytest
+
+from cloud_lib import cloud_of, flush
+from file_bucket import cloned, clouded
+from lib import MIB, Store, check, check_eq, check_in, let_time_pass, protofs, random_bytes, read, refused, stats, wait_for, write
+
+LIMIT = "disk_max=24M"  # parts have 4 MiB
+DATA = random_bytes(3 * MIB)
+
+
+def cache(action, *paths):
+    return json.loads(protofs("cache", action, "--json", *paths).out)
+
+
+def expect(action, path, **wanted):
+    found, = cache(action, path)
+    check_eq({name: found[name] for name in wanted}, wanted, f"cache {action} {path}")
+    return found
+
+
+def seal(mnt):
+    write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
+
+
+def write_part(mnt, name, data=DATA):
+    write(mnt / name, data, sync=True)
+    seal(mnt)
+
+
+def is_evicted(path):
+    return expect("status", path)["local_bytes"] == 0
+
+
+def crowd_out(mnt, between=lambda: None):
+    """Writes until a file that is newer than all others has been evicted."""
+    names = (f"ballast{n}" for n in range(len(os.listdir(mnt / ".")), 1000))
+    write_part(mnt, first := next(names))
+    while not is_evicted(mnt / first):
+        between()
+        write_part(mnt, next(names))
+
+
+@contextlib.contextmanager
+def outage(store):
+    """The store must not be mounted at either end."""
+    os.rename(store.cloud.dir, store.cloud.dir + ".away")
+    yield
+    os.rename(store.cloud.dir + ".away", store.cloud.dir)
+
+
+@pytest.mark.short
+def test_a_directory_is_evicted_pinned_and_unpinned():
+    with clouded() as store:
+        with store.mount("disk_max=1G") as mnt:
+            os.makedirs(mnt / "dir/below")
+            write_part(mnt, "dir2")
+            write(mnt / "dir/below/file", DATA)
+            os.link(mnt / "dir/below/file", mnt / "dir/link")
+            expect("status", mnt / "dir", files=1, local_bytes=len(DATA), remote_bytes=0, pinned=False)
+            expect("evict", mnt / "dir", local_bytes=0, cached_bytes=0, remote_bytes=len(DATA), pending_bytes=0)
+            expect("pin", mnt / "dir/", cached_bytes=len(DATA), remote_bytes=0, pinned=True)
+            expect("status", mnt / "dir/link", pinned=True)
+            expect("status", mnt / "dir2", local_bytes=len(DATA), pinned=False)
+            for action in "evict", "unpin":
+                refused("cache", action, mnt / "dir/link", says=[f"'{mnt}/dir' is pinned"])
+            expect("evict", mnt, files=2, local_bytes=0)
+            expect("status", mnt / "dir", cached_bytes=len(DATA))
+
+            os.rename(mnt / "dir2", mnt / "dir/moved")
+            wait_for(lambda: expect("status", mnt / "dir")["remote_bytes"] == 0, "the download of a file that has moved in")
+            expect("pin", mnt / "dir", cached_bytes=2 * len(DATA))
+            write(mnt / "synced", b"", sync=True)
+            mnt.kill9()
+        with outage(store), store.mount("disk_max=1G") as mnt:
+            for name in "link", "moved":
+                check_eq(read(mnt / f"dir/{name}"), DATA, f"{name} after a crash, without the bucket")
+            os.rename(mnt / "dir", mnt / "renamed")
+            check_eq([(pin["path"], pin["files"]) for pin in cache("list", mnt)], [(mnt / "dir", 0)], "the pins")
+            expect("unpin", mnt / "dir", pinned=False)
+            check_eq(cache("list", mnt), [], "the pins")
+            expect("evict", mnt / "renamed", cached_bytes=0)
+
+
+def test_the_report_says_what_the_bucket_lacks():
+    with clouded() as store:
+        with store.mount() as mnt:
+            write(mnt / "old", DATA)
+            flush(mnt)
+            wait_for(lambda: expect("status", mnt / "old", pending_bytes=0)["uploaded"] == "yes", "the upload of the metadata")
+            with cloned(store) as clone, clone.mount("follow") as replica:
+                expect("pin", replica / "old", remote_bytes=0, uploaded="yes")
+        with outage(store), store.mount(LIMIT) as mnt:
+            write(mnt / "new", b"not even synced")
+            expect("status", mnt / "new", pending_bytes=15, uploaded="no")
+            os.rename(mnt / "old", mnt / "renamed")
+            wait_for(lambda: expect("status", mnt / "renamed")["uploaded"] == "data", "the load of the upload journal")
+            refused("cache", "evict", mnt / "renamed", says=["cannot evict"])
+            check_eq(protofs("cache", "status", mnt / "renamed").out.splitlines()[1].split(),
+                     f"1 3.0 MiB 0 B 0 B 0 B data no {mnt}/renamed".split(), "the row")
+
+
+def test_a_pinned_database_works_through_an_outage():
+    """Each part has a little of it, so the parts cannot all stay."""
+    def insert():
+        with contextlib.closing(sqlite3.connect(mnt / "db/main")) as db, db:
+            db.execute("create table if not exists t(x)")
+            db.execute("insert into t values (?)", (DATA[:300_000],))
+            return db.execute("select count(*) from t where x = ?", (DATA[:300_000],)).fetchone()[0]
+
+    with clouded() as store:
+        with store.mount(LIMIT) as mnt:
+            os.mkdir(mnt / "db")
+            cache("pin", mnt / "db")
+            for n in range(8):
+                insert()
+                write_part(mnt, f"other{n}")
+            mnt.remount()
+            wait_for(lambda: crowd_out(mnt) or expect("status", mnt / "db", remote_bytes=0)["cached_bytes"], "a move to the cache")
+            refused("cache", "pin", mnt, says=["half of this store's space"])
+            check_eq(len(cache("list", mnt)), 1, "the pins after a refusal")
+            mnt.kill9()
+        with outage(store), store.mount("disk_max=48M") as mnt:
+            check_eq(insert(), 9, "the rows")
+
+
+def test_a_pinned_file_is_never_evicted():
+    with clouded() as store, store.mount(LIMIT) as mnt:
+        write_part(mnt, "file")
+        cache("pin", mnt / "file")
+        mnt.remount()
+        crowd_out(mnt)
+        cache("evict", mnt)
+        expect("status", mnt / "file", local_bytes=len(DATA))
+
+
+@pytest.mark.parametrize("use", ["held", "reopened"])
+def test_a_file_in_use_outlasts_newer_ones(use):
+    """Nothing reads the file. A busy machine may delay the daemon's look at it, so the trial is repeated."""
+    def outlasts():
+        write_part(mnt, "hot")
+        with open(mnt / "hot", "rb" if use == "held" else "ab"):
+            crowd_out(mnt, pause)
+            return not is_evicted(mnt / "hot")
+
+    def pause():
+        if use == "reopened":
+            os.close(os.open(mnt / "hot", os.O_RDONLY))
+        let_time_pass(0.15, "the daemon's look at the files in use")
+
+    with clouded() as store, store.mount(LIMIT) as mnt:
+        wait_for(outlasts, "a trial in which the file stays")
+
+
+def test_only_an_explicit_gc_downloads_more_than_it_frees():
+    with clouded() as store, store.mount("disk_max=1G") as mnt:
+        for name in "abcd":
+            write(mnt / name, DATA, sync=True)
+        mnt.remount()
+        expect("evict", mnt, local_bytes=0)
+        os.unlink(mnt / "a")
+        estimate = json.loads(protofs("gc", mnt, "--dry-run", "--json").out)
+        check_eq(estimate["download_bytes"], stats(mnt)["bytes_remote"], "the estimate")
+        check_in("download  up to 12.0 MiB", protofs("gc", mnt, "--dry-run").out, "its text")
+        protofs("gc", mnt)
+        expect("status", mnt, remote_bytes=0, local_bytes=3 * len(DATA))
+        check(cloud_of(mnt)["bytes_received"] >= 3 * len(DATA), "the files were not evicted")
+
+
+def test_refusals():
+    with clouded() as store, store.mount() as mnt:
+        write(mnt / "file", DATA[:MIB])
+        os.mkdir(mnt / "snap/one")
+        for action, path, why in [("evict", mnt / "file", "disk_max=auto"), ("pin", mnt / "snap/one/file", "in a snapshot"),
+                                  ("pin", mnt / "missing/file", "No such file"), ("unpin", mnt / "missing", "No such file"),
+                                  ("status", store.dir, "not in a protofs mount")]:
+            refused("cache", action, path, says=[path, why])
+    with Store() as store, store.mount() as mnt:
+        refused("cache", "status", mnt, says=["has no bucket"])
