@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import unpacked
-from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, children_of, daemon_pid, exe_of, have, is_root,
+from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, children_of, daemon_pid, has_ended, have, is_root,
                  mounted_below, need, pause, protofs, read, read_text, refused, run, skip, wait_for, write)
 
 GENERATOR = Path(__file__).resolve().parents[3] / "packaging/protofs-generator"
@@ -36,7 +36,7 @@ class Machine:
     def kill(self):
         pid = int(read(self.store / "lock").split()[0])
         os.kill(pid, signal.SIGKILL)
-        wait_for(lambda: exe_of(pid) is None, "the daemon to end")
+        wait_for(lambda: has_ended(pid), "the daemon to end")
 
     def await_log(self, text, count):
         wait_for(lambda: read_text(self.log).count(text) >= count, f"{count} times in the log: {text}")

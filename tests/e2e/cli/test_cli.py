@@ -13,8 +13,8 @@ import pytest
 
 from backup_lib import forget_checksums
 from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, append, check, check_eq, check_errno, check_in,
-                 close_dead, daemon_pid, exe_of, flip, frame, is_mounted, let_time_pass, need, new_uuid, protofs, publish, put,
-                 random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
+                 close_dead, daemon_pid, exe_of, flip, frame, has_ended, is_mounted, let_time_pass, need, new_uuid, protofs,
+                 publish, put, random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore", "destroy",
          "probe", "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "cache", "snapshot", "branch",
@@ -684,7 +684,7 @@ def test_a_held_store_that_is_not_mounted_here():
              " wait"], stdout=subprocess.PIPE, text=True)
         try:
             pid = int(holder.stdout.readline())
-            wait_for(lambda: protofs("ls", store, ok=None).code == 1, "the store to be held")
+            wait_for(lambda: f" {store.base}/m " in read_text(f"/proc/{pid}/mountinfo"), "the mount in the other namespace")
             done = refused("ls", store, says=[str(pid), store.dir])
             check_in("unmount", done.err, "the message says what to do")
             refused("put", store, __file__, says=[str(pid)])
@@ -783,9 +783,9 @@ def test_a_log_file():
         os.mkdir(mountpoint)
         background(store, mountpoint, "--log", log, "-v")
         protofs("umount", mountpoint)
+        wait_for(lambda: "is unmounted and closed" in read_text(log), "the last line, which follows the release of the store")
         text = read_text(log)
         check(re.search(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ .*is mounted at", text, re.M), f"the log: {text!r}")
-        check_in("is unmounted and closed", text, "the log")
         refused("mount", store, mountpoint, "--log", f"{store.base}/none/log", says=["cannot write the log"])
         check(not is_mounted(mountpoint), "mounted without its log")
         protofs("ls", store)
@@ -841,8 +841,8 @@ def test_umount_says_when_the_daemon_did_not_end_well():
         check_in("durable", said, "the message of umount")
         # A mount that was dead before is only cleaned up.
         background(store, mountpoint)
-        os.kill(daemon_pid(mountpoint), signal.SIGKILL)
-        wait_for(lambda: daemon_pid(mountpoint) is None, "the daemon to end")
+        os.kill(daemon := daemon_pid(mountpoint), signal.SIGKILL)
+        wait_for(lambda: has_ended(daemon), "the daemon to end")
         protofs("umount", mountpoint)
 
 
@@ -852,8 +852,8 @@ def test_umount_of_a_dead_mount_waits_for_no_other_daemon():
         for mountpoint in (dead, alive):
             os.mkdir(mountpoint)
         background(store, dead)
-        os.kill(daemon_pid(dead), signal.SIGKILL)
-        wait_for(lambda: daemon_pid(dead) is None, "the daemon to end")
+        os.kill(daemon := daemon_pid(dead), signal.SIGKILL)
+        wait_for(lambda: has_ended(daemon), "the daemon to end")
         background(store, alive)
         protofs("umount", dead)
         check(not is_mounted(dead), "the dead mount is still there")

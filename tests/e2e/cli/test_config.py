@@ -296,6 +296,7 @@ def test_every_put_of_a_new_owner_has_the_storage_headers():
                 flush(mnt)
                 check_headers(server, 0, "AES256", "ONEZONE_IA")
                 change(mnt, sse="aws:kms", storage_class="STANDARD_IA")
+                flush(mnt)  # no request from before the change is in flight
                 since = server.mark()
                 write(mnt / "b", random_bytes(2 * BLOCK))
                 flush_and_stop(mnt)

@@ -9,7 +9,8 @@ import protobase_lib as protobase
 from cloud_lib import QUICK, flush
 from cluster_lib import Cluster
 from lib import (Pointer, Store, append, check, check_eq, check_errno, check_in, flip, frame, json_frame, msgpack_frame, new_uuid,
-                 protofs, publish, put, random_bytes, read, read_text, refused, run, stats, temporary_dir, wait_for, write)
+                 protofs, publish, put, random_bytes, read, read_text, refused, run, stats, temporary_dir, wait_for,
+                 wait_released, write)
 
 MIB = 1 << 20
 
@@ -189,6 +190,7 @@ def test_all_purges_a_file_from_store_and_bucket(mounted):
             write(mnt / "PURGED-moved", b"PURGED 9\n", sync=True)  # as long as a frame header
             write(mnt / "garbage", random_bytes(MIB), sync=True)
             os.unlink(mnt / "garbage")
+            wait_released(mnt)
             gc(mnt, "--all")  # puts both files into one segment
             os.unlink(mnt / "PURGED-moved")
             gc(mnt)
@@ -201,6 +203,7 @@ def test_all_purges_a_file_from_store_and_bucket(mounted):
             os.removexattr(mnt / "cut", "user.note")
             os.truncate(mnt / "cut", 6)
             os.unlink(mnt / "PURGED-large")
+            wait_released(mnt)
             flush(mnt)
             if not mounted:
                 mnt.umount()

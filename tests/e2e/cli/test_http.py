@@ -12,14 +12,9 @@ import pytest
 
 from browser import browser
 from cloud_lib import faulty
-from cluster_lib import Cluster, free_port
+from cluster_lib import Cluster, free_port, listening
 from lib import (CHECKOUT, MIB, PATIENCE, Store, append, check, check_eq, check_errno, check_in, is_mounted, need, pause, protofs,
                  put, random_bytes, read, read_text, wait_for, write)
-
-
-def listening():
-    """The arguments that give a member a port that nothing else can get, not even asked()."""
-    return "--listen", f"127.0.0.1:{free_port()}"
 
 
 @contextlib.contextmanager

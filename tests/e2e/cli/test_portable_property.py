@@ -10,7 +10,7 @@ import tarfile
 
 import pytest
 
-from cluster_lib import Cluster
+from cluster_lib import Cluster, listening
 from lib import (PROTOFS, Pointer, Store, append, check_errno, errors_text, frame, is_read_only, new_uuid, protofs, put,
                  random_bytes, read, read_text, refused, run, shell, stats, temporary_dir, wait_for, write)
 from protobase_lib import Clients, names as databases
@@ -47,7 +47,7 @@ def test_it_is_set_for_good(how):
     creates = how in ("init", "cluster create")
     with Store(init=not creates) as store:
         if creates:
-            protofs(*how.split(), "--portable", store)
+            protofs(*how.split(), "--portable", store, *(listening() if how == "cluster create" else ()))
         else:
             protofs("config", "set", store, "portable=no")
             refused("cluster", "create", "--portable", store, code=2, says=["config set"])

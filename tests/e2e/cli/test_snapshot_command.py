@@ -6,7 +6,7 @@ import pytest
 
 from cluster_lib import Cluster
 from lib import (MIB, Store, check, check_eq, check_in, open_files, protofs, random_bytes, read, read_text, refused, wait_for,
-                 write)
+                 wait_released, write)
 
 
 def snapshot(*args):
@@ -59,6 +59,7 @@ def test_mounted_and_unmounted_stores_answer_alike():
                 os.mkdir(mnt / "kind")
                 for name in ("dir/text", "dir/new\nline", "kind/inner"):
                     write(mnt / name, b"new")
+                wait_released(mnt)
                 snapshot("create", mnt, "two")
                 write(mnt / ".protofs/.ctl/sweep", b"1", os.O_WRONLY)
                 examine(mnt)

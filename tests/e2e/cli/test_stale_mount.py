@@ -12,8 +12,8 @@ import time
 import pytest
 
 from lib import (PATIENCE, PROTOFS, STRACE, Pointer, Store, append, at_best, check, check_eq, check_errno, check_in, children_of,
-                 close_dead, daemon_pid, detach, exe_of, frame, is_mounted, let_time_pass, mounted_below, need, new_uuid, pause,
-                 preloading, protofs, publish, put, read, run, wait_blocked, wait_for, waits_for_daemon, write)
+                 close_dead, daemon_pid, detach, exe_of, frame, has_ended, is_mounted, let_time_pass, mounted_below, need,
+                 new_uuid, pause, preloading, protofs, publish, put, read, run, wait_blocked, wait_for, waits_for_daemon, write)
 
 CONNECTIONS = "/sys/fs/fuse/connections"
 
@@ -80,7 +80,7 @@ def test_a_mount_that_is_interrupted_does_not_come_later():
             command.send_signal(signal.SIGINT)
             command.wait()
             os.close(lock)
-            wait_for(lambda: exe_of(daemon) is None, "the daemon to end")
+            wait_for(lambda: has_ended(daemon), "the daemon to end")
             check(not is_mounted(mountpoint), "it is mounted")
             store.fsck()
         finally:
@@ -244,7 +244,7 @@ def test_umount_does_not_wait_for_the_next_holder():
         thread = threading.Thread(target=take_it, daemon=True)
         thread.start()
         try:
-            protofs("umount", mnt.path, "--wait", "5s")
+            protofs("umount", mnt.path, "--wait", f"{int(PATIENCE)}s")
         finally:
             thread.join(PATIENCE)
             os.close(lock)
@@ -297,11 +297,11 @@ def test_kill9_while_parked_in_fsync():
                     os._exit(0)
                 wait_for(lambda: os.path.exists(mnt / f"space/{name}") and os.stat(mnt / f"space/{name}").st_size,
                          "the bytes")
-                wait_for(lambda: waits_for_daemon(child), "a process in fsync", interval=0.001)
+                wait_for(lambda: waits_for_daemon(child) or has_ended(child), "a process in fsync", interval=0.001)
                 start = time.monotonic()
                 os.kill(child, signal.SIGKILL)
-                os.waitpid(child, 0)
-                took = time.monotonic() - start
+                killed = os.WIFSIGNALED(os.waitpid(child, 0)[1])  # or this process has missed the fsync
+                took = time.monotonic() - start if killed else PATIENCE
                 check_eq(read(mnt / f"space/{name}"), frame(b"parked"), "its bytes")
                 return took
 

@@ -136,7 +136,7 @@ def test_the_space_is_divided_among_files_snapshots_and_atoms():
         write(mnt / "deleted", random_bytes(2 * MIB), sync=True)
         put(mnt, random_bytes(4 * MIB))
         os.mkdir(mnt / "snap/one")
-        check_eq(mebibytes(), [3, 0, 0, 4], "a snapshot that shares everything")
+        wait_for(lambda: mebibytes() == [3, 0, 0, 4], "a snapshot that shares everything")
         os.unlink(mnt / "deleted")
         wait_for(lambda: mebibytes() == [3, 2, 0, 4], "only the snapshot has the deleted file")
         os.rmdir(mnt / "snap/one")

@@ -12,11 +12,11 @@ import time
 
 import pytest
 
-from cluster_lib import Cluster, Workload, picture, wait_same
+from cluster_lib import FAST_ELECTIONS, NO_ELECTIONS, Cluster, Workload, listening, picture, wait_same
 from failing_disk import WRITE, FailingDisk
 from lib import (MIB, PATIENCE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame,
                  is_being_served, is_mounted, let_time_pass, new_uuid, pause, protofs, publish, put, random_bytes, read,
-                 read_text, refused, run, temporary_dir, wait_for, write)
+                 read_text, refused, run, temporary_dir, wait_error, wait_for, write)
 
 
 def test_followers_show_what_the_leader_writes():
@@ -142,8 +142,8 @@ def test_when_the_leader_dies_another_one_goes_on():
 @pytest.mark.short
 def test_without_a_majority_fsync_waits_and_reading_goes_on():
     """The leader of two members cannot be replaced, so it does not step down."""
-    with Cluster(2) as cluster:
-        leader, followers = cluster.leader(), cluster.followers()
+    with Cluster(1, FAST_ELECTIONS) as cluster:
+        leader, followers = cluster.leader(), [cluster.add_follower()]
         write(leader / "before", b"before", sync=True)
         wait_same([leader, *followers])
         for follower in followers:
@@ -163,7 +163,7 @@ def test_without_a_majority_fsync_waits_and_reading_goes_on():
 
 
 def test_an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
-    with Cluster(3, "flush_interval=10ms", patient=True) as cluster:
+    with Cluster(3, "flush_interval=10ms", NO_ELECTIONS) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
         path = leader / f"space/{new_uuid()}"
         with open(path, "ab", buffering=0) as file:
@@ -205,7 +205,7 @@ def test_a_leader_that_is_cut_off_acknowledges_nothing():
         check(not alone.is_alive(), "an fsync goes on waiting on a member that is cut off")
         check_eq(answers, [], "what was acknowledged without a majority")
         wait_for(lambda: old.role() == "follower", "the old leader steps down")
-        check_in("cannot reach a majority", errors_text(old) + old.mount.output(), "what it says")
+        wait_error(old, "cannot reach a majority")
         cluster.network.isolated = set()
         wait_same(cluster.members)
         check_eq(read(old / "after"), b"after", "what was written meanwhile")
@@ -234,14 +234,14 @@ def test_a_copy_of_a_member_takes_no_part():
         moved, copy, mnt = f"{top}/moved", f"{top}/copy", f"{top}/mnt"
         os.mkdir(mnt)
         run(["cp", "-a", store, moved])
-        protofs("cluster", "create", moved)
+        protofs("cluster", "create", moved, *listening())
         protofs("mount", moved, mnt)
         protofs("umount", mnt)
         run(["cp", "-a", moved, copy])
         for _ in range(2):
             check_in("a copy cannot act as a cluster member", protofs("mount", copy, mnt, ok=1).err, "the reason")
             protofs("cluster", "create", copy, ok=None)  # no option overrides this
-        protofs("cluster", "create", "--leave", copy)
+        protofs("cluster", "create", "--leave", copy, *listening())
         protofs("mount", copy, mnt)
         protofs("umount", mnt)
 

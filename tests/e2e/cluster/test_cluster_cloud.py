@@ -10,7 +10,7 @@ import pytest
 import bare_restore
 from cloud_lib import (BLOCK, QUICK, S3Store, check_uploaded, cloud_of, faulty, flush, flush_and_stop, set_root, state_is,
                        upload_text)
-from cluster_lib import Cluster, free_port, wait_same
+from cluster_lib import Cluster, free_port, listening, wait_same
 from lib import (Pointer, Store, append, check, check_eq, check_errno, check_in, frame, new_uuid, protofs, put, random_bytes,
                  read, read_text, refused, temporary_dir, wait_for, write, xxh3)
 from s3_lib import rgw
@@ -137,7 +137,7 @@ def test_one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
             member.kill9()
         for member in (behind, in_sync):
             member.mount.abandon()
-            protofs("cluster", "create", member.store, "--leave", env=store.env)
+            protofs("cluster", "create", member.store, "--leave", "--listen", member.address, env=store.env)
         before = store.objects()
         with behind.store.mount("take_over", env=store.env) as mnt:
             wait_for(state_is(mnt, "fenced"), "the upload stops")
@@ -181,7 +181,7 @@ def test_a_cluster_that_has_lost_its_bucket_is_read_only_until_it_takes_it_back(
 
         os.rename(f"{top}/away", f"{top}/bucket")
         first.mount.umount()
-        first.mount = first.store.mount(QUICK, "take_back").start()
+        first.mount = first.store.mount(*first.options, "take_back").start()
         cluster.elect(first)
         save(first, files, "taken back")
         flush(first)
@@ -204,7 +204,7 @@ def test_a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload()
         check_errno(errno.EROFS, "a write", write, leader / "refused", b"x")
         cluster.elect(cluster.followers()[0])
         leader.mount.umount()
-        leader.mount = leader.store.mount(QUICK, "take_back").start()
+        leader.mount = leader.store.mount(*leader.options, "take_back").start()
         cluster.elect(leader)
         wait_for(lambda: "has completed it" in upload_text(leader), "take_back is refused")
         check_files(leader, files)
@@ -212,7 +212,7 @@ def test_a_leader_is_fenced_at_its_next_upload_and_keeps_what_it_cannot_upload()
 
 def test_a_member_takes_over_once_and_takes_back_only_a_bucket_that_answers():
     with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store:
-        protofs("cluster", "create", store)
+        protofs("cluster", "create", store, *listening())
         with store.mount("take_over") as mnt:
             write(mnt / "file", b"before")
             flush(mnt)
@@ -238,10 +238,10 @@ def test_a_cloud_is_added_to_a_cluster():
         save(cluster.leader(), files, "without a cloud")
         for member in cluster.members:
             member.mount.umount()
-            member.mount = member.store.mount(f"cloud={store.url}", env=store.env).start()
+            member.mount = member.store.mount(*member.options, f"cloud={store.url}", env=store.env).start()
+            wait_for(lambda: "use different buckets" in cluster.members[0].mount.output(), "the log while only one has it")
         cluster.wait_in_sync()
         save(cluster.leader(), files, "with it")
-        check_in("use different buckets", cluster.members[0].mount.output(), "the log while only one had it")
         wait_for(lambda: ".ctl/attach-bucket" in upload_text(cluster.leader()), "the question")
         check_eq(store.objects(), {}, "the bucket before the answer")
         write(cluster.leader() / ".ctl/attach-bucket", b"1", flags=os.O_WRONLY)

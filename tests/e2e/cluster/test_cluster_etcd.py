@@ -2,8 +2,9 @@
 import contextlib
 import os
 import re
+import signal
 
-from cluster_lib import Cluster, Workload, free_port
+from cluster_lib import FAST_ELECTIONS, Cluster, Workload, free_port
 from etcd_server import Etcd, make_certificate
 from lib import (check, check_eq, check_in, errors_text, let_time_pass, pause, protofs, read_text, refused, run, stats,
                  temporary_dir, wait_for, write)
@@ -76,7 +77,7 @@ def test_etcd_gives_out_the_term_and_records_the_members():
 
 def test_while_etcd_is_down_the_leader_goes_on_and_failover_waits():
     """etcd returns with a new CA, which the members use without a restart."""
-    with Etcd(tls=True) as etcd, Cluster(etcd=etcd) as cluster, Workload(cluster) as work:
+    with Etcd(tls=True) as etcd, Cluster(3, FAST_ELECTIONS, etcd=etcd) as cluster, Workload(cluster) as work:
         wait_recorded(cluster, etcd)
         etcd.stop()
         wait_for(lambda: all("failover and membership changes wait" in errors_text(member) for member in cluster.members),
@@ -157,13 +158,15 @@ def test_members_log_in_and_renew_their_tokens():
         cluster.wait_failover_ready()
         for member in cluster.members:
             said += member.mount.output() + protofs("cluster", "coordinator", member).out
+            pause(member.mount.pid)  # it renames files there
             run(["grep", "-r", "-D", "skip", "sesame", f"{member.store}/cluster", f"/proc/{member.mount.pid}/cmdline"], ok=1)
+            os.kill(member.mount.pid, signal.SIGCONT)
         check("sesame" not in said, f"the password shows: {said}")
 
 
 def test_a_restored_or_emptied_etcd_loses_nothing():
     """The backup has an earlier leader, with its lease, an earlier term and fewer members."""
-    with Cluster(2, etcd=True) as cluster, Workload(cluster) as work:
+    with Cluster(2, FAST_ELECTIONS, etcd=True) as cluster, Workload(cluster) as work:
         etcd = cluster.etcd
         wait_recorded(cluster, etcd)
         backup = etcd.backup()

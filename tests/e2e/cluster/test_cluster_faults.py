@@ -14,10 +14,10 @@ import uuid
 
 import pytest
 
-from cluster_lib import Cluster, Workload, wait_same
+from cluster_lib import FAST_ELECTIONS, Cluster, Workload, wait_same
 from failing_disk import FailingDisk
-from lib import (MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, let_time_pass,
-                 new_uuid, pause, protofs, publish, put, random_bytes, read, read_text, stats, temporary_dir, wait_for, write)
+from lib import (MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, flip, frame, let_time_pass, new_uuid,
+                 pause, protofs, publish, put, random_bytes, read, read_text, stats, temporary_dir, wait_error, wait_for, write)
 from wall_clock import WallClock
 
 FETCH = 98
@@ -66,7 +66,7 @@ def test_damaged_bytes_are_read_from_another_member():
         for member in damaged:
             for name in names:
                 check_eq(read(member / name), content, f"{name} on {member.name}")
-            check_in("read from another member", errors_text(member), "what it says")
+            wait_error(member, "read from another member")
             check_eq(protofs("scrub", member).err, "", "what is left for a scrub to repair")
             check_eq(stats(member)["corrupt_bytes"], 0, "known damage")
         check_eq(cluster.leader().state()["term"], term, "the term, as damage is no reason for an election")
@@ -104,7 +104,7 @@ def test_a_member_whose_files_are_broken_shows_the_right_bytes():
             for path in whole:
                 spoil(path)
             member.start()
-            check_in("read from another member", errors_text(member), f"what the mount has found after {what}")
+            wait_error(member, "read from another member")
             check_eq([read(member / name) == content for name in names], [True, True], f"the bytes after {what}")
             if pattern != "se*/*/*":  # data, or its table or index, is repaired in place, but not all at once
                 protofs("scrub", member)
@@ -185,8 +185,8 @@ def test_a_slow_link_holds_up_no_fsync():
 
 def test_a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
     """It is longer than a piece, so that a member which joins later would be sent more than its beginning."""
-    with Cluster(2, network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
-        leader, (late,) = cluster.leader(), cluster.followers()
+    with Cluster(1, FAST_ELECTIONS, network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
+        leader, late = cluster.leader(), cluster.add_follower()
         write(leader / "first", b"", sync=True)  # a leader of two resigns only until the other has acknowledged the membership
         cluster.network.blocked = {(late, leader)}
         name = new_uuid()
@@ -241,7 +241,7 @@ def test_clocks_that_jump_lose_nothing():
         clocks = {member: WallClock(f"{top}/{n}") for n, member in enumerate(cluster.members)}
         for member, clock in clocks.items():
             member.mount.umount()
-            member.mount = member.store.mount(env=clock.env).start()
+            member.mount = member.store.mount(*member.options, env=clock.env).start()
             cluster.wait_in_sync()
         with Workload(cluster) as work:
             for years in (5, -5, 0):
@@ -295,7 +295,7 @@ def test_status_says_that_a_leader_does_not_answer_before_it_is_replaced():
         follower.mount = follower.store.mount("election_timeout=1m")
         follower.start()
         cluster.wait_in_sync()
-        check("not answer" not in protofs("cluster", "status", follower).out, "all answer")
+        wait_for(lambda: "not answer" not in protofs("cluster", "status", follower).out, "all answer")
         pause(leader.mount.pid)
         text = protofs("cluster", "status", follower).out
         check(re.search(r"writes +but does not answer now", text) and "elect a new one" in text, f"it does not say so: {text}")

@@ -26,6 +26,7 @@ def recovered(shape):
 
 
 def check_file(server, member, directory):
+    wait_for(lambda: os.path.exists(member / f"d{directory}/f0"), f"{member.name} shows the file")
     with open(member / f"d{directory}/f0", "rb") as file:
         check(file.read(MIB) == server.tree.contents(0, 0, MIB), f"d{directory}/f0 differs in {member}")
 

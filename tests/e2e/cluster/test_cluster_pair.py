@@ -4,8 +4,8 @@ import signal
 
 from cluster_lib import Cluster, Workload, wait_same
 from etcd_server import Etcd
-from lib import (Store, check, check_eq, check_in, errors_text, file_names, pause, protofs, read, read_text, refused,
-                 temporary_dir, wait_for, write)
+from lib import (Store, check, check_eq, check_in, file_names, pause, protofs, read, read_text, refused, temporary_dir,
+                 wait_error, wait_for, write)
 
 
 def wait_paired(cluster):
@@ -37,7 +37,7 @@ def test_the_follower_takes_over_although_the_leader_of_etcd_dies_too():
         etcd.stop(etcd.leader())
         leader.kill9()
         wait_alone(follower, work)
-        check_in("holds the only copy", errors_text(follower), "what the survivor says")
+        wait_error(follower, "holds the only copy")
         check_in('{reason="single_copy"} 1', read_text(follower / ".ctl/metrics"), "its health")
         leader.start()
         wait_paired(cluster)

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from cluster_lib import Cluster, Workload, wait_same
+from cluster_lib import FAST_ELECTIONS, Cluster, Workload, wait_same
 from lan import Lan
 from lib import PATIENCE, check, check_eq, read, wait_for, write
 
@@ -42,7 +42,7 @@ def goes_on_without(cluster, cut_off, name):
 
 
 def each_shape(lan):
-    with Cluster(network=lan) as cluster, Workload(cluster) as work:
+    with Cluster(3, FAST_ELECTIONS, network=lan) as cluster, Workload(cluster) as work:
         for name in ("the leader is alone", "nobody hears the leader", "the leader hears nobody", "a follower is alone"):
             work.wait(10)
             victim = cluster.leader() if "leader" in name else cluster.followers()[0]
@@ -65,7 +65,7 @@ def test_packets_that_are_refused():
 
 @pytest.mark.usefixtures("each_coordinator")
 def test_two_members_that_only_the_third_can_reach():
-    with Cluster(network=Lan()) as cluster, Workload(cluster) as work:
+    with Cluster(3, FAST_ELECTIONS, network=Lan()) as cluster, Workload(cluster) as work:
         cluster.network.blocked = both_ways([cluster.leader()], cluster.followers()[:1])
         until = time.monotonic() + 5  # the follower that hears nothing asks for votes several times
         while time.monotonic() < until:
@@ -101,7 +101,7 @@ def test_without_a_majority_nothing_is_acknowledged():
 
 @pytest.mark.usefixtures("each_coordinator")
 def test_five_members_split_into_two_and_three():
-    with Cluster(5, network=Lan()) as cluster, Workload(cluster) as work:
+    with Cluster(5, FAST_ELECTIONS, network=Lan()) as cluster, Workload(cluster) as work:
         work.wait(10)
         minority = [cluster.leader(), cluster.followers()[0]]
         cluster.network.blocked = both_ways(minority, set(cluster.members) - set(minority))

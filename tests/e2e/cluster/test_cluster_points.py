@@ -7,13 +7,14 @@ import pytest
 
 from cloud_lib import QUICK, flush
 from cluster_lib import Cluster, Member
-from lib import CHECKOUT, MIB, Store, check, check_eq, check_in, protofs, read, run, temporary_dir, wait_for, write
+from lib import CHECKOUT, MIB, Store, check, check_eq, check_in, protofs, read, run, temporary_dir, wait_for, wait_released, write
 from stored_cluster import FILES, StoredCluster
 
 REMOVED, REUSED = (f"space/0b1e7c52-93d4-4a68-8f20-6c7d5e4f3a1{n}" for n in range(2))
 
 
 def collect(leader):
+    wait_released(leader.mount)
     write(leader / ".ctl/sweep", b"1")
 
 
@@ -92,6 +93,7 @@ def test_a_member_without_a_whole_state_does_not_list_as_empty():
         check_in("timed out", protofs("cluster", "wait", new, "-t", "1s", ok=1).err, "cluster wait")
         cluster.network.blocked.clear()
         protofs("cluster", "wait", new)
+        wait_file(new, "file", b"content")  # a thread replays what has arrived
         check_in("file", os.listdir(new), "the listing")
 
 

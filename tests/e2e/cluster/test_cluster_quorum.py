@@ -171,7 +171,7 @@ def test_a_store_that_is_restored_from_a_backup_takes_no_part():
         shutil.copytree(member.store.dir, f"{top}/backup")
         restore(f"{top}/backup", member.store.dir, like_a_disk=False)
         refused("mount", member.store, member.mount.path, says=["restored from a copy", "cluster remove"])
-        protofs("cluster", "create", "--leave", member.store)
+        protofs("cluster", "create", "--leave", member.store, "--listen", member.address)
         member.start()
 
 

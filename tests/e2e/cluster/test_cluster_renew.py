@@ -36,7 +36,8 @@ def test_all_members_get_a_new_authority_and_keep_their_data():
         wait_for(lambda: "no certificate of this cluster" in errors_text(first), "the first one says why it is alone", 50)
         wait_for(lambda: b"protofs cluster renew" in read(leader / ".ctl/errors"), "the leader says what to do")
         for member, foreign in ((leader, 1), (first, 2)):
-            text = protofs("cluster", "status", member).out
+            text = wait_for(lambda: (out := protofs("cluster", "status", member).out).count("has another authority") >= foreign and out,
+                            "the others answer in time")
             check_eq((text.count("has another authority"), "renew" in text, "--leave" in text), (foreign, True, False), text)
         check_in("replaces its previous", renew(leader, "-", input=f"\r\n  {token_of(first).strip()} \r\n").out, "what it says")
         work.check(cluster.leader())
@@ -45,6 +46,7 @@ def test_all_members_get_a_new_authority_and_keep_their_data():
         first.mount.umount()
         refused("cluster", "renew", first.store, "-", input=token_of(last), says=["has retired"])
         first.start()
+        cluster.leader()
         renew(last, "-", input=token_of(first))
         cluster.wait_in_sync()
         wait_same(cluster.members)

@@ -12,7 +12,7 @@ import pytest
 from cluster_lib import Cluster, Member, wait_same
 from failing_disk import FailingDisk
 from lib import (MIB, PATIENCE, PROTOFS, append, check, check_eq, check_errno, check_in, check_output, die_with_parent,
-                 errors_text, fail, frame, is_mounted, new_uuid, put, random_bytes, read, wait_for, write)
+                 errors_text, fail, frame, is_mounted, new_uuid, put, random_bytes, read, wait_error, wait_for, write)
 
 
 def opened(stack, path, flags=os.O_RDONLY):
@@ -241,5 +241,5 @@ def test_a_leader_whose_disk_hangs_gives_way():
             check_eq(read(new / "before"), b"before", "what was acknowledged")
             write(new / "after", b"after", sync=True)
         wait_for(lambda: old.role() == "follower", "the old leader follows")
-        check_in("has not answered", errors_text(old) + old.mount.output(), "what it says")
+        wait_error(old, "has not answered")
         wait_same(cluster.members)

@@ -2,11 +2,10 @@
 import os
 import shutil
 
-from cluster_lib import Cluster, Workload, free_port, wait_same
+from cluster_lib import NO_ELECTIONS, Cluster, Workload, free_port, wait_same
 from lib import Store, check, check_eq, need, protofs, read, refused, run, temporary_dir, write
 
 FILES = ("ca.pem", "ca.key", "node.pem", "node.key")
-STEADY = "election_timeout=1m"  # a rotation needs a leader, also on a busy machine
 
 
 def files_of(member):
@@ -26,13 +25,13 @@ def make_ca(base, name, algorithm, *more):
 
 def copy_keys(member, to):
     """A directory with which `protofs cluster` acts as MEMBER."""
-    shutil.copytree(member.store / "cluster", f"{to}/cluster", ignore=shutil.ignore_patterns("*.tmp"))
+    shutil.copytree(member.store / "cluster", f"{to}/cluster", ignore=shutil.ignore_patterns("*.tmp", "spare"))
     shutil.copy(member.store / "superblock", to)
     return to
 
 
 def test_a_running_cluster_gets_a_new_ca():
-    with Cluster(3, STEADY) as cluster, temporary_dir() as base:
+    with Cluster(3, NO_ELECTIONS) as cluster, temporary_dir() as base:
         leader, (one, two) = cluster.leader(), cluster.followers()
         term, before, token = leader.state()["term"], [files_of(member) for member in cluster.members], invite(one)
         old = copy_keys(one, f"{base}/old")
@@ -59,7 +58,7 @@ def test_a_running_cluster_gets_a_new_ca():
 
 
 def test_an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
-    with Cluster(3, STEADY) as cluster:
+    with Cluster(3, NO_ELECTIONS) as cluster:
         last = cluster.members[-1]
         for name in "trusted.pem", "node.key", "ca.pem", "words":  # each is written in another step
             obstacle = last.store / f"cluster/{name}.tmp"
@@ -79,7 +78,7 @@ def test_an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
 
 def test_no_member_has_the_key_of_an_own_ca():
     need("openssl")
-    with Cluster(2, STEADY) as cluster, Cluster(1) as other, temporary_dir() as base, Store(init=False) as third:
+    with Cluster(2, NO_ELECTIONS) as cluster, Cluster(1) as other, temporary_dir() as base, Store(init=False) as third:
         root = make_ca(base, "root", "rsa:2048")
         own = make_ca(base, "own", "ed25519", "-CA", "root.pem", "-CAkey", "root.key")
         leaf = make_ca(base, "leaf", "ed25519", "-addext", "basicConstraints=critical,CA:FALSE")

@@ -49,7 +49,7 @@ def test_the_followers_stop_before_the_leader():
 
 
 def test_the_followers_stop_while_they_have_no_leader():
-    with behind() as (_, leader, followers, save):
+    with behind("election_timeout=2s") as (_, leader, followers, save):  # they wait only 15 s, also after a split vote
         save(sync=True)
         leader.kill9()
         terminate(*followers)

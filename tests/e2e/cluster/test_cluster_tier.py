@@ -105,7 +105,7 @@ def copied(member):
 
 def restart(member, *options):
     member.mount.umount()
-    member.mount = member.store.mount(*member.cluster.options, *options, **member.cluster.daemon)
+    member.mount = member.store.mount(*member.options, *options, **member.cluster.daemon)
     member.start()
 
 
@@ -253,7 +253,7 @@ def test_a_member_without_disk_max_copies_everything_and_serves_it_in_an_outage(
         conf = full.store / "cloud.conf"
         write(conf, re.sub(rb"(?m)^disk_max.*\n", b"", read(conf)))
         cluster.members.append(full)
-        full.mount = full.store.mount(QUICK, **cluster.daemon)
+        full.mount = full.store.mount(*full.options, **cluster.daemon)
         full.start()
         cluster.wait_in_sync()
         check_eq(stats(full)["bytes_remote"], 0, "bytes that it lacks")

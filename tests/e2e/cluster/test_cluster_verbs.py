@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 
-from cluster_lib import Cluster, free_port
+from cluster_lib import Cluster, free_port, listening
 from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, protofs, put, random_bytes, read, read_text,
                  temporary_dir, wait_for, write)
 
@@ -32,14 +32,14 @@ def invite(where, *args):
 
 
 def join(directory, token, **kwargs):
-    return cluster("join", directory, "-", input=token + "\n", **kwargs)
+    return cluster("join", directory, "-", *listening(), input=token + "\n", **kwargs)
 
 
 @contextlib.contextmanager
 def founded():
     """The first member of a cluster, and where others can be made."""
     with Store(init=False) as store:
-        cluster("create", store)
+        cluster("create", store, *listening())
         yield store
 
 
@@ -57,7 +57,7 @@ def test_a_store_with_data_becomes_the_first_member():
         pointer = put(store, b"before")
         with store.mount():
             cluster("create", store, ok=1, says=["in use", "unmount"])
-        cluster("create", store)
+        cluster("create", store, *listening())
         with store.mount() as mnt:
             check_eq(protofs("cat", mnt, str(pointer)).out, "before", "an atom from before")
             write(mnt / "file", b"x", sync=True)
@@ -230,9 +230,14 @@ def test_status_shows_the_version_of_each_member_that_answers():
         asker, absent = members.followers()
         node = absent.state()["node"]
         absent.mount.umount()
-        shown = {m["node"]: (m.get("version"), m.get("protocol", 0) >= 2) for m in status(asker)["members"]}
+
+        def answered(*args):
+            """The command waits only two seconds for each member."""
+            return wait_for(lambda: len(re.findall(rf'version\W+{version}', out := cluster("status", asker, *args).out)) >= 2 and out,
+                            "two members answer")
+        shown = {m["node"]: (m.get("version"), m.get("protocol", 0) >= 2) for m in json.loads(answered("--json"))["members"]}
         check_eq(shown, {n: (None, False) if n == node else (version, True) for n in (1, 2, 3)}, "the versions in JSON")
-        for n, line in enumerate(cluster("status", asker).out.splitlines()[:3], 1):
+        for n, line in enumerate(answered().splitlines()[:3], 1):
             check_eq(bool(re.search(rf"  version {version}, protocol \d+$", line)), n != node, f"a version in {line!r}")
 
 
@@ -256,7 +261,7 @@ def test_one_that_is_left_goes_on():
         cluster("create", two, ok=1, says=["--leave"])
         cluster("create", f"{two}-mistyped", "--leave", ok=1, says=["No such file"])
         check(not os.path.exists(f"{two}-mistyped"), "--leave has made an empty store")
-        cluster("create", two, "--leave")
+        cluster("create", two, "--leave", *listening())
         with two.mount() as left:
             check_eq(read(left / "file"), b"hello", "the file")
             write(left / "more", b"x", sync=True)

@@ -13,6 +13,11 @@ from etcd_server import Etcd
 from lib import (LISTED_VIEWS, MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq, file_names, let_time_pass, open_files,
                  protofs, read, read_text, remove_tree, run, short, stats, temporary, wait_for, write, xxh3)
 
+# Most cases rely on their leader, so it must outlast a stall of a busy machine. Torture and benchmarks keep the default.
+DEFAULT_OPTIONS = ("election_timeout=4s",) if "pytest" in sys.modules else ()
+FAST_ELECTIONS = "election_timeout=1500ms"  # for a case that passes whenever an election happens
+NO_ELECTIONS = "election_timeout=1m"
+
 _reserved = []
 
 
@@ -23,6 +28,11 @@ def free_port():
     found.bind(("127.0.0.1", 0))
     _reserved.append(found)
     return found.getsockname()[1]
+
+
+def listening():
+    """The arguments that give a member a reserved port. Its default port stays free for others until it is mounted."""
+    return "--listen", f"127.0.0.1:{free_port()}"
 
 
 class Network:
@@ -47,13 +57,13 @@ class Network:
 
     def _accept(self, listener, member):
         while True:
-            caller, (_, port) = listener.accept()
-            threading.Thread(target=self._pass_on, args=(caller, port, member), daemon=True).start()
+            caller, _ = listener.accept()
+            threading.Thread(target=self._pass_on, args=(caller, member), daemon=True).start()
 
-    def _pass_on(self, caller, port, member):
+    def _pass_on(self, caller, member):
         host, to = member.address.split(":")
         with caller, contextlib.suppress(OSError), socket.create_connection((host, int(to))) as callee:
-            calling = self._member_at(port)
+            calling = self._member_behind(caller)
             other = {caller: callee, callee: caller}
             ways = {caller: (calling, member), callee: (member, calling)}
             while True:
@@ -72,12 +82,22 @@ class Network:
     def _passes(self, sender, receiver):
         return not {sender, receiver} & self.isolated and (sender, receiver) not in self.blocked
 
-    def _member_at(self, port):
-        """Whose end of a connection has PORT; None: it is no member's."""
-        with open("/proc/net/tcp") as file:
-            lines = [line.split() for line in file]
-        sockets = {f"socket:[{line[9]}]" for line in lines[1:] if int(line[1].split(":")[1], 16) == port}
-        return next((member for member in self.cluster.alive() if sockets & set(open_files(member.mount.pid))), None)
+    def _member_behind(self, caller):
+        """The member whose daemon has the other end of the connection CALLER, or None."""
+        ports = [caller.getpeername()[1], caller.getsockname()[1]]
+        for _ in range(10):  # the kernel skips rows if other connections end during the read
+            rows = [row for row in map(str.split, read_text("/proc/net/tcp").splitlines()[1:])
+                    if [int(address[-4:], 16) for address in row[1:3]] == ports]
+            if rows:
+                break
+        else:
+            raise ConnectionResetError
+        for member in list(self.cluster.members):
+            with contextlib.suppress(OSError, IndexError):
+                # A daemon connects before it has mounted, so only its lock file has its pid.
+                if member.mount and f"socket:[{rows[0][9]}]" in open_files(read_text(member.store / "lock").split()[0]):
+                    return member
+        return None
 
 
 class Member:
@@ -90,7 +110,7 @@ class Member:
         self.store = Store(base=cluster.base, at=at)
         self.mount = None
         self.program = cluster.program
-        self.options = cluster.options + (("election_timeout=1m",) if cluster.patient and number == 1 else ())
+        self.options = DEFAULT_OPTIONS + cluster.options + ((NO_ELECTIONS,) if cluster.patient and number == 1 else ())
 
     def __str__(self):
         return str(self.mount)
@@ -238,6 +258,14 @@ class Cluster:
 
     def alive(self):
         return [member for member in self.members if member.alive()]
+
+    def add_follower(self):
+        """Another voter, which begins no election if it misses the leader for less than a minute."""
+        self.options += (NO_ELECTIONS,)
+        member = self.add()
+        self.options = self.options[:-1]
+        self.wait_in_sync()
+        return member
 
     def leader(self):
         """The member that writes, as soon as there is one."""

@@ -449,6 +449,13 @@ def thread_states(pid):
             yield re.search(r"\nState:\t(.).*\nvoluntary_ctxt_switches:\t(\d+)", file.read(), re.DOTALL).groups()
 
 
+def has_ended(pid):
+    """All threads have exited. A killed process loses /proc/PID/exe earlier, while it still holds its files and locks."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return all(state in "ZX" for state, _ in thread_states(pid))
+    return True
+
+
 def has_work(pid):
     """Also if the machine is too busy to run it."""
     return any(state in "RD" for state, _ in thread_states(pid))
@@ -466,6 +473,12 @@ def wait_blocked(mnt, *callers):
         let_time_pass(0.01, "one sample can miss work that moves between threads")
         return not has_work(mnt.daemon.pid) and of_callers() == before
     wait_for(is_blocked, "the daemon and its callers to block")
+
+
+def wait_released(mnt):
+    """Waits until the daemon has handled the RELEASE of each closed file. Until then, a deleted file keeps its data."""
+    os.statvfs(mnt)  # the kernel delivers requests in order
+    wait_blocked(mnt)
 
 
 def open_files(pid):
@@ -891,6 +904,11 @@ def words(size):
 def errors_text(mnt):
     """What .ctl/errors says now."""
     return read_text(f"{mnt}/.ctl/errors")
+
+
+def wait_error(mnt, text):
+    """Waits until .ctl/errors has TEXT. A background thread reports an event later than its effects show."""
+    wait_for(lambda: text in errors_text(mnt), f"{text!r} in {mnt}/.ctl/errors")
 
 
 def wait_durable(mnt, segment, size):

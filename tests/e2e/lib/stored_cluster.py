@@ -94,7 +94,7 @@ class StoredCluster(Cluster):
         self.members = [Member(self, n, f"{self.base}/{n}") for n in itertools.islice(self.numbers, self.count)]
         for member in self.members:
             member.store.init = False
-            member.mount = member.store.__enter__().mount()
+            member.mount = member.store.__enter__().mount(*member.options)
             _relocate(member, [other.address for other in self.members])
         return self
 

@@ -17,8 +17,8 @@ import pytest
 import unpacked
 from cluster_lib import Cluster, wait_same
 from lib import (CHECKOUT, MIB, PROTOFS, STRACE, Store, acl, append, file_names, is_root, let_time_pass, need, open_files,
-                 protofs, random_bytes, read, read_text, refused, rng, run, shell, skip, stats, temporary_dir, wait_for, write,
-                 xxh3)
+                 protofs, random_bytes, read, read_text, refused, rng, run, shell, skip, stats, temporary_dir, wait_for,
+                 wait_released, write, xxh3)
 from run_lib import family, signal_all
 
 
@@ -119,6 +119,7 @@ def test_data_is_shared_and_outlives_the_source():
         assert read(mnt / "a/file") == data
         shutil.rmtree(mnt / "a")
         os.unlink(mnt / "garbage")
+        wait_released(mnt)
         protofs("gc", mnt)
         assert stats(mnt)["bytes_stored"] < 20 * MIB < before
         protofs("flush", mnt)

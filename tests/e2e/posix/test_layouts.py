@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from cluster_lib import listening
 from lib import (CHECKOUT, LISTED_VIEWS, Pointer, Store, append, check, check_eq, check_errno, check_in, frame, need, new_uuid,
                  protofs, publish, put, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 from protobase_lib import Clients, names
@@ -144,12 +145,12 @@ def test_a_portable_copy_records_its_layout():
 
 def test_followers_have_the_layout_of_their_cluster():
     with temporary_dir() as base:
-        protofs("cluster", "create", "--layout", "files", f"{base}/first")
+        protofs("cluster", "create", "--layout", "files", f"{base}/first", *listening())
         refused("cluster", "create", "--layout", "standard", f"{base}/first", code=2, says=["different layout"])
         with mount_of(f"{base}/first") as leader:
             token = wait_for(lambda: protofs("cluster", "invite", "-q", leader, ok=None).out.strip(), "a join token")
             fill_home(leader)
-            protofs("cluster", "join", f"{base}/second", token)
+            protofs("cluster", "join", f"{base}/second", token, *listening())
             with mount_of(f"{base}/second") as follower:
                 last = follower / "wal/below/file"
                 wait_for(lambda: os.path.exists(last) and read(last), "the last file")

@@ -185,13 +185,16 @@ def test_files_may_be_older_than_1970():
 
 
 def test_df_shows_the_disk_below():
+    def agrees(field):
+        """Other suites fill and free the same disk between the two calls."""
+        here, there = (getattr(s, field) * s.f_frsize for s in map(os.statvfs, (mnt, store)))
+        return abs(here - there) < max(there // 20, 64 * MIB)
+
     with Store() as store:
         for options in ((), ("ro",)):
             with store.mount(*options) as mnt:
-                below, shown = os.statvfs(store.dir), os.statvfs(mnt)
                 for field in ("f_blocks", "f_bfree", "f_bavail"):
-                    here, there = (getattr(s, field) * s.f_frsize for s in (shown, below))
-                    check(abs(here - there) < max(there // 20, 64 * MIB), f"{field} with {options}: {here}, below {there}")
+                    wait_for(lambda: agrees(field), f"the {field} of the disk, with {options}")
 
 
 @pytest.mark.root("to open a file by its handle")

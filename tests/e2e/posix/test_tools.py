@@ -115,7 +115,7 @@ class Filled:
 
 @pytest.fixture(scope="module", name="it")
 def filled_mount():
-    with Store() as store, store.mount() as mnt:
+    with Store() as store, store.mount("noatime") as mnt:  # or reading would make wal/ grow
         yield Filled(store, mnt)
 
 

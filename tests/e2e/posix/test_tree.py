@@ -17,7 +17,7 @@ import pytest
 
 from lib import (MIB, PROTOFS, STRACE, Store, acl, append, check, check_eq, check_errno, check_in, errors_text, fail, file_names,
                  is_root, need, protofs, random_bytes, read, read_text, run, shell, short, small_names, stats, temporary_dir,
-                 wait_for, words, write)
+                 wait_for, wait_released, words, write)
 
 
 def snapshot(top):
@@ -171,6 +171,7 @@ def test_access_times():
         check(read_at(mnt / "directory") > old, "a remount keeps them")
         read(mnt / "file")
         check(read_at(mnt / "file") > first - 10**9, "a day later a look counts again")
+        wait_released(mnt)
         fd = os.open(mnt / "file", os.O_RDONLY | os.O_NOATIME)
         os.utime(mnt / "file", ns=(old, old))
         os.read(fd, 10)
@@ -255,6 +256,7 @@ def test_what_few_programs_ask_for():
         check_eq(read(mnt / "moved"), b"unnamed", "the file that had no name")
         check(read(mnt / "a") == read(mnt / "f") == data, "a copy")
         check(read(mnt / "b") == b"other" + data[5:], "a copy that was changed")
+        mnt.umount()
         check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 250, "five copies take no space")
 
 
@@ -572,6 +574,7 @@ def test_rot_under_a_mount_costs_one_file_and_collection_repairs_the_metadata():
             check_in("'f0'", said.out + said.err, "what scrub names")
             for name in ("f0", "f1", "f2", "f3"):  # then less than 60 % of the segment is needed
                 os.unlink(mnt / name)
+            wait_released(mnt)
             write(mnt / ".ctl/sweep", b"1")
             protofs("scrub", mnt)
             check_eq(read(mnt / "f7"), files["f7"], "a file that was moved")
@@ -725,6 +728,7 @@ def test_umount_with_flush_waits_for_garbage_collection():
             write(mnt / "goes", random_bytes(100 * MIB), sync=True)
             write(mnt / ".ctl/flush", b"1")
             os.unlink(mnt / "goes")
+            wait_released(mnt)
             protofs("umount", "--flush", mnt)
         check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 60, "the garbage collection that was due has not run")
 
