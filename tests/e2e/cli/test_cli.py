@@ -16,9 +16,9 @@ from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, 
                  close_dead, daemon_pid, exe_of, flip, frame, has_ended, is_mounted, let_time_pass, need, new_uuid, protofs,
                  publish, put, random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 
-VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore", "destroy",
-         "probe", "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "cache", "snapshot", "branch",
-         "config", "export", "version", "owner", "release")
+VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
+         "destroy", "probe", "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "cache",
+         "snapshot", "branch", "config", "export", "version", "owner", "release")
 
 
 @contextlib.contextmanager
