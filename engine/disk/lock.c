@@ -12,6 +12,7 @@
 
 #include "base/fd.h"
 #include "base/hex.h"
+#include "base/proc_locks.h"
 #include "engine/disk/posix.h"
 
 enum { COMMAND_SIZE = 128, LOCK_TEXT_SIZE = 64 };
@@ -91,25 +92,6 @@ static time_t boot_time(void)
 	return now.tv_sec - up.tv_sec;
 }
 
-/* Whether process PID has a lock on a file with number INODE, of whatever filesystem. */
-static bool has_lock(long pid, uint64_t inode)
-{
-	FILE *locks = fopen("/proc/locks", "re");
-	char line[256];
-	bool found = false;
-
-	while (locks && !found && fgets(line, sizeof(line), locks)) {
-		long holder;
-		unsigned long number;
-		found = sscanf(line, "%*s FLOCK %*s WRITE %ld %*x:%*x:%lu", &holder, &number) ==
-				2 &&
-			holder == pid && number == inode;
-	}
-	if (locks)
-		(void)fclose(locks);
-	return found;
-}
-
 /*
  * Detects a volume snapshot, whose lock file has the original's pid and inode number. We hold the
  * lock on FD, so if that pid still locks that inode number, it is using the original. A copy that
@@ -127,7 +109,8 @@ static long find_original_user(int fd)
 		return 0;
 	const char *has_marker = strstr(text, original_line);
 	long pid = strtol(has_marker ? has_marker + strlen(original_line) : text, NULL, 10);
-	return pid > 0 && pid != getpid() && has_lock(pid, st.st_ino) ? pid : 0;
+	return pid > 0 && pid != getpid() && proc_locks_has_flock((pid_t)pid, 0, st.st_ino) ? pid
+											    : 0;
 }
 
 /* The pid is informational; the lock works without it. */

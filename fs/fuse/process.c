@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <linux/capability.h>
 #include <signal.h>
 #include <stdint.h>
@@ -16,6 +15,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "base/proc_locks.h"
 #include "process/mountinfo.h"
 
 enum { STATUS_SIZE = 2048 };
@@ -160,23 +160,10 @@ bool process_sees_all(void)
 bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode)
 {
 	struct statx attr;
-	char line[128];
-	bool holds = false;
 
 	/* AT_STATX_DONT_SYNC avoids a request to this daemon. */
 	if (statx(AT_FDCWD, mountpoint, AT_STATX_DONT_SYNC, 0, &attr) < 0)
 		return false;
-	FILE *locks = fopen("/proc/locks", "re");
-	while (locks && !holds && fgets(line, sizeof(line), locks)) {
-		unsigned major, minor;
-		uint64_t number;
-		int pid;
-		holds = sscanf(line, "%*u: FLOCK ADVISORY WRITE %d %x:%x:%" SCNu64, &pid, &major,
-			       &minor, &number) == 4 &&
-			pid == process && number == inode && major == attr.stx_dev_major &&
-			minor == attr.stx_dev_minor;
-	}
-	if (locks)
-		(void)fclose(locks);
-	return holds;
+	return proc_locks_has_flock(process, makedev(attr.stx_dev_major, attr.stx_dev_minor),
+				    inode);
 }
