@@ -273,6 +273,7 @@ def check_copied(mnt, old, name, tool):
 def test_a_publication_makes_few_requests():
     """A FUSE request costs more than its operation; on a fast disk, requests cost more than the I/O."""
     roots, expected = 20, 17
+    cache_s, per_expiry = 0.02, 3  # the kernel asks again for the attributes of two directories, and for a name
     with Store() as store, store.mount("debug") as mnt:
         space = pdb.Space(mnt / "space")
         root = put(mnt, b"root")
@@ -281,16 +282,17 @@ def test_a_publication_makes_few_requests():
             return len(re.findall(r"opcode: (?!RELEASE|FORGET|BATCH_FORGET)", mnt.daemon.output()))
 
         publish(mnt, root)
-        before = requests()
+        before, start = requests(), time.monotonic()
         for _ in range(roots):
             lock = space.lock()
             for _ in range(4):
                 space.read_root()
             space.publish(tuple(root))
             space.unlock(lock)
+        expiries = (time.monotonic() - start) // cache_s
         made = (requests() - before) / roots
         print(f"      {made:.1f} requests that a client waits for")
-        check(made < expected + 1, f"{made} requests for each root, want {expected}")
+        check(made < expected + 1 + per_expiry * expiries / roots, f"{made} requests for each root, want {expected}; {expiries} expiries")
 
 
 def test_sessions_that_write_nothing_cost_nothing():

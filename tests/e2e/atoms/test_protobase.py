@@ -9,7 +9,8 @@ import re
 
 import pytest
 
-from lib import Store, check, check_eq, check_in, let_time_pass, protofs, read_text, rng, run, temporary_dir, write
+from cloud_lib import settle
+from lib import Store, check, check_eq, check_in, let_time_pass, protofs, read_text, rng, run, temporary_dir
 from protobase_lib import ALONE, ENVIRONMENT, PACKAGE, Clients, check_commits_while_removing, names, python
 
 ROUNDS = int(os.environ.get("ROUNDS") or 8)
@@ -103,7 +104,7 @@ except ProtofsError as error:
 def test_objects_are_what_the_cloud_holds():
     with Store() as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
         python(SHOP, mnt)
-        write(mnt / ".ctl/flush", b"1")
+        settle(mnt)
         done = python("""
 import dataclasses, json, sys
 import protofs

@@ -5,12 +5,13 @@ import json
 import os
 import resource
 import stat
+import subprocess
 import threading
 import time
 
 import pytest
 
-from lib import (PROTOFS, STRACE, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, need,
+from lib import (PROTOFS, STRACE, TIMEOUT, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, need,
                  new_uuid, protofs, publish, read, run, temporary_dir, wait_for, xxh3)
 
 
@@ -272,21 +273,16 @@ def test_set_shows_the_root_that_it_has_published():
     need("strace")
     with Store() as store, store.mount() as mnt:
         ours, *others = put_atoms(mnt, 3)
-        done = threading.Event()
-
-        def publish_others():
-            while not done.wait(0.1):
+        hold = "-e", "trace=renameat", "-e", f"inject=renameat:delay_exit={TIMEOUT:.0f}s"
+        with subprocess.Popen([*STRACE, "-o", "/dev/null", *hold, PROTOFS, "root", mnt, "set", str(ours), "--json"],
+                              stdout=subprocess.PIPE) as tracer:
+            try:
+                wait_for(lambda: seqs(mnt), "the command's root")
                 for pointer in others:
                     publish(mnt, pointer)
-
-        thread = threading.Thread(target=publish_others)
-        thread.start()
-        try:
-            text = run([*STRACE, "-o", "/dev/null", "-e", "trace=renameat", "-e",
-                        "inject=renameat:delay_exit=500000", PROTOFS, "root", mnt, "set", str(ours), "--json"]).out
-        finally:
-            done.set()
-            thread.join()
+            finally:
+                tracer.kill()  # its tracee continues
+            text = tracer.stdout.read()
         shown = json.loads(text)
         check_eq(Pointer.of_json(text), ours, "the root that is shown")
         check(shown["seq"] < current(mnt), "no other process has published")

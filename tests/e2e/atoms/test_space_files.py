@@ -270,7 +270,7 @@ def test_a_segment_cannot_be_mapped_writable():
 
 
 def test_o_sync_writes_are_durable():
-    with Store() as store, store.mount() as mnt:
+    with Store() as store, store.mount("flush_interval=1h") as mnt:
         name = new_uuid()
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_SYNC)
         data = b"".join(frame(b"%d" % n) for n in range(50))

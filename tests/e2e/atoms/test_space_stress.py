@@ -167,7 +167,6 @@ def test_everything_at_once():
         check_eq(read(mnt / ".ctl/errors"), b"", ".ctl/errors")
         mnt.remount()
         check_eq(small_files_of(mnt), before, "the auxiliary files after a clean stop")
-        os.sync()
         write(mnt / "space/last", b"synced", sync=True)
         mnt.kill9()
         mnt.start()

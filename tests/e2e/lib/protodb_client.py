@@ -43,7 +43,7 @@ HEADER = struct.Struct("<QB")
 PAGE_SIZE = 1 << 20
 BUFFER_MAX = 1 << 20
 SEGMENT_REUSE_MAX = 8 << 20
-LOCK_TIMEOUT_S = 5.0
+LOCK_TIMEOUT_S = 120.0  # polling is unfair: one client may wait for all commits of another
 LOCK_POLL_S = 0.01
 
 
@@ -141,7 +141,7 @@ class Space:
         sys(os.close, fd)
 
     def lock(self):
-        """Returns the locked descriptor. ProtoDB proceeds without the lock after 5 s; we raise TimeoutError."""
+        """Returns the locked descriptor. ProtoDB proceeds without the lock after 5 s; we wait longer, and raise TimeoutError."""
         sys = self.sys
         fd = sys(os.open, self.at("space_root.lock"), os.O_RDWR | os.O_CREAT, 0o777)
         deadline = time.monotonic() + LOCK_TIMEOUT_S

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cloud_lib import flush
+from cloud_lib import flush, settle
 from file_bucket import cloned, clouded
 from lib import (MIB, Store, check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, refused, stats, wait_for,
                  write)
@@ -26,7 +26,7 @@ class Files:
                 write(mnt / name, data)
             write(mnt / ".ctl/sync", b"1")
             if hasattr(store, "cloud"):
-                flush(mnt)
+                settle(mnt)  # a superseded delta would be a second copy
         self.part = max(Path(store.dir).glob("segments/*/*"), key=os.path.getsize)
         self.table, self.blocks = (Path(store.dir, "sealed", self.part.parent.name, self.part.name + suffix)
                                    for suffix in (".table", ".blocks"))

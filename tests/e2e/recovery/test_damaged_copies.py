@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 from backup_lib import segments_in
+from cloud_lib import settle
 from lib import (MIB, Store, check_eq, check_in, file_names, flip, protofs, random_bytes, read, refused, shell, temporary_dir,
                  wait_for, write)
 
@@ -47,7 +48,7 @@ def test_a_backup_inside_its_store_is_reported():
 def test_the_upload_follows_the_url_not_the_directory():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store, store.mount() as mnt:
         write(mnt / "a", b"1")
-        protofs("flush", mnt)
+        settle(mnt)
         shell(f"cd {base} && mv bucket old && cp -a old new && mv new bucket")
         write(mnt / "b", b"2")
         protofs("flush", mnt)
@@ -58,7 +59,7 @@ def test_a_deleted_directory_is_reported_and_filled_again():
     with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store, store.mount() as mnt:
         data = random_bytes(6 * MIB)
         write(mnt / "a", data)
-        protofs("flush", mnt)
+        settle(mnt)
         shutil.rmtree(f"{base}/bucket")
         write(mnt / "b", b"2", sync=True)
         wait_for(lambda: "is its filesystem mounted?" in protofs("status", mnt, ok=None).out, "the cause")

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloud_lib import faulty, flush
+from cloud_lib import faulty, flush, settle
 from lib import (PROTOFS, Store, acl, flip, frame, is_root, protofs, put, random_bytes, read, refused, run,
                  temporary_dir, write)
 
@@ -270,8 +270,9 @@ def test_one_file_costs_few_bytes(out):
             for name, size in ("before", 12 * MIB), ("wanted", 100_000), ("after", 12 * MIB):
                 write(mnt / name, random_bytes(size), sync=True)
             expected = {"wanted": read(mnt / "wanted")}
-            flush(mnt)
             protofs("backup", mnt, f"{out}.backup")
+            settle(mnt)
+            mnt.kill9()  # an unmount may abandon a request, which the server counts later
         mark = server.mark()
         protofs("export", store.url, "wanted", "--endpoint", server.endpoint, "--to", out, env=store.env)
         assert contents(out) == expected

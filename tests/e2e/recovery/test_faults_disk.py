@@ -561,7 +561,7 @@ def test_a_mount_that_needs_space_resumes_when_there_is_some():
             wait_for(lambda: os.path.exists(mnt / "lost0"), "a file that was lost")
             write(mnt / "new", b"new", sync=True)
             write(mnt / ".ctl/flush", b"1")
-            check_in("is no longer read-only", mnt.output(), "what the daemon says")
+            wait_for(lambda: "is no longer read-only" in mnt.output(), "the line in the log")
             for _ in range(2):
                 check_eq({name: read(mnt / name) for name in file_names(mnt)}, {"new": b"new", **files}, "the files")
                 mnt.remount()

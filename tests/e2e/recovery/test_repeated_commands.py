@@ -10,8 +10,9 @@ import subprocess
 
 import pytest
 
-from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, need, protofs, read, read_text, refused, run, sample,
-                 temporary_dir, wait_for, write)
+from cluster_lib import listening
+from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, children_of, has_ended, need, protofs, read, read_text,
+                 refused, run, sample, temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
@@ -100,7 +101,7 @@ def test_cluster_create():
 @pytest.fixture
 def leader():
     with Store(init=False) as store:
-        protofs("cluster", "create", store, "--layout", "files")
+        protofs("cluster", "create", store, "--layout", "files", *listening())
         with store.mount() as mnt:
             yield mnt
 
@@ -128,7 +129,7 @@ def test_cluster_join(leader):
 def test_a_used_token_only_finishes_its_own_join(leader):
     with temporary_dir() as base:
         token, mnt = invite(leader), f"{base}/mnt"
-        args = ["cluster", "join", f"{base}/store", token, "--mount", mnt]
+        args = ["cluster", "join", f"{base}/store", token, "--mount", mnt, *listening()]
         list(traced(base, args, "-P", f"{base}/store.partial/store", "-e", "inject=/^rename:signal=KILL"))
         check_eq([member["votes"] for member in others(leader)], [False], "the new members' votes")
         run(["cp", "-a", f"{base}/store.partial", f"{base}/copy.partial"])
@@ -197,8 +198,10 @@ def test_a_first_mount_that_dies_at_its_first_manifest(stored, encrypted):
         with subprocess.Popen([PROTOFS, *args, "-f"], env=env, start_new_session=True) as first:
             try:
                 wait_for(lambda: fault.hits, "the manifest")
+                children = children_of(first.pid)
             finally:
                 os.killpg(first.pid, 9)
+        wait_for(lambda: all(map(has_ended, children)), "its children to release their locks")
         protofs(*args, env=env)
         write(f"{base}/mnt/file", b"data")
         protofs("umount", f"{base}/mnt")

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from cloud_lib import flush
+from cloud_lib import flush, settle
 from cluster_lib import Cluster
 from file_bucket import clouded
 from lib import (MIB, Store, check, check_eq, check_errno, check_in, flip, new_uuid, protofs, put, random_bytes, read, read_text,
@@ -162,6 +162,7 @@ def test_the_disk_and_the_bucket_repair_each_other():
         check_eq(json.loads(protofs("scrub", mnt, "--json").out)["repaired_bytes"], CHUNK, "what the command repairs")
         check_eq((stats(mnt)["scrub_repaired_bytes"], reasons(mnt)), (CHUNK, []), "the status")
 
+        settle(mnt)
         corrupt(store / "segments", content[:MIB // 2])
         path, offset = corrupt(store.cloud.dir, content)
         protofs("config", "set", mnt, "scrub_interval=1s", "scrub_bucket=yes")

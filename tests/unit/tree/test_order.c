@@ -55,6 +55,7 @@ static int64_t size_after_cut(struct disk *disk, uint64_t seed)
 
 START_TEST(names_wait_for_their_bytes)
 {
+	const struct engine_options idle = {.flush_interval_ms = 3600000};
 	const struct tree_options options = {.no_flusher = true};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "old", .mode = S_IFREG | 0600};
 	struct disk *disk = sim_disk_new(7);
@@ -66,7 +67,7 @@ START_TEST(names_wait_for_their_bytes)
 	ck_assert_ptr_nonnull(data);
 	memset(data, 'x', SIZE);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(engine_open(disk, &idle, NULL, &engine), 0);
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);

@@ -11,8 +11,8 @@ from enum import Enum
 from typing import Any
 
 from cluster_lib import free_port
-from lib import (PATIENCE, PROTOFS, Result, check, check_eq, check_output, detach, die_with_parent, is_mounted, mounted_below, pause,
-                 preloading, protofs, read, read_text, stats, wait_for, write)
+from lib import (PATIENCE, PROTOFS, Result, check, check_eq, check_output, detach, die_with_parent, has_ended, is_mounted, mounted_below,
+                 pause, preloading, protofs, read, read_text, stats, wait_for, write)
 from s3_lib import clean_environment
 
 from .buckets import Bucket
@@ -238,7 +238,7 @@ class Machine:
 
     def power_off(self) -> None:
         for pid in self.kill_all(signal.SIGKILL) if self.is_started else ():
-            wait_for(lambda: not glob.glob(f"/proc/{pid}/task/*/fd/*"), f"a child of {self.name} has closed its files")
+            wait_for(lambda: has_ended(pid), f"a child of {self.name} has closed its files")
         self.crash()
         with contextlib.suppress(FileNotFoundError):
             os.unlink(self.pause_request)
