@@ -30,6 +30,7 @@
 #include "store/config/options.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
+#include "store/remote/downloader.h"
 #include "store/remote/properties.h"
 #include "store/remote/tier.h"
 #include "store/store.h"
@@ -352,6 +353,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (code == 0 && self->store.cloud)
 		code = store_cloud_start_tier(self->store.cloud, cluster_peer_cache(self->cluster),
 					      err);
+	if (code == 0 && self->store.cloud && lifecycle_state() != LIFECYCLE_STOPPING)
+		code = downloader_start(self->store.cloud, err);
 	/* A member that has unmounted takes a role only to complete the bucket. */
 	const bool serves = code == 0 && (serve->fs || lifecycle_state() != LIFECYCLE_STOPPING);
 	if (code == 0 && role == CLUSTER_LEADER)

@@ -34,6 +34,7 @@
 #include "engine/segment/change_log.h"
 #include "engine/segment/listen.h"
 #include "engine/segment/open_files.h"
+#include "engine/segment/origin.h"
 #include "engine/segment/segment_slots.h"
 #include "engine/segment/segment_state.h"
 #include "engine/segment/segment_table.h"
@@ -84,9 +85,6 @@ struct part {
 	struct sealed_header *verified; /* for sealed_reopen(), or NULL; set once, owned */
 };
 
-/* See download.c. */
-enum download_state { DOWNLOAD_UNKNOWN, DOWNLOAD_NONE, DOWNLOAD_WHOLE, DOWNLOAD_DAMAGED };
-
 /* See resident.h. */
 enum residence { RESIDENCE_BY_CLASS, RESIDENCE_KEPT, RESIDENCE_EVICTABLE };
 
@@ -97,9 +95,8 @@ struct engine_segment {
 	uint32_t node;
 	enum engine_class class;
 
-	/* Needs no local files: it came with a clone, or was shed (shed.c). Never reverts. */
-	atomic_bool inherited;
-	atomic_bool has_parts; /* it is inherited, and may have some: see inherited_parts.h */
+	_Atomic enum segment_origin origin;
+	atomic_bool has_parts; /* it is inherited, and may have part files */
 
 	/* Has a directory that missing.c has not inspected yet. Used only during the open. */
 	bool listed;
@@ -117,8 +114,8 @@ struct engine_segment {
 	atomic_uint removers;
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
 	atomic_bool asks;
-	atomic_bool table_failed; /* see engine_table_has_failed() */
-	_Atomic enum download_state download;
+	atomic_bool table_failed;     /* see engine_table_has_failed() */
+	atomic_bool has_old_download; /* see old_download.c */
 	_Atomic enum residence residence;
 	struct segment_usage usage;
 
@@ -138,13 +135,14 @@ struct engine_segment {
 	/* The catalogue has a record of it. Set at open and by segment_record(); it is stable for the owner of APPENDING. */
 	bool registered;
 
+	bool downloading;   /* see download.c */
 	atomic_bool slowed; /* an append has waited at disk_max, and may now exceed it once */
 
 	enum segment_loaded loaded; /* see segment_state.h */
 	unsigned commits_waiting;   /* waiting for a writeback slice; blocks further slices */
 	unsigned poisoned_in_a_row; /* open parts, since a commit succeeded */
 	uint64_t seal_retry_ms;     /* earliest retry after a failed seal */
-	uint8_t flags; /* CATALOGUE_REMOTE and _FILELESS; while it is FOUND, _BEGUN, too */
+	uint8_t flags; /* CATALOGUE_FILELESS; _REMOTE if it is OWN; _BEGUN while it is FOUND */
 	unsigned writers;
 	uint32_t epoch;
 	uint64_t length;
@@ -350,12 +348,14 @@ MUST_CHECK int segment_load_parts(struct engine_segment *segment, struct reterr 
 /* Segment locked: the part that holds OFFSET < length, referenced; NULL if there is none. */
 struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
 
-/* ---- download.c: no lock held ---------------------------------------------------------------- */
+/* ---- old_download.c: no lock held ------------------------------------------------------------ */
 
-bool download_may_exist(const struct engine_segment *segment); /* by its class; under any lock */
-/* False unless the segment's download has these bytes, intact. */
-bool download_read(struct engine_segment *segment, uint8_t *data, size_t size, uint64_t offset);
-uint64_t download_size(struct engine_segment *segment); /* on the disk */
+/* Both run during the open. */
+void old_download_find(struct engine_segment *segment);
+void old_download_convert_all(struct engine *e);
+/* False unless the segment has such a file with these bytes, intact. */
+bool old_download_read(struct engine_segment *segment, uint8_t *data, size_t size, uint64_t offset);
+uint64_t old_download_size(struct engine_segment *segment); /* on the disk */
 
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 
@@ -466,6 +466,8 @@ MUST_CHECK int segment_frames_before(struct engine_segment *segment, struct part
 				     struct reterr *err);
 
 /* ---- stage.c -------------------------------------------------------------------------------- */
+
+#define STAGE_DIR "staging"
 
 /* Removes what an earlier run left. */
 void stage_clear(struct engine *e);

@@ -1,10 +1,4 @@
-/*
- * A download is a durable local copy of a run that is inherited, or that an earlier version has
- * evicted. Its bytes count as local, but the segment's record and parts stay as they are.
- * It is deleted with its segment.
- *
- * Other inherited segments must stay evictable, and are downloaded into sealed parts instead.
- */
+/* A download makes remote parts local (locate.h). Its caller decides which ones, and when. */
 #ifndef PROTOFS_ENGINE_DOWNLOAD_H
 #define PROTOFS_ENGINE_DOWNLOAD_H
 
@@ -12,25 +6,38 @@
 
 #include "engine/engine.h"
 
-/* Whether a read of SEGMENT may have to fetch. */
-bool engine_needs_remote(struct engine *e, struct engine_segment *segment);
+enum engine_download_scope {
+	/* Everything that is not local, as long as the disk has space. */
+	ENGINE_DOWNLOAD_ALL,
+	/*
+	 * Only while there is room to spare, and nothing that this store has evicted. A writer's runs
+	 * are left to its tree, which needs them in any case.
+	 */
+	ENGINE_DOWNLOAD_SPARE,
+};
 
-/*
- * Downloads SEGMENT, and resumes an earlier attempt. One call at a time. -ECANCELED: *STOP was set;
- * -ENOENT: the segment was removed; or the errors of the remote and the disk.
- */
-MUST_CHECK int engine_download(struct engine *e, struct engine_segment *segment,
-			       const atomic_bool *stop);
+struct engine_download {
+	enum engine_download_scope scope;
+	/* Optional: supplies and verifies absent bytes, in place of the engine's reader. */
+	struct remote_reader *from;
+	const atomic_bool *stop; /* optional */
+	bool offline;            /* fail with -EREMOTE instead of using the engine's reader */
+};
 
-/* The bytes of SEGMENT that engine_download_part() has yet to fetch. Evicted ones do not count. */
-uint64_t engine_download_pending(struct engine *e, struct engine_segment *segment);
+/* The bytes of SEGMENT that a download with this scope has yet to fetch. */
+uint64_t engine_download_pending(struct engine_segment *segment, enum engine_download_scope scope);
 /*
- * Downloads the next part through FROM, which verifies its bytes. One call at a time. If FROM fails,
- * what has arrived is kept. RET_END is always set: the end of the new part, or 0. -ENOSPC there is no
- * room to spare; -ENOENT the segment was removed, or lacks nothing; -EROFS; errors of FROM and the disk.
+ * Downloads the next part, after any other download of SEGMENT. If the remote fails, the absent bytes
+ * that have arrived are kept. RET_END is always set: the end of the new part, or 0. No lock held.
+ *
+ * -ENOSPC there is no room; -ENOENT the segment was removed, or lacks nothing; -ECANCELED *STOP was
+ * set; -EROFS; errors of the remote and the disk.
  */
-MUST_CHECK int engine_download_part(struct engine *e, struct engine_segment *segment,
-				    struct remote_reader *from, uint64_t *ret_end,
+MUST_CHECK int engine_download_part(struct engine_segment *segment,
+				    const struct engine_download *how, uint64_t *ret_end,
 				    struct reterr *err);
+/* The same for all parts. Returns 0 in place of -ENOENT. */
+MUST_CHECK int engine_download(struct engine_segment *segment, const struct engine_download *how,
+			       struct reterr *err);
 
 #endif

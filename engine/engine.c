@@ -199,8 +199,9 @@ static int apply_record(struct engine_segment *segment, const struct catalogue_r
 	segment->born_root = record->born_root;
 	segment->registered = true;
 	segment->flags = record->flags & (CATALOGUE_REMOTE | CATALOGUE_BEGUN | CATALOGUE_FILELESS);
-	if (record->flags & CATALOGUE_INHERITED && record->state <= CATALOGUE_SEALED)
-		return segment_set_inherited(segment, record->length);
+	const enum segment_origin origin = origin_of_flags(record->flags);
+	if (origin != ORIGIN_OWN && record->state <= CATALOGUE_SEALED)
+		return segment_set_absent(segment, origin, record->length);
 	switch ((enum catalogue_state)record->state) {
 	case CATALOGUE_OPEN:
 		segment->length = record->length;
@@ -267,7 +268,7 @@ static int check_grown(struct engine *e, struct engine_segment *segment)
 	struct part_list list;
 
 	bool whole = segment->class == ENGINE_CLASS_RESTORED && segment->epoch <= 1;
-	if (segment->state != SEGMENT_SEALED || segment->inherited || whole)
+	if (segment->state != SEGMENT_SEALED || !segment_may_grow(segment) || whole)
 		return 0;
 	int r = part_list_load(e->disk, &segment->uuid, &list);
 	if (r < 0)
@@ -307,7 +308,7 @@ static int check_known(void *arg, const struct uuid *uuid)
 	if (segment)
 		segment->listed = true;
 	/* The files of a shed segment are leftovers. */
-	if (segment && segment->inherited && !(segment->flags & CATALOGUE_REMOTE))
+	if (segment && segment->origin == ORIGIN_INHERITED)
 		return segment->has_parts ? 0 : inherited_parts_load(segment);
 	if (segment && (e->opened.catalogue_damaged || catalogue_was_torn(e->catalogue)))
 		return check_grown(e, segment);
@@ -324,7 +325,7 @@ static int check_known(void *arg, const struct uuid *uuid)
 }
 
 /*
- * Finds out which bytes are remote: loads the part lists of evicted segments, and looks for downloads.
+ * Finds out which bytes are remote: loads the part lists of evicted segments.
  * Other lists load lazily. After a failure, the next read retries and returns the error.
  */
 static void load_remote(struct engine *e)
@@ -333,10 +334,10 @@ static void load_remote(struct engine *e)
 
 	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
 	     number = engine_segment_number(segment)) {
-		if (segment->flags & CATALOGUE_REMOTE)
-			(void)!segment_load_parts(segment, NULL);
-		if (segment->remote > 0)
-			(void)download_size(segment);
+		if (engine_is_own(segment) && !(segment->flags & CATALOGUE_REMOTE))
+			continue;
+		(void)!segment_load_parts(segment, NULL);
+		old_download_find(segment);
 	}
 }
 
@@ -441,6 +442,8 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 	}
 	if (r == 0)
 		recover_roots_restore(e);
+	if (r == 0 && !engine_is_read_only(e))
+		old_download_convert_all(e);
 	if (r < 0) {
 		destroy(e);
 		if (!(err && err->code))

@@ -9,7 +9,10 @@
 
 #include "engine/engine.h"
 
-/* Adds the segment, or gives it the new length. -EINVAL invalid, or not a following clone. */
+/*
+ * Adds the segment, or gives it the new length. One that grows keeps its local parts.
+ * -EINVAL invalid, or not a following clone.
+ */
 MUST_CHECK int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
 				     struct reterr *err);
 /*

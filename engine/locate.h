@@ -9,7 +9,7 @@
  *              download               eviction                 shedding
  *    ABSENT  ------------>  LOCAL  ------------>  EVICTED  ------------>  ABSENT
  *            <------------         <------------
- *              bad table       download of metadata
+ *              bad table          download
  *
  * Corrupt and lost ranges (damage.h) are independent of these states, and so is the block cache.
  * An answer may be outdated when it is returned. No call waits for the remote.
@@ -35,5 +35,13 @@ MUST_CHECK int engine_locate(struct engine_segment *segment, uint64_t offset,
 			     struct engine_range *ret);
 /* How many bytes of SEGMENT are in this state. Does not read the disk. */
 uint64_t engine_bytes_in(struct engine_segment *segment, enum engine_location location);
+/* Whether all of them are local. */
+bool engine_is_local(struct engine_segment *segment);
+
+/*
+ * Whether this store has written SEGMENT or copied it from its leader, and has kept its tables.
+ * Otherwise the bucket has all of it. That says nothing about what is on this disk.
+ */
+bool engine_is_own(const struct engine_segment *segment);
 
 #endif

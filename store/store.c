@@ -371,7 +371,6 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 			  !store_role_follows(store->opened.role),
 		.claim = use >= STORE_CLOUD_CLAIM,
 		.restoring = use == STORE_CLOUD_RESTORE,
-		.keep_all = use == STORE_CLOUD_FETCH,
 		.freeze_cache = store->freeze_cache,
 		.report = options->report,
 		.report_arg = options->report_arg,

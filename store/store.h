@@ -99,7 +99,6 @@ MUST_CHECK int store_open(struct store *store, const struct engine_options *opti
 enum store_cloud_use {
 	STORE_CLOUD_READ,    /* connected by the first read that needs it */
 	STORE_CLOUD_LOOK,    /* connected at once, so that invalid settings fail the open */
-	STORE_CLOUD_FETCH,   /* and every block read is cached, up to cache_max */
 	STORE_CLOUD_UPLOAD,  /* and the uploader runs, unless the store is read-only */
 	STORE_CLOUD_CLAIM,   /* and it uploads a manifest even if the store is empty */
 	STORE_CLOUD_RESTORE, /* and its manifests say that the filesystem is not complete yet */

@@ -239,7 +239,7 @@ static void report_localize(struct flusher *flusher, int r, bool *reported)
 
 static void download_round(struct flusher *flusher)
 {
-	enum { RETRY_MS = 10000, RETRY_BYTES_PER_MS = 32 << 10 };
+	enum { RETRY_MS = 10000 };
 	struct collector *gc = flusher->tree->gc;
 
 	if (!may_localize(flusher->tree) || !localize_lacks_runs(gc)) {
@@ -255,9 +255,8 @@ static void download_round(struct flusher *flusher)
 	const int r = localize_runs(gc);
 	if (r != -ECANCELED && !atomic_load(&gc->stopping))
 		report_localize(flusher, r, &flusher->download_failed);
-	if (r < 0) /* each attempt verifies what the earlier ones have written */
-		flusher->download_retry_ms = clock_now_ms() + RETRY_MS +
-					     atomic_load(&gc->runs_size) / RETRY_BYTES_PER_MS;
+	if (r < 0)
+		flusher->download_retry_ms = clock_now_ms() + RETRY_MS;
 	atomic_store(&flusher->download, r < 0 ? RUNS_AWAITING_RETRY : RUNS_LOCAL);
 }
 

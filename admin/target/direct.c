@@ -20,6 +20,7 @@
 #include "engine/damage.h"
 #include "engine/disk.h"
 #include "engine/history.h"
+#include "engine/locate.h"
 #include "engine/meta/superblock.h"
 #include "engine/portable.h"
 #include "fs/collect/name_damage.h"
@@ -363,18 +364,17 @@ static int direct_read(struct target *target, const struct uuid *uuid, void *dat
 	return r < 0 ? read_failed(r, uuid, offset, err) : 0;
 }
 
-/* Only for inherited segments: the checksums of local ones are cheap to read. */
+/* Only for segments with absent parts: the tables of the others are cheap to read. */
 static bool direct_sum_known(struct target *target, const struct uuid *uuid, uint64_t length,
 			     struct hash *ret)
 {
 	struct direct *direct = direct_of(target);
 	struct engine_segment *segment = engine_segment_find(direct->engine, uuid);
-	struct engine_segment_info info;
 
 	if (!segment || !direct->store.cloud)
 		return false;
-	engine_segment_info(direct->engine, segment, &info);
-	return info.inherited && store_cloud_checksum(direct->store.cloud, uuid, length, ret);
+	return engine_bytes_in(segment, ENGINE_ABSENT) > 0 &&
+	       store_cloud_checksum(direct->store.cloud, uuid, length, ret);
 }
 
 static int direct_sums(struct target *target, const struct uuid *uuid, struct checksum_file *ret,

@@ -7,7 +7,7 @@
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
-enum { AHEAD_BLOCKS = 3, QUIET_MS = 200, AWAIT_STEP_MS = 5, AWAIT_MAX_MS = 200 };
+enum { QUIET_MS = 200, AWAIT_STEP_MS = 5, AWAIT_MAX_MS = 200 };
 
 /* Whether the fetches in flight could fill the cache. A small cache is always that full. */
 static bool is_nearly_full(struct block_cache *cache)
@@ -43,7 +43,8 @@ int cloud_download_read(struct remote_reader *base, const struct uuid *segment, 
 	}
 	if (offset % reader->block_size == 0 && atomic_load(&reader->reads) == 0 &&
 	    clock_now_ms() >= atomic_load(&reader->read_ms) + QUIET_MS)
-		reader_ahead_of(reader, segment, offset, AHEAD_BLOCKS);
+		reader_ahead_of(reader, segment, offset,
+				concurrency_limit(&reader->cache->concurrency));
 	return reader_read_blocks(reader, READ_WHOLE, segment, data, size, offset, ret, err);
 }
 

@@ -7,7 +7,10 @@
 
 #include "cloud/cloud.h"
 
-/* As READ. While other reads need the remote, it has only one request in flight. */
+/*
+ * As READ. It keeps as many requests in flight as the cache's limit on concurrent fetches allows, but
+ * only one while other reads need the remote.
+ */
 MUST_CHECK int cloud_download_read(struct remote_reader *reader, const struct uuid *segment,
 				   void *data, size_t size, uint64_t offset, size_t *ret,
 				   struct reterr *err);

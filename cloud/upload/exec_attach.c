@@ -7,7 +7,7 @@
 #include "cloud/upload/census_file.h"
 #include "cloud/upload/exec.h"
 
-/* Inherited bytes exist only in the remote that the clone was made from. */
+/* A store with inherited segments belongs to the bucket that it was cloned from. */
 static bool has_inherited(struct segment_source *source)
 {
 	struct source_segment segment;

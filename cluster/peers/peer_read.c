@@ -139,7 +139,7 @@ static int read_peers(struct remote_reader *base, const struct uuid *segment, vo
 			       .number = size < PEER_READ_MAX ? size : PEER_READ_MAX};
 	struct cluster_config config;
 
-	/* An inherited segment has neither checksums nor an index here: it needs the objects' own. */
+	/* An inherited segment may have no table here that would verify a peer's bytes. */
 	if (!reader->repairs &&
 	    (!identify(cluster, segment, &read.segment) || read.segment.inherited))
 		return reterr_set(err, -ENOENT, "the segment was removed or inherited");

@@ -409,8 +409,7 @@ static int clone_main(int argc, char **argv)
 static const struct argp_option clone_options[] = {
 	AT_OPTION,
 	KEY_OPTIONS,
-	{"full", OPTION_FULL, NULL, 0,
-	 "Fetch everything now, and keep it in the cache on this disk", 0},
+	{"full", OPTION_FULL, NULL, 0, "Fetch everything now, and keep it on this disk", 0},
 	{"take-over", OPTION_TAKE_OVER, NULL, 0,
 	 "Make the clone writable, and fence the bucket's previous owner", 0},
 	{"allow-data-loss", 'a', NULL, 0,

@@ -145,7 +145,7 @@ uint64_t damage_heal_table(struct engine_segment *segment, uint64_t start)
 	struct reterr why = {0};
 	bool healed = false;
 
-	if (segment->inherited || !e->opened.writable)
+	if (segment_parts_are_copies(segment) || !e->opened.writable)
 		return 0;
 	segment_lock(segment);
 	h.part = segment_part_at(segment, start);

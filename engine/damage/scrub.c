@@ -46,7 +46,7 @@ void engine_damage_note(struct engine *e, const struct segment_range *range)
 
 	if (!segment || segment_load_parts(segment, NULL) < 0)
 		return; /* a read records the failure */
-	if (segment->inherited && !segment->has_parts) {
+	if (segment_parts_are_copies(segment) && !segment->has_parts) {
 		damage_set_corrupt(segment, range->from, range->to);
 		return;
 	}
@@ -83,8 +83,6 @@ uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from)
 {
 	struct segment_range corrupt;
 
-	if (segment->class == ENGINE_CLASS_TREE_RUN) /* it may have a download */
-		return from;
 	segment_lock(segment);
 	struct part *part = segment_part_at(segment, from);
 	uint64_t to = part && part->location == ENGINE_ABSENT ? part->end : from;
@@ -92,7 +90,7 @@ uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from)
 	if (part && part->location == ENGINE_EVICTED)
 		to = marker_start(segment, part);
 	part_unref(part);
-	if (to <= from || download_size(segment) > 0)
+	if (to <= from)
 		return from;
 	return damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, &corrupt) ? corrupt.from : to;
 }
@@ -152,9 +150,6 @@ static int scrub_chunks(struct scrub *scrub, const struct chunks *chunks)
 	int r = 0;
 
 	scrub->result->repaired += damage_heal_table(scrub->segment, chunks->from);
-	if (chunks->remote && !scrub->remote) /* a download that fails here is repeated */
-		(void)download_read(scrub->segment, scrub->buffer,
-				    (size_t)(chunks->to - chunks->from), chunks->from);
 	/* The marker of an evicted part may hold some of its chunks. */
 	if (scrub->remote || !chunks->remote) {
 		r = read_chunks(scrub, chunks, 0);
@@ -162,7 +157,7 @@ static int scrub_chunks(struct scrub *scrub, const struct chunks *chunks)
 			scrub->result->verified += chunks->to - chunks->from;
 		if (!is_damage(chunks, r))
 			return r;
-	} else if (scrub->segment->inherited && !is_corrupt(scrub, chunks)) {
+	} else if (segment_parts_are_copies(scrub->segment) && !is_corrupt(scrub, chunks)) {
 		return 0;
 	}
 	r = 0;

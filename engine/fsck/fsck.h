@@ -129,11 +129,6 @@ void fsck_reopen(struct catalogue_record *record);
 MUST_CHECK int fsck_check_evicted(struct fsck *f, const struct sealed *sealed);
 MUST_CHECK int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment);
 
-/* ---- download.c ------------------------------------------------------------------------------ */
-
-/* Returns 1, or 0 if the segment of RECORD has no download. */
-MUST_CHECK int fsck_check_download(struct fsck *f, const struct catalogue_record *record);
-
 /* ---- rebuild.c ------------------------------------------------------------------------------- */
 
 /* In a repair: extends SEGMENT with new parts, up to TO or as far as the copies reach. */

@@ -198,10 +198,7 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 	uint64_t remote = 0;
 
 	segment->length = record->length;
-	int r = fsck_check_download(f, record);
-	if (r != 0)
-		return r < 0 ? r : 0;
-	r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check);
+	int r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check);
 	f->result.segments_undecided += segment->undecided;
 	if (r == 0 && check.wanted && !segment->undecided)
 		r = fill_ranges(&check);

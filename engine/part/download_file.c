@@ -1,4 +1,4 @@
-/* Writes and verifies the pages of a downloaded segment. */
+/* Reads and verifies the pages of an old download. */
 #include "engine/part/download_file.h"
 
 #include <errno.h>
@@ -22,25 +22,7 @@ uint64_t download_file_size(uint64_t length)
 	return length + (length + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE * SUM_SIZE;
 }
 
-int download_file_write(struct disk_file *file, const uint8_t *data, size_t size, uint64_t offset)
-{
-	const size_t stored = (size_t)download_file_size(size);
-	uint8_t *records = malloc(stored);
-
-	if (!records)
-		return -ENOMEM;
-	for (size_t done = 0; done < size; done += PART_PAGE_SIZE) {
-		const size_t piece = size - done < PART_PAGE_SIZE ? size - done : PART_PAGE_SIZE;
-		uint8_t *record = records + download_file_size(done);
-		store_le64(record, hash64_of(data + done, piece) + offset + done);
-		memcpy(record + SUM_SIZE, data + done, piece);
-	}
-	const int r = disk_write(file, records, stored, download_file_size(offset));
-	free(records);
-	return r;
-}
-
-int download_file_read(struct disk_file *file, uint8_t *data, size_t size, uint64_t offset)
+static int read_pages(struct disk_file *file, uint8_t *data, size_t size, uint64_t offset)
 {
 	uint8_t *record = malloc(RECORD_SIZE);
 	int r = record ? 0 : -ENOMEM;
@@ -74,7 +56,7 @@ int download_file_load(struct disk *disk, const struct uuid *segment, uint8_t *d
 	download_file_path(segment, true, path);
 	int r = disk_open(disk, path, DISK_READ, &file);
 	if (r == 0)
-		r = download_file_read(file, data, size, offset);
+		r = read_pages(file, data, size, offset);
 	disk_close(file);
 	return r;
 }

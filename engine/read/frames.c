@@ -152,7 +152,7 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 			  !damage_find(segment, ENGINE_DAMAGE_LOST, mark, from + 1, NULL);
 
 	*ret = near ? mark : 0;
-	if (near || low == 0 || !reader || !segment->inherited)
+	if (near || low == 0 || !reader || !segment_parts_are_copies(segment))
 		return 0;
 	int r = reader->ops->frame_before(reader, &segment->uuid, from, &hint, NULL);
 	if ((r == -ENOENT || r == -EBADMSG) &&
@@ -185,7 +185,7 @@ static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame 
 /* A download has indexed the zeros of a lost range, whereas the remote knows the frames after it. */
 static bool lacks_index(struct engine_segment *segment)
 {
-	return segment->inherited &&
+	return segment_parts_are_copies(segment) &&
 	       (engine_bytes_in(segment, ENGINE_ABSENT) > 0 ||
 		damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, NULL));
 }
@@ -217,7 +217,8 @@ static int list_frames(struct engine *e, struct engine_segment *segment, uint64_
 	}
 	/* The segment may have been shed meanwhile. */
 	if (absent || lacks_index(segment) ||
-	    ((r == -EBADMSG || r == -EIO) && (e->options.others || segment->inherited))) {
+	    ((r == -EBADMSG || r == -EIO) &&
+	     (e->options.others || segment_parts_are_copies(segment)))) {
 		n = 0;
 		r = follow_headers(&walk, from, frames, count, &n);
 	}
@@ -261,7 +262,7 @@ int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t fro
 	if (r < 0 || n == 0)
 		return r;
 	uint64_t end = frames[n - 1].offset + ENGINE_FRAME_HEADER_SIZE;
-	r = segment->inherited ? 0 : find_spurious(e, segment, &end);
+	r = segment_parts_are_copies(segment) ? 0 : find_spurious(e, segment, &end);
 	if (r < 0)
 		return r;
 	while (n && frames[n - 1].offset >= end)

@@ -263,10 +263,10 @@ static int read_pages(const struct source *source, uint64_t first, uint64_t coun
 	struct reterr why = {0};
 	int r = 0;
 
-	/* A download changes no record of the remote's damage. A scrub verifies both. */
+	/* An old download changes no record of the remote's damage, and a scrub verifies the remote. */
 	if (source->remote &&
-	    download_read(source->segment, data, run_size(source, first, count),
-			  source->part->start + first * PART_PAGE_SIZE) &&
+	    old_download_read(source->segment, data, run_size(source, first, count),
+			      source->part->start + first * PART_PAGE_SIZE) &&
 	    !(source->flags & ENGINE_READ_DISK))
 		return 0;
 	const int read = read_run(source, first, count, data, &why);
@@ -306,7 +306,7 @@ static struct page_key key_of(const struct source *source, uint64_t page)
 			       .index = (uint32_t)page,
 			       .start = source->part->start};
 
-	if (source->segment->inherited) {
+	if (segment_parts_are_copies(source->segment)) {
 		key.index += (uint32_t)(key.start / PART_PAGE_SIZE);
 		key.start = by_range | key.start % PART_PAGE_SIZE << 32 | page_size(source, page);
 	}
@@ -482,7 +482,7 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	if (!part->wal && part->location != ENGINE_ABSENT) {
 		struct reterr why = {0};
 		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
-		if ((r == -EBADMSG || r == -EIO) && source->segment->inherited) {
+		if ((r == -EBADMSG || r == -EIO) && segment_parts_are_copies(source->segment)) {
 			r = inherited_parts_bypass(source->segment, &source->part, &why);
 			part = source->part;
 		} else if (r == -EBADMSG || r == -EIO) {

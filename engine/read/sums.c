@@ -47,7 +47,7 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 		if (r == 0) {
 			r = sealed_mib_checksum(sealed, mib, ret);
 			part_release_sealed(e, part, sealed);
-		} else if (segment->inherited) {
+		} else if (segment_parts_are_copies(segment)) {
 			r = computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE,
 					      ret);
 		}

@@ -30,7 +30,8 @@ static void note_missing(struct engine_segment *segment, uint64_t from, uint64_t
 /* Other segments have no local parts, or are scanned by recovery. */
 static bool is_here(const struct engine_segment *segment)
 {
-	return segment->state == SEGMENT_SEALED && !segment->inherited && segment->length > 0;
+	return segment->state == SEGMENT_SEALED && !segment_parts_are_copies(segment) &&
+	       segment->length > 0;
 }
 
 static void inspect(struct engine_segment *segment)

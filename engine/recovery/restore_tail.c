@@ -184,7 +184,7 @@ int engine_restore_tail(struct engine *e, const struct uuid *uuid, uint64_t leng
 	if (!segment)
 		return 0;
 	engine_segment_info(e, segment, &info);
-	if (info.inherited || info.durable >= length)
+	if (!segment_may_grow(segment) || info.durable >= length)
 		return 0;
 	int r = engine_check_running(e, err);
 	if (r < 0) {

@@ -48,7 +48,7 @@ static bool length_of(struct engine_segment *segment, uint64_t wanted, struct re
 	segment_unlock(segment);
 	*ret = (struct remote_length){.segment = segment->uuid,
 				      .length = wanted < length ? wanted : length};
-	return !removed && !segment->inherited && ret->length > 0;
+	return !removed && engine_is_own(segment) && ret->length > 0;
 }
 
 /* Lets the transfer overlap the local flush. */

@@ -263,7 +263,7 @@ int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t star
 	}
 	if (r == 0) {
 		part_ref(part);
-		if (!segment->inherited) /* there the flag means that it was shed */
+		if (!segment_parts_are_copies(segment))
 			r = flag_segment(segment, CATALOGUE_REMOTE, err);
 		segment_unlock(segment);
 		if (r == 0)

@@ -101,7 +101,7 @@ static int check_empty(struct engine *e, struct reterr *err)
 	     number = engine_segment_number(segment)) {
 		struct engine_segment_info info;
 		engine_segment_info(e, segment, &info);
-		if (!info.inherited && info.state != ENGINE_SEGMENT_VOLATILE)
+		if (engine_is_own(segment) && info.state != ENGINE_SEGMENT_VOLATILE)
 			return reterr_set(err, -ENOTEMPTY, "the store has segments of its own");
 	}
 	return 0;
@@ -143,24 +143,7 @@ static int check_follows(struct engine *e, struct reterr *err)
 /* Owns SEALING. */
 static int record_inherited(void *arg)
 {
-	struct engine_segment *segment = arg;
-
-	segment_lock(segment);
-	const uint8_t flags = segment->flags;
-	segment->flags &= (uint8_t)~CATALOGUE_REMOTE; /* it would mean that the segment was shed */
-	segment->has_parts = true;
-	segment->inherited = true;
-	segment->loaded = LOADED_PARTS;
-	change_log_note(segment);
-	segment_unlock(segment);
-	const int r = segment_record(segment, CATALOGUE_SEALED, NULL);
-	if (r < 0) { /* so that the caller's next attempt records it */
-		segment_lock(segment);
-		segment->flags = flags;
-		segment->inherited = false;
-		segment_unlock(segment);
-	}
-	return r;
+	return origin_record_inherited(arg);
 }
 
 /* Owns SEALING. The mark keeps damage to the record from passing for a torn write. */
@@ -177,13 +160,13 @@ int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool 
 	char text[UUID_TEXT_LENGTH + 1];
 
 	int r = check_follows(e, err);
-	if (r == 0 && !segment->inherited)
+	if (r == 0 && engine_is_own(segment))
 		r = engine_seal(e, segment, err);
 	if (r == 0)
 		r = segment_load_parts(segment, err);
 	if (r < 0)
 		return r;
-	if (!segment->inherited)
+	if (engine_is_own(segment))
 		r = segment_with_sealing(segment, record_inherited, segment);
 	if (r == 0 && !keep)
 		r = segment_with_sealing(segment, drop_parts, segment);
@@ -192,20 +175,35 @@ int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool 
 		     : 0;
 }
 
-/* Returns the previous length. */
+/* Moves the end of the last part, which is absent. Returns the previous length. */
 static uint64_t set_length(struct engine_segment *segment, uint64_t length, uint64_t modified_ns)
 {
 	struct engine *e = segment_engine(segment);
 
 	segment_lock(segment);
 	const uint64_t before = segment->length;
-	segment->parts[0]->end = length;
-	segment->length = segment->durable = segment->sealed = segment->remote = length;
-	segment->frames_end = length;
+	segment->parts[segment->part_count - 1]->end = length;
+	segment->remote = segment->remote + length - before;
+	segment->length = segment->durable = segment->sealed = segment->frames_end = length;
 	change_log_note(segment);
 	segment->modified_ns = modified_ns ? modified_ns : e->clock->wall_ns(e->clock);
 	segment_unlock(segment);
 	return before;
+}
+
+/* Makes the last part an absent one that can end at LENGTH. A growing segment keeps its parts. */
+static int prepare_length(struct engine *e, struct engine_segment *segment, uint64_t length,
+			  struct reterr *err)
+{
+	struct engine_segment_info info;
+
+	if (!segment->has_parts)
+		return 0;
+	engine_segment_info(e, segment, &info);
+	if (length <= info.length)
+		return engine_follow_disown(e, segment, false, err);
+	const int r = inherited_parts_extend(segment);
+	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
 int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
@@ -216,13 +214,17 @@ int engine_follow_segment(struct engine *e, const struct engine_inherited *inher
 	int r = check_follows(e, err);
 	if (r < 0)
 		return r;
-	if (!segment || !segment->inherited)
+	if (!segment || engine_is_own(segment))
 		return inherit_group(e, inherited, 1, err);
 	r = check(inherited, err);
-	if (r == 0 && segment->has_parts)
-		r = engine_follow_disown(e, segment, false, err);
+	if (r == 0)
+		r = prepare_length(e, segment, inherited->length, err);
 	if (r < 0)
 		return r;
+	segment_lock(segment);
+	if (inherited->created_ns) /* it changes if the owner has created the segment again */
+		segment->created_ns = inherited->created_ns;
+	segment_unlock(segment);
 	const uint64_t before = set_length(segment, inherited->length, inherited->modified_ns);
 	r = segment_record(segment, CATALOGUE_SEALED, err);
 	if (r < 0) /* so that the caller's next attempt records it */

@@ -1,4 +1,4 @@
-/* Changes an inherited segment's list of parts; inherited_parts.h has their states. */
+/* Changes an inherited segment's list of parts. */
 #include "engine/remote/inherited_parts.h"
 
 #include <errno.h>
@@ -97,6 +97,17 @@ int inherited_parts_add(struct engine_segment *segment, struct part *absent, uin
 	return r;
 }
 
+int inherited_parts_extend(struct engine_segment *segment)
+{
+	int r = 0;
+
+	segment_lock(segment);
+	if (segment->parts[segment->part_count - 1]->location != ENGINE_ABSENT)
+		r = push_range(segment, ENGINE_ABSENT, segment->length, segment->length);
+	segment_unlock(segment);
+	return r;
+}
+
 int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 			   const struct reterr *why)
 {
@@ -137,7 +148,8 @@ int inherited_parts_drop(struct engine_segment *segment)
 	int r = list ? segment_remove_dir(segment, PART_TABLE) : -ENOMEM;
 	if (r == 0)
 		r = segment_remove_dir(segment, PART_DATA);
-	atomic_store(&segment->download, DOWNLOAD_UNKNOWN);
+	if (r == 0)
+		segment->has_old_download = false;
 	if (r == 0)
 		r = part_new_absent(segment->length, &list[0]);
 	if (r < 0) {

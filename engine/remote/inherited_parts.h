@@ -1,13 +1,6 @@
 /*
- * The parts of an inherited segment. They cover it without gaps, and each is in one of these states:
- *
- *            download              eviction               shedding
- *    ABSENT  ------------>  LOCAL  ------------>  EVICTED  ---------->  ABSENT, with CATALOGUE_REMOTE
- *          <------------
- *           bad table
- *
- * Only the first state is downloaded, so a download never undoes an eviction. The segment stays
- * inherited for the catalogue, the uploader and peers. Versions before 0.5.0 ignore its files.
+ * The parts of an inherited segment. They cover it without gaps, and locate.h has their states.
+ * Versions before 0.5.0 ignore their files.
  *
  * The list changes under the segment's lock, while no other thread owns SEALING.
  */
@@ -21,6 +14,8 @@ MUST_CHECK int inherited_parts_load(struct engine_segment *segment);
 /* Owns SEALING: ABSENT is now a sealed part up to END. -ENOMEM. */
 MUST_CHECK int inherited_parts_add(struct engine_segment *segment, struct part *absent,
 				   uint64_t end);
+/* Appends an empty absent part, unless the last one is absent. -ENOMEM. */
+MUST_CHECK int inherited_parts_extend(struct engine_segment *segment);
 /* Exchanges the reference to *PART, whose files are unusable, for one to an absent part. -ENOMEM. */
 MUST_CHECK int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 				      const struct reterr *why);

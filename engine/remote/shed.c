@@ -43,7 +43,7 @@ static bool may_shed(struct engine_segment *segment)
 	if (segment->class != ENGINE_CLASS_TREE_DATA && segment->class != ENGINE_CLASS_TREE_LOG)
 		return false;
 	return segment->state == SEGMENT_SEALED && segment->full && !segment_is_removed(segment) &&
-	       (!segment->inherited || segment->has_parts) && segment->length > 0 &&
+	       (engine_is_own(segment) || segment->has_parts) && segment->length > 0 &&
 	       segment->remote == segment->length &&
 	       !damage_find(segment, ENGINE_DAMAGE_ANY, 0, UINT64_MAX, NULL);
 }
@@ -84,9 +84,8 @@ static int make_absent(struct engine_segment *segment)
 	segment->frames_end = segment->length;
 	segment->loaded = LOADED_PARTS;
 	disk_usage_touch(segment);
-	segment->inherited = true;
+	segment->origin = ORIGIN_SHED;
 	segment->has_parts = false;
-	segment->flags |= CATALOGUE_REMOTE;
 	page_cache_drop(segment_engine(segment)->cache, engine_segment_number(segment));
 	change_log_note(segment);
 	return 0;
@@ -238,7 +237,7 @@ void engine_shed_evicted(struct engine *e, engine_verifies_fn *remote_verifies, 
 		return;
 	for (struct engine_segment *segment = engine_segment_next(e, 0); segment;
 	     segment = engine_segment_next(e, engine_segment_number(segment))) {
-		if (segment->inherited && segment->listed && segment->flags & CATALOGUE_REMOTE)
+		if (segment->origin == ORIGIN_SHED && segment->listed)
 			note_result(segment, delete_files(segment));
 		(void)enqueue(&e->shed, segment);
 	}

@@ -24,16 +24,15 @@ static struct segment_totals totals_of(const struct engine_segment *segment)
 	const bool of_tree =
 		engine_class_is_tree(segment->class) ||
 		(segment->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&segment->uuid));
-	const uint64_t remote = segment->download == DOWNLOAD_WHOLE ? 0 : segment->remote;
 
 	if (segment_is_removed(segment))
 		return (struct segment_totals){0};
 	return (struct segment_totals){
 		.segments = segment_public_state(segment) != ENGINE_SEGMENT_VOLATILE,
-		.segments_remote = remote > 0,
+		.segments_remote = segment->remote > 0,
 		.other_segments = !of_tree,
 		.bytes = segment->length,
-		.bytes_remote = remote,
+		.bytes_remote = segment->remote,
 		.file_bytes = of_tree || segment->class == ENGINE_CLASS_META ? segment->length : 0,
 		.batch_bytes = uuid_is_root_batch(&segment->uuid) ? segment->length : 0,
 	};

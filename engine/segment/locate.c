@@ -42,6 +42,14 @@ uint64_t engine_bytes_in(struct engine_segment *segment, enum engine_location lo
 	return bytes[location];
 }
 
+bool engine_is_local(struct engine_segment *segment)
+{
+	segment_lock(segment);
+	const bool local = segment->remote == 0;
+	segment_unlock(segment);
+	return local;
+}
+
 bool engine_is_here(struct engine_segment *segment, uint64_t from, uint64_t to)
 {
 	bool here = segment_load_parts(segment, NULL) == 0;
@@ -52,7 +60,7 @@ bool engine_is_here(struct engine_segment *segment, uint64_t from, uint64_t to)
 		uint64_t end = last ? segment->length : segment->parts[i + 1]->start;
 		here = part->start >= to || end <= from || part->location == ENGINE_LOCAL;
 	}
-	here = (here || atomic_load(&segment->download) == DOWNLOAD_WHOLE) && to <= segment->length;
+	here = here && to <= segment->length;
 	segment_unlock(segment);
 	return here;
 }

@@ -121,8 +121,8 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 		return r;
 
 	mutex_lock(&e->files.lock);
-	/* A descriptor opened just before the eviction would pin the part's space. */
-	bool outdated = mine->data && part->location != ENGINE_LOCAL;
+	/* Files opened before an eviction pin the part's space, and before a download lack its bytes. */
+	bool outdated = (mine->data != NULL) != (part->location == ENGINE_LOCAL);
 	if (!part->sealed && !part->removed && !outdated) {
 		if (e->files.count == SEALED_OPEN_MAX)
 			evicted_part = evict_locked(e, &evicted);

@@ -19,8 +19,7 @@ static struct catalogue_record record_of(struct engine_segment *segment, enum ca
 		.epoch = segment->epoch,
 		.class = (uint8_t)segment->class,
 		.state = (uint8_t)state,
-		.flags = (uint8_t)((segment->flags & (CATALOGUE_REMOTE | CATALOGUE_FILELESS)) |
-				   (segment->inherited ? CATALOGUE_INHERITED : 0) |
+		.flags = (uint8_t)((segment->flags & CATALOGUE_FILELESS) | origin_flags(segment) |
 				   (begun ? CATALOGUE_BEGUN : 0)),
 		.part_start = announced ? segment->length
 			      : last    ? last->start
@@ -112,7 +111,7 @@ static bool is_final(struct engine *e, const struct engine_segment *segment)
 {
 	if (segment->state != SEGMENT_SEALED || segment_claimed(segment, SEGMENT_GROWING))
 		return false;
-	if (segment->inherited)
+	if (!segment_may_grow(segment))
 		return !e->opened.clone || e->options.member != ENGINE_FOLLOWER;
 	if (segment->class == ENGINE_CLASS_FOREIGN || e->options.member == ENGINE_FOLLOWER)
 		return false;
@@ -151,7 +150,7 @@ void engine_segment_info(struct engine *e, struct engine_segment *segment,
 		.born_root = segment->born_root,
 		.frames_bad = segment->loaded == LOADED_FRAMES && segment->frames.bad,
 		.final = is_final(e, segment),
-		.inherited = segment->inherited,
+		.inherited = !engine_is_own(segment),
 		.remote = segment->remote,
 		.asks = atomic_load(&segment->asks),
 		.small_files = segment_has_files(segment),

@@ -109,7 +109,7 @@ int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number, enum
 	return r;
 }
 
-int segment_set_inherited(struct engine_segment *segment, uint64_t length)
+int segment_set_absent(struct engine_segment *segment, enum segment_origin origin, uint64_t length)
 {
 	struct part *part;
 	int r = part_new_absent(length, &part);
@@ -120,7 +120,7 @@ int segment_set_inherited(struct engine_segment *segment, uint64_t length)
 		part_unref(part);
 		return r;
 	}
-	segment->inherited = true;
+	segment->origin = origin;
 	segment->length = segment->durable = segment->sealed = segment->remote = length;
 	segment->frames_end = length; /* assumed, to avoid a fetch */
 	segment->loaded = LOADED_PARTS;
@@ -142,7 +142,7 @@ int segment_add_inherited(struct engine *e, const struct engine_inherited *inher
 		segment->flags = inherited->fileless ? CATALOGUE_FILELESS : 0;
 		segment->created_ns = inherited->created_ns ? inherited->created_ns : now_ns;
 		segment->modified_ns = inherited->modified_ns ? inherited->modified_ns : now_ns;
-		r = segment_set_inherited(segment, inherited->length);
+		r = segment_set_absent(segment, ORIGIN_INHERITED, inherited->length);
 		if (r < 0)
 			segment_enter(segment, SEGMENT_REMOVED);
 		segment_unlock(segment);

@@ -7,6 +7,7 @@
 #include "base/hash_table.h"
 #include "base/lock.h"
 #include "engine/engine.h"
+#include "engine/segment/origin.h"
 
 /* The most recently removed segments keep their fields, for the calls that are still using them. */
 enum { DISCARDED_KEPT = 256 };
@@ -36,7 +37,8 @@ MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t n
 MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
 				     uint64_t now_ns, struct engine_segment **ret);
 /* Segment locked, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
-MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
+MUST_CHECK int segment_set_absent(struct engine_segment *segment, enum segment_origin origin,
+				  uint64_t length);
 /* As engine_segment_next, retired ones included. */
 struct engine_segment *segment_next_readable(struct engine *e, uint32_t after);
 /* Call once, without a lock, after SEGMENT has become REMOVED. Frees earlier ones (age.h). */

@@ -343,7 +343,7 @@ static int check_takes_bytes(const struct engine_segment *segment, struct reterr
 	segment_assert_locked(segment);
 	if (segment->state == SEGMENT_DAMAGED)
 		return reterr_set(err, -EROFS, "the segment is damaged; run `protofs fsck`");
-	if (segment->class != ENGINE_CLASS_FOREIGN || segment->inherited)
+	if (segment->class != ENGINE_CLASS_FOREIGN || !segment_may_grow(segment))
 		return reterr_set(err, -EROFS, "the segment is complete and immutable");
 	if (e->options.member == ENGINE_WRITER &&
 	    engine_segment_number(segment) <= e->opened.number_last)

@@ -45,7 +45,7 @@ static int check_end(struct engine_segment *segment, const struct engine_copied 
 		return reterr_set(err, -ESTALE,
 				  "segment %s has %" PRIu64 " bytes here, not %" PRIu64, text,
 				  length, offset);
-	return segment->inherited
+	return !segment_may_grow(segment)
 		       ? reterr_set(err, -EROFS, "segment %s belongs to another store", text)
 		       : 0;
 }
@@ -234,7 +234,8 @@ static int lower_born_root(struct engine_segment *segment, uint64_t seq, struct 
 	int r = 0;
 
 	segment_lock(segment);
-	if (segment->born_root > seq && segment->state == SEGMENT_SEALED && !segment->inherited) {
+	if (segment->born_root > seq && segment->state == SEGMENT_SEALED &&
+	    engine_is_own(segment)) {
 		segment_take(segment, SEGMENT_APPENDING);
 		segment->born_root = seq;
 		segment_unlock(segment);

@@ -6,8 +6,6 @@
 
 #include "engine/core.h"
 
-#define STAGE_DIR "staging"
-
 struct engine_stage {
 	struct engine *engine;
 	struct disk_file *file;

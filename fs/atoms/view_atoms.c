@@ -19,6 +19,7 @@
 #include "base/decimal.h"
 #include "codec/render.h"
 #include "engine/engine.h"
+#include "engine/locate.h"
 #include "fs/atoms/atom_json.h"
 #include "fs/atoms/names.h"
 #include "fs/atoms/view_values.h"
@@ -405,7 +406,8 @@ static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t
 	engine_segment_info(request->engine, segment, &info);
 	mode_t mode = segment_file_mode(request, &info, ATTR_FILE_MODE);
 	for (;;) {
-		const bool indexed = !info.inherited && offset < info.sealed;
+		const bool indexed = offset < info.sealed &&
+				     engine_bytes_in(segment, ENGINE_ABSENT) == 0;
 		size_t count;
 		int r = engine_frames(request->engine, segment, offset, frames,
 				      indexed ? BATCH : BATCH_UNINDEXED, &count);

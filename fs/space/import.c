@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "engine/locate.h"
 #include "fs/core/core.h"
 #include "fs/space/small_table.h"
 #include "fs/space/space.h"
@@ -139,7 +140,8 @@ MUST_CHECK static int consider(struct import *import, struct engine_segment *seg
 		return 0;
 	int r = read_change(import, segment, 0, &change, &content, NULL);
 	/* Only a clone's inherited segment can lack a frame at offset 0. */
-	if (info.class == ENGINE_CLASS_RESTORED && (r == 0 || (r == -ENOENT && info.inherited))) {
+	if (info.class == ENGINE_CLASS_RESTORED &&
+	    (r == 0 || (r == -ENOENT && !engine_is_own(segment)))) {
 		/* Spares later mounts this read. It fails harmlessly on a read-only store. */
 		(void)!engine_segment_fileless(import->space->engine, segment, NULL);
 		return 0;

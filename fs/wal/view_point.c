@@ -48,8 +48,7 @@ static void add_checksum(struct fs_request *request, uint64_t time_ns, struct ha
 	if (!segment || engine_damage_find(request->engine, ENGINE_DAMAGE_LOST, &all, NULL))
 		return;
 	engine_segment_info(request->engine, segment, &info);
-	const bool needs_remote = info.inherited ||
-				  (info.remote > 0 && info.state != ENGINE_SEGMENT_OPEN);
+	const bool needs_remote = info.remote > 0 && info.state != ENGINE_SEGMENT_OPEN;
 	if (needs_remote || info.modified_ns + RECENT_NS < time_ns || !may_read(request, &info))
 		return;
 	hash_stream_reset(stream);

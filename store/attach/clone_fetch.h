@@ -1,14 +1,11 @@
-/* `protofs clone --full`: downloads all data of a clone into its block cache. */
+/* `protofs clone --full`: makes all data of a store local. */
 #ifndef PROTOFS_STORE_ATTACH_CLONE_FETCH_H
 #define PROTOFS_STORE_ATTACH_CLONE_FETCH_H
 
 #include "base/attr.h"
 #include "base/reterr.h"
 
-/*
- * Raises cache_max in STORE's cloud.conf as needed, then fetches and verifies every block that is
- * not cached. It can therefore resume after a failure.
- */
+/* STORE must have a bucket. Resumes an earlier attempt. -EINVAL the data exceeds disk_max. */
 MUST_CHECK int clone_fetch(const char *store, struct reterr *err);
 
 #endif

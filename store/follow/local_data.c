@@ -1,6 +1,7 @@
 /*
  * A segment of the tree has a random UUID and one writer, so its name and length identify its bytes.
- * Other segments can be removed and created again under their name, and are compared by checksum.
+ * Other segments can be removed and created again under their name, and are compared by checksum,
+ * or else by their time of creation.
  * They also become inherited: a later owner may have ended them, so they must not grow here.
  */
 #include "store/follow/local_data.h"
@@ -60,13 +61,16 @@ static int reconcile(struct engine *engine, const struct manifest_segment *entry
 	const uint64_t absent = engine_bytes_in(segment, ENGINE_ABSENT);
 	if (absent == info.length)
 		return 0;
-	if (info.length == entry->length && engine_class_is_tree(info.class))
-		return info.inherited || info.remote > 0
-			       ? 0
-			       : disown_if_damaged(engine, segment, entry, err);
+	const bool own = engine_is_own(segment), of_tree = engine_class_is_tree(info.class);
+	if (of_tree && !own)
+		return 0;
+	if (of_tree && info.length == entry->length)
+		return info.remote > 0 ? 0 : disown_if_damaged(engine, segment, entry, err);
 	/* The checksum of an incomplete download would cost the rest of it, before the mount. */
 	if (info.length == entry->length && entry->summed && absent == 0)
 		same = has_checksum(engine, segment, entry);
+	else
+		same = !own && entry->created_ns != 0 && entry->created_ns == info.created_ns;
 	if (same < 0 && same != -EBADMSG)
 		return reterr_set(err, same, "cannot compare segment %s with the bucket: %s",
 				  uuid_format(&entry->uuid, uuid), strerror(-same));

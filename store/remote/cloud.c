@@ -62,7 +62,6 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 		.size_max = temporary ? CACHE_TEMPORARY_BLOCKS * cloud->options.block_size
 				      : store_cloud_cache_max(settings, cloud->store),
 		.block_size = cloud->options.block_size,
-		.keep_all = cloud->options.keep_all,
 		.transfers = (unsigned)settings->transfers,
 	};
 	return block_cache_open(&options, cloud->remote, err, &cloud->cache);
@@ -165,7 +164,7 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 {
 	const struct cloud_reader_options options = {
 		.block_size = cloud->options.block_size,
-		.chunks = !cloud->options.keep_all,
+		.chunks = true,
 		.length = segment_length,
 		.length_arg = cloud,
 	};
@@ -435,8 +434,7 @@ void store_cloud_stop(struct store_cloud *cloud)
 		return;
 	cloud->fs.stop(cloud);
 	shed_probe_stop(cloud);
-	downloader_free(cloud->downloader);
-	cloud->downloader = NULL;
+	downloader_free(atomic_exchange(&cloud->downloader, NULL));
 	poller_free(cloud->poller);
 	cloud->poller = NULL;
 	store_cloud_end_upload(cloud);

@@ -44,7 +44,6 @@ struct store_cloud_options {
 	bool member;       /* of a cluster */
 	bool claim;        /* upload the first manifest even if the store is empty */
 	bool restoring;    /* as in struct uploader_options */
-	bool keep_all;     /* cache every block read, even if the disk is slower than the cloud */
 	/* Receives background events; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
@@ -147,7 +146,7 @@ const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud);
 
 /* Cancels every wait for the remote, and stops the uploader. Accepts NULL; idempotent. */
 void store_cloud_stop(struct store_cloud *cloud);
-/* Accepts NULL. With keep_all, returns the error that kept a block out of the cache. */
+/* Accepts NULL. Returns the result of block_cache_close(). */
 int store_cloud_free(struct store_cloud *cloud);
 
 /* The options of cloud_open() that SETTINGS imply. The strings are borrowed. */

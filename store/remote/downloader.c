@@ -13,7 +13,10 @@
 #include "base/periodic.h"
 #include "cloud/read/download.h"
 #include "engine/download.h"
+#include "engine/locate.h"
+#include "engine/resident.h"
 #include "process/log.h"
+#include "process/progress.h"
 #include "status/cloud.h"
 #include "store/config/settings.h"
 #include "store/remote/private.h"
@@ -29,7 +32,8 @@ struct downloader {
 	struct remote_reader reader; /* for the engine */
 	struct store_cloud *cloud;
 	struct engine *engine;
-	struct periodic *worker;
+	struct engine_download how;
+	struct periodic *worker; /* NULL in downloader_run() */
 	_Atomic enum cloud_download state;
 	atomic_uint_least64_t pending, downloaded; /* bytes */
 
@@ -62,7 +66,7 @@ static int read_paced(struct remote_reader *reader, const struct uuid *segment, 
 	struct downloader *downloader = (struct downloader *)reader;
 	struct store_cloud *cloud = downloader->cloud;
 
-	if (!periodic_sleep(downloader->worker, yield_ms(downloader)))
+	if (downloader->worker && !periodic_sleep(downloader->worker, yield_ms(downloader)))
 		return -ECANCELED;
 	const int r = cloud_download_read(cloud->blocks, segment, data, size, offset, ret, err);
 	downloader->returned_ms = clock_now_ms();
@@ -83,7 +87,7 @@ static uint64_t count_pending(struct downloader *downloader)
 	uint64_t pending = 0;
 
 	while ((segment = segment_after(downloader->engine, segment)))
-		pending += engine_download_pending(downloader->engine, segment);
+		pending += engine_download_pending(segment, downloader->how.scope);
 	atomic_store(&downloader->pending, pending);
 	return pending;
 }
@@ -92,16 +96,15 @@ static int download_segment(struct downloader *downloader, struct engine_segment
 			    struct reterr *err)
 {
 	const struct uuid uuid = *engine_segment_uuid(segment);
-	struct engine *e = downloader->engine;
-	uint64_t left = engine_download_pending(e, segment);
+	uint64_t left = engine_download_pending(segment, downloader->how.scope);
 	int r = 0;
 
 	while (r == 0 && left > 0) {
 		const uint64_t before = left, pending = atomic_load(&downloader->pending);
 		uint64_t end;
 
-		r = engine_download_part(e, segment, &downloader->reader, &end, err);
-		left = engine_download_pending(e, segment);
+		r = engine_download_part(segment, &downloader->how, &end, err);
+		left = engine_download_pending(segment, downloader->how.scope);
 		if (end == 0 || left >= before)
 			break;
 		cloud_download_release(downloader->cloud->blocks, &uuid, end);
@@ -109,6 +112,8 @@ static int download_segment(struct downloader *downloader, struct engine_segment
 		atomic_fetch_add(&downloader->downloaded, added);
 		atomic_store(&downloader->pending, pending > added ? pending - added : 0);
 		downloader->pause_ms = 0;
+		if (!downloader->worker)
+			progress_add(added);
 	}
 	return r == -ENOENT ? 0 : r;
 }
@@ -156,33 +161,61 @@ static uint64_t run_pass(void *arg)
 	return downloader->pause_ms;
 }
 
-static bool has_inherited(struct engine *e)
+static void downloader_init(struct downloader *downloader, struct store_cloud *cloud,
+			    enum engine_download_scope scope)
 {
-	struct engine_segment_info info = {.inherited = false};
+	static const struct remote_reader_ops ops = {.read = read_paced};
+
+	downloader->reader.ops = &ops;
+	downloader->cloud = cloud;
+	downloader->engine = cloud->engine;
+	downloader->how = (struct engine_download){.scope = scope, .from = &downloader->reader};
+}
+
+int downloader_run(struct store_cloud *cloud, struct reterr *err)
+{
+	enum { PASSES_MAX = 3 }; /* a pass may find a bad table, which makes its part absent */
+	struct downloader downloader = {0};
+	int r = 0;
+
+	downloader_init(&downloader, cloud, ENGINE_DOWNLOAD_ALL);
+	progress_begin("fetching", count_pending(&downloader));
+	for (unsigned pass = 0; r == 0 && atomic_load(&downloader.pending) > 0; pass++)
+		r = pass < PASSES_MAX
+			    ? download_all(&downloader, err)
+			    : reterr_set(
+				      err, -EIO,
+				      "the store has damaged parts: run `protofs fsck --repair`");
+	progress_end();
+	return r;
+}
+
+/* A member that evicts gets no old data when it joins either. */
+static bool is_wanted(const struct store_cloud *cloud)
+{
 	struct engine_segment *segment = NULL;
 
-	while (!info.inherited && (segment = segment_after(e, segment)))
-		engine_segment_info(e, segment, &info);
-	return info.inherited;
+	if (cloud->options.settings->download == OPTION_NO ||
+	    (cloud->options.member ? engine_evicts(cloud->engine) : !cloud->uploader))
+		return false;
+	while ((segment = segment_after(cloud->engine, segment)))
+		if (!engine_is_own(segment))
+			return true;
+	return false;
 }
 
 int downloader_start(struct store_cloud *cloud, struct reterr *err)
 {
-	static const struct remote_reader_ops ops = {.read = read_paced};
-
-	if (!cloud->uploader || cloud->options.settings->download == OPTION_NO ||
-	    !has_inherited(cloud->engine))
+	if (!is_wanted(cloud))
 		return 0;
 	struct downloader *downloader = calloc(1, sizeof(*downloader));
 	if (!downloader)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	downloader->reader.ops = &ops;
-	downloader->cloud = cloud;
-	downloader->engine = cloud->engine;
+	downloader_init(downloader, cloud, ENGINE_DOWNLOAD_SPARE);
 	if (count_pending(downloader) > 0)
 		atomic_store(&downloader->state, CLOUD_DOWNLOAD_RUNNING);
-	cloud->downloader = downloader;
 	const int r = periodic_start("downloader", run_pass, downloader, 0, &downloader->worker);
+	cloud->downloader = downloader;
 	return r < 0 ? reterr_set(err, r, "cannot start the download: %s", strerror(-r)) : 0;
 }
 

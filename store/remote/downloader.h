@@ -1,4 +1,4 @@
-/* The thread with which a bucket's owner makes its inherited segments local. */
+/* Makes the bucket's data local: in the background of a mount, or at once for a command. */
 #ifndef PROTOFS_STORE_REMOTE_DOWNLOADER_H
 #define PROTOFS_STORE_REMOTE_DOWNLOADER_H
 
@@ -9,7 +9,12 @@ struct cloud_status;
 struct downloader;
 struct store_cloud;
 
-/* After store_cloud_start(). Does nothing unless the store uploads, and has inherited segments. */
+/* Downloads all that is not local, in the calling thread, and shows its progress. */
+MUST_CHECK int downloader_run(struct store_cloud *cloud, struct reterr *err);
+/*
+ * Starts the thread, if the store has inherited segments, and either uploads or is a member that does
+ * not evict. Call it after store_cloud_start() and store_cloud_start_tier().
+ */
 MUST_CHECK int downloader_start(struct store_cloud *cloud, struct reterr *err);
 
 /* The rest accept NULL. */

@@ -9,6 +9,7 @@
 #include "cloud/usage/metering.h"
 #include "engine/engine.h"
 #include "engine/history.h"
+#include "engine/locate.h"
 #include "status/cloud.h"
 #include "store/follow/poller.h"
 #include "store/remote/private.h"
@@ -129,7 +130,7 @@ static uint64_t fs_safe_length(void *arg, const struct uuid *segment)
 	if (!found)
 		return 0;
 	engine_segment_info(cloud->engine, found, &info);
-	return info.inherited ? info.durable : 0;
+	return engine_is_own(found) ? 0 : info.durable;
 }
 
 static uint64_t fs_safe_root(void *arg)

@@ -50,10 +50,10 @@ struct store_cloud {
 	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;
 	struct uploader_member member;
-	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
-	_Atomic(struct evictor *) evictor;   /* of a member with disk_max */
-	struct downloader *downloader;       /* of a standalone owner */
-	struct poller *poller;               /* of a read replica */
+	_Atomic(struct uploader *) uploader;     /* NULL: nothing is uploaded */
+	_Atomic(struct evictor *) evictor;       /* of a member with disk_max */
+	_Atomic(struct downloader *) downloader; /* of a standalone owner */
+	struct poller *poller;                   /* of a read replica */
 };
 
 /* As store_cloud_open_remote(). Unless PROPERTIES is NULL, each PUT uses their current values. */

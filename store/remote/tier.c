@@ -50,7 +50,7 @@ static int summarize(struct segment_source *source, const struct source_segment 
 	if (!segment)
 		return -ENOENT;
 	engine_segment_info(e, segment, &info);
-	if (info.created_ns != wanted->created_ns || info.inherited)
+	if (info.created_ns != wanted->created_ns || !engine_is_own(segment))
 		return -ENOENT;
 	if (offset == info.sealed && info.length - offset >= SEAL_SIZE_MIN &&
 	    uploaded_length(tier, &info) >= info.length)
@@ -93,7 +93,7 @@ static bool inheritable(struct segment_source *source, const struct source_segme
 	if (!segment || engine_is_resident(segment))
 		return false;
 	engine_segment_info(e, segment, &info);
-	return info.inherited && info.created_ns == wanted->created_ns &&
+	return !engine_is_own(segment) && info.created_ns == wanted->created_ns &&
 	       info.length == wanted->length;
 }
 

@@ -17,6 +17,7 @@
 
 #include "base/clock.h"
 #include "base/waiting.h"
+#include "engine/locate.h"
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
 
@@ -189,7 +190,7 @@ static unsigned runs_to_compact(const struct collector *gc, enum compaction comp
 		if ((compaction == COMPACT_PURGE && size <= purge_size(gc)) ||
 		    (redundancy == RUN_DEGRADED && compaction == COMPACT_REPAIR) ||
 		    (redundancy == RUN_ONE_SEGMENT && size <= ITEMS_SIZE &&
-		     !run_is_inherited(gc->engine, set->runs[i])))
+		     engine_is_own(set->runs[i]->segment)))
 			count = i + 1;
 	}
 	return count;

@@ -13,6 +13,7 @@
 #include <errno.h>
 
 #include "engine/download.h"
+#include "engine/locate.h"
 #include "tree/gc/collector.h"
 
 /* ---- Runs ------------------------------------------------------------------------------------ */
@@ -29,7 +30,7 @@ static size_t remote_copies(struct collector *gc, struct engine_segment *ret[sta
 		struct engine_segment *copy =
 			i < set->count ? set->runs[i]->segment
 				       : run_spare(gc->engine, set->runs[i - set->count]);
-		if (copy && engine_needs_remote(gc->engine, copy))
+		if (copy && !engine_is_local(copy))
 			ret[count++] = copy;
 	}
 	run_set_put(set);
@@ -43,6 +44,13 @@ bool localize_lacks_runs(struct collector *gc)
 	return remote_copies(gc, copies) > 0;
 }
 
+MUST_CHECK static int download(struct collector *gc, struct engine_segment *run)
+{
+	const struct engine_download how = {.scope = ENGINE_DOWNLOAD_ALL, .stop = &gc->stopping};
+
+	return engine_download(run, &how, NULL);
+}
+
 int localize_runs(struct collector *gc)
 {
 	struct engine_segment *copies[2 * RUNS_MAX];
@@ -51,8 +59,8 @@ int localize_runs(struct collector *gc)
 
 	/* Damage to one copy makes the other more urgent. A compaction may remove both. */
 	for (size_t i = 0; i < count && (result == 0 || result == -EBADMSG); i++) {
-		const int r = engine_download(gc->engine, copies[i], &gc->stopping);
-		if (r < 0 && r != -ENOENT)
+		const int r = download(gc, copies[i]);
+		if (r < 0)
 			result = r;
 	}
 	return result;
@@ -66,13 +74,10 @@ int localize_superseded_runs(struct collector *gc, uint32_t *after)
 	for (; (segment = engine_segment_next(gc->engine, *after));
 	     *after = engine_segment_number(segment)) {
 		engine_segment_info(gc->engine, segment, &info);
-		if (info.class != ENGINE_CLASS_TREE_RUN ||
-		    !engine_needs_remote(gc->engine, segment))
+		if (info.class != ENGINE_CLASS_TREE_RUN || engine_is_local(segment))
 			continue;
-		const int r = free_space_fits_checkpoint(gc)
-				      ? engine_download(gc->engine, segment, &gc->stopping)
-				      : -ENOSPC;
-		if (r < 0 && r != -ENOENT && r != -EBADMSG)
+		const int r = free_space_fits_checkpoint(gc) ? download(gc, segment) : -ENOSPC;
+		if (r < 0 && r != -EBADMSG)
 			return r;
 	}
 	return 0;

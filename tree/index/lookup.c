@@ -11,7 +11,7 @@
 
 #include "base/backoff.h"
 #include "base/clock.h"
-#include "engine/download.h"
+#include "engine/locate.h"
 #include "tree/index/index.h"
 
 enum {
@@ -393,7 +393,7 @@ bool index_is_remote(struct tree_index *index)
 	struct run_set *set = run_set_get(index->run_set);
 	rwlock_unlock(&index->lock);
 	for (unsigned i = 0; i < set->count && !remote; i++)
-		remote = engine_needs_remote(index->engine, set->runs[i]->segment);
+		remote = !engine_is_local(set->runs[i]->segment);
 	run_set_put(set);
 	return remote;
 }

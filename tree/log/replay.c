@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "engine/damage.h"
+#include "engine/locate.h"
 
 /* ---- Frames --------------------------------------------------------------------------------- */
 
@@ -102,7 +103,7 @@ static bool is_copied(struct tree_log *log, const struct log_header *header)
 	struct engine_segment_info info;
 
 	engine_segment_info(log->engine, header->segment, &info);
-	return log->options->follows || log->options->member || info.inherited ||
+	return log->options->follows || log->options->member || !engine_is_own(header->segment) ||
 	       info.class == ENGINE_CLASS_RESTORED;
 }
 

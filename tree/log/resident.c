@@ -1,6 +1,7 @@
 /* What a mount reads, the runs and the log from the replay point on, stays on the local disk. */
 #include "engine/resident.h"
 
+#include "engine/locate.h"
 #include "tree/log/log.h"
 
 void log_mark_resident(struct tree_log *log)
@@ -35,13 +36,9 @@ bool log_is_remote(struct tree_log *log)
 
 bool log_is_inherited(struct tree_log *log)
 {
-	struct engine_segment_info info = {.inherited = false};
-
 	mutex_lock(&log->lock);
 	const struct uuid last = log->segment ? log->segment->uuid : log->previous;
 	mutex_unlock(&log->lock);
-	struct engine_segment *segment = engine_segment_find(log->engine, &last);
-	if (segment)
-		engine_segment_info(log->engine, segment, &info);
-	return info.inherited;
+	const struct engine_segment *segment = engine_segment_find(log->engine, &last);
+	return segment && !engine_is_own(segment);
 }

@@ -7,7 +7,8 @@
 
 #include "base/invariant.h"
 #include "engine/damage.h"
-#include "engine/download.h"
+#include "engine/locate.h"
+#include "engine/tier.h"
 #include "tree/lsm/run_format.h"
 
 /* ---- The two copies -------------------------------------------------------------------------- */
@@ -75,14 +76,6 @@ enum run_redundancy run_redundancy(struct engine *e, const struct run *run)
 	return has_inner_copy(e, run) ? RUN_ONE_SEGMENT : RUN_DEGRADED;
 }
 
-bool run_is_inherited(struct engine *e, const struct run *run)
-{
-	struct engine_segment_info info;
-
-	engine_segment_info(e, run->segment, &info);
-	return info.inherited;
-}
-
 void run_remove(struct engine *e, const struct run *run)
 {
 	struct engine_segment *spare = run_spare(e, run);
@@ -113,8 +106,13 @@ MUST_CHECK static int read_spare(struct engine *e, const struct run *run, void *
 
 	/* Do not wait twice for an unreachable remote. */
 	engine_segment_info(e, run->segment, &info);
-	if (failure == -EIO && info.remote > 0 && (!spare || engine_needs_remote(e, spare)))
-		return failure;
+	if (failure == -EIO && info.remote > 0 && (!spare || !engine_is_local(spare))) {
+		size_t got = 0;
+		const int r = spare ? engine_read(e, spare, data, size, offset, ENGINE_READ_LOCAL,
+						  &got, NULL)
+				    : failure;
+		return r == 0 && got == size ? 0 : failure;
+	}
 	if (spare)
 		return length_of(e, spare) < offset + size
 			       ? failure
@@ -135,7 +133,7 @@ MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, si
 	if (r != -EBADMSG && r != -EIO)
 		return r;
 	/* A copy in an unreachable remote is not corrupt. */
-	const bool unreachable = r == -EIO && engine_needs_remote(e, run->segment);
+	const bool unreachable = r == -EIO && !engine_is_local(run->segment);
 	r = read_spare(e, run, data, size, offset, r);
 	if (r < 0 || unreachable)
 		return r;

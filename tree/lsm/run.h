@@ -74,7 +74,6 @@ enum run_redundancy {
 	RUN_DEGRADED,    /* a copy is absent, short, or known to be damaged */
 };
 enum run_redundancy run_redundancy(struct engine *e, const struct run *run); /* does no I/O */
-bool run_is_inherited(struct engine *e, const struct run *run);
 /* Removes both copies. After a failure, the next checkpoint does. */
 void run_remove(struct engine *e, const struct run *run);
 

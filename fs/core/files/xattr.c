@@ -12,6 +12,7 @@
 #include "base/lineage.h"
 #include "codec/render.h"
 #include "engine/engine.h"
+#include "engine/locate.h"
 #include "tree/owners.h"
 
 #define PREFIX "user.protofs."
@@ -217,7 +218,7 @@ static bool checksum_is_known(struct fs_request *request, struct engine_segment 
 	struct engine_segment_info info;
 
 	engine_segment_info(request->engine, segment, &info);
-	return info.inherited && cloud && cloud->sum &&
+	return engine_bytes_in(segment, ENGINE_ABSENT) > 0 && cloud && cloud->sum &&
 	       cloud->sum(cloud->arg, &info.uuid, info.durable, ret);
 }
 

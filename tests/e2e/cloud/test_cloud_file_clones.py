@@ -69,7 +69,7 @@ def test_a_full_clone_needs_no_remote():
                     read(there / "roots/current")
                     protofs("root", there, "show")
                     check_eq(set(cloud_of(there)["requests"].values()), {0}, "requests of a full clone")
-                    check(cloud_of(there)["cache_hits"] > 0, "the cache was not asked")
+                    check_eq(cloud_of(there)["cache_hits"], 0, "reads from the cache")
             os.rmdir(store.cloud.dir)
             # Nor do read-only users, which add only the scrub's result and the backup's bookmark to the clone.
             files = sorted(["scrub", "bookmarks", *(name for _, _, names in os.walk(other.dir) for name in names)])

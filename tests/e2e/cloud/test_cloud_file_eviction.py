@@ -229,11 +229,12 @@ def test_a_cache_that_leaves_no_room_is_refused():
     """Otherwise every write would wait for free space and then fail with ENOSPC."""
     names = ["disk_max", "cache_max"]
     with clouded("--disk-max", "20M") as store, store.mount() as mnt:
-        set_root(mnt, put(mnt, random_bytes(MIB)))
+        for _ in range(21):
+            set_root(mnt, put(mnt, bytes(MIB)))
         flush(mnt)
         mnt.umount()
         refused("mount", store.dir, mnt.path, "-o", "cache_max=20M", code=2, says=names)
         with Store(base=store.base, init=False) as other:
-            refused("clone", store.cloud.url, other.dir, "--full", "--disk-max", "20M", code=2, says=names)
+            refused("clone", store.cloud.url, other.dir, "--full", "--disk-max", "20M", code=2, says=["raise disk_max"])
             with other.mount("take_over") as there:
                 put(there, b"the clone can be written to")

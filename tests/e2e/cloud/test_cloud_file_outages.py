@@ -81,8 +81,8 @@ def test_a_full_clone_that_does_not_fit_says_so():
             mnt.umount()
             small = f"{store.base}/small"
             with small_filesystem(small, 10 * MIB):  # the store and its reserve fit, but not the data
-                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["cached", "No space"])
-                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["cached", "No space"])
+                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["resumes", "No space"])
+                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["resumes", "No space"])
                 run(["mount", "-o", "remount,size=64m", small])
                 protofs("clone", store.cloud.url, f"{small}/clone", "--full")  # resumes
 

@@ -257,7 +257,7 @@ def test_a_released_store_that_was_moved_keeps_the_last_copy():
         os.rename(f"{first.base}/away", first.cloud.dir)
 
 
-def test_a_moved_store_is_checked_and_refills_a_bucket_like_the_original():
+def test_a_moved_store_may_attach_an_empty_bucket():
     with faulty() as (server, first):
         data = upload(first, MIB)
         with first.mount() as mnt:
@@ -269,10 +269,6 @@ def test_a_moved_store_is_checked_and_refills_a_bucket_like_the_original():
             with second.mount() as mnt:
                 wait_for(lambda: stats(mnt)["bytes_remote"] == 0, "the download")
                 flush(mnt)
-            check("only in the bucket" not in second.fsck("--deep").out, "the check skips local bytes")
-            flip(glob.glob(second / "sealed/*/download")[0], 100)
-            check_in("download: bytes 0 to", second.fsck("--deep", ok=1).err, "the finding")
-            protofs("fsck", second, "--deep", "--repair", env=first.env)
             shutil.rmtree(second / "cloud_page_cache")
             server.buckets[first.bucket].clear()
             with second.mount() as mnt:

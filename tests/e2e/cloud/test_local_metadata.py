@@ -7,7 +7,7 @@ import pytest
 
 from cloud_lib import BLOCK, QUICK, flush
 from cluster_lib import Cluster
-from lib import MIB, Store, check_eq, check_in, protofs, read, stats, temporary_dir, wait_for, write
+from lib import MIB, Store, check_eq, check_in, flip, protofs, read, stats, temporary_dir, wait_for, write
 
 LIMIT = "disk_max=16M"
 
@@ -61,17 +61,18 @@ def test_runs_are_downloaded_and_not_uploaded_again():
             protofs("gc", mnt)
             flush(mnt)
         old = os.listdir(f"{base}/bucket/wal")
-        protofs("clone", f"file://{base}/bucket", second.dir, "--take-over")
+        protofs("clone", f"file://{base}/bucket", second.dir, "--take-over", "--download=no")
         with second.mount() as mnt:
             write(mnt / "last", b"the only copy", sync=True)
             protofs("flush", mnt)
             assert sum(os.path.getsize(key) for key in glob.glob(f"{base}/bucket/wal/*/*") if key.split("/")[-2] not in old) < 20_000
-            downloads = glob.glob(f"{second.dir}/sealed/*/download")
+            wait_for(lambda: "metadata_remote" not in reasons(mnt), "the download")
+            downloads = [part for part in glob.glob(second / "segments/*/*") if part.split("/")[-2] in old]
             check_eq(len(downloads), 2, "copies of the run")
             intact = read(downloads[0])
-            write(downloads[0], intact[:-1] + b"?")
+            flip(downloads[0], len(intact) - 1)
             protofs("scrub", mnt)
-            wait_for(lambda: read(downloads[0]) == intact, "a new download")
+            check_eq(read(downloads[0]), intact, "the healed copy")
         for download in downloads:
             shutil.rmtree(f"{base}/bucket/wal/{download.split('/')[-2]}")
         for download in downloads:

@@ -31,7 +31,7 @@ LISTED = {
     recoveries.EvictedBucket: ["wal/data0/65536:missing"],
     recoveries.ReleasedStore: ["journal:missing"],
     recoveries.ReleasedBucket: [],
-    recoveries.MovedStore: ["segments/data0/0:sector", "sealed/run[01]/download:missing"],
+    recoveries.MovedStore: ["segments/data0/0:sector", "segments/run[01]/0:missing"],
     recoveries.MovedBucket: [],
     recoveries.ReturnedStore: [],
     recoveries.ReturnedBucket: ["wal/atoms1/0:sector"],

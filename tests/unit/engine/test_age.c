@@ -8,6 +8,7 @@
 #include "engine/age.h"
 #include "engine/changes.h"
 #include "engine/core.h"
+#include "engine/download.h"
 #include "engine/resident.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
@@ -395,7 +396,7 @@ START_TEST(the_files_of_evicted_segments_level_off)
 		(void)evicted(false);
 	ck_assert_int_eq(read_payload(oldest), 0);
 	ck_assert_uint_eq(shed_all(), 2 * SHED_KEPT_MAX);
-	ck_assert(oldest->inherited);
+	ck_assert(oldest->origin == ORIGIN_SHED);
 	ck_assert_int_eq(read_payload(oldest), 0);
 	ck_assert_int_eq(engine_frame_at(e, oldest, 0, &frame), 0);
 	engine_abandon(e);
@@ -410,6 +411,24 @@ START_TEST(the_files_of_evicted_segments_level_off)
 	ck_assert_int_eq(engine_segment_remove(e, engine_segment_at(e, 1)), 0);
 	close_engine();
 	check_fsck();
+}
+END_TEST
+
+START_TEST(a_shed_segment_is_downloaded_only_on_request_and_then_stays)
+{
+	const struct engine_download all = {.scope = ENGINE_DOWNLOAD_ALL};
+
+	(void)evicted(true);
+	engine_abandon(e);
+	open_small();
+	ck_assert_uint_eq(shed_all(), 0);
+	ck_assert_uint_eq(engine_download_pending(engine_segment_at(e, 1), ENGINE_DOWNLOAD_SPARE),
+			  0);
+	ck_assert_int_eq(engine_download(engine_segment_at(e, 1), &all, NULL), 0);
+	engine_abandon(e);
+	open_small();
+	model.read_error = -EIO;
+	ck_assert_int_eq(read_payload(engine_segment_at(e, 1)), 0);
 }
 END_TEST
 
@@ -552,6 +571,7 @@ int main(void)
 	tcase_add_test(tests, the_feed_and_the_totals_follow_each_change);
 	tcase_add_test(tests, a_sync_visits_what_no_earlier_one_has_confirmed);
 	tcase_add_test(tests, the_files_of_evicted_segments_level_off);
+	tcase_add_test(tests, a_shed_segment_is_downloaded_only_on_request_and_then_stays);
 	tcase_add_test(tests, a_tail_damage_or_a_reader_keeps_the_files);
 	tcase_add_test(tests, a_resident_segment_is_not_shed);
 	tcase_add_test(tests, nothing_is_shed_while_the_remote_lacks_checksums);

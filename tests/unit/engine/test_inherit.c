@@ -15,7 +15,9 @@
 #include "engine/meta/catalogue.h"
 #include "engine/meta/catalogue_format.h"
 #include "engine/meta/superblock.h"
+#include "engine/part/download_file.h"
 #include "engine/part/list.h"
+#include "engine/resident.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
@@ -711,69 +713,14 @@ START_TEST(fsck_discards_what_the_bucket_of_a_clone_has_lost)
 }
 END_TEST
 
-START_TEST(a_download_is_whole_or_resumed_after_a_power_cut)
-{
-	const atomic_bool go = false, stop = true;
-	int r = -EIO;
-
-	for (uint64_t operations = 0; r < 0; operations += THOROUGH ? 1 : 4) {
-		engine_abandon(e);
-		disk_free(disk);
-		disk = sim_disk_new(1);
-		ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-		open_clone(false);
-		ck_assert_int_eq(inherit(&log_uuid, ENGINE_CLASS_TREE_RUN), 0);
-		ck_assert_int_eq(engine_download(e, find(&log_uuid), &stop), -ECANCELED);
-		sim_disk_cut_after(disk, operations);
-		r = engine_download(e, find(&log_uuid), &go);
-		struct disk *crashed = sim_disk_crash(disk, operations);
-		engine_abandon(e);
-		disk_free(disk);
-		disk = crashed;
-		open_clone(false);
-		if (r < 0 && engine_needs_remote(e, find(&log_uuid)))
-			ck_assert_int_eq(engine_download(e, find(&log_uuid), &go), 0);
-		const uint64_t reads = model.reads;
-		check_bytes(&log_uuid);
-		ck_assert_uint_eq(model.reads, reads);
-	}
-	const uint64_t length = remote_model_find(&model, &log_uuid)->length;
-	ck_assert_uint_gt(engine_disk_used(e), length);
-	ck_assert_int_eq(engine_segment_remove(e, find(&log_uuid)), 0);
-	ck_assert_uint_lt(engine_disk_used(e), length);
-}
-END_TEST
-
-START_TEST(a_failed_open_does_not_condemn_a_download)
-{
-	const atomic_bool go = false;
-
-	engine_abandon(e);
-	disk_free(disk);
-	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	open_clone(false);
-	background_stop(e);
-	ck_assert_int_eq(inherit(&log_uuid, ENGINE_CLASS_TREE_RUN), 0);
-	struct engine_segment *run = find(&log_uuid);
-	ck_assert_int_eq(engine_download(e, run, &go), 0);
-	atomic_store(&run->download, DOWNLOAD_UNKNOWN); /* as after a mount */
-	sim_disk_fail_own(disk, SIM_OPEN, 1, -EMFILE);
-	ck_assert(engine_needs_remote(e, run));
-	ck_assert(!engine_needs_remote(e, run));
-}
-END_TEST
-
 /* ---- Downloads into parts -------------------------------------------------------------------- */
+
+static const struct engine_download spare = {.scope = ENGINE_DOWNLOAD_SPARE, .from = &model.reader};
+static const struct engine_download all = {.scope = ENGINE_DOWNLOAD_ALL};
 
 static int download(const struct uuid *uuid)
 {
-	uint64_t end;
-	int r = 0;
-
-	while (r == 0 && engine_download_pending(e, find(uuid)) > 0)
-		r = engine_download_part(e, find(uuid), &model.reader, &end, NULL);
-	return r;
+	return engine_download(find(uuid), &spare, NULL);
 }
 
 static void own_on_sim_disk(void)
@@ -813,11 +760,11 @@ START_TEST(downloaded_parts_survive_a_power_cut)
 		own_on_sim_disk();
 		sim_disk_cut_after(disk, operations);
 		r = download(uuid);
-		const uint64_t pending = engine_download_pending(e, find(uuid));
+		const uint64_t pending = engine_download_pending(find(uuid), spare.scope);
 		crash(operations);
 		check_fsck(0, &deep);
 		open_clone(false);
-		ck_assert_uint_le(engine_download_pending(e, find(uuid)), pending);
+		ck_assert_uint_le(engine_download_pending(find(uuid), spare.scope), pending);
 		ck_assert_int_eq(download(uuid), 0);
 		const uint64_t requests = model.reads + model.hints;
 		check_bytes(uuid);
@@ -825,6 +772,166 @@ START_TEST(downloaded_parts_survive_a_power_cut)
 			check_frames();
 		ck_assert_uint_eq(model.reads + model.hints, requests);
 	}
+}
+END_TEST
+
+static void check_location(const struct uuid *uuid, enum engine_location location)
+{
+	const uint64_t length = remote_model_find(&model, uuid)->length;
+	struct engine_range range = {0};
+
+	while (range.end < length) {
+		ck_assert_int_eq(engine_locate(find(uuid), range.end, &range), 0);
+		ck_assert_int_eq(range.location, location);
+	}
+	ck_assert_int_eq(engine_locate(find(uuid), length, &range), -ENOENT);
+	ck_assert_uint_eq(engine_bytes_in(find(uuid), location), length);
+}
+
+static void check_offline(const struct uuid *uuid)
+{
+	const uint64_t reads = model.reads;
+
+	check_bytes(uuid);
+	ck_assert_uint_eq(model.reads, reads);
+}
+
+/* Makes foreign_uuid a run that is ABSENT or EVICTED. */
+static void make_remote_run(enum engine_location location)
+{
+	engine_abandon(e);
+	disk_free(disk);
+	disk = sim_disk_new(1);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	open_clone(false);
+	ck_assert_int_eq(inherit(&foreign_uuid, ENGINE_CLASS_TREE_RUN), 0);
+	if (location == ENGINE_EVICTED) {
+		ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, NULL), 0);
+		engine_set_resident(find(&foreign_uuid), false);
+		ck_assert_int_eq(engine_evict(e, find(&foreign_uuid), 0, UINT64_MAX, NULL), 0);
+	}
+	check_location(&foreign_uuid, location);
+}
+
+START_TEST(an_evicted_part_returns_through_a_power_cut)
+{
+	const atomic_bool stop = true;
+	int r = -EIO;
+
+	for (uint64_t operations = 0; r < 0; operations++) {
+		own_on_sim_disk();
+		const struct uuid own = append(ENGINE_CLASS_LOG, 3 * BLOCK, 1).segment;
+		close_engine();
+		open_clone(false);
+		remote_model_copy(&model, e, find(&own));
+		ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(download(&own), 0);
+		ck_assert_int_eq(
+			engine_download(find(&own), &(struct engine_download){.stop = &stop}, NULL),
+			-ECANCELED);
+		check_location(&own, ENGINE_EVICTED);
+		sim_disk_cut_after(disk, operations);
+		r = engine_download(find(&own), &all, NULL);
+		crash(operations);
+		check_fsck(0, &(struct engine_fsck_options){.deep = true});
+		open_clone(false);
+		if (r < 0)
+			ck_assert_int_eq(engine_download(find(&own), &all, NULL), 0);
+		check_location(&own, ENGINE_LOCAL);
+		check_offline(&own);
+		ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, NULL), 0);
+		check_bytes(&own);
+	}
+}
+END_TEST
+
+/* Writes the file as 0.5.0 did, for a run of one page. */
+static void write_old_download(bool intact)
+{
+	const struct remote_copy *copy = remote_model_find(&model, &foreign_uuid);
+	char dir[DISK_PATH_MAX], path[DISK_PATH_MAX];
+	uint8_t *record = malloc(8 + copy->length);
+
+	store_le64(record, hash64_of(copy->data, copy->length) + !intact);
+	memcpy(record + 8, copy->data, copy->length);
+	part_dir(PART_TABLE, &foreign_uuid, dir);
+	download_file_path(&foreign_uuid, true, path);
+	(void)!disk_mkdir(disk, dir);
+	ck_assert_int_eq(disk_sync_dir(disk, "sealed"), 0);
+	ck_assert_int_eq(disk_replace_file(disk, dir, path, record, 8 + copy->length), 0);
+	free(record);
+}
+
+static bool has_old_download(void)
+{
+	uint8_t byte;
+
+	return download_file_load(disk, &foreign_uuid, &byte, 1, 0) != -ENOENT;
+}
+
+START_TEST(an_old_download_is_converted_without_the_bucket)
+{
+	bool converted = false;
+
+	for (uint64_t operations = 0; !converted; operations++) {
+		make_remote_run((enum engine_location)_i);
+		close_engine();
+		write_old_download(true);
+		sim_disk_cut_after(disk, operations);
+		converted = engine_open(disk, NULL, NULL, &e) == 0 &&
+			    engine_is_local(find(&foreign_uuid)) &&
+			    !find(&foreign_uuid)->has_old_download;
+		crash(operations);
+		open_on(disk, &(struct engine_options){.read_only = true});
+		check_bytes(&foreign_uuid);
+		close_engine();
+		open_on(disk, NULL);
+		check_location(&foreign_uuid, ENGINE_LOCAL);
+		ck_assert(!has_old_download());
+		check_bytes(&foreign_uuid);
+	}
+}
+END_TEST
+
+START_TEST(a_corrupt_old_download_stays_until_the_bucket_has_replaced_it)
+{
+	make_remote_run((enum engine_location)_i);
+	close_engine();
+	write_old_download(false);
+	open_clone(false);
+	check_location(&foreign_uuid, (enum engine_location)_i);
+	ck_assert(has_old_download());
+	ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, NULL), 0);
+	close_engine();
+	open_clone(false);
+	ck_assert(!has_old_download());
+	check_offline(&foreign_uuid);
+}
+END_TEST
+
+START_TEST(a_followed_segment_keeps_its_parts_unless_it_shrinks)
+{
+	const struct engine_options follower = {.reader = &model.reader, .member = ENGINE_FOLLOWER};
+	const uint64_t length = remote_model_find(&model, &log_uuid)->length;
+	const uint64_t cut = offsets[ATOMS / 2] + 3; /* in a header */
+	struct engine_inherited state = {
+		.uuid = log_uuid, .class = ENGINE_CLASS_LOG, .length = cut};
+
+	close_engine();
+	open_on(disk, &follower);
+	ck_assert_int_eq(engine_download(find(&log_uuid), &all, NULL), 0);
+	ck_assert_int_eq(engine_follow_segment(e, &state, NULL), 0);
+	ck_assert_uint_eq(engine_download_pending(find(&log_uuid), all.scope), cut);
+	ck_assert_int_eq(engine_download(find(&log_uuid), &all, NULL), 0);
+	for (state.length = length - 1; state.length <= length; state.length++)
+		ck_assert_int_eq(engine_follow_segment(e, &state, NULL), 0);
+	check_bytes(&log_uuid);
+	ck_assert_uint_eq(engine_download_pending(find(&log_uuid), all.scope), length - cut);
+	ck_assert_int_eq(engine_download(find(&log_uuid), &all, NULL), 0);
+	close_engine();
+	open_on(disk, NULL);
+	check_bytes(&log_uuid);
+	check_frames();
 }
 END_TEST
 
@@ -845,7 +952,9 @@ START_TEST(a_removal_ends_a_download_and_leaves_no_file)
 	uint64_t end;
 
 	own_on_sim_disk();
-	ck_assert_int_eq(engine_download_part(e, find(&foreign_uuid), &reader, &end, NULL),
+	ck_assert_int_eq(engine_download_part(find(&foreign_uuid),
+					      &(struct engine_download){.from = &reader}, &end,
+					      NULL),
 			 -ENOENT);
 	ck_assert_int_eq(part_list_load(disk, &foreign_uuid, &list), 0);
 	ck_assert_uint_eq(list.count, 0);
@@ -870,8 +979,8 @@ START_TEST(fsck_keeps_a_partial_download)
 	uint64_t end;
 
 	own_on_sim_disk();
-	ck_assert_int_eq(engine_download_part(e, find(&log_uuid), &model.reader, &end, NULL), 0);
-	const uint64_t pending = engine_download_pending(e, find(&log_uuid));
+	ck_assert_int_eq(engine_download_part(find(&log_uuid), &spare, &end, NULL), 0);
+	const uint64_t pending = engine_download_pending(find(&log_uuid), spare.scope);
 	ck_assert_uint_gt(pending, 0);
 	close_engine();
 	struct engine_fsck_result result;
@@ -908,7 +1017,7 @@ START_TEST(a_former_owner_disowns_a_segment_through_a_power_cut)
 		check_bytes(&own);
 		if (r < 0)
 			ck_assert_int_eq(engine_follow_disown(e, find(&own), keep, NULL), 0);
-		ck_assert(find(&own)->inherited);
+		ck_assert(!engine_is_own(find(&own)));
 		ck_assert(engine_is_here(find(&own), 0, 1000) == keep);
 	}
 }
@@ -941,8 +1050,12 @@ int main(void)
 	tcase_add_test(tcase, inherited_segments_are_removed_like_others);
 	tcase_add_test(tcase, many_segments_are_inherited_at_once);
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);
-	tcase_add_test(tcase, a_download_is_whole_or_resumed_after_a_power_cut);
-	tcase_add_test(tcase, a_failed_open_does_not_condemn_a_download);
+	tcase_add_test(tcase, an_evicted_part_returns_through_a_power_cut);
+	tcase_add_loop_test(tcase, an_old_download_is_converted_without_the_bucket, ENGINE_EVICTED,
+			    ENGINE_ABSENT + 1);
+	tcase_add_loop_test(tcase, a_corrupt_old_download_stays_until_the_bucket_has_replaced_it,
+			    ENGINE_EVICTED, ENGINE_ABSENT + 1);
+	tcase_add_test(tcase, a_followed_segment_keeps_its_parts_unless_it_shrinks);
 	tcase_add_loop_test(tcase, downloaded_parts_survive_a_power_cut, 0, 2);
 	tcase_add_test(tcase, a_removal_ends_a_download_and_leaves_no_file);
 	tcase_add_loop_test(tcase, fsck_keeps_a_partial_download, 0, 2);
