@@ -2,13 +2,14 @@
 import contextlib
 import json
 import os
+import shutil
 import sqlite3
 
 import pytest
 
 from cloud_lib import cloud_of, flush
 from file_bucket import cloned, clouded
-from lib import MIB, Store, check, check_eq, check_in, let_time_pass, protofs, random_bytes, read, refused, stats, wait_for, write
+from lib import MIB, PROTOFS, Store, check, check_eq, check_in, let_time_pass, protofs, random_bytes, read, refused, run, stats, wait_for, write
 
 LIMIT = "disk_max=24M"  # parts have 4 MiB
 DATA = random_bytes(3 * MIB)
@@ -129,7 +130,7 @@ def test_a_pinned_database_works_through_an_outage():
             check_eq(insert(), 9, "the rows")
 
 
-def test_a_pinned_file_is_never_evicted():
+def test_a_pinned_file_stays_until_it_outgrows_its_share():
     with clouded() as store, store.mount(LIMIT) as mnt:
         write_part(mnt, "file")
         cache("pin", mnt / "file")
@@ -137,6 +138,9 @@ def test_a_pinned_file_is_never_evicted():
         crowd_out(mnt)
         cache("evict", mnt)
         expect("status", mnt / "file", local_bytes=len(DATA))
+
+        write(mnt / "file", DATA * 10, sync=True)  # beyond disk_max
+        wait_for(lambda: b"not all pinned files are kept" in read(mnt / ".ctl/errors"), "the report")
 
 
 @pytest.mark.parametrize("use", ["held", "reopened"])
@@ -170,6 +174,14 @@ def test_only_an_explicit_gc_downloads_more_than_it_frees():
         protofs("gc", mnt)
         expect("status", mnt, remote_bytes=0, local_bytes=3 * len(DATA))
         check(cloud_of(mnt)["bytes_received"] >= 3 * len(DATA), "the files were not evicted")
+
+
+@pytest.mark.root("to act as another user")
+def test_other_users_are_refused():
+    with clouded() as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        program = shutil.copy(PROTOFS, store.base)
+        check_in("only the mount's owner", run([program, "cache", "pin", mnt], ok=1, user="nobody", cwd="/").err, "the refusal")
 
 
 def test_refusals():

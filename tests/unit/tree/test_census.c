@@ -8,6 +8,7 @@
 
 #include "engine/disk.h"
 #include "engine/resident.h"
+#include "tests/lib/remote_model.h"
 #include "tree/core.h"
 #include "tree/gc/claims.h"
 #include "tree/gc/tally.h"
@@ -22,6 +23,7 @@ enum { MIB = 1 << 20, SIZE = 16 * MIB, FILES = 2500, LARGE_SIZE = 256 << 10 };
 
 static struct disk *disk;
 static struct engine *engine;
+static struct remote_model bucket;
 static struct tree *tree;
 static uint64_t big;
 static struct uuid first_run;
@@ -76,7 +78,8 @@ static void setup_on(uint64_t disk_size)
 {
 	OK(disk_memory_new(disk_size, &disk));
 	OK(engine_format(disk, NULL, NULL));
-	OK(engine_open(disk, NULL, NULL, &engine));
+	remote_model_init(&bucket);
+	OK(engine_open(disk, &(struct engine_options){.reader = &bucket.reader}, NULL, &engine));
 	tree = open_tree(false);
 	big = make("big");
 	OK(put(big, SIZE));
@@ -102,6 +105,7 @@ static void teardown(void)
 	OK(tree_close(tree, NULL));
 	OK(engine_close(engine, NULL));
 	disk_free(disk);
+	remote_model_done(&bucket);
 }
 
 static struct tree_usage usage_of(struct tree *of)
@@ -239,28 +243,26 @@ START_TEST(an_idle_tree_relocates_what_pays)
 }
 END_TEST
 
-/* There is no bucket, so an attempt to download is an error. */
 START_TEST(an_evicted_segment_stays_until_half_of_it_is_garbage)
 {
-	const struct goal idle = {.percent = LIVE_PERCENT_IDLE};
 	struct engine_part parts[16];
 
 	OK(engine_seal(engine, NULL, NULL));
-	for (size_t i = engine_parts(engine, parts, ARRAY_SIZE(parts)); i-- > 0;)
+	for (size_t i = engine_parts(engine, parts, ARRAY_SIZE(parts)); i-- > 0;) {
+		remote_model_copy(&bucket, engine, parts[i].segment);
 		if (parts[i].size >= MIB)
 			OK(engine_evict(engine, parts[i].segment, 0, parts[i].away, NULL));
+	}
 	for (uint64_t at = 0; at < SIZE; at += MIB)
 		OK(tree_allocate(tree, big, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, at,
 				 _i ? MIB / 8 * 5 : MIB / 8 * 3));
-	if (_i == 0) {
-		OK(gc_run_idle(tree->gc));
-		const uint64_t censuses = atomic_load(&tree->gc->censuses);
-		OK(gc_run_idle(tree->gc));
-		ck_assert_uint_eq(atomic_load(&tree->gc->censuses), censuses);
-	}
-	mutex_lock(&tree->gc->lock);
-	ck_assert_int_eq(gc_collect(tree->gc, &idle) < 0, _i);
-	mutex_unlock(&tree->gc->lock);
+	OK(gc_run_idle(tree->gc));
+	ck_assert_uint_eq(atomic_load(&tree->gc->collections), 1);
+	ck_assert_int_eq(bucket.reads > 0, _i);
+
+	const uint64_t censuses = atomic_load(&tree->gc->censuses);
+	OK(gc_run_idle(tree->gc));
+	ck_assert_uint_eq(atomic_load(&tree->gc->censuses), censuses);
 }
 END_TEST
 
