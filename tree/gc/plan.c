@@ -199,8 +199,9 @@ void plan_keep_dead(struct plan *plan)
 
 static bool is_worth_download(const struct candidate *c)
 {
-	return c->small || c->damage != DAMAGE_NONE ||
-	       size_min(c->live, c->remote) <= c->length - c->live;
+	const uint64_t gain = c->length - c->live + (c->small ? SMALL_SEGMENT_GAIN : 0);
+
+	return c->damage != DAMAGE_NONE || size_min(c->live, c->remote) <= gain;
 }
 
 void plan_weigh_downloads(struct plan *plan)

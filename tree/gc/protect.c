@@ -61,7 +61,7 @@ static uint64_t count_small_logs(struct collector *gc)
 		if (segment->class != ENGINE_CLASS_TREE_LOG || !segment->engine)
 			continue;
 		engine_segment_info(gc->engine, segment->engine, &info);
-		count += info.length < SMALL_LOG_SIZE;
+		count += info.length < SMALL_LOG_SIZE && info.remote <= SMALL_SEGMENT_GAIN;
 	}
 	return count;
 }
