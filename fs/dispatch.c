@@ -10,6 +10,7 @@
 #include <sys/statvfs.h>
 #include <time.h>
 
+#include "engine/budget.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
 #include "fs/core/cluster/change.h"
@@ -322,6 +323,11 @@ static void disk_below(const struct fs_request *request, struct statvfs *ret)
 			.f_bfree = stats.disk_available / UNIT,
 			.f_bavail = stats.disk_available / UNIT,
 		};
+	/* The cache gives this space back to any writer of the mount. */
+	const uint64_t borrowed =
+		ret->f_frsize ? engine_cache_borrowed(request->engine) / ret->f_frsize : 0;
+	ret->f_bfree += borrowed;
+	ret->f_bavail += borrowed;
 	ret->f_namemax = NAME_MAX;
 }
 
@@ -329,13 +335,12 @@ static void disk_below(const struct fs_request *request, struct statvfs *ret)
 static void show_bucket(const struct fs_request *request, const struct tree_usage *usage,
 			struct statvfs *disk)
 {
-	const uint64_t free_size = UINT64_C(1) << 50;
 	struct engine_stats stats;
 
 	engine_stats(request->engine, &stats);
 	const uint64_t used =
 		stats.bytes_stored > usage->garbage ? stats.bytes_stored - usage->garbage : 0;
-	disk->f_bfree = disk->f_bavail = free_size / disk->f_frsize;
+	disk->f_bfree = disk->f_bavail = BUCKET_FREE_SIZE / disk->f_frsize;
 	disk->f_blocks = disk->f_bfree + used / disk->f_frsize;
 }
 

@@ -294,7 +294,7 @@ int warm_paths(char *const *paths)
 	if (!fits(&w)) {
 		log_error(
 			"cannot warm: the whole blocks that hold these files do not fit into the cache of '%s' (%s); "
-			"name fewer, or mount with a larger cache_max",
+			"name fewer, pin them, or raise disk_max or cache_max",
 			mount.mountpoint, text_size(w.cache_size, a));
 		return EXIT_CODE_FAILED;
 	}

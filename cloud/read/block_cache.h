@@ -135,7 +135,7 @@ struct block_cache {
 
 	bool dirty;        /* files have changed since the last export */
 	bool pins_changed; /* the saved index lacks a pinned file */
-	bool saving;
+	bool saving, fitting;
 	uint64_t save_ms; /* the earliest next export, of CLOCK_MONOTONIC */
 
 	uint64_t hits, misses, evictions, damaged, read_ahead;

@@ -14,12 +14,23 @@ void block_cache_fit(struct block_cache *cache, uint64_t wanted)
 {
 	struct block_cache_budget budget;
 
-	if (!cache->budget || !cache->budget(cache->budget_arg, wanted, &budget))
+	if (!cache->budget)
 		return;
+	/* One at a time, so that an old answer does not replace a newer one. */
 	mutex_lock(&cache->lock);
-	cache->table.size_max = budget.size_max;
-	cache->table.reach = budget.reach;
-	(void)cache_make_space(cache, 0, true);
+	while (cache->fitting)
+		cond_wait(&cache->changed, &cache->lock);
+	cache->fitting = true;
+	mutex_unlock(&cache->lock);
+	const bool known = cache->budget(cache->budget_arg, wanted, &budget);
+	mutex_lock(&cache->lock);
+	if (known) {
+		cache->table.size_max = budget.size_max;
+		cache->table.reach = budget.reach;
+		(void)cache_make_space(cache, 0, true);
+	}
+	cache->fitting = false;
+	(void)pthread_cond_broadcast(&cache->changed);
 	mutex_unlock(&cache->lock);
 }
 

@@ -41,6 +41,37 @@ void upload_eviction_hasten(struct upload_eviction *eviction)
 		eviction->after_ms = eviction->soonest_ms;
 }
 
+/* The usage above which a part that was last used at TIME_NS is evicted. */
+static uint64_t threshold_at(const struct evict_pass *pass, uint64_t time_ns)
+{
+	struct segment_source *source = pass->source;
+	const uint64_t claim = source->ops->cache_claim ? source->ops->cache_claim(source, time_ns)
+							: 0;
+	const uint64_t most = pass->threshold - pass->threshold / 8;
+
+	return pass->threshold - (claim < most ? claim : most);
+}
+
+/* Lowers the threshold as far as parts are colder than what the cache holds. */
+static void yield_to_cache(struct upload_eviction *eviction)
+{
+	struct evict_pass *pass = &eviction->pass;
+	uint64_t used = pass->used, lowered = pass->threshold;
+
+	for (size_t i = 0; i < eviction->part_count; i++) {
+		const struct source_part *part = &eviction->parts[i];
+		const uint64_t threshold = threshold_at(pass, part->used_ns);
+		if (used <= threshold)
+			break;
+		used -= part->size < used ? part->size : used;
+		lowered = used > threshold ? used : threshold;
+	}
+	if (lowered < pass->threshold)
+		pass->threshold = lowered;
+	if (pass->used <= pass->threshold)
+		eviction->part_count = 0;
+}
+
 void upload_eviction_list(struct upload_eviction *eviction)
 {
 	struct evict_pass *pass = &eviction->pass;
@@ -51,15 +82,17 @@ void upload_eviction_list(struct upload_eviction *eviction)
 	/* Eviction starts early, because appends block at the limit. */
 	pass->threshold = limit - limit / (automatic ? 4 : 8);
 	eviction->limit = automatic && pass->role == EVICT_OWNER ? UINT64_MAX : limit;
+	eviction->shared = source->ops->cache_claim != NULL;
 	eviction->used_before = pass->used;
 	pass->used = limit > 0 ? source->ops->disk_used(source) : 0;
 	pass->evicted = eviction->part_count = 0;
 	pass->requested = pass->unrepaired = false;
 	pass->why = (struct reterr){0};
 	eviction->error = 0;
-	if (pass->used > pass->threshold)
+	if (pass->used > threshold_at(pass, 0))
 		eviction->part_count =
 			source->ops->parts(source, eviction->parts, pace_of(eviction)->parts_max);
+	yield_to_cache(eviction);
 }
 
 void upload_eviction_evict(struct upload_eviction *eviction)
@@ -131,7 +164,7 @@ void upload_eviction_listed(struct upload_eviction *eviction, const struct uploa
 	size_t kept = 0, colder = SIZE_MAX; /* candidates before the first part that is none */
 	/* While above the limit, search again for parts that are sealed later. */
 	eviction->again = eviction->part_count > 0 || eviction->pass.used > eviction->limit ||
-			  eviction->disk_max == UPLOAD_DISK_MAX_AUTO;
+			  eviction->disk_max == UPLOAD_DISK_MAX_AUTO || eviction->shared;
 	eviction->listed_ms = now_ms;
 	for (size_t i = 0; !unreachable && i < eviction->part_count; i++)
 		if (!table || is_evictable(table, &eviction->parts[i]))

@@ -29,7 +29,8 @@ struct upload_eviction {
 	uint64_t disk_max; /* 0: no limit; always IDLE. UPLOAD_DISK_MAX_AUTO: never IDLE again */
 	struct evict_pass pass; /* the caller sets its inputs, except the threshold */
 	enum upload_eviction_state state;
-	bool again; /* LIST follows EVICT */
+	bool shared; /* with a cache, whose claim grows without writes; never IDLE again */
+	bool again;  /* LIST follows EVICT */
 	uint64_t listed_ms, pause_ms;
 	uint64_t after_ms, soonest_ms; /* the next search; the same if a writer waits */
 	uint64_t limit, used_before;   /* at this search, and after the previous one */

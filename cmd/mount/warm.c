@@ -31,7 +31,7 @@ const struct command command_warm = {
 	.summary = "download files into the cache",
 	.usage = "PATH...",
 	.doc = "Download files and directories of a mount from the bucket into the cache.\v"
-	       "Nothing is downloaded if they exceed cache_max. Later reads of other data can "
+	       "Nothing is downloaded if they exceed the cache. Later reads of other data can "
 	       "evict them; `protofs cache pin` keeps them.",
 	.examples = {"warm /srv/data/models /srv/data/index.db"},
 	.parser = parse_warm,

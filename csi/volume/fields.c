@@ -30,6 +30,7 @@ static const char *const mount_options[] = {
 	"disk_max=",
 	"download=",
 	"flush_interval=",
+	"free_min=",
 	"max_read=",
 	"read_ahead=",
 	"receivers=",

@@ -320,7 +320,7 @@ each mount runs at its start and daily. It does not wait for the audit of a buck
 ## warm
 
 Fetches files and directories of one mount from the bucket into its cache. Fetches nothing if their blocks
-exceed *cache_max*. It follows no symbolic link below _PATH_, and enters a snapshot only if _PATH_ names it.
+exceed the cache's present limit. It follows no symbolic link below _PATH_, and enters a snapshot only if _PATH_ names it.
 
 ## cache status|pin|unpin|evict|list
 
@@ -817,7 +817,12 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 	that a mount by URL or *clone* without *--full* has created, unless its bucket is on the same disk, and otherwise *off*.
 
 *cache_max*=_SIZE_
-	Disk space for fetched blocks (a tenth of *disk_max*, or else of the disk up to 500 MB).
+	A fixed amount of disk space for fetched blocks. By default the cache grows into the free part of *disk_max* or of the
+	disk, and shrinks when writers or other programs need that space.
+
+*free_min*=_SIZE_
+	Disk space that *disk_max*=auto, the default cache and the background download leave free for other programs.
+	While the bucket is unreachable, writes under *auto* fail with ENOSPC instead of filling that space.
 
 *download*=yes|no
 	After a claim or take-over, make the bucket's data local in the background, as far as the disk allows (yes). With

@@ -12,6 +12,103 @@ static uint64_t clamp(uint64_t value, uint64_t low, uint64_t high)
 	return value < low ? low : value > high ? high : value;
 }
 
+static uint64_t excess(uint64_t value, uint64_t over)
+{
+	return value - clamp(over, 0, value);
+}
+
+/* ---- The cache's share ----------------------------------------------------------------------- */
+
+enum { FREE_SHARE = 5 }; /* the cache and downloads leave this fraction to other programs */
+
+void engine_set_cache(struct engine *e, const struct engine_cache *cache)
+{
+	atomic_store(&e->limit.cache, cache);
+}
+
+static uint64_t free_min(const struct engine *e)
+{
+	const struct engine_cache *cache = atomic_load(&e->limit.cache);
+
+	return cache ? cache->free_min : 0;
+}
+
+static struct engine_cache_usage cache_usage(struct engine *e)
+{
+	const struct engine_cache *cache = atomic_load(&e->limit.cache);
+	const struct engine_cache_usage usage = cache ? cache->usage(e->options.room_arg)
+						      : (struct engine_cache_usage){0};
+
+	if (e->options.disk_max > 0)
+		atomic_store(&e->limit.pinned, usage.pinned);
+	return usage;
+}
+
+uint64_t engine_cache_borrowed(struct engine *e)
+{
+	return cache_usage(e).borrowed;
+}
+
+/* The free space, if the cache gave back what it has borrowed. */
+static uint64_t obtainable(struct engine *e, uint64_t *ret_total)
+{
+	return engine_cache_borrowed(e) + engine_disk_unreserved(e, ret_total);
+}
+
+/* The part of SPACE that need not stay free. */
+static uint64_t usable_of(const struct engine *e, uint64_t space)
+{
+	return excess(excess(space, atomic_load(&e->limit.floor)), free_min(e));
+}
+
+static uint64_t slack(uint64_t limit)
+{
+	enum { SHARE = 32, SLACK_MIN = 4 << 20, SLACK_MAX = 128 << 20 };
+
+	return clamp(limit / SHARE, SLACK_MIN, SLACK_MAX);
+}
+
+bool engine_cache_room(struct engine *e, uint64_t wanted, struct engine_cache_room *ret)
+{
+	uint64_t total;
+	const uint64_t available = obtainable(e, &total), limit = engine_disk_max(e);
+	const uint64_t data = engine_evicts(e) ? engine_disk_evictable(e) : 0;
+	const uint64_t spare = excess(usable_of(e, available), wanted);
+	const bool fixed = e->options.disk_max > 0;
+
+	*ret = (struct engine_cache_room){
+		.disk = spare - clamp(total / FREE_SHARE, 0, spare / 2),
+		.limit = fixed ? excess(limit, engine_disk_used(e) + slack(limit)) : UINT64_MAX,
+		.shared = usable_of(e, available + cache_usage(e).pinned + data),
+	};
+	return total > 0;
+}
+
+bool engine_cache_shrink(struct engine *e, uint64_t wanted)
+{
+	const uint64_t before = engine_cache_borrowed(e);
+
+	if (before == 0)
+		return false;
+	atomic_load(&e->limit.cache)->fit(e->options.room_arg, wanted);
+	return engine_cache_borrowed(e) < before;
+}
+
+static uint64_t cache_hot_since(struct engine *e, uint64_t time_ns)
+{
+	const struct engine_cache *cache = atomic_load(&e->limit.cache);
+
+	return cache ? cache->hot_since(e->options.room_arg, time_ns) : 0;
+}
+
+uint64_t engine_cache_claim(struct engine *e, uint64_t time_ns)
+{
+	/* Other evictors start from engine_disk_max(), which leaves out the pinned bytes. */
+	const bool pins = e->options.disk_max > 0 && e->options.member == ENGINE_ALONE;
+
+	return cache_hot_since(e, time_ns) + (pins ? cache_usage(e).pinned : 0);
+}
+
 /* ---- The limit ------------------------------------------------------------------------------- */
 
 void engine_set_eviction(struct engine *e, const struct engine_eviction *eviction)
@@ -33,7 +130,9 @@ bool engine_evicts(const struct engine *e)
 
 uint64_t engine_disk_max(const struct engine *e)
 {
-	return atomic_load(&e->limit.bytes);
+	const uint64_t limit = atomic_load(&e->limit.bytes);
+
+	return limit - clamp(atomic_load(&e->limit.pinned), 0, limit / 2);
 }
 
 void engine_limit_resize(struct engine *e, uint64_t size)
@@ -61,8 +160,7 @@ static uint64_t fitting_limit(struct engine *e, const struct usage_bytes *usage,
 {
 	/* Below the minimum, the tails of open segments would leave no room. */
 	enum { SPARE_SHARE = 16, LIMIT_MIN = 64 << 20, BLOCKS_MIN = 12 };
-	const uint64_t space = usage->of[USAGE_DATA] + available;
-	const uint64_t usable = space - clamp(atomic_load(&e->limit.floor), 0, space);
+	const uint64_t usable = usable_of(e, usage->of[USAGE_DATA] + available);
 	const uint64_t data = usable - usable / SPARE_SHARE;
 	const uint64_t least = clamp(BLOCKS_MIN * e->superblock.block_size, LIMIT_MIN, UINT64_MAX);
 
@@ -72,13 +170,14 @@ static uint64_t fitting_limit(struct engine *e, const struct usage_bytes *usage,
 uint64_t engine_limit_update(struct engine *e)
 {
 	uint64_t total = 0;
-	const uint64_t available = engine_limit_is_auto(e) ? engine_disk_unreserved(e, &total) : 0;
+	const uint64_t available = engine_limit_is_auto(e) ? obtainable(e, &total) : 0;
 
 	if (total == 0)
 		return engine_disk_max(e);
 	const struct usage_bytes usage = disk_usage_totals(e);
 	const uint64_t limit = fitting_limit(e, &usage, available);
-	if (engine_disk_max(e) == 0 && charged_of(&usage, limit) <= limit - limit / 4)
+	const uint64_t yielded = usage.of[USAGE_DATA] > 0 ? cache_hot_since(e, 0) : 0;
+	if (engine_disk_max(e) == 0 && charged_of(&usage, limit) + yielded <= limit - limit / 4)
 		return 0;
 	if (atomic_exchange(&e->limit.bytes, limit) == 0)
 		atomic_load(&e->limit.eviction)->begins(e->options.room_arg);
@@ -105,20 +204,17 @@ uint64_t limit_part_size(const struct engine *e)
 	return limit ? clamp(limit / SHARE, PART_MIN, UINT64_MAX) : UINT64_MAX;
 }
 
-static uint64_t excess(uint64_t value, uint64_t over)
-{
-	return value - clamp(over, 0, value);
-}
-
 /*
  * A download stops at 5/8 of the limit, well before eviction begins at 3/4. It also leaves a fifth of
  * the disk free for other stores and programs, unless this store is tiny beside the free space.
  */
 uint64_t limit_download_room(struct engine *e, uint64_t *ret_total)
 {
-	enum { FREE_SHARE = 5, TINY_SHARE = 100 };
-	const uint64_t available = engine_disk_unreserved(e, ret_total);
-	const uint64_t usable = excess(available, atomic_load(&e->limit.floor));
+	enum { TINY_SHARE = 100 };
+
+	(void)engine_cache_shrink(e, 0);
+	const uint64_t available = obtainable(e, ret_total);
+	const uint64_t usable = usable_of(e, available);
 	const struct usage_bytes usage = disk_usage_totals(e);
 	const uint64_t limit = engine_limit_is_auto(e) ? fitting_limit(e, &usage, available)
 						       : engine_disk_max(e);
@@ -139,13 +235,19 @@ uint64_t engine_backlog_max(struct engine *e)
 	return limit - clamp(taken, 0, limit);
 }
 
+/* Whether appends go on above the limit once a wait has failed. */
+static bool is_soft(const struct engine *e)
+{
+	return engine_limit_is_auto(e) && free_min(e) == 0;
+}
+
 void limit_stats(struct engine *e, struct engine_stats *stats)
 {
 	stats->disk_max = engine_disk_max(e);
 	if (stats->disk_max == 0)
 		return;
 	stats->disk_used = engine_disk_used(e);
-	stats->disk_max_stops = stats->disk_used > stats->disk_max && !engine_limit_is_auto(e) &&
+	stats->disk_max_stops = stats->disk_used > stats->disk_max && !is_soft(e) &&
 				atomic_load(&e->limit.exceeded);
 }
 
@@ -180,7 +282,7 @@ static bool await_eviction(struct engine *e)
 	const uint64_t frees = atomic_load(&e->points.frees);
 
 	return (options->wait_for_room && options->wait_for_room(options->room_arg) == 0) ||
-	       (!engine_limit_is_auto(e) && limit_reclaim_pinned(e, frees));
+	       (!is_soft(e) && limit_reclaim_pinned(e, frees));
 }
 
 /* Releases APPENDING while it waits, so that sealing and eviction may work on this segment. */
@@ -204,7 +306,7 @@ static int give_up(struct engine *e, struct reterr *err)
 	const bool known = atomic_exchange(&e->limit.exceeded, true);
 	struct reterr why;
 
-	if (engine_limit_is_auto(e))
+	if (is_soft(e))
 		return 0;
 	int r = reterr_set(
 		&why, -ENOSPC,
@@ -219,14 +321,7 @@ static int give_up(struct engine *e, struct reterr *err)
 
 static bool is_waived(const struct engine *e)
 {
-	return engine_limit_is_auto(e) && atomic_load(&e->limit.exceeded);
-}
-
-static uint64_t slack(uint64_t limit)
-{
-	enum { SHARE = 32, SLACK_MIN = 4 << 20, SLACK_MAX = 128 << 20 };
-
-	return clamp(limit / SHARE, SLACK_MIN, SLACK_MAX);
+	return is_soft(e) && atomic_load(&e->limit.exceeded);
 }
 
 uint64_t engine_room(struct engine *e)
@@ -268,7 +363,8 @@ static bool tree_may_exceed(struct engine *e, uint64_t used, uint64_t limit)
 
 	return used - limit <= slack(limit) ||
 	       (engine_limit_is_auto(e) &&
-		engine_disk_unreserved(e, &total) > atomic_load(&e->limit.floor) / 2);
+		engine_disk_unreserved(e, &total) >
+			atomic_load(&e->limit.floor) / 2 + free_min(e) / 2);
 }
 
 int limit_check(struct engine_segment *segment, struct reterr *err)
@@ -276,6 +372,7 @@ int limit_check(struct engine_segment *segment, struct reterr *err)
 	struct engine *e = segment_engine(segment);
 	const uint64_t limit = engine_limit_update(e);
 
+	(void)engine_cache_shrink(e, 0);
 	if (limit == 0 || is_exempt(segment))
 		return 0;
 	const struct usage_bytes usage = disk_usage_totals(e);

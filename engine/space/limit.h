@@ -4,21 +4,24 @@
  *   limit      BYTES                       above it, once a wait for eviction has failed
  *   none       0
  *   fixed      engine_options.disk_max     appends fail
- *   automatic  0 until the disk is short;  appends go on until the disk is full
- *              then follows its free space
+ *   automatic  0 until the disk is short;  appends go on until the disk is full;
+ *              then follows its free space with free_min, they fail
  */
 #ifndef PROTOFS_ENGINE_SPACE_LIMIT_H
 #define PROTOFS_ENGINE_SPACE_LIMIT_H
 
 #include <stdatomic.h>
 
+#include "engine/budget.h"
 #include "engine/engine.h"
 
 struct disk_limit {
 	atomic_uint_least64_t bytes;
 	atomic_uint_least64_t floor;                      /* see engine_limit_leave() */
 	_Atomic(const struct engine_eviction *) eviction; /* may be NULL */
-	atomic_bool exceeded; /* a wait has failed, and no append has found room since */
+	_Atomic(const struct engine_cache *) cache;       /* may be NULL */
+	atomic_uint_least64_t pinned; /* in the cache; it lowers a fixed limit */
+	atomic_bool exceeded;         /* a wait has failed, and no append has found room since */
 };
 
 /* The length at which an open part ends, so that eviction frees space in small steps. */

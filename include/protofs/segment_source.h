@@ -233,6 +233,9 @@ struct segment_source_ops {
 	/* Adds the roots in [FROM, TO) that the root log has to HISTORY. */
 	int (*root_history)(struct segment_source *source, uint64_t from, uint64_t to,
 			    struct root_history *history);
+
+	/* Optional: the disk space that parts last used before TIME_NS should yield to the cache. */
+	uint64_t (*cache_claim)(struct segment_source *source, uint64_t time_ns);
 };
 
 #define SOURCE_SUMMARY_MAX ((size_t)64 << 20)

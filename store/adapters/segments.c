@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cloud/cloud.h"
+#include "engine/budget.h"
 #include "engine/changes.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
@@ -415,6 +416,11 @@ static uint64_t source_disk_used(struct segment_source *source)
 	return engine_disk_charged(engine_of(source));
 }
 
+static uint64_t source_cache_claim(struct segment_source *source, uint64_t time_ns)
+{
+	return engine_cache_claim(engine_of(source), time_ns);
+}
+
 static uint64_t source_disk_max(struct segment_source *source)
 {
 	return engine_limit_update(engine_of(source));
@@ -523,6 +529,7 @@ static const struct segment_source_ops source_ops = {
 	.parts = source_parts,
 	.disk_used = source_disk_used,
 	.disk_max = source_disk_max,
+	.cache_claim = source_cache_claim,
 	.evict = source_evict,
 	.fence = source_fence,
 	.point_take = source_point_take,

@@ -323,11 +323,6 @@ uint64_t settings_disk_size(const struct settings *settings)
 	return settings->disk_max > LIMIT_AUTO ? number_now(settings, "disk_max") : 0;
 }
 
-uint64_t settings_cache_share(const struct settings *settings)
-{
-	return settings->disk_max > LIMIT_AUTO ? settings->disk_max / 10 : 0;
-}
-
 bool settings_evict(const struct settings *settings)
 {
 	return settings->cloud && settings->disk_max >= LIMIT_AUTO;

@@ -47,7 +47,7 @@ struct settings {
 	uint64_t transfers;
 	uint64_t bandwidth; /* bytes a second */
 	uint64_t disk_max;  /* or enum option_limit */
-	uint64_t cache_max;
+	uint64_t cache_max, free_min;
 	char *server_id;
 	char *key_path; /* absolute; NULL: KEY_FILE in the store */
 	/* Not in cloud.conf. settings_load() and settings_resolve() read it from the store. */
@@ -116,8 +116,6 @@ MUST_CHECK int settings_take_environment(struct settings *settings, struct reter
 void settings_default_disk_max(struct settings *settings, const char *store);
 /* disk_max if it is a size, else 0. */
 uint64_t settings_disk_size(const struct settings *settings);
-/* The part of that which the cache gets by default. A live change does not resize the cache. */
-uint64_t settings_cache_share(const struct settings *settings);
 /* Whether uploaded data is evicted, above a size or when the disk is short. */
 bool settings_evict(const struct settings *settings);
 

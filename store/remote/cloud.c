@@ -61,6 +61,8 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 		.server = settings_server_id(settings, cloud->options.node, number),
 		.size_max = temporary ? CACHE_TEMPORARY_BLOCKS * cloud->options.block_size
 				      : store_cloud_cache_max(settings, cloud->store),
+		.budget = temporary || settings->cache_max ? NULL : store_cloud_cache_budget,
+		.budget_arg = cloud,
 		.block_size = cloud->options.block_size,
 		.transfers = (unsigned)settings->transfers,
 	};
@@ -155,9 +157,12 @@ void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)
 	/* Eviction may start before the mount does. */
 	if (engine && cloud->store && pin_list_load(cloud->store, &pins) == 0)
 		engine_require_surveys(engine, pins.size > 0);
+	if (engine && !store_cloud_cache_is_temporary(cloud))
+		engine_set_cache(engine, &cloud->sharing);
 	mutex_lock(&cloud->engine_lock);
 	atomic_store(&cloud->engine, engine);
 	mutex_unlock(&cloud->engine_lock);
+	store_cloud_fit_cache(cloud, 0);
 }
 
 static int connect_parts(struct store_cloud *cloud, struct reterr *err)
@@ -263,6 +268,7 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 		(struct engine_eviction){.automatic = options->settings->disk_max == LIMIT_AUTO,
 					 .begins = announce_eviction,
 					 .throttle = backpressure_throttle};
+	store_cloud_init_budget(cloud);
 	corruption_init(&cloud->corruption);
 	cloud_checksums_init(&cloud->checksums);
 	if (!options->read_only)

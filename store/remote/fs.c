@@ -105,6 +105,10 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	downloader_status(cloud->downloader, ret);
 	cloud_status_detect_outage(ret, clock_now_ms());
 	block_cache_status(cloud->cache, &cache);
+	if (cache.blocks == 0) { /* an empty cache does not follow its budget by itself */
+		block_cache_fit(cloud->cache, 0);
+		block_cache_status(cloud->cache, &cache);
+	}
 	ret->cache_hits = cache.hits;
 	ret->cache_misses = cache.misses;
 	ret->cache_evictions = cache.evictions;

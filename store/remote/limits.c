@@ -6,15 +6,17 @@
 #include "cloud/upload/pressure.h"
 #include "engine/engine.h"
 #include "engine/part/format.h"
+#include "engine/retention.h"
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/remote/private.h"
 
 #define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
+#define CACHE_MIN ((uint64_t)64 << 20)        /* the cache keeps this much of a full disk */
 #define DISK_MIN_ENOUGH ((uint64_t)256 << 20) /* for parts that are smaller than this */
 
 enum {
-	CACHE_PART = 10,      /* without disk_max, the cache gets this part of the disk */
+	CACHE_PART = 10,      /* the cache starts with this part of disk_max or the disk */
 	DISK_PARTS_MIN = 4,   /* small parts that must fit into disk_max */
 	EVICT_EARLY_PART = 8, /* eviction starts this fraction below the limit */
 };
@@ -34,8 +36,7 @@ uint64_t store_cloud_cache_max(const struct settings *settings, const char *stor
 	if (settings->cache_max)
 		return settings->cache_max;
 	if (settings_disk_size(settings))
-		return settings_cache_share(settings);
-	/* Writers cannot shrink the cache, so it must not fill a small disk. */
+		return settings_disk_size(settings) / CACHE_PART;
 	const uint64_t share = disk_capacity(store) / CACHE_PART;
 	return share < CACHE_MAX_DEFAULT ? share : CACHE_MAX_DEFAULT;
 }
@@ -68,13 +69,6 @@ static uint64_t parts_max(const struct store_cloud *cloud)
 			: 0;
 }
 
-uint64_t store_cloud_budget(struct store_cloud *cloud)
-{
-	const uint64_t disk_max = settings_disk_size(cloud->options.settings);
-
-	return disk_max ? disk_max : disk_capacity(cloud->store);
-}
-
 uint64_t store_cloud_upload_disk_max(const struct store_cloud *cloud)
 {
 	if (cloud->options.member) /* it has an evictor instead */
@@ -99,27 +93,139 @@ void store_cloud_warn_of_size(const struct store_cloud *cloud)
 			cloud->store);
 }
 
+/* ---- The cache's budget; see engine/budget.h ------------------------------------------------- */
+
+static uint64_t beyond(uint64_t size, uint64_t mark)
+{
+	return size > mark ? size - mark : 0;
+}
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
+
+/* The cache's guaranteed part of disk_max, or else of the disk. */
+static uint64_t cache_share(const struct store_cloud *cloud)
+{
+	const struct settings *settings = cloud->options.settings;
+
+	return settings_disk_size(settings) ? store_cloud_cache_max(settings, NULL)
+					    : cloud->cache_min;
+}
+
+static struct engine_cache_usage cache_usage(void *arg)
+{
+	const struct store_cloud *cloud = arg;
+	struct block_cache_status status = {0};
+
+	if (atomic_load(&cloud->connected))
+		block_cache_status(cloud->cache, &status);
+	return (struct engine_cache_usage){
+		.borrowed = beyond(status.bytes - status.pinned,
+				   smaller(cloud->cache_min, cache_share(cloud))),
+		.pinned = status.pinned};
+}
+
+static uint64_t cache_hot_since(void *arg, uint64_t time_ns)
+{
+	const struct store_cloud *cloud = arg;
+
+	if (!atomic_load(&cloud->connected))
+		return 0;
+	return beyond(block_cache_hot_since(cloud->cache, time_ns), cache_share(cloud));
+}
+
+void store_cloud_fit_cache(void *arg, uint64_t wanted)
+{
+	const struct store_cloud *cloud = arg;
+
+	if (atomic_load(&cloud->connected))
+		block_cache_fit(cloud->cache, wanted);
+}
+
+void store_cloud_init_budget(struct store_cloud *cloud)
+{
+	const struct settings *settings = cloud->options.settings;
+	const uint64_t size = store_cloud_cache_max(settings, cloud->store);
+
+	cloud->cache_min = settings->cache_max ? size : smaller(size, CACHE_MIN);
+	cloud->sharing = (struct engine_cache){.usage = cache_usage,
+					       .hot_since = cache_hot_since,
+					       .fit = store_cloud_fit_cache,
+					       .free_min = settings->free_min};
+}
+
+static bool measure(struct store_cloud *cloud, uint64_t wanted, struct engine_cache_room *ret)
+{
+	const uint64_t disk_max = settings_disk_size(cloud->options.settings);
+
+	mutex_lock(&cloud->engine_lock);
+	struct engine *engine = atomic_load(&cloud->engine);
+	const bool known = engine && engine_cache_room(engine, wanted, ret);
+	mutex_unlock(&cloud->engine_lock);
+	if (known && disk_max)
+		ret->shared = smaller(ret->shared, disk_max);
+	return known;
+}
+
+bool store_cloud_cache_budget(void *arg, uint64_t wanted, struct block_cache_budget *ret)
+{
+	struct store_cloud *cloud = arg;
+	struct engine_cache_room room;
+	struct block_cache_status status;
+
+	/* Until the cloud is connected, the engine does not see what the cache has borrowed. */
+	if (!atomic_load(&cloud->connected))
+		return false;
+	block_cache_status(cloud->cache, &status);
+	if (!measure(cloud, wanted + beyond(cloud->cache_min, status.bytes - status.pinned), &room))
+		return false;
+	ret->size_max = smaller(cloud->cache_min + room.disk,
+				cache_share(cloud) + smaller(room.limit, room.disk));
+	ret->reach = larger(ret->size_max, room.shared / 4 * 3);
+	return true;
+}
+
+/* When other programs fill the disk, it does not fall below what the present pins need. */
+uint64_t store_cloud_budget(struct store_cloud *cloud)
+{
+	const uint64_t disk_max = settings_disk_size(cloud->options.settings);
+	const uint64_t pinned = cache_usage(cloud).pinned;
+	struct engine_cache_room room;
+	struct engine_stats stats = {0};
+
+	if (disk_max)
+		return disk_max;
+	if (!measure(cloud, 0, &room))
+		return larger(atomic_load(&cloud->budget_max), CACHE_MIN);
+	if (!engine_evicts(cloud->engine))
+		engine_stats(cloud->engine, &stats);
+	const uint64_t now =
+		larger(room.shared + beyond(stats.bytes_stored, stats.bytes_remote), CACHE_MIN);
+	const uint64_t before = atomic_load(&cloud->budget_max);
+	const uint64_t most = larger(now, before ? before : 2 * pinned);
+
+	atomic_store(&cloud->budget_max, most);
+	return larger(now, smaller(2 * (pinned + engine_retained(cloud->engine)), most));
+}
+
 /* ---- Changes on a running mount -------------------------------------------------------------- */
 
-/* Whether and how a store evicts is fixed when it opens, and so is the size of its cache. */
+/* Whether and how a store evicts is fixed when it opens. */
 static int check_disk_max(const struct store_cloud *cloud, const struct settings *changes,
 			  struct reterr *err)
 {
-	const struct settings *settings = cloud->options.settings;
-	const struct settings wanted = {.disk_max = settings_disk_size(changes),
-					.cache_max = store_cloud_cache_max(settings, cloud->store)};
-
-	if (!wanted.disk_max || !settings_disk_size(settings))
+	if (!settings_disk_size(changes) || !settings_disk_size(cloud->options.settings))
 		return reterr_set(
 			err, -EINVAL,
 			"on a mount, disk_max changes only from one size to another: unmount, and run `protofs config set STORE`");
-	int r = store_cloud_check_sizes(changes, cloud->options.block_size, err);
-	if (r < 0 || wanted.disk_max >= settings->disk_max ||
-	    store_cloud_check_sizes(&wanted, cloud->options.block_size, NULL) == 0)
-		return r;
-	return reterr_set(
-		err, -EINVAL,
-		"this disk_max leaves too little beside the cache, which cannot shrink on a mount: unmount, and run `protofs config set STORE`");
+	return store_cloud_check_sizes(changes, cloud->options.block_size, err);
 }
 
 static int save_limits(const struct store_cloud *cloud, const struct settings *changes,
@@ -158,6 +264,7 @@ int store_cloud_change_limits(void *arg, struct settings *changes, struct reterr
 			    store_cloud_upload_disk_max(cloud));
 	if (settings_disk_size(settings))
 		engine_limit_resize(cloud->engine, parts_max(cloud));
+	store_cloud_fit_cache(cloud, 0);
 	store_cloud_warn_of_size(cloud);
 	return 0;
 }

@@ -8,6 +8,7 @@
 
 #include "base/lock.h"
 #include "cloud/cloud.h"
+#include "engine/budget.h"
 #include "engine/resident.h"
 #include "fs/fs.h"
 #include "store/adapters/segments.h"
@@ -42,6 +43,9 @@ struct store_cloud {
 	struct corruption corruption;
 	struct backpressure backpressure;
 	struct engine_eviction eviction;
+	struct engine_cache sharing;
+	atomic_uint_least64_t budget_max; /* the highest store_cloud_budget() so far */
+	uint64_t cache_min;               /* of the disk, which writers do not take back */
 	struct shed_probe shed_probe;
 
 	_Atomic(struct engine *) engine; /* from store_cloud_set_engine() to store_cloud_stop() */
@@ -76,8 +80,12 @@ void store_cloud_init_fs(struct store_cloud *cloud);
 extern const struct fs_cache_backend store_cloud_cache_backend;
 bool store_cloud_cache_is_temporary(const struct store_cloud *cloud);
 
-/* limits.c. STORE is NULL for mem:. */
+/* limits.c. The size with which the cache starts. STORE is NULL for mem:. */
 uint64_t store_cloud_cache_max(const struct settings *settings, const char *store);
+void store_cloud_init_budget(struct store_cloud *cloud);
+/* In these two, ARG is the cloud. */
+block_cache_budget_fn store_cloud_cache_budget;
+void store_cloud_fit_cache(void *arg, uint64_t wanted);
 /* The most that parts and cache may take together: disk_max, or what the disk has for them. */
 uint64_t store_cloud_budget(struct store_cloud *cloud);
 /* The uploader's limit. It is below the engine's, so that concurrent writes still find space. */

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/waiting.h"
+#include "engine/budget.h"
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
 
@@ -103,7 +104,7 @@ MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t s
 		(void)engine_disk_available(gc->engine, &total);
 		if (total == 0) /* the disk has failed, and no collection can help */
 			return -ENOSPC;
-		if (engine_await_disk(gc->engine)) {
+		if (engine_cache_shrink(gc->engine, size) || engine_await_disk(gc->engine)) {
 			if (waiting_is_abandoned())
 				return -EINTR;
 			continue;
@@ -178,6 +179,8 @@ int free_space_promise(struct collector *gc, uint64_t inode, const struct range 
 		do
 			r = promise_make(gc, inode, range, mode, &size);
 		while (quota_retry(gc, &retried, &r));
+		if (engine_evicts(gc->engine)) /* it needs no more space than a write */
+			size = 1;
 		if (r != -ENOSPC || size > total || tries == TRIES_MAX)
 			break;
 		r = admit(gc, USE_GROWTH, size);

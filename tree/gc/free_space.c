@@ -9,6 +9,7 @@
  */
 #include <errno.h>
 
+#include "engine/budget.h"
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
 
@@ -24,6 +25,15 @@ static uint64_t compaction_size(struct collector *gc)
 	       OVERHEAD_SIZE;
 }
 
+/* The size of disk for which space is set aside. Without eviction, it suits the existing segments. */
+static uint64_t scale_of(struct collector *gc, uint64_t total, uint64_t available)
+{
+	enum { SEGMENTS = 64 };
+	const uint64_t least = engine_evicts(gc->engine) ? 0 : SEGMENTS * atomic_load(&gc->largest);
+
+	return size_max(disk_scale(total, available), size_min(least, total));
+}
+
 /* Enough to empty any segment, also a larger one that was written on another disk. */
 static uint64_t victims_size(struct collector *gc, uint64_t total)
 {
@@ -31,10 +41,17 @@ static uint64_t victims_size(struct collector *gc, uint64_t total)
 	return segment + size_max(segment, size_min(atomic_load(&gc->largest), total / 8));
 }
 
+/* The promised bytes that have disk space. If the store evicts, that makes room for the rest. */
+static uint64_t backed_size(struct collector *gc)
+{
+	return size_min(atomic_load(&gc->promised),
+			engine_evicts(gc->engine) ? atomic_load(&gc->backed_max) : UINT64_MAX);
+}
+
 /* With the metadata and checksum tables that the promised bytes will need. */
 static uint64_t promised_size(struct collector *gc, uint64_t total)
 {
-	const uint64_t size = atomic_load(&gc->promised);
+	const uint64_t size = backed_size(gc);
 	return size + size / 64 + size / data_segment_max(total) * (OVERHEAD_SIZE / 2);
 }
 
@@ -51,11 +68,35 @@ int64_t free_space_for(struct collector *gc, enum space_use use)
 {
 	uint64_t total;
 	const uint64_t available = engine_disk_unreserved(gc->engine, &total);
-	const uint64_t floor = floor_of(gc, use, total);
+	unsigned long long unset = 0;
+
+	/* For promises that an earlier mount has made. */
+	(void)atomic_compare_exchange_strong(&gc->backed_max, &unset, available / 4);
+	const uint64_t floor = floor_of(gc, use, scale_of(gc, total, available));
 
 	if (use == USE_GROWTH)
 		engine_limit_leave(gc->engine, floor);
 	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor;
+}
+
+static void back_promises(struct collector *gc)
+{
+	const uint64_t backed = backed_size(gc);
+	const int64_t spare = free_space_for(gc, USE_GROWTH);
+
+	/* Half stays for other files. */
+	atomic_store(&gc->backed_max,
+		     size_max(backed, spare > 0 ? (backed + (uint64_t)spare) / 2 : 0));
+}
+
+int free_space_check_promise(struct collector *gc, uint64_t size)
+{
+	if (!engine_evicts(gc->engine))
+		return free_space_check(gc, USE_GROWTH, size);
+	if (size > size_minus(BUCKET_FREE_SIZE, atomic_load(&gc->promised)))
+		return -ENOSPC;
+	back_promises(gc);
+	return free_space_check(gc, USE_GROWTH, 1);
 }
 
 bool free_space_is_exhausted(struct collector *gc)
@@ -89,7 +130,8 @@ uint64_t free_space_without(struct collector *gc, uint64_t garbage)
 
 	if (gc->log->options->member) /* another member may have a smaller disk */
 		return 0;
-	const int64_t spare = free_space_for(gc, USE_GROWTH);
+	const int64_t spare =
+		free_space_for(gc, USE_GROWTH) + (int64_t)engine_cache_borrowed(gc->engine);
 	const uint64_t unused = spare < 0 ? size_minus(garbage, (uint64_t)-spare)
 					  : garbage + (uint64_t)spare;
 	if (disk_max == 0)
@@ -104,13 +146,14 @@ struct budget free_space_budget(struct collector *gc)
 	struct engine_stats stats;
 
 	engine_stats(gc->engine, &stats);
-	const uint64_t segment = data_segment_max(stats.disk_total);
+	const uint64_t total = scale_of(gc, stats.disk_total, stats.disk_available);
+	const uint64_t segment = data_segment_max(total);
 	const uint64_t compaction = compaction_size(gc);
 	const uint64_t usable =
 		size_minus(stats.disk_available, files_size(gc->files) + compaction + segment / 4);
 	/* Leave half to the writers, and copy enough to outweigh the compaction. */
 	const uint64_t wanted =
-		size_min(size_max(usable / 2, victims_size(gc, stats.disk_total)),
+		size_min(size_max(usable / 2, victims_size(gc, total)),
 			 size_max(STEP_SEGMENTS * segment, STEP_COMPACTIONS * compaction));
 	/* Under disk_max, eviction makes space while a victim is being copied. */
 	const bool evicts = stats.disk_max && size_minus(stats.disk_max, stats.disk_used) < usable;
@@ -127,8 +170,10 @@ struct budget free_space_budget(struct collector *gc)
 void free_space_size_reserve(struct collector *gc)
 {
 	enum { STORED_SHARE = 16 };
+	uint64_t total;
+	const uint64_t available = engine_disk_available(gc->engine, &total);
+	const uint64_t segment = data_segment_max(scale_of(gc, total, available));
 
-	engine_reserve_set(gc->engine,
-			   compaction_size(gc) + size_min(log_segment_max(gc->log),
-							  census_stored(gc) / STORED_SHARE));
+	engine_reserve_set(gc->engine, compaction_size(gc) +
+					       size_min(segment, census_stored(gc) / STORED_SHARE));
 }

@@ -250,7 +250,7 @@ int promise_make(struct collector *gc, uint64_t inode, const struct range *range
 	if (r < 0)
 		return txn_end(&txn, r);
 	if (*ret_size > 0)
-		r = free_space_check(gc, USE_GROWTH, *ret_size);
+		r = free_space_check_promise(gc, *ret_size);
 	if (r == 0)
 		r = promise_put(&txn, &promise);
 	if (r == 0) /* all holes: FALLOC_FL_ZERO_RANGE may have made new ones in an old promise */

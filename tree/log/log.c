@@ -85,12 +85,21 @@ uint64_t data_segment_max(uint64_t disk_total)
 	return 2 * size < LEAST ? LEAST : 2 * size < USUAL ? 2 * size : USUAL;
 }
 
+uint64_t disk_scale(uint64_t total, uint64_t available)
+{
+	enum { LEAST = 1 << 30, FREE_SHARE = 4 };
+
+	if (total <= LEAST || available >= total / FREE_SHARE)
+		return total;
+	return FREE_SHARE * available < LEAST ? LEAST : FREE_SHARE * available;
+}
+
 uint64_t log_segment_max(const struct tree_log *log)
 {
 	uint64_t total;
+	const uint64_t available = engine_disk_available(log->engine, &total);
 
-	(void)engine_disk_available(log->engine, &total);
-	return data_segment_max(total);
+	return data_segment_max(disk_scale(total, available));
 }
 
 /* The totals are ahead of the log while adopted transactions wait. TXN, if any, comes next. */

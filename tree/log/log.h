@@ -136,6 +136,8 @@ void report_event(struct tree_log *log, const struct reterr *event);
 /* If R is an error, reports "WHAT: cause. THEN". */
 void report_failure(struct tree_log *log, int r, const char *what, const char *then);
 uint64_t log_last_seq(struct tree_log *log);
+/* The size that a disk counts as. A large one that is nearly full counts as a smaller one. */
+uint64_t disk_scale(uint64_t total, uint64_t available);
 /* The size limit of data and log segments: on a disk of this size, and on the store's. */
 uint64_t data_segment_max(uint64_t disk_total);
 uint64_t log_segment_max(const struct tree_log *log);

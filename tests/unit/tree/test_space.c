@@ -326,6 +326,31 @@ START_TEST(a_bounded_span_set_counts_in_passes)
 }
 END_TEST
 
+static const struct disk_ops *memory_ops;
+
+static int space_of_large_disk(struct disk *self, struct disk_space *ret)
+{
+	const int r = memory_ops->space(self, ret);
+
+	ret->total = 100 * 1024 * MIB;
+	return r;
+}
+
+START_TEST(a_large_disk_that_is_nearly_full_takes_files)
+{
+	static struct disk_ops ops;
+
+	start(100 * MIB);
+	unmount();
+	memory_ops = disk->ops;
+	ops = *memory_ops;
+	ops.space = space_of_large_disk;
+	disk->ops = &ops;
+	mount();
+	verify(make_filled("file", 24 * MIB), 24 * MIB);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -340,6 +365,7 @@ int main(void)
 	tcase_add_test(tcase, fallocate_keeps_its_promise_or_refuses);
 	tcase_add_test(tcase, appended_zeros_reserve_their_space);
 	tcase_add_test(tcase, scattered_promises_are_all_kept);
+	tcase_add_test(tcase, a_large_disk_that_is_nearly_full_takes_files);
 	tcase_add_test(tcase, shared_bytes_count_once);
 	tcase_add_test(tcase, an_idle_collection_goes_on_until_its_goal);
 	tcase_add_test(tcase, a_writer_breaks_a_pin_before_it_fails);
