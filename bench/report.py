@@ -27,7 +27,7 @@ class Result:
     """One line of the table."""
     row: str
     what: str
-    unit: str                  # "ratio", "s", "ms", "MiB", "KiB", "/s"; "PUTs" or "GETs": as long as so many
+    unit: str                  # "ratio", "s", "ms", "MiB", "KiB", "/s", "B/B" (fetched for each read); "PUTs" or "GETs": as long as so many
     value: float | None = None  # the median
     p10: float | None = None
     p90: float | None = None

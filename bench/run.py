@@ -30,6 +30,7 @@ import rows_bucket
 import rows_bulk
 import rows_cloud
 import rows_cluster
+import rows_cold
 import rows_database
 import rows_names
 import rows_nfs
@@ -44,15 +45,15 @@ from rows import GIB
 
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
     name: group
-    for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_bulk, rows_cloud, rows_cluster,
-                   rows_nfs, rows_scale)
+    for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_bulk, rows_cold, rows_cloud,
+                   rows_cluster, rows_nfs, rows_scale)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench", *rows_database.GROUPS]  # those in which the passthrough and --beside take part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
         "files": ["tree", "fio", "pgbench", "pgbench-bucket", "amplification", "bucket"], "database": list(rows_database.GROUPS),
         "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS), "scale": list(rows_scale.GROUPS)}
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
-SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant", "bulk"], rows_tree.space)
+SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant", "bulk", "cold"], rows_tree.space)
          | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | dict.fromkeys(rows_database.GROUPS, rows_database.space)
          | {"nfs": rows_nfs.space})
 
@@ -146,7 +147,7 @@ def parse_args() -> argparse.Namespace:
         if names.count(name) > 1:
             parser.error(f"two sides are named {name}")
     for option, given, groups in (("--beside", args.beside, BESIDE_GROUPS),
-                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant", "bulk"])):
+                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant", "bulk", "cold"])):
         if given and not set(groups) & set(args.rows):
             parser.error(f"{option} takes part only in {', '.join(groups)}")
     if "soak" not in args.rows and (args.chart or args.ext4_duration or args.duration != duration(parser.get_default("duration"))):
@@ -202,9 +203,11 @@ def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, 
     found[sides.BELOW] = f"the filesystem below: {below}", below.fsync
     if set(BESIDE_GROUPS) & set(groups):
         found[sides.PASSTHROUGH] = f"libfuse's example passthrough_ll with cache=always, on {below}", below.fsync
-    if {"distant", "bulk"} & set(groups):
+    if {"distant", "bulk", "cold"} & set(groups):
         away = f"{distant.ROUND_TRIP_S * 1000:.0f} ms away, {distant.BYTES_PER_S / 1e6:.0f} MB/s a connection"
         found[sides.WITH_CLOUD] = f"protofs with durability=cloud and a bucket {away}", host.CLOUD_FSYNC
+    if "cold" in groups:
+        found[sides.RCLONE] = "rclone mount of that server, with --vfs-cache-mode=full", "none; it only reads"
     if "distant" in groups:
         found[sides.BARE] = "one PUT or GET of 4 KiB to that bucket", "none; an answered PUT is in the bucket"
     for name, program in bench.beside_protofs.items():

@@ -20,7 +20,8 @@ from turns import Timing
 # The names in a result's rates. BELOW is the filesystem of the scratch directory, whatever its type.
 OURS, BELOW, PASSTHROUGH = "mount", "ext4", "passthrough"
 WITH_BUCKET, WITH_CLOUD, BARE = "bucket", "cloud", "bare"
-RESERVED = (OURS, BELOW, PASSTHROUGH, WITH_BUCKET, WITH_CLOUD, BARE)
+RCLONE = "rclone-s3"
+RESERVED = (OURS, BELOW, PASSTHROUGH, WITH_BUCKET, WITH_CLOUD, BARE, RCLONE)
 
 IDLE_LOAD = 0.02        # of one core
 IDLE_WINDOWS_MAX = 100

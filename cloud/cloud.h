@@ -281,6 +281,8 @@ void block_cache_fit(struct block_cache *cache, uint64_t wanted);
 /* The bytes of the objects that were read more than once, and were last used at TIME_NS or later. */
 uint64_t block_cache_hot_since(struct block_cache *cache, uint64_t time_ns);
 void block_cache_stop(struct block_cache *cache);
+/* Limits the fetches from the remote to BANDWIDTH bytes a second; 0 is no limit. */
+void block_cache_set_bandwidth(struct block_cache *cache, uint64_t bandwidth);
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret);
 
 /* ---- Restore points ------------------------------------------------------------------------- */
@@ -381,7 +383,7 @@ void restore_point_done(struct restore_point *point); /* accepts a zeroed one */
 struct cloud_reader_options {
 	uint64_t block_size;
 	uint64_t read_ahead_blocks; /* read-ahead window, before it adapts; 0: 8 */
-	bool chunks; /* small reads at random fetch a chunk of a block; needs LENGTH */
+	bool chunks;                /* reads may fetch chunks of a block; needs LENGTH */
 	/*
 	 * Optional. Returns a segment's length, or UINT64_MAX if unknown, so that read-ahead wastes
 	 * no request past the end. Called from any thread with no lock held.
@@ -398,9 +400,9 @@ MUST_CHECK int cloud_reader_new(struct block_cache *cache, struct block_store *s
 				const struct cloud_reader_options *options,
 				struct remote_reader **ret);
 void cloud_reader_free(struct remote_reader *reader); /* accepts NULL */
-/* Puts the block at POSITION, or its deltas, on the cache's disk. Errors as READ, and -ENOSPC. */
+/* Puts SIZE bytes, up to the end of their block, on the cache's disk. Errors as READ, and -ENOSPC. */
 MUST_CHECK int cloud_reader_warm(struct remote_reader *reader, const struct uuid *segment,
-				 uint64_t position, struct reterr *err);
+				 uint64_t offset, uint64_t size, struct reterr *err);
 /* Reads from the cache only, for a peer; short at the end of a block. -ENOENT not cached. */
 MUST_CHECK int cloud_reader_read_cached(struct remote_reader *reader, const struct uuid *segment,
 					void *data, size_t size, uint64_t offset, size_t *ret);

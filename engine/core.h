@@ -365,9 +365,9 @@ uint64_t old_download_size(struct engine_segment *segment); /* on the disk */
  */
 MUST_CHECK int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
 			   size_t size, uint64_t offset, struct reterr *err);
-/* The same through READER's read_unverified, which it must have. The caller verifies the bytes. */
-MUST_CHECK int remote_read_unverified(struct remote_reader *reader, struct engine_segment *segment,
-				      void *data, size_t size, uint64_t offset, struct reterr *err);
+/* The same from the engine's reader, for engine_read with FLAGS. UNVERIFIED uses its read_unverified. */
+MUST_CHECK int remote_read_part(struct engine_segment *segment, unsigned flags, bool unverified,
+				void *data, size_t size, uint64_t offset, struct reterr *err);
 
 /* ---- evict.c, summary.c: evicted parts of a replica ------------------------------------------ */
 

@@ -15,6 +15,9 @@ enum {
 	CHUNKS_MAX = 4096, /* of a file, in one request */
 	/* With its margins, an extent touches up to 3 blocks; long ones more, but they are fewer. */
 	CHUNK_BLOCKS_MAX = 3 * TREE_EXTENTS_MAX,
+	/* Slices match the chunks in which the cache fetches. */
+	SLICE_SIZE_MIN = 256 << 10,
+	SLICES_MAX = 23,
 };
 
 _Static_assert((int)WARM_BLOCKS_MAX >= (int)CHUNK_BLOCKS_MAX, "one chunk fits into a reply");
@@ -24,6 +27,17 @@ struct block_listing {
 	uint64_t block_size;
 	struct warm_list *list;
 };
+
+/* The slices of the block at POSITION that overlap RANGE. */
+static uint64_t slices_of(const struct block_listing *listing, uint64_t position,
+			  const struct segment_range *range)
+{
+	const uint64_t slice = listing->list->slice_size, rest = range->to - position;
+	const uint64_t from = range->from > position ? range->from - position : 0;
+	const uint64_t to = rest < listing->block_size ? rest : listing->block_size;
+
+	return (UINT64_C(1) << (to + slice - 1) / slice) - (UINT64_C(1) << from / slice);
+}
 
 /* A located_fn that adds the remote blocks. -EOVERFLOW: the list is full. */
 static int add_blocks(void *arg, const struct located *located)
@@ -39,10 +53,14 @@ static int add_blocks(void *arg, const struct located *located)
 	for (uint64_t at = from - from % block_size; at < located->pages.to; at += block_size) {
 		const struct warm_block *last = list->count ? &list->blocks[list->count - 1] : NULL;
 		const uint64_t size = info.length - at < block_size ? info.length - at : block_size;
-		if (last && last->position == at && uuid_equal(&last->segment, &info.uuid))
+		const uint64_t slices = slices_of(listing, at, &located->pages);
+		if (last && last->position == at && uuid_equal(&last->segment, &info.uuid)) {
+			list->slices[list->count - 1] |= slices;
 			continue;
+		}
 		if (list->count == WARM_BLOCKS_MAX)
 			return -EOVERFLOW;
+		list->slices[list->count] = slices;
 		list->blocks[list->count++] = (struct warm_block){
 			.segment = info.uuid, .position = at, .size = size, .offset = list->offset};
 	}
@@ -55,6 +73,9 @@ static int list_blocks(struct fs_request *request, const struct view *view, stru
 
 	engine_stats(request->engine, &stats);
 	struct block_listing listing = {request->engine, stats.block_size, list};
+	list->slice_size = SLICE_SIZE_MIN;
+	while (list->slice_size * SLICES_MAX < stats.block_size)
+		list->slice_size *= 2;
 	for (unsigned n = 0; n < CHUNKS_MAX && list->offset < list->end; n++) {
 		struct tree_extents extents;
 		int r = view->extents(request, list->offset, &extents);
@@ -67,13 +88,14 @@ static int list_blocks(struct fs_request *request, const struct view *view, stru
 	return 0;
 }
 
-static void serve_list(struct fs_request *request, const struct view *view, const void *in)
+static void serve_list(struct fs_request *request, const struct view *view, const void *in,
+		       size_t size)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct cloud_status status = {0};
-	struct warm_list list;
+	struct warm_list list = {0};
 
-	memcpy(&list, in, sizeof(list));
+	memcpy(&list, in, size);
 	request_block(request);
 	if (cloud)
 		cloud->status(cloud->arg, &status);
@@ -85,16 +107,34 @@ static void serve_list(struct fs_request *request, const struct view *view, cons
 	if (r < 0)
 		reply_error(request, r);
 	else
-		reply_ioctl(request, &list, sizeof(list));
+		reply_ioctl(request, &list, size);
 }
 
-static void serve_fetch(struct fs_request *request, const struct view *view, const void *in)
+static int warm_slices(const struct fs_cloud *cloud, const struct warm_block *block,
+		       uint64_t slices, uint64_t slice_size, struct reterr *err)
+{
+	int r = 0;
+
+	for (uint64_t first = 0, end = 0; r == 0 && first * slice_size < block->size;
+	     first = ++end) {
+		while (end < SLICES_MAX && slices >> end & 1)
+			end++;
+		if (end > first)
+			r = cloud->warm(cloud->arg, &block->segment,
+					block->position + first * slice_size,
+					(end - first) * slice_size, err);
+	}
+	return r;
+}
+
+static void serve_fetch(struct fs_request *request, const struct view *view, const void *in,
+			size_t size)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct reterr err = {0};
-	struct warm_fetch fetch;
+	struct warm_fetch fetch = {.slices = UINT64_MAX};
 
-	memcpy(&fetch, in, sizeof(fetch));
+	memcpy(&fetch, in, size);
 	request_block(request);
 	struct warm_list list = {.offset = fetch.block.offset, .end = fetch.block.offset + 1};
 	int r = !cloud || !cloud->warm || list.offset > INT64_MAX
@@ -104,11 +144,11 @@ static void serve_fetch(struct fs_request *request, const struct view *view, con
 		const struct warm_block *block = &list.blocks[i];
 		if (block->position == fetch.block.position &&
 		    uuid_equal(&block->segment, &fetch.block.segment))
-			r = cloud->warm(cloud->arg, &block->segment, block->position, &err);
+			r = warm_slices(cloud, block, fetch.slices, list.slice_size, &err);
 	}
 	fetch.result = r;
 	(void)snprintf(fetch.why, sizeof(fetch.why), "%.399s", r < 0 ? err.text : "");
-	reply_ioctl(request, &fetch, sizeof(fetch));
+	reply_ioctl(request, &fetch, size);
 }
 
 static void serve_bulk(fuse_req_t req, fuse_ino_t id, const struct fuse_file_info *info)
@@ -171,8 +211,9 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 			serve_cache(&request, in);
 		return;
 	}
-	if ((command != WARM_LIST && command != WARM_FETCH) || flags & FUSE_IOCTL_DIR ||
-	    in_size != _IOC_SIZE(command) || out_size != in_size) {
+	const bool lists = command == WARM_LIST || command == WARM_LIST_WHOLE;
+	if ((!lists && command != WARM_FETCH && command != WARM_FETCH_WHOLE) ||
+	    flags & FUSE_IOCTL_DIR || in_size != _IOC_SIZE(command) || out_size != in_size) {
 		(void)fuse_reply_err(req, ENOTTY);
 		return;
 	}
@@ -180,8 +221,8 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		return;
 	if (!view->extents)
 		reply_error(&request, -ENOTTY);
-	else if (command == WARM_LIST)
-		serve_list(&request, view, in);
+	else if (lists)
+		serve_list(&request, view, in, in_size);
 	else
-		serve_fetch(&request, view, in);
+		serve_fetch(&request, view, in, in_size);
 }

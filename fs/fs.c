@@ -22,8 +22,6 @@
 #include "fs/fuse/worker_pool.h"
 #include "tree/tree.h"
 
-#define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
-
 /* Unless the user has set the number of receivers. Under pgbench, four gain no more than two. */
 enum { SPARE_RECEIVERS = 2 };
 
@@ -45,8 +43,6 @@ static void options_fill(struct fs *fs, const struct fs_options *options)
 		fs->options.spin_us = 0; /* spinning would starve the caller */
 	if (fs->options.blob_size_max == 0)
 		fs->options.blob_size_max = FS_BLOB_SIZE_MAX_DEFAULT;
-	if (fs->options.read_ahead_size == 0)
-		fs->options.read_ahead_size = READ_AHEAD_SIZE_DEFAULT;
 	fs->uid = options->uid_set ? options->uid : getuid();
 	fs->gid = options->gid_set ? options->gid : getgid();
 }

@@ -60,8 +60,9 @@ struct fs_cloud {
 	int (*scrub)(void *arg, const struct uuid *segment, uint64_t *offset, struct reterr *err);
 	/* Confirms that an empty remote may be filled. -ENOENT: no such question; -EROFS. */
 	int (*accept_empty)(void *arg, struct reterr *err);
-	/* Fetches the block at POSITION onto the cache's disk. May be NULL. */
-	int (*warm)(void *arg, const struct uuid *segment, uint64_t position, struct reterr *err);
+	/* Fetches SIZE bytes within one block onto the cache's disk. May be NULL. */
+	int (*warm)(void *arg, const struct uuid *segment, uint64_t offset, uint64_t size,
+		    struct reterr *err);
 	const struct fs_cache_backend *cache; /* may be NULL; needs WARM */
 	/* Cancels current and future waits for the remote, so that requests can finish. */
 	void (*stop)(void *arg);
@@ -156,7 +157,7 @@ struct fs_options {
 	unsigned receivers;
 	unsigned spin_us;         /* a receiver polls this long during a burst before it sleeps */
 	uint64_t blob_size_max;   /* of an atom written through atoms/in; 0 is the default */
-	uint64_t read_ahead_size; /* bytes; 0 is 8 MiB */
+	uint64_t read_ahead_size; /* bytes; 0 is up to 8 MiB */
 	uint32_t read_size_max;   /* of one request; 0: what the kernel wants */
 
 	/* Optional. Whether STORE has lost the file that names its bucket. Any thread. */

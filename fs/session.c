@@ -11,6 +11,7 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
+#include "base/memory.h"
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/portable.h"
@@ -156,6 +157,31 @@ static dev_t device_there(const struct fs *fs)
 	return makedev(attr.stx_dev_major, attr.stx_dev_minor);
 }
 
+#define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
+#define MEMORY_AMPLE ((uint64_t)2 << 30)
+#define MEMORY_LEAST ((uint64_t)64 << 20)
+
+/*
+ * Pages that wait for the bucket cannot be reclaimed, so many cold readers could stall a small machine.
+ * Halves a LIMIT on the kernel's read-ahead each time that the available memory halves.
+ */
+static uint64_t scale_to_memory(const struct fs *fs, uint64_t limit)
+{
+	const uint64_t available = fs->options.cloud ? memory_available() : 0;
+
+	for (uint64_t size = MEMORY_AMPLE; available > 0 && size > available && size > MEMORY_LEAST;
+	     size /= 2)
+		limit /= 2;
+	return limit;
+}
+
+static uint64_t read_ahead_size(const struct fs *fs)
+{
+	const uint64_t given = fs->options.read_ahead_size;
+
+	return given > 0 ? given : scale_to_memory(fs, READ_AHEAD_SIZE_DEFAULT);
+}
+
 /*
  * INIT caps read-ahead at 128 KiB, so raise it afterwards through the mount's backing device in
  * sysfs.
@@ -170,7 +196,7 @@ void session_ready(void *arg)
 	if (fd < 0)
 		return; /* not root: slower cold reads, nothing else */
 	/* Not dprintf(3), which leaks its buffer if an unmount has just removed the file. */
-	snprintf(kib, sizeof(kib), "%llu", (unsigned long long)(fs->options.read_ahead_size >> 10));
+	snprintf(kib, sizeof(kib), "%llu", (unsigned long long)(read_ahead_size(fs) >> 10));
 	(void)!write(fd, kib, strlen(kib));
 	close(fd);
 }
@@ -245,14 +271,14 @@ int fs_run(struct fs *fs, struct reterr *err)
 		 * access time. After a change of role, the number of a root can have another target.
 		 */
 		.caches_symlinks = fs_is_portable(fs) && !fs->opens,
-		.read_ahead_size = fs->options.read_ahead_size,
+		.read_ahead_size = read_ahead_size(fs),
 		.write_size_max = FS_SCRATCH_SIZE,
 		/*
 		 * Buffered reads of local files need a slot too, so those that wait for the remote
 		 * must not take them all. Congestion only suspends read-ahead.
 		 */
 		.background_max = fs->options.cloud ? WORKERS_THREADS_MAX / 2 : 256,
-		.congestion_threshold = 192,
+		.congestion_threshold = (uint16_t)scale_to_memory(fs, 192),
 	};
 	int r = workers_run(fs->workers, &connection);
 	if (r < 0)

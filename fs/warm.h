@@ -6,6 +6,7 @@
 #ifndef PROTOFS_FS_WARM_H
 #define PROTOFS_FS_WARM_H
 
+#include <stddef.h>
 #include <stdint.h>
 #include <sys/ioctl.h>
 
@@ -25,16 +26,24 @@ struct warm_list {
 	uint64_t cache_size;  /* 0: the store has no cloud */
 	uint64_t count;
 	struct warm_block blocks[WARM_BLOCKS_MAX]; /* may repeat */
+	uint64_t slice_size;
+	uint64_t slices[WARM_BLOCKS_MAX]; /* a bit for each slice of the block that has the data */
 };
 
 struct warm_fetch {
 	struct warm_block block;
 	int64_t result; /* 0 or -errno: a failed ioctl could not return WHY */
 	char why[WARM_WHY_SIZE];
+	uint64_t slices;
 };
 
 #define WARM_LIST _IOWR(0xb7, 0x70, struct warm_list)
-/* Returns when the block is on the cache's disk, or the file no longer uses it. */
+/* Returns when the slices are on the cache's disk, or the file no longer uses the block. */
 #define WARM_FETCH _IOWR(0xb7, 0x71, struct warm_fetch)
+/* Up to version 0.5.0, both structs ended before the slices, and meant whole blocks. */
+#define WARM_LIST_WHOLE                                                                            \
+	_IOC(_IOC_READ | _IOC_WRITE, 0xb7, 0x70, offsetof(struct warm_list, slice_size))
+#define WARM_FETCH_WHOLE                                                                           \
+	_IOC(_IOC_READ | _IOC_WRITE, 0xb7, 0x71, offsetof(struct warm_fetch, slices))
 
 #endif

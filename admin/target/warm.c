@@ -45,9 +45,10 @@ struct warming {
 	size_t count, capacity;
 	void *by_block; /* a tree of search.h */
 	uint64_t files, bytes, cache_size;
-	struct stat views; /* their directory */
+	uint64_t slice_size; /* 0: an older daemon, which fetches whole blocks */
+	struct stat views;   /* their directory */
 	bool failed;
-	bool pinned; /* the daemon has found that the files fit */
+	bool pinned; /* the daemon has found that the files fit, and keeps their whole blocks */
 
 	atomic_size_t next; /* the job to start */
 	atomic_uint running;
@@ -86,12 +87,24 @@ static bool fits(const struct warming *w)
 	return w->pinned || w->bytes + w->count * BLOCK_OVERHEAD <= w->cache_size;
 }
 
-static int add_block(struct warming *w, const char *path, const struct warm_block *block)
+static uint64_t size_of(const struct warming *w, const struct warm_fetch *fetch)
 {
-	struct job wanted = {.fetch.block = *block, .files = 1, .last = w->files};
+	const uint64_t size = (uint64_t)__builtin_popcountll(fetch->slices) * w->slice_size;
+
+	return size > 0 && size < fetch->block.size ? size : fetch->block.size;
+}
+
+static int add_block(struct warming *w, const char *path, const struct warm_block *block,
+		     uint64_t slices)
+{
+	struct job wanted = {
+		.fetch = {.block = *block, .slices = slices}, .files = 1, .last = w->files};
 	struct job *const *found = (struct job *const *)tfind(&wanted, &w->by_block, compare_jobs);
 
 	if (found) {
+		w->bytes -= size_of(w, &(*found)->fetch);
+		(*found)->fetch.slices |= slices;
+		w->bytes += size_of(w, &(*found)->fetch);
 		(*found)->files += (*found)->last != w->files;
 		(*found)->last = w->files;
 		return 0;
@@ -108,7 +121,7 @@ static int add_block(struct warming *w, const char *path, const struct warm_bloc
 		return -ENOMEM;
 	}
 	w->count++;
-	w->bytes += block->size;
+	w->bytes += size_of(w, &job->fetch);
 	job->path = strdup(path);
 	return job->path ? 0 : -ENOMEM;
 }
@@ -125,11 +138,14 @@ static int list_file(struct warming *w, const char *path, uint64_t size)
 		if (data < 0)
 			return errno == ENXIO ? 0 : -errno;
 		list.offset = (uint64_t)data;
-		if (ioctl(fd, WARM_LIST, &list) < 0)
+		if (ioctl(fd, WARM_LIST, &list) < 0 &&
+		    (errno != ENOTTY || ioctl(fd, WARM_LIST_WHOLE, &list) < 0))
 			return -errno;
 		w->cache_size = list.cache_size;
+		w->slice_size = list.slice_size;
 		for (size_t i = 0; r == 0 && i < list.count && i < WARM_BLOCKS_MAX; i++)
-			r = add_block(w, path, &list.blocks[i]);
+			r = add_block(w, path, &list.blocks[i],
+				      w->pinned ? UINT64_MAX : list.slices[i]);
 	}
 	return r;
 }
@@ -220,10 +236,10 @@ static void *fetch_jobs(void *arg)
 	while (!atomic_load(&w->given_up) && (i = atomic_fetch_add(&w->next, 1)) < w->count) {
 		struct warm_fetch *fetch = &w->jobs[i]->fetch;
 		CLEANUP(fd_close) int fd = open_file(w->jobs[i]->path);
-		if (fd < 0 || ioctl(fd, WARM_FETCH, fetch) < 0)
+		if (fd < 0 || ioctl(fd, w->slice_size ? WARM_FETCH : WARM_FETCH_WHOLE, fetch) < 0)
 			fetch->result = fd < 0 ? fd : -errno;
 		if (fetch->result == 0)
-			atomic_fetch_add(&w->done, fetch->block.size);
+			atomic_fetch_add(&w->done, size_of(w, fetch));
 		if (fetch->result == -ETIMEDOUT || fetch->result == -ENOSPC)
 			atomic_store(&w->given_up, true);
 	}
@@ -292,10 +308,9 @@ int warm_paths(char *const *paths)
 	for (size_t i = 0; paths[i] && fits(&w); i++)
 		list_path(&w, paths[i], mount.mountpoint);
 	if (!fits(&w)) {
-		log_error(
-			"cannot warm: the whole blocks that hold these files do not fit into the cache of '%s' (%s); "
-			"name fewer, pin them, or raise disk_max or cache_max",
-			mount.mountpoint, text_size(w.cache_size, a));
+		log_error("cannot warm: these files do not fit into the cache of '%s' (%s); "
+			  "name fewer, pin them, or raise disk_max or cache_max",
+			  mount.mountpoint, text_size(w.cache_size, a));
 		return EXIT_CODE_FAILED;
 	}
 	fetch_all(&w);

@@ -14,17 +14,11 @@
 
 #define SIZE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
 
-static int stopped(struct reterr *err)
-{
-	return reterr_set(err, -ECANCELED, "the cache was stopped");
-}
-
 /* ---- Reading ---- */
 
 struct request {
 	struct hash id;
 	const char *key;
-	const struct cache_chunk *chunk; /* NULL: KEY is an object of the remote */
 	void *data;
 	size_t size;
 	uint64_t offset;
@@ -32,89 +26,44 @@ struct request {
 	struct block_head *ret_head;
 };
 
-/* Copies from a completed fetch. The caller holds a reference, but not the lock. */
-static int read_fetch(const struct fetch *fetch, const struct request *request, struct reterr *err)
+static struct cache_entry *find_whole(struct block_cache *cache, const struct hash *id)
 {
-	if (fetch->r < 0) {
-		if (err)
-			*err = fetch->err;
-		return fetch->r;
-	}
-	const struct block_head *head = &fetch->file.head;
-	size_t size = 0;
-	if (request->offset < head->size) {
-		uint64_t rest = head->size - request->offset;
-		size = request->size < rest ? request->size : (size_t)rest;
-		memcpy(request->data, (const uint8_t *)fetch->buffer + request->offset, size);
-	}
-	*request->ret = size;
-	if (request->ret_head)
-		*request->ret_head = *head;
-	return fetch->unverified ? CHUNK_UNVERIFIED : 0;
+	struct cache_entry *entry = cache_table_find(&cache->table, id);
+
+	return entry && entry->chunks == CACHE_WHOLE ? entry : NULL;
 }
 
-/* Temporarily releases the lock. */
-static int join_fetch(struct block_cache *cache, struct fetch *fetch, const struct request *request,
-		      struct reterr *err)
+static bool is_whole(struct block_cache *cache, const struct hash *id)
 {
-	fetch->refs++;
-	if (fetch->state == FETCH_QUEUED) {
-		cache_fetch_take(cache, fetch);
-		cache_fetch_run(cache, fetch);
-	}
-	while (fetch->state != FETCH_DONE && !cache->stopped)
-		cond_wait(&cache->changed, &cache->lock);
-	int r;
-	if (fetch->state == FETCH_DONE) {
-		cache_fetch_touch(cache, fetch, request->offset, request->size);
-		mutex_unlock(&cache->lock);
-		r = read_fetch(fetch, request, err);
-		mutex_lock(&cache->lock);
-	} else {
-		r = stopped(err);
-	}
-	cache_fetch_unref(cache, fetch);
-	return r;
+	const struct fetch *fetch = cache_fetch_find(cache, id);
+
+	return fetch ? fetch->state == FETCH_DONE : find_whole(cache, id) != NULL;
 }
 
-/* One lookup. Temporarily releases the lock. -EAGAIN repeat it; other results are final. */
+/* One lookup, which is to be repeated if it sets AGAIN. Temporarily releases the lock. */
 static int attempt(struct block_cache *cache, const struct request *request, bool *again,
 		   struct reterr *err)
 {
+	struct cache_entry *entry = find_whole(cache, &request->id);
+
 	*again = false;
 	if (cache->stopped)
-		return stopped(err);
+		return cache_fail_stopped(err);
 	/* Prefer a fetch: its bytes are in memory while they are written to disk. */
-	struct fetch *fetch = cache_fetch_find(cache, &request->id);
-	if (!fetch) {
-		struct cache_entry *entry = cache_table_find(&cache->table, &request->id);
-		if (entry) {
-			int r = cache_read_entry(cache, entry, request->data, request->size,
-						 request->offset, request->ret, request->ret_head);
-			*again = r == -EAGAIN;
-			cache->hits += r == 0;
-			return r < 0 && !*again
-				       ? reterr_set(err, r, "cannot read %s in the cache: %s",
-						    request->key, strerror(-r))
-				       : r;
-		}
-		fetch = cache_fetch_new(cache, &request->id, request->key, request->chunk);
-		if (!fetch)
-			return reterr_set(err, -ENOMEM, "cannot fetch %s: out of memory",
-					  request->key);
-		cache->misses++;
-		fetch->refs++;
-		cache_fetch_run(cache, fetch);
-		int r = join_fetch(cache, fetch, request, err);
-		cache_fetch_unref(cache, fetch);
-		return r;
+	if (entry && !cache_fetch_find(cache, &request->id)) {
+		const int r = cache_read_entry(cache, entry, request->data, request->size,
+					       request->offset, request->ret, request->ret_head);
+		*again = r == -EAGAIN || r == -ENODATA;
+		cache->hits += r == 0;
+		return r < 0 && !*again ? reterr_set(err, r, "cannot read %s in the cache: %s",
+						     request->key, strerror(-r))
+					: r;
 	}
-	cache->misses += fetch->state == FETCH_QUEUED;
-	cache->hits += fetch->state != FETCH_QUEUED;
-	int r = join_fetch(cache, fetch, request, err);
-	/* A delta can have the key of a chunk. */
-	*again = r == CHUNK_UNVERIFIED && !request->chunk;
-	return r;
+	struct fetch *fetch = cache_fetch_of_whole(cache, &request->id, request->key);
+	if (!fetch)
+		return reterr_set(err, -ENOMEM, "cannot fetch %s: out of memory", request->key);
+	return cache_fetch_read(cache, fetch, request->data, request->size, request->offset,
+				request->ret, request->ret_head, err);
 }
 
 static int serve(struct block_cache *cache, const struct request *request, struct reterr *err)
@@ -145,23 +94,6 @@ int block_cache_read(struct block_cache *cache, const char *key, void *data, siz
 	return serve(cache, &request, err);
 }
 
-int block_cache_read_chunk(struct block_cache *cache, const struct cache_chunk *chunk, void *data,
-			   size_t size, uint64_t offset, struct reterr *err)
-{
-	size_t got = 0;
-	const struct request request = {
-		.id = hash_of(chunk->key, strlen(chunk->key)),
-		.key = chunk->key,
-		.chunk = chunk,
-		.data = data,
-		.size = size,
-		.offset = offset,
-		.ret = &got,
-	};
-	int r = serve(cache, &request, err);
-	return r >= 0 && got < size ? reterr_set(err, -EBADMSG, "%s is too short", chunk->key) : r;
-}
-
 int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
 		     uint64_t offset, size_t *ret)
 {
@@ -175,52 +107,49 @@ int block_cache_peek(struct block_cache *cache, const char *key, void *data, siz
 	bool again = true;
 	mutex_lock(&cache->lock);
 	while (again) {
-		const struct fetch *fetch = cache_fetch_find(cache, &request.id);
-		again = fetch ? fetch->state == FETCH_DONE
-			      : cache_table_find(&cache->table, &request.id) != NULL;
+		again = is_whole(cache, &request.id);
 		r = again ? attempt(cache, &request, &again, NULL) : -ENOENT;
 	}
 	mutex_unlock(&cache->lock);
 	return r;
 }
 
-static void want(struct block_cache *cache, const char *key, const struct cache_chunk *chunk)
-{
-	struct hash id = hash_of(key, strlen(key));
-	mutex_lock(&cache->lock);
-	bool room = !cache->stopped && cache->threads_max > 0 &&
-		    cache->queue_count < CACHE_QUEUE_MAX && !cache_table_find(&cache->table, &id) &&
-		    !cache_fetch_find(cache, &id);
-	struct fetch *fetch = room ? cache_fetch_new(cache, &id, key, chunk) : NULL;
-	if (fetch) {
-		fetch->state = FETCH_QUEUED;
-		fetch->ahead = true;
-		cache->queue[cache->queue_count++] = fetch;
-		cache_wake(cache);
-	}
-	mutex_unlock(&cache->lock);
-}
-
 void block_cache_want(struct block_cache *cache, const char *key)
 {
-	if (block_key_parse(key, NULL) == 0)
-		want(cache, key, NULL);
-}
+	const struct hash id = hash_of(key, strlen(key));
 
-void block_cache_want_chunk(struct block_cache *cache, const struct cache_chunk *chunk)
-{
-	want(cache, chunk->key, chunk);
+	if (block_key_parse(key, NULL) < 0)
+		return;
+	mutex_lock(&cache->lock);
+	const struct cache_entry *entry = cache_table_find(&cache->table, &id);
+	const bool had = cache_fetch_find(cache, &id) ||
+			 (entry && (entry->chunks == CACHE_WHOLE ||
+				    entry->chunks == cache_chunks_between(cache, 0, entry->size)));
+	struct fetch *fetch =
+		!had && cache_may_queue(cache, false) ? cache_fetch_new(cache, &id, key) : NULL;
+	if (fetch)
+		cache_fetch_queue(cache, fetch, false);
+	mutex_unlock(&cache->lock);
 }
 
 /* ---- Queries ---- */
 
-bool block_cache_is_coming(struct block_cache *cache, const char *key)
+bool block_cache_is_whole(struct block_cache *cache, const char *key)
 {
-	struct hash id = hash_of(key, strlen(key));
+	const struct hash id = hash_of(key, strlen(key));
+
 	mutex_lock(&cache->lock);
-	bool coming = cache_fetch_find(cache, &id) != NULL;
+	const bool whole = is_whole(cache, &id);
 	mutex_unlock(&cache->lock);
-	return coming;
+	return whole;
+}
+
+uint64_t block_cache_scan_max(struct block_cache *cache)
+{
+	mutex_lock(&cache->lock);
+	const uint64_t size = cache_table_probation_max(&cache->table);
+	mutex_unlock(&cache->lock);
+	return size;
 }
 
 /* Temporarily releases the lock. -EAGAIN repeat the lookup. */
@@ -297,8 +226,20 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 static void conds_init(struct block_cache *cache)
 {
 	mutex_init(&cache->lock, "cloud.block_cache");
-	(void)pthread_cond_init(&cache->changed, NULL);
+	cond_init_monotonic(&cache->changed);
 	cond_init_monotonic(&cache->work);
+}
+
+static unsigned count_buffers(uint64_t block_size, bool encoded)
+{
+	const uint64_t share = memory_available() / CACHE_MEMORY_PART / (encoded ? 2 : 1);
+	const uint64_t size = share > 0 && share < CACHE_BUFFERS_SIZE ? share : CACHE_BUFFERS_SIZE;
+	const uint64_t count = block_size ? size / block_size : 0;
+	const unsigned most = encoded ? CACHE_BUFFERS_MAX_ENCODED : CACHE_BUFFERS_MAX;
+
+	if (count < CACHE_BUFFERS_MIN)
+		return CACHE_BUFFERS_MIN;
+	return count < most ? (unsigned)count : most;
 }
 
 /* The buffers grow to less than half of the cache, so that prefetches do not evict each other. */
@@ -344,13 +285,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	struct block_cache *cache = calloc(1, sizeof(*cache));
 	if (!cache)
 		return reterr_set(err, -ENOMEM, "out of memory for the cache");
-	uint64_t buffers = options->block_size ? CACHE_BUFFERS_SIZE / options->block_size : 0;
-	if (buffers < CACHE_BUFFERS_MIN)
-		buffers = CACHE_BUFFERS_MIN;
 	block_store_status(below, &remote);
-	const unsigned most = remote.encoded ? CACHE_BUFFERS_MAX_ENCODED : CACHE_BUFFERS_MAX;
-	if (buffers > most)
-		buffers = most;
 	cache->below = below;
 	cache->clock = options->clock ? options->clock : clock_system();
 	cache->dir_fd = cache->lent_fd = -1;
@@ -359,7 +294,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	cache->chunk_size = (uint32_t)chunk_size_of(options->block_size);
 	cache->budget = options->budget;
 	cache->budget_arg = options->budget_arg;
-	cache->buffers_max = (unsigned)buffers;
+	cache->buffers_max = count_buffers(options->block_size, remote.encoded);
 	cache->keep_all = options->keep_all;
 	cache->threads_max = cache->buffers_max - CACHE_BUFFERS_ASKED < CACHE_THREADS_MAX
 				     ? cache->buffers_max - CACHE_BUFFERS_ASKED

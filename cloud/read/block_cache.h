@@ -1,8 +1,7 @@
 /*
  * Internals of the block cache; cloud.h has its interface.
  *
- * All readers of a missing key share one fetch. A key has both a fetch and a table entry only while
- * the fetched bytes are being written to disk.
+ * All readers of a missing byte share one fetch, which gets a whole object or a run of its chunks.
  *
  * One lock guards everything unless noted. It is released for requests, file I/O, hashing and
  * copying.
@@ -10,6 +9,7 @@
 #ifndef PROTOFS_CLOUD_READ_BLOCK_CACHE_H
 #define PROTOFS_CLOUD_READ_BLOCK_CACHE_H
 
+#include <errno.h>
 #include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -33,7 +33,9 @@ enum {
 	CACHE_BUFFERS_MAX_ENCODED = 9, /* the codec holds a second buffer for each fetch */
 	CACHE_BUFFERS_ASKED = 2,       /* buffers reserved for demand reads */
 	CACHE_PARKED_MS = 2000,
-	CACHE_QUEUE_MAX = 64,
+	CACHE_QUEUE_MAX = 256,
+	CACHE_QUEUE_AHEAD_MAX = 192, /* the rest is for urgent fetches */
+	CACHE_MEMORY_PART = 4, /* the buffers take at most this fraction of the available memory */
 	CACHE_FILES_MAX = 1 << 17, /* of a cache that follows a budget; bounds its memory */
 };
 
@@ -41,36 +43,34 @@ enum {
 	((uint64_t)128 << 20) /* of all buffers, unless CACHE_BUFFERS_MIN is more */
 
 enum flight_state {
+	FETCH_NEW,     /* its creator queues or runs it before releasing the lock */
 	FETCH_QUEUED,  /* waits for a worker or the first reader */
 	FETCH_RUNNING, /* the GET is in progress */
+	FETCH_PACED,   /* ... but waits for its turn under the bandwidth limit */
 	FETCH_DONE,    /* R, ERR, FILE and BUFFER do not change any more */
 };
 
-/* SIZE bytes from OFFSET of the object SOURCE, which are cached under KEY. */
-struct cache_chunk {
-	char key[BLOCK_KEY_MAX + 1];
-	const char *source;
-	uint64_t offset;
-	size_t size;
-	size_t range_size; /* to request, since checksums cover whole chunks: at least SIZE */
+/* A block or delta that is read in chunks. */
+struct cache_object {
+	const char *key;
+	uint64_t size; /* as far as it is known: a segment may have grown */
+	bool corrupt;  /* each chunk is fetched on its own */
 };
 
 struct fetch {
 	struct fetch *next; /* in the list of live fetches */
 	struct hash id;
-	struct cache_file file;   /* the object's metadata, once done */
-	struct cache_chunk chunk; /* if its SOURCE is set, which then points to the next field */
-	char source[BLOCK_KEY_MAX + 1];
+	struct cache_file file; /* the object's metadata, once done */
 	enum flight_state state;
 	bool warm;       /* for warm.c: it enters the main list, and evicts probation first */
 	bool writing;    /* cache_keep() is at work */
-	bool unverified; /* a chunk without checksums: it is never cached */
-	bool ahead;      /* a prefetch that no reader has joined */
+	bool unverified; /* chunks without checksums: they never reach the disk */
 	bool unwritten;  /* done, and waiting to be written to disk */
-	bool passed;     /* a reader has reached its end */
+	bool urgent;     /* queued for a read that is about to join it */
 	bool partial;    /* it has only the SIZE bytes at FROM, which are whole chunks */
 	uint64_t from;
 	size_t size;
+	uint64_t served; /* bytes that readers have asked for */
 	unsigned refs;
 	void *buffer; /* of the cache's; NULL if it failed */
 	int r;
@@ -112,8 +112,10 @@ struct block_cache {
 	uint64_t files;    /* written so far, for temporary names */
 
 	struct fetch *fetches;
-	struct fetch *queue[CACHE_QUEUE_MAX]; /* the oldest first */
+	struct fetch *queue[CACHE_QUEUE_MAX]; /* urgent ones first, then the oldest */
 	size_t queue_count;
+	uint64_t bandwidth; /* bytes a second; 0: no limit */
+	uint64_t free_us;   /* when that allows the next request, of CLOCK_MONOTONIC */
 
 	void *idle[CACHE_BUFFERS_MAX + CLOUD_TRANSFERS_MAX]; /* free buffers */
 	unsigned idle_count;
@@ -156,6 +158,17 @@ static inline unsigned cache_buffers_limit(const struct block_cache *cache)
 static inline uint64_t cache_now_ns(const struct block_cache *cache)
 {
 	return cache->clock->wall_ns(cache->clock);
+}
+
+static inline uint32_t cache_chunks_between(const struct block_cache *cache, uint64_t from,
+					    uint64_t to)
+{
+	return cache_chunks_of(cache->chunk_size, from, to - from);
+}
+
+static inline int cache_fail_stopped(struct reterr *err)
+{
+	return reterr_set(err, -ECANCELED, "the cache was stopped");
 }
 
 /* ---- block_cache_load.c ---- */
@@ -214,29 +227,59 @@ bool cache_make_space(struct block_cache *cache, uint64_t need, bool coldest);
 /* The lock is held. */
 bool cache_is_pinned(const struct block_cache *cache, const struct cache_block *block);
 
-/* ---- block_cache_fetch.c: fetches in flight ---- */
+/* ---- block_cache_fetch.c: fetches in flight. The lock is held unless noted ---- */
 
-/* The lock is held. NULL if the key is not being fetched. */
+/* The object has no checksums for the chunks that were fetched. */
+enum { CHUNK_UNVERIFIED = 1 };
+
+/* NULL if the object is not being fetched as a whole. */
 struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id);
+/* Creates a NEW fetch of a whole object. NULL: out of memory. */
+struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key);
+/* The first, or else the second. */
+struct fetch *cache_fetch_of_whole(struct block_cache *cache, const struct hash *id,
+				   const char *key);
+bool cache_may_queue(const struct block_cache *cache, bool urgent);
+/* Leaves a NEW fetch to the workers. */
+void cache_fetch_queue(struct block_cache *cache, struct fetch *fetch, bool urgent);
 /*
- * The lock is held. Creates a RUNNING fetch that the caller must run; of a whole object if CHUNK is
- * NULL. NULL: out of memory.
+ * Runs a referenced FETCH, or waits for the thread that does. Returns its error, 0 or CHUNK_UNVERIFIED.
+ * Temporarily releases the lock.
  */
-struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key,
-			      const struct cache_chunk *chunk);
-/* The lock is held. Dequeues a QUEUED fetch, which the caller must run. */
-void cache_fetch_take(struct block_cache *cache, struct fetch *fetch);
-/* Performs the GET, and writes a small object to disk. Temporarily releases the lock. */
-void cache_fetch_run(struct block_cache *cache, struct fetch *fetch);
-/* The lock is held. */
+MUST_CHECK int cache_fetch_await(struct block_cache *cache, struct fetch *fetch,
+				 struct reterr *err);
+/* The same without a reference, and then reads what FETCH has from OFFSET of the object on. */
+MUST_CHECK int cache_fetch_read(struct block_cache *cache, struct fetch *fetch, void *data,
+				size_t size, uint64_t offset, size_t *ret,
+				struct block_head *ret_head, struct reterr *err);
 void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch);
-/* The lock is held. Records a read of a completed fetch. */
-void cache_fetch_touch(struct block_cache *cache, struct fetch *fetch, uint64_t offset,
-		       size_t size);
-/* The lock is held. Wakes an idle worker, or starts one within the limit. */
+/* Wakes an idle worker, or starts one within the limit. */
 void cache_wake(struct block_cache *cache);
-/* Joins the workers, writes completed fetches to disk, and drops queued ones. */
+/* Without the lock. Joins the workers, writes completed fetches to disk, and drops queued ones. */
 void cache_fetches_done(struct block_cache *cache);
+
+/* ---- block_cache_get.c ---- */
+
+/* Without the lock. Fills BUFFER, and the FILE or ERR of a RUNNING fetch. */
+MUST_CHECK int cache_get(struct block_cache *cache, struct fetch *fetch, void *buffer);
+
+/* ---- block_cache_chunks.c: a set of chunks is a mask ---- */
+
+/* The lock is held. The fetch of the first of CHUNKS, or a NEW one of its missing run, or NULL. */
+struct fetch *cache_fetch_of_chunks(struct block_cache *cache, const struct hash *id,
+				    const struct cache_object *object, uint32_t chunks);
+/* The chunks that are cached, or being fetched. */
+uint32_t block_cache_chunks(struct block_cache *cache, const struct cache_object *object);
+/* Queues the missing ones of CHUNKS while the queue has space, and returns those. */
+uint32_t block_cache_want_chunks(struct block_cache *cache, const struct cache_object *object,
+				 uint32_t chunks, bool urgent);
+/*
+ * Like block_cache_read, for exactly SIZE bytes. May return CHUNK_UNVERIFIED. -EBADMSG a chunk of the
+ * same fetch is damaged, or the object is too short.
+ */
+MUST_CHECK int block_cache_read_chunks(struct block_cache *cache, const struct cache_object *object,
+				       void *data, size_t size, uint64_t offset,
+				       struct reterr *err);
 
 /* ---- block_cache_upkeep.c ---- */
 
@@ -252,25 +295,18 @@ MUST_CHECK int cache_save(struct block_cache *cache, enum cache_save_reason reas
 
 /* ---- peers.c ---- */
 
-/* Without the lock. Like a GET of object TEXT; false if the peers do not have all of it. */
-bool cache_get_from_peers(struct block_cache *cache, const char *text, void *data,
-			  struct block_head *ret);
+/* Like cache_get(); false if the peers do not have all SIZE bytes. */
+bool cache_get_from_peers(struct block_cache *cache, struct fetch *fetch, void *data, size_t size);
 
 /* ---- For the reader ---- */
 
 /* Like block_cache_read, but neither fetches nor waits for a fetch: -ENOENT. */
 MUST_CHECK int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
 				uint64_t offset, size_t *ret);
-/*
- * Like block_cache_read, for exactly SIZE bytes of CHUNK. Returns CHUNK_UNVERIFIED if the object has
- * no checksums for them. -EBADMSG they are damaged, or the object is too short.
- */
-enum { CHUNK_UNVERIFIED = 1 };
-MUST_CHECK int block_cache_read_chunk(struct block_cache *cache, const struct cache_chunk *chunk,
-				      void *data, size_t size, uint64_t offset, struct reterr *err);
-void block_cache_want_chunk(struct block_cache *cache, const struct cache_chunk *chunk);
-/* Whether KEY is being fetched. */
-bool block_cache_is_coming(struct block_cache *cache, const char *key);
+/* Whether KEY is cached as a whole. */
+bool block_cache_is_whole(struct block_cache *cache, const char *key);
+/* The bytes that a scan can have in the cache. */
+uint64_t block_cache_scan_max(struct block_cache *cache);
 /* Gets the metadata of KEY if it was cached as a whole. */
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret);
 /*

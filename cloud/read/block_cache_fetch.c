@@ -1,11 +1,11 @@
 /*
- * Fetches into the block cache: one fetch per key, the buffer pool, and the prefetch workers.
+ * Fetches into the block cache: their life cycle, the buffer pool, and the prefetch workers.
  *
  * A fetch holds a buffer until its last reader has copied the bytes. There are at least two more
  * buffers than prefetches, so prefetching never starves a demand read.
  *
  * Readers do not wait for the cache's disk: a large block is parked in memory while a worker writes
- * it. If buffers run out, blocks that were read to their end are dropped unwritten. Failing that,
+ * it. If buffers run out, blocks that were read in full are dropped unwritten. Failing that,
  * the thread that needs a buffer writes one out itself.
  */
 #include <errno.h>
@@ -18,7 +18,6 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
-#include "cloud/backend/chunk_sums.h"
 #include "cloud/read/block_cache.h"
 
 enum { IDLE_BUFFERS = 2 }; /* kept while no fetch is in flight */
@@ -72,30 +71,32 @@ struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id)
 {
 	mutex_assert_held(&cache->lock);
 	struct fetch *fetch = cache->fetches;
-	while (fetch && !hash_equal(&fetch->id, id))
+	while (fetch && (fetch->partial || !hash_equal(&fetch->id, id)))
 		fetch = fetch->next;
 	return fetch;
 }
 
-struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key,
-			      const struct cache_chunk *chunk)
+struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key)
 {
 	mutex_assert_held(&cache->lock);
 	struct fetch *fetch = calloc(1, sizeof(*fetch));
 	if (!fetch)
 		return NULL;
 	fetch->id = *id;
-	fetch->state = FETCH_RUNNING;
+	fetch->state = FETCH_NEW;
 	fetch->refs = 1; /* the list's */
 	(void)snprintf(fetch->file.key, sizeof(fetch->file.key), "%s", key);
-	if (chunk) {
-		(void)snprintf(fetch->source, sizeof(fetch->source), "%s", chunk->source);
-		fetch->chunk = *chunk;
-		fetch->chunk.source = fetch->source;
-	}
 	fetch->next = cache->fetches;
 	cache->fetches = fetch;
 	return fetch;
+}
+
+struct fetch *cache_fetch_of_whole(struct block_cache *cache, const struct hash *id,
+				   const char *key)
+{
+	struct fetch *fetch = cache_fetch_find(cache, id);
+
+	return fetch ? fetch : cache_fetch_new(cache, id, key);
 }
 
 void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch)
@@ -129,7 +130,8 @@ static bool is_spent(const struct block_cache *cache, const struct fetch *fetch)
 	mutex_assert_held(&cache->lock);
 	const bool needed = cache->keep_all || cache_is_reread(cache, fetch) ||
 			    (cache->downloading && cache_has_space(cache, fetch));
-	return fetch->refs == 1 && (!fetch->unwritten || (fetch->passed && !needed));
+	return fetch->refs == 1 &&
+	       (!fetch->unwritten || (fetch->served >= fetch->file.head.size && !needed));
 }
 
 /* Releases the oldest spent fetch; false if there is none. The lock is held. */
@@ -187,16 +189,27 @@ static bool keep_parked(struct block_cache *cache, bool all)
 	return true;
 }
 
-void cache_fetch_touch(struct block_cache *cache, struct fetch *fetch, uint64_t offset, size_t size)
+bool cache_may_queue(const struct block_cache *cache, bool urgent)
 {
-	mutex_assert_held(&cache->lock);
-	fetch->passed |= offset + size >= fetch->file.head.size;
-	cache_note_read(cache, fetch, offset, size);
-	if (cache->parked_count)
-		cache->parked_ms = clock_now_ms();
+	return !cache->stopped &&
+	       cache->queue_count < (urgent ? CACHE_QUEUE_MAX : CACHE_QUEUE_AHEAD_MAX);
 }
 
-void cache_fetch_take(struct block_cache *cache, struct fetch *fetch)
+void cache_fetch_queue(struct block_cache *cache, struct fetch *fetch, bool urgent)
+{
+	mutex_assert_held(&cache->lock);
+	invariant(fetch->state == FETCH_NEW && cache->queue_count < CACHE_QUEUE_MAX);
+	size_t i = cache->queue_count++;
+	for (; urgent && i > 0 && !cache->queue[i - 1]->urgent; i--)
+		cache->queue[i] = cache->queue[i - 1];
+	cache->queue[i] = fetch;
+	fetch->state = FETCH_QUEUED;
+	fetch->urgent = urgent;
+	cache->misses += urgent;
+	cache_wake(cache);
+}
+
+static void dequeue(struct block_cache *cache, const struct fetch *fetch)
 {
 	mutex_assert_held(&cache->lock);
 	size_t i = 0;
@@ -204,77 +217,87 @@ void cache_fetch_take(struct block_cache *cache, struct fetch *fetch)
 		i++;
 	memmove((void *)(cache->queue + i), (void *)(cache->queue + i + 1),
 		(--cache->queue_count - i) * sizeof(struct fetch *));
-	fetch->state = FETCH_RUNNING;
-	fetch->ahead = false;
 }
 
-static int download_chunk(struct block_cache *cache, struct fetch *fetch, void *buffer)
+/*
+ * Performs a NEW or QUEUED fetch, and writes chunks or a small object to disk. AHEAD: no reader needs
+ * it yet. Temporarily releases the lock.
+ */
+static void run(struct block_cache *cache, struct fetch *fetch, bool ahead)
 {
-	const struct cache_chunk *chunk = &fetch->chunk;
-	struct block_store_status status;
-	struct chunk_sums sums;
-	size_t got = 0;
-
-	int r = block_store_get_chunks(cache->below, chunk->source, buffer, chunk->range_size,
-				       chunk->offset, &got, &sums, &fetch->err);
-	if (r < 0)
-		return r;
-	block_store_status(cache->below, &status);
-	const bool summed = !status.encoded && sums.text[0];
-	if (got < chunk->size || (summed && !chunk_sums_match(&sums, buffer, got, chunk->offset)))
-		return reterr_set(&fetch->err, -EBADMSG, "a chunk of %s is damaged", chunk->source);
-	fetch->unverified = !status.encoded && !summed;
-	fetch->file.head = (struct block_head){.size = chunk->size,
-					       .first_frame = BLOCK_NO_FRAME,
-					       .hash = hash_of(buffer, chunk->size),
-					       .recorded = true};
-	return 0;
-}
-
-static int download(struct block_cache *cache, struct fetch *fetch, void *buffer)
-{
-	struct block_head *head = &fetch->file.head;
-	if (cache_get_from_peers(cache, fetch->file.key, buffer, head))
-		return 0;
-	if (fetch->chunk.source)
-		return download_chunk(cache, fetch, buffer);
-	const struct concurrency_flight flight =
-		concurrency_begin(&cache->concurrency, cache->clock->now_ms(cache->clock));
-	int r = block_store_get(cache->below, fetch->file.key, buffer, (size_t)cache->block_size,
-				head, &fetch->err);
-	concurrency_end(&cache->concurrency, &flight,
-			concurrency_outcome_of(r, head->size == cache->block_size),
-			cache->clock->now_ms(cache->clock));
-	if (r == 0 && head->first_frame >= head->size)
-		head->first_frame = BLOCK_NO_FRAME;
-	return r;
-}
-
-void cache_fetch_run(struct block_cache *cache, struct fetch *fetch)
-{
-	bool ahead = fetch->ahead;
-	void *buffer = buffer_take(cache);
 	int r;
+
+	if (fetch->state == FETCH_QUEUED)
+		dequeue(cache, fetch);
+	fetch->state = FETCH_RUNNING;
+	void *buffer = buffer_take(cache);
 	if (buffer) {
 		mutex_unlock(&cache->lock);
-		r = download(cache, fetch, buffer);
+		r = cache_get(cache, fetch, buffer);
 		mutex_lock(&cache->lock);
 		fetch->buffer = buffer;
 	} else {
-		r = reterr_set(&fetch->err, cache->stopped ? -ECANCELED : -ENOMEM,
-			       cache->stopped ? "the cache was stopped"
-					      : "cannot fetch a block: out of memory");
+		r = cache->stopped ? cache_fail_stopped(&fetch->err)
+				   : reterr_set(&fetch->err, -ENOMEM,
+						"cannot fetch a block: out of memory");
 	}
 	fetch->r = r;
 	fetch->state = FETCH_DONE;
-	cache->read_ahead += ahead && r == 0 && !fetch->chunk.source;
+	cache->read_ahead += ahead && r == 0;
 	(void)pthread_cond_broadcast(&cache->changed);
-	const bool good = r == 0 && !fetch->unverified;
-	fetch->unwritten = good && fetch->file.head.size >= CACHE_FILE_DIRECT_MIN;
-	if (fetch->unwritten || (good && !cache_keep(cache, fetch)))
+	fetch->unwritten = r == 0 && !fetch->partial &&
+			   fetch->file.head.size >= CACHE_FILE_DIRECT_MIN;
+	if (r == 0 && (fetch->unwritten || fetch->unverified || !cache_keep(cache, fetch)))
 		park(cache, fetch);
 	else
 		end(cache, fetch);
+}
+
+static bool is_unstarted(const struct fetch *fetch)
+{
+	return fetch->state == FETCH_NEW || fetch->state == FETCH_QUEUED;
+}
+
+int cache_fetch_await(struct block_cache *cache, struct fetch *fetch, struct reterr *err)
+{
+	if (is_unstarted(fetch))
+		run(cache, fetch, false);
+	else if (fetch->state == FETCH_PACED) /* it may be next in turn now */
+		(void)pthread_cond_broadcast(&cache->changed);
+	while (fetch->state != FETCH_DONE && !cache->stopped)
+		cond_wait(&cache->changed, &cache->lock);
+	if (fetch->state != FETCH_DONE)
+		return cache_fail_stopped(err);
+	if (fetch->r < 0 && err)
+		*err = fetch->err;
+	return fetch->r == 0 && fetch->unverified ? CHUNK_UNVERIFIED : fetch->r;
+}
+
+int cache_fetch_read(struct block_cache *cache, struct fetch *fetch, void *data, size_t size,
+		     uint64_t offset, size_t *ret, struct block_head *ret_head, struct reterr *err)
+{
+	cache->misses += is_unstarted(fetch) && !fetch->urgent;
+	cache->hits += !is_unstarted(fetch);
+	fetch->refs++;
+	const int r = cache_fetch_await(cache, fetch, err);
+	if (r >= 0) {
+		const uint64_t to = fetch->partial ? fetch->from + fetch->size
+						   : fetch->file.head.size;
+		const uint64_t rest = offset < to ? to - offset : 0;
+		*ret = size < rest ? size : (size_t)rest;
+		if (ret_head)
+			*ret_head = fetch->file.head;
+		fetch->served += *ret;
+		cache_note_read(cache, fetch, offset, *ret);
+		if (cache->parked_count)
+			cache->parked_ms = clock_now_ms();
+		mutex_unlock(&cache->lock);
+		if (rest > 0)
+			memcpy(data, (const uint8_t *)fetch->buffer + (offset - fetch->from), *ret);
+		mutex_lock(&cache->lock);
+	}
+	cache_fetch_unref(cache, fetch);
+	return r;
 }
 
 /* ---- Threads ---- */
@@ -299,17 +322,15 @@ static bool may_prefetch(const struct block_cache *cache)
 	       cache->prefetchers < cache->threads_max + cache_growth(cache);
 }
 
-/* Runs the oldest queued fetch. Temporarily releases the lock. */
+/* Runs the first queued fetch. Temporarily releases the lock. */
 static void prefetch(struct block_cache *cache)
 {
 	struct fetch *fetch = cache->queue[0];
 
-	cache_fetch_take(cache, fetch);
-	fetch->ahead = true;
 	cache->prefetchers++;
-	if (may_prefetch(cache))
+	if (cache->queue_count > 1 && may_prefetch(cache))
 		cache_wake(cache);
-	cache_fetch_run(cache, fetch);
+	run(cache, fetch, !fetch->urgent);
 	cache->prefetchers--;
 }
 
@@ -371,7 +392,7 @@ void cache_fetches_done(struct block_cache *cache)
 	mutex_lock(&cache->lock);
 	while (cache->queue_count > 0) {
 		struct fetch *fetch = cache->queue[0];
-		cache_fetch_take(cache, fetch);
+		dequeue(cache, fetch);
 		end(cache, fetch);
 	}
 	while (keep_parked(cache, false))

@@ -1,10 +1,10 @@
 /*
- * Small reads at random fetch a chunk of an object, 256 KiB of a default block, and not all of it.
+ * Reads fetch chunks of an object, 256 KiB of a default block, and not all of it.
  *
- * A chunk is cached under the key of a delta with the same bytes. It is verified by the codec, by
- * the object's chunk checksums (backend/chunk_sums.h), or by a caller that has its own checksums.
- * In the last case it is not cached. The whole object is fetched, and verified as ever, if
- *   - the reader is sequential, or the object has already cost CHUNK_FETCHES_MAX requests;
+ * A chunk is verified by the codec, by the object's chunk checksums (backend/chunk_sums.h), or by a
+ * caller that has its own checksums. In the last case it is not written to the cache's disk. The whole
+ * object is fetched, and verified by its own checksum, if
+ *   - a segment is read sequentially, or unannounced reads have cost it CHUNK_FETCHES_MAX requests;
  *   - nothing can verify the chunk, as in a clone of what an older version uploaded;
  *   - the chunk is damaged or short.
  *
@@ -16,6 +16,7 @@
 
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/read/block_cache.h"
+#include "cloud/read/block_cache_ranges.h"
 #include "cloud/read/reader.h"
 
 /* From a distant bucket, these take about twice as long as the block. */
@@ -33,26 +34,6 @@ struct chunk_read {
 static uint64_t id_of(const char *key)
 {
 	return hash64_of(key, strlen(key));
-}
-
-/* Describes the chunk that holds byte OFFSET of the object. */
-static struct cache_chunk chunk_at(const struct chunk_read *read, uint64_t offset)
-{
-	const uint64_t from = offset - offset % read->chunk_size;
-	const uint64_t rest = read->object_size - from;
-	struct cache_chunk chunk = {
-		.source = read->key,
-		.offset = from,
-		.size = (size_t)(rest < read->chunk_size ? rest : read->chunk_size),
-		.range_size = (size_t)read->chunk_size,
-	};
-	struct block_key key = *read->object;
-
-	key.kind = BLOCK_KEY_DELTA;
-	key.from += from;
-	key.to = key.from + chunk.size;
-	(void)block_key_format(&key, chunk.key);
-	return chunk;
 }
 
 /* ---- Whether to fetch a chunk ---- */
@@ -75,6 +56,14 @@ static void note_unsummed(const struct chunk_read *read)
 	mutex_unlock(&read->reader->lock);
 }
 
+static bool is_unsummed(struct cloud_reader *reader, const struct uuid *segment)
+{
+	mutex_lock(&reader->lock);
+	const bool unsummed = uuid_equal(unsummed_slot(reader, segment), segment);
+	mutex_unlock(&reader->lock);
+	return unsummed;
+}
+
 /* Counts a fetch from the object, and returns whether it should be that of a chunk. */
 static bool admit(const struct chunk_read *read, enum read_access access)
 {
@@ -83,10 +72,6 @@ static bool admit(const struct chunk_read *read, enum read_access access)
 	const uint64_t id = id_of(read->key);
 	struct chunk_count *count = &reader->chunk_counts[id % READER_CHUNK_COUNTS_MAX];
 
-	if (access == READ_SALVAGE)
-		return true;
-	if (block_cache_is_coming(reader->cache, read->key))
-		return false;
 	mutex_lock(&reader->lock);
 	if (count->id != id)
 		*count = (struct chunk_count){.id = id};
@@ -100,34 +85,31 @@ static bool admit(const struct chunk_read *read, enum read_access access)
 
 /* ---- Reading ---- */
 
-/* Reads from CHUNK. Results as below. END is that of the whole read. */
-static int read_chunk(const struct chunk_read *read, const struct cache_chunk *chunk,
-		      enum read_access access, void *data, uint64_t offset, uint64_t end,
-		      struct reterr *err)
+/* Results as reader_read_chunks(). */
+static int read_measured(const struct chunk_read *read, enum read_access access, void *data,
+			 size_t size, uint64_t offset, struct reterr *err)
 {
+	const struct cache_object object = {
+		.key = read->key, .size = read->object_size, .corrupt = access == READ_SALVAGE};
+	const struct block_key *key = read->object;
 	struct block_cache *cache = read->reader->cache;
-	const uint64_t chunk_end = chunk->offset + chunk->size;
-	const size_t size = (size_t)((end < chunk_end ? end : chunk_end) - offset);
+	const uint32_t needed = cache_chunks_between(cache, offset, offset + size);
 	struct reterr why = {0};
-	size_t got = 0;
 
-	if (block_cache_peek(cache, chunk->key, data, size, offset - chunk->offset, &got) == 0)
-		return got == size;
-	if (access == READ_WHOLE ||
-	    (!block_cache_is_coming(cache, chunk->key) && !admit(read, access)))
-		return 0;
-	if (end > chunk_end && access == READ_CHUNK) {
-		const struct cache_chunk next = chunk_at(read, chunk_end);
-		block_cache_want_chunk(cache, &next);
+	if (access == READ_WHOLE || needed & ~block_cache_chunks(cache, &object)) {
+		if (block_cache_read_range(cache, &key->segment, key->position + key->from + offset,
+					   data, size) == 0)
+			return 1;
+		if (access == READ_WHOLE || (access != READ_SALVAGE && !admit(read, access)))
+			return 0;
 	}
-	const int r =
-		block_cache_read_chunk(cache, chunk, data, size, offset - chunk->offset, &why);
-	if (r == CHUNK_UNVERIFIED && access != READ_CHUNK_UNVERIFIED) {
+	const int r = block_cache_read_chunks(cache, &object, data, size, offset, &why);
+	if (r == CHUNK_UNVERIFIED) {
 		note_unsummed(read);
-		return 0;
+		return access == READ_CHUNK_UNVERIFIED;
 	}
-	if (r >= 0 || r == -EBADMSG)
-		return r >= 0;
+	if (r == 0 || r == -EBADMSG)
+		return r == 0;
 	if (err)
 		*err = why;
 	return r;
@@ -165,7 +147,6 @@ int reader_read_chunks(struct cloud_reader *reader, const struct block_key *obje
 	struct chunk_read read = {.reader = reader,
 				  .object = object,
 				  .chunk_size = chunk_size_of(reader->block_size)};
-	struct block_head head;
 	const uint64_t end = offset + size;
 
 	if (id_of(block_key_format(object, read.key)) == atomic_load(&reader->corrupt_id))
@@ -173,17 +154,31 @@ int reader_read_chunks(struct cloud_reader *reader, const struct block_key *obje
 	int r = measure(&read, access, err);
 	if (r <= 0)
 		return r;
-	if (end > read.object_size || block_cache_head(reader->cache, read.key, &head))
+	if (end > read.object_size || block_cache_is_whole(reader->cache, read.key))
 		return 0;
-	if (size > read.chunk_size && access != READ_SALVAGE)
-		access = READ_WHOLE;
-	for (uint64_t at = offset; r == 1 && at < end;) {
-		const struct cache_chunk chunk = chunk_at(&read, at);
-		r = read_chunk(&read, &chunk, access, (uint8_t *)data + (at - offset), at, end,
-			       err);
-		at = chunk.offset + chunk.size;
-	}
-	return r;
+	return read_measured(&read, access, data, size, offset, err);
+}
+
+uint32_t reader_want_chunks(struct cloud_reader *reader, const struct block_key *object,
+			    uint64_t from, uint64_t to, bool urgent)
+{
+	struct chunk_read read = {.reader = reader, .object = object};
+
+	if (id_of(block_key_format(object, read.key)) == atomic_load(&reader->corrupt_id))
+		return 0;
+	const bool whole = measure(&read, READ_CHUNK, NULL) <= 0 ||
+			   is_unsummed(reader, &object->segment);
+	const struct cache_object wanted = {.key = read.key, .size = read.object_size};
+	if (wanted.size == UINT64_MAX || to > wanted.size)
+		return 0;
+	/* An incomplete block may consist of deltas. The read finds that out with one request. */
+	if (urgent && object->kind == BLOCK_KEY_BLOCK && wanted.size < reader->block_size &&
+	    block_cache_chunks(reader->cache, &wanted) == 0)
+		return 0;
+	return block_cache_want_chunks(
+		reader->cache, &wanted,
+		cache_chunks_between(reader->cache, whole ? 0 : from, whole ? wanted.size : to),
+		urgent);
 }
 
 int reader_salvage_chunks(struct cloud_reader *reader, const struct block_key *object, void *data,

@@ -31,23 +31,21 @@ static bool read_peers(struct block_cache *cache, const struct uuid *segment, ui
 	return true;
 }
 
-bool cache_get_from_peers(struct block_cache *cache, const char *text, void *data,
-			  struct block_head *ret)
+bool cache_get_from_peers(struct block_cache *cache, struct fetch *fetch, void *data, size_t size)
 {
 	struct block_key key;
 
-	if (block_key_parse(text, &key) < 0 || key.to > cache->block_size ||
+	if (block_key_parse(fetch->file.key, &key) < 0 || key.to > cache->block_size ||
 	    (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA))
 		return false;
-	const size_t size =
-		(size_t)(key.kind == BLOCK_KEY_BLOCK ? cache->block_size : key.to - key.from);
-	if (!read_peers(cache, &key.segment, data, size, key.position + key.from))
+	if (!read_peers(cache, &key.segment, data, size, key.position + key.from + fetch->from))
 		return false;
 	atomic_fetch_add(&cache->from_peers, 1);
-	*ret = (struct block_head){.size = size,
-				   .first_frame = BLOCK_NO_FRAME,
-				   .hash = hash_of(data, size),
-				   .recorded = true};
+	if (!fetch->partial)
+		fetch->file.head = (struct block_head){.size = size,
+						       .first_frame = BLOCK_NO_FRAME,
+						       .hash = hash_of(data, size),
+						       .recorded = true};
 	return true;
 }
 

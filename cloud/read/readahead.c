@@ -1,5 +1,8 @@
 /*
- * Read-ahead for sequential readers. The window starts at two blocks, and doubles with each block
+ * Read-ahead for sequential readers of a segment: of atoms, backups and the collector. A file's reader
+ * follows its extents instead (extents.c), and takes only the size of its window from here.
+ *
+ * The window starts at two blocks, and doubles with each block
  * reached. Long streams also share the fetches that the cache adds on a fast link. Random reads
  * prefetch nothing.
  *
@@ -7,6 +10,7 @@
  * replaces a non-sequential one if possible, so that random reads do not evict sequential ones.
  * A large file spans segments, so a stream that starts one may succeed a stream that ends another.
  */
+#include "cloud/backend/chunk_sums.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
@@ -139,14 +143,37 @@ static unsigned count_active(const struct cloud_reader *reader, const struct str
 	return count;
 }
 
+/* In blocks, for one of STREAMS that has read LENGTH bytes. */
+static uint64_t window_max(const struct cloud_reader *reader, uint64_t length, unsigned streams)
+{
+	const uint64_t earned = length / reader->block_size / SERVED_PART;
+	const uint64_t max = reader->ahead_max + cache_growth(reader->cache) / streams;
+
+	if (max <= earned)
+		return max;
+	return earned > reader->ahead_max ? earned : reader->ahead_max;
+}
+
+struct remote_window reader_window(struct remote_reader *base, uint64_t served, unsigned streams)
+{
+	const struct cloud_reader *reader = (struct cloud_reader *)base;
+	const uint64_t chunk = chunk_size_of(reader->block_size), block = reader->block_size;
+	const uint64_t least = reader_has_chunks(reader, block) ? chunk : block;
+	const uint64_t max = window_max(reader, served, streams) * block;
+	const uint64_t all =
+		block_cache_scan_max(reader->cache) + cache_growth(reader->cache) * block;
+	uint64_t size = 2 * served < max ? 2 * served : max;
+
+	if (size > all / streams)
+		size = all / streams;
+	return (struct remote_window){
+		.size = size, .run_cost = least, .unit = size >= block / 3 ? block : least};
+}
+
 static void resize_window(const struct cloud_reader *reader, struct stream *stream)
 {
-	const uint64_t earned = earned_by(reader, stream);
-	uint64_t max =
-		reader->ahead_max + cache_growth(reader->cache) / count_active(reader, stream);
+	const uint64_t max = window_max(reader, length_of(stream), count_active(reader, stream));
 
-	if (max > earned)
-		max = earned > reader->ahead_max ? earned : reader->ahead_max;
 	stream->window = stream->window == 0 ? WINDOW_FIRST : 2 * stream->window;
 	if (stream->window > max || stream->inherited > 0)
 		stream->window = max;
@@ -218,7 +245,8 @@ void reader_ahead_of(struct cloud_reader *reader, const struct uuid *segment, ui
 	const uint64_t whole = length / reader->block_size; /* the rest may be deltas */
 	struct blocks blocks = {.from = offset / reader->block_size + 1};
 
-	blocks.to = blocks.from + (count < reader->ahead_max ? count : reader->ahead_max);
+	const uint64_t max = reader->ahead_max + cache_growth(reader->cache);
+	blocks.to = blocks.from + (count < max ? count : max);
 	if (blocks.to > whole)
 		blocks.to = whole;
 	prefetch(reader, segment, length, blocks);

@@ -17,6 +17,7 @@
 
 /* Attempts before a race with the uploader is taken for a missing object. */
 enum { ROUNDS = 4 };
+enum { SHORT_READ_MAX = 64 << 10 }; /* such a read never yields to a download */
 
 static struct cloud_reader *reader_of(struct remote_reader *base)
 {
@@ -154,7 +155,7 @@ int reader_read_blocks(struct cloud_reader *reader, enum read_access access,
 	return 0;
 }
 
-static int read_segment(struct cloud_reader *reader, enum read_access access,
+static int read_segment(struct cloud_reader *reader, enum read_access access, bool exact,
 			const struct uuid *segment, void *data, size_t size, uint64_t offset,
 			size_t *ret, struct reterr *err)
 {
@@ -162,10 +163,12 @@ static int read_segment(struct cloud_reader *reader, enum read_access access,
 		return reterr_set(err, -ENOENT,
 				  "offset %" PRIu64 " exceeds the maximum segment size", offset);
 
-	if (reader_ahead(reader, segment, offset, size))
+	const bool sequential = !exact && reader_ahead(reader, segment, offset, size);
+	const bool large = size > chunk_size_of(reader->block_size);
+	if (sequential || (large && !exact))
 		access = READ_WHOLE;
 	atomic_fetch_add(&reader->reads, 1);
-	if (access == READ_WHOLE)
+	if (sequential || (exact && size > SHORT_READ_MAX))
 		reader_await_download(reader);
 	const int r = reader_read_blocks(reader, access, segment, data, size, offset, ret, err);
 	atomic_store(&reader->read_ms, clock_now_ms());
@@ -176,15 +179,24 @@ static int read_segment(struct cloud_reader *reader, enum read_access access,
 static int reader_read(struct remote_reader *base, const struct uuid *segment, void *data,
 		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
-	return read_segment(reader_of(base), READ_CHUNK, segment, data, size, offset, ret, err);
+	return read_segment(reader_of(base), READ_CHUNK, false, segment, data, size, offset, ret,
+			    err);
 }
 
 static int reader_read_unverified(struct remote_reader *base, const struct uuid *segment,
 				  void *data, size_t size, uint64_t offset, size_t *ret,
 				  struct reterr *err)
 {
-	return read_segment(reader_of(base), READ_CHUNK_UNVERIFIED, segment, data, size, offset,
-			    ret, err);
+	return read_segment(reader_of(base), READ_CHUNK_UNVERIFIED, false, segment, data, size,
+			    offset, ret, err);
+}
+
+static int reader_read_exact(struct remote_reader *base, const struct uuid *segment,
+			     bool unverified, void *data, size_t size, uint64_t offset, size_t *ret,
+			     struct reterr *err)
+{
+	return read_segment(reader_of(base), unverified ? READ_CHUNK_UNVERIFIED : READ_CHUNK, true,
+			    segment, data, size, offset, ret, err);
 }
 
 /* ---- Pieces: each chunk of a block or delta can be readable on its own ---- */
@@ -345,7 +357,11 @@ static const struct remote_reader_ops reader_ops = {
 	.read = reader_read,
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
-	.optional = {.read_unverified = reader_read_unverified, .next_piece = reader_next_piece},
+	.optional = {.read_unverified = reader_read_unverified,
+		     .next_piece = reader_next_piece,
+		     .prefetch = reader_prefetch,
+		     .window = reader_window,
+		     .read_exact = reader_read_exact},
 };
 
 /* Limits read-ahead so that it does not evict its own blocks from the cache. */
@@ -375,6 +391,7 @@ int cloud_reader_new(struct block_cache *cache, struct block_store *store,
 	reader->chunks = options->chunks;
 	reader->length = options->length;
 	reader->length_arg = options->length_arg;
+	reader_init_credit(reader);
 	mutex_init(&reader->lock, "cloud.reader");
 	*ret = &reader->base;
 	return 0;

@@ -19,6 +19,7 @@ enum {
 	READER_AHEAD_DEFAULT = 8,
 	READER_AHEAD_MAX = 32,
 	READER_CHUNK_COUNTS_MAX = 1024,
+	READER_GUESSES_MAX = 1024,
 	READER_UNSUMMED_MAX = 256,
 };
 
@@ -38,6 +39,15 @@ struct chunk_count {
 /* Bytes [from, to) of an incomplete block. */
 struct delta {
 	uint32_t from, to;
+};
+
+/* What extents.c knows of one block. */
+struct guess {
+	uint64_t id;
+	uint32_t unused;    /* guessed chunks that no file has needed yet */
+	int hits;           /* guessed chunks that files have needed */
+	unsigned misses;    /* of small files */
+	struct delta ahead; /* the last read-ahead that was requested */
 };
 
 /* The listed deltas of one block. Immutable and reference-counted. */
@@ -82,7 +92,9 @@ struct cloud_reader {
 	struct stream streams[READER_STREAMS_MAX];
 	struct tail *tails[READER_TAILS_MAX];
 	unsigned tail_next; /* the next slot to replace */
+	int credit;         /* for guesses; never negative */
 	/* Direct-mapped hints, of which a collision loses one. */
+	struct guess guesses[READER_GUESSES_MAX];
 	struct chunk_count chunk_counts[READER_CHUNK_COUNTS_MAX];
 	struct uuid unsummed[READER_UNSUMMED_MAX]; /* segments without chunk checksums */
 };
@@ -138,6 +150,7 @@ MUST_CHECK int tail_list(struct cloud_reader *reader, const struct location *loc
  */
 struct tail *tail_cached(struct cloud_reader *reader, const struct location *location,
 			 uint64_t size);
+struct block_key tail_delta_object(const struct tail *tail, const struct delta *delta);
 void tail_unref(struct cloud_reader *reader, struct tail *tail);
 /* Makes the next reader list the deltas again. */
 void tail_forget(struct cloud_reader *reader, const struct tail *tail);
@@ -173,6 +186,19 @@ MUST_CHECK int reader_read_chunks(struct cloud_reader *reader, const struct bloc
 MUST_CHECK int reader_salvage_chunks(struct cloud_reader *reader, const struct block_key *object,
 				     void *data, size_t size, uint64_t offset, struct reterr *err);
 
+/*
+ * Starts to fetch what the cache lacks of the bytes [FROM, TO) of OBJECT. URGENT: a read is about to
+ * wait for them. Returns the chunks that it has requested.
+ */
+uint32_t reader_want_chunks(struct cloud_reader *reader, const struct block_key *object,
+			    uint64_t from, uint64_t to, bool urgent);
+
+/* ---- extents.c ---- */
+
+void reader_init_credit(struct cloud_reader *reader);
+/* PREFETCH of remote_reader_ops. */
+void reader_prefetch(struct remote_reader *base, const struct remote_extent *extent);
+
 /* ---- download.c ---- */
 
 /* Briefly delays a sequential read that would evict blocks before a download has copied them. */
@@ -188,6 +214,8 @@ bool reader_tail_from_peers(struct cloud_reader *reader, const struct location *
 
 /* ---- readahead.c ---- */
 
+/* WINDOW of remote_reader_ops. */
+struct remote_window reader_window(struct remote_reader *base, uint64_t served, unsigned streams);
 /* Records a read, and prefetches if it continues a sequential stream. Returns whether it does. */
 bool reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
 		  size_t size);

@@ -18,7 +18,7 @@
 
 enum {
 	COMPARE_SIZE = 64 << 10,
-	WANTED_MAX = CACHE_QUEUE_MAX / 2,
+	WANTED_MAX = 32,
 	CROWDED = 4096, /* from this count on, deltas contained in another are dropped */
 };
 
@@ -223,14 +223,12 @@ int tail_list(struct cloud_reader *reader, const struct location *location, stru
 static bool may_be_deltas(struct cloud_reader *reader, const struct location *location)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head;
 	uint64_t length = reader->length ? reader->length(reader->length_arg, location->segment)
 					 : UINT64_MAX;
 	bool last = length == UINT64_MAX || location->position + reader->block_size > length;
 	return last &&
-	       !block_cache_head(reader->cache,
-				 block_key_of_block(location->segment, location->position, key),
-				 &head);
+	       !block_cache_is_whole(reader->cache, block_key_of_block(location->segment,
+								       location->position, key));
 }
 
 struct tail *tail_cached(struct cloud_reader *reader, const struct location *location,
@@ -254,7 +252,7 @@ struct tail *tail_cached(struct cloud_reader *reader, const struct location *loc
 
 /* ---- Reading ---- */
 
-static struct block_key delta_object(const struct tail *tail, const struct delta *delta)
+struct block_key tail_delta_object(const struct tail *tail, const struct delta *delta)
 {
 	return (struct block_key){.kind = BLOCK_KEY_DELTA,
 				  .segment = tail->segment,
@@ -266,7 +264,7 @@ static struct block_key delta_object(const struct tail *tail, const struct delta
 static char *delta_key(const struct tail *tail, const struct delta *delta,
 		       char key[static BLOCK_KEY_MAX + 1])
 {
-	const struct block_key object = delta_object(tail, delta);
+	const struct block_key object = tail_delta_object(tail, delta);
 	return block_key_format(&object, key);
 }
 
@@ -278,7 +276,7 @@ static int read_delta(struct cloud_reader *reader, const struct tail *tail,
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
 	size_t got;
-	const struct block_key object = delta_object(tail, delta);
+	const struct block_key object = tail_delta_object(tail, delta);
 	int r = reader_read_chunks(reader, &object, access, data, (size_t)(to - from),
 				   from - delta->from, err);
 	if (r != 0)

@@ -16,6 +16,7 @@
 
 #include "base/cond.h"
 #include "base/memory.h"
+#include "cloud/backend/pace.h"
 #include "cloud/upload/hurry.h"
 
 enum {
@@ -233,11 +234,7 @@ static uint64_t bandwidth_now_ms(struct uploader *u)
 /* Reserves bandwidth for SIZE bytes, and returns when they may be sent. */
 static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
 {
-	uint64_t now_us = 1000 * bandwidth_now_ms(u);
-	uint64_t at_us = u->free_us > now_us ? u->free_us : now_us;
-	if (u->bandwidth > 0)
-		u->free_us = at_us + (uint64_t)((double)size * 1e6 / (double)u->bandwidth);
-	return at_us;
+	return pace_reserve(&u->free_us, 1000 * bandwidth_now_ms(u), size, u->bandwidth);
 }
 
 /* Sleeps until the reserved time. Temporarily releases the lock. */

@@ -29,6 +29,7 @@ static const char *const mount_options[] = {
 	"cache_size=",
 	"disk_max=",
 	"download=",
+	"download_bandwidth=",
 	"flush_interval=",
 	"free_min=",
 	"max_read=",

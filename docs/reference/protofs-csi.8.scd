@@ -130,6 +130,7 @@ Each item of _mountOptions_ is one of these options of *protofs*(1):
 ro rw noexec nosuid nodev sync dirsync
 noatime nodiratime relatime strictatime
 bandwidth= bucket_keep= cache_max= cache_size= disk_max= download=
+download_bandwidth=
 flush_interval= free_min= max_read= read_ahead= receivers= scrub_bucket=
 scrub_interval= snapshot_interval= snapshot_keep= spin=
 storage_class= transfers= upload_interval=

@@ -238,6 +238,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *read_ahead*=_SIZE_, *max_read*=_SIZE_
 	The kernel's read-ahead (8M), and its largest read request (1M, the maximum). More than 128K of read-ahead needs root.
+	With a bucket and less than 2 GiB of available memory, the default read-ahead shrinks in proportion.
 
 *receivers*=_N_, *spin*=_MICROSECONDS_
 	Workers that wait for requests (one per two CPUs, and two more while requests overlap an *fsync*), and how long they
@@ -376,7 +377,7 @@ Write long options in full. Only the abbreviations that worked up to 0.4.0 are a
 *set* changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
 uploaded. After _TIME_ (default 5min) it fails, but does not take the change back.
 On an unmounted store, *set* also changes the other settings of *THE BUCKET*, in _cloud.conf_. One command cannot change both kinds.
-On a writable mount, it can change *bandwidth*, and *disk_max* from one size to another.
+On a writable mount, it can change *bandwidth*, *download_bandwidth*, and *disk_max* from one size to another.
 It refuses *none* and *off* if they would shorten a retention.
 
 # SNAPSHOTS
@@ -804,6 +805,9 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 	A fixed number of parallel transfers in each direction (at most 64), and the total rate of uploads (unlimited).
 	By default, the number starts at about 8, and grows while that raises the throughput and memory is available.
 	A number below 8 limits only uploads.
+
+*download_bandwidth*=_RATE_
+	The average rate at which data is fetched from the bucket (unlimited). Reads go before prefetches.
 
 *bucket_keep*=_AGE_
 	How long the bucket retains removed data, and so how long a clone stays complete (default 1d).

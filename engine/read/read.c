@@ -93,9 +93,8 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 	if (away && source->flags & ENGINE_READ_LOCAL)
 		return reterr_set(err, -EREMOTE, "the bytes are not on this disk");
 	if (away)
-		r = (source->unverified ? remote_read_unverified : remote_read)(
-			segment_engine(source->segment)->options.reader, source->segment, data,
-			away, source->part->start + at, err);
+		r = remote_read_part(source->segment, source->flags, source->unverified, data, away,
+				     source->part->start + at, err);
 	if (r < 0 || away == size)
 		return r;
 	invariant(sealed);

@@ -6,6 +6,7 @@
 
 #include "engine/core.h"
 #include "engine/fetch.h"
+#include "engine/prefetch.h"
 
 int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
 		size_t size, uint64_t offset, struct reterr *err)
@@ -20,24 +21,34 @@ int remote_read(struct remote_reader *reader, struct engine_segment *segment, vo
 	return fetch_bytes(&fetch, data, size, offset, err);
 }
 
-/* Presents the READ_UNVERIFIED of another reader as its READ. */
-struct unverified_reader {
+/* Presents another method of a reader as its READ. */
+struct adapter {
 	struct remote_reader base;
 	struct remote_reader *real;
+	bool unverified, exact;
 };
 
-static int read_unverified(struct remote_reader *base, const struct uuid *segment, void *data,
-			   size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int adapter_read(struct remote_reader *base, const struct uuid *segment, void *data,
+			size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
-	struct remote_reader *real = ((struct unverified_reader *)base)->real;
-	return real->ops->read_unverified(real, segment, data, size, offset, ret, err);
+	const struct adapter *adapter = (struct adapter *)base;
+	const struct remote_reader_ops *ops = adapter->real->ops;
+
+	if (adapter->exact && ops->optional.read_exact)
+		return ops->optional.read_exact(adapter->real, segment, adapter->unverified, data,
+						size, offset, ret, err);
+	return (adapter->unverified ? ops->read_unverified : ops->read)(
+		adapter->real, segment, data, size, offset, ret, err);
 }
 
-int remote_read_unverified(struct remote_reader *reader, struct engine_segment *segment, void *data,
-			   size_t size, uint64_t offset, struct reterr *err)
+int remote_read_part(struct engine_segment *segment, unsigned flags, bool unverified, void *data,
+		     size_t size, uint64_t offset, struct reterr *err)
 {
-	static const struct remote_reader_ops ops = {.read = read_unverified};
-	struct unverified_reader adapter = {.base.ops = &ops, .real = reader};
+	static const struct remote_reader_ops ops = {.read = adapter_read};
+	struct adapter adapter = {.base.ops = &ops,
+				  .real = segment_engine(segment)->options.reader,
+				  .unverified = unverified,
+				  .exact = flags & ENGINE_READ_EXACT};
 
-	return remote_read(&adapter.base, segment, data, size, offset, err);
+	return remote_read(adapter.real ? &adapter.base : NULL, segment, data, size, offset, err);
 }

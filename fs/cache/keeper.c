@@ -99,7 +99,8 @@ static int fetch_missing(struct keeper *keeper, const struct footprint *footprin
 		const struct cell *cell = footprint->cells[i];
 		if (cell->local || keeper_has_cached(keeper, &cell->needed))
 			continue;
-		const int r = cloud->warm(cloud->arg, &cell->needed.segment, cell->position,
+		const int r = cloud->warm(cloud->arg, &cell->needed.segment, cell->needed.from,
+					  cell->needed.to - cell->needed.from,
 					  result < 0 ? NULL : err);
 		fetched |= r == 0 && keeper_has_cached(keeper, &cell->needed);
 		if (result == 0 && engine_segment_find(keeper->engine, &cell->needed.segment))

@@ -19,6 +19,27 @@
 
 struct remote_reader;
 
+enum remote_extent_flags {
+	REMOTE_EXTENT_AHEAD = 1,   /* no read waits for it yet */
+	REMOTE_EXTENT_SMALL = 2,   /* its file is small, so a request for each file is slow */
+	REMOTE_EXTENT_FOLLOWS = 4, /* its file begins where the file that was read before ends */
+};
+
+/* Bytes of a file that are about to be read. */
+struct remote_extent {
+	struct uuid segment;
+	uint64_t from, to;
+	uint64_t neighbours_end; /* the bytes up to here are not local either */
+	unsigned flags;
+};
+
+/* How far a sequential reader should prefetch. */
+struct remote_window {
+	uint64_t size;
+	uint64_t run_cost; /* what each separate range counts against SIZE, beyond its length */
+	uint64_t unit;     /* ranges should end at a multiple of it */
+};
+
 struct remote_reader_ops {
 	/*
 	 * Reads up to SIZE verified bytes; RET is short only at the known end of the segment.
@@ -54,6 +75,16 @@ struct remote_reader_ops {
 			 */
 			int (*next_piece)(struct remote_reader *reader, const struct uuid *segment,
 					  uint64_t offset, uint64_t *ret, struct reterr *err);
+			/* The next three are optional together. This starts fetches, and does not wait. */
+			void (*prefetch)(struct remote_reader *reader,
+					 const struct remote_extent *extent);
+			/* For one of STREAMS sequential readers, which has read SERVED bytes. */
+			struct remote_window (*window)(struct remote_reader *reader,
+						       uint64_t served, unsigned streams);
+			/* READ or READ_UNVERIFIED without read-ahead, for a caller of PREFETCH. */
+			int (*read_exact)(struct remote_reader *reader, const struct uuid *segment,
+					  bool unverified, void *data, size_t size, uint64_t offset,
+					  size_t *ret, struct reterr *err);
 		} optional;
 	};
 };

@@ -130,6 +130,11 @@ uint64_t settings_bandwidth(const struct settings *settings)
 	return number_now(settings, "bandwidth");
 }
 
+uint64_t settings_download_bandwidth(const struct settings *settings)
+{
+	return number_now(settings, "download_bandwidth");
+}
+
 static const char *property_line(const struct settings *settings, enum property_id id)
 {
 	const struct property *line = &settings->lines.of[id];

@@ -45,8 +45,8 @@ struct settings {
 	enum option_answer virtual_host;
 	enum option_answer download;
 	uint64_t transfers;
-	uint64_t bandwidth; /* bytes a second */
-	uint64_t disk_max;  /* or enum option_limit */
+	uint64_t bandwidth, download_bandwidth; /* bytes a second */
+	uint64_t disk_max;                      /* or enum option_limit */
 	uint64_t cache_max, free_min;
 	char *server_id;
 	char *key_path; /* absolute; NULL: KEY_FILE in the store */
@@ -85,6 +85,7 @@ void settings_change_live(const struct settings *settings, const struct settings
 const struct live_value *settings_live(const struct settings *settings,
 				       const struct option_row *option);
 uint64_t settings_bandwidth(const struct settings *settings);
+uint64_t settings_download_bandwidth(const struct settings *settings);
 
 /* The value that OPTION has in a cloud.conf written from SETTINGS; "" if it has no line. Returns RET. */
 const char *settings_line(const struct settings *settings, const struct option_row *option,

@@ -67,7 +67,7 @@ static int backend_copy(void *arg, struct engine_segment *segment, uint64_t posi
 		return -ENODATA;
 	/* A failover may still replace a member's bytes, but never the bucket's. */
 	if (cloud->options.member)
-		return cloud->fs.warm(cloud, &info.uuid, position, NULL);
+		return cloud->fs.warm(cloud, &info.uuid, position, end - position, NULL);
 	void *data = malloc(end - position);
 	if (!data)
 		return -ENOMEM;

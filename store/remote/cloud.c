@@ -66,7 +66,10 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 		.block_size = cloud->options.block_size,
 		.transfers = (unsigned)settings->transfers,
 	};
-	return block_cache_open(&options, cloud->remote, err, &cloud->cache);
+	const int r = block_cache_open(&options, cloud->remote, err, &cloud->cache);
+	if (r == 0)
+		block_cache_set_bandwidth(cloud->cache, settings_download_bandwidth(settings));
+	return r;
 }
 
 /* The result of block_cache_close. */

@@ -229,13 +229,14 @@ static int fs_accept_empty(void *arg, struct reterr *err)
 			       : reterr_set(err, -EROFS, "this mount is read-only");
 }
 
-static int fs_warm(void *arg, const struct uuid *segment, uint64_t position, struct reterr *err)
+static int fs_warm(void *arg, const struct uuid *segment, uint64_t offset, uint64_t size,
+		   struct reterr *err)
 {
 	struct store_cloud *cloud = arg;
 	waiting_begin();
 	int r = store_cloud_connect(cloud, err);
 	if (r == 0)
-		r = cloud_reader_warm(cloud->blocks, segment, position, err);
+		r = cloud_reader_warm(cloud->blocks, segment, offset, size, err);
 	return store_cloud_classify_missing(cloud, segment, r, err);
 }
 

@@ -50,6 +50,40 @@ static int reader_read_unverified(struct remote_reader *reader, const struct uui
 	return store_cloud_classify_missing(cloud, segment, r, err);
 }
 
+static int reader_read_exact(struct remote_reader *reader, const struct uuid *segment,
+			     bool unverified, void *data, size_t size, uint64_t offset, size_t *ret,
+			     struct reterr *err)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+	waiting_begin();
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		r = cloud->blocks->ops->optional.read_exact(cloud->blocks, segment, unverified,
+							    data, size, offset, ret, err);
+	if (!unverified)
+		corruption_note(&cloud->corruption, segment, offset, size, r, err);
+	return store_cloud_classify_missing(cloud, segment, r, err);
+}
+
+/* Connecting may wait, so it is left to the first read. */
+static void reader_prefetch(struct remote_reader *reader, const struct remote_extent *extent)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+
+	if (atomic_load(&cloud->connected))
+		cloud->blocks->ops->optional.prefetch(cloud->blocks, extent);
+}
+
+static struct remote_window reader_window(struct remote_reader *reader, uint64_t served,
+					  unsigned streams)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+
+	if (!atomic_load(&cloud->connected))
+		return (struct remote_window){0};
+	return cloud->blocks->ops->optional.window(cloud->blocks, served, streams);
+}
+
 static int reader_frame_before(struct remote_reader *reader, const struct uuid *segment,
 			       uint64_t offset, uint64_t *ret, struct reterr *err)
 {
@@ -91,7 +125,11 @@ const struct remote_reader_ops store_cloud_reader_ops = {
 	.read = reader_read,
 	.frame_before = reader_frame_before,
 	.stop = reader_stop,
-	.optional = {.read_unverified = reader_read_unverified, .next_piece = reader_next_piece},
+	.optional = {.read_unverified = reader_read_unverified,
+		     .next_piece = reader_next_piece,
+		     .prefetch = reader_prefetch,
+		     .window = reader_window,
+		     .read_exact = reader_read_exact},
 };
 
 struct remote_reader *store_cloud_reader(struct store_cloud *cloud)

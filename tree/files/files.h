@@ -76,6 +76,23 @@ struct file {
 	uint64_t growth;                  /* its share of file_table.growth, while WRITTEN */
 };
 
+enum { FILE_STREAMS_MAX = 64 };
+
+/* The readers of remote data: see prefetch.c. */
+struct file_streams {
+	struct file_stream {
+		uint64_t inode;
+		uint64_t serial, used; /* READS before its first read, and after its last */
+		uint64_t start, next;  /* the span of its reads in the file */
+		uint64_t served;       /* bytes */
+		uint64_t announced;    /* the end of its window */
+		uint64_t refill_at;    /* for NEXT; UINT64_MAX while a thread refills the window */
+		bool ended;            /* NEXT is the end of the file */
+	} slots[FILE_STREAMS_MAX];
+	uint64_t reads;
+	_Atomic uint64_t last_end; /* a pointer: where the file that was announced last ends */
+};
+
 struct file_table {
 	struct tree_log *log;
 	struct tree_index *index;
@@ -96,6 +113,7 @@ struct file_table {
 	TAILQ_HEAD(file_queue, file) written;
 	size_t dirty_count, written_count;
 	uint64_t *opened; /* for files_take_in_use(), or NULL: inodes by their low bits; 0 is none */
+	struct file_streams streams;
 };
 
 /* ---- The table (table.c): file.lock is not required ------------------------------------------ */
@@ -187,6 +205,16 @@ static inline bool range_ends_chunk(const struct range *range)
 	return range->offset % CHUNK_SIZE + range->size >= CHUNK_SIZE;
 }
 
+struct file_request {
+	uint64_t inode, file_size;
+	uint64_t offset, size;
+};
+
+/*
+ * Starts the fetches for READ, which has met remote data, and for the reads that will probably follow.
+ * Call it within the loop of tree/lsm/fetch.h. It does not wait for the remote.
+ */
+void files_prefetch(struct file_table *files, const struct file_request *read);
 /* Implements tree_read(). */
 MUST_CHECK int files_read(struct file_table *files, uint64_t inode, void *data, size_t size,
 			  uint64_t offset, size_t *ret);

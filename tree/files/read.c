@@ -224,38 +224,53 @@ static bool read_page(void *arg, uint64_t number, struct page *page)
 	return reading->result == 0;
 }
 
+MUST_CHECK static int read_range(struct reading *reading)
+{
+	const bool follows = reading->files->log->options->follows;
+	int r, tries = 0;
+
+	do
+		r = read_stored(reading);
+	while (r == -ENOENT && !follows && ++tries < READ_TRIES_MAX);
+	if (r == 0) {
+		file_each_page(reading->file, reading->offset / PAGE_SIZE_, read_page, reading);
+		r = reading->result < 0 ? reading->result : read_pending(reading);
+	}
+	if (r == 0 && reading->incomplete)
+		return FETCH_NEEDED;
+	return r == -ENOENT && !follows ? -EIO : r;
+}
+
 int file_read(struct file_table *files, const struct file *file, uint8_t *data, size_t size,
 	      uint64_t offset)
 {
 	struct reading reading = {
 		.files = files, .file = file, .offset = offset, .end = offset + size};
-	int r, tries = 0;
 
 	reading.data = data;
-	do
-		r = read_stored(&reading);
-	while (r == -ENOENT && !files->log->options->follows && ++tries < READ_TRIES_MAX);
-	if (r == 0) {
-		file_each_page(file, offset / PAGE_SIZE_, read_page, &reading);
-		r = reading.result < 0 ? reading.result : read_pending(&reading);
-	}
-	if (r == 0 && reading.incomplete)
-		return FETCH_NEEDED;
-	return r == -ENOENT && !files->log->options->follows ? -EIO : r;
+	return read_range(&reading);
 }
 
+/* One attempt. The first that meets remote data starts the prefetch, and sets *PREFETCHED. */
 MUST_CHECK static int read_file(struct file_table *files, const struct file *file, void *data,
-				size_t size, uint64_t offset, size_t *ret)
+				size_t size, uint64_t offset, bool *prefetched, size_t *ret)
 {
 	struct inode existing;
 	int r = file_inode(files, file, &existing);
 
-	if (r == 0 && offset < existing.size) {
-		if (size > existing.size - offset)
-			size = (size_t)(existing.size - offset);
-		r = file_read(files, file, data, size, offset);
-		if (r == 0)
-			*ret = size;
+	if (r < 0 || offset >= existing.size)
+		return r;
+	if (size > existing.size - offset)
+		size = (size_t)(existing.size - offset);
+	struct reading reading = {
+		.files = files, .file = file, .data = data, .offset = offset, .end = offset + size};
+	r = read_range(&reading);
+	if (r == 0)
+		*ret = size;
+	if (reading.incomplete && !*prefetched) {
+		files_prefetch(files,
+			       &(struct file_request){file->inode, existing.size, offset, size});
+		*prefetched = true;
 	}
 	return r;
 }
@@ -266,6 +281,7 @@ MUST_CHECK static int read_locked(struct file_table *files, struct file *file, v
 {
 	const bool follows = files->log->options->follows;
 	struct fetches fetches;
+	bool prefetched = false;
 	int r;
 
 	fetches_begin(&fetches);
@@ -275,7 +291,7 @@ MUST_CHECK static int read_locked(struct file_table *files, struct file *file, v
 			waiting_rdlock(&files->log->present->apply_lock);
 		if (file->dirty_pages == 0) /* they would be laid over the stored bytes */
 			fetches_set_output(&fetches, data, size);
-		r = read_file(files, file, data, size, offset, ret);
+		r = read_file(files, file, data, size, offset, &prefetched, ret);
 		if (follows)
 			rwlock_unlock(&files->log->present->apply_lock);
 		rwlock_unlock(&file->lock);

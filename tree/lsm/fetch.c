@@ -6,6 +6,7 @@
 
 #include "base/array.h"
 #include "base/waiting.h"
+#include "engine/prefetch.h"
 #include "engine/tier.h"
 
 enum { ATTEMPTS_MAX = 64, FETCHED_SIZE_MAX = 4 << 20 };
@@ -97,13 +98,14 @@ int segment_read(struct engine *e, struct engine_segment *segment, void *data, s
 		memcpy(data, item->bytes + (offset - item->offset), size);
 	if (item)
 		return item->result;
-	if (fetches->attempts == ATTEMPTS_MAX || fetches->size >= FETCHED_SIZE_MAX)
-		return read_exactly(e, segment, data, size, offset, 0);
+	if (!fetches->prefetching &&
+	    (fetches->attempts == ATTEMPTS_MAX || fetches->size >= FETCHED_SIZE_MAX))
+		return read_exactly(e, segment, data, size, offset, fetches->flags);
 	int r = read_exactly(e, segment, data, size, offset, ENGINE_READ_LOCAL);
 	/* A copy may also replace bytes that are corrupt here. */
 	if (r != -EREMOTE && r != -EBADMSG && r != -EIO)
 		return r;
-	return note(fetches, &wanted);
+	return fetches->prefetching ? FETCH_NEEDED : note(fetches, &wanted);
 }
 
 /* Stops at the first failure, so that an unreachable remote costs one timeout. */
@@ -115,7 +117,7 @@ static void fetch_noted(struct fetches *fetches)
 			item->bytes = malloc(item->size);
 		r = item->result = item->bytes
 					   ? read_exactly(item->engine, item->segment, item->bytes,
-							  item->size, item->offset, 0)
+							  item->size, item->offset, fetches->flags)
 					   : -ENOMEM;
 	}
 	while (fetches->count > fetches->done)
@@ -133,6 +135,17 @@ void fetches_set_output(struct fetches *fetches, void *output, size_t size)
 {
 	fetches->output = output;
 	fetches->output_size = size;
+}
+
+void fetches_begin_prefetch(void)
+{
+	current->prefetching = true;
+}
+
+void fetches_end_prefetch(void)
+{
+	current->prefetching = false;
+	current->flags = ENGINE_READ_EXACT;
 }
 
 bool fetches_retry(struct fetches *fetches, int *result)

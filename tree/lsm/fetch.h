@@ -32,6 +32,8 @@ struct fetches {
 	unsigned attempts;
 	const void *output; /* see fetches_set_output() */
 	size_t output_size;
+	bool prefetching; /* see fetches_begin_prefetch() */
+	unsigned flags;   /* of engine_read, for the fetches */
 };
 
 /* Starts the loop in the calling thread, which holds no lock. An inner loop leaves all to the outer. */
@@ -41,6 +43,12 @@ void fetches_begin(struct fetches *fetches);
  * and a copy. OUTPUT outlives the loop, and the attempt puts no other contents where it has read to.
  */
 void fetches_set_output(struct fetches *fetches, void *output, size_t size);
+/*
+ * These enclose a prefetch within the thread's loop. Between them, segment_read() neither notes nor
+ * fetches missing bytes. After them, the loop's fetches start no read-ahead of their own.
+ */
+void fetches_begin_prefetch(void);
+void fetches_end_prefetch(void);
 /*
  * Returns whether to repeat the attempt that returned *RESULT. Otherwise the loop has ended, and
  * *RESULT is final: -EINTR if the caller has left during a fetch.

@@ -97,17 +97,19 @@ def test_a_small_read_of_an_encrypted_bucket_costs_a_header_and_a_chunk():
                 check_eq(read(mnt / "file"), DATA, "the warmed file without the bucket")
 
 
-def test_many_reads_fetch_the_block_and_a_sequential_reader_does_at_once():
+def test_a_sequential_reader_gets_the_last_block_in_few_requests():
+    with cloned() as (server, mnt), open(mnt / "file", "rb", buffering=0) as file:
+        mark = server.mark()
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)  # the kernel's read-ahead arrives in any order
+        check_eq(b"".join(iter(lambda: file.read(CHUNK // 4), b"")), DATA, "the file")
+        sizes = [seen.sent for seen in server.log("GET", since=mark) if seen.status != 404]
+        check(len(sizes) <= 10 and sum(sizes) <= len(DATA) + CHUNK, f"GETs of {sizes} bytes")
+
+
+def test_many_reads_fetch_the_block():
     with cloned() as (server, mnt):
         costs = [cost(mnt, n * CHUNK + 8192)[1] for n in (1, 17, 3, 15, 5, 13, 7, 11, 9)]
         check_eq(costs, [CHUNK] * 6 + [BIG_BLOCK, 0, 0], "the bytes that each read fetched")
-    with cloned() as (server, mnt):
-        mark = server.mark()
-        with open(mnt / "file", "rb", buffering=0) as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)  # the kernel's read-ahead arrives in any order
-            check_eq(b"".join(iter(lambda: file.read(CHUNK // 4), b"")), DATA, "the file")
-        ranges = [seen.headers["range"] for seen in server.log("GET", since=mark) if "range" in seen.headers]
-        check_eq(ranges, [f"bytes=0-{CHUNK - 1}"], "the requests for chunks")
 
 
 @pytest.mark.short
