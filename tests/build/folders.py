@@ -17,7 +17,7 @@ TOP = Path(__file__).resolve().parent.parent.parent
 # Each layer is a regular expression for a folder or for files.
 LAYERS = """
     base
-    engine/disk.h engine/engine.h engine/locate.h engine/disk engine/meta engine/rootlog engine/part
+    engine/budget.h engine/disk.h engine/engine.h engine/locate.h engine/disk engine/meta engine/rootlog engine/part
     engine(/(segment|write|read|recovery|history|damage|remote|space))? engine/fsck
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/dialects
     cloud/s3/(settings|client|block_store|read|list|delete|inspect).[ch]
