@@ -6,7 +6,9 @@ static uint64_t bytes_missing(struct upload_plan *plan, const struct source_segm
 	const struct upload_segment *known = upload_table_find(&plan->table, &segment->uuid);
 	const uint64_t uploaded = known ? upload_safe(known) : 0;
 
-	return segment->inherited || segment->durable < uploaded ? 0 : segment->durable - uploaded;
+	return !upload_is_needed(segment) || segment->durable < uploaded
+		       ? 0
+		       : segment->durable - uploaded;
 }
 
 int upload_backlog(struct segment_source *source, const struct uuid *store, uint64_t block_size,

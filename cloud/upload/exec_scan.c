@@ -136,7 +136,7 @@ static int scan_once(struct upload_io *io, struct upload_scan *scan, struct remo
 		if (i < scan->asked && !upload_is_readable(scan->seen[i]))
 			continue;
 		segment->length = segment->durable;
-		if (majority && !segment->inherited)
+		if (majority && upload_is_needed(segment))
 			hold_back(majority, scan, segment);
 	}
 	return r;

@@ -132,7 +132,7 @@ static int learn(struct segment_source *source, struct upload_plan *plan,
 	struct source_segment here;
 	struct upload_segment *s;
 
-	if (!source->ops->find(source, &there->uuid, &here) || here.inherited ||
+	if (!source->ops->find(source, &there->uuid, &here) || !upload_is_needed(&here) ||
 	    here.durable >= there->length || (known && known->lost))
 		return 0;
 	struct last last = {.source = source,

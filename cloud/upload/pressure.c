@@ -25,7 +25,7 @@ struct upload_pressure uploader_pressure(struct uploader *u)
 	for (size_t i = 0; u->plan.phase != PHASE_RECOVER && i < table->active_count; i++) {
 		const struct upload_segment *s = &table->segments[table->active[i]];
 		const uint64_t covered = upload_covered(s);
-		if (!s->here || s->inherited || s->lost || s->broken || s->needed <= covered)
+		if (!upload_may_advance(s) || s->needed <= covered)
 			continue;
 		/* Runs are charged to disk_max as metadata, whether they are uploaded or not. */
 		if (s->class != SOURCE_CLASS_TREE_RUN)
@@ -42,7 +42,7 @@ static uint64_t blocks_of(const struct upload_table *table, const struct source_
 	const struct upload_segment *s = upload_table_find(table, &seen->uuid);
 	const uint64_t blocks = seen->length / table->block_size;
 
-	if (seen->inherited || (s && (s->lost || s->broken)))
+	if (!upload_is_needed(seen) || (s && (s->lost || s->broken)))
 		return 0;
 	const uint64_t done =
 		s ? s->full / table->block_size + (uint64_t)__builtin_popcountll(s->done_mask) : 0;

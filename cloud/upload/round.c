@@ -262,7 +262,7 @@ static bool is_still_needed(const struct upload_plan *plan, const struct upload_
 /* A former leader may hold more of S, and contributes that if it is elected again. */
 static void keep_open_in_cluster(const struct upload_plan *plan, struct upload_segment *s)
 {
-	if (!plan->member.majority || s->inherited)
+	if (!plan->member.majority)
 		return;
 	s->settled = s->final;
 	s->final = false;
@@ -286,7 +286,7 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 		seen->durable = upload_covered(s);
 	if (seen->durable == 0 && seen->length == 0 && (!s || !s->here))
 		return 0; /* it costs nothing until its first byte */
-	if (s && !seen->inherited && may_be_reimported(plan, s, seen)) {
+	if (s && upload_is_needed(seen) && may_be_reimported(plan, s, seen)) {
 		upload_note_repaired(&plan->backoff, s);
 		if (s->gone != GONE_NOT)
 			upload_set_gone(plan, s, GONE_REIMPORTED);
@@ -299,7 +299,8 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	if (seen->length > s->needed)
 		note_change(plan);
 	upload_segment_update(s, seen);
-	keep_open_in_cluster(plan, s);
+	if (upload_is_needed(seen))
+		keep_open_in_cluster(plan, s);
 	if (s->pending && s->target < s->goal &&
 	    s->durable >= s->goal) { /* a majority has it now */
 		s->target = s->durable;

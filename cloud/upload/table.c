@@ -168,6 +168,11 @@ void upload_segment_update(struct upload_segment *s, const struct source_segment
 	s->needed = seen->length > s->durable ? seen->length : s->durable;
 }
 
+bool upload_is_needed(const struct source_segment *seen)
+{
+	return !seen->inherited;
+}
+
 bool upload_is_recreated(const struct upload_segment *s, const struct source_segment *seen)
 {
 	return !seen->inherited && s->created_ns != UPLOAD_NONE &&
@@ -210,6 +215,11 @@ static bool upload_ends_short(const struct upload_segment *s)
 {
 	return s->here && s->final && !s->foreign &&
 	       !(s->inherited && !s->checked && upload_covered(s) == s->durable);
+}
+
+bool upload_may_advance(const struct upload_segment *s)
+{
+	return s->here && !s->inherited && !s->lost && !s->broken;
 }
 
 bool upload_ended(const struct upload_segment *s)

@@ -161,6 +161,8 @@ void upload_segment_update(struct upload_segment *segment, const struct source_s
 
 /* The length of the prefix that objects cover. */
 uint64_t upload_covered(const struct upload_segment *segment);
+/* Whether this store can supply bytes of it that the bucket has never had. */
+bool upload_may_advance(const struct upload_segment *segment);
 /* Whether it has ended and is fully uploaded. Inherited and client segments may end in deltas. */
 bool upload_ended(const struct upload_segment *segment);
 /* The segment's progress, for comparison with TARGET and GOAL. */
@@ -170,6 +172,8 @@ uint64_t upload_safe(const struct upload_segment *segment);
 /* Whether its manifest entry is outdated. */
 bool upload_unlisted(const struct upload_segment *segment);
 
+/* Whether the bucket depends on this store for the bytes of SEEN, as opposed to having supplied them. */
+bool upload_is_needed(const struct source_segment *seen);
 /* Whether SEEN's creation time differs from the one journaled for this UUID. */
 bool upload_is_recreated(const struct upload_segment *segment, const struct source_segment *seen);
 /*

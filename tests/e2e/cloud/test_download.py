@@ -1,5 +1,6 @@
 """A new owner makes the bucket's data local in the background, and a returning store fetches only what it lacks."""
 import collections
+import concurrent.futures
 import contextlib
 import glob
 import os
@@ -91,6 +92,24 @@ def test_it_stops_in_a_hung_request_and_resumes():
                 check_eq(read(mnt / "large"), data, "the file")
             gets = collections.Counter(entry.key for entry in server.log("GET", since=since))
             check_eq([gets[key] for key in keys], [1] * (len(keys) - 1) + [2], "requests for each block")
+
+
+def test_it_has_as_many_requests_in_flight_as_transfers_allows():
+    with faulty() as (server, first), concurrent.futures.ThreadPoolExecutor() as pool:
+        upload(first, 2 * MIB)
+        blocks = f"*{parts(first)[0].split('/')[-2]}/*"
+        since, answer = server.mark(), threading.Event()
+        server.fault("hold", until=answer, method="GET", key=blocks, times=None)
+
+        def clone():
+            with first.clone("--full", "--transfers", "16"):
+                pass
+        cloning = pool.submit(clone)
+        try:
+            wait_for(lambda: server.count("GET", blocks, since) >= 16, "16 requests at once")
+        finally:
+            answer.set()
+        cloning.result()
 
 
 def test_it_leaves_room_and_undoes_no_eviction():
