@@ -533,7 +533,7 @@ Creates a read-only store from the newest state in the bucket. Data is fetched o
 _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 
 *--full*
-	Fetch everything into the local cache now. Run it again to resume.
+	Download everything into the store now. Run it again to resume. The data must fit into *disk_max*.
 
 *--at* _TIME_
 	Use the newest state that is not after _TIME_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
@@ -830,7 +830,7 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 
 *download*=yes|no
 	After a claim or take-over, make the bucket's data local in the background, as far as the disk allows (yes). With
-	*no*, and on clones, replicas and members of a cluster, data is fetched only when it is read.
+	*no*, and on clones, replicas and members with a *disk_max*, data is fetched only when it is read.
 
 *endpoint*=_URL_, *region*=_NAME_, *virtual_host*
 	The server as https://HOST[:PORT], the bucket's region, and virtual-host addressing. The defaults come from the

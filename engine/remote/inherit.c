@@ -4,7 +4,7 @@
  * An inherited segment begins as one part, [0, length), that exists on disk only as a catalogue record.
  * The remote reader supplies and verifies its bytes, and frames are found by following their
  * headers. Its bytes never change; its length does only while the clone follows its remote.
- * inherited_parts.h says how it gains local parts.
+ * locate.h says how it gains local parts.
  */
 #include <errno.h>
 #include <inttypes.h>
