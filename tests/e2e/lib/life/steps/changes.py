@@ -153,8 +153,8 @@ def write_own_part(world: World) -> str:
 
 @step(4, needs="evicting")
 def evict_by_path(world: World) -> None:
-    path = write_own_part(world)
-    eventually(lambda: check(cache(world, "evict", path)["remote_bytes"] > 0, f"{path} stays local"))
+    """A file stays if the collector happens to fill its part with other data."""
+    check(any(cache(world, "evict", write_own_part(world))["remote_bytes"] > 0 for _ in range(4)), "the files stay local")
 
 
 @step(4, "local evicted", "running remounted crashed", needs="evicting")
