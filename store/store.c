@@ -470,15 +470,12 @@ int store_finish(struct store *store, struct reterr *err)
 
 int store_shut(struct store *store, struct reterr *err)
 {
-	int r = store_finish(store, err);
-	int kept = store_cloud_free(store->cloud);
+	const int r = store_finish(store, err);
 
+	store_cloud_free(store->cloud);
 	store->cloud = NULL;
 	properties_free(store->properties);
 	store->properties = NULL;
-	if (r == 0 && kept < 0)
-		r = reterr_set(err, kept, "not all downloaded data could be cached: %s",
-			       strerror(-kept));
 	return r;
 }
 
