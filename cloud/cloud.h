@@ -232,6 +232,8 @@ struct block_cache_options {
 	const char *server;            /* the <id>; NAME_MAX bytes at most, with its prefix */
 	uint64_t size_max;             /* bytes of disk, a hard limit; 0: 500 MB */
 	block_cache_budget_fn *budget; /* replaces SIZE_MAX every second; NULL: that is fixed */
+	/* Optional, with the same argument: whether the store no longer has SEGMENT. */
+	bool (*is_removed)(void *arg, const struct uuid *segment);
 	void *budget_arg;
 	uint64_t block_size;
 	/*

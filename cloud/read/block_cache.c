@@ -293,6 +293,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	cache->block_size = options->block_size;
 	cache->chunk_size = (uint32_t)chunk_size_of(options->block_size);
 	cache->budget = options->budget;
+	cache->is_removed = options->is_removed;
 	cache->budget_arg = options->budget_arg;
 	cache->buffers_max = count_buffers(options->block_size, remote.encoded);
 	cache->keep_all = options->keep_all;

@@ -89,6 +89,7 @@ struct block_cache {
 	uint64_t block_size;
 	uint32_t chunk_size;
 	block_cache_budget_fn *budget;
+	bool (*is_removed)(void *arg, const struct uuid *segment);
 	void *budget_arg;
 	struct periodic *upkeep;
 	unsigned buffers_max, fetches_min;
@@ -138,7 +139,7 @@ struct block_cache {
 	bool dirty;        /* files have changed since the last export */
 	bool pins_changed; /* the saved index lacks a pinned file */
 	bool saving, fitting;
-	uint64_t save_ms; /* the earliest next export, of CLOCK_MONOTONIC */
+	uint64_t save_ms, sweep_ms; /* the earliest next ones, of CLOCK_MONOTONIC */
 
 	uint64_t hits, misses, evictions, damaged, read_ahead;
 	int unwritten; /* the first error that kept a block off the disk */
@@ -290,6 +291,8 @@ MUST_CHECK int cache_upkeep_start(struct block_cache *cache);
 void cache_upkeep_stop(struct block_cache *cache);
 /* The lock is held. */
 void cache_mark_dirty(struct block_cache *cache);
+/* Drops the files of removed segments. Temporarily releases the lock. */
+void cache_sweep(struct block_cache *cache);
 /* Saves the index. Temporarily releases the lock. */
 MUST_CHECK int cache_save(struct block_cache *cache, enum cache_save_reason reason);
 

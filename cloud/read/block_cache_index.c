@@ -93,6 +93,11 @@ int cache_index_of(const struct cache_table *table, struct cache_index *ret)
 	return 0;
 }
 
+bool cache_index_get(const struct cache_index *index, size_t i, struct cache_record *ret)
+{
+	return i < index->count && decode(index->records + i * RECORD_SIZE, ret);
+}
+
 bool cache_index_find(const struct cache_index *index, struct cache_record *record)
 {
 	if (index->count == 0)
@@ -157,8 +162,7 @@ int cache_index_export(int dir_fd, const struct cache_index *index, uint32_t chu
 	if (!w.stream)
 		return -errno;
 	json_open(&w, JSON_MAP);
-	for (size_t i = 0; i < index->count && decode(index->records + i * RECORD_SIZE, &record);
-	     i++) {
+	for (size_t i = 0; cache_index_get(index, i, &record); i++) {
 		json_key(&w, block_key_format(&record.key, key));
 		json_open(&w, JSON_MAP);
 		json_name_uuid(&w, "transaction_id", &record.key.segment);

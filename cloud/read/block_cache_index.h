@@ -49,6 +49,8 @@ MUST_CHECK int cache_index_export(int dir_fd, const struct cache_index *index, u
 
 /* A missing or invalid file gives an empty index. The cache's OWNER marks the file as not final. */
 void cache_index_load(int dir_fd, bool owner, struct cache_index *ret);
+/* False at the end, or for an invalid record. */
+bool cache_index_get(const struct cache_index *index, size_t i, struct cache_record *ret);
 /* Completes RECORD, whose id is set. False if the index has no valid record of it. */
 bool cache_index_find(const struct cache_index *index, struct cache_record *record);
 

@@ -1,4 +1,4 @@
-/* Fits the block cache to its budget, and saves its index, in a thread of its own. */
+/* Fits the block cache to its budget, sweeps it, and saves its index, in a thread of its own. */
 #include "base/clock.h"
 #include "base/periodic.h"
 #include "cloud/read/block_cache.h"
@@ -6,6 +6,7 @@
 
 enum {
 	FIT_MS = 1000,
+	SWEEP_MS = 60000,
 	SAVE_MS = 5000,
 	SAVE_MS_PER_FILE = 5, /* so saving writes at most about 70 KB a second */
 };
@@ -78,12 +79,40 @@ int cache_save(struct block_cache *cache, enum cache_save_reason reason)
 	return r;
 }
 
+/* A small cache is left alone: a replica caches some blocks before it lists their segment. */
+static bool has_grown(const struct block_cache *cache)
+{
+	return cache_table_size(&cache->table) > cache->table.size_first && !cache->stopped;
+}
+
+void cache_sweep(struct block_cache *cache)
+{
+	CLEANUP(cache_index_done) struct cache_index index = {0};
+	struct cache_record record;
+
+	if (!cache->is_removed || !has_grown(cache) || cache_index_of(&cache->table, &index) < 0)
+		return;
+	for (size_t i = 0; has_grown(cache) && cache_index_get(&index, i, &record); i++) {
+		mutex_unlock(&cache->lock);
+		const bool removed = cache->is_removed(cache->budget_arg, &record.key.segment);
+		mutex_lock(&cache->lock);
+		struct cache_entry *entry = removed ? cache_table_find(&cache->table, &record.id)
+						    : NULL;
+		if (entry && !entry->busy && entry->list != CACHE_PINNED)
+			cache_drop(cache, entry);
+	}
+}
+
 static uint64_t upkeep(void *arg)
 {
 	struct block_cache *cache = arg;
 
 	block_cache_fit(cache, 0);
 	mutex_lock(&cache->lock);
+	if (clock_now_ms() >= cache->sweep_ms) {
+		cache_sweep(cache);
+		cache->sweep_ms = clock_now_ms() + SWEEP_MS;
+	}
 	if (cache->dirty && clock_now_ms() >= cache->save_ms) {
 		cache->dirty = false;
 		(void)!cache_save(cache, CACHE_SAVE_CHANGES);
@@ -107,6 +136,7 @@ int cache_upkeep_start(struct block_cache *cache)
 		table->size_max = cache_table_size(table);
 	(void)cache_make_space(cache, 0, false);
 	cache->evictions = 0;
+	cache->sweep_ms = clock_now_ms() + SWEEP_MS;
 	mutex_unlock(&cache->lock);
 	return periodic_start("cache", upkeep, cache, FIT_MS, &cache->upkeep);
 }

@@ -49,6 +49,17 @@ static const char *cache_directory(const struct store_cloud *cloud)
 	return tmpdir && *tmpdir ? tmpdir : "/tmp";
 }
 
+static bool is_removed(void *arg, const struct uuid *uuid)
+{
+	struct store_cloud *cloud = arg;
+
+	mutex_lock(&cloud->engine_lock);
+	struct engine *engine = atomic_load(&cloud->engine);
+	const bool removed = engine && !engine_segment_find_readable(engine, uuid);
+	mutex_unlock(&cloud->engine_lock);
+	return removed;
+}
+
 static int open_cache(struct store_cloud *cloud, struct reterr *err)
 {
 	const struct settings *settings = cloud->options.settings;
@@ -62,6 +73,7 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 		.size_max = temporary ? CACHE_TEMPORARY_BLOCKS * cloud->options.block_size
 				      : store_cloud_cache_max(settings, cloud->store),
 		.budget = temporary || settings->cache_max ? NULL : store_cloud_cache_budget,
+		.is_removed = is_removed,
 		.budget_arg = cloud,
 		.block_size = cloud->options.block_size,
 		.transfers = (unsigned)settings->transfers,

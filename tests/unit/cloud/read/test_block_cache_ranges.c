@@ -33,6 +33,12 @@ static bool budget(void *arg, uint64_t wanted, struct block_cache_budget *ret)
 	return true;
 }
 
+static bool is_removed(void *arg, const struct uuid *uuid)
+{
+	(void)arg;
+	return !uuid_equal(uuid, &segment);
+}
+
 static void resize(unsigned blocks)
 {
 	atomic_store(&budget_blocks, blocks);
@@ -41,8 +47,12 @@ static void resize(unsigned blocks)
 
 static void open_cache(void)
 {
-	const struct block_cache_options options = {
-		.dir = dir, .server = "1", .size_max = DISK, .block_size = BLOCK, .budget = budget};
+	const struct block_cache_options options = {.dir = dir,
+						    .server = "1",
+						    .size_max = DISK,
+						    .block_size = BLOCK,
+						    .budget = budget,
+						    .is_removed = is_removed};
 
 	OK(block_cache_open(&options, store, NULL, &cache));
 	block_cache_fit(cache, 0);
@@ -239,6 +249,19 @@ START_TEST(pins_outlast_an_empty_budget_and_a_crash)
 }
 END_TEST
 
+START_TEST(a_sweep_drops_removed_segments)
+{
+	put_chunks(0, 0, 4);
+	OK(block_cache_put(cache, &(struct uuid){{2}}, 0, bytes, BLOCK));
+	put_chunks(1, 0, 4);
+	mutex_lock(&cache->lock);
+	cache_sweep(cache);
+	mutex_unlock(&cache->lock);
+	ck_assert_uint_eq(status_now().blocks, 2);
+	ck_assert_uint_eq(held(0) + held(1), 2 * BLOCK);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("block_cache_ranges");
@@ -250,6 +273,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_chunk_of_an_older_version_is_read_and_verified, 0, 2);
 	tcase_add_test(tcase, a_smaller_budget_takes_what_was_read_once);
 	tcase_add_test(tcase, pins_outlast_an_empty_budget_and_a_crash);
+	tcase_add_test(tcase, a_sweep_drops_removed_segments);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
