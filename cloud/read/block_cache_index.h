@@ -1,5 +1,5 @@
 /*
- * The saved index, .index: a copy of the cache's table, which spares a mount from opening every file
+ * The saved index, .entries: a copy of the cache's table, which spares a mount from opening every file
  * and preserves recency and pins. It is only a hint: every read checks the file's own header.
  *
  *    0  8    "protoix1"
@@ -18,7 +18,7 @@
 
 #include "cloud/read/block_cache_table.h"
 
-#define CACHE_INDEX ".index"
+#define CACHE_INDEX ".entries"
 #define CACHE_MAPPINGS "cache_mappings.json"
 
 struct cache_record {

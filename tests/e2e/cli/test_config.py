@@ -184,7 +184,7 @@ def test_set_edits_the_settings_of_an_unmounted_machine():
             check_eq(get(mnt, *want), want, "the settings")
             shown = {name: value for name, value, _ in map(str.split, protofs("config", "get", mnt).out.splitlines())}
             check_eq((shown["transfers"], shown["cache_max"], get(mnt)["cache_max"][0]), ("none", str(2**30 // 10), ""), "defaults")
-            for word in "transfers=2", "disk_max=off", "disk_max=auto", "disk_max=100M":
+            for word in "transfers=2", "disk_max=off", "disk_max=auto":
                 refused("config", "set", mnt, "bandwidth=1M", word, code=2, says=["unmount"])
             check_eq(get(mnt, *want), want, "after the refusals")
             edit(store, "# ours", "quota = 1G")

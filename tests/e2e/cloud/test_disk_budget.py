@@ -47,6 +47,8 @@ def test_a_working_set_displaces_colder_parts():
         write(mnt / "colder", (DATA * 3)[:28 * MIB], sync=True)
         flush(mnt)
         read_until_cached(mnt)
+        protofs("config", "set", mnt, "disk_max=16M")
+        wait_for(lambda: cloud_of(mnt)["cache_bytes"] < 16 * MIB, "the cache shrinks")
 
 
 def test_the_cache_yields_to_writers_and_other_programs():
