@@ -219,6 +219,12 @@ static void dequeue(struct block_cache *cache, const struct fetch *fetch)
 		(--cache->queue_count - i) * sizeof(struct fetch *));
 }
 
+/* Whether a completed fetch is parked, and written in the background. */
+static bool is_large(const struct fetch *fetch)
+{
+	return !fetch->partial && fetch->file.head.size >= CACHE_FILE_DIRECT_MIN;
+}
+
 /*
  * Performs a NEW or QUEUED fetch, and writes chunks or a small object to disk. AHEAD: no reader needs
  * it yet. Temporarily releases the lock.
@@ -245,8 +251,7 @@ static void run(struct block_cache *cache, struct fetch *fetch, bool ahead)
 	fetch->state = FETCH_DONE;
 	cache->read_ahead += ahead && r == 0;
 	(void)pthread_cond_broadcast(&cache->changed);
-	fetch->unwritten = r == 0 && !fetch->partial &&
-			   fetch->file.head.size >= CACHE_FILE_DIRECT_MIN;
+	fetch->unwritten = r == 0 && is_large(fetch);
 	if (r == 0 && (fetch->unwritten || fetch->unverified || !cache_keep(cache, fetch)))
 		park(cache, fetch);
 	else
@@ -268,6 +273,9 @@ int cache_fetch_await(struct block_cache *cache, struct fetch *fetch, struct ret
 		cond_wait(&cache->changed, &cache->lock);
 	if (fetch->state != FETCH_DONE)
 		return cache_fail_stopped(err);
+	/* As if the reader had run it: peers and reports see its bytes once the read returns. */
+	while (fetch->urgent && fetch->writing && !is_large(fetch) && !cache->stopped)
+		cond_wait(&cache->changed, &cache->lock);
 	if (fetch->r < 0 && err)
 		*err = fetch->err;
 	return fetch->r == 0 && fetch->unverified ? CHUNK_UNVERIFIED : fetch->r;

@@ -139,16 +139,17 @@ static uint64_t book(struct cloud_reader *reader, const struct span *span, uint3
 	return blocks;
 }
 
-/* False if the credit does not suffice. */
+/* False if the credit does not suffice. An incomplete block may not exist, and is tried only once. */
 static bool guess_span(struct cloud_reader *reader, const struct span *span)
 {
 	const int price = block_price(reader);
 
 	mutex_lock(&reader->lock);
-	const bool affordable = reader->credit >= price;
-	reader->credit -= affordable ? price : 0;
+	const bool tried = span->to < reader->block_size && guess_of(reader, &span->block)->unused;
+	const bool allowed = !tried && reader->credit >= price;
+	reader->credit -= allowed ? price : 0;
 	mutex_unlock(&reader->lock);
-	if (!affordable)
+	if (!allowed)
 		return false;
 
 	const uint32_t requested = want_span(reader, span);
@@ -161,17 +162,17 @@ static bool guess_span(struct cloud_reader *reader, const struct span *span)
 	return true;
 }
 
-/* Guesses up to COUNT complete blocks from that of LAST on. */
+/* Guesses up to COUNT blocks from that of LAST on. */
 static void guess_blocks(struct cloud_reader *reader, const struct remote_extent *extent,
 			 const struct span *last, uint64_t count)
 {
 	/* Files that are read in their order do not need the bytes before them. */
-	struct span span = {
-		.block = last->block, .from = count > 1 ? last->from : 0, .to = reader->block_size};
+	struct span span = {.block = last->block, .from = count > 1 ? last->from : 0};
 
 	for (uint64_t i = 0; i < count && i <= reader->ahead_max; i++) {
-		if (span.block.position + span.to > extent->neighbours_end ||
-		    !guess_span(reader, &span))
+		const uint64_t rest = extent->neighbours_end - span.block.position;
+		span.to = rest < reader->block_size ? rest : reader->block_size;
+		if (!guess_span(reader, &span) || span.to == rest)
 			return;
 		span.block.position += reader->block_size;
 		span.from = 0;

@@ -7,13 +7,15 @@
 void engine_prefetch(struct engine_segment *segment, uint64_t from, uint64_t to, unsigned flags)
 {
 	struct remote_reader *reader = segment_engine(segment)->options.reader;
-	struct engine_range part;
+	struct engine_range part, next;
 
 	if (!reader || !reader->ops->optional.prefetch)
 		return;
 	for (; from < to && engine_locate(segment, from, &part) == 0; from = part.end) {
 		if (part.location == ENGINE_LOCAL)
 			continue;
+		const bool goes_on = engine_locate(segment, part.end, &next) == 0 &&
+				     next.location != ENGINE_LOCAL;
 		/* A read takes whole pages. */
 		const uint64_t end =
 			to - 1 - (to - 1 - part.start) % PART_PAGE_SIZE + PART_PAGE_SIZE;
@@ -21,7 +23,7 @@ void engine_prefetch(struct engine_segment *segment, uint64_t from, uint64_t to,
 			.segment = segment->uuid,
 			.from = from - (from - part.start) % PART_PAGE_SIZE,
 			.to = end < part.end ? end : part.end,
-			.neighbours_end = part.end,
+			.neighbours_end = goes_on ? next.end : part.end,
 			.flags = flags,
 		};
 		reader->ops->optional.prefetch(reader, &extent);

@@ -34,6 +34,7 @@ struct walk {
 	struct remote_window window; /* limits COST, unless its size is 0 */
 	uint64_t cost;               /* bytes that the extents so far make the reader fetch */
 	uint64_t run_from, run_to;   /* pointers: the run that is still to be announced */
+	uint64_t bulk_end; /* a pointer: ignores a short end of the file, which may lie in the log */
 };
 
 static bool is_behind(uint64_t pointer, uint64_t end)
@@ -96,8 +97,10 @@ static bool add_extent(struct walk *walk, const struct extent *extent, uint64_t 
 							    : pointer + (walk->announced - from);
 	if (from == 0 && is_behind(pointer, atomic_load(&walk->files->streams.last_end)))
 		walk->flags |= REMOTE_EXTENT_FOLLOWS;
+	if (size > GAP_MAX || walk->bulk_end == 0 || is_behind(pointer, walk->bulk_end))
+		walk->bulk_end = walk->run_to;
 	if (walk->at == walk->read->file_size)
-		atomic_store(&walk->files->streams.last_end, walk->run_to);
+		atomic_store(&walk->files->streams.last_end, walk->bulk_end);
 	return walk->at == to;
 }
 

@@ -311,6 +311,13 @@ def test_bulk_transfers_are_measured_in_both_directions():
     check_rows(found, ["bulk-upload", "bulk-download"], ["cloud"])
 
 
+def test_cold_reads_are_measured_beside_rclone():
+    need("rclone")
+    with temporary_dir() as base:
+        _, found = bench(base, "cold")
+    check_rows(found, ["cold-scattered", "cold-scattered-2m"], ["cloud"], ["rclone-s3"])
+
+
 def test_large_transfers_have_goals_only_beside_the_version_that_they_refer_to():
     check_eq(evaluate("""
         import types, mounts, rows_bucket, turns
