@@ -112,7 +112,7 @@ def measure(server: FaultServer, top: Path, files: Files, row: Row, quiet_s: flo
     mark, began = server.mark(), time.monotonic()
     with ThreadPoolExecutor(row.readers) as pool:
         size = sum(pool.map(read, row.files))
-    seconds, sent = time.monotonic() - began, None
+    seconds, sent = time.monotonic() - began, -1
     while sent != (sent := server.sent("GET", since=mark)):  # prefetches count too
         time.sleep(quiet_s)
     return Cost(sent / size, server.count("GET", since=mark), size / MIB / seconds)
