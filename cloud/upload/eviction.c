@@ -82,9 +82,10 @@ void upload_eviction_list(struct upload_eviction *eviction)
 	/* Eviction starts early, because appends block at the limit. */
 	pass->threshold = limit - limit / (automatic ? 4 : 8);
 	eviction->limit = automatic && pass->role == EVICT_OWNER ? UINT64_MAX : limit;
-	eviction->shared = source->ops->cache_claim != NULL;
 	eviction->used_before = pass->used;
-	pass->used = limit > 0 ? source->ops->disk_used(source) : 0;
+	/* An eviction makes a session write to the bucket, which an idle one does only if it must. */
+	const bool waits = eviction->idle && !automatic && threshold_at(pass, 0) == pass->threshold;
+	pass->used = limit > 0 && !waits ? source->ops->disk_used(source) : 0;
 	pass->evicted = eviction->part_count = 0;
 	pass->requested = pass->unrepaired = false;
 	pass->why = (struct reterr){0};

@@ -30,6 +30,7 @@ struct upload_eviction {
 	struct evict_pass pass; /* the caller sets its inputs, except the threshold */
 	enum upload_eviction_state state;
 	bool shared; /* with a cache, whose claim grows without writes; never IDLE again */
+	bool idle;   /* the owner's session has written nothing yet */
 	bool again;  /* LIST follows EVICT */
 	uint64_t listed_ms, pause_ms;
 	uint64_t after_ms, soonest_ms; /* the next search; the same if a writer waits */

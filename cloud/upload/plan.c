@@ -206,11 +206,12 @@ static bool restart_session(struct upload_plan *plan)
 	return true;
 }
 
-/* Other programs may fill the disk while an idle session has not entered PHASE_RUN. */
+/* Other programs or the cache may fill the disk while an idle session has not entered PHASE_RUN. */
 static bool seeks_parts(const struct upload_plan *plan)
 {
 	return plan->eviction.state == EVICTION_LIST &&
-	       (plan->phase == PHASE_RUN || plan->eviction.disk_max == UPLOAD_DISK_MAX_AUTO);
+	       (plan->phase == PHASE_RUN || plan->eviction.disk_max == UPLOAD_DISK_MAX_AUTO ||
+		plan->eviction.shared);
 }
 
 bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
@@ -235,8 +236,10 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 	if (plan->journal.losses < plan->source.losses && plan->phase != PHASE_RECOVER &&
 	    now_ms >= plan->backoff.retry_ms)
 		return save(plan, now_ms, SAVING_SOME, ret);
-	if (seeks_parts(plan) && now_ms >= plan->eviction.after_ms && !plan->lost.unlisted)
+	if (seeks_parts(plan) && now_ms >= plan->eviction.after_ms && !plan->lost.unlisted) {
+		plan->eviction.idle = plan->phase != PHASE_RUN;
 		return issue(plan, now_ms, 0, UPLOAD_PARTS, ret);
+	}
 	if (!may_send(plan, now_ms))
 		return false;
 	if (plan->draft.state < DRAFT_SUMMED && plan->phase != PHASE_RECOVER &&

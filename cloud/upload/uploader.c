@@ -405,7 +405,9 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 	if (r < 0)
 		return r;
 	memcpy(&plan.session, random.bytes, sizeof(plan.session));
-	return upload_plan_init(&u->plan, &plan);
+	r = upload_plan_init(&u->plan, &plan);
+	u->plan.eviction.shared = u->io.source->ops->cache_claim != NULL;
+	return r;
 }
 
 static void stop_threads(struct uploader *u)

@@ -43,12 +43,15 @@ def read_until_cached(mnt):
 
 
 def test_a_working_set_displaces_colder_parts():
-    with cold_store(256) as store, store.mount(QUICK, "take_over", "download=no", "disk_max=48M", "cache_size=1M") as mnt:
-        write(mnt / "colder", (DATA * 3)[:28 * MIB], sync=True)
-        flush(mnt)
-        read_until_cached(mnt)
-        protofs("config", "set", mnt, "disk_max=16M")
-        wait_for(lambda: cloud_of(mnt)["cache_bytes"] < 16 * MIB, "the cache shrinks")
+    options = QUICK, "download=no", "disk_max=48M", "cache_size=1M"
+    with cold_store(256) as store:
+        with store.mount("take_over", *options) as mnt:
+            write(mnt / "colder", (DATA * 3)[:28 * MIB], sync=True)
+            flush(mnt)
+        with store.mount(*options) as mnt:  # which only reads
+            read_until_cached(mnt)
+            protofs("config", "set", mnt, "disk_max=16M")
+            wait_for(lambda: cloud_of(mnt)["cache_bytes"] < 16 * MIB, "the cache shrinks")
 
 
 def test_the_cache_yields_to_writers_and_other_programs():
