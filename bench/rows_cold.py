@@ -35,6 +35,7 @@ class Row:
     limit: float             # bytes fetched for each byte read
     size: int | None = None  # of each file that is read
     readers: int = 1
+    with_mount: bool = False  # its downloads count, since it reads the end of the log, where small files lie
 
 
 @dataclasses.dataclass
@@ -63,7 +64,7 @@ def make_rows(files: Files) -> list[Row]:
     return [Row("cold-scattered", "scattered files of 500 KB", rng.sample(photos, len(photos) // 16), 2),
             Row("cold-scattered-2m", "scattered files of 2 MiB", songs, 1.3),
             Row("cold-ordered", "files of 500 KB, as written", photos[:len(photos) // 4], 2),
-            Row("cold-small", f"{len(source):,} small files", rng.sample(source, len(source)), 3.5),
+            Row("cold-small", f"{len(source):,} small files, with the mount", rng.sample(source, len(source)), 3.5, with_mount=True),
             Row("cold-headers", "the first 64 KiB of each file", videos, 10, size=64 << 10),
             Row("cold-pieces", "a file written in shuffled pieces", ["pieces"], 1.5),
             Row("cold-readers", f"{len(videos)} readers at once", videos, 1.5, readers=len(videos))]
@@ -99,7 +100,7 @@ def new_rclone(b: Bench, server: FaultServer) -> Iterator[Path]:
             yield top / "mnt"
 
 
-def measure(server: FaultServer, top: Path, files: Files, row: Row, quiet_s: float) -> Cost:
+def measure(server: FaultServer, top: Path, files: Files, row: Row, before_mount: int, quiet_s: float) -> Cost:
     def read(name: str) -> int:
         data = files[name][:row.size]
         with open(top / name, "rb", buffering=0) as file:
@@ -109,7 +110,7 @@ def measure(server: FaultServer, top: Path, files: Files, row: Row, quiet_s: flo
                     raise mounts.BenchError(f"{name} differs at offset {offset}")
         return len(data)
 
-    mark, began = server.mark(), time.monotonic()
+    mark, began = before_mount if row.with_mount else server.mark(), time.monotonic()
     with ThreadPoolExecutor(row.readers) as pool:
         size = sum(pool.map(read, row.files))
     seconds, sent = time.monotonic() - began, -1
@@ -144,8 +145,9 @@ def cold(b: Bench) -> Iterator[report.Result]:
         for row in make_rows(files)[:b.pick(None, None, None, tiny=2)]:
             costs = {}
             for name, opener in openers.items():
+                mark = server.mark()
                 with opener() as top:
-                    costs[name] = measure(server, top, files, row, b.pick(0.5, 0.5, 0.5, tiny=0.1))
+                    costs[name] = measure(server, top, files, row, mark, b.pick(0.5, 0.5, 0.5, tiny=0.1))
             yield result_of(row, costs)
 
 
