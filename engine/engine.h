@@ -220,8 +220,8 @@ struct engine_segment_info {
 	bool frames_bad;      /* invalid header at frames_end: later atoms cannot be found */
 	bool final;           /* sealed and immutable */
 	/*
-	 * Came with a clone: immutable, entirely remote, and counted as durable. frames_end equals
-	 * length.
+	 * Came with a clone, or lost its tables after eviction: immutable, and counted as durable.
+	 * frames_end equals length. Its bytes may have been downloaded: see REMOTE.
 	 */
 	bool inherited;
 	uint64_t remote; /* bytes that are not local */

@@ -31,7 +31,7 @@ enum catalogue_state {
 };
 
 enum catalogue_flags {
-	CATALOGUE_INHERITED = 1, /* came with a clone, or was shed; has no local parts */
+	CATALOGUE_INHERITED = 1, /* see segment/origin.h, also for the next flag */
 	CATALOGUE_REMOTE = 2,    /* parts may be evicted (evict.c) */
 	CATALOGUE_BEGUN = 4,     /* OPEN: the open part has held durable bytes (background.c) */
 	CATALOGUE_FILELESS = 8,  /* imported, without live auxiliary files */

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cloud_lib import drain
 from csi_lib import PROTOFS_CSI, Driver, capability
 from google_mock import GoogleMock
 from lib import MIB, PROTOFS, children_of, protofs, read_text, temporary_dir, wait_for, write
@@ -97,6 +98,7 @@ def test_names_stay_text(driver, s3):
     for name, encoded in names.items():
         volume = driver.call("CreateVolume", **creation(f"s3://bucket/{prefix}", name=name, secrets=secrets))["volume"]
         assert volume["volume_id"] == f"s3://bucket/{prefix}/{encoded}"
+    drain(s3)
     while names:
         assert {tuple(key.split("/")[:2]) for key in s3.buckets["bucket"]} == {(prefix, encoded) for encoded in names.values()}
         driver.call("DeleteVolume", volume_id=f"s3://bucket/{prefix}/{names.popitem()[1]}", secrets=secrets)
