@@ -830,7 +830,7 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 
 *download*=yes|no
 	After a claim or take-over, make the bucket's data local in the background, as far as the disk allows (yes). With
-	*no*, and on clones, replicas and members with a *disk_max*, data is fetched only when it is read.
+	*no*, on clones and replicas, and on members that have a *disk_max*, data is fetched only when it is read.
 
 *endpoint*=_URL_, *region*=_NAME_, *virtual_host*
 	The server as https://HOST[:PORT], the bucket's region, and virtual-host addressing. The defaults come from the

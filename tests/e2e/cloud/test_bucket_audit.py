@@ -7,7 +7,7 @@ import pytest
 
 from cloud_lib import BLOCK, cloud_of, flush
 from file_bucket import cloned, clouded
-from lib import check_eq, check_errno, check_in, flip, protofs, random_bytes, read, read_text, refused, stats, write
+from lib import check_eq, check_errno, check_in, flip, protofs, random_bytes, read, read_text, refused, stats, wait_for, write
 
 DATA = random_bytes(4 * BLOCK)
 
@@ -57,6 +57,7 @@ def test_an_object_without_a_copy_is_reported_until_it_is_back():
         with cloned(store, "--take-over", "--download=no") as owner:
             block, away = objects(store, f"wal/*/{BLOCK:020}")[0], f"{store.base}/away"
             with owner.mount() as there:
+                wait_for(lambda: "metadata_remote" not in reasons(there), "the download of the metadata")
                 flush(there)
                 os.rename(block, away)
                 write(there / ".ctl/flush", b"audit")

@@ -49,6 +49,18 @@ def wait_degraded(member, cause):
     wait_for(shown, f"the health of {member.name} says {cause!r}")
 
 
+def raise_term(cluster, etcd):
+    """Returns the leader, paused so that it cannot write its own term back; or None if an election has begun too early."""
+    leader = cluster.leader()
+    record = "member={node} term={term}".format(**wait_for(leader.state, "the leader's state"))
+    pause(leader.mount.pid)
+    etcd.call("kv/put", key=etcd.prefix() + b"term", value=b"term=1000")
+    if etcd.keys().items() >= {"leader": record, "term": "term=1000"}.items():
+        return leader
+    os.kill(leader.mount.pid, signal.SIGCONT)
+    return None
+
+
 def test_etcd_gives_out_the_term_and_records_the_members():
     """Over mutual TLS. The first endpoint is dead."""
     with Etcd(tls=True) as etcd:
@@ -57,10 +69,7 @@ def test_etcd_gives_out_the_term_and_records_the_members():
             wait_recorded(cluster, etcd)
             cluster.wait_failover_ready()
             check_in(etcd.urls, protofs("cluster", "coordinator", cluster.members[2]).out, "what a member has inherited")
-            old = cluster.leader()
-            prefix = etcd.prefix()
-            pause(old.mount.pid)  # or it would write its own term back
-            etcd.call("kv/put", key=prefix + b"term", value=b"term=1000")
+            old = wait_for(lambda: raise_term(cluster, etcd), "a paused leader that still holds its lease")
             old.kill9()
             work.wait(10)
             check(cluster.leader().state()["term"] > 1000, "the term is not the one that etcd has given out")
