@@ -90,5 +90,5 @@ def test_a_backup_downloads_evicted_data_only_once():
         life.copy_in(12, 4 * MIB)
         life.verify_copy(12, 4 * MIB)
         life.back_up()
-        check(costs["backup-first"].downloaded > 0, "nothing was evicted")
-        check_eq(costs["backup-next"].downloaded, 0, "the bytes that the next backup downloads")
+        check(costs["backup-first"].data_reads > 0, "nothing was evicted")
+        check_eq(costs["backup-next"].data_reads, 0, "the downloads of the next backup")

@@ -32,6 +32,7 @@ class Cost:
     requests: int
     uploaded: int
     downloaded: int
+    data_reads: int     # GETs of segments; the uploader may read a manifest at any time
     read: int           # bytes, by the daemons, from their disks; one that holds a key tells only root
     memory: int         # the peak of the largest daemon
 
@@ -79,7 +80,7 @@ class Meter:
             self.settle()
         seen = self.server.seen[mark:]
         self.report(Cost(name, seconds, self._cpu_seconds() - cpu, len(seen), sum(one.received for one in seen),
-                         sum(one.sent for one in seen if one.kind == "GET"),
+                         sum(one.sent for one in seen if one.kind == "GET"), self.server.count("GET", "*wal/*", mark),
                          sum(size - read_before.get(pid, 0) for pid, size in self._bytes_read().items()),
                          max((mount.daemon.memory()[1] for mount in self.mounts if mount.daemon), default=0)))
 
