@@ -12,6 +12,7 @@
 #include "engine/damage.h"
 #include "engine/follow.h"
 #include "engine/history.h"
+#include "engine/locate.h"
 #include "store/adapters/segments.h"
 #include "store/follow/dormant.h"
 #include "store/follow/local_data.h"
@@ -182,6 +183,26 @@ static struct attach_store store_of(const struct catch_up *clone)
 				     .root_seq = stats.roots_last};
 }
 
+/*
+ * A former owner guards its data against a later owner's losses, whereas a full clone mirrors them.
+ * A lineage cannot tell if it is empty or has forgotten writers, and lacks those of 0.5.0.
+ */
+static bool may_have_owned(struct engine *engine, const struct attach_store *store)
+{
+	const struct lineage *lineage = &store->lineage;
+
+	if (store->released || lineage->count == 0 || lineage->count == LINEAGE_WRITERS_MAX)
+		return true;
+	for (size_t i = 0; i < lineage->count; i++)
+		if (uuid_equal(&lineage->writers[i].id, &store->uuid))
+			return true;
+	for (struct engine_segment *segment = engine_segment_next(engine, 0); segment;
+	     segment = engine_segment_next(engine, engine_segment_number(segment)))
+		if (engine_is_own(segment))
+			return true;
+	return false;
+}
+
 /* Moves the position before the state, so that the clone never shows more than it has recorded. */
 static int advance(struct catch_up *clone, const struct manifest_chain *chain, struct reterr *err)
 {
@@ -199,7 +220,7 @@ static int advance(struct catch_up *clone, const struct manifest_chain *chain, s
 	r = attach_explain(&store, &bucket, attach_decide(&store, &bucket, clone->intent), err);
 	if (r < 0)
 		clone->applied = 0; /* another manifest may come to have its number */
-	else
+	else if (chain->newest.lost.count > 0 && may_have_owned(clone->engine, &store))
 		r = local_data_check_lost(clone->engine, &chain->newest.lost, err);
 	return r < 0 || next.n == store.position.n ? r : position_save(clone->path, &next, err);
 }

@@ -21,7 +21,7 @@ struct catch_up {
 /*
  * After a failure the clone may have a part of the changes, and the next call repeats them. Errors as
  * manifest_feed_poll(), and as attach_explain() if the remote does not continue the clone's position.
- * -ENOTEMPTY as local_data_check_lost().
+ * -ENOTEMPTY as local_data_check_lost(), for a former owner.
  */
 MUST_CHECK int catch_up(struct catch_up *clone, struct reterr *err);
 

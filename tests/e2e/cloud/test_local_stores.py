@@ -9,7 +9,8 @@ import pytest
 from cloud_lib import BLOCK, QUICK, flush
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import append, check, check_eq, flip, frame, new_uuid, protofs, put, random_bytes, read, stats, wait_for, write
+from lib import (append, check, check_eq, flip, frame, new_uuid, protofs, put, random_bytes, read, refused, stats,
+                 wait_for, write)
 
 CLAIM = "claim,stop_timeout=120s"
 NAMES = [f"{n:0200}" for n in range(500)]  # a smaller run would be rewritten, not downloaded
@@ -125,3 +126,22 @@ def test_an_update_of_a_full_clone_keeps_what_it_has():
             with clone.mount() as there:
                 check_eq(stats(there)["bytes_remote"], 0, "remote bytes")
                 check_eq([read(there / "file"), read(there / segment)], [b"".join(pieces)] * 2, "the contents")
+
+
+def test_a_loss_in_the_bucket_stops_a_former_owner_but_not_a_full_clone():
+    with clouded() as first:
+        url, segment = first.cloud.url, new_uuid()
+        with first.mount(CLAIM) as mnt:
+            append(mnt / f"space/{segment}", frame(random_bytes(4 * BLOCK)))
+        with cloned(first) as second, second.mount(CLAIM) as mnt:
+            write(mnt / "file", b"old")
+        protofs("clone", url, first.dir)  # its segment is now inherited, like that of a clone
+        with cloned(first, "--full") as clone:
+            for path in glob.glob(f"{first.cloud.dir}/**/*{segment}/*", recursive=True):
+                os.unlink(path)
+            with cloned(first, "--take-over", "--allow-data-loss") as third, third.mount(CLAIM) as mnt:
+                write(mnt / "file", b"new")
+            refused("clone", url, first.dir, says=["has given up data"])
+            protofs("clone", url, clone.dir, "--full")
+            with clone.mount(CLAIM) as mnt:
+                check_eq(read(mnt / "file"), b"new", "the file")
