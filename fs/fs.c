@@ -153,9 +153,6 @@ static void role_end(struct fs *fs, bool suspend)
 {
 	(void)fs_finish(fs, NULL);
 	periodic_stop(&fs->follower);
-	if (fs->placeholder != fs->states[FS_MODULE_TREE])
-		(void)!tree_close(fs->placeholder, NULL); /* never modified */
-	fs->placeholder = NULL;
 	for (size_t i = FS_MODULES; i-- > 0;) {
 		const struct module *module = fs_modules[i];
 		if (fs->states[i] && suspend && module->suspend) {

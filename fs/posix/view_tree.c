@@ -205,6 +205,9 @@ static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
 
 static void module_tree_stop(struct fs *fs, void *state)
 {
+	if (fs->placeholder != state)
+		(void)!tree_close(fs->placeholder, NULL); /* never modified */
+	fs->placeholder = NULL;
 	mappings_reset(&fs->mappings);
 	(void)!tree_close(state, NULL); /* module_tree_finish() has reported any error */
 }
