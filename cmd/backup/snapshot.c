@@ -7,7 +7,6 @@
 #include "base/clock.h"
 #include "base/text_size.h"
 #include "base/utc.h"
-#include "base/utf8.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
@@ -33,31 +32,6 @@ struct action {
 
 /* ---- Output ---------------------------------------------------------------------------------- */
 
-/* Ends a line with NAME. Control characters and backslashes become octal escapes. */
-static void print_name(const char *name)
-{
-	for (const unsigned char *c = (const unsigned char *)name; *c; c++) {
-		if (*c < ' ' || *c == 0x7f || *c == '\\')
-			(void)printf("\\%03o", *c);
-		else
-			(void)putchar(*c);
-	}
-	(void)putchar('\n');
-}
-
-/* JSON cannot hold a name that is not UTF-8, so KEY is then null and "base64" has the bytes. */
-static void json_file_name(struct json_writer *w, const char *key, const char *name)
-{
-	const struct slice bytes = {.data = (const uint8_t *)name, .size = strlen(name)};
-	const bool is_text = utf8_valid(bytes, NULL);
-
-	json_name_string(w, key, is_text ? name : NULL);
-	if (is_text)
-		return;
-	json_key(w, "base64");
-	json_base64(w, bytes, false);
-}
-
 static void print_snapshot(void *arg, const struct target_snapshot *snapshot)
 {
 	char time[UTC_TEXT_SIZE], size[TEXT_SIZE_LENGTH];
@@ -74,7 +48,7 @@ static void print_snapshot(void *arg, const struct target_snapshot *snapshot)
 		return;
 	}
 	struct json_writer w = print_next(print);
-	json_file_name(&w, "name", snapshot->name);
+	print_json_name(&w, "name", snapshot->name);
 	json_name_string(&w, "time", time);
 	json_name_uint(&w, "exclusive_bytes", snapshot->exclusive);
 	json_name_bool(&w, "scheduled", snapshot->scheduled);
@@ -95,7 +69,7 @@ static void print_change(void *arg, char change, const char *path)
 			 change == '+'   ? "added"
 			 : change == '-' ? "removed"
 					 : "modified");
-	json_file_name(&w, "path", path);
+	print_json_name(&w, "path", path);
 	json_close(&w, JSON_MAP);
 }
 
@@ -121,7 +95,7 @@ static int run_create(struct target *target, const struct snapshot_args *args, s
 	int r = target_snapshot_create(target, name, err);
 	if (r == 0 && args->json) {
 		struct json_writer w = json_line_begin(stdout);
-		json_file_name(&w, "name", name);
+		print_json_name(&w, "name", name);
 		json_line_end(&w);
 	} else if (r == 0) {
 		print_name(name);
@@ -162,7 +136,7 @@ static int run_rollback(struct target *target, const struct snapshot_args *args,
 		return r;
 	if (args->json) {
 		struct json_writer w = json_line_begin(stdout);
-		json_file_name(&w, "name", args->names[0]);
+		print_json_name(&w, "name", args->names[0]);
 		json_name_string(&w, "saved", saved);
 		json_line_end(&w);
 	} else {
@@ -191,7 +165,7 @@ static int run_delete(struct target *target, const struct snapshot_args *args, s
 		if (r < 0 || !args->json)
 			continue;
 		struct json_writer w = print_next(&print);
-		json_file_name(&w, "name", args->names[i]);
+		print_json_name(&w, "name", args->names[i]);
 		json_close(&w, JSON_MAP);
 	}
 	print_end(&print, 0); /* the list of what was deleted is complete even after a failure */

@@ -3,10 +3,12 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "admin/target/target.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
+#include "base/utf8.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
 #include "engine/engine.h"
@@ -21,6 +23,29 @@ void print_end(struct print *print, int result)
 {
 	if (print->json && result >= 0)
 		(void)fputs(print->any ? "\n]\n" : "]\n", stdout);
+}
+
+void print_name(const char *name)
+{
+	for (const unsigned char *c = (const unsigned char *)name; *c; c++) {
+		if (*c < ' ' || *c == 0x7f || *c == '\\')
+			(void)printf("\\%03o", *c);
+		else
+			(void)putchar(*c);
+	}
+	(void)putchar('\n');
+}
+
+void print_json_name(struct json_writer *w, const char *key, const char *name)
+{
+	const struct slice bytes = {.data = (const uint8_t *)name, .size = strlen(name)};
+	const bool is_text = utf8_valid(bytes, NULL);
+
+	json_name_string(w, key, is_text ? name : NULL);
+	if (is_text)
+		return;
+	json_key(w, "base64");
+	json_base64(w, bytes, false);
 }
 
 struct json_writer print_next(struct print *print)

@@ -23,6 +23,11 @@ void print_end(struct print *print, int result);
 /* Opens the next object of the JSON array. The caller writes its members and closes it. */
 struct json_writer print_next(struct print *print);
 
+/* Ends a line with NAME. Control characters and backslashes become octal escapes. */
+void print_name(const char *name);
+/* JSON cannot hold a name that is not UTF-8, so KEY is then null and "base64" has the bytes. */
+void print_json_name(struct json_writer *w, const char *key, const char *name);
+
 void print_segment(struct print *print, const struct target_segment *segment);
 void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size);
 void print_root(struct print *print, const struct engine_root *root);

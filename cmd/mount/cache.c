@@ -30,7 +30,7 @@ static void print_json(void *arg, const char *path, const struct cache_report *r
 {
 	struct json_writer w = print_next(arg);
 
-	json_name_string(&w, "path", path);
+	print_json_name(&w, "path", path);
 	json_name_uint(&w, "files", report->files);
 	json_name_uint(&w, "local_bytes", report->local);
 	json_name_uint(&w, "cached_bytes", report->cached);
@@ -50,10 +50,11 @@ static void print_row(void *arg, const char *path, const struct cache_report *re
 		(void)puts(
 			"  FILES      LOCAL     CACHED     REMOTE    PENDING  UPLOADED  PINNED  PATH");
 	print->any = true;
-	(void)printf("%7" PRIu64 " %10s %10s %10s %10s  %-8s  %-6s  %s\n", report->files,
+	(void)printf("%7" PRIu64 " %10s %10s %10s %10s  %-8s  %-6s  ", report->files,
 		     text_size(report->local, sizes[0]), text_size(report->cached, sizes[1]),
 		     text_size(report->remote, sizes[2]), text_size(report->pending, sizes[3]),
-		     uploaded_name(report->uploaded), report->pinned ? "yes" : "no", path);
+		     uploaded_name(report->uploaded), report->pinned ? "yes" : "no");
+	print_name(path);
 }
 
 static error_t parse_cache(int key, char *arg, struct argp_state *state)
