@@ -251,6 +251,8 @@ static void fs_stop_waiting(void *arg)
 	}
 	if (!cloud->stays_open || !cloud->stays_open(cloud->stays_open_arg))
 		store_cloud_cancel(cloud);
+	else /* the stop waits for pending fetches, which must not use up the last upload's time */
+		block_cache_set_bandwidth(cloud->cache, 0);
 }
 
 void store_cloud_on_stop(struct store_cloud *cloud, bool (*stays_open)(void *arg), void *arg)

@@ -1,4 +1,5 @@
 """`protofs cache`, and which files eviction and the collector leave alone."""
+import base64
 import contextlib
 import json
 import os
@@ -9,7 +10,8 @@ import pytest
 
 from cloud_lib import flush
 from file_bucket import cloned, clouded
-from lib import MIB, PROTOFS, Store, check_eq, check_in, let_time_pass, protofs, random_bytes, read, refused, run, stats, wait_for, write
+from lib import (MIB, PROTOFS, Store, check_eq, check_in, let_time_pass, prompt, protofs, random_bytes, read, refused, run, stats,
+                 wait_for, write)
 
 LIMIT = "disk_max=24M"  # parts have 4 MiB
 DATA = random_bytes(3 * MIB)
@@ -19,7 +21,7 @@ def cache(action, *paths):
     return json.loads(protofs("cache", action, "--json", *paths).out)
 
 
-def expect(action, path, **wanted):
+def expect(action, path, /, **wanted):
     found, = cache(action, path)
     check_eq({name: found[name] for name in wanted}, wanted, f"cache {action} {path}")
     return found
@@ -175,6 +177,27 @@ def test_an_explicit_gc_announces_its_download():
         expect("status", mnt, remote_bytes=0, local_bytes=3 * len(DATA))
         for name in "bcd":
             check_eq(read(mnt / name), DATA, name)
+
+
+def test_a_slow_download_does_not_delay_the_unmount():
+    with clouded() as store, store.mount("disk_max=1G") as mnt:
+        os.mkdir(mnt / "pinned")
+        cache("pin", mnt / "pinned")
+        write_part(mnt, "file")
+        expect("evict", mnt / "file", remote_bytes=len(DATA))
+        protofs("config", "set", mnt, "download_bandwidth=1K")
+        os.rename(mnt / "file", mnt / "pinned/file")
+        wait_for(lambda: expect("status", mnt / "pinned")["cached_bytes"], "the first block, after which the download pauses")
+        with prompt("the unmount"):
+            mnt.umount()
+
+
+def test_unusual_names_are_escaped():
+    with clouded() as store, store.mount() as mnt:
+        for name in "a\nb", "\udcff":
+            write(mnt / name, b"")
+        check_in(f"{mnt}/a\\012b\n", protofs("cache", "pin", mnt / "a\nb").out, "the row")
+        expect("pin", mnt / "\udcff", path=None, base64=base64.b64encode(os.fsencode(mnt / "\udcff")).decode())
 
 
 @pytest.mark.root("to act as another user")
