@@ -237,10 +237,6 @@ struct block_cache_options {
 	void *budget_arg;
 	uint64_t block_size;
 	/*
-	 * Write every block to disk, even if readers must wait. Otherwise a slow disk skips some.
-	 */
-	bool keep_all;
-	/*
 	 * The files have no names, so they vanish with the process. If DIR is NULL or cannot hold such
 	 * files, a smaller cache is kept in memory.
 	 */
@@ -261,11 +257,8 @@ struct block_cache_status {
 MUST_CHECK int block_cache_open(const struct block_cache_options *options,
 				struct block_store *below, struct reterr *err,
 				struct block_cache **ret);
-/*
- * Writes pending blocks and frees the cache; accepts NULL. No other call may be running. With
- * KEEP_ALL, returns the first error that kept a block off the disk.
- */
-int block_cache_close(struct block_cache *cache);
+/* Writes pending blocks and frees the cache; accepts NULL. No other call may be running. */
+void block_cache_close(struct block_cache *cache);
 
 /*
  * Reads verified bytes of object KEY; the read is short only at its end. Concurrent readers share

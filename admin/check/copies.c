@@ -65,7 +65,7 @@ void fsck_copies_done(struct fsck_copies *copies)
 {
 	fsck_backup_close(copies->backup);
 	store_cloud_stop(copies->cloud);
-	(void)store_cloud_free(copies->cloud); /* read-only */
+	store_cloud_free(copies->cloud);
 	settings_done(&copies->settings);
 	fsck_journal_done(&copies->journal);
 	buf_done(&copies->roots);

@@ -296,7 +296,6 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	cache->is_removed = options->is_removed;
 	cache->budget_arg = options->budget_arg;
 	cache->buffers_max = count_buffers(options->block_size, remote.encoded);
-	cache->keep_all = options->keep_all;
 	cache->threads_max = cache->buffers_max - CACHE_BUFFERS_ASKED < CACHE_THREADS_MAX
 				     ? cache->buffers_max - CACHE_BUFFERS_ASKED
 				     : CACHE_THREADS_MAX;
@@ -329,15 +328,12 @@ void block_cache_stop(struct block_cache *cache)
 	mutex_unlock(&cache->lock);
 }
 
-int block_cache_close(struct block_cache *cache)
+void block_cache_close(struct block_cache *cache)
 {
 	if (!cache)
-		return 0;
+		return;
 	block_cache_stop(cache);
 	cache_fetches_done(cache);
 	cache_upkeep_stop(cache);
-	int r = cache->unwritten < 0 ? cache->unwritten : cache->evictions > 0 ? -ENOSPC : 0;
-	r = cache->keep_all ? r : 0;
 	cache_free(cache);
-	return r;
 }

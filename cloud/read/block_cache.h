@@ -93,7 +93,6 @@ struct block_cache {
 	void *budget_arg;
 	struct periodic *upkeep;
 	unsigned buffers_max, fetches_min;
-	bool keep_all;
 
 	_Atomic(struct remote_reader *) peers; /* asked before BELOW; NULL: there are none */
 	atomic_uint_least64_t from_peers;      /* objects that they have supplied */

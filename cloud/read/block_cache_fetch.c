@@ -128,7 +128,7 @@ static void end(struct block_cache *cache, struct fetch *fetch)
 static bool is_spent(const struct block_cache *cache, const struct fetch *fetch)
 {
 	mutex_assert_held(&cache->lock);
-	const bool needed = cache->keep_all || cache_is_reread(cache, fetch) ||
+	const bool needed = cache_is_reread(cache, fetch) ||
 			    (cache->downloading && cache_has_space(cache, fetch));
 	return fetch->refs == 1 &&
 	       (!fetch->unwritten || (fetch->served >= fetch->file.head.size && !needed));

@@ -388,6 +388,6 @@ bool cache_is_reread(const struct block_cache *cache, const struct fetch *fetch)
 
 bool cache_is_worth(const struct block_cache *cache, const struct fetch *fetch)
 {
-	return cache->keep_all || cache_has_space(cache, fetch) || cache_is_reread(cache, fetch) ||
+	return cache_has_space(cache, fetch) || cache_is_reread(cache, fetch) ||
 	       !cache_table_is_scanning(&cache->table, cache_now_ns(cache));
 }

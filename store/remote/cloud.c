@@ -84,16 +84,14 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 	return r;
 }
 
-/* The result of block_cache_close. */
-static int disconnect(struct store_cloud *cloud)
+static void disconnect(struct store_cloud *cloud)
 {
 	cloud_reader_free(cloud->blocks);
-	int r = block_cache_close(cloud->cache);
+	block_cache_close(cloud->cache);
 	block_store_free(cloud->remote);
 	cloud->blocks = NULL;
 	cloud->cache = NULL;
 	cloud->remote = NULL;
-	return r;
 }
 
 /* The cache's workers call this, and they outlive the engine. */
@@ -212,7 +210,7 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 		r = cloud_reader_new(cloud->cache, cloud->remote, &options, &cloud->blocks);
 	if (r < 0) {
 		cloud->blocks = NULL;
-		(void)disconnect(cloud);
+		disconnect(cloud);
 		return err && err->code
 			       ? r
 			       : reterr_set(err, r, "cannot open the bucket: %s", strerror(-r));
@@ -462,11 +460,11 @@ void store_cloud_stop(struct store_cloud *cloud)
 	store_cloud_set_engine(cloud, NULL);
 }
 
-int store_cloud_free(struct store_cloud *cloud)
+void store_cloud_free(struct store_cloud *cloud)
 {
 	if (!cloud)
-		return 0;
-	int r = disconnect(cloud);
+		return;
+	disconnect(cloud);
 	cloud_checksums_done(&cloud->checksums);
 	mutex_done(&cloud->connecting);
 	mutex_done(&cloud->engine_lock);
@@ -474,5 +472,4 @@ int store_cloud_free(struct store_cloud *cloud)
 	corruption_done(&cloud->corruption);
 	free(cloud->store);
 	free(cloud);
-	return r;
 }

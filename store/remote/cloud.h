@@ -146,8 +146,8 @@ const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud);
 
 /* Cancels every wait for the remote, and stops the uploader. Accepts NULL; idempotent. */
 void store_cloud_stop(struct store_cloud *cloud);
-/* Accepts NULL. Returns the result of block_cache_close(). */
-int store_cloud_free(struct store_cloud *cloud);
+/* Accepts NULL. */
+void store_cloud_free(struct store_cloud *cloud);
 
 /* The options of cloud_open() that SETTINGS imply. The strings are borrowed. */
 struct cloud_options store_cloud_backend_options(const struct settings *settings);

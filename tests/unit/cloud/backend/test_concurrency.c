@@ -242,7 +242,7 @@ START_TEST(the_cache_follows_the_limit)
 		block_cache_want(cache, key);
 	}
 	check_rounds(10, 18); /* the workers that write to disk fetch too */
-	ck_assert_int_eq(block_cache_close(cache), 0);
+	block_cache_close(cache);
 }
 END_TEST
 

@@ -443,7 +443,6 @@ START_TEST(a_temporary_cache_has_no_names)
 						    .server = "1",
 						    .size_max = 4 * DISK,
 						    .block_size = BLOCK,
-						    .keep_all = true,
 						    .temporary = true};
 	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
 	for (unsigned i = 0; i < 9; i++)
@@ -850,14 +849,13 @@ END_TEST
 
 enum { LARGE = 1 << 20 };
 
-static void open_large(unsigned blocks, bool keep_all)
+static void open_large(unsigned blocks)
 {
 	const struct block_cache_options options = {
 		.dir = dir,
 		.server = "1",
 		.size_max = (uint64_t)blocks * (LARGE + 4096),
 		.block_size = LARGE,
-		.keep_all = keep_all,
 	};
 	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
 }
@@ -870,19 +868,18 @@ static uint8_t *large_bytes(unsigned number)
 	return bytes;
 }
 
+/* In one read: after a pause between two, the cache would write the block whatever its policy. */
 static void check_large(unsigned number)
 {
-	uint8_t *want = large_bytes(number), *have = malloc(LARGE);
+	static uint8_t have[LARGE];
 	char key[BLOCK_KEY_MAX + 1];
-	for (size_t at = 0; at < LARGE; at += LARGE / 4) {
-		size_t got;
-		int r = block_cache_read(cache, key_of(1000 + number, key), have, LARGE / 4, at,
-					 &got, NULL, NULL);
-		ck_assert_int_eq(r, 0);
-		ck_assert_uint_eq(got, LARGE / 4);
-		ck_assert_mem_eq(have, want + at, got);
-	}
-	free(have);
+	size_t got;
+
+	const int r = block_cache_read(cache, key_of(1000 + number, key), have, LARGE, 0, &got,
+				       NULL, NULL);
+	ck_assert_int_eq(r, 0);
+	ck_assert_uint_eq(got, LARGE);
+	ck_assert(memcmp(have, large_bytes(number), LARGE) == 0);
 }
 
 static unsigned buffers_used(void)
@@ -913,40 +910,11 @@ static bool the_last_is_kept(void)
 	return path_of(1030, path) != NULL;
 }
 
-/* A caller that asked to keep every block locally learns that some were not kept. */
-START_TEST(what_was_to_be_kept_and_was_not)
-{
-	struct rlimit before, none;
-	put_large(3);
-	(void)signal(SIGXFSZ, SIG_IGN);
-	ck_assert_int_eq(getrlimit(RLIMIT_FSIZE, &before), 0);
-	none = (struct rlimit){.rlim_cur = 8192, .rlim_max = before.rlim_max};
-	for (unsigned full = 0; full < 2; full++) {
-		for (unsigned all = 0; all < 2; all++) {
-			open_large(5, all);
-			if (full)
-				ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &none), 0);
-			check_large(full);
-			int r = block_cache_close(cache);
-			cache = NULL;
-			ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &before), 0);
-			ck_assert_int_eq(r < 0, full && all);
-		}
-	}
-	/* The limit of the cache is another disk that is full. */
-	open_large(2, true);
-	for (unsigned i = 0; i < 3; i++)
-		check_large(i);
-	ck_assert_int_eq(block_cache_close(cache), -ENOSPC);
-	cache = NULL;
-}
-END_TEST
-
 /* Only bytes are limited: a large clone has many small objects, and all of them are to stay. */
 START_TEST(any_number_is_kept)
 {
 	put_large(1);
-	open_large(5, true);
+	open_large(5);
 	for (unsigned i = 0; i < 1 << 17; i++) {
 		const struct hash id = hash_of(&i, sizeof(i));
 		const struct block_key key = {.kind = BLOCK_KEY_ROOT, .position = i};
@@ -957,22 +925,22 @@ START_TEST(any_number_is_kept)
 		mutex_unlock(&cache->lock);
 	}
 	check_large(0);
-	int r = block_cache_close(cache);
-	cache = NULL;
-	ck_assert_int_eq(r, 0);
+	wait_for(no_buffer_is_used);
+	ck_assert_uint_eq(status_now().blocks, (1 << 17) + 1);
 }
 END_TEST
 
-/* Takes a reference, as a reader would, so that the block stays in memory until let_go(). */
+/* Fetches a block as a reader would, and keeps it in memory until let_go(). */
 static struct fetch *hold_large(unsigned number)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	(void)key_of(1000 + number, key);
 	const struct hash id = hash_of(key, strlen(key));
 	mutex_lock(&cache->lock);
-	struct fetch *fetch = cache_fetch_find(cache, &id);
+	struct fetch *fetch = cache_fetch_of_whole(cache, &id, key);
 	ck_assert_ptr_nonnull(fetch);
 	fetch->refs++;
+	ck_assert_int_eq(cache_fetch_await(cache, fetch, NULL), 0);
 	mutex_unlock(&cache->lock);
 	return fetch;
 }
@@ -988,16 +956,15 @@ START_TEST(large_blocks)
 {
 	char path[512];
 	put_large(31);
-	open_large(25, true);
+	open_large(200);
 	for (unsigned round = 0; round < 2; round++) {
 		for (unsigned i = 0; i < 30; i++)
 			check_large(i);
-		ck_assert_uint_gt(buffers_used(), 0);
 		ck_assert_uint_le(buffers_used(), CACHE_BUFFERS_MAX);
 	}
 	/* From memory, whatever happens to the file; and the memory is given back by itself. */
-	check_large(30);
 	struct fetch *fetch = hold_large(30); /* The disk may take longer than CACHE_PARKED_MS. */
+	ck_assert_uint_gt(buffers_used(), 0);
 	wait_for(the_last_is_kept);
 	ck_assert_int_eq(unlink(path_of(1030, path)), 0);
 	check_large(30);
@@ -1009,15 +976,9 @@ START_TEST(large_blocks)
 
 	block_cache_close(cache);
 	uint64_t before = gets();
-	open_large(25, true);
-	unsigned kept = 0;
-	for (unsigned i = 0; i < 31; i++) {
-		if (!path_of(1000 + i, path))
-			continue;
+	open_large(200);
+	for (unsigned i = 0; i < 31; i++)
 		check_large(i);
-		kept++;
-	}
-	ck_assert_uint_eq(kept, 25);
 	ck_assert_uint_eq(gets(), before);
 	ck_assert_uint_eq(status_now().damaged, 0);
 }
@@ -1028,7 +989,7 @@ START_TEST(a_scan_larger_than_the_cache)
 {
 	char path[512];
 	put_large(31);
-	open_large(10, false);
+	open_large(10);
 	for (unsigned i = 0; i < 30; i++)
 		check_large(i);
 	wait_for(no_buffer_is_used);
@@ -1084,7 +1045,7 @@ START_TEST(large_blocks_under_races)
 {
 	pthread_t threads[READERS];
 	put_large(30);
-	open_large(10, _i == 1);
+	open_large(10);
 	for (size_t i = 0; i < READERS; i++)
 		ck_assert_int_eq(
 			pthread_create(&threads[i], NULL, read_large_randomly, (void *)(i + 1)), 0);
@@ -1122,7 +1083,7 @@ START_TEST(a_reader_does_not_wait_for_the_disk)
 {
 	char path[512];
 	put_large(30);
-	open_large(25, false);
+	open_large(25);
 	for (unsigned i = 0; i < HANGING; i++)
 		ck_assert_int_eq(mkfifo(hanging_file(i, path), 0600), 0);
 	for (unsigned i = 0; i < 30; i++)
@@ -1259,11 +1220,10 @@ int main(void)
 	tcase_add_test(tcase, files_vanish_under_races);
 	tcase_add_test(tcase, reads_do_not_wait_for_prefetch);
 	tcase_add_test(tcase, large_blocks);
-	tcase_add_test(tcase, what_was_to_be_kept_and_was_not);
 	tcase_add_test(tcase, any_number_is_kept);
 	tcase_add_test(tcase, a_scan_larger_than_the_cache);
 	tcase_add_test(tcase, a_reader_does_not_wait_for_the_disk);
-	tcase_add_loop_test(tcase, large_blocks_under_races, 0, 2);
+	tcase_add_test(tcase, large_blocks_under_races);
 	tcase_add_test(tcase, stop_ends_every_wait);
 	tcase_add_test(tcase, without_memory);
 	suite_add_tcase(suite, tcase);

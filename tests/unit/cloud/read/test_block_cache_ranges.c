@@ -71,7 +71,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-	OK(block_cache_close(cache));
+	block_cache_close(cache);
 	block_store_free(store);
 	fd_close(&dir_fd);
 	temp_dir_remove(dir);
@@ -134,7 +134,7 @@ static void keep_index(void)
 
 static void crash(void)
 {
-	OK(block_cache_close(cache));
+	block_cache_close(cache);
 	OK(renameat(dir_fd, "kept", dir_fd, CACHE_INDEX));
 }
 
@@ -143,7 +143,7 @@ enum { CLEAN, CRASHED, INDEX_DAMAGED, RESTARTS };
 START_TEST(chunks_share_a_file_and_survive_a_restart)
 {
 	put_chunks(0, 3, 1);
-	OK(block_cache_close(cache));
+	block_cache_close(cache);
 	open_cache();
 	keep_index();
 	put_chunks(0, 1, 1);
@@ -151,7 +151,7 @@ START_TEST(chunks_share_a_file_and_survive_a_restart)
 	if (_i == CRASHED)
 		crash();
 	else
-		OK(block_cache_close(cache));
+		block_cache_close(cache);
 	if (_i == INDEX_DAMAGED)
 		spoil(CACHE_INDEX, 50);
 	open_cache();
@@ -173,7 +173,7 @@ START_TEST(only_a_read_opens_a_file_that_the_index_lists)
 	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
 
 	put_chunks(0, 1, 1);
-	OK(block_cache_close(cache));
+	block_cache_close(cache);
 	spoil(cache_file_name(block_key_of_block(&segment, 0, key), name), 0);
 	open_cache();
 	ck_assert_uint_eq(status_now().damaged, 0);
@@ -194,7 +194,7 @@ START_TEST(a_chunk_of_an_older_version_is_read_and_verified)
 	char name[CACHE_FILE_NAME_SIZE];
 
 	put_chunks(0, 0, 1);
-	OK(block_cache_close(cache));
+	block_cache_close(cache);
 	(void)cache_file_name(block_key_format(&key, header.file.key), name);
 	cache_file_encode(&header, encoded);
 	CLEANUP(fd_close) int fd = openat(dir_fd, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
@@ -215,7 +215,7 @@ START_TEST(a_smaller_budget_takes_what_was_read_once)
 		for (unsigned reads = block < 2 ? 2 : 1; reads > 0; reads--)
 			OK(read_range(block * BLOCK, BLOCK));
 	}
-	OK(block_cache_close(cache));
+	block_cache_close(cache);
 	open_cache();
 	ck_assert_uint_eq(status_now().blocks, 8);
 	ck_assert_uint_eq(block_cache_hot_since(cache, 0), 2 * DISK);

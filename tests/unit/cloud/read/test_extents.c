@@ -68,7 +68,7 @@ static void setup(void)
 {
 	static const struct block_wrapper_ops ops = {.around = serve};
 	const struct block_cache_options options = {
-		.dir = dir, .server = "1", .block_size = BLOCK, .transfers = 8, .keep_all = true};
+		.dir = dir, .server = "1", .block_size = BLOCK, .transfers = 8};
 	const struct cloud_reader_options reading = {
 		.block_size = BLOCK, .chunks = true, .length = length_of};
 
