@@ -166,6 +166,12 @@ static inline uint32_t cache_chunks_between(const struct block_cache *cache, uin
 	return cache_chunks_of(cache->chunk_size, from, to - from);
 }
 
+/* Such an error says nothing about a file. */
+static inline bool cache_lacks_resources(int r)
+{
+	return r == -EMFILE || r == -ENFILE || r == -ENOMEM;
+}
+
 static inline int cache_fail_stopped(struct reterr *err)
 {
 	return reterr_set(err, -ECANCELED, "the cache was stopped");

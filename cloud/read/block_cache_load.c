@@ -150,6 +150,8 @@ static int look_at(struct block_cache *cache, struct findings *findings, const c
 		return add_finding(cache, findings, &record);
 	if (r == -EINVAL || r == -ENOENT || findings->lent)
 		return 0;
+	if (cache_lacks_resources(r))
+		return r;
 	cache->damaged++;
 	(void)unlinkat(findings->fd, name, 0);
 	return 0;

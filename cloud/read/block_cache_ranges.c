@@ -236,7 +236,7 @@ static int flush_entry(struct block_cache *cache, struct cache_entry *entry)
 	entry->flushed = r == 0;
 	entry->readers--;
 	(void)pthread_cond_broadcast(&cache->changed);
-	if (r < 0 && r != -EMFILE && !entry->busy)
+	if (r < 0 && !cache_lacks_resources(fd) && !entry->busy)
 		cache_drop(cache, entry); /* a second flush would succeed without the data */
 	return r;
 }

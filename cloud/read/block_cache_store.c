@@ -281,11 +281,12 @@ static int write_chunks(struct block_cache *cache, struct cache_writer *writer, 
 	struct cache_entry *old = cache_table_find(&cache->table, &writer->entry->id);
 	const uint32_t size = writer->entry->size;
 
+	if (old && old->list == CACHE_LENT) /* it stays: its chunks may be the last copy */
+		old = NULL;
 	writer->old = old;
 	if (old)
 		claim(cache, old);
-	writer->extends = old && writer->piece.partial && old->list != CACHE_LENT &&
-			  old->size == size;
+	writer->extends = old && writer->piece.partial && old->size == size;
 	writer->piece.flush = old && old->list == CACHE_PINNED;
 	uint64_t need = writer->extends
 				? cache_charge(cache, size, chunks | old->chunks) - old->disk

@@ -205,8 +205,12 @@ uint64_t cache_table_probation_max(const struct cache_table *table)
 
 struct cache_entry *cache_table_find(const struct cache_table *table, const struct hash *id)
 {
-	return HASH_ENTRY(hash_table_find(&table->by_id, id, sizeof(*id)), struct cache_entry,
-			  by_id);
+	struct hash_link *link = hash_table_find(&table->by_id, id, sizeof(*id));
+	struct cache_entry *entry = HASH_ENTRY(link, struct cache_entry, by_id);
+	struct hash_link *own = entry && entry->list == CACHE_LENT ? hash_table_find_next(link)
+								   : NULL;
+
+	return own ? HASH_ENTRY(own, struct cache_entry, by_id) : entry;
 }
 
 struct cache_entry *cache_table_next(const struct cache_table *table,

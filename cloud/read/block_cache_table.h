@@ -90,6 +90,7 @@ uint64_t cache_table_size(const struct cache_table *table);
 /* The space that a scan is sure of, and the most that it takes from MAIN. */
 uint64_t cache_table_probation_max(const struct cache_table *table);
 
+/* An object may have both a lent file and an own one. This finds the own one then. */
 struct cache_entry *cache_table_find(const struct cache_table *table, const struct hash *id);
 /* Iterates list by list, oldest first. Start with NULL; NULL is returned at the end. */
 struct cache_entry *cache_table_next(const struct cache_table *table,
@@ -99,7 +100,7 @@ struct cache_entry *cache_table_next_of(const struct cache_table *table,
 					const struct cache_block *block,
 					const struct cache_entry *entry);
 
-/* Takes ownership of ENTRY, whose id must be new. Its ghost may promote it. */
+/* Takes ownership of ENTRY, whose id only a lent entry may share. Its ghost may promote it. */
 void cache_table_insert(struct cache_table *table, struct cache_entry *entry);
 /* Passes ownership of ENTRY to the caller. REMEMBER leaves a ghost. */
 void cache_table_remove(struct cache_table *table, struct cache_entry *entry, bool remember);

@@ -85,20 +85,27 @@ static bool admit(const struct chunk_read *read, enum read_access access)
 
 /* ---- Reading ---- */
 
+/* Whether the cache's disk has supplied the bytes, from whichever files. */
+static bool read_cached(const struct chunk_read *read, void *data, size_t size, uint64_t offset)
+{
+	const struct block_key *key = read->object;
+
+	return block_cache_read_range(read->reader->cache, &key->segment,
+				      key->position + key->from + offset, data, size) == 0;
+}
+
 /* Results as reader_read_chunks(). */
 static int read_measured(const struct chunk_read *read, enum read_access access, void *data,
 			 size_t size, uint64_t offset, struct reterr *err)
 {
 	const struct cache_object object = {
 		.key = read->key, .size = read->object_size, .corrupt = access == READ_SALVAGE};
-	const struct block_key *key = read->object;
 	struct block_cache *cache = read->reader->cache;
 	const uint32_t needed = cache_chunks_between(cache, offset, offset + size);
 	struct reterr why = {0};
 
 	if (access == READ_WHOLE || needed & ~block_cache_chunks(cache, &object)) {
-		if (block_cache_read_range(cache, &key->segment, key->position + key->from + offset,
-					   data, size) == 0)
+		if (read_cached(read, data, size, offset))
 			return 1;
 		if (access == READ_WHOLE || (access != READ_SALVAGE && !admit(read, access)))
 			return 0;
@@ -152,6 +159,12 @@ int reader_read_chunks(struct cloud_reader *reader, const struct block_key *obje
 	if (id_of(block_key_format(object, read.key)) == atomic_load(&reader->corrupt_id))
 		access = READ_SALVAGE;
 	int r = measure(&read, access, err);
+	/* fsck knows no lengths, and cached chunks may be the last copy. */
+	if (r == 0 && read.object_size == UINT64_MAX &&
+	    reader_has_chunks(reader, reader->block_size) &&
+	    !block_cache_is_whole(reader->cache, read.key) &&
+	    read_cached(&read, data, size, offset))
+		return 1;
 	if (r <= 0)
 		return r;
 	if (end > read.object_size || block_cache_is_whole(reader->cache, read.key))

@@ -56,6 +56,7 @@ static int fetch_and_keep(struct block_cache *cache, const struct wanted *wanted
 
 static int warm_chunks(struct block_cache *cache, const struct wanted *wanted, struct reterr *err)
 {
+	unsigned setbacks = 0;
 	int r = 0;
 
 	mutex_lock(&cache->lock);
@@ -63,7 +64,8 @@ static int warm_chunks(struct block_cache *cache, const struct wanted *wanted, s
 	     missing = left) {
 		r = fetch_and_keep(cache, wanted, missing, err);
 		left = missing_of(cache, wanted);
-		if (r == 0 && left >= missing)
+		/* One setback is no lack of space: the earlier chunks were lent, or just evicted. */
+		if (r == 0 && left >= missing && ++setbacks > 1)
 			r = reterr_set(err, -ENOSPC, "cannot cache %s: %s", wanted->object.key,
 				       strerror(cache->unwritten < 0 ? -cache->unwritten : ENOSPC));
 	}

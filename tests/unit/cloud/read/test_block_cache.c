@@ -856,6 +856,7 @@ static void open_large(unsigned blocks)
 		.server = "1",
 		.size_max = (uint64_t)blocks * (LARGE + 4096),
 		.block_size = LARGE,
+		.transfers = CACHE_FETCHES_MIN,
 	};
 	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/fd.h"
@@ -208,6 +209,49 @@ START_TEST(a_chunk_of_an_older_version_is_read_and_verified)
 }
 END_TEST
 
+/* As for fsck, whose reader knows no lengths. The bucket has lost the block. */
+START_TEST(lent_chunks_stay_readable_beside_new_ones)
+{
+	const struct block_cache_options options = {
+		.lent = dir, .server = "1", .block_size = BLOCK, .temporary = true};
+	const struct cloud_reader_options reading = {.block_size = BLOCK, .chunks = true};
+	static uint8_t data[3 * CHUNK];
+	struct remote_reader *reader;
+	size_t got;
+
+	put_chunks(0, 1, 1);
+	block_cache_close(cache);
+	OK(block_cache_open(&options, store, NULL, &cache));
+	put_chunks(0, 0, 1);
+	put_chunks(0, 2, 1);
+	ck_assert_uint_eq(held(0), sizeof(data));
+	OK(cloud_reader_new(cache, store, &reading, &reader));
+	OK(reader->ops->read(reader, &segment, data, sizeof(data), 0, &got, NULL));
+	ck_assert(got == sizeof(data) && memcmp(data, bytes, got) == 0);
+	cloud_reader_free(reader);
+}
+END_TEST
+
+START_TEST(a_lack_of_descriptors_removes_no_file)
+{
+	const struct block_cache_options options = {.dir = dir, .server = "1", .block_size = BLOCK};
+	struct rlimit before;
+	int r = -EMFILE;
+
+	put_chunks(0, 1, 1);
+	block_cache_close(cache);
+	OK(unlinkat(dir_fd, CACHE_INDEX, 0));
+	OK(getrlimit(RLIMIT_NOFILE, &before));
+	for (struct rlimit few = {0, before.rlim_max}; r == -EMFILE; few.rlim_cur++) {
+		OK(setrlimit(RLIMIT_NOFILE, &few));
+		r = block_cache_open(&options, store, NULL, &cache);
+	}
+	OK(setrlimit(RLIMIT_NOFILE, &before));
+	OK(r);
+	OK(read_range(CHUNK, CHUNK));
+}
+END_TEST
+
 START_TEST(a_smaller_budget_takes_what_was_read_once)
 {
 	for (unsigned block = 0; block < 20; block++) {
@@ -271,6 +315,8 @@ int main(void)
 	tcase_add_loop_test(tcase, chunks_share_a_file_and_survive_a_restart, 0, RESTARTS);
 	tcase_add_test(tcase, only_a_read_opens_a_file_that_the_index_lists);
 	tcase_add_loop_test(tcase, a_chunk_of_an_older_version_is_read_and_verified, 0, 2);
+	tcase_add_test(tcase, lent_chunks_stay_readable_beside_new_ones);
+	tcase_add_test(tcase, a_lack_of_descriptors_removes_no_file);
 	tcase_add_test(tcase, a_smaller_budget_takes_what_was_read_once);
 	tcase_add_test(tcase, pins_outlast_an_empty_budget_and_a_crash);
 	tcase_add_test(tcase, a_sweep_drops_removed_segments);

@@ -56,6 +56,9 @@ static uint64_t length_of(void *arg, const struct uuid *uuid)
 	return (uint64_t)BLOCKS * BLOCK;
 }
 
+static const struct cloud_reader_options reading = {
+	.block_size = BLOCK, .chunks = true, .length = length_of};
+
 static void make_blocks(void)
 {
 	for (uint32_t i = 0; i < sizeof(bytes); i++)
@@ -69,8 +72,6 @@ static void setup(void)
 	static const struct block_wrapper_ops ops = {.around = serve};
 	const struct block_cache_options options = {
 		.dir = dir, .server = "1", .block_size = BLOCK, .transfers = 8};
-	const struct cloud_reader_options reading = {
-		.block_size = BLOCK, .chunks = true, .length = length_of};
 
 	corrupt_chunk = CHUNKS;
 	temp_dir_make(dir);
@@ -193,6 +194,21 @@ START_TEST(warming_fetches_the_missing_runs)
 }
 END_TEST
 
+START_TEST(warming_completes_a_lent_file)
+{
+	const struct block_cache_options options = {
+		.lent = dir, .server = "1", .block_size = BLOCK, .temporary = true};
+
+	ck_assert_int_eq(read_chunk(1), 0);
+	cloud_reader_free(reader);
+	block_cache_close(cache);
+	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(cloud_reader_new(cache, store, &reading, &reader), 0);
+	ck_assert_int_eq(cloud_reader_warm(reader, &segment, 0, UINT64_C(2) * CHUNK, NULL), 0);
+	ck_assert_uint_eq(block_cache_held(cache, &segment, 0, BLOCK), UINT64_C(2) * CHUNK);
+}
+END_TEST
+
 START_TEST(downloads_keep_to_the_bandwidth)
 {
 	const uint64_t began_ms = clock_now_ms();
@@ -243,6 +259,7 @@ int main(void)
 	tcase_add_loop_test(tcase, extents_cost_their_missing_runs, 0, ARRAY_SIZE(costs));
 	tcase_add_test(tcase, a_corrupt_chunk_spares_the_rest_of_its_extent);
 	tcase_add_test(tcase, warming_fetches_the_missing_runs);
+	tcase_add_test(tcase, warming_completes_a_lent_file);
 	tcase_add_test(tcase, downloads_keep_to_the_bandwidth);
 	tcase_add_loop_test(tcase, a_paced_read_ends_with_its_turn_a_new_limit_or_a_stop, 0, 2);
 	suite_add_tcase(suite, tcase);
