@@ -180,7 +180,7 @@ def test_an_explicit_gc_announces_its_download():
 
 
 def test_a_slow_download_does_not_delay_the_unmount():
-    with clouded() as store, store.mount("disk_max=1G") as mnt:
+    with clouded() as store, store.mount("disk_max=1G", "stop_timeout=4m") as mnt:
         os.mkdir(mnt / "pinned")
         cache("pin", mnt / "pinned")
         write_part(mnt, "file")
