@@ -64,14 +64,10 @@ static uint64_t floor_of(struct collector *gc, enum space_use use, uint64_t tota
 	       (use == USE_GROWTH ? data_segment_max(total) : 0);
 }
 
-int64_t free_space_for(struct collector *gc, enum space_use use)
+static int64_t spare_for(struct collector *gc, enum space_use use)
 {
 	uint64_t total;
 	const uint64_t available = engine_disk_unreserved(gc->engine, &total);
-	unsigned long long unset = 0;
-
-	/* For promises that an earlier mount has made. */
-	(void)atomic_compare_exchange_strong(&gc->backed_max, &unset, available / 4);
 	const uint64_t floor = floor_of(gc, use, scale_of(gc, total, available));
 
 	if (use == USE_GROWTH)
@@ -79,14 +75,21 @@ int64_t free_space_for(struct collector *gc, enum space_use use)
 	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor;
 }
 
-static void back_promises(struct collector *gc)
+/* If the promises and MORE bytes fit the disk, they get their space. Otherwise half stays for other files. */
+static void back_promises(struct collector *gc, uint64_t more)
 {
-	const uint64_t backed = backed_size(gc);
-	const int64_t spare = free_space_for(gc, USE_GROWTH);
+	const int64_t left = (int64_t)backed_size(gc) + spare_for(gc, USE_GROWTH);
+	const uint64_t room = left > 0 ? (uint64_t)left : 0;
 
-	/* Half stays for other files. */
-	atomic_store(&gc->backed_max,
-		     size_max(backed, spare > 0 ? (backed + (uint64_t)spare) / 2 : 0));
+	atomic_store(&gc->backed_max, atomic_load(&gc->promised) + more <= room ? room : room / 2);
+}
+
+int64_t free_space_for(struct collector *gc, enum space_use use)
+{
+	/* For promises that an earlier mount has made. */
+	if (atomic_load(&gc->promised) > 0 && backed_size(gc) == 0)
+		back_promises(gc, 0);
+	return spare_for(gc, use);
 }
 
 int free_space_check_promise(struct collector *gc, uint64_t size)
@@ -95,7 +98,7 @@ int free_space_check_promise(struct collector *gc, uint64_t size)
 		return free_space_check(gc, USE_GROWTH, size);
 	if (size > size_minus(BUCKET_FREE_SIZE, atomic_load(&gc->promised)))
 		return -ENOSPC;
-	back_promises(gc);
+	back_promises(gc, size);
 	return free_space_check(gc, USE_GROWTH, 1);
 }
 

@@ -75,3 +75,15 @@ def test_auto_leaves_free_min_and_grants_what_df_offers():
         with store.mount(QUICK, "disk_max=auto") as mnt:
             write(mnt / "next", DATA, sync=True)
             check_eq(os.path.getsize(mnt / "large"), 1 << 40, "the preallocated size")
+
+
+def test_a_preallocation_that_fits_holds_during_an_outage():
+    with cold_store(128) as store:
+        with store.mount(QUICK, "take_over", "download=no", "disk_max=auto") as mnt:
+            allocate(mnt / "reserved", 6 * len(DATA))
+            wait_for(lambda: stats(mnt)["health"]["state"] == "ok", "the download of the metadata")
+            flush(mnt)
+        os.rename(store / "../../bucket", store / "../../away")
+        with store.mount(QUICK, "disk_max=auto") as mnt:
+            check_errno(errno.ENOSPC, "another file", write, mnt / "other", DATA * 6)
+            write(mnt / "reserved", DATA * 6, flags=os.O_WRONLY, sync=True)
