@@ -7,6 +7,7 @@ main() {
 	[[ ! " $* " =~ \ (cloud[-a-z]*|files|bucket|distant)\  ]] || need ceph
 	[[ " $* " != *" --ext4 "* ]] || need loop
 	[[ " $* " != *" nfs "* ]] || need nfs python
+	[[ " $* " != *" cold"* ]] || need rclone python
 	[[ " $* " != *" scale"* ]] || need python
 	build release
 	export PROTOFS=$root/build/release/bin/protofs PROTOFS_BENCH_DIR=$root/build/release
