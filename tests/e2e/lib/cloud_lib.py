@@ -4,6 +4,7 @@ import json
 import os
 
 import bare_restore
+import s3_wire
 from lib import SEED, Store, check, check_eq, protofs, read, read_text, stats, wait_for, write, xxh3
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment, new_bucket
@@ -96,14 +97,29 @@ def wal(mnt):
 
 def check_uploaded(store, mnt):
     """Verifies the remote byte for byte, with a client that shares no code with protofs."""
-    flush(mnt)
-    segments, source = wal(mnt), store.source()
-    remote = bare_restore.Place(source)
-    for uuid, data in segments.items():
+    def download(remote, uuid):
         pieces = []
-        if data:
-            remote.copy(uuid, pieces.append)
-            check_eq(b"".join(pieces), data, f"segment {uuid} up there")
+        remote.copy(uuid, pieces.append)
+        return b"".join(pieces)
+
+    def compare():
+        """Returns False if the mount's background work has changed either side meanwhile."""
+        appended = stats(mnt)["bytes_appended"]
+        flush(mnt)
+        segments = {uuid: data for uuid, data in wal(mnt).items() if data}
+        remote = bare_restore.Place(store.source())
+        try:
+            uploaded = {uuid: download(remote, uuid) for uuid in segments}
+        except s3_wire.S3Error:
+            if bare_restore.Place(store.source()).segments == remote.segments:
+                raise
+            return False  # a block has replaced a listed delta
+        if uploaded != segments and stats(mnt)["bytes_appended"] != appended:
+            return False
+        for uuid, data in segments.items():
+            check_eq(uploaded[uuid], data, f"segment {uuid} up there")
+        return True
+    wait_for(compare, "a comparison without a concurrent change")
 
 
 def state_is(mnt, *states):
