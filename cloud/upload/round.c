@@ -268,6 +268,15 @@ static void keep_open_in_cluster(const struct upload_plan *plan, struct upload_s
 	s->final = false;
 }
 
+static void note_reimported(struct upload_plan *plan, struct upload_segment *s)
+{
+	upload_note_repaired(&plan->backoff, s);
+	if (s->gone != GONE_NOT)
+		upload_set_gone(plan, s, GONE_REIMPORTED);
+	plan->round.missed |= s->pending;
+	upload_segment_reimported(s);
+}
+
 static int take_one(struct upload_plan *plan, struct source_segment *seen, enum upload_seen how)
 {
 	struct upload_segment *s = upload_table_find(&plan->table, &seen->uuid);
@@ -286,13 +295,8 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 		seen->durable = upload_covered(s);
 	if (seen->durable == 0 && seen->length == 0 && (!s || !s->here))
 		return 0; /* it costs nothing until its first byte */
-	if (s && upload_is_needed(seen) && may_be_reimported(plan, s, seen)) {
-		upload_note_repaired(&plan->backoff, s);
-		if (s->gone != GONE_NOT)
-			upload_set_gone(plan, s, GONE_REIMPORTED);
-		plan->round.missed |= s->pending;
-		upload_segment_reimported(s);
-	}
+	if (s && upload_is_needed(seen) && may_be_reimported(plan, s, seen))
+		note_reimported(plan, s);
 	int r = s ? 0 : add_segment(plan, &seen->uuid, &s);
 	if (r < 0)
 		return r;

@@ -196,8 +196,9 @@ static int add_part(struct engine_segment *segment, const struct sealed *sealed,
 	/* The bytes of a split frame header may be remote, so that state is loaded when needed. */
 	const bool split_header = !header->frames_bad && header->frames_next < end;
 	int r = split_header ? 0 : segment_frames_behind(segment, sealed, last, &frames, err);
-	if (r == 0)
-		r = part_new(header->start, end, NULL, &part);
+	if (r < 0)
+		return r;
+	r = part_new(header->start, end, NULL, &part);
 	if (r < 0)
 		return r;
 	part->location = ENGINE_EVICTED;
