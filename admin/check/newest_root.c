@@ -48,7 +48,28 @@ int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
 	root_log_range(log, &first, &ret->readable);
 	if (root_log_last(log, &newest) == 0)
 		ret->time_ns = newest.root.time_ns;
-	ret->expected = root_log_expected(log, atoms.open);
+	ret->expected = root_log_expected(log, atoms.open, &ret->expected_ns);
 	root_log_close(log);
 	return 0;
+}
+
+bool fsck_newest_root_precedes(const struct fsck_newest_root *log,
+			       const struct root_history *history, const struct engine_root *newest)
+{
+	struct root_entry entry;
+
+	for (struct slice rest = buf_slice(&history->records); root_entry_take(&rest, &entry);) {
+		if (entry.seq == log->readable)
+			return entry.time_ns == log->time_ns;
+	}
+	return newest->seq > log->readable && newest->time_ns >= log->time_ns;
+}
+
+bool fsck_newest_root_is_lost(const struct fsck_newest_root *before,
+			      const struct fsck_newest_root *after)
+{
+	if (after->readable < before->expected)
+		return true;
+	return before->readable < before->expected && before->expected_ns != 0 &&
+	       after->time_ns != before->expected_ns;
 }

@@ -237,7 +237,7 @@ static int restore_roots(struct fsck_session *session, struct fsck_newest_root *
 	if (!copies->backup || store_role_follows(copies->description.role))
 		return 0;
 	int r = fsck_backup_roots(copies->backup, path, &copies->description, &root, &history, err);
-	if (r < 0 || root.seq <= now->readable || root.time_ns < now->time_ns ||
+	if (r < 0 || !fsck_newest_root_precedes(now, history, &root) ||
 	    (copies->cloud && root.seq <= copies->journal.root_seq))
 		return r;
 	/* The cloud would write into the store's directory, past the overlay of a dry run. */
@@ -269,7 +269,7 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 			"'%s': data loss: possibly the last changes to files before the crash, unless the copy had them",
 			session->options->store);
 	}
-	if (r != 0 || result->segments_undecided > 0 || after.readable >= before.expected)
+	if (r != 0 || result->segments_undecided > 0 || !fsck_newest_root_is_lost(&before, &after))
 		return r;
 	session->lost_data = true;
 	log_error(

@@ -34,7 +34,7 @@
  *       16    8  first seq that is kept; 1, or not above the next field
  *       24    8  acknowledged: the last seq when this file was written, all up to it durable
  *       32    8  roots below this seq are pruned from the root batches too; may be 0
- *       40    8  zero
+ *       40    8  the time of the acknowledged root, or 0 if unknown
  *       48   16  XXH3-128 of bytes 0 to 47
  *
  * Record n is in the file with the greatest first <= n; overlapping slots of older files are
@@ -194,6 +194,7 @@ void root_log_encode_kept(const struct root_log_kept *kept,
 	store_le64(bytes + 16, kept->first);
 	store_le64(bytes + 24, kept->acknowledged);
 	store_le64(bytes + 32, kept->pruned);
+	store_le64(bytes + 40, kept->acknowledged_ns);
 	checksummed_finish(bytes, ROOT_LOG_KEPT_SIZE, kept_magic);
 }
 
@@ -211,6 +212,7 @@ int root_log_decode_kept(struct slice in, struct root_log_kept *ret)
 		.first = load_le64(p + 16),
 		.acknowledged = load_le64(p + 24),
 		.pruned = load_le64(p + 32),
+		.acknowledged_ns = load_le64(p + 40),
 		.cut = version == KEPT_VERSION_CUT,
 	};
 	/* The last record is never pruned, so the first kept one was acknowledged. */

@@ -58,10 +58,11 @@ MUST_CHECK int root_log_decode(struct slice in, struct root_log_entry *ret);
 
 /* The file "kept". */
 struct root_log_kept {
-	uint64_t first;        /* the log has no record below it */
-	uint64_t acknowledged; /* records up to it were durable when the file was written */
-	uint64_t pruned;       /* roots below it are not retained, even if a root batch has them */
-	bool cut;              /* records above it are void: a truncation is in progress */
+	uint64_t first;           /* the log has no record below it */
+	uint64_t acknowledged;    /* records up to it were durable when the file was written */
+	uint64_t acknowledged_ns; /* the time of that root; 0: unknown */
+	uint64_t pruned; /* roots below it are not retained, even if a root batch has them */
+	bool cut;        /* records above it are void: a truncation is in progress */
 };
 void root_log_encode_kept(const struct root_log_kept *kept,
 			  uint8_t bytes[static ROOT_LOG_KEPT_SIZE]);

@@ -37,10 +37,11 @@ void root_log_copy_newest(struct root_log *log)
 		log->copied = last.self;
 }
 
-uint64_t root_log_expected(const struct root_log *log, bool crashed)
+uint64_t root_log_expected(const struct root_log *log, bool crashed, uint64_t *ret_time_ns)
 {
 	const bool may_lag = crashed || log->kept_lost;
 
+	*ret_time_ns = log->kept.acknowledged_ns;
 	return may_lag && (log->end_damaged || log->file_count == 0) ? UINT64_MAX
 								     : log->kept.acknowledged;
 }

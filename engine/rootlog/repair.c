@@ -282,6 +282,7 @@ static int find_bad(struct repairer *p)
 	int r = 0;
 	for (uint64_t seq = p->kept.first; seq <= p->last && r == 0; seq++)
 		r = audit(p, seq);
+	p->kept.acknowledged_ns = p->before.record.root.time_ns;
 	return r == 0 ? confirm_bad(p) : r;
 }
 

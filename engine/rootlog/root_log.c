@@ -207,10 +207,13 @@ static int begin(struct root_log *log, const struct engine_root *roots, size_t c
 {
 	const struct root_log_kept old = {.first = log->kept.first,
 					  .acknowledged = log->last.record.root.seq,
+					  .acknowledged_ns = log->last.record.root.time_ns,
 					  .pruned = log->kept.pruned,
 					  .cut = true};
-	const struct root_log_kept next = {
-		.first = roots[0].seq, .acknowledged = roots[count - 1].seq, .pruned = old.pruned};
+	const struct root_log_kept next = {.first = roots[0].seq,
+					   .acknowledged = roots[count - 1].seq,
+					   .acknowledged_ns = roots[count - 1].time_ns,
+					   .pruned = old.pruned};
 	struct root_log_entry last = {.record.epoch = epoch};
 
 	log->unsettled = true;
@@ -275,10 +278,11 @@ static int read_previous(struct root_log *log, struct root_log_entry *ret)
  * Records that the previous root was acknowledged. The last record is the only proof of that, and
  * without proof, missing bytes would make the previous root look torn too.
  */
-static int note_previous(struct root_log *log)
+static int note_previous(struct root_log *log, const struct engine_root *previous)
 {
 	struct root_log_kept next = log->kept;
-	next.acknowledged = log->last.record.root.seq - 1;
+	next.acknowledged = previous->seq;
+	next.acknowledged_ns = previous->time_ns;
 	return next.acknowledged > log->kept.acknowledged ? root_log_keep(log, &next) : 0;
 }
 
@@ -323,7 +327,7 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 				  "root %" PRIu64 " cannot be read: %s", seq - 1, strerror(-r));
 	}
 	if (!log->read_only)
-		r = note_previous(log);
+		r = note_previous(log, &previous.record.root);
 	bool full = r == -ENOSPC;
 	if (full) {
 		log->read_only = true;
@@ -353,6 +357,7 @@ static bool next_kept(struct root_log *log, uint64_t first, struct root_log_kept
 	mutex_lock(&log->lock);
 	struct root_log_kept now = log->kept;
 	uint64_t last = log->last.record.root.seq;
+	const uint64_t last_ns = log->last.record.root.time_ns;
 	mutex_unlock(&log->lock);
 
 	*ret = now;
@@ -360,8 +365,10 @@ static bool next_kept(struct root_log *log, uint64_t first, struct root_log_kept
 		first = last;
 	if (first > now.first)
 		ret->first = first;
-	if (last > now.acknowledged)
+	if (last > now.acknowledged) {
 		ret->acknowledged = last;
+		ret->acknowledged_ns = last_ns;
+	}
 	return ret->first != now.first || ret->acknowledged != now.acknowledged;
 }
 

@@ -157,8 +157,9 @@ void root_log_copy_newest(struct root_log *log);
 /*
  * For a read-only log: the seq that a repair must reach to lose no newer root. UINT64_MAX if the
  * log's end is damaged, and the store has CRASHED or lost rootlog/kept, so that this is unknown.
+ * A repair frees the numbers of lost roots, so only the time identifies that root. It is 0 if unknown.
  */
-uint64_t root_log_expected(const struct root_log *log, bool crashed);
+uint64_t root_log_expected(const struct root_log *log, bool crashed, uint64_t *ret_time_ns);
 
 /* What root_log_check found. */
 struct root_log_checked {

@@ -126,6 +126,7 @@ static int cut(struct root_log *log, const struct root_log_entry *last)
 	const uint64_t seq = last->record.root.seq;
 	const struct root_log_kept next = {.first = seq ? log->kept.first : 1,
 					   .acknowledged = seq,
+					   .acknowledged_ns = last->record.root.time_ns,
 					   .pruned = log->kept.pruned,
 					   .cut = true};
 

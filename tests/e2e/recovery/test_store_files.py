@@ -221,19 +221,27 @@ def test_no_root_comes_from_a_fork(forked_by, tmp_path):
             check_eq(protofs("root", "log", damaged, "--json").out, roots, "the common roots")
 
 
-def test_a_root_that_was_set_after_a_loss_stays(tmp_path):
+@pytest.mark.parametrize("later_roots", [1, 3])
+def test_a_reused_number_is_another_root(later_roots, tmp_path):
     with Store() as store:
         with store.mount() as mnt:
             atoms = [put_json(mnt, number) for number in range(3)]
             for atom in atoms:
                 set_root(mnt, atom)
         protofs("backup", store, tmp_path / "backup")
+        backed_up = protofs("root", "log", store, "--json").out
         lose_roots(store)
         store.fsck("--repair", ok=3)
-        protofs("root", "set", store, atoms[0])
+        for atom in [atoms[0], atoms[1], atoms[0]][:later_roots]:
+            protofs("root", "set", store, atom)
         roots = protofs("root", "log", store, "--json").out
         store.fsck("--repair", "--from", tmp_path / "backup")
-        check_eq(protofs("root", "log", store, "--json").out, roots, "the roots")
+        check_eq(protofs("root", "log", store, "--json").out, roots, "the roots that were set after the loss")
+        # Only the first of these repairs loses a root.
+        for code in 3, 0:
+            lose_roots(store)
+            store.fsck("--repair", "--from", tmp_path / "backup", ok=code)
+            check_eq(protofs("root", "log", store, "--json").out, backed_up, "the restored roots")
 
 
 def test_a_repaired_catalogue_brings_back_no_collected_segment(tmp_path):
