@@ -1,14 +1,16 @@
-# Each bench_*.c is a program, and so is nullfs; slow_flush is a library to preload. Other sources here are shared by all of them.
+# Each bench_*.c is a program, and so are nullfs and model_disk; slow_flush is a library to preload. The other sources are shared.
 file(GLOB programs CONFIGURE_DEPENDS bench_*.c)
 file(GLOB shared CONFIGURE_DEPENDS *.c)
 list(REMOVE_ITEM shared ${programs})
-list(FILTER shared EXCLUDE REGEX "/(nullfs|slow_flush)\\.c$")
+list(FILTER shared EXCLUDE REGEX "/(model_disk|nullfs|slow_flush)\\.c$")
 protofs_include_root(bench "${CMAKE_CURRENT_SOURCE_DIR}" root)
 
 if(FUSE3_VERSION VERSION_GREATER_EQUAL 3.12)	# it uses libfuse's own thread pool
 	protofs_program(nullfs nullfs.c)
 	target_link_libraries(nullfs PRIVATE protofs_base PkgConfig::FUSE3)
 endif()
+protofs_program(model_disk model_disk.c)
+target_link_libraries(model_disk PRIVATE protofs_base PkgConfig::FUSE3)
 add_library(slow_flush MODULE slow_flush.c)
 target_link_libraries(slow_flush PRIVATE protofs_options)
 set_target_properties(slow_flush PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")

@@ -109,7 +109,8 @@ def mounted(command, mountpoint, env=None):
     Starts COMMAND, a FUSE daemon in the foreground, waits for its mount, and unmounts it at the end.
     Yields its process id. ENV is its environment (None: ours).
     """
-    mountpoint.mkdir(parents=True, exist_ok=True)
+    if not mountpoint.is_file():
+        mountpoint.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryFile("w+") as log:
         daemon = subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL,
                                   stdout=log, stderr=log, env=env)

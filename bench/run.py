@@ -23,6 +23,7 @@ from pathlib import Path
 import distant
 import host
 import loop_ext4
+import model_disk
 import mounts
 import report
 import rows
@@ -32,6 +33,7 @@ import rows_cloud
 import rows_cluster
 import rows_cold
 import rows_database
+import rows_gp3
 import rows_names
 import rows_nfs
 import rows_postgres
@@ -46,16 +48,17 @@ from rows import GIB
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
     name: group
     for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_bulk, rows_cold, rows_cloud,
-                   rows_cluster, rows_nfs, rows_scale)
+                   rows_cluster, rows_nfs, rows_scale, rows_gp3)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench", *rows_database.GROUPS]  # those in which the passthrough and --beside take part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
         "files": ["tree", "fio", "pgbench", "pgbench-bucket", "amplification", "bucket"], "database": list(rows_database.GROUPS),
-        "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS), "scale": list(rows_scale.GROUPS)}
+        "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS), "scale": list(rows_scale.GROUPS),
+        "gp3": [name for name in GROUPS if name.startswith("gp3-")]}
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
 SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant", "bulk", "cold"], rows_tree.space)
          | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | dict.fromkeys(rows_database.GROUPS, rows_database.space)
-         | {"nfs": rows_nfs.space})
+         | {"nfs": rows_nfs.space} | dict.fromkeys(SETS["gp3"], lambda _: GIB))
 
 
 def named_path(text: str) -> tuple[str, Path]:
@@ -147,7 +150,7 @@ def parse_args() -> argparse.Namespace:
         if names.count(name) > 1:
             parser.error(f"two sides are named {name}")
     for option, given, groups in (("--beside", args.beside, BESIDE_GROUPS),
-                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant", "bulk", "cold"])):
+                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant", "bulk", "cold", *SETS["gp3"]])):
         if given and not set(groups) & set(args.rows):
             parser.error(f"{option} takes part only in {', '.join(groups)}")
     if "soak" not in args.rows and (args.chart or args.ext4_duration or args.duration != duration(parser.get_default("duration"))):
@@ -206,6 +209,8 @@ def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, 
     if {"distant", "bulk", "cold"} & set(groups):
         away = f"{distant.ROUND_TRIP_S * 1000:.0f} ms away, {distant.BYTES_PER_S / 1e6:.0f} MB/s a connection"
         found[sides.WITH_CLOUD] = f"protofs with durability=cloud and a bucket {away}", host.CLOUD_FSYNC
+    if set(SETS["gp3"]) & set(groups):
+        found["gp3-*"] = f"these rows have a default ext4 on {model_disk.DESCRIPTION}", "as above; the model has no write cache"
     if "cold" in groups:
         found[sides.RCLONE] = "rclone mount of that server, with --vfs-cache-mode=full", "none; it only reads"
     if "distant" in groups:

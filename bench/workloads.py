@@ -129,6 +129,10 @@ def sqlite(seconds: float, journal_mode: str) -> Workload:
     return workload
 
 
+def fill_wal(base: sqlite3.Connection) -> None:
+    base.execute("INSERT INTO t VALUES (randomblob(5000000))")  # more than the 1,000 pages of a checkpoint
+
+
 def sqlite_reused(seconds: float, stack: contextlib.ExitStack) -> Workload:
     """After its first checkpoint, SQLite overwrites its write-ahead log, which spares ext4 its journal. STACK closes the databases."""
     bases: dict[Side, sqlite3.Connection] = {}
@@ -136,7 +140,7 @@ def sqlite_reused(seconds: float, stack: contextlib.ExitStack) -> Workload:
     def workload(side: Side, _: int) -> Timing:
         if side not in bases:
             bases[side] = stack.enter_context(database(side.path / "reused.db", "WAL"))
-            bases[side].execute("INSERT INTO t VALUES (randomblob(5000000))")  # more than the 1,000 pages of a checkpoint
+            fill_wal(bases[side])
         return inserts(bases[side], seconds)
     return workload
 
