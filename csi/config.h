@@ -12,11 +12,11 @@ struct csi_config {
 	const char *socket;
 	const char *state_dir; /* exists */
 	const char *file_root; /* NULL: file:// is refused */
-	bool pod_identity;     /* volumes on Azure and Google may use the identity of this pod */
+	bool pod_identity;     /* volumes without credentials may use the identity of this pod */
+	const char *service_account;
 
 	/* only on a node */
 	const char *run_dir; /* exists */
-	const char *service_account;
 	uint64_t check_interval_ms, hang_timeout_ms, keep_released_ms;
 };
 

@@ -41,12 +41,12 @@ static const struct argp_option options[] = {
 	{"name", KEY_NAME, "NAME", 0, "The driver's name (default csi.protofs)", 0},
 	{"file-root", KEY_FILE_ROOT, "DIR", 0, "Allow file:// volumes below DIR", 0},
 	{"pod-identity", KEY_POD_IDENTITY, NULL, 0,
-	 "Let az:// and gs:// volumes without credentials use this pod's identity", 0},
+	 "Let volumes without credentials use this pod's identity", 0},
+	{"service-account", KEY_SERVICE_ACCOUNT, "DIR", 0,
+	 "The token and ca.crt for the API server (default: the pod's)", 0},
 	{.doc = "On a node:"},
 	{"node", KEY_NODE, "NAME", 0, "The node's name in Kubernetes", 0},
 	{"run-dir", KEY_RUN_DIR, "DIR", 0, "A tmpfs for mountpoints", 0},
-	{"service-account", KEY_SERVICE_ACCOUNT, "DIR", 0,
-	 "The token and ca.crt for the API server (default: the pod's)", 0},
 	{"check-interval", KEY_CHECK_INTERVAL, "SECONDS", 0,
 	 "Check each volume this often (default 5)", 0},
 	{"hang-timeout", KEY_HANG_TIMEOUT, "SECONDS", 0,
@@ -211,14 +211,19 @@ static int make_directory(const char *path, struct reterr *err)
 
 static int run_controller(struct csi_config *config, int stop_fd, struct reterr *err)
 {
+	struct controller controller = {.config = config};
 	const struct grpc_service services[] = {
 		{identity_methods, config},
-		{controller_methods, config},
+		{controller_methods, &controller},
 		{0},
 	};
 
 	config->host = CONTROLLER_HOST;
-	return grpc_serve(config->socket, services, stop_fd, err);
+	int r = kube_open(config->service_account, &controller.kube, err);
+	if (r == 0)
+		r = grpc_serve(config->socket, services, stop_fd, err);
+	kube_close(controller.kube);
+	return r;
 }
 
 static int run_node(struct csi_config *config, int stop_fd, struct reterr *err)

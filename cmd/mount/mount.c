@@ -26,6 +26,7 @@
 #include "daemon/remount.h"
 #include "daemon/standalone.h"
 #include "daemon/watcher.h"
+#include "engine/engine.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/store_link.h"
@@ -33,7 +34,10 @@
 #include "store/config/cloud_url.h"
 #include "store/config/options.h"
 #include "store/locate/locate.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
+
+enum { OPTION_CHECK_OPTIONS = 256 };
 
 /* Treats -o encrypt, key_file and compression like their flags. */
 static void take_key_options(struct mount *mount, struct argp_state *state)
@@ -105,7 +109,12 @@ error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *
 
 static error_t parse_mount(int key, char *arg, struct argp_state *state)
 {
-	return mount_parse(state->input, key, arg, state);
+	struct mount *mount = state->input;
+
+	if (key != OPTION_CHECK_OPTIONS)
+		return mount_parse(mount, key, arg, state);
+	mount->only_checks = true;
+	return 0;
 }
 
 /* ---- Checks --------------------------------------------------------------------------------- */
@@ -415,13 +424,35 @@ void mount_done(struct mount *mount)
 	options_done(&mount->options);
 }
 
+/* The parser has checked each value. This checks their combination, as for a new filesystem. */
+static int check_options(struct mount *mount)
+{
+	struct options *options = &mount->options;
+	struct reterr err = {0};
+
+	int r = locate_is_url(mount->slots[0])
+			? settings_set(&options->settings, "cloud", mount->slots[0], &err)
+			: reterr_set(&err, -EINVAL,
+				     "--check-options applies only to a mount by URL");
+	if (r == 0)
+		r = settings_check(&options->settings, &err);
+	if (r == 0)
+		r = store_cloud_check_sizes(&options->settings,
+					    options->block_size ? options->block_size
+								: ENGINE_BLOCK_SIZE_DEFAULT,
+					    &err);
+	if (r < 0)
+		log_error("%s", store_why(&err, r));
+	return exit_code_of(r);
+}
+
 static int parse_and_run(int argc, char **argv, bool is_helper)
 {
 	struct mount mount = {.is_helper = is_helper};
 
 	options_init(&mount.options);
 	args_parse(&command_mount, argc, argv, &mount);
-	int code = mount_run(&mount);
+	int code = mount.only_checks ? check_options(&mount) : mount_run(&mount);
 	mount_done(&mount);
 	return code;
 }
@@ -439,6 +470,8 @@ int mount_helper_main(int argc, char **argv)
 static const struct argp_option mount_options[] = {
 	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
 	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
+	{"check-options", OPTION_CHECK_OPTIONS, NULL, 0,
+	 "With URL: check the values of the options, and mount nothing", 0},
 	GEOMETRY_OPTIONS,
 	LAYOUT_OPTION,
 	KEY_OPTIONS,

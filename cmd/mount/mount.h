@@ -20,7 +20,8 @@ struct mount {
 	struct store_description found; /* the store, once it exists and before any claim */
 	char *mountpoint;
 	bool foreground;
-	bool is_helper; /* called by mount(8) */
+	bool only_checks; /* --check-options */
+	bool is_helper;   /* called by mount(8) */
 	uint64_t began_ms;
 	struct options options;
 	struct key_args keys;

@@ -17,14 +17,21 @@
 #include "csi/volume/fields.h"
 #include "process/log.h"
 
-static int check_capabilities(struct grpc_call *call, Csi__VolumeCapability *const *list,
+static int check_capability(const struct job *job, const Csi__VolumeCapability *capability)
+{
+	struct access access = {0};
+
+	const int r = fields_capability(job->call, capability, &access);
+	return r < 0 || !*access.options ? r : job_check_options(job, access.options);
+}
+
+static int check_capabilities(const struct job *job, Csi__VolumeCapability *const *list,
 			      size_t count)
 {
-	struct access access;
+	int r = check_capability(job, count > 0 ? list[0] : NULL);
 
-	int r = fields_capability(call, count > 0 ? list[0] : NULL, &access);
 	for (size_t i = 1; r == 0 && i < count; i++)
-		r = fields_capability(call, list[i], &access);
+		r = check_capability(job, list[i]);
 	return r;
 }
 
@@ -35,44 +42,64 @@ static bool exists(const struct job *job)
 
 /* ---- CreateVolume ---- */
 
-/* Also sets the job's volume. */
-static int parse_creation(struct job *job, const Csi__CreateVolumeRequest *request,
-			  struct job_settings *ret)
-{
-	struct grpc_call *call = job->call;
+struct creation {
+	const Csi__CreateVolumeRequest *request;
 	struct parameters parameters;
+	struct job_settings settings;
+	struct source source;
+};
 
-	if (request->volume_content_source)
-		return grpc_fail(call, GRPC_INVALID_ARGUMENT,
-				 "snapshots and clones are not supported; remove the dataSource");
+/* Also sets the job's volume. */
+static int parse_creation(struct job *job, struct creation *creation)
+{
+	const Csi__CreateVolumeRequest *request = creation->request;
+	struct parameters *parameters = &creation->parameters;
+	struct job_settings *settings = &creation->settings;
+	struct grpc_call *call = job->call;
+
 	if (request->n_mutable_parameters > 0)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT,
 				 "a VolumeAttributesClass is not supported");
-	int r = fields_parameters(call, request->parameters, request->n_parameters, &parameters);
+	int r = fields_parameters(call, request->parameters, request->n_parameters, parameters);
 	if (r < 0)
 		return r;
-	(void)snprintf(ret->durability, sizeof(ret->durability), "%s", parameters.durability);
-	r = volume_from_name(call, job->config, parameters.url, request->name, &job->volume);
+	if (parameters->service_account && request->n_secrets == 0 && !job->config->pod_identity)
+		return grpc_fail(
+			call, GRPC_INVALID_ARGUMENT,
+			"the class has a serviceAccount and no Secret, so the controller needs its own identity: run it with --pod-identity");
+	(void)snprintf(settings->durability, sizeof(settings->durability), "%s",
+		       parameters->durability);
+	r = volume_from_name(call, job->config, parameters->url, request->name, &job->volume);
 	if (r == 0)
-		r = check_capabilities(call, request->volume_capabilities,
+		r = check_capabilities(job, request->volume_capabilities,
 				       request->n_volume_capabilities);
-	return r < 0 ? r : fields_quota(call, request->capacity_range, &ret->quota);
+	return r < 0 ? r : fields_quota(call, request->capacity_range, &settings->quota);
 }
 
-static int reply_volume(struct job *job, const struct job_settings *settings)
+static int reply_volume(struct job *job, const struct creation *creation, uint64_t quota)
 {
+	const char *const attributes[][2] = {
+		{"durability", creation->parameters.durability},
+		{"serviceAccount", creation->parameters.service_account},
+		{"subdir", *creation->source.subdir ? creation->source.subdir : NULL},
+	};
 	Csi__CreateVolumeResponse response = CSI__CREATE_VOLUME_RESPONSE__INIT;
+	Csi__Entry entries[ARRAY_SIZE(attributes)], *context[ARRAY_SIZE(attributes)];
 	Csi__Volume volume;
-	Csi__Entry durability, *context[] = {&durability};
 
-	csi__entry__init(&durability);
-	durability.key = "durability";
-	durability.value = grpc_text(settings->durability);
 	csi__volume__init(&volume);
+	for (size_t i = 0; i < ARRAY_SIZE(attributes); i++) {
+		if (!attributes[i][1])
+			continue;
+		csi__entry__init(&entries[i]);
+		entries[i].key = grpc_text(attributes[i][0]);
+		entries[i].value = grpc_text(attributes[i][1]);
+		context[volume.n_volume_context++] = &entries[i];
+	}
 	volume.volume_id = job->volume.url;
-	volume.capacity_bytes = (int64_t)settings->quota;
+	volume.capacity_bytes = (int64_t)quota;
 	volume.volume_context = context;
-	volume.n_volume_context = ARRAY_SIZE(context);
+	volume.content_source = creation->request->volume_content_source;
 	response.volume = &volume;
 	return grpc_reply(job->call, &response.base);
 }
@@ -84,48 +111,55 @@ static bool is_in_range(uint64_t quota, const Csi__CapacityRange *range)
 		(range->limit_bytes == 0 || (quota > 0 && quota <= (uint64_t)range->limit_bytes)));
 }
 
-static int accept_existing(struct job *job, const char *durability, const Csi__CapacityRange *range)
+static int accept_existing(struct job *job, const struct creation *creation)
 {
 	struct job_settings found;
 
 	int r = job_inspect(job, &found);
 	if (r < 0)
 		return r;
-	if (strcmp(found.durability, durability) != 0 || !is_in_range(found.quota, range))
+	if (strcmp(found.durability, creation->settings.durability) != 0 ||
+	    !is_in_range(found.quota, creation->request->capacity_range))
 		return grpc_fail(job->call, GRPC_ALREADY_EXISTS,
 				 "%s exists with other settings: durability=%s, quota=%" PRIu64,
 				 job->volume.url, found.durability, found.quota);
-	return reply_volume(job, &found);
+	return reply_volume(job, creation, found.quota);
 }
 
 static int create_volume(void *arg, struct grpc_call *call, const void *message)
 {
-	CLEANUP(job_done) struct job job = {.config = arg, .call = call};
+	const struct controller *controller = arg;
+	CLEANUP(job_done) struct job job = {.config = controller->config, .call = call};
 	const Csi__CreateVolumeRequest *request = message;
-	struct job_settings settings = {0};
+	struct creation creation = {.request = request};
 
-	int r = parse_creation(&job, request, &settings);
+	int r = parse_creation(&job, &creation);
+	if (r == 0)
+		r = source_read(call, job.config, controller->kube, request, &creation.source);
 	if (r == 0)
 		r = job_begin(&job, request->secrets, request->n_secrets);
 	if (r < 0)
 		return r;
 	if (exists(&job))
-		return accept_existing(&job, settings.durability, request->capacity_range);
+		return accept_existing(&job, &creation);
 	if (job.owner.state != OWNER_EMPTY)
 		r = job_destroy(&job, GRPC_ABORTED);
 	if (r == 0)
-		r = job_create(&job, &settings);
+		r = request->volume_content_source
+			    ? job_copy(&job, &creation.settings, &creation.source)
+			    : job_create(&job, &creation.settings);
 	if (r < 0)
 		return r;
 	log_info("created %s", job.volume.url);
-	return reply_volume(&job, &settings);
+	return reply_volume(&job, &creation, creation.settings.quota);
 }
 
 /* ---- The other methods ---- */
 
 static int delete_volume(void *arg, struct grpc_call *call, const void *message)
 {
-	CLEANUP(job_done) struct job job = {.config = arg, .call = call};
+	const struct controller *controller = arg;
+	CLEANUP(job_done) struct job job = {.config = controller->config, .call = call};
 	const Csi__DeleteVolumeRequest *request = message;
 
 	int r = volume_from_id(call, job.config, request->volume_id, &job.volume);
@@ -142,7 +176,8 @@ static int delete_volume(void *arg, struct grpc_call *call, const void *message)
 
 static int validate_capabilities(void *arg, struct grpc_call *call, const void *message)
 {
-	CLEANUP(job_done) struct job job = {.config = arg, .call = call};
+	const struct controller *controller = arg;
+	CLEANUP(job_done) struct job job = {.config = controller->config, .call = call};
 	const Csi__ValidateVolumeCapabilitiesRequest *request = message;
 	Csi__ValidateVolumeCapabilitiesResponse response;
 	Csi__Confirmed confirmed = CSI__CONFIRMED__INIT;
@@ -161,8 +196,11 @@ static int validate_capabilities(void *arg, struct grpc_call *call, const void *
 	csi__validate_volume_capabilities_response__init(&response);
 	confirmed.volume_capabilities = request->volume_capabilities;
 	confirmed.n_volume_capabilities = request->n_volume_capabilities;
-	if (check_capabilities(call, confirmed.volume_capabilities,
-			       confirmed.n_volume_capabilities) == 0)
+	r = check_capabilities(&job, confirmed.volume_capabilities,
+			       confirmed.n_volume_capabilities);
+	if (r < 0 && r != -GRPC_INVALID_ARGUMENT)
+		return r;
+	if (r == 0)
 		response.confirmed = &confirmed;
 	else
 		response.message = grpc_text(grpc_error(call));
@@ -172,6 +210,7 @@ static int validate_capabilities(void *arg, struct grpc_call *call, const void *
 /* Only the holder can change the quota, so this passes the size on to NodeExpandVolume. */
 static int expand_volume(void *arg, struct grpc_call *call, const void *message)
 {
+	const struct controller *controller = arg;
 	const Csi__ControllerExpandVolumeRequest *request = message;
 	Csi__ControllerExpandVolumeResponse response = CSI__CONTROLLER_EXPAND_VOLUME_RESPONSE__INIT;
 	struct volume volume;
@@ -182,7 +221,7 @@ static int expand_volume(void *arg, struct grpc_call *call, const void *message)
 		return r;
 	if (quota == 0)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "the new size is missing");
-	r = volume_from_id(call, arg, request->volume_id, &volume);
+	r = volume_from_id(call, controller->config, request->volume_id, &volume);
 	if (r < 0)
 		return r;
 	response.capacity_bytes = (int64_t)quota;
@@ -194,6 +233,7 @@ static int get_capabilities(void *arg, struct grpc_call *call, const void *reque
 {
 	static const int rpcs[] = {
 		CSI__CONTROLLER__RPC__CREATE_DELETE_VOLUME,
+		CSI__CONTROLLER__RPC__CLONE_VOLUME,
 		CSI__CONTROLLER__RPC__EXPAND_VOLUME,
 		CSI__CONTROLLER__RPC__SINGLE_NODE_MULTI_WRITER, /* enables ReadWriteOncePod */
 		0,

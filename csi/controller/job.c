@@ -1,5 +1,5 @@
 /*
- * Creates, inspects and destroys filesystems by running protofs.
+ * Creates, copies, inspects and destroys filesystems by running protofs.
  *
  * A command outlives its client's deadline. Otherwise, one that needs longer would never finish.
  * Retries get ABORTED meanwhile, and then find the work done.
@@ -17,9 +17,29 @@
 
 enum {
 	STEP_TIMEOUT_MS = 2 * 60 * 1000,
-	DESTROY_TIMEOUT_MS = 60 * 60 * 1000, /* a retry resumes it */
+	DESTROY_TIMEOUT_MS = 60 * 60 * 1000,       /* a retry resumes it */
+	COPY_TIMEOUT_MS = 7 * 24 * 60 * 60 * 1000, /* a retry starts again */
 	OUTPUT_SIZE_MAX = 4096,
 };
+
+int job_check_options(const struct job *job, const char *options)
+{
+	const char *const args[] = {
+		"mount", job->volume.url, job->config->state_dir, "--check-options", "-o", options,
+		NULL};
+	const struct csi_command command = {.config = job->config,
+					    .args = args,
+					    .timeout_ms = STEP_TIMEOUT_MS,
+					    .call = job->call};
+	struct reterr err = {0};
+
+	const int status = command_run(&command, &err);
+	if (status == EXIT_CODE_DONE)
+		return 0;
+	return grpc_fail(job->call,
+			 status == EXIT_CODE_USAGE ? GRPC_INVALID_ARGUMENT : GRPC_UNAVAILABLE,
+			 "mountOptions: %s", err.text);
+}
 
 int job_begin(struct job *job, Csi__Entry *const *secrets, size_t count)
 {
@@ -71,6 +91,18 @@ static int run(const struct job *job, struct csi_command command, enum grpc_stat
 			 err.text);
 }
 
+/* The release makes the filesystem a volume. Until then, a retry destroys it. */
+static int run_and_release(const struct job *job, struct csi_command command)
+{
+	const char *const args[] = {"release", job->store, NULL};
+
+	const int r = run(job, command, GRPC_ABORTED);
+	return r < 0 ? r
+		     : run(job,
+			   (struct csi_command){.args = args, .timeout_ms = command.timeout_ms},
+			   GRPC_ABORTED);
+}
+
 int job_create(const struct job *job, const struct job_settings *settings)
 {
 	char quota[DECIMAL_SIZE];
@@ -87,12 +119,43 @@ int job_create(const struct job *job, const struct job_settings *settings)
 		decimal_format(settings->quota, quota),
 		NULL,
 	};
-	const char *const release_args[] = {"release", job->store, NULL};
 	const struct csi_command init = {.args = init_args, .with_key = true, .encrypts = true};
-	const struct csi_command release = {.args = release_args};
 
-	int r = run(job, init, GRPC_ABORTED);
-	return r < 0 ? r : run(job, release, GRPC_ABORTED);
+	return run_and_release(job, init);
+}
+
+int job_copy(const struct job *job, const struct job_settings *settings,
+	     const struct source *source)
+{
+	char quota[DECIMAL_SIZE];
+	const char *const args[] = {
+		"restore",
+		source->volume.url,
+		job->store,
+		"--cloud",
+		job->volume.url,
+		"--disk-max=256M", /* the store may be in memory */
+		"--durability",
+		settings->durability,
+		"--quota",
+		settings->quota ? decimal_format(settings->quota, quota) : "none",
+		source->has_time ? "--at" : NULL,
+		source->time,
+		NULL,
+	};
+	const struct csi_command restore = {
+		.args = args, .with_key = true, .timeout_ms = COPY_TIMEOUT_MS};
+	struct owner owner = {0};
+
+	if (source->unwanted)
+		return grpc_fail(job->call, GRPC_NOT_FOUND, "the claim has been deleted");
+	const int r = owner_read(job->call, job->config, source->volume.url, job->dir, &owner);
+	if (r < 0)
+		return r;
+	if (owner.state == OWNER_EMPTY || owner.state == OWNER_DESTROYING)
+		return grpc_fail(job->call, GRPC_NOT_FOUND,
+				 "the dataSource has no filesystem at %s", source->volume.url);
+	return run_and_release(job, restore);
 }
 
 /* Parses a size as `protofs config get` prints it. */

@@ -8,6 +8,7 @@
 #include <limits.h>
 
 #include "csi.pb-c.h"
+#include "csi/controller/source.h"
 #include "csi/volume/owner.h"
 
 struct job {
@@ -25,6 +26,9 @@ struct job_settings {
 	char durability[16];
 };
 
+/* Lets protofs check mount options. The job need not have begun. INVALID_ARGUMENT. */
+MUST_CHECK int job_check_options(const struct job *job, const char *options);
+
 MUST_CHECK int job_begin(struct job *job, Csi__Entry *const *secrets, size_t count);
 /* For CLEANUP: accepts a job that has not begun. */
 void job_done(struct job *job);
@@ -34,6 +38,9 @@ bool job_is_unfinished(const struct job *job);
 
 /* Creates a released filesystem where there is none. */
 MUST_CHECK int job_create(const struct job *job, const struct job_settings *settings);
+/* The same with the contents of SOURCE, which the job's Secret must open. Also NOT_FOUND. */
+MUST_CHECK int job_copy(const struct job *job, const struct job_settings *settings,
+			const struct source *source);
 /* Reads the settings of an existing filesystem, whoever holds it. */
 MUST_CHECK int job_inspect(const struct job *job, struct job_settings *ret);
 /* Succeeds if there is no filesystem. Fails with IF_HELD if another has it. */

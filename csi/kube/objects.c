@@ -156,11 +156,16 @@ static bool match_node(void *arg, yajl_val item)
 {
 	const struct node_search *search = arg;
 	yajl_val taints = json_get(json_get(item, "spec"), "taints");
+	yajl_val conditions = json_get(json_get(item, "status"), "conditions");
 
 	if (!search->accepts(search->arg, metadata(item, "name")))
 		return false;
+	*search->found = (struct kube_node){0};
 	copy_name(search->found->name, metadata(item, "name"));
-	search->found->out_of_service = false;
+	for (size_t i = 0; json_at(conditions, i); i++)
+		if (json_has_text(json_at(conditions, i), "type", "Ready"))
+			search->found->ready =
+				json_has_text(json_at(conditions, i), "status", "True");
 	for (size_t i = 0; json_at(taints, i); i++)
 		if (json_has_text(json_at(taints, i), "key", "node.kubernetes.io/out-of-service"))
 			search->found->out_of_service = true;

@@ -33,7 +33,7 @@ MUST_CHECK int kube_pod_delete(const struct kube *kube, const struct kube_pod *p
 
 struct kube_node {
 	char name[KUBE_NAME_SIZE];
-	bool out_of_service;
+	bool ready, out_of_service;
 };
 
 typedef bool kube_name_fn(const void *arg, const char *name);

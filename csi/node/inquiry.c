@@ -9,6 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "csi/kube/claims.h"
+
 static bool is_holder(const void *holder, const char *node)
 {
 	return holder_is_on(holder, node);
@@ -27,8 +29,13 @@ static int ask_about_holder(struct inquiry *q, const struct kube *kube)
 	q->facts.out_of_service = q->holder_node.out_of_service;
 	if (r < 0 || !*q->holder.pod)
 		return r;
-	r = kube_pod_find(kube, r > 0 ? q->holder_node.name : node, q->holder.pod, &q->holder_pod,
-			  &q->api_error);
+	if (r > 0)
+		node = q->holder_node.name;
+	r = kube_pod_find(kube, node, q->holder.pod, &q->holder_pod, &q->api_error);
+	/* The holder's name has only the first of the pods that share the volume. */
+	if (r == 0 && *q->volume_name && !q->facts.same_node)
+		r = kube_volume_find_pod(kube, q->volume_name, node, is_holder, &q->holder,
+					 &q->holder_pod, &q->api_error);
 	q->facts.pod_deleted = r == 0;
 	return r;
 }
@@ -85,16 +92,33 @@ static const char *loss_of(const struct inquiry *q)
 				 : "all writes that the holder has not uploaded, even synced ones";
 }
 
-static void add_remedy(char *message, const struct inquiry *q, enum takeover_verdict verdict)
+static void advise_take_over(char *message, const struct inquiry *q)
 {
-	if (verdict == TAKEOVER_WAIT_API || verdict == TAKEOVER_WAIT_UNWANTED)
-		return;
-	add(message, ". To allow it: `kubectl annotate --overwrite pv %s " KUBE_CLAIM_FROM "=%s`",
+	add(message, ". A take-over loses %s", loss_of(q));
+	add(message,
+	    ". Only if the holder cannot release the volume: `kubectl annotate --overwrite pv %s " KUBE_CLAIM_FROM
+	    "=%s`",
 	    *q->volume_name ? q->volume_name : "NAME", q->owner.claim);
 	if (*q->holder_node.name && !q->facts.same_node)
 		add(message,
 		    ", or if the node is powered off: `kubectl taint node %s node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`",
 		    q->holder_node.name);
+}
+
+/* A ready node releases the volume by itself, and loses nothing. */
+static void add_remedy(char *message, const struct inquiry *q, enum takeover_verdict verdict)
+{
+	if (verdict == TAKEOVER_WAIT_API || verdict == TAKEOVER_WAIT_UNWANTED)
+		return;
+	if (!q->holder_node.ready || q->facts.same_node)
+		advise_take_over(message, q);
+	else if (*q->holder_pod.name)
+		add(message,
+		    ". To move it, delete that pod. A Deployment needs `strategy: {type: Recreate}`, or all its pods on one node");
+	else
+		add(message,
+		    ". If that takes long, see the log of protofs-csi there. The holder's ID is %s",
+		    q->owner.claim);
 }
 
 bool inquiry_run(struct inquiry *inquiry, const struct kube *kube,
@@ -110,8 +134,9 @@ bool inquiry_run(struct inquiry *inquiry, const struct kube *kube,
 	add(message, "; %s", takeover_reason(verdict));
 	if (verdict == TAKEOVER_WAIT_API)
 		add(message, " (%s)", inquiry->api_error.text);
-	add(message, ". A take-over loses %s", loss_of(inquiry));
-	if (!allowed)
+	if (allowed)
+		add(message, ". A take-over loses %s", loss_of(inquiry));
+	else
 		add_remedy(message, inquiry, verdict);
 	return allowed;
 }

@@ -13,7 +13,7 @@ struct takeover_facts {
 	bool same_node;      /* ... on this node, whose store is therefore lost */
 	bool same_pod;       /* ... for the pod that asks */
 	bool lossless;       /* the holder has mounted with durability=cloud */
-	bool pod_deleted;    /* the holder's pod */
+	bool pod_deleted;    /* the holder's pod, and no other has the volume on that node */
 	bool out_of_service; /* the holder's Node exists, and has that taint */
 };
 

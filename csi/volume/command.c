@@ -71,6 +71,17 @@ static void inherit(struct words *env, const char *pattern)
 			add(env, "%s", *variable);
 }
 
+/* A web identity, or the credentials of EKS Pod Identity. Variables would override the Secret. */
+static void inherit_aws_identity(struct words *env, const char *dir)
+{
+	if (secret_sets(dir, "aws_access_key_id") || secret_sets(dir, "endpoint_url"))
+		return;
+	inherit(env,
+		"AWS_@(ROLE_*|WEB_IDENTITY_TOKEN_FILE|CONTAINER_*|ENDPOINT_URL*|USE_*_ENDPOINT)=*");
+	if (!secret_sets(dir, "region"))
+		inherit(env, "AWS_?(DEFAULT_)REGION=*");
+}
+
 /*
  * A volume has either the identity of its Secret or, if allowed, the driver's. So a Secret cannot
  * send the driver's token to an endpoint of its choice.
@@ -90,6 +101,8 @@ static int build_environment(const struct csi_command *command, struct words *en
 			"@(AZURE_*|GOOGLE_APPLICATION_CREDENTIALS|GCE_METADATA_HOST|STORAGE_EMULATOR_HOST)=*");
 		add(env, "PROTOFS_MANAGED_IDENTITY=1");
 	}
+	if (dir && command->config->pod_identity)
+		inherit_aws_identity(env, dir);
 	add(env, "PROTOFS_HOSTNAME=%s", command->config->host);
 	add(env, "AWS_SHARED_CREDENTIALS_FILE="); /* an empty one hides that in ~/.aws */
 	if (dir)
@@ -159,6 +172,7 @@ struct child {
 	int output_error;
 	char line[RETERR_TEXT_SIZE];    /* the start of the current line of standard error */
 	char message[RETERR_TEXT_SIZE]; /* the last complete lines */
+	bool in_hint;                   /* argp ends a usage error with lines that no event needs */
 };
 
 static void child_done(struct child *child)
@@ -201,7 +215,8 @@ static void end_line(struct child *child)
 
 	if (strncmp(line, prefix, strlen(prefix)) == 0)
 		line += strlen(prefix);
-	if (*line) {
+	child->in_hint |= fnmatch("Try `protofs *--help*", line, 0) == 0;
+	if (*line && !child->in_hint) {
 		const bool joins = used > 0 && used + sizeof(separator) + strlen(line) <=
 						       sizeof(child->message);
 		memmove(joins ? stpcpy(end, separator) : child->message, line, strlen(line) + 1);

@@ -7,6 +7,7 @@
 
 #include "base/bucket_url.h"
 #include "base/invariant.h"
+#include "csi/kube/objects.h"
 #include "csi/volume/volume.h"
 
 enum { RPCS_MAX = 8 };
@@ -84,18 +85,28 @@ static int check_durability(struct grpc_call *call, const char *value)
 			 "uploaded) or to cloud (fsync waits for the bucket)");
 }
 
+static int check_account(struct grpc_call *call, const char *name)
+{
+	if (!name || kube_is_name(name))
+		return 0;
+	return grpc_fail(
+		call, GRPC_INVALID_ARGUMENT,
+		"serviceAccount must be the name of a service account in the driver's namespace");
+}
+
 int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 		      struct parameters *ret)
 {
-	static const char *const known[] = {"url", "durability", NULL};
+	static const char *const known[] = {"url", "durability", "serviceAccount", NULL};
 	const char *unknown = unknown_key(entries, count, known);
 	const char *url = fields_find(entries, count, "url");
 	const char *durability = fields_find(entries, count, "durability");
+	const char *account = fields_find(entries, count, "serviceAccount");
 
 	if (unknown)
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
-			"unknown parameter '%.100s'; a StorageClass has url and durability",
+			"unknown parameter '%.100s'; a StorageClass has url, durability and serviceAccount",
 			unknown);
 	if (!url)
 		return grpc_fail(
@@ -103,23 +114,28 @@ int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t
 			"set the StorageClass's parameter url to one of " BUCKET_URL_FORMS);
 	int r = check_durability(call, durability);
 	if (r == 0)
-		*ret = (struct parameters){.url = url, .durability = durability};
+		r = check_account(call, account);
+	if (r == 0)
+		*ret = (struct parameters){
+			.url = url, .durability = durability, .service_account = account};
 	return r;
 }
 
 int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 		      struct attributes *ret)
 {
-	static const char *const known[] = {"durability", "subdir", "create", NULL};
+	static const char *const known[] = {"durability", "subdir", "create", "serviceAccount",
+					    NULL};
 	const char *unknown = unknown_key(entries, count, known);
 	const char *durability = fields_find(entries, count, "durability");
 	const char *subdir = fields_find(entries, count, "subdir");
 	const char *create = fields_find(entries, count, "create");
+	const char *account = fields_find(entries, count, "serviceAccount");
 
 	if (unknown)
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
-			"unknown volumeAttribute '%.100s'; a volume has durability, subdir and create",
+			"unknown volumeAttribute '%.100s'; a volume has durability, subdir, create and serviceAccount",
 			unknown);
 	if (subdir && !volume_path_is_plain(subdir))
 		return grpc_fail(
@@ -129,8 +145,11 @@ int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "create must be true or false");
 	int r = check_durability(call, durability);
 	if (r == 0)
+		r = check_account(call, account);
+	if (r == 0)
 		*ret = (struct attributes){.durability = durability,
 					   .subdir = subdir ? subdir : "data",
+					   .service_account = account,
 					   .create = create && strcmp(create, "true") == 0};
 	return r;
 }
@@ -165,7 +184,7 @@ static int add_option(struct grpc_call *call, const char *option, struct access 
 	return 0;
 }
 
-/* Kubernetes asks for MULTI_WRITER for ReadWriteOnce. The node still admits one pod at a time. */
+/* Kubernetes asks for MULTI_WRITER for ReadWriteOnce. */
 static bool is_single_node(Csi__Mode mode)
 {
 	return mode == CSI__MODE__SINGLE_NODE_WRITER ||
@@ -191,7 +210,8 @@ int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capab
 	if (!is_listed(types, mount->fs_type, strlen(mount->fs_type)))
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "fsType must be protofs, or unset");
 
-	struct access access = {.read_only = mode == CSI__MODE__SINGLE_NODE_READER_ONLY};
+	struct access access = {.read_only = mode == CSI__MODE__SINGLE_NODE_READER_ONLY,
+				.shared = mode == CSI__MODE__SINGLE_NODE_MULTI_WRITER};
 	for (size_t i = 0; i < mount->n_mount_flags; i++) {
 		int r = add_option(call, mount->mount_flags[i], &access);
 		if (r < 0)

@@ -14,13 +14,15 @@ const char *fields_find(Csi__Entry *const *entries, size_t count, const char *ke
 /* A StorageClass's parameters */
 struct parameters {
 	const char *url;
-	const char *durability; /* "local" or "cloud" */
+	const char *durability;      /* "local" or "cloud" */
+	const char *service_account; /* of the daemon's pod; a valid name, or NULL */
 };
 
 /* A PersistentVolume's volumeAttributes */
 struct attributes {
 	const char *durability;
 	const char *subdir; /* a plain path; symbolic links are the caller's concern */
+	const char *service_account;
 	bool create;
 };
 
@@ -33,7 +35,8 @@ MUST_CHECK int fields_attributes(struct grpc_call *call, Csi__Entry *const *entr
 enum { QUOTA_MIN = 1 << 20, ACCESS_OPTIONS_SIZE = 1024 };
 
 struct access {
-	bool read_only;                    /* by the access mode, or the option ro */
+	bool read_only; /* by the access mode, or the option ro */
+	bool shared;    /* ReadWriteOnce: other pods of the node may use the volume too */
 	char options[ACCESS_OPTIONS_SIZE]; /* for `protofs mount -o`, without ro; may be empty */
 };
 

@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -181,4 +182,16 @@ bool secret_has(const char *dir, const char *file)
 	struct stat st;
 
 	return (dir_fd >= 0 && fstatat(dir_fd, file, &st, 0) == 0) || errno != ENOENT;
+}
+
+bool secret_sets(const char *dir, const char *setting)
+{
+	CLEANUP(fd_close) int dir_fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(buf_done) struct buf profile = {.max = PROFILE_SIZE_MAX};
+	char start[64];
+
+	if (dir_fd < 0 || io_read_file(dir_fd, SECRET_PROFILE, &profile) < 0 || profile.size == 0)
+		return true;
+	(void)snprintf(start, sizeof(start), "\n%s=", setting);
+	return memmem(profile.data, profile.size, start, strlen(start)) != NULL;
 }

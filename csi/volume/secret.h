@@ -20,5 +20,7 @@ MUST_CHECK int secret_save(struct grpc_call *call, Csi__Entry *const *entries, s
 
 /* Whether the saved Secret has FILE, one of the above. True in doubt, so that its reader fails. */
 bool secret_has(const char *dir, const char *file);
+/* The same for a SETTING of SECRET_PROFILE, such as "region". */
+bool secret_sets(const char *dir, const char *setting);
 
 #endif

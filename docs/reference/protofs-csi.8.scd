@@ -15,10 +15,10 @@ protofs-csi node --socket PATH --state-dir DIR --node NAME --run-dir DIR
 
 *protofs-csi* is a driver for the Container Storage Interface, which the Helm chart starts. A volume is a filesystem in a
 bucket, and its ID (_volumeHandle_) is its URL. It serves one pod at a time, as ReadWriteOncePod or ReadWriteOnce. Its size is
-its quota: at least 1 MiB, and it can grow while in use. Block volumes, snapshots and clones are not supported.
+its quota: at least 1 MiB, and it can grow while in use. Block volumes and VolumeSnapshots are not supported.
 
 *controller*
-	Creates and deletes volumes for the sidecars csi-provisioner and csi-resizer. It needs no privileges. Run only one.
+	Creates, copies and deletes volumes for the sidecars csi-provisioner and csi-resizer. It needs no privileges. Run only one.
 
 *node*
 	Registers with the kubelet, and mounts volumes. It needs root and _/dev/fuse_.
@@ -35,7 +35,7 @@ Paths must be absolute.
 
 *--state-dir* _DIR_
 	A node keeps its stores here, so it must be on a disk and outlive the pod. The controller keeps a Secret and
-	an empty store here during each call, so it should be a tmpfs.
+	a store here during each call, so it should be a tmpfs. A copy needs about 256 MiB of it.
 
 *--name* _NAME_
 	The driver's name. Default: csi.protofs.
@@ -46,6 +46,11 @@ Paths must be absolute.
 *--pod-identity*
 	If a volume's Secret has no key for Azure or Google, an az:// or gs:// volume uses the workload or managed identity of
 	this pod. *protofs* then gets Azure's variables, *GOOGLE_APPLICATION_CREDENTIALS*, *GCE_METADATA_HOST* and *STORAGE_EMULATOR_HOST*.
+	If the Secret has neither *AWS_ACCESS_KEY_ID* nor *AWS_ENDPOINT_URL*, an s3:// volume uses the pod's web identity or container
+	credentials, with the pod's endpoints and region. It never uses the instance role of the node.
+
+*--service-account* _DIR_
+	The _token_ and _ca.crt_ for the API server. Default: the pod's.
 
 *-v*, *--verbose*
 	Log each step.
@@ -61,9 +66,6 @@ Paths must be absolute.
 *--run-dir* _DIR_
 	A tmpfs of the driver's own, for mountpoints.
 
-*--service-account* _DIR_
-	The _token_ and _ca.crt_ for the API server. Default: the pod's.
-
 *--check-interval* _SECONDS_
 	How often to check each volume. Default: 5.
 
@@ -75,7 +77,7 @@ Paths must be absolute.
 
 # VOLUMES
 
-An unknown parameter, attribute, key or mount option is an error.
+An unknown parameter, attribute, key or mount option is an error. The controller also checks the options' values before it creates a volume.
 
 ## Parameters of a StorageClass
 
@@ -88,10 +90,25 @@ An unknown parameter, attribute, key or mount option is an error.
 *durability*
 	Required. With *local*, a dead node loses the writes that it has not uploaded. With *cloud*, fsync waits for the bucket.
 
+*serviceAccount*
+	The service account of the volumes' daemons, in the driver's namespace. They use its identity as with *--pod-identity*, so the class
+	needs no keys. The controller uses the identity of its own pod, and needs that option.
+
+## The dataSource of a claim
+
+If it names another claim, the new volume is a full copy of what that one has uploaded. The source may be in use. The Secret of the new
+claim's class must open both. csi-provisioner needs *--extra-create-metadata*.
+
+*csi.protofs/restore-at*
+	An annotation of the new claim: copy the state at this time, written as for *protofs restore --at*. Without a zone, it is in UTC.
+
 ## Attributes of a static volume
 
 *durability*
 	Required, as above.
+
+*serviceAccount*
+	As above.
 
 *subdir*
 	The directory that the pod sees. It cannot be the top directory or a view. Default: data.
@@ -104,7 +121,7 @@ An unknown parameter, attribute, key or mount option is an error.
 Values are UTF-8 text. A byte-order mark and final line ends are ignored.
 
 *AWS_ACCESS_KEY_ID*, *AWS_SECRET_ACCESS_KEY*, *AWS_SESSION_TOKEN*
-	The credentials for s3://. Such a volume never uses the identity of the driver's pod or of its node.
+	The credentials for s3://.
 
 *AWS_ENDPOINT_URL*, *AWS_REGION*
 	The server and the bucket's region.
@@ -142,7 +159,7 @@ storage_class= transfers= upload_interval=
 	The API server. Without it, a node never takes a volume over or deletes a pod.
 
 *PROTOFS_S3_ALLOW_HTTP*, *PROTOFS_DISK_PATH*, *PATH*, *TMPDIR*, *https_proxy*, *http_proxy*, *all_proxy*, *no_proxy*
-	Passed on to *protofs*. The variables of AWS are not.
+	Passed on to *protofs*. The variables of AWS are passed on only with a pod's identity.
 
 # EXIT STATUS
 

@@ -142,6 +142,9 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *node*=_N_, *-n*
 	For the mount of a _URL_ that creates the local store, as for *init*. Any other mount fails if the store differs.
 
+*--check-options*
+	With a _URL_: only check the values of the options, as for a new filesystem. This touches neither the bucket nor _MNT_.
+
 *claim*
 	Mount only as the bucket's owner: create the filesystem, resume this store's, or claim a released one. While another
 	store holds the bucket, or it is unreachable, nothing is mounted: the command waits and says why, until a signal ends it.

@@ -85,7 +85,7 @@ def test_sizes(driver):
 @pytest.mark.short
 def test_growth_is_left_to_the_node(driver):
     url = f"file://{driver.base}/a"
-    assert [item["rpc"]["type"] for item in driver.call("ControllerGetCapabilities")["capabilities"]] == [1, 9, 13]
+    assert [item["rpc"]["type"] for item in driver.call("ControllerGetCapabilities")["capabilities"]] == [1, 7, 9, 13]
     answer = driver.call("ControllerExpandVolume", volume_id=url, capacity_range={"required_bytes": SIZE})
     assert answer == {"capacity_bytes": SIZE, "node_expansion_required": True}
     driver.refuses("ControllerExpandVolume", "INVALID_ARGUMENT", "size", volume_id=url)
@@ -121,9 +121,12 @@ def test_bad_requests_create_nothing(driver):
         ("fsType", {"volume_capabilities": [capability(fs_type="ext4")]}),
         ("too long", {"volume_capabilities": [capability(*["noatime"] * 200)]}),
         *(("mount option", {"volume_capabilities": [capability(option)]}) for option in options),
+        *((option.split("=")[0], {"volume_capabilities": [capability(option)]}) for option in ("upload_interval=5sek", "disk_max=20M")),
+        ("serviceAccount must", {"parameters": {"url": url, "durability": "local", "serviceAccount": "apps/a"}}),
+        ("--pod-identity", {"parameters": {"url": url, "durability": "local", "serviceAccount": "a"}}),
         ("negative", {"capacity_range": {"required_bytes": -1}}),
         ("limit", {"capacity_range": {"required_bytes": SIZE, "limit_bytes": MIB}}),
-        ("dataSource", {"volume_content_source": {}}),
+        ("dataSource", {"volume_content_source": {"snapshot": {}}}),
         ("VolumeAttributesClass", {"mutable_parameters": {"a": "b"}}),
         ("'Passphrase'", {"secrets": {"Passphrase": "confidential"}}),
         ("empty", {"secrets": {"passphrase": "\n"}}),

@@ -1,0 +1,22 @@
+/* The dataSource of a claim: another volume, now or at a past time. */
+#ifndef PROTOFS_CSI_CONTROLLER_SOURCE_H
+#define PROTOFS_CSI_CONTROLLER_SOURCE_H
+
+#include "csi.pb-c.h"
+#include "csi/kube/claims.h"
+#include "csi/volume/volume.h"
+
+struct source {
+	struct volume volume; /* without a URL: the claim has no dataSource */
+	bool unwanted;        /* the new claim has been deleted */
+	bool has_time;
+	char time[KUBE_NAME_SIZE]; /* for --at */
+	char subdir[PATH_MAX];     /* of a static volume, or "" */
+};
+
+/* KUBE is NULL outside a cluster. SOURCE is zeroed. Errors: grpc_fail(). */
+MUST_CHECK int source_read(struct grpc_call *call, const struct csi_config *config,
+			   const struct kube *kube, const Csi__CreateVolumeRequest *request,
+			   struct source *source);
+
+#endif

@@ -1,0 +1,102 @@
+/* Follows the links between claims, PersistentVolumes and pods. */
+#include "csi/kube/claims.h"
+
+#include <stdio.h>
+#include <string.h>
+
+int kube_claim_restore_time(const struct kube *kube, const char *space, const char *name,
+			    char ret[static KUBE_NAME_SIZE], struct reterr *err)
+{
+	CLEANUP(json_free) yajl_val claim = NULL;
+	struct kube_request request = {0};
+
+	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/persistentvolumeclaims/%s",
+		       space, name);
+	const int r = kube_call(kube, &request, &claim, err);
+	if (r < 0)
+		return r;
+	yajl_val annotations = json_get(json_get(claim, "metadata"), "annotations");
+	(void)snprintf(ret, KUBE_NAME_SIZE, "%s", json_get_text(annotations, KUBE_RESTORE_AT));
+	return json_get(annotations, KUBE_RESTORE_AT) != NULL;
+}
+
+struct volume_search {
+	const char *handle;
+	char *subdir;
+};
+
+static bool match_volume(void *arg, yajl_val item)
+{
+	const struct volume_search *search = arg;
+	yajl_val csi = json_get(json_get(item, "spec"), "csi");
+
+	if (!json_has_text(csi, "volumeHandle", search->handle))
+		return false;
+	(void)snprintf(search->subdir, PATH_MAX, "%s",
+		       json_get_text(json_get(csi, "volumeAttributes"), "subdir"));
+	return true;
+}
+
+int kube_volume_subdir(const struct kube *kube, const char *handle, char ret[static PATH_MAX],
+		       struct reterr *err)
+{
+	const struct kube_request request = {.path = "persistentvolumes"};
+	struct volume_search search = {.handle = handle, .subdir = ret};
+
+	*ret = '\0';
+	return kube_search(kube, &request, match_volume, &search, err);
+}
+
+struct user_search {
+	yajl_val claim; /* the volume's claimRef */
+	kube_name_fn *accepts;
+	const void *arg;
+	struct kube_pod *found;
+};
+
+static bool has_claim(yajl_val volumes, const char *name)
+{
+	for (size_t i = 0; json_at(volumes, i); i++)
+		if (json_has_text(json_get(json_at(volumes, i), "persistentVolumeClaim"),
+				  "claimName", name))
+			return true;
+	return false;
+}
+
+static bool match_user(void *arg, yajl_val item)
+{
+	const struct user_search *search = arg;
+	yajl_val metadata = json_get(item, "metadata"), spec = json_get(item, "spec");
+	const char *phase = json_get_text(json_get(item, "status"), "phase");
+	const char *space = json_get_text(metadata, "namespace");
+
+	if (strcmp(phase, "Succeeded") == 0 || strcmp(phase, "Failed") == 0 ||
+	    !search->accepts(search->arg, json_get_text(spec, "nodeName")) ||
+	    !json_has_text(search->claim, "namespace", space) ||
+	    !has_claim(json_get(spec, "volumes"), json_get_text(search->claim, "name")))
+		return false;
+	(void)snprintf(search->found->space, KUBE_NAME_SIZE, "%s", space);
+	(void)snprintf(search->found->name, KUBE_NAME_SIZE, "%s", json_get_text(metadata, "name"));
+	(void)snprintf(search->found->uid, KUBE_NAME_SIZE, "%s", json_get_text(metadata, "uid"));
+	return true;
+}
+
+int kube_volume_find_pod(const struct kube *kube, const char *name, const char *node,
+			 kube_name_fn *accepts, const void *arg, struct kube_pod *ret,
+			 struct reterr *err)
+{
+	CLEANUP(json_free) yajl_val volume = NULL;
+	char selector[KUBE_PATH_SIZE] = "";
+	const struct kube_request list = {.path = "pods", .selector = selector};
+	struct user_search search = {.accepts = accepts, .arg = arg, .found = ret};
+	struct kube_request get = {0};
+
+	(void)snprintf(get.path, KUBE_PATH_SIZE, "persistentvolumes/%s", name);
+	const int r = kube_call(kube, &get, &volume, err);
+	if (r < 0)
+		return r;
+	search.claim = json_get(json_get(volume, "spec"), "claimRef");
+	if (*node)
+		(void)snprintf(selector, sizeof(selector), "spec.nodeName=%s", node);
+	return kube_search(kube, &list, match_user, &search, err);
+}
