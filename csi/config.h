@@ -18,6 +18,10 @@ struct csi_config {
 	/* only on a node */
 	const char *run_dir; /* exists */
 	uint64_t check_interval_ms, hang_timeout_ms, keep_released_ms;
+	const char *volume_pod; /* the file of the template; NULL: supervisors are plain processes */
+	const char *self;       /* protofs-csi: a path, or a name to find in PATH */
+	unsigned metrics_port;  /* 0: none */
+	bool is_init;           /* started as process 1, so no process outlives the driver */
 };
 
 #endif

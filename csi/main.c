@@ -1,4 +1,4 @@
-/* protofs-csi: reads the command line, and serves as the controller or as a node. */
+/* protofs-csi: reads the command line, and serves as the controller, a node, or a volume's supervisor. */
 #include <argp.h>
 #include <ctype.h>
 #include <limits.h>
@@ -8,7 +8,9 @@
 #include <unistd.h>
 
 #include "base/core_dump.h"
+#include "base/decimal.h"
 #include "base/fd.h"
+#include "base/hash.h"
 #include "csi/config.h"
 #include "csi/controller/controller.h"
 #include "csi/identity.h"
@@ -32,6 +34,10 @@ enum {
 	KEY_CHECK_INTERVAL,
 	KEY_HANG_TIMEOUT,
 	KEY_KEEP_RELEASED,
+	KEY_VOLUME_POD,
+	KEY_METRICS_PORT,
+	KEY_KEY,
+	KEY_DETACH,
 };
 
 static const struct argp_option options[] = {
@@ -53,6 +59,13 @@ static const struct argp_option options[] = {
 	 "Kill a daemon that is silent for this long (default 120)", 0},
 	{"keep-released", KEY_KEEP_RELEASED, "SECONDS", 0,
 	 "Keep the store of a released volume for this long (default 86400)", 0},
+	{"volume-pod", KEY_VOLUME_POD, "FILE", 0,
+	 "Run each volume in a pod made from this template", 0},
+	{"metrics-port", KEY_METRICS_PORT, "PORT", 0,
+	 "Let each volume's pod serve metrics on this port", 0},
+	{.doc = "For a volume, which a node starts:"},
+	{"key", KEY_KEY, "KEY", 0, "The name of the volume's directories", 0},
+	{"detach", KEY_DETACH, NULL, 0, "Run in the background, and obey SIGTERM", 0},
 	{.doc = "General options:", .group = -1},
 	{"verbose", 'v', NULL, 0, "Log each step", 0},
 	{"version", 'V', NULL, 0, "Print the version", 0},
@@ -60,8 +73,10 @@ static const struct argp_option options[] = {
 };
 
 struct driver {
-	enum { ROLE_NONE, ROLE_CONTROLLER, ROLE_NODE } role;
+	enum { ROLE_NONE, ROLE_CONTROLLER, ROLE_NODE, ROLE_VOLUME } role;
 	struct csi_config config;
+	const char *key; /* both only for ROLE_VOLUME */
+	bool detach;
 };
 
 static const char *parse_path(struct argp_state *state, char *path)
@@ -99,14 +114,48 @@ static uint64_t parse_seconds(struct argp_state *state, const char *text, double
 	return (uint64_t)(seconds * 1000);
 }
 
+static unsigned parse_port(struct argp_state *state, const char *text)
+{
+	uint64_t port = 0;
+
+	if (decimal_parse_digits(text, &port) < 0 || port == 0 || port > UINT16_MAX)
+		argp_error(state, "'%s' is not a port from 1 to %d", text, UINT16_MAX);
+	return (unsigned)port;
+}
+
+static const char *parse_key(struct argp_state *state, const char *text)
+{
+	struct hash hash;
+
+	if (strlen(text) != HASH_TEXT_LENGTH || hash_parse(text, &hash) < 0)
+		argp_error(state, "--key must be %d hex digits", HASH_TEXT_LENGTH);
+	return text;
+}
+
 static void parse_role(struct argp_state *state, const char *word, struct driver *driver)
 {
 	if (state->arg_num == 0 && strcmp(word, "controller") == 0)
 		driver->role = ROLE_CONTROLLER;
 	else if (state->arg_num == 0 && strcmp(word, "node") == 0)
 		driver->role = ROLE_NODE;
+	else if (state->arg_num == 0 && strcmp(word, "volume") == 0)
+		driver->role = ROLE_VOLUME;
 	else
 		argp_error(state, "unexpected argument '%s'", word);
+}
+
+static void check_volume_options(struct argp_state *state, const struct driver *driver)
+{
+	const struct csi_config *config = &driver->config;
+
+	if (driver->role == ROLE_VOLUME && (!config->state_dir || !config->run_dir || !driver->key))
+		argp_error(state, "a volume requires --state-dir, --run-dir and --key");
+	if (driver->role != ROLE_VOLUME && (driver->key || driver->detach))
+		argp_error(state, "--key and --detach apply only to a volume");
+	if (driver->role != ROLE_NODE && config->volume_pod)
+		argp_error(state, "--volume-pod applies only to a node");
+	if (config->metrics_port && !config->volume_pod)
+		argp_error(state, "--metrics-port requires --volume-pod");
 }
 
 static void check_complete(struct argp_state *state, const struct driver *driver)
@@ -115,7 +164,7 @@ static void check_complete(struct argp_state *state, const struct driver *driver
 
 	if (driver->role == ROLE_NONE)
 		argp_error(state, "specify controller or node");
-	if (!config->socket || !config->state_dir)
+	if (driver->role != ROLE_VOLUME && (!config->socket || !config->state_dir))
 		argp_error(state, "--socket and --state-dir are required");
 	if (driver->role == ROLE_NODE && (!config->host || !*config->host || !config->run_dir))
 		argp_error(state, "a node requires --node and --run-dir");
@@ -162,6 +211,18 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 	case KEY_KEEP_RELEASED:
 		config->keep_released_ms = parse_seconds(state, arg, 0, 365.0 * DAY_S);
 		return 0;
+	case KEY_VOLUME_POD:
+		config->volume_pod = parse_path(state, arg);
+		return 0;
+	case KEY_METRICS_PORT:
+		config->metrics_port = parse_port(state, arg);
+		return 0;
+	case KEY_KEY:
+		driver->key = parse_key(state, arg);
+		return 0;
+	case KEY_DETACH:
+		driver->detach = true;
+		return 0;
 	case 'v':
 		log_adjust(1);
 		return 0;
@@ -173,6 +234,7 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_END:
 		check_complete(state, driver);
+		check_volume_options(state, driver);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -183,10 +245,18 @@ static const struct argp parser = {
 	.options = options,
 	.parser = parse_option,
 	.args_doc = "controller --socket PATH --state-dir DIR\n"
-		    "node --socket PATH --state-dir DIR --node NAME --run-dir DIR",
+		    "node --socket PATH --state-dir DIR --node NAME --run-dir DIR\n"
+		    "volume --state-dir DIR --run-dir DIR --key KEY",
 	.doc = "Provide protofs filesystems as Kubernetes volumes.\v"
 	       "The Helm chart starts this program. See protofs-csi(8).",
 };
+
+static const char *find_self(void)
+{
+	static char path[PATH_MAX];
+
+	return realpath("/proc/self/exe", path) ? path : "protofs-csi";
+}
 
 /* Prefers the protofs beside this program, which has the same version. */
 static const char *find_protofs(void)
@@ -248,6 +318,8 @@ static int run(struct driver *driver, struct reterr *err)
 {
 	struct csi_config *config = &driver->config;
 
+	if (driver->detach)
+		inherited_files();
 	CLEANUP(fd_close) int stop_fd = signals_open();
 	if (stop_fd < 0)
 		return reterr_set(err, stop_fd, "cannot start: %s", strerror(-stop_fd));
@@ -259,6 +331,8 @@ static int run(struct driver *driver, struct reterr *err)
 		r = make_directory(config->run_dir, err);
 	if (r < 0)
 		return r;
+	if (driver->role == ROLE_VOLUME)
+		return node_supervise(config, driver->key, driver->detach, stop_fd, err);
 	if (driver->role == ROLE_NODE)
 		return run_node(config, stop_fd, err);
 	return run_controller(config, stop_fd, err);
@@ -269,6 +343,8 @@ int main(int argc, char **argv)
 	struct driver driver = {
 		.config.name = "csi.protofs",
 		.config.program = find_protofs(),
+		.config.self = find_self(),
+		.config.is_init = getpid() == 1,
 		.config.service_account = "/var/run/secrets/kubernetes.io/serviceaccount",
 		.config.check_interval_ms = 5000,
 		.config.hang_timeout_ms = 120000,

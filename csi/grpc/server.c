@@ -59,7 +59,7 @@ static int listen_at(const char *path)
 	return fd_take(&fd);
 }
 
-/* A lack of memory or descriptors passes, whereas an exit would end every mount of the node. */
+/* A lack of memory or descriptors passes, whereas an exit would interrupt every call. */
 static void pause_after(const char *action, int error)
 {
 	if (error == -EINTR || error == -EAGAIN)

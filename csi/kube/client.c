@@ -20,6 +20,8 @@ enum {
 	PAGES_MAX = 2000,
 };
 
+#define CONTENT "Content-Type: application/json"
+#define CONTENT_PATCH "Content-Type: application/merge-patch+json"
 #define ACCEPT "Accept: application/json"
 #define ACCEPT_METADATA ACCEPT ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 
@@ -115,10 +117,11 @@ static size_t receive(char *data, size_t size, size_t count, void *reply)
 static bool configure(struct exchange *x, const struct kube *kube,
 		      const struct kube_request *request)
 {
+	const bool patches = request->method && strcmp(request->method, "PATCH") == 0;
 	CURL *curl = x->curl;
 
 	x->headers = curl_slist_append(NULL, request->metadata_only ? ACCEPT_METADATA : ACCEPT);
-	if (!x->headers || !curl_slist_append(x->headers, "Content-Type: application/json"))
+	if (!x->headers || !curl_slist_append(x->headers, patches ? CONTENT_PATCH : CONTENT))
 		return false;
 	if (request->body.size > 0 &&
 	    (curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE, (long)request->body.size) ||

@@ -8,6 +8,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/json_writer.h"
 
 /* Appends a NUL to TEXT, and parses it. -EBADMSG: not an object. */
 MUST_CHECK int json_parse(struct buf *text, yajl_val *ret);
@@ -19,7 +20,12 @@ yajl_val json_get(yajl_val object, const char *name);
 /* The same if it is a string, or else "". */
 const char *json_get_text(yajl_val object, const char *name);
 bool json_has_text(yajl_val object, const char *name, const char *text);
+/* 0 unless it is a positive integer. */
+uint64_t json_get_uint(yajl_val object, const char *name);
+bool json_is_true(yajl_val object, const char *name);
 /* NULL past the end. */
 yajl_val json_at(yajl_val array, size_t index);
+
+void json_copy(struct json_writer *w, yajl_val value);
 
 #endif

@@ -184,6 +184,28 @@ int kube_node_find(const struct kube *kube, const char *name, kube_name_fn *acce
 	return kube_search(kube, &request, match_node, &search, err);
 }
 
+/* The kubelet reports a shutdown only by this text. */
+static bool match_shutdown(void *arg, yajl_val item)
+{
+	yajl_val conditions = json_get(json_get(item, "status"), "conditions");
+
+	(void)arg;
+	for (size_t i = 0; json_at(conditions, i); i++)
+		if (strstr(json_get_text(json_at(conditions, i), "message"),
+			   "node is shutting down"))
+			return true;
+	return false;
+}
+
+int kube_node_shuts_down(const struct kube *kube, const char *name, struct reterr *err)
+{
+	char selector[KUBE_PATH_SIZE] = "";
+	const struct kube_request request = {.path = "nodes", .selector = selector};
+
+	(void)snprintf(selector, sizeof(selector), "metadata.name=%s", name);
+	return kube_search(kube, &request, match_shutdown, NULL, err);
+}
+
 /* ---- PersistentVolumes and events ------------------------------------------------------------ */
 
 int kube_volume_get(const struct kube *kube, const char *name, const char *handle,
@@ -216,7 +238,8 @@ static void open_member(struct json_writer *w, const char *name)
 }
 
 int kube_event(const struct kube *kube, const char *node, const struct kube_pod *pod,
-	       const char *reason, const char *message, struct reterr *err)
+	       enum kube_event_type type, const char *reason, const char *message,
+	       struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf body = {.max = BODY_MAX};
 	struct kube_request request = {.method = "POST"};
@@ -238,7 +261,7 @@ int kube_event(const struct kube *kube, const char *node, const struct kube_pod 
 	json_name_string(&w, "component", "protofs-csi");
 	json_name_string(&w, "host", node);
 	json_close(&w, JSON_MAP);
-	json_name_string(&w, "type", "Warning");
+	json_name_string(&w, "type", type == KUBE_NORMAL ? "Normal" : "Warning");
 	json_name_string(&w, "reason", reason);
 	json_name_string(&w, "message", message);
 	json_name_string(&w, "firstTimestamp", utc_format(clock_wall_ns(), now));

@@ -1,4 +1,4 @@
-/* All that the driver asks of Kubernetes. The chart's ClusterRole allows exactly these calls. */
+/* Pods, nodes, volumes and events. The chart allows exactly the calls of this folder. */
 #ifndef PROTOFS_CSI_KUBE_OBJECTS_H
 #define PROTOFS_CSI_KUBE_OBJECTS_H
 
@@ -42,6 +42,9 @@ typedef bool kube_name_fn(const void *arg, const char *name);
 MUST_CHECK int kube_node_find(const struct kube *kube, const char *name, kube_name_fn *accepts,
 			      const void *arg, struct kube_node *ret, struct reterr *err);
 
+/* Whether the kubelet of the node NAME has begun a graceful shutdown. 1 or 0. */
+MUST_CHECK int kube_node_shuts_down(const struct kube *kube, const char *name, struct reterr *err);
+
 #define KUBE_CLAIM_FROM "csi.protofs/claim-from"
 
 struct kube_volume {
@@ -53,8 +56,11 @@ struct kube_volume {
 MUST_CHECK int kube_volume_get(const struct kube *kube, const char *name, const char *handle,
 			       struct kube_volume *ret, struct reterr *err);
 
-/* Posts a warning from NODE about POD or, if that is NULL, about NODE itself. */
+enum kube_event_type { KUBE_WARNING, KUBE_NORMAL };
+
+/* Posts an event from NODE about POD or, if that is NULL, about NODE itself. */
 MUST_CHECK int kube_event(const struct kube *kube, const char *node, const struct kube_pod *pod,
-			  const char *reason, const char *message, struct reterr *err);
+			  enum kube_event_type type, const char *reason, const char *message,
+			  struct reterr *err);
 
 #endif

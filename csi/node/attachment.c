@@ -10,10 +10,12 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/fd.h"
 #include "base/invariant.h"
 #include "base/io.h"
 #include "base/periodic.h"
 #include "csi/node/bind.h"
+#include "csi/node/order.h"
 #include "process/log.h"
 
 enum { QUOTA_TIMEOUT_MS = 60000 };
@@ -47,10 +49,31 @@ static void clear_run_dir(const struct store_paths *paths)
 		log_event(NULL, &err);
 	(void)rmdir(paths->scratch);
 	(void)rmdir(paths->mount);
-	(void)rmdir(paths->run);
 }
 
-int attachment_open(const struct csi_config *config, const struct kube *kube,
+/* Continues with the process of an earlier driver, unless only an interrupted call could use it. */
+static int adopt(struct attachment *a, struct reterr *err)
+{
+	const int task = remote_task(&a->remote, err);
+	if (task < 0 && task != -ESRCH)
+		return task;
+	const int mounted = bind_exists(a->paths.mount, err);
+	if (mounted < 0)
+		return mounted;
+
+	a->task = task < 0 ? TASK_NONE : (enum attachment_task)task;
+	if (a->task == TASK_NONE || a->task == TASK_ASKING || (a->task == TASK_SERVING && !mounted))
+		(void)attachment_finish(a, NULL);
+	if (a->record.state == RECORD_RELEASED && task >= 0)
+		launcher_end(&a->launcher);
+	const bool serves = a->record.state == RECORD_PUBLISHED && a->task == TASK_SERVING;
+	if (record_has_pod(&a->record) && !serves)
+		(void)reterr_set(&a->trouble, -ENOTCONN,
+				 "the driver has restarted, and found that the daemon had ended");
+	return 0;
+}
+
+int attachment_open(const struct csi_config *config, const struct kube *kube, yajl_val pod_template,
 		    const struct volume *volume, struct attachment **ret, struct reterr *err)
 {
 	struct attachment *a = malloc(sizeof(*a));
@@ -61,19 +84,30 @@ int attachment_open(const struct csi_config *config, const struct kube *kube,
 	/* Not the whole struct: other threads change the link of a locked volume. */
 	memcpy(a->volume.key, volume->key, sizeof(volume->key));
 	stores_paths(config, volume->key, &a->paths);
-	const int r = stores_load(&a->paths, &a->record, err);
+	a->remote = (struct remote){.dir = a->paths.run, .fd = -1};
+	a->launcher = (struct launcher){.config = config,
+					.remote = &a->remote,
+					.pod = {.kube = kube,
+						.template = pod_template,
+						.node = config->host,
+						.key = a->volume.key,
+						.url = a->record.url,
+						.volume_name = a->record.volume_name,
+						.service_account = a->record.service_account}};
+	mutex_init(&a->lock, "csi.report");
+	int r = stores_load(&a->paths, &a->record, err);
+	if (r == 0)
+		r = adopt(a, err);
 	if (r < 0) {
-		free(a);
+		attachment_close(a);
 		return r;
 	}
+	if (!*a->record.volume_name) /* a record of version 0.5 */
+		order_find_volume_name(a->record.target, a->record.volume_name);
 	if (!*a->record.url)
 		(void)snprintf(a->record.url, VOLUME_URL_SIZE, "%s", volume->key);
 	if (a->record.state == RECORD_RELEASED)
 		io_remove_tree(a->paths.secret);
-	if (record_has_pod(&a->record))
-		(void)reterr_set(&a->trouble, -ENOTCONN, "the driver has restarted");
-	clear_run_dir(&a->paths);
-	mutex_init(&a->lock, "csi.report");
 	update_report(a);
 	*ret = a;
 	return 0;
@@ -82,7 +116,7 @@ int attachment_open(const struct csi_config *config, const struct kube *kube,
 void attachment_close(struct attachment *a)
 {
 	periodic_stop(&a->watcher);
-	invariant(a->task == TASK_NONE);
+	fd_close(&a->remote.fd);
 	mutex_done(&a->lock);
 	free(a);
 }
@@ -93,8 +127,10 @@ int attachment_move(struct attachment *a, enum record_state state, struct reterr
 
 	if (r < 0)
 		return r;
-	if (state == RECORD_RELEASED)
+	if (state == RECORD_RELEASED) {
 		io_remove_tree(a->paths.secret);
+		launcher_end(&a->launcher);
+	}
 	if (state != RECORD_BROKEN && state != RECORD_EVICTED)
 		a->trouble = (struct reterr){0};
 	a->failures = 0;
@@ -114,8 +150,8 @@ void attachment_tell(const struct attachment *a, const struct kube_pod *pod, con
 	(void)vsnprintf(message, sizeof(message), format, args);
 	va_end(args);
 	log_warning("%s: %s", a->record.url, message);
-	if (a->kube && kube_event(a->kube, a->config->host, pod && *pod->uid ? pod : NULL, reason,
-				  message, &err) < 0)
+	if (a->kube && kube_event(a->kube, a->config->host, pod && *pod->uid ? pod : NULL,
+				  KUBE_WARNING, reason, message, &err) < 0)
 		log_event(NULL, &err);
 }
 
@@ -127,29 +163,47 @@ int attachment_start(struct attachment *a, enum attachment_task task, struct csi
 	struct csi_config config = *a->config;
 
 	invariant(a->task == TASK_NONE);
+	const int r = launcher_start(&a->launcher, err);
+	if (r < 0)
+		return r;
+	if (*a->record.service_account && config.volume_pod)
+		config.pod_identity = true;
 	if (*a->record.holder)
 		config.host = a->record.holder;
 	command.config = &config;
 	command.secret_dir = a->paths.secret;
-	command.timeout_ms = ATTACHMENT_ATTEMPT_MS;
-	const int r = runner_start(&command, a->record.url, &a->runner, err);
-	if (r == 0)
-		a->task = task;
-	return r;
+	if (command.timeout_ms == 0)
+		command.timeout_ms = ATTACHMENT_ATTEMPT_MS;
+	remote_start(&a->remote, task, a->record.url, &command);
+	a->task = task;
+	return 0;
+}
+
+int attachment_run(void *arg, struct csi_command command, struct reterr *err)
+{
+	struct attachment *a = arg;
+
+	const int r = attachment_start(a, TASK_ASKING, command, err);
+	if (r < 0)
+		return r;
+	while (!remote_has_ended(&a->remote) && !grpc_cancelled(command.call))
+		clock_sleep_ms(ATTACHMENT_POLL_MS);
+	a->task = TASK_NONE;
+	return remote_finish(&a->remote, command.output, err);
 }
 
 void attachment_stop(struct attachment *a)
 {
 	if (a->task != TASK_SERVING)
 		return;
-	a->task = TASK_STOPPING;
-	runner_limit(a->runner, a->config->hang_timeout_ms);
-	runner_terminate(a->runner);
+	const int r = remote_stop(&a->remote, TASK_STOPPING, a->config->hang_timeout_ms);
+	if (r == 0 || r == -ESRCH) /* otherwise the next call tries again */
+		a->task = TASK_STOPPING;
 }
 
 int attachment_finish(struct attachment *a, struct reterr *why)
 {
-	const int status = runner_finish(&a->runner, why);
+	const int status = remote_finish(&a->remote, NULL, why);
 
 	a->task = TASK_NONE;
 	a->idle_since_ms = clock_now_ms();
@@ -162,7 +216,7 @@ int attachment_check(struct attachment *a, struct reterr *err)
 {
 	const bool published = a->record.state == RECORD_PUBLISHED;
 
-	if (a->task != TASK_NONE && runner_has_ended(a->runner))
+	if (a->task != TASK_NONE && remote_has_ended(&a->remote))
 		(void)attachment_finish(a, a->task == TASK_SERVING ? &a->trouble : NULL);
 	if (!published || a->task == TASK_SERVING)
 		return 0;
@@ -173,9 +227,11 @@ int attachment_check(struct attachment *a, struct reterr *err)
 
 int attachment_probe(struct attachment *a, struct reterr *err)
 {
-	runner_limit(a->runner, a->config->hang_timeout_ms);
-	const int r = probe_read(a->paths.mount, &a->probe, err);
-	runner_limit(a->runner, 0);
+	int r = remote_limit(&a->remote, a->config->hang_timeout_ms, err);
+	if (r == 0) {
+		r = probe_read(a->paths.mount, &a->probe, err);
+		(void)remote_limit(&a->remote, 0, NULL);
+	}
 	if (r < 0)
 		a->probe.trouble = *err;
 	update_report(a);
@@ -191,8 +247,10 @@ int attachment_set_quota(struct attachment *a, const struct grpc_call *call, uin
 		.config = a->config, .args = args, .timeout_ms = QUOTA_TIMEOUT_MS, .call = call};
 
 	(void)snprintf(setting, sizeof(setting), "quota=%" PRIu64, quota);
-	runner_limit(a->runner, QUOTA_TIMEOUT_MS + a->config->hang_timeout_ms);
+	const int r = remote_limit(&a->remote, QUOTA_TIMEOUT_MS + a->config->hang_timeout_ms, err);
+	if (r < 0)
+		return r;
 	const int status = command_run(&command, err);
-	runner_limit(a->runner, 0);
+	(void)remote_limit(&a->remote, 0, NULL);
 	return status == 0 ? attachment_probe(a, err) : -EIO;
 }

@@ -1,13 +1,13 @@
 /*
- * A volume on this node: its record and its one process. All functions need the volume's lock,
- * except attachment_close() and attachment_report().
+ * A volume on this node: its record, and the one process that its supervisor runs. All functions
+ * need the volume's lock, except attachment_close() and attachment_report().
  */
 #ifndef PROTOFS_CSI_NODE_ATTACHMENT_H
 #define PROTOFS_CSI_NODE_ATTACHMENT_H
 
 #include "base/lock.h"
+#include "csi/node/launcher.h"
 #include "csi/node/probe.h"
-#include "csi/node/runner.h"
 #include "csi/node/stores.h"
 
 enum {
@@ -16,11 +16,13 @@ enum {
 	ATTACHMENT_ATTEMPT_MS = 3600 * 1000,
 };
 
+/* Supervisors keep these numbers across an upgrade of the driver: only append. */
 enum attachment_task {
 	TASK_NONE,
 	TASK_SERVING,   /* `protofs mount` */
 	TASK_STOPPING,  /* the same after SIGTERM */
 	TASK_RELEASING, /* `protofs release` */
+	TASK_ASKING,    /* the command of attachment_run() */
 };
 
 struct attachment_report {
@@ -42,22 +44,25 @@ struct attachment {
 	/* under the volume's lock */
 	struct record record;
 	enum attachment_task task;
-	struct runner *runner; /* NULL if and only if TASK_NONE */
+	struct remote remote;
+	struct launcher launcher;
 	struct probe probe;
-	struct reterr trouble;  /* why the mount was lost, or the release has failed */
-	uint64_t idle_since_ms; /* of TASK_NONE */
-	unsigned failures;      /* of this release */
-	uint64_t retry_ms;      /* the time of its next attempt */
+	struct reterr trouble;               /* why the mount was lost, or the release has failed */
+	uint64_t idle_since_ms;              /* of TASK_NONE */
+	unsigned failures;                   /* of this release */
+	uint64_t retry_ms;                   /* the time of its next attempt */
+	char told_reason[PROBE_REASON_SIZE]; /* of the last event about the health */
+	uint64_t told_ms;                    /* its time, or 0 */
 
 	struct mutex lock;
 	struct attachment_report report; /* under LOCK, since a hung daemon blocks the other */
 };
 
-/* Loads the record. */
+/* Loads the record, and adopts a running supervisor. POD_TEMPLATE is borrowed, and may be NULL. */
 MUST_CHECK int attachment_open(const struct csi_config *config, const struct kube *kube,
-			       const struct volume *volume, struct attachment **ret,
-			       struct reterr *err);
-/* Needs TASK_NONE. */
+			       yajl_val pod_template, const struct volume *volume,
+			       struct attachment **ret, struct reterr *err);
+/* The supervisor and its process go on. */
 void attachment_close(struct attachment *a);
 
 MUST_CHECK int attachment_move(struct attachment *a, enum record_state state, struct reterr *err);
@@ -66,12 +71,14 @@ void attachment_report(struct attachment *a, struct attachment_report *ret);
 void attachment_tell(const struct attachment *a, const struct kube_pod *pod, const char *reason,
 		     const char *format, ...) PRINTF_LIKE(4, 5);
 
-/* Adds the volume's Secret and holder to COMMAND, and starts it. */
+/* Adds the volume's Secret and holder to COMMAND, and starts it. Errors: launcher_start(). */
 MUST_CHECK int attachment_start(struct attachment *a, enum attachment_task task,
 				struct csi_command command, struct reterr *err);
+/* As command_run(), but under the supervisor. ARG is the attachment. */
+MUST_CHECK int attachment_run(void *arg, struct csi_command command, struct reterr *err);
 /* Asks the daemon, if one serves, to upload, release and exit. */
 void attachment_stop(struct attachment *a);
-/* As runner_finish(). */
+/* As remote_finish(). */
 int attachment_finish(struct attachment *a, struct reterr *why);
 /* Notices that the daemon of a published volume has ended. */
 MUST_CHECK int attachment_check(struct attachment *a, struct reterr *err);

@@ -22,7 +22,7 @@ MUST_CHECK int bind_open(const char *mountpoint, const char *subdir, struct rete
 MUST_CHECK int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg,
 			      struct reterr *err);
 
-/* Replaces the mount at TARGET by DIR. SCRATCH is a directory whose mounts do not propagate. */
+/* Replaces the mount at TARGET by DIR. SCRATCH is an empty directory that no pod uses. */
 MUST_CHECK int bind_attach(int dir, const char *scratch, const char *target, bool read_only,
 			   struct reterr *err);
 

@@ -14,6 +14,7 @@
 #include "csi/node/publish.h"
 #include "csi/node/release.h"
 #include "csi/node/watch.h"
+#include "csi/supervisor/supervisor.h"
 #include "process/log.h"
 
 enum {
@@ -25,6 +26,7 @@ enum {
 struct node {
 	const struct csi_config *config;
 	struct kube *kube;
+	yajl_val pod_template; /* NULL without --volume-pod */
 	int state_lock;
 	struct periodic *sweeper;
 
@@ -51,7 +53,7 @@ static struct attachment *attach(struct node *node, const struct volume *volume,
 	struct attachment *a = *link_of(node, volume);
 	mutex_unlock(&node->lock);
 
-	if (a || attachment_open(node->config, node->kube, volume, &a, err) < 0)
+	if (a || attachment_open(node->config, node->kube, node->pod_template, volume, &a, err) < 0)
 		return a;
 	if (watch_start(a, err) < 0) {
 		attachment_close(a);
@@ -239,6 +241,8 @@ static int expand(struct attachment *a, struct grpc_call *call, uint64_t quota)
 
 	if (a->task != TASK_SERVING)
 		return grpc_fail(call, GRPC_UNAVAILABLE, "the mount is lost: %s", a->trouble.text);
+	if (attachment_probe(a, &err) < 0)
+		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
 	if (quota == 0 || quota < a->probe.quota)
 		quota = a->probe.quota;
 	else if (attachment_set_quota(a, call, quota, &err) < 0)
@@ -362,6 +366,10 @@ int node_open(const struct csi_config *config, struct node **ret, struct reterr 
 	mutex_init(&node->lock, "csi.node");
 	int r = node->state_lock < 0 ? node->state_lock
 				     : kube_open(config->service_account, &node->kube, err);
+	if (r == 0 && config->volume_pod)
+		r = volume_pod_load_template(config->volume_pod, &node->pod_template, err);
+	if (r == 0 && config->volume_pod && !node->kube)
+		r = reterr_set(err, -EINVAL, "--volume-pod needs KUBERNETES_SERVICE_HOST");
 	if (r == 0)
 		r = stores_list(config, resume, node, err);
 	if (r == 0 && periodic_start("sweeper", sweep, node, 0, &node->sweeper) < 0)
@@ -393,10 +401,23 @@ static bool wind_down(struct attachment *a)
 	return r <= 0;
 }
 
+static bool supervisors_survive(const struct node *node)
+{
+	struct reterr err = {0};
+
+	if (!node->pod_template)
+		return !node->config->is_init;
+	const int r = kube_node_shuts_down(node->kube, node->config->host, &err);
+	if (r < 0)
+		log_event(NULL, &err);
+	return r <= 0;
+}
+
 void node_close(struct node *node)
 {
 	periodic_stop(&node->sweeper);
-	for (bool done = false; !done; clock_sleep_ms(ATTACHMENT_POLL_MS)) {
+	bool done = !node->attachments || supervisors_survive(node);
+	for (; !done; clock_sleep_ms(ATTACHMENT_POLL_MS)) {
 		done = true;
 		for (struct attachment *a = node->attachments; a; a = a->next)
 			done = wind_down(a) && done;
@@ -405,8 +426,33 @@ void node_close(struct node *node)
 		node->attachments = a->next;
 		attachment_close(a);
 	}
+	json_free(&node->pod_template);
 	kube_close(node->kube);
 	fd_close(&node->state_lock);
 	mutex_done(&node->lock);
 	free(node);
+}
+
+/* ---- The supervisor's process ---------------------------------------------------------------- */
+
+static bool is_released(const void *paths)
+{
+	struct record record;
+
+	return stores_load(paths, &record, NULL) == 0 && record.state == RECORD_RELEASED;
+}
+
+int node_supervise(const struct csi_config *config, const char *key, bool detach, int stop_fd,
+		   struct reterr *err)
+{
+	struct store_paths paths;
+
+	stores_paths(config, key, &paths);
+	const struct supervisor_options options = {.program = config->program,
+						   .dir = paths.run,
+						   .detach = detach,
+						   .stop_fd = detach ? stop_fd : -1,
+						   .is_released = is_released,
+						   .arg = &paths};
+	return supervisor_run(&options, err);
 }

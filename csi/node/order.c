@@ -67,8 +67,7 @@ static int parse_pod(struct grpc_call *call, const Csi__NodePublishVolumeRequest
 	return 0;
 }
 
-/* CSI does not pass this name, but the kubelet's path has it. */
-static void find_volume_name(const char *target, char name[static KUBE_NAME_SIZE])
+void order_find_volume_name(const char *target, char name[static KUBE_NAME_SIZE])
 {
 	static const char parent[] = "/volumes/kubernetes.io~csi/";
 	const char *found = strstr(target, parent);
@@ -103,7 +102,7 @@ int order_parse(struct grpc_call *call, const Csi__NodePublishVolumeRequest *req
 		return r;
 	order.access.read_only = order.access.read_only || request->readonly;
 	order.lossless = strcmp(order.attributes.durability, "cloud") == 0;
-	find_volume_name(request->target_path, order.volume_name);
+	order_find_volume_name(request->target_path, order.volume_name);
 	*ret = order;
 	return 0;
 }

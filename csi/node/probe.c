@@ -13,16 +13,17 @@ enum { STATS_MAX = 1 << 20 };
 
 static int decode(yajl_val stats, struct probe *probe)
 {
-	yajl_val cloud = json_get(stats, "cloud"), quota = json_get(stats, "quota_bytes");
+	yajl_val cloud = json_get(stats, "cloud");
 	yajl_val reasons = json_get(json_get(stats, "health"), "reasons");
 	yajl_val worst = json_at(reasons, 0);
 	const char *cause = json_get_text(worst, "cause");
 
 	if (!YAJL_IS_OBJECT(cloud) || !reasons)
 		return -EBADMSG;
-	probe->quota = YAJL_IS_INTEGER(quota) ? (uint64_t)YAJL_GET_INTEGER(quota) : 0;
+	probe->quota = json_get_uint(stats, "quota_bytes");
 	probe->lossless = json_has_text(cloud, "durability", "cloud");
 	probe->fenced = json_has_text(cloud, "state", "fenced");
+	(void)snprintf(probe->reason, PROBE_REASON_SIZE, "%s", json_get_text(worst, "reason"));
 	if (worst)
 		(void)reterr_set(&probe->trouble, -EIO, "%s%s%s", json_get_text(worst, "text"),
 				 *cause ? ": " : "", cause);

@@ -6,12 +6,15 @@
 
 #include "base/reterr.h"
 
+enum { PROBE_REASON_SIZE = 64 };
+
 struct probe {
 	struct statvfs usage;
-	uint64_t quota;        /* 0: none */
-	bool lossless;         /* durability=cloud is in force */
-	bool fenced;           /* another store has taken over */
-	struct reterr trouble; /* the worst reason of its health, if it has one */
+	uint64_t quota;                 /* 0: none */
+	bool lossless;                  /* durability=cloud is in force */
+	bool fenced;                    /* another store has taken over */
+	struct reterr trouble;          /* the worst reason of its health, if it has one */
+	char reason[PROBE_REASON_SIZE]; /* the name of that reason, or "" */
 };
 
 /* Blocks while the daemon hangs. */

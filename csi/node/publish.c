@@ -20,7 +20,7 @@
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"
 
-enum { RELEASE_WAIT_MS = 20000, MOUNT_POLL_MS = 25 };
+enum { RELEASE_WAIT_MS = 20000, LAUNCH_WAIT_MS = 60000, MOUNT_POLL_MS = 25 };
 
 struct publish {
 	struct attachment *a;
@@ -47,12 +47,23 @@ static int save_secret(struct publish *p)
 
 /* ---- The daemon ------------------------------------------------------------------------------ */
 
+static int launch_supervisor(struct publish *p)
+{
+	const uint64_t deadline_ms = clock_now_ms() + LAUNCH_WAIT_MS;
+	int r;
+
+	while ((r = launcher_start(&p->a->launcher, &p->err)) == -EINPROGRESS &&
+	       clock_now_ms() < deadline_ms && !grpc_stopping(p->call))
+		clock_sleep_ms(MOUNT_POLL_MS);
+	return r < 0 ? fail(p, GRPC_UNAVAILABLE) : 0;
+}
+
 static int start_daemon(struct publish *p, const char *claim_from)
 {
 	const struct store_paths *paths = &p->a->paths;
 	const struct order *order = p->order;
-	char options[2 * ACCESS_OPTIONS_SIZE];
-	const char *const dirs[] = {paths->run, paths->mount, paths->scratch};
+	char options[2 * ACCESS_OPTIONS_SIZE], metrics[32] = "";
+	const char *const dirs[] = {paths->mount, paths->scratch};
 	const char *const args[] = {"mount",      p->url, paths->mount, "-f", "--store",
 				    paths->store, "-o",   options,      NULL};
 	const struct csi_command command = {.args = args, .with_key = true, .encrypts = true};
@@ -61,12 +72,15 @@ static int start_daemon(struct publish *p, const char *claim_from)
 		if (mkdir(dirs[i], 0700) < 0 && errno != EEXIST)
 			return reterr_set(&p->err, -errno, "cannot create '%s': %s", dirs[i],
 					  strerror(errno));
+	if (p->a->config->metrics_port)
+		(void)snprintf(metrics, sizeof(metrics), ",http=*:%u,http_public",
+			       p->a->config->metrics_port);
 	/* A stop leaves a long upload to `protofs release`, before it could be taken for a hang. */
 	(void)snprintf(options, sizeof(options),
 		       "%s%sallow_other,private_views,durability=%s,stop_timeout=%" PRIu64
-		       "ms,claim,claim_timeout=0%s%s%s",
+		       "ms,claim,claim_timeout=0%s%s%s%s",
 		       order->access.options, *order->access.options ? "," : "",
-		       order->attributes.durability, p->a->config->hang_timeout_ms / 2,
+		       order->attributes.durability, p->a->config->hang_timeout_ms / 2, metrics,
 		       order->attributes.create ? "" : ",no_create",
 		       *claim_from ? ",claim_from=" : "", claim_from);
 	return attachment_start(p->a, TASK_SERVING, command, &p->err);
@@ -77,10 +91,13 @@ static int mount_volume(struct publish *p, const char *claim_from)
 {
 	struct attachment *a = p->a;
 
+	const int r = launch_supervisor(p);
+	if (r < 0)
+		return r;
 	p->may_hold = true;
 	if (start_daemon(p, claim_from) < 0)
 		return fail(p, GRPC_INTERNAL);
-	while (!runner_has_ended(a->runner) && !grpc_stopping(p->call)) {
+	while (!remote_has_ended(&a->remote) && !grpc_stopping(p->call)) {
 		if (bind_exists(a->paths.mount, NULL) > 0)
 			return 0;
 		clock_sleep_ms(MOUNT_POLL_MS);
@@ -110,9 +127,9 @@ static int prepare_filesystem(struct publish *p)
 
 static void renew_deadline(void *arg)
 {
-	const struct attachment *a = arg;
+	struct attachment *a = arg;
 
-	runner_limit(a->runner, a->config->hang_timeout_ms);
+	(void)remote_limit(&a->remote, a->config->hang_timeout_ms, NULL);
 }
 
 static int bind_target(struct publish *p)
@@ -121,7 +138,8 @@ static int bind_target(struct publish *p)
 	const struct order *order = p->order;
 	const bool first = a->record.state == RECORD_CLAIMING;
 
-	renew_deadline(a);
+	if (remote_limit(&a->remote, a->config->hang_timeout_ms, &p->err) < 0)
+		return fail(p, GRPC_UNAVAILABLE);
 	CLEANUP(fd_close) int dir = bind_open(a->paths.mount, order->attributes.subdir, &p->err);
 	int r = dir < 0 ? dir : 0;
 	if (r == 0 && first && order->group != BIND_NO_GROUP && !a->record.read_only)
@@ -131,7 +149,7 @@ static int bind_target(struct publish *p)
 	if (r == 0)
 		r = bind_attach(dir, a->paths.scratch, a->record.target, a->record.read_only,
 				&p->err);
-	runner_limit(a->runner, 0);
+	(void)remote_limit(&a->remote, 0, NULL);
 	return r < 0 ? fail(p, dir == -ENOTDIR ? GRPC_INVALID_ARGUMENT : GRPC_INTERNAL) : 0;
 }
 
@@ -172,12 +190,19 @@ static int begin_claim(struct publish *p)
 {
 	struct attachment *a = p->a;
 	struct record *record = &a->record;
+	const char *account = p->order->attributes.service_account;
 
+	if (account && !a->config->volume_pod)
+		return grpc_fail(
+			p->call, GRPC_FAILED_PRECONDITION,
+			"a volume with a serviceAccount needs a pod of its own: upgrade the chart, or give the driver --volume-pod");
 	if (a->task != TASK_NONE) /* it undoes an earlier attempt */
 		(void)attachment_finish(a, NULL);
 	(void)snprintf(record->url, sizeof(record->url), "%s", p->url);
 	(void)snprintf(record->target, sizeof(record->target), "%s",
 		       p->order->request->target_path);
+	(void)snprintf(record->service_account, KUBE_NAME_SIZE, "%s", account ? account : "");
+	memcpy(record->volume_name, p->order->volume_name, KUBE_NAME_SIZE);
 	holder_format(&p->self, record->holder);
 	record->pod = p->order->pod;
 	record->read_only = p->order->access.read_only;
@@ -217,6 +242,17 @@ static int create(struct publish *p)
 	return mount_volume(p, "");
 }
 
+/* A call that has to wait for the holder starts no pod, unless only that pod has the credentials. */
+static int read_owner(struct publish *p, struct owner *ret)
+{
+	struct attachment *a = p->a;
+
+	if (!*a->record.service_account)
+		return owner_read(p->call, a->config, p->url, a->paths.secret, ret);
+	const int r = launch_supervisor(p);
+	return r < 0 ? r : owner_read_by(p->call, p->url, attachment_run, a, ret);
+}
+
 /* Reads the owner first, so that a wrong Secret, an outage or a refusal leaves nothing to release. */
 static int claim(struct publish *p)
 {
@@ -224,7 +260,7 @@ static int claim(struct publish *p)
 	struct holder holder;
 	struct owner owner;
 
-	int r = owner_read(p->call, a->config, p->url, a->paths.secret, &owner);
+	int r = read_owner(p, &owner);
 	if (r < 0)
 		return r;
 	if (owner.state == OWNER_DESTROYING)

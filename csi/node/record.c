@@ -37,13 +37,16 @@ static const struct {
 static const struct {
 	const char *name;
 	size_t offset, size;
+	bool optional; /* version 0.5 lacks it */
 } texts[] = {
-	{"url", offsetof(struct record, url), VOLUME_URL_SIZE},
-	{"target", offsetof(struct record, target), PATH_MAX},
-	{"holder", offsetof(struct record, holder), HOLDER_TEXT_SIZE},
-	{"namespace", offsetof(struct record, pod.space), KUBE_NAME_SIZE},
-	{"pod", offsetof(struct record, pod.name), KUBE_NAME_SIZE},
-	{"uid", offsetof(struct record, pod.uid), KUBE_NAME_SIZE},
+	{"url", offsetof(struct record, url), VOLUME_URL_SIZE, false},
+	{"target", offsetof(struct record, target), PATH_MAX, false},
+	{"holder", offsetof(struct record, holder), HOLDER_TEXT_SIZE, false},
+	{"namespace", offsetof(struct record, pod.space), KUBE_NAME_SIZE, false},
+	{"pod", offsetof(struct record, pod.name), KUBE_NAME_SIZE, false},
+	{"uid", offsetof(struct record, pod.uid), KUBE_NAME_SIZE, false},
+	{"volume", offsetof(struct record, volume_name), KUBE_NAME_SIZE, true},
+	{"service_account", offsetof(struct record, service_account), KUBE_NAME_SIZE, true},
 };
 
 bool record_has_pod(const struct record *record)
@@ -53,15 +56,15 @@ bool record_has_pod(const struct record *record)
 
 static int decode(yajl_val object, struct record *ret)
 {
-	yajl_val read_only = json_get(object, "read_only");
-	struct record record = {.read_only = YAJL_IS_TRUE(read_only)};
+	struct record record = {.read_only = json_is_true(object, "read_only")};
 
 	while (!json_has_text(object, "state", states[record.state].name))
 		if (++record.state == RECORD_STATES)
 			return -EBADMSG;
 	for (size_t i = 0; i < ARRAY_SIZE(texts); i++) {
 		const char *text = json_get_text(object, texts[i].name);
-		if (!json_get(object, texts[i].name) || strlen(text) >= texts[i].size)
+		if ((!texts[i].optional && !json_get(object, texts[i].name)) ||
+		    strlen(text) >= texts[i].size)
 			return -EBADMSG;
 		memcpy((char *)&record + texts[i].offset, text, strlen(text) + 1);
 	}

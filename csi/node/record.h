@@ -38,7 +38,9 @@ struct record {
 	char url[VOLUME_URL_SIZE];
 	char target[PATH_MAX];
 	char holder[HOLDER_TEXT_SIZE];
-	struct kube_pod pod; /* empty without podInfoOnMount */
+	char volume_name[KUBE_NAME_SIZE];     /* of the PersistentVolume; may be empty */
+	char service_account[KUBE_NAME_SIZE]; /* of the volume's pod; may be empty */
+	struct kube_pod pod;                  /* empty without podInfoOnMount */
 	bool read_only;
 };
 

@@ -33,24 +33,36 @@ static int conclude(struct attachment *a, bool deposed, struct reterr *err)
 	return r < 0 ? r : attachment_move(a, RECORD_RELEASED, err);
 }
 
+static void schedule_retry(struct attachment *a)
+{
+	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
+}
+
 static int start_release(struct attachment *a, struct reterr *err)
 {
 	const char *const args[] = {"release", a->paths.store, NULL};
 	const struct csi_command command = {.args = args};
 
-	return attachment_start(a, TASK_RELEASING, command, err);
+	const int r = attachment_start(a, TASK_RELEASING, command, err);
+	if (r < 0 && r != -EINPROGRESS) {
+		schedule_retry(a);
+		if (a->failures == 1)
+			attachment_tell(a, &a->record.pod, "VolumeReleaseFailed",
+					"%s. The driver keeps trying", err->text);
+	}
+	return r;
 }
 
 static int collect(struct attachment *a, struct reterr *err)
 {
-	const bool was_daemon = a->task == TASK_STOPPING;
+	const bool was_daemon = a->task != TASK_RELEASING;
 	const int status = attachment_finish(a, &a->trouble);
 
 	if (status == EXIT_CODE_DONE || status == EXIT_CODE_HELD)
 		return record_has_pod(&a->record) ? 0 : conclude(a, status == EXIT_CODE_HELD, err);
 	if (was_daemon)
 		return start_release(a, err);
-	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
+	schedule_retry(a);
 	if (a->failures == 1)
 		attachment_tell(
 			a, &a->record.pod, "VolumeReleaseFailed",
@@ -64,7 +76,9 @@ int release_step(struct attachment *a, struct reterr *err)
 	/* First: the daemon can release even if a full disk keeps the record from changing. */
 	attachment_stop(a);
 	int r = record_has_pod(&a->record) ? attachment_move(a, RECORD_RELEASING, err) : 0;
-	if (r == 0 && a->task != TASK_NONE && runner_has_ended(a->runner))
+	if (a->task != TASK_NONE)
+		launcher_hold_node(&a->launcher);
+	if (r == 0 && a->task != TASK_NONE && remote_has_ended(&a->remote))
 		r = collect(a, err);
 	if (r < 0 || a->record.state == RECORD_RELEASED || a->task != TASK_NONE ||
 	    clock_now_ms() < a->retry_ms)
@@ -93,6 +107,6 @@ int release_wait(struct attachment *a, const struct grpc_call *call, uint64_t wa
 int release_at_exit(struct attachment *a, struct reterr *err)
 {
 	attachment_stop(a);
-	const int r = a->task != TASK_NONE && runner_has_ended(a->runner) ? collect(a, err) : 0;
+	const int r = a->task != TASK_NONE && remote_has_ended(&a->remote) ? collect(a, err) : 0;
 	return r < 0 ? r : a->task != TASK_NONE;
 }

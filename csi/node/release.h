@@ -11,8 +11,8 @@ MUST_CHECK int release_wait(struct attachment *a, const struct grpc_call *call, 
 			    struct reterr *err);
 
 /*
- * A step of the one attempt before the driver exits; 1 while it goes on. A pod stays in the record,
- * so that the next driver replaces it.
+ * A step of the one attempt before the supervisor ends with the driver; 1 while it goes on. A pod
+ * stays in the record, so that the next driver replaces it.
  */
 MUST_CHECK int release_at_exit(struct attachment *a, struct reterr *err);
 

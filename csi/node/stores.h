@@ -4,7 +4,7 @@
  *     STATE/volumes/KEY/{record,reserve,secret/,store/}
  *     STATE/deposed/KEY-TIME/     a store with unsent writes; only an administrator deletes it
  *     STATE/trash/                a released volume that is being deleted
- *     RUN/KEY/{mount,scratch}/
+ *     RUN/KEY/{socket,mount/,scratch/}
  */
 #ifndef PROTOFS_CSI_NODE_STORES_H
 #define PROTOFS_CSI_NODE_STORES_H

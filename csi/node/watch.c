@@ -1,4 +1,4 @@
-/* Probes the daemon, replaces a pod whose mount is lost, and releases a volume that no pod uses. */
+/* Reports the daemon's health, replaces a pod whose mount is lost, and releases a volume that no pod uses. */
 #include "csi/node/watch.h"
 
 #include <errno.h>
@@ -10,21 +10,61 @@
 #include "csi/node/release.h"
 #include "process/log.h"
 
-enum { LOCKED_PAUSE_MS = 200 };
+enum {
+	LOCKED_PAUSE_MS = 200,
+	CHECKS_PER_EVENT = 6,             /* bounds the events of a health that flaps */
+	EVENT_REPEAT_MS = 30 * 60 * 1000, /* Kubernetes keeps an event for an hour */
+};
 
 static bool knows_pod(const struct attachment *a)
 {
 	return a->kube && *a->record.pod.uid;
 }
 
-/* A fenced daemon would go on serving stale data. */
+static void report_health(struct attachment *a)
+{
+	const uint64_t since_ms = a->told_ms ? clock_now_ms() - a->told_ms : UINT64_MAX;
+	const bool healthy = !*a->probe.reason;
+	const bool due = strcmp(a->probe.reason, a->told_reason) != 0
+				 ? since_ms >= CHECKS_PER_EVENT * a->config->check_interval_ms
+				 : !healthy && since_ms >= EVENT_REPEAT_MS;
+	char message[VOLUME_URL_SIZE + RETERR_TEXT_SIZE + 2];
+	struct reterr err = {0};
+
+	if (!due)
+		return;
+	(void)snprintf(message, sizeof(message), "%s: %s", a->record.url,
+		       healthy ? "the volume is healthy again" : a->probe.trouble.text);
+	log_warning("%s", message);
+	a->told_ms = clock_now_ms();
+	if (a->kube && kube_event(a->kube, a->config->host, knows_pod(a) ? &a->record.pod : NULL,
+				  healthy ? KUBE_NORMAL : KUBE_WARNING,
+				  healthy ? "VolumeHealthy" : "VolumeUnhealthy", message, &err) < 0)
+		log_event(NULL, &err);
+	else
+		memcpy(a->told_reason, a->probe.reason, PROBE_REASON_SIZE);
+}
+
 static int check_daemon(struct attachment *a, struct reterr *err)
 {
-	if (a->task == TASK_SERVING && attachment_probe(a, err) == 0 && a->probe.fenced) {
+	const bool answers = a->task == TASK_SERVING && attachment_probe(a, err) == 0;
+
+	if (answers && a->probe.fenced) { /* it would go on serving stale data */
 		(void)reterr_set(&a->trouble, -ESTALE, "another node has taken over");
 		attachment_stop(a);
+	} else if (answers) {
+		report_health(a);
 	}
 	return attachment_check(a, err);
+}
+
+/* A drain must wait for an unreleased volume even while that has no daemon, as after a reboot. */
+static void keep_supervisor(struct attachment *a)
+{
+	struct reterr err = {0};
+
+	if (a->task == TASK_NONE && launcher_start(&a->launcher, &err) < 0)
+		log_warning("%s: %s", a->record.url, err.text);
 }
 
 /*
@@ -64,6 +104,7 @@ static int step(struct attachment *a, struct reterr *err)
 	if (!record_has_pod(&a->record))
 		return release_step(a, err);
 	int r = check_daemon(a, err);
+	keep_supervisor(a);
 	if (r == 0 && a->record.state == RECORD_BROKEN && knows_pod(a))
 		r = replace_pod(a, err);
 	if (r == 0)

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "csi/kube/json.h"
-#include "csi/volume/command.h"
 
 enum { OWNER_TIMEOUT_MS = 60000, OUTPUT_SIZE_MAX = 16384 };
 
@@ -28,16 +27,14 @@ static bool parse(yajl_val object, struct owner *ret)
 	return false;
 }
 
-int owner_read(struct grpc_call *call, const struct csi_config *config, const char *url,
-	       const char *secret_dir, struct owner *ret)
+int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run, void *arg,
+		  struct owner *ret)
 {
 	CLEANUP(buf_done) struct buf output = {.max = OUTPUT_SIZE_MAX};
 	CLEANUP(json_free) yajl_val object = NULL;
 	const char *const args[] = {"owner", url, "--json", NULL};
 	const struct csi_command command = {
-		.config = config,
 		.args = args,
-		.secret_dir = secret_dir,
 		.with_key = true,
 		.timeout_ms = OWNER_TIMEOUT_MS,
 		.call = call,
@@ -45,7 +42,7 @@ int owner_read(struct grpc_call *call, const struct csi_config *config, const ch
 	};
 	struct reterr err = {0};
 
-	if (command_run(&command, &err) != 0)
+	if (run(arg, command, &err) != 0)
 		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
 	if (json_parse(&output, &object) < 0 || !parse(object, ret))
 		return grpc_fail(
@@ -53,4 +50,21 @@ int owner_read(struct grpc_call *call, const struct csi_config *config, const ch
 			"cannot parse the output of `protofs owner`; install the same version "
 			"of protofs and protofs-csi");
 	return 0;
+}
+
+static int run_here(void *arg, struct csi_command command, struct reterr *err)
+{
+	const struct csi_command *base = arg;
+
+	command.config = base->config;
+	command.secret_dir = base->secret_dir;
+	return command_run(&command, err);
+}
+
+int owner_read(struct grpc_call *call, const struct csi_config *config, const char *url,
+	       const char *secret_dir, struct owner *ret)
+{
+	struct csi_command base = {.config = config, .secret_dir = secret_dir};
+
+	return owner_read_by(call, url, run_here, &base, ret);
 }

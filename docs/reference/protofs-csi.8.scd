@@ -9,6 +9,7 @@ protofs-csi - provide protofs filesystems as Kubernetes volumes
 ```
 protofs-csi controller --socket PATH --state-dir DIR
 protofs-csi node --socket PATH --state-dir DIR --node NAME --run-dir DIR
+protofs-csi volume --state-dir DIR --run-dir DIR --key KEY
 ```
 
 # DESCRIPTION
@@ -23,8 +24,13 @@ its quota: at least 1 MiB, and it can grow while in use. Block volumes and Volum
 *node*
 	Registers with the kubelet, and mounts volumes. It needs root and _/dev/fuse_.
 
-Both run the *protofs* in their own directory, or else the one in *PATH*. They log to standard error. SIGTERM and SIGINT
-stop them; a node first unmounts and releases its volumes.
+*volume*
+	The supervisor of one volume, which *node* starts. It runs the volume's daemon and its release, and exits only after
+	that release. It outlives the driver, and the next driver adopts it. In a pod it ignores SIGTERM, so a drain waits for the upload.
+
+All run the *protofs* in their own directory, or else the one in *PATH*. They log to standard error. SIGTERM and SIGINT stop the
+controller and the node. The volumes stay mounted, unless their supervisors would end too: during the kubelet's graceful
+shutdown, or as process 1 without *--volume-pod*, a node first unmounts and releases them.
 
 # OPTIONS
 
@@ -64,16 +70,34 @@ Paths must be absolute.
 	The node's name in Kubernetes.
 
 *--run-dir* _DIR_
-	A tmpfs of the driver's own, for mountpoints.
+	A directory on a tmpfs, for mountpoints and the supervisors' sockets. The volumes' pods must have it and *--state-dir* at the
+	same paths, and mounts in it must propagate both ways.
+
+*--volume-pod* _FILE_
+	Run each supervisor in a pod on this node, instead of as a detached process. _FILE_ is a pod in JSON, and is read at the
+	start. The driver uses its namespace, labels, annotations and _spec_. It adds the name, the node, the volume's service account,
+	the PersistentVolume as the owner, annotations for the Cluster Autoscaler, and the labels _csi.protofs/claim_ and
+	_csi.protofs/claim-namespace_. The annotation _csi.protofs/key_ has the value for *--key*.
+
+*--metrics-port* _PORT_
+	Each daemon serves _/metrics_ and _/healthz_ on this port of its pod, without a password. Requires *--volume-pod*.
 
 *--check-interval* _SECONDS_
-	How often to check each volume. Default: 5.
+	How often to check each volume. Default: 5. A change of health becomes an event, at most at every sixth check.
 
 *--hang-timeout* _SECONDS_
 	Kill a daemon that does not answer for this long. Default: 120.
 
 *--keep-released* _SECONDS_
 	How long to keep the store of a released volume, in case its pod returns. Default: 86400.
+
+## For a volume
+
+*--key* _KEY_
+	The name of the volume's directories in *--state-dir* and *--run-dir*.
+
+*--detach*
+	Run in the background. SIGTERM then stops the daemon, which uploads and releases the volume.
 
 # VOLUMES
 

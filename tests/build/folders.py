@@ -32,7 +32,7 @@ LAYERS = """
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
     admin/target admin/nfs admin/branch admin/backup admin/export admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
-    csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/node csi
+    csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/supervisor csi/node csi
 """.split()
 ACYCLIC = {"cluster", "cluster/format", "cluster/runtime", "cluster/services", "cluster/peers"}
 MODULES = {layer.split("/")[0] for layer in LAYERS}

@@ -10,7 +10,7 @@ import stat
 import pytest
 
 from etcd_server import make_certificate
-from kubelet import Cluster, Pod, Volume
+from kubelet import Cluster, Pod, Volume, end_all
 from lib import check_errno, detach, is_mounted, mounted_below, pause, protofs, read, run, wait_for, write
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
@@ -143,10 +143,11 @@ def test_a_release_outlasts_timeouts_and_restarts_with_rotated_credentials(clust
     assert "rotated" not in node.log()
 
 
-def test_a_driver_that_stops_finishes_the_upload_of_its_daemon(cluster, server):
-    node, volume = cluster.node("a"), Volume(cluster, url="s3://bucket/db", secret=server.environment())
+def test_a_node_that_shuts_down_finishes_the_upload_of_its_daemon(cluster, server):
+    node, volume = cluster.pod_node("a"), Volume(cluster, url="s3://bucket/db", secret=server.environment())
     write(Pod(node, volume).publish().dir / "file", b"synced", sync=True)
     upload = server.fault("hang", method="PUT", seconds=1000, times=None)
+    node.object["status"] = {"conditions": [{"type": "Ready", "status": "False", "message": "node is shutting down"}]}
     node.process.terminate()
     wait_for(lambda: upload.hits and not mounted_below(f"{node.root}/run"), "the last upload")
     pause(*node.daemons())
@@ -229,10 +230,20 @@ def test_an_empty_disk_or_another_cluster_needs_the_annotation(cluster):
     stranger.publish()
 
 
+def upgrade_from_0_5(node):
+    """Its daemons ended with it, and its records had fewer members."""
+    node.stop()
+    end_all(node.supervisors(), signal.SIGTERM)
+    record, = node.files("volumes/*/record")
+    record.write_text(json.dumps({key: value for key, value in json.loads(record.read_text()).items()
+                                  if key in "state url target holder namespace pod uid read_only".split()}))
+    node.start()
+
+
 @pytest.mark.parametrize("fault, cause", [
     pytest.param(lambda node: os.kill(*node.daemons(), signal.SIGKILL), "signal 9", id="daemon_killed"),
-    pytest.param(lambda node: (node.crash(), node.start()), "driver has restarted", id="driver_killed"),
-    pytest.param(lambda node: (node.stop(), node.start()), "driver has restarted", id="driver_stopped")])
+    pytest.param(lambda node: node.kill_volumes(), "supervisor has ended", id="supervisor_killed"),
+    pytest.param(upgrade_from_0_5, "driver has restarted", id="upgrade")])
 def test_a_pod_does_not_stay_on_a_dead_mount(cluster, fault, cause):
     node, volume = cluster.node("a"), Volume(cluster)
     pod = Pod(node, volume).publish()

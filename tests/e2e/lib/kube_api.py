@@ -19,7 +19,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         query = dict(urllib.parse.parse_qsl(url.query))
         body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "null")
         status, reply = 401, {"message": "Unauthorized"}
-        if self.headers["Authorization"] == f"Bearer {self.server.token}":
+        if (self.command == "PATCH") != (self.headers["Content-Type"] == "application/merge-patch+json"):
+            status, reply = 415, {"message": "UnsupportedMediaType"}
+        elif self.headers["Authorization"] == f"Bearer {self.server.token}":
             status, reply = self.server.answer(self.command, url.path.removeprefix("/api/v1/"), query, body)
         data = json.dumps(reply).encode()
         self.send_response(status)
@@ -27,7 +29,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(data)
 
-    do_GET = do_POST = do_DELETE = respond
+    do_GET = do_POST = do_PATCH = do_DELETE = respond
 
     def log_message(self, *_):
         pass
@@ -49,6 +51,7 @@ class KubeApi(http.server.ThreadingHTTPServer):
         self.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(self.server_port)}
         self.objects, self.faults = {}, {}  # by path; a fault is a status and a reply
         self.events, self.requests = [], []
+        self.kubelets = {}  # by node: a function that runs a new pod, given its path
         self.add("namespaces/kube-system")
         self.rotate_token()
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
@@ -64,7 +67,7 @@ class KubeApi(http.server.ThreadingHTTPServer):
     def add(self, path, **spec):
         names = path.split("/")
         metadata = {"name": names[-1], "uid": str(uuid.uuid4())} | ({"namespace": names[1]} if len(names) == 4 else {})
-        self.objects[path] = {"metadata": metadata, "spec": spec}
+        self.objects[path] = {"metadata": metadata, "spec": spec, "status": {}}
         return self.objects[path]
 
     def messages(self, reason):
@@ -79,6 +82,18 @@ class KubeApi(http.server.ThreadingHTTPServer):
             items = [item for item in items if item[part][name] == value]
         at = int(query.get("continue", "&0")[1:])
         return {"items": items[at:at + 1], "metadata": {"continue": f"&{at + 1}"} if at + 1 < len(items) else {}}
+
+    def create_pod(self, path: str, pod: dict) -> tuple[int, dict]:
+        if path in self.objects:
+            return 409, {"reason": "AlreadyExists"}
+        self.add(path, **pod["spec"])["metadata"].update(pod["metadata"])
+        self.kubelets[pod["spec"]["nodeName"]](path)
+        return 201, pod
+
+    def collect(self, path: str, pod: dict) -> None:
+        """A deleted pod disappears once it has ended."""
+        if "deletionTimestamp" in pod["metadata"] and pod["status"].get("phase") in ("Succeeded", "Failed"):
+            self.objects.pop(path, None)
 
     def answer(self, method, path, query, body):
         self.requests.append((method, path))
@@ -96,6 +111,12 @@ class KubeApi(http.server.ThreadingHTTPServer):
                 if body["preconditions"]["uid"] != found["metadata"]["uid"]:
                     return 409, {"reason": "Conflict"}
                 found["metadata"]["deletionTimestamp"] = "2030-01-01T00:00:00Z"
+                self.collect(path, found)
+                return 200, found
+            case "POST", ["namespaces", "protofs", "pods"]:
+                return self.create_pod(f"{path}/{body['metadata']['name']}", body)
+            case "PATCH", ["namespaces", "protofs", "pods", _] if found:
+                found["metadata"]["annotations"].update(body["metadata"]["annotations"])
                 return 200, found
             case "POST", ["namespaces", _, "events"]:
                 self.events.append(body)

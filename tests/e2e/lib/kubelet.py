@@ -1,17 +1,33 @@
 """Nodes and pods for the tests of the node service, which call the driver as a kubelet does."""
 import contextlib
 import glob
+import json
 import os
 import re
 import signal
+import subprocess
+import threading
 from pathlib import Path
 
-from csi_lib import Driver, capability
+from csi_lib import PROTOFS_CSI, Driver, capability
 from kube_api import KubeApi
-from lib import children_of, detach, exe_of, mounted_below, next_number, temporary_dir, wait_for
+from lib import check_output, children_of, detach, exe_of, mounted_below, next_number, temporary_dir, wait_for
+
+POD_TEMPLATE = {"metadata": {"namespace": "protofs", "labels": {"app": "volume"}},
+                "spec": {"serviceAccountName": "plain", "enableServiceLinks": False, "terminationGracePeriodSeconds": 1 << 32,
+                         "tolerations": None, "containers": [{"name": "volume", "securityContext": {"privileged": True}}]}}
+
+
+def end_all(pids: list[int], number: int) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+    wait_for(lambda: not any(map(exe_of, pids)), "the processes of the volumes to end")
 
 
 class Node(Driver):
+    """Its supervisors are detached processes."""
+
     def __init__(self, cluster, name, options, api):
         self.name, label = name, f"node{next_number()}"
         self.root = f"{cluster.base}/{label}-root"
@@ -20,28 +36,73 @@ class Node(Driver):
                          "--check-interval=0.1", *options, name=label, env=cluster.api.environment if api else {})
         self.object = cluster.api.add(f"nodes/{name}")
 
+    def __exit__(self, *failure):
+        try:
+            super().__exit__(*failure)
+        finally:
+            self.kill_volumes()
+        check_output(self.log(), "a supervisor")
+
+    def supervisors(self) -> list[int]:
+        found, program, words = [], os.path.realpath(PROTOFS_CSI), {b"volume", os.fsencode(self.state)}
+        for pid in filter(str.isdigit, os.listdir("/proc")):
+            with contextlib.suppress(OSError):
+                if exe_of(pid) == program and words <= set(Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")):
+                    found.append(int(pid))
+        return found
+
     def daemons(self):
-        return children_of(self.process.pid)
+        found = []
+        for pid in self.supervisors():
+            with contextlib.suppress(OSError):
+                found += children_of(pid)
+        return found
 
     def files(self, pattern):
         return [Path(path) for path in glob.glob(f"{self.state}/{pattern}")]
 
-    def crash(self):
-        """As the end of its container: the pods keep their dead mounts."""
-        daemons = self.daemons()
-        self.kill()
-        for pid in daemons:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        wait_for(lambda: not any(map(exe_of, daemons)), "the daemons to end")
+    def kill_volumes(self) -> None:
+        """As the end of their containers: the applications keep their dead mounts."""
+        end_all(self.supervisors() + self.daemons(), signal.SIGKILL)
 
     def power_off(self):
-        self.crash()
+        self.kill()
+        self.kill_volumes()
         for path in mounted_below(self.root):
             detach(path)
 
     def taint(self):
         self.object["spec"]["taints"] = [{"key": "node.kubernetes.io/unreachable"}, {"key": "node.kubernetes.io/out-of-service"}]
+
+
+class PodNode(Node):
+    """Also runs the pods of its supervisors, each once."""
+
+    def __init__(self, cluster: "Cluster", name: str, options: tuple[str, ...]) -> None:
+        template = Path(f"{cluster.base}/{name}.json")
+        template.write_text(json.dumps(POD_TEMPLATE))
+        super().__init__(cluster, name, (f"--volume-pod={template}", *options), api=True)
+        self.api, self.rejection = cluster.api, ""
+        self.accounts: dict[str, dict[str, str]] = {"plain": {}}  # the variables that the pods of each get
+        self.api.kubelets[name] = self.run_pod
+
+    def pods(self) -> list[dict]:
+        return [pod for path, pod in list(self.api.objects.items()) if "/protofs/" in path and pod["spec"]["nodeName"] == self.name]
+
+    def run_pod(self, path: str) -> None:
+        pod = self.api.objects[path]
+        if self.rejection:
+            pod["status"] = {"phase": "Failed", "reason": self.rejection}
+            return
+        key = pod["metadata"]["annotations"]["csi.protofs/key"]
+        with self.log_path.open("a") as log:
+            process = subprocess.Popen([PROTOFS_CSI, "volume", "--state-dir", self.state, f"--run-dir={self.root}/run", f"--key={key}"],
+                                       env=self.env | self.accounts[pod["spec"]["serviceAccountName"]], stdout=log, stderr=log)
+
+        def report() -> None:
+            pod["status"] = {"phase": "Failed" if process.wait() else "Succeeded"}
+            self.api.collect(path, pod)
+        threading.Thread(target=report, daemon=True).start()
 
 
 class Volume:
@@ -100,6 +161,9 @@ class Cluster(contextlib.ExitStack):
 
     def node(self, name, *options, api=True):
         return self.enter_context(Node(self, name, options, api))
+
+    def pod_node(self, name: str, *options: str) -> PodNode:
+        return self.enter_context(PodNode(self, name, options))
 
     def event(self, reason):
         return wait_for(lambda: self.api.messages(reason), f"the event {reason}")[-1]

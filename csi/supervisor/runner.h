@@ -1,16 +1,16 @@
 /*
- * A protofs process that outlives a call. A thread copies its messages to the driver's log, and
+ * A protofs process of the supervisor. A thread copies its messages to the log, and
  * kills it at its deadline. That also fails every system call that waits for a hung daemon.
  */
-#ifndef PROTOFS_CSI_NODE_RUNNER_H
-#define PROTOFS_CSI_NODE_RUNNER_H
+#ifndef PROTOFS_CSI_SUPERVISOR_RUNNER_H
+#define PROTOFS_CSI_SUPERVISOR_RUNNER_H
 
 #include "csi/volume/command.h"
 
 struct runner;
 
-/* LABEL precedes its lines in the log, and is borrowed. */
-MUST_CHECK int runner_start(const struct csi_command *command, const char *label,
+/* LABEL precedes its lines in the log, and is borrowed. OUTPUT_FD, unless -1, is its standard output. */
+MUST_CHECK int runner_start(const struct csi_command *command, const char *label, int output_fd,
 			    struct runner **ret, struct reterr *err);
 
 /* Moves the deadline to WAIT_MS from now; 0 removes it. */

@@ -1,5 +1,5 @@
 /* Only runner_finish() reaps the process, so its ID stays valid for signals until then. */
-#include "csi/node/runner.h"
+#include "csi/supervisor/runner.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -95,8 +95,8 @@ static uint64_t watch(void *arg)
 	return 0;
 }
 
-int runner_start(const struct csi_command *command, const char *label, struct runner **ret,
-		 struct reterr *err)
+int runner_start(const struct csi_command *command, const char *label, int output_fd,
+		 struct runner **ret, struct reterr *err)
 {
 	int ends[2];
 
@@ -107,7 +107,8 @@ int runner_start(const struct csi_command *command, const char *label, struct ru
 	struct runner *runner = calloc(1, sizeof(*runner));
 	if (!runner)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	int r = command_start(command, writer, writer, &runner->pid, err);
+	int r = command_start(command, output_fd < 0 ? writer : output_fd, writer, &runner->pid,
+			      err);
 	if (r < 0) {
 		free(runner);
 		return r;

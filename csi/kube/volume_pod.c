@@ -1,0 +1,239 @@
+/*
+ * A node must not be removed while this pod runs, but the pod must not prevent a scale-down either:
+ *
+ * - `kubectl drain` refuses a pod without a controller, and Karpenter does not wait for one that a
+ *   Node or a DaemonSet owns. So the PersistentVolume is the owner.
+ * - The Cluster Autoscaler would keep every node that has a pod with such an owner. So it is told
+ *   to ignore the pod while an application has the volume, and to keep the node during the release.
+ */
+#include "csi/kube/volume_pod.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/io.h"
+
+enum { TEMPLATE_MAX = 256 << 10, LABEL_SIZE = 64 };
+
+#define AUTOSCALER "cluster-autoscaler.kubernetes.io/"
+
+static const char *namespace_of(yajl_val template)
+{
+	return json_get_text(json_get(template, "metadata"), "namespace");
+}
+
+int volume_pod_load_template(const char *path, yajl_val *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TEMPLATE_MAX};
+	yajl_val template = NULL;
+
+	const int r = io_read_file(AT_FDCWD, path, &text);
+	if (r < 0)
+		return reterr_set(err, r, "cannot read '%.300s': %s", path, strerror(-r));
+	if (json_parse(&text, &template) == 0 && kube_is_name(namespace_of(template)) &&
+	    json_at(json_get(json_get(template, "spec"), "containers"), 0)) {
+		*ret = template;
+		return 0;
+	}
+	json_free(&template);
+	return reterr_set(
+		err, -EINVAL,
+		"'%.300s' must be a pod in JSON, with metadata.namespace and spec.containers",
+		path);
+}
+
+/* Sets all but the UID of ID, and the path of REQUEST. */
+static void address(const struct volume_pod *pod, struct kube_pod *id, struct kube_request *request)
+{
+	char text[KUBE_PATH_SIZE];
+
+	(void)snprintf(text, sizeof(text), "%s/%s", pod->key, pod->node);
+	const struct hash hash = hash_of(text, strlen(text));
+	(void)snprintf(id->name, KUBE_NAME_SIZE, "protofs-volume-%.20s", hash_format(&hash, text));
+	(void)snprintf(id->space, KUBE_NAME_SIZE, "%s", namespace_of(pod->template));
+	(void)snprintf(request->path, KUBE_PATH_SIZE, "namespaces/%s/pods/%s", id->space, id->name);
+}
+
+/* ---- Creating -------------------------------------------------------------------------------- */
+
+struct member {
+	const char *name, *value; /* an empty value sets nothing */
+};
+
+/* Writes the map NAME of PARENT, with OURS in place of members of the same names. */
+static void write_merged(struct json_writer *w, yajl_val parent, const char *name,
+			 const struct member *ours)
+{
+	yajl_val map = json_get(parent, name);
+
+	json_key(w, name);
+	json_open(w, JSON_MAP);
+	for (size_t i = 0; YAJL_IS_OBJECT(map) && i < map->u.object.len; i++) {
+		const struct member *m = ours;
+
+		while (m->name && !(*m->value && strcmp(m->name, map->u.object.keys[i]) == 0))
+			m++;
+		if (m->name)
+			continue;
+		json_key(w, map->u.object.keys[i]);
+		json_copy(w, map->u.object.values[i]);
+	}
+	for (; ours->name; ours++)
+		if (*ours->value)
+			json_name_string(w, ours->name, ours->value);
+	json_close(w, JSON_MAP);
+}
+
+/* A label's value is shorter than a name, and ends with a letter or a digit. */
+static const char *as_label(const char *name, char label[static LABEL_SIZE])
+{
+	size_t length = strnlen(name, LABEL_SIZE - 1);
+
+	while (length > 0 && !isalnum((unsigned char)name[length - 1]))
+		length--;
+	memcpy(label, name, length);
+	label[length] = '\0';
+	return label;
+}
+
+static void write_owner(struct json_writer *w, yajl_val metadata)
+{
+	json_key(w, "ownerReferences");
+	json_open(w, JSON_ARRAY);
+	json_open(w, JSON_MAP);
+	json_name_string(w, "apiVersion", "v1");
+	json_name_string(w, "kind", "PersistentVolume");
+	json_name_string(w, "name", json_get_text(metadata, "name"));
+	json_name_string(w, "uid", json_get_text(metadata, "uid"));
+	json_name_bool(w, "controller", true);
+	json_close(w, JSON_MAP);
+	json_close(w, JSON_ARRAY);
+}
+
+/* VOLUME is the PersistentVolume, or NULL. */
+static int write_pod(struct json_writer *w, const struct volume_pod *pod, const char *name,
+		     yajl_val volume)
+{
+	yajl_val claim = json_get(json_get(volume, "spec"), "claimRef");
+	yajl_val metadata = json_get(pod->template, "metadata");
+	const bool azure = *pod->service_account && strncmp(pod->url, "az:", 3) == 0;
+	char label[LABEL_SIZE];
+	const struct member labels[] = {
+		{"csi.protofs/claim", as_label(json_get_text(claim, "name"), label)},
+		{"csi.protofs/claim-namespace", json_get_text(claim, "namespace")},
+		{"azure.workload.identity/use", azure ? "true" : ""},
+		{0},
+	};
+	const struct member annotations[] = {
+		{"csi.protofs/key", pod->key},
+		{"csi.protofs/claim", json_get_text(claim, "name")},
+		{"csi.protofs/volume", pod->volume_name},
+		{AUTOSCALER "daemonset-pod", "true"},
+		{AUTOSCALER "enable-ds-eviction", "false"},
+		{0},
+	};
+	const struct member spec[] = {
+		{"nodeName", pod->node}, {"serviceAccountName", pod->service_account}, {0}};
+
+	json_open(w, JSON_MAP);
+	json_name_string(w, "apiVersion", "v1");
+	json_name_string(w, "kind", "Pod");
+	json_key(w, "metadata");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "name", name);
+	write_merged(w, metadata, "labels", labels);
+	write_merged(w, metadata, "annotations", annotations);
+	if (volume)
+		write_owner(w, json_get(volume, "metadata"));
+	json_close(w, JSON_MAP);
+	write_merged(w, pod->template, "spec", spec);
+	return json_close(w, JSON_MAP);
+}
+
+static int create(const struct volume_pod *pod, const struct kube_pod *id, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf body = {.max = (size_t)2 * TEMPLATE_MAX};
+	CLEANUP(json_free) yajl_val volume = NULL;
+	struct json_writer w = {.out = &body};
+	struct kube_request request = {0};
+
+	(void)snprintf(request.path, KUBE_PATH_SIZE, "persistentvolumes/%s", pod->volume_name);
+	const int r = *pod->volume_name ? kube_call(pod->kube, &request, &volume, err) : 0;
+	if (r < 0 && r != -ENOENT) /* a volume must be released even if that object is gone */
+		return r;
+	if (write_pod(&w, pod, id->name, volume) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	request = (struct kube_request){.method = "POST", .body = buf_slice(&body)};
+	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/pods", id->space);
+	return kube_call(pod->kube, &request, NULL, err);
+}
+
+/* ---- Its life -------------------------------------------------------------------------------- */
+
+static int get(const struct volume_pod *pod, struct kube_pod *id, yajl_val *ret, struct reterr *err)
+{
+	struct kube_request request = {0};
+
+	address(pod, id, &request);
+	const int r = kube_call(pod->kube, &request, ret, err);
+	if (r == 0)
+		(void)snprintf(id->uid, KUBE_NAME_SIZE, "%s",
+			       json_get_text(json_get(*ret, "metadata"), "uid"));
+	return r;
+}
+
+static int report(const struct kube_pod *id, yajl_val status, struct reterr *err)
+{
+	yajl_val container = json_at(json_get(status, "containerStatuses"), 0);
+	yajl_val waiting = json_get(json_get(container, "state"), "waiting");
+	yajl_val cause = json_get(status, "reason") ? status : waiting;
+	const char *reason = json_get_text(cause, "reason");
+	const char *message = json_get_text(cause, "message");
+	const bool failed = json_has_text(status, "phase", "Failed");
+
+	return reterr_set(err, failed ? -EIO : -EINPROGRESS,
+			  "the volume's pod %s/%s has %s%s%s%s%s", id->space, id->name,
+			  failed ? "failed" : "not started yet", *reason ? ": " : "", reason,
+			  *message ? ": " : "", message);
+}
+
+int volume_pod_start(const struct volume_pod *pod, struct reterr *err)
+{
+	CLEANUP(json_free) yajl_val object = NULL;
+	struct kube_pod id = {0};
+
+	int r = get(pod, &id, &object, err);
+	yajl_val status = json_get(object, "status");
+	if (r == -ENOENT)
+		r = create(pod, &id, err);
+	else if (json_has_text(status, "phase", "Succeeded") ||
+		 json_has_text(status, "phase", "Failed"))
+		r = kube_pod_delete(pod->kube, &id, err);
+	return r < 0 ? r : report(&id, status, err);
+}
+
+int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err)
+{
+	static const char patch[] = "{\"metadata\":{\"annotations\":{"
+				    "\"" AUTOSCALER "daemonset-pod\":\"false\","
+				    "\"" AUTOSCALER "safe-to-evict\":\"false\"}}}";
+	struct kube_request request = {.method = "PATCH", .body = slice_of_text(patch)};
+	struct kube_pod id;
+
+	address(pod, &id, &request);
+	return kube_call(pod->kube, &request, NULL, err);
+}
+
+int volume_pod_delete(const struct volume_pod *pod, struct reterr *err)
+{
+	CLEANUP(json_free) yajl_val object = NULL;
+	struct kube_pod id = {0};
+
+	const int r = get(pod, &id, &object, err);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	return kube_pod_delete(pod->kube, &id, err);
+}
