@@ -5,11 +5,16 @@
 
 #include <protofs/clock.h>
 
-uint64_t clock_now_ms(void)
+uint64_t clock_now_us(void)
 {
 	struct timespec ts;
 	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
+	return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
+}
+
+uint64_t clock_now_ms(void)
+{
+	return clock_now_us() / 1000;
 }
 
 uint64_t clock_wall_ns(void)

@@ -7,6 +7,7 @@
 /* As the methods of clock_system() in <protofs/clock.h>. */
 uint64_t clock_now_ms(void);
 uint64_t clock_wall_ns(void);
+uint64_t clock_now_us(void); /* the clock of clock_now_ms() */
 
 /* A signal that has a handler ends the sleep early. */
 void clock_sleep_ms(uint64_t ms);

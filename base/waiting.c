@@ -20,6 +20,12 @@ void waiting_begin(void)
 		current->begin(current_arg);
 }
 
+void waiting_for_disk(void)
+{
+	if (current && current->for_disk)
+		current->for_disk();
+}
+
 bool waiting_is_abandoned(void)
 {
 	return current && current->is_abandoned && current->is_abandoned(current_arg);

@@ -10,16 +10,19 @@
 
 #include "base/lock.h"
 
-/* Both functions run in the observed thread, which may hold locks. They must not block. */
+/* The functions run in the observed thread, which may hold locks. They must not block. */
 struct waiting_observer {
 	void (*begin)(void *arg);        /* may be called many times for one operation */
 	bool (*is_abandoned)(void *arg); /* may be NULL */
+	void (*for_disk)(void);          /* may be NULL */
 };
 
 /* Replaces the observer of the calling thread. */
 void waiting_observe(const struct waiting_observer *observer, void *arg);
 
 void waiting_begin(void);
+/* For the shorter wait of a read from the local disk, which no signal interrupts. */
+void waiting_for_disk(void);
 /* Whether the caller of the thread's operation has left. The operation should then change nothing. */
 bool waiting_is_abandoned(void);
 

@@ -122,7 +122,11 @@ struct disk_ops {
 	/* Locks the file "lock" until the disk is freed. -EBUSY: ERR names the owner's pid. */
 	int (*lock)(struct disk *disk, bool exclusive, struct reterr *err);
 	void (*free)(struct disk *disk);
-	void (*reserved[16])(void);
+	union {
+		void (*reserved[16])(void);
+		/* Optional. Starts to read the range into the cache that serves short reads. */
+		void (*read_ahead)(struct disk_file *file, uint64_t offset, uint64_t size);
+	};
 };
 
 /* Implementations put this first in their own struct. */
@@ -160,6 +164,7 @@ MUST_CHECK int disk_open(struct disk *disk, const char *path, unsigned flags,
 void disk_close(struct disk_file *file); /* accepts NULL */
 MUST_CHECK int disk_read(struct disk_file *file, void *data, size_t size, uint64_t offset,
 			 size_t *ret);
+void disk_read_ahead(struct disk_file *file, uint64_t offset, uint64_t size);
 /* Reads exactly SIZE bytes, or returns -ENODATA. Retries once after -EIO. */
 MUST_CHECK int disk_read_full(struct disk_file *file, void *data, size_t size, uint64_t offset);
 /*

@@ -165,6 +165,12 @@ int disk_size(struct disk_file *file, uint64_t *ret)
 	return file->disk->ops->size(file, ret);
 }
 
+void disk_read_ahead(struct disk_file *file, uint64_t offset, uint64_t size)
+{
+	if (file->disk->ops->read_ahead)
+		file->disk->ops->read_ahead(file, offset, size);
+}
+
 uint64_t disk_next_data(struct disk_file *file, uint64_t offset)
 {
 	const struct disk_ops *ops = file->disk->ops;

@@ -14,13 +14,18 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/slice.h"
+#include "base/waiting.h"
 #include "engine/disk/path.h"
 
 enum {
-	READ_LONG = 64 << 10, /* shorter ones gain from the kernel's read-ahead */
+	READ_LONG = 64 << 10,         /* shorter ones gain from the kernel's read-ahead */
+	READ_AHEAD_PIECE = 128 << 10, /* the kernel may ignore the rest of a longer range */
+	QUICK_READ_US = 30,           /* more than a copy from the page cache takes */
+	QUICK_READS_MIN = 32,
 	RESERVE_PIECE = 64 << 10,
 };
 
@@ -130,6 +135,7 @@ static int read_direct(const struct posix_file *file, uint8_t *data, size_t size
 {
 	const size_t slice = posix_share_slice(posix_disk_of(file->base.disk));
 
+	waiting_for_disk();
 	*ret = 0;
 	while (*ret < size) {
 		const size_t wanted = size - *ret < slice ? size - *ret : slice;
@@ -142,6 +148,27 @@ static int read_direct(const struct posix_file *file, uint8_t *data, size_t size
 			break;
 	}
 	return 0;
+}
+
+/*
+ * Announces the wait, so that other threads can send their reads to the device meanwhile. That costs
+ * more than a read from the page cache, so it stops while all reads are quick.
+ */
+static int read_buffered(const struct posix_file *file, void *data, size_t size, uint64_t offset,
+			 size_t *ret)
+{
+	atomic_uint *quick_reads = &posix_disk_of(file->base.disk)->quick_reads;
+	const bool may_wait = atomic_load(quick_reads) < QUICK_READS_MIN;
+
+	if (may_wait)
+		waiting_for_disk();
+	const uint64_t start_us = clock_now_us();
+	const int r = fd_read_at(file->fd, data, size, offset, ret);
+	if (clock_now_us() - start_us > QUICK_READ_US)
+		atomic_store(quick_reads, 0);
+	else if (may_wait)
+		atomic_fetch_add(quick_reads, 1);
+	return r;
 }
 
 static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t offset, size_t *ret)
@@ -157,7 +184,16 @@ static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t 
 		if (read_direct(file, data, size, offset, ret) == 0)
 			return 0;
 	}
-	return fd_read_at(file->fd, data, size, offset, ret);
+	return read_buffered(file, data, size, offset, ret);
+}
+
+static void posix_read_ahead(struct disk_file *base, uint64_t offset, uint64_t size)
+{
+	for (uint64_t done = 0, piece; done < size; done += piece) {
+		piece = size - done < READ_AHEAD_PIECE ? size - done : READ_AHEAD_PIECE;
+		(void)posix_fadvise(posix_file_of(base)->fd, (off_t)(offset + done), (off_t)piece,
+				    POSIX_FADV_WILLNEED);
+	}
 }
 
 static int posix_size(struct disk_file *base, uint64_t *ret)
@@ -379,6 +415,7 @@ static const struct disk_ops posix_ops = {
 	.commit = posix_commit,
 	.flush = posix_flush,
 	.size = posix_size,
+	.read_ahead = posix_read_ahead,
 	.next_data = posix_next_data,
 	.truncate = posix_truncate,
 	.reserve = posix_reserve,

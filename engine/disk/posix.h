@@ -39,6 +39,7 @@ struct posix_disk {
 	bool copies_on_write;     /* btrfs: overwrites allocate unless the file is NOCOW */
 	struct disk_rings *rings; /* NULL: workers only */
 	struct disk_workers *workers;
+	atomic_uint quick_reads; /* in a row; see read_buffered() */
 	const struct clock *clock;
 	atomic_uint_least64_t shared_until_ms; /* share.c */
 };

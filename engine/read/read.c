@@ -13,6 +13,7 @@
 #include "engine/core.h"
 #include "engine/part/block_sums.h"
 #include "engine/part/list.h"
+#include "engine/prefetch.h"
 #include "engine/remote/inherited_parts.h"
 #include "engine/retention.h"
 #include "engine/tier.h"
@@ -339,18 +340,27 @@ static int read_in_page(const struct source *source, uint64_t offset, uint8_t *d
 	return 0;
 }
 
+/* Whether the part has checksums for its blocks before END. */
+static bool has_block_sums(const struct source *source, uint64_t end)
+{
+	if (end > source->readable - source->readable % PART_PAGE_SIZE)
+		return false;
+	return source->sealed ? source->sealed->blocks != NULL
+			      : source->part->wal->sums->blocks != NULL;
+}
+
 /* Whether a read should take only its blocks. Reads near each other gain more from the cache. */
 static bool wants_blocks(const struct source *source, uint64_t offset, size_t size)
 {
-	const struct part *part = source->part;
 	const struct page_key key = key_of(source, offset / PART_PAGE_SIZE);
 
-	if (source->remote || source->flags & ENGINE_READ_DISK || size > PART_PAGE_SIZE / 2 ||
-	    offset + size > source->readable - source->readable % PART_PAGE_SIZE)
+	if (source->remote || source->flags & ENGINE_READ_DISK ||
+	    !has_block_sums(source, offset + size))
 		return false;
-	if (source->sealed ? !source->sealed->blocks : !part->wal->sums->blocks)
-		return false;
-	return page_cache_is_isolated(segment_engine(source->segment)->cache, &key);
+	if (source->flags & ENGINE_READ_BLOCKS)
+		return size < READ_AROUND_SIZE;
+	return size <= PART_PAGE_SIZE / 2 &&
+	       page_cache_is_isolated(segment_engine(source->segment)->cache, &key);
 }
 
 /* Reads and verifies the blocks of a range. On false, the caller reads whole pages to find out why. */
@@ -653,4 +663,44 @@ int engine_read(struct engine *e, struct engine_segment *segment, void *data, si
 		*ret += piece;
 	}
 	return r == 0 && *ret == 0 && size > 0 ? check_end(segment, offset, err) : r;
+}
+
+/* FROM and TO are offsets in the part. */
+static void read_ahead_source(const struct source *source, uint64_t from, uint64_t to)
+{
+	struct disk_file *file = source->sealed ? source->sealed->data : source->part->wal->file;
+	const uint64_t unit = has_block_sums(source, to) ? DISK_BLOCK_SIZE : PART_PAGE_SIZE;
+
+	from -= from % unit;
+	to = (to + unit - 1) / unit * unit;
+	if (file) /* otherwise the part is evicted */
+		disk_read_ahead(file, from, (to < source->readable ? to : source->readable) - from);
+}
+
+void engine_read_ahead(struct engine_segment *segment, uint64_t from, uint64_t to)
+{
+	struct engine *e = segment_engine(segment);
+
+	while (from < to && segment_load_parts(segment, NULL) == 0) {
+		struct source source;
+		size_t buffered;
+		uint8_t byte;
+
+		segment_lock(segment);
+		const bool found = segment->state != SEGMENT_REMOVED && from < segment->length &&
+				   locate(segment, from, &byte, 1, 0, &source, &buffered) == 0 &&
+				   buffered == 0;
+		segment_unlock(segment);
+		if (!found)
+			return;
+		struct part *part = source.part;
+		if (part->wal ||
+		    (part->location != ENGINE_ABSENT &&
+		     part_acquire_sealed(e, &segment->uuid, part, NULL, &source.sealed) == 0))
+			read_ahead_source(&source, from - part->start, to - part->start);
+		if (source.sealed)
+			part_release_sealed(e, part, source.sealed);
+		from = part->start + source.readable;
+		part_unref(part);
+	}
 }

@@ -62,8 +62,8 @@ static void begin_wait(void *arg)
 
 void request_observe_waits(struct fs_request *request)
 {
-	static const struct waiting_observer observer = {.begin = begin_wait,
-							 .is_abandoned = is_gone};
+	static const struct waiting_observer observer = {
+		.begin = begin_wait, .is_abandoned = is_gone, .for_disk = workers_block};
 	waiting_observe(&observer, request);
 }
 

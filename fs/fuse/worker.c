@@ -405,7 +405,8 @@ static void begin_wait(void *arg)
 
 void workers_observe_waits(void)
 {
-	static const struct waiting_observer observer = {.begin = begin_wait};
+	static const struct waiting_observer observer = {.begin = begin_wait,
+							 .for_disk = workers_block};
 	waiting_observe(&observer, NULL);
 }
 
