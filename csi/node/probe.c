@@ -23,7 +23,9 @@ static int decode(yajl_val stats, struct probe *probe)
 	probe->quota = json_get_uint(stats, "quota_bytes");
 	probe->lossless = json_has_text(cloud, "durability", "cloud");
 	probe->fenced = json_has_text(cloud, "state", "fenced");
-	(void)snprintf(probe->reason, PROBE_REASON_SIZE, "%s", json_get_text(worst, "reason"));
+	if (!json_has_text(worst, "reason", "metadata_remote")) /* that follows every move */
+		(void)snprintf(probe->reason, PROBE_REASON_SIZE, "%s",
+			       json_get_text(worst, "reason"));
 	if (worst)
 		(void)reterr_set(&probe->trouble, -EIO, "%s%s%s", json_get_text(worst, "text"),
 				 *cause ? ": " : "", cause);

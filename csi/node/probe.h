@@ -14,7 +14,7 @@ struct probe {
 	bool lossless;                  /* durability=cloud is in force */
 	bool fenced;                    /* another store has taken over */
 	struct reterr trouble;          /* the worst reason of its health, if it has one */
-	char reason[PROBE_REASON_SIZE]; /* the name of that reason, or "" */
+	char reason[PROBE_REASON_SIZE]; /* its name if it deserves an event, or "" */
 };
 
 /* Blocks while the daemon hangs. */

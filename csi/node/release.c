@@ -76,7 +76,7 @@ int release_step(struct attachment *a, struct reterr *err)
 	/* First: the daemon can release even if a full disk keeps the record from changing. */
 	attachment_stop(a);
 	int r = record_has_pod(&a->record) ? attachment_move(a, RECORD_RELEASING, err) : 0;
-	if (a->task != TASK_NONE)
+	if (a->record.state == RECORD_RELEASING && a->task != TASK_NONE)
 		launcher_hold_node(&a->launcher);
 	if (r == 0 && a->task != TASK_NONE && remote_has_ended(&a->remote))
 		r = collect(a, err);

@@ -67,9 +67,9 @@ def test_an_evicted_pod_reports_an_outage_and_ends_only_after_the_release(cluste
     assert (annotations["csi.protofs/claim"], annotations[AUTOSCALER + "daemonset-pod"]) == (claim, "true")
     os.kill(*node.supervisors(), signal.SIGTERM)
 
-    server.fault("status", method="PUT", status=403, code="AccessDenied", times=None)
+    server.fault("status", method="PUT", status=500, code="InternalError", times=None)
     write(app.dir / "file", b"first", sync=True)
-    assert "AccessDenied" in cluster.event("VolumeUnhealthy")
+    assert "InternalError" in cluster.event("VolumeUnhealthy")
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}/metrics", timeout=PATIENCE) as page:
         assert b'protofs_health{state="degraded"} 1' in page.read()
     server.clear()
@@ -77,7 +77,7 @@ def test_an_evicted_pod_reports_an_outage_and_ends_only_after_the_release(cluste
     assert {(event["reason"], event["type"], event["involvedObject"]["name"]) for event in cluster.api.events} == {
         ("VolumeUnhealthy", "Warning", app.name), ("VolumeHealthy", "Normal", app.name)}
 
-    server.fault("status", method="PUT", status=403, code="AccessDenied", times=None)
+    server.fault("status", method="PUT", status=500, code="InternalError", times=None)
     write(app.dir / "file", b"last", sync=True)
     call = node.begin("NodeUnpublishVolume", **app.target)
     wait_for(lambda: annotations.get(AUTOSCALER + "safe-to-evict") == "false", "the node to be held")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from csi_lib import PROTOFS_CSI, Driver, capability
 from kube_api import KubeApi
-from lib import check_output, children_of, detach, exe_of, mounted_below, next_number, temporary_dir, wait_for
+from lib import PROTOFS, check_output, children_of, detach, exe_of, mounted_below, next_number, temporary_dir, wait_for
 
 POD_TEMPLATE = {"metadata": {"namespace": "protofs", "labels": {"app": "volume"}},
                 "spec": {"serviceAccountName": "plain", "enableServiceLinks": False, "terminationGracePeriodSeconds": 1 << 32,
@@ -56,13 +56,14 @@ class Node(Driver):
         for pid in self.supervisors():
             with contextlib.suppress(OSError):
                 found += children_of(pid)
-        return found
+        return [pid for pid in found if exe_of(pid) == os.path.realpath(PROTOFS)]
 
     def files(self, pattern):
         return [Path(path) for path in glob.glob(f"{self.state}/{pattern}")]
 
     def kill_volumes(self) -> None:
         """As the end of their containers: the applications keep their dead mounts."""
+        wait_for(lambda: len(self.supervisors()) <= len(glob.glob(f"{self.root}/run/*/socket")), "supervisors that are exiting")
         end_all(self.supervisors() + self.daemons(), signal.SIGKILL)
 
     def power_off(self):
