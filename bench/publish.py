@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import chart
+import model_disk
 import timeline
 from host import TOP
 from report import mark
@@ -24,8 +25,10 @@ Row = dict[str, Any]  # as in the JSON
 # The last row of each group: a group that has it was not cut short.
 LAST_ROWS = {"tree": "tree-read", "fio": "fio-randwrite", "bucket": "bucket-sqlite-reused", "distant": "distant-scan", "soak": "soak-",
              "database-commits": "database-overwrite-p99", "database-pgbench": "database-request-getxattr",
-             "pgbench": "pgbench-load", "pgbench-bucket": "pgbench-zstd", "amplification": "amplification-written"}
-CHART_GROUPS = ("tree", "fio", "database-commits", "database-pgbench", "distant")
+             "pgbench": "pgbench-load", "pgbench-bucket": "pgbench-zstd", "amplification": "amplification-written",
+             "gp3-files": "gp3-read", "gp3-beside": "gp3-beside-gc", "gp3-aging": "gp3-table-gc"}
+GP3_GROUPS = ("gp3-files", "gp3-aging", "gp3-beside")
+CHART_GROUPS = ("tree", "fio", "database-commits", "database-pgbench", "distant", *GP3_GROUPS)
 SIDES = {"mount": "protofs", "passthrough": "passthrough", "ext4": "ext4"}  # their titles
 
 
@@ -42,14 +45,15 @@ class Run:
 
     def add(self, found: dict[str, Any], force: bool) -> None:
         machine = found["machine"]
-        keys = ("version", "cpu", "cpus", "kernel", "loop_device", *([] if force else ["commit"]))
+        on_model = found["groups"] and set(found["groups"]) <= set(GP3_GROUPS)  # which has its own ext4
+        keys = ("version", "cpu", "cpus", "kernel", *([] if on_model else ["loop_device"]), *([] if force else ["commit"]))
         identity = {key: machine[key] for key in keys} | {"scale": found["scale"]}
         for key, value in self.identity.items():
-            if identity[key] != value:
+            if identity.get(key, value) != value:
                 raise Unusable(f"it belongs to another run: {key} is {identity[key]}, not {value}")
-        if machine["file_system"] != "ext4" or not machine["journal"]:
+        if not on_model and (machine["file_system"] != "ext4" or not machine["journal"]):
             raise Unusable("it was not measured on ext4 with a journal; use --ext4, or such a directory as --dir")
-        self.identity = identity
+        self.identity |= identity
         self.groups.update(found["groups"])
         for group in set(found["groups"]) - {"soak"}:  # one soak run does not make up for another
             self.failures.pop(group, None)
@@ -107,13 +111,24 @@ def machine_text(run: Run) -> str:
     return f"Version {known['version']}, {known['cpus']} cores of {known['cpu']}, Linux {known['kernel']}{scale}"
 
 
+def gp3_rows(run: Run) -> tuple[list[Row], list[Row]]:
+    """Those that are relative to ext4, and those that are relative to SQLite alone."""
+    beside = run.select("gp3-beside")
+    return [row for row in run.select("gp3") if row not in beside], beside
+
+
 def draw_chart(run: Run) -> str:
+    def bars(series: int, rows: list[Row]) -> dict[str, list[chart.Bar]]:
+        return {row["what"]: [chart.Bar(series, row["value"], median(row))] for row in rows if not row["at_most"]}
+
     local = [versus(row, "ext4") for row in run.select("tree", "fio", "database-overwrite", "database-pgbench", "pgbench")]
-    files = {row["what"]: [chart.Bar(0, row["value"], median(row))] for row in local if not row["at_most"]}
+    modelled, beside = gp3_rows(run)
     requests = [row for row in run.select("distant") if "bare" in row["rates"]]
     distant = {row["what"]: [chart.Bar(2, 1 / row["value"], mark(row["settled"]) + milliseconds(row, "cloud"))] for row in requests}
     bare = {row["unit"]: f"a bare {row['unit'][:-1]} takes {milliseconds(row, 'bare')}" for row in reversed(requests)}
-    panels = [chart.Panel("Speed of protofs, relative to the default ext4 below it", "ext4", {}, files),
+    panels = [chart.Panel("Speed of protofs on a fast local disk, relative to the default ext4 below it", "ext4", {}, bars(0, local)),
+              chart.Panel(f"The same on {model_disk.DESCRIPTION}", "ext4", {}, bars(1, modelled)),
+              chart.Panel("SQLite on that model beside bulk work, relative to its speed alone", "alone", {}, bars(1, beside)),
               chart.Panel("With the bucket 25 ms away, relative to one bare request", "one request",
                           {2: ", ".join(reversed(bare.values()))}, distant)]
     return chart.draw([panel for panel in panels if panel.rows],
@@ -211,9 +226,19 @@ def distant_passage(run: Run) -> str:
     return rows_table(["result", "relative"], run.select("distant"), cells)
 
 
+def gp3_passage(run: Run) -> str:
+    def cells(row: Row) -> list[str]:
+        return [number(row["rates"]["mount"]) + (" MiB" if row["operation"] == "MiB" else ""), ratio_to("ext4", row)]
+
+    modelled, beside = gp3_rows(run)
+    return (rows_table(["per second", "to ext4"], modelled, cells) + "\n\n" +
+            table(["SQLite commits", "to their rate alone"], [[row["what"], median(row)] for row in beside]))
+
+
 PASSAGES: dict[str, tuple[Callable[[Run], str], tuple[str, ...]]] = {  # and the groups that each needs
     "files": (files_passage, ("tree", "fio", "bucket")),
     "database": (database_passage, ("database-commits", "database-pgbench")),
+    "gp3": (gp3_passage, GP3_GROUPS),
     "sustained": (sustained_passage, ("pgbench", "pgbench-bucket", "amplification")),
     "soak": (soak_passage, ("soak",)),
     "distant": (distant_passage, ("distant",))}
@@ -228,7 +253,8 @@ def passages_of(run: Run, force: bool) -> dict[str, str]:
         gaps = run.gaps(groups)
         if gaps and not force:
             raise Unusable(f"the passage {name} needs {', '.join(groups)}: " + "; ".join(f"{gap} {why}" for gap, why in gaps.items()))
-        found[name] = (f"{passage(run)}\n\n{machine_text(run)}; a default ext4{' on a loop device' if run.identity['loop_device'] else ''}."
+        disk = f" on {model_disk.DESCRIPTION}" if name == "gp3" else " on a loop device" if run.identity["loop_device"] else ""
+        found[name] = (f"{passage(run)}\n\n{machine_text(run)}; a default ext4{disk}."
                        + (f"\n**Failed or not measured:** {', '.join(gaps)}." if gaps else ""))
     if not found:
         raise Unusable(f"nothing to publish; measure some of the groups {', '.join(LAST_ROWS)}")

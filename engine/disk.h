@@ -124,8 +124,12 @@ struct disk_ops {
 	void (*free)(struct disk *disk);
 	union {
 		void (*reserved[16])(void);
-		/* Optional. Starts to read the range into the cache that serves short reads. */
-		void (*read_ahead)(struct disk_file *file, uint64_t offset, uint64_t size);
+		struct {
+			/* Optional. Starts to read the range into the cache that serves short reads. */
+			void (*read_ahead)(struct disk_file *file, uint64_t offset, uint64_t size);
+			/* Optional. Admits SIZE bytes of bulk work, and returns how long they should wait. */
+			uint64_t (*pace_ms)(struct disk *disk, uint64_t size);
+		};
 	};
 };
 

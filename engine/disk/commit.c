@@ -263,7 +263,10 @@ int posix_commit(struct disk *disk, struct disk_job *jobs, size_t count)
 	int first = 0;
 	for (size_t done = 0; done < count;) {
 		size_t some = count - done < JOBS_MAX ? count - done : JOBS_MAX;
+		const struct posix_use use =
+			posix_share_begin(posix_disk_of(disk), jobs + done, some);
 		run_round(posix_disk_of(disk), jobs + done, some);
+		posix_share_end(posix_disk_of(disk), &use);
 		done += some;
 	}
 	for (size_t i = 0; i < count && first == 0; i++)
@@ -273,5 +276,11 @@ int posix_commit(struct disk *disk, struct disk_job *jobs, size_t count)
 
 int posix_flush(struct disk_file *file)
 {
-	return posix_file_flush(posix_file_of(file));
+	struct posix_disk *disk = posix_disk_of(file->disk);
+	const struct posix_use use = posix_share_begin_transfer(
+		disk, atomic_exchange(&posix_file_of(file)->buffered, 0));
+
+	const int r = posix_file_flush(posix_file_of(file));
+	posix_share_end(disk, &use);
+	return r;
 }

@@ -171,10 +171,9 @@ static int read_buffered(const struct posix_file *file, void *data, size_t size,
 	return r;
 }
 
-static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t offset, size_t *ret)
+static int read_file(const struct posix_file *file, void *data, size_t size, uint64_t offset,
+		     size_t *ret)
 {
-	const struct posix_file *file = posix_file_of(base);
-
 	if (file->once_fd >= 0 && is_long_and_aligned(data, size, offset)) {
 		/*
 		 * Any error falls back to a buffered read. O_DIRECT cannot resume after a short
@@ -185,6 +184,16 @@ static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t 
 			return 0;
 	}
 	return read_buffered(file, data, size, offset, ret);
+}
+
+static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t offset, size_t *ret)
+{
+	struct posix_disk *disk = posix_disk_of(base->disk);
+	const struct posix_use use = posix_share_begin_transfer(disk, size);
+
+	const int r = read_file(posix_file_of(base), data, size, offset, ret);
+	posix_share_end(disk, &use);
+	return r;
 }
 
 static void posix_read_ahead(struct disk_file *base, uint64_t offset, uint64_t size)
@@ -405,6 +414,7 @@ static void posix_free(struct disk *base)
 	disk_workers_free(disk->workers);
 	fd_close(&disk->lock_fd);
 	fd_close(&disk->dir_fd);
+	mutex_done(&disk->pacer_lock);
 	free(disk);
 }
 
@@ -416,6 +426,7 @@ static const struct disk_ops posix_ops = {
 	.flush = posix_flush,
 	.size = posix_size,
 	.read_ahead = posix_read_ahead,
+	.pace_ms = posix_pace_ms,
 	.next_data = posix_next_data,
 	.truncate = posix_truncate,
 	.reserve = posix_reserve,
@@ -494,6 +505,7 @@ int disk_posix_open(const char *dir, enum disk_path path, struct reterr *err, st
 	disk->dir_fd = -1;
 	disk->lock_fd = -1;
 	disk->clock = clock_system();
+	mutex_init(&disk->pacer_lock, "engine.pacer");
 	int r = posix_setup(disk, dir, path, err);
 	if (r < 0) {
 		posix_free(&disk->base);

@@ -6,7 +6,7 @@
  *   volume.c   the volume id, which detects snapshots and clones
  *   commit.c   parallel writes, then one flush per file
  *   write.c    short, interrupted and failed writes and flushes
- *   share.c    slicing long I/O in favour of short commits
+ *   share.c    slicing and pacing long I/O in favour of short commits
  *   uring.c    submission through io_uring
  *   threads.c  submission through a worker pool
  *
@@ -23,7 +23,9 @@
 #include <protofs/clock.h>
 
 #include "base/hash.h"
+#include "base/lock.h"
 #include "engine/disk.h"
+#include "engine/disk/pacer.h"
 
 struct disk_workers;
 struct disk_rings;
@@ -42,6 +44,8 @@ struct posix_disk {
 	atomic_uint quick_reads; /* in a row; see read_buffered() */
 	const struct clock *clock;
 	atomic_uint_least64_t shared_until_ms; /* share.c */
+	struct mutex pacer_lock;
+	struct pacer pacer;
 };
 
 struct posix_file {
@@ -55,6 +59,7 @@ struct posix_file {
 	atomic_bool direct_refused;
 	/* The file may have changes that need a flush. */
 	atomic_bool unflushed;
+	atomic_uint_least64_t buffered; /* bytes written to the page cache since the last flush */
 };
 
 static inline struct posix_disk *posix_disk_of(struct disk *disk)
@@ -118,6 +123,19 @@ enum { POSIX_SHARE_SLICE = 256 << 10 };
 void posix_share_note(struct posix_disk *disk, const struct disk_job *job);
 /* The current limit on the size of one request: POSIX_SHARE_SLICE or SIZE_MAX. */
 size_t posix_share_slice(const struct posix_disk *disk);
+
+/* A use of the device, as the pacer sees it. Each is passed to posix_share_end(). */
+struct posix_use {
+	uint64_t long_size; /* 0 unless it includes a long transfer */
+	enum { POSIX_NO_COMMIT, POSIX_SHORT_COMMIT, POSIX_BULK_COMMIT } commit;
+	uint64_t began_us;
+};
+
+struct posix_use posix_share_begin(struct posix_disk *disk, const struct disk_job *jobs,
+				   size_t count);
+struct posix_use posix_share_begin_transfer(struct posix_disk *disk, uint64_t size);
+void posix_share_end(struct posix_disk *disk, const struct posix_use *use);
+uint64_t posix_pace_ms(struct disk *base, uint64_t size);
 
 /* ---- lock.c ---- */
 

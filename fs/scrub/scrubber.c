@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/backoff.h"
 #include "base/clock.h"
@@ -22,6 +23,7 @@
 #include "base/periodic.h"
 #include "engine/age.h"
 #include "engine/damage.h"
+#include "engine/pace.h"
 #include "fs/scrub/record.h"
 
 enum {
@@ -29,8 +31,8 @@ enum {
 	MINUTE_MS = 60000,
 	HEAL_PAUSE_MAX_MS = 24 * 60 * MINUTE_MS,
 	STEP_SIZE = 1 << 20,
-	BYTES_PER_SECOND = 32 << 20,
-	REST_FACTOR = 3,       /* a slow or busy disk serves the scrub a quarter of the time */
+	BYTES_PER_SECOND = 32 << 20, /* leaves the disk and the CPU to readers, too */
+	REST_FACTOR = 3,       /* a slow or busy network serves the scrub a quarter of the time */
 	BUCKET_TRIES_MAX = 60, /* each waits a second longer: half an hour in all */
 };
 
@@ -206,11 +208,13 @@ static void end_pass(struct scrubber *scrubber, const struct scrub_pass *pass)
 	}
 }
 
-static uint64_t rest_ms(uint64_t bytes, uint64_t took_ms)
+static uint64_t rest_ms(struct scrubber *scrubber, bool remote, uint64_t bytes, uint64_t began_ms)
 {
-	const uint64_t by_rate = bytes * 1000 / BYTES_PER_SECOND, by_time = took_ms * REST_FACTOR;
+	const uint64_t took_ms = clock_now_ms() - began_ms;
+	const uint64_t yield_ms = remote ? took_ms * REST_FACTOR
+					 : engine_pace_ms(scrubber->options.engine, bytes);
 
-	return by_rate > took_ms + by_time ? by_rate - took_ms : by_time;
+	return MAX(bytes * 1000 / BYTES_PER_SECOND, took_ms + yield_ms) - took_ms;
 }
 
 /* Takes one step of PASS, and returns how long to rest. */
@@ -242,7 +246,8 @@ static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool 
 	}
 	if (!done)
 		return (scrubber->failures + UINT64_C(1)) * 1000;
-	return rest_ms(pass.result.verified - verified, clock_now_ms() - began_ms);
+	return rest_ms(scrubber, pass.phase == SCRUB_BUCKET, pass.result.verified - verified,
+		       began_ms);
 }
 
 /* ---- The thread ----------------------------------------------------------------------------- */
@@ -286,7 +291,7 @@ static bool heal_range(struct scrubber *scrubber, const struct segment_range *ra
 		    found.repaired + found.verified == 0)
 			segment = NULL;
 		if (!periodic_sleep(scrubber->worker,
-				    rest_ms(ENGINE_PAGE_SIZE, clock_now_ms() - began_ms)))
+				    rest_ms(scrubber, true, ENGINE_PAGE_SIZE, began_ms)))
 			return false;
 	}
 	return true;

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "engine/pace.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/view_access.h"
@@ -57,7 +58,9 @@ static int wal_file_read(struct fs_request *request, uint64_t handle, int flags,
 		return -ESTALE;
 	if (handle)
 		leases_renew(wal_leases(request), handle);
-	return segment_file_read(request, segment, flags, true, data, size, offset, ret);
+	const int r = segment_file_read(request, segment, flags, true, data, size, offset, ret);
+	engine_pace(request->engine, ret->size); /* the reader is a backup or a scrub */
+	return r;
 }
 
 static int wal_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)

@@ -9,11 +9,11 @@
 #include <string.h>
 
 #include "base/backoff.h"
-#include "base/clock.h"
 #include "base/periodic.h"
 #include "cloud/read/download.h"
 #include "engine/download.h"
 #include "engine/locate.h"
+#include "engine/pace.h"
 #include "engine/resident.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -25,7 +25,6 @@ enum {
 	RETRY_FIRST_MS = 1000,
 	RETRY_MAX_MS = 60 * 1000,
 	RETRY_DAMAGE_MAX_MS = 3600 * 1000, /* each attempt pays for the corrupt objects */
-	YIELD_MAX_MS = 200,
 };
 
 struct downloader {
@@ -38,27 +37,9 @@ struct downloader {
 	atomic_uint_least64_t pending, downloaded; /* bytes */
 
 	/* The worker's. */
-	uint64_t returned_ms; /* when the engine began to write the last piece */
-	uint64_t commits;
 	uint64_t pause_ms;
 	int logged; /* the error of the last pass */
 };
-
-/* While others commit, the download leaves them the disk for as long as it has just used it. */
-static uint64_t yield_ms(struct downloader *downloader)
-{
-	const uint64_t used_ms = clock_now_ms() - downloader->returned_ms;
-	const uint64_t before = downloader->commits;
-	struct engine_stats stats;
-
-	if (used_ms == 0)
-		return 0;
-	engine_stats(downloader->engine, &stats);
-	downloader->commits = stats.commits;
-	if (stats.commits == before)
-		return 0;
-	return used_ms < YIELD_MAX_MS ? used_ms : YIELD_MAX_MS;
-}
 
 static int read_paced(struct remote_reader *reader, const struct uuid *segment, void *data,
 		      size_t size, uint64_t offset, size_t *ret, struct reterr *err)
@@ -66,10 +47,10 @@ static int read_paced(struct remote_reader *reader, const struct uuid *segment, 
 	struct downloader *downloader = (struct downloader *)reader;
 	struct store_cloud *cloud = downloader->cloud;
 
-	if (downloader->worker && !periodic_sleep(downloader->worker, yield_ms(downloader)))
+	if (downloader->worker &&
+	    !periodic_sleep(downloader->worker, engine_pace_ms(downloader->engine, size)))
 		return -ECANCELED;
 	const int r = cloud_download_read(cloud->blocks, segment, data, size, offset, ret, err);
-	downloader->returned_ms = clock_now_ms();
 	if (r == 0)
 		atomic_store(&downloader->state, CLOUD_DOWNLOAD_RUNNING);
 	corruption_note(&cloud->corruption, segment, offset, size, r, err);
@@ -124,7 +105,6 @@ static int download_all(struct downloader *downloader, struct reterr *err)
 	struct engine_segment *segment = NULL;
 	int result = 0;
 
-	downloader->returned_ms = clock_now_ms();
 	cloud_download_set_running(downloader->cloud->blocks, true);
 	while ((result == 0 || result == -EBADMSG) &&
 	       (segment = segment_after(downloader->engine, segment))) {

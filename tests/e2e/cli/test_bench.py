@@ -354,6 +354,8 @@ def test_a_passage_is_published_whole_or_not_at_all():
                  result(f"{base}/loss", ["tree-append-8", "fio-randwrite"], 0.5, settled=False, verdict="MISS"),
                  result(f"{base}/bytes", ["pgbench-zstd", "amplification-written"], 3, unit="KiB", at_most=True),
                  result(f"{base}/distant", ["distant-read", "distant-scan"], 2, unit="PUTs", at_most=True),
+                 result(f"{base}/gp3", ["gp3-read", "gp3-table-gc", "gp3-beside-gc"], 0.75, journal=False,
+                        groups=["gp3-files", "gp3-aging", "gp3-beside"]),
                  result(f"{base}/soak", ["soak-throughput"], 1, what="scale 5: rate", unit="/s", verdict="MISS", thirds=[300, 200, 100],
                         series={"mount": [[300, 2], [600, 1]]})]
         failed = result(f"{base}/failed", ["tree-read"], 1, error="no room")
@@ -375,9 +377,11 @@ def test_a_passage_is_published_whole_or_not_at_all():
         for line in ("| <tree-append> | 1,230 | 2.00 | 2.00-2.00 | 4.00 | 7.00 | 2.00 |\n", "Version 1.2.3", "## Tuning",
                      "| <tree-append-8> | 1,230 | **≈0.50** | 0.50-0.50 |", "| <pgbench-p99> | 0.81 ms | 4.00 ms | 2.00 ms |",
                      "| <pgbench-zstd> | 3.00 KiB | | | | |\n", "| <distant-read> | 50 ms | 2.00 PUTs |\n",
+                     "| <gp3-read> | 1,230 | **0.75** |\n", "| <gp3-beside-gc> | 0.75 |\n", "ext4 on a model of",
                      "| scale 5, 10 min |", "| rate | 300 /s | 200 /s | 100 /s | **no** | 500 /s |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
-        check_in(">2.00<", read_text(f"{base}/docs/speed.svg"), "the README's chart")
+        for label in ">2.00<", "on a model of", ">0.75<":
+            check_in(label, read_text(f"{base}/docs/speed.svg"), "the README's chart")
         check_in(">10 min<", read_text(f"{base}/docs/soak.svg"), "the chart over time")
         win, loss, *_ = (bar.attrib for bar in ElementTree.parse(f"{base}/docs/speed.svg").findall("{*}rect[@class='s0']"))
         check_eq(win["width"], loss["width"], "the bars of twice and half the speed")

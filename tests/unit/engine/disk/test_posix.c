@@ -653,6 +653,40 @@ START_TEST(test_long_writes_leave_room_for_short_commits)
 }
 END_TEST
 
+START_TEST(test_only_short_commits_of_a_log_are_reported_to_the_pacer)
+{
+	char *data = pattern(LONG_SIZE);
+	struct disk_file *log = create("log", DISK_DIRECT), *plain = create("plain", 0);
+	struct disk_file *stream = create("stream", DISK_DIRECT);
+	struct posix_disk *posix = posix_disk_of(disk);
+	const struct iovec iov[] = {{data, BLOCK}, {data, LONG_SIZE}};
+	struct disk_job jobs[] = {{.file = log, .writes = {{&iov[0], 1, 0}}, .write_count = 1},
+				  {.file = stream, .writes = {{&iov[1], 1, 0}}, .write_count = 1}};
+
+	ck_assert_int_eq(disk_flush(log), 0);
+	/* While this lasts, every commit is contended. */
+	const struct posix_use transfer = posix_share_begin_transfer(posix, LONG_SIZE);
+	ck_assert_int_eq(disk_commit(disk, jobs, 2), 0);
+	jobs[1].no_flush = true;
+	ck_assert_int_eq(disk_commit(disk, &jobs[1], 1), 0);
+	ck_assert_int_eq(commit(stream, data, BLOCK, LONG_SIZE), 0);
+	for (int i = 0; i < 2; i++)
+		ck_assert_int_eq(commit(plain, data, BLOCK, 0), 0);
+	ck_assert_uint_eq(posix->pacer.contended_us, 0);
+
+	ck_assert_int_eq(disk_commit(disk, jobs, 1), 0);
+	const uint64_t contended_us = posix->pacer.contended_us;
+	ck_assert_int_eq(disk_commit(disk, jobs, 2), 0);
+	ck_assert_uint_lt(posix->pacer.contended_us, contended_us);
+	posix_share_end(posix, &transfer);
+	ck_assert_uint_eq(posix->pacer.transfers, 0);
+	disk_close(stream);
+	disk_close(plain);
+	disk_close(log);
+	free(data);
+}
+END_TEST
+
 START_TEST(test_a_failed_slice_fails_its_job)
 {
 	char *data = pattern(LONG_SIZE);
@@ -711,6 +745,7 @@ int main(void)
 	tcase_add_test(tests, test_no_fallocate_in_a_hole);
 	tcase_add_loop_test(tests, test_long_writes_leave_room_for_short_commits, 0,
 			    ARRAY_SIZE(paths));
+	tcase_add_test(tests, test_only_short_commits_of_a_log_are_reported_to_the_pacer);
 	tcase_add_test(tests, test_a_failed_slice_fails_its_job);
 	tcase_add_loop_test(tests, test_a_read_in_slices_ends_with_the_file, 0, 3);
 	suite_add_tcase(suite, tests);

@@ -1,0 +1,116 @@
+/* Estimates the capacity of a disk, and admits bulk work at half of it. */
+#include "engine/disk/pacer.h"
+
+#include <stdbool.h>
+#include <sys/param.h>
+
+enum {
+	SECOND_US = 1000000,
+
+	/* Pacing takes five contended commits a second, and ends soon after the last. */
+	COMMIT_WORTH_US = 200000,
+	AHEAD_PACED_US = 700000,
+	AHEAD_MAX_US = 1000000,
+	COMMITS_PER_BULK_COMMIT = 2, /* such as the fsync of the file's directory */
+
+	/* A sample is exact only if it ends while no transfer is in flight. */
+	SAMPLE_US = 50000,
+	SAMPLE_MAX_US = 150000,
+	SAMPLE_SIZE = 16 << 20, /* ends a sample early on a fast disk */
+
+	/* A moving average takes one part in so many from a new value. */
+	LATENCY_WEIGHT = 32,
+	SATURATED_WEIGHT = 16,
+	BURST_WEIGHT = 512,
+
+	BURST_FACTOR_MAX = 8, /* the most by which the estimate may be below a sample */
+	CATCH_UP_US = 10000,  /* work that has overslept keeps this much of its share */
+};
+
+static uint64_t average(uint64_t mean, uint64_t value, unsigned weight)
+{
+	return (mean * (weight - 1) + value + weight / 2) / weight;
+}
+
+/* Whether the contended commits took half as long again as the others. */
+static bool is_saturated(const struct pacer *pacer)
+{
+	return 2 * pacer->sample.commits_us > 3 * pacer->sample.commits * pacer->latency_us;
+}
+
+static void estimate_capacity(struct pacer *pacer)
+{
+	const uint64_t speed = pacer->sample.bytes * SECOND_US / MAX(pacer->sample.busy_us, 1);
+	const uint64_t known = pacer->capacity;
+	const bool saturated = is_saturated(pacer);
+
+	if (known > 0 && speed > known) {
+		const uint64_t raised =
+			average(known, speed, saturated ? SATURATED_WEIGHT : BURST_WEIGHT);
+		pacer->capacity = MAX(raised, speed / BURST_FACTOR_MAX);
+	} else if (saturated) {
+		/* One slow sample may be a stall, so it takes two to lower the estimate. */
+		const uint64_t lowered = MAX(speed, pacer->speed);
+		pacer->capacity = known > 0 ? MIN(lowered, known) : lowered;
+	}
+	pacer->speed = speed;
+	pacer->sample = (struct pacer_sample){0};
+}
+
+static void count_busy_time(struct pacer *pacer, uint64_t now_us)
+{
+	if (pacer->transfers > 0)
+		pacer->sample.busy_us += now_us - pacer->changed_us;
+	pacer->changed_us = now_us;
+}
+
+void pacer_begin_transfer(struct pacer *pacer, uint64_t now_us)
+{
+	count_busy_time(pacer, now_us);
+	pacer->transfers++;
+}
+
+void pacer_end_transfer(struct pacer *pacer, uint64_t now_us, uint64_t size)
+{
+	struct pacer_sample *sample = &pacer->sample;
+
+	count_busy_time(pacer, now_us);
+	pacer->transfers--;
+	sample->bytes += size;
+	if (pacer->transfers > 0 ? sample->busy_us >= SAMPLE_MAX_US
+				 : sample->busy_us >= SAMPLE_US || sample->bytes >= SAMPLE_SIZE)
+		estimate_capacity(pacer);
+}
+
+void pacer_note_commit(struct pacer *pacer, uint64_t now_us, uint64_t began_us)
+{
+	const uint64_t took_us = now_us - began_us, usual_us = pacer->latency_us;
+
+	if (pacer->transfers > 0 || pacer->changed_us > began_us) {
+		const uint64_t until_us = MAX(pacer->contended_us, now_us) + COMMIT_WORTH_US;
+		pacer->contended_us = MIN(until_us, now_us + AHEAD_MAX_US);
+		pacer->sample.commits++;
+		pacer->sample.commits_us += took_us;
+	} else {
+		pacer->latency_us = usual_us ? average(usual_us, took_us, LATENCY_WEIGHT) : took_us;
+	}
+}
+
+void pacer_note_bulk_commit(struct pacer *pacer)
+{
+	const uint64_t worth_us = (uint64_t)COMMITS_PER_BULK_COMMIT * COMMIT_WORTH_US;
+
+	pacer->contended_us -= MIN(pacer->contended_us, worth_us);
+}
+
+uint64_t pacer_admit_us(struct pacer *pacer, uint64_t now_us, uint64_t size)
+{
+	if (pacer->capacity == 0 || pacer->contended_us <= now_us + AHEAD_PACED_US)
+		return 0;
+	const uint64_t rate = MAX(pacer->capacity / 2, PACER_RATE_MIN);
+	const uint64_t earliest_us = now_us - MIN(now_us, CATCH_UP_US);
+	const uint64_t turn_us = MAX(pacer->admitted_us, earliest_us);
+
+	pacer->admitted_us = MIN(turn_us + size * SECOND_US / rate, now_us + PACER_DELAY_MAX_US);
+	return turn_us > now_us ? turn_us - now_us : 0;
+}

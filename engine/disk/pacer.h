@@ -1,0 +1,49 @@
+/*
+ * Decides how fast bulk work may use a disk while programs commit. It does no I/O and takes no
+ * lock, and time is an input. share.c connects it to a disk.
+ *
+ * A commit is "contended" if a long transfer was in flight beside it. If contended commits take
+ * much longer than the others, the transfers have saturated the disk. Their bytes, divided by the
+ * time for which any was in flight, are then its capacity. At other times that speed may be a
+ * burst, which a cloud disk cannot sustain, so the estimate follows it only slowly.
+ *
+ * While contended commits are frequent, bulk work is admitted at half of the capacity. Time that
+ * the work spends outside its transfers never lowers the estimate.
+ */
+#ifndef PROTOFS_ENGINE_DISK_PACER_H
+#define PROTOFS_ENGINE_DISK_PACER_H
+
+#include <stdint.h>
+
+enum {
+	PACER_RATE_MIN = 16 << 20, /* bytes a second */
+	PACER_DELAY_MAX_US = 500000,
+};
+
+/* All zeros is a new pacer. */
+struct pacer {
+	uint64_t capacity;     /* bytes a second; 0 until transfers have slowed commits */
+	uint64_t speed;        /* of the last sample */
+	uint64_t latency_us;   /* moving average of the commits that were not contended */
+	uint64_t contended_us; /* each contended commit moves this time further ahead */
+	uint64_t admitted_us;  /* the work that has been admitted lasts until then */
+
+	unsigned transfers;  /* in flight */
+	uint64_t changed_us; /* when one last began or ended */
+	struct pacer_sample {
+		uint64_t bytes, busy_us;
+		uint64_t commits, commits_us; /* the contended ones */
+	} sample;
+};
+
+/* NOW_US never decreases from one call to the next. */
+void pacer_begin_transfer(struct pacer *pacer, uint64_t now_us);
+void pacer_end_transfer(struct pacer *pacer, uint64_t now_us, uint64_t size);
+void pacer_note_commit(struct pacer *pacer, uint64_t now_us, uint64_t began_us);
+/* Notes the fsync of a large file. The short commits that come with it are part of the bulk work. */
+void pacer_note_bulk_commit(struct pacer *pacer);
+
+/* Admits SIZE bytes of bulk work, and returns how long they must wait. */
+uint64_t pacer_admit_us(struct pacer *pacer, uint64_t now_us, uint64_t size);
+
+#endif
