@@ -14,6 +14,7 @@
 #include "csi/config.h"
 #include "csi/controller/controller.h"
 #include "csi/identity.h"
+#include "csi/kube/volume_pod.h"
 #include "csi/node/node.h"
 #include "csi/signals.h"
 #include "process/exit_code.h"
@@ -73,10 +74,11 @@ static const struct argp_option options[] = {
 };
 
 struct driver {
-	enum { ROLE_NONE, ROLE_CONTROLLER, ROLE_NODE, ROLE_VOLUME } role;
+	enum { ROLE_NONE, ROLE_CONTROLLER, ROLE_NODE, ROLE_VOLUME, ROLE_CHECK_UNUSED } role;
 	struct csi_config config;
 	const char *key; /* both only for ROLE_VOLUME */
 	bool detach;
+	const char *space; /* only for ROLE_CHECK_UNUSED */
 };
 
 static const char *parse_path(struct argp_state *state, char *path)
@@ -140,6 +142,10 @@ static void parse_role(struct argp_state *state, const char *word, struct driver
 		driver->role = ROLE_NODE;
 	else if (state->arg_num == 0 && strcmp(word, "volume") == 0)
 		driver->role = ROLE_VOLUME;
+	else if (state->arg_num == 0 && strcmp(word, "check-unused") == 0)
+		driver->role = ROLE_CHECK_UNUSED;
+	else if (state->arg_num == 1 && driver->role == ROLE_CHECK_UNUSED && kube_is_name(word))
+		driver->space = word;
 	else
 		argp_error(state, "unexpected argument '%s'", word);
 }
@@ -164,7 +170,10 @@ static void check_complete(struct argp_state *state, const struct driver *driver
 
 	if (driver->role == ROLE_NONE)
 		argp_error(state, "specify controller or node");
-	if (driver->role != ROLE_VOLUME && (!config->socket || !config->state_dir))
+	if (driver->role == ROLE_CHECK_UNUSED && !driver->space)
+		argp_error(state, "check-unused requires the driver's namespace");
+	if ((driver->role == ROLE_CONTROLLER || driver->role == ROLE_NODE) &&
+	    (!config->socket || !config->state_dir))
 		argp_error(state, "--socket and --state-dir are required");
 	if (driver->role == ROLE_NODE && (!config->host || !*config->host || !config->run_dir))
 		argp_error(state, "a node requires --node and --run-dir");
@@ -246,7 +255,8 @@ static const struct argp parser = {
 	.parser = parse_option,
 	.args_doc = "controller --socket PATH --state-dir DIR\n"
 		    "node --socket PATH --state-dir DIR --node NAME --run-dir DIR\n"
-		    "volume --state-dir DIR --run-dir DIR --key KEY",
+		    "volume --state-dir DIR --run-dir DIR --key KEY\n"
+		    "check-unused NAMESPACE",
 	.doc = "Provide protofs filesystems as Kubernetes volumes.\v"
 	       "The Helm chart starts this program. See protofs-csi(8).",
 };
@@ -314,10 +324,27 @@ static int run_node(struct csi_config *config, int stop_fd, struct reterr *err)
 	return r;
 }
 
+static int check_unused(const struct driver *driver, struct reterr *err)
+{
+	struct kube *kube = NULL;
+
+	int r = kube_open(driver->config.service_account, &kube, err);
+	if (r < 0)
+		return r;
+	if (!kube)
+		return reterr_set(err, -EINVAL,
+				  "KUBERNETES_SERVICE_HOST is not set. Run this in a pod");
+	r = volume_pod_check_none(kube, driver->space, err);
+	kube_close(kube);
+	return r;
+}
+
 static int run(struct driver *driver, struct reterr *err)
 {
 	struct csi_config *config = &driver->config;
 
+	if (driver->role == ROLE_CHECK_UNUSED)
+		return check_unused(driver, err);
 	if (driver->detach)
 		inherited_files();
 	CLEANUP(fd_close) int stop_fd = signals_open();

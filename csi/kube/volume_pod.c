@@ -237,3 +237,28 @@ int volume_pod_delete(const struct volume_pod *pod, struct reterr *err)
 		return r == -ENOENT ? 0 : r;
 	return kube_pod_delete(pod->kube, &id, err);
 }
+
+static bool report_in_use(void *err, yajl_val pod)
+{
+	yajl_val metadata = json_get(pod, "metadata");
+	yajl_val annotations = json_get(metadata, "annotations");
+
+	if (!json_get(annotations, "csi.protofs/key"))
+		return false;
+	(void)reterr_set(
+		err, -EBUSY,
+		"the pod %s still serves the claim %s/%s. Stop all applications that have volumes, and wait until the volumes' pods are gone",
+		json_get_text(metadata, "name"),
+		json_get_text(json_get(metadata, "labels"), "csi.protofs/claim-namespace"),
+		json_get_text(annotations, "csi.protofs/claim"));
+	return true;
+}
+
+int volume_pod_check_none(const struct kube *kube, const char *space, struct reterr *err)
+{
+	struct kube_request request = {.metadata_only = true};
+
+	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/pods", space);
+	const int r = kube_search(kube, &request, report_in_use, err, err);
+	return r > 0 ? -EBUSY : r;
+}

@@ -26,4 +26,8 @@ MUST_CHECK int volume_pod_hold_node(const struct volume_pod *pod, struct reterr 
 /* 0 also if there is none. */
 MUST_CHECK int volume_pod_delete(const struct volume_pod *pod, struct reterr *err);
 
+/* -EBUSY, with its claim in ERR, if any volume has a pod in the namespace SPACE. */
+MUST_CHECK int volume_pod_check_none(const struct kube *kube, const char *space,
+				     struct reterr *err);
+
 #endif

@@ -10,6 +10,7 @@ protofs-csi - provide protofs filesystems as Kubernetes volumes
 protofs-csi controller --socket PATH --state-dir DIR
 protofs-csi node --socket PATH --state-dir DIR --node NAME --run-dir DIR
 protofs-csi volume --state-dir DIR --run-dir DIR --key KEY
+protofs-csi check-unused NAMESPACE
 ```
 
 # DESCRIPTION
@@ -28,7 +29,10 @@ its quota: at least 1 MiB, and it can grow while in use. Block volumes and Volum
 	The supervisor of one volume, which *node* starts. It runs the volume's daemon and its release, and exits only after
 	that release. It outlives the driver, and the next driver adopts it. In a pod it ignores SIGTERM, so a drain waits for the upload.
 
-All run the *protofs* in their own directory, or else the one in *PATH*. They log to standard error. SIGTERM and SIGINT stop the
+*check-unused*
+	Fails if a volume still has a pod in _NAMESPACE_. The chart runs it before *helm uninstall*.
+
+The services run the *protofs* in their own directory, or else the one in *PATH*. They log to standard error. SIGTERM and SIGINT stop the
 controller and the node. The volumes stay mounted, unless their supervisors would end too: during the kubelet's graceful
 shutdown, or as process 1 without *--volume-pod*, a node first unmounts and releases them.
 

@@ -11,7 +11,8 @@ import yaml
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "packaging/helm/protofs-csi"
 IMAGES = {"image": {"repository": "localhost:5000/protofs"}, "controller": {"sidecarRepository": "localhost"}}
-CLASS = {"url": "s3://bucket/volumes", "durability": "local", "secret": "bucket"}
+KEYLESS = {"url": "s3://bucket/volumes", "durability": "local"}
+CLASS = KEYLESS | {"secret": "bucket"}
 
 
 def helm(*command, **values):
@@ -23,6 +24,11 @@ def render(**values):
     result = helm("template", **values)
     assert result.returncode == 0, result.stderr
     return [item for item in yaml.safe_load_all(result.stdout) if item]
+
+
+def only(items, kind):
+    [found] = [item for item in items if item["kind"] == kind]
+    return found
 
 
 def readable_secrets(items):
@@ -49,6 +55,10 @@ def check_refusals():
         ("image.repository", {"image": {}}),
         ("image.tag", {"image": {"repository": "localhost/protofs:1"}}),
         ("secret", {"storageClasses": {"a": CLASS | {"secret": "other/bucket"}}}),
+        ("serviceAccount", {"storageClasses": {"a": KEYLESS}}),
+        ("serviceAccount", {"storageClasses": {"a": KEYLESS | {"serviceAccount": "protofs-csi-controller"}}}),
+        ("metrics.enabled", {"metrics": {"enabled": False, "podMonitor": True}}),
+        ("--set-file", {"metrics": {"rules": "protofs.rules.yml"}}),
     ]:
         result = helm("template", **values)
         assert result.returncode != 0 and cause in result.stderr, (values, result.stderr)
@@ -63,18 +73,45 @@ def check_secrets():
 def check_text_stays_text():
     url = 's3://bucket/a: "b" #{{ c }}\nd'
     items = render(storageClasses={"no": CLASS | {"url": url, "secret": "007"}})
-    [made] = [item for item in items if item["kind"] == "StorageClass"]
+    made = only(items, "StorageClass")
     assert (made["metadata"]["name"], made["parameters"]["url"]) == ("no", url)
     assert readable_secrets(items) == [("Role", ["007"])]
 
 
-def check_pod_identity():
-    assert "identity" not in json.dumps(render())
-    identity = {"enabled": True, "serviceAccountAnnotations": {"azure.workload.identity/client-id": "id"}}
-    text = json.dumps(render(podIdentity=identity, storageClasses={"a": CLASS | {"url": "az://account/container"}}))
-    assert [text.count(part) for part in ('"--pod-identity"', 'identity/use": "true"', 'client-id": "id"')] == [2, 2, 2]
+def check_service_account():
+    assert "identity" not in json.dumps(render(storageClasses={"a": CLASS}))
+    items = render(storageClasses={"a": KEYLESS | {"serviceAccount": "of-class"}}, volumePods={"serviceAccounts": ["static"]},
+                   controller=IMAGES["controller"] | {"serviceAccountAnnotations": {"azure.workload.identity/client-id": "id"}})
+    assert only(items, "StorageClass")["parameters"] == KEYLESS | {"serviceAccount": "of-class"}
+    assert readable_secrets(items) == []
+    for text, kind in [("--pod-identity", "Deployment"), ("identity/use", "Deployment"), ("client-id", "ServiceAccount"),
+                       ('["static","of-class","protofs-csi-volume"]', "ValidatingAdmissionPolicy")]:
+        assert [item["kind"] for item in items if text in str(item)] == [kind], text
+
+
+def check_volume_pod():
+    """The driver reads the pod's template only when it starts, so a change must replace the driver."""
+    resources = {"limits": {"memory": "1Gi"}, "requests": {"cpu": "1", "memory": "1Gi"}}
+    before, after = render(), render(volumePods={"resources": resources})
+    pod = json.loads(only(after, "ConfigMap")["data"]["volume-pod.json"])
+    assert pod["spec"]["containers"][0]["resources"] == resources
+    assert only(after, "DaemonSet")["spec"]["template"] != only(before, "DaemonSet")["spec"]["template"]
+    assert only(after, "DaemonSet")["spec"]["updateStrategy"] == {"type": "RollingUpdate"}
+    assert "--keep-released=0" in str(render(node={"keepReleasedSeconds": 0}))
+
+
+def check_monitoring():
+    """The PodMonitor must label as the scrape configuration does, which the torture test gives to Prometheus."""
+    assert "metrics" not in str(render(metrics={"enabled": False}))
+    rules, scraping = ((ROOT / "packaging/prometheus" / name).read_text() for name in ("protofs.rules.yml", "kubernetes.yml"))
+    items = render(metrics={"podMonitor": True, "rules": rules})
+    assert only(items, "PrometheusRule")["spec"] == yaml.safe_load(rules)
+    [job] = yaml.safe_load(re.sub(r"\b(source|target)_l", r"\1L", scraping))["scrape_configs"]
+    wanted = [rule for rule in job["relabel_configs"] if rule["targetLabel"] != "pod"]  # the operator sets that label
+    assert only(items, "PodMonitor")["spec"]["podMetricsEndpoints"][0]["relabelings"] == wanted
 
 
 if __name__ == "__main__":
-    for check in check_lint, check_version, check_refusals, check_secrets, check_text_stays_text, check_pod_identity:
+    for check in (check_lint, check_version, check_refusals, check_secrets, check_text_stays_text, check_service_account,
+                  check_volume_pod, check_monitoring):
         check()

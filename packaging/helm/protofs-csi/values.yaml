@@ -13,17 +13,13 @@ image:
 #     url: s3://my-bucket/volumes   # or gs:// or az://. Each volume is a prefix below it
 #     durability: local             # required. A dead node loses its last writes with local, and none with cloud.
 #     secret: protofs               # in the driver's namespace
+#     serviceAccount: volumes       # also there. Its cloud identity replaces the Secret's keys; the Secret is then optional.
 #     reclaimPolicy: Delete         # or Retain
 #     mountOptions: [upload_interval=1s]
 #     default: false
 storageClasses: {}
 
-# Lets az:// and gs:// volumes whose Secret has no credentials use the workload or managed identity of the driver's pods.
-podIdentity:
-  enabled: false
-  serviceAccountAnnotations: {} # such as azure.workload.identity/client-id or iam.gke.io/gcp-service-account
-
-# Creates, grows and deletes volumes. Static volumes need no controller.
+# Creates, copies, grows and deletes volumes. Static volumes need no controller.
 controller:
   enabled: true
   # The registry and path of the Kubernetes project's CSI sidecars, or of your mirror. A release's chart has it filled in.
@@ -32,6 +28,8 @@ controller:
   resizerTag: v2.2.1
   # Further Secrets of the driver's namespace that it may read, for StorageClasses that you write yourself.
   secrets: []
+  # Its own cloud identity, for classes with a serviceAccount: eks.amazonaws.com/role-arn, for example.
+  serviceAccountAnnotations: {}
   priorityClassName: system-cluster-critical
   resources:
     requests: {cpu: 10m, memory: 32Mi}
@@ -41,16 +39,34 @@ controller:
 node:
   stateDir: /var/lib/protofs-csi # holds the volumes' data: use a fast disk that survives a reboot
   kubeletDir: /var/lib/kubelet # exactly as in the kubelet's --root-dir
-  # At a graceful node shutdown, critical pods stop last.
+  keepReleasedSeconds: 86400 # how long a node caches a volume that has left it
+  # RollingUpdate or OnDelete. By default it is OnDelete only while Helm finds a driver of 0.5.0 in the cluster.
+  updateStrategy: ""
+  # Also for the volumes' pods. A critical pod starts even on a full node, and stops last at a graceful node shutdown.
   priorityClassName: system-node-critical
-  terminationGracePeriodSeconds: 330
-  # This container runs the daemons of all the node's volumes. Exceeding a memory limit would kill them all.
+  terminationGracePeriodSeconds: 330 # for the releases at a graceful node shutdown
   resources:
-    requests: {cpu: 500m, memory: 256Mi}
+    requests: {cpu: 10m, memory: 32Mi}
   nodeSelector: {}
   # A driver that a taint evicts could not release its volumes.
   tolerations:
     - operator: Exists
 
-# For the driver's own containers, such as https_proxy.
+# The driver runs each mounted volume's daemon in a pod on the application's node.
+volumePods:
+  # The scheduler does not plan for these pods, so on a full node their requests displace other pods.
+  # Exceeding a memory limit ends the mount.
+  resources:
+    requests: {cpu: 50m, memory: 32Mi}
+  # Further service accounts that volumes may name, for StorageClasses and PersistentVolumes that you write yourself.
+  serviceAccounts: []
+
+metrics:
+  enabled: true # each volume's pod serves /metrics and its status page on port 9100, without authentication
+  # For the Prometheus Operator:
+  podMonitor: false
+  rules: "" # becomes a PrometheusRule: --set-file metrics.rules=packaging/prometheus/protofs.rules.yml
+  labels: {} # by which your Prometheus selects both
+
+# For the containers of the driver and the volumes, such as https_proxy.
 env: []

@@ -1,17 +1,13 @@
-{{/* A cluster has one driver, so the objects' names do not depend on the release. */}}
+{{/*
+A cluster has one driver, so the objects' names do not depend on the release.
+`helm upgrade --reuse-values` ignores new defaults, so a value that 0.5.0 lacks may be missing.
+*/}}
 
 {{- define "protofs.labels" -}}
 app.kubernetes.io/part-of: protofs-csi
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-{{- end }}
-
-{{- define "protofs.podLabels" -}}
-{{ include "protofs.labels" . }}
-{{- if hasKey ((.Values.podIdentity).serviceAccountAnnotations | default dict) "azure.workload.identity/client-id" }}
-azure.workload.identity/use: "true"
-{{- end }}
 {{- end }}
 
 {{- define "protofs.image" -}}
@@ -21,16 +17,10 @@ image: {{ print $repository ":" (.Values.image.tag | default .Chart.AppVersion) 
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
-{{/* What both pods have in common. Arguments: the context, and "node" or "controller". */}}
+{{/* What all pods have in common. */}}
 {{- define "protofs.pod" -}}
-{{- $values := (first .).Values }}
-{{- $own := get $values (last .) -}}
-serviceAccountName: protofs-csi-{{ last . }}
 enableServiceLinks: false
-priorityClassName: {{ $own.priorityClassName | quote }}
-nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") $own.nodeSelector | toJson }}
-tolerations: {{ toJson $own.tolerations }}
-{{- with $values.image.pullSecrets }}
+{{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
@@ -38,16 +28,52 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
+{{/* The argument is .Values.node or .Values.controller. */}}
+{{- define "protofs.scheduling" -}}
+priorityClassName: {{ quote .priorityClassName }}
+nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") .nodeSelector | toJson }}
+tolerations: {{ toJson .tolerations }}
+{{- end }}
+
+{{/* The service accounts that volumes may name, separated by spaces. */}}
+{{- define "protofs.volumeAccounts" -}}
+{{- $names := (.Values.volumePods).serviceAccounts | default list }}
+{{- range .Values.storageClasses }}
+{{- $names = append $names .serviceAccount }}
+{{- end }}
+{{- if or (has "protofs-csi-node" $names) (has "protofs-csi-controller" $names) }}
+{{- fail "A volume cannot use a serviceAccount of the driver itself. Create one for the volumes" }}
+{{- end }}
+{{- compact $names | uniq | join " " }}
+{{- end }}
+
+{{/* The nodes that still run a driver of 0.5.0, whose mounts end with its pod. */}}
+{{- define "protofs.legacyNodes" -}}
+{{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
+{{- if eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "protofs-csi-node" }}
+{{- if and .spec.nodeName (not (dig "annotations" "checksum/volume-pod" "" .metadata)) }} {{ .spec.nodeName }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "protofs.updateStrategy" -}}
+{{ .Values.node.updateStrategy | default (empty (include "protofs.legacyNodes" .) | ternary "RollingUpdate" "OnDelete") }}
+{{- end }}
+
 {{- define "protofs.unprivileged" -}}
 resources: {{ toJson .Values.controller.resources }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
+  runAsNonRoot: true
+  runAsUser: 65534
+  runAsGroup: 65534
+  seccompProfile: {type: RuntimeDefault}
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* A service account, bound to the ClusterRole of the same name. Arguments as for protofs.pod. */}}
+{{/* A service account, bound to the ClusterRole of the same name. Arguments: the context, and "node" or "controller". */}}
 {{- define "protofs.account" -}}
 {{- $top := first . -}}
 apiVersion: v1
@@ -56,7 +82,7 @@ metadata:
   name: protofs-csi-{{ last . }}
   namespace: {{ quote $top.Release.Namespace }}
   labels: {{- include "protofs.labels" $top | nindent 4 }}
-  {{- with ($top.Values.podIdentity).serviceAccountAnnotations }}
+  {{- with (get $top.Values (last .)).serviceAccountAnnotations }}
   annotations: {{ toJson . }}
   {{- end }}
 ---

@@ -8,13 +8,14 @@ metadata:
   labels: {{- include "protofs.labels" . | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, list, watch, create, patch, delete]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch]}
+  # The provisioner puts a finalizer on a claim while it is being copied.
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, update, patch]}
   - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch]}
   - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list, watch]}
 {{- $secrets := .Values.controller.secrets }}
 {{- range .Values.storageClasses }}
-{{- $secrets = append $secrets .secret }}
+{{- $secrets = append $secrets .secret | compact }}
 {{- end }}
 {{- /* An empty list of names would grant every Secret. */}}
 {{- if $secrets }}

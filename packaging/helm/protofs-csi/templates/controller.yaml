@@ -16,19 +16,19 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: protofs-csi-controller
-        {{- include "protofs.podLabels" . | nindent 8 }}
+        {{- include "protofs.labels" . | nindent 8 }}
+        {{- if hasKey (.Values.controller.serviceAccountAnnotations | default dict) "azure.workload.identity/client-id" }}
+        azure.workload.identity/use: "true"
+        {{- end }}
     spec:
-      {{- include "protofs.pod" (list . "controller") | nindent 6 }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65534
-        runAsGroup: 65534
-        seccompProfile: {type: RuntimeDefault}
+      serviceAccountName: protofs-csi-controller
+      {{- include "protofs.pod" . | nindent 6 }}
+      {{- include "protofs.scheduling" .Values.controller | nindent 6 }}
       containers:
         - name: driver
           {{- include "protofs.image" . | nindent 10 }}
           command: [protofs-csi, controller]
-          args: [--socket=/csi/csi.sock, --state-dir=/tmp/state{{ if (.Values.podIdentity).enabled }}, --pod-identity{{ end }}]
+          args: [--socket=/csi/csi.sock, --state-dir=/tmp/state{{ if include "protofs.volumeAccounts" . }}, --pod-identity{{ end }}]
           env: {{ toJson .Values.env }}
           {{- include "protofs.unprivileged" . | nindent 10 }}
           volumeMounts:
@@ -37,7 +37,7 @@ spec:
         - name: provisioner
           image: {{ print $sidecars "/csi-provisioner:" .Values.controller.provisionerTag | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [--csi-address=/csi/csi.sock, --timeout=5m, --worker-threads=4, --snapshot-orphan-sweep-interval=0]
+          args: [--csi-address=/csi/csi.sock, --timeout=5m, --worker-threads=4, --snapshot-orphan-sweep-interval=0, --extra-create-metadata]
           {{- include "protofs.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: socket, mountPath: /csi}

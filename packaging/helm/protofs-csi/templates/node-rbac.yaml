@@ -15,26 +15,22 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
 ---
-# RBAC cannot limit a driver to the pods of its own node.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
+# To run the volumes' pods. node-policy.yaml narrows this.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
 metadata:
   name: protofs-csi-node
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "protofs.labels" . | nindent 4 }}
-spec:
-  matchConstraints:
-    resourceRules:
-      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
-  matchConditions:
-    - name: driver
-      expression: request.userInfo.username == "system:serviceaccount:{{ .Release.Namespace }}:protofs-csi-node"
-  validations:
-    - expression: oldObject.spec.nodeName in request.userInfo.extra["authentication.kubernetes.io/node-name"]
-      message: the driver may delete only the pods of its own node
+rules:
+  - {apiGroups: [""], resources: [pods], verbs: [create, patch]}
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
 metadata:
   name: protofs-csi-node
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "protofs.labels" . | nindent 4 }}
-spec: {policyName: protofs-csi-node, validationActions: [Deny]}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: protofs-csi-node}
+subjects:
+  - {kind: ServiceAccount, name: protofs-csi-node, namespace: {{ quote .Release.Namespace }}}

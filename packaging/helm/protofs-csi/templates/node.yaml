@@ -7,23 +7,24 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "protofs.labels" . | nindent 4 }}
 spec:
-  # The volumes' daemons end with this pod, so replace it on a drained node.
-  updateStrategy: {type: OnDelete}
+  updateStrategy: {type: {{ include "protofs.updateStrategy" . }}}
   selector:
     matchLabels: {app.kubernetes.io/name: protofs-csi-node}
   template:
     metadata:
       labels:
         app.kubernetes.io/name: protofs-csi-node
-        {{- include "protofs.podLabels" . | nindent 8 }}
+        {{- include "protofs.labels" . | nindent 8 }}
       annotations:
+        checksum/volume-pod: {{ include "protofs.volumePod" . | sha256sum | quote }}
         # Otherwise a scale-down stops the driver while it still releases volumes.
         cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
     spec:
-      {{- include "protofs.pod" (list . "node") | nindent 6 }}
+      serviceAccountName: protofs-csi-node
+      {{- include "protofs.pod" . | nindent 6 }}
+      {{- include "protofs.scheduling" .Values.node | nindent 6 }}
       terminationGracePeriodSeconds: {{ int .Values.node.terminationGracePeriodSeconds }}
       containers:
-        # No liveness probe: one slow answer on a busy node would end every mount.
         - name: driver
           {{- include "protofs.image" . | nindent 10 }}
           command: [protofs-csi, node]
@@ -32,8 +33,12 @@ spec:
             - --node=$(NODE)
             - {{ print "--state-dir=" .Values.node.stateDir | quote }}
             - --run-dir=/run/protofs-csi
-            {{- if (.Values.podIdentity).enabled }}
-            - --pod-identity
+            - --volume-pod=/etc/protofs-csi/volume-pod.json
+            {{- with include "protofs.metricsPort" . }}
+            - --metrics-port={{ . }}
+            {{- end }}
+            {{- if hasKey .Values.node "keepReleasedSeconds" }}
+            - --keep-released={{ int .Values.node.keepReleasedSeconds }}
             {{- end }}
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
@@ -48,12 +53,10 @@ spec:
           volumeMounts:
             - {name: registry, mountPath: {{ quote $registry }}}
             - {name: pods, mountPath: {{ quote $pods }}, mountPropagation: Bidirectional}
-            - {name: state, mountPath: {{ quote .Values.node.stateDir }}}
-            - {name: run, mountPath: /run}
-            - {name: tmp, mountPath: /tmp}
+            - {name: config, mountPath: /etc/protofs-csi}
+            {{- include "protofs.nodeMounts" . | nindent 12 }}
       volumes:
         - {name: registry, hostPath: {path: {{ quote $registry }}, type: Directory}}
         - {name: pods, hostPath: {path: {{ quote $pods }}, type: Directory}}
-        - {name: state, hostPath: {path: {{ quote .Values.node.stateDir }}, type: DirectoryOrCreate}}
-        - {name: run, emptyDir: {medium: Memory}}
-        - {name: tmp, emptyDir: {}}
+        - {name: config, configMap: {name: protofs-csi-volume}}
+        {{- include "protofs.nodeVolumes" . | nindent 8 }}

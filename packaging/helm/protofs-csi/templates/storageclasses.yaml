@@ -1,4 +1,16 @@
 {{- range $name, $class := .Values.storageClasses }}
+{{- $parameters := pick $class "url" "durability" "serviceAccount" }}
+{{- if $class.secret }}
+{{- range list "provisioner" "node-publish" }}
+{{- $_ := set $parameters (printf "csi.storage.k8s.io/%s-secret-name" .) $class.secret }}
+{{- $_ := set $parameters (printf "csi.storage.k8s.io/%s-secret-namespace" .) $.Release.Namespace }}
+{{- end }}
+{{- end }}
+{{- $policy := $class.reclaimPolicy | default "Delete" }}
+{{- $old := lookup "storage.k8s.io/v1" "StorageClass" "" $name }}
+{{- if and (eq (get $old "provisioner") "csi.protofs") (not (deepEqual (list $old.parameters $old.reclaimPolicy) (list $parameters $policy))) }}
+{{- fail (printf "Kubernetes cannot change the parameters or reclaimPolicy of a class. Run `kubectl delete storageclass %s`, and try again. Existing volumes keep their data and settings" $name) }}
+{{- end }}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -10,15 +22,9 @@ metadata:
   {{- end }}
 provisioner: csi.protofs
 allowVolumeExpansion: true
-reclaimPolicy: {{ $class.reclaimPolicy | default "Delete" }}
+reclaimPolicy: {{ $policy }}
 {{- with $class.mountOptions }}
 mountOptions: {{ toJson . }}
 {{- end }}
-parameters:
-  url: {{ quote $class.url }}
-  durability: {{ $class.durability }}
-  {{- range list "provisioner" "node-publish" }}
-  csi.storage.k8s.io/{{ . }}-secret-name: {{ quote $class.secret }}
-  csi.storage.k8s.io/{{ . }}-secret-namespace: {{ quote $.Release.Namespace }}
-  {{- end }}
+parameters: {{ toJson $parameters }}
 {{- end }}
