@@ -40,7 +40,7 @@ torture_archive() {
 
 # ./dev torture kubernetes [PART...] [OPTION...]: the CSI driver and the StatefulSet in a real cluster.
 torture_kubernetes() {
-	local dir=$root/tests/torture/kubernetes
+	local dir=$root/tests/torture/kubernetes args=() old
 	if [[ " $* " =~ \ (-h|--help)\  ]]; then
 		exec cat "$dir/README.md"
 	fi
@@ -49,9 +49,19 @@ torture_kubernetes() {
 	need_fuse
 	need_conda kubernetes kubernetes-{server,node,client}=1.34
 	need_conda helm kubernetes-helm=4
+	while (($#)); do
+		if [[ $1 == --from ]]; then
+			old=$(build_revision "${2-}" protofs protofs-csi) || exit
+			args+=("--old-tree=$old")
+			shift
+		else
+			args+=("$1")
+		fi
+		shift
+	done
 	build release protofs protofs-csi || exit
 	cd -- "$caller_dir" || exit
-	PROTOFS=$root/build/release/bin/protofs exec "$dir/sandbox.sh" "$root/build/kubernetes" "$@"
+	PROTOFS=$root/build/release/bin/protofs exec "$dir/sandbox.sh" "$root/build/kubernetes" "${args[@]}"
 }
 
 main() {

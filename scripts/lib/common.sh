@@ -59,6 +59,18 @@ build() {
 	GLIBC_TUNABLES=$huge_pages cmake --build --preset "$preset" --target "${@:-all}" >&2
 }
 
+# build_revision REVISION TARGET...: builds another version with its preset dev, and prints its source directory
+build_revision() {
+	local commit dir
+	commit=$(checkout_git rev-parse --verify "$1^{commit}") || die "REVISION must name a git commit"
+	dir=$root/build/upgrade/$commit
+	mkdir -p -- "$dir"
+	checkout_git archive "$commit" | tar -x -C "$dir" || return
+	say "Building $1"
+	(cd -- "$dir" && cmake --preset dev --log-level=WARNING >/dev/null && cmake --build --preset dev --target "${@:2}" >&2) || return
+	echo "$dir"
+}
+
 # checkout_git ARGUMENT...: also works as root in a user's checkout
 checkout_git() {
 	git -c safe.directory="$root" "$@" 2>/dev/null

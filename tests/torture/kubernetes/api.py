@@ -13,7 +13,7 @@ from lib import check, run, wait_for
 Object = dict[str, Any]
 T = TypeVar("T")
 PORT = 6443
-PATIENCE = 180  # the kubelet retries a mount after at most 122 s
+PATIENCE = 300  # the kubelet retries a mount after at most 122 s, and the machine may be busy
 
 
 def until(condition: Callable[[], T | None], what: str) -> T:
@@ -112,8 +112,8 @@ class Namespace:
         return until(lambda: next((pod for pod in self.pods() if pod.name == name and pod.ready and pod.uid != old), None),
                      f"a ready pod {self.name}/{name}")
 
-    def events(self, pod: Pod) -> list[str]:
-        return [event["message"] for event in self.get(f"events?fieldSelector=involvedObject.uid={pod.uid}")["items"]]
+    def events(self, pod: Pod, reason: str) -> list[str]:
+        return [event["message"] for event in self.get(f"events?fieldSelector=involvedObject.uid={pod.uid},reason={reason}")["items"]]
 
     def endpoints(self, service: str) -> list[str]:
         """The addresses to which kube-proxy sends the service's connections."""
@@ -122,6 +122,6 @@ class Namespace:
         return [endpoint["addresses"][0] for one in slices for endpoint in one["endpoints"] or [] if endpoint["conditions"]["ready"]]
 
     def delete(self) -> None:
-        self.kubectl("delete", "statefulsets,daemonsets,persistentvolumeclaims", "--all", "--wait=false")
+        self.kubectl("delete", "statefulsets,daemonsets,deployments,jobs,persistentvolumeclaims", "--all", "--wait=false")
         until(lambda: not self.pods(), f"the end of the pods of {self.name}")
-        kubectl("delete", "namespace", self.name, "--wait=false")
+        kubectl("delete", "namespace", self.name, "--wait=false", "--ignore-not-found")

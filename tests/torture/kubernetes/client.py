@@ -40,6 +40,7 @@ class Client:
 
     def __init__(self, namespace: Namespace, service: str) -> None:
         self.commits: list[Commit] = []  # the writers only append
+        self.errors: list[str] = []
         self._namespace, self._service = namespace, service
         self._numbers = itertools.count()
         self._lost: set[Commit] = set()
@@ -66,7 +67,13 @@ class Client:
                     writers[address].start()
 
     def _write(self, address: str) -> None:
-        with contextlib.suppress(psycopg2.Error), connect(address) as connection:
+        try:
+            self._commit_until_closed(address)
+        except psycopg2.Error as error:
+            self.errors.append(str(error))
+
+    def _commit_until_closed(self, address: str) -> None:
+        with connect(address) as connection:
             cursor = connection.cursor()
             while not self._closed.wait(PAUSE):
                 number = next(self._numbers)

@@ -15,7 +15,7 @@ import shutil
 import signal
 import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import images
@@ -127,7 +127,7 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, sandbox: Path, programs: list[Path]) -> None:
+    def __init__(self, sandbox: Path, programs: list[Path], old_programs: list[Path]) -> None:
         self.logs, self._share = sandbox / "logs", sandbox / "state/share"
         self._share.mkdir()
         run(["mount", "-t", "tmpfs", "none", "/run"])
@@ -136,7 +136,7 @@ class Cluster:
         ip(f"address add {HOST}/24 dev switch")
         self._authority = Authority("/run/tls")
         self.api = self._start_api()
-        images.build(self._share / "images.tar", programs)
+        images.build(self._share / "images.tar", programs, old_programs)
         self.s3 = Gateway("/run", size=8 << 30)
         self.s3.start()
         until(self.api.is_up, "the API server")
@@ -203,6 +203,22 @@ class Cluster:
     def schedule_on(self, name: str) -> None:
         """New pods go to this node, until restore()."""
         kubectl("cordon", *(self.nodes.keys() - {name}))
+
+    @contextlib.contextmanager
+    def draining(self, node: Node) -> Iterator[Callable[[], None]]:
+        """Drains the node in the background, and awaits the success after the block. The block gets a check that the drain waits."""
+        drain = spawn(self.logs / "drain.log", "kubectl", *DRAIN, node.name)
+
+        def check_waits() -> None:
+            let_time_pass(10, "a drain that does not wait ends meanwhile")
+            check(drain.poll() is None, "the drain has ended although the volume is not uploaded")
+
+        try:
+            yield check_waits
+            until(lambda: drain.poll() is not None, "the end of the drain")
+            check(drain.returncode == 0, "the drain has failed: see drain.log")
+        finally:
+            drain.kill()
 
     def restore(self) -> None:
         """Returns all nodes to service."""

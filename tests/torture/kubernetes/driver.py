@@ -5,18 +5,21 @@ import os
 from pathlib import Path
 
 import images
-from api import Namespace, Object, Pod, new, until
-from cluster import Cluster
-from lib import CHECKOUT, check, protofs, run
+from api import PATIENCE, Namespace, Object, Pod, new, until
+from cluster import HOST, Cluster
+from lib import CHECKOUT, protofs, run
 
+CHART = "packaging/helm/protofs-csi"
 BUCKET = "volumes"
 CLASSES = {
     "protofs-local": {"durability": "local", "secret": "plain"},
     "protofs-cloud": {"durability": "cloud", "secret": "plain"},
     "protofs-encrypted": {"durability": "local", "secret": "encrypted"},
     "protofs-retained": {"durability": "local", "secret": "plain", "reclaimPolicy": "Retain"},
+    "protofs-identity": {"durability": "local", "secret": "keyless", "serviceAccount": "volumes"},
 }
 DAEMON = ("protofs", "mount")
+SUPERVISOR = ("protofs-csi", "volume")
 NODE_SERVICE = ("protofs-csi", "node")
 
 
@@ -27,17 +30,32 @@ class Driver:
         self._s3.make_bucket(BUCKET)
         self.namespace = Namespace(cluster.api, "protofs", "privileged")
         self.namespace.apply(new("Secret", "plain", stringData=cluster.s3.secret()),
+                             new("Secret", "keyless", stringData={key: cluster.s3.secret()[key] for key in ("ca.crt", "AWS_REGION")}),
+                             new("ServiceAccount", "volumes"),
                              new("Secret", "encrypted", stringData=cluster.s3.secret() | {"passphrase": "only for this test"}))
-        values = {
+        self.values: Object = {
             "image": {"repository": f"{images.REGISTRY}/protofs", "tag": images.TAG, "pullPolicy": "Never"},
             "controller": {"enabled": dynamic, "sidecarRepository": images.REGISTRY, "provisionerTag": images.TAG,
                            "resizerTag": images.TAG},
             "storageClasses": {name: settings | {"url": f"s3://{BUCKET}/dynamic"} for name, settings in CLASSES.items()},
-            "env": [{"name": "AWS_EC2_METADATA_DISABLED", "value": "true"}],
+            "env": [{"name": "AWS_EC2_METADATA_DISABLED", "value": "true"}, {"name": "AWS_ENDPOINT_URL", "value": f"https://{HOST}"}],
         }
-        run(["helm", "install", "protofs", Path(CHECKOUT, "packaging/helm/protofs-csi"), "--namespace", self.namespace.name, "--values=-"],
-            input=json.dumps(values))
+        self.install(self.values)
+
+    def helm(self, *args: object, ok: int = 0, stdin: str = "") -> str:
+        _, output, errors = run(["helm", "--namespace", self.namespace.name, f"--timeout={PATIENCE}s", *args], input=stdin, ok=ok)
+        return str(output + errors)
+
+    def install(self, values: Object, tree: Path = Path(CHECKOUT)) -> None:
+        self.helm("install", "protofs", tree / CHART, "--wait", "--values=-", stdin=json.dumps(values))
         self.await_ready()
+
+    def upgrade(self, *options: str, ok: int = 0) -> str:
+        return self.helm("upgrade", "protofs", Path(CHECKOUT, CHART), "--reuse-values", *options, ok=ok)
+
+    def uninstall(self) -> None:
+        self.helm("uninstall", "protofs", "--wait")
+        until(lambda: not any(node.processes("protofs-csi") for node in self.cluster.nodes.values()), "the end of the driver")
 
     def _serves(self, node: str) -> bool:
         registration = self.cluster.api.get(f"/apis/storage.k8s.io/v1/csinodes/{node}")
@@ -46,17 +64,34 @@ class Driver:
     def await_ready(self) -> None:
         until(lambda: all(map(self._serves, self.cluster.nodes)), "the driver on every node")
 
+    def pods(self, role: str) -> list[Pod]:
+        """ROLE is node, controller or volume."""
+        return self.namespace.pods(f"app.kubernetes.io/name=protofs-csi-{role}")
+
     def pod_on(self, node: str) -> Pod:
-        return next(pod for pod in self.namespace.pods("app.kubernetes.io/name=protofs-csi-node") if pod.node == node)
+        return until(lambda: next((pod for pod in self.pods("node") if pod.node == node and pod.ready), None), f"the driver of {node}")
+
+    def replace(self, node: str) -> None:
+        self.namespace.kubectl("delete", "pod", self.pod_on(node).name)
+        self.pod_on(node)
+
+    def await_no_volumes(self) -> None:
+        until(lambda: not self.pods("volume"), "the removal of the volumes' pods")
+
+    def tags(self, role: str) -> set[str]:
+        """Of the images in the pods of ROLE."""
+        pods = self.namespace.get(f"pods?labelSelector=app.kubernetes.io/name=protofs-csi-{role}")["items"]
+        return {pod["spec"]["containers"][0]["image"].split(":")[-1] for pod in pods}
 
     def static_volume(self, namespace: Namespace, claim: str, spec: Object, url: str = "") -> Object:
         """The PersistentVolume for a claim with SPEC. Without a URL, its filesystem is new."""
         name, settings = f"{namespace.name}-{claim}", CLASSES[spec["storageClassName"]]
+        attributes = {key: value for key, value in settings.items() if key in ("durability", "serviceAccount")}
         return new("PersistentVolume", name, spec={
             "storageClassName": spec["storageClassName"], "accessModes": spec["accessModes"], "capacity": spec["resources"]["requests"],
             "claimRef": {"namespace": namespace.name, "name": claim},
             "csi": {"driver": "csi.protofs", "volumeHandle": url or f"s3://{BUCKET}/static/{name}",
-                    "volumeAttributes": {"durability": settings["durability"]} | ({} if url else {"create": "true"}),
+                    "volumeAttributes": attributes | ({} if url else {"create": "true"}),
                     "nodePublishSecretRef": {"namespace": self.namespace.name, "name": settings["secret"]}}})
 
     def volumes_for(self, namespace: Namespace, statefulset: Object) -> list[Object]:
@@ -81,15 +116,6 @@ class Driver:
     def owner(self, url: str) -> Object:
         _, output, _ = protofs("owner", url, "--json", env=os.environ | self.cluster.s3.environment())
         return dict(json.loads(output))
-
-    def may_delete(self, node: str, namespace: Namespace, pod: Pod) -> bool:
-        """Whether the chart lets the driver of NODE delete the pod. This is a dry run."""
-        token = self.namespace.kubectl("create", "token", "protofs-csi-node", "--bound-object-kind=Pod",
-                                       f"--bound-object-name={self.pod_on(node).name}").strip()
-        status, _, errors = run(["kubectl", f"--token={token}", "--namespace", namespace.name, "delete", "pod", pod.name,
-                                 "--dry-run=server"], ok=None)
-        check(status == 0 or "ValidatingAdmissionPolicy" in errors, errors)
-        return not status
 
     def denials(self) -> list[str]:
         """The requests that the chart's roles did not allow, from the logs of the present pods."""

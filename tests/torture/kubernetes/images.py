@@ -11,9 +11,10 @@ from lib import CHECKOUT, run
 from unpacked import SERVERS
 
 REGISTRY, TAG = "localhost", "test"
+OLD_TAG, NEXT_TAG = "old", "next"  # of protofs: an earlier version, and another name for this one
 SIDECARS = ("csi-provisioner", "csi-resizer")
-TOOLS = """bash cat chmod date dd df dirname du find fusermount3 grep head id install locale ls mkdir mount mv rm setpriv sh sleep
-           stat sync tail touch umount""".split()
+TOOLS = """bash cat chmod date dd df dirname du find fusermount3 grep head id install locale ls mkdir mount mv rm setpriv sh
+           sha256sum sleep stat sync tail touch umount""".split()
 POSTGRES = "bin/postgres bin/initdb bin/pg_isready bin/psql lib/plpgsql.so lib/dict_snowball.so lib/amcheck.so".split()
 CONFIGS: dict[str, dict[str, object]] = {
     "pause": {"Entrypoint": ["sleep", "infinity"]},
@@ -58,18 +59,25 @@ def _fill(root: Path, programs: list[Path]) -> str:
     return f"/usr/bin:/{prefix}/bin"
 
 
-def build(archive: Path, programs: list[Path]) -> None:
-    """Writes all images, with PROGRAMS in their PATH, in the format of `docker save`."""
+def build(archive: Path, programs: list[Path], old_programs: list[Path]) -> None:
+    """Writes all images, with PROGRAMS in their PATH, in the format of `docker save`. OLD_TAG has OLD_PROGRAMS in a second layer."""
     _, architecture, _ = run(["dpkg", "--print-architecture"])
     with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
         top = Path(scratch)
         path = _fill(top / "root", programs)
-        run(["tar", "-C", top / "root", "-cf", top / "layer.tar", "."])
-        layer = hashlib.sha256((top / "layer.tar").read_bytes()).hexdigest()
-        for name, config in CONFIGS.items():
-            (top / name).write_text(json.dumps({
-                "architecture": architecture.strip(), "os": "linux", "config": config | {"Env": [f"PATH={path}"]},
-                "rootfs": {"type": "layers", "diff_ids": [f"sha256:{layer}"]}}))
-        (top / "manifest.json").write_text(json.dumps(
-            [{"Config": name, "RepoTags": [stand_in(name)], "Layers": ["layer.tar"]} for name in CONFIGS]))
-        run(["tar", "-C", top, "-cf", archive, "manifest.json", "layer.tar", *CONFIGS])
+        (top / "old/usr/bin").mkdir(parents=True)
+        for program in old_programs:
+            shutil.copy(program, top / "old/usr/bin")
+        digests = {}
+        for layer in ("root.tar", "old.tar"):
+            run(["tar", "-C", top / Path(layer).stem, "-cf", top / layer, "."])
+            digests[layer] = f"sha256:{hashlib.sha256((top / layer).read_bytes()).hexdigest()}"
+        manifest = []
+        for name, tag in [*((name, TAG) for name in CONFIGS), ("protofs", OLD_TAG), ("protofs", NEXT_TAG)]:
+            layers = list(digests) if tag == OLD_TAG else ["root.tar"]
+            (top / f"{name}-{tag}.json").write_text(json.dumps({
+                "architecture": architecture.strip(), "os": "linux", "config": CONFIGS[name] | {"Env": [f"PATH={path}"]},
+                "rootfs": {"type": "layers", "diff_ids": [digests[layer] for layer in layers]}}))
+            manifest.append({"Config": f"{name}-{tag}.json", "RepoTags": [f"{REGISTRY}/{name}:{tag}"], "Layers": layers})
+        (top / "manifest.json").write_text(json.dumps(manifest))
+        run(["tar", "-C", top, "-cf", archive, *digests, *(file.name for file in top.glob("*.json"))])

@@ -8,23 +8,29 @@ import time
 import traceback
 from pathlib import Path
 
+import access
 import images
 import members
 import moves
+import operations
 import volumes
 from api import Namespace
 from cluster import Cluster
 from driver import Driver
 from trial import Totals, Trial
 
-PARTS = {part.__name__: part for part in (volumes.basics, volumes.provisioning, volumes.idle, moves.local, moves.takeover, moves.cloud,
-                                          moves.encrypted, members.statefulset, moves.large)}
+PARTS = {part.__name__: part for part in (
+    volumes.basics, volumes.provisioning, volumes.idle, access.policy, access.identity, operations.job, operations.rollout,
+    operations.outage, operations.restore, operations.chart, moves.local, moves.drain, moves.restart, moves.replace, moves.takeover,
+    moves.cloud, moves.encrypted, members.statefulset, moves.large, moves.upgrade)}
+PROGRAMS = ("protofs", "protofs-csi")
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./dev torture kubernetes", add_help=False)  # ./dev prints README.md
     parser.add_argument("parts", nargs="*", metavar="PART")
     parser.add_argument("--sidecars", type=Path, metavar="DIR")
+    parser.add_argument("--old-tree", type=Path, metavar="DIR")  # ./dev builds it for --from
     parser.add_argument("--keep", action="store_true")
     args = parser.parse_intermixed_args()
     for name in set(args.parts) - PARTS.keys():
@@ -39,18 +45,21 @@ def parse_arguments() -> argparse.Namespace:
     return args
 
 
-def run_part(name: str, driver: Driver, totals: Totals, keep_failure: bool) -> bool:
+def run_part(name: str, driver: Driver, totals: Totals, args: argparse.Namespace) -> bool:
     part, cluster, passed = PARTS[name], driver.cluster, True
     print(f"{name}: {part.__doc__}")
     namespace = Namespace(cluster.api, name, "privileged" if part is members.statefulset else "restricted")
     try:
-        part(Trial(cluster, driver, namespace, totals))
+        part(Trial(cluster, driver, namespace, totals, args.old_tree))
+        cluster.restore()
+        namespace.delete()
+        driver.await_no_volumes()
     except Exception:
         passed = False
         print(f"\nFAILED: {traceback.format_exc()}Events and logs: {cluster.save_evidence(name)}")
-    if passed or not keep_failure:
-        cluster.restore()
-        namespace.delete()
+        if not args.keep:
+            cluster.restore()
+            namespace.delete()
     return passed
 
 
@@ -58,13 +67,14 @@ def main() -> int:
     args, start = parse_arguments(), time.monotonic()
     sandbox, protofs = Path(os.environ["SANDBOX"]), Path(os.environ["PROTOFS"])
     print(f"Starting Kubernetes. Logs: {sandbox}/logs")
-    cluster = Cluster(sandbox, [protofs, protofs.with_name("protofs-csi"), *args.sidecars])
+    old_programs = [args.old_tree / "build/dev/bin" / name for name in PROGRAMS] if args.old_tree else []
+    cluster = Cluster(sandbox, [*map(protofs.with_name, PROGRAMS), *args.sidecars], old_programs)
     driver = Driver(cluster, dynamic=bool(args.sidecars))
     print(f"Kubernetes {cluster.api.get('/version')['gitVersion']} and the driver are ready after {time.monotonic() - start:.0f} s")
 
     totals, failed = Totals(), []
     for name in args.parts:
-        if not run_part(name, driver, totals, args.keep):
+        if not run_part(name, driver, totals, args):
             failed.append(name)
             if args.keep:
                 break

@@ -6,11 +6,12 @@ import secrets
 import time
 from collections.abc import Iterator
 
+import images
 from api import Pod, kubectl, new, until
 from client import PASSWORD, Client
-from cluster import DRAIN, Node, bucket_outage, spawn
-from driver import DAEMON, NODE_SERVICE
-from lib import check, check_eq, let_time_pass
+from cluster import DRAIN, Node, bucket_outage
+from driver import DAEMON, NODE_SERVICE, SUPERVISOR
+from lib import check, check_eq, check_in, let_time_pass, run
 from trial import Trial, shipped
 
 POD, CLAIM = "postgres-0", "data-postgres-0"
@@ -39,14 +40,26 @@ class Database:
         for other in self.cluster.nodes.values():
             until(lambda: other.name == target or not other.processes(*DAEMON), f"the end of the daemon on {other.name}")
 
+    @contextlib.contextmanager
+    def unnoticed(self, what: str) -> Iterator[Node]:
+        """Neither PostgreSQL nor its client may see an error."""
+        pod, node = self.namespace.ready_pod(POD), self._node()
+        daemons, before = node.processes(*DAEMON), self.namespace.kubectl("logs", POD)
+        with self.trial.fault(self.client, f"{node.name}: {what}", unnoticed=True):
+            yield node
+        self.client.query("checkpoint")
+        log = self.namespace.kubectl("logs", POD).removeprefix(before)
+        check_eq(re.findall(r"(?:WARNING|ERROR|FATAL|PANIC):.*", log), [], "PostgreSQL's errors")
+        check_eq((self.namespace.ready_pod(POD), node.processes(*DAEMON)), (pod, daemons), "the pod and the node's daemons")
+
     def _delete_pod(self, *options: str) -> None:
         self.namespace.kubectl("delete", "pod", POD, "--wait=false", *options)
 
     def _await_refusal(self, holder: Node) -> str:
         """The next pod must wait. Returns the event that names the holder."""
         pod: Pod = until(lambda: next((pod for pod in self.namespace.pods() if pod.node not in ("", holder.name)), None), "the next pod")
-        event = until(lambda: next((text for text in self.namespace.events(pod)
-                                    if "MountVolume" in text and re.search(rf"\b{holder.name}\b", text)), None),
+        event = until(lambda: next((text for text in self.namespace.events(pod, "FailedMount")
+                                    if re.search(rf"\b{holder.name}\b", text)), None),
                       f"an event that names {holder.name}")
         let_time_pass(3, "the kubelet's next attempts must fail too")
         owner = self.trial.driver.owner(self.url)
@@ -59,38 +72,48 @@ class Database:
             self._delete_pod()
 
     def drain(self, target: str) -> None:
-        with self._fault("drain", target) as node:
+        with self._fault("drain, then power-off", target) as node:
             kubectl(*DRAIN, node.name)
+            node.kill()
 
     def drain_during_outage(self, target: str) -> None:
         """The node is switched off as soon as the drain ends, as an autoscaler would do."""
         with self._fault("drain during a bucket outage, then power-off", target) as node:
-            with bucket_outage():
+            with contextlib.ExitStack() as after_outage, bucket_outage():
                 self.client.await_commits()
-                drain = spawn(self.cluster.logs / "drain.log", "kubectl", *DRAIN, node.name)
+                check_waits = after_outage.enter_context(self.cluster.draining(node))
                 until(lambda: not node.processes("postgres"), "the end of PostgreSQL")
-                let_time_pass(10, "the length of the outage")
-                check(drain.poll() is None, "the drain has ended although the volume is not uploaded")
-            until(lambda: drain.poll() is not None, "the end of the drain")
-            check_eq(drain.returncode, 0, "the drain's exit status")
+                check_waits()
             node.kill()
 
     def kill_daemon(self) -> None:
         with self._fault("the daemon is killed") as node:
             node.kill_process(*DAEMON)
 
-    def kill_driver(self) -> None:
-        with self._fault("the driver is killed") as node:
-            node.kill_process(*NODE_SERVICE)
+    def kill_volume_pod(self) -> None:
+        with self._fault("the volume's pod is killed") as node:
+            node.kill_process(*SUPERVISOR)
 
-    def replace_driver(self) -> None:
-        with self._fault("the driver's pod is replaced") as node:
-            self.trial.driver.namespace.kubectl("delete", "pod", self.trial.driver.pod_on(node.name).name)
+    def kill_driver(self) -> None:
+        with self.unnoticed("the driver is killed") as node:
+            killed = set(node.processes(*NODE_SERVICE))
+            node.kill_process(*NODE_SERVICE)
+            until(lambda: set(node.processes(*NODE_SERVICE)) - killed, "the next driver")
 
     def reboot(self) -> None:
         with self._fault("the node dies and returns") as node:
             node.kill()
             node.boot()
+
+    def reboot_during_drain(self, target: str) -> None:
+        """The kubelet does not start an evicted pod again, so the driver has to create one for the release."""
+        with self._fault("the node dies during a drain, and returns", target) as node:
+            with contextlib.ExitStack() as after_outage, bucket_outage():
+                self.client.await_commits()
+                after_outage.enter_context(self.cluster.draining(node))
+                until(lambda: not node.processes("postgres"), "the end of PostgreSQL")
+                node.kill()
+                node.boot()
 
     def wait_for_dead_node(self, target: str) -> None:
         with self._fault("dead node, pod deleted by force, node returns", target) as node:
@@ -162,13 +185,78 @@ def local(trial: Trial) -> None:
         check(is_readable_after_move(database, "n2"), "the search for plain text finds none in an unencrypted volume")
         for target in ("n1", "n1", "n3"):
             database.move(target)
-        database.drain("n2")
         database.kill_daemon()
-        database.drain_during_outage("n1")
-        database.replace_driver()
-        database.move("n3")
-        database.reboot()
         database.wait_for_dead_node("n2")
+
+
+def drain(trial: Trial) -> None:
+    """durability=local: no drain loses a commit"""
+    with deployed(trial, "protofs-local") as database:
+        database.drain("n2")
+        database.drain_during_outage("n3")
+        with database.unnoticed("a disruption budget stops a drain") as node:
+            trial.namespace.kubectl("create", "poddisruptionbudget", "postgres", "--selector=app=postgres", "--min-available=1")
+            run(["kubectl", *DRAIN, node.name, "--timeout=10s"], ok=1)
+            check_eq([pod.ready for pod in trial.driver.pods("volume") if pod.node == node.name], [False], "the volume's evicted pod")
+            trial.namespace.kubectl("delete", "poddisruptionbudget", "postgres")
+        database.move("n3")
+
+
+def restart(trial: Trial) -> None:
+    """durability=local: restarts of a node, and of a volume's pod"""
+    with deployed(trial, "protofs-local") as database:
+        database.reboot()
+        database.kill_volume_pod()
+        database.reboot_during_drain("n2")
+
+
+def replace(trial: Trial) -> None:
+    """PostgreSQL sees no error while the driver is replaced"""
+    driver = trial.driver
+    with deployed(trial, "protofs-local") as database:
+        database.kill_driver()
+        with database.unnoticed("the new driver cannot start") as node:
+            driver.upgrade("--set=image.tag=missing")
+            driver.namespace.kubectl("delete", "pods", "--selector=app.kubernetes.io/name=protofs-csi-node")
+            until(lambda: not node.processes(*NODE_SERVICE), "the end of the driver")
+            database.client.await_commits(100)
+            driver.helm("rollback", "protofs", "--wait")
+        with database.unnoticed("helm upgrade --wait"):
+            driver.upgrade(f"--set=image.tag={images.NEXT_TAG}", "--wait")
+            check_eq((driver.tags("node"), driver.tags("volume")), ({images.NEXT_TAG}, {images.TAG}), "the drivers and the volume")
+        database.move("n1")
+        check_eq(driver.tags("volume"), {images.NEXT_TAG}, "the volume's version with its next pod")
+
+
+def upgrade(trial: Trial) -> None:
+    """from the chart of version 0.5.0, with an existing volume"""
+    driver = trial.driver
+    if not trial.old_tree:
+        trial.skip("the upgrade from 0.5.0", "--from")
+        return
+    driver.uninstall()
+    driver.install(driver.values | {"image": driver.values["image"] | {"tag": images.OLD_TAG},
+                                    "storageClasses": {"protofs-encrypted": driver.values["storageClasses"]["protofs-encrypted"]},
+                                    "node": {"stateDir": "/var/lib/protofs-csi-old"}}, trial.old_tree)
+    with deployed(trial, "protofs-encrypted") as database:
+        database.move("n2")  # leaves a released store of the old version
+        with database.unnoticed("helm upgrade keeps the old drivers"):
+            check_in("kubectl drain", driver.upgrade(f"--set=image.tag={images.TAG}"), "the chart's notes")
+        check_eq(driver.tags("node"), {images.OLD_TAG}, "the drivers")
+        driver.replace("n1")
+        database.drain("n1")
+        driver.replace("n2")
+        database.move("n3")
+        trial.cluster.schedule_on("n3")
+        with trial.fault(database.client, "n3: the old driver is replaced without a drain"):
+            driver.replace("n3")
+        with database.unnoticed("the next helm upgrade --wait rolls"):
+            driver.upgrade(f"--set=image.tag={images.NEXT_TAG}", "--wait")
+            check_eq(driver.tags("node"), {images.NEXT_TAG}, "the drivers")
+    trial.namespace.kubectl("delete", "statefulsets", "--all")
+    driver.await_no_volumes()
+    driver.uninstall()
+    driver.install(driver.values)
 
 
 def takeover(trial: Trial) -> None:

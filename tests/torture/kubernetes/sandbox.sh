@@ -82,7 +82,7 @@ mkdir -m 700 "$work/state" "$work/logs"
 	# On a busy host, the control plane and each node weigh as much as one process.
 	echo 4096 >"$(own_cgroups | grep -E '^/sys/fs/cgroup/cpu[/,]')/cpu.shares"
 	exec env -i "${environment[@]}" setsid setpriv --pdeathsig KILL \
-		unshare --mount --net --pid --mount-proc --kill-child python3 -B "$here/main.py" "$@"
+		unshare --mount --net --pid --mount-proc --kill-child python3 -Bu "$here/main.py" "$@"
 ) &
 write_enter $!
 wait $!

@@ -16,7 +16,7 @@ from api import Namespace, Object
 from client import Client
 from cluster import Cluster
 from driver import Driver
-from lib import CHECKOUT, check
+from lib import CHECKOUT, check, check_eq
 
 
 def shipped(name: str) -> tuple[Object, list[Object]]:
@@ -46,7 +46,12 @@ class Trial:
     driver: Driver
     namespace: Namespace
     totals: Totals
+    old_tree: Path | None  # the sources of version 0.5.0
     pause: float = 0  # the longest time without a commit during the last fault
+
+    def skip(self, checks: str, option: str) -> None:
+        self.totals.left_out.append(checks)
+        print(f"  SKIP: needs {option}")
 
     @contextlib.contextmanager
     def client(self, service: str) -> Iterator[Client]:
@@ -57,19 +62,25 @@ class Trial:
                 self.totals.commits += len(client.commits)
 
     @contextlib.contextmanager
-    def fault(self, client: Client, what: str, may_lose: bool = False) -> Iterator[float]:
+    def fault(self, client: Client, what: str, may_lose: bool = False, unnoticed: bool = False) -> Iterator[float]:
         """
         The block injects a fault that ends the server, which it is given. A new server must then commit, before any node is
-        restored. With MAY_LOSE, the old server's last commits may be missing, but no others.
+        restored. With MAY_LOSE, the old server's last commits may be missing, but no others. With UNNOTICED, the same server must
+        go on instead, and the client must see no error.
         """
         server = client.await_commits()
-        first, start = len(client.commits) - 1, time.monotonic()
+        first, errors, start = len(client.commits) - 1, len(client.errors), time.monotonic()
         print(f"  {what:<62}", end="", flush=True)
         yield server
-        client.await_commits(1, newer_than=server)
+        if not unnoticed:
+            client.await_commits(1, newer_than=server)
         self.cluster.restore()
         self.driver.await_ready()
-        client.await_commits(1, newer_than=server)
+        if unnoticed:
+            check_eq(client.await_commits(200), server, "the server's start")  # lasts for two of the driver's checks
+            check_eq(client.errors[errors:], [], "the client's errors")
+        else:
+            client.await_commits(1, newer_than=server)
 
         lost = client.newly_lost()
         self.pause = max(after.acknowledged - before.acknowledged for before, after in itertools.pairwise(client.commits[first:]))

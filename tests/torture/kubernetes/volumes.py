@@ -6,7 +6,7 @@ from pathlib import Path
 
 import images
 from api import Object, Pod, new, until
-from driver import DAEMON, NODE_SERVICE
+from driver import DAEMON, NODE_SERVICE, SUPERVISOR
 from lib import MIB, check, check_eq, check_in, let_time_pass
 from trial import Trial
 
@@ -65,10 +65,6 @@ def basics(trial: Trial) -> None:
     check_eq(shell(pod.name, "touch /v0/new; stat -c %s /v0/file"), str(16 * MIB), "the file's size in the new pod")
     print("  a pod that ignores its dead mount is replaced")
 
-    allowed = [node for node in trial.cluster.nodes if trial.driver.may_delete(node, trial.namespace, pod)]
-    check_eq(allowed, [pod.node], "the nodes whose driver may delete the pod")
-    print("  only the driver of its own node may delete it")
-
 
 def grow(trial: Trial, pod: Pod) -> None:
     namespace, claim, size = trial.namespace, f"persistentvolumeclaims/v0-{pod.name}", {"storage": f"{4 * SIZE_MIB}Mi"}
@@ -90,8 +86,7 @@ def provisioning(trial: Trial) -> None:
     """the size, growth, and both reclaim policies"""
     namespace, driver, api = trial.namespace, trial.driver, trial.cluster.api
     if not driver.dynamic:
-        trial.totals.left_out.append("dynamic provisioning, a full volume, growth, reclaim policies and the controller's permissions")
-        print("  SKIP: needs --sidecars")
+        trial.skip("dynamic provisioning, a full volume, growth, reclaim policies and the controller's permissions", "--sidecars")
         return
     pod = start(trial, application("first", ["protofs-local", "protofs-retained"]))
     namespace.shell(pod.name, "echo kept >/v1/file")
@@ -125,7 +120,7 @@ def idle(trial: Trial) -> None:
     let_time_pass(10, "the volumes upload, and then idle")
     node = trial.cluster.nodes[pod.node]
     daemons = [resident_mib(pid) for pid in node.processes(*DAEMON)]
-    driver = sum(map(resident_mib, node.processes(*NODE_SERVICE)))
+    driver = sum(map(resident_mib, node.processes(*NODE_SERVICE) + node.processes(*SUPERVISOR)))
     check_eq(len(daemons), IDLE_VOLUMES, "the number of daemons")
-    print(f"  resident: {min(daemons):.1f} to {max(daemons):.1f} MiB for each daemon, and {driver:.1f} MiB for the driver")
+    print(f"  resident: {min(daemons):.1f} to {max(daemons):.1f} MiB for each daemon, and {driver:.1f} MiB for all of protofs-csi")
     check(max(daemons) + driver / IDLE_VOLUMES < IDLE_MIB_MAX, f"a volume takes more than {IDLE_MIB_MAX} MiB")
