@@ -250,6 +250,18 @@ def test_another_user_cannot_add_bookmarks():
         check_eq(read(store / "bookmarks"), struct.pack("<Q", bookmark), "the bookmarks")
 
 
+@pytest.mark.root("to become another user")
+def test_another_user_cannot_wait_for_the_majority():
+    with Cluster(1, "allow_other") as cluster:
+        member = cluster.leader()
+        for path in cluster.base, member.store.base, member:
+            os.chmod(path, 0o755)
+        os.getxattr(member, "user.protofs.confirmed")
+        for name, code in ("encrypted", 0), ("confirmed", 1):
+            script = f"import os; os.getxattr({os.fspath(member)!r}, 'user.protofs.{name}')"
+            run([sys.executable, "-c", script], ok=code, user=65534, group=65534, extra_groups=[], cwd="/")
+
+
 def test_a_new_bookmark_replaces_the_oldest(site):
     path, full = f"{site.base}/a/bookmarks", struct.Struct("<4096Q")
     write(path, full.pack(*range(4096, 0, -1)))
