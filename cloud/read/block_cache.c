@@ -16,16 +16,6 @@
 
 /* ---- Reading ---- */
 
-struct request {
-	struct hash id;
-	const char *key;
-	void *data;
-	size_t size;
-	uint64_t offset;
-	size_t *ret;
-	struct block_head *ret_head;
-};
-
 static struct cache_entry *find_whole(struct block_cache *cache, const struct hash *id)
 {
 	struct cache_entry *entry = cache_table_find(&cache->table, id);
@@ -40,41 +30,33 @@ static bool is_whole(struct block_cache *cache, const struct hash *id)
 	return fetch ? fetch->state == FETCH_DONE : find_whole(cache, id) != NULL;
 }
 
-/* One lookup, which is to be repeated if it sets AGAIN. Temporarily releases the lock. */
-static int attempt(struct block_cache *cache, const struct request *request, bool *again,
-		   struct reterr *err)
+/* Unless it FETCHES, -ENOENT for an object that is not cached as a whole. The lock is held. */
+static int read_whole(struct block_cache *cache, const char *key, bool fetches, void *data,
+		      size_t size, uint64_t offset, size_t *ret, struct block_head *ret_head,
+		      struct reterr *err)
 {
-	struct cache_entry *entry = find_whole(cache, &request->id);
+	const struct hash id = hash_of(key, strlen(key));
+	struct cache_entry *entry;
 
-	*again = false;
+	/* Prefer a fetch: its bytes are in memory while they are written to disk. */
+	while (!cache->stopped && !cache_fetch_find(cache, &id) &&
+	       (entry = find_whole(cache, &id))) {
+		const int r = cache_read_entry(cache, entry, data, size, offset, ret, ret_head);
+		cache->hits += r == 0;
+		if (r == 0)
+			return 0;
+		if (r != -EAGAIN && r != -ENODATA)
+			return reterr_set(err, r, "cannot read %s in the cache: %s", key,
+					  strerror(-r));
+	}
 	if (cache->stopped)
 		return cache_fail_stopped(err);
-	/* Prefer a fetch: its bytes are in memory while they are written to disk. */
-	if (entry && !cache_fetch_find(cache, &request->id)) {
-		const int r = cache_read_entry(cache, entry, request->data, request->size,
-					       request->offset, request->ret, request->ret_head);
-		*again = r == -EAGAIN || r == -ENODATA;
-		cache->hits += r == 0;
-		return r < 0 && !*again ? reterr_set(err, r, "cannot read %s in the cache: %s",
-						     request->key, strerror(-r))
-					: r;
-	}
-	struct fetch *fetch = cache_fetch_of_whole(cache, &request->id, request->key);
+	if (!fetches && !is_whole(cache, &id))
+		return -ENOENT;
+	struct fetch *fetch = cache_fetch_of_whole(cache, &id, key);
 	if (!fetch)
-		return reterr_set(err, -ENOMEM, "cannot fetch %s: out of memory", request->key);
-	return cache_fetch_read(cache, fetch, request->data, request->size, request->offset,
-				request->ret, request->ret_head, err);
-}
-
-static int serve(struct block_cache *cache, const struct request *request, struct reterr *err)
-{
-	int r = -EAGAIN;
-	bool again = true;
-	mutex_lock(&cache->lock);
-	while (again)
-		r = attempt(cache, request, &again, err);
-	mutex_unlock(&cache->lock);
-	return r;
+		return reterr_set(err, -ENOMEM, "cannot fetch %s: out of memory", key);
+	return cache_fetch_read(cache, fetch, data, size, offset, ret, ret_head, err);
 }
 
 int block_cache_read(struct block_cache *cache, const char *key, void *data, size_t size,
@@ -82,34 +64,17 @@ int block_cache_read(struct block_cache *cache, const char *key, void *data, siz
 {
 	if (block_check_key(key, err) < 0)
 		return -EINVAL;
-	const struct request request = {
-		.id = hash_of(key, strlen(key)),
-		.key = key,
-		.data = data,
-		.size = size,
-		.offset = offset,
-		.ret = ret,
-		.ret_head = ret_head,
-	};
-	return serve(cache, &request, err);
+	mutex_lock(&cache->lock);
+	const int r = read_whole(cache, key, true, data, size, offset, ret, ret_head, err);
+	mutex_unlock(&cache->lock);
+	return r;
 }
 
 int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
 		     uint64_t offset, size_t *ret)
 {
-	const struct request request = {.id = hash_of(key, strlen(key)),
-					.key = key,
-					.data = data,
-					.size = size,
-					.offset = offset,
-					.ret = ret};
-	int r = -ENOENT;
-	bool again = true;
 	mutex_lock(&cache->lock);
-	while (again) {
-		again = is_whole(cache, &request.id);
-		r = again ? attempt(cache, &request, &again, NULL) : -ENOENT;
-	}
+	const int r = read_whole(cache, key, false, data, size, offset, ret, NULL, NULL);
 	mutex_unlock(&cache->lock);
 	return r;
 }

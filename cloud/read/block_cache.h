@@ -205,11 +205,9 @@ bool cache_is_writing(const struct block_cache *cache, const struct cache_block 
 /* Records a read from the buffer of FETCH. OFFSET is in the object. */
 void cache_note_read(struct block_cache *cache, const struct fetch *fetch, uint64_t offset,
 		     size_t size);
-/* Whether FETCH fits without an eviction. */
-bool cache_has_space(const struct block_cache *cache, const struct fetch *fetch);
-/* Whether its object is being read a second time, so that it should reach the disk. */
-bool cache_is_reread(const struct block_cache *cache, const struct fetch *fetch);
-/* The admission policy. It spares the disk useless writes during a scan that exceeds the cache. */
+/* Whether FETCH must reach the disk: it is being read a second time, or a download will copy it. */
+bool cache_is_needed(const struct block_cache *cache, const struct fetch *fetch);
+/* Whether an idle worker should write it. */
 bool cache_is_worth(const struct block_cache *cache, const struct fetch *fetch);
 
 /* The rest temporarily release the lock. */

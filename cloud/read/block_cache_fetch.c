@@ -20,7 +20,7 @@
 #include "base/invariant.h"
 #include "cloud/read/block_cache.h"
 
-enum { IDLE_BUFFERS = 2 }; /* kept while no fetch is in flight */
+enum { IDLE_BUFFERS = 2 }; /* kept while no buffer is in use */
 
 static bool unpark(struct block_cache *cache);
 static bool keep_parked(struct block_cache *cache, bool all);
@@ -33,9 +33,10 @@ static void buffer_unmap(struct block_cache *cache, void *buffer)
 }
 
 /* Temporarily releases the lock. NULL: stopped, or no memory. */
-static void *buffer_take(struct block_cache *cache)
+static void *buffer_take(struct block_cache *cache, const struct fetch *fetch)
 {
-	while (cache->buffers_used >= cache_buffers_limit(cache) && !cache->stopped) {
+	while (cache->idle_count == 0 && cache->buffers_used >= cache_buffers_limit(cache) &&
+	       !cache->stopped) {
 		if (!unpark(cache) && !keep_parked(cache, true))
 			cond_wait(&cache->changed, &cache->lock);
 	}
@@ -46,10 +47,13 @@ static void *buffer_take(struct block_cache *cache)
 		return cache->idle[--cache->idle_count];
 	void *buffer = mmap(NULL, (size_t)cache->block_size, PROT_READ | PROT_WRITE,
 			    MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	if (buffer != MAP_FAILED)
-		return buffer;
-	cache->buffers_used--;
-	return NULL;
+	if (buffer == MAP_FAILED) {
+		cache->buffers_used--;
+		return NULL;
+	}
+	if (!fetch->partial && !strchr(fetch->file.key, '+')) /* a block, which fills its buffer */
+		(void)madvise(buffer, (size_t)cache->block_size, MADV_HUGEPAGE);
+	return buffer;
 }
 
 static void buffer_give(struct block_cache *cache, void *buffer)
@@ -58,9 +62,10 @@ static void buffer_give(struct block_cache *cache, void *buffer)
 	invariant(cache->idle_count < ARRAY_SIZE(cache->idle));
 	cache->buffers_used--;
 	cache->idle[cache->idle_count++] = buffer;
-	while (cache->idle_count > IDLE_BUFFERS &&
-	       (cache->buffers_used <= cache->parked_count ||
-		cache->buffers_used + cache->idle_count > cache_buffers_limit(cache)))
+	/* The limit on fetches is often halved for a trial, and mapping a buffer again is costly. */
+	const unsigned most = cache_buffers_limit(cache) + concurrency_limit(&cache->concurrency);
+	while (cache->idle_count > 0 && cache->buffers_used + cache->idle_count >
+						(cache->buffers_used ? most : IDLE_BUFFERS))
 		buffer_unmap(cache, cache->idle[--cache->idle_count]);
 	(void)pthread_cond_broadcast(&cache->changed);
 }
@@ -128,10 +133,8 @@ static void end(struct block_cache *cache, struct fetch *fetch)
 static bool is_spent(const struct block_cache *cache, const struct fetch *fetch)
 {
 	mutex_assert_held(&cache->lock);
-	const bool needed = cache_is_reread(cache, fetch) ||
-			    (cache->downloading && cache_has_space(cache, fetch));
-	return fetch->refs == 1 &&
-	       (!fetch->unwritten || (fetch->served >= fetch->file.head.size && !needed));
+	return fetch->refs == 1 && (!fetch->unwritten || (fetch->served >= fetch->file.head.size &&
+							  !cache_is_needed(cache, fetch)));
 }
 
 /* Releases the oldest spent fetch; false if there is none. The lock is held. */
@@ -236,7 +239,7 @@ static void run(struct block_cache *cache, struct fetch *fetch, bool ahead)
 	if (fetch->state == FETCH_QUEUED)
 		dequeue(cache, fetch);
 	fetch->state = FETCH_RUNNING;
-	void *buffer = buffer_take(cache);
+	void *buffer = buffer_take(cache, fetch);
 	if (buffer) {
 		mutex_unlock(&cache->lock);
 		r = cache_get(cache, fetch, buffer);

@@ -3,7 +3,7 @@
  * and preserves recency and pins. It is only a hint: every read checks the file's own header.
  *
  *    0  8    "protoix1"
- *    8  u64  1 if it is final: the cache was closed, and has not been opened since
+ *    8  u64  1 if it is final: the cache is closed, and its pinned files were verified and flushed
  *   16  16   XXH3-128 of the records
  *   32       records of 72 bytes, sorted by their first 16:
  *

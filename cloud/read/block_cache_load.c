@@ -105,6 +105,7 @@ static int add_finding(const struct block_cache *cache, struct findings *finding
 	entry->chunks = record->chunks;
 	entry->used_ns = record->used_ns;
 	entry->list = findings->lent ? CACHE_LENT : record->list;
+	entry->verified = entry->flushed = entry->list == CACHE_PINNED && findings->index.final;
 	entry->disk = findings->lent ? 0
 				     : (uint32_t)cache_charge(cache, entry->size, entry->chunks);
 	findings->entries[findings->count++] = entry;

@@ -98,6 +98,37 @@ int block_cache_read_range(struct block_cache *cache, const struct uuid *segment
 	return r == -ENODATA ? -ENOENT : r;
 }
 
+/* Temporarily releases the lock. Results as cache_read_entry(). */
+static int verify_entry(struct block_cache *cache, struct cache_entry *entry)
+{
+	const uint64_t start = entry->block.position + entry->from;
+	size_t got;
+
+	for (struct run run = run_of(cache, entry, start); run.from < run.to;
+	     run = run_of(cache, entry, run.to)) {
+		const int r = cache_read_entry(cache, entry, NULL, (size_t)(run.to - run.from),
+					       run.from - start, &got, NULL);
+		if (r < 0)
+			return r;
+	}
+	entry->verified = true;
+	return 0;
+}
+
+void block_cache_verify(struct block_cache *cache, const struct uuid *segment, uint64_t from,
+			uint64_t to)
+{
+	mutex_lock(&cache->lock);
+	while (from < to) {
+		const struct run run = first_run(cache, segment, from, to);
+		const int r = run.entry && !run.entry->verified ? verify_entry(cache, run.entry)
+								: 0;
+		if (r != -EAGAIN && r != -ENODATA)
+			from = run.to;
+	}
+	mutex_unlock(&cache->lock);
+}
+
 void block_cache_touch(struct block_cache *cache, const struct uuid *segment, uint64_t from,
 		       uint64_t to)
 {

@@ -24,6 +24,9 @@ uint64_t block_cache_held(struct block_cache *cache, const struct uuid *segment,
 /* Reads verified bytes. -ENOENT not all are on the cache's disk; the system's errors. */
 MUST_CHECK int block_cache_read_range(struct block_cache *cache, const struct uuid *segment,
 				      uint64_t offset, void *data, size_t size);
+/* Reads each file that overlaps the range, unless it has been verified, and removes the corrupt ones. */
+void block_cache_verify(struct block_cache *cache, const struct uuid *segment, uint64_t from,
+			uint64_t to);
 /* Makes the files that overlap the range recently used. That does not count as a second read. */
 void block_cache_touch(struct block_cache *cache, const struct uuid *segment, uint64_t from,
 		       uint64_t to);

@@ -159,7 +159,7 @@ int cache_read_entry(struct block_cache *cache, struct cache_entry *entry, void 
 		(void)pthread_cond_broadcast(&cache->changed);
 	if (r == 0 || r == -ENODATA)
 		adopt(cache, entry, &header);
-	if (r == 0)
+	if (r == 0 && data)
 		cache_table_read(&cache->table, &entry->id, entry->size, offset, size,
 				 cache_now_ns(cache));
 	if (r == 0 && ret_head)
@@ -262,6 +262,7 @@ static void publish(struct block_cache *cache, struct cache_writer *writer, bool
 		entry->list = CACHE_MAIN;
 	entry->used_ns = cache_now_ns(cache);
 	entry->flushed = writer->piece.flush;
+	entry->verified = warm && (!old || old->verified);
 	if (old)
 		cache_table_remove(&cache->table, old, false);
 	cache_table_insert(&cache->table, entry);
@@ -377,18 +378,19 @@ void cache_note_read(struct block_cache *cache, const struct fetch *fetch, uint6
 			 cache_now_ns(cache));
 }
 
-bool cache_has_space(const struct block_cache *cache, const struct fetch *fetch)
+static bool has_space(const struct block_cache *cache, const struct fetch *fetch)
 {
 	return fits(cache, cache_charge(cache, size_of(fetch), CACHE_WHOLE));
 }
 
-bool cache_is_reread(const struct block_cache *cache, const struct fetch *fetch)
+bool cache_is_needed(const struct block_cache *cache, const struct fetch *fetch)
 {
-	return cache_table_is_reread(&cache->table, &fetch->id, fetch->file.head.size);
+	return cache_table_is_reread(&cache->table, &fetch->id, fetch->file.head.size) ||
+	       (cache->downloading && has_space(cache, fetch));
 }
 
 bool cache_is_worth(const struct block_cache *cache, const struct fetch *fetch)
 {
-	return cache_has_space(cache, fetch) || cache_is_reread(cache, fetch) ||
-	       !cache_table_is_scanning(&cache->table, cache_now_ns(cache));
+	return cache_is_needed(cache, fetch) ||
+	       cache_table_admits(&cache->table, has_space(cache, fetch), cache_now_ns(cache));
 }

@@ -3,12 +3,16 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/fd.h"
 #include "base/le.h"
 
 #define SCAN_NS (UINT64_C(60) * 1000 * 1000 * 1000) /* a scan replaces entries faster */
+#define AHEAD_SIZE ((uint64_t)64 << 20) /* for read-ahead in a cache that is full of hot data */
 
+/* A scan is fast once it is BURST_SIZE ahead of a reader at 40 MB/s. The disk could slow it down. */
+enum { BURST_SIZE = 256 << 20, BURST_MAX = 2 * BURST_SIZE, BURST_NS_PER_BYTE = 25 };
 enum { USE_SLOTS = 64, GHOST_SETS = 1 << 14, GHOST_WAYS = 8 };
 
 struct cache_ghost {
@@ -133,6 +137,18 @@ static void ghost_put(struct cache_table *table, const struct hash *id, struct c
 	*ghost_slot(table, id) = (struct cache_ghost){load_le64(id->bytes), table->traffic, use};
 }
 
+static uint64_t burst_at(const struct cache_table *table, uint64_t now_ns)
+{
+	return table->burst - MIN((now_ns - table->burst_ns) / BURST_NS_PER_BYTE, table->burst);
+}
+
+static void add_traffic(struct cache_table *table, uint64_t size, uint64_t now_ns)
+{
+	table->traffic += size;
+	table->burst = MIN(burst_at(table, now_ns) + size, BURST_MAX);
+	table->burst_ns = now_ns;
+}
+
 void cache_table_read(struct cache_table *table, const struct hash *id, uint64_t object_size,
 		      uint64_t offset, uint64_t size, uint64_t now_ns)
 {
@@ -145,7 +161,7 @@ void cache_table_read(struct cache_table *table, const struct hash *id, uint64_t
 
 	use_add(&use, object_size, offset, size);
 	if (!entry || entry->list == CACHE_PROBATION)
-		table->traffic += size;
+		add_traffic(table, size, now_ns);
 	if (!entry) {
 		ghost_put(table, id, use);
 		return;
@@ -200,7 +216,12 @@ uint64_t cache_table_size(const struct cache_table *table)
 
 uint64_t cache_table_probation_max(const struct cache_table *table)
 {
-	return table->size_max / 4 < table->size_first ? table->size_max / 4 : table->size_first;
+	const uint64_t cold =
+		table->size_max - MIN(table->lists[CACHE_MAIN].bytes, table->size_max);
+	const uint64_t most = MIN(table->size_max / 4, table->size_first);
+	const uint64_t wanted = MAX(cold / 2, AHEAD_SIZE);
+
+	return MIN(wanted, most);
 }
 
 struct cache_entry *cache_table_find(const struct cache_table *table, const struct hash *id)
@@ -298,9 +319,13 @@ struct cache_entry *cache_table_victim(const struct cache_table *table)
 	return entry ? entry : cache_table_coldest(table);
 }
 
-bool cache_table_is_scanning(const struct cache_table *table, uint64_t now_ns)
+bool cache_table_admits(const struct cache_table *table, bool fits, uint64_t now_ns)
 {
 	const struct cache_entry *victim = cache_table_victim(table);
 
-	return victim && victim->list == CACHE_PROBATION && now_ns - victim->used_ns < SCAN_NS;
+	if (table->lists[CACHE_PROBATION].bytes >= table->size_first &&
+	    burst_at(table, now_ns) > BURST_SIZE)
+		return false;
+	return fits ||
+	       (victim && victim->list == CACHE_PROBATION && now_ns - victim->used_ns >= SCAN_NS);
 }

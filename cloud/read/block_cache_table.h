@@ -8,7 +8,8 @@
  *   LENT       files of another cache         never
  *
  * An object counts as read again only if the same bytes were, so a scan promotes nothing in whatever
- * order it reads. Ghosts remember the reads of objects that have no file.
+ * order it reads. Ghosts remember the reads of objects that have no file. So the blocks of a fast scan
+ * can bypass the disk, and enter MAIN if they are read again.
  *
  * The table does no I/O, and relies on the cache's lock.
  */
@@ -44,8 +45,9 @@ struct cache_entry {
 	uint32_t chunks; /* that the file holds, or CACHE_WHOLE */
 	int fd;          /* of a file without a name, or -1 */
 	unsigned readers;
-	bool busy;    /* being extended, replaced or removed; it has no new readers */
-	bool flushed; /* by this process */
+	bool busy; /* being extended, replaced or removed; it has no new readers */
+	bool flushed;
+	bool verified; /* all its pages were, so no crash has torn it */
 	uint64_t *sums; /* of a verified file whose header has none: their size, then one for each page */
 
 	/* For the replacement policy. LIST and DISK change only through the table. */
@@ -65,10 +67,11 @@ struct cache_list {
 struct cache_ghost;
 
 struct cache_table {
-	uint64_t size_max;   /* of PROBATION and MAIN */
-	uint64_t size_first; /* SIZE_MAX at the start */
-	uint64_t reach;      /* a ghost expires after this much TRAFFIC */
-	uint64_t traffic;    /* bytes that were read for the first time, or evicted unread */
+	uint64_t size_max;        /* of PROBATION and MAIN */
+	uint64_t size_first;      /* SIZE_MAX at the start */
+	uint64_t reach;           /* a ghost expires after this much TRAFFIC */
+	uint64_t traffic;         /* bytes that were read for the first time, or evicted unread */
+	uint64_t burst, burst_ns; /* a leaky bucket of first reads, and when it was last filled */
 	struct hash_table by_id, by_block;
 	struct cache_list lists[CACHE_LISTS];
 	struct cache_ghost *ghosts;
@@ -87,7 +90,7 @@ void cache_table_done(struct cache_table *table);
 
 /* The bytes that count against SIZE_MAX. */
 uint64_t cache_table_size(const struct cache_table *table);
-/* The space that a scan is sure of, and the most that it takes from MAIN. */
+/* The space for read-ahead. Only this much may be taken from MAIN. */
 uint64_t cache_table_probation_max(const struct cache_table *table);
 
 /* An object may have both a lent file and an own one. This finds the own one then. */
@@ -122,7 +125,7 @@ bool cache_table_is_reread(const struct cache_table *table, const struct hash *i
 struct cache_entry *cache_table_victim(const struct cache_table *table);
 /* The same, but leaves probation no share. */
 struct cache_entry *cache_table_coldest(const struct cache_table *table);
-/* Whether the victim is itself new, as during a scan that exceeds the cache. */
-bool cache_table_is_scanning(const struct cache_table *table, uint64_t now_ns);
+/* Whether to write a block at its first read. Unless it FITS, it would replace the victim. */
+bool cache_table_admits(const struct cache_table *table, bool fits, uint64_t now_ns);
 
 #endif

@@ -66,6 +66,9 @@ int cache_save(struct block_cache *cache, enum cache_save_reason reason)
 	if (r < 0)
 		return r;
 	index.final = reason == CACHE_SAVE_FINAL;
+	for (const struct cache_entry *entry = cache->table.lists[CACHE_PINNED].oldest;
+	     entry && index.final; entry = entry->newer)
+		index.final = entry->verified && entry->flushed;
 	cache->saving = true;
 	cache->pins_changed = false;
 	mutex_unlock(&cache->lock);

@@ -85,15 +85,6 @@ static bool admit(const struct chunk_read *read, enum read_access access)
 
 /* ---- Reading ---- */
 
-/* Whether the cache's disk has supplied the bytes, from whichever files. */
-static bool read_cached(const struct chunk_read *read, void *data, size_t size, uint64_t offset)
-{
-	const struct block_key *key = read->object;
-
-	return block_cache_read_range(read->reader->cache, &key->segment,
-				      key->position + key->from + offset, data, size) == 0;
-}
-
 /* Results as reader_read_chunks(). */
 static int read_measured(const struct chunk_read *read, enum read_access access, void *data,
 			 size_t size, uint64_t offset, struct reterr *err)
@@ -104,12 +95,9 @@ static int read_measured(const struct chunk_read *read, enum read_access access,
 	const uint32_t needed = cache_chunks_between(cache, offset, offset + size);
 	struct reterr why = {0};
 
-	if (access == READ_WHOLE || needed & ~block_cache_chunks(cache, &object)) {
-		if (read_cached(read, data, size, offset))
-			return 1;
-		if (access == READ_WHOLE || (access != READ_SALVAGE && !admit(read, access)))
-			return 0;
-	}
+	if (access != READ_SALVAGE && needed & ~block_cache_chunks(cache, &object) &&
+	    !admit(read, access))
+		return 0;
 	const int r = block_cache_read_chunks(cache, &object, data, size, offset, &why);
 	if (r == CHUNK_UNVERIFIED) {
 		note_unsummed(read);
@@ -154,21 +142,20 @@ int reader_read_chunks(struct cloud_reader *reader, const struct block_key *obje
 	struct chunk_read read = {.reader = reader,
 				  .object = object,
 				  .chunk_size = chunk_size_of(reader->block_size)};
-	const uint64_t end = offset + size;
 
 	if (id_of(block_key_format(object, read.key)) == atomic_load(&reader->corrupt_id))
 		access = READ_SALVAGE;
-	int r = measure(&read, access, err);
-	/* fsck knows no lengths, and cached chunks may be the last copy. */
-	if (r == 0 && read.object_size == UINT64_MAX &&
-	    reader_has_chunks(reader, reader->block_size) &&
-	    !block_cache_is_whole(reader->cache, read.key) &&
-	    read_cached(&read, data, size, offset))
-		return 1;
-	if (r <= 0)
-		return r;
-	if (end > read.object_size || block_cache_is_whole(reader->cache, read.key))
+	if (block_cache_is_whole(reader->cache, read.key))
 		return 0;
+	/* Any cached file may stand in, but a small delta is compared with those that it overlaps. */
+	if ((object->kind == BLOCK_KEY_BLOCK ||
+	     reader_has_chunks(reader, object->to - object->from)) &&
+	    block_cache_read_range(reader->cache, &object->segment,
+				   object->position + object->from + offset, data, size) == 0)
+		return 1;
+	const int r = access == READ_WHOLE ? 0 : measure(&read, access, err);
+	if (r <= 0 || offset + size > read.object_size)
+		return r < 0 ? r : 0;
 	return read_measured(&read, access, data, size, offset, err);
 }
 

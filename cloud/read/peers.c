@@ -56,25 +56,6 @@ bool reader_is_peers_tail(struct cloud_reader *reader, const struct location *lo
 		       reader->length(reader->length_arg, location->segment);
 }
 
-/* Reads from the block or its chunks, if they are cached. */
-static bool read_cached_block(struct cloud_reader *reader, const struct location *location,
-			      void *data, size_t size, size_t *ret)
-{
-	char key[BLOCK_KEY_MAX + 1];
-	const struct block_key block = {.kind = BLOCK_KEY_BLOCK,
-					.segment = *location->segment,
-					.position = location->position};
-
-	if (reader_read_chunks(reader, &block, READ_WHOLE, data, size, location->offset, NULL) >
-	    0) {
-		*ret = size;
-		return true;
-	}
-	(void)block_key_format(&block, key);
-	return block_cache_peek(reader->cache, key, data, size, location->offset, ret) == 0 &&
-	       *ret > 0;
-}
-
 bool reader_tail_from_peers(struct cloud_reader *reader, const struct location *location,
 			    void *data, size_t size, size_t *ret)
 {
@@ -95,19 +76,17 @@ int cloud_reader_read_cached(struct remote_reader *base, const struct uuid *segm
 {
 	struct cloud_reader *reader = (struct cloud_reader *)base;
 	const uint64_t inside = offset % reader->block_size;
-	const struct location location = {
-		.segment = segment, .position = offset - inside, .offset = inside};
+	char key[BLOCK_KEY_MAX + 1];
 
 	if (offset > BLOCK_KEY_POSITION_MAX)
 		return -ENOENT;
 	if (size > reader->block_size - inside)
 		size = (size_t)(reader->block_size - inside);
-	if (read_cached_block(reader, &location, data, size, ret))
+	(void)block_key_of_block(segment, offset - inside, key);
+	if (block_cache_peek(reader->cache, key, data, size, inside, ret) == 0 && *ret > 0)
 		return 0;
-	struct tail *tail = tail_cached(reader, &location, size);
-	if (!tail)
-		return -ENOENT;
-	const int r = tail_read(reader, tail, &location, data, size, ret, NULL);
-	tail_unref(reader, tail);
+	const int r = block_cache_read_range(reader->cache, segment, offset, data, size);
+	if (r == 0)
+		*ret = size;
 	return r;
 }

@@ -10,6 +10,8 @@
  * replaces a non-sequential one if possible, so that random reads do not evict sequential ones.
  * A large file spans segments, so a stream that starts one may succeed a stream that ends another.
  */
+#include <sys/param.h>
+
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
@@ -212,18 +214,6 @@ static struct blocks advance(struct cloud_reader *reader, struct stream *stream,
 	return blocks;
 }
 
-/* Whether the block is the segment's incomplete last one, and its deltas are cached. */
-static bool is_cached_tail(struct cloud_reader *reader, const struct location *location,
-			   uint64_t length)
-{
-	if (length == UINT64_MAX || location->position + reader->block_size <= length)
-		return false;
-	struct tail *tail = tail_cached(reader, location, length - location->position);
-	if (tail)
-		tail_unref(reader, tail);
-	return tail != NULL;
-}
-
 static void prefetch(struct cloud_reader *reader, const struct uuid *segment, uint64_t length,
 		     struct blocks blocks)
 {
@@ -231,7 +221,9 @@ static void prefetch(struct cloud_reader *reader, const struct uuid *segment, ui
 		char key[BLOCK_KEY_MAX + 1];
 		const struct location location = {.segment = segment,
 						  .position = block * reader->block_size};
-		if (!is_cached_tail(reader, &location, length) &&
+		const uint64_t size = MIN(length - location.position, reader->block_size);
+		if (block_cache_held(reader->cache, segment, location.position,
+				     location.position + size) < size &&
 		    !reader_is_peers_tail(reader, &location))
 			block_cache_want(reader->cache, block_key_of_block(location.segment,
 									   location.position, key));

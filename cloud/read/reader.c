@@ -109,7 +109,7 @@ static int read_location(struct cloud_reader *reader, const struct location *loc
 		bool enough = r == 0 && (*ret == size || (fresh && *ret == before));
 		before = r == 0 ? *ret : 0;
 		if (!enough)
-			tail_forget(reader, tail);
+			tail_forget(reader, location);
 		tail_unref(reader, tail);
 		if (enough || (r < 0 && r != -ENOENT))
 			return r;
@@ -312,7 +312,7 @@ static int frame_in_location(struct cloud_reader *reader, const struct location 
 			return r;
 		r = tail_frame_before(reader, tail, location, ret, err);
 		if (r == -ENOENT)
-			tail_forget(reader, tail);
+			tail_forget(reader, location);
 		tail_unref(reader, tail);
 		if (r != -ENOENT)
 			return r;

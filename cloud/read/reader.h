@@ -153,7 +153,7 @@ struct tail *tail_cached(struct cloud_reader *reader, const struct location *loc
 struct block_key tail_delta_object(const struct tail *tail, const struct delta *delta);
 void tail_unref(struct cloud_reader *reader, struct tail *tail);
 /* Makes the next reader list the deltas again. */
-void tail_forget(struct cloud_reader *reader, const struct tail *tail);
+void tail_forget(struct cloud_reader *reader, const struct location *location);
 void tail_forget_all(struct cloud_reader *reader);
 /* Reads as far as the deltas reach. -ENOENT they lack the first byte, or one was deleted. */
 MUST_CHECK int tail_read(struct cloud_reader *reader, const struct tail *tail,

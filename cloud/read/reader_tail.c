@@ -24,20 +24,22 @@ enum {
 
 /* ---- Cached listings ---- */
 
-static bool is_at(const struct tail *tail, const struct location *location)
+/* The lock is held. NULL if no listing of the block is remembered. */
+static struct tail **slot_of(struct cloud_reader *reader, const struct location *location)
 {
-	return tail->position == location->position &&
-	       uuid_equal(&tail->segment, location->segment);
+	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
+		const struct tail *tail = reader->tails[i];
+		if (tail && tail->position == location->position &&
+		    uuid_equal(&tail->segment, location->segment))
+			return &reader->tails[i];
+	}
+	return NULL;
 }
 
 struct tail *tail_find(struct cloud_reader *reader, const struct location *location)
 {
-	struct tail *found = NULL;
 	mutex_lock(&reader->lock);
-	for (size_t i = 0; i < READER_TAILS_MAX && !found; i++) {
-		if (reader->tails[i] && is_at(reader->tails[i], location))
-			found = reader->tails[i];
-	}
+	struct tail **slot = slot_of(reader, location), *found = slot ? *slot : NULL;
 	if (found)
 		found->refs++;
 	mutex_unlock(&reader->lock);
@@ -55,16 +57,12 @@ void tail_unref(struct cloud_reader *reader, struct tail *tail)
 	free(tail);
 }
 
-void tail_forget(struct cloud_reader *reader, const struct tail *tail)
+void tail_forget(struct cloud_reader *reader, const struct location *location)
 {
-	struct tail *forgotten = NULL;
 	mutex_lock(&reader->lock);
-	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
-		if (reader->tails[i] == tail) {
-			forgotten = reader->tails[i];
-			reader->tails[i] = NULL;
-		}
-	}
+	struct tail **slot = slot_of(reader, location), *forgotten = slot ? *slot : NULL;
+	if (slot)
+		*slot = NULL;
 	mutex_unlock(&reader->lock);
 	if (forgotten)
 		tail_unref(reader, forgotten);
@@ -83,15 +81,11 @@ static void remember(struct cloud_reader *reader, struct tail *tail)
 {
 	const struct location location = {.segment = &tail->segment, .position = tail->position};
 	mutex_lock(&reader->lock);
-	size_t at = READER_TAILS_MAX;
-	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
-		if (reader->tails[i] && is_at(reader->tails[i], &location))
-			at = i;
-	}
-	if (at == READER_TAILS_MAX)
-		at = reader->tail_next++ % READER_TAILS_MAX;
-	struct tail *old = reader->tails[at];
-	reader->tails[at] = tail;
+	struct tail **slot = slot_of(reader, &location);
+	if (!slot)
+		slot = &reader->tails[reader->tail_next++ % READER_TAILS_MAX];
+	struct tail *old = *slot;
+	*slot = tail;
 	tail->refs++;
 	mutex_unlock(&reader->lock);
 	if (old)

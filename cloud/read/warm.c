@@ -111,7 +111,7 @@ static int warm_tail(struct cloud_reader *reader, const struct location *locatio
 					to - delta.from, err);
 	}
 	if (r < 0)
-		tail_forget(reader, tail);
+		tail_forget(reader, location);
 	tail_unref(reader, tail);
 	return r;
 }
@@ -141,6 +141,7 @@ int cloud_reader_warm(struct remote_reader *base, const struct uuid *segment, ui
 	if (from >= limit)
 		return 0;
 	const uint64_t to = size < limit - from ? from + size : limit;
+	block_cache_verify(reader->cache, segment, offset, position + to);
 	int r = block_cache_held(reader->cache, segment, offset, position + to) == to - from
 			? 0
 			: -ENOENT;
@@ -148,6 +149,8 @@ int cloud_reader_warm(struct remote_reader *base, const struct uuid *segment, ui
 		r = warm_object(reader, &block, length, from, to, err);
 		if (r == -ENOENT)
 			r = warm_tail(reader, &location, to, err);
+		else if (r == 0) /* reads would still ask the remote for the deltas */
+			tail_forget(reader, &location);
 	}
 	if (r == -ENOENT)
 		return reterr_set(err, r, "block %s and its deltas are missing",

@@ -293,6 +293,24 @@ START_TEST(pins_outlast_an_empty_budget_and_a_crash)
 }
 END_TEST
 
+START_TEST(a_torn_pinned_file_fails_its_verification)
+{
+	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
+
+	put_chunks(0, 0, 1);
+	put_chunks(0, 2, 1);
+	put_chunks(1, 1, 2);
+	spoil(cache_file_name(block_key_of_block(&segment, 0, key), name), 3 * CHUNK);
+	OK(block_cache_set_pins(cache, &(struct cache_block){segment, 0}, 1));
+	OK(block_cache_flush_pins(cache));
+	block_cache_close(cache); /* which must not vouch for the file */
+	open_cache();
+	block_cache_verify(cache, &segment, 0, 2 * BLOCK);
+	ck_assert_uint_eq(held(0), 0);
+	ck_assert_uint_eq(held(1), 2 * CHUNK);
+}
+END_TEST
+
 START_TEST(a_sweep_drops_removed_segments)
 {
 	put_chunks(0, 0, 4);
@@ -319,6 +337,7 @@ int main(void)
 	tcase_add_test(tcase, a_lack_of_descriptors_removes_no_file);
 	tcase_add_test(tcase, a_smaller_budget_takes_what_was_read_once);
 	tcase_add_test(tcase, pins_outlast_an_empty_budget_and_a_crash);
+	tcase_add_test(tcase, a_torn_pinned_file_fails_its_verification);
 	tcase_add_test(tcase, a_sweep_drops_removed_segments);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

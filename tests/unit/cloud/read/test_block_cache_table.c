@@ -135,12 +135,53 @@ START_TEST(scanned_blocks_do_not_displace_recent_ones)
 	const struct hash id = id_of(1001);
 	for (unsigned i = 0; i < ROOM; i++)
 		scan(i);
-	ck_assert(cache_table_is_scanning(&table, now_ms * 1000000));
-	ck_assert(!cache_table_is_scanning(&table, (now_ms + 60000) * 1000000));
+	ck_assert(!cache_table_admits(&table, false, now_ms * 1000000));
+	ck_assert(cache_table_admits(&table, false, (now_ms + 60000) * 1000000));
 	for (unsigned reads = 1; reads <= 2; reads++) {
 		cache_table_read(&table, &id, BLOCK, 0, BLOCK, 0);
 		ck_assert(cache_table_is_reread(&table, &id, BLOCK) == (reads == 2));
 	}
+}
+END_TEST
+
+/* Reads 4 MiB blocks at RATE MiB/s, and adds them if the table agrees or if FORCED. Returns how many. */
+static unsigned scan_large(unsigned first, unsigned count, unsigned rate, bool forced)
+{
+	enum { LARGE = 4 << 20 };
+	unsigned added = 0;
+
+	for (unsigned number = first; number < first + count; number++) {
+		const struct hash id = id_of(number);
+		const bool fits = cache_table_size(&table) + LARGE <= table.size_max;
+		now_ms += 4000 / rate;
+		cache_table_read(&table, &id, LARGE, 0, LARGE, now_ms * 1000000);
+		if (has(number) || !(forced || cache_table_is_reread(&table, &id, LARGE) ||
+				     cache_table_admits(&table, fits, now_ms * 1000000)))
+			continue;
+		struct cache_entry *entry = fits ? NULL : cache_table_victim(&table);
+		if (entry)
+			cache_table_remove(&table, entry, true);
+		free(entry);
+		entry = cache_entry_new(&id, &(struct block_key){.position = number});
+		entry->disk = entry->size = LARGE;
+		cache_table_insert(&table, entry);
+		added++;
+	}
+	return added;
+}
+
+START_TEST(a_fast_scan_bypasses_a_grown_cache_until_it_is_repeated)
+{
+	table.size_first = 400 << 20;
+	table.size_max = table.reach = (uint64_t)4000 << 20;
+	ck_assert_uint_eq(scan_large(0, 1000, _i ? 400 : 20, false), _i ? 100 : 1000);
+	ck_assert_uint_eq(scan_large(0, 1000, 400, false), _i ? 900 : 0);
+	ck_assert_uint_eq(table.lists[CACHE_MAIN].count, 1000);
+
+	/* Now it is full of hot data. Only read-ahead that memory cannot hold takes a little. */
+	ck_assert_uint_eq(scan_large(1000, 1000, 20, false), 0);
+	(void)scan_large(2000, 1000, 20, true);
+	ck_assert_uint_eq(table.lists[CACHE_MAIN].count, 1000 - 16);
 }
 END_TEST
 
@@ -235,6 +276,7 @@ int main(void)
 	tcase_add_test(tcase, a_hot_set_among_random_reads);
 	tcase_add_test(tcase, a_slow_shuffled_scan_promotes_nothing);
 	tcase_add_loop_test(tcase, a_repeated_scan_is_promoted_only_within_reach, 0, 2);
+	tcase_add_loop_test(tcase, a_fast_scan_bypasses_a_grown_cache_until_it_is_repeated, 0, 2);
 	tcase_add_test(tcase, no_memory);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -455,6 +455,26 @@ START_TEST(a_tail_in_the_cache_costs_no_request)
 }
 END_TEST
 
+START_TEST(warmed_bytes_cost_no_request_once_their_block_is_complete)
+{
+	const size_t size = _i ? 200 : 100; /* more than the cached delta has, or not */
+
+	put_delta(0, 0, 100, 0);
+	put_delta(0, 100, 200, 0);
+	known_length = 200;
+	ck_assert_int_eq(cloud_reader_warm(reader, &uuid, 0, 100, NULL), 0);
+	put_block(0, BLOCK, 0);
+	known_length = BLOCK;
+	if (!_i) { /* forgets the listing of the deltas */
+		close_reader();
+		open_reader(400);
+	}
+	ck_assert_int_eq(cloud_reader_warm(reader, &uuid, 0, size, NULL), 0);
+	faulty_store_set_down(faulty, -ETIMEDOUT);
+	ck_assert_uint_eq(check_read(0, size), size);
+}
+END_TEST
+
 /* The cache names them in no order. */
 START_TEST(a_long_tail_in_the_cache_costs_no_request)
 {
@@ -807,6 +827,7 @@ int main(void)
 	tcase_add_test(tcase, a_tail_is_not_requested_repeatedly);
 	tcase_add_test(tcase, a_tail_in_the_cache_costs_no_request);
 	tcase_add_test(tcase, a_long_tail_in_the_cache_costs_no_request);
+	tcase_add_loop_test(tcase, warmed_bytes_cost_no_request_once_their_block_is_complete, 0, 2);
 	tcase_add_test(tcase, a_partly_cached_tail_is_requested);
 	tcase_add_test(tcase, frames);
 	tcase_add_test(tcase, frames_that_a_remote_has_lost);
