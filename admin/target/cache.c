@@ -36,15 +36,18 @@ static void session_done(struct session *session)
 	mountinfo_done(&session->mount);
 }
 
-/* Resolves the longest start of PATH that exists, since a pin outlasts its file. RET_REST is the remainder. */
-static int resolve_start(const char *path, char ret[static PATH_MAX], const char **ret_rest)
+/*
+ * Resolves the longest start of PATH that exists and has at most LENGTH bytes, since a pin outlasts its
+ * file. RET_REST is the remainder.
+ */
+static int resolve_start(const char *path, size_t length, char ret[static PATH_MAX],
+			 const char **ret_rest)
 {
 	char start[PATH_MAX];
-	size_t length = strlen(path);
 
-	if (length == 0 || length >= sizeof(start))
-		return length ? -ENAMETOOLONG : -ENOENT;
-	memcpy(start, path, length + 1);
+	if (!*path || length >= sizeof(start))
+		return *path ? -ENAMETOOLONG : -ENOENT;
+	(void)snprintf(start, sizeof(start), "%.*s", (int)length, path);
 	while (!realpath(length ? start : ".", ret)) {
 		if ((errno != ENOENT && errno != ENOTDIR) || length == 0)
 			return -errno;
@@ -70,13 +73,13 @@ static bool append_names(char path[static CACHE_PATH_SIZE], const char *names)
 	return true;
 }
 
-static int session_open(struct session *session, const char *path)
+static int session_open(struct session *session, const char *path, size_t resolved)
 {
 	char real[PATH_MAX] = "", *relative = session->call.path;
 	const char *rest = "";
 	struct stat st;
 
-	int r = resolve_start(path, real, &rest);
+	int r = resolve_start(path, resolved, real, &rest);
 	if (r < 0 || stat(real, &st) < 0)
 		return r < 0 ? r : -errno;
 	session->exists = !*rest;
@@ -138,11 +141,38 @@ static int download(struct session *session, const char *path)
 	return r;
 }
 
+/* Whether PATH is in the list of pins, if only its first RESOLVED bytes may follow symbolic links. */
+static bool is_listed(const char *path, size_t resolved)
+{
+	CLEANUP(session_done) struct session session = {.top = -1, .call.action = CACHE_STATUS};
+
+	return session_open(&session, path, resolved) == 0 && send_call(&session) == 0 &&
+	       session.call.report.pinned == CACHE_PINNED_ITSELF;
+}
+
+/* A pinned name, or a directory above it, may have become a symbolic link. Returns where that begins. */
+static size_t find_replaced(const char *path)
+{
+	char start[PATH_MAX];
+	struct stat st;
+	size_t at = 0;
+
+	while (path[at += strspn(path + at, "/")]) {
+		const size_t end = at + strcspn(path + at, "/");
+		(void)snprintf(start, sizeof(start), "%.*s", (int)end, path);
+		if (lstat(start, &st) == 0 && S_ISLNK(st.st_mode) && is_listed(path, at))
+			break;
+		at = end;
+	}
+	return at;
+}
+
 bool cache_apply(enum cache_action action, const char *path, cache_report_fn *fn, void *arg)
 {
 	CLEANUP(session_done) struct session session = {.top = -1, .call.action = action};
 
-	int r = session_open(&session, path);
+	int r = session_open(&session, path,
+			     action == CACHE_UNPIN ? find_replaced(path) : strlen(path));
 	if (r == 0)
 		r = send_call(&session);
 	if (r == 0 && action == CACHE_PIN)
@@ -162,7 +192,7 @@ bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg)
 	CLEANUP(session_done) struct session session = {.top = -1, .call.action = CACHE_LIST};
 	char *pin = session.call.path, whole[PATH_MAX + CACHE_PATH_SIZE];
 
-	int r = session_open(&session, path);
+	int r = session_open(&session, path, strlen(path));
 	*pin = '\0';
 	while (r == 0 && (r = send_call(&session)) == 0 && *pin) {
 		(void)snprintf(whole, sizeof(whole), "%s/%s", session.mount.mountpoint, pin);

@@ -64,6 +64,11 @@ static void warming_done(struct warming *w)
 	free((void *)w->jobs);
 }
 
+static const char *verb_of(const struct warming *w)
+{
+	return w->pinned ? "download" : "warm";
+}
+
 static int open_file(const char *path)
 {
 	const int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
@@ -165,7 +170,7 @@ static bool is_view(const struct dir_walk_entry *entry, const struct stat *top)
 
 static void complain(struct warming *w, const char *path, int r)
 {
-	log_error("cannot warm '%s': %s", path,
+	log_error("cannot %s '%s': %s", verb_of(w), path,
 		  r == -ENOTTY ? "it is an atom or a file of another view, or the mount's daemon "
 				 "is too old; read it instead"
 			       : strerror(-r));
@@ -257,7 +262,7 @@ static void fetch_all(struct warming *w)
 		count++;
 	atomic_fetch_sub(&w->running, THREADS - count);
 	if (count == 0)
-		log_error("cannot warm: cannot start a thread");
+		log_error("cannot %s: cannot start a thread", verb_of(w));
 	progress_begin("fetching", w->bytes);
 	while (atomic_load(&w->running) > 0) {
 		progress_at(atomic_load(&w->done));
@@ -282,7 +287,7 @@ static void report_failures(const struct warming *w)
 			(void)snprintf(others, sizeof(others), " and %" PRIu64 " more in its block",
 				       job->files - 1);
 		last = job->path;
-		log_error("cannot warm '%s'%s: %.399s", job->path, others,
+		log_error("cannot %s '%s'%s: %.399s", verb_of(w), job->path, others,
 			  job->fetch.why[0] ? job->fetch.why : strerror((int)-job->fetch.result));
 	}
 }

@@ -36,6 +36,7 @@ static void print_json(void *arg, const char *path, const struct cache_report *r
 	json_name_uint(&w, "cached_bytes", report->cached);
 	json_name_uint(&w, "remote_bytes", report->remote);
 	json_name_uint(&w, "pending_bytes", report->pending);
+	json_name_uint(&w, "used_ns", report->used_ns);
 	json_name_string(&w, "uploaded", uploaded_name(report->uploaded));
 	json_name_bool(&w, "pinned", report->pinned);
 	json_close(&w, JSON_MAP);

@@ -2,8 +2,8 @@
 #include "engine/space/limit.h"
 
 #include <errno.h>
-#include <inttypes.h>
 
+#include "base/text_size.h"
 #include "engine/core.h"
 #include "engine/resident.h"
 
@@ -304,16 +304,17 @@ static bool await_unclaimed(struct engine_segment *segment)
 static int give_up(struct engine *e, struct reterr *err)
 {
 	const bool known = atomic_exchange(&e->limit.exceeded, true);
+	char used[TEXT_SIZE_LENGTH], limit[TEXT_SIZE_LENGTH];
 	struct reterr why;
 
 	if (is_soft(e))
 		return 0;
 	int r = reterr_set(
 		&why, -ENOSPC,
-		"disk_max is reached, so writes fail: segments use %" PRIu64
-		" bytes of disk, and their limit, excluding the cache, is %" PRIu64
-		". Data that is not uploaded yet, or is still being written, cannot be evicted",
-		engine_disk_used(e), engine_disk_max(e));
+		"disk_max is reached, so writes fail: segments use %s of disk, and their limit, "
+		"excluding the cache, is %s. Data that is not uploaded yet, or is still being written, "
+		"cannot be evicted",
+		text_size(engine_disk_used(e), used), text_size(engine_disk_max(e), limit));
 	if (!known)
 		engine_report(e, &why);
 	return reterr_set(err, r, "%s", why.text);

@@ -33,10 +33,17 @@ static int count_bytes(void *arg, const struct located *located)
 	const struct segment_range *bytes = &located->bytes;
 	const uint64_t size = bytes->to - bytes->from;
 
+	if (job->call->action == CACHE_PIN)
+		cloud->cache->verify(cloud->arg, &located->pages);
 	if (located->local) {
 		const uint64_t safe = cloud->safe_length(cloud->arg, &bytes->segment);
 		report->local += size;
 		report->pending += MIN(size, bytes->to - MIN(safe, bytes->to));
+		struct engine_part part;
+		if (engine_part_evictable(located->segment, located->part.start, &part) &&
+		    part.used_ns <= INT64_MAX &&
+		    (!report->used_ns || part.used_ns < report->used_ns))
+			report->used_ns = part.used_ns;
 	} else {
 		const uint64_t cached = cloud->cache->held(cloud->arg, bytes);
 		report->cached += cached;
@@ -83,7 +90,10 @@ static int make_report(struct job *job)
 	report->files = walk.files;
 	report->uploaded = judge_upload(job);
 	mutex_lock(&keeper->lock);
-	report->pinned = pin_list_covering(&keeper->pins, job->call->path) != NULL;
+	const char *pin = pin_list_covering(&keeper->pins, job->call->path);
+	if (pin)
+		report->pinned = strcmp(pin, job->call->path) == 0 ? CACHE_PINNED_ITSELF
+								   : CACHE_PINNED_ABOVE;
 	mutex_unlock(&keeper->lock);
 	return r;
 }

@@ -32,6 +32,7 @@ struct cell {
 	struct segment_range needed; /* from the first needed page to the last */
 	uint64_t file_bytes;         /* of the extents whose pages begin here */
 	bool local;                  /* all needed pages are */
+	bool moves; /* a survey wants it in the cache, so that its part can be evicted */
 };
 
 /* Set the first two fields, and zero the rest. */

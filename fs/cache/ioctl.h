@@ -22,12 +22,15 @@ enum cache_uploaded {
 	CACHE_UPLOADED_YES,
 };
 
+enum cache_pinned { CACHE_PINNED_NO, CACHE_PINNED_ABOVE, CACHE_PINNED_ITSELF };
+
 struct cache_report {
 	uint64_t files;
 	uint64_t local, cached, remote; /* bytes: in parts; else in the cache; else in the bucket */
 	uint64_t pending;               /* those of LOCAL that are not known to be uploaded */
-	uint32_t uploaded;              /* enum cache_uploaded */
-	uint32_t pinned;                /* 1 if the path or a directory above it is */
+	uint64_t used_ns;  /* the last use of the part that eviction would take first; 0: none */
+	uint32_t uploaded; /* enum cache_uploaded */
+	uint32_t pinned;   /* enum cache_pinned */
 };
 
 struct cache_call {

@@ -85,7 +85,14 @@ static bool survey_is_due(const struct keeper *keeper)
 	       age_ms >= (keeper->reported ? RETRY_MS : SURVEY_AGE_MS);
 }
 
-/* Downloads for a limited time. A block that fails does not hold up the others. */
+static void request_survey(struct keeper *keeper)
+{
+	mutex_lock(&keeper->lock);
+	keeper->resurvey = true;
+	mutex_unlock(&keeper->lock);
+}
+
+/* Verifies and downloads for a limited time. A block that fails does not hold up the others. */
 static int fetch_missing(struct keeper *keeper, const struct footprint *footprint,
 			 struct reterr *err)
 {
@@ -94,9 +101,12 @@ static int fetch_missing(struct keeper *keeper, const struct footprint *footprin
 		clock_now_ms() + MAX(FETCH_MS, PAUSE_FACTOR_EVICTING * keeper->survey_ms);
 	bool fetched = false;
 	int result = 0;
+	size_t i = 0;
 
-	for (size_t i = 0; i < footprint->count && !atomic_load(&keeper->stopping); i++) {
-		const struct cell *cell = footprint->cells[i];
+	while (i < footprint->count && clock_now_ms() < until_ms &&
+	       !atomic_load(&keeper->stopping)) {
+		const struct cell *cell = footprint->cells[i++];
+		cloud->cache->verify(cloud->arg, &cell->needed);
 		if (cell->local || keeper_has_cached(keeper, &cell->needed))
 			continue;
 		const int r = cloud->warm(cloud->arg, &cell->needed.segment, cell->needed.from,
@@ -105,30 +115,59 @@ static int fetch_missing(struct keeper *keeper, const struct footprint *footprin
 		fetched |= r == 0 && keeper_has_cached(keeper, &cell->needed);
 		if (result == 0 && engine_segment_find(keeper->engine, &cell->needed.segment))
 			result = r;
-		if (clock_now_ms() >= until_ms)
-			break;
 	}
 	if (result < 0 && !fetched)
 		keeper->fetch_after_ms = clock_now_ms() + RETRY_MS;
-	mutex_lock(&keeper->lock);
-	keeper->resurvey |= fetched; /* which flushes the blocks, and goes on */
-	mutex_unlock(&keeper->lock);
+	else if (fetched || i < footprint->count)
+		request_survey(keeper); /* which flushes the blocks, and goes on */
 	return result;
+}
+
+static void report(const struct keeper *keeper, const char *what, int r, const struct reterr *why)
+{
+	struct reterr event;
+
+	if (r == 0 || r == -ECANCELED)
+		return;
+	(void)reterr_set(&event, r, "%s: %.400s", what, why->code ? why->text : strerror(-r));
+	fs_report(keeper->fs, &event);
 }
 
 static void report_once(struct keeper *keeper, int r, const struct reterr *why)
 {
-	struct reterr event;
-
-	if (r < 0 && r != keeper->reported && r != -ECANCELED) {
-		(void)reterr_set(&event, r, "not all pinned files are kept on this disk: %.400s",
-				 why->code ? why->text : strerror(-r));
-		fs_report(keeper->fs, &event);
-	}
+	if (r != keeper->reported)
+		report(keeper, "not all pinned files are kept on this disk", r, why);
 	keeper->reported = r;
 }
 
-static void keep_pinned(struct keeper *keeper)
+/* Copies the blocks that a survey has chosen. Returns whether any part may be free now. */
+static bool move_to_cache(struct keeper *keeper, const struct footprint *footprint)
+{
+	const struct fs_cloud *cloud = keeper->cloud;
+	bool moved = false;
+
+	for (size_t i = 0; i < footprint->count && !atomic_load(&keeper->stopping); i++) {
+		const struct cell *cell = footprint->cells[i];
+		struct reterr why = {0};
+		if (!cell->moves || keeper_has_cached(keeper, &cell->needed))
+			continue;
+		const int r = cloud->cache->copy(cloud->arg, cell->segment, cell->position, &why);
+		if (r == -ENOENT) /* it was collected, or is not uploaded yet */
+			continue;
+		if (r != keeper->copy_error)
+			report(keeper,
+			       "cannot copy pinned data to the cache, so its neighbours cannot be evicted",
+			       r, &why);
+		keeper->copy_error = r;
+		moved |= r == 0 && keeper_has_cached(keeper, &cell->needed);
+		if (r < 0 && r != -EBADMSG) /* a full disk or an outage would fail the others too */
+			break;
+	}
+	return moved;
+}
+
+/* Returns the pause before the next round. */
+static uint64_t keep_pinned(struct keeper *keeper)
 {
 	CLEANUP(footprint_done) struct footprint footprint = {0};
 	struct reterr err = {0};
@@ -136,7 +175,7 @@ static void keep_pinned(struct keeper *keeper)
 	mutex_lock(&keeper->lock);
 	if (!survey_is_due(keeper)) {
 		mutex_unlock(&keeper->lock);
-		return;
+		return TICK_MS;
 	}
 	const uint64_t began_ms = cpu_ms();
 	keeper->resurvey = false;
@@ -146,14 +185,19 @@ static void keep_pinned(struct keeper *keeper)
 	keeper->survey_ms = cpu_ms() - began_ms;
 	keeper->surveyed_ms = clock_now_ms();
 
+	if (move_to_cache(keeper, &footprint)) {
+		request_survey(keeper); /* at once: a writer may be waiting for those parts */
+		return 0;
+	}
 	if (keeper->surveyed_ms < keeper->fetch_after_ms)
-		return;
+		return TICK_MS;
 	/* Of files that do not fit, each survey may choose other blocks, so none is downloaded. */
 	if (r == 0)
 		r = fetch_missing(keeper, &footprint, &err);
 	else if (r == -EBADMSG)
 		(void)fetch_missing(keeper, &footprint, NULL);
 	report_once(keeper, r, &err);
+	return TICK_MS;
 }
 
 /* ---- The module ---- */
@@ -164,8 +208,7 @@ static uint64_t run(void *arg)
 
 	if (clock_now_ms() >= keeper->touch_after_ms)
 		touch_in_use(keeper);
-	keep_pinned(keeper);
-	return TICK_MS;
+	return keep_pinned(keeper);
 }
 
 static int module_cache_start(struct fs *fs, struct reterr *err, void **ret_state)

@@ -29,7 +29,8 @@ struct keeper {
 	uint64_t generation;             /* of the tree, before the last survey */
 	uint64_t surveyed_ms, survey_ms; /* when that ended, and its CPU time */
 	uint64_t touch_after_ms, fetch_after_ms;
-	int reported; /* the trouble that .ctl/errors already has, or 0 */
+	int reported;   /* the trouble that .ctl/errors already has, or 0 */
+	int copy_error; /* likewise, of the last copy to the cache */
 	uint64_t in_use[KEEPER_IN_USE_MAX];
 };
 

@@ -70,29 +70,11 @@ static bool is_needed(const struct keeper *keeper, const struct footprint *footp
 	return false;
 }
 
-/*
- * After a failure the part is still needed, so it stays, and the next survey tries again. Returns
- * whether to go on with other parts: a full disk or an outage would fail them too.
- */
-static bool copy_to_cache(const struct keeper *keeper, const struct footprint *footprint,
-			  const struct part_cells *part)
-{
-	const struct fs_cloud *cloud = keeper->cloud;
-	int r = 0;
-
-	for (size_t i = part->first; r == 0 && i < part->end; i++) {
-		const struct cell *cell = footprint->cells[i];
-		if (needs_part(keeper, cell) && !atomic_load(&keeper->stopping))
-			r = cloud->cache->copy(cloud->arg, cell->segment, cell->position);
-	}
-	return r == 0 || r == -EBADMSG || r == -ENOENT;
-}
-
 /* Returns the size of the spared parts that are uploaded. */
 static uint64_t spare_parts(const struct keeper *keeper, const struct footprint *footprint)
 {
 	const struct fs_cloud *cloud = keeper->cloud;
-	bool copies = engine_wants_survey(keeper->engine);
+	const bool evicting = engine_wants_survey(keeper->engine);
 	uint64_t slack =
 		MIN(footprint->size_max - footprint->size, footprint->size_max / OTHERS_SHARE);
 	uint64_t retained = 0;
@@ -102,12 +84,13 @@ static uint64_t spare_parts(const struct keeper *keeper, const struct footprint 
 		const uint64_t size = head->part.end - head->part.start;
 		const uint64_t others = size - MIN(size, part.size);
 
-		if (copies && head->part.sealed && others > slack)
-			copies = copy_to_cache(keeper, footprint, &part);
 		if (!is_needed(keeper, footprint, &part))
 			continue;
 		engine_spare(head->segment, head->part.start);
-		slack -= MIN(slack, others);
+		const bool moves = evicting && head->part.sealed && others > slack;
+		for (size_t i = part.first; i < part.end; i++)
+			footprint->cells[i]->moves = moves;
+		slack -= moves ? 0 : MIN(slack, others);
 		if (cloud->safe_length(cloud->arg, &head->needed.segment) >= head->part.end)
 			retained += size;
 	}

@@ -24,6 +24,11 @@ static uint64_t backend_held(void *arg, const struct segment_range *range)
 	return block_cache_held(cache_of(arg), &range->segment, range->from, range->to);
 }
 
+static void backend_verify(void *arg, const struct segment_range *range)
+{
+	block_cache_verify(cache_of(arg), &range->segment, range->from, range->to);
+}
+
 static void backend_touch(void *arg, const struct segment_range *range)
 {
 	block_cache_touch(cache_of(arg), &range->segment, range->from, range->to);
@@ -55,7 +60,8 @@ static int backend_flush_pins(void *arg)
 	return block_cache_flush_pins(cache_of(arg));
 }
 
-static int backend_copy(void *arg, struct engine_segment *segment, uint64_t position)
+static int backend_copy(void *arg, struct engine_segment *segment, uint64_t position,
+			struct reterr *err)
 {
 	struct store_cloud *cloud = arg;
 	struct engine_segment_info info;
@@ -67,12 +73,12 @@ static int backend_copy(void *arg, struct engine_segment *segment, uint64_t posi
 		return -ENODATA;
 	/* A failover may still replace a member's bytes, but never the bucket's. */
 	if (cloud->options.member)
-		return cloud->fs.warm(cloud, &info.uuid, position, end - position, NULL);
+		return cloud_reader_warm(cloud->blocks, &info.uuid, position, end - position, err);
 	void *data = malloc(end - position);
 	if (!data)
 		return -ENOMEM;
 	int r = engine_read(cloud->engine, segment, data, end - position, position,
-			    ENGINE_READ_UNTOUCHED, &size, NULL);
+			    ENGINE_READ_UNTOUCHED, &size, err);
 	if (r == 0)
 		r = block_cache_put(cloud->cache, &info.uuid, position, data, size);
 	free(data);
@@ -98,6 +104,7 @@ static int backend_evict(void *arg, const struct engine_part *part, struct reter
 const struct fs_cache_backend store_cloud_cache_backend = {
 	.budget = backend_budget,
 	.held = backend_held,
+	.verify = backend_verify,
 	.touch = backend_touch,
 	.drop = backend_drop,
 	.set_pins = backend_set_pins,

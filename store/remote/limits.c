@@ -1,8 +1,8 @@
 /* Divides disk_max between cache and segments, and changes it and the bandwidth of a mount. */
 #include <errno.h>
-#include <inttypes.h>
 #include <sys/statvfs.h>
 
+#include "base/text_size.h"
 #include "cloud/upload/pressure.h"
 #include "engine/engine.h"
 #include "engine/part/format.h"
@@ -50,15 +50,15 @@ int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size
 				   : part > DISK_MIN_ENOUGH                 ? part
 									    : DISK_MIN_ENOUGH;
 	const uint64_t disk_max = settings_disk_size(settings);
+	char given[TEXT_SIZE_LENGTH], least[TEXT_SIZE_LENGTH];
 
 	if (disk_max == 0 || (disk_max >= parts_min && disk_max - parts_min >= settings->cache_max))
 		return 0;
 	return reterr_set(
 		err, -EINVAL,
-		"disk_max is %" PRIu64 " bytes, of which cache_max takes %" PRIu64
-		", but with blocks of %" PRIu64 " at least %" PRIu64
-		" must be left: open parts cannot be evicted. Raise it, or use disk_max=auto",
-		disk_max, settings->cache_max, block_size, parts_min);
+		"disk_max is %s, but data that is being written needs at least %s%s. Raise it, or use disk_max=auto",
+		text_size(disk_max, given), text_size(parts_min, least),
+		settings->cache_max ? " beside cache_max" : "");
 }
 
 /* The share of disk_max that the cache leaves for segments. 0: it is no size. */

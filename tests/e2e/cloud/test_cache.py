@@ -1,6 +1,7 @@
 """`protofs cache`, and which files eviction and the collector leave alone."""
 import base64
 import contextlib
+import glob
 import json
 import os
 import shutil
@@ -10,7 +11,7 @@ import pytest
 
 from cloud_lib import flush
 from file_bucket import cloned, clouded
-from lib import (MIB, PROTOFS, Store, check_eq, check_in, let_time_pass, prompt, protofs, random_bytes, read, refused, run, stats,
+from lib import (MIB, PROTOFS, Store, check_eq, check_in, prompt, protofs, random_bytes, read, refused, run, stats,
                  wait_for, write)
 
 LIMIT = "disk_max=24M"  # parts have 4 MiB
@@ -40,12 +41,11 @@ def is_evicted(path):
     return expect("status", path)["local_bytes"] == 0
 
 
-def crowd_out(mnt, between=lambda: None):
+def crowd_out(mnt):
     """Writes until a file that is newer than all others has been evicted."""
     names = (f"ballast{n}" for n in range(len(os.listdir(mnt / ".")), 1000))
     write_part(mnt, first := next(names))
     while not is_evicted(mnt / first):
-        between()
         write_part(mnt, next(names))
 
 
@@ -147,20 +147,49 @@ def test_a_pinned_file_stays_until_it_outgrows_its_share():
 
 @pytest.mark.parametrize("use", ["held", "reopened"])
 def test_a_file_in_use_outlasts_newer_ones(use):
-    """Nothing reads the file. A busy machine may delay the daemon's look at it, so the trial is repeated."""
-    def outlasts():
-        write_part(mnt, "hot")
-        with open(mnt / "hot", "rb" if use == "held" else "ab"):
-            crowd_out(mnt, pause)
-            return not is_evicted(mnt / "hot")
+    """Nothing reads the file."""
+    with clouded() as store, store.mount("disk_max=1G") as mnt:
+        for name in "hot", *"abcdefg":
+            write_part(mnt, name)
+        flush(mnt)
+        wait_for(lambda: expect("status", mnt / "g")["used_ns"], "the newest file can be evicted")
+        newest = expect("status", mnt / "g")["used_ns"]
+        with open(mnt / "hot", "rb") as file:
+            for _ in range(2):  # the open alone counts only once
+                if use == "reopened":
+                    file.close()
+                    os.close(os.open(mnt / "hot", os.O_RDONLY))
+                wait_for(lambda: expect("status", mnt / "hot")["used_ns"] > newest, "the daemon's look at the files in use")
+                newest = expect("status", mnt / "hot")["used_ns"]
+        protofs("config", "set", mnt, LIMIT)
+        wait_for(lambda: is_evicted(mnt / "a") and is_evicted(mnt / "b"), "eviction")
+        expect("status", mnt / "hot", local_bytes=len(DATA))
 
-    def pause():
-        if use == "reopened":
-            os.close(os.open(mnt / "hot", os.O_RDONLY))
-        let_time_pass(0.15, "the daemon's look at the files in use")
 
-    with clouded() as store, store.mount(LIMIT) as mnt:
-        wait_for(outlasts, "a trial in which the file stays")
+def test_unpin_prefers_the_name_to_a_link_that_has_replaced_it():
+    with clouded() as store, store.mount() as mnt:
+        os.makedirs(mnt / "dir/below")
+        cache("pin", mnt / "dir/below", mnt / "dir")
+        os.rename(mnt / "dir", mnt / "target")
+        os.symlink("target", mnt / "dir")
+        cache("pin", mnt / "dir")
+        for path, left in ("dir/below", ["dir", "target"]), ("dir/", ["target"]), ("dir", []):
+            cache("unpin", mnt / path)
+            check_eq([pin["path"] for pin in cache("list", mnt)], [mnt / name for name in left], f"the pins without {path}")
+
+
+def test_a_pin_replaces_torn_cache_files():
+    with clouded() as store:
+        with store.mount("disk_max=1G") as mnt:
+            write_part(mnt, "file")
+            expect("evict", mnt / "file", local_bytes=0)
+            protofs("warm", mnt / "file")
+        with open(max(glob.glob(store / "cloud_page_cache/*/*"), key=os.path.getsize), "r+b") as torn:
+            os.pwrite(torn.fileno(), bytes(4096), 4096)
+        with store.mount("disk_max=1G") as mnt:
+            expect("pin", mnt / "file", remote_bytes=0)
+        with outage(store), store.mount("disk_max=1G") as mnt:
+            check_eq(read(mnt / "file"), DATA, "the file without the bucket")
 
 
 def test_an_explicit_gc_announces_its_download():

@@ -5,6 +5,7 @@ of the default size, and a directory as its cloud.
 """
 import contextlib
 import errno
+import json
 import os
 import re
 import shutil
@@ -309,3 +310,25 @@ def test_snapshots_collection_scrub_and_backup_work_on_evicted_data():
             check_files(mnt / "snap/before", kept)
         old.mount.umount()
         protofs("fsck", old.store, "--cloud", "--deep", env=store.env)
+
+
+def test_a_member_keeps_its_pinned_files():
+    """They share their parts with other data, so each member has to download their blocks before it evicts."""
+    def report(member):
+        return json.loads(protofs("cache", "status", "--json", member / "pinned").out)[0]
+
+    with small_cluster(count=2) as (server, _, cluster):
+        os.mkdir(cluster.leader() / "pinned")
+        save(cluster.leader(), {}, "pinned/file", MIB)
+        save(cluster.leader(), {}, "neighbour", 3 * MIB)
+        for member in cluster.alive():
+            wait_for(lambda: os.path.exists(member / "pinned/file"), f"{member.name} shows the file")
+            protofs("cache", "pin", member / "pinned")
+        fill(cluster.leader(), {}, SMALL)
+        for member in cluster.alive():
+            wait_for(lambda: report(member)["cached_bytes"] == MIB or fill(cluster.leader(), {}, 4 * MIB), "the move to the cache")
+        settle(cluster)
+        refuse(server, "GET")
+        for member in cluster.alive():
+            check_eq(report(member)["remote_bytes"], 0, f"the bytes that {member.name} lacks")
+            cost_of_reads(member, "pinned/file", range(0, MIB, BLOCK))
