@@ -221,7 +221,7 @@ int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err)
 				    "\"" AUTOSCALER "daemonset-pod\":\"false\","
 				    "\"" AUTOSCALER "safe-to-evict\":\"false\"}}}";
 	struct kube_request request = {.method = "PATCH", .body = slice_of_text(patch)};
-	struct kube_pod id;
+	struct kube_pod id = {0};
 
 	address(pod, &id, &request);
 	return kube_call(pod->kube, &request, NULL, err);
