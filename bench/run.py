@@ -27,6 +27,7 @@ import model_disk
 import mounts
 import report
 import rows
+import rows_aging
 import rows_bucket
 import rows_bulk
 import rows_cloud
@@ -48,7 +49,7 @@ from rows import GIB
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
     name: group
     for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_bulk, rows_cold, rows_cloud,
-                   rows_cluster, rows_nfs, rows_scale, rows_gp3)
+                   rows_cluster, rows_nfs, rows_scale, rows_gp3, rows_aging)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench", *rows_database.GROUPS]  # those in which the passthrough and --beside take part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],

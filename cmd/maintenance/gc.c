@@ -20,7 +20,7 @@ struct gc_args {
 
 static const struct argp_option gc_options[] = {
 	{"all", OPTION_ALL, NULL, 0,
-	 "Rewrite every segment that holds deleted file data or names, however little", 0},
+	 "Rewrite every segment that holds any deleted data or name, and defragment files", 0},
 	{"atoms", 'a', NULL, 0,
 	 "Also remove the segments that no retained root and no stored name reaches", 0},
 	{"dry-run", 'n', NULL, 0, "Only show what would be freed", 0},

@@ -78,7 +78,7 @@ struct file {
 
 enum { FILE_STREAMS_MAX = 64 };
 
-/* The readers of remote data: see prefetch.c. */
+/* The readers of remote or scattered data: see prefetch.c. */
 struct file_streams {
 	struct file_stream {
 		uint64_t inode;
@@ -113,7 +113,7 @@ struct file_table {
 	TAILQ_HEAD(file_queue, file) written;
 	size_t dirty_count, written_count;
 	uint64_t *opened; /* for files_take_in_use(), or NULL: inodes by their low bits; 0 is none */
-	struct file_streams streams;
+	struct file_streams streams, scattered_streams;
 };
 
 /* ---- The table (table.c): file.lock is not required ------------------------------------------ */
@@ -215,6 +215,13 @@ struct file_request {
  * Call it within the loop of tree/lsm/fetch.h. It does not wait for the remote.
  */
 void files_prefetch(struct file_table *files, const struct file_request *read);
+/*
+ * Records READ, which has met scattered data, and returns the file range that its thread is to announce
+ * to the disk. That is empty if an earlier read has covered it.
+ */
+struct range files_claim_window(struct file_table *files, const struct file_request *read);
+/* Call before a read, with no lock held. Returns true if the range is scattered, and thus announced. */
+bool files_read_ahead(struct file_table *files, uint64_t inode, uint64_t offset, size_t size);
 /* Implements tree_read(). */
 MUST_CHECK int files_read(struct file_table *files, uint64_t inode, void *data, size_t size,
 			  uint64_t offset, size_t *ret);

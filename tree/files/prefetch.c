@@ -9,7 +9,8 @@
  *   of a sequential stream          also a window behind the stream's furthest read
  *
  * The kernel's read-ahead arrives in any order. So a stream is a set of reads near each other, and it
- * is sequential once they exceed a small file, and cover half of their span.
+ * is sequential once they exceed a small file, and cover half of their span. The read-ahead of
+ * local data (read_ahead.c) finds its streams in the same way.
  */
 #include "engine/prefetch.h"
 
@@ -21,6 +22,8 @@ enum {
 	REFILL_PART = 8,          /* the window is refilled when this fraction has been read */
 	ACTIVE_READS = 4 * FILE_STREAMS_MAX, /* a stream is idle after these reads of others */
 	GAP_MAX = ENGINE_PAGE_SIZE,          /* between extents that are announced as one run */
+	LOCAL_WINDOW_MAX = 32 << 20,         /* for all streams together */
+	LOCAL_WINDOW_GROWTH = 4, /* a window has this many times what its stream has read */
 };
 
 /* ---- The walk along the extents ---- */
@@ -39,8 +42,7 @@ struct walk {
 
 static bool is_behind(uint64_t pointer, uint64_t end)
 {
-	return pointer_segment(pointer) == pointer_segment(end) && pointer >= end &&
-	       pointer - end <= GAP_MAX;
+	return pointer_follows(pointer, end, GAP_MAX);
 }
 
 static void announce_run(const struct walk *walk)
@@ -198,6 +200,29 @@ static struct file_stream *record(struct file_streams *streams, const struct fil
 }
 
 /* ---- Announcing ---- */
+
+/* Whole windows, because only the extents of one window can share a request. */
+struct range files_claim_window(struct file_table *files, const struct file_request *read)
+{
+	struct file_streams *streams = &files->scattered_streams;
+	uint64_t from = read->offset, to = read->offset + read->size;
+
+	mutex_lock(&files->lock);
+	struct file_stream *stream = record(streams, read);
+	if (from < stream->announced)
+		from = stream->announced;
+	if (is_active(streams, stream) && stream->next >= stream->refill_at) {
+		const uint64_t share = LOCAL_WINDOW_MAX / count_active(streams);
+		const uint64_t earned = LOCAL_WINDOW_GROWTH * stream->served;
+		const uint64_t window = earned < share ? earned : share;
+		to = stream->announced = (from > to ? from : to) + window;
+		stream->refill_at = to - window / 2;
+	}
+	mutex_unlock(&files->lock);
+	if (to > read->file_size)
+		to = read->file_size;
+	return (struct range){.offset = from, .size = to > from ? to - from : 0};
+}
 
 /* Announces the window of STREAM, of which SEEN is a copy. */
 static void refill(struct file_table *files, const struct file_request *read,

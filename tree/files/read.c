@@ -280,11 +280,14 @@ MUST_CHECK static int read_locked(struct file_table *files, struct file *file, v
 				  size_t size, uint64_t offset, size_t *ret)
 {
 	const bool follows = files->log->options->follows;
+	const bool announced = files_read_ahead(files, file->inode, offset, size);
 	struct fetches fetches;
 	bool prefetched = false;
 	int r;
 
 	fetches_begin(&fetches);
+	if (announced)
+		fetches_read_blocks(&fetches);
 	do {
 		waiting_rdlock(&file->lock);
 		if (follows)

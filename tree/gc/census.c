@@ -57,6 +57,7 @@ static int tally_item(void *arg, const struct item *item, bool present)
 	struct scan *scan = arg;
 	struct extent_map map;
 	const unsigned count = item_map(item, &map) ? map.count : 0;
+	const bool scattered = present && count > 0 && map_is_scattered(&map);
 	/* A run stores each item with its sequence number, in two copies. */
 	const uint64_t size = 2 * (ITEM_HEADER_SIZE + sizeof(uint64_t) + item->value.size);
 
@@ -73,6 +74,8 @@ static int tally_item(void *arg, const struct item *item, bool present)
 		if (!tally || tally_add(&scan->tallies, tally, extent, present) < 0)
 			return -ENOMEM;
 		check_damage(scan->gc, extent, tally->candidate);
+		if (scattered && tally->candidate)
+			tally->candidate->scatter = SCATTER_SEEN;
 	}
 	return pause_if_due(scan);
 }
@@ -105,7 +108,7 @@ static int add_spans(void *arg, const struct item *item, bool present)
 		const struct tally *tally =
 			tally_of(&scan->tallies, pointer_segment(extent->pointer));
 		if (!tally || (tally->unordered && span_set_add(&scan->spans, extent->pointer,
-								extent_stored(extent)) < 0))
+								extent_stored(extent), 0) < 0))
 			return -ENOMEM;
 	}
 	return pause_if_due(scan);

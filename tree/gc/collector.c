@@ -144,8 +144,29 @@ static bool choose_victims(struct collector *gc, struct plan *plan)
 	return mark_victims(gc, plan, free_space_budget(gc).reserve, 1);
 }
 
+static bool has_scattered(const struct plan *plan)
+{
+	for (size_t i = 0; i < plan->count; i++) {
+		if (plan->victims[i].scatter != SCATTER_NONE)
+			return true;
+	}
+	return false;
+}
+
+/* Data is sorted only within a step, so this one takes up to half of the space that files could use. */
+static bool choose_victims_to_sort(struct collector *gc, struct plan *plan)
+{
+	const struct budget budget = free_space_budget(gc);
+	const int64_t spare = free_space_for(gc, USE_GROWTH);
+	const uint64_t size = size_min(spare > 0 ? (uint64_t)spare / 2 : 0,
+				       size_max(budget.step, free_space_without(gc, 0) / 2));
+
+	return (size > budget.step || plan->victims[0].optional) &&
+	       mark_victims(gc, plan, size, SIZE_MAX);
+}
+
 /* Drops the marked victims from PLAN. Each gets one attempt, so that no block is fetched twice. */
-static void drop_victims(const struct collector *gc, struct plan *plan)
+static void drop_victims(const struct goal *goal, struct plan *plan)
 {
 	size_t count = 0;
 
@@ -153,9 +174,8 @@ static void drop_victims(const struct collector *gc, struct plan *plan)
 		const struct candidate victim = plan->victims[i];
 		if (!victim.segment->victim && victim.segment->engine)
 			plan->victims[count++] = victim;
-		/* The open segment and the replayed log are newer than a gc_run_all(). */
-		else if (victim.segment->engine && !victim.open &&
-			 !log_is_replayed(gc->log, victim.segment->class, &victim.segment->uuid))
+		else if (victim.segment->engine && !victim.optional &&
+			 victim.segment->number < goal->horizon)
 			plan->missed++;
 		victim.segment->victim = false;
 	}
@@ -163,11 +183,11 @@ static void drop_victims(const struct collector *gc, struct plan *plan)
 }
 
 /* Steps 2 to 4. */
-MUST_CHECK static int empty_victims(struct collector *gc)
+MUST_CHECK static int empty_victims(struct collector *gc, const struct goal *goal)
 {
 	struct relocation *relocation = NULL;
 
-	int r = relocation_new(gc, &relocation);
+	int r = relocation_new(gc, goal, &relocation);
 	atomic_store(&gc->claimed, 0);
 	if (r == 0)
 		r = checkpoint(gc, COMPACT_ALL, relocation);
@@ -264,30 +284,34 @@ static bool is_disturbed(const struct collector *gc)
 
 MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal, struct plan *plan)
 {
+	const bool sorts = goal->defragments && has_scattered(plan);
 	int r = end_open_victim(gc, plan);
 
 	atomic_store(&gc->to_copy, plan->copied);
 	gc->eviction_use = EVICTION_UNNEEDED;
 	while (r == 0 && plan->count > 0 && !is_stopping(gc) && !gc_reaches(gc, goal)) {
-		if (!choose_victims(gc, plan))
+		const bool chosen = sorts && choose_victims_to_sort(gc, plan);
+		if (!chosen && plan->victims[0].optional) /* so are all others */
+			break;
+		if (!chosen && !choose_victims(gc, plan))
 			return -ENOSPC;
 		if (!pays(gc, goal, plan, true)) { /* the other victims are worse */
 			unmark_victims(gc, plan);
 			break;
 		}
 		const bool needed_eviction = gc->eviction_use == EVICTION_NEEDED;
-		r = empty_victims(gc);
+		r = empty_victims(gc, goal);
 		if (gc->eviction_use == EVICTION_NEEDED)
 			gc->eviction_use = EVICTION_UNNEEDED;
 		else if (needed_eviction) /* smaller steps take the victims that it has not reached */
 			unmark_victims(gc, plan);
-		drop_victims(gc, plan);
+		drop_victims(goal, plan);
+		gc->partly_sorted = sorts && (gc->partly_sorted || has_scattered(plan));
 		if (goal->yields && is_disturbed(gc))
 			break;
 	}
-	if (r == 0 && goal->percent == LIVE_PERCENT_ALL && plan->count + plan->missed > 0)
-		return -EBUSY;
-	return r;
+	const bool unfinished = plan->missed > 0 || (plan->count > 0 && !plan->victims[0].optional);
+	return r == 0 && goal->percent == LIVE_PERCENT_ALL && unfinished ? -EBUSY : r;
 }
 
 /* ---- Collections ----------------------------------------------------------------------------- */
@@ -360,12 +384,13 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	atomic_store(&gc->running, true);
 	atomic_store(&gc->deferred, 0);
 	gc->idle_recount_at = gc->retry_ms = gc->forgone = 0;
+	gc->partly_sorted = false;
 	/* A memtable that a failed checkpoint left frozen lacks the latest deletions. */
 	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
 	if (r == 0)
 		r = checkpoint(gc, compacts ? COMPACT_ALL : COMPACT_NEWEST, NULL);
 	if (r == 0)
-		r = plan_make(gc, goal->percent, &plan);
+		r = plan_make(gc, goal, &plan);
 	if (r == 0) {
 		atomic_store(&gc->counted, plan.census.live);
 		r = reclaim(gc, goal, &plan, compacts);
@@ -408,20 +433,35 @@ int gc_run(struct collector *gc, bool always)
 	return r;
 }
 
-/* A victim survives a pass if a writer has staged pages in it, or if it turns out to be corrupt. */
+/*
+ * Only the segments that exist at the start must lose their dead bytes, because writers keep making more.
+ * A victim survives a pass if a writer has staged pages in it, or if it turns out to be corrupt.
+ * A further pass also merges what the last one has sorted in separate batches.
+ */
 int gc_run_all(struct collector *gc)
 {
-	int r = gc->log->read_only ? -EROFS : -EBUSY;
+	struct goal goal = {.percent = LIVE_PERCENT_ALL, .forced = true, .defragments = true};
+	uint64_t copied = 0;
 
-	for (int pass = 0; r == -EBUSY && pass < PASSES_MAX; pass++) {
+	int r = gc->log->read_only ? -EROFS : writeback_all(gc->files, false);
+	if (r < 0)
+		return r;
+	mutex_lock(&gc->lock); /* a collection in progress may still copy deleted data */
+	goal.horizon = segments_count(gc->index);
+	mutex_unlock(&gc->lock);
+	for (int pass = 0; pass < PASSES_MAX; pass++) {
 		r = data_segment_end(gc->log);
 		if (r == 0)
 			r = writeback_all(gc->files, false);
 		if (r < 0)
 			return r;
 		mutex_lock(&gc->lock);
-		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_ALL, .forced = true});
+		r = gc_collect(gc, &goal);
+		goal.defragments = gc->partly_sorted && !is_stopping(gc);
+		copied += atomic_fetch_add(&gc->copied, copied);
 		mutex_unlock(&gc->lock);
+		if (r != -EBUSY && (r < 0 || !goal.defragments))
+			break;
 	}
 	return r;
 }

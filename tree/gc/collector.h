@@ -115,6 +115,7 @@ struct collector {
 	uint64_t retry_ms;          /* until then, a writer does not repeat a futile collection */
 	uint64_t forgone; /* unless it lacks at most this, which that collection has left */
 	enum eviction_use eviction_use;
+	bool partly_sorted; /* the last collection has sorted scattered chunks in separate batches */
 	uint64_t idle_recount_at; /* below this log.garbage, an idle tree is within its limit */
 	uint64_t idle_retry_ms;   /* after a failed idle collection of a large tree */
 	uint64_t damage_checked, damage_check_ms; /* see damaged.c */
@@ -154,6 +155,8 @@ struct goal {
 	uint64_t lack; /* what a waiting writer lacked before the collection took any space; or 0 */
 	bool yields;   /* stop after a step during which writers were busy */
 	bool forced;   /* rewrite all runs and download victims, whatever that gains */
+	bool defragments; /* also empty the segments that hold scattered chunks */
+	uint32_t horizon; /* with LIVE_PERCENT_ALL: dead bytes may stay from this segment number on */
 };
 
 /* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */
@@ -188,12 +191,18 @@ MUST_CHECK int gc_run_damaged(struct collector *gc);
 /* plan.c. Whether a segment has corrupt or lost bytes, and whether any of them is live. */
 enum segment_damage { DAMAGE_NONE, DAMAGE_DEAD, DAMAGE_LIVE };
 
+/* Whether a segment holds part of a scattered chunk, and whether emptying it helps. See layout.c. */
+enum segment_scatter { SCATTER_NONE, SCATTER_SEEN, SCATTER_FIXABLE };
+
 struct candidate {
 	struct tree_segment *segment;
 	uint64_t length, remote, live, spans;
 	bool open, replayed; /* the open data segment; a log segment that a mount would replay */
 	bool small;          /* merged with others, even without garbage */
+	bool optional;       /* a victim only because it is SCATTER_FIXABLE */
 	enum segment_damage damage;
+	enum segment_scatter scatter;
+	uint32_t order; /* with SCATTER_FIXABLE: that of its first scattered span */
 };
 
 struct plan {
@@ -206,7 +215,7 @@ struct plan {
 };
 
 /* Requires gc.lock. Call plan_done() also after a failure. */
-MUST_CHECK int plan_make(struct collector *gc, unsigned percent, struct plan *ret);
+MUST_CHECK int plan_make(struct collector *gc, const struct goal *goal, struct plan *ret);
 /* Drops the costliest victims while at most ALLOWANCE of garbage stays. Returns theirs. */
 uint64_t plan_defer(struct plan *plan, uint64_t allowance);
 /* Drops the victims that have live bytes. */
@@ -218,7 +227,7 @@ MUST_CHECK int plan_estimate(struct collector *gc, unsigned percent, struct tree
 
 /* census.c. */
 struct census_request {
-	struct candidate *segments; /* their LIVE, SPANS and DAMAGE are updated */
+	struct candidate *segments; /* their LIVE, SPANS, DAMAGE and SCATTER are updated */
 	size_t count;
 	bool exact; /* even in a large tree, where that may take many scans */
 	int (*pause)(struct collector *gc); /* called often, unless NULL; an error ends the census */
@@ -249,9 +258,15 @@ uint64_t usage_tolerance(const struct collector *gc, uint64_t live);
 /* The allocated and promised bytes of a read-only tree. Lags and fails as usage_get() does. */
 MUST_CHECK int usage_allocated(struct collector *gc, uint64_t *ret);
 
+/* layout.c. Both require gc.lock. The first adds the live bytes of the victims, with their file order. */
+MUST_CHECK int layout_spans(struct collector *gc, struct span_set *spans);
+/* After a census of SEGMENTS, which are sorted by number, and while no victim is marked. */
+MUST_CHECK int layout_find_fixable(struct collector *gc, struct candidate *segments, size_t count);
+
 /* relocate.c. Copies the live data of the victims. The caller frees RET, also after a failure. */
 struct relocation;
-MUST_CHECK int relocation_new(struct collector *gc, struct relocation **ret);
+MUST_CHECK int relocation_new(struct collector *gc, const struct goal *goal,
+			      struct relocation **ret);
 void relocation_free(struct relocation *relocation); /* accepts NULL */
 /* If ITEM points to data that was copied, rebuilds ITEM in VALUE[INODE_SIZE_MAX]. */
 void relocate_item(const struct relocation *relocation, struct item *item, uint8_t *value);

@@ -39,7 +39,7 @@ MUST_CHECK static int has_removable(struct collector *gc)
 
 	if (damaged == 0)
 		return 0;
-	const int r = plan_make(gc, LIVE_PERCENT_NONE, &plan);
+	const int r = plan_make(gc, &(struct goal){.percent = LIVE_PERCENT_NONE}, &plan);
 	const bool any = plan.blocked_segments < damaged;
 	plan_done(&plan);
 	gc->damage_check_ms = start_ms + (gc_is_large(gc) ? CHECK_SHARE_LARGE : CHECK_SHARE) *

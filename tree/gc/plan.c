@@ -68,7 +68,7 @@ static bool is_worthwhile(const struct candidate *c, unsigned percent, uint64_t 
 	return c->live * 100 < c->length * LIVE_PERCENT_BUSY || c->small;
 }
 
-static bool is_victim(struct collector *gc, const struct candidate *c, unsigned percent,
+static bool is_victim(struct collector *gc, const struct candidate *c, const struct goal *goal,
 		      uint64_t segment_max)
 {
 	if (c->length == 0)
@@ -76,16 +76,21 @@ static bool is_victim(struct collector *gc, const struct candidate *c, unsigned 
 	/* Unreadable live bytes cannot move, so copying the others would free nothing. */
 	if (c->damage != DAMAGE_NONE)
 		return c->damage == DAMAGE_DEAD;
-	if (percent == LIVE_PERCENT_ALL)
-		return has_dead_bytes(gc, c);
-	return percent != LIVE_PERCENT_NONE && is_worthwhile(c, percent, segment_max);
+	if (goal->percent == LIVE_PERCENT_ALL)
+		return (c->segment->number < goal->horizon || c->replayed) && has_dead_bytes(gc, c);
+	return goal->percent != LIVE_PERCENT_NONE && is_worthwhile(c, goal->percent, segment_max);
 }
 
-static int by_live_share(const void *left, const void *right)
+/* Optional victims come last, and in file order, so that one step takes those that interleave. */
+static int by_priority(const void *left, const void *right)
 {
 	const struct candidate *a = left, *b = right;
 	const uint64_t of_a = (a->live << 16) / a->length, of_b = (b->live << 16) / b->length;
 
+	if (a->optional != b->optional)
+		return a->optional ? 1 : -1;
+	if (a->optional && a->order != b->order)
+		return a->order < b->order ? -1 : 1;
 	if (of_a != of_b)
 		return of_a < of_b ? -1 : 1;
 	return (int)a->segment->number - (int)b->segment->number;
@@ -111,9 +116,10 @@ MUST_CHECK static int list_candidates(struct collector *gc, struct plan *plan, s
 	return 0;
 }
 
-int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
+int plan_make(struct collector *gc, const struct goal *goal, struct plan *ret)
 {
-	struct census_request request = {.exact = percent == LIVE_PERCENT_ALL, .pause = gc_keep_up};
+	struct census_request request = {.exact = goal->percent == LIVE_PERCENT_ALL,
+					 .pause = gc_keep_up};
 	const uint64_t segment_max = log_segment_max(gc->log);
 
 	mutex_assert_held(&gc->lock);
@@ -122,6 +128,8 @@ int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 	request.segments = ret->victims;
 	if (r == 0)
 		r = census_take(gc, &request, &ret->census);
+	if (r == 0 && goal->defragments)
+		r = layout_find_fixable(gc, ret->victims, request.count);
 	if (r < 0)
 		return r;
 	for (size_t i = 0; i < request.count; i++) {
@@ -131,7 +139,9 @@ int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 		candidate.live = size_min(candidate.live, candidate.length);
 		candidate.small = !candidate.open &&
 				  candidate.length < size_min(SMALL_SIZE, segment_max / 4);
-		if (is_victim(gc, &candidate, percent, segment_max)) {
+		candidate.optional = !is_victim(gc, &candidate, goal, segment_max);
+		if (!candidate.optional ||
+		    (candidate.scatter == SCATTER_FIXABLE && candidate.length > 0)) {
 			ret->victims[ret->count++] = candidate;
 			ret->copied += candidate.live;
 		} else {
@@ -142,7 +152,7 @@ int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
 			ret->blocked += candidate.length - candidate.live;
 		}
 	}
-	qsort(ret->victims, ret->count, sizeof(*ret->victims), by_live_share);
+	qsort(ret->victims, ret->count, sizeof(*ret->victims), by_priority);
 	return 0;
 }
 
@@ -226,12 +236,15 @@ void plan_done(struct plan *plan)
 
 int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret)
 {
+	const struct goal goal = {.percent = percent,
+				  .defragments = percent == LIVE_PERCENT_ALL,
+				  .horizon = UINT32_MAX};
 	struct plan plan;
 
 	if (gc->log->options->follows || log_is_damaged(gc->log))
 		return -EROFS;
 	mutex_lock(&gc->lock);
-	int r = plan_make(gc, percent, &plan);
+	int r = plan_make(gc, &goal, &plan);
 	mutex_unlock(&gc->lock);
 	if (r == 0)
 		*ret = (struct tree_estimate){.live = plan.census.live,

@@ -1,30 +1,51 @@
 /*
  * Copies live data out of the victims of garbage collection, and points extents at the copies.
  *
- * Victims are read once, front to back, because they may be in the cloud. Each window of what was
- * read is written in the order of files and offsets. Shared bytes are copied once, and stay shared.
+ * The spans are copied in windows. Each window is read in stored order, and written in file order
+ * (layout.c). The windows follow file order too, so that all copies of a step are sorted. They follow
+ * stored order instead if a victim is remote, so that no block is downloaded twice, or if file order
+ * costs the disk too much. Shared bytes are copied once, and stay shared.
  */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/barrier.h"
+#include "engine/pace.h"
+#include "engine/prefetch.h"
 #include "engine/resident.h"
+#include "engine/tier.h"
 #include "tree/gc/collector.h"
 
 enum {
 	WINDOW_SIZE = 16 << 20,
 	WINDOW_SPANS = 16 << 10,
 	FRAME_SIZE = STAGE_PAGES_MAX * PAGE_SIZE_,
+	/* Spans that lie close together are read in one request. */
+	GAP_MAX = ENGINE_PAGE_SIZE - 1, /* so that it reads no page without live bytes */
+	REQUEST_SIZE_MAX = 1 << 20,
+	REQUEST_SIZE_LONG =
+		256 << 10,           /* from here on, the engine reads whole pages past its cache */
+	REQUEST_COST_MIN = 64 << 10, /* a shorter request costs the disk as much */
+	COST_FACTOR_MAX = 3,         /* of file order, relative to stored order */
 };
 
 struct relocation {
 	struct collector *gc;
+	struct goal goal;
 	struct span_set spans; /* the live bytes of the victims */
 	uint64_t *copies;      /* for each span: the pointer of its copy, which it pins, or 0 */
 	uint64_t paced;        /* gc.copied at the last wait for the upload */
 	uint64_t block;        /* pointer of the block in which the last copy ends */
-	uint64_t items;        /* scanned */
+	uint32_t *queue;       /* indexes of SPANS, in the order of copying */
+	bool in_file_order;    /* QUEUE is */
+	uint8_t *buffer;       /* for one request */
+};
+
+/* One read, of the pointers [FROM, TO). It covers the queued spans before END. */
+struct read_request {
+	uint64_t from, to;
+	size_t end;
 };
 
 /* A span that has been read. */
@@ -34,30 +55,148 @@ struct piece {
 	struct iovec bytes;
 };
 
+/* ---- The order of the windows ---------------------------------------------------------------- */
+
+static int by_index(const void *left, const void *right)
+{
+	const uint32_t *a = left, *b = right;
+	return *a < *b ? -1 : *a > *b;
+}
+
+static int by_span_order(const void *left, const void *right, void *arg)
+{
+	const struct span *spans = arg;
+	const uint32_t *a = left, *b = right;
+	return by_index(&spans[*a].order, &spans[*b].order);
+}
+
+static const struct span *queued(const struct relocation *relocation, size_t at)
+{
+	return &relocation->spans.spans[relocation->queue[at]];
+}
+
+static void queue_in_file_order(struct relocation *relocation)
+{
+	qsort_r(relocation->queue, relocation->spans.count, sizeof(*relocation->queue),
+		by_span_order, relocation->spans.spans);
+	relocation->in_file_order = true;
+}
+
+static void queue_in_stored_order(struct relocation *relocation, size_t first)
+{
+	qsort(relocation->queue + first, relocation->spans.count - first,
+	      sizeof(*relocation->queue), by_index);
+	relocation->in_file_order = false;
+	relocation->gc->partly_sorted = true;
+}
+
+/* Sorts the window of at most SIZE bytes that begins at FIRST for reading. Returns its end. */
+static size_t take_window(struct relocation *relocation, size_t first, uint64_t size)
+{
+	size_t end = first;
+
+	for (uint64_t used = 0; end < relocation->spans.count && end - first < WINDOW_SPANS &&
+				used + FRAME_SIZE <= size;
+	     end++)
+		used += queued(relocation, end)->size;
+	qsort(relocation->queue + first, end - first, sizeof(*relocation->queue), by_index);
+	return end;
+}
+
+/* The request that begins at FIRST, in a window that ends at END. */
+static struct read_request next_request(const struct relocation *relocation, size_t first,
+					size_t end)
+{
+	const struct span *span = queued(relocation, first);
+	struct read_request request = {span->pointer, span->pointer + span->size, first + 1};
+
+	for (; request.end < end; request.end++) {
+		span = queued(relocation, request.end);
+		if (!pointer_follows(span->pointer, request.to, GAP_MAX) ||
+		    span->pointer + span->size - request.from >
+			    REQUEST_SIZE_MAX - 2 * ENGINE_PAGE_SIZE)
+			break;
+		request.to = span->pointer + span->size;
+	}
+	if (request.to - request.from >= REQUEST_SIZE_LONG) {
+		request.from -= request.from % ENGINE_PAGE_SIZE;
+		request.to =
+			(request.to + ENGINE_PAGE_SIZE - 1) / ENGINE_PAGE_SIZE * ENGINE_PAGE_SIZE;
+	}
+	return request;
+}
+
+static uint64_t request_cost(const struct read_request *request)
+{
+	return size_max(request->to - request->from, REQUEST_COST_MIN);
+}
+
+/* Leaves each window sorted for reading. */
+static uint64_t queue_cost(struct relocation *relocation)
+{
+	uint64_t cost = 0;
+
+	for (size_t at = 0; at < relocation->spans.count;) {
+		for (const size_t end = take_window(relocation, at, WINDOW_SIZE); at < end;) {
+			const struct read_request request = next_request(relocation, at, end);
+			cost += request_cost(&request);
+			at = request.end;
+		}
+	}
+	return cost;
+}
+
+/* A slower collector would let garbage grow, so only a goal that defragments pays any price. */
+static void fill_queue(struct relocation *relocation)
+{
+	for (uint32_t i = 0; i < relocation->spans.count; i++)
+		relocation->queue[i] = i;
+	if (!relocation->goal.defragments) {
+		const uint64_t cost_max = COST_FACTOR_MAX * queue_cost(relocation);
+		queue_in_file_order(relocation);
+		if (queue_cost(relocation) > cost_max) {
+			queue_in_stored_order(relocation, 0);
+			return;
+		}
+	}
+	queue_in_file_order(relocation);
+}
+
+static bool has_remote_victim(struct collector *gc)
+{
+	for (const struct tree_segment *segment = segment_after(gc->index, 0); segment;
+	     segment = segment_after(gc->index, segment->number)) {
+		struct engine_segment_info info;
+		if (!segment->victim || !segment->engine)
+			continue;
+		engine_segment_info(gc->engine, segment->engine, &info);
+		if (info.remote > 0)
+			return true;
+	}
+	return false;
+}
+
 /* ---- Copying --------------------------------------------------------------------------------- */
 
-static int note_extents(void *arg, const struct item *item, bool present)
+/* Leaves the disk to commits, unless space is short, the garbage outgrows the collector, or the tree stops. */
+static void share_disk(const struct relocation *relocation, uint64_t size)
 {
-	struct relocation *relocation = arg;
-	struct extent_map map;
-	const unsigned count = item_map(item, &map) ? map.count : 0;
-	int r = ++relocation->items % PAUSE_ITEMS == 0 ? gc_keep_up(relocation->gc) : 0;
+	enum { LIVE_SHARE = 4 };
+	struct collector *gc = relocation->gc;
+	const uint64_t garbage_max =
+		size_max(gc->garbage_min, atomic_load(&gc->counted) / LIVE_SHARE);
 
-	(void)present;
-	for (unsigned i = 0; r == 0 && i < count; i++) {
-		const struct extent *extent = &map.extents[i];
-		const struct tree_segment *segment =
-			segment_by_number(relocation->gc->index, pointer_segment(extent->pointer));
-		if (segment && segment->victim)
-			r = span_set_add(&relocation->spans, extent->pointer,
-					 extent_stored(extent));
-	}
-	return r;
+	if (relocation->goal.size == 0 && atomic_load(&gc->log->garbage) <= garbage_max &&
+	    !atomic_load(&gc->stop_wanted) && !atomic_load(&gc->stopping) &&
+	    !free_space_is_exhausted(gc))
+		engine_pace(gc->engine, size);
 }
 
 /* Writes as many of the COUNT PIECES as fit in one frame. Returns their number, or an error. */
-MUST_CHECK static int write_frame(struct collector *gc, const struct piece *pieces, size_t count)
+MUST_CHECK static int write_frame(struct relocation *relocation, const struct piece *pieces,
+				  size_t count)
 {
+	struct collector *gc = relocation->gc;
 	struct iovec iov[STAGE_PAGES_MAX];
 	uint64_t pointer, size = 0;
 	int taken = 0;
@@ -67,6 +206,7 @@ MUST_CHECK static int write_frame(struct collector *gc, const struct piece *piec
 		size += iov[taken++].iov_len;
 	} while ((size_t)taken < count && taken < STAGE_PAGES_MAX &&
 		 size + pieces[taken].bytes.iov_len <= FRAME_SIZE);
+	share_disk(relocation, size);
 	int r = data_stage_copy(gc->log, iov, taken, (size_t)taken, &pointer);
 	if (r < 0)
 		return r;
@@ -83,7 +223,7 @@ MUST_CHECK static int write_frame(struct collector *gc, const struct piece *piec
  * With durability=cloud every fsync waits for the copies too, so they stay only about a window ahead
  * of the upload. The wait comes when LAST has begun a block, since an incomplete one is sent twice.
  */
-MUST_CHECK static int pace(struct relocation *relocation, const struct piece *last)
+MUST_CHECK static int await_upload(struct relocation *relocation, const struct piece *last)
 {
 	struct collector *gc = relocation->gc;
 	const uint64_t block_size = engine_barrier_block_size(gc->engine);
@@ -118,37 +258,78 @@ static uint64_t await_window(struct collector *gc)
 	return size;
 }
 
-/* Copies a window of spans, and advances NEXT. Unreadable data stays, and keeps its victim live. */
-MUST_CHECK static int copy_window(struct relocation *relocation, size_t *next, uint8_t *window,
-				  uint64_t window_size, struct piece *pieces)
+/* Fills relocation.buffer from the local disk. Returns the pointer up to which that has succeeded. */
+static uint64_t read_request(struct relocation *relocation, const struct read_request *request)
 {
-	size_t count = 0, used = 0;
+	struct collector *gc = relocation->gc;
+	struct engine_segment *segment = segment_of_pointer(gc->index, request->from, NULL);
+	const size_t size = (size_t)size_min(request->to - request->from, REQUEST_SIZE_MAX);
+	size_t got = 0;
 
-	for (; *next < relocation->spans.count && count < WINDOW_SPANS &&
-	       used + FRAME_SIZE <= window_size;
-	     ++*next) {
-		const struct span *span = &relocation->spans.spans[*next];
+	if (!segment || engine_read(gc->engine, segment, relocation->buffer, size,
+				    pointer_offset(request->from),
+				    ENGINE_READ_LOCAL | ENGINE_READ_BLOCKS, &got, NULL) < 0)
+		return request->from;
+	share_disk(relocation, request_cost(request));
+	return request->from + got;
+}
+
+/* Reads the queued spans [FIRST, END), and returns the number of PIECES. Skips unreadable ones. */
+MUST_CHECK static int read_window(struct relocation *relocation, size_t first, size_t end,
+				  uint8_t *window, struct piece *pieces)
+{
+	struct read_request request = {.end = first};
+	uint64_t buffered = 0;
+	int count = 0;
+
+	for (size_t at = first; at < end; at++) {
+		const struct span *span = queued(relocation, at);
+		int r = 0;
+		if (at == request.end) {
+			request = next_request(relocation, at, end);
+			buffered = read_request(relocation, &request);
+		}
 		if (span->size > FRAME_SIZE) /* overlapping clones of an imported file */
 			continue;
-		int r = segment_read_pointer(relocation->gc->index, span->pointer, window + used,
-					     span->size);
+		if (span->pointer + span->size <= buffered)
+			memcpy(window, relocation->buffer + (span->pointer - request.from),
+			       span->size);
+		else
+			r = segment_read_pointer(relocation->gc->index, span->pointer, window,
+						 span->size);
 		if (r == -ETIMEDOUT || r == -ECANCELED || r == -EACCES)
 			return r; /* every other read from the cloud would fail too */
 		if (r < 0)
 			continue;
 		pieces[count++] =
 			(struct piece){.order = span->order,
-				       .copy = &relocation->copies[*next],
-				       .bytes = {.iov_base = window + used, .iov_len = span->size}};
-		used += span->size;
+				       .copy = &relocation->copies[relocation->queue[at]],
+				       .bytes = {.iov_base = window, .iov_len = span->size}};
+		window += span->size;
 	}
+	return count;
+}
+
+/* Copies a window of spans, and advances NEXT. Unreadable data stays, and keeps its victim live. */
+MUST_CHECK static int copy_window(struct relocation *relocation, size_t *next, uint8_t *window,
+				  uint64_t window_size, struct piece *pieces)
+{
+	const size_t first = *next;
+
+	if (relocation->in_file_order && has_remote_victim(relocation->gc)) /* eviction goes on */
+		queue_in_stored_order(relocation, first);
+	*next = take_window(relocation, first, window_size);
+	int r = read_window(relocation, first, *next, window, pieces);
+	if (r < 0)
+		return r;
+	const size_t count = (size_t)r;
 	qsort(pieces, count, sizeof(*pieces), by_order);
 	for (size_t done = 0; done < count;) {
-		int r = write_frame(relocation->gc, pieces + done, count - done);
+		r = write_frame(relocation, pieces + done, count - done);
 		if (r < 0)
 			return r;
 		done += (size_t)r;
-		r = pace(relocation, &pieces[done - 1]);
+		r = await_upload(relocation, &pieces[done - 1]);
 		if (r < 0)
 			return r;
 	}
@@ -165,7 +346,13 @@ MUST_CHECK static int copy_spans(struct relocation *relocation)
 	uint8_t *window = malloc((size_t)size_min(size, WINDOW_SIZE));
 	struct piece *pieces = calloc((size_t)size_min(count, WINDOW_SPANS), sizeof(*pieces));
 	relocation->copies = calloc(count, sizeof(*relocation->copies));
-	int r = window && pieces && relocation->copies ? 0 : -ENOMEM;
+	relocation->queue = calloc(count, sizeof(*relocation->queue));
+	relocation->buffer = aligned_alloc(PAGE_SIZE_, REQUEST_SIZE_MAX);
+	int r = window && pieces && relocation->buffer && relocation->copies && relocation->queue
+			? 0
+			: -ENOMEM;
+	if (r == 0)
+		fill_queue(relocation);
 	for (size_t next = 0; r == 0 && next < count;) {
 		const uint64_t window_size = await_window(relocation->gc);
 		if (window_size < FRAME_SIZE) {
@@ -182,16 +369,17 @@ MUST_CHECK static int copy_spans(struct relocation *relocation)
 	return r == -ECANCELED && gc_is_interrupted(relocation->gc) ? 0 : r;
 }
 
-int relocation_new(struct collector *gc, struct relocation **ret)
+int relocation_new(struct collector *gc, const struct goal *goal, struct relocation **ret)
 {
 	struct relocation *relocation = *ret = calloc(1, sizeof(*relocation));
 
 	if (!relocation)
 		return -ENOMEM;
 	relocation->gc = gc;
+	relocation->goal = *goal;
 	relocation->paced = atomic_load(&gc->copied);
 	relocation->spans.count_max = SPANS_MAX;
-	int r = index_retained(gc->index, note_extents, relocation);
+	int r = layout_spans(gc, &relocation->spans);
 	return r < 0 ? r : copy_spans(relocation);
 }
 
@@ -204,6 +392,8 @@ void relocation_free(struct relocation *relocation)
 			data_unstage(relocation->gc->log, relocation->copies[i], 1);
 	}
 	span_set_done(&relocation->spans);
+	free(relocation->buffer);
+	free(relocation->queue);
 	free(relocation->copies);
 	free(relocation);
 }

@@ -134,3 +134,16 @@ const struct extent *map_find(const struct extent_map *map, unsigned page)
 	}
 	return NULL;
 }
+
+bool map_is_scattered(const struct extent_map *map)
+{
+	unsigned fragments = 1;
+
+	for (unsigned i = 1; i < map->count; i++) {
+		const struct extent *before = &map->extents[i - 1];
+		fragments += !pointer_follows(map->extents[i].pointer,
+					      before->pointer + extent_stored(before),
+					      FRAGMENT_GAP);
+	}
+	return fragments >= SCATTERED_FRAGMENTS;
+}

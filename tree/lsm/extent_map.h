@@ -9,6 +9,7 @@
 #ifndef PROTOFS_TREE_LSM_EXTENT_MAP_H
 #define PROTOFS_TREE_LSM_EXTENT_MAP_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"
@@ -42,6 +43,13 @@ static inline uint32_t pointer_segment(uint64_t pointer)
 static inline uint64_t pointer_offset(uint64_t pointer)
 {
 	return pointer & POINTER_OFFSET_MAX;
+}
+
+/* Whether POINTER lies at most GAP bytes after END, in the same segment. */
+static inline bool pointer_follows(uint64_t pointer, uint64_t end, uint64_t gap)
+{
+	return pointer_segment(pointer) == pointer_segment(end) && pointer >= end &&
+	       pointer - end <= gap;
 }
 
 struct extent {
@@ -78,6 +86,12 @@ void map_clear(struct extent_map *map, unsigned first, unsigned pages);
 void map_cut(struct extent_map *map, uint64_t size);
 /* Returns the stored bytes of all extents. */
 uint64_t map_stored(const struct extent_map *map);
+/*
+ * A chunk is scattered if it is stored in SCATTERED_FRAGMENTS or more separate places. Two are common
+ * in a file that was written in order. A gap of up to FRAGMENT_GAP, such as a frame header, separates nothing.
+ */
+enum { SCATTERED_FRAGMENTS = 3, FRAGMENT_GAP = 64 };
+bool map_is_scattered(const struct extent_map *map);
 /* Returns the extent that covers PAGE, or NULL. */
 const struct extent *map_find(const struct extent_map *map, unsigned page);
 

@@ -101,7 +101,8 @@ int segment_read(struct engine *e, struct engine_segment *segment, void *data, s
 	if (!fetches->prefetching &&
 	    (fetches->attempts == ATTEMPTS_MAX || fetches->size >= FETCHED_SIZE_MAX))
 		return read_exactly(e, segment, data, size, offset, fetches->flags);
-	int r = read_exactly(e, segment, data, size, offset, ENGINE_READ_LOCAL);
+	int r = read_exactly(e, segment, data, size, offset,
+			     ENGINE_READ_LOCAL | fetches->local_flags);
 	/* A copy may also replace bytes that are corrupt here. */
 	if (r != -EREMOTE && r != -EBADMSG && r != -EIO)
 		return r;
@@ -135,6 +136,11 @@ void fetches_set_output(struct fetches *fetches, void *output, size_t size)
 {
 	fetches->output = output;
 	fetches->output_size = size;
+}
+
+void fetches_read_blocks(struct fetches *fetches)
+{
+	fetches->local_flags = ENGINE_READ_BLOCKS;
 }
 
 void fetches_begin_prefetch(void)

@@ -32,8 +32,9 @@ struct fetches {
 	unsigned attempts;
 	const void *output; /* see fetches_set_output() */
 	size_t output_size;
-	bool prefetching; /* see fetches_begin_prefetch() */
-	unsigned flags;   /* of engine_read, for the fetches */
+	bool prefetching;     /* see fetches_begin_prefetch() */
+	unsigned flags;       /* of engine_read, for the fetches */
+	unsigned local_flags; /* and for reads from the disk */
 };
 
 /* Starts the loop in the calling thread, which holds no lock. An inner loop leaves all to the outer. */
@@ -43,6 +44,8 @@ void fetches_begin(struct fetches *fetches);
  * and a copy. OUTPUT outlives the loop, and the attempt puts no other contents where it has read to.
  */
 void fetches_set_output(struct fetches *fetches, void *output, size_t size);
+/* The loop reads ranges that engine_read_ahead() has announced, and should take no more than those. */
+void fetches_read_blocks(struct fetches *fetches);
 /*
  * These enclose a prefetch within the thread's loop. Between them, segment_read() neither notes nor
  * fetches missing bytes. After them, the loop's fetches start no read-ahead of their own.

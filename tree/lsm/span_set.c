@@ -51,7 +51,7 @@ MUST_CHECK static int make_space(struct span_set *set)
 			     sizeof(*set->spans));
 }
 
-int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size)
+int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size, uint32_t order)
 {
 	int r = set->count == set->capacity ? make_space(set) : 0;
 	const uint64_t from = pointer > set->begin ? pointer : set->begin;
@@ -59,7 +59,7 @@ int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size)
 
 	if (r == 0 && from < to)
 		set->spans[set->count++] = (struct span){
-			.pointer = from, .size = (uint32_t)(to - from), .order = set->added++};
+			.pointer = from, .size = (uint32_t)(to - from), .order = order};
 	return r;
 }
 

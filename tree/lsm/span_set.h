@@ -10,21 +10,20 @@
 struct span {
 	uint64_t pointer;
 	uint32_t size;
-	uint32_t order; /* spans that were added earlier have a lower one */
+	uint32_t order; /* for the caller; joined spans keep the lowest */
 };
 
 /* Zero-initialize it. */
 struct span_set {
 	struct span *spans;
 	size_t count, capacity;
-	uint32_t added;
 	/* If not 0, bounds COUNT: the set then drops its upper part, and records where in END. */
 	size_t count_max;
 	uint64_t begin, end; /* bytes outside [BEGIN, END) are ignored; END 0: no limit */
 };
 
 void span_set_done(struct span_set *set);
-MUST_CHECK int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size);
+MUST_CHECK int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size, uint32_t order);
 /* Sorts the spans, and joins those that overlap (not those that only touch). Returns their bytes. */
 uint64_t span_set_merge(struct span_set *set);
 /* After a merge: returns the span that contains POINTER, or NULL. */

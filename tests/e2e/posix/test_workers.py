@@ -57,6 +57,25 @@ def test_a_number_of_receivers_is_exact():
         wait_for(lambda: not has_work(mnt.pid) and len(listeners(mnt)) == 1, "one listener, with no worker still running")
 
 
+def test_small_reads_reach_a_slow_disk_together():
+    data = os.urandom(2 << 20)
+    offsets = range(256 << 10, len(data), 256 << 10)
+    with Store() as store, temporary_dir() as top:
+        with store.mount() as mnt:
+            write(mnt / "file", data)
+        with (store.mount("receivers=1", env=preloading("slow_read") | {"SLOW_READ": f"{top}/held"}) as mnt,
+              open(mnt / "file", "rb", buffering=0) as file, concurrent.futures.ThreadPoolExecutor(len(offsets)) as pool):
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+            file.read(1)  # loads the metadata
+            os.mkdir(f"{top}/held")
+            try:
+                found = pool.map(lambda offset: os.pread(file.fileno(), 100, offset), offsets)
+                wait_for(lambda: len(os.listdir(f"{top}/held")) >= len(offsets), "all reads to be at the disk")
+            finally:
+                os.rename(f"{top}/held", f"{top}/released")
+            check_eq(list(found), [data[offset:offset + 100] for offset in offsets], "what was read")
+
+
 @pytest.mark.skipif(not shows_time_slices(), reason="this kernel has no time slices per thread")
 def test_workers_have_short_time_slices():
     with Store() as store, store.mount() as mnt:

@@ -271,7 +271,7 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	ck_assert_ptr_nonnull(o.tree->index->frozen);
 	ck_assert_int_eq(write_page(&o, 1, 1000), 0);
 	ck_assert_int_eq(tree_sync(o.tree, o.inode, NULL, NULL), 0);
-	ck_assert_int_eq(relocation_new(o.tree->gc, &moves), 0);
+	ck_assert_int_eq(relocation_new(o.tree->gc, &(struct goal){0}, &moves), 0);
 	mutex_lock(&o.tree->gc->lock);
 	ck_assert_int_eq(checkpoint(o.tree->gc, true, moves), 0);
 	mutex_unlock(&o.tree->gc->lock);

@@ -315,7 +315,7 @@ START_TEST(a_bounded_span_set_counts_in_passes)
 	do {
 		struct span_set set = {.count_max = 64, .begin = begin};
 		for (uint64_t i = 0; i < 1000; i++)
-			OK(span_set_add(&set, i * 37 % 500 * 100 + i / 500 * 5, 10));
+			OK(span_set_add(&set, i * 37 % 500 * 100 + i / 500 * 5, 10, 0));
 		sum += span_set_merge(&set);
 		begin = set.end;
 		span_set_done(&set);
