@@ -1,4 +1,6 @@
 /* protofs fsck: checks a store, and repairs it. fsck_backup.c checks a backup. */
+#include "cmd/maintenance/fsck.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -480,6 +482,66 @@ static int check_store(struct fsck *fsck)
 		code = EXIT_CODE_FAILED;
 	fsck_session_end(&session);
 	return code;
+}
+
+/* Changes nothing. Returns 1 if the store is intact, or would be after a dry run's repair, without loss. */
+static int is_whole(const char *path, enum fsck_mode mode, struct reterr *err)
+{
+	struct fsck fsck = {.options = {.store = path, .mode = mode}};
+	struct engine_fsck_result result = {0};
+	struct fsck_session session;
+	bool bad = false;
+
+	int r = fsck_session_begin(&fsck.options, &session, err);
+	if (r < 0)
+		return r;
+	session.store.ends_repair = true;
+	session.store.freeze_cache = true;
+	r = check_segments(&fsck, &session, &result, &bad, err);
+	bad |= session.lost_data || session.kept_unverified ||
+	       (mode == FSCK_CHECK && session.small_files.damaged > 0);
+	fsck_session_end(&session);
+	return r < 0 ? r : !bad;
+}
+
+/* A dry run needs cloud.conf. The repair of the small files loses nothing. */
+static int repair_small_files(const char *path, struct reterr *err)
+{
+	const struct fsck_session_options options = {.store = path, .mode = FSCK_REPAIR};
+	struct fsck_session session;
+
+	const int r = fsck_session_begin(&options, &session, err);
+	if (r < 0)
+		return r;
+	const bool fixed = session.small_files.fixed == session.small_files.damaged;
+	fsck_session_end(&session);
+	return fixed ? 0 : reterr_set(err, -EBADMSG, "a file named above has no copy");
+}
+
+int fsck_repair_lossless(const char *path, struct reterr *err)
+{
+	struct fsck fsck = {.options = {.store = path, .mode = FSCK_REPAIR}, .repair = true};
+	struct store_description description;
+	struct reterr why = {0};
+
+	if (store_describe_at(path, &description, NULL) == 0 && description.role == STORE_MEMBER)
+		return 0;
+	int r = is_whole(path, FSCK_CHECK, NULL);
+	if (r > 0 || r == -EBUSY)
+		return 0;
+	r = repair_small_files(path, &why);
+	if (r == 0)
+		r = is_whole(path, FSCK_DRY_RUN, &why);
+	if (r < 0)
+		return reterr_set(err, r == -EBUSY ? r : -EBADMSG, "cannot repair '%.200s': %.280s",
+				  path, store_why(&why, r));
+	if (r == 0 || check_store(&fsck) != EXIT_CODE_DONE)
+		return reterr_set(
+			err, -EBADMSG,
+			"'%.200s' cannot be repaired without loss; `protofs fsck --cloud --allow-data-loss` shows what a repair would lose",
+			path);
+	log_warning("'%s' was damaged, and is repaired without loss; check the disk", path);
+	return 0;
 }
 
 static int check_backup(struct fsck *fsck)

@@ -125,6 +125,9 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 
 	if (mount->options.store && !locate_is_url(given))
 		return reterr_set(err, -EINVAL, "option store applies only to a mount by URL");
+	if (mount->options.reconfigure && !locate_is_url(given))
+		return reterr_set(err, -EINVAL,
+				  "option reconfigure applies only to a mount by URL");
 	if (store_is_memory(given)) {
 		mount->store = strdup(given);
 		return mount->store ? 0 : -ENOMEM;
@@ -313,6 +316,8 @@ static int check(struct mount *mount, struct reterr *err)
 	    (mount->options.take_over || mount->options.take_back))
 		r = reterr_set(err, -EINVAL,
 			       "option follow cannot be combined with take_over or take_back");
+	if (r == 0 && mount->options.repair)
+		r = mount_claim_await(mount, mount_claim_repair, err);
 	if (r == 0)
 		r = describe(mount, err);
 	if (r == 0)

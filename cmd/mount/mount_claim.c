@@ -8,6 +8,7 @@
 
 #include "base/backoff.h"
 #include "base/clock.h"
+#include "cmd/maintenance/fsck.h"
 #include "cmd/mount/mount.h"
 #include "cmd/mount/mount_url.h"
 #include "daemon/state/notify.h"
@@ -125,6 +126,59 @@ int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err)
 	    mount->options.new_store || check_unused(mount, NULL) < 0)
 		return 0;
 	return child_call(replace_refilled, &how, 0, err);
+}
+
+/* ---- An unusable store ---- */
+
+static bool is_stranded(const struct mount *mount)
+{
+	CLEANUP(settings_done) struct settings saved = {0};
+
+	return settings_load(mount->store, &saved, NULL) == 0 && settings_override(&saved, &mount->options.settings) == 0 && acquire_is_stranded(mount->store, &saved);
+}
+
+static int repair(void *arg, struct reterr *err)
+{
+	struct mount *mount = arg;
+	struct settings *settings = &mount->options.settings;
+	const struct mount_replacement replacement = {.mount = mount, .settings = settings};
+	const struct acquire how = {.path = mount->store,
+				    .settings = settings,
+				    .claim_from = claim_from(mount),
+				    .clone = mount_url_clone,
+				    .arg = &replacement};
+	struct reterr why = {0};
+
+	int r = fsck_repair_lossless(mount->store, &why);
+	if (r < 0)
+		log_warning("%s", why.text);
+	if (r < 0 ? r != -EBADMSG : !is_stranded(mount))
+		return 0;
+	settings_default_disk_max(settings, mount->store);
+	r = settings_take_environment(settings, err);
+	if (r == 0)
+		r = acquire_replace(&how, ACQUIRE_UNUSABLE, err);
+	return r == -EUSERS ? 0 : r;
+}
+
+/* False for a store that names another bucket, and for a directory that never was a store. */
+static bool is_store_of_url(const struct mount *mount)
+{
+	CLEANUP(settings_done) struct settings saved = {0};
+
+	if (settings_load(mount->store, &saved, NULL) == 0 && saved.cloud)
+		return strcmp(saved.cloud, mount->options.settings.cloud) == 0;
+	return store_exists(mount->store);
+}
+
+int mount_claim_repair(struct mount *mount, struct reterr *err)
+{
+	if (!mount->options.claim || !locate_is_url(mount->slots[0]))
+		return reterr_set(err, -EINVAL, "option repair needs a URL and claim");
+	int r = mount_claim_check(mount, err);
+	if (r == 0 && is_store_of_url(mount) && check_unused(mount, NULL) == 0)
+		r = child_call(repair, mount, 0, err);
+	return r;
 }
 
 /* ---- Waiting ---- */

@@ -17,6 +17,9 @@ MUST_CHECK int mount_claim_check(const struct mount *mount, struct reterr *err);
 typedef int mount_claim_fn(struct mount *mount, struct reterr *err);
 MUST_CHECK int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *err);
 
+/* The option `repair`, before anything else reads the store. The later steps judge damage that remains. */
+MUST_CHECK int mount_claim_repair(struct mount *mount, struct reterr *err);
+
 /* The last such step, for a store that exists. The daemon then has the bucket confirm its session. */
 MUST_CHECK int mount_claim_try(struct mount *mount, struct reterr *err);
 

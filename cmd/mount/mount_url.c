@@ -35,6 +35,8 @@
 #include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
+#include "store/lock_owner.h"
+#include "store/remote/cloud.h"
 #include "store/store.h"
 
 /* ---- Locating the store ---------------------------------------------------------------------- */
@@ -172,6 +174,14 @@ static enum attach_intent intent_of(const struct options *options)
 	return options->read_only || options->follow ? ATTACH_READ : ATTACH_WRITE;
 }
 
+/* A new store would turn these options into properties of the filesystem, which outlast the mount. */
+static void forget_properties(struct settings *settings)
+{
+	for (enum property_id id = 0; id < PROPERTY_COUNT; id++)
+		if (id != PROPERTY_DURABILITY && !(option_of_property(id)->traits & TRAIT_STICKY))
+			settings->options.of[id] = (struct property){0};
+}
+
 /* Runs in a child: the daemon must inherit no thread, TLS state or passphrase. */
 static int create(void *arg, struct reterr *err)
 {
@@ -179,6 +189,8 @@ static int create(void *arg, struct reterr *err)
 	struct settings *settings = &mount->options.settings;
 	CLEANUP(destination_close) struct destination to = {0};
 
+	if (mount->options.reconfigure)
+		forget_properties(settings);
 	/* At boot, the real store may be on a disk that is late. */
 	int r = mount->options.guard != OPTION_UNSET ? fstab_check_mounted(mount->store, err) : 0;
 	if (r == 0)
@@ -261,6 +273,8 @@ int mount_url_clone(const void *arg, const char *path, struct reterr *err)
 	const struct mount_replacement *replacement = arg;
 	const struct mount *mount = replacement->mount;
 
+	if (mount->options.reconfigure)
+		forget_properties(replacement->settings);
 	return clone_store(path, (uint32_t)mount->options.node, replacement->settings, &mount->keys,
 			   err);
 }
@@ -287,6 +301,36 @@ static int handle_deposed(const struct mount *mount, struct settings *saved, str
 			"another machine has taken it over from this one. Mount it without take_over "
 			"for a read replica, or once with --take-back to write here again");
 	return child_call(replace, &how, 0, err);
+}
+
+/* Runs in a child, like create(). The lines that find the bucket, the key and the cache stay. */
+static int reconfigure(void *arg, struct reterr *err)
+{
+	struct mount *mount = arg;
+	struct settings *given = &mount->options.settings;
+	CLEANUP(settings_done) struct settings saved = {0};
+	char before[OPTION_LINE_MAX + 1], now[OPTION_LINE_MAX + 1];
+	struct lock_owner user;
+
+	if (lock_owner_find(mount->store, &user) == 0 && user.held)
+		return 0; /* a later step refuses this mount, or waits */
+	settings_default_disk_max(given, mount->store);
+	int r = settings_take_environment(given, err);
+	if (r == 0)
+		r = store_cloud_check_sizes(given, mount->found.block_size, err);
+	if (r == 0)
+		r = settings_load(mount->store, &saved, err);
+	for (const struct option_row *row = option_table; r == 0 && row->name; row++) {
+		if (row->scope != SCOPE_MACHINE || row->traits & TRAIT_UNSHARED ||
+		    strcmp(row->name, "endpoint") == 0 ||
+		    strcmp(option_show(row, &saved, before), option_show(row, given, now)) == 0)
+			continue;
+		saved.given[row - option_table] = true;
+		r = option_copy(row, &saved, given);
+	}
+	if (r < 0 || !settings_first_given(&saved, SCOPE_MACHINE))
+		return r;
+	return settings_edit(mount->store, &saved, err);
 }
 
 static int check_store(struct mount *mount, struct reterr *err)
@@ -343,6 +387,8 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 			return lock;
 	}
 	int r = store_exists(mount->store) ? check_store(mount, err) : 0;
+	if (r == 0 && options->reconfigure && store_exists(mount->store) && !options->read_only)
+		r = child_call(reconfigure, mount, 0, err);
 	if (r == 0 && !store_exists(mount->store))
 		r = create_in_child(mount, err);
 	if (r == 0)

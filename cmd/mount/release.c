@@ -1,23 +1,51 @@
 /* protofs release: uploads an unmounted store, and lets any machine claim its bucket. */
+#include <stdlib.h>
+
 #include "admin/target/ownership.h"
 #include "cmd/common/args.h"
 #include "cmd/common/settings_args.h"
+#include "cmd/maintenance/fsck.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
+
+enum { OPTION_REPAIR = 256 };
 
 struct release {
 	const char *name;
 	struct settings settings;
+	bool repair;
+};
+
+static const struct argp_option release_options[] = {
+	{"repair", OPTION_REPAIR, NULL, 0, "First repair a damaged store, if that loses nothing",
+	 0},
+	{0},
 };
 
 static error_t parse_release(int key, char *arg, struct argp_state *state)
 {
 	struct release *release = state->input;
 
+	if (key == OPTION_REPAIR) {
+		release->repair = true;
+		return 0;
+	}
 	if (settings_flag(state, key, arg, &release->settings) == 0)
 		return 0;
 	return args_positional(state, key, arg, &release->name, 1);
+}
+
+/* Some damage does not prevent a release, so the release decides the result. */
+static void repair(const char *name)
+{
+	struct reterr err = {0};
+	char *path = NULL;
+
+	if (locate_path(name, &path, NULL) == 0 && fsck_repair_lossless(path, &err) < 0)
+		log_warning("%s", err.text);
+	free(path);
 }
 
 static int release_main(int argc, char **argv)
@@ -26,6 +54,8 @@ static int release_main(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&command_release, argc, argv, &release);
+	if (release.repair)
+		repair(release.name);
 	const int r = target_release(release.name, &release.settings, &err);
 	if (r < 0)
 		log_error("cannot release '%s': %s", release.name, store_why(&err, r));
@@ -41,8 +71,9 @@ const struct command command_release = {
 	       "Any machine can then mount the bucket with -o claim. STORE is read-only until it "
 	       "claims again. The exit status is 4 if another store has taken over.",
 	.examples = {"release /srv/store", "release s3://bucket/data"},
+	.options = release_options,
 	.rows = ROWS_CONNECTION,
-	.common = "credentials",
+	.common = "credentials repair",
 	.parser = parse_release,
 	.run = release_main,
 };

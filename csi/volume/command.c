@@ -77,7 +77,7 @@ static void inherit_aws_identity(struct words *env, const char *dir)
 	if (secret_sets(dir, "aws_access_key_id") || secret_sets(dir, "endpoint_url"))
 		return;
 	inherit(env,
-		"AWS_@(ROLE_*|WEB_IDENTITY_TOKEN_FILE|CONTAINER_*|ENDPOINT_URL*|USE_*_ENDPOINT)=*");
+		"AWS_@(ROLE_*|WEB_IDENTITY_TOKEN_FILE|CONTAINER_*|ENDPOINT_URL*|USE_*_ENDPOINT|EC2_METADATA_DISABLED)=*");
 	if (!secret_sets(dir, "region"))
 		inherit(env, "AWS_?(DEFAULT_)REGION=*");
 }

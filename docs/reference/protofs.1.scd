@@ -174,6 +174,16 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	With a _URL_ or *cluster start*: fail unless the local store exists, instead of creating one. Use this in fstab.
 	With *claim*, it forbids only a new filesystem.
 
+*repair*
+	With a _URL_ and *claim*: first check the structures of the local store, and repair them if that loses nothing. If damage remains,
+	or the bucket now has another history, a new clone replaces the store, which is renamed to _NAME.deposed-TIME_. That happens only
+	if the bucket is released, or *claim_from* names its holder.
+
+*reconfigure*
+	With a _URL_: let an option end when it is no longer given. The mount rewrites this machine's settings in _cloud.conf_ from its
+	options and environment, except *endpoint*, *key_path* and *server_id*. If it creates the store, options such as
+	*snapshot_interval* last until the unmount, as on any later mount; *durability* is still stored.
+
 *flush_interval*=_TIME_
 	How soon data becomes durable without *fsync* (default 1s).
 
@@ -315,6 +325,9 @@ and may have written offline since. An encrypted bucket needs *--key-file* or *-
 Uploads an unmounted store and releases its bucket, as the stop of a mount with *claim* does. The store becomes a clone that
 keeps its data. After *init*, this creates an empty filesystem. The command needs no FUSE, and can be repeated: it does nothing
 to a clone that does not hold the bucket. It exits with 4 if the store was deposed.
+
+*--repair*
+	First check the structures of the store, and repair them if that loses nothing.
 
 ## flush
 

@@ -94,7 +94,26 @@ static void advise(enum acquire_cause cause, const char *url, const char *aside)
 			"Recover the files in .ctl/lost with `protofs export '%s' --to DIR`, then delete that store",
 			aside);
 		break;
+	case ACQUIRE_UNUSABLE:
+		log_warning(
+			"the store is damaged or does not match its bucket, so a new clone replaces it. If files are missing, "
+"recover them with `protofs export '%s' --to DIR`. Then delete that store",
+			aside);
+		break;
 	}
+}
+
+/* A damaged store may not know whether it holds the bucket, so its replacement at PATH asks. */
+static int check_claimable(const struct acquire *how, const char *path, struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+	struct attach_decision decision;
+	struct attach_bucket bucket;
+
+	const int r = store_disk(path, 0, err, &store);
+	return r < 0 ? r
+		     : store_attach_claim(&store, path, how->settings, how->claim_from, &bucket,
+					  &decision, err);
 }
 
 int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct reterr *err)
@@ -108,6 +127,11 @@ int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct 
 	r = how->clone(how->arg, aside, err);
 	if (r < 0)
 		return r;
+	r = cause == ACQUIRE_UNUSABLE ? check_claimable(how, aside, err) : 0;
+	if (r < 0) {
+		io_remove_tree(aside);
+		return r;
+	}
 	r = exchange(aside, how->path);
 	if (is_empty_clone(aside))
 		io_remove_tree(aside);
