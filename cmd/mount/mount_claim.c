@@ -130,13 +130,6 @@ int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err)
 
 /* ---- An unusable store ---- */
 
-static bool is_stranded(const struct mount *mount)
-{
-	CLEANUP(settings_done) struct settings saved = {0};
-
-	return settings_load(mount->store, &saved, NULL) == 0 && settings_override(&saved, &mount->options.settings) == 0 && acquire_is_stranded(mount->store, &saved);
-}
-
 static int repair(void *arg, struct reterr *err)
 {
 	struct mount *mount = arg;
@@ -152,7 +145,7 @@ static int repair(void *arg, struct reterr *err)
 	int r = fsck_repair_lossless(mount->store, &why);
 	if (r < 0)
 		log_warning("%s", why.text);
-	if (r < 0 ? r != -EBADMSG : !is_stranded(mount))
+	if (r != -EBADMSG)
 		return 0;
 	settings_default_disk_max(settings, mount->store);
 	r = settings_take_environment(settings, err);

@@ -134,7 +134,7 @@ int job_copy(const struct job *job, const struct job_settings *settings,
 		job->store,
 		"--cloud",
 		job->volume.url,
-		"--disk-max=256M", /* the store may be in memory */
+		"--disk-max=512M", /* the store may be in memory */
 		"--durability",
 		settings->durability,
 		"--quota",

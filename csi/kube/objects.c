@@ -208,7 +208,14 @@ int kube_node_shuts_down(const struct kube *kube, const char *name, struct reter
 
 /* ---- PersistentVolumes and events ------------------------------------------------------------ */
 
-int kube_volume_get(const struct kube *kube, const char *name, const char *handle,
+static bool is_handle_of(const char *handle, const char *url)
+{
+	const size_t length = strlen(url);
+
+	return strncmp(handle, url, length) == 0 && !handle[length + strspn(handle + length, "/")];
+}
+
+int kube_volume_get(const struct kube *kube, const char *name, const char *url,
 		    struct kube_volume *ret, struct reterr *err)
 {
 	CLEANUP(json_free) yajl_val volume = NULL;
@@ -222,7 +229,7 @@ int kube_volume_get(const struct kube *kube, const char *name, const char *handl
 	yajl_val annotations = json_get(json_get(volume, "metadata"), "annotations");
 	const char *capacity = json_get_text(json_get(spec, "capacity"), "storage");
 
-	if (!json_has_text(json_get(spec, "csi"), "volumeHandle", handle))
+	if (!is_handle_of(json_get_text(json_get(spec, "csi"), "volumeHandle"), url))
 		return reterr_set(err, -ENOENT, "the PersistentVolume %s is another volume", name);
 	if (kube_parse_quantity(capacity, &ret->capacity) < 0)
 		return reterr_set(err, -EINVAL, "the PersistentVolume %s has the invalid size '%s'",

@@ -52,8 +52,8 @@ struct kube_volume {
 	char claim_from[KUBE_NAME_SIZE]; /* the annotation, or "" */
 };
 
-/* Reads a PersistentVolume. -ENOENT also if its volumeHandle is not HANDLE. */
-MUST_CHECK int kube_volume_get(const struct kube *kube, const char *name, const char *handle,
+/* Reads a PersistentVolume. -ENOENT also if its volumeHandle is not URL, apart from final slashes. */
+MUST_CHECK int kube_volume_get(const struct kube *kube, const char *name, const char *url,
 			       struct kube_volume *ret, struct reterr *err);
 
 enum kube_event_type { KUBE_WARNING, KUBE_NORMAL };

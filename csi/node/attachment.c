@@ -30,7 +30,9 @@ static void update_report(struct attachment *a)
 					       .time_ms = clock_now_ms(),
 					       .released = a->record.state == RECORD_RELEASED};
 	if (record_has_pod(&a->record))
-		memcpy(a->report.target, a->record.target, PATH_MAX);
+		for (const struct record_use *use = &a->record.first; use; use = use->next)
+			a->report.targets[a->report.target_count++] =
+				hash64_of(use->target, strlen(use->target));
 	mutex_unlock(&a->lock);
 }
 
@@ -39,6 +41,16 @@ void attachment_report(struct attachment *a, struct attachment_report *ret)
 	mutex_lock(&a->lock);
 	*ret = a->report;
 	mutex_unlock(&a->lock);
+}
+
+bool attachment_report_has(const struct attachment_report *report, const char *target)
+{
+	const uint64_t hash = hash64_of(target, strlen(target));
+
+	for (size_t i = 0; i < report->target_count; i++)
+		if (report->targets[i] == hash)
+			return true;
+	return false;
 }
 
 static void clear_run_dir(const struct store_paths *paths)
@@ -73,6 +85,19 @@ static int adopt(struct attachment *a, struct reterr *err)
 	return 0;
 }
 
+/* A release is safe in any state, unless a daemon still serves pods. */
+static int load_record(struct attachment *a, struct reterr *err)
+{
+	const int r = stores_load(&a->paths, &a->record, err);
+
+	if ((r != -EBADMSG && r != -EFBIG) || bind_exists(a->paths.mount, NULL) != 0)
+		return r;
+	log_warning("the record in '%s' is damaged, so the driver releases that volume",
+		    a->paths.dir);
+	a->record.state = RECORD_RELEASING;
+	return 0;
+}
+
 int attachment_open(const struct csi_config *config, const struct kube *kube, yajl_val pod_template,
 		    const struct volume *volume, struct attachment **ret, struct reterr *err)
 {
@@ -95,7 +120,7 @@ int attachment_open(const struct csi_config *config, const struct kube *kube, ya
 						.volume_name = a->record.volume_name,
 						.service_account = a->record.service_account}};
 	mutex_init(&a->lock, "csi.report");
-	int r = stores_load(&a->paths, &a->record, err);
+	int r = load_record(a, err);
 	if (r == 0)
 		r = adopt(a, err);
 	if (r < 0) {
@@ -103,7 +128,7 @@ int attachment_open(const struct csi_config *config, const struct kube *kube, ya
 		return r;
 	}
 	if (!*a->record.volume_name) /* a record of version 0.5 */
-		order_find_volume_name(a->record.target, a->record.volume_name);
+		order_find_volume_name(a->record.first.target, a->record.volume_name);
 	if (!*a->record.url)
 		(void)snprintf(a->record.url, VOLUME_URL_SIZE, "%s", volume->key);
 	if (a->record.state == RECORD_RELEASED)
@@ -117,6 +142,7 @@ void attachment_close(struct attachment *a)
 {
 	periodic_stop(&a->watcher);
 	fd_close(&a->remote.fd);
+	record_drop_others(&a->record);
 	mutex_done(&a->lock);
 	free(a);
 }
@@ -137,6 +163,22 @@ int attachment_move(struct attachment *a, enum record_state state, struct reterr
 	a->retry_ms = 0;
 	update_report(a);
 	return 0;
+}
+
+int attachment_add_use(struct attachment *a, const struct record_use *use, struct reterr *err)
+{
+	const int r = record_add(a->paths.dir, &a->record, use, err);
+
+	update_report(a);
+	return r;
+}
+
+int attachment_remove_use(struct attachment *a, const struct record_use *use, struct reterr *err)
+{
+	const int r = record_remove(a->paths.dir, &a->record, use, err);
+
+	update_report(a);
+	return r;
 }
 
 void attachment_tell(const struct attachment *a, const struct kube_pod *pod, const char *reason,
@@ -221,7 +263,9 @@ int attachment_check(struct attachment *a, struct reterr *err)
 	if (!published || a->task == TASK_SERVING)
 		return 0;
 	/* After a reboot there is no mount, and no container that could have a dead one. */
-	const int r = bind_exists(a->record.target, err);
+	int r = 0;
+	for (const struct record_use *use = &a->record.first; use && r == 0; use = use->next)
+		r = bind_exists(use->target, err);
 	return r <= 0 ? r : attachment_move(a, RECORD_BROKEN, err);
 }
 

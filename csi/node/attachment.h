@@ -26,7 +26,8 @@ enum attachment_task {
 };
 
 struct attachment_report {
-	char target[PATH_MAX]; /* empty unless a pod has the volume */
+	uint64_t targets[RECORD_USES_MAX]; /* the hashes of the paths at which pods have the volume */
+	size_t target_count;
 	struct statvfs usage;
 	struct reterr trouble;
 	uint64_t time_ms;
@@ -66,7 +67,13 @@ MUST_CHECK int attachment_open(const struct csi_config *config, const struct kub
 void attachment_close(struct attachment *a);
 
 MUST_CHECK int attachment_move(struct attachment *a, enum record_state state, struct reterr *err);
+/* As record_add() and record_remove(). */
+MUST_CHECK int attachment_add_use(struct attachment *a, const struct record_use *use,
+				  struct reterr *err);
+MUST_CHECK int attachment_remove_use(struct attachment *a, const struct record_use *use,
+				     struct reterr *err);
 void attachment_report(struct attachment *a, struct attachment_report *ret);
+bool attachment_report_has(const struct attachment_report *report, const char *target);
 /* Logs, and posts an event about POD or, if that is NULL, about the node. */
 void attachment_tell(const struct attachment *a, const struct kube_pod *pod, const char *reason,
 		     const char *format, ...) PRINTF_LIKE(4, 5);

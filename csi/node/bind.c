@@ -103,6 +103,20 @@ int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg,
 		     : 0;
 }
 
+int bind_check_group(int dir, gid_t group, struct reterr *err)
+{
+	struct stat top;
+
+	if (fstat(dir, &top) < 0)
+		return fail(err, "examine", "subdir");
+	if (top.st_gid == group)
+		return 0;
+	return reterr_set(
+		err, -EBUSY,
+		"other pods use the volume with the group %u: give this pod that fsGroup instead of %u, or end those pods",
+		top.st_gid, group);
+}
+
 /* ---- Mounts ---------------------------------------------------------------------------------- */
 
 /* Resolves only the parent, since PATH itself may hang. */

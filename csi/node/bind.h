@@ -22,6 +22,9 @@ MUST_CHECK int bind_open(const char *mountpoint, const char *subdir, struct rete
 MUST_CHECK int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg,
 			      struct reterr *err);
 
+/* For a mount that other pods use: -EBUSY unless DIR has that group already. */
+MUST_CHECK int bind_check_group(int dir, gid_t group, struct reterr *err);
+
 /* Replaces the mount at TARGET by DIR. SCRATCH is an empty directory that no pod uses. */
 MUST_CHECK int bind_attach(int dir, const char *scratch, const char *target, bool read_only,
 			   struct reterr *err);

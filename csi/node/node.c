@@ -21,6 +21,8 @@ enum {
 	/* Together below the kubelet's timeout of two minutes, so that it gets the reason. */
 	LOCK_WAIT_MS = 20000,
 	UNPUBLISH_WAIT_MS = 90000,
+
+	SWEEPS_PER_INQUIRY = 12, /* an inquiry costs one request for each released store */
 };
 
 struct node {
@@ -29,6 +31,7 @@ struct node {
 	yajl_val pod_template; /* NULL without --volume-pod */
 	int state_lock;
 	struct periodic *sweeper;
+	unsigned sweeps; /* only the sweeper's */
 
 	struct mutex lock;
 	struct attachment *attachments; /* under LOCK; includes all that are not RELEASED */
@@ -116,7 +119,7 @@ static int find_published(struct node *node, struct grpc_call *call, const char 
 	if (a)
 		attachment_report(a, report);
 	mutex_unlock(&node->lock);
-	if (!a || strcmp(report->target, path) != 0)
+	if (!a || !attachment_report_has(report, path))
 		return grpc_fail(call, GRPC_NOT_FOUND, "the volume is not published at '%s'", path);
 	return 0;
 }
@@ -143,12 +146,16 @@ static int publish_volume(void *arg, struct grpc_call *call, const void *message
 	return r;
 }
 
-/* A pod that was refused has another target, and must not end the current pod's use. */
+/* Only the last pod releases the volume. A pod that was refused has no use to end. */
 static int unpublish(struct attachment *a, const struct grpc_call *call, const char *target,
 		     struct reterr *err)
 {
+	const struct record_use *use = record_find(&a->record, target);
+
 	int r = bind_detach(target, err);
-	if (r == 0 && (strcmp(a->record.target, target) == 0 || !*a->record.target))
+	if (r == 0 && use && a->record.first.next)
+		r = attachment_remove_use(a, use, err);
+	else if (r == 0 && (use || !*a->record.first.target))
 		r = release_wait(a, call, UNPUBLISH_WAIT_MS, err);
 	if (r == 0 && rmdir(target) < 0 && errno != ENOENT)
 		r = reterr_set(err, -errno, "cannot remove '%.300s': %s", target, strerror(errno));
@@ -350,6 +357,9 @@ static uint64_t sweep(void *arg)
 	struct reterr err = {0};
 
 	free_released(node);
+	if (node->kube && ++node->sweeps % SWEEPS_PER_INQUIRY == 0 &&
+	    stores_sweep_orphans(node->config, node->kube, &err) < 0)
+		log_event(NULL, &err);
 	const int r = stores_sweep(node->config, &err);
 	if (r < 0)
 		log_event(NULL, &err);
@@ -437,7 +447,7 @@ void node_close(struct node *node)
 
 static bool is_released(const void *paths)
 {
-	struct record record;
+	CLEANUP(record_drop_others) struct record record = {0};
 
 	return stores_load(paths, &record, NULL) == 0 && record.state == RECORD_RELEASED;
 }

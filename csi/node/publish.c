@@ -27,6 +27,7 @@ struct publish {
 	struct grpc_call *call;
 	const struct order *order;
 	const char *url;
+	struct record_use use; /* that the order asks for */
 	struct holder self;
 	struct kube_volume persistent; /* zeroed if unknown */
 	bool may_hold;                 /* a mount was tried since the last release */
@@ -67,7 +68,11 @@ static int start_daemon(struct publish *p, const char *claim_from)
 	const char *const args[] = {"mount",      p->url, paths->mount, "-f", "--store",
 				    paths->store, "-o",   options,      NULL};
 	const struct csi_command command = {.args = args, .with_key = true, .encrypts = true};
+	uint64_t free_min = 0;
 
+	const int r = stores_free_min(p->a->config, &free_min, &p->err);
+	if (r < 0)
+		return r;
 	for (size_t i = 0; i < ARRAY_SIZE(dirs); i++)
 		if (mkdir(dirs[i], 0700) < 0 && errno != EEXIST)
 			return reterr_set(&p->err, -errno, "cannot create '%s': %s", dirs[i],
@@ -76,13 +81,15 @@ static int start_daemon(struct publish *p, const char *claim_from)
 		(void)snprintf(metrics, sizeof(metrics), ",http=*:%u,http_public",
 			       p->a->config->metrics_port);
 	/* A stop leaves a long upload to `protofs release`, before it could be taken for a hang. */
-	(void)snprintf(options, sizeof(options),
-		       "%s%sallow_other,private_views,durability=%s,stop_timeout=%" PRIu64
-		       "ms,claim,claim_timeout=0%s%s%s%s",
-		       order->access.options, *order->access.options ? "," : "",
-		       order->attributes.durability, p->a->config->hang_timeout_ms / 2, metrics,
-		       order->attributes.create ? "" : ",no_create",
-		       *claim_from ? ",claim_from=" : "", claim_from);
+	(void)snprintf(
+		options, sizeof(options),
+		"free_min=%" PRIu64
+		",%s%sallow_other,private_views,repair,reconfigure,durability=%s,stop_timeout=%" PRIu64
+		"ms,claim,claim_timeout=0%s%s%s%s",
+		free_min, order->access.options, *order->access.options ? "," : "",
+		order->attributes.durability, p->a->config->hang_timeout_ms / 2, metrics,
+		order->attributes.create ? "" : ",no_create", *claim_from ? ",claim_from=" : "",
+		claim_from);
 	return attachment_start(p->a, TASK_SERVING, command, &p->err);
 }
 
@@ -132,23 +139,37 @@ static void renew_deadline(void *arg)
 	(void)remote_limit(&a->remote, a->config->hang_timeout_ms, NULL);
 }
 
+/* Applies the fsGroup to DIR, and records the pod. */
+static int admit_pod(struct publish *p, int dir)
+{
+	struct attachment *a = p->a;
+	const gid_t group = p->use.read_only ? BIND_NO_GROUP : p->order->group;
+	const bool first = a->record.state == RECORD_CLAIMING;
+	int r = 0;
+
+	if (group != BIND_NO_GROUP)
+		r = first ? bind_set_group(dir, group, renew_deadline, a, &p->err)
+			  : bind_check_group(dir, group, &p->err);
+	if (r < 0)
+		return r;
+	return first ? attachment_move(a, RECORD_PUBLISHED, &p->err)
+		     : attachment_add_use(a, &p->use, &p->err);
+}
+
 static int bind_target(struct publish *p)
 {
 	struct attachment *a = p->a;
 	const struct order *order = p->order;
-	const bool first = a->record.state == RECORD_CLAIMING;
+	const struct record_use *use = &p->use;
 
 	if (remote_limit(&a->remote, a->config->hang_timeout_ms, &p->err) < 0)
 		return fail(p, GRPC_UNAVAILABLE);
 	CLEANUP(fd_close) int dir = bind_open(a->paths.mount, order->attributes.subdir, &p->err);
 	int r = dir < 0 ? dir : 0;
-	if (r == 0 && first && order->group != BIND_NO_GROUP && !a->record.read_only)
-		r = bind_set_group(dir, order->group, renew_deadline, a, &p->err);
-	if (r == 0 && first)
-		r = attachment_move(a, RECORD_PUBLISHED, &p->err);
+	if (r == 0 && (a->record.state == RECORD_CLAIMING || !record_find(&a->record, use->target)))
+		r = admit_pod(p, dir);
 	if (r == 0)
-		r = bind_attach(dir, a->paths.scratch, a->record.target, a->record.read_only,
-				&p->err);
+		r = bind_attach(dir, a->paths.scratch, use->target, use->read_only, &p->err);
 	(void)remote_limit(&a->remote, 0, NULL);
 	return r < 0 ? fail(p, dir == -ENOTDIR ? GRPC_INVALID_ARGUMENT : GRPC_INTERNAL) : 0;
 }
@@ -186,6 +207,15 @@ static int ask_cluster(struct publish *p)
 	return 0;
 }
 
+static void describe_volume(const struct publish *p, struct record *record)
+{
+	const char *account = p->order->attributes.service_account;
+
+	(void)snprintf(record->url, VOLUME_URL_SIZE, "%s", p->url);
+	(void)snprintf(record->service_account, KUBE_NAME_SIZE, "%s", account ? account : "");
+	memcpy(record->volume_name, p->order->volume_name, KUBE_NAME_SIZE);
+}
+
 static int begin_claim(struct publish *p)
 {
 	struct attachment *a = p->a;
@@ -198,14 +228,10 @@ static int begin_claim(struct publish *p)
 			"a volume with a serviceAccount needs a pod of its own: upgrade the chart, or give the driver --volume-pod");
 	if (a->task != TASK_NONE) /* it undoes an earlier attempt */
 		(void)attachment_finish(a, NULL);
-	(void)snprintf(record->url, sizeof(record->url), "%s", p->url);
-	(void)snprintf(record->target, sizeof(record->target), "%s",
-		       p->order->request->target_path);
-	(void)snprintf(record->service_account, KUBE_NAME_SIZE, "%s", account ? account : "");
-	memcpy(record->volume_name, p->order->volume_name, KUBE_NAME_SIZE);
+	describe_volume(p, record);
 	holder_format(&p->self, record->holder);
-	record->pod = p->order->pod;
-	record->read_only = p->order->access.read_only;
+	record_drop_others(record);
+	record->first = p->use;
 	return attachment_move(a, RECORD_CLAIMING, &p->err) < 0 ? fail(p, GRPC_INTERNAL)
 								: save_secret(p);
 }
@@ -306,11 +332,13 @@ static int publish_after_release(struct publish *p)
 
 	if (r < 0)
 		return r;
+	if (!*p->a->record.first.target) /* the record was lost */
+		describe_volume(p, &p->a->record);
 	return release_wait(p->a, p->call, RELEASE_WAIT_MS, &p->err) < 0 ? fail(p, GRPC_UNAVAILABLE)
 									 : publish_first(p);
 }
 
-/* ---- The same pod again ---------------------------------------------------------------------- */
+/* ---- A published volume ---------------------------------------------------------------------- */
 
 /* Needs no API, and never takes over. */
 static int restart_daemon(struct publish *p)
@@ -337,37 +365,80 @@ static int repair(struct publish *p)
 
 	if (attachment_check(a, &p->err) < 0)
 		return fail(p, GRPC_INTERNAL);
+	if (a->record.state != RECORD_PUBLISHED && !record_find(&a->record, p->use.target))
+		return grpc_fail(
+			p->call, GRPC_UNAVAILABLE,
+			"the volume's other pods have lost their mount, and must end first: %s",
+			a->trouble.text);
 	if (a->task == TASK_NONE)
 		return restart_daemon(p);
 	if (a->task == TASK_STOPPING)
 		return grpc_fail(p->call, GRPC_UNAVAILABLE, "the mount is lost: %s",
 				 a->trouble.text);
-	const int bound = bind_exists(a->record.target, &p->err);
+	const int bound = bind_exists(p->use.target, &p->err);
 	if (bound < 0)
 		return fail(p, GRPC_INTERNAL);
-	return bound ? 0 : bind_target(p);
+	return bound && record_find(&a->record, p->use.target) ? 0 : bind_target(p);
+}
+
+/* The daemon has the master key, so only the next start would notice a wrong passphrase. */
+static int renew_secret(struct publish *p)
+{
+	const Csi__NodePublishVolumeRequest *request = p->order->request;
+	const bool changes =
+		secret_changes_passphrase(request->secrets, request->n_secrets, p->a->paths.secret);
+
+	const int r = save_secret(p);
+	if (r == 0 && changes)
+		attachment_tell(
+			p->a, &p->use.pod, "VolumePassphraseChanged",
+			"the Secret's passphrase has changed. Unless the volume has the new one, its next start fails: undo the change, or run `protofs key passwd %s` in the volume's pod",
+			p->url);
+	return r;
+}
+
+/* Another PersistentVolume with the same URL may have another Secret and other attributes. */
+static int check_sharing(struct publish *p)
+{
+	const struct record *record = &p->a->record;
+	const struct kube_pod *other = &record->first.pod;
+
+	if (strcmp(record->volume_name, p->order->volume_name) != 0)
+		return grpc_fail(
+			p->call, GRPC_FAILED_PRECONDITION,
+			"pod %s/%s has this filesystem through the PersistentVolume %s; only the pods of one claim can share it",
+			other->space, other->name, record->volume_name);
+	if (!p->order->access.shared)
+		return grpc_fail(
+			p->call, GRPC_FAILED_PRECONDITION,
+			"without ReadWriteOnce, the volume serves one pod at a time, and pod %s/%s has it on this node",
+			other->space, other->name);
+	return check_pod_directory(p);
 }
 
 static int publish_again(struct publish *p)
 {
-	const struct record *record = &p->a->record;
+	const struct record_use *use = record_find(&p->a->record, p->use.target);
 
-	if (strcmp(record->target, p->order->request->target_path) != 0)
-		return grpc_fail(
-			p->call, GRPC_FAILED_PRECONDITION,
-			"the volume serves one pod at a time, and pod %s/%s has it on this node",
-			record->pod.space, record->pod.name);
-	if (record->read_only != p->order->access.read_only)
+	if (use && use->read_only != p->use.read_only)
 		return grpc_fail(p->call, GRPC_ALREADY_EXISTS, "the volume is published there %s",
-				 record->read_only ? "read-only" : "read-write");
-	return save_secret(p) < 0 || repair(p) < 0 ? -GRPC_UNAVAILABLE : 0;
+				 use->read_only ? "read-only" : "read-write");
+	const int r = use ? 0 : check_sharing(p);
+	if (r < 0)
+		return r;
+	return renew_secret(p) < 0 || repair(p) < 0 ? -GRPC_UNAVAILABLE : 0;
 }
 
 int publish_run(struct attachment *a, struct grpc_call *call, const char *url,
 		const struct order *order)
 {
-	struct publish p = {.a = a, .call = call, .order = order, .url = url};
+	struct publish p = {.a = a,
+			    .call = call,
+			    .order = order,
+			    .url = url,
+			    .use = {.pod = order->pod, .read_only = order->access.read_only}};
 
+	(void)snprintf(p.use.target, sizeof(p.use.target), "%s", order->request->target_path);
 	if (record_has_pod(&a->record))
 		return publish_again(&p);
 	return a->record.state == RECORD_RELEASING ? publish_after_release(&p) : publish_first(&p);

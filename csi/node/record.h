@@ -1,17 +1,17 @@
 /*
  * What a node remembers of a volume across restarts: one JSON object, replaced atomically.
  *
- *             publish            mounted             mount dies         pod deleted
+ *             publish            mounted             mount dies         pods deleted
  *   RELEASED <-------> CLAIMING --------> PUBLISHED -----------> BROKEN -----------> EVICTED
  *      ^      failure                         |                    |                    |
  *      +-------------- RELEASING <------------+--------------------+--------------------+
- *        released, or taken over               unpublish, or the pod has vanished
+ *        released, or taken over               the last pod is unpublished, or has vanished
  *
  *   RELEASED   The store, if there is one, is only a cache. The Secret is deleted.
  *   CLAIMING   The store may hold the bucket, but no pod has seen it. Written before the Secret.
- *   PUBLISHED  The pod may have written. Written before the bind mount.
- *   BROKEN     The pod's containers have a dead mount. Written before that mount is replaced.
- *   EVICTED    Kubernetes has accepted the pod's deletion.
+ *   PUBLISHED  Pods may have written, and others may join. Each is recorded before its bind mount.
+ *   BROKEN     The pods' containers have a dead mount. Written before that mount is replaced.
+ *   EVICTED    Kubernetes has accepted the pods' deletion.
  *   RELEASING  No pod may use the store until its release has succeeded.
  */
 #ifndef PROTOFS_CSI_NODE_RECORD_H
@@ -33,15 +33,23 @@ enum record_state {
 	RECORD_STATES,
 };
 
+enum { RECORD_USES_MAX = 128 };
+
+/* One pod's bind mount */
+struct record_use {
+	char target[PATH_MAX];
+	struct kube_pod pod; /* empty without podInfoOnMount */
+	bool read_only;
+	struct record_use *next; /* owned */
+};
+
 struct record {
 	enum record_state state;
 	char url[VOLUME_URL_SIZE];
-	char target[PATH_MAX];
 	char holder[HOLDER_TEXT_SIZE];
 	char volume_name[KUBE_NAME_SIZE];     /* of the PersistentVolume; may be empty */
 	char service_account[KUBE_NAME_SIZE]; /* of the volume's pod; may be empty */
-	struct kube_pod pod;                  /* empty without podInfoOnMount */
-	bool read_only;
+	struct record_use first;              /* the last use stays here after its end */
 };
 
 /* DIR is the volume's directory. -ENOENT; -EBADMSG damaged, or of a later version. */
@@ -49,6 +57,17 @@ MUST_CHECK int record_load(const char *dir, struct record *ret, struct reterr *e
 /* Saves RECORD with STATE, and creates DIR if necessary. A failure leaves RECORD unchanged. */
 MUST_CHECK int record_move(const char *dir, struct record *record, enum record_state state,
 			   struct reterr *err);
+
+/* Frees all uses but the first. For CLEANUP. */
+void record_drop_others(struct record *record);
+
+/* The use of TARGET, or NULL. */
+const struct record_use *record_find(const struct record *record, const char *target);
+/* Both save the record, and a failure leaves it unchanged. The last use cannot be removed. */
+MUST_CHECK int record_add(const char *dir, struct record *record, const struct record_use *use,
+			  struct reterr *err);
+MUST_CHECK int record_remove(const char *dir, struct record *record, const struct record_use *use,
+			     struct reterr *err);
 
 /* PUBLISHED, BROKEN or EVICTED. */
 bool record_has_pod(const struct record *record);

@@ -21,7 +21,7 @@ int release_keep_deposed(struct attachment *a, bool current, struct reterr *err)
 	while ((r = stores_keep(a->config, a->volume.key, current, path, err)) > 0)
 		attachment_tell(
 			a, NULL, "VolumeStoreKept",
-			"%s was taken over. Writes that this node had not uploaded are only in '%s': mount that with -o ro to copy them out, then delete it",
+			"%s was taken over, or its store was unusable. Writes that this node had not uploaded are only in '%s': mount that with -o ro to copy them out, then delete it",
 			a->record.url, path);
 	return r;
 }
@@ -40,14 +40,14 @@ static void schedule_retry(struct attachment *a)
 
 static int start_release(struct attachment *a, struct reterr *err)
 {
-	const char *const args[] = {"release", a->paths.store, NULL};
+	const char *const args[] = {"release", "--repair", a->paths.store, NULL};
 	const struct csi_command command = {.args = args};
 
 	const int r = attachment_start(a, TASK_RELEASING, command, err);
 	if (r < 0 && r != -EINPROGRESS) {
 		schedule_retry(a);
 		if (a->failures == 1)
-			attachment_tell(a, &a->record.pod, "VolumeReleaseFailed",
+			attachment_tell(a, &a->record.first.pod, "VolumeReleaseFailed",
 					"%s. The driver keeps trying", err->text);
 	}
 	return r;
@@ -65,7 +65,7 @@ static int collect(struct attachment *a, struct reterr *err)
 	schedule_retry(a);
 	if (a->failures == 1)
 		attachment_tell(
-			a, &a->record.pod, "VolumeReleaseFailed",
+			a, &a->record.first.pod, "VolumeReleaseFailed",
 			"%s. The driver keeps trying. If the filesystem was destroyed, move '%s' away on node %s",
 			a->trouble.text, a->paths.store, a->config->host);
 	return 0;

@@ -4,7 +4,7 @@
 
 #include "csi/node/attachment.h"
 
-/* Takes the volume from its pod, and advances the release. Waits for no process. */
+/* Takes the volume from its pods, and advances the release. Waits for no process. */
 MUST_CHECK int release_step(struct attachment *a, struct reterr *err);
 /* Repeats that until an attempt ends, CALL is cancelled, or WAIT_MS have passed. 0: RELEASED. */
 MUST_CHECK int release_wait(struct attachment *a, const struct grpc_call *call, uint64_t wait_ms,

@@ -19,7 +19,9 @@
 
 enum {
 	ROOT_LENGTH_MAX = STORES_PATH_SIZE - 128,
-	FREE_PERCENT_MIN = 20, /* the kubelet begins to evict pods at 15 */
+	FREE_PERCENT_MIN = 20,  /* the kubelet begins to evict pods at 15 */
+	FREE_PERCENT_KEEP = 25, /* released stores give way before a mounted one runs short */
+	FREE_MIN_LEAST = 1 << 20,
 };
 
 static const char *in_state(const struct csi_config *config, const char *name,
@@ -46,7 +48,7 @@ int stores_open(const struct csi_config *config, struct reterr *err)
 						       : strerror(errno));
 	if (io_dir_is_empty(in_state(config, "deposed", path)) == 0)
 		log_warning(
-			"'%s' has stores that were taken over: copy out what you need, and delete them",
+			"'%s' has stores that were taken over or unusable: copy out what you need, and delete them",
 			path);
 	return fd_take(&dir);
 }
@@ -137,12 +139,24 @@ int stores_keep(const struct csi_config *config, const char *key, bool current,
 	return reterr_set(err, r, "cannot move a deposed store to '%s': %s", ret, strerror(-r));
 }
 
+int stores_free_min(const struct csi_config *config, uint64_t *ret, struct reterr *err)
+{
+	struct statvfs disk;
+
+	if (statvfs(config->state_dir, &disk) < 0)
+		return reterr_set(err, -errno, "cannot examine the disk of '%s': %s",
+				  config->state_dir, strerror(errno));
+	const uint64_t size = (uint64_t)disk.f_blocks * disk.f_frsize / 100 * FREE_PERCENT_MIN;
+	*ret = size < FREE_MIN_LEAST ? FREE_MIN_LEAST : size;
+	return 0;
+}
+
 /* ---- Released stores ------------------------------------------------------------------------- */
 
 /* A release is the last change of the volume's directory. */
 static bool is_released(const struct store_paths *paths, time_t *ret_since)
 {
-	struct record record;
+	CLEANUP(record_drop_others) struct record record = {0};
 	struct stat st;
 
 	if (stores_load(paths, &record, NULL) < 0 || record.state != RECORD_RELEASED ||
@@ -177,24 +191,65 @@ static bool is_due(const struct csi_config *config, time_t since)
 
 	return time(NULL) - since >= (time_t)(config->keep_released_ms / 1000) ||
 	       (statvfs(config->state_dir, &disk) == 0 &&
-		disk.f_bavail < disk.f_blocks / 100 * FREE_PERCENT_MIN);
+		disk.f_bavail < disk.f_blocks / 100 * FREE_PERCENT_KEEP);
+}
+
+/* Moves a volume to the trash, so that a crash leaves no half of a store. 1, or 0 if it is in use. */
+static int discard(const struct csi_config *config, const struct volume *which, struct reterr *err)
+{
+	CLEANUP(volume_unlock) struct volume volume = *which;
+	struct store_paths paths = {0};
+	char trash[STORES_PATH_SIZE];
+	time_t since;
+
+	io_remove_tree(in_state(config, "trash", trash));
+	stores_paths(config, volume.key, &paths);
+	if (!volume_trylock(&volume) || !is_released(&paths, &since))
+		return 0;
+	const int r = rename(paths.dir, trash) < 0 ? -errno : io_sync_parent(paths.dir);
+	return r < 0 ? reterr_set(err, r, "cannot delete '%s': %s", paths.dir, strerror(-r)) : 1;
 }
 
 int stores_sweep(const struct csi_config *config, struct reterr *err)
 {
 	struct oldest oldest = {.config = config};
-	struct store_paths paths = {0};
 	char trash[STORES_PATH_SIZE];
 
 	io_remove_tree(in_state(config, "trash", trash));
-	int r = stores_list(config, find_oldest, &oldest, err);
+	const int r = stores_list(config, find_oldest, &oldest, err);
 	if (r < 0 || !*oldest.volume.key || !is_due(config, oldest.since))
 		return r;
-	CLEANUP(volume_unlock) struct volume volume = oldest.volume;
-	stores_paths(config, volume.key, &paths);
-	if (!volume_trylock(&volume) || !is_released(&paths, &oldest.since))
-		return 0;
-	/* A crash must not leave half a store. The next sweep empties the trash. */
-	r = rename(paths.dir, trash) < 0 ? -errno : io_sync_parent(paths.dir);
-	return r < 0 ? reterr_set(err, r, "cannot delete '%s': %s", paths.dir, strerror(-r)) : 1;
+	return discard(config, &oldest.volume, err);
+}
+
+struct orphans {
+	const struct csi_config *config;
+	const struct kube *kube;
+	int result;
+	struct reterr *err;
+};
+
+static void discard_orphan(void *arg, struct volume *volume)
+{
+	CLEANUP(record_drop_others) struct record record = {0};
+	struct orphans *orphans = arg;
+	struct store_paths paths = {0};
+	struct kube_volume persistent;
+
+	stores_paths(orphans->config, volume->key, &paths);
+	if (orphans->result < 0 || stores_load(&paths, &record, NULL) < 0 ||
+	    record.state != RECORD_RELEASED || !kube_is_name(record.volume_name))
+		return;
+	const int r = kube_volume_get(orphans->kube, record.volume_name, record.url, &persistent,
+				      orphans->err);
+	orphans->result = r == -ENOENT ? discard(orphans->config, volume, orphans->err) : r;
+}
+
+int stores_sweep_orphans(const struct csi_config *config, const struct kube *kube,
+			 struct reterr *err)
+{
+	struct orphans orphans = {.config = config, .kube = kube, .err = err};
+
+	const int r = stores_list(config, discard_orphan, &orphans, err);
+	return r < 0 ? r : orphans.result;
 }

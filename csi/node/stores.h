@@ -2,7 +2,7 @@
  * The node's directories:
  *
  *     STATE/volumes/KEY/{record,reserve,secret/,store/}
- *     STATE/deposed/KEY-TIME/     a store with unsent writes; only an administrator deletes it
+ *     STATE/deposed/KEY-TIME/     a deposed or unusable store; only an administrator deletes it
  *     STATE/trash/                a released volume that is being deleted
  *     RUN/KEY/{socket,mount/,scratch/}
  */
@@ -41,6 +41,12 @@ MUST_CHECK int stores_load(const struct store_paths *paths, struct record *ret, 
 MUST_CHECK int stores_keep(const struct csi_config *config, const char *key, bool current,
 			   char ret[static STORES_PATH_SIZE], struct reterr *err);
 
+/* The free_min of a volume, which keeps the node out of disk pressure. */
+MUST_CHECK int stores_free_min(const struct csi_config *config, uint64_t *ret, struct reterr *err);
+
+/* Deletes the released stores whose PersistentVolumes are gone. */
+MUST_CHECK int stores_sweep_orphans(const struct csi_config *config, const struct kube *kube,
+				    struct reterr *err);
 /* Deletes the oldest released store if it has expired or the disk is short. 1 if it did. */
 MUST_CHECK int stores_sweep(const struct csi_config *config, struct reterr *err);
 

@@ -16,9 +16,9 @@ enum {
 	EVENT_REPEAT_MS = 30 * 60 * 1000, /* Kubernetes keeps an event for an hour */
 };
 
-static bool knows_pod(const struct attachment *a)
+static bool knows_pod(const struct attachment *a, const struct record_use *use)
 {
-	return a->kube && *a->record.pod.uid;
+	return a->kube && *use->pod.uid;
 }
 
 static void report_health(struct attachment *a)
@@ -37,9 +37,13 @@ static void report_health(struct attachment *a)
 		       healthy ? "the volume is healthy again" : a->probe.trouble.text);
 	log_warning("%s", message);
 	a->told_ms = clock_now_ms();
-	if (a->kube && kube_event(a->kube, a->config->host, knows_pod(a) ? &a->record.pod : NULL,
-				  healthy ? KUBE_NORMAL : KUBE_WARNING,
-				  healthy ? "VolumeHealthy" : "VolumeUnhealthy", message, &err) < 0)
+	int r = 0;
+	for (const struct record_use *use = &a->record.first; a->kube && use && r >= 0;
+	     use = use->next)
+		r = kube_event(a->kube, a->config->host, knows_pod(a, use) ? &use->pod : NULL,
+			       healthy ? KUBE_NORMAL : KUBE_WARNING,
+			       healthy ? "VolumeHealthy" : "VolumeUnhealthy", message, &err);
+	if (r < 0)
 		log_event(NULL, &err);
 	else
 		memcpy(a->told_reason, a->probe.reason, PROBE_REASON_SIZE);
@@ -71,16 +75,19 @@ static void keep_supervisor(struct attachment *a)
  * A running container never sees a new mount. The pod is deleted rather than evicted: it is
  * disrupted already, and a disruption budget could keep it so for ever.
  */
-static int replace_pod(struct attachment *a, struct reterr *err)
+static int replace_pods(struct attachment *a, struct reterr *err)
 {
-	const struct kube_pod *pod = &a->record.pod;
-	const int r = kube_pod_delete(a->kube, pod, err);
-
-	if (r < 0)
-		return r;
-	attachment_tell(a, pod, "VolumeMountLost",
-			"deleted pod %s/%s, which has lost its mount of %s: %s", pod->space,
-			pod->name, a->record.url, a->trouble.text);
+	for (const struct record_use *use = &a->record.first; use; use = use->next) {
+		const int r = knows_pod(a, use) ? kube_pod_delete(a->kube, &use->pod, err) : 0;
+		if (r < 0)
+			return r;
+	}
+	for (const struct record_use *use = &a->record.first; use; use = use->next)
+		if (knows_pod(a, use))
+			attachment_tell(a, &use->pod, "VolumeMountLost",
+					"deleted pod %s/%s, which has lost its mount of %s: %s",
+					use->pod.space, use->pod.name, a->record.url,
+					a->trouble.text);
 	return attachment_move(a, RECORD_EVICTED, err);
 }
 
@@ -88,14 +95,15 @@ static int replace_pod(struct attachment *a, struct reterr *err)
  * A kubelet that has restarted may never unpublish. Unlike a take-over, a release on a timeout is
  * safe: it loses nothing, and the pod can claim again.
  */
-static int is_abandoned(const struct attachment *a, struct reterr *err)
+static int is_abandoned(const struct attachment *a, const struct record_use *use,
+			struct reterr *err)
 {
 	if (a->task == TASK_NONE && clock_now_ms() - a->idle_since_ms >= a->config->hang_timeout_ms)
 		return 1;
 	/* The containers of a pod that was deleted by force may still be writing. */
-	int used = a->task == TASK_SERVING ? bind_exists(a->record.target, err) : 0;
+	int used = a->task == TASK_SERVING ? bind_exists(use->target, err) : 0;
 	if (used == 0)
-		used = knows_pod(a) ? kube_pod_exists(a->kube, &a->record.pod, err) : 1;
+		used = knows_pod(a, use) ? kube_pod_exists(a->kube, &use->pod, err) : 1;
 	return used < 0 ? used : !used;
 }
 
@@ -105,11 +113,15 @@ static int step(struct attachment *a, struct reterr *err)
 		return release_step(a, err);
 	int r = check_daemon(a, err);
 	keep_supervisor(a);
-	if (r == 0 && a->record.state == RECORD_BROKEN && knows_pod(a))
-		r = replace_pod(a, err);
-	if (r == 0)
-		r = is_abandoned(a, err);
-	return r <= 0 ? r : release_step(a, err);
+	if (r == 0 && a->record.state == RECORD_BROKEN && knows_pod(a, &a->record.first))
+		r = replace_pods(a, err);
+	for (const struct record_use *use = &a->record.first; use && r == 0; use = use->next) {
+		r = is_abandoned(a, use, err);
+		if (r > 0)
+			return a->record.first.next ? attachment_remove_use(a, use, err)
+						    : release_step(a, err);
+	}
+	return r;
 }
 
 static uint64_t watch(void *arg)

@@ -11,6 +11,7 @@
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/utf8.h"
+#include "csi/volume/fields.h"
 
 enum key {
 	KEY_ID,
@@ -101,15 +102,21 @@ static int take_entry(struct grpc_call *call, const Csi__Entry *entry, struct sl
 	return 0;
 }
 
-/* Removes the file if CONTENT is empty. */
-static int update_file(int dir_fd, const char *name, struct slice content)
+/* CONTENT is not empty. */
+static bool file_has(int dir_fd, const char *name, struct slice content)
 {
 	CLEANUP(buf_done) struct buf old = {.max = content.size + 1};
 
+	return io_read_file(dir_fd, name, &old) == 0 && old.size == content.size &&
+	       memcmp(old.data, content.data, content.size) == 0;
+}
+
+/* Removes the file if CONTENT is empty. */
+static int update_file(int dir_fd, const char *name, struct slice content)
+{
 	if (content.size == 0)
 		return unlinkat(dir_fd, name, 0) < 0 && errno != ENOENT ? -errno : 0;
-	if (io_read_file(dir_fd, name, &old) == 0 && old.size == content.size &&
-	    memcmp(old.data, content.data, content.size) == 0)
+	if (file_has(dir_fd, name, content))
 		return 0;
 	return io_replace_file(dir_fd, name, content.data, content.size, 0600);
 }
@@ -174,6 +181,17 @@ int secret_save(struct grpc_call *call, Csi__Entry *const *entries, size_t count
 		return grpc_fail(call, GRPC_INTERNAL, "cannot save the Secret in '%s': %s", dir,
 				 strerror(-r));
 	return 0;
+}
+
+bool secret_changes_passphrase(Csi__Entry *const *entries, size_t count, const char *dir)
+{
+	CLEANUP(fd_close) int dir_fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	const char *given = fields_find(entries, count, SECRET_PASSPHRASE);
+	const struct slice value = trim(given ? given : "");
+
+	if (value.size == 0)
+		return secret_has(dir, SECRET_PASSPHRASE);
+	return dir_fd >= 0 && !file_has(dir_fd, SECRET_PASSPHRASE, value);
 }
 
 bool secret_has(const char *dir, const char *file)

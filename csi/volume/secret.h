@@ -18,6 +18,9 @@
 MUST_CHECK int secret_save(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 			   const char *dir);
 
+/* Whether secret_save() would change, add or remove the passphrase in DIR. */
+bool secret_changes_passphrase(Csi__Entry *const *entries, size_t count, const char *dir);
+
 /* Whether the saved Secret has FILE, one of the above. True in doubt, so that its reader fails. */
 bool secret_has(const char *dir, const char *file);
 /* The same for a SETTING of SECRET_PROFILE, such as "region". */

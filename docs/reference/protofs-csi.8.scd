@@ -45,7 +45,7 @@ Paths must be absolute.
 
 *--state-dir* _DIR_
 	A node keeps its stores here, so it must be on a disk and outlive the pod. The controller keeps a Secret and
-	a store here during each call, so it should be a tmpfs. A copy needs about 256 MiB of it.
+	a store here during each call, so it should be a tmpfs. A copy needs about 512 MiB of it.
 
 *--name* _NAME_
 	The driver's name. Default: csi.protofs.
@@ -125,7 +125,7 @@ An unknown parameter, attribute, key or mount option is an error. The controller
 ## The dataSource of a claim
 
 If it names another claim, the new volume is a full copy of what that one has uploaded. The source may be in use. The Secret of the new
-claim's class must open both. csi-provisioner needs *--extra-create-metadata*.
+claim's class must open both. csi-provisioner needs *--extra-create-metadata*. A static source may have blocks of up to 8M.
 
 *csi.protofs/restore-at*
 	An annotation of the new claim: copy the state at this time, written as for *protofs restore --at*. Without a zone, it is in UTC.

@@ -176,7 +176,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *repair*
 	With a _URL_ and *claim*: first check the structures of the local store, and repair them if that loses nothing. If damage remains,
-	or the bucket now has another history, a new clone replaces the store, which is renamed to _NAME.deposed-TIME_. That happens only
+	a new clone replaces the store, which is renamed to _NAME.deposed-TIME_. That happens only
 	if the bucket is released, or *claim_from* names its holder.
 
 *reconfigure*

@@ -35,19 +35,6 @@ bool acquire_can_continue(const char *path)
 	       cloned.n > 0;
 }
 
-bool acquire_is_stranded(const char *path, const struct settings *settings)
-{
-	CLEANUP(store_abandon) struct store store = {0};
-	struct store_description description;
-	struct attach_decision decision;
-	struct attach_bucket bucket;
-
-	if (store_disk(path, 0, NULL, &store) < 0 || store_describe(&store, &description, NULL) < 0 || !store_role_follows(description.role))
-		return false;
-	const int r = store_attach_claim(&store, path, settings, 0, &bucket, &decision, NULL);
-	return decision.found == CASE_DIVERGED || r == -EKEYREJECTED || r == -ENOKEY;
-}
-
 static bool is_refilled(struct attach_decision decision)
 {
 	return decision.found == CASE_REFILLED || decision.found == CASE_REFILLED_AVAILABLE;

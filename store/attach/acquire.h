@@ -83,9 +83,6 @@ MUST_CHECK int acquire_for_leader(const struct store *store, bool (*wait)(uint64
 /* Whether PATH is a standalone store that was cloned, so that a take-over may begin or continue there. */
 bool acquire_can_continue(const char *path);
 
-/* Whether the store is released or a clone, and its bucket now has another history or key. */
-bool acquire_is_stranded(const char *path, const struct settings *settings);
-
 /* Explains that no_create forbids a claim of an empty bucket. Returns -ENOENT. */
 int acquire_refuse_creation(struct reterr *err);
 
@@ -96,7 +93,7 @@ enum acquire_cause {
 	ACQUIRE_COPIED,
 	ACQUIRE_REFILLED,  /* the bucket has begun a new timeline */
 	ACQUIRE_LAST_COPY, /* it has bytes that a later owner has given up */
-	ACQUIRE_UNUSABLE, /* damaged or stranded; it stays unless its replacement may claim */
+	ACQUIRE_UNUSABLE,  /* it is damaged, and stays unless its replacement may claim */
 };
 
 /*

@@ -96,8 +96,8 @@ static void advise(enum acquire_cause cause, const char *url, const char *aside)
 		break;
 	case ACQUIRE_UNUSABLE:
 		log_warning(
-			"the store is damaged or does not match its bucket, so a new clone replaces it. If files are missing, "
-"recover them with `protofs export '%s' --to DIR`. Then delete that store",
+			"the store is damaged, so a new clone replaces it. If files are missing, "
+			"recover them with `protofs export '%s' --to DIR`. Then delete that store",
 			aside);
 		break;
 	}

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from cloud_lib import drain
+from credentials_server import CredentialsServer
 from csi_lib import PROTOFS_CSI, Driver, capability
 from google_mock import GoogleMock
 from lib import MIB, PROTOFS, children_of, protofs, read_text, temporary_dir, wait_for, write
@@ -195,6 +196,21 @@ def test_a_volume_has_the_identity_of_its_secret_or_of_the_pod(options):
             assert "confidential" not in driver.log()
 
 
+def test_a_class_with_a_service_account_needs_no_keys(s3):
+    with CredentialsServer(s3) as sts, temporary_dir() as base:
+        write(f"{base}/token", sts.token.encode())
+        env = {"AWS_ENDPOINT_URL": s3.endpoint, "AWS_ENDPOINT_URL_STS": sts.url, "AWS_WEB_IDENTITY_TOKEN_FILE": f"{base}/token",
+               "AWS_ROLE_ARN": "arn:aws:iam::123456789012:role/controller"}
+        request = creation("s3://bucket")
+        request["parameters"]["serviceAccount"] = "volumes"
+        with Driver(base, "controller", "--pod-identity", env=env) as driver:
+            driver.refuses("CreateVolume", "UNAVAILABLE", "credentials", secrets={"AWS_ENDPOINT_URL": s3.endpoint}, **request)
+            assert sts.issued == []
+            assert driver.call("CreateVolume", **request)["volume"]["volume_context"]["serviceAccount"] == "volumes"
+            driver.call("DeleteVolume", volume_id="s3://bucket/a")
+            assert {session["caller"] for session in sts.issued} == {"web"} and s3.buckets["bucket"] == {}
+
+
 def kill_at_manifest(driver, s3, key, method, **request):
     """Kills the controller as it uploads a manifest whose name matches KEY. False if the call finishes before."""
     killed = threading.Event()
@@ -230,6 +246,15 @@ def test_a_killed_creation_is_repeated(driver, s3):
             assert driver.call("CreateVolume", **request)["volume"]["capacity_bytes"] == SIZE
         assert state_of(url, **secrets) == "released"
     assert states >= {"held", "released"}
+
+
+def test_a_killed_copy_is_repeated(driver, s3):
+    secrets = s3.environment()
+    driver.call("CreateVolume", **creation("s3://bucket", secrets=secrets))
+    request = creation("s3://bucket", 2 * SIZE, name="b", secrets=secrets, volume_content_source={"volume": {"volume_id": "s3://bucket/a"}})
+    assert kill_at_manifest(driver, s3, "*", "CreateVolume", **request)
+    driver.start().call("CreateVolume", **request)
+    assert state_of("s3://bucket/b", **secrets) == "released"
 
 
 @pytest.mark.parametrize("then", ["CreateVolume", "DeleteVolume"])

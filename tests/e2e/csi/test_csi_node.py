@@ -281,11 +281,9 @@ def test_a_reboot_resumes_pods_and_releases_the_rest(cluster):
     record.write_text("{")
     cluster.api.add(vanishes.path, nodeName="b")  # a successor of the same name
     node.start()
-    wait_for(lambda: len(os.listdir(f"{node.state}/volumes")) == 2, "one store to be released and deleted")
+    wait_for(lambda: len(os.listdir(f"{node.state}/volumes")) == 1, "two stores to be released and deleted")
     assert state_of(vanishes.volume) == "released" and not is_mounted(str(vanishes.dir))
     assert read(stays.publish().dir / "file") == b"synced"
-    node.refuses("NodeUnpublishVolume", "UNAVAILABLE", "delete only that file", **damaged.target)
-    record.unlink()
     damaged.unpublish()
     assert state_of(damaged.volume) == "released"
     assert not any(method == "DELETE" for method, _ in cluster.api.requests)

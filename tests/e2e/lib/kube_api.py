@@ -1,4 +1,4 @@
-"""A Kubernetes API server on loopback, with TLS and a token. It serves only what the chart allows a node's driver."""
+"""A Kubernetes API server on loopback, with TLS and a token. It serves only what the chart allows the driver."""
 import http.server
 import json
 import shutil
@@ -101,9 +101,9 @@ class KubeApi(http.server.ThreadingHTTPServer):
             return fault
         found, missing = self.objects.get(path), (404, {"reason": "NotFound", "details": {"name": path.split("/")[-1]}})
         match method, path.split("/"):
-            case "GET", ["nodes" | "pods"]:
+            case "GET", ["nodes" | "pods" | "persistentvolumes"]:
                 return 200, self.page(path, query)
-            case "GET", ["namespaces", "kube-system"] | ["persistentvolumes", _] | ["namespaces", _, "pods", _]:
+            case "GET", ["namespaces", "kube-system"] | ["persistentvolumes", _] | ["namespaces", _, "pods" | "persistentvolumeclaims", _]:
                 return (200, found) if found else missing
             case "DELETE", ["namespaces", _, "pods", _]:
                 if not found:
