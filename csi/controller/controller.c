@@ -7,6 +7,8 @@
  *     being destroyed           destroys, and creates    destroys
  *     released or stopped       compares the settings    destroys
  *     held by another           compares the settings    FAILED_PRECONDITION
+ *
+ * An unfinished restore counts as held.
  */
 #include "csi/controller/controller.h"
 

@@ -70,7 +70,8 @@ bool job_is_unfinished(const struct job *job)
 {
 	if (job->owner.state == OWNER_DESTROYING)
 		return true;
-	return (job->owner.state == OWNER_HELD || job->owner.state == OWNER_STOPPED) &&
+	return (job->owner.state == OWNER_HELD || job->owner.state == OWNER_STOPPED ||
+		job->owner.state == OWNER_RESTORING) &&
 	       strcmp(job->owner.host, job->config->host) == 0;
 }
 

@@ -291,6 +291,9 @@ static int claim(struct publish *p)
 		return r;
 	if (owner.state == OWNER_DESTROYING)
 		return grpc_fail(p->call, GRPC_NOT_FOUND, "%s is being destroyed", p->url);
+	if (owner.state == OWNER_RESTORING)
+		return grpc_fail(p->call, GRPC_FAILED_PRECONDITION,
+				 "the restore into %s has not finished", p->url);
 	if (owner.state == OWNER_EMPTY)
 		return create(p);
 	if (owner.state == OWNER_RELEASED)

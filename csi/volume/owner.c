@@ -12,7 +12,7 @@ static bool parse(yajl_val object, struct owner *ret)
 	static const char *const states[] = {
 		[OWNER_EMPTY] = "empty",           [OWNER_HELD] = "held",
 		[OWNER_STOPPED] = "stopped",       [OWNER_RELEASED] = "released",
-		[OWNER_DESTROYING] = "destroying",
+		[OWNER_DESTROYING] = "destroying", [OWNER_RESTORING] = "restoring",
 	};
 
 	for (unsigned state = 0; state < ARRAY_SIZE(states); state++) {

@@ -6,7 +6,14 @@
 #include "csi/volume/volume.h"
 
 struct owner {
-	enum { OWNER_EMPTY, OWNER_HELD, OWNER_STOPPED, OWNER_RELEASED, OWNER_DESTROYING } state;
+	enum {
+		OWNER_EMPTY,
+		OWNER_HELD,
+		OWNER_STOPPED,
+		OWNER_RELEASED,
+		OWNER_DESTROYING,
+		OWNER_RESTORING,
+	} state;
 	char host[256]; /* both may be empty */
 	char claim[128];
 };

@@ -16,7 +16,8 @@ protofs-csi check-unused NAMESPACE
 # DESCRIPTION
 
 *protofs-csi* is a driver for the Container Storage Interface, which the Helm chart starts. A volume is a filesystem in a
-bucket, and its ID (_volumeHandle_) is its URL. It serves one pod at a time, as ReadWriteOncePod or ReadWriteOnce. Its size is
+bucket, and its ID (_volumeHandle_) is its URL. It serves one pod with ReadWriteOncePod, and up to 128 pods of one node
+with ReadWriteOnce. Its size is
 its quota: at least 1 MiB, and it can grow while in use. Block volumes and VolumeSnapshots are not supported.
 
 *controller*
@@ -93,7 +94,8 @@ Paths must be absolute.
 	Kill a daemon that does not answer for this long. Default: 120.
 
 *--keep-released* _SECONDS_
-	How long to keep the store of a released volume, in case its pod returns. Default: 86400.
+	How long to keep the store of a released volume, in case its pod returns. Default: 86400. The store is deleted sooner
+	if its PersistentVolume is gone, or if less than 25 % of the disk is free.
 
 ## For a volume
 
@@ -180,6 +182,9 @@ flush_interval= free_min= max_read= read_ahead= receivers= scrub_bucket=
 scrub_interval= snapshot_interval= snapshot_keep= spin=
 storage_class= transfers= upload_interval=
 ```
+
+*free_min* defaults to 20 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
+pods of the volume have ended. Only *storage_class* and a longer *bucket_keep* or *snapshot_keep* stay with the filesystem.
 
 # ENVIRONMENT
 

@@ -15,7 +15,7 @@ from csi_lib import PROTOFS_CSI, Driver, capability
 from google_mock import GoogleMock
 from lib import MIB, PROTOFS, children_of, protofs, read_text, temporary_dir, wait_for, write
 from s3_fault_server import FaultServer
-from s3_lib import clean_environment, new_bucket, shared
+from s3_lib import clean_environment
 from s3_servers import Authority
 from token_service import token_service
 
@@ -170,15 +170,6 @@ def test_an_unreadable_bucket_is_not_an_empty_one(driver, s3):
     driver.refuses("DeleteVolume", "UNAVAILABLE", "Signature", volume_id="s3://bucket/a", secrets=wrong)
     driver.refuses("DeleteVolume", "UNAVAILABLE", "NoSuchBucket", volume_id="s3://missing/a", secrets=s3.environment())
     assert "confidential" not in driver.log()
-
-
-def test_a_volume_on_azure(driver):
-    azure = shared("azurite-oauth")
-    url, secrets = azure.url_start + new_bucket(azure), azure.environment() | {"ca.crt": read_text(azure.ca)}
-    driver.call("CreateVolume", **creation(url, secrets=secrets))
-    driver.refuses("CreateVolume", "ALREADY_EXISTS", **creation(url, SIZE + 1, secrets=secrets))
-    driver.call("DeleteVolume", volume_id=f"{url}/a", secrets=secrets)
-    assert azure.secret_key not in driver.log()
 
 
 @pytest.mark.parametrize("options", [[], ["--pod-identity"]], ids=["secret", "pod"])

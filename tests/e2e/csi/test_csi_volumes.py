@@ -134,18 +134,18 @@ def test_a_damaged_store_is_repaired_or_replaced(cluster, node):
     assert str(kept) in cluster.event("VolumeStoreKept")
 
 
-def test_no_repair_gives_up_unsent_writes(cluster, node):
-    pod = Pod(node, Volume(cluster)).publish()
+def test_a_held_store_is_neither_replaced_nor_repaired_with_loss(cluster):
+    node = cluster.node("a")
+    pod = filled(Pod(node, Volume(cluster)))
     store, = node.files("volumes/*/store")
-    protofs("flush", store)  # the first round ignores upload_interval
-    filled(pod)
+    protofs("root", "set", store, protofs("put", store, pod.dir / "file").out.split()[0])
     node.power_off()
-    part = data_part(node)
-    part.rename(aside := f"{node.state}/part")
+    aside = (store / "rootlog").rename(f"{node.state}/rootlog")  # `fsck --repair` would give up the newest root
     node.start()
     pod.waits(code="UNAVAILABLE")
-    assert "cannot be repaired without loss" in node.log() and node.files("volumes/*/store*") == [store]
-    os.rename(aside, part)
+    wait_for(lambda: "cannot be repaired without loss" in node.log(), "the daemon's message")
+    assert node.files("volumes/*/store*") == [store] and not (store / "rootlog").exists()
+    aside.rename(store / "rootlog")
     assert read(pod.publish().dir / "file") == DATA
 
 
@@ -214,19 +214,25 @@ def test_a_claim_restores_another(cluster):
         assert read(Pod(node, Volume(cluster, url=made["volume_id"]), **made["volume_context"]).publish().dir / "file") == content
 
 
-def check_move(cluster, url, secret):
+def check_move(cluster, url, secret, confidential):
     """The first node crashes, so that `protofs release` needs the Secret too."""
-    volume = Volume(cluster, url=f"{url}/a", secret=secret)
-    old = filled(Pod(cluster.node("a"), volume))
-    old.node.power_off()
-    old.node.start()
+    controller, a, b = cluster.enter_context(Driver(cluster.base, "controller")), cluster.node("a"), cluster.node("b")
+    request = {"name": "a", "parameters": {"url": url, "durability": "local"}, "volume_capabilities": [capability()], "secrets": secret}
+    volume = Volume(cluster, url=controller.call("CreateVolume", **request)["volume"]["volume_id"], secret=secret)
+    controller.refuses("CreateVolume", "ALREADY_EXISTS", capacity_range={"required_bytes": MIB}, **request)
+    old, new = filled(Pod(a, volume)), Pod(b, volume)
+    a.power_off()
+    a.start()
     old.unpublish()
-    assert read(Pod(cluster.node("b"), volume).publish().dir / "file") == DATA
+    assert read(new.publish().dir / "file") == DATA
+    new.unpublish()
+    controller.call("DeleteVolume", volume_id=volume.url, secrets=secret)
+    assert confidential not in controller.log() + a.log() + b.log()
 
 
 def test_a_volume_moves_through_azure(cluster):
     azure = shared("azurite-oauth")
-    check_move(cluster, azure.url_start + new_bucket(azure), azure.environment() | {"ca.crt": read_text(azure.ca)})
+    check_move(cluster, azure.url_start + new_bucket(azure), azure.environment() | {"ca.crt": read_text(azure.ca)}, azure.secret_key)
 
 
 def test_a_volume_moves_through_google(cluster):
@@ -234,4 +240,4 @@ def test_a_volume_moves_through_google(cluster):
     google.make_bucket("bucket")
     google.bearers = ["confidential"]
     key = {"type": "authorized_user", "refresh_token": "confidential", "token_uri": service.url}
-    check_move(cluster, "gs://bucket", {"STORAGE_EMULATOR_HOST": google.endpoint, "key.json": json.dumps(key)})
+    check_move(cluster, "gs://bucket", {"STORAGE_EMULATOR_HOST": google.endpoint, "key.json": json.dumps(key)}, "confidential")
