@@ -252,7 +252,7 @@ bool fs_is_fenced(struct fs *fs);
 /* What the supervisors of `protofs run` have reported. Lives as long as FS. */
 struct run_table *fs_supervisors(struct fs *fs);
 /* Call before fs_run, which borrows LEASE. NULL: programs start without one. */
-void fs_set_lease(struct fs *fs, const struct run_lease *lease);
+void fs_set_lease(struct fs *fs, struct run_lease *lease);
 
 /* Adds EVENT to what .ctl/errors shows: for the engine's report callback. */
 void fs_report(struct fs *fs, const struct reterr *event);

@@ -29,7 +29,7 @@ int core_init(struct core *core, uint32_t node, const struct member_state *state
 	}
 	core_assign_slots(core);
 	core_step_down(core);
-	promise_init(core);
+	promise_assume(core, election_ms);
 	/* A cluster of one need not wait for others. */
 	if (cluster_config_majority(&state->config) == 1)
 		core->election_due_ms = now_ms;

@@ -37,10 +37,10 @@ static bool is_sole_voter(const struct core *core)
 	return cluster_config_voters(&core->state.config) == 1 && core_is_voter(core, core->node);
 }
 
-void promise_init(struct core *core)
+void promise_assume(struct core *core, uint64_t timeout_ms)
 {
 	if (!is_sole_voter(core))
-		core->promises.given_ms = core->now_ms + core->election_ms;
+		extend(&core->promises.given_ms, core->now_ms + timeout_ms);
 }
 
 /* ---- The follower ---------------------------------------------------------------------------- */

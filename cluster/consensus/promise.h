@@ -15,8 +15,8 @@
 
 enum { PROMISE_MARGIN_MS = 1000 }; /* from the end of all promises to the successor's start */
 
-/* A member that starts may have forgotten a promise. */
-void promise_init(struct core *core);
+/* A member that starts may have forgotten a promise that it made with the election timeout TIMEOUT_MS. */
+void promise_assume(struct core *core, uint64_t timeout_ms);
 
 /* Takes the time of a REQUEST from the current leader. */
 void promise_take_request(struct core *core, const struct message *request);

@@ -145,6 +145,7 @@ struct coordination {
 
 struct recorder {
 	struct service_thread thread;
+	uint64_t timeout_due_ms; /* when THREAD saves the election timeout; UINT64_MAX: it is saved */
 	struct mutex lock;
 	/* Under this LOCK: */
 	struct commit_record saved;

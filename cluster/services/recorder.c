@@ -8,11 +8,13 @@
 #include <string.h>
 #include <sys/statvfs.h>
 
+#include "cluster/consensus/promise.h"
 #include "cluster/format/commit_file.h"
+#include "cluster/format/timeout_file.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/wake.h"
 
-enum { FLUSH_MS = 1000, POLL_MS = 100, AWAIT_MS = 5000 };
+enum { FLUSH_MS = 1000, POLL_MS = 100, AWAIT_MS = 5000, TIMEOUT_RETRY_MS = 10000 };
 
 /* ---- Saving ---------------------------------------------------------------------------------- */
 
@@ -57,6 +59,30 @@ void recorder_save(struct cluster *cluster, bool flush)
 		cluster_report(cluster, &err);
 }
 
+/* A failure is not fatal, because a member with a full disk must still vote. */
+static void save_timeout(struct cluster *cluster)
+{
+	struct reterr err = {0};
+
+	const int r = timeout_file_write(&cluster->identity, cluster->core.election_ms, &err);
+	cluster->recorder.timeout_due_ms = r < 0 ? clock_now_ms() + TIMEOUT_RETRY_MS : UINT64_MAX;
+	if (r < 0)
+		cluster_report(cluster, &err);
+}
+
+/* A longer timeout is saved before its first promise, and a shorter one after the old promises have ended. */
+static void load_timeout(struct cluster *cluster)
+{
+	struct core *core = &cluster->core;
+	const uint64_t saved_ms = timeout_file_read(&cluster->identity, CORE_ELECTION_MS);
+
+	promise_assume(core, saved_ms);
+	cluster->recorder.timeout_due_ms = core->election_ms < saved_ms ? core->now_ms + saved_ms
+									: UINT64_MAX;
+	if (core->election_ms > saved_ms)
+		save_timeout(cluster);
+}
+
 static uint64_t measure_space(const struct cluster *cluster)
 {
 	struct statvfs space;
@@ -78,6 +104,8 @@ void *recorder_run(void *arg)
 		recorder_save(cluster, flush);
 		if (flush)
 			flushed_ms = clock_now_ms();
+		if (clock_now_ms() >= cluster->recorder.timeout_due_ms)
+			save_timeout(cluster);
 		const uint64_t space = measure_space(cluster);
 		mutex_lock(&cluster->lock);
 		cluster->core.space = space;
@@ -101,9 +129,12 @@ int recorder_load(struct cluster *cluster, struct reterr *err)
 				  "it has acknowledged: remove it with `protofs cluster remove`, "
 				  "and let an empty store join. If the other members are lost too, "
 				  "`protofs cluster create --leave` creates a new cluster from it");
+	if (r < 0)
+		return r;
 	if (r == 0)
 		cluster->recorder.saved = core->commit;
-	return r < 0 ? r : 0;
+	load_timeout(cluster);
+	return 0;
 }
 
 /* ---- Readers --------------------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* Keeps the commit record on disk. */
+/* Keeps the commit record and the election timeout on disk. */
 #ifndef PROTOFS_CLUSTER_SERVICES_RECORDER_H
 #define PROTOFS_CLUSTER_SERVICES_RECORDER_H
 

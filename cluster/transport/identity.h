@@ -9,6 +9,7 @@
  *   retired             fingerprints of former CAs, one per line
  *   words               unused join tokens (admin/join_token.h)
  *   state               the election state (consensus/state.h)
+ *   timeout             the last election timeout (format/timeout_file.h)
  */
 #ifndef PROTOFS_CLUSTER_TRANSPORT_IDENTITY_H
 #define PROTOFS_CLUSTER_TRANSPORT_IDENTITY_H

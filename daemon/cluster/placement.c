@@ -130,7 +130,7 @@ static void begin_lease(struct placement *self)
 /* The target of a transfer starts at once, so a command that has not stopped must be killed first. */
 static void end_lease(struct placement *self)
 {
-	const uint64_t until_ms = clock_now_ms() + RUN_LEASE_KILL_MS;
+	const uint64_t until_ms = run_lease_killed_by_ms(&self->lease);
 
 	run_lease_done(&self->lease);
 	while (run_table_has_programs(fs_supervisors(self->fs)) && clock_now_ms() < until_ms &&

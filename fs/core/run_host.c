@@ -81,7 +81,7 @@ struct run_table *fs_supervisors(struct fs *fs)
 	return &fs->programs.supervisors;
 }
 
-void fs_set_lease(struct fs *fs, const struct run_lease *lease)
+void fs_set_lease(struct fs *fs, struct run_lease *lease)
 {
 	fs->programs.lease = lease;
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/decimal.h"
 #include "fs/core/core.h"
 #include "process/run/run_lease.h"
 #include "process/run/run_lock.h"
@@ -30,11 +31,13 @@ static enum run_order order_for(struct fs *fs, uint64_t ticket)
 int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 		 uint64_t offset, struct slice *ret)
 {
-	(void)flags;
-	(void)data;
+	struct run_lease *lease = request->fs->programs.lease;
 	const char *line = offset == 0 ? run_order_line(order_for(request->fs, handle)) : "";
-	const size_t length = strlen(line);
 
+	(void)flags;
+	if (offset == RUN_LEASE_OFFSET && handle != 0 && lease && size >= DECIMAL_SIZE)
+		line = decimal_format(run_lease_relay_ms(lease), data);
+	const size_t length = strlen(line);
 	*ret = (struct slice){.data = (const uint8_t *)line, .size = size < length ? size : length};
 	return 0;
 }

@@ -2,7 +2,8 @@
  * .ctl/run: the daemon's side of `protofs run`. process/run/programs.h has the rules.
  *
  *    read              the current order (enum run_order), as one line
- *    open for writing  registers a program until the last close; reads then give its orders
+ *    open for writing  registers a program until the last close; reads then give its orders,
+ *                      or at RUN_LEASE_OFFSET the remaining time of the lease, if there is one
  *    write             a request of process/run/tripwire.h is answered; any other text
  *                      fails with ENOLCK unless this daemon sees the lock of process/run/run_lock.h
  *

@@ -75,6 +75,24 @@ bool run_lease_allows_start(const struct run_lease *lease)
 	       now_ms >= atomic_load(&lease->from_ms);
 }
 
+uint64_t run_lease_relay_ms(struct run_lease *lease)
+{
+	const uint64_t now_ms = clock_now_ms(), until_ms = atomic_load(&lease->until_ms);
+
+	atomic_store(&lease->relayed, true);
+	return until_ms > now_ms ? until_ms - now_ms : 0;
+}
+
+uint64_t run_lease_killed_by_ms(const struct run_lease *lease)
+{
+	const uint64_t now_ms = clock_now_ms(), until_ms = atomic_load(&lease->until_ms);
+	/* The only member of a cluster has no successor, so nothing waits for its endless lease. */
+	const bool lasts = atomic_load(&lease->relayed) && until_ms > now_ms &&
+			   until_ms != end_of(RUN_LEASE_FOREVER);
+
+	return (lasts ? until_ms : now_ms) + RUN_LEASE_KILL_MS;
+}
+
 bool run_lease_has_expired(int directory, const char *mountpoint, uint64_t now_ms)
 {
 	struct flock lock = range(mountpoint, F_WRLCK, now_ms, now_ms + 1);

@@ -6,6 +6,9 @@
  * The daemon holds a lock like that of run_lock.h, with one byte for each millisecond of its clock up
  * to the end of the lease. The command's keeper tests the byte of the present. That never blocks, and
  * does not mistake a long queue of FUSE requests for a frozen daemon.
+ *
+ * A supervisor that has only a bind mount cannot see the lock. It reads the remaining time through the
+ * mount, and *relays* it to its keeper. The daemon cannot revoke that time.
  */
 #ifndef PROTOFS_PROCESS_RUN_RUN_LEASE_H
 #define PROTOFS_PROCESS_RUN_RUN_LEASE_H
@@ -28,6 +31,7 @@ struct run_lease {
 	const char *mountpoint;
 	int directory;                       /* holds the lock; negative if that cannot be taken */
 	_Atomic(uint64_t) from_ms, until_ms; /* commands may start in between */
+	atomic_bool relayed;                 /* a supervisor has asked for the remaining time */
 };
 
 /* MOUNTPOINT is canonical, and borrowed. No command starts before FROM_MS, or before a renewal. */
@@ -38,6 +42,10 @@ void run_lease_done(struct run_lease *lease);
 void run_lease_renew(struct run_lease *lease, uint64_t promised_ms);
 bool run_lease_is_valid(const struct run_lease *lease);
 bool run_lease_allows_start(const struct run_lease *lease);
+/* The remaining time, for a supervisor that relays it. */
+uint64_t run_lease_relay_ms(struct run_lease *lease);
+/* The time by which all keepers will have killed their commands, if the lease ends now. */
+uint64_t run_lease_killed_by_ms(const struct run_lease *lease);
 
 /* DIRECTORY contains MOUNTPOINT, and NOW_MS is on the daemon's clock. */
 bool run_lease_has_expired(int directory, const char *mountpoint, uint64_t now_ms);

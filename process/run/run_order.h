@@ -27,6 +27,9 @@ static inline const char *run_order_line(enum run_order order)
 	return lines[order];
 }
 
+/* At this offset of .ctl/run, a registered program reads the milliseconds that remain of the lease. */
+enum { RUN_LEASE_OFFSET = 4096 };
+
 /* What a supervisor writes to .ctl/supervisors: the prefix of an event, then its name. */
 enum run_event {
 	RUN_EVENT_PRESENT,

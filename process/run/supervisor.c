@@ -1,6 +1,6 @@
 /*
  * The supervisor polls .ctl/run for orders, and reports to .ctl/supervisors (run_order.h). It
- * needs only the mount and the directory above, so it also works in another container. A frozen daemon
+ * needs only the mount, so it also works in another container. A frozen daemon
  * blocks the supervisor, so the keeper watches the lease (run_lease.h).
  *
  *              RUN                STOP, or SIGTERM             timeout, KILL
@@ -21,6 +21,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "base/backoff.h"
@@ -47,12 +48,18 @@ enum {
 
 enum state { WAITING, RUNNING, STOPPING, KILLING };
 
+/* In memory that is shared with the keeper. */
+struct relay {
+	_Atomic(uint64_t) until_ms;
+};
+
 struct registration {
 	int orders;               /* .ctl/run */
 	int lock;                 /* of run_lock.h; negative if it cannot be taken */
 	int tripwire;             /* its trigger; negative without kill_before_error */
 	bool leased;              /* the daemon holds a lease that is visible here */
 	uint64_t clock_offset_ms; /* from this clock to the daemon's, modulo 2^64 */
+	struct relay *relay;      /* of a lease that is not visible here, or NULL */
 };
 
 struct supervisor {
@@ -149,7 +156,7 @@ static void report(struct supervisor *self, enum run_event event)
 }
 
 /* A daemon with a lease shows its clock, which differs from this one in another time namespace. */
-static int find_lease(const char *mountpoint, struct registration *ret)
+static int read_clock(const char *mountpoint, struct registration *ret)
 {
 	const uint64_t before_ms = clock_now_ms();
 	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_RDONLY);
@@ -168,13 +175,82 @@ static int find_lease(const char *mountpoint, struct registration *ret)
 	return 0;
 }
 
+/* RET is on this clock. It counts from before the request, so a late reply extends nothing. -ENODATA: no lease. */
+static int read_lease_end(int orders, uint64_t *ret)
+{
+	const uint64_t asked_ms = clock_now_ms();
+	char text[DECIMAL_SIZE + 1] = "";
+	uint64_t left_ms = 0;
+
+	if (pread(orders, text, DECIMAL_SIZE, RUN_LEASE_OFFSET) < 0)
+		return -errno;
+	if (decimal_parse(text, &left_ms) < 0)
+		return -ENODATA;
+	*ret = asked_ms + left_ms;
+	return 0;
+}
+
+/* A mount outside a cluster has no lease, and a daemon before 0.6.0 does not tell its end. */
+static int begin_relay(struct registration *registration)
+{
+	uint64_t until_ms = 0;
+
+	const int r = read_lease_end(registration->orders, &until_ms);
+	if (r < 0)
+		return r == -ENODATA ? 0 : r;
+	void *shared = mmap(NULL, sizeof(*registration->relay), PROT_READ | PROT_WRITE,
+			    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (shared == MAP_FAILED)
+		return -errno;
+	registration->relay = shared;
+	atomic_store(&registration->relay->until_ms, until_ms);
+	return 0;
+}
+
+/* After a failure the lease expires, which the keeper reports. */
+static void relay_lease(const struct registration *registration)
+{
+	uint64_t until_ms = 0;
+
+	if (registration->relay && read_lease_end(registration->orders, &until_ms) == 0)
+		atomic_store(&registration->relay->until_ms, until_ms);
+}
+
+static bool has_expired(const struct registration *registration, const char *mountpoint)
+{
+	if (registration->relay)
+		return clock_now_ms() >= atomic_load(&registration->relay->until_ms);
+	return registration->leased &&
+	       run_lease_has_expired(registration->lock, mountpoint,
+				     clock_now_ms() + registration->clock_offset_ms);
+}
+
+/* The lock that the daemon sees may be another supervisor's, so this one must also see the daemon's. */
+static int find_lease(const char *mountpoint, struct registration *ret)
+{
+	const bool unseen = pwrite(ret->orders, "1", 1, 0) < 0 && errno == ENOLCK;
+
+	if (!unseen && ret->lock >= 0) {
+		const int r = read_clock(mountpoint, ret);
+		if (r < 0 || !has_expired(ret, mountpoint))
+			return r;
+		ret->leased = false;
+		if (read_order(ret->orders) != RUN_ORDER_RUN) /* it has really expired */
+			return -EAGAIN;
+	}
+	log_warning("the daemon cannot see a lock on the directory above '%s', so after a crash "
+		    "it would not wait for the command to end: make that directory readable, and "
+		    "share it between the containers",
+		    mountpoint);
+	return begin_relay(ret);
+}
+
 /* Runs in the keeper. */
 static const char *check_lease(const void *arg)
 {
 	const struct supervisor *self = arg;
-	const uint64_t now_ms = clock_now_ms() + self->registration.clock_offset_ms;
 
-	if (!run_lease_has_expired(self->registration.lock, self->options->mountpoint, now_ms))
+	if (!has_expired(&self->registration, self->options->mountpoint))
 		return NULL;
 	return "its lease has expired: the daemon is frozen, cut off or gone, or is no longer the leader";
 }
@@ -193,6 +269,9 @@ static void registration_done(struct registration *registration)
 	fd_close(&registration->lock);
 	fd_close(&registration->orders);
 	registration->leased = false;
+	if (registration->relay)
+		(void)munmap(registration->relay, sizeof(*registration->relay));
+	registration->relay = NULL;
 }
 
 static int make_inheritable(int *fd)
@@ -236,14 +315,9 @@ static int enroll(const struct supervisor_options *options, struct registration 
 	r = ret->lock < 0 ? 0 : make_inheritable(&ret->lock);
 	if (r < 0)
 		return r;
-	if (pwrite(ret->orders, "1", 1, 0) < 0 && errno == ENOLCK)
-		log_warning(
-			"the daemon cannot see a lock on the directory above '%s', so after a crash "
-			"it would not wait for the command to end, and a freeze would not end it: make that directory readable, and "
-			"share it between the containers",
-			options->mountpoint);
-	else
-		r = find_lease(options->mountpoint, ret);
+	r = find_lease(options->mountpoint, ret);
+	if (r == -EAGAIN)
+		return RUN_ORDER_WAIT;
 	if (r == 0 && options->kill_before_error)
 		r = ret->tripwire = tripwire_request(ret->orders, options->mountpoint);
 	/* The daemon is still alive, so its successor will find the lock. */
@@ -327,13 +401,14 @@ static void try_to_start(struct supervisor *self)
 	self->is_duplicate = r == -EBUSY;
 	if (r == RUN_ORDER_RUN) {
 		log_warning("'%s' leads: starting '%s'", options->mountpoint, options->argv[0]);
-		const struct keeper_command command = {
-			.argv = options->argv,
-			.user = options->user,
-			.tripwire = self->registration.tripwire,
-			.prepare = options->service ? prepare_service : NULL,
-			.must_end = self->registration.leased ? check_lease : NULL,
-			.arg = self};
+		const bool leased = self->registration.leased || self->registration.relay;
+		const struct keeper_command command = {.argv = options->argv,
+						       .user = options->user,
+						       .tripwire = self->registration.tripwire,
+						       .prepare = options->service ? prepare_service
+										   : NULL,
+						       .must_end = leased ? check_lease : NULL,
+						       .arg = self};
 		r = keeper_start(&command, &self->keeper);
 		report(self, RUN_EVENT_STARTED);
 		if (r == 0) {
@@ -414,6 +489,7 @@ static void watch(struct supervisor *self)
 	if (!keeper_reap(self->keeper, &status)) {
 		if (self->state != KILLING)
 			follow_order(self);
+		relay_lease(&self->registration);
 		report(self, RUN_EVENT_PRESENT);
 		return;
 	}

@@ -6,11 +6,12 @@ import os
 import re
 import signal
 import subprocess
+import time
 import uuid
 
 import pytest
 
-from cluster_lib import Cluster, free_port
+from cluster_lib import FAST_ELECTIONS, Cluster, free_port
 from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, detach, errors_text, let_time_pass, pause, protofs, read,
                  read_text, refused, run, shell, temporary_dir, wait_for, write)
 from run_lib import Supervisor, http_status, is_alive, reasons, signal_all
@@ -308,6 +309,49 @@ def test_the_command_of_a_frozen_daemon_ends():
             finally:
                 os.kill(leader.mount.pid, signal.SIGCONT)
             supervisor.wait_says("child", len(children) + 1)
+
+
+@pytest.mark.root("for a bind mount")
+def test_the_lease_reaches_a_command_through_a_bind_mount():
+    def outlives_a_lease(supervisor):
+        pid = re.findall(r"pid (\d+)\.", supervisor.output())[-1]
+        let_time_pass(4, "longer than the lease")
+        return is_alive(pid)
+
+    with Cluster(2, "election_timeout=3s", etcd=False) as cluster, temporary_dir() as box:
+        leader, idle = cluster.leader(), ("--", "sh", "-c", 'echo "pid $$."; exec sleep 1000')
+        with Supervisor(leader, *idle) as first:
+            first.wait_says("pid")
+            run(["mount", "--bind", leader, box])
+            try:
+                with Supervisor("--name=second", box, *idle) as second:
+                    second.wait_says("pid")
+                    wait_for(lambda: outlives_a_lease(second), "the renewal of the lease")
+                    pause(leader.mount.pid)
+                    try:
+                        second.wait_says("its lease has expired")
+                        wait_ended(re.findall(r"pid (\d+)\.", second.output()))
+                    finally:
+                        os.kill(leader.mount.pid, signal.SIGCONT)
+            finally:
+                detach(box)
+
+
+def test_a_promise_outlasts_a_restart_with_a_shorter_timeout():
+    def may_start(member):
+        with contextlib.suppress(OSError):  # its role may be changing
+            return read_text(member / ".ctl/run") == "run\n"
+        return False
+
+    with Cluster(2, "election_timeout=15s", etcd=False) as cluster:
+        for member in cluster.members:
+            member.kill9()
+        killed = time.monotonic()
+        for member in cluster.members:
+            member.mount = member.store.mount(FAST_ELECTIONS).start()
+        wait_for(lambda: any(map(may_start, cluster.members)), "a command may start", interval=0.2)
+        check(time.monotonic() - killed >= 15, "a command may start before the old promises have ended")
+        wait_for(lambda: all(read_text(member.store / "cluster/timeout") == "1500\n" for member in cluster.members), "the new timeout")
 
 
 def test_a_failing_command_gives_each_member_one_turn():

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "cluster/format/timeout_file.h"
 #include "tests/lib/temp_dir.h"
 #include "tests/unit/cluster/members.h"
 
@@ -101,12 +102,29 @@ START_TEST(says_what_is_damaged)
 }
 END_TEST
 
+START_TEST(a_truncated_timeout_counts_as_the_longest)
+{
+	struct identity identity;
+
+	members_add(&members, "a", 1, CA_FOREVER, &identity);
+	ck_assert_uint_eq(timeout_file_read(&identity, 1500), 1500);
+	ck_assert_int_eq(timeout_file_write(&identity, 20000, NULL), 0);
+	ck_assert_uint_eq(timeout_file_read(&identity, 1500), 20000);
+	for (size_t size = 0; size <= strlen("20000"); size++) {
+		const struct slice text = {.data = (const uint8_t *)"20000", .size = size};
+		ck_assert_int_eq(identity_write_file(&identity, "timeout", text, NULL), 0);
+		ck_assert_uint_eq(timeout_file_read(&identity, 1500), 60000);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("identity");
 	tcase_add_checked_fixture(tcase, begin, end);
 	tcase_add_test(tcase, survives_a_round_trip);
 	tcase_add_test(tcase, a_failed_lookup_does_not_make_a_member_standalone);
+	tcase_add_test(tcase, a_truncated_timeout_counts_as_the_longest);
 	tcase_add_loop_test(tcase, says_what_is_damaged, 0, (int)ARRAY_SIZE(files));
 	Suite *suite = suite_create("cluster/identity");
 	suite_add_tcase(suite, tcase);

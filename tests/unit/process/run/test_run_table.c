@@ -196,6 +196,26 @@ START_TEST(a_lease_covers_its_time_only)
 }
 END_TEST
 
+START_TEST(a_relayed_lease_cannot_end_early)
+{
+	enum { HOUR_MS = 3600000 };
+	const uint64_t promised_ms = clock_now_ms() + HOUR_MS;
+	struct run_lease lease;
+
+	run_lease_init(&lease, "/relayed", 0);
+	run_lease_renew(&lease, promised_ms);
+	ck_assert_uint_lt(run_lease_killed_by_ms(&lease), promised_ms);
+	const uint64_t left_ms = run_lease_relay_ms(&lease);
+	ck_assert(left_ms > HOUR_MS / 2 && left_ms <= HOUR_MS + RUN_LEASE_SLACK_MS);
+	ck_assert_uint_eq(run_lease_killed_by_ms(&lease),
+			  promised_ms + RUN_LEASE_SLACK_MS + RUN_LEASE_KILL_MS);
+	run_lease_renew(&lease, RUN_LEASE_FOREVER);
+	ck_assert_uint_lt(run_lease_killed_by_ms(&lease), promised_ms);
+	run_lease_done(&lease);
+	ck_assert_uint_eq(run_lease_relay_ms(&lease), 0);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("run_table");
@@ -209,6 +229,7 @@ int main(void)
 	tcase_add_test(tcase, each_failed_turn_doubles_the_backoff);
 	tcase_add_test(tcase, input_is_bounded);
 	tcase_add_test(tcase, a_lease_covers_its_time_only);
+	tcase_add_test(tcase, a_relayed_lease_cannot_end_early);
 	Suite *suite = suite_create("process/run/run_table");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
