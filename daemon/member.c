@@ -263,24 +263,29 @@ static void wait_for_role(const struct self *self)
 		    self->serve->store);
 }
 
-/* Replicates even unsynced data to a quorum, because a clean unmount must lose nothing. */
-static void drain(const struct self *self, bool leaves)
+/*
+ * Replicates even unsynced data to a quorum, because a clean unmount must lose nothing. Returns
+ * false if this member still leads, and that has failed.
+ */
+static bool drain(const struct self *self, bool leaves)
 {
 	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store reports errors */
-	if (!cluster_drain(self->cluster, leaves, FS_MEMBER_CACHE_MS + TICK_MS))
-		log_warning("'%s' is stopping, and a majority of its cluster does not have all its "
-			    "data: if another member is elected before this one is mounted again, "
-			    "unsynced writes are lost",
-			    self->serve->store);
+	if (cluster_drain(self->cluster, leaves, FS_MEMBER_CACHE_MS + TICK_MS))
+		return true;
+	log_warning("'%s' is stopping, and a majority of its cluster does not have all its "
+		    "data: if another member is elected before this one is mounted again, "
+		    "unsynced writes are lost",
+		    self->serve->store);
+	return false;
 }
 
 static void end_leading(struct self *self)
 {
 	const bool stops = !self->serve->fs, is_last = stops && member_stop_is_last(&self->stop);
 
-	drain(self, stops && !is_last);
+	const bool replicated = drain(self, stops && !is_last);
 	if (is_last)
-		member_stop_upload(&self->stop);
+		member_stop_upload(&self->stop, replicated);
 	if (stops)
 		final_upload_report(&self->serve->upload, &self->backlog);
 	member_stop_set_leading(&self->stop, NULL);

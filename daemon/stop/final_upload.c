@@ -210,7 +210,9 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 	const uint64_t began_ms = clock_now_ms();
 	const bool releases = upload->goal == FINAL_GOAL_RELEASE;
 	const bool has_data = releases || final_upload_backlog(store) > 0;
-	const uint64_t mark_ms = upload->goal == FINAL_GOAL_OUTLAST ? STALL_MS : BRIEF_MS;
+	/* A whole cluster seldom stops, so its last leader can afford to wait for the record. */
+	const bool patient = upload->goal == FINAL_GOAL_OUTLAST || (is_stranded && is_last);
+	const uint64_t mark_ms = patient ? STALL_MS : BRIEF_MS;
 
 	stall_init(&upload->stall, began_ms);
 	while ((!uploader_round_ended(uploader, ticket) ||

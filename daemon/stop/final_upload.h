@@ -21,14 +21,14 @@ struct backlog;
 struct store;
 
 enum final_goal {
-	FINAL_GOAL_MEMBER,  /* upload unless the bucket stalls; the cluster goes on */
+	FINAL_GOAL_MEMBER,  /* upload unless the bucket stalls */
 	FINAL_GOAL_STOP,    /* the same, and record the stop in the bucket */
 	FINAL_GOAL_OUTLAST, /* the same, but wait through an outage: stop_timeout was given */
 	FINAL_GOAL_RELEASE, /* the same, even without a backlog */
 };
 
 struct final_upload {
-	enum final_goal goal; /* set once, before final_upload_arm() */
+	enum final_goal goal; /* set only while it is not armed */
 	enum { FINAL_UPLOAD_UNUSED, FINAL_UPLOAD_RUNNING, FINAL_UPLOAD_ABANDONED } state;
 	const char *path;
 	struct store *store;

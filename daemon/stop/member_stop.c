@@ -81,10 +81,21 @@ static bool is_stranded(void *cluster)
 	return status.role != CLUSTER_LEADER || !status.majority;
 }
 
-void member_stop_upload(struct member_stop *stop)
+/* Only replicated data is uploaded. Once the followers have left, an empty backlog proves that for all. */
+static bool can_upload_all(const struct member_stop *stop, bool replicated)
+{
+	struct store *store = stop->upload->store;
+
+	return store && store_cloud_uploader(store->cloud) &&
+	       cluster_role(stop->cluster) == CLUSTER_LEADER &&
+	       (replicated || final_upload_backlog(store) == 0);
+}
+
+void member_stop_upload(struct member_stop *stop, bool replicated)
 {
 	struct departure_survey survey;
 
+	stop->upload->goal = can_upload_all(stop, replicated) ? FINAL_GOAL_STOP : FINAL_GOAL_MEMBER;
 	final_upload_run(stop->upload, is_stranded, stop->cluster);
 	if (cluster_role(stop->cluster) != CLUSTER_LEADER)
 		return; /* its successor may need it as a follower */

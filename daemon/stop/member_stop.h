@@ -39,7 +39,8 @@ void member_stop_answer(struct member_stop *stop, struct departure_answer *ret);
 bool member_stop_is_needed(struct member_stop *stop);
 /* Leader: whether it has no successor. Then it drains, and calls member_stop_upload(). */
 bool member_stop_is_last(struct member_stop *stop);
-void member_stop_upload(struct member_stop *stop);
+/* Also records a clean stop if the bucket gets everything. REPLICATED: the drain has succeeded. */
+void member_stop_upload(struct member_stop *stop, bool replicated);
 /* Follower: returns when it may leave, or is elected. */
 void member_stop_follow(struct member_stop *stop);
 

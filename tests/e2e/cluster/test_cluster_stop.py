@@ -1,5 +1,6 @@
 """A cluster that stops as a whole leaves its bucket complete. A member that is not needed leaves at once."""
 import contextlib
+import json
 import os
 import signal
 import threading
@@ -8,7 +9,7 @@ import pytest
 
 from cloud_lib import BLOCK, faulty, flush
 from cluster_lib import Cluster
-from lib import check, check_eq, random_bytes, read, write
+from lib import check, check_eq, protofs, random_bytes, read, temporary_dir, wait_for, write
 
 
 @contextlib.contextmanager
@@ -53,6 +54,26 @@ def test_the_followers_stop_while_they_have_no_leader():
         save(sync=True)
         leader.kill9()
         terminate(*followers)
+
+
+@pytest.mark.parametrize("first", ["leader", "follower"])
+def test_the_bucket_records_a_clean_stop_until_the_next_leader_starts(first):
+    with temporary_dir() as top, Cluster(2, f"cloud=file://{top}/bucket", "upload_interval=1h", "stop_timeout=4min", etcd=False) as cluster:
+        def state():
+            return json.loads(protofs("owner", f"file://{top}/bucket", "--json").out)["state"]
+
+        def records_its_stop():  # on a busy machine, the leader may step down before its signal
+            leader, (follower,) = cluster.leader(), cluster.followers()
+            flush(leader)
+            write(leader / "file", b"data", sync=True)
+            for member in (leader, follower) if first == "leader" else (follower, leader):
+                member.mount.terminate()
+            stopped = state() == "stopped"
+            for member in cluster.members:
+                member.start()
+            return stopped
+        wait_for(records_its_stop, "the record of a clean stop")
+        wait_for(lambda: state() == "held", "the next leader withdraws it")
 
 
 @pytest.mark.short
