@@ -42,8 +42,8 @@ add_subdirectory(bench)
 include(ProtofsInstall)
 
 # Only these files are recompiled when the version changes.
-set_property(SOURCE cloud/s3/http_curl.c cluster/services/members.c cmd/maintenance/probe.c cmd/maintenance/version.c
-	DIRECTORY cloud cluster cmd APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
+set_property(SOURCE cloud/s3/http_curl.c cluster/services/members.c cmd/maintenance/probe.c cmd/maintenance/version.c daemon/serve.c
+	DIRECTORY cloud cluster cmd daemon APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
 
 if(BUILD_TESTING)
 	enable_testing()

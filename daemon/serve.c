@@ -117,6 +117,19 @@ static void log_state(const struct serve *serve, struct engine *engine)
 			    stats.damaged ? "; unmount it and see `protofs fsck`" : "");
 }
 
+static const char *role_name(const struct serve *serve, struct engine *engine)
+{
+	if (serve->role == FS_ROLE_LEADER)
+		return "leader";
+	if (serve->role == FS_ROLE_FOLLOWER)
+		return "follower";
+	if (serve->role == FS_ROLE_REPLICA)
+		return "read replica";
+	if (engine_check_writable(engine, NULL) < 0)
+		return "reader";
+	return serve->options->settings.cloud ? "owner" : "standalone";
+}
+
 /* Shows an interactive user where to begin. */
 static void greet(const struct serve *serve, struct engine *engine)
 {
@@ -235,7 +248,9 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 			  store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	log_info("'%s' is mounted at '%s'", serve->store, serve->mountpoint);
+	(first ? log_warning : log_info)("'%s' is mounted at '%s' (version " PROTOFS_VERSION
+					 ", role: %s)",
+					 serve->store, serve->mountpoint, role_name(serve, engine));
 	r = fs_run(fs, &err);
 	serve->dropped_names = fs_volatile_names(fs);
 	if (r < 0)

@@ -4,11 +4,11 @@
 #   docker run --rm --volume demo:/var/lib/protofs protofs init /var/lib/protofs/store
 #   docker run --detach --name demo --read-only --volume demo:/var/lib/protofs \
 #       --device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined \
-#       protofs mount /var/lib/protofs/store /srv/data --foreground
+#       protofs mount /var/lib/protofs/store /srv/data
 #   docker exec demo sh -c 'echo hi > /srv/data/hello.txt'
 #   docker stop -t 300 demo
 #
-# With --read-only, a write fails until the store is mounted. docs/guide/containers.md says more.
+# With --read-only, a write fails until the store is mounted. docs/guide/containers.md shows how to mount a bucket.
 
 ARG BASE=debian:bookworm-slim
 
@@ -30,6 +30,8 @@ RUN apt-get update \
 	&& DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/protofs*.deb ca-certificates openssl \
 	&& rm -rf /tmp/protofs*.deb /var/lib/apt/lists/*
 RUN mkdir -p /srv/data /var/lib/protofs
+# `mount URL` keeps its store in the volume.
+ENV PROTOFS_STATE_DIR=/var/lib/protofs
 COPY docker/healthy.sh docker/setup.sh /usr/local/bin/
 ENTRYPOINT ["protofs"]
 CMD ["--help"]

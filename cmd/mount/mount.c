@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/bucket_url.h"
 #include "base/clock.h"
@@ -453,7 +454,8 @@ static int check_options(struct mount *mount)
 
 static int parse_and_run(int argc, char **argv, bool is_helper)
 {
-	struct mount mount = {.is_helper = is_helper};
+	/* A container ends with its first process, and would take a background daemon with it. */
+	struct mount mount = {.is_helper = is_helper, .foreground = getpid() == 1};
 
 	options_init(&mount.options);
 	args_parse(&command_mount, argc, argv, &mount);

@@ -112,7 +112,7 @@ as flags and saved in _STORE/cloud.conf_.
 
 Mounts the store and returns when it is usable. A dead mount at _MNT_ is removed first. _STORE_ may be *mem:*, a volatile store
 in memory. On SIGTERM, SIGINT or SIGHUP the daemon makes everything durable, uploads its backlog and exits. It logs to syslog or, with *-f*,
-*--foreground*, to standard error.
+*--foreground*, to standard error. As process 1 of a container, it always stays in the foreground.
 
 With a _URL_, such as *s3://*_BUCKET_*/*_PREFIX_ or *file:///*_DIR_, the store lies in _$XDG\_STATE\_HOME/protofs_, by default
 _~/.local/state/protofs_. The first mount creates it, and saves the options of *THE BUCKET* in it, with the endpoints, region,
@@ -1028,6 +1028,10 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 
 *PROTOFS_S3_ALLOW_HTTP*
 	1 allows an unencrypted http:// endpoint beyond loopback.
+
+*PROTOFS_STATE_DIR*
+	An absolute path that replaces _~/.local/state/protofs_, unless the URL already has a store there or *XDG_STATE_HOME* is set.
+	The container image sets it to its volume, _/var/lib/protofs_.
 
 *PROTOFS_HOSTNAME*
 	The name under which this machine appears as a bucket's owner: up to 64 bytes (default: the host name).

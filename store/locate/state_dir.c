@@ -19,6 +19,7 @@
 #include "store/config/settings.h"
 
 #define ELSEWHERE "; --store DIR keeps the store elsewhere"
+#define BELOW_HOME "/.local/state/protofs"
 
 enum { LABEL_SIZE = 65, HASH_DIGITS = 16 };
 
@@ -104,17 +105,15 @@ static int find_moved(const char *url, char **path)
 	return r == -ENOENT || r == -ENOTDIR || r == -EACCES ? 0 : r;
 }
 
-int state_dir_path(const char *url, char **ret, struct reterr *err)
+/* The store of URL in the directory BASE followed by BELOW, whether it exists or not. */
+static int path_in(const char *base, const char *below, const char *url, char **ret,
+		   struct reterr *err)
 {
-	const char *state = own_directory("XDG_STATE_HOME");
-	const char *base = state ? state : home_directory();
 	char label[LABEL_SIZE], *path;
 
-	if (!base)
-		return reterr_set(err, -ENOENT, "you have no home directory" ELSEWHERE);
 	label_of(url, label);
-	if (asprintf(&path, "%s%s/protofs/%s.%016" PRIx64, base, state ? "" : "/.local/state",
-		     *label ? label : "store", hash64_of(url, strlen(url))) < 0)
+	if (asprintf(&path, "%s%s/%s.%016" PRIx64, base, below, *label ? label : "store",
+		     hash64_of(url, strlen(url))) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	const int r = access(path, F_OK) < 0 ? find_moved(url, &path) : 0;
 	if (r < 0) {
@@ -124,6 +123,29 @@ int state_dir_path(const char *url, char **ret, struct reterr *err)
 	}
 	*ret = path;
 	return 0;
+}
+
+int state_dir_path(const char *url, char **ret, struct reterr *err)
+{
+	const char *state = own_directory("XDG_STATE_HOME");
+	const char *preferred = getenv("PROTOFS_STATE_DIR");
+	char *path = NULL;
+
+	if (state)
+		return path_in(state, "/protofs", url, ret, err);
+	const char *home = home_directory();
+	if (!preferred || !*preferred)
+		return home ? path_in(home, BELOW_HOME, url, ret, err)
+			    : reterr_set(err, -ENOENT, "you have no home directory" ELSEWHERE);
+	if (*preferred != '/')
+		return reterr_set(err, -EINVAL, "PROTOFS_STATE_DIR must be an absolute path");
+	const int r = home ? path_in(home, BELOW_HOME, url, &path, err) : 0;
+	if (path && access(path, F_OK) == 0) {
+		*ret = path;
+		return 0;
+	}
+	free(path);
+	return r < 0 ? r : path_in(preferred, "", url, ret, err);
 }
 
 int state_dir_store(const char *url, char **ret, struct reterr *err)

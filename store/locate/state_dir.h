@@ -7,7 +7,8 @@
 
 /*
  * The path of the store for the normalized URL: $XDG_STATE_HOME/protofs/NAME, by default in
- * ~/.local/state. The caller frees *RET.
+ * ~/.local/state. $PROTOFS_STATE_DIR/NAME replaces that default, unless the store exists there.
+ * The caller frees *RET.
  */
 MUST_CHECK int state_dir_path(const char *url, char **ret, struct reterr *err);
 /* The same, and creates the directories above the store with mode 0700. */

@@ -275,6 +275,21 @@ def test_a_store_is_found_by_the_url_that_it_was_moved_to():
         check_eq(a.stores(), [store], "the stores")
 
 
+def test_the_state_directory_of_the_image_hides_no_earlier_store():
+    with machines() as (a, b):
+        with a.mounted():
+            a.save("one", b"1")
+        for machine in a, b:
+            machine.env["PROTOFS_STATE_DIR"] = f"{machine.home}/volume"
+        with a.mounted():
+            a.save("two", b"2")
+        with b.mounted():
+            b.sees("two", b"2")
+        check_eq((os.listdir(a.home), os.listdir(b.home)), ([".local"], ["volume"]), "the home directories")
+        b.env["PROTOFS_STATE_DIR"] = "relative"
+        b.refuses(code=2, says=["absolute path"])
+
+
 def test_the_store_can_be_elsewhere():
     with machines() as (a, b):
         a.env["XDG_STATE_HOME"] = f"{a.home}/state"

@@ -1,13 +1,14 @@
-"""The Dockerfile's example and the compose files, in namespaces or with the engine that COMPOSE names: see lib/containers.py."""
+"""The examples and the compose files, in namespaces or with the engine that COMPOSE names: see lib/containers.py."""
 import errno
 import json
+import os
 import re
 import shlex
 
 import pytest
 
 from containers import COMPOSE, DOCKER, project, volumes_of
-from lib import check, check_eq, check_errno, check_in, check_output, prompt, read_text, wait_for, write
+from lib import CHECKOUT, check, check_eq, check_errno, check_in, check_output, prompt, protofs, read_text, wait_for, write
 from mount_namespace import own_mounts
 
 MEMBERS = ["a", "b", "c"]
@@ -106,6 +107,7 @@ def restart(compose, database, ids):
     database.wait_only_on(MEMBERS)
     for member in MEMBERS:
         check_output(compose.logs(member), member)
+        check(re.search(r"role: (leader|follower)", compose.logs(member)), f"{member} has not logged its role")
 
 
 def test_the_example_of_the_dockerfile_works():
@@ -118,6 +120,38 @@ def test_the_example_of_the_dockerfile_works():
         until(lambda: engine.docker(*commands[3], ok=None).code == 0, "the write succeeds")
         engine.docker("exec", "demo", "test", "-s", f"{MNT}/hello.txt", "-a", "-e", f"{MNT}/.ctl")
         engine.docker(*commands[4])
+
+
+def test_the_container_of_the_guide_is_replaced_during_an_outage():
+    guide = read_text(f"{CHECKOUT}/docs/guide/containers.md").split("```")[1].replace("\\\n", "")
+    guide = guide.replace("s3://my-bucket/data", "file:///remote/bucket")
+    build, start, logs, greet, stop, remove = (shlex.split(line) for line in re.findall(r"^\$ docker (.*)", guide, re.MULTILINE))
+    version = protofs("version").out.split()[1]
+    with project() as engine:
+        remote = f"{engine.base}/remote"
+
+        def start_container():
+            engine.docker("run", "--volume", f"{remote}:/remote", *start[1:])
+            line = until(lambda: re.search(".* is mounted at .*", engine.docker(*logs).err), "the mount")[0]
+            assert re.fullmatch(rf"protofs: '/var/lib/protofs/[^/]+' is mounted at '{MNT}' \(version {version}, role: owner\)", line)
+
+        engine.docker(*build)
+        start_container()
+        engine.docker(*greet)
+        engine.docker("exec", "demo", "protofs", "flush", MNT)
+        os.rename(f"{remote}/bucket/roots", f"{remote}/away")
+        for name, commands in ("stopped", [stop, remove]), ("killed", [["rm", "--force", "demo"]]):
+            engine.docker("exec", "demo", "sh", "-c", f"echo {name} >{MNT}/{name} && sync {MNT}/{name}")
+            for command in commands:
+                engine.docker(*command)
+            start_container()
+        check(not os.path.exists(f"{remote}/bucket/roots"), "the outage has ended by itself")
+        os.rename(f"{remote}/away", f"{remote}/bucket/roots")
+        until(lambda: engine.docker("exec", "demo", "protofs", "flush", MNT, ok=None).code == 0, "the upload")
+        engine.docker(*stop)
+        protofs("export", f"file://{remote}/bucket", "--to", f"{engine.base}/out")
+        found = [read_text(f"{engine.base}/out/{name}") for name in ("hello.txt", "stopped", "killed")]
+        check_eq(found, ["hi\n", "stopped\n", "killed\n"], "the files in the bucket")
 
 
 def test_a_member_that_waits_takes_no_write_and_stops_at_once():

@@ -136,7 +136,7 @@ class Engine(Project):
         run(["docker", "network", "connect", "--alias", name, f"{self.name}_default", self.container(name)])
 
     def docker(self, verb, *args, ok=0):
-        """A command of the Dockerfile's example, with names that no user has."""
+        """A command of the Dockerfile's or the guide's example, with names that no user has."""
         args = [re.sub(r"^(demo|protofs)(?=:|$)", rf"{self.name}-\1", arg) for arg in args]
         if verb == "build":
             args = [*(["--build-arg", "BASE"] if "BASE" in os.environ else []), *args]
@@ -183,6 +183,8 @@ class Container:
             words = arguments.split()
             if name == "ENTRYPOINT":
                 entrypoint = json.loads(arguments)
+            elif name == "ENV":
+                self.env = dict(word.split("=", 1) for word in words) | self.env
             elif name == "COPY" and not words[0].startswith("--from"):
                 for source in words[:-1]:
                     shutil.copy(f"{CHECKOUT}/{source}", self.dir + words[-1])
@@ -344,13 +346,18 @@ class Namespaces(Project):
         self._publish_names()
 
     def docker(self, verb, *args, ok=0):
-        """A command of the Dockerfile's example."""
+        """A command of the Dockerfile's or the guide's example."""
         if verb == "run":
             self._run(list(args))
         elif verb == "exec":
             return self.exec(*args, ok=ok)
         elif verb == "stop":
             check_eq(self.stop(args[-1]), 0, "the exit code after docker stop")
+        elif verb == "logs":
+            return run(["sh", "-c", 'cat "$0" >&2', f"{self.containers[args[-1]].dir}/log"])
+        elif verb == "rm":
+            self.kill(args[-1])
+            shutil.rmtree(self.containers.pop(args[-1]).dir)
         else:
             check_eq(verb, "build", "the docker command")
         return None
@@ -361,12 +368,14 @@ class Namespaces(Project):
         while (flag := args.pop(0)) != "protofs":
             if flag in lists:
                 service.setdefault(lists[flag], []).append(args.pop(0))
+            elif flag == "--env":
+                check("=" not in args.pop(0), "this test would ignore the value of --env")
             elif flag == "--name":
                 name = args.pop(0)
             else:
                 check_in(flag, ("--rm", "--detach", "--read-only"), "the flags that this test knows")
                 switches.add(flag)
-        self.services[name] = service | {"command": args, "read_only": "--read-only" in switches}
+        self.services[name] = service | {"command": args, "hostname": f"host-{next_number()}", "read_only": "--read-only" in switches}
         self.containers[name] = Container(self, name, self.services[name])
         self._start(name)
         if "--detach" not in switches:

@@ -623,6 +623,10 @@ class Mount:
                 text += file.read()
         return text
 
+    def complaints(self) -> str:
+        """The output without the line that every daemon logs when it starts."""
+        return re.sub(r".* is mounted at .* \(version .*\n", "", self.output())
+
     def tail(self):
         return f"the daemon's last words:\n{self.output()[-4000:]}"
 

@@ -100,7 +100,7 @@ def test_a_log_may_be_renamed():
             for turn in range(3):
                 check_errno(errno.EINVAL, "a bad root", os.symlink, f"turn{turn}", f"{store.base}/mnt/roots/x")
                 check_in(f"turn{turn}", read_text(f"{store.base}/log"), "the log")
-                check_eq(len(read_text(f"{store.base}/log").splitlines()), 1, "lines since the rotation")
+                check_eq(len(read_text(f"{store.base}/log").splitlines()), 1 if turn else 2, "lines since the rotation or the start")
                 os.rename(f"{store.base}/log", f"{store.base}/log.{turn}")
         finally:
             protofs("umount", f"{store.base}/mnt")

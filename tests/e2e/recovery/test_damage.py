@@ -145,7 +145,7 @@ def try_flip(store, truth, path, offset, crashed):
                 return "refused"
             try:
                 lost = truth.compare(mnt)
-                said = mnt.output() + errors_text(mnt)
+                said = mnt.complaints() + errors_text(mnt)
                 read_only = is_read_only(mnt)
             except Failure as failure:
                 fail(f"{what}: {failure}")

@@ -359,7 +359,7 @@ class Case:
             return self.repaired("refused and named")
         try:
             lost = truth.compare(mnt)
-            said = mnt.output() + errors_text(mnt)
+            said = mnt.complaints() + errors_text(mnt)
         finally:
             mnt.abandon()
         if not lost:
