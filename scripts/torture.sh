@@ -49,6 +49,7 @@ torture_kubernetes() {
 	need_fuse
 	need_conda kubernetes kubernetes-{server,node,client}=1.34
 	need_conda helm kubernetes-helm=4
+	need_conda prometheus prometheus # Debian's cannot discover pods
 	while (($#)); do
 		if [[ $1 == --from ]]; then
 			old=$(build_revision "${2-}" protofs protofs-csi) || exit

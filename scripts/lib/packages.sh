@@ -30,7 +30,7 @@ declare -A installed_groups=(
 	[pjdfstest]="@build @loop autoconf automake perl openssl" # this and the next: only for ./dev conformance
 	[xfstests]="@pjdfstest libtool-bin xfsprogs xfslibs-dev libacl1-dev libattr1-dev libaio-dev uuid-dev acl attr bc gawk
 		libcap2-bin psmisc iproute2"
-	[kubernetes]="@python @network @ceph @etcd @postgres @haproxy @containerd @promtool netbase python3-psycopg2 python3-yaml" # not in "all"
+	[kubernetes]="@python @network @ceph @etcd @postgres @haproxy @containerd netbase python3-psycopg2 python3-yaml" # not in "all"
 	[containerd]=""
 	[ceph]="openssl"
 	[swift]=""

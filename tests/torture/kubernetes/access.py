@@ -89,10 +89,10 @@ class IdentityProvider(http.server.ThreadingHTTPServer):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__((HOST, 0), IdentityHandler)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        assert cluster.s3.authority
-        context.load_cert_chain(*cluster.s3.authority.certificate("identity", [f"IP:{HOST}"]))
+        context.load_cert_chain(*cluster.authority.certificate("identity", [f"IP:{HOST}"]))
         self.socket = context.wrap_socket(self.socket, server_side=True)
         self.url, self._s3 = f"https://{HOST}:{self.server_port}/", cluster.s3
+        self._ca = Path(cluster.authority.ca).read_bytes()
         self.served: set[str] = set()
 
     def admit(self, review: Object) -> Object:
@@ -116,7 +116,7 @@ class IdentityProvider(http.server.ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
         webhook = json.dumps(new("MutatingWebhookConfiguration", "identity", "admissionregistration.k8s.io/v1", webhooks=[{
             "name": "identity.protofs.test", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-            "clientConfig": {"url": self.url, "caBundle": base64.b64encode(Path(str(self._s3.ca)).read_bytes()).decode()},
+            "clientConfig": {"url": self.url, "caBundle": base64.b64encode(self._ca).decode()},
             "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["CREATE"]}],
             "matchConditions": [{"name": "account", "expression": f"object.spec.serviceAccountName in {list(self.ACCOUNTS)}"}]}]))
         kubectl("create", "--filename=-", stdin=webhook)

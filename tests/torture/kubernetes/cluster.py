@@ -134,9 +134,9 @@ class Cluster:
         ip("link set lo up")
         ip("link add switch address 02:00:00:00:00:01 up type bridge")
         ip(f"address add {HOST}/24 dev switch")
-        self._authority = Authority("/run/tls")
+        self.authority = Authority("/run/tls")
         self.api = self._start_api()
-        images.build(self._share / "images.tar", programs, old_programs)
+        images.build(self._share / "images.tar", programs, old_programs, self.authority.ca)
         self.s3 = Gateway("/run", size=8 << 30)
         self.s3.start()
         until(self.api.is_up, "the API server")
@@ -153,8 +153,8 @@ class Cluster:
 
     def _start_api(self) -> Api:
         token, url = secrets.token_hex(), f"https://{HOST}:{PORT}"
-        certificate, key = self._authority.certificate("api", [f"IP:{HOST}", "IP:10.81.0.1"])
-        shutil.copy(self._authority.ca, self._share / "ca.pem")
+        certificate, key = self.authority.certificate("api", [f"IP:{HOST}", "IP:10.81.0.1"])
+        shutil.copy(self.authority.ca, self._share / "ca.pem")
         Path("/run/users").write_text(f"{token},admin,admin,system:masters\n")
         (self._share / "kubeconfig").write_text(json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
@@ -168,11 +168,11 @@ class Cluster:
                     f"--service-account-issuer={url}", "--service-cluster-ip-range=10.81.0.0/24",
                     "--kubelet-preferred-address-types=InternalIP",
                     "--feature-gates=SizeBasedListCostEstimate=false")  # it needs a newer etcd than Debian's
-        return Api(HOST, self._authority.ca, token)
+        return Api(HOST, self.authority.ca, token)
 
     def _start_controllers(self) -> None:
         common = (f"--kubeconfig={self._share}/kubeconfig", "--leader-elect=false", "--secure-port=0")
-        self._serve("kube-controller-manager", *common, f"--root-ca-file={self._authority.ca}", "--flex-volume-plugin-dir=/run/flex",
+        self._serve("kube-controller-manager", *common, f"--root-ca-file={self.authority.ca}", "--flex-volume-plugin-dir=/run/flex",
                     "--node-monitor-grace-period=20s")
         self._serve("kube-scheduler", *common)
 

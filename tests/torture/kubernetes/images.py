@@ -59,12 +59,14 @@ def _fill(root: Path, programs: list[Path]) -> str:
     return f"/usr/bin:/{prefix}/bin"
 
 
-def build(archive: Path, programs: list[Path], old_programs: list[Path]) -> None:
+def build(archive: Path, programs: list[Path], old_programs: list[Path], system_ca: str) -> None:
     """Writes all images, with PROGRAMS in their PATH, in the format of `docker save`. OLD_TAG has OLD_PROGRAMS in a second layer."""
     _, architecture, _ = run(["dpkg", "--print-architecture"])
     with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
         top = Path(scratch)
         path = _fill(top / "root", programs)
+        (top / "root/etc/ssl/certs").mkdir(parents=True)
+        shutil.copyfile(system_ca, top / "root/etc/ssl/certs/ca-certificates.crt")
         (top / "old/usr/bin").mkdir(parents=True)
         for program in old_programs:
             shutil.copy(program, top / "old/usr/bin")

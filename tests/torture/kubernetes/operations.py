@@ -105,7 +105,7 @@ def prometheus(trial: Trial) -> Iterator[None]:
     config |= {"global": {"scrape_interval": "3s", "evaluation_interval": "3s"}, "rule_files": [f"{shipped}/protofs.rules.yml"]}
     with tempfile.TemporaryDirectory(dir="/run") as directory:
         Path(directory, "config").write_text(json.dumps(config))
-        with spawn(trial.cluster.logs / "prometheus.log", SERVERS / "promtool/usr/bin/prometheus", f"--config.file={directory}/config",
+        with spawn(trial.cluster.logs / "prometheus.log", SERVERS / "prometheus/bin/prometheus", f"--config.file={directory}/config",
                    f"--storage.tsdb.path={directory}", f"--web.listen-address={PROMETHEUS}") as server:
             try:
                 yield
