@@ -55,11 +55,11 @@ class Database:
     def _delete_pod(self, *options: str) -> None:
         self.namespace.kubectl("delete", "pod", POD, "--wait=false", *options)
 
-    def _await_refusal(self, holder: Node) -> str:
-        """The next pod must wait. Returns the event that names the holder."""
+    def _await_refusal(self, holder: Node, advice: str = "") -> str:
+        """The next pod must wait. Returns the event that names the holder, and contains ADVICE."""
         pod: Pod = until(lambda: next((pod for pod in self.namespace.pods() if pod.node not in ("", holder.name)), None), "the next pod")
         event = until(lambda: next((text for text in self.namespace.events(pod, "FailedMount")
-                                    if re.search(rf"\b{holder.name}\b", text)), None),
+                                    if advice in text and re.search(rf"\b{holder.name}\b", text)), None),
                       f"an event that names {holder.name}")
         let_time_pass(3, "the kubelet's next attempts must fail too")
         owner = self.trial.driver.owner(self.url)
@@ -133,7 +133,7 @@ class Database:
         with self._fault("dead node, pod deleted by force, annotation", target, may_lose=True) as node:
             node.kill()
             self._delete_pod("--force")
-            event = self._await_refusal(node)
+            event = self._await_refusal(node, "claim-from")
             commands = re.findall(r"kubectl (annotate .*claim-from=[\w-]+)", event)
             check(commands, f"the event has no command: {event}")
             kubectl(*commands[0].split())

@@ -16,7 +16,7 @@ import yaml  # type: ignore[import]
 
 from api import Object, Pod, kubectl, new, until
 from cluster import bucket_outage, spawn
-from lib import CHECKOUT, check, check_eq, check_in, let_time_pass
+from lib import CHECKOUT, check, check_eq, check_in, let_time_pass, run
 from trial import Trial
 from unpacked import SERVERS
 from volumes import application, fill, start
@@ -46,7 +46,8 @@ def job(trial: Trial) -> None:
     pod = only_pod(trial)
     node = trial.cluster.nodes[pod.node]
     with contextlib.ExitStack() as after_outage, bucket_outage():
-        checksum = namespace.shell(pod.name, f"({fill(40)}) >/dev/null; {CHECKSUM}; (sleep 2; touch /v0/done) &>/dev/null &")
+        checksum = namespace.shell(pod.name, f"({fill(40)}) >/dev/null; {CHECKSUM}")
+        run(["kubectl", f"--namespace={namespace.name}", "exec", pod.name, "--", "touch", "/v0/done"], ok=None)  # the pod may end first
         until(lambda: str(namespace.get(f"pods/{pod.name}")["status"]["phase"]) == "Succeeded", "the end of the Job")
         check_waits = after_outage.enter_context(trial.cluster.draining(node))
         until(lambda: not namespace.pods(), "the eviction of the Job's pod")
@@ -195,9 +196,11 @@ def chart(trial: Trial) -> None:
 
     pod = start(trial, application("user", ["protofs-local"]))
     check_in(f"{namespace.name}/v0-{pod.name}", driver.helm("uninstall", "protofs", ok=1), "the refusal")
+    _, status, _ = run(["helm", "status", "protofs", f"--namespace={driver.namespace.name}", "--output=json"])
+    driver.helm("rollback", "protofs", json.loads(status)["version"])
     driver.upgrade("--wait")
     namespace.shell(pod.name, "echo kept >/v0/file")
-    print("  helm uninstall is refused while a volume is mounted, and the release stays usable")
+    print("  helm uninstall is refused while a volume is mounted, and helm rollback cancels it")
 
     namespace.kubectl("scale", "statefulset/user", "--replicas=0")
     driver.await_no_volumes()

@@ -20,6 +20,9 @@ spec:
         {{- if hasKey (.Values.controller.serviceAccountAnnotations | default dict) "azure.workload.identity/client-id" }}
         azure.workload.identity/use: "true"
         {{- end }}
+      annotations:
+        # A pod gets its cloud identity when it is created.
+        checksum/account: {{ toJson .Values.controller.serviceAccountAnnotations | sha256sum | quote }}
     spec:
       serviceAccountName: protofs-csi-controller
       {{- include "protofs.pod" . | nindent 6 }}
