@@ -12,7 +12,7 @@
  *              bad table          download
  *
  * Corrupt and lost ranges (damage.h) are independent of these states, and so is the block cache.
- * An answer may be outdated when it is returned. No call waits for the remote.
+ * An answer may be outdated when it is returned. Only the last call can wait for the remote.
  */
 #ifndef PROTOFS_ENGINE_LOCATE_H
 #define PROTOFS_ENGINE_LOCATE_H
@@ -43,5 +43,11 @@ bool engine_is_local(struct engine_segment *segment);
  * Otherwise the bucket has all of it. That says nothing about what is on this disk.
  */
 bool engine_is_own(const struct engine_segment *segment);
+
+/* Whether the remote's atom index applies to SEGMENT: it holds users' atoms, and has lost none. */
+bool engine_is_indexable(struct engine_segment *segment);
+/* Like engine_frame_at(), without the format. If an index has the frame, nothing is downloaded. */
+MUST_CHECK int engine_frame_size_at(struct engine *e, struct engine_segment *segment,
+				    uint64_t offset, struct engine_frame *ret);
 
 #endif

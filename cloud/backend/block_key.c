@@ -46,6 +46,11 @@ static bool take_key(const char **text, struct block_key *key)
 		key->kind = BLOCK_KEY_DELTA;
 		return take_range(text, key);
 	}
+	if (skip(text, BLOCK_KEY_INDEXES)) {
+		key->kind = BLOCK_KEY_INDEX;
+		return uuid_take(text, &key->segment) >= 0 && skip(text, "/") &&
+		       take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
+	}
 	if (skip(text, BLOCK_KEY_MANIFESTS)) {
 		key->kind = BLOCK_KEY_ROOT;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
@@ -92,6 +97,10 @@ char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_M
 				  BLOCK_KEY_SEGMENTS "%s/%020" PRIu64 "+%010" PRIu64 "-%010" PRIu64,
 				  uuid, key->position, key->from, key->to);
 		break;
+	case BLOCK_KEY_INDEX:
+		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_INDEXES "%s/%020" PRIu64, uuid,
+				  key->position);
+		break;
 	case BLOCK_KEY_ROOT:
 		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_MANIFESTS "%020" PRIu64,
 				  key->position);
@@ -121,6 +130,14 @@ char *block_key_of_block(const struct uuid *segment, uint64_t position,
 {
 	const struct block_key key = {
 		.kind = BLOCK_KEY_BLOCK, .segment = *segment, .position = position};
+	return block_key_format(&key, text);
+}
+
+char *block_key_of_index(const struct uuid *segment, uint64_t end,
+			 char text[static BLOCK_KEY_MAX + 1])
+{
+	const struct block_key key = {
+		.kind = BLOCK_KEY_INDEX, .segment = *segment, .position = end};
 	return block_key_format(&key, text);
 }
 

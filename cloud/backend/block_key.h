@@ -12,8 +12,9 @@
 #include "base/attr.h"
 #include "base/uuid.h"
 
-/* Key prefixes: of blocks and deltas, of manifests, of key objects, of key records, and of probes. */
+/* Key prefixes: of blocks and deltas, the atom index, manifests, key objects, key records and probes. */
 #define BLOCK_KEY_SEGMENTS "wal/"
+#define BLOCK_KEY_INDEXES "index/"
 #define BLOCK_KEY_MANIFESTS "roots/"
 #define BLOCK_KEY_KEYS "keys/"
 #define BLOCK_KEY_RECORDS "keylog/"
@@ -27,6 +28,7 @@ enum block_key_kind {
 	BLOCK_KEY_WRAPPED, /* keys/<n> */
 	BLOCK_KEY_RECORD,  /* keylog/<n> */
 	BLOCK_KEY_PROBE,   /* probes/<n> */
+	BLOCK_KEY_INDEX,   /* index/<uuid>/<end> */
 };
 
 enum {
@@ -54,6 +56,8 @@ MUST_CHECK int block_key_parse(const char *text, struct block_key *ret);
  */
 char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_MAX + 1]);
 char *block_key_of_block(const struct uuid *segment, uint64_t position,
+			 char text[static BLOCK_KEY_MAX + 1]);
+char *block_key_of_index(const struct uuid *segment, uint64_t end,
 			 char text[static BLOCK_KEY_MAX + 1]);
 char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1]);
 

@@ -35,6 +35,9 @@ MUST_CHECK int block_list_segment(struct block_store *store, const struct uuid *
 				  struct reterr *err);
 MUST_CHECK int block_list_manifests(struct block_store *store, const char *after, block_list_fn *fn,
 				    void *arg, struct reterr *err);
+/* The objects of SEGMENT's atom index that end after FROM. */
+MUST_CHECK int block_list_index(struct block_store *store, const struct uuid *segment,
+				uint64_t from, block_list_fn *fn, void *arg, struct reterr *err);
 
 /* Returns 1 if the tiered object KEY is archived, else 0, also if it is gone. STORE must not decode. */
 MUST_CHECK int block_is_archived(struct block_store *store, const char *key, struct reterr *err);

@@ -1,5 +1,5 @@
 /*
- * Lists the file:// backend in key order: keylog/, keys/, owner, probes/, roots/, then wal/ and its segments.
+ * Lists the file:// backend in key order: index/, keylog/, keys/, owner, probes/, roots/, then wal/ and its segments.
  * One directory is read and sorted at a time. Names that are not keys, and symlinks, are skipped.
  */
 #include <errno.h>
@@ -165,7 +165,9 @@ int block_dir_list(struct block_store *base, const char *prefix, const char *aft
 	if (r < 0)
 		return r;
 	int fd = store->dir_fd;
-	r = list_below(&l, fd, "keylog", BLOCK_KEY_RECORDS, list_files);
+	r = list_below(&l, fd, "index", BLOCK_KEY_INDEXES, list_segments);
+	if (r >= 0)
+		r = list_below(&l, fd, "keylog", BLOCK_KEY_RECORDS, list_files);
 	if (r >= 0)
 		r = list_below(&l, fd, "keys", BLOCK_KEY_KEYS, list_files);
 	if (r >= 0)
@@ -184,8 +186,8 @@ int block_dir_list(struct block_store *base, const char *prefix, const char *aft
 /* Hidden names include temporary files, and the snapshots of a NAS. */
 static bool is_foreign(const char *name)
 {
-	static const char *const known[] = {"keylog", "keys", "owner",     "probes",
-					    "roots",  "wal",  "lost+found"};
+	static const char *const known[] = {"index",  "keylog", "keys", "owner",
+					    "probes", "roots",  "wal",  "lost+found"};
 
 	for (size_t i = 0; i < ARRAY_SIZE(known); i++)
 		if (strcmp(name, known[i]) == 0)

@@ -32,15 +32,16 @@ void block_dir_unseal(const char *path)
 }
 
 /* An interrupted put or deletion leaves the empty directory of a segment. */
-static void remove_segments(int top)
+static void remove_segments(int top, const char *prefix)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	struct uuid uuid;
 
-	int r = dir_iter_open(top, BLOCK_KEY_SEGMENTS, &it);
+	int r = dir_iter_open(top, prefix, &it);
 	while (dir_iter_next(&it, &r))
 		if (uuid_parse(it.name, &uuid) == 0)
 			(void)unlinkat(it.fd, it.name, AT_REMOVEDIR);
+	(void)unlinkat(top, prefix, AT_REMOVEDIR);
 }
 
 int block_dir_remove(const char *path, bool may_be_open, struct reterr *err)
@@ -49,8 +50,8 @@ int block_dir_remove(const char *path, bool may_be_open, struct reterr *err)
 
 	if (top < 0 || faccessat(top, BLOCK_DIR_SEAL, F_OK, 0) < 0)
 		return 0;
-	remove_segments(top);
-	(void)unlinkat(top, BLOCK_KEY_SEGMENTS, AT_REMOVEDIR);
+	remove_segments(top, BLOCK_KEY_SEGMENTS);
+	remove_segments(top, BLOCK_KEY_INDEXES);
 	(void)unlinkat(top, BLOCK_KEY_KEYS, AT_REMOVEDIR);
 	(void)unlinkat(top, BLOCK_KEY_RECORDS, AT_REMOVEDIR);
 	(void)unlinkat(top, BLOCK_KEY_PROBES, AT_REMOVEDIR);

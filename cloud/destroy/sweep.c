@@ -50,7 +50,7 @@ static int visit_contents(struct block_store *stored, block_store_list_fn *fn, v
 			  struct reterr *err)
 {
 	static const char *const prefixes[] = {BLOCK_KEY_KEYS, BLOCK_KEY_RECORDS, BLOCK_KEY_PROBES,
-					       BLOCK_KEY_SEGMENTS};
+					       BLOCK_KEY_INDEXES, BLOCK_KEY_SEGMENTS};
 	bool has_owner = false;
 
 	int r = block_store_list(stored, OWNER, "", note_found, &has_owner, err);

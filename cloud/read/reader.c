@@ -361,7 +361,8 @@ static const struct remote_reader_ops reader_ops = {
 		     .next_piece = reader_next_piece,
 		     .prefetch = reader_prefetch,
 		     .window = reader_window,
-		     .read_exact = reader_read_exact},
+		     .read_exact = reader_read_exact,
+		     .boundaries = reader_boundaries},
 };
 
 /* Limits read-ahead so that it does not evict its own blocks from the cache. */
@@ -403,6 +404,7 @@ void cloud_reader_free(struct remote_reader *base)
 		return;
 	struct cloud_reader *reader = reader_of(base);
 	tail_forget_all(reader);
+	span_cache_done(&reader->spans);
 	mutex_done(&reader->lock);
 	free(reader);
 }

@@ -11,6 +11,7 @@
 #include "base/lock.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
+#include "cloud/read/boundaries.h"
 
 enum {
 	READER_STREAMS_MAX = 16,
@@ -90,6 +91,7 @@ struct cloud_reader {
 	struct mutex lock;             /* guards the rest */
 	uint64_t uses;
 	struct stream streams[READER_STREAMS_MAX];
+	struct span_cache spans;
 	struct tail *tails[READER_TAILS_MAX];
 	unsigned tail_next; /* the next slot to replace */
 	int credit;         /* for guesses; never negative */

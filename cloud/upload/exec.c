@@ -313,6 +313,28 @@ static void delete_deltas(struct upload_io *io, const struct upload_step *step,
 	free(victims);
 }
 
+int upload_delete_index(struct upload_io *io, const struct uuid *segment, uint64_t from,
+			struct reterr *err)
+{
+	struct victims *victims = malloc(sizeof(*victims));
+	int r;
+
+	if (!victims)
+		return reterr_set(err, -ENOMEM, "cannot delete objects: out of memory");
+	victims->all = true;
+	victims->to = UINT64_MAX;
+	do {
+		victims->count = 0;
+		r = block_list_index(upload_usage_stored(io->store), segment, from, note_victim,
+				     victims, err);
+		if (r == 0 || r == -ERANGE)
+			r = upload_usage_delete(io->store, victims->names, victims->sizes,
+						victims->count, err);
+	} while (r == 0 && victims->count == UPLOAD_REMOVE_MAX);
+	free(victims);
+	return r == -EACCES ? 0 : r;
+}
+
 static bool is_needed_run(const struct upload_step *step, uint64_t n)
 {
 	for (unsigned i = 0; step->removal == REMOVAL_THIN && i < step->expired->needed.count; i++)
@@ -376,7 +398,9 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 		ret->r = r < 0 ? r : reterr_set(&ret->err, -ESTALE, "%s already exists", text);
 		return;
 	}
-	struct victims *victims = new_victims(step, ret);
+	if (step->indexed && io->source->ops->boundaries)
+		ret->r = upload_delete_index(io, &step->segment, 0, &ret->err);
+	struct victims *victims = ret->r < 0 ? NULL : new_victims(step, ret);
 	if (!victims)
 		return;
 	victims->all = true;

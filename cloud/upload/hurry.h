@@ -5,6 +5,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+enum {
+	UPLOADER_INDEX_WAIT_MS = 10000
+}; /* the longest that a flush or a stop waits for the atom index */
+
 struct uploader;
 
 /* Asks for a round now, and returns its ticket. RETRY also ends a backoff. */
@@ -15,6 +19,8 @@ uint64_t uploader_finish(struct uploader *uploader);
 void uploader_resume(struct uploader *uploader);
 /* Whether it is uploading objects again that the remote has lost. */
 bool uploader_repairs(struct uploader *uploader);
+/* Starts any pending upload of the atom index. Returns whether one is under way. */
+bool uploader_hurry_index(struct uploader *uploader);
 /* Whether its only failure is that the remote has lost bytes which this store lacks too. */
 bool uploader_only_lacks_copies(struct uploader *uploader);
 /* Whether the round of TICKET has ended. It may lack segments that are unreadable. */

@@ -287,6 +287,7 @@ bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct uploa
 	s->removal_sent = true;
 	ret->index = (uint32_t)removals->cursor;
 	ret->segment = s->uuid;
+	ret->indexed = upload_may_have_index(s);
 	ret->to = UINT64_MAX;
 	return true;
 }

@@ -71,6 +71,7 @@ struct upload_step {
 	uint64_t n;                        /* the manifest; of COMPARE the segment's number */
 	struct hash pending;               /* REMOVE: of our manifest n + 1 */
 	bool has_pending;
+	bool indexed; /* REMOVE: the segment may have an atom index */
 	enum upload_removal removal;
 	struct upload_expired *expired; /* REMOVE */
 	bool early;               /* MANIFEST: does not wait for the check of its predecessor */

@@ -107,6 +107,11 @@ void upload_table_wake(struct upload_table *table, struct upload_segment *segmen
 	table->active[table->active_count++] = (uint32_t)(segment - table->segments);
 }
 
+bool upload_may_have_index(const struct upload_segment *s)
+{
+	return !uuid_is_ordered(&s->uuid) || (s->indexed > 0 && s->class < SOURCE_CLASS_TREE_LOG);
+}
+
 bool upload_is_idle(const struct upload_segment *s)
 {
 	return !s->compare_sent && !s->repair_sent && !s->intent_sent && !s->removal_sent &&
@@ -189,6 +194,7 @@ void upload_segment_reimported(struct upload_segment *s)
 		s->stays = true;
 	}
 	s->durable = s->needed = s->audit_to = 0;
+	s->indexed = s->index_tried = 0;
 	s->lost = true;
 	s->lost_at = 0;
 	s->unsaved = true;

@@ -94,6 +94,9 @@ struct upload_segment {
 	struct hash sum;
 	bool sum_checked; /* this session has computed SUM, or checked the store against it */
 
+	uint64_t indexed;     /* the remote's atom index reaches this far (indexer.h) */
+	uint64_t index_tried; /* LISTED at the last pass, which may have ended short of it */
+
 	uint64_t target; /* how far the next delta reaches */
 
 	/* The open round. */
@@ -183,6 +186,8 @@ bool upload_is_recreated(const struct upload_segment *segment, const struct sour
 void upload_segment_reimported(struct upload_segment *segment);
 /* Whether the segment was removed locally, but is not yet marked as gone. */
 bool upload_removal_unlisted(const struct upload_segment *segment);
+/* Whether a removed segment may have an atom index. The tree's have ordered UUIDs, and none. */
+bool upload_may_have_index(const struct upload_segment *segment);
 /* Whether the segment has no step in flight. */
 bool upload_is_idle(const struct upload_segment *segment);
 /* Whether a comparison is its next step. */

@@ -353,7 +353,7 @@ static void *transferrer(void *arg)
 	(void)setpriority(PRIO_PROCESS, (id_t)gettid(), TRANSFER_NICE);
 	mutex_lock(&u->lock);
 	while (!u->stopping) {
-		if (upload_usage_count(u))
+		if (upload_usage_count(u) || indexer_run(u))
 			continue;
 		if (!u->held && u->plan.transfers_out < u->transfers_max + UPLOADER_AHEAD &&
 		    upload_plan_transfer(&u->plan, uploader_now_ms(u), &step))
@@ -528,6 +528,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	u->disk_max = options->disk_max;
 	u->policy = options->policy;
 	u->held = options->held;
+	u->indexer.due_ms = UINT64_MAX;
 	u->report = options->report;
 	u->report_arg = options->report_arg;
 	init_concurrency(u, options->transfers);

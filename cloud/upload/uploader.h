@@ -12,6 +12,7 @@
 #include "cloud/cloud.h"
 #include "cloud/upload/exec.h"
 #include "cloud/upload/gather.h"
+#include "cloud/upload/indexer.h"
 #include "cloud/upload/plan.h"
 #include "cloud/upload/usage.h"
 #include "cloud/upload/window.h"
@@ -62,6 +63,7 @@ struct uploader {
 	struct upload_plan plan;
 	struct upload_census census;
 	struct upload_usage usage;
+	struct upload_indexer indexer;
 };
 
 uint64_t uploader_now_ms(const struct uploader *uploader);

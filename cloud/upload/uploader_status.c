@@ -63,6 +63,19 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 	return -EAGAIN;
 }
 
+/* The data is safe by now, so no outcome of this wait is a failure. */
+static void await_index(struct uploader *u, const struct waiter *w)
+{
+	const uint64_t limit_ms = uploader_now_ms(u) + UPLOADER_INDEX_WAIT_MS;
+	const uint64_t until_ms = w->until_ms < limit_ms ? w->until_ms : limit_ms;
+	/* A running pass may have missed this round. Later passes serve later writes. */
+	const uint64_t passes = u->indexer.passes + 1 + u->indexer.running;
+
+	while (u->indexer.passes < passes && indexer_hurry(u) && !u->stopping &&
+	       uploader_now_ms(u) < until_ms)
+		uploader_wait(u, &u->done, until_ms);
+}
+
 /*
  * Waits until SAFE holds, or a round that began after the call is complete. A waiter starts the
  * next round at once. If that round ends without an unreadable segment, the wait fails.
@@ -90,6 +103,8 @@ static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 		uint64_t look_ms = uploader_now_ms(u) + CALLER_LOOK_MS;
 		uploader_wait(u, &u->done, w.caller && look_ms < w.until_ms ? look_ms : w.until_ms);
 	}
+	if (r == 0 && w.whole)
+		await_index(u, &w);
 	u->committing -= commits;
 	if (--u->waiting == 0)
 		(void)pthread_cond_broadcast(&u->left);
@@ -156,6 +171,14 @@ bool uploader_repairs(struct uploader *u)
 	const bool repairs = upload_audit_repairs(&u->plan);
 	mutex_unlock(&u->lock);
 	return repairs;
+}
+
+bool uploader_hurry_index(struct uploader *u)
+{
+	mutex_lock(&u->lock);
+	const bool pending = indexer_hurry(u);
+	mutex_unlock(&u->lock);
+	return pending;
 }
 
 bool uploader_only_lacks_copies(struct uploader *u)

@@ -100,6 +100,7 @@ static bool resume_ledger(struct uploader *u, struct ledger *ledger)
 	plan->audit.ended_ns = saved->audited_ns;
 	u->usage.counted_ns = saved->counted_ns;
 	u->usage.large = true;
+	indexer_survey_end(u, false);
 	u->census.state = CENSUS_DUE;
 	u->census.after_ms = uploader_now_ms(u) + UPLOAD_AUDIT_MS - audited_ms;
 	return true;
@@ -111,6 +112,7 @@ static void end_census(struct uploader *u, struct ledger *ledger, bool complete)
 {
 	const bool again = u->census.again;
 
+	indexer_survey_end(u, complete);
 	if (complete)
 		u->usage.large = u->census.listed > COVERAGE_SMALL_MAX;
 	if (ledger->state == LEDGER_COUNTING && complete)
@@ -190,6 +192,7 @@ void upload_usage_follow(struct uploader *u, const struct upload_step *step,
 	    result->r == -ENOMEDIUM) {
 		ledger_close(&metering->ledger);
 		u->census = (struct upload_census){.number = u->census.number + 1};
+		u->indexer.surveyed = false;
 		if (step->kind == UPLOAD_RECOVER)
 			u->usage.sweep.state = result->owes_sweep ? SWEEP_OWED : SWEEP_NONE;
 		else if (u->usage.sweep.state != SWEEP_NONE)
@@ -202,8 +205,10 @@ void upload_usage_follow(struct uploader *u, const struct upload_step *step,
 		buf_done(&u->usage.saved_ledger);
 		u->usage.requested = false;
 	}
-	if (step->kind == UPLOAD_MANIFEST && result->r == 0)
+	if (step->kind == UPLOAD_MANIFEST && result->r == 0) {
 		follow_manifest(&u->plan, &metering->ledger);
+		indexer_follow(u);
+	}
 	mutex_unlock(&metering->lock);
 	follow_sweep(u);
 }
@@ -215,7 +220,7 @@ struct listing {
 	struct metering *metering;
 	uint64_t number;
 	char cursor[BLOCK_KEY_MAX + 1]; /* where this attempt began */
-	bool encoded;
+	bool encoded, lists_index;
 	uint64_t tiered; /* such objects so far */
 };
 
@@ -231,6 +236,8 @@ static int count_object(const struct listing *listing, const struct block_entry 
 		struct block_object object;
 		if (upload_audit_object(&u->plan, entry, listing->encoded, &object))
 			upload_sweep_object(&u->usage.sweep, &u->plan, &object);
+		else
+			indexer_survey_key(u, entry->key);
 		if (++u->census.listed > COVERAGE_SMALL_MAX &&
 		    u->census.awaited == AWAITED_IF_SMALL) {
 			u->census.awaited = AWAITED_NOT;
@@ -318,7 +325,9 @@ static int run_census(struct listing *listing, uint64_t newest)
 
 	block_store_status(store, &status);
 	listing->encoded = status.encoded;
-	int r = list_rest(listing, BLOCK_KEY_MANIFESTS);
+	int r = listing->lists_index ? list_rest(listing, BLOCK_KEY_INDEXES) : 0;
+	if (r == 0 || r == -EACCES) /* a policy may permit only the prefixes that a restore needs */
+		r = list_rest(listing, BLOCK_KEY_MANIFESTS);
 	if (r == 0)
 		r = list_rest(listing, BLOCK_KEY_SEGMENTS);
 	return r < 0 ? r : is_chain_broken(store, newest);
@@ -337,8 +346,10 @@ bool upload_usage_count(struct uploader *u)
 	memcpy(listing.cursor, u->census.cursor, sizeof(listing.cursor));
 	if (listing.cursor[0] == '\0') {
 		upload_audit_begin(plan);
+		u->census.lists_index = indexer_survey_begin(u);
 		upload_sweep_clear(&u->usage.sweep);
 	}
+	listing.lists_index = u->census.lists_index;
 	u->census.state = CENSUS_RUNNING;
 	(void)pthread_cond_signal(&u->work);
 	mutex_unlock(&u->lock);
@@ -375,7 +386,10 @@ void upload_usage_audit(struct uploader *u)
 
 uint64_t upload_usage_wake_ms(const struct uploader *u, uint64_t now_ms, uint64_t wake_ms)
 {
-	const uint64_t after_ms = u->census.after_ms;
+	const uint64_t after_ms = u->census.after_ms, index_ms = u->indexer.due_ms;
+
+	if (index_ms > now_ms && index_ms < wake_ms)
+		wake_ms = index_ms;
 	return after_ms > now_ms && after_ms < wake_ms ? after_ms : wake_ms;
 }
 

@@ -33,7 +33,8 @@ struct upload_census {
 		AWAITED_NOT,
 		AWAITED_IF_SMALL,
 		AWAITED_WHOLE
-	} awaited;  /* this attempt, by flushes */
+	} awaited; /* this attempt, by flushes */
+	bool lists_index;
 	bool again; /* an audit was requested while it ran */
 };
 
@@ -62,7 +63,7 @@ void upload_usage_follow(struct uploader *uploader, const struct upload_step *st
 bool upload_usage_count(struct uploader *uploader);
 /* Starts an audit now, for which flushes wait. */
 void upload_usage_audit(struct uploader *uploader);
-/* The earlier of WAKE_MS and the next census. */
+/* The earlier of WAKE_MS and the next census or pass of the indexer. */
 uint64_t upload_usage_wake_ms(const struct uploader *uploader, uint64_t now_ms, uint64_t wake_ms);
 
 /* ---- Without it ---- */

@@ -118,7 +118,8 @@ static void book(struct ledger *ledger, const char *text, uint64_t before, uint6
 		return;
 	if (key.kind == BLOCK_KEY_ROOT)
 		book_manifest(ledger, key.position, before, after);
-	if (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA)
+	if (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA &&
+	    key.kind != BLOCK_KEY_INDEX)
 		return;
 	if (is_archived(ledger, &key.segment) &&
 	    !hash_table_find(&ledger->accounts, &key.segment, sizeof(key.segment))) {

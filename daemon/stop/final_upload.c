@@ -190,6 +190,18 @@ void final_upload_disarm(struct final_upload *upload, bool written_back)
 		store_cloud_on_stop(upload->store->cloud, NULL, NULL);
 }
 
+/* The next mount uploads what is left of the atom index. */
+static void await_index(const struct final_upload *upload, struct uploader *uploader)
+{
+	const uint64_t until_ms = clock_now_ms() + UPLOADER_INDEX_WAIT_MS;
+
+	while (upload->state == FINAL_UPLOAD_RUNNING && !notify_signalled_again() &&
+	       clock_now_ms() < until_ms &&
+	       clock_now_ms() - upload->began_ms < upload->timeout_ms &&
+	       uploader_hurry_index(uploader))
+		clock_sleep_ms(POLL_MS);
+}
+
 void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg), void *arg)
 {
 	struct store *store = upload->store;
@@ -229,6 +241,8 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 		}
 		clock_sleep_ms(POLL_MS);
 	}
+	if (is_last)
+		await_index(upload, uploader);
 }
 
 void final_upload_report(const struct final_upload *upload, struct backlog *ret)

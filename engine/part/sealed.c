@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/leb128.h"
 #include "base/slice.h"
 #include "engine/part/list.h"
 
@@ -340,26 +341,6 @@ static int find_start(const struct sealed *sealed, uint64_t page, uint64_t *ret_
 	return 0;
 }
 
-/* Parses one LEB128 number. -ENODATA truncated; -EBADMSG out of range. */
-static int take_leb128(struct slice *in, uint64_t *ret)
-{
-	uint64_t value = 0;
-
-	for (unsigned i = 0; i < 6; i++) {
-		if (i >= in->size)
-			return -ENODATA;
-		uint8_t byte = in->data[i];
-		value |= (uint64_t)(byte & 0x7f) << (7 * i);
-		if (!(byte & 0x80)) {
-			in->data += i + 1;
-			in->size -= i + 1;
-			*ret = value;
-			return 0;
-		}
-	}
-	return -EBADMSG;
-}
-
 int sealed_frames(const struct sealed *sealed, uint64_t from, struct engine_frame *frames,
 		  size_t count, size_t *ret)
 {
@@ -386,7 +367,7 @@ int sealed_frames(const struct sealed *sealed, uint64_t from, struct engine_fram
 			return r;
 		struct slice in = {.data = window, .size = size};
 		uint64_t payload_size;
-		while (found < count && (r = take_leb128(&in, &payload_size)) == 0) {
+		while (found < count && (r = leb128_take(&in, &payload_size)) == 0) {
 			if (offset >= from)
 				frames[found++] = (struct engine_frame){.offset = offset,
 									.size = payload_size};

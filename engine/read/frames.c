@@ -1,6 +1,6 @@
 /*
- * Finds and lists a segment's atoms: by the index of a sealed part, or by following frame headers
- * from the first frame of a page or block, or from a nearer mark (frame_marks.h).
+ * Finds and lists a segment's atoms: by the index of a sealed part or of the remote, or by following
+ * frame headers from the first frame of a page or block, or from a nearer mark (frame_marks.h).
  *
  * A lost header ends the listing, unless an index predates the loss. Later atoms are then found only
  * by their pointers.
@@ -9,15 +9,20 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/root_history.h"
 #include "engine/core.h"
 #include "engine/follow.h"
 
-enum { WALK_WINDOW = 4096 };
+enum { WALK_WINDOW = 4096, BOUNDARIES_AT_ONCE = 128 };
+
+/* A lookup does not fetch the remote's index, so that cached atoms stay readable in an outage. */
+enum walk_purpose { WALK_LOOKUP, WALK_LIST };
 
 /* Reads frame headers one after the other, through a window of the stream. */
 struct walk {
 	struct engine *e;
 	struct engine_segment *segment;
+	enum walk_purpose purpose;
 	uint64_t window_at;
 	size_t window_size;
 	uint8_t window[WALK_WINDOW];
@@ -137,7 +142,7 @@ static struct part *part_from(struct engine_segment *segment, uint64_t from, siz
 	return found;
 }
 
-/* ---- Segments without an index: inherited, or corrupt ---------------------------------------- */
+/* ---- Segments without a local index: inherited, or corrupt ----------------------------------- */
 
 /* A frame offset at or before FROM to scan from: a nearby mark, or else the reader's hint. */
 static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
@@ -166,18 +171,58 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 	return 0;
 }
 
-/* Lists frames by following their headers, when the index is absent or corrupt. */
-static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame *frames,
-			  size_t count, size_t *ret)
+bool engine_is_indexable(struct engine_segment *segment)
+{
+	return !engine_class_is_tree(segment->class) && !uuid_is_root_batch(&segment->uuid) &&
+	       !(segment->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&segment->uuid)) &&
+	       !damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, NULL);
+}
+
+/*
+ * Lists frames as far as the remote's index has them, and advances WANTED->from past them. Returns
+ * whether that offset is then known to be a boundary between frames.
+ */
+static bool remote_frames(struct remote_reader *reader, struct remote_frames *wanted,
+			  struct engine_frame *frames, size_t count, size_t *ret)
+{
+	uint64_t offsets[BOUNDARIES_AT_ONCE];
+	bool known = false;
+
+	while (reader->ops->optional.boundaries && *ret < count && wanted->from < wanted->length) {
+		const size_t left = count - *ret;
+		const size_t n = reader->ops->optional.boundaries(
+			reader, wanted, offsets,
+			left < BOUNDARIES_AT_ONCE ? left + 1 : BOUNDARIES_AT_ONCE);
+		if (n == 0 || offsets[n - 1] == wanted->from)
+			break;
+		for (size_t i = 0; i + 1 < n; i++)
+			frames[(*ret)++] = (struct engine_frame){
+				.offset = offsets[i],
+				.size = offsets[i + 1] - offsets[i] - ENGINE_FRAME_HEADER_SIZE};
+		wanted->from = offsets[n - 1];
+		known = true;
+	}
+	return known;
+}
+
+/* Follows the headers of those frames that the remote's index lacks. */
+static int unindexed_frames(struct walk *walk, uint64_t from, struct engine_frame *frames,
+			    size_t count, size_t *ret)
 {
 	struct engine_segment *segment = walk->segment;
+	struct remote_reader *reader = walk->e->options.reader;
 	uint64_t offset;
 
 	segment_lock(segment);
-	uint64_t length = segment->length;
+	const uint64_t length = segment->length;
+	struct remote_frames wanted = {segment->uuid, segment->created_ns, length, from,
+				       .may_fetch = walk->purpose == WALK_LIST};
 	segment_unlock(segment);
 	if (from >= length || count == 0)
 		return 0;
+	if (reader && !engine_is_local(segment) && engine_is_indexable(segment) &&
+	    remote_frames(reader, &wanted, frames, count, ret))
+		return walk_frames(walk, wanted.from, length, wanted.from, frames, count, ret);
 	int r = remote_frame_before(walk, from, &offset);
 	return r < 0 ? r : walk_frames(walk, offset, length, from, frames, count, ret);
 }
@@ -191,10 +236,10 @@ static bool lacks_index(struct engine_segment *segment)
 }
 
 /* The last frame may be incomplete, and those after a lost range may be spurious. */
-static int list_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
-		       struct engine_frame *frames, size_t count, size_t *ret)
+static int list_frames(struct engine *e, struct engine_segment *segment, enum walk_purpose purpose,
+		       uint64_t from, struct engine_frame *frames, size_t count, size_t *ret)
 {
-	struct walk walk = {.e = e, .segment = segment};
+	struct walk walk = {.e = e, .segment = segment, .purpose = purpose};
 	size_t n = 0;
 
 	*ret = 0;
@@ -220,7 +265,7 @@ static int list_frames(struct engine *e, struct engine_segment *segment, uint64_
 	    ((r == -EBADMSG || r == -EIO) &&
 	     (e->options.others || segment_parts_are_copies(segment)))) {
 		n = 0;
-		r = follow_headers(&walk, from, frames, count, &n);
+		r = unindexed_frames(&walk, from, frames, count, &n);
 	}
 	*ret = n;
 	return r;
@@ -239,7 +284,7 @@ static int find_spurious(struct engine *e, struct engine_segment *segment, uint6
 		struct engine_frame frame = {0};
 		size_t n;
 
-		int r = list_frames(e, segment, from, &frame, 1, &n);
+		int r = list_frames(e, segment, WALK_LOOKUP, from, &frame, 1, &n);
 		if (r < 0)
 			return r;
 		const bool predates_loss = frame.size > 0 && frame.offset >= lost.from &&
@@ -252,13 +297,13 @@ static int find_spurious(struct engine *e, struct engine_segment *segment, uint6
 	return 0;
 }
 
-int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
-		  struct engine_frame *frames, size_t count, size_t *ret)
+static int whole_frames(struct engine *e, struct engine_segment *segment, enum walk_purpose purpose,
+			uint64_t from, struct engine_frame *frames, size_t count, size_t *ret)
 {
 	size_t n;
 
 	*ret = 0;
-	int r = list_frames(e, segment, from, frames, count, &n);
+	int r = list_frames(e, segment, purpose, from, frames, count, &n);
 	if (r < 0 || n == 0)
 		return r;
 	uint64_t end = frames[n - 1].offset + ENGINE_FRAME_HEADER_SIZE;
@@ -277,6 +322,12 @@ int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t fro
 		n--;
 	*ret = n;
 	return 0;
+}
+
+int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
+		  struct engine_frame *frames, size_t count, size_t *ret)
+{
+	return whole_frames(e, segment, WALK_LIST, from, frames, count, ret);
 }
 
 static bool segment_is_damaged(struct engine_segment *segment)
@@ -312,7 +363,7 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 	uint64_t size;
 	size_t n;
 
-	int r = engine_frames(e, segment, offset, &frame, 1, &n);
+	int r = whole_frames(e, segment, WALK_LOOKUP, offset, &frame, 1, &n);
 	if (r < 0)
 		return r;
 	/* Past the point where corruption truncated a segment, absence is unknown. */
@@ -329,6 +380,23 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 	if (r < 0)
 		return r == -ENODATA ? -ENOENT : r;
 	*ret = frame;
+	return 0;
+}
+
+int engine_frame_size_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
+			 struct engine_frame *ret)
+{
+	struct engine_frame frame;
+	size_t n = 0;
+
+	if (!engine_is_local(segment) && engine_is_indexable(segment)) {
+		const int r = whole_frames(e, segment, WALK_LOOKUP, offset, &frame, 1, &n);
+		if (r < 0)
+			return r;
+	}
+	if (n == 0 || frame.offset != offset)
+		return engine_frame_at(e, segment, offset, ret);
+	*ret = (struct engine_frame){.offset = offset, .size = frame.size};
 	return 0;
 }
 

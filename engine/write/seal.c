@@ -21,10 +21,11 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
+#include "base/leb128.h"
 #include "base/slice.h"
 #include "engine/part/scan.h"
 
-enum { INDEX_WRITE_SIZE = 64 << 10, LEB128_MAX = 6 };
+enum { INDEX_WRITE_SIZE = 64 << 10 };
 
 struct sealing {
 	const struct seal_request *request;
@@ -86,10 +87,7 @@ static void on_frame(void *arg, uint64_t offset, uint64_t size)
 	}
 
 	uint8_t leb128[LEB128_MAX];
-	size_t n = 0;
-	for (; size >= 0x80; size >>= 7)
-		leb128[n++] = (uint8_t)(size | 0x80);
-	leb128[n++] = (uint8_t)size;
+	const size_t n = leb128_store(leb128, size);
 	int r = index_append(s, leb128, n);
 	if (r < 0 && s->error == 0)
 		s->error = r;

@@ -38,8 +38,8 @@
 struct atom {
 	enum node_kind kind;
 	struct engine_segment *segment;
-	struct engine_frame frame;
-	bool stable; /* see segment_file_is_stable() */
+	struct engine_frame frame; /* only NODE_ATOM_JSON is sure to have its format */
+	bool stable;               /* see segment_file_is_stable() */
 	mode_t mode;
 	uint64_t created_ns;
 };
@@ -81,7 +81,9 @@ static void explain_read_error(struct fs_request *request, struct engine_segment
 MUST_CHECK static int atom_find(struct fs_request *request, struct engine_segment *segment,
 				enum node_kind kind, uint64_t offset, struct atom *ret)
 {
-	int r = engine_frame_at(request->engine, segment, offset, &ret->frame);
+	int r = kind == NODE_ATOM_JSON
+			? engine_frame_at(request->engine, segment, offset, &ret->frame)
+			: engine_frame_size_at(request->engine, segment, offset, &ret->frame);
 	if (r == -EIO || r == -EBADMSG)
 		explain_read_error(request, segment, offset);
 	if (r < 0)

@@ -7,6 +7,7 @@
  * The valid keys, below the backend's prefix (cloud/backend/block_key.h):
  *   wal/<uuid>/<position>              a block: position of its first byte, 20 digits
  *   wal/<uuid>/<position>+<from>-<to>  a delta: bytes [from, to) after position, 10 digits each
+ *   index/<uuid>/<end>                 where atoms begin, up to that offset, 20 digits
  *   roots/<n>                          a manifest: its number, 20 digits
  *   owner                              the store that uploads here
  *   probes/<n>                         a short-lived test of the server

@@ -40,6 +40,14 @@ struct remote_window {
 	uint64_t unit;     /* ranges should end at a multiple of it */
 };
 
+/* The frames of a segment from an offset on. */
+struct remote_frames {
+	struct uuid segment;
+	uint64_t created_ns, length; /* of the segment */
+	uint64_t from;
+	bool may_fetch; /* otherwise the answer comes from memory */
+};
+
 struct remote_reader_ops {
 	/*
 	 * Reads up to SIZE verified bytes; RET is short only at the known end of the segment.
@@ -85,6 +93,13 @@ struct remote_reader_ops {
 			int (*read_exact)(struct remote_reader *reader, const struct uuid *segment,
 					  bool unverified, void *data, size_t size, uint64_t offset,
 					  size_t *ret, struct reterr *err);
+			/*
+			 * Optional. Lists the next boundaries between frames from an index, without
+			 * a gap. Returns their number, at most COUNT; 0: they are unknown.
+			 */
+			size_t (*boundaries)(struct remote_reader *reader,
+					     const struct remote_frames *wanted, uint64_t *offsets,
+					     size_t count);
 		} optional;
 	};
 };

@@ -236,6 +236,13 @@ struct segment_source_ops {
 
 	/* Optional: the disk space that parts last used before TIME_NS should yield to the cache. */
 	uint64_t (*cache_claim)(struct segment_source *source, uint64_t time_ns);
+
+	/*
+	 * Optional. Lists the offsets of the next complete atoms at or after FROM, and the end of the
+	 * last. Returns their number, from 2 to COUNT; 0: there are none, or this disk cannot tell.
+	 */
+	size_t (*boundaries)(struct segment_source *source, const struct uuid *segment,
+			     uint64_t from, uint64_t *offsets, size_t count);
 };
 
 #define SOURCE_SUMMARY_MAX ((size_t)64 << 20)

@@ -12,6 +12,7 @@
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/history.h"
+#include "engine/locate.h"
 #include "engine/resident.h"
 #include "engine/retention.h"
 #include "engine/tier.h"
@@ -299,6 +300,26 @@ static int source_first_frame(struct segment_source *source, const struct uuid *
 	return 0;
 }
 
+static size_t source_boundaries(struct segment_source *source, const struct uuid *uuid,
+				uint64_t from, uint64_t *offsets, size_t count)
+{
+	enum { BATCH = 512 };
+	struct engine *e = engine_of(source);
+	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
+	struct engine_frame frames[BATCH];
+	size_t n = 0;
+
+	if (!segment || !engine_is_indexable(segment) ||
+	    engine_bytes_in(segment, ENGINE_ABSENT) > 0 ||
+	    engine_frames(e, segment, from, frames, count <= BATCH ? count - 1 : BATCH, &n) < 0 ||
+	    n == 0)
+		return 0;
+	for (size_t i = 0; i < n; i++)
+		offsets[i] = frames[i].offset;
+	offsets[n] = frames[n - 1].offset + ENGINE_FRAME_HEADER_SIZE + frames[n - 1].size;
+	return n + 1;
+}
+
 static int source_lost(struct segment_source *source, struct segment_ranges *ret)
 {
 	return engine_damage_list(engine_of(source), ENGINE_DAMAGE_LOST, ret);
@@ -522,6 +543,7 @@ static const struct segment_source_ops source_ops = {
 	.here = source_here,
 	.sums = source_sums,
 	.first_frame = source_first_frame,
+	.boundaries = source_boundaries,
 	.listen = source_listen,
 	.journal_load = source_journal_load,
 	.journal_append = source_journal_append,

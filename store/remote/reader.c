@@ -94,6 +94,20 @@ static int reader_frame_before(struct remote_reader *reader, const struct uuid *
 		     : cloud->blocks->ops->frame_before(cloud->blocks, segment, offset, ret, err);
 }
 
+static size_t reader_boundaries(struct remote_reader *reader, const struct remote_frames *wanted,
+				uint64_t *offsets, size_t count)
+{
+	struct store_cloud *cloud = cloud_of(reader);
+	struct reterr err = {0}; /* the read of the headers reports it */
+
+	if (wanted->may_fetch)
+		waiting_begin();
+	if (wanted->may_fetch ? store_cloud_connect(cloud, &err) < 0
+			      : !atomic_load(&cloud->connected))
+		return 0;
+	return cloud->blocks->ops->optional.boundaries(cloud->blocks, wanted, offsets, count);
+}
+
 static int reader_next_piece(struct remote_reader *reader, const struct uuid *segment,
 			     uint64_t offset, uint64_t *ret, struct reterr *err)
 {
@@ -129,7 +143,8 @@ const struct remote_reader_ops store_cloud_reader_ops = {
 		     .next_piece = reader_next_piece,
 		     .prefetch = reader_prefetch,
 		     .window = reader_window,
-		     .read_exact = reader_read_exact},
+		     .read_exact = reader_read_exact,
+		     .boundaries = reader_boundaries},
 };
 
 struct remote_reader *store_cloud_reader(struct store_cloud *cloud)

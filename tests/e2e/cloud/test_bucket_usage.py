@@ -27,7 +27,7 @@ def check_usage(store, mnt, at=None, history=True):
     def agrees():
         live, old = usage(mnt)
         removed = stored(store, "wal/") - stored(store, *(f"wal/{name}/" for name in os.listdir((at or store) / "segments")))
-        if live is None or live + old != stored(store, "wal/", "roots/"):
+        if live is None or live + old != stored(store, "wal/", "roots/", "index/"):
             return False
         return 0 < removed <= old < removed + stored(store, "roots/") if history else old == removed == 0
 
@@ -80,7 +80,7 @@ def test_after_a_take_over_only_the_new_owner_knows():
         with store.clone("--take-over") as clone, clone.mount(QUICK) as new:
             write(new / "more", random_bytes(BLOCK), sync=True)
             flush(new)
-            wait_for(lambda: (now := usage(new)) != UNKNOWN and sum(now) == stored(store, "wal/", "roots/"), "the bucket's size")
+            wait_for(lambda: (now := usage(new)) != UNKNOWN and sum(now) == stored(store, "wal/", "roots/", "index/"), "the bucket's size")
             check(usage(new)[1] >= before[1], "the new owner lacks the history")
         with store.mount() as old:
             wait_for(state_is(old, "fenced"), "the fence")

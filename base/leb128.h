@@ -1,0 +1,40 @@
+/* Unsigned LEB128 numbers below 2^42, which is enough for the size of any frame. */
+#ifndef PROTOFS_BASE_LEB128_H
+#define PROTOFS_BASE_LEB128_H
+
+#include "base/slice.h"
+
+enum { LEB128_MAX = 6 };
+
+/* Returns the number of bytes. */
+static inline size_t leb128_store(uint8_t out[static LEB128_MAX], uint64_t value)
+{
+	size_t n = 0;
+
+	for (; value >= 0x80 && n < LEB128_MAX - 1; value >>= 7)
+		out[n++] = (uint8_t)(value | 0x80);
+	out[n++] = (uint8_t)value;
+	return n;
+}
+
+/* -ENODATA truncated; -EBADMSG out of range. */
+MUST_CHECK static inline int leb128_take(struct slice *in, uint64_t *ret)
+{
+	uint64_t value = 0;
+
+	for (unsigned i = 0; i < LEB128_MAX; i++) {
+		if (i >= in->size)
+			return -ENODATA;
+		uint8_t byte = in->data[i];
+		value |= (uint64_t)(byte & 0x7f) << (7 * i);
+		if (!(byte & 0x80)) {
+			in->data += i + 1;
+			in->size -= i + 1;
+			*ret = value;
+			return 0;
+		}
+	}
+	return -EBADMSG;
+}
+
+#endif
