@@ -215,7 +215,8 @@ static int check_chunks(struct fsck *f, struct fsck_segment *segment, const stru
 				    !segment_ranges_find(&f->damage.corrupt, &check.chunk, NULL))
 			continue;
 		if (!check.local && !f->options.reader) {
-			f->result.bytes_unverified += size;
+			f->result.bytes_unverified +=
+				size - fsck_check_download(f, segment, &check.chunk);
 			continue;
 		}
 		r = sealed_page_checksum(sealed, i, &check.wanted);

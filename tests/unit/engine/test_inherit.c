@@ -893,6 +893,30 @@ START_TEST(an_old_download_is_converted_without_the_bucket)
 }
 END_TEST
 
+static void count_finding(void *count, const struct reterr *finding, bool fixed)
+{
+	ck_assert(!fixed && strstr(finding->text, "/download"));
+	++*(int *)count;
+}
+
+START_TEST(fsck_verifies_an_old_download)
+{
+	make_remote_run((enum engine_location)_i);
+	close_engine();
+	for (int corrupt = 0; corrupt < 2; corrupt++) {
+		int findings = 0;
+		const struct engine_fsck_options options = {
+			.deep = true, .found = count_finding, .arg = &findings};
+		struct engine_fsck_result result;
+
+		write_old_download(!corrupt);
+		ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+		ck_assert_int_eq(findings, corrupt);
+		ck_assert_int_eq(result.bytes_unverified > 0, corrupt);
+	}
+}
+END_TEST
+
 START_TEST(a_corrupt_old_download_stays_until_the_bucket_has_replaced_it)
 {
 	make_remote_run((enum engine_location)_i);
@@ -1052,6 +1076,8 @@ int main(void)
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);
 	tcase_add_test(tcase, an_evicted_part_returns_through_a_power_cut);
 	tcase_add_loop_test(tcase, an_old_download_is_converted_without_the_bucket, ENGINE_EVICTED,
+			    ENGINE_ABSENT + 1);
+	tcase_add_loop_test(tcase, fsck_verifies_an_old_download, ENGINE_EVICTED,
 			    ENGINE_ABSENT + 1);
 	tcase_add_loop_test(tcase, a_corrupt_old_download_stays_until_the_bucket_has_replaced_it,
 			    ENGINE_EVICTED, ENGINE_ABSENT + 1);
