@@ -21,6 +21,10 @@ MUST_CHECK int engine_follow_segment(struct engine *e, const struct engine_inher
 MUST_CHECK int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool keep,
 				    struct reterr *err);
 
+/* Records for good that this clone was once the owner. */
+MUST_CHECK int engine_mark_former_owner(struct engine *e, struct reterr *err);
+bool engine_is_former_owner(struct engine *e);
+
 /* Like COUNT calls of engine_inherit(), but with a few flushes in all. After a failure some may exist. */
 MUST_CHECK int engine_inherit_all(struct engine *e, const struct engine_inherited *inherited,
 				  size_t count, struct reterr *err);

@@ -33,6 +33,8 @@ enum {
 #define SUPERBLOCK_COMPAT_FIXED ((uint64_t)4)
 /* A released store that is the owner only for a repair. */
 #define SUPERBLOCK_COMPAT_REPAIR ((uint64_t)8)
+/* A clone that was once the owner, although its lineage does not name it. Permanent. */
+#define SUPERBLOCK_COMPAT_FORMER_OWNER ((uint64_t)16)
 #define SUPERBLOCK_RO_COMPAT_CLONE ((uint64_t)1) /* a clone, not taken over */
 #define SUPERBLOCK_RO_COMPAT_KNOWN SUPERBLOCK_RO_COMPAT_CLONE
 /* Parts may be evicted; an older version would consider them lost. */

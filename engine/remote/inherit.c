@@ -140,6 +140,17 @@ static int check_follows(struct engine *e, struct reterr *err)
 	return engine_check_running(e, err);
 }
 
+int engine_mark_former_owner(struct engine *e, struct reterr *err)
+{
+	const int r = check_follows(e, err);
+	return r < 0 ? r : superblock_require(e, SUPERBLOCK_COMPAT_FORMER_OWNER, 0, 0, err);
+}
+
+bool engine_is_former_owner(struct engine *e)
+{
+	return superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_FORMER_OWNER;
+}
+
 /* Owns SEALING. */
 static int record_inherited(void *arg)
 {

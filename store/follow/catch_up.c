@@ -183,24 +183,46 @@ static struct attach_store store_of(const struct catch_up *clone)
 				     .root_seq = stats.roots_last};
 }
 
+static bool is_in_lineage(const struct attach_store *store)
+{
+	for (size_t i = 0; i < store->lineage.count; i++)
+		if (uuid_equal(&store->lineage.writers[i].id, &store->uuid))
+			return true;
+	return false;
+}
+
+/*
+ * No lineage names an owner of version 0.5.0, so only its segments tell, and catching up erases that
+ * sign. A store without a lineage is of that version, in which a clone downloaded only metadata.
+ */
+static int remember_ownership(struct engine *engine, const struct attach_store *store,
+			      struct reterr *err)
+{
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+
+	if (engine_is_former_owner(engine))
+		return 0;
+	while ((segment = engine_segment_next(engine, info.number))) {
+		engine_segment_info(engine, segment, &info);
+		const bool is_data = info.class != ENGINE_CLASS_TREE_LOG &&
+				     info.class != ENGINE_CLASS_TREE_RUN;
+		if (engine_is_own(segment) || (store->lineage.count == 0 && is_data &&
+					       engine_bytes_in(segment, ENGINE_LOCAL) > 0))
+			return engine_mark_former_owner(engine, err);
+	}
+	return 0;
+}
+
 /*
  * A former owner guards its data against a later owner's losses, whereas a full clone mirrors them.
- * A lineage cannot tell if it is empty or has forgotten writers, and lacks those of 0.5.0.
+ * A lineage cannot tell if it is empty or has forgotten writers.
  */
 static bool may_have_owned(struct engine *engine, const struct attach_store *store)
 {
-	const struct lineage *lineage = &store->lineage;
-
-	if (store->released || lineage->count == 0 || lineage->count == LINEAGE_WRITERS_MAX)
-		return true;
-	for (size_t i = 0; i < lineage->count; i++)
-		if (uuid_equal(&lineage->writers[i].id, &store->uuid))
-			return true;
-	for (struct engine_segment *segment = engine_segment_next(engine, 0); segment;
-	     segment = engine_segment_next(engine, engine_segment_number(segment)))
-		if (engine_is_own(segment))
-			return true;
-	return false;
+	return store->released || store->lineage.count == 0 ||
+	       store->lineage.count == LINEAGE_WRITERS_MAX || is_in_lineage(store) ||
+	       engine_is_former_owner(engine);
 }
 
 /* Moves the position before the state, so that the clone never shows more than it has recorded. */
@@ -220,7 +242,9 @@ static int advance(struct catch_up *clone, const struct manifest_chain *chain, s
 	r = attach_explain(&store, &bucket, attach_decide(&store, &bucket, clone->intent), err);
 	if (r < 0)
 		clone->applied = 0; /* another manifest may come to have its number */
-	else if (chain->newest.lost.count > 0 && may_have_owned(clone->engine, &store))
+	else if ((clone->applied == 0 || chain->newest.lost.count > 0) && !is_in_lineage(&store))
+		r = remember_ownership(clone->engine, &store, err);
+	if (r >= 0 && chain->newest.lost.count > 0 && may_have_owned(clone->engine, &store))
 		r = local_data_check_lost(clone->engine, &chain->newest.lost, err);
 	return r < 0 || next.n == store.position.n ? r : position_save(clone->path, &next, err);
 }

@@ -10,7 +10,7 @@ from cloud_lib import BLOCK, QUICK, flush
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
 from lib import (append, check, check_eq, flip, frame, new_uuid, protofs, put, random_bytes, read, refused, stats,
-                 wait_for, write)
+                 wait_for, write, xxh3)
 
 CLAIM = "claim,stop_timeout=120s"
 NAMES = [f"{n:0200}" for n in range(500)]  # a smaller run would be rewritten, not downloaded
@@ -128,7 +128,17 @@ def test_an_update_of_a_full_clone_keeps_what_it_has():
                 check_eq([read(there / "file"), read(there / segment)], [b"".join(pieces)] * 2, "the contents")
 
 
-def test_a_loss_in_the_bucket_stops_a_former_owner_but_not_a_full_clone():
+def leave_lineage(url, store):
+    """As if STORE had been the first owner under 0.5.0: it has no lineage, and then gets one that omits it."""
+    os.unlink(store / "lineage")
+    protofs("clone", url, store.dir)
+    filesystem, _, *later = read(store / "lineage").splitlines()[0].split()
+    line = b" ".join([filesystem, *later])
+    write(store / "lineage", line + f"\n{xxh3(line)}\n".encode())
+
+
+@pytest.mark.parametrize("in_lineage", [True, False])
+def test_a_loss_in_the_bucket_stops_a_former_owner_but_not_a_full_clone(in_lineage):
     with clouded() as first:
         url, segment = first.cloud.url, new_uuid()
         with first.mount(CLAIM) as mnt:
@@ -136,6 +146,8 @@ def test_a_loss_in_the_bucket_stops_a_former_owner_but_not_a_full_clone():
         with cloned(first) as second, second.mount(CLAIM) as mnt:
             write(mnt / "file", b"old")
         protofs("clone", url, first.dir)  # its segment is now inherited, like that of a clone
+        if not in_lineage:
+            leave_lineage(url, first)
         with cloned(first, "--full") as clone:
             for path in glob.glob(f"{first.cloud.dir}/**/*{segment}/*", recursive=True):
                 os.unlink(path)
