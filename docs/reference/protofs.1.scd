@@ -996,7 +996,7 @@ Segments, atoms and roots have read-only extended attributes:
 |  _user.protofs.encrypted_
 :  on the top directory, unlisted: 1 if the store encrypts its bucket, otherwise 0
 
-In a clone or after a take-over, listing _atoms/<uuid>/_ downloads that segment. Add *fuse.protofs* to PRUNEFS in
+In a clone or after a take-over, listing _atoms/<uuid>/_ downloads the atoms that the bucket's index lacks. Add *fuse.protofs* to PRUNEFS in
 _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* and its own *fsid=*.
 
 # ENVIRONMENT
