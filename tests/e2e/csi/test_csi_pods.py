@@ -82,7 +82,7 @@ def test_an_evicted_pod_reports_an_outage_and_ends_only_after_the_release(cluste
     call = node.begin("NodeUnpublishVolume", **app.target)
     wait_for(lambda: annotations.get(AUTOSCALER + "safe-to-evict") == "false", "the node to be held")
     node.kill()
-    assert call.exception() and annotations[AUTOSCALER + "daemonset-pod"] == "false" and pod["status"] == {}
+    assert call.code().name != "OK" and annotations[AUTOSCALER + "daemonset-pod"] == "false" and pod["status"] == {}
     server.clear()
     node.start()
     wait_for(lambda: not node.pods(), "the pod to end")

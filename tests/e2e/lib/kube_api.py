@@ -92,7 +92,8 @@ class KubeApi(http.server.ThreadingHTTPServer):
 
     def collect(self, path: str, pod: dict) -> None:
         """A deleted pod disappears once it has ended."""
-        if "deletionTimestamp" in pod["metadata"] and pod["status"].get("phase") in ("Succeeded", "Failed"):
+        ended = pod["status"].get("phase") in ("Succeeded", "Failed")
+        if ended and "deletionTimestamp" in pod["metadata"] and self.objects.get(path) is pod:
             self.objects.pop(path, None)
 
     def answer(self, method, path, query, body):
