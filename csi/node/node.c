@@ -455,7 +455,7 @@ static bool is_released(const void *paths)
 int node_supervise(const struct csi_config *config, const char *key, bool detach, int stop_fd,
 		   struct reterr *err)
 {
-	struct store_paths paths;
+	struct store_paths paths = {0};
 
 	stores_paths(config, key, &paths);
 	const struct supervisor_options options = {.program = config->program,
