@@ -3,7 +3,7 @@ groups:
   - name: protofs
     rules:
       - alert: ProtofsDown
-        expr: up == 0 and on (job, instance) last_over_time(protofs_health{state="ok"}[1d])
+        expr: up{csi_volume_state!="releasing"} == 0 and on (job, instance) last_over_time(protofs_health{state="ok"}[1d])
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -55,6 +55,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The upload or the replica is {{ $value | humanizeDuration }} behind. See .ctl/upload.
+
+      # A Kubernetes volume serves no metrics during its last upload. The scrape configuration sets these labels.
+      - alert: ProtofsVolumeNotReleased
+        expr: up{csi_volume_state="releasing"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Node {{ $labels.node }} has not finished uploading the claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }}.
+            Keep the node, and see the log of the volume's pod.
 
       - alert: ProtofsBucketDamaged
         expr: protofs_cloud_unrepaired > 0

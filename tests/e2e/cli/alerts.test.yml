@@ -36,6 +36,21 @@ tests:
           - exp_labels: {instance: bad, severity: critical}
             exp_annotations: {summary: "64kiB are corrupt. `protofs status -v` names the files."}
 
+  - name: Kubernetes volumes
+    interval: 5m
+    input_series:
+      - {series: 'protofs_health{instance="bad", state="ok"}', values: '1 stale'}
+      - {series: 'up{instance="bad", csi_volume_state="releasing", node="n", namespace="a", persistentvolumeclaim="b"}', values: '_ 0x11'}
+      - {series: 'up{instance="just_stopped", csi_volume_state="releasing"}', values: '_x11 0 0'}
+      - {series: 'up{instance="mounted"}', values: '1x12'}
+    alert_rule_test:
+      - {alertname: ProtofsDown, eval_time: 1h, exp_alerts: []}
+      - alertname: ProtofsVolumeNotReleased
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: warning, csi_volume_state: releasing, node: n, namespace: a, persistentvolumeclaim: b}
+            exp_annotations: {summary: "Node n has not finished uploading the claim a/b. Keep the node, and see the log of the volume's pod."}
+
   - name: scrub and audit
     interval: 5m
     input_series:
