@@ -87,6 +87,7 @@ struct file_streams {
 		uint64_t served;       /* bytes */
 		uint64_t announced;    /* the end of its window */
 		uint64_t refill_at;    /* for NEXT; UINT64_MAX while a thread refills the window */
+		bool contiguous;       /* its window has at most two runs */
 		bool ended;            /* NEXT is the end of the file */
 	} slots[FILE_STREAMS_MAX];
 	uint64_t reads;

@@ -242,11 +242,17 @@ static void refill(struct file_table *files, const struct file_request *read,
 		walk.at = read->offset; /* the read can share a request with the window */
 		walk.window.size += read->size;
 	}
+	const uint64_t start = walk.at;
+	if (seen->contiguous && seen->announced > start) { /* that part costs just its size */
+		walk.cost = seen->announced - start;
+		walk.at = seen->announced;
+	}
 	const uint64_t walked = walk.window.size > 0 ? walk_extents(&walk) : 0;
 	const uint64_t reached = walked > seen->next ? walked : seen->next;
 	mutex_lock(&files->lock);
 	if (stream->serial == seen->serial) {
 		stream->announced = reached > seen->announced ? reached : seen->announced;
+		stream->contiguous = walk.cost <= reached - start + 2 * walk.window.run_cost;
 		stream->refill_at = seen->next + (reached - seen->next) / REFILL_PART;
 	}
 	mutex_unlock(&files->lock);
