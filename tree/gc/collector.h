@@ -84,7 +84,8 @@ struct collector {
 	atomic_ullong live;     /* RUNS_SIZE plus an upper bound on the bytes to which runs point */
 	atomic_ullong largest;  /* the most of those in one local segment */
 	atomic_ullong promised; /* upper bound on the holes that fallocate has granted */
-	atomic_ullong backed_max; /* of those, the most that take disk space if the store evicts */
+	/* If the store evicts: those of thin promises, and the most of the others that take disk space. */
+	atomic_ullong thin, backed_max;
 	atomic_bool promised_zeros; /* promise_zeros() has added to it since the last recount */
 	atomic_ullong claimed;      /* bytes that the current step has yet to copy */
 	atomic_ullong reclaimable;  /* garbage that the last collection did not need to free */
@@ -360,8 +361,8 @@ MUST_CHECK bool quota_retry(struct collector *gc, bool *retried, int *result);
 int64_t free_space_for(struct collector *gc, enum space_use use);
 /* Checks the disk, and renews the credit that free_space_debit() spends. -ENOSPC. */
 MUST_CHECK int free_space_check(struct collector *gc, enum space_use use, uint64_t size);
-/* The same for a promise of SIZE more bytes. */
-MUST_CHECK int free_space_check_promise(struct collector *gc, uint64_t size);
+/* The same for a promise of SIZE more bytes. Sets *THIN if only eviction can make room for them. */
+MUST_CHECK int free_space_check_promise(struct collector *gc, uint64_t size, bool *thin);
 bool free_space_debit(struct collector *gc, uint64_t size);
 bool free_space_is_exhausted(struct collector *gc);
 bool free_space_fits_checkpoint(struct collector *gc);

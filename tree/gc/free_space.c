@@ -41,11 +41,16 @@ static uint64_t victims_size(struct collector *gc, uint64_t total)
 	return segment + size_max(segment, size_min(atomic_load(&gc->largest), total / 8));
 }
 
+static uint64_t thick_size(struct collector *gc)
+{
+	return size_minus(atomic_load(&gc->promised), atomic_load(&gc->thin));
+}
+
 /* The promised bytes that have disk space. If the store evicts, that makes room for the rest. */
 static uint64_t backed_size(struct collector *gc)
 {
-	return size_min(atomic_load(&gc->promised),
-			engine_evicts(gc->engine) ? atomic_load(&gc->backed_max) : UINT64_MAX);
+	return engine_evicts(gc->engine) ? size_min(thick_size(gc), atomic_load(&gc->backed_max))
+					 : atomic_load(&gc->promised);
 }
 
 /* With the metadata and checksum tables that the promised bytes will need. */
@@ -75,30 +80,37 @@ static int64_t spare_for(struct collector *gc, enum space_use use)
 	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor;
 }
 
-/* If the promises and MORE bytes fit the disk, they get their space. Otherwise half stays for other files. */
-static void back_promises(struct collector *gc, uint64_t more)
+/*
+ * Gives the promises and MORE bytes their space, or returns false. If those of an earlier mount do not
+ * fit, as on a smaller disk, half of the space stays for other files.
+ */
+static bool back_promises(struct collector *gc, uint64_t more)
 {
-	const int64_t left = (int64_t)backed_size(gc) + spare_for(gc, USE_GROWTH);
+	const uint64_t backed = backed_size(gc);
+	const int64_t left =
+		(int64_t)(backed + engine_cache_borrowed(gc->engine)) + spare_for(gc, USE_GROWTH);
 	const uint64_t room = left > 0 ? (uint64_t)left : 0;
+	const bool fits = thick_size(gc) + more <= room;
 
-	atomic_store(&gc->backed_max, atomic_load(&gc->promised) + more <= room ? room : room / 2);
+	if (fits || backed == 0)
+		atomic_store(&gc->backed_max, thick_size(gc) <= room ? room : room / 2);
+	return fits;
 }
 
 int64_t free_space_for(struct collector *gc, enum space_use use)
 {
-	/* For promises that an earlier mount has made. */
-	if (atomic_load(&gc->promised) > 0 && backed_size(gc) == 0)
-		back_promises(gc, 0);
+	if (thick_size(gc) > 0 && backed_size(gc) == 0)
+		(void)back_promises(gc, 0);
 	return spare_for(gc, use);
 }
 
-int free_space_check_promise(struct collector *gc, uint64_t size)
+int free_space_check_promise(struct collector *gc, uint64_t size, bool *thin)
 {
 	if (!engine_evicts(gc->engine))
 		return free_space_check(gc, USE_GROWTH, size);
 	if (size > size_minus(BUCKET_FREE_SIZE, atomic_load(&gc->promised)))
 		return -ENOSPC;
-	back_promises(gc, size);
+	*thin = *thin || !back_promises(gc, size);
 	return free_space_check(gc, USE_GROWTH, 1);
 }
 

@@ -2,6 +2,9 @@
  * fallocate(2) cannot place blocks in a log. It records a promise instead: ranges of a file whose
  * holes count against the free space of all other writes, like ZFS's reservations.
  *
+ * A store that evicts also grants more than its disk holds. Such a promise is *thin*: it counts
+ * against the quota, but has no disk space, and its writes cannot take that of other promises.
+ *
  * Writes do not update promises. gc.promised is therefore an upper bound, which is recounted before
  * any write is refused.
  */
@@ -13,6 +16,8 @@
 
 enum { PROMISE_HEADER_SIZE = 8, RANGE_SIZE = 16, RANGES_MAX = 64 };
 
+#define SEQ_THIN ((uint64_t)1 << 63) /* older versions take it for a part of the number */
+
 struct pages {
 	uint64_t first, end;
 };
@@ -20,6 +25,7 @@ struct pages {
 struct promise {
 	uint64_t inode;
 	uint64_t seq; /* of the transaction that wrote it */
+	bool thin;
 	size_t count;
 	struct pages ranges[RANGES_MAX + 2]; /* sorted and disjoint */
 };
@@ -107,6 +113,7 @@ MUST_CHECK static int promise_get(struct collector *gc, uint64_t inode, struct p
 		return r == -ENOENT ? 0 : r;
 	if (slice_take(&item.value, PROMISE_HEADER_SIZE, &field) == 0)
 		ret->seq = load_le64(field.data);
+	ret->thin = ret->seq & SEQ_THIN;
 	while (ret->count < RANGES_MAX && slice_take(&item.value, RANGE_SIZE, &field) == 0) {
 		const struct pages pages = {load_le64(field.data), load_le64(field.data + 8)};
 		if (pages.first >= pages.end ||
@@ -123,7 +130,7 @@ MUST_CHECK static int promise_put(struct transaction *txn, const struct promise 
 	uint8_t value[PROMISE_HEADER_SIZE + RANGES_MAX * RANGE_SIZE];
 	size_t size = PROMISE_HEADER_SIZE;
 
-	store_le64(value, txn->seq);
+	store_le64(value, txn->seq | (promise->thin ? SEQ_THIN : 0));
 	for (size_t i = 0; i < promise->count; i++, size += RANGE_SIZE) {
 		store_le64(value + size, promise->ranges[i].first);
 		store_le64(value + size + 8, promise->ranges[i].end);
@@ -182,7 +189,7 @@ int promise_classify(struct collector *gc, uint64_t inode, const struct range *r
 	int r = add_holes(gc, inode, pages_of(range), &holes);
 	if (r == 0 && holes > 0)
 		r = promise_get(gc, inode, &promise);
-	if (r == 0)
+	if (r == 0 && !(promise.thin && engine_evicts(gc->engine)))
 		r = add_promised(gc, &promise, pages_of(range), &promised);
 	*ret = holes == 0 ? USE_OVERWRITE : promised >= holes ? USE_PROMISED : USE_GROWTH;
 	return r;
@@ -250,9 +257,11 @@ int promise_make(struct collector *gc, uint64_t inode, const struct range *range
 	if (r < 0)
 		return txn_end(&txn, r);
 	if (*ret_size > 0)
-		r = free_space_check_promise(gc, *ret_size);
+		r = free_space_check_promise(gc, *ret_size, &promise.thin);
 	if (r == 0)
 		r = promise_put(&txn, &promise);
+	if (r == 0 && promise.thin)
+		atomic_fetch_add(&gc->thin, holes);
 	if (r == 0) /* all holes: FALLOC_FL_ZERO_RANGE may have made new ones in an old promise */
 		atomic_fetch_add(&gc->promised, holes);
 	quota_release(gc, *ret_size);
@@ -278,7 +287,8 @@ int promise_zeros(struct collector *gc, uint64_t inode, const struct range *rang
 	r = promise_get(gc, inode, &promise);
 	promise_edit(&promise, pages_of(range), true);
 	if (r == 0)
-		r = promise.count > RANGES_MAX ? -ENOSPC : promise_put(&txn, &promise);
+		r = promise.count > RANGES_MAX || promise.thin ? -ENOSPC
+							       : promise_put(&txn, &promise);
 	if (r == 0) {
 		atomic_fetch_add(&gc->promised, range->size);
 		atomic_store(&gc->promised_zeros, true);
@@ -324,7 +334,7 @@ static void forget(struct collector *gc, const struct promise *promise)
 struct recount {
 	struct collector *gc;
 	bool prune;
-	uint64_t sum;
+	uint64_t sum, thin;
 	int result;
 };
 
@@ -340,6 +350,7 @@ static bool recount_one(void *arg, const struct item *item)
 	if (r == 0 && size == 0 && recount->prune)
 		forget(recount->gc, &promise);
 	recount->sum += size;
+	recount->thin += promise.thin ? size : 0;
 	recount->result = r;
 	return r == 0;
 }
@@ -363,11 +374,13 @@ void promises_recount(struct collector *gc, bool prune)
 	mutex_lock(&gc->promise_lock);
 	/* The scan sees every promise that BEFORE includes. Later ones may count twice. */
 	mutex_lock(&gc->log->lock);
-	const uint64_t before = atomic_load(&gc->promised);
+	const uint64_t before = atomic_load(&gc->promised), thin = atomic_load(&gc->thin);
 	atomic_store(&gc->promised_zeros, false);
 	mutex_unlock(&gc->log->lock);
 	if (index_each(gc->index, key_of(ITEM_PROMISE, 0, 0), recount_one, &recount) == 0 &&
-	    recount.result == 0)
+	    recount.result == 0) {
 		atomic_fetch_add(&gc->promised, recount.sum - before);
+		atomic_fetch_add(&gc->thin, recount.thin - thin);
+	}
 	mutex_unlock(&gc->promise_lock);
 }

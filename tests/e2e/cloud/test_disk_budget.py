@@ -81,9 +81,11 @@ def test_a_preallocation_that_fits_holds_during_an_outage():
     with cold_store(128) as store:
         with store.mount(QUICK, "take_over", "download=no", "disk_max=auto") as mnt:
             allocate(mnt / "reserved", 6 * len(DATA))
+            allocate(mnt / "thin", 1 << 30)
             wait_for(lambda: stats(mnt)["health"]["state"] == "ok", "the download of the metadata")
             flush(mnt)
         os.rename(store / "../../bucket", store / "../../away")
         with store.mount(QUICK, "disk_max=auto") as mnt:
+            check_errno(errno.ENOSPC, "a preallocation that did not fit", lambda: write(mnt / "thin", DATA * 6, flags=os.O_WRONLY))
             check_errno(errno.ENOSPC, "another file", write, mnt / "other", DATA * 6)
             write(mnt / "reserved", DATA * 6, flags=os.O_WRONLY, sync=True)
