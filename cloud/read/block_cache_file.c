@@ -409,15 +409,16 @@ static int read_pages(int fd, const struct cache_header *header, uint8_t *data, 
 		const size_t in_page = (offset + done) % step, at = offset + done - in_page;
 		const size_t whole = end - at < step ? end - at : step;
 		const size_t take = size - done < whole - in_page ? size - done : whole - in_page;
-		const bool direct = data && take == whole;
+		uint8_t *to = data ? data + done : NULL;
+		const bool direct = to && take == whole;
 		uint64_t sum = 0;
 		if (!direct && !page && !(page = malloc(step)))
 			return -ENOMEM;
-		r = read_page(fd, direct ? data + done : page, whole, at, &sum);
+		r = read_page(fd, direct ? to : page, whole, at, &sum);
 		if (r == 0 && sum != header->sums[at / step])
 			r = -EBADMSG;
-		if (r == 0 && data && !direct)
-			memcpy(data + done, page + in_page, take);
+		if (r == 0 && to && !direct)
+			memcpy(to, page + in_page, take);
 		done += take;
 	}
 	free(page);
