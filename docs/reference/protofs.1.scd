@@ -447,7 +447,8 @@ which includes the most that would be downloaded from the bucket.
 In a restored store, the collection is postponed until a file has been changed.
 
 A segment that is 90 % live stays, unless it has corrupt or lost bytes. *--all* rewrites every segment that holds any deleted
-data or name. A segment whose damaged bytes a file or snapshot still needs always stays, and is reported as _blocked_.
+data or name. As far as the free space allows, it also defragments the files on the local disk. Programs may keep writing.
+A segment whose damaged bytes a file or snapshot still needs always stays, and is reported as _blocked_.
 
 *--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches through JSON and
 MessagePack atoms. A raw atom counts as one of them if its payload is valid in that format. Pointers in other raw atoms, in files or
