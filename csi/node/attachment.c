@@ -160,6 +160,7 @@ int attachment_move(struct attachment *a, enum record_state state, struct reterr
 	if (state != RECORD_BROKEN && state != RECORD_EVICTED)
 		a->trouble = (struct reterr){0};
 	a->failures = 0;
+	a->launch_failed = false;
 	a->retry_ms = 0;
 	update_report(a);
 	return 0;

@@ -52,6 +52,7 @@ struct attachment {
 	uint64_t idle_since_ms;              /* of TASK_NONE */
 	unsigned failures;                   /* of this release */
 	uint64_t retry_ms;                   /* the time of its next attempt */
+	bool launch_failed;                  /* it has reported a supervisor that cannot start */
 	char told_reason[PROBE_REASON_SIZE]; /* of the last event about the health */
 	uint64_t told_ms;                    /* its time, or 0 */
 

@@ -26,7 +26,7 @@ MUST_CHECK int launcher_start(struct launcher *l, struct reterr *err);
 
 /* Call it repeatedly during a release. Asks autoscalers to keep this node. */
 void launcher_hold_node(struct launcher *l);
-/* Only after the release. */
+/* Only after the release, or to replace a pod that cannot release. */
 void launcher_end(struct launcher *l);
 
 #endif

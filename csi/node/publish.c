@@ -104,7 +104,9 @@ static int mount_volume(struct publish *p, const char *claim_from)
 	p->may_hold = true;
 	if (start_daemon(p, claim_from) < 0)
 		return fail(p, GRPC_INTERNAL);
-	while (!remote_has_ended(&a->remote) && !grpc_stopping(p->call)) {
+	const uint64_t deadline_ms = clock_now_ms() + ATTACHMENT_ATTEMPT_MS + LAUNCH_WAIT_MS;
+	while (!remote_has_ended(&a->remote) && !grpc_stopping(p->call) &&
+	       clock_now_ms() < deadline_ms) {
 		if (bind_exists(a->paths.mount, NULL) > 0)
 			return 0;
 		clock_sleep_ms(MOUNT_POLL_MS);
@@ -207,10 +209,18 @@ static int ask_cluster(struct publish *p)
 	return 0;
 }
 
-static void describe_volume(const struct publish *p, struct record *record)
+static void describe_volume(const struct publish *p)
 {
+	struct attachment *a = p->a;
+	struct record *record = &a->record;
 	const char *account = p->order->attributes.service_account;
 
+	/* A running pod cannot change its account. */
+	if (record->state != RECORD_RELEASED && account &&
+	    strcmp(account, record->service_account) != 0) {
+		(void)attachment_finish(a, NULL);
+		launcher_end(&a->launcher);
+	}
 	(void)snprintf(record->url, VOLUME_URL_SIZE, "%s", p->url);
 	(void)snprintf(record->service_account, KUBE_NAME_SIZE, "%s", account ? account : "");
 	memcpy(record->volume_name, p->order->volume_name, KUBE_NAME_SIZE);
@@ -228,7 +238,7 @@ static int begin_claim(struct publish *p)
 			"a volume with a serviceAccount needs a pod of its own: upgrade the chart, or give the driver --volume-pod");
 	if (a->task != TASK_NONE) /* it undoes an earlier attempt */
 		(void)attachment_finish(a, NULL);
-	describe_volume(p, record);
+	describe_volume(p);
 	holder_format(&p->self, record->holder);
 	record_drop_others(record);
 	record->first = p->use;
@@ -336,7 +346,7 @@ static int publish_after_release(struct publish *p)
 	if (r < 0)
 		return r;
 	if (!*p->a->record.first.target) /* the record was lost */
-		describe_volume(p, &p->a->record);
+		describe_volume(p);
 	return release_wait(p->a, p->call, RELEASE_WAIT_MS, &p->err) < 0 ? fail(p, GRPC_UNAVAILABLE)
 									 : publish_first(p);
 }
@@ -375,7 +385,7 @@ static int repair(struct publish *p)
 			a->trouble.text);
 	if (a->task == TASK_NONE)
 		return restart_daemon(p);
-	if (a->task == TASK_STOPPING)
+	if (a->task != TASK_SERVING) /* it stops, or an earlier driver has begun a release */
 		return grpc_fail(p->call, GRPC_UNAVAILABLE, "the mount is lost: %s",
 				 a->trouble.text);
 	const int bound = bind_exists(p->use.target, &p->err);

@@ -33,22 +33,16 @@ static int conclude(struct attachment *a, bool deposed, struct reterr *err)
 	return r < 0 ? r : attachment_move(a, RECORD_RELEASED, err);
 }
 
-static void schedule_retry(struct attachment *a)
-{
-	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
-}
-
 static int start_release(struct attachment *a, struct reterr *err)
 {
 	const char *const args[] = {"release", "--repair", a->paths.store, NULL};
 	const struct csi_command command = {.args = args};
 
 	const int r = attachment_start(a, TASK_RELEASING, command, err);
-	if (r < 0 && r != -EINPROGRESS) {
-		schedule_retry(a);
-		if (a->failures == 1)
-			attachment_tell(a, &a->record.first.pod, "VolumeReleaseFailed",
-					"%s. The driver keeps trying", err->text);
+	if (r < 0 && r != -EINPROGRESS && !a->launch_failed) {
+		a->launch_failed = true;
+		attachment_tell(a, &a->record.first.pod, "VolumeReleaseFailed",
+				"%s. The driver keeps trying", err->text);
 	}
 	return r;
 }
@@ -62,7 +56,7 @@ static int collect(struct attachment *a, struct reterr *err)
 		return record_has_pod(&a->record) ? 0 : conclude(a, status == EXIT_CODE_HELD, err);
 	if (was_daemon)
 		return start_release(a, err);
-	schedule_retry(a);
+	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
 	if (a->failures == 1)
 		attachment_tell(
 			a, &a->record.first.pod, "VolumeReleaseFailed",

@@ -98,6 +98,13 @@ def test_only_the_pod_has_the_service_account_also_after_a_reboot(cluster, serve
     app = Pod(node, volume, serviceAccount="db").publish()
     write(app.dir / "file", b"synced", sync=True)
     node.power_off()
+    os.unlink(*node.files("volumes/*/record"))
+    node.start()
+    wait_for(lambda: "no S3 credentials" in str(cluster.api.messages("VolumeReleaseFailed")), "a pod without the account")
+    wait_for(lambda: node.begin("NodePublishVolume", **app.request).code().name == "OK", "a pod with the account")
+    assert read(app.dir / "file") == b"synced"
+
+    node.power_off()
     del cluster.api.objects[f"persistentvolumes/{volume.name}"]
     node.start()
     wait_for(node.supervisors, "a new pod, which a drain would wait for")
