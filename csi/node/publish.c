@@ -353,7 +353,7 @@ static int publish_after_release(struct publish *p)
 
 /* ---- A published volume ---------------------------------------------------------------------- */
 
-/* Needs no API, and never takes over. */
+/* Never takes over, and needs the API only if the volume's pod is gone. */
 static int restart_daemon(struct publish *p)
 {
 	struct attachment *a = p->a;
