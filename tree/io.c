@@ -5,6 +5,7 @@
 
 #include "base/invariant.h"
 #include "base/waiting.h"
+#include "engine/pace.h"
 #include "tree/core.h"
 
 /* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
@@ -165,8 +166,10 @@ MUST_CHECK static int write_within_quota(struct tree *tree, struct file *file,
 	return r;
 }
 
+/* Adds to RET_BULK the bytes that count as bulk work. */
 MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const void *data,
-				     size_t size, uint64_t offset, unsigned flags)
+				     size_t size, uint64_t offset, unsigned flags,
+				     uint64_t *ret_bulk)
 {
 	struct fetches fetches;
 	struct range range = {.offset = offset, .size = size};
@@ -179,12 +182,14 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 	fetches_begin(&fetches);
 	do {
 		waiting_wrlock(&file->lock);
+		const size_t staged = file->staged_pages;
 		/* The kernel has unlocked the file if the caller was killed, and later writes may be done. */
 		r = waiting_is_abandoned() ? -EINTR : file_inode(tree->files, file, &inode);
 		if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
 			r = -EFBIG;
 		if (r == 0 && size > 0)
 			r = write_within_quota(tree, file, &inode, &range, data, flags);
+		*ret_bulk += writeback_count_bulk(file, staged);
 		rwlock_unlock(&file->lock);
 	} while (fetches_retry(&fetches, &r));
 	if (r == 0)
@@ -197,6 +202,7 @@ MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void 
 				 uint64_t offset, unsigned flags)
 {
 	const uint64_t cost = size_max(size, PAGE_SIZE_);
+	uint64_t bulk = 0;
 
 	int r = tree->log->read_only ? -EROFS : engine_check_writable(tree->engine, NULL);
 	if (r == 0)
@@ -209,9 +215,10 @@ MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void 
 		r = room_take(tree->gc, cost);
 	if (r < 0)
 		return r;
-	r = write_admitted(tree, number, data, size, offset, flags);
+	r = write_admitted(tree, number, data, size, offset, flags, &bulk);
 	room_release(tree->gc, cost);
 	snapshot_pass_gate(tree);
+	engine_pace(tree->engine, bulk);
 	return r;
 }
 

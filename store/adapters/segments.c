@@ -7,12 +7,14 @@
 #include <string.h>
 
 #include "cloud/cloud.h"
+#include "engine/barrier.h"
 #include "engine/budget.h"
 #include "engine/changes.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/history.h"
 #include "engine/locate.h"
+#include "engine/pace.h"
 #include "engine/resident.h"
 #include "engine/retention.h"
 #include "engine/tier.h"
@@ -213,9 +215,21 @@ static int read_segment(struct engine *e, const struct uuid *uuid, void *data, s
 			   flags | ENGINE_READ_FILL | ENGINE_READ_UNTOUCHED, ret, err);
 }
 
+/* Commits wait for the reads of replication, and with durability=cloud for those of the upload. */
+static bool is_bulk_read(struct segment_source *source, size_t size)
+{
+	enum { BULK_SIZE_MIN = 128 << 10 };
+
+	return size >= BULK_SIZE_MIN &&
+	       ((struct store_segments *)source)->listener != ENGINE_LISTENER_CLUSTER &&
+	       engine_barrier_block_size(engine_of(source)) == 0;
+}
+
 static int source_read(struct segment_source *source, const struct uuid *uuid, void *data,
 		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
+	if (is_bulk_read(source, size))
+		engine_pace(engine_of(source), size);
 	return read_segment(engine_of(source), uuid, data, size, offset, 0, ret, err);
 }
 

@@ -72,6 +72,7 @@ struct file {
 	struct chunk **chunks;         /* sorted by number */
 	size_t chunk_count, chunk_capacity;
 	size_t dirty_pages, staged_pages; /* the first includes the second */
+	size_t unpaced_pages;             /* may still be staged as part of its next commit */
 	uint64_t zeros_appended;          /* bytes since the last append of anything else */
 	uint64_t growth;                  /* its share of file_table.growth, while WRITTEN */
 };
@@ -178,6 +179,8 @@ bool file_recent_key(const struct file *file, const struct extent_map *map, uint
  * After a failure they stay NEW, and writeback_file() returns the error.
  */
 void writeback_behind(struct file_table *files, struct file *file, uint64_t chunk, bool appends);
+/* Under file.lock: the bytes of bulk work since file.staged_pages was STAGED_BEFORE. */
+uint64_t writeback_count_bulk(struct file *file, size_t staged_before);
 /* Logs the pages, size and times of a file. */
 MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
 MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);

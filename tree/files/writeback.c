@@ -4,11 +4,13 @@
  */
 #include <errno.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <time.h>
 
 #include "base/invariant.h"
 #include "base/waiting.h"
+#include "engine/pace.h"
 #include "tree/files/files.h"
 
 enum {
@@ -19,6 +21,8 @@ enum {
 	STEP_PAGES = 64,
 	STEP_CHUNKS = 16,
 	STEP_PAUSE_NS = 50000,
+	STEP_PACE_MAX_MS = 4,    /* other files wait for their turn: this adds a second to 64 MiB */
+	COMMIT_PAGES_MAX = 1024, /* between two fsyncs of a file; further ones are bulk work */
 };
 
 /* ---- Attributes of dirty files --------------------------------------------------------------- */
@@ -152,6 +156,15 @@ void writeback_behind(struct file_table *files, struct file *file, uint64_t chun
 	if (appends ||
 	    (index_extent_map(files->index, file->inode, chunk, &map) == 0 && map.count == 0))
 		(void)!stage_some(files, file, &first, CHUNK_PAGES);
+}
+
+uint64_t writeback_count_bulk(struct file *file, size_t staged_before)
+{
+	const size_t added = file->staged_pages - MIN(staged_before, file->staged_pages);
+	const size_t exempt = MIN(added, file->unpaced_pages);
+
+	file->unpaced_pages -= exempt;
+	return (uint64_t)(added - exempt) * PAGE_SIZE_;
 }
 
 /* ---- Mapping -------------------------------------------------------------------------------- */
@@ -381,6 +394,7 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 	do {
 		waiting_wrlock(&file->lock);
 		r = writeback_file(files, file);
+		file->unpaced_pages = COMMIT_PAGES_MAX;
 		rwlock_unlock(&file->lock);
 	} while (fetches_retry(&fetches, &r));
 	file_put(files, file);
@@ -391,11 +405,13 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 
 /*
  * Sleeps, because the locks are not fair: a waiter would not get one that is retaken at once. Returns
- * false instead if a writer or a snapshot waits for the whole writeback.
+ * false instead if a writer or a snapshot waits for the whole writeback. BULK bytes were staged.
  */
-static bool let_requests_pass(struct file_table *files, struct file *file)
+static bool let_requests_pass(struct file_table *files, struct file *file, uint64_t bulk)
 {
-	const struct timespec pause = {.tv_nsec = STEP_PAUSE_NS};
+	const uint64_t pace_ms = engine_pace_ms(files->log->engine, bulk);
+	const struct timespec pause = {.tv_nsec = STEP_PAUSE_NS +
+						  (long)MIN(pace_ms, STEP_PACE_MAX_MS) * 1000000};
 
 	if (atomic_load(&files->writeback_waiters) > 0)
 		return false;
@@ -417,15 +433,16 @@ static void write_back_in_steps(struct file_table *files, struct file *file)
 	size_t mappings = file->chunk_count / STEP_CHUNKS;
 
 	for (uint64_t next = 0; stagings > 0 && next != UINT64_MAX; stagings--) {
+		const size_t staged = file->staged_pages;
 		if (stage_some(files, file, &next, STEP_PAGES) < 0 ||
-		    !let_requests_pass(files, file))
+		    !let_requests_pass(files, file, writeback_count_bulk(file, staged)))
 			return;
 	}
 	rwlock_unlock(&file->lock);
 	data_commit_local(files->log);
 	waiting_wrlock(&file->lock);
 	for (; mappings > 0 && file->written; mappings--) {
-		if (map_some(files, file, STEP_CHUNKS) < 0 || !let_requests_pass(files, file))
+		if (map_some(files, file, STEP_CHUNKS) < 0 || !let_requests_pass(files, file, 0))
 			return;
 	}
 }

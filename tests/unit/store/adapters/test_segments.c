@@ -16,10 +16,23 @@ enum { SIZE_MAX_BYTES = 64 << 20 };
 static struct disk *disk;
 static struct engine *engine;
 static struct store_segments source;
+static uint64_t paced;
+
+static uint64_t count_paced(struct disk *unused, uint64_t size)
+{
+	(void)unused;
+	paced += size;
+	return 0;
+}
 
 static void setup(void)
 {
+	static struct disk_ops ops;
+
 	ck_assert_int_eq(disk_memory_new(SIZE_MAX_BYTES, &disk), 0);
+	ops = *disk->ops;
+	ops.pace_ms = count_paced;
+	disk->ops = &ops;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
 	store_segments_init(&source, engine);
@@ -299,6 +312,35 @@ START_TEST(both_listeners_are_notified)
 }
 END_TEST
 
+/* Reads SIZE bytes, and returns how many of them were paced. */
+static uint64_t paced_read(struct segment_source *from, size_t size)
+{
+	static uint8_t data[1 << 20];
+	const struct uuid uuid = {{1}};
+	size_t got;
+
+	paced = 0;
+	ck_assert_int_eq(from->ops->read(from, &uuid, data, size, 0, &got, NULL), 0);
+	return paced;
+}
+
+START_TEST(long_reads_are_paced_unless_commits_wait_for_them)
+{
+	static const struct remote_keeper_ops cloud = {.level = "cloud"};
+	static struct remote_keeper keeper = {.ops = &cloud};
+	struct store_segments cluster;
+
+	append(create(1));
+	store_segments_init_cluster(&cluster, engine);
+	ck_assert_uint_eq(paced_read(&source.source, 1 << 20), 1 << 20);
+	ck_assert_uint_eq(paced_read(&source.source, 4096), 0);
+	ck_assert_uint_eq(paced_read(&cluster.source, 1 << 20), 0);
+	engine_set_keeper(engine, &keeper);
+	ck_assert_uint_eq(paced_read(&source.source, 1 << 20), 0);
+	engine_set_keeper(engine, NULL);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("store_segments");
@@ -309,6 +351,7 @@ int main(void)
 	tcase_add_loop_test(tests, an_imported_segment_reports_auxiliary_files, 0, 2);
 	tcase_add_loop_test(tests, a_follower_matches_the_model, 0, 4);
 	tcase_add_test(tests, both_listeners_are_notified);
+	tcase_add_test(tests, long_reads_are_paced_unless_commits_wait_for_them);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
