@@ -1,7 +1,6 @@
 /* Estimates the capacity of a disk, and admits bulk work at half of it. */
 #include "engine/disk/pacer.h"
 
-#include <stdbool.h>
 #include <sys/param.h>
 
 enum {
@@ -20,7 +19,7 @@ enum {
 
 	/* A moving average takes one part in so many from a new value. */
 	LATENCY_WEIGHT = 32,
-	SATURATED_WEIGHT = 16,
+	SATURATED_WEIGHT = 32,
 	BURST_WEIGHT = 512,
 
 	BURST_FACTOR_MAX = 8, /* the most by which the estimate may be below a sample */
@@ -32,28 +31,24 @@ static uint64_t average(uint64_t mean, uint64_t value, unsigned weight)
 	return (mean * (weight - 1) + value + weight / 2) / weight;
 }
 
-/* Whether the contended commits took half as long again as the others. */
-static bool is_saturated(const struct pacer *pacer)
-{
-	return 2 * pacer->sample.commits_us > 3 * pacer->sample.commits * pacer->latency_us;
-}
-
+/* The first sample with slow commits may include the end of a burst, so it does not count. */
 static void estimate_capacity(struct pacer *pacer)
 {
 	const uint64_t speed = pacer->sample.bytes * SECOND_US / MAX(pacer->sample.busy_us, 1);
 	const uint64_t known = pacer->capacity;
-	const bool saturated = is_saturated(pacer);
+	const bool slowed = 3 * pacer->sample.slow_commits > pacer->sample.commits;
+	const bool saturated = slowed && pacer->slowed;
 
 	if (known > 0 && speed > known) {
+		const bool is_burst = !saturated || speed > known + known / 2;
 		const uint64_t raised =
-			average(known, speed, saturated ? SATURATED_WEIGHT : BURST_WEIGHT);
+			average(known, speed, is_burst ? BURST_WEIGHT : SATURATED_WEIGHT);
 		pacer->capacity = MAX(raised, speed / BURST_FACTOR_MAX);
 	} else if (saturated) {
-		/* One slow sample may be a stall, so it takes two to lower the estimate. */
-		const uint64_t lowered = MAX(speed, pacer->speed);
-		pacer->capacity = known > 0 ? MIN(lowered, known) : lowered;
+		pacer->capacity =
+			MAX(speed, known - known / 4); /* the disk may only have stalled */
 	}
-	pacer->speed = speed;
+	pacer->slowed = slowed;
 	pacer->sample = (struct pacer_sample){0};
 }
 
@@ -90,7 +85,7 @@ void pacer_note_commit(struct pacer *pacer, uint64_t now_us, uint64_t began_us)
 		const uint64_t until_us = MAX(pacer->contended_us, now_us) + COMMIT_WORTH_US;
 		pacer->contended_us = MIN(until_us, now_us + AHEAD_MAX_US);
 		pacer->sample.commits++;
-		pacer->sample.commits_us += took_us;
+		pacer->sample.slow_commits += took_us > usual_us + usual_us / 4;
 	} else {
 		pacer->latency_us = usual_us ? average(usual_us, took_us, LATENCY_WEIGHT) : took_us;
 	}

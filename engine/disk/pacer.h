@@ -2,10 +2,10 @@
  * Decides how fast bulk work may use a disk while programs commit. It does no I/O and takes no
  * lock, and time is an input. share.c connects it to a disk.
  *
- * A commit is "contended" if a long transfer was in flight beside it. If contended commits take
- * much longer than the others, the transfers have saturated the disk. Their bytes, divided by the
- * time for which any was in flight, are then its capacity. At other times that speed may be a
- * burst, which a cloud disk cannot sustain, so the estimate follows it only slowly.
+ * A commit is "contended" if a long transfer was in flight beside it. If a third of those take a
+ * quarter longer than the other commits, the transfers have saturated the disk. Their bytes, divided
+ * by the time for which any was in flight, are then its capacity. A higher speed may be a burst,
+ * which a cloud disk cannot sustain, so the estimate rises only slowly.
  *
  * While contended commits are frequent, bulk work is admitted at half of the capacity. Time that
  * the work spends outside its transfers never lowers the estimate.
@@ -13,6 +13,7 @@
 #ifndef PROTOFS_ENGINE_DISK_PACER_H
 #define PROTOFS_ENGINE_DISK_PACER_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 enum {
@@ -23,7 +24,7 @@ enum {
 /* All zeros is a new pacer. */
 struct pacer {
 	uint64_t capacity;     /* bytes a second; 0 until transfers have slowed commits */
-	uint64_t speed;        /* of the last sample */
+	bool slowed;           /* transfers slowed commits in the last sample */
 	uint64_t latency_us;   /* moving average of the commits that were not contended */
 	uint64_t contended_us; /* each contended commit moves this time further ahead */
 	uint64_t admitted_us;  /* the work that has been admitted lasts until then */
@@ -32,7 +33,7 @@ struct pacer {
 	uint64_t changed_us; /* when one last began or ended */
 	struct pacer_sample {
 		uint64_t bytes, busy_us;
-		uint64_t commits, commits_us; /* the contended ones */
+		uint64_t commits, slow_commits; /* the contended ones */
 	} sample;
 };
 

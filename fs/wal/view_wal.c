@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/le.h"
 #include "engine/pace.h"
@@ -58,9 +59,9 @@ static int wal_file_read(struct fs_request *request, uint64_t handle, int flags,
 		return -ESTALE;
 	if (handle)
 		leases_renew(wal_leases(request), handle);
-	const int r = segment_file_read(request, segment, flags, true, data, size, offset, ret);
-	engine_pace(request->engine, ret->size); /* the reader is a backup or a scrub */
-	return r;
+	if (offset < info.length) /* the reader is a backup or a scrub */
+		engine_pace(request->engine, MIN(size, info.length - offset));
+	return segment_file_read(request, segment, flags, true, data, size, offset, ret);
 }
 
 static int wal_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)
