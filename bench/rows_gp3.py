@@ -126,8 +126,8 @@ def beside_row(disk: model_disk.Disk, bulk: Bulk) -> report.Result:
         return [beside.operations / beside.seconds / (alone.operations / alone.seconds) for alone, beside in found[name]]
 
     def note(name: str) -> str:
-        rate, p99_s, seconds = map(statistics.median, zip(*((one.operations / one.seconds, one.p99_s, one.seconds)
-                                                            for _, one in found[name])))
+        rounds = [(one.operations / one.seconds, one.p99_s, one.seconds) for _, one in found[name]]
+        rate, p99_s, seconds = (statistics.median(column) for column in zip(*rounds))
         return f"{name} {statistics.median(ratios(name)):.2f}: {rate:.0f} commits/s, p99 {p99_s * 1000:.1f} ms, for {seconds:.1f} s"
 
     programs = sides.programs(disk.bench)
