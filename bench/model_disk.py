@@ -76,6 +76,13 @@ def loop_control(request: int, number: int) -> bool:
     return True
 
 
+def remove_loop_device(number: int) -> None:
+    try:
+        mounts.wait_for(lambda: loop_control(LOOP_CTL_REMOVE, number), f"removal of /dev/loop{number}", 3)
+    except BenchError as error:
+        print(f"# {error}; a container that started meanwhile may hold a copy of its mount", file=sys.stderr)
+
+
 @contextlib.contextmanager
 def loop_device(image: Path) -> Iterator[Path]:
     """The device is new and is removed afterwards, because the settings of a queue outlive its image."""
@@ -84,7 +91,7 @@ def loop_device(image: Path) -> Iterator[Path]:
         raise BenchError(f"the loop devices {LOOP_NUMBERS[0]} to {LOOP_NUMBERS[-1]} all exist")
     device = Path(f"/dev/loop{number}")
     with contextlib.ExitStack() as undo:
-        undo.callback(mounts.wait_for, lambda: loop_control(LOOP_CTL_REMOVE, number), f"removal of {device}", mounts.START_TIMEOUT_S)
+        undo.callback(remove_loop_device, number)
         mounts.run("losetup", "--direct-io=on", device, image)
         undo.callback(mounts.run, "losetup", "--detach", device)
         for name, value in QUEUE.items():

@@ -86,8 +86,12 @@ void pacer_note_commit(struct pacer *pacer, uint64_t now_us, uint64_t began_us)
 		pacer->contended_us = MIN(until_us, now_us + AHEAD_MAX_US);
 		pacer->sample.commits++;
 		pacer->sample.slow_commits += took_us > usual_us + usual_us / 4;
+	} else if (usual_us == 0) {
+		pacer->latency_us = took_us;
 	} else {
-		pacer->latency_us = usual_us ? average(usual_us, took_us, LATENCY_WEIGHT) : took_us;
+		/* The limit keeps a stall from raising the average for long. */
+		const uint64_t limited_us = MIN(took_us, 2 * usual_us + LATENCY_WEIGHT);
+		pacer->latency_us = average(usual_us, limited_us, LATENCY_WEIGHT);
 	}
 }
 
