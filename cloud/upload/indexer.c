@@ -58,8 +58,10 @@ void indexer_survey_key(struct uploader *u, const char *key)
 		return;
 	struct upload_segment *s = upload_table_find(&u->plan.table, &index.segment);
 	const uint64_t end = index.position;
+	/* After a crash, LISTED lags if the last manifest's confirmation was not journaled. */
+	const bool in_doubt = u->plan.phase != PHASE_RUN && u->plan.draft.state >= DRAFT_PRINTED;
 
-	if (!s || (end > s->listed && !upload_awaits_deletion(s->gone)))
+	if (!s || (end > s->listed && !in_doubt && !upload_awaits_deletion(s->gone)))
 		note_stale(u, &index.segment);
 	else if (end > s->indexed && atom_span_start(end - 1) <= s->indexed)
 		s->indexed = end;

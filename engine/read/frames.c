@@ -386,7 +386,7 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 int engine_frame_size_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
 			 struct engine_frame *ret)
 {
-	struct engine_frame frame;
+	struct engine_frame frame = {0};
 	size_t n = 0;
 
 	if (!engine_is_local(segment) && engine_is_indexable(segment)) {
