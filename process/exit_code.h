@@ -10,6 +10,7 @@ enum exit_code {
 	EXIT_CODE_USAGE = 2,     /* usage error: a retry cannot help */
 	EXIT_CODE_DATA_LOST = 3, /* fsck has repaired the store, and data was lost */
 	EXIT_CODE_HELD = 4,      /* another store holds the bucket */
+	EXIT_CODE_DAMAGED = 5,   /* `release --repair` has failed, and damage remains */
 };
 
 /* For the result R of a command that may find its bucket held. */

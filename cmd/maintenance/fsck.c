@@ -518,6 +518,13 @@ static int repair_small_files(const char *path, struct reterr *err)
 	return fixed ? 0 : reterr_set(err, -EBADMSG, "a file named above has no copy");
 }
 
+/* Such an error says nothing about the store. */
+static bool may_pass(int r)
+{
+	return r == -EBUSY || r == -EAGAIN || r == -ENOMEM || r == -ENOSPC || r == -EDQUOT ||
+	       r == -EMFILE || r == -ENFILE;
+}
+
 int fsck_repair_lossless(const char *path, struct reterr *err)
 {
 	struct fsck fsck = {.options = {.store = path, .mode = FSCK_REPAIR}, .repair = true};
@@ -533,7 +540,7 @@ int fsck_repair_lossless(const char *path, struct reterr *err)
 	if (r == 0)
 		r = is_whole(path, FSCK_DRY_RUN, &why);
 	if (r < 0)
-		return reterr_set(err, r == -EBUSY ? r : -EBADMSG, "cannot repair '%.200s': %.280s",
+		return reterr_set(err, may_pass(r) ? r : -EBADMSG, "cannot repair '%.200s': %.280s",
 				  path, store_why(&why, r));
 	if (r == 0 || check_store(&fsck) != EXIT_CODE_DONE)
 		return reterr_set(

@@ -37,15 +37,17 @@ static error_t parse_release(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, &release->name, 1);
 }
 
-/* Some damage does not prevent a release, so the release decides the result. */
-static void repair(const char *name)
+/* Returns false if damage remains. Some damage does not prevent a release. */
+static bool repair(const char *name)
 {
 	struct reterr err = {0};
 	char *path = NULL;
 
-	if (locate_path(name, &path, NULL) == 0 && fsck_repair_lossless(path, &err) < 0)
+	const int r = locate_path(name, &path, NULL) == 0 ? fsck_repair_lossless(path, &err) : 0;
+	if (r < 0)
 		log_warning("%s", err.text);
 	free(path);
+	return r != -EBADMSG;
 }
 
 static int release_main(int argc, char **argv)
@@ -54,13 +56,12 @@ static int release_main(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&command_release, argc, argv, &release);
-	if (release.repair)
-		repair(release.name);
+	const bool damaged = release.repair && !repair(release.name);
 	const int r = target_release(release.name, &release.settings, &err);
 	if (r < 0)
 		log_error("cannot release '%s': %s", release.name, store_why(&err, r));
 	settings_done(&release.settings);
-	return exit_code_of(r);
+	return damaged && r < 0 && r != -EUSERS ? EXIT_CODE_DAMAGED : exit_code_of(r);
 }
 
 const struct command command_release = {

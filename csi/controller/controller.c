@@ -80,10 +80,11 @@ static int parse_creation(struct job *job, struct creation *creation)
 
 static int reply_volume(struct job *job, const struct creation *creation, uint64_t quota)
 {
+	const char *subdir = creation->source.details.subdir;
 	const char *const attributes[][2] = {
 		{"durability", creation->parameters.durability},
 		{"serviceAccount", creation->parameters.service_account},
-		{"subdir", *creation->source.subdir ? creation->source.subdir : NULL},
+		{"subdir", *subdir ? subdir : NULL},
 	};
 	Csi__CreateVolumeResponse response = CSI__CREATE_VOLUME_RESPONSE__INIT;
 	Csi__Entry entries[ARRAY_SIZE(attributes)], *context[ARRAY_SIZE(attributes)];

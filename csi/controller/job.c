@@ -140,8 +140,8 @@ int job_copy(const struct job *job, const struct job_settings *settings,
 		settings->durability,
 		"--quota",
 		settings->quota ? decimal_format(settings->quota, quota) : "none",
-		source->has_time ? "--at" : NULL,
-		source->time,
+		source->details.has_time ? "--at" : NULL,
+		source->details.time,
 		NULL,
 	};
 	const struct csi_command restore = {

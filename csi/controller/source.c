@@ -20,12 +20,10 @@ static int ask_cluster(struct grpc_call *call, const struct kube *kube,
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
 			"a dataSource needs the claim's name: run csi-provisioner with --extra-create-metadata");
-	const int r = kube_claim_restore_time(kube, space, name, source->time, &err);
-	source->has_time = r > 0;
+	const int r = kube_claim_source(kube, space, name, handle, &source->details, &err);
 	/* The provisioner repeats the call for a deleted claim, to learn whether it has a volume. */
 	source->unwanted = r == -ENOENT;
-	if ((r < 0 && !source->unwanted) ||
-	    kube_volume_subdir(kube, handle, source->subdir, &err) < 0)
+	if (r < 0 && !source->unwanted)
 		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
 	return 0;
 }

@@ -9,9 +9,7 @@
 struct source {
 	struct volume volume; /* without a URL: the claim has no dataSource */
 	bool unwanted;        /* the new claim has been deleted */
-	bool has_time;
-	char time[KUBE_NAME_SIZE]; /* for --at */
-	char subdir[PATH_MAX];     /* of a static volume, or "" */
+	struct kube_source details;
 };
 
 /* KUBE is NULL outside a cluster. SOURCE is zeroed. Errors: grpc_fail(). */

@@ -1,50 +1,58 @@
 /* Follows the links between claims, PersistentVolumes and pods. */
 #include "csi/kube/claims.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-int kube_claim_restore_time(const struct kube *kube, const char *space, const char *name,
-			    char ret[static KUBE_NAME_SIZE], struct reterr *err)
-{
-	CLEANUP(json_free) yajl_val claim = NULL;
-	struct kube_request request = {0};
-
-	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/persistentvolumeclaims/%s",
-		       space, name);
-	const int r = kube_call(kube, &request, &claim, err);
-	if (r < 0)
-		return r;
-	yajl_val annotations = json_get(json_get(claim, "metadata"), "annotations");
-	(void)snprintf(ret, KUBE_NAME_SIZE, "%s", json_get_text(annotations, KUBE_RESTORE_AT));
-	return json_get(annotations, KUBE_RESTORE_AT) != NULL;
-}
-
 struct volume_search {
-	const char *handle;
-	char *subdir;
+	const char *handle, *space, *claim;
+	struct kube_source *found;
 };
 
+/* Static volumes of one filesystem may give each namespace another subdir, so the claim must match too. */
 static bool match_volume(void *arg, yajl_val item)
 {
 	const struct volume_search *search = arg;
 	yajl_val csi = json_get(json_get(item, "spec"), "csi");
+	yajl_val claim = json_get(json_get(item, "spec"), "claimRef");
 
-	if (!json_has_text(csi, "volumeHandle", search->handle))
+	if (!json_has_text(csi, "volumeHandle", search->handle) ||
+	    !json_has_text(claim, "namespace", search->space) ||
+	    !json_has_text(claim, "name", search->claim) ||
+	    !json_has_text(json_get(item, "status"), "phase", "Bound"))
 		return false;
-	(void)snprintf(search->subdir, PATH_MAX, "%s",
+	(void)snprintf(search->found->subdir, PATH_MAX, "%s",
 		       json_get_text(json_get(csi, "volumeAttributes"), "subdir"));
 	return true;
 }
 
-int kube_volume_subdir(const struct kube *kube, const char *handle, char ret[static PATH_MAX],
-		       struct reterr *err)
+int kube_claim_source(const struct kube *kube, const char *space, const char *name,
+		      const char *handle, struct kube_source *ret, struct reterr *err)
 {
-	const struct kube_request request = {.path = "persistentvolumes"};
-	struct volume_search search = {.handle = handle, .subdir = ret};
+	CLEANUP(json_free) yajl_val claim = NULL;
+	const struct kube_request list = {.path = "persistentvolumes"};
+	struct volume_search search = {.handle = handle, .space = space, .found = ret};
+	struct kube_request get = {0};
 
-	*ret = '\0';
-	return kube_search(kube, &request, match_volume, &search, err);
+	(void)snprintf(get.path, KUBE_PATH_SIZE, "namespaces/%s/persistentvolumeclaims/%s", space,
+		       name);
+	int r = kube_call(kube, &get, &claim, err);
+	if (r < 0)
+		return r;
+	search.claim = json_get_text(json_get(json_get(claim, "spec"), "dataSource"), "name");
+	r = kube_search(kube, &list, match_volume, &search, err);
+	if (r <= 0)
+		return r < 0 ? r
+			     : reterr_set(
+				       err, -ESTALE,
+				       "the dataSource must be a bound claim in the namespace %s",
+				       space);
+	yajl_val annotations = json_get(json_get(claim, "metadata"), "annotations");
+	ret->has_time = json_get(annotations, KUBE_RESTORE_AT) != NULL;
+	(void)snprintf(ret->time, KUBE_NAME_SIZE, "%s",
+		       json_get_text(annotations, KUBE_RESTORE_AT));
+	return 0;
 }
 
 struct user_search {

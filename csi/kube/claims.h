@@ -8,13 +8,15 @@
 
 #define KUBE_RESTORE_AT "csi.protofs/restore-at"
 
-/* Reads that annotation of a claim. 1, or 0 if the claim has none. */
-MUST_CHECK int kube_claim_restore_time(const struct kube *kube, const char *space, const char *name,
-				       char ret[static KUBE_NAME_SIZE], struct reterr *err);
+struct kube_source {
+	bool has_time;
+	char time[KUBE_NAME_SIZE]; /* that annotation of the new claim */
+	char subdir[PATH_MAX];     /* the attribute of the source's PersistentVolume, or "" */
+};
 
-/* Reads the attribute subdir of the PersistentVolume with HANDLE; "" if unset. 1, or 0 if none has HANDLE. */
-MUST_CHECK int kube_volume_subdir(const struct kube *kube, const char *handle,
-				  char ret[static PATH_MAX], struct reterr *err);
+/* Describes the dataSource of a claim. -ENOENT no such claim; -ESTALE its source is not bound to HANDLE. */
+MUST_CHECK int kube_claim_source(const struct kube *kube, const char *space, const char *name,
+				 const char *handle, struct kube_source *ret, struct reterr *err);
 
 /* Finds an unfinished pod that has the PersistentVolume NAME on a node that ACCEPTS selects. Otherwise as kube_pod_find(). */
 MUST_CHECK int kube_volume_find_pod(const struct kube *kube, const char *name, const char *node,

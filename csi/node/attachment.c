@@ -229,7 +229,7 @@ int attachment_run(void *arg, struct csi_command command, struct reterr *err)
 	const int r = attachment_start(a, TASK_ASKING, command, err);
 	if (r < 0)
 		return r;
-	while (!remote_has_ended(&a->remote) && !grpc_cancelled(command.call))
+	while (!remote_has_ended(&a->remote) && !(command.call && grpc_cancelled(command.call)))
 		clock_sleep_ms(ATTACHMENT_POLL_MS);
 	a->task = TASK_NONE;
 	return remote_finish(&a->remote, command.output, err);

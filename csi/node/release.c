@@ -6,9 +6,11 @@
 #include "csi/node/release.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "base/backoff.h"
 #include "base/clock.h"
+#include "csi/volume/owner.h"
 #include "process/exit_code.h"
 
 enum { RETRY_FIRST_MS = 500, RETRY_MAX_MS = 15000 };
@@ -47,6 +49,35 @@ static int start_release(struct attachment *a, struct reterr *err)
 	return r;
 }
 
+/*
+ * A damaged store may be unable to ask its bucket. It can go once the bucket is released or another
+ * node's, or once the annotation gives up its claim. Otherwise, A->trouble gets the remedy.
+ */
+static bool is_dispensable(struct attachment *a)
+{
+	const struct record *record = &a->record;
+	struct kube_volume persistent = {0};
+	struct reterr err = {0};
+	struct owner owner = {0};
+	struct holder holder;
+
+	if (owner_ask(NULL, record->url, attachment_run, a, &owner, &err) < 0 ||
+	    owner.state == OWNER_EMPTY)
+		return false;
+	if (owner.state == OWNER_RELEASED ||
+	    (holder_parse(owner.host, &holder) == 0 && !holder_is_on(&holder, a->config->host)))
+		return true;
+	if (!a->kube || !*record->volume_name ||
+	    kube_volume_get(a->kube, record->volume_name, record->url, &persistent, &err) < 0)
+		return false;
+	(void)reterr_set(
+		&a->trouble, -EBADMSG,
+		"its store is damaged: see `protofs fsck`. To give up the writes that it has not uploaded: `kubectl annotate --overwrite pv %s " KUBE_CLAIM_FROM
+		"=%.32s`",
+		record->volume_name, owner.claim);
+	return *owner.claim && strcmp(persistent.claim_from, owner.claim) == 0;
+}
+
 static int collect(struct attachment *a, struct reterr *err)
 {
 	const bool was_daemon = a->task != TASK_RELEASING;
@@ -56,6 +87,8 @@ static int collect(struct attachment *a, struct reterr *err)
 		return record_has_pod(&a->record) ? 0 : conclude(a, status == EXIT_CODE_HELD, err);
 	if (was_daemon)
 		return start_release(a, err);
+	if (status == EXIT_CODE_DAMAGED && !record_has_pod(&a->record) && is_dispensable(a))
+		return conclude(a, true, err);
 	a->retry_ms = clock_now_ms() + backoff_after(++a->failures, RETRY_FIRST_MS, RETRY_MAX_MS);
 	if (a->failures == 1)
 		attachment_tell(

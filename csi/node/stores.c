@@ -19,8 +19,9 @@
 
 enum {
 	ROOT_LENGTH_MAX = STORES_PATH_SIZE - 128,
-	FREE_PERCENT_MIN = 20,  /* the kubelet begins to evict pods at 15 */
-	FREE_PERCENT_KEEP = 25, /* released stores give way before a mounted one runs short */
+	/* The kubelet evicts pods at 15. Its images alone often leave less than 20. */
+	FREE_PERCENT_MIN = 16,
+	FREE_PERCENT_KEEP = 22, /* released stores give way before a mounted one runs short */
 	FREE_MIN_LEAST = 1 << 20,
 };
 

@@ -1,6 +1,7 @@
 /* Runs `protofs owner --json`, and parses its answer. */
 #include "csi/volume/owner.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #include "csi/kube/json.h"
@@ -27,8 +28,8 @@ static bool parse(yajl_val object, struct owner *ret)
 	return false;
 }
 
-int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run, void *arg,
-		  struct owner *ret)
+int owner_ask(const struct grpc_call *call, const char *url, owner_run_fn *run, void *arg,
+	      struct owner *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf output = {.max = OUTPUT_SIZE_MAX};
 	CLEANUP(json_free) yajl_val object = NULL;
@@ -40,16 +41,25 @@ int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run, vo
 		.call = call,
 		.output = &output,
 	};
-	struct reterr err = {0};
 
-	if (run(arg, command, &err) != 0)
-		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
+	if (run(arg, command, err) != 0)
+		return -EIO;
 	if (json_parse(&output, &object) < 0 || !parse(object, ret))
-		return grpc_fail(
-			call, GRPC_INTERNAL,
+		return reterr_set(
+			err, -EBADMSG,
 			"cannot parse the output of `protofs owner`; install the same version "
 			"of protofs and protofs-csi");
 	return 0;
+}
+
+int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run, void *arg,
+		  struct owner *ret)
+{
+	struct reterr err = {0};
+
+	const int r = owner_ask(call, url, run, arg, ret, &err);
+	return r < 0 ? grpc_fail(call, r == -EIO ? GRPC_UNAVAILABLE : GRPC_INTERNAL, "%s", err.text)
+		     : 0;
 }
 
 static int run_here(void *arg, struct csi_command command, struct reterr *err)

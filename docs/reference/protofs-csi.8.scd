@@ -95,7 +95,7 @@ Paths must be absolute.
 
 *--keep-released* _SECONDS_
 	How long to keep the store of a released volume, in case its pod returns. Default: 86400. The store is deleted sooner
-	if its PersistentVolume is gone, or if less than 25 % of the disk is free.
+	if its PersistentVolume is gone, or if less than 22 % of the disk is free.
 
 ## For a volume
 
@@ -183,7 +183,7 @@ scrub_interval= snapshot_interval= snapshot_keep= spin=
 storage_class= transfers= upload_interval=
 ```
 
-*free_min* defaults to 20 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
+*free_min* defaults to 16 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
 pods of the volume have ended. Only *storage_class* and a longer *bucket_keep* or *snapshot_keep* stay with the filesystem.
 
 # ENVIRONMENT

@@ -1050,7 +1050,7 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 # EXIT STATUS
 
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
-and data was lost; 4 if another store holds the bucket.
+and data was lost; 4 if another store holds the bucket; 5 if *release --repair* has failed, and the store is still damaged.
 
 # EXAMPLES
 

@@ -59,6 +59,11 @@ def data_part(node):
     pytest.fail("no part has the file")
 
 
+def ruin_store(node):
+    for name in "superblock", "protofs.conf":
+        node.files(f"volumes/*/store/{name}")[0].write_bytes(DATA[:8192])
+
+
 def test_pods_of_one_node_share_a_volume_until_the_last_ends(cluster):
     node, volume = cluster.node("a"), Volume(cluster)
     first = filled(sharing(node, volume, group="7"))
@@ -127,8 +132,7 @@ def test_a_damaged_store_is_repaired_or_replaced(cluster, node):
     pod.unpublish()
     assert state_of(volume) == "released" and not node.files("deposed/*")
 
-    for name in "superblock", "protofs.conf":
-        node.files(f"volumes/*/store/{name}")[0].write_bytes(DATA[:8192])
+    ruin_store(node)
     assert read(pod.publish().dir / "file") == DATA
     kept, = node.files("deposed/*")
     assert str(kept) in cluster.event("VolumeStoreKept")
@@ -149,6 +153,24 @@ def test_a_held_store_is_neither_replaced_nor_repaired_with_loss(cluster):
     assert read(pod.publish().dir / "file") == DATA
 
 
+def test_an_unreadable_store_leaves_by_consent_or_after_a_take_over(cluster):
+    a, volume = cluster.node("a"), Volume(cluster, "cloud")
+    pod = filled(Pod(a, volume))
+    a.power_off()
+    ruin_store(a)
+    volume.annotate(a.start().refuses("NodeUnpublishVolume", "UNAVAILABLE", "damaged", **pod.target))
+    pod.unpublish()
+    assert read(pod.publish().dir / "file") == DATA
+
+    a.power_off()
+    ruin_store(a)
+    pod.delete()
+    Pod(cluster.node("b"), volume).publish()
+    a.start()
+    pod.unpublish()
+    assert len(a.files("deposed/*")) == 2
+
+
 def test_options_and_volumes_leave_their_node(cluster, node):
     def settings(*options):
         pod = Pod(node, volume, *options).publish()
@@ -160,7 +182,7 @@ def test_options_and_volumes_leave_their_node(cluster, node):
     volume = Volume(cluster)
     volume.object["spec"]["csi"]["volumeHandle"] = volume.url = f"{volume.url}/"
     assert settings("bandwidth=9M", "disk_max=1G", "free_min=none", "snapshot_interval=1h") == ["9M", "1G", None, "1h"]
-    assert settings() == [None, "auto", f"{DISK_SIZE // 5 // MIB}M", None]
+    assert settings() == [None, "auto", f"{DISK_SIZE * 16 // 100 // MIB}M", None]
 
     path = f"persistentvolumes/{volume.name}"
     for fault in None, (404, {"message": "no route"}):
@@ -182,9 +204,23 @@ def test_a_changed_passphrase_is_reported_once(cluster):
 
 
 def test_a_claim_restores_another(cluster):
-    api, node, source = cluster.api, cluster.node("a"), Volume(cluster)
+    api, node, sibling = cluster.api, cluster.node("a"), Volume(cluster)
+    source = Volume(cluster, url=sibling.url)
     controller = cluster.enter_context(Driver(cluster.base, "controller", "--service-account", api.account, env=api.environment))
-    source.object["spec"]["csi"]["volumeAttributes"] = {"subdir": "db"}
+    for volume, space, subdir in (sibling, "others", "private"), (source, "apps", "db"):
+        volume.object["spec"]["csi"]["volumeAttributes"] = {"subdir": subdir}
+        volume.object["spec"]["claimRef"] = {"namespace": space, "name": "db"}
+        volume.object["status"] = {"phase": "Bound"}
+
+    def claim(name, at=None, url=source.url):
+        new = api.add(f"namespaces/apps/persistentvolumeclaims/{name}", dataSource={"name": "db"})
+        new["metadata"]["annotations"] = {"csi.protofs/restore-at": at} if at else {}
+        parameters = {"url": f"file://{cluster.base}/copies", "durability": "cloud",
+                      "csi.storage.k8s.io/pvc/namespace": "apps", "csi.storage.k8s.io/pvc/name": name}
+        return {"name": name, "parameters": parameters, "capacity_range": {"required_bytes": 9 * MIB},
+                "volume_capabilities": [capability()], "volume_content_source": {"volume": {"volume_id": url}}}
+
+    controller.refuses("CreateVolume", "NOT_FOUND", "no filesystem", **claim("past"))
     pod = filled(Pod(node, source, subdir="db"))
     store, = node.files("volumes/*/store")
     protofs("flush", store)
@@ -192,14 +228,7 @@ def test_a_claim_restores_another(cluster):
     write(pod.dir / "file", b"later", sync=True)
     protofs("flush", store)
 
-    def claim(name, at=None, url=source.url):
-        api.add(f"namespaces/apps/persistentvolumeclaims/{name}")["metadata"]["annotations"] = {"csi.protofs/restore-at": at} if at else {}
-        parameters = {"url": f"file://{cluster.base}/copies", "durability": "cloud",
-                      "csi.storage.k8s.io/pvc/namespace": "apps", "csi.storage.k8s.io/pvc/name": name}
-        return {"name": name, "parameters": parameters, "capacity_range": {"required_bytes": 9 * MIB},
-                "volume_capabilities": [capability()], "volume_content_source": {"volume": {"volume_id": url}}}
-
-    controller.refuses("CreateVolume", "NOT_FOUND", "no filesystem", **claim("past", url=f"{source.url}-gone"))
+    controller.refuses("CreateVolume", "UNAVAILABLE", "bound claim", **claim("past", url=f"{source.url}-other"))
     controller.refuses("CreateVolume", "UNAVAILABLE", "not a valid time", **claim("past", "soon"))
     controller.refuses("CreateVolume", "UNAVAILABLE", "2020", **claim("past", "2020-01-31T14:00Z"))
     request = claim("past")
