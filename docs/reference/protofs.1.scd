@@ -343,7 +343,8 @@ exceed the cache's present limit. It follows no symbolic link below _PATH_, and 
 
 Shows or chooses which ordinary files of a mount with a bucket are on this disk. Only the mount's owner and root may use it.
 Each action prints a row for each _PATH_, with everything below it; *list* prints one for each pin. With *--json*, the rows are an array of
-objects with _path_, _files_, _local_bytes_, _cached_bytes_, _remote_bytes_, _pending_bytes_, _uploaded_ and _pinned_.
+objects with _path_, _files_, _local_bytes_, _cached_bytes_, _remote_bytes_, _pending_bytes_, _uploaded_, _pinned_ and
+_used_ns_. Eviction goes by that time, in nanoseconds since 1970: the last use of the coldest local data, or 0 if none can be evicted.
 Unusual names are escaped as by *snapshot*.
 
 Local and cached bytes are on this disk, and remote ones only in the bucket. Pending bytes are local, and not known to be uploaded.
