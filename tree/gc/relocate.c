@@ -178,7 +178,10 @@ static bool has_remote_victim(struct collector *gc)
 
 /* ---- Copying --------------------------------------------------------------------------------- */
 
-/* Leaves the disk to commits, unless space is short, the garbage outgrows the collector, or the tree stops. */
+/*
+ * Leaves the disk to commits, unless the garbage outgrows the collector, or a thread may be waiting
+ * for it: a writer for space or for a checkpoint, or an unmount.
+ */
 static void share_disk(const struct relocation *relocation, uint64_t size)
 {
 	enum { LIVE_SHARE = 4 };
@@ -188,7 +191,7 @@ static void share_disk(const struct relocation *relocation, uint64_t size)
 
 	if (relocation->goal.size == 0 && atomic_load(&gc->log->garbage) <= garbage_max &&
 	    !atomic_load(&gc->stop_wanted) && !atomic_load(&gc->stopping) &&
-	    !free_space_is_exhausted(gc))
+	    !checkpoint_is_due(gc) && !free_space_is_exhausted(gc))
 		engine_pace(gc->engine, size);
 }
 
