@@ -7,7 +7,6 @@ import random
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 
 import model_disk
 import mounts
@@ -44,9 +43,10 @@ def random_reads(side: Side, number: int) -> Timing:
 def scan(side: Side, _: int) -> Timing:
     side.forget(side.path / FILE)
     with open(side.path / FILE, "rb", buffering=0) as file:
-        begin = time.monotonic()
-        size = sum(iter(partial(file.readinto, bytearray(MIB)), 0))
-        return Timing(size / MIB, time.monotonic() - begin)
+        buffer, begin = bytearray(MIB), time.monotonic()
+        while file.readinto(buffer):
+            pass
+        return Timing(file.tell() / MIB, time.monotonic() - begin)
 
 
 def overwrite(side: Side) -> None:
@@ -93,7 +93,8 @@ def table_rows(disk: model_disk.Disk) -> Iterator[report.Result]:
             found = {name: Side(tops[name] / "mnt", tops[name] / "store",
                                 pid=mounted.enter_context(b.mount(tops[name] / "store", tops[name] / "mnt", "-o", "ro")))
                      for name, b in programs.items()}
-            return compare(disk, found | {BELOW: below}, row)
+            result = compare(disk, found | {BELOW: below}, row)
+        return result
 
     programs, seconds = sides.programs(disk.bench), disk.bench.pick(30, 180, 180, tiny=0)
     disk.trim()
