@@ -134,7 +134,7 @@ void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bo
 	"Unmount, and run `protofs fsck --cloud --deep --repair --from BACKUP STORE`. "            \
 	"Without a copy, run `protofs fsck --cloud --deep --repair --allow-data-loss`"
 
-/* Deletes the objects of SEGMENT's atom index that end after FROM, if the remote permits that. */
+/* Deletes the objects that block_list_index() names, if the remote permits that. */
 MUST_CHECK int upload_delete_index(struct upload_io *io, const struct uuid *segment, uint64_t from,
 				   struct reterr *err);
 

@@ -7,7 +7,7 @@ import pytest
 
 from cloud_lib import QUICK, cloud_of, faulty, flush, settle
 from file_bucket import cloned, clouded
-from lib import MIB, append, check, check_eq, flip, frame, new_uuid, protofs, read, stats, temporary_dir, wait_for, write
+from lib import MIB, Store, append, check, check_eq, flip, frame, new_uuid, protofs, read, run, stats, temporary_dir, wait_for, write
 
 SMALL = [0, 1, 118, 119, 3000] * 120
 
@@ -111,6 +111,28 @@ def test_a_bad_index_only_costs_a_download_and_a_new_owner_rebuilds_a_missing_on
             flush(mnt)
             wait_for(lambda: os.path.exists(path) and not os.path.exists(orphan), "the repair of the index")
             check_eq(read(path), intact, "the rebuilt index")
+
+
+def test_an_index_that_outlives_its_bucket_is_not_adopted(tmp_path):
+    segment, url = new_uuid(), f"file://{tmp_path}/bucket"
+    (tmp_path / "bucket").mkdir()
+    with Store() as store, Store(init=False) as copy, Store(init=False) as clone:
+        with store.mount() as mnt:
+            append_atoms(mnt, segment, [5])
+        run(["cp", "-aT", store.dir, copy.dir])
+        with store.mount(f"cloud={url}") as mnt:
+            append_atoms(mnt, segment, SMALL)
+            settle(mnt)
+            wait_for(lambda: glob.glob(f"{tmp_path}/bucket/index/{segment}/*"), "the index")
+        os.rename(tmp_path / "bucket", tmp_path / "lost")
+        os.renames(tmp_path / "lost/index", tmp_path / "bucket/index")
+        with copy.mount(f"cloud={url}", "durability=cloud") as mnt:
+            settle(mnt)
+            append_atoms(mnt, segment, SMALL[::-1])
+            mnt.kill9()  # before it uploads an index of its own
+        protofs("clone", url, clone)
+        with clone.mount() as there:
+            check_listing(there, segment, [5] + SMALL[::-1])
 
 
 def test_an_evicting_owner_lists_by_its_local_index():
