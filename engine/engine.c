@@ -308,7 +308,7 @@ static int check_known(void *arg, const struct uuid *uuid)
 	if (segment)
 		segment->listed = true;
 	/* The files of a shed segment are leftovers. */
-	if (segment && segment->origin == ORIGIN_INHERITED)
+	if (segment && segment_wants_copies(segment))
 		return segment->has_parts ? 0 : inherited_parts_load(segment);
 	if (segment && (e->opened.catalogue_damaged || catalogue_was_torn(e->catalogue)))
 		return check_grown(e, segment);

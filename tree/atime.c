@@ -129,7 +129,7 @@ MUST_CHECK static int prepare_log(struct tree *tree, bool urgent)
 {
 	int r = 0;
 
-	if (log_is_inherited(tree->log))
+	if (log_is_untouched(tree->log))
 		return -EAGAIN;
 	mutex_lock(&tree->log->lock);
 	if (may_be_uploaded(tree)) {

@@ -279,7 +279,7 @@ MUST_CHECK static int protect(struct flusher *flusher)
 {
 	struct collector *gc = flusher->tree->gc;
 
-	if (log_is_inherited(gc->log) || engine_check_writable(gc->engine, NULL) < 0)
+	if (log_is_untouched(gc->log) || engine_check_writable(gc->engine, NULL) < 0)
 		return 0;
 	mutex_lock(&gc->lock);
 	if (flusher->repair_pause-- == 0) {
@@ -422,7 +422,7 @@ void tree_await_collection(struct tree *tree, const struct remote_caller *caller
 
 	if (!flusher)
 		return;
-	if (!log_is_inherited(tree->log))
+	if (!log_is_untouched(tree->log))
 		flusher_note_use(flusher);
 	while (is_downloading(flusher) && !caller->gone(caller->arg))
 		(void)nanosleep(&pause, NULL);

@@ -130,8 +130,8 @@ struct manifest_segment upload_listed_entry(const struct upload_plan *plan,
 struct manifest_segment upload_unchecked_entry(const struct upload_plan *plan,
 					       const struct upload_segment *s)
 {
-	return s->sum_checked || s->inherited ? (struct manifest_segment){.summed = false}
-					      : upload_listed_entry(plan, s);
+	return upload_sum_needs_check(s) ? upload_listed_entry(plan, s)
+					 : (struct manifest_segment){.summed = false};
 }
 
 /* Whether DRAFT must repeat S. */
@@ -141,12 +141,6 @@ static bool is_repeated(const struct upload_segment *s, const struct manifest *d
 		return s->listed_n > draft->since;
 	return s->listed_n > 0 && (draft->slice == 0 || s->listed_n < draft->slice) &&
 	       (s->gone == GONE_NOT || upload_awaits_deletion(s->gone));
-}
-
-/* The checksum of an inherited segment costs its download, so one that it came without is not made up. */
-static bool may_sum(const struct upload_segment *s, const struct manifest_segment *entry)
-{
-	return !s->lost && (!s->inherited || entry->length != s->listed);
 }
 
 /* Lists this round's changes and removals, and repeats what upload_choose_list() has chosen. */
@@ -204,7 +198,7 @@ static int choose_sums(struct upload_plan *plan)
 			entry->summed = false;
 		else
 			plan->draft.sum[i].wanted = !entry->summed && !entry->gone &&
-						    (!s || may_sum(s, entry));
+						    (!s || upload_may_sum(s, entry->length));
 		if (s && plan->draft.sum[i].wanted)
 			plan->draft.sum[i].listed = upload_unchecked_entry(plan, s);
 	}

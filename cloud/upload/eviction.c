@@ -109,11 +109,11 @@ static bool is_evictable(const struct upload_table *table, const struct source_p
 	/*
 	 * Every block that overlaps the evicted range must be complete and in a manifest. So must
 	 * the part's remainder, since listing it again would need the checksums of the evicted
-	 * bytes. An inherited segment may end in deltas for good.
+	 * bytes.
 	 */
 	bool same = s && s->here && s->number == part->number && s->gaps == GAPS_UNKNOWN;
-	return same && !s->lost && s->listed_n > 0 &&
-	       part->away <= (s->inherited ? upload_covered(s) : s->full) && part->end <= s->listed;
+	return same && !s->lost && s->listed_n > 0 && part->away <= upload_permanent_end(s) &&
+	       part->end <= s->listed;
 }
 
 static unsigned trouble_of(const struct upload_eviction *eviction)

@@ -6,16 +6,7 @@
 #include "cloud/upload/attach.h"
 #include "cloud/upload/census_file.h"
 #include "cloud/upload/exec.h"
-
-/* A store with inherited segments belongs to the bucket that it was cloned from. */
-static bool has_inherited(struct segment_source *source)
-{
-	struct source_segment segment;
-	for (uint32_t after = 0; source->ops->next(source, after, &segment); after = segment.number)
-		if (segment.inherited)
-			return true;
-	return false;
-}
+#include "cloud/upload/source.h"
 
 static struct attach_store describe(const struct upload_plan *plan)
 {
@@ -142,7 +133,7 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 
 	if (plan->expected.n > 0)
 		store.position = plan->expected;
-	if (plan->expected.n > 0 || has_inherited(io->source))
+	if (plan->expected.n > 0 || upload_is_from_remote(io->source))
 		store.role = ATTACH_WRITER;
 	int r = load_lineage(io, &store, &ret->err);
 	if (r == 0)

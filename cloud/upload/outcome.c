@@ -199,8 +199,7 @@ static bool keep_corrupt_deltas(struct upload_plan *plan, struct upload_segment 
 {
 	const struct segment_range deltas = {s->uuid, s->full, s->durable};
 
-	if (!s->inherited || !s->checked || upload_covered(s) != s->durable ||
-	    s->durable - s->full >= plan->table.block_size ||
+	if (!upload_merge_is_optional(s) || s->durable - s->full >= plan->table.block_size ||
 	    upload_audit_note_corrupt(plan, &deltas) < 0)
 		return false;
 	s->checked = false;

@@ -360,3 +360,13 @@ int upload_replace_journal(struct segment_source *source, const struct upload_pl
 	free(sizes);
 	return r;
 }
+
+bool upload_is_from_remote(struct segment_source *source)
+{
+	struct source_segment segment;
+
+	for (uint32_t after = 0; source->ops->next(source, after, &segment); after = segment.number)
+		if (segment.inherited)
+			return true;
+	return false;
+}

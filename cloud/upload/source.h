@@ -72,6 +72,9 @@ MUST_CHECK int upload_may_overrule(struct segment_source *source,
 				   const struct manifest_segment *listed, uint64_t to,
 				   bool verifies, uint8_t *buffer, size_t size, struct reterr *err);
 
+/* Whether SOURCE has inherited segments, and so belongs to the remote that it was cloned from. */
+bool upload_is_from_remote(struct segment_source *source);
+
 /* Replays the journal into PLAN. -EBADMSG, -ENOMEM; the errors of SOURCE. */
 MUST_CHECK int upload_replay_journal(struct segment_source *source, struct upload_plan *plan,
 				     struct reterr *err);

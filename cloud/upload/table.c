@@ -223,6 +223,26 @@ static bool upload_ends_short(const struct upload_segment *s)
 	       !(s->inherited && !s->checked && upload_covered(s) == s->durable);
 }
 
+bool upload_merge_is_optional(const struct upload_segment *s)
+{
+	return s->inherited && s->checked && upload_covered(s) == s->durable;
+}
+
+uint64_t upload_permanent_end(const struct upload_segment *s)
+{
+	return s->inherited ? upload_covered(s) : s->full;
+}
+
+bool upload_sum_needs_check(const struct upload_segment *s)
+{
+	return !s->sum_checked && !s->inherited;
+}
+
+bool upload_may_sum(const struct upload_segment *s, uint64_t length)
+{
+	return !s->lost && (!s->inherited || length != s->listed);
+}
+
 bool upload_may_advance(const struct upload_segment *s)
 {
 	return s->here && !s->inherited && !s->lost && !s->broken;

@@ -188,6 +188,14 @@ void upload_segment_reimported(struct upload_segment *segment);
 bool upload_removal_unlisted(const struct upload_segment *segment);
 /* Whether a removed segment may have an atom index. The tree's have ordered UUIDs, and none. */
 bool upload_may_have_index(const struct upload_segment *segment);
+/* Whether its deltas are due to become a last block, although they already have all its bytes. */
+bool upload_merge_is_optional(const struct upload_segment *segment);
+/* How far its complete blocks reach, or the deltas in which an inherited segment may end for good. */
+uint64_t upload_permanent_end(const struct upload_segment *segment);
+/* Whether this store has written it, and this session has not yet compared it with SUM. */
+bool upload_sum_needs_check(const struct upload_segment *segment);
+/* Whether to compute the checksum of LENGTH bytes. For an inherited segment, that takes a download. */
+bool upload_may_sum(const struct upload_segment *segment, uint64_t length);
 /* Whether the segment has no step in flight. */
 bool upload_is_idle(const struct upload_segment *segment);
 /* Whether a comparison is its next step. */

@@ -47,3 +47,8 @@ bool segment_parts_are_copies(const struct engine_segment *segment)
 {
 	return segment->origin != ORIGIN_OWN;
 }
+
+bool segment_wants_copies(const struct engine_segment *segment)
+{
+	return segment->origin == ORIGIN_INHERITED;
+}

@@ -29,5 +29,7 @@ bool segment_may_grow(const struct engine_segment *segment);
  * one that is missing or has a bad table is absent, not corrupt.
  */
 bool segment_parts_are_copies(const struct engine_segment *segment);
+/* Whether such copies belong on this disk. Those of a shed segment were given up for space. */
+bool segment_wants_copies(const struct engine_segment *segment);
 
 #endif

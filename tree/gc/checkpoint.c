@@ -52,7 +52,7 @@ bool checkpoint_is_possible(struct collector *gc)
 bool checkpoint_is_ours(struct collector *gc)
 {
 	return atomic_load(&gc->log->owned) && checkpoint_is_possible(gc) &&
-	       !log_is_inherited(gc->log);
+	       !log_is_untouched(gc->log);
 }
 
 bool checkpoint_is_old(struct collector *gc, uint64_t now_ms)

@@ -509,7 +509,7 @@ MUST_CHECK static int collect_idle_large(struct collector *gc)
 	const uint64_t garbage = stored - census.live;
 
 	if (census.time_s == 0 || start_ms < gc->idle_retry_ms || index_is_remote(gc->index) ||
-	    log_is_inherited(gc->log) ||
+	    log_is_untouched(gc->log) ||
 	    garbage <= size_max(idle_limit(gc, census.live),
 				census.declined + usage_tolerance(gc, census.live)))
 		return 0;
@@ -536,7 +536,7 @@ int gc_run_census(struct collector *gc)
 	int r = usage_update(gc, &census);
 	if (r <= 0)
 		return r;
-	if (!gc_is_large(gc) || !atomic_load(&gc->log->owned) || log_is_inherited(gc->log))
+	if (!gc_is_large(gc) || !atomic_load(&gc->log->owned) || log_is_untouched(gc->log))
 		return 1;
 	if (census.dead > DEAD_REWRITES * gc_rewrite_cost(gc) + gc->garbage_min ||
 	    size_minus(census.garbage, atomic_load(&gc->deferred)) >

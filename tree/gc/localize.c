@@ -116,7 +116,7 @@ MUST_CHECK static int rewrite(struct collector *gc)
 
 static bool is_used(struct collector *gc)
 {
-	return atomic_load(&gc->used) || !log_is_inherited(gc->log);
+	return atomic_load(&gc->used) || !log_is_untouched(gc->log);
 }
 
 int localize_log(struct collector *gc)

@@ -173,7 +173,7 @@ void log_note_ended(struct tree_log *log, uint32_t number);
 /* Whether the next mount would replay this segment. */
 bool log_is_replayed(const struct tree_log *log, enum engine_class class, const struct uuid *uuid);
 /* resident.c. Whether this store has logged nothing since it was cloned. Takes log.lock. */
-bool log_is_inherited(struct tree_log *log);
+bool log_is_untouched(struct tree_log *log);
 /* The caller keeps the run set and the replay point from changing. */
 void log_mark_resident(struct tree_log *log); /* tells the engine what it must not evict */
 bool log_is_remote(struct tree_log *log);     /* a replayed segment is not all on the local disk */

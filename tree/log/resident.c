@@ -34,7 +34,7 @@ bool log_is_remote(struct tree_log *log)
 	return info.remote > 0;
 }
 
-bool log_is_inherited(struct tree_log *log)
+bool log_is_untouched(struct tree_log *log)
 {
 	mutex_lock(&log->lock);
 	const struct uuid last = log->segment ? log->segment->uuid : log->previous;
