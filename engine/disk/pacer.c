@@ -19,7 +19,7 @@ enum {
 
 	/* A moving average takes one part in so many from a new value. */
 	LATENCY_WEIGHT = 32,
-	SATURATED_WEIGHT = 32,
+	SATURATED_WEIGHT = 4,
 	BURST_WEIGHT = 512,
 
 	BURST_FACTOR_MAX = 8, /* the most by which the estimate may be below a sample */
@@ -40,7 +40,8 @@ static void estimate_capacity(struct pacer *pacer)
 	const bool saturated = slowed && pacer->slowed;
 
 	if (known > 0 && speed > known) {
-		const bool is_burst = !saturated || speed > known + known / 2;
+		const bool is_burst = !saturated ||
+				      3 * pacer->sample.queued_commits <= pacer->sample.commits;
 		const uint64_t raised =
 			average(known, speed, is_burst ? BURST_WEIGHT : SATURATED_WEIGHT);
 		pacer->capacity = MAX(raised, speed / BURST_FACTOR_MAX);
@@ -86,6 +87,7 @@ void pacer_note_commit(struct pacer *pacer, uint64_t now_us, uint64_t began_us)
 		pacer->contended_us = MIN(until_us, now_us + AHEAD_MAX_US);
 		pacer->sample.commits++;
 		pacer->sample.slow_commits += took_us > usual_us + usual_us / 4;
+		pacer->sample.queued_commits += took_us > 2 * usual_us;
 	} else if (usual_us == 0) {
 		pacer->latency_us = took_us;
 	} else {

@@ -5,7 +5,8 @@
  * A commit is "contended" if a long transfer was in flight beside it. If a third of those take a
  * quarter longer than the other commits, the transfers have saturated the disk. Their bytes, divided
  * by the time for which any was in flight, are then its capacity. A higher speed may be a burst,
- * which a cloud disk cannot sustain, so the estimate rises only slowly.
+ * which a cloud disk cannot sustain, so the estimate rises quickly only if as many commits
+ * have queued behind the transfers.
  *
  * While contended commits are frequent, bulk work is admitted at half of the capacity. Time that
  * the work spends outside its transfers never lowers the estimate.
@@ -33,7 +34,8 @@ struct pacer {
 	uint64_t changed_us; /* when one last began or ended */
 	struct pacer_sample {
 		uint64_t bytes, busy_us;
-		uint64_t commits, slow_commits; /* the contended ones */
+		uint64_t commits;                      /* the contended ones */
+		uint64_t slow_commits, queued_commits; /* took a quarter longer; twice as long */
 	} sample;
 };
 

@@ -147,6 +147,18 @@ START_TEST(the_estimate_follows_the_disk_but_not_a_stall)
 }
 END_TEST
 
+START_TEST(bulk_work_recovers_after_a_slow_period_of_a_local_disk)
+{
+	begin(&shares[3].setting);
+	const uint64_t pieces = run(BOTH, 5).pieces;
+	world.is.speed /= 3;
+	(void)run(BOTH, 5);
+	world.is.speed *= 3;
+	(void)run(BOTH, 5);
+	ck_assert_uint_ge(100 * run(BOTH, 5).pieces / pieces, 80);
+}
+END_TEST
+
 START_TEST(the_slowdown_and_each_wait_are_bounded)
 {
 	uint64_t delay = 0;
@@ -190,6 +202,7 @@ int main(void)
 	tcase_add_loop_test(tests, bulk_work_and_commits_share_the_disk, 0, ARRAY_SIZE(shares));
 	tcase_add_test(tests, commits_that_begin_during_bulk_work_get_their_share);
 	tcase_add_test(tests, the_estimate_follows_the_disk_but_not_a_stall);
+	tcase_add_test(tests, bulk_work_recovers_after_a_slow_period_of_a_local_disk);
 	tcase_add_test(tests, the_slowdown_and_each_wait_are_bounded);
 	tcase_add_loop_test(tests, a_copy_does_not_yield_to_its_own_commits, 0, 2);
 	suite_add_tcase(suite, tests);
