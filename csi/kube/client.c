@@ -99,7 +99,8 @@ static int add_parameter(struct exchange *x, const char *name, const char *value
 static int build_url(struct exchange *x, const struct kube *kube,
 		     const struct kube_request *request, const char *page)
 {
-	int r = buf_printf(&x->url, "%s/api/v1/%s", kube->server, request->path);
+	int r = buf_printf(&x->url, "%s/%s/%s", kube->server,
+			   request->api ? request->api : "api/v1", request->path);
 	if (r == 0 && page)
 		r = buf_printf(&x->url, "?limit=%d", PAGE_ITEMS);
 	if (r == 0)
@@ -150,6 +151,8 @@ static int code_of(yajl_val status)
 	if (json_has_text(status, "reason", "NotFound") &&
 	    *json_get_text(json_get(status, "details"), "name"))
 		return -ENOENT;
+	if (json_has_text(status, "reason", "AlreadyExists"))
+		return -EEXIST;
 	return json_has_text(status, "reason", "Conflict") ? -ESTALE : -EIO;
 }
 

@@ -18,7 +18,8 @@ void kube_close(struct kube *kube);
 
 struct kube_request {
 	const char *method;        /* NULL: GET */
-	char path[KUBE_PATH_SIZE]; /* below /api/v1/ */
+	const char *api;           /* NULL: "api/v1" */
+	char path[KUBE_PATH_SIZE]; /* below API */
 	struct slice body;
 	const char *selector; /* lists: a field selector, or NULL */
 	bool metadata_only;   /* lists */
@@ -26,7 +27,7 @@ struct kube_request {
 
 /*
  * RET may be NULL. -ENOENT: the API server says that the object does not exist; -ESTALE: a
- * precondition has failed. No other failure has these codes.
+ * precondition has failed; -EEXIST: the name is taken. No other failure has these codes.
  */
 MUST_CHECK int kube_call(const struct kube *kube, const struct kube_request *request, yajl_val *ret,
 			 struct reterr *err);

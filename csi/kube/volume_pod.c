@@ -5,6 +5,9 @@
  *   Node or a DaemonSet owns. So the PersistentVolume is the owner.
  * - The Cluster Autoscaler would keep every node that has a pod with such an owner. So it is told
  *   to ignore the pod while an application has the volume, and to keep the node during the release.
+ * - An evicted pod is killed after the drain's --grace-period, and is not restarted after a crash.
+ *   The drain would then succeed. So a disruption budget refuses evictions during the release. It
+ *   exists no longer than that, because a permanent one would stop scale-downs and node upgrades.
  */
 #include "csi/kube/volume_pod.h"
 
@@ -18,6 +21,7 @@
 
 enum { TEMPLATE_MAX = 256 << 10, LABEL_SIZE = 64 };
 
+#define NAME_LABEL "csi.protofs/pod"
 #define AUTOSCALER "cluster-autoscaler.kubernetes.io/"
 
 static const char *namespace_of(yajl_val template)
@@ -99,13 +103,13 @@ static const char *as_label(const char *name, char label[static LABEL_SIZE])
 	return label;
 }
 
-static void write_owner(struct json_writer *w, yajl_val metadata)
+static void write_owner(struct json_writer *w, const char *kind, yajl_val metadata)
 {
 	json_key(w, "ownerReferences");
 	json_open(w, JSON_ARRAY);
 	json_open(w, JSON_MAP);
 	json_name_string(w, "apiVersion", "v1");
-	json_name_string(w, "kind", "PersistentVolume");
+	json_name_string(w, "kind", kind);
 	json_name_string(w, "name", json_get_text(metadata, "name"));
 	json_name_string(w, "uid", json_get_text(metadata, "uid"));
 	json_name_bool(w, "controller", true);
@@ -122,6 +126,7 @@ static int write_pod(struct json_writer *w, const struct volume_pod *pod, const 
 	const bool azure = *pod->service_account && strncmp(pod->url, "az:", 3) == 0;
 	char label[LABEL_SIZE];
 	const struct member labels[] = {
+		{NAME_LABEL, name},
 		{"csi.protofs/claim", as_label(json_get_text(claim, "name"), label)},
 		{"csi.protofs/claim-namespace", json_get_text(claim, "namespace")},
 		{"azure.workload.identity/use", azure ? "true" : ""},
@@ -147,7 +152,7 @@ static int write_pod(struct json_writer *w, const struct volume_pod *pod, const 
 	write_merged(w, metadata, "labels", labels);
 	write_merged(w, metadata, "annotations", annotations);
 	if (volume)
-		write_owner(w, json_get(volume, "metadata"));
+		write_owner(w, "PersistentVolume", json_get(volume, "metadata"));
 	json_close(w, JSON_MAP);
 	write_merged(w, pod->template, "spec", spec);
 	return json_close(w, JSON_MAP);
@@ -169,6 +174,45 @@ static int create(const struct volume_pod *pod, const struct kube_pod *id, struc
 	request = (struct kube_request){.method = "POST", .body = buf_slice(&body)};
 	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/pods", id->space);
 	return kube_call(pod->kube, &request, NULL, err);
+}
+
+/* POD is the pod's metadata. The pod owns the budget, so Kubernetes deletes them together. */
+static int write_budget(struct json_writer *w, yajl_val pod)
+{
+	const struct member labels[] = {{NAME_LABEL, json_get_text(pod, "name")}, {0}};
+	char name[KUBE_NAME_SIZE];
+
+	(void)snprintf(name, sizeof(name), "protofs-release-%s", json_get_text(pod, "uid"));
+	json_open(w, JSON_MAP);
+	json_key(w, "metadata");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "name", name);
+	write_owner(w, "Pod", pod);
+	json_close(w, JSON_MAP);
+	json_key(w, "spec");
+	json_open(w, JSON_MAP);
+	json_name_uint(w, "minAvailable", 1);
+	json_key(w, "selector");
+	json_open(w, JSON_MAP);
+	write_merged(w, NULL, "matchLabels", labels);
+	json_close(w, JSON_MAP);
+	json_close(w, JSON_MAP);
+	return json_close(w, JSON_MAP);
+}
+
+static int create_budget(const struct volume_pod *pod, yajl_val metadata, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf body = {.max = TEMPLATE_MAX};
+	struct json_writer w = {.out = &body};
+
+	if (write_budget(&w, metadata) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	struct kube_request request = {
+		.method = "POST", .api = "apis/policy/v1", .body = buf_slice(&body)};
+	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/poddisruptionbudgets",
+		       namespace_of(pod->template));
+	const int r = kube_call(pod->kube, &request, NULL, err);
+	return r == -EEXIST ? 0 : r;
 }
 
 /* ---- Its life -------------------------------------------------------------------------------- */
@@ -221,10 +265,12 @@ int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err)
 				    "\"" AUTOSCALER "daemonset-pod\":\"false\","
 				    "\"" AUTOSCALER "safe-to-evict\":\"false\"}}}";
 	struct kube_request request = {.method = "PATCH", .body = slice_of_text(patch)};
+	CLEANUP(json_free) yajl_val object = NULL;
 	struct kube_pod id = {0};
 
 	address(pod, &id, &request);
-	return kube_call(pod->kube, &request, NULL, err);
+	const int r = kube_call(pod->kube, &request, &object, err);
+	return r < 0 ? r : create_budget(pod, json_get(object, "metadata"), err);
 }
 
 int volume_pod_delete(const struct volume_pod *pod, struct reterr *err)

@@ -21,7 +21,7 @@ struct volume_pod {
  * -EINPROGRESS with the pod's state in ERR, or another error if it cannot start.
  */
 MUST_CHECK int volume_pod_start(const struct volume_pod *pod, struct reterr *err);
-/* Keeps the Cluster Autoscaler from removing the pod's node. */
+/* Keeps drains and autoscalers from evicting the pod, and so from removing its node. */
 MUST_CHECK int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err);
 /* 0 also if there is none. */
 MUST_CHECK int volume_pod_delete(const struct volume_pod *pod, struct reterr *err);

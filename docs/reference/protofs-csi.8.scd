@@ -81,8 +81,9 @@ Paths must be absolute.
 *--volume-pod* _FILE_
 	Run each supervisor in a pod on this node, instead of as a detached process. _FILE_ is a pod in JSON, and is read at the
 	start. The driver uses its namespace, labels, annotations and _spec_. It adds the name, the node, the volume's service account,
-	the PersistentVolume as the owner, annotations for the Cluster Autoscaler, and the labels _csi.protofs/claim_ and
-	_csi.protofs/claim-namespace_. The annotation _csi.protofs/key_ has the value for *--key*.
+	the PersistentVolume as the owner, annotations for the Cluster Autoscaler, and the labels _csi.protofs/pod_, _csi.protofs/claim_ and
+	_csi.protofs/claim-namespace_. The annotation _csi.protofs/key_ has the value for *--key*. During the release, the pod has a
+	PodDisruptionBudget.
 
 *--metrics-port* _PORT_
 	Each daemon serves _/metrics_ and _/healthz_ on this port of its pod, without a password. Requires *--volume-pod*.

@@ -61,7 +61,8 @@ def test_an_evicted_pod_reports_an_outage_and_ends_only_after_the_release(cluste
     pod, = node.pods()
     annotations = pod["metadata"]["annotations"]
     assert pod["spec"] == POD_TEMPLATE["spec"] | {"nodeName": "a"}
-    assert pod["metadata"]["labels"] == {"app": "volume", "csi.protofs/claim": "c" * 62, "csi.protofs/claim-namespace": "apps"}
+    unique = {"csi.protofs/pod": pod["metadata"]["name"]}
+    assert pod["metadata"]["labels"] == unique | {"app": "volume", "csi.protofs/claim": "c" * 62, "csi.protofs/claim-namespace": "apps"}
     assert pod["metadata"]["ownerReferences"] == [
         {"apiVersion": "v1", "kind": "PersistentVolume", "controller": True} | volume.object["metadata"]]
     assert (annotations["csi.protofs/claim"], annotations[AUTOSCALER + "daemonset-pod"]) == (claim, "true")
@@ -81,6 +82,9 @@ def test_an_evicted_pod_reports_an_outage_and_ends_only_after_the_release(cluste
     write(app.dir / "file", b"last", sync=True)
     call = node.begin("NodeUnpublishVolume", **app.target)
     wait_for(lambda: annotations.get(AUTOSCALER + "safe-to-evict") == "false", "the node to be held")
+    budget = wait_for(lambda: cluster.api.budgets.get(f"protofs-release-{pod['metadata']['uid']}"), "a budget against evictions")
+    assert budget["spec"] == {"minAvailable": 1, "selector": {"matchLabels": unique}}
+    assert [(owner["kind"], owner["uid"]) for owner in budget["metadata"]["ownerReferences"]] == [("Pod", pod["metadata"]["uid"])]
     node.kill()
     assert call.code().name != "OK" and annotations[AUTOSCALER + "daemonset-pod"] == "false" and pod["status"] == {}
     server.clear()

@@ -51,6 +51,7 @@ class KubeApi(http.server.ThreadingHTTPServer):
         self.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(self.server_port)}
         self.objects, self.faults = {}, {}  # by path; a fault is a status and a reply
         self.events, self.requests = [], []
+        self.budgets = {}  # by name
         self.kubelets = {}  # by node: a function that runs a new pod, given its path
         self.add("namespaces/kube-system")
         self.rotate_token()
@@ -119,6 +120,9 @@ class KubeApi(http.server.ThreadingHTTPServer):
             case "PATCH", ["namespaces", "protofs", "pods", _] if found:
                 found["metadata"]["annotations"].update(body["metadata"]["annotations"])
                 return 200, found
+            case "POST", ["", "apis", "policy", "v1", "namespaces", "protofs", "poddisruptionbudgets"]:
+                created = self.budgets.setdefault(body["metadata"]["name"], body) is body
+                return (201, body) if created else (409, {"reason": "AlreadyExists"})
             case "POST", ["namespaces", _, "events"]:
                 self.events.append(body)
                 return 201, body

@@ -39,6 +39,7 @@ REFUSED_IN_CONTAINER: list[tuple[str, object, str]] = [
     ("readinessProbe", COMMAND, "command"),
     ("envFrom", [{"secretRef": {"name": "plain"}}], "Secrets"),
     ("env", [{"name": "OTHER", "valueFrom": {"secretKeyRef": {"name": "plain", "key": "ca.crt"}}}], "Secrets"),
+    ("env", [{"name": "OTHER", "valueFrom": {"configMapKeyRef": {"name": "other", "key": "other"}}}], "ConfigMaps"),
 ]
 
 

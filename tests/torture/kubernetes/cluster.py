@@ -205,9 +205,9 @@ class Cluster:
         kubectl("cordon", *(self.nodes.keys() - {name}))
 
     @contextlib.contextmanager
-    def draining(self, node: Node) -> Iterator[Callable[[], None]]:
+    def draining(self, node: Node, *options: str) -> Iterator[Callable[[], None]]:
         """Drains the node in the background, and awaits the success after the block. The block gets a check that the drain waits."""
-        drain = spawn(self.logs / "drain.log", "kubectl", *DRAIN, node.name)
+        drain = spawn(self.logs / "drain.log", "kubectl", *DRAIN, node.name, *options)
 
         def check_waits() -> None:
             let_time_pass(10, "a drain that does not wait ends meanwhile")

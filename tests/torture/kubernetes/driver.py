@@ -75,8 +75,11 @@ class Driver:
         self.namespace.kubectl("delete", "pod", self.pod_on(node).name)
         self.pod_on(node)
 
+    def budgets(self) -> list[Object]:
+        return self.cluster.api.items(f"/apis/policy/v1/namespaces/{self.namespace.name}/poddisruptionbudgets")
+
     def await_no_volumes(self) -> None:
-        until(lambda: not self.pods("volume"), "the removal of the volumes' pods")
+        until(lambda: not self.pods("volume") and not self.budgets(), "the removal of the volumes' pods and their budgets")
 
     def tags(self, role: str) -> set[str]:
         """Of the images in the pods of ROLE."""

@@ -16,6 +16,7 @@ import yaml  # type: ignore[import]
 
 from api import Object, Pod, kubectl, new, until
 from cluster import bucket_outage, spawn
+from driver import SUPERVISOR
 from lib import CHECKOUT, check, check_eq, check_in, let_time_pass, run
 from trial import Trial
 from unpacked import SERVERS
@@ -49,11 +50,13 @@ def job(trial: Trial) -> None:
         checksum = namespace.shell(pod.name, f"({fill(40)}) >/dev/null; {CHECKSUM}")
         run(["kubectl", f"--namespace={namespace.name}", "exec", pod.name, "--", "touch", "/v0/done"], ok=None)  # the pod may end first
         until(lambda: str(namespace.get(f"pods/{pod.name}")["status"]["phase"]) == "Succeeded", "the end of the Job")
-        check_waits = after_outage.enter_context(trial.cluster.draining(node))
+        until(trial.driver.budgets, "the start of the release")
+        check_waits = after_outage.enter_context(trial.cluster.draining(node, "--grace-period=1"))
         until(lambda: not namespace.pods(), "the eviction of the Job's pod")
         trial.driver.replace(node.name)
+        node.kill_process(*SUPERVISOR)
         check_waits()
-    print("  the drain waits for the upload, also through a replacement of the driver")
+    print("  the drain waits for the upload, despite --grace-period, a replaced driver, and a crash of the volume's pod")
 
     node.kill()
     kubectl("delete", "node", node.name)

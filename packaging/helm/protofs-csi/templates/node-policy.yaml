@@ -33,7 +33,9 @@ spec:
 {{- $container := first $pod.containers }}
 {{- $accounts := append (include "protofs.volumeAccounts" . | splitList " ") $pod.serviceAccountName | compact }}
 {{- $secrets := list }}
+{{- $maps := list }}
 {{- range .Values.env }}
+{{- $maps = append $maps ((.valueFrom).configMapKeyRef).name | compact }}
 {{- $secrets = append $secrets ((.valueFrom).secretKeyRef).name | compact }}
 {{- end }}
 {{- $paths := list }}
@@ -84,5 +86,6 @@ spec:
     - expression: >-
         !has(variables.container.envFrom) &&
         variables.container.env.all(e, !e.?valueFrom.?secretKeyRef.hasValue() || e.valueFrom.secretKeyRef.name in {{ toJson $secrets }}) &&
+        variables.container.env.all(e, !e.?valueFrom.?configMapKeyRef.hasValue() || e.valueFrom.configMapKeyRef.name in {{ toJson $maps }}) &&
         object.spec.?imagePullSecrets.orValue([]).all(s, s.name in {{ .Values.image.pullSecrets | default list | toJson }})
-      message: a volume's pod may use only the Secrets in the chart's env and image.pullSecrets
+      message: a volume's pod may use only the Secrets and ConfigMaps in the chart's env and image.pullSecrets
