@@ -12,17 +12,23 @@ from pathlib import Path
 from csi_lib import PROTOFS_CSI, Driver, capability
 from kube_api import KubeApi
 from lib import PROTOFS, check_output, children_of, detach, exe_of, mounted_below, next_number, temporary_dir, wait_for
+from run_lib import is_alive
 
 POD_TEMPLATE = {"metadata": {"namespace": "protofs", "labels": {"app": "volume"}},
                 "spec": {"serviceAccountName": "plain", "enableServiceLinks": False, "terminationGracePeriodSeconds": 1 << 32,
                          "tolerations": None, "containers": [{"name": "volume", "securityContext": {"privileged": True}}]}}
 
 
+def has_exited(pid: int) -> bool:
+    """A process keeps its locks and sockets until its last thread has exited."""
+    return not is_alive(pid) and len(glob.glob(f"/proc/{pid}/task/*")) <= 1
+
+
 def end_all(pids: list[int], number: int) -> None:
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
-    wait_for(lambda: not any(map(exe_of, pids)), "the processes of the volumes to end")
+    wait_for(lambda: all(map(has_exited, pids)), "the processes of the volumes to end")
 
 
 class Node(Driver):
