@@ -98,6 +98,11 @@ static bool may_run(const struct uploader *u)
 	       !upload_in_backoff(&plan->backoff);
 }
 
+bool indexer_is_busy(const struct uploader *u)
+{
+	return u->indexer.running || (uploader_now_ms(u) >= u->indexer.due_ms && may_run(u));
+}
+
 bool indexer_hurry(struct uploader *u)
 {
 	struct upload_indexer *indexer = &u->indexer;

@@ -39,6 +39,8 @@ void indexer_survey_end(struct uploader *uploader, bool complete);
 
 /* A manifest was confirmed. */
 void indexer_follow(struct uploader *uploader);
+/* Whether a pass is running, or about to start. */
+bool indexer_is_busy(const struct uploader *uploader);
 /* Starts any pending work now. Returns whether there is something to wait for. */
 bool indexer_hurry(struct uploader *uploader);
 /* Runs a pass if one is due, and then returns true. Temporarily releases the lock. */

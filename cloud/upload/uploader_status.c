@@ -484,14 +484,16 @@ static void measure(struct uploader *u, const struct behinds *behinds, uint64_t 
 		count_behind(ret, behind_besides(u, behinds, &segment), changed_ms, now_ms);
 }
 
-static enum uploader_state state_of(const struct upload_plan *plan)
+static enum uploader_state state_of(const struct uploader *u)
 {
+	const struct upload_plan *plan = &u->plan;
+
 	if (plan->backoff.state == UPLOADER_FENCED || plan->backoff.retry_ms > 0)
 		return plan->backoff.state;
 	if (plan->backoff.damage.broken > 0 || plan->backoff.damage.gaps_left > 0)
 		return UPLOADER_FAILED;
 	bool busy = plan->transfers_out > 0 || plan->draft.state >= DRAFT_PRINTED || plan->look ||
-		    upload_dirty(plan);
+		    upload_dirty(plan) || indexer_is_busy(u);
 	return busy ? UPLOADER_BUSY : UPLOADER_IDLE;
 }
 
@@ -504,7 +506,7 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 	uint64_t now_ms = uploader_now_ms(u);
 	uint64_t changed_ms = plan->source.changed ? plan->source.changed_ms : 0;
 	*ret = (struct uploader_status){
-		.state = state_of(plan),
+		.state = state_of(u),
 		.ms_behind = upload_lag_ms(plan, now_ms),
 		.bytes_uploaded = plan->bytes_uploaded,
 		.blocks_uploaded = plan->blocks_uploaded,

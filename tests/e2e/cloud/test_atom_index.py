@@ -2,6 +2,8 @@
 import glob
 import os
 import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -145,6 +147,20 @@ def test_an_evicting_owner_lists_by_its_local_index():
         check_listing_without_data(store, mnt, segment, sizes)
         with cloned(store) as clone, clone.mount() as there:
             check_listing_without_data(store, there, segment, sizes)
+
+
+def test_the_uploader_is_busy_until_the_index_has_arrived():
+    with faulty() as (server, store), store.mount() as mnt, ThreadPoolExecutor(1) as pool:
+        append_atoms(mnt, new_uuid(), SMALL)
+        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the upload of the atoms")
+        held = server.fault("hold", until=(release := threading.Event()), method="PUT", key="*/index/*", times=None)
+        flushed = pool.submit(protofs, "flush", mnt)
+        try:
+            wait_for(lambda: held.hits, "the upload of the index")
+            check_eq(cloud_of(mnt)["state"], "busy", "the state")
+        finally:
+            release.set()
+        flushed.result()
 
 
 def test_no_commit_depends_on_the_index():
