@@ -10,8 +10,11 @@ enum exit_code {
 	EXIT_CODE_USAGE = 2,     /* usage error: a retry cannot help */
 	EXIT_CODE_DATA_LOST = 3, /* fsck has repaired the store, and data was lost */
 	EXIT_CODE_HELD = 4,      /* another store holds the bucket */
-	EXIT_CODE_DAMAGED = 5,   /* `release --repair` has failed, and damage remains */
+	EXIT_CODE_DAMAGED = 5,   /* the repair before a mount or release would lose data */
 };
+
+/* A repair before a mount or release has no exit code. The CSI driver looks for this message. */
+#define REPAIRED_MESSAGE "was damaged, and is repaired without loss; check the disk"
 
 /* For the result R of a command that may find its bucket held. */
 static inline int exit_code_of(int r)

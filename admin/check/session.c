@@ -196,6 +196,8 @@ static void on_found(void *arg, const struct reterr *finding, bool fixed)
 			  finding->text);
 		return;
 	}
+	if (fixed && session->options->hides_fixed)
+		return;
 	log_error("'%s': %s%s", session->options->store, finding->text, fixed ? outcome : "");
 }
 

@@ -39,7 +39,8 @@ enum fsck_loss {
 struct fsck_session_options {
 	const char *store; /* the directory */
 	bool deep;
-	bool deep_cloud; /* download every object */
+	bool deep_cloud;  /* download every object */
+	bool hides_fixed; /* do not log what is repaired without loss */
 	enum fsck_mode mode;
 	unsigned allowed; /* enum fsck_loss */
 	const char *from; /* a backup; NULL: none */

@@ -487,7 +487,7 @@ static int check_store(struct fsck *fsck)
 /* Changes nothing. Returns 1 if the store is intact, or would be after a dry run's repair, without loss. */
 static int is_whole(const char *path, enum fsck_mode mode, struct reterr *err)
 {
-	struct fsck fsck = {.options = {.store = path, .mode = mode}};
+	struct fsck fsck = {.options = {.store = path, .mode = mode, .hides_fixed = true}};
 	struct engine_fsck_result result = {0};
 	struct fsck_session session;
 	bool bad = false;
@@ -547,7 +547,7 @@ int fsck_repair_lossless(const char *path, struct reterr *err)
 			err, -EBADMSG,
 			"'%.200s' cannot be repaired without loss; `protofs fsck --cloud --allow-data-loss` shows what a repair would lose",
 			path);
-	log_warning("'%s' was damaged, and is repaired without loss; check the disk", path);
+	log_warning("'%s' " REPAIRED_MESSAGE, path);
 	return 0;
 }
 

@@ -22,6 +22,7 @@
 #include "cmd/subcommand.h"
 #include "daemon/cluster/rehost.h"
 #include "daemon/daemon.h"
+#include "daemon/http/http.h"
 #include "daemon/member.h"
 #include "daemon/mountpoint.h"
 #include "daemon/remount.h"
@@ -120,21 +121,39 @@ static error_t parse_mount(int key, char *arg, struct argp_state *state)
 
 /* ---- Checks --------------------------------------------------------------------------------- */
 
+/* The checks that need neither the store nor the bucket. */
+static int check_combination(const struct mount *mount, struct reterr *err)
+{
+	const struct options *options = &mount->options;
+	const char *given = mount->slots[0];
+
+	if (options->store && !locate_is_url(given))
+		return reterr_set(err, -EINVAL, "option store applies only to a mount by URL");
+	if (options->reconfigure && !locate_is_url(given))
+		return reterr_set(err, -EINVAL,
+				  "option reconfigure applies only to a mount by URL");
+	if (options->memory_size && !store_is_memory(given))
+		return reterr_set(err, -EINVAL, "option size applies only to a mem: store");
+	if (options->take_over && options->read_only)
+		return reterr_set(err, -EINVAL, "options ro and take_over are mutually exclusive");
+	if (options->take_back && options->read_only)
+		return reterr_set(err, -EINVAL, "options ro and take_back are mutually exclusive");
+	if (options->follow && (options->take_over || options->take_back))
+		return reterr_set(err, -EINVAL,
+				  "option follow cannot be combined with take_over or take_back");
+	const int r = options->http ? http_check_address(options->http, options->http_public, err)
+				    : 0;
+	return r < 0 ? r : mount_claim_check(mount, err);
+}
+
 static int resolve_store(struct mount *mount, struct reterr *err)
 {
 	const char *given = mount->slots[0];
 
-	if (mount->options.store && !locate_is_url(given))
-		return reterr_set(err, -EINVAL, "option store applies only to a mount by URL");
-	if (mount->options.reconfigure && !locate_is_url(given))
-		return reterr_set(err, -EINVAL,
-				  "option reconfigure applies only to a mount by URL");
 	if (store_is_memory(given)) {
 		mount->store = strdup(given);
 		return mount->store ? 0 : -ENOMEM;
 	}
-	if (mount->options.memory_size)
-		return reterr_set(err, -EINVAL, "option size applies only to a mem: store");
 	if (locate_is_url(given))
 		return mount_url_locate(mount, err);
 	int r = mountinfo_resolve(given, &mount->store);
@@ -308,20 +327,14 @@ static int check(struct mount *mount, struct reterr *err)
 {
 	int r = mount_boot_prepare(mount, err);
 	if (r == 0)
+		r = check_combination(mount, err);
+	if (r == 0)
 		r = resolve_store(mount, err);
-	if (r == 0 && mount->options.take_over && mount->options.read_only)
-		r = reterr_set(err, -EINVAL, "options ro and take_over are mutually exclusive");
-	if (r == 0 && mount->options.take_back && mount->options.read_only)
-		r = reterr_set(err, -EINVAL, "options ro and take_back are mutually exclusive");
-	if (r == 0 && mount->options.follow &&
-	    (mount->options.take_over || mount->options.take_back))
-		r = reterr_set(err, -EINVAL,
-			       "option follow cannot be combined with take_over or take_back");
 	if (r == 0 && mount->options.repair)
 		r = mount_claim_await(mount, mount_claim_repair, err);
 	if (r == 0)
 		r = describe(mount, err);
-	if (r == 0)
+	if (r == 0) /* again, now that the role is known */
 		r = mount_claim_check(mount, err);
 	if (r == 0 && locate_is_url(mount->slots[0]))
 		r = prepare_url(mount, err);
@@ -389,7 +402,7 @@ int mount_run(struct mount *mount)
 		log_error("cannot mount '%s': %s",
 			  cloud_url_has_password(mount->slots[0]) ? "URL" : mount->slots[0],
 			  store_why(&err, r));
-		return exit_code_of(r);
+		return mount->damaged && r == -EBADMSG ? EXIT_CODE_DAMAGED : exit_code_of(r);
 	}
 
 	rehost_store(mount->store, &mount->options);
@@ -441,7 +454,11 @@ static int check_options(struct mount *mount)
 			: reterr_set(&err, -EINVAL,
 				     "--check-options applies only to a mount by URL");
 	if (r == 0)
+		r = check_combination(mount, &err);
+	if (r == 0)
 		r = settings_check(&options->settings, &err);
+	if (r == 0)
+		r = settings_check_member(&options->settings, false, &err);
 	if (r == 0)
 		r = store_cloud_check_sizes(&options->settings,
 					    options->block_size ? options->block_size

@@ -22,6 +22,7 @@ struct mount {
 	bool foreground;
 	bool only_checks; /* --check-options */
 	bool is_helper;   /* called by mount(8) */
+	bool damaged;     /* the option repair has neither repaired nor replaced the store */
 	uint64_t began_ms;
 	struct options options;
 	struct key_args keys;

@@ -34,13 +34,15 @@ int mount_claim_check(const struct mount *mount, struct reterr *err)
 
 	if (!options->claim && (options->claim_from || options_count(options, "claim_timeout")))
 		return reterr_set(err, -EINVAL, "options claim_from and claim_timeout need claim");
+	if (options->repair && (!options->claim || !locate_is_url(mount->slots[0])))
+		return reterr_set(err, -EINVAL, "option repair needs a URL and claim");
 	if (!options->claim)
 		return 0;
 	if (options->read_only || options->follow || options->take_over || options->take_back)
 		return reterr_set(
 			err, -EINVAL,
 			"option claim cannot be combined with ro, follow, take_over or take_back");
-	if (store_is_memory(mount->store) || mount->found.role == STORE_MEMBER)
+	if (store_is_memory(mount->slots[0]) || mount->found.role == STORE_MEMBER)
 		return reterr_set(err, -EINVAL,
 				  "option claim applies neither to a mem: store nor to a cluster");
 	return 0;
@@ -85,6 +87,8 @@ int mount_claim_try(struct mount *mount, struct reterr *err)
 			      .settings = &mount->options.settings,
 			      .intent = ATTACH_CLAIM,
 			      .no_create = mount->options.no_create,
+			      .repair = mount->options.repair,
+			      .damaged = mount->damaged,
 			      .claim_from = claim_from(mount),
 			      .clone = mount_url_clone,
 			      .arg = &replacement};
@@ -130,6 +134,7 @@ int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err)
 
 /* ---- An unusable store ---- */
 
+/* Returns 1 if the store stays damaged. */
 static int repair(void *arg, struct reterr *err)
 {
 	struct mount *mount = arg;
@@ -143,15 +148,14 @@ static int repair(void *arg, struct reterr *err)
 	struct reterr why = {0};
 
 	int r = fsck_repair_lossless(mount->store, &why);
-	if (r < 0)
-		log_warning("%s", why.text);
 	if (r != -EBADMSG)
-		return 0;
+		return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
+	log_warning("%s", why.text);
 	settings_default_disk_max(settings, mount->store);
 	r = settings_take_environment(settings, err);
 	if (r == 0)
 		r = acquire_replace(&how, ACQUIRE_UNUSABLE, err);
-	return r == -EUSERS ? 0 : r;
+	return r == -EUSERS ? 1 : r;
 }
 
 /* False for a store that names another bucket, and for a directory that never was a store. */
@@ -166,12 +170,11 @@ static bool is_store_of_url(const struct mount *mount)
 
 int mount_claim_repair(struct mount *mount, struct reterr *err)
 {
-	if (!mount->options.claim || !locate_is_url(mount->slots[0]))
-		return reterr_set(err, -EINVAL, "option repair needs a URL and claim");
-	int r = mount_claim_check(mount, err);
-	if (r == 0 && is_store_of_url(mount) && check_unused(mount, NULL) == 0)
-		r = child_call(repair, mount, 0, err);
-	return r;
+	if (!is_store_of_url(mount) || check_unused(mount, NULL) < 0)
+		return 0;
+	const int r = child_call(repair, mount, 0, err);
+	mount->damaged = r > 0;
+	return r < 0 ? r : 0;
 }
 
 /* ---- Waiting ---- */

@@ -19,8 +19,8 @@ struct release {
 };
 
 static const struct argp_option release_options[] = {
-	{"repair", OPTION_REPAIR, NULL, 0, "First repair a damaged store, if that loses nothing",
-	 0},
+	{"repair", OPTION_REPAIR, NULL, 0,
+	 "First repair a damaged store; fail if that would lose data", 0},
 	{0},
 };
 
@@ -37,17 +37,15 @@ static error_t parse_release(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, &release->name, 1);
 }
 
-/* Returns false if damage remains. Some damage does not prevent a release. */
-static bool repair(const char *name)
+static int repair(const char *name, struct reterr *err)
 {
-	struct reterr err = {0};
 	char *path = NULL;
 
-	const int r = locate_path(name, &path, NULL) == 0 ? fsck_repair_lossless(path, &err) : 0;
-	if (r < 0)
-		log_warning("%s", err.text);
+	int r = locate_path(name, &path, err);
+	if (r == 0)
+		r = fsck_repair_lossless(path, err);
 	free(path);
-	return r != -EBADMSG;
+	return r;
 }
 
 static int release_main(int argc, char **argv)
@@ -56,12 +54,14 @@ static int release_main(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&command_release, argc, argv, &release);
-	const bool damaged = release.repair && !repair(release.name);
-	const int r = target_release(release.name, &release.settings, &err);
+	int r = release.repair ? repair(release.name, &err) : 0;
+	const bool damaged = r == -EBADMSG;
+	if (r == 0)
+		r = target_release(release.name, &release.settings, &err);
 	if (r < 0)
 		log_error("cannot release '%s': %s", release.name, store_why(&err, r));
 	settings_done(&release.settings);
-	return damaged && r < 0 && r != -EUSERS ? EXIT_CODE_DAMAGED : exit_code_of(r);
+	return damaged ? EXIT_CODE_DAMAGED : exit_code_of(r);
 }
 
 const struct command command_release = {

@@ -118,7 +118,11 @@ static int accept_existing(struct job *job, const struct creation *creation)
 {
 	struct job_settings found;
 
-	int r = job_inspect(job, &found);
+	/* A bucket does not record its source, so any other source passes as a retry. */
+	if (strcmp(creation->source.volume.url, job->volume.url) == 0)
+		return grpc_fail(job->call, GRPC_ALREADY_EXISTS, "%s cannot be a copy of itself",
+				 job->volume.url);
+	int r = job_inspect(job, job->volume.url, &found);
 	if (r < 0)
 		return r;
 	if (strcmp(found.durability, creation->settings.durability) != 0 ||

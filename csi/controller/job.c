@@ -6,6 +6,7 @@
  */
 #include "csi/controller/job.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/decimal.h"
@@ -125,6 +126,20 @@ int job_create(const struct job *job, const struct job_settings *settings)
 	return run_and_release(job, init);
 }
 
+/* Compares the sizes rather than the usage, which is known only after the copy. */
+static int check_fits(const struct job *job, const char *url, uint64_t quota)
+{
+	struct job_settings found = {0};
+
+	const int r = job_inspect(job, url, &found);
+	if (r < 0 || found.quota <= quota)
+		return r;
+	return grpc_fail(job->call, GRPC_OUT_OF_RANGE,
+			 "a copy cannot be smaller than its dataSource: request at least %" PRIu64
+			 " bytes",
+			 found.quota);
+}
+
 int job_copy(const struct job *job, const struct job_settings *settings,
 	     const struct source *source)
 {
@@ -150,13 +165,14 @@ int job_copy(const struct job *job, const struct job_settings *settings,
 
 	if (source->unwanted)
 		return grpc_fail(job->call, GRPC_NOT_FOUND, "the claim has been deleted");
-	const int r = owner_read(job->call, job->config, source->volume.url, job->dir, &owner);
+	int r = owner_read(job->call, job->config, source->volume.url, job->dir, &owner);
 	if (r < 0)
 		return r;
 	if (owner.state == OWNER_EMPTY || owner.state == OWNER_DESTROYING)
 		return grpc_fail(job->call, GRPC_NOT_FOUND,
 				 "the dataSource has no filesystem at %s", source->volume.url);
-	return run_and_release(job, restore);
+	r = settings->quota ? check_fits(job, source->volume.url, settings->quota) : 0;
+	return r < 0 ? r : run_and_release(job, restore);
 }
 
 /* Parses a size as `protofs config get` prints it. */
@@ -187,11 +203,11 @@ static const char *value_of(yajl_val settings, const char *name)
 }
 
 /* Only a store shows the settings. A clone fetches little, and leaves the bucket unchanged. */
-int job_inspect(const struct job *job, struct job_settings *ret)
+int job_inspect(const struct job *job, const char *url, struct job_settings *ret)
 {
 	CLEANUP(buf_done) struct buf output = {.max = OUTPUT_SIZE_MAX};
 	CLEANUP(json_free) yajl_val settings = NULL;
-	const char *const clone_args[] = {"clone", job->volume.url, job->store, NULL};
+	const char *const clone_args[] = {"clone", url, job->store, NULL};
 	const char *const get_args[] = {"config",     "get",    job->store, "quota",
 					"durability", "--json", NULL};
 	const struct csi_command clone = {.args = clone_args, .with_key = true};
@@ -200,12 +216,12 @@ int job_inspect(const struct job *job, struct job_settings *ret)
 	int r = run(job, clone, GRPC_ABORTED);
 	if (r == 0)
 		r = run(job, get, GRPC_ABORTED);
+	io_remove_tree(job->store);
 	if (r < 0)
 		return r;
 	if (json_parse(&output, &settings) < 0 ||
 	    !parse_quota(value_of(settings, "quota"), &ret->quota))
-		return grpc_fail(job->call, GRPC_INTERNAL, "cannot parse the settings of %s",
-				 job->volume.url);
+		return grpc_fail(job->call, GRPC_INTERNAL, "cannot parse the settings of %s", url);
 	(void)snprintf(ret->durability, sizeof(ret->durability), "%s",
 		       value_of(settings, "durability"));
 	return 0;

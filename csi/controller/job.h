@@ -38,11 +38,11 @@ bool job_is_unfinished(const struct job *job);
 
 /* Creates a released filesystem where there is none. */
 MUST_CHECK int job_create(const struct job *job, const struct job_settings *settings);
-/* The same with the contents of SOURCE, which the job's Secret must open. Also NOT_FOUND. */
+/* The same with the contents of SOURCE, which the job's Secret must open. Also NOT_FOUND, OUT_OF_RANGE. */
 MUST_CHECK int job_copy(const struct job *job, const struct job_settings *settings,
 			const struct source *source);
-/* Reads the settings of an existing filesystem, whoever holds it. */
-MUST_CHECK int job_inspect(const struct job *job, struct job_settings *ret);
+/* Reads the settings of the filesystem at URL, whoever holds it. */
+MUST_CHECK int job_inspect(const struct job *job, const char *url, struct job_settings *ret);
 /* Succeeds if there is no filesystem. Fails with IF_HELD if another has it. */
 MUST_CHECK int job_destroy(const struct job *job, enum grpc_status if_held);
 

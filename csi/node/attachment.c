@@ -16,6 +16,7 @@
 #include "base/periodic.h"
 #include "csi/node/bind.h"
 #include "csi/node/order.h"
+#include "process/exit_code.h"
 #include "process/log.h"
 
 enum { QUOTA_TIMEOUT_MS = 60000 };
@@ -244,6 +245,14 @@ void attachment_stop(struct attachment *a)
 		a->task = TASK_STOPPING;
 }
 
+static void tell_repair(struct attachment *a)
+{
+	if (a->remote.repaired)
+		attachment_tell(a, NULL, "VolumeRepaired", "the store of %s " REPAIRED_MESSAGE,
+				a->record.url);
+	a->remote.repaired = false;
+}
+
 int attachment_finish(struct attachment *a, struct reterr *why)
 {
 	const int status = remote_finish(&a->remote, NULL, why);
@@ -251,6 +260,7 @@ int attachment_finish(struct attachment *a, struct reterr *why)
 	a->task = TASK_NONE;
 	a->idle_since_ms = clock_now_ms();
 	clear_run_dir(&a->paths);
+	tell_repair(a);
 	update_report(a);
 	return status;
 }
@@ -279,6 +289,7 @@ int attachment_probe(struct attachment *a, struct reterr *err)
 	}
 	if (r < 0)
 		a->probe.trouble = *err;
+	tell_repair(a);
 	update_report(a);
 	return r;
 }

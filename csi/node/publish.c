@@ -112,7 +112,7 @@ static int mount_volume(struct publish *p, const char *claim_from)
 		clock_sleep_ms(MOUNT_POLL_MS);
 	}
 	const int status = attachment_finish(a, &p->err);
-	if (status == EXIT_CODE_HELD)
+	if (status == EXIT_CODE_HELD || status == EXIT_CODE_DAMAGED)
 		return fail(p, GRPC_FAILED_PRECONDITION);
 	return fail(p, status == EXIT_CODE_USAGE ? GRPC_INVALID_ARGUMENT : GRPC_UNAVAILABLE);
 }
@@ -362,7 +362,8 @@ static int restart_daemon(struct publish *p)
 		p->self.lossless = p->order->lossless;
 	int r = mount_volume(p, "");
 	if (r == -GRPC_FAILED_PRECONDITION && a->record.state == RECORD_PUBLISHED)
-		return publish_after_release(p); /* taken over while this node was down */
+		return publish_after_release(
+			p); /* taken over or damaged while this node was down */
 	if (r == 0)
 		r = prepare_filesystem(p);
 	if (r == 0)

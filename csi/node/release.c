@@ -50,8 +50,9 @@ static int start_release(struct attachment *a, struct reterr *err)
 }
 
 /*
- * A damaged store may be unable to ask its bucket. It can go once the bucket is released or another
- * node's, or once the annotation gives up its claim. Otherwise, A->trouble gets the remedy.
+ * A damaged store may be unable to ask its bucket. It can go if the bucket is released, is another
+ * node's or has every synced write, or once the annotation gives up its claim.
+ * Otherwise, A->trouble gets the remedy.
  */
 static bool is_dispensable(struct attachment *a)
 {
@@ -65,7 +66,8 @@ static bool is_dispensable(struct attachment *a)
 	    owner.state == OWNER_EMPTY)
 		return false;
 	if (owner.state == OWNER_RELEASED ||
-	    (holder_parse(owner.host, &holder) == 0 && !holder_is_on(&holder, a->config->host)))
+	    (holder_parse(owner.host, &holder) == 0 &&
+	     (holder.lossless || !holder_is_on(&holder, a->config->host))))
 		return true;
 	if (!a->kube || !*record->volume_name ||
 	    kube_volume_get(a->kube, record->volume_name, record->url, &persistent, &err) < 0)

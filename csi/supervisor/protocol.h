@@ -14,6 +14,7 @@
  *
  * A reply has "task", a number that only the driver interprets, or 0 without a process. Once the
  * process has ended, it also has "message", "output" and, unless the process was killed, "status".
+ * After the process has repaired its store, one reply has "repaired".
  *
  * A driver adopts the supervisors of earlier versions. So members may be added, but never changed.
  */

@@ -40,8 +40,10 @@ static int perform(struct remote *remote, struct exchange *x, struct reterr *err
 	int r = remote->fd < 0 ? remote->fd : protocol_send(remote->fd, &x->w);
 	if (r == 0)
 		r = protocol_receive(remote->fd, &x->reply);
-	if (r == 0)
+	if (r == 0) {
+		remote->repaired |= json_is_true(x->reply, "repaired");
 		return (int)json_get_uint(x->reply, "task");
+	}
 	fd_close(&remote->fd);
 	if (r == -ESRCH)
 		return report_gone(err);

@@ -10,6 +10,7 @@
 struct remote {
 	const char *dir; /* of the socket; borrowed */
 	int fd;          /* -1 without a connection */
+	bool repaired;   /* a process has repaired its store; the caller clears this */
 };
 
 /* The task of the supervisor's process, even if that has ended; 0 if there is none. */

@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/periodic.h"
+#include "process/exit_code.h"
 #include "process/log.h"
 
 enum { LINE_SIZE = 2048, POLL_MS = 500, EXIT_POLL_MS = 5 };
@@ -23,7 +24,7 @@ struct runner {
 	const char *label;
 	struct periodic *thread;
 	_Atomic uint64_t deadline_ms; /* 0: none */
-	atomic_bool ended;
+	atomic_bool ended, repaired;
 
 	/* The thread owns the rest until it is joined. */
 	int pipe;
@@ -44,6 +45,8 @@ static void end_line(struct runner *runner)
 		text += strlen(prefix);
 	if (!*text || strncmp(text, usage_hint, strlen(usage_hint)) == 0)
 		return;
+	if (strstr(text, REPAIRED_MESSAGE))
+		runner->repaired = true;
 	log_warning("%s: %s", runner->label, text);
 	(void)reterr_set(&runner->last, -EIO, "%s", text);
 }
@@ -138,6 +141,11 @@ void runner_terminate(struct runner *runner)
 bool runner_has_ended(const struct runner *runner)
 {
 	return runner->ended;
+}
+
+bool runner_take_repaired(struct runner *runner)
+{
+	return atomic_exchange(&runner->repaired, false);
 }
 
 int runner_finish(struct runner **runner, struct reterr *why)

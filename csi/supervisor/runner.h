@@ -17,6 +17,8 @@ MUST_CHECK int runner_start(const struct csi_command *command, const char *label
 void runner_limit(struct runner *runner, uint64_t wait_ms);
 void runner_terminate(struct runner *runner);
 bool runner_has_ended(const struct runner *runner);
+/* Whether the process has reported a repair of its store since the last call. */
+bool runner_take_repaired(struct runner *runner);
 
 /*
  * Kills the process unless it has ended, frees *RUNNER and sets it to NULL. Returns the exit status,

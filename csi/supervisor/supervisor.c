@@ -23,8 +23,9 @@ struct process {
 	char label[VOLUME_URL_SIZE];
 	int output; /* a file with its standard output, or -1 */
 	bool terminated;
-	bool probed; /* its deadline is that of a `limit` request */
-	int status;  /* as from runner_finish() */
+	bool repaired; /* the next reply says so */
+	bool probed;   /* its deadline is that of a `limit` request */
+	int status;    /* as from runner_finish() */
 	struct reterr why;
 };
 
@@ -39,8 +40,10 @@ struct supervisor {
 
 static void finish(struct process *p)
 {
-	if (p->runner)
-		p->status = runner_finish(&p->runner, &p->why);
+	if (!p->runner)
+		return;
+	p->repaired = runner_take_repaired(p->runner);
+	p->status = runner_finish(&p->runner, &p->why);
 }
 
 static void forget(struct process *p)
@@ -108,13 +111,16 @@ static void write_text(struct json_writer *w, const char *name, struct slice tex
 	json_string(w, text, false);
 }
 
-static int reply(int fd, const struct process *p)
+static int reply(int fd, struct process *p)
 {
 	CLEANUP(buf_done) struct buf packet = {.max = PROTOCOL_PACKET_MAX};
 	struct json_writer w = {.out = &packet};
 
 	json_open(&w, JSON_MAP);
 	json_name_uint(&w, "task", p->task);
+	if (p->runner ? runner_take_repaired(p->runner) : p->repaired)
+		json_name_bool(&w, "repaired", true);
+	p->repaired = false;
 	if (p->task && !p->runner) {
 		uint8_t data[OUTPUT_MAX] = {0};
 		struct slice output = {.data = data};

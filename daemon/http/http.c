@@ -191,19 +191,32 @@ static int start_daemons(struct http *http, const int *sockets, int count)
 	return 0;
 }
 
+int http_check_address(const char *address, bool is_public, struct reterr *err)
+{
+	struct reterr why = {0};
+	struct address parts;
+
+	if (!is_public && !address_is_loopback(address))
+		return reterr_set(
+			err, -EADDRNOTAVAIL,
+			"http=%.200s: only this machine may connect, so use 127.0.0.1:PORT or "
+			"localhost:PORT. With http_public, any machine may fetch the health checks and "
+			"/metrics",
+			address);
+	if (address_split(address, &parts, &why) < 0)
+		return reterr_set(err, -EADDRNOTAVAIL, "option http: %.400s", why.text);
+	return 0;
+}
+
 int http_start(const char *address, bool is_public, struct fs *fs, struct timeline *timeline,
 	       struct http **ret, struct reterr *err)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
 	sigset_t all, before;
 
-	if (!is_public && !address_is_loopback(address))
-		return reterr_set(
-			err, -EINVAL,
-			"http=%.200s: only this machine may connect, so use 127.0.0.1:PORT or "
-			"localhost:PORT. With http_public, any machine may fetch the health checks and "
-			"/metrics",
-			address);
+	int r = http_check_address(address, is_public, err);
+	if (r < 0)
+		return r;
 	struct http *http = calloc(1, sizeof(*http));
 	if (!http)
 		return reterr_set(err, -ENOMEM, "out of memory");
@@ -218,7 +231,7 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct timeli
 	/* The server's threads inherit this mask, and so handle no signals. */
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_BLOCK, &all, &before);
-	int r = start_daemons(http, sockets, count);
+	r = start_daemons(http, sockets, count);
 	if (r == 0 && timeline)
 		r = timeline_start(timeline, fs);
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);

@@ -19,10 +19,13 @@ struct fs;
 struct http;
 struct timeline;
 
+/* -EADDRNOTAVAIL ADDRESS is not HOST:PORT, or it is not loopback and IS_PUBLIC is false. */
+MUST_CHECK int http_check_address(const char *address, bool is_public, struct reterr *err);
+
 /*
  * Listens on ADDRESS (HOST:PORT) until http_stop(), which must precede fs_free(). Meanwhile it
- * records into TIMELINE, which is NULL if IS_PUBLIC, since there is no page then. -EINVAL the
- * address is not loopback and IS_PUBLIC is false; the errors of address_listen().
+ * records into TIMELINE, which is NULL if IS_PUBLIC, since there is no page then. The errors are
+ * those of http_check_address() and address_listen().
  */
 MUST_CHECK int http_start(const char *address, bool is_public, struct fs *fs,
 			  struct timeline *timeline, struct http **ret, struct reterr *err);

@@ -184,7 +184,7 @@ scrub_interval= snapshot_interval= snapshot_keep= spin=
 storage_class= transfers= upload_interval=
 ```
 
-*free_min* defaults to 16 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
+*free_min* takes a size, such as 20G. It defaults to 16 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
 pods of the volume have ended. Only *storage_class* and a longer *bucket_keep* or *snapshot_keep* stay with the filesystem.
 
 # ENVIRONMENT

@@ -143,7 +143,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	For the mount of a _URL_ that creates the local store, as for *init*. Any other mount fails if the store differs.
 
 *--check-options*
-	With a _URL_: only check the values of the options, as for a new filesystem. This touches neither the bucket nor _MNT_.
+	With a _URL_: only check the options and their combination, as for a new filesystem. This touches neither the bucket nor _MNT_.
 
 *claim*
 	Mount only as the bucket's owner: create the filesystem, resume this store's, or claim a released one. While another
@@ -177,12 +177,14 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *repair*
 	With a _URL_ and *claim*: first check the structures of the local store, and repair them if that loses nothing. If damage remains,
 	a new clone replaces the store, which is renamed to _NAME.deposed-TIME_. That happens only
-	if the bucket is released, or *claim_from* names its holder.
+	if the bucket is released, or *claim_from* names its holder. Otherwise, a damaged store that holds the bucket is not mounted,
+	and the exit status is 5. With *claim_from*, a holder that is older than its bucket is replaced too.
 
 *reconfigure*
 	With a _URL_: let an option end when it is no longer given. The mount rewrites this machine's settings in _cloud.conf_ from its
 	options and environment, except *endpoint*, *key_path* and *server_id*. If it creates the store, options such as
-	*snapshot_interval* last until the unmount, as on any later mount; *durability* is still stored.
+	*snapshot_interval* last until the unmount, as on any later mount; *durability* is still stored. Properties that the
+	filesystem has stored, such as *quota*, stay until *config* changes them.
 
 *flush_interval*=_TIME_
 	How soon data becomes durable without *fsync* (default 1s).
@@ -327,7 +329,9 @@ keeps its data. After *init*, this creates an empty filesystem. The command need
 to a clone that does not hold the bucket. It exits with 4 if the store was deposed.
 
 *--repair*
-	First check the structures of the store, and repair them if that loses nothing.
+	First check the structures of the store, and repair them if that loses nothing. If damage remains, release nothing, and exit with 5.
+	Without this option, a release continues as a mount does: it restores missing segments from the bucket, which lacks the changes
+	since the last upload.
 
 ## flush
 
@@ -1051,7 +1055,7 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 # EXIT STATUS
 
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
-and data was lost; 4 if another store holds the bucket; 5 if *release --repair* has failed, and the store is still damaged.
+and data was lost; 4 if another store holds the bucket; 5 if *release --repair* or *mount -o repair* cannot repair the store without loss.
 
 # EXAMPLES
 

@@ -2,6 +2,7 @@
 #include "store/attach/acquire.h"
 
 #include <errno.h>
+#include <inttypes.h>
 
 #include "cloud/upload/hurry.h"
 #include "engine/engine.h"
@@ -53,6 +54,25 @@ int acquire_replace_refilled(const struct acquire *how, struct reterr *err)
 	return is_refilled(decision) ? acquire_replace(how, ACQUIRE_REFILLED, err) : 0;
 }
 
+/* As acquire_decide(), for a store that would resume its own claim SESSION. */
+static int check_holder(const struct acquire *how, uint64_t session, struct reterr *err)
+{
+	struct store_description description;
+
+	if (how->damaged)
+		return reterr_set(
+			err, -EBADMSG,
+			"its store is damaged: see `protofs fsck`. To give up the writes that it has not uploaded, add claim_from=%016" PRIx64,
+			session);
+	if (!how->repair || how->claim_from == 0 || how->claim_from != session)
+		return 0;
+	/* Only the bucket shows that a store has lost its segments along with its journal. */
+	int r = acquire_replace(how, ACQUIRE_OUTDATED, err);
+	if (r == 0)
+		r = store_describe_at(how->path, &description, err);
+	return r != 0 ? r : store_role_follows(description.role);
+}
+
 int acquire_decide(const struct acquire *how, struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
@@ -75,8 +95,10 @@ int acquire_decide(const struct acquire *how, struct reterr *err)
 	if (!replaces && (r < 0 || store_role_follows(description.role)))
 		return r < 0 ? r : 1; /* replica_fence() checks the server */
 	r = store_attach_precheck_server(how->settings, err);
-	if (r < 0 || !replaces)
+	if (r < 0)
 		return r;
+	if (!replaces)
+		return check_holder(how, bucket.newest.session, err);
 	const enum acquire_cause cause = is_refilled(decision) ? ACQUIRE_REFILLED : ACQUIRE_DEPOSED;
 	r = acquire_replace(how, is_copy ? ACQUIRE_COPIED : cause, err);
 	return r < 0 ? r : 1;

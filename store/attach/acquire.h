@@ -31,6 +31,8 @@ struct acquire {
 	enum attach_intent intent;
 	bool take_back;      /* with ATTACH_TAKE_OVER */
 	bool no_create;      /* with ATTACH_CLAIM: refuse an empty bucket */
+	bool repair;         /* with ATTACH_CLAIM: CLAIM_FROM may replace an outdated holder */
+	bool damaged;        /* with REPAIR: refuse to resume, since a repair would lose data */
 	uint64_t claim_from; /* as in struct attach_store */
 	bool checked;        /* the clone was made a moment ago, which has checked the bucket */
 
@@ -46,7 +48,7 @@ struct acquire {
 /*
  * A mount with ATTACH_CLAIM repeats these two before it forks its daemon. The first puts nothing in the
  * bucket, and returns 1 if the second, step 3 -> 2, is needed. Either may replace the store.
- * -EUSERS another store holds the bucket; as attach_explain().
+ * -EUSERS another store holds the bucket; -EBADMSG the holder is DAMAGED; as attach_explain().
  */
 MUST_CHECK int acquire_decide(const struct acquire *how, struct reterr *err);
 MUST_CHECK int acquire_put_claim(const struct acquire *how, struct reterr *err);
@@ -93,6 +95,7 @@ enum acquire_cause {
 	ACQUIRE_COPIED,
 	ACQUIRE_REFILLED,  /* the bucket has begun a new timeline */
 	ACQUIRE_LAST_COPY, /* it has bytes that a later owner has given up */
+	ACQUIRE_OUTDATED,  /* it holds the bucket, and stays unless it lacks something there */
 	ACQUIRE_UNUSABLE,  /* it is damaged, and stays unless its replacement may claim */
 };
 

@@ -94,6 +94,7 @@ static void advise(enum acquire_cause cause, const char *url, const char *aside)
 			"Recover the files in .ctl/lost with `protofs export '%s' --to DIR`, then delete that store",
 			aside);
 		break;
+	case ACQUIRE_OUTDATED:
 	case ACQUIRE_UNUSABLE:
 		log_warning(
 			"the store is damaged, so a new clone replaces it. If files are missing, "
@@ -120,7 +121,8 @@ int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct 
 {
 	char aside[PATH_MAX];
 
-	int r = how->take_back ? check_covers(how->path, how->settings, err) : -EROFS;
+	const bool may_stay = how->take_back || cause == ACQUIRE_OUTDATED;
+	int r = may_stay ? check_covers(how->path, how->settings, err) : -EROFS;
 	if (r != -EROFS)
 		return r;
 	name_aside(how->path, aside);

@@ -88,6 +88,19 @@ static int check_block_size(const struct option_row *option, const char *value, 
 			  value);
 }
 
+static int check_disk_max(const struct option_row *option, const char *value, struct reterr *err)
+{
+	uint64_t size;
+
+	/* store_cloud_check_sizes() applies the exact minimum, once the block size is known. */
+	if (value_read(option->unit, value, 1, option->min - 1, &size, NULL) < 0)
+		return 0;
+	return reterr_set(
+		err, -EINVAL,
+		"option disk_max: '%.100s' is out of range: the minimum is 320M with the default block size, and 16M with the smallest",
+		value);
+}
+
 #define KIB UINT64_C(1024)
 #define MIB (KIB * KIB)
 #define GIB (MIB * KIB)
@@ -169,7 +182,7 @@ const struct option_row option_table[] = {
 	 HELP(UPLOAD, "Download limit in bytes per second")},
 	{"disk_max", MACHINE(disk_max),
 	 RANGE(OPTION_LIMIT, VALUE_SIZE, "SIZE|auto|off", 16 * MIB, UINT64_MAX), .fallback = "off",
-	 .traits = TRAIT_LIVE,
+	 .check = check_disk_max, .traits = TRAIT_LIVE,
 	 HELP(SPACE, "Evict uploaded data above this disk usage; a clone or a mount by URL starts with auto")},
 	{"cache_max", MACHINE(cache_max), SIZE(MIB, UINT64_MAX),
 	 .fallback = "<=500MB", .traits = NEEDS_BUCKET,
@@ -271,7 +284,7 @@ const struct option_row option_table[] = {
 	{"repair", MOUNT(repair), FLAG,
 	 HELP(UNATTENDED, "With URL and claim: repair a damaged store without loss, or replace a released one")},
 	{"reconfigure", MOUNT(reconfigure), FLAG,
-	 HELP(UNATTENDED, "With URL: let no option of an earlier mount stay in force")},
+	 HELP(UNATTENDED, "With URL: forget the options of earlier mounts; stored properties stay")},
 	{"size", MOUNT(memory_size), SIZE(MIB, UINT64_MAX), .fallback = "1G",
 	 HELP(SPACE, "Capacity of a mem: store")},
 	{"cache_size", MOUNT(cache_size_max), SIZE(MIB, UINT64_MAX), .fallback = "8M",

@@ -50,7 +50,8 @@ static bool is_wanted(const void *arg, const char *store, uid_t user)
 	       store_describe_at(store, &description, NULL) == 0 && !description.fixed;
 }
 
-static int find_mounted(const char *url, char **ret, struct reterr *err)
+/* SEARCHED is the default store of URL, which does not exist. */
+static int find_mounted(const char *url, const char *searched, char **ret, struct reterr *err)
 {
 	CLEANUP(mountinfo_done) struct mountinfo first = {0};
 	CLEANUP(mountinfo_done) struct mountinfo second = {0};
@@ -61,9 +62,10 @@ static int find_mounted(const char *url, char **ret, struct reterr *err)
 	if (r == -ENOENT)
 		return reterr_set(
 			err, r,
-			"you have no store for this URL on this machine: `protofs mount URL MNT` "
+			"you have no store for this URL at '%.250s': `protofs mount URL MNT` "
 			"creates one. If another user mounted it, or its store was created by "
-			"--store, `init` or `clone`, name the store's directory");
+			"--store, `init` or `clone`, name the store's directory",
+			searched);
 	if (r < 0)
 		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
 	wanted.except = first.source;
@@ -89,7 +91,7 @@ int locate_path(const char *name, char **ret, struct reterr *err)
 	if (r == 0)
 		r = resolve(store, ret, err);
 	if (r == -ENOENT)
-		r = find_mounted(url, ret, err);
+		r = find_mounted(url, store ? store : "$PROTOFS_STATE_DIR", ret, err);
 	if (r == 0 && err)
 		*err = (struct reterr){0};
 	free(store);

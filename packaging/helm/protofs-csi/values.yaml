@@ -62,7 +62,7 @@ volumePods:
   serviceAccounts: []
 
 metrics:
-  enabled: true # each volume's pod serves /metrics and its status page on port 9100, without authentication
+  enabled: true # each volume's pod serves /metrics and its health checks on port 9100, without authentication
   # For the Prometheus Operator:
   podMonitor: false
   rules: "" # becomes a PrometheusRule: --set-file metrics.rules=packaging/prometheus/protofs.rules.yml

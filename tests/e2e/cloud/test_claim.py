@@ -614,3 +614,32 @@ def test_unmounting_a_dead_mount_says_that_it_releases_nothing(site):
     os.killpg(a.daemon.pid, signal.SIGKILL)
     a.daemon.wait(PATIENCE)
     check_in(f"protofs release '{a.store}'", a.run("umount", a.mnt).err, "the warning")
+
+
+@pytest.mark.parametrize("lost", [["segments"], ["segments", "journal"]], ids="+".join)
+def test_a_repair_gives_up_writes_only_with_claim_from(site, lost):
+    _, a, _ = site
+    a.mount("--claim")
+    a.save("old")
+    a.run("flush", a.mnt)
+    a.save("new")
+    a.kill()
+    subprocess.run(["rm", "-r", *lost], cwd=a.store, check=True)
+    claim = a.owner()["claim"]
+    if "journal" in lost:
+        a.refuses("--repair", code=4, says=["older copy"])
+    else:
+        check_in("without loss", a.run("release", "--repair", a.store, ok=5).err, "the refusal")
+        a.refuses("--repair", code=5, says=[f"claim_from={claim}"])
+    a.mount("--claim", "--repair", f"--claim-from={claim}")
+    a.has("old")
+    check_eq(len(a.litter()), 1, "the stores set aside")
+
+
+def test_check_options_refuses_what_a_mount_refuses(site):
+    _, a, _ = site
+    for options, code in ("http=bad", 1), ("durability=quorum", 2), ("claim,ro", 2), ("repair", 2), ("disk_max=1", 2):
+        for mode in ["--check-options"], []:
+            refused(*a.args, *mode, "-o", options, env=a.env, code=code, says=[options[:4]])
+    check_eq(a.owner()["state"], "empty", "the bucket")
+    check_in(os.path.dirname(a.store), a.run("status", URL, ok=1).err, "the directory searched")

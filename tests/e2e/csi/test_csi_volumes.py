@@ -1,6 +1,7 @@
 """Volumes that are shared, damaged, copied or reconfigured, and those on other clouds."""
 import json
 import os
+import shutil
 import signal
 from datetime import datetime, timezone
 
@@ -131,6 +132,7 @@ def test_a_damaged_store_is_repaired_or_replaced(cluster, node):
     node.start()
     pod.unpublish()
     assert state_of(volume) == "released" and not node.files("deposed/*")
+    assert len(cluster.api.messages("VolumeRepaired")) == 2 and "(dry run)" not in node.log()
 
     ruin_store(node)
     assert read(pod.publish().dir / "file") == DATA
@@ -149,13 +151,30 @@ def test_a_held_store_is_neither_replaced_nor_repaired_with_loss(cluster):
     pod.waits(code="UNAVAILABLE")
     wait_for(lambda: "cannot be repaired without loss" in node.log(), "the daemon's message")
     assert node.files("volumes/*/store*") == [store] and not (store / "rootlog").exists()
+    node.power_off()
     aside.rename(store / "rootlog")
+    node.start()
     assert read(pod.publish().dir / "file") == DATA
 
 
+@pytest.mark.parametrize("durability", ["local", "cloud"])
+def test_a_store_without_segments_needs_consent_if_writes_may_be_lost(cluster, durability):
+    node, volume = cluster.node("a"), Volume(cluster, durability)
+    pod = filled(Pod(node, volume))
+    store, = node.files("volumes/*/store")
+    protofs("flush", store)
+    node.power_off()
+    shutil.rmtree(store / "segments")
+    node.start()
+    if durability == "local":
+        volume.annotate(pod.waits("damaged", code="UNAVAILABLE"))
+    assert read(pod.publish().dir / "file") == DATA and len(node.files("deposed/*")) == 1
+
+
 def test_an_unreadable_store_leaves_by_consent_or_after_a_take_over(cluster):
-    a, volume = cluster.node("a"), Volume(cluster, "cloud")
+    a, volume = cluster.node("a"), Volume(cluster)
     pod = filled(Pod(a, volume))
+    protofs("flush", *a.files("volumes/*/store"))
     a.power_off()
     ruin_store(a)
     volume.annotate(a.start().refuses("NodeUnpublishVolume", "UNAVAILABLE", "damaged", **pod.target))
@@ -165,7 +184,9 @@ def test_an_unreadable_store_leaves_by_consent_or_after_a_take_over(cluster):
     a.power_off()
     ruin_store(a)
     pod.delete()
-    Pod(cluster.node("b"), volume).publish()
+    successor = Pod(cluster.node("b"), volume)
+    volume.annotate(successor.waits())
+    successor.publish()
     a.start()
     pod.unpublish()
     assert len(a.files("deposed/*")) == 2
@@ -231,6 +252,7 @@ def test_a_claim_restores_another(cluster):
     controller.refuses("CreateVolume", "UNAVAILABLE", "bound claim", **claim("past", url=f"{source.url}-other"))
     controller.refuses("CreateVolume", "UNAVAILABLE", "not a valid time", **claim("past", "soon"))
     controller.refuses("CreateVolume", "UNAVAILABLE", "2020", **claim("past", "2020-01-31T14:00Z"))
+    controller.refuses("CreateVolume", "OUT_OF_RANGE", str(8 * MIB), **claim("past") | {"capacity_range": {"required_bytes": MIB}})
     request = claim("past")
     del api.objects["namespaces/apps/persistentvolumeclaims/past"]
     controller.refuses("CreateVolume", "NOT_FOUND", "deleted", **request)
@@ -249,6 +271,7 @@ def check_move(cluster, url, secret, confidential):
     request = {"name": "a", "parameters": {"url": url, "durability": "local"}, "volume_capabilities": [capability()], "secrets": secret}
     volume = Volume(cluster, url=controller.call("CreateVolume", **request)["volume"]["volume_id"], secret=secret)
     controller.refuses("CreateVolume", "ALREADY_EXISTS", capacity_range={"required_bytes": MIB}, **request)
+    controller.refuses("CreateVolume", "ALREADY_EXISTS", "itself", volume_content_source={"volume": {"volume_id": volume.url}}, **request)
     old, new = filled(Pod(a, volume)), Pod(b, volume)
     a.power_off()
     a.start()
