@@ -35,7 +35,7 @@ static const struct {
 	[SECTION_ETCD] =
 		{"etcd:",
 		 "etcd members etcd-cacert etcd-cert etcd-key etcd-user etcd-password-file"},
-	[SECTION_UNATTENDED] = {"Unattended mounts:", NULL},
+	[SECTION_UNATTENDED] = {"Unattended mounts:", "check-options"},
 	[SECTION_LOGGING] = {"Logging and monitoring:", NULL},
 	[SECTION_ATOMS] = {"Atoms and roots:", NULL},
 	[SECTION_FUSE] = {"FUSE tuning:", NULL},
