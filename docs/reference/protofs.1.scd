@@ -330,8 +330,8 @@ to a clone that does not hold the bucket. It exits with 4 if the store was depos
 
 *--repair*
 	First check the structures of the store, and repair them if that loses nothing. If damage remains, release nothing, and exit with 5.
-	Without this option, a release continues as a mount does: it restores missing segments from the bucket, which lacks the changes
-	since the last upload.
+	Without this option, a release continues as a mount does: it restores missing segments from the bucket, and warns that
+	writes since the last upload may be lost.
 
 ## flush
 

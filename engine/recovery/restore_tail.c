@@ -127,7 +127,8 @@ static void report_restored(struct engine_segment *segment, uint64_t from, uint6
 
 	(void)reterr_set(&event, 0,
 			 "segment %s: %" PRIu64 " bytes from byte %" PRIu64
-			 " on, which this disk had lost, were restored from the bucket",
+			 " on, which this disk had lost, were restored from the bucket. "
+			 "Any writes to it since its last upload are lost",
 			 uuid_format(&segment->uuid, text), to - from, from);
 	engine_report(segment_engine(segment), &event);
 }
