@@ -256,7 +256,7 @@ static int restore_roots(struct fsck_session *session, struct fsck_newest_root *
 static int repair_store(struct fsck_session *session, const struct engine_fsck_options *options,
 			struct engine_fsck_result *result, struct reterr *err)
 {
-	struct fsck_newest_root before, after;
+	struct fsck_newest_root before, after = {0};
 
 	int r = fsck_newest_root(session->store.disk, &before);
 	if (r == 0)
