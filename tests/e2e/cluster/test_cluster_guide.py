@@ -132,7 +132,7 @@ def test_databases_on_one_machine_come_back_from_the_bucket():
     if not unpacked.postgres_bin():
         pytest.skip("not installed: PostgreSQL")
     conf, = blocks("databases", "ini")
-    create_store, create_sqlite, create_postgres, start_postgres, go_back, take_over = blocks("databases", "sh")
+    create_store, create_sqlite, create_postgres, start_postgres, go_back, take_over, defragment = blocks("databases", "sh")
     Lan()  # a network namespace, in which PostgreSQL's port is free
 
     @contextlib.contextmanager
@@ -155,6 +155,7 @@ def test_databases_on_one_machine_come_back_from_the_bucket():
             run(["sh", "-ec", on(mnt, create_postgres)], input=f"{PASSWORD}\n" * 2, cwd="/", start_new_session=True)
             with server:
                 wait_for(lambda: ask_postgres("create table t as select 7; table t"), "PostgreSQL commits", interval=0.2)
+                protofs(*shlex.split(on(mnt, defragment), comments=True)[1:])
                 protofs("flush", mnt)
                 processes = server.family()
             wait_for(lambda: not any(map(is_alive, processes)), "the killed server has ended")
