@@ -2,6 +2,7 @@
 #include "store/locate/locate.h"
 
 #include <errno.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -50,7 +51,7 @@ static bool is_wanted(const void *arg, const char *store, uid_t user)
 	       store_describe_at(store, &description, NULL) == 0 && !description.fixed;
 }
 
-/* SEARCHED is the default store of URL, which does not exist. */
+/* SEARCHED is the directory of default stores. The store's own name may contain a secret of URL. */
 static int find_mounted(const char *url, const char *searched, char **ret, struct reterr *err)
 {
 	CLEANUP(mountinfo_done) struct mountinfo first = {0};
@@ -62,7 +63,7 @@ static int find_mounted(const char *url, const char *searched, char **ret, struc
 	if (r == -ENOENT)
 		return reterr_set(
 			err, r,
-			"you have no store for this URL at '%.250s': `protofs mount URL MNT` "
+			"you have no store for this URL in '%.250s': `protofs mount URL MNT` "
 			"creates one. If another user mounted it, or its store was created by "
 			"--store, `init` or `clone`, name the store's directory",
 			searched);
@@ -91,7 +92,7 @@ int locate_path(const char *name, char **ret, struct reterr *err)
 	if (r == 0)
 		r = resolve(store, ret, err);
 	if (r == -ENOENT)
-		r = find_mounted(url, store ? store : "$PROTOFS_STATE_DIR", ret, err);
+		r = find_mounted(url, store ? dirname(store) : "$PROTOFS_STATE_DIR", ret, err);
 	if (r == 0 && err)
 		*err = (struct reterr){0};
 	free(store);
