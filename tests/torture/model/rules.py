@@ -626,7 +626,11 @@ def lock(s, process, number, args, result):
 
 
 def refused(s, process, number, args, result):
-    what, _, segment = args
+    what, name, segment = args
+    key = s.find(name) if what == "over lock" else None
+    if key is not None and not s.files[key].content:  # copying tools replace the lock with an empty file
+        unlink(s, process, number, [name], result)
+        return
     if what == "chmod segment":  # copying tools give it the mode that it has anyway
         accepted = UUIDS[segment] in s.segments
     else:

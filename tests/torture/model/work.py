@@ -180,7 +180,7 @@ class Worker:
         return [n for n in os.listdir(f"{self.mnt}/space") if not n.startswith(HIDDEN)]
 
     def do_refused(self, what, name, segment):
-        """Operations that are mostly refused, and never change anything."""
+        """Operations that are mostly refused. Only an empty file that replaces the lock changes anything."""
         path, segment_path = self.path(name), self.path(segment)
         root, lock = self.path("space_root"), self.path("space_root.lock")
         if what == "mkdir":
