@@ -84,16 +84,12 @@ int block_list_manifests(struct block_store *store, const char *after, block_lis
 int block_list_index(struct block_store *store, const struct uuid *segment, uint64_t from,
 		     block_list_fn *fn, void *arg, struct reterr *err)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1] = BLOCK_KEY_INDEXES;
-	char after[BLOCK_KEY_MAX + 1] = "";
+	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1], after[BLOCK_KEY_MAX + 1];
 	struct walk walk = {.prefix = prefix, .fn = fn, .arg = arg};
 
-	if (segment) {
-		(void)snprintf(prefix, sizeof(prefix), BLOCK_KEY_INDEXES "%s/",
-			       uuid_format(segment, uuid));
-		(void)block_key_of_index(segment, from, after);
-	}
-	return block_list_entries(store, prefix, after, emit, &walk, err);
+	(void)snprintf(prefix, sizeof(prefix), BLOCK_KEY_INDEXES "%s/", uuid_format(segment, uuid));
+	return block_list_entries(store, prefix, block_key_of_index(segment, from, after), emit,
+				  &walk, err);
 }
 
 bool block_object_is_possible(const struct block_object *object, uint64_t block_size)

@@ -35,7 +35,7 @@ MUST_CHECK int block_list_segment(struct block_store *store, const struct uuid *
 				  struct reterr *err);
 MUST_CHECK int block_list_manifests(struct block_store *store, const char *after, block_list_fn *fn,
 				    void *arg, struct reterr *err);
-/* The objects of SEGMENT's atom index that end after FROM. NULL: all of the index. */
+/* The objects of SEGMENT's atom index that end after FROM. */
 MUST_CHECK int block_list_index(struct block_store *store, const struct uuid *segment,
 				uint64_t from, block_list_fn *fn, void *arg, struct reterr *err);
 

@@ -6,11 +6,11 @@
 #include "base/hash.h"
 #include "base/leb128.h"
 
-enum { HEADER_SIZE = 40, SUM_SIZE = 8, FRAME_SIZE_MIN = 9 };
+enum { IDENTITY_SIZE = 40, HEADER_SIZE = 56, SUM_SIZE = 8, FRAME_SIZE_MIN = 9 };
 
-static void store_header(uint8_t out[static HEADER_SIZE], const struct atom_span *span)
+static void store_identity(uint8_t out[static IDENTITY_SIZE], const struct atom_span *span)
 {
-	static const char magic[] = "PFSIDX01";
+	static const char magic[] = "PFSIDX02";
 
 	memcpy(out, magic, sizeof(magic) - 1);
 	memcpy(out + 8, span->segment.bytes, sizeof(span->segment.bytes));
@@ -18,11 +18,14 @@ static void store_header(uint8_t out[static HEADER_SIZE], const struct atom_span
 	store_le64(out + 32, span->start);
 }
 
-int atom_index_begin(struct buf *out, const struct atom_span *span)
+int atom_index_begin(struct buf *out, const struct atom_span *span,
+		     const struct timeline_point *origin)
 {
 	uint8_t header[HEADER_SIZE];
 
-	store_header(header, span);
+	store_identity(header, span);
+	store_le64(header + 40, origin->n);
+	store_le64(header + 48, origin->session);
 	return buf_append(out, header, sizeof(header));
 }
 
@@ -63,12 +66,13 @@ static int take_boundaries(struct slice in, uint64_t start, struct atom_index *i
 int atom_index_parse(struct slice in, const struct atom_span *span, struct atom_index *ret)
 {
 	struct atom_index index = {0};
-	uint8_t header[HEADER_SIZE];
+	uint8_t identity[IDENTITY_SIZE];
 
-	store_header(header, span);
-	if (in.size < HEADER_SIZE + SUM_SIZE || memcmp(in.data, header, HEADER_SIZE) != 0 ||
+	store_identity(identity, span);
+	if (in.size < HEADER_SIZE + SUM_SIZE || memcmp(in.data, identity, IDENTITY_SIZE) != 0 ||
 	    load_le64(in.data + in.size - SUM_SIZE) != hash64_of(in.data, in.size - SUM_SIZE))
 		return -EBADMSG;
+	index.origin = (struct timeline_point){load_le64(in.data + 40), load_le64(in.data + 48)};
 	const struct slice body = {.data = in.data + HEADER_SIZE,
 				   .size = in.size - HEADER_SIZE - SUM_SIZE};
 	int r = take_boundaries(body, span->start, &index);

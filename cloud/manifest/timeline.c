@@ -66,6 +66,24 @@ int timeline_includes(struct block_store *store, const struct manifest *newest,
 	return whole && newest->epoch >= position->epoch;
 }
 
+/* By rule 1, no claim lies between a pruned manifest and the next one that exists. */
+int timeline_has_passed(struct block_store *store, const struct timeline_point *point,
+			struct reterr *err)
+{
+	struct manifest manifest;
+	struct hash hash;
+	uint64_t next = 0;
+
+	int r = read_head(store, point->n, &manifest, &hash, err);
+	if (r != 0)
+		return r < 0 ? r : manifest.session == point->session;
+	r = manifest_find_next(store, point->n, err, &next);
+	if (r < 0 || next == 0)
+		return r;
+	r = read_head(store, next, &manifest, &hash, err);
+	return r <= 0 ? r : manifest.last_claim.session == point->session;
+}
+
 struct lineage timeline_lineage(const struct manifest *manifest)
 {
 	const struct uuid *writer = uuid_is_zero(&manifest->cluster) ? &manifest->owner

@@ -22,6 +22,18 @@ MUST_CHECK int timeline_includes(struct block_store *store, const struct manifes
 				 const struct hash *hash, const struct cloud_position *position,
 				 struct reterr *err);
 
+/* Manifest N, as SESSION wrote it. */
+struct timeline_point {
+	uint64_t n, session;
+};
+
+/*
+ * For a reader without the newest manifest. Returns 1 if the remote proves to have passed POINT, else 0.
+ * Reads one manifest. The errors of the store.
+ */
+MUST_CHECK int timeline_has_passed(struct block_store *store, const struct timeline_point *point,
+				   struct reterr *err);
+
 /* The lineage of the state that MANIFEST describes. Unlike the timeline, it outlasts the bucket. */
 struct lineage timeline_lineage(const struct manifest *manifest);
 /* The same for the whole CHAIN, with its digest as the state that SUCCESSOR (may be NULL) was handed. */

@@ -157,6 +157,19 @@ static void fetch(struct block_store *store, struct cached_span *cached)
 		(void)get(store, cached, search.end);
 }
 
+/* A cached span vouches for all that its session had indexed before. */
+static bool is_on_timeline(struct cloud_reader *reader, const struct timeline_point *origin)
+{
+	bool known = false;
+
+	mutex_lock(&reader->lock);
+	for (const struct cached_span *s = reader->spans.first; s && !known; s = s->next)
+		known = s->index.origin.session == origin->session &&
+			s->index.origin.n >= origin->n;
+	mutex_unlock(&reader->lock);
+	return known || timeline_has_passed(reader->store, origin, NULL) > 0;
+}
+
 static bool is_worth_fetching(const struct cached_span *cached, const struct remote_frames *wanted)
 {
 	if (!wanted->may_fetch || wanted->length < ATOM_INDEX_WORTH_MIN)
@@ -188,6 +201,10 @@ size_t reader_boundaries(struct remote_reader *base, const struct remote_frames 
 	*cached = (struct cached_span){.span = span, .length = wanted->length};
 	if (!has_bytes(reader, wanted))
 		fetch(reader->store, cached);
+	if (cached->index.last > 0 && !is_on_timeline(reader, &cached->index.origin)) {
+		free(cached->index.frames);
+		cached->index = (struct atom_index){0};
+	}
 	cached->fetched_ms = clock_now_ms();
 	n = copy_from(cached, wanted->from, offsets, count);
 	mutex_lock(&reader->lock);

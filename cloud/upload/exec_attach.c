@@ -50,18 +50,6 @@ static int conclude(struct attach_store store, const struct attach_bucket *bucke
 	return r;
 }
 
-/*
- * An index may outlive its filesystem: version 0.5.0 destroys none. A copy of the store has the same
- * segments, but may have appended other atoms.
- */
-static int prepare_empty(struct upload_io *io, struct upload_result *ret)
-{
-	const int r = upload_delete_index(io, NULL, 0, &ret->err);
-
-	ret->empty = r == 0;
-	return r;
-}
-
 int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
 		      const struct upload_step *step, struct upload_result *ret)
 {
@@ -73,10 +61,8 @@ int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
 		return r;
 	attach_survey(io->store, &store, &bucket);
 	r = conclude(store, &bucket, ATTACH_WRITE, step->may_refill, ret);
-	if (r < 0)
+	if (r < 0 || ret->empty)
 		return r;
-	if (ret->empty)
-		return prepare_empty(io, ret);
 	/* A copy of this store, or another member, has won the race for the first manifest. */
 	ret->fenced = plan->chain.n == 0;
 	if (ret->fenced)
@@ -172,8 +158,6 @@ void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct
 		    struct upload_result *ret)
 {
 	ret->r = judge_contents(io, plan, step->may_refill, ret);
-	if (ret->r == 0 && ret->empty)
-		ret->r = prepare_empty(io, ret);
 	if (ret->r < 0 || ret->empty)
 		return;
 	ret->r = carried_put_all(io->store, &plan->chain_read.newest, &ret->err);

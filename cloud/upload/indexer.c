@@ -120,8 +120,8 @@ bool indexer_hurry(struct uploader *u)
 
 struct job {
 	struct upload_io *io;
-	struct upload_segment segment; /* a copy, whose INDEXED advances */
-	uint64_t manifest;             /* the newest confirmed one */
+	struct upload_segment segment;  /* a copy, whose INDEXED advances */
+	struct timeline_point manifest; /* the newest confirmed one */
 	struct hash manifest_hash;
 };
 
@@ -135,7 +135,7 @@ static uint64_t build(const struct job *job, const struct atom_span *span, struc
 	size_t i, count, known = 0;
 
 	buf_clear(out);
-	int r = atom_index_begin(out, span);
+	int r = atom_index_begin(out, span, &job->manifest);
 	do {
 		count = source->ops->boundaries(source, &span->segment, last, offsets,
 						BOUNDARIES_AT_ONCE);
@@ -159,7 +159,7 @@ static int clear_from(const struct job *job, uint64_t start, struct reterr *err)
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
 
-	int r = block_store_head(job->io->store, block_key_of_manifest(job->manifest, key), &head,
+	int r = block_store_head(job->io->store, block_key_of_manifest(job->manifest.n, key), &head,
 				 err);
 	if (r == -ENOENT || (r == 0 && !hash_equal(&head.hash, &job->manifest_hash)))
 		return -ECANCELED;
@@ -197,7 +197,8 @@ static int extend(struct job *job, struct reterr *err)
 static int index_segment(struct uploader *u, const struct upload_segment *segment,
 			 struct reterr *err)
 {
-	struct job job = {&u->io, *segment, u->plan.chain.n, u->plan.chain.hash};
+	const struct upload_chain *chain = &u->plan.chain;
+	struct job job = {&u->io, *segment, {chain->n, chain->claim.session}, chain->hash};
 	const uint64_t before = segment->indexed;
 
 	mutex_unlock(&u->lock);

@@ -99,7 +99,7 @@ def test_a_bad_index_only_costs_a_download_and_a_new_owner_rebuilds_a_missing_on
         def corrupt_without_metadata():
             os.unlink(path)
             write(path, intact)
-            flip(path, 41)
+            flip(path, 57)
 
         for damage in corrupt_without_metadata, lambda: shutil.move(namesake, path), lambda: os.rename(os.path.dirname(path), orphan):
             damage()
@@ -112,7 +112,7 @@ def test_a_bad_index_only_costs_a_download_and_a_new_owner_rebuilds_a_missing_on
             write(mnt / "file", b"a change")
             flush(mnt)
             wait_for(lambda: os.path.exists(path) and not os.path.exists(orphan), "the repair of the index")
-            check_eq(read(path), intact, "the rebuilt index")
+            check_eq(read(path)[56:-8], intact[56:-8], "the rebuilt boundaries")
 
 
 def test_an_index_that_outlives_its_bucket_is_not_adopted(tmp_path):
@@ -134,6 +134,46 @@ def test_an_index_that_outlives_its_bucket_is_not_adopted(tmp_path):
             mnt.kill9()  # before it uploads an index of its own
         protofs("clone", url, clone)
         with clone.mount() as there:
+            check_listing(there, segment, [5] + SMALL[::-1])
+
+
+def expire_origin(store, mnt, segment):
+    """Waits until the manifest that the index names is pruned."""
+    def is_pruned():
+        write(mnt / "file", new_uuid().encode(), sync=True)
+        return not os.path.exists(f"{store.cloud.dir}/roots/{origin:020}")
+
+    origin = int.from_bytes(read(index_of(store, segment)[-1])[40:48], "little")
+    wait_for(lambda: not is_pruned(), "the manifest")
+    wait_for(is_pruned, "the pruning of the manifest")
+
+
+@pytest.mark.parametrize("pruned", [False, True])
+def test_an_index_is_used_only_on_its_timeline(pruned, tmp_path):
+    segment, options = new_uuid(), ["durability=cloud", "bucket_keep=1s"]
+    with clouded() as store, Store(init=False) as copy:
+        with store.mount() as mnt:
+            append_atoms(mnt, segment, [5])
+            flush(mnt)
+        run(["cp", "-aT", store.dir, copy.dir])
+        run(["cp", "-aT", store.cloud.dir, tmp_path / "earlier"])
+        with store.mount(*options) as mnt:
+            append_atoms(mnt, segment, SMALL)
+            flush_index(store, mnt, segment)
+            if pruned:
+                expire_origin(store, mnt, segment)
+        with cloned(store) as clone, clone.mount() as there:
+            check_listing_without_data(store, there, segment, [5] + SMALL)
+        for name in "roots", "wal":
+            shutil.rmtree(f"{store.cloud.dir}/{name}")
+            run(["cp", "-a", tmp_path / "earlier" / name, store.cloud.dir])
+        with copy.mount("take_over", *options) as mnt:
+            settle(mnt)
+            append_atoms(mnt, segment, SMALL[::-1])
+            if pruned:
+                expire_origin(store, mnt, segment)
+            mnt.kill9()  # before it uploads an index of its own
+        with cloned(store) as clone, clone.mount() as there:
             check_listing(there, segment, [5] + SMALL[::-1])
 
 
