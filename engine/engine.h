@@ -895,11 +895,11 @@ struct engine_fsck_options {
 			int (*list_remote)(void *arg, struct engine_inherited **ret,
 					   size_t *ret_count, struct reterr *err);
 			/*
-			 * Optional, with REPAIR. Finds an earlier root that the root log has lost.
-			 * -ENOENT no copy has it. Any other error stops the repair.
+			 * Optional, with REPAIR. Finds a root that the root log has lost, in a copy that also
+			 * has its root LATER. -ENOENT there is none. Any other error stops the repair.
 			 */
-			int (*find_root)(void *arg, uint64_t seq, struct engine_root *ret,
-					 struct reterr *err);
+			int (*find_root)(void *arg, uint64_t seq, const struct engine_root *later,
+					 struct engine_root *ret, struct reterr *err);
 		};
 	};
 };

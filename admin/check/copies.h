@@ -33,7 +33,7 @@ struct fsck_copies {
 	struct store_cloud *cloud;
 	struct settings settings; /* of CLOUD */
 	bool has_roots;
-	struct buf roots; /* of both copies, as in struct root_history, but in no order */
+	struct buf bucket_roots, backup_roots; /* as in struct root_history, but with the newest */
 };
 
 /*
@@ -48,9 +48,13 @@ void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 /* The length that SEGMENT once had; 0 if unknown. */
 uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment);
 
-/* Root SEQ, from the backup or the bucket. -ENOENT neither has it. DISK and PATH are as below. */
+/*
+ * Root SEQ, from a bucket or backup that also has the root LATER. -ENOENT neither has both. DISK and
+ * PATH are as below.
+ */
 MUST_CHECK int fsck_copies_find_root(struct fsck_copies *copies, struct disk *disk,
-				     const char *path, uint64_t seq, struct engine_root *ret,
+				     const char *path, uint64_t seq,
+				     const struct engine_root *later, struct engine_root *ret,
 				     struct reterr *err);
 
 /*

@@ -176,12 +176,13 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		store_why(&why, r));
 }
 
-static int on_find_root(void *arg, uint64_t seq, struct engine_root *ret, struct reterr *err)
+static int on_find_root(void *arg, uint64_t seq, const struct engine_root *later,
+			struct engine_root *ret, struct reterr *err)
 {
 	struct fsck_session *session = arg;
 
 	return fsck_copies_find_root(&session->copies, session->store.disk, session->options->store,
-				     seq, ret, err);
+				     seq, later, ret, err);
 }
 
 static void on_found(void *arg, const struct reterr *finding, bool fixed)

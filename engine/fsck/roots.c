@@ -280,22 +280,22 @@ static void lower_births(struct fsck *f, uint64_t last)
 	}
 }
 
-/* A root of another filesystem points into no segment of this one. */
-static int find_copy(void *arg, uint64_t seq, struct root_record *ret)
+/* A root whose atom is lost stays lost. */
+static int find_copy(void *arg, uint64_t seq, const struct engine_root *later,
+		     struct engine_root *ret)
 {
 	struct fsck *f = arg;
 	struct reterr why = {0};
 
-	*ret = (struct root_record){0};
 	const int r = f->options.find_root
-			      ? f->options.find_root(f->options.arg, seq, &ret->root, &why)
+			      ? f->options.find_root(f->options.arg, seq, later, ret, &why)
 			      : -ENOENT;
 	if (r < 0 && r != -ENOENT)
 		f->unreachable = why;
 	if (r < 0)
 		return r;
-	const struct fsck_segment *segment = fsck_find_segment(f, &ret->root.pointer.segment);
-	return segment && ret->root.pointer.offset < segment->length ? 0 : -ENOENT;
+	const struct fsck_segment *segment = fsck_find_segment(f, &ret->pointer.segment);
+	return segment && ret->pointer.offset < segment->length ? 0 : -ENOENT;
 }
 
 static int repair_damaged_log(struct fsck *f, struct reterr *err)

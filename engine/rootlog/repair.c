@@ -32,7 +32,7 @@ enum { BAD_MAX = 1 << 20, CHUNK_SIZE = 64 << 10 };
 struct repairer {
 	struct root_log *log;
 	struct disk *disk;
-	root_get_fn *copy;
+	root_copy_fn *copy;
 	root_log_found_fn *fixed;
 	void *arg;
 	struct root_log_kept kept; /* as it will be */
@@ -61,9 +61,39 @@ static void PRINTF_LIKE(2, 3) notify(const struct repairer *p, const char *forma
 		p->fixed(p->arg, &event);
 }
 
-static int get_copy(const struct repairer *p, uint64_t seq, struct root_record *ret)
+static bool is_damage(int error)
 {
-	return p->copy ? p->copy(p->arg, seq, ret) : -ENOENT;
+	return error == -EBADMSG || error == -ENOENT || error == -ENODATA || error == -EIO;
+}
+
+/* The first readable root from SEQ on. There is always the last one. */
+static int find_readable(const struct repairer *p, uint64_t seq, struct engine_root *ret)
+{
+	struct root_log_entry entry;
+	int r = 0;
+
+	for (; seq <= p->last; seq++) {
+		r = root_log_read_record(p->log, seq, &entry);
+		if (r == 0 && root_log_has_root(&entry)) {
+			*ret = entry.record.root;
+			return 0;
+		}
+		if (r < 0 && !is_damage(r))
+			break;
+	}
+	return r < 0 ? r : -EAGAIN;
+}
+
+/* Replaces ROOT, a later root of the log, by a copy of root SEQ. Returns 1, or 0 if there is none. */
+static int step_back(const struct repairer *p, uint64_t seq, struct engine_root *root)
+{
+	struct engine_root copy;
+
+	const int r = p->copy ? p->copy(p->arg, seq, root, &copy) : -ENOENT;
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	*root = copy;
+	return 1;
 }
 
 /* Makes the log see a new file. */
@@ -199,21 +229,18 @@ static int replace_missing_file(struct repairer *p)
 {
 	const uint64_t end = first_after_gaps(p);
 	char path[ROOT_LOG_PATH_SIZE];
-	struct root_record copy;
-	uint64_t first = end;
+	struct engine_root oldest = {0};
 
-	for (uint64_t seq = end - 1;
-	     seq >= p->log->kept.first && end - seq <= ROOT_HISTORY_ROOTS_MAX; seq--) {
-		const int r = get_copy(p, seq, &copy);
-		if (r == 0)
-			first = seq;
-		else if (r != -ENOENT)
-			return r;
-	}
-	if (first == end)
+	if (end == p->log->kept.first)
 		return 0;
-	const int r = disk_replace_file(p->disk, ROOT_LOG_DIR, root_log_path(first, path), zeros,
-					sizeof(zeros));
+	int r = find_readable(p, end, &oldest);
+	for (uint64_t seq = end - 1;
+	     r >= 0 && seq >= p->log->kept.first && end - seq <= ROOT_HISTORY_ROOTS_MAX; seq--)
+		r = step_back(p, seq, &oldest);
+	if (r < 0 || oldest.seq >= end)
+		return r;
+	r = disk_replace_file(p->disk, ROOT_LOG_DIR, root_log_path(oldest.seq, path), zeros,
+			      sizeof(zeros));
 	return r < 0 ? r : reopen(p);
 }
 
@@ -247,7 +274,7 @@ static int audit(struct repairer *p, uint64_t seq)
 {
 	struct root_log_entry entry;
 	int r = root_log_read_record(p->log, seq, &entry);
-	if (r == -EBADMSG || r == -ENOENT || r == -ENODATA || r == -EIO) {
+	if (is_damage(r)) {
 		p->before.record.root.seq = 0;
 		return add_bad(p, seq);
 	}
@@ -289,6 +316,8 @@ static int find_bad(struct repairer *p)
 /* Works backwards, so that each placeholder has a readable successor. */
 static int write_off(struct repairer *p)
 {
+	struct engine_root oldest = {0}; /* of the known roots after SEQ */
+
 	for (size_t i = p->bad_count; i-- > 0;) {
 		struct root_log_entry before = {0}, next;
 		uint8_t bytes[ROOT_LOG_RECORD_SIZE];
@@ -300,18 +329,17 @@ static int write_off(struct repairer *p)
 		bool before_is_bad = i > 0 && p->bad[i - 1] == seq - 1;
 		if (!before_is_bad && seq > p->kept.first)
 			r = root_log_read_record(p->log, seq - 1, &before);
+		if (r == 0 && (i + 1 == p->bad_count || p->bad[i + 1] != seq + 1))
+			r = find_readable(p, seq + 1, &oldest);
+		if (r == 0)
+			r = step_back(p, seq, &oldest);
 		if (r < 0)
 			return r;
-		struct root_record copy;
-		r = get_copy(p, seq, &copy);
-		if (r < 0 && r != -ENOENT)
-			return r;
-		const bool restored = r == 0 && copy.root.time_ns <= next.record.root.time_ns &&
-				      copy.root.time_ns >= before.record.root.time_ns;
-		if (!restored)
-			copy.root = (struct engine_root){.seq = seq,
-							 .time_ns = next.record.root.time_ns};
-		root_log_encode_lost(&copy.root, &before.self, &next.previous, bytes);
+		/* An earlier placeholder may have taken a later time. */
+		const bool restored = r > 0 && oldest.time_ns >= before.record.root.time_ns;
+		const struct engine_root lost = {.seq = seq, .time_ns = next.record.root.time_ns};
+		root_log_encode_lost(restored ? &oldest : &lost, &before.self, &next.previous,
+				     bytes);
 		r = overwrite(p, seq, bytes);
 		if (r < 0)
 			return r;
@@ -505,7 +533,7 @@ static int is_sound(struct root_log *log)
 	return r < 0 ? r : checked.problems == 0;
 }
 
-int root_log_repair(struct disk *disk, root_get_fn *copy, root_log_found_fn *fixed, void *arg,
+int root_log_repair(struct disk *disk, root_copy_fn *copy, root_log_found_fn *fixed, void *arg,
 		    struct reterr *err)
 {
 	CLEANUP(repairer_done)

@@ -176,6 +176,13 @@ MUST_CHECK int root_log_check(struct root_log *log, bool deep, root_log_found_fn
 			      struct root_log_checked *ret);
 
 /*
+ * Finds root SEQ in a copy that also has the root LATER. Only that proves it to be this log's root,
+ * because the numbers of lost roots are used again. -ENOENT there is no such copy.
+ */
+typedef int root_copy_fn(void *arg, uint64_t seq, const struct engine_root *later,
+			 struct engine_root *ret);
+
+/*
  * Repairs a closed log with minimal loss: unreadable records become placeholders, or are dropped at
  * the end, and history before a missing file is discarded. Saves what it changes as
  * lost+found/rootlog.<seq>, and reports it to FIXED (may be NULL). After a crash, run it again.
@@ -183,7 +190,7 @@ MUST_CHECK int root_log_check(struct root_log *log, bool deep, root_log_found_fn
  * Returns 0 if the log is now sound, though possibly empty; -EAGAIN if a read error proved
  * transient, and nothing was discarded; or the disk's error.
  */
-MUST_CHECK int root_log_repair(struct disk *disk, root_get_fn *copy, root_log_found_fn *fixed,
+MUST_CHECK int root_log_repair(struct disk *disk, root_copy_fn *copy, root_log_found_fn *fixed,
 			       void *arg, struct reterr *err);
 
 /*

@@ -13,7 +13,7 @@ import pytest
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json
-from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, run, stats, wait_for, write, xxh3
+from lib import MIB, Pointer, Store, check, check_eq, check_in, flip, protofs, random_bytes, read, refused, run, stats, wait_for, write, xxh3
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
@@ -242,6 +242,25 @@ def test_a_reused_number_is_another_root(later_roots, tmp_path):
             lose_roots(store)
             store.fsck("--repair", "--from", tmp_path / "backup", ok=code)
             check_eq(protofs("root", "log", store, "--json").out, backed_up, "the restored roots")
+
+
+@pytest.mark.parametrize("abandoned", [1, 3])
+@pytest.mark.parametrize("fault", [os.unlink, lambda path: flip(path, 30)], ids=["missing", "corrupt"])
+def test_no_abandoned_root_fills_a_gap(abandoned, fault, tmp_path):
+    with Store() as store:
+        with store.mount() as mnt:
+            for number in range(abandoned):
+                set_root(mnt, put_json(mnt, number))
+        protofs("backup", store, tmp_path / "backup")
+        lose_roots(store)
+        store.fsck("--repair", ok=3)
+        with store.mount() as mnt:
+            for name in "lost", "kept":
+                set_root(mnt, put_json(mnt, name))
+        roots = json.loads(protofs("root", "log", store, "--json").out)
+        fault(min(glob.glob(store / "rootlog/0*")))
+        store.fsck("--deep", "--repair", "--from", tmp_path / "backup")
+        check_eq(json.loads(protofs("root", "log", store, "--json").out), [root for root in roots if root["seq"] == 2], "the roots")
 
 
 def test_a_repaired_catalogue_brings_back_no_collected_segment(tmp_path):
