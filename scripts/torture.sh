@@ -69,6 +69,7 @@ main() {
 	[[ ${1-} != kubernetes ]] || torture_kubernetes "${@:2}"
 	[[ ${1-} != archive ]] || torture_archive "${@:2}"
 	[[ ${1-} != boot ]] || torture_boot "${@:2}"
+	[[ ! " $* " =~ \ (-h|--help)\  ]] || exec "$root/tests/torture/torture.py" --help
 	need build torture
 	need_fuse
 	build dev
