@@ -162,6 +162,10 @@ static int mounted_read(struct target *target, const struct uuid *segment, void 
 	if (r < 0)
 		return r;
 	r = fd_read_at(mounted->segment_fd, data, size, offset, ret);
+	/* A backup reads all data once, and must not displace what programs have cached. */
+	if (r == 0 && *ret > 0)
+		(void)posix_fadvise(mounted->segment_fd, (off_t)offset, (off_t)*ret,
+				    POSIX_FADV_DONTNEED);
 	if (r == 0)
 		return 0;
 	if (is_removed(r))
