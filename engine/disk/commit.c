@@ -37,6 +37,7 @@ struct round {
 	struct posix_disk *disk;
 	struct disk_ring *ring; /* NULL: worker threads */
 	size_t slice;           /* longer writes are issued first, in slices */
+	struct posix_use use;
 	size_t count;
 	struct part *parts; /* space for PARTS_MAX */
 };
@@ -173,13 +174,20 @@ static int job_check(const struct disk_job *job)
 	return 0;
 }
 
-static int write_slices(const struct disk_job *job, const struct disk_write *write, size_t slice)
+static int write_slices(struct round *round, const struct disk_job *job,
+			const struct disk_write *write)
 {
 	struct posix_write progress;
+	int r;
 
 	posix_write_begin(&progress, posix_file_of(job->file), write, false);
-	progress.slice = slice;
-	int r = posix_write_run(&progress);
+	progress.slice = round->slice;
+	do {
+		const size_t before = progress.done;
+		r = posix_write_step(&progress);
+		if (progress.direct && progress.done > before)
+			posix_share_advance(round->disk, &round->use, progress.done - before);
+	} while (r == POSIX_WRITE_GO_ON);
 	return r < 0 ? r : 0;
 }
 
@@ -195,7 +203,7 @@ static void add_writes(struct round *round, struct disk_job *job)
 	for (unsigned i = 0; i < job->write_count && job->result >= 0; i++) {
 		const size_t size = disk_write_size(&job->writes[i]);
 		if (size > slice)
-			job->result = write_slices(job, &job->writes[i], slice);
+			job->result = write_slices(round, job, &job->writes[i]);
 		if (size == 0 || size > slice)
 			continue;
 		struct part *part = &round->parts[round->count++];
@@ -227,7 +235,10 @@ static void settle(struct round *round)
 static void run_round(struct posix_disk *disk, struct disk_job *jobs, size_t count)
 {
 	struct part parts[PARTS_MAX];
-	struct round round = {.disk = disk, .slice = posix_share_slice(disk), .parts = parts};
+	struct round round = {.disk = disk,
+			      .slice = posix_share_slice(disk),
+			      .use = posix_share_begin(disk, jobs, count),
+			      .parts = parts};
 
 	for (size_t i = 0; i < count; i++)
 		add_writes(&round, &jobs[i]);
@@ -256,6 +267,7 @@ static void run_round(struct posix_disk *disk, struct disk_job *jobs, size_t cou
 			jobs[i].result = 0;
 		posix_share_note(disk, &jobs[i]);
 	}
+	posix_share_end(disk, &round.use);
 }
 
 int posix_commit(struct disk *disk, struct disk_job *jobs, size_t count)
@@ -263,10 +275,7 @@ int posix_commit(struct disk *disk, struct disk_job *jobs, size_t count)
 	int first = 0;
 	for (size_t done = 0; done < count;) {
 		size_t some = count - done < JOBS_MAX ? count - done : JOBS_MAX;
-		const struct posix_use use =
-			posix_share_begin(posix_disk_of(disk), jobs + done, some);
 		run_round(posix_disk_of(disk), jobs + done, some);
-		posix_share_end(posix_disk_of(disk), &use);
 		done += some;
 	}
 	for (size_t i = 0; i < count && first == 0; i++)

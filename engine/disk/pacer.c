@@ -14,7 +14,7 @@ enum {
 
 	/* A sample is exact only if it ends while no transfer is in flight. */
 	SAMPLE_US = 50000,
-	SAMPLE_MAX_US = 150000,
+	SAMPLE_MAX_US = 100000,
 	SAMPLE_SIZE = 16 << 20, /* ends a sample early on a fast disk */
 
 	/* A moving average takes one part in so many from a new value. */
@@ -31,17 +31,21 @@ static uint64_t average(uint64_t mean, uint64_t value, unsigned weight)
 	return (mean * (weight - 1) + value + weight / 2) / weight;
 }
 
-/* The first sample with slow commits may include the end of a burst, so it does not count. */
+/*
+ * Saturation takes two samples with slow commits, and the slower one counts. The first may include the
+ * end of a burst, and the second may include bytes of transfers that began in the first.
+ */
 static void estimate_capacity(struct pacer *pacer)
 {
-	const uint64_t speed = pacer->sample.bytes * SECOND_US / MAX(pacer->sample.busy_us, 1);
+	const uint64_t sampled = pacer->sample.bytes * SECOND_US / MAX(pacer->sample.busy_us, 1);
+	const bool queued = 3 * pacer->sample.queued_commits > pacer->sample.commits;
+	const bool slowed = queued || 2 * pacer->sample.slow_commits > pacer->sample.commits;
+	const bool saturated = slowed && pacer->slowed_at > 0;
+	const uint64_t speed = saturated ? MIN(sampled, pacer->slowed_at) : sampled;
 	const uint64_t known = pacer->capacity;
-	const bool slowed = 3 * pacer->sample.slow_commits > pacer->sample.commits;
-	const bool saturated = slowed && pacer->slowed;
 
 	if (known > 0 && speed > known) {
-		const bool is_burst = !saturated ||
-				      3 * pacer->sample.queued_commits <= pacer->sample.commits;
+		const bool is_burst = !saturated || !queued;
 		const uint64_t raised =
 			average(known, speed, is_burst ? BURST_WEIGHT : SATURATED_WEIGHT);
 		pacer->capacity = MAX(raised, speed / BURST_FACTOR_MAX);
@@ -49,7 +53,7 @@ static void estimate_capacity(struct pacer *pacer)
 		pacer->capacity =
 			MAX(speed, known - known / 4); /* the disk may only have stalled */
 	}
-	pacer->slowed = slowed;
+	pacer->slowed_at = slowed ? sampled : 0;
 	pacer->sample = (struct pacer_sample){0};
 }
 
@@ -66,16 +70,22 @@ void pacer_begin_transfer(struct pacer *pacer, uint64_t now_us)
 	pacer->transfers++;
 }
 
-void pacer_end_transfer(struct pacer *pacer, uint64_t now_us, uint64_t size)
+void pacer_note_progress(struct pacer *pacer, uint64_t now_us, uint64_t size)
 {
 	struct pacer_sample *sample = &pacer->sample;
 
 	count_busy_time(pacer, now_us);
-	pacer->transfers--;
 	sample->bytes += size;
 	if (pacer->transfers > 0 ? sample->busy_us >= SAMPLE_MAX_US
 				 : sample->busy_us >= SAMPLE_US || sample->bytes >= SAMPLE_SIZE)
 		estimate_capacity(pacer);
+}
+
+void pacer_end_transfer(struct pacer *pacer, uint64_t now_us, uint64_t size)
+{
+	count_busy_time(pacer, now_us);
+	pacer->transfers--;
+	pacer_note_progress(pacer, now_us, size);
 }
 
 void pacer_note_commit(struct pacer *pacer, uint64_t now_us, uint64_t began_us)

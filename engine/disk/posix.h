@@ -107,6 +107,8 @@ int posix_write_flags(const struct posix_write *w);
 int posix_write_iov_count(const struct posix_write *w);
 /* The result of an attempt, bytes or -errno: POSIX_WRITE_... or -errno, which ends the write. */
 MUST_CHECK int posix_write_account(struct posix_write *w, ssize_t result);
+/* Makes one attempt, and accounts for it. */
+MUST_CHECK int posix_write_step(struct posix_write *w);
 /* Makes attempts until it is over: POSIX_WRITE_DONE, _DURABLE, or -errno. */
 MUST_CHECK int posix_write_run(struct posix_write *w);
 
@@ -127,6 +129,7 @@ size_t posix_share_slice(const struct posix_disk *disk);
 /* A use of the device, as the pacer sees it. Each is passed to posix_share_end(). */
 struct posix_use {
 	uint64_t long_size; /* 0 unless it includes a long transfer */
+	uint64_t counted;   /* of those bytes, by posix_share_advance() */
 	enum { POSIX_NO_COMMIT, POSIX_SHORT_COMMIT, POSIX_BULK_COMMIT } commit;
 	uint64_t began_us;
 };
@@ -134,6 +137,8 @@ struct posix_use {
 struct posix_use posix_share_begin(struct posix_disk *disk, const struct disk_job *jobs,
 				   size_t count);
 struct posix_use posix_share_begin_transfer(struct posix_disk *disk, uint64_t size);
+/* Another SIZE bytes of USE have reached the device. */
+void posix_share_advance(struct posix_disk *disk, struct posix_use *use, uint64_t size);
 void posix_share_end(struct posix_disk *disk, const struct posix_use *use);
 uint64_t posix_pace_ms(struct disk *base, uint64_t size);
 

@@ -103,13 +103,21 @@ struct posix_use posix_share_begin(struct posix_disk *disk, const struct disk_jo
 	return use;
 }
 
+void posix_share_advance(struct posix_disk *disk, struct posix_use *use, uint64_t size)
+{
+	use->counted += size;
+	mutex_lock(&disk->pacer_lock);
+	pacer_note_progress(&disk->pacer, clock_now_us(), size);
+	mutex_unlock(&disk->pacer_lock);
+}
+
 void posix_share_end(struct posix_disk *disk, const struct posix_use *use)
 {
 	if (use->long_size == 0 && use->commit == POSIX_NO_COMMIT)
 		return;
 	mutex_lock(&disk->pacer_lock);
 	if (use->long_size > 0)
-		pacer_end_transfer(&disk->pacer, clock_now_us(), use->long_size);
+		pacer_end_transfer(&disk->pacer, clock_now_us(), use->long_size - use->counted);
 	if (use->commit == POSIX_SHORT_COMMIT)
 		pacer_note_commit(&disk->pacer, clock_now_us(), use->began_us);
 	else if (use->commit == POSIX_BULK_COMMIT)

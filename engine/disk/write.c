@@ -139,11 +139,16 @@ static ssize_t write_attempt(const struct posix_write *w)
 	return n < 0 ? -errno : n;
 }
 
+int posix_write_step(struct posix_write *w)
+{
+	return posix_write_account(w, write_attempt(w));
+}
+
 int posix_write_run(struct posix_write *w)
 {
 	int r;
 	do {
-		r = posix_write_account(w, write_attempt(w));
+		r = posix_write_step(w);
 	} while (r == POSIX_WRITE_GO_ON);
 	return r;
 }

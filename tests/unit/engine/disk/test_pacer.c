@@ -159,6 +159,24 @@ START_TEST(bulk_work_recovers_after_a_slow_period_of_a_local_disk)
 }
 END_TEST
 
+/* A write of 64 MiB is in flight throughout, and each of its slices delays a commit. */
+START_TEST(a_long_write_is_measured_before_it_ends)
+{
+	enum { SLICE_US = 2500, SPEED = PIECE * (SECOND / SLICE_US) };
+	struct pacer pacer = {0};
+	uint64_t now = SECOND;
+
+	pacer_note_commit(&pacer, now, now - MS);
+	pacer_begin_transfer(&pacer, now);
+	for (int i = 0; i < 256; i++) {
+		now += SLICE_US;
+		pacer_note_commit(&pacer, now, now - SLICE_US);
+		pacer_note_progress(&pacer, now, PIECE);
+	}
+	ck_assert_uint_eq(pacer.capacity, SPEED);
+}
+END_TEST
+
 START_TEST(the_slowdown_and_each_wait_are_bounded)
 {
 	uint64_t delay = 0;
@@ -203,6 +221,7 @@ int main(void)
 	tcase_add_test(tests, commits_that_begin_during_bulk_work_get_their_share);
 	tcase_add_test(tests, the_estimate_follows_the_disk_but_not_a_stall);
 	tcase_add_test(tests, bulk_work_recovers_after_a_slow_period_of_a_local_disk);
+	tcase_add_test(tests, a_long_write_is_measured_before_it_ends);
 	tcase_add_test(tests, the_slowdown_and_each_wait_are_bounded);
 	tcase_add_loop_test(tests, a_copy_does_not_yield_to_its_own_commits, 0, 2);
 	suite_add_tcase(suite, tests);
