@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import mmap
 import random
 import sqlite3
 import statistics
@@ -132,7 +133,7 @@ def beside_row(disk: model_disk.Disk, bulk: Bulk) -> report.Result:
 
     programs = sides.programs(disk.bench)
     found: dict[str, list[tuple[Timing, Timing]]] = {name: [] for name in programs}
-    for _ in range(disk.bench.pick(1, 3, 5)):
+    for _ in range(disk.bench.pick(1, 5, 9)):
         for name, b in programs.items():
             found[name].append(alone_and_beside(b, disk, bulk))
     result = report.figure(f"gp3-beside-{bulk.name}", f"beside {bulk.what}", "ratio", ratios(OURS), bulk.goal, False,
@@ -142,8 +143,21 @@ def beside_row(disk: model_disk.Disk, bulk: Bulk) -> report.Result:
     return result
 
 
+@contextlib.contextmanager
+def resident_free_memory(size_mib: int) -> Iterator[None]:
+    """
+    A virtual machine may return large free ranges to its host, and then stalls a core for milliseconds when it uses them again. The
+    model, the bucket and the backup would suffer that, only because they are in memory. A range stays while one of its pages is used.
+    """
+    step = 64 * mmap.PAGESIZE
+    with mmap.mmap(-1, size_mib * MIB, mmap.MAP_SHARED | mmap.MAP_POPULATE) as memory:
+        for start in range(0, len(memory), step):
+            memory.madvise(mmap.MADV_REMOVE, start, step - mmap.PAGESIZE)
+        yield
+
+
 def beside(b: Bench) -> Iterator[report.Result]:
-    with model_disk.mounted(b) as disk:
+    with model_disk.mounted(b) as disk, resident_free_memory(b.pick(2048, 2048, 4096, tiny=1)):
         for bulk in BULK:
             yield beside_row(disk, bulk)
 
