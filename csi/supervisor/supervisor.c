@@ -42,7 +42,7 @@ static void finish(struct process *p)
 {
 	if (!p->runner)
 		return;
-	p->repaired = runner_take_repaired(p->runner);
+	p->repaired |= runner_take_repaired(p->runner);
 	p->status = runner_finish(&p->runner, &p->why);
 }
 
@@ -118,9 +118,9 @@ static int reply(int fd, struct process *p)
 
 	json_open(&w, JSON_MAP);
 	json_name_uint(&w, "task", p->task);
-	if (p->runner ? runner_take_repaired(p->runner) : p->repaired)
+	p->repaired |= p->runner && runner_take_repaired(p->runner);
+	if (p->repaired)
 		json_name_bool(&w, "repaired", true);
-	p->repaired = false;
 	if (p->task && !p->runner) {
 		uint8_t data[OUTPUT_MAX] = {0};
 		struct slice output = {.data = data};
@@ -132,7 +132,10 @@ static int reply(int fd, struct process *p)
 		if (p->status >= 0)
 			json_name_uint(&w, "status", (uint64_t)p->status);
 	}
-	return protocol_send(fd, &w);
+	const int r = protocol_send(fd, &w);
+	if (r == 0)
+		p->repaired = false;
+	return r;
 }
 
 static int answer(struct supervisor *s)
