@@ -399,7 +399,7 @@ def mark_fuzzy(done):
         beside = [w for w in every if w.process != one.process and w.began < one.ended and one.began < w.ended]
         if one.kind in LOOKS and any(w.kind in CHANGES for w in beside):
             one.result = one.result._replace(fuzzy=True)
-        if one.kind in ("get", "wal", "stat") and any(w.kind in ("unlink", "rename", "refused") for w in beside):
+        if one.kind in ("get", "wal", "stat") and any(w.kind in ("unlink", "rename") or "over lock" in w.args for w in beside):
             one.result = one.result._replace(fuzzy=True)
         name = one.args[1] if one.kind == "open" else one.args[0] if one.kind in ("utime", "chmod", "truncate") else None
         if name and any(w.kind == "rename" and w.args[:2] == [name, "space_root"] for w in beside):
