@@ -181,8 +181,10 @@ static int on_find_root(void *arg, uint64_t seq, const struct engine_root *later
 {
 	struct fsck_session *session = arg;
 
-	return fsck_copies_find_root(&session->copies, session->store.disk, session->options->store,
-				     seq, later, ret, err);
+	const int r = fsck_copies_find_root(&session->copies, session->store.disk,
+					    session->options->store, seq, later, ret, err);
+	session->lacks_roots |= r == -ENOENT;
+	return r;
 }
 
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
@@ -266,6 +268,10 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 		r = fsck_newest_root(session->store.disk, &after);
 	if (r == 0 && result->segments_undecided == 0)
 		r = restore_roots(session, &after, err);
+	if (r == 0 && session->lacks_roots && session->copies.backup)
+		log_error(
+			"'%s': the backup supplies earlier roots only if it also has the root after them",
+			session->options->store);
 	if (r == 0 && result->logs_refilled > 0) {
 		session->lost_data = true;
 		log_error(
@@ -280,7 +286,7 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 		before.expected == UINT64_MAX ? "possibly " : "",
 		session->copies.cloud ? ", unless it was uploaded; the next mount then restores it"
 		: session->copies.backup
-			? ", unless it came back from the backup. Roots come only from a `protofs backup` that this store descends from"
+			? ". Roots come only from a `protofs backup` that this store descends from"
 			: "");
 	return 0;
 }

@@ -58,9 +58,10 @@ struct fsck_session {
 	bool referenced_known[FSCK_REFERENCE_KINDS];
 	struct store_files_result small_files; /* when the session began */
 	bool lost_data;                        /* a file, an atom or a change was given up */
-	bool kept_unverified;                  /* UNVERIFIED got new checksums */
-	bool rewrote; /* the metadata, which may have removed damaged segments */
-	int error;    /* of a callback that cannot return one */
+	bool lacks_roots;     /* no copy has an earlier root that the log has lost */
+	bool kept_unverified; /* UNVERIFIED got new checksums */
+	bool rewrote;         /* the metadata, which may have removed damaged segments */
+	int error;            /* of a callback that cannot return one */
 };
 
 /* -ENOENT not a store; -EBUSY it is in use; -EINVAL invalid backup or cloud settings. */

@@ -385,7 +385,8 @@ static int end_dry_run(const struct fsck *fsck, struct fsck_session *session,
 			session->lost_data ? "the data listed above would be lost"
 			: session->kept_unverified
 				? "the unverified data listed above would be kept, and may be corrupt"
-				: "no data would be lost",
+			: session->lacks_roots ? "only the earlier roots listed above would be lost"
+					       : "no data would be lost",
 			incomplete ? ", and problems would remain" : "");
 	if (fsck->cloud)
 		(void)check_cloud(fsck, session);
