@@ -405,7 +405,7 @@ static int open_without_cloud(struct store *store, const char *path,
 
 	int r = open_with_properties(store, options, err);
 	if (r == 0)
-		r = cloud_witness_restore(store->engine, err);
+		r = cloud_witness_restore(store->engine, NULL, err);
 	if (r < 0)
 		return r;
 	engine_stats(store->engine, &stats);
@@ -454,7 +454,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	if (r == 0 && with.witnesses)
 		r = cloud_witness_learn(store->engine, store->cloud, err);
 	if (r == 0 && with.witnesses)
-		r = cloud_witness_restore(store->engine, err);
+		r = cloud_witness_restore(store->engine, store->cloud, err);
 	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
 		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
 	return r;

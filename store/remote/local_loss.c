@@ -9,7 +9,10 @@
 #include <string.h>
 
 #include "cloud/cloud.h"
+#include "cloud/manifest/chain.h"
 #include "engine/engine.h"
+#include "engine/history.h"
+#include "process/log.h"
 #include "store/adapters/segments.h"
 #include "store/config/settings.h"
 #include "store/remote/cloud.h"
@@ -29,15 +32,57 @@ static int restore(void *arg, const struct uuid *segment, uint64_t length)
 	return 0;
 }
 
-static int restore_root(struct engine *engine, const struct source_root *root, struct reterr *err)
+/* Adopts the bucket's roots up to NEWEST. Those of another writer may belong to a fork. */
+static int adopt_uploaded(struct engine *engine, struct store_cloud *cloud,
+			  const struct engine_root *newest, struct reterr *err)
 {
-	struct engine_root copy;
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+	struct block_store *remote;
+	struct engine_stats stats;
+	struct engine_root root;
 
-	int r = store_segments_root(root, &copy, err);
-	return r < 0 ? r : engine_restore_root(engine, &copy, err);
+	engine_stats(engine, &stats);
+	int r = store_cloud_remote(cloud, err, &remote);
+	if (r == 0)
+		r = manifest_chain_read(remote, err, &chain);
+	if (r == 0)
+		r = store_segments_root(&chain.newest.root, &root, err);
+	if (r < 0)
+		return r;
+	const bool is_own = root.seq == newest->seq
+				    ? root.time_ns == newest->time_ns
+				    : root.seq < newest->seq &&
+					      uuid_equal(&chain.newest.owner, &stats.store);
+	if (!is_own || root.seq <= stats.roots_last)
+		return reterr_set(err, -ESTALE, "it holds another state");
+	r = engine_history_adopt(engine, &chain.newest.history, &root, err);
+	if (r == 0)
+		log_warning("the roots up to %" PRIu64
+			    ", which this disk had lost, were restored from the bucket",
+			    root.seq);
+	return r;
 }
 
-int cloud_witness_restore(struct engine *engine, struct reterr *err)
+/* The journal has only the newest root. CLOUD (may be NULL) has the ones before it. */
+static int restore_roots(struct engine *engine, struct store_cloud *cloud,
+			 const struct source_root *root, struct reterr *err)
+{
+	struct engine_root newest;
+	struct reterr why = {0};
+	uint64_t first, last;
+
+	int r = store_segments_root(root, &newest, err);
+	if (r < 0)
+		return r;
+	engine_root_range(engine, &first, &last);
+	r = cloud && newest.seq > last + 1 ? adopt_uploaded(engine, cloud, &newest, &why) : 0;
+	if (r < 0)
+		log_warning("lost roots before %" PRIu64 " cannot be restored from the bucket: %s",
+			    newest.seq, store_why(&why, r));
+	return engine_restore_root(engine, &newest, err);
+}
+
+int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, struct reterr *err)
 {
 	struct restoring restoring = {.engine = engine, .all = true};
 	struct store_segments source;
@@ -49,7 +94,7 @@ int cloud_witness_restore(struct engine *engine, struct reterr *err)
 	int r = upload_witness(&source.source, &stats.store, stats.block_size, restore, &restoring,
 			       &root, err);
 	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)
-		r = restore_root(engine, &root, err);
+		r = restore_roots(engine, restoring.all ? cloud : NULL, &root, err);
 	/* A corrupt journal proves nothing. The uploader reports it. */
 	if (r == -EBADMSG || engine_check_writable(engine, NULL) < 0)
 		return 0;

@@ -12,11 +12,14 @@ struct engine;
 struct store_cloud;
 
 /*
- * Restores lost tails and the newest root from the cloud, which is contacted only if data is
- * missing. ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it
+ * Restores lost tails and roots from the cloud, which is contacted only if data is missing. If CLOUD
+ * is NULL or fails, only the newest root comes back.
+ *
+ * ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it
  * read-only, with the reason in engine_stats(), and is not an error. Nor is a corrupt journal.
  */
-MUST_CHECK int cloud_witness_restore(struct engine *engine, struct reterr *err);
+MUST_CHECK int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
+				     struct reterr *err);
 
 /*
  * Call first. If a repair has truncated the journal, learns the uploaded lengths from CLOUD. If

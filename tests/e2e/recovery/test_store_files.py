@@ -191,6 +191,23 @@ def test_earlier_roots_come_back(source, fault, tmp_path):
         store.fsck("--deep")
 
 
+@pytest.mark.parametrize("count, options", [(4, []), (1030, []), (4, ["claim"])], ids=["few", "batch", "released"])
+def test_the_bucket_restores_a_whole_root_log(count, options):
+    with clouded() as store:
+        with store.mount("stop_timeout=2m", *options) as mnt:
+            atoms = [put_json(mnt, number) for number in range(4)]
+            for number in range(count):
+                set_root(mnt, atoms[number % 4])
+            roots = protofs("ls", "roots", mnt, "--json").out
+        shutil.rmtree(store / "rootlog")
+        store.fsck("--repair", ok=3)
+        with store.mount(*options) as mnt:
+            check_eq(protofs("ls", "roots", mnt, "--json").out, roots, "the roots")
+            protofs("root", "rollback", mnt, "1")
+            flush(mnt)
+        store.fsck("--deep", "--cloud")
+
+
 def lose_roots(store):
     for path in store / "rootlog/newest", *glob.glob(store / "rootlog/0*"):
         os.unlink(path)
@@ -259,6 +276,7 @@ def test_no_abandoned_root_fills_a_gap(abandoned, fault, tmp_path):
                 set_root(mnt, put_json(mnt, name))
         roots = json.loads(protofs("root", "log", store, "--json").out)
         fault(min(glob.glob(store / "rootlog/0*")))
+        check_in("only the earlier roots", store.fsck("--deep", "--allow-data-loss", "--from", tmp_path / "backup", ok=1).err, "the dry run")
         store.fsck("--deep", "--repair", "--from", tmp_path / "backup")
         check_eq(json.loads(protofs("root", "log", store, "--json").out), [root for root in roots if root["seq"] == 2], "the roots")
 
