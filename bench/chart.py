@@ -2,30 +2,25 @@
 
 import math
 from dataclasses import dataclass
+from string import Template
 from xml.sax.saxutils import escape
 
 WIDTH, MARGIN, LABELS_END, AXIS_BEGIN, AXIS_END = 820, 16, 236, 280, 770
 BAR, ROW_GAP = 11, 7
 
-# The background is the chart's own, because a page's theme need not be that of the system.
+# The background is the chart's own, because a page's theme need not be that of the system. Image viewers lack CSS variables.
+COLOURS = Template("""
+text { fill: $ink } .faint { fill: $faint } .paper { fill: $paper } .grid { stroke: $grid } .one { stroke: $ink }
+.s0 { fill: $s0 } .s1 { fill: $s1 } .s2 { fill: $s2 } .l0 { stroke: $s0 } .l1 { stroke: $s1 }
+""")
+LIGHT = COLOURS.substitute(paper="#ffffff", ink="#1f2328", faint="#59636e", grid="#d8dee4", s0="#0969da", s1="#d97706", s2="#1a7f64")
+DARK = COLOURS.substitute(paper="#0d1117", ink="#e6edf3", faint="#9ea7b3", grid="#30363d", s0="#58a6ff", s1="#e3a03c", s2="#46c6a0")
 STYLE = """
-svg { --paper: #ffffff; --ink: #1f2328; --faint: #59636e; --grid: #d8dee4; --s0: #0969da; --s1: #d97706; --s2: #1a7f64 }
-@media (prefers-color-scheme: dark) {
-  svg { --paper: #0d1117; --ink: #e6edf3; --faint: #9ea7b3; --grid: #30363d; --s0: #58a6ff; --s1: #e3a03c; --s2: #46c6a0 }
-}
-text { font: 13px system-ui, sans-serif; fill: var(--ink, #1f2328) }
+text { font: 13px system-ui, sans-serif }
 .title { font-size: 15px; font-weight: 600 }
 .small { font-size: 11px }
-.faint { fill: var(--faint, #59636e) }
-.paper { fill: var(--paper, #ffffff) }
-.grid { stroke: var(--grid, #d8dee4) }
-.one { stroke: var(--ink, #1f2328) }
-.s0 { fill: var(--s0, #0969da) }
-.s1 { fill: var(--s1, #d97706) }
-.l0 { stroke: var(--s0, #0969da); fill: none; stroke-width: 1.5; stroke-linejoin: round }
-.l1 { stroke: var(--s1, #d97706); fill: none; stroke-width: 1.5; stroke-linejoin: round }
-.s2 { fill: var(--s2, #1a7f64) }
-"""
+.l0, .l1 { fill: none; stroke-width: 1.5; stroke-linejoin: round }
+""" + LIGHT + "@media (prefers-color-scheme: dark) {" + DARK + "}"
 
 
 @dataclass(frozen=True)
