@@ -137,15 +137,17 @@ def test_an_index_that_outlives_its_bucket_is_not_adopted(tmp_path):
             check_listing(there, segment, [5] + SMALL[::-1])
 
 
-def expire_origin(store, mnt, segment):
-    """Waits until the manifest that the index names is pruned."""
-    def is_pruned():
-        write(mnt / "file", new_uuid().encode(), sync=True)
-        return not os.path.exists(f"{store.cloud.dir}/roots/{origin:020}")
+def commit(mnt):
+    write(mnt / "file", new_uuid().encode(), sync=True)
 
-    origin = int.from_bytes(read(index_of(store, segment)[-1])[40:48], "little")
-    wait_for(lambda: not is_pruned(), "the manifest")
-    wait_for(is_pruned, "the pruning of the manifest")
+
+def commit_until_pruned(store, mnt, manifest):
+    def is_pruned():
+        commit(mnt)
+        numbers = [int(name) for name in os.listdir(f"{store.cloud.dir}/roots") if name.isdigit()]
+        return manifest not in numbers and max(numbers) > manifest
+
+    wait_for(is_pruned, "the pruning of the manifest", timeout=240)
 
 
 @pytest.mark.parametrize("pruned", [False, True])
@@ -158,10 +160,13 @@ def test_an_index_is_used_only_on_its_timeline(pruned, tmp_path):
         run(["cp", "-aT", store.dir, copy.dir])
         run(["cp", "-aT", store.cloud.dir, tmp_path / "earlier"])
         with store.mount(*options) as mnt:
+            for _ in range(3):  # passes the claims of both timelines, which are never pruned
+                commit(mnt)
             append_atoms(mnt, segment, SMALL)
             flush_index(store, mnt, segment)
+            origin = int.from_bytes(read(index_of(store, segment)[-1])[40:48], "little")
             if pruned:
-                expire_origin(store, mnt, segment)
+                commit_until_pruned(store, mnt, origin)
         with cloned(store) as clone, clone.mount() as there:
             check_listing_without_data(store, there, segment, [5] + SMALL)
         for name in "roots", "wal":
@@ -170,8 +175,10 @@ def test_an_index_is_used_only_on_its_timeline(pruned, tmp_path):
         with copy.mount("take_over", *options) as mnt:
             settle(mnt)
             append_atoms(mnt, segment, SMALL[::-1])
+            for _ in range(origin):  # puts another manifest under that number
+                commit(mnt)
             if pruned:
-                expire_origin(store, mnt, segment)
+                commit_until_pruned(store, mnt, origin)
             mnt.kill9()  # before it uploads an index of its own
         with cloned(store) as clone, clone.mount() as there:
             check_listing(there, segment, [5] + SMALL[::-1])

@@ -13,7 +13,8 @@ import pytest
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json
-from lib import MIB, Pointer, Store, check, check_eq, check_in, flip, protofs, random_bytes, read, refused, run, stats, wait_for, write, xxh3
+from lib import (MIB, Pointer, Store, check, check_eq, check_in, flip, protofs, random_bytes, read, refused, run, stats, wait_for, write,
+                 xxh3)
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
@@ -276,7 +277,8 @@ def test_no_abandoned_root_fills_a_gap(abandoned, fault, tmp_path):
                 set_root(mnt, put_json(mnt, name))
         roots = json.loads(protofs("root", "log", store, "--json").out)
         fault(min(glob.glob(store / "rootlog/0*")))
-        check_in("only the earlier roots", store.fsck("--deep", "--allow-data-loss", "--from", tmp_path / "backup", ok=1).err, "the dry run")
+        dry_run = store.fsck("--deep", "--allow-data-loss", "--from", tmp_path / "backup", ok=1)
+        check_in("only the earlier roots", dry_run.err, "the dry run")
         store.fsck("--deep", "--repair", "--from", tmp_path / "backup")
         check_eq(json.loads(protofs("root", "log", store, "--json").out), [root for root in roots if root["seq"] == 2], "the roots")
 
