@@ -341,6 +341,19 @@ static void load_remote(struct engine *e)
 	}
 }
 
+/* A corrupt log must not pass for an older or empty one. A store without atoms cannot have had a root. */
+static void expect_lost_roots(struct engine *e)
+{
+	struct engine_segment *segment = engine_segment_next(e, 0);
+	uint64_t time_ns;
+
+	while (segment && engine_class_is_tree(segment->class))
+		segment = engine_segment_next(e, engine_segment_number(segment));
+	if (segment)
+		engine_history_expect(
+			e, root_log_expected(e->root_log, e->opened.recovered, &time_ns));
+}
+
 static int load(struct engine *e, struct reterr *err)
 {
 	struct reterr damage = {0};
@@ -362,7 +375,8 @@ static int load(struct engine *e, struct reterr *err)
 	if (r < 0)
 		return reterr_set(err, r, "cannot list the segments: %s", strerror(-r));
 	r = root_log_open(e->disk, engine_is_read_only(e), &damage, &e->root_log);
-	if (r == -EBADMSG && e->root_log)
+	const bool roots_damaged = r == -EBADMSG && e->root_log;
+	if (roots_damaged)
 		engine_note_damage(e, &damage);
 	else if (r < 0)
 		return reterr_set(err, r, "%s", damage.text);
@@ -375,6 +389,8 @@ static int load(struct engine *e, struct reterr *err)
 		(void)!part_dirs_create(e->disk, NULL);
 	}
 	r = engine_recover(e, err);
+	if (r == 0 && roots_damaged)
+		expect_lost_roots(e);
 	if (r == 0)
 		load_remote(e);
 	return r;

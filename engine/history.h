@@ -45,6 +45,10 @@ MUST_CHECK int engine_history_read(struct engine *e, uint64_t from, uint64_t to,
 MUST_CHECK int engine_point_history(struct engine *e, const struct engine_point *point,
 				    struct root_history *ret);
 
+/* -EINVAL ROOT of another store is invalid, or points outside the segments. Does no I/O. */
+MUST_CHECK int engine_history_check_root(struct engine *e, const struct engine_root *root,
+					 struct reterr *err);
+
 /*
  * Gives a clone or a new store the roots of a recovery point, whose segments it has already. They
  * keep their numbers and times, and roots that the point does not retain are pruned. HISTORY may omit
@@ -53,5 +57,8 @@ MUST_CHECK int engine_point_history(struct engine *e, const struct engine_point 
  */
 MUST_CHECK int engine_history_adopt(struct engine *e, const struct root_history *history,
 				    const struct engine_root *newest, struct reterr *err);
+
+/* Tells a read-only engine that root SEQ was published. If its log ends earlier, the newest root gives -EIO. */
+void engine_history_expect(struct engine *e, uint64_t seq);
 
 #endif

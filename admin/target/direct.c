@@ -316,10 +316,10 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 	direct->point = NULL;
 	ret->of_follower = direct->is_member; /* its last role is unknown */
 	int r = engine_point_take(direct->engine, ENGINE_PIN_BREAKABLE, &direct->point);
+	if (r == 0 && direct->point->root_unreadable)
+		return target_root_unreadable(err);
 	if (r == 0)
-		r = direct->point->root_unreadable
-			    ? -EIO
-			    : point_file_of(direct->engine, direct->point, NULL, NULL, ret);
+		r = point_file_of(direct->engine, direct->point, NULL, NULL, ret);
 	if (r == 0)
 		r = point_details_of(direct->engine, direct->point, &ret->details);
 	if (r == 0 && engine_point_is_broken(direct->point))
@@ -404,7 +404,10 @@ static int direct_sums(struct target *target, const struct uuid *uuid, struct ch
 static int direct_roots(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
 			struct reterr *err)
 {
-	(void)err;
+	struct engine_root newest;
+
+	if (engine_root_current(direct_of(target)->engine, &newest) == -EIO)
+		return target_root_unreadable(err);
 	engine_root_range(direct_of(target)->engine, ret_first, ret_last);
 	return 0;
 }
@@ -428,7 +431,7 @@ static int direct_root_whole(struct target *target, struct engine_root *ret, str
 		*ret = (struct engine_root){0};
 		return 0;
 	}
-	return r < 0 ? reterr_set(err, r, "the newest root: %s", strerror(-r)) : 0;
+	return r < 0 ? target_root_unreadable(err) : 0;
 }
 
 static int direct_publish(struct target *target, uint64_t expected,

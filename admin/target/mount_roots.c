@@ -34,6 +34,8 @@ int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	uint64_t first = 0, last = 0;
 
+	if (faccessat(mounted->top, "roots/current", F_OK, 0) < 0 && errno == EIO)
+		return target_root_unreadable(err);
 	int r = dir_iter_open(mounted->top, "roots", &it);
 	while (dir_iter_next(&it, &r)) {
 		uint64_t seq;
@@ -186,6 +188,8 @@ int target_mount_root_whole(struct target *target, struct engine_root *ret, stru
 		if (i > 0)
 			clock_sleep_ms(PAYLOAD_POLL_MS);
 		r = read_root(mounted, "roots/current", ret, err);
+		if (r == -EIO)
+			return target_root_unreadable(err);
 		if (r == -ENOENT) {
 			*ret = (struct engine_root){0};
 			return 0;

@@ -158,6 +158,13 @@ int target_atom_find(struct target *target, const struct target_atom *atom,
 	return reterr_set(err, -ENOENT, "no atom is named '%.255s' in atoms/in", atom->name);
 }
 
+int target_root_unreadable(struct reterr *err)
+{
+	return reterr_set(
+		err, -EIO,
+		"the newest root is corrupt or missing: run `protofs fsck --repair` on the unmounted store");
+}
+
 int target_root_newest(struct target *target, struct engine_root *ret, struct reterr *err)
 {
 	uint64_t first, last;

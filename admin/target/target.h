@@ -104,7 +104,7 @@ struct target_ops {
 
 	/*
 	 * The range of retained roots; both 0 if there is none. Only a repair leaves gaps. ROOT
-	 * returns -ENOENT for a seq that is not retained.
+	 * returns -ENOENT for a seq that is not retained. ROOTS fails if the newest one is unreadable.
 	 */
 	int (*roots)(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
 		     struct reterr *err);
@@ -186,6 +186,8 @@ MUST_CHECK int target_atom_parse(const char *text, struct target_atom *ret);
 MUST_CHECK int target_atom_find(struct target *target, const struct target_atom *atom,
 				struct engine_pointer *ret, struct reterr *err);
 
+/* For the implementations: explains that the newest root is unreadable, and returns -EIO. */
+int target_root_unreadable(struct reterr *err);
 /* The newest root, RET->seq 0 if there is none. */
 MUST_CHECK int target_root_newest(struct target *target, struct engine_root *ret,
 				  struct reterr *err);

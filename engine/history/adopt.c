@@ -25,7 +25,7 @@ static int add_root(struct roots *roots, struct engine_root root)
 	return r;
 }
 
-int history_check_root(struct engine *e, const struct engine_root *root, struct reterr *err)
+int engine_history_check_root(struct engine *e, const struct engine_root *root, struct reterr *err)
 {
 	struct engine_segment *segment = engine_segment_find(e, &root->pointer.segment);
 	struct engine_segment_info info;
@@ -99,7 +99,7 @@ int engine_history_adopt(struct engine *e, const struct root_history *history,
 	engine_root_range(e, &first, &last);
 	int r = engine_check_running(e, err);
 	if (r == 0 && newest->seq > last)
-		r = history_check_root(e, newest, err);
+		r = engine_history_check_root(e, newest, err);
 	if (r == 0 && newest->seq > last)
 		r = extend_log(e, history, newest, last, err);
 	if (r < 0)

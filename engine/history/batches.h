@@ -39,10 +39,6 @@ struct engine_segment *batch_next(struct engine *e, struct engine_segment_info *
 
 /* ---- adopt.c ---- */
 
-/* -EINVAL ROOT of another store is invalid, or points outside the segments. Does no I/O. */
-MUST_CHECK int history_check_root(struct engine *e, const struct engine_root *root,
-				  struct reterr *err);
-
 /* ---- write.c ---- */
 
 void batch_writer_init(struct batch_writer *writer);

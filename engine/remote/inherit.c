@@ -113,7 +113,7 @@ int engine_make_clone(struct engine *e, const struct engine_root *root, struct r
 	if (r == 0)
 		r = check_empty(e, err);
 	if (r == 0 && root)
-		r = history_check_root(e, root, err);
+		r = engine_history_check_root(e, root, err);
 	/* Set first, so that a clone interrupted by a crash is never writable. */
 	if (r == 0)
 		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE,

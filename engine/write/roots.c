@@ -586,10 +586,25 @@ int engine_segment_remove_unreached(struct engine *e, struct engine_segment *seg
 	return r;
 }
 
+void engine_history_expect(struct engine *e, uint64_t seq)
+{
+	struct reterr damage;
+
+	if (!engine_is_read_only(e) || seq <= newest(e).root.seq ||
+	    atomic_exchange(&e->publisher.newest_is_lost, true))
+		return;
+	/* Otherwise the reason why it cannot write is reported already. */
+	if (!e->options.read_only)
+		return;
+	(void)reterr_set(&damage, -EBADMSG, "its newest root is missing on this disk");
+	engine_note_damage(e, &damage);
+}
+
 int engine_root_current(struct engine *e, struct engine_root *ret)
 {
 	struct root_record record;
-	if (root_log_newest_is_unreadable(e->root_log))
+
+	if (root_log_newest_is_unreadable(e->root_log) || atomic_load(&e->publisher.newest_is_lost))
 		return -EIO;
 	int r = root_log_last(e->root_log, &record);
 	if (r == 0)

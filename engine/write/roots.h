@@ -18,6 +18,7 @@ struct publisher {
 	uint64_t dangling_base; /* seq that was current when it was held */
 	uint64_t dropped_count; /* dangling roots, since the open */
 	struct engine_pointer dropped_last;
+	atomic_bool newest_is_lost; /* see engine_history_expect(); needs no lock */
 };
 
 void publisher_init(struct publisher *publisher);

@@ -166,6 +166,8 @@ struct listing;
  */
 MUST_CHECK bool listing_add(struct listing *listing, const char *name, const struct entry *entry,
 			    uint64_t next);
+/* The entry for a name of TYPE whose lookup fails, so that it hides no other name. */
+struct entry listing_unreadable(mode_t type);
 bool listing_wants_attr(const struct listing *listing);
 
 /* ---- The view ------------------------------------------------------------------------------- */

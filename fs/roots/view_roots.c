@@ -168,8 +168,12 @@ static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 		const char *name = position == POSITION_BY_TIME ? by_time_name : current_name;
 		struct entry entry = {0};
 		int r = roots_lookup(request, name, &entry);
-		if (r != -ENOENT && (r < 0 || !listing_add(listing, name, &entry, position)))
+		if (r == -EIO)
+			entry = listing_unreadable(S_IFLNK);
+		else if (r < 0 && r != -ENOENT)
 			return r;
+		if (r != -ENOENT && !listing_add(listing, name, &entry, position))
+			return 0;
 	}
 	if (offset < PENDING_POSITION) {
 		uint64_t after = offset > POSITION_CURRENT ? offset - POSITION_CURRENT : 0;

@@ -337,9 +337,12 @@ static int space_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 		int r = space_root_file(request, &text);
 		if (r == 0)
 			entry_of_text(request, text, &entry);
-		if (r != -ENOENT &&
-		    (r < 0 || !listing_add(listing, root_name, &entry, POSITION_ROOT)))
+		else if (r == -EIO)
+			entry = listing_unreadable(S_IFREG);
+		else if (r != -ENOENT)
 			return r;
+		if (r != -ENOENT && !listing_add(listing, root_name, &entry, POSITION_ROOT))
+			return 0;
 	}
 	if (offset < POSITION_TEXTS) {
 		uint32_t after = offset > POSITION_SEGMENTS ? (uint32_t)(offset - POSITION_SEGMENTS)

@@ -41,6 +41,8 @@ static int adopt_uploaded(struct engine *engine, struct store_cloud *cloud,
 	struct engine_stats stats;
 	struct engine_root root;
 
+	if (!cloud)
+		return reterr_set(err, -ENOENT, "none is configured");
 	engine_stats(engine, &stats);
 	int r = store_cloud_remote(cloud, err, &remote);
 	if (r == 0)
@@ -53,8 +55,10 @@ static int adopt_uploaded(struct engine *engine, struct store_cloud *cloud,
 				    ? root.time_ns == newest->time_ns
 				    : root.seq < newest->seq &&
 					      uuid_equal(&chain.newest.owner, &stats.store);
-	if (!is_own || root.seq <= stats.roots_last)
+	if (!is_own)
 		return reterr_set(err, -ESTALE, "it holds another state");
+	if (root.seq <= stats.roots_last)
+		return 0;
 	r = engine_history_adopt(engine, &chain.newest.history, &root, err);
 	if (r == 0)
 		log_warning("the roots up to %" PRIu64
@@ -63,30 +67,40 @@ static int adopt_uploaded(struct engine *engine, struct store_cloud *cloud,
 	return r;
 }
 
-/* The journal has only the newest root. CLOUD (may be NULL) has the ones before it. */
+/*
+ * The journal has only the newest root. Restoring that one alone would give up the roots before it for
+ * good, which only a repair may do.
+ */
 static int restore_roots(struct engine *engine, struct store_cloud *cloud,
 			 const struct source_root *root, struct reterr *err)
 {
 	struct engine_root newest;
-	struct reterr why = {0};
+	struct reterr reason, why = {0};
 	uint64_t first, last;
 
 	int r = store_segments_root(root, &newest, err);
 	if (r < 0)
 		return r;
 	engine_root_range(engine, &first, &last);
-	r = cloud && newest.seq > last + 1 ? adopt_uploaded(engine, cloud, &newest, &why) : 0;
-	if (r < 0)
-		log_warning("lost roots before %" PRIu64 " cannot be restored from the bucket: %s",
-			    newest.seq, store_why(&why, r));
-	return engine_restore_root(engine, &newest, err);
+	if (newest.seq > last + 1 && engine_history_check_root(engine, &newest, NULL) == 0)
+		r = adopt_uploaded(engine, cloud, &newest, &why);
+	if (r == 0)
+		return engine_restore_root(engine, &newest, err);
+	(void)reterr_set(
+		&reason, r,
+		"the roots up to %" PRIu64
+		" are missing on this disk. Mount it again when the bucket can be read, or run "
+		"`protofs fsck --repair STORE`. The bucket: %.360s",
+		newest.seq, store_why(&why, r));
+	engine_fence(engine, &reason);
+	return 0;
 }
 
 int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, struct reterr *err)
 {
 	struct restoring restoring = {.engine = engine, .all = true};
 	struct store_segments source;
-	struct source_root root;
+	struct source_root root = {0};
 	struct engine_stats stats;
 
 	engine_stats(engine, &stats);
@@ -94,7 +108,9 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, stru
 	int r = upload_witness(&source.source, &stats.store, stats.block_size, restore, &restoring,
 			       &root, err);
 	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)
-		r = restore_roots(engine, restoring.all ? cloud : NULL, &root, err);
+		r = restore_roots(engine, cloud, &root, err);
+	if (engine_segment_find(engine, &root.segment))
+		engine_history_expect(engine, root.seq);
 	/* A corrupt journal proves nothing. The uploader reports it. */
 	if (r == -EBADMSG || engine_check_writable(engine, NULL) < 0)
 		return 0;

@@ -12,8 +12,8 @@ struct engine;
 struct store_cloud;
 
 /*
- * Restores lost tails and roots from the cloud, which is contacted only if data is missing. If CLOUD
- * is NULL or fails, only the newest root comes back.
+ * Restores lost tails and roots from the cloud, which is contacted only if data is missing. CLOUD
+ * may be NULL.
  *
  * ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it
  * read-only, with the reason in engine_stats(), and is not an error. Nor is a corrupt journal.

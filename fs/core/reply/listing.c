@@ -62,6 +62,12 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 	return true;
 }
 
+struct entry listing_unreadable(mode_t type)
+{
+	/* Without a node id, the kernel looks the name up. readdir() would skip the inode number 0. */
+	return (struct entry){.attr = {.st_ino = UINT32_MAX, .st_mode = type}};
+}
+
 bool listing_wants_attr(const struct listing *listing)
 {
 	return listing->plus;
