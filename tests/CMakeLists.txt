@@ -185,7 +185,7 @@ set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in backup_restore cli client_kill9 cluster cluster_sqlite cluster_faults cluster_pause containers damage
 	damage_sweep earlier_versions encryption kill9_rounds life model mutation nfs power sim system tools tree
-	backup_lost backup_matrix backup_tools copy_back client cloud_back cluster_start cluster_tier disks earlier_settings faults_disk hostile store_files)
+	backup_lost backup_matrix backup_tools copy_back client cloud_back cluster_start cluster_tier disks earlier_settings faults_disk hostile lost_roots store_files)
 
 # Another python3 in PATH (pyenv, a venv) would not see the distribution's packages.
 set(pytest PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 /usr/bin/python3 -B -m pytest)

@@ -4,9 +4,7 @@
 #include <errno.h>
 
 #include "admin/check/backup.h"
-#include "engine/history.h"
 #include "store/adapters/journal.h"
-#include "store/adapters/segments.h"
 #include "store/follow/catch_up.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
@@ -68,8 +66,6 @@ void fsck_copies_done(struct fsck_copies *copies)
 	store_cloud_free(copies->cloud);
 	settings_done(&copies->settings);
 	fsck_journal_done(&copies->journal);
-	buf_done(&copies->bucket_roots);
-	buf_done(&copies->backup_roots);
 	*copies = (struct fsck_copies){0};
 }
 
@@ -122,74 +118,4 @@ int fsck_copies_list_bucket(struct fsck_copies *copies, struct disk *disk, const
 
 	const int r = find_own_point(copies, disk, path, &point, err);
 	return r < 0 ? r : catch_up_describe(&point, ret, ret_count, err);
-}
-
-static int set_roots(struct buf *roots, const struct root_history *history,
-		     const struct engine_root *newest, struct reterr *err)
-{
-	CLEANUP(root_history_done) struct root_history last = {0};
-	const struct root_entry entry = entry_of_root(newest);
-
-	buf_clear(roots);
-	roots->max = (ROOT_HISTORY_ROOTS_MAX + 1) * sizeof(*newest);
-	if (newest->seq > 0 &&
-	    (root_history_add(&last, &entry) < 0 ||
-	     buf_append(roots, history->records.data, history->records.size) < 0 ||
-	     buf_append(roots, last.records.data, last.records.size) < 0))
-		return reterr_set(err, -ENOMEM, "out of memory for the roots");
-	return 0;
-}
-
-/* A bucket that is lost, damaged or taken over has no roots to offer. */
-static int load_roots(struct fsck_copies *copies, struct disk *disk, const char *path,
-		      struct reterr *err)
-{
-	CLEANUP(restore_point_done) struct restore_point point = {0};
-	const struct root_history *history;
-	struct engine_root root;
-
-	int r = find_own_point(copies, disk, path, &point, err);
-	if (r == 0) {
-		r = store_segments_root(&point.root, &root, err);
-		if (r == 0)
-			r = set_roots(&copies->bucket_roots, &point.history, &root, err);
-	} else if (r == -ENOENT || r == -ENOMEDIUM || r == -EBADMSG || r == -ESTALE) {
-		r = 0;
-	}
-	if (r < 0 || !copies->backup)
-		return r;
-	r = fsck_backup_roots(copies->backup, path, &copies->description, &root, &history, err);
-	return r < 0 ? r : set_roots(&copies->backup_roots, history, &root, err);
-}
-
-static bool find_in(const struct buf *roots, uint64_t seq, const struct engine_root *later,
-		    struct engine_root *ret)
-{
-	struct root_entry entry;
-	bool found = false;
-
-	for (struct slice rest = buf_slice(roots); root_entry_take(&rest, &entry);) {
-		if (entry.seq == later->seq)
-			return found && entry.time_ns == later->time_ns &&
-			       uuid_equal(&entry.segment, &later->pointer.segment) &&
-			       entry.offset == later->pointer.offset;
-		if (entry.seq == seq) {
-			*ret = root_of_entry(&entry);
-			found = true;
-		}
-	}
-	return false;
-}
-
-int fsck_copies_find_root(struct fsck_copies *copies, struct disk *disk, const char *path,
-			  uint64_t seq, const struct engine_root *later, struct engine_root *ret,
-			  struct reterr *err)
-{
-	const int r = copies->has_roots ? 0 : load_roots(copies, disk, path, err);
-	if (r < 0)
-		return r;
-	copies->has_roots = true;
-	const bool found = find_in(&copies->bucket_roots, seq, later, ret) ||
-			   find_in(&copies->backup_roots, seq, later, ret);
-	return found ? 0 : -ENOENT;
 }

@@ -12,13 +12,11 @@
 
 #include "admin/check/journal.h"
 #include "base/attr.h"
-#include "base/buf.h"
 #include "base/reterr.h"
 #include "store/config/settings.h"
 #include "store/store.h"
 
 struct engine_inherited;
-struct engine_root;
 struct fsck_backup;
 struct store_cloud;
 
@@ -32,8 +30,6 @@ struct fsck_copies {
 	struct fsck_backup *backup;
 	struct store_cloud *cloud;
 	struct settings settings; /* of CLOUD */
-	bool has_roots;
-	struct buf bucket_roots, backup_roots; /* as in struct root_history, but with the newest */
 };
 
 /*
@@ -47,15 +43,6 @@ void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 
 /* The length that SEGMENT once had; 0 if unknown. */
 uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment);
-
-/*
- * Root SEQ, from a bucket or backup that also has the root LATER. -ENOENT neither has both. DISK and
- * PATH are as below.
- */
-MUST_CHECK int fsck_copies_find_root(struct fsck_copies *copies, struct disk *disk,
-				     const char *path, uint64_t seq,
-				     const struct engine_root *later, struct engine_root *ret,
-				     struct reterr *err);
 
 /*
  * Lists the segments that the store on DISK, in directory PATH, has in its bucket. The caller frees

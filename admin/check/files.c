@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "engine/damage.h"
-#include "engine/history.h"
 #include "fs/collect/name_damage.h"
 #include "process/log.h"
 #include "store/config/settings.h"
@@ -283,22 +282,6 @@ int fsck_files_repair(struct store *store, const char *path, bool use_cloud, boo
 			  path);
 	const int closed = close_tree(&open, r < 0 ? NULL : err);
 	return r >= 0 && closed < 0 ? closed : r;
-}
-
-int fsck_files_adopt_roots(struct store *store, const char *path, bool use_cloud,
-			   const struct root_history *history, const struct engine_root *newest,
-			   struct reterr *err)
-{
-	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
-
-	int r = open_engine(&open, ACCESS_REPAIR, err);
-	if (r == 0 && engine_check_writable(store->engine, NULL) == 0) {
-		struct reterr why = {0};
-		r = engine_history_adopt(store->engine, history, newest, &why);
-		r = r < 0 && r != -EINVAL ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
-	}
-	const int closed = close_tree(&open, r < 0 ? NULL : err);
-	return r < 0 ? r : closed;
 }
 
 void fsck_advise_member(const char *store)

@@ -9,9 +9,6 @@
 #include "base/segment_ranges.h"
 #include "store/store.h"
 
-struct engine_root;
-struct root_history;
-
 enum fsck_files {
 	FSCK_FILES_CLEAN,
 	FSCK_FILES_UNCHECKED, /* the metadata is in the cloud, and was not read; nothing is logged */
@@ -51,10 +48,5 @@ MUST_CHECK int fsck_files_repair(struct store *store, const char *path, bool use
 
 /* Logs how to replace STORE, a corrupt cluster member. */
 void fsck_advise_member(const char *store);
-
-/* As engine_history_adopt(). Does nothing if STORE is read-only, or lacks the atom of NEWEST. */
-MUST_CHECK int fsck_files_adopt_roots(struct store *store, const char *path, bool use_cloud,
-				      const struct root_history *history,
-				      const struct engine_root *newest, struct reterr *err);
 
 #endif

@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "cloud/cloud.h"
 #include "store/adapters/journal.h"
+#include "store/adapters/segments.h"
 #include "store/store.h"
 
 static int note(void *arg, const struct uuid *segment, uint64_t length)
@@ -63,7 +64,10 @@ int fsck_journal_load(struct disk *disk, const struct store_description *store,
 		return r;
 	}
 	merge(&journal);
-	journal.root_seq = root.seq;
+	/* In other roles, the journal may be stale. */
+	if ((store->role != STORE_OWNER && store->role != STORE_RELEASED) ||
+	    store_segments_root(&root, &journal.root, NULL) < 0)
+		journal.root = (struct engine_root){0};
 	*ret = journal;
 	return 0;
 }

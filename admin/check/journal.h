@@ -8,6 +8,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
+#include "engine/engine.h"
 
 struct disk;
 struct store_description;
@@ -18,7 +19,7 @@ struct fsck_journal {
 		uint64_t length;
 	} * segments; /* by UUID */
 	size_t count, capacity;
-	uint64_t root_seq; /* of the newest root that was uploaded; 0 if unknown */
+	struct engine_root root; /* the newest one that an owner has uploaded; seq 0 if unknown */
 };
 
 /* Loads the valid prefix of the journal, if any. engine_fsck() reports its corruption. */

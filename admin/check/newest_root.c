@@ -3,12 +3,14 @@
 
 #include <errno.h>
 
+#include "base/root_history.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/superblock.h"
 #include "engine/rootlog/root_log.h"
 
 struct atom_segments {
-	bool any;
+	const struct uuid *wanted;
+	struct fsck_newest_root *found;
 	bool open; /* the store has crashed */
 };
 
@@ -16,21 +18,25 @@ static int note_atoms(void *arg, const struct catalogue_record *record)
 {
 	struct atom_segments *atoms = arg;
 
-	if (!engine_class_is_tree((enum engine_class)record->class)) {
-		atoms->any = true;
-		atoms->open |= record->state == CATALOGUE_OPEN;
-	}
+	if (engine_class_is_tree((enum engine_class)record->class))
+		return 0;
+	atoms->found->has_atoms = true;
+	atoms->open |= record->state == CATALOGUE_OPEN;
+	if (record->state == CATALOGUE_REMOVED)
+		return 0;
+	const uint64_t length = record->state == CATALOGUE_OPEN ? record->durable : record->length;
+	atoms->found->has_segment |= uuid_equal(&record->uuid, atoms->wanted);
+	root_batch_raise_end(&record->uuid, length, UINT64_MAX, &atoms->found->batches_end);
 	return 0;
 }
 
-int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
+int fsck_newest_root(struct disk *disk, const struct uuid *segment, struct fsck_newest_root *ret)
 {
 	struct catalogue *catalogue = NULL;
 	struct superblock superblock;
 	struct root_log *log;
-	struct atom_segments atoms = {0};
+	struct atom_segments atoms = {.wanted = segment, .found = ret};
 	struct root_record newest;
-	uint64_t first;
 
 	*ret = (struct fsck_newest_root){0};
 	int r = superblock_read(disk, &superblock, NULL);
@@ -41,28 +47,17 @@ int fsck_newest_root(struct disk *disk, struct fsck_newest_root *ret)
 	if (r < 0 && r != -EBADMSG && r != -ENOENT)
 		return r;
 	r = root_log_open(disk, true, NULL, &log);
-	if (r == -ENOENT && atoms.any) /* rootlog/ is gone, and any atom may have been the root */
+	/* If rootlog/ is gone, any atom may have been the root. */
+	if (r == -ENOENT && ret->has_atoms)
 		ret->expected = UINT64_MAX;
 	if (!log)
 		return r == -ENOENT ? 0 : r;
-	root_log_range(log, &first, &ret->readable);
+	root_log_range(log, &ret->first, &ret->readable);
 	if (root_log_last(log, &newest) == 0)
 		ret->time_ns = newest.root.time_ns;
 	ret->expected = root_log_expected(log, atoms.open, &ret->expected_ns);
 	root_log_close(log);
 	return 0;
-}
-
-bool fsck_newest_root_precedes(const struct fsck_newest_root *log,
-			       const struct root_history *history, const struct engine_root *newest)
-{
-	struct root_entry entry;
-
-	for (struct slice rest = buf_slice(&history->records); root_entry_take(&rest, &entry);) {
-		if (entry.seq == log->readable)
-			return entry.time_ns == log->time_ns;
-	}
-	return newest->seq > log->readable && newest->time_ns >= log->time_ns;
 }
 
 bool fsck_newest_root_is_lost(const struct fsck_newest_root *before,

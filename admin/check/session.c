@@ -8,7 +8,7 @@
 
 #include "admin/check/backup.h"
 #include "admin/check/cloud.h"
-#include "admin/check/newest_root.h"
+#include "admin/check/roots.h"
 #include "engine/disk/overlay.h"
 #include "engine/engine.h"
 #include "engine/fetch.h"
@@ -22,6 +22,7 @@
 void fsck_session_end(struct fsck_session *session)
 {
 	fsck_copies_done(&session->copies);
+	root_copies_done(&session->roots);
 	disk_free(session->store.disk);
 	segment_ranges_done(&session->lost_before);
 	segment_ranges_done(&session->damaged);
@@ -176,17 +177,6 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		store_why(&why, r));
 }
 
-static int on_find_root(void *arg, uint64_t seq, const struct engine_root *later,
-			struct engine_root *ret, struct reterr *err)
-{
-	struct fsck_session *session = arg;
-
-	const int r = fsck_copies_find_root(&session->copies, session->store.disk,
-					    session->options->store, seq, later, ret, err);
-	session->lacks_roots |= r == -ENOENT;
-	return r;
-}
-
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
 	struct fsck_session *session = arg;
@@ -227,68 +217,21 @@ static void on_progress(void *arg, uint64_t done, uint64_t total)
 	progress_at(done);
 }
 
-/*
- * Takes the newest roots from the backup, unless the next mount finds them in the bucket. An earlier repair
- * may have given them up. A root that was set since then stays, although its number is lower. Updates NOW.
- */
-static int restore_roots(struct fsck_session *session, struct fsck_newest_root *now,
-			 struct reterr *err)
-{
-	const struct fsck_copies *copies = &session->copies;
-	const char *path = session->options->store;
-	const struct root_history *history;
-	struct engine_root root;
-
-	if (!copies->backup || store_role_follows(copies->description.role))
-		return 0;
-	int r = fsck_backup_roots(copies->backup, path, &copies->description, &root, &history, err);
-	if (r < 0 || !fsck_newest_root_precedes(now, history, &root) ||
-	    (copies->cloud && root.seq <= copies->journal.root_seq))
-		return r;
-	/* The cloud would write into the store's directory, past the overlay of a dry run. */
-	const bool use_cloud = copies->cloud && session->options->mode == FSCK_REPAIR;
-	r = fsck_files_adopt_roots(&session->store, path, use_cloud, history, &root, err);
-	if (r == 0)
-		r = fsck_newest_root(session->store.disk, now);
-	if (r == 0 && now->readable == root.seq)
-		log_error("'%s': the roots up to %" PRIu64 " %s restored from the backup", path,
-			  root.seq, session->options->mode == FSCK_REPAIR ? "are" : "would be");
-	return r;
-}
-
 static int repair_store(struct fsck_session *session, const struct engine_fsck_options *options,
 			struct engine_fsck_result *result, struct reterr *err)
 {
-	struct fsck_newest_root before, after = {0};
-
-	int r = fsck_newest_root(session->store.disk, &before);
+	int r = fsck_roots_prepare(session, err);
 	if (r == 0)
 		r = engine_fsck(session->store.disk, options, result, err);
-	if (r == 0)
-		r = fsck_newest_root(session->store.disk, &after);
 	if (r == 0 && result->segments_undecided == 0)
-		r = restore_roots(session, &after, err);
-	if (r == 0 && session->lacks_roots && session->copies.backup)
-		log_error(
-			"'%s': the backup supplies earlier roots only if it also has the root after them",
-			session->options->store);
+		r = fsck_roots_restore(session, result, err);
 	if (r == 0 && result->logs_refilled > 0) {
 		session->lost_data = true;
 		log_error(
 			"'%s': data loss: possibly the last changes to files before the crash, unless the copy had them",
 			session->options->store);
 	}
-	if (r != 0 || result->segments_undecided > 0 || !fsck_newest_root_is_lost(&before, &after))
-		return r;
-	session->lost_data = true;
-	log_error(
-		"'%s': data loss: %sthe newest root%s", session->options->store,
-		before.expected == UINT64_MAX ? "possibly " : "",
-		session->copies.cloud ? ", unless it was uploaded; the next mount then restores it"
-		: session->copies.backup
-			? ". Roots come only from a `protofs backup` that this store descends from"
-			: "");
-	return 0;
+	return r;
 }
 
 /* Completes OPTIONS, and runs engine_fsck(). */
@@ -308,12 +251,14 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->known = on_known;
 	options->required = on_required;
 	options->list_remote = on_list_remote;
-	options->find_root = on_find_root;
+	options->find_root = fsck_roots_find;
 	options->arg = session;
 	progress_begin("checking", 0);
 	int r = options->repair ? repair_store(session, options, result, &cause)
 				: engine_fsck(session->store.disk, options, result, &cause);
 	progress_end();
+	if (r == 0 && !options->repair)
+		r = fsck_roots_check(session, result);
 	if (r == 0 && session->copies.backup)
 		r = fsck_backup_error(session->copies.backup, &cause);
 	if (r == 0 && session->error == -E2BIG)

@@ -16,6 +16,8 @@
 
 #include "admin/check/copies.h"
 #include "admin/check/files.h"
+#include "admin/check/newest_root.h"
+#include "admin/check/root_copies.h"
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "store/files.h"
@@ -41,6 +43,7 @@ struct fsck_session_options {
 	bool deep;
 	bool deep_cloud;  /* download every object */
 	bool hides_fixed; /* do not log what is repaired without loss */
+	bool refill;      /* an empty bucket is the right one */
 	enum fsck_mode mode;
 	unsigned allowed; /* enum fsck_loss */
 	const char *from; /* a backup; NULL: none */
@@ -50,15 +53,18 @@ struct fsck_session {
 	const struct fsck_session_options *options; /* borrowed */
 	struct store store;                         /* only its disk stays open between stages */
 	struct fsck_copies copies;
-	struct segment_ranges lost_before; /* when the session began */
-	struct segment_ranges damaged;     /* corrupt or missing, and neither restored nor lost */
-	struct segment_ranges unverified;  /* kept, with neither a checksum nor a copy */
+	struct root_copies roots;
+	struct fsck_newest_root root_before; /* when engine_fsck() began */
+	struct segment_ranges lost_before;   /* when the session began */
+	struct segment_ranges damaged;       /* corrupt or missing, and neither restored nor lost */
+	struct segment_ranges unverified;    /* kept, with neither a checksum nor a copy */
 	/* What the tree needs beyond the ends of segments; loaded on demand. */
 	struct segment_ranges referenced[FSCK_REFERENCE_KINDS];
 	bool referenced_known[FSCK_REFERENCE_KINDS];
 	struct store_files_result small_files; /* when the session began */
 	bool lost_data;                        /* a file, an atom or a change was given up */
-	bool lacks_roots;     /* no copy has an earlier root that the log has lost */
+	bool lost_root;                        /* the newest one, or possibly so */
+	bool lost_history;    /* no copy has an earlier root that the log has lost */
 	bool kept_unverified; /* UNVERIFIED got new checksums */
 	bool rewrote;         /* the metadata, which may have removed damaged segments */
 	int error;            /* of a callback that cannot return one */

@@ -35,7 +35,6 @@ struct fsck {
 	struct fsck_backup_args backup;
 	bool cloud;
 	bool repair;
-	bool attach_bucket;
 	bool json;
 	bool claimed; /* the store was released, and owns its bucket for this repair */
 };
@@ -90,7 +89,7 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 		fsck->options.deep |= key == 'a';
 		return 0;
 	case OPTION_ATTACH_BUCKET:
-		fsck->attach_bucket = true;
+		fsck->options.refill = true;
 		return 0;
 	case 'j':
 		fsck->json = true;
@@ -107,7 +106,7 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 			argp_error(state, "--accept requires --repair");
 		if (fsck->options.allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))
 			argp_error(state, "--give-up requires --cloud --repair");
-		if (fsck->attach_bucket && !(fsck->cloud && fsck->repair))
+		if (fsck->options.refill && !(fsck->cloud && fsck->repair))
 			argp_error(state, "--attach-bucket requires --cloud --repair");
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	default:
@@ -115,6 +114,11 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 			return 0;
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	}
+}
+
+static bool is_data_loss(const struct fsck_session *session)
+{
+	return session->lost_data || session->lost_root || session->kept_unverified;
 }
 
 static void print_result(const struct fsck *fsck, const struct fsck_session *session,
@@ -133,7 +137,7 @@ static void print_result(const struct fsck *fsck, const struct fsck_session *ses
 		json_name_uint(&w, "problems", result->problems);
 		json_name_uint(&w, "fixed", result->fixed);
 		json_name_uint(&w, "torn_bytes", result->torn_bytes);
-		json_name_bool(&w, "data_loss", session->lost_data || session->kept_unverified);
+		json_name_bool(&w, "data_loss", is_data_loss(session));
 		json_line_end(&w);
 		return;
 	}
@@ -244,7 +248,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.store = fsck->options.store,
 		.deep = fsck->options.deep_cloud,
 		.repair = fsck->repair,
-		.attach = fsck->attach_bucket,
+		.attach = fsck->options.refill,
 		.json = fsck->json,
 		.rewritten = session->rewrote,
 		.backup = session->copies.backup ? fsck_backup_verified(session->copies.backup)
@@ -334,7 +338,7 @@ static bool problems_remain(const struct engine_fsck_result *result)
 
 static enum acquire_scope scope_of(const struct fsck *fsck)
 {
-	if (fsck->attach_bucket)
+	if (fsck->options.refill)
 		return ACQUIRE_EMPTY;
 	return fsck->cloud ? ACQUIRE_DAMAGED : ACQUIRE_INTACT;
 }
@@ -345,7 +349,7 @@ static int check_segments(struct fsck *fsck, struct fsck_session *session,
 {
 	const bool repairs = fsck->options.mode != FSCK_CHECK;
 
-	int r = fsck->attach_bucket ? fsck_owner_create_bucket(session, err) : 0;
+	int r = fsck->options.refill ? fsck_owner_create_bucket(session, err) : 0;
 	if (r == 0)
 		r = fsck_session_check(session, result, err);
 	if (r == 0 && fsck->repair && (fsck->cloud || fsck->options.allowed))
@@ -382,11 +386,13 @@ static int end_dry_run(const struct fsck *fsck, struct fsck_session *session,
 	else
 		log_error(
 			"'%s': nothing was changed. With --repair, %s%s", fsck->options.store,
-			session->lost_data ? "the data listed above would be lost"
+			session->lost_data || session->lost_root
+				? "the data listed above would be lost"
 			: session->kept_unverified
 				? "the unverified data listed above would be kept, and may be corrupt"
-			: session->lacks_roots ? "only the earlier roots listed above would be lost"
-					       : "no data would be lost",
+			: session->lost_history
+				? "only the earlier roots listed above would be lost"
+				: "no data would be lost",
 			incomplete ? ", and problems would remain" : "");
 	if (fsck->cloud)
 		(void)check_cloud(fsck, session);
@@ -408,8 +414,11 @@ static int report_loss(const char *path, const struct fsck_session *session)
 			"names only the files that remain and give EIO. Delete those, or replace them, "
 			"for example by `protofs export` from a backup",
 			path);
-	return session->lost_data || session->kept_unverified ? EXIT_CODE_DATA_LOST
-							      : EXIT_CODE_DONE;
+	if (session->lost_root)
+		log_error(
+			"'%s' is repaired, but its root may be older than the last one that was set. Check `protofs root log`, and use `protofs root set` if a newer atom should be the root",
+			path);
+	return is_data_loss(session) ? EXIT_CODE_DATA_LOST : EXIT_CODE_DONE;
 }
 
 /* Segments, then files, then the cloud. Each stage relies on a clean result of the one before. */
@@ -499,7 +508,7 @@ static int is_whole(const char *path, enum fsck_mode mode, struct reterr *err)
 	session.store.ends_repair = true;
 	session.store.freeze_cache = true;
 	r = check_segments(&fsck, &session, &result, &bad, err);
-	bad |= session.lost_data || session.kept_unverified ||
+	bad |= is_data_loss(&session) || session.lost_history ||
 	       (mode == FSCK_CHECK && session.small_files.damaged > 0);
 	fsck_session_end(&session);
 	return r < 0 ? r : !bad;

@@ -112,6 +112,7 @@ def test_a_bad_index_only_costs_a_download_and_a_new_owner_rebuilds_a_missing_on
             write(mnt / "file", b"a change")
             flush(mnt)
             wait_for(lambda: os.path.exists(path) and not os.path.exists(orphan), "the repair of the index")
+            check_eq(read(path)[:40], intact[:40], "the rebuilt header, up to the manifest that it names")
             check_eq(read(path)[56:-8], intact[56:-8], "the rebuilt boundaries")
 
 

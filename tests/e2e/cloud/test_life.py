@@ -37,7 +37,7 @@ REPAIRS_AND_RESTORES = [
     " restart umount, kill_during snapshot umount, try_restore cp, copy_back rsync",
     "claim encrypted: move b signal, damage_store data_and_table stopped, damage_bucket manifest missing stopped, lose_bucket stopped,"
     " move a signal, roll_back_bucket move stopped, move b signal, damage_both nothing, export bucket",
-    "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed",
+    "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed, lose_roots files away unreachable",
     "claim lazy: stop_for_two_waiters, roll_back_bucket move crashed",
     "claim evicting small_blocks: lose_bucket running, heal_bucket, return_with_last_copy, restore backup, evict gc",
     "encrypted evicting small_blocks: evict_by_path, pin evicted crashed",

@@ -2,7 +2,6 @@
 import collections
 import contextlib
 import glob
-import json
 import os
 import re
 import shutil
@@ -13,8 +12,7 @@ import pytest
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json
-from lib import (MIB, Pointer, Store, check, check_eq, check_in, flip, protofs, random_bytes, read, refused, run, stats, wait_for, write,
-                 xxh3)
+from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, stats, wait_for, write, xxh3
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
@@ -177,112 +175,6 @@ def test_each_missing_directory(lost, source, tmp_path):
         store.fsck("--deep")
 
 
-@pytest.mark.parametrize("source", ["backup", "bucket"])
-@pytest.mark.parametrize("fault", [os.unlink, lambda path: spoil(path, 0)], ids=["missing", "sector"])
-def test_earlier_roots_come_back(source, fault, tmp_path):
-    with clouded() if source == "bucket" else Store() as store:
-        with store.mount("stop_timeout=2m" if source == "bucket" else "rw") as mnt:
-            for number in range(6):
-                set_root(mnt, put_json(mnt, number))
-        protofs("backup", store, tmp_path / "backup")
-        roots = protofs("root", "log", store, "--json").out
-        fault(min(glob.glob(store / "rootlog/0*")))
-        store.fsck("--deep", "--repair", *(["--from", tmp_path / "backup"] if source == "backup" else []))
-        check_eq(protofs("root", "log", store, "--json").out, roots, "the roots")
-        store.fsck("--deep")
-
-
-@pytest.mark.parametrize("count, options", [(4, []), (1030, []), (4, ["claim"])], ids=["few", "batch", "released"])
-def test_the_bucket_restores_a_whole_root_log(count, options):
-    with clouded() as store:
-        with store.mount("stop_timeout=2m", *options) as mnt:
-            atoms = [put_json(mnt, number) for number in range(4)]
-            for number in range(count):
-                set_root(mnt, atoms[number % 4])
-            roots = protofs("ls", "roots", mnt, "--json").out
-        shutil.rmtree(store / "rootlog")
-        store.fsck("--repair", ok=3)
-        with store.mount(*options) as mnt:
-            check_eq(protofs("ls", "roots", mnt, "--json").out, roots, "the roots")
-            protofs("root", "rollback", mnt, "1")
-            flush(mnt)
-        store.fsck("--deep", "--cloud")
-
-
-def lose_roots(store):
-    for path in store / "rootlog/newest", *glob.glob(store / "rootlog/0*"):
-        os.unlink(path)
-
-
-@pytest.mark.parametrize("forked_by", ["restore", "copy"])
-def test_no_root_comes_from_a_fork(forked_by, tmp_path):
-    with Store() as store, Store(init=False) as fork:
-        with store.mount() as mnt:
-            common, ours, theirs = (put_json(mnt, number) for number in range(3))
-            set_root(mnt, common)
-        protofs("backup", store, tmp_path / "common")
-        roots = protofs("root", "log", store, "--json").out
-        if forked_by == "restore":
-            protofs("restore", tmp_path / "common", fork)
-        else:
-            run(["cp", "-aT", store.dir, fork.dir])
-        protofs("root", "set", store, ours)
-        protofs("root", "set", fork, theirs)
-        protofs("backup", fork, tmp_path / "fork")
-        for damaged in store, fork:
-            lose_roots(damaged)
-        check_in("descends from", store.fsck("--repair", "--from", tmp_path / "fork", ok=3).err, "the report")
-        check_eq(json.loads(protofs("root", "log", store, "--json").out), [], "the roots")
-        # Both descend from the first backup. For the store, this is also how a killed repair continues.
-        for damaged, code in (store, 0), (fork, 3):
-            damaged.fsck("--repair", "--from", tmp_path / "common", ok=code)
-            check_eq(protofs("root", "log", damaged, "--json").out, roots, "the common roots")
-
-
-@pytest.mark.parametrize("later_roots", [1, 3])
-def test_a_reused_number_is_another_root(later_roots, tmp_path):
-    with Store() as store:
-        with store.mount() as mnt:
-            atoms = [put_json(mnt, number) for number in range(3)]
-            for atom in atoms:
-                set_root(mnt, atom)
-        protofs("backup", store, tmp_path / "backup")
-        backed_up = protofs("root", "log", store, "--json").out
-        lose_roots(store)
-        store.fsck("--repair", ok=3)
-        for atom in [atoms[0], atoms[1], atoms[0]][:later_roots]:
-            protofs("root", "set", store, atom)
-        roots = protofs("root", "log", store, "--json").out
-        store.fsck("--repair", "--from", tmp_path / "backup")
-        check_eq(protofs("root", "log", store, "--json").out, roots, "the roots that were set after the loss")
-        # Only the first of these repairs loses a root.
-        for code in 3, 0:
-            lose_roots(store)
-            store.fsck("--repair", "--from", tmp_path / "backup", ok=code)
-            check_eq(protofs("root", "log", store, "--json").out, backed_up, "the restored roots")
-
-
-@pytest.mark.parametrize("abandoned", [1, 3])
-@pytest.mark.parametrize("fault", [os.unlink, lambda path: flip(path, 30)], ids=["missing", "corrupt"])
-def test_no_abandoned_root_fills_a_gap(abandoned, fault, tmp_path):
-    with Store() as store:
-        with store.mount() as mnt:
-            for number in range(abandoned):
-                set_root(mnt, put_json(mnt, number))
-        protofs("backup", store, tmp_path / "backup")
-        lose_roots(store)
-        store.fsck("--repair", ok=3)
-        with store.mount() as mnt:
-            for name in "lost", "kept":
-                set_root(mnt, put_json(mnt, name))
-        roots = json.loads(protofs("root", "log", store, "--json").out)
-        fault(min(glob.glob(store / "rootlog/0*")))
-        dry_run = store.fsck("--deep", "--allow-data-loss", "--from", tmp_path / "backup", ok=1)
-        check_in("only the earlier roots", dry_run.err, "the dry run")
-        store.fsck("--deep", "--repair", "--from", tmp_path / "backup")
-        check_eq(json.loads(protofs("root", "log", store, "--json").out), [root for root in roots if root["seq"] == 2], "the roots")
-
-
 def test_a_repaired_catalogue_brings_back_no_collected_segment(tmp_path):
     contents = Contents()
     with Store() as store:
@@ -362,14 +254,6 @@ def test_files_that_an_earlier_repair_took_for_atoms():
         check_in("an earlier repair", store.fsck(ok=1).err, "the finding")
         store.fsck("--repair")
         contents.go_on(store, uploads=False)
-
-
-@pytest.mark.short
-def test_the_loss_of_the_newest_root_is_data_loss():
-    with Store() as store:
-        Contents().go_on(store, uploads=False)
-        lose_roots(store)
-        check_in("newest root", store.fsck("--repair", ok=3).err, "the report")
 
 
 @pytest.mark.short

@@ -7,11 +7,11 @@ on stores with a history.
 import os
 from pathlib import Path
 
-from lib import check, check_in, flip, remove_tree, wait_for
+from lib import check, check_in, flip, remove_tree, run, wait_for
 
 from ..advice import LOSSY, Operator
 from ..contents import Lost, read_or_none
-from ..machines import FAILED, Role
+from ..machines import FAILED, LOST_DATA, Role
 from ..plan import step
 from ..world import SMALL_BLOCK, World
 from .moves import acquire, move
@@ -88,6 +88,32 @@ def damage_store(world: World, what: str, state: str) -> None:
         part.unlink()
     for path in {"data": [part], "table": [tables[part]], "data_and_table": [part, tables[part]]}.get(what, list(store.glob(what))):
         corrupt(world, path, world.random.randrange(path.stat().st_size) if path is part else 20)
+    recover(world)
+
+
+@step(4, "directory files record", {"stopped": "", "crashed": "", "away": "claim"}, "reachable unreachable", needs="-cluster")
+def lose_roots(world: World, what: str, state: str, bucket: str) -> None:
+    """A store that is away has released the bucket, and another machine has added a root since."""
+    machine = world.owner
+    world.commit()
+    world.commit()
+    if state == "away":
+        move(world, "c", "signal")
+    bring_down(world, "stopped" if state == "away" else state)
+    logs = sorted(Path(machine.store).glob("rootlog/0*"))
+    if what == "record":
+        corrupt(world, logs[0], 30)
+    else:
+        command = ["rm", "-r", *map(str, logs if what == "files" else [logs[0].parent])]
+        world.site.record(machine.name, *command)
+        run(command)
+    # Exit code 3 means only that nothing proves the restored root to be the newest. The oracle knows.
+    if bucket == "unreachable":
+        with world.site.other_bucket(None, bucket):
+            machine.run("fsck", "--deep", "--repair", machine.store, ok=(0, FAILED, LOST_DATA))
+    machine.run("fsck", "--deep", "--repair", machine.store, ok=(0, LOST_DATA))
+    if state == "away":
+        acquire(world, machine)
     recover(world)
 
 
