@@ -129,6 +129,19 @@ bool root_history_is_valid(const struct root_history *history, uint64_t newest)
 	return rest.size == 0 && history->first <= newest;
 }
 
+bool root_history_continues(const struct root_history *history, const struct root_entry *newest,
+			    uint64_t seq, uint64_t time_ns)
+{
+	struct root_entry entry;
+
+	for (struct slice rest = buf_slice(&history->records); root_entry_take(&rest, &entry);)
+		if (entry.seq == seq)
+			return entry.time_ns == time_ns;
+	if (newest->seq == seq)
+		return newest->time_ns == time_ns;
+	return newest->seq > seq && newest->time_ns >= time_ns;
+}
+
 /* ---- The UUID of a batch: see docs/internals/formats.md --------------------------------------- */
 
 enum { FIRST_BYTES = 5, VERSION = 8, MARK_OFFSET = 12 };

@@ -61,6 +61,13 @@ MUST_CHECK int root_history_parse(struct root_history *history, struct slice hex
 /* Whether the records are whole and in order, and lie between FIRST and the root NEWEST. */
 bool root_history_is_valid(const struct root_history *history, uint64_t newest);
 
+/*
+ * Whether HISTORY and its NEWEST root descend from the root SEQ of TIME_NS. After a loss, another root may
+ * have taken that number.
+ */
+bool root_history_continues(const struct root_history *history, const struct root_entry *newest,
+			    uint64_t seq, uint64_t time_ns);
+
 /* What the UUID of a root batch says, so that a list of segments is also an index of the roots. */
 struct root_batch {
 	uint64_t first;       /* its oldest root */

@@ -607,7 +607,7 @@ static int commit(struct backup *backup, struct reterr *err)
 		r = backup_dir_commit(dir, &backup->listed, &backup->copied, err);
 	if (r == 0 && dir->preserved[0])
 		log_warning(
-			"the previous backup may have data that the store has lost or never had, and is kept in '%s/%s': get missing files with `protofs export`, then delete it",
+			"the previous backup may have data that the store has lost or never had, and is kept in '%s/%s': get missing files with `protofs export`, and lost roots with `protofs fsck --repair --from`, then delete it",
 			dir->path, dir->preserved);
 	return r;
 }

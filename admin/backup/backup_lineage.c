@@ -8,6 +8,7 @@
 
 #include "admin/target/segments.h"
 #include "base/fd.h"
+#include "engine/history.h"
 #include "engine/part/frame.h"
 #include "tree/lsm/log_header.h"
 
@@ -290,10 +291,14 @@ static int drops_segment(const struct backup_dir *dir, const struct point_file *
 int backup_is_forked(const struct backup_dir *dir, const struct backup_origin *origin,
 		     const struct point_file *point, struct reterr *err)
 {
+	const struct root_entry newest = entry_of_root(&point->root);
 	struct engine_root old;
 
 	const bool succeeds = backup_is_succeeded(dir, origin) && !lags(dir, origin, point);
-	if (succeeds && point->root.seq > 0)
+	/* A store that has lost roots succeeds its backup in all else. */
+	if (succeeds && newest.seq > 0 &&
+	    root_history_continues(&point->details.history, &newest, dir->point.root.seq,
+				   dir->point.root.time_ns))
 		return 0;
 	/* A former leader keeps the end of its log, although the new leader's tree ignores it. */
 	if (!succeeds && may_be_undone(dir, origin) && digest_of(point) != digest_of(&dir->point))
