@@ -543,8 +543,8 @@ MUST_CHECK int upload_witness(struct segment_source *source, const struct uuid *
 
 /*
  * Call before upload_witness(). If a repair truncated the journal, this adds the remote's lengths
- * of segments that are shorter in SOURCE; only then is the remote opened. -EBADMSG the journal or
- * the remote is corrupt; or their errors.
+ * of segments that are shorter in SOURCE, and returns 1; only then is the remote opened. -EBADMSG the
+ * journal or the remote is corrupt; or their errors.
  */
 typedef int upload_remote_fn(void *arg, struct reterr *err, struct block_store **ret);
 MUST_CHECK int upload_witness_learn(struct segment_source *source, const struct uuid *store,

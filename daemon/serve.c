@@ -99,7 +99,7 @@ static void log_state(const struct serve *serve, struct engine *engine)
 	engine_stats(engine, &stats);
 	if (stats.recovered)
 		log_info("'%s' was not closed cleanly: recovered", serve->store);
-	if (stats.clone && stats.read_only)
+	if (stats.clone && stats.read_only && !stats.damaged)
 		log_warning("'%s' is a clone and read-only: it does not change until it is mounted "
 			    "with `-o follow`, and `-o claim` or `-o take_over` makes it writable",
 			    serve->store);

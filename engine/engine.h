@@ -896,7 +896,8 @@ struct engine_fsck_options {
 					   size_t *ret_count, struct reterr *err);
 			/*
 			 * Optional, with REPAIR. Finds a root that the root log has lost, in a copy that also
-			 * has its root LATER. -ENOENT there is none. Any other error stops the repair.
+			 * has its root LATER. -ENOENT there is none; -EALREADY likewise, but a root batch of the
+			 * store has it. Any other error stops the repair.
 			 */
 			int (*find_root)(void *arg, uint64_t seq, const struct engine_root *later,
 					 struct engine_root *ret, struct reterr *err);

@@ -85,27 +85,28 @@ static int locate(struct disk *disk, struct disk_identity *ret, struct reterr *e
 		     : 0;
 }
 
-/* Binds the store to this location, and clears the given feature bits. */
-static int settle(struct engine *e, const struct disk_identity *here, uint64_t ro_compat_clear,
-		  struct reterr *err)
+/* Binds the store to this location, and ends its life as a clone. */
+static int settle(struct engine *e, const struct disk_identity *here, struct reterr *err)
 {
 	struct superblock next;
 
 	superblock_change_begin(e, &next);
 	next.identity = *here;
-	next.ro_compat &= ~ro_compat_clear;
+	next.ro_compat &= ~SUPERBLOCK_RO_COMPAT_CLONE;
 	return superblock_change_end(e, &next, err);
 }
 
 /* ---- At open and before the first journal --------------------------------------------------- */
 
-/* Fills in identity fields that an older version did not record. Best effort. */
+/* For a store with a journal: fills in what an older version did not record. Best effort. */
 static void complete(struct engine *e, const struct disk_identity *here)
 {
-	struct disk_identity whole = with_missing(e->superblock.identity, here);
+	struct superblock next;
 
-	if (memcmp(&whole, &e->superblock.identity, sizeof(whole)) != 0)
-		(void)!settle(e, &whole, 0, NULL);
+	superblock_change_begin(e, &next);
+	next.identity = with_missing(next.identity, here);
+	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
+	(void)!superblock_change_end(e, &next, NULL);
 }
 
 static void explain_copy(const struct disk_identity *home, const struct disk_identity *here,
@@ -141,7 +142,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	long original_user = ops->original_user ? ops->original_user(e->disk) : 0;
 	bool remote = differs(&sb->identity, &here) || original_user;
 	if (e->options.take_over && writes)
-		return clone || remote ? settle(e, &here, SUPERBLOCK_RO_COMPAT_CLONE, err) : 0;
+		return clone || remote ? settle(e, &here, err) : 0;
 
 	int journal = journal_exists(e->disk);
 	if (journal < 0 && remote)
@@ -215,6 +216,7 @@ int identity_settle(struct engine *e, struct reterr *err)
 	superblock_change_begin(e, &next);
 	const bool moved = differs(&next.identity, &here);
 	next.identity = moved ? here : with_missing(next.identity, &here);
+	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
 	r = superblock_change_end(e, &next, moved ? err : NULL);
 	return moved ? r : 0; /* as in complete() */
 }

@@ -186,7 +186,8 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 		.uuid = superblock.store,
 		.block_size = superblock.block_size,
 		.node = superblock.node,
-		.in_cloud = journal || superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE,
+		.in_cloud = journal || superblock.compat & SUPERBLOCK_COMPAT_UPLOADS ||
+			    superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE,
 		.moved = moved,
 		.portable = superblock.incompat & SUPERBLOCK_INCOMPAT_PORTABLE,
 		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
@@ -197,6 +198,8 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 		ret->role = journal ? STORE_RELEASED : STORE_CLONE;
 	else
 		ret->role = ret->in_cloud ? STORE_OWNER : STORE_LOCAL;
+	ret->lost_journal = ret->role == STORE_OWNER && !journal &&
+			    superblock.compat & SUPERBLOCK_COMPAT_UPLOADS;
 	ret->in_repair = ret->role == STORE_OWNER && superblock.compat & SUPERBLOCK_COMPAT_REPAIR;
 	return 0;
 }
@@ -405,7 +408,7 @@ static int open_without_cloud(struct store *store, const char *path,
 
 	int r = open_with_properties(store, options, err);
 	if (r == 0)
-		r = cloud_witness_restore(store->engine, NULL, err);
+		r = cloud_witness_restore(store->engine, NULL, false, err);
 	if (r < 0)
 		return r;
 	engine_stats(store->engine, &stats);
@@ -452,9 +455,8 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	if (r == 0)
 		store_cloud_set_engine(store->cloud, store->engine);
 	if (r == 0 && with.witnesses)
-		r = cloud_witness_learn(store->engine, store->cloud, err);
-	if (r == 0 && with.witnesses)
-		r = cloud_witness_restore(store->engine, store->cloud, err);
+		r = cloud_witness_restore(store->engine, store->cloud, store->opened.lost_journal,
+					  err);
 	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
 		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
 	return r;

@@ -46,6 +46,8 @@ int fsck_newest_root(struct disk *disk, const struct uuid *segment, struct fsck_
 	catalogue_close(catalogue);
 	if (r < 0 && r != -EBADMSG && r != -ENOENT)
 		return r;
+	if (r < 0) /* a damaged catalogue rules out nothing */
+		ret->has_atoms = atoms.open = true;
 	r = root_log_open(disk, true, NULL, &log);
 	/* If rootlog/ is gone, any atom may have been the root. */
 	if (r == -ENOENT && ret->has_atoms)

@@ -77,7 +77,7 @@ static int read_states(struct root_copies *roots, struct block_store *remote,
 
 	int r = manifest_chain_read_left(remote, err, &newest);
 	if (r < 0)
-		return r == -ENOENT && position->n > 0 ? cloud_check_remote(remote, err) : r;
+		return r == -ENOENT ? cloud_check_remote(remote, err) : r;
 	if (is_own(&newest, store, position))
 		return set_from_chain(&roots->own, &newest, err);
 	r = set_from_chain(&roots->other, &newest, err);
@@ -112,8 +112,7 @@ int root_copies_read_bucket(struct root_copies *roots, const struct fsck_copies 
 	if (r == -ENOMEDIUM && !refill)
 		return reterr_set(
 			err, r,
-			"the bucket is empty. Check the endpoint; if the bucket is lost, run "
-			"`protofs fsck --cloud --repair --attach-bucket STORE`");
+			"the bucket is empty: check the endpoint, or confirm it with --cloud --attach-bucket");
 	if (r < 0 && r != -ENOMEDIUM && !is_damage(r))
 		return reterr_set(err, r, "%s", store_why(&why, r));
 	roots->has_read_bucket = true;

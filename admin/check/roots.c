@@ -65,7 +65,7 @@ static int require_bucket(struct fsck_session *session, const struct fsck_newest
 		return 0;
 	return reterr_set(
 		err, -EAGAIN,
-		"roots are missing here, and the bucket, which may have them, cannot be read: %.400s",
+		"roots are missing here, and the bucket cannot be read (--cloud --attach-bucket refills a lost one): %.400s",
 		why.text);
 }
 
@@ -103,7 +103,9 @@ int fsck_roots_find(void *arg, uint64_t seq, const struct engine_root *later,
 	const int r = read_bucket(session, err);
 	if (r < 0 || root_copies_find(&session->roots, seq, later, ret))
 		return r;
-	session->lost_history |= seq >= session->root_before.batches_end;
+	if (seq < session->root_before.batches_end)
+		return -EALREADY;
+	session->lost_history = true;
 	return -ENOENT;
 }
 
@@ -188,23 +190,17 @@ static int extend(struct fsck_session *session, const struct root_copy *copy, co
 	}
 	session->lost_history = true;
 	log_error("'%s': root %" PRIu64 " %s restored from the %s, but no copy has %" PRIu64
-		  " of the earlier roots %" PRIu64 " to %" PRIu64,
-		  path, seq, is_dry ? "would be" : "is", source, seq - from - (uint64_t)found, from,
-		  seq - 1);
+		  " of the roots before it",
+		  path, seq, is_dry ? "would be" : "is", source, seq - from - (uint64_t)found);
 	return read_log(session, log);
 }
 
 /* A root that was set after a loss stays, although a copy has higher numbers. */
 static bool continues(const struct root_copy *copy, uint64_t seq, uint64_t time_ns)
 {
-	struct root_entry entry;
+	const struct root_entry newest = entry_of_root(&copy->newest);
 
-	for (struct slice rest = buf_slice(&copy->history.records); root_entry_take(&rest, &entry);)
-		if (entry.seq == seq)
-			return entry.time_ns == time_ns;
-	if (copy->newest.seq == seq)
-		return copy->newest.time_ns == time_ns;
-	return copy->newest.seq > seq && copy->newest.time_ns >= time_ns;
+	return root_history_continues(&copy->history, &newest, seq, time_ns);
 }
 
 static int extend_from_all(struct fsck_session *session, struct fsck_newest_root *log,
@@ -253,7 +249,8 @@ int fsck_roots_restore(struct fsck_session *session, struct engine_fsck_result *
 	session->lost_root = true;
 	log_error(
 		"'%s': data loss: %sthe newest root%s", path,
-		before->expected == UINT64_MAX ? "possibly " : "",
+		before->expected == UINT64_MAX || after.readable > before->expected ? "possibly "
+										    : "",
 		session->copies.backup && session->roots.backup.newest.seq == 0
 			? ". Roots come only from a `protofs backup` that this store descends from"
 			: "");

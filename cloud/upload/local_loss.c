@@ -177,6 +177,7 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 		r = remote_of(arg, err, &remote);
 		if (r == 0)
 			r = learn_all(source, &plan, remote, err);
+		r = r < 0 ? r : 1;
 	}
 	upload_plan_done(&plan);
 	return r;

@@ -290,7 +290,7 @@ static int find_copy(void *arg, uint64_t seq, const struct engine_root *later,
 	const int r = f->options.find_root
 			      ? f->options.find_root(f->options.arg, seq, later, ret, &why)
 			      : -ENOENT;
-	if (r < 0 && r != -ENOENT)
+	if (r < 0 && r != -ENOENT && r != -EALREADY)
 		f->unreachable = why;
 	if (r < 0)
 		return r;

@@ -84,16 +84,21 @@ static int find_readable(const struct repairer *p, uint64_t seq, struct engine_r
 	return r < 0 ? r : -EAGAIN;
 }
 
-/* Replaces ROOT, a later root of the log, by a copy of root SEQ. Returns 1, or 0 if there is none. */
+/* What becomes of an unreadable root. */
+enum outcome { ROOT_LOST, ROOT_RESTORED, ROOT_BATCHED };
+
+/* Replaces ROOT, a later root of the log, by a copy of root SEQ, if any. Returns an enum outcome. */
 static int step_back(const struct repairer *p, uint64_t seq, struct engine_root *root)
 {
 	struct engine_root copy;
 
 	const int r = p->copy ? p->copy(p->arg, seq, root, &copy) : -ENOENT;
+	if (r == -EALREADY)
+		return ROOT_BATCHED;
 	if (r < 0)
-		return r == -ENOENT ? 0 : r;
+		return r == -ENOENT ? ROOT_LOST : r;
 	*root = copy;
-	return 1;
+	return ROOT_RESTORED;
 }
 
 /* Makes the log see a new file. */
@@ -238,7 +243,7 @@ static int replace_missing_file(struct repairer *p)
 	     r >= 0 && seq >= p->log->kept.first && end - seq <= ROOT_HISTORY_ROOTS_MAX; seq--)
 		r = step_back(p, seq, &oldest);
 	if (r < 0 || oldest.seq >= end)
-		return r;
+		return r < 0 ? r : 0;
 	r = disk_replace_file(p->disk, ROOT_LOG_DIR, root_log_path(oldest.seq, path), zeros,
 			      sizeof(zeros));
 	return r < 0 ? r : reopen(p);
@@ -251,7 +256,8 @@ static void find_first(struct repairer *p)
 
 	if (first != log->kept.first)
 		notify(p,
-		       "the roots before %" PRIu64 " are discarded: one of their files is missing",
+		       "the roots before %" PRIu64
+		       " are discarded: one of their files is missing. Those in root batches remain",
 		       first);
 	p->kept = (struct root_log_kept){
 		.first = first, .acknowledged = p->last, .pruned = log->kept.pruned};
@@ -313,8 +319,39 @@ static int find_bad(struct repairer *p)
 	return r == 0 ? confirm_bad(p) : r;
 }
 
+/* Consecutive roots with the same outcome, which take one message. */
+struct run {
+	uint64_t from, count;
+	enum outcome outcome;
+};
+
+static void report_run(const struct repairer *p, const struct run *run)
+{
+	static const char *const texts[] = {[ROOT_LOST] = "marked as lost",
+					    [ROOT_RESTORED] = "restored from a copy",
+					    [ROOT_BATCHED] = "still in a root batch"};
+
+	if (run->count == 1)
+		notify(p, "root %" PRIu64 " cannot be read, and is %s", run->from,
+		       texts[run->outcome]);
+	else if (run->count > 1)
+		notify(p, "the roots from %" PRIu64 " to %" PRIu64 " cannot be read, and are %s",
+		       run->from, run->from + run->count - 1, texts[run->outcome]);
+}
+
+static void prepend_to_run(const struct repairer *p, struct run *run, uint64_t seq,
+			   enum outcome outcome)
+{
+	if (run->from != seq + 1 || run->outcome != outcome) {
+		report_run(p, run);
+		*run = (struct run){.outcome = outcome};
+	}
+	run->from = seq;
+	run->count++;
+}
+
 /* Works backwards, so that each placeholder has a readable successor. */
-static int write_off(struct repairer *p)
+static int write_off(struct repairer *p, struct run *run)
 {
 	struct engine_root oldest = {0}; /* of the known roots after SEQ */
 
@@ -336,15 +373,16 @@ static int write_off(struct repairer *p)
 		if (r < 0)
 			return r;
 		/* An earlier placeholder may have taken a later time. */
-		const bool restored = r > 0 && oldest.time_ns >= before.record.root.time_ns;
+		const bool too_old = r == ROOT_RESTORED &&
+				     oldest.time_ns < before.record.root.time_ns;
+		const enum outcome outcome = too_old ? ROOT_LOST : (enum outcome)r;
 		const struct engine_root lost = {.seq = seq, .time_ns = next.record.root.time_ns};
-		root_log_encode_lost(restored ? &oldest : &lost, &before.self, &next.previous,
-				     bytes);
+		root_log_encode_lost(outcome == ROOT_RESTORED ? &oldest : &lost, &before.self,
+				     &next.previous, bytes);
 		r = overwrite(p, seq, bytes);
 		if (r < 0)
 			return r;
-		notify(p, "root %" PRIu64 " cannot be read, and is %s", seq,
-		       restored ? "restored from a copy" : "marked as lost");
+		prepend_to_run(p, run, seq, outcome);
 	}
 	return 0;
 }
@@ -501,6 +539,8 @@ static int restore_newest(struct repairer *p)
 static int repair(struct repairer *p, struct reterr *err)
 {
 	uint64_t acknowledged = p->log->kept.acknowledged;
+	struct run run = {0};
+
 	p->last = find_last(p->log);
 	int r = restore_newest(p);
 	if (r == 0 && p->last >= p->log->kept.first)
@@ -515,7 +555,8 @@ static int repair(struct repairer *p, struct reterr *err)
 	if (r == 0)
 		r = confirm_last(p);
 	if (r == 0)
-		r = write_off(p);
+		r = write_off(p, &run);
+	report_run(p, &run);
 	if (r == 0)
 		r = root_log_write_kept(p->disk, &p->kept);
 	if (r == 0)

@@ -177,7 +177,8 @@ MUST_CHECK int root_log_check(struct root_log *log, bool deep, root_log_found_fn
 
 /*
  * Finds root SEQ in a copy that also has the root LATER. Only that proves it to be this log's root,
- * because the numbers of lost roots are used again. -ENOENT there is no such copy.
+ * because the numbers of lost roots are used again. -ENOENT there is no such copy; -EALREADY
+ * likewise, but a root batch of the store has the root.
  */
 typedef int root_copy_fn(void *arg, uint64_t seq, const struct engine_root *later,
 			 struct engine_root *ret);

@@ -5,8 +5,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "cloud/cloud.h"
 #include "cloud/manifest/chain.h"
@@ -32,39 +30,59 @@ static int restore(void *arg, const struct uuid *segment, uint64_t length)
 	return 0;
 }
 
+/* ---- The roots ------------------------------------------------------------------------------- */
+
+static int read_bucket(struct store_cloud *cloud, struct manifest_chain *ret,
+		       struct engine_root *ret_root, struct reterr *err)
+{
+	struct block_store *remote;
+
+	int r = store_cloud_remote(cloud, err, &remote);
+	if (r == 0)
+		r = manifest_chain_read(remote, err, ret);
+	return r < 0 ? r : store_segments_root(&ret->newest.root, ret_root, err);
+}
+
+static bool has_written(struct engine *engine, const struct manifest *manifest)
+{
+	struct engine_stats stats;
+
+	engine_stats(engine, &stats);
+	return uuid_equal(&manifest->owner, &stats.store);
+}
+
+static int adopt(struct engine *engine, const struct root_history *history,
+		 const struct engine_root *root, struct reterr *err)
+{
+	uint64_t first, last;
+
+	engine_root_range(engine, &first, &last);
+	if (root->seq <= last)
+		return 0;
+	const int r = engine_history_adopt(engine, history, root, err);
+	if (r == 0)
+		log_warning("the roots up to %" PRIu64
+			    ", which this disk had lost, were restored from the bucket",
+			    root->seq);
+	return r;
+}
+
 /* Adopts the bucket's roots up to NEWEST. Those of another writer may belong to a fork. */
 static int adopt_uploaded(struct engine *engine, struct store_cloud *cloud,
 			  const struct engine_root *newest, struct reterr *err)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
-	struct block_store *remote;
-	struct engine_stats stats;
-	struct engine_root root;
+	struct engine_root root = {0};
 
-	if (!cloud)
-		return reterr_set(err, -ENOENT, "none is configured");
-	engine_stats(engine, &stats);
-	int r = store_cloud_remote(cloud, err, &remote);
-	if (r == 0)
-		r = manifest_chain_read(remote, err, &chain);
-	if (r == 0)
-		r = store_segments_root(&chain.newest.root, &root, err);
+	const int r = cloud ? read_bucket(cloud, &chain, &root, err)
+			    : reterr_set(err, -ENOENT, "none is configured");
 	if (r < 0)
 		return r;
 	const bool is_own = root.seq == newest->seq
 				    ? root.time_ns == newest->time_ns
-				    : root.seq < newest->seq &&
-					      uuid_equal(&chain.newest.owner, &stats.store);
-	if (!is_own)
-		return reterr_set(err, -ESTALE, "it holds another state");
-	if (root.seq <= stats.roots_last)
-		return 0;
-	r = engine_history_adopt(engine, &chain.newest.history, &root, err);
-	if (r == 0)
-		log_warning("the roots up to %" PRIu64
-			    ", which this disk had lost, were restored from the bucket",
-			    root.seq);
-	return r;
+				    : root.seq < newest->seq && has_written(engine, &chain.newest);
+	return is_own ? adopt(engine, &chain.newest.history, &root, err)
+		      : reterr_set(err, -ESTALE, "it holds another state");
 }
 
 /*
@@ -96,7 +114,70 @@ static int restore_roots(struct engine *engine, struct store_cloud *cloud,
 	return 0;
 }
 
-int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, struct reterr *err)
+/* ---- Without a complete journal --------------------------------------------------------------- */
+
+/* Such errors prove nothing, and do not pass. The uploader reports them. */
+static bool is_damage(int r)
+{
+	return r == -EBADMSG || r == -E2BIG;
+}
+
+static void refuse_unchecked(struct engine *engine, const char *journal_state, int r,
+			     const struct reterr *why)
+{
+	struct reterr reason;
+
+	(void)reterr_set(&reason, r,
+			 "its journal %s, and the bucket cannot be checked for other "
+			 "lost data: %.250s; mount it again when that is fixed",
+			 journal_state, store_why(why, r));
+	engine_fence(engine, &reason);
+}
+
+static int remote_of(void *arg, struct reterr *err, struct block_store **ret)
+{
+	return store_cloud_remote(arg, err, ret);
+}
+
+/* Returns 1 if a repair has truncated the journal, which then has the bucket's lengths again. */
+static int learn_lengths(struct engine *engine, struct segment_source *source,
+			 struct store_cloud *cloud, struct reterr *err)
+{
+	struct engine_stats stats;
+	struct reterr why = {0};
+
+	engine_stats(engine, &stats);
+	if (stats.read_only)
+		return 0;
+	const int r = upload_witness_learn(source, &stats.store, stats.block_size, remote_of, cloud,
+					   &why);
+	if (r == -ENOMEM)
+		return reterr_set(err, r, "out of memory for the bucket's manifests");
+	if (r < 0 && !is_damage(r))
+		refuse_unchecked(engine, "was repaired", r, &why);
+	return r > 0;
+}
+
+/* A root that was set since the loss stays. If the store lacks the atom too, the uploader fences it. */
+static void learn_roots(struct engine *engine, struct store_cloud *cloud)
+{
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+	struct engine_root uploaded = {0}, here;
+	struct reterr why = {0};
+
+	if (engine_check_writable(engine, NULL) < 0 || !engine_has_atoms(engine))
+		return;
+	int r = read_bucket(cloud, &chain, &uploaded, &why);
+	if (r == 0 && has_written(engine, &chain.newest) &&
+	    engine_history_check_root(engine, &uploaded, NULL) == 0 &&
+	    (engine_root_current(engine, &here) < 0 || here.time_ns <= uploaded.time_ns))
+		r = adopt(engine, &chain.newest.history, &uploaded, &why);
+	if (r < 0 && r != -ENOENT && !is_damage(r))
+		refuse_unchecked(engine, "is incomplete", r, &why);
+}
+
+int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, bool lost_journal,
+			  struct reterr *err)
 {
 	struct restoring restoring = {.engine = engine, .all = true};
 	struct store_segments source;
@@ -105,44 +186,18 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, stru
 
 	engine_stats(engine, &stats);
 	store_segments_init(&source, engine);
+	const int truncated = cloud ? learn_lengths(engine, &source.source, cloud, err) : 0;
+	if (truncated < 0)
+		return truncated;
 	int r = upload_witness(&source.source, &stats.store, stats.block_size, restore, &restoring,
 			       &root, err);
+	if (cloud && (lost_journal || truncated || r == -EBADMSG))
+		learn_roots(engine, cloud);
 	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)
 		r = restore_roots(engine, cloud, &root, err);
 	if (engine_segment_find(engine, &root.segment))
 		engine_history_expect(engine, root.seq);
-	/* A corrupt journal proves nothing. The uploader reports it. */
 	if (r == -EBADMSG || engine_check_writable(engine, NULL) < 0)
 		return 0;
 	return r == 0 && restoring.all ? engine_tails_restored(engine, err) : r;
-}
-
-static int remote_of(void *arg, struct reterr *err, struct block_store **ret)
-{
-	return store_cloud_remote(arg, err, ret);
-}
-
-int cloud_witness_learn(struct engine *engine, struct store_cloud *cloud, struct reterr *err)
-{
-	struct store_segments source;
-	struct engine_stats stats;
-	struct reterr reason, why = {0};
-
-	engine_stats(engine, &stats);
-	if (stats.read_only)
-		return 0;
-	store_segments_init(&source, engine);
-	int r = upload_witness_learn(&source.source, &stats.store, stats.block_size, remote_of,
-				     cloud, &why);
-	/* Corrupt records prove nothing. The uploader reports them. */
-	if (r == 0 || r == -EBADMSG || r == -E2BIG)
-		return 0;
-	if (r == -ENOMEM)
-		return reterr_set(err, r, "out of memory for the bucket's manifests");
-	(void)reterr_set(&reason, r,
-			 "its journal was repaired, and the bucket cannot be checked for other "
-			 "lost data: %.250s; mount it again when that is fixed",
-			 why.code ? why.text : strerror(-r));
-	engine_fence(engine, &reason);
-	return 0;
 }

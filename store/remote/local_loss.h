@@ -12,20 +12,13 @@ struct engine;
 struct store_cloud;
 
 /*
- * Restores lost tails and roots from the cloud, which is contacted only if data is missing. CLOUD
- * may be NULL.
+ * Restores lost tails and roots from CLOUD, which may be NULL. It is contacted only if data is missing,
+ * or if the journal cannot tell, because it is lost, corrupt or truncated.
  *
- * ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it
- * read-only, with the reason in engine_stats(), and is not an error. Nor is a corrupt journal.
+ * ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it read-only,
+ * because a write would prevent a later restore. That is not an error; engine_stats() has the reason.
  */
 MUST_CHECK int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
-				     struct reterr *err);
-
-/*
- * Call first. If a repair has truncated the journal, learns the uploaded lengths from CLOUD. If
- * that fails, ENGINE turns read-only, because an append would prevent the restoring of a tail.
- */
-MUST_CHECK int cloud_witness_learn(struct engine *engine, struct store_cloud *cloud,
-				   struct reterr *err);
+				     bool lost_journal, struct reterr *err);
 
 #endif

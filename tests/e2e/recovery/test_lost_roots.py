@@ -10,7 +10,7 @@ import pytest
 
 from cloud_lib import faulty, flush, set_root
 from file_bucket import cloned, clouded, put_json
-from lib import Store, check, check_eq, check_in, flip, protofs, read, refused, run, write
+from lib import Store, check, check_eq, check_in, flip, protofs, publish, read, refused, run, stats, wait_for, write
 
 
 def roots_of(target):
@@ -270,7 +270,7 @@ def test_a_repair_continues_without_the_roots_of_the_bucket(bucket, has_backup, 
         with store.mount() as mnt:
             check_in("fsck --repair", protofs("status", mnt).out, "the advice")
         repair = store.fsck("--repair", *flags, *(["--from", tmp_path / "backup"] if has_backup else []))
-        check_eq("no copy has 2 of the earlier roots" in repair.err, not has_backup, f"whether a loss is named in {repair.err}")
+        check_eq("no copy has 2 of the roots before it" in repair.err, not has_backup, f"whether a loss is named in {repair.err}")
         with store.mount() as mnt:
             check_eq(roots_of(mnt), roots if has_backup else roots[:1], "the roots")
             check_eq(set_root(mnt, put_json(mnt, "next"))["seq"], 4, "the next number")
@@ -309,3 +309,71 @@ def test_an_automatic_repair_gives_up_no_earlier_root():
         os.mkdir(mountpoint := f"{store.base}/refused")
         refused("mount", store.cloud.url, mountpoint, "--store", store, "-o", "claim,repair", says=["without loss"])
         check(not glob.glob(store / "rootlog/0*"), "the mount has changed the root log")
+
+
+JOURNAL_FAULTS = {"missing": os.unlink, "empty": lambda path: os.truncate(path, 0), "corrupt": lambda path: flip(path, 3)}
+
+
+@pytest.mark.parametrize("fault", JOURNAL_FAULTS)
+@pytest.mark.parametrize("loss", ["directory", "unnoticed"])
+def test_the_journal_is_lost_too(loss, fault):
+    with clouded() as store:
+        add_roots(store, 1)
+        with unnoticed_loss(store):
+            roots = add_roots(store, 3)
+        JOURNAL_FAULTS[fault](store / "journal")
+        with hidden(store.cloud.dir):
+            if loss == "directory":
+                shutil.rmtree(store / "rootlog")
+                refused("fsck", store, "--repair", "--allow-data-loss", says=["roots are missing here"])
+            else:
+                with store.mount() as mnt:
+                    refused("root", "rollback", mnt, "1")
+            check(not os.path.exists(store.cloud.dir), "a new bucket has taken the place of the hidden one")
+        store.fsck("--repair", ok=3 if loss == "directory" else 0)
+        check_eq(add_roots(store, 1)[1:], roots, "the roots")
+        store.fsck("--deep", "--cloud")
+
+
+def test_a_lost_catalogue_hides_no_loss_of_the_root():
+    with Store() as store:
+        with store.mount() as mnt:
+            set_root(mnt, put_json(mnt, 1))
+        run(["rm", "-r", store / "rootlog", store / "catalogue", store / "catalogue.mirror"])
+        refused("fsck", store, "--repair", code=3, says=["possibly the newest root"])
+
+
+def test_no_root_of_a_batch_is_called_lost():
+    with Store() as store:
+        with store.mount() as mnt:
+            atom = put_json(mnt, 1)
+            for _ in range(1030):
+                publish(mnt, atom)
+            wait_for(lambda: stats(mnt)["segments"] == 2, "the root batch")
+        roots = roots_of(store)
+        spoil_sector(min(glob.glob(store / "rootlog/0*")))
+        check_in("no data would be lost", store.fsck("--deep", "--allow-data-loss", ok=1).err, "the dry run")
+        check_in("from 1 to 4 cannot be read, and are still in a root batch", store.fsck("--deep", "--repair").err, "the report")
+        check_eq(roots_of(store), roots, "the roots")
+
+
+@pytest.mark.parametrize("later_roots", [0, 2, 3])
+def test_a_backup_keeps_the_roots_that_its_store_has_lost(later_roots, tmp_path):
+    with Store() as store, Store(init=False) as restored:
+        with store.mount() as mnt:
+            kept, lost = put_json(mnt, "kept"), put_json(mnt, "lost")
+            set_root(mnt, kept)
+        with unnoticed_loss(store):
+            for _ in range(2):
+                set_root(store, lost)
+                protofs("backup", store, tmp_path)
+            roots = roots_of(store)
+        for _ in range(later_roots):
+            set_root(store, kept)
+        protofs("backup", store, tmp_path)
+        [previous] = tmp_path.glob("before-loss-*")
+        protofs("restore", previous, restored)
+        check_eq(roots_of(restored), roots, "the preserved roots")
+        if later_roots == 0:
+            store.fsck("--repair", "--from", previous)
+            check_eq(roots_of(store), roots, "the repaired roots")

@@ -217,6 +217,16 @@ def test_evicted_data_after_a_crash(lost):
             contents.check(mnt)
 
 
+def test_a_store_without_its_journal_is_repaired_from_its_bucket():
+    contents = Contents()
+    with clouded() as store:
+        contents.go_on(store, "stop_timeout=2m")
+        os.unlink(store / "journal")
+        spoil(max(glob.glob(store / "segments/*/*"), key=os.path.getsize), 4096)
+        store.fsck("--deep", "--repair", "--allow-data-loss")
+        contents.go_on(store)
+
+
 def test_a_stale_mirror_hides_no_file():
     contents = Contents()
     with Store() as store:

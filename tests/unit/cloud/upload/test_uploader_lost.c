@@ -502,7 +502,7 @@ static unsigned learn(void)
 	unsigned asked = 0;
 	struct reterr err = {0};
 	int r = upload_witness_learn(&source.source, &store, BLOCK, remote_of, &asked, &err);
-	ck_assert_msg(r == 0, "%s", err.text);
+	ck_assert_msg(r == (asked > 0), "%s", err.text);
 	return asked;
 }
 
