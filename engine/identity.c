@@ -13,8 +13,8 @@
  * Unknown values never differ, and are filled in at the original location. A store also counts as a
  * copy if a local process has its original open.
  *
- * A store without a journal may be copied freely; its identity is recorded again just before its
- * first journal record.
+ * A store that never had a journal may be copied freely; its identity is recorded again just before
+ * its first journal record.
  *
  * A clone is read-only until it is taken over. That is an ro_compat bit, so older versions obey it.
  * Opened as a follower, it accepts later states of its remote (follow.h).
@@ -92,6 +92,9 @@ static int settle(struct engine *e, const struct disk_identity *here, struct ret
 
 	superblock_change_begin(e, &next);
 	next.identity = *here;
+	/* A clone has no journal to lose yet. */
+	if (next.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE && journal_exists(e->disk) <= 0)
+		next.compat &= ~SUPERBLOCK_COMPAT_UPLOADS;
 	next.ro_compat &= ~SUPERBLOCK_RO_COMPAT_CLONE;
 	return superblock_change_end(e, &next, err);
 }
@@ -150,7 +153,8 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 				  strerror(-journal));
 	e->opened.moved = remote;
 	e->opened.clone = clone;
-	e->opened.copied = remote && !clone && journal > 0;
+	e->opened.copied = remote && !clone &&
+			   (journal > 0 || sb->compat & SUPERBLOCK_COMPAT_UPLOADS);
 	if (e->opened.copied)
 		explain_copy(&sb->identity, &here, original_user, reason);
 	if (e->opened.clone && e->options.member != ENGINE_FOLLOWER)
@@ -216,7 +220,6 @@ int identity_settle(struct engine *e, struct reterr *err)
 	superblock_change_begin(e, &next);
 	const bool moved = differs(&next.identity, &here);
 	next.identity = moved ? here : with_missing(next.identity, &here);
-	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
 	r = superblock_change_end(e, &next, moved ? err : NULL);
 	return moved ? r : 0; /* as in complete() */
 }

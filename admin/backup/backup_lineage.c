@@ -288,12 +288,38 @@ static int drops_segment(const struct backup_dir *dir, const struct point_file *
 	return r < 0 ? r : kept < count;
 }
 
+/* Whether POINT has a gap where DIR has a root. Those that were pruned or moved into a batch are no gap. */
+static bool drops_root(const struct backup_dir *dir, const struct point_file *point)
+{
+	struct slice olds = buf_slice(&dir->point.details.history.records),
+		     news = buf_slice(&point->details.history.records);
+	uint64_t from = point->details.history.first;
+	struct root_entry old, new = {0};
+
+	if (from == 0) /* an older version records no history */
+		return false;
+	for (size_t i = 0; i < point->count; i++)
+		root_batch_raise_end(&point->segments[i].uuid, point->segments[i].length,
+				     point->root.seq, &from);
+	for (bool more = true; more;) {
+		more = root_entry_take(&olds, &old);
+		const uint64_t seq = more ? old.seq : dir->point.root.seq;
+		while (new.seq < seq && root_entry_take(&news, &new))
+			continue;
+		if (seq >= from && seq < point->root.seq && seq != new.seq)
+			return true;
+	}
+	return false;
+}
+
 int backup_is_forked(const struct backup_dir *dir, const struct backup_origin *origin,
 		     const struct point_file *point, struct reterr *err)
 {
 	const struct root_entry newest = entry_of_root(&point->root);
 	struct engine_root old;
 
+	if (drops_root(dir, point))
+		return 1;
 	const bool succeeds = backup_is_succeeded(dir, origin) && !lags(dir, origin, point);
 	/* A store that has lost roots succeeds its backup in all else. */
 	if (succeeds && newest.seq > 0 &&

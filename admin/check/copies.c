@@ -19,7 +19,7 @@ static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr
 		return r;
 	if (!copies->settings.cloud) {
 		/* A removed setting opts out of the cloud. A lost file makes it unreachable. */
-		if (!settings_exist(path))
+		if (store->in_cloud && !settings_exist(path))
 			copies->readers[copies->count++] = NULL;
 		return 0;
 	}
@@ -51,7 +51,8 @@ int fsck_copies_open(const struct store *store, const char *path, bool repair, c
 	r = store_describe(store, &ret->description, err);
 	if (r == 0 && ret->description.in_cloud)
 		r = fsck_journal_load(store->disk, &ret->description, &ret->journal, err);
-	if (r == 0 && ret->description.in_cloud && repair)
+	/* A store of version 0.5.0 that has lost its journal does not know that it has uploaded. */
+	if (r == 0 && repair)
 		r = add_cloud(path, ret, err);
 	ret->verified = ret->count;
 	if (ret->backup && fsck_backup_raw(ret->backup))

@@ -97,10 +97,10 @@ int root_copies_read_bucket(struct root_copies *roots, const struct fsck_copies 
 	struct block_store *remote;
 	struct reterr why = {0};
 
-	if (roots->has_read_bucket || !copies->description.in_cloud)
+	if (roots->has_read_bucket)
 		return 0;
 	if (!copies->cloud)
-		return settings_exist(path)
+		return settings_exist(path) || !copies->description.in_cloud
 			       ? 0
 			       : reterr_set(err, -EAGAIN, "its " SETTINGS_FILE " is missing");
 	int r = store_attach_position(store, path, &position, &why);

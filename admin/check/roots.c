@@ -76,7 +76,8 @@ static int require_bucket(struct fsck_session *session, const struct fsck_newest
 static bool may_have_had_roots(const struct fsck_session *session)
 {
 	return session->root_before.readable == 0 && session->root_before.has_atoms &&
-	       session->copies.journal.count == 0 && session->lost_before.count == 0;
+	       session->copies.description.in_cloud && session->copies.journal.count == 0 &&
+	       session->lost_before.count == 0;
 }
 
 int fsck_roots_prepare(struct fsck_session *session, struct reterr *err)

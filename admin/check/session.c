@@ -234,6 +234,17 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 	return r;
 }
 
+/* The length to which TEXT can be cut, without the last full stop. */
+static int whole_sentences(const char *text, int length_max)
+{
+	if (strlen(text) <= (size_t)length_max)
+		return length_max;
+	for (int length = length_max; length > 0; length--)
+		if (strncmp(text + length, ". ", 2) == 0)
+			return length;
+	return length_max;
+}
+
 /* Completes OPTIONS, and runs engine_fsck(). */
 static int run(struct fsck_session *session, struct engine_fsck_options *options,
 	       struct engine_fsck_result *result, struct reterr *err)
@@ -268,13 +279,13 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 			SEGMENT_RANGES_MAX);
 	if (r == 0)
 		return session->error;
-	if (r == -EAGAIN && session->copies.description.in_cloud)
-		return reterr_set(err, r,
-				  "%.380s; to continue without data that only the bucket may have, "
-				  "%s its " SETTINGS_FILE,
-				  store_why(&cause, r),
-				  settings_exist(session->options->store) ? "remove `cloud` from"
-									  : "write `# none` into");
+	if (r == -EAGAIN && (session->copies.cloud || session->copies.description.in_cloud))
+		return reterr_set(
+			err, r,
+			"%.*s; to continue without data that only the bucket may have, %s its " SETTINGS_FILE,
+			whole_sentences(store_why(&cause, r), 400), store_why(&cause, r),
+			settings_exist(session->options->store) ? "remove `cloud` from"
+								: "write `# none` into");
 	return explain(r, &cause, err);
 }
 
@@ -283,6 +294,10 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 {
 	struct engine_fsck_options options = {.deep = session->options->deep};
 
+	if (session->copies.description.lost_journal)
+		log_warning(
+			"'%s': its journal is missing, so this check may overlook lost writes. A mount, or `protofs fsck --cloud --repair`, fetches them from the bucket",
+			session->options->store);
 	options.allow_data_loss = session->options->allowed & FSCK_LOSS_LOCAL;
 	return run(session, &options, result, err);
 }

@@ -85,8 +85,11 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 		err, -EBADMSG,
 		"the bucket was rolled back to an older copy: manifest %" PRIu64
 		", the newest of this store, is missing there. Restore it, run `protofs fsck "
-		"--cloud --repair`, or upload to a new, empty bucket (`cloud =` in cloud.conf)",
-		store->position.n);
+		"--cloud --repair`, or upload to a new, empty bucket (`cloud =` in cloud.conf)%s",
+		store->position.n,
+		store->released
+			? ". If its journal was damaged, the store cannot upload: save it with `protofs backup`, and restore that"
+			: "");
 }
 
 static int explain_other_owner(const struct attach_store *store, const struct manifest *newest,

@@ -5,6 +5,10 @@
 
 #include "cloud/upload/exec.h"
 
+static const char older_copy[] =
+	"this directory is an older copy of the store. Clone the bucket, but keep this directory: "
+	"if it has lost its journal and the bucket was rolled back, it is the newer one, and `protofs backup` saves it";
+
 static int refuse(struct upload_result *ret, const char *format, const struct uuid *segment,
 		  uint64_t there, uint64_t here)
 {
@@ -82,9 +86,7 @@ static int compare_absent(const struct upload_plan *plan, size_t i, enum upload_
 		plan->coverage.segments[i].lost = plan->journal.gap && !upload_is_member(plan);
 		return 0;
 	}
-	return refuse(ret,
-		      mine ? "this directory is an older copy of the store. Clone the bucket"
-			   : "another owner has added it. Clone the bucket",
+	return refuse(ret, mine ? older_copy : "another owner has added it. Clone the bucket",
 		      &entry->uuid, entry->length, 0);
 }
 
@@ -130,11 +132,9 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	if (here.durable < entry->length && elected && here.class >= SOURCE_CLASS_TREE_LOG)
 		return 0;
 	if (here.durable < entry->length)
-		return refuse(
-			ret,
-			mine ? "this directory is an older copy of the store. Clone the bucket"
-			     : "another owner has extended it. Clone the bucket",
-			&entry->uuid, entry->length, here.durable);
+		return refuse(ret,
+			      mine ? older_copy : "another owner has extended it. Clone the bucket",
+			      &entry->uuid, entry->length, here.durable);
 	/* A successor ends what it inherits, and nothing can follow a segment's last block. */
 	if (here.durable > entry->length && entry->ended && !here.inherited && !elected)
 		return refuse(ret, "another owner has completed it. Clone the bucket", &entry->uuid,

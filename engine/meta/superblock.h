@@ -35,7 +35,7 @@ enum {
 #define SUPERBLOCK_COMPAT_REPAIR ((uint64_t)8)
 /* A clone that was once the owner, although its lineage does not name it. Permanent. */
 #define SUPERBLOCK_COMPAT_FORMER_OWNER ((uint64_t)16)
-/* It has had an upload journal, so a missing one does not mean that the bucket has nothing. Permanent. */
+/* It has written an upload journal. Unless it is a clone, a missing one was lost. */
 #define SUPERBLOCK_COMPAT_UPLOADS ((uint64_t)32)
 #define SUPERBLOCK_RO_COMPAT_CLONE ((uint64_t)1) /* a clone, not taken over */
 #define SUPERBLOCK_RO_COMPAT_KNOWN SUPERBLOCK_RO_COMPAT_CLONE

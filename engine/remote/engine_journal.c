@@ -21,8 +21,20 @@ static int check_first(struct engine *e, struct reterr *err)
 	return r > 0 ? 0 : identity_settle(e, err);
 }
 
+/* If this fails, the next open repeats it. */
+static void note_journal(struct engine *e)
+{
+	struct superblock next;
+
+	superblock_change_begin(e, &next);
+	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
+	(void)!superblock_change_end(e, &next, NULL);
+}
+
 int engine_journal_append(struct engine *e, const void *record, size_t size, struct reterr *err)
 {
+	const bool is_first = journal_size(e->journal) == 0;
+
 	int r = check_first(e, err);
 	if (r < 0)
 		return r;
@@ -32,12 +44,16 @@ int engine_journal_append(struct engine *e, const void *record, size_t size, str
 		r = journal_append(e->journal, record, size, err);
 		reserve_restore(e);
 	}
+	if (r == 0 && is_first)
+		note_journal(e);
 	return r;
 }
 
 int engine_journal_replace(struct engine *e, const void *const *records, const size_t *sizes,
 			   size_t count, struct reterr *err)
 {
+	const bool is_first = journal_size(e->journal) == 0;
+
 	int r = check_first(e, err);
 	if (r < 0)
 		return r;
@@ -46,5 +62,7 @@ int engine_journal_replace(struct engine *e, const void *const *records, const s
 		r = journal_replace(e->journal, records, sizes, count, err);
 		reserve_restore(e);
 	}
+	if (r == 0 && is_first)
+		note_journal(e);
 	return r;
 }

@@ -129,7 +129,7 @@ static void refuse_unchecked(struct engine *engine, const char *journal_state, i
 
 	(void)reterr_set(&reason, r,
 			 "its journal %s, and the bucket cannot be checked for other "
-			 "lost data: %.250s; mount it again when that is fixed",
+			 "lost data; mount it again when this is fixed: %.390s",
 			 journal_state, store_why(why, r));
 	engine_fence(engine, &reason);
 }
@@ -158,22 +158,44 @@ static int learn_lengths(struct engine *engine, struct segment_source *source,
 	return r > 0;
 }
 
-/* A root that was set since the loss stays. If the store lacks the atom too, the uploader fences it. */
-static void learn_roots(struct engine *engine, struct store_cloud *cloud)
+/* If the store lacks whole segments, either it or the bucket is an older copy. The uploader fences it. */
+static void restore_listed(struct restoring *restoring, const struct manifest_chain *chain)
+{
+	for (size_t i = 0; i < chain->count; i++)
+		if (!engine_segment_find(restoring->engine, &chain->segments[i].segment.uuid))
+			return;
+	for (size_t i = 0; i < chain->count; i++)
+		(void)restore(restoring, &chain->segments[i].segment.uuid,
+			      chain->segments[i].segment.length);
+}
+
+/* A root that was set since the loss stays. */
+static bool may_follow(struct engine *engine, const struct engine_root *root)
+{
+	struct engine_root here;
+
+	return engine_history_check_root(engine, root, NULL) == 0 &&
+	       (engine_root_current(engine, &here) < 0 || here.time_ns <= root->time_ns);
+}
+
+/* The store's last manifest stands in for the journal's root, and with TAILS for its lengths too. */
+static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, bool tails)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
-	struct engine_root uploaded = {0}, here;
+	struct engine *engine = restoring->engine;
+	struct engine_root root = {0};
 	struct reterr why = {0};
 
-	if (engine_check_writable(engine, NULL) < 0 || !engine_has_atoms(engine))
+	if (engine_check_writable(engine, NULL) < 0 || !(tails || engine_has_atoms(engine)))
 		return;
-	int r = read_bucket(cloud, &chain, &uploaded, &why);
-	if (r == 0 && has_written(engine, &chain.newest) &&
-	    engine_history_check_root(engine, &uploaded, NULL) == 0 &&
-	    (engine_root_current(engine, &here) < 0 || here.time_ns <= uploaded.time_ns))
-		r = adopt(engine, &chain.newest.history, &uploaded, &why);
+	int r = read_bucket(cloud, &chain, &root, &why);
+	const bool is_own = r == 0 && has_written(engine, &chain.newest);
+	if (is_own && tails)
+		restore_listed(restoring, &chain);
+	if (is_own && may_follow(engine, &root))
+		r = adopt(engine, &chain.newest.history, &root, &why);
 	if (r < 0 && r != -ENOENT && !is_damage(r))
-		refuse_unchecked(engine, "is incomplete", r, &why);
+		refuse_unchecked(engine, "is missing or damaged", r, &why);
 }
 
 int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, bool lost_journal,
@@ -192,7 +214,7 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, bool
 	int r = upload_witness(&source.source, &stats.store, stats.block_size, restore, &restoring,
 			       &root, err);
 	if (cloud && (lost_journal || truncated || r == -EBADMSG))
-		learn_roots(engine, cloud);
+		ask_bucket(&restoring, cloud, lost_journal);
 	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)
 		r = restore_roots(engine, cloud, &root, err);
 	if (engine_segment_find(engine, &root.segment))

@@ -377,3 +377,18 @@ def test_a_backup_keeps_the_roots_that_its_store_has_lost(later_roots, tmp_path)
         if later_roots == 0:
             store.fsck("--repair", "--from", previous)
             check_eq(roots_of(store), roots, "the repaired roots")
+
+
+@pytest.mark.parametrize("seq", [2, 3])
+def test_a_backup_keeps_a_root_that_is_corrupt_in_its_store(seq, tmp_path):
+    with clouded() as store:
+        add_roots(store, 3)
+        protofs("backup", store, tmp_path)
+        add_roots(store, 1)
+        flip(min(glob.glob(store / "rootlog/0*")), (seq - 1) * 1024 + 30)
+        for _ in range(2):
+            protofs("backup", store, tmp_path)
+        [previous] = tmp_path.glob("before-loss-*")
+        with Store(init=False) as restored:
+            protofs("restore", previous, restored)
+            check_eq([root["seq"] for root in roots_of(restored)], [3, 2, 1], "the preserved roots")

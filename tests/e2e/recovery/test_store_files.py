@@ -11,7 +11,7 @@ import pytest
 
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
-from file_bucket import cloned, clouded, put_json
+from file_bucket import cloned, clouded, put_json, tear, uploaded_tail
 from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, stats, wait_for, write, xxh3
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
@@ -225,6 +225,19 @@ def test_a_store_without_its_journal_is_repaired_from_its_bucket():
         spoil(max(glob.glob(store / "segments/*/*"), key=os.path.getsize), 4096)
         store.fsck("--deep", "--repair", "--allow-data-loss")
         contents.go_on(store)
+
+
+def test_a_store_without_its_journal_gets_its_lost_tail_back():
+    with clouded() as store:
+        with store.mount() as mnt:
+            name, data = uploaded_tail(store, mnt)
+        tear(store, name, len(data) - 100)
+        os.unlink(store / "journal")
+        check_in("its journal is missing", store.fsck(ok=(0, 1)).err, "the warning")
+        store.fsck("--repair", "--cloud")
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{name}"), data, "the segment")
+            flush(mnt)
 
 
 def test_a_stale_mirror_hides_no_file():
