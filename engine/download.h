@@ -9,10 +9,7 @@
 enum engine_download_scope {
 	/* Everything that is not local, as long as the disk has space. */
 	ENGINE_DOWNLOAD_ALL,
-	/*
-	 * Only while there is room to spare, and nothing that this store has evicted. A writer's runs
-	 * are left to its tree, which needs them in any case.
-	 */
+	/* Only while there is room to spare, and nothing that this store has evicted. */
 	ENGINE_DOWNLOAD_SPARE,
 };
 

@@ -29,7 +29,6 @@ struct flusher {
 	/* State of the download thread: */
 	_Atomic enum run_download download;
 	bool download_failed;
-	uint32_t downloaded_to; /* see localize_superseded_runs() */
 	uint64_t download_retry_ms;
 	/* State of the collector thread: */
 	bool checkpoint_failed, localize_failed, repair_failed;
@@ -244,9 +243,6 @@ static void download_round(struct flusher *flusher)
 
 	if (!may_localize(flusher->tree) || !localize_lacks_runs(gc)) {
 		atomic_store(&flusher->download, RUNS_LOCAL);
-		if (may_localize(flusher->tree) && clock_now_ms() >= flusher->download_retry_ms &&
-		    localize_superseded_runs(gc, &flusher->downloaded_to) < 0)
-			flusher->download_retry_ms = clock_now_ms() + RETRY_MS;
 		return;
 	}
 	if (clock_now_ms() < flusher->download_retry_ms)

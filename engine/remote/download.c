@@ -56,9 +56,7 @@ static bool is_wanted(const struct engine_segment *segment, enum engine_download
 {
 	if (scope == ENGINE_DOWNLOAD_ALL)
 		return location != ENGINE_LOCAL;
-	return location == ENGINE_ABSENT && segment_wants_copies(segment) &&
-	       (segment->class != ENGINE_CLASS_TREE_RUN ||
-		segment_engine(segment)->options.member == ENGINE_FOLLOWER);
+	return location == ENGINE_ABSENT && segment_wants_copies(segment);
 }
 
 uint64_t engine_download_pending(struct engine_segment *segment, enum engine_download_scope scope)

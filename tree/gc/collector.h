@@ -316,11 +316,6 @@ MUST_CHECK int checkpoint_for_stop(struct collector *gc); /* if this mount has l
 /* localize.c. Whether a copy of a run is not on the local disk. */
 bool localize_lacks_runs(struct collector *gc);
 MUST_CHECK int localize_runs(struct collector *gc); /* downloads those; no lock held */
-/*
- * Downloads the other remote runs whose segment numbers exceed *AFTER, which it advances. No file needs
- * them, but until they are collected, a backup or the refill of a bucket copies them.
- */
-MUST_CHECK int localize_superseded_runs(struct collector *gc, uint32_t *after);
 /* Whether some of the replayed log is not on the local disk. Requires gc.lock. */
 bool localize_is_due(struct collector *gc);
 MUST_CHECK int localize_log(struct collector *gc); /* takes the next step, if so */

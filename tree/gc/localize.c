@@ -66,23 +66,6 @@ int localize_runs(struct collector *gc)
 	return result;
 }
 
-int localize_superseded_runs(struct collector *gc, uint32_t *after)
-{
-	struct engine_segment_info info;
-	struct engine_segment *segment;
-
-	for (; (segment = engine_segment_next(gc->engine, *after));
-	     *after = engine_segment_number(segment)) {
-		engine_segment_info(gc->engine, segment, &info);
-		if (info.class != ENGINE_CLASS_TREE_RUN || engine_is_local(segment))
-			continue;
-		const int r = free_space_fits_checkpoint(gc) ? download(gc, segment) : -ENOSPC;
-		if (r < 0 && r != -EBADMSG)
-			return r;
-	}
-	return 0;
-}
-
 /* ---- The log --------------------------------------------------------------------------------- */
 
 bool localize_is_due(struct collector *gc)

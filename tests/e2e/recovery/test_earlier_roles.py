@@ -5,7 +5,8 @@ import os
 import pytest
 
 from backup_lib import exported, segments_in
-from lib import CHECKOUT, Store, check_eq, protofs, read, refused, temporary_dir, write
+from file_bucket import clouded
+from lib import CHECKOUT, Store, check_eq, flip, protofs, put, random_bytes, read, refused, temporary_dir, write
 from stored_cluster import make_original, unpack
 from stored_roles import FILES, FIRST, SECOND
 
@@ -50,3 +51,19 @@ def test_a_store_becomes_the_owner_and_hands_on(base, state, name, option, files
 def test_a_backup_without_a_lineage_refuses_a_stranger(base):
     refused("backup", f"{base}/held/second", f"{base}/released/backup", says=["another filesystem"])
     check_eq(exported(f"{base}/released/backup")["first"], FIRST["first"], "the backup")
+
+
+def test_a_repair_uses_the_bucket_although_nothing_records_an_upload():
+    """Version 0.5.0 leaves no sign of a journal that it has lost."""
+    data = random_bytes(100_000)
+    with clouded() as store:
+        before = {name: read(store / name) for name in ("superblock", "protofs.conf")}
+        with store.mount("stop_timeout=1min") as mnt:
+            atom = put(mnt, data)
+        for name, contents in before.items():
+            write(store / name, contents)
+        os.unlink(store / "journal")
+        flip(max(glob.glob(store / "segments/*/*"), key=os.path.getsize), 5000)
+        assert "its journal is missing" not in store.fsck("--deep", "--repair", "--allow-data-loss").err
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"atoms/{atom}"), data, "the atom")

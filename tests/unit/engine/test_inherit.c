@@ -749,6 +749,22 @@ static void check_fsck(uint64_t problems, const struct engine_fsck_options *opti
 	ck_assert_uint_eq(result.problems, problems);
 }
 
+/* The tree fetches only the runs that it reads, but the refill of a bucket needs superseded ones too. */
+START_TEST(an_owner_downloads_runs_too)
+{
+	const struct engine_format_options format = {.block_size = BLOCK};
+
+	close_engine();
+	disk_free(disk);
+	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
+	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	open_clone(false);
+	ck_assert_int_eq(inherit(&meta_uuid, ENGINE_CLASS_TREE_RUN), 0);
+	ck_assert_uint_eq(engine_download_pending(find(&meta_uuid), spare.scope),
+			  remote_model_find(&model, &meta_uuid)->length);
+}
+END_TEST
+
 START_TEST(downloaded_parts_survive_a_power_cut)
 {
 	/* The log has two parts. The other segment is small, and has no valid frame. */
@@ -1082,6 +1098,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_corrupt_old_download_stays_until_the_bucket_has_replaced_it,
 			    ENGINE_EVICTED, ENGINE_ABSENT + 1);
 	tcase_add_test(tcase, a_followed_segment_keeps_its_parts_unless_it_shrinks);
+	tcase_add_test(tcase, an_owner_downloads_runs_too);
 	tcase_add_loop_test(tcase, downloaded_parts_survive_a_power_cut, 0, 2);
 	tcase_add_test(tcase, a_removal_ends_a_download_and_leaves_no_file);
 	tcase_add_loop_test(tcase, fsck_keeps_a_partial_download, 0, 2);
