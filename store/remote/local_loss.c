@@ -169,6 +169,27 @@ static void restore_listed(struct restoring *restoring, const struct manifest_ch
 			      chain->segments[i].segment.length);
 }
 
+/* Whether the bucket has a segment that is younger than all of the store's, or may be. */
+static bool is_outdated(struct engine *engine, const struct manifest_chain *chain)
+{
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+	uint64_t newest_ns = 0;
+
+	while ((segment = engine_segment_next(engine, info.number))) {
+		engine_segment_info(engine, segment, &info);
+		if (info.created_ns > newest_ns)
+			newest_ns = info.created_ns;
+	}
+	for (size_t i = 0; i < chain->count; i++) {
+		const struct manifest_segment *entry = &chain->segments[i].segment;
+		if (!engine_segment_find(engine, &entry->uuid) &&
+		    (entry->created_ns == 0 || entry->created_ns > newest_ns))
+			return true;
+	}
+	return false;
+}
+
 /* A root that was set since the loss stays. */
 static bool may_follow(struct engine *engine, const struct engine_root *root)
 {
@@ -189,7 +210,9 @@ static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, b
 	if (engine_check_writable(engine, NULL) < 0 || !(tails || engine_has_atoms(engine)))
 		return;
 	int r = read_bucket(cloud, &chain, &root, &why);
-	const bool is_own = r == 0 && has_written(engine, &chain.newest);
+	/* An outdated copy must keep its older root, by which the uploader fences it. */
+	const bool is_own = r == 0 && has_written(engine, &chain.newest) &&
+			    !is_outdated(engine, &chain);
 	if (is_own && tails)
 		restore_listed(restoring, &chain);
 	if (is_own && may_follow(engine, &root))

@@ -392,3 +392,18 @@ def test_a_backup_keeps_a_root_that_is_corrupt_in_its_store(seq, tmp_path):
         with Store(init=False) as restored:
             protofs("restore", previous, restored)
             check_eq([root["seq"] for root in roots_of(restored)], [3, 2, 1], "the preserved roots")
+
+
+def test_an_outdated_store_with_a_repaired_journal_stays_fenced(tmp_path):
+    with clouded() as store:
+        add_roots(store, 1)
+        run(["cp", "-aT", store.dir, tmp_path])
+        with store.mount("stop_timeout=2m") as mnt:
+            write(mnt / "later", b"a file")
+            protofs("root", "rollback", mnt, "1")
+        run(["rm", "-r", *glob.glob(store / "*")])
+        run(["cp", "-aT", tmp_path, store.dir])
+        flip(store / "journal", 3)
+        store.fsck("--repair")
+        with store.mount() as mnt:
+            refused("flush", mnt, says=["older copy"])
