@@ -341,6 +341,19 @@ static void load_remote(struct engine *e)
 	}
 }
 
+/* A corrupt log must not pass for an older or empty one. A store without atoms cannot have had a root. */
+static void expect_lost_roots(struct engine *e)
+{
+	struct engine_segment *segment = engine_segment_next(e, 0);
+	uint64_t time_ns;
+
+	while (segment && engine_class_is_tree(segment->class))
+		segment = engine_segment_next(e, engine_segment_number(segment));
+	if (segment)
+		engine_history_expect(
+			e, root_log_expected(e->root_log, e->opened.recovered, &time_ns));
+}
+
 static int load(struct engine *e, struct reterr *err)
 {
 	struct reterr damage = {0};
@@ -376,10 +389,8 @@ static int load(struct engine *e, struct reterr *err)
 		(void)!part_dirs_create(e->disk, NULL);
 	}
 	r = engine_recover(e, err);
-	/* A corrupt log must not pass for an older or empty one. */
-	if (r == 0 && roots_damaged && engine_has_atoms(e))
-		engine_history_expect(
-			e, root_log_expected(e->root_log, e->opened.recovered, &(uint64_t){0}));
+	if (r == 0 && roots_damaged)
+		expect_lost_roots(e);
 	if (r == 0)
 		load_remote(e);
 	return r;

@@ -58,8 +58,6 @@ MUST_CHECK int engine_history_check_root(struct engine *e, const struct engine_r
 MUST_CHECK int engine_history_adopt(struct engine *e, const struct root_history *history,
 				    const struct engine_root *newest, struct reterr *err);
 
-/* Whether any segment could hold the atom of a root. */
-bool engine_has_atoms(struct engine *e);
 /* Tells a read-only engine that root SEQ was published. If its log ends earlier, the newest root gives -EIO. */
 void engine_history_expect(struct engine *e, uint64_t seq);
 

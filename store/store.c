@@ -374,7 +374,7 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 			  !store_role_follows(store->opened.role),
 		.claim = use >= STORE_CLOUD_CLAIM,
 		.restoring = use == STORE_CLOUD_RESTORE,
-		.freeze_cache = store->freeze_cache,
+		.freeze_cache = store->in_fsck,
 		.report = options->report,
 		.report_arg = options->report_arg,
 	};
@@ -400,6 +400,13 @@ static int open_with_properties(struct store *store, const struct engine_options
 	return r;
 }
 
+static enum witness_journal journal_state(const struct store *store)
+{
+	if (!store->opened.lost_journal)
+		return WITNESS_JOURNAL_KEPT;
+	return store->in_fsck ? WITNESS_JOURNAL_LOST_IN_FSCK : WITNESS_JOURNAL_LOST;
+}
+
 static int open_without_cloud(struct store *store, const char *path,
 			      const struct engine_options *options, struct reterr *err)
 {
@@ -408,7 +415,7 @@ static int open_without_cloud(struct store *store, const char *path,
 
 	int r = open_with_properties(store, options, err);
 	if (r == 0)
-		r = cloud_witness_restore(store->engine, NULL, false, err);
+		r = cloud_witness_restore(store->engine, NULL, journal_state(store), err);
 	if (r < 0)
 		return r;
 	engine_stats(store->engine, &stats);
@@ -455,8 +462,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	if (r == 0)
 		store_cloud_set_engine(store->cloud, store->engine);
 	if (r == 0 && with.witnesses)
-		r = cloud_witness_restore(store->engine, store->cloud, store->opened.lost_journal,
-					  err);
+		r = cloud_witness_restore(store->engine, store->cloud, journal_state(store), err);
 	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
 		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
 	return r;

@@ -486,7 +486,7 @@ static int check_store(struct fsck *fsck)
 		return EXIT_CODE_FAILED;
 	}
 	session.store.ends_repair = true;
-	session.store.freeze_cache = true;
+	session.store.in_fsck = true;
 	code = check_all(fsck, &session);
 	if (fsck->claimed && !fsck_owner_release(&session))
 		code = EXIT_CODE_FAILED;
@@ -506,7 +506,7 @@ static int is_whole(const char *path, enum fsck_mode mode, struct reterr *err)
 	if (r < 0)
 		return r;
 	session.store.ends_repair = true;
-	session.store.freeze_cache = true;
+	session.store.in_fsck = true;
 	r = check_segments(&fsck, &session, &result, &bad, err);
 	bad |= is_data_loss(&session) || session.lost_history ||
 	       (mode == FSCK_CHECK && session.small_files.damaged > 0);

@@ -586,15 +586,6 @@ int engine_segment_remove_unreached(struct engine *e, struct engine_segment *seg
 	return r;
 }
 
-bool engine_has_atoms(struct engine *e)
-{
-	struct engine_segment *segment = engine_segment_next(e, 0);
-
-	while (segment && engine_class_is_tree(segment->class))
-		segment = engine_segment_next(e, engine_segment_number(segment));
-	return segment != NULL;
-}
-
 void engine_history_expect(struct engine *e, uint64_t seq)
 {
 	struct reterr damage;

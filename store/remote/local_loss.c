@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <string.h>
 
 #include "cloud/cloud.h"
 #include "cloud/manifest/chain.h"
@@ -158,36 +159,55 @@ static int learn_lengths(struct engine *engine, struct segment_source *source,
 	return r > 0;
 }
 
-/* If the store lacks whole segments, either it or the bucket is an older copy. The uploader fences it. */
-static void restore_listed(struct restoring *restoring, const struct manifest_chain *chain)
-{
-	for (size_t i = 0; i < chain->count; i++)
-		if (!engine_segment_find(restoring->engine, &chain->segments[i].segment.uuid))
-			return;
-	for (size_t i = 0; i < chain->count; i++)
-		(void)restore(restoring, &chain->segments[i].segment.uuid,
-			      chain->segments[i].segment.length);
-}
+/* What the store lacks of the segments that its bucket lists. */
+enum lack {
+	LACKS_GARBAGE, /* at most: segments of the tree, of which it has later ones */
+	LACKS_ATOMS, /* removed, or added since; then the store's older root makes the uploader fence it */
+	LACKS_LATER_FILES,
+};
 
-/* Whether the bucket has a segment that is younger than all of the store's, or may be. */
-static bool is_outdated(struct engine *engine, const struct manifest_chain *chain)
+/* The segments of the tree sort by age. */
+static struct uuid newest_of_tree(struct engine *engine)
 {
-	struct engine_segment_info info = {0};
 	struct engine_segment *segment;
-	uint64_t newest_ns = 0;
+	struct engine_segment_info info = {0};
+	struct uuid newest = {{0}};
 
 	while ((segment = engine_segment_next(engine, info.number))) {
 		engine_segment_info(engine, segment, &info);
-		if (info.created_ns > newest_ns)
-			newest_ns = info.created_ns;
+		if (engine_class_is_tree(info.class) &&
+		    memcmp(&info.uuid, &newest, sizeof(newest)) > 0)
+			newest = info.uuid;
 	}
+	return newest;
+}
+
+static enum lack compare_segments(struct engine *engine, const struct manifest_chain *chain)
+{
+	const struct uuid newest = newest_of_tree(engine);
+	enum lack lack = LACKS_GARBAGE;
+
 	for (size_t i = 0; i < chain->count; i++) {
 		const struct manifest_segment *entry = &chain->segments[i].segment;
-		if (!engine_segment_find(engine, &entry->uuid) &&
-		    (entry->created_ns == 0 || entry->created_ns > newest_ns))
-			return true;
+		if (engine_segment_find(engine, &entry->uuid))
+			continue;
+		if (!engine_class_is_tree((enum engine_class)entry->class))
+			lack = LACKS_ATOMS;
+		else if (memcmp(&entry->uuid, &newest, sizeof(newest)) > 0)
+			return LACKS_LATER_FILES;
 	}
-	return false;
+	return lack;
+}
+
+/* The uploader cannot tell: by then, the tree may have begun a later segment. */
+static void refuse_outdated(struct engine *engine)
+{
+	struct reterr reason;
+
+	(void)reterr_set(
+		&reason, -EROFS,
+		"the bucket has later changes to files: this directory is an older copy of the store. Clone the bucket");
+	engine_fence(engine, &reason);
 }
 
 /* A root that was set since the loss stays. */
@@ -200,6 +220,22 @@ static bool may_follow(struct engine *engine, const struct engine_root *root)
 }
 
 /* The store's last manifest stands in for the journal's root, and with TAILS for its lengths too. */
+static int restore_manifest(struct restoring *restoring, const struct manifest_chain *chain,
+			    const struct engine_root *root, bool tails, struct reterr *err)
+{
+	struct engine *engine = restoring->engine;
+	const enum lack lack = compare_segments(engine, chain);
+
+	if (lack == LACKS_LATER_FILES)
+		refuse_outdated(engine);
+	if (lack != LACKS_GARBAGE)
+		return 0;
+	for (size_t i = 0; tails && i < chain->count; i++)
+		(void)restore(restoring, &chain->segments[i].segment.uuid,
+			      chain->segments[i].segment.length);
+	return may_follow(engine, root) ? adopt(engine, &chain->newest.history, root, err) : 0;
+}
+
 static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, bool tails)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
@@ -207,22 +243,17 @@ static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, b
 	struct engine_root root = {0};
 	struct reterr why = {0};
 
-	if (engine_check_writable(engine, NULL) < 0 || !(tails || engine_has_atoms(engine)))
+	if (engine_check_writable(engine, NULL) < 0)
 		return;
 	int r = read_bucket(cloud, &chain, &root, &why);
-	/* An outdated copy must keep its older root, by which the uploader fences it. */
-	const bool is_own = r == 0 && has_written(engine, &chain.newest) &&
-			    !is_outdated(engine, &chain);
-	if (is_own && tails)
-		restore_listed(restoring, &chain);
-	if (is_own && may_follow(engine, &root))
-		r = adopt(engine, &chain.newest.history, &root, &why);
+	if (r == 0 && has_written(engine, &chain.newest))
+		r = restore_manifest(restoring, &chain, &root, tails, &why);
 	if (r < 0 && r != -ENOENT && !is_damage(r))
 		refuse_unchecked(engine, "is missing or damaged", r, &why);
 }
 
-int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, bool lost_journal,
-			  struct reterr *err)
+int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
+			  enum witness_journal journal, struct reterr *err)
 {
 	struct restoring restoring = {.engine = engine, .all = true};
 	struct store_segments source;
@@ -236,8 +267,8 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud, bool
 		return truncated;
 	int r = upload_witness(&source.source, &stats.store, stats.block_size, restore, &restoring,
 			       &root, err);
-	if (cloud && (lost_journal || truncated || r == -EBADMSG))
-		ask_bucket(&restoring, cloud, lost_journal);
+	if (cloud && (journal != WITNESS_JOURNAL_KEPT || truncated || r == -EBADMSG))
+		ask_bucket(&restoring, cloud, journal == WITNESS_JOURNAL_LOST_IN_FSCK);
 	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)
 		r = restore_roots(engine, cloud, &root, err);
 	if (engine_segment_find(engine, &root.segment))

@@ -11,6 +11,12 @@
 struct engine;
 struct store_cloud;
 
+enum witness_journal {
+	WITNESS_JOURNAL_KEPT,         /* or the store never had one */
+	WITNESS_JOURNAL_LOST,         /* the uploader fences a store that has lost tails too */
+	WITNESS_JOURNAL_LOST_IN_FSCK, /* those are restored, which gives up any later writes to them */
+};
+
 /*
  * Restores lost tails and roots from CLOUD, which may be NULL. It is contacted only if data is missing,
  * or if the journal cannot tell, because it is lost, corrupt or truncated.
@@ -19,6 +25,6 @@ struct store_cloud;
  * because a write would prevent a later restore. That is not an error; engine_stats() has the reason.
  */
 MUST_CHECK int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
-				     bool lost_journal, struct reterr *err);
+				     enum witness_journal journal, struct reterr *err);
 
 #endif

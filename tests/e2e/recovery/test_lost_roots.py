@@ -394,16 +394,24 @@ def test_a_backup_keeps_a_root_that_is_corrupt_in_its_store(seq, tmp_path):
             check_eq([root["seq"] for root in roots_of(restored)], [3, 2, 1], "the preserved roots")
 
 
-def test_an_outdated_store_with_a_repaired_journal_stays_fenced(tmp_path):
+@pytest.mark.parametrize("fault", JOURNAL_FAULTS)
+@pytest.mark.parametrize("later", ["file", "atom"])
+def test_an_outdated_store_without_its_journal_stays_fenced(later, fault, tmp_path):
     with clouded() as store:
         add_roots(store, 1)
         run(["cp", "-aT", store.dir, tmp_path])
         with store.mount("stop_timeout=2m") as mnt:
-            write(mnt / "later", b"a file")
-            protofs("root", "rollback", mnt, "1")
+            if later == "file":
+                write(mnt / "later", b"a file")
+            else:
+                put_json(mnt, "later")
+                protofs("root", "rollback", mnt, "1")
         run(["rm", "-r", *glob.glob(store / "*")])
         run(["cp", "-aT", tmp_path, store.dir])
-        flip(store / "journal", 3)
-        store.fsck("--repair")
+        JOURNAL_FAULTS[fault](store / "journal")
+        manifests = store.cloud.manifests()
+        store.fsck("--repair", "--cloud", ok=(0, 1))
         with store.mount() as mnt:
-            refused("flush", mnt, says=["older copy"])
+            refused("flush", mnt)
+            check_in("older copy", stats(mnt)["read_only_reason"], "why it is read-only")
+        check_eq(store.cloud.manifests(), manifests, "the manifests")

@@ -290,7 +290,7 @@ static int opened(struct engine_model_guest *guest, struct engine *engine, struc
 	int r = upload_witness(&cloud->source.source, &stats.store, stats.block_size, check_witness,
 			       cloud, NULL, err);
 	if (r == 0)
-		r = cloud_witness_restore(engine, NULL, false, err);
+		r = cloud_witness_restore(engine, NULL, WITNESS_JOURNAL_KEPT, err);
 	if (r < 0)
 		return r;
 	check_remote(cloud);
