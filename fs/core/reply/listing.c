@@ -64,7 +64,7 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 
 struct entry listing_unreadable(mode_t type)
 {
-	/* Without a node id, the kernel looks the name up. readdir() would skip the inode number 0. */
+	/* Without a node id, the kernel looks the name up. Older C libraries skip the inode number 0. */
 	return (struct entry){.attr = {.st_ino = UINT32_MAX, .st_mode = type}};
 }
 

@@ -208,7 +208,10 @@ def test_a_follower_keeps_what_the_bucket_lacks_or_has_changed():
     files = {}
     with faulty() as (server, store), Cluster(2, QUICK, first_at=store.dir, env=store.env) as cluster:
         leader, (follower,) = cluster.leader(), cluster.followers()
-        fill(leader, files, 24 * MIB)
+        for _ in range(2):
+            fill(leader, files, 4 * MIB)
+            restart(follower)  # seals; otherwise the size of the two parts that must stay depends on timing
+        fill(leader, files, 16 * MIB)
         flush(leader)
         objects = server.buckets[store.bucket]
         blocks = sorted(key for key, thing in list(objects.items()) if "/wal/" in key and "+" not in key)
