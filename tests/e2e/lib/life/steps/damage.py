@@ -52,6 +52,8 @@ class Victim:
     def __init__(self, world: World) -> None:
         self.world, self.path = world, world.write_file(5 * SMALL_BLOCK)
         self.data = world.contents.readable()[self.path]
+        if "evicting" in world.traits:  # the steps need its bytes on this disk
+            world.owner.run("cache", "pin", f"{world.owner.mnt}/{self.path}")
         world.control("seal")
 
     def places(self) -> list[tuple[Path, int]]:
