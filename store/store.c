@@ -12,6 +12,7 @@
 
 #include "base/fd.h"
 #include "base/io.h"
+#include "cloud/attach/unchecked.h"
 #include "cluster/transport/identity.h"
 #include "codec/text.h"
 #include "engine/age.h"
@@ -407,6 +408,16 @@ static enum witness_journal journal_state(const struct store *store)
 	return store->in_fsck ? WITNESS_JOURNAL_LOST_IN_FSCK : WITNESS_JOURNAL_LOST;
 }
 
+static int restore_losses(struct store *store, const char *path, struct reterr *err)
+{
+	const int r = cloud_witness_restore(store->engine, store->cloud, journal_state(store), err);
+
+	if (r == 0 && store->opened.role == STORE_OWNER && !store->in_fsck &&
+	    engine_check_writable(store->engine, NULL) == 0)
+		unchecked_set(path);
+	return r < 0 ? r : 0;
+}
+
 static int open_without_cloud(struct store *store, const char *path,
 			      const struct engine_options *options, struct reterr *err)
 {
@@ -415,7 +426,7 @@ static int open_without_cloud(struct store *store, const char *path,
 
 	int r = open_with_properties(store, options, err);
 	if (r == 0)
-		r = cloud_witness_restore(store->engine, NULL, journal_state(store), err);
+		r = restore_losses(store, path, err);
 	if (r < 0)
 		return r;
 	engine_stats(store->engine, &stats);
@@ -462,7 +473,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	if (r == 0)
 		store_cloud_set_engine(store->cloud, store->engine);
 	if (r == 0 && with.witnesses)
-		r = cloud_witness_restore(store->engine, store->cloud, journal_state(store), err);
+		r = restore_losses(store, path, err);
 	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
 		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
 	return r;

@@ -7,7 +7,7 @@
 
 static const char older_copy[] =
 	"this directory is an older copy of the store. Clone the bucket, but keep this directory: "
-	"if it has lost its journal and the bucket was rolled back, it is the newer one, and `protofs backup` saves it";
+	"if its journal was lost or corrupt, it may have the newer changes, and `protofs backup` saves them";
 
 static int refuse(struct upload_result *ret, const char *format, const struct uuid *segment,
 		  uint64_t there, uint64_t here)
@@ -55,14 +55,20 @@ static int compare_after_gap(struct upload_io *io, const struct manifest_segment
 	return r == -ENOMEM ? r : 0;
 }
 
+/* Whether a truncated journal explains the differences from the remote. */
+static bool has_forgotten(const struct upload_plan *plan, enum upload_title title)
+{
+	return title == TITLE_AUTHOR && plan->journal.gap && !upload_is_member(plan);
+}
+
 /*
  * A segment that only the remote has was removed here, provided that this store ever knew it.
  * Otherwise this directory is a stale copy.
  */
-static bool was_removed(const struct upload_plan *plan, const struct uuid *segment)
+static bool was_removed(const struct upload_plan *plan, enum upload_title title,
+			const struct uuid *segment)
 {
-	return (plan->journal.gap && !upload_is_member(plan)) ||
-	       upload_table_find(&plan->remembered, segment);
+	return has_forgotten(plan, title) || upload_table_find(&plan->remembered, segment);
 }
 
 /* Whether a store that takes over or back once had all of ENTRY. */
@@ -81,7 +87,7 @@ static int compare_absent(const struct upload_plan *plan, size_t i, enum upload_
 
 	if (!mine && was_collected(plan, entry))
 		return 0;
-	if (title == TITLE_ELECTED || (mine && was_removed(plan, &entry->uuid))) {
+	if (title == TITLE_ELECTED || (mine && was_removed(plan, title, &entry->uuid))) {
 		/* The disk may have lost it along with journal records. The remote then keeps it. */
 		plan->coverage.segments[i].lost = plan->journal.gap && !upload_is_member(plan);
 		return 0;
@@ -123,7 +129,7 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	coverage->created_ns = here.created_ns;
 	if (coverage->has_hole || coverage->trusted)
 		assume_blocks(entry, &here, io->block_size, coverage);
-	if (mine && plan->journal.gap && !upload_is_member(plan))
+	if (has_forgotten(plan, title))
 		return compare_after_gap(io, entry, &here, coverage);
 	/*
 	 * An elected leader has all uploaded bytes, except of a segment that its peers have collected.

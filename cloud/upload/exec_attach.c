@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "cloud/attach/unchecked.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/upload/attach.h"
 #include "cloud/upload/census_file.h"
@@ -130,7 +131,10 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 		return r;
 	const struct attach_decision first = attach_decide(&store, &bucket, intent);
 	if (first.verdict == VERDICT_CLAIM) {
-		r = upload_cover(io, plan, title_of(plan, first.found), ret);
+		enum upload_title title = title_of(plan, first.found);
+		if (title == TITLE_AUTHOR && io->directory && unchecked_is_set(io->directory))
+			title = TITLE_UNCHECKED;
+		r = upload_cover(io, plan, title, ret);
 		if (r != -EROFS)
 			return r;
 		bucket.uncovered = true;

@@ -20,6 +20,7 @@
 struct restoring {
 	struct engine *engine;
 	bool all;
+	bool compared; /* with the bucket */
 };
 
 /* The engine reports a failure. Continue, so that every short segment is restored or marked. */
@@ -199,7 +200,7 @@ static enum lack compare_segments(struct engine *engine, const struct manifest_c
 	return lack;
 }
 
-/* The uploader cannot tell: by then, the tree may have begun a later segment. */
+/* The uploader could not tell, since the tree may have begun a later segment by then. */
 static void refuse_outdated(struct engine *engine)
 {
 	struct reterr reason;
@@ -226,6 +227,7 @@ static int restore_manifest(struct restoring *restoring, const struct manifest_c
 	struct engine *engine = restoring->engine;
 	const enum lack lack = compare_segments(engine, chain);
 
+	restoring->compared = true;
 	if (lack == LACKS_LATER_FILES)
 		refuse_outdated(engine);
 	if (lack != LACKS_GARBAGE)
@@ -274,6 +276,8 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
 	if (engine_segment_find(engine, &root.segment))
 		engine_history_expect(engine, root.seq);
 	if (r == -EBADMSG || engine_check_writable(engine, NULL) < 0)
-		return 0;
-	return r == 0 && restoring.all ? engine_tails_restored(engine, err) : r;
+		return restoring.compared;
+	if (r == 0 && restoring.all)
+		r = engine_tails_restored(engine, err);
+	return r < 0 ? r : restoring.compared;
 }

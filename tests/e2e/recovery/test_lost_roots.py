@@ -5,10 +5,11 @@ import glob
 import json
 import os
 import shutil
+import signal
 
 import pytest
 
-from cloud_lib import faulty, flush, set_root
+from cloud_lib import faulty, flush, set_root, settle
 from file_bucket import cloned, clouded, put_json
 from lib import Store, check, check_eq, check_in, flip, protofs, publish, read, refused, run, stats, wait_for, write
 
@@ -415,3 +416,33 @@ def test_an_outdated_store_without_its_journal_stays_fenced(later, fault, tmp_pa
             refused("flush", mnt)
             check_in("older copy", stats(mnt)["read_only_reason"], "why it is read-only")
         check_eq(store.cloud.manifests(), manifests, "the manifests")
+
+
+@pytest.mark.parametrize("snapshot", ["stopped", "running"])
+def test_an_outdated_store_with_changes_of_its_own_stays_fenced(snapshot, tmp_path):
+    def save(name, *options):
+        with store.mount(*options) as mnt:
+            write(mnt / name, b"a file", sync=True)
+
+    with clouded() as store:
+        save("common", "stop_timeout=2m")
+        if snapshot == "stopped":
+            run(["cp", "-aT", store.dir, tmp_path])
+        with store.mount("stop_timeout=2m") as mnt:
+            if snapshot == "running":
+                write(mnt / "common", b"in this session", sync=True)
+                settle(mnt)
+                os.kill(mnt.pid, signal.SIGSTOP)
+                run(["cp", "-aT", store.dir, tmp_path], ok=(0, 1))  # a call in progress may still remove a file
+                os.kill(mnt.pid, signal.SIGCONT)
+            write(mnt / "later", b"a file", sync=True)
+        run(["rm", "-r", *glob.glob(store / "*")])
+        run(["cp", "-aT", tmp_path, store.dir])
+        with hidden(store.cloud.dir):
+            save("forked")
+        flip(store / "journal", 3)
+        store.fsck("--repair", "--cloud", ok=(0, 1))
+        with store.mount() as mnt:
+            refused("flush", mnt, says=["older copy"])
+        with cloned(store) as clone, clone.mount() as mnt:
+            check_in("later", os.listdir(mnt), "the bucket's files")
