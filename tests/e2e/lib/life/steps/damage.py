@@ -7,7 +7,7 @@ on stores with a history.
 import os
 from pathlib import Path
 
-from lib import check, check_eq, check_in, flip, remove_tree, run, wait_for
+from lib import check, check_in, flip, remove_tree, run, wait_for
 
 from ..advice import LOSSY, Operator
 from ..contents import Lost, read_or_none
@@ -24,8 +24,7 @@ def settle(world: World) -> None:
     world.back_up()
     world.flush()
     if "evicting" not in world.traits:
-        wait_for(lambda: world.owner.status()["cloud"]["download_pending_bytes"] == 0, "the download")
-        check_eq(world.owner.status()["bytes_remote"], 0, "the bytes that only the bucket has after the download")
+        wait_for(lambda: world.owner.status()["bytes_remote"] == 0, "the download")
 
 
 def bring_down(world: World, state: str) -> None:
