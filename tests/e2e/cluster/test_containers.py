@@ -139,14 +139,15 @@ def test_the_container_of_the_guide_is_replaced_during_an_outage():
         start_container()
         engine.docker(*greet)
         engine.docker("exec", "demo", "protofs", "flush", MNT)
-        os.rename(f"{remote}/bucket/roots", f"{remote}/away")
+        os.rename(f"{remote}/bucket", f"{remote}/away")
+        os.mkdir(f"{remote}/bucket")  # as an unmounted disk leaves it
         for name, commands in ("stopped", [stop, remove]), ("killed", [["rm", "--force", "demo"]]):
             engine.docker("exec", "demo", "sh", "-c", f"echo {name} >{MNT}/{name} && sync {MNT}/{name}")
             for command in commands:
                 engine.docker(*command)
             start_container()
-        check(not os.path.exists(f"{remote}/bucket/roots"), "the outage has ended by itself")
-        os.rename(f"{remote}/away", f"{remote}/bucket/roots")
+        check_eq(os.listdir(f"{remote}/bucket"), [], "what was uploaded during the outage")
+        os.rename(f"{remote}/away", f"{remote}/bucket")
         until(lambda: engine.docker("exec", "demo", "protofs", "flush", MNT, ok=None).code == 0, "the upload")
         engine.docker(*stop)
         protofs("export", f"file://{remote}/bucket", "--to", f"{engine.base}/out")
