@@ -343,6 +343,8 @@ void part_ref(struct part *part);
 void part_unref(struct part *part); /* frees the WAL with the last reference; accepts NULL */
 /* Segment locked: appends to the segment's parts; takes over the reference. */
 MUST_CHECK int segment_push_part(struct engine_segment *segment, struct part *part);
+/* Segment locked: the bytes in its absent parts. */
+uint64_t segment_absent_bytes(const struct engine_segment *segment);
 /* Loads the list of a segment that was clean at start. Called without the lock; any thread. */
 MUST_CHECK int segment_load_parts(struct engine_segment *segment, struct reterr *err);
 /* Segment locked: the part that holds OFFSET < length, referenced; NULL if there is none. */

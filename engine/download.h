@@ -23,6 +23,8 @@ struct engine_download {
 
 /* The bytes of SEGMENT that a download with this scope has yet to fetch. */
 uint64_t engine_download_pending(struct engine_segment *segment, enum engine_download_scope scope);
+/* The sum of that over all segments, for ENGINE_DOWNLOAD_SPARE. Takes constant time. */
+uint64_t engine_download_backlog(struct engine *e);
 /*
  * Downloads the next part, after any other download of SEGMENT. If the remote fails, the absent bytes
  * that have arrived are kept. RET_END is always set: the end of the new part, or 0. No lock held.

@@ -5,6 +5,7 @@
 #include "base/array.h"
 #include "engine/changes.h"
 #include "engine/core.h"
+#include "engine/download.h"
 
 void change_log_init(struct change_log *log)
 {
@@ -24,6 +25,7 @@ static struct segment_totals totals_of(const struct engine_segment *segment)
 	const bool of_tree =
 		engine_class_is_tree(segment->class) ||
 		(segment->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&segment->uuid));
+	const bool wanted = segment_wants_copies(segment) && !atomic_load(&segment->retired);
 
 	if (segment_is_removed(segment))
 		return (struct segment_totals){0};
@@ -35,6 +37,7 @@ static struct segment_totals totals_of(const struct engine_segment *segment)
 		.bytes_remote = segment->remote,
 		.file_bytes = of_tree || segment->class == ENGINE_CLASS_META ? segment->length : 0,
 		.batch_bytes = uuid_is_root_batch(&segment->uuid) ? segment->length : 0,
+		.backlog = wanted ? segment_absent_bytes(segment) : 0,
 	};
 }
 
@@ -55,6 +58,7 @@ void change_log_count(struct engine_segment *segment)
 	log->totals.batch_bytes += now.batch_bytes - old.batch_bytes;
 	log->totals.bytes += now.bytes - old.bytes;
 	log->totals.bytes_remote += now.bytes_remote - old.bytes_remote;
+	log->totals.backlog += now.backlog - old.backlog;
 	mutex_unlock(&log->lock);
 }
 
@@ -97,6 +101,15 @@ struct engine_shares engine_shares(struct engine *e)
 				      .other_bytes =
 					      totals.bytes - totals.file_bytes - totals.batch_bytes,
 				      .other_segments = totals.other_segments};
+}
+
+/* An inherited segment is never open, so its total is always current. */
+uint64_t engine_download_backlog(struct engine *e)
+{
+	mutex_lock(&e->changes.lock);
+	const uint64_t backlog = e->changes.totals.backlog;
+	mutex_unlock(&e->changes.lock);
+	return backlog;
 }
 
 /* ---- The feed ------------------------------------------------------------------------------- */

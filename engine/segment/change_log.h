@@ -21,6 +21,7 @@ struct segment_totals {
 	uint32_t other_segments; /* this and FILE_BYTES: see struct engine_shares */
 	uint64_t bytes, bytes_remote, file_bytes;
 	uint64_t batch_bytes; /* in root batches */
+	uint64_t backlog;     /* see engine_download_backlog() */
 };
 
 struct change_log {

@@ -29,12 +29,8 @@ int engine_locate(struct engine_segment *segment, uint64_t offset, struct engine
 
 uint64_t engine_bytes_in(struct engine_segment *segment, enum engine_location location)
 {
-	uint64_t absent = 0;
-
 	segment_lock(segment);
-	for (size_t i = 0; segment->remote > 0 && i < segment->part_count; i++)
-		if (segment->parts[i]->location == ENGINE_ABSENT)
-			absent += segment->parts[i]->end - segment->parts[i]->start;
+	const uint64_t absent = segment_absent_bytes(segment);
 	const uint64_t bytes[] = {[ENGINE_LOCAL] = segment->length - segment->remote,
 				  [ENGINE_EVICTED] = segment->remote - absent,
 				  [ENGINE_ABSENT] = absent};

@@ -28,8 +28,12 @@ int origin_record_inherited(struct engine_segment *segment)
 	change_log_note(segment);
 	segment_unlock(segment);
 	const int r = segment_record(segment, CATALOGUE_SEALED, NULL);
-	if (r < 0) /* so that the caller's next attempt records it */
+	if (r < 0) { /* so that the caller's next attempt records it */
+		segment_lock(segment);
 		segment->origin = before;
+		change_log_count(segment);
+		segment_unlock(segment);
+	}
 	return r;
 }
 

@@ -179,3 +179,13 @@ struct part *segment_part_at(struct engine_segment *segment, uint64_t offset)
 	part_ref(part);
 	return part;
 }
+
+uint64_t segment_absent_bytes(const struct engine_segment *segment)
+{
+	uint64_t absent = 0;
+
+	for (size_t i = 0; segment->remote > 0 && i < segment->part_count; i++)
+		if (segment->parts[i]->location == ENGINE_ABSENT)
+			absent += segment->parts[i]->end - segment->parts[i]->start;
+	return absent;
+}

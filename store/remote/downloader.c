@@ -22,6 +22,7 @@
 #include "store/remote/private.h"
 
 enum {
+	IDLE_POLL_MS = 1000, /* a read that finds a bad table makes its part absent again */
 	RETRY_FIRST_MS = 1000,
 	RETRY_MAX_MS = 60 * 1000,
 	RETRY_DAMAGE_MAX_MS = 3600 * 1000, /* each attempt pays for the corrupt objects */
@@ -32,9 +33,9 @@ struct downloader {
 	struct store_cloud *cloud;
 	struct engine *engine;
 	struct engine_download how;
-	struct periodic *worker; /* NULL in downloader_run() */
-	_Atomic enum cloud_download state;
-	atomic_uint_least64_t pending, downloaded; /* bytes */
+	struct periodic *worker;           /* NULL in downloader_run() */
+	_Atomic enum cloud_download state; /* applies while the engine has a backlog */
+	atomic_uint_least64_t downloaded;  /* bytes */
 
 	/* The worker's. */
 	uint64_t pause_ms;
@@ -62,17 +63,6 @@ static struct engine_segment *segment_after(struct engine *e, const struct engin
 	return engine_segment_next(e, segment ? engine_segment_number(segment) : 0);
 }
 
-static uint64_t count_pending(struct downloader *downloader)
-{
-	struct engine_segment *segment = NULL;
-	uint64_t pending = 0;
-
-	while ((segment = segment_after(downloader->engine, segment)))
-		pending += engine_download_pending(segment, downloader->how.scope);
-	atomic_store(&downloader->pending, pending);
-	return pending;
-}
-
 static int download_segment(struct downloader *downloader, struct engine_segment *segment,
 			    struct reterr *err)
 {
@@ -81,7 +71,7 @@ static int download_segment(struct downloader *downloader, struct engine_segment
 	int r = 0;
 
 	while (r == 0 && left > 0) {
-		const uint64_t before = left, pending = atomic_load(&downloader->pending);
+		const uint64_t before = left;
 		uint64_t end;
 
 		r = engine_download_part(segment, &downloader->how, &end, err);
@@ -91,7 +81,6 @@ static int download_segment(struct downloader *downloader, struct engine_segment
 		cloud_download_release(downloader->cloud->blocks, &uuid, end);
 		const uint64_t added = before - left;
 		atomic_fetch_add(&downloader->downloaded, added);
-		atomic_store(&downloader->pending, pending > added ? pending - added : 0);
 		downloader->pause_ms = 0;
 		if (!downloader->worker)
 			progress_add(added);
@@ -114,13 +103,14 @@ static int download_all(struct downloader *downloader, struct reterr *err)
 			result = reterr_set(err, r, "%s", why.code ? why.text : strerror(-r));
 	}
 	cloud_download_set_running(downloader->cloud->blocks, false);
-	(void)count_pending(downloader);
 	return result;
 }
 
 static enum cloud_download state_after(int r)
 {
-	if (r == 0 || r == -ECANCELED || r == -EROFS)
+	if (r == 0)
+		return CLOUD_DOWNLOAD_RUNNING;
+	if (r == -ECANCELED || r == -EROFS)
 		return CLOUD_DOWNLOAD_IDLE;
 	return r == -ENOSPC ? CLOUD_DOWNLOAD_NO_ROOM : CLOUD_DOWNLOAD_RETRYING;
 }
@@ -130,12 +120,17 @@ static uint64_t run_pass(void *arg)
 	struct downloader *downloader = arg;
 	struct reterr err = {0};
 
-	const int r = count_pending(downloader) > 0 ? download_all(downloader, &err) : 0;
+	const bool idle = engine_download_backlog(downloader->engine) == 0;
+	const int r = idle ? 0 : download_all(downloader, &err);
 	atomic_store(&downloader->state, state_after(r));
 	if (state_after(r) == CLOUD_DOWNLOAD_RETRYING && r != downloader->logged)
 		log_warning("the download of data from the bucket has failed, and is retried: %s",
 			    err.text);
 	downloader->logged = r;
+	if (idle) {
+		downloader->pause_ms = 0;
+		return IDLE_POLL_MS;
+	}
 	downloader->pause_ms = backoff_next(downloader->pause_ms, RETRY_FIRST_MS,
 					    r == -EBADMSG ? RETRY_DAMAGE_MAX_MS : RETRY_MAX_MS);
 	return downloader->pause_ms;
@@ -152,6 +147,16 @@ static void downloader_init(struct downloader *downloader, struct store_cloud *c
 	downloader->how = (struct engine_download){.scope = scope, .from = &downloader->reader};
 }
 
+static uint64_t count_remote(struct engine *e)
+{
+	struct engine_segment *segment = NULL;
+	uint64_t bytes = 0;
+
+	while ((segment = segment_after(e, segment)))
+		bytes += engine_download_pending(segment, ENGINE_DOWNLOAD_ALL);
+	return bytes;
+}
+
 int downloader_run(struct store_cloud *cloud, struct reterr *err)
 {
 	enum { PASSES_MAX = 3 }; /* a pass may find a bad table, which makes its part absent */
@@ -159,8 +164,8 @@ int downloader_run(struct store_cloud *cloud, struct reterr *err)
 	int r = 0;
 
 	downloader_init(&downloader, cloud, ENGINE_DOWNLOAD_ALL);
-	progress_begin("fetching", count_pending(&downloader));
-	for (unsigned pass = 0; r == 0 && atomic_load(&downloader.pending) > 0; pass++)
+	progress_begin("fetching", count_remote(cloud->engine));
+	for (unsigned pass = 0; r == 0 && count_remote(cloud->engine) > 0; pass++)
 		r = pass < PASSES_MAX
 			    ? download_all(&downloader, err)
 			    : reterr_set(
@@ -192,8 +197,7 @@ int downloader_start(struct store_cloud *cloud, struct reterr *err)
 	if (!downloader)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	downloader_init(downloader, cloud, ENGINE_DOWNLOAD_SPARE);
-	if (count_pending(downloader) > 0)
-		atomic_store(&downloader->state, CLOUD_DOWNLOAD_RUNNING);
+	atomic_store(&downloader->state, CLOUD_DOWNLOAD_RUNNING);
 	const int r = periodic_start("downloader", run_pass, downloader, 0, &downloader->worker);
 	cloud->downloader = downloader;
 	return r < 0 ? reterr_set(err, r, "cannot start the download: %s", strerror(-r)) : 0;
@@ -203,8 +207,9 @@ void downloader_status(const struct downloader *downloader, struct cloud_status 
 {
 	if (!downloader)
 		return;
-	ret->download = atomic_load(&downloader->state);
-	ret->download_pending = atomic_load(&downloader->pending);
+	ret->download_pending = engine_download_backlog(downloader->engine);
+	ret->download = ret->download_pending > 0 ? atomic_load(&downloader->state)
+						  : CLOUD_DOWNLOAD_IDLE;
 	ret->downloaded = atomic_load(&downloader->downloaded);
 }
 

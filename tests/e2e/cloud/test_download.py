@@ -172,6 +172,27 @@ def test_disk_and_bucket_repair_each_other():
                 check_eq(read(mnt / "large"), data, "the file")
 
 
+def test_a_part_with_a_bad_table_is_pending_at_once():
+    with clouded() as first:
+        data = upload(first, MIB)
+        with cloned(first, "--take-over") as second:
+            with second.mount() as mnt:
+                wait_local(mnt)
+            part = parts(second)[0]
+            size = os.path.getsize(part)
+            flip(part.replace("/segments/", "/sealed/") + ".table", 200)
+            shutil.rmtree(second / "cloud_page_cache")
+            os.rename(first.cloud.dir, away := f"{first.base}/away")
+            with second.mount() as mnt:
+                pytest.raises(OSError, read, mnt / "large")
+                check_eq((cloud_of(mnt)["download_pending_bytes"], stats(mnt)["bytes_remote"]), (size, size), "pending and remote bytes")
+                check_in("\ndownload   ", protofs("status", mnt).out, "the status")
+                os.rename(away, first.cloud.dir)
+                wait_local(mnt)
+                check_eq((stats(mnt)["bytes_remote"], read(mnt / "large")), (0, data), "the remote bytes, and the file")
+                check("\ndownload   " not in protofs("status", mnt).out, "the status still shows a download")
+
+
 def test_a_returning_store_fetches_only_what_it_lacks():
     with clouded() as first:
         files = {"large": upload(first, MIB)}

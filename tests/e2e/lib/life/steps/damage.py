@@ -7,7 +7,7 @@ on stores with a history.
 import os
 from pathlib import Path
 
-from lib import check, check_in, flip, remove_tree, run, wait_for
+from lib import check, check_eq, check_in, flip, remove_tree, run, wait_for
 
 from ..advice import LOSSY, Operator
 from ..contents import Lost, read_or_none
@@ -19,12 +19,22 @@ from .moves import acquire, move
 STATES = "stopped crashed"
 
 
+def is_downloaded(world: World) -> bool:
+    if world.owner.status()["cloud"]["download_pending_bytes"] > 0:
+        return False
+    status = world.owner.status()
+    if status["cloud"]["download_pending_bytes"] > 0:  # a read has just found a bad table
+        return False
+    check_eq(status["bytes_remote"], 0, "the bytes that only the bucket has after the download")
+    return True
+
+
 def settle(world: World) -> None:
     """The bucket and the backup get everything, and so does the store, unless it evicts."""
     world.back_up()
     world.flush()
     if "evicting" not in world.traits:
-        wait_for(lambda: world.owner.status()["bytes_remote"] == 0, "the download")
+        wait_for(lambda: is_downloaded(world), "the download")
 
 
 def bring_down(world: World, state: str) -> None:
