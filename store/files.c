@@ -127,7 +127,7 @@ static const struct store_file files[] = {
 
 	{"scrub", STORE_FILE_DISPOSABLE, .check = check_scrub},
 	{"pins", STORE_FILE_DISPOSABLE, .check = check_pins},
-	{"cloud.unchecked", STORE_FILE_DISPOSABLE, .check = NULL},
+	{"cloud.checked", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.audit", STORE_FILE_DISPOSABLE, .check = check_audit},
 	{"bookmarks", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.sweep", STORE_FILE_DISPOSABLE, .check = NULL},

@@ -12,7 +12,7 @@
 
 #include "base/fd.h"
 #include "base/io.h"
-#include "cloud/attach/unchecked.h"
+#include "cloud/attach/checked.h"
 #include "cluster/transport/identity.h"
 #include "codec/text.h"
 #include "engine/age.h"
@@ -411,10 +411,11 @@ static enum witness_journal journal_state(const struct store *store)
 static int restore_losses(struct store *store, const char *path, struct reterr *err)
 {
 	const int r = cloud_witness_restore(store->engine, store->cloud, journal_state(store), err);
+	struct reterr why;
 
 	if (r == 0 && store->opened.role == STORE_OWNER && !store->in_fsck &&
-	    engine_check_writable(store->engine, NULL) == 0)
-		unchecked_set(path);
+	    engine_check_writable(store->engine, NULL) == 0 && checked_clear(path, &why) < 0)
+		engine_fence(store->engine, &why);
 	return r < 0 ? r : 0;
 }
 

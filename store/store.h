@@ -54,7 +54,11 @@ struct store {
 	struct store_cloud *cloud;       /* NULL: none is configured, or it was not opened */
 	struct properties *properties;   /* NULL until store_open_with_cloud */
 	bool ends_repair; /* set by fsck and by a release, which may write a store that is IN_REPAIR */
-	bool in_fsck; /* freezes the cache, since downloads could displace the last copy of a block */
+	/*
+	 * The session takes no writes of users, and may restore tails without a journal. Its cache is
+	 * frozen, since downloads could displace the last copy of a block.
+	 */
+	bool in_fsck;
 };
 
 #define STORE_MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)

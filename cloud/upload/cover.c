@@ -190,6 +190,43 @@ static int compare_segments(struct upload_io *io, const struct upload_plan *plan
 	return r;
 }
 
+/*
+ * A fork reuses the numbers of roots. A successor's copy of a root may have another time. A pruned root
+ * cannot be compared, so only an author is trusted to have had it.
+ */
+static bool has_root(struct segment_source *source, const struct source_root *there,
+		     enum upload_title title)
+{
+	struct source_root here;
+
+	if (source->ops->root_oldest && there->seq < source->ops->root_oldest(source))
+		return title == TITLE_AUTHOR;
+	if (source->ops->root_at(source, there->seq, &here, NULL) < 0)
+		return true; /* it is in a batch, or left to fsck */
+	return uuid_equal(&here.segment, &there->segment) && here.offset == there->offset &&
+	       (title == TITLE_SUCCESSOR || here.time_ns == there->time_ns);
+}
+
+/* Refuses a store whose roots do not continue THERE, the remote's newest. */
+static int compare_roots(struct segment_source *source, const struct source_root *there,
+			 enum upload_title title, struct reterr *err)
+{
+	struct source_root newest;
+
+	source->ops->root(source, &newest);
+	if (there->seq > newest.seq)
+		return reterr_set(err, -EROFS,
+				  "the bucket has root %" PRIu64 ", this store only %" PRIu64
+				  ": it is an older copy. Clone the bucket",
+				  there->seq, newest.seq);
+	if (there->seq == 0 || title == TITLE_ELECTED || has_root(source, there, title))
+		return 0;
+	return reterr_set(err, -EROFS,
+			  "the bucket's root %" PRIu64 " is not among this store's: %s", there->seq,
+			  title == TITLE_SUCCESSOR ? "the two have diverged. Clone the bucket"
+						   : older_copy);
+}
+
 /* Refuses a clone that inherited segments which the owner has since removed. */
 static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 		       struct upload_result *ret)
@@ -246,7 +283,6 @@ int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_tit
 		 struct upload_result *ret)
 {
 	const struct manifest_chain *chain = &plan->chain_read;
-	struct source_root root;
 
 	/* The audit fills the holes in what this store or its cluster has written. */
 	int r = find_coverage(io, plan, plan->audit.enabled && title != TITLE_SUCCESSOR, &ret->err);
@@ -256,12 +292,8 @@ int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_tit
 		io->buffer = malloc((size_t)io->block_size);
 	if (!io->buffer)
 		return -ENOMEM;
-	io->source->ops->root(io->source, &root);
-	if (chain->newest.root.seq > root.seq)
-		return reterr_set(&ret->err, -EROFS,
-				  "the bucket has root %" PRIu64 ", this store only %" PRIu64
-				  ": it is an older copy. Clone the bucket",
-				  chain->newest.root.seq, root.seq);
-	r = title == TITLE_SUCCESSOR ? refuse_gone(io, chain, ret) : 0;
+	r = compare_roots(io->source, &chain->newest.root, title, &ret->err);
+	if (r == 0 && title == TITLE_SUCCESSOR)
+		r = refuse_gone(io, chain, ret);
 	return r < 0 ? r : compare_segments(io, plan, title, ret);
 }

@@ -114,7 +114,7 @@ MUST_CHECK int upload_reconsider(struct upload_io *io, const struct upload_plan 
 enum upload_title {
 	TITLE_ELECTED,   /* its cluster wrote the chain, and has elected it */
 	TITLE_AUTHOR,    /* it wrote the listed segments, or has replicas of them */
-	TITLE_UNCHECKED, /* an author that may be a fork: see attach/unchecked.h */
+	TITLE_UNCHECKED, /* a standalone author that may be a fork: see attach/checked.h */
 	TITLE_SUCCESSOR, /* it takes over */
 };
 /* cover.c. Fills in plan->coverage. -EROFS the chain lists something that the store lacks. */

@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "cloud/attach/unchecked.h"
+#include "cloud/attach/checked.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/upload/attach.h"
 #include "cloud/upload/census_file.h"
@@ -132,7 +132,8 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 	const struct attach_decision first = attach_decide(&store, &bucket, intent);
 	if (first.verdict == VERDICT_CLAIM) {
 		enum upload_title title = title_of(plan, first.found);
-		if (title == TITLE_AUTHOR && io->directory && unchecked_is_set(io->directory))
+		if (title == TITLE_AUTHOR && !upload_is_member(plan) && io->directory &&
+		    !checked_is_set(io->directory))
 			title = TITLE_UNCHECKED;
 		r = upload_cover(io, plan, title, ret);
 		if (r != -EROFS)

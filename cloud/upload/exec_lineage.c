@@ -6,7 +6,7 @@
 
 #include "base/bookmark.h"
 #include "base/clock.h"
-#include "cloud/attach/unchecked.h"
+#include "cloud/attach/checked.h"
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/exec.h"
 
@@ -95,8 +95,8 @@ void upload_lineage_confirm(const struct upload_io *io, struct upload_plan *plan
 {
 	const struct manifest *draft = &plan->draft.manifest;
 
-	if (draft->is_claim && io->directory)
-		unchecked_clear(io->directory);
+	if (draft->is_claim && io->directory && !upload_is_member(plan))
+		checked_set(io->directory);
 	if (draft->lineage.count == 0 || (plan->lineage_saved && !draft->is_claim))
 		return;
 	plan->lineage = draft->lineage;

@@ -538,6 +538,10 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	int r = make_plan(u, options);
 	if (r == 0)
 		r = upload_load_journal(source, &u->plan, err);
+	if (r == -EBADMSG && err) {
+		const struct reterr damage = *err;
+		(void)reterr_set(err, r, "%.400s; run `protofs fsck --repair STORE`", damage.text);
+	}
 	if (r == 0) {
 		u->plan.mark = upload_draft_loaded_mark(&u->plan.draft);
 		upload_usage_load(u);

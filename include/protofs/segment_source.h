@@ -90,7 +90,7 @@ typedef int segment_source_change_fn(void *arg, uint32_t number, const struct uu
 struct segment_source_ops {
 	/* The newest root. Any later NEXT shows its dependencies as durable. */
 	void (*root)(struct segment_source *source, struct source_root *ret);
-	/* The root SEQ, for a cluster. -ENOENT the root log lacks it. */
+	/* The root SEQ. -ENOENT the root log lacks it. */
 	int (*root_at)(struct segment_source *source, uint64_t seq, struct source_root *ret,
 		       struct reterr *err);
 	/* The first root of the root log, for a cluster. */

@@ -20,7 +20,8 @@
 struct restoring {
 	struct engine *engine;
 	bool all;
-	bool compared; /* with the bucket */
+	bool compared;       /* with the bucket */
+	uint64_t bucket_seq; /* its newest root */
 };
 
 /* The engine reports a failure. Continue, so that every short segment is restored or marked. */
@@ -228,6 +229,7 @@ static int restore_manifest(struct restoring *restoring, const struct manifest_c
 	const enum lack lack = compare_segments(engine, chain);
 
 	restoring->compared = true;
+	restoring->bucket_seq = root->seq;
 	if (lack == LACKS_LATER_FILES)
 		refuse_outdated(engine);
 	if (lack != LACKS_GARBAGE)
@@ -254,6 +256,14 @@ static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, b
 		refuse_unchecked(engine, "is missing or damaged", r, &why);
 }
 
+static bool is_current(const struct restoring *restoring)
+{
+	uint64_t first, last;
+
+	engine_root_range(restoring->engine, &first, &last);
+	return restoring->compared && last >= restoring->bucket_seq;
+}
+
 int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
 			  enum witness_journal journal, struct reterr *err)
 {
@@ -276,8 +286,8 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
 	if (engine_segment_find(engine, &root.segment))
 		engine_history_expect(engine, root.seq);
 	if (r == -EBADMSG || engine_check_writable(engine, NULL) < 0)
-		return restoring.compared;
+		return is_current(&restoring);
 	if (r == 0 && restoring.all)
 		r = engine_tails_restored(engine, err);
-	return r < 0 ? r : restoring.compared;
+	return r < 0 ? r : is_current(&restoring);
 }

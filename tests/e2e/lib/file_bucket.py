@@ -6,7 +6,9 @@ import re
 import subprocess
 
 from cloud_lib import BLOCK, cloud_of, flush, set_root, settle, wal
-from lib import Store, append, check, check_eq, fail, frame, new_uuid, protofs, put, random_bytes, read, skip, wait_for, write
+from lib import Store, append, check, check_eq, fail, flip, frame, new_uuid, protofs, put, random_bytes, read, skip, wait_for, write
+
+JOURNAL_FAULTS = {"missing": os.unlink, "empty": lambda path: os.truncate(path, 0), "corrupt": lambda path: flip(path, 3)}
 
 
 class Cloud:
@@ -138,3 +140,10 @@ def small_filesystem(path, size):
         yield
     finally:
         subprocess.run(["umount", "-l", path], capture_output=True, check=False)
+
+
+@contextlib.contextmanager
+def hidden(path):
+    os.rename(path, f"{path}.hidden")
+    yield
+    os.rename(f"{path}.hidden", path)

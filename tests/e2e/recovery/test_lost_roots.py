@@ -5,12 +5,11 @@ import glob
 import json
 import os
 import shutil
-import signal
 
 import pytest
 
-from cloud_lib import faulty, flush, set_root, settle
-from file_bucket import cloned, clouded, put_json
+from cloud_lib import faulty, flush, set_root
+from file_bucket import JOURNAL_FAULTS, cloned, clouded, hidden, put_json
 from lib import Store, check, check_eq, check_in, flip, protofs, publish, read, refused, run, stats, wait_for, write
 
 
@@ -42,13 +41,6 @@ def unnoticed_loss(store):
     yield
     shutil.rmtree(store / "rootlog")
     os.rename(older, store / "rootlog")
-
-
-@contextlib.contextmanager
-def hidden(path):
-    os.rename(path, f"{path}.hidden")
-    yield
-    os.rename(f"{path}.hidden", path)
 
 
 @pytest.mark.short
@@ -312,9 +304,6 @@ def test_an_automatic_repair_gives_up_no_earlier_root():
         check(not glob.glob(store / "rootlog/0*"), "the mount has changed the root log")
 
 
-JOURNAL_FAULTS = {"missing": os.unlink, "empty": lambda path: os.truncate(path, 0), "corrupt": lambda path: flip(path, 3)}
-
-
 @pytest.mark.parametrize("fault", JOURNAL_FAULTS)
 @pytest.mark.parametrize("loss", ["directory", "unnoticed"])
 def test_the_journal_is_lost_too(loss, fault):
@@ -395,54 +384,10 @@ def test_a_backup_keeps_a_root_that_is_corrupt_in_its_store(seq, tmp_path):
             check_eq([root["seq"] for root in roots_of(restored)], [3, 2, 1], "the preserved roots")
 
 
-@pytest.mark.parametrize("fault", JOURNAL_FAULTS)
-@pytest.mark.parametrize("later", ["file", "atom"])
-def test_an_outdated_store_without_its_journal_stays_fenced(later, fault, tmp_path):
-    with clouded() as store:
-        add_roots(store, 1)
-        run(["cp", "-aT", store.dir, tmp_path])
-        with store.mount("stop_timeout=2m") as mnt:
-            if later == "file":
-                write(mnt / "later", b"a file")
-            else:
-                put_json(mnt, "later")
-                protofs("root", "rollback", mnt, "1")
-        run(["rm", "-r", *glob.glob(store / "*")])
-        run(["cp", "-aT", tmp_path, store.dir])
-        JOURNAL_FAULTS[fault](store / "journal")
-        manifests = store.cloud.manifests()
-        store.fsck("--repair", "--cloud", ok=(0, 1))
-        with store.mount() as mnt:
-            refused("flush", mnt)
-            check_in("older copy", stats(mnt)["read_only_reason"], "why it is read-only")
-        check_eq(store.cloud.manifests(), manifests, "the manifests")
-
-
-@pytest.mark.parametrize("snapshot", ["stopped", "running"])
-def test_an_outdated_store_with_changes_of_its_own_stays_fenced(snapshot, tmp_path):
-    def save(name, *options):
-        with store.mount(*options) as mnt:
-            write(mnt / name, b"a file", sync=True)
-
-    with clouded() as store:
-        save("common", "stop_timeout=2m")
-        if snapshot == "stopped":
-            run(["cp", "-aT", store.dir, tmp_path])
-        with store.mount("stop_timeout=2m") as mnt:
-            if snapshot == "running":
-                write(mnt / "common", b"in this session", sync=True)
-                settle(mnt)
-                os.kill(mnt.pid, signal.SIGSTOP)
-                run(["cp", "-aT", store.dir, tmp_path], ok=(0, 1))  # a call in progress may still remove a file
-                os.kill(mnt.pid, signal.SIGCONT)
-            write(mnt / "later", b"a file", sync=True)
-        run(["rm", "-r", *glob.glob(store / "*")])
-        run(["cp", "-aT", tmp_path, store.dir])
-        with hidden(store.cloud.dir):
-            save("forked")
-        flip(store / "journal", 3)
-        store.fsck("--repair", "--cloud", ok=(0, 1))
-        with store.mount() as mnt:
-            refused("flush", mnt, says=["older copy"])
-        with cloned(store) as clone, clone.mount() as mnt:
-            check_in("later", os.listdir(mnt), "the bucket's files")
+def test_a_copied_store_gets_its_roots_back_with_its_take_over():
+    with clouded() as store, Store(init=False) as copy:
+        roots = add_roots(store, 3)
+        run(["cp", "-aT", store.dir, copy.dir])
+        shutil.rmtree(copy / "rootlog")
+        copy.fsck("--repair", ok=3)
+        check_eq(add_roots(copy, 1, "take_over")[1:], roots, "the roots")

@@ -1,0 +1,147 @@
+"""A store that was rolled back or deposed never replaces the bucket's newer state, even if its upload journal is damaged."""
+import errno
+import glob
+import os
+import signal
+
+import pytest
+
+from cloud_lib import cloud_of, flush, set_root, settle
+from file_bucket import JOURNAL_FAULTS, cloned, clouded, hidden, make_dir, put_json
+from lib import check_eq, check_errno, check_in, flip, protofs, read, refused, run, stats, write
+
+
+def roll_back(store, snapshot):
+    """Keeps the directory itself, so the store does not count as a copy."""
+    run(["rm", "-r", *glob.glob(store / "*")])
+    run(["cp", "-aT", snapshot, store.dir])
+
+
+def save(store, name, *options):
+    with store.mount(*options) as mnt:
+        write(mnt / name, b"a file", sync=True)
+
+
+def outdate(store, later, snapshot):
+    """Gives the bucket a LATER "file", "atom" or "root" than STORE has. Returns an atom that both have."""
+    with store.mount("stop_timeout=2m") as mnt:
+        set_root(mnt, common := put_json(mnt, "common"))
+    run(["cp", "-aT", store.dir, snapshot])
+    with store.mount("stop_timeout=2m") as mnt:
+        if later == "file":
+            write(mnt / "later", b"a file")
+        else:
+            set_root(mnt, common)
+        if later == "atom":
+            put_json(mnt, "later")
+    roll_back(store, snapshot)
+    return common
+
+
+@pytest.mark.parametrize("fault", JOURNAL_FAULTS)
+@pytest.mark.parametrize("later", ["file", "atom"])
+def test_it_stays_fenced_without_its_journal(later, fault, tmp_path):
+    with clouded() as store:
+        outdate(store, later, tmp_path)
+        JOURNAL_FAULTS[fault](store / "journal")
+        manifests = store.cloud.manifests()
+        store.fsck("--repair", "--cloud", ok=(0, 1))
+        with store.mount() as mnt:
+            refused("flush", mnt)
+            check_in("older copy", stats(mnt)["read_only_reason"], "why it is read-only")
+        check_eq(store.cloud.manifests(), manifests, "the manifests")
+
+
+@pytest.mark.parametrize("fault", ["missing", "corrupt"])
+@pytest.mark.parametrize("pruned", [False, True], ids=["kept", "pruned"])
+@pytest.mark.parametrize("when", ["before_the_damage", "after_the_repair"])
+def test_roots_of_its_own_do_not_make_it_current(when, pruned, fault, tmp_path):
+    def fork():
+        for _ in range(2):
+            protofs("root", "set", store, atom)
+        if pruned:
+            protofs("prune", store, "--keep-roots", "1", "--yes")
+
+    with clouded() as store:
+        # A repair restores a later root, unless the store also lacks an atom.
+        atom = outdate(store, "root" if when == "before_the_damage" else "atom", tmp_path)
+        manifests = store.cloud.manifests()
+        if when == "before_the_damage":
+            fork()
+        JOURNAL_FAULTS[fault](store / "journal")
+        store.fsck("--repair")
+        if when == "after_the_repair":
+            fork()
+        with store.mount() as mnt:
+            refused("flush", mnt, says=["older copy"])
+        check_eq(store.cloud.manifests(), manifests, "the manifests")
+
+
+@pytest.mark.parametrize("pruned", [False, True], ids=["kept", "pruned"])
+def test_a_former_owner_does_not_replace_the_root_of_its_successor(pruned):
+    with clouded() as store:
+        with store.mount("stop_timeout=2m") as mnt:
+            ours, theirs = put_json(mnt, "ours"), put_json(mnt, "theirs")
+        with cloned(store) as successor, successor.mount("take_over,stop_timeout=2m") as mnt:
+            set_root(mnt, theirs)
+        for _ in range(2):
+            protofs("root", "set", store, ours)
+        if pruned:
+            protofs("prune", store, "--keep-roots", "1", "--yes")
+        manifests = store.cloud.manifests()
+        with store.mount("take_back") as mnt:
+            refused("flush", mnt, says=["the bucket's root 1 is not among this store's"])
+        check_eq(store.cloud.manifests(), manifests, "the manifests")
+
+
+@pytest.mark.parametrize("snapshot", ["stopped", "running"])
+def test_files_of_its_own_do_not_make_it_current(snapshot, tmp_path):
+    with clouded() as store:
+        save(store, "common", "stop_timeout=2m")
+        if snapshot == "stopped":
+            run(["cp", "-aT", store.dir, tmp_path])
+        with store.mount("stop_timeout=2m") as mnt:
+            if snapshot == "running":
+                write(mnt / "common", b"in this session", sync=True)
+                settle(mnt)
+                os.kill(mnt.pid, signal.SIGSTOP)
+                run(["cp", "-aT", store.dir, tmp_path], ok=(0, 1))  # a call in progress may still remove a file
+                os.kill(mnt.pid, signal.SIGCONT)
+            write(mnt / "later", b"a file", sync=True)
+        roll_back(store, tmp_path)
+        with hidden(store.cloud.dir):
+            save(store, "forked")
+        flip(store / "journal", 3)
+        store.fsck("--repair", "--cloud", ok=(0, 1))
+        with store.mount() as mnt:
+            refused("flush", mnt, says=["older copy"])
+        with cloned(store) as clone, clone.mount() as mnt:
+            check_in("later", os.listdir(mnt), "the bucket's files")
+
+
+def test_a_current_store_continues_after_the_advised_repair():
+    with clouded() as store:
+        with store.mount("stop_timeout=2m") as mnt:
+            set_root(mnt, atom := put_json(mnt, 1))
+        set_root(store, atom)
+        flip(store / "journal", 3)
+        refused("mount", store, make_dir(store, "refused"), says=["journal: damage", "fsck --repair"])
+        store.fsck("--repair")
+        with store.mount() as mnt:
+            flush(mnt)
+            check_eq(cloud_of(mnt)["root_seq"], 2, "the uploaded root")
+
+
+def test_no_write_is_accepted_while_the_last_check_seems_current():
+    with clouded() as store:
+        save(store, "common", "stop_timeout=2m")
+        os.unlink(mark := store / "cloud.checked")
+        os.mkdir(mark)  # even root cannot unlink it
+        with hidden(store.cloud.dir), store.mount() as mnt:
+            check_errno(errno.EROFS, "a write", write, mnt / "forked", b"a file")
+            check_in("cloud.checked: Is a directory", protofs("status", mnt).out, "the status")
+            check_eq(read(mnt / "common"), b"a file", "an older file")
+        os.rmdir(mark)
+        with store.mount() as mnt:
+            write(mnt / "later", b"a file")
+            flush(mnt)
