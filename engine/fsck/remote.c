@@ -234,7 +234,8 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 	uint64_t remote = 0, verified = 0;
 
 	segment->length = record->length;
-	int r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check);
+	int r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check,
+				    NULL);
 	f->result.segments_undecided += segment->undecided;
 	if (r == 0 && check.wanted && !segment->undecided)
 		r = fill_ranges(&check);

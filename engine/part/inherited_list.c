@@ -29,8 +29,16 @@ static int measure(struct disk *disk, const struct uuid *segment, const struct p
 	return r == 0 && size != *ret ? -EBADMSG : r;
 }
 
+static void describe_damage(const struct uuid *segment, uint64_t start, struct reterr *ret)
+{
+	char path[DISK_PATH_MAX];
+
+	part_path(PART_TABLE, segment, start, path);
+	(void)reterr_set(ret, -EBADMSG, "%s is unreadable, or does not match its part", path);
+}
+
 int inherited_list_walk(struct disk *disk, const struct uuid *segment, uint64_t length,
-			inherited_range_fn *fn, void *arg)
+			inherited_range_fn *fn, void *arg, struct reterr *ret_damage)
 {
 	CLEANUP(part_list_done) struct part_list list = {0};
 	uint64_t at = 0;
@@ -43,6 +51,8 @@ int inherited_list_walk(struct disk *disk, const struct uuid *segment, uint64_t 
 		const int measured = measure(disk, segment, found, &size);
 		if (measured == -ENOMEM || measured == -EMFILE || measured == -ENFILE)
 			return measured;
+		if (measured < 0 && found->data && found->table)
+			describe_damage(segment, found->start, ret_damage);
 		if (measured < 0 || found->start < at || size == 0 || size > length - found->start)
 			continue;
 		if (found->start > at)

@@ -58,12 +58,26 @@ static int push_range(void *arg, enum engine_location location, uint64_t start, 
 	return r;
 }
 
+static void report_bad_part(struct engine_segment *segment, const struct reterr *why)
+{
+	struct reterr event;
+
+	(void)reterr_set(&event, -EBADMSG,
+			 "%.350s. The part is read from the bucket again. Check the disk",
+			 why->text);
+	engine_report(segment_engine(segment), &event);
+}
+
 int inherited_parts_load(struct engine_segment *segment)
 {
+	struct reterr damage = {0};
+
 	invariant(segment->part_count == 1);
 	part_unref(segment->parts[--segment->part_count]);
 	const int r = inherited_list_walk(segment_engine(segment)->disk, &segment->uuid,
-					  segment->length, push_range, segment);
+					  segment->length, push_range, segment, &damage);
+	if (damage.code)
+		report_bad_part(segment, &damage);
 	segment_lock(segment);
 	recount(segment);
 	segment_unlock(segment);
@@ -112,7 +126,6 @@ int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 			   const struct reterr *why)
 {
 	struct part *bad = *part, *absent = NULL;
-	struct reterr event;
 
 	segment_lock(segment);
 	const int r = new_part(segment, ENGINE_ABSENT, bad->start, bad->end, &absent);
@@ -130,10 +143,7 @@ int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 	if (replaced) {
 		part_files_removed(segment_engine(segment), bad);
 		part_unref(bad);
-		(void)reterr_set(&event, -EBADMSG,
-				 "%.350s. The part is read from the bucket again. Check the disk",
-				 why->text);
-		engine_report(segment_engine(segment), &event);
+		report_bad_part(segment, why);
 	}
 	part_unref(bad);
 	*part = absent;

@@ -172,7 +172,8 @@ def test_disk_and_bucket_repair_each_other():
                 check_eq(read(mnt / "large"), data, "the file")
 
 
-def test_a_part_with_a_bad_table_is_pending_at_once():
+@pytest.mark.parametrize("offset", [40, 200], ids=["header", "checksums"])
+def test_a_part_with_a_bad_table_is_reported_and_pending_at_once(offset):
     with clouded() as first:
         data = upload(first, MIB)
         with cloned(first, "--take-over") as second:
@@ -180,7 +181,7 @@ def test_a_part_with_a_bad_table_is_pending_at_once():
                 wait_local(mnt)
             part = parts(second)[0]
             size = os.path.getsize(part)
-            flip(part.replace("/segments/", "/sealed/") + ".table", 200)
+            flip(part.replace("/segments/", "/sealed/") + ".table", offset)
             shutil.rmtree(second / "cloud_page_cache")
             os.rename(first.cloud.dir, away := f"{first.base}/away")
             with second.mount() as mnt:
@@ -191,6 +192,7 @@ def test_a_part_with_a_bad_table_is_pending_at_once():
                 wait_local(mnt)
                 check_eq((stats(mnt)["bytes_remote"], read(mnt / "large")), (0, data), "the remote bytes, and the file")
                 check("\ndownload   " not in protofs("status", mnt).out, "the status still shows a download")
+                check_eq(mnt.output().count("Check the disk"), 1, "the reports of the table")
 
 
 def test_a_returning_store_fetches_only_what_it_lacks():
