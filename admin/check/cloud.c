@@ -103,7 +103,8 @@ static void print_result(const struct cloud_fsck *fsck, const struct cloud_check
 			text_size(result->behind, bytes), result->segments_behind,
 			result->fenced
 				? "this store has stopped uploading: another store owns the bucket"
-				: "a mount uploads them");
+			: fsck->outdated ? "this store cannot upload them"
+					 : "a mount uploads them");
 	if (result->gone)
 		(void)printf("cloud: %s are neither in the bucket nor on this disk\n",
 			     text_size(result->gone, bytes));
@@ -290,6 +291,7 @@ static int check_store(struct cloud_fsck *fsck, struct store *store,
 		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
 	struct opened in = {.store = store};
+	struct reterr why = {0};
 
 	fsck->format = &settings->format;
 	engine_stats(store->engine, &in.stats);
@@ -299,6 +301,10 @@ static int check_store(struct cloud_fsck *fsck, struct store *store,
 		r = check_history(fsck, store, settings, err);
 	if (r == 0)
 		r = repair_chain(fsck, &in, err);
+	fsck->outdated = r == 0 && !fsck->gone &&
+			 store_attach_is_outdated(store, fsck->store, settings, &why);
+	if (fsck->outdated)
+		log_warning("'%s' will be mounted read-only: %s", fsck->store, why.text);
 	return r < 0 ? r
 		     : check(fsck, &in.source.source, in.remote, in.stats.block_size, &in.stats,
 			     ret_left, err);

@@ -34,6 +34,7 @@ struct cloud_fsck {
 	uint64_t bytes_gone;   /* neither remote nor local */
 	uint64_t renewed;      /* manifest chains that were repaired */
 	bool flushed;          /* the repair has uploaded everything */
+	bool outdated;         /* a mount of the store would be fenced */
 	bool in_cloud;         /* the store may have uploaded; used without a journal */
 	bool clone;            /* a clone that has not taken over */
 };

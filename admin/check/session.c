@@ -296,7 +296,7 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 
 	if (session->copies.description.lost_journal)
 		log_warning(
-			"'%s': its journal is missing, so this check may overlook lost writes. `protofs fsck --cloud --repair` fetches them from the bucket",
+			"'%s': its journal is missing, so lost writes are found and restored only if fsck has both --cloud and --repair",
 			session->options->store);
 	options.allow_data_loss = session->options->allowed & FSCK_LOSS_LOCAL;
 	return run(session, &options, result, err);

@@ -121,6 +121,8 @@ struct attach_decision attach_decide(const struct attach_store *store,
  * repair may continue from there.
  */
 bool attach_may_roll_forward(const struct attach_store *store, const struct manifest *newest);
+/* Pure. Whether NEWEST names STORE as its writer or an earlier one, which needs no journal. */
+bool attach_has_written(const struct attach_store *store, const struct manifest *newest);
 
 /*
  * Returns 0 if the verdict is CREATE, CLONE, FOLLOW or CLAIM. Otherwise ERR says why not, and what to

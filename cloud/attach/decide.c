@@ -61,6 +61,15 @@ bool attach_may_roll_forward(const struct attach_store *store, const struct mani
 	       lineage_includes(&store->lineage, &found, 0);
 }
 
+bool attach_has_written(const struct attach_store *store, const struct manifest *newest)
+{
+	const struct lineage found = timeline_lineage(newest);
+	struct lineage own = {0};
+
+	lineage_advance(&own, &store->uuid, 0);
+	return lineage_is_related(&own, &found);
+}
+
 static bool is_same_cluster(const struct attach_store *store, const struct manifest *newest)
 {
 	return !uuid_is_zero(&store->cluster) && uuid_equal(&store->cluster, &newest->cluster);

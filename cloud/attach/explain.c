@@ -107,7 +107,7 @@ static int explain_other_owner(const struct attach_store *store, const struct ma
 			"is no longer in use, mount the leader once with take_back, or move all "
 			"stores away and follow the advice of `protofs cluster start`",
 			uuid, newest->host, newest->n);
-	if (store->role == ATTACH_NEW_STORE)
+	if (store->role == ATTACH_NEW_STORE && !attach_has_written(store, newest))
 		return reterr_set(
 			err, -EROFS,
 			"this bucket belongs to another store, %s on host %s. None of this store's "

@@ -25,6 +25,7 @@ struct upload_candidate {
 	enum attach_intent intent;
 	bool claim;         /* if it may write, fence the present writer now */
 	bool needs_history; /* an empty bucket does not qualify it */
+	bool checked;       /* it has the mark of cloud/attach/checked.h */
 };
 
 /*

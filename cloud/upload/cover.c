@@ -6,8 +6,8 @@
 #include "cloud/upload/exec.h"
 
 static const char older_copy[] =
-	"this directory is an older copy of the store. Clone the bucket, but keep this directory: "
-	"if its journal was lost or corrupt, it may have the newer changes, and `protofs backup` saves them";
+	"this directory is an older copy of the store, or its journal was damaged. Clone the bucket, "
+	"but keep this directory: it may have changes that were never uploaded";
 
 static int refuse(struct upload_result *ret, const char *format, const struct uuid *segment,
 		  uint64_t there, uint64_t here)
@@ -190,27 +190,33 @@ static int compare_segments(struct upload_io *io, const struct upload_plan *plan
 	return r;
 }
 
-/*
- * A fork reuses the numbers of roots. A successor's copy of a root may have another time. A pruned root
- * cannot be compared, so only an author is trusted to have had it.
- */
-static bool has_root(struct segment_source *source, const struct source_root *there,
+/* A fork reuses the numbers of roots. A successor's copy of a root may have another time. */
+static bool is_same_root(const struct source_root *a, const struct source_root *b,
+			 enum upload_title title)
+{
+	return a->seq == b->seq && uuid_equal(&a->segment, &b->segment) && a->offset == b->offset &&
+	       (title == TITLE_SUCCESSOR || a->time_ns == b->time_ns);
+}
+
+/* Whether the store has the remote's newest root, or had it before a prune. */
+static bool has_root(struct segment_source *source, const struct upload_plan *plan,
 		     enum upload_title title)
 {
+	const struct source_root *there = &plan->chain_read.newest.root;
 	struct source_root here;
 
 	if (source->ops->root_oldest && there->seq < source->ops->root_oldest(source))
-		return title == TITLE_AUTHOR;
+		return title == TITLE_AUTHOR || is_same_root(&plan->remembered_root, there, title);
 	if (source->ops->root_at(source, there->seq, &here, NULL) < 0)
 		return true; /* it is in a batch, or left to fsck */
-	return uuid_equal(&here.segment, &there->segment) && here.offset == there->offset &&
-	       (title == TITLE_SUCCESSOR || here.time_ns == there->time_ns);
+	return is_same_root(&here, there, title);
 }
 
-/* Refuses a store whose roots do not continue THERE, the remote's newest. */
-static int compare_roots(struct segment_source *source, const struct source_root *there,
+/* Refuses a store whose roots do not continue the remote's. */
+static int compare_roots(struct segment_source *source, const struct upload_plan *plan,
 			 enum upload_title title, struct reterr *err)
 {
+	const struct source_root *there = &plan->chain_read.newest.root;
 	struct source_root newest;
 
 	source->ops->root(source, &newest);
@@ -219,7 +225,7 @@ static int compare_roots(struct segment_source *source, const struct source_root
 				  "the bucket has root %" PRIu64 ", this store only %" PRIu64
 				  ": it is an older copy. Clone the bucket",
 				  there->seq, newest.seq);
-	if (there->seq == 0 || title == TITLE_ELECTED || has_root(source, there, title))
+	if (there->seq == 0 || title == TITLE_ELECTED || has_root(source, plan, title))
 		return 0;
 	return reterr_set(err, -EROFS,
 			  "the bucket's root %" PRIu64 " is not among this store's: %s", there->seq,
@@ -227,16 +233,24 @@ static int compare_roots(struct segment_source *source, const struct source_root
 						   : older_copy);
 }
 
-/* Refuses a clone that inherited segments which the owner has since removed. */
+/*
+ * Refuses a store that would bring back a segment which the remote's writer has removed. An author's
+ * repair may have found garbage of the tree or an old root batch again, which is merely collected twice.
+ */
 static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
-		       struct upload_result *ret)
+		       enum upload_title title, struct upload_result *ret)
 {
 	struct source_segment here;
 	for (size_t i = 0; i < chain->gone; i++) {
 		const struct uuid *uuid = &chain->segments[chain->count + i].segment.uuid;
-		if (io->source->ops->find(io->source, uuid, &here))
+		if (!io->source->ops->find(io->source, uuid, &here))
+			continue;
+		if (title == TITLE_SUCCESSOR)
 			return refuse(ret, "another owner has removed it. Clone the bucket", uuid,
 				      0, here.durable);
+		if (here.class < SOURCE_CLASS_TREE_LOG && !uuid_is_ordered(uuid) &&
+		    !uuid_is_root_batch(uuid))
+			return refuse(ret, older_copy, uuid, 0, here.durable);
 	}
 	return 0;
 }
@@ -292,8 +306,8 @@ int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_tit
 		io->buffer = malloc((size_t)io->block_size);
 	if (!io->buffer)
 		return -ENOMEM;
-	r = compare_roots(io->source, &chain->newest.root, title, &ret->err);
-	if (r == 0 && title == TITLE_SUCCESSOR)
-		r = refuse_gone(io, chain, ret);
+	r = compare_roots(io->source, plan, title, &ret->err);
+	if (r == 0 && !upload_is_member(plan))
+		r = refuse_gone(io, chain, title, ret);
 	return r < 0 ? r : compare_segments(io, plan, title, ret);
 }

@@ -109,9 +109,12 @@ static int read_chain(struct upload_io *io, struct upload_plan *plan, struct ret
 		       : -EBADMSG;
 }
 
-/* Reads the remote's state into plan->chain_read, and decides by comparing the store with it. */
+/*
+ * Reads the remote's state into plan->chain_read, and decides by comparing the store with it. CHECKED is
+ * the mark of attach/checked.h.
+ */
 static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool may_refill,
-			  struct upload_result *ret)
+			  bool checked, struct upload_result *ret)
 {
 	const enum attach_intent intent = plan->take_over ? ATTACH_TAKE_OVER : ATTACH_WRITE;
 	struct manifest_chain *chain = &plan->chain_read;
@@ -132,8 +135,7 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 	const struct attach_decision first = attach_decide(&store, &bucket, intent);
 	if (first.verdict == VERDICT_CLAIM) {
 		enum upload_title title = title_of(plan, first.found);
-		if (title == TITLE_AUTHOR && !upload_is_member(plan) && io->directory &&
-		    !checked_is_set(io->directory))
+		if (title == TITLE_AUTHOR && !upload_is_member(plan) && !checked)
 			title = TITLE_UNCHECKED;
 		r = upload_cover(io, plan, title, ret);
 		if (r != -EROFS)
@@ -162,7 +164,9 @@ static void plan_sweep(const struct upload_io *io, struct upload_plan *plan,
 void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
 		    struct upload_result *ret)
 {
-	ret->r = judge_contents(io, plan, step->may_refill, ret);
+	const bool checked = !io->directory || checked_is_set(io->directory);
+
+	ret->r = judge_contents(io, plan, step->may_refill, checked, ret);
 	if (ret->r < 0 || ret->empty)
 		return;
 	ret->r = carried_put_all(io->store, &plan->chain_read.newest, &ret->err);
@@ -216,7 +220,7 @@ int upload_check_candidate(struct segment_source *source, struct block_store *re
 	if (r == 0)
 		r = upload_replay_journal(source, &plan, &result.err);
 	if (r == 0) /* an empty remote has nothing to lose */
-		r = judge_contents(&io, &plan, true, &result);
+		r = judge_contents(&io, &plan, true, candidate->checked, &result);
 	if (r == 0 && result.empty && candidate->needs_history)
 		return reterr_set(
 			err, -ENOENT,

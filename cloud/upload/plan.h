@@ -83,6 +83,7 @@ struct upload_plan {
 	struct upload_table table;
 	/* The journal's old table, kept until RECOVER has read the remote. */
 	struct upload_table remembered;
+	struct source_root remembered_root; /* the last that the loaded journal confirms */
 	struct upload_chain chain;
 	struct upload_lost_ranges lost;
 	uint64_t since_run; /* segments listed since the newest run */

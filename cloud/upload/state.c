@@ -136,6 +136,7 @@ int upload_state_loaded(struct upload_plan *plan, struct reterr *err)
 	if (journal->fence_noted)
 		upload_set_fenced(&plan->backoff, &(struct upload_result){.err = journal->fence});
 	journal->newcomer = journal->bytes == 0 && !gap;
+	plan->remembered_root = plan->chain.root;
 	/*
 	 * RECOVER is needed if the journal is empty or stale, or a take-over was interrupted. A
 	 * store that takes back, or a cluster member, may also have missed another owner's

@@ -9,6 +9,7 @@
 
 #include "base/bucket_url.h"
 #include "base/utc.h"
+#include "cloud/attach/checked.h"
 #include "cloud/backend/probe.h"
 #include "cloud/upload/attach.h"
 #include "engine/meta/journal.h"
@@ -201,14 +202,15 @@ struct probe {
 	const struct settings *settings;
 	enum store_attach_purpose purpose;
 	bool read_only;
+	bool take_back;
 };
 
 /* Returns as attach_explain(). -ECANCELED there is no decision, and the mount will say why. */
 static int run_probe(const struct probe *probe, struct attach_store *store,
-		     struct attach_decision *ret, struct reterr *ret_denial, struct reterr *err)
+		     struct attach_bucket *bucket, struct attach_decision *ret,
+		     struct reterr *ret_denial, struct reterr *err)
 {
 	struct cloud_position cloned;
-	struct attach_bucket bucket;
 
 	if (describe(probe->path, store) < 0)
 		return -ECANCELED;
@@ -217,15 +219,15 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 		store->seen = cloned.n;
 	const bool uploads = !probe->read_only &&
 			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
-	if (survey(probe->settings, store, false, &bucket, uploads ? ret_denial : NULL) < 0 &&
+	if (survey(probe->settings, store, false, bucket, uploads ? ret_denial : NULL) < 0 &&
 	    probe->purpose != STORE_ATTACH_INIT)
 		return -ECANCELED;
-	*ret = attach_decide(store, &bucket, ATTACH_WRITE);
+	*ret = attach_decide(store, bucket, ATTACH_WRITE);
 	/* Until its uploader has begun, a store that took over has only the clone's position. */
 	if (ret->found == CASE_FOREIGN && position_load(probe->path, &store->position, NULL) == 0 &&
-	    store->position.n > 0 && survey(probe->settings, store, false, &bucket, NULL) == 0)
-		*ret = attach_decide(store, &bucket, ATTACH_WRITE);
-	return attach_explain(store, &bucket, *ret, err);
+	    store->position.n > 0 && survey(probe->settings, store, false, bucket, NULL) == 0)
+		*ret = attach_decide(store, bucket, ATTACH_WRITE);
+	return attach_explain(store, bucket, *ret, err);
 }
 
 static void warn_of_bucket(const struct settings *settings, const char *what, const char *why)
@@ -244,9 +246,10 @@ static int warn(void *arg, struct reterr *err)
 	const char *url = probe->settings->cloud;
 	struct attach_decision decision = {0};
 	struct attach_store store;
+	struct attach_bucket bucket;
 	struct reterr denial = {0};
 
-	const int r = run_probe(probe, &store, &decision, &denial, err);
+	const int r = run_probe(probe, &store, &bucket, &decision, &denial, err);
 	if (denial.code)
 		warn_of_bucket(probe->settings, "cannot write to the bucket", denial.text);
 	if (r == 0 && probe->purpose == STORE_ATTACH_INIT && decision.verdict == VERDICT_CREATE)
@@ -286,20 +289,29 @@ void store_attach_warn(const char *path, const struct settings *settings,
 
 static int is_deposed(void *arg, struct reterr *err)
 {
+	const struct probe *probe = arg;
 	struct attach_decision decision = {0};
 	struct attach_store store;
+	struct attach_bucket bucket;
 
-	return run_probe(arg, &store, &decision, NULL, err) < 0 &&
-	       decision.verdict == VERDICT_DEPOSED;
+	if (run_probe(probe, &store, &bucket, &decision, NULL, err) == -ECANCELED)
+		return 0;
+	if (decision.found != CASE_OURS && decision.found != CASE_FOREIGN)
+		return decision.verdict == VERDICT_DEPOSED;
+	return probe->take_back && store.position.n == 0 &&
+	       attach_has_written(&store, &bucket.newest);
 }
 
-bool store_attach_is_deposed(const char *path, const struct settings *settings, bool patient)
+bool store_attach_is_deposed(const char *path, const struct settings *settings, bool take_back)
 {
-	struct probe probe = {.path = path, .settings = settings, .purpose = STORE_ATTACH_MOUNT};
+	struct probe probe = {.path = path,
+			      .settings = settings,
+			      .purpose = STORE_ATTACH_MOUNT,
+			      .take_back = take_back};
 	struct reterr err = {0};
 
 	return !settings->format.unusable.code &&
-	       child_call(is_deposed, &probe, patient ? 0 : TIMEOUT_S, &err) > 0;
+	       child_call(is_deposed, &probe, take_back ? 0 : TIMEOUT_S, &err) > 0;
 }
 
 static int describe_claimant(const struct store *store, const char *path, struct attach_store *ret,
@@ -405,6 +417,28 @@ int store_attach_check(const struct store *store, const struct store_attach_cand
 		.intent = candidate->intent,
 		.claim = candidate->claim,
 		.needs_history = candidate->needs_history,
+		.checked = candidate->checked,
 	};
 	return upload_check_candidate(&segments.source, remote, &whole, err);
+}
+
+bool store_attach_is_outdated(const struct store *store, const char *path,
+			      const struct settings *settings, struct reterr *why)
+{
+	const struct store_attach_candidate candidate = {.intent = ATTACH_WRITE,
+							 .checked = checked_is_set(path)};
+	struct store_description description;
+	struct attach_bucket bucket;
+	struct attach_store self;
+
+	if (describe_open(store, &self, &description, NULL) < 0 || description.role != STORE_OWNER)
+		return false;
+	/* Only a writable open has restored the tails and roots that a mount would. */
+	if (self.position.n == 0)
+		return engine_check_writable(store->engine, NULL) == 0 &&
+		       store_attach_check(store, &candidate, why) == -EROFS;
+	store_attach_survey(settings, &self, &bucket);
+	const struct attach_decision decision = attach_decide(&self, &bucket, ATTACH_WRITE);
+	return decision.verdict == VERDICT_DEPOSED &&
+	       attach_explain(&self, &bucket, decision, why) < 0;
 }

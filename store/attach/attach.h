@@ -45,10 +45,13 @@ void store_attach_warn(const char *path, const struct settings *settings,
 		       enum store_attach_purpose purpose, bool read_only);
 
 /*
- * Whether the verdict for that store is DEPOSED. Unless PATIENT, it is bounded in the same way. False
- * without an answer: the uploader then finds out, and fences the store.
+ * Whether the verdict for that store is DEPOSED. It is bounded in the same way, and false without an
+ * answer: the uploader then finds out, and fences the store.
+ *
+ * TAKE_BACK waits for the answer. It also counts a writer of the bucket that has lost its position, since
+ * acquire_replace() then decides by the store's contents.
  */
-bool store_attach_is_deposed(const char *path, const struct settings *settings, bool patient);
+bool store_attach_is_deposed(const char *path, const struct settings *settings, bool take_back);
 
 /*
  * Decides for ATTACH_CLAIM, after store_disk() of PATH. CLAIM_FROM is as in struct attach_store. Returns
@@ -72,6 +75,7 @@ struct store_attach_candidate {
 	uint64_t term;       /* in which it would lead */
 	bool claim;          /* if it may write, fence the present writer now */
 	bool needs_history;  /* an empty bucket does not qualify it */
+	bool checked;        /* it has the mark of cloud/attach/checked.h */
 };
 
 /*
@@ -82,5 +86,8 @@ struct store_attach_candidate {
 MUST_CHECK int store_attach_check(const struct store *store,
 				  const struct store_attach_candidate *candidate,
 				  struct reterr *err);
+/* Whether the next mount of such a store at PATH would be fenced, as WHY explains. False if that is unknown. */
+bool store_attach_is_outdated(const struct store *store, const char *path,
+			      const struct settings *settings, struct reterr *why);
 
 #endif

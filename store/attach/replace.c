@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/io.h"
+#include "cloud/attach/checked.h"
 #include "engine/engine.h"
 #include "process/log.h"
 #include "store/attach/acquire.h"
@@ -14,16 +15,18 @@
 #include "store/config/settings.h"
 #include "store/store.h"
 
-/* -EROFS the bucket has something that the store at PATH lacks. */
-static int check_covers(const char *path, const struct settings *settings, struct reterr *err)
+/* -EROFS the bucket has something that the store lacks. A take-back excuses no difference. */
+static int check_covers(const struct acquire *how, struct reterr *err)
 {
-	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
+	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER,
+							 .checked = !how->take_back &&
+								    checked_is_set(how->path)};
 	struct store store;
 
-	int r = store_disk(path, 0, err, &store);
+	int r = store_disk(how->path, 0, err, &store);
 	if (r < 0)
 		return r;
-	r = store_open_with_cloud(&store, path, settings, STORE_CLOUD_LOOK,
+	r = store_open_with_cloud(&store, how->path, how->settings, STORE_CLOUD_LOOK,
 				  &(struct engine_options){.read_only = true}, err);
 	if (r == 0)
 		r = store_attach_check(&store, &candidate, err);
@@ -73,7 +76,7 @@ static void advise(enum acquire_cause cause, const char *url, const char *aside)
 	switch (cause) {
 	case ACQUIRE_DEPOSED:
 		log_warning(
-			"another machine has taken over '%s'. Changes that this one never uploaded are "
+			"another machine has taken over '%s', or this store cannot continue it. Changes that were never uploaded are "
 			"only in '%s': mount that with -o ro to copy them out, then delete it",
 			url, aside);
 		break;
@@ -122,7 +125,7 @@ int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct 
 	char aside[PATH_MAX];
 
 	const bool may_stay = how->take_back || cause == ACQUIRE_OUTDATED;
-	int r = may_stay ? check_covers(how->path, how->settings, err) : -EROFS;
+	int r = may_stay ? check_covers(how, err) : -EROFS;
 	if (r != -EROFS)
 		return r;
 	name_aside(how->path, aside);

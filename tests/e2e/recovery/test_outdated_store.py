@@ -119,6 +119,68 @@ def test_files_of_its_own_do_not_make_it_current(snapshot, tmp_path):
             check_in("later", os.listdir(mnt), "the bucket's files")
 
 
+@pytest.mark.parametrize("how", ["take_back", "missing", "corrupt"])
+def test_it_brings_no_collected_atom_back(how, tmp_path):
+    with clouded() as store:
+        for value in "collected", "kept":
+            with store.mount("stop_timeout=2m") as mnt:
+                set_root(mnt, put_json(mnt, value))
+        run(["cp", "-aT", store.dir, tmp_path])
+        with store.mount("stop_timeout=2m") as mnt:
+            protofs("prune", mnt, "--keep-roots", "1", "--yes")
+            protofs("gc", mnt, "--atoms", "--force")
+        roll_back(store, tmp_path)
+        manifests = store.cloud.manifests()
+        if how in JOURNAL_FAULTS:
+            JOURNAL_FAULTS[how](store / "journal")
+        check_in("will be mounted read-only", store.fsck("--repair", "--cloud").err, "the warning")
+        with store.mount("rw" if how in JOURNAL_FAULTS else how) as mnt:
+            refused("flush", mnt, says=["has 0 bytes in the bucket", "older copy"])
+        check_eq(store.cloud.manifests(), manifests, "the manifests")
+
+
+@pytest.mark.parametrize("fault", ["missing", "corrupt"])
+@pytest.mark.parametrize("past", ["current", "rolled_back", "deposed", "ahead"])
+def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
+    with clouded() as store:
+        save(store, "common", "stop_timeout=2m")
+        if past == "rolled_back":
+            outdate(store, "file", tmp_path)
+        elif past == "deposed":
+            with cloned(store) as successor:
+                save(successor, "later", "take_over,stop_timeout=2m")
+        elif past == "ahead":
+            with hidden(store.cloud.dir):
+                save(store, "not_uploaded")
+        JOURNAL_FAULTS[fault](store / "journal")
+        repair = store.fsck("--repair", "--cloud")
+        check_eq("older copy" in repair.err or "take_back" in repair.err, past != "current", f"whether it warns in {repair.err}")
+        assert "a mount uploads them" not in repair.out
+        protofs("mount", store.cloud.url, mnt := make_dir(store, "back"), "--take-back", "--store", store)
+        try:
+            write(f"{mnt}/new", b"a file")
+            protofs("flush", mnt)
+            check_in("later" if past in ("rolled_back", "deposed") else "common", os.listdir(mnt), "the files")
+        finally:
+            protofs("umount", mnt)
+        aside = glob.glob(f"{store.dir}.deposed-*")
+        check_eq(len(aside), int(past != "current"), "the stores that were set aside")
+        if past == "ahead":
+            protofs("export", aside[0], "--to", tmp_path / "out")
+            check_eq(read(tmp_path / "out/not_uploaded"), b"a file", "the change")
+
+
+def test_the_journal_vouches_for_a_pruned_root():
+    with clouded() as store:
+        with store.mount("stop_timeout=2m") as mnt:
+            set_root(mnt, atom := put_json(mnt, 1))
+        set_root(store, atom)
+        protofs("prune", store, "--keep-roots", "1", "--yes")
+        with store.mount("take_back") as mnt:
+            flush(mnt)
+            check_eq(cloud_of(mnt)["root_seq"], 2, "the uploaded root")
+
+
 def test_a_current_store_continues_after_the_advised_repair():
     with clouded() as store:
         with store.mount("stop_timeout=2m") as mnt:
