@@ -413,6 +413,7 @@ static int restore_losses(struct store *store, const char *path, struct reterr *
 	const int r = cloud_witness_restore(store->engine, store->cloud, journal_state(store), err);
 	struct reterr why;
 
+	store->found_current = r > 0;
 	if (r == 0 && store->opened.role == STORE_OWNER && !store->in_fsck &&
 	    engine_check_writable(store->engine, NULL) == 0 && checked_clear(path, &why) < 0)
 		engine_fence(store->engine, &why);

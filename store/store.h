@@ -53,6 +53,7 @@ struct store {
 	struct engine *engine;           /* NULL until store_open */
 	struct store_cloud *cloud;       /* NULL: none is configured, or it was not opened */
 	struct properties *properties;   /* NULL until store_open_with_cloud */
+	bool found_current; /* the open has compared it with the bucket, so it keeps the mark of checked.h */
 	bool ends_repair; /* set by fsck and by a release, which may write a store that is IN_REPAIR */
 	/*
 	 * The session takes no writes of users, and may restore tails without a journal. Its cache is

@@ -300,6 +300,8 @@ static int check_store(struct cloud_fsck *fsck, struct store *store,
 	if (r == 0 && in.stats.clone && !fsck->gone)
 		r = check_history(fsck, store, settings, err);
 	if (r == 0)
+		r = store_attach_refuse_stranger(store, fsck->store, settings, err);
+	if (r == 0)
 		r = repair_chain(fsck, &in, err);
 	fsck->outdated = r == 0 && !fsck->gone &&
 			 store_attach_is_outdated(store, fsck->store, settings, &why);

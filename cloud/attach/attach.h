@@ -53,6 +53,7 @@ struct attach_bucket {
 	struct manifest newest; /* without its lists */
 	struct hash hash;       /* of NEWEST */
 	bool diverged;          /* its timeline does not include the store's position */
+	bool broken;            /* ... or only cannot show that it does */
 	/*
 	 * It lists something that the store neither has nor has itself removed. That takes a comparison
 	 * of all segments, so a caller sets it only after the verdict CLAIM, and decides again.
@@ -71,7 +72,7 @@ enum attach_case {
 	CASE_EMPTIED, /* any other store, and no manifest */
 	CASE_DESTROYING,
 	CASE_REFILLED_AVAILABLE,
-	CASE_REFILLED,    /* another store of its filesystem has filled the bucket anew */
+	CASE_REFILLED, /* another store of its filesystem continues it, on a new or broken timeline */
 	CASE_ROLLED_BACK, /* the bucket ends before the store's position */
 	CASE_DIVERGED,
 	CASE_INTERRUPTED, /* a clone holds the bucket: its claim or its release is unfinished */
@@ -123,6 +124,8 @@ struct attach_decision attach_decide(const struct attach_store *store,
 bool attach_may_roll_forward(const struct attach_store *store, const struct manifest *newest);
 /* Pure. Whether NEWEST names STORE as its writer or an earlier one, which needs no journal. */
 bool attach_has_written(const struct attach_store *store, const struct manifest *newest);
+/* Pure. Whether BUCKET is known to hold another filesystem than STORE. */
+bool attach_is_stranger(const struct attach_store *store, const struct attach_bucket *bucket);
 
 /*
  * Returns 0 if the verdict is CREATE, CLONE, FOLLOW or CLAIM. Otherwise ERR says why not, and what to

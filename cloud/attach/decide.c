@@ -33,14 +33,17 @@ static bool went_back(const struct attach_store *store, const struct manifest *n
 	return newest->n < store->position.n || newest->root.seq < store->root_seq;
 }
 
-/* A refill begins a new timeline. A store of version 0.5.0 has no lineage, but the bucket's may name it. */
+/*
+ * A refill begins a new timeline, and the loss of a claim cuts the old one.
+ * A store of version 0.5.0 has no lineage, but the bucket's may name it.
+ */
 static bool is_refilled(const struct attach_store *store, const struct attach_bucket *bucket)
 {
 	const struct manifest *newest = &bucket->newest;
 	struct lineage own = store->lineage;
 
 	lineage_advance(&own, &store->uuid, 0);
-	return bucket->diverged && newest->lineage.filled_ns > own.filled_ns &&
+	return bucket->diverged && (bucket->broken || newest->lineage.filled_ns > own.filled_ns) &&
 	       !uuid_equal(&newest->owner, &store->uuid) &&
 	       lineage_is_related(&own, &newest->lineage);
 }
@@ -139,6 +142,17 @@ static enum attach_case classify(const struct attach_store *store,
 		return CASE_DIVERGED;
 	return store->role == ATTACH_CLONE ? classify_clone(store, &bucket->newest)
 					   : classify_writer(store, bucket);
+}
+
+bool attach_is_stranger(const struct attach_store *store, const struct attach_bucket *bucket)
+{
+	const enum attach_case found = classify(store, bucket);
+	const struct manifest *newest = &bucket->newest;
+
+	return (found == CASE_DIVERGED || found == CASE_FOREIGN) && store->lineage.count > 0 &&
+	       newest->lineage.count > 0 &&
+	       !lineage_is_related(&store->lineage, &newest->lineage) &&
+	       !attach_has_written(store, newest);
 }
 
 struct attach_decision attach_decide(const struct attach_store *store,

@@ -154,7 +154,7 @@ static int explain_refilled(const struct attach_store *store, const struct manif
 		return explain_other_owner(store, newest, err);
 	return tell(
 		store, -EROFS,
-		"another store has filled the bucket anew, so this one cannot catch up. A mount with --claim or --take-over replaces it. For a replica, rename the store and mount the URL again",
+		"another store has filled the bucket anew, or an old manifest is lost, so this store cannot catch up. A mount with --claim or --take-over replaces it. For a replica, rename the store and mount the URL again",
 		err);
 }
 

@@ -44,7 +44,8 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 	if (store->position.n == 0)
 		return;
 	int r = timeline_includes(remote, newest, hash, &store->position, &ret->detail);
-	ret->diverged = r == 0;
+	ret->broken = r == TIMELINE_BROKEN;
+	ret->diverged = r == TIMELINE_DIVERGED || ret->broken;
 	if (r < 0)
 		set_unreadable(ret, r);
 }

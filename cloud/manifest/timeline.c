@@ -41,6 +41,11 @@ static int claim_at(struct block_store *store, uint64_t n, struct cloud_claim *c
 	return 1;
 }
 
+static int included_if(bool same)
+{
+	return same ? TIMELINE_INCLUDED : TIMELINE_DIVERGED;
+}
+
 int timeline_includes(struct block_store *store, const struct manifest *newest,
 		      const struct hash *hash, const struct cloud_position *position,
 		      struct reterr *err)
@@ -50,20 +55,23 @@ int timeline_includes(struct block_store *store, const struct manifest *newest,
 	struct hash there;
 
 	if (newest->n <= position->n)
-		return hash_equal(hash, &position->hash);
+		return included_if(hash_equal(hash, &position->hash));
 	if (newest->n == position->n + 1)
-		return hash_equal(&newest->previous, &position->hash);
+		return included_if(hash_equal(&newest->previous, &position->hash));
 	const int whole = claim_at(store, position->n, &claim, err);
 	if (whole < 0)
 		return whole;
 	if (whole && claim.n > 0 && position->claim.n > 0)
-		return claim.n == position->claim.n && claim.session == position->claim.session;
+		return included_if(claim.n == position->claim.n &&
+				   claim.session == position->claim.session);
 
 	int r = read_head(store, position->n, &manifest, &there, err);
 	if (r != 0)
-		return r < 0 ? r : hash_equal(&there, &position->hash);
+		return r < 0 ? r : included_if(hash_equal(&there, &position->hash));
+	if (!whole)
+		return TIMELINE_BROKEN;
 	/* A version without claims wrote here, and the manifest has expired. Only epochs remain. */
-	return whole && newest->epoch >= position->epoch;
+	return included_if(newest->epoch >= position->epoch);
 }
 
 /* By rule 1, no claim lies between a pruned manifest and the next one that exists. */

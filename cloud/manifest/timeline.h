@@ -14,9 +14,15 @@
 
 #include "cloud/manifest/chain.h"
 
+enum timeline_verdict {
+	TIMELINE_DIVERGED,
+	TIMELINE_INCLUDED,
+	TIMELINE_BROKEN, /* a claim is lost, and the position's manifest is gone too */
+};
+
 /*
- * Returns 1 if NEWEST, whose bytes have HASH, is POSITION or descends from it, else 0. Sends no
- * request if both are of one session. The errors of the store.
+ * Whether NEWEST, whose bytes have HASH, is POSITION or descends from it. Sends no request if both are of
+ * one session. Returns a timeline_verdict, or an error of the store.
  */
 MUST_CHECK int timeline_includes(struct block_store *store, const struct manifest *newest,
 				 const struct hash *hash, const struct cloud_position *position,

@@ -422,23 +422,51 @@ int store_attach_check(const struct store *store, const struct store_attach_cand
 	return upload_check_candidate(&segments.source, remote, &whole, err);
 }
 
-bool store_attach_is_outdated(const struct store *store, const char *path,
-			      const struct settings *settings, struct reterr *why)
+/* False if STORE is no standalone owner, or cannot be read. */
+static bool survey_owner(const struct store *store, const char *path,
+			 const struct settings *settings, struct attach_store *ret_self,
+			 struct attach_bucket *ret)
 {
-	const struct store_attach_candidate candidate = {.intent = ATTACH_WRITE,
-							 .checked = checked_is_set(path)};
 	struct store_description description;
+
+	if (describe_open(store, ret_self, &description, NULL) < 0 ||
+	    description.role != STORE_OWNER ||
+	    lineage_load_intact(path, &ret_self->lineage, NULL) < 0)
+		return false;
+	store_attach_survey(settings, ret_self, ret);
+	return true;
+}
+
+int store_attach_refuse_stranger(const struct store *store, const char *path,
+				 const struct settings *settings, struct reterr *err)
+{
 	struct attach_bucket bucket;
 	struct attach_store self;
 
-	if (describe_open(store, &self, &description, NULL) < 0 || description.role != STORE_OWNER)
+	if (!survey_owner(store, path, settings, &self, &bucket) ||
+	    !attach_is_stranger(&self, &bucket))
+		return 0;
+	return reterr_set(
+		err, -EROFS,
+		"the bucket holds another filesystem, from host %s. Keep this store, which may be the only "
+		"copy. Correct the URL or the endpoint, or upload it to a new, empty bucket (`cloud =` in cloud.conf)",
+		bucket.newest.host);
+}
+
+bool store_attach_is_outdated(const struct store *store, const char *path,
+			      const struct settings *settings, struct reterr *why)
+{
+	const struct store_attach_candidate candidate = {
+		.intent = ATTACH_WRITE, .checked = store->found_current && checked_is_set(path)};
+	struct attach_bucket bucket;
+	struct attach_store self;
+
+	if (!survey_owner(store, path, settings, &self, &bucket))
 		return false;
-	/* Only a writable open has restored the tails and roots that a mount would. */
-	if (self.position.n == 0)
-		return engine_check_writable(store->engine, NULL) == 0 &&
-		       store_attach_check(store, &candidate, why) == -EROFS;
-	store_attach_survey(settings, &self, &bucket);
 	const struct attach_decision decision = attach_decide(&self, &bucket, ATTACH_WRITE);
-	return decision.verdict == VERDICT_DEPOSED &&
-	       attach_explain(&self, &bucket, decision, why) < 0;
+	if (decision.verdict == VERDICT_DEPOSED || decision.verdict == VERDICT_FENCE)
+		return attach_explain(&self, &bucket, decision, why) < 0;
+	/* Only a writable open has restored the tails and roots that a mount would. */
+	return self.position.n == 0 && engine_check_writable(store->engine, NULL) == 0 &&
+	       store_attach_check(store, &candidate, why) == -EROFS;
 }

@@ -86,7 +86,10 @@ struct store_attach_candidate {
 MUST_CHECK int store_attach_check(const struct store *store,
 				  const struct store_attach_candidate *candidate,
 				  struct reterr *err);
-/* Whether the next mount of such a store at PATH would be fenced, as WHY explains. False if that is unknown. */
+/* -EROFS the bucket of STORE, an owner at PATH, now holds another filesystem. */
+MUST_CHECK int store_attach_refuse_stranger(const struct store *store, const char *path,
+					    const struct settings *settings, struct reterr *err);
+/* Whether the next mount of that owner would be fenced, as WHY explains. False if that is unknown. */
 bool store_attach_is_outdated(const struct store *store, const char *path,
 			      const struct settings *settings, struct reterr *why);
 

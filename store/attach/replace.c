@@ -87,7 +87,7 @@ static void advise(enum acquire_cause cause, const char *url, const char *aside)
 		break;
 	case ACQUIRE_REFILLED:
 		log_warning(
-			"another store has filled the bucket anew, so a new clone replaces this one. If files are missing, "
+			"another store has filled the bucket anew, or an old manifest is lost, so a new clone replaces this store. If files are missing, "
 			"recover them with `protofs export '%s' --to DIR`. Then delete that store",
 			aside);
 		break;

@@ -20,8 +20,8 @@
 struct restoring {
 	struct engine *engine;
 	bool all;
-	bool compared;       /* with the bucket */
-	uint64_t bucket_seq; /* its newest root */
+	bool complete;       /* the store was compared with the bucket, and lacks only garbage */
+	uint64_t bucket_seq; /* the bucket's newest root */
 };
 
 /* The engine reports a failure. Continue, so that every short segment is restored or marked. */
@@ -164,7 +164,7 @@ static int learn_lengths(struct engine *engine, struct segment_source *source,
 /* What the store lacks of the segments that its bucket lists. */
 enum lack {
 	LACKS_GARBAGE, /* at most: segments of the tree, of which it has later ones */
-	LACKS_ATOMS, /* removed, or added since; then the store's older root makes the uploader fence it */
+	LACKS_ATOMS, /* removed, or added since; the uploader fences a store whose journal cannot tell */
 	LACKS_LATER_FILES,
 };
 
@@ -228,7 +228,7 @@ static int restore_manifest(struct restoring *restoring, const struct manifest_c
 	struct engine *engine = restoring->engine;
 	const enum lack lack = compare_segments(engine, chain);
 
-	restoring->compared = true;
+	restoring->complete = lack == LACKS_GARBAGE;
 	restoring->bucket_seq = root->seq;
 	if (lack == LACKS_LATER_FILES)
 		refuse_outdated(engine);
@@ -261,7 +261,7 @@ static bool is_current(const struct restoring *restoring)
 	uint64_t first, last;
 
 	engine_root_range(restoring->engine, &first, &last);
-	return restoring->compared && last >= restoring->bucket_seq;
+	return restoring->complete && last >= restoring->bucket_seq;
 }
 
 int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,

@@ -20,7 +20,7 @@ enum witness_journal {
 /*
  * Restores lost tails and roots from CLOUD, which may be NULL. It is contacted only if data is missing,
  * or if the journal cannot tell, because it is lost, corrupt or truncated. Returns 1 if the store was
- * then compared with its last manifest, and does not lag behind that root.
+ * then compared with its last manifest, and lacks neither its atoms nor its root.
  *
  * ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it read-only,
  * because a write would prevent a later restore. That is not an error; engine_stats() has the reason.

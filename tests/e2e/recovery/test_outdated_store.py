@@ -23,29 +23,29 @@ def save(store, name, *options):
 
 
 def outdate(store, later, snapshot):
-    """Gives the bucket a LATER "file", "atom" or "root" than STORE has. Returns an atom that both have."""
+    """Gives the bucket a LATER "file", "atom", "root" or "atom_and_root" than STORE has. Returns an atom that both have."""
     with store.mount("stop_timeout=2m") as mnt:
         set_root(mnt, common := put_json(mnt, "common"))
     run(["cp", "-aT", store.dir, snapshot])
     with store.mount("stop_timeout=2m") as mnt:
         if later == "file":
             write(mnt / "later", b"a file")
-        else:
+        if "root" in later:
             set_root(mnt, common)
-        if later == "atom":
+        if "atom" in later:
             put_json(mnt, "later")
     roll_back(store, snapshot)
     return common
 
 
 @pytest.mark.parametrize("fault", JOURNAL_FAULTS)
-@pytest.mark.parametrize("later", ["file", "atom"])
+@pytest.mark.parametrize("later", ["file", "atom", "atom_and_root"])
 def test_it_stays_fenced_without_its_journal(later, fault, tmp_path):
     with clouded() as store:
         outdate(store, later, tmp_path)
         JOURNAL_FAULTS[fault](store / "journal")
         manifests = store.cloud.manifests()
-        store.fsck("--repair", "--cloud", ok=(0, 1))
+        check_in("older copy", store.fsck("--repair", "--cloud").err, "the warning")
         with store.mount() as mnt:
             refused("flush", mnt)
             check_in("older copy", stats(mnt)["read_only_reason"], "why it is read-only")
@@ -64,7 +64,7 @@ def test_roots_of_its_own_do_not_make_it_current(when, pruned, fault, tmp_path):
 
     with clouded() as store:
         # A repair restores a later root, unless the store also lacks an atom.
-        atom = outdate(store, "root" if when == "before_the_damage" else "atom", tmp_path)
+        atom = outdate(store, "root" if when == "before_the_damage" else "atom_and_root", tmp_path)
         manifests = store.cloud.manifests()
         if when == "before_the_damage":
             fork()
@@ -168,6 +168,44 @@ def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
         if past == "ahead":
             protofs("export", aside[0], "--to", tmp_path / "out")
             check_eq(read(tmp_path / "out/not_uploaded"), b"a file", "the change")
+
+
+@pytest.mark.parametrize("journal", ["intact", "missing"])
+@pytest.mark.parametrize("files", [0, 3])
+def test_another_filesystem_in_the_bucket_is_left_alone(files, journal):
+    with clouded() as store, clouded() as stranger:
+        save(store, "ours", "stop_timeout=2m")
+        protofs("release", stranger)
+        for number in range(files):
+            save(stranger, str(number), "claim,stop_timeout=2m")
+        if journal == "missing":
+            os.unlink(store / "journal")
+        with hidden(store.cloud.dir):
+            os.rename(stranger.cloud.dir, store.cloud.dir)
+            keys, mnt = store.cloud.keys(), make_dir(store, "refused")
+            for command in (["fsck", store, "--cloud"], ["fsck", store, "--cloud", "--repair"], ["mount", store, mnt, "--take-back"],
+                            ["mount", store.cloud.url, mnt, "--take-back", "--store", store]):
+                refused(*command, says=["another filesystem"])
+            check_eq(store.cloud.keys(), keys, "the stranger's objects")
+            os.rename(store.cloud.dir, stranger.cloud.dir)
+        with store.mount() as mnt:
+            write(mnt / "later", b"in its own bucket")
+            flush(mnt)
+
+
+def test_a_store_returns_although_a_claim_since_is_lost():
+    claim = "claim,stop_timeout=2m"
+    with clouded() as store:
+        save(store, "common", claim)
+        position = len(store.cloud.manifests())
+        with cloned(store) as successor:
+            save(successor, "later", claim)
+            for key in store.cloud.manifests()[:position + 1]:  # its position has expired, and the next claim is lost
+                os.unlink(f"{store.cloud.dir}/{key}")
+            successor.fsck("--cloud", "--repair")
+        with store.mount(claim) as mnt:
+            check_eq((read(mnt / "common"), read(mnt / "later")), (b"a file", b"a file"), "the files")
+            check_in(".deposed-", mnt.output(), "where the old store is")
 
 
 def test_the_journal_vouches_for_a_pruned_root():

@@ -190,18 +190,18 @@ START_TEST(claims_outlive_pruning_and_prove_a_position)
 	for (unsigned i = 0; i < SESSIONS; i++) {
 		struct cloud_position other = positions[i];
 		ck_assert(exists(other.claim.n) && !exists(other.n));
-		ck_assert_int_eq(includes(&other), 1);
+		ck_assert_int_eq(includes(&other), TIMELINE_INCLUDED);
 		other.claim.session++;
-		ck_assert_int_eq(includes(&other), 0);
+		ck_assert_int_eq(includes(&other), TIMELINE_DIVERGED);
 		other.claim = (struct cloud_claim){0}; /* as an older version knows it */
-		ck_assert_int_eq(includes(&other), 1);
+		ck_assert_int_eq(includes(&other), TIMELINE_INCLUDED);
 		other.epoch += SESSIONS;
-		ck_assert_int_eq(includes(&other), 0);
+		ck_assert_int_eq(includes(&other), TIMELINE_DIVERGED);
 	}
 	ck_assert_int_eq(block_store_delete(world.remote->below,
 					    block_key_of_manifest(positions[2].claim.n, key), NULL),
 			 0);
-	ck_assert_int_eq(includes(&positions[1]), 0);
+	ck_assert_int_eq(includes(&positions[1]), TIMELINE_BROKEN);
 	end();
 }
 END_TEST

@@ -137,6 +137,9 @@ def damage_bucket(world: World, what: str, fault: str, state: str) -> None:
     key = keys[-1] if what == "newest_manifest" else world.random.choice(keys)
     if key == keys[-1] and what != "object":
         world.drop_replicas()
+    if what != "object" and "short_retention" in world.traits:  # a lost claim cuts off the positions that expire
+        for machine in world.others():
+            machine.can_follow = False
     world.site.note(f"{key} is now {fault}")
     if fault == "missing":
         world.bucket.delete(key)
