@@ -137,6 +137,8 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 
 /* Tells a CLONE that its bucket's directory is empty or missing. Returns -EIO: that may be an outage. */
 int attach_explain_unmounted(const struct attach_store *clone, struct reterr *err);
+/* Returns -EROFS, for the end of a bucket that attach_is_stranger() has rejected. */
+int attach_explain_stranger(const struct manifest *newest, struct reterr *err);
 
 /* take_over does not work twice, or two stores could alternate forever. */
 #define ATTACH_FENCED_ADVICE                                                                       \

@@ -34,6 +34,15 @@ int attach_explain_unmounted(const struct attach_store *clone, struct reterr *er
 	return tell(clone, -EIO, text, err);
 }
 
+int attach_explain_stranger(const struct manifest *newest, struct reterr *err)
+{
+	return reterr_set(
+		err, -EROFS,
+		"the bucket holds another filesystem, from host %s. Keep this store, which may be the only "
+		"copy. Correct the URL or the endpoint, or upload it to a new, empty bucket (`cloud =` in cloud.conf)",
+		newest->host);
+}
+
 static int explain_tombstone(const struct manifest *tombstone, struct reterr *err)
 {
 	if (tombstone->unauthenticated)

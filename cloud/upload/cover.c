@@ -198,18 +198,20 @@ static bool is_same_root(const struct source_root *a, const struct source_root *
 	       (title == TITLE_SUCCESSOR || a->time_ns == b->time_ns);
 }
 
-/* Whether the store has the remote's newest root, or had it before a prune. */
+/* Whether the store has the remote's newest root, or had it before a prune or a loss. */
 static bool has_root(struct segment_source *source, const struct upload_plan *plan,
 		     enum upload_title title)
 {
 	const struct source_root *there = &plan->chain_read.newest.root;
 	struct source_root here;
 
-	if (source->ops->root_oldest && there->seq < source->ops->root_oldest(source))
-		return title == TITLE_AUTHOR || is_same_root(&plan->remembered_root, there, title);
-	if (source->ops->root_at(source, there->seq, &here, NULL) < 0)
-		return true; /* it is in a batch, or left to fsck */
-	return is_same_root(&here, there, title);
+	if (source->ops->root_at(source, there->seq, &here, NULL) == 0)
+		return is_same_root(&here, there, title);
+	/* A root that only a batch has was inherited. */
+	if (source->ops->root_oldest && there->seq >= source->ops->root_oldest(source) &&
+	    there->seq < source->ops->root_first(source))
+		return true;
+	return title == TITLE_AUTHOR || is_same_root(&plan->remembered_root, there, title);
 }
 
 /* Refuses a store whose roots do not continue the remote's. */

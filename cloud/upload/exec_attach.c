@@ -138,6 +138,10 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 		if (title == TITLE_AUTHOR && !upload_is_member(plan) && !checked)
 			title = TITLE_UNCHECKED;
 		r = upload_cover(io, plan, title, ret);
+		/* Any store covers an empty filesystem, whereas common segments prove a relation. */
+		if ((r == -EROFS || chain->count == 0) && title == TITLE_SUCCESSOR &&
+		    attach_is_stranger(&store, &bucket))
+			r = attach_explain_stranger(&chain->newest, &ret->err);
 		if (r != -EROFS)
 			return r;
 		bucket.uncovered = true;

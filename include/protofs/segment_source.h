@@ -93,7 +93,7 @@ struct segment_source_ops {
 	/* The root SEQ. -ENOENT the root log lacks it. */
 	int (*root_at)(struct segment_source *source, uint64_t seq, struct source_root *ret,
 		       struct reterr *err);
-	/* The first root of the root log, for a cluster. */
+	/* The first root of the root log, for a cluster or beside ROOT_OLDEST. */
 	uint64_t (*root_first)(struct segment_source *source);
 
 	/*

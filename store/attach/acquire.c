@@ -175,10 +175,8 @@ static int check_take_back(const struct store *store, const struct acquire *how,
 	struct attach_bucket bucket;
 	struct reterr why = {0};
 
-	int r = store_attach_refuse_stranger(store, how->path, how->settings, &why);
-	if (r < 0)
-		return refuse_take_over(&why, r, err);
-	r = store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, &why);
+	const int r =
+		store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, &why);
 	if (decision.found == CASE_ROLLED_BACK && may_repair(store) &&
 	    store_attach_check(store, &candidate, NULL) < 0)
 		return refuse_take_over(&why, r, err);

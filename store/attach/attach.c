@@ -446,11 +446,7 @@ int store_attach_refuse_stranger(const struct store *store, const char *path,
 	if (!survey_owner(store, path, settings, &self, &bucket) ||
 	    !attach_is_stranger(&self, &bucket))
 		return 0;
-	return reterr_set(
-		err, -EROFS,
-		"the bucket holds another filesystem, from host %s. Keep this store, which may be the only "
-		"copy. Correct the URL or the endpoint, or upload it to a new, empty bucket (`cloud =` in cloud.conf)",
-		bucket.newest.host);
+	return attach_explain_stranger(&bucket.newest, err);
 }
 
 bool store_attach_is_outdated(const struct store *store, const char *path,

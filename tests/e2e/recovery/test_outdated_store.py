@@ -182,13 +182,14 @@ def test_another_filesystem_in_the_bucket_is_left_alone(files, journal):
             os.unlink(store / "journal")
         with hidden(store.cloud.dir):
             os.rename(stranger.cloud.dir, store.cloud.dir)
-            keys, mnt = store.cloud.keys(), make_dir(store, "refused")
-            for command in (["fsck", store, "--cloud"], ["fsck", store, "--cloud", "--repair"], ["mount", store, mnt, "--take-back"],
-                            ["mount", store.cloud.url, mnt, "--take-back", "--store", store]):
-                refused(*command, says=["another filesystem"])
+            keys = store.cloud.keys()
+            for flags in [], ["--repair"]:
+                refused("fsck", store, "--cloud", *flags, says=["another filesystem"])
+            with store.mount("take_back") as mnt:
+                refused("flush", mnt, says=["another filesystem"])
             check_eq(store.cloud.keys(), keys, "the stranger's objects")
             os.rename(store.cloud.dir, stranger.cloud.dir)
-        with store.mount() as mnt:
+        with store.mount("take_back") as mnt:
             write(mnt / "later", b"in its own bucket")
             flush(mnt)
 
