@@ -8,7 +8,7 @@ import pytest
 
 from cloud_lib import cloud_of, flush, set_root, settle
 from file_bucket import JOURNAL_FAULTS, cloned, clouded, hidden, make_dir, put_json
-from lib import check_eq, check_errno, check_in, flip, protofs, read, refused, run, stats, write
+from lib import check_eq, check_errno, check_in, flip, protofs, read, refused, run, stats, wait_for, write
 
 
 def roll_back(store, snapshot):
@@ -22,10 +22,16 @@ def save(store, name, *options):
         write(mnt / name, b"a file", sync=True)
 
 
+def save_atom(store):
+    """Unlike a file, this leaves no garbage whose removal the bucket may not list yet."""
+    with store.mount("stop_timeout=2m") as mnt:
+        set_root(mnt, atom := put_json(mnt, "common"))
+    return atom
+
+
 def outdate(store, later, snapshot):
     """Gives the bucket a LATER "file", "atom", "root" or "atom_and_root" than STORE has. Returns an atom that both have."""
-    with store.mount("stop_timeout=2m") as mnt:
-        set_root(mnt, common := put_json(mnt, "common"))
+    common = save_atom(store)
     run(["cp", "-aT", store.dir, snapshot])
     with store.mount("stop_timeout=2m") as mnt:
         if later == "file":
@@ -129,6 +135,7 @@ def test_it_brings_no_collected_atom_back(how, tmp_path):
         with store.mount("stop_timeout=2m") as mnt:
             protofs("prune", mnt, "--keep-roots", "1", "--yes")
             protofs("gc", mnt, "--atoms", "--force")
+            wait_for(lambda: cloud_of(mnt)["segments_removed"] > 0, "a manifest lists the removal")  # a stop does not wait for that
         roll_back(store, tmp_path)
         manifests = store.cloud.manifests()
         if how in JOURNAL_FAULTS:
@@ -143,15 +150,17 @@ def test_it_brings_no_collected_atom_back(how, tmp_path):
 @pytest.mark.parametrize("past", ["current", "rolled_back", "deposed", "ahead"])
 def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
     with clouded() as store:
-        save(store, "common", "stop_timeout=2m")
+        save_atom(store)
         if past == "rolled_back":
             outdate(store, "file", tmp_path)
         elif past == "deposed":
             with cloned(store) as successor:
                 save(successor, "later", "take_over,stop_timeout=2m")
         elif past == "ahead":
+            save(store, "later", "stop_timeout=2m")
             with hidden(store.cloud.dir):
                 save(store, "not_uploaded")
+                protofs("gc", store, "--all")
         JOURNAL_FAULTS[fault](store / "journal")
         repair = store.fsck("--repair", "--cloud")
         check_eq("older copy" in repair.err or "take_back" in repair.err, past != "current", f"whether it warns in {repair.err}")
@@ -160,7 +169,7 @@ def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
         try:
             write(f"{mnt}/new", b"a file")
             protofs("flush", mnt)
-            check_in("later" if past in ("rolled_back", "deposed") else "common", os.listdir(mnt), "the files")
+            check_eq(os.path.exists(f"{mnt}/later"), past != "current", "whether it has the bucket's file")
         finally:
             protofs("umount", mnt)
         aside = glob.glob(f"{store.dir}.deposed-*")
@@ -174,7 +183,7 @@ def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
 @pytest.mark.parametrize("files", [0, 3])
 def test_another_filesystem_in_the_bucket_is_left_alone(files, journal):
     with clouded() as store, clouded() as stranger:
-        save(store, "ours", "stop_timeout=2m")
+        save_atom(store)
         protofs("release", stranger)
         for number in range(files):
             save(stranger, str(number), "claim,stop_timeout=2m")
@@ -211,9 +220,7 @@ def test_a_store_returns_although_a_claim_since_is_lost():
 
 def test_the_journal_vouches_for_a_pruned_root():
     with clouded() as store:
-        with store.mount("stop_timeout=2m") as mnt:
-            set_root(mnt, atom := put_json(mnt, 1))
-        set_root(store, atom)
+        set_root(store, save_atom(store))
         protofs("prune", store, "--keep-roots", "1", "--yes")
         with store.mount("take_back") as mnt:
             flush(mnt)
@@ -222,9 +229,7 @@ def test_the_journal_vouches_for_a_pruned_root():
 
 def test_a_current_store_continues_after_the_advised_repair():
     with clouded() as store:
-        with store.mount("stop_timeout=2m") as mnt:
-            set_root(mnt, atom := put_json(mnt, 1))
-        set_root(store, atom)
+        set_root(store, save_atom(store))
         flip(store / "journal", 3)
         refused("mount", store, make_dir(store, "refused"), says=["journal: damage", "fsck --repair"])
         store.fsck("--repair")
