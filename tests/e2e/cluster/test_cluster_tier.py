@@ -320,18 +320,19 @@ def test_a_member_keeps_its_pinned_files():
     def report(member):
         return json.loads(protofs("cache", "status", "--json", member / "pinned").out)[0]
 
+    size = MIB // 2  # a follower may end its part at 3 MiB, and keeps a part that has at most 2 MiB of other data
     with small_cluster(count=2) as (server, _, cluster):
         os.mkdir(cluster.leader() / "pinned")
-        save(cluster.leader(), {}, "pinned/file", MIB)
+        write(cluster.leader() / "pinned/file", piece("pinned/file", 0)[:size], sync=True)
         save(cluster.leader(), {}, "neighbour", 3 * MIB)
         for member in cluster.alive():
             wait_for(lambda: os.path.exists(member / "pinned/file"), f"{member.name} shows the file")
             protofs("cache", "pin", member / "pinned")
         fill(cluster.leader(), {}, SMALL)
         for member in cluster.alive():
-            wait_for(lambda: report(member)["cached_bytes"] == MIB or fill(cluster.leader(), {}, 4 * MIB), "the move to the cache")
+            wait_for(lambda: report(member)["cached_bytes"] == size or fill(cluster.leader(), {}, 4 * MIB), "the move to the cache")
         settle(cluster)
         refuse(server, "GET")
         for member in cluster.alive():
             check_eq(report(member)["remote_bytes"], 0, f"the bytes that {member.name} lacks")
-            cost_of_reads(member, "pinned/file", range(0, MIB, BLOCK))
+            cost_of_reads(member, "pinned/file", range(0, size, BLOCK))
