@@ -569,8 +569,12 @@ MUST_CHECK int upload_backlog(struct segment_source *source, const struct uuid *
  */
 MUST_CHECK int cloud_check_remote(struct block_store *remote, struct reterr *err);
 
-/* Whether SEGMENT was removed by the store that uploads to REMOTE: its objects may be deleted. */
-bool cloud_is_removed(struct block_store *remote, const struct uuid *segment);
+/*
+ * Returns 1 if the store that uploads to REMOTE has removed SEGMENT, so its objects may be deleted. A
+ * broken manifest chain proves no removal.
+ */
+MUST_CHECK int cloud_is_removed(struct block_store *remote, const struct uuid *segment,
+				struct reterr *err);
 
 enum { CLOUD_CLASS_FOREIGN = 2 }; /* in a manifest: a client appends to the segment */
 

@@ -78,13 +78,14 @@ int cloud_chain_lacks_lost(struct segment_source *source, struct block_store *re
 	return 0;
 }
 
-bool cloud_is_removed(struct block_store *remote, const struct uuid *segment)
+int cloud_is_removed(struct block_store *remote, const struct uuid *segment, struct reterr *err)
 {
-	struct manifest_chain chain = {.count = 0};
-	const bool removed = manifest_chain_read(remote, NULL, &chain) == 0 &&
-			     manifest_chain_is_gone(&chain, segment);
-	manifest_chain_done(&chain);
-	return removed;
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+
+	const int r = manifest_chain_read(remote, err, &chain);
+	if (r < 0)
+		return r == -ENOENT || r == -EBADMSG || r == -E2BIG ? 0 : r;
+	return manifest_chain_is_gone(&chain, segment);
 }
 
 /* ---- Restarting the chain ---- */

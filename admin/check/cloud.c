@@ -270,23 +270,6 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	return 0;
 }
 
-/*
- * Fails if the bucket's history lacks the state of a clone. A comparison would take the clone's newer
- * data for a backlog, and a repair would upload it into another history.
- */
-static int check_history(const struct cloud_fsck *fsck, const struct store *store,
-			 const struct settings *settings, struct reterr *err)
-{
-	struct attach_decision decision;
-	struct attach_bucket bucket;
-	struct reterr why = {0};
-
-	const int r = store_attach_claim(store, fsck->store, settings, 0, &bucket, &decision, &why);
-	if (decision.found != CASE_ROLLED_BACK && decision.found != CASE_DIVERGED)
-		return 0; /* the check reports all else */
-	return reterr_set(err, r, "%s", why.text);
-}
-
 static int check_store(struct cloud_fsck *fsck, struct store *store,
 		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
@@ -297,14 +280,15 @@ static int check_store(struct cloud_fsck *fsck, struct store *store,
 	engine_stats(store->engine, &in.stats);
 	store_segments_init(&in.source, store->engine);
 	int r = store_cloud_remote(store->cloud, err, &in.remote);
+	/* A repair would take a clone's newer data for a backlog, and upload it into another history. */
 	if (r == 0 && in.stats.clone && !fsck->gone)
-		r = check_history(fsck, store, settings, err);
+		r = store_attach_check_history(store, fsck->store, in.remote, err);
 	if (r == 0)
-		r = store_attach_refuse_stranger(store, fsck->store, settings, err);
+		r = store_attach_refuse_stranger(store, fsck->store, in.remote, err);
 	if (r == 0)
 		r = repair_chain(fsck, &in, err);
 	fsck->outdated = r == 0 && !fsck->gone &&
-			 store_attach_is_outdated(store, fsck->store, settings, &why);
+			 store_attach_is_outdated(store, fsck->store, in.remote, &why);
 	if (fsck->outdated)
 		log_warning("'%s' will be mounted read-only: %s", fsck->store, why.text);
 	return r < 0 ? r

@@ -108,7 +108,9 @@ int root_copies_read_bucket(struct root_copies *roots, const struct fsck_copies 
 		r = store_cloud_remote(copies->cloud, &why, &remote);
 	if (r < 0)
 		return reterr_set(err, -EAGAIN, "%s", store_why(&why, r));
-	r = read_states(roots, remote, &copies->description.uuid, &position, &why);
+	r = store_attach_refuse_stranger(store, path, remote, &why);
+	if (r == 0)
+		r = read_states(roots, remote, &copies->description.uuid, &position, &why);
 	if (r == -ENOMEDIUM && !refill)
 		return reterr_set(
 			err, r,

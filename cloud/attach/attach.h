@@ -113,6 +113,13 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 			const struct manifest *newest, const struct hash *hash,
 			struct attach_bucket *ret);
 
+/*
+ * -EROFS the last valid manifest is of another filesystem than STORE. Other errors are the remote's: what
+ * the bucket lacks must not count as lost then either.
+ */
+MUST_CHECK int attach_refuse_stranger(struct block_store *remote, const struct attach_store *store,
+				      struct reterr *err);
+
 /* Pure. */
 struct attach_decision attach_decide(const struct attach_store *store,
 				     const struct attach_bucket *bucket, enum attach_intent intent);

@@ -91,6 +91,30 @@ void attach_survey(struct block_store *remote, const struct attach_store *store,
 		set_unreadable(ret, r);
 }
 
+int attach_refuse_stranger(struct block_store *remote, const struct attach_store *store,
+			   struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest valid = {0};
+	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
+	struct hash hash;
+	uint64_t n;
+
+	if (store->lineage.count == 0)
+		return 0;
+	int r = manifest_find_newest(remote, &bucket.detail, &n);
+	if (r == 0)
+		r = manifest_get_until(remote, n, &bucket.detail, &valid, &hash, NULL);
+	if (r == -ENOENT || (r == 0 && lineage_is_related(&store->lineage, &valid.lineage)))
+		return 0;
+	if (r < 0)
+		set_unreadable(&bucket, r);
+	else
+		attach_survey_from(remote, store, &valid, &hash, &bucket);
+	if (bucket.content == ATTACH_UNREADABLE)
+		return reterr_set(err, bucket.detail.code, "%s", bucket.detail.text);
+	return attach_is_stranger(store, &bucket) ? attach_explain_stranger(&valid, err) : 0;
+}
+
 int cloud_check_remote(struct block_store *remote, struct reterr *err)
 {
 	const struct attach_store store = {.role = ATTACH_WRITER};

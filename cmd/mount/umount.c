@@ -150,8 +150,8 @@ static int report_closed(const struct umount *umount, const char *store,
 		return EXIT_CODE_FAILED;
 	}
 	if (daemon->backlog.fenced) {
-		log_warning("'%s' is unmounted. %s of it stays only in this store, since another "
-			    "store owns its bucket: mount it again to copy out what you need",
+		log_warning("'%s' is unmounted. %s of it stays only in this store, which may no "
+			    "longer write to its bucket: mount it again to copy out what you need",
 			    store, daemon->backlog.size);
 		return umount->flush ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 	}

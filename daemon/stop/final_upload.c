@@ -265,8 +265,8 @@ void final_upload_report(const struct final_upload *upload, struct backlog *ret)
 	ret->fenced = status.state == CLOUD_FENCED;
 	(void)snprintf(ret->cause, sizeof(ret->cause), "%s", upload->why.text);
 	if (ret->fenced)
-		log_warning("'%s' is stopping, and %s of it stays only in this store: another "
-			    "store owns its bucket",
+		log_warning("'%s' is stopping, and %s of it stays only in this store, which may "
+			    "no longer write to its bucket",
 			    upload->path, ret->size);
 	else
 		log_warning("'%s' is stopping, and %s of it is not in its bucket yet: the next "

@@ -74,11 +74,11 @@ static void report_unreadable(struct fs_request *request, int r, uint64_t offset
 
 	if (tree_path(tree_of(request), inode_of(request->id), &path) == 0)
 		reterr_set(&request->err, r,
-			   "'%.*s', from byte %" PRIu64
-			   " on: the stored data cannot be read: %s. Other files are not "
-			   "affected",
+			   "'%.*s', from byte %" PRIu64 " on: the stored data cannot be read: %s",
 			   (int)path.size, (const char *)path.data, offset,
-			   r == -EBADMSG ? "it does not match its checksum" : strerror(-r));
+			   r == -EBADMSG
+				   ? "it does not match its checksum. Other files are not affected"
+				   : strerror(-r));
 }
 
 int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,

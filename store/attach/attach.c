@@ -422,43 +422,56 @@ int store_attach_check(const struct store *store, const struct store_attach_cand
 	return upload_check_candidate(&segments.source, remote, &whole, err);
 }
 
-/* False if STORE is no standalone owner, or cannot be read. */
-static bool survey_owner(const struct store *store, const char *path,
-			 const struct settings *settings, struct attach_store *ret_self,
-			 struct attach_bucket *ret)
+/* ---- For fsck -------------------------------------------------------------------------------- */
+
+int store_attach_refuse_stranger(const struct store *store, const char *path,
+				 struct block_store *remote, struct reterr *err)
 {
 	struct store_description description;
 
-	if (describe_open(store, ret_self, &description, NULL) < 0 ||
-	    description.role != STORE_OWNER ||
-	    lineage_load_intact(path, &ret_self->lineage, NULL) < 0)
-		return false;
-	store_attach_survey(settings, ret_self, ret);
-	return true;
+	int r = store_describe(store, &description, err);
+	if (r < 0 || description.role == STORE_MEMBER || description.role == STORE_LOCAL)
+		return r;
+	struct attach_store self = {.role = ATTACH_WRITER,
+				    .uuid = description.uuid,
+				    .block_size = description.block_size};
+	/* A position can only prove a relation, so the check is stricter without it. */
+	(void)!store_attach_position(store, path, &self.position, NULL);
+	r = lineage_load_intact(path, &self.lineage, err);
+	return r < 0 ? r : attach_refuse_stranger(remote, &self, err);
 }
 
-int store_attach_refuse_stranger(const struct store *store, const char *path,
-				 const struct settings *settings, struct reterr *err)
+int store_attach_check_history(const struct store *store, const char *path,
+			       struct block_store *remote, struct reterr *err)
 {
+	struct cloud_position cloned;
+	struct attach_store self = {0};
 	struct attach_bucket bucket;
-	struct attach_store self;
 
-	if (!survey_owner(store, path, settings, &self, &bucket) ||
-	    !attach_is_stranger(&self, &bucket))
-		return 0;
-	return attach_explain_stranger(&bucket.newest, err);
+	const int r = describe_claimant(store, path, &self, &cloned, err);
+	if (r < 0)
+		return r == -EBADMSG ? 0 : r;
+	attach_survey(remote, &self, &bucket);
+	const struct attach_decision decision = attach_decide(&self, &bucket, ATTACH_CLAIM);
+	const bool failed = decision.found == CASE_UNREADABLE && bucket.detail.code != -EBADMSG;
+	if (failed || decision.found == CASE_ROLLED_BACK || decision.found == CASE_DIVERGED)
+		return attach_explain(&self, &bucket, decision, err);
+	return 0;
 }
 
 bool store_attach_is_outdated(const struct store *store, const char *path,
-			      const struct settings *settings, struct reterr *why)
+			      struct block_store *remote, struct reterr *why)
 {
 	const struct store_attach_candidate candidate = {
 		.intent = ATTACH_WRITE, .checked = store->found_current && checked_is_set(path)};
+	struct store_description description;
 	struct attach_bucket bucket;
 	struct attach_store self;
 
-	if (!survey_owner(store, path, settings, &self, &bucket))
+	if (describe_open(store, &self, &description, NULL) < 0 ||
+	    description.role != STORE_OWNER || lineage_load_intact(path, &self.lineage, NULL) < 0)
 		return false;
+	attach_survey(remote, &self, &bucket);
 	const struct attach_decision decision = attach_decide(&self, &bucket, ATTACH_WRITE);
 	if (decision.verdict == VERDICT_DEPOSED || decision.verdict == VERDICT_FENCE)
 		return attach_explain(&self, &bucket, decision, why) < 0;

@@ -86,11 +86,15 @@ struct store_attach_candidate {
 MUST_CHECK int store_attach_check(const struct store *store,
 				  const struct store_attach_candidate *candidate,
 				  struct reterr *err);
-/* -EROFS the bucket of STORE, an owner at PATH, now holds another filesystem. */
+
+/* As attach_refuse_stranger(), after store_disk() of PATH. A member's cluster decides for it. */
 MUST_CHECK int store_attach_refuse_stranger(const struct store *store, const char *path,
-					    const struct settings *settings, struct reterr *err);
-/* Whether the next mount of that owner would be fenced, as WHY explains. False if that is unknown. */
+					    struct block_store *remote, struct reterr *err);
+/* Fails if REMOTE cannot be read, or its history lacks the state of that clone. Damage is left to fsck. */
+MUST_CHECK int store_attach_check_history(const struct store *store, const char *path,
+					  struct block_store *remote, struct reterr *err);
+/* Whether the next mount of an open owner would be fenced, as WHY explains. False if that is unknown. */
 bool store_attach_is_outdated(const struct store *store, const char *path,
-			      const struct settings *settings, struct reterr *why);
+			      struct block_store *remote, struct reterr *why);
 
 #endif

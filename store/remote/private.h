@@ -41,6 +41,7 @@ struct store_cloud {
 
 	struct cloud_checksums checksums;
 	struct corruption corruption;
+	atomic_bool reported_stranger;
 	struct backpressure backpressure;
 	struct engine_eviction eviction;
 	struct engine_cache sharing;
@@ -67,8 +68,8 @@ MUST_CHECK int store_cloud_open_live(const struct settings *settings, struct pro
 
 extern const struct remote_reader_ops store_cloud_reader_ops;
 /*
- * Maps -ENOENT to -EIO where a missing object does not prove data loss: an empty bucket may be on
- * the wrong server. Callers would otherwise report corruption or discard the data.
+ * Maps -ENOENT to -EIO where a missing object does not prove data loss: the bucket is empty, holds
+ * another filesystem, or cannot be checked. Callers would otherwise report corruption or discard the data.
  */
 int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
 				 struct reterr *err);

@@ -2,11 +2,28 @@
 #include <errno.h>
 
 #include "base/waiting.h"
+#include "cloud/attach/attach.h"
 #include "store/remote/private.h"
 
 static struct store_cloud *cloud_of(struct remote_reader *reader)
 {
 	return (struct store_cloud *)reader;
+}
+
+/* Fails if the bucket may be the wrong one. Reports a stranger, since a file's reader gets only EIO. */
+static int check_bucket(struct store_cloud *cloud, struct reterr *err)
+{
+	const struct store_cloud_options *options = &cloud->options;
+	struct attach_store self = {.role = ATTACH_WRITER, .block_size = options->block_size};
+
+	int r = cloud_check_remote(cloud->remote, err);
+	if (r == 0 && options->store)
+		r = lineage_load_intact(options->store, &self.lineage, err);
+	if (r == 0)
+		r = attach_refuse_stranger(cloud->remote, &self, err);
+	if (r == -EROFS && options->report && !atomic_exchange(&cloud->reported_stranger, true))
+		options->report(options->report_arg, err);
+	return r;
 }
 
 int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
@@ -16,13 +33,16 @@ int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *s
 
 	if (r != -ENOENT || !cloud->options.in_cloud)
 		return r;
-	if (cloud_check_remote(cloud->remote, &why) == -ENOMEDIUM)
-		return reterr_set(err, -EIO, "%s", why.text);
-	if (cloud_is_removed(cloud->remote, segment))
+	r = check_bucket(cloud, &why);
+	if (r == 0)
+		r = cloud_is_removed(cloud->remote, segment, &why);
+	if (r < 0)
+		return reterr_set(err, r == -ECANCELED ? r : -EIO, "%s", why.text);
+	if (r > 0)
 		return reterr_set(err, -EIO,
 				  "the bucket's owner has removed these bytes since this clone was "
 				  "made or updated: `protofs mount -o follow` keeps it up to date");
-	return r;
+	return -ENOENT;
 }
 
 static int reader_read(struct remote_reader *reader, const struct uuid *segment, void *data,

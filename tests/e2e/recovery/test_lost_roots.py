@@ -2,15 +2,17 @@
 import contextlib
 import errno
 import glob
+import itertools
 import json
 import os
 import shutil
+import signal
 
 import pytest
 
 from cloud_lib import faulty, flush, set_root
 from file_bucket import JOURNAL_FAULTS, cloned, clouded, hidden, put_json
-from lib import Store, check, check_eq, check_in, flip, protofs, publish, read, refused, run, stats, wait_for, write
+from lib import PROTOFS, STRACE, Store, check, check_eq, check_in, flip, need, protofs, publish, read, refused, run, stats, wait_for, write
 
 
 def roots_of(target):
@@ -84,6 +86,23 @@ def test_the_bucket_restores_a_whole_root_log(count, options):
             protofs("root", "rollback", mnt, "1")
             flush(mnt)
         store.fsck("--deep", "--cloud")
+
+
+@pytest.mark.parametrize("call", ["fsync", "fdatasync"])
+@pytest.mark.parametrize("options", [[], ["claim"]], ids=["owner", "released"])
+def test_a_killed_repair_loses_no_root(options, call):
+    need("strace")
+    with clouded() as store:
+        roots = add_roots(store, 3, *options)
+        for count in itertools.count(1):
+            run(["rm", *glob.glob(store / "rootlog/*")])
+            kill = "-o", "/dev/null", "-e", f"inject={call}:signal=KILL:when={count}"
+            first = run([*STRACE, *kill, PROTOFS, "fsck", store.dir, "--repair"], ok=(0, 3, -signal.SIGKILL))
+            store.fsck("--repair", ok=(0, 3))
+            check_eq(roots_of(store), roots, f"the roots after a kill at call {count}")
+            if first.code >= 0:
+                break
+        check(count > 1, "no repair was killed")
 
 
 @pytest.mark.parametrize("forked_by", ["restore", "copy"])

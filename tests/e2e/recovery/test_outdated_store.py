@@ -179,30 +179,6 @@ def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
             check_eq(read(tmp_path / "out/not_uploaded"), b"a file", "the change")
 
 
-@pytest.mark.parametrize("journal", ["intact", "missing"])
-@pytest.mark.parametrize("files", [0, 3])
-def test_another_filesystem_in_the_bucket_is_left_alone(files, journal):
-    with clouded() as store, clouded() as stranger:
-        save_atom(store)
-        protofs("release", stranger)
-        for number in range(files):
-            save(stranger, str(number), "claim,stop_timeout=2m")
-        if journal == "missing":
-            os.unlink(store / "journal")
-        with hidden(store.cloud.dir):
-            os.rename(stranger.cloud.dir, store.cloud.dir)
-            keys = store.cloud.keys()
-            for flags in [], ["--repair"]:
-                refused("fsck", store, "--cloud", *flags, says=["another filesystem"])
-            with store.mount("take_back") as mnt:
-                refused("flush", mnt, says=["another filesystem"])
-            check_eq(store.cloud.keys(), keys, "the stranger's objects")
-            os.rename(store.cloud.dir, stranger.cloud.dir)
-        with store.mount("take_back") as mnt:
-            write(mnt / "later", b"in its own bucket")
-            flush(mnt)
-
-
 def test_a_store_returns_although_a_claim_since_is_lost():
     claim = "claim,stop_timeout=2m"
     with clouded() as store:

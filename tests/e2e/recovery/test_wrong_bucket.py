@@ -1,0 +1,129 @@
+"""If a store's URL leads to another filesystem, nothing is written there, and nothing that it lacks counts as lost."""
+import contextlib
+import errno
+import glob
+import itertools
+import os
+
+import pytest
+
+from cloud_lib import faulty, flush, set_root
+from file_bucket import cloned, clouded, hidden, put_json
+from lib import MIB, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, read_text, refused, run, write
+
+DATA = random_bytes(2 * MIB)
+REFUSAL = "another filesystem"
+
+
+def fill(store, role="owner", evict=False):
+    with store.mount("disk_max=64M,stop_timeout=2m", "claim" if role == "released" else "rw") as mnt:
+        for number in range(3):
+            set_root(mnt, put_json(mnt, number))
+        write(mnt / "file", DATA, sync=True)
+        flush(mnt)
+        if evict:
+            protofs("cache", "evict", mnt / "file")
+
+
+@contextlib.contextmanager
+def replaced(bucket, sessions=1, newest="valid", init=()):
+    """Puts a stranger in place of BUCKET, and checks that it stays unchanged."""
+    with clouded(*init) as stranger, hidden(bucket.dir):
+        protofs("release", stranger)
+        for number in range(sessions):
+            with stranger.mount("claim,stop_timeout=2m") as mnt:
+                write(mnt / str(number), b"a file")
+        os.rename(stranger.cloud.dir, bucket.dir)
+        if newest == "corrupt":
+            flip(f"{bucket.dir}/{bucket.manifests()[-1]}", 30)
+        keys = bucket.keys()
+        yield
+        check_eq(bucket.keys(), keys, "the stranger's objects")
+        os.rename(bucket.dir, stranger.cloud.dir)
+
+
+def check_file(store):
+    with store.mount() as mnt:
+        check_eq(read(mnt / "file"), DATA, "the file")
+
+
+@pytest.mark.parametrize("journal", ["intact", "missing"])
+@pytest.mark.parametrize("sessions", [0, 3])
+def test_a_repair_and_a_take_back_leave_it_alone(sessions, journal):
+    with clouded() as store:
+        with store.mount("stop_timeout=2m") as mnt:
+            set_root(mnt, put_json(mnt, "ours"))
+        if journal == "missing":
+            os.unlink(store / "journal")
+        with replaced(store.cloud, sessions):
+            for flags in [], ["--repair"]:
+                refused("fsck", store, "--cloud", *flags, says=[REFUSAL])
+            with store.mount("take_back") as mnt:
+                refused("flush", mnt, says=[REFUSAL])
+        with store.mount("take_back") as mnt:
+            write(mnt / "later", b"in its own bucket")
+            flush(mnt)
+
+
+@pytest.mark.parametrize("newest", ["valid", "corrupt"])
+@pytest.mark.parametrize("role", ["owner", "released", "clone"])
+def test_a_repair_gives_up_no_remote_file(role, newest):
+    with clouded() as owner:
+        fill(owner, role, evict=True)
+        with cloned(owner) if role == "clone" else contextlib.nullcontext(owner) as store:
+            with replaced(owner.cloud, newest=newest):
+                refused("fsck", store, "--cloud", "--repair", "--allow-data-loss", says=[REFUSAL])
+            check_file(store)
+
+
+@pytest.mark.parametrize("encrypted", ["ours", "theirs", "both"])
+def test_a_repair_takes_no_other_key_for_damage(encrypted, tmp_path):
+    write(passphrase := tmp_path / "passphrase", b"a passphrase for this test")
+    passphrase.chmod(0o600)
+    encrypt = "--encrypt", "--key-file", passphrase
+    with clouded(*() if encrypted == "theirs" else encrypt) as store:
+        fill(store, evict=True)
+        with replaced(store.cloud, init=() if encrypted == "ours" else encrypt):
+            refused("fsck", store, "--cloud", "--repair", "--allow-data-loss", says=["encrypted"])
+        check_file(store)
+
+
+@pytest.mark.parametrize("damage", ["sector", "roots"])
+@pytest.mark.parametrize("role", ["owner", "released"])
+def test_local_damage_waits_for_the_right_bucket(role, damage):
+    with clouded() as store:
+        fill(store, role)
+        roots = protofs("root", "log", store, "--json").out
+        if damage == "sector":
+            flip(max(glob.glob(store / "segments/*/*"), key=os.path.getsize), MIB)
+        else:
+            run(["rm", *glob.glob(store / "rootlog/0*")])
+        with replaced(store.cloud):
+            refused("fsck", store, "--deep", "--repair", "--allow-data-loss", says=[REFUSAL])
+        store.fsck("--deep", "--repair")
+        check_eq(protofs("root", "log", store, "--json").out, roots, "the roots")
+        check_file(store)
+
+
+def test_a_failed_read_names_it():
+    with clouded() as store:
+        fill(store, "released", evict=True)
+        with store.mount() as mnt, replaced(store.cloud):
+            check_errno(errno.EIO, "a read", read, mnt / "file")
+            check_in(REFUSAL, read_text(mnt / ".ctl/errors"), "the errors")
+        check_file(store)
+
+
+@pytest.mark.parametrize("role", ["owner", "released"])
+def test_no_failed_request_lets_a_repair_in(role):
+    with faulty() as (server, store), faulty() as (other, stranger):
+        fill(store, role)
+        fill(stranger)
+        objects = server.buckets[store.bucket] = other.buckets[stranger.bucket]
+        keys = sorted(objects)
+        for passed in itertools.count():
+            fault = server.fault("status", status=400, code="InvalidRequest", skip=passed)
+            refused("fsck", store, "--cloud", "--repair", env=store.env)
+            check_eq(sorted(objects), keys, f"the stranger's objects after the failure of request {passed + 1}")
+            if not fault.hits:
+                break
