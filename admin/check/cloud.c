@@ -270,6 +270,21 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	return 0;
 }
 
+/*
+ * Fails unless the bucket is the store's. A repair would upload into another history, or give up
+ * what the right bucket has.
+ */
+static int check_identity(const struct cloud_fsck *fsck, const struct opened *in,
+			  struct reterr *err)
+{
+	int r = store_attach_refuse_stranger(in->store, fsck->store, in->remote, err);
+	if (r == 0 && in->stats.clone && (!fsck->gone || fsck->gives_up))
+		r = store_attach_check_history(in->store, fsck->store, in->remote, err);
+	if (r == 0 && (fsck->repair || fsck->gives_up) && !fsck->attach)
+		r = attach_refuse_unidentified(in->remote, err);
+	return r;
+}
+
 static int check_store(struct cloud_fsck *fsck, struct store *store,
 		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
@@ -280,11 +295,8 @@ static int check_store(struct cloud_fsck *fsck, struct store *store,
 	engine_stats(store->engine, &in.stats);
 	store_segments_init(&in.source, store->engine);
 	int r = store_cloud_remote(store->cloud, err, &in.remote);
-	/* A repair would take a clone's newer data for a backlog, and upload it into another history. */
-	if (r == 0 && in.stats.clone && !fsck->gone)
-		r = store_attach_check_history(store, fsck->store, in.remote, err);
 	if (r == 0)
-		r = store_attach_refuse_stranger(store, fsck->store, in.remote, err);
+		r = check_identity(fsck, &in, err);
 	if (r == 0)
 		r = repair_chain(fsck, &in, err);
 	fsck->outdated = r == 0 && !fsck->gone &&

@@ -27,6 +27,7 @@ struct cloud_fsck {
 	/* If set, receives each range that is neither remote, local nor lost, and nothing is printed. */
 	void (*gone)(void *arg, const struct segment_range *range);
 	void *gone_arg;
+	bool gives_up; /* the caller will record those ranges as lost */
 	/* The check sets the remaining fields. */
 	const struct bucket_format *format;
 	struct target *target; /* the mount to notify of gaps, or NULL */

@@ -349,8 +349,11 @@ int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_
 	struct missing missing = {.session = session};
 	struct cloud_fsck look = {.store = session->options->store,
 				  .deep = session->options->deep_cloud,
+				  .attach = session->options->refill,
 				  .gone = note_missing,
-				  .gone_arg = &missing};
+				  .gone_arg = &missing,
+				  .gives_up = session->options->mode == FSCK_REPAIR &&
+					      session->options->allowed & FSCK_LOSS_CLOUD};
 	struct engine_fsck_options options = {0};
 	struct engine_fsck_result remote = {0};
 	uint64_t left;

@@ -1,4 +1,4 @@
-/* Probes the remote of a store with one HEAD request. */
+/* Checks that a store's remote responds, and is the right one. */
 #include "admin/target/cloud_unreachable.h"
 
 #include <errno.h>
@@ -12,7 +12,7 @@
 #include "store/store.h"
 
 /* Any key will do, since "not found" also proves that the remote is reachable. */
-static int ask(const struct settings *settings, struct reterr *err)
+static int ask(const char *store, const struct settings *settings, struct reterr *err)
 {
 	struct block_head head;
 	struct block_store *remote;
@@ -21,8 +21,10 @@ static int ask(const struct settings *settings, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = block_store_head(remote, "roots/00000000000000000001", &head, err);
+	if (r == 0 || r == -ENOENT)
+		r = store_cloud_check_bucket(remote, store, err);
 	block_store_free(remote);
-	return r == -ENOENT ? 0 : r;
+	return r;
 }
 
 bool cloud_is_unreachable(const char *path, struct reterr *ret)
@@ -38,7 +40,7 @@ bool cloud_is_unreachable(const char *path, struct reterr *ret)
 	if (r == 0)
 		r = store_describe_at(store, &description, &err);
 	bool unreachable = r == 0 && settings.cloud && description.in_cloud &&
-			   ask(&settings, ret) < 0;
+			   ask(store, &settings, ret) < 0;
 	settings_done(&settings);
 	free(store);
 	return unreachable;

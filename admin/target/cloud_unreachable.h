@@ -8,7 +8,8 @@
 
 /*
  * Returns true, with the cause in RET, if the remote of the store or mount at PATH does not
- * respond. Returns false if the store has no remote, or its settings cannot be read.
+ * respond, or may be the wrong one. Returns false if the store has no remote, or its
+ * settings cannot be read.
  */
 bool cloud_is_unreachable(const char *path, struct reterr *ret);
 

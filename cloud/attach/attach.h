@@ -119,6 +119,8 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
  */
 MUST_CHECK int attach_refuse_stranger(struct block_store *remote, const struct attach_store *store,
 				      struct reterr *err);
+/* -ENOMEDIUM the bucket has manifests, but no valid one. */
+MUST_CHECK int attach_refuse_unidentified(struct block_store *remote, struct reterr *err);
 
 /* Pure. */
 struct attach_decision attach_decide(const struct attach_store *store,
@@ -144,6 +146,8 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 
 /* Tells a CLONE that its bucket's directory is empty or missing. Returns -EIO: that may be an outage. */
 int attach_explain_unmounted(const struct attach_store *clone, struct reterr *err);
+/* Returns -ENOMEDIUM, for a bucket whose manifests are all corrupt. */
+int attach_explain_unidentified(struct reterr *err);
 /* Returns -EROFS, for the end of a bucket that attach_is_stranger() has rejected. */
 int attach_explain_stranger(const struct manifest *newest, struct reterr *err);
 

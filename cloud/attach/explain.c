@@ -34,6 +34,13 @@ int attach_explain_unmounted(const struct attach_store *clone, struct reterr *er
 	return tell(clone, -EIO, text, err);
 }
 
+int attach_explain_unidentified(struct reterr *err)
+{
+	return reterr_set(err, -ENOMEDIUM,
+			  "no valid manifest shows whose the bucket is. If it is this store's, run "
+			  "`protofs fsck --cloud --repair --attach-bucket STORE`");
+}
+
 int attach_explain_stranger(const struct manifest *newest, struct reterr *err)
 {
 	return reterr_set(

@@ -115,6 +115,21 @@ int attach_refuse_stranger(struct block_store *remote, const struct attach_store
 	return attach_is_stranger(store, &bucket) ? attach_explain_stranger(&valid, err) : 0;
 }
 
+int attach_refuse_unidentified(struct block_store *remote, struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest valid = {0};
+	struct reterr why = {0};
+	struct hash hash;
+	uint64_t n = 0;
+
+	int r = manifest_find_newest(remote, &why, &n);
+	if (r == 0)
+		r = manifest_get_until(remote, n, &why, &valid, &hash, NULL);
+	if (r == -ENOENT)
+		return n > 0 ? attach_explain_unidentified(err) : 0;
+	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
+}
+
 int cloud_check_remote(struct block_store *remote, struct reterr *err)
 {
 	const struct attach_store store = {.role = ATTACH_WRITER};

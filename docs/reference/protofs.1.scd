@@ -493,6 +493,7 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 *--attach-bucket*
 	With *--cloud --repair*, confirm that the empty bucket is the right one, and upload everything again. Run it on the last
 	machine that had the filesystem mounted: an empty bucket cannot tell whether there was a later owner.
+	A bucket whose manifests are all corrupt needs the same confirmation.
 
 *--allow-data-loss*
 	With *--repair*, *give up for good* all bytes that no copy has, the changes after a gap in the metadata log and, with

@@ -38,10 +38,7 @@ static int check_ours(struct block_store *remote, const struct attach_store *own
 		   : r == -ENOENT && scope == ACQUIRE_EMPTY)
 		return 0;
 	if (r == -ENOENT)
-		return reterr_set(
-			err, -ENOMEDIUM,
-			"no valid manifest shows whose the bucket is. If it is this store's, run "
-			"`protofs fsck --cloud --repair --attach-bucket STORE`");
+		return attach_explain_unidentified(err);
 	if (r < 0)
 		return reterr_set(err, r, "%s", store_why(&why, r));
 	return reterr_set(err, -EROFS,

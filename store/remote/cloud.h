@@ -53,6 +53,13 @@ struct store_cloud_options {
 MUST_CHECK int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
 				       struct reterr *err);
 
+/*
+ * Fails if REMOTE may be the wrong bucket for the directory STORE, which has uploaded and may be NULL:
+ * -ENOMEDIUM it is empty; -EROFS it holds another filesystem; or the remote's errors.
+ */
+MUST_CHECK int store_cloud_check_bucket(struct block_store *remote, const char *store,
+					struct reterr *err);
+
 /* Does no I/O. -EINVAL as store_cloud_check_sizes(). */
 MUST_CHECK int store_cloud_new(const struct store_cloud_options *options, struct reterr *err,
 			       struct store_cloud **ret);

@@ -10,17 +10,22 @@ static struct store_cloud *cloud_of(struct remote_reader *reader)
 	return (struct store_cloud *)reader;
 }
 
-/* Fails if the bucket may be the wrong one. Reports a stranger, since a file's reader gets only EIO. */
+int store_cloud_check_bucket(struct block_store *remote, const char *store, struct reterr *err)
+{
+	struct attach_store self = {.role = ATTACH_WRITER};
+
+	int r = cloud_check_remote(remote, err);
+	if (r == 0 && store)
+		r = lineage_load_intact(store, &self.lineage, err);
+	return r < 0 ? r : attach_refuse_stranger(remote, &self, err);
+}
+
+/* Reports a stranger, since a file's reader gets only EIO. */
 static int check_bucket(struct store_cloud *cloud, struct reterr *err)
 {
 	const struct store_cloud_options *options = &cloud->options;
-	struct attach_store self = {.role = ATTACH_WRITER, .block_size = options->block_size};
 
-	int r = cloud_check_remote(cloud->remote, err);
-	if (r == 0 && options->store)
-		r = lineage_load_intact(options->store, &self.lineage, err);
-	if (r == 0)
-		r = attach_refuse_stranger(cloud->remote, &self, err);
+	const int r = store_cloud_check_bucket(cloud->remote, options->store, err);
 	if (r == -EROFS && options->report && !atomic_exchange(&cloud->reported_stranger, true))
 		options->report(options->report_arg, err);
 	return r;

@@ -26,16 +26,16 @@ def fill(store, role="owner", evict=False):
 
 
 @contextlib.contextmanager
-def replaced(bucket, sessions=1, newest="valid", init=()):
-    """Puts a stranger in place of BUCKET, and checks that it stays unchanged."""
+def replaced(bucket, sessions=1, corrupt=0, init=()):
+    """Puts a stranger in place of BUCKET, with CORRUPT bad manifests at its end, and checks that it stays unchanged."""
     with clouded(*init) as stranger, hidden(bucket.dir):
         protofs("release", stranger)
         for number in range(sessions):
             with stranger.mount("claim,stop_timeout=2m") as mnt:
                 write(mnt / str(number), b"a file")
         os.rename(stranger.cloud.dir, bucket.dir)
-        if newest == "corrupt":
-            flip(f"{bucket.dir}/{bucket.manifests()[-1]}", 30)
+        for key in bucket.manifests()[::-1][:corrupt]:
+            flip(f"{bucket.dir}/{key}", 30)
         keys = bucket.keys()
         yield
         check_eq(bucket.keys(), keys, "the stranger's objects")
@@ -65,15 +65,41 @@ def test_a_repair_and_a_take_back_leave_it_alone(sessions, journal):
             flush(mnt)
 
 
-@pytest.mark.parametrize("newest", ["valid", "corrupt"])
+@pytest.mark.parametrize("corrupt, says", [(0, REFUSAL), (1, REFUSAL), (1000, "--attach-bucket")], ids=["none", "newest", "all"])
 @pytest.mark.parametrize("role", ["owner", "released", "clone"])
-def test_a_repair_gives_up_no_remote_file(role, newest):
+def test_a_repair_gives_up_no_remote_file(role, corrupt, says):
     with clouded() as owner:
         fill(owner, role, evict=True)
         with cloned(owner) if role == "clone" else contextlib.nullcontext(owner) as store:
-            with replaced(owner.cloud, newest=newest):
-                refused("fsck", store, "--cloud", "--repair", "--allow-data-loss", says=[REFUSAL])
+            with replaced(owner.cloud, corrupt=corrupt):
+                for flags in [], ["--allow-data-loss"]:
+                    refused("fsck", store, "--cloud", "--repair", *flags, says=[says])
             check_file(store)
+
+
+@pytest.mark.parametrize("role", ["released", "clone"])
+def test_a_repair_that_refuses_an_older_bucket_has_given_up_nothing(role, tmp_path):
+    with clouded() as owner:
+        protofs("release", owner)
+        run(["cp", "-a", owner.cloud.dir, older := tmp_path / "older"])
+        fill(owner, "released", evict=True)
+        os.unlink(owner / "journal")  # with it, the repair would continue from the older bucket
+        with cloned(owner) if role == "clone" else contextlib.nullcontext(owner) as store:
+            with hidden(owner.cloud.dir):
+                run(["mv", older, owner.cloud.dir])
+                refused("fsck", store, "--cloud", "--repair", "--allow-data-loss", says=["rolled back"])
+                run(["mv", owner.cloud.dir, older])
+            check_file(store)
+
+
+def test_scrub_and_backup_do_not_call_the_store_damaged(tmp_path):
+    with clouded() as store:
+        fill(store, evict=True)
+        with replaced(store.cloud):
+            for command in ["scrub", store], ["backup", store, tmp_path / "backup"]:
+                advice = refused(*command).err.splitlines()[-1]
+                check_in(REFUSAL, advice, "the advice")
+                assert "protofs fsck" not in advice
 
 
 @pytest.mark.parametrize("encrypted", ["ours", "theirs", "both"])
