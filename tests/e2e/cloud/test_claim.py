@@ -438,7 +438,7 @@ def test_a_repair_leaves_the_corrupt_manifest_of_a_stranger(site, option):
     a.stop()
     replace_bucket(server, foreign)
     before = objects(server, "roots/")
-    check_in("another store, on host b", a.run("fsck", "--cloud", "--repair", "--attach-bucket", a.store, ok=1).err, "the refusal")
+    refused("fsck", "--cloud", "--repair", "--attach-bucket", a.store, env=a.env, says=["another filesystem, from host b"])
     check_eq(objects(server, "roots/"), before, "the manifests")
 
 
