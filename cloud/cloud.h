@@ -202,6 +202,7 @@ struct cloud_options {
 	struct codec_options codec;
 	struct s3_options s3; /* service, account, bucket and prefix come from the URL */
 	struct retry_options retry;
+	uint64_t download_rate;   /* see backend/limiting.h */
 	uint64_t memory_size_max; /* of mem:; 0: 1 GiB */
 	bool make;                /* file:///: the directory is made if it is not there */
 	bool await;               /* file:///: blocks were put there; see block_store_dir_await */
@@ -276,8 +277,6 @@ void block_cache_fit(struct block_cache *cache, uint64_t wanted);
 /* The bytes of the objects that were read more than once, and were last used at TIME_NS or later. */
 uint64_t block_cache_hot_since(struct block_cache *cache, uint64_t time_ns);
 void block_cache_stop(struct block_cache *cache);
-/* Limits the fetches from the remote to BANDWIDTH bytes a second; 0 is no limit. */
-void block_cache_set_bandwidth(struct block_cache *cache, uint64_t bandwidth);
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret);
 
 /* ---- Restore points ------------------------------------------------------------------------- */

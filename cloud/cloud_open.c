@@ -2,6 +2,7 @@
  * Builds the stack of block stores for a URL, from the top:
  *
  *    carried    serves the deltas that only the newest manifest has so far
+ *    limiting   keeps downloads within their bandwidth
  *    codec      compresses and encrypts, if the options ask for it
  *    metering   books the stored size of each new object
  *    verifying  checks each GET against the object's checksum
@@ -16,6 +17,7 @@
 #include <sys/stat.h>
 
 #include "cloud/backend/dir_remove.h"
+#include "cloud/backend/limiting.h"
 #include "cloud/cloud.h"
 #include "cloud/usage/metering.h"
 
@@ -177,6 +179,8 @@ int cloud_open(const char *url, const struct cloud_options *options, struct rete
 		r = metering_new(store, &store);
 	if (r == 0)
 		r = block_store_codec_new(store, &options->codec, &store);
+	if (r == 0)
+		r = limiting_new(store, options->download_rate, &store);
 	if (r == 0)
 		r = block_store_carried_new(store, &store);
 	if (r < 0)

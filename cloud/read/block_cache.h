@@ -46,7 +46,6 @@ enum flight_state {
 	FETCH_NEW,     /* its creator queues or runs it before releasing the lock */
 	FETCH_QUEUED,  /* waits for a worker or the first reader */
 	FETCH_RUNNING, /* the GET is in progress */
-	FETCH_PACED,   /* ... but waits for its turn under the bandwidth limit */
 	FETCH_DONE,    /* R, ERR, FILE and BUFFER do not change any more */
 };
 
@@ -70,7 +69,8 @@ struct fetch {
 	bool partial;    /* it has only the SIZE bytes at FROM, which are whole chunks */
 	uint64_t from;
 	size_t size;
-	uint64_t served; /* bytes that readers have asked for */
+	uint64_t served;     /* bytes that readers have asked for */
+	atomic_bool awaited; /* by a reader, so it goes first under the download limit */
 	unsigned refs;
 	void *buffer; /* of the cache's; NULL if it failed */
 	int r;
@@ -114,8 +114,6 @@ struct block_cache {
 	struct fetch *fetches;
 	struct fetch *queue[CACHE_QUEUE_MAX]; /* urgent ones first, then the oldest */
 	size_t queue_count;
-	uint64_t bandwidth; /* bytes a second; 0: no limit */
-	uint64_t free_us;   /* when that allows the next request, of CLOCK_MONOTONIC */
 
 	void *idle[CACHE_BUFFERS_MAX + CLOUD_TRANSFERS_MAX]; /* free buffers */
 	unsigned idle_count;

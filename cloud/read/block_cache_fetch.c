@@ -268,10 +268,9 @@ static bool is_unstarted(const struct fetch *fetch)
 
 int cache_fetch_await(struct block_cache *cache, struct fetch *fetch, struct reterr *err)
 {
+	atomic_store(&fetch->awaited, true);
 	if (is_unstarted(fetch))
 		run(cache, fetch, false);
-	else if (fetch->state == FETCH_PACED) /* it may be next in turn now */
-		(void)pthread_cond_broadcast(&cache->changed);
 	while (fetch->state != FETCH_DONE && !cache->stopped)
 		cond_wait(&cache->changed, &cache->lock);
 	if (fetch->state != FETCH_DONE)

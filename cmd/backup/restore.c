@@ -77,13 +77,13 @@ static void take_url(struct argp_state *state, struct restore *restore)
 		argp_error(state, "%s", err.text);
 }
 
-/* Connection options apply to both buckets. */
+/* Connection options and the download limit apply to both buckets. */
 static error_t take_setting(struct argp_state *state, int key, const char *arg,
 			    struct restore *restore)
 {
 	const struct option_row *row = flags_row(key);
 
-	if (!(row->traits & TRAIT_CONNECTS))
+	if (!(row->traits & TRAIT_CONNECTS) && row != option_find("download_bandwidth"))
 		restore->needs_cloud = row;
 	else if (row->kind != OPTION_CLOUD)
 		(void)settings_flag(state, key, arg, &restore->source);

@@ -831,7 +831,8 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 	A number below 8 limits only uploads.
 
 *download_bandwidth*=_RATE_
-	The average rate at which data is fetched from the bucket (unlimited). Reads go before prefetches.
+	The average rate at which data is fetched from the bucket (unlimited), also by *scrub*, *fsck* and *restore*.
+	Reads go before prefetches and scrubs.
 
 *bucket_keep*=_AGE_
 	How long the bucket retains removed data, and so how long a clone stays complete (default 1d).

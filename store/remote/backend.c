@@ -55,6 +55,7 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 			},
 		.codec = {.encrypt = settings->format.encrypted,
 			  .compress = settings->format.compressed},
+		.download_rate = settings_download_bandwidth(settings),
 	};
 
 	memcpy(options.codec.key, settings->format.key.bytes, sizeof(options.codec.key));

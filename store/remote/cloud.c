@@ -78,14 +78,13 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 		.block_size = cloud->options.block_size,
 		.transfers = (unsigned)settings->transfers,
 	};
-	const int r = block_cache_open(&options, cloud->remote, err, &cloud->cache);
-	if (r == 0)
-		block_cache_set_bandwidth(cloud->cache, settings_download_bandwidth(settings));
-	return r;
+	return block_cache_open(&options, cloud->remote, err, &cloud->cache);
 }
 
 static void disconnect(struct store_cloud *cloud)
 {
+	if (cloud->remote) /* prefetches may be waiting for their turn */
+		block_store_stop(cloud->remote);
 	cloud_reader_free(cloud->blocks);
 	block_cache_close(cloud->cache);
 	block_store_free(cloud->remote);

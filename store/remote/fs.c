@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/waiting.h"
+#include "cloud/backend/limiting.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/usage/metering.h"
 #include "engine/engine.h"
@@ -252,7 +253,7 @@ static void fs_stop_waiting(void *arg)
 	if (!cloud->stays_open || !cloud->stays_open(cloud->stays_open_arg))
 		store_cloud_cancel(cloud);
 	else /* the stop waits for pending fetches, which must not use up the last upload's time */
-		block_cache_set_bandwidth(cloud->cache, 0);
+		limiting_set_rate(cloud->remote, 0);
 }
 
 void store_cloud_on_stop(struct store_cloud *cloud, bool (*stays_open)(void *arg), void *arg)

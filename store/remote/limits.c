@@ -3,6 +3,7 @@
 #include <sys/statvfs.h>
 
 #include "base/text_size.h"
+#include "cloud/backend/limiting.h"
 #include "cloud/upload/pressure.h"
 #include "engine/engine.h"
 #include "engine/part/format.h"
@@ -260,7 +261,7 @@ int store_cloud_change_limits(void *arg, struct settings *changes, struct reterr
 	if (r < 0)
 		return r;
 	settings_change_live(settings, changes);
-	block_cache_set_bandwidth(cloud->cache, settings_download_bandwidth(settings));
+	limiting_set_rate(cloud->remote, settings_download_bandwidth(settings));
 	uploader_set_limits(uploader, settings_bandwidth(settings),
 			    store_cloud_upload_disk_max(cloud));
 	if (settings_disk_size(settings))

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/backend/chunk_sums.h"
+#include "cloud/backend/limiting.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/block_cache_ranges.h"
 #include "cloud/read/reader.h"
@@ -78,12 +79,14 @@ static void setup(void)
 	ck_assert_int_eq(block_store_memory_new(BLOCK, &store), 0);
 	store = block_wrapper_new(sizeof(struct block_wrapper), &ops, store);
 	ck_assert_int_eq(block_store_counting_new(store, &store), 0);
+	ck_assert_int_eq(limiting_new(store, 0, &store), 0);
 	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
 	ck_assert_int_eq(cloud_reader_new(cache, store, &reading, &reader), 0);
 }
 
 static void teardown(void)
 {
+	block_store_stop(store);
 	cloud_reader_free(reader);
 	block_cache_close(cache);
 	block_store_free(store);
@@ -213,7 +216,7 @@ START_TEST(downloads_keep_to_the_bandwidth)
 {
 	const uint64_t began_ms = clock_now_ms();
 
-	block_cache_set_bandwidth(cache, UINT64_C(20) * CHUNK);
+	limiting_set_rate(store, UINT64_C(20) * CHUNK);
 	for (uint64_t i = 0; i < 5; i++)
 		announce((struct file){2 * i, 1, AHEAD});
 	check_cost("five chunks", 5, 5);
@@ -233,19 +236,20 @@ START_TEST(a_paced_read_ends_with_its_turn_a_new_limit_or_a_stop)
 	pthread_t thread;
 	int result = 1;
 
-	block_cache_set_bandwidth(cache, 1);
+	limiting_set_rate(store, 1);
 	ck_assert_int_eq(read_chunk(0), 0);
 	announce((struct file){2, 1, AHEAD});
 	ck_assert_int_eq(pthread_create(&thread, NULL, read_in_thread, &result), 0);
-	while (count_fetches(1U << FETCH_PACED) != 2)
+	while (count_fetches(1U << FETCH_RUNNING) != 2)
 		poll_pause();
+	wait_until_others_block();
 	if (_i == 0)
-		block_cache_set_bandwidth(cache, 2); /* allows one request */
+		limiting_set_rate(store, 2); /* allows one request */
 	else
-		reader->ops->stop(reader);
+		block_store_stop(store);
 	ck_assert_int_eq(pthread_join(thread, NULL), 0);
 	ck_assert_int_eq(result, _i == 0 ? 0 : -ECANCELED);
-	ck_assert(_i > 0 || count_fetches(1U << FETCH_PACED) == 1);
+	ck_assert(_i > 0 || count_fetches(1U << FETCH_RUNNING) == 1);
 }
 END_TEST
 
