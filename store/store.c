@@ -11,7 +11,6 @@
 #include <sys/stat.h>
 
 #include "base/fd.h"
-#include "base/io.h"
 #include "cloud/attach/checked.h"
 #include "cluster/transport/identity.h"
 #include "codec/text.h"
@@ -100,39 +99,6 @@ int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struc
 		return r;
 	*ret = (struct store){.disk = disk};
 	return 0;
-}
-
-int store_format(const char *path, const struct engine_format_options *options, struct reterr *err)
-{
-	struct reterr cause = {0};
-	struct store store = {0};
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = engine_format(store.disk, options, &cause);
-	disk_free(store.disk);
-	if (r == -EEXIST)
-		return reterr_set(err, r, "it already holds a store");
-	if (r == -ENOTEMPTY)
-		return reterr_set(err, r, "%.300s; a store needs an empty directory, or a new one",
-				  store_why(&cause, r));
-	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
-}
-
-int store_make(const char *path, const struct engine_format_options *options, struct reterr *err)
-{
-	int r = mkdir(path, 0700) < 0 ? -errno : 0;
-
-	if (r == -EEXIST)
-		return reterr_set(err, r, "'%.300s' already exists", path);
-	if (r < 0)
-		return reterr_set(err, r, "%s", strerror(-r));
-	r = io_sync_parent(path);
-	r = r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : store_format(path, options, err);
-	/* Clean up for a retry, unless a concurrent init has claimed the directory. */
-	if (r < 0 && r != -EEXIST && r != -ENOTEMPTY && r != -EBUSY)
-		io_remove_tree(path);
-	return r;
 }
 
 /* Why a store cannot be opened, with what to do about it. */
@@ -240,25 +206,6 @@ static int has_uploaded(const char *path, struct reterr *err)
 int store_resolve_settings(const char *path, struct settings *given, struct reterr *err)
 {
 	return settings_resolve(store_is_memory(path) ? NULL : path, has_uploaded, given, err);
-}
-
-int store_mark_portable(const char *path, struct reterr *err)
-{
-	struct superblock superblock;
-	struct store store;
-
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_lock(&store, true, err);
-	if (r == 0)
-		r = superblock_read(store.disk, &superblock, err);
-	if (r == 0) {
-		superblock.incompat |= SUPERBLOCK_INCOMPAT_PORTABLE;
-		r = superblock_write(store.disk, &superblock, err);
-	}
-	store_abandon(&store);
-	return r;
 }
 
 bool store_exists(const char *path)

@@ -12,7 +12,6 @@
 
 struct disk;
 struct engine;
-struct engine_format_options;
 struct engine_options;
 struct properties;
 struct settings;
@@ -76,13 +75,6 @@ bool store_exists(const char *path);
 MUST_CHECK int store_disk(const char *path, uint64_t memory_size, struct reterr *err,
 			  struct store *ret);
 
-/* Makes an empty store in the empty directory PATH. -ENOTEMPTY; -EEXIST it holds a store. */
-MUST_CHECK int store_format(const char *path, const struct engine_format_options *options,
-			    struct reterr *err);
-/* The same in a new directory. -EEXIST the directory exists, even if it is empty. */
-MUST_CHECK int store_make(const char *path, const struct engine_format_options *options,
-			  struct reterr *err);
-
 /* Reads no data, and needs only store_disk(). Hold the lock if the result decides anything. Errors as store_open(). */
 MUST_CHECK int store_describe(const struct store *store, struct store_description *ret,
 			      struct reterr *err);
@@ -92,8 +84,6 @@ MUST_CHECK int store_describe_at(const char *path, struct store_description *ret
 /* settings_resolve() for the store at PATH. */
 MUST_CHECK int store_resolve_settings(const char *path, struct settings *given, struct reterr *err);
 
-/* Gives the new, closed store in PATH the property `portable`. */
-MUST_CHECK int store_mark_portable(const char *path, struct reterr *err);
 /* Locks the store before its engine is opened. -EBUSY another process holds the lock. */
 MUST_CHECK int store_lock(struct store *store, bool exclusive, struct reterr *err);
 

@@ -1,4 +1,4 @@
-/* Opens and closes the store that a restore fills, with or without a bucket. */
+/* The recipe of a restored store, with or without a bucket. */
 #include "admin/backup/restore_store.h"
 
 #include <errno.h>
@@ -8,10 +8,18 @@
 #include "process/log.h"
 #include "store/attach/acquire.h"
 #include "store/attach/attach.h"
+#include "store/attach/create.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/remote/stop.h"
 #include "store/store.h"
+
+struct restoration {
+	struct restore_from *from;
+	const struct settings *settings;
+	struct restore_result *result;
+	bool filled;
+};
 
 /* Gives the store in PATH, whose engine is E, the properties of the tree in SOURCE. */
 static int copy_properties(const char *path, struct engine *e, struct engine *source,
@@ -40,8 +48,8 @@ static int open_local(const char *path, struct store *store, struct reterr *err)
 	return r < 0 ? r : store_open(store, &(struct engine_options){.strict_root = true}, err);
 }
 
-int restore_store_local(struct restore_from *from, const char *path, struct restore_result *ret,
-			struct reterr *err)
+static int fill_local(struct restore_from *from, const char *path, struct restore_result *ret,
+		      struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
 
@@ -50,12 +58,15 @@ int restore_store_local(struct restore_from *from, const char *path, struct rest
 		r = restore_run(from, store.engine, NULL, ret, err);
 	if (r == 0)
 		r = copy_properties(path, store.engine, store.engine, err);
+	if (r == -ENOSPC)
+		log_warning(
+			"if the data does not fit on this disk, --cloud URL restores it into a bucket");
 	return r < 0 ? r : store_close(&store, err);
 }
 
 /* ---- Into a bucket --------------------------------------------------------------------------- */
 
-int restore_store_check_bucket(const struct settings *settings, struct reterr *err)
+static int check_bucket(const struct settings *settings, struct reterr *err)
 {
 	const int r = store_attach_new(settings, ATTACH_WRITE, settings->format.encrypted, err);
 
@@ -69,14 +80,13 @@ int restore_store_check_bucket(const struct settings *settings, struct reterr *e
 }
 
 /* Properties such as sse must apply to the first object, so they are read from the source. */
-static int copy_properties_early(struct restore_from *from, const char *path, struct reterr *err)
+static int copy_properties_early(void *arg, const char *path, struct reterr *err)
 {
+	const struct restoration *restoration = arg;
 	CLEANUP(store_abandon) struct store store = {0};
 	struct engine *view = NULL;
 
-	if (from->ops->populate) /* a file copy records no other property */
-		return store_mark_portable(path, err);
-	int r = restore_from_view(from, &view, err);
+	int r = restore_from_view(restoration->from, &view, err);
 	if (r == 0)
 		r = open_local(path, &store, err);
 	if (r == 0)
@@ -106,20 +116,14 @@ static int commit(struct store *store, struct reterr *err)
 	return store_cloud_flush_all(store->cloud, err);
 }
 
-int restore_store_uploading(struct restore_from *from, const char *path,
-			    const struct settings *settings, struct restore_result *ret,
-			    struct reterr *err)
+static int fill_uploading(struct restore_from *from, const char *path,
+			  const struct settings *settings, struct restore_result *ret,
+			  struct reterr *err)
 {
 	CLEANUP(settings_done) struct settings saved = {0};
 	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = copy_properties_early(from, path, err);
-	if (r == 0)
-		r = settings_save(path, settings, err);
-	if (r == 0)
-		r = settings_save_properties(path, settings, err);
-	if (r == 0)
-		r = settings_load(path, &saved, err);
+	int r = settings_load(path, &saved, err);
 	if (r == 0)
 		r = claim(path, &saved, &store, err);
 	if (r != 0)
@@ -132,5 +136,54 @@ int restore_store_uploading(struct restore_from *from, const char *path,
 	log_warning(
 		"the restore into '%s' is unfinished: run `protofs destroy` on that URL before you repeat it",
 		settings->cloud);
+	return r;
+}
+
+/* ---- Both ------------------------------------------------------------------------------------ */
+
+static int fill(void *arg, const char *path, struct reterr *err)
+{
+	struct restoration *self = arg;
+
+	int r = self->settings->cloud
+			? fill_uploading(self->from, path, self->settings, self->result, err)
+			: fill_local(self->from, path, self->result, err);
+	/* The store continues the filesystem of its source, but succeeds it only if it is complete. */
+	struct lineage lineage = self->from->lineage;
+	if (self->result->incomplete)
+		lineage_disclaim(&lineage);
+	if (r == 0)
+		r = lineage_record(path, &lineage, err);
+	self->filled = r == 0;
+	return r;
+}
+
+int restore_store(struct restore_from *from, const char *path, struct settings *settings,
+		  struct restore_result *ret, struct reterr *err)
+{
+	CLEANUP(destination_close) struct destination to = {0};
+	struct restoration self = {.from = from, .settings = settings, .result = ret};
+	struct lineage unfinished = from->lineage;
+	const bool is_copy = from->ops->populate != NULL; /* which records no other property */
+	const struct store_recipe recipe = {
+		.settings = settings,
+		.block_size = from->details.block_size,
+		.layout = from->layout,
+		.portable = settings->cloud && is_copy,
+		.lineage = &unfinished,
+		.inherit = settings->cloud && !is_copy ? copy_properties_early : NULL,
+		.fill = fill,
+		.arg = &self};
+
+	lineage_disclaim(&unfinished);
+	int r = settings->cloud ? settings_pin(settings, path, err) : 0;
+	if (r == 0 && settings->cloud)
+		r = check_bucket(settings, err);
+	if (r == 0)
+		r = destination_open(path, &to, err);
+	if (r == 0)
+		r = store_create(&recipe, &to, err);
+	if (self.filled) /* if the rename has failed, the user can repeat it */
+		destination_keep(&to);
 	return r;
 }

@@ -30,9 +30,8 @@
 #include "process/log.h"
 #include "status/cloud.h"
 #include "store/attach/acquire.h"
-#include "store/attach/bucket_keys.h"
 #include "store/attach/clone_fetch.h"
-#include "store/attach/destination.h"
+#include "store/attach/create.h"
 #include "store/attach/replica.h"
 #include "store/config/settings.h"
 #include "store/follow/catch_up.h"
@@ -48,10 +47,9 @@ struct clone {
 	bool take_over;
 	struct restore_options options;
 	bool json;
-	struct engine_format_options format;
+	uint32_t node;
 	struct settings settings;
 	struct key_args keys;
-	struct destination destination;
 	struct restore_point point;
 	bool salvaged; /* POINT differs from what the manifests say */
 };
@@ -69,7 +67,7 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 		clone->take_over = true;
 		return 0;
 	case 'n':
-		clone->format.node =
+		clone->node =
 			(uint32_t)args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
 		return 0;
 	case 'a':
@@ -127,47 +125,27 @@ static int finish(struct store *store, int r, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
 
-static int fill(struct clone *clone, struct reterr *err)
+static int fill(void *arg, const char *path, struct reterr *err)
 {
+	const struct clone *clone = arg;
 	struct store store;
 
-	int r = store_disk(clone->destination.partial, 0, err, &store);
+	int r = store_disk(path, 0, err, &store);
 	if (r < 0)
 		return r;
 	r = store_open(&store, &(struct engine_options){0}, err);
+	const struct uuid uuid = store.opened.uuid;
 	if (r == 0)
 		r = catch_up_inherit(store.engine, &clone->point, err);
 	if (r == 0)
 		r = make_clone(clone, store.engine, err);
-	return finish(&store, r, err);
-}
-
-static int build(struct clone *clone, struct reterr *err)
-{
-	clone->format.block_size = clone->point.block_size;
-	int r = layout_new_uuid(layout_of(&clone->point.owner), &clone->format.store);
+	r = finish(&store, r, err);
 	if (r == 0)
-		r = store_make(clone->destination.partial, &clone->format, err);
-	if (r < 0)
-		return r;
-	r = fill(clone, err);
-	if (r == 0)
-		r = position_save(clone->destination.partial, &clone->point.position, err);
-	if (r == 0)
-		r = lineage_record(clone->destination.partial, &clone->point.lineage, err);
-	if (r == 0)
-		r = bucket_keys_install(clone->destination.partial, &clone->settings, err);
-	if (r == 0)
-		r = settings_save(clone->destination.partial, &clone->settings, err);
-	if (r == 0)
-		r = settings_save_properties(clone->destination.partial, &clone->settings, err);
-	if (r == 0 && clone->point.policy.portable)
-		r = store_mark_portable(clone->destination.partial, err);
+		r = position_save(path, &clone->point.position, err);
 	/* Until the bucket has this state, the store must not be mountable as an ordinary clone. */
 	if (r == 0 && clone->salvaged && clone->take_over)
-		r = replica_repair_bucket(&clone->settings, &clone->point, &clone->format.store,
-					  err);
-	return r < 0 ? r : destination_take(&clone->destination, err);
+		r = replica_repair_bucket(&clone->settings, &clone->point, &uuid, err);
+	return r;
 }
 
 static int find_point(struct clone *clone, struct reterr *err)
@@ -259,24 +237,31 @@ static void print_summary(const struct clone *clone)
 
 static int create(struct clone *clone, struct reterr *err)
 {
-	int r = destination_open(clone->slots[1], &clone->destination, err);
+	CLEANUP(destination_close) struct destination to = {0};
+
+	int r = destination_open(clone->slots[1], &to, err);
 	if (r == 0 && !clone->settings.format.encrypted)
 		r = key_args_unlock(&clone->keys, &clone->settings, err);
 	if (r == 0)
 		r = find_point(clone, err);
 	if (r == 0)
 		r = settings_inherit(&clone->settings, &clone->point.policy, err);
-	if (r == 0)
-		r = build(clone, err);
-	destination_close(&clone->destination);
-	return r;
+	const struct store_recipe recipe = {.settings = &clone->settings,
+					    .block_size = clone->point.block_size,
+					    .node = clone->node,
+					    .layout = layout_of(&clone->point.owner),
+					    .portable = clone->point.policy.portable,
+					    .lineage = &clone->point.lineage,
+					    .fill = fill,
+					    .arg = clone};
+	return r < 0 ? r : store_create(&recipe, &to, err);
 }
 
 int clone_store(const char *path, uint32_t node, struct settings *settings,
 		const struct key_args *keys, struct reterr *err)
 {
 	struct clone clone = {.slots = {settings->cloud, path},
-			      .format.node = node,
+			      .node = node,
 			      .settings = *settings,
 			      .keys = *keys};
 

@@ -21,9 +21,7 @@
 #include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
-#include "engine/engine.h"
 #include "process/log.h"
-#include "store/attach/bucket_keys.h"
 #include "store/attach/destination.h"
 #include "store/config/option_table.h"
 #include "store/locate/locate.h"
@@ -43,7 +41,6 @@ struct restore {
 	bool has_layout;
 	enum layout layout;
 	struct restore_from *from;
-	struct destination destination;
 	struct restore_result result;
 };
 
@@ -139,52 +136,18 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* The new store continues the filesystem of its source, and succeeds it once it is COMPLETE. */
-static int restore_lineage(const struct restore *restore, bool complete, struct reterr *err)
+static int check_apart(const struct restore *restore, struct reterr *err)
 {
-	struct lineage lineage = restore->from->lineage;
+	const char *copy = restore->from->files_dir, *url = restore->settings.cloud;
 
-	if (!complete)
-		lineage_disclaim(&lineage);
-	return lineage_record(restore->destination.partial, &lineage, err);
-}
-
-static int fill(struct restore *restore, struct reterr *err)
-{
-	const char *path = restore->destination.partial;
-	struct settings *settings = &restore->settings;
-
-	int r = restore_lineage(restore, false, err);
-	if (r == 0 && !restore->no_encrypt)
-		r = bucket_keys_install(path, settings, err);
-	if (r < 0)
-		return r;
-	if (settings->cloud)
-		return restore_store_uploading(restore->from, path, settings, &restore->result,
-					       err);
-	r = restore_store_local(restore->from, path, &restore->result, err);
-	if (r == -ENOSPC)
-		log_warning(
-			"if the data does not fit on this disk, --cloud URL restores it into a bucket");
-	return r;
-}
-
-static int prepare_bucket(struct restore *restore, struct reterr *err)
-{
-	struct settings *settings = &restore->settings;
-	const char *copy = restore->from->files_dir;
-
-	if (copy && !bucket_url_scheme(settings->cloud) &&
-	    destination_is_inside(directory_of(settings->cloud), copy))
+	if (copy && destination_is_inside(restore->slots[1], copy))
+		return reterr_set(err, -EINVAL,
+				  "the store would lie inside the copy: choose another place");
+	if (copy && url && !bucket_url_scheme(url) &&
+	    destination_is_inside(directory_of(url), copy))
 		return reterr_set(err, -EINVAL,
 				  "the bucket would lie inside the copy: choose another place");
-	settings_default_disk_max(settings, restore->slots[1]);
-	int r = settings_take_environment(settings, err);
-	if (r == 0)
-		r = settings_check(settings, err);
-	if (r == 0)
-		r = settings_check_member(settings, false, err);
-	return r < 0 ? r : restore_store_check_bucket(settings, err);
+	return 0;
 }
 
 static void print_summary(const struct restore *restore)
@@ -245,29 +208,15 @@ static void advise_new_key(const struct restore *restore)
 static int restore_all(struct restore *restore, struct reterr *err)
 {
 	struct store_description description;
-	struct engine_format_options format = {.block_size = restore->from->details.block_size};
 
-	if (restore->from->files_dir &&
-	    destination_is_inside(restore->slots[1], restore->from->files_dir))
-		return reterr_set(err, -EINVAL,
-				  "the store would lie inside the copy: choose another place");
 	if (restore->has_layout)
 		restore->from->layout = restore->layout;
-	int r = restore->settings.cloud ? prepare_bucket(restore, err) : 0;
+	if (restore->no_encrypt)
+		restore->settings.format.compressed = restore->keys.compress;
+	int r = check_apart(restore, err);
 	if (r == 0)
-		r = destination_open(restore->slots[1], &restore->destination, err);
-	if (r == 0)
-		r = layout_new_uuid(restore->from->layout, &format.store);
-	if (r == 0)
-		r = store_make(restore->destination.partial, &format, err);
-	if (r == 0)
-		r = fill(restore, err);
-	if (r == 0)
-		r = restore_lineage(restore, !restore->result.incomplete, err);
-	if (r < 0)
-		return r;
-	r = destination_take(&restore->destination, err);
-	destination_keep(&restore->destination); /* after a failure, the user can rename it */
+		r = restore_store(restore->from, restore->slots[1], &restore->settings,
+				  &restore->result, err);
 	if (r < 0)
 		return r;
 	if (restore->result.has_atoms && !restore->result.has_root &&
@@ -340,7 +289,6 @@ static int restore_main(int argc, char **argv)
 	int r = open_from(&restore, &err);
 	if (r == 0) {
 		r = restore_all(&restore, &err);
-		destination_close(&restore.destination);
 		restore.from->ops->close(restore.from);
 	}
 	settings_done(&restore.settings);

@@ -7,6 +7,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "cmd/subcommand.h"
+#include "store/attach/destination.h"
 
 struct identity;
 struct membership;
@@ -24,8 +25,8 @@ extern const struct command command_cluster_start;
 extern const struct command command_cluster_status;
 extern const struct command command_cluster_wait;
 
-/* Makes the empty store of MEMBERSHIP in the new DIRECTORY. Fails as store_make(). */
-MUST_CHECK int cluster_make_store(const struct membership *membership, const char *directory,
+/* Creates the store of a joining member, with the settings and the key that it has received. */
+MUST_CHECK int cluster_make_store(const struct membership *membership, struct destination *to,
 				  struct reterr *err);
 /* Warns if the member listens at a host name that only this machine can reach. */
 void cluster_warn_of_loopback(const struct identity *identity);

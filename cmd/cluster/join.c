@@ -9,7 +9,6 @@
 
 #include "admin/target/target.h"
 #include "base/buf.h"
-#include "base/invariant.h"
 #include "cluster/admin/membership.h"
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/transport/address.h"
@@ -24,8 +23,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/spawn.h"
-#include "store/attach/bucket_keys.h"
-#include "store/attach/destination.h"
+#include "store/attach/create.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
@@ -46,8 +44,7 @@ struct joining {
 	struct own_ca own_ca;
 	struct etcd_settings etcd; /* of a new cluster */
 	struct membership membership;
-	struct bucket_format *format; /* receives that of the cluster; NULL: none is sent */
-	const char *directory;        /* where the store is built */
+	const char *directory; /* where the store is built */
 };
 
 #define ADDRESS_OPTIONS                                                                            \
@@ -128,58 +125,27 @@ void cluster_warn_of_loopback(const struct identity *identity)
 		    identity->listen, strrchr(identity->listen, ':') + 1, address);
 }
 
-/* A new member inherits the cloud settings and the key of the member that invited it. */
-static int write_settings(const struct joining *joining, struct reterr *err)
-{
-	struct slice text = buf_slice(&joining->membership.settings);
-	struct settings settings = {0};
-
-	if (text.size == 0)
-		return 0;
-	int r = bucket_format_take(&text, joining->format, err);
-	if (r == 0)
-		r = bucket_format_save_key(joining->directory, NULL, joining->format, err);
-	if (r == 0)
-		r = settings_parse(text, &settings, err);
-	if (r == 0)
-		r = settings_save(joining->directory, &settings, err);
-	if (r == 0)
-		r = settings_save_properties(joining->directory, &settings, err);
-	settings_done(&settings);
-	return r;
-}
-
-static int write_membership(void *arg, struct reterr *err)
-{
-	const struct joining *joining = arg;
-
-	int r = write_settings(joining, err);
-	return r < 0 ? r : membership_write(&joining->membership, joining->directory, err);
-}
-
 /* ---- create ----------------------------------------------------------------------------------- */
 
 /* -EEXIST there is a store already. */
 static int create_new(struct joining *joining, struct reterr *err)
 {
-	struct engine_format_options format = {
-		.node = 1, .prepare = write_membership, .arg = joining};
+	CLEANUP(settings_done) struct settings none = {0};
+	const struct store_recipe recipe = {.settings = &none,
+					    .portable = joining->portable,
+					    .membership = &joining->membership};
+	struct uuid uuid;
 	CLEANUP(destination_close) struct destination to = {0};
 
-	int r = layout_new_uuid(joining->layout, &format.store);
+	int r = layout_new_uuid(joining->layout, &uuid);
 	if (r < 0)
 		return r;
-	r = membership_found(&format.store, format.node, ENGINE_BLOCK_SIZE_DEFAULT,
-			     &joining->membership, err);
+	r = membership_found(&uuid, 1, ENGINE_BLOCK_SIZE_DEFAULT, &joining->membership, err);
 	if (r < 0)
 		return r;
 	joining->membership.state.config.etcd = joining->etcd;
 	r = destination_open_in_place(joining->directory, &to, err);
-	if (r == 0)
-		r = store_format(joining->directory, &format, err);
-	if (r == 0 && joining->portable)
-		r = store_mark_portable(joining->directory, err);
-	return r < 0 ? r : destination_take(&to, err);
+	return r < 0 ? r : store_create(&recipe, &to, err);
 }
 
 static int check_settings(const struct joining *joining, struct reterr *err)
@@ -228,7 +194,7 @@ static int found(struct joining *joining, const struct store *store, struct rete
 		r = membership_found(&opened->uuid, opened->node, opened->block_size,
 				     &joining->membership, err);
 	joining->membership.state.config.etcd = joining->etcd;
-	return r < 0 ? r : write_membership(joining, err);
+	return r < 0 ? r : membership_write(&joining->membership, joining->directory, err);
 }
 
 static int check_choices(const struct joining *joining, const struct store *store,
@@ -345,24 +311,20 @@ const struct command command_cluster_create = {
 
 /* ---- join ------------------------------------------------------------------------------------- */
 
-int cluster_make_store(const struct membership *membership, const char *directory,
+int cluster_make_store(const struct membership *membership, struct destination *to,
 		       struct reterr *err)
 {
-	const struct identity *identity = &membership->identity;
-	/* The cluster has encoded its layout in the store's UUID. */
-	const struct member *self = cluster_config_find(&membership->state.config, identity->node);
-	CLEANUP(bucket_format_done) struct bucket_format bucket = {0};
-	struct joining joining = {
-		.membership = *membership, .format = &bucket, .directory = directory};
+	CLEANUP(bucket_format_done) struct bucket_format format = {0};
+	CLEANUP(settings_done) struct settings settings = {0};
+	const struct store_recipe recipe = {.settings = &settings, .membership = membership};
+	struct slice text = buf_slice(&membership->settings);
 
-	invariant(self);
-	const struct engine_format_options format = {.block_size = identity->block_size,
-						     .node = identity->node,
-						     .store = self->store,
-						     .prepare = write_membership,
-						     .arg = &joining};
-	int r = store_make(directory, &format, err);
-	return r < 0 ? r : bucket_keys_mark(directory, &bucket, err);
+	int r = text.size > 0 ? bucket_format_take(&text, &format, err) : 0;
+	if (r == 0)
+		r = settings_parse(text, &settings, err);
+	settings.format = format;
+	settings_yield(&settings);
+	return r < 0 ? r : store_create(&recipe, to, err);
 }
 
 /* Creates the store of a member that the cluster has already added. */
@@ -371,9 +333,7 @@ static int build(const struct joining *joining, struct destination *destination,
 	const struct identity *identity = &joining->membership.identity;
 	struct reterr cause = {0};
 
-	int r = cluster_make_store(&joining->membership, destination->partial, &cause);
-	if (r == 0)
-		r = destination_take(destination, &cause);
+	const int r = cluster_make_store(&joining->membership, destination, &cause);
 	if (r == 0)
 		return 0;
 	destination_keep(destination);

@@ -27,7 +27,7 @@
 #include "engine/engine.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
-#include "store/attach/destination.h"
+#include "store/attach/create.h"
 #include "store/store.h"
 
 enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };
@@ -44,7 +44,7 @@ struct start {
 
 	/* While the store is missing, or is to be recovered. */
 	struct recovery recovery;
-	struct settings founder; /* only its format: the key of the cluster, if this peer founds it */
+	struct settings founder; /* with the key of the cluster, if this peer founds it */
 	struct reterr keyless;   /* if set, why this peer can join a cluster, but not found one */
 	struct identity addresses;
 	struct destination destination;
@@ -220,7 +220,7 @@ static int check_bucket(struct start *start, struct bootstrap **bootstrap, struc
 	return recovery_check(&start->recovery, err);
 }
 
-static int found(const struct start *start, struct membership *ret, struct reterr *err)
+static int found(struct start *start, struct membership *ret, struct reterr *err)
 {
 	const struct settings *settings = &start->mount.options.settings;
 	const uint64_t block_size = start->mount.options.block_size;
@@ -228,15 +228,13 @@ static int found(const struct start *start, struct membership *ret, struct reter
 
 	if (start->keyless.code)
 		return reterr_set(err, start->keyless.code, "%s", start->keyless.text);
-	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
+	*ret = (struct membership){.identity = start->addresses};
 	int r = layout_new_uuid(start->mount.layout, &store);
 	if (r == 0)
 		r = membership_found(&store, 1, block_size ? block_size : ENGINE_BLOCK_SIZE_DEFAULT,
 				     ret, err);
 	ret->state.config.etcd = start->etcd;
-	if (r == 0 && settings->cloud)
-		r = settings_print(settings, &ret->settings);
-	return r < 0 ? r : bucket_format_share(&start->founder.format, &ret->settings, err);
+	return r < 0 ? r : settings_override(&start->founder, settings);
 }
 
 /* Registers this peer in etcd. A new list ends *BOOTSTRAP, which vouches for the old one. */
@@ -341,13 +339,12 @@ static int make_store(struct start *start, struct reterr *err)
 	const int outcome = await_membership(start, &membership, err);
 	if (outcome == BOOTSTRAP_FOUNDER && recovers(start))
 		return recovery_run(&start->recovery, &start->addresses, err);
-	r = outcome < 0 ? outcome
-			: cluster_make_store(&membership, start->destination.partial, err);
-	if (r == 0 && outcome == BOOTSTRAP_FOUNDER)
-		r = settings_save_properties(start->destination.partial,
-					     &start->mount.options.settings, err);
-	if (r == 0)
-		r = destination_take(&start->destination, err);
+	if (outcome < 0)
+		return outcome;
+	const struct store_recipe first = {.settings = &start->founder, .membership = &membership};
+	r = outcome == BOOTSTRAP_FOUNDER
+		    ? store_create(&first, &start->destination, err)
+		    : cluster_make_store(&membership, &start->destination, err);
 	if (r < 0)
 		return r;
 	log_warning("'%s' has %s cluster, as member %" PRIu32 " at %s", store,

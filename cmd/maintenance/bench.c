@@ -22,6 +22,7 @@
 #include "engine/engine.h"
 #include "process/log.h"
 #include "process/progress.h"
+#include "store/attach/create.h"
 #include "store/store.h"
 
 enum {
@@ -201,7 +202,11 @@ static int prepare(struct bench *bench, struct store *store, struct reterr *err)
 		r = path_of(bench, "store", path);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));
-	r = store_make(path, &(struct engine_format_options){0}, err);
+	CLEANUP(destination_close) struct destination to = {0};
+	r = destination_open_in_place(path, &to, err);
+	if (r == 0)
+		r = store_create(&(struct store_recipe){.settings = &(struct settings){0}}, &to,
+				 err);
 	if (r == 0)
 		r = store_disk(path, 0, err, store);
 	if (r == 0)

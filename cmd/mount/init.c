@@ -1,29 +1,24 @@
 /* protofs init: creates an empty store. */
-#include "cmd/mount/init.h"
-
 #include <errno.h>
-#include <string.h>
 
 #include "cmd/common/args.h"
 #include "cmd/common/key_args.h"
 #include "cmd/common/layout_args.h"
 #include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
-#include "engine/engine.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
-#include "store/attach/bucket_keys.h"
+#include "store/attach/create.h"
 #include "store/config/cloud_url.h"
+#include "store/config/options.h"
 #include "store/config/settings.h"
 #include "store/store.h"
 
 struct init {
 	const char *store;
-	struct engine_format_options format;
+	struct store_recipe recipe;
 	struct settings settings;
 	struct key_args keys;
-	enum layout layout;
-	bool portable;
 };
 
 /* Parses TEXT as the numeric mount option NAME. */
@@ -44,16 +39,16 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 
 	switch (key) {
 	case BLOCK_SIZE_KEY:
-		init->format.block_size = parse_number(state, "block_size", arg);
+		init->recipe.block_size = parse_number(state, "block_size", arg);
 		return 0;
 	case LAYOUT_KEY:
-		init->layout = layout_argument(state, arg);
+		init->recipe.layout = layout_argument(state, arg);
 		return 0;
 	case PORTABLE_KEY:
-		init->portable = true;
+		init->recipe.portable = true;
 		return 0;
 	case NODE_KEY:
-		init->format.node = (uint32_t)parse_number(state, "node", arg);
+		init->recipe.node = (uint32_t)parse_number(state, "node", arg);
 		return 0;
 	default:
 		if (key_args_parse(key, arg, state, &init->keys) ||
@@ -63,14 +58,10 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* Rejects conflicting settings before anything is created. */
-static int check_settings(const struct init *init, struct reterr *err)
+static int create(struct init *init, struct reterr *err)
 {
-	if (init->settings.cloud && strcmp(init->settings.cloud, "mem:") == 0)
-		return reterr_set(
-			err, -EINVAL,
-			"data uploaded to mem: is lost at unmount; only a mem: store can use it, "
-			"as a mount option");
+	CLEANUP(destination_close) struct destination to = {0};
+
 	if (!init->settings.cloud && (init->keys.encrypt || init->keys.compress))
 		return reterr_set(
 			err, -EINVAL,
@@ -78,70 +69,12 @@ static int check_settings(const struct init *init, struct reterr *err)
 			"one with --cloud URL");
 	if (init->settings.cloud)
 		cloud_url_warn_of_escapes(init->settings.cloud);
-	int r = settings_check(&init->settings, err);
-	return r < 0 ? r : settings_check_member(&init->settings, false, err);
-}
-
-/* Runs before the superblock is written: earlier versions would open an unfinished store. */
-static int save_settings(void *arg, struct reterr *err)
-{
-	const struct init *init = arg;
-	const struct settings *settings = &init->settings;
-
-	int r = bucket_format_save_key(init->store, settings->key_path, &settings->format, err);
-	return r == 0 && settings_any(settings) ? settings_save(init->store, settings, err) : r;
-}
-
-static int build(struct init *init, const struct destination *to, struct reterr *err)
-{
-	struct settings *settings = &init->settings;
-	const char *path = init->store;
-
-	init->format.prepare = save_settings;
-	init->format.arg = init;
-	int r = key_args_create(&init->keys, settings, err);
-	if (r == 0 && settings->key_path)
-		r = destination_note_key(to, settings->key_path, &settings->format.id, err);
-	if (r == 0)
-		r = layout_new_uuid(init->layout, &init->format.store);
-	if (r == 0)
-		r = to->state == DESTINATION_IN_PLACE ? store_format(path, &init->format, err)
-						      : store_make(path, &init->format, err);
-	if (r == 0)
-		r = bucket_keys_mark(path, &settings->format, err);
-	if (r == 0)
-		r = settings_save_properties(path, settings, err);
-	return r == 0 && init->portable ? store_mark_portable(path, err) : r;
-}
-
-static int create(struct init *init, struct reterr *err)
-{
-	CLEANUP(destination_close) struct destination to = {0};
-
-	int r = check_settings(init, err);
+	int r = store_create_check(&init->recipe, err);
 	if (r == 0)
 		r = destination_open_in_place(init->store, &to, err);
 	if (r == 0)
-		r = build(init, &to, err);
-	return r < 0 ? r : destination_take(&to, err);
-}
-
-int init_store(const struct destination *to, struct options *options, const struct key_args *keys,
-	       enum layout layout, struct reterr *err)
-{
-	struct init init = {
-		.store = to->partial,
-		.format = {.block_size = options->block_size, .node = (uint32_t)options->node},
-		.settings = options->settings,
-		.keys = *keys,
-		.layout = layout,
-		.portable = options->portable == OPTION_YES};
-
-	int r = check_settings(&init, err);
-	if (r == 0)
-		r = build(&init, to, err);
-	options->settings = init.settings;
-	return r;
+		r = key_args_create(&init->keys, &init->settings, err);
+	return r < 0 ? r : store_create(&init->recipe, &to, err);
 }
 
 static int run(struct init *init)
@@ -166,7 +99,7 @@ static int run(struct init *init)
 
 static int init_main(int argc, char **argv)
 {
-	struct init init = {0};
+	struct init init = {.recipe = {.settings = &init.settings, .awaits_bucket = true}};
 
 	args_parse(&command_init, argc, argv, &init);
 	int code = run(&init);

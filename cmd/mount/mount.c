@@ -28,15 +28,14 @@
 #include "daemon/remount.h"
 #include "daemon/standalone.h"
 #include "daemon/watcher.h"
-#include "engine/engine.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/store_link.h"
 #include "store/attach/attach.h"
+#include "store/attach/create.h"
 #include "store/config/cloud_url.h"
 #include "store/config/options.h"
 #include "store/locate/locate.h"
-#include "store/remote/cloud.h"
 #include "store/store.h"
 
 enum { OPTION_CHECK_OPTIONS = 256 };
@@ -456,14 +455,9 @@ static int check_options(struct mount *mount)
 	if (r == 0)
 		r = check_combination(mount, &err);
 	if (r == 0)
-		r = settings_check(&options->settings, &err);
-	if (r == 0)
-		r = settings_check_member(&options->settings, false, &err);
-	if (r == 0)
-		r = store_cloud_check_sizes(&options->settings,
-					    options->block_size ? options->block_size
-								: ENGINE_BLOCK_SIZE_DEFAULT,
-					    &err);
+		r = store_create_check(&(struct store_recipe){.settings = &options->settings,
+							      .block_size = options->block_size},
+				       &err);
 	if (r < 0)
 		log_error("%s", store_why(&err, r));
 	return exit_code_of(r);

@@ -151,8 +151,7 @@ static int repair(void *arg, struct reterr *err)
 	if (r != -EBADMSG)
 		return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 	log_warning("%s", why.text);
-	settings_default_disk_max(settings, mount->store);
-	r = settings_take_environment(settings, err);
+	r = settings_pin(settings, mount->store, err);
 	if (r == 0)
 		r = acquire_replace(&how, ACQUIRE_UNUSABLE, err);
 	return r == -EUSERS ? 1 : r;

@@ -23,7 +23,6 @@
 #include "cloud/s3/resolved.h"
 #include "cmd/backup/clone.h"
 #include "cmd/common/key_args.h"
-#include "cmd/mount/init.h"
 #include "cmd/mount/mount.h"
 #include "process/child.h"
 #include "process/fstab.h"
@@ -31,7 +30,7 @@
 #include "process/mountinfo.h"
 #include "store/attach/acquire.h"
 #include "store/attach/attach.h"
-#include "store/attach/destination.h"
+#include "store/attach/create.h"
 #include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
@@ -101,23 +100,18 @@ static int owns_bucket(const struct mount *mount, const struct destination *to, 
 	return attach_decide(&store, &bucket, ATTACH_WRITE).found == CASE_OURS;
 }
 
-/* Without its store, a bucket that has the first manifest would be held for ever. */
-static int finish_owner(const struct mount *mount, struct destination *to, struct reterr *err)
+/* R is the result of the creation. Without its store, a bucket that has the first manifest would be held for ever. */
+static int finish_owner(const struct mount *mount, struct destination *to, int r)
 {
 	const struct options *options = &mount->options;
-	CLEANUP(bucket_format_done) struct bucket_format format;
+	CLEANUP(bucket_format_done) struct bucket_format format = {0};
 
-	bucket_format_load(to->partial, options->settings.key_path, &format);
-	int r = key_args_check_store(&mount->keys, to->partial, err);
-	if (r == 0)
-		r = acquire_new_bucket(to->partial, err);
-	if (r == 0)
-		r = destination_take(to, err);
 	if (r < 0) {
 		if (owns_bucket(mount, to, NULL) != 0)
 			destination_keep(to);
 		return r;
 	}
+	bucket_format_load(mount->store, options->settings.key_path, &format);
 	log_warning("created a new, %s filesystem at '%s'; its local store is '%s'",
 		    format.encrypted ? "encrypted" : "unencrypted", options->settings.cloud,
 		    mount->store);
@@ -127,15 +121,39 @@ static int finish_owner(const struct mount *mount, struct destination *to, struc
 	return 0;
 }
 
+static int claim_bucket(void *arg, const char *path, struct reterr *err)
+{
+	(void)arg;
+	return acquire_new_bucket(path, err);
+}
+
 static int create_owner(struct mount *mount, struct destination *to, struct reterr *err)
 {
-	int r = mount->options.claim ? store_attach_precheck_server(&mount->options.settings, err)
-				     : 0;
+	struct options *options = &mount->options;
+	const struct store_recipe recipe = {.settings = &options->settings,
+					    .block_size = options->block_size,
+					    .node = (uint32_t)options->node,
+					    .layout = mount->layout,
+					    .portable = options->portable == OPTION_YES,
+					    .fill = claim_bucket};
+
+	cloud_url_warn_of_escapes(options->settings.cloud);
+	int r = store_create_check(&recipe, err);
+	if (r == 0 && options->claim)
+		r = store_attach_precheck_server(&options->settings, err);
 	if (r == 0)
 		r = destination_clear(to, err);
 	if (r == 0)
-		r = init_store(to, &mount->options, &mount->keys, mount->layout, err);
-	return r < 0 ? r : finish_owner(mount, to, err);
+		r = key_args_create(&mount->keys, &options->settings, err);
+	return r < 0 ? r : finish_owner(mount, to, store_create(&recipe, to, err));
+}
+
+static int resume_owner(const struct mount *mount, struct destination *to, struct reterr *err)
+{
+	int r = key_args_check_store(&mount->keys, to->partial, err);
+	if (r == 0)
+		r = acquire_new_bucket(to->partial, err);
+	return finish_owner(mount, to, r < 0 ? r : destination_take(to, err));
 }
 
 /* The filesystem in the bucket may be what an interrupted mount has created here. */
@@ -144,7 +162,7 @@ static int resume_or_clone(struct mount *mount, struct destination *to, struct r
 	const int r = to->interrupted ? owns_bucket(mount, to, err) : 0;
 
 	if (r > 0)
-		return finish_owner(mount, to, err);
+		return resume_owner(mount, to, err);
 	if (r < 0) {
 		destination_keep(to);
 		return r;
@@ -196,7 +214,7 @@ static int create(void *arg, struct reterr *err)
 	if (r == 0)
 		r = destination_check(mount->store, err);
 	if (r == 0)
-		r = settings_take_environment(settings, err);
+		r = settings_pin(settings, mount->store, err);
 	if (r == 0)
 		r = store_attach_new(settings, intent_of(&mount->options), mount->keys.encrypt,
 				     err);
@@ -204,7 +222,6 @@ static int create(void *arg, struct reterr *err)
 		return r;
 	if (r == VERDICT_CREATE && mount->options.no_create)
 		return acquire_refuse_creation(err);
-	settings_default_disk_max(settings, mount->store);
 	const int locked = lock_destination(mount, &to, err);
 	if (locked < 0)
 		return locked;
@@ -314,8 +331,7 @@ static int reconfigure(void *arg, struct reterr *err)
 
 	if (lock_owner_find(mount->store, &user) == 0 && user.held)
 		return 0; /* a later step refuses this mount, or waits */
-	settings_default_disk_max(given, mount->store);
-	int r = settings_take_environment(given, err);
+	int r = settings_pin(given, mount->store, err);
 	if (r == 0)
 		r = store_cloud_check_sizes(given, mount->found.block_size, err);
 	if (r == 0)
@@ -326,6 +342,7 @@ static int reconfigure(void *arg, struct reterr *err)
 		    strcmp(option_show(row, &saved, before), option_show(row, given, now)) == 0)
 			continue;
 		saved.given[row - option_table] = true;
+		saved.yields[row - option_table] = false;
 		r = option_copy(row, &saved, given);
 	}
 	if (r < 0 || !settings_first_given(&saved, SCOPE_MACHINE))

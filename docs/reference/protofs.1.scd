@@ -94,7 +94,9 @@ seconds.
 ## init
 
 Creates an empty store, accessible only to its owner. _STORE_ must be empty or missing. The options of *THE BUCKET* are accepted
-as flags and saved in _STORE/cloud.conf_.
+as flags and saved in _STORE/cloud.conf_; values that a mount would refuse are refused here. The endpoints, region, profile, proxy
+and CA bundle of the environment are saved too, so that a mount at boot finds the bucket. A variable that is set later wins over
+such a line, which ends with *# unless in environment*. *clone* and the cluster commands do the same.
 
 *-b*, *--block-size* _SIZE_
 	The unit of upload: a multiple of 64K up to 64M (default 5M). It cannot be changed later.

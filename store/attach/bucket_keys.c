@@ -6,7 +6,6 @@
 
 #include "cloud/cloud.h"
 #include "cloud/keys/key_log.h"
-#include "engine/meta/superblock.h"
 #include "process/log.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
@@ -207,33 +206,4 @@ int bucket_keys_confirm(const struct settings *settings, const struct key_ring *
 		r = confirm_compression(&unlocked, ring, format, err);
 	bucket_format_done(&unlocked.format);
 	return r;
-}
-
-int bucket_keys_mark(const char *path, const struct bucket_format *format, struct reterr *err)
-{
-	struct superblock sb;
-	struct store store;
-
-	if (!format->compressed && !format->encrypted)
-		return 0;
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_lock(&store, true, err);
-	if (r == 0)
-		r = superblock_read(store.disk, &sb, err);
-	if (r == 0) {
-		sb.incompat |= (format->compressed ? SUPERBLOCK_INCOMPAT_COMPRESSED : 0) |
-			       (format->encrypted ? SUPERBLOCK_INCOMPAT_ENCRYPTED : 0);
-		memcpy(sb.key_id, format->id.bytes, sizeof(sb.key_id));
-		r = superblock_write(store.disk, &sb, err);
-	}
-	store_abandon(&store);
-	return r;
-}
-
-int bucket_keys_install(const char *path, const struct settings *settings, struct reterr *err)
-{
-	int r = bucket_format_save_key(path, settings->key_path, &settings->format, err);
-	return r < 0 ? r : bucket_keys_mark(path, &settings->format, err);
 }

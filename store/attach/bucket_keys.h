@@ -1,4 +1,4 @@
-/* Finds out what a bucket needs, opens it with a secret, and records that in a new store. */
+/* Finds out what a bucket needs, and opens it with a secret. */
 #ifndef PROTOFS_STORE_ATTACH_BUCKET_KEYS_H
 #define PROTOFS_STORE_ATTACH_BUCKET_KEYS_H
 
@@ -36,13 +36,6 @@ MUST_CHECK int bucket_keys_unlock(const struct bucket_survey *found, struct slic
  */
 MUST_CHECK int bucket_keys_confirm(const struct settings *settings, const struct key_ring *ring,
 				   struct slice secret, struct bucket_format *format,
-				   struct reterr *err);
-
-/* Records FORMAT in the superblock of a new store, after bucket_format_save_key(). */
-MUST_CHECK int bucket_keys_mark(const char *path, const struct bucket_format *format,
-				struct reterr *err);
-/* Both steps, for a store that does not have its final name yet. */
-MUST_CHECK int bucket_keys_install(const char *path, const struct settings *settings,
 				   struct reterr *err);
 
 #endif

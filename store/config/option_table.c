@@ -123,6 +123,7 @@ static int check_disk_max(const struct option_row *option, const char *value, st
 #define TIME(from, to) NUMBER(VALUE_TIME, "TIME", from, to)
 #define AGE NUMBER(VALUE_AGE, "AGE", 1000, 3650 * DAY_MS)
 
+#define VARIABLES(...) .variables = ((const char *const[]){__VA_ARGS__, NULL})
 #define HELP(heading, text) .section = SECTION_##heading, .help = (text)
 
 /* clang-format off */
@@ -198,22 +199,27 @@ const struct option_row option_table[] = {
 	 HELP(BUCKET, "The bucket's server, which a profile or connection string may also name")},
 	{"sts_endpoint", MACHINE(sts_endpoint), TEXT("URL"), .check = check_endpoint,
 	 .fallback = "${AWS_ENDPOINT_URL_STS:-AWS}", .traits = TRAIT_CONNECTS | NEEDS_S3,
+	 VARIABLES("AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"),
 	 HELP(CREDENTIALS, "The STS server, which the profile may also name")},
 	{"proxy", MACHINE(proxy), TEXT("URL"), .check = check_proxy,
 	 .fallback = "${https_proxy:-none}",
 	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
+	 VARIABLES("https_proxy", "HTTPS_PROXY", "http_proxy", "all_proxy", "ALL_PROXY"),
 	 HELP(BUCKET, "The proxy for requests to the bucket and its token service")},
 	{"proxy_bypass", MACHINE(proxy_bypass), TEXT("HOSTS"), .fallback = "${no_proxy:-none}",
 	 .traits = TRAIT_CONNECTS | TRAIT_SINCE_0_5 | NEEDS_S3,
+	 VARIABLES("no_proxy", "NO_PROXY"),
 	 HELP(BUCKET, "Hosts to reach without the proxy")},
 	{"region", MACHINE(region), TEXT("NAME"), .fallback = "${AWS_REGION:-us-east-1}",
 	 .traits = TRAIT_CONNECTS | TRAIT_LITERAL | NEEDS_S3,
+	 VARIABLES("AWS_REGION", "AWS_DEFAULT_REGION"),
 	 HELP(BUCKET, "The bucket's region, which the profile may also name")},
 	{"virtual_host", MACHINE(virtual_host), ANSWER(NULL), .fallback = "no",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(BUCKET, "Force virtual-hosted URLs: BUCKET.HOST instead of HOST/BUCKET")},
 	{"profile", MACHINE(profile), TEXT("NAME"), .fallback = "${AWS_PROFILE:-default}",
 	 .traits = TRAIT_CONNECTS | TRAIT_LITERAL | NEEDS_S3,
+	 VARIABLES("AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE"),
 	 HELP(CREDENTIALS, "Profile in ~/.aws")},
 	{"credentials", MACHINE(credentials), PATH("FILE"), .fallback = "none",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
@@ -223,6 +229,7 @@ const struct option_row option_table[] = {
 	 HELP(CREDENTIALS, "Allow credentials from the metadata service of EC2, Azure or Google Cloud")},
 	{"ca_bundle", MACHINE(ca_bundle), PATH("FILE"), .fallback = "${AWS_CA_BUNDLE:-system}",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
+	 VARIABLES("AWS_CA_BUNDLE"),
 	 HELP(BUCKET, "Certificates to trust")},
 	{"key_path", MACHINE(key_path), PATH("FILE"), .fallback = "STORE/cloud.key",
 	 .traits = TRAIT_UNSHARED | TRAIT_LITERAL | NEEDS_BUCKET,

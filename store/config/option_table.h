@@ -125,6 +125,7 @@ struct option_row {
 	const char *help;
 	const char *alias; /* another name, with '-' between words; or NULL */
 
+	const char *const *variables; /* those that decide it while it is unset; ends with NULL */
 	enum option_scope scope;
 	enum property_id property;
 	size_t field; /* an offset */

@@ -170,6 +170,7 @@ int settings_override(struct settings *settings, const struct settings *over)
 		if (over->given[i] || over->doubts[i])
 			settings->doubts[i] = over->doubts[i];
 		settings->given[i] |= over->given[i];
+		settings->yields[i] &= !over->given[i];
 	}
 	property_set_merge(&settings->options, &over->options);
 	return 0;
@@ -275,7 +276,7 @@ static int take_sts(struct settings *settings, struct reterr *err)
 	return settings_set(settings, "sts_endpoint", url, err);
 }
 
-int settings_take_environment(struct settings *settings, struct reterr *err)
+static int take_environment(struct settings *settings, struct reterr *err)
 {
 	/* As an option, the profile would take precedence over credentials in the environment. */
 	const bool has_credentials = variable("AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE");
@@ -298,6 +299,45 @@ int settings_take_environment(struct settings *settings, struct reterr *err)
 		return r;
 	take_proxy(settings);
 	return take_sts(settings, err);
+}
+
+int settings_pin(struct settings *settings, const char *store, struct reterr *err)
+{
+	settings_default_disk_max(settings, store);
+	return take_environment(settings, err);
+}
+
+void settings_note_environment(struct settings *settings)
+{
+	bool given[OPTION_ROWS_MAX];
+	struct reterr why = {0};
+
+	memcpy(given, settings->given, sizeof(given));
+	if (take_environment(settings, &why) < 0)
+		log_warning("the environment's settings are not all saved: %s", why.text);
+	for (size_t i = 0; i < OPTION_ROWS_MAX; i++)
+		settings->yields[i] |= settings->given[i] && !given[i];
+}
+
+static bool is_in_environment(const struct option_row *option)
+{
+	for (const char *const *name = option->variables; name && *name; name++)
+		if (variable(*name, NULL))
+			return true;
+	return false;
+}
+
+void settings_yield(struct settings *settings)
+{
+	const struct s3_options route = settings_route(settings);
+	struct s3_url room;
+
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (settings->yields[row - option_table] &&
+		    (strcmp(row->name, "endpoint") == 0
+			     ? s3_environment_endpoint(&route, &room) != NULL
+			     : is_in_environment(row)))
+			option_unset(row, settings);
 }
 
 /* The device of PATH, or of its nearest ancestor that exists. */

@@ -54,7 +54,8 @@ struct settings {
 	struct bucket_format format;
 
 	/* By the row in option_table. */
-	bool given[OPTION_ROWS_MAX]; /* as an option, and not in cloud.conf */
+	bool given[OPTION_ROWS_MAX];  /* as an option, and not in cloud.conf */
+	bool yields[OPTION_ROWS_MAX]; /* its line applies only if the environment has no say */
 	enum option_doubt doubts[OPTION_ROWS_MAX];
 	struct live_value *live; /* from settings_resolve(); outlasts a daemon's changes of role */
 
@@ -110,8 +111,15 @@ bool settings_is_s3(const struct settings *settings);
 struct s3_options settings_route(const struct settings *settings);
 /* The endpoint that the option or else the environment names, or NULL. It may lie in ROOM. */
 const char *settings_endpoint(const struct settings *settings, struct s3_url *room);
-/* Fills endpoints, region, profile and CA bundle from the environment, so that they can be saved. */
-MUST_CHECK int settings_take_environment(struct settings *settings, struct reterr *err);
+/*
+ * For a STORE that its URL alone must find again. Fills endpoints, region, profile, proxy and CA bundle
+ * from the environment as if they were options, and applies settings_default_disk_max().
+ */
+MUST_CHECK int settings_pin(struct settings *settings, const char *store, struct reterr *err);
+/* Fills the same from the environment, but as values that yield. Warns of one that cannot be saved. */
+void settings_note_environment(struct settings *settings);
+/* Unsets each value that yields, if a variable decides that setting now. */
+void settings_yield(struct settings *settings);
 
 /* For a new STORE that is made from a URL: lets disk_max default to auto. */
 void settings_default_disk_max(struct settings *settings, const char *store);

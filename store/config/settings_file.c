@@ -24,6 +24,8 @@ enum {
 
 /* Precedes a line that versions before 0.5.0 would refuse. They take it for a comment. */
 #define SINCE_MARK "#since-0.5 "
+/* Ends a line whose value yields to the environment. */
+#define YIELD_MARK " # unless in environment"
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 static int open_store(const char *store, struct reterr *err)
@@ -149,6 +151,9 @@ static int on_value(void *arg, const char *section, const char *name, const char
 	const struct option_row *option = option_find(name);
 	if (reading->marked && option && reading->settings->given[option - option_table])
 		return 1; /* the operator's own line wins, wherever it is */
+	if (option)
+		reading->settings->yields[option - option_table] = strstr(value, YIELD_MARK) !=
+								   NULL;
 	(void)snprintf(text, sizeof(text), "%s", value);
 	return settings_set(reading->settings, name, plain_value(text), &reading->err) == 0;
 }
@@ -233,11 +238,12 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 			"%s is cut short: `protofs fsck --repair` restores it. If you have edited it, end its last line",
 			SETTINGS_FILE);
 	r = settings_parse(buf_slice(&text), ret, err);
-	if (r == 0)
-		load_properties(store, fd, ret);
-	if (r == 0)
-		bucket_format_load(store, ret->key_path, &ret->format);
-	return r;
+	if (r < 0)
+		return r;
+	settings_yield(ret);
+	load_properties(store, fd, ret);
+	bucket_format_load(store, ret->key_path, &ret->format);
+	return 0;
 }
 
 bool settings_exist(const char *store)
@@ -278,11 +284,15 @@ static int print_line(const struct settings *settings, const struct option_row *
 
 	if (!*settings_line(settings, option, value))
 		return 0;
+	const size_t start = out->size;
 	const bool is_new = option->traits & TRAIT_SINCE_0_5 ||
 			    (option->kind == OPTION_LIMIT && !isdigit((unsigned char)*value));
 	int r = buf_printf(out, "%s%s = ", is_new ? SINCE_MARK : "", option->name);
 	if (r == 0)
 		r = print_value(option, value, out);
+	if (r == 0 && settings->yields[option - option_table] &&
+	    out->size - start + sizeof(YIELD_MARK) < LINE_MAX_SIZE)
+		r = buf_append_text(out, YIELD_MARK);
 	return r < 0 ? r : buf_append_text(out, "\n");
 }
 
@@ -453,6 +463,7 @@ int settings_remember(const char *store, const struct settings *settings, struct
 		for (const struct option_row *row = option_table; r == 0 && row->name; row++)
 			if (row->traits & TRAIT_CONNECTS)
 				r = option_copy(row, &stored, settings);
+		memcpy(stored.yields, settings->yields, sizeof(stored.yields));
 		r = r < 0 ? reterr_set(err, r, "out of memory")
 			  : settings_save(store, &stored, err);
 	}

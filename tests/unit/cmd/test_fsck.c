@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "store/store.h"
 #include "tests/lib/temp_dir.h"
+#include "tests/unit/store/empty_store.h"
 #include "tree/tree.h"
 
 /* Returns the exit code for a store whose only file has MODE. All its checksums are valid. */
@@ -22,7 +23,7 @@ static int fsck_with_file(uint32_t mode)
 
 	temp_dir_make(dir);
 	(void)snprintf(path, sizeof(path), "%s/store", dir);
-	ck_assert_int_eq(store_make(path, &(struct engine_format_options){0}, NULL), 0);
+	empty_store_make(path);
 	ck_assert_int_eq(store_disk(path, 0, NULL, &store), 0);
 	ck_assert_int_eq(store_open(&store, &(struct engine_options){0}, NULL), 0);
 	ck_assert_int_eq(tree_open(store.engine, &(struct tree_options){0}, NULL, &tree), 0);

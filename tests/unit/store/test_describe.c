@@ -10,6 +10,7 @@
 #include "engine/meta/superblock.h"
 #include "store/store.h"
 #include "tests/lib/temp_dir.h"
+#include "tests/unit/store/empty_store.h"
 
 static char path[TEMP_DIR_SIZE];
 static int directory;
@@ -17,7 +18,7 @@ static int directory;
 static void setup(void)
 {
 	temp_dir_make(path);
-	ck_assert_int_eq(store_format(path, NULL, NULL), 0);
+	empty_store_make(path);
 	directory = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 }
 

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/attr.h"
-#include "engine/engine.h"
+#include "store/attach/create.h"
 #include "store/attach/destination.h"
 #include "store/store.h"
 #include "tests/lib/temp_dir.h"
@@ -54,13 +54,15 @@ END_TEST
 /* Another user may have created the directory since the check, and could write to it later. */
 START_TEST(a_store_is_built_in_a_directory_of_its_own)
 {
-	const struct engine_format_options options = {0};
-	struct reterr err = {0};
+	struct settings none = {0};
+	const struct store_recipe recipe = {.settings = &none};
+	struct destination to;
 
-	ck_assert_int_eq(store_make("empty", &options, &err), -EEXIST);
-	ck_assert_int_eq(store_make("link", &options, &err), -EEXIST);
-	ck_assert_int_eq(rmdir("empty"), 0);
-	ck_assert_int_eq(store_make("empty", &options, &err), 0);
+	ck_assert_int_eq(destination_open("empty", &to, NULL), 0);
+	ck_assert_int_eq(mkdir(to.partial, 0700), 0);
+	ck_assert_int_eq(store_create(&recipe, &to, NULL), -EEXIST);
+	ck_assert_int_eq(rmdir(to.partial), 0);
+	ck_assert_int_eq(store_create(&recipe, &to, NULL), 0);
 }
 END_TEST
 

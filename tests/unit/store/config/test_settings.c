@@ -11,10 +11,10 @@
 
 #include "base/attr.h"
 #include "base/io.h"
-#include "engine/engine.h"
 #include "store/config/effective.h"
 #include "store/store.h"
 #include "tests/lib/fault_alloc.h"
+#include "tests/unit/store/empty_store.h"
 
 static char store[64];
 static struct settings settings, given;
@@ -309,7 +309,7 @@ static void make_journal(void)
 START_TEST(an_emptied_file_is_no_decision)
 {
 	static const char *const emptied[] = {"", "\n \r\n"};
-	ck_assert_int_eq(store_format(store, &(struct engine_format_options){0}, &err), 0);
+	empty_store_make(store);
 	for (size_t i = 0; i < ARRAY_SIZE(emptied); i++) {
 		write_file(emptied[i]);
 		ck_assert(!settings_exist(store));
@@ -330,7 +330,7 @@ END_TEST
 
 START_TEST(another_cloud_is_refused_after_an_upload)
 {
-	ck_assert_int_eq(store_format(store, &(struct engine_format_options){0}, &err), 0);
+	empty_store_make(store);
 	set(&settings, "cloud", "file:///a");
 	ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 	set(&given, "cloud", "file:///b");
@@ -343,6 +343,46 @@ START_TEST(another_cloud_is_refused_after_an_upload)
 	ck_assert_ptr_nonnull(strstr(err.text, "file:///b"));
 	io_remove_tree(store);
 	ck_assert_int_eq(mkdir(store, 0700), 0);
+}
+END_TEST
+
+static const struct {
+	const char *name, *value, *variable;
+} yielding[] = {
+	{"endpoint", "http://127.0.0.1:1", "AWS_ENDPOINT_URL_S3"},
+	{"sts_endpoint", "http://127.0.0.1:1", "AWS_ENDPOINT_URL"},
+	{"proxy", "http://127.0.0.1:1", "https_proxy"},
+	{"proxy_bypass", "localhost", "NO_PROXY"},
+	{"region", "eu-west-1", "AWS_DEFAULT_REGION"},
+	{"profile", "a #b", "AWS_ACCESS_KEY_ID"},
+	{"ca_bundle", "/ca.pem", "AWS_CA_BUNDLE"},
+};
+
+static void check_saved(const struct option_row *row, const char *wanted)
+{
+	char value[OPTION_LINE_MAX + 1];
+
+	ck_assert_int_eq(settings_save(store, &given, &err), 0);
+	ck_assert_int_eq(settings_load(store, &settings, &err), 0);
+	ck_assert_str_eq(option_show(row, &settings, value), wanted);
+	settings_done(&settings);
+}
+
+START_TEST(only_a_marked_line_yields_to_its_variables)
+{
+	const struct option_row *row = option_find(yielding[_i].name);
+
+	for (const char *const *name = row->variables; name && *name; name++)
+		ck_assert_int_eq(unsetenv(*name), 0);
+	ck_assert_int_eq(unsetenv("AWS_ENDPOINT_URL"), 0);
+	ck_assert_int_eq(setenv(yielding[_i].variable, "other", 1), 0);
+	set(&given, "cloud", "s3://bucket/data");
+	set(&given, row->name, yielding[_i].value);
+	check_saved(row, yielding[_i].value);
+	given.yields[row - option_table] = true;
+	check_saved(row, "");
+	ck_assert_int_eq(unsetenv(yielding[_i].variable), 0);
+	check_saved(row, yielding[_i].value);
 }
 END_TEST
 
@@ -427,6 +467,8 @@ int main(void)
 	tcase_add_test(tcase, an_emptied_file_is_no_decision);
 	tcase_add_test(tcase, another_cloud_is_refused_after_an_upload);
 	tcase_add_test(tcase, some_settings_need_a_cloud);
+	tcase_add_loop_test(tcase, only_a_marked_line_yields_to_its_variables, 0,
+			    ARRAY_SIZE(yielding));
 	tcase_add_test(tcase, a_memory_cloud_is_refused_for_durable_data);
 	tcase_add_test(tcase, the_cloud_is_remembered_and_nothing_else);
 	tcase_add_test(tcase, enomem_leaves_no_partial_change);

@@ -1,0 +1,43 @@
+/*
+ * The one way to create a store. A command opens a destination, obtains the key, and passes a recipe.
+ *
+ *   1. The settings are validated, and completed from the environment.
+ *   2. Key, cloud.conf and membership are written before the superblock, since earlier versions would
+ *      open an unfinished store.
+ *   3. INHERIT runs, and the options become properties on top of what it has left.
+ *   4. FILL supplies the contents.
+ *   5. The destination is taken, which is the commit point.
+ */
+#ifndef PROTOFS_STORE_ATTACH_CREATE_H
+#define PROTOFS_STORE_ATTACH_CREATE_H
+
+#include "base/layout.h"
+#include "store/attach/destination.h"
+#include "store/config/settings.h"
+
+struct lineage;
+struct membership;
+
+/* Only SETTINGS is required. The pointers are borrowed. */
+struct store_recipe {
+	struct settings *settings; /* with the bucket's format and key */
+	bool awaits_bucket;        /* SETTINGS are saved even if they have no URL */
+	uint64_t block_size;
+	uint32_t node;
+	enum layout layout;
+	bool portable;
+	const struct membership *membership; /* decides block size, node and layout instead */
+	const struct lineage *lineage;
+	/* PATH is the closed store. */
+	int (*inherit)(void *arg, const char *path, struct reterr *err);
+	int (*fill)(void *arg, const char *path, struct reterr *err);
+	void *arg;
+};
+
+/* -EINVAL the store could not be mounted. For a command that wants to know before it prompts. */
+MUST_CHECK int store_create_check(const struct store_recipe *recipe, struct reterr *err);
+/* After a failure, the caller closes or keeps TO. */
+MUST_CHECK int store_create(const struct store_recipe *recipe, struct destination *to,
+			    struct reterr *err);
+
+#endif
