@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 /* Linux transfers just under 2 GiB per call; stay below that, page-aligned. */
-enum { PIECE_MAX = 1 << 30 };
+enum { PIECE_MAX = 1 << 30, COPY_SIZE = 64 << 10 };
 
 void fd_close(int *fd)
 {
@@ -59,18 +59,39 @@ int fd_write(int fd, const void *data, size_t size)
 	return 0;
 }
 
+int fd_copy(int from, int to)
+{
+	uint8_t data[COPY_SIZE];
+	size_t n = COPY_SIZE;
+	int r = 0;
+
+	for (uint64_t done = 0; r == 0 && n == COPY_SIZE; done += n) {
+		r = fd_read_at(from, data, COPY_SIZE, done, &n);
+		if (r == 0)
+			r = fd_write(to, data, n);
+	}
+	return r;
+}
+
 int fd_give_to_owner(int fd, int dir_fd)
 {
-	struct stat dir, st;
+	struct stat dir;
 
 	if (geteuid() != 0)
 		return 0;
-	if (fstat(dir_fd, &dir) < 0 || fstat(fd, &st) < 0)
+	return fstat(dir_fd, &dir) < 0 ? -errno : fd_give(fd, dir.st_uid, dir.st_gid);
+}
+
+int fd_give(int fd, uid_t uid, gid_t gid)
+{
+	struct stat st;
+
+	if (fstat(fd, &st) < 0)
 		return -errno;
 	/* A file with a second link is not new, and may belong to another user. */
-	if (st.st_uid == dir.st_uid || (!S_ISDIR(st.st_mode) && st.st_nlink > 1))
+	if (st.st_uid == uid || (!S_ISDIR(st.st_mode) && st.st_nlink > 1))
 		return 0;
-	if (fchown(fd, dir.st_uid, dir.st_gid) == 0)
+	if (fchown(fd, uid, gid) == 0)
 		return 0;
 	/*
 	 * Best effort: vfat, CIFS and NFS with root_squash fix the owner, and a container may lack

@@ -4,6 +4,7 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "base/attr.h"
 
@@ -16,11 +17,15 @@ MUST_CHECK int fd_take(int *fd);
 MUST_CHECK int fd_read_at(int fd, void *data, size_t size, uint64_t offset, size_t *ret);
 /* Writes all of DATA at the file position. -EIO if a write makes no progress. */
 MUST_CHECK int fd_write(int fd, const void *data, size_t size);
+/* Writes the whole file FROM at the file position of TO. */
+MUST_CHECK int fd_copy(int from, int to);
 
 /*
  * Gives FD, newly created below DIR_FD, the directory's owner, so that root does not lock that user
  * out. Succeeds also where chown is unsupported.
  */
 MUST_CHECK int fd_give_to_owner(int fd, int dir_fd);
+/* The same for an owner that root has chosen (base/file_owner.h). */
+MUST_CHECK int fd_give(int fd, uid_t uid, gid_t gid);
 
 #endif

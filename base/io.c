@@ -43,7 +43,8 @@ int io_read_file(int at, const char *name, struct buf *buf)
 	}
 }
 
-int io_replace_file(int at, const char *name, const void *data, size_t size, mode_t mode)
+/* The contents are those of the file FROM, or DATA if that is negative. */
+static int replace(int at, const char *name, int from, struct slice data, mode_t mode)
 {
 	char temporary[NAME_MAX + 1];
 	int length = snprintf(temporary, sizeof(temporary), "%s.tmp", name);
@@ -55,7 +56,7 @@ int io_replace_file(int at, const char *name, const void *data, size_t size, mod
 		return -errno;
 	int r = fd_give_to_owner(fd, at);
 	if (r == 0)
-		r = fd_write(fd, data, size);
+		r = from < 0 ? fd_write(fd, data.data, data.size) : fd_copy(from, fd);
 	locks_assert_may_flush();
 	if (r == 0 && fsync(fd) < 0)
 		r = -errno;
@@ -66,6 +67,26 @@ int io_replace_file(int at, const char *name, const void *data, size_t size, mod
 		return r;
 	}
 	return io_sync_dir(at);
+}
+
+int io_replace_file(int at, const char *name, const void *data, size_t size, mode_t mode)
+{
+	return replace(at, name, -1, (struct slice){data, size}, mode);
+}
+
+int io_copy_file(int from, int to, const char *name, mode_t mode)
+{
+	CLEANUP(fd_close)
+	int fd = openat(from, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+
+	return fd < 0 ? -errno : replace(to, name, fd, (struct slice){0}, mode);
+}
+
+int io_link(int from, const char *name, int to, const char *new_name)
+{
+	if (linkat(from, name, to, new_name, 0) == 0)
+		return 0;
+	return errno == EPERM || errno == ENOSYS || errno == EMLINK ? -EOPNOTSUPP : -errno;
 }
 
 int io_sync_dir(int at)

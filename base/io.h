@@ -16,6 +16,12 @@ MUST_CHECK int io_read_file(int at, const char *name, struct buf *buf);
 MUST_CHECK int io_replace_file(int at, const char *name, const void *data, size_t size,
 			       mode_t mode);
 
+/* The same in the directory TO, with the contents of NAME in FROM, which may be the same directory. */
+MUST_CHECK int io_copy_file(int from, int to, const char *name, mode_t mode);
+
+/* linkat(2). -EOPNOTSUPP the filesystem has no hard links, or permits none to this file. */
+MUST_CHECK int io_link(int from, const char *name, int to, const char *new_name);
+
 /* Syncs the directory AT. */
 MUST_CHECK int io_sync_dir(int at);
 

@@ -93,9 +93,9 @@ static int encode(const struct member_state *state, struct buf *out)
 static void keep_spare(int at)
 {
 	CLEANUP(fd_close)
-	int fd = openat(at, SPARE_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, STATE_MODE);
+	int fd = openat(at, SPARE_FILE, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, STATE_MODE);
 
-	if (fd >= 0)
+	if (fd >= 0 && fd_give_to_owner(fd, at) == 0)
 		(void)fallocate(fd, 0, 0, SPARE_SIZE); /* the next write tries again */
 }
 

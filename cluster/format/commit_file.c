@@ -40,7 +40,9 @@ static int open_file(const struct identity *identity, int flags, int *ret)
 	CLEANUP(fd_close) int at = open(identity->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
 	*ret = at < 0 ? -1 : openat(at, CLUSTER_COMMIT_FILE, flags | O_CLOEXEC, MODE);
-	return *ret < 0 ? -errno : 0;
+	if (*ret < 0)
+		return -errno;
+	return flags & O_CREAT ? fd_give_to_owner(*ret, at) : 0;
 }
 
 static uint64_t born_ns(int fd)
@@ -90,7 +92,7 @@ int commit_file_write(const struct identity *identity, const struct commit_recor
 
 	int r = commit_record_write(record, &encoded);
 	if (r >= 0)
-		r = open_file(identity, O_WRONLY | O_CREAT, &fd);
+		r = open_file(identity, O_WRONLY | O_CREAT | O_NOFOLLOW, &fd);
 	if (r < 0)
 		return fail(identity, r, err);
 	memcpy(bytes, magic, sizeof(magic));

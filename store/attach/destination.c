@@ -302,6 +302,12 @@ int destination_take(struct destination *destination, struct reterr *err)
 		r = write_note(destination, BEGUN, err);
 	if (r < 0)
 		return r;
+	r = file_owner_give_tree(destination->directory, "store",
+				 file_owner_for(destination->name, destination->user));
+	if (r < 0)
+		return reterr_set(err, r,
+				  "'%.200s' is complete, but cannot be given to its owner: %s",
+				  destination->partial, strerror(-r));
 	if (rename(destination->partial, destination->name) < 0)
 		return reterr_set(err, -errno, "'%.200s' is complete, but cannot be renamed: %s",
 				  destination->partial, strerror(errno));

@@ -11,6 +11,7 @@
 #include <stdbool.h>
 
 #include "base/attr.h"
+#include "base/file_owner.h"
 #include "base/reterr.h"
 
 struct key_id;
@@ -25,7 +26,8 @@ struct destination {
 	char partial[PATH_MAX];   /* where to build */
 	int directory, marker;    /* of SITE */
 	bool made_site;
-	bool interrupted; /* an earlier command has died here */
+	bool interrupted;       /* an earlier command has died here */
+	struct file_owner user; /* whose data it gets; the caller may set it once it is open */
 };
 
 /*

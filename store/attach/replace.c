@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/file_owner.h"
 #include "base/io.h"
 #include "cloud/attach/checked.h"
 #include "engine/engine.h"
@@ -137,7 +138,9 @@ int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct 
 		io_remove_tree(aside);
 		return r;
 	}
-	r = exchange(aside, how->path);
+	r = file_owner_give_tree(AT_FDCWD, aside, file_owner_of(AT_FDCWD, how->path));
+	if (r == 0)
+		r = exchange(aside, how->path);
 	if (is_empty_clone(aside))
 		io_remove_tree(aside);
 	else if (r == 0)
