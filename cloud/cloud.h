@@ -19,6 +19,7 @@
 
 #include "base/attr.h"
 #include "base/bucket_url.h"
+#include "base/file_owner.h"
 #include "base/hash.h"
 #include "base/lineage.h"
 #include "base/reterr.h"
@@ -40,6 +41,8 @@ MUST_CHECK int block_store_dir_open(const char *dir, struct reterr *err, struct 
  * unmounted mount point, and every call returns -EIO.
  */
 MUST_CHECK int block_store_dir_await(const char *dir, struct reterr *err, struct block_store **ret);
+/* Whether every local user can reach the data in DIR. */
+bool block_store_dir_is_public(const char *dir);
 
 /* How S3 stores new objects: as the fields of struct s3_options, with "" for NULL. */
 struct cloud_storage {
@@ -206,6 +209,7 @@ struct cloud_options {
 	uint64_t memory_size_max; /* of mem:; 0: 1 GiB */
 	bool make;                /* file:///: the directory is made if it is not there */
 	bool await;               /* file:///: blocks were put there; see block_store_dir_await */
+	struct file_owner user;   /* file:///: whose data it is made for */
 };
 
 /* The whole stack for a bucket's URL, file:///dir or mem:. -EINVAL no such URL. */

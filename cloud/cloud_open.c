@@ -11,6 +11,7 @@
  *    backend    s3://, gs://, az://, file:///dir or mem:
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,7 +48,7 @@ static int open_memory(const char *rest, const struct cloud_options *options, st
 /* ---- file:///directory ---- */
 
 /* As mkdir -p does. */
-static int make_dirs(const char *dir, struct reterr *err)
+static int make_dirs(const char *dir, struct file_owner user, struct reterr *err)
 {
 	char *path = strdup(dir);
 	if (!path)
@@ -58,9 +59,10 @@ static int make_dirs(const char *dir, struct reterr *err)
 			continue;
 		char end = *at;
 		*at = '\0';
-		if (mkdir(path, 0700) < 0 && errno != EEXIST && errno != EISDIR)
-			r = reterr_set(err, -errno, "cannot create the directory %s: %s", path,
-				       strerror(errno));
+		const int made = file_owner_mkdir(AT_FDCWD, path, 0700, file_owner_for(path, user));
+		if (made < 0 && made != -EISDIR)
+			r = reterr_set(err, made, "cannot create the directory %s: %s", path,
+				       strerror(-made));
 		*at = end;
 		if (!end)
 			break;
@@ -70,12 +72,13 @@ static int make_dirs(const char *dir, struct reterr *err)
 }
 
 /* Also creates roots/, which distinguishes an empty remote from an unmounted mount point. */
-static int make_remote(const char *dir, struct reterr *err)
+static int make_remote(const char *dir, struct file_owner user, struct reterr *err)
 {
 	char *roots = NULL;
 	if (asprintf(&roots, "%s/roots", dir) < 0)
 		return reterr_set(err, -ENOMEM, "cannot create %s: out of memory", dir);
-	int r = make_dirs(roots, err);
+	const struct file_owner owner = file_owner_of(AT_FDCWD, dir);
+	int r = make_dirs(roots, owner.uid ? owner : user, err);
 	free(roots);
 	if (r == 0)
 		block_dir_unseal(dir);
@@ -92,7 +95,7 @@ static int open_directory(const char *dir, const struct cloud_options *options, 
 			dir);
 	if (options->await)
 		return block_store_dir_await(dir, err, ret);
-	int r = options->make ? make_remote(dir, err) : 0;
+	int r = options->make ? make_remote(dir, options->user, err) : 0;
 	return r < 0 ? r : block_store_dir_open(dir, err, ret);
 }
 

@@ -8,12 +8,16 @@
  * since the caller may rely on the existing object. Without O_TMPFILE a locked file .tmp-* is used,
  * and open removes the unlocked ones that a crash left.
  *
+ * New objects and directories get the owner and the permissions of roots/. So a bucket is private
+ * unless the operator has shared it, and stays its user's when root writes to it.
+ *
  * Keys are validated and symlinks are never followed. The kernel provides all synchronization, so
  * several processes may share a directory.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <linux/magic.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -21,15 +25,19 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/decimal.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/file_owner.h"
 #include "base/hash.h"
 #include "base/invariant.h"
+#include "base/io.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/backend/dir.h"
@@ -44,6 +52,7 @@
 enum {
 	TEMPORARY_MAX = 64,
 	CHUNK_SIZE = 64 << 10,
+	LOCK_WAIT_MS = 5000,
 };
 
 /* Maps an errno to the errors of the block store interface. */
@@ -107,6 +116,20 @@ static int fail_read(struct dir_store *store, struct reterr *err, int r, int fd,
 	return reterr_set(err, -EBADMSG, "cannot read %s: %s", key, strerror(-r));
 }
 
+struct rights {
+	struct file_owner owner;
+	mode_t mode; /* of a directory */
+};
+
+static struct rights rights_of(const struct dir_store *store)
+{
+	struct stat st;
+
+	if (fstatat(store->dir_fd, "roots", &st, 0) < 0)
+		return (struct rights){file_owner_of(store->dir_fd, "."), S_IRWXU};
+	return (struct rights){{st.st_uid, st.st_gid}, S_IRWXU | (st.st_mode & ACCESSPERMS)};
+}
+
 /* ---- The parent directories of an object ---- */
 
 struct way {
@@ -127,7 +150,9 @@ int block_dir_enter(int parent_fd, const char *name)
 	return fd < 0 ? -errno : fd;
 }
 
-static int way_open(const struct dir_store *store, const char *key, bool create, struct way *ret)
+/* Creates missing directories unless CREATE is NULL. */
+static int way_open(const struct dir_store *store, const char *key, const struct rights *create,
+		    struct way *ret)
 {
 	*ret = (struct way){.fds = {store->dir_fd}, .count = 1};
 	ret->name = key;
@@ -137,9 +162,9 @@ static int way_open(const struct dir_store *store, const char *key, bool create,
 		int parent = ret->fds[ret->count - 1];
 		invariant(ret->count < BLOCK_KEY_DEPTH_MAX);
 		(void)snprintf(name, sizeof(name), "%.*s", (int)(slash - ret->name), ret->name);
-		if (create && mkdirat(parent, name, 0777) < 0 && errno != EEXIST)
-			return -errno;
-		int fd = block_dir_enter(parent, name);
+		const int r = create ? file_owner_mkdir(parent, name, create->mode, create->owner)
+				     : 0;
+		const int fd = r < 0 ? r : block_dir_enter(parent, name);
 		if (fd < 0)
 			return fd;
 		ret->fds[ret->count++] = fd;
@@ -165,13 +190,15 @@ struct temporary {
 	char name[TEMPORARY_MAX]; /* in the store's directory; "" if it has none */
 };
 
-static int temporary_named(struct dir_store *store, struct temporary *ret)
+static int temporary_named(struct dir_store *store, const struct rights *rights,
+			   struct temporary *ret)
 {
 	unsigned long number = atomic_fetch_add(&store->temporaries, 1);
 	(void)snprintf(ret->name, sizeof(ret->name), TEMPORARY_PREFIX "%ld-%lu", (long)getpid(),
 		       number);
 	int fd = openat(store->dir_fd, ret->name,
-			O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0666);
+			O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC,
+			rights->mode & DEFFILEMODE);
 	if (fd < 0) {
 		int r = errno == EEXIST ? -EAGAIN : -errno;
 		ret->name[0] = '\0';
@@ -179,21 +206,23 @@ static int temporary_named(struct dir_store *store, struct temporary *ret)
 	}
 	ret->fd = fd;
 	/* If another process removed it as a leftover before the lock, the rename gives -EAGAIN. */
-	return flock(fd, LOCK_EX | LOCK_NB) < 0 ? -EAGAIN : 0;
+	return flock(fd, LOCK_EX | LOCK_NB) < 0 ? -EAGAIN : file_owner_give(fd, rights->owner);
 }
 
-static int temporary_new(struct dir_store *store, int parent_fd, struct temporary *ret)
+static int temporary_new(struct dir_store *store, int parent_fd, const struct rights *rights,
+			 struct temporary *ret)
 {
 	ret->name[0] = '\0';
 	ret->fd = -1;
 	if (!store->named_only) {
-		ret->fd = openat(parent_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, 0666);
+		ret->fd = openat(parent_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC,
+				 rights->mode & DEFFILEMODE);
 		if (ret->fd >= 0)
-			return 0;
+			return file_owner_give(ret->fd, rights->owner);
 		if (errno != EOPNOTSUPP && errno != EISDIR && errno != EINVAL && errno != ENOENT)
 			return -errno;
 	}
-	return temporary_named(store, ret);
+	return temporary_named(store, rights, ret);
 }
 
 static void temporary_done(struct dir_store *store, struct temporary *temporary)
@@ -222,6 +251,31 @@ static int fill(int fd, const void *data, size_t size, uint64_t first_frame)
 	return fsync(fd) < 0 ? -errno : 0;
 }
 
+/*
+ * For a disk with neither hard links nor RENAME_NOREPLACE, such as exFAT through FUSE. The lock does
+ * not exclude other machines, so the filesystem must be on a block device.
+ */
+static int rename_locked(struct dir_store *store, const char *from, int parent, const char *name)
+{
+	CLEANUP(fd_close) int lock = block_dir_enter(parent, ".");
+	struct stat st;
+
+	if (lock < 0 || fstat(lock, &st) < 0)
+		return -errno;
+	if (major(st.st_dev) == 0)
+		return -EPERM;
+	for (unsigned ms = 0; flock(lock, LOCK_EX | LOCK_NB) < 0; ms++) {
+		if (errno != EAGAIN || ms == LOCK_WAIT_MS)
+			return -errno;
+		clock_sleep_ms(1);
+	}
+	if (fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) == 0)
+		return -EEXIST;
+	if (errno == ENOENT && renameat(store->dir_fd, from, parent, name) == 0)
+		return 0;
+	return errno == ENOENT ? -EAGAIN : -errno;
+}
+
 /* The commit point. -EEXIST. */
 static int link_to_name(struct dir_store *store, struct temporary *temporary, const struct way *way)
 {
@@ -241,7 +295,13 @@ static int link_to_name(struct dir_store *store, struct temporary *temporary, co
 		return -EAGAIN;
 	if (errno != EINVAL && errno != ENOSYS)
 		return -errno;
-	return linkat(store->dir_fd, temporary->name, parent, way->name, 0) < 0 ? -errno : 0;
+	int r = io_link(store->dir_fd, temporary->name, parent, way->name);
+	if (r != -EOPNOTSUPP)
+		return r;
+	r = rename_locked(store, temporary->name, parent, way->name);
+	if (r == 0)
+		temporary->name[0] = '\0';
+	return r;
 }
 
 static int dir_put(struct block_store *base, const char *key, const void *data, size_t size,
@@ -260,12 +320,13 @@ static int dir_put(struct block_store *base, const char *key, const void *data, 
 			" in it",
 			store->path);
 
+	const struct rights rights = rights_of(store);
 	CLEANUP(way_done) struct way way;
-	r = way_open(store, key, true, &way);
+	r = way_open(store, key, &rights, &way);
 	if (r < 0)
 		return fail(store, err, r, "create the directory of", key);
 	struct temporary temporary;
-	r = temporary_new(store, way.fds[way.count - 1], &temporary);
+	r = temporary_new(store, way.fds[way.count - 1], &rights, &temporary);
 	if (r == 0)
 		r = fill(temporary.fd, data, size, first_frame);
 	if (r == 0)
@@ -293,7 +354,8 @@ static int dir_replace(struct block_store *base, const char *key, const void *da
 		return r;
 
 	struct temporary temporary = {.fd = -1};
-	r = temporary_named(store, &temporary);
+	const struct rights rights = rights_of(store);
+	r = temporary_named(store, &rights, &temporary);
 	if (r == 0)
 		r = fill(temporary.fd, data, size, BLOCK_NO_FRAME);
 	if (r == 0) {
@@ -316,7 +378,7 @@ static int open_block(struct dir_store *store, const char *key, int *ret_fd, str
 	if (r < 0)
 		return r;
 	CLEANUP(way_done) struct way way;
-	r = way_open(store, key, false, &way);
+	r = way_open(store, key, NULL, &way);
 	if (r < 0)
 		return fail(store, err, r, "open", key);
 
@@ -458,7 +520,7 @@ static int delete_siblings(struct dir_store *store, const char *const *keys, siz
 	if (r < 0)
 		return r;
 	CLEANUP(way_done) struct way way;
-	r = way_open(store, keys[0], false, &way);
+	r = way_open(store, keys[0], NULL, &way);
 	if (r < 0)
 		return r == -ENOENT ? 0 : fail(store, err, r, "delete", keys[0]);
 	const int parent = way.fds[way.count - 1];
@@ -666,6 +728,28 @@ int block_store_dir_open(const char *dir, struct reterr *err, struct block_store
 int block_store_dir_await(const char *dir, struct reterr *err, struct block_store **ret)
 {
 	return store_new(dir, -1, err, ret);
+}
+
+static bool admits_others(const char *path)
+{
+	struct stat st;
+
+	return stat(path, &st) == 0 && (st.st_mode & S_IXOTH);
+}
+
+bool block_store_dir_is_public(const char *dir)
+{
+	char path[PATH_MAX], real[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/wal", dir);
+	if (access(path, F_OK) < 0)
+		(void)snprintf(path, sizeof(path), "%s/roots", dir);
+	if (!realpath(path, real))
+		return false;
+	for (char *slash; (slash = strrchr(real, '/')); *slash = '\0')
+		if (!admits_others(real))
+			return false;
+	return true;
 }
 
 void block_store_dir_use_names(struct block_store *base)

@@ -5,8 +5,10 @@
 #include <string.h>
 
 #include "base/bucket_url.h"
+#include "cloud/cloud.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
+#include "process/child.h"
 #include "process/log.h"
 #include "store/config/cloud_url.h"
 #include "store/config/effective.h"
@@ -94,6 +96,25 @@ static void warn_of_storage(const struct settings *settings)
 				property_name(ids[i]));
 }
 
+static int is_public(void *url, struct reterr *err)
+{
+	(void)err;
+	return block_store_dir_is_public(cloud_url_directory(url));
+}
+
+/* The child's timeout keeps an unreachable NAS from blocking the mount. */
+static void warn_if_public(const struct settings *settings)
+{
+	enum { TIMEOUT_S = 3 };
+	const char *directory = settings->cloud ? cloud_url_directory(settings->cloud) : NULL;
+
+	if (directory && !settings->format.encrypted &&
+	    child_call(is_public, settings->cloud, TIMEOUT_S, NULL) > 0)
+		log_warning(
+			"every local user can read all files from the bucket: run `chmod o= '%s'`. If its disk has no modes, mount that with umask=077",
+			directory);
+}
+
 void settings_warn(const struct settings *settings, bool is_member)
 {
 	const struct property_set *values = &settings->saved.values;
@@ -103,6 +124,7 @@ void settings_warn(const struct settings *settings, bool is_member)
 		option_durability_name(effective_durability(settings, values, is_member));
 
 	warn_of_storage(settings);
+	warn_if_public(settings);
 	if (sts && *sts && settings->sts_endpoint &&
 	    !cloud_url_same_endpoint(sts, settings->sts_endpoint))
 		log_warning("AWS_ENDPOINT_URL_STS is ignored, because sts_endpoint is %s",
