@@ -1,7 +1,7 @@
 /*
  * A backup moves from one whole recovery point to the next:
  *
- * 1. Pin a point of the store.
+ * 1. Pin a point of the store. Free what failed runs have copied, unless this point needs it.
  * 2. Append to each segment's copy what it lacks. The previous point stays restorable.
  * 3. Leave a bookmark in the store. Replace roots/current, which names the new point and that bookmark.
  * 4. Delete the segments that it does not name.
@@ -23,6 +23,7 @@
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/backup_lineage.h"
 #include "admin/backup/backup_preserve.h"
+#include "admin/backup/backup_reclaim.h"
 #include "admin/backup/backup_segment.h"
 #include "admin/target/cloud_unreachable.h"
 #include "admin/target/segments.h"
@@ -426,6 +427,18 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 	return drops_segments(&backup->dir, segments) ? POINT_WORSE : POINT_DOUBTFUL;
 }
 
+/* What a failed run has copied may be the last copy of something that a damaged store lacks. */
+static bool may_reclaim(const struct backup *backup, const struct segments *segments)
+{
+	const struct backup_dir *dir = &backup->dir;
+
+	for (size_t i = 0; i < segments->count; i++)
+		if (is_damaged(&segments->items[i]))
+			return false;
+	return backup->point == POINT_WHOLE && !backup->corrupt && !dir->damage.code &&
+	       (dir->has_list || backup->succeeds);
+}
+
 /* Takes a point and copies it. RET_BROKEN: its pin did not hold. */
 static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *err)
 {
@@ -441,6 +454,8 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 		backup->copied.lineage.term = backup->origin.lineage.term = LINEAGE_UNSYNCED;
 	lineage_close(&backup->copied.lineage, clock_wall_ns());
 	backup->point = judge_point(backup, &segments);
+	if (may_reclaim(backup, &segments))
+		backup_reclaim(&backup->dir, &segments, backup->chunk);
 	*ret_broken = segments.removed;
 	backup->result.segments = backup->result.bytes = backup->damaged = 0;
 	backup->missed = backup->kept = 0;
@@ -614,8 +629,11 @@ static int commit(struct backup *backup, struct reterr *err)
 
 static int begin(struct backup *backup, struct reterr *err)
 {
+	int r = backup_origin_of(backup->target, &backup->origin, err);
+	if (r < 0)
+		return r;
 	find_bookmark(backup);
-	int r = backup_check_related(&backup->dir, backup->target, &backup->origin, err);
+	r = backup_check_related(&backup->dir, backup->target, &backup->origin, err);
 	if (r == 0)
 		r = backup_check_current(&backup->dir, backup->target, &backup->origin, err);
 	if (r == 0)
@@ -647,9 +665,7 @@ int backup_run(struct target *target, const char *dir, const struct backup_optio
 {
 	struct backup backup = {.options = options, .target = target};
 
-	int r = backup_origin_of(target, &backup.origin, err);
-	if (r == 0)
-		r = backup_dir_make(dir, &backup.dir, err);
+	int r = backup_dir_make(dir, options->user, &backup.dir, err);
 	if (r < 0)
 		return r;
 	backup.chunk = io_alloc(2 * (size_t)ENGINE_SUM_SIZE);

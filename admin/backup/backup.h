@@ -3,9 +3,11 @@
 #define PROTOFS_ADMIN_BACKUP_BACKUP_H
 
 #include "admin/target/target.h"
+#include "base/file_owner.h"
 
 struct backup_options {
-	bool verify; /* read back the whole copy, not only new data */
+	bool verify;            /* read back the whole copy, not only new data */
+	struct file_owner user; /* whose data it is */
 	/* Optional. Called after each segment; a negative return interrupts the backup. */
 	int (*copied)(void *arg);
 	void *arg;

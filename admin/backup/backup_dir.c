@@ -4,7 +4,9 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +17,7 @@
 #include "admin/backup/backup_record.h"
 #include "admin/backup/portable_copy.h"
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
@@ -24,8 +27,10 @@
 #include "process/log.h"
 
 enum {
-	NAME_SIZE = UUID_TEXT_LENGTH + 8,
+	NAME_SIZE = UUID_TEXT_LENGTH + sizeof(".sum.tmp"),
 	DIR_MODE = 0700, /* as private as a store */
+	LOCK_POLL_MS = 100,
+	LOCK_WAIT_MS = 24 * 3600 * 1000, /* daily jobs do not pile up behind a hung one */
 };
 
 static int open_below(int at, const char *name)
@@ -68,6 +73,33 @@ void backup_dir_close(struct backup_dir *dir)
 	point_file_done(&dir->point);
 }
 
+static int try_lock(int fd, int operation)
+{
+	return flock(fd, operation | LOCK_NB) < 0 ? -errno : 0;
+}
+
+/* A backup deletes segments that a reader needs, and of two backups the older might finish last. */
+static int lock(const struct backup_dir *dir, int fd, int operation, struct reterr *err)
+{
+	int r = try_lock(fd, operation);
+	if (r == -EWOULDBLOCK)
+		log_warning("waiting for another command that is using '%s'", dir->path);
+	for (unsigned ms = 0; r == -EWOULDBLOCK && ms < LOCK_WAIT_MS; ms += LOCK_POLL_MS) {
+		clock_sleep_ms(LOCK_POLL_MS);
+		r = try_lock(fd, operation);
+	}
+	if (r == -EWOULDBLOCK)
+		return reterr_set(
+			err, -EBUSY,
+			"another command has been using it for a day; `lslocks` names the process");
+	if (r < 0 && r != -ENOLCK && r != -EOPNOTSUPP && r != -ENOSYS)
+		return reterr_set(err, r, "it cannot be locked: %s", strerror(-r));
+	if (r < 0 && fd == dir->top)
+		log_warning("'%s' cannot be locked (%s): run only one command on it at a time",
+			    dir->path, strerror(-r));
+	return 0;
+}
+
 /* The unfinished run that has set the state aside may have replaced segments in wal/. */
 static int use_preserved(struct backup_dir *dir, struct reterr *err)
 {
@@ -94,6 +126,11 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	dir.top = open_top(path, &dir.layout);
 	if (dir.top < 0)
 		return reterr_set(err, dir.top, "%s", strerror(-dir.top));
+	r = lock(&dir, dir.top, LOCK_SH, err);
+	if (r < 0) {
+		backup_dir_close(&dir);
+		return r;
+	}
 	int type = type_of(dir.top, "wal");
 	if (type == S_IFDIR)
 		type = type_of(dir.top, "roots/by-time");
@@ -126,34 +163,42 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	return 0;
 }
 
-/* The names of a backup, and lost+found on a dedicated disk. */
+/* The names of a backup, and those that systems, file managers and a NAS leave in any directory. */
 static bool is_expected(const char *name)
 {
-	static const char *const names[] = {"wal", "roots", "lost+found"};
+	static const char *const patterns[] = {
+		"wal",       "roots",         "lost+found", "[.@#$]*", "System Volume Information",
+		"Thumbs.db", "[Dd]esktop.ini"};
 
-	for (size_t i = 0; i < ARRAY_SIZE(names); i++)
-		if (strcmp(name, names[i]) == 0)
+	for (size_t i = 0; i < ARRAY_SIZE(patterns); i++)
+		if (fnmatch(patterns[i], name, 0) == 0)
 			return true;
 	return strncmp(name, BACKUP_DIR_PRESERVED, strlen(BACKUP_DIR_PRESERVED)) == 0;
 }
 
-/* Refuses a directory with other contents, in case DIR was mistyped. */
+/*
+ * Refuses a directory with other contents, in case DIR was mistyped, unless it is a backup already.
+ * With .protofs, readers would take it for a copy of a mount.
+ */
 static int check_names(const char *path, int top, struct reterr *err)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	const bool is_backup = backup_record_exists(top);
 
-	if (portable_copy_is(path))
-		return reterr_set(err, -ENOTEMPTY,
-				  "it is a file copy of a portable mount: update it with the tool "
-				  "that made it, or specify an empty or new directory");
 	int r = dir_iter_open(top, ".", &it);
-	while (dir_iter_next(&it, &r))
-		if (!is_expected(it.name))
+	while (dir_iter_next(&it, &r)) {
+		if (strcmp(it.name, LAYOUT_DIRECTORY) != 0 && (is_backup || is_expected(it.name)))
+			continue;
+		if (portable_copy_refuse(path, NULL) == -EMEDIUMTYPE)
 			return reterr_set(
 				err, -ENOTEMPTY,
-				"it holds '%.200s', which is not part of a backup; specify "
-				"an empty or new directory",
-				it.name);
+				"it is a file copy of a portable mount: update it with the tool "
+				"that made it, or specify an empty or new directory");
+		return reterr_set(
+			err, -ENOTEMPTY,
+			"it holds other files, such as '%.200s'; specify an empty or new directory",
+			it.name);
+	}
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
 
@@ -169,58 +214,60 @@ static int check_kind(const char *path, struct reterr *err)
 			 : r;
 }
 
-/* Excludes concurrent backups, of which the one with the older root might finish last. */
-static int lock_top(const struct backup_dir *dir, struct reterr *err)
+/* wal/ and roots/ belong to the directory's owner, or in a public directory to USER. */
+static int make_layout(struct backup_dir *dir, struct file_owner user)
 {
-	if (flock(dir->top, LOCK_EX | LOCK_NB) == 0)
-		return 0;
-	if (errno == EWOULDBLOCK)
-		return reterr_set(err, -EBUSY, "another backup is writing to it");
-	if (errno != ENOLCK && errno != EOPNOTSUPP && errno != ENOSYS)
-		return reterr_set(err, -errno, "it cannot be locked: %s", strerror(errno));
-	log_warning("'%s' cannot be locked (%s): do not run another backup to it at the same time",
-		    dir->path, strerror(errno));
-	return 0;
+	struct file_owner owner = file_owner_of(dir->top, ".");
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/wal", dir->path);
+	if (owner.uid == 0)
+		owner = file_owner_for(path, user);
+	int r = file_owner_mkdir(dir->top, "wal", DIR_MODE, owner);
+	if (r == 0)
+		r = file_owner_mkdir(dir->top, "roots", DIR_MODE, owner);
+	if (r == 0)
+		r = dir->segments = open_below(dir->top, "wal");
+	if (r >= 0)
+		r = io_sync_dir(dir->top);
+	return r < 0 ? r : io_sync_parent(dir->path);
 }
 
-int backup_dir_make(const char *path, struct backup_dir *ret, struct reterr *err)
+static int make(struct backup_dir *dir, struct file_owner user, struct reterr *err)
 {
-	struct backup_dir dir = {.path = path, .top = -1, .segments = -1};
-	int r = mkdir(path, DIR_MODE) == 0 || errno == EEXIST ? 0 : -errno;
+	const char *path = dir->path;
 
+	int r = file_owner_mkdir(AT_FDCWD, path, DIR_MODE, file_owner_for(path, user));
 	if (r == -ENOENT)
 		return reterr_set(err, r,
 				  "the directory above '%s' does not exist: create it first", path);
+	dir->top = r < 0 ? r : open_below(AT_FDCWD, path);
+	if (dir->top < 0)
+		return reterr_set(err, dir->top, "%s", strerror(-dir->top));
+	r = check_names(path, dir->top, err);
 	if (r == 0)
-		r = dir.top = open_below(AT_FDCWD, path);
-	if (r >= 0) {
-		r = check_names(path, dir.top, err);
-		if (r == 0)
-			r = check_kind(path, err);
-		if (r == 0)
-			r = lock_top(&dir, err);
-		if (r < 0)
-			goto fail;
-	}
-	if (r >= 0 && ((mkdirat(dir.top, "wal", DIR_MODE) < 0 && errno != EEXIST) ||
-		       (mkdirat(dir.top, "roots", DIR_MODE) < 0 && errno != EEXIST)))
-		r = -errno;
-	if (r >= 0)
-		r = dir.segments = open_below(dir.top, "wal");
-	if (r >= 0)
-		r = io_sync_dir(dir.top);
-	if (r >= 0)
-		r = io_sync_parent(path);
-	if (r >= 0) {
-		r = backup_record_read(&dir, err);
-		if (r < 0)
-			goto fail;
+		r = check_kind(path, err);
+	if (r == 0)
+		r = lock(dir, dir->top, LOCK_EX, err);
+	if (r < 0)
+		return r;
+	r = make_layout(dir, user);
+	if (r < 0)
+		return reterr_set(err, r, "%s", strerror(-r));
+	r = lock(dir, dir->segments, LOCK_EX, err); /* a reader may have been given only wal/ */
+	return r < 0 ? r : backup_record_read(dir, err);
+}
+
+int backup_dir_make(const char *path, struct file_owner user, struct backup_dir *ret,
+		    struct reterr *err)
+{
+	struct backup_dir dir = {.path = path, .top = -1, .segments = -1};
+
+	const int r = make(&dir, user, err);
+	if (r < 0)
+		backup_dir_close(&dir);
+	else
 		*ret = dir;
-		return 0;
-	}
-	(void)reterr_set(err, r, "%s", strerror(-r));
-fail:
-	backup_dir_close(&dir);
 	return r;
 }
 
@@ -314,14 +361,21 @@ int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *seg
 	const int flags = O_CLOEXEC | (write ? O_RDWR | O_NOFOLLOW : O_RDONLY);
 	char name[NAME_SIZE];
 
-	int fd = openat(dir->segments, file_name(segment, "", name), flags);
-	if (fd < 0 && errno == ENOENT && write) {
-		int r = write_no_sums(dir, segment, err);
+	CLEANUP(fd_close) int fd = openat(dir->segments, file_name(segment, "", name), flags);
+	int r = fd < 0 ? -errno : 0;
+	if (write && r == -ENOENT) {
+		r = write_no_sums(dir, segment, err);
 		if (r < 0)
 			return r;
 		fd = openat(dir->segments, name, flags | O_CREAT, 0644);
+		r = fd < 0 ? -errno : fd_give_to_owner(fd, dir->segments);
+	} else if (write && r == -EACCES &&
+		   io_copy_file(dir->segments, dir->segments, name, 0644) == 0) {
+		/* Under sudo, earlier versions left the file to root. The copy is ours. */
+		fd = openat(dir->segments, name, flags);
+		r = fd < 0 ? -errno : 0;
 	}
-	return fd < 0 ? reterr_set(err, -errno, "%s: %s", name, strerror(errno)) : fd;
+	return r < 0 ? reterr_set(err, r, "%s: %s", name, strerror(-r)) : fd_take(&fd);
 }
 
 int backup_dir_read_line(int fd, const struct checksum_file *sums, size_t line, void *data)
@@ -397,7 +451,7 @@ int backup_dir_count(void *arg, const struct uuid *segment, uint64_t size)
 
 int backup_dir_drop(const struct backup_dir *dir, const struct uuid *segment)
 {
-	static const char *const suffixes[] = {"", ".sum"};
+	static const char *const suffixes[] = {".tmp", ".sum.tmp", "", ".sum"};
 	char name[NAME_SIZE];
 
 	for (size_t i = 0; i < ARRAY_SIZE(suffixes); i++)

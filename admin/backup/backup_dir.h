@@ -32,6 +32,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/file_owner.h"
 #include "base/layout.h"
 #include "base/lineage.h"
 #include "base/reterr.h"
@@ -52,7 +53,7 @@ struct backup_origin {
 
 struct backup_dir {
 	const char *path;   /* borrowed */
-	int top;            /* locked when writing */
+	int top;            /* locked: shared for reading, exclusive for writing */
 	int segments;       /* the directory of the segment files */
 	bool made;          /* by `protofs backup`, not by hand */
 	bool of_mount;      /* a recursive copy of a mount, so other names are ordinary files */
@@ -82,13 +83,17 @@ static inline bool backup_dir_is_damage(int r)
 	return r == -EIO || r == -EBADMSG || r == -EUCLEAN || r == -ENODATA;
 }
 
-/* For reading. -ENOENT there is no such directory; -EINVAL it is a store; -EMEDIUMTYPE see portable_copy.h. */
+/*
+ * For reading. Waits for a running backup. -ENOENT there is no such directory; -EINVAL it is a store;
+ * -EMEDIUMTYPE see portable_copy.h; -EBUSY the wait has timed out.
+ */
 MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
 /*
- * Opens or creates PATH for writing. -ENOTEMPTY it has unrelated files; -EEXIST it is a bucket; -EBUSY
- * another backup is writing to it.
+ * Opens or creates PATH for writing the data of USER. Waits for all other commands that use it.
+ * -ENOTEMPTY it has unrelated files; -EEXIST it is a bucket; -EBUSY the wait has timed out.
  */
-MUST_CHECK int backup_dir_make(const char *path, struct backup_dir *ret, struct reterr *err);
+MUST_CHECK int backup_dir_make(const char *path, struct file_owner user, struct backup_dir *ret,
+			       struct reterr *err);
 /* Marks a new DIR as a backup of STORE. Call it before any segment is written. */
 MUST_CHECK int backup_dir_begin(struct backup_dir *dir, const struct uuid *store,
 				struct reterr *err);

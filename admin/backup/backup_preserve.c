@@ -24,27 +24,53 @@ static bool is_new_loss(const struct backup_dir *dir, const struct segment_range
 }
 
 /* Creates the directory NAME durably, unless it exists, and opens it. */
-static int make_directory(int at, const char *name)
+static int make_directory(const struct backup_dir *dir, int at, const char *name)
 {
-	const int r = mkdirat(at, name, 0700) < 0 && errno != EEXIST ? -errno : io_sync_dir(at);
+	int r = file_owner_mkdir(at, name, 0700, file_owner_of(dir->segments, "."));
+	if (r == 0)
+		r = io_sync_dir(at);
 	if (r < 0)
 		return r;
 	const int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 	return fd < 0 ? -errno : fd;
 }
 
-/* Links the files of FROM/NAME into TO/NAME. Keeps the links of an interrupted attempt. */
-static int link_files(int from, int to, const char *name)
+/* Keeps the result of an interrupted attempt. Hidden files other than points are a file manager's. */
+static int link_or_copy(int from, int to, const char *name)
 {
-	CLEANUP(fd_close) int copy = make_directory(to, name);
+	struct stat st;
+
+	if (name[0] == '.' && !point_file_parse_name(name, &(uint64_t){0}))
+		return 0;
+	if (fstatat(from, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return -errno;
+	const int r = S_ISDIR(st.st_mode) ? 0 : io_link(from, name, to, name);
+	if (r == -EOPNOTSUPP)
+		return io_copy_file(from, to, name, st.st_mode & ACCESSPERMS);
+	return r == -EEXIST ? 0 : r;
+}
+
+/* Gives TO/NAME the files of the backup's directory NAME. */
+static int preserve_files(const struct backup_dir *dir, int to, const char *name)
+{
+	CLEANUP(fd_close) int copy = make_directory(dir, to, name);
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	int r = copy < 0 ? copy : dir_iter_open(from, name, &it);
+	int r = copy < 0 ? copy : dir_iter_open(dir->top, name, &it);
 	while (dir_iter_next(&it, &r))
-		if (it.type != DT_DIR && linkat(it.fd, it.name, copy, it.name, 0) < 0 &&
-		    errno != EEXIST)
-			r = -errno;
+		r = link_or_copy(it.fd, copy, it.name);
 	return r < 0 ? r : io_sync_dir(copy);
+}
+
+/* Nothing relies on an attempt that has not reached roots/. Its copies take space, and grow stale. */
+static void discard_attempt(const struct backup_dir *dir, const char *name)
+{
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/roots", name);
+	if (faccessat(dir->top, path, F_OK, 0) < 0 && errno == ENOENT &&
+	    snprintf(path, sizeof(path), "%s/%s", dir->path, name) < PATH_MAX)
+		io_remove_tree(path);
 }
 
 bool backup_gains_loss(const struct backup_dir *dir, const struct segment_ranges *lost)
@@ -83,15 +109,18 @@ int backup_preserve(struct backup_dir *dir, struct reterr *err)
 	if (dir->preserved[0])
 		return 0;
 	(void)name_of(dir->time_ns ? dir->time_ns : clock_wall_ns(), name);
-	CLEANUP(fd_close) int top = make_directory(dir->top, name);
-	int r = top < 0 ? top : link_files(dir->top, top, "wal");
+	discard_attempt(dir, name);
+	CLEANUP(fd_close) int top = make_directory(dir, dir->top, name);
+	int r = top < 0 ? top : preserve_files(dir, top, "wal");
 	if (r == 0)
-		r = link_files(dir->top, top, "roots");
-	if (r < 0)
+		r = preserve_files(dir, top, "roots");
+	if (r < 0) {
+		discard_attempt(dir, name);
 		return reterr_set(
 			err, r,
-			"this backup may have data that the store lacks, and linking it into %s failed (%s): back up to another directory",
+			"this backup may have data that the store lacks, and keeping it in %s failed (%s): back up to another directory",
 			name, strerror(-r));
+	}
 	memcpy(dir->preserved, name, sizeof(name));
 	return 0;
 }

@@ -1,5 +1,6 @@
 /*
- * Sets a backup's state aside, as a backup of its own that is made of hard links, in a subdirectory.
+ * Sets a backup's state aside, as a backup of its own in a subdirectory. That consists of hard links,
+ * or of copies on a disk without them.
  * A run does so before it replaces data of which the backup may have the only copy:
  *
  * - The store has lost a range. Garbage collection may have moved those bytes, so that their only good

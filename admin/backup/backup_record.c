@@ -184,6 +184,11 @@ static int write_store(const struct backup_dir *dir, const struct uuid *store, s
 	return replace(dir, STORE, slice_of_text(line), err);
 }
 
+bool backup_record_exists(int top)
+{
+	return faccessat(top, STORE, F_OK, 0) == 0 || faccessat(top, SPARE, F_OK, 0) == 0;
+}
+
 int backup_record_read(struct backup_dir *dir, struct reterr *err)
 {
 	struct uuid store = {{0}};

@@ -6,5 +6,7 @@
 
 /* Fills DIR from them. A damaged file is not an error: see DIR->damage. */
 MUST_CHECK int backup_record_read(struct backup_dir *dir, struct reterr *err);
+/* Whether `protofs backup` has written to the directory TOP. */
+bool backup_record_exists(int top);
 
 #endif

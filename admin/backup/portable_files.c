@@ -15,6 +15,7 @@
 #include "base/hash_table.h"
 #include "base/utf8.h"
 #include "fs/core/files/xattr.h"
+#include "process/log.h"
 #include "process/progress.h"
 
 #define AUXILIARY PORTABLE_DATA "/space"
@@ -334,6 +335,11 @@ static int copy_file(struct walk *walk, struct file *file)
 
 	if (fstatat(file->at, file->name, &file->st, AT_SYMLINK_NOFOLLOW) < 0)
 		return unreadable(walk, "", -errno);
+	if (file->parent == TREE_SPACE && S_ISDIR(file->st.st_mode)) {
+		log_warning(AUXILIARY ": skipping the directory '%s', which no mount has there",
+			    file->name);
+		return 0;
+	}
 	if (file->parent == TREE_SPACE && !S_ISREG(file->st.st_mode))
 		return unreadable(walk, "the auxiliary file ", -EINVAL);
 	const struct linked *first = has_links(file) ? find_linked(walk, file) : NULL;

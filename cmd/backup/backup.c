@@ -1,11 +1,15 @@
 /* protofs backup: the arguments and the summary of an incremental online backup. */
 #include "admin/backup/backup.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "base/json_writer.h"
+#include "base/layout.h"
 #include "base/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
@@ -83,6 +87,31 @@ static bool is_inside(const char *dir, const char *where)
 	return inside;
 }
 
+/* scp, rsync and borg take [USER@]HOST:DIR for another machine. A time of day has a colon too. */
+static void warn_if_local(const char *dir)
+{
+	const size_t length = strcspn(dir, ":/");
+
+	if (length == 0 || dir[length] != ':' || locate_is_url(dir) || access(dir, F_OK) == 0)
+		return;
+	if (memchr(dir, '@', length) || !isdigit((unsigned char)dir[length + 1]))
+		log_warning(
+			"'%s' is a local directory: protofs does not use ssh. To back up to another machine, mount its disk here, or copy the backup there with rsync",
+			dir);
+}
+
+/* The user who can read all data of WHERE: the owner of its mount, or else of its store. */
+static struct file_owner user_of(const char *where)
+{
+	struct file_owner user = file_owner_in(where, LAYOUT_DIRECTORY "/wal");
+	char *store = NULL;
+
+	if (user.uid == 0 && target_store(where, &store, NULL) == 0)
+		user = file_owner_in(store, ".");
+	free(store);
+	return user;
+}
+
 static int backup_main(int argc, char **argv)
 {
 	struct backup backup = {0};
@@ -94,6 +123,8 @@ static int backup_main(int argc, char **argv)
 	int code = target_open_for(backup.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
+	warn_if_local(backup.slots[1]);
+	backup.options.user = user_of(backup.slots[0]);
 	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);
 	if (r == -ENOENT && locate_is_url(backup.slots[1]))
 		(void)reterr_set(

@@ -626,8 +626,12 @@ def test_one_backup_at_a_time():
         publish(mnt, Pointer(large, 0))
         with stopped_backup(mnt, target, large):
             publish(mnt, put(mnt, b"newer"))
-            check_in("another backup", protofs("backup", mnt, target, ok=1).err, "the message")
-        protofs("backup", mnt, target)
+            waiting = [subprocess.Popen([PROTOFS, *args, target], stderr=subprocess.PIPE, preexec_fn=die_with_parent)
+                       for args in (["backup", mnt], ["fsck"])]
+            for process in waiting:
+                check_in(b"waiting for another command", process.stderr.readline(), "the message")
+        for process in waiting:
+            check_eq((process.communicate(timeout=PATIENCE)[1], process.returncode), (b"", 0), "the command that has waited")
         check_eq(json.loads(read(f"{target}/roots/current"))["seq"], 2, "the root in the backup")
 
 
