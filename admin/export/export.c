@@ -44,6 +44,7 @@ struct walk {
 	uint8_t *data; /* READ_SIZE bytes */
 	char *path;    /* of the current entry; PATH_SIZE bytes */
 	unsigned depth;
+	bool warned_of_links;
 };
 
 /* ---- Failures -------------------------------------------------------------------------------- */
@@ -207,7 +208,11 @@ static int put_link(struct walk *walk, struct export_node node, struct export_en
 		return r;
 	entry->same_as = NULL;
 	const int copied = put_copy(walk, node, entry);
-	if (copied < 0)
+	if (copied >= 0 && r == -EOPNOTSUPP && !walk->warned_of_links) {
+		log_warning("the destination takes no hard links, so each name gets a copy");
+		walk->warned_of_links = true;
+	}
+	if (copied < 0 || r == -EOPNOTSUPP)
 		return copied;
 	(void)reterr_set(&walk->why, r, "it is a copy instead of a hard link: %s", strerror(-r));
 	return SINK_INEXACT;

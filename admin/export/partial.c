@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/io.h"
 #include "base/uuid.h"
 
 void partial_init(struct partial *partial, uint64_t id, bool overwrite)
@@ -53,9 +54,7 @@ static int copy_segment(const struct partial *partial, int at, const char *name)
 {
 	const int flags = O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
 	CLEANUP(fd_close) int from = openat(at, partial->name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-	uint8_t data[COPY_SIZE];
 	struct stat st;
-	int r = 0;
 
 	if (from < 0 || fstat(from, &st) < 0)
 		return -errno;
@@ -66,11 +65,7 @@ static int copy_segment(const struct partial *partial, int at, const char *name)
 			st.st_mode & ACCESSPERMS);
 	if (to < 0)
 		return -errno;
-	for (size_t n = COPY_SIZE, done = 0; r == 0 && n == COPY_SIZE; done += n) {
-		r = fd_read_at(from, data, COPY_SIZE, done, &n);
-		if (r == 0)
-			r = fd_write(to, data, n);
-	}
+	const int r = fd_copy(from, to);
 	if (r < 0)
 		return r;
 	(void)futimens(to, (struct timespec[]){st.st_atim, st.st_mtim}); /* for resume_has_file() */
@@ -86,7 +81,10 @@ int partial_publish(const struct partial *partial, int at, const char *name)
 	if (r == -EXDEV && uuid_parse(name, &(struct uuid){0}) == 0)
 		r = copy_segment(partial, at, name);
 	else if (r == -EINVAL) /* NFS lacks RENAME_NOREPLACE. */
-		r = linkat(at, partial->name, at, name, 0) < 0 ? -errno : 0;
+		r = io_link(at, partial->name, at, name);
+	/* exFAT through FUSE lacks both. The kernel has just checked that the name is free. */
+	if (r == -EOPNOTSUPP)
+		return renameat(at, partial->name, at, name) < 0 ? -errno : 0;
 	if (r == 0)
 		partial_discard(partial, at);
 	return r;

@@ -18,9 +18,11 @@
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/io.h"
 
 struct level {
 	int fd;
+	dev_t device;
 	bool is_new;
 };
 
@@ -70,14 +72,13 @@ static int level_open(int at, const char *name, int flags, struct level *ret)
 	bool is_new = mkdirat(at, name, RESUME_DIRECTORY_MODE) == 0;
 	if (!is_new && errno != EEXIST)
 		return -errno;
-	const int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
-	if (fd < 0)
+	CLEANUP(fd_close) int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+	if (fd < 0 || fstat(fd, &st) < 0)
 		return -errno;
-	is_new = is_new || (fstat(fd, &st) == 0 &&
-			    (st.st_mode & (S_ISVTX | ACCESSPERMS)) == RESUME_DIRECTORY_MODE);
+	is_new = is_new || (st.st_mode & (S_ISVTX | ACCESSPERMS)) == RESUME_DIRECTORY_MODE;
 	if (is_new)
 		attributes_disinherit(&(struct new_file){.fd = fd});
-	*ret = (struct level){.fd = fd, .is_new = is_new};
+	*ret = (struct level){.fd = fd_take(&fd), .device = st.st_dev, .is_new = is_new};
 	return 0;
 }
 
@@ -95,15 +96,34 @@ static int directory_enter(struct sink *sink, const struct export_entry *entry, 
 	return outcome(sink, r, err);
 }
 
+/*
+ * Flushes the filesystem of the current directory. Linux does not pass syncfs(2) on to a FUSE daemon,
+ * but in protofs the fsync of a directory covers all files that were closed before it.
+ */
+static void flush(struct directory *out)
+{
+	const int fd = current(out)->fd;
+
+	if (syncfs(fd) < 0 || (fsync(fd) < 0 && errno != EINVAL))
+		out->flushed = -errno;
+}
+
+static bool is_in_mountpoint(struct directory *out)
+{
+	const struct level *parent = out->depth > 1 ? &out->levels[out->depth - 2] : &out->top;
+
+	return current(out)->device != parent->device;
+}
+
 static int directory_leave(struct sink *sink, const struct export_entry *entry, struct reterr *err)
 {
 	struct directory *out = directory_of(sink);
 	const struct new_file file = {.fd = current(out)->fd};
 
-	if (out->depth == 0) { /* later, removing the marker would change the top's times */
-		out->flushed = syncfs(file.fd) < 0 ? -errno : 0;
+	if (out->depth == 0 || is_in_mountpoint(out))
+		flush(out);
+	if (out->depth == 0) /* later, removing the marker would change the top's times */
 		resume_end(&out->resume, file.fd);
-	}
 	const bool exact = !current(out)->is_new || attributes_apply(&file, entry, err);
 	if (out->depth > 0)
 		fd_close(&out->levels[--out->depth].fd);
@@ -126,7 +146,7 @@ static int create_hard_link(struct directory *out, const char *path)
 		fd_close(&opened);
 		opened = at;
 	}
-	return linkat(at, path, current(out)->fd, out->partial.name, 0) < 0 ? -errno : 0;
+	return io_link(at, path, current(out)->fd, out->partial.name);
 }
 
 static int create(struct directory *out, const struct export_entry *entry)
@@ -217,9 +237,10 @@ static int directory_commit(struct sink *sink, const struct export_entry *entry,
 
 static int directory_finish(struct sink *sink, struct reterr *err)
 {
-	const struct directory *out = directory_of(sink);
+	struct directory *out = directory_of(sink);
 
-	const int r = syncfs(out->top.fd) < 0 ? -errno : out->flushed;
+	flush(out);
+	const int r = out->flushed;
 	return r < 0 ? reterr_set(err, r, "cannot flush the destination: %s", strerror(-r)) : 0;
 }
 

@@ -161,14 +161,29 @@ int flush_mount(const char *mountpoint, enum flush_mode mode)
 	return flush_opened(&flush);
 }
 
-uint64_t flush_volatile_names(const char *mountpoint)
+/* Sets RET to the number at PATH in stats.json, or to 0 if there is none. False if it is unreadable. */
+static bool read_number(const char *mountpoint, const char **path, uint64_t *ret)
 {
-	const char *path[] = {"volatile_names", NULL};
 	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
 	yajl_val stats = top < 0 ? NULL : read_stats(&(struct flush){.top = top});
-	yajl_val names = stats ? yajl_tree_get(stats, path, yajl_t_number) : NULL;
-	const uint64_t count = YAJL_IS_INTEGER(names) ? (uint64_t)YAJL_GET_INTEGER(names) : 0;
 
+	if (!stats)
+		return false;
+	yajl_val number = yajl_tree_get(stats, path, yajl_t_number);
+	*ret = YAJL_IS_INTEGER(number) ? (uint64_t)YAJL_GET_INTEGER(number) : 0;
 	yajl_tree_free(stats);
-	return count;
+	return true;
+}
+
+uint64_t flush_volatile_names(const char *mountpoint)
+{
+	uint64_t count = 0;
+
+	return read_number(mountpoint, (const char *[]){"volatile_names", NULL}, &count) ? count
+											 : 0;
+}
+
+bool flush_backlog(const char *mountpoint, uint64_t *ret_bytes)
+{
+	return read_number(mountpoint, (const char *[]){"cloud", "bytes_behind", NULL}, ret_bytes);
 }

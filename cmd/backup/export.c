@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "admin/export/selection.h"
+#include "admin/target/backlog.h"
 #include "admin/target/target.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -35,6 +36,7 @@ struct request {
 	struct key_args keys;
 	struct export_origin origin;
 	struct export_options options;
+	enum backlog_state backlog;
 	bool json;
 };
 
@@ -128,9 +130,17 @@ static error_t parse_export(int key, char *arg, struct argp_state *state)
 
 /* ---- The source ------------------------------------------------------------------------------ */
 
+/* A backlog does not change an earlier state. */
+static bool wants_newest(const struct request *request)
+{
+	return !request->origin.at_ns && !request->origin.snapshot;
+}
+
 static int choose_bucket(struct request *request, struct reterr *err)
 {
 	request->origin.kind = EXPORT_BUCKET;
+	if (wants_newest(request))
+		request->backlog = backlog_warn(request->settings.cloud);
 	return key_args_unlock(&request->keys, &request->settings, err);
 }
 
@@ -204,6 +214,12 @@ static int check_apart(const struct request *request, struct reterr *err)
 
 /* ---- The subcommand -------------------------------------------------------------------------- */
 
+static bool is_complete(const struct request *request, const struct export_source *source,
+			const struct export_result *result)
+{
+	return result->failed == 0 && !source->damaged && request->backlog != BACKLOG_STRANDED;
+}
+
 static void print_summary(const struct request *request, const struct export_source *source,
 			  const struct export_result *result)
 {
@@ -215,7 +231,7 @@ static void print_summary(const struct request *request, const struct export_sou
 		json_name_uint(&w, "bytes", result->bytes);
 		json_name_uint(&w, "skipped", result->skipped);
 		json_name_uint(&w, "failed", result->failed);
-		json_name_bool(&w, "complete", result->failed == 0 && !source->damaged);
+		json_name_bool(&w, "complete", is_complete(request, source, result));
 		at_json(&w, "time", source->time_ns);
 		json_line_end(&w);
 		return;
@@ -225,7 +241,10 @@ static void print_summary(const struct request *request, const struct export_sou
 	if (result->skipped)
 		(void)printf(", %" PRIu64 " skipped", result->skipped);
 	(void)putchar('\n');
-	if (request->origin.at_ns)
+	/* Without the bucket's owner, only the time tells the user whether changes are missing. */
+	const bool may_lag = request->origin.kind == EXPORT_BUCKET && wants_newest(request) &&
+			     request->backlog != BACKLOG_NONE;
+	if (request->origin.at_ns || (may_lag && source->time_ns && isatty(STDOUT_FILENO)))
 		at_print(source->time_ns);
 }
 
@@ -257,7 +276,9 @@ static int run(struct request *request, struct reterr *err)
 			  request->origin.kind == EXPORT_STORE
 				  ? "`protofs fsck --deep --repair`"
 				  : "another copy, or `protofs restore --allow-data-loss`,");
-	return result.failed || source.damaged ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	if (request->backlog == BACKLOG_STRANDED)
+		log_error("the export is incomplete: it lacks what this machine has not uploaded");
+	return is_complete(request, &source, &result) ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 }
 
 static int export_main(int argc, char **argv)

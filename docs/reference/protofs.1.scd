@@ -523,10 +523,10 @@ snapshot and directory, both named _.protofs-branch-HASH_.
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
 *--verify*, all of it is, and what is corrupt is copied again. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
-it does not need are deleted from _DIR_.
+it does not need are deleted from _DIR_. It waits for other commands that use _DIR_, and they wait for it. _DIR_ is always a local path.
 
 It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
-_DIR_ is in use or belongs to another filesystem. Any store of the same filesystem continues the backup. If it may lack
+_DIR_ belongs to another filesystem. Any store of the same filesystem continues the backup. If it may lack
 something that the backup has, the previous state is kept in _DIR/before-loss-TIME_.
 
 ## restore
@@ -583,7 +583,8 @@ the source. A _PATH_ starts at the top of the filesystem. Takes the options of *
 Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _space/_ gets their
 segments, _space_root_ and the auxiliary files, and _atoms/in/_ gets a regular file for each stored name.
 A file that cannot be read and verified is named and left out. The exit code is
-then 1, as it is if an attribute is lost or the source's metadata is damaged.
+then 1, as it is if an attribute is lost or the source's metadata is damaged, or if your unmounted store of that bucket has a backlog.
+On a disk without hard links, each name gets a copy.
 
 *--to* _DIR_
 	Write each _PATH_ to _DIR/PATH_. Existing directories keep their attributes, and symbolic links in _DIR_ are not followed. A file's

@@ -14,7 +14,7 @@ declare -A installed_groups=(
 		python3-cryptography python3-zstandard python3-grpcio python3-protobuf"
 	[test]="@short python3-lmdb strace zip unzip faketime python3-botocore restic borgbackup rclone tinyproxy-bin @fuse-examples"
 	[loop]="e2fsprogs mount"
-	[disks]="@loop xfsprogs btrfs-progs"
+	[disks]="@loop xfsprogs btrfs-progs exfatprogs exfat-fuse"
 	[network]="iproute2 nftables"
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng gnuplot-nox"
