@@ -135,7 +135,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 		 struct reterr *err)
 {
 	const struct cloud_check_options options = {
-		.deep = fsck->deep,
+		.deep = fsck->deep && !fsck->verified,
 		.repair = fsck->repair,
 		.flushed = fsck->flushed,
 		.owner = stats ? &stats->store : NULL,

@@ -19,6 +19,7 @@ struct target;
 struct cloud_fsck {
 	const char *store; /* the directory */
 	bool deep;         /* download and compare every object */
+	bool verified;     /* ... which an earlier stage has just done */
 	bool repair;       /* upload what is missing */
 	bool attach;       /* ... even to an empty bucket that may be on the wrong server */
 	bool json;

@@ -368,6 +368,7 @@ int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_
 	if (r < 0 || result->segments_remote == 0)
 		return r;
 	r = cloud_fsck(&look, &session->store, &left, err);
+	session->bucket_verified = r == 0 && left == 0;
 	if (r == 0)
 		r = read_damage(session, &damage, err);
 	for (size_t i = 0; r == 0 && i < damage.corrupt.count; i++)

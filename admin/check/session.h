@@ -66,6 +66,7 @@ struct fsck_session {
 	bool lost_root;                        /* the newest one, or possibly so */
 	bool lost_history;    /* no copy has an earlier root that the log has lost */
 	bool kept_unverified; /* UNVERIFIED got new checksums */
+	bool bucket_verified; /* the search for lost data has found no problem in it */
 	bool rewrote;         /* the metadata, which may have removed damaged segments */
 	int error;            /* of a callback that cannot return one */
 };

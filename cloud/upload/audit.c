@@ -4,9 +4,9 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "cloud/backend/block_list.h"
 #include "cloud/encoding/object.h"
 #include "cloud/upload/plan.h"
+#include "cloud/verify/verify.h"
 
 /* ---- The listing ---- */
 
@@ -42,15 +42,17 @@ bool upload_audit_object(struct upload_plan *plan, const struct block_entry *ent
 		return false;
 	struct upload_segment *s = upload_table_find(&plan->table, &key->segment);
 	object.size = encoded && s ? plain_size(&plan->table, s, key, entry->size) : entry->size;
-	const uint64_t from = key->position + key->from, to = from + object.size;
-	object.from = from;
-	object.to = to;
+	object.from = key->position + key->from;
+	object.to = object.from + object.size;
 	*ret = object;
-	if (entry->archived && s && s->here && from < s->audit_to && to > s->audit_found)
+	if (!s)
+		return true;
+	if (entry->archived && s->here && object.from < s->audit_to && object.to > s->audit_found)
 		plan->audit.archived_so_far++;
-	if (s && block_object_is_possible(&object, plan->table.block_size) &&
-	    from <= s->audit_found && to > s->audit_found)
-		s->audit_found = upload_lost_skip(&plan->lost.local, &s->uuid, to);
+	struct verify_walk walk = {s->uuid, plan->table.block_size, &plan->lost.local,
+				   s->audit_found};
+	if (verify_extend(&walk, &object))
+		s->audit_found = verify_next(&walk);
 	return true;
 }
 

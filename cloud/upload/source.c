@@ -239,24 +239,6 @@ int upload_check_listed(struct segment_source *source, const struct manifest_seg
 		uuid_format(&listed->uuid, uuid));
 }
 
-int upload_may_overrule(struct segment_source *source, const struct manifest_segment *listed,
-			uint64_t to, bool verifies, uint8_t *buffer, size_t size,
-			struct reterr *err)
-{
-	CLEANUP(upload_tails_done) struct upload_tails tails = {0};
-	struct hash sum;
-
-	const bool known = listed->summed && to <= listed->length &&
-			   upload_sum(source, &tails, &listed->uuid, listed->length, buffer, size,
-				      &sum, NULL) == 0;
-	if (known ? hash_equal(&sum, &listed->sum) : !verifies)
-		return 0;
-	return reterr_set(
-		err, -EPERM,
-		"it is kept, since the manifest's checksum %s this store's data. Compare the files with a `protofs export` of the bucket; if the object is wrong, delete it",
-		known ? "contradicts" : "does not cover");
-}
-
 /* ---- The journal ---------------------------------------------------------------------------- */
 
 struct load {

@@ -63,15 +63,6 @@ MUST_CHECK int upload_check_listed(struct segment_source *source,
 				   const struct manifest_segment *listed, uint8_t *buffer,
 				   size_t size, struct reterr *err);
 
-/*
- * Decides whether SOURCE may replace a corrupt or differing object, which ends at TO. A
- * repair may have given corrupt bytes new checksums, so the one in the manifest's entry LISTED
- * decides. Without it, an object that VERIFIES by its own checksum stays. -EPERM it must stay.
- */
-MUST_CHECK int upload_may_overrule(struct segment_source *source,
-				   const struct manifest_segment *listed, uint64_t to,
-				   bool verifies, uint8_t *buffer, size_t size, struct reterr *err);
-
 /* Whether SOURCE has inherited segments, and so belongs to the remote that it was cloned from. */
 bool upload_is_from_remote(struct segment_source *source);
 

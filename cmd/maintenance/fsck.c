@@ -250,6 +250,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.repair = fsck->repair,
 		.attach = fsck->options.refill,
 		.json = fsck->json,
+		.verified = session->bucket_verified && !session->rewrote,
 		.rewritten = session->rewrote,
 		.backup = session->copies.backup ? fsck_backup_verified(session->copies.backup)
 						 : NULL,

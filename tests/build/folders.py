@@ -21,7 +21,7 @@ LAYERS = """
     engine(/(segment|write|read|recovery|history|damage|remote|space))? engine/fsck
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/dialects
     cloud/s3/(settings|client|block_store|read|list|delete|inspect).[ch]
-    cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/upload cloud
+    cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/(upload|verify) cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
     tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
