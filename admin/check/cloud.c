@@ -277,11 +277,11 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 static int check_identity(const struct cloud_fsck *fsck, const struct opened *in,
 			  struct reterr *err)
 {
-	int r = store_attach_refuse_stranger(in->store, fsck->store, in->remote, err);
+	const bool changes = (fsck->repair || fsck->gives_up) && !fsck->attach;
+	int r = store_attach_identify(in->store, fsck->store, in->remote,
+				      changes ? REFUSE_UNIDENTIFIED : 0, err);
 	if (r == 0 && in->stats.clone && (!fsck->gone || fsck->gives_up))
 		r = store_attach_check_history(in->store, fsck->store, in->remote, err);
-	if (r == 0 && (fsck->repair || fsck->gives_up) && !fsck->attach)
-		r = attach_refuse_unidentified(in->remote, err);
 	return r;
 }
 

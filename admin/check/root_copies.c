@@ -77,7 +77,7 @@ static int read_states(struct root_copies *roots, struct block_store *remote,
 
 	int r = manifest_chain_read_left(remote, err, &newest);
 	if (r < 0)
-		return r == -ENOENT ? cloud_check_remote(remote, err) : r;
+		return r;
 	if (is_own(&newest, store, position))
 		return set_from_chain(&roots->own, &newest, err);
 	r = set_from_chain(&roots->other, &newest, err);
@@ -108,7 +108,7 @@ int root_copies_read_bucket(struct root_copies *roots, const struct fsck_copies 
 		r = store_cloud_remote(copies->cloud, &why, &remote);
 	if (r < 0)
 		return reterr_set(err, -EAGAIN, "%s", store_why(&why, r));
-	r = store_attach_refuse_stranger(store, path, remote, &why);
+	r = store_attach_identify(store, path, remote, REFUSE_EMPTY, &why);
 	if (r == 0)
 		r = read_states(roots, remote, &copies->description.uuid, &position, &why);
 	if (r == -ENOMEDIUM && !refill)

@@ -113,14 +113,18 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 			const struct manifest *newest, const struct hash *hash,
 			struct attach_bucket *ret);
 
+/* Buckets that cannot show whose they are. Each gives -ENOMEDIUM. */
+enum attach_refusal {
+	REFUSE_EMPTY = 1,        /* as cloud_check_remote() */
+	REFUSE_UNIDENTIFIED = 2, /* it has manifests, but no valid one */
+};
+
 /*
  * -EROFS the last valid manifest is of another filesystem than STORE. Other errors are the remote's: what
  * the bucket lacks must not count as lost then either.
  */
-MUST_CHECK int attach_refuse_stranger(struct block_store *remote, const struct attach_store *store,
-				      struct reterr *err);
-/* -ENOMEDIUM the bucket has manifests, but no valid one. */
-MUST_CHECK int attach_refuse_unidentified(struct block_store *remote, struct reterr *err);
+MUST_CHECK int attach_identify(struct block_store *remote, const struct attach_store *store,
+			       unsigned refusals, struct reterr *err);
 
 /* Pure. */
 struct attach_decision attach_decide(const struct attach_store *store,

@@ -91,43 +91,32 @@ void attach_survey(struct block_store *remote, const struct attach_store *store,
 		set_unreadable(ret, r);
 }
 
-int attach_refuse_stranger(struct block_store *remote, const struct attach_store *store,
-			   struct reterr *err)
+int attach_identify(struct block_store *remote, const struct attach_store *store, unsigned refusals,
+		    struct reterr *err)
 {
 	CLEANUP(manifest_done) struct manifest valid = {0};
 	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
 	struct hash hash;
-	uint64_t n;
+	uint64_t n = 0;
 
-	if (store->lineage.count == 0)
-		return 0;
-	int r = manifest_find_newest(remote, &bucket.detail, &n);
+	int r = refusals & REFUSE_EMPTY ? cloud_check_remote(remote, err) : 0;
+	if (r < 0 || (store->lineage.count == 0 && !(refusals & REFUSE_UNIDENTIFIED)))
+		return r;
+	r = manifest_find_newest(remote, &bucket.detail, &n);
 	if (r == 0)
 		r = manifest_get_until(remote, n, &bucket.detail, &valid, &hash, NULL);
-	if (r == -ENOENT || (r == 0 && lineage_is_related(&store->lineage, &valid.lineage)))
-		return 0;
+	if (r == -ENOENT)
+		return n > 0 && refusals & REFUSE_UNIDENTIFIED ? attach_explain_unidentified(err)
+							       : 0;
 	if (r < 0)
 		set_unreadable(&bucket, r);
+	else if (store->lineage.count == 0 || lineage_is_related(&store->lineage, &valid.lineage))
+		return 0;
 	else
 		attach_survey_from(remote, store, &valid, &hash, &bucket);
 	if (bucket.content == ATTACH_UNREADABLE)
 		return reterr_set(err, bucket.detail.code, "%s", bucket.detail.text);
 	return attach_is_stranger(store, &bucket) ? attach_explain_stranger(&valid, err) : 0;
-}
-
-int attach_refuse_unidentified(struct block_store *remote, struct reterr *err)
-{
-	CLEANUP(manifest_done) struct manifest valid = {0};
-	struct reterr why = {0};
-	struct hash hash;
-	uint64_t n = 0;
-
-	int r = manifest_find_newest(remote, &why, &n);
-	if (r == 0)
-		r = manifest_get_until(remote, n, &why, &valid, &hash, NULL);
-	if (r == -ENOENT)
-		return n > 0 ? attach_explain_unidentified(err) : 0;
-	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }
 
 int cloud_check_remote(struct block_store *remote, struct reterr *err)

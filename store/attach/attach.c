@@ -424,21 +424,23 @@ int store_attach_check(const struct store *store, const struct store_attach_cand
 
 /* ---- For fsck -------------------------------------------------------------------------------- */
 
-int store_attach_refuse_stranger(const struct store *store, const char *path,
-				 struct block_store *remote, struct reterr *err)
+int store_attach_identify(const struct store *store, const char *path, struct block_store *remote,
+			  unsigned refusals, struct reterr *err)
 {
 	struct store_description description;
 
 	int r = store_describe(store, &description, err);
-	if (r < 0 || description.role == STORE_MEMBER || description.role == STORE_LOCAL)
+	if (r < 0)
 		return r;
 	struct attach_store self = {.role = ATTACH_WRITER,
 				    .uuid = description.uuid,
 				    .block_size = description.block_size};
+	if (description.role == STORE_MEMBER || description.role == STORE_LOCAL)
+		return attach_identify(remote, &self, refusals, err);
 	/* A position can only prove a relation, so the check is stricter without it. */
 	(void)!store_attach_position(store, path, &self.position, NULL);
 	r = lineage_load_intact(path, &self.lineage, err);
-	return r < 0 ? r : attach_refuse_stranger(remote, &self, err);
+	return r < 0 ? r : attach_identify(remote, &self, refusals, err);
 }
 
 int store_attach_check_history(const struct store *store, const char *path,

@@ -87,9 +87,10 @@ MUST_CHECK int store_attach_check(const struct store *store,
 				  const struct store_attach_candidate *candidate,
 				  struct reterr *err);
 
-/* As attach_refuse_stranger(), after store_disk() of PATH. A member's cluster decides for it. */
-MUST_CHECK int store_attach_refuse_stranger(const struct store *store, const char *path,
-					    struct block_store *remote, struct reterr *err);
+/* As attach_identify(), after store_disk() of PATH. A member's cluster decides for it. */
+MUST_CHECK int store_attach_identify(const struct store *store, const char *path,
+				     struct block_store *remote, unsigned refusals,
+				     struct reterr *err);
 /* Fails if REMOTE cannot be read, or its history lacks the state of that clone. Damage is left to fsck. */
 MUST_CHECK int store_attach_check_history(const struct store *store, const char *path,
 					  struct block_store *remote, struct reterr *err);

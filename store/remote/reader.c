@@ -14,10 +14,8 @@ int store_cloud_check_bucket(struct block_store *remote, const char *store, stru
 {
 	struct attach_store self = {.role = ATTACH_WRITER};
 
-	int r = cloud_check_remote(remote, err);
-	if (r == 0 && store)
-		r = lineage_load_intact(store, &self.lineage, err);
-	return r < 0 ? r : attach_refuse_stranger(remote, &self, err);
+	const int r = store ? lineage_load_intact(store, &self.lineage, err) : 0;
+	return r < 0 ? r : attach_identify(remote, &self, REFUSE_EMPTY, err);
 }
 
 /* Reports a stranger, since a file's reader gets only EIO. */
