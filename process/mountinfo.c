@@ -86,6 +86,12 @@ unsigned long mountinfo_flags_of(const char *options)
 	return flags;
 }
 
+static bool is_partial(struct libmnt_fs *entry)
+{
+	const char *root = mnt_fs_get_root(entry);
+	return root && strcmp(root, "/") != 0;
+}
+
 static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 {
 	char store[PATH_MAX];
@@ -93,7 +99,8 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 	struct mountinfo mount = {.mountpoint = strdup(mnt_fs_get_target(entry)),
 				  .source = source ? strdup(source) : NULL,
 				  .user = user_of(entry),
-				  .device = mnt_fs_get_devno(entry)};
+				  .device = mnt_fs_get_devno(entry),
+				  .partial = is_partial(entry)};
 
 	if (!mount.mountpoint || !mount.source) {
 		mountinfo_done(&mount);
@@ -114,14 +121,14 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 static struct libmnt_fs *best_match(struct libmnt_table *table, struct libmnt_iter *iter,
 				    const struct mountinfo_query *query)
 {
-	const bool by_place = query->mountpoint || query->holding || query->device;
+	const bool by_place = query->mountpoint || query->holding ||
+			      (query->device && !query->source);
 	struct libmnt_fs *entry = NULL, *partial = NULL;
 
 	while (mnt_table_next_fs(table, iter, &entry) == 0) {
 		if (!matches(entry, query))
 			continue;
-		const char *root = mnt_fs_get_root(entry);
-		if (by_place || !root || strcmp(root, "/") == 0)
+		if (by_place || !is_partial(entry))
 			return entry;
 		if (!partial)
 			partial = entry;

@@ -21,6 +21,7 @@ struct mountinfo {
 	dev_t device;        /* the same in all mount namespaces */
 	unsigned long flags; /* MS_RDONLY, MS_NOATIME, ... */
 	bool allow_other;
+	bool partial; /* a bind mount of a subdirectory */
 };
 
 void mountinfo_done(struct mountinfo *mount);

@@ -70,6 +70,8 @@ static int check_bucket(const struct settings *settings, struct reterr *err)
 {
 	const int r = store_attach_new(settings, ATTACH_WRITE, settings->format.encrypted, err);
 
+	if (r == VERDICT_CREATE)
+		store_attach_warn_of_outer(settings);
 	if (r < 0 || r == VERDICT_CREATE)
 		return r < 0 ? r : 0;
 	return reterr_set(

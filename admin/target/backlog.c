@@ -82,7 +82,7 @@ enum backlog_state backlog_warn(const char *url)
 		r = child_call(ask_daemon, mount.mountpoint, DAEMON_WAIT_S, &err);
 		if (r == -ENOTCONN)
 			r = read_journal(mount.source, &err);
-	} else if (locate_path(url, &store, NULL) == 0 && is_writer(url, store, geteuid())) {
+	} else if (locate_store(url, &store, NULL) == 0 && is_writer(url, store, geteuid())) {
 		r = read_journal(store, &err);
 	}
 	if (r < 0)

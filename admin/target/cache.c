@@ -135,7 +135,7 @@ static int download(struct session *session, const char *path)
 	int r = 0;
 
 	for (int i = 0; r == 0 && fetched && i < PIN_ROUNDS && session->call.report.remote; i++) {
-		fetched = warm_pinned(path, session->mount.mountpoint);
+		fetched = warm_pinned(path, &session->mount);
 		r = send_call(session);
 	}
 	return r;

@@ -6,8 +6,8 @@
 
 #include <protofs/block_store.h>
 
-#include "admin/target/target.h"
 #include "store/config/settings.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -34,7 +34,7 @@ bool cloud_is_unreachable(const char *path, struct reterr *ret)
 	struct reterr err = {0};
 	char *store = NULL;
 
-	int r = target_store(path, &store, &err);
+	int r = locate_store(path, &store, &err);
 	if (r == 0)
 		r = store_resolve_settings(store, &settings, &err);
 	if (r == 0)

@@ -112,7 +112,7 @@ int target_config_set_machine(const char *where, struct settings *changes, struc
 {
 	char *path = NULL;
 
-	int r = locate_path(where, &path, err);
+	int r = locate_store(where, &path, err);
 	if (r == 0)
 		r = edit_file(path, changes, err);
 	free(path);

@@ -23,6 +23,7 @@
 #include "codec/text.h"
 #include "process/views.h"
 #include "store/config/bucket_format.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 static void free_mounted(struct mounted *mounted)
@@ -322,7 +323,7 @@ static int store_encrypts(const struct mounted *mounted, bool *ret)
 	struct store_description description;
 	char *store = NULL;
 
-	int r = target_store(mounted->mountpoint, &store, NULL);
+	int r = locate_store(mounted->mountpoint, &store, NULL);
 	if (r == 0)
 		r = store_describe_at(store, &description, NULL);
 	if (r == 0)

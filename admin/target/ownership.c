@@ -35,7 +35,7 @@ int target_claim(const char *name, struct reterr *err)
 	CLEANUP(settings_done) struct settings settings = {0};
 	char *path = NULL;
 
-	int r = locate_path(name, &path, err);
+	int r = locate_store(name, &path, err);
 	if (r == 0)
 		r = resolve(path, &settings, err);
 	if (r == 0)
@@ -48,7 +48,7 @@ int target_release(const char *name, struct settings *settings, struct reterr *e
 {
 	char *path = NULL;
 
-	int r = locate_path(name, &path, err);
+	int r = locate_store(name, &path, err);
 	if (r == 0)
 		r = resolve(path, settings, err);
 	if (r == 0)

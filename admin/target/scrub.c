@@ -15,6 +15,7 @@
 #include "base/fd.h"
 #include "engine/damage.h"
 #include "fs/scrub/record.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 enum { COMMAND_SIZE = 128 };
@@ -69,7 +70,7 @@ int target_scrub_record(struct target *target, uint64_t verified, uint64_t repai
 		if (r < 0)
 			r = target_mount_failed(target_mount_of(target), r, control, err);
 	} else {
-		r = target_store(target->path, &store, err);
+		r = locate_store(target->path, &store, err);
 		if (r == 0)
 			r = record_direct(target_direct_store(target)->engine, store, verified,
 					  repaired, err);

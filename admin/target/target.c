@@ -9,72 +9,38 @@
 #include "codec/text.h"
 #include "process/exit_code.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
-
-/* Refuses an absolute PATH that lies below MOUNTPOINT. */
-static int refuse_inside(const char *path, const char *mountpoint, struct reterr *err)
-{
-	if (strcmp(path, mountpoint) == 0)
-		return 0;
-	return reterr_set(err, -EINVAL, "it is inside a mounted store: name '%s' instead",
-			  mountpoint);
-}
-
-/* Returns 1 if PATH is neither a mountpoint nor a mounted store. */
-static int open_mounted(const char *path, struct reterr *err, struct target **ret)
-{
-	struct mountinfo mount;
-	int r = mountinfo_holding(path, &mount);
-
-	if (r == 0) {
-		r = refuse_inside(path, mount.mountpoint, err);
-		if (r == 0 && locate_is_dead(&mount))
-			r = reterr_set(
-				err, -ENOTCONN,
-				"its daemon is gone; `protofs umount` removes the mount, then "
-				"the store is at '%.200s'",
-				mount.source);
-		if (r == 0)
-			r = target_mount_open(mount.mountpoint, err, ret);
-		mountinfo_done(&mount);
-		return r;
-	}
-	if (r != -ENOENT)
-		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
-
-	r = mountinfo_of(path, &mount);
-	if (r < 0)
-		return 1;
-	if (locate_is_dead(&mount)) {
-		r = 1;
-	} else {
-		log_info("'%s' is mounted: using '%s'", path, mount.mountpoint);
-		r = target_mount_open(mount.mountpoint, err, ret);
-	}
-	mountinfo_done(&mount);
-	return r;
-}
 
 /* -EBUSY if a daemon holds the store, but its mount is not visible here. */
 static int target_open(const char *path, enum target_access access, struct reterr *err,
 		       struct target **ret)
 {
-	char *real;
+	CLEANUP(location_done) struct location at = {0};
 
 	if (store_is_memory(path))
 		return reterr_set(err, -EINVAL,
 				  "a mem: store exists only in its mount: name the mountpoint");
-	int r = locate_path(path, &real, err);
+	int r = locate(path, &at, err);
 	if (r < 0)
 		return r;
-	r = open_mounted(real, err, ret);
-	if (r > 0) {
+	if (at.mount.mountpoint && !locate_is_dead(&at.mount)) {
+		if (at.kind != LOCATION_MOUNTPOINT)
+			log_info("'%s' is mounted: using '%s'", at.store, at.mount.mountpoint);
+		r = target_mount_open(at.mount.mountpoint, err, ret);
+		if (r < 0 && at.mount.partial)
+			(void)reterr_set(
+				err, r,
+				"it is a bind mount of a subdirectory: run the command where the whole filesystem is mounted");
+	} else if (at.kind != LOCATION_DIRECTORY) {
+		return reterr_set(
+			err, -ENOTCONN,
+			"its daemon is gone; `protofs umount` removes the mount, then the store is at '%.200s'",
+			at.store);
+	} else {
 		log_info("'%s' is not mounted: opening the store itself", path);
-		r = target_direct_open(real, access, err, ret);
+		r = target_direct_open(at.store, access, err, ret);
 	}
-	free(real);
 	if (r == 0)
 		(*ret)->path = path;
 	return r;
@@ -89,30 +55,6 @@ int target_open_for(const char *path, enum target_access access, struct target *
 		return EXIT_CODE_DONE;
 	log_error("cannot open '%s': %s", path, store_why(&err, r));
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-}
-
-int target_store(const char *path, char **ret, struct reterr *err)
-{
-	struct mountinfo mount;
-	char *real;
-
-	int r = locate_path(path, &real, err);
-	if (r < 0)
-		return r;
-	r = mountinfo_at(real, &mount);
-	if (r == 0) {
-		free(real);
-		real = strdup(mount.source);
-		mountinfo_done(&mount);
-		if (!real)
-			return reterr_set(err, -ENOMEM, "out of memory");
-	}
-	if (store_is_memory(real)) {
-		free(real);
-		return reterr_set(err, -EINVAL, "a mem: store has no saved bucket");
-	}
-	*ret = real;
-	return 0;
 }
 
 void target_close(struct target *target)

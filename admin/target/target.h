@@ -162,14 +162,10 @@ enum target_access {
 };
 
 /*
- * Opens PATH, a store, mountpoint or URL (borrowed until target_close). Under TARGET_READ nothing is
+ * Opens what locate() finds for PATH (borrowed until target_close). Under TARGET_READ nothing is
  * written, not even what recovery would. Returns the exit code. On failure it has logged why.
  */
 MUST_CHECK int target_open_for(const char *path, enum target_access access, struct target **ret);
-/*
- * The directory of the store that PATH names, mounted or not, to be freed. -EINVAL it is in memory.
- */
-MUST_CHECK int target_store(const char *path, char **ret, struct reterr *err);
 
 /* Accepts NULL. Logs a warning on failure. */
 void target_close(struct target *target);

@@ -23,9 +23,9 @@
 #include "fs/warm.h"
 #include "process/exit_code.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "process/progress.h"
 #include "process/views.h"
+#include "store/locate/locate.h"
 
 enum {
 	THREADS = 8,
@@ -192,43 +192,39 @@ static enum dir_walk_step list_entry(void *arg, const struct dir_walk_entry *ent
 	return fits(w) ? DIR_WALK_CONTINUE : DIR_WALK_STOP;
 }
 
-static void list_path(struct warming *w, const char *path, const char *mountpoint)
+/* A bind mount of a subdirectory has no views. */
+static void list_path(struct warming *w, const char *path, const struct mountinfo *mount)
 {
-	CLEANUP(fd_close) int views = views_open(mountpoint, NULL);
+	CLEANUP(fd_close) int views = views_open(mount->mountpoint, NULL);
 
-	if (views < 0 || fstat(views, &w->views) < 0)
+	w->views.st_dev = mount->device;
+	if (views < 0 ? !mount->partial : fstat(views, &w->views) < 0)
 		complain(w, path, views < 0 ? views : -errno);
 	else
 		dir_walk(path, list_entry, w);
 }
 
 /* Finds the one mount that holds all PATHS. Logs if there is none. */
-static bool find_mount(char *const *paths, struct mountinfo *ret)
+static bool find_mount(char *const *paths, struct location *ret)
 {
 	for (size_t i = 0; paths[i]; i++) {
-		struct mountinfo mount = {0};
 		struct stat st;
 		if (stat(paths[i], &st) < 0) {
 			log_error("cannot warm '%s': %s", paths[i], strerror(errno));
 			return false;
 		}
-		if (i > 0 && st.st_dev != ret->device) {
-			log_error("cannot warm '%s': it is not in the mount '%s'", paths[i],
-				  ret->mountpoint);
-			return false;
-		}
-		if (i > 0)
-			continue;
-		char *real = realpath(paths[i], NULL);
-		const int r = real ? mountinfo_holding(real, &mount) : -errno;
-		free(real);
-		*ret = mount;
-		if (r < 0 || mount.device != st.st_dev) {
+		if (i == 0 &&
+		    (locate(paths[i], ret, NULL) < 0 || ret->kind == LOCATION_DIRECTORY)) {
 			log_error("cannot warm '%s': it is not in a protofs mount", paths[i]);
 			return false;
 		}
+		if (st.st_dev != ret->mount.device) {
+			log_error("cannot warm '%s': it is not in the mount '%s'", paths[i],
+				  ret->mount.mountpoint);
+			return false;
+		}
 	}
-	return ret->mountpoint != NULL;
+	return ret->mount.mountpoint != NULL;
 }
 
 /* ---- Fetching ---- */
@@ -292,11 +288,11 @@ static void report_failures(const struct warming *w)
 	}
 }
 
-bool warm_pinned(const char *path, const char *mountpoint)
+bool warm_pinned(const char *path, const struct mountinfo *mount)
 {
 	CLEANUP(warming_done) struct warming w = {.pinned = true};
 
-	list_path(&w, path, mountpoint);
+	list_path(&w, path, mount);
 	fetch_all(&w);
 	report_failures(&w);
 	return !w.failed && atomic_load(&w.done) == w.bytes;
@@ -304,18 +300,18 @@ bool warm_pinned(const char *path, const char *mountpoint)
 
 int warm_paths(char *const *paths)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(location_done) struct location at = {0};
 	CLEANUP(warming_done) struct warming w = {0};
 	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];
 
-	if (!find_mount(paths, &mount))
+	if (!find_mount(paths, &at))
 		return EXIT_CODE_FAILED;
 	for (size_t i = 0; paths[i] && fits(&w); i++)
-		list_path(&w, paths[i], mount.mountpoint);
+		list_path(&w, paths[i], &at.mount);
 	if (!fits(&w)) {
 		log_error("cannot warm: these files do not fit into the cache of '%s' (%s); "
 			  "name fewer, pin them, or raise disk_max or cache_max",
-			  mount.mountpoint, text_size(w.cache_size, a));
+			  at.mount.mountpoint, text_size(w.cache_size, a));
 		return EXIT_CODE_FAILED;
 	}
 	fetch_all(&w);

@@ -4,9 +4,11 @@
 
 #include <stdbool.h>
 
+struct mountinfo;
+
 /* PATHS ends with NULL. Prints a summary, logs errors, and returns an exit code. */
 int warm_paths(char *const *paths);
 /* For a PATH that is pinned in the mount. Logs errors, and returns whether there was none. */
-bool warm_pinned(const char *path, const char *mountpoint);
+bool warm_pinned(const char *path, const struct mountinfo *mount);
 
 #endif

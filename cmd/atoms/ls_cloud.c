@@ -11,13 +11,13 @@
 
 #include <protofs/block_store.h>
 
-#include "admin/target/target.h"
 #include "base/utc.h"
 #include "cloud/read/block_cache_file.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "store/config/settings.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -113,7 +113,7 @@ int ls_cloud(const char *where, struct print *print)
 	struct reterr err = {0};
 	char *store = NULL;
 
-	int r = target_store(where, &store, &err);
+	int r = locate_store(where, &store, &err);
 	if (r == 0)
 		r = settings_load(store, &settings, &err);
 	if (r == 0 && !settings.cloud)

@@ -15,7 +15,7 @@
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
+#include "store/attach/destination.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
 
@@ -72,19 +72,11 @@ static void print_summary(const struct backup *backup, const struct backup_resul
 /* Whether DIR lies in WHERE, or in the store that is mounted there. */
 static bool is_inside(const char *dir, const char *where)
 {
-	char *real_dir = realpath(dir, NULL), *real_where = NULL;
-	struct mountinfo mount;
+	CLEANUP(location_done) struct location at = {0};
 
-	bool inside = real_dir && locate_path(where, &real_where, NULL) == 0 &&
-		      mountinfo_is_below(real_dir, real_where);
-	if (!inside && real_dir && locate_mount(where, &mount, NULL) == 0) {
-		inside = mountinfo_is_below(real_dir, mount.source) ||
-			 mountinfo_is_below(real_dir, mount.mountpoint);
-		mountinfo_done(&mount);
-	}
-	free(real_dir);
-	free(real_where);
-	return inside;
+	return locate(where, &at, NULL) == 0 &&
+	       (destination_is_inside(dir, at.store) ||
+		(at.mount.mountpoint && destination_is_inside(dir, at.mount.mountpoint)));
 }
 
 /* scp, rsync and borg take [USER@]HOST:DIR for another machine. A time of day has a colon too. */
@@ -106,7 +98,7 @@ static struct file_owner user_of(const char *where)
 	struct file_owner user = file_owner_in(where, LAYOUT_DIRECTORY "/wal");
 	char *store = NULL;
 
-	if (user.uid == 0 && target_store(where, &store, NULL) == 0)
+	if (user.uid == 0 && locate_store(where, &store, NULL) == 0)
 		user = file_owner_in(store, ".");
 	free(store);
 	return user;

@@ -36,6 +36,7 @@
 #include "store/config/settings.h"
 #include "store/follow/catch_up.h"
 #include "store/follow/position.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -324,7 +325,8 @@ static int prepare(struct clone *clone, struct reterr *err)
 	}
 	if (!clone->full)
 		settings_default_disk_max(&clone->settings, clone->slots[1]);
-	return create(clone, err);
+	const int r = locate_bucket(clone->slots[0], LOCATE_WITHOUT_KEY, &clone->settings, err);
+	return r < 0 ? r : create(clone, err);
 }
 
 static int run(struct clone *clone, struct reterr *err)

@@ -11,7 +11,6 @@
 
 #include "admin/export/selection.h"
 #include "admin/target/backlog.h"
-#include "admin/target/target.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"
@@ -20,7 +19,6 @@
 #include "codec/text.h"
 #include "process/inherited.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "store/attach/destination.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
@@ -30,8 +28,8 @@
 enum { OPTION_TO = 256, OPTION_TAR, OPTION_SNAPSHOT, OPTION_OVERWRITE, OPTION_SKIP_EXISTING };
 
 struct request {
-	const char *name; /* of the source */
-	char *path;       /* its canonical directory, unless NAME is a URL */
+	const char *name;   /* of the source */
+	struct location at; /* unless NAME is a URL */
 	struct settings settings;
 	struct key_args keys;
 	struct export_origin origin;
@@ -147,27 +145,21 @@ static int choose_bucket(struct request *request, struct reterr *err)
 /* The daemon holds the store's lock, and collects the segments that an export would read. */
 static int refuse_mounted(const struct request *request, struct reterr *err)
 {
-	struct mountinfo mount;
-	int r = 0;
+	const struct mountinfo *mount = &request->at.mount;
 
-	if (mountinfo_of(request->path, &mount) < 0)
+	if (!mount->mountpoint || locate_is_dead(mount))
 		return 0;
-	if (!locate_is_dead(&mount))
-		r = reterr_set(err, -EBUSY,
-			       "it is mounted: use `cp -a` or tar on '%s%s%s', or unmount it%s",
-			       mount.mountpoint,
-			       request->origin.snapshot ? "/" LAYOUT_DIRECTORY "/snap/" : "",
-			       request->origin.snapshot ? request->origin.snapshot : "",
-			       request->settings.cloud ? ". With --at, its bucket is read instead"
-						       : "");
-	mountinfo_done(&mount);
-	return r;
+	return reterr_set(
+		err, -EBUSY, "it is mounted: use `cp -a` or tar on '%s%s%s', or unmount it%s",
+		mount->mountpoint, request->origin.snapshot ? "/" LAYOUT_DIRECTORY "/snap/" : "",
+		request->origin.snapshot ? request->origin.snapshot : "",
+		request->settings.cloud ? ". With --at, its bucket is read instead" : "");
 }
 
 /* The past of a store lies in its bucket, for which the store has the settings and the key. */
 static int choose_store(struct request *request, struct reterr *err)
 {
-	int r = store_resolve_settings(request->path, &request->settings, err);
+	int r = store_resolve_settings(request->origin.path, &request->settings, err);
 	if (r < 0)
 		return r;
 	request->origin.kind = request->origin.at_ns ? EXPORT_BUCKET : EXPORT_STORE;
@@ -186,18 +178,35 @@ static int choose_source(struct request *request, struct reterr *err)
 {
 	request->origin.settings = &request->settings;
 	if (locate_is_url(request->name)) {
-		const int r = settings_set(&request->settings, "cloud", request->name, err);
+		const int r =
+			locate_bucket(request->name, LOCATE_WITH_KEY, &request->settings, err);
 		return r < 0 ? r : choose_bucket(request, err);
 	}
-	int r = target_store(request->name, &request->path, err);
+	int r = locate(request->name, &request->at, err);
 	if (r < 0)
 		return r;
-	request->origin.path = request->path;
-	if (store_exists(request->path))
+	const bool is_store = location_is_filesystem(&request->at);
+	request->origin.path = is_store ? request->at.store : request->at.path;
+	if (is_store)
 		return choose_store(request, err);
 	request->origin.kind = EXPORT_BACKUP;
-	r = restore_find_bucket(request->path, &request->settings, err);
+	r = restore_find_bucket(request->origin.path, &request->settings, err);
 	return r < 0 || !request->settings.cloud ? r : choose_bucket(request, err);
+}
+
+/* A PATH that the source lacks may begin with the mountpoint, as the shell completes it. */
+static void strip_mountpoint(const struct request *request, struct export_source *source)
+{
+	const char *mountpoint = request->at.mount.mountpoint;
+
+	for (size_t i = 0; mountpoint && i < request->options.path_count; i++) {
+		char **path = &request->options.paths[i];
+		if (!mountinfo_is_below(*path, mountpoint + 1) ||
+		    selection_find(source, *path) != -ENOENT)
+			continue;
+		*path += strlen(mountpoint + 1);
+		*path += **path == '/';
+	}
 }
 
 static int check_apart(const struct request *request, struct reterr *err)
@@ -205,8 +214,9 @@ static int check_apart(const struct request *request, struct reterr *err)
 	const char *output = output_of(request), *url = request->settings.cloud;
 	const bool is_local = url && strncmp(url, FILE_SCHEME, strlen(FILE_SCHEME)) == 0;
 
-	if (output && ((request->path && destination_is_inside(output, request->path)) ||
-		       (is_local && destination_is_inside(output, url + strlen(FILE_SCHEME)))))
+	if (output &&
+	    ((request->origin.path && destination_is_inside(output, request->origin.path)) ||
+	     (is_local && destination_is_inside(output, url + strlen(FILE_SCHEME)))))
 		return reterr_set(err, -EINVAL, "'%s' lies inside the source: choose another place",
 				  output);
 	return 0;
@@ -260,6 +270,8 @@ static int run(struct request *request, struct reterr *err)
 	if (r == 0)
 		r = export_source_open(&request->origin, &source, err);
 	if (r == 0)
+		strip_mountpoint(request, &source);
+	if (r == 0)
 		r = export_run(&source, &request->options, &result, err);
 	if (r != 0)
 		return r;
@@ -292,7 +304,7 @@ static int export_main(int argc, char **argv)
 	if (r < 0)
 		log_error("cannot export from '%s': %s", request.name, store_why(&err, r));
 	settings_done(&request.settings);
-	free(request.path);
+	location_done(&request.at);
 	return r < 0 ? EXIT_CODE_FAILED : r;
 }
 

@@ -2,12 +2,10 @@
 #include "cloud/manifest/history.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "admin/backup/backup_dir.h"
+#include "admin/backup/restore_from.h"
 #include "base/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -15,7 +13,7 @@
 #include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -39,13 +37,11 @@ static error_t parse_history(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
-static int range_of_remote(struct history *history, const char *url, struct reterr *err)
+static int range_of_remote(struct history *history, struct reterr *err)
 {
 	struct block_store *remote;
 
-	int r = settings_set(&history->settings, "cloud", url, err);
-	if (r == 0)
-		r = key_args_unlock(&history->keys, &history->settings, err);
+	int r = key_args_unlock(&history->keys, &history->settings, err);
 	if (r < 0)
 		return r;
 	r = store_cloud_open_remote(&history->settings, STORE_CLOUD_EXISTING, err, &remote);
@@ -62,8 +58,6 @@ static int range_of_backup(struct history *history, struct reterr *err)
 	struct backup_dir dir;
 
 	int r = backup_dir_open(history->source, &dir, err);
-	if (r == -EINVAL)
-		return reterr_set(err, r, "it is a store: specify its bucket's URL, or a backup");
 	if (r < 0)
 		return r;
 	r = backup_dir_points(&dir, UINT64_MAX, &range->oldest_ns, &range->newest_ns, err);
@@ -75,21 +69,13 @@ static int range_of_backup(struct history *history, struct reterr *err)
 
 static int find_range(struct history *history, struct reterr *err)
 {
-	char url[sizeof("file://") + PATH_MAX] = "file://";
-	char *path = url + strlen(url);
-
-	if (strstr(history->source, "://"))
-		return range_of_remote(history, history->source, err);
-	if (!realpath(history->source, path))
-		return reterr_set(err, -errno, "%s", strerror(errno));
-	if (mountinfo_at(path, NULL) == 0)
-		return reterr_set(err, -EINVAL,
-				  "it is a mount: specify its bucket's URL, or a backup");
-	bool is_bucket;
-	const int r = backup_dir_is_bucket(history->source, &is_bucket, err);
+	int r = locate_bucket(history->source, LOCATE_WITH_KEY, &history->settings, err);
+	if (r == 0 && !history->settings.cloud)
+		r = restore_find_bucket(history->source, &history->settings, err);
 	if (r < 0)
 		return r;
-	return is_bucket ? range_of_remote(history, url, err) : range_of_backup(history, err);
+	return history->settings.cloud ? range_of_remote(history, err)
+				       : range_of_backup(history, err);
 }
 
 static void print_range(const struct history *history)
@@ -132,7 +118,7 @@ static const struct argp_option history_options[] = {
 const struct command command_history = {
 	.name = "history",
 	.summary = "show the range of times that can be restored",
-	.usage = "URL|DIR",
+	.usage = "URL|WHERE|DIR",
 	.doc = "Print the times of the oldest and the newest state that a bucket or a "
 	       "backup can restore.\vPass a time to `protofs clone --at` or `protofs "
 	       "restore --at`. Any time after the newest selects the newest state.",

@@ -274,7 +274,12 @@ static int open_from(struct restore *restore, struct reterr *err)
 {
 	const char *dir = directory_of(restore->slots[0]);
 
-	const int r = restore->source.cloud ? 0 : restore_find_bucket(dir, &restore->source, err);
+	/* A mount can be read as a backup, but its past lies in its bucket. */
+	int r = restore->source.cloud || restore->options.at_ns
+			? locate_bucket(dir, LOCATE_WITHOUT_KEY, &restore->source, err)
+			: 0;
+	if ((r == 0 || r == -ENXIO) && !restore->source.cloud)
+		r = restore_find_bucket(dir, &restore->source, err);
 	if (r < 0)
 		return r;
 	return restore->source.cloud ? open_bucket(restore, err) : open_backup(restore, dir, err);
@@ -306,7 +311,8 @@ const struct command command_restore = {
 	.usage = "DIR|URL STORE",
 	.doc = "Create a writable STORE from a backup, a copy of a mount, or a bucket, and verify "
 	       "all data that has checksums. STORE must be missing or an empty directory.\v"
-	       "The source is only read. With --cloud, STORE uploads to that empty bucket during the "
+	       "The source is only read. With --at, a store or a mountpoint stands for its bucket. "
+	       "With --cloud, STORE uploads to that empty bucket during the "
 	       "restore, so the data need not fit on the disk. Otherwise STORE has no bucket.",
 	.examples = {"restore /backup/data /srv/store",
 		     "restore s3://bucket/data /srv/store --at '2 hours ago'",

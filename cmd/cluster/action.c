@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/target/target.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "store/locate/locate.h"
@@ -39,7 +38,7 @@ int cluster_member_of(const char *where, struct identity *ret, struct reterr *er
 {
 	char *store;
 
-	int r = target_store(where, &store, err);
+	int r = locate_store(where, &store, err);
 	if (r == -EINVAL && !locate_is_url(where))
 		return reterr_set(err, r, "a mem: store cannot be a member of a cluster");
 	if (r < 0)
@@ -60,7 +59,7 @@ int cluster_lock_member(const char *where, struct identity *ret_identity, struct
 
 	int r = cluster_member_of(where, ret_identity, err);
 	if (r == 0)
-		r = target_store(where, &path, err);
+		r = locate_store(where, &path, err);
 	if (r < 0)
 		return r;
 	r = store_disk(path, 0, err, ret);

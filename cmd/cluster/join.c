@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "admin/target/target.h"
 #include "base/buf.h"
 #include "cluster/admin/membership.h"
 #include "cluster/coordinator/etcd_client.h"
@@ -21,7 +20,6 @@
 #include "cmd/common/secret_args.h"
 #include "engine/engine.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "process/spawn.h"
 #include "store/attach/create.h"
 #include "store/config/settings.h"
@@ -249,15 +247,15 @@ static int create_main(int argc, char **argv)
 {
 	struct joining joining = {0};
 	struct reterr err = {0};
-	char *store = NULL;
+	CLEANUP(location_done) struct location at = {0};
 
 	args_parse(&command_cluster_create, argc, argv, &joining);
 	/* A mountpoint stands for its store, which then is in use. */
 	struct reterr why = {0};
-	int r = target_store(joining.slots[0], &store, &why);
+	int r = locate(joining.slots[0], &at, &why);
 	if (r < 0 && locate_is_url(joining.slots[0]))
 		return cluster_exit_code("create a cluster from", joining.slots[0], r, &why);
-	joining.directory = r == 0 ? store : joining.slots[0];
+	joining.directory = r == 0 && at.kind != LOCATION_INSIDE ? at.store : joining.slots[0];
 	r = store_is_memory(joining.directory)
 		    ? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
 		    : membership_set_addresses(joining.listen, joining.address,
@@ -278,7 +276,6 @@ static int create_main(int argc, char **argv)
 			cluster_warn_of_loopback(&joining.membership.identity);
 	}
 	membership_done(&joining.membership);
-	free(store);
 	return cluster_exit_code("create a cluster from", joining.slots[0], r, &err);
 }
 
@@ -346,14 +343,9 @@ static int build(const struct joining *joining, struct destination *destination,
 
 static bool is_mounted(const char *path)
 {
-	struct mountinfo there;
-	char *real = realpath(path, NULL);
-	const bool found = real && mountinfo_at(real, &there) == 0;
+	CLEANUP(location_done) struct location at = {0};
 
-	if (found)
-		mountinfo_done(&there);
-	free(real);
-	return found;
+	return locate(path, &at, NULL) == 0 && at.kind == LOCATION_MOUNTPOINT;
 }
 
 /* Runs before the token is consumed. `mount` makes the remaining checks. */
@@ -393,16 +385,12 @@ static int mount_member(const struct joining *joining, struct reterr *err)
 
 static bool is_mounted_there(const struct joining *joining)
 {
-	struct reterr ignored = {0};
+	CLEANUP(location_done) struct location at = {0};
 	struct stat ours, theirs;
-	char *store = NULL;
 
-	const bool same = is_mounted(joining->mountpoint) &&
-			  target_store(joining->mountpoint, &store, &ignored) == 0 &&
-			  stat(store, &theirs) == 0 && stat(joining->slots[0], &ours) == 0 &&
-			  ours.st_dev == theirs.st_dev && ours.st_ino == theirs.st_ino;
-	free(store);
-	return same;
+	return locate(joining->mountpoint, &at, NULL) == 0 && at.kind == LOCATION_MOUNTPOINT &&
+	       stat(at.store, &theirs) == 0 && stat(joining->slots[0], &ours) == 0 &&
+	       ours.st_dev == theirs.st_dev && ours.st_ino == theirs.st_ino;
 }
 
 /* Accepts only the store that the same token has made. */

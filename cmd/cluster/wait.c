@@ -10,7 +10,6 @@
 #include "cmd/cluster/survey.h"
 #include "cmd/common/args.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "process/progress.h"
 #include "store/locate/locate.h"
 
@@ -116,16 +115,12 @@ int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 /* Whether PATH is missing or an empty directory, as MNT is until `cluster start` mounts it. */
 static bool is_vacant(const char *path)
 {
-	char *real;
+	CLEANUP(location_done) struct location at = {0};
 
 	if (locate_is_url(path))
 		return false;
-	int r = mountinfo_resolve(path, &real);
-	if (r < 0)
-		return r == -ENOENT;
-	const bool vacant = mountinfo_at(real, NULL) == -ENOENT && io_dir_is_empty(real) > 0;
-	free(real);
-	return vacant;
+	const int r = locate(path, &at, NULL);
+	return r < 0 ? r == -ENOENT : !at.mount.mountpoint && io_dir_is_empty(at.path) > 0;
 }
 
 /* Subtracts the time that it takes from *TIMEOUT_MS. Without a timeout, a typo must still fail. */

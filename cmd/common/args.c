@@ -70,9 +70,8 @@ static void print_doc(const struct command *command, FILE *out)
 		(void)fputc('\n', out);
 	}
 	if (command->actions || (command->usage && strstr(command->usage, "WHERE")))
-		(void)fputs(
-			"WHERE is a store's directory, its mountpoint, or the URL it was mounted by.\n\n",
-			out);
+		(void)fputs("WHERE is a store's directory, a path in its mount, or its URL.\n\n",
+			    out);
 	(void)fputs("Examples:", out);
 	for (size_t i = 0; i < COMMAND_EXAMPLES_MAX && command->examples[i]; i++)
 		(void)fprintf(out, "\n  $ protofs %s", command->examples[i]);

@@ -10,6 +10,7 @@
 
 #include "cmd/common/passphrase.h"
 #include "process/log.h"
+#include "store/attach/attach.h"
 #include "store/attach/bucket_keys.h"
 
 bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_args *args)
@@ -139,12 +140,19 @@ static int adopt_unencrypted(const struct key_args *args, enum bucket_kind kind,
 static int unlock(const struct key_args *args, struct settings *settings, struct passphrase *secret,
 		  struct reterr *err)
 {
-	CLEANUP(bucket_format_done) struct bucket_format format = {0};
+	CLEANUP(bucket_format_done) struct bucket_format format = settings->format;
 	struct bucket_survey found;
 
+	bucket_format_done(&settings->format);
 	int r = bucket_keys_survey(settings, true, &found, err);
 	if (r < 0)
 		return r;
+	if (!args->encrypt && format.encrypted && key_id_equal(&format.id, &found.id)) {
+		settings->format = format;
+		return 0;
+	}
+	if (found.kind == BUCKET_EMPTY)
+		store_attach_warn_of_outer(settings);
 	if (found.kind == BUCKET_EMPTY) /* the caller reports it, unless a store appears first */
 		return args->encrypt ? reterr_set(err, -ENOENT, "no store was ever uploaded there")
 				     : 0;

@@ -41,7 +41,10 @@ MUST_CHECK int key_args_create(const struct key_args *args, struct settings *set
 /* The same for a caller that may need no new key: a recovery key only sets RET_REFUSAL. */
 MUST_CHECK int key_args_try_create(const struct key_args *args, struct settings *settings,
 				   struct reterr *ret_refusal, struct reterr *err);
-/* For the bucket in SETTINGS. -ENOKEY ARGS name no secret; -EKEYREJECTED it is wrong or unneeded. */
+/*
+ * For the bucket in SETTINGS. Without a secret in ARGS, the key in SETTINGS stays if it fits.
+ * -ENOKEY ARGS name no secret; -EKEYREJECTED it is wrong or unneeded.
+ */
 MUST_CHECK int key_args_unlock(const struct key_args *args, struct settings *settings,
 			       struct reterr *err);
 

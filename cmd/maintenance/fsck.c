@@ -186,19 +186,13 @@ static bool cloud_is_unknown(struct fsck *fsck, struct engine_fsck_result *resul
 /* Refuses a mountpoint, and names the store to check instead. */
 static int refuse_mountpoint(const char *path)
 {
-	struct mountinfo mount;
-	char *real;
+	CLEANUP(location_done) struct location at = {0};
 
-	if (mountinfo_resolve(path, &real) < 0)
-		return EXIT_CODE_DONE;
-	int r = mountinfo_at(real, &mount);
-	free(real);
-	if (r < 0)
+	if (locate(path, &at, NULL) < 0 || at.kind != LOCATION_MOUNTPOINT)
 		return EXIT_CODE_DONE;
 	log_error("cannot check '%s': it is a mountpoint; unmount it and check its store, "
 		  "'%s', or run `protofs scrub` on the mount",
-		  path, mount.source);
-	mountinfo_done(&mount);
+		  path, at.store);
 	return EXIT_CODE_USAGE;
 }
 
@@ -578,7 +572,7 @@ static int check_url(struct fsck *fsck)
 	struct reterr err = {0};
 	char *store = NULL;
 
-	const int r = locate_path(fsck->options.store, &store, &err);
+	const int r = locate_store(fsck->options.store, &store, &err);
 	if (r != -EINVAL &&
 	    (fsck->backup.given || (r == -ENOENT && !fsck->repair && !fsck->cloud))) {
 		if (!fsck->backup.given)

@@ -118,7 +118,7 @@ int fsck_backup_run(const char *name, struct fsck_backup_args *args, bool json)
 	struct restore_from *from = NULL;
 	struct reterr err = {0};
 
-	int r = locate_is_url(name) ? settings_set(settings, "cloud", name, &err)
+	int r = locate_is_url(name) ? locate_bucket(name, LOCATE_WITHOUT_KEY, settings, &err)
 				    : restore_find_bucket(name, settings, &err);
 	if (r == 0 && settings->cloud)
 		r = key_args_unlock(&args->keys, settings, &err);

@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "admin/check/keys.h"
-#include "admin/target/target.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
 #include "cloud/keys/key_audit.h"
@@ -18,6 +17,7 @@
 #include "process/log.h"
 #include "store/attach/bucket_keys.h"
 #include "store/config/key_files.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -297,7 +297,7 @@ static error_t parse_key(int key, char *arg, struct argp_state *state)
 
 static int run(struct key_command *command, struct reterr *err)
 {
-	int r = target_store(command->where, &command->store, err);
+	int r = locate_store(command->where, &command->store, err);
 	if (r == 0 && !store_exists(command->store))
 		r = reterr_set(err, -ENOENT, "it is not a store");
 	if (r == 0)

@@ -21,6 +21,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/config/cloud_url.h"
+#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 
 enum { OPTION_SIZE_MAX = 256 };
@@ -236,7 +237,9 @@ static int probe_main(int argc, char **argv)
 
 	args_parse(&command_probe, argc, argv, &request);
 	progress_begin_count("probing", "checks", PROBE_CHECKS);
-	int r = open_stores(&request, &err);
+	int r = locate_bucket(request.url, LOCATE_WITHOUT_KEY, &request.settings, &err);
+	if (r == 0)
+		r = open_stores(&request, &err);
 	if (r == 0)
 		r = run(&request, &err);
 	progress_end();

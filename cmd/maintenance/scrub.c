@@ -19,6 +19,7 @@
 #include "codec/text.h"
 #include "process/log.h"
 #include "process/progress.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 #include "tree/owners.h"
 
@@ -294,7 +295,7 @@ static void advise(const struct scrub *scrub, const struct target *target)
 		return;
 	struct store_description description;
 	char *store = NULL;
-	const bool member = target_store(scrub->path, &store, NULL) == 0 &&
+	const bool member = locate_store(scrub->path, &store, NULL) == 0 &&
 			    store_describe_at(store, &description, NULL) == 0 &&
 			    description.role == STORE_MEMBER;
 	if (member && target->ops->mounted)
@@ -323,7 +324,7 @@ static int scrub_cloud(const struct scrub *scrub, struct target *target)
 	uint64_t left = 0;
 	char *store = NULL;
 
-	int r = target_store(scrub->path, &store, &err);
+	int r = locate_store(scrub->path, &store, &err);
 	fsck.store = store;
 	if (r == 0)
 		r = cloud_fsck_target(&fsck, target, &left, &err);

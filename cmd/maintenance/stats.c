@@ -235,17 +235,15 @@ static int stats_main(int argc, char **argv)
 {
 	struct stats stats = {.interval_ms = 1000, .count = UINT64_MAX};
 	struct reterr err = {0};
-	struct mountinfo mount;
+	CLEANUP(location_done) struct location at = {0};
 
 	args_parse(&command_stats, argc, argv, &stats);
-	int r = locate_mount(stats.path, &mount, &err);
+	int r = locate_mounted(stats.path, &at, &err);
 	if (r < 0) {
 		log_error("cannot watch '%s': %s", stats.path, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	int code = watch(&stats, &mount);
-	mountinfo_done(&mount);
-	return code;
+	return watch(&stats, &at.mount);
 }
 
 const struct command command_stats = {

@@ -13,6 +13,7 @@
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
+#include "store/locate/locate.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
 #include "tree/owners.h"
@@ -55,7 +56,7 @@ static bool is_uploading(const char *where, struct stop_progress *ret)
 {
 	char *store;
 
-	if (target_store(where, &store, NULL) < 0)
+	if (locate_store(where, &store, NULL) < 0)
 		return false; /* opening the target reports it */
 	const bool uploads = lock_owner_is_uploading(store, ret);
 	free(store);

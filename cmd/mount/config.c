@@ -13,7 +13,6 @@
 #include "cmd/subcommand.h"
 #include "process/child.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
@@ -201,11 +200,9 @@ static void warn_of_defaults(const struct property_set *changes)
 static int run_set(struct config *config, struct reterr *err)
 {
 	const struct option_row *local = settings_first_given(&config->changes, SCOPE_MACHINE);
-	struct mountinfo mount;
+	CLEANUP(location_done) struct location at = {0};
 
-	const bool mounted = local && locate_mount(config->where, &mount, NULL) == 0;
-	if (mounted)
-		mountinfo_done(&mount);
+	const bool mounted = local && locate_mounted(config->where, &at, NULL) == 0;
 	int r = settings_check_changes(&config->changes, mounted, err);
 	if (r < 0)
 		return r;

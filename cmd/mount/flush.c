@@ -4,7 +4,6 @@
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
 
@@ -17,17 +16,15 @@ static int flush_main(int argc, char **argv)
 {
 	const char *path = NULL;
 	struct reterr err = {0};
-	struct mountinfo mount;
+	CLEANUP(location_done) struct location at = {0};
 
 	args_parse(&command_flush, argc, argv, (void *)&path);
-	int r = locate_mount(path, &mount, &err);
+	int r = locate_mounted(path, &at, &err);
 	if (r < 0) {
 		log_error("cannot flush '%s': %s", path, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	int code = flush_mount(mount.mountpoint, FLUSH_ONLY);
-	mountinfo_done(&mount);
-	return code;
+	return flush_mount(at.mount.mountpoint, FLUSH_ONLY);
 }
 
 const struct command command_flush = {
@@ -35,7 +32,7 @@ const struct command command_flush = {
 	.summary = "wait until all writes are in the bucket",
 	.usage = "MNT",
 	.doc = "Wait until everything written to MNT so far is in the bucket.\v"
-	       "MNT may also be the directory or URL of a mounted store. Interrupting the "
+	       "MNT may also be a path in it, or the directory or URL of its store. Interrupting the "
 	       "command does not stop the upload.",
 	.examples = {"flush /srv/data"},
 	.parser = parse_flush,

@@ -218,6 +218,8 @@ static int create(void *arg, struct reterr *err)
 	if (r == 0)
 		r = store_attach_new(settings, intent_of(&mount->options), mount->keys.encrypt,
 				     err);
+	if (r == -ENOENT)
+		store_attach_warn_of_outer(settings);
 	if (r < 0)
 		return r;
 	if (r == VERDICT_CREATE && mount->options.no_create)

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/bucket_url.h"
 #include "base/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -11,6 +12,7 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 struct owner {
@@ -25,7 +27,8 @@ static error_t parse_owner(int key, char *arg, struct argp_state *state)
 	struct owner *owner = state->input;
 	struct reterr err = {0};
 
-	if (key == ARGP_KEY_ARG && settings_set(&owner->settings, "cloud", arg, &err) < 0)
+	if (key == ARGP_KEY_ARG && locate_is_url(arg) &&
+	    settings_set(&owner->settings, "cloud", arg, &err) < 0)
 		argp_error(state, "%s", err.text);
 	if (key == 'j')
 		owner->json = true;
@@ -40,7 +43,14 @@ static int survey(struct owner *owner, struct attach_bucket *ret, struct reterr 
 	const struct attach_store reader = {.role = ATTACH_CLONE};
 
 	*ret = (struct attach_bucket){.content = ATTACH_NOTHING};
-	int r = store_attach_new(&owner->settings, ATTACH_CLAIM, true, err);
+	int r = locate_bucket(owner->url, LOCATE_WITH_KEY, &owner->settings, err);
+	if (r == -ENOENT || (r == 0 && !owner->settings.cloud))
+		return reterr_set(err, -EINVAL,
+				  "expected a store, a mount, " BUCKET_URL_FORMS " or file:///DIR");
+	struct settings keyless = owner->settings; /* borrows the strings */
+	bucket_format_done(&keyless.format);
+	if (r == 0)
+		r = store_attach_new(&keyless, ATTACH_CLAIM, true, err);
 	if (r != VERDICT_CLONE)
 		return r < 0 ? r : 0;
 	r = key_args_unlock(&owner->keys, &owner->settings, err);
@@ -101,8 +111,8 @@ static const struct argp_option owner_options[] = {
 const struct command command_owner = {
 	.name = "owner",
 	.summary = "show which machine holds a bucket",
-	.usage = "URL",
-	.doc = "Print the state of the bucket at URL, the host that wrote last, the ID of its "
+	.usage = "URL|WHERE",
+	.doc = "Print the state of a bucket, the host that wrote last, the ID of its "
 	       "claim, and the time of the newest uploaded state.\v"
 	       "The state is empty, held, stopped, released, restoring or destroying. A stopped owner has "
 	       "uploaded everything, but keeps the bucket.",

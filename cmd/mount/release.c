@@ -41,7 +41,7 @@ static int repair(const char *name, struct reterr *err)
 {
 	char *path = NULL;
 
-	int r = locate_path(name, &path, err);
+	int r = locate_store(name, &path, err);
 	if (r == 0)
 		r = fsck_repair_lossless(path, err);
 	free(path);

@@ -291,18 +291,24 @@ static int umount_main(int argc, char **argv)
 {
 	struct umount umount = {.wait_ms = WAIT_DEFAULT_MS};
 	struct reterr err = {0};
-	struct mountinfo mount;
+	CLEANUP(location_done) struct location at = {0};
 
 	args_parse(&command_umount, argc, argv, &umount);
-	int r = locate_mount(umount.mountpoint, &mount, &err);
+	int r = locate_mounted(umount.mountpoint, &at, &err);
+	if (r == 0 && at.kind == LOCATION_INSIDE)
+		r = reterr_set(&err, -EINVAL, "it is inside a mount: name '%s' instead",
+			       at.mount.mountpoint);
 	if (r < 0) {
 		log_error("cannot unmount '%s': %s", umount.mountpoint, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	int code = umount.flush ? flush_mount(mount.mountpoint, FLUSH_FOR_UNMOUNT) : EXIT_CODE_DONE;
+	int code = umount.flush ? flush_mount(at.mount.mountpoint, FLUSH_FOR_UNMOUNT)
+				: EXIT_CODE_DONE;
+	struct mountinfo named = at.mount;  /* borrows the strings */
+	if (at.kind == LOCATION_MOUNTPOINT) /* perhaps of a bind mount */
+		named.mountpoint = at.path;
 	if (code == EXIT_CODE_DONE)
-		code = unmount(&umount, &mount);
-	mountinfo_done(&mount);
+		code = unmount(&umount, &named);
 	return code;
 }
 

@@ -11,7 +11,7 @@ protofs init STORE
 protofs fsck STORE|BACKUP
 protofs mount STORE|URL MNT
 protofs umount|flush MNT
-protofs owner URL
+protofs owner URL|WHERE
 protofs release STORE
 protofs warm PATH...
 protofs cache status PATH...
@@ -31,7 +31,7 @@ protofs backup WHERE DIR
 protofs restore DIR|URL STORE
 protofs clone URL STORE
 protofs export STORE|URL|BACKUP [PATH...]
-protofs history URL|DIR
+protofs history URL|WHERE|DIR
 protofs probe URL
 protofs destroy URL
 protofs cluster start STORE MNT
@@ -69,7 +69,13 @@ was published last; everything written before it is durable before it becomes vi
 
 _STORE_ is a store's directory and _MNT_ its mount point. _WHERE_ is either: commands reach a mounted store through its mount.
 The _URL_ by which a store was mounted names it too, mounted or not. A store outside the state directory is found that way
-only while you have it mounted.
+only while you have it mounted. Any path in a mount, or in a bind mount of it, stands for the whole filesystem, unless it is itself a
+store or a backup. *umount* refuses such a path.
+
+*history*, *owner*, *export*, *clone*, *restore*, *fsck* and *probe* reach a _URL_ with the endpoint, credentials and other connection
+options that its store has saved. The first three also use that store's key. Options and variables take precedence, and nothing
+saved is used if they name another endpoint, profile or credentials file. *destroy* uses only what it is given.
+A _URL_ names a whole filesystem, never a directory in it; one that lies inside another's prefix draws a warning.
 
 Every command takes *-h*, *--help* and *--usage*; *-v*, *--verbose*; and *-q*, *--quiet*, which leaves only errors and hides
 progress bars. Commands that print state take *-j*, *--json*. Where the list of commands or options is long, *--help* shows the
@@ -322,7 +328,7 @@ too, and waits five seconds for Ctrl-C.
 
 Prints the bucket's state, the host that wrote last, the ID of its claim, and the time of the newest recovery point. It only reads.
 The state is *empty*, *held*, *stopped*, *released*, *restoring* or *destroying*. A stopped owner has uploaded everything, but keeps the bucket,
-and may have written offline since. An encrypted bucket needs *--key-file* or *--ask-passphrase*.
+and may have written offline since. Without its store, an encrypted bucket needs *--key-file* or *--ask-passphrase*.
 
 ## release
 
@@ -538,6 +544,7 @@ command names it and fails.
 In a file copy of a portable mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
 ordinary files needs *--allow-data-loss*, because nothing shows whether it is complete.
 
+With *--at*, a store or a mount that has a bucket stands for that bucket.
 A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable. Without *--cloud*, it holds all data, and has no bucket.
 
 *--cloud* _URL_
@@ -578,7 +585,8 @@ _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 ## export
 
 Copies all files, or each _PATH_, out of an unmounted store, a bucket or a backup. It needs neither FUSE nor root, and only reads
-the source. A _PATH_ starts at the top of the filesystem. Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
+the source. A _PATH_ starts at the top of the filesystem; if it is not found there, it may begin with the source's mount point.
+Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
 
 Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _space/_ gets their
 segments, _space_root_ and the auxiliary files, and _atoms/in/_ gets a regular file for each stored name.
@@ -607,7 +615,8 @@ On a disk without hard links, each name gets a copy.
 
 ## history
 
-Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. Takes the options of *THE BUCKET*.
+Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. _WHERE_ stands for its bucket.
+Takes the options of *THE BUCKET*.
 
 ## probe
 

@@ -17,6 +17,7 @@
 #include "process/log.h"
 #include "store/adapters/journal.h"
 #include "store/adapters/segments.h"
+#include "store/attach/bucket_keys.h"
 #include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/follow/dormant.h"
@@ -136,12 +137,34 @@ int store_attach_precheck_server(const struct settings *settings, struct reterr 
 	return r == -ENOTSUP ? store_attach_refuse_server(err) : 0;
 }
 
+void store_attach_warn_of_outer(const struct settings *settings)
+{
+	struct settings outer = *settings; /* borrows the strings */
+	char url[PATH_MAX], *slash;
+	int kind = BUCKET_EMPTY;
+
+	bucket_format_done(&outer.format);
+	outer.cloud = url;
+	(void)snprintf(url, sizeof(url), "%s", settings->cloud);
+	/* An error ends the search, since credentials often cover only their own prefix. */
+	while (kind == BUCKET_EMPTY && (slash = strrchr(url, '/')) && slash[-1] != '/') {
+		*slash = '\0';
+		kind = looks_unmounted(url) ? BUCKET_EMPTY : bucket_keys_kind(&outer, NULL);
+	}
+	if (kind > BUCKET_EMPTY)
+		log_warning(
+			"'%s' is not a directory of the filesystem '%s': a URL names a whole filesystem. "
+			"For a directory of that one, mount it, and use `mount --bind`",
+			settings->cloud, url);
+}
+
 void store_attach_warn_of_foreign(const struct settings *settings)
 {
 	const struct cloud_options options = store_cloud_backend_options(settings);
 	struct block_store *remote = NULL;
 	struct reterr why = {0};
 
+	store_attach_warn_of_outer(settings);
 	int r = cloud_open(settings->cloud, &options, &why, &remote);
 	if (r == 0)
 		r = block_store_has_foreign(remote, &why);

@@ -14,7 +14,9 @@ struct store;
 MUST_CHECK int store_attach_new(const struct settings *settings, enum attach_intent intent,
 				bool encrypts, struct reterr *err);
 
-/* For a new filesystem: logs a warning if its prefix has objects of another program. */
+/* Logs a warning if the URL lies in the prefix of a filesystem, as if it named a subdirectory. */
+void store_attach_warn_of_outer(const struct settings *settings);
+/* For a new filesystem: the same, and also if its prefix has objects of another program. */
 void store_attach_warn_of_foreign(const struct settings *settings);
 
 /* Checks that the server has the conditional writes that a claim needs. -ENOTSUP it does not. */

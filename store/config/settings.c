@@ -14,6 +14,7 @@
 #include "cloud/cloud.h"
 #include "cloud/s3/resolved.h"
 #include "process/log.h"
+#include "store/config/cloud_url.h"
 
 void settings_done(struct settings *settings)
 {
@@ -338,6 +339,36 @@ void settings_yield(struct settings *settings)
 			     ? s3_environment_endpoint(&route, &room) != NULL
 			     : is_in_environment(row)))
 			option_unset(row, settings);
+}
+
+static bool agrees(const char *given, const char *saved)
+{
+	return !given || (saved && strcmp(given, saved) == 0);
+}
+
+bool settings_mean_same_bucket(const struct settings *given, const struct settings *saved)
+{
+	struct s3_url rooms[2];
+	const char *endpoint = settings_endpoint(given, &rooms[0]),
+		   *used = settings_endpoint(saved, &rooms[1]);
+	const char *profile = variable("AWS_PROFILE", "AWS_DEFAULT_PROFILE");
+
+	return agrees(given->cloud, saved->cloud) &&
+	       agrees(given->credentials, saved->credentials) &&
+	       agrees(given->profile ? given->profile : profile, saved->profile) &&
+	       (!endpoint || (used && cloud_url_same_endpoint(endpoint, used)));
+}
+
+int settings_fill_connection(struct settings *settings, const struct settings *saved)
+{
+	for (size_t i = 0; option_table[i].name; i++) {
+		if (!(option_table[i].traits & TRAIT_CONNECTS) || settings->given[i])
+			continue;
+		if (option_copy(&option_table[i], settings, saved) < 0)
+			return -ENOMEM;
+		settings->yields[i] = saved->yields[i];
+	}
+	return 0;
 }
 
 /* The device of PATH, or of its nearest ancestor that exists. */

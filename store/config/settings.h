@@ -121,6 +121,10 @@ void settings_note_environment(struct settings *settings);
 /* Unsets each value that yields, if a variable decides that setting now. */
 void settings_yield(struct settings *settings);
 
+/* Whether GIVEN has the URL of SAVED, and neither it nor the environment names another server or account. */
+bool settings_mean_same_bucket(const struct settings *given, const struct settings *saved);
+/* Copies from SAVED what is needed to reach the bucket, unless it was given. -ENOMEM. */
+MUST_CHECK int settings_fill_connection(struct settings *settings, const struct settings *saved);
 /* For a new STORE that is made from a URL: lets disk_max default to auto. */
 void settings_default_disk_max(struct settings *settings, const char *store);
 /* disk_max if it is a size, else 0. */

@@ -2,20 +2,26 @@
 #include "store/locate/locate.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/bucket_url.h"
 #include "base/clock.h"
+#include "base/dir_iter.h"
+#include "base/fd.h"
+#include "base/layout.h"
+#include "engine/meta/superblock.h"
 #include "process/killed.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
+#include "store/config/superblock_file.h"
 #include "store/locate/state_dir.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
@@ -43,12 +49,15 @@ struct wanted {
 static bool is_wanted(const void *arg, const char *store, uid_t user)
 {
 	const struct wanted *wanted = arg;
-	struct store_description description = {0};
+	struct superblock superblock;
 
 	if (user != geteuid() || store_is_memory(store) || strcmp(store, wanted->except) == 0)
 		return false;
+	/* Not store_describe_at(), which would wait for a daemon that is stopping. */
+	CLEANUP(fd_close) int directory = open(store, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	return settings_name_url(store, wanted->url) &&
-	       store_describe_at(store, &description, NULL) == 0 && !description.fixed;
+	       superblock_file_read(directory, &superblock) == 0 &&
+	       !(superblock.compat & SUPERBLOCK_COMPAT_FIXED);
 }
 
 /* SEARCHED is the directory of default stores. The store's own name may contain a secret of URL. */
@@ -77,10 +86,14 @@ static int find_mounted(const char *url, const char *searched, char **ret, struc
 	return resolve(first.source, ret, err);
 }
 
-int locate_path(const char *name, char **ret, struct reterr *err)
+static int find_path(const char *name, char **ret, struct reterr *err)
 {
 	char *url = NULL, *store = NULL;
 
+	if (store_is_memory(name)) {
+		*ret = strdup(name);
+		return *ret ? 0 : -ENOMEM;
+	}
 	if (!locate_is_url(name) || access(name, F_OK) == 0)
 		return resolve(name, ret, err);
 	int r = cloud_url_read(name, &url, err);
@@ -100,23 +113,118 @@ int locate_path(const char *name, char **ret, struct reterr *err)
 	return r;
 }
 
-int locate_mount(const char *name, struct mountinfo *ret, struct reterr *err)
+void location_done(struct location *location)
 {
-	char *real = NULL;
+	free(location->path);
+	mountinfo_done(&location->mount);
+	*location = (struct location){0};
+}
 
-	if (store_is_memory(name))
-		return mountinfo_of(name, ret);
-	int r = locate_path(name, &real, err);
-	if (r < 0)
-		return r;
-	r = mountinfo_at(real, ret);
-	if (r == -ENOENT)
-		r = mountinfo_of(real, ret);
-	free(real);
+/* Returns the kind of PATH, or -errno. A store, or another filesystem, may lie below a mountpoint too. */
+static int find_mount(const char *path, struct mountinfo *ret)
+{
+	struct stat st;
+
+	int r = mountinfo_at(path, ret);
 	if (r != -ENOENT)
+		return r < 0 ? r : LOCATION_MOUNTPOINT;
+	r = mountinfo_holding(path, ret);
+	if (r == 0 && !store_exists(path) && (stat(path, &st) < 0 || st.st_dev == ret->device))
+		return LOCATION_INSIDE;
+	mountinfo_done(ret);
+	if (r == 0 || r == -ENOENT)
+		r = mountinfo_of(path, ret);
+	return r < 0 && r != -ENOENT ? r : LOCATION_DIRECTORY;
+}
+
+int locate(const char *name, struct location *ret, struct reterr *err)
+{
+	struct mountinfo *mount = &ret->mount, whole;
+
+	*ret = (struct location){0};
+	int r = find_path(name, &ret->path, err);
+	if (r != 0)
 		return r;
-	return reterr_set(err, r, "%s",
+	r = find_mount(ret->path, mount);
+	if (r < 0) {
+		location_done(ret);
+		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
+	}
+	const struct mountinfo_query same = {.source = mount->source, .device = mount->device};
+	if (mount->partial && mountinfo_find(0, &same, &whole) == 0) {
+		mountinfo_done(mount);
+		*mount = whole;
+	}
+	ret->kind = (enum location_kind)r;
+	ret->store = mount->source ? mount->source : ret->path;
+	return 0;
+}
+
+int locate_mounted(const char *name, struct location *ret, struct reterr *err)
+{
+	const int r = locate(name, ret, err);
+	if (r < 0 || ret->mount.mountpoint)
+		return r;
+	location_done(ret);
+	return reterr_set(err, -ENOENT, "%s",
 			  locate_is_url(name) ? "it is not mounted" : "no store is mounted there");
+}
+
+int locate_store(const char *name, char **ret, struct reterr *err)
+{
+	CLEANUP(location_done) struct location location;
+
+	const int r = locate(name, &location, err);
+	if (r != 0)
+		return r;
+	if (store_is_memory(location.store))
+		return reterr_set(err, -EINVAL, "a mem: store has no saved bucket");
+	*ret = strdup(location.store);
+	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
+}
+
+bool location_is_filesystem(const struct location *location)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	struct uuid segment;
+
+	if (location->kind != LOCATION_INSIDE)
+		return location->mount.mountpoint || store_exists(location->path);
+	int r = dir_iter_open(AT_FDCWD, location->path, &it);
+	while (dir_iter_next(&it, &r))
+		if (strcmp(it.name, "roots") == 0 || strcmp(it.name, "wal") == 0 ||
+		    strcmp(it.name, LAYOUT_DIRECTORY) == 0 || uuid_parse(it.name, &segment) == 0)
+			return false;
+	return r == 0 || r == -ENOTDIR;
+}
+
+int locate_bucket(const char *name, enum locate_key key, struct settings *settings,
+		  struct reterr *err)
+{
+	CLEANUP(location_done) struct location location = {0};
+	CLEANUP(settings_done) struct settings saved = {0};
+	const bool is_url = locate_is_url(name);
+
+	int r = is_url ? settings_set(settings, "cloud", name, err) : locate(name, &location, err);
+	if (r != 0)
+		return r;
+	if (is_url) { /* which must also work if its store is lost or damaged */
+		if (locate(name, &location, NULL) < 0 ||
+		    settings_load(location.store, &saved, NULL) < 0 ||
+		    !settings_mean_same_bucket(settings, &saved))
+			return 0;
+		memset(saved.yields, true, sizeof(saved.yields));
+		settings_yield(&saved);
+	} else if (!location_is_filesystem(&location)) {
+		return 0;
+	} else if (!store_is_memory(location.store)) {
+		r = settings_load(location.store, &saved, err);
+	}
+	if (r < 0 || !saved.cloud)
+		return r < 0 ? r : reterr_set(err, -ENXIO, "it has no bucket");
+	if (key == LOCATE_WITH_KEY && !saved.format.unusable.code)
+		settings->format = saved.format;
+	return settings_fill_connection(settings, &saved);
 }
 
 static bool remains_killed(pid_t daemon, uint64_t wait_ms)

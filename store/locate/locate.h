@@ -1,4 +1,4 @@
-/* Finds what the user names on the command line: a store's directory, a mountpoint or a URL. */
+/* Finds what the user names on the command line: a store's directory, a path in a mount, or a URL. */
 #ifndef PROTOFS_STORE_LOCATE_LOCATE_H
 #define PROTOFS_STORE_LOCATE_LOCATE_H
 
@@ -6,21 +6,49 @@
 
 #include "base/attr.h"
 #include "base/reterr.h"
+#include "process/mountinfo.h"
 
-struct mountinfo;
+struct settings;
+
+enum location_kind {
+	LOCATION_DIRECTORY, /* a store, or anything else that is not in a mount */
+	LOCATION_MOUNTPOINT,
+	LOCATION_INSIDE, /* a file or directory below a mountpoint */
+};
+
+struct location {
+	enum location_kind kind;
+	char *path;             /* canonical; for a URL, that of its store */
+	const char *store;      /* PATH, or the source of the mount that holds it. May be "mem:" */
+	struct mountinfo mount; /* of the whole store, if one is visible. Zeroed if there is none */
+};
+
+void location_done(struct location *location);
 
 /* Whether NAME looks like a URL, and is not the path of a store. */
 bool locate_is_url(const char *name);
 
 /*
- * The canonical path of NAME, which the caller frees. A URL stands for its store in the state
- * directory, or else for the one that this user has mounted. Creates nothing, and sends no request.
- * -ENOENT there is none; -ENOTUNIQ there are several; -EINVAL not a valid URL.
+ * A URL stands for its store in the state directory, or else for the one that this user has mounted.
+ * Creates nothing, sends no request, and accesses a mount only if NAME lies below it. RET is zeroed on
+ * failure. -ENOENT there is none; -ENOTUNIQ there are several; -EINVAL not a valid URL.
  */
-MUST_CHECK int locate_path(const char *name, char **ret, struct reterr *err);
+MUST_CHECK int locate(const char *name, struct location *ret, struct reterr *err);
+/* The same, but -ENOENT unless it is mounted. */
+MUST_CHECK int locate_mounted(const char *name, struct location *ret, struct reterr *err);
+/* Only the store's directory, which the caller frees. -EINVAL it is in memory. */
+MUST_CHECK int locate_store(const char *name, char **ret, struct reterr *err);
 
-/* Finds the mount whose mountpoint, store or URL is NAME. -ENOENT there is none. */
-MUST_CHECK int locate_mount(const char *name, struct mountinfo *ret, struct reterr *err);
+/* For a command that also reads backups, which may be kept in a mount: false for such a directory. */
+bool location_is_filesystem(const struct location *location);
+
+enum locate_key { LOCATE_WITHOUT_KEY, LOCATE_WITH_KEY };
+/*
+ * Completes the given SETTINGS with the URL of the filesystem NAME, and with the options by which its
+ * store on this machine connects. They get no URL if NAME is no filesystem. -ENXIO it has no bucket.
+ */
+MUST_CHECK int locate_bucket(const char *name, enum locate_key key, struct settings *settings,
+			     struct reterr *err);
 
 /*
  * Whether the mount's daemon has exited. If it was killed and cannot exit, this aborts its connection,

@@ -667,7 +667,6 @@ def test_a_mounted_store_is_reached_by_its_directory():
         protofs("root", store, "set", str(second))
         check_eq(root(mnt)["seq"], 1, "the root that was set")
         refused("fsck", store, "--repair", says=[str(mnt.pid)])
-        refused("cat", mnt / "space", str(pointer), code=2, says=[f"name '{mnt}' instead"])
         mnt.umount()
         done = protofs("cat", store, str(pointer), "-v")
         check_in("opening the store itself", done.err, "-v says which way it went")

@@ -257,7 +257,6 @@ def test_undelete_into_an_encrypted_mount(out):
 
         for name in mnt, store.dir:
             refused("export", name, "--to", out, says=["mounted", "cp -a", "--at"])
-        refused("export", url, "--to", out, says=["--key-file"])
         export(url, "--key-file", key, to=out)
         assert contents(out) == {"docs/edited": b"new"}
         export(mnt, "docs", "--at", then, "--skip-existing", to=mnt)
