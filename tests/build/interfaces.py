@@ -111,8 +111,13 @@ def store_names():
             names |= printed("stats", "stats", mnt, "100ms", "1") | snapshot_names(mnt)
             if "config" in commands():
                 names |= printed("config-get", "config", "get", mnt)
+            os.mkdir(mnt / "directory")
+            names |= printed("branch", "branch", mnt / "directory", mnt / "branch")
+            names |= printed("cache-status", "cache", "status", mnt / "added")
         names |= printed("snapshot-rollback", "snapshot", "rollback", store, "kept")
         names |= printed("history", "history", f"file://{top}/bucket")
+        names |= printed("owner", "owner", f"file://{top}/bucket")
+        names |= printed("export", "export", store, "--to", f"{top}/exported")
         names |= printed("status-unmounted", "status", store)
         names |= printed("fsck", "fsck", store, "--deep", "--cloud")
         names |= printed("restore", "restore", f"{top}/backup", f"{top}/restored")
