@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 import msgpack  # type: ignore[import]  # proto_db needs it, too
 from proto_db.common import AtomPointer, SharedStorage  # type: ignore[import]
 
+from . import workarounds
 from .errors import ProtofsError
 from .provider import BlockProvider
 from .root_lock import RootLock
@@ -152,4 +153,5 @@ class Storage(SharedStorage):  # type: ignore[misc]
         return future
 
 
+workarounds.install(Storage)
 raise_errors_of(Storage)

@@ -18,17 +18,17 @@ from protofs import ProtofsError, Storage
 
 
 def commit(database, value):
-    """Adds VALUE under the next free key. The keys grow: proto_db loses items of a dictionary that others precede."""
+    """Adds VALUE under the number of items, reversed so that it lands between the other keys."""
     transaction = database.new_transaction()
     items = transaction.get_root_object("items")
-    key = f"{items.count:06}"
+    key = f"{items.count:06}"[::-1]
     transaction.set_root_object("items", items.set_at(key, value))
     transaction.commit()
     return key
 
 
 def main(mountpoint, name, client, reopen=False):
-    database, key, streak = None, "-1", 0
+    database, key, streak = None, "0", 0
     for n in itertools.count():
         value = f"{client}.{os.getpid()}.{n}"
         previous = key
@@ -48,7 +48,7 @@ def main(mountpoint, name, client, reopen=False):
                 if type(error).__name__ != "ProtoLockingException":  # somebody else was faster
                     raise
         print(f"{key}={value}", flush=True)
-        streak = streak + 1 if int(key) == int(previous) + 1 else 0
+        streak = streak + 1 if int(key[::-1]) == int(previous[::-1]) + 1 else 0
         if n % 4 == 3:  # the winner of a conflict has a head start in the next one, and would starve the others
             time.sleep(min((3 + streak // 4) * (time.monotonic() - began), 10))  # sleeps: gives the others a turn
 

@@ -1,8 +1,11 @@
 """Clients that commit to a mount by the Python package in clients/python."""
+import contextlib
+import itertools
 import os
+import signal
 import subprocess
 
-from lib import CHECKOUT, PATIENCE, PROTOFS, Failure, check, check_eq, check_in, die_with_parent, read_text, run, wait_for
+from lib import CHECKOUT, PATIENCE, PROTOFS, Failure, check, check_eq, check_in, die_with_parent, read, read_text, run, wait_for, write
 
 PACKAGE = os.path.join(CHECKOUT, "clients/python")
 PROTO_DB = os.environ.get("PROTO_DB") or f"{PACKAGE}/tests/double"
@@ -25,6 +28,39 @@ def check_commits_while_removing(mnt, leader):
     done = run(["/usr/bin/python3", f"{PACKAGE}/tests/commit_while_removing.py", str(mnt), str(leader)], env=ENVIRONMENT)
     check_in("was removed before the commit", done.out, "why a commit fails")
     check_eq(done.out.splitlines()[-1], "committed", "a commit that has verified its segments")
+
+
+class Model:
+    """Runs clients/python/tests/model.py, in a new process each time. The file EXPECTED says what the filesystem must hold."""
+
+    def __init__(self, expected, seed):
+        self.expected = expected
+        self.seeds = (f"{seed}.{n}" for n in itertools.count())
+
+    def _command(self, mnt, steps):
+        return ["/usr/bin/python3", f"{PACKAGE}/tests/model.py", str(mnt), self.expected, f"--seed={next(self.seeds)}", f"--steps={steps}"]
+
+    def run(self, mnt, steps=0, *flags, **kwargs):
+        """Compares MNT with the model, and then takes STEPS."""
+        return run([*self._command(mnt, steps), *flags], env=ENVIRONMENT, **kwargs)
+
+    @contextlib.contextmanager
+    def running(self, mnt, steps):
+        """Enters after STEPS, while the client goes on. Kills the client at the end, unless an error of the storage has ended it."""
+        with subprocess.Popen(self._command(mnt, 10**9), stdout=subprocess.PIPE, env=ENVIRONMENT, preexec_fn=die_with_parent) as client:
+            try:
+                check(all(client.stdout.readline() for _ in range(steps)), "the model has ended early")
+                yield
+            finally:
+                client.kill()
+        check(client.returncode in (-signal.SIGKILL, 3), "the model has found a difference")
+
+    def save(self):
+        """The present expectation, to go with a snapshot or a backup."""
+        return read(self.expected)
+
+    def restore(self, saved):
+        write(self.expected, saved)
 
 
 class Clients:

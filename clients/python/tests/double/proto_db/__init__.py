@@ -1,12 +1,16 @@
 """A stand-in for ProtoBase's package proto_db, so that the tests run where that is not installed.
 
-It has as much of it as a small program needs, makes atoms of the same shapes, and calls its storage in the same order:
-atoms are pushed, futures are awaited, the root is read, extended and published under the lock, and read again there.
-Like ProtoBase, it retries after some errors of the storage, and replaces others by exceptions of its own.
+It reads and writes atoms of the same shapes, loads them lazily, and has the private names that protofs.workarounds uses.
+It imitates the bugs of ProtoBase 0.1.0 on purpose: a comment "Bug" marks each. Like ProtoBase, it swallows some
+errors of the storage, and replaces others by exceptions of its own.
 """
 
-from .common import ProtoCorruptionException, ProtoValidationException
-from .objects import Database, Dictionary, ObjectSpace, ObjectTransaction
+from .common import DBObject, Literal
+from .dictionaries import Dictionary, RepeatedKeysDictionary
+from .exceptions import ProtoCorruptionException, ProtoValidationException
+from .objects import Database, ObjectSpace, ObjectTransaction
+from .sets import Set
+from .trees import HashDictionary, List
 
-__all__ = ["Database", "Dictionary", "ObjectSpace", "ObjectTransaction", "ProtoCorruptionException",
-           "ProtoValidationException"]
+__all__ = ["DBObject", "Database", "Dictionary", "HashDictionary", "List", "Literal", "ObjectSpace", "ObjectTransaction",
+           "ProtoCorruptionException", "ProtoValidationException", "RepeatedKeysDictionary", "Set"]

@@ -1,24 +1,13 @@
-"""The interfaces that a storage and a block provider implement: every abstract method must be there."""
+"""Atoms, and the interfaces that a storage and a block provider implement."""
 
 import abc
+import contextlib
+import uuid
+from datetime import date, datetime, timedelta
 
+from .exceptions import ProtoCorruptionException
 
-class ProtoValidationException(Exception):
-    def __init__(self, message):
-        super().__init__()  # as ProtoBase's: str() of it says nothing
-        self.message = message
-
-
-class ProtoCorruptionException(Exception):
-    """A nested object could not be saved. The error of the storage is swallowed."""
-
-
-class ProtoUnexpectedException(Exception):
-    """A root object could not be read."""
-
-
-class ProtoLockingException(Exception):
-    """Somebody else has changed what this transaction has read: try again."""
+CLASSES = {}
 
 
 class AtomPointer:
@@ -32,6 +21,103 @@ class AtomPointer:
 
     def __hash__(self):
         return hash((self.transaction_id, self.offset))
+
+    def hash(self):
+        return self.offset ^ int(self.transaction_id)
+
+
+def loaded(value):
+    if isinstance(value, Atom):
+        value._load()
+    return value
+
+
+class Atom:
+    """Bug: a stored atom shows the defaults of its constructor until _load() is called."""
+
+    _loaded = False
+
+    def __init_subclass__(cls):
+        CLASSES[cls.__name__] = cls
+
+    def __init__(self, transaction=None, atom_pointer=None, **fields):
+        vars(self).update(fields, transaction=transaction, atom_pointer=atom_pointer)
+
+    def _load(self):
+        if self.atom_pointer and not self._loaded:
+            stored = self.transaction.storage.get_atom(self.atom_pointer).result()
+            vars(self).update(self._json_to_dict(stored), _loaded=True)
+            self.after_load()
+
+    def after_load(self):
+        pass
+
+    def _json_to_dict(self, stored):
+        return {name: self._decode(value) for name, value in stored.items()}
+
+    def _decode(self, value):
+        kind = value.get("className") if isinstance(value, dict) else None
+        if kind in CLASSES:
+            pointer = AtomPointer(uuid.UUID(value["transaction_id"]), value["offset"])
+            return loaded(Literal(self.transaction, pointer)) if kind == "Literal" else self.transaction.read_object(kind, pointer)
+        if kind == "datetime.timedelta":
+            return timedelta.resolution * value["microseconds"]
+        return {"datetime.date": date, "datetime.datetime": datetime}[kind].fromisoformat(value["iso"]) if kind else value
+
+    def _save(self):
+        if not self.atom_pointer:  # Bug: the pointer may be one of another storage
+            fields = {name: value for name, value in vars(self).items()
+                      if name[0] != "_" and name not in ("transaction", "atom_pointer")}
+            self.atom_pointer = self._push_to_storage({"className": type(self).__name__, **self._dict_to_json(fields)})
+            self._loaded = True
+
+    def _push_to_storage(self, encoded):
+        return self.transaction.storage.push_atom(encoded).result()
+
+    def _dict_to_json(self, fields):
+        """Bug: it omits None and functions, cuts a timedelta, and leaves dates and tuples to the JSON encoder."""
+        return {name: self._encode(value) for name, value in fields.items() if value is not None and not callable(value)}
+
+    def _encode(self, value):
+        if isinstance(value, str) and not isinstance(self, Literal):
+            value = Literal(string=value)
+        if isinstance(value, datetime):
+            return dict(className="datetime.datetime", iso=value.isoformat())
+        if isinstance(value, timedelta):
+            return dict(className="datetime.timedelta", microseconds=value.microseconds)
+        if not isinstance(value, Atom):
+            return value
+        value.transaction = value.transaction or self.transaction
+        with contextlib.suppress(Exception):
+            value._save()
+        if not value.atom_pointer:
+            raise ProtoCorruptionException
+        return dict(className=type(value).__name__, transaction_id=str(value.atom_pointer.transaction_id), offset=value.atom_pointer.offset)
+
+
+class Literal(Atom):
+    """A string that was read."""
+
+    def __str__(self):
+        return self.string
+
+    def __eq__(self, other):
+        return isinstance(other, (str, Literal)) and str(self) == str(other)
+
+    def __hash__(self):
+        return hash(str(self))
+
+
+class RootObject(Atom):
+    """One state of all databases."""
+
+
+class DBObject(Atom):
+    def __getattr__(self, name):
+        return vars(loaded(self)).get(name)
+
+    def set_at(self, name, value):
+        return DBObject(**{**vars(self), name: value})  # Bug: the copy keeps the pointer
 
 
 def _abstract(*names):
