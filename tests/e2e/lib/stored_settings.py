@@ -9,12 +9,13 @@ import json
 import os
 import sys
 
-from lib import Store, protofs, temporary_dir, write
+from lib import Store, append, frame, protofs, temporary_dir, write
 from stored_cluster import SETTINGS, pack
 
 KINDS = ("plain", "encrypted")
 VERSIONS = (b"the first version\n" * 5000, b"the second version\n" * 5000)
 UNSENT = b"synced, but not uploaded\n"
+INDEXED = "0b5e7c1a-3f2d-4c6b-9a8e-1d2c3b4a5f60"  # from version 6 on: a segment of VERSIONS, large enough for an atom index
 
 
 def key_flags(top):
@@ -30,6 +31,7 @@ def make(top):
     with Store("--block-size", "64K", "--cloud", url, *SETTINGS, *encryption, at=f"{top}/store") as store:
         with store.mount() as mnt:
             os.chmod(mnt, 0o777)  # any user may run the tests
+            append(mnt / f"space/{INDEXED}", b"".join(map(frame, VERSIONS)))
             for number, data in enumerate(VERSIONS):
                 write(mnt / "file", data, sync=True)
                 os.mkdir(mnt / f"snap/{number}")

@@ -330,10 +330,11 @@ def test_a_restored_cluster_survives_its_leader(scene, spoilt):
         check_whole(scene, cluster.leader(), [scene.names["last1"]])
 
 
-def test_the_stored_copy_of_version_5_goes_back(mnt):
+@pytest.mark.parametrize("release", [5, 6])
+def test_the_stored_copy_of_a_release_goes_back(mnt, release):
     with temporary_dir() as top:
         for target in mnt, top:
-            run(["tar", "-xf", Path(__file__).parent.parent / "stores/copies/5.tar.xz", "-C", target])
+            run(["tar", "-xf", Path(__file__).parent.parent / f"stores/copies/{release}.tar.xz", "-C", target])
         paths = "hello.txt", "space/notes", f"atoms/{root_of(mnt)}", f"atoms/{pointer_of(mnt, 'ada.json')}.d/name"
         with restored(top) as new:
             for each in mnt, new:

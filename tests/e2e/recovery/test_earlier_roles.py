@@ -1,4 +1,4 @@
-"""A filesystem that version 0.5.0 has moved goes on from each of its stores, and keeps its backup."""
+"""A filesystem that an earlier version has moved goes on from each of its stores, and keeps its backup."""
 import glob
 import os
 
@@ -13,10 +13,10 @@ from stored_roles import FILES, FIRST, SECOND
 NEW = {"new": b"written by a later version\n"}
 
 
-@pytest.fixture
-def base():
+@pytest.fixture(params=[5, 6])
+def base(request):
     with temporary_dir() as top:
-        unpack(f"{CHECKOUT}/tests/e2e/stores/roles/5.tar.xz", top)
+        unpack(f"{CHECKOUT}/tests/e2e/stores/roles/{request.param}.tar.xz", top)
         for superblock in glob.glob(f"{top}/*/*/superblock"):
             make_original(os.path.dirname(superblock))
         yield top
@@ -48,7 +48,7 @@ def test_a_store_becomes_the_owner_and_hands_on(base, state, name, option, files
     check_eq(glob.glob(f"{top}/backup/before-loss-*"), earlier, "the states set aside, after a move by this version")
 
 
-def test_a_backup_without_a_lineage_refuses_a_stranger(base):
+def test_a_backup_with_or_without_a_lineage_refuses_a_stranger(base):
     refused("backup", f"{base}/held/second", f"{base}/released/backup", says=["another filesystem"])
     check_eq(exported(f"{base}/released/backup")["first"], FIRST["first"], "the backup")
 

@@ -9,13 +9,13 @@ import pytest
 
 from lib import CHECKOUT, Store, check_eq, is_read_only, protofs, read, temporary_dir, wait_for, write
 from stored_cluster import FILES, StoredCluster, make_original, unpack
-from stored_settings import KINDS, UNSENT, VERSIONS, key_flags
+from stored_settings import INDEXED, KINDS, UNSENT, VERSIONS, key_flags
 
 STORES = os.path.join(CHECKOUT, "tests/e2e/stores")
 UPLOADED = {"file": VERSIONS[1], "snap/0/file": VERSIONS[0]}
 NEW = b"written by a later version\n"
 
-pytestmark = pytest.mark.parametrize("release", [3, 4, 5])
+pytestmark = pytest.mark.parametrize("release", [3, 4, 5, 6])
 
 
 @contextlib.contextmanager
@@ -85,6 +85,9 @@ def test_a_new_machine_has_only_the_bucket_or_the_backup(release):
             key = ("--key-file", f"{top}/recovery-key") if key_flags(top) else ()
             protofs("clone", f"file://{top}/bucket", f"{top}/successor", "--take-over", *key)
             with mounted(f"{top}/successor") as mnt:
+                if release >= 6:
+                    assert os.listdir(f"{top}/bucket/index/{INDEXED}")
+                    check_eq(sorted(map(read, glob.glob(mnt / f"atoms/{INDEXED}/*[0-9]"))), list(VERSIONS), "the indexed atoms")
                 check_files(mnt, UPLOADED)
                 write_and_upload(top, mnt)
             protofs("restore", f"{top}/backup", f"{top}/restored", *(("--encrypt", *key_flags(top)) if key else ()))
