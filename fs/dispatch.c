@@ -230,7 +230,7 @@ static void dispatch_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_inf
 }
 
 /* libfuse's flags as ours, and "now" as a time. */
-static struct setting setting_of(const struct stat *attr, int flags)
+static struct setting setting_of(const struct fs *fs, const struct stat *attr, int flags)
 {
 	static const struct {
 		int theirs;
@@ -245,9 +245,7 @@ static struct setting setting_of(const struct stat *attr, int flags)
 		if (flags & pairs[i].theirs)
 			setting.valid |= pairs[i].ours;
 	}
-	struct timespec now;
-	/* The clock that stamps writes. A finer one would make later writes look older. */
-	clock_gettime(CLOCK_REALTIME_COARSE, &now);
+	const struct timespec now = attr_timespec_of(tree_now_ns(fs_state(fs, FS_MODULE_TREE)));
 	if (flags & FUSE_SET_ATTR_ATIME_NOW)
 		setting.attr.st_atim = now;
 	if (flags & FUSE_SET_ATTR_MTIME_NOW)
@@ -281,7 +279,7 @@ static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, i
 	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
 
-	struct setting setting = setting_of(attr, flags);
+	struct setting setting = setting_of(request.fs, attr, flags);
 	struct entry entry = {.id = id};
 	int r = apply_setting(&request, view, info ? &info->fh : NULL, &setting, &entry);
 	r = dispatch_commit(&request, id, r);

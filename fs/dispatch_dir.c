@@ -209,13 +209,16 @@ void dispatch_releasedir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *i
 
 void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *info)
 {
-	(void)datasync;
+	const bool is_syncfs = info->fh == PROTOCOL_SYNCFS_HANDLE;
 	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin_change(&request, req, id, info, &view))
+	if (!dispatch_begin_change(&request, req, id, is_syncfs ? NULL : info, &view))
 		return;
+	request.datasync = datasync;
 	const uint64_t start_us = meter_now_us();
-	int r = view->fsyncdir ? view->fsyncdir(&request) : dispatch_sync(&request);
+	int r = is_syncfs        ? view_tree_syncfs(&request)
+		: view->fsyncdir ? view->fsyncdir(&request)
+				 : dispatch_sync(&request);
 	meter_fsync(&request, start_us);
 	reply_error(&request, r);
 }

@@ -195,7 +195,7 @@ void tree_accessed(struct tree *tree, uint64_t inode)
 			atomic_fetch_add(&atimes->count, 1);
 		}
 		if (access)
-			access->time_ns = inode_now_ns();
+			access->time_ns = index_now_ns(tree->index);
 		mutex_unlock(&atimes->lock);
 		if (access)
 			return;

@@ -40,6 +40,11 @@ int tree_attr(struct tree *tree, uint64_t number, struct tree_attr *ret)
 	return 0;
 }
 
+int64_t tree_now_ns(const struct tree *tree)
+{
+	return index_now_ns(tree->index);
+}
+
 #define DAY_NS ((int64_t)24 * 60 * 60 * 1000000000)
 
 bool tree_access_counts(struct tree *tree, uint64_t inode, bool strict)

@@ -37,7 +37,7 @@ MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struc
 static struct inode inode_new(const struct transaction *txn, const struct tree_new *wanted,
 			      const struct inode *parent)
 {
-	int64_t now = inode_now_ns();
+	int64_t now = index_now_ns(txn->log->index);
 	struct inode inode = {
 		.mode = wanted->mode,
 		.links = S_ISDIR(wanted->mode) ? 2 : 1,
@@ -420,10 +420,15 @@ MUST_CHECK static int rename_once(struct tree *tree, uint64_t from_parent, const
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT))
 		return -EINVAL;
-	/* Log the contents first, so that a crash leaves the old or the new file complete. */
+	/*
+	 * Log the contents first, so that a crash leaves the old or the new file complete. Files do
+	 * not know their directories, so a directory needs all of them.
+	 */
 	int r = dirent_find(tree->index, NULL, from_parent, from_name, &from.entry);
 	if (r == 0 && S_ISREG(from.entry.mode))
 		r = writeback_inode(tree->files, from.entry.inode);
+	if (r == 0 && S_ISDIR(from.entry.mode))
+		r = writeback_all(tree->files, false);
 	if (r == 0)
 		r = txn_begin(tree->log, &txn);
 	if (r < 0)

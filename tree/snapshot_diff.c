@@ -13,7 +13,6 @@
 #include "tree/trail.h"
 
 enum side { OLD, NEW, SIDES };
-enum { CLOCK_TICK_MAX_NS = 20 * 1000 * 1000 };
 
 /* A directory that awaits comparison. Its inode is 0 on a side that lacks it. */
 struct pending {

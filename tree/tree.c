@@ -359,9 +359,14 @@ int tree_sync_files(struct tree *tree, uint64_t directory, const struct remote_c
 	return r < 0 ? r : commit(tree, caller, err);
 }
 
+int tree_write_back(struct tree *tree)
+{
+	return writeback_all(tree->files, false);
+}
+
 int tree_flush(struct tree *tree)
 {
-	int r = writeback_all(tree->files, false);
+	int r = tree_write_back(tree);
 
 	atimes_flush(tree);
 	return r;

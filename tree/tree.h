@@ -210,6 +210,8 @@ MUST_CHECK int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 
 /* ---- Contents ------------------------------------------------------------------------------- */
 
+/* The clock that stamps changes. By a finer one, later changes would look older. */
+int64_t tree_now_ns(const struct tree *tree);
 /* Whether a read updates the access time: unless STRICT, once after a change and once a day. */
 bool tree_access_counts(struct tree *tree, uint64_t inode, bool strict);
 /* Sets the access time lazily. A crash may lose it. */
@@ -275,6 +277,8 @@ struct tree_dirty {
 void tree_dirty(struct tree *tree, struct tree_dirty *ret);
 
 /* Writes back all dirty files to the engine, without waiting for durability. */
+MUST_CHECK int tree_write_back(struct tree *tree);
+/* Likewise, with the pending access times. */
 MUST_CHECK int tree_flush(struct tree *tree);
 
 struct remote_caller;

@@ -364,7 +364,7 @@ int branch_run(const struct branch_options *options, struct copy_tree_result *re
 		r = build(&branch, result);
 		remove_temporaries(&branch);
 	}
-	if (r == 0 && fsync(branch.parent) < 0)
+	if (r == 0 && fdatasync(branch.parent) < 0)
 		r = failed(&branch, -errno, "the branch is complete, but may not be durable");
 	fd_close(&branch.staging);
 	fd_close(&branch.parent);

@@ -6,11 +6,9 @@ enum { ATTR_BLOCK_SIZE = 4096, ATTR_STAT_UNIT = 512 };
 
 enum { NS_PER_S = 1000000000 };
 
-/* NS is signed: times before 1970 are negative. */
-static struct timespec timespec_of(uint64_t ns)
+struct timespec attr_timespec_of(int64_t ns)
 {
-	const int64_t time = (int64_t)ns;
-	struct timespec ret = {.tv_sec = time / NS_PER_S, .tv_nsec = time % NS_PER_S};
+	struct timespec ret = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
 
 	if (ret.tv_nsec < 0) {
 		ret.tv_sec--;
@@ -31,7 +29,7 @@ uint64_t attr_ns_of(const struct timespec *time)
 static void attr_begin(const struct fs *fs, struct stat *attr, uint64_t id, mode_t mode,
 		       uint64_t size, uint64_t mtime_ns)
 {
-	struct timespec time = timespec_of(mtime_ns);
+	struct timespec time = attr_timespec_of((int64_t)mtime_ns);
 	*attr = (struct stat){
 		.st_ino = inode_number_of(id),
 		.st_mode = mode,
@@ -63,7 +61,7 @@ void attr_directory(const struct fs *fs, struct stat *attr, uint64_t id, mode_t 
 void attr_set_time(struct stat *attr, uint64_t mtime_ns)
 {
 	if (mtime_ns > 0)
-		attr->st_mtim = attr->st_ctim = timespec_of(mtime_ns);
+		attr->st_mtim = attr->st_ctim = attr_timespec_of((int64_t)mtime_ns);
 }
 
 void attr_symlink(const struct fs *fs, struct stat *attr, uint64_t id, size_t target_length,

@@ -5,10 +5,15 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "base/array.h"
+#include "base/clock.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
+
+enum { SYNCER_TIMEOUT_MS = 10000 };
 
 void mappings_init(struct mappings *mappings)
 {
@@ -78,12 +83,30 @@ void mappings_write_failed(struct mappings *mappings, int error)
 	mutex_unlock(&mappings->lock);
 }
 
-MUST_CHECK static int invalidate_tracked(struct fs *fs)
+/* A SIZE of 0 extends to the end of the file. */
+MUST_CHECK static int invalidate(struct fs *fs, uint64_t id, uint64_t offset, uint64_t size)
 {
 	struct mappings *mappings = &fs->mappings;
 
 	mutex_lock(&mappings->lock);
 	const uint64_t failures = mappings->failures;
+	mutex_unlock(&mappings->lock);
+
+	/* This fails only if the kernel has evicted the inode, which then has no pages. */
+	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, (off_t)offset, (off_t)size);
+
+	mutex_lock(&mappings->lock);
+	int r = mappings->failures == failures ? 0 : mappings->error;
+	mutex_unlock(&mappings->lock);
+	return r;
+}
+
+MUST_CHECK static int invalidate_tracked(struct fs *fs)
+{
+	struct mappings *mappings = &fs->mappings;
+	int result = 0;
+
+	mutex_lock(&mappings->lock);
 	const size_t count = mappings->count;
 	uint64_t *ids = count ? calloc(count, sizeof(*ids)) : NULL;
 	if (ids)
@@ -92,15 +115,12 @@ MUST_CHECK static int invalidate_tracked(struct fs *fs)
 	if (!ids)
 		return count ? -ENOMEM : 0;
 
-	/* This fails only if the kernel has evicted the inode, which then has no pages. */
-	for (size_t i = 0; i < count; i++)
-		(void)fuse_lowlevel_notify_inval_inode(fs->session, ids[i], 0, 0);
+	for (size_t i = 0; i < count; i++) {
+		const int r = invalidate(fs, ids[i], 0, 0);
+		result = r < 0 ? r : result;
+	}
 	free(ids);
-
-	mutex_lock(&mappings->lock);
-	int r = mappings->failures == failures ? 0 : mappings->error;
-	mutex_unlock(&mappings->lock);
-	return r;
+	return result;
 }
 
 int mappings_write_back(struct fs *fs)
@@ -112,8 +132,56 @@ int mappings_write_back(struct fs *fs)
 	return r;
 }
 
+int mappings_write_back_range(struct fs *fs, uint64_t id, uint64_t offset, uint64_t end)
+{
+	if (!workers_notify(fs->workers))
+		return -ECANCELED;
+	int r = invalidate(fs, id, offset, end ? end - offset : 0);
+	workers_notified(fs->workers);
+	return r;
+}
+
 void mappings_drain(void *arg)
 {
 	struct fs *fs = arg;
 	fs->drain_error = invalidate_tracked(fs);
+}
+
+void mappings_note_fsync(const struct fs_request *request)
+{
+	struct mappings *mappings = &request->fs->mappings;
+	const struct syncer syncer = {request->pid, clock_now_ms() + SYNCER_TIMEOUT_MS};
+
+	mutex_lock(&mappings->lock);
+	mappings->syncers[request->pid % MAPPINGS_SYNCERS] = syncer;
+	mutex_unlock(&mappings->lock);
+}
+
+static bool has_thread(pid_t process, pid_t thread)
+{
+	return syscall(SYS_tgkill, process, thread, 0) == 0 || errno == EPERM;
+}
+
+bool mappings_join_sync(const struct fs_request *request)
+{
+	struct mappings *mappings = &request->fs->mappings;
+	const uint64_t now_ms = clock_now_ms();
+	struct syncer syncers[MAPPINGS_SYNCERS];
+	pid_t process;
+
+	mutex_lock(&mappings->lock);
+	const size_t count = mappings->count;
+	memcpy(syncers, mappings->syncers, sizeof(syncers));
+	mutex_unlock(&mappings->lock);
+
+	/* All callers outside the daemon's PID namespace count as one thread. */
+	const struct syncer *own = &syncers[request->pid % MAPPINGS_SYNCERS];
+	if (count == 0 || (own->thread == request->pid && own->until_ms > now_ms))
+		return false;
+	if (request_process(request, &process) < 0)
+		return true;
+	for (size_t i = 0; i < MAPPINGS_SYNCERS; i++)
+		if (syncers[i].until_ms > now_ms && has_thread(process, syncers[i].thread))
+			return false;
+	return true;
 }

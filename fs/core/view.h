@@ -50,6 +50,7 @@ struct fs_request {
 	pid_t pid; /* a thread's id: see request_process() */
 	mode_t umask;
 	bool writeback; /* a write of pages that a program has changed through a mapping */
+	bool datasync;  /* an fdatasync(2) of a directory */
 	/*
 	 * The cause of an error, for .ctl/errors. Set it with reterr_set() if the errno is not
 	 * self-explanatory, and pass it to the engine. EIO, EBADMSG and ENOSPC are always recorded.
@@ -321,6 +322,7 @@ void attr_directory(const struct fs *fs, struct stat *attr, uint64_t id, mode_t 
 		    unsigned subdirectories);
 /* A time in ns, from 1677 to 2262. As an int64_t, a time before 1970 is negative. */
 uint64_t attr_ns_of(const struct timespec *time);
+struct timespec attr_timespec_of(int64_t ns);
 /* Sets the time at which something in a directory was last added or removed. 0 has no effect. */
 void attr_set_time(struct stat *attr, uint64_t mtime_ns);
 void attr_symlink(const struct fs *fs, struct stat *attr, uint64_t id, size_t target_length,

@@ -59,8 +59,7 @@ CANCELLED_FRAME int connection_receive(const struct connection *connection,
 		return -EAGAIN;
 	if (r < (int)sizeof(struct fuse_in_header))
 		return r < 0 ? r : -EIO;
-	request->size = (size_t)r;
-	protocol_translate(request->mem);
+	request->size = protocol_translate(request->mem);
 	return r;
 }
 
@@ -83,7 +82,7 @@ static uint32_t capabilities_wanted(const struct connection *connection)
 static struct fuse_init_out terms_for(const struct connection *connection,
 				      const struct fuse_init_in *offer)
 {
-	return (struct fuse_init_out){
+	struct fuse_init_out terms = {
 		.major = FUSE_KERNEL_VERSION,
 		.minor = PROTOCOL_MINOR,
 		.max_readahead = connection->read_ahead_size < offer->max_readahead
@@ -96,6 +95,15 @@ static struct fuse_init_out terms_for(const struct connection *connection,
 		.time_gran = 1,
 		.max_pages = (uint16_t)(connection->write_size_max / (uint32_t)getpagesize()),
 	};
+
+	/* Drafts of the protocol gave this flag another bit, so only the kernel's headers are trusted. */
+#ifdef FUSE_HAS_SYNCFS
+	if (offer->flags & FUSE_INIT_EXT) {
+		terms.flags |= FUSE_INIT_EXT;
+		terms.flags2 = offer->flags2 & (uint32_t)(FUSE_HAS_SYNCFS >> 32);
+	}
+#endif
+	return terms;
 }
 
 /*

@@ -9,20 +9,26 @@
 #include "base/invariant.h"
 
 /* Older kernel headers lack these. */
-enum { OPCODE_TMPFILE = 51, OPCODE_STATX = 52, OPEN_NOFLUSH = 1 << 5 };
+enum { OPCODE_SYNCFS = 50, OPCODE_TMPFILE = 51, OPCODE_STATX = 52, OPEN_NOFLUSH = 1 << 5 };
 
-void protocol_translate(void *request)
+size_t protocol_translate(void *request)
 {
 	struct fuse_in_header *header = request;
 
 	if (header->opcode == OPCODE_TMPFILE) {
 		header->opcode = FUSE_CREATE;
+	} else if (header->opcode == OPCODE_SYNCFS) {
+		struct fuse_fsync_in *fsync = (void *)(header + 1);
+		header->opcode = FUSE_FSYNCDIR;
+		header->len = sizeof(*header) + sizeof(*fsync);
+		*fsync = (struct fuse_fsync_in){.fh = PROTOCOL_SYNCFS_HANDLE};
 	} else if (header->opcode == OPCODE_STATX) {
 		/* Its arguments begin like those of GETATTR, whose padding takes the mark. */
 		struct fuse_getattr_in *getattr = (void *)(header + 1);
 		header->opcode = FUSE_GETATTR;
 		getattr->dummy = OPCODE_STATX;
 	}
+	return header->len;
 }
 
 static struct fuse_open_out open_out_of(const struct protocol_open *file)

@@ -3,6 +3,7 @@
  *
  *  - O_TMPFILE comes as a CREATE whose name is PROTOCOL_NO_NAME.
  *  - STATX, which carries birth times, arrives as a GETATTR for which protocol_is_statx() is true.
+ *  - SYNCFS comes as an FSYNCDIR of the top directory with PROTOCOL_SYNCFS_HANDLE.
  *  - An open can spare its file the FLUSH at each close.
  */
 #ifndef PROTOFS_FS_FUSE_PROTOCOL_H
@@ -17,9 +18,11 @@
 
 /* Not a valid file name. */
 #define PROTOCOL_NO_NAME "/"
+/* No open directory has this handle. */
+#define PROTOCOL_SYNCFS_HANDLE UINT64_MAX
 
-/* Rewrites REQUEST in place, before libfuse sees it. */
-void protocol_translate(void *request);
+/* Rewrites REQUEST in place, before libfuse sees it. Returns its new size. */
+size_t protocol_translate(void *request);
 
 struct protocol_open {
 	uint64_t handle;

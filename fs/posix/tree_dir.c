@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "engine/engine.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/fuse/worker_pool.h"
@@ -169,26 +168,6 @@ int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offs
 	if (request->id == NODE_TOP && offset < TOP_POSITIONS)
 		r = top_list(request, offset, listing, &full);
 	return r < 0 || full ? r : view_tree_list(request, TOP_POSITIONS, offset, listing);
-}
-
-int tree_node_fsyncdir(struct fs_request *request)
-{
-	/*
-	 * The caller may be syncing changes that this member accepted as leader, and those may be
-	 * lost.
-	 */
-	if (request->fs->had_role[FS_ROLE_LEADER] && request->fs->options.role == FS_ROLE_FOLLOWER)
-		return request_check_leader(request);
-	request_block(request);
-	const struct remote_caller caller = request_caller(request);
-	int r = tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
-	/* An fsync of the mountpoint also covers the other views. */
-	for (size_t i = 0; r == 0 && request->id == NODE_TOP && i < FS_MODULES; i++)
-		if (request->fs->modules[i]->sync)
-			r = request->fs->modules[i]->sync(request);
-	if (r == 0 && request->id == NODE_TOP)
-		r = engine_sync_for(request->engine, &caller, &request->err);
-	return r;
 }
 
 /* ---- Creating and removing ------------------------------------------------------------------ */

@@ -38,6 +38,8 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 		}
 	}
 	revoked_close(&request->fs->revoked, open);
+	if (r == 0 && !open_changes(flags))
+		tree_node_settle_holes(request);
 	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
 	return r;
@@ -153,12 +155,6 @@ int tree_node_write(struct fs_request *request, uint64_t handle, int flags, cons
 				 tree_write(tree, inode_of(request->id), data, size, offset, how));
 }
 
-int tree_node_fsync(struct fs_request *request, uint64_t handle)
-{
-	(void)handle;
-	return tree_node_fsyncdir(request);
-}
-
 int tree_node_allocate(struct fs_request *request, int mode, uint64_t offset, uint64_t size)
 {
 	int r = drop_setid(request, request->id);
@@ -190,10 +186,4 @@ int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to, uin
 int tree_node_extents(struct fs_request *request, uint64_t offset, struct tree_extents *ret)
 {
 	return tree_extents(tree_of(request), inode_of(request->id), offset, ret);
-}
-
-int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
-{
-	request_block(request);
-	return tree_seek(tree_of(request), inode_of(request->id), offset, whence, ret);
 }

@@ -27,16 +27,6 @@ bool tree_node_may_be_replaced(const struct fs_request *request)
 	return !request->fs->options.read_only && !tree_has_own_log(tree_of(request));
 }
 
-static struct timespec timespec_of(int64_t ns)
-{
-	struct timespec time = {.tv_sec = ns / 1000000000, .tv_nsec = ns % 1000000000};
-	if (time.tv_nsec < 0) { /* before 1970 */
-		time.tv_sec--;
-		time.tv_nsec += 1000000000;
-	}
-	return time;
-}
-
 /* Clamps TIME to the range that an inode can store: the years 1677 to 2262. */
 static int64_t ns_of(const struct timespec *time)
 {
@@ -53,7 +43,7 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 	ret->id = id;
 	ret->entry_timeout = FS_FOREVER;
 	ret->attr_timeout = attr->settled ? FS_FOREVER : FS_BRIEFLY;
-	ret->birth = timespec_of(attr->birth_ns);
+	ret->birth = attr_timespec_of(attr->birth_ns);
 	/* The inode of a file that was lost in a crash is allocated again, with another birth time. */
 	ret->generation = attr->inode == TREE_TOP
 				  ? 0
@@ -68,9 +58,9 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 		.st_size = (off_t)attr->size,
 		.st_blksize = 4096,
 		.st_blocks = (blkcnt_t)((attr->stored + STAT_UNIT - 1) / STAT_UNIT),
-		.st_atim = timespec_of(attr->atime_ns),
-		.st_mtim = timespec_of(attr->mtime_ns),
-		.st_ctim = timespec_of(attr->ctime_ns),
+		.st_atim = attr_timespec_of(attr->atime_ns),
+		.st_mtim = attr_timespec_of(attr->mtime_ns),
+		.st_ctim = attr_timespec_of(attr->ctime_ns),
 	};
 }
 
@@ -80,6 +70,11 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	const bool is_self = S_ISREG(attr->mode) && attr->inode == inode_of(request->id);
 
 	view_tree_entry(attr, is_self ? request->id : tree_node_id(request, attr->inode), ret);
+	/* Tools take a file without blocks for one hole, but a mapping may have filled it. */
+	if (S_ISREG(attr->mode) && attr->size > 0 && attr->stored == 0) {
+		ret->attr.st_blocks = mappings_is_tracked(&request->fs->mappings, ret->id);
+		ret->attr_timeout = FS_NEVER;
+	}
 	/* The name returns to its first id as soon as possible (revoked.h). */
 	if (request->fs->revoked.per_file && ret->id & NODE_INCARNATION_MASK)
 		ret->entry_timeout = FS_NEVER;

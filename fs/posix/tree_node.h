@@ -62,7 +62,6 @@ int tree_node_opendir(struct fs_request *request, struct opened *ret);
 void tree_node_releasedir(struct fs_request *request, uint64_t handle);
 int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		      struct listing *listing);
-int tree_node_fsyncdir(struct fs_request *request);
 int tree_node_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		     struct entry *ret, struct opened *ret_opened);
 int tree_node_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
@@ -86,12 +85,10 @@ int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void 
 bool tree_node_is_remote(struct fs_request *request);
 int tree_node_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		    size_t size, uint64_t offset);
-int tree_node_fsync(struct fs_request *request, uint64_t handle);
 int tree_node_allocate(struct fs_request *request, int mode, uint64_t offset, uint64_t size);
 int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,
 		   uint64_t size, uint64_t *ret);
 int tree_node_extents(struct fs_request *request, uint64_t offset, struct tree_extents *ret);
-int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret);
 
 /* tree_xattr.c */
 int tree_node_getxattr(struct fs_request *request, const char *name, struct buf *ret);
@@ -99,5 +96,17 @@ int tree_node_listxattr(struct fs_request *request, struct buf *ret);
 int tree_node_setxattr(struct fs_request *request, const char *name, const void *value, size_t size,
 		       int flags);
 int tree_node_removexattr(struct fs_request *request, const char *name);
+
+/* tree_holes.c */
+int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret);
+/*
+ * Call when a reader opens the file. Writes back the mapped pages in its holes, as far as that is
+ * cheap. Otherwise the reader's seeks would change the mtime, and tar would report a changed file.
+ */
+void tree_node_settle_holes(struct fs_request *request);
+
+/* tree_sync.c */
+int tree_node_fsync(struct fs_request *request, uint64_t handle);
+int tree_node_fsyncdir(struct fs_request *request);
 
 #endif

@@ -37,6 +37,9 @@ void view_tree_forget(struct fs *fs, uint64_t id);
  */
 MUST_CHECK int view_tree_flush(struct fs *fs);
 
+/* FUSE_SYNCFS. It bounds its wait for the remote, or an outage would block the machine's sync(2). */
+MUST_CHECK int view_tree_syncfs(struct fs_request *request);
+
 /* Flushes the tree, and collects its garbage. */
 MUST_CHECK int view_tree_collect(struct fs *fs);
 /* As tree_await_collection(). */

@@ -194,7 +194,7 @@ void files_touch(struct file_table *files, uint64_t number, struct inode *inode)
 	if (file && file->ctime_ns > inode->ctime_ns)
 		inode->ctime_ns = file->ctime_ns;
 	mutex_unlock(&files->lock);
-	inode->ctime_ns = index_next_ctime(files->index, inode, inode_now_ns());
+	inode->ctime_ns = index_next_ctime(files->index, inode, index_now_ns(files->index));
 }
 
 /* ---- Dirty files ----------------------------------------------------------------------------- */

@@ -102,15 +102,16 @@ static void pages_fill(struct file_table *files, struct file *file, const struct
 void file_note_written(struct file_table *files, struct file *file, const struct inode *inode,
 		       uint64_t size)
 {
-	const int64_t now_ns = inode_now_ns();
+	const int64_t now_ns = index_now_ns(files->index);
 
 	/*
 	 * As with Linux's multigrain timestamps, writes in one clock tick share a ctime until it is
 	 * queried. Their commits can then omit the inode.
 	 */
-	if (!atomic_exchange(&file->ctime_unseen, true) || now_ns != file->mtime_ns)
+	if (!atomic_exchange(&file->ctime_unseen, true) || now_ns != file->mtime_ns ||
+	    inode->ctime_ns != file->ctime_ns)
 		file->ctime_ns = index_next_ctime(files->index, inode, now_ns);
-	file->mtime_ns = now_ns;
+	file->mtime_ns = index_next_mtime(files->index, file->ctime_ns, now_ns);
 	file->size = size;
 	file_set_written(files, file, true);
 	file_note_dirty(files, file);

@@ -13,6 +13,18 @@ static int64_t jitter_ns(void)
 	return uptime.tv_nsec % 1000000;
 }
 
+static bool is_within_tick(int64_t time_ns, int64_t now_ns)
+{
+	return time_ns >= now_ns && time_ns < now_ns + CLOCK_TICK_MAX_NS;
+}
+
+int64_t index_now_ns(const struct tree_index *index)
+{
+	const int64_t now_ns = inode_now_ns(), floor_ns = atomic_load(&index->floor_ns);
+
+	return is_within_tick(floor_ns, now_ns) ? floor_ns : now_ns;
+}
+
 int64_t index_next_ctime(const struct tree_index *index, const struct inode *inode, int64_t now_ns)
 {
 	const int64_t step_ns = 1 + index->jitter_ns % 1000;
@@ -22,10 +34,23 @@ int64_t index_next_ctime(const struct tree_index *index, const struct inode *ino
 	return inode->ctime_ns + step_ns;
 }
 
-void index_set_modified(const struct tree_index *index, struct inode *inode)
+int64_t index_next_mtime(struct tree_index *index, int64_t ctime_ns, int64_t now_ns)
 {
-	inode->mtime_ns = inode_now_ns();
-	inode->ctime_ns = index_next_ctime(index, inode, inode->mtime_ns);
+	if (ctime_ns == now_ns || !is_within_tick(ctime_ns, now_ns))
+		return now_ns;
+	int64_t floor_ns = atomic_load(&index->floor_ns);
+	while (!is_within_tick(floor_ns, ctime_ns) &&
+	       !atomic_compare_exchange_weak(&index->floor_ns, &floor_ns, ctime_ns))
+		;
+	return ctime_ns;
+}
+
+void index_set_modified(struct tree_index *index, struct inode *inode)
+{
+	const int64_t now_ns = index_now_ns(index);
+
+	inode->ctime_ns = index_next_ctime(index, inode, now_ns);
+	inode->mtime_ns = index_next_mtime(index, inode->ctime_ns, now_ns);
 }
 
 int index_new(struct engine *e, const struct tree_options *options, struct tree_index **ret)

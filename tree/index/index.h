@@ -55,6 +55,7 @@ struct tree_index {
 	 * crash, even if the clock repeats itself.
 	 */
 	int64_t jitter_ns;
+	atomic_int_least64_t floor_ns; /* the latest mtime that was ahead of the clock */
 	struct run_cache *blocks;
 	atomic_size_t memtable_size;
 	atomic_ullong changes; /* grows whenever the contents change */
@@ -91,13 +92,17 @@ MUST_CHECK int index_new(struct engine *e, const struct tree_options *options,
 			 struct tree_index **ret);
 void index_free(struct tree_index *index); /* accepts NULL */
 
+/* The time for timestamps. As in Linux, it is never before an mtime from the same tick of the clock. */
+int64_t index_now_ns(const struct tree_index *index);
 /*
  * The ctime of INODE after a change at NOW_NS. NFS clients validate their caches by it, so it grows
  * even if the clock does not: by at most a microsecond, which is less than a request takes.
  */
 int64_t index_next_ctime(const struct tree_index *index, const struct inode *inode, int64_t now_ns);
+/* The mtime of the same change. It equals CTIME_NS, unless the clock has stepped back. */
+int64_t index_next_mtime(struct tree_index *index, int64_t ctime_ns, int64_t now_ns);
 /* Sets mtime and ctime of INODE, which has no unlogged writes. */
-void index_set_modified(const struct tree_index *index, struct inode *inode);
+void index_set_modified(struct tree_index *index, struct inode *inode);
 /* Preallocates the memtable for COUNT items that take SIZE bytes in all. */
 MUST_CHECK int index_reserve(struct tree_index *index, size_t count, size_t size);
 /* Atomically inserts the COUNT encoded ITEMS of transaction SEQ. */

@@ -18,6 +18,7 @@ struct inode {
 
 /* The time for a new timestamp. It comes from the coarse clock, as on ext4. */
 int64_t inode_now_ns(void);
+enum { CLOCK_TICK_MAX_NS = 20 * 1000 * 1000 };
 /* Encodes INODE, and returns the size: at most INODE_SIZE_MAX. */
 size_t inode_store(const struct inode *inode, uint8_t *out);
 /* -EBADMSG: IN is malformed. */

@@ -11,7 +11,7 @@
 #include "fs/core/files/xattr.h"
 
 /* Below this size, copying is faster than waking another worker. */
-enum { SEGMENT_FILE_LONG_READ = 64 << 10, SEGMENT_FILE_STAT_UNIT = 512 };
+enum { SEGMENT_FILE_LONG_READ = 64 << 10 };
 
 bool segment_file_is_collectable(const struct engine_segment_info *info)
 {
@@ -74,10 +74,6 @@ void segment_file_attr(struct fs_request *request, const struct engine_segment_i
 	bool final = info->final;
 	attr_file(request->fs, &entry->attr, entry->id, segment_file_mode(request, info, mode),
 		  info->length, info->modified_ns);
-	/* Preallocated space is not shown. */
-	blkcnt_t physical = (blkcnt_t)(info->physical / SEGMENT_FILE_STAT_UNIT);
-	if (physical < entry->attr.st_blocks)
-		entry->attr.st_blocks = physical;
 	entry->entry_timeout = segment_file_entry_timeout(info);
 	entry->attr_timeout = final ? FS_FOREVER : FS_NEVER;
 }
