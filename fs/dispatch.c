@@ -102,6 +102,7 @@ int dispatch_may_write(struct fs_request *request, const struct view *view)
 				  "the store is mounted read-only (option ro)");
 	if (view->read_only)
 		return refuse_read_only(request, view);
+	view_tree_settle(request->fs);
 	return programs_check_fence(&request->fs->programs, &request->err);
 }
 
@@ -348,6 +349,7 @@ static void add_usage(struct fs_request *request, struct statvfs *disk)
 	struct tree_usage usage;
 
 	request_block(request);
+	view_tree_settle(request->fs);
 	if (tree_usage(fs_state(request->fs, FS_MODULE_TREE), &usage) < 0)
 		usage = (struct tree_usage){0}; /* df must work without the metadata too */
 	/* Only space limits the inodes. A larger figure would overflow in 32-bit programs. */

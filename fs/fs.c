@@ -173,7 +173,6 @@ void fs_suspend(struct fs *fs)
 	role_end(fs, true);
 	memset(fs->kinds, 0, sizeof(fs->kinds));
 	memset(fs->subtypes, 0, sizeof(fs->subtypes));
-	atomic_store(&fs->unlinked.count, 0);
 	atomic_store(&fs->has_forwarded, false);
 	fs->atoms_end = (struct remote_length){.length = 0};
 }
@@ -245,7 +244,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	if (!fs)
 		return -ENOMEM;
 	mutex_init(&fs->atoms_lock, "fs.atoms");
-	mutex_init(&fs->unlinked.lock, "fs.unlinked");
+	unlinked_init(&fs->unlinked);
 	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
 	naming_init(&fs->naming);
 	mappings_init(&fs->mappings);
@@ -291,7 +290,7 @@ void fs_free(struct fs *fs)
 	handle_list_free(fs->opens);
 	revoked_done(&fs->revoked);
 	mutex_done(&fs->atoms_lock);
-	mutex_done(&fs->unlinked.lock);
+	unlinked_done(&fs->unlinked);
 	naming_done(&fs->naming);
 	mappings_done(&fs->mappings);
 	programs_done(&fs->programs);

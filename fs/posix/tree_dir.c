@@ -248,20 +248,28 @@ int tree_node_link(struct fs_request *request, uint64_t id, const char *name, st
 }
 
 /*
- * Pins the inode of NAME before it is removed or REPLACED (unlinked.h). Pass the result to
- * removed().
+ * Pins the inode of NAME before it is removed or REPLACED (unlinked.h). Returns its node id for
+ * removed(), or 0. The removal does not depend on the pin, and reports its own errors.
  */
 static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name,
 		     bool replaced)
 {
-	return unlinked_keep(&request->fs->unlinked, tree_of(request), inode_of(directory), name,
-			     replaced);
+	struct tree_attr attr;
+
+	if (tree_lookup(tree_of(request), inode_of(directory), name, &attr) < 0 ||
+	    (!S_ISDIR(attr.mode) && attr.links > 1))
+		return 0;
+	const uint64_t id = tree_node_id(request, attr.inode);
+	/* The daemon also removes names of atoms unknown to the kernel, so no FORGET need follow. */
+	if (node_is_auxiliary(id) && S_ISLNK(attr.mode) && !replaced)
+		return 0;
+	return unlinked_keep(&request->fs->unlinked, tree_of(request), id) == 0 ? id : 0;
 }
 
 /* Ends a removal from the directory of REQUEST, and unpins KEPT if it has failed. Returns R. */
 static int removed(const struct fs_request *request, uint64_t kept, int r)
 {
-	if (r < 0)
+	if (r < 0 && kept)
 		unlinked_drop(&request->fs->unlinked, tree_of(request), kept);
 	listing_changed(request, request->id);
 	return tree_node_changed(request, r);
@@ -269,7 +277,12 @@ static int removed(const struct fs_request *request, uint64_t kept, int r)
 
 void view_tree_forget(struct fs *fs, uint64_t id)
 {
-	unlinked_drop(&fs->unlinked, fs_state(fs, FS_MODULE_TREE), inode_of(id));
+	unlinked_drop(&fs->unlinked, fs_state(fs, FS_MODULE_TREE), id);
+}
+
+void view_tree_settle(struct fs *fs)
+{
+	unlinked_settle(&fs->unlinked, fs_state(fs, FS_MODULE_TREE), fs->session);
 }
 
 int tree_node_unlink(struct fs_request *request, const char *name)

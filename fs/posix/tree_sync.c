@@ -29,6 +29,7 @@ MUST_CHECK static int begin_sync(struct fs_request *request)
 	if (request->fs->had_role[FS_ROLE_LEADER] && request->fs->options.role == FS_ROLE_FOLLOWER)
 		return request_check_leader(request);
 	request_block(request);
+	view_tree_settle(request->fs);
 	return 0;
 }
 

@@ -196,6 +196,7 @@ int view_tree_follow(struct fs *fs, struct reterr *err)
 
 static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
 {
+	unlinked_drop_all(&fs->unlinked, state);
 	int r = tree_flush(state);
 	if (r == 0)
 		r = fs->drain_error;
@@ -205,6 +206,7 @@ static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
 
 static void module_tree_stop(struct fs *fs, void *state)
 {
+	unlinked_drop_all(&fs->unlinked, state); /* other modules may have replaced names since */
 	if (fs->placeholder != state)
 		(void)!tree_close(fs->placeholder, NULL); /* never modified */
 	fs->placeholder = NULL;

@@ -30,6 +30,8 @@ MUST_CHECK int view_tree_copy(struct fs_request *request, struct tree *source, u
 
 /* The kernel has forgotten the node ID. */
 void view_tree_forget(struct fs *fs, uint64_t id);
+/* As unlinked_settle(). Call before a request changes, counts or commits the stored data. */
+void view_tree_settle(struct fs *fs);
 
 /*
  * Appends all written data to the log, mapped pages included, without committing it. Call after

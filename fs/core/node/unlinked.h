@@ -1,7 +1,7 @@
 /*
- * Keeps inodes that have lost their last link until the kernel forgets them. They can be in use
- * without an OPEN: as a FIFO, socket or device, as a working directory, or by a path walk that
- * races with a rename.
+ * Pins inodes that have lost their last link until the kernel forgets them. They can be in use
+ * without an OPEN: by a bind mount, by O_PATH, as a FIFO or a working directory, or by a path walk
+ * that races with the removal.
  *
  * Thread-safe. The mutex is a leaf.
  */
@@ -9,28 +9,38 @@
 #define PROTOFS_FS_CORE_NODE_UNLINKED_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
+#include <sys/queue.h>
 
+#include "base/attr.h"
+#include "base/hash_table.h"
 #include "base/lock.h"
 
+struct fuse_session;
 struct tree;
 
-enum { UNLINKED_MAX = 1024 }; /* further inodes are deleted at once */
-
 struct unlinked {
-	struct mutex lock; /* protects the fields below */
-	atomic_uint count;
-	uint64_t inodes[UNLINKED_MAX];
+	struct mutex lock;   /* protects the fields below */
+	atomic_size_t count; /* also read without the lock; bounded by the kernel's inode cache */
+	struct hash_table by_inode;
+	LIST_HEAD(, unlinked_pin) pins; /* newest first */
+	pthread_cond_t dropped;
 };
 
+void unlinked_init(struct unlinked *unlinked);
+void unlinked_done(struct unlinked *unlinked);
+
+/* Call before the last name of the tree's node ID is removed. */
+MUST_CHECK int unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t id);
+/* Unpins ID after FORGET or a failed removal. Accepts any node of the tree. */
+void unlinked_drop(struct unlinked *unlinked, struct tree *tree, uint64_t id);
+/* After the last request of a role. */
+void unlinked_drop_all(struct unlinked *unlinked, struct tree *tree);
+
 /*
- * Call before NAME is removed, or REPLACED by a rename. Returns its inode if that is now pinned, or
- * else 0.
+ * Later requests can overtake a FORGET, but must find the space of a removed file free. This asks
+ * the kernel about the newest pins, and drops those that it has forgotten.
  */
-uint64_t unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t directory,
-		       const char *name, bool replaced);
-/* Unpins INODE after FORGET or a failed removal. Accepts any inode, and 0. */
-void unlinked_drop(struct unlinked *unlinked, struct tree *tree, uint64_t inode);
+void unlinked_settle(struct unlinked *unlinked, struct tree *tree, struct fuse_session *session);
 
 #endif
