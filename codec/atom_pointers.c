@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <string.h>
+#include <sys/param.h>
 #include <yajl/yajl_parse.h>
 
 #include "base/decimal.h"
@@ -19,13 +20,27 @@ struct container {
 };
 
 struct search {
-	atom_pointer_fn *fn;
+	atom_pointer_fn *referenced, *mentioned;
 	void *arg;
+	struct buf *string; /* scratch space */
 	struct reterr *err;
 	int result;
 	unsigned depth;
 	struct container open[JSON_DEPTH_MAX + 1];
 };
+
+/* Returns whether the search goes on. */
+static bool search_string(struct search *search, const unsigned char *text, size_t size)
+{
+	if (size <= UUID_TEXT_LENGTH)
+		return true;
+	buf_clear(search->string);
+	search->result = buf_append(search->string, text, size);
+	if (search->result == 0)
+		search->result =
+			atom_pointers_guess(search->string, search->mentioned, search->arg);
+	return search->result >= 0;
+}
 
 static int on_key(void *arg, const unsigned char *text, size_t size)
 {
@@ -35,7 +50,7 @@ static int on_key(void *arg, const unsigned char *text, size_t size)
 	search->open[search->depth].key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
 					  : slice_is_text(key, "offset")       ? KEY_OFFSET
 									       : KEY_OTHER;
-	return true;
+	return search_string(search, text, size);
 }
 
 static int on_scalar(void *arg, const char *text, size_t size)
@@ -57,7 +72,7 @@ static int on_scalar(void *arg, const char *text, size_t size)
 
 static int on_string(void *arg, const unsigned char *text, size_t size)
 {
-	return on_scalar(arg, (const char *)text, size);
+	return on_scalar(arg, (const char *)text, size) && search_string(arg, text, size);
 }
 
 static int on_open(void *arg)
@@ -75,15 +90,15 @@ static int on_close(void *arg)
 	const struct container *map = &search->open[search->depth--];
 
 	if (map->has_segment && map->offset == OFFSET_VALID)
-		search->result = search->fn(search->arg, &map->pointer);
+		search->result = search->referenced(search->arg, &map->pointer);
 	if (map->has_segment && map->offset == OFFSET_INVALID)
 		search->result =
 			reterr_set(search->err, -EBADMSG, "a pointer has an invalid offset");
 	return search->result >= 0;
 }
 
-int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
-		  struct reterr *err)
+int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *referenced,
+		  atom_pointer_fn *mentioned, void *arg, struct reterr *err)
 {
 	static const yajl_callbacks callbacks = {
 		.yajl_number = on_scalar,
@@ -95,8 +110,13 @@ int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, voi
 		.yajl_end_array = on_close,
 	};
 	CLEANUP(buf_done) struct buf text = {.max = 4 * ATOM_POINTERS_PAYLOAD_MAX};
+	CLEANUP(buf_done) struct buf string = {.max = text.max};
 	struct json_writer w = {.out = &text, .style = JSON_COMPACT};
-	struct search search = {.fn = fn, .arg = arg, .err = err};
+	struct search search = {.referenced = referenced,
+				.mentioned = mentioned,
+				.arg = arg,
+				.string = &string,
+				.err = err};
 
 	int r = format == ENGINE_FORMAT_JSON ? render_json(payload, &w, err)
 					     : render_msgpack(payload, &w, err);
@@ -121,16 +141,13 @@ uint8_t atom_pointers_guess_format(uint8_t first)
 							    : ENGINE_FORMAT_RAW;
 }
 
-bool atom_pointers_is_like_json(struct slice start)
+bool atom_pointers_is_text(struct slice start)
 {
-	bool has_mark = false;
-
 	for (size_t i = 0; i < start.size; i++) {
 		if (start.data[i] != '\0' && start.data[i] < '\t')
 			return false;
-		has_mark = has_mark || start.data[i] == '{' || start.data[i] == '"';
 	}
-	return has_mark;
+	return true;
 }
 
 /* Tries POINTER's segment with each number that begins in TEXT before END. */
@@ -148,9 +165,30 @@ static int guess_offsets(const char *text, const char *end, struct engine_pointe
 	return r;
 }
 
-int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg)
+/* Reports the mentions for the UUID at AT in TEXT, if there is one. A NUL follows the SIZE bytes. */
+static int guess_at(const char *text, size_t size, size_t at, bool is_record, atom_pointer_fn *fn,
+		    void *arg)
 {
 	const size_t near = ATOM_POINTERS_GUESS_SPAN / 4;
+	const char *after = text + at;
+	struct engine_pointer pointer = {0};
+
+	if (uuid_take(&after, &pointer.segment) < 0)
+		return 0;
+	const char *digits = after + 1;
+	if (*after == '/' && decimal_take_digits(&digits, &pointer.offset) == 0)
+		return fn(arg, &pointer);
+	if (!is_record)
+		return 0;
+	const size_t from = at - MIN(at, near), to = MIN(size, at + UUID_TEXT_LENGTH + near);
+	int r = fn(arg, &pointer);
+	if (r == 0)
+		r = guess_offsets(text + from, text + at, pointer, fn, arg);
+	return r != 0 ? r : guess_offsets(after, text + to, pointer, fn, arg);
+}
+
+int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg)
+{
 	size_t size = 0;
 
 	for (size_t i = 0; i < text->size; i++) {
@@ -159,18 +197,8 @@ int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg)
 	}
 	text->size = size;
 	int r = buf_append_zeros(text, 1);
-	for (size_t at = 0; r == 0 && at + UUID_TEXT_LENGTH <= size; at++) {
-		const char *start = (const char *)text->data + at, *after = start;
-		struct engine_pointer pointer = {0};
-		if (uuid_take(&after, &pointer.segment) < 0)
-			continue;
-		const size_t rest = size - at - UUID_TEXT_LENGTH;
-		r = fn(arg, &pointer);
-		if (r == 0)
-			r = guess_offsets(start - (at < near ? at : near), start, pointer, fn, arg);
-		if (r == 0)
-			r = guess_offsets(after, after + (rest < near ? rest : near), pointer, fn,
-					  arg);
-	}
+	const bool is_record = r == 0 && strpbrk((const char *)text->data, "{}\"") != NULL;
+	for (size_t at = 0; r == 0 && at + UUID_TEXT_LENGTH <= size; at++)
+		r = guess_at((const char *)text->data, size, at, is_record, fn, arg);
 	return r;
 }

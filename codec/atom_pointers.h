@@ -1,6 +1,7 @@
 /*
- * Finds the pointers in an atom. A pointer is a map, at any depth, with a UUID as "transaction_id"
- * and an "offset". It may have other members.
+ * Finds the pointers in an atom. A reference is a map, at any depth, with a UUID as "transaction_id"
+ * and an "offset". It may have other members. A mention is a pointer inside text, such as the
+ * UUID/OFFSET that protofs prints. Text may resemble one by accident.
  */
 #ifndef PROTOFS_CODEC_ATOM_POINTERS_H
 #define PROTOFS_CODEC_ATOM_POINTERS_H
@@ -16,11 +17,12 @@
 typedef int atom_pointer_fn(void *arg, const struct engine_pointer *pointer);
 
 /*
- * Calls FN for each pointer in PAYLOAD, whose FORMAT is JSON or MessagePack.
+ * Calls REFERENCED for each reference in PAYLOAD, whose FORMAT is JSON or MessagePack, and MENTIONED
+ * for each mention in its strings and keys.
  * -EBADMSG the payload or an offset is malformed; -EFBIG nested too deeply; -ENOMEM.
  */
-MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
-			     struct reterr *err);
+MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *referenced,
+			     atom_pointer_fn *mentioned, void *arg, struct reterr *err);
 
 /*
  * The format in which a payload that begins with the byte FIRST could be a map or an array, and so
@@ -28,15 +30,16 @@ MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_
  */
 uint8_t atom_pointers_guess_format(uint8_t first);
 
-/* Whether a payload that begins with START could be a record with mistakes: text with a brace or a quote. */
-bool atom_pointers_is_like_json(struct slice start);
+/* Whether a payload that begins with START could be text, also in UTF-16. */
+bool atom_pointers_is_text(struct slice start);
 
 /* The guesses for one UUID depend on at most this many bytes before its end, and after its start. */
 enum { ATOM_POINTERS_GUESS_SPAN = 1024 };
 
 /*
- * Calls FN for what might be a pointer in TEXT, which need not be valid: each UUID with the offset 0, and
- * with each number near it. It removes the NULs from TEXT, and so reads UTF-16 too.
+ * Calls FN for the mentions in TEXT: each UUID/OFFSET. If TEXT has a brace or a quote, any other UUID
+ * may belong to a malformed or quoted reference, and is tried with 0 and with each number near it.
+ * It removes the NULs from TEXT, and so reads UTF-16 too.
  */
 MUST_CHECK int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg);
 

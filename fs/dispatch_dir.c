@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "engine/barrier.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/reply/database_file.h"
@@ -384,6 +385,49 @@ void dispatch_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 	dispatch_refresh_name(&request, parent, name);
 }
 
+/*
+ * The symlinks of views are relative, and would dangle in another directory. A name in atoms/in is
+ * also what keeps its atom. After EXDEV, mv would copy the link and remove the original.
+ */
+static int refuse_moved_link(struct fs_request *request, const char *name)
+{
+	return reterr_set(
+		&request->err, -EPERM,
+		"'%s' is a link to an atom, and would dangle in another directory: copy its "
+		"contents with cp, and then remove it",
+		name);
+}
+
+/* Python's shutil.move() copies the link after any error. This key recognizes that attempt. */
+static uint64_t move_key(const struct fs_request *request, uint64_t parent, const char *name)
+{
+	const uint64_t parts[] = {(uint64_t)request->pid, parent, hash64_of(name, strlen(name))};
+
+	return hash64_of(parts, sizeof(parts));
+}
+
+static bool follows_refused_move(const struct fs_request *request, const char *name)
+{
+	uint64_t key = move_key(request, request->id, name);
+
+	return atomic_compare_exchange_strong(&request->fs->refused_moves[key % FS_REFUSED_MOVES],
+					      &key, 0);
+}
+
+/* The error for a rename out of a VIEW that cannot move its files. */
+static int refuse_move(struct fs_request *request, const struct view *view, const char *from,
+		       uint64_t to_parent, const char *to)
+{
+	const uint64_t key = move_key(request, to_parent, to);
+	struct entry entry = {0};
+
+	const int r = view->lookup(request, from, &entry);
+	if (r < 0 || !S_ISLNK(entry.attr.st_mode))
+		return r < 0 ? r : -EXDEV;
+	atomic_store(&request->fs->refused_moves[key % FS_REFUSED_MOVES], key);
+	return refuse_moved_link(request, from);
+}
+
 void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
 {
 	struct fs_request request;
@@ -393,6 +437,8 @@ void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, con
 
 	struct entry entry = {0};
 	int r = change_begin(&request, view, view->symlink != NULL, "symbolic links");
+	if (r == 0 && follows_refused_move(&request, name))
+		r = refuse_moved_link(&request, name);
 	if (r == 0)
 		r = view->symlink(&request, name, target, &entry);
 	reply_made(&request, r, parent, name, &entry);
@@ -410,7 +456,8 @@ void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, f
 	if (r == 0 && view->move)
 		r = view->move(&request, from, to_parent, to, flags);
 	else if (r == 0)
-		r = from_parent == to_parent ? view->rename(&request, from, to, flags) : -EXDEV;
+		r = from_parent == to_parent ? view->rename(&request, from, to, flags)
+					     : refuse_move(&request, view, from, to_parent, to);
 	reply_error(&request, dispatch_commit(&request, from_parent, r));
 	dispatch_refresh_name(&request, from_parent, from);
 	dispatch_refresh_name(&request, to_parent, to);

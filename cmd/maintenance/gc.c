@@ -131,10 +131,10 @@ const struct command command_gc = {
 	.summary = "free the space of deleted data",
 	.usage = "WHERE",
 	.doc = "Free the space of deleted and overwritten files now.\v"
-	       "--atoms follows {transaction_id, offset} in JSON and MessagePack atoms, from every "
-	       "root that `protofs prune` has kept and, in a portable filesystem, from every name in "
-	       "atoms/in. Do not use it if pointers are also stored in "
-	       "other formats, in files or in other systems: their atoms would be lost.",
+	       "--atoms follows UUID/OFFSET and {transaction_id, offset} in JSON, MessagePack and "
+	       "text, from every root that `protofs prune` has kept and, in a portable filesystem, "
+	       "from every name in atoms/in. Do not use it if pointers are also stored in other "
+	       "formats, in files or in other systems: their atoms would be lost.",
 	.examples = {"gc /srv/data", "gc /srv/data --atoms --dry-run"},
 	.options = gc_options,
 	.parser = parse_gc,

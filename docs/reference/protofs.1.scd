@@ -463,8 +463,8 @@ A segment that is 90 % live stays, unless it has corrupt or lost bytes. *--all* 
 data or name. As far as the free space allows, it also defragments the files on the local disk. Programs may keep writing.
 A segment whose damaged bytes a file or snapshot still needs always stays, and is reported as _blocked_.
 
-*--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches through JSON and
-MessagePack atoms. A raw atom counts as one of them if its payload is valid in that format. Pointers in other raw atoms, in files or
+*--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches. It follows
+*<uuid>/<offset>*, and maps of _transaction_id_ and _offset_, in atoms of JSON, MessagePack or text. Pointers in binary data, in files or
 elsewhere protect nothing. If clients may be running, that root must be ten minutes old; *--force* declares instead that no open transaction began before it.
 
 In a portable filesystem, each name in _atoms/in_ protects atoms as a root does, and names without an atom are counted as

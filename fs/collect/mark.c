@@ -3,9 +3,9 @@
  * and a later root costs only what it has added. A named atom is marked only through its segment, so
  * names take no memory.
  *
- * Raw atoms are searched too. A record with a mistake is stored raw, and so were those that `sed -i`
- * edited up to version 0.5.0. Their targets may have been collected already, so they are traced
- * after the roots, and tolerate missing atoms as names do.
+ * Strings and raw atoms are searched too. Earlier versions ignored their pointers, so the targets may
+ * have been collected already. They are therefore traced after the roots, and tolerate missing atoms
+ * as names do.
  */
 #include "fs/collect/mark.h"
 
@@ -73,8 +73,8 @@ static int add_pointer(void *arg, const struct engine_pointer *pointer)
 	return r < 0 ? r : add(marks, engine_segment_number(segment), pointer->offset);
 }
 
-/* Raw bytes may resemble a pointer by accident, so POINTER counts only if an atom begins there. */
-static int add_pointer_in_raw(void *arg, const struct engine_pointer *pointer)
+/* Text and raw bytes may resemble a pointer by accident, so POINTER counts only if an atom begins there. */
+static int add_mention(void *arg, const struct engine_pointer *pointer)
 {
 	struct marks *marks = arg;
 	struct engine *e = marks->run->engine;
@@ -90,8 +90,8 @@ static int add_pointer_in_raw(void *arg, const struct engine_pointer *pointer)
 	}
 	if (marks->tolerant)
 		return add_pointer(marks, pointer);
-	marks->in_raw.max = MARKS_MAX * sizeof(*pointer);
-	return buf_append(&marks->in_raw, pointer, sizeof(*pointer));
+	marks->mentions.max = MARKS_MAX * sizeof(*pointer);
+	return buf_append(&marks->mentions, pointer, sizeof(*pointer));
 }
 
 /* The bytes of SEGMENT from START on. */
@@ -130,7 +130,7 @@ static int detect_format(struct source *payload, uint64_t size)
 	return r == 0 ? format : ENGINE_FORMAT_RAW;
 }
 
-/* Marks what a raw PAYLOAD might point to, if it looks like a record with a mistake. */
+/* Marks what a raw PAYLOAD might point to, if it is text. */
 static int guess(struct marks *marks, struct source *payload, uint64_t size)
 {
 	CLEANUP(buf_done) struct buf window = {.max = GUESS_WINDOW_SIZE + 1};
@@ -144,9 +144,9 @@ static int guess(struct marks *marks, struct source *payload, uint64_t size)
 		int r = buf_append_zeros(&window, is_last ? (size_t)(size - at) : wanted);
 		if (r == 0)
 			r = read_exactly(payload, window.data, window.size, at);
-		if (r < 0 || (at == 0 && !atom_pointers_is_like_json(buf_slice(&window))))
+		if (r < 0 || (at == 0 && !atom_pointers_is_text(buf_slice(&window))))
 			return r;
-		r = atom_pointers_guess(&window, add_pointer_in_raw, marks);
+		r = atom_pointers_guess(&window, add_mention, marks);
 		if (r < 0 || is_last)
 			return r;
 	}
@@ -168,7 +168,7 @@ static int search(struct marks *marks, struct source *payload, uint64_t size, ui
 		r = read_exactly(payload, data.data, data.size, 0);
 	return r < 0 ? r
 		     : atom_pointers((uint8_t)format, buf_slice(&data),
-				     is_raw ? add_pointer_in_raw : add_pointer, marks,
+				     is_raw ? add_mention : add_pointer, add_mention, marks,
 				     payload->err);
 }
 
@@ -275,7 +275,7 @@ static int trace_number(struct marks *marks, uint64_t seq, struct reterr *err)
 			   : 0;
 }
 
-static int trace_in_raw(struct marks *marks, struct reterr *err)
+static int trace_mentions(struct marks *marks, struct reterr *err)
 {
 	char text[TEXT_POINTER_LENGTH];
 	struct engine_pointer pointer;
@@ -283,11 +283,11 @@ static int trace_in_raw(struct marks *marks, struct reterr *err)
 	int r = 0;
 
 	marks->tolerant = true;
-	for (size_t at = 0; r == 0 && at < marks->in_raw.size; at += sizeof(pointer)) {
-		(void)buf_read(&marks->in_raw, &pointer, sizeof(pointer), at);
+	for (size_t at = 0; r == 0 && at < marks->mentions.size; at += sizeof(pointer)) {
+		(void)buf_read(&marks->mentions, &pointer, sizeof(pointer), at);
 		r = add_pointer(marks, &pointer);
 	}
-	buf_clear(&marks->in_raw);
+	buf_clear(&marks->mentions);
 	if (r == 0)
 		r = scan_unread(marks, &cause);
 	if (r == 0 || r == -ECANCELED)
@@ -296,7 +296,7 @@ static int trace_in_raw(struct marks *marks, struct reterr *err)
 		return too_many(err);
 	return reterr_set(
 		err, r,
-		"through a raw atom, a root reaches the atom %s, whose pointers are unknown: %.250s. "
+		"through a raw atom or a string, a root reaches the atom %s, whose pointers are unknown: %.250s. "
 		"If that root is obsolete, drop it with `protofs prune`",
 		text_pointer(&marks->at, text), cause.code ? cause.text : strerror(-r));
 }
@@ -315,7 +315,7 @@ int marks_update_roots(struct marks *marks, struct reterr *err)
 	int r = awaited ? add(marks, engine_segment_number(awaited), WHOLE_SEGMENT) : 0;
 	while (r == 0 && marks->next_root <= last)
 		r = trace_number(marks, marks->next_root++, err);
-	return r < 0 ? r : trace_in_raw(marks, err);
+	return r < 0 ? r : trace_mentions(marks, err);
 }
 
 /* ---- Names ----------------------------------------------------------------------------------- */
@@ -418,5 +418,5 @@ void marks_done(struct marks *marks)
 		free(mark);
 	}
 	hash_table_done(&marks->table);
-	buf_done(&marks->in_raw);
+	buf_done(&marks->mentions);
 }

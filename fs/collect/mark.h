@@ -14,8 +14,8 @@ struct marks {
 	uint64_t next_root; /* the oldest root that has not been traced */
 	bool tolerant;      /* the current trace began at a name, or has passed a raw atom */
 	struct hash_table table;
-	struct mark *unread;      /* a stack of the marked atoms whose pointers are still unknown */
-	struct buf in_raw;        /* untraced pointers in the raw atoms that roots reach */
+	struct mark *unread; /* a stack of the marked atoms whose pointers are still unknown */
+	struct buf mentions; /* untraced pointers in the strings and raw atoms that roots reach */
 	struct engine_pointer at; /* the atom being examined, for error messages */
 };
 

@@ -20,6 +20,7 @@
 
 /* The largest READ and WRITE. */
 enum { FS_SCRATCH_SIZE = 1 << 20 };
+enum { FS_REFUSED_MOVES = 1024 };
 
 struct workers;
 struct error_ring;
@@ -75,6 +76,7 @@ struct fs {
 	struct revoked revoked;
 	struct programs programs;
 	struct naming naming;
+	atomic_uint_least64_t refused_moves[FS_REFUSED_MOVES]; /* see dispatch_dir.c */
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
 	struct fuse_session *session; /* from fs_mount on */

@@ -72,7 +72,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	/* Only rendering accepts Python's non-finite numbers. */
 	invariant((checked == 0) == renders ||
 		  (renders && (memmem(data, size, "NaN", 3) || memmem(data, size, "Infinity", 8))));
-	invariant(atom_pointers(ENGINE_FORMAT_JSON, payload, ignore_pointer, NULL, NULL) < 0 ||
+	invariant(atom_pointers(ENGINE_FORMAT_JSON, payload, ignore_pointer, ignore_pointer, NULL,
+				NULL) < 0 ||
 		  renders);
 
 	int r = render_atom(ENGINE_FORMAT_JSON, payload, &first, &err);

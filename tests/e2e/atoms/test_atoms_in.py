@@ -628,7 +628,7 @@ def test_the_directory():
         check_errno(errno.EPERM, "symlink", os.symlink, "x", mnt / "atoms/in/l")
         check_errno((errno.EXDEV, errno.EROFS, errno.EPERM), "rename elsewhere", os.rename, mnt / "atoms/in", mnt / "atoms/out")
         write(mnt / "atoms/in/f", b"x")
-        check_errno((errno.EXDEV, errno.EROFS), "rename into a segment", os.rename, mnt / "atoms/in/f", mnt / "atoms/f")
+        check_errno(errno.EPERM, "rename into a segment", os.rename, mnt / "atoms/in/f", mnt / "atoms/f")
         nobody = 65534
         if is_root():
             os.chmod(store.base, 0o755)

@@ -246,6 +246,9 @@ static const struct raw_case {
 	{"{\"transaction_id\": \"", "\", \"offset\": 0", true},
 	{"{\"offset\": 0, \"v\": NaN, \"transaction_id\": \"", "\",}\n{}", true},
 	{"segment ", " is mentioned in a log", false},
+	{"photo: ", "/0\r\n", true},
+	{"{\"photo\": \"", "/0\"}", true},
+	{"{\"photo\": \"", "/1\"}", false},
 	{"\x89PNG\r\n\x01{", "", false},
 };
 
