@@ -235,6 +235,8 @@ static int change_begin(struct fs_request *request, const struct view *view, boo
 		r = -ENOTDIR;
 	if (r == 0 && !has_operation)
 		r = dispatch_refusal(request, view, what);
+	if (r == 0 && view != &view_tree && request->id != NODE_SNAPS)
+		top_expect_views(request->fs);
 	return r;
 }
 

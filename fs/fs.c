@@ -244,6 +244,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	if (!fs)
 		return -ENOMEM;
 	mutex_init(&fs->atoms_lock, "fs.atoms");
+	mutex_init(&fs->change_times.lock, "fs.change_times");
 	unlinked_init(&fs->unlinked);
 	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
 	naming_init(&fs->naming);
@@ -290,6 +291,7 @@ void fs_free(struct fs *fs)
 	handle_list_free(fs->opens);
 	revoked_done(&fs->revoked);
 	mutex_done(&fs->atoms_lock);
+	mutex_done(&fs->change_times.lock);
 	unlinked_done(&fs->unlinked);
 	naming_done(&fs->naming);
 	mappings_done(&fs->mappings);

@@ -41,8 +41,8 @@ static int in_getattr(struct fs_request *request, const uint64_t *handle, struct
 	const uint64_t stored_ns = names_modified_ns(request);
 
 	int r = staging_getattr(request, handle, ret);
-	if (r == 0 && stored_ns > attr_ns_of(&ret->attr.st_mtim))
-		attr_set_time(&ret->attr, stored_ns);
+	if (r == 0)
+		attr_advance_time(&ret->attr, stored_ns);
 	return r;
 }
 
@@ -84,14 +84,6 @@ static void in_releasedir(struct fs_request *request, uint64_t handle)
 {
 	if (handle == VIEW_TREE_CACHING)
 		readdir_cache_release(request->fs->readdir_cache, request->id);
-}
-
-/* The readdir cache outlasts a role. */
-static bool in_resume(struct fs_request *request, int flags)
-{
-	(void)request;
-	(void)flags;
-	return true;
 }
 
 static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
@@ -244,7 +236,7 @@ static const struct view view_in = {
 	.opendir = in_opendir,
 	.readdir = in_readdir,
 	.releasedir = in_releasedir,
-	.resume = in_resume,
+	.resume = view_always_resumes, /* the readdir cache outlasts a role */
 	.fsyncdir = in_fsyncdir,
 	.create = in_create,
 	.mknod = in_mknod,

@@ -68,12 +68,7 @@ int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 
 uint64_t names_modified_ns(struct fs_request *request)
 {
-	struct tree_attr attr;
-
-	if (!fs_is_portable(request->fs) ||
-	    tree_attr(tree_for_metadata(request), TREE_NAMES, &attr) < 0)
-		return 0;
-	return (uint64_t)attr.ctime_ns;
+	return fs_is_portable(request->fs) ? view_tree_ctime(request, TREE_NAMES) : 0;
 }
 
 /* ---- Changing ------------------------------------------------------------------------------- */

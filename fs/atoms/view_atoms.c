@@ -18,11 +18,13 @@
 
 #include "base/decimal.h"
 #include "codec/render.h"
+#include "engine/changes.h"
 #include "engine/engine.h"
 #include "engine/locate.h"
 #include "fs/atoms/atom_json.h"
 #include "fs/atoms/names.h"
 #include "fs/atoms/view_values.h"
+#include "fs/core/change_time.h"
 #include "fs/core/files/atom_memo.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"
@@ -471,6 +473,9 @@ static int atoms_getattr(struct fs_request *request, const uint64_t *handle, str
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_ATOMS, 0755), 0);
 	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
+	/* A segment from another store may have been created before that. */
+	const uint64_t count = engine_shares(request->engine).other_segments;
+	attr_advance_time(&ret->attr, change_time_of(request->fs, NODE_ATOMS, &count, 1));
 	ret->attr.st_nlink = 1;
 	return 0;
 }

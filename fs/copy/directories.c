@@ -1,26 +1,29 @@
 /*
  * The directories of .protofs/data. A listing shows the caller's leased point, or else the present.
- * Their times never change, since tar fails on a directory that changes while it is read.
+ * They all have the time of that state (leases_set_time()).
  *
  * Names sort and are listed in the order that makes an interrupted copy harmless: first the point,
  * which tells that it is incomplete, then the atoms, and then the names that refer to them.
  */
 #include <errno.h>
 
+#include "base/hash.h"
+#include "engine/changes.h"
 #include "fs/copy/state.h"
 #include "fs/pack/name_check.h"
 #include "fs/posix/view_access.h"
+#include "fs/posix/view_tree.h"
+#include "fs/space/space.h"
 #include "tree/hidden.h"
 
 enum { DIRECTORY_MODE = 0755 };
 
-static void directory_entry(const struct fs_request *request, uint64_t id, mode_t mode,
-			    struct entry *ret)
+static void directory_entry(struct fs_request *request, uint64_t id, mode_t mode, struct entry *ret)
 {
 	ret->id = id;
-	ret->attr_timeout = FS_BRIEFLY;
 	attr_directory(request->fs, &ret->attr, id, mode, 0);
 	ret->attr.st_nlink = 1; /* subdirectories are not counted */
+	leases_set_time(copy_state_of(request)->leases, request, ret);
 }
 
 void copy_explain_stray(struct fs_request *request, const char *name)
@@ -41,13 +44,12 @@ static int list_fixed(struct fs_request *request, const char *name, enum node_fi
 
 /* ---- .log/<uuid>/ and atoms/<uuid>/ --------------------------------------------------------- */
 
-static void segment_entry(const struct fs_request *request, const struct engine_segment_info *info,
+static void segment_entry(struct fs_request *request, const struct engine_segment_info *info,
 			  uint64_t subtype, struct entry *ret)
 {
 	*ret = (struct entry){.generation = load_le32(info->uuid.bytes)};
 	directory_entry(request, node_make(NODE_SEGMENT, info->number, subtype), DIRECTORY_MODE,
 			ret);
-	attr_set_time(&ret->attr, info->created_ns);
 }
 
 static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
@@ -120,6 +122,7 @@ int copy_directory_open(struct fs_request *request, struct opened *ret)
 	ret->handle =
 		leases_own(copy_state_of(request)->leases, request,
 			   request->id == NODE_COPY_LOG ? LEASE_WALK_RUNNING : LEASE_WALK_NONE);
+	fs_invalidate_attr(request->fs, request->id);
 	return 0;
 }
 
@@ -319,7 +322,7 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 }
 
 /* The names are captured before the point commits the atoms, so it has the atom of each name. */
-static int begin_copy(struct fs_request *request, uint64_t lease, struct listing *listing)
+int copy_begin_listing(struct fs_request *request, uint64_t lease, struct listing *listing)
 {
 	struct captures *captures = copy_state_of(request)->captures;
 
@@ -335,10 +338,33 @@ static int begin_copy(struct fs_request *request, uint64_t lease, struct listing
 	return r;
 }
 
+uint64_t copy_summarize(struct fs_request *request)
+{
+	const struct engine_shares shares = engine_shares(request->engine);
+	uint64_t first_root, last_root;
+
+	engine_root_range(request->engine, &first_root, &last_root);
+	const uint64_t state[] = {shares.other_bytes, last_root,
+				  view_tree_ctime(request, TREE_NAMES),
+				  view_tree_ctime(request, TREE_SPACE), space_of(request)->changes};
+	return hash64_of(state, sizeof(state));
+}
+
+static int data_opendir(struct fs_request *request, struct opened *ret)
+{
+	ret->handle = leases_opendir(copy_state_of(request)->leases, request);
+	return 0;
+}
+
+static void data_releasedir(struct fs_request *request, uint64_t handle)
+{
+	leases_releasedir(copy_state_of(request)->leases, handle);
+}
+
 static int data_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			struct listing *listing)
 {
-	int r = offset == 0 ? begin_copy(request, handle, listing) : 0;
+	int r = offset == 0 ? copy_begin_listing(request, handle, listing) : 0;
 
 	for (uint64_t i = offset > 0 ? offset - 1 : 0; r == 0 && i < ARRAY_SIZE(children); i++)
 		r = list_fixed(request, children[i].name, children[i].id, i + 2, listing);
@@ -350,7 +376,9 @@ const struct view view_copy = {
 	.within = NODE_COPY,
 	.getattr = data_getattr,
 	.lookup = data_lookup,
-	.opendir = leases_opendir,
+	.opendir = data_opendir,
+	.releasedir = data_releasedir,
+	.resume = view_always_resumes,
 	.readdir = data_readdir,
 	.create = copy_file_create,
 	.mknod = copy_file_mknod,

@@ -158,6 +158,9 @@ static void copy_stop(struct fs *fs, void *state)
 static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	const struct leases_options options = {
+		.directory = NODE_COPY,
+		.summarize = copy_summarize,
+		.begin = copy_begin_listing,
 		.view = &view_copy_point,
 		.includes = copy_includes,
 		.ended = copy_check_lease,

@@ -55,6 +55,7 @@ static int files_lookup(struct fs_request *request, const char *name, struct ent
 static int files_opendir(struct fs_request *request, struct opened *ret)
 {
 	ret->handle = leases_own(copy_state_of(request)->leases, request, LEASE_WALK_DONE);
+	fs_invalidate_attr(request->fs, request->id);
 	return begin_read(request, ret->handle);
 }
 

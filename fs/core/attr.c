@@ -64,6 +64,12 @@ void attr_set_time(struct stat *attr, uint64_t mtime_ns)
 		attr->st_mtim = attr->st_ctim = attr_timespec_of((int64_t)mtime_ns);
 }
 
+void attr_advance_time(struct stat *attr, uint64_t mtime_ns)
+{
+	if ((int64_t)mtime_ns > (int64_t)attr_ns_of(&attr->st_ctim))
+		attr_set_time(attr, mtime_ns);
+}
+
 void attr_symlink(const struct fs *fs, struct stat *attr, uint64_t id, size_t target_length,
 		  uint64_t mtime_ns)
 {

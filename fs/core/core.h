@@ -8,6 +8,7 @@
 #include "base/lock.h"
 #include "fs/collect/naming.h"
 #include "fs/core/bulk.h"
+#include "fs/core/change_time.h"
 #include "fs/core/mappings.h"
 #include "fs/core/meter.h"
 #include "fs/core/node/revoked.h"
@@ -73,6 +74,7 @@ struct fs {
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
 	struct meter meter;
+	struct change_times change_times;
 	struct revoked revoked;
 	struct programs programs;
 	struct naming naming;

@@ -35,6 +35,7 @@ int fs_make_portable(struct fs_request *request)
 
 int fs_store_names(struct fs_request *request)
 {
+	fs_invalidate_attr(request->fs, NODE_TOP); /* it lists other names now */
 	return request->fs->modules[FS_MODULE_ATOMS_IN]->sync(request);
 }
 

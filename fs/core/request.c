@@ -224,6 +224,13 @@ const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *nod
 	return kind == NODE_TREE && (id & NODE_INCOMING) ? fs->incoming : fs->kinds[kind];
 }
 
+bool view_always_resumes(struct fs_request *request, int flags)
+{
+	(void)request;
+	(void)flags;
+	return true;
+}
+
 int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)
 {
 	/* Retarget REQUEST rather than copy it, because its interrupt state must not move. */

@@ -294,6 +294,9 @@ struct view {
 
 /* ---- Services for views --------------------------------------------------------------------- */
 
+/* A view.resume for handles that do not depend on the role. */
+bool view_always_resumes(struct fs_request *request, int flags);
+
 const struct fs_options *fs_options(const struct fs *fs);
 /* The present MS_* flags of the mount. */
 unsigned long fs_mount_flags(const struct fs *fs);
@@ -325,6 +328,8 @@ uint64_t attr_ns_of(const struct timespec *time);
 struct timespec attr_timespec_of(int64_t ns);
 /* Sets the time at which something in a directory was last added or removed. 0 has no effect. */
 void attr_set_time(struct stat *attr, uint64_t mtime_ns);
+/* The same, unless ATTR has changed later. */
+void attr_advance_time(struct stat *attr, uint64_t mtime_ns);
 void attr_symlink(const struct fs *fs, struct stat *attr, uint64_t id, size_t target_length,
 		  uint64_t mtime_ns);
 /* The time of mounting, shown by nodes that have no time of their own. */

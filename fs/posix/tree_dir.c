@@ -27,6 +27,15 @@ int view_tree_parent(struct fs_request *request, uint64_t *ret)
 	return r;
 }
 
+uint64_t view_tree_ctime(struct fs_request *request, uint64_t directory)
+{
+	struct tree_attr attr;
+
+	return tree_attr(tree_for_metadata(request), directory, &attr) < 0
+		       ? 0
+		       : (uint64_t)attr.ctime_ns;
+}
+
 int tree_node_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct tree_attr attr;

@@ -78,8 +78,10 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	/* The name returns to its first id as soon as possible (revoked.h). */
 	if (request->fs->revoked.per_file && ret->id & NODE_INCARNATION_MASK)
 		ret->entry_timeout = FS_NEVER;
-	if (attr->inode == TREE_TOP)
+	if (attr->inode == TREE_TOP) {
 		ret->attr.st_nlink += top_count(request->fs);
+		top_set_time(request->fs, ret);
+	}
 	if (attr->inode == TREE_TOP && request->fs->placeholder)
 		ret->attr_timeout = FS_BRIEFLY;
 	if (tree_node_may_be_replaced(request)) {

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "fs/core/change_time.h"
 #include "fs/core/core.h"
 #include "fs/core/mappings.h"
 #include "fs/core/node/inode_number.h"
@@ -340,7 +341,10 @@ static int snaps_getattr(struct fs_request *request, const uint64_t *handle, str
 	const size_t count = tree_snapshot_count(live_tree(request), &newest_ns);
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_SNAPS, 0755), (unsigned)count);
-	attr_set_time(&ret->attr, (uint64_t)newest_ns);
+	const uint64_t state[] = {count, (uint64_t)newest_ns};
+	attr_advance_time(&ret->attr, (uint64_t)newest_ns);
+	attr_advance_time(&ret->attr,
+			  change_time_of(request->fs, NODE_SNAPS, state, ARRAY_SIZE(state)));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }

@@ -8,6 +8,7 @@
 
 #include "engine/changes.h"
 #include "engine/engine.h"
+#include "fs/core/change_time.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/portable.h"
 #include "fs/posix/view_access.h"
@@ -25,10 +26,16 @@ static const struct {
 enum { VIEWS = ARRAY_SIZE(views), VIEWS_LISTED = VIEWS - 2 };
 static_assert(NODE_VIEW_LINKS + VIEWS <= NODE_COPY, "each symlink needs a fixed node id");
 
+enum { CLOCK_TICK_NS = 10 * 1000 * 1000 };
+
 struct top {
 	enum layout layout;
 	bool always_listed; /* version 0.1.0 created the store */
 	atomic_bool listed; /* in the latest listing */
+	/* Since when the reserved names are listed. 0 if they are not, or if that was not noticed yet. */
+	atomic_uint_least64_t listed_ns;
+	atomic_bool examined; /* LISTED_NS has been computed in this role */
+	atomic_bool expected; /* they may appear unknown to the kernel */
 };
 
 static struct top *top_of(const struct fs *fs)
@@ -110,25 +117,59 @@ static int has_hidden_files(const struct fs *fs)
 	return r == 0 && fs_is_portable(fs) ? tree_has_entries(tree, TREE_NAMES) : r;
 }
 
-/* Whether the engine has a root, or a segment other than those that store the files. */
-static bool has_roots_or_atoms(struct engine *e)
+/* Since when the engine has a root, or a segment other than those that store the files. 0: it has none. */
+static uint64_t atoms_since_ns(struct engine *e)
 {
+	const bool has_others = engine_shares(e).other_segments > 0;
 	struct engine_segment_info info = {.number = 0};
 	struct engine_segment *segment;
 	uint64_t first, last;
 
-	engine_root_range(e, &first, &last);
-	if (last > 0)
-		return true;
-	if (engine_shares(e).other_segments == 0)
-		return false;
-	while ((segment = engine_segment_next(e, info.number))) {
+	while (has_others && (segment = engine_segment_next(e, info.number))) {
 		engine_segment_info(e, segment, &info);
 		if (!segment_file_holds_tree(&info) &&
 		    (info.length > 0 || info.class == ENGINE_CLASS_FOREIGN))
-			return true;
+			return info.created_ns ? info.created_ns : 1;
 	}
-	return false;
+	engine_root_range(e, &first, &last);
+	return last > 0;
+}
+
+/* Likewise for auxiliary files. A stat of the mountpoint must not wait for the remote to learn that. */
+static uint64_t files_since_ns(struct tree *tree)
+{
+	struct tree_attr attr;
+
+	if (tree_may_wait_for_cloud(tree) || tree_has_entries(tree, TREE_SPACE) <= 0 ||
+	    tree_attr(tree, TREE_SPACE, &attr) < 0)
+		return 0;
+	return (uint64_t)attr.mtime_ns;
+}
+
+void top_expect_views(struct fs *fs)
+{
+	struct top *top = top_of(fs);
+
+	if (top->listed_ns == 0 && !atomic_exchange(&top->expected, true))
+		fs_invalidate_attr(fs, NODE_TOP);
+}
+
+void top_set_time(const struct fs *fs, struct entry *entry)
+{
+	struct top *top = top_of(fs);
+	const bool expected = top->expected || fs_options(fs)->role != FS_ROLE_STANDALONE;
+
+	if (!top->always_listed && top->listed_ns == 0 &&
+	    (expected || !atomic_exchange(&top->examined, true))) {
+		const uint64_t since_ns = atoms_since_ns(fs_engine(fs));
+		top->listed_ns = since_ns ? since_ns : files_since_ns(fs_state(fs, FS_MODULE_TREE));
+		if (top->listed_ns == 0 && top->expected)
+			entry->attr_timeout = FS_BRIEFLY;
+	}
+	/* The tree's clock is coarse, so a time that a program has set just afterwards can look earlier. */
+	if (attr_ns_of(&entry->attr.st_mtim) == attr_ns_of(&entry->attr.st_ctim) ||
+	    top->listed_ns > attr_ns_of(&entry->attr.st_ctim) + CLOCK_TICK_NS)
+		attr_advance_time(&entry->attr, top->listed_ns);
 }
 
 static bool top_lists_views(const struct fs *fs)
@@ -143,7 +184,7 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 
 	*ret_full = false;
 	request_block(request);
-	int r = top->always_listed || has_roots_or_atoms(request->engine)
+	int r = top->always_listed || atoms_since_ns(request->engine) > 0
 			? 1
 			: has_hidden_files(request->fs);
 	if (r < 0)
@@ -151,8 +192,10 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 	const bool listed = r > 0;
 	if (atomic_exchange(&top->listed, listed) != listed)
 		fs_invalidate_attr(request->fs, NODE_TOP);
-	if (!listed)
+	if (!listed) {
+		top->listed_ns = 0;
 		return 0;
+	}
 	if (top_lists_views(request->fs))
 		return list_views(request, offset, listing, ret_full);
 	r = fs_entry_of(request, NODE_VIEWS, &entry);
@@ -199,6 +242,8 @@ static int views_getattr(struct fs_request *request, const uint64_t *handle, str
 		       fs_is_portable(request->fs) ? 1
 		       : holds_links(request)      ? 0
 						   : VIEWS_LISTED);
+	const uint64_t portable = fs_is_portable(request->fs);
+	attr_advance_time(&ret->attr, change_time_of(request->fs, NODE_VIEWS, &portable, 1));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
@@ -273,7 +318,7 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 	engine_stats(fs_engine(fs), &stats);
 	top->layout = layout_of(&stats.store);
 	top->always_listed = !stats.files_first;
-	atomic_init(&top->listed, top->always_listed || has_roots_or_atoms(fs_engine(fs)));
+	atomic_init(&top->listed, top->always_listed || atoms_since_ns(fs_engine(fs)) > 0);
 	fs_add_fixed(fs, NODE_VIEWS, &view_views);
 	for (size_t i = 0; i < VIEWS; i++)
 		fs_add_fixed(fs, (enum node_fixed)(NODE_VIEW_LINKS + i), &view_link);

@@ -27,6 +27,10 @@ MUST_CHECK int top_find(struct fs_request *request, const char *name);
 /* Lists the reserved names after OFFSET. Sets RET_FULL if the reply buffer has filled up. */
 MUST_CHECK int top_list(struct fs_request *request, uint64_t offset, struct listing *listing,
 			bool *ret_full);
+/* Call before a name is created in a view, since that can make the reserved names appear. */
+void top_expect_views(struct fs *fs);
+/* Advances the times in the top directory's ENTRY to their appearance. */
+void top_set_time(const struct fs *fs, struct entry *entry);
 /* The number of reserved directories in the latest listing, for the link count. */
 unsigned top_count(const struct fs *fs);
 /* The node id of the directory that holds the views. */

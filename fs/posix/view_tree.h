@@ -20,6 +20,9 @@ extern const struct view view_tree;
 /* The handle of an open directory that has acquired the readdir cache. Other handles are 0. */
 enum { VIEW_TREE_CACHING = 1 };
 
+/* The ctime of a hidden DIRECTORY, or 0 if it is unreadable. Its listing then fails. */
+uint64_t view_tree_ctime(struct fs_request *request, uint64_t directory);
+
 /* Returns the node id of the parent of the request's directory. */
 MUST_CHECK int view_tree_parent(struct fs_request *request, uint64_t *ret);
 

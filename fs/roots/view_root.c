@@ -10,6 +10,7 @@
 #include "base/decimal.h"
 #include "codec/root_json.h"
 #include "engine/engine.h"
+#include "fs/core/change_time.h"
 #include "fs/core/cluster/visible_roots.h"
 #include "fs/core/files/xattr.h"
 #include "fs/roots/pending.h"
@@ -191,11 +192,14 @@ int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t
 void roots_set_time(struct fs_request *request, struct stat *attr)
 {
 	struct engine_root newest = {0};
+	uint64_t range[2];
 	uint64_t changed_ns = pending_table_changed_ns(fs_state(request->fs, FS_MODULE_ROOTS));
 
 	if (visible_root_current(request, &newest) == 0 && newest.time_ns > changed_ns)
 		changed_ns = newest.time_ns;
 	attr_set_time(attr, changed_ns);
+	visible_root_range(request, &range[0], &range[1]);
+	attr_advance_time(attr, change_time_of(request->fs, NODE_ROOTS, range, ARRAY_SIZE(range)));
 }
 
 static int by_time_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)

@@ -7,9 +7,14 @@
 
 #include "base/clock.h"
 #include "base/periodic.h"
+#include "engine/changes.h"
+#include "fs/core/change_time.h"
+#include "fs/core/cluster/visible_roots.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/posix/view_access.h"
+#include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
+#include "tree/hidden.h"
 
 /* ---- Names ----------------------------------------------------------------------------------- */
 
@@ -58,16 +63,34 @@ static int name_check(const char *name)
 
 enum { SPACE_MODE = 0755 };
 
+/* Returns the mtime. Names also change by other views, and on a follower by replication. */
+static uint64_t update_time(struct fs_request *request)
+{
+	struct space *space = space_of(request);
+	uint64_t first_root, last_root;
+
+	visible_root_range(request, &first_root, &last_root);
+	const uint64_t state[] = {
+		last_root,
+		engine_segments_changed_ns(request->engine),
+		fs_follows(request->fs) ? engine_shares(request->engine).other_segments : 0,
+		fs_follows(request->fs) ? view_tree_ctime(request, TREE_SPACE) : 0,
+	};
+	const uint64_t seen_ns = change_time_of(request->fs, NODE_SPACE, state, ARRAY_SIZE(state));
+	mutex_lock(&space->lock);
+	if (seen_ns > space->seen_ns)
+		space->changed_ns = space->seen_ns = seen_ns;
+	const uint64_t changed_ns = space->changed_ns;
+	mutex_unlock(&space->lock);
+	return changed_ns;
+}
+
 static int space_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	struct space *space = space_of(request);
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_SPACE, SPACE_MODE), 0);
-	mutex_lock(&space->lock);
-	uint64_t changed_ns = space->changed_ns;
-	mutex_unlock(&space->lock);
-	attr_set_time(&ret->attr, changed_ns);
+	attr_set_time(&ret->attr, update_time(request));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
@@ -79,6 +102,7 @@ static int space_setattr(struct fs_request *request, const uint64_t *handle,
 	struct space *space = space_of(request);
 
 	if (setting->valid & SET_MTIME) {
+		(void)update_time(request); /* or earlier changes would override this time */
 		mutex_lock(&space->lock);
 		space->changed_ns = attr_ns_of(&setting->attr.st_mtim);
 		mutex_unlock(&space->lock);

@@ -19,6 +19,7 @@
 #include "base/clock.h"
 #include "base/lock.h"
 #include "base/periodic.h"
+#include "fs/core/change_time.h"
 #include "fs/posix/view_top.h"
 
 enum { LEASES_MAX = 64, TICK_MS = 500, WALK_IDLE_MS = 60000 };
@@ -49,16 +50,28 @@ struct lease {
 	enum lease_state state;
 	enum lease_walk walk;
 	uint64_t used_ms;
+	uint64_t changed_ns; /* the time of the directories that it shows */
+};
+
+/* An open handle of the directory. */
+struct opener {
+	uint64_t number; /* 0: the slot is free */
+	pid_t process;
+	uint64_t changed_ns;
 };
 
 struct leases {
 	struct fs *fs;
 	struct leases_options options;
+	uint64_t started_ns;
 	struct mutex lock;            /* protects all below */
 	struct lease all[LEASES_MAX]; /* oldest first */
 	atomic_size_t count;          /* also read without the lock */
 	struct hash last_text;        /* of the newest point file, whose name an equal one reuses */
 	uint64_t last_time_ns;
+	uint64_t last_changed_ns; /* of the newest lease */
+	atomic_uint unsummarized; /* points that were new although the summary was not */
+	struct opener openers[LEASES_MAX];
 	struct periodic *reaper; /* started by the first lease */
 };
 
@@ -131,6 +144,112 @@ static uint64_t reap(void *arg)
 	}
 	mutex_unlock(&leases->lock);
 	return leases->count > 0 ? TICK_MS : PERIODIC_IDLE;
+}
+
+/* ---- The times of the directories ----------------------------------------------------------- */
+
+static uint64_t present_time(struct leases *leases, struct fs_request *request)
+{
+	/* Each role names its points anew. */
+	const uint64_t state[] = {leases->options.summarize(request), leases->unsummarized,
+				  leases->started_ns};
+	const uint64_t changed_ns =
+		change_time_of(leases->fs, leases->options.directory, state, ARRAY_SIZE(state));
+
+	return changed_ns ? changed_ns : fs_started_ns(leases->fs);
+}
+
+/* Under the lock. NULL if there were too many. */
+static struct opener *opener_numbered(struct leases *leases, uint64_t number)
+{
+	for (size_t i = 0; i < LEASES_MAX; i++)
+		if (leases->openers[i].number == number)
+			return &leases->openers[i];
+	return NULL;
+}
+
+uint64_t leases_opendir(struct leases *leases, struct fs_request *request)
+{
+	static atomic_uint_least64_t opened; /* handles outlive a role, and so the module's state */
+	const struct opener opener = {atomic_fetch_add(&opened, 1) + 1, process_of(request),
+				      present_time(leases, request)};
+
+	mutex_lock(&leases->lock);
+	struct opener *slot = opener_numbered(leases, 0);
+	if (slot)
+		*slot = opener;
+	mutex_unlock(&leases->lock);
+	fs_invalidate_attr(leases->fs, leases->options.directory);
+	return opener.number;
+}
+
+void leases_releasedir(struct leases *leases, uint64_t lease)
+{
+	mutex_lock(&leases->lock);
+	struct opener *opener = opener_numbered(leases, lease);
+	if (opener)
+		opener->number = 0;
+	mutex_unlock(&leases->lock);
+}
+
+/* Under the lock: the newest lease of PROCESS, or NULL. */
+static struct lease *lease_of(struct leases *leases, pid_t process)
+{
+	for (size_t i = leases->count; i-- > 0;)
+		if (leases->all[i].process == process ||
+		    (process && leases->all[i].reader == process))
+			return &leases->all[i];
+	return NULL;
+}
+
+/* The time that PROCESS sees for the directory, or BELOW it. */
+static uint64_t time_for(struct leases *leases, pid_t process, bool below, uint64_t present_ns)
+{
+	uint64_t time_ns = present_ns, newest = 0;
+
+	mutex_lock(&leases->lock);
+	const struct lease *lease = lease_of(leases, process);
+	if (below && lease && lease->walk != LEASE_WALK_WRITING)
+		time_ns = lease->changed_ns;
+	for (size_t i = 0; !below && i < LEASES_MAX; i++) {
+		const struct opener *opener = &leases->openers[i];
+		if (opener->process == process && opener->number > newest) {
+			newest = opener->number;
+			time_ns = opener->changed_ns;
+		}
+	}
+	mutex_unlock(&leases->lock);
+	return time_ns;
+}
+
+/* Whether all running copies see TIME_NS. */
+static bool is_common(struct leases *leases, bool below, uint64_t time_ns)
+{
+	bool common = true;
+
+	mutex_lock(&leases->lock);
+	for (size_t i = 0; below && i < leases->count; i++)
+		common &= leases->all[i].changed_ns == time_ns ||
+			  leases->all[i].state == LEASE_ORPHANED;
+	for (size_t i = 0; !below && i < LEASES_MAX; i++)
+		common &= leases->openers[i].changed_ns == time_ns ||
+			  leases->openers[i].number == 0;
+	mutex_unlock(&leases->lock);
+	return common;
+}
+
+void leases_set_time(struct leases *leases, struct fs_request *request, struct entry *entry)
+{
+	const bool below = entry->id != leases->options.directory;
+	const uint64_t present_ns = present_time(leases, request);
+	const uint64_t time_ns = is_common(leases, below, present_ns)
+					 ? present_ns
+					 : time_for(leases, process_of(request), below, present_ns);
+
+	attr_set_time(&entry->attr, time_ns);
+	/* All processes share the kernel's cache. An old time at the top would keep one from listing. */
+	entry->attr_timeout = is_common(leases, below, below ? time_ns : present_ns) ? FS_BRIEFLY
+										     : FS_NEVER;
 }
 
 /* ---- Taking leases -------------------------------------------------------------------------- */
@@ -229,19 +348,10 @@ static void add_lease(struct leases *leases, uint64_t number, pid_t process, str
 		.process = process,
 		.state = process ? LEASE_LISTED : LEASE_COPYING,
 		.used_ms = clock_now_ms(),
+		.changed_ns = leases->last_changed_ns,
 	};
 	pin->leases++;
 	periodic_wake(leases->reaper);
-}
-
-/* Under the lock: the newest lease of PROCESS, or NULL. */
-static struct lease *lease_of(struct leases *leases, pid_t process)
-{
-	for (size_t i = leases->count; i-- > 0;)
-		if (leases->all[i].process == process ||
-		    (process && leases->all[i].reader == process))
-			return &leases->all[i];
-	return NULL;
 }
 
 /* Returns the point of the caller's running walk with a reference, or NULL. */
@@ -262,6 +372,19 @@ static struct leased_point *join_walk(struct leases *leases, pid_t process)
 	return point;
 }
 
+/* Under the lock: chooses the time for the new lease NUMBER. IS_NEW: its point differs from the last. */
+static void choose_time(struct leases *leases, uint64_t number, bool is_new)
+{
+	const struct opener *opener = opener_numbered(leases, number);
+
+	if (opener && !(is_new && opener->changed_ns == leases->last_changed_ns)) {
+		leases->last_changed_ns = opener->changed_ns;
+		return;
+	}
+	leases->unsummarized++;
+	leases->last_changed_ns = clock_wall_ns();
+}
+
 /* Returns the point file with a reference, or NULL. */
 static int take(struct leases *leases, pid_t process, uint64_t lease,
 		const struct point_names *names, struct leased_point **ret)
@@ -275,11 +398,13 @@ static int take(struct leases *leases, pid_t process, uint64_t lease,
 						&leases->reaper);
 	while (leases->count == LEASES_MAX)
 		end_lease(leases, first_to_expire(leases));
+	const uint64_t last_time_ns = leases->last_time_ns;
 	if (r == 0)
 		r = engine_point_take(fs_engine(leases->fs), ENGINE_PIN_BREAKABLE, &point);
 	if (r == 0)
 		r = pin_for(leases, &point, names, &pin);
 	if (pin) {
+		choose_time(leases, lease, leases->last_time_ns != last_time_ns);
 		add_lease(leases, lease, process, pin);
 		node_ref(&pin->file.node, 1);
 	}
@@ -287,16 +412,6 @@ static int take(struct leases *leases, pid_t process, uint64_t lease,
 	engine_point_release(point);
 	*ret = pin ? &pin->file : NULL;
 	return r;
-}
-
-/* Handles outlive a role, and so the module's state. */
-int leases_opendir(struct fs_request *request, struct opened *ret)
-{
-	static atomic_uint_least64_t opened;
-
-	(void)request;
-	ret->handle = atomic_fetch_add(&opened, 1) + 1;
-	return 0;
 }
 
 int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
@@ -311,7 +426,7 @@ int leases_list_point(struct leases *leases, struct fs_request *request, uint64_
 	if (r < 0 || !point)
 		return r;
 	r = fs_entry_of(request, point->node.id, &entry);
-	if (r == 0)
+	if (r == 0 && listing)
 		r = !listing_add(listing, point_file_name(point->time_ns, name), &entry, 1);
 	node_unref(fs_nodes(request->fs), &point->node, 1);
 	return r;
@@ -346,9 +461,26 @@ static uint64_t advance(struct leases *leases, pid_t process, enum lease_state s
 	return lease->number;
 }
 
+/* After a failure, the point stays absent, and the next listing reports the cause. */
+static void lease_again(struct leases *leases, struct fs_request *request, uint64_t time_ns)
+{
+	mutex_lock(&leases->lock);
+	const bool has_expired = time_ns == leases->last_time_ns && !pin_named(leases, time_ns);
+	const uint64_t changed_ns = leases->last_changed_ns;
+	mutex_unlock(&leases->lock);
+	if (!has_expired || present_time(leases, request) != changed_ns)
+		return;
+	const uint64_t lease = leases_opendir(leases, request);
+	if (leases->options.begin(request, lease, NULL) < 0)
+		leases->unsummarized++;
+	leases_releasedir(leases, lease);
+}
+
 uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns)
 {
 	const pid_t process = process_of(request);
+
+	lease_again(leases, request, time_ns);
 	mutex_lock(&leases->lock);
 	const struct pin *pin = pin_named(leases, time_ns);
 	const uint64_t id = pin ? pin->file.node.id : 0;
@@ -490,6 +622,7 @@ int leases_new(struct fs *fs, const struct leases_options *options, struct lease
 		return -ENOMEM;
 	leases->fs = fs;
 	leases->options = *options;
+	leases->started_ns = clock_wall_ns();
 	mutex_init(&leases->lock, "fs.leases");
 	*ret = leases;
 	return 0;

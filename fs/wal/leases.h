@@ -16,6 +16,11 @@ struct leased_point {
 };
 
 struct leases_options {
+	enum node_fixed directory; /* lists the point files */
+	/* Returns a hash that changes with what a new point would contain. */
+	uint64_t (*summarize)(struct fs_request *request);
+	/* Commits what a point must contain, and calls leases_list_point(). */
+	int (*begin)(struct fs_request *request, uint64_t lease, struct listing *listing);
 	const struct view *view;   /* serves the point files */
 	point_filter_fn *includes; /* its argument is the struct fs */
 	/* A lease whose walk has not begun outlasts one more listing, such as that of restic's scan. */
@@ -31,15 +36,27 @@ MUST_CHECK int leases_new(struct fs *fs, const struct leases_options *options, s
 void leases_finish(struct leases *leases);
 void leases_free(struct leases *leases); /* accepts NULL */
 
-/* view.opendir: the handle is a new lease number. */
-int leases_opendir(struct fs_request *request, struct opened *ret);
+/* Call when the directory is opened. Returns a new lease number, which is its handle. */
+uint64_t leases_opendir(struct leases *leases, struct fs_request *request);
+void leases_releasedir(struct leases *leases, uint64_t lease);
+/*
+ * Sets the times of ENTRY, which is the directory or one below it, and their timeout. Unison skips a
+ * directory whose time is unchanged, but tar fails if it changes during a copy. So the time is that
+ * of the state which the caller sees: while it has the directory open, the state at that open; below
+ * it, that of its lease; otherwise the present. Invalidate the attributes at each OPENDIR.
+ */
+void leases_set_time(struct leases *leases, struct fs_request *request, struct entry *entry);
 /*
  * Leases the current point to the caller under the number LEASE, and lists its file with the offset
  * 1. There is none without a segment, or if the root is unreadable. Returns 1 if the reply is full.
+ * LISTING may be NULL.
  */
 MUST_CHECK int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
 				 const struct point_names *names, struct listing *listing);
-/* Returns the node id of the leased point with this time, or 0. */
+/*
+ * Returns the node id of the leased point with this time, or 0. While the directory's time is
+ * unchanged, its last point is leased again if necessary, since a tool need not list it again.
+ */
 uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns);
 /* Fills the zeroed RET with the point of NODE. -ESTALE it is no longer pinned. */
 MUST_CHECK int leases_describe(struct leases *leases, const struct node *node,

@@ -9,7 +9,9 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/hash.h"
 #include "base/le.h"
+#include "engine/changes.h"
 #include "engine/pace.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
@@ -18,6 +20,7 @@
 #include "fs/wal/state.h"
 #include "fs/wal/view_point.h"
 #include "fs/wal/view_wal.h"
+#include "tree/tree.h"
 
 static const char wal_sum_suffix[] = ".sum";
 
@@ -138,8 +141,7 @@ static int wal_getattr(struct fs_request *request, const uint64_t *handle, struc
 	(void)handle;
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_WAL, 0755), 1);
-	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
-	ret->attr_timeout = FS_BRIEFLY;
+	leases_set_time(wal_leases(request), request, ret);
 	return 0;
 }
 
@@ -220,6 +222,39 @@ static bool wal_next(struct fs_request *request, uint64_t lease, uint32_t after,
 	return pinned != NULL;
 }
 
+static uint64_t summarize(struct fs_request *request)
+{
+	const struct engine_shares shares = engine_shares(request->engine);
+	uint64_t first_root, last_root;
+	struct tree_dirty dirty;
+
+	engine_root_range(request->engine, &first_root, &last_root);
+	tree_dirty(fs_state(request->fs, FS_MODULE_TREE), &dirty);
+	const uint64_t state[] = {shares.file_bytes, shares.other_bytes,
+				  dirty.files,       first_root,
+				  last_root,         engine_segments_changed_ns(request->engine)};
+	return hash64_of(state, sizeof(state));
+}
+
+static int begin_listing(struct fs_request *request, uint64_t lease, struct listing *listing)
+{
+	request_block(request);
+	commit_writes(request);
+	return leases_list_point(wal_leases(request), request, lease, &(struct point_names){0},
+				 listing);
+}
+
+static int wal_opendir(struct fs_request *request, struct opened *ret)
+{
+	ret->handle = leases_opendir(wal_leases(request), request);
+	return 0;
+}
+
+static void wal_releasedir(struct fs_request *request, uint64_t handle)
+{
+	leases_releasedir(wal_leases(request), handle);
+}
+
 /* Readdir offsets: 1 after the point file, 2 after "in", 2n + 1 after segment n, 2n + 2 after its .sum. */
 static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		       struct listing *listing)
@@ -227,13 +262,7 @@ static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	struct engine_segment_info info;
 	struct entry entry;
 
-	int r = 0;
-	if (offset == 0) {
-		request_block(request);
-		commit_writes(request);
-		r = leases_list_point(wal_leases(request), request, handle,
-				      &(struct point_names){0}, listing);
-	}
+	int r = offset == 0 ? begin_listing(request, handle, listing) : 0;
 	if (r == 0 && offset < 2) {
 		r = fs_entry_of(request, NODE_WAL_IN, &entry);
 		if (r == 0)
@@ -252,7 +281,9 @@ static const struct view view_wal = {
 	.within = NODE_WAL,
 	.getattr = wal_getattr,
 	.lookup = wal_lookup,
-	.opendir = leases_opendir,
+	.opendir = wal_opendir,
+	.releasedir = wal_releasedir,
+	.resume = view_always_resumes,
 	.readdir = wal_readdir,
 	.read_only = true,
 };
@@ -271,7 +302,13 @@ static void wal_stop(struct fs *fs, void *state)
 
 static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
-	const struct leases_options options = {.view = &view_wal_point, .print = point_file_print};
+	const struct leases_options options = {
+		.directory = NODE_WAL,
+		.summarize = summarize,
+		.begin = begin_listing,
+		.view = &view_wal_point,
+		.print = point_file_print,
+	};
 
 	(void)err;
 	struct wal_state *wal = calloc(1, sizeof(*wal));

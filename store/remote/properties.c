@@ -13,6 +13,7 @@
 #include "base/lock.h"
 #include "cloud/cloud.h"
 #include "cluster/cluster.h"
+#include "engine/changes.h"
 #include "engine/engine.h"
 #include "engine/portable.h"
 #include "fs/fs.h"
@@ -452,6 +453,16 @@ static int check_portable(struct properties *p, struct tree *tree, struct proper
 	return p->majority ? cluster_barrier_check_portable(p->majority, err) : 0;
 }
 
+/* A portable filesystem lists its atoms under another name, so the top directory has changed. */
+static int touch_top(struct properties *p, struct tree *tree)
+{
+	struct tree_attr attr = {.mtime_ns = tree_now_ns(tree)};
+
+	return engine_shares(p->opened).other_segments > 0
+		       ? tree_set(tree, TREE_TOP, TREE_SET_MTIME, &attr, &attr)
+		       : 0;
+}
+
 static int change_locked(struct properties *p, struct tree *tree,
 			 const struct property_set *changes, struct reterr *err)
 {
@@ -497,6 +508,8 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 		r = check_portable(p, tree, &changes, err);
 	if (r == 0)
 		r = change_locked(p, tree, &changes, err);
+	if (r == 0 && property_set_is_portable(&changes))
+		r = touch_top(p, tree);
 	mutex_unlock(&p->changing);
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
 		if (changes.of[id].stamp)
