@@ -21,7 +21,7 @@ static unsigned long flags_of(const struct options *options)
 	unsigned long flags = MS_REMOUNT | MS_NOSUID | MS_NODEV;
 
 	if (options->fuse.size > 0)
-		flags |= mountinfo_flags_of((const char *)options->fuse.data);
+		flags = mountinfo_flags_with(flags, (const char *)options->fuse.data);
 	flags |= options->atime_flags; /* without any, Linux keeps those of the mount */
 	return options->read_only ? flags | MS_RDONLY : flags;
 }

@@ -77,13 +77,16 @@ static bool matches(struct libmnt_fs *entry, const struct mountinfo_query *query
 	       (!query->source || is_trusted(user_of(entry), source));
 }
 
-unsigned long mountinfo_flags_of(const char *options)
+unsigned long mountinfo_flags_with(unsigned long flags, const char *options)
 {
-	unsigned long flags = 0;
-
 	if (options)
 		(void)mnt_optstr_get_flags(options, &flags, mnt_get_builtin_optmap(MNT_LINUX_MAP));
 	return flags;
+}
+
+unsigned long mountinfo_flags_of(const char *options)
+{
+	return mountinfo_flags_with(0, options);
 }
 
 static bool is_partial(struct libmnt_fs *entry)

@@ -28,6 +28,8 @@ void mountinfo_done(struct mountinfo *mount);
 
 /* The MS_* flags among the comma-separated OPTIONS, which may be NULL. */
 unsigned long mountinfo_flags_of(const char *options);
+/* The same, starting from FLAGS. */
+unsigned long mountinfo_flags_with(unsigned long flags, const char *options);
 
 /*
  * Selects the topmost protofs mount that matches every field that is set. Paths are canonical.

@@ -17,6 +17,7 @@
 #include "cmd/common/settings_args.h"
 #include "cmd/mount/mount_boot.h"
 #include "cmd/mount/mount_claim.h"
+#include "cmd/mount/mount_privileges.h"
 #include "cmd/mount/mount_unused.h"
 #include "cmd/mount/mount_url.h"
 #include "cmd/subcommand.h"
@@ -383,6 +384,10 @@ static int run_remount(struct mount *mount)
 
 int mount_run(struct mount *mount)
 {
+	if (mount_privileges_apply(mount) < 0) {
+		log_error("too many mount options");
+		return EXIT_CODE_USAGE;
+	}
 	if (mount->options.remount)
 		return run_remount(mount);
 
@@ -505,7 +510,7 @@ const struct command command_mount = {
 	       " or file:///DIR, and its local store is created if "
 	       "necessary. A bucket that another machine owns is mounted as a read "
 	       "replica.\n\n"
-	       "-o also takes noexec, noatime, nodiratime and strictatime. With dirsync, every "
+	       "-o also takes noexec, noatime, nodiratime and strictatime, and for root dev and suid. With dirsync, every "
 	       "change except a write is durable at once; with sync, a write is too. In fstab, the "
 	       "filesystem type is fuse.protofs.",
 	.examples = {"mount /srv/store /srv/data", "mount s3://bucket/data /srv/data",

@@ -30,14 +30,7 @@ static void warn_of_need(const struct options *options, enum option_trait need, 
 static void warn_of_generic(const struct mount *mount)
 {
 	const struct options *options = &mount->options;
-	/* mount.fuse3 adds dev and suid, unless it is given their opposites. */
-	const bool by_fuse = mount->is_helper &&
-			     options_count(options, "dev") + options_count(options, "nodev") > 0 &&
-			     options_count(options, "suid") + options_count(options, "nosuid") > 0;
 
-	for (const char *const *name = NAMES("dev", "suid"); *name; name++)
-		if (options_count(options, *name) > (by_fuse ? 1U : 0U))
-			warn(options, NAMES(*name), "in protofs, which is always nosuid and nodev");
 	if (options->read_only && !options->follow)
 		warn(options, NAMES("rw"), "together with ro");
 	warn(options, NAMES("mand", "iversion", "silent"), "in protofs");

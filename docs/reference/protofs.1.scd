@@ -294,10 +294,13 @@ With *-o dirsync*, each change of a file or directory except a write is durable 
 *noexec*, *allow_root* and SELinux's *context=* options are passed to FUSE. A later *exec* or *async* cancels its opposite; *ro* overrides *rw*.
 Access times follow *relatime* (the default), *noatime*, *nodiratime* or *strictatime*. *noauto*, *\_netdev* and the like are for *mount*(8).
 
-Mounts are always *nosuid* and *nodev*, and store access times as with *lazytime*. An option that cannot have an effect draws a warning:
-*suid*, *dev*, *mand*, *iversion*, *silent*, *nolazytime*, *norelatime*, and one that lacks its prerequisite, such as *bandwidth* without a bucket.
+Mounts are *nosuid* and *nodev*, unless root gives *suid* or *dev*, as a chroot needs. Whoever can write to the store or the bucket
+can then become root. In fstab and for *mount*(8), which does not pass these options on, write *allow_suid* and *allow_dev*.
 
-*mount -o remount* can switch *ro*, *noexec*, *sync* and the options for access times. It warns that the daemon keeps all others.
+Mounts store access times as with *lazytime*. An option that cannot have an effect draws a warning:
+*mand*, *iversion*, *silent*, *nolazytime*, *norelatime*, and one that lacks its prerequisite, such as *bandwidth* without a bucket.
+
+*mount -o remount* can switch *ro*, *noexec*, *nosuid*, *nodev*, *sync* and the options for access times. It warns that the daemon keeps all others.
 
 *mount*(8) runs *protofs* _STORE_ _MNT_, so _/etc/fstab_ can hold the line below; with _/sbin/mount.protofs_, also as type *protofs*.
 

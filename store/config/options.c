@@ -28,17 +28,20 @@ static const char *const ignored[] = {
 	"group",
 	"_netdev",
 	"defaults",
-	/* Always in effect. */
+	/* cmd/mount/mount_privileges.c decides on these. */
+	"dev",
 	"nodev",
+	"allow_dev",
+	"suid",
 	"nosuid",
+	"allow_suid",
+	/* Always in effect. */
 	"lazytime",
 	"loud",
 	"default_permissions",
 	"nomand",
 	"noiversion",
 	/* Never in effect; cmd/mount/mount_unused.c warns of them. */
-	"dev",
-	"suid",
 	"norelatime",
 	"nolazytime",
 	"silent",

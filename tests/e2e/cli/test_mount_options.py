@@ -9,7 +9,7 @@ import time
 import pytest
 
 from lib import (FUSE_TYPE, MIB, PROMPT, PROTOFS, Daemon, MountFailed, Pointer, Store, append, at_best, check, check_eq, check_errno,
-                 check_in, check_output, close_dead, daemon_pid, detach, fail, frame, is_mounted, new_uuid, preloading, protofs,
+                 check_in, check_output, close_dead, daemon_pid, detach, fail, frame, is_mounted, is_root, new_uuid, preloading, protofs,
                  publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_blocked, wait_durable, wait_for, write)
 
 
@@ -351,7 +351,7 @@ def test_a_remount_switches_access_times_and_warns_of_the_rest():
 
 
 def test_an_option_without_effect_draws_a_warning():
-    unused = ("suid", "dev", "mand", "iversion", "silent", "nolazytime", "norelatime", "user_id=0", "private_views", "http_public",
+    unused = ("mand", "iversion", "silent", "nolazytime", "norelatime", "user_id=0", "private_views", "http_public",
               "election_timeout=2s", "bandwidth=1M", "region=nowhere", "max_read=2M")
     with Store() as store:
         used = ("defaults", "nosuid", "lazytime", "max_read=1M", f"cloud=file://{store.base}/bucket", "bandwidth=1M")
@@ -359,6 +359,32 @@ def test_an_option_without_effect_draws_a_warning():
             with store.mount(*options) as mnt:
                 warned = re.findall(r"option (\w+) has no effect", read_text(mnt.logs[-1]))
                 check_eq(sorted(warned), sorted(option.split("=")[0] for option in want), "the warnings")
+
+
+def privileges(mnt):
+    return {name for name, denied in (("dev", os.ST_NODEV), ("suid", os.ST_NOSUID)) if not os.statvfs(mnt).f_flag & denied}
+
+
+def test_only_root_can_enable_devices_and_set_id_programs():
+    with Store() as store:
+        for options, asked in ("dev,suid", {"dev", "suid"}), ("nosuid,allow_suid", {"suid"}), ("allow_dev,suid,nosuid", {"dev"}):
+            with store.mount(options) as mnt:
+                warned = set(re.findall(r"option (\w+) has no effect", read_text(mnt.logs[-1])))
+                assert (privileges(mnt), warned) == ((asked, set()) if is_root() else (set(), asked))
+
+
+@pytest.mark.root("to make devices and to remount")
+def test_devices_and_set_id_programs_work_on_request():
+    with Store() as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        shell("mknod null c 1 3 && install -m 4755 /usr/bin/id id", cwd=mnt)
+        # mount.fuse3 appends dev and suid by itself.
+        for options, want in (("dev,suid", set()), ("nosuid,nodev,allow_dev", {"dev"}), ("allow_suid,dev,suid", {"dev", "suid"}),
+                              ("noatime,dev,suid", {"dev", "suid"}), ("allow_dev,nodev,suid", {"suid"})):
+            protofs(store, mnt, "-o", f"remount,{options}")
+            assert privileges(mnt) == want, options
+            assert (run(["cat", mnt / "null"], ok=None).err == "") == ("dev" in want)
+            assert run(["setpriv", "--reuid", "65534", mnt / "id", "-u"]).out == ("0\n" if "suid" in want else "65534\n")
 
 
 def test_read_ahead_reaches_the_kernel():
