@@ -1,8 +1,11 @@
 """On a portable filesystem, the names in atoms/in are stored, replicated and uploaded."""
 import ctypes
 import errno
+import json
 import os
+import shutil
 
+import msgpack
 import pytest
 
 from cloud_lib import flush
@@ -274,3 +277,47 @@ def test_names_in_a_cluster():
         leader.kill9()
         want |= {"put": b"put", "synced": b"old"}
         check_in(records(cluster.leader()), [want, want | {"new": b"new"}, want | {"synced": b"new"}], "after a failover")
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("directory", ["atoms/in", ".protofs/data/atoms/in"])
+def test_a_name_cannot_leave_without_its_contents(mnt, directory):
+    add(mnt, "17", b"invoice")
+    os.mkdir(mnt / "done")
+    check_in("not permitted", run(["mv", mnt / f"{directory}/17", mnt / "done"], ok=1).err, "mv")
+    check_errno(errno.EPERM, "a move that copies after any error", shutil.move, mnt / f"{directory}/17", mnt / "done")
+    check_eq((records(mnt), os.listdir(mnt / "done")), ({"17": b"invoice"}, []), "both directories")
+    check_in(b"copy its contents with cp", read(mnt / ".ctl/errors"), "the advice")
+
+
+def test_the_collector_follows_each_pointer_that_protofs_prints(mnt):
+    def printed():
+        """Each in a segment of its own."""
+        mnt.remount()
+        targets.append(put(mnt, b"target"))
+        return targets[-1]
+
+    targets = []
+    lost = printed()
+    referrers = {
+        "value.json": json.dumps({"photo": str(printed())}).encode(),
+        "line.json": json.dumps(f"{printed()}\n").encode(),
+        "key.json": json.dumps({str(printed()).upper(): 1}).encode(),
+        "escaped.json": json.dumps([f"../{printed()}"]).replace("/", "\\/").encode(),
+        "path.json": json.dumps([f"see {mnt}/atoms/{printed()}.json, and {lost.segment}/1"]).encode(),
+        "quoted.json": json.dumps([json.dumps({"transaction_id": printed().segment, "offset": 0})]).encode(),
+        "listing.json": protofs("ls", mnt, "atoms", printed().segment, "--json").out.encode(),
+        "value.msgpack": msgpack.packb({"photo": str(printed())}),
+        "list.txt": b"filler\n" * 1000 + protofs("ls", mnt, "atoms", printed().segment).out.encode(),
+        "windows.csv": f"ada,{printed()}\r\n".encode("utf-16"),
+    }
+    mnt.remount()
+    pointers = []
+    for name, data in referrers.items():
+        add(mnt, name, data)
+        pointers.append(os.readlink(mnt / f"atoms/in/{name}"))
+        os.unlink(mnt / f"atoms/in/{name}")
+    protofs("root", "set", mnt, put(mnt, json.dumps(pointers).encode(), "json"))
+    protofs("gc", mnt, "--atoms", "--force")
+    kept = {name for name, target in zip(["lost", *referrers], targets) if target.segment in os.listdir(mnt / "atoms")}
+    check_eq(kept, set(referrers), "the targets that stay")

@@ -32,6 +32,8 @@ def test_disk_max_evicts_and_reads_come_back():
         for pointer, data in contents.items():
             check_eq(read(mnt / f"atoms/{pointer}"), data, f"atom {pointer} after eviction")
         check(cloud_of(mnt)["requests"]["get"] > 0, "nothing was fetched")
+        for pointer, data in contents.items():
+            check(data in run(["tar", "-C", mnt / "wal", "-Sc", pointer.segment], text=False).out, "an evicted segment is no hole")
         mnt.remount()
         for pointer, data in contents.items():
             check_eq(read(mnt / f"atoms/{pointer}"), data, f"atom {pointer} after a new mount")

@@ -2,11 +2,12 @@
  * A library to preload: it imitates other versions of libfuse and Linux, and records the capabilities
  * that a mount negotiates.
  *
- *     LD_PRELOAD=other_fuse.so INIT_FLAGS=FILE [INIT_SHORT=1] [INIT_SYNC=1] protofs mount...
+ *     LD_PRELOAD=other_fuse.so INIT_FLAGS=FILE [INIT_SHORT=1] [INIT_SYNC=1] [SYNCFS=1] protofs mount...
  *
  * Custom I/O is disabled, as since libfuse 3.18.3. With INIT_SHORT, INIT has 16 bytes, as before
  * Linux 5.17. FILE receives the flags that the kernel offered, and those of the reply. With
- * INIT_SYNC, libfuse answers INIT while it mounts, as 3.19 can.
+ * INIT_SYNC, libfuse answers INIT while it mounts, as 3.19 can. With SYNCFS, each sync of a
+ * directory arrives as the request that Linux 7.4 sends for syncfs(2).
  */
 #undef _FORTIFY_SOURCE /* which would define read() inline */
 
@@ -88,12 +89,31 @@ static ssize_t note_init(void *data, ssize_t size)
 	return init.header.len;
 }
 
+static ssize_t imitate_syncfs(void *data, ssize_t size)
+{
+	struct {
+		struct fuse_in_header header;
+		uint64_t padding;
+	} request = {0};
+
+	if (size < (ssize_t)sizeof(request) || !getenv("SYNCFS"))
+		return size;
+	memcpy(&request.header, data, sizeof(request.header));
+	if (request.header.len != size || request.header.opcode != FUSE_FSYNCDIR)
+		return size;
+	request.header.len = sizeof(request);
+	request.header.opcode = FUSE_SYNCFS;
+	request.header.nodeid = FUSE_ROOT_ID;
+	memcpy(data, &request, sizeof(request));
+	return sizeof(request);
+}
+
 /* Workers are cancelled in here, and AddressSanitizer would leave this frame poisoned. */
 __attribute__((no_sanitize("address"))) ssize_t read(int fd, void *data, size_t size)
 {
 	const union next next = {.symbol = dlsym(RTLD_NEXT, "read")};
 
-	return note_init(data, next.read(fd, data, size));
+	return imitate_syncfs(data, note_init(data, next.read(fd, data, size)));
 }
 
 ssize_t writev(int fd, const struct iovec *parts, int count)

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from lib import MIB, Store, check_eq, close_dead, pause, read, temporary_dir, wait_for, waits_for_daemon, write
+from lib import MIB, Store, check_eq, close_dead, pause, read, run, temporary_dir, wait_for, waits_for_daemon, write
 
 DATA = b"mapped.." * 20000
 
@@ -99,3 +99,56 @@ def test_a_handled_sigint_cancels_a_command():
 
     with Store() as store, store.mount() as mnt, open(mnt / ".ctl/sweep", "wb") as control:
         wait_for(is_cancelled, "EINTR")
+
+
+def data_ranges(fd):
+    ranges, end = [], 0
+    with contextlib.suppress(OSError):
+        while True:
+            start = os.lseek(fd, end, os.SEEK_DATA)
+            end = os.lseek(fd, start, os.SEEK_HOLE)
+            ranges.append((start // 4096, end // 4096))
+    return ranges
+
+
+@pytest.mark.short
+def test_a_mapped_page_is_no_hole():
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "f", b"")
+        os.truncate(mnt / "f", 100 * 4096)
+        assert os.stat(mnt / "f").st_blocks == 0
+        with open(mnt / "f", "r+b") as file, mmap.mmap(file.fileno(), 0) as pages:
+            for dirty, want in ((3, 5, 7), [(3, 4), (5, 6), (7, 8)]), ((0, 4, 6, 8, 99), [(0, 1), (3, 9), (99, 100)]):
+                for page in dirty:
+                    pages[page * 4096] = 1
+                assert os.stat(mnt / "f").st_blocks > 0
+                assert data_ranges(file.fileno()) == want
+
+
+def test_tar_sees_no_change_in_an_idle_mapping():
+    with Store() as store, store.mount() as mnt, open(mnt / "f", "w+b") as file:
+        file.truncate(MIB)
+        with mmap.mmap(file.fileno(), 0) as pages:
+            pages[:len(DATA)] = DATA
+            assert DATA in run(["tar", "-C", mnt, "-Sc", "f"], text=False).out
+
+
+def test_a_database_keeps_its_cache_through_a_copy_and_its_own_syncs():
+    """Dropping the cache would write the dirty page back. A clean page would prove less, since the kernel may evict it."""
+    def is_kept():
+        with open(mnt / "db", "w+b", buffering=0) as file:
+            file.write(b"old")
+            file.truncate(MIB)
+            os.fsync(file.fileno())
+            with mmap.mmap(file.fileno(), 0) as pages:
+                before = os.stat(mnt / "db").st_mtime_ns
+                pages[:3] = b"new"
+                os.fsync(top)
+                run(["cp", mnt / "db", f"{store.base}/copy"])
+                assert read(f"{store.base}/copy")[:3] == b"new"
+                return os.stat(mnt / "db").st_mtime_ns == before
+
+    with Store() as store, store.mount() as mnt:
+        top = os.open(mnt, os.O_RDONLY)
+        wait_for(is_kept, "a round without the kernel's own writeback")
+        os.close(top)
