@@ -472,10 +472,10 @@ static int atoms_getattr(struct fs_request *request, const uint64_t *handle, str
 	/* A link count of 1 means that subdirectories are not counted. */
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_ATOMS, 0755), 0);
-	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
+	const uint64_t known_ns = engine_segments_changed_ns(request->engine);
 	/* A segment from another store may have been created before that. */
 	const uint64_t count = engine_shares(request->engine).other_segments;
-	attr_advance_time(&ret->attr, change_time_of(request->fs, NODE_ATOMS, &count, 1));
+	attr_set_time(&ret->attr, change_time_of(request->fs, NODE_ATOMS, known_ns, &count, 1));
 	ret->attr.st_nlink = 1;
 	return 0;
 }

@@ -1,24 +1,25 @@
 /* Derives the mtimes of computed directories; see change_time.h. */
 #include "fs/core/change_time.h"
 
-#include <sys/param.h>
-
 #include "base/clock.h"
 #include "base/hash.h"
 #include "fs/core/core.h"
 
-uint64_t change_time_of(struct fs *fs, enum node_fixed directory, const uint64_t *values,
-			size_t count)
+uint64_t change_time_of(struct fs *fs, enum node_fixed directory, uint64_t known_ns,
+			const uint64_t *values, size_t count)
 {
-	const uint64_t summary = hash64_of(values, count * sizeof(*values)) | 1;
+	const uint64_t summary = hash64_of(values, count * sizeof(*values));
 	const uint64_t now_ns = clock_wall_ns();
-	struct change_time *known = &fs->change_times.of[directory];
+	struct change_time *last = &fs->change_times.of[directory];
 
+	known_ns = known_ns ? known_ns : fs->started_ns;
 	mutex_lock(&fs->change_times.lock);
-	if (known->summary != 0 && known->summary != summary)
-		known->time_ns = MAX(now_ns, known->time_ns + 1);
-	known->summary = summary;
-	const uint64_t time_ns = known->time_ns;
+	uint64_t shown_ns = last->shown_ns;
+	if (known_ns != last->known_ns && (known_ns > shown_ns || summary == last->summary))
+		shown_ns = known_ns;
+	else if (summary != last->summary)
+		shown_ns = now_ns;
+	*last = (struct change_time){summary, known_ns, shown_ns};
 	mutex_unlock(&fs->change_times.lock);
-	return time_ns;
+	return shown_ns;
 }

@@ -1,7 +1,7 @@
 /*
  * The mtime of a computed directory. Unison, git and updatedb do not list a directory again while its
- * mtime stays the same. A view has many sources of change, such as replication and garbage collection,
- * so the time follows a summary of its state: it advances when a stat finds another summary.
+ * mtime stays the same. A view does not know the time of every change, such as those by replication or
+ * garbage collection. So the time also advances when a stat finds that a summary of the state differs.
  *
  * Thread-safe. The mutex is a leaf.
  */
@@ -16,13 +16,16 @@ struct fs;
 struct change_times {
 	struct mutex lock;
 	struct change_time {
-		uint64_t summary; /* a hash; 0 before the first stat */
-		uint64_t time_ns;
+		uint64_t summary; /* a hash */
+		uint64_t known_ns, shown_ns;
 	} of[NODE_FIXED_MAX];
 };
 
-/* The time at which DIRECTORY was first seen with these COUNT values. 0 if it has had no others in this mount. */
-uint64_t change_time_of(struct fs *fs, enum node_fixed directory, const uint64_t *values,
-			size_t count);
+/*
+ * Returns the mtime of DIRECTORY, whose state is COUNT VALUES. KNOWN_NS is the time of the last change
+ * that its view knows of, or 0 for the time of mounting.
+ */
+uint64_t change_time_of(struct fs *fs, enum node_fixed directory, uint64_t known_ns,
+			const uint64_t *values, size_t count);
 
 #endif

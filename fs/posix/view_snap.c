@@ -342,9 +342,11 @@ static int snaps_getattr(struct fs_request *request, const uint64_t *handle, str
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_SNAPS, 0755), (unsigned)count);
 	const uint64_t state[] = {count, (uint64_t)newest_ns};
-	attr_advance_time(&ret->attr, (uint64_t)newest_ns);
-	attr_advance_time(&ret->attr,
-			  change_time_of(request->fs, NODE_SNAPS, state, ARRAY_SIZE(state)));
+	/* An earlier mount may have deleted a snapshot. */
+	const uint64_t known_ns =
+		(uint64_t)newest_ns > fs_started_ns(request->fs) ? (uint64_t)newest_ns : 0;
+	attr_set_time(&ret->attr,
+		      change_time_of(request->fs, NODE_SNAPS, known_ns, state, ARRAY_SIZE(state)));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }

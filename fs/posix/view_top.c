@@ -243,7 +243,7 @@ static int views_getattr(struct fs_request *request, const uint64_t *handle, str
 		       : holds_links(request)      ? 0
 						   : VIEWS_LISTED);
 	const uint64_t portable = fs_is_portable(request->fs);
-	attr_advance_time(&ret->attr, change_time_of(request->fs, NODE_VIEWS, &portable, 1));
+	attr_set_time(&ret->attr, change_time_of(request->fs, NODE_VIEWS, 0, &portable, 1));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }

@@ -197,9 +197,9 @@ void roots_set_time(struct fs_request *request, struct stat *attr)
 
 	if (visible_root_current(request, &newest) == 0 && newest.time_ns > changed_ns)
 		changed_ns = newest.time_ns;
-	attr_set_time(attr, changed_ns);
 	visible_root_range(request, &range[0], &range[1]);
-	attr_advance_time(attr, change_time_of(request->fs, NODE_ROOTS, range, ARRAY_SIZE(range)));
+	attr_set_time(attr, change_time_of(request->fs, NODE_ROOTS, changed_ns, range,
+					   ARRAY_SIZE(range)));
 }
 
 static int by_time_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)

@@ -78,7 +78,6 @@ struct space {
 	struct space_text *texts;
 	uint64_t next_order;
 	uint64_t changed_ns;     /* the directory's mtime */
-	uint64_t seen_ns;        /* the latest result of change_time_of() */
 	struct space_text *root; /* the newest root; holds a reference */
 	struct space_held held;
 	bool lock_removed; /* space_root.lock is unlinked, until a client creates it again */

@@ -76,13 +76,10 @@ static uint64_t update_time(struct fs_request *request)
 		fs_follows(request->fs) ? engine_shares(request->engine).other_segments : 0,
 		fs_follows(request->fs) ? view_tree_ctime(request, TREE_SPACE) : 0,
 	};
-	const uint64_t seen_ns = change_time_of(request->fs, NODE_SPACE, state, ARRAY_SIZE(state));
 	mutex_lock(&space->lock);
-	if (seen_ns > space->seen_ns)
-		space->changed_ns = space->seen_ns = seen_ns;
-	const uint64_t changed_ns = space->changed_ns;
+	const uint64_t known_ns = space->changed_ns;
 	mutex_unlock(&space->lock);
-	return changed_ns;
+	return change_time_of(request->fs, NODE_SPACE, known_ns, state, ARRAY_SIZE(state));
 }
 
 static int space_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)

@@ -15,6 +15,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/lock.h"
@@ -150,13 +151,14 @@ static uint64_t reap(void *arg)
 
 static uint64_t present_time(struct leases *leases, struct fs_request *request)
 {
+	const uint64_t state[] = {leases->options.summarize(request), leases->unsummarized};
 	/* Each role names its points anew. */
-	const uint64_t state[] = {leases->options.summarize(request), leases->unsummarized,
-				  leases->started_ns};
-	const uint64_t changed_ns =
-		change_time_of(leases->fs, leases->options.directory, state, ARRAY_SIZE(state));
+	const uint64_t known_ns =
+		MAX(leases->started_ns,
+		    leases->options.includes ? 0 : engine_segments_changed_ns(request->engine));
 
-	return changed_ns ? changed_ns : fs_started_ns(leases->fs);
+	return change_time_of(leases->fs, leases->options.directory, known_ns, state,
+			      ARRAY_SIZE(state));
 }
 
 /* Under the lock. NULL if there were too many. */

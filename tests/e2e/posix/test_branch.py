@@ -238,7 +238,7 @@ def test_a_failed_fsync_is_reported():
         want = make_source(mnt / "a")
         run(injected("fsync", "error=EIO:when=1", mnt / "a", mnt / "b"), ok=1)
         check_only(mnt, "a")
-        assert "may not be durable" in run(injected("fsync", "error=EIO:when=2", mnt / "a", mnt / "b"), ok=1).err
+        assert "may not be durable" in run(injected("fdatasync", "error=EIO:when=1", mnt / "a", mnt / "b"), ok=1).err
         assert describe(mnt / "b") == want
 
 

@@ -144,7 +144,7 @@ def test_a_terminal_gets_a_hint_where_files_go():
 
 
 def test_a_directorys_time_tells_of_what_is_new():
-    with Store() as store, store.mount() as mnt:
+    with Store() as store, store.mount("flush_interval=10m") as mnt:
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
 

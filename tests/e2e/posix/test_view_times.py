@@ -32,6 +32,7 @@ def test_a_new_listing_has_a_new_time():
             "a rename": lambda: os.rename(mnt / "atoms/in/a", mnt / "atoms/in/b"),
             "the first root": lambda: protofs("root", "set", mnt, "b"),
             "another root": lambda: publish(mnt, put(mnt, b"root")),
+            "a prune": lambda: protofs("prune", mnt, "--keep-roots", "1", "--yes"),
             "a segment": lambda: append(mnt / segment, frame(b"1")),
             "an append": lambda: append(mnt / segment, frame(b"2")),
             "an auxiliary file": lambda: write(mnt / "space/auxiliary", b"x"),
