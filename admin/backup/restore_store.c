@@ -126,6 +126,7 @@ static int fill_uploading(struct restore_from *from, const char *path,
 	CLEANUP(store_abandon) struct store store = {0};
 
 	int r = settings_load(path, &saved, err);
+	saved.user = settings->user;
 	if (r == 0)
 		r = claim(path, &saved, &store, err);
 	if (r != 0)

@@ -14,6 +14,7 @@
 
 #include "admin/backup/restore_from.h"
 #include "admin/backup/restore_loss.h"
+#include "admin/target/backlog.h"
 #include "base/json_writer.h"
 #include "base/layout.h"
 #include "base/utc.h"
@@ -33,6 +34,7 @@
 #include "store/attach/clone_fetch.h"
 #include "store/attach/create.h"
 #include "store/attach/replica.h"
+#include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/follow/catch_up.h"
 #include "store/follow/position.h"
@@ -247,6 +249,7 @@ static int create(struct clone *clone, struct reterr *err)
 		r = find_point(clone, err);
 	if (r == 0)
 		r = settings_inherit(&clone->settings, &clone->point.policy, err);
+	clone->settings.user = file_owner_in(cloud_url_directory(clone->settings.cloud), "roots");
 	const struct store_recipe recipe = {.settings = &clone->settings,
 					    .block_size = clone->point.block_size,
 					    .node = clone->node,
@@ -334,6 +337,8 @@ static int run(struct clone *clone, struct reterr *err)
 	const bool is_new = !store_exists(clone->slots[1]);
 	struct store_description description;
 
+	if (!clone->options.at_ns && (is_new || is_refreshed(clone)))
+		(void)backlog_warn(clone->settings.cloud);
 	int r = prepare(clone, err);
 	if (r < 0)
 		return r;

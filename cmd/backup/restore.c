@@ -11,6 +11,7 @@
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/restore_store.h"
+#include "admin/target/backlog.h"
 #include "base/bucket_url.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
@@ -23,6 +24,7 @@
 #include "codec/text.h"
 #include "process/log.h"
 #include "store/attach/destination.h"
+#include "store/config/cloud_url.h"
 #include "store/config/option_table.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
@@ -262,6 +264,8 @@ static int open_backup(struct restore *restore, const char *dir, struct reterr *
 /* The new store gets a new key, or objects of its bucket would authenticate in this one. */
 static int open_bucket(struct restore *restore, struct reterr *err)
 {
+	if (!restore->options.at_ns)
+		(void)backlog_warn(restore->source.cloud);
 	int r = restore->no_encrypt ? key_args_unlock(&restore->keys, &restore->source, err)
 				    : key_args_rekey(&restore->keys, &restore->source,
 						     &restore->settings.format, err);
@@ -282,7 +286,9 @@ static int open_from(struct restore *restore, struct reterr *err)
 		r = restore_find_bucket(dir, &restore->source, err);
 	if (r < 0)
 		return r;
-	return restore->source.cloud ? open_bucket(restore, err) : open_backup(restore, dir, err);
+	const char *url = restore->source.cloud;
+	restore->settings.user = file_owner_in(url ? cloud_url_directory(url) : dir, "roots");
+	return url ? open_bucket(restore, err) : open_backup(restore, dir, err);
 }
 
 static int restore_main(int argc, char **argv)

@@ -114,6 +114,7 @@ int store_create(const struct store_recipe *recipe, struct destination *to, stru
 	if (r < 0)
 		return r;
 	settings_note_environment(settings);
+	to->user = settings->user;
 	/* An existing key file belongs to another store too, and must outlast a failure. */
 	if (settings->key_path && access(settings->key_path, F_OK) < 0 && errno == ENOENT)
 		r = destination_note_key(to, settings->key_path, &settings->format.id, err);

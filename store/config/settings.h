@@ -13,6 +13,7 @@
 
 #include "base/attr.h"
 #include "base/decimal.h"
+#include "base/file_owner.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "store/config/bucket_format.h"
@@ -52,6 +53,7 @@ struct settings {
 	char *key_path; /* absolute; NULL: KEY_FILE in the store */
 	/* Not in cloud.conf. settings_load() and settings_resolve() read it from the store. */
 	struct bucket_format format;
+	struct file_owner user; /* likewise: the store's owner; for a new store, that of its source */
 
 	/* By the row in option_table. */
 	bool given[OPTION_ROWS_MAX];  /* as an option, and not in cloud.conf */

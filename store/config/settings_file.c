@@ -241,6 +241,7 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 	if (r < 0)
 		return r;
 	settings_yield(ret);
+	ret->user = file_owner_of(fd, ".");
 	load_properties(store, fd, ret);
 	bucket_format_load(store, ret->key_path, &ret->format);
 	return 0;

@@ -80,6 +80,7 @@ int store_cloud_open_live(const struct settings *settings, struct properties *pr
 	options.s3.storage = properties ? storage_now : NULL;
 	options.s3.storage_arg = properties;
 	options.make = how == STORE_CLOUD_CREATE;
+	options.user = settings->user;
 	options.await = how == STORE_CLOUD_AWAIT;
 	int r = options.make ? refuse_backup(settings->cloud, err) : 0;
 	if (r < 0)

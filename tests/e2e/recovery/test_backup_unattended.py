@@ -106,6 +106,46 @@ def test_a_target_that_looks_remote(base):
         refused("backup", store, "localhost:/srv/b", cwd=base, says=["local directory"])
 
 
+@pytest.mark.root("to act for another user")
+def test_sudo_leaves_everything_to_the_user(base):
+    os.chown(base, USER, USER)
+    program, url = shutil.copy(PROTOFS, base), f"file://{base}/nas/bucket"
+
+    def as_user(*args):
+        run([program, *args], user=USER, group=USER, extra_groups=[], cwd=base)
+
+    def sudo(*args):
+        protofs(*args, cwd=base, input="atom")
+        assert run(["find", base, "!", "-uid", USER, "!", "-path", program]).out == "", args
+    as_user("init", "store", "--cloud", url)
+    with Store(init=False, at=f"{base}/store") as store, store.mount() as mnt:
+        segment = new_uuid()
+        append(mnt / f"space/{segment}", frame(b"one"))
+        protofs("flush", mnt)
+        protofs("backup", mnt, base / "backup")
+        append(mnt / f"space/{segment}", frame(b"two"))
+    sudo("restore", "backup", "fork")
+    os.chown(base / "backup/wal" / segment, 0, 0)  # as earlier versions left it
+    os.chmod(base / "backup/wal" / segment, 0o644)
+    as_user("backup", "store", "backup")
+    for command in ("backup store backup", "backup fork backup", "snapshot create store s", "config set store quota=5G", "gc store",
+                    "fsck store --repair --cloud", "scrub store --cloud", "release store"):
+        sudo(*command.split())
+    assert list(base.glob("backup/before-loss-*"))
+    sudo("restore", "backup", "uploaded", "--cloud", f"file://{base}/second")
+    sudo("clone", url, "clone", "--take-over")
+    as_user("release", "clone")
+    as_user("backup", "fork", "backup")
+    with Store() as of_root:
+        protofs("backup", of_root, base / "secret")
+        protofs("restore", base / "secret", base / "also secret")
+        assert {path.stat().st_uid for path in base.glob("*secret")} == {0}
+        (base / "given").mkdir()
+        os.chown(base / "given", USER, USER)
+        protofs("restore", base / "secret", base / "given")
+        as_user("fsck", "given")
+
+
 @pytest.fixture
 def exfat(base):
     need("losetup", "mkfs.exfat", "mount.exfat-fuse")
@@ -188,6 +228,8 @@ def test_a_copy_of_a_bucket_names_the_backlog(base, monkeypatch):
         refused(*export, says=["lacks the latest changes"])
         mnt.clean()
         assert not json.loads(protofs(*export, ok=1).out)["complete"]
+        for command in "restore", "clone":
+            assert "lacks the latest changes" in protofs(command, url, base / command).err
         mnt.remount("stop_timeout=10min")
     assert protofs(*export).err == "" and read(base / "out/new") == b"new"
 

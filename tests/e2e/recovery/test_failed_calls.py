@@ -109,7 +109,9 @@ def copy_of(store):
 def contents(backup):
     files = {f"{folder}/{name}": read(f"{backup}/{folder}/{name}") for folder in ("roots", "wal")
              for name in os.listdir(f"{backup}/{folder}")}
-    return {name: re.sub(rb'"(point_time|bookmark)": "[^"]*"|/\d{19}\b', b"", data) for name, data in files.items()}
+    # An unreadable membership makes the term unknown, which is safe.
+    return {name: re.sub(rb'"(point_time|bookmark)": "[^"]*"|/\d{19}\b', b"", data).replace(b"%d " % (2**64 - 1), b"0 ")
+            for name, data in files.items()}
 
 
 @pytest.mark.parametrize("mounted", [False, True])
