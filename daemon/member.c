@@ -495,8 +495,7 @@ static int run_role(void *arg)
 	options.others = cluster_peer_reader(self->cluster);
 	options.report = report;
 	options.report_arg = self;
-	int r = store_open_with_cloud(&self->store, store, &self->serve->options->settings,
-				      STORE_CLOUD_LOOK, &options, &err);
+	int r = store_open_with_cloud(&self->store, STORE_CLOUD_LOOK, &options, &err);
 	if (r == 0)
 		r = check_intact(self->store.engine, &err);
 	if (r == 0 && self->store.cloud)
@@ -527,11 +526,8 @@ static int run_role(void *arg)
 /* A copied store may lack acknowledged data, or run beside the original and vote twice. */
 static int check_not_copied(const struct store *store, struct reterr *err)
 {
-	struct store_description description;
-
-	const int r = store_describe(store, &description, err);
-	if (r < 0 || !description.moved)
-		return r;
+	if (!store->opened.moved)
+		return 0;
 	if (identity_is_rehosted(store->disk))
 		return reterr_set(err, -ESTALE,
 				  "it may be a copy, and a copy cannot act as a cluster member");
@@ -543,10 +539,7 @@ static int check_not_copied(const struct store *store, struct reterr *err)
 
 static int take_store(const struct serve *serve, struct store *ret, struct reterr *err)
 {
-	int r = store_disk(serve->store, 0, err, ret);
-	if (r < 0)
-		return r;
-	r = store_lock(ret, true, err);
+	int r = store_begin(serve->store, &serve->options->settings, STORE_FOR_LOCK, err, ret);
 	if (r == 0)
 		r = check_not_copied(ret, err);
 	if (r == 0)
@@ -697,7 +690,7 @@ int member_run(struct serve *serve)
 	peer_registry_close(self.registry);
 	if (code == EXIT_CODE_DONE)
 		lock_owner_closed(serve->store, &self.backlog, serve->dropped_names);
-	(void)store_close(&self.store, NULL); /* the disk and its lock: the engine is closed */
+	(void)store_end(&self.store, 0, NULL); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code;
 }

@@ -29,15 +29,13 @@ struct standalone {
 
 static int open_replica(const struct serve *serve, struct store *store, struct reterr *err)
 {
-	const struct settings *settings = &serve->options->settings;
 	struct engine_options options = serve_engine_options(serve);
 
 	options.member = ENGINE_FOLLOWER;
 	options.read_only = false; /* the mount is read-only, but the clone records its progress */
-	int r = replica_check(store, settings, err);
+	int r = replica_check(store, err);
 	if (r == 0)
-		r = store_open_with_cloud(store, serve->store, settings, STORE_CLOUD_LOOK, &options,
-					  err);
+		r = store_open_with_cloud(store, STORE_CLOUD_LOOK, &options, err);
 	if (r < 0)
 		return r;
 	notify_queue_reports();
@@ -67,8 +65,6 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 	const struct options *options = serve->options;
 	const struct engine_options engine_options = serve_engine_options(serve);
 	const struct acquire how = {
-		.path = serve->store,
-		.settings = &options->settings,
 		.intent = options->claim             ? ATTACH_CLAIM
 			  : engine_options.take_over ? ATTACH_TAKE_OVER
 						     : ATTACH_WRITE,
@@ -89,8 +85,12 @@ static int open_once(const struct serve *serve, struct store *ret, struct reterr
 {
 	const uint64_t memory_size = serve->options->memory_size;
 
-	int r = store_disk(serve->store, memory_size ? memory_size : STORE_MEMORY_SIZE_DEFAULT, err,
-			   ret);
+	const struct settings *settings = &serve->options->settings;
+
+	int r = store_is_memory(serve->store)
+			? store_begin_memory(memory_size ? memory_size : STORE_MEMORY_SIZE_DEFAULT,
+					     settings, err, ret)
+			: store_begin(serve->store, settings, STORE_FOR_DISK, err, ret);
 	if (r < 0)
 		return r;
 	serve_renumber(serve, ret);
@@ -164,7 +164,7 @@ static int finish(struct standalone *self, int code)
 	if (code < 0 || r < 0)
 		return code < 0 ? code : r;
 	if (releases)
-		final_release(&serve->upload, &serve->options->settings, &obstacle, &backlog);
+		final_release(&serve->upload, &obstacle, &backlog);
 	if (!store_is_memory(serve->store))
 		lock_owner_closed(serve->store, &backlog, serve->dropped_names);
 	return backlog.unreleased ? EXIT_CODE_FAILED : code;
@@ -191,7 +191,7 @@ int standalone_run(struct serve *serve)
 		final_upload_disarm(&serve->upload, true);
 	}
 	const int code = finish(&self, serve_loop(serve, run_role, &self));
-	const int closed = store_close(&self.store, code < 0 ? NULL : &err);
+	const int closed = store_end(&self.store, 0, code < 0 ? NULL : &err);
 	r = code < 0 ? code : closed;
 	if (r < 0) {
 		log_error("'%s' was not closed cleanly: %s", serve->store, store_why(&err, r));

@@ -26,6 +26,7 @@
 #include "engine/part/format.h"
 #include "process/inherited.h"
 #include "process/log.h"
+#include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/config/settings_copy.h"
 #include "store/config/superblock_file.h"
@@ -76,29 +77,13 @@ static int open_disk(const char *path, enum disk_path how, struct reterr *err, s
 	return disk_posix_open(path, how, err, ret);
 }
 
-int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struct store *ret)
+int store_begin_memory(uint64_t size, const struct settings *settings, struct reterr *err,
+		       struct store *ret)
 {
-	struct disk *disk;
-	enum disk_path disk_path;
-	int r;
-
-	if (store_is_memory(path)) {
-		r = disk_memory_new(memory_size, &disk);
-		if (r >= 0)
-			r = engine_format(disk, &(struct engine_format_options){0}, err);
-		else
-			(void)reterr_set(err, r, "cannot allocate the in-memory store: %s",
-					 strerror(-r));
-	} else {
-		r = chosen_disk_path(err, &disk_path);
-		if (r < 0)
-			return r;
-		r = open_disk(path, disk_path, err, &disk);
-	}
-	if (r < 0)
-		return r;
-	*ret = (struct store){.disk = disk};
-	return 0;
+	*ret = (struct store){.path = "mem:", .settings = settings};
+	const int r = disk_memory_new(size, &ret->disk);
+	return r < 0 ? reterr_set(err, r, "cannot allocate the in-memory store: %s", strerror(-r))
+		     : engine_format(ret->disk, &(struct engine_format_options){0}, err);
 }
 
 /* Why a store cannot be opened, with what to do about it. */
@@ -208,6 +193,18 @@ int store_resolve_settings(const char *path, struct settings *given, struct rete
 	return settings_resolve(store_is_memory(path) ? NULL : path, has_uploaded, given, err);
 }
 
+int store_load_settings(struct store *store, struct reterr *err)
+{
+	if (store->settings)
+		return 0;
+	if (!store->loaded && !(store->loaded = calloc(1, sizeof(*store->loaded))))
+		return reterr_set(err, -ENOMEM, "out of memory");
+	const int r = store_resolve_settings(store->path, store->loaded, err);
+	if (r == 0)
+		store->settings = store->loaded;
+	return r;
+}
+
 bool store_exists(const char *path)
 {
 	CLEANUP(fd_close) int directory = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -224,8 +221,12 @@ bool store_exists(const char *path)
 int store_lock(struct store *store, bool exclusive, struct reterr *err)
 {
 	struct reterr cause = {0};
-	int r = store->disk->ops->lock(store->disk, exclusive, &cause);
-	return r < 0 ? explain(r, &cause, err) : 0;
+
+	int r = superblock_exists(store->disk,
+				  &cause); /* keeps a lock file out of other directories */
+	if (r == 0)
+		r = store->disk->ops->lock(store->disk, exclusive, &cause);
+	return r < 0 ? explain(r, &cause, err) : store_describe(store, &store->opened, err);
 }
 
 /* Warns if RLIMIT_FSIZE is below the size of a part file, in which case no part can be created. */
@@ -256,20 +257,12 @@ static int refuse_unfinished(struct disk *disk, struct reterr *err)
 		"its creation has not finished: repeat `protofs init` or `protofs cluster create`");
 }
 
-/* Sets `opened`. The first look keeps a lock file out of a directory that is no store. */
-static int lock_and_describe(struct store *store, const struct engine_options *options,
-			     struct reterr *err)
+static int lock_for_engine(struct store *store, const struct engine_options *options,
+			   struct reterr *err)
 {
-	struct reterr cause = {0};
-
-	int r = refuse_unfinished(store->disk, &cause);
+	int r = refuse_unfinished(store->disk, err);
 	if (r == 0)
-		r = superblock_exists(store->disk, &cause);
-	if (r < 0)
-		return explain(r, &cause, err);
-	r = store_lock(store, !options->read_only, err);
-	if (r == 0)
-		r = store_describe(store, &store->opened, err);
+		r = store_lock(store, !options->read_only, err);
 	if (r == 0 && store->opened.in_repair && !options->read_only && !store->ends_repair)
 		return reterr_set(
 			err, -EROFS,
@@ -300,20 +293,19 @@ static int open_engine(struct store *store, const struct engine_options *options
 
 int store_open(struct store *store, const struct engine_options *options, struct reterr *err)
 {
-	const int r = lock_and_describe(store, options, err);
+	const int r = lock_for_engine(store, options, err);
 
 	return r < 0 ? r : open_engine(store, options, err);
 }
 
 /* The store is locked, because the block cache is inside it. */
-static int add_cloud(struct store *store, const char *path, const struct settings *settings,
-		     enum store_cloud_use use, const struct engine_options *options,
-		     struct reterr *err)
+static int add_cloud(struct store *store, enum store_cloud_use use,
+		     const struct engine_options *options, struct reterr *err)
 {
 	const struct store_cloud_options cloud = {
-		.settings = settings,
+		.settings = store->settings,
 		.properties = store->properties,
-		.store = store_is_memory(path) ? NULL : path,
+		.store = store_is_memory(store->path) ? NULL : store->path,
 		.block_size = store->opened.block_size,
 		.node = store->opened.node,
 		.in_cloud = store->opened.in_cloud,
@@ -355,14 +347,14 @@ static enum witness_journal journal_state(const struct store *store)
 	return store->in_fsck ? WITNESS_JOURNAL_LOST_IN_FSCK : WITNESS_JOURNAL_LOST;
 }
 
-static int restore_losses(struct store *store, const char *path, struct reterr *err)
+static int restore_losses(struct store *store, struct reterr *err)
 {
 	const int r = cloud_witness_restore(store->engine, store->cloud, journal_state(store), err);
 	struct reterr why;
 
 	store->found_current = r > 0;
 	if (r == 0 && store->opened.role == STORE_OWNER && !store->in_fsck &&
-	    engine_check_writable(store->engine, NULL) == 0 && checked_clear(path, &why) < 0)
+	    engine_check_writable(store->engine, NULL) == 0 && checked_clear(store->path, &why) < 0)
 		engine_fence(store->engine, &why);
 	return r < 0 ? r : 0;
 }
@@ -375,7 +367,7 @@ static int open_without_cloud(struct store *store, const char *path,
 
 	int r = open_with_properties(store, options, err);
 	if (r == 0)
-		r = restore_losses(store, path, err);
+		r = restore_losses(store, err);
 	if (r < 0)
 		return r;
 	engine_stats(store->engine, &stats);
@@ -392,15 +384,18 @@ static int open_without_cloud(struct store *store, const char *path,
 	return 0;
 }
 
-int store_open_with_cloud(struct store *store, const char *path, const struct settings *settings,
-			  enum store_cloud_use use, const struct engine_options *options,
-			  struct reterr *err)
+int store_open_with_cloud(struct store *store, enum store_cloud_use use,
+			  const struct engine_options *options, struct reterr *err)
 {
+	const char *path = store->path;
 	struct engine_options with = *options;
 
-	int r = lock_and_describe(store, options, err);
-	if (r < 0)
+	int r = lock_for_engine(store, options, err);
+	if (r == 0)
+		r = store_load_settings(store, err);
+	if (r != 0)
 		return r;
+	const struct settings *settings = store->settings;
 	if (!options->read_only && !store_is_memory(path))
 		(void)store_files_check(store->disk, path, store->opened.role, STORE_FILES_MOUNT);
 	if (properties_new(store_is_memory(path) ? NULL : path, store->opened.role == STORE_MEMBER,
@@ -410,7 +405,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	with.witnesses = options->member == ENGINE_ALONE || !settings->cloud;
 	if (!settings->cloud)
 		return open_without_cloud(store, path, &with, err);
-	r = add_cloud(store, path, settings, use, options, err);
+	r = add_cloud(store, use, options, err);
 	if (r == 0 && use != STORE_CLOUD_READ)
 		r = store_cloud_connect(store->cloud, err);
 	if (r < 0)
@@ -422,9 +417,85 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	if (r == 0)
 		store_cloud_set_engine(store->cloud, store->engine);
 	if (r == 0 && with.witnesses)
-		r = restore_losses(store, path, err);
+		r = restore_losses(store, err);
 	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
 		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
+	return r;
+}
+
+int store_plan(enum store_purpose purpose, enum store_role role, struct engine_options *ret_options,
+	       enum store_cloud_use *ret_use, struct reterr *err)
+{
+	static const struct {
+		enum store_cloud_use use;
+		bool changes; /* the filesystem, on behalf of a user */
+	} purposes[] = {
+		[STORE_FOR_READ] = {STORE_CLOUD_READ, false},
+		[STORE_FOR_WRITE] = {STORE_CLOUD_READ, true},
+		[STORE_FOR_UPLOAD] = {STORE_CLOUD_UPLOAD, true},
+		[STORE_FOR_FETCH] = {STORE_CLOUD_LOOK, false},
+		[STORE_FOR_CREATE] = {STORE_CLOUD_CLAIM, false},
+		[STORE_FOR_RESTORE] = {STORE_CLOUD_RESTORE, true},
+	};
+	static const char *const obstacles[] = {
+		[STORE_RELEASED] =
+			"it has released its bucket, and is read-only: add --claim, or mount it with --claim",
+		[STORE_CLONE] =
+			"it is a clone and read-only. If its bucket is released, add --claim; otherwise use the owner, or mount it with --take-over",
+		[STORE_MEMBER] = "it is a member of a cluster: mount it, and name the mountpoint",
+	};
+	const bool changes = purposes[purpose].changes;
+
+	*ret_use = purposes[purpose].use;
+	*ret_options = (struct engine_options){
+		.read_only = purpose == STORE_FOR_READ,
+		.strict_root = true, /* a dangling root would be lost when the command exits */
+		.member = purpose == STORE_FOR_FETCH && store_role_follows(role) ? ENGINE_FOLLOWER
+										 : ENGINE_ALONE,
+		.report = changes && *ret_use >= STORE_CLOUD_UPLOAD ? log_event : NULL,
+	};
+	return changes && obstacles[role] ? reterr_set(err, -EROFS, "%s", obstacles[role]) : 0;
+}
+
+static int open_for(struct store *store, enum store_purpose purpose, struct reterr *err)
+{
+	struct engine_options options;
+	enum store_cloud_use use;
+
+	/* A refusal comes before the lock, whose file records how the last daemon has ended. */
+	int r = store_describe(store, &store->opened, err);
+	if (r == 0)
+		r = store_plan(purpose, store->opened.role, &options, &use, err);
+	if (r != 0 || purpose == STORE_FOR_LOOK)
+		return r;
+	if (purpose == STORE_FOR_FILL)
+		return store_open(store, &options, err);
+	r = store_lock(store, !options.read_only, err);
+	if (r != 0 || purpose == STORE_FOR_LOCK)
+		return r;
+	r = store_load_settings(store, err);
+	if (r == 0 && purpose == STORE_FOR_WRITE &&
+	    effective_durability(store->settings, &store->settings->saved.values, false) ==
+		    DURABILITY_CLOUD)
+		purpose = STORE_FOR_UPLOAD;
+	if (r == 0)
+		r = store_plan(purpose, store->opened.role, &options, &use, err);
+	return r != 0 ? r : store_open_with_cloud(store, use, &options, err);
+}
+
+int store_begin(const char *path, const struct settings *settings, enum store_purpose purpose,
+		struct reterr *err, struct store *ret)
+{
+	enum disk_path how;
+
+	*ret = (struct store){.path = path, .settings = settings};
+	int r = chosen_disk_path(err, &how);
+	if (r == 0)
+		r = open_disk(path, how, err, &ret->disk);
+	if (r == 0 && purpose != STORE_FOR_DISK)
+		r = open_for(ret, purpose, err);
+	if (r < 0)
+		store_abandon(ret);
 	return r;
 }
 
@@ -447,12 +518,11 @@ int store_shut(struct store *store, struct reterr *err)
 	return r;
 }
 
-int store_close(struct store *store, struct reterr *err)
+int store_end(struct store *store, int r, struct reterr *err)
 {
-	int r = store_shut(store, err);
-	/* The disk goes last: it holds the lock, which also protects the cache. */
-	disk_free(store->disk);
-	*store = (struct store){0};
+	if (r >= 0)
+		r = store_shut(store, err);
+	store_abandon(store);
 	return r;
 }
 
@@ -463,6 +533,9 @@ void store_abandon(struct store *store)
 		engine_abandon(store->engine);
 	store_cloud_free(store->cloud);
 	properties_free(store->properties);
-	disk_free(store->disk);
+	disk_free(store->disk); /* last: it holds the lock, which also protects the cache */
+	if (store->loaded)
+		settings_done(store->loaded);
+	free(store->loaded);
 	*store = (struct store){0};
 }

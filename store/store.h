@@ -47,9 +47,12 @@ struct store_description {
 };
 
 struct store {
+	const char *path;                /* borrowed */
+	const struct settings *settings; /* resolved; NULL until store_load_settings() */
+	struct settings *loaded;         /* the same, unless they are the caller's */
 	struct disk *disk;
-	struct store_description opened; /* what store_open found; a take-over ends that role */
-	struct engine *engine;           /* NULL until store_open */
+	struct store_description opened; /* as last read; a transition ends that role */
+	struct engine *engine;           /* NULL until it is opened */
 	struct store_cloud *cloud;       /* NULL: none is configured, or it was not opened */
 	struct properties *properties;   /* NULL until store_open_with_cloud */
 	bool found_current; /* the open has compared it with the bucket, so it keeps the mark of checked.h */
@@ -68,14 +71,44 @@ bool store_is_memory(const char *path);
 /* Whether the directory PATH has a superblock, which is not read. */
 bool store_exists(const char *path);
 
-/*
- * Opens the disk at PATH without reading it. PROTOFS_DISK_PATH selects the I/O method: io_uring,
- * threads or buffered. A "mem:" store of at most MEMORY_SIZE bytes is also formatted.
- */
-MUST_CHECK int store_disk(const char *path, uint64_t memory_size, struct reterr *err,
-			  struct store *ret);
+enum store_cloud_use {
+	STORE_CLOUD_READ,    /* connected by the first read that needs it */
+	STORE_CLOUD_LOOK,    /* connected at once, so that invalid settings fail the open */
+	STORE_CLOUD_UPLOAD,  /* and the uploader runs, unless the store is read-only */
+	STORE_CLOUD_CLAIM,   /* and it uploads a manifest even if the store is empty */
+	STORE_CLOUD_RESTORE, /* and its manifests say that the filesystem is not complete yet */
+};
 
-/* Reads no data, and needs only store_disk(). Hold the lock if the result decides anything. Errors as store_open(). */
+enum store_purpose {
+	STORE_FOR_DISK, /* reads nothing: it may be empty or damaged, or change its role first */
+	STORE_FOR_LOOK, /* sets `opened`, as do all below */
+	STORE_FOR_LOCK, /* and locks it exclusively; those below also open the engine */
+	STORE_FOR_FILL, /* a new store, without its bucket */
+	STORE_FOR_READ,
+	STORE_FOR_WRITE, /* uploads only with durability=cloud */
+	STORE_FOR_UPLOAD,
+	STORE_FOR_FETCH,  /* makes the bucket's data local, in any role */
+	STORE_FOR_CREATE, /* a new store uploads its first manifest */
+	STORE_FOR_RESTORE,
+};
+
+/* Sets how the engine and the cloud are opened. -EROFS, with the remedy, ROLE does not allow PURPOSE. */
+MUST_CHECK int store_plan(enum store_purpose purpose, enum store_role role,
+			  struct engine_options *ret_options, enum store_cloud_use *ret_use,
+			  struct reterr *err);
+
+/*
+ * The one way to open a store. PATH and the resolved SETTINGS are borrowed until the close; NULL stands
+ * for the saved ones. PROTOFS_DISK_PATH selects the I/O method: io_uring, threads or buffered. RET is
+ * zeroed on failure. Errors as engine_open(), with advice added.
+ */
+MUST_CHECK int store_begin(const char *path, const struct settings *settings,
+			   enum store_purpose purpose, struct reterr *err, struct store *ret);
+/* As STORE_FOR_DISK, for a new "mem:" store of at most SIZE bytes. */
+MUST_CHECK int store_begin_memory(uint64_t size, const struct settings *settings,
+				  struct reterr *err, struct store *ret);
+
+/* Reads no data. Hold the lock if the result decides anything. Errors as store_open(). */
 MUST_CHECK int store_describe(const struct store *store, struct store_description *ret,
 			      struct reterr *err);
 /* The same for the store at PATH, which need not be open. "mem:" is a LOCAL store without a geometry. */
@@ -84,33 +117,29 @@ MUST_CHECK int store_describe_at(const char *path, struct store_description *ret
 /* settings_resolve() for the store at PATH. */
 MUST_CHECK int store_resolve_settings(const char *path, struct settings *given, struct reterr *err);
 
-/* Locks the store before its engine is opened. -EBUSY another process holds the lock. */
+/* ---- The steps of store_begin(), for a daemon and fsck, which reopen the engine under one lock ---- */
+
+/* Locks the store, and sets `opened`. -EBUSY another process holds the lock. */
 MUST_CHECK int store_lock(struct store *store, bool exclusive, struct reterr *err);
 
-/* Opens the engine, after store_disk(). Errors as engine_open(), with advice added. */
+/* Does nothing if it has its settings. */
+MUST_CHECK int store_load_settings(struct store *store, struct reterr *err);
+/* Locks it, and opens the engine. */
 MUST_CHECK int store_open(struct store *store, const struct engine_options *options,
 			  struct reterr *err);
 
-/* The same with the cloud that SETTINGS name, if any. SETTINGS is borrowed until the close. */
-enum store_cloud_use {
-	STORE_CLOUD_READ,    /* connected by the first read that needs it */
-	STORE_CLOUD_LOOK,    /* connected at once, so that invalid settings fail the open */
-	STORE_CLOUD_UPLOAD,  /* and the uploader runs, unless the store is read-only */
-	STORE_CLOUD_CLAIM,   /* and it uploads a manifest even if the store is empty */
-	STORE_CLOUD_RESTORE, /* and its manifests say that the filesystem is not complete yet */
-};
-MUST_CHECK int store_open_with_cloud(struct store *store, const char *path,
-				     const struct settings *settings, enum store_cloud_use use,
+/* The same with the cloud that its settings name, if any. */
+MUST_CHECK int store_open_with_cloud(struct store *store, enum store_cloud_use use,
 				     const struct engine_options *options, struct reterr *err);
 
 /* Describes a store without a configured cloud whose SEGMENTS have BYTES only there. */
 void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret);
 
-/* Accepts a zeroed store. Does not wait for uploads. Returns the error of engine_close(). */
-int store_close(struct store *store, struct reterr *err);
-/* The same, but keeps the disk and its lock, so that the store can be reopened. */
+/* Closes STORE, or abandons it if R is an error; returns the first error. Accepts a zeroed one. Does not wait for uploads. */
+int store_end(struct store *store, int r, struct reterr *err);
+/* Closes it, but keeps the disk and its lock, so that the store can be reopened. */
 MUST_CHECK int store_shut(struct store *store, struct reterr *err);
-/* The first half of store_close(), which must follow: closes the engine but keeps the lock. */
+/* The first half of store_end(), which must follow: closes the engine but keeps the lock. */
 MUST_CHECK int store_finish(struct store *store, struct reterr *err);
 void store_abandon(struct store *store);
 

@@ -186,7 +186,7 @@ static int open_view(struct restore_from *from, struct engine **ret, struct rete
 	view->reader.ops = &ops;
 	view->from = from;
 	mutex_init(&view->lock, "admin.restore_view");
-	int r = store_disk("mem:", VIEW_SIZE_MAX, err, &view->store);
+	int r = store_begin_memory(VIEW_SIZE_MAX, NULL, err, &view->store);
 	if (r == 0)
 		r = store_open(&view->store, &(struct engine_options){.reader = &view->reader},
 			       err);

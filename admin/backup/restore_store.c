@@ -6,7 +6,6 @@
 #include "cloud/upload/hurry.h"
 #include "engine/engine.h"
 #include "process/log.h"
-#include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/attach/create.h"
 #include "store/remote/cloud.h"
@@ -41,19 +40,12 @@ static int copy_properties(const char *path, struct engine *e, struct engine *so
 	return r;
 }
 
-static int open_local(const char *path, struct store *store, struct reterr *err)
-{
-	const int r = store_disk(path, 0, err, store);
-
-	return r < 0 ? r : store_open(store, &(struct engine_options){.strict_root = true}, err);
-}
-
 static int fill_local(struct restore_from *from, const char *path, struct restore_result *ret,
 		      struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = open_local(path, &store, err);
+	int r = store_begin(path, NULL, STORE_FOR_FILL, err, &store);
 	if (r == 0)
 		r = restore_run(from, store.engine, NULL, ret, err);
 	if (r == 0)
@@ -61,7 +53,7 @@ static int fill_local(struct restore_from *from, const char *path, struct restor
 	if (r == -ENOSPC)
 		log_warning(
 			"if the data does not fit on this disk, --cloud URL restores it into a bucket");
-	return r < 0 ? r : store_close(&store, err);
+	return store_end(&store, r, err);
 }
 
 /* ---- Into a bucket --------------------------------------------------------------------------- */
@@ -90,22 +82,10 @@ static int copy_properties_early(void *arg, const char *path, struct reterr *err
 
 	int r = restore_from_view(restoration->from, &view, err);
 	if (r == 0)
-		r = open_local(path, &store, err);
+		r = store_begin(path, NULL, STORE_FOR_FILL, err, &store);
 	if (r == 0)
 		r = copy_properties(path, store.engine, view, err);
-	return r < 0 ? r : store_close(&store, err);
-}
-
-static int claim(const char *path, const struct settings *settings, struct store *store,
-		 struct reterr *err)
-{
-	const int r = acquire_for_restore(store, path, settings, err);
-
-	if (r < 0) /* another store may have won the bucket, so the advice has a condition */
-		log_warning(
-			"if `protofs owner` shows an unfinished restore in '%s', run `protofs destroy` on that URL before you repeat it",
-			settings->cloud);
-	return r;
+	return store_end(&store, r, err);
 }
 
 /* The manifest that records a clean stop commits the restore. */
@@ -128,14 +108,20 @@ static int fill_uploading(struct restore_from *from, const char *path,
 	int r = settings_load(path, &saved, err);
 	saved.user = settings->user;
 	if (r == 0)
-		r = claim(path, &saved, &store, err);
-	if (r != 0)
+		r = store_begin(path, &saved, STORE_FOR_RESTORE, err, &store);
+	if (r == 0)
+		r = store_cloud_claim(store.cloud, NULL, err);
+	if (r != 0) { /* another store may have won the bucket, so the advice has a condition */
+		log_warning(
+			"if `protofs owner` shows an unfinished restore in '%s', run `protofs destroy` on that URL before you repeat it",
+			settings->cloud);
 		return r;
+	}
 	r = restore_run(from, store.engine, store.cloud, ret, err);
 	if (r == 0)
 		r = commit(&store, err);
 	if (r == 0)
-		return store_close(&store, err);
+		return store_end(&store, 0, err);
 	log_warning(
 		"the restore into '%s' is unfinished: run `protofs destroy` on that URL before you repeat it",
 		settings->cloud);

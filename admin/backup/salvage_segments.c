@@ -134,10 +134,9 @@ int salvage_open(struct store_cloud *cloud, const struct restore_point *point, s
 {
 	const struct engine_options options = {.reader = store_cloud_reader(cloud)};
 
-	int r = store_disk("mem:", STORE_MEMORY_SIZE_DEFAULT, err, ret);
-	if (r < 0)
-		return r;
-	r = store_open(ret, &options, err);
+	int r = store_begin_memory(STORE_MEMORY_SIZE_DEFAULT, NULL, err, ret);
+	if (r == 0)
+		r = store_open(ret, &options, err);
 	if (r == 0)
 		r = catch_up_inherit(ret->engine, point, err);
 	if (r < 0)

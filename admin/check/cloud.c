@@ -169,10 +169,10 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 	return 0;
 }
 
-static int load_settings(const char *store, struct settings *ret, struct reterr *err)
+static int load_settings(struct store *store, struct reterr *err)
 {
-	int r = settings_load(store, ret, err);
-	return r == 0 && !ret->cloud
+	const int r = store_load_settings(store, err);
+	return r == 0 && !store->settings->cloud
 		       ? reterr_set(err, -EINVAL, "it has no bucket to check: none is set in %s",
 				    SETTINGS_FILE)
 		       : r;
@@ -229,7 +229,7 @@ static int resume_refill(const struct cloud_fsck *fsck, struct opened *in, struc
 {
 	struct cloud_position position;
 
-	const int r = store_attach_position(in->store, fsck->store, &position, err);
+	const int r = store_attach_position(in->store, &position, err);
 	return r < 0 || position.n > 0 ? r : upload(fsck, in, err);
 }
 
@@ -249,7 +249,7 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	else if (r <= 0)
 		return r < 0 ? r : record_lost(fsck, in, err);
 	struct lineage lineage;
-	r = acquire_clear_corrupt_end(in->store, fsck->store, in->remote,
+	r = acquire_clear_corrupt_end(in->store, in->remote,
 				      fsck->attach ? ACQUIRE_EMPTY : ACQUIRE_DAMAGED, &why);
 	if (r == 0)
 		r = lineage_load_intact(fsck->store, &lineage, &why);
@@ -278,20 +278,20 @@ static int check_identity(const struct cloud_fsck *fsck, const struct opened *in
 			  struct reterr *err)
 {
 	const bool changes = (fsck->repair || fsck->gives_up) && !fsck->attach;
-	int r = store_attach_identify(in->store, fsck->store, in->remote,
-				      changes ? REFUSE_UNIDENTIFIED : 0, err);
+	int r = store_attach_identify(in->store, in->remote, changes ? REFUSE_UNIDENTIFIED : 0,
+				      err);
 	if (r == 0 && in->stats.clone && (!fsck->gone || fsck->gives_up))
-		r = store_attach_check_history(in->store, fsck->store, in->remote, err);
+		r = store_attach_check_history(in->store, in->remote, err);
 	return r;
 }
 
-static int check_store(struct cloud_fsck *fsck, struct store *store,
-		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
+static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
+		       struct reterr *err)
 {
 	struct opened in = {.store = store};
 	struct reterr why = {0};
 
-	fsck->format = &settings->format;
+	fsck->format = &store->settings->format;
 	engine_stats(store->engine, &in.stats);
 	store_segments_init(&in.source, store->engine);
 	int r = store_cloud_remote(store->cloud, err, &in.remote);
@@ -299,8 +299,7 @@ static int check_store(struct cloud_fsck *fsck, struct store *store,
 		r = check_identity(fsck, &in, err);
 	if (r == 0)
 		r = repair_chain(fsck, &in, err);
-	fsck->outdated = r == 0 && !fsck->gone &&
-			 store_attach_is_outdated(store, fsck->store, in.remote, &why);
+	fsck->outdated = r == 0 && !fsck->gone && store_attach_is_outdated(store, in.remote, &why);
 	if (fsck->outdated)
 		log_warning("'%s' will be mounted read-only: %s", fsck->store, why.text);
 	return r < 0 ? r
@@ -312,59 +311,44 @@ int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 {
 	const struct engine_options options = {.read_only = !fsck->repair,
 					       .report = fsck->repair ? log_event : NULL};
-	struct settings settings = {0};
 
-	int r = load_settings(fsck->store, &settings, err);
-	if (r == 0) {
-		r = store_open_with_cloud(store, fsck->store, &settings, STORE_CLOUD_LOOK, &options,
-					  err);
-		if (r == 0)
-			r = check_store(fsck, store, &settings, ret_left, err);
-		int closed = store_shut(store, r == 0 ? err : NULL);
-		r = r < 0 ? r : closed;
-	}
-	settings_done(&settings);
-	return r;
+	int r = load_settings(store, err);
+	if (r == 0)
+		r = store_open_with_cloud(store, STORE_CLOUD_LOOK, &options, err);
+	if (r == 0)
+		r = check_store(fsck, store, ret_left, err);
+	const int closed = store_shut(store, r == 0 ? err : NULL);
+	return r < 0 ? r : closed;
 }
 
 /* ---- Through a mount ------------------------------------------------------------------------ */
 
-static int check_target(struct cloud_fsck *fsck, struct target *target,
-			const struct settings *settings, uint64_t *ret_left, struct reterr *err)
+int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *ret_left,
+		      struct reterr *err)
 {
-	struct store_description description;
+	CLEANUP(store_abandon) struct store store = {0};
 	struct target_source source;
 	struct block_store *remote;
 
-	int r = store_describe_at(fsck->store, &description, err);
+	int r = store_begin(fsck->store, NULL, STORE_FOR_LOOK, err, &store);
+	if (r == 0)
+		r = load_settings(&store, err);
 	if (r == 0)
 		r = target_source_init(&source, target, err);
 	if (r < 0)
 		return r;
-	enum store_cloud_open_mode how = description.in_cloud ? STORE_CLOUD_AWAIT
-							      : STORE_CLOUD_EXISTING;
-	fsck->in_cloud = description.in_cloud;
-	fsck->clone = store_role_follows(description.role);
+	enum store_cloud_open_mode how = store.opened.in_cloud ? STORE_CLOUD_AWAIT
+							       : STORE_CLOUD_EXISTING;
+	fsck->in_cloud = store.opened.in_cloud;
+	fsck->clone = store_role_follows(store.opened.role);
 	fsck->target = target;
-	fsck->format = &settings->format;
-	r = store_cloud_open_remote(settings, how, err, &remote);
+	fsck->format = &store.settings->format;
+	r = store_cloud_open_remote(store.settings, how, err, &remote);
 	if (r == 0) {
-		r = check(fsck, &source.source, remote, description.block_size, NULL, ret_left,
+		r = check(fsck, &source.source, remote, store.opened.block_size, NULL, ret_left,
 			  err);
 		block_store_free(remote);
 	}
 	target_source_done(&source);
-	return r;
-}
-
-int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *ret_left,
-		      struct reterr *err)
-{
-	struct settings settings = {0};
-	int r = load_settings(fsck->store, &settings, err);
-
-	if (r == 0)
-		r = check_target(fsck, target, &settings, ret_left, err);
-	settings_done(&settings);
 	return r;
 }

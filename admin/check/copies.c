@@ -4,28 +4,27 @@
 #include <errno.h>
 
 #include "admin/check/backup.h"
-#include "store/adapters/journal.h"
+#include "store/attach/attach.h"
 #include "store/follow/catch_up.h"
-#include "store/follow/position.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr *err)
+static int add_cloud(struct store *local, struct fsck_copies *copies, struct reterr *err)
 {
 	const struct store_description *store = &copies->description;
 
-	int r = store_resolve_settings(path, &copies->settings, err);
+	int r = store_load_settings(local, err);
 	if (r < 0)
 		return r;
-	if (!copies->settings.cloud) {
+	if (!local->settings->cloud) {
 		/* A removed setting opts out of the cloud. A lost file makes it unreachable. */
-		if (store->in_cloud && !settings_exist(path))
+		if (store->in_cloud && !settings_exist(local->path))
 			copies->readers[copies->count++] = NULL;
 		return 0;
 	}
 	const struct store_cloud_options options = {
-		.settings = &copies->settings,
-		.store = path,
+		.settings = local->settings,
+		.store = local->path,
 		.block_size = store->block_size,
 		.node = store->node,
 		.in_cloud = true,
@@ -37,8 +36,8 @@ static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr
 	return r;
 }
 
-int fsck_copies_open(const struct store *store, const char *path, bool repair, const char *backup,
-		     struct fsck_copies *ret, struct reterr *err)
+int fsck_copies_open(struct store *store, bool repair, const char *backup, struct fsck_copies *ret,
+		     struct reterr *err)
 {
 	struct reterr why = {0};
 
@@ -53,7 +52,7 @@ int fsck_copies_open(const struct store *store, const char *path, bool repair, c
 		r = fsck_journal_load(store->disk, &ret->description, &ret->journal, err);
 	/* A store of version 0.5.0 that has lost its journal does not know that it has uploaded. */
 	if (r == 0 && repair)
-		r = add_cloud(path, ret, err);
+		r = add_cloud(store, ret, err);
 	ret->verified = ret->count;
 	if (ret->backup && fsck_backup_raw(ret->backup))
 		ret->readers[ret->count++] = fsck_backup_raw(ret->backup);
@@ -65,7 +64,6 @@ void fsck_copies_done(struct fsck_copies *copies)
 	fsck_backup_close(copies->backup);
 	store_cloud_stop(copies->cloud);
 	store_cloud_free(copies->cloud);
-	settings_done(&copies->settings);
 	fsck_journal_done(&copies->journal);
 	*copies = (struct fsck_copies){0};
 }
@@ -77,26 +75,7 @@ uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segmen
 	return there > saved ? there : saved;
 }
 
-/* Whether POINT is the last state that the store has written or, as a clone, shown. */
-static bool is_own_state(const struct store_description *store, struct disk *disk, const char *path,
-			 const struct restore_point *point)
-{
-	struct attach_store owner = {.uuid = store->uuid, .block_size = store->block_size};
-	struct cloud_position shown;
-
-	const uint64_t written = store_journal_position(disk, &owner, NULL) == 0 ? owner.position.n
-										 : 0;
-	if (point->manifest < written)
-		return false;
-	if (position_load(path, &shown, NULL) == 0 &&
-	    hash_equal(&shown.hash, &point->position.hash))
-		return true;
-	/* The journal may lack the confirmation of the last manifest. */
-	return uuid_equal(&point->owner, &store->uuid) &&
-	       (written == 0 || point->manifest <= written + 1);
-}
-
-static int find_own_point(struct fsck_copies *copies, struct disk *disk, const char *path,
+static int find_own_point(struct fsck_copies *copies, const struct store *store,
 			  struct restore_point *ret, struct reterr *err)
 {
 	struct block_store *remote;
@@ -106,17 +85,17 @@ static int find_own_point(struct fsck_copies *copies, struct disk *disk, const c
 	int r = store_cloud_remote(copies->cloud, err, &remote);
 	if (r == 0)
 		r = restore_point_find_holes(remote, RESTORE_BOUNDED, err, ret);
-	if (r == 0 && !is_own_state(&copies->description, disk, path, ret))
+	if (r == 0 && !store_attach_is_own_state(store, ret))
 		r = reterr_set(err, -ESTALE,
 			       "the bucket has changed since this store last used it");
 	return r;
 }
 
-int fsck_copies_list_bucket(struct fsck_copies *copies, struct disk *disk, const char *path,
+int fsck_copies_list_bucket(struct fsck_copies *copies, const struct store *store,
 			    struct engine_inherited **ret, size_t *ret_count, struct reterr *err)
 {
 	CLEANUP(restore_point_done) struct restore_point point = {0};
 
-	const int r = find_own_point(copies, disk, path, &point, err);
+	const int r = find_own_point(copies, store, &point, err);
 	return r < 0 ? r : catch_up_describe(&point, ret, ret_count, err);
 }

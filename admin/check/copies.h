@@ -29,7 +29,7 @@ struct fsck_copies {
 	struct fsck_journal journal;
 	struct fsck_backup *backup;
 	struct store_cloud *cloud;
-	struct settings settings; /* of CLOUD */
+	/* of CLOUD */
 };
 
 /*
@@ -37,8 +37,8 @@ struct fsck_copies {
  * cloud gets a reader only with REPAIR. BACKUP may be NULL. RET must not move, and needs
  * fsck_copies_done() even after an error. -EINVAL invalid backup or cloud settings.
  */
-MUST_CHECK int fsck_copies_open(const struct store *store, const char *path, bool repair,
-				const char *backup, struct fsck_copies *ret, struct reterr *err);
+MUST_CHECK int fsck_copies_open(struct store *store, bool repair, const char *backup,
+				struct fsck_copies *ret, struct reterr *err);
 void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 
 /* The length that SEGMENT once had; 0 if unknown. */
@@ -48,8 +48,8 @@ uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segmen
  * Lists the segments that the store on DISK, in directory PATH, has in its bucket. The caller frees
  * RET. -ESTALE the bucket holds another state; the errors of restore_point_find_holes().
  */
-MUST_CHECK int fsck_copies_list_bucket(struct fsck_copies *copies, struct disk *disk,
-				       const char *path, struct engine_inherited **ret,
-				       size_t *ret_count, struct reterr *err);
+MUST_CHECK int fsck_copies_list_bucket(struct fsck_copies *copies, const struct store *store,
+				       struct engine_inherited **ret, size_t *ret_count,
+				       struct reterr *err);
 
 #endif

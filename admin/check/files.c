@@ -8,7 +8,6 @@
 #include "engine/damage.h"
 #include "fs/collect/name_damage.h"
 #include "process/log.h"
-#include "store/config/settings.h"
 #include "tree/check/check.h"
 #include "tree/loss.h"
 #include "tree/owners.h"
@@ -23,7 +22,6 @@ struct open_tree {
 	struct store *store;
 	const char *path;
 	bool use_cloud;
-	struct settings settings;
 	struct tree *tree;
 	struct reterr corruption; /* the last one that the tree has reported */
 	struct reterr notice;     /* its last other report */
@@ -42,12 +40,8 @@ MUST_CHECK static int open_engine(struct open_tree *open, enum access access, st
 					       .report = access == ACCESS_REPAIR ? log_event
 										 : NULL};
 
-	if (!open->use_cloud)
-		return store_open(open->store, &options, err);
-	int r = settings_load(open->path, &open->settings, err);
-	return r < 0 ? r
-		     : store_open_with_cloud(open->store, open->path, &open->settings,
-					     STORE_CLOUD_READ, &options, err);
+	return open->use_cloud ? store_open_with_cloud(open->store, STORE_CLOUD_READ, &options, err)
+			       : store_open(open->store, &options, err);
 }
 
 MUST_CHECK static int open_files(struct open_tree *open, enum access access, struct reterr *err)
@@ -71,9 +65,7 @@ MUST_CHECK static int open_tree(struct open_tree *open, enum access access, stru
 static int close_tree(struct open_tree *open, struct reterr *err)
 {
 	(void)tree_close(open->tree, NULL); /* no file was written to */
-	int r = store_shut(open->store, err);
-	settings_done(&open->settings);
-	return r;
+	return store_shut(open->store, err);
 }
 
 /* ---- The check ------------------------------------------------------------------------------ */

@@ -12,8 +12,7 @@ bool fsck_owner_claim(struct fsck_session *session, enum acquire_scope scope)
 
 	if (!session->copies.cloud)
 		return false;
-	const int r =
-		acquire_for_repair(&session->store, path, &session->copies.settings, scope, &err);
+	const int r = acquire_for_repair(&session->store, scope, &err);
 	if (r < 0)
 		log_warning("'%s' cannot claim its bucket for the repair: %s", path,
 			    store_why(&err, r));
@@ -25,7 +24,7 @@ bool fsck_owner_release(struct fsck_session *session)
 	const char *path = session->options->store;
 	struct reterr err = {0};
 
-	const int r = release_locked(&session->store, path, &session->copies.settings, &err);
+	const int r = release_locked(&session->store, &err);
 	if (r < 0)
 		log_error("'%s' cannot release its bucket after the repair: %s. Once that is "
 			  "fixed, repeat the repair, or run `protofs release '%s'`",
@@ -39,8 +38,8 @@ int fsck_owner_create_bucket(const struct fsck_session *session, struct reterr *
 
 	if (!session->copies.cloud)
 		return 0;
-	const int r = store_cloud_open_remote(&session->copies.settings, STORE_CLOUD_CREATE, err,
-					      &remote);
+	const int r =
+		store_cloud_open_remote(session->store.settings, STORE_CLOUD_CREATE, err, &remote);
 	if (r == 0)
 		block_store_free(remote);
 	return r;

@@ -103,12 +103,12 @@ int root_copies_read_bucket(struct root_copies *roots, const struct fsck_copies 
 		return settings_exist(path) || !copies->description.in_cloud
 			       ? 0
 			       : reterr_set(err, -EAGAIN, "its " SETTINGS_FILE " is missing");
-	int r = store_attach_position(store, path, &position, &why);
+	int r = store_attach_position(store, &position, &why);
 	if (r == 0 || is_damage(r))
 		r = store_cloud_remote(copies->cloud, &why, &remote);
 	if (r < 0)
 		return reterr_set(err, -EAGAIN, "%s", store_why(&why, r));
-	r = store_attach_identify(store, path, remote, REFUSE_EMPTY, &why);
+	r = store_attach_identify(store, remote, REFUSE_EMPTY, &why);
 	if (r == 0)
 		r = read_states(roots, remote, &copies->description.uuid, &position, &why);
 	if (r == -ENOMEDIUM && !refill)

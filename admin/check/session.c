@@ -23,7 +23,7 @@ void fsck_session_end(struct fsck_session *session)
 {
 	fsck_copies_done(&session->copies);
 	root_copies_done(&session->roots);
-	disk_free(session->store.disk);
+	store_abandon(&session->store);
 	segment_ranges_done(&session->lost_before);
 	segment_ranges_done(&session->damaged);
 	segment_ranges_done(&session->unverified);
@@ -91,7 +91,7 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 	CLEANUP(damage_file_done) struct damage_file damage = {0};
 
 	*session = (struct fsck_session){.options = options};
-	int r = store_disk(options->store, 0, err, &session->store);
+	int r = store_begin(options->store, NULL, STORE_FOR_DISK, err, &session->store);
 	if (r < 0)
 		return r;
 	r = lock(session->store.disk, options->mode == FSCK_REPAIR, err);
@@ -104,8 +104,8 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 	if (r == 0)
 		r = segment_ranges_add_all(&session->lost_before, &damage.lost);
 	if (r == 0)
-		r = fsck_copies_open(&session->store, options->store, options->mode != FSCK_CHECK,
-				     options->from, &session->copies, err);
+		r = fsck_copies_open(&session->store, options->mode != FSCK_CHECK, options->from,
+				     &session->copies, err);
 	if (r < 0)
 		fsck_session_end(session);
 	return r;
@@ -165,8 +165,8 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		*ret_count = 0;
 		return 0;
 	}
-	const int r = fsck_copies_list_bucket(&session->copies, session->store.disk, path, ret,
-					      ret_count, &why);
+	const int r =
+		fsck_copies_list_bucket(&session->copies, &session->store, ret, ret_count, &why);
 	if (r == 0)
 		return 0;
 	return reterr_set(

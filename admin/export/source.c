@@ -23,13 +23,10 @@ static bool has_damaged_segment(struct engine *e)
 static int open_store(const struct export_origin *origin, struct export_source *source,
 		      struct reterr *err)
 {
-	const struct engine_options options = {.read_only = true};
 	struct engine_stats stats;
 
-	int r = store_disk(origin->path, 0, err, &source->store);
-	if (r == 0)
-		r = store_open_with_cloud(&source->store, origin->path, origin->settings,
-					  STORE_CLOUD_READ, &options, err);
+	const int r =
+		store_begin(origin->path, origin->settings, STORE_FOR_READ, err, &source->store);
 	if (r < 0)
 		return r;
 	source->engine = source->store.engine;

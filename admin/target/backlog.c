@@ -7,7 +7,6 @@
 
 #include "admin/target/flush.h"
 #include "codec/text.h"
-#include "engine/engine.h"
 #include "process/child.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -47,19 +46,14 @@ static int ask_daemon(void *mountpoint, struct reterr *err)
 
 static int read_journal(const char *path, struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings settings = {0};
 	CLEANUP(store_abandon) struct store store = {0};
 	struct status_report report;
 	char size[TEXT_SIZE_LENGTH];
 
-	int r = settings_load(path, &settings, err);
-	if (r == 0)
-		r = store_disk(path, 0, err, &store);
-	if (r == 0)
-		r = store_open(&store, &(struct engine_options){.read_only = true}, err);
+	const int r = store_begin(path, NULL, STORE_FOR_READ, err, &store);
 	if (r < 0)
 		return r;
-	store_report(store.engine, &settings, store.opened.role == STORE_MEMBER, &report);
+	store_report(store.engine, store.settings, store.opened.role == STORE_MEMBER, &report);
 	const struct cloud_status *cloud = &report.cloud;
 	if (cloud->bytes_behind == 0 && !cloud->root_behind)
 		return cloud->error.code ? reterr_set(err, -EIO, "%s", cloud->error.text)

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -11,7 +10,6 @@
 #include "base/fd.h"
 #include "base/io.h"
 #include "fs/fs.h"
-#include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
@@ -84,37 +82,17 @@ int target_config_set(struct target *target, const char *text, struct reterr *er
 				    : set_direct(target, text, err);
 }
 
-static int edit_file(const char *path, struct settings *changes, struct reterr *err)
+int target_config_set_machine(const char *path, struct settings *changes, struct reterr *err)
 {
-	struct store_description description;
-	struct store store;
+	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_describe(&store, &description, err);
-	if (r == 0)
-		r = store_lock(&store, true, err);
+	int r = store_begin(path, NULL, STORE_FOR_LOCK, err, &store);
 	if (r == 0)
 		r = store_resolve_settings(path, changes, err);
 	if (r == 0 && !changes->cloud)
 		r = reterr_set(err, -EINVAL,
 			       "the settings of " SETTINGS_FILE " need a bucket: add cloud=URL");
 	if (r == 0)
-		r = store_cloud_check_sizes(changes, description.block_size, err);
-	if (r == 0)
-		r = settings_edit(path, changes, err);
-	store_abandon(&store);
-	return r;
-}
-
-int target_config_set_machine(const char *where, struct settings *changes, struct reterr *err)
-{
-	char *path = NULL;
-
-	int r = locate_store(where, &path, err);
-	if (r == 0)
-		r = edit_file(path, changes, err);
-	free(path);
-	return r;
+		r = store_cloud_check_sizes(changes, store.opened.block_size, err);
+	return r < 0 ? r : settings_edit(path, changes, err);
 }

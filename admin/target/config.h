@@ -14,10 +14,10 @@ MUST_CHECK int target_config_get(struct target *target, struct buf *ret, struct 
  */
 MUST_CHECK int target_config_set(struct target *target, const char *text, struct reterr *err);
 /*
- * Saves CHANGES of this machine's settings in the cloud.conf of the unmounted WHERE, and resolves them.
+ * Saves CHANGES of this machine's settings in the cloud.conf of the store at PATH, and resolves them.
  * -EINVAL a value does not fit it.
  */
-MUST_CHECK int target_config_set_machine(const char *where, struct settings *changes,
+MUST_CHECK int target_config_set_machine(const char *path, struct settings *changes,
 					 struct reterr *err);
 
 #endif

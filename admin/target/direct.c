@@ -34,7 +34,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "status/status.h"
-#include "store/config/effective.h"
+#include "store/config/settings.h"
 #include "store/config/settings_copy.h"
 #include "store/lineage.h"
 #include "store/remote/cloud.h"
@@ -49,8 +49,7 @@ enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 struct direct {
 	struct target target;
 	char directory[PATH_MAX];
-	struct settings settings; /* from the store's cloud.conf */
-	bool is_member;           /* of a cluster */
+	bool is_member; /* of a cluster */
 	bool settings_missing;
 	struct scrub_record scrub;
 	struct store store;
@@ -68,7 +67,6 @@ static struct direct *direct_of(struct target *target)
 static void free_direct(struct direct *direct)
 {
 	engine_point_release(direct->point);
-	settings_done(&direct->settings);
 	free(direct->chunk);
 	free(direct);
 }
@@ -77,7 +75,7 @@ static int direct_close(struct target *target, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
 	(void)!tree_close(direct->tree, NULL); /* its changes have been synced */
-	int r = store_close(&direct->store, err);
+	int r = store_end(&direct->store, 0, err);
 	free_direct(direct);
 	return r;
 }
@@ -156,7 +154,7 @@ static int direct_put(struct target *target, struct source *source, struct engin
 		      struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	const bool has_quota = *direct->settings.saved.values.of[PROPERTY_QUOTA].value;
+	const bool has_quota = *direct->store.settings->saved.values.of[PROPERTY_QUOTA].value;
 	struct tree *tree;
 
 	/* The open tree enforces the quota. */
@@ -476,19 +474,19 @@ static int direct_prune(struct target *target, uint64_t keep_from, bool dry_run,
 	return r;
 }
 
-static int open_tree(struct direct *direct)
+static int open_tree(struct direct *direct, struct reterr *err)
 {
 	const struct tree_options options = {.no_flusher = true,
 					     .member = direct->is_member,
 					     .only_copy = !direct->is_member &&
-							  !direct->settings.cloud};
+							  !direct->store.settings->cloud};
 
-	return direct->tree ? 0 : tree_open(direct->engine, &options, NULL, &direct->tree);
+	return direct->tree ? 0 : tree_open(direct->engine, &options, err, &direct->tree);
 }
 
 int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err)
 {
-	int r = open_tree(direct_of(target));
+	int r = open_tree(direct_of(target), NULL);
 
 	*ret = direct_of(target)->tree;
 	if (r == 0 && tree_log_is_unreachable(*ret))
@@ -515,7 +513,7 @@ int target_direct_upload(struct target *target, struct reterr *err)
 
 static int direct_lost(struct target *target, struct buf *ret)
 {
-	int r = open_tree(direct_of(target));
+	int r = open_tree(direct_of(target), NULL);
 	return r < 0 ? r
 		     : name_damage_list(direct_of(target)->store.engine, direct_of(target)->tree,
 					ret);
@@ -525,17 +523,14 @@ static int direct_collect(struct target *target, const struct collect_options *o
 			  struct collect_result *ret, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	const struct tree_options tree_options = {
-		.no_flusher = true,
-		.member = direct->is_member,
-		.only_copy = !direct->is_member && !direct->settings.cloud,
-	};
 	struct naming naming;
 	struct collection run = {.engine = direct->engine, .naming = &naming, .options = *options};
 
-	int r = tree_open(direct->engine, &tree_options, err, &run.tree);
+	int r = open_tree(direct, err);
 	if (r < 0)
 		return r;
+	run.tree = direct->tree;
+	direct->tree = NULL;
 	naming_init(&naming);
 	r = target_gc_direct(&run, err);
 	naming_done(&naming);
@@ -568,10 +563,10 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	struct direct *direct = direct_of(target);
 	struct status_report report;
 
-	store_report(direct->engine, &direct->settings, direct->is_member, &report);
+	store_report(direct->engine, direct->store.settings, direct->is_member, &report);
 	report.settings_missing = direct->settings_missing;
 	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);
-	if (metadata_is_local(direct->engine) && open_tree(direct) == 0) {
+	if (metadata_is_local(direct->engine) && open_tree(direct, NULL) == 0) {
 		struct reterr copy;
 		status_count_files(&report, direct->tree);
 		if (import_check_complete(direct->tree, &copy) == -EINPROGRESS)
@@ -686,56 +681,7 @@ int target_of_engine(struct engine *e, struct target **ret)
 	return 0;
 }
 
-/* With durability=cloud, a write must be uploaded. Otherwise the remote is only read. */
-static enum store_cloud_use cloud_use(const struct direct *direct, enum target_access access)
-{
-	if (access == TARGET_UPLOAD)
-		return STORE_CLOUD_UPLOAD;
-	return access == TARGET_WRITE && effective_durability(&direct->settings,
-							      &direct->settings.saved.values,
-							      false) == DURABILITY_CLOUD
-		       ? STORE_CLOUD_UPLOAD
-		       : STORE_CLOUD_READ;
-}
-
-static int open_direct(struct direct *direct, const char *path, enum target_access access,
-		       struct reterr *err)
-{
-	/* Refuse a dangling root, which would be lost when this process exits. */
-	struct engine_options options = {
-		.read_only = access == TARGET_READ,
-		.strict_root = true,
-	};
-	struct store_description description;
-
-	int r = store_describe_at(path, &description, err);
-	if (r < 0)
-		return r;
-	direct->is_member = description.role == STORE_MEMBER;
-	/* A direct write would bypass replication. */
-	if (access != TARGET_READ && direct->is_member)
-		return reterr_set(err, -EROFS,
-				  "it is a member of a cluster: mount it, and name the mountpoint");
-	direct->chunk = io_alloc(CHUNK_SIZE);
-	if (!direct->chunk)
-		return reterr_set(err, -ENOMEM, "out of memory");
-	r = store_disk(path, 0, err, &direct->store);
-	if (r < 0)
-		return r;
-	r = store_resolve_settings(path, &direct->settings, err);
-	enum store_cloud_use use = cloud_use(direct, access);
-	/* Log why an upload is delayed. */
-	if (use == STORE_CLOUD_UPLOAD)
-		options.report = log_event;
-	if (r == 0)
-		r = store_open_with_cloud(&direct->store, path, &direct->settings, use, &options,
-					  err);
-	if (r < 0)
-		store_abandon(&direct->store);
-	return r;
-}
-
-int target_direct_open(const char *path, enum target_access access, struct reterr *err,
+int target_direct_open(const char *path, enum store_purpose purpose, struct reterr *err,
 		       struct target **ret)
 {
 	struct direct *direct = calloc(1, sizeof(*direct));
@@ -743,12 +689,16 @@ int target_direct_open(const char *path, enum target_access access, struct reter
 		return reterr_set(err, -ENOMEM, "out of memory");
 	direct->target.ops = &direct_ops;
 	(void)snprintf(direct->directory, sizeof(direct->directory), "%s", path);
-	int r = open_direct(direct, path, access, err);
+	direct->chunk = io_alloc(CHUNK_SIZE);
+	const int r = direct->chunk
+			      ? store_begin(direct->directory, NULL, purpose, err, &direct->store)
+			      : reterr_set(err, -ENOMEM, "out of memory");
 	if (r < 0) {
 		free_direct(direct);
 		return r;
 	}
 	direct->engine = direct->store.engine;
+	direct->is_member = direct->store.opened.role == STORE_MEMBER;
 	direct->settings_missing = settings_copy_is_orphaned(path);
 	scrub_record_load(path, &direct->scrub);
 	*ret = &direct->target;

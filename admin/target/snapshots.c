@@ -94,7 +94,6 @@ int target_snapshot_rollback(struct target *target, const char *name, const char
 			     struct reterr *err)
 {
 	struct tree_snapshot snapshot;
-	struct engine_stats stats;
 	struct tree *tree;
 
 	if (target->ops->mounted)
@@ -102,11 +101,6 @@ int target_snapshot_rollback(struct target *target, const char *name, const char
 			err, -EBUSY,
 			"it is mounted: unmount it, and name the store. In a cluster, or to stay mounted, copy the files from '%.200s/snap'",
 			target_mount_of(target)->views_path);
-	engine_stats(target_direct_store(target)->engine, &stats);
-	if (stats.clone)
-		return reterr_set(
-			err, -EROFS,
-			"it is a clone and read-only. If its bucket is released, add --claim; otherwise roll back on the owner");
 	int r = writable_tree(target, &tree, err);
 	if (r == 0)
 		r = tree_snapshot_find(tree, name, &snapshot);

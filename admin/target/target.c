@@ -9,6 +9,9 @@
 #include "codec/text.h"
 #include "process/exit_code.h"
 #include "process/log.h"
+#include "store/attach/acquire.h"
+#include "store/attach/release.h"
+#include "store/config/settings.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
 
@@ -39,7 +42,7 @@ static int target_open(const char *path, enum target_access access, struct reter
 			at.store);
 	} else {
 		log_info("'%s' is not mounted: opening the store itself", path);
-		r = target_direct_open(at.store, access, err, ret);
+		r = target_direct_open(at.store, (enum store_purpose)access, err, ret);
 	}
 	if (r == 0)
 		(*ret)->path = path;
@@ -57,15 +60,82 @@ int target_open_for(const char *path, enum target_access access, struct target *
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }
 
-void target_close(struct target *target)
+int target_change_owner(const char *name, struct settings *settings,
+			int (*step)(struct store *store, struct reterr *err), struct reterr *err)
+{
+	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(store_abandon) struct store store = {0};
+
+	int r = locate(name, &at, err);
+	if (r == 0)
+		r = store_begin(at.store, settings, STORE_FOR_LOOK, err, &store);
+	if (r == 0 && store.opened.role == STORE_MEMBER)
+		return reterr_set(err, -EINVAL,
+				  "a cluster keeps its bucket, and elects the writer");
+	if (r == 0)
+		r = store_lock(&store, true, err);
+	if (r == 0)
+		r = settings ? store_resolve_settings(at.store, settings, err)
+			     : store_load_settings(&store, err);
+	if (r != 0)
+		return r;
+	return store.settings->cloud ? step(&store, err)
+				     : reterr_set(err, -EINVAL, "it has no bucket");
+}
+
+static int release(const char *path)
 {
 	struct reterr err = {0};
-	if (!target)
-		return;
-	const char *path = target->path;
-	int r = target->ops->close(target, &err);
+
+	const int r = target_change_owner(path, NULL, release_locked, &err);
 	if (r < 0)
-		log_warning("'%s' was not closed cleanly: %s", path, store_why(&err, r));
+		log_error("'%s' has not released its bucket: %s%s", path, store_why(&err, r),
+			  r == -EUSERS ? "" : ". Finish with `protofs release`");
+	return exit_code_of(r);
+}
+
+int target_open_claimed(const char *path, enum target_access access, bool claim,
+			struct target **ret)
+{
+	CLEANUP(location_done) struct location at = {0};
+	struct reterr err = {0};
+
+	if (!claim || access == TARGET_READ ||
+	    (locate_mounted(path, &at, NULL) == 0 && !locate_is_dead(&at.mount)))
+		return target_open_for(path, access, ret);
+	const int r = target_change_owner(path, NULL, acquire_locked, &err);
+	if (r < 0) {
+		log_error("cannot claim '%s': %s", path, store_why(&err, r));
+		return exit_code_of(r);
+	}
+	const int code = target_open_for(path, access, ret);
+	if (code == EXIT_CODE_DONE)
+		(*ret)->claimed = true;
+	else
+		(void)release(path);
+	return code;
+}
+
+int target_close(struct target *target)
+{
+	struct reterr err = {0};
+
+	if (!target)
+		return EXIT_CODE_DONE;
+	const struct target closed = *target;
+	const int r = target->ops->close(target, &err);
+	if (r < 0)
+		log_warning("'%s' was not closed cleanly: %s", closed.path, store_why(&err, r));
+	/* Also after a failed command, or a mistyped name would lock the other machines out. */
+	return closed.claimed ? release(closed.path) : EXIT_CODE_DONE;
+}
+
+int target_end(struct target *target, int r, const char *verb, const struct reterr *err)
+{
+	if (r < 0)
+		log_error("cannot %s '%s': %s", verb, target->path, store_why(err, r));
+	const int code = target_close(target);
+	return code == EXIT_CODE_DONE && r < 0 ? EXIT_CODE_FAILED : code;
 }
 
 int target_atom_parse(const char *text, struct target_atom *ret)

@@ -17,6 +17,7 @@
 #include "base/uuid.h"
 #include "codec/checksum_file.h"
 #include "engine/engine.h"
+#include "store/store.h"
 
 struct buf;
 struct collect_options;
@@ -24,7 +25,6 @@ struct collect_result;
 struct lineage;
 struct point_file;
 struct source;
-struct store;
 struct target;
 struct tree;
 
@@ -153,12 +153,14 @@ struct target_ops {
 struct target {
 	const struct target_ops *ops;
 	const char *path; /* as the user named it; borrowed, for messages */
+	bool claimed;     /* it releases its bucket at the end */
 };
 
 enum target_access {
-	TARGET_READ,
-	TARGET_WRITE,
-	TARGET_UPLOAD, /* as TARGET_WRITE, and an unmounted store runs its uploader */
+	TARGET_READ = STORE_FOR_READ,
+	TARGET_WRITE = STORE_FOR_WRITE,
+	TARGET_UPLOAD =
+		STORE_FOR_UPLOAD, /* as TARGET_WRITE, and an unmounted store runs its uploader */
 };
 
 /*
@@ -167,8 +169,18 @@ enum target_access {
  */
 MUST_CHECK int target_open_for(const char *path, enum target_access access, struct target **ret);
 
-/* Accepts NULL. Logs a warning on failure. */
-void target_close(struct target *target);
+/* The same. With CLAIM, an unmounted store that is to be written first claims its bucket. */
+MUST_CHECK int target_open_claimed(const char *path, enum target_access access, bool claim,
+				   struct target **ret);
+/* Accepts NULL. Logs a failure. Returns an exit code, which is DONE unless a claimed bucket was not released. */
+int target_close(struct target *target);
+/* Closes TARGET, and returns the exit code for the result R. Logs an error as "cannot VERB 'PATH'". */
+int target_end(struct target *target, int r, const char *verb, const struct reterr *err);
+
+/* Locks the store NAME, and runs acquire_locked() or release_locked(). SETTINGS are options, or NULL. */
+MUST_CHECK int target_change_owner(const char *name, struct settings *settings,
+				   int (*step)(struct store *store, struct reterr *err),
+				   struct reterr *err);
 
 /* An atom as a user gives it: by its pointer, or by its name in atoms/in. */
 struct target_atom {
@@ -190,7 +202,7 @@ MUST_CHECK int target_root_newest(struct target *target, struct engine_root *ret
 
 /* ---- The implementations --------------------------------------------------------------------- */
 
-MUST_CHECK int target_direct_open(const char *path, enum target_access access, struct reterr *err,
+MUST_CHECK int target_direct_open(const char *path, enum store_purpose purpose, struct reterr *err,
 				  struct target **ret);
 /* Only for an unmounted TARGET: its tree, borrowed until the close. Refuses a damaged one. */
 MUST_CHECK int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err);

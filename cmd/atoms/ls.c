@@ -121,10 +121,7 @@ static int ls_main(int argc, char **argv)
 	print_begin(&ls.print);
 	int r = list(&ls, target, &err);
 	print_end(&ls.print, r);
-	if (r < 0)
-		log_error("cannot list '%s': %s", target->path, store_why(&err, r));
-	target_close(target);
-	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return target_end(target, r, "list", &err);
 }
 
 const struct command command_ls = {

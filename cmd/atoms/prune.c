@@ -19,7 +19,7 @@ struct prune {
 	uint64_t keep_count; /* 0: by age */
 	uint64_t keep_age_ms;
 	bool yes, dry_run;
-	bool json;
+	bool json, claim;
 };
 
 static const struct argp_option prune_options[] = {
@@ -28,6 +28,7 @@ static const struct argp_option prune_options[] = {
 	{"yes", 'y', NULL, 0, "Drop the roots", 0},
 	{"dry-run", 'n', NULL, 0, "Only show what would be dropped (default; overrides --yes)", 0},
 	{"json", 'j', NULL, 0, "Print JSON", 0},
+	CLAIM_OPTION,
 	{0},
 };
 
@@ -46,6 +47,9 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 {
 	struct prune *prune = state->input;
 	switch (key) {
+	case CLAIM_KEY:
+		prune->claim = true;
+		return 0;
 	case 'k':
 		prune->keep = arg;
 		if (decimal_parse_digits(arg, &prune->keep_count) == 0) {
@@ -179,14 +183,11 @@ static int prune_main(int argc, char **argv)
 	struct target *target;
 
 	args_parse(&command_prune, argc, argv, &prune);
-	int code = target_open_for(prune.target, prune.yes ? TARGET_WRITE : TARGET_READ, &target);
+	int code = target_open_claimed(prune.target, prune.yes ? TARGET_WRITE : TARGET_READ,
+				       prune.claim, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = drop(target, &prune, &err);
-	if (r < 0)
-		log_error("cannot prune '%s': %s", target->path, store_why(&err, r));
-	target_close(target);
-	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return target_end(target, drop(target, &prune, &err), "prune", &err);
 }
 
 const struct command command_prune = {

@@ -21,11 +21,13 @@ struct put {
 	uint8_t format;
 	const char **files; /* all other arguments */
 	int file_count;
+	bool claim;
 };
 
 static const struct argp_option put_options[] = {
 	{"format", 'f', "raw|json|msgpack", 0,
 	 "Validate and store FILE in this format (default raw)", 0},
+	CLAIM_OPTION,
 	{0},
 };
 
@@ -52,6 +54,9 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 {
 	struct put *put = state->input;
 	switch (key) {
+	case CLAIM_KEY:
+		put->claim = true;
+		return 0;
 	case 'f':
 		if (parse_format(arg, &put->format) < 0)
 			argp_error(state, "--format must be raw, json or msgpack, not '%s'", arg);
@@ -140,10 +145,11 @@ static int put_main(int argc, char **argv)
 		return EXIT_CODE_FAILED;
 	}
 	args_parse(&command_put, argc, argv, &put);
-	int code = target_open_for(put.target, TARGET_WRITE, &target);
+	int code = target_open_claimed(put.target, TARGET_WRITE, put.claim, &target);
 	if (code == EXIT_CODE_DONE) {
 		code = put_all(target, &put);
-		target_close(target);
+		const int closed = target_close(target);
+		code = closed == EXIT_CODE_DONE ? code : closed;
 	}
 	free(put.files);
 	return code;

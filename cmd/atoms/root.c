@@ -22,7 +22,7 @@ struct root_args {
 	uint64_t seq;
 	uint64_t count;    /* of log */
 	uint64_t expected; /* of set and rollback */
-	bool json;
+	bool json, claim;
 };
 
 static const struct argp_option root_options[] = {
@@ -30,6 +30,7 @@ static const struct argp_option root_options[] = {
 	{"count", 'n', "N", 0, "log: list only the newest N roots", 0},
 	{"expect", 'e', "SEQ", 0,
 	 "set, rollback: fail unless the newest root is SEQ (0: no root yet)", 0},
+	CLAIM_OPTION,
 	{0},
 };
 
@@ -55,6 +56,9 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 {
 	struct root_args *root = state->input;
 	switch (key) {
+	case CLAIM_KEY:
+		root->claim = true;
+		return 0;
 	case 'j':
 		root->json = true;
 		return 0;
@@ -132,7 +136,8 @@ static int root_main(int argc, char **argv)
 
 	args_parse(&command_root, argc, argv, &subcommand);
 	bool reads = subcommand.action == ACTION_SHOW || subcommand.action == ACTION_LOG;
-	int code = target_open_for(subcommand.target, reads ? TARGET_READ : TARGET_WRITE, &target);
+	int code = target_open_claimed(subcommand.target, reads ? TARGET_READ : TARGET_WRITE,
+				       subcommand.claim, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r;
@@ -142,11 +147,7 @@ static int root_main(int argc, char **argv)
 		r = list(target, &subcommand, &err);
 	else
 		r = publish(target, &subcommand, &err);
-	if (r < 0)
-		log_error("cannot %s of '%s': %s", reads ? "show the root" : "set the root",
-			  target->path, store_why(&err, r));
-	target_close(target);
-	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return target_end(target, r, reads ? "show the root of" : "set the root of", &err);
 }
 
 const struct command command_root = {

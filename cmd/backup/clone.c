@@ -15,6 +15,7 @@
 #include "admin/backup/restore_from.h"
 #include "admin/backup/restore_loss.h"
 #include "admin/target/backlog.h"
+#include "admin/target/config.h"
 #include "base/json_writer.h"
 #include "base/layout.h"
 #include "base/utc.h"
@@ -115,34 +116,18 @@ static int make_clone(const struct clone *clone, struct engine *e, struct reterr
 	return r == -EINVAL ? -EBADMSG : r; /* the root points outside the segments */
 }
 
-/* Closes STORE, or abandons it if R is an error. */
-static int finish(struct store *store, int r, struct reterr *err)
-{
-	struct reterr cause = {0};
-
-	if (r < 0) {
-		store_abandon(store);
-		return r;
-	}
-	r = store_close(store, &cause);
-	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
-}
-
 static int fill(void *arg, const char *path, struct reterr *err)
 {
 	const struct clone *clone = arg;
 	struct store store;
 
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_open(&store, &(struct engine_options){0}, err);
+	int r = store_begin(path, NULL, STORE_FOR_FILL, err, &store);
 	const struct uuid uuid = store.opened.uuid;
 	if (r == 0)
 		r = catch_up_inherit(store.engine, &clone->point, err);
 	if (r == 0)
 		r = make_clone(clone, store.engine, err);
-	r = finish(&store, r, err);
+	r = store_end(&store, r, err);
 	if (r == 0)
 		r = position_save(path, &clone->point.position, err);
 	/* Until the bucket has this state, the store must not be mountable as an ordinary clone. */
@@ -181,21 +166,19 @@ static int find_point(struct clone *clone, struct reterr *err)
 static int take_over(const char *path, const struct settings *settings, bool is_new,
 		     bool accept_loss, struct reterr *err)
 {
-	const struct acquire how = {
-		.path = path, .settings = settings, .intent = ATTACH_TAKE_OVER, .checked = is_new};
+	const struct acquire how = {.intent = ATTACH_TAKE_OVER, .checked = is_new};
 	struct store store;
 
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = acquire_open(&store, &how, &(struct engine_options){.report = log_event}, err);
+	int r = store_begin(path, settings, STORE_FOR_DISK, err, &store);
+	if (r == 0)
+		r = acquire_open(&store, &how, &(struct engine_options){.report = log_event}, err);
 	if (r == 0 && accept_loss)
 		r = restore_loss_accept(store.engine, err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
 	if (r < 0 && store.engine && engine_damage_bytes(store.engine, ENGINE_DAMAGE_CORRUPT) > 0)
 		r = -EBADMSG;
-	return finish(&store, r, err);
+	return store_end(&store, r, err);
 }
 
 int clone_take_over(const char *path, const struct settings *settings, struct reterr *err)
@@ -275,71 +258,77 @@ int clone_store(const char *path, uint32_t node, struct settings *settings,
 	return r;
 }
 
-/* Whether STORE exists, and has the same URL. */
-static bool has_same_url(const struct clone *clone)
-{
-	struct settings there = {0};
-	struct reterr err = {0};
+enum job { JOB_CREATE, JOB_REFRESH, JOB_TAKE_OVER, JOB_FETCH };
 
-	bool same = settings_load(clone->slots[1], &there, &err) == 0 && there.cloud &&
-		    strcmp(there.cloud, clone->settings.cloud) == 0 &&
-		    (there.format.encrypted || !clone->keys.encrypt);
-	settings_done(&there);
-	return same;
+/* Returns what is left to do in an existing STORE, or -errno. A creation will refuse it. */
+static int choose_job(const struct clone *clone, struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+
+	int r = store_begin(clone->slots[1], NULL, STORE_FOR_LOOK, err, &store);
+	if (r == 0)
+		r = store_load_settings(&store, err);
+	if (r != 0)
+		return r;
+	const bool refreshes = !clone->options.accept && store_role_follows(store.opened.role);
+	if (!store.settings->cloud || strcmp(store.settings->cloud, clone->settings.cloud) != 0 ||
+	    (clone->keys.encrypt && !store.settings->format.encrypted) || clone->options.at_ns)
+		return JOB_CREATE;
+	if (clone->full && !clone->take_over && (!refreshes || store.opened.fixed))
+		return JOB_FETCH; /* an owner, or a clone that keeps a chosen state */
+	if (refreshes)
+		return JOB_REFRESH;
+	r = clone->take_over && !clone->options.accept ? acquire_can_continue(&store, err) : 0;
+	return r < 0 ? r : r > 0 ? JOB_TAKE_OVER : JOB_CREATE;
 }
 
-/* Whether the command asks for the newest state, and STORE is an earlier clone of the URL. */
-static bool is_refreshed(const struct clone *clone)
+static int prepare(struct clone *clone, enum job job, struct reterr *err)
 {
-	struct store_description description;
-
-	return !clone->options.at_ns && !clone->options.accept && has_same_url(clone) &&
-	       store_describe_at(clone->slots[1], &description, NULL) == 0 &&
-	       store_role_follows(description.role);
-}
-
-static int refresh(struct clone *clone, struct reterr *err)
-{
+	const char *path = clone->slots[1];
 	struct store store;
 
-	int r = store_resolve_settings(clone->slots[1], &clone->settings, err);
-	if (r == 0)
-		r = store_disk(clone->slots[1], 0, err, &store);
-	if (r < 0)
+	int r = job == JOB_CREATE
+			? locate_bucket(clone->slots[0], LOCATE_WITHOUT_KEY, &clone->settings, err)
+			: store_resolve_settings(path, &clone->settings, err);
+	if (r < 0 || job == JOB_FETCH)
 		return r;
-	r = replica_refresh(&store, clone->slots[1], &clone->settings, &clone->point, err);
-	return finish(&store, r, err);
+	if (job == JOB_CREATE && !clone->full)
+		settings_default_disk_max(&clone->settings, path);
+	if (job != JOB_REFRESH)
+		return job == JOB_CREATE ? create(clone, err) : find_point(clone, err);
+	r = store_begin(path, &clone->settings, STORE_FOR_DISK, err, &store);
+	return store_end(&store, r < 0 ? r : replica_refresh(&store, &clone->point, err), err);
 }
 
-/* Whether STORE is a clone of the URL whose take-over has begun, and may have been interrupted. */
-static bool is_taking_over(const struct clone *clone)
+/* A repeated command saves this machine's options once they have worked. */
+static int save_options(struct clone *clone, struct reterr *err)
 {
-	return clone->take_over && !clone->options.accept && has_same_url(clone) &&
-	       acquire_can_continue(clone->slots[1]);
-}
+	struct settings *settings = &clone->settings;
 
-static int prepare(struct clone *clone, struct reterr *err)
-{
-	if (is_refreshed(clone))
-		return refresh(clone, err);
-	if (is_taking_over(clone)) {
-		const int r = store_resolve_settings(clone->slots[1], &clone->settings, err);
-		return r < 0 ? r : find_point(clone, err);
+	for (const struct option_row *row = option_table; row->name; row++) {
+		bool *given = &settings->given[row - option_table];
+		if (*given && row->scope == SCOPE_FILESYSTEM &&
+		    strcmp(settings->options.of[row->property].value,
+			   settings->saved.values.of[row->property].value) != 0)
+			log_warning(
+				"%s is not saved in an existing store: use `protofs config set`",
+				row->name);
+		*given &= row->scope == SCOPE_MACHINE && row->kind != OPTION_CLOUD;
 	}
-	if (!clone->full)
-		settings_default_disk_max(&clone->settings, clone->slots[1]);
-	const int r = locate_bucket(clone->slots[0], LOCATE_WITHOUT_KEY, &clone->settings, err);
-	return r < 0 ? r : create(clone, err);
+	return settings_first_given(settings, SCOPE_MACHINE)
+		       ? target_config_set_machine(clone->slots[1], settings, err)
+		       : 0;
 }
 
 static int run(struct clone *clone, struct reterr *err)
 {
-	const bool is_new = !store_exists(clone->slots[1]);
+	const int job = store_exists(clone->slots[1]) ? choose_job(clone, err) : JOB_CREATE;
+	const bool is_new = job == JOB_CREATE;
 	struct store_description description;
 
-	if (!clone->options.at_ns && (is_new || is_refreshed(clone)))
+	if (!clone->options.at_ns && (is_new || job == JOB_REFRESH))
 		(void)backlog_warn(clone->settings.cloud);
-	int r = prepare(clone, err);
+	int r = job < 0 ? job : prepare(clone, (enum job)job, err);
 	if (r < 0)
 		return r;
 	if (clone->take_over) {
@@ -356,13 +345,15 @@ static int run(struct clone *clone, struct reterr *err)
 				clone->slots[1]);
 	}
 	if (r == 0 && clone->full) {
-		r = clone_fetch(clone->slots[1], err);
+		r = clone_fetch(clone->slots[1], is_new ? NULL : &clone->settings, err);
 		if (r < 0)
 			log_warning(
 				"'%s' was created, but its download is incomplete; `protofs clone --full` resumes it",
 				clone->slots[1]);
 	}
-	if (r < 0)
+	if (r == 0 && !is_new)
+		r = save_options(clone, err);
+	if (r < 0 || job == JOB_FETCH)
 		return r;
 	print_summary(clone);
 	if (!clone->take_over && !clone->options.at_ns && !clone->options.accept)
@@ -372,24 +363,13 @@ static int run(struct clone *clone, struct reterr *err)
 	return 0;
 }
 
-/* Whether `--full` only resumes the download, because STORE is an owner or keeps a chosen state. */
-static bool is_resumed(const struct clone *clone)
-{
-	struct store_description description;
-
-	if (!clone->full || clone->take_over || clone->options.at_ns || !has_same_url(clone))
-		return false;
-	return !is_refreshed(clone) ||
-	       (store_describe_at(clone->slots[1], &description, NULL) == 0 && description.fixed);
-}
-
 static int clone_main(int argc, char **argv)
 {
 	struct clone clone = {0};
 	struct reterr err = {0};
 
 	args_parse(&command_clone, argc, argv, &clone);
-	int r = is_resumed(&clone) ? clone_fetch(clone.slots[1], &err) : run(&clone, &err);
+	int r = run(&clone, &err);
 	if (r < 0)
 		log_error("cannot clone '%s' to '%s': %s", clone.slots[0], clone.slots[1],
 			  store_why(&err, r));

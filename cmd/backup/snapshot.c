@@ -2,7 +2,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "admin/target/ownership.h"
 #include "admin/target/snapshots.h"
 #include "base/clock.h"
 #include "base/text_size.h"
@@ -10,11 +9,9 @@
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
-#include "process/log.h"
-#include "store/config/settings.h"
 #include "store/store.h"
 
-enum { KEY_DISCARD = 256, KEY_CLAIM, GENERATED_NAME_SIZE = 64 };
+enum { KEY_DISCARD = 256, GENERATED_NAME_SIZE = 64 };
 
 struct snapshot_args {
 	const struct action *action;
@@ -194,9 +191,6 @@ static void take_arguments(struct argp_state *state)
 	args->name_count = (int)action.count;
 	if (args->discard && args->action->run != run_rollback)
 		argp_error(state, "--discard applies only to rollback");
-	if (args->claim && args->action->run != run_rollback)
-		argp_error(state,
-			   "--claim applies only to rollback; the other actions work on a mount");
 	for (int i = 0; i < args->name_count; i++)
 		if (!target_snapshot_name_is_valid(args->names[i]))
 			argp_error(
@@ -217,7 +211,7 @@ static error_t parse_snapshot(int key, char *arg, struct argp_state *state)
 	case KEY_DISCARD:
 		args->discard = true;
 		return 0;
-	case KEY_CLAIM:
+	case CLAIM_KEY:
 		args->claim = true;
 		return 0;
 	case ARGP_KEY_ARGS:
@@ -229,55 +223,25 @@ static error_t parse_snapshot(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static int run_action(const struct snapshot_args *args)
-{
-	struct reterr err = {0};
-	struct target *target;
-
-	int code = target_open_for(args->where, args->action->access, &target);
-	if (code != EXIT_CODE_DONE)
-		return code;
-	int r = args->action->run(target, args, &err);
-	if (r < 0)
-		log_error("cannot %s '%s': %s", args->action->failure, target->path,
-			  store_why(&err, r));
-	target_close(target);
-	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
-}
-
-/* Releases after a failed action too, or a mistyped name would lock the other machines out. */
-static int run_claimed(const struct snapshot_args *args)
-{
-	CLEANUP(settings_done) struct settings settings = {0};
-	struct reterr err = {0};
-
-	int r = target_claim(args->where, &err);
-	if (r < 0) {
-		log_error("cannot claim '%s': %s", args->where, store_why(&err, r));
-		return exit_code_of(r);
-	}
-	const int code = run_action(args);
-	r = target_release(args->where, &settings, &err);
-	if (r == 0)
-		return code;
-	log_error("'%s' has not released its bucket: %s%s", args->where, store_why(&err, r),
-		  r == -EUSERS ? "" : ". Finish with `protofs release`");
-	return exit_code_of(r);
-}
-
 static int snapshot_main(int argc, char **argv)
 {
 	struct snapshot_args args = {0};
+	struct reterr err = {0};
+	struct target *target;
 
 	args_parse(&command_snapshot, argc, argv, &args);
-	return args.claim ? run_claimed(&args) : run_action(&args);
+	const int code = target_open_claimed(args.where, args.action->access, args.claim, &target);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	return target_end(target, args.action->run(target, &args, &err), args.action->failure,
+			  &err);
 }
 
 static const struct argp_option snapshot_options[] = {
 	{"json", 'j', NULL, 0, "Print JSON", 0},
 	{"discard", KEY_DISCARD, NULL, 0, "rollback: do not save the current state as a snapshot",
 	 0},
-	{"claim", KEY_CLAIM, NULL, 0, "rollback: claim the bucket, and release it afterwards", 0},
+	CLAIM_OPTION,
 	{0},
 };
 

@@ -52,25 +52,16 @@ int cluster_member_of(const char *where, struct identity *ret, struct reterr *er
 	return r;
 }
 
-int cluster_lock_member(const char *where, struct identity *ret_identity, struct store *ret,
-			struct reterr *err)
+int cluster_lock_member(const char *where, struct identity *ret_identity, struct location *ret_at,
+			struct store *ret, struct reterr *err)
 {
-	char *path;
-
 	int r = cluster_member_of(where, ret_identity, err);
 	if (r == 0)
-		r = locate_store(where, &path, err);
-	if (r < 0)
-		return r;
-	r = store_disk(path, 0, err, ret);
-	free(path);
-	if (r < 0)
-		return r;
-	r = store_lock(ret, true, err);
+		r = locate(where, ret_at, err);
+	if (r == 0)
+		r = store_begin(ret_at->store, NULL, STORE_FOR_LOCK, err, ret);
 	if (r == -EBUSY)
 		(void)reterr_set(err, r, "it is in use: unmount it first");
-	if (r < 0)
-		store_abandon(ret);
 	return r;
 }
 

@@ -6,6 +6,7 @@
 #include "base/reterr.h"
 #include "cluster/admin/join_token.h"
 #include "cluster/transport/identity.h"
+#include "store/locate/locate.h"
 
 struct store;
 
@@ -15,7 +16,7 @@ enum { CLUSTER_TOKEN_SIZE = 2 * JOIN_TOKEN_SIZE }; /* allows for pasted whitespa
 MUST_CHECK int cluster_member_of(const char *where, struct identity *ret, struct reterr *err);
 /* The same, and locks its store, which must not be mounted, until store_abandon(). */
 MUST_CHECK int cluster_lock_member(const char *where, struct identity *ret_identity,
-				   struct store *ret, struct reterr *err);
+				   struct location *ret_at, struct store *ret, struct reterr *err);
 
 /* Moves a join token to RET, and overwrites ARG, which other users can see in ps(1). */
 void cluster_hide_token(char *arg, char ret[static CLUSTER_TOKEN_SIZE]);

@@ -146,19 +146,8 @@ static int create_new(struct joining *joining, struct reterr *err)
 	return r < 0 ? r : store_create(&recipe, &to, err);
 }
 
-static int check_settings(const struct joining *joining, struct reterr *err)
-{
-	struct settings settings = {0};
-
-	int r = settings_load(joining->directory, &settings, err);
-	if (r == 0)
-		r = settings_check_member(&settings, true, err);
-	settings_done(&settings);
-	return r;
-}
-
 /* STORE is open and locked. */
-static int found(struct joining *joining, const struct store *store, struct reterr *err)
+static int found(struct joining *joining, struct store *store, struct reterr *err)
 {
 	const struct identity *addresses = &joining->membership.identity;
 	const struct store_description *opened = &store->opened;
@@ -187,7 +176,9 @@ static int found(struct joining *joining, const struct store *store, struct rete
 			"mount it with --take-over, unmount it, and repeat this");
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
-		r = check_settings(joining, err);
+		r = store_load_settings(store, err);
+	if (r == 0)
+		r = settings_check_member(store->settings, true, err);
 	if (r == 0)
 		r = membership_found(&opened->uuid, opened->node, opened->block_size,
 				     &joining->membership, err);
@@ -198,14 +189,13 @@ static int found(struct joining *joining, const struct store *store, struct rete
 static int check_choices(const struct joining *joining, const struct store *store,
 			 struct reterr *err)
 {
-	struct store_description description;
+	int r = 0;
 
-	int r = store_describe(store, &description, err);
-	if (r == 0 && joining->has_layout && layout_of(&description.uuid) != joining->layout)
+	if (joining->has_layout && layout_of(&store->opened.uuid) != joining->layout)
 		r = reterr_set(
 			err, -EINVAL,
 			"it has a different layout, which only `protofs restore --layout` can change");
-	if (r == 0 && joining->portable && !description.portable)
+	if (r == 0 && joining->portable && !store->opened.portable)
 		r = reterr_set(
 			err, -EINVAL,
 			"it exists, and is not portable: first run `protofs config set %.300s portable=yes`",
@@ -215,18 +205,14 @@ static int check_choices(const struct joining *joining, const struct store *stor
 
 static int create_of_existing(struct joining *joining, struct reterr *err)
 {
-	struct store_description description;
-	struct reterr cause = {0};
 	struct store store;
 
-	int r = store_describe_at(joining->directory, &description, err);
-	if (r == 0)
-		r = store_disk(joining->directory, 0, err, &store);
+	int r = store_begin(joining->directory, NULL, STORE_FOR_LOOK, err, &store);
 	if (r < 0)
 		return r;
 	/* Adopt a moved store, unless it uploads or is a member: its original may still run. */
-	const bool moves = !description.in_cloud &&
-			   (joining->leave || description.role != STORE_MEMBER);
+	const bool moves = !store.opened.in_cloud &&
+			   (joining->leave || store.opened.role != STORE_MEMBER);
 	const struct engine_options options = {.take_over = moves, .report = log_event};
 	r = store_open(&store, &options, err);
 	if (r == -EBUSY)
@@ -235,12 +221,7 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 		r = check_choices(joining, &store, err);
 	if (r == 0)
 		r = found(joining, &store, err);
-	if (r < 0) {
-		store_abandon(&store);
-		return r;
-	}
-	r = store_close(&store, &cause);
-	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
+	return store_end(&store, r, err);
 }
 
 static int create_main(int argc, char **argv)

@@ -70,10 +70,11 @@ static int move_main(int argc, char **argv)
 	struct move_args move = {0};
 	struct reterr err = {0};
 	struct identity identity;
+	CLEANUP(location_done) struct location at = {0};
 	struct store store;
 
 	args_parse(&command_cluster_move, argc, argv, &move);
-	int r = cluster_lock_member(move.store, &identity, &store, &err);
+	int r = cluster_lock_member(move.store, &identity, &at, &store, &err);
 	if (r == 0) {
 		r = move_member(&move, &identity, &err);
 		store_abandon(&store);

@@ -143,14 +143,11 @@ enum { STALE = 1 }; /* the bucket has something that the store lacks */
 
 static int found_in_open(const struct store *store, struct membership *ret, struct reterr *err)
 {
-	struct store_description description;
+	const struct store_description *opened = &store->opened;
 
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
-		r = store_describe(store, &description, err);
-	if (r == 0)
-		r = membership_found(&description.uuid, description.node, description.block_size,
-				     ret, err);
+		r = membership_found(&opened->uuid, opened->node, opened->block_size, ret, err);
 	if (r < 0 || !store->cloud)
 		return r;
 	const struct store_attach_candidate founder = {
@@ -164,26 +161,22 @@ static int found_in(const struct recovery *recovery, const char *path,
 		    const struct identity *addresses, struct reterr *err)
 {
 	CLEANUP(membership_done) struct membership membership = {.identity = *addresses};
-	struct store_description description;
 	struct store store;
 
-	int r = store_describe_at(path, &description, err);
-	if (r == 0)
-		r = store_disk(path, 0, err, &store);
+	int r = store_begin(path, &recovery->settings, STORE_FOR_LOOK, err, &store);
 	if (r < 0)
 		return r;
 	/* A moved store is adopted as by `cluster create --leave`. */
-	const struct engine_options options = {.take_over = !description.in_cloud,
+	const struct engine_options options = {.take_over = !store.opened.in_cloud,
 					       .report = log_event};
-	r = store_open_with_cloud(&store, path, &recovery->settings, STORE_CLOUD_LOOK, &options,
-				  err);
+	r = store_open_with_cloud(&store, STORE_CLOUD_LOOK, &options, err);
 	if (r == 0)
 		r = found_in_open(&store, &membership, err);
 	membership.state.config.etcd = recovery->etcd;
 	if (r == 0)
 		r = membership_write(&membership, path, err);
 	if (r == 0)
-		return store_close(&store, err);
+		return store_end(&store, 0, err);
 	store_abandon(&store);
 	return r;
 }

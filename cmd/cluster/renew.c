@@ -122,9 +122,10 @@ static int renew_with_token(struct renewal *renewal, struct reterr *err)
 
 static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 {
+	CLEANUP(location_done) struct location at = {0};
 	struct store store;
 
-	int r = cluster_lock_member(renewal->slots[0], &renewal->identity, &store, err);
+	int r = cluster_lock_member(renewal->slots[0], &renewal->identity, &at, &store, err);
 	if (r < 0)
 		return r;
 	r = renewal->new_ca ? renew_first(renewal, err) : renew_with_token(renewal, err);

@@ -26,6 +26,14 @@ error_t args_positional(struct argp_state *state, int key, char *arg, const char
 uint64_t args_value(struct argp_state *state, const char *name, enum value_unit unit,
 		    const char *text, uint64_t min, uint64_t max);
 
+/* For the commands that change an unmounted store. */
+enum { CLAIM_KEY = 390 };
+#define CLAIM_OPTION                                                                               \
+	{                                                                                          \
+		"claim", CLAIM_KEY, NULL, 0,                                                       \
+			"Claim an unmounted store's bucket, and release it afterwards", 0          \
+	}
+
 struct args_action {
 	size_t index; /* of its line in the usage */
 	const char *where;

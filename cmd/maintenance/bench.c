@@ -36,6 +36,7 @@ enum {
 enum method { METHOD_RAW, METHOD_FILE, METHOD_ENGINE, METHODS };
 
 struct bench {
+	char store_path[PATH_MAX];
 	const char *dir;
 	uint64_t duration_ms;
 	bool json;
@@ -199,18 +200,16 @@ static int prepare(struct bench *bench, struct store *store, struct reterr *err)
 		r = bench->samples[method] ? 0 : -ENOMEM;
 	}
 	if (r == 0)
-		r = path_of(bench, "store", path);
+		r = path_of(bench, "store", bench->store_path);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));
 	CLEANUP(destination_close) struct destination to = {0};
-	r = destination_open_in_place(path, &to, err);
+	r = destination_open_in_place(bench->store_path, &to, err);
 	if (r == 0)
 		r = store_create(&(struct store_recipe){.settings = &(struct settings){0}}, &to,
 				 err);
 	if (r == 0)
-		r = store_disk(path, 0, err, store);
-	if (r == 0)
-		r = store_open(store, &(struct engine_options){0}, err);
+		r = store_begin(bench->store_path, NULL, STORE_FOR_FILL, err, store);
 	bench->engine = store->engine;
 	return r;
 }

@@ -15,7 +15,7 @@ enum { OPTION_ALL = 256 };
 struct gc_args {
 	const char *target;
 	struct collect_options options;
-	bool json;
+	bool json, claim;
 };
 
 static const struct argp_option gc_options[] = {
@@ -27,6 +27,7 @@ static const struct argp_option gc_options[] = {
 	{"force", 'f', NULL, 0,
 	 "With --atoms: assert that no open transaction is older than the oldest kept root", 0},
 	{"json", 'j', NULL, 0, "Print JSON", 0},
+	CLAIM_OPTION,
 	{0},
 };
 
@@ -34,6 +35,9 @@ static error_t parse_gc(int key, char *arg, struct argp_state *state)
 {
 	struct gc_args *gc = state->input;
 	switch (key) {
+	case CLAIM_KEY:
+		gc->claim = true;
+		return 0;
 	case 'a':
 		gc->options.atoms = true;
 		return 0;
@@ -111,19 +115,14 @@ static int gc_main(int argc, char **argv)
 	struct target *target;
 
 	args_parse(&command_gc, argc, argv, &gc);
-	int code = target_open_for(gc.target, gc.options.dry_run ? TARGET_READ : TARGET_WRITE,
-				   &target);
+	int code = target_open_claimed(gc.target, gc.options.dry_run ? TARGET_READ : TARGET_WRITE,
+				       gc.claim, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = target->ops->collect(target, &gc.options, &result, &err);
-	if (r < 0)
-		log_error("cannot collect garbage in '%s': %s", target->path, store_why(&err, r));
-	else if (gc.json)
-		print_json(&gc.options, &result);
-	else
-		print_text(&gc.options, &result);
-	target_close(target);
-	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	if (r >= 0)
+		(gc.json ? print_json : print_text)(&gc.options, &result);
+	return target_end(target, r, "collect garbage in", &err);
 }
 
 const struct command command_gc = {

@@ -20,7 +20,7 @@
 enum { ROWS_MAX = 64, TEXT_MAX = 64 << 10, WAIT_DEFAULT_S = 300, WAIT_MAX_MS = 86400000 };
 
 struct config {
-	bool sets, json;
+	bool sets, json, claim;
 	unsigned wait_s;
 	const char *where;
 	char **words; /* NAME, or NAME=VALUE */
@@ -180,12 +180,12 @@ static int send_changes(void *arg, struct reterr *err)
 	if (r == 0)
 		r = buf_append(&text, "", 1);
 	if (r == 0)
-		r = target_open_for(config->where, TARGET_UPLOAD, &target);
+		r = target_open_claimed(config->where, TARGET_UPLOAD, config->claim, &target);
 	if (r != 0)
 		return r;
 	r = target_config_set(target, (const char *)text.data, err);
-	target_close(target);
-	return r;
+	const int code = target_close(target);
+	return r < 0 ? r : code;
 }
 
 /* `none` may be meant as "never" or "without limit". */
@@ -202,12 +202,14 @@ static int run_set(struct config *config, struct reterr *err)
 	const struct option_row *local = settings_first_given(&config->changes, SCOPE_MACHINE);
 	CLEANUP(location_done) struct location at = {0};
 
-	const bool mounted = local && locate_mounted(config->where, &at, NULL) == 0;
-	int r = settings_check_changes(&config->changes, mounted, err);
+	int r = local ? locate(config->where, &at, err) : 0;
+	const bool mounted = at.mount.mountpoint != NULL;
+	if (r == 0)
+		r = settings_check_changes(&config->changes, mounted, err);
 	if (r < 0)
 		return r;
 	if (local && !mounted)
-		return target_config_set_machine(config->where, &config->changes, err);
+		return target_config_set_machine(at.store, &config->changes, err);
 	r = child_call(send_changes, config, config->wait_s, err);
 	if (r == -EROFS && local) /* the advice to ask the leader would change another machine */
 		return option_refuse(local->name, err);
@@ -241,6 +243,9 @@ static error_t parse_config(int key, char *arg, struct argp_state *state)
 	struct config *config = state->input;
 
 	switch (key) {
+	case CLAIM_KEY:
+		config->claim = true;
+		return 0;
 	case 'j':
 		config->json = true;
 		return 0;
@@ -272,8 +277,10 @@ static int config_main(int argc, char **argv)
 		log_error(
 			"the peers or the bucket of '%s' have not confirmed the change after %u s. "
 			"`protofs config get` shows whether it applies here, and `protofs status` "
-			"what it waits for",
-			config.where, config.wait_s);
+			"what it waits for%s",
+			config.where, config.wait_s,
+			config.claim ? ". Repeat the command, or the store may keep its bucket"
+				     : "");
 	else
 		log_error("cannot %s the settings of '%s': %s", config.sets ? "change" : "read",
 			  config.where, store_why(&err, r));
@@ -283,6 +290,7 @@ static int config_main(int argc, char **argv)
 static const struct argp_option config_options[] = {
 	{"json", 'j', NULL, 0, "get: print JSON", 0},
 	{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)", 0},
+	CLAIM_OPTION,
 	{0},
 };
 

@@ -1,12 +1,13 @@
 /* protofs release: uploads an unmounted store, and lets any machine claim its bucket. */
 #include <stdlib.h>
 
-#include "admin/target/ownership.h"
+#include "admin/target/target.h"
 #include "cmd/common/args.h"
 #include "cmd/common/settings_args.h"
 #include "cmd/maintenance/fsck.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
+#include "store/attach/release.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
 
@@ -57,7 +58,7 @@ static int release_main(int argc, char **argv)
 	int r = release.repair ? repair(release.name, &err) : 0;
 	const bool damaged = r == -EBADMSG;
 	if (r == 0)
-		r = target_release(release.name, &release.settings, &err);
+		r = target_change_owner(release.name, &release.settings, release_locked, &err);
 	if (r < 0)
 		log_error("cannot release '%s': %s", release.name, store_why(&err, r));
 	settings_done(&release.settings);

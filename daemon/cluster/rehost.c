@@ -62,7 +62,7 @@ static int prove_by_bucket(struct rehost *self, const struct store_attach_candid
 		return 0;
 	if (!self->closed)
 		return reterr_set(err, -ESTALE, "it was not unmounted before the change");
-	int r = store_open_with_cloud(&self->store, self->path, settings, STORE_CLOUD_LOOK,
+	int r = store_open_with_cloud(&self->store, STORE_CLOUD_LOOK,
 				      &(struct engine_options){.read_only = true}, err);
 	if (r == 0)
 		r = store_attach_check(&self->store, candidate, err);
@@ -301,10 +301,10 @@ static int open_and_decide(void *arg, struct reterr *err)
 {
 	struct rehost *self = arg;
 
-	int r = store_disk(self->path, 0, err, &self->store);
-	if (r < 0)
-		return r;
-	r = decide(self, err);
+	int r = store_begin(self->path, &self->options->settings, STORE_FOR_DISK, err,
+			    &self->store);
+	if (r == 0)
+		r = decide(self, err);
 	store_abandon(&self->store);
 	return r;
 }
@@ -316,7 +316,7 @@ static bool needs_proof(struct rehost *self)
 	struct store store;
 
 	if (!self->description.moved || (role != STORE_MEMBER && role != STORE_OWNER) ||
-	    store_disk(self->path, 0, NULL, &store) < 0)
+	    store_begin(self->path, NULL, STORE_FOR_DISK, NULL, &store) < 0)
 		return false;
 	const bool needs = identity_is_rehosted(store.disk);
 	store_abandon(&store);

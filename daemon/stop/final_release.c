@@ -33,10 +33,10 @@ void final_release_upload(struct final_upload *upload, struct reterr *ret_obstac
 		*ret_obstacle = upload->why;
 }
 
-static int persist(struct final_upload *upload, const struct settings *settings, struct reterr *err)
+static int persist(struct final_upload *upload, struct reterr *err)
 {
 	for (;;) {
-		const int r = release_closed(upload->store, upload->path, settings, err);
+		const int r = release_closed(upload->store, err);
 		if (!store_attach_is_outage(r))
 			return r;
 		upload->failure = *err;
@@ -46,12 +46,12 @@ static int persist(struct final_upload *upload, const struct settings *settings,
 	}
 }
 
-void final_release(struct final_upload *upload, const struct settings *settings,
-		   const struct reterr *obstacle, struct backlog *backlog)
+void final_release(struct final_upload *upload, const struct reterr *obstacle,
+		   struct backlog *backlog)
 {
 	struct reterr why = *obstacle;
 
-	const int r = why.code ? why.code : persist(upload, settings, &why);
+	const int r = why.code ? why.code : persist(upload, &why);
 	if (r == 0) {
 		log_info("'%s' has released its bucket", upload->path);
 		return;

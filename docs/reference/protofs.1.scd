@@ -344,6 +344,10 @@ to a clone that does not hold the bucket. It exits with 4 if the store was depos
 	Without this option, a release continues as a mount does: it restores missing segments from the bucket, and warns that
 	writes since the last upload may be lost.
 
+To change a released store without a mount, add *--claim* to *put*, *root*, *prune*, *gc*, *snapshot* or *config set*. The command
+claims the bucket, does its work, and releases the bucket even if the work fails. It does not wait: the exit status is 4 if another
+store holds the bucket. If it is interrupted, repeat it. The option has no effect on a mount, or if the command only reads.
+
 ## flush
 
 Waits until everything written to the mount is in the bucket. That includes what the bucket has lost, as found by the audit that
@@ -402,7 +406,7 @@ Only *config set* shortens a stored *bucket_keep* or *snapshot_keep*: a shorter 
 
 Write long options in full. Only the abbreviations that worked up to 0.4.0 are accepted.
 
-## config get|set [-w|--wait TIME]
+## config get|set [-w|--wait TIME] [--claim]
 
 *get* prints the properties, encryption, compression and this machine's bucket settings. The source of each is *option*, *filesystem*,
 *cloud.conf*, *fixed* or *default*. With *--json*, each has a _value_, which may be empty if it is unset, a _source_ and a _default_.
@@ -425,12 +429,11 @@ backslashes appear as octal escapes. In JSON, a name that is not UTF-8 is null, 
 
 *rollback* atomically returns the files of an unmounted store to a snapshot, and waits for the upload. Snapshots, atoms, roots and _space/_
 stay. Without *--discard*, the present is first saved as a snapshot. Cluster members are refused.
-A released store needs *--claim*, which claims the bucket, rolls back, and releases it even if the rollback fails. It does not
-wait: the exit status is 4 if another store holds the bucket. If it is interrupted, repeat it.
+A released store needs *--claim*; see *release*.
 
 # ATOMS AND ROOTS
 
-## put [-f|--format raw|json|msgpack]
+## put [-f|--format raw|json|msgpack] [--claim]
 
 Stores each _FILE_ ('-' is standard input) as an atom, and prints its pointer once it is durable. Stops at the first failure.
 JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order mark.
@@ -444,7 +447,7 @@ Give its pointer, or its _NAME_ in _atoms/in_. An unmounted store has names only
 
 Lists segments (the default), a segment's atoms, the retained roots, or the bucket's objects, which costs one request each.
 
-## root show|log|set|rollback [-n|--count N]
+## root show|log|set|rollback [-n|--count N] [--claim]
 
 *show* prints the newest root or root _SEQ_, and *log* the newest _N_ or all roots. *set* publishes a pointer or the atom of a _NAME_ in
 _atoms/in_, and *rollback* the pointer of an earlier root, after making all earlier writes durable. A root does not follow later changes of that name.
@@ -452,11 +455,11 @@ _atoms/in_, and *rollback* the pointer of an earlier root, after making all earl
 *-e*, *--expect* _SEQ_
 	Compare-and-swap: publish only if _SEQ_ is still the newest root (0: there is none).
 
-## prune -k|--keep-roots N|AGE [-y|--yes] [-n|--dry-run]
+## prune -k|--keep-roots N|AGE [-y|--yes] [-n|--dry-run] [--claim]
 
 Drops all roots but the newest _N_, or those younger than _AGE_. The newest always stays. A dry run is the default, and overrides *--yes*.
 
-## gc [--all] [-a|--atoms [-f|--force]] [-n|--dry-run]
+## gc [--all] [-a|--atoms [-f|--force]] [-n|--dry-run] [--claim]
 
 Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate,
 which includes the most that would be downloaded from the bucket.

@@ -7,7 +7,6 @@
 #include "cloud/upload/hurry.h"
 #include "engine/engine.h"
 #include "process/log.h"
-#include "store/adapters/journal.h"
 #include "store/attach/attach.h"
 #include "store/attach/release.h"
 #include "store/attach/replica.h"
@@ -26,14 +25,12 @@ int acquire_refuse_creation(struct reterr *err)
 		"the bucket has no filesystem, and no_create forbids creating one. Are the URL and the endpoint right?");
 }
 
-bool acquire_can_continue(const char *path)
+int acquire_can_continue(const struct store *store, struct reterr *err)
 {
-	struct store_description description;
-	struct cloud_position cloned = {0};
+	struct cloud_position cloned;
 
-	return store_describe_at(path, &description, NULL) == 0 &&
-	       description.role != STORE_MEMBER && position_load(path, &cloned, NULL) == 0 &&
-	       cloned.n > 0;
+	const int r = position_load(store->path, &cloned, err);
+	return r < 0 ? r : store->opened.role != STORE_MEMBER && cloned.n > 0;
 }
 
 static bool is_refilled(struct attach_decision decision)
@@ -47,10 +44,10 @@ int acquire_replace_refilled(const struct acquire *how, struct reterr *err)
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
-	const int r = store_disk(how->path, 0, err, &store);
+	const int r = store_begin(how->path, how->settings, STORE_FOR_DISK, err, &store);
 	if (r < 0)
 		return r;
-	(void)!store_attach_claim(&store, how->path, how->settings, 0, &bucket, &decision, NULL);
+	(void)!store_attach_claim(&store, 0, &bucket, &decision, NULL);
 	return is_refilled(decision) ? acquire_replace(how, ACQUIRE_REFILLED, err) : 0;
 }
 
@@ -76,23 +73,19 @@ static int check_holder(const struct acquire *how, uint64_t session, struct rete
 int acquire_decide(const struct acquire *how, struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
-	struct store_description description;
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
-	int r = store_disk(how->path, 0, err, &store);
-	if (r == 0)
-		r = store_describe(&store, &description, err);
+	int r = store_begin(how->path, how->settings, STORE_FOR_LOOK, err, &store);
 	if (r != 0)
 		return r;
-	r = store_attach_claim(&store, how->path, how->settings, how->claim_from, &bucket,
-			       &decision, err);
+	r = store_attach_claim(&store, how->claim_from, &bucket, &decision, err);
 	if (decision.verdict == VERDICT_CREATE && how->no_create)
 		return acquire_refuse_creation(err);
 	/* Copies of a clone share its UUID, and could mistake each other's claim for their own. */
-	const bool is_copy = decision.found == CASE_AVAILABLE && description.moved;
+	const bool is_copy = decision.found == CASE_AVAILABLE && store.opened.moved;
 	const bool replaces = decision.verdict == VERDICT_DEPOSED || is_copy;
-	if (!replaces && (r < 0 || store_role_follows(description.role)))
+	if (!replaces && (r < 0 || store_role_follows(store.opened.role)))
 		return r < 0 ? r : 1; /* replica_fence() checks the server */
 	r = store_attach_precheck_server(how->settings, err);
 	if (r < 0)
@@ -108,7 +101,7 @@ static int fence_at_path(const struct acquire *how, struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
 
-	const int r = store_disk(how->path, 0, err, &store);
+	const int r = store_begin(how->path, how->settings, STORE_FOR_DISK, err, &store);
 	return r < 0 ? r : replica_fence(&store, how, err);
 }
 
@@ -141,52 +134,50 @@ static int prepare_take_over(struct store *store, const struct acquire *how,
 				  r == -EINVAL ? "" : "it cannot take over: ", store_why(&why, r));
 	/* Opening binds a copy to its new place, and the next mount would then take it for the owner. */
 	if (description->moved && description->in_cloud)
-		r = store_attach_reach(how->settings, &why);
+		r = store_attach_reach(store->settings, &why);
 	return r < 0 ? refuse_take_over(&why, r, err) : 0;
 }
 
 /* A clone warns when it fences. Other stores leave the fence to their uploader. */
-static void warn_of_take_back(const struct store *store, const struct settings *settings)
+static void warn_of_take_back(const struct store *store)
 {
 	const struct attach_store former = {.role = ATTACH_WRITER};
 	struct attach_bucket bucket;
 
-	store_attach_survey(settings, &former, &bucket);
+	store_attach_survey(store->settings, &former, &bucket);
 	if (bucket.content == ATTACH_FILESYSTEM)
 		store_attach_warn_of_loss(&bucket.newest, &store->opened.uuid);
 }
 
 static bool may_repair(const struct store *store)
 {
-	struct attach_store self = {.uuid = store->opened.uuid,
-				    .block_size = store->opened.block_size};
+	struct attach_store self;
 
-	return store_journal_position(store->disk, &self, NULL) == 0 && !self.fenced;
+	return store_attach_journal(store, &self, NULL) == 0 && !self.fenced;
 }
 
 /*
  * A take-back drops the store's position, without which no repair can continue a bucket that was rolled
  * back. So there it begins only if it can succeed.
  */
-static int check_take_back(const struct store *store, const struct acquire *how, struct reterr *err)
+static int check_take_back(const struct store *store, struct reterr *err)
 {
 	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 	struct reterr why = {0};
 
-	const int r =
-		store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, &why);
+	const int r = store_attach_claim(store, 0, &bucket, &decision, &why);
 	if (decision.found == CASE_ROLLED_BACK && may_repair(store) &&
 	    store_attach_check(store, &candidate, NULL) < 0)
 		return refuse_take_over(&why, r, err);
-	warn_of_take_back(store, how->settings);
+	warn_of_take_back(store);
 	return 0;
 }
 
 static int start_upload(struct store *store, const struct acquire *how, struct reterr *err)
 {
-	int r = how->take_back ? check_take_back(store, how, err) : 0;
+	int r = how->take_back ? check_take_back(store, err) : 0;
 	if (r == 0 && how->opened)
 		r = how->opened(how->arg, store, err);
 	if (r == 0)
@@ -234,7 +225,7 @@ static int confirm_claim(const struct store *store, const struct acquire *how, s
 		return r == -EROFS ? -EUSERS : r;
 	r = release_check_server(store, err);
 	/* If the journal were lost, this old position would make the store look deposed. */
-	return r < 0 ? r : position_remove(how->path, err);
+	return r < 0 ? r : position_remove(store->path, err);
 }
 
 int acquire_open(struct store *store, const struct acquire *how,
@@ -247,15 +238,14 @@ int acquire_open(struct store *store, const struct acquire *how,
 	int r = options->read_only ? 0 : acquire_after_repair(store, how, err);
 	if (r == 0 && how->intent != ATTACH_WRITE)
 		r = store_describe(store, &description, err);
-	if (r == 0 && how->intent == ATTACH_TAKE_OVER && how->settings->cloud)
+	if (r == 0 && how->intent == ATTACH_TAKE_OVER && store->settings->cloud)
 		r = prepare_take_over(store, how, &description, err);
 	/* The uploader may continue only the claim that the store has put, and so deposes nobody. */
 	if (r == 0 && how->intent == ATTACH_CLAIM)
-		r = store_attach_position(store, how->path, &expected, err);
+		r = store_attach_position(store, &expected, err);
 	with.take_over = how->intent == ATTACH_TAKE_OVER || store_role_follows(description.role);
 	if (r == 0)
-		r = store_open_with_cloud(store, how->path, how->settings, STORE_CLOUD_LOOK, &with,
-					  err);
+		r = store_open_with_cloud(store, STORE_CLOUD_LOOK, &with, err);
 	if (r < 0 || !store->cloud)
 		return r;
 	store_cloud_expect(store->cloud, &expected);
@@ -276,77 +266,46 @@ int acquire_for_leader(const struct store *store, bool (*wait)(uint64_t ms), str
 
 /* ---- Without a mount ---- */
 
-static int check_claim(const struct store *store, const struct acquire *how, bool moved,
-		       struct reterr *err)
+static int check_claim(const struct store *store, struct reterr *err)
 {
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 	struct reterr why = {0};
 
-	const int r =
-		store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, &why);
+	const int r = store_attach_claim(store, 0, &bucket, &decision, &why);
 	if (decision.verdict == VERDICT_WAIT)
 		return reterr_set(
 			err, -EUSERS,
 			"host %s holds the bucket. Unmount it there, or run `protofs release STORE` there",
 			bucket.newest.host);
 	if (decision.verdict == VERDICT_CREATE || decision.verdict == VERDICT_DEPOSED ||
-	    (r == 0 && moved))
+	    (r == 0 && store->opened.moved))
 		return reterr_set(
 			err, -ESTALE,
 			"the store is new, deposed or a copy: first mount it with -o claim, and unmount it");
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
 }
 
-int acquire_store(const char *path, const struct settings *settings, struct reterr *err)
+int acquire_locked(struct store *store, struct reterr *err)
 {
-	const struct acquire how = {.path = path, .settings = settings, .intent = ATTACH_CLAIM};
-	CLEANUP(store_abandon) struct store store = {0};
-	struct store_description description;
+	const struct acquire how = {.intent = ATTACH_CLAIM};
 
-	int r = store_disk(path, 0, err, &store);
+	int r = check_claim(store, err);
+	if (r == 0 && store_role_follows(store->opened.role))
+		r = replica_fence(store, &how, err);
 	if (r == 0)
-		r = store_lock(&store, true, err);
-	if (r == 0)
-		r = store_describe(&store, &description, err);
-	if (r == 0)
-		r = check_claim(&store, &how, description.moved, err);
-	if (r == 0 && store_role_follows(description.role))
-		r = replica_fence(&store, &how, err);
-	if (r == 0)
-		r = acquire_open(&store, &how, &(struct engine_options){.report = log_event}, err);
-	return r < 0 ? r : store_shut(&store, err);
-}
-
-static int claim_new(struct store *store, const char *path, const struct settings *settings,
-		     enum store_cloud_use use, const struct engine_options *options,
-		     struct reterr *err)
-{
-	int r = store_disk(path, 0, err, store);
-	if (r == 0)
-		r = store_open_with_cloud(store, path, settings, use, options, err);
-	return r < 0 ? r : store_cloud_claim(store->cloud, NULL, err);
-}
-
-int acquire_for_restore(struct store *store, const char *path, const struct settings *settings,
-			struct reterr *err)
-{
-	const struct engine_options options = {.strict_root = true, .report = log_event};
-
-	return claim_new(store, path, settings, STORE_CLOUD_RESTORE, &options, err);
+		r = acquire_open(store, &how, &(struct engine_options){.report = log_event}, err);
+	return r < 0 ? r : store_shut(store, err);
 }
 
 int acquire_new_bucket(const char *path, struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings settings = {0};
-	CLEANUP(store_abandon) struct store store = {0};
+	struct store store;
 
-	int r = settings_load(path, &settings, err);
-	/* A flush would wait for ever if another creator has won, with another key. */
-	if (r == 0)
-		r = claim_new(&store, path, &settings, STORE_CLOUD_CLAIM,
-			      &(struct engine_options){0}, err);
+	int r = store_begin(path, NULL, STORE_FOR_CREATE, err, &store);
+	if (r == 0) /* a flush would wait for ever if another creator has won, with another key */
+		r = store_cloud_claim(store.cloud, NULL, err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
-	return r < 0 ? r : store_shut(&store, err);
+	return store_end(&store, r, err);
 }

@@ -26,7 +26,7 @@ struct store;
 
 /* The pointers are borrowed. */
 struct acquire {
-	const char *path;
+	const char *path; /* with SETTINGS: only for the functions that take no store */
 	const struct settings *settings;
 	enum attach_intent intent;
 	bool take_back;      /* with ATTACH_TAKE_OVER */
@@ -56,24 +56,20 @@ MUST_CHECK int acquire_put_claim(const struct acquire *how, struct reterr *err);
 MUST_CHECK int acquire_replace_refilled(const struct acquire *how, struct reterr *err);
 
 /*
- * After store_disk(): takes the remaining steps, opens STORE, and starts its uploader. With ATTACH_WRITE
+ * Takes the remaining steps, opens STORE, and starts its uploader. With ATTACH_WRITE
  * the role stays, and nothing waits for the bucket. A take-over that finds itself fenced is read-only.
  */
 MUST_CHECK int acquire_open(struct store *store, const struct acquire *how,
 			    const struct engine_options *options, struct reterr *err);
 
 /*
- * All steps of a claim for an unmounted store, in one attempt that may be repeated. It never creates a
+ * All steps of a claim for a locked store, in one attempt that may be repeated. It never creates a
  * filesystem or replaces the store: -ESTALE only a mount can claim.
  */
-MUST_CHECK int acquire_store(const char *path, const struct settings *settings, struct reterr *err);
+MUST_CHECK int acquire_locked(struct store *store, struct reterr *err);
 
 /* Uploads the first manifest of the new store at PATH, so that the next machine finds the bucket taken. */
 MUST_CHECK int acquire_new_bucket(const char *path, struct reterr *err);
-
-/* The same for a restore. It leaves STORE open, and the bucket marked as incomplete. */
-MUST_CHECK int acquire_for_restore(struct store *store, const char *path,
-				   const struct settings *settings, struct reterr *err);
 
 /*
  * For a leader whose uploader has started. If it takes over or back, waits for its claim and returns 1.
@@ -82,8 +78,8 @@ MUST_CHECK int acquire_for_restore(struct store *store, const char *path,
 MUST_CHECK int acquire_for_leader(const struct store *store, bool (*wait)(uint64_t ms),
 				  struct reterr *err);
 
-/* Whether PATH is a standalone store that was cloned, so that a take-over may begin or continue there. */
-bool acquire_can_continue(const char *path);
+/* Returns 1 if STORE is standalone and was cloned, so that a take-over may begin or continue there. */
+MUST_CHECK int acquire_can_continue(const struct store *store, struct reterr *err);
 
 /* Explains that no_create forbids a claim of an empty bucket. Returns -ENOENT. */
 int acquire_refuse_creation(struct reterr *err);
@@ -120,8 +116,7 @@ enum acquire_scope {
  * unfinished repair did, and the caller ends with release_locked(). Returns 0 if another store has written
  * since, or if the bucket is beyond SCOPE.
  */
-MUST_CHECK int acquire_for_repair(struct store *store, const char *path,
-				  const struct settings *settings, enum acquire_scope scope,
+MUST_CHECK int acquire_for_repair(struct store *store, enum acquire_scope scope,
 				  struct reterr *err);
 /* Makes a store whose repair has claimed the bucket, but has not finished, an ordinary owner. */
 MUST_CHECK int acquire_after_repair(struct store *store, const struct acquire *how,
@@ -134,8 +129,7 @@ MUST_CHECK int acquire_after_repair(struct store *store, const struct acquire *h
  * REMOTE to lost+found/. -EROFS they follow another store's; -ENOMEDIUM no manifest is valid, which only
  * ACQUIRE_EMPTY accepts.
  */
-MUST_CHECK int acquire_clear_corrupt_end(const struct store *store, const char *path,
-					 struct block_store *remote, enum acquire_scope scope,
-					 struct reterr *err);
+MUST_CHECK int acquire_clear_corrupt_end(const struct store *store, struct block_store *remote,
+					 enum acquire_scope scope, struct reterr *err);
 
 #endif

@@ -11,6 +11,7 @@
 #include "base/utc.h"
 #include "cloud/attach/checked.h"
 #include "cloud/backend/probe.h"
+#include "cloud/cloud.h"
 #include "cloud/upload/attach.h"
 #include "engine/meta/journal.h"
 #include "process/child.h"
@@ -182,42 +183,61 @@ void store_attach_warn_of_foreign(const struct settings *settings)
 
 /* ---- A store that is not open ---------------------------------------------------------------- */
 
-/* A clone's position is left to the caller. */
-static int describe_open(const struct store *store, struct attach_store *ret,
-			 struct store_description *ret_description, struct reterr *err)
+enum view {
+	VIEW_JOURNAL, /* what its journal says, whatever its role is now */
+	VIEW_WRITER,  /* for ATTACH_WRITE, which needs no position of a clone */
+	VIEW_CLAIMANT,
+};
+
+/* The only description of an existing store. RET_CLONED is the position of the clone that it was, if that matters. */
+static int describe(const struct store *store, enum view view, struct attach_store *ret,
+		    struct cloud_position *ret_cloned, struct reterr *err)
 {
-	int r = store_describe(store, ret_description, err);
+	struct store_description found = {0};
+
+	int r = store_describe(store, &found, err);
+	const bool as_clone = view != VIEW_JOURNAL && store_role_follows(found.role);
+	*ret = (struct attach_store){
+		.role = ATTACH_CLONE, .uuid = found.uuid, .block_size = found.block_size};
+	*ret_cloned = (struct cloud_position){0};
 	if (r < 0)
 		return r;
-	*ret = (struct attach_store){.role = ATTACH_CLONE,
-				     .released = ret_description->role == STORE_RELEASED,
-				     .uuid = ret_description->uuid,
-				     .block_size = ret_description->block_size};
-	if (store_role_follows(ret_description->role))
-		return 0;
-	r = store_journal_position(store->disk, ret, NULL);
+	r = as_clone ? 0 : store_journal_position(store->disk, ret, err);
 	if (r < 0)
-		return reterr_set(err, r, "its upload journal cannot be read; see `protofs fsck`");
-	if (ret_description->in_cloud)
+		return view == VIEW_JOURNAL
+			       ? r
+			       : reterr_set(
+					 err, r,
+					 "its upload journal cannot be read; see `protofs fsck`");
+	if (view != VIEW_JOURNAL && !as_clone && found.in_cloud)
 		ret->role = ATTACH_WRITER;
-	return 0;
+	ret->path = store->path;
+	ret->released = found.role == STORE_RELEASED;
+	if (view != VIEW_CLAIMANT ||
+	    !found.fixed) /* no verdict may replace a clone of a chosen state */
+		r = lineage_load_intact(store->path, &ret->lineage, err);
+	if (view == VIEW_WRITER && position_load(store->path, ret_cloned, NULL) == 0)
+		ret->seen = ret_cloned->n;
+	if (r < 0 || view != VIEW_CLAIMANT || ret->position.n > 0)
+		return r;
+	if (as_clone) {
+		r = dormant_position(ret->released ? store->disk : NULL, ret, err);
+		if (found.moved) /* a manifest with its UUID may be the original's */
+			ret->uuid = (struct uuid){{0}};
+		return r;
+	}
+	r = position_load(store->path, ret_cloned, err);
+	ret->seen = ret_cloned->n;
+	if (ret_cloned->n == 0) /* its first manifest is unconfirmed; the uploader decides again */
+		ret->role = ATTACH_NEW_STORE;
+	else if (journal_exists(store->disk) == 0)
+		ret->position = *ret_cloned;
+	return r;
 }
 
-/* The mount reports a store that cannot be read. */
-static int describe(const char *path, struct attach_store *ret)
+int store_attach_journal(const struct store *store, struct attach_store *ret, struct reterr *err)
 {
-	struct store_description description;
-	struct store store;
-
-	*ret = (struct attach_store){.role = ATTACH_NEW_STORE};
-	if (store_is_memory(path))
-		return 0;
-	int r = store_disk(path, 0, NULL, &store);
-	if (r < 0)
-		return r;
-	r = describe_open(&store, ret, &description, NULL);
-	store_abandon(&store);
-	return r < 0 ? r : lineage_load_intact(path, &ret->lineage, NULL);
+	return describe(store, VIEW_JOURNAL, ret, &(struct cloud_position){0}, err);
 }
 
 struct probe {
@@ -233,13 +253,14 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 		     struct attach_bucket *bucket, struct attach_decision *ret,
 		     struct reterr *ret_denial, struct reterr *err)
 {
-	struct cloud_position cloned;
+	CLEANUP(store_abandon) struct store local = {0};
+	struct cloud_position cloned = {0};
 
-	if (describe(probe->path, store) < 0)
+	*store = (struct attach_store){.role = ATTACH_NEW_STORE};
+	if (!store_is_memory(probe->path) &&
+	    (store_begin(probe->path, NULL, STORE_FOR_DISK, NULL, &local) < 0 ||
+	     describe(&local, VIEW_WRITER, store, &cloned, NULL) < 0))
 		return -ECANCELED;
-	store->path = probe->path;
-	if (position_load(probe->path, &cloned, NULL) == 0)
-		store->seen = cloned.n;
 	const bool uploads = !probe->read_only &&
 			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
 	if (survey(probe->settings, store, false, bucket, uploads ? ret_denial : NULL) < 0 &&
@@ -247,8 +268,10 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 		return -ECANCELED;
 	*ret = attach_decide(store, bucket, ATTACH_WRITE);
 	/* Until its uploader has begun, a store that took over has only the clone's position. */
-	if (ret->found == CASE_FOREIGN && position_load(probe->path, &store->position, NULL) == 0 &&
-	    store->position.n > 0 && survey(probe->settings, store, false, bucket, NULL) == 0)
+	if (ret->found == CASE_FOREIGN)
+		store->position = cloned;
+	if (ret->found == CASE_FOREIGN && cloned.n > 0 &&
+	    survey(probe->settings, store, false, bucket, NULL) == 0)
 		*ret = attach_decide(store, bucket, ATTACH_WRITE);
 	return attach_explain(store, bucket, *ret, err);
 }
@@ -337,61 +360,34 @@ bool store_attach_is_deposed(const char *path, const struct settings *settings, 
 	       child_call(is_deposed, &probe, take_back ? 0 : TIMEOUT_S, &err) > 0;
 }
 
-static int describe_claimant(const struct store *store, const char *path, struct attach_store *ret,
-			     struct cloud_position *ret_cloned, struct reterr *err)
-{
-	struct store_description description;
-
-	int r = describe_open(store, ret, &description, err);
-	ret->path = path;
-	if (r == 0 && !description.fixed) /* no verdict may replace a clone of a chosen state */
-		r = lineage_load_intact(path, &ret->lineage, err);
-	if (r < 0 || ret->position.n > 0)
-		return r;
-	if (ret->role == ATTACH_CLONE) {
-		r = dormant_position(ret->released ? store->disk : NULL, ret, err);
-		if (description.moved) /* a manifest with its UUID may be the original's */
-			ret->uuid = (struct uuid){{0}};
-		return r;
-	}
-	r = position_load(path, ret_cloned, err);
-	ret->seen = ret_cloned->n;
-	if (ret_cloned->n == 0) /* its first manifest is unconfirmed; the uploader decides again */
-		ret->role = ATTACH_NEW_STORE;
-	else if (journal_exists(store->disk) == 0)
-		ret->position = *ret_cloned;
-	return r;
-}
-
-int store_attach_position(const struct store *store, const char *path, struct cloud_position *ret,
-			  struct reterr *err)
+int store_attach_position(const struct store *store, struct cloud_position *ret, struct reterr *err)
 {
 	struct cloud_position cloned;
 	struct attach_store self = {0};
 
-	const int r = describe_claimant(store, path, &self, &cloned, err);
+	const int r = describe(store, VIEW_CLAIMANT, &self, &cloned, err);
 	if (r == 0)
 		*ret = self.position;
 	return r;
 }
 
-int store_attach_claim(const struct store *store, const char *path, const struct settings *settings,
-		       uint64_t claim_from, struct attach_bucket *ret_bucket,
-		       struct attach_decision *ret, struct reterr *err)
+int store_attach_claim(const struct store *store, uint64_t claim_from,
+		       struct attach_bucket *ret_bucket, struct attach_decision *ret,
+		       struct reterr *err)
 {
 	struct cloud_position cloned = {0};
 	struct attach_store self = {0};
 
 	*ret = (struct attach_decision){CASE_UNREADABLE, VERDICT_REFUSE};
-	const int r = describe_claimant(store, path, &self, &cloned, err);
+	const int r = describe(store, VIEW_CLAIMANT, &self, &cloned, err);
 	if (r < 0)
 		return r;
 	self.claim_from = claim_from;
-	store_attach_survey(settings, &self, ret_bucket);
+	store_attach_survey(store->settings, &self, ret_bucket);
 	*ret = attach_decide(&self, ret_bucket, ATTACH_CLAIM);
 	if (ret->found == CASE_FOREIGN && cloned.n > 0) { /* as in run_probe() */
 		self.position = cloned;
-		store_attach_survey(settings, &self, ret_bucket);
+		store_attach_survey(store->settings, &self, ret_bucket);
 		*ret = attach_decide(&self, ret_bucket, ATTACH_CLAIM);
 	}
 	return attach_explain(&self, ret_bucket, *ret, err);
@@ -447,8 +443,8 @@ int store_attach_check(const struct store *store, const struct store_attach_cand
 
 /* ---- For fsck -------------------------------------------------------------------------------- */
 
-int store_attach_identify(const struct store *store, const char *path, struct block_store *remote,
-			  unsigned refusals, struct reterr *err)
+int store_attach_identify(const struct store *store, struct block_store *remote, unsigned refusals,
+			  struct reterr *err)
 {
 	struct store_description description;
 
@@ -461,19 +457,19 @@ int store_attach_identify(const struct store *store, const char *path, struct bl
 	if (description.role == STORE_MEMBER || description.role == STORE_LOCAL)
 		return attach_identify(remote, &self, refusals, err);
 	/* A position can only prove a relation, so the check is stricter without it. */
-	(void)!store_attach_position(store, path, &self.position, NULL);
-	r = lineage_load_intact(path, &self.lineage, err);
+	(void)!store_attach_position(store, &self.position, NULL);
+	r = lineage_load_intact(store->path, &self.lineage, err);
 	return r < 0 ? r : attach_identify(remote, &self, refusals, err);
 }
 
-int store_attach_check_history(const struct store *store, const char *path,
-			       struct block_store *remote, struct reterr *err)
+int store_attach_check_history(const struct store *store, struct block_store *remote,
+			       struct reterr *err)
 {
 	struct cloud_position cloned;
 	struct attach_store self = {0};
 	struct attach_bucket bucket;
 
-	const int r = describe_claimant(store, path, &self, &cloned, err);
+	const int r = describe(store, VIEW_CLAIMANT, &self, &cloned, err);
 	if (r < 0)
 		return r == -EBADMSG ? 0 : r;
 	attach_survey(remote, &self, &bucket);
@@ -484,17 +480,18 @@ int store_attach_check_history(const struct store *store, const char *path,
 	return 0;
 }
 
-bool store_attach_is_outdated(const struct store *store, const char *path,
-			      struct block_store *remote, struct reterr *why)
+bool store_attach_is_outdated(const struct store *store, struct block_store *remote,
+			      struct reterr *why)
 {
-	const struct store_attach_candidate candidate = {
-		.intent = ATTACH_WRITE, .checked = store->found_current && checked_is_set(path)};
-	struct store_description description;
+	const struct store_attach_candidate candidate = {.intent = ATTACH_WRITE,
+							 .checked = store->found_current &&
+								    checked_is_set(store->path)};
+	struct cloud_position cloned;
 	struct attach_bucket bucket;
 	struct attach_store self;
 
-	if (describe_open(store, &self, &description, NULL) < 0 ||
-	    description.role != STORE_OWNER || lineage_load_intact(path, &self.lineage, NULL) < 0)
+	if (store->opened.role != STORE_OWNER ||
+	    describe(store, VIEW_WRITER, &self, &cloned, NULL) < 0)
 		return false;
 	attach_survey(remote, &self, &bucket);
 	const struct attach_decision decision = attach_decide(&self, &bucket, ATTACH_WRITE);
@@ -503,4 +500,21 @@ bool store_attach_is_outdated(const struct store *store, const char *path,
 	/* Only a writable open has restored the tails and roots that a mount would. */
 	return self.position.n == 0 && engine_check_writable(store->engine, NULL) == 0 &&
 	       store_attach_check(store, &candidate, why) == -EROFS;
+}
+
+bool store_attach_is_own_state(const struct store *store, const struct restore_point *point)
+{
+	struct attach_store owner;
+	struct cloud_position shown;
+
+	(void)!store_attach_journal(store, &owner, NULL); /* a damaged one has no position */
+	const uint64_t written = owner.position.n;
+	if (point->manifest < written)
+		return false;
+	if (position_load(store->path, &shown, NULL) == 0 &&
+	    hash_equal(&shown.hash, &point->position.hash))
+		return true;
+	/* The journal may lack the confirmation of the last manifest. */
+	return uuid_equal(&point->owner, &owner.uuid) &&
+	       (written == 0 || point->manifest <= written + 1);
 }

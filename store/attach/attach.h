@@ -4,6 +4,7 @@
 
 #include "cloud/attach/attach.h"
 
+struct restore_point;
 struct settings;
 struct store;
 
@@ -56,16 +57,19 @@ void store_attach_warn(const char *path, const struct settings *settings,
 bool store_attach_is_deposed(const char *path, const struct settings *settings, bool take_back);
 
 /*
- * Decides for ATTACH_CLAIM, after store_disk() of PATH. CLAIM_FROM is as in struct attach_store. Returns
+ * Decides for ATTACH_CLAIM. CLAIM_FROM is as in struct attach_store. Returns
  * as attach_explain(), and always sets RET. Writes nothing.
  */
-MUST_CHECK int store_attach_claim(const struct store *store, const char *path,
-				  const struct settings *settings, uint64_t claim_from,
+MUST_CHECK int store_attach_claim(const struct store *store, uint64_t claim_from,
 				  struct attach_bucket *ret_bucket, struct attach_decision *ret,
 				  struct reterr *err);
 /* The position that such a decision starts from. Its number is 0 if the store has none. */
-MUST_CHECK int store_attach_position(const struct store *store, const char *path,
-				     struct cloud_position *ret, struct reterr *err);
+MUST_CHECK int store_attach_position(const struct store *store, struct cloud_position *ret,
+				     struct reterr *err);
+/* STORE as the owner that its upload journal describes, also after a release. Always sets RET. */
+MUST_CHECK int store_attach_journal(const struct store *store, struct attach_store *ret,
+				    struct reterr *err);
+
 /* Whether the error R may end without the operator's help. */
 bool store_attach_is_outage(int r);
 /* Warns unless the writer of NEWEST, whom the store SELF deposes, had uploaded everything. */
@@ -89,15 +93,16 @@ MUST_CHECK int store_attach_check(const struct store *store,
 				  const struct store_attach_candidate *candidate,
 				  struct reterr *err);
 
-/* As attach_identify(), after store_disk() of PATH. A member's cluster decides for it. */
-MUST_CHECK int store_attach_identify(const struct store *store, const char *path,
-				     struct block_store *remote, unsigned refusals,
-				     struct reterr *err);
+/* As attach_identify(). A member's cluster decides for it. */
+MUST_CHECK int store_attach_identify(const struct store *store, struct block_store *remote,
+				     unsigned refusals, struct reterr *err);
 /* Fails if REMOTE cannot be read, or its history lacks the state of that clone. Damage is left to fsck. */
-MUST_CHECK int store_attach_check_history(const struct store *store, const char *path,
-					  struct block_store *remote, struct reterr *err);
+MUST_CHECK int store_attach_check_history(const struct store *store, struct block_store *remote,
+					  struct reterr *err);
+/* Whether POINT is the last state that STORE has written or, as a clone, shown. */
+bool store_attach_is_own_state(const struct store *store, const struct restore_point *point);
 /* Whether the next mount of an open owner would be fenced, as WHY explains. False if that is unknown. */
-bool store_attach_is_outdated(const struct store *store, const char *path,
-			      struct block_store *remote, struct reterr *why);
+bool store_attach_is_outdated(const struct store *store, struct block_store *remote,
+			      struct reterr *why);
 
 #endif

@@ -5,26 +5,9 @@
 
 #include "base/text_size.h"
 #include "engine/resident.h"
-#include "store/config/settings.h"
 #include "store/remote/cloud.h"
 #include "store/remote/downloader.h"
 #include "store/store.h"
-
-/* The engine of a clone writes only as a follower. */
-static int open_store(struct store *store, const char *path, const struct settings *settings,
-		      struct reterr *err)
-{
-	struct store_description description;
-
-	int r = store_lock(store, true, err);
-	if (r == 0)
-		r = store_describe(store, &description, err);
-	if (r < 0)
-		return r;
-	const struct engine_options options = {
-		.member = store_role_follows(description.role) ? ENGINE_FOLLOWER : ENGINE_ALONE};
-	return store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
-}
 
 static int check_fits(struct engine *e, struct reterr *err)
 {
@@ -41,32 +24,15 @@ static int check_fits(struct engine *e, struct reterr *err)
 		text_size(stats.bytes_stored, needed), text_size(limit, room));
 }
 
-static int fetch(const char *path, const struct settings *settings, struct reterr *err)
+int clone_fetch(const char *path, const struct settings *settings, struct reterr *err)
 {
 	struct store store;
 
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = open_store(&store, path, settings, err);
-	if (r < 0) {
-		store_abandon(&store);
-		return r;
-	}
-	r = check_fits(store.engine, err);
+	int r = store_begin(path, settings, STORE_FOR_FETCH, err, &store);
+	if (r == 0)
+		r = check_fits(store.engine, err);
 	if (r == 0)
 		r = downloader_run(store.cloud, err);
-	const int closed = store_close(&store, r < 0 ? NULL : err);
+	const int closed = store_end(&store, 0, r < 0 ? NULL : err); /* keeps what was fetched */
 	return r < 0 ? r : closed;
-}
-
-int clone_fetch(const char *path, struct reterr *err)
-{
-	struct settings settings = {0};
-
-	int r = settings_load(path, &settings, err);
-	if (r == 0)
-		r = fetch(path, &settings, err);
-	settings_done(&settings);
-	return r;
 }

@@ -5,7 +5,9 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
-/* STORE must have a bucket. Resumes an earlier attempt. -EINVAL the data exceeds disk_max. */
-MUST_CHECK int clone_fetch(const char *store, struct reterr *err);
+struct settings;
+
+/* As for store_begin(), with a bucket. Resumes an earlier attempt. -EINVAL the data exceeds disk_max. */
+MUST_CHECK int clone_fetch(const char *path, const struct settings *settings, struct reterr *err);
 
 #endif

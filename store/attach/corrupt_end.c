@@ -9,8 +9,8 @@
 #include "cloud/manifest/chain.h"
 #include "engine/meta/lost_found.h"
 #include "process/log.h"
-#include "store/adapters/journal.h"
 #include "store/attach/acquire.h"
+#include "store/attach/attach.h"
 #include "store/store.h"
 
 /* Sets RET to the number of the newest manifest, and returns 1 if that is corrupt and not after LAST. */
@@ -71,24 +71,16 @@ static int keep_copy(struct disk *disk, struct block_store *remote, uint64_t n,
 		     : 0;
 }
 
-int acquire_clear_corrupt_end(const struct store *store, const char *path,
-			      struct block_store *remote, enum acquire_scope scope,
-			      struct reterr *err)
+int acquire_clear_corrupt_end(const struct store *store, struct block_store *remote,
+			      enum acquire_scope scope, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1], copy[DISK_PATH_MAX];
-	struct store_description description;
+	struct attach_store owner;
 	uint64_t n = 0;
 
-	int r = store_describe(store, &description, err);
-	if (r < 0)
-		return r;
-	struct attach_store owner = {.uuid = description.uuid,
-				     .block_size = description.block_size};
-	r = store_journal_position(store->disk, &owner, err);
-	if (r == 0)
-		r = lineage_load_intact(path, &owner.lineage, err);
+	int r = store_attach_journal(store, &owner, err);
 	/* The mark of a release follows the last manifest in the journal. */
-	for (uint64_t last = owner.position.n + (description.role == STORE_RELEASED);
+	for (uint64_t last = owner.position.n + owner.released;
 	     r == 0 && (r = find_corrupt(remote, last, &n, err)) > 0; last = n - 1) {
 		r = check_ours(remote, &owner, n, scope, err);
 		if (r == 0)
@@ -96,8 +88,8 @@ int acquire_clear_corrupt_end(const struct store *store, const char *path,
 		if (r == 0)
 			r = block_store_delete(remote, block_key_of_manifest(n, key), err);
 		if (r == 0)
-			log_warning("'%s', cloud: %s is corrupt, and was moved to %s", path, key,
-				    copy);
+			log_warning("'%s', cloud: %s is corrupt, and was moved to %s", store->path,
+				    key, copy);
 	}
 	return r;
 }

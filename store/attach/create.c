@@ -98,7 +98,7 @@ static int format(const struct store_recipe *recipe, const struct destination *t
 	if (r == 0 && to->state == DESTINATION_BESIDE)
 		r = mkdir(to->partial, 0700) < 0 ? -errno : io_sync_parent(to->partial);
 	if (r == 0)
-		r = store_disk(to->partial, 0, &cause, &store);
+		r = store_begin(to->partial, NULL, STORE_FOR_DISK, &cause, &store);
 	if (r == 0)
 		r = engine_format(store.disk, &options, &cause);
 	if (r == 0)

@@ -58,13 +58,12 @@ int release_check_uploaded(const struct store *store, struct reterr *err)
 }
 
 /* The superblock is the commit point: an owner's journal outranks the position's file. */
-static int demote(const struct store *store, const char *path, const struct attach_bucket *bucket,
-		  struct reterr *err)
+static int demote(const struct store *store, const struct attach_bucket *bucket, struct reterr *err)
 {
 	const struct cloud_position position = manifest_position(&bucket->newest, &bucket->hash);
 	struct superblock superblock = {0};
 
-	int r = position_save(path, &position, err);
+	int r = position_save(store->path, &position, err);
 	if (r == 0)
 		r = superblock_read(store->disk, &superblock, err);
 	if (r < 0)
@@ -109,8 +108,7 @@ int release_put_mark(const struct settings *settings, const struct attach_bucket
 }
 
 /* Returns 1 if the store holds the bucket or may create it, and 0 for any other clone. */
-static int holds(const struct store *store, const char *path, const struct settings *settings,
-		 struct attach_bucket *ret, struct reterr *err)
+static int holds(const struct store *store, struct attach_bucket *ret, struct reterr *err)
 {
 	struct store_description description;
 	struct attach_decision decision;
@@ -119,7 +117,7 @@ static int holds(const struct store *store, const char *path, const struct setti
 	int r = store_describe(store, &description, err);
 	if (r < 0)
 		return r;
-	r = store_attach_claim(store, path, settings, 0, ret, &decision, &why);
+	r = store_attach_claim(store, 0, ret, &decision, &why);
 	const bool is_taken = decision.verdict == VERDICT_WAIT ||
 			      decision.verdict == VERDICT_DEPOSED || decision.found == CASE_FOREIGN;
 	if (decision.found == CASE_AVAILABLE || (is_taken && store_role_follows(description.role)))
@@ -132,25 +130,23 @@ static int holds(const struct store *store, const char *path, const struct setti
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 1;
 }
 
-static int release_once(const struct store *store, const char *path,
-			const struct settings *settings, struct reterr *err)
+static int release_once(const struct store *store, struct reterr *err)
 {
 	struct attach_bucket bucket;
 
-	int r = holds(store, path, settings, &bucket, err);
+	int r = holds(store, &bucket, err);
 	if (r <= 0 || bucket.content != ATTACH_FILESYSTEM)
 		return r < 0 ? r : 0;
-	r = demote(store, path, &bucket, err);
-	return r < 0 ? r : release_put_mark(settings, &bucket, MARK_RELEASED, err);
+	r = demote(store, &bucket, err);
+	return r < 0 ? r : release_put_mark(store->settings, &bucket, MARK_RELEASED, err);
 }
 
-int release_closed(const struct store *store, const char *path, const struct settings *settings,
-		   struct reterr *err)
+int release_closed(const struct store *store, struct reterr *err)
 {
-	const int r = release_once(store, path, settings, err);
+	const int r = release_once(store, err);
 
 	/* A claim has followed the mark at once, or a cancelled manifest has arrived late. */
-	return r == -EEXIST ? release_once(store, path, settings, err) : r;
+	return r == -EEXIST ? release_once(store, err) : r;
 }
 
 static int flush(struct store_cloud *cloud, struct reterr *err)
@@ -165,13 +161,12 @@ static int flush(struct store_cloud *cloud, struct reterr *err)
 	return r == -EROFS && uploader_only_lacks_copies(uploader) ? 0 : r;
 }
 
-static int upload_all(struct store *store, const char *path, const struct settings *settings,
-		      struct reterr *err)
+static int upload_all(struct store *store, struct reterr *err)
 {
 	const struct engine_options options = {.report = log_event};
 
 	store->ends_repair = true;
-	int r = store_open_with_cloud(store, path, settings, STORE_CLOUD_UPLOAD, &options, err);
+	int r = store_open_with_cloud(store, STORE_CLOUD_UPLOAD, &options, err);
 	if (r == 0)
 		r = engine_check_writable(store->engine, err);
 	if (r == 0)
@@ -192,35 +187,20 @@ static int upload_all(struct store *store, const char *path, const struct settin
 	return r < 0 ? r : shut;
 }
 
-int release_locked(struct store *store, const char *path, const struct settings *settings,
-		   struct reterr *err)
+int release_locked(struct store *store, struct reterr *err)
 {
 	struct store_description description = {0};
 	struct attach_bucket bucket = {0};
 
 	int r = store_describe(store, &description, err);
 	if (r == 0)
-		r = holds(store, path, settings, &bucket, err);
+		r = holds(store, &bucket, err);
 	if (r == 0 && bucket.newest.mark != MARK_RELEASED)
 		log_warning(
 			"this store has nothing to release: another one, on host %s, holds the bucket",
 			bucket.newest.host);
 	if (r <= 0)
 		return r;
-	r = store_role_follows(description.role) ? 0 : upload_all(store, path, settings, err);
-	return r < 0 ? r : release_closed(store, path, settings, err);
-}
-
-int release_store(const char *path, const struct settings *settings, struct reterr *err)
-{
-	struct store store;
-
-	int r = store_disk(path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_lock(&store, true, err);
-	if (r == 0)
-		r = release_locked(&store, path, settings, err);
-	store_abandon(&store);
-	return r;
+	r = store_role_follows(description.role) ? 0 : upload_all(store, err);
+	return r < 0 ? r : release_closed(store, err);
 }

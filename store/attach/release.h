@@ -18,14 +18,10 @@ MUST_CHECK int release_check_uploaded(const struct store *store, struct reterr *
  * closed without an error. One brief attempt, which may be repeated after any result. A clone that does
  * not hold the bucket has nothing to do. -EUSERS the store is deposed; as attach_explain().
  */
-MUST_CHECK int release_closed(const struct store *store, const char *path,
-			      const struct settings *settings, struct reterr *err);
+MUST_CHECK int release_closed(const struct store *store, struct reterr *err);
 
 /* The same after uploading everything. */
-MUST_CHECK int release_locked(struct store *store, const char *path,
-			      const struct settings *settings, struct reterr *err);
-/* The same for the unmounted store at PATH. */
-MUST_CHECK int release_store(const char *path, const struct settings *settings, struct reterr *err);
+MUST_CHECK int release_locked(struct store *store, struct reterr *err);
 
 /* Appends an empty claim with MARK for BUCKET's last writer, which also fences its copies. -EEXIST a manifest came first. */
 MUST_CHECK int release_put_mark(const struct settings *settings, const struct attach_bucket *bucket,

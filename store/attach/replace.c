@@ -9,7 +9,6 @@
 #include "base/file_owner.h"
 #include "base/io.h"
 #include "cloud/attach/checked.h"
-#include "engine/engine.h"
 #include "process/log.h"
 #include "store/attach/acquire.h"
 #include "store/attach/attach.h"
@@ -22,17 +21,10 @@ static int check_covers(const struct acquire *how, struct reterr *err)
 	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER,
 							 .checked = !how->take_back &&
 								    checked_is_set(how->path)};
-	struct store store;
+	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = store_disk(how->path, 0, err, &store);
-	if (r < 0)
-		return r;
-	r = store_open_with_cloud(&store, how->path, how->settings, STORE_CLOUD_LOOK,
-				  &(struct engine_options){.read_only = true}, err);
-	if (r == 0)
-		r = store_attach_check(&store, &candidate, err);
-	store_abandon(&store);
-	return r;
+	const int r = store_begin(how->path, how->settings, STORE_FOR_READ, err, &store);
+	return r < 0 ? r : store_attach_check(&store, &candidate, err);
 }
 
 static void name_aside(const char *store, char ret[static PATH_MAX])
@@ -115,10 +107,8 @@ static int check_claimable(const struct acquire *how, const char *path, struct r
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
-	const int r = store_disk(path, 0, err, &store);
-	return r < 0 ? r
-		     : store_attach_claim(&store, path, how->settings, how->claim_from, &bucket,
-					  &decision, err);
+	const int r = store_begin(path, how->settings, STORE_FOR_DISK, err, &store);
+	return r < 0 ? r : store_attach_claim(&store, how->claim_from, &bucket, &decision, err);
 }
 
 int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct reterr *err)

@@ -20,8 +20,9 @@
 #include "store/remote/properties.h"
 #include "store/store.h"
 
-int replica_check(const struct store *store, const struct settings *settings, struct reterr *err)
+int replica_check(const struct store *store, struct reterr *err)
 {
+	const struct settings *settings = store->settings;
 	struct store_description description;
 
 	int r = store_describe(store, &description, err);
@@ -57,21 +58,20 @@ int replica_start(const struct store *store, void (*applied)(void *arg), struct 
 }
 
 /* Opens STORE to follow. */
-static int begin(struct store *store, const char *path, const struct settings *settings,
-		 struct catch_up *clone, struct reterr *err)
+static int begin(struct store *store, struct catch_up *clone, struct reterr *err)
 {
 	const struct engine_options options = {.member = ENGINE_FOLLOWER, .report = log_event};
 
 	int r = store_lock(store, true, err);
 	if (r == 0)
-		r = replica_check(store, settings, err);
+		r = replica_check(store, err);
 	if (r == 0)
-		r = store_open_with_cloud(store, path, settings, STORE_CLOUD_LOOK, &options, err);
+		r = store_open_with_cloud(store, STORE_CLOUD_LOOK, &options, err);
 	if (r == 0)
 		r = store_cloud_remote(store->cloud, err, &clone->remote);
 	clone->engine = store->engine;
 	clone->released = disk_if_released(store);
-	clone->path = path;
+	clone->path = store->path;
 	return r;
 }
 
@@ -97,12 +97,11 @@ static int check_objects(const struct catch_up *clone, struct restore_point *ret
 	return r;
 }
 
-int replica_refresh(struct store *store, const char *path, const struct settings *settings,
-		    struct restore_point *ret, struct reterr *err)
+int replica_refresh(struct store *store, struct restore_point *ret, struct reterr *err)
 {
 	struct catch_up clone = {.intent = ATTACH_READ};
 
-	int r = begin(store, path, settings, &clone, err);
+	int r = begin(store, &clone, err);
 	if (r == 0)
 		r = check_objects(&clone, ret, err);
 	if (r == 0)
@@ -196,9 +195,9 @@ int replica_fence(struct store *store, const struct acquire *how, struct reterr 
 	struct catch_up clone = {.intent = how->intent, .claim_from = how->claim_from};
 	struct cloud_position checked = {0};
 
-	int r = begin(store, how->path, how->settings, &clone, err);
+	int r = begin(store, &clone, err);
 	if (r == 0 && how->checked)
-		r = position_load(how->path, &checked, err);
+		r = position_load(store->path, &checked, err);
 	clone.applied = checked.n;
 	if (r == 0)
 		r = catch_up_dormant(&clone, err);

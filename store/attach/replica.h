@@ -13,18 +13,15 @@ struct settings;
 struct store;
 struct uuid;
 
-/* After store_disk(): -EINVAL, with advice, unless STORE is a clone that may move. */
-MUST_CHECK int replica_check(const struct store *store, const struct settings *settings,
-			     struct reterr *err);
+/* -EINVAL, with advice, unless STORE is a clone that may move. */
+MUST_CHECK int replica_check(const struct store *store, struct reterr *err);
 
 /*
- * After store_disk(): brings the clone at PATH to the newest state of its bucket. STORE keeps its
+ * Brings the clone to the newest state of its bucket. STORE keeps its
  * lock, and has no engine afterwards. RET is the state that was checked first; the
  * caller releases it, even after an error. Errors as replica_check() and restore_point_find().
  */
-MUST_CHECK int replica_refresh(struct store *store, const char *path,
-			       const struct settings *settings, struct restore_point *ret,
-			       struct reterr *err);
+MUST_CHECK int replica_refresh(struct store *store, struct restore_point *ret, struct reterr *err);
 
 /*
  * The same, but fences the owner before the last step, so that the clone has all that the owner

@@ -10,7 +10,6 @@
 
 #include "engine/meta/superblock.h"
 #include "process/log.h"
-#include "store/adapters/journal.h"
 #include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/attach/release.h"
@@ -22,8 +21,6 @@
 
 struct wake {
 	struct store *store;
-	const char *path;
-	const struct settings *settings;
 	struct block_store *remote;
 	struct attach_store owner; /* as its journal has it */
 	struct attach_bucket bucket;
@@ -32,8 +29,7 @@ struct wake {
 
 static int decide(struct wake *wake, struct reterr *err)
 {
-	return store_attach_claim(wake->store, wake->path, wake->settings, 0, &wake->bucket,
-				  &wake->decision, err);
+	return store_attach_claim(wake->store, 0, &wake->bucket, &wake->decision, err);
 }
 
 /* Returns as upload_resume(). */
@@ -45,7 +41,7 @@ static int follow_claims(const struct wake *wake, enum upload_resumption how, st
 	int r = dormant_resume(wake->store->disk, wake->remote, &at_end, how, err);
 	if (r <= 0)
 		return r;
-	r = position_save(wake->path, &at_end.position, err);
+	r = position_save(wake->store->path, &at_end.position, err);
 	return r < 0 ? r : 1;
 }
 
@@ -76,11 +72,11 @@ static void withdraw(const struct wake *wake)
 {
 	struct reterr why = {0};
 
-	const int r = release_closed(wake->store, wake->path, wake->settings, &why);
+	const int r = release_closed(wake->store, &why);
 	if (r < 0)
 		log_error(
 			"'%s' may still hold its bucket: %s. Once that is fixed, run `protofs release '%s'`",
-			wake->path, store_why(&why, r), wake->path);
+			wake->store->path, store_why(&why, r), wake->store->path);
 }
 
 static int claim(struct wake *wake, struct reterr *err)
@@ -88,7 +84,7 @@ static int claim(struct wake *wake, struct reterr *err)
 	int r = follow_claims(wake, UPLOAD_RESUME_CHECK, err);
 	if (r <= 0)
 		return r;
-	r = release_put_mark(wake->settings, &wake->bucket, MARK_HELD, err);
+	r = release_put_mark(wake->store->settings, &wake->bucket, MARK_HELD, err);
 	if (r == 0)
 		r = decide(wake, err);
 	if (r == -EEXIST || r == -EUSERS)
@@ -110,7 +106,7 @@ static int may_refill(const struct wake *wake, enum acquire_scope scope, struct 
 	if (scope == ACQUIRE_INTACT)
 		return 0;
 	/* Version 0.5.0 keeps the journal while a replica follows a later owner. */
-	const int r = store_attach_position(wake->store, wake->path, &shown, err);
+	const int r = store_attach_position(wake->store, &shown, err);
 	if (r < 0 || shown.epoch != wake->owner.position.epoch)
 		return r;
 	if (wake->decision.found == CASE_EMPTIED)
@@ -122,9 +118,9 @@ static int may_refill(const struct wake *wake, enum acquire_scope scope, struct 
 /* Returns 1 if the store has become the owner. */
 static int take_bucket(struct wake *wake, enum acquire_scope scope, struct reterr *err)
 {
-	int r = scope == ACQUIRE_INTACT ? 0
-					: acquire_clear_corrupt_end(wake->store, wake->path,
-								    wake->remote, scope, err);
+	int r = scope == ACQUIRE_INTACT
+			? 0
+			: acquire_clear_corrupt_end(wake->store, wake->remote, scope, err);
 	if (r < 0)
 		return r;
 	r = decide(wake, err);
@@ -138,14 +134,13 @@ static int take_bucket(struct wake *wake, enum acquire_scope scope, struct reter
 	log_warning(
 		"'%s' writes its own state to the bucket. If another machine has had the filesystem "
 		"since this one released it, those changes are only in that machine's store",
-		wake->path);
+		wake->store->path);
 	return promote(wake, err);
 }
 
-int acquire_for_repair(struct store *store, const char *path, const struct settings *settings,
-		       enum acquire_scope scope, struct reterr *err)
+int acquire_for_repair(struct store *store, enum acquire_scope scope, struct reterr *err)
 {
-	struct wake wake = {.store = store, .path = path, .settings = settings};
+	struct wake wake = {.store = store};
 	struct store_description description;
 
 	int r = store_describe(store, &description, err);
@@ -153,14 +148,10 @@ int acquire_for_repair(struct store *store, const char *path, const struct setti
 		return r;
 	if (description.role != STORE_RELEASED)
 		return description.in_repair;
-	wake.owner = (struct attach_store){.uuid = description.uuid,
-					   .block_size = description.block_size};
-	r = store_journal_position(store->disk, &wake.owner, err);
-	if (r == 0)
-		r = lineage_load_intact(path, &wake.owner.lineage, err);
+	r = store_attach_journal(store, &wake.owner, err);
 	if (r < 0 || wake.owner.position.n == 0)
 		return r;
-	r = store_cloud_open_remote(settings, STORE_CLOUD_AWAIT, err, &wake.remote);
+	r = store_cloud_open_remote(store->settings, STORE_CLOUD_AWAIT, err, &wake.remote);
 	if (r < 0)
 		return r;
 	r = take_bucket(&wake, scope, err);
@@ -168,16 +159,15 @@ int acquire_for_repair(struct store *store, const char *path, const struct setti
 	return r;
 }
 
-static bool holds_bucket(const struct store *store, const struct acquire *how,
-			 const struct uuid *self)
+static bool holds_bucket(const struct store *store)
 {
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
-	return how->settings->cloud &&
-	       store_attach_claim(store, how->path, how->settings, 0, &bucket, &decision, NULL) ==
-		       0 &&
-	       decision.found == CASE_OURS && uuid_equal(&bucket.newest.owner, self) &&
+	return store->settings->cloud &&
+	       store_attach_claim(store, 0, &bucket, &decision, NULL) == 0 &&
+	       decision.found == CASE_OURS &&
+	       uuid_equal(&bucket.newest.owner, &store->opened.uuid) &&
 	       bucket.newest.mark != MARK_RELEASED;
 }
 
@@ -188,13 +178,11 @@ int acquire_after_repair(struct store *store, const struct acquire *how, struct 
 	/* Opening the store reports a failure. */
 	if (store_describe(store, &description, NULL) < 0 || !description.in_repair)
 		return 0;
-	int r = store_lock(store, true, err);
-	if (r == 0) /* the repair may have ended before the lock */
-		r = store_describe(store, &description, err);
-	if (r < 0 || !description.in_repair)
+	const int r = store_lock(store, true, err);
+	if (r < 0 || !store->opened.in_repair) /* the repair may have ended before the lock */
 		return r;
 	/* A take-back and a copy write nothing before their own claim. */
-	if (how->take_back || description.moved || holds_bucket(store, how, &description.uuid))
+	if (how->take_back || store->opened.moved || holds_bucket(store))
 		return make_owner(store->disk, false, err);
 	return 0;
 }

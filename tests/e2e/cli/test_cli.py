@@ -143,7 +143,6 @@ def test_init_makes_a_store_once():
         protofs("init", f"{base}/b/")
         refused("init", f"{base}/c/d", says=["No such file"])
         refused("init", "mem:", code=2, says=["mem:"])
-        refused("init", f"{base}/e", "--durability", "quorum", code=2, says=["quorum", "peers"])
         refused("init", f"{base}/e", "--durability", "cloud", code=2, says=["cloud", "bucket"])
         refused("init", f"{base}/e", "--cloud", "bucket", code=2, says=["s3://"])
         refused("init", f"{base}/e", "--cloud", "s3://key:secret@bucket", code=2, says=["user name or password"])

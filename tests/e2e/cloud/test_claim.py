@@ -207,8 +207,6 @@ def test_a_rollback_claims_and_releases(site):
     b.save("undone")
     refused(*rollback, "good", env=a.env, code=4, says=["host b"])
     b.stop()
-    refused("snapshot", "rollback", b.store, "good", env=b.env, says=["add --claim"])
-    refused("snapshot", "delete", b.store, "good", env=b.env, says=["mount it", "--claim"])
     shutil.copytree(a.store, f"{a.store}-copy")
     refused("snapshot", "rollback", f"{a.store}-copy", "good", "--claim", env=a.env, says=["first mount it"])
     refused(*rollback, "mistyped", env=a.env, says=["no snapshot"])

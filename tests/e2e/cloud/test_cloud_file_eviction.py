@@ -240,3 +240,5 @@ def test_a_cache_that_leaves_no_room_is_refused():
             refused("clone", store.cloud.url, other.dir, "--full", "--disk-max", "20M", code=2, says=["raise disk_max"])
             with other.mount("take_over") as there:
                 put(there, b"the clone can be written to")
+            protofs("clone", store.cloud.url, other.dir, "--full", "--disk-max", "1G")
+            check_in("1G", protofs("config", "get", other, "disk_max").out, "the limit after a repeated clone")

@@ -24,12 +24,11 @@ static int fsck_with_file(uint32_t mode)
 	temp_dir_make(dir);
 	(void)snprintf(path, sizeof(path), "%s/store", dir);
 	empty_store_make(path);
-	ck_assert_int_eq(store_disk(path, 0, NULL, &store), 0);
-	ck_assert_int_eq(store_open(&store, &(struct engine_options){0}, NULL), 0);
+	ck_assert_int_eq(store_begin(path, NULL, STORE_FOR_FILL, NULL, &store), 0);
 	ck_assert_int_eq(tree_open(store.engine, &(struct tree_options){0}, NULL, &tree), 0);
 	ck_assert_int_eq(tree_make(tree, &file, &attr), 0);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(store_close(&store, NULL), 0);
+	ck_assert_int_eq(store_end(&store, 0, NULL), 0);
 	int code = command_fsck.run(2, (char *[]){name, path, NULL});
 	temp_dir_remove(dir);
 	return code;

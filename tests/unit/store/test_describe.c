@@ -41,7 +41,7 @@ static void set_clone_bit(void)
 	struct superblock superblock;
 	struct store store;
 
-	ck_assert_int_eq(store_disk(path, 0, NULL, &store), 0);
+	ck_assert_int_eq(store_begin(path, NULL, STORE_FOR_DISK, NULL, &store), 0);
 	ck_assert_int_eq(superblock_read(store.disk, &superblock, NULL), 0);
 	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
 	ck_assert_int_eq(superblock_write(store.disk, &superblock, NULL), 0);
