@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cloud/s3/providers/renewer.h"
 #include "cmd/commands.h"
 #include "cmd/complete.h"
 #include "process/exit_code.h"
@@ -36,6 +37,7 @@ int main(int argc, char **argv)
 		return EXIT_CODE_FAILED;
 	}
 	inherited_signals();
+	s3_renewer_share();
 	/* mount(8) removes PATH, and libc's default lacks /usr/local, where credential helpers live. */
 	(void)setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", 0);
 	if (argc > 2 && strcmp(argv[1], "--complete") == 0) {

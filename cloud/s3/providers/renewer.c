@@ -11,9 +11,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #include "base/backoff.h"
 #include "base/cond.h"
+#include "base/hash.h"
 #include "base/lock.h"
 #include "base/periodic.h"
 #include "cloud/s3/providers/provider.h"
@@ -50,6 +52,23 @@ struct s3_renewer {
 	uint64_t replace_ms;                  /* when a refusal may cause a renewal again */
 };
 
+/* No process waits for IS_BUSY, so one that is killed while it holds it only ends the sharing. */
+static struct {
+	atomic_bool is_busy; /* guards the rest */
+	uint64_t chain, until_wall_ms;
+	struct s3_credentials credentials;
+} * shared;
+
+void s3_renewer_share(void)
+{
+	void *memory = mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE,
+			    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (memory == MAP_FAILED)
+		return;
+	(void)madvise(memory, sizeof(*shared), MADV_DONTDUMP);
+	shared = memory;
+}
+
 static uint64_t wall_ms(const struct s3_renewer *renewer)
 {
 	return renewer->fetch.clock->wall_ns(renewer->fetch.clock) / 1000000;
@@ -74,6 +93,40 @@ static bool is_due(const struct s3_renewer *renewer)
 {
 	return renewer->error.code ? now_ms(renewer) >= renewer->retry_ms
 				   : wall_ms(renewer) >= renewer->renew_wall_ms;
+}
+
+/* KEYS has another address in each chain. */
+static uint64_t hash_chain(const struct s3_chain *chain)
+{
+	const size_t start = offsetof(struct s3_chain, source);
+	const char *key_id = chain->keys ? chain->keys->key_id : "";
+	return chain->origin ^ hash64_of(key_id, strlen(key_id)) ^
+	       hash64_of((const char *)chain + start, sizeof(*chain) - start);
+}
+
+static bool take_shared(const struct s3_renewer *renewer, struct s3_credentials **ret)
+{
+	if (!shared || atomic_exchange(&shared->is_busy, true))
+		return false;
+	const bool found = shared->chain == hash_chain(renewer->fetch.chain) &&
+			   wall_ms(renewer) < shared->until_wall_ms && s3_credentials_new(ret) == 0;
+	if (found)
+		memcpy(*ret, &shared->credentials, sizeof(**ret));
+	(void)mlock(shared, sizeof(*shared)); /* which a fork does not inherit */
+	atomic_store(&shared->is_busy, false);
+	return found;
+}
+
+/* HELD is new, and has one reference. Without an expiry it may be rotated, so it is shared briefly. */
+static void share(const struct s3_renewer *renewer)
+{
+	if (!shared || atomic_exchange(&shared->is_busy, true))
+		return;
+	shared->chain = hash_chain(renewer->fetch.chain);
+	shared->until_wall_ms = renewer->held->expires_s ? renewer->renew_wall_ms
+							 : wall_ms(renewer) + GRACE_MS;
+	memcpy(&shared->credentials, renewer->held, sizeof(shared->credentials));
+	atomic_store(&shared->is_busy, false);
 }
 
 static void note_success(struct s3_renewer *renewer, struct s3_credentials *fresh)
@@ -110,13 +163,16 @@ static uint64_t renew_if_due(void *arg)
 		struct s3_credentials *fresh = NULL;
 		struct reterr cause = {0};
 		renewer->state = FETCHING;
+		const bool is_shared = !renewer->held && take_shared(renewer, &fresh);
 		mutex_unlock(&renewer->lock);
-		int r = s3_fetch_credentials(&renewer->fetch, &cause, &fresh);
+		int r = is_shared ? 0 : s3_fetch_credentials(&renewer->fetch, &cause, &fresh);
 		mutex_lock(&renewer->lock);
 		if (r < 0)
 			note_failure(renewer, r, &cause);
 		else
 			note_success(renewer, fresh);
+		if (r == 0 && !is_shared)
+			share(renewer);
 		renewer->state = RESTING;
 		renewer->attempts++;
 		pthread_cond_broadcast(&renewer->changed);

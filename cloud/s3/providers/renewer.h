@@ -15,6 +15,12 @@
 
 struct s3_renewer;
 
+/*
+ * From now on, a new renewer begins with the credentials that the last one with the same chain has
+ * fetched, here or in a forked process. Call it once, before any thread or fork. Best effort.
+ */
+void s3_renewer_share(void);
+
 /* Borrows CHAIN. CA_BUNDLE is for STS; "" the system's. Sends nothing. -ENOMEM; -EIO. */
 MUST_CHECK int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle,
 			      const struct clock *clock, struct s3_renewer **ret);

@@ -110,6 +110,15 @@ def test_a_process_gets_its_arguments_and_keeps_its_secrets():
         check_eq(w.mock.arrived, 0, "requests to the container's endpoint, which is later in the order")
 
 
+def test_a_command_and_its_daemon_fetch_once():
+    with world() as w:
+        w.file("config", f"[default]\n{ROLE}source_profile = keys\n[profile keys]\n{w.keys}")
+        os.mkdir(f"{w.home}/mnt")
+        for command, sessions in ("mount s3://bucket/p mnt --store store --claim", 1), ("umount mnt", 1), ("clone s3://bucket/p new --full", 2):
+            protofs(*command.split(), cwd=w.home, env=clean_environment(**w.env))
+            check_eq(len(w.mock.issued), sessions, f"the sessions after {command}")
+
+
 def test_a_relative_process_still_runs_after_the_daemon_has_detached():
     with world() as w:
         answer = json.dumps({"Version": 1, "AccessKeyId": w.s3.access_key, "SecretAccessKey": w.s3.secret_key, "Expiration": "%s"})
