@@ -394,8 +394,7 @@ int serve_begin(const struct serve *serve)
 
 	(void)signal(SIGPIPE, SIG_IGN);
 	if (options->auto_unmount || options->restart == OPTION_YES)
-		r = watcher_start(options->auto_unmount ? WATCHER_UNMOUNT : WATCHER_RESTART,
-				  serve->mountpoint, options->log_path);
+		r = watcher_start(serve->mountpoint, options);
 	if (r < 0) {
 		log_error("cannot mount '%s': cannot start its watcher: %s", serve->store,
 			  strerror(-r));

@@ -10,6 +10,7 @@
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -26,6 +27,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/spawn.h"
+#include "store/config/options.h"
 
 #define RESTART_VARIABLE "PROTOFS_RESTARTED"
 
@@ -140,8 +142,26 @@ static void detach(int fd)
 	(void)!chdir("/");
 }
 
+/* Later restarts inherit it. */
+static const char *outranked_variable(const struct option_row *option, char ret[static NAME_MAX])
+{
+	(void)snprintf(ret, NAME_MAX, "PROTOFS_OUTRANKED_%s", option->name);
+	return ret;
+}
+
+void watcher_drop_outranked(struct settings *given)
+{
+	for (const struct option_row *row = option_table; row->name; row++) {
+		if (!(row->traits & TRAIT_LIVE) ||
+		    !getenv(outranked_variable(row, (char[NAME_MAX]){0})))
+			continue;
+		option_unset(row, given);
+		given->given[row - option_table] = false;
+	}
+}
+
 /* Without a COMMAND, the job is to unmount. */
-NORETURN static void watch(int fd, const char *mountpoint, const char *log_path,
+NORETURN static void watch(int fd, const char *mountpoint, const struct options *options,
 			   const struct command *command)
 {
 	const pid_t daemon = getppid();
@@ -152,13 +172,17 @@ NORETURN static void watch(int fd, const char *mountpoint, const char *log_path,
 		_exit(mountpoint_clear(mountpoint, NULL) < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE);
 	if (armed) {
 		handle_stop_signals(SIG_DFL);
-		log_to_background(log_path);
+		log_to_background(options->log_path);
+		for (const struct option_row *row = option_table; row->name; row++)
+			if (settings_live(&options->settings, row))
+				(void)setenv(outranked_variable(row, (char[NAME_MAX]){0}), "1", 1);
 		restart(mountpoint, command);
 	}
 	_exit(EXIT_CODE_DONE);
 }
 
-static int fork_watcher(const char *mountpoint, const char *log_path, const struct command *command)
+static int fork_watcher(const char *mountpoint, const struct options *options,
+			const struct command *command)
 {
 	int fds[2];
 
@@ -168,7 +192,7 @@ static int fork_watcher(const char *mountpoint, const char *log_path, const stru
 	const int r = child < 0 ? -errno : 0;
 	if (child == 0) {
 		(void)close(fds[1]);
-		watch(fds[0], mountpoint, log_path, command);
+		watch(fds[0], mountpoint, options, command);
 	}
 	(void)close(fds[0]);
 	if (r < 0)
@@ -178,15 +202,15 @@ static int fork_watcher(const char *mountpoint, const char *log_path, const stru
 	return r;
 }
 
-int watcher_start(enum watcher_job job, const char *mountpoint, const char *log_path)
+int watcher_start(const char *mountpoint, const struct options *options)
 {
 	struct command command = {.text.max = COMMAND_SIZE_MAX};
 
-	if (job == WATCHER_UNMOUNT)
-		return fork_watcher(mountpoint, log_path, NULL);
+	if (options->auto_unmount)
+		return fork_watcher(mountpoint, options, NULL);
 	int r = command_read(&command);
 	if (r == 0)
-		r = fork_watcher(mountpoint, log_path, &command);
+		r = fork_watcher(mountpoint, options, &command);
 	buf_done(&command.text);
 	return r;
 }

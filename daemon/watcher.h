@@ -9,21 +9,22 @@
 
 #include "base/attr.h"
 
-enum watcher_job {
-	WATCHER_UNMOUNT,
-	WATCHER_RESTART, /* repeats this process's command line until the mount is live or gone */
-};
+struct options;
+struct settings;
 
 /*
- * Forks the watcher for the absolute MOUNTPOINT. It logs to LOG_PATH, or if that is NULL to syslog.
+ * Forks the watcher for the absolute MOUNTPOINT. With auto_unmount in OPTIONS it unmounts. Otherwise it
+ * repeats this process's command line until the mount is live or gone.
  * Call it once, before starting threads or locking the store. -errno of pipe(2) or fork(2).
  */
-MUST_CHECK int watcher_start(enum watcher_job job, const char *mountpoint, const char *log_path);
+MUST_CHECK int watcher_start(const char *mountpoint, const struct options *options);
 
 /* Tells the watcher, if there is one, that the mount is now this daemon's. */
 void watcher_arm(void);
 
 /* Whether a watcher has started this process. */
 bool watcher_is_restart(void);
+/* Unsets the options of this machine that `config set` has outranked before a restart. */
+void watcher_drop_outranked(struct settings *given);
 
 #endif

@@ -81,6 +81,7 @@ int mount_boot_prepare(struct mount *mount, struct reterr *err)
 		options->take_back = false;
 		options->same_machine = false;
 		options->no_create = true;
+		watcher_drop_outranked(&options->settings);
 	}
 	if (mountinfo_resolve(mount->slots[1], &mountpoint) < 0)
 		return 0; /* mount_find_mountpoint() reports it */

@@ -24,6 +24,7 @@
 #include "cmd/backup/clone.h"
 #include "cmd/common/key_args.h"
 #include "cmd/mount/mount.h"
+#include "daemon/watcher.h"
 #include "process/child.h"
 #include "process/fstab.h"
 #include "process/log.h"
@@ -406,7 +407,8 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 			return lock;
 	}
 	int r = store_exists(mount->store) ? check_store(mount, err) : 0;
-	if (r == 0 && options->reconfigure && store_exists(mount->store) && !options->read_only)
+	if (r == 0 && options->reconfigure && store_exists(mount->store) && !options->read_only &&
+	    !watcher_is_restart())
 		r = child_call(reconfigure, mount, 0, err);
 	if (r == 0 && !store_exists(mount->store))
 		r = create_in_child(mount, err);

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
@@ -21,7 +22,8 @@ void settings_done(struct settings *settings)
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (row->scope == SCOPE_MACHINE)
 			option_unset(row, settings);
-	free(settings->live);
+	if (settings->live)
+		(void)munmap(settings->live, LIVE_VALUES_SIZE);
 	bucket_format_done(&settings->format);
 	*settings = (struct settings){0};
 }

@@ -33,6 +33,8 @@ struct live_value {
 	_Atomic uint64_t number;
 };
 
+#define LIVE_VALUES_SIZE (OPTION_ROWS_MAX * sizeof(struct live_value))
+
 /* 0 and NULL mean "unset". */
 struct settings {
 	char *cloud; /* URL; owned, as are all strings */
@@ -59,7 +61,8 @@ struct settings {
 	bool given[OPTION_ROWS_MAX];  /* as an option, and not in cloud.conf */
 	bool yields[OPTION_ROWS_MAX]; /* its line applies only if the environment has no say */
 	enum option_doubt doubts[OPTION_ROWS_MAX];
-	struct live_value *live; /* from settings_resolve(); outlasts a daemon's changes of role */
+	/* From settings_resolve(). In shared memory, so that a daemon's watcher sees the changes. */
+	struct live_value *live;
 
 	struct property_set lines;   /* the properties in cloud.conf, undated */
 	struct property_set options; /* the properties among the options, stamped when given */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -437,7 +438,9 @@ int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, stru
 	if (r == 0)
 		r = check_url(store, has_uploaded, &stored, given, err);
 	if (r == 0) {
-		stored.live = calloc(OPTION_ROWS_MAX, sizeof(*stored.live));
+		void *live = mmap(NULL, LIVE_VALUES_SIZE, PROT_READ | PROT_WRITE,
+				  MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+		stored.live = live == MAP_FAILED ? NULL : live;
 		r = stored.live ? settings_override(&stored, given) : -ENOMEM;
 		if (r < 0)
 			(void)reterr_set(err, r, "out of memory");

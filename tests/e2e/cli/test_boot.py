@@ -113,14 +113,17 @@ def test_a_guard_by_hand_needs_a_mount_and_can_be_undone():
 def test_a_restart_keeps_what_was_set_since_the_mount():
     with machine() as one:
         def values():
-            return protofs("config", "get", one.mnt, "durability", "upload_interval", "snapshot_interval").out.split()[4::3]
+            return protofs("config", "get", one.mnt, "durability", "upload_interval", "snapshot_interval",
+                           "bandwidth", "download_bandwidth", "disk_max").out.split()[4::3]
         protofs("config", "set", one.store, "snapshot_interval=2h")
-        one.mount("restart", f"cloud=file://{one.base}/bucket", "durability=local", "upload_interval=7s", "snapshot_interval=3h")
+        one.mount("restart", f"cloud=file://{one.base}/bucket", "durability=local", "upload_interval=7s", "snapshot_interval=3h",
+                  "bandwidth=1M", "download_bandwidth=2M", "disk_max=1G")
+        protofs("config", "set", one.mnt, "bandwidth=50M", "download_bandwidth=none")
         for turn, (change, interval) in enumerate((("durability=cloud", "7s"), ("upload_interval=", "5s")), 1):
             protofs("config", "set", one.mnt, change)
             one.kill()
             one.await_log("is mounted again", turn)
-            check_eq(values(), ["cloud", interval, "3h"], "the settings")
+            check_eq(values(), ["cloud", interval, "3h", "50M", "none", "1G"], "the settings")
 
 
 @pytest.mark.short
