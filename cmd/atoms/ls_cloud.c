@@ -75,28 +75,19 @@ static int on_object(void *arg, const char *key, uint64_t size)
 	return r == -ENOENT ? 0 : r;
 }
 
-static int find_cache(const char *path, const struct settings *settings, struct listing *listing,
-		      struct reterr *err)
+static int list(const struct store *store, struct listing *listing, struct reterr *err)
 {
-	struct store_description description;
-
-	const int r = store_describe_at(path, &description, err);
-	if (r < 0)
-		return r;
 	char number[DECIMAL_SIZE];
-	int n = snprintf(listing->cache, sizeof(listing->cache), "%s/cloud_page_cache/server_%s",
-			 path, settings_server_id(settings, description.node, number));
-	return n > 0 && (size_t)n < sizeof(listing->cache)
-		       ? 0
-		       : reterr_set(err, -ENAMETOOLONG, "the store's path is too long");
-}
 
-static int list(const char *path, const struct settings *settings, struct listing *listing,
-		struct reterr *err)
-{
-	int r = find_cache(path, settings, listing, err);
-	if (r == 0)
-		r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &listing->remote);
+	if (!store->settings->cloud)
+		return reterr_set(err, -EINVAL, "the store has no bucket");
+	if (snprintf(listing->cache, sizeof(listing->cache), "%s/cloud_page_cache/server_%s",
+		     store->path,
+		     settings_server_id(store->settings, store->opened.node, number)) >=
+	    (int)sizeof(listing->cache))
+		return reterr_set(err, -ENAMETOOLONG, "the store's path is too long");
+	int r = store_cloud_open_remote(store->settings, STORE_CLOUD_EXISTING, err,
+					&listing->remote);
 	if (r < 0)
 		return r;
 	print_begin(listing->print);
@@ -109,20 +100,20 @@ static int list(const char *path, const struct settings *settings, struct listin
 int ls_cloud(const char *where, struct print *print)
 {
 	struct listing listing = {.print = print};
-	struct settings settings = {0};
+	struct store store = {0};
 	struct reterr err = {0};
-	char *store = NULL;
+	char *path = NULL;
 
-	int r = locate_store(where, &store, &err);
+	int r = locate_store(where, &path, &err);
 	if (r == 0)
-		r = settings_load(store, &settings, &err);
-	if (r == 0 && !settings.cloud)
-		r = reterr_set(&err, -EINVAL, "the store has no bucket");
+		r = store_begin(path, NULL, STORE_FOR_LOOK, &err, &store);
 	if (r == 0)
-		r = list(store, &settings, &listing, &err);
+		r = store_load_settings(&store, &err);
+	if (r == 0)
+		r = list(&store, &listing, &err);
 	if (r < 0)
 		log_error("cannot list the bucket of '%s': %s", where, store_why(&err, r));
-	settings_done(&settings);
-	free(store);
+	store_abandon(&store);
+	free(path);
 	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

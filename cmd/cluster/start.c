@@ -21,6 +21,7 @@
 #include "cmd/common/layout_args.h"
 #include "cmd/common/secret_args.h"
 #include "cmd/mount/mount.h"
+#include "cmd/mount/mount_url.h"
 #include "daemon/guard/cover.h"
 #include "daemon/guard/hidden.h"
 #include "daemon/mountpoint.h"
@@ -359,17 +360,13 @@ static int make_store(struct start *start, struct reterr *err)
 /* STORE need not exist yet, but its parent must. */
 static int check_store_path(const struct mount *mount, struct reterr *err)
 {
-	char parent[PATH_MAX], store[PATH_MAX], path[2 * PATH_MAX];
-	const char *given = mount->slots[0], *slash = strrchr(given, '/');
+	char *store = NULL;
 
-	if (realpath(given, store))
-		return mount_check_apart(mount, store, err);
-	(void)snprintf(parent, sizeof(parent), "%.*s.", slash ? (int)(slash + 1 - given) : 0,
-		       given);
-	if (!realpath(parent, store))
+	if (mount_url_resolve_store(mount->slots[0], &store, NULL) < 0)
 		return 0; /* reported when the store is made */
-	(void)snprintf(path, sizeof(path), "%s/%s", store, slash ? slash + 1 : given);
-	return mount_check_apart(mount, path, err);
+	const int r = mount_check_apart(mount, store, err);
+	free(store);
+	return r;
 }
 
 static int prepare_mountpoint(struct mount *mount, struct reterr *err)

@@ -296,18 +296,11 @@ int mount_check_apart(const struct mount *mount, const char *store, struct reter
 /* Where the mount table shows another source than fstab, `mount -a` mounts a URL again. */
 static bool is_repeated(const struct mount *mount)
 {
-	struct mountinfo there;
-	char *mountpoint = NULL;
-	bool same = false;
+	CLEANUP(location_done) struct location at = {0};
 
-	if (!mount->is_helper || !locate_is_url(mount->slots[0]) ||
-	    mountinfo_of(mount->store, &there) < 0)
-		return false;
-	if (mountinfo_resolve(mount->slots[1], &mountpoint) == 0)
-		same = strcmp(mountpoint, there.mountpoint) == 0 && !locate_is_dead(&there);
-	free(mountpoint);
-	mountinfo_done(&there);
-	return same;
+	return mount->is_helper && locate(mount->slots[1], &at, NULL) == 0 &&
+	       at.kind == LOCATION_MOUNTPOINT && at.mount.user == geteuid() &&
+	       strcmp(at.store, mount->store) == 0 && !locate_is_dead(&at.mount);
 }
 
 /* Creates nothing until the mountpoint is known to be usable. */

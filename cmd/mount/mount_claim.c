@@ -50,11 +50,6 @@ int mount_claim_check(const struct mount *mount, struct reterr *err)
 
 /* ---- One attempt ---- */
 
-static uint64_t claim_from(const struct mount *mount)
-{
-	return mount->options.claim_from ? strtoull(mount->options.claim_from, NULL, 16) : 0;
-}
-
 /* -EAGAIN its last daemon has not ended yet, or runs in another container. */
 static int check_unused(const struct mount *mount, struct reterr *err)
 {
@@ -81,17 +76,7 @@ static int put_claim(void *how, struct reterr *err)
 
 int mount_claim_try(struct mount *mount, struct reterr *err)
 {
-	struct mount_replacement replacement = {.mount = mount,
-						.settings = &mount->options.settings};
-	struct acquire how = {.path = mount->store,
-			      .settings = &mount->options.settings,
-			      .intent = ATTACH_CLAIM,
-			      .no_create = mount->options.no_create,
-			      .repair = mount->options.repair,
-			      .damaged = mount->damaged,
-			      .claim_from = claim_from(mount),
-			      .clone = mount_url_clone,
-			      .arg = &replacement};
+	struct acquire how = mount_url_acquire(mount, &mount->options.settings);
 	sigset_t before;
 
 	if (!mount->options.settings.cloud && store_exists(mount->store))
@@ -118,15 +103,9 @@ static int replace_refilled(void *how, struct reterr *err)
 
 int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err)
 {
-	const struct settings *settings = &mount->options.settings;
-	struct mount_replacement replacement = {.mount = mount,
-						.settings = &mount->options.settings};
-	struct acquire how = {.path = mount->store,
-			      .settings = settings,
-			      .clone = mount_url_clone,
-			      .arg = &replacement};
+	struct acquire how = mount_url_acquire(mount, &mount->options.settings);
 
-	if (!settings->cloud || !store_role_follows(mount->found.role) ||
+	if (!how.settings->cloud || !store_role_follows(mount->found.role) ||
 	    mount->options.new_store || check_unused(mount, NULL) < 0)
 		return 0;
 	return child_call(replace_refilled, &how, 0, err);
@@ -139,12 +118,7 @@ static int repair(void *arg, struct reterr *err)
 {
 	struct mount *mount = arg;
 	struct settings *settings = &mount->options.settings;
-	const struct mount_replacement replacement = {.mount = mount, .settings = settings};
-	const struct acquire how = {.path = mount->store,
-				    .settings = settings,
-				    .claim_from = claim_from(mount),
-				    .clone = mount_url_clone,
-				    .arg = &replacement};
+	const struct acquire how = mount_url_acquire(mount, settings);
 	struct reterr why = {0};
 
 	int r = fsck_repair_lossless(mount->store, &why);

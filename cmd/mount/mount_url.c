@@ -41,8 +41,7 @@
 
 /* ---- Locating the store ---------------------------------------------------------------------- */
 
-/* As realpath(3), but the last component need not exist. */
-static int resolve_new(const char *path, char **ret, struct reterr *err)
+int mount_url_resolve_store(const char *path, char **ret, struct reterr *err)
 {
 	char dir[PATH_MAX], name[PATH_MAX], *parent = NULL;
 
@@ -72,7 +71,7 @@ int mount_url_locate(struct mount *mount, struct reterr *err)
 	if (r == 0 && !options->store)
 		r = state_dir_store(options->settings.cloud, &path, err);
 	if (r == 0)
-		r = resolve_new(path ? path : options->store, &mount->store, err);
+		r = mount_url_resolve_store(path ? path : options->store, &mount->store, err);
 	free(path);
 	return r;
 }
@@ -288,15 +287,29 @@ static bool is_replaceable(const struct mount *mount)
 	return false;
 }
 
-int mount_url_clone(const void *arg, const char *path, struct reterr *err)
+static int clone_replacement(const struct acquire *how, const char *path, struct reterr *err)
 {
-	const struct mount_replacement *replacement = arg;
-	const struct mount *mount = replacement->mount;
+	const struct mount *mount = how->arg;
 
 	if (mount->options.reconfigure)
-		forget_properties(replacement->settings);
-	return clone_store(path, (uint32_t)mount->options.node, replacement->settings, &mount->keys,
-			   err);
+		forget_properties(how->settings);
+	return clone_store(path, (uint32_t)mount->options.node, how->settings, &mount->keys, err);
+}
+
+struct acquire mount_url_acquire(const struct mount *mount, struct settings *settings)
+{
+	const struct options *options = &mount->options;
+
+	return (struct acquire){
+		.path = mount->store,
+		.settings = settings,
+		.intent = intent_of(options),
+		.no_create = options->no_create,
+		.repair = options->repair,
+		.damaged = mount->damaged,
+		.claim_from = options->claim_from ? strtoull(options->claim_from, NULL, 16) : 0,
+		.clone = clone_replacement,
+		.arg = mount};
 }
 
 /* Runs in a child, like create(). */
@@ -307,12 +320,8 @@ static int replace(void *how, struct reterr *err)
 
 static int handle_deposed(const struct mount *mount, struct settings *saved, struct reterr *err)
 {
-	struct mount_replacement replacement = {.mount = mount, .settings = saved};
-	struct acquire how = {.path = mount->store,
-			      .settings = saved,
-			      .take_back = mount->options.take_back,
-			      .clone = mount_url_clone,
-			      .arg = &replacement};
+	struct acquire how = mount_url_acquire(mount, saved);
+	how.take_back = mount->options.take_back;
 
 	/* Else two machines with take_over in fstab would depose each other at every boot. */
 	if (mount->options.take_over && !mount->options.take_back)

@@ -4,9 +4,9 @@
 
 #include "base/attr.h"
 #include "base/reterr.h"
+#include "store/attach/acquire.h"
 
 struct mount;
-struct settings;
 
 /* Sets `store`, which may not exist yet, and the option `cloud`. -EINVAL options conflict. */
 MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);
@@ -17,12 +17,9 @@ MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);
  */
 MUST_CHECK int mount_url_prepare(struct mount *mount, struct reterr *err);
 
-struct mount_replacement {
-	const struct mount *mount;
-	struct settings *settings; /* of the store that is replaced */
-};
-
-/* The callback CLONE of struct acquire, for a struct mount_replacement. */
-MUST_CHECK int mount_url_clone(const void *arg, const char *path, struct reterr *err);
+/* How MOUNT acquires its bucket. A replacement of its store is cloned with SETTINGS. */
+struct acquire mount_url_acquire(const struct mount *mount, struct settings *settings);
+/* As realpath(3), but the last component need not exist. */
+MUST_CHECK int mount_url_resolve_store(const char *path, char **ret, struct reterr *err);
 
 #endif

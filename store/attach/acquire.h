@@ -27,7 +27,7 @@ struct store;
 /* The pointers are borrowed. */
 struct acquire {
 	const char *path; /* with SETTINGS: only for the functions that take no store */
-	const struct settings *settings;
+	struct settings *settings;
 	enum attach_intent intent;
 	bool take_back;      /* with ATTACH_TAKE_OVER */
 	bool no_create;      /* with ATTACH_CLAIM: refuse an empty bucket */
@@ -37,7 +37,7 @@ struct acquire {
 	bool checked;        /* the clone was made a moment ago, which has checked the bucket */
 
 	/* All are optional. */
-	int (*clone)(const void *arg, const char *path,
+	int (*clone)(const struct acquire *how, const char *path,
 		     struct reterr *err); /* makes a replacement store */
 	int (*opened)(const void *arg, struct store *store,
 		      struct reterr *err); /* before the uploader starts */

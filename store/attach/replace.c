@@ -120,7 +120,7 @@ int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct 
 	if (r != -EROFS)
 		return r;
 	name_aside(how->path, aside);
-	r = how->clone(how->arg, aside, err);
+	r = how->clone(how, aside, err);
 	if (r < 0)
 		return r;
 	r = cause == ACQUIRE_UNUSABLE ? check_claimable(how, aside, err) : 0;

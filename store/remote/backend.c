@@ -36,28 +36,17 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 {
 	const struct property_set *values = &settings->saved.values;
 	struct cloud_options options = {
-		.s3 =
-			{
-				.endpoint = settings->endpoint,
-				.sts_endpoint = settings->sts_endpoint,
-				.proxy = settings->proxy,
-				.proxy_bypass = settings->proxy_bypass,
-				.region = settings->region,
-				.profile = settings->profile,
-				.credentials_file = settings->credentials,
-				.ca_bundle = settings->ca_bundle,
-				.sse = effective_value(settings, values, PROPERTY_SSE),
-				.sse_kms_key = effective_kms_key(settings, values),
-				.storage_class =
-					effective_value(settings, values, PROPERTY_STORAGE_CLASS),
-				.instance_role = settings->instance_role == OPTION_YES,
-				.virtual_host = settings->virtual_host == OPTION_YES,
-			},
+		.s3 = settings_route(settings),
 		.codec = {.encrypt = settings->format.encrypted,
 			  .compress = settings->format.compressed},
 		.download_rate = settings_download_bandwidth(settings),
 	};
 
+	options.s3.proxy_bypass = settings->proxy_bypass;
+	options.s3.virtual_host = settings->virtual_host == OPTION_YES;
+	options.s3.sse = effective_value(settings, values, PROPERTY_SSE);
+	options.s3.sse_kms_key = effective_kms_key(settings, values);
+	options.s3.storage_class = effective_value(settings, values, PROPERTY_STORAGE_CLASS);
 	memcpy(options.codec.key, settings->format.key.bytes, sizeof(options.codec.key));
 	return options;
 }
