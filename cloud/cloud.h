@@ -18,6 +18,7 @@
 #include <protofs/segment_source.h>
 
 #include "base/attr.h"
+#include "base/bucket_check.h"
 #include "base/bucket_url.h"
 #include "base/file_owner.h"
 #include "base/hash.h"
@@ -584,6 +585,7 @@ enum { CLOUD_CLASS_FOREIGN = 2 }; /* in a manifest: a client appends to the segm
 struct cloud_check_options {
 	bool deep;   /* get every object and compare its bytes; else sizes and recorded checksums */
 	bool repair; /* put what is missing, from SOURCE */
+	bool scrubs; /* a scrub of the disk follows, for which SOURCE records the bad evicted bytes */
 	bool flushed; /* the bucket has the store's present state, which needs no removed segment */
 	/*
 	 * SOURCE's UUID; NULL if it has no journal. REPAIR replaces corrupt objects only if the
@@ -595,25 +597,14 @@ struct cloud_check_options {
 	bool in_cloud; /* without a journal: SOURCE may have been uploaded before */
 	struct remote_reader
 		*backup; /* optional: REPAIR takes from it the segments that SOURCE lacks */
-	/* Called for each finding. FIXED: it was repaired. */
-	void (*found)(void *arg, const struct reterr *finding, bool fixed);
+	struct uploader *uploader; /* optional: a running one, which repairs the findings */
+	check_found_fn *found;
 	/* Optional. Called once for each segment with unrepaired objects, and with NULL for a broken chain. */
 	void (*gaps)(void *arg, const struct uuid *segment);
-	void (*progress)(void *arg, uint64_t done, uint64_t total); /* bytes; may be NULL */
+	check_progress_fn *progress; /* may be NULL */
 	/* Optional. Called for each range that no intact object and no local copy has, unless it is lost. */
 	void (*gone)(void *arg, const struct segment_range *range);
 	void *arg;
-};
-
-struct cloud_check_result {
-	uint64_t objects, bytes, problems, fixed;
-	uint64_t orphans; /* objects that no segment needs */
-	uint64_t removed; /* objects of segments that were removed: they wait for their deletion */
-	uint64_t outdated; /* segments of a CLONE that were removed there since, and may be deleted */
-	uint64_t behind,
-		segments_behind; /* bytes, of so many segments, that are not uploaded yet */
-	bool fenced;             /* ... nor ever: another store owns the remote */
-	uint64_t gone;           /* bytes that are neither there nor on this disk: of PROBLEMS */
 };
 
 /*

@@ -1,4 +1,4 @@
-/* The ioctls of fs/warm.h, fs/cache/ioctl.h and fs/core/bulk.h. */
+/* The ioctls of fs/warm.h, fs/cache/ioctl.h, fs/scrub/ioctl.h and fs/core/bulk.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -6,6 +6,7 @@
 #include "engine/engine.h"
 #include "fs/cache/keeper.h"
 #include "fs/core/reply/reply.h"
+#include "fs/ctl/scrub.h"
 #include "fs/dispatch.h"
 #include "fs/warm.h"
 #include "status/cloud.h"
@@ -189,6 +190,22 @@ static void serve_cache(struct fs_request *request, const void *in)
 	reply_ioctl(request, &call, sizeof(call));
 }
 
+static void serve_scrub(struct fs_request *request, unsigned command, const void *in)
+{
+	const bool permitted = request->uid == 0 || request->uid == request->fs->uid;
+	union {
+		struct scrub_step step;
+		struct scrub_bucket bucket;
+	} call;
+
+	memcpy(&call, in, _IOC_SIZE(command));
+	const int r = permitted ? ctl_scrub_ioctl(request, command, &call) : -ENOTTY;
+	if (r < 0)
+		reply_error(request, r);
+	else
+		reply_ioctl(request, &call, _IOC_SIZE(command));
+}
+
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
@@ -209,6 +226,13 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 	if (command == CACHE_CALL && in_size == _IOC_SIZE(command) && out_size == in_size) {
 		if (dispatch_begin(&request, req, id, &view))
 			serve_cache(&request, in);
+		return;
+	}
+	if ((command == SCRUB_STEP || command == SCRUB_BUCKET_RUN ||
+	     command == SCRUB_BUCKET_POLL) &&
+	    in_size == _IOC_SIZE(command) && out_size == in_size) {
+		if (dispatch_begin(&request, req, id, &view))
+			serve_scrub(&request, command, in);
 		return;
 	}
 	const bool lists = command == WARM_LIST || command == WARM_LIST_WHOLE;

@@ -17,6 +17,7 @@
 #include <sys/types.h>
 
 #include "base/attr.h"
+#include "base/bucket_check.h"
 #include "base/reterr.h"
 
 struct buf;
@@ -58,6 +59,9 @@ struct fs_cloud {
 	int (*note_gaps)(void *arg, const struct uuid *segment, struct reterr *err);
 	/* As uploader_scrub(). Without an uploader, it skips the segment. */
 	int (*scrub)(void *arg, const struct uuid *segment, uint64_t *offset, struct reterr *err);
+	/* As cloud_check(), with the key objects. The uploader repairs what it finds. */
+	int (*check)(void *arg, bool deep, check_found_fn *found, check_progress_fn *progress,
+		     void *observer, struct cloud_check_result *ret, struct reterr *err);
 	/* Confirms that an empty remote may be filled. -ENOENT: no such question; -EROFS. */
 	int (*accept_empty)(void *arg, struct reterr *err);
 	/* Fetches SIZE bytes within one block onto the cache's disk. May be NULL. */

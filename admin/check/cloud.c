@@ -9,6 +9,7 @@
 #include <protofs/block_store.h>
 
 #include "admin/check/keys.h"
+#include "admin/target/scrub.h"
 #include "admin/target/segment_source.h"
 #include "base/json_writer.h"
 #include "cloud/cloud.h"
@@ -41,7 +42,7 @@ static void on_gaps(void *arg, const struct uuid *segment)
 		return;
 	int r = fsck->target->ops->note_gaps(fsck->target, segment, &why);
 	if (r == 0)
-		fsck->requeued++;
+		fsck->requeued = true;
 	else if (!segment)
 		log_warning("the mount cannot upload a new manifest: %s", store_why(&why, r));
 	else
@@ -56,15 +57,17 @@ static void on_gone(void *arg, const struct segment_range *range)
 		fsck->gone(fsck->gone_arg, range);
 }
 
-static void on_progress(void *arg, uint64_t done, uint64_t total)
+static bool on_progress(void *arg, uint64_t done, uint64_t total)
 {
 	(void)arg;
 	progress_total(total);
 	progress_at(done);
+	return true;
 }
 
-static void print_result(const struct cloud_fsck *fsck, const struct cloud_check_result *result)
+void cloud_fsck_print(const struct cloud_fsck *fsck)
 {
+	const struct cloud_check_result *result = &fsck->result;
 	char bytes[TEXT_SIZE_LENGTH];
 
 	if (fsck->json) {
@@ -131,8 +134,7 @@ static int check_keys(struct cloud_fsck *fsck, struct block_store *remote, bool 
 
 /* Compares SOURCE with the remote. STATS describes its engine, or is NULL for a mount. */
 static int check(struct cloud_fsck *fsck, struct segment_source *source, struct block_store *remote,
-		 uint64_t block_size, const struct engine_stats *stats, uint64_t *ret_left,
-		 struct reterr *err)
+		 uint64_t block_size, const struct engine_stats *stats, struct reterr *err)
 {
 	const struct cloud_check_options options = {
 		.deep = fsck->deep && !fsck->verified,
@@ -162,10 +164,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 		return r;
 	result.problems += fsck->renewed;
 	result.fixed += fsck->renewed;
-	fsck->bytes_gone = result.gone;
-	if (!fsck->gone)
-		print_result(fsck, &result);
-	*ret_left = result.problems - result.fixed;
+	fsck->result = result;
 	return 0;
 }
 
@@ -302,9 +301,12 @@ static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *r
 	fsck->outdated = r == 0 && !fsck->gone && store_attach_is_outdated(store, in.remote, &why);
 	if (fsck->outdated)
 		log_warning("'%s' will be mounted read-only: %s", fsck->store, why.text);
-	return r < 0 ? r
-		     : check(fsck, &in.source.source, in.remote, in.stats.block_size, &in.stats,
-			     ret_left, err);
+	if (r == 0)
+		r = check(fsck, &in.source.source, in.remote, in.stats.block_size, &in.stats, err);
+	if (r == 0 && !fsck->gone)
+		cloud_fsck_print(fsck);
+	*ret_left = fsck->result.problems - fsck->result.fixed;
+	return r;
 }
 
 int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left, struct reterr *err)
@@ -323,8 +325,8 @@ int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 
 /* ---- Through a mount ------------------------------------------------------------------------ */
 
-int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *ret_left,
-		      struct reterr *err)
+/* For a daemon that cannot check its bucket for us. Needs credentials, and reads through the mount. */
+static int check_target(struct cloud_fsck *fsck, struct target *target, struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
 	struct target_source source;
@@ -345,10 +347,25 @@ int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *
 	fsck->format = &store.settings->format;
 	r = store_cloud_open_remote(store.settings, how, err, &remote);
 	if (r == 0) {
-		r = check(fsck, &source.source, remote, store.opened.block_size, NULL, ret_left,
-			  err);
+		r = check(fsck, &source.source, remote, store.opened.block_size, NULL, err);
 		block_store_free(remote);
 	}
 	target_source_done(&source);
+	return r;
+}
+
+int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, struct reterr *err)
+{
+	progress_begin("checking the bucket", 0);
+	int r = target_scrub_bucket(target, fsck->deep, on_finding, on_progress, fsck,
+				    &fsck->result, err);
+	progress_end();
+	fsck->requeued = fsck->result.requeued;
+	if (fsck->result.key_unverifiable)
+		log_warning(KEYS_UNVERIFIABLE, fsck->store);
+	if (r != -ENOTTY)
+		return r;
+	r = check_target(fsck, target, err);
+	fsck->result.unread = true;
 	return r;
 }

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/bucket_check.h"
 #include "base/reterr.h"
 
 struct block_store;
@@ -32,13 +33,13 @@ struct cloud_fsck {
 	/* The check sets the remaining fields. */
 	const struct bucket_format *format;
 	struct target *target; /* the mount to notify of gaps, or NULL */
-	uint64_t requeued;     /* segments that the mount uploads again */
-	uint64_t bytes_gone;   /* neither remote nor local */
-	uint64_t renewed;      /* manifest chains that were repaired */
-	bool flushed;          /* the repair has uploaded everything */
-	bool outdated;         /* a mount of the store would be fenced */
-	bool in_cloud;         /* the store may have uploaded; used without a journal */
-	bool clone;            /* a clone that has not taken over */
+	struct cloud_check_result result;
+	bool requeued;    /* the mount repairs some of the problems */
+	uint64_t renewed; /* manifest chains that were repaired */
+	bool flushed;     /* the repair has uploaded everything */
+	bool outdated;    /* a mount of the store would be fenced */
+	bool in_cloud;    /* the store may have uploaded; used without a journal */
+	bool clone;       /* a clone that has not taken over */
 };
 
 /*
@@ -48,8 +49,9 @@ struct cloud_fsck {
 MUST_CHECK int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 			  struct reterr *err);
 
-/* The same without repair, reading the store through TARGET, which may be a mount in use. */
-MUST_CHECK int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *ret_left,
+/* Lets TARGET, which may be a mount in use, check its bucket. Logs findings, but prints no summary. */
+MUST_CHECK int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target,
 				 struct reterr *err);
+void cloud_fsck_print(const struct cloud_fsck *fsck);
 
 #endif

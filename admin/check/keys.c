@@ -15,9 +15,7 @@ int keys_fsck(struct keys_fsck *fsck, struct block_store *remote, struct reterr 
 	if (r < 0)
 		return r;
 	if (audit.unverifiable)
-		log_warning(
-			"'%s': no key record authenticates the bucket's key object: `protofs key import` verifies it with the passphrase",
-			fsck->store);
+		log_warning(KEYS_UNVERIFIABLE, fsck->store);
 	fsck->problem = audit.problem;
 	if (!fsck->repair || audit.problem.code == 0)
 		return 0;

@@ -1,15 +1,16 @@
-/* What `protofs scrub` asks of a target, besides reads. */
+/* What `protofs scrub` asks of a target. */
 #ifndef PROTOFS_ADMIN_TARGET_SCRUB_H
 #define PROTOFS_ADMIN_TARGET_SCRUB_H
 
 #include "admin/target/target.h"
-#include "base/segment_ranges.h"
+#include "fs/scrub/ioctl.h"
 
-/*
- * Lets the daemon restore RANGE, of at most ENGINE_SUM_SIZE, from a copy. Only another read shows
- * whether it could. False if it has not tried, as for an unmounted store.
- */
-bool target_scrub_repair(struct target *target, const struct segment_range *range);
+/* Runs scrub_step() in the daemon, or on the unmounted store. Fails only if the mount does. */
+MUST_CHECK int target_scrub_step(struct target *target, struct scrub_step *step);
+/* As fs_cloud.check. -ENOTTY the daemon is older or another user's, or there is no bucket. */
+MUST_CHECK int target_scrub_bucket(struct target *target, bool deep, check_found_fn *found,
+				   check_progress_fn *progress, void *arg,
+				   struct cloud_check_result *ret, struct reterr *err);
 /*
  * Stores the result of a whole scrub, and the damage that its reads have found. Does nothing on a
  * read-only mount or disk, for an older daemon, or in another user's store.

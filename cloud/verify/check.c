@@ -25,6 +25,7 @@
 #include "cloud/manifest/restore_point.h"
 #include "cloud/manifest/segment_checksum.h"
 #include "cloud/upload/source.h"
+#include "cloud/upload/uploader_audit.h"
 #include "cloud/verify/verify.h"
 
 enum { MISSING_REPORTED_MAX = 100 }; /* blocks of one gap reported individually */
@@ -47,7 +48,7 @@ struct check {
 	uint64_t done, total;
 	struct segment_ranges lost_ranges;
 	struct segment_ranges unlisted; /* those of them that the newest manifest lacks */
-	int error;                      /* the list of gone ranges is incomplete */
+	int error;                      /* ends the check */
 
 	/* The current segment. */
 	bool any;
@@ -55,13 +56,13 @@ struct check {
 	bool lost; /* ... with bytes that differ from those uploaded */
 	enum stand_in stand_in;
 	struct source_segment segment;
-	uint64_t listed;    /* bytes that the remote must hold */
-	bool ended;         /* ... and nothing follows */
-	bool removed;       /* the manifests say that it is gone */
-	uint64_t block_end; /* of the last block */
-	bool behind;        /* not all of it is uploaded yet */
-	bool gaps;          /* objects of it are missing, and were not put again */
-	bool outdated;      /* the owner has removed it since this clone was made */
+	uint64_t listed;          /* bytes that the remote must hold */
+	bool ended;               /* ... and nothing follows */
+	bool removed;             /* the manifests say that it is gone */
+	uint64_t block_end;       /* of the last block */
+	bool behind;              /* not all of it is uploaded yet */
+	struct segment_range bad; /* spans its unrepaired objects */
+	bool outdated;            /* the owner has removed it since this clone was made */
 };
 
 static void found(struct check *c, const struct reterr *finding, bool fixed)
@@ -77,8 +78,8 @@ static void progress(struct check *c, uint64_t bytes)
 	c->done += bytes;
 	if (c->done > c->total)
 		c->total = c->done;
-	if (c->options->progress)
-		c->options->progress(c->options->arg, c->done, c->total);
+	if (c->options->progress && !c->options->progress(c->options->arg, c->done, c->total))
+		c->error = -ECANCELED;
 }
 
 static bool is_local(const struct check *c, uint64_t from, uint64_t to)
@@ -220,11 +221,28 @@ static bool came(struct check *c, const char *text, uint64_t position, uint64_t 
 	return block_store_head(c->v.store, text, &head, NULL) == 0 && position + head.size >= end;
 }
 
-/* Whether the source has a verified copy of the range, if only in its cache. */
-static bool is_readable(struct check *c, uint64_t from, uint64_t to)
+/* Returns 0 if the source has a verified copy of the range, if only in its cache. */
+static int try_read(struct check *c, uint64_t from, uint64_t to)
 {
-	return to - from <= c->v.walk.block_size &&
-	       upload_read(c->v.source, &c->v.walk.segment, from, to, c->v.buffer, NULL) == 0;
+	if (to - from > c->v.walk.block_size)
+		return -E2BIG;
+	return upload_read(c->v.source, &c->v.walk.segment, from, to, c->v.buffer, NULL);
+}
+
+/* The object for [FROM, TO) stays bad. A scrub records that in the store, unless there is a copy. */
+static void note_bad(struct check *c, uint64_t from, uint64_t to)
+{
+	const struct segment_range range = {c->bad.segment, from, MIN(to, c->segment.durable)};
+	struct segment_source *source = c->v.source;
+
+	c->bad = (struct segment_range){range.segment, MIN(c->bad.from, from), MAX(c->bad.to, to)};
+	if (!c->options->scrubs || !c->here || from >= range.to || is_local(c, from, range.to))
+		return;
+	const int r = try_read(c, from, range.to);
+	if (r == -EBADMSG)
+		source->ops->note_missing(source, &range);
+	else
+		c->result.unread |= r < 0;
 }
 
 /*
@@ -244,7 +262,7 @@ static bool report_gone(struct check *c, uint64_t from, uint64_t to)
 		r = segment_ranges_remove_all(&gone, &c->lost_ranges);
 	if (r < 0)
 		c->error = r;
-	if (r < 0 || gone.count == 0 || is_readable(c, from, to))
+	if (r < 0 || gone.count == 0 || try_read(c, from, to) == 0)
 		return false;
 	c->result.gone += segment_ranges_bytes(&gone);
 	for (size_t i = 0; i < gone.count && c->options->gone; i++)
@@ -268,7 +286,8 @@ static void report_missing(struct check *c, const char *text, uint64_t from, uin
 		     : "",
 		why->code ? ", and cannot be uploaded: " : "", why->code ? why->text : "");
 	found(c, &finding, fixed);
-	c->gaps |= !fixed;
+	if (!fixed)
+		note_bad(c, from, to);
 }
 
 /* The tail of a long gap is one finding, since a corrupt manifest may claim terabytes. */
@@ -276,7 +295,7 @@ static void pass_missing(struct check *c, uint64_t to)
 {
 	uint64_t from;
 
-	for (unsigned reported = 0; (from = verify_next(&c->v.walk)) < to;) {
+	for (unsigned reported = 0; (from = verify_next(&c->v.walk)) < to && !c->error;) {
 		char text[BLOCK_KEY_MAX + 1];
 		struct reterr why = {0};
 		const uint64_t position = from - from % c->v.walk.block_size;
@@ -312,7 +331,10 @@ static uint64_t damaged(struct check *c, const struct block_object *object, enum
 	(void)reterr_set(&finding, -EBADMSG, "%s %s%s%.200s", object->text, what, fixed ? "" : "; ",
 			 fixed ? "" : why.text);
 	found(c, &finding, fixed > 0);
-	c->gaps |= !fixed;
+	if (!fixed)
+		note_bad(c, object->from,
+			 object->key.position +
+				 (object->key.to ? object->key.to : c->v.walk.block_size));
 	return fixed;
 }
 
@@ -329,6 +351,7 @@ static void pass_gap(struct check *c, uint64_t to)
 		pass_missing(c, MIN(to, c->listed));
 	if (c->v.walk.covered >= to)
 		return;
+	c->result.unread |= c->here && !is_local(c, c->v.walk.covered, to);
 	/* A lost segment is not uploaded any further, which the mount reports. */
 	if (c->here && !c->lost) {
 		c->result.behind += to - c->v.walk.covered;
@@ -358,10 +381,12 @@ static int examine(struct check *c, const struct block_object *object,
 		(void)reterr_set(&finding, -EBADMSG, "%s is archived: " BLOCK_ARCHIVED_ADVICE,
 				 object->text);
 		found(c, &finding, false);
+		c->result.unread = true;
 		return 0;
 	}
 	if (r >= 0)
 		r = cut ? FAULT_CORRUPT : verify_object(&c->v, object->text, range, c->err);
+	c->result.unread |= r == -ENOENT && c->here && !is_local(c, range->from, range->to);
 	if (r <= 0)
 		return r == -ENOENT ? 0 : r; /* a block has replaced this delta */
 	if (!damaged(c, object, (enum verify_fault)r, cut ? "is too short" : words[r]) &&
@@ -409,13 +434,18 @@ static void leave(struct check *c)
 	if (!c->any)
 		return;
 	c->any = false;
-	if (c->outdated)
+	if (c->outdated || c->error)
 		return;
 	uint64_t end = c->here ? c->segment.durable : 0;
 	end = end > c->listed ? end : c->listed;
 	if (c->v.walk.covered < end)
 		pass_gap(c, end);
-	if (c->gaps && c->here && c->options->gaps)
+	if (c->bad.to == 0 || !c->here)
+		return;
+	if (c->options->uploader)
+		c->result.requeued |= uploader_note_corrupt(c->options->uploader, &c->bad, NULL) ==
+				      0;
+	if (c->options->gaps)
 		c->options->gaps(c->options->arg, &c->v.walk.segment);
 }
 
@@ -459,8 +489,10 @@ static void enter(struct check *c, const struct uuid *uuid)
 	c->removed = superseded || manifest_chain_is_gone(&c->chain, uuid);
 	c->outdated = c->removed && c->here && c->options->clone;
 	c->result.outdated += c->outdated;
+	c->result.unread |= c->outdated;
 	c->v.walk.covered = c->block_end = 0;
-	c->behind = c->gaps = false;
+	c->behind = false;
+	c->bad = (struct segment_range){*uuid, UINT64_MAX, 0};
 	if (said)
 		c->visited[said - c->chain.segments] = true;
 	if (c->here && c->segment.number <= c->last_number)
@@ -484,7 +516,7 @@ static int take_object(void *arg, const struct block_object *object)
 		orphan(c);
 		return 0;
 	}
-	return check_object(c, *object);
+	return c->error ? c->error : check_object(c, *object);
 }
 
 /* Checks the local segments that appear in neither the listing nor a manifest. */
@@ -503,7 +535,7 @@ static void check_unseen(struct check *c)
 static int check_all(struct check *c)
 {
 	int r = block_list_segment(c->v.store, NULL, "", take_object, c, c->err);
-	if (r < 0)
+	if (r < 0 && !c->error)
 		return r;
 	leave(c);
 	for (size_t i = 0; i < c->chain.count; i++) {
@@ -513,7 +545,7 @@ static int check_all(struct check *c)
 		leave(c);
 	}
 	check_unseen(c);
-	return c->error ? reterr_set(c->err, c->error, "cannot list the missing bytes: %s",
+	return c->error ? reterr_set(c->err, c->error, "the check is incomplete: %s",
 				     strerror(-c->error))
 			: 0;
 }
@@ -560,6 +592,9 @@ static int read_chain(struct check *c)
 		if (r == -EBADMSG && c->options->clone)
 			(void)restore_point_refuse(why.text, &finding);
 		found(c, &finding, false);
+		c->result.requeued = c->options->uploader != NULL;
+		if (c->options->uploader)
+			uploader_audit(c->options->uploader);
 		if (c->options->gaps)
 			c->options->gaps(c->options->arg, NULL);
 		return 0;
@@ -637,6 +672,7 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 				.buffer = malloc((size_t)block_size),
 				.depth = options->deep ? VERIFY_ALL : shallow,
 				.authority = VERIFY_NON_OWNER,
+				.leaves_disk = options->scrubs,
 				.yields = true},
 			  .options = options,
 			  .err = err};

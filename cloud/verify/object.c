@@ -44,19 +44,29 @@ static bool match_sums(const struct verify *v, struct segment_range *rest)
 static int compare(const struct verify *v, const struct segment_range *range, bool here,
 		   const struct block_head *head, struct reterr *err)
 {
+	const size_t size = (size_t)(range->to - range->from);
 	struct reterr why = {0};
+	size_t got = 0;
 
-	const int r =
-		upload_read(v->source, &range->segment, range->from, range->to, v->buffer, &why);
+	const bool own = here && v->leaves_disk;
+	const int r = own ? v->source->ops->read_own(v->source, &range->segment, v->buffer, size,
+						     range->from, &got, &why)
+			  : upload_read(v->source, &range->segment, range->from, range->to,
+					v->buffer, &why);
+	if (own && (r == -EBADMSG || r == -EIO))
+		return FAULT_NONE;
 	/* The store has fetched these bytes, and its checksums have rejected them. */
 	if (r == -EBADMSG && !here)
 		return head->recorded ? FAULT_DIFFERS : FAULT_CORRUPT;
+	if (r == -ENOENT &&
+	    !v->source->ops->find(v->source, &range->segment, &(struct source_segment){0}))
+		return FAULT_NONE; /* the segment has just been removed */
 	if (r < 0) {
 		(void)reterr_set(err, r, "%s", why.text);
 		return r == -ENOMEM ? r : FAULT_UNCOMPARED;
 	}
 	segment_ranges_zero(v->walk.lost, range, v->buffer);
-	const struct hash mine = hash_of(v->buffer, (size_t)(range->to - range->from));
+	const struct hash mine = hash_of(v->buffer, size);
 	if (hash_equal(&mine, &head->hash))
 		return FAULT_NONE;
 	return head->recorded ? FAULT_DIFFERS : FAULT_UNSUMMED;

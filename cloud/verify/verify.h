@@ -73,7 +73,8 @@ struct verify {
 	uint8_t *buffer; /* a block; both functions overwrite it */
 	enum verify_depth depth;
 	enum verify_authority authority;
-	bool yields; /* to reads, under the download limit */
+	bool leaves_disk; /* corrupt local bytes are left to a scrub of the disk, which counts them */
+	bool yields;      /* to reads, under the download limit */
 };
 
 /* Returns the fault of KEY, which should hold RANGE, or the remote's error. ERR explains UNCOMPARED. */

@@ -262,7 +262,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "
 			  "re-uploads the missing objects",
 			  fsck->options.store);
-	if (options.bytes_gone)
+	if (options.result.gone)
 		log_error(
 			"'%s': roots cannot be uploaded, because some data is neither in the "
 			"bucket nor on this disk: restore the bucket from a copy, add --from BACKUP, "

@@ -7,11 +7,8 @@
 
 #include "admin/check/cloud.h"
 #include "admin/check/files.h"
-#include "admin/target/cloud_unreachable.h"
 #include "admin/target/scrub.h"
 #include "admin/target/segments.h"
-#include "base/hash.h"
-#include "base/io.h"
 #include "base/json_writer.h"
 #include "base/slice.h"
 #include "cmd/common/args.h"
@@ -30,11 +27,11 @@ struct scrub {
 	bool json;
 	bool cloud;
 	bool quick;
-	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
+	bool remote; /* evicted data is still to be verified */
 	uint64_t bytes, repaired;
 	uint64_t problems;
-	bool unreachable; /* the cloud has not answered */
-	uint64_t unread;  /* problems that an unreachable cloud could explain */
+	uint64_t unread; /* problems that are failures of the bucket */
+	struct reterr unread_why;
 };
 
 static const struct argp_option scrub_options[] = {
@@ -79,128 +76,52 @@ static void problem(struct scrub *scrub, const struct uuid *segment, uint64_t of
 		  strstr(why, uuid) && strstr(why, " byte") ? "" : prefix, why);
 }
 
-static void cannot_read(struct scrub *scrub, const struct uuid *segment, uint64_t offset, int r,
-			const struct reterr *err)
-{
-	scrub->unread += r != -EBADMSG;
-	problem(scrub, segment, offset, store_why(err, r));
-}
-
-/* Reads each checksum chunk by itself, so that the engine records every corrupt one. */
-static uint64_t unreadable_bytes(const struct scrub *scrub, struct target *target,
-				 const struct segment_range *range)
-{
-	uint64_t bytes = 0;
-
-	for (uint64_t at = range->from; at < range->to; at += ENGINE_PAGE_SIZE) {
-		const uint64_t left = range->to - at;
-		size_t length = left < ENGINE_PAGE_SIZE ? (size_t)left : ENGINE_PAGE_SIZE, n;
-
-		if (target->ops->read(target, &range->segment, scrub->chunk, length, at, true, &n,
-				      NULL) < 0)
-			bytes += length;
-	}
-	return bytes;
-}
-
-/* Returns whether a copy has made any bytes of [FROM, TO) readable again. */
-static bool repair(struct scrub *scrub, struct target *target, const struct uuid *segment,
-		   uint64_t from, uint64_t to)
+/* After the bucket has failed, only the local rest of the segment is verified. */
+static int scrub_segment(struct scrub *scrub, struct target *target,
+			 const struct target_segment *found)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
+	bool remote = scrub->remote;
+	struct reterr failure = {0};
 	uint64_t repaired = 0;
 
-	for (uint64_t at = from; at < to; at += ENGINE_SUM_SIZE) {
-		const struct segment_range range = {
-			*segment, at, to - at < ENGINE_SUM_SIZE ? to : at + ENGINE_SUM_SIZE};
-		const uint64_t before = unreadable_bytes(scrub, target, &range);
-
-		if (before == 0 || !target_scrub_repair(target, &range))
+	for (uint64_t at = 0; at < found->durable;) {
+		struct scrub_step step = {{found->uuid, at, found->durable}, .remote = remote};
+		const int r = target_scrub_step(target, &step);
+		if (r < 0 || step.result == -ENOENT)
+			return r;
+		repaired += step.found.repaired;
+		if (step.result < 0 && remote) {
+			remote = false;
+			failure = step.why;
 			continue;
-		const uint64_t after = unreadable_bytes(scrub, target, &range);
-		repaired += after < before ? before - after : 0;
+		}
+		if (failure.code && step.result == 0) {
+			problem(scrub, &found->uuid, at, failure.text);
+			scrub->unread++;
+			scrub->unread_why = failure;
+		}
+		failure.code = 0;
+		if (step.result < 0 || step.found.corrupt > 0)
+			problem(scrub, &found->uuid, at,
+				step.why.code ? step.why.text
+					      : "these bytes do not match their checksum");
+		else
+			scrub->bytes += remote == scrub->remote ? step.range.to - at
+								: step.found.verified;
+		progress_add(step.range.to - at);
+		at = step.range.to;
 	}
 	if (repaired > 0)
 		log_warning(
 			"'%s': segment %s: %" PRIu64
 			" bytes are readable again: their data, checksum table or index was repaired. Check the disk",
-			scrub->path, uuid_format(segment, uuid), repaired);
+			scrub->path, uuid_format(&found->uuid, uuid), repaired);
 	scrub->repaired += repaired;
-	return repaired > 0;
-}
-
-/* Verifies the range of one checksum, and counts problems. False if the segment was removed. */
-static bool scrub_range(struct scrub *scrub, struct target *target, const struct uuid *segment,
-			const struct engine_sum *sum)
-{
-	struct reterr err = {0};
-	size_t length = (size_t)sum->length, n = 0;
-
-	int r = target->ops->read(target, segment, scrub->chunk, length, sum->offset, true, &n,
-				  &err);
-	if (r < 0 && r != -ENOENT &&
-	    repair(scrub, target, segment, sum->offset, sum->offset + length))
-		r = target->ops->read(target, segment, scrub->chunk, length, sum->offset, true, &n,
-				      &err);
-	if (r == -ENOENT)
-		return false;
-	if (r < 0) {
-		cannot_read(scrub, segment, sum->offset, r, &err);
-	} else if (n < length) {
-		problem(scrub, segment, sum->offset + n,
-			"the segment ends here, but its checksums cover more data");
-	} else {
-		struct hash hash = hash_of(scrub->chunk, length);
-		if (!hash_equal(&hash, &sum->hash))
-			problem(scrub, segment, sum->offset,
-				"these bytes do not match their checksum");
-		scrub->bytes += length;
-	}
-	progress_add(length);
-	return true;
-}
-
-/* Probes the cloud until it fails once, so that the timeout is not repeated. */
-static bool cloud_is_missing(struct scrub *scrub)
-{
-	struct reterr why = {0};
-
-	if (!scrub->unreachable)
-		scrub->unreachable = cloud_is_unreachable(scrub->path, &why);
-	return scrub->unreachable;
-}
-
-static void scrub_segment(struct scrub *scrub, struct target *target,
-			  const struct target_segment *found)
-{
-	const struct uuid *segment = &found->uuid;
-	struct reterr err = {0};
-	struct checksum_file sums = {0};
-	bool there = true;
-
-	int r = target->ops->sums(target, segment, &sums, &err);
-	/* The last checksum is computed from the data. Single chunks can still be verified. */
-	if ((r == -EBADMSG || (r == -EIO && !cloud_is_missing(scrub))) &&
-	    repair(scrub, target, segment, 0, found->length))
-		r = target->ops->sums(target, segment, &sums, &err);
-	if (r == -ENOENT)
-		return; /* removed since it was listed */
-	if (r < 0) {
-		cannot_read(scrub, segment, 0, r, &err);
-		return;
-	}
-	for (size_t i = 0; there && i < sums.count; i++) {
-		if (sums.sums[i].length > ENGINE_SUM_SIZE) {
-			problem(scrub, segment, sums.sums[i].offset,
-				"the checksum's range is too long");
-			break;
-		}
-		there = scrub_range(scrub, target, segment, &sums.sums[i]);
-	}
-	checksum_file_done(&sums);
-	if (there && strcmp(found->state, TARGET_DAMAGED) == 0)
-		problem(scrub, segment, found->length,
+	if (strcmp(found->state, TARGET_DAMAGED) == 0)
+		problem(scrub, &found->uuid, found->length,
 			"the segment is damaged, and was truncated here");
+	return 0;
 }
 
 static bool skip_prefix(struct slice *line, const char *prefix)
@@ -243,7 +164,7 @@ static void record(struct scrub *scrub, struct target *target)
 {
 	struct reterr err = {0};
 
-	if (scrub->unread && cloud_is_missing(scrub))
+	if (scrub->unread)
 		return;
 	int r = target_scrub_record(target, scrub->bytes, scrub->repaired, &err);
 	if (r < 0)
@@ -253,16 +174,18 @@ static void record(struct scrub *scrub, struct target *target)
 
 static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *err)
 {
-	struct segments segments;
+	CLEANUP(segments_done) struct segments segments = {0};
 	char bytes[TEXT_SIZE_LENGTH];
 
 	int r = segments_list(target, &segments, err);
 	if (r < 0)
 		return r;
 	progress_begin("scrubbing", segments.bytes);
-	for (size_t i = 0; i < segments.count; i++)
-		scrub_segment(scrub, target, &segments.items[i]);
+	for (size_t i = 0; r == 0 && i < segments.count; i++)
+		r = scrub_segment(scrub, target, &segments.items[i]);
 	progress_end();
+	if (r < 0)
+		return r;
 	const uint64_t named = name_files(scrub, target);
 	if (scrub->problems == 0) /* no checksum reveals a truncated segment or log */
 		scrub->problems = named;
@@ -278,20 +201,16 @@ static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *
 		(void)printf("%zu segments, %s read and verified, %" PRIu64 " problems\n",
 			     segments.count, text_size(scrub->bytes, bytes), scrub->problems);
 	}
-	segments_done(&segments);
 	return 0;
 }
 
 static void advise(const struct scrub *scrub, const struct target *target)
 {
-	struct reterr why = {0};
-	bool unreachable = scrub->unread && cloud_is_unreachable(scrub->path, &why);
-
-	if (unreachable)
+	if (scrub->unread)
 		log_error("the bucket of '%s' is unreachable, so evicted data cannot be verified: "
 			  "%s. Scrub again when the bucket is reachable",
-			  target->path, why.text);
-	if (unreachable && scrub->unread >= scrub->problems)
+			  target->path, scrub->unread_why.text);
+	if (scrub->unread >= scrub->problems)
 		return;
 	struct store_description description;
 	char *store = NULL;
@@ -317,23 +236,18 @@ static void advise(const struct scrub *scrub, const struct target *target)
 	free(store);
 }
 
-static int scrub_cloud(const struct scrub *scrub, struct target *target)
+/* R and ERR are those of cloud_fsck_target(). Returns the exit code. */
+static int report_bucket(const struct scrub *scrub, const struct cloud_fsck *fsck, int r,
+			 const struct reterr *err)
 {
-	struct cloud_fsck fsck = {.deep = !scrub->quick, .json = scrub->json};
-	struct reterr err = {0};
-	uint64_t left = 0;
-	char *store = NULL;
+	const uint64_t left = fsck->result.problems;
 
-	int r = locate_store(scrub->path, &store, &err);
-	fsck.store = store;
-	if (r == 0)
-		r = cloud_fsck_target(&fsck, target, &left, &err);
-	free(store);
 	if (r < 0) {
-		log_error("cannot scrub the bucket of '%s': %s", scrub->path, store_why(&err, r));
+		log_error("cannot scrub the bucket of '%s': %s", scrub->path, store_why(err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
-	if (left && fsck.requeued)
+	cloud_fsck_print(fsck);
+	if (left && fsck->requeued)
 		log_error("the bucket of '%s' has problems; the mount re-uploads the missing "
 			  "objects and replaces the corrupt ones, if it has a verified copy. "
 			  "`protofs flush` waits for that, and says what is left",
@@ -348,27 +262,30 @@ static int scrub_cloud(const struct scrub *scrub, struct target *target)
 static int scrub_main(int argc, char **argv)
 {
 	struct scrub scrub = {0};
-	struct reterr err = {0};
+	struct reterr err = {0}, bucket_err = {0};
 	struct target *target;
+	char *store = NULL;
 
 	args_parse(&command_scrub, argc, argv, &scrub);
 	int code = target_open_for(scrub.path, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	scrub.chunk = io_alloc(ENGINE_SUM_SIZE);
-	int r = scrub.chunk ? 0 : -ENOMEM;
-	if (r == 0 && !scrub.quick)
-		r = scrub_all(&scrub, target, &err);
+	/* The bucket comes first, so that evicted data is downloaded only once. */
+	int checked = scrub.cloud ? locate_store(scrub.path, &store, &bucket_err) : -ENOENT;
+	struct cloud_fsck bucket = {.store = store, .deep = !scrub.quick, .json = scrub.json};
+	if (checked == 0)
+		checked = cloud_fsck_target(&bucket, target, &bucket_err);
+	scrub.remote = checked < 0 || bucket.result.unread;
+	const int r = scrub.quick ? 0 : scrub_all(&scrub, target, &err);
 	if (r < 0)
 		log_error("cannot scrub '%s': %s", target->path, store_why(&err, r));
 	else if (scrub.problems)
 		advise(&scrub, target);
-	free(scrub.chunk);
-	code = r < 0 || scrub.problems ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
-	if (scrub.cloud && code == EXIT_CODE_DONE)
-		code = scrub_cloud(&scrub, target);
+	if (scrub.cloud)
+		code = report_bucket(&scrub, &bucket, checked, &bucket_err);
+	free(store);
 	target_close(target);
-	return code;
+	return r < 0 || scrub.problems ? EXIT_CODE_FAILED : code;
 }
 
 const struct command command_scrub = {

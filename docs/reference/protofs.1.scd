@@ -520,7 +520,7 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 Verifies every durable byte past all caches, also while the store is in use, and names the damaged files. A mount repairs
 corrupt data from its bucket or cluster. Neither repaired data nor a loss that *fsck* has accepted counts as a problem. The result is
 stored for *status*. *--cloud*
-also reads every object, and makes a mount upload missing ones again. *--quick* compares only their sizes and recorded checksums.
+also reads every object, and makes a mount replace missing and corrupt ones. A mount does this with its own credentials. *--quick* compares only their sizes and recorded checksums.
 
 ## branch [-s|--snapshot NAME]
 

@@ -1,12 +1,13 @@
 /*
- * .ctl/scrub: the daemon's side of `protofs scrub`, which reads the segments through wal/.
+ * The daemon's side of `protofs scrub`: the ioctls of fs/scrub/ioctl.h, and .ctl/scrub.
  *
- *    "repair UUID FROM TO"        restore the corrupt chunks of up to 1 MiB from a copy
+ *    "repair UUID FROM TO"        restore the corrupt chunks of up to 1 MiB from a copy, for older commands
  *    "done VERIFIED REPAIRED"     record a whole scrub, with these bytes
  */
 #ifndef PROTOFS_FS_CTL_SCRUB_H
 #define PROTOFS_FS_CTL_SCRUB_H
 
+#include "base/lock.h"
 #include "fs/core/view.h"
 #include "fs/scrub/scrubber.h"
 
@@ -14,5 +15,15 @@
 MUST_CHECK int ctl_scrub_start(struct fs *fs, struct scrubber **ret);
 MUST_CHECK int ctl_scrub_command(struct scrubber *scrubber, struct fs_request *request,
 				 const char *text);
+
+/* The running checks of the bucket. */
+struct ctl_checks {
+	struct mutex lock; /* a leaf; guards the list, and the progress and findings of each */
+	struct ctl_check *first;
+};
+
+struct ctl_checks *ctl_checks_of(const struct fs *fs);
+/* CALL is the argument of COMMAND, and becomes the reply. */
+MUST_CHECK int ctl_scrub_ioctl(struct fs_request *request, unsigned command, void *call);
 
 #endif

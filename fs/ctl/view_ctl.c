@@ -51,12 +51,18 @@ struct ctl {
 	struct mutex lock;             /* a leaf lock */
 	struct status_history history; /* guarded by lock */
 	struct ctl_gc gc;
+	struct ctl_checks checks;
 	struct scrubber *scrubber;
 };
 
 static struct ctl *ctl_of(const struct fs *fs)
 {
 	return fs_state(fs, FS_MODULE_CTL);
+}
+
+struct ctl_checks *ctl_checks_of(const struct fs *fs)
+{
+	return &ctl_of(fs)->checks;
 }
 
 /* ---- Texts ---------------------------------------------------------------------------------- */
@@ -554,6 +560,7 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	}
 	mutex_init(&ctl->lock, "fs.ctl");
 	mutex_init(&ctl->gc.lock, "fs.ctl.gc");
+	mutex_init(&ctl->checks.lock, "fs.ctl.checks");
 	engine_stats(fs_engine(fs), &stats);
 	status_sample(&ctl->history, clock_now_ms(), stats.bytes_stored);
 	fs_add_fixed(fs, NODE_CTL, &view_ctl);
@@ -577,6 +584,7 @@ static void module_ctl_stop(struct fs *fs, void *state)
 	struct ctl *ctl = state;
 	(void)fs;
 	scrubber_free(ctl->scrubber);
+	mutex_done(&ctl->checks.lock);
 	mutex_done(&ctl->gc.lock);
 	mutex_done(&ctl->lock);
 	free(ctl);

@@ -126,34 +126,48 @@ static void report_skip(struct scrubber *scrubber, const struct engine_segment_i
 	scrubber->options.report(scrubber->options.arg, &event);
 }
 
-/* A step returns false if it should be repeated later. */
-static bool step_disk(struct scrubber *scrubber, struct engine_segment *segment,
-		      const struct engine_segment_info *info, struct scrub_pass *pass)
+void scrub_step(struct engine *e, struct scrub_step *step)
 {
-	const uint64_t left = info->durable - pass->offset;
-	const uint64_t end = pass->offset + (left < STEP_SIZE ? left : STEP_SIZE);
-	struct engine_scrubbed found = {0};
-	struct reterr why = {0};
+	struct segment_range *range = &step->range, bad;
+	struct engine_segment *segment = engine_segment_find_readable(e, &range->segment);
+	uint8_t byte;
+	size_t got;
 
-	const uint64_t local = engine_scrub_skip(segment, pass->offset);
-	if (local > pass->offset) {
-		pass->offset = local;
-		return true;
+	*step = (struct scrub_step){*range, step->remote, .result = segment ? 0 : -ENOENT};
+	if (!segment || range->from >= range->to)
+		return;
+	uint64_t end = step->remote ? range->from : engine_scrub_skip(segment, range->from);
+	if (end <= range->from) {
+		end = range->from + MIN(range->to - range->from, STEP_SIZE);
+		step->result = engine_scrub(e, segment, range->from, end, step->remote,
+					    &step->found, &step->why);
 	}
-	int r = engine_scrub(scrubber->options.engine, segment, pass->offset, end, false, &found,
-			     &why);
-	if (r == -ECANCELED || r == -ENOMEM)
+	range->to = MIN(range->to, MAX(end, step->found.end));
+	if (step->result == 0 && step->found.corrupt > 0 &&
+	    engine_damage_find(e, ENGINE_DAMAGE_CORRUPT, range, &bad))
+		(void)!engine_read(e, segment, &byte, 1, bad.from, ENGINE_READ_DISK, &got,
+				   &step->why);
+}
+
+/* These two return false if the step should be repeated later. */
+static bool step_disk(struct scrubber *scrubber, const struct engine_segment_info *info,
+		      struct scrub_pass *pass)
+{
+	struct scrub_step step = {.range = {info->uuid, pass->offset, info->durable}};
+
+	scrub_step(scrubber->options.engine, &step);
+	if (step.result == -ECANCELED || step.result == -ENOMEM)
 		return false;
-	pass->result.verified += found.verified;
-	pass->result.repaired += found.repaired;
-	pass->result.corrupt += found.corrupt;
-	if (r < 0 && r != -ENOENT) {
+	pass->result.verified += step.found.verified;
+	pass->result.repaired += step.found.repaired;
+	pass->result.corrupt += step.found.corrupt;
+	if (step.result < 0 && step.result != -ENOENT) {
 		if (pass->result.skipped == 0)
-			report_skip(scrubber, info, r, &why);
-		pass->result.skipped += end - pass->offset;
+			report_skip(scrubber, info, step.result, &step.why);
+		pass->result.skipped += step.range.to - pass->offset;
 	}
 	/* The tail of a growing segment is not chased. */
-	pass->offset = end == info->durable ? UINT64_MAX : found.end > end ? found.end : end;
+	pass->offset = step.range.to == info->durable ? UINT64_MAX : step.range.to;
 	return true;
 }
 
@@ -226,7 +240,7 @@ static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool 
 	bool done = true;
 
 	if (segment && pass.phase == SCRUB_DISK) {
-		done = step_disk(scrubber, segment, &info, &pass);
+		done = step_disk(scrubber, &info, &pass);
 	} else if (segment && with_bucket && scrubber->options.cloud) {
 		done = step_bucket(scrubber, &info, &pass);
 	} else if (pass.phase == SCRUB_DISK && with_bucket) {

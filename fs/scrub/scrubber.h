@@ -3,7 +3,14 @@
 #define PROTOFS_FS_SCRUB_SCRUBBER_H
 
 #include "fs/fs.h"
+#include "fs/scrub/ioctl.h"
 #include "status/scrub.h"
+
+/*
+ * Verifies and repairs the first MiB of STEP's range, or skips evicted bytes, and ends the range there.
+ * Every scrub of the disk consists of such steps. The result is that of engine_scrub().
+ */
+void scrub_step(struct engine *e, struct scrub_step *step);
 
 struct scrubber;
 

@@ -236,6 +236,8 @@ static int source_read(struct segment_source *source, const struct uuid *uuid, v
 static int source_read_own(struct segment_source *source, const struct uuid *uuid, void *data,
 			   size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
+	if (is_bulk_read(source, size))
+		engine_pace(engine_of(source), size);
 	return read_segment(engine_of(source), uuid, data, size, offset, ENGINE_READ_DISK, ret,
 			    err);
 }

@@ -6,12 +6,14 @@
 #include "base/clock.h"
 #include "base/waiting.h"
 #include "cloud/backend/limiting.h"
+#include "cloud/keys/key_audit.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/usage/metering.h"
 #include "engine/engine.h"
 #include "engine/history.h"
 #include "engine/locate.h"
 #include "status/cloud.h"
+#include "store/config/key_files.h"
 #include "store/follow/poller.h"
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
@@ -223,6 +225,47 @@ static int fs_scrub(void *arg, const struct uuid *segment, uint64_t *offset, str
 	return reterr_set(err, -EROFS, "this mount is read-only");
 }
 
+static int fs_check(void *arg, bool deep, check_found_fn *found, check_progress_fn *progress,
+		    void *observer, struct cloud_check_result *ret, struct reterr *err)
+{
+	struct store_cloud *cloud = arg;
+	const struct bucket_format *format = &cloud->options.settings->format;
+	struct key_record record = format->record;
+	struct uploader_status upload = {0};
+	struct store_segments source;
+	struct engine_stats stats;
+	struct key_audit keys;
+
+	engine_stats(cloud->engine, &stats);
+	store_segments_init(&source, cloud->engine);
+	if (cloud->uploader)
+		uploader_status(cloud->uploader, &upload);
+	const struct cloud_check_options options = {.deep = deep,
+						    .scrubs = deep,
+						    .clone = stats.clone,
+						    .in_cloud = cloud->options.in_cloud ||
+								upload.manifest > 0,
+						    .uploader = cloud->uploader,
+						    .found = found,
+						    .progress = progress,
+						    .arg = observer};
+	int r = store_cloud_connect(cloud, err);
+	if (r == 0)
+		r = cloud_check(&source.source, cloud->remote, stats.block_size, &options, ret,
+				err);
+	if (r < 0 || !format->encrypted)
+		return r;
+	if (cloud->store) /* `protofs key` may have changed it */
+		key_files_load(cloud->store, &format->id, &record);
+	r = key_audit_check(cloud->remote, &format->id, &record, &keys, err);
+	if (r == 0 && keys.problem.code) {
+		found(observer, &keys.problem, false);
+		ret->problems++;
+	}
+	ret->key_unverifiable = r == 0 && keys.unverifiable;
+	return r;
+}
+
 static int fs_accept_empty(void *arg, struct reterr *err)
 {
 	struct store_cloud *cloud = arg;
@@ -291,6 +334,7 @@ void store_cloud_init_fs(struct store_cloud *cloud)
 		.flush = fs_flush,
 		.note_gaps = fs_note_gaps,
 		.scrub = fs_scrub,
+		.check = fs_check,
 		.accept_empty = fs_accept_empty,
 		.warm = fs_warm,
 		.cache = &store_cloud_cache_backend,

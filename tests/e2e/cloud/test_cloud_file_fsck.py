@@ -81,20 +81,11 @@ def test_what_only_the_cloud_knows_after_a_repair_of_the_journal_comes_back():
         wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the upload")
 
 
-def test_fsck_cloud_finds_and_repairs():
+def test_a_clone_leaves_a_corrupt_object_to_the_owner():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         mnt.umount()
-        done = store.fsck("--cloud", "--deep")
-        check_in("cloud: clean", done.out, "fsck --cloud")
-        path = os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{0:020}")
-        os.unlink(path)
-        done = store.fsck("--cloud", ok=1)
-        check_in(pointer.segment, done.err, "fsck --cloud of a missing block")
-        store.fsck("--cloud", "--repair")
-        check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the repaired segment")
-        store.fsck("--cloud", "--deep")
-        flip(path, 5)
+        flip(os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{0:020}"), 5)
         done = store.fsck("--cloud", "--deep", ok=1)
         check_in(pointer.segment, done.err, "fsck --cloud --deep of a damaged block")
         check_in("--repair", done.err, "fsck --cloud --deep of a damaged block")
@@ -312,19 +303,15 @@ def test_a_backup_of_a_clone_fetches_each_segment_once():
                 check_eq(protofs("cat", f"{other.base}/restored", atom, text=False).out, want, "what was restored")
 
 
-def test_scrub_cloud_reads_every_object_also_while_mounted():
+def test_scrub_cloud_names_every_finding_and_needs_a_bucket():
     with clouded() as store, store.mount() as mnt:
-        segments, pointer = fill(mnt)
-        for where in (mnt, store):
-            if where is store:
-                mnt.umount()
-            done = protofs("scrub", where, "--cloud")
-            check_in("cloud: clean", done.out, f"scrub --cloud of {where}")
-            check_in("all read and compared", done.out, f"scrub --cloud of {where}")
-        mnt.start()
-        flip(os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{BLOCK:020}"), 77)
-        done = refused("scrub", mnt, "--cloud", says=[pointer.segment, f"{BLOCK:020}"])
-        check_in("1 problems", done.out, "scrub --cloud of a damaged object")
+        pointer = put(mnt, random_bytes(120 * BLOCK))  # more findings than one reply of the daemon holds
+        settle(mnt)
+        check_in("all read and compared", protofs("scrub", mnt, "--cloud").out, "the summary")
+        for block in range(120):
+            flip(f"{store.cloud.dir}/wal/{pointer.segment}/{block * BLOCK:020}", 77)
+        done = refused("scrub", mnt, "--cloud")
+        check_eq((done.err.count("is corrupt"), "120 problems" in done.out), (120, True), "the findings")
         settle(mnt)
         empty_bucket(store)
         refused("scrub", mnt, "--cloud", says=["there is no manifest"])

@@ -1,5 +1,4 @@
 """Known damage in health and in .ctl/lost; the background scrub; `protofs scrub` as a repair."""
-import contextlib
 import errno
 import glob
 import json
@@ -13,8 +12,8 @@ import pytest
 from cloud_lib import flush, settle
 from cluster_lib import Cluster
 from file_bucket import clouded
-from lib import (MIB, Store, check, check_eq, check_errno, check_in, flip, new_uuid, protofs, put, random_bytes, read, read_text,
-                 refused, stats, wait_for, write)
+from lib import (MIB, PROTOFS, STRACE, Store, check, check_eq, check_errno, check_in, flip, need, new_uuid, protofs, put, random_bytes,
+                 read, read_text, refused, run, stats, wait_for, write)
 
 CHUNK = 64 << 10
 DAY = 86400
@@ -152,27 +151,36 @@ def test_a_scrub_continues_after_an_unmount():
             check_eq((done["scrub_verified_bytes"] // MIB, done["scrub_corrupt_bytes"]), (24, 0), "each byte was read once")
 
 
-def test_the_disk_and_the_bucket_repair_each_other():
+def scrub_as_of_older_daemon(mnt, *options, ok=0):
+    """Such a daemon knows none of the ioctls."""
+    need("strace")
+    return run([*STRACE, "-f", "-o", "/dev/null", "-e", "inject=ioctl:error=ENOTTY", PROTOFS, "scrub", mnt, *options], ok=ok)
+
+
+def test_an_older_daemon_is_scrubbed_through_its_files():
+    with clouded() as store, store.mount() as mnt:
+        put(mnt, content := random_bytes(MIB))
+        settle(mnt)
+        mnt.remount()
+        corrupt(store / "segments", content)
+        corrupt(store.cloud.dir, content[:MIB // 2])
+        check_in(f"{CHUNK} bytes are readable again", scrub_as_of_older_daemon(mnt).err, "the disk")
+        check_in("replaces the corrupt ones", scrub_as_of_older_daemon(mnt, "--cloud", ok=1).err, "the bucket")
+        flush(mnt)
+        scrub_as_of_older_daemon(mnt, "--cloud")
+
+
+@pytest.mark.parametrize("options", [[], ["--cloud"]])
+def test_the_command_repairs_the_disk_from_the_bucket(options):
     with clouded() as store, store.mount() as mnt:
         put(mnt, content := random_bytes(MIB))
         flush(mnt)
         mnt.umount()
         corrupt(store / "segments", content)
         mnt.start()
-        check_eq(json.loads(protofs("scrub", mnt, "--json").out)["repaired_bytes"], CHUNK, "what the command repairs")
+        summary = protofs("scrub", mnt, "--json", *options).out.splitlines()[0]
+        check_eq(json.loads(summary)["repaired_bytes"], CHUNK, "what the command repairs")
         check_eq((stats(mnt)["scrub_repaired_bytes"], reasons(mnt)), (CHUNK, []), "the status")
-
-        settle(mnt)
-        corrupt(store / "segments", content[:MIB // 2])
-        path, offset = corrupt(store.cloud.dir, content)
-        protofs("config", "set", mnt, "scrub_interval=1s", "scrub_bucket=yes")
-
-        def is_replaced():
-            with contextlib.suppress(FileNotFoundError):
-                return read(path)[offset] == content[MIB // 2]
-
-        wait_for(is_replaced, "a new object")
-        wait_for(lambda: reasons(mnt) == [], "health")
         mnt.umount()
         store.fsck("--deep", "--cloud")
 
