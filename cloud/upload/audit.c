@@ -63,9 +63,8 @@ void upload_audit_end(struct upload_plan *plan, uint64_t now_ns)
 	for (size_t i = 0; i < plan->table.count; i++) {
 		const struct upload_segment *s = &plan->table.segments[i];
 		/* The operator may have restored what a repair had to leave. */
-		if ((s->audit_found < s->audit_to || s->gaps == GAPS_LEFT) &&
-		    upload_plan_note_gaps(plan, &s->uuid) == 0)
-			plan->audit.needs_manifest = true;
+		if (s->audit_found < s->audit_to || s->gaps == GAPS_LEFT)
+			upload_audit_note_missing(plan, &s->uuid);
 	}
 	plan->audit.archived = plan->audit.archived_so_far;
 	plan->audit.archived_so_far = 0;
@@ -81,6 +80,12 @@ void upload_audit_note_broken(struct upload_plan *plan)
 {
 	if (plan->audit.chain != CHAIN_PARTLY_READ)
 		plan->audit.chain = CHAIN_BROKEN;
+}
+
+void upload_audit_note_missing(struct upload_plan *plan, const struct uuid *segment)
+{
+	if (upload_plan_note_gaps(plan, segment) == 0)
+		plan->audit.needs_manifest = true;
 }
 
 int upload_audit_note_corrupt(struct upload_plan *plan, const struct segment_range *range)

@@ -49,6 +49,8 @@ void upload_audit_end(struct upload_plan *plan, uint64_t now_ns);
 
 /* A manifest that readers need is missing or corrupt. */
 void upload_audit_note_broken(struct upload_plan *plan);
+/* A listing lacks an object of SEGMENT. */
+void upload_audit_note_missing(struct upload_plan *plan, const struct uuid *segment);
 /* A scrub has found a bad object in RANGE. Returns as upload_plan_note_gaps(). */
 MUST_CHECK int upload_audit_note_corrupt(struct upload_plan *plan,
 					 const struct segment_range *range);

@@ -7,21 +7,21 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "cloud/backend/block_list.h"
 #include "cloud/cloud.h"
 #include "cloud/upload/source.h"
+#include "cloud/verify/verify.h"
 
-enum { OBJECTS_MAX = 4096 }; /* of one part: its blocks, and the deltas of the last one */
+enum { OBJECTS_MAX = 65536 }; /* of one part: its blocks, and the deltas of the last one */
 
 /* Functions that return a verdict may return the remote's error instead. */
-enum verdict { UNPROVEN, PROVEN, REPAIRED };
+enum verdict { UNPROVEN, PROVEN };
 
 /* The objects that hold the bytes which evicting a part would free. */
 struct cover {
 	const struct evict_pass *pass;
-	uint64_t wanted, durable;     /* the listing ends at WANTED; objects must end by DURABLE */
-	uint64_t end;                 /* of the objects before the first gap */
-	struct block_object *objects; /* without TEXT; only an owner's go on after a gap */
+	uint64_t wanted, durable; /* the listing ends at WANTED; objects must end by DURABLE */
+	struct verify_walk walk;
+	struct block_object *objects; /* without TEXT */
 	size_t count, capacity;
 	bool inherited; /* its deltas count for an owner too */
 	bool archived;  /* one of the objects cannot be read */
@@ -33,13 +33,13 @@ static int take_object(void *arg, const struct block_object *object)
 {
 	struct cover *cover = arg;
 	const bool owner = cover->pass->role == EVICT_OWNER;
+	const uint64_t next = verify_next(&cover->walk);
 
-	if (object->from > (owner ? cover->wanted : cover->end) || cover->count == OBJECTS_MAX)
+	if (object->from > next || object->from > cover->wanted || cover->count == OBJECTS_MAX)
 		return -ERANGE;
-	if (upload_lost_skip(&cover->lost, &object->key.segment, object->from) >= object->to ||
-	    object->to <= cover->end || object->to > cover->durable ||
+	if (object->to > cover->durable ||
 	    (owner && !cover->inherited && object->key.kind != BLOCK_KEY_BLOCK) ||
-	    !block_object_is_possible(object, cover->pass->block_size))
+	    !verify_extend(&cover->walk, object))
 		return 0;
 	cover->archived = object->archived && object->from < cover->wanted;
 	if (cover->archived)
@@ -48,8 +48,6 @@ static int take_object(void *arg, const struct block_object *object)
 		return -ENOMEM;
 	cover->objects[cover->count] = *object;
 	cover->objects[cover->count++].text = NULL;
-	if (object->from <= cover->end)
-		cover->end = upload_lost_skip(&cover->lost, &object->key.segment, object->to);
 	return object->to < cover->wanted ? 0 : -ERANGE;
 }
 
@@ -76,76 +74,19 @@ static int check_tiers(struct cover *cover, struct reterr *err)
 
 static int list_cover(struct cover *cover, const struct source_part *part, struct reterr *err)
 {
-	const uint64_t from = part->away - part->size;
+	const uint64_t size = cover->pass->block_size,
+		       from = (part->away - part->size) / size * size;
 	char after[BLOCK_KEY_MAX + 1] = "";
 
 	cover->wanted = part->away;
-	cover->end = from - from % cover->pass->block_size;
+	cover->walk = (struct verify_walk){part->segment, size, &cover->lost, from};
 	cover->count = 0;
 	cover->archived = false;
-	if (cover->end > 0)
-		(void)block_key_of_block(&part->segment, cover->end - 1, after);
-	cover->end = upload_lost_skip(&cover->lost, &part->segment, cover->end);
+	if (from > 0)
+		(void)block_key_of_block(&part->segment, from - 1, after);
 	int r = block_list_segment(cover->pass->store, &part->segment, after, take_object, cover,
 				   err);
 	return r == 0 || r == -ERANGE ? check_tiers(cover, err) : r;
-}
-
-/* Uploads the block at FROM again, from local bytes only. */
-static int reupload(struct cover *cover, const struct source_part *part, uint64_t from,
-		    struct reterr *err)
-{
-	struct segment_source *source = cover->pass->source;
-	uint64_t to = from + cover->pass->block_size;
-	char key[BLOCK_KEY_MAX + 1];
-	struct source_segment segment;
-
-	(void)block_key_of_block(&part->segment, from, key);
-	if (!source->ops->find(source, &part->segment, &segment) || segment.number != part->number)
-		return reterr_set(err, -ENOENT, "the segment was removed");
-	if (to > segment.durable)
-		to = segment.durable; /* its last block */
-	if (!source->ops->here(source, &part->segment, from, to))
-		return reterr_set(err, -ENODATA, "not all bytes of %s are on this disk", key);
-	int r = buf_reserve(&cover->block, cover->block.max);
-	if (r == 0)
-		r = upload_read(source, &part->segment, from, to, cover->block.data, err);
-	if (r == 0)
-		r = upload_put(source, &part->segment, from, to, cover->block.data,
-			       cover->pass->store, key, err);
-	return r == -EEXIST ? reterr_set(err, r, "%s exists, but has the wrong size", key) : r;
-}
-
-/* Uploads the blocks that COVER lacks. Returns a verdict. */
-static int fill_gaps(struct cover *cover, const struct source_part *part, struct reterr *why)
-{
-	const uint64_t size = cover->pass->block_size;
-	unsigned lost = 0;
-	size_t i = 0;
-
-	for (uint64_t at = cover->end - cover->end % size; at < part->away; at += size) {
-		const uint64_t end = at + size < part->away ? at + size : part->away;
-		struct reterr err = {0};
-		while (i < cover->count && cover->objects[i].to < end)
-			i++;
-		if ((i < cover->count && cover->objects[i].from == at) ||
-		    upload_lost_skip(&cover->lost, &part->segment, at) >= end)
-			continue;
-		const int r = reupload(cover, part, at, &err);
-		if (r < 0) {
-			(void)reterr_set(why, -ENODATA,
-					 "the bucket has lost some of its data, which cannot be "
-					 "uploaded again: %.200s",
-					 err.code ? err.text : strerror(-r));
-			return r == -ECANCELED ? r : UNPROVEN;
-		}
-		lost++;
-	}
-	(void)reterr_set(why, -ENODATA,
-			 "the bucket had lost %u blocks of it. They were uploaded again; `protofs "
-			 "fsck --cloud --repair` looks for more",
-			 lost);
-	return REPAIRED;
 }
 
 /* Checks the size in OBJECT's header and, on a member, its checksum. Returns a verdict. */
@@ -220,21 +161,22 @@ static int prove(struct evict_pass *pass, struct cover *cover, struct source_par
 				 "its copy in the bucket is archived: " BLOCK_ARCHIVED_ADVICE);
 		return UNPROVEN;
 	}
-	if (cover->end < part->away) {
-		if (pass->role == EVICT_OWNER)
-			return fill_gaps(cover, part, why);
-		if (pass->role == EVICT_LEADER) {
+	const uint64_t end = verify_next(&cover->walk);
+	if (end < part->away && pass->role != EVICT_FOLLOWER) {
+		if (pass->role == EVICT_LEADER)
 			(void)pass->note_gaps(pass->uploader, &part->segment, NULL);
-			(void)reterr_set(
-				why, -ENODATA,
-				"the bucket has lost blocks, which are being uploaded again");
-			return UNPROVEN;
-		}
+		if (!pass->has_gap)
+			pass->gap = part->segment;
+		pass->has_gap = true;
+		(void)reterr_set(why, -ENODATA,
+				 "the bucket had lost blocks, which are being uploaded again");
+		return UNPROVEN;
+	}
+	if (end < part->away) {
 		/* A former leader has tails that are never uploaded. The marker keeps a short one. */
-		if (cover->end <= part->away - part->size ||
-		    part->end - cover->end > 2 * pass->block_size)
+		if (end <= part->away - part->size || part->end - end > 2 * pass->block_size)
 			return UNPROVEN;
-		part->away = cover->end;
+		part->away = end;
 	}
 	/* The listed size of an encoded object is only inferred. */
 	block_store_status(pass->store, &status);
@@ -278,7 +220,7 @@ static int evict_part(struct evict_pass *pass, struct cover *cover, struct sourc
 		if (pass->used <= pass->threshold) /* writers may have added more */
 			pass->used = pass->source->ops->disk_used(pass->source);
 	} else if (r != -EBUSY && r != -ENOENT && r != -ECANCELED) {
-		pass->unrepaired |= verdict == UNPROVEN;
+		pass->unrepaired |= verdict == UNPROVEN && !pass->has_gap;
 		if (pass->why.code == 0)
 			explain(pass, part, r, &why);
 	}
@@ -311,8 +253,7 @@ int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t co
 	unsigned misses = 0;
 
 	pass->used = pass->source->ops->disk_used(pass->source);
-	/* An owner's manifests wait for the pass, so it ends after an upload. */
-	for (size_t i = 0; r >= 0 && r != REPAIRED && i < count && pass->used > pass->threshold;) {
+	for (size_t i = 0; r >= 0 && i < count && pass->used > pass->threshold;) {
 		r = evict_part(pass, &cover, &parts[i]);
 		const bool missed = r == UNPROVEN && pass->role == EVICT_FOLLOWER;
 		i = missed ? after_miss(pass, i, count, ++misses) : i + 1;

@@ -4,7 +4,7 @@
  * objects that cover them, and those objects are known to equal them:
  *
  *   role      objects           known to be equal by   a missing object is
- *   OWNER     blocks            its manifests          uploaded by the pass
+ *   OWNER     blocks            its manifests          reported to the uploader
  *   LEADER    blocks or deltas  its manifests          reported to the uploader
  *   FOLLOWER  blocks or deltas  their checksums        awaited
  *
@@ -36,8 +36,10 @@ struct evict_pass {
 	/* Results. */
 	uint64_t used; /* disk usage afterwards */
 	size_t evicted;
-	bool requested;    /* it sent a request */
-	bool unrepaired;   /* an object is missing or wrong, and the pass could not upload it */
+	bool requested;  /* it sent a request */
+	bool unrepaired; /* an object is wrong or archived */
+	bool has_gap;
+	struct uuid gap;   /* the first segment with a missing object, for an OWNER's uploader */
 	struct reterr why; /* the remote's failure, or the first other obstacle; code 0: none */
 };
 

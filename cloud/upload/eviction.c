@@ -87,7 +87,7 @@ void upload_eviction_list(struct upload_eviction *eviction)
 	const bool waits = eviction->idle && !automatic && threshold_at(pass, 0) == pass->threshold;
 	pass->used = limit > 0 && !waits ? source->ops->disk_used(source) : 0;
 	pass->evicted = eviction->part_count = 0;
-	pass->requested = pass->unrepaired = false;
+	pass->requested = pass->unrepaired = pass->has_gap = false;
 	pass->why = (struct reterr){0};
 	eviction->error = 0;
 	if (pass->used > threshold_at(pass, 0))

@@ -199,7 +199,13 @@ static int fill_gap(struct repair *m, uint64_t to)
 static int repair_object(void *arg, const struct block_object *listed)
 {
 	struct repair *m = arg;
+	struct segment_source *source = m->io->source;
+	struct source_segment segment;
 
+	/* Such a delta awaits its deletion, so it cannot stand in for a missing block. */
+	if (listed->key.kind == BLOCK_KEY_DELTA && listed->from < m->step->full &&
+	    source->ops->find(source, &m->step->segment, &segment) && !segment.inherited)
+		return 0;
 	int r = fill_gap(m, listed->from < m->step->to ? listed->from : m->step->to);
 	if (r == 0)
 		r = fault_of(m, listed);

@@ -123,6 +123,8 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		parts_listed(plan, now_ms);
 		break;
 	case UPLOAD_EVICT:
+		if (plan->eviction.pass.has_gap)
+			upload_audit_note_missing(plan, &plan->eviction.pass.gap);
 		if (upload_eviction_done(&plan->eviction, now_ms, &result->err))
 			upload_notify(&plan->backoff, result->err.code, "%s", result->err.text);
 		break;

@@ -17,7 +17,7 @@ import pytest
 import protodb_client as pdb
 from backup_lib import backup_root, check_restored, copy_in, forget_checksums, segments_in
 from lib import (CHECKOUT, HERE, MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in,
-                 die_with_parent, errors_text, flip, frame, need, new_uuid, open_files, parse_frames, protofs, publish, put,
+                 die_with_parent, errors_text, flip, frame, need, new_uuid, parse_frames, protofs, publish, put,
                  random_bytes, read, read_text, rng, run, shell, short, wait_blocked, wait_for, write)
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]

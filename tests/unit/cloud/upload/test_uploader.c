@@ -642,13 +642,11 @@ START_TEST(test_evict_keeps_the_last_copy)
 	flush();
 	delete_block(&uuid, BLOCK);
 	source.segments[0].evicted = BLOCK + 5;
+	source.segments[0].uncached = true;
 	start_again_with((struct uploader_options){.disk_max = BLOCK});
-	while (atomic_load(&reports) == 0)
-		poll_pause();
+	const struct uploader_status failed = wait_state(UPLOADER_FAILED);
+	ck_assert_msg(strstr(failed.error.text, "does not have either"), "%s", failed.error.text);
 	ck_assert_uint_eq(source.evictions, 0);
-	pthread_mutex_lock(&report_lock);
-	ck_assert_msg(strstr(last_report.text, "cannot be uploaded again"), "%s", last_report.text);
-	pthread_mutex_unlock(&report_lock);
 }
 END_TEST
 

@@ -363,6 +363,29 @@ START_TEST(a_repaired_segment_is_evicted_again)
 }
 END_TEST
 
+/* The audit finds no gap here, but eviction relies only on blocks. */
+START_TEST(a_block_returns_before_eviction_although_a_delta_has_its_bytes)
+{
+	static uint8_t bytes[BLOCK];
+	struct block_head head;
+
+	upload_first(0);
+	stop();
+	const struct block_key delta = {BLOCK_KEY_DELTA, uuid, BLOCK, 0, BLOCK};
+	source_model_bytes(&source, 1, bytes, BLOCK, BLOCK);
+	ck_assert_int_eq(block_store_put(remote, block_key_format(&delta, key_text), bytes, BLOCK,
+					 BLOCK_NO_FRAME, NULL),
+			 0);
+	damage(block(1), MISSING);
+	options.disk_max = 1;
+	options.claim = true; /* an idle session evicts nothing */
+	start();
+	while (source.evictions < 3)
+		poll_pause();
+	ck_assert_int_eq(block_store_head(remote, block(1), &head, NULL), 0);
+}
+END_TEST
+
 static _Atomic uint64_t skipped_ms;
 
 /* It must also run by itself, or the pause between two scans would never end. */
@@ -734,6 +757,7 @@ int main(void)
 			    EVICT_FOLLOWER + 1);
 	tcase_add_test(tcase, a_follower_lists_few_of_the_parts_that_await_their_upload);
 	tcase_add_test(tcase, a_repaired_segment_is_evicted_again);
+	tcase_add_test(tcase, a_block_returns_before_eviction_although_a_delta_has_its_bytes);
 	tcase_add_test(tcase, an_idle_uploader_audits_daily);
 	tcase_add_loop_test(tcase, audits_beside_uploads_find_nothing, 0, 2);
 	tcase_add_loop_test(tcase, a_corrupt_newest_manifest_is_replaced, 0, 2);
