@@ -165,7 +165,11 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 /* A directory that is not a store is reported later, when it is opened. */
 static int describe(struct mount *mount, struct reterr *err)
 {
-	return store_exists(mount->store) ? store_describe_at(mount->store, &mount->found, err) : 0;
+	struct store_description found = {0};
+
+	const int r = store_exists(mount->store) ? store_describe_at(mount->store, &found, err) : 0;
+	mount->found = found;
+	return r;
 }
 
 static int resolve_settings(struct mount *mount, struct reterr *err)

@@ -90,10 +90,8 @@ static int find_path(const char *name, char **ret, struct reterr *err)
 {
 	char *url = NULL, *store = NULL;
 
-	if (store_is_memory(name)) {
-		*ret = strdup(name);
-		return *ret ? 0 : -ENOMEM;
-	}
+	if (store_is_memory(name))
+		return asprintf(ret, "%s", name) < 0 ? -ENOMEM : 0;
 	if (!locate_is_url(name) || access(name, F_OK) == 0)
 		return resolve(name, ret, err);
 	int r = cloud_url_read(name, &url, err);
@@ -140,12 +138,14 @@ static int find_mount(const char *path, struct mountinfo *ret)
 int locate(const char *name, struct location *ret, struct reterr *err)
 {
 	struct mountinfo *mount = &ret->mount, whole;
+	char *path = NULL;
 
 	*ret = (struct location){0};
-	int r = find_path(name, &ret->path, err);
+	int r = find_path(name, &path, err);
 	if (r != 0)
 		return r;
-	r = find_mount(ret->path, mount);
+	r = find_mount(path, mount);
+	ret->path = path;
 	if (r < 0) {
 		location_done(ret);
 		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
@@ -172,15 +172,15 @@ int locate_mounted(const char *name, struct location *ret, struct reterr *err)
 
 int locate_store(const char *name, char **ret, struct reterr *err)
 {
-	CLEANUP(location_done) struct location location;
+	struct location location;
 
-	const int r = locate(name, &location, err);
-	if (r != 0)
-		return r;
-	if (store_is_memory(location.store))
-		return reterr_set(err, -EINVAL, "a mem: store has no saved bucket");
-	*ret = strdup(location.store);
-	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
+	int r = locate(name, &location, err);
+	if (r == 0 && store_is_memory(location.store))
+		r = reterr_set(err, -EINVAL, "a mem: store has no saved bucket");
+	if (r == 0 && !(*ret = strdup(location.store)))
+		r = reterr_set(err, -ENOMEM, "out of memory");
+	location_done(&location);
+	return r;
 }
 
 bool location_is_filesystem(const struct location *location)

@@ -63,13 +63,15 @@ def create(command, original, new, options, env):
 
 
 def settings(where, env=None):
-    return {name: row["value"] or row["default"] for name, row in json.loads(protofs("config", "get", where, "--json", env=env).out).items()}
+    rows = json.loads(protofs("config", "get", where, "--json", env=env).out)
+    return {name: row["value"] or row["default"] for name, row in rows.items()}
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_later_mount_has_every_option(command, original, new):
     server = original.server
-    write(f"{new.base}/keys", f"[team]\naws_access_key_id={server.access_key}\naws_secret_access_key={server.secret_key}\n".encode(), mode=0o600)
+    keys = f"[team]\naws_access_key_id={server.access_key}\naws_secret_access_key={server.secret_key}\n"
+    write(f"{new.base}/keys", keys.encode(), mode=0o600)
     write(f"{new.base}/ca.pem", b"")
     values = VALUES | dict.fromkeys(("endpoint", "sts_endpoint", "proxy"), server.endpoint)
     values |= {"region": server.region, "credentials": f"{new.base}/keys", "ca_bundle": f"{new.base}/ca.pem"}

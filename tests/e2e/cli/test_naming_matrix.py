@@ -107,7 +107,7 @@ def test_saved_options_apply_only_to_the_same_bucket(m):
         other.make_bucket("bucket")
         m.refuses(f"owner URL --endpoint {other.endpoint}", "credentials")
         check_in("empty", protofs("owner", m.url, env=m.env | other.environment()).out, "another server's bucket")
-    refused("history", m.url, env=m.env | {"AWS_ACCESS_KEY_ID": "another", "AWS_SECRET_ACCESS_KEY": "identity"}, says=["InvalidAccessKeyId"])
+    refused("history", m.url, env=m.env | {"AWS_ACCESS_KEY_ID": "other", "AWS_SECRET_ACCESS_KEY": "identity"}, says=["InvalidAccessKeyId"])
 
 
 def test_a_store_or_backup_in_a_mount_stands_for_itself(m):

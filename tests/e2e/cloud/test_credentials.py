@@ -114,7 +114,7 @@ def test_a_command_and_its_daemon_fetch_once():
     with world() as w:
         w.file("config", f"[default]\n{ROLE}source_profile = keys\n[profile keys]\n{w.keys}")
         os.mkdir(f"{w.home}/mnt")
-        for command, sessions in ("mount s3://bucket/p mnt --store store --claim", 1), ("umount mnt", 1), ("clone s3://bucket/p new --full", 2):
+        for command, sessions in ("mount s3://bucket/p mnt --store s --claim", 1), ("umount mnt", 1), ("clone s3://bucket/p new --full", 2):
             protofs(*command.split(), cwd=w.home, env=clean_environment(**w.env))
             check_eq(len(w.mock.issued), sessions, f"the sessions after {command}")
 
