@@ -7,14 +7,10 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
-#include "base/buf.h"
 #include "base/fd.h"
-#include "base/io.h"
 #include "process/mountinfo.h"
 #include "process/views.h"
 #include "store/config/options.h"
-
-enum { STATUS_SIZE_MAX = 64 << 10 };
 
 static unsigned long flags_of(const struct options *options)
 {
@@ -29,21 +25,19 @@ static unsigned long flags_of(const struct options *options)
 /* A remount cannot make a read-only engine writable. */
 static int check_writable(int views, struct reterr *err)
 {
-	static const char mark[] = "READ-ONLY: ";
-	CLEANUP(buf_done) struct buf status = {.max = STATUS_SIZE_MAX};
+	yajl_val stats;
 
-	int r = io_read_file(views, ".ctl/status", &status);
-	if (r == 0)
-		r = buf_append(&status, "", 1);
+	int r = views_read_stats(views, &stats);
 	if (r < 0)
 		return reterr_set(err, r, "cannot read its status: %s", strerror(-r));
-	const char *reason = strstr((const char *)status.data, mark);
-	if (!reason)
-		return 0;
-	reason += strlen(mark);
-	return reterr_set(err, -EROFS,
-			  "the store itself is read-only (%.*s): unmount it, and mount it again",
-			  (int)strcspn(reason, "\n"), reason);
+	yajl_val reason =
+		yajl_tree_get(stats, (const char *[]){"read_only_reason", NULL}, yajl_t_string);
+	if (yajl_tree_get(stats, (const char *[]){"read_only", NULL}, yajl_t_true))
+		r = reterr_set(err, -EROFS,
+			       "the store itself is read-only (%s): unmount it, and mount it again",
+			       reason ? reason->u.string : "");
+	yajl_tree_free(stats);
+	return r;
 }
 
 /* Syncs by fsync, because a read-only mount no longer accepts commands in .ctl/. */

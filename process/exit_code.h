@@ -13,7 +13,12 @@ enum exit_code {
 	EXIT_CODE_DAMAGED = 5,   /* the repair before a mount or release would lose data */
 };
 
-/* A repair before a mount or release has no exit code. The CSI driver looks for this message. */
+/*
+ * A repair before a mount or release has no exit code. If the CSI driver has set this variable, the
+ * program therefore writes the event as a line of its own to standard error.
+ */
+#define EVENTS_VARIABLE "PROTOFS_EVENTS"
+#define EVENT_REPAIRED "EVENT=repaired"
 #define REPAIRED_MESSAGE "was damaged, and is repaired without loss; check the disk"
 
 /* For the result R of a command that may find its bucket held. */

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <sys/xattr.h>
 
+#include "base/buf.h"
+#include "base/io.h"
 #include "base/layout.h"
 
 static int open_path(const char *mountpoint, const char *suffix, char path[static PATH_MAX])
@@ -31,4 +33,18 @@ int views_open(const char *mountpoint, char ret_path[PATH_MAX])
 	int fd = open_path(mountpoint, "/" LAYOUT_DIRECTORY, path);
 	/* Daemons before version 0.3.0 show every store in the standard layout. */
 	return fd == -ENOENT ? open_path(mountpoint, "", path) : fd;
+}
+
+int views_read_stats(int views, yajl_val *ret)
+{
+	CLEANUP(buf_done) struct buf text = {.max = 4 << 20};
+	char why[128];
+
+	int r = io_read_file(views, ".ctl/stats.json", &text);
+	if (r == 0)
+		r = buf_append(&text, "", 1);
+	if (r < 0)
+		return r;
+	*ret = yajl_tree_parse((const char *)text.data, why, sizeof(why));
+	return *ret ? 0 : -EBADMSG;
 }

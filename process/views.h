@@ -3,6 +3,7 @@
 #define PROTOFS_PROCESS_VIEWS_H
 
 #include <limits.h>
+#include <yajl/yajl_tree.h>
 
 #include "base/attr.h"
 
@@ -12,5 +13,8 @@
  * Sends requests to the daemon.
  */
 MUST_CHECK int views_open(const char *mountpoint, char ret_path[PATH_MAX]);
+
+/* Parses .ctl/stats.json in that directory. The caller frees RET with yajl_tree_free(). */
+MUST_CHECK int views_read_stats(int views, yajl_val *ret);
 
 #endif

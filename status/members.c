@@ -104,7 +104,7 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 						      : "coordinates the failover",
 			       status->no_failover);
 	if (r == 0 && status->fences)
-		r = buf_append_text(out, MEMBERS_FENCE_LINE);
+		r = buf_append_text(out, "fence      fence_programs is on\n");
 	return r;
 }
 
@@ -137,6 +137,7 @@ int members_status_as_json(const struct members_status *status, struct json_writ
 	json_name_bool(w, "majority", status->majority);
 	json_name_uint(w, "list", status->config_number);
 	json_name_string(w, "coordinator", status->etcd ? "etcd" : "embedded");
+	json_name_bool(w, "fence_programs", status->fences);
 	json_key(w, "members");
 	json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; i < status->count; i++)

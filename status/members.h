@@ -9,8 +9,6 @@
 #include "base/buf.h"
 #include "base/reterr.h"
 
-#define MEMBERS_FENCE_LINE "fence      fence_programs is on\n"
-
 struct json_writer;
 
 enum { MEMBERS_SHOWN_MAX = 7, MEMBER_ADDRESS_SIZE = 256 };

@@ -22,7 +22,7 @@ static struct engine_stats effective_stats(const struct status_report *report)
 	stats.damaged |= report->read_from_peers;
 	if (report->metadata_error.code) {
 		stats.read_only = true;
-		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason), "%.200s",
+		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason), "%s",
 			       report->metadata_error.text);
 	} else if (report->cloud.state == CLOUD_FOLLOWING && !stats.read_only) {
 		stats.read_only = true;

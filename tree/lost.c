@@ -1,6 +1,7 @@
 /* Describes what the tree has lost. */
 #include <errno.h>
 
+#include "base/remedy.h"
 #include "engine/damage.h"
 #include "tree/core.h"
 #include "tree/owners.h"
@@ -67,9 +68,10 @@ int tree_lost(struct tree *tree, struct buf *ret)
 	if (log_is_damaged(tree->log))
 		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
 	if (tree->log->passed_damage)
-		return buf_append_text(
-			ret, "the end of a data segment is damaged, so reading some files "
-			     "fails; `protofs fsck --allow-data-loss` names them\n");
+		return buf_printf(
+			ret,
+			"the end of a data segment is damaged, so reading some files fails; %s\n",
+			remedy_text(REMEDY_LIST_LOSS, REMEDY_OWNER));
 	/* A follower opens a run only when it has all referenced data, but drops it if full. */
 	if (tree->options.follows && log_is_between_points(tree->log))
 		return buf_append_text(ret,

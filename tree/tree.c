@@ -162,6 +162,11 @@ bool tree_is_damaged(const struct tree *tree)
 	return tree->log->state != TREE_INTACT;
 }
 
+void tree_explain_damage(const struct tree *tree, struct reterr *ret)
+{
+	*ret = tree->damage;
+}
+
 bool tree_log_is_unreachable(const struct tree *tree)
 {
 	return tree->log->state == TREE_UNREACHABLE;

@@ -82,6 +82,8 @@ MUST_CHECK int tree_open(struct engine *e, const struct tree_options *options, s
 			 struct tree **ret);
 /* Replay was incomplete, so files may be missing. If none is left, the top directory gives -EIO. */
 bool tree_is_damaged(const struct tree *tree);
+/* Why the tree was opened read-only. The code is 0 if its log could be replayed. */
+void tree_explain_damage(const struct tree *tree, struct reterr *ret);
 /*
  * The tree is damaged only in that the remote with its log was unreachable. tree_lookup(),
  * tree_list() and tree_snapshots() fail with -EIO rather than serve stale data. This is permanent:

@@ -10,6 +10,7 @@
 
 #include "admin/target/warm.h"
 #include "base/fd.h"
+#include "base/remedy.h"
 #include "base/reterr.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -115,8 +116,9 @@ static int send_call(struct session *session)
 		return reterr_set(&session->err, -ENOENT,
 				  "it is no ordinary file, but in a snapshot or another view");
 	if (call->result == -EBADMSG)
-		return reterr_set(&session->err, -EBADMSG,
-				  "it has damaged files: run `protofs fsck`");
+		return remedy_add(&session->err,
+				  reterr_set(&session->err, -EBADMSG, "it has damaged files"),
+				  REMEDY_CHECK_STORE);
 	return call->result;
 }
 

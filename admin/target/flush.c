@@ -21,7 +21,7 @@
 #include "process/progress.h"
 #include "process/views.h"
 
-enum { STATS_SIZE_MAX = 1 << 20, POLL_MS = 100, REASON_SIZE = 512 };
+enum { POLL_MS = 100 };
 
 struct flush {
 	const char *mountpoint;
@@ -62,12 +62,9 @@ static const char *string_at(yajl_val stats, const char *a, const char *b, const
 /* Parses stats.json; the caller frees the tree. NULL on any error. */
 static yajl_val read_stats(const struct flush *flush)
 {
-	CLEANUP(buf_done) struct buf text = {.max = STATS_SIZE_MAX};
-	char why[REASON_SIZE];
+	yajl_val stats;
 
-	if (io_read_file(flush->top, ".ctl/stats.json", &text) < 0 || buf_append(&text, "", 1) < 0)
-		return NULL;
-	return yajl_tree_parse((const char *)text.data, why, sizeof(why));
+	return views_read_stats(flush->top, &stats) < 0 ? NULL : stats;
 }
 
 static void show(struct flush *flush)

@@ -46,10 +46,10 @@ char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_N
 /* Reads an extended attribute as text, which is empty if absent or private. Returns 0 or -errno. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size);
 
-/* The cause of the failure R, a -errno: the last event of .ctl/errors, on one line. */
+/* The cause of the failure R, a -errno: that of this thread's last request. May be empty. */
 void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size);
 /*
- * Sets ERR for the failure R of WHAT, with the cause from .ctl/errors. Returns R, or -ECANCELED for
+ * Sets ERR for the failure R of WHAT, with that cause. Returns R, or -ECANCELED for
  * -ESTALE.
  */
 int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err);

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "admin/target/mount.h"
+#include "base/decimal.h"
 #include "base/io.h"
 
 enum { ERRORS_SIZE_MAX = 1 << 20 };
@@ -52,36 +53,57 @@ static void read_last_event(struct mounted *mounted, char *text, size_t size)
 			*c = ' ';
 }
 
-void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size)
+/* Up to version 0.6.0, a daemon has only the prose of .ctl/errors. */
+static void guess_cause(struct mounted *mounted, int r, char *text, size_t size)
 {
 	char name[32];
 	int start = 0, end = 0;
 
 	read_last_event(mounted, text, size);
-	/* An event with another error may be unrelated, so it keeps its time and name. */
 	if (sscanf(text, "%*s %31[A-Z]: %n", name, &start) != 1 ||
-	    strcmp(name, strerrorname_np(-r)) != 0)
+	    strcmp(name, strerrorname_np(-r)) != 0) {
+		/* Another error may be unrelated. If it can explain R, it keeps its time and name. */
+		if (r != -EIO && r != -ENOSPC && r != -EROFS)
+			text[0] = '\0';
 		return;
+	}
 	memmove(text, text + start, strlen(text + start) + 1);
 	char *count = strrchr(text, '(');
 	if (count && count > text && sscanf(count, "(%*[0-9] times)%n", &end) == 0 && !count[end])
 		count[-1] = '\0';
 }
 
+void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size)
+{
+	CLEANUP(buf_done) struct buf last = {.max = ERRORS_SIZE_MAX};
+	uint64_t code;
+
+	text[0] = '\0';
+	const int got = io_read_file(mounted->top, ".ctl/last-error", &last);
+	if (got == -ENOENT)
+		guess_cause(mounted, r, text, size);
+	if (got < 0 || last.size == 0)
+		return;
+	last.data[last.size - 1] = '\0';
+	const char *rest = (const char *)last.data;
+	if (decimal_take_digits(&rest, &code) == 0 && code == (uint64_t)-r && *rest == ' ')
+		(void)snprintf(text, size, "%s", rest + 1);
+}
+
 int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err)
 {
-	char why[RETERR_TEXT_SIZE / 2];
+	char why[RETERR_TEXT_SIZE];
 
 	if (r == -ECANCELED || r == -ESTALE)
 		return reterr_set(err, -ECANCELED,
 				  "%s: interrupted by an unmount or a role change. The outcome is "
 				  "unknown: check it before you retry",
 				  what);
-	why[0] = '\0';
-	if (r == -EIO || r == -EBADMSG || r == -ENOSPC || r == -EROFS)
-		target_mount_cause(mounted, r, why, sizeof(why));
-	return reterr_set(err, r, "%s: %s%s%s%s", what, strerror(-r), why[0] ? " (" : "", why,
-			  why[0] ? ")" : "");
+	target_mount_cause(mounted, r, why, sizeof(why));
+	(void)reterr_set(err, r, "%s", why);
+	reterr_wrap(err, "%s%s", strerror(-r), why[0] ? ": " : "");
+	reterr_wrap(err, "%s: ", what);
+	return r;
 }
 
 int target_mount_no_segment(const struct uuid *uuid, struct reterr *err)

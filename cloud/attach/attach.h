@@ -155,10 +155,4 @@ int attach_explain_unidentified(struct reterr *err);
 /* Returns -EROFS, for the end of a bucket that attach_is_stranger() has rejected. */
 int attach_explain_stranger(const struct manifest *newest, struct reterr *err);
 
-/* take_over does not work twice, or two stores could alternate forever. */
-#define ATTACH_FENCED_ADVICE                                                                       \
-	"This store has stopped uploading and is read-only. For a replica, mount a new clone "     \
-	"with follow. To write here again: `protofs mount URL MNT -o take_back`, with --store "    \
-	"DIR if you named the store"
-
 #endif

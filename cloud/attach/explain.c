@@ -1,44 +1,51 @@
 /* Says why a store may not use a bucket, and what the operator can do. */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
+#include <string.h>
 
+#include "base/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/chain.h"
 
-#define CLONE_REPLACE "To accept the bucket as it is, rename the store and mount the URL again"
-#define CLONE_RESCUE                                                                               \
-	"A clone cannot refill it: `protofs backup STORE DIR` and "                                \
-	"`protofs restore DIR NEW` recover its local data. To start anew, delete the store"
-
-#define REFILL                                                                                     \
-	"To upload everything again, run `protofs fsck --cloud --repair --attach-bucket STORE`"
-#define ON_LAST_OWNER " on the last machine that had the filesystem mounted"
-
-/* A clone's path comes last, so that a long one cannot cut off the advice. */
-static int tell(const struct attach_store *store, int r, const char *text, struct reterr *err)
+static enum remedy_role role_of(const struct attach_store *store)
 {
-	if (store->role == ATTACH_CLONE && store->path)
-		return reterr_set(err, r, "%s. The store is '%s'", text, store->path);
-	return reterr_set(err, r, "%s", text);
+	if (store->released)
+		return REMEDY_RELEASED;
+	if (store->role == ATTACH_CLONE)
+		return REMEDY_CLONE;
+	return uuid_is_zero(&store->cluster) ? REMEDY_OWNER : REMEDY_MEMBER;
+}
+
+/* A clone is usually named by its URL, so the advice needs its path. That must not displace the advice. */
+static int name_clone(const struct attach_store *store, int r, struct reterr *err)
+{
+	static const char mention[] = ". The store is ''";
+
+	if (err && store->role == ATTACH_CLONE && store->path &&
+	    strlen(err->text) + sizeof(mention) + strlen(store->path) <= sizeof(err->text))
+		return reterr_set(err, r, "%s. The store is '%s'", err->text, store->path);
+	return r;
+}
+
+/* Adds REMEDY to the error R. */
+static int advise(const struct attach_store *store, int r, enum remedy remedy, struct reterr *err)
+{
+	remedy_set(err, remedy, role_of(store));
+	return name_clone(store, r, err);
 }
 
 int attach_explain_unmounted(const struct attach_store *clone, struct reterr *err)
 {
-	char text[RETERR_TEXT_SIZE];
-
-	(void)snprintf(
-		text, sizeof(text),
-		"the bucket is missing: is its filesystem mounted? If so, it was lost or destroyed. %s",
-		clone->released ? REFILL ON_LAST_OWNER : CLONE_RESCUE);
-	return tell(clone, -EIO, text, err);
+	const int r = reterr_set(
+		err, -EIO,
+		"the bucket is missing: is its filesystem mounted? If so, it was lost or destroyed");
+	return advise(clone, r, REMEDY_REFILL, err);
 }
 
 int attach_explain_unidentified(struct reterr *err)
 {
-	return reterr_set(err, -ENOMEDIUM,
-			  "no valid manifest shows whose the bucket is. If it is this store's, run "
-			  "`protofs fsck --cloud --repair --attach-bucket STORE`");
+	const int r = reterr_set(err, -ENOMEDIUM, "no valid manifest shows whose the bucket is");
+	return remedy_add(err, r, REMEDY_IDENTIFY);
 }
 
 int attach_explain_stranger(const struct manifest *newest, struct reterr *err)
@@ -66,23 +73,13 @@ static int explain_tombstone(const struct manifest *tombstone, struct reterr *er
  */
 static int explain_emptied(const struct attach_store *store, struct reterr *err)
 {
-	const char *text =
-		"the bucket is empty, though this store was uploaded: it may be a bucket of the "
-		"same name on another server. Correct the endpoint, the region or the profile, or "
-		"restore its contents, and the upload resumes. To upload everything again instead, "
-		"run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`, or without a mount "
-		"`protofs fsck --cloud --repair --attach-bucket STORE`";
+	const char *text = "was emptied or destroyed, or the endpoint is wrong";
 
-	if (store->released)
-		text = "the bucket was emptied or destroyed, or the endpoint is wrong. " REFILL
-			ON_LAST_OWNER;
-	else if (store->role == ATTACH_CLONE)
-		text = "the bucket was emptied or destroyed, or the endpoint is wrong. " CLONE_RESCUE;
-	else if (!uuid_is_zero(&store->cluster))
-		text = "the bucket is empty, though members of this cluster may have uploaded: "
-		       "check that all members use the same bucket and can reach it. If it is new, "
-		       "or to upload everything again, run `echo 1 > MOUNTPOINT/.ctl/attach-bucket`";
-	(void)tell(store, -ENOMEDIUM, text, err);
+	if (role_of(store) == REMEDY_OWNER)
+		text = "is empty, though this store was uploaded: it may be a bucket of the same name on another server";
+	else if (role_of(store) == REMEDY_MEMBER)
+		text = "is empty, though members of this cluster may have uploaded";
+	(void)advise(store, reterr_set(err, -ENOMEDIUM, "the bucket %s", text), REMEDY_REFILL, err);
 	if (err)
 		err->answered = true;
 	return -ENOMEDIUM;
@@ -92,20 +89,17 @@ static int explain_rolled_back(const struct attach_store *store, const struct ma
 			       struct reterr *err)
 {
 	if (store->role == ATTACH_CLONE &&
-	    !(store->released && attach_may_roll_forward(store, newest)))
-		return tell(
-			store, -EBADMSG,
-			"the bucket was rolled back to an older copy, or replaced. This store may have files that it lacks: `protofs export STORE --to DIR` saves them. " CLONE_REPLACE,
-			err);
-	return reterr_set(
-		err, -EBADMSG,
-		"the bucket was rolled back to an older copy: manifest %" PRIu64
-		", the newest of this store, is missing there. Restore it, run `protofs fsck "
-		"--cloud --repair`, or upload to a new, empty bucket (`cloud =` in cloud.conf)%s",
-		store->position.n,
-		store->released
-			? ". If its journal was damaged, the store cannot upload: save it with `protofs backup`, and restore that"
-			: "");
+	    !(store->released && attach_may_roll_forward(store, newest))) {
+		(void)reterr_set(err, -EBADMSG,
+				 "the bucket was rolled back to an older copy, or replaced");
+		remedy_set(err, REMEDY_ROLL_FORWARD, REMEDY_CLONE);
+		return name_clone(store, -EBADMSG, err);
+	}
+	const int r = reterr_set(err, -EBADMSG,
+				 "the bucket was rolled back to an older copy: manifest %" PRIu64
+				 ", the newest of this store, is missing there",
+				 store->position.n);
+	return advise(store, r, REMEDY_ROLL_FORWARD, err);
 }
 
 static int explain_other_owner(const struct attach_store *store, const struct manifest *newest,
@@ -114,53 +108,40 @@ static int explain_other_owner(const struct attach_store *store, const struct ma
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	(void)uuid_format(&newest->owner, uuid);
-	if (!uuid_is_zero(&store->cluster))
-		return reterr_set(
-			err, -EROFS,
-			"another owner writes to this bucket: store %s on host %s wrote manifest "
-			"%" PRIu64
-			". This cluster has stopped uploading and is read-only. If the other owner "
-			"is no longer in use, mount the leader once with take_back, or move all "
-			"stores away and follow the advice of `protofs cluster start`",
-			uuid, newest->host, newest->n);
-	if (store->role == ATTACH_NEW_STORE && !attach_has_written(store, newest))
+	const bool is_member = !uuid_is_zero(&store->cluster);
+	if (!is_member && store->role == ATTACH_NEW_STORE && !attach_has_written(store, newest))
 		return reterr_set(
 			err, -EROFS,
 			"this bucket belongs to another store, %s on host %s. None of this store's "
 			"data is uploaded: mount it with an empty bucket of its own (-o "
 			"cloud=URL). To use the other store here, run `protofs clone URL STORE`",
 			uuid, newest->host);
-	if (uuid_equal(&newest->owner, &store->uuid))
-		return reterr_set(err, -EROFS,
-				  "this store's directory was rolled back to an older copy, or a "
-				  "copy of it writes to this bucket: its manifest %" PRIu64
-				  " from host %s is newer than this store's. " ATTACH_FENCED_ADVICE,
-				  newest->n, newest->host);
-	return reterr_set(
-		err, -EROFS,
-		"another owner writes to this bucket: store %s on host %s wrote manifest %" PRIu64
-		". " ATTACH_FENCED_ADVICE,
-		uuid, newest->host, newest->n);
+	if (!is_member && uuid_equal(&newest->owner, &store->uuid))
+		(void)reterr_set(err, -EROFS,
+				 "this store's directory was rolled back to an older copy, or a "
+				 "copy of it writes to this bucket: its manifest %" PRIu64
+				 " from host %s is newer than this store's",
+				 newest->n, newest->host);
+	else
+		(void)reterr_set(
+			err, -EROFS,
+			"another owner writes to this bucket: store %s on host %s wrote manifest %" PRIu64,
+			uuid, newest->host, newest->n);
+	remedy_set(err, REMEDY_TAKE_BACK, is_member ? REMEDY_MEMBER : REMEDY_OWNER);
+	return -EROFS;
 }
 
 static int explain_diverged(const struct attach_store *store, const struct manifest *newest,
 			    struct reterr *err)
 {
-	char text[RETERR_TEXT_SIZE];
-
 	if (store->role == ATTACH_NEW_STORE)
 		return explain_other_owner(store, newest, err);
-	(void)snprintf(
-		text, sizeof(text),
+	const int r = reterr_set(
+		err, -EROFS,
 		"the bucket was replaced, or rolled back and written again: manifest %" PRIu64
-		" from host %s does not continue this store's history. %s",
-		newest->n, newest->host,
-		store->role == ATTACH_CLONE
-			? CLONE_REPLACE
-			: "This store is read-only, and may have files that the bucket lacks. "
-			  "Compare it with a new clone (`protofs clone URL NEW`), or upload it to "
-			  "a new, empty bucket (`cloud =` in cloud.conf)");
-	return tell(store, -EROFS, text, err);
+		" from host %s does not continue this store's history",
+		newest->n, newest->host);
+	return advise(store, r, REMEDY_COMPARE, err);
 }
 
 static int explain_refilled(const struct attach_store *store, const struct manifest *newest,
@@ -168,10 +149,10 @@ static int explain_refilled(const struct attach_store *store, const struct manif
 {
 	if (store->role != ATTACH_CLONE)
 		return explain_other_owner(store, newest, err);
-	return tell(
-		store, -EROFS,
-		"another store has filled the bucket anew, or an old manifest is lost, so this store cannot catch up. A mount with --claim or --take-over replaces it. For a replica, rename the store and mount the URL again",
-		err);
+	const int r = reterr_set(
+		err, -EROFS,
+		"another store has filled the bucket anew, or an old manifest is lost, so this store cannot catch up. A mount with --claim or --take-over replaces it. For a replica, rename the store and mount the URL again");
+	return name_clone(store, r, err);
 }
 
 static int explain_holder(const struct manifest *newest, struct reterr *err)
@@ -209,13 +190,10 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 	switch (decision.found) {
 	case CASE_UNREADABLE:
 	case CASE_UNCOVERED:
-		if (fsck_can_repair(store, bucket))
-			return reterr_set(err, -EBADMSG,
-					  "%.350s; run `protofs fsck --cloud --repair STORE`%s",
-					  bucket->detail.text,
-					  store->released ? ON_LAST_OWNER : "");
 		if (err)
 			*err = bucket->detail;
+		if (fsck_can_repair(store, bucket))
+			remedy_set(err, REMEDY_REPAIR_BUCKET, role_of(store));
 		return bucket->detail.code;
 	case CASE_VACANT:
 	case CASE_UNUSED:

@@ -11,9 +11,9 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/remedy.h"
 #include "cloud/backend/block_list.h"
 
-#define BY_REPAIR "the owner's next upload, or `protofs fsck --cloud --repair`, repairs that"
 #define BY_PASSWD "set the passphrase again with `protofs key passwd`"
 
 enum { ROUNDS_MAX = 16 }; /* of a repair; each sees up to KEY_RING_READ_MAX objects */
@@ -53,7 +53,9 @@ static int blame(struct key_audit *audit, uint64_t number, const char *what, con
 /* Sets the most serious problem, and returns its code. */
 static int diagnose(struct key_audit *audit)
 {
-	const char *remedy = audit->record.state == KEY_RECORD_CURRENT ? BY_REPAIR : BY_PASSWD;
+	const char *remedy = audit->record.state == KEY_RECORD_CURRENT
+				     ? remedy_text(REMEDY_REPAIR_KEY, REMEDY_OWNER)
+				     : BY_PASSWD;
 	const struct key_ring_entry *unknown = find(audit, KEY_UNKNOWN);
 	const struct key_ring_entry *forged = find(audit, KEY_FORGED);
 	const struct key_ring_entry *retired = find(audit, KEY_RETIRED);

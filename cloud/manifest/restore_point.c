@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/remedy.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/rebuild.h"
@@ -147,12 +148,7 @@ static int check_root(const struct restore_point *point, struct reterr *err)
 
 int restore_point_refuse(const char *why, struct reterr *err)
 {
-	return reterr_set(
-		err, -EBADMSG,
-		"%.210s; run `protofs fsck --cloud --repair` on the store that wrote to the bucket last. If it "
-		"is gone, `protofs clone URL NEW --take-over --allow-data-loss` recovers the rest, as "
-		"does `protofs restore URL NEW --allow-data-loss`",
-		why);
+	return remedy_add(err, reterr_set(err, -EBADMSG, "%s", why), REMEDY_SALVAGE);
 }
 
 /* Where the segments of a point end. */

@@ -9,6 +9,7 @@
 #include <sys/mman.h>
 
 #include "base/invariant.h"
+#include "base/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/manifest/timeline.h"
@@ -123,8 +124,9 @@ static void collision(const char *key, const struct block_head *head, struct upl
 	ret->r = reterr_set(
 		&ret->err, -EROFS,
 		"another owner writes to this bucket: %s has different contents (%" PRIu64
-		" bytes). " ATTACH_FENCED_ADVICE,
+		" bytes)",
 		key, head->size);
+	remedy_set(&ret->err, REMEDY_TAKE_BACK, REMEDY_OWNER);
 }
 
 /* Uploads the buffer. An identical existing object counts as success. */
@@ -227,13 +229,6 @@ void upload_send_object(struct upload_io *io, const struct upload_step *step,
 	leave(io->sending);
 }
 
-static void advise_repair(struct reterr *err)
-{
-	const struct reterr cause = *err;
-
-	(void)reterr_set(err, cause.code, "%.300s. " UPLOAD_NOWHERE_ADVICE, cause.text);
-}
-
 static void upload(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
 {
 	if (!upload_has_buffer(io, ret))
@@ -246,7 +241,7 @@ static void upload(struct upload_io *io, const struct upload_step *step, struct 
 		upload_send_object(io, step, ret);
 	else if (ret->r == -EBADMSG &&
 		 !io->source->ops->here(io->source, &step->segment, step->from, step->to))
-		advise_repair(&ret->err);
+		remedy_set(&ret->err, REMEDY_FIND_COPY, REMEDY_OWNER);
 }
 
 /* ---- Deleting ------------------------------------------------------------------------------- */
@@ -501,4 +496,6 @@ void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct up
 		(void)upload_explain(&ret->err, ret->r);
 	if (ret->fenced)
 		ret->err.code = ret->r;
+	if (ret->r < 0 && upload_is_member(plan))
+		remedy_adapt(&ret->err, REMEDY_MEMBER);
 }

@@ -130,11 +130,6 @@ void upload_unpin(struct upload_io *io);
 void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,
 			struct upload_result *ret);
 
-/* For bytes that neither this disk nor the bucket has. */
-#define UPLOAD_NOWHERE_ADVICE                                                                      \
-	"Unmount, and run `protofs fsck --cloud --deep --repair --from BACKUP STORE`. "            \
-	"Without a copy, run `protofs fsck --cloud --deep --repair --allow-data-loss`"
-
 /* Deletes the objects that block_list_index() names, if the remote permits that. */
 MUST_CHECK int upload_delete_index(struct upload_io *io, const struct uuid *segment, uint64_t from,
 				   struct reterr *err);

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/remedy.h"
 #include "cloud/attach/checked.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/upload/attach.h"
@@ -67,14 +68,17 @@ int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
 	/* A copy of this store, or another member, has won the race for the first manifest. */
 	ret->fenced = plan->chain.n == 0;
 	if (ret->fenced)
-		return reterr_set(
-			&ret->err, -EROFS,
-			"another owner writes to this bucket, from host %s. " ATTACH_FENCED_ADVICE,
-			bucket.newest.host);
-	return reterr_set(&ret->err, -EAGAIN,
-			  "the bucket gives inconsistent replies about manifest %" PRIu64
-			  ". If that persists, run `protofs fsck --cloud --repair`",
-			  plan->chain.n);
+		return remedy_add(&ret->err,
+				  reterr_set(&ret->err, -EROFS,
+					     "another owner writes to this bucket, from host %s",
+					     bucket.newest.host),
+				  REMEDY_TAKE_BACK);
+	return remedy_add(
+		&ret->err,
+		reterr_set(&ret->err, -EAGAIN,
+			   "the bucket gives inconsistent replies about manifest %" PRIu64,
+			   plan->chain.n),
+		REMEDY_REPAIR_IF_LASTING);
 }
 
 /* ---- Without a position ---- */

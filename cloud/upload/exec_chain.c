@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
+#include "base/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/timeline.h"
@@ -232,9 +233,11 @@ static int judge_put(const struct request *request, struct upload_result *ret)
 	if (request->r != -EEXIST || !request->delta)
 		return request->r;
 	ret->fenced = true;
-	return reterr_set(&ret->err, -EROFS,
-			  "another owner writes to this bucket: %.200s. " ATTACH_FENCED_ADVICE,
-			  request->err.text);
+	return remedy_add(&ret->err,
+			  reterr_set(&ret->err, -EROFS,
+				     "another owner writes to this bucket: %.200s",
+				     request->err.text),
+			  REMEDY_TAKE_BACK);
 }
 
 /*

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/remedy.h"
 #include "cloud/upload/exec.h"
 #include "cloud/upload/usage.h"
 #include "cloud/verify/verify.h"
@@ -90,12 +91,15 @@ static void report_left(struct repair *m, const struct segment_range *range)
 	if (source->ops->note_missing)
 		source->ops->note_missing(source, range);
 	if (m->left.code == 0)
-		(void)reterr_set(
-			&m->left, -EBADMSG,
-			"segment %s: the bucket has lost its bytes %" PRIu64 " to %" PRIu64
-			", which this disk does not have either: only a copy of the bucket or a "
-			"backup can have them. " UPLOAD_NOWHERE_ADVICE,
-			uuid_format(&range->segment, uuid), range->from, range->to);
+		(void)remedy_add(
+			&m->left,
+			reterr_set(
+				&m->left, -EBADMSG,
+				"segment %s: the bucket has lost its bytes %" PRIu64 " to %" PRIu64
+				", which this disk does not have either: only a copy of the bucket or a "
+				"backup can have them",
+				uuid_format(&range->segment, uuid), range->from, range->to),
+			REMEDY_FIND_COPY);
 }
 
 /* Reads OBJECT into the buffer. Returns 1, or 0 if no copy of it is left. */

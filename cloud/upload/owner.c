@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/upload/exec.h"
 
@@ -51,8 +52,9 @@ static void refuse(const struct manifest *owner, struct upload_result *ret)
 	ret->fenced = true;
 	ret->r = reterr_set(&ret->err, -EROFS,
 			    "another owner writes to this bucket: store %s on host %s, according "
-			    "to the object \"owner\". " ATTACH_FENCED_ADVICE,
+			    "to the object \"owner\"",
 			    uuid_format(&owner->owner, uuid), owner->host);
+	remedy_set(&ret->err, REMEDY_TAKE_BACK, REMEDY_OWNER);
 }
 
 void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,

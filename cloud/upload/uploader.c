@@ -16,6 +16,7 @@
 
 #include "base/cond.h"
 #include "base/memory.h"
+#include "base/remedy.h"
 #include "cloud/backend/pace.h"
 #include "cloud/upload/hurry.h"
 
@@ -538,10 +539,8 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	int r = make_plan(u, options);
 	if (r == 0)
 		r = upload_load_journal(source, &u->plan, err);
-	if (r == -EBADMSG && err) {
-		const struct reterr damage = *err;
-		(void)reterr_set(err, r, "%.400s; run `protofs fsck --repair STORE`", damage.text);
-	}
+	if (r == -EBADMSG)
+		remedy_set(err, REMEDY_REPAIR_STORE, REMEDY_OWNER);
 	if (r == 0) {
 		u->plan.mark = upload_draft_loaded_mark(&u->plan.draft);
 		upload_usage_load(u);

@@ -553,6 +553,8 @@ int fsck_repair_lossless(const char *path, struct reterr *err)
 			"'%.200s' cannot be repaired without loss; `protofs fsck --cloud --allow-data-loss` shows what a repair would lose",
 			path);
 	log_warning("'%s' " REPAIRED_MESSAGE, path);
+	if (getenv(EVENTS_VARIABLE))
+		(void)fputs(EVENT_REPAIRED "\n", stderr);
 	return 0;
 }
 

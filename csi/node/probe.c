@@ -5,11 +5,8 @@
 #include <string.h>
 
 #include "base/fd.h"
-#include "base/io.h"
 #include "csi/kube/json.h"
 #include "process/views.h"
-
-enum { STATS_MAX = 1 << 20 };
 
 static int decode(yajl_val stats, struct probe *probe)
 {
@@ -35,13 +32,10 @@ static int decode(yajl_val stats, struct probe *probe)
 int probe_read(const char *mountpoint, struct probe *ret, struct reterr *err)
 {
 	CLEANUP(fd_close) int views = views_open(mountpoint, NULL);
-	CLEANUP(buf_done) struct buf text = {.max = STATS_MAX};
 	CLEANUP(json_free) yajl_val stats = NULL;
 	struct probe probe = {0};
 
-	int r = views < 0 ? views : io_read_file(views, ".ctl/stats.json", &text);
-	if (r == 0)
-		r = json_parse(&text, &stats);
+	int r = views < 0 ? views : views_read_stats(views, &stats);
 	if (r == 0)
 		r = decode(stats, &probe);
 	if (r == 0 && fstatvfs(views, &probe.usage) < 0)

@@ -45,8 +45,10 @@ static void end_line(struct runner *runner)
 		text += strlen(prefix);
 	if (!*text || strncmp(text, usage_hint, strlen(usage_hint)) == 0)
 		return;
-	if (strstr(text, REPAIRED_MESSAGE))
+	if (strcmp(runner->line, EVENT_REPAIRED) == 0) {
 		runner->repaired = true;
+		return;
+	}
 	log_warning("%s: %s", runner->label, text);
 	(void)reterr_set(&runner->last, -EIO, "%s", text);
 }

@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "csi/volume/secret.h"
+#include "process/exit_code.h"
 
 enum { WORDS_MAX = 64, POLL_MAX_MS = 100, SIGNAL_WAIT_MS = 5000, PIPE_SIZE = 65536 };
 
@@ -94,6 +95,7 @@ static int build_environment(const struct csi_command *command, struct words *en
 	const char *dir = command->secret_dir;
 
 	inherit(env, inherited);
+	add(env, "%s=1", EVENTS_VARIABLE);
 	if (dir && secret_has(dir, SECRET_VARIABLES)) {
 		add(env, "PROTOFS_CREDENTIALS_FILE=%s/" SECRET_VARIABLES, dir);
 	} else if (command->config->pod_identity) {

@@ -975,6 +975,7 @@ and such a backup can also be copied back into a new mount.
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
 :  _status_, _stats.json_, _metrics_, _counters_ (for *protofs stats*), _upload_, _roots_, _errors_ (why a request failed), _lost_ (all damaged files),
+   _last-error_ (the errno and the cause of the reading thread's last failure; reading clears it),
    _scrub_ (for *protofs scrub*), _run_
    and _supervisors_ (for *protofs run*)
 
@@ -1064,6 +1065,9 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 
 *PROTOFS_STOP_TIMEOUT*
 	The default of the mount option *stop_timeout*.
+
+*PROTOFS_EVENTS*
+	If set, a repair before a mount or release also prints the line *EVENT=repaired* to standard error. The CSI driver sets it.
 
 *PROTOFS_DISK_PATH*
 	How commits reach the disk: *io_uring*, *threads*, *buffered* (without O_DIRECT), or *auto*.

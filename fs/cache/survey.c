@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/remedy.h"
 #include "base/text_size.h"
 #include "engine/resident.h"
 #include "engine/retention.h"
@@ -35,7 +36,8 @@ int keeper_measure(const struct keeper *keeper, const struct buf *pins,
 				"of this store's space: unpin some, or give the store more space",
 				pin, text_size(ret->size_max, size));
 		if (r == -EBADMSG)
-			result = reterr_set(err, r, "'%.200s' is damaged: run `protofs fsck`", pin);
+			result = remedy_add(err, reterr_set(err, r, "'%.200s' is damaged", pin),
+					    REMEDY_CHECK_STORE);
 		else if (r < 0)
 			return reterr_set(err, r, "cannot list '%.200s': %s", pin, strerror(-r));
 	}

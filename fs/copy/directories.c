@@ -8,6 +8,7 @@
 #include <errno.h>
 
 #include "base/hash.h"
+#include "base/remedy.h"
 #include "engine/changes.h"
 #include "fs/copy/state.h"
 #include "fs/pack/name_check.h"
@@ -304,10 +305,13 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 
 	engine_stats(request->engine, &stats);
 	if (stats.damaged || engine_root_current(request->engine, &root) == -EIO)
-		return reterr_set(
-			&request->err, -EIO,
-			"the store is damaged, so a copy of .protofs/data could lack atoms "
-			"or the root: run `protofs fsck`");
+		return remedy_add(
+			&request->err,
+			reterr_set(
+				&request->err, -EIO,
+				"the store is damaged, so a copy of .protofs/data could lack atoms "
+				"or the root"),
+			REMEDY_CHECK_STORE);
 	int r = stats.bytes_pending > 0 ? engine_sync_here(request->engine, NULL) : 0;
 	if (r < 0 && r != -EROFS) {
 		(void)reterr_set(&event, r, ".protofs/data lacks the latest atoms: %s",

@@ -17,11 +17,20 @@ struct error_event {
 	uint64_t count;
 };
 
+enum { CALLERS_MAX = 64 };
+
+struct caller_error {
+	pid_t thread;
+	struct reterr what; /* its code is 0 if the slot is free */
+};
+
 struct error_ring {
 	struct mutex lock;
 	struct error_event events[FS_ERRORS_MAX]; /* the newest last. lock */
 	size_t count;                             /* of them. lock */
 	uint64_t total;                           /* of events that were added. lock */
+	struct caller_error callers[CALLERS_MAX]; /* lock */
+	size_t next_caller;                       /* the slot to reuse. lock */
 };
 
 int error_ring_new(struct error_ring **ret)
@@ -126,6 +135,39 @@ bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_
 	ring->events[ring->count++] = added;
 	mutex_unlock(&ring->lock);
 	return should_log;
+}
+
+static struct caller_error *find_caller(struct error_ring *ring, pid_t thread)
+{
+	mutex_assert_held(&ring->lock);
+	for (size_t i = 0; i < CALLERS_MAX; i++)
+		if (ring->callers[i].thread == thread && ring->callers[i].what.code != 0)
+			return &ring->callers[i];
+	return NULL;
+}
+
+void error_ring_note_caller(struct error_ring *ring, pid_t thread, const struct reterr *event)
+{
+	mutex_lock(&ring->lock);
+	struct caller_error *slot = find_caller(ring, thread);
+	if (!slot)
+		slot = &ring->callers[ring->next_caller++ % CALLERS_MAX];
+	*slot = (struct caller_error){thread, *event};
+	mutex_unlock(&ring->lock);
+}
+
+int error_ring_take_caller(struct error_ring *ring, pid_t thread, struct buf *out)
+{
+	struct reterr what = {0};
+
+	mutex_lock(&ring->lock);
+	struct caller_error *slot = find_caller(ring, thread);
+	if (slot) {
+		what = slot->what;
+		slot->what.code = 0;
+	}
+	mutex_unlock(&ring->lock);
+	return what.code ? buf_printf(out, "%d %s\n", -what.code, what.text) : 0;
 }
 
 uint64_t error_ring_total(struct error_ring *ring)

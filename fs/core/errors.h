@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "base/attr.h"
 #include "base/buf.h"
@@ -24,6 +25,11 @@ enum { FS_ERRORS_MAX = 64 }; /* that .ctl/errors shows */
  * if EVENT should be logged: it is new, or has not occurred for FS_ERRORS_QUIET_NS.
  */
 bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_t time_ns);
+
+/* Keeps EVENT as the last error of the calling THREAD. Only the latest 64 threads have one. */
+void error_ring_note_caller(struct error_ring *ring, pid_t thread, const struct reterr *event);
+/* Moves that error to OUT, as .ctl/last-error shows it: the errno, a space and the text. */
+MUST_CHECK int error_ring_take_caller(struct error_ring *ring, pid_t thread, struct buf *out);
 
 /* The number of events added, evicted ones included. */
 uint64_t error_ring_total(struct error_ring *ring);

@@ -118,7 +118,14 @@ class Mount:
         return reason
 
     def _logged_reason(self, code: int, began: float) -> str:
-        """The newest line of .ctl/errors with this errno, if it is not older than the failure."""
+        """The daemon's cause for the last failed request of this thread."""
+        if not os.path.exists(os.path.join(self.views, ".ctl", "last-error")):
+            return self._guessed_reason(code, began)
+        number, _, text = self._read_ctl("last-error").rstrip("\n").partition(" ")
+        return text if number == str(code) else ""
+
+    def _guessed_reason(self, code: int, began: float) -> str:
+        """For daemons up to 0.6.0: the newest line of .ctl/errors with this errno, if it is not older than the failure."""
         since = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(began)) + f".{int(began * 1000) % 1000:03}"
         for line in reversed(self._read_ctl("errors").splitlines()):
             found = _ERROR_LINE.fullmatch(line)

@@ -8,9 +8,11 @@
 #include "base/le.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
+#include "fs/core/errors.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
 #include "status/status.h"
+#include "tree/tree.h"
 
 /* These errors are recorded even if the operation gave no cause. */
 static bool error_is_grave(int error)
@@ -23,24 +25,30 @@ static bool could_evict(const struct fs *fs)
 	return fs->options.cloud && !engine_evicts(fs->engine);
 }
 
-static void error_record(const struct fs_request *request, int error)
-{
-	if (request->err.code != 0) {
-		fs_report(request->fs, &request->err);
-	} else if (error_is_grave(error)) {
-		struct reterr event;
-		reterr_set(&event, -error, "a request for node %#llx failed: %s%s",
-			   (unsigned long long)request->id, strerror(error),
-			   error == ENOSPC && could_evict(request->fs) ? "; " STATUS_EVICTION_ADVICE
-								       : "");
-		fs_report(request->fs, &event);
-	}
-}
-
 /* Applications see corruption as EIO. The details are in .ctl/errors. */
 static int error_shown(int error)
 {
 	return error == EBADMSG ? EIO : error;
+}
+
+static void error_record(struct fs_request *request, int error)
+{
+	struct reterr *event = &request->err;
+
+	if (event->code == 0 && error_is_grave(error))
+		reterr_set(event, -error, "a request for node %#llx failed: %s%s",
+			   (unsigned long long)request->id, strerror(error),
+			   error == ENOSPC && could_evict(request->fs) ? "; " STATUS_EVICTION_ADVICE
+								       : "");
+	if (event->code != 0)
+		fs_report(request->fs, event);
+	/* The reason was reported once, when the engine or the tree turned read-only. */
+	else if (error == EROFS && engine_check_writable(request->engine, event) == 0)
+		tree_explain_damage(fs_state(request->fs, FS_MODULE_TREE), event);
+	if (event->code == 0)
+		return;
+	event->code = -error_shown(error);
+	error_ring_note_caller(request->fs->errors, request->pid, event);
 }
 
 static void request_done(struct fs_request *request)

@@ -5,13 +5,14 @@ import os
 import re
 import stat
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from lib import (Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, have, is_root, new_uuid,
-                 protofs, publish, put, random_bytes, read, read_text, run, shell, stats, temporary_dir, write)
+                 protofs, publish, put, random_bytes, read, read_text, run, shell, stats, temporary_dir, wait_for, write)
 
-TEXTS = ["status", "stats.json", "metrics", "counters", "errors", "lost", "roots"]
+TEXTS = ["status", "stats.json", "metrics", "counters", "errors", "last-error", "lost", "roots"]
 COMMANDS = ["sync", "prune", "seal", "accept", "sweep", "gc", "allow-data-loss", "scrub"]
 
 
@@ -223,3 +224,33 @@ def test_attach_bucket_abandons_no_data():
         with store.mount() as mnt:
             check_errno(errno.EINVAL, "another command", command, mnt, "attach-bucket", b"0")
             check_errno(errno.ENODATA, "while data is only in the bucket", command, mnt, "attach-bucket", b"1")
+
+
+@pytest.mark.short
+def test_each_thread_gets_the_cause_of_its_own_failure():
+    with Store() as store, store.mount() as mnt, ThreadPoolExecutor(1) as other:
+        check_errno(errno.EINVAL, "a bad command", command, mnt, "sync", b"nonsense")
+        other.submit(check_errno, errno.EINVAL, "a later one", command, mnt, "seal", b"nonsense").result()
+        assert read_text(mnt / ".ctl/last-error") == f"{errno.EINVAL} .ctl/sync accepts only 1, or disk\n"
+        assert read_text(mnt / ".ctl/last-error") == ""
+        assert ".ctl/seal" in other.submit(read_text, mnt / ".ctl/last-error").result()
+
+
+def test_a_command_prints_the_whole_cause_and_its_remedy():
+    with temporary_dir() as bucket, Store("--cloud", f"file://{bucket}") as store, store.mount() as mnt, Store(init=False) as other:
+        write(mnt / "file", b"x")
+        pointer = put(mnt, b"x")
+        protofs("flush", mnt)
+        protofs("clone", f"file://{bucket}", other, "--take-over")
+        with other.mount() as there:
+            write(there / "file", b"y")
+            protofs("flush", there)
+        write(mnt / "file", b"z")
+        protofs("flush", mnt, ok=1)
+        cause = wait_for(lambda: stats(mnt)["read_only_reason"], "the fence")
+        assert "take_back" in cause
+        for words in ("put", mnt, __file__), ("root", "set", mnt, pointer), ("snapshot", "create", mnt, "s"), ("gc", mnt), \
+                ("config", "set", mnt, "quota=1G"):
+            check_errno(errno.EINVAL, "an unrelated error", command, mnt, "sync", b"nonsense")
+            check_in(cause, protofs(*words, ok=1).err, words[0])
+        mnt.kill9()
