@@ -198,6 +198,19 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 	return r;
 }
 
+/* Slows a writer of BULK bytes down, and shows writeback_idle_bulk() that its file is open. */
+static void pace(struct tree *tree, uint64_t inode, uint64_t bulk)
+{
+	struct file *file = bulk > 0 ? file_find(tree->files, inode) : NULL;
+
+	if (file)
+		file->pacings++;
+	engine_pace(tree->engine, bulk);
+	if (file)
+		file->pacings++;
+	file_put(tree->files, file);
+}
+
 MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void *data, size_t size,
 				 uint64_t offset, unsigned flags)
 {
@@ -218,7 +231,7 @@ MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void 
 	r = write_admitted(tree, number, data, size, offset, flags, &bulk);
 	room_release(tree->gc, cost);
 	snapshot_pass_gate(tree);
-	engine_pace(tree->engine, bulk);
+	pace(tree, number, bulk);
 	return r;
 }
 

@@ -332,6 +332,20 @@ int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *cal
 	return r < 0 ? r : commit(tree, caller, err);
 }
 
+int tree_sync_closed(struct tree *tree, const struct remote_caller *caller, struct reterr *err)
+{
+	struct bulk_files bulk;
+
+	/* If one file fails, the others still become durable. */
+	const int written = writeback_but_bulk(tree->files, &bulk);
+	int r = commit(tree, caller, err);
+	if (r == 0)
+		r = writeback_idle_bulk(tree->files, &bulk);
+	if (r > 0)
+		r = commit(tree, caller, err);
+	return r < 0 ? r : written;
+}
+
 struct names {
 	uint64_t inodes[256];
 	size_t count;
@@ -364,14 +378,9 @@ int tree_sync_files(struct tree *tree, uint64_t directory, const struct remote_c
 	return r < 0 ? r : commit(tree, caller, err);
 }
 
-int tree_write_back(struct tree *tree)
-{
-	return writeback_all(tree->files, false);
-}
-
 int tree_flush(struct tree *tree)
 {
-	int r = tree_write_back(tree);
+	int r = writeback_all(tree->files, false);
 
 	atimes_flush(tree);
 	return r;

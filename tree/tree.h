@@ -279,14 +279,15 @@ struct tree_dirty {
 void tree_dirty(struct tree *tree, struct tree_dirty *ret);
 
 /* Writes back all dirty files to the engine, without waiting for durability. */
-MUST_CHECK int tree_write_back(struct tree *tree);
-/* Likewise, with the pending access times. */
 MUST_CHECK int tree_flush(struct tree *tree);
 
 struct remote_caller;
 /* fsync(2): makes INODE and all earlier transactions durable. For CALLER see engine_commit_for(). */
 MUST_CHECK int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,
 			 struct reterr *err);
+/* Likewise for at least all closed files, also if their tree_release() is still to come. */
+MUST_CHECK int tree_sync_closed(struct tree *tree, const struct remote_caller *caller,
+				struct reterr *err);
 /* Likewise for all files in DIRECTORY. */
 MUST_CHECK int tree_sync_files(struct tree *tree, uint64_t directory,
 			       const struct remote_caller *caller, struct reterr *err);

@@ -14,6 +14,7 @@
 #include "fs/core/node/revoked.h"
 #include "fs/core/node/unlinked.h"
 #include "fs/core/run_host.h"
+#include "fs/core/syncers.h"
 #include "fs/core/view.h"
 #include "fs/fs.h"
 #include "fs/fuse/protocol.h"
@@ -74,6 +75,7 @@ struct fs {
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
 	struct meter meter;
+	struct syncers syncers;
 	struct change_times change_times;
 	struct revoked revoked;
 	struct programs programs;

@@ -5,15 +5,10 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
 #include "base/array.h"
-#include "base/clock.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
-
-enum { SYNCER_TIMEOUT_MS = 10000 };
 
 void mappings_init(struct mappings *mappings)
 {
@@ -145,43 +140,4 @@ void mappings_drain(void *arg)
 {
 	struct fs *fs = arg;
 	fs->drain_error = invalidate_tracked(fs);
-}
-
-void mappings_note_fsync(const struct fs_request *request)
-{
-	struct mappings *mappings = &request->fs->mappings;
-	const struct syncer syncer = {request->pid, clock_now_ms() + SYNCER_TIMEOUT_MS};
-
-	mutex_lock(&mappings->lock);
-	mappings->syncers[request->pid % MAPPINGS_SYNCERS] = syncer;
-	mutex_unlock(&mappings->lock);
-}
-
-static bool has_thread(pid_t process, pid_t thread)
-{
-	return syscall(SYS_tgkill, process, thread, 0) == 0 || errno == EPERM;
-}
-
-bool mappings_join_sync(const struct fs_request *request)
-{
-	struct mappings *mappings = &request->fs->mappings;
-	const uint64_t now_ms = clock_now_ms();
-	struct syncer syncers[MAPPINGS_SYNCERS];
-	pid_t process;
-
-	mutex_lock(&mappings->lock);
-	const size_t count = mappings->count;
-	memcpy(syncers, mappings->syncers, sizeof(syncers));
-	mutex_unlock(&mappings->lock);
-
-	/* All callers outside the daemon's PID namespace count as one thread. */
-	const struct syncer *own = &syncers[request->pid % MAPPINGS_SYNCERS];
-	if (count == 0 || (own->thread == request->pid && own->until_ms > now_ms))
-		return false;
-	if (request_process(request, &process) < 0)
-		return true;
-	for (size_t i = 0; i < MAPPINGS_SYNCERS; i++)
-		if (syncers[i].until_ms > now_ms && has_thread(process, syncers[i].thread))
-			return false;
-	return true;
 }

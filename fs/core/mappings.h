@@ -13,18 +13,12 @@
 #include "base/lock.h"
 #include "fs/core/view.h"
 
-enum { MAPPINGS_SYNCERS = 64 };
-
 struct mappings {
 	struct mutex lock; /* protects all fields */
 	uint64_t *ids; /* one node id for each open file, so bounded by the kernel's file table */
 	size_t count, capacity;
 	uint64_t failures; /* page writes that have failed */
 	int error;         /* of the latest failure */
-	struct syncer {
-		pid_t thread;
-		uint64_t until_ms;
-	} syncers[MAPPINGS_SYNCERS]; /* by thread id: those that have recently synced a file */
 };
 
 void mappings_init(struct mappings *mappings);
@@ -49,13 +43,5 @@ MUST_CHECK int mappings_write_back(struct fs *fs);
 MUST_CHECK int mappings_write_back_range(struct fs *fs, uint64_t id, uint64_t offset, uint64_t end);
 /* As mappings_write_back() at the end of a role, as workers_options.drain. Stores its result in fs.drain_error. */
 void mappings_drain(void *arg);
-
-/*
- * `sync MOUNTPOINT` must cover mapped pages. But a database in the top directory makes the same call
- * all the time, and must keep its cache. It differs in that it syncs its files by itself. So mapped
- * pages join a sync only if the calling process has not recently synced a file.
- */
-void mappings_note_fsync(const struct fs_request *request);
-bool mappings_join_sync(const struct fs_request *request);
 
 #endif

@@ -4,12 +4,11 @@
  *
  *	fsync of a file            that file's
  *	fdatasync of a directory   none, since SQLite does this at each commit
- *	fsync of a directory       that of all files
- *	fsync of the mountpoint    mapped pages too
+ *	fsync of a directory       that of all closed files
+ *	`sync MOUNTPOINT`          that of all files, with their mapped pages; see syncers.h
  *
- * Most kernels do not pass syncfs(2) on. An installer that relies on it would therefore commit names
- * without contents when it syncs its directory. Open files are included, because RELEASE is
- * asynchronous: a file that looks open may have been closed.
+ * Most kernels do not pass syncfs(2) on. Without the third rule, an installer that relies on it would
+ * commit names without contents when it syncs its directory.
  */
 #include <errno.h>
 
@@ -33,38 +32,37 @@ MUST_CHECK static int begin_sync(struct fs_request *request)
 	return 0;
 }
 
-/* For the mountpoint, this also covers the other views. */
-MUST_CHECK static int commit(struct fs_request *request)
+int tree_node_fsync(struct fs_request *request, uint64_t handle)
 {
 	const struct remote_caller caller = request_caller(request);
 
-	int r = tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
-	if (request->id != NODE_TOP)
-		return r;
-	for (size_t i = 0; r == 0 && i < FS_MODULES; i++)
-		if (request->fs->modules[i]->sync)
-			r = request->fs->modules[i]->sync(request);
-	return r < 0 ? r : engine_sync_for(request->engine, &caller, &request->err);
-}
-
-int tree_node_fsync(struct fs_request *request, uint64_t handle)
-{
 	(void)handle;
 	int r = begin_sync(request);
-	return r < 0 ? r : commit(request);
+	return r < 0 ? r
+		     : tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
 }
 
 int tree_node_fsyncdir(struct fs_request *request)
 {
+	const struct remote_caller caller = request_caller(request);
+	const bool is_top = request->id == NODE_TOP;
+	int flushed = 0;
+
 	int r = begin_sync(request);
-	if (r < 0 || request->datasync)
-		return r < 0 ? r : commit(request);
-	if (request->id == NODE_TOP && mappings_join_sync(request))
-		r = mappings_write_back(request->fs);
-	/* If one file fails, the others still become durable. */
-	const int written = tree_write_back(tree_of(request));
-	const int committed = commit(request);
-	return committed < 0 ? committed : written < 0 ? written : r;
+	if (r < 0)
+		return r;
+	if (is_top && !request->datasync && !syncers_include(&request->fs->syncers, request->pid))
+		flushed = view_tree_flush(request->fs);
+	r = request->datasync
+		    ? tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err)
+		    : tree_sync_closed(tree_of(request), &caller, &request->err);
+	/* Any sync of the mountpoint also covers the other views. */
+	for (size_t i = 0; r == 0 && is_top && i < FS_MODULES; i++)
+		if (request->fs->modules[i]->sync)
+			r = request->fs->modules[i]->sync(request);
+	if (r == 0 && is_top)
+		r = engine_sync_for(request->engine, &caller, &request->err);
+	return r < 0 ? r : flushed;
 }
 
 static bool is_overdue(void *deadline_ms)

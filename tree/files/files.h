@@ -52,6 +52,7 @@ struct file {
 	uint64_t serial;         /* differs each time that the inode enters the table */
 	atomic_bool rewritten;   /* truncated to zero since it was opened: see tree_release() */
 	atomic_int capabilities; /* enum capabilities */
+	atomic_uint pacings;     /* counts the starts and the ends of a bulk writer's pauses */
 
 	/* Protected by file_table.lock: */
 	struct hash_link link;
@@ -59,6 +60,7 @@ struct file {
 	unsigned users;   /* operations in progress */
 	unsigned holders; /* open handles */
 	bool dirty;       /* queued for writeback */
+	bool was_closed;  /* one of its handles was */
 	bool has_reader;  /* one of the handles could read, since the first was opened */
 	TAILQ_ENTRY(file) written_link; /* while WRITTEN is set */
 	uint64_t written_ms;            /* when it was set */
@@ -191,6 +193,24 @@ MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
 MUST_CHECK int writeback_oldest(struct file_table *files, bool background);
 /* Likewise for every file that was written before the call. */
 MUST_CHECK int writeback_all(struct file_table *files, bool background);
+
+/* Files that a writer seems to be filling in bulk, through their only handle. */
+struct bulk_files {
+	struct bulk_file {
+		uint64_t inode, serial;
+		unsigned pacings;
+	} of[16];
+	size_t count;
+};
+
+/* Writes back every file that was written before the call, except those in RET. */
+MUST_CHECK int writeback_but_bulk(struct file_table *files, struct bulk_files *ret);
+/*
+ * A close is reported late, so only a write proves that a file was still open. Writes back those of
+ * BULK that have had none since the call above. Returns 1 if there was such a file.
+ */
+MUST_CHECK int writeback_idle_bulk(struct file_table *files, const struct bulk_files *bulk);
+
 /* The logged inode with unlogged writes applied. -EISDIR, -EINVAL: not a regular file. */
 MUST_CHECK int file_inode(struct file_table *files, const struct file *file, struct inode *ret);
 /* Likewise for any inode. Takes file.lock, or a concurrent writeback would yield a stale size. */

@@ -172,6 +172,7 @@ bool file_unhold(struct file_table *files, struct file *file)
 	mutex_lock(&files->lock);
 	invariant(file->holders > 0);
 	const bool last = --file->holders == 0;
+	file->was_closed = true;
 	mutex_unlock(&files->lock);
 	return last;
 }

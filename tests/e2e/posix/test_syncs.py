@@ -82,6 +82,19 @@ def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt):
     assert read(mnt / "tree/deep/f5000") == b"" and os.path.getsize(mnt / "below/db") > 0
 
 
+def test_a_file_that_only_looks_open_is_included(mnt):
+    """The daemon cannot tell an idle writer from one whose close it has yet to learn of."""
+    data = random_bytes(2 * MIB)
+    os.mkdir(mnt / "d")
+    fd = os.open(mnt / "d/large", os.O_WRONLY | os.O_CREAT)
+    os.write(fd, data)
+    sync_directory(mnt / "d", os.fsync)
+    mnt.kill9()
+    close_dead(fd)
+    mnt.start()
+    assert read(mnt / "d/large") == data
+
+
 def imitating_syncfs(store):
     return preloading("other_fuse") | {"INIT_FLAGS": f"{store.base}/flags", "SYNCFS": "1"}
 

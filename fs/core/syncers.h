@@ -1,0 +1,26 @@
+/*
+ * The threads that have recently synced a file.
+ *
+ * `sync MOUNTPOINT` covers mapped pages, which costs the page cache of all databases (mappings.h). But
+ * a database in the top directory makes the same call all the time. It differs in that it syncs its
+ * files by itself, and so gets an ordinary fsync of a directory.
+ *
+ * Thread-safe, without a lock. A zeroed struct is empty.
+ */
+#ifndef PROTOFS_FS_CORE_SYNCERS_H
+#define PROTOFS_FS_CORE_SYNCERS_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <sys/types.h>
+
+struct syncers {
+	/* By thread id: that id, and in the upper half the second in which the entry expires. */
+	atomic_uint_least64_t slots[256];
+};
+
+void syncers_add(struct syncers *syncers, pid_t thread);
+/* Whether the process of THREAD has one. All callers outside the daemon's PID namespace are thread 0. */
+bool syncers_include(const struct syncers *syncers, pid_t thread);
+
+#endif
