@@ -439,7 +439,7 @@ static int check_intact(struct engine *engine, struct reterr *err)
 	if (!stats.damaged || !stats.read_only)
 		return 0;
 	return reterr_set(err, -EBADMSG,
-			  "this member is corrupt: %.280s. Remove it with `protofs cluster "
+			  "this member is corrupt: %s. Remove it with `protofs cluster "
 			  "remove`, and let an empty store join. `-o ro` mounts what is left, "
 			  "without the cluster",
 			  stats.read_only_reason);
@@ -471,7 +471,7 @@ static int close_engine(struct self *self, struct reterr *err)
 		return reterr_set(err, r, "%s", store_why(&cause, r));
 	(void)reterr_set(
 		&event, r,
-		"this member changes its role on a full disk (%.300s). Acknowledged data is safe. Free space here",
+		"this member changes its role on a full disk (%s). Acknowledged data is safe. Free space here",
 		store_why(&cause, r));
 	notify_report(NULL, &event);
 	return 0;

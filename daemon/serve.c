@@ -76,7 +76,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 			return r;
 		if (locate_serving(serve->store, serve->mountpoint, &mount) == 0) {
 			const struct reterr cause = *err;
-			(void)reterr_set(err, r, "it is already mounted at '%.200s': %.200s",
+			(void)reterr_set(err, r, "it is already mounted at '%.200s': %s",
 					 mount.mountpoint, cause.text);
 			mountinfo_done(&mount);
 			return r;
@@ -84,7 +84,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 		if (clock_now_ms() - start_ms >= BUSY_WAIT_MS) {
 			const struct reterr cause = *err;
 			return reterr_set(err, r,
-					  "%.300s. No mount of it is visible here: if a container "
+					  "%s. No mount of it is visible here: if a container "
 					  "has one, `kill` stops that process cleanly",
 					  cause.text);
 		}

@@ -111,7 +111,7 @@ static int reopen_engine(const struct serve *serve, struct store *store, struct 
 		r = open_engine(serve, store, &cause);
 	if (r < 0) {
 		(void)!store_shut(store, NULL);
-		return reterr_set(err, r, "it cannot be reopened: %.400s", store_why(&cause, r));
+		return reterr_set(err, r, "it cannot be reopened: %s", store_why(&cause, r));
 	}
 	engine_skip_numbers(store->engine, number_last);
 	if (engine_check_writable(store->engine, NULL) == 0)

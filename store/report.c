@@ -20,7 +20,7 @@ static void add_backlog(struct engine *engine, const struct engine_stats *stats,
 	store_segments_init(&segments, engine);
 	int r = upload_backlog(&segments.source, &stats->store, stats->block_size, &backlog, &err);
 	if (r < 0) {
-		(void)reterr_set(&cloud->error, r, "cannot read the upload journal: %.400s",
+		(void)reterr_set(&cloud->error, r, "cannot read the upload journal: %s",
 				 store_why(&err, r));
 		return;
 	}

@@ -94,14 +94,14 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	case ENOENT:
 		return reterr_set(
 			err, r,
-			"it is not a store; create one with `protofs init`, or from a backup with `protofs restore`");
+			"it is not a store; create one with `protofs init`, or from a backup with `protofs restore`. If it is a mountpoint, nothing is mounted there");
 	case EBUSY:
-		return reterr_set(err, r, "%.400s; unmount it first", why);
+		return reterr_set(err, r, "%s; unmount it first", why);
 	case ENOTSUP:
-		return reterr_set(err, r, "%.400s; use a newer protofs", why);
+		return reterr_set(err, r, "%s; use a newer protofs", why);
 	case EBADMSG:
 	case EACCES: /* root's files in the store of another user: fsck names them */
-		return reterr_set(err, r, "%.400s; see `protofs fsck`", why);
+		return reterr_set(err, r, "%s; see `protofs fsck`", why);
 	default:
 		return reterr_set(err, r, "%s", why);
 	}
@@ -284,10 +284,9 @@ static int open_engine(struct store *store, const struct engine_options *options
 	}
 	store->engine = NULL;
 	if (r == -ENOENT && superblock_exists(store->disk, NULL) == 0)
-		return reterr_set(
-			err, -EBADMSG,
-			"the store is incomplete: %.400s; run `protofs fsck --repair STORE`",
-			store_why(&cause, r));
+		return reterr_set(err, -EBADMSG,
+				  "the store is incomplete: %s; run `protofs fsck --repair STORE`",
+				  store_why(&cause, r));
 	return explain(r, &cause, err);
 }
 

@@ -324,8 +324,7 @@ int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *s
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", name, strerror(-r));
 	r = checksum_file_parse(buf_slice(&text), ret, &cause);
-	return r < 0 ? reterr_set(err, r, "%s: %.300s", name,
-				  cause.text[0] ? cause.text : strerror(-r))
+	return r < 0 ? reterr_set(err, r, "%s: %s", name, cause.text[0] ? cause.text : strerror(-r))
 		     : 0;
 }
 

@@ -106,7 +106,7 @@ static int read_segment(void *arg, const struct uuid *segment, uint64_t size)
 						 &restore->result.unverified, &cause);
 	if (r < 0)
 		return reterr_set(
-			restore->err, r, "segment %s: %.400s", uuid_format(segment, uuid),
+			restore->err, r, "segment %s: %s", uuid_format(segment, uuid),
 			store_why(restore->read_error.code ? &restore->read_error : &cause, r));
 	restore->result.segments++;
 	restore->result.has_atoms |= !uuid_is_ordered(segment);
@@ -136,7 +136,7 @@ static int read_all(struct restore *restore)
 
 static int refuse_loss(const char *why, struct reterr *err)
 {
-	return reterr_set(err, -ENODATA, "%.400s; --allow-data-loss restores what exists", why);
+	return reterr_set(err, -ENODATA, "%s; --allow-data-loss restores what exists", why);
 }
 
 /* Names what is lost, and chooses the root. If the result is incomplete, WHY has a summary. */

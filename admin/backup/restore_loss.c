@@ -182,8 +182,7 @@ int restore_loss_accept(struct engine *e, struct reterr *err)
 	if (r == 0)
 		r = tree_rewrite_damaged(tree);
 	const int closed = tree_close(tree, r < 0 ? NULL : err);
-	return r < 0 ? reterr_set(err, r, "cannot make the files writable: %.400s",
-				  store_why(&why, r))
+	return r < 0 ? reterr_set(err, r, "cannot make the files writable: %s", store_why(&why, r))
 		     : closed;
 }
 

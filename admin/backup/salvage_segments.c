@@ -161,8 +161,7 @@ static int find_referenced(struct store_cloud *cloud, const struct restore_point
 		(void)!tree_close(tree, NULL); /* it was only read */
 	}
 	store_abandon(&store);
-	return r < 0 ? reterr_set(err, r, "cannot read the files' metadata: %.400s",
-				  store_why(&why, r))
+	return r < 0 ? reterr_set(err, r, "cannot read the files' metadata: %s", store_why(&why, r))
 		     : 0;
 }
 

@@ -56,7 +56,7 @@ uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segme
 
 	const int r = find_coverage(backup, segment, &coverage, &why);
 	if (r < 0)
-		(void)reterr_set(&backup->error, r, "the backup cannot be read: %.400s",
+		(void)reterr_set(&backup->error, r, "the backup cannot be read: %s",
 				 store_why(&why, r));
 	return coverage.recorded;
 }
@@ -149,7 +149,7 @@ int fsck_backup_roots(struct fsck_backup *backup, const char *path,
 		return r;
 	r = r > 0 ? from->ops->root(from, ret, &why) : -ENOENT;
 	if (r < 0 && r != -ENOENT && r != -EBADMSG)
-		return reterr_set(err, r, "the backup cannot be read: %.400s", store_why(&why, r));
+		return reterr_set(err, r, "the backup cannot be read: %s", store_why(&why, r));
 	if (r < 0)
 		ret->seq = 0;
 	*ret_history = root_history_is_valid(&from->details.history, ret->seq)

@@ -219,7 +219,7 @@ static int record_lost(struct cloud_fsck *fsck, struct opened *in, struct reterr
 		return 0;
 	r = cloud_chain_lacks_lost(&in->source.source, in->remote, &in->stats.store, err);
 	return r <= 0 ? r
-		      : reterr_set(err, uploaded, "cannot record the loss in the bucket: %.300s",
+		      : reterr_set(err, uploaded, "cannot record the loss in the bucket: %s",
 				   store_why(&why, uploaded));
 }
 

@@ -44,7 +44,7 @@ int fsck_copies_open(struct store *store, bool repair, const char *backup, struc
 	*ret = (struct fsck_copies){0};
 	int r = backup ? fsck_backup_open(backup, &ret->backup, &why) : 0;
 	if (r < 0)
-		return reterr_set(err, -EINVAL, "'%.200s': %.300s", backup, why.text);
+		return reterr_set(err, -EINVAL, "'%.200s': %s", backup, why.text);
 	if (ret->backup)
 		ret->readers[ret->count++] = fsck_backup_verified(ret->backup);
 	r = store_describe(store, &ret->description, err);

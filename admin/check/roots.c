@@ -65,7 +65,7 @@ static int require_bucket(struct fsck_session *session, const struct fsck_newest
 		return 0;
 	return reterr_set(
 		err, -EAGAIN,
-		"roots are missing here, and the bucket cannot be read (--cloud --attach-bucket refills a lost one): %.400s",
+		"roots are missing here, and the bucket cannot be read (--cloud --attach-bucket refills a lost one): %s",
 		why.text);
 }
 

@@ -39,7 +39,7 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	if (r == -ENOENT)
 		return reterr_set(err, r, "it is not a store");
 	if (r == -EBUSY)
-		return reterr_set(err, r, "%.400s; unmount it first", why);
+		return reterr_set(err, r, "%s; unmount it first", why);
 	return reterr_set(err, r, "%s", why);
 }
 
@@ -171,7 +171,7 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		return 0;
 	return reterr_set(
 		err, -EBADMSG,
-		"its catalogue can only be rebuilt from its bucket: %.220s. Repeat the repair "
+		"its catalogue can only be rebuilt from its bucket: %s. Repeat the repair "
 		"when that is fixed, or make a new clone. If the bucket is lost, write `# none` "
 		"into its " SETTINGS_FILE ", and add --allow-data-loss",
 		store_why(&why, r));

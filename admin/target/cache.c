@@ -111,7 +111,7 @@ static int send_call(struct session *session)
 					 "its daemon is an older version: mount the store again");
 	call->path[sizeof(call->path) - 1] = '\0';
 	if (call->result < 0 && call->why[0])
-		return reterr_set(&session->err, call->result, "%.500s", call->why);
+		return reterr_set(&session->err, call->result, "%s", call->why);
 	if (call->result == -ENOENT && session->exists)
 		return reterr_set(&session->err, -ENOENT,
 				  "it is no ordinary file, but in a snapshot or another view");

@@ -71,7 +71,7 @@ static int set_direct(struct target *target, const char *text, struct reterr *er
 		return r;
 	r = target_direct_upload(target, &why);
 	return r < 0 ? reterr_set(err, -EIO,
-				  "the change is on this disk, but not in the bucket: %.400s",
+				  "the change is on this disk, but not in the bucket: %s",
 				  store_why(&why, r))
 		     : 0;
 }

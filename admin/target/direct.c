@@ -109,7 +109,7 @@ static int append_failed(struct direct *direct, const struct source *source, int
 				  ENGINE_FRAME_PAYLOAD_MAX);
 	engine_stats(direct->engine, &stats);
 	if (r == -EROFS && stats.read_only_reason[0])
-		return reterr_set(err, r, "the store is read-only: %.400s", stats.read_only_reason);
+		return reterr_set(err, r, "the store is read-only: %s", stats.read_only_reason);
 	return reterr_set(err, r, "after reading %" PRIu64 " bytes: %s", source->at, strerror(-r));
 }
 

@@ -212,7 +212,7 @@ static int mounted_sums(struct target *target, const struct uuid *segment,
 	if (r < 0)
 		return target_mount_failed(mounted, r, path, err);
 	r = checksum_file_parse(buf_slice(&text), ret, &cause);
-	return r < 0 ? reterr_set(err, r, "%s: %.400s", path, store_why(&cause, r)) : 0;
+	return r < 0 ? reterr_set(err, r, "%s: %s", path, store_why(&cause, r)) : 0;
 }
 
 /* ---- Control files --------------------------------------------------------------------------- */

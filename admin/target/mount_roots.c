@@ -261,8 +261,7 @@ static int find_published(struct target *target, const struct engine_pointer *po
 	while (r == 0 && (ret->pointer.offset != pointer->offset ||
 			  !uuid_equal(&ret->pointer.segment, &pointer->segment)))
 		r = target_mount_root(target, ret->seq - 1, ret, &cause);
-	return r < 0 ? reterr_set(err, r, "it is published, but cannot be shown: %.400s",
-				  cause.text)
+	return r < 0 ? reterr_set(err, r, "it is published, but cannot be shown: %s", cause.text)
 		     : 0;
 }
 

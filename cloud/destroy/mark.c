@@ -142,7 +142,7 @@ int destroy_check(const struct destroy *destroy, struct reterr *err)
 	else if (bucket->detail.code == -ENOKEY || destroy->distrusted)
 		why = "it is encrypted, and neither --key-file nor --ask-passphrase was given";
 	return reterr_set(err, -EPERM,
-			  "%.300s, so its holder is unknown. If you are sure that it is mounted "
+			  "%s, so its holder is unknown. If you are sure that it is mounted "
 			  "nowhere, add --force",
 			  why);
 }
@@ -153,7 +153,7 @@ static int check_may_delete(struct block_store *stored, struct reterr *err)
 	struct reterr why = {0};
 
 	const int r = probe_delete(stored, &why);
-	return r < 0 ? reterr_set(err, r, "%.400s. Nothing was changed in the filesystem", why.text)
+	return r < 0 ? reterr_set(err, r, "%s. Nothing was changed in the filesystem", why.text)
 		     : 0;
 }
 

@@ -68,7 +68,7 @@ static int for_each(struct block_store *store, const struct manifest *head, delt
 		r = fn(store, &manifest.carried[i], &why);
 	if (r == -EEXIST)
 		return reterr_set(err, -EBADMSG,
-				  "%.200s from its copy in manifest %" PRIu64
+				  "%s from its copy in manifest %" PRIu64
 				  ": it is corrupt, or two owners wrote to this bucket",
 				  why.text, head->n);
 	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;

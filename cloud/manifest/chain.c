@@ -204,7 +204,7 @@ static int get_from(struct block_store *store, uint64_t n, struct reterr *err, s
 		return r;
 	r = manifest_parse(text, ret, &why);
 	if (r < 0)
-		return reterr_set(err, r, "%s: %.300s", key, why.text);
+		return reterr_set(err, r, "%s: %s", key, why.text);
 	if (ret->n != n) {
 		manifest_done(ret);
 		return reterr_set(err, -EBADMSG, "%s contains the wrong manifest number, %" PRIu64,

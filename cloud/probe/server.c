@@ -80,7 +80,7 @@ int probe_check_lifecycle(struct probe *probe, struct reterr *err)
 	if (result == PROBE_UNKNOWN) {
 		const struct reterr why = *err;
 
-		(void)reterr_set(err, why.code, "%.400s. Check the rules yourself", why.text);
+		(void)reterr_set(err, why.code, "%s. Check the rules yourself", why.text);
 	}
 	return (int)result;
 }

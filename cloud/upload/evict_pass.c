@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/remedy.h"
 #include "cloud/cloud.h"
 #include "cloud/upload/source.h"
 #include "cloud/verify/verify.h"
@@ -129,9 +130,8 @@ static int confirm(struct cover *cover, const struct block_object *object, struc
 					   key, why);
 	if (r != 0)
 		return r < 0 ? r : PROVEN;
-	(void)reterr_set(why, -EBADMSG,
-			 "%s differs from the bytes on this disk: run `protofs fsck --cloud`%s",
-			 key, member ? " on the leader" : "");
+	(void)reterr_set(why, -EBADMSG, "%s differs from the bytes on this disk", key);
+	remedy_set(why, REMEDY_CHECK_BUCKET, member ? REMEDY_MEMBER : REMEDY_OWNER);
 	return UNPROVEN;
 }
 
@@ -193,7 +193,7 @@ static void explain(struct evict_pass *pass, const struct source_part *part, int
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	(void)reterr_set(&pass->why, code,
-			 "segment %s: the part at byte %" PRIu64 " cannot be evicted: %.250s",
+			 "segment %s: the part at byte %" PRIu64 " cannot be evicted: %s",
 			 uuid_format(&part->segment, uuid), part->start,
 			 why->code ? why->text : strerror(-code));
 }

@@ -189,7 +189,7 @@ static void describe(const struct upload_eviction *eviction, struct reterr *ret)
 	if (pass->role != EVICT_OWNER)
 		(void)reterr_set(ret, -ENOSPC,
 				 "nothing can be evicted: segments use %" PRIu64
-				 " bytes of disk, and disk_max allows %" PRIu64 ": %.300s",
+				 " bytes of disk, and disk_max allows %" PRIu64 ": %s",
 				 pass->used, eviction->limit,
 				 pass->why.code
 					 ? pass->why.text
@@ -200,7 +200,7 @@ static void describe(const struct upload_eviction *eviction, struct reterr *ret)
 			ret, -ENOSPC,
 			"the store uses %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
 			"): the remaining parts are still open or not known to be in the "
-			"bucket%s%.300s",
+			"bucket%s%s",
 			pass->used, eviction->limit, pass->why.code ? "; " : "", pass->why.text);
 	else
 		*ret = pass->why;

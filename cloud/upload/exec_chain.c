@@ -234,8 +234,7 @@ static int judge_put(const struct request *request, struct upload_result *ret)
 		return request->r;
 	ret->fenced = true;
 	return remedy_add(&ret->err,
-			  reterr_set(&ret->err, -EROFS,
-				     "another owner writes to this bucket: %.200s",
+			  reterr_set(&ret->err, -EROFS, "another owner writes to this bucket: %s",
 				     request->err.text),
 			  REMEDY_TAKE_BACK);
 }

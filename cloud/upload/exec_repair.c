@@ -133,11 +133,10 @@ static int delete_bad(struct repair *m, const char *key)
 		return r < 0 ? r : 1;
 	m->has_copy = true;
 	if (m->left.code == 0)
-		(void)reterr_set(
-			&m->left, -EBADMSG,
-			"%s is corrupt, and cannot be replaced: %.200s; delete it, and run "
-			"`protofs scrub --cloud`",
-			key, err->text);
+		(void)reterr_set(&m->left, -EBADMSG,
+				 "%s is corrupt, and cannot be replaced: %s; delete it, and run "
+				 "`protofs scrub --cloud`",
+				 key, err->text);
 	return 0;
 }
 
@@ -152,7 +151,7 @@ static bool may_replace(struct repair *m, const char *key, const struct segment_
 		return true;
 	m->has_copy = true;
 	if (m->left.code == 0)
-		(void)reterr_set(&m->left, -EBADMSG, "%s %s; %.300s", key,
+		(void)reterr_set(&m->left, -EBADMSG, "%s %s; %s", key,
 				 fault == FAULT_CORRUPT ? "is corrupt"
 							: "differs from this store's data",
 				 why.text);

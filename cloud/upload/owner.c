@@ -24,7 +24,7 @@ static int read_owner(struct block_store *store, struct manifest *ret, struct re
 		return r;
 	r = manifest_parse((struct slice){.data = text, .size = (size_t)head.size}, ret, &why);
 	if (r < 0)
-		return reterr_set(err, r, "the object \"owner\": %.300s", why.text);
+		return reterr_set(err, r, "the object \"owner\": %s", why.text);
 	manifest_done(ret);
 	return 0;
 }

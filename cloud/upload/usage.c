@@ -38,7 +38,7 @@ static void forget_summary(struct uploader *u)
 		return;
 	(void)reterr_set(
 		&event, why.code,
-		"%.400s. Delete that file, or the next mount may overlook damage in the bucket",
+		"%s. Delete that file, or the next mount may overlook damage in the bucket",
 		why.text);
 	u->report(u->report_arg, &event);
 }

@@ -19,6 +19,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/remedy.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/chain.h"
@@ -197,8 +198,10 @@ static uint64_t repair(struct check *c, const struct block_key *key, enum verify
 			: reterr_set(why, -EBADMSG,
 				     "the bucket's owner can replace it if it has a verified copy");
 	if (r == 0 && !c->options->repair)
-		r = reterr_set(why, -EBADMSG, "`protofs fsck --cloud --repair%s` uploads it again",
-			       c->options->deep ? " --deep" : "");
+		r = reterr_set(why, -EBADMSG, "%s",
+			       remedy_text(c->options->deep ? REMEDY_UPLOAD_AGAIN_DEEP
+							    : REMEDY_UPLOAD_AGAIN,
+					   REMEDY_OWNER));
 	if (r == 0 && fault != FAULT_NONE)
 		r = block_store_delete(c->v.store, text, why);
 	if (r == 0)
@@ -280,7 +283,7 @@ static void report_missing(struct check *c, const char *text, uint64_t from, uin
 	(void)reterr_set(
 		&finding, -ENOENT,
 		"%s or its deltas: bytes %" PRIu64 " to %" PRIu64
-		" of the segment are missing%s%s%.200s",
+		" of the segment are missing%s%s%s",
 		text, from, to,
 		gone ? ", and are not on this disk either: only a copy of the bucket or a backup can have them"
 		     : "",
@@ -328,7 +331,7 @@ static uint64_t damaged(struct check *c, const struct block_object *object, enum
 	struct reterr finding, why = {0};
 
 	const uint64_t fixed = repair(c, &object->key, fault, &why);
-	(void)reterr_set(&finding, -EBADMSG, "%s %s%s%.200s", object->text, what, fixed ? "" : "; ",
+	(void)reterr_set(&finding, -EBADMSG, "%s %s%s%s", object->text, what, fixed ? "" : "; ",
 			 fixed ? "" : why.text);
 	found(c, &finding, fixed > 0);
 	if (!fixed)
@@ -624,8 +627,8 @@ static void check_newest(struct check *c)
 		found(c, &finding, false);
 	} else if (c->options->in_cloud && c->newest == 0) {
 		(void)reterr_set(&finding, -ENOENT,
-				 "there is no manifest, although this store was uploaded: unmount "
-				 "it, and run `protofs fsck --cloud` to list what is missing");
+				 "there is no manifest, although this store was uploaded");
+		remedy_set(&finding, REMEDY_CHECK_BUCKET, REMEDY_OWNER);
 		found(c, &finding, false);
 	}
 	if (c->plan.backoff.state == UPLOADER_FENCED || c->newest >= mine)

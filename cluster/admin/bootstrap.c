@@ -227,16 +227,15 @@ static bool ask_peers(struct bootstrap *bootstrap, struct round *round, struct m
 			if (enroll(bootstrap, address, &peer, ret, &why) == 0)
 				return true;
 			(void)reterr_set(&round->refusal, -EAGAIN,
-					 "the member at %.100s cannot admit it yet: %.350s",
-					 address, why.text);
+					 "the member at %.100s cannot admit it yet: %s", address,
+					 why.text);
 			continue;
 		}
 		if (r == 0)
 			r = check_blank(bootstrap, address, &peer, &round->traits[i], &why);
 		/* A wrong secret or list needs the operator, so it outranks a peer that is down. */
 		if (r < 0 && (round->obstacle.code == 0 || r == -EACCES || r == -EINVAL))
-			(void)reterr_set(&round->obstacle, r, "peer %.100s: %.350s", address,
-					 why.text);
+			(void)reterr_set(&round->obstacle, r, "peer %.100s: %s", address, why.text);
 		round->incarnations[i] = peer.incarnation;
 	}
 	return false;

@@ -64,7 +64,7 @@ static int unusable(const struct peer_registry *registry, const struct reterr *w
 
 	return reterr_set(err, -EBADMSG,
 			  "cannot add this member to the etcd key /protofs/%s/" KEY
-			  ": %.250s. Remove unused addresses from that key",
+			  ": %s. Remove unused addresses from that key",
 			  uuid_format(&registry->name, name), why->text);
 }
 

@@ -22,7 +22,7 @@ static int call(const struct rotation *rotation, const struct member *member,
 	struct reterr why = {0};
 
 	int r = control_call(rotation->identity, member->address, member->node, request, ret, &why);
-	return r < 0 ? reterr_set(err, r, "member %" PRIu32 ": %.330s", member->node, why.text) : 0;
+	return r < 0 ? reterr_set(err, r, "member %" PRIu32 ": %s", member->node, why.text) : 0;
 }
 
 static int ask_status(const struct rotation *rotation, const struct member *member,
@@ -141,7 +141,7 @@ int rotation_run(const struct identity *identity, const struct ca *own_ca, struc
 	int r = check_members(&rotation, &why);
 	if (r < 0)
 		return reterr_set(err, r,
-				  "%.380s. Nothing was changed: mount or remove each member that "
+				  "%s. Nothing was changed: mount or remove each member that "
 				  "is missing",
 				  why.text);
 	if (!own_ca)
@@ -157,7 +157,7 @@ int rotation_run(const struct identity *identity, const struct ca *own_ca, struc
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		buf_done(&rotation.certificates[i]);
 	return r < 0 ? reterr_set(err, r,
-				  "%.380s. The members still accept the old CA: repeat the command",
+				  "%s. The members still accept the old CA: repeat the command",
 				  why.text)
 		     : 0;
 }

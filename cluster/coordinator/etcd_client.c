@@ -296,7 +296,7 @@ int etcd_client_call(struct etcd_client *client, const struct etcd_request *requ
 		move_on(client);
 	if (check_files(&client->settings, err) < 0)
 		return -EACCES;
-	return reterr_set(err, r, "etcd at %.*s: %.300s%s", (int)url_length(url), url, cause.text,
+	return reterr_set(err, r, "etcd at %.*s: %s%s", (int)url_length(url), url, cause.text,
 			  needs_user ? ". It requires --etcd-user and --etcd-password-file" : "");
 }
 

@@ -52,7 +52,7 @@ static void note_outcome(struct cluster *cluster, int r, const struct reterr *ca
 	} else if (r < 0 && c->error.code != 0 && now_ms >= c->report_ms) {
 		c->report_ms = UINT64_MAX;
 		(void)reterr_set(&err, r,
-				 "%.340s. A leader continues without etcd, but failover and "
+				 "%s. A leader continues without etcd, but failover and "
 				 "membership changes wait for it",
 				 c->error.text);
 		cluster_report(cluster, &err);

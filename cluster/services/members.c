@@ -107,7 +107,7 @@ static int explain_no_leader(const struct cluster *cluster, struct reterr *err)
 	if (core_uses_etcd(core) && cause->code != 0)
 		return reterr_set(err, -EAGAIN,
 				  "the cluster has no leader now, and etcd cannot appoint one "
-				  "(%.280s). Mount a majority of the members, and run `protofs "
+				  "(%s). Mount a majority of the members, and run `protofs "
 				  "cluster promote` on the one that should lead",
 				  cause->text);
 	return reterr_set(err, -EAGAIN,
@@ -159,7 +159,7 @@ static int not_approved(const struct cluster *cluster, struct reterr *err)
 	const struct reterr *cause = &cluster->coordination.error;
 
 	return reterr_set(err, -EAGAIN,
-			  "etcd has not recorded the membership change%s%.300s. Try again when "
+			  "etcd has not recorded the membership change%s%s. Try again when "
 			  "`protofs cluster coordinator` shows no problem",
 			  cause->code ? ": " : "", cause->text);
 }

@@ -20,7 +20,7 @@ static int shake_hands(SSL_CTX *context, int fd, const char *address, unsigned t
 	r = tls_link_handshake_until(link, TLS_CLIENT, clock_now_ms() + timeout_ms, &why);
 	if (r < 0) {
 		tls_link_public(link)->ops->free(tls_link_public(link));
-		return reterr_set(err, r, "the TLS handshake failed with '%.200s': %.250s", address,
+		return reterr_set(err, r, "the TLS handshake failed with '%.200s': %s", address,
 				  why.text);
 	}
 	*ret = link;
@@ -103,7 +103,7 @@ int link_dial_anonymous(const char *address, const uint8_t *fingerprint, unsigne
 	if (r < 0) {
 		public->ops->free(public);
 		return reterr_set(err, r,
-				  "'%.200s' is not the cluster that issued the join token: %.200s",
+				  "'%.200s' is not the cluster that issued the join token: %s",
 				  address, why.text);
 	}
 	*ret = public;

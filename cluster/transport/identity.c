@@ -173,7 +173,7 @@ int identity_read(const char *store, struct identity *ret, struct reterr *err)
 				  identity.directory, strerror(-r));
 	r = parse(buf_slice(&text), &identity, &why);
 	if (r < 0)
-		return reterr_set(err, r, "'%.250s/" MEMBER_CONF "' is corrupt: %.150s",
+		return reterr_set(err, r, "'%.250s/" MEMBER_CONF "' is corrupt: %s",
 				  identity.directory, why.text);
 	*ret = identity;
 	return 0;

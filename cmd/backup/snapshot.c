@@ -146,7 +146,7 @@ static int run_rollback(struct target *target, const struct snapshot_args *args,
 	r = target_direct_upload(target, &cause);
 	return r < 0 ? reterr_set(
 			       err, r,
-			       "it is durable on this disk, but the bucket lacks it until the next mount: %.350s",
+			       "it is durable on this disk, but the bucket lacks it until the next mount: %s",
 			       store_why(&cause, r))
 		     : 0;
 }

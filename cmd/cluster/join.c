@@ -317,7 +317,7 @@ static int build(const struct joining *joining, struct destination *destination,
 	destination_keep(destination);
 	return reterr_set(
 		err, r,
-		"%.250s. Its cluster expects it as member %" PRIu32
+		"%s. Its cluster expects it as member %" PRIu32
 		": repeat this command, or remove that member with `protofs cluster remove`",
 		store_why(&cause, r), identity->node);
 }

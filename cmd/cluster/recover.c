@@ -131,7 +131,7 @@ int recovery_check(struct recovery *recovery, struct reterr *err)
 		return check_id(recovery, &bucket.newest, err);
 	if (bucket.content != ATTACH_UNREADABLE && recovery->survivor)
 		return 0;
-	return reterr_set(err, -EAGAIN, "'%.150s' %s: %.300s", url,
+	return reterr_set(err, -EAGAIN, "'%.150s' %s: %s", url,
 			  recovery->survivor ? "may have newer data, and cannot be read"
 					     : "holds a store that cannot be read",
 			  store_why(&bucket.detail, -ENOENT));

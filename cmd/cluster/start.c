@@ -206,7 +206,7 @@ static int check_bucket(struct start *start, struct bootstrap **bootstrap, struc
 			: VERDICT_CREATE;
 	if (r < 0)
 		return reterr_set(err, r == -EINVAL ? r : -EAGAIN,
-				  "cannot check whether '%.150s' holds a store: %.300s",
+				  "cannot check whether '%.150s' holds a store: %s",
 				  settings->cloud, store_why(&why, r));
 	if (r == VERDICT_CREATE && recovers(start))
 		return reterr_set(

@@ -183,7 +183,7 @@ static int delete_marked(const struct request *request, struct reterr *err)
 		r = block_dir_seal(directory_of(request), &why);
 	if (r == 0)
 		r = destroy_unmark(&request->destroy, request->stored, &why);
-	return r < 0 ? reterr_set(err, r, "%.400s. Repeat this command to finish", why.text) : 0;
+	return r < 0 ? reterr_set(err, r, "%s. Repeat this command to finish", why.text) : 0;
 }
 
 static void name_local_store(const char *url)

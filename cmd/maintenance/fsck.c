@@ -545,7 +545,7 @@ int fsck_repair_lossless(const char *path, struct reterr *err)
 	if (r == 0)
 		r = is_whole(path, FSCK_DRY_RUN, &why);
 	if (r < 0)
-		return reterr_set(err, may_pass(r) ? r : -EBADMSG, "cannot repair '%.200s': %.280s",
+		return reterr_set(err, may_pass(r) ? r : -EBADMSG, "cannot repair '%.200s': %s",
 				  path, store_why(&why, r));
 	if (r == 0 || check_store(&fsck) != EXIT_CODE_DONE)
 		return reterr_set(

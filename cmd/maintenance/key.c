@@ -203,7 +203,7 @@ static int replace(const struct key_command *command, struct block_store *remote
 	}
 	return r < 0 ? reterr_set(
 			       err, r,
-			       "%.380s. The change is incomplete: keep both passphrases, and run this again",
+			       "%s. The change is incomplete: keep both passphrases, and run this again",
 			       store_why(&cause, r))
 		     : 0;
 }

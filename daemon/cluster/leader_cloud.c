@@ -63,7 +63,7 @@ static bool gets_bucket(struct leader_cloud *leader, uint64_t wait_ms)
 	if (r < 0 && !atomic_load(&leader->fenced)) {
 		(void)reterr_set(&reason, -EROFS,
 				 "the leader could not take the bucket, and must be mounted again "
-				 "with take_back once this is fixed: %.350s",
+				 "with take_back once this is fixed: %s",
 				 store_why(&why, r));
 		fence(leader, &reason, false);
 	}
@@ -151,12 +151,12 @@ int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t *term
 	if (r == -EROFS)
 		return reterr_set(
 			err, r,
-			"the bucket is ahead of this member, so nothing was changed. To continue without a loss, stop this member and run `protofs cluster start` with `--recover %s`. The cause: %.280s",
+			"the bucket is ahead of this member, so nothing was changed. To continue without a loss, stop this member and run `protofs cluster start` with `--recover %s`. The cause: %s",
 			uuid_format(leader->id, id), why.text);
 	if (r < 0)
 		return reterr_set(
 			err, -EAGAIN,
-			"the bucket may have data that this member lacks, and cannot be claimed: %.350s. Fix that, and try again",
+			"the bucket may have data that this member lacks, and cannot be claimed: %s. Fix that, and try again",
 			store_why(&why, r));
 	return 0;
 }

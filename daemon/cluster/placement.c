@@ -51,7 +51,7 @@ static void hand_over(struct placement *self, uint32_t node, uint64_t term)
 	self->yield_after_ms = now_ms + YIELD_AGAIN_MS;
 	(void)reterr_set(&event, why->code,
 			 "this member hands over to member %u after term %" PRIu64
-			 ", as %.200s: see the log of `protofs run`. "
+			 ", as %s: see the log of `protofs run`. "
 			 "The setting run_handover=no prevents that",
 			 node, term, why->text);
 	fs_report(self->fs, &event);

@@ -184,7 +184,7 @@ static int fence_original(const struct identity *identity, const struct cluster_
 	return reterr_set(
 		err, -EAGAIN,
 		"too few of the other members have recorded the new hardware, which older "
-		"versions cannot: %.300s",
+		"versions cannot: %s",
 		why.text);
 }
 

@@ -204,7 +204,7 @@ int http_check_address(const char *address, bool is_public, struct reterr *err)
 			"/metrics",
 			address);
 	if (address_split(address, &parts, &why) < 0)
-		return reterr_set(err, -EADDRNOTAVAIL, "option http: %.400s", why.text);
+		return reterr_set(err, -EADDRNOTAVAIL, "option http: %s", why.text);
 	return 0;
 }
 

@@ -133,7 +133,7 @@ static void report_healed(struct engine_segment *segment, const struct reterr *w
 
 	(void)reterr_set(
 		&event, -EBADMSG,
-		"segment %s: a table or index was rebuilt from verified data. Check the disk (%.300s)",
+		"segment %s: a table or index was rebuilt from verified data. Check the disk (%s)",
 		uuid_format(&segment->uuid, text), why->code ? why->text : "it was missing");
 	engine_report(segment_engine(segment), &event);
 }

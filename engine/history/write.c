@@ -166,7 +166,7 @@ static bool run_pass(struct engine *e)
 	if (r < 0 && r != -EROFS && !writer->failed) {
 		(void)reterr_set(&event, r,
 				 "cannot update the root batches, so uploads and backups may lack "
-				 "earlier roots until a retry succeeds: %.300s",
+				 "earlier roots until a retry succeeds: %s",
 				 pass.err.code ? pass.err.text : strerror(-r));
 		engine_report(e, &event);
 	}

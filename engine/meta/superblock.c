@@ -357,10 +357,9 @@ static int read_copies(struct disk *disk, struct superblock *ret, bool *ret_vali
 		result[i] = check_copy(copies[i], &valid[i], &why[i]);
 	}
 	if (result[0] < 0 && result[1] < 0)
-		return reterr_set(
-			err, result[0] == -EIO || result[1] == -EIO ? -EIO : -EBADMSG,
-			"%s is damaged: the copy at byte 0: %.100s; the copy at byte %d: %.100s",
-			SUPERBLOCK_PATH, why[0].text, SUPERBLOCK_COPY_SIZE, why[1].text);
+		return reterr_set(err, result[0] == -EIO || result[1] == -EIO ? -EIO : -EBADMSG,
+				  "%s is damaged: the copy at byte 0: %s; the copy at byte %d: %s",
+				  SUPERBLOCK_PATH, why[0].text, SUPERBLOCK_COPY_SIZE, why[1].text);
 
 	struct superblock sb;
 	*ret_valid = true;

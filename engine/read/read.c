@@ -137,7 +137,7 @@ static void report_peer_read(const struct source *source, const struct reterr *w
 		return;
 	reterr_set(
 		&event, -EBADMSG,
-		"%.300s. The bytes were read from another member. Check the disk, and replace this member: `protofs cluster remove`, and let an empty store join",
+		"%s. The bytes were read from another member. Check the disk, and replace this member: `protofs cluster remove`, and let an empty store join",
 		why->text);
 	engine_report(segment_engine(source->segment), &event);
 }
@@ -200,7 +200,7 @@ static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 	if (from_peer && !healed) {
 		report_peer_read(source, why);
 	} else if (!atomic_exchange(&source->part->copy_reported, true)) {
-		reterr_set(&event, healed ? -EBADMSG : -EIO, "%.350s: they were read from %s%s",
+		reterr_set(&event, healed ? -EBADMSG : -EIO, "%s: they were read from %s%s",
 			   why->text, from_peer ? "another member" : "the bucket",
 			   healed ? ", and repaired here. Check the disk"
 				  : ". Check the disk; `protofs fsck --deep --repair` of the "
@@ -474,8 +474,7 @@ static bool read_elsewhere(const struct source *source, uint64_t offset, uint8_t
 		return false;
 	if (!atomic_exchange(&source->part->copy_reported, true)) {
 		reterr_set(&event, -EBADMSG,
-			   "%.350s. The bytes were read from the bucket. Check the disk",
-			   why->text);
+			   "%s. The bytes were read from the bucket. Check the disk", why->text);
 		engine_report(e, &event);
 	}
 	return true;

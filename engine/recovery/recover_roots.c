@@ -183,7 +183,7 @@ static void audit_segment(struct audit *audit, struct engine_segment *segment)
 			       segment->durable, segment->needed);
 	else
 		(void)snprintf(what, sizeof(what), PART_LOST_TEXT, segment->durable);
-	(void)reterr_set(&reason, damaged ? -EBADMSG : r, "segment %s: %s%s%.220s%s", text, what,
+	(void)reterr_set(&reason, damaged ? -EBADMSG : r, "segment %s: %s%s%s%s", text, what,
 			 why.text[0] ? "; in the bucket: " : "", why.text,
 			 damaged ? "" : "; mount it again once that is resolved");
 	segment->needed = 0;

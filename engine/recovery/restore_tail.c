@@ -114,7 +114,7 @@ static int append_tail(struct engine_segment *segment, uint64_t from, uint64_t t
 		written = commit_and_seal(segment, at, &failure);
 	/* A local failure takes precedence: it says nothing about the cloud. */
 	if (written < 0)
-		return reterr_set(err, written, "they cannot be written: %.300s",
+		return reterr_set(err, written, "they cannot be written: %s",
 				  failure.code ? failure.text : strerror(-written));
 	*ret_at = at;
 	return r;
@@ -158,7 +158,7 @@ static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, in
 	(void)reterr_set(&reason, r,
 			 "segment %s: bytes %" PRIu64 " to %" PRIu64
 			 " are missing on this disk, but were uploaded or being uploaded, and "
-			 "cannot be restored: %.250s; %s",
+			 "cannot be restored: %s; %s",
 			 uuid_format(&segment->uuid, text), from, to, why->text,
 			 r == -EBADMSG ? "`protofs fsck --repair` discards them" : remedy(r));
 	if (err)
@@ -228,7 +228,7 @@ int engine_restore_root(struct engine *e, const struct engine_root *root, struct
 		return 0;
 	(void)reterr_set(&event, r,
 			 "root %" PRIu64 " is missing on this disk, but is in the bucket, and "
-			 "cannot be written again: %.300s; %s",
+			 "cannot be written again: %s; %s",
 			 root->seq, why.code ? why.text : strerror(-r), remedy(r));
 	engine_turn_read_only(e, &event);
 	return reterr_set(err, r, "%s", event.text);

@@ -59,7 +59,7 @@ int fetch_bytes(const struct fetch *fetch, void *data, size_t size, uint64_t off
 	}
 	return reterr_set(err, cause.code,
 			  "segment %s: cannot fetch the bytes at %" PRIu64
-			  ", which are not on this disk: %.300s",
+			  ", which are not on this disk: %s",
 			  uuid_format(fetch->segment, text), offset + done, cause.text);
 }
 

@@ -63,8 +63,7 @@ static void report_bad_part(struct engine_segment *segment, const struct reterr 
 	struct reterr event;
 
 	(void)reterr_set(&event, -EBADMSG,
-			 "%.350s. The part is read from the bucket again. Check the disk",
-			 why->text);
+			 "%s. The part is read from the bucket again. Check the disk", why->text);
 	engine_report(segment_engine(segment), &event);
 }
 

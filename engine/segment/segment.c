@@ -381,7 +381,7 @@ static void removal_failed(struct engine_segment *segment, const struct reterr *
 	segment_fail(segment);
 	segment_unlock(segment);
 	(void)reterr_set(&reason, -EIO,
-			 "segment %s: the outcome of its removal is unknown: %.300s; mount the "
+			 "segment %s: the outcome of its removal is unknown: %s; mount the "
 			 "store again to find out",
 			 uuid_format(&segment->uuid, text), cause->text);
 	engine_turn_read_only(segment_engine(segment), &reason);

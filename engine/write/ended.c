@@ -76,7 +76,7 @@ static void report_damage(struct engine *e, const struct reterr *damage)
 
 	(void)reterr_set(
 		&event, -EBADMSG,
-		"%.300s, at or after that offset. Check the disk: `protofs scrub` names the files, and all others can be read",
+		"%s, at or after that offset. Check the disk: `protofs scrub` names the files, and all others can be read",
 		damage->text);
 	engine_report(e, &event);
 }

@@ -129,7 +129,7 @@ static void report(const struct keeper *keeper, const char *what, int r, const s
 
 	if (r == 0 || r == -ECANCELED)
 		return;
-	(void)reterr_set(&event, r, "%s: %.400s", what, why->code ? why->text : strerror(-r));
+	(void)reterr_set(&event, r, "%s: %s", what, why->code ? why->text : strerror(-r));
 	fs_report(keeper->fs, &event);
 }
 

@@ -252,11 +252,11 @@ static int trace(struct marks *marks, const struct engine_root *root, struct ret
 		return too_many(err);
 	if (r == -ENOENT)
 		r = reterr_set(&cause, -EBADMSG, "it does not exist");
-	return reterr_set(
-		err, r,
-		"root %" PRIu64 " reaches the atom %s, whose pointers are unknown: %.250s. "
-		"If that root is obsolete, drop it with `protofs prune`",
-		root->seq, text_pointer(&marks->at, text), cause.code ? cause.text : strerror(-r));
+	return reterr_set(err, r,
+			  "root %" PRIu64 " reaches the atom %s, whose pointers are unknown: %s. "
+			  "If that root is obsolete, drop it with `protofs prune`",
+			  root->seq, text_pointer(&marks->at, text),
+			  cause.code ? cause.text : strerror(-r));
 }
 
 /* Skips a root that a repair has discarded. */
@@ -296,7 +296,7 @@ static int trace_mentions(struct marks *marks, struct reterr *err)
 		return too_many(err);
 	return reterr_set(
 		err, r,
-		"through a raw atom or a string, a root reaches the atom %s, whose pointers are unknown: %.250s. "
+		"through a raw atom or a string, a root reaches the atom %s, whose pointers are unknown: %s. "
 		"If that root is obsolete, drop it with `protofs prune`",
 		text_pointer(&marks->at, text), cause.code ? cause.text : strerror(-r));
 }
@@ -360,12 +360,12 @@ static int trace_name(void *arg, const struct scanned_name *name, const struct e
 		return r;
 	if (r == -E2BIG)
 		return too_many(trace->err);
-	return reterr_set(
-		trace->err, r,
-		"atoms/in/%.150s reaches the atom %s, whose pointers are unknown: %.200s. "
-		"If that name is obsolete, remove it",
-		name ? name_scan_text(run->tree, name, text) : "",
-		text_pointer(&trace->marks->at, pointer), cause.code ? cause.text : strerror(-r));
+	return reterr_set(trace->err, r,
+			  "atoms/in/%.150s reaches the atom %s, whose pointers are unknown: %s. "
+			  "If that name is obsolete, remove it",
+			  name ? name_scan_text(run->tree, name, text) : "",
+			  text_pointer(&trace->marks->at, pointer),
+			  cause.code ? cause.text : strerror(-r));
 }
 
 int marks_scan_names(struct marks *marks, struct reterr *err)

@@ -61,7 +61,7 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 	mutex_unlock(&gc->lock);
 	if (r == 0 || r == -ECANCELED)
 		return r;
-	return reterr_set(&request->err, r, "garbage collection failed: %.450s", err.text);
+	return reterr_set(&request->err, r, "garbage collection failed: %s", err.text);
 }
 
 int ctl_gc_describe(struct ctl_gc *gc, struct buf *out)

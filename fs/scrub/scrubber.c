@@ -121,7 +121,7 @@ static void report_skip(struct scrubber *scrubber, const struct engine_segment_i
 
 	(void)reterr_set(
 		&event, r,
-		"the scrub cannot check segment %s: %.300s. `protofs status` shows what it has skipped",
+		"the scrub cannot check segment %s: %s. `protofs status` shows what it has skipped",
 		uuid_format(&info->uuid, uuid), why->code ? why->text : strerror(-r));
 	scrubber->options.report(scrubber->options.arg, &event);
 }

@@ -42,9 +42,9 @@ static void report_unreadable(struct import *import, struct engine_segment *segm
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	reterr_set(
-		&event, code, "the record of an auxiliary file at %s/%llu cannot be read: %.300s",
-		uuid_format(engine_segment_uuid(segment), uuid), (unsigned long long)offset, why);
+	reterr_set(&event, code, "the record of an auxiliary file at %s/%llu cannot be read: %s",
+		   uuid_format(engine_segment_uuid(segment), uuid), (unsigned long long)offset,
+		   why);
 	fs_report(space->fs, &event);
 	/* A failed fetch from the remote is not corruption. */
 	if (fs_options(space->fs)->cloud && code != -EBADMSG &&

@@ -206,8 +206,7 @@ int space_restore(struct fs_request *request, const struct uuid *uuid, struct en
 	(void)!tree_close(before, NULL);
 	/* The segment is restored even if its files cannot be shown. */
 	if (shown < 0) {
-		(void)reterr_set(&why, shown,
-				 "the files of a restored segment cannot be shown: %.300s",
+		(void)reterr_set(&why, shown, "the files of a restored segment cannot be shown: %s",
 				 request->err.code ? request->err.text : strerror(-shown));
 		request->err = (struct reterr){0};
 		fs_report(request->fs, &why);

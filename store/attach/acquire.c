@@ -118,7 +118,7 @@ int acquire_put_claim(const struct acquire *how, struct reterr *err)
 
 static int refuse_take_over(const struct reterr *why, int r, struct reterr *err)
 {
-	return reterr_set(err, r == -EINVAL ? -EIO : r, "it cannot take over: %.420s%s",
+	return reterr_set(err, r == -EINVAL ? -EIO : r, "it cannot take over: %s%s",
 			  store_why(why, r),
 			  r == -ENOMEDIUM ? " on a mount without take_over and take_back" : "");
 }
@@ -130,7 +130,7 @@ static int prepare_take_over(struct store *store, const struct acquire *how,
 
 	int r = store_role_follows(description->role) ? replica_fence(store, how, &why) : 0;
 	if (r < 0)
-		return reterr_set(err, r, "%s%.480s",
+		return reterr_set(err, r, "%s%s",
 				  r == -EINVAL ? "" : "it cannot take over: ", store_why(&why, r));
 	/* Opening binds a copy to its new place, and the next mount would then take it for the owner. */
 	if (description->moved && description->in_cloud)
@@ -208,7 +208,7 @@ static int refuse_read_only(struct engine *engine, const struct reterr *why, str
 	struct engine_stats stats;
 
 	engine_stats(engine, &stats);
-	return reterr_set(err, -EROFS, "%.400s. %s", why->text,
+	return reterr_set(err, -EROFS, "%s. %s", why->text,
 			  stats.damaged ? "Run `protofs fsck --cloud --repair STORE`"
 					: "Mount it without claim");
 }

@@ -66,7 +66,7 @@ static int keep_copy(struct disk *disk, struct block_store *remote, uint64_t n,
 		r = lost_found_path(disk, name, ret_path);
 	if (r == 0)
 		r = disk_replace_file(disk, LOST_FOUND, ret_path, bytes.data, size);
-	return r < 0 ? reterr_set(err, r, "cannot copy %s to " LOST_FOUND "/: %.300s", key,
+	return r < 0 ? reterr_set(err, r, "cannot copy %s to " LOST_FOUND "/: %s", key,
 				  store_why(&why, r))
 		     : 0;
 }

@@ -145,7 +145,7 @@ static int read_number(const struct option_row *option, const char *value, uint6
 
 	if (r >= 0)
 		return 0;
-	return reterr_set(err, r, "option %s: %.400s%s", option->name, cause.text,
+	return reterr_set(err, r, "option %s: %s%s", option->name, cause.text,
 			  strcmp(value, "0") == 0 && !(option->traits & TRAIT_LITERAL)
 				  ? "; `none` removes the setting"
 				  : "");
@@ -165,7 +165,7 @@ static int read_limit(const struct option_row *option, const char *value, uint64
 		}
 	}
 	int r = read_number(option, value, ret, &cause);
-	return r < 0 ? reterr_set(err, r, "%.400s; it also takes auto and off", cause.text) : r;
+	return r < 0 ? reterr_set(err, r, "%s; it also takes auto and off", cause.text) : r;
 }
 
 /* Accepts a numeric id, or a user or group name. */

@@ -195,7 +195,7 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 	if (line == 0)
 		return reterr_set(err, -EINVAL, "%s has a line of more than %d bytes",
 				  SETTINGS_FILE, LINE_MAX_SIZE - 1);
-	return reterr_set(err, -EINVAL, "%s, line %d: %.300s", SETTINGS_FILE, line,
+	return reterr_set(err, -EINVAL, "%s, line %d: %s", SETTINGS_FILE, line,
 			  reading.err.code ? reading.err.text : "expected `name = value`");
 }
 

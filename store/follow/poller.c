@@ -93,7 +93,7 @@ static uint64_t poll_once(void *arg)
 		options->report(options->arg, &news);
 	if (r < 0 && !was_failing) {
 		(void)reterr_set(&event, r,
-				 "this replica cannot follow its bucket, and keeps trying: %.400s",
+				 "this replica cannot follow its bucket, and keeps trying: %s",
 				 store_why(&why, r));
 		options->report(options->arg, &event);
 	}

@@ -75,7 +75,7 @@ int store_cloud_open_live(const struct settings *settings, struct properties *pr
 	if (r < 0)
 		return r;
 	r = cloud_open(settings->cloud, &options, &cause, ret);
-	return r < 0 ? reterr_set(err, r, "the bucket '%s': %.280s", settings->cloud,
+	return r < 0 ? reterr_set(err, r, "the bucket '%s': %s", settings->cloud,
 				  cause.text[0] ? cause.text : strerror(-r))
 		     : 0;
 }

@@ -111,7 +111,7 @@ static int restore_roots(struct engine *engine, struct store_cloud *cloud,
 		&reason, r,
 		"the roots up to %" PRIu64
 		" are missing on this disk. Mount it again when the bucket can be read, or run "
-		"`protofs fsck --repair STORE`. The bucket: %.360s",
+		"`protofs fsck --repair STORE`. The bucket: %s",
 		newest.seq, store_why(&why, r));
 	engine_fence(engine, &reason);
 	return 0;
@@ -132,7 +132,7 @@ static void refuse_unchecked(struct engine *engine, const char *journal_state, i
 
 	(void)reterr_set(&reason, r,
 			 "its journal %s, and the bucket cannot be checked for other "
-			 "lost data; mount it again when this is fixed: %.390s",
+			 "lost data; mount it again when this is fixed: %s",
 			 journal_state, store_why(why, r));
 	engine_fence(engine, &reason);
 }

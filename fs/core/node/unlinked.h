@@ -23,7 +23,7 @@ struct unlinked {
 	struct mutex lock;   /* protects the fields below */
 	atomic_size_t count; /* also read without the lock; bounded by the kernel's inode cache */
 	struct hash_table by_inode;
-	LIST_HEAD(, unlinked_pin) pins; /* newest first */
+	LIST_HEAD(unlinked_pins, unlinked_pin) pins; /* newest first */
 	pthread_cond_t dropped;
 };
 
