@@ -26,17 +26,14 @@ static void shorten(const char *whole, size_t length, char text[static RETERR_TE
 		(void)snprintf(text, RETERR_TEXT_SIZE, "%.*s", RETERR_TEXT_SIZE - 1, whole);
 }
 
-int reterr_set(struct reterr *err, int code, const char *format, ...)
+void reterr_vset(struct reterr *err, int code, const char *format, va_list args)
 {
 	char whole[WHOLE_SIZE];
-	va_list args;
 
 	if (!err)
-		return code;
+		return;
 	whole[0] = '\0';
-	va_start(args, format);
 	(void)vsnprintf(whole, sizeof(whole), format, args);
-	va_end(args);
 	const size_t length = strlen(whole);
 	if (length < sizeof(err->text))
 		memcpy(err->text, whole, length + 1);
@@ -46,6 +43,15 @@ int reterr_set(struct reterr *err, int code, const char *format, ...)
 	err->retry_after_ms = 0;
 	err->answered = false;
 	err->remedy = 0;
+}
+
+int reterr_set(struct reterr *err, int code, const char *format, ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	reterr_vset(err, code, format, args);
+	va_end(args);
 	return code;
 }
 

@@ -8,6 +8,7 @@
 #ifndef PROTOFS_BASE_RETERR_H
 #define PROTOFS_BASE_RETERR_H
 
+#include <stdarg.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -34,6 +35,7 @@ struct reterr {
  * arguments may point into ERR.
  */
 int reterr_set(struct reterr *err, int code, const char *format, ...) PRINTF_LIKE(3, 4);
+void reterr_vset(struct reterr *err, int code, const char *format, va_list args) PRINTF_LIKE(3, 0);
 
 /* Puts context before the text of ERR, unless that would shorten it. Keeps the other fields. */
 void reterr_wrap(struct reterr *err, const char *format, ...) PRINTF_LIKE(2, 3);

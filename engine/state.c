@@ -60,7 +60,7 @@ static void add_likely_cause(const struct reterr *found, struct reterr *ret)
 {
 	(void)reterr_set(
 		ret, found->code,
-		"%.300s; the store was copied or moved here: if it was copied while it "
+		"%s; the store was copied or moved here: if it was copied while it "
 		"was mounted, copy it again after `protofs umount`, or use `protofs backup`",
 		found->text);
 }

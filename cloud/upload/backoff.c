@@ -104,9 +104,9 @@ int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms)
 void upload_notify(struct upload_backoff *backoff, int code, const char *format, ...)
 {
 	va_list args;
-	backoff->notice = (struct reterr){.code = code};
+
 	va_start(args, format);
-	(void)vsnprintf(backoff->notice.text, sizeof(backoff->notice.text), format, args);
+	reterr_vset(&backoff->notice, code, format, args);
 	va_end(args);
 }
 

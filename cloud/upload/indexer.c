@@ -247,7 +247,7 @@ bool indexer_run(struct uploader *u)
 	if (r < 0 && r != -ECANCELED && !indexer->failed)
 		upload_notify(&u->plan.backoff, r,
 			      "cannot upload the atom index, so clones download atoms to list them "
-			      "until a retry succeeds: %.300s",
+			      "until a retry succeeds: %s",
 			      err.text);
 	indexer->failed = r < 0;
 	indexer->running = false;

@@ -301,7 +301,7 @@ static void removal_failed(struct upload_plan *plan, uint64_t now_ms,
 	removals->after_ms = now_ms + (refused ? UPLOAD_DELETE_MS : UPLOAD_REMOVE_PAUSE_MS);
 	if (refused && !removals->told)
 		upload_notify(&plan->backoff, result->r,
-			      "cannot delete removed segments from the bucket: %.300s",
+			      "cannot delete removed segments from the bucket: %s",
 			      result->err.text);
 	removals->told |= refused;
 }
@@ -392,7 +392,7 @@ void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
 {
 	if (plan->removals.deltas_after_ms == 0)
 		upload_notify(&plan->backoff, result->r,
-			      "cannot delete obsolete deltas from the bucket: %.300s",
+			      "cannot delete obsolete deltas from the bucket: %s",
 			      result->err.text);
 	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;
 }

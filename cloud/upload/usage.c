@@ -23,7 +23,7 @@ void upload_usage_load(struct uploader *u)
 
 	const int r = census_file_owes_sweep(u->io.directory, &why);
 	if (r < 0)
-		upload_notify(&u->plan.backoff, r, "%.400s. Check the disk", why.text);
+		upload_notify(&u->plan.backoff, r, "%s. Check the disk", why.text);
 	if (r != 0) /* a needless sweep costs only a listing */
 		u->usage.sweep.state = SWEEP_OWED;
 	else

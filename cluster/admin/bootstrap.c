@@ -302,7 +302,7 @@ static int check_founder(const struct bootstrap *bootstrap, const struct round *
 		return reterr_set(err, -EAGAIN, "%s", round->refusal.text);
 	if (round->obstacle.code)
 		return reterr_set(
-			err, -EAGAIN, "%.420s%s", round->obstacle.text,
+			err, -EAGAIN, "%s%s", round->obstacle.text,
 			options->recovers
 				? ". A recovery needs all peers: list only those that remain in --peers"
 				: "");

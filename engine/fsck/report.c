@@ -30,7 +30,7 @@ void fsck_damage(struct fsck *f, const char *format, ...)
 	va_list args;
 
 	va_start(args, format);
-	(void)vsnprintf(finding.text, sizeof(finding.text), format, args);
+	reterr_vset(&finding, finding.code, format, args);
 	va_end(args);
 	fsck_found(f, &finding);
 }
@@ -47,7 +47,7 @@ void fsck_fixed(struct fsck *f, const char *format, ...)
 	va_list args;
 
 	va_start(args, format);
-	(void)vsnprintf(finding.text, sizeof(finding.text), format, args);
+	reterr_vset(&finding, finding.code, format, args);
 	va_end(args);
 	if (f->options.found)
 		f->options.found(f->options.arg, &finding, true);

@@ -55,7 +55,7 @@ static void PRINTF_LIKE(2, 3) notify(const struct repairer *p, const char *forma
 	struct reterr event = {.code = -EBADMSG};
 	va_list args;
 	va_start(args, format);
-	(void)vsnprintf(event.text, sizeof(event.text), format, args);
+	reterr_vset(&event, event.code, format, args);
 	va_end(args);
 	if (p->fixed)
 		p->fixed(p->arg, &event);
