@@ -346,6 +346,7 @@ struct restore_point {
 	uint64_t gap;                  /* the newest missing or corrupt manifest; 0: none */
 	uint64_t omitted; /* unlisted segments of the tree that are newer than all of SEGMENTS */
 	size_t trusted;   /* SEGMENTS whose objects were not checked */
+	bool released;    /* its owner has no later changes */
 };
 
 enum restore_flags {

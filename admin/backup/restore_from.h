@@ -89,6 +89,7 @@ struct restore_from {
 	/* Empty if not recorded. */
 	struct lineage lineage;
 	uint64_t time_ns;      /* of the chosen point; 0 if not recorded */
+	bool may_lag;          /* a bucket whose owner may have later changes */
 	bool of_follower;      /* as in struct point_file */
 	enum layout layout;    /* of the original store; LAYOUT_STANDARD if not recorded */
 	const char *files_dir; /* if set, has the ordinary files, without checksums */

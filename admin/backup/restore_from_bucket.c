@@ -298,6 +298,7 @@ static int connect_bucket(struct bucket *bucket, const struct settings *settings
 	bucket->from.layout = layout_of(&point->owner);
 	bucket->from.lineage = point->lineage;
 	bucket->from.time_ns = point->time_ns;
+	bucket->from.may_lag = !point->released;
 	bucket->root = point->root;
 	bucket->root_manifest = point->manifest;
 	if (describe_details(point, settings, &bucket->from.details) < 0)

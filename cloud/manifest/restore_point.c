@@ -97,6 +97,7 @@ static int fill(const struct manifest_chain *chain, const struct coverage *found
 	*ret = (struct restore_point){
 		.manifest = chain->newest.n,
 		.time_ns = chain->newest.point_ns,
+		.released = chain->newest.mark == MARK_RELEASED,
 		.owner = chain->newest.owner,
 		.lineage = timeline_lineage_for(chain, NULL),
 		.position = manifest_position(&chain->newest, &chain->hash),

@@ -11,6 +11,7 @@
 
 #include "admin/export/selection.h"
 #include "admin/target/backlog.h"
+#include "base/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"
@@ -251,11 +252,20 @@ static void print_summary(const struct request *request, const struct export_sou
 	if (result->skipped)
 		(void)printf(", %" PRIu64 " skipped", result->skipped);
 	(void)putchar('\n');
-	/* Without the bucket's owner, only the time tells the user whether changes are missing. */
-	const bool may_lag = request->origin.kind == EXPORT_BUCKET && wants_newest(request) &&
-			     request->backlog != BACKLOG_NONE;
-	if (request->origin.at_ns || (may_lag && source->time_ns && isatty(STDOUT_FILENO)))
+	if (request->origin.at_ns)
 		at_print(source->time_ns);
+}
+
+/* Without the owner's store, only the time tells the user whether changes are missing. */
+static void warn_of_lag(const struct request *request, const struct export_source *source)
+{
+	char time[UTC_TEXT_SIZE];
+
+	if (source->from && source->from->may_lag && wants_newest(request) &&
+	    request->backlog == BACKLOG_UNKNOWN)
+		log_warning(
+			"this is the state of %s. If the bucket's owner has changes that it has not uploaded, export its store to get them",
+			source->time_ns ? utc_format(source->time_ns, time) : "the last upload");
 }
 
 /* Returns the exit code, or -errno. */
@@ -277,6 +287,7 @@ static int run(struct request *request, struct reterr *err)
 		return r;
 	if (output_of(request))
 		print_summary(request, &source, &result);
+	warn_of_lag(request, &source);
 	if (result.failed)
 		log_error("the export is incomplete: %" PRIu64 " %s failed", result.failed,
 			  result.failed == 1 ? "path" : "paths");

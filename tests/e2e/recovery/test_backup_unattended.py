@@ -232,6 +232,8 @@ def test_a_copy_of_a_bucket_names_the_backlog(base, monkeypatch):
             assert "lacks the latest changes" in protofs(command, url, base / command).err
         mnt.remount("stop_timeout=10min")
     assert protofs(*export).err == "" and read(base / "out/new") == b"new"
+    monkeypatch.setenv("XDG_STATE_HOME", str(base / "elsewhere"))
+    assert "has not uploaded" in protofs(*export).err
 
 
 @pytest.mark.parametrize("above", [False, True], ids=["in the mount", "above the mount"])
