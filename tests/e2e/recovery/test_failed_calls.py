@@ -110,7 +110,7 @@ def contents(backup):
     files = {f"{folder}/{name}": read(f"{backup}/{folder}/{name}") for folder in ("roots", "wal")
              for name in os.listdir(f"{backup}/{folder}")}
     # An unreadable membership makes the term unknown, which is safe.
-    return {name: re.sub(rb'"(point_time|bookmark)": "[^"]*"|/\d{19}\b', b"", data).replace(b"%d " % (2**64 - 1), b"0 ")
+    return {name: re.sub(rb'"(point_time|bookmark)": "[^"]*"|/\d{12,20}\b', b"", data.replace(b"/%d" % (2**64 - 1), b"/0"))
             for name, data in files.items()}
 
 
