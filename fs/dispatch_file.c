@@ -150,7 +150,7 @@ void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_fil
 	const uint64_t start_us = meter_now_us();
 	int r = view->fsync ? view->fsync(&request, info->fh) : dispatch_sync(&request);
 	meter_fsync(&request, start_us);
-	syncers_add(&request.fs->syncers, request.pid);
+	syncers_add(&request.fs->syncers, request.pid, id);
 	reply_error(&request, r);
 }
 

@@ -10,6 +10,7 @@
 
 /* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
 enum { MEMORY_MAX = 64 << 20 };
+enum { BULK_WRITE_MIN = 32 << 10 };
 
 int tree_hold(struct tree *tree, uint64_t inode)
 {
@@ -76,6 +77,29 @@ int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64
 	      size_t *ret)
 {
 	return files_read(tree->files, inode, data, size, offset, ret);
+}
+
+int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size)
+{
+	struct fetches fetches;
+	struct inode attr;
+	int ended = 0;
+
+	struct file *file = file_find(tree->files, inode);
+	if (!file)
+		return -EBADF;
+	/* As in a prefetch, missing bytes fail the read, and the loop has nothing to fetch. */
+	fetches_begin(&fetches);
+	fetches_begin_prefetch();
+	waiting_rdlock(&file->lock);
+	int r = file_inode(tree->files, file, &attr);
+	if (r == 0)
+		r = attr.size < size ? -ENODATA : file_read(tree->files, file, data, size, 0);
+	rwlock_unlock(&file->lock);
+	fetches_end_prefetch();
+	(void)!fetches_retry(&fetches, &ended);
+	file_put(tree->files, file);
+	return r;
 }
 
 int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset, struct tree_extents *ret)
@@ -198,19 +222,6 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 	return r;
 }
 
-/* Slows a writer of BULK bytes down, and shows writeback_idle_bulk() that its file is open. */
-static void pace(struct tree *tree, uint64_t inode, uint64_t bulk)
-{
-	struct file *file = bulk > 0 ? file_find(tree->files, inode) : NULL;
-
-	if (file)
-		file->pacings++;
-	engine_pace(tree->engine, bulk);
-	if (file)
-		file->pacings++;
-	file_put(tree->files, file);
-}
-
 MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void *data, size_t size,
 				 uint64_t offset, unsigned flags)
 {
@@ -231,7 +242,7 @@ MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void 
 	r = write_admitted(tree, number, data, size, offset, flags, &bulk);
 	room_release(tree->gc, cost);
 	snapshot_pass_gate(tree);
-	pace(tree, number, bulk);
+	engine_pace(tree->engine, bulk);
 	return r;
 }
 
@@ -241,9 +252,16 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 	bool retried = false;
 	int r;
 
+	/* Shows writeback_idle_bulk() that the file is open. */
+	struct file *bulk = size >= BULK_WRITE_MIN ? file_find(tree->files, number) : NULL;
+	if (bulk)
+		bulk->bulk_edges++;
 	do
 		r = write_once(tree, number, data, size, offset, flags);
 	while (quota_retry(tree->gc, &retried, &r));
+	if (bulk)
+		bulk->bulk_edges++;
+	file_put(tree->files, bulk);
 	return r;
 }
 

@@ -223,6 +223,8 @@ void tree_accessed(struct tree *tree, uint64_t inode);
 MUST_CHECK int tree_hold(struct tree *tree, uint64_t inode);
 void tree_release(struct tree *tree, uint64_t inode);
 
+/* Reads the first SIZE bytes of an open file. Fails if it has fewer, or they are not on this disk. */
+MUST_CHECK int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size);
 /* The count is short only at the end of the file. */
 MUST_CHECK int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size,
 			 uint64_t offset, size_t *ret);

@@ -12,14 +12,20 @@
 
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stdint.h>
 #include <sys/types.h>
+
+enum { SYNCERS_MAX = 256 };
 
 struct syncers {
 	/* By thread id: that id, and in the upper half the second in which the entry expires. */
-	atomic_uint_least64_t slots[256];
+	atomic_uint_least64_t slots[SYNCERS_MAX];
+	atomic_uint_least64_t files[SYNCERS_MAX]; /* the node id that each has synced last, or 0 */
 };
 
-void syncers_add(struct syncers *syncers, pid_t thread);
+void syncers_add(struct syncers *syncers, pid_t thread, uint64_t id);
+/* Returns the node that THREAD has synced last, or 0, and forgets it. */
+uint64_t syncers_take_file(struct syncers *syncers, pid_t thread);
 /* Whether the process of THREAD has one. All callers outside the daemon's PID namespace are thread 0. */
 bool syncers_include(const struct syncers *syncers, pid_t thread);
 

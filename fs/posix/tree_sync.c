@@ -14,6 +14,7 @@
 
 #include "base/clock.h"
 #include "engine/engine.h"
+#include "fs/core/reply/database_file.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
 
@@ -42,6 +43,13 @@ int tree_node_fsync(struct fs_request *request, uint64_t handle)
 		     : tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
 }
 
+/* SQLite that was built without fdatasync calls fsync instead, right after that of its journal. */
+static bool is_by_sqlite(struct fs_request *request, uint64_t last_synced)
+{
+	return mappings_is_tracked(&request->fs->mappings, last_synced) &&
+	       database_is_journal(tree_of(request), inode_of(last_synced));
+}
+
 int tree_node_fsyncdir(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);
@@ -51,11 +59,12 @@ int tree_node_fsyncdir(struct fs_request *request)
 	int r = begin_sync(request);
 	if (r < 0)
 		return r;
-	if (is_top && !request->datasync && !syncers_include(&request->fs->syncers, request->pid))
+	const uint64_t last_synced = syncers_take_file(&request->fs->syncers, request->pid);
+	const bool names_only = request->datasync || is_by_sqlite(request, last_synced);
+	if (is_top && !names_only && !syncers_include(&request->fs->syncers, request->pid))
 		flushed = view_tree_flush(request->fs);
-	r = request->datasync
-		    ? tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err)
-		    : tree_sync_closed(tree_of(request), &caller, &request->err);
+	r = names_only ? tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err)
+		       : tree_sync_closed(tree_of(request), &caller, &request->err);
 	/* Any sync of the mountpoint also covers the other views. */
 	for (size_t i = 0; r == 0 && is_top && i < FS_MODULES; i++)
 		if (request->fs->modules[i]->sync)

@@ -7,7 +7,7 @@
 /* Requires file_table.lock. */
 static bool is_bulk(const struct file *file)
 {
-	return file->holders == 1 && !file->was_closed && file->pacings > 0;
+	return file->holders == 1 && !file->was_closed && file->bulk_edges > 0;
 }
 
 int writeback_but_bulk(struct file_table *files, struct bulk_files *ret)
@@ -21,7 +21,7 @@ int writeback_but_bulk(struct file_table *files, struct bulk_files *ret)
 	     file = TAILQ_NEXT(file, written_link)) {
 		if (is_bulk(file) && ret->count < ARRAY_SIZE(ret->of))
 			ret->of[ret->count++] =
-				(struct bulk_file){file->inode, file->serial, file->pacings};
+				(struct bulk_file){file->inode, file->serial, file->bulk_edges};
 		else
 			inodes[count++] = file->inode;
 	}
@@ -44,7 +44,7 @@ static bool was_open(struct file_table *files, const struct bulk_file *before)
 
 	mutex_lock(&files->lock);
 	const bool proven = file && file->serial == before->serial && is_bulk(file) &&
-			    (before->pacings % 2 == 1 || file->pacings != before->pacings);
+			    (before->bulk_edges % 2 == 1 || file->bulk_edges != before->bulk_edges);
 	mutex_unlock(&files->lock);
 	file_put(files, file);
 	return proven;

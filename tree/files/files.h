@@ -52,7 +52,7 @@ struct file {
 	uint64_t serial;         /* differs each time that the inode enters the table */
 	atomic_bool rewritten;   /* truncated to zero since it was opened: see tree_release() */
 	atomic_int capabilities; /* enum capabilities */
-	atomic_uint pacings;     /* counts the starts and the ends of a bulk writer's pauses */
+	atomic_uint bulk_edges;  /* counts the starts and the ends of large writes */
 
 	/* Protected by file_table.lock: */
 	struct hash_link link;
@@ -198,7 +198,7 @@ MUST_CHECK int writeback_all(struct file_table *files, bool background);
 struct bulk_files {
 	struct bulk_file {
 		uint64_t inode, serial;
-		unsigned pacings;
+		unsigned bulk_edges;
 	} of[16];
 	size_t count;
 };

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/slice.h"
 #include "tree/tree.h"
 
 enum { DATABASE_SIZE_MIN = 4096 }; /* lock files are smaller */
@@ -29,11 +30,33 @@ enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags
 }
 
 /* A journal starts with a magic number and a page count, which is -1 if SQLite does not sync. */
+enum { MAGIC_SIZE = 8 };
+static const uint8_t unsynced[] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1,
+				   0x63, 0xd7, 0xff, 0xff, 0xff, 0xff};
+
+/* Whether the big-endian number at BYTES is a power of two from 512 to 65,536. */
+static bool is_block_size(const uint8_t *bytes)
+{
+	const unsigned size = (unsigned)bytes[1] << 16 | (unsigned)bytes[2] << 8 | bytes[3];
+
+	return bytes[0] == 0 && size >= 512 && size <= 65536 && (size & (size - 1)) == 0;
+}
+
+bool database_is_journal(struct tree *tree, uint64_t inode)
+{
+	enum { SECTOR_SIZE_AT = 20, PAGE_SIZE_AT = 24, HEADER_SIZE = 28 };
+	uint8_t head[HEADER_SIZE] = {0};
+
+	if (tree_peek(tree, inode, head, sizeof(head)) < 0)
+		return false;
+	/* With synchronous=FULL, the first two fields are zero until the first sync. */
+	return (memcmp(head, unsynced, MAGIC_SIZE) == 0 ||
+		slice_is_zero((struct slice){head, sizeof(unsynced)})) &&
+	       is_block_size(head + SECTOR_SIZE_AT) && is_block_size(head + PAGE_SIZE_AT);
+}
+
 static bool is_synced_journal(struct tree *tree, uint64_t directory, const char *name)
 {
-	enum { MAGIC_SIZE = 8 };
-	static const uint8_t unsynced[] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1,
-					   0x63, 0xd7, 0xff, 0xff, 0xff, 0xff};
 	uint8_t head[sizeof(unsynced)] = {0};
 	struct tree_attr attr;
 	size_t size = 0;

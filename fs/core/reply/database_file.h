@@ -21,6 +21,9 @@ enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags
 typedef int database_side_file_fn(void *arg, uint64_t inode, bool is_wal_index);
 MUST_CHECK int database_side_files(struct tree *tree, database_side_file_fn *fn, void *arg);
 
+/* Whether the open INODE has the header of SQLite's rollback journal. Never waits for the remote. */
+bool database_is_journal(struct tree *tree, uint64_t inode);
+
 /*
  * Whether SQLite commits a synced transaction by removing NAME from DIRECTORY. That holds for a
  * rollback journal, unless synchronous=OFF, and for the super-journal of several databases. To be

@@ -82,6 +82,21 @@ def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt):
     assert read(mnt / "tree/deep/f5000") == b"" and os.path.getsize(mnt / "below/db") > 0
 
 
+def test_neither_does_that_of_sqlite_without_fdatasync(mnt):
+    database = sqlite3.connect(mnt / "db", isolation_level=None)
+    database.executescript("create table t (x); begin; insert into t values (1)")
+    journal = read(mnt / "db-journal")
+    database.close()
+    for name, data, covered in ("journal", journal, False), ("zeros", bytes(len(journal)), True):
+        unpack(mnt / name)
+        with open(mnt / f"{name}/file", "w+b", buffering=0) as file:
+            file.write(data)
+            os.fsync(file.fileno())
+            sync_directory(mnt / name, os.fsync)
+        crash(mnt)
+        assert is_whole(mnt / name) == covered
+
+
 def test_a_file_that_only_looks_open_is_included(mnt):
     """The daemon cannot tell an idle writer from one whose close it has yet to learn of."""
     data = random_bytes(2 * MIB)
