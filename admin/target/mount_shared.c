@@ -100,8 +100,12 @@ int target_mount_failed(struct mounted *mounted, int r, const char *what, struct
 				  "unknown: check it before you retry",
 				  what);
 	target_mount_cause(mounted, r, why, sizeof(why));
-	(void)reterr_set(err, r, "%s", why);
-	reterr_wrap(err, "%s%s", strerror(-r), why[0] ? ": " : "");
+	if (!why[0])
+		(void)reterr_set(err, r, "%s", strerror(-r));
+	else if (strlen(strerror(-r)) + strlen(why) + sizeof(" ()") <= RETERR_TEXT_SIZE)
+		(void)reterr_set(err, r, "%s (%s)", strerror(-r), why);
+	else
+		(void)reterr_set(err, r, "%s", why);
 	reterr_wrap(err, "%s: ", what);
 	return r;
 }

@@ -73,13 +73,13 @@ static int explain_tombstone(const struct manifest *tombstone, struct reterr *er
  */
 static int explain_emptied(const struct attach_store *store, struct reterr *err)
 {
-	const char *text = "was emptied or destroyed, or the endpoint is wrong";
+	const char *text = "the bucket was emptied or destroyed, or the endpoint is wrong";
 
 	if (role_of(store) == REMEDY_OWNER)
-		text = "is empty, though this store was uploaded: it may be a bucket of the same name on another server";
+		text = "the bucket is empty, though this store was uploaded: it may be a bucket of the same name on another server";
 	else if (role_of(store) == REMEDY_MEMBER)
-		text = "is empty, though members of this cluster may have uploaded";
-	(void)advise(store, reterr_set(err, -ENOMEDIUM, "the bucket %s", text), REMEDY_REFILL, err);
+		text = "the bucket is empty, though members of this cluster may have uploaded";
+	(void)advise(store, reterr_set(err, -ENOMEDIUM, "%s", text), REMEDY_REFILL, err);
 	if (err)
 		err->answered = true;
 	return -ENOMEDIUM;

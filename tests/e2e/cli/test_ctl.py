@@ -1,4 +1,5 @@
 """.ctl/: status files and control files."""
+import contextlib
 import errno
 import json
 import os
@@ -245,7 +246,8 @@ def test_a_command_prints_the_whole_cause_and_its_remedy():
         with other.mount() as there:
             write(there / "file", b"y")
             protofs("flush", there)
-        write(mnt / "file", b"z")
+        with contextlib.suppress(OSError):  # it may be fenced already
+            write(mnt / "file", b"z")
         protofs("flush", mnt, ok=1)
         cause = wait_for(lambda: stats(mnt)["read_only_reason"], "the fence")
         assert "take_back" in cause

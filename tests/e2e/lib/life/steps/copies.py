@@ -73,7 +73,7 @@ def export(world: World, source: str) -> None:
     with readable(world, source) as where:
         done = world.owner.run("export", *where, "--to", top := world.new_path("export"), ok=(0, FAILED))
     omitted = [path for path in world.contents.lost() if not os.path.exists(f"{top}/{path}")]
-    behind = "has not uploaded" in done.err  # on a busy machine, a stop may give up its last checkpoint
+    behind = "this machine has not uploaded" in done.err  # on a busy machine, a stop may give up its last checkpoint
     check_eq(done.code, FAILED if omitted or behind else 0, f"the exit status of export, which says {done.err!r}")
     world.contents.check_export(top)
     for path in omitted:
