@@ -19,7 +19,7 @@ declare -A owners=(
 	['(libmount/)?libmount\.h']="process"
 	['microhttpd\.h']="daemon cmd"
 	['(fuse3/)?fuse(_.*)?\.h']="fs cmd bench e2e"
-	['yajl/.*']="cloud cluster codec fs admin cmd csi"
+	['yajl/.*']="cloud cluster codec process fs admin cmd csi"
 	['nghttp2/.*|protobuf-c/.*']="csi"
 	['check\.h']="tests"
 )

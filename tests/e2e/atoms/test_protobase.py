@@ -97,7 +97,7 @@ except ProtofsError as error:
 """, mnt)
                 city, error = done.out.splitlines()
                 check_eq(city, "London", "what the clone has")
-                check_in("Read-only file system: it is a clone", error, "why it takes no commit")
+                check_in("the store is read-only: it is a clone", error, "why it takes no commit")
                 check_eq(names("cat", mnt, "shop/customers/ada/visits").out, "3\n", "a name on the clone")
 
 

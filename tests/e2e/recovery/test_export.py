@@ -133,7 +133,8 @@ def site():
 def test_everything_is_preserved(site, out, kind, via):
     source = getattr(site, kind)
     before = fingerprint(source)
-    assert export(source, to=out, via=via) == ""
+    said = export(source, to=out, via=via).splitlines()
+    assert ["this is the state of" in line for line in said] == ([True] if kind == "bucket" else []), said
     assert describe(out) == site.expected
     assert not VIEWS & set(os.listdir(out))
     assert sum(os.stat(f"{out}/{name}").st_blocks for name in ("sparse", "hole")) * 512 < MIB

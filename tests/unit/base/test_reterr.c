@@ -88,7 +88,7 @@ int main(void)
 	tcase_add_test(tests, test_null_reterr);
 	tcase_add_test(tests, test_long_text);
 	tcase_add_loop_test(tests, test_each_remedy_survives_any_context, REMEDY_ROLES,
-			    REMEDIES * REMEDY_ROLES);
+			    (int)REMEDIES * REMEDY_ROLES);
 	tcase_add_test(tests, test_each_role_has_its_wording);
 	tcase_add_test(tests, test_wrapping_never_shortens);
 	suite_add_tcase(suite, tests);
