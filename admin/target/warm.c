@@ -214,7 +214,7 @@ static bool find_mount(char *const *paths, struct location *ret)
 			return false;
 		}
 		if (i == 0 &&
-		    (locate(paths[i], ret, NULL) < 0 || ret->kind == LOCATION_DIRECTORY)) {
+		    (locate_files(paths[i], ret) < 0 || ret->kind == LOCATION_DIRECTORY)) {
 			log_error("cannot warm '%s': it is not in a protofs mount", paths[i]);
 			return false;
 		}

@@ -259,9 +259,9 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	if (left && !fsck->repair)
-		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "
+		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair%s` "
 			  "re-uploads the missing objects",
-			  fsck->options.store);
+			  fsck->options.store, options.deep ? " --deep" : "");
 	if (options.result.gone)
 		log_error(
 			"'%s': roots cannot be uploaded, because some data is neither in the "

@@ -253,9 +253,9 @@ static int report_bucket(const struct scrub *scrub, const struct cloud_fsck *fsc
 			  "`protofs flush` waits for that, and says what is left",
 			  scrub->path);
 	else if (left)
-		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair` "
+		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair%s` "
 			  "re-uploads the missing objects",
-			  scrub->path);
+			  scrub->path, scrub->quick ? "" : " --deep");
 	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 

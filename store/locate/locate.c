@@ -118,8 +118,19 @@ void location_done(struct location *location)
 	*location = (struct location){0};
 }
 
-/* Returns the kind of PATH, or -errno. A store, or another filesystem, may lie below a mountpoint too. */
-static int find_mount(const char *path, struct mountinfo *ret)
+/* Whether PATH, which lies in a mount, is a store, a backup, a directory bucket or a copy of a mount. */
+static bool stands_for_itself(const char *path)
+{
+	CLEANUP(fd_close) int at = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+
+	if (at < 0 || strcmp(strrchr(path, '/') + 1, LAYOUT_DIRECTORY) == 0)
+		return false;
+	return store_exists(path) || faccessat(at, LAYOUT_DIRECTORY, F_OK, 0) == 0 ||
+	       (faccessat(at, "wal", F_OK, 0) == 0 && faccessat(at, "roots", F_OK, 0) == 0);
+}
+
+/* Returns the kind of PATH, or -errno. Another filesystem may lie below a mountpoint too. */
+static int find_mount(const char *path, bool as_files, struct mountinfo *ret)
 {
 	struct stat st;
 
@@ -127,7 +138,8 @@ static int find_mount(const char *path, struct mountinfo *ret)
 	if (r != -ENOENT)
 		return r < 0 ? r : LOCATION_MOUNTPOINT;
 	r = mountinfo_holding(path, ret);
-	if (r == 0 && !store_exists(path) && (stat(path, &st) < 0 || st.st_dev == ret->device))
+	if (r == 0 && (as_files || !stands_for_itself(path)) &&
+	    (stat(path, &st) < 0 || st.st_dev == ret->device))
 		return LOCATION_INSIDE;
 	mountinfo_done(ret);
 	if (r == 0 || r == -ENOENT)
@@ -135,7 +147,7 @@ static int find_mount(const char *path, struct mountinfo *ret)
 	return r < 0 && r != -ENOENT ? r : LOCATION_DIRECTORY;
 }
 
-int locate(const char *name, struct location *ret, struct reterr *err)
+static int find(const char *name, bool as_files, struct location *ret, struct reterr *err)
 {
 	struct mountinfo *mount = &ret->mount, whole;
 	char *path = NULL;
@@ -144,7 +156,7 @@ int locate(const char *name, struct location *ret, struct reterr *err)
 	int r = find_path(name, &path, err);
 	if (r != 0)
 		return r;
-	r = find_mount(path, mount);
+	r = find_mount(path, as_files, mount);
 	ret->path = path;
 	if (r < 0) {
 		location_done(ret);
@@ -158,6 +170,16 @@ int locate(const char *name, struct location *ret, struct reterr *err)
 	ret->kind = (enum location_kind)r;
 	ret->store = mount->source ? mount->source : ret->path;
 	return 0;
+}
+
+int locate(const char *name, struct location *ret, struct reterr *err)
+{
+	return find(name, false, ret, err);
+}
+
+int locate_files(const char *path, struct location *ret)
+{
+	return find(path, true, ret, NULL);
 }
 
 int locate_mounted(const char *name, struct location *ret, struct reterr *err)

@@ -11,7 +11,7 @@
 struct settings;
 
 enum location_kind {
-	LOCATION_DIRECTORY, /* a store, or anything else that is not in a mount */
+	LOCATION_DIRECTORY, /* a store or a backup, or anything else that is not in a mount */
 	LOCATION_MOUNTPOINT,
 	LOCATION_INSIDE, /* a file or directory below a mountpoint */
 };
@@ -36,6 +36,8 @@ bool locate_is_url(const char *name);
 MUST_CHECK int locate(const char *name, struct location *ret, struct reterr *err);
 /* The same, but -ENOENT unless it is mounted. */
 MUST_CHECK int locate_mounted(const char *name, struct location *ret, struct reterr *err);
+/* For a command that acts on the files at PATH, even if they are a store or a backup. */
+MUST_CHECK int locate_files(const char *path, struct location *ret);
 /* Only the store's directory, which the caller frees. -EINVAL it is in memory. */
 MUST_CHECK int locate_store(const char *name, char **ret, struct reterr *err);
 

@@ -116,6 +116,12 @@ def test_a_store_or_backup_in_a_mount_stands_for_itself(m):
     m.run("backup mnt/inner mnt/backup")
     m.run("export mnt/backup --at now --to out")
     check_eq(os.listdir(f"{m.base}/out"), [], "the files of the empty backup")
+    m.run("snapshot create mnt/.protofs outer")
+    for command in "snapshot delete mnt/backup outer", "status mnt/backup", "backup mnt/backup second":
+        m.refuses(command, "not a store")
+    check_in("outer", m.run("snapshot list mnt"), "the snapshots of the outer filesystem")
+    for name in "inner", "backup":
+        m.run(f"warm mnt/{name}")
 
 
 def test_a_url_inside_a_filesystem_names_that_one(m):
