@@ -1,7 +1,7 @@
 cmake_minimum_required(VERSION 3.22...3.25)
 
 project(protofs
-	VERSION 0.6.0
+	VERSION 0.7.0
 	DESCRIPTION "FUSE filesystem over a log of immutable atoms"
 	LANGUAGES C)
 
@@ -43,7 +43,7 @@ include(ProtofsInstall)
 
 # Only these files are recompiled when the version changes.
 set_property(SOURCE cloud/s3/http_curl.c cluster/services/members.c cmd/maintenance/probe.c cmd/maintenance/version.c daemon/serve.c
-	DIRECTORY cloud cluster cmd daemon APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
+	fs/ctl/report.c DIRECTORY cloud cluster cmd daemon fs APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
 
 if(BUILD_TESTING)
 	enable_testing()

@@ -1,7 +1,6 @@
 /* Capacity management for growable arrays. */
 #include "base/array.h"
 
-#include <errno.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>

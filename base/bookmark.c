@@ -13,7 +13,6 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/slice.h"
 
 #define BOOKMARK_FILE "bookmarks"
 

@@ -69,6 +69,7 @@ bool dir_iter_next(struct dir_iter *it, int *result)
 		}
 		it->name = entry->d_name;
 		it->type = entry->d_type;
+		it->inode = entry->d_ino;
 	} while (strcmp(it->name, ".") == 0 || strcmp(it->name, "..") == 0);
 	return true;
 }

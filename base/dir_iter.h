@@ -22,6 +22,7 @@
 struct dir_iter {
 	const char *name;   /* of the current entry; valid until the next call */
 	unsigned char type; /* DT_*, which may be DT_UNKNOWN */
+	uint64_t inode;     /* 0 after dir_iter_load() */
 	int fd;             /* the directory, borrowed; -1 after dir_iter_load() */
 
 	DIR *stream;

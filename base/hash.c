@@ -2,7 +2,6 @@
 #include "base/hash.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <xxhash.h>
 #ifdef PROTOFS_XXHASH_DISPATCH
 /* Selects SIMD code at run time: 15 us per MiB instead of 51. */
@@ -72,13 +71,9 @@ int hash_parse(const char *text, struct hash *ret)
 {
 	struct hash hash;
 
-	for (unsigned i = 0; i < HASH_SIZE; i++) {
-		int high = hex_digit(text[2 * i]);
-		int low = high < 0 ? -1 : hex_digit(text[2 * i + 1]);
-		if (low < 0)
-			return -EINVAL;
-		hash.bytes[i] = (uint8_t)(high << 4 | low);
-	}
+	if (strnlen(text, HASH_TEXT_LENGTH) < HASH_TEXT_LENGTH ||
+	    hex_parse(text, HASH_TEXT_LENGTH, hash.bytes, HASH_SIZE) < 0)
+		return -EINVAL;
 	*ret = hash;
 	return 0;
 }

@@ -107,3 +107,16 @@ struct hash_link *hash_table_next(const struct hash_table *table, const struct h
 		next = head_of(table, i);
 	return next;
 }
+
+void hash_table_free_all(struct hash_table *table, size_t offset)
+{
+	const size_t chains = table->buckets ? table->mask + 1 : 1;
+
+	for (size_t i = 0; i < chains; i++) {
+		for (struct hash_link *link = head_of(table, i), *next; link; link = next) {
+			next = link->next;
+			free(hash_link_entry(link, offset));
+		}
+	}
+	hash_table_done(table);
+}

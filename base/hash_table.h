@@ -33,6 +33,8 @@ static inline void *hash_link_entry(struct hash_link *link, size_t offset)
 
 /* Empties the table and frees its buckets, without touching the entries. */
 void hash_table_done(struct hash_table *table);
+/* The same, and frees each entry, whose link lies at OFFSET. */
+void hash_table_free_all(struct hash_table *table, size_t offset);
 /* Keys need not be unique. */
 void hash_table_insert(struct hash_table *table, struct hash_link *link, const void *key,
 		       size_t size);

@@ -15,6 +15,7 @@
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/lock.h"
+#include "base/reterr.h"
 
 enum { READ_CHUNK_SIZE = 16384, DIRECT_ALIGNMENT = 4096, TREE_FDS = 16 };
 
@@ -80,6 +81,43 @@ int io_copy_file(int from, int to, const char *name, mode_t mode)
 	int fd = openat(from, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 
 	return fd < 0 ? -errno : replace(to, name, fd, (struct slice){0}, mode);
+}
+
+static int explain(int r, const char *verb, const char *directory, const char *name,
+		   struct reterr *err)
+{
+	return reterr_set(err, r, "cannot %s '%s/%s': %s", verb, directory, name, strerror(-r));
+}
+
+int io_load(const char *directory, const char *name, struct buf *buf, struct reterr *err)
+{
+	CLEANUP(fd_close) int at = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	const int r = at < 0 ? -errno : io_read_file(at, name, buf);
+	return r < 0 ? explain(r, "read", directory, name, err) : 0;
+}
+
+int io_save(const char *directory, const char *name, const void *data, size_t size,
+	    struct reterr *err)
+{
+	CLEANUP(fd_close) int at = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	const int r = at < 0 ? -errno : io_replace_file(at, name, data, size, 0600);
+	return r < 0 ? explain(r, "write", directory, name, err) : 0;
+}
+
+int io_remove(const char *directory, const char *name, struct reterr *err)
+{
+	CLEANUP(fd_close) int at = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	const int r = at < 0 || unlinkat(at, name, 0) < 0 ? -errno : io_sync_dir(at);
+	return r < 0 && r != -ENOENT ? explain(r, "remove", directory, name, err) : 0;
+}
+
+int io_read_start(int at, const char *name, char *text, size_t size)
+{
+	CLEANUP(fd_close) int fd = openat(at, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	const ssize_t n = fd < 0 ? -1 : read(fd, text, size - 1);
+
+	text[n > 0 ? n : 0] = '\0';
+	return n < 0 ? -errno : (int)n;
 }
 
 int io_link(int from, const char *name, int to, const char *new_name)

@@ -8,6 +8,7 @@
 #include "base/attr.h"
 
 struct buf;
+struct reterr;
 
 /* Appends the file NAME below AT (or AT_FDCWD) to BUF. -EFBIG beyond the buffer's limit. */
 MUST_CHECK int io_read_file(int at, const char *name, struct buf *buf);
@@ -18,6 +19,15 @@ MUST_CHECK int io_replace_file(int at, const char *name, const void *data, size_
 
 /* The same in the directory TO, with the contents of NAME in FROM, which may be the same directory. */
 MUST_CHECK int io_copy_file(int from, int to, const char *name, mode_t mode);
+
+/* The same for a private file in DIRECTORY. A removal is durable too, and accepts a missing file. */
+MUST_CHECK int io_load(const char *directory, const char *name, struct buf *buf,
+		       struct reterr *err);
+MUST_CHECK int io_save(const char *directory, const char *name, const void *data, size_t size,
+		       struct reterr *err);
+MUST_CHECK int io_remove(const char *directory, const char *name, struct reterr *err);
+/* One read of a file that is no link, as in /proc. Returns the length of TEXT, which is empty after an error. */
+int io_read_start(int at, const char *name, char *text, size_t size);
 
 /* linkat(2). -EOPNOTSUPP the filesystem has no hard links, or permits none to this file. */
 MUST_CHECK int io_link(int from, const char *name, int to, const char *new_name);

@@ -1,6 +1,6 @@
 /*
  * Encodes the layout in a store's UUID. LAYOUT_STANDARD has a random UUID of version 4.
- * LAYOUT_FILES has version 8 (custom, RFC 9562), followed by the digit 1.
+ * The others have version 8 (custom, RFC 9562), followed by the digit 1.
  */
 #include "base/layout.h"
 
@@ -9,15 +9,34 @@
 
 enum { VERSION_BYTE = 6, FILES_TAG = 0x81 };
 
+static const struct {
+	const char *name, *reserved[7];
+} layouts[] = {
+	/* A file of an early version may be named .protofs, and keeps that name. */
+	[LAYOUT_STANDARD] = {"standard", {"space", "wal", "atoms", "roots", ".ctl", "snap"}},
+	[LAYOUT_FILES] = {"files", {LAYOUT_DIRECTORY}},
+	[LAYOUT_RECORDS] = {"records", {LAYOUT_DIRECTORY, "atoms"}},
+};
+
+const char *layout_name(enum layout layout)
+{
+	return layouts[layout].name;
+}
+
+const char *layout_reserved(enum layout layout, unsigned index)
+{
+	return layouts[layout].reserved[index];
+}
+
 int layout_parse(const char *name, enum layout *ret)
 {
-	if (strcmp(name, "standard") == 0)
-		*ret = LAYOUT_STANDARD;
-	else if (strcmp(name, "files") == 0)
-		*ret = LAYOUT_FILES;
-	else
-		return -EINVAL;
-	return 0;
+	for (size_t i = 0; i < ARRAY_SIZE(layouts); i++) {
+		if (strcmp(name, layouts[i].name) == 0) {
+			*ret = (enum layout)i;
+			return 0;
+		}
+	}
+	return -EINVAL;
 }
 
 enum layout layout_of(const struct uuid *store)
@@ -27,7 +46,7 @@ enum layout layout_of(const struct uuid *store)
 
 void layout_encode(enum layout layout, struct uuid *store)
 {
-	if (layout == LAYOUT_FILES)
+	if (layout != LAYOUT_STANDARD)
 		store->bytes[VERSION_BYTE] = FILES_TAG;
 }
 

@@ -2,9 +2,11 @@
  * The layout of a store: where its mounts show the views space/, wal/, atoms/, roots/, snap/ and
  * .ctl/.
  *
- * The layout is fixed when the store is created, and is encoded in the store's UUID. A clone, a
- * restored store or a new cluster member derives its own from the UUID of its origin. So the layout
- * is known before any data has arrived, and also while the metadata is corrupt or unreachable.
+ * The first layout is encoded in the store's UUID. A clone, a restored store or a new cluster member
+ * derives its own from the UUID of its origin. So a layout is known before any data has arrived, and
+ * also while the metadata is corrupt or unreachable.
+ *
+ * The property `layout` overrides the UUID. Only the property tells LAYOUT_RECORDS from LAYOUT_FILES.
  */
 #ifndef PROTOFS_BASE_LAYOUT_H
 #define PROTOFS_BASE_LAYOUT_H
@@ -17,9 +19,13 @@
 enum layout {
 	LAYOUT_STANDARD, /* in the top directory; .protofs/ holds symlinks to them */
 	LAYOUT_FILES,    /* in .protofs/, which is the only reserved name */
+	LAYOUT_RECORDS,  /* in .protofs/; the top directory also has a symlink to atoms/ */
 };
 
-/* Parses "standard" or "files". -EINVAL otherwise. */
+const char *layout_name(enum layout layout);
+/* The INDEXth name that LAYOUT reserves in the top directory; NULL after the last. */
+const char *layout_reserved(enum layout layout, unsigned index);
+/* -EINVAL NAME is no layout. */
 MUST_CHECK int layout_parse(const char *name, enum layout *ret);
 
 enum layout layout_of(const struct uuid *store);

@@ -5,12 +5,10 @@
  */
 #include "base/lineage.h"
 
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/buf.h"
-#include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
 
@@ -213,11 +211,10 @@ static int parse_file(struct slice file, struct lineage *ret)
 
 int lineage_load(const char *store, struct lineage *ret, struct reterr *err)
 {
-	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	CLEANUP(buf_done) struct buf file = {.max = FILE_SIZE_MAX};
 
 	*ret = (struct lineage){0};
-	int r = dir < 0 ? -errno : io_read_file(dir, LINEAGE_FILE, &file);
+	int r = io_load(store, LINEAGE_FILE, &file, NULL);
 	if (r == 0)
 		r = parse_file(buf_slice(&file), ret);
 	if (r == 0 || r == -ENOENT)
@@ -252,9 +249,5 @@ int lineage_record(const char *store, const struct lineage *later, struct reterr
 	(void)snprintf(file, sizeof(file), "%s\n%s\n", text,
 		       checksum_of(slice_of_text(text), checksum));
 
-	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	r = dir < 0 ? -errno : io_replace_file(dir, LINEAGE_FILE, file, strlen(file), 0600);
-	return r < 0 ? reterr_set(err, r, "cannot write '%.300s/" LINEAGE_FILE "': %s", store,
-				  strerror(-r))
-		     : 0;
+	return io_save(store, LINEAGE_FILE, file, strlen(file), err);
 }

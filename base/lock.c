@@ -155,11 +155,6 @@ void mutex_assert_held(const struct mutex *mutex)
 	CHECKED(lock_check_held(&mutex->id));
 }
 
-void rwlock_assert_held(const struct rwlock *lock)
-{
-	CHECKED(lock_check_held(&lock->id));
-}
-
 void locks_assert_may_flush(void)
 {
 	CHECKED(lock_check_wait(LOCK_MAY_FLUSH, "a flush"));

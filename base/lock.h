@@ -55,7 +55,6 @@ void rwlock_unlock(struct rwlock *lock);
 
 /* The calling thread holds the lock. */
 void mutex_assert_held(const struct mutex *mutex);
-void rwlock_assert_held(const struct rwlock *lock);
 /* The calling thread holds no lock whose rule forbids this: see enum lock_hold. */
 void locks_assert_may_flush(void);
 void locks_assert_may_request(void);

@@ -27,6 +27,7 @@ static const struct lock_rule rules[] = {
 	{"fs.scrubber.saving", .hold = LOCK_MAY_FLUSH},
 	{"fs.leases", .hold = LOCK_MAY_FLUSH},
 	{"fs.captures", .hold = LOCK_HOT},
+	{"fs.drafts", .hold = LOCK_HOT},
 	{"fs.staging", .hold = LOCK_HOT},
 	{"fs.pending", .hold = LOCK_HOT},
 	{"process.programs", .hold = LOCK_HOT},

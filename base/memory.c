@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/attr.h"
+#include "base/compare.h"
 #include "base/decimal.h"
 
 static const struct hierarchy {
@@ -20,11 +21,6 @@ static const struct hierarchy {
 	{":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes", NULL,
 	 "memory.usage_in_bytes", "total_active_file ", "total_inactive_file "},
 };
-
-static uint64_t least(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
 
 static FILE *open_in(const char *dir, const char *name)
 {
@@ -59,13 +55,13 @@ static uint64_t left_in_cgroup(const struct hierarchy *h, const char *dir)
 	uint64_t limit = read_number(dir, h->limit, "", UINT64_MAX);
 
 	if (h->throttle)
-		limit = least(limit, read_number(dir, h->throttle, "", UINT64_MAX));
+		limit = min_u64(limit, read_number(dir, h->throttle, "", UINT64_MAX));
 	if (limit > INT64_MAX / 2) /* v1 shows "no limit" as nearly INT64_MAX */
 		return UINT64_MAX;
 	uint64_t used = read_number(dir, h->usage, "", limit);
-	used -= least(used, read_number(dir, "memory.stat", h->active, 0));
-	used -= least(used, read_number(dir, "memory.stat", h->inactive, 0));
-	return limit - least(limit, used);
+	used -= min_u64(used, read_number(dir, "memory.stat", h->active, 0));
+	used -= min_u64(used, read_number(dir, "memory.stat", h->inactive, 0));
+	return limit - min_u64(limit, used);
 }
 
 /* Skips missing directories, since a container may have its own cgroup mounted at the top. */
@@ -80,7 +76,7 @@ static uint64_t left_in_hierarchy(const struct hierarchy *h, const char *root, c
 	char *top = dir + strlen(root) + strlen(h->mount);
 	for (char *end = top + strcspn(top, "\n"); end; end = strrchr(top, '/')) {
 		*end = '\0';
-		left = least(left, left_in_cgroup(h, dir));
+		left = min_u64(left, left_in_cgroup(h, dir));
 	}
 	return left;
 }
@@ -98,8 +94,8 @@ uint64_t memory_available_below(const char *root)
 			const struct hierarchy *h = &hierarchies[i];
 			const char *at = strstr(line, h->marker);
 			if (at)
-				left = least(left,
-					     left_in_hierarchy(h, root, at + strlen(h->marker)));
+				left = min_u64(left,
+					       left_in_hierarchy(h, root, at + strlen(h->marker)));
 		}
 	}
 	(void)fclose(file);

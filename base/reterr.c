@@ -1,7 +1,6 @@
 /* Formats the details of an error. */
 #include "base/reterr.h"
 
-#include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>

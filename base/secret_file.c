@@ -37,3 +37,15 @@ int secret_file_check(int fd, const char *path, struct reterr *err)
 				  st.st_mode & S_IROTH ? " (world-readable)" : "", path);
 	return 0;
 }
+
+int secret_file_check_path(const char *path, struct reterr *err)
+{
+	static const char *const marks[] = {
+		"sig=", "key=", "secret=", "token=", "==", "ya29.", "\"", "\n"};
+
+	for (size_t i = 0; i < ARRAY_SIZE(marks); i++)
+		if (strcasestr(path, marks[i]) && access(path, F_OK) < 0)
+			return reterr_set(err, -EINVAL,
+					  "a secret in place of a path: save it in a private file");
+	return 0;
+}

@@ -64,3 +64,15 @@ int utf8_append_escaped(struct buf *out, const char *text)
 	}
 	return r;
 }
+
+int utf8_append_markup(struct buf *out, struct slice text)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < text.size; i++)
+		r = text.data[i] == '&'   ? buf_append_text(out, "&amp;")
+		    : text.data[i] == '<' ? buf_append_text(out, "&lt;")
+		    : text.data[i] == '>' ? buf_append_text(out, "&gt;")
+					  : buf_append(out, &text.data[i], 1);
+	return r;
+}

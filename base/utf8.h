@@ -34,4 +34,7 @@ static inline void utf8_skip_mark(struct slice *text)
 	}
 }
 
+/* Appends TEXT as character data of XML or HTML. */
+MUST_CHECK int utf8_append_markup(struct buf *out, struct slice text);
+
 #endif

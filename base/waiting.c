@@ -1,6 +1,8 @@
 /* The observer of each thread's long waits. */
 #include "base/waiting.h"
 
+#include "base/clock.h"
+
 /* Longer than ordinary contention. */
 enum { PATIENCE_MS = 20 };
 
@@ -53,4 +55,9 @@ void waiting_wrlock(struct rwlock *lock)
 		return;
 	waiting_begin();
 	rwlock_wrlock(lock);
+}
+
+bool waiting_is_past(void *deadline_ms)
+{
+	return clock_now_ms() >= *(const uint64_t *)deadline_ms;
 }

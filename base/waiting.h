@@ -31,4 +31,7 @@ void waiting_lock(struct mutex *lock);
 void waiting_rdlock(struct rwlock *lock);
 void waiting_wrlock(struct rwlock *lock);
 
+/* For the GONE of a struct remote_caller that waits until *DEADLINE_MS of clock_now_ms(). */
+bool waiting_is_past(void *deadline_ms);
+
 #endif

@@ -33,8 +33,7 @@ class Bar:
 @dataclass(frozen=True)
 class Panel:
     title: str
-    baseline: str           # what 1 stands for
-    legend: dict[int, str]  # by series
+    baseline: str  # what 1 stands for
     rows: dict[str, list[Bar]]
 
 
@@ -77,9 +76,6 @@ def draw_panel(axis: Axis, panel: Panel, y: int) -> tuple[list[str], int]:
     """Returns the elements, and where the next panel begins."""
     head = [text(MARGIN, y + 14, panel.title, "title"), text(axis.x(1) - 8, y + 36, "← slower", "small faint", "end"),
             text(axis.x(1) + 8, y + 36, "faster →", "small faint")]
-    for index, (series, name) in enumerate(panel.legend.items()):
-        x = MARGIN + 190 * index
-        head += [rectangle(x, y + 26, BAR, BAR, f"s{series}"), text(x + BAR + 5, y + 36, name)]
     top, body = y + 44, []
     y = top + ROW_GAP
     for label, bars in panel.rows.items():

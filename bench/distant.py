@@ -1,4 +1,4 @@
-"""A TCP proxy on loopback that makes a local server as slow as a distant one. Opening a connection costs nothing extra."""
+"""A TCP proxy on loopback that makes a local server as slow as a distant one. Only TCP's handshake is not delayed."""
 
 import contextlib
 import queue
@@ -69,7 +69,7 @@ def relay(client: socket.socket, port: int, uplink: Uplink | None) -> None:
 
 @contextlib.contextmanager
 def proxy(endpoint: str, uplink: Uplink | None = None) -> Iterator[str]:
-    """ENDPOINT is http://127.0.0.1:PORT. Yields the endpoint of the same server at a distance."""
+    """ENDPOINT is on loopback. Yields the endpoint of the same server at a distance."""
     def serve() -> None:
         listener.settimeout(1)
         while processes.parent_lives():
@@ -78,4 +78,4 @@ def proxy(endpoint: str, uplink: Uplink | None = None) -> Iterator[str]:
 
     port = urllib.parse.urlsplit(endpoint).port
     with socket.create_server(("127.0.0.1", 0), backlog=128) as listener, processes.running(serve):
-        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
+        yield f"{urllib.parse.urlsplit(endpoint).scheme}://127.0.0.1:{listener.getsockname()[1]}"

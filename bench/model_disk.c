@@ -1,6 +1,6 @@
 /*
- * model_disk FILE: mounts a file in memory that answers like a network disk with the limits of an
- * EBS gp3 volume. model_disk.py puts a loop device on it.
+ * model_disk FILE IOPS MB_PER_S: mounts a file in memory that answers like a network disk with those
+ * limits, and the latency of an EBS gp3 volume. model_disk.py puts a loop device on it.
  *
  * Requests pass two token buckets in their order of arrival, one for requests and one for bytes.
  * Each then takes its latency, in parallel with the others. SIGUSR2 turns these delays on, and
@@ -20,13 +20,12 @@
 #include <sys/prctl.h>
 #include <time.h>
 
+#include "base/decimal.h"
 #include "base/invariant.h"
 #include "base/slice.h"
 
 enum {
 	SECOND_NS = 1000000000,
-	REQUEST_NS = SECOND_NS / 3000,
-	BYTE_NS = 8,      /* 125 MB/s */
 	LINK_BYTE_NS = 1, /* the speed of a burst */
 	BURST_NS = SECOND_NS / 10,
 	READ_NS = 500000,
@@ -56,6 +55,7 @@ static union chunk *chunks[CHUNKS]; /* NULL: zeros */
 static union chunk *free_chunks;    /* kept, because new memory is slow on a virtual machine */
 static union chunk zeros;
 
+static uint64_t iops, mb_per_s;
 static struct request pending[PENDING_MAX];
 static size_t pending_count;
 static uint64_t requests_free_ns, bytes_free_ns; /* when each bucket has tokens again */
@@ -136,8 +136,9 @@ static void delay(struct request request)
 		answer(&request);
 		return;
 	}
-	requests_free_ns = MAX(requests_free_ns, request.due_ns - BURST_NS) + REQUEST_NS;
-	bytes_free_ns = MAX(bytes_free_ns, request.due_ns - BURST_NS) + request.size * BYTE_NS;
+	requests_free_ns = MAX(requests_free_ns, request.due_ns - BURST_NS) + SECOND_NS / iops;
+	bytes_free_ns =
+		MAX(bytes_free_ns, request.due_ns - BURST_NS) + request.size * 1000 / mb_per_s;
 	request.due_ns = MAX(request.due_ns, MAX(requests_free_ns, bytes_free_ns)) +
 			 (request.is_read ? READ_NS : WRITE_NS) + request.size * LINK_BYTE_NS;
 	pending[pending_count++] = request;
@@ -251,8 +252,9 @@ int main(int argc, char **argv)
 						     .fallocate = on_fallocate};
 	struct fuse_args args = FUSE_ARGS_INIT(1, argv);
 
-	if (argc != 2) {
-		(void)fputs("usage: model_disk FILE\n", stderr);
+	if (argc != 4 || decimal_parse(argv[2], &iops) < 0 ||
+	    decimal_parse(argv[3], &mb_per_s) < 0 || iops == 0 || mb_per_s == 0) {
+		(void)fputs("usage: model_disk FILE IOPS MB_PER_S\n", stderr);
 		return 2;
 	}
 	(void)signal(SIGUSR1, on_signal);

@@ -17,11 +17,25 @@ from rows import Bench
 from sides import Side, Workload
 from turns import Timing
 
-DESCRIPTION = "a model of EBS gp3: 3,000 requests and 125 MB a second"
 LOOP_CTL_ADD, LOOP_CTL_REMOVE = 0x4C80, 0x4C81
 LOOP_NUMBERS = range(700, 800)  # `losetup --find` takes the lowest free one
 QUEUE = {"scheduler": "none", "nr_requests": 64, "max_sectors_kb": 256, "read_ahead_kb": 128, "nomerges": 0, "rotational": 0,
          "write_cache": "write through"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Model:
+    name: str
+    iops: int
+    mb_per_s: int
+
+    def __str__(self) -> str:
+        return f"a model of {self.name}: {self.iops:,} requests and {self.mb_per_s} MB a second"
+
+
+GP3 = Model("EBS gp3", 3000, 125)
+LOW_IOPS = Model("a cheap cloud disk", 500, 125)
+HIGH_THROUGHPUT = Model("EBS gp3", 3000, 500)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -45,10 +59,16 @@ class Disk:
                 return workload(side, number)
         return limited
 
+    def stat(self) -> list[int]:
+        return [int(word) for word in Path(f"/sys/block/{self.device.name}/stat").read_text(encoding="ascii").split()]
+
     def counters(self) -> tuple[int, int]:
         """The requests and bytes so far."""
-        stat = [int(word) for word in Path(f"/sys/block/{self.device.name}/stat").read_text(encoding="ascii").split()]
+        stat = self.stat()
         return stat[0] + stat[4], (stat[2] + stat[6]) * 512
+
+    def writes(self) -> int:
+        return self.stat()[4]
 
     def trim(self) -> None:
         """Lets the model reuse the memory of deleted files."""
@@ -100,14 +120,14 @@ def loop_device(image: Path) -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def mounted(b: Bench) -> Iterator[Disk]:
+def mounted(b: Bench, model: Model = GP3) -> Iterator[Disk]:
     if os.geteuid() != 0:
         raise BenchError("the modelled disk needs root, for a loop device")
     with mounts.scratch(b.dir) as top, contextlib.ExitStack() as stack:
         image, point = top / "image", top / "ext4"
         image.touch()
         point.mkdir()
-        pid = stack.enter_context(mounts.mounted([b.bin / "model_disk", image], image))
+        pid = stack.enter_context(mounts.mounted([b.bin / "model_disk", image, model.iops, model.mb_per_s], image))
         try:
             os.sched_setscheduler(pid, os.SCHED_FIFO, os.sched_param(1))
         except PermissionError:

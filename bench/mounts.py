@@ -84,6 +84,11 @@ def is_mounted(path):
         return any(line.split()[4] == wanted for line in lines)
 
 
+def control(mountpoint: Path, name: str) -> Path:
+    """The path of a control file, in any layout and version."""
+    return mountpoint / (".protofs/.ctl" if (mountpoint / ".protofs").exists() else ".ctl") / name
+
+
 def wait_for(condition, what, timeout_s, interval_s=0.002):
     end = time.monotonic() + timeout_s
     while not condition():

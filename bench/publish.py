@@ -26,9 +26,14 @@ Row = dict[str, Any]  # as in the JSON
 LAST_ROWS = {"tree": "tree-read", "fio": "fio-randwrite", "bucket": "bucket-sqlite-reused", "distant": "distant-scan", "soak": "soak-",
              "database-commits": "database-overwrite-p99", "database-pgbench": "database-request-getxattr",
              "pgbench": "pgbench-load", "pgbench-bucket": "pgbench-zstd", "amplification": "amplification-written",
-             "gp3-files": "gp3-read", "gp3-beside": "gp3-beside-gc", "gp3-aging": "gp3-table-gc"}
+             "gp3-files": "gp3-read", "gp3-beside": "gp3-beside-gc", "gp3-aging": "gp3-table-gc",
+             "iops": "iops-sqlite-writes", "user": "user-model-read"}
 GP3_GROUPS = ("gp3-files", "gp3-aging", "gp3-beside")
-CHART_GROUPS = ("tree", "fio", "database-commits", "database-pgbench", "distant", *GP3_GROUPS)
+MODELS = {"gp3": model_disk.GP3, "iops": model_disk.LOW_IOPS}  # by passage
+CHART_GROUPS = ("tree", "pgbench", "gp3-files")
+CHART_PANELS = {"Speed of protofs on a fast local disk, relative to the default ext4 below it":
+                ("tree-append", "tree-write", "pgbench", "tree-read", "tree-sqlite-reused", "tree-untar"),
+                f"The same on {model_disk.GP3}": ("gp3-append", "gp3-read", "gp3-sqlite")}
 SIDES = {"mount": "protofs", "passthrough": "passthrough", "ext4": "ext4"}  # their titles
 
 
@@ -45,7 +50,7 @@ class Run:
 
     def add(self, found: dict[str, Any], force: bool) -> None:
         machine = found["machine"]
-        on_model = found["groups"] and set(found["groups"]) <= set(GP3_GROUPS)  # which has its own ext4
+        on_model = found["groups"] and set(found["groups"]) <= {*GP3_GROUPS, "iops"}  # which has its own ext4
         keys = ("version", "cpu", "cpus", "kernel", *([] if on_model else ["loop_device"]), *([] if force else ["commit"]))
         identity = {key: machine[key] for key in keys} | {"scale": found["scale"]}
         for key, value in self.identity.items():
@@ -118,21 +123,12 @@ def gp3_rows(run: Run) -> tuple[list[Row], list[Row]]:
 
 
 def draw_chart(run: Run) -> str:
-    def bars(series: int, rows: list[Row]) -> dict[str, list[chart.Bar]]:
-        return {row["what"]: [chart.Bar(series, row["value"], median(row))] for row in rows if not row["at_most"]}
+    def bars(series: int, names: tuple[str, ...]) -> dict[str, list[chart.Bar]]:
+        rows = [versus(run.rows[name], "ext4") for name in names if name in run.rows]
+        return {row["what"]: [chart.Bar(series, row["value"], median(row))] for row in rows}
 
-    local = [versus(row, "ext4") for row in run.select("tree", "fio", "database-overwrite", "database-pgbench", "pgbench")]
-    modelled, beside = gp3_rows(run)
-    requests = [row for row in run.select("distant") if "bare" in row["rates"]]
-    distant = {row["what"]: [chart.Bar(2, 1 / row["value"], mark(row["settled"]) + milliseconds(row, "cloud"))] for row in requests}
-    bare = {row["unit"]: f"a bare {row['unit'][:-1]} takes {milliseconds(row, 'bare')}" for row in reversed(requests)}
-    panels = [chart.Panel("Speed of protofs on a fast local disk, relative to the default ext4 below it", "ext4", {}, bars(0, local)),
-              chart.Panel(f"The same on {model_disk.DESCRIPTION}", "ext4", {}, bars(1, modelled)),
-              chart.Panel("SQLite on that model beside bulk work, relative to its speed alone", "alone", {}, bars(1, beside)),
-              chart.Panel("With the bucket 25 ms away, relative to one bare request", "one request",
-                          {2: ", ".join(reversed(bare.values()))}, distant)]
-    return chart.draw([panel for panel in panels if panel.rows],
-                      f"{machine_text(run)}. Medians; logarithmic scale; {mark(False)} did not settle.")
+    panels = [chart.Panel(title, "ext4", bars(series, names)) for series, (title, names) in enumerate(CHART_PANELS.items())]
+    return chart.draw(panels, f"{machine_text(run)}. Medians; logarithmic scale; {mark(False)} did not settle.")
 
 
 # ---- Passages ---------------------------------------------------------------------------------------
@@ -235,10 +231,28 @@ def gp3_passage(run: Run) -> str:
             table(["SQLite commits", "to their rate alone"], [[row["what"], median(row)] for row in beside]))
 
 
+def iops_passage(run: Run) -> str:
+    def cells(row: Row) -> list[str]:
+        writes = run.rows[f"{row['row']}-writes"]["rates"]
+        return [number(row["rates"]["mount"]), ratio_to("ext4", row), number(writes["mount"]), number(writes["ext4"])]
+
+    rows = [row for row in run.select("iops") if f"{row['row']}-writes" in run.rows]
+    return rows_table(["per second", "to ext4", "device writes per commit", "those of ext4"], rows, cells)
+
+
+def user_passage(run: Run) -> str:
+    def cells(row: Row) -> list[str]:
+        return [f"{number(row['rates']['user'])} MiB", ratio_to("mount", row), ratio_to("ext4", row)]
+
+    return rows_table(["per second", "to root's mount", "to ext4"], run.select("user"), cells)
+
+
 PASSAGES: dict[str, tuple[Callable[[Run], str], tuple[str, ...]]] = {  # and the groups that each needs
     "files": (files_passage, ("tree", "fio", "bucket")),
     "database": (database_passage, ("database-commits", "database-pgbench")),
     "gp3": (gp3_passage, GP3_GROUPS),
+    "iops": (iops_passage, ("iops",)),
+    "user": (user_passage, ("user",)),
     "sustained": (sustained_passage, ("pgbench", "pgbench-bucket", "amplification")),
     "soak": (soak_passage, ("soak",)),
     "distant": (distant_passage, ("distant",))}
@@ -253,7 +267,7 @@ def passages_of(run: Run, force: bool) -> dict[str, str]:
         gaps = run.gaps(groups)
         if gaps and not force:
             raise Unusable(f"the passage {name} needs {', '.join(groups)}: " + "; ".join(f"{gap} {why}" for gap, why in gaps.items()))
-        disk = f" on {model_disk.DESCRIPTION}" if name == "gp3" else " on a loop device" if run.identity["loop_device"] else ""
+        disk = f" on {MODELS[name]}" if name in MODELS else " on a loop device" if run.identity["loop_device"] else ""
         found[name] = (f"{passage(run)}\n\n{machine_text(run)}; a default ext4{disk}."
                        + (f"\n**Failed or not measured:** {', '.join(gaps)}." if gaps else ""))
     if not found:

@@ -39,6 +39,7 @@ class Bench:
     pgbench_scale: int
     bucket_dir: Path    # holds the buckets that are directories
     soak: Soak
+    pgbench_s: int      # of a run without turns
     mount_env: dict[str, str] | None = None  # of the daemons; None: ours
     beside: dict[str, Path] = field(default_factory=dict)          # name -> a directory of another filesystem
     beside_protofs: dict[str, Path] = field(default_factory=dict)  # name -> another program
@@ -56,9 +57,18 @@ class Bench:
     def pick(self, quick, default, long, tiny=None):
         return {"tiny": quick if tiny is None else tiny, "quick": quick, "default": default, "long": long}[self.scale]
 
+    def create_command(self) -> str:
+        """Versions up to 0.6.0 have only `init`."""
+        return "create" if "\n  create " in mounts.run(self.protofs, "--help") else "init"
+
+    def create(self, store: Path, *options: str) -> None:
+        """A store for files. `create` lists it in the user's state directory, so that is moved beside it."""
+        mounts.run(self.protofs, self.create_command(), store, *options,
+                   env=(self.mount_env or os.environ) | {"XDG_STATE_HOME": str(store.parent)})
+
     @contextlib.contextmanager
     def store(self, fill=None, flags=()):
-        """A new store, mounted: (mountpoint, its directory, the daemon's pid)."""
+        """A new store from `init`, mounted: (mountpoint, its directory, the daemon's pid)."""
         with mounts.scratch(self.dir) as top:
             where, mountpoint = top / "store", top / "mnt"
             if fill:

@@ -96,13 +96,13 @@ def table_rows(disk: model_disk.Disk) -> Iterator[report.Result]:
             result = compare(disk, found | {BELOW: below}, row)
         return result
 
-    programs, seconds = sides.programs(disk.bench), disk.bench.pick(30, 180, 180, tiny=0)
+    programs, seconds = sides.programs(disk.bench), disk.bench.pgbench_s * disk.bench.pick(6, 3, 3)
     disk.trim()
     with sides.new_directory(disk.bench.dir) as below, contextlib.ExitStack() as stack:
         make_table(disk, below, 0)  # ext4 overwrites in place
         tops = {name: stack.enter_context(mounts.scratch(disk.bench.dir)) for name in programs}
         for name, b in programs.items():
-            mounts.run(b.protofs, "init", tops[name] / "store")
+            b.create(tops[name] / "store")
             with b.mount(tops[name] / "store", tops[name] / "mnt", *rows_postgres.mount_flags()):
                 make_table(disk, Side(tops[name] / "mnt"), seconds)
         yield measure(Row("gp3-table", f"table scan after {seconds} s of pgbench", "MiB", scan, 0.35))

@@ -78,7 +78,7 @@ def synchronous_store(b: Bench, prefix: str) -> contextlib.AbstractContextManage
 @contextlib.contextmanager
 def synchronous_cluster(b: Bench, prefix: str) -> Iterator[Side]:
     with rows_cluster.cluster(b, 3, "--cloud", rows_cloud.url(prefix), "--durability", "cloud") as (leader, *_):
-        yield Side(leader.point, leader.store, leader.point / ".ctl/flush")
+        yield Side(leader.point, leader.store, mounts.control(leader.point, "flush"))
 
 
 @contextlib.contextmanager
@@ -113,9 +113,10 @@ def large_file_of_clone(b: Bench, prefix: str) -> Iterator[Path]:
     Side(b.dir).flush()
 
 
-def upload_large_file(b: Bench, prefix: str, piece: bytes, count: int) -> None:
+def upload_large_file(b: Bench, prefix: str, piece: bytes, count: int, plain: bool = False) -> None:
     for name, one in sides.programs(b, WITH_CLOUD).items():
-        with with_bucket(one, f"{prefix}-{name}") as side:
+        settings = ["--compression=none"] if plain and one.create_command() == "create" else []
+        with sides.new_store(one, bucket=rows_cloud.url(f"{prefix}-{name}"), settings=settings) as side:
             workloads.write_file(side.path / "large", piece, count)
             side.flush()
 
@@ -137,15 +138,18 @@ def first_read(b: Bench, prefix: str, content: bytes, with_open: bool, number: i
 def distant_read(b: Bench, client: s3_wire.S3) -> list[report.Result]:
     content = random.Random(1).randbytes(b.pick(64, 64, 128, tiny=12) * MIB)
     programs = sides.programs(b, WITH_CLOUD)
-    upload_large_file(b, "read", content, 1)
+    upload_large_file(b, "plain", content, 1, plain=True)
+    upload_large_file(b, "zstd", content, 1)
     client.put(BUCKET, "bare/block", content[:rows_cloud.BLOCK])
     headers = {"range": f"bytes={MIB}-{MIB + len(PAGE) - 1}"}
     get = bare(b.pick(0.1, 0.2, 0.5, tiny=0), lambda _: client.must("GET", f"/{BUCKET}/bare/block", headers=headers, want=(206,)))
     return [in_requests(b, row, what, "GET",
-                        {name: partial(first_read, one, f"read-{name}", content, with_open) for name, one in programs.items()}
+                        {name: partial(first_read, one, f"{prefix}-{name}", content, with_open) for name, one in programs.items()}
                         | {BARE: get}, limit)
-            for row, what, with_open, limit in (("distant-read", "read 4 KiB on a new clone", False, 1.3),
-                                                ("distant-open", "open and read on a new clone", True, None))]
+            for row, what, prefix, with_open, limit in (
+                ("distant-read", "read 4 KiB on a new clone, plain bucket", "plain", False, 1.3),
+                ("distant-read-zstd", "read 4 KiB on a new clone", "zstd", False, None),
+                ("distant-open", "open and read on a new clone", "zstd", True, None))]
 
 
 def transfer(b: Bench, row: str, what: str, outcome: turns.Outcome, goal: float, goal_version: str = GOALS_VERSION) -> report.Result:
@@ -211,12 +215,13 @@ def distant_beside(b: Bench, server_endpoint: str, size_mib: int) -> Iterator[re
 def far_away(b: Bench) -> Iterator[report.Result]:
     write_mib, read_mib = b.pick(32, 128, 128, tiny=1), b.pick(128, 1024, 1024, tiny=1)
     room = GIB + len(sides.programs(b)) * ((WRITE_ROUNDS_MAX + 2) * write_mib + read_mib) * MIB * 3 // 2
-    with rows_cloud.real_server(b, room) as (server, _), distant.proxy(server.endpoint) as endpoint:
-        b = dataclasses.replace(b, mount_env=rows_cloud.environment(server) | {"AWS_ENDPOINT_URL": endpoint})
-        with contextlib.closing(s3_wire.S3(endpoint, server.access_key, server.secret_key, server.region)) as client:
+    with rows_cloud.real_server(b, room) as (server, _), distant.proxy(server.endpoint_tls) as endpoint:
+        cas = server.authority.full_bundle()
+        b = dataclasses.replace(b, mount_env=rows_cloud.environment(server) | {"AWS_ENDPOINT_URL": endpoint, "AWS_CA_BUNDLE": cas})
+        with contextlib.closing(s3_wire.S3(endpoint, server.access_key, server.secret_key, server.region, ca=cas)) as client:
             yield from distant_fsync(b, client)
             yield from distant_read(b, client)
-        yield from distant_beside(b, server.endpoint, 2 * write_mib)
+        yield from distant_beside(b, server.endpoint_tls, 2 * write_mib)
         yield from distant_transfers(b, write_mib, read_mib)
 
 

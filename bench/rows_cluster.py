@@ -33,7 +33,7 @@ def free_address():
 
 def cluster_of(mountpoint):
     with contextlib.suppress(OSError):     # between two roles nothing answers there
-        return json.loads((mountpoint / ".ctl/stats.json").read_text(encoding="utf-8"))["cluster"]
+        return json.loads(mounts.control(mountpoint, "stats.json").read_text(encoding="utf-8"))["cluster"]
     return None
 
 
@@ -58,12 +58,12 @@ def join(b, top, number, members):
 
 
 @contextlib.contextmanager
-def cluster(b, count, *init):
-    """COUNT members that are in sync. The first one is the leader, and INIT has the options of its store."""
+def cluster(b, count, *settings):
+    """COUNT members that are in sync. The first one is the leader. Given SETTINGS, its store comes from `protofs create`."""
     with mounts.scratch(b.dir) as top, contextlib.ExitStack() as mounted:
         members: list[Member] = []
-        if init:
-            mounts.run(b.protofs, "init", top / "store0", *init, env=b.mount_env)
+        if settings:
+            b.create(top / "store0", *settings)
         for number in range(count):
             where, point = join(b, top, number, members)
             members.append(Member(where, point, mounted.enter_context(b.mount(where, point))))

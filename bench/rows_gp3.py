@@ -1,4 +1,4 @@
-"""Files on the modelled cloud disk, and what bulk work there costs a database."""
+"""Files on the modelled cloud disks, and what bulk work there costs a database."""
 
 import contextlib
 import dataclasses
@@ -44,6 +44,37 @@ def files(b: Bench) -> Iterator[report.Result]:
             result = sides.compare(turns.plan(b, rounds_max=rounds), found, dataclasses.replace(row, workload=partial(counted, row)))
             each = ", ".join(f"{name} {costs[side]}" for name, side in found.items() if name in result.rates)
             yield dataclasses.replace(result, note=f"{result.note}; each costs {each}", drained=None)
+
+
+def rate_and_writes(disk: model_disk.Disk, found: dict[str, Side], row: Row, writes_goal: float | None) -> Iterator[report.Result]:
+    """The writes are totals, and include those that a side has deferred to the end of its turn."""
+    def counted(side: Side, number: int) -> Timing:
+        before = disk.writes()
+        timing = disk.limit(row.workload)(side, number)
+        side.flush()
+        writes[side] += disk.writes() - before
+        commits[side] += timing.operations
+        return timing
+
+    writes, commits = dict.fromkeys(found.values(), 0), dict.fromkeys(found.values(), 0.0)
+    for side in found.values():  # creates the files
+        disk.limit(row.workload)(side, 0)
+        side.flush()
+    plan = turns.plan(disk.bench, rounds_max=turns.plan(disk.bench).rounds_min)
+    result = sides.compare(plan, found, dataclasses.replace(row, workload=counted))
+    yield dataclasses.replace(result, drained=None)
+    if each := {name: writes[found[name]] / commits[found[name]] for name in result.rates}:
+        result = report.figure(f"{row.name}-writes", f"{row.what}: device writes", "writes", [each[OURS]], writes_goal)
+        yield dataclasses.replace(result, rates=each, operation="writes a commit")
+
+
+def low_iops(b: Bench) -> Iterator[report.Result]:
+    seconds = b.pick(1, 1.5, 5, tiny=0.01)
+    with model_disk.mounted(b, model_disk.LOW_IOPS) as disk, disk.sides() as found, contextlib.ExitStack() as stack:
+        append = Row("iops-append", "append 4 KiB + fsync", "commits", workloads.append(seconds, 1))
+        yield from rate_and_writes(disk, found, append, None)
+        sqlite = Row("iops-sqlite", "SQLite commits, reused WAL", "commits", workloads.sqlite_reused(seconds, stack), 0.9)
+        yield from rate_and_writes(disk, found, sqlite, 1.2)
 
 
 # ---- SQLite beside bulk work ------------------------------------------------------------------------
@@ -162,4 +193,4 @@ def beside(b: Bench) -> Iterator[report.Result]:
             yield beside_row(disk, bulk)
 
 
-GROUPS = {"gp3-files": files, "gp3-beside": beside}
+GROUPS = {"gp3-files": files, "gp3-beside": beside, "iops": low_iops}

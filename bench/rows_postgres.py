@@ -49,7 +49,7 @@ def bucket_space(b: Bench, group: str) -> int:
 
     if group == "soak" and b.soak.compression:
         return plain(min(b.soak.bucket_keep_s, b.soak.seconds)) // (5 if b.soak.compression == "zstd" else 1)
-    return plain(run_seconds(b)) if group == "pgbench-bucket" else 0
+    return plain(b.pgbench_s) if group == "pgbench-bucket" else 0
 
 
 def need_bucket_space(b: Bench, size: int) -> None:
@@ -58,17 +58,13 @@ def need_bucket_space(b: Bench, size: int) -> None:
         raise BenchError(f"the bucket in {b.bucket_dir} needs {size / GIB:.1f} GiB of free memory; choose a disk with --bucket-dir")
 
 
-def run_seconds(b: Bench) -> int:
-    return b.pick(5, 60, 60, tiny=0)
-
-
 def mount_flags() -> tuple[str, ...]:
     return ("-o", "allow_other") if postgres.is_other_user() else ()
 
 
-def with_bucket(b: Bench, bucket: Path, compression: str, *flags: str) -> contextlib.AbstractContextManager[Side]:
+def with_bucket(b: Bench, bucket: Path, compression: str, *settings: str) -> contextlib.AbstractContextManager[Side]:
     b = dataclasses.replace(b, mount_env=os.environ | {"PROTOFS_STOP_TIMEOUT": "0"})  # the bucket is deleted anyway
-    return sides.new_store(b, *mount_flags(), *flags, bucket=f"file://{bucket}", compression=compression)
+    return sides.new_store(b, *mount_flags(), bucket=f"file://{bucket}", settings=["--compression", compression, *settings])
 
 
 @contextlib.contextmanager
@@ -88,7 +84,7 @@ def sustained(b: Bench) -> Iterator[report.Result]:
 
     def turn(name: str, make: sides.Maker, number: int) -> Timing:
         with loaded(b, make) as (side, server, load_s):
-            run = server.whole_run(run_seconds(b))
+            run = server.whole_run(b.pgbench_s)
             begin = time.monotonic()
             side.flush()
             timing = Timing(len(run.latencies_us), run.seconds, time.monotonic() - begin)
@@ -107,7 +103,7 @@ def sustained(b: Bench) -> Iterator[report.Result]:
     rounds = b.pick(2, 2, 4, tiny=1)
     outcome = turns.take(turns.Plan(rounds, rounds, 0),
                          {name: partial(turn, name, make) for name, make in sides.makers(b, *mount_flags()).items()}, OURS)
-    yield dataclasses.replace(result("pgbench", f"pgbench, scale {b.pgbench_scale}, {run_seconds(b)} s", outcome.rates),
+    yield dataclasses.replace(result("pgbench", f"pgbench, scale {b.pgbench_scale}, {b.pgbench_s} s", outcome.rates),
                               operation="commits", drained=outcome.drained(OURS, BELOW))
     for found, unit, factor in ((result("pgbench-p99", "pgbench: p99 latency", p99s, as_time=True), "ms", 1000),
                                 (result("pgbench-load", "pgbench: initial load", loads, 0.6), "s", 1)):
@@ -119,7 +115,7 @@ def bucket_bytes(b: Bench) -> Iterator[report.Result]:
     for name, compression, limit in ("plain", "none", 25), ("zstd", "zstd", None):
         with mounts.scratch(b.bucket_dir) as bucket, loaded(b, partial(with_bucket, b, bucket, compression)) as (side, server, load_s):
             side.flush()
-            before, run = mounts.size_of(bucket), server.whole_run(run_seconds(b))
+            before, run = mounts.size_of(bucket), server.whole_run(b.pgbench_s)
             side.flush()
             commits = len(run.latencies_us)
             result = report.figure(f"pgbench-{name}", f"pgbench: growth of a {name} bucket per commit", "KiB",
@@ -180,11 +176,11 @@ def sample(side: Side, bucket: Path | None, interval: postgres.Interval) -> dict
 
 
 def soak(b: Bench) -> Iterator[report.Result]:
-    """Yields its rows anew with each sample, so that a run that is cut short is a shorter run."""
+    """Yields its rows anew with each sample, so that a run that is cut short is a shorter run. Undo snapshots would grow for a week."""
     postgres.find_programs()
     options, series = b.soak, dict[str, dict[str, Series]]()
     kind = {None: "no", "none": "plain", "zstd": "zstd"}[options.compression]
-    title = f"scale {b.pgbench_scale}, {kind} bucket" + (f", bucket_keep={options.bucket_keep_s}s" if options.compression else "")
+    title = f"scale {b.pgbench_scale}, undo=no, {kind} bucket" + (f", bucket_keep={options.bucket_keep_s}s" if options.compression else "")
     names = {name: (f"soak-{b.pgbench_scale}-{kind}-{name}", f"{title}: {metric.what}") for name, metric in METRICS.items()}
 
     def run(name: str, make: sides.Maker, seconds: int, bucket: Path | None = None) -> Iterator[report.Result]:
@@ -205,10 +201,10 @@ def soak(b: Bench) -> Iterator[report.Result]:
     yield from run(BELOW, partial(sides.new_directory, b.dir), options.ext4_seconds)
     if options.compression:
         with mounts.scratch(b.bucket_dir) as top:
-            make = partial(with_bucket, b, top, options.compression, "--bucket-keep", f"{options.bucket_keep_s}s")
+            make = partial(with_bucket, b, top, options.compression, "--undo=no", "--bucket-keep", f"{options.bucket_keep_s}s")
             yield from run(OURS, make, options.seconds, top)
     else:
-        yield from run(OURS, partial(sides.new_store, b, *mount_flags()), options.seconds)
+        yield from run(OURS, partial(sides.new_store, b, *mount_flags(), settings=["--undo=no"]), options.seconds)
 
 
 GROUPS = {"pgbench": sustained, "pgbench-bucket": bucket_bytes, "soak": soak}

@@ -125,9 +125,9 @@ def beside_stream(side, seconds, flags):
 def beside(b):
     rounds, seconds = b.pick(2, 5, 9), 4
     b.need(int(rounds * seconds * STREAM_RATE))
-    with b.store() as (mnt, _, _), mounts.scratch(b.dir) as plain:
+    with sides.new_store(b) as ours, mounts.scratch(b.dir) as plain:
         # Without O_DIRECT, ext4 would keep the stream in memory for longer than a round lasts.
-        places = ((mnt, 0), (plain, os.O_DIRECT))
+        places = ((ours.path, 0), (plain, os.O_DIRECT))
         rounds_found = [[beside_stream(side, seconds, flags) for side, flags in places] for _ in range(rounds)]
     found, below = zip(*rounds_found)
     alone, busy, rate = (report.percentile(column, 0.5) for column in zip(*found))
@@ -181,7 +181,7 @@ def overwrites(b):
     disk, bucket = [], []
     with mounts.scratch(b.dir) as top:
         where, point = top / "store", top / "mnt"
-        mounts.run(b.protofs, "init", where, "--cloud", f"file://{top}/bucket", "--upload-interval", "1s")
+        b.create(where, "--cloud", f"file://{top}/bucket", "--upload-interval=1s", "--compression=none", "--undo=no")
         with b.mount(where, point, "--bucket-keep", "1s"), open(point / "file", "wb", buffering=0) as file:
             for _ in range(size // len(piece)):
                 file.write(piece)
@@ -192,8 +192,8 @@ def overwrites(b):
                 time.sleep(2)  # a day has pauses
                 disk.append(mounts.size_of(where) / size)
                 bucket.append(mounts.size_of(top / "bucket") / size)
-    return [report.figure(f"space-{name}", f"random overwrites: the {name}, against what is needed", "ratio", values,
-                          round(2.5 + 600 * MIB / size, 1))
+    return [report.figure(f"space-{name}", f"random overwrites, plain bucket, undo=no: the {name}, against what is needed", "ratio",
+                          values, round(2.5 + 600 * MIB / size, 1))
             for name, values in (("disk", disk), ("bucket", bucket))]
 
 

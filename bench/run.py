@@ -40,6 +40,7 @@ import rows_nfs
 import rows_postgres
 import rows_scale
 import rows_tree
+import rows_user
 import sides
 import timeline
 import turns
@@ -49,17 +50,18 @@ from rows import GIB
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
     name: group
     for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_bulk, rows_cold, rows_cloud,
-                   rows_cluster, rows_nfs, rows_scale, rows_gp3, rows_aging)
+                   rows_cluster, rows_nfs, rows_scale, rows_gp3, rows_aging, rows_user)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench", *rows_database.GROUPS]  # those in which the passthrough and --beside take part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
         "files": ["tree", "fio", "pgbench", "pgbench-bucket", "amplification", "bucket"], "database": list(rows_database.GROUPS),
         "cloud": list(rows_cloud.GROUPS), "cluster": list(rows_cluster.GROUPS), "scale": list(rows_scale.GROUPS),
         "gp3": [name for name in GROUPS if name.startswith("gp3-")]}
+BESIDE_PROTOFS_GROUPS = [*BESIDE_GROUPS, "distant", "bulk", "cold", *SETS["gp3"], "iops", "user"]
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
 SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant", "bulk", "cold"], rows_tree.space)
          | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | dict.fromkeys(rows_database.GROUPS, rows_database.space)
-         | {"nfs": rows_nfs.space} | dict.fromkeys(SETS["gp3"], lambda _: GIB))
+         | {"nfs": rows_nfs.space, "user": rows_user.space} | dict.fromkeys([*SETS["gp3"], "iops"], lambda _: GIB))
 
 
 def named_path(text: str) -> tuple[str, Path]:
@@ -103,6 +105,8 @@ def positive(text: str) -> int:
 def add_postgres_options(parser: argparse.ArgumentParser) -> None:
     group = parser.add_argument_group("database, pgbench, pgbench-bucket and soak")
     group.add_argument("--scale", dest="pgbench_scale", metavar="N", type=positive, help="of the database, 15 MiB each (default: 50)")
+    group.add_argument("--pgbench-time", metavar="TIME", type=duration,
+                       help="of each run of pgbench and pgbench-bucket; gp3-aging runs a multiple of it (default: 60s)")
     group.add_argument("--bucket-dir", metavar="DIR", type=Path, default=Path("/dev/shm"),
                        help="holds the bucket; should not be on the disk to measure (default: /dev/shm)")
     group = parser.add_argument_group("soak")
@@ -151,7 +155,7 @@ def parse_args() -> argparse.Namespace:
         if names.count(name) > 1:
             parser.error(f"two sides are named {name}")
     for option, given, groups in (("--beside", args.beside, BESIDE_GROUPS),
-                                  ("--beside-protofs", args.beside_protofs, [*BESIDE_GROUPS, "distant", "bulk", "cold", *SETS["gp3"]])):
+                                  ("--beside-protofs", args.beside_protofs, BESIDE_PROTOFS_GROUPS)):
         if given and not set(groups) & set(args.rows):
             parser.error(f"{option} takes part only in {', '.join(groups)}")
     if "soak" not in args.rows and (args.chart or args.ext4_duration or args.duration != duration(parser.get_default("duration"))):
@@ -173,15 +177,16 @@ def find_programs():
 
 
 def make_bench(args: argparse.Namespace) -> rows.Bench:
-    rounds, batch_ms, budget_s, pgbench_scale = {"tiny": (2, 10, 0, 0), "quick": (8, 150, 2, 5), "default": (20, 300, 6, 50),
-                                                 "long": (40, 500, 60, 50)}[args.scale]
+    rounds, batch_ms, budget_s, pgbench_scale, pgbench_s = {"tiny": (2, 10, 0, 0, 0), "quick": (8, 150, 2, 5, 5),
+                                                            "default": (20, 300, 6, 50, 60), "long": (40, 500, 60, 50, 60)}[args.scale]
     soak = rows.Soak(args.duration, args.ext4_duration or args.duration, {"zstd": "zstd", "plain": "none"}.get(args.bucket),
                      args.bucket_keep)
     built, protofs = find_programs()
     args.dir.mkdir(parents=True, exist_ok=True)
     return rows.Bench(bin=built, protofs=protofs, dir=args.dir.resolve(), rounds=rounds, batch_ms=batch_ms, scale=args.scale,
                       budget_s=args.budget or budget_s, pgbench_scale=args.pgbench_scale or pgbench_scale,
-                      bucket_dir=args.bucket_dir.resolve(), soak=soak, beside=dict(args.beside), beside_protofs=dict(args.beside_protofs))
+                      pgbench_s=args.pgbench_time or pgbench_s, bucket_dir=args.bucket_dir.resolve(), soak=soak,
+                      beside=dict(args.beside), beside_protofs=dict(args.beside_protofs))
 
 
 def ext4_size(bench: rows.Bench, groups: list[str]) -> int:
@@ -210,8 +215,12 @@ def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, 
     if {"distant", "bulk", "cold"} & set(groups):
         away = f"{distant.ROUND_TRIP_S * 1000:.0f} ms away, {distant.BYTES_PER_S / 1e6:.0f} MB/s a connection"
         found[sides.WITH_CLOUD] = f"protofs with durability=cloud and a bucket {away}", host.CLOUD_FSYNC
-    if set(SETS["gp3"]) & set(groups):
-        found["gp3-*"] = f"these rows have a default ext4 on {model_disk.DESCRIPTION}", "as above; the model has no write cache"
+    if "user" in groups:
+        found[sides.USER] = "protofs, mounted and read by the user nobody", host.PROTOFS_FSYNC
+    for prefix, model, modelled in (("gp3", model_disk.GP3, SETS["gp3"]), ("iops", model_disk.LOW_IOPS, ["iops"]),
+                                    ("user-model", model_disk.HIGH_THROUGHPUT, ["user"])):
+        if set(modelled) & set(groups):
+            found[f"{prefix}-*"] = f"these rows have a default ext4 on {model}", "as above; the model has no write cache"
     if "cold" in groups:
         found[sides.RCLONE] = "rclone mount of that server, with --vfs-cache-mode=full", "none; it only reads"
     if "distant" in groups:

@@ -5,7 +5,7 @@ import ctypes
 import dataclasses
 import os
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -20,8 +20,8 @@ from turns import Timing
 # The names in a result's rates. BELOW is the filesystem of the scratch directory, whatever its type.
 OURS, BELOW, PASSTHROUGH = "mount", "ext4", "passthrough"
 WITH_BUCKET, WITH_CLOUD, BARE = "bucket", "cloud", "bare"
-RCLONE = "rclone-s3"
-RESERVED = (OURS, BELOW, PASSTHROUGH, WITH_BUCKET, WITH_CLOUD, BARE, RCLONE)
+RCLONE, USER = "rclone-s3", "user"
+RESERVED = (OURS, BELOW, PASSTHROUGH, WITH_BUCKET, WITH_CLOUD, BARE, RCLONE, USER)
 
 IDLE_LOAD = 0.02        # of one core
 IDLE_WINDOWS_MAX = 100
@@ -64,11 +64,14 @@ class Side:
 
     def forget(self, file: Path) -> None:
         """Drops FILE, and the store, from the page cache."""
+        self.forget_store()
+        drop_pages(file)
+
+    def forget_store(self) -> None:
         for top, _, names in os.walk(self.store) if self.store else ():
             for name in names:
                 with contextlib.suppress(FileNotFoundError):
                     drop_pages(Path(top, name))
-        drop_pages(file)
 
 
 def drop_pages(path: Path) -> None:
@@ -97,15 +100,14 @@ def programs(b: Bench, ours: str = OURS) -> dict[str, Bench]:
 
 
 @contextlib.contextmanager
-def new_store(b: Bench, *flags: str, bucket: str | None = None, compression: str = "none") -> Iterator[Side]:
-    """FLAGS are for `protofs mount`. BUCKET is a URL; B.mount_env names its server."""
+def new_store(b: Bench, *flags: str, bucket: str | None = None, settings: Sequence[str] = ()) -> Iterator[Side]:
+    """FLAGS are for `protofs mount`, and SETTINGS for `protofs create`. BUCKET is a URL; B.mount_env names its server."""
     with mounts.scratch(b.dir) as top:
         store, point = top / "store", top / "mnt"
-        mounts.run(b.protofs, "init", store, *(["--cloud", bucket] if bucket else []),
-                   *(["--compression", compression] if compression != "none" else []), env=b.mount_env)
+        b.create(store, *(["--cloud", bucket] if bucket else []), *settings)
         with b.mount(store, point, *flags) as pid:
             (point / "work").mkdir()
-            side = Side(point / "work", store, point / (".ctl/flush" if bucket else ".ctl/sync"), pid)
+            side = Side(point / "work", store, mounts.control(point, "flush" if bucket else "sync"), pid)
             side.flush()
             yield side
 

@@ -24,6 +24,7 @@ from turns import Timing
 
 MIB = 1 << 20
 PAGE = random.Random(1).randbytes(4096)
+PAGES = [random.Random(number).randbytes(len(PAGE)) for number in range(1024)]  # a bucket would compress one that repeats
 
 
 def repeat(seconds: float, step: Callable[[int], object]) -> int:
@@ -69,7 +70,7 @@ def write_whole(fd: int, piece: bytes | mmap.mmap) -> None:
 def create(seconds: float) -> Workload:
     def workload(side: Side, number: int) -> Timing:
         top = new_directory(side, f"create{number}")
-        return timed(lambda: repeat(seconds, lambda count: write_file(top / str(count), PAGE)))
+        return timed(lambda: repeat(seconds, lambda count: write_file(top / str(count), PAGES[count % len(PAGES)])))
     return workload
 
 
@@ -77,8 +78,8 @@ def append(seconds: float, callers: int, per_caller: bool = False) -> Workload:
     """Each caller has a file of its own."""
     def workload(side: Side, _: int) -> Timing:
         def caller(index: int) -> int:
-            def commit(_: int) -> None:
-                write_whole(file.fileno(), PAGE)
+            def commit(count: int) -> None:
+                write_whole(file.fileno(), PAGES[(count * callers + index) % len(PAGES)])
                 os.fsync(file.fileno())
             with open(side.path / f"log{index}", "ab", buffering=0) as file:
                 return repeat(seconds, commit)

@@ -100,8 +100,6 @@ bool s3_find_proxy_to_save(const struct s3_options *options, char ret[static S3_
 MUST_CHECK int s3_proxy_check(const char *url, struct reterr *err);
 /* BUCKET ends at a slash or NUL. -EINVAL it is a directory bucket of S3 Express. */
 MUST_CHECK int s3_check_bucket_kind(const char *bucket, struct reterr *err);
-/* The spelling that S3 wants for the sse KIND; NULL if there is none. */
-const char *s3_sse_find(const char *kind);
 /* Checks only sse, sse_kms_key and storage_class. -EINVAL. */
 MUST_CHECK int s3_options_check_storage(const struct s3_options *options, struct reterr *err);
 
@@ -116,8 +114,7 @@ struct retry_options {
 	uint64_t delay_max_ms;     /* 0: 20,000 */
 	const struct clock *clock; /* NULL: the system's */
 	/* Replaces the real sleep in tests; normally NULL. */
-	void (*sleep)(void *arg, uint64_t ms);
-	void *sleep_arg;
+	void (*sleep)(uint64_t ms);
 	uint64_t seed; /* of the jitter; 0: random */
 };
 
@@ -207,6 +204,7 @@ struct cloud_options {
 	struct s3_options s3; /* service, account, bucket and prefix come from the URL */
 	struct retry_options retry;
 	uint64_t download_rate;   /* see backend/limiting.h */
+	struct block_memo *memo;  /* optional; see backend/memo.h */
 	uint64_t memory_size_max; /* of mem:; 0: 1 GiB */
 	bool make;                /* file:///: the directory is made if it is not there */
 	bool await;               /* file:///: blocks were put there; see block_store_dir_await */
@@ -312,7 +310,7 @@ struct cloud_position {
 };
 
 struct restore_segment {
-	struct uuid uuid;
+	struct uuid uuid;         /* first, for compare_uuids() */
 	uint8_t class;            /* enum engine_class of its store */
 	bool ended;               /* nothing follows LENGTH, ever */
 	uint64_t length;          /* the listed bytes, and the objects that follow without a gap */

@@ -2,6 +2,7 @@
  * Builds the stack of block stores for a URL, from the top:
  *
  *    carried    serves the deltas that only the newest manifest has so far
+ *    memo       answers repeated GETs, if the options have one
  *    limiting   keeps downloads within their bandwidth
  *    codec      compresses and encrypts, if the options ask for it
  *    metering   books the stored size of each new object
@@ -15,23 +16,17 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
+#include "base/compare.h"
 #include "cloud/backend/dir_remove.h"
 #include "cloud/backend/limiting.h"
+#include "cloud/backend/memo.h"
 #include "cloud/cloud.h"
 #include "cloud/usage/metering.h"
 
 #define MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
 #define FORMS                                                                                      \
 	"az://account/container/prefix, gs://bucket/prefix, s3://bucket/prefix, file:///directory or mem:"
-
-/* The rest of URL after SCHEME, or NULL. */
-static const char *behind(const char *url, const char *scheme)
-{
-	size_t length = strlen(scheme);
-	return strncmp(url, scheme, length) == 0 ? url + length : NULL;
-}
 
 /* ---- mem: ---- */
 
@@ -152,13 +147,13 @@ static int open_remote(const char *url, const struct cloud_options *options, str
 	const char *rest = bucket_url_rest(url);
 	if (rest)
 		return open_bucket(url, rest, options, err, ret);
-	rest = behind(url, "file://");
+	rest = text_after(url, "file://");
 	if (rest)
 		return open_directory(rest, options, err, ret);
-	rest = behind(url, "mem:");
+	rest = text_after(url, "mem:");
 	if (rest)
 		return open_memory(rest, options, err, ret);
-	if (behind(url, "https://") || behind(url, "http://"))
+	if (text_after(url, "https://") || text_after(url, "http://"))
 		return reterr_set(err, -EINVAL,
 				  "%.200s: specify the bucket as s3://bucket/prefix, and the "
 				  "server with the option endpoint",
@@ -184,6 +179,8 @@ int cloud_open(const char *url, const struct cloud_options *options, struct rete
 		r = block_store_codec_new(store, &options->codec, &store);
 	if (r == 0)
 		r = limiting_new(store, options->download_rate, &store);
+	if (r == 0 && options->memo)
+		r = block_memo_wrap(options->memo, store, &store);
 	if (r == 0)
 		r = block_store_carried_new(store, &store);
 	if (r < 0)

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/periodic.h"
 #include "cloud/upload/eviction.h"
 
@@ -23,9 +24,7 @@ struct evictor {
 
 static uint64_t ms_until(uint64_t at_ms)
 {
-	const uint64_t now_ms = clock_now_ms();
-
-	return at_ms > now_ms ? at_ms - now_ms : 0;
+	return size_minus(at_ms, clock_now_ms());
 }
 
 static uint64_t run_steps(void *arg)

@@ -1,5 +1,5 @@
 /* Lends the store to the member for one role, and takes it back. */
-#include "cluster/peers/forward_client.h"
+#include "cluster/peers/peers.h"
 #include "cluster/runtime/store_pin.h"
 #include "cluster/runtime/waiters.h"
 #include "cluster/runtime/wake.h"

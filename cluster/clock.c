@@ -1,13 +1,11 @@
 /* Drives the core's timers, polls the services, and calls the daemon back. */
-#include "cluster/clock.h"
+#include "cluster/run.h"
 
-#include "cluster/peers/peer_client.h"
+#include "cluster/peers/peers.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/store_pin.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/disk_watchdog.h"
-#include "cluster/services/notices.h"
-#include "cluster/services/transfer.h"
+#include "cluster/services/services.h"
 
 static void wait_for_clock(struct cluster *cluster, uint64_t until_ms)
 {

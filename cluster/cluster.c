@@ -6,20 +6,13 @@
 #include <string.h>
 
 #include "base/cond.h"
-#include "cluster/clock.h"
 #include "cluster/consensus/state.h"
-#include "cluster/peers/peer_client.h"
-#include "cluster/peers/peer_read.h"
-#include "cluster/peers/peer_server.h"
+#include "cluster/peers/peers.h"
 #include "cluster/run.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/store_pin.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/barrier.h"
-#include "cluster/services/coordination.h"
-#include "cluster/services/disk_watchdog.h"
-#include "cluster/services/fence.h"
-#include "cluster/services/recorder.h"
+#include "cluster/services/services.h"
 
 const struct secret *cluster_secret(const struct cluster *cluster)
 {

@@ -9,4 +9,11 @@
 MUST_CHECK int cluster_run(const struct cluster_options *options, const struct identity *identity,
 			   const struct net *net, struct reterr *err, struct cluster **ret);
 
+/* clock.c: the clock thread. */
+
+/* Before the threads start. A sole voter is elected before this returns. */
+void cluster_clock_first_tick(struct cluster *cluster);
+/* The body of the thread. ARG is the cluster. */
+void *cluster_clock_run(void *arg);
+
 #endif

@@ -77,6 +77,7 @@ if(TARGET protofs)
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(FILES packaging/protofs@.service packaging/protofs-run@.service packaging/protofs-nfs@.service
 		DESTINATION lib/systemd/system COMPONENT protofs)
+	install(FILES packaging/user/protofs@.service DESTINATION lib/systemd/user COMPONENT protofs)
 	install(PROGRAMS packaging/protofs-generator
 		DESTINATION lib/systemd/system-generators COMPONENT protofs)
 	install(FILES LICENSE CHANGELOG.md README.md DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)

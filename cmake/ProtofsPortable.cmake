@@ -33,7 +33,7 @@ set(shared bash-completion bash-completion/completions fish fish/vendor_completi
 	man/man7 man/man8 zsh zsh/site-functions zsh/vendor-completions)
 list(TRANSFORM shared PREPEND /usr/share/)
 set(CPACK_RPM_EXCLUDE_FROM_AUTO_FILELIST_ADDITION ${shared}
-	/var /var/lib /usr/sbin /usr/lib/systemd /usr/lib/systemd/system /usr/lib/systemd/system-generators)
+	/var /var/lib /usr/sbin /usr/lib/systemd /usr/lib/systemd/user /usr/lib/systemd/system /usr/lib/systemd/system-generators)
 
 # The bundled libraries are private, and their build ids could collide with another package's.
 file(GLOB bundled RELATIVE "${PROTOFS_BUNDLE}/lib" "${PROTOFS_BUNDLE}/lib/*")

@@ -13,11 +13,11 @@
 
 const struct command_group command_groups[] = {
 	{"Mounting",
-	 {&command_init, &command_mount, &command_umount, &command_flush, &command_warm,
-	  &command_cache, &command_config, &command_owner, &command_release}},
+	 {&command_create, &command_init, &command_mount, &command_umount, &command_flush,
+	  &command_warm, &command_cache, &command_config, &command_owner, &command_release}},
 	{"Snapshots and backups",
 	 {&command_snapshot, &command_branch, &command_backup, &command_restore, &command_clone,
-	  &command_export, &command_history}},
+	  &command_export, &command_history, &command_revert}},
 	{"Clusters", {&command_cluster, &command_run, &command_nfs}},
 	{"Atoms and roots",
 	 {&command_put, &command_cat, &command_ls, &command_root, &command_prune}},
@@ -27,10 +27,11 @@ const struct command_group command_groups[] = {
 	{0},
 };
 
-static const struct command_group common = {
-	"Common commands",
-	{&command_init, &command_mount, &command_umount, &command_status, &command_config,
-	 &command_snapshot, &command_backup, &command_restore, &command_fsck, &command_cluster}};
+static const struct command_group common = {"Common commands",
+					    {&command_create, &command_mount, &command_umount,
+					     &command_status, &command_config, &command_history,
+					     &command_revert, &command_snapshot, &command_backup,
+					     &command_restore, &command_fsck, &command_cluster}};
 
 const struct command *commands_find(const char *name)
 {
@@ -120,6 +121,7 @@ static void print_help(bool all)
 	(void)puts("\nSee `protofs COMMAND --help` and protofs(1) for details.\n"
 		   "Exit codes: 0 success, 1 failure, 2 usage error.\n\n"
 		   "Examples:\n"
+		   "  $ protofs create /srv/store /srv/data\n"
 		   "  $ protofs mount s3://bucket/data /srv/data\n"
 		   "  $ protofs snapshot create /srv/data before-upgrade\n"
 		   "  $ protofs status /srv/data\n"

@@ -1,5 +1,5 @@
 /* Completes a command line from the option tables and the usage lines. Accesses no store or mount. */
-#include "cmd/complete.h"
+#include "cmd/commands.h"
 
 #include <ctype.h>
 #include <grp.h>
@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/commands.h"
 #include "cmd/common/flags.h"
 #include "process/mountinfo.h"
 #include "store/config/option_table.h"

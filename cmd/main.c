@@ -7,7 +7,6 @@
 
 #include "cloud/s3/providers/renewer.h"
 #include "cmd/commands.h"
-#include "cmd/complete.h"
 #include "process/exit_code.h"
 #include "process/inherited.h"
 #include "process/log.h"

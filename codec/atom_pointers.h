@@ -43,4 +43,9 @@ enum { ATOM_POINTERS_GUESS_SPAN = 1024 };
  */
 MUST_CHECK int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg);
 
+static inline bool pointer_equal(const struct engine_pointer *a, const struct engine_pointer *b)
+{
+	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
+}
+
 #endif

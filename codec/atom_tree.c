@@ -13,8 +13,6 @@
 #include "base/json_writer.h"
 #include "base/uuid.h"
 #include "codec/render.h"
-#include "codec/value_name.h"
-#include "engine/engine.h"
 
 struct atom_tree {
 	struct buf values; /* struct value, by number */

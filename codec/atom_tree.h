@@ -4,7 +4,7 @@
  * It is made of the text that <offset>.json shows. Value 0 is the directory <offset>.d itself; the others are
  * numbered in the order of the text, so that a value has the same number whenever the atom is read.
  *
- *   a map, a list           a directory: a name for each key (value_name.h), or for each index from 0 on. Of equal
+ *   a map, a list           a directory: a name for each key (see value_name()), or for each index from 0 on. Of equal
  *                           names the last one counts, as in most readers of JSON
  *   a string                a file with its characters, without quotes and escapes
  *   a number, true, null    a file with the word as it was written
@@ -24,6 +24,8 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 
+struct atom_tree;
+
 enum { ATOM_TREE_VALUES_MAX = 1 << 20 };
 
 enum value_kind { VALUE_DIRECTORY, VALUE_FILE, VALUE_LINK };
@@ -36,8 +38,6 @@ struct value {
 	uint32_t first, count; /* a directory's entries, in the tree's order */
 	uint32_t depth;        /* directories between it and <offset>.d */
 };
-
-struct atom_tree;
 
 /*
  * The tree of JSON, which render_atom() has accepted. -EFBIG it has more than ATOM_TREE_VALUES_MAX values, and ERR
@@ -62,5 +62,18 @@ uint32_t atom_tree_entry(const struct atom_tree *tree, const struct value *direc
 
 /* Bytes of memory that it takes. */
 size_t atom_tree_size(const struct atom_tree *tree);
+
+/*
+ * value_name.c: keys of atoms as names of files. atoms/<uuid>/<offset>.d/ has one for each.
+ *
+ * A key is its own name, but for what a name cannot have or would hide: '/', '%', NUL and the dots at
+ * its beginning become '%' and two hex digits, and the empty key is "%". A name longer than 255 bytes
+ * is cut, and ends in '%' and the key's XXH3-64 as 16 hex digits. So different keys have different names.
+ */
+
+enum { VALUE_NAME_MAX = 255 };
+
+/* Appends KEY's name and a NUL to OUT. -ENOMEM, -EFBIG as buf_append; OUT is then useless. */
+MUST_CHECK int value_name(struct slice key, struct buf *out);
 
 #endif

@@ -98,18 +98,29 @@ static bool step_string(struct json *json, uint8_t byte)
 	return byte && strchr("0123456789abcdefABCDEF", byte);
 }
 
+/* Returns the end of the bytes from AT on that leave the state of a string as it is. */
+static size_t skip_plain(const struct json *json, struct slice piece, size_t at)
+{
+	if (json->string != INSIDE || json->utf8.missing > 0)
+		return at;
+	while (at < piece.size && piece.data[at] >= ' ' && piece.data[at] < 0x80 &&
+	       piece.data[at] != '"' && piece.data[at] != '\\')
+		at++;
+	return at;
+}
+
 static bool ends_word(uint8_t c)
 {
 	return c == '"' || c == '{' || c == '}' || c == '[' || c == ']' || c == ',' || c == ':' ||
 	       c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-static const char *why_no_string(uint8_t byte)
+static const char *why_no_string(uint8_t byte, bool in_character)
 {
-	if (byte >= 0x80)
+	if (in_character || byte >= 0x80)
 		return "it is not UTF-8: save the file as UTF-8";
 	return byte < ' ' ? "a control character in a string has to be escaped"
-			  : "invalid escape sequence or truncated character";
+			  : "invalid escape sequence";
 }
 
 /* Handles a byte outside strings. */
@@ -148,6 +159,7 @@ static int feed_json(struct format_check *check, struct slice piece, struct rete
 	static const uint8_t mark[MARK_SIZE] = {0xef, 0xbb, 0xbf};
 	struct json *json = &check->json;
 	size_t from = 0, i = 0; /* yajl has seen what is before FROM */
+	struct reterr why = {0};
 
 	while (i < piece.size && json->mark == check->at + i && json->mark < MARK_SIZE &&
 	       piece.data[i] == mark[json->mark]) {
@@ -160,12 +172,13 @@ static int feed_json(struct format_check *check, struct slice piece, struct rete
 		const uint8_t byte = piece.data[i];
 		const uint64_t at = check->at + i;
 		if (json->string != OUTSIDE) {
+			const bool in_character = json->utf8.missing > 0;
 			if (!step_string(json, byte))
-				return refuse_json(at, why_no_string(byte), err);
+				return refuse_json(at, why_no_string(byte, in_character), err);
+			i = skip_plain(json, piece, i + 1) - 1;
 			from = i + (json->string != OUTSIDE); /* the quote that ends it is yajl's */
 			continue;
 		}
-		struct reterr why = {0};
 		int r = step_structure(json, byte, at, &why);
 		if (r == 0 && json->string == OUTSIDE)
 			continue;
@@ -318,6 +331,14 @@ static uint64_t skip_data(struct format_check *check, uint64_t rest)
 	check->msgpack.data -= n;
 	check->at += n;
 	return n;
+}
+
+int format_slice_source(void *arg, void *data, size_t size, uint64_t offset)
+{
+	const struct slice *payload = arg;
+
+	memcpy(data, payload->data + offset, size);
+	return 0;
 }
 
 int format_check(uint8_t format, uint64_t size, format_source_fn *read, void *arg,

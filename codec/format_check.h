@@ -34,6 +34,8 @@ MUST_CHECK int format_check_end(struct format_check *check, struct reterr *err);
 
 /* Fills exactly SIZE bytes at DATA, of the payload's OFFSET, or returns -errno. */
 typedef int format_source_fn(void *arg, void *data, size_t size, uint64_t offset);
+/* One that reads the struct slice ARG. */
+format_source_fn format_slice_source;
 
 /* Validates a whole payload. Errors as above, or those of READ, which leave ERR unchanged. */
 MUST_CHECK int format_check(uint8_t format, uint64_t size, format_source_fn *read, void *arg,

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/decimal.h"
+#include "base/remnant.h"
 
 enum { ADDRESS_SIZE = 24, OFFSET_BITS = 24, READ_SIZE = 1 << 20 };
 
@@ -86,22 +87,32 @@ int pack_verify(struct slice file, const struct segment_range *range, struct seg
 	return matches ? 0 : -EBADMSG;
 }
 
-int pack_entry_append(const struct pack_entry *entry, uint64_t from, struct buf *index)
+size_t pack_entry_size(const struct uuid *segment)
 {
-	uint8_t bytes[PACK_ENTRY_SIZE];
+	return uuid_is_remnant(segment) ? PACK_ENTRY_SIZE_MAX : PACK_ENTRY_SIZE;
+}
+
+int pack_entry_append(const struct uuid *segment, const struct pack_entry *entry, uint64_t from,
+		      struct buf *index)
+{
+	uint8_t bytes[PACK_ENTRY_SIZE_MAX];
 
 	store_le32(bytes, (uint32_t)(entry->frame.offset - from) | (uint32_t)entry->frame.format
 									   << OFFSET_BITS);
 	store_le32(bytes + sizeof(uint32_t), entry->checksum);
-	return buf_append(index, bytes, sizeof(bytes));
+	store_address(bytes + PACK_ENTRY_SIZE, &entry->file.segment, entry->file.offset);
+	return buf_append(index, bytes, pack_entry_size(segment));
 }
 
-int pack_entry_parse(struct slice in, const struct pack_name *index, struct pack_entry *ret)
+int pack_entry_parse(const struct uuid *segment, struct slice in, const struct pack_name *index,
+		     struct pack_entry *ret)
 {
 	const uint32_t mask = (1U << OFFSET_BITS) - 1;
 	uint32_t word, checksum, next;
+	struct slice file;
 
-	if (slice_take_le32(&in, &word) < 0 || slice_take_le32(&in, &checksum) < 0)
+	if (slice_take_le32(&in, &word) < 0 || slice_take_le32(&in, &checksum) < 0 ||
+	    slice_take(&in, pack_entry_size(segment) - PACK_ENTRY_SIZE, &file) < 0)
 		return -EBADMSG;
 	const uint64_t offset = index->from + (word & mask);
 	const uint64_t end = slice_take_le32(&in, &next) == 0 ? index->from + (next & mask)
@@ -113,7 +124,12 @@ int pack_entry_parse(struct slice in, const struct pack_name *index, struct pack
 			  .size = end - offset - ENGINE_FRAME_HEADER_SIZE,
 			  .format = (uint8_t)(word >> OFFSET_BITS)},
 		.checksum = checksum,
+		.file = {*segment, offset},
 	};
+	if (file.size > 0) {
+		memcpy(ret->file.segment.bytes, file.data, sizeof(*segment));
+		ret->file.offset = load_le64(file.data + sizeof(*segment));
+	}
 	return 0;
 }
 

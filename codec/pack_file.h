@@ -12,6 +12,9 @@
  *                 3  the offset of its frame, minus FROM. The frame ends at the next one, or at TO
  *                 1  its format
  *                 4  the first bytes of the XXH3-128 of the UUID, the u64 offset and the frame
+ *                The index of a remnant (base/remnant.h) adds the name of the atom's file:
+ *                16  a UUID: the origin's for a file in atoms/, its own for a table in .log/
+ *                 8  the offset in that segment
  */
 #ifndef PROTOFS_CODEC_PACK_FILE_H
 #define PROTOFS_CODEC_PACK_FILE_H
@@ -24,6 +27,8 @@ enum {
 	PACK_WINDOW = 4 << 20,
 	PACK_FILE_SIZE_MAX = PACK_WINDOW + (1 << 20),
 	PACK_ENTRY_SIZE = 8,
+	PACK_ENTRY_SIZE_MAX = 32,
+	PACK_INDEX_SIZE_MAX = 4 * PACK_WINDOW, /* a frame has at least 9 bytes */
 	PACK_NAME_SIZE = 48,
 };
 
@@ -52,12 +57,15 @@ MUST_CHECK int pack_verify(struct slice file, const struct segment_range *range,
 struct pack_entry {
 	struct engine_frame frame;
 	uint32_t checksum;
+	struct engine_pointer file;
 };
 
-MUST_CHECK int pack_entry_append(const struct pack_entry *entry, uint64_t from, struct buf *index);
+size_t pack_entry_size(const struct uuid *segment);
+MUST_CHECK int pack_entry_append(const struct uuid *segment, const struct pack_entry *entry,
+				 uint64_t from, struct buf *index);
 /* Decodes the entry at the start of IN, which includes the next one if there is any. -EBADMSG. */
-MUST_CHECK int pack_entry_parse(struct slice in, const struct pack_name *index,
-				struct pack_entry *ret);
+MUST_CHECK int pack_entry_parse(const struct uuid *segment, struct slice in,
+				const struct pack_name *index, struct pack_entry *ret);
 /* Computes the checksum of FRAME, whose payload READ supplies. */
 MUST_CHECK int pack_entry_checksum(const struct uuid *segment, const struct engine_frame *frame,
 				   engine_source_fn *read, void *arg, uint32_t *ret);

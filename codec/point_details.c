@@ -7,34 +7,23 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/decimal.h"
 #include "base/json_writer.h"
 #include "codec/point_file.h"
 #include "codec/root_json.h"
 
-/* A struct segment_times begins with its UUID. */
-static int compare_uuids(const void *a, const void *b)
-{
-	return memcmp(a, b, sizeof(struct uuid));
-}
-
 int point_details_add(struct point_details *details, const struct segment_times *times)
 {
-	int r = array_reserve(&details->times, &details->capacity, details->count + 1,
-			      sizeof(*times));
-	if (r == 0)
-		details->times[details->count++] = *times;
-	return r;
+	return ARRAY_APPEND(details, times, *times);
 }
 
 struct segment_times point_details_times(const struct point_details *details,
 					 const struct uuid *segment)
 {
-	const struct segment_times *found = NULL;
+	const struct segment_times *found =
+		SEARCH(segment, details->times, details->count, compare_uuids);
 
-	if (details->count > 0)
-		found = bsearch(segment, details->times, details->count, sizeof(*found),
-				compare_uuids);
 	return found ? *found : (struct segment_times){.uuid = *segment};
 }
 
@@ -51,8 +40,7 @@ int point_details_of(struct engine *e, const struct engine_point *point, struct 
 		if (!engine_class_is_tree(info.class))
 			r = point_details_add(ret, &times);
 	}
-	if (ret->count > 1)
-		qsort(ret->times, ret->count, sizeof(*ret->times), compare_uuids);
+	SORT(ret->times, ret->count, compare_uuids);
 	return r;
 }
 

@@ -8,8 +8,10 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/decimal.h"
 #include "base/hex.h"
+#include "base/remnant.h"
 #include "codec/root_json.h"
 #include "engine/damage.h"
 #include "engine/portable.h"
@@ -34,10 +36,7 @@ bool point_file_parse_name(const char *name, uint64_t *ret_time_ns)
 
 int point_file_add(struct point_file *file, const struct point_segment *segment)
 {
-	int r = array_reserve(&file->segments, &file->capacity, file->count + 1, sizeof(*segment));
-	if (r == 0)
-		file->segments[file->count++] = *segment;
-	return r;
+	return ARRAY_APPEND(file, segments, *segment);
 }
 
 int point_file_of(struct engine *e, const struct engine_point *point, point_filter_fn *includes,
@@ -68,24 +67,15 @@ int point_file_of(struct engine *e, const struct engine_point *point, point_filt
 	return r;
 }
 
-/* The UUID is the first member of a segment. */
-static int by_uuid(const void *first, const void *second)
-{
-	return memcmp(first, second, sizeof(struct uuid));
-}
-
 void point_file_sort(struct point_file *file)
 {
-	if (file->count > 0)
-		qsort(file->segments, file->count, sizeof(*file->segments), by_uuid);
+	SORT(file->segments, file->count, compare_uuids);
 }
 
 const struct point_segment *point_file_find(const struct point_file *file,
 					    const struct uuid *segment)
 {
-	if (file->count == 0)
-		return NULL;
-	return bsearch(segment, file->segments, file->count, sizeof(*file->segments), by_uuid);
+	return SEARCH(segment, file->segments, file->count, compare_uuids);
 }
 
 int point_names_copy(const struct point_names *names, struct point_names *ret)
@@ -156,6 +146,18 @@ static void write_names(struct json_writer *w, const struct point_names *names)
 		json_name_string(w, "name_list", names->list);
 }
 
+bool point_file_has_remnant(const struct point_file *file, const struct uuid *origin)
+{
+	const uint64_t key = origin ? remnant_key_of_origin(origin) : 0;
+
+	for (size_t i = 0; i < file->count; i++) {
+		const struct uuid *uuid = &file->segments[i].uuid;
+		if ((!origin || remnant_key(uuid) == key) && uuid_is_remnant(uuid))
+			return true;
+	}
+	return false;
+}
+
 void point_file_members(struct json_writer *w, const struct point_file *file)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -163,14 +165,16 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	root_json_members_with_payload(w, &file->root);
 	if (file->of_follower)
 		json_name_bool(w, "follower", true);
-	if (file->layout == LAYOUT_FILES)
-		json_name_string(w, "layout", "files");
+	if (file->layout != LAYOUT_STANDARD)
+		json_name_string(w, "layout", layout_name(file->layout));
 	if (file->names.count > 0)
 		write_names(w, &file->names);
 	json_key(w, "segments");
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
 		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
+	if (point_file_has_remnant(file, NULL))
+		json_string(w, slice_of_text(ROOT_JSON_COMPACTED), false);
 	if (file->portable)
 		json_string(w, slice_of_text(ROOT_JSON_PORTABLE), false);
 	json_close(w, JSON_ARRAY);

@@ -78,4 +78,7 @@ void point_file_members(struct json_writer *w, const struct point_file *file);
 MUST_CHECK int point_file_print_checked(const struct point_file *file, struct buf *out);
 MUST_CHECK int point_file_parse_checked(struct slice text, struct point_file *file);
 
+/* Whether FILE lists a remnant of ORIGIN, or of any segment if that is NULL. */
+bool point_file_has_remnant(const struct point_file *file, const struct uuid *origin);
+
 #endif

@@ -2,11 +2,8 @@
 #include "codec/render.h"
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "codec/render_impl.h"
-#include "engine/engine.h"
 
 const char *render_format_name(uint8_t format)
 {
@@ -61,7 +58,8 @@ MUST_CHECK static int render_value(uint8_t format, struct slice payload, struct 
 	return render_bytes(format, payload, w);
 }
 
-int render_atom(uint8_t format, struct slice payload, struct buf *out, struct reterr *err)
+static int render(uint8_t format, struct slice payload, enum json_style style, struct buf *out,
+		  struct reterr *err)
 {
 	if (payload.size > RENDER_PAYLOAD_MAX)
 		return reterr_set(
@@ -69,7 +67,7 @@ int render_atom(uint8_t format, struct slice payload, struct buf *out, struct re
 			"a payload of %zu bytes exceeds the limit of %zu for rendering as JSON",
 			payload.size, RENDER_PAYLOAD_MAX);
 
-	struct json_writer w = {.out = out, .style = JSON_INDENT_2};
+	struct json_writer w = {.out = out, .style = style};
 	size_t size_before = out ? out->size : 0;
 	int r = render_value(format, payload, &w, err);
 	if (r == 0 && out)
@@ -83,4 +81,30 @@ int render_atom(uint8_t format, struct slice payload, struct buf *out, struct re
 	if (r < 0 && out)
 		out->size = size_before;
 	return r;
+}
+
+int render_atom(uint8_t format, struct slice payload, struct buf *out, struct reterr *err)
+{
+	return render(format, payload, JSON_INDENT_2, out, err);
+}
+
+static bool contains(struct slice text, const char *part)
+{
+	return memmem(text.data, text.size, part, strlen(part)) != NULL;
+}
+
+int render_line(uint8_t format, struct slice payload, struct buf *out, struct reterr *err)
+{
+	struct slice line = payload;
+
+	if (line.size > 0 && line.data[line.size - 1] == '\n')
+		line.size--;
+	if (format != ENGINE_FORMAT_JSON || line.size == 0 || line.data[0] > 0x7f ||
+	    contains(line, "\n") || contains(line, "\r") || contains(line, "NaN") ||
+	    contains(line, "Infinity"))
+		return render(format, payload, JSON_COMPACT, out, err);
+	int r = render(format, payload, JSON_COMPACT, NULL, err);
+	if (r == 0)
+		r = buf_append(out, line.data, line.size);
+	return r < 0 ? r : buf_append(out, "\n", 1);
 }

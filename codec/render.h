@@ -40,6 +40,9 @@
  */
 MUST_CHECK int render_atom(uint8_t format, struct slice payload, struct buf *out,
 			   struct reterr *err);
+/* The same on one line. Standard JSON that has one line already stays as it is. OUT is not NULL. */
+MUST_CHECK int render_line(uint8_t format, struct slice payload, struct buf *out,
+			   struct reterr *err);
 
 /* "raw", "json", "msgpack", "small-file", "unknown": the value of user.protofs.format. */
 const char *render_format_name(uint8_t format);

@@ -97,6 +97,9 @@ static int on_value(struct document *doc, enum type type, const void *text, size
 		doc->portable = true;
 		return 1;
 	}
+	if (depth == 2 && doc->key == SEGMENTS &&
+	    slice_is_text((struct slice){.data = text, .size = size}, ROOT_JSON_COMPACTED))
+		return 1;
 	/* An embedded NUL would truncate the string to one that may look valid. */
 	struct buf *out = &doc->text[doc->key];
 	doc->error = buf_append(out, text, memchr(text, '\0', size) ? 0 : size);

@@ -67,6 +67,8 @@ bool root_is_of_follower(struct slice text);
  * versions would ignore a new member, but they refuse this list.
  */
 #define ROOT_JSON_PORTABLE "portable"
+/* Likewise before that word, if a segment is a remnant (base/remnant.h). */
+#define ROOT_JSON_COMPACTED "compacted"
 bool root_is_portable(struct slice text);
 /* The member "layout", or LAYOUT_STANDARD. */
 MUST_CHECK int root_parse_layout(struct slice text, enum layout *ret);

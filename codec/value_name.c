@@ -1,9 +1,8 @@
 /* Escapes the map keys of an atom into file names. */
-#include "codec/value_name.h"
+#include "codec/atom_tree.h"
 
 #include <inttypes.h>
 #include <stdbool.h>
-#include <stdio.h>
 
 #include "base/hash.h"
 

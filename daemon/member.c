@@ -3,7 +3,7 @@
  * daemon; the engine is reopened for each role (lifecycle.h). A leader also reopens its engine
  * after a disk error. If errors persist, it exits so that another member can be elected.
  */
-#include "daemon/member.h"
+#include "daemon/serve.h"
 
 #include <errno.h>
 #include <stdatomic.h>
@@ -183,14 +183,20 @@ static int commit_point(void *arg, const struct remote_caller *caller, struct re
 	return cluster_commit_point(self->cluster, caller, err);
 }
 
+static int check_compaction(void *arg, struct reterr *err)
+{
+	return cluster_barrier_check_feature(cluster_barrier(((struct self *)arg)->cluster),
+					     CLUSTER_COMPACTED, err);
+}
+
 /* Peers also connect while the store is closed. */
-static bool is_portable(void *arg)
+static bool has_feature(void *arg, enum cluster_feature feature)
 {
 	const struct self *self = arg;
 	struct store_description description;
 
 	return store_describe_at(self->serve->store, &description, NULL) == 0 &&
-	       description.portable;
+	       (feature == CLUSTER_PORTABLE ? description.portable : description.compacted);
 }
 
 static uint64_t confirm(void *arg)
@@ -339,6 +345,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .lock = lock,
 					 .unlock = unlock,
 					 .commit_point = commit_point,
+					 .check_compaction = check_compaction,
 					 .confirm = confirm,
 					 .yield = yield,
 					 .visible_root = visible_root,
@@ -464,7 +471,7 @@ static int close_engine(struct self *self, struct reterr *err)
 	struct reterr cause = {0}, event;
 
 	self->number_last = engine_number_last(self->store.engine);
-	const int r = store_shut(&self->store, &cause);
+	const int r = store_shut(&self->store, 0, &cause);
 	if (r == 0)
 		return 0;
 	if (!self->serve->fs || (r != -ENOSPC && r != -EDQUOT))
@@ -501,7 +508,7 @@ static int run_role(void *arg)
 	if (r == 0 && self->store.cloud)
 		r = settings_remember(store, &self->serve->options->settings, &err);
 	if (r < 0) {
-		(void)!store_shut(&self->store, NULL);
+		(void)!store_shut(&self->store, 0, NULL);
 		log_error("cannot mount '%s': %s", store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
@@ -561,17 +568,14 @@ static int create_remote(const struct self *self, bool in_cloud, struct reterr *
 {
 	const struct serve *serve = self->serve;
 	struct settings stored = {0};
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = settings_load(serve->store, &stored, err);
 	const bool is_new = !stored.cloud || (is_sole_voter(self) && !in_cloud);
 	settings_done(&stored);
 	if (r < 0 || !serve->options->settings.cloud || !is_new)
 		return r;
-	r = store_cloud_open_remote(&serve->options->settings, STORE_CLOUD_CREATE, err, &remote);
-	if (r == 0)
-		block_store_free(remote);
-	return r;
+	return store_cloud_open_remote(&serve->options->settings, STORE_CLOUD_CREATE, err, &remote);
 }
 
 static int approve_force(void *arg, uint64_t *term, bool elected, struct reterr *err)
@@ -623,7 +627,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.replicated = notify_replicated,
 		.report = notify_report,
 		.log = log_event,
-		.is_portable = is_portable,
+		.has_feature = has_feature,
 		.approve_force = approve_force,
 		.departure = answer_departure,
 		.arg = self,

@@ -8,6 +8,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
+struct options;
 struct serve;
 
 enum mountpoint_state { MOUNTPOINT_VACANT, MOUNTPOINT_DEAD };
@@ -20,5 +21,14 @@ MUST_CHECK int mountpoint_clear(const char *mountpoint, struct reterr *err);
 
 /* Mounts serve->fs, in place of any dead mount, sets serve->hidden, and applies the option guard. */
 MUST_CHECK int mountpoint_mount(struct serve *serve, struct reterr *err);
+
+/* remount.c: `mount -o remount,...` changes the flags of an existing mount. */
+
+/*
+ * Applies ro or rw, noexec, noatime and sync from OPTIONS to the absolute MOUNTPOINT, and
+ * ignores the other options. After ro, all earlier writes are durable. -ENOENT: not mounted;
+ * -EPERM: requires root; -EROFS: the store itself is read-only.
+ */
+MUST_CHECK int remount(const char *mountpoint, const struct options *options, struct reterr *err);
 
 #endif

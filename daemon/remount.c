@@ -1,5 +1,5 @@
 /* Changes the kernel's flags of an existing mount. The daemon is not involved. */
-#include "daemon/remount.h"
+#include "daemon/mountpoint.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -25,18 +25,15 @@ static unsigned long flags_of(const struct options *options)
 /* A remount cannot make a read-only engine writable. */
 static int check_writable(int views, struct reterr *err)
 {
-	yajl_val stats;
+	CLEANUP(json_free) yajl_val stats = NULL;
 
 	int r = views_read_stats(views, &stats);
 	if (r < 0)
 		return reterr_set(err, r, "cannot read its status: %s", strerror(-r));
-	yajl_val reason =
-		yajl_tree_get(stats, (const char *[]){"read_only_reason", NULL}, yajl_t_string);
-	if (yajl_tree_get(stats, (const char *[]){"read_only", NULL}, yajl_t_true))
+	if (json_is_true(stats, "read_only"))
 		r = reterr_set(err, -EROFS,
 			       "the store itself is read-only (%s): unmount it, and mount it again",
-			       reason ? reason->u.string : "");
-	yajl_tree_free(stats);
+			       json_get_text(stats, "read_only_reason"));
 	return r;
 }
 

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <malloc.h>
 #include <signal.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -18,7 +17,6 @@
 #include "daemon/mountpoint.h"
 #include "daemon/state/lifecycle.h"
 #include "daemon/state/notify.h"
-#include "daemon/stop/final_checkpoint.h"
 #include "daemon/watcher.h"
 #include "engine/age.h"
 #include "process/exit_code.h"
@@ -75,19 +73,16 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 		if (r != -EBUSY)
 			return r;
 		if (locate_serving(serve->store, serve->mountpoint, &mount) == 0) {
-			const struct reterr cause = *err;
 			(void)reterr_set(err, r, "it is already mounted at '%.200s': %s",
-					 mount.mountpoint, cause.text);
+					 mount.mountpoint, err->text);
 			mountinfo_done(&mount);
 			return r;
 		}
-		if (clock_now_ms() - start_ms >= BUSY_WAIT_MS) {
-			const struct reterr cause = *err;
+		if (clock_now_ms() - start_ms >= BUSY_WAIT_MS)
 			return reterr_set(err, r,
 					  "%s. No mount of it is visible here: if a container "
 					  "has one, `kill` stops that process cleanly",
-					  cause.text);
-		}
+					  err->text);
 		if (!notify_sleep(BUSY_POLL_MS))
 			return r;
 	}

@@ -2,21 +2,19 @@
 #ifndef PROTOFS_DAEMON_SERVE_H
 #define PROTOFS_DAEMON_SERVE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/admin/expected.h"
-#include "codec/text.h"
-#include "daemon/guard/hidden.h"
+#include "daemon/guard/guard.h"
 #include "daemon/stop/final_upload.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
 
 struct daemon;
-struct http;
 struct etcd_settings;
+struct http;
 struct options;
 struct placement;
 struct secret;
@@ -66,5 +64,15 @@ MUST_CHECK int serve_loop(struct serve *serve, int (*run_role)(void *arg), void 
  * ends. Returns the exit code, or -errno if accepted writes could not be passed to the engine.
  */
 MUST_CHECK int serve_engine(struct serve *serve, struct store *store, struct reterr *err);
+
+/* standalone.c: the daemon of a store outside a cluster. */
+
+/* Opens and serves the store until an unmount or a signal. Logs errors; returns the exit code. */
+MUST_CHECK int standalone_run(struct serve *serve);
+
+/* member.c: the daemon of a cluster member. */
+
+/* Opens and serves the store until an unmount or a signal. Logs errors; returns the exit code. */
+MUST_CHECK int member_run(struct serve *serve);
 
 #endif

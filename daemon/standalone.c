@@ -2,14 +2,12 @@
  * A standalone store normally has one engine. If a full disk prevents recovery from finishing, the
  * store is served read-only, and its engine is reopened when the disk has gained free space.
  */
-#include "daemon/standalone.h"
-
-#include <errno.h>
+#include "daemon/serve.h"
 
 #include "base/clock.h"
 #include "daemon/state/notify.h"
 #include "daemon/state/space_watch.h"
-#include "daemon/stop/final_release.h"
+#include "daemon/stop/final_upload.h"
 #include "engine/age.h"
 #include "process/exit_code.h"
 #include "process/log.h"
@@ -106,11 +104,11 @@ static int reopen_engine(const struct serve *serve, struct store *store, struct 
 	const uint32_t number_last = engine_number_last(store->engine);
 	struct reterr cause = {0};
 
-	int r = store_shut(store, &cause);
+	int r = store_shut(store, 0, &cause);
 	if (r == 0)
 		r = open_engine(serve, store, &cause);
 	if (r < 0) {
-		(void)!store_shut(store, NULL);
+		(void)!store_shut(store, 0, NULL);
 		return reterr_set(err, r, "it cannot be reopened: %s", store_why(&cause, r));
 	}
 	engine_skip_numbers(store->engine, number_last);

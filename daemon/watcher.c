@@ -21,12 +21,12 @@
 #include "base/clock.h"
 #include "base/io.h"
 #include "daemon/mountpoint.h"
+#include "process/child.h"
 #include "process/exit_code.h"
 #include "process/inherited.h"
 #include "process/killed.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "process/spawn.h"
 #include "store/config/options.h"
 
 #define RESTART_VARIABLE "PROTOFS_RESTARTED"

@@ -1,7 +1,7 @@
 # protofs in a container. FUSE needs the device and the right to mount:
 #
 #   docker build -f docker/Dockerfile -t protofs .
-#   docker run --rm --volume demo:/var/lib/protofs protofs init /var/lib/protofs/store
+#   docker run --rm --volume demo:/var/lib/protofs protofs create /var/lib/protofs/store
 #   docker run --detach --name demo --read-only --volume demo:/var/lib/protofs \
 #       --device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined \
 #       protofs mount /var/lib/protofs/store /srv/data

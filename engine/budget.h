@@ -24,11 +24,14 @@ struct engine_cache {
 	uint64_t (*hot_since)(void *arg, uint64_t time_ns);
 	/* Shrinks the cache to engine_cache_room(). */
 	void (*fit)(void *arg, uint64_t wanted);
-	uint64_t free_min; /* what the cache, downloads and an automatic limit leave free */
+	uint64_t free_min; /* what the store leaves free for other programs */
 };
 
 /* CACHE must outlive the engine. No segment's lock may be held for the other functions. */
 void engine_set_cache(struct engine *e, const struct engine_cache *cache);
+
+/* The space that writers must leave free because no eviction does: free_min, or 0. */
+uint64_t engine_free_min_unevicted(const struct engine *e);
 
 struct engine_cache_room {
 	uint64_t disk;   /* what the cache may borrow of the disk */

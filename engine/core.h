@@ -13,6 +13,7 @@
 #include "base/hash_table.h"
 #include "base/invariant.h"
 #include "base/lock.h"
+#include "engine/compact/remnant.h"
 #include "engine/damage/damage_table.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -110,6 +111,9 @@ struct engine_segment {
 	/* Removed, and its lost ranges belong to a successor. Under damage_table.saving. */
 	bool ranges_passed_on;
 
+	/* See compacted_of(). A compacted segment points to itself, and is otherwise REMOVED. */
+	_Atomic(struct engine_segment *) compacted;
+
 	/* Removals in progress. Raised under PUBLISHING; blocks new roots that point here. */
 	atomic_uint removers;
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
@@ -162,6 +166,8 @@ struct engine_segment {
 
 	/* Under segment_table.lock: */
 	struct hash_link by_uuid;
+	struct hash_link by_origin; /* of a remnant, */
+	uint64_t origin_key;        /* with its remnant_key() */
 	struct engine_segment *discarded_next;
 	/* The list of segments with unsealed parts. OPEN_PREV is NULL for its first one, and for all that are not in it. */
 	struct engine_segment *open_prev, *open_next;
@@ -218,6 +224,7 @@ struct engine {
 	struct publisher publisher;
 	struct batch_index batches;
 	struct batch_writer batch_writer;
+	struct remnant_cache remnant_cache;
 	struct background background;
 	struct engine_state state;
 	struct superblock_writer superblock_writer;
@@ -242,6 +249,7 @@ struct engine {
 	struct surveys surveys;
 	struct engine_counters counters;
 	atomic_uint_least64_t segments_changed_ns; /* last creation or removal */
+	atomic_uint_least64_t garbage;             /* see engine_garbage() */
 	atomic_bool read_other_copy;               /* a corrupt range was read from a peer */
 };
 
@@ -328,7 +336,7 @@ MUST_CHECK int segment_remove_dir(struct engine_segment *segment, enum part_file
 MUST_CHECK int segment_remove_files(struct engine_segment *segment);
 /*
  * Before SEGMENT's first part: clears the files and records of removed segments with the same UUID,
- * and waits for any publication that names them. No lock held.
+ * and waits for any publication that names them. A remnant also gets its feature bit. No lock held.
  */
 MUST_CHECK int segment_clear_predecessors(struct engine_segment *segment, struct reterr *err);
 
@@ -420,6 +428,10 @@ void recover_roots_restore(struct engine *e);
  */
 MUST_CHECK int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_appending,
 			      struct reterr *err);
+/* Segment locked, which it drops: checkpoints the intent log of WAL; see wal_checkpoint_claim(). */
+MUST_CHECK int segment_checkpoint(struct engine_segment *segment, struct wal *wal);
+/* No lock held: the same for the open part, if it is due or IS_IDLE. A failed write poisons it. */
+void segment_checkpoint_open(struct engine_segment *segment, bool is_idle);
 /* Writes back one slice ahead of its commit. Returns whether there was one. No lock held. */
 bool segment_write_ahead(struct engine_segment *segment);
 /*

@@ -121,6 +121,7 @@ static void init_locks(struct engine *e)
 	open_files_init(&e->files);
 	publisher_init(&e->publisher);
 	batch_index_init(&e->batches);
+	remnant_cache_init(&e->remnant_cache);
 	batch_writer_init(&e->batch_writer);
 	background_init(&e->background);
 	engine_state_init(&e->state);
@@ -151,6 +152,7 @@ static void destroy(struct engine *e)
 	change_log_done(&e->changes);
 	points_done(&e->points);
 	publisher_done(&e->publisher);
+	remnant_cache_done(&e->remnant_cache);
 	batch_index_done(&e->batches);
 	batch_writer_done(&e->batch_writer);
 	background_done(&e->background);
@@ -304,7 +306,7 @@ static int check_known(void *arg, const struct uuid *uuid)
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr damage;
 
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, uuid);
 	if (segment)
 		segment->listed = true;
 	/* The files of a shed segment are leftovers. */
@@ -456,8 +458,10 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 				"cannot start a thread: %s; check `ulimit -u` and TasksMax=",
 				strerror(-r));
 	}
-	if (r == 0)
+	if (r == 0) {
+		garbage_load(e);
 		recover_roots_restore(e);
+	}
 	if (r == 0 && !engine_is_read_only(e))
 		old_download_convert_all(e);
 	if (r < 0) {
@@ -476,6 +480,17 @@ void engine_abandon(struct engine *e)
 		return;
 	background_stop(e);
 	destroy(e);
+}
+
+/* Lets older versions open a store whose parts are all sealed. Best effort. */
+static void clear_intent_feature(struct engine *e)
+{
+	struct superblock next;
+
+	superblock_change_begin(e, &next);
+	if (segment_open_count(e) == 0)
+		next.incompat &= ~SUPERBLOCK_INCOMPAT_INTENT;
+	(void)!superblock_change_end(e, &next, NULL);
 }
 
 int engine_close(struct engine *e, struct reterr *err)
@@ -509,6 +524,8 @@ int engine_close(struct engine *e, struct reterr *err)
 		if (r == 0)
 			r = journal_mark(e->journal, err);
 		root_log_copy_newest(e->root_log);
+		if (r == 0)
+			clear_intent_feature(e);
 	}
 	destroy(e);
 	return r;

@@ -232,8 +232,13 @@ struct engine_segment_info {
 	uint64_t reserved[8];
 };
 
-/* NULL if there is none, or if it was removed. */
+/*
+ * NULL if there is none, or if it was removed. A segment that `protofs gc` has compacted is found too.
+ * It is read-only, its freed atoms give -ENOENT, and engine_segment_next lists the remnant that stores it.
+ */
 PROTOFS_API struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *uuid);
+/* Finds only a segment that stores its own bytes, for code that copies, evicts or repairs them. */
+struct engine_segment *engine_segment_find_stored(struct engine *e, const struct uuid *uuid);
 PROTOFS_API struct engine_segment *engine_segment_at(struct engine *e, uint32_t number);
 /* The next segment after number AFTER that was not removed. Begin with 0. NULL at the end. */
 PROTOFS_API struct engine_segment *engine_segment_next(struct engine *e, uint32_t after);
@@ -573,7 +578,7 @@ bool engine_point_at(const struct engine_point *handle, uint32_t number,
 		     struct engine_position *ret);
 bool engine_point_find(const struct engine_point *handle, const struct uuid *uuid,
 		       struct engine_position *ret);
-/* Like engine_segment_find, including retired segments. */
+/* Like engine_segment_find_stored, including retired segments. */
 struct engine_segment *engine_segment_find_readable(struct engine *e, const struct uuid *uuid);
 
 /* Disk space used by retired segments. */

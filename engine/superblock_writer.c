@@ -123,6 +123,13 @@ bool engine_is_portable(struct engine *e)
 	return portable;
 }
 
+int engine_require_layout(struct engine *e, struct reterr *err)
+{
+	if (e->options.read_only || e->superblock.read_only)
+		return 0;
+	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_LAYOUT, 0, err);
+}
+
 int engine_require_portable(struct engine *e, struct reterr *err)
 {
 	if (e->options.read_only || e->superblock.read_only)

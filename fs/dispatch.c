@@ -18,7 +18,6 @@
 #include "fs/core/portable.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
-#include "fs/fence.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
@@ -134,7 +133,7 @@ int dispatch_commit_always(struct fs_request *request, uint64_t id)
 
 	request_block_unrepeatable(request);
 	const struct remote_caller caller = request_caller(request);
-	const uint64_t start_us = meter_now_us();
+	const uint64_t start_us = clock_now_us();
 	int r = tree_sync(fs_state(request->fs, FS_MODULE_TREE), inode, &caller, &request->err);
 	meter_fsync(request, start_us);
 	request->uncommitted = r < 0;
@@ -146,7 +145,8 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 	struct fs *fs = request->fs;
 	const bool in_tree = node_kind(id) == NODE_TREE;
 	const bool has_names = id == NODE_TOP || id == NODE_SPACE || id == NODE_COPY_NAMES ||
-			       id == NODE_COPY_SPACE || (id == NODE_ATOMS_IN && fs_is_portable(fs));
+			       id == NODE_COPY_SPACE ||
+			       ((id == NODE_ATOMS_IN || id == NODE_BY_NAME) && fs_is_portable(fs));
 
 	/* The other views commit their changes themselves, or keep nothing. */
 	if (r < 0 || !(in_tree || has_names) || fs_only_reads(fs) || fs->options.read_only ||
@@ -327,6 +327,9 @@ static void disk_below(const struct fs_request *request, struct statvfs *ret)
 		ret->f_frsize ? engine_cache_borrowed(request->engine) / ret->f_frsize : 0;
 	ret->f_bfree += borrowed;
 	ret->f_bavail += borrowed;
+	const uint64_t kept =
+		ret->f_frsize ? engine_free_min_unevicted(request->engine) / ret->f_frsize : 0;
+	ret->f_bavail -= kept < ret->f_bavail ? kept : ret->f_bavail;
 	ret->f_namemax = NAME_MAX;
 }
 

@@ -24,7 +24,7 @@ MUST_CHECK bool dispatch_begin_change(struct fs_request *request, fuse_req_t req
 /* -EROFS, with a cause, if the mount or the view is read-only. */
 MUST_CHECK int dispatch_may_write(struct fs_request *request, const struct view *view);
 /*
- * Also checks the fence (fence.h). Writes to an open file do not need that, because the open was
+ * Also checks the fence (see below). Writes to an open file do not need that, because the open was
  * checked.
  */
 MUST_CHECK int dispatch_may_change(struct fs_request *request, const struct view *view);
@@ -102,5 +102,19 @@ void dispatch_lseek(fuse_req_t req, fuse_ino_t id, off_t offset, int whence,
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size);
+
+/*
+ * fence.c: the option fence_programs. When a leader steps down, all working directories below the top become
+ * stale (core/node/revoked.h). That is not enough: PostgreSQL opens its control file by absolute path,
+ * and would overwrite it at shutdown. A process whose working directory is stale, or in the mount
+ * of a dead daemon, may therefore modify no file by any path. Children inherit the fence, and `cd`
+ * lifts it.
+ */
+
+/* -EPERM: OPTIONS enable fencing, but the daemon cannot see its callers' working directories. */
+MUST_CHECK int fence_check_options(const struct fs_options *options, struct reterr *err);
+
+/* Call before REQUEST modifies a file or opens it for writing. -ESTALE: the caller is fenced. */
+MUST_CHECK int fence_check(struct fs_request *request);
 
 #endif

@@ -41,6 +41,7 @@ static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 	case NODE_WAL_IN:
 		return NODE_WAL;
 	case NODE_ATOMS_IN:
+	case NODE_BY_NAME:
 		return NODE_ATOMS;
 	case NODE_ROOTS_BY_TIME:
 		return NODE_ROOTS;
@@ -216,7 +217,7 @@ void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_
 	if (!dispatch_begin_change(&request, req, id, is_syncfs ? NULL : info, &view))
 		return;
 	request.datasync = datasync;
-	const uint64_t start_us = meter_now_us();
+	const uint64_t start_us = clock_now_us();
 	int r = is_syncfs        ? view_tree_syncfs(&request)
 		: view->fsyncdir ? view->fsyncdir(&request)
 				 : dispatch_sync(&request);

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <string.h>
 
-#include "engine/engine.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
@@ -147,7 +146,7 @@ void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_fil
 	const struct view *view;
 	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
-	const uint64_t start_us = meter_now_us();
+	const uint64_t start_us = clock_now_us();
 	int r = view->fsync ? view->fsync(&request, info->fh) : dispatch_sync(&request);
 	meter_fsync(&request, start_us);
 	syncers_add(&request.fs->syncers, request.pid, id);

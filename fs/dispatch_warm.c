@@ -1,13 +1,15 @@
-/* The ioctls of fs/warm.h, fs/cache/ioctl.h, fs/scrub/ioctl.h and fs/core/bulk.h. */
+/* The ioctls of fs/warm.h, fs/atoms/batch.h, fs/cache/ioctl.h, fs/scrub/ioctl.h and fs/core/bulk.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "engine/engine.h"
+#include "fs/atoms/batch.h"
 #include "fs/cache/keeper.h"
 #include "fs/core/reply/reply.h"
 #include "fs/ctl/scrub.h"
 #include "fs/dispatch.h"
+#include "fs/posix/view_top.h"
 #include "fs/warm.h"
 #include "status/cloud.h"
 #include "tree/tree.h"
@@ -16,9 +18,6 @@ enum {
 	CHUNKS_MAX = 4096, /* of a file, in one request */
 	/* With its margins, an extent touches up to 3 blocks; long ones more, but they are fewer. */
 	CHUNK_BLOCKS_MAX = 3 * TREE_EXTENTS_MAX,
-	/* Slices match the chunks in which the cache fetches. */
-	SLICE_SIZE_MIN = 256 << 10,
-	SLICES_MAX = 23,
 };
 
 _Static_assert((int)WARM_BLOCKS_MAX >= (int)CHUNK_BLOCKS_MAX, "one chunk fits into a reply");
@@ -28,17 +27,6 @@ struct block_listing {
 	uint64_t block_size;
 	struct warm_list *list;
 };
-
-/* The slices of the block at POSITION that overlap RANGE. */
-static uint64_t slices_of(const struct block_listing *listing, uint64_t position,
-			  const struct segment_range *range)
-{
-	const uint64_t slice = listing->list->slice_size, rest = range->to - position;
-	const uint64_t from = range->from > position ? range->from - position : 0;
-	const uint64_t to = rest < listing->block_size ? rest : listing->block_size;
-
-	return (UINT64_C(1) << (to + slice - 1) / slice) - (UINT64_C(1) << from / slice);
-}
 
 /* A located_fn that adds the remote blocks. -EOVERFLOW: the list is full. */
 static int add_blocks(void *arg, const struct located *located)
@@ -54,7 +42,7 @@ static int add_blocks(void *arg, const struct located *located)
 	for (uint64_t at = from - from % block_size; at < located->pages.to; at += block_size) {
 		const struct warm_block *last = list->count ? &list->blocks[list->count - 1] : NULL;
 		const uint64_t size = info.length - at < block_size ? info.length - at : block_size;
-		const uint64_t slices = slices_of(listing, at, &located->pages);
+		const uint64_t slices = footprint_chunks_of(block_size, at, &located->pages);
 		if (last && last->position == at && uuid_equal(&last->segment, &info.uuid)) {
 			list->slices[list->count - 1] |= slices;
 			continue;
@@ -74,9 +62,7 @@ static int list_blocks(struct fs_request *request, const struct view *view, stru
 
 	engine_stats(request->engine, &stats);
 	struct block_listing listing = {request->engine, stats.block_size, list};
-	list->slice_size = SLICE_SIZE_MIN;
-	while (list->slice_size * SLICES_MAX < stats.block_size)
-		list->slice_size *= 2;
+	list->slice_size = footprint_chunk_size(stats.block_size);
 	for (unsigned n = 0; n < CHUNKS_MAX && list->offset < list->end; n++) {
 		struct tree_extents extents;
 		int r = view->extents(request, list->offset, &extents);
@@ -118,7 +104,7 @@ static int warm_slices(const struct fs_cloud *cloud, const struct warm_block *bl
 
 	for (uint64_t first = 0, end = 0; r == 0 && first * slice_size < block->size;
 	     first = ++end) {
-		while (end < SLICES_MAX && slices >> end & 1)
+		while (end < FOOTPRINT_CHUNKS_MAX && slices >> end & 1)
 			end++;
 		if (end > first)
 			r = cloud->warm(cloud->arg, &block->segment,
@@ -149,6 +135,7 @@ static void serve_fetch(struct fs_request *request, const struct view *view, con
 	}
 	fetch.result = r;
 	(void)snprintf(fetch.why, sizeof(fetch.why), "%.399s", r < 0 ? err.text : "");
+	(void)snprintf(fetch.cause, sizeof(fetch.cause), "%s", r < 0 ? err.text : "");
 	reply_ioctl(request, &fetch, size);
 }
 
@@ -206,10 +193,44 @@ static void serve_scrub(struct fs_request *request, unsigned command, const void
 		reply_ioctl(request, &call, _IOC_SIZE(command));
 }
 
+static void serve_batch(fuse_req_t req, unsigned command, struct fuse_file_info *info,
+			const void *in)
+{
+	const bool changes = command == BATCH_PUT;
+	struct fs_request request;
+	const struct view *view;
+	struct batch_call call;
+
+	if (!(changes ? dispatch_begin_change : dispatch_begin_open)(&request, req, NODE_BY_NAME,
+								     info, &view))
+		return;
+	memcpy(&call, in, sizeof(call));
+	int r = changes ? dispatch_may_change(&request, view) : 0;
+	if (r == 0 && changes)
+		top_expect_views(request.fs);
+	if (r == 0)
+		r = batch_serve(&request, command, &call);
+	if (r < 0)
+		reply_error(&request, r);
+	else
+		reply_ioctl(&request, &call, sizeof(call));
+}
+
+static bool is_scrub(unsigned command)
+{
+	return command == SCRUB_STEP || command == SCRUB_BUCKET_RUN || command == SCRUB_BUCKET_POLL;
+}
+
+static bool is_batch(unsigned command)
+{
+	return command == BATCH_PUT || command == BATCH_GET;
+}
+
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
 {
+	const bool is_whole = in_size == _IOC_SIZE(command) && out_size == in_size;
 	struct fs_request request;
 	const struct view *view;
 
@@ -223,21 +244,24 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 			serve_check(&request, in);
 		return;
 	}
-	if (command == CACHE_CALL && in_size == _IOC_SIZE(command) && out_size == in_size) {
+	if (is_batch(command) && id == NODE_BY_NAME && is_whole) {
+		serve_batch(req, command, info, in);
+		return;
+	}
+	if (command == CACHE_CALL && is_whole) {
 		if (dispatch_begin(&request, req, id, &view))
 			serve_cache(&request, in);
 		return;
 	}
-	if ((command == SCRUB_STEP || command == SCRUB_BUCKET_RUN ||
-	     command == SCRUB_BUCKET_POLL) &&
-	    in_size == _IOC_SIZE(command) && out_size == in_size) {
+	if (is_scrub(command) && is_whole) {
 		if (dispatch_begin(&request, req, id, &view))
 			serve_scrub(&request, command, in);
 		return;
 	}
 	const bool lists = command == WARM_LIST || command == WARM_LIST_WHOLE;
-	if ((!lists && command != WARM_FETCH && command != WARM_FETCH_WHOLE) ||
-	    flags & FUSE_IOCTL_DIR || in_size != _IOC_SIZE(command) || out_size != in_size) {
+	if ((!lists && command != WARM_FETCH && command != WARM_FETCH_BRIEF &&
+	     command != WARM_FETCH_WHOLE) ||
+	    flags & FUSE_IOCTL_DIR || !is_whole) {
 		(void)fuse_reply_err(req, ENOTTY);
 		return;
 	}

@@ -1,5 +1,5 @@
-/* Checks a caller's working directory for the option fence_programs; see fence.h. */
-#include "fs/fence.h"
+/* Checks a caller's working directory for the option fence_programs; see dispatch.h. */
+#include "fs/dispatch.h"
 
 #include <errno.h>
 #include <string.h>

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/periodic.h"
+#include "base/waiting.h"
 #include "engine/engine.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/core.h"
@@ -17,9 +18,11 @@
 #include "fs/core/mount_flags.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/readdir_cache.h"
-#include "fs/fence.h"
+#include "fs/dispatch.h"
 #include "fs/follow.h"
+#include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_snap.h"
 #include "tree/tree.h"
 
 /* Unless the user has set the number of receivers. Under pgbench, four gain no more than two. */
@@ -47,17 +50,13 @@ static void options_fill(struct fs *fs, const struct fs_options *options)
 	fs->gid = options->gid_set ? options->gid : getgid();
 }
 
-static bool has_passed(void *deadline_ms)
-{
-	return clock_now_ms() >= *(const uint64_t *)deadline_ms;
-}
-
 void fs_prepare_stop(struct fs *fs, uint64_t wait_ms)
 {
 	uint64_t deadline_ms = clock_now_ms() + wait_ms;
+	const struct remote_caller caller = {.gone = waiting_is_past, .arg = &deadline_ms};
 
-	tree_prepare_stop(fs_state(fs, FS_MODULE_TREE),
-			  &(struct remote_caller){.gone = has_passed, .arg = &deadline_ms});
+	view_snap_prepare_stop(fs, &caller);
+	tree_prepare_stop(fs_state(fs, FS_MODULE_TREE), &caller);
 }
 
 static void stop_waiting(void *arg)
@@ -204,18 +203,17 @@ static int parts_new(struct fs *fs)
 	const struct interrupt_watch_options watch = {
 		.begin = look_at_callers, .answered = caller_left, .arg = fs};
 	const unsigned receivers = fs->options.receivers;
-	const struct workers_options workers = {.listeners = receivers ? receivers
-								       : receivers_default(),
-						.spares = receivers ? 0 : SPARE_RECEIVERS,
-						.spin_us = fs->options.spin_us,
-						.ready = ready,
-						.tick = tick,
-						.tick_ms = INTERRUPT_POLL_MS,
-						.delays_stop = delays_stop,
-						.drain = mappings_drain,
-						.ending = stop_waiting,
-						.stuck = session_abort,
-						.arg = fs};
+	struct workers_options workers = {.listeners = receivers ? receivers : receivers_default(),
+					  .spares = receivers ? 0 : SPARE_RECEIVERS,
+					  .spin_us = fs->options.spin_us,
+					  .ready = ready,
+					  .tick = tick,
+					  .tick_ms = INTERRUPT_POLL_MS,
+					  .delays_stop = delays_stop,
+					  .drain = mappings_drain,
+					  .ending = stop_waiting,
+					  .stuck = session_abort,
+					  .arg = fs};
 
 	bulk_init(&fs->bulk);
 	int r = error_ring_new(&fs->errors);
@@ -223,6 +221,9 @@ static int parts_new(struct fs *fs)
 		r = node_table_new(&fs->nodes);
 	if (r == 0)
 		r = handle_list_new(text_free, &fs->texts);
+	if (r == 0)
+		r = load_new(&fs->meter.load);
+	workers.load = fs->meter.load;
 	if (r == 0)
 		r = workers_new(&workers, &fs->workers);
 	if (r == 0)
@@ -270,6 +271,8 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 int fs_unmount(struct fs *fs, struct reterr *err)
 {
 	session_end(fs);
+	if (!fs->options.cloud && !fs->options.cluster) /* others get fs_prepare_stop() */
+		view_snap_prepare_stop(fs, NULL);
 	return fs_finish(fs, err);
 }
 
@@ -282,6 +285,7 @@ void fs_free(struct fs *fs)
 	node_table_free(fs->nodes);
 	handle_list_free(fs->texts);
 	workers_free(fs->workers);
+	load_free(fs->meter.load);
 	interrupt_watch_free(fs->watch);
 	readdir_cache_free(fs->readdir_cache);
 	mount_flags_free(fs->mount_flags);

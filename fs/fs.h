@@ -18,6 +18,7 @@
 
 #include "base/attr.h"
 #include "base/bucket_check.h"
+#include "base/layout.h"
 #include "base/reterr.h"
 
 struct buf;
@@ -83,6 +84,8 @@ struct fs_cluster {
 		   uint64_t *ret_seq, struct reterr *err);
 	int (*lock)(void *arg, bool wait, const struct remote_caller *caller);
 	void (*unlock)(void *arg);
+	/* -EPERM a member cannot read compacted segments. */
+	int (*check_compaction)(void *arg, struct reterr *err);
 	/* As cluster_commit_point; returns at once with durability=local. */
 	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
 	uint64_t (*confirm)(void *arg); /* as cluster_confirm */
@@ -103,9 +106,10 @@ struct fs_schedule {
 	int64_t keep_ms;
 	uint64_t scrub_interval_ms; /* 0: no background scrub */
 	bool scrub_bucket;
+	bool undo; /* undo snapshots are taken, whatever INTERVAL_MS is */
 };
 
-/* The settings that are stored in the tree. Thread-safe; all but the last two may block. */
+/* The settings that are stored in the tree. Thread-safe; all but the last three may block. */
 struct fs_properties {
 	/* Applies those of TREE. If WRITES, also stores those that it lacks. -EIO it is unreachable. */
 	int (*reconcile)(void *arg, struct tree *tree, bool writes, struct reterr *err);
@@ -115,6 +119,7 @@ struct fs_properties {
 	int (*change)(void *arg, struct tree *tree, const char *text, struct reterr *err);
 	struct fs_schedule (*schedule)(void *arg);
 	bool (*is_portable)(void *arg);
+	enum layout (*layout)(void *arg);
 	void *arg;
 };
 
@@ -147,7 +152,7 @@ struct fs_options {
 	bool encrypted;      /* the store encrypts its bucket, or would if it had one */
 	bool make_portable;  /* the first role that can write sets that property */
 	bool noprotect;      /* segments that a kept root may need can be unlinked */
-	bool fence_programs; /* fences processes after a step-down; see fence.h */
+	bool fence_programs; /* fences processes after a step-down; see dispatch.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
 	bool private_views; /* only the owner may enter the views */

@@ -194,7 +194,7 @@ void session_ready(void *arg)
 		 minor(fs->device));
 	int fd = open(path, O_WRONLY | O_CLOEXEC);
 	if (fd < 0)
-		return; /* not root: slower cold reads, nothing else */
+		return; /* not root: the daemon's own read-ahead remains */
 	/* Not dprintf(3), which leaks its buffer if an unmount has just removed the file. */
 	snprintf(kib, sizeof(kib), "%llu", (unsigned long long)(read_ahead_size(fs) >> 10));
 	(void)!write(fd, kib, strlen(kib));

@@ -16,4 +16,11 @@ typedef int child_fn(void *arg, struct reterr *err);
  */
 MUST_CHECK int child_call(child_fn *fn, void *arg, unsigned timeout_s, struct reterr *err);
 
+/* spawn.c: runs another program. */
+
+/* Runs ARGV[0] from PATH and waits. -EIO: it failed; other errors: it could not be started. */
+MUST_CHECK int spawn_and_wait(const char *const argv[]);
+/* The same, with OUTPUT as its standard output. */
+MUST_CHECK int spawn_into(const char *const argv[], int output);
+
 #endif

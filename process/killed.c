@@ -13,18 +13,10 @@
 
 #include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "process/mountinfo.h"
 
 enum { PATH_SIZE = 320, STATUS_SIZE = 4096, NAME_SIZE = 32 };
-
-/* RET is empty if the process has ended. */
-static void read_text(const char *path, char *ret, size_t size)
-{
-	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
-	size_t got = 0;
-
-	ret[fd >= 0 && fd_read_at(fd, ret, size - 1, 0, &got) == 0 ? got : 0] = '\0';
-}
 
 /* A pid from another namespace can name an unrelated process here. */
 static bool runs_this_program(pid_t pid)
@@ -32,7 +24,7 @@ static bool runs_this_program(pid_t pid)
 	char path[PATH_SIZE], name[NAME_SIZE];
 
 	(void)snprintf(path, sizeof(path), "/proc/%d/comm", (int)pid);
-	read_text(path, name, sizeof(name));
+	(void)io_read_start(AT_FDCWD, path, name, sizeof(name));
 	return strstr(name, "protofs");
 }
 
@@ -43,7 +35,7 @@ static bool thread_is_killed(pid_t pid, const char *thread)
 	char path[PATH_SIZE], status[STATUS_SIZE];
 
 	(void)snprintf(path, sizeof(path), "/proc/%d/task/%s/status", (int)pid, thread);
-	read_text(path, status, sizeof(status));
+	(void)io_read_start(AT_FDCWD, path, status, sizeof(status));
 	const char *mask = strstr(status, label);
 	return mask && strtoull(mask + strlen(label), NULL, 16) & 1ULL << (SIGKILL - 1);
 }

@@ -6,8 +6,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <libmount.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -15,13 +15,14 @@
 #include <unistd.h>
 
 #include "base/dir_iter.h"
-#include "process/spawn.h"
+#include "process/child.h"
 #include "process/store_link.h"
 
 void mountinfo_done(struct mountinfo *mount)
 {
 	free(mount->mountpoint);
 	free(mount->source);
+	free(mount->partial);
 	*mount = (struct mountinfo){0};
 }
 
@@ -103,9 +104,10 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 				  .source = source ? strdup(source) : NULL,
 				  .user = user_of(entry),
 				  .device = mnt_fs_get_devno(entry),
-				  .partial = is_partial(entry)};
+				  .partial = is_partial(entry) ? strdup(mnt_fs_get_root(entry))
+							       : NULL};
 
-	if (!mount.mountpoint || !mount.source) {
+	if (!mount.mountpoint || !mount.source || (is_partial(entry) && !mount.partial)) {
 		mountinfo_done(&mount);
 		return -ENOMEM;
 	}
@@ -187,6 +189,27 @@ int mountinfo_holding(const char *path, struct mountinfo *ret)
 	return mountinfo_find(0, &(struct mountinfo_query){.holding = path}, ret);
 }
 
+int mountinfo_whole(char path[static PATH_MAX], dev_t device, struct mountinfo *ret)
+{
+	CLEANUP(mountinfo_done) struct mountinfo other = {0};
+	char there[PATH_MAX];
+
+	const int r = mountinfo_holding(path, ret);
+	if (r != 0 || ret->device != device)
+		return r < 0 ? r : -ENOENT;
+	const struct mountinfo bound = *ret;
+	const struct mountinfo_query same = {.source = bound.source, .device = device};
+	if (!bound.partial || mountinfo_find(0, &same, &other) != 0 || other.partial)
+		return 0;
+	if (snprintf(there, PATH_MAX, "%s%s%s", other.mountpoint, bound.partial,
+		     path + strlen(bound.mountpoint)) >= PATH_MAX)
+		return -ENAMETOOLONG;
+	memcpy(path, there, strlen(there) + 1);
+	*ret = other;
+	other = bound;
+	return 0;
+}
+
 pid_t mountinfo_elsewhere(const struct mountinfo *mount)
 {
 	const struct mountinfo_query query = {.source = mount->source, .device = mount->device};
@@ -201,19 +224,15 @@ pid_t mountinfo_elsewhere(const struct mountinfo *mount)
 	return 0;
 }
 
-/* The last component of PATH is a dead mount: what is above it still answers. */
-static int resolve_parent(char *path, char **ret)
+int mountinfo_resolve_parent(const char *path, char **ret)
 {
-	char *slash = strrchr(path, '/');
-	const char *name = slash ? slash + 1 : path;
-	if (slash)
-		*slash = '\0';
-	char *real = realpath(!slash ? "." : slash == path ? "/" : path, NULL);
-	int r = real ? 0 : -errno;
-	if (real && asprintf(ret, "%s/%s", strcmp(real, "/") == 0 ? "" : real, name) < 0)
-		r = -ENOMEM;
-	free(real);
-	return r;
+	char copy[PATH_MAX], parent[PATH_MAX];
+
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	if (!realpath(dirname(copy), parent))
+		return -errno;
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	return asprintf(ret, "%s/%s", parent[1] ? parent : "", basename(copy)) < 0 ? -ENOMEM : 0;
 }
 
 /* Without a trailing slash, realpath(3) does not enter the last component, so it asks no daemon there. */
@@ -229,8 +248,9 @@ int mountinfo_resolve(const char *path, char **ret)
 	int r = real ? 0 : -errno;
 	if (r == 0)
 		*ret = real;
-	else if (r == -ENOTCONN || r == -ECONNABORTED)
-		r = resolve_parent(copy, ret);
+	else if (r == -ENOTCONN ||
+		 r == -ECONNABORTED) /* what is above a dead mount still answers */
+		r = mountinfo_resolve_parent(copy, ret);
 	free(copy);
 	return r;
 }

@@ -4,6 +4,7 @@
 #ifndef PROTOFS_PROCESS_MOUNTINFO_H
 #define PROTOFS_PROCESS_MOUNTINFO_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <sys/types.h>
@@ -21,7 +22,7 @@ struct mountinfo {
 	dev_t device;        /* the same in all mount namespaces */
 	unsigned long flags; /* MS_RDONLY, MS_NOATIME, ... */
 	bool allow_other;
-	bool partial; /* a bind mount of a subdirectory */
+	char *partial; /* the subdirectory that a bind mount shows; otherwise NULL */
 };
 
 void mountinfo_done(struct mountinfo *mount);
@@ -59,6 +60,12 @@ MUST_CHECK int mountinfo_at(const char *path, struct mountinfo *ret);
 MUST_CHECK int mountinfo_of(const char *source, struct mountinfo *ret);
 MUST_CHECK int mountinfo_holding(const char *path, struct mountinfo *ret);
 
+/*
+ * As mountinfo_holding(), for a PATH on DEVICE. If that is in a bind mount of a subdirectory, and the whole
+ * filesystem is mounted too, RET is the latter, and PATH becomes the same file there.
+ */
+MUST_CHECK int mountinfo_whole(char path[static PATH_MAX], dev_t device, struct mountinfo *ret);
+
 /* A visible process whose mount namespace still has MOUNT after it was unmounted here, or 0. */
 pid_t mountinfo_elsewhere(const struct mountinfo *mount);
 
@@ -67,6 +74,8 @@ bool mountinfo_is_below(const char *path, const char *directory);
 
 /* realpath(3) that also accepts a dead mountpoint. The caller frees RET. -errno. */
 MUST_CHECK int mountinfo_resolve(const char *path, char **ret);
+/* The same, without a look at the last component, which may hang or be missing. */
+MUST_CHECK int mountinfo_resolve_parent(const char *path, char **ret);
 
 /* Unmounts PATH; LAZY detaches a dead or busy one. -EBUSY, -EPERM, -EIO if fusermount3 failed. */
 MUST_CHECK int mountinfo_unmount(const char *path, bool lazy);

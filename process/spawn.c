@@ -1,5 +1,5 @@
 /* Runs a child process with posix_spawnp(3). */
-#include "process/spawn.h"
+#include "process/child.h"
 
 #include <errno.h>
 #include <spawn.h>

@@ -1,4 +1,4 @@
-/* Chooses between MOUNTPOINT and MOUNTPOINT/.protofs by the UUID that the mount reports. */
+/* Chooses between MOUNTPOINT and MOUNTPOINT/.protofs by the layout that the mount reports. */
 #include "process/views.h"
 
 #include <errno.h>
@@ -22,9 +22,15 @@ int views_open(const char *mountpoint, char ret_path[PATH_MAX])
 {
 	char text[UUID_TEXT_LENGTH + 1] = "", own_path[PATH_MAX];
 	char *path = ret_path ? ret_path : own_path;
+	char name[16] = "";
+	enum layout layout;
 	struct uuid store;
 
-	/* A caller that may only search the top directory tries .protofs/, which both layouts have. */
+	if (getxattr(mountpoint, "user.protofs.layout", name, sizeof(name) - 1) > 0 &&
+	    layout_parse(name, &layout) == 0)
+		return open_path(mountpoint, layout == LAYOUT_STANDARD ? "" : "/" LAYOUT_DIRECTORY,
+				 path);
+	/* A caller that may only search the top directory tries .protofs/, which all layouts have. */
 	if (getxattr(mountpoint, "user.protofs.store", text, UUID_TEXT_LENGTH) < 0 &&
 	    errno != EACCES)
 		return -errno;
@@ -38,13 +44,7 @@ int views_open(const char *mountpoint, char ret_path[PATH_MAX])
 int views_read_stats(int views, yajl_val *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = 4 << 20};
-	char why[128];
 
 	int r = io_read_file(views, ".ctl/stats.json", &text);
-	if (r == 0)
-		r = buf_append(&text, "", 1);
-	if (r < 0)
-		return r;
-	*ret = yajl_tree_parse((const char *)text.data, why, sizeof(why));
-	return *ret ? 0 : -EBADMSG;
+	return r < 0 ? r : json_parse(&text, ret);
 }

@@ -3,9 +3,9 @@
 #define PROTOFS_PROCESS_VIEWS_H
 
 #include <limits.h>
-#include <yajl/yajl_tree.h>
 
 #include "base/attr.h"
+#include "process/json_reader.h"
 
 /*
  * Opens the directory that holds .ctl/, wal/ and the other views of the mount at MOUNTPOINT.
@@ -14,7 +14,7 @@
  */
 MUST_CHECK int views_open(const char *mountpoint, char ret_path[PATH_MAX]);
 
-/* Parses .ctl/stats.json in that directory. The caller frees RET with yajl_tree_free(). */
+/* Parses .ctl/stats.json in that directory. The caller frees RET with json_free(). */
 MUST_CHECK int views_read_stats(int views, yajl_val *ret);
 
 #endif

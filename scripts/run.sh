@@ -33,9 +33,9 @@ what_to_try() {
 		  $p root $m log
 
 		Inspect the write-ahead log, recent errors, the upload lag and the overall status:
-		  ls -l $m/wal
-		  cat $m/.ctl/errors
-		  cat $m/.ctl/upload
+		  ls -l $m/.protofs/wal/
+		  cat $m/.protofs/.ctl/errors
+		  cat $m/.protofs/.ctl/upload
 		  $p status $m
 
 		List the uploaded objects. A directory stands in for S3 here:
@@ -77,7 +77,7 @@ main() {
 		if [[ ! -e $store || -z $(ls -A -- "$store") ]]; then
 			say "Creating a store in $store that uploads to $store.cloud"
 			mkdir -p -- "$(dirname -- "$store")"
-			"$program" init "$store" --portable --cloud "file://$store.cloud" --upload-interval 1s
+			"$program" create "$store" --cloud "file://$store.cloud" --upload-interval 1s >/dev/null
 		fi
 		say "Mounting it at $mountpoint"
 		# mkdir fails on the stale mount of a killed daemon, which the next line clears.

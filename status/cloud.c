@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
@@ -356,7 +355,7 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 
 static const char metric_prefix[] = "protofs_cloud_";
 
-enum { NUMBERS = 28 };
+enum { NUMBERS = 29 };
 
 static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
 {
@@ -374,6 +373,9 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 		 s->segments_removed},
 		{"bytes_removed", GAUGE, "Bytes of removed segments awaiting deletion.",
 		 s->bytes_removed},
+		{"credentials_expiry_timestamp_seconds", GAUGE,
+		 "When credentials that cannot be renewed expire; 0 if never or unknown.",
+		 s->remote.credentials_end_s},
 		{"audit_timestamp_seconds", GAUGE,
 		 "When the last audit of the bucket ended; 0 before the first.", audit_seconds(s)},
 		{"audit_problems", GAUGE, "Damaged segments and manifest chains at the last audit.",

@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "base/json_writer.h"
-#include "status/limits.h"
 #include "status/metric.h"
 #include "status/status.h"
 
@@ -47,9 +46,8 @@ static const struct {
 				      "the bucket's credentials cannot be renewed"},
 	[HEALTH_CLOUD_KEY] = {"cloud_key", HEALTH_DEGRADED,
 			      "the bucket's key object needs repair: see `protofs key status`"},
-	[HEALTH_CLOUD_INCOMPLETE] =
-		{"cloud_incomplete", HEALTH_DEGRADED,
-		 "the upload is incomplete: mount the store and run `protofs flush`"},
+	[HEALTH_CLOUD_INCOMPLETE] = {"cloud_incomplete", HEALTH_DEGRADED,
+				     "the upload is incomplete: run `protofs flush`"},
 	[HEALTH_CLOUD_UNSET] = {"cloud_unset", HEALTH_DEGRADED,
 				"some data is only in a bucket, and none is configured"},
 	[HEALTH_SETTINGS_MISSING] =
@@ -81,6 +79,9 @@ static const struct {
 				    "the metadata is still being copied from the bucket"},
 	[HEALTH_METADATA_LARGE] = {"metadata_large", HEALTH_DEGRADED,
 				   "the metadata needs more disk space: raise disk_max"},
+	[HEALTH_PINS_INCOMPLETE] =
+		{"pins_incomplete", HEALTH_DEGRADED,
+		 "not all pinned files are kept on this disk: .protofs/.ctl/errors says why"},
 	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
 				 "the disk will be full within two days"},
 	[HEALTH_NEAR_LIMIT] = {"near_limit", HEALTH_DEGRADED,
@@ -103,12 +104,21 @@ static void add(struct health *health, enum health_reason reason, const char *ca
 		health->state = reasons[reason].state;
 }
 
+const char *health_space_advice(bool could_evict, bool has_snapshots)
+{
+	if (could_evict)
+		return has_snapshots ? STATUS_EVICTION_ADVICE "; " STATUS_SNAPSHOT_ADVICE
+				     : STATUS_EVICTION_ADVICE;
+	return has_snapshots ? STATUS_SNAPSHOT_ADVICE : "";
+}
+
 static void check_store(const struct status_report *report, struct health *health)
 {
 	const struct engine_stats *stats = &report->stats;
 	char limit[RETERR_TEXT_SIZE];
 	const bool evicts = stats->disk_max > 0 || report->disk_max_auto;
-	const char *advice = report->has_cloud && !evicts ? STATUS_EVICTION_ADVICE : "";
+	const char *advice =
+		health_space_advice(report->has_cloud && !evicts, report->snapshots > 0);
 	double days;
 
 	if (stats->damaged)
@@ -125,6 +135,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_COPY_INCOMPLETE, report->copy_incomplete.text);
 	if (report->restore_incomplete)
 		add(health, HEALTH_RESTORE_INCOMPLETE, "");
+	if (report->pins_incomplete)
+		add(health, HEALTH_PINS_INCOMPLETE, "");
 	if (report->read_from_peers)
 		add(health, HEALTH_REPLICA_DAMAGED, "");
 	if (report->role == STATUS_READER || stats->clone)

@@ -55,6 +55,7 @@ enum health_reason {
 	HEALTH_REPLICA_DAMAGED,
 	HEALTH_METADATA_REMOTE,
 	HEALTH_METADATA_LARGE,
+	HEALTH_PINS_INCOMPLETE,
 	HEALTH_DISK_FILLING,
 	HEALTH_NEAR_LIMIT,
 	HEALTH_COPY_INCOMPLETE,
@@ -77,5 +78,13 @@ MUST_CHECK int health_as_text(const struct health *health, bool causes, struct b
 /* Writes the member "health" of the open map. */
 void health_as_json(const struct health *health, struct json_writer *w);
 MUST_CHECK int health_as_metrics(const struct health *health, struct buf *out);
+
+/* What may help on a full disk; "" if there is nothing to say. */
+const char *health_space_advice(bool could_evict, bool has_snapshots);
+
+/* limits.c: the fixed limits that a store can grow towards. Health warns from three quarters of each. */
+
+/* If a limit is near, says which is nearest, and what to do. */
+bool limits_find_near(const struct status_report *report, char ret[static RETERR_TEXT_SIZE]);
 
 #endif

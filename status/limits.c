@@ -1,5 +1,5 @@
 /* Compares a status report with the limits. docs/reference/limits.md lists them. */
-#include "status/limits.h"
+#include "status/health.h"
 
 #include <inttypes.h>
 #include <stdio.h>

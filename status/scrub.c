@@ -3,11 +3,12 @@
 
 #include <inttypes.h>
 
+#include "base/clock.h"
 #include "base/text_size.h"
 #include "base/utc.h"
 #include "status/metric.h"
 
-enum { FIGURES = 11, SECOND_NS = 1000000000 };
+enum { FIGURES = 11, SECOND_NS = 1000000000, OVERDUE_S = 24 * 3600 };
 
 MUST_CHECK static int text_last(const struct scrub_status *status, struct buf *out)
 {
@@ -29,12 +30,15 @@ MUST_CHECK static int text_last(const struct scrub_status *status, struct buf *o
 int scrub_as_text(const struct scrub_status *status, struct buf *out)
 {
 	char time[UTC_TEXT_SIZE], a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];
+	const bool overdue = status->due_ns &&
+			     status->due_ns / SECOND_NS + OVERDUE_S < clock_wall_ns() / SECOND_NS;
 
 	int r = text_last(status, out);
 	if (r == 0 && status->in_progress)
 		r = buf_printf(out, "; in progress, at %s", text_size(status->progress_bytes, a));
-	else if (r == 0 && status->due_ns)
-		r = buf_printf(out, "; next on %.10s", utc_format(status->due_ns, time));
+	if (r == 0 && status->due_ns && (overdue || !status->in_progress))
+		r = buf_printf(out, "; %s %.10s", overdue ? "OVERDUE since" : "next on",
+			       utc_format(status->due_ns, time));
 	if (r == 0 && (status->corrupt_bytes || status->lost_bytes))
 		r = buf_printf(out, "\ndamage     %s corrupt, %s lost (see `protofs status -v`)",
 			       text_size(status->corrupt_bytes, a),

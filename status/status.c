@@ -8,10 +8,8 @@
 #include "base/json_writer.h"
 #include "base/text_size.h"
 #include "base/utc.h"
-#include "engine/engine.h"
-#include "status/cloud.h"
+#include "engine/compact.h"
 #include "status/health.h"
-#include "status/members.h"
 #include "status/metric.h"
 
 /* The engine's statistics, with `damaged` and `read_only` as users of the mount experience them. */
@@ -32,7 +30,8 @@ static struct engine_stats effective_stats(const struct status_report *report)
 		stats.read_only = true;
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
 			       "ordinary files can be changed only on the cluster's leader%s",
-			       stats.damaged ? ". This one is DAMAGED: see .ctl/errors" : "");
+			       stats.damaged ? ". This one is DAMAGED: see .protofs/.ctl/errors"
+					     : "");
 	} else if (stats.clone && !stats.read_only && !stats.damaged) {
 		stats.read_only = true;
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
@@ -41,10 +40,13 @@ static struct engine_stats effective_stats(const struct status_report *report)
 	return stats;
 }
 
-void status_count_files(struct status_report *report, struct tree *tree)
+void status_count_files(struct status_report *report, const struct engine *e, struct tree *tree)
 {
 	report->has_usage = !tree_is_damaged(tree) && tree_usage(tree, &report->usage) == 0;
+	report->oldest_snapshot_ns = (uint64_t)tree_snapshot_oldest_ns(tree);
 	report->atom_bytes = report->has_usage ? tree_other_segments_size(tree) : 0;
+	report->dead_atom_bytes = engine_garbage(e) < report->atom_bytes ? engine_garbage(e)
+									 : report->atom_bytes;
 	if (!report->has_usage || tree_quota(tree, &report->quota) < 0)
 		report->quota = (struct tree_quota){0};
 }
@@ -180,14 +182,18 @@ MUST_CHECK static int text_usage(const struct status_report *report, struct buf 
 {
 	const struct tree_usage *usage = &report->usage;
 	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];
+	char held[TEXT_SIZE_LENGTH + 16] = "";
 	int r = 0;
 
+	if (usage->only_snapshots >= 1 << 20)
+		(void)snprintf(held, sizeof(held), " (%s of that)",
+			       text_size(usage->only_snapshots, a));
 	if (report->has_usage)
 		r = buf_printf(out,
 			       "files      %" PRIu64 ", %s live\nsnapshots  %" PRIu64
-			       "\ngarbage    %s\n",
-			       usage->files, text_size(usage->live, a), usage->snapshots,
-			       text_size(usage->garbage, b));
+			       "%s\ngarbage    %s\n",
+			       usage->files, text_size(usage->live, a), usage->snapshots, held,
+			       text_size(usage->garbage + report->dead_atom_bytes, b));
 	if (r == 0 && report->portable)
 		r = buf_append_text(out, "portable   yes\n");
 	if (r == 0 && report->volatile_names > 0)
@@ -233,7 +239,7 @@ int status_as_text(const struct status_report *report, struct buf *out)
 		r = scrub_as_text(&report->scrub, out);
 	if (r == 0)
 		r = buf_printf(out, "errors     %" PRIu64 "%s\n", stats.errors,
-			       stats.errors > 0 ? " (see .ctl/errors)" : "");
+			       stats.errors > 0 ? " (see .protofs/.ctl/errors)" : "");
 	return r;
 }
 
@@ -283,7 +289,7 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-enum { USAGE_NUMBERS = 9 };
+enum { USAGE_NUMBERS = 10 };
 
 /* Returns how many of the numbers, from the first on, are known. */
 static size_t usage_of(const struct status_report *report, struct metric ret[static USAGE_NUMBERS])
@@ -299,6 +305,8 @@ static size_t usage_of(const struct status_report *report, struct metric ret[sta
 		{"snapshot_bytes", GAUGE, "Live data that only snapshots use.",
 		 usage->only_snapshots},
 		{"atom_bytes", GAUGE, "Segments that hold atoms.", report->atom_bytes},
+		{"dead_atom_bytes", GAUGE, "Unreachable atoms that the last collection left.",
+		 report->dead_atom_bytes},
 		{"quota_bytes", GAUGE, "The quota, or 0 if none applies.", report->quota.limit},
 		{"quota_used_bytes", GAUGE, "Bytes counted against the quota.", report->quota.used},
 	};
@@ -340,6 +348,8 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	numbers_of(&stats, numbers);
 	json_open(&w, JSON_MAP);
 	json_identity(&w, &stats, report->now_ns);
+	json_name_string(&w, "version", report->version);
+	json_name_uint(&w, "oldest_snapshot_seconds", report->oldest_snapshot_ns / 1000000000);
 	json_name_bool(&w, "portable", report->portable);
 	json_name_uint(&w, "volatile_names", report->volatile_names);
 	metrics_as_json(numbers, NUMBERS, &w);

@@ -29,6 +29,8 @@ bool status_days_left(const struct engine_stats *stats, const struct status_grow
 
 /* For a full disk of a store that has a bucket, but does not evict. */
 #define STATUS_EVICTION_ADVICE "mount with disk_max=auto to evict data that is in the bucket"
+#define STATUS_SNAPSHOT_ADVICE                                                                     \
+	"snapshots keep deleted data: see `protofs snapshot delete --dry-run`"
 
 /* What the store is expected to do. */
 enum status_role {
@@ -39,7 +41,9 @@ enum status_role {
 
 /* A snapshot of everything that is reported about a store. */
 struct status_report {
-	uint64_t now_ns; /* wall clock */
+	uint64_t now_ns;             /* wall clock */
+	const char *version;         /* of the daemon; NULL unless mounted */
+	uint64_t oldest_snapshot_ns; /* 0: none */
 	enum status_role role;
 	struct engine_stats stats;
 	struct status_growth growth;
@@ -49,6 +53,7 @@ struct status_report {
 	bool fenced;                   /* a program of an earlier role or daemon still exists */
 	bool read_from_peers;          /* other members had to supply data that is corrupt here */
 	bool metadata_remote;          /* a writer has some metadata only in the cloud */
+	bool pins_incomplete;          /* some pinned files may need the bucket */
 	bool metadata_large;           /* it takes more than its share of disk_max */
 	bool settings_missing;         /* it has no bucket because its cloud.conf is gone */
 	bool restore_incomplete;       /* `restore` has lost data, which is not acknowledged */
@@ -56,7 +61,7 @@ struct status_report {
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */
 	struct reterr run_missing;     /* likewise, one whose supervisor only other members have */
-	uint64_t snapshots, segment_number, damaged_ranges; /* for limits.h; zero unless mounted */
+	uint64_t snapshots, segment_number, damaged_ranges; /* for limits.c; zero unless mounted */
 	struct export_status export;
 	struct scrub_status scrub;
 	bool has_cloud, has_members; /* whether the next two fields are valid */
@@ -67,12 +72,13 @@ struct status_report {
 	bool has_usage;          /* whether the next two fields are valid */
 	struct tree_usage usage;
 	uint64_t atom_bytes;
+	uint64_t dead_atom_bytes; /* of those, by the last `protofs gc --atoms` */
 	struct tree_quota quota;  /* zero if there is none, or if the usage is unknown */
 	struct activity activity; /* zero unless the store is mounted */
 };
 
 /* Adds TREE's usage to REPORT, unless its metadata is damaged or remote. May read the disk. */
-void status_count_files(struct status_report *report, struct tree *tree);
+void status_count_files(struct status_report *report, const struct engine *e, struct tree *tree);
 
 /* Each appends to OUT. -ENOMEM; -EFBIG. */
 MUST_CHECK int status_as_text(const struct status_report *report, struct buf *out);

@@ -1,6 +1,8 @@
 /* Formats the usage of a bucket. */
 #include "status/usage.h"
 
+#include <inttypes.h>
+
 #include "base/json_writer.h"
 #include "base/text_size.h"
 #include "status/metric.h"
@@ -15,12 +17,13 @@ int usage_as_text(const struct bucket_usage *usage, struct buf *out)
 				  : buf_append_text(out, "bucket     size unknown; ");
 	if (r < 0)
 		return r;
-	return usage->per_day.known ? buf_printf(out, "uploads %s a day at the present rate\n",
-						 text_size(usage->per_day.bytes, per_day))
-				    : buf_append_text(out, "upload rate unknown\n");
+	return usage->per_day.known
+		       ? buf_printf(out, "uploads %s in the last 24 hours, in %" PRIu64 " PUTs\n",
+				    text_size(usage->per_day.bytes, per_day), usage->puts)
+		       : buf_append_text(out, "upload rate unknown\n");
 }
 
-enum { FIGURES = 3 };
+enum { FIGURES = 6 };
 
 struct figures {
 	struct metric metrics[FIGURES];
@@ -35,9 +38,15 @@ static struct figures figures_of(const struct bucket_usage *usage)
 			    {"history_bytes", GAUGE, "Stored bytes that only bucket_keep retains.",
 			     usage->history.bytes},
 			    {"daily_upload_bytes", GAUGE,
-			     "Stored bytes uploaded in a day, at the rate of the last ten minutes.",
-			     usage->per_day.bytes}},
-		.known = {usage->live.known, usage->history.known, usage->per_day.known},
+			     "Stored bytes uploaded in the last 24 hours.", usage->per_day.bytes},
+			    {"daily_download_bytes", GAUGE,
+			     "Bytes downloaded in the last 24 hours.", usage->downloaded},
+			    {"daily_puts", GAUGE, "PUT requests in the last 24 hours.",
+			     usage->puts},
+			    {"daily_requests", GAUGE, "All requests in the last 24 hours.",
+			     usage->requests}},
+		.known = {usage->live.known, usage->history.known, usage->per_day.known,
+			  usage->per_day.known, usage->per_day.known, usage->per_day.known},
 	};
 }
 
@@ -45,6 +54,7 @@ void usage_as_json(const struct bucket_usage *usage, struct json_writer *w)
 {
 	const struct figures figures = figures_of(usage);
 
+	json_name_uint(w, "keep_seconds", usage->keep_ms / 1000);
 	for (size_t i = 0; i < FIGURES; i++) {
 		if (figures.known[i]) {
 			metrics_as_json(&figures.metrics[i], 1, w);

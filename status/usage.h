@@ -1,4 +1,4 @@
-/* What a bucket holds, and what a day at the present rate uploads. Only the mount that uploads knows. */
+/* What a bucket holds, and its traffic in the last 24 hours. Only the mount that uploads knows. */
 #ifndef PROTOFS_STATUS_USAGE_H
 #define PROTOFS_STATUS_USAGE_H
 
@@ -17,6 +17,8 @@ struct usage_figure {
 
 struct bucket_usage {
 	struct usage_figure live, history, per_day;
+	uint64_t downloaded, puts, requests; /* in the same day as PER_DAY */
+	uint64_t keep_ms;                    /* bucket_keep, which every store knows */
 };
 
 MUST_CHECK int usage_as_text(const struct bucket_usage *usage, struct buf *out);

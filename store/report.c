@@ -10,7 +10,7 @@
 #include "store/config/effective.h"
 #include "store/store.h"
 
-static void add_backlog(struct engine *engine, const struct engine_stats *stats,
+static void add_backlog(struct engine *engine, struct engine_stats *stats,
 			struct cloud_status *cloud)
 {
 	struct store_segments segments;
@@ -29,6 +29,11 @@ static void add_backlog(struct engine *engine, const struct engine_stats *stats,
 	cloud->root_seq = stats->clone ? stats->roots_last : backlog.root_seq;
 	cloud->root_behind = cloud->root_seq < stats->roots_last;
 	cloud->error = backlog.fenced;
+	if (backlog.fenced.code && !stats->clone && !stats->read_only) {
+		stats->read_only = true;
+		(void)snprintf(stats->read_only_reason, sizeof(stats->read_only_reason),
+			       "it no longer owns its bucket");
+	}
 }
 
 void store_report(struct engine *engine, const struct settings *settings, bool is_member,
@@ -48,6 +53,8 @@ void store_report(struct engine *engine, const struct settings *settings, bool i
 	ret->cloud.compressed = settings->format.compressed;
 	ret->cloud.durability = option_durability_name(
 		effective_durability(settings, &settings->saved.values, is_member));
+	ret->cloud.usage.keep_ms = property_ms(
+		PROPERTY_BUCKET_KEEP, settings->saved.values.of[PROPERTY_BUCKET_KEEP].value);
 	(void)snprintf(ret->cloud.url, sizeof(ret->cloud.url), "%s", settings->cloud);
 	/* A member's journal does not know what other leaders have uploaded. */
 	if (!is_member)

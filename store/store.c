@@ -4,16 +4,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 
 #include "base/fd.h"
 #include "cloud/attach/checked.h"
 #include "cluster/transport/identity.h"
-#include "codec/text.h"
 #include "engine/age.h"
 #include "engine/disk.h"
 #include "engine/disk/path.h"
@@ -94,7 +90,7 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	case ENOENT:
 		return reterr_set(
 			err, r,
-			"it is not a store; create one with `protofs init`, or from a backup with `protofs restore`. If it is a mountpoint, nothing is mounted there");
+			"it is not a store; create one with `protofs create` or `protofs init`, or from a backup with `protofs restore`. If it is a mountpoint, nothing is mounted there");
 	case EBUSY:
 		return reterr_set(err, r, "%s; unmount it first", why);
 	case ENOTSUP:
@@ -142,6 +138,7 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 			    superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE,
 		.moved = moved,
 		.portable = superblock.incompat & SUPERBLOCK_INCOMPAT_PORTABLE,
+		.compacted = superblock.incompat & SUPERBLOCK_INCOMPAT_REMNANTS,
 		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
 	};
 	if (member)
@@ -254,7 +251,7 @@ static int refuse_unfinished(struct disk *disk, struct reterr *err)
 	disk_close(marker);
 	return reterr_set(
 		err, -EINPROGRESS,
-		"its creation has not finished: repeat `protofs init` or `protofs cluster create`");
+		"its creation has not finished: repeat `protofs init`, `protofs create` or `protofs cluster create`");
 }
 
 static int lock_for_engine(struct store *store, const struct engine_options *options,
@@ -506,21 +503,21 @@ int store_finish(struct store *store, struct reterr *err)
 	return r;
 }
 
-int store_shut(struct store *store, struct reterr *err)
+int store_shut(struct store *store, int r, struct reterr *err)
 {
-	const int r = store_finish(store, err);
+	const int closed = store_finish(store, r < 0 ? NULL : err);
 
 	store_cloud_free(store->cloud);
 	store->cloud = NULL;
 	properties_free(store->properties);
 	store->properties = NULL;
-	return r;
+	return r < 0 ? r : closed;
 }
 
 int store_end(struct store *store, int r, struct reterr *err)
 {
 	if (r >= 0)
-		r = store_shut(store, err);
+		r = store_shut(store, 0, err);
 	store_abandon(store);
 	return r;
 }

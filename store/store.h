@@ -41,6 +41,7 @@ struct store_description {
 	bool in_cloud; /* it has data in a bucket, or may have */
 	bool moved;    /* it was copied or moved to this directory, disk or machine */
 	bool portable;
+	bool compacted;    /* it has had remnants (engine/compact.h) */
 	bool fixed;        /* a clone of a chosen state, which it must keep */
 	bool lost_journal; /* an OWNER that had an upload journal, and has none now */
 	bool in_repair; /* an OWNER only for a repair, which may not have claimed the bucket yet */
@@ -137,8 +138,8 @@ void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret);
 
 /* Closes STORE, or abandons it if R is an error; returns the first error. Accepts a zeroed one. Does not wait for uploads. */
 int store_end(struct store *store, int r, struct reterr *err);
-/* Closes it, but keeps the disk and its lock, so that the store can be reopened. */
-MUST_CHECK int store_shut(struct store *store, struct reterr *err);
+/* Closes it, but keeps the disk and its lock, so that it can be reopened. Returns R if that is an error. */
+MUST_CHECK int store_shut(struct store *store, int r, struct reterr *err);
 /* The first half of store_end(), which must follow: closes the engine but keeps the lock. */
 MUST_CHECK int store_finish(struct store *store, struct reterr *err);
 void store_abandon(struct store *store);

@@ -178,7 +178,7 @@ endforeach()
 # --- tests/e2e ---
 # The suites that keep several threads of a daemon busy at once.
 set(threads bucket_audit checksum_tables client cloud_back cloud_file_eviction cloud_file_outages cloud_removal cloud_waits cluster
-	cluster_cloud cluster_hand_over cluster_roles cluster_run cold collector concurrent csi_node csi_server download gc http
+	cluster_cloud cluster_hand_over cluster_roles cluster_run cold collector compact concurrent csi_node csi_server download gc http
 	listings mappings quota replicas scrub snapshots space_stress stop_upload upload_window workers)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
@@ -273,7 +273,7 @@ set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 
 if(TARGET protofs)
 	add_custom_target(e2e_programs)
-	add_dependencies(e2e_programs protofs failfs s3_probe late_reply other_fuse pause_commit pause_killed slow_read unreadable failcalls)
+	add_dependencies(e2e_programs protofs failfs s3_probe late_reply other_fuse pause_commit pause_killed slow_read unreadable failcalls model_disk)
 	if(TARGET protofs-csi)
 		add_dependencies(e2e_programs protofs-csi)
 	endif()

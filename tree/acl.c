@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <linux/posix_acl.h>
 #include <linux/posix_acl_xattr.h>
-#include <sys/stat.h>
 
 enum {
 	HEADER_SIZE = sizeof(struct posix_acl_xattr_header),

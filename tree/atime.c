@@ -46,12 +46,7 @@ void atimes_free(struct atimes *atimes)
 {
 	if (!atimes)
 		return;
-	for (struct hash_link *at = hash_table_next(&atimes->by_inode, NULL), *next; at;
-	     at = next) {
-		next = hash_table_next(&atimes->by_inode, at);
-		free(HASH_ENTRY(at, struct access, link));
-	}
-	hash_table_done(&atimes->by_inode);
+	hash_table_free_all(&atimes->by_inode, offsetof(struct access, link));
 	mutex_done(&atimes->lock);
 	free(atimes);
 }

@@ -3,7 +3,6 @@
 #include <sys/stat.h>
 
 #include "base/waiting.h"
-#include "tree/acl.h"
 #include "tree/core.h"
 
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret)

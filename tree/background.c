@@ -108,7 +108,7 @@ void tree_progress(struct tree *tree, struct tree_progress *ret)
 				      .copied = atomic_load(&gc->copied),
 				      .collections = atomic_load(&gc->collections),
 				      .freed = atomic_load(&gc->freed)};
-	ret->total = size_max(ret->copied, atomic_load(&gc->to_copy));
+	ret->total = max_u64(ret->copied, atomic_load(&gc->to_copy));
 }
 
 int tree_collect(struct tree *tree, bool always)
@@ -317,11 +317,12 @@ static void gc_if_due(struct flusher *flusher)
 	if (gc_is_due(gc))
 		(void)!gc_run(gc, false); /* after a failure, the last case retries */
 	/* On a full disk, deleted files must free their space even if no further write arrives. */
-	else if (atomic_load(&gc->log->garbage) >= size_max(FULL_SIZE, gc_rewrite_cost(gc)) &&
+	else if (atomic_load(&gc->log->garbage) >= max_u64(FULL_SIZE, gc_rewrite_cost(gc)) &&
 		 tree_is_full(flusher->tree))
 		(void)!gc_run_short(gc);
 	else if (flusher->idle % PAUSE_S == IDLE_ROUNDS)
 		(void)!gc_run_idle(gc);
+	(void)!gc_run_deleted(gc); /* after a failure, the other cases remain */
 	(void)!gc_run_damaged(gc); /* after a failure, the damage stays on record */
 }
 
@@ -354,8 +355,12 @@ static void update_accounts(struct flusher *flusher)
 
 void last_checkpoint(struct tree *tree)
 {
+	/* A cluster's next leader collects instead. Copies that a closing tree makes are not uploaded. */
+	const bool collects = !tree->options.no_flusher && !tree->options.member &&
+			      (tree->options.only_copy || !atomic_load(&tree->gc->stopping));
+
 	mutex_lock(&tree->gc->lock);
-	const int r = checkpoint_for_stop(tree->gc);
+	const int r = checkpoint_for_stop(tree->gc, collects);
 	mutex_unlock(&tree->gc->lock);
 	if (r != -ECANCELED &&
 	    r != -EROFS) /* the stop has not waited for the bucket or a majority */

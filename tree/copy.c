@@ -1,7 +1,6 @@
 /* copy_file_range(2). Aligned pages are cloned by sharing extents; the rest is copied. */
 #include <errno.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 
 #include "base/waiting.h"
 #include "tree/core.h"
@@ -132,8 +131,8 @@ MUST_CHECK static int growth_of(const struct copy *copy, const struct range *ran
 	if (r == 0)
 		r = promise_growth(copy->tree->gc, copy->to, &before, range, &holes);
 	if (r == 0)
-		*ret = size_min(holes, size_minus(inode_allocated(after->stored),
-						  inode_allocated(before.stored)));
+		*ret = min_u64(holes, size_minus(inode_allocated(after->stored),
+						 inode_allocated(before.stored)));
 	return r;
 }
 
@@ -200,7 +199,7 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	uint64_t end = (copy->to_offset + size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	while (r == 0 && first < end)
 		r = share_some(copy, &first, end);
-	*ret = size_min(size, first * PAGE_SIZE_ - copy->to_offset);
+	*ret = min_u64(size, first * PAGE_SIZE_ - copy->to_offset);
 	return r == -EDQUOT && *ret > 0 ? 0 : r;
 }
 

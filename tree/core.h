@@ -15,6 +15,7 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
+	atomic_uint layout;          /* 1 + enum layout, or 0 until it is set */
 	struct rwlock snapshot_gate; /* see snapshot.c */
 };
 
@@ -29,6 +30,8 @@ MUST_CHECK int tree_remove_orphans(struct tree *tree);
 void snapshot_pass_gate(struct tree *tree);
 /* Opens a read-only tree that reads the index of TREE as of transaction AT. */
 MUST_CHECK int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret);
+/* snapshot_atoms.c. Adds the newest root, if there is one, to the transaction of a snapshot. */
+MUST_CHECK int snapshot_put_root(struct tree *tree, struct transaction *txn);
 
 /* dirent.c */
 struct dir_entry {
@@ -54,6 +57,8 @@ MUST_CHECK int tree_check_names(const struct tree *tree, uint64_t directory);
 #define XATTR_CAPABILITY "security.capability" /* removed together with the set-id bits */
 /* Returns 0 if the attribute exists, and -ENODATA if not. */
 MUST_CHECK int xattr_probe(struct tree_index *index, uint64_t inode, const char *name);
+MUST_CHECK int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,
+			 const char *name, struct slice value);
 /* Succeeds also if the attribute does not exist. */
 MUST_CHECK int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode,
 			  const char *name);

@@ -9,7 +9,7 @@ struct engine_position;
 /*
  * Later transactions survive a crash or a failover only together with the bytes before ATOMS, and
  * tree_sync() commits those too. Waits for a commit unless the previous call was for the same
- * segment of ENGINE_CLASS_LOG.
+ * segment of ENGINE_CLASS_LOG. The first call for a new segment also rotates the log.
  */
 MUST_CHECK int tree_depend_on(struct tree *tree, const struct engine_position *atoms,
 			      const struct remote_caller *caller, struct reterr *err);

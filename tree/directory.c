@@ -4,7 +4,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "tree/acl.h"
 #include "tree/core.h"
 
 enum { LINKS_MAX = 65000 };
@@ -110,7 +109,7 @@ MUST_CHECK static int make_once(struct tree *tree, const struct tree_new *wanted
 	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	uint64_t number = tree->log->inode_last + 1;
+	const uint64_t number = txn.created = tree->log->inode_last + 1;
 	r = number < TREE_HIDDEN_MIN ? make(&txn, wanted, number, &inode) : -ENOSPC;
 	if (r == 0)
 		tree->log->inode_last = number; /* never reused, even if the append fails */

@@ -225,7 +225,7 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void *data, size_t size,
 				 uint64_t offset, unsigned flags)
 {
-	const uint64_t cost = size_max(size, PAGE_SIZE_);
+	const uint64_t cost = max_u64(size, PAGE_SIZE_);
 	uint64_t bulk = 0;
 
 	int r = tree->log->read_only ? -EROFS : engine_check_writable(tree->engine, NULL);

@@ -17,10 +17,11 @@
 #include <sys/stat.h>
 
 #include "base/array.h"
-#include "base/layout.h"
+#include "base/compare.h"
 #include "base/utf8.h"
 #include "engine/part/class.h"
 #include "tree/core.h"
+#include "tree/layout.h"
 
 #define PRESENT (UINT64_MAX - 1) /* a read point that only the newest versions include */
 
@@ -61,27 +62,14 @@ struct search {
 
 MUST_CHECK static int facts_add(struct facts *facts, const struct fact *fact)
 {
-	int r = array_reserve(&facts->items, &facts->capacity, facts->count + 1, sizeof(*fact));
-
-	if (r == 0)
-		facts->items[facts->count++] = *fact;
-	return r;
+	return ARRAY_APPEND(facts, items, *fact);
 }
 
 /* The index of the first fact about INODE or a later one. */
 static size_t facts_seek(const struct facts *facts, uint64_t inode)
 {
-	size_t low = 0, high = facts->count;
-
-	while (low < high) {
-		const size_t middle = low + (high - low) / 2;
-
-		if (facts->items[middle].inode < inode)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
+	return array_lower_bound(facts->items, facts->count, sizeof(*facts->items), &inode,
+				 compare_u64);
 }
 
 static bool is_about(const struct facts *facts, size_t index, uint64_t inode)
@@ -320,8 +308,7 @@ MUST_CHECK static int find_files(struct search *search)
 	r = scan(search, collect_link);
 	if (r < 0)
 		return r;
-	if (search->links.count > 0)
-		qsort(search->links.items, search->links.count, sizeof(struct fact), compare_links);
+	SORT(search->links.items, search->links.count, compare_links);
 	r = announce_files(search, NULL, PRESENT);
 	if (r == 0)
 		r = tree_snapshots(search->tree, announce_snapshot, search);
@@ -381,12 +368,10 @@ int tree_owners(struct tree *tree, const struct segment_ranges *ranges, tree_own
 		.path.max = TREE_REPORT_MAX,
 		.text.max = TREE_REPORT_MAX,
 	};
-	struct engine_stats stats;
 
 	if (ranges->count == 0)
 		return 0;
-	engine_stats(tree->engine, &stats);
-	search.views = layout_of(&stats.store) == LAYOUT_FILES ? LAYOUT_DIRECTORY : NULL;
+	search.views = tree_layout(tree) != LAYOUT_STANDARD ? LAYOUT_DIRECTORY : NULL;
 	int r = find_files(&search);
 	for (size_t i = 0; r == 0 && i < ranges->count; i++) {
 		if (holds_atoms(tree, &ranges->items[i].segment))

@@ -3,8 +3,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/layout.h"
 #include "tree/core.h"
+#include "tree/layout.h"
 #include "tree/links.h"
 
 enum { DEPTH_MAX = 1024, NAME_HEADER_SIZE = 9 };
@@ -41,16 +41,41 @@ static int take_name(void *arg, const struct item *item)
 	return 0;
 }
 
-const char *path_of_hidden(struct tree *tree, uint64_t root)
+void tree_set_layout(struct tree *tree, enum layout layout)
 {
+	atomic_store(&tree->layout, 1 + (unsigned)layout);
+}
+
+enum layout tree_layout(struct tree *tree)
+{
+	const unsigned set = atomic_load(&tree->layout);
 	struct engine_stats stats;
 
+	if (set)
+		return (enum layout)(set - 1);
+	engine_stats(tree->engine, &stats);
+	return layout_of(&stats.store);
+}
+
+int tree_check_layout(struct tree *tree, enum layout layout, const char **ret_name)
+{
+	struct tree_attr attr;
+
+	for (unsigned i = 0; (*ret_name = layout_reserved(layout, i)); i++) {
+		const int r = tree_lookup(tree, TREE_TOP, *ret_name, &attr);
+		if (r != -ENOENT)
+			return r == 0 ? -EEXIST : r;
+	}
+	return 0;
+}
+
+const char *path_of_hidden(struct tree *tree, uint64_t root)
+{
 	if (root == TREE_INCOMING)
 		return LAYOUT_DIRECTORY "/data";
-	engine_stats(tree->engine, &stats);
 	const char *path = root == TREE_NAMES ? LAYOUT_DIRECTORY "/atoms/in"
 					      : LAYOUT_DIRECTORY "/space";
-	return layout_of(&stats.store) == LAYOUT_FILES ? path : strchr(path, '/') + 1;
+	return tree_layout(tree) != LAYOUT_STANDARD ? path : strchr(path, '/') + 1;
 }
 
 MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)

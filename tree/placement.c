@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "base/array.h"
+#include "engine/tier.h"
 #include "tree/core.h"
 
 void tree_note_reader(struct tree *tree, uint64_t inode)
@@ -23,6 +24,25 @@ size_t tree_take_in_use(struct tree *tree, uint64_t *ret, size_t max)
 uint64_t tree_generation(const struct tree *tree)
 {
 	return atomic_load(&tree->index->changes);
+}
+
+bool tree_leave_segment(struct tree *tree, struct engine_segment *segment)
+{
+	enum { CHECKPOINTS = 2 }; /* the first may have its replay point in SEGMENT */
+	const bool replayed = engine_is_resident(segment);
+
+	mutex_lock(&tree->log->lock);
+	const bool open = tree->log->data && tree->log->data->engine == segment;
+	mutex_unlock(&tree->log->lock);
+	if (open)
+		(void)!data_segment_end(tree->log);
+	for (int i = 0; i < CHECKPOINTS && engine_is_resident(segment); i++) {
+		mutex_lock(&tree->gc->lock);
+		if (checkpoint_is_ours(tree->gc))
+			(void)!checkpoint(tree->gc, COMPACT_SMALL, NULL);
+		mutex_unlock(&tree->gc->lock);
+	}
+	return open || replayed;
 }
 
 struct walker {
@@ -105,10 +125,7 @@ static void visit_inode(struct walker *w, uint64_t number)
 	if (r != 0) {
 		w->result = r == TREE_WALK_SKIP ? 0 : r;
 	} else if (S_ISDIR(attr.mode)) {
-		w->result =
-			array_reserve(&w->directories, &w->capacity, w->count + 1, sizeof(number));
-		if (w->result == 0)
-			w->directories[w->count++] = number;
+		w->result = ARRAY_APPEND(w, directories, number);
 	} else {
 		visit_map(w, &inode.map);
 		note_read(w,

@@ -15,6 +15,12 @@ size_t tree_take_in_use(struct tree *tree, uint64_t *ret, size_t max);
 /* Changes whenever a name or an extent does. Lock-free. */
 uint64_t tree_generation(const struct tree *tree);
 
+/*
+ * If the tree appends to SEGMENT or a mount would replay it, tries to end that, so that all of it can be
+ * evicted. Returns whether it tried.
+ */
+bool tree_leave_segment(struct tree *tree, struct engine_segment *segment);
+
 /* The callbacks run without a lock. A result other than 0 ends the walk, and is its result. */
 struct tree_walk {
 	/* For each inode. TREE_WALK_SKIP omits its extents or its entries. */

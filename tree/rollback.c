@@ -7,20 +7,24 @@
  *  3. A second checkpoint publishes that run. Its log header is the atomic commit.
  *
  * History only grows, so later snapshots and the inode counter are unaffected. The hidden
- * directories belong with the atoms and roots, and keep their present state.
+ * directories belong with the atoms and roots, and keep their present state, except for the names
+ * if the caller includes them.
  */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "tree/core.h"
+#include "tree/snapshot_atoms.h"
 
 _Static_assert(RUNS_MAX_WITH_USAGE < RUNS_MAX, "a checkpoint leaves room for the run of step 2");
 
 struct rollback {
 	struct tree *tree;
 	uint64_t at, seq; /* of the snapshot, and of the rollback */
+	bool with_names;
 	struct run_writer writer;
 	uint64_t *exempt; /* the inodes in the hidden directories, then and now; sorted */
 	size_t exempt_count, exempt_capacity;
@@ -35,6 +39,11 @@ struct rollback {
 	struct totals present; /* what KEY counts for now */
 	struct totals change;  /* by the versions written so far, modulo 2^64 */
 };
+
+static bool is_reverted_root(const struct rollback *rollback, uint64_t inode)
+{
+	return inode == TREE_TOP || (inode == TREE_NAMES && rollback->with_names);
+}
 
 static bool add_exempt(void *arg, const char *name, uint64_t inode, uint32_t mode,
 		       uint64_t position)
@@ -57,7 +66,8 @@ MUST_CHECK static int exempt_hidden(struct rollback *rollback, struct tree *stat
 	size_t next = rollback->exempt_count;
 
 	for (uint64_t root = TREE_HIDDEN_MIN; rollback->result == 0 && tree_is_hidden(root); root++)
-		(void)add_exempt(rollback, NULL, root, S_IFDIR, 0);
+		if (!is_reverted_root(rollback, root))
+			(void)add_exempt(rollback, NULL, root, S_IFDIR, 0);
 	while (rollback->result == 0 && next < rollback->exempt_count) {
 		int r = tree_list(state, rollback->exempt[next++], 0, add_exempt, rollback);
 		if (r < 0 && r != -ENOTDIR)
@@ -66,16 +76,9 @@ MUST_CHECK static int exempt_hidden(struct rollback *rollback, struct tree *stat
 	return rollback->result;
 }
 
-static int compare_inodes(const void *a, const void *b)
-{
-	const uint64_t *left = a, *right = b;
-	return *left < *right ? -1 : *left > *right;
-}
-
 static bool is_exempt(const struct rollback *rollback, uint64_t inode)
 {
-	return bsearch(&inode, rollback->exempt, rollback->exempt_count, sizeof(inode),
-		       compare_inodes) != NULL;
+	return SEARCH(&inode, rollback->exempt, rollback->exempt_count, compare_u64) != NULL;
 }
 
 /* The other items of an inode that does not survive need no tombstones. */
@@ -86,7 +89,7 @@ static bool is_affected(const struct rollback *rollback, struct key key)
 		       !is_exempt(rollback, key_rest(key));
 	if (key_type(key) == ITEM_INODE)
 		return !is_exempt(rollback, key.object);
-	return key.object == rollback->restored || key.object == TREE_TOP;
+	return key.object == rollback->restored || is_reverted_root(rollback, key.object);
 }
 
 /* No program holds the files that were unlinked but open in the snapshot, so they do not return. */
@@ -116,13 +119,13 @@ MUST_CHECK static int put(struct rollback *rollback, const struct item *item)
 	return run_write(&rollback->writer, &(struct version){.item = *item, .seq = rollback->seq});
 }
 
-/* The top directory had no item in the snapshot. It becomes empty, but keeps its owner and mode. */
-MUST_CHECK static int empty_top(struct rollback *rollback)
+/* A root directory had no item in the snapshot. It becomes empty, but keeps its owner and mode. */
+MUST_CHECK static int empty_root(struct rollback *rollback)
 {
 	uint8_t value[INODE_SIZE_MAX];
 	struct inode top;
 
-	int r = index_inode(rollback->tree->index, TREE_TOP, &top);
+	int r = index_inode(rollback->tree->index, rollback->key.object, &top);
 	if (r < 0)
 		return r;
 	index_set_modified(rollback->tree->index, &top);
@@ -141,8 +144,8 @@ MUST_CHECK static int end_key(struct rollback *rollback)
 	rollback->pending = false;
 	if (!deletes)
 		return 0;
-	if (key_compare(rollback->key, key_of(ITEM_INODE, TREE_TOP, 0)) == 0)
-		return empty_top(rollback);
+	if (key_type(rollback->key) == ITEM_INODE && tree_is_root(rollback->key.object))
+		return empty_root(rollback);
 	return put(rollback, &(struct item){.key = rollback->key, .tombstone = true});
 }
 
@@ -199,7 +202,7 @@ static int revert_version(void *arg, const struct version *version)
 /* Step 2. RET is NULL if nothing has changed. */
 MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
 {
-	qsort(rollback->exempt, rollback->exempt_count, sizeof(*rollback->exempt), compare_inodes);
+	SORT(rollback->exempt, rollback->exempt_count, compare_u64);
 	rollback->seq = log_last_seq(rollback->tree->log) + 1;
 	int r = run_write_start(&rollback->writer, rollback->tree->index, 0);
 	if (r == 0)
@@ -241,9 +244,10 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	return r;
 }
 
-int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
+MUST_CHECK static int roll_back(struct tree *tree, const struct tree_snapshot *snapshot,
+				bool with_names)
 {
-	struct rollback rollback = {.tree = tree, .at = snapshot->number};
+	struct rollback rollback = {.tree = tree, .at = snapshot->number, .with_names = with_names};
 	struct tree *past = NULL;
 	struct run *run = NULL;
 
@@ -275,4 +279,14 @@ int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
 	run_put(run);
 	free(rollback.exempt);
 	return r;
+}
+
+int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
+{
+	return roll_back(tree, snapshot, false);
+}
+
+int tree_rollback_with_names(struct tree *tree, const struct tree_snapshot *snapshot)
+{
+	return roll_back(tree, snapshot, true);
 }

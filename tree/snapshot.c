@@ -9,8 +9,13 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/waiting.h"
 #include "tree/core.h"
+#include "tree/snapshot_atoms.h"
+#include "tree/undo.h"
+
+enum origin { BY_USER, BY_SCHEDULE, FOR_UNDO };
 
 struct visiting {
 	tree_snapshot_fn *fn;
@@ -46,6 +51,18 @@ size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns)
 	return snapshots_count(tree->index, ret_newest_ns);
 }
 
+int64_t tree_snapshot_oldest_ns(struct tree *tree)
+{
+	struct tree_index *index = tree->index;
+	struct tree_snapshot oldest;
+
+	rwlock_rdlock(&index->lock);
+	const uint64_t number = index->snapshot_count ? index->snapshots[index->snapshot_count - 1]
+						      : 0;
+	rwlock_unlock(&index->lock);
+	return snapshot_by_number(index, number, &oldest) ? oldest.time_ns : 0;
+}
+
 size_t tree_snapshots_newest(struct tree *tree, struct tree_snapshot *ret, size_t max)
 {
 	return snapshots_newest(tree->index, ret, max);
@@ -72,7 +89,7 @@ int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot
 	return why_absent(tree, -ENOENT);
 }
 
-MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, bool scheduled,
+MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, enum origin origin,
 				   struct tree_snapshot *ret)
 {
 	uint8_t value[SNAPSHOT_SIZE_MAX];
@@ -86,8 +103,13 @@ MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, bool sch
 		return txn_end(&txn, -EEXIST);
 	if (tree->index->snapshot_count >= TREE_SNAPSHOTS_MAX)
 		return txn_end(&txn, -EMLINK);
-	*ret = (struct tree_snapshot){
-		.number = txn.seq, .time_ns = inode_now_ns(), .scheduled = scheduled};
+	r = snapshot_put_root(tree, &txn);
+	if (r < 0)
+		return txn_end(&txn, r);
+	*ret = (struct tree_snapshot){.number = txn.seq,
+				      .time_ns = (int64_t)clock_wall_ns(),
+				      .scheduled = origin != BY_USER,
+				      .undo = origin == FOR_UNDO};
 	memcpy(ret->name, name, strlen(name) + 1);
 	const size_t size = snapshot_store(ret, value);
 	return txn_end(&txn, txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value, size));
@@ -99,10 +121,10 @@ void snapshot_pass_gate(struct tree *tree)
 	rwlock_unlock(&tree->snapshot_gate);
 }
 
-MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
+MUST_CHECK static int make(struct tree *tree, const char *name, enum origin origin,
 			   struct tree_snapshot *ret)
 {
-	if (strlen(name) + (scheduled ? SNAPSHOT_FLAGS_SIZE : 0) > TREE_NAME_MAX)
+	if (strlen(name) + (origin != BY_USER ? SNAPSHOT_FLAGS_SIZE : 0) > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
 	int r = free_space_take(tree->gc, SNAPSHOT_SIZE_MAX);
 	if (r == 0)
@@ -112,19 +134,24 @@ MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
 	waiting_wrlock(&tree->snapshot_gate);
 	r = writeback_all(tree->files, false);
 	if (r == 0)
-		r = log_snapshot(tree, name, scheduled, ret);
+		r = log_snapshot(tree, name, origin, ret);
 	rwlock_unlock(&tree->snapshot_gate);
 	return r;
 }
 
 int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret)
 {
-	return make(tree, name, false, ret);
+	return make(tree, name, BY_USER, ret);
 }
 
 int tree_snapshot_make_scheduled(struct tree *tree, const char *name, struct tree_snapshot *ret)
 {
-	return make(tree, name, true, ret);
+	return make(tree, name, BY_SCHEDULE, ret);
+}
+
+int tree_undo_make(struct tree *tree, const char *name, struct tree_snapshot *ret)
+{
+	return make(tree, name, FOR_UNDO, ret);
 }
 
 MUST_CHECK static int remove_named(struct tree *tree, const char *name, bool only_scheduled)
@@ -162,6 +189,69 @@ int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
 	return found.time_ns == snapshot->time_ns ? 0 : -ESTALE;
 }
 
+struct comparison {
+	uint64_t since;
+	bool changed;       /* NEWEST has no older version yet that differs only by an access */
+	struct item newest; /* of the current key */
+	uint8_t value[INODE_SIZE_MAX];
+};
+
+static int compare_version(void *arg, const struct version *version)
+{
+	struct comparison *comparison = arg;
+	const struct item *item = &version->item;
+
+	if (key_compare(item->key, comparison->newest.key) == 0) {
+		if (!comparison->changed || version->seq > comparison->since)
+			return 0;
+		comparison->changed = !item_is_access(&comparison->newest, item);
+		return comparison->changed;
+	}
+	/* Object 0 has the snapshots, and the attributes of TREE_SPACE have their roots and the settings. */
+	if (comparison->changed || item->key.object == 0 ||
+	    (item->key.object == TREE_SPACE && key_type(item->key) != ITEM_NAME))
+		return comparison->changed;
+	comparison->changed = true;
+	if (item->tombstone || key_type(item->key) != ITEM_INODE ||
+	    item->value.size > sizeof(comparison->value))
+		return 1;
+	comparison->newest = *item;
+	comparison->newest.value.data =
+		memcpy(comparison->value, item->value.data, item->value.size);
+	return 0;
+}
+
+MUST_CHECK static int root_has_changed(struct tree *tree, uint64_t number)
+{
+	struct engine_root now, then;
+	struct tree *past = NULL;
+
+	int r = engine_root_current(tree->engine, &now);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	r = number ? tree_open_past(tree, number, &past) : -ENOENT;
+	if (r == 0)
+		r = tree_snapshot_root(past, &then);
+	tree_free(past);
+	if (r == 0)
+		return then.seq != now.seq;
+	return r == -ENOENT ? 1 : r;
+}
+
+int tree_changed_since(struct tree *tree, uint64_t number)
+{
+	struct comparison comparison = {.since = number};
+	struct tree_dirty dirty;
+
+	tree_dirty(tree, &dirty);
+	if (dirty.files > 0)
+		return 1;
+	const int r = index_changes(tree->index, number, compare_version, &comparison);
+	if (r < 0)
+		return r;
+	return comparison.changed ? 1 : root_has_changed(tree, number);
+}
+
 int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret)
 {
 	struct tree_options options = tree->options;
@@ -172,6 +262,7 @@ int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret)
 		return r;
 	(*ret)->log->present = tree->log;
 	(*ret)->index->present = tree->index;
+	(*ret)->files->buffers = tree->files->buffers;
 	(*ret)->index->at = at;
 	(*ret)->log->read_only = true;
 	atomic_store(&(*ret)->index->seed, atomic_load(&tree->index->seed));

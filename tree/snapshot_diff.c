@@ -10,6 +10,7 @@
 
 #include "base/hash.h"
 #include "tree/core.h"
+#include "tree/snapshot_atoms.h"
 #include "tree/trail.h"
 
 enum side { OLD, NEW, SIDES };
@@ -175,6 +176,8 @@ MUST_CHECK static int walk(struct diff *diff)
 {
 	int r = push(diff, (const uint64_t[]){TREE_TOP, TREE_TOP}, "", "");
 
+	if (r == 0)
+		r = push(diff, (const uint64_t[]){TREE_NAMES, TREE_NAMES}, "", TREE_RECORDS_PATH);
 	while (diff->stack) {
 		struct pending *directory = diff->stack;
 		diff->stack = directory->next;
@@ -194,6 +197,15 @@ static int inode_is_modified(void *arg, uint64_t inode)
 	return is_modified(arg, (const uint64_t[]){inode, inode});
 }
 
+MUST_CHECK static int compare_roots(const struct diff *diff)
+{
+	const int change = tree_snapshot_root_change(diff->trees[OLD], diff->trees[NEW]);
+	if (change <= 0)
+		return change;
+	const int r = buf_printf(diff->out, "%c" TREE_ROOT_PATH, change);
+	return r < 0 ? r : buf_append(diff->out, "", 1);
+}
+
 MUST_CHECK static int compare(struct diff *diff)
 {
 	struct key_set trail;
@@ -205,7 +217,7 @@ MUST_CHECK static int compare(struct diff *diff)
 		r = walk(diff);
 	diff->trail = NULL;
 	free(trail.keys);
-	return r;
+	return r < 0 ? r : compare_roots(diff);
 }
 
 int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, void (*drain)(void *arg),

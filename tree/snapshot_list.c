@@ -5,26 +5,36 @@
  * changes finds its extents. Other versions and cloned files may share their bytes. A second scan
  * looks for those, except in the oldest runs that point into none of the same segments.
  * Concurrent writes and garbage collection make the result approximate.
+ *
+ * A record's name is a link, which claims the frame of its atom. Pointers in atoms are not followed.
  */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/array.h"
+#include "base/decimal.h"
+#include "base/hash.h"
 #include "base/waiting.h"
 #include "tree/core.h"
 #include "tree/gc/claims.h"
 
 enum { CLAIMS_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
+/* Segments of atoms have no number. They get one from here on, by a hash of their UUID. */
+enum { ATOM_NUMBERS = 1 << (63 - POINTER_OFFSET_BITS) };
 
 struct survey {
+	struct engine *engine;           /* NULL to omit the records */
 	struct tree_snapshot *snapshots; /* oldest first */
 	size_t count, capacity;
 	struct filter filter;
 	uint64_t *read_points; /* the present, then the snapshots from the newest */
 	struct claims *claims; /* an owner is the index of a read point */
-	bool shared;           /* which claims the current scan adds */
-	bool any;              /* a snapshot has a claim */
+	size_t *unchosen; /* for a set, which is owner 1: how many read points below each index it lacks */
+	bool shared; /* which claims the current scan adds */
+	bool any;    /* a snapshot has a claim */
+	bool any_record;
 	uint64_t versions;
 	int result;
 };
@@ -33,16 +43,65 @@ static bool add_snapshot(void *arg, const struct tree_snapshot *snapshot)
 {
 	struct survey *survey = arg;
 
-	survey->result = array_reserve(&survey->snapshots, &survey->capacity, survey->count + 1,
-				       sizeof(*snapshot));
-	if (survey->result == 0)
-		survey->snapshots[survey->count++] = *snapshot;
+	survey->result = ARRAY_APPEND(survey, snapshots, *snapshot);
 	return survey->result == 0;
+}
+
+/* Of the version that the filter has just kept. */
+static size_t owner_of(const struct survey *survey)
+{
+	const struct filter *filter = &survey->filter;
+
+	if (!survey->unchosen)
+		return filter->viewers == 1 ? filter->viewer : CLAIM_SHARED;
+	size_t others = survey->unchosen[filter->served] - survey->unchosen[filter->viewer];
+	for (size_t i = 0; i < filter->dead_count; i++) {
+		const size_t first = max_u64(filter->dead[i].first, filter->viewer);
+		const size_t end = min_u64(filter->dead[i].end, filter->served);
+		if (first < end)
+			others -= survey->unchosen[end] - survey->unchosen[first];
+	}
+	return others == 0 ? 1 : CLAIM_SHARED;
+}
+
+/* The target of a record's link is "../UUID/OFFSET". */
+static bool parse_record(struct slice target, struct engine_pointer *ret)
+{
+	char text[64] = "", *rest = text;
+
+	if (target.size == 0 || target.size >= sizeof(text))
+		return false;
+	memcpy(text, target.data, target.size);
+	return strcmp(strsep(&rest, "/"), "..") == 0 && rest &&
+	       uuid_parse(strsep(&rest, "/"), &ret->segment) == 0 && rest &&
+	       decimal_parse(rest, &ret->offset) == 0;
+}
+
+/* A lost or damaged atom counts as nothing. */
+MUST_CHECK static int claim_record(struct survey *survey, const struct engine_pointer *atom,
+				   uint32_t owner)
+{
+	const uint32_t number =
+		ATOM_NUMBERS +
+		(uint32_t)(hash64_of(&atom->segment, sizeof(atom->segment)) % ATOM_NUMBERS);
+	struct engine_segment *segment = engine_segment_find(survey->engine, &atom->segment);
+	struct engine_frame frame;
+	size_t count;
+
+	if (!segment || (survey->shared && !claims_may_touch(survey->claims, number)))
+		return 0;
+	const int r = engine_frames(survey->engine, segment, atom->offset, &frame, 1, &count);
+	if (r < 0 || count == 0 || frame.offset != atom->offset)
+		return r == -ENOENT || r == -EBADMSG || r == -EIO ? 0 : r;
+	survey->any = survey->any_record = true;
+	return claims_add_range(survey->claims, pointer_make(number, frame.offset),
+				ENGINE_FRAME_HEADER_SIZE + frame.size, owner);
 }
 
 static int add_claims(void *arg, const struct version *version)
 {
 	struct survey *survey = arg;
+	struct engine_pointer atom;
 	struct extent_map map;
 	bool unused;
 
@@ -50,8 +109,13 @@ static int add_claims(void *arg, const struct version *version)
 		return -EINTR;
 	if (!filter_keeps(&survey->filter, version, &unused))
 		return 0;
-	const size_t owner = survey->filter.viewers == 1 ? survey->filter.viewer : CLAIM_SHARED;
-	if ((owner == CLAIM_SHARED) != survey->shared || !item_map(&version->item, &map))
+	const size_t owner = owner_of(survey);
+	if ((owner == CLAIM_SHARED) != survey->shared)
+		return 0;
+	if (survey->engine && key_type(version->item.key) == ITEM_TARGET &&
+	    parse_record(version->item.value, &atom))
+		return claim_record(survey, &atom, (uint32_t)owner);
+	if (!item_map(&version->item, &map))
 		return 0;
 	survey->any |= map.count > 0;
 	int r = 0;
@@ -89,7 +153,7 @@ static uint64_t last_unrelated(struct tree_index *index, const struct claims *cl
 	/* run.newest may be too high, but each block names a sequence number that it has. */
 	for (unsigned i = set->count; i-- > 0 && !may_share(set->runs[i], claims);) {
 		for (size_t j = 0; j < set->runs[i]->block_count; j++)
-			seq = size_max(seq, set->runs[i]->blocks[j].first.seq);
+			seq = max_u64(seq, set->runs[i]->blocks[j].first.seq);
 	}
 	run_set_put(set);
 	return seq;
@@ -109,7 +173,9 @@ MUST_CHECK static int measure(struct tree *tree, struct survey *survey, uint64_t
 		r = scan_after(tree->index, survey, survey->snapshots[0].number);
 	survey->shared = true;
 	if (r == 0 && survey->any)
-		r = scan_after(tree->index, survey, last_unrelated(tree->index, survey->claims));
+		r = scan_after(tree->index, survey,
+			       survey->any_record ? 0
+						  : last_unrelated(tree->index, survey->claims));
 	if (r == 0)
 		claims_sum(survey->claims, exclusive);
 	claims_free(survey->claims);
@@ -119,7 +185,7 @@ MUST_CHECK static int measure(struct tree *tree, struct survey *survey, uint64_t
 
 MUST_CHECK static int list(struct tree *tree, bool with_sizes, struct buf *ret)
 {
-	struct survey survey = {.count = 0};
+	struct survey survey = {.engine = tree->engine};
 
 	int r = tree_snapshots(tree, add_snapshot, &survey);
 	uint64_t *exclusive = calloc(survey.count + 1, sizeof(*exclusive));
@@ -131,13 +197,83 @@ MUST_CHECK static int list(struct tree *tree, bool with_sizes, struct buf *ret)
 		const struct tree_snapshot *snapshot = &survey.snapshots[i];
 		r = buf_printf(ret, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %d %s", snapshot->number,
 			       (uint64_t)snapshot->time_ns, exclusive[survey.count - i],
-			       snapshot->scheduled, snapshot->name);
+			       snapshot->scheduled + snapshot->undo, snapshot->name);
 		if (r == 0)
 			r = buf_append(ret, "", 1);
 	}
 	free(exclusive);
 	free(survey.snapshots);
 	return r;
+}
+
+MUST_CHECK static int measure_set(struct tree *tree, bool with_records, tree_snapshot_fn *choose,
+				  void *arg, uint64_t *ret)
+{
+	struct survey survey = {.engine = with_records ? tree->engine : NULL};
+
+	int r = tree_snapshots(tree, add_snapshot, &survey);
+	uint64_t *exclusive = calloc(survey.count + 2, sizeof(*exclusive));
+	size_t *unchosen = survey.unchosen = calloc(survey.count + 2, sizeof(*unchosen));
+	if (r == 0)
+		r = exclusive && unchosen ? survey.result : -ENOMEM;
+	if (r == 0 && survey.count > 0) {
+		unchosen[1] = 1; /* the present */
+		for (size_t i = 0; i < survey.count; i++)
+			unchosen[survey.count + 1 - i] = !choose(arg, &survey.snapshots[i]);
+		for (size_t i = 1; i <= survey.count; i++)
+			unchosen[i + 1] += unchosen[i];
+		r = measure(tree, &survey, exclusive);
+	}
+	if (r == 0)
+		*ret = exclusive[1];
+	free(unchosen);
+	free(exclusive);
+	free(survey.snapshots);
+	return r;
+}
+
+int tree_snapshots_exclusive(struct tree *tree, tree_snapshot_fn *choose, void *arg, uint64_t *ret)
+{
+	return measure_set(tree, false, choose, arg, ret);
+}
+
+struct runs {
+	const char *rest;
+	uint64_t first, last, left; /* LAST was chosen last; LEFT are in the current run */
+	bool chooses;
+};
+
+static bool is_in_runs(void *arg, const struct tree_snapshot *snapshot)
+{
+	struct runs *runs = arg;
+
+	if (snapshot->number < runs->first)
+		return false;
+	if (runs->left == 0 && *runs->rest == '.') {
+		runs->rest++;
+		runs->chooses = decimal_take(&runs->rest, &runs->left) == 0 && !runs->chooses;
+	}
+	if (runs->left == 0)
+		return false;
+	runs->left--;
+	runs->last = snapshot->number;
+	return runs->chooses;
+}
+
+int tree_snapshot_freed(struct tree *tree, const char *set, struct buf *ret)
+{
+	struct runs runs = {.rest = set};
+	uint64_t last, freed = 0;
+
+	if (decimal_take(&runs.rest, &runs.first) < 0 || *runs.rest++ != '-' ||
+	    decimal_take(&runs.rest, &last) < 0)
+		return -EINVAL;
+	int r = measure_set(tree, true, is_in_runs, &runs, &freed);
+	if (r == 0 && (runs.last != last || runs.left > 0 || *runs.rest))
+		r = -ESTALE;
+	if (r == 0)
+		r = buf_printf(ret, "%" PRIu64, freed);
+	return r < 0 ? r : buf_append(ret, "", 1);
 }
 
 int tree_snapshot_list(struct tree *tree, struct buf *ret)

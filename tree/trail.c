@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "tree/links.h"
 
 enum { KEYS_MAX = 1 << 19 }; /* in each set: 8 MiB */
@@ -28,11 +29,7 @@ struct search {
 
 MUST_CHECK static int add_key(struct key_set *set, struct key key)
 {
-	int r = set->count == KEYS_MAX
-			? -E2BIG
-			: array_reserve(&set->keys, &set->capacity, set->count + 1, sizeof(key));
-	if (r == 0)
-		set->keys[set->count++] = key;
+	int r = set->count == KEYS_MAX ? -E2BIG : ARRAY_APPEND(set, keys, key);
 	return r;
 }
 
@@ -47,7 +44,7 @@ static void sort_unique(struct key_set *set)
 
 	if (set->count == 0)
 		return;
-	qsort(set->keys, set->count, sizeof(*set->keys), compare_keys);
+	SORT(set->keys, set->count, compare_keys);
 	for (size_t i = 1; i < set->count; i++) {
 		if (key_compare(set->keys[i], set->keys[kept - 1]) != 0)
 			set->keys[kept++] = set->keys[i];
@@ -75,7 +72,7 @@ static int add_entry(void *arg, const struct item *entry)
 {
 	struct search *search = arg;
 
-	if (tree_is_hidden(entry->key.object))
+	if (tree_is_hidden(entry->key.object) && entry->key.object != TREE_NAMES)
 		return 0;
 	int r = add_key(search->trail, entry->key);
 	return r < 0 ? r : want_links(search, entry->key.object);
@@ -152,14 +149,6 @@ int trail_find(struct tree_index *one, struct tree_index *other, trail_modified_
 
 size_t trail_seek(const struct key_set *trail, uint64_t directory)
 {
-	size_t low = 0, high = trail->count;
-
-	while (low < high) {
-		const size_t middle = low + (high - low) / 2;
-		if (trail->keys[middle].object < directory)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
+	return array_lower_bound(trail->keys, trail->count, sizeof(*trail->keys), &directory,
+				 compare_u64);
 }

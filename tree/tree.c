@@ -1,9 +1,7 @@
 /* Assembles a tree from its components, and opens, syncs and closes it. */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "tree/core.h"
 #include "tree/dependency.h"

@@ -59,7 +59,6 @@ struct tree_options {
 	bool no_flusher;      /* start no background threads */
 	uint64_t data_size;   /* data segment size, for tests; 0: a share of the disk */
 	uint64_t garbage_min; /* scales the thresholds of garbage collection; 0: 64 MiB */
-	bool never_waits;     /* fail with -ENOSPC rather than wait for another thread */
 	/* The store is a cluster follower: the tree is read-only, and tree_follow() updates it. */
 	bool follows;
 	/* The store is a cluster member, so the tail of a segment may be lost in a failover. */
@@ -398,6 +397,7 @@ struct tree_snapshot {
 	int64_t time_ns;
 	char name[TREE_NAME_MAX + 1];
 	bool scheduled; /* made by the schedule, which may also delete it */
+	bool undo;      /* scheduled, and deleted when space is short: see undo.h */
 };
 
 /* Snapshots all files as of one instant. -EEXIST, -ENAMETOOLONG, -ENOSPC, -EMLINK. */
@@ -408,9 +408,12 @@ MUST_CHECK int tree_snapshot_remove(struct tree *tree, const char *name);
 MUST_CHECK int tree_snapshot_make_scheduled(struct tree *tree, const char *name,
 					    struct tree_snapshot *ret);
 MUST_CHECK int tree_snapshot_remove_scheduled(struct tree *tree, const char *name);
+/* 1 if a file, record or root differs from snapshot NUMBER (0: from nothing) by more than access times. */
+MUST_CHECK int tree_changed_since(struct tree *tree, uint64_t number);
 /* Both take constant time. -ENOENT. */
 MUST_CHECK int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot *ret);
 size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns);
+int64_t tree_snapshot_oldest_ns(struct tree *tree); /* 0: there is none */
 /* Copies at most MAX snapshots, newest first, and returns how many. Does no I/O. */
 size_t tree_snapshots_newest(struct tree *tree, struct tree_snapshot *ret, size_t max);
 /* Calls FN for each snapshot, oldest first, until it returns false. */
@@ -432,10 +435,18 @@ MUST_CHECK int tree_copy_from(struct tree *tree, struct tree *source, uint64_t f
 enum { TREE_REPORT_MAX = 1 << 30 }; /* limit on the output of the next three functions */
 /*
  * Appends "NUMBER TIME_NS EXCLUSIVE SCHEDULED NAME" and a NUL for each snapshot, oldest first.
- * EXCLUSIVE counts the data bytes to which nothing else refers. Scans all metadata.
+ * EXCLUSIVE counts the data bytes to which nothing else refers. SCHEDULED is 2 for undo. Scans all metadata.
  */
 MUST_CHECK int tree_snapshot_list(struct tree *tree, struct buf *ret);
-/* The same without a scan: EXCLUSIVE is 0. */
+/* The file data that deleting the snapshots for which CHOOSE is true would free. It gets the oldest first. */
+MUST_CHECK int tree_snapshots_exclusive(struct tree *tree, tree_snapshot_fn *choose, void *arg,
+					uint64_t *ret);
+/*
+ * Appends that size, with records, and a NUL for SET, which is "FIRST-LAST.N.N...". From number FIRST
+ * on, N snapshots are alternately chosen and skipped. -ESTALE: the last one chosen is not LAST; -EINVAL.
+ */
+MUST_CHECK int tree_snapshot_freed(struct tree *tree, const char *set, struct buf *ret);
+/* As tree_snapshot_list(), without a scan: EXCLUSIVE is 0. */
 MUST_CHECK int tree_snapshot_names(struct tree *tree, struct buf *ret);
 /*
  * Compares the snapshots with the numbers FROM and TO, where 0 is the present. Appends '+', '-' or

@@ -5,7 +5,6 @@
  * under the extent map of chunk CHUNKS_OF_XATTRS | hash; the item is {u8 0, u8 name length, name}.
  */
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
@@ -160,8 +159,8 @@ int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode, co
 	return r < 0 ? r : txn_delete(txn, key_of(ITEM_XATTR, number, attribute.hash));
 }
 
-MUST_CHECK static int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,
-				const char *name, struct slice value)
+int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, const char *name,
+	      struct slice value)
 {
 	uint8_t item[2 + TREE_NAME_MAX + INLINE_MAX];
 	struct attribute attribute = find(txn->log->index, number, name, NULL);

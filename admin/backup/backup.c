@@ -7,14 +7,13 @@
  * 4. Delete the segments that it does not name.
  *
  * If step 2 or 3 would discard something that the store may never have had, the previous point is first
- * set aside (backup_preserve.h).
+ * set aside (see backup_preserve()).
  */
 #include "admin/backup/backup.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -22,13 +21,11 @@
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/backup_lineage.h"
-#include "admin/backup/backup_preserve.h"
-#include "admin/backup/backup_reclaim.h"
 #include "admin/backup/backup_segment.h"
-#include "admin/target/cloud_unreachable.h"
 #include "admin/target/segments.h"
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
@@ -229,6 +226,30 @@ static int replace_copy(struct backup *backup, struct backup_segment *job, struc
 	return backup_segment_update(job, err);
 }
 
+/*
+ * Shortens SUMS, the store's, to LENGTH. If the store cannot supply the last line, they stay, and
+ * the copy reports the cause.
+ */
+static void cut_sums(struct backup *backup, const struct uuid *uuid, uint64_t length,
+		     struct checksum_file *sums)
+{
+	struct target *target = backup->target;
+	size_t n = 0;
+
+	if (length == 0 || length >= sums->length || sums->lost.count > 0)
+		return;
+	const size_t line = (size_t)((length - 1) / ENGINE_SUM_SIZE);
+	struct engine_sum *last = &sums->sums[line];
+	if (target->ops->read(target, uuid, backup->chunk, (size_t)last->length, last->offset,
+			      false, &n, &(struct reterr){0}) < 0 ||
+	    n < last->length || !checksum_file_verify(sums, line, backup->chunk))
+		return;
+	last->length = length - last->offset;
+	last->hash = hash_of(backup->chunk, (size_t)last->length);
+	sums->count = line + 1;
+	sums->length = length;
+}
+
 static int copy_readable(struct backup *backup, const struct target_segment *found, bool verify,
 			 struct reterr *err)
 {
@@ -248,6 +269,10 @@ static int copy_readable(struct backup *backup, const struct target_segment *fou
 		return reterr_set(err, r, "%s", store_why(&cause, r));
 	if (damaged && !damaged_is_wanted(backup, found, &old))
 		return 0;
+	/* The tree's later transactions may name atoms that the point lacks. */
+	if (!damaged && uuid_is_ordered(&found->uuid))
+		cut_sums(backup, &found->uuid,
+			 found->length > old.length ? found->length : old.length, &new);
 	struct backup_segment job = {
 		.target = backup->target,
 		.dir = &backup->dir,
@@ -401,11 +426,6 @@ static bool drops_segments(const struct backup_dir *dir, const struct segments *
 	return dir->has_list && kept < dir->list.size / sizeof(struct uuid);
 }
 
-static bool starts_with(struct slice line, const char *prefix)
-{
-	return line.size >= strlen(prefix) && memcmp(line.data, prefix, strlen(prefix)) == 0;
-}
-
 /* Asks at once: a follower may be whole again when its incomplete point has been copied. */
 static enum point_state judge_point(struct backup *backup, const struct segments *segments)
 {
@@ -420,8 +440,8 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 	if (!slice_line(&text, &line))
 		return r < 0 && r != -EACCES && r != -ENOENT ? POINT_DOUBTFUL : POINT_WHOLE;
 	/* These lines come last. Lost ranges are copied as such, and corrupt ones fail the copy. */
-	backup->corrupt = starts_with(line, TREE_DAMAGE_CORRUPT);
-	if (backup->corrupt || starts_with(line, TREE_DAMAGE_LOST))
+	backup->corrupt = slice_starts_with(line, TREE_DAMAGE_CORRUPT);
+	if (backup->corrupt || slice_starts_with(line, TREE_DAMAGE_LOST))
 		return POINT_WHOLE;
 	(void)reterr_set(&backup->loss, -ENODATA, "%.*s", (int)line.size, (const char *)line.data);
 	return drops_segments(&backup->dir, segments) ? POINT_WORSE : POINT_DOUBTFUL;
@@ -516,7 +536,7 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 			       backup->damaged);
 	if (r == 0 && backup->point == POINT_WORSE)
 		r = reterr_set(err, -ENODATA,
-			       "the backup keeps its previous state, which may be better: %.420s",
+			       "the backup keeps its previous state, which may be better: %s",
 			       backup->loss.text);
 	if (r == 0 && backup->corrupt)
 		log_warning(
@@ -649,7 +669,8 @@ static int advance(struct backup *backup, struct reterr *err)
 	result->time_ns = clock_wall_ns();
 	settle(backup);
 	int r = copy_segments(backup, err);
-	if (r == 0 && result->root.seq)
+	if (r == 0 && result->root.seq &&
+	    !point_file_has_remnant(&backup->listed, &result->root.pointer.segment))
 		r = check_root(backup, &result->root, err);
 	if (r == 0)
 		r = note_encryption(backup, err);

@@ -2,27 +2,22 @@
 #include "admin/backup/backup_dir.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "admin/backup/backup_record.h"
 #include "admin/backup/portable_copy.h"
-#include "base/buf.h"
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "cloud/backend/block_key.h"
-#include "codec/point_file.h"
 #include "engine/engine.h"
 #include "process/log.h"
 
@@ -536,10 +531,8 @@ static bool is_auxiliary_name(const char *name)
 	static const char *const others[] = {"space_root", "space_root.lock", "current"};
 	struct uuid uuid;
 
-	for (size_t i = 0; i < ARRAY_SIZE(others); i++)
-		if (strcmp(name, others[i]) == 0)
-			return false;
-	return !point_file_parse_name(name, &(uint64_t){0}) && !parse_name(name, "", &uuid) &&
+	return !text_is_one_of(name, others, ARRAY_SIZE(others)) &&
+	       !point_file_parse_name(name, &(uint64_t){0}) && !parse_name(name, "", &uuid) &&
 	       !parse_name(name, ".sum", &uuid);
 }
 

@@ -10,7 +10,7 @@
  *   roots/store     the UUID of the store that was copied last; created first
  *   wal/<uuid>      a segment, byte for byte
  *   wal/<uuid>.sum  its checksums (codec/checksum_file.h)
- *   before-loss-*   earlier states (backup_preserve.h)
+ *   before-loss-*   earlier states (see backup_preserve())
  *
  * `protofs backup` creates an empty .sum before a segment's first byte, and updates it once the
  * data is durable. So if roots/store exists, bytes beyond the checksums stem from an interrupted
@@ -36,7 +36,6 @@
 #include "base/layout.h"
 #include "base/lineage.h"
 #include "base/reterr.h"
-#include "base/slice.h"
 #include "base/uuid.h"
 #include "codec/checksum_file.h"
 #include "codec/point_file.h"
@@ -164,5 +163,33 @@ MUST_CHECK int backup_dir_list_missing(const struct backup_dir *dir, backup_dir_
  * restored, since the segments that store them appear only in wal/.
  */
 MUST_CHECK int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct reterr *err);
+
+/* backup_record.c: the files in roots/ of a backup. Only backup_dir.c calls these two. */
+
+/* Fills DIR from them. A damaged file is not an error: see DIR->damage. */
+MUST_CHECK int backup_record_read(struct backup_dir *dir, struct reterr *err);
+/* Whether `protofs backup` has written to the directory TOP. */
+bool backup_record_exists(int top);
+
+/*
+ * backup_preserve.c: sets a backup's state aside, as a backup of its own in a subdirectory. That consists of hard links,
+ * or of copies on a disk without them.
+ * A run does so before it replaces data of which the backup may have the only copy:
+ *
+ * - The store has lost a range. Garbage collection may have moved those bytes, so that their only good
+ *   copy is in a segment that this run would delete.
+ * - The store is a fork: it lacks changes that the backup has.
+ *
+ * Until the next commit, readers take the segments from that subdirectory. So the run may replace a
+ * segment that the previous point needs.
+ */
+
+/* Whether the store's ranges LOST need it. Ask before any segment is copied. */
+bool backup_gains_loss(const struct backup_dir *dir, const struct segment_ranges *lost);
+
+/* Does so durably, and sets DIR->preserved. Does nothing if that is set. */
+MUST_CHECK int backup_preserve(struct backup_dir *dir, struct reterr *err);
+/* Sets DIR->preserved if an unfinished run has set the present state aside. */
+MUST_CHECK int backup_find_preserved(struct backup_dir *dir, struct reterr *err);
 
 #endif

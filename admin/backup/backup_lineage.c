@@ -8,6 +8,7 @@
 
 #include "admin/target/segments.h"
 #include "base/fd.h"
+#include "codec/atom_pointers.h"
 #include "engine/history.h"
 #include "engine/part/frame.h"
 #include "tree/lsm/log_header.h"
@@ -330,8 +331,7 @@ int backup_is_forked(const struct backup_dir *dir, const struct backup_origin *o
 	if (!succeeds && may_be_undone(dir, origin) && digest_of(point) != digest_of(&dir->point))
 		return 1;
 	const int r = backup_dir_read_root(dir, &old, NULL);
-	if (r != -ENOENT && (r < 0 || old.pointer.offset != point->root.pointer.offset ||
-			     !uuid_equal(&old.pointer.segment, &point->root.pointer.segment)))
+	if (r != -ENOENT && (r < 0 || !pointer_equal(&old.pointer, &point->root.pointer)))
 		return 1;
 	return succeeds ? 0 : drops_segment(dir, point, err);
 }

@@ -1,5 +1,5 @@
 /* The links stay valid, because segments only grow and all other files are replaced by renaming. */
-#include "admin/backup/backup_preserve.h"
+#include "admin/backup/backup_dir.h"
 
 #include <fcntl.h>
 #include <inttypes.h>

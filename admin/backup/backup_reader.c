@@ -18,6 +18,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/compare.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
 #include "process/log.h"
@@ -66,11 +67,6 @@ struct backup_reader {
 	uint64_t uses;
 };
 
-static uint64_t lesser(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
 /* The number of leading bytes that SUMS can verify. */
 static uint64_t verifiable(const struct copy *copy)
 {
@@ -81,7 +77,7 @@ static uint64_t verifiable(const struct copy *copy)
 static int lose(struct backup_reader *reader, const struct copy *copy, uint64_t from, uint64_t to,
 		const char *why)
 {
-	const struct segment_range range = {copy->uuid, from, lesser(to, copy->length)};
+	const struct segment_range range = {copy->uuid, from, min_u64(to, copy->length)};
 
 	return restore_from_lose(reader->from, &range, why);
 }
@@ -103,7 +99,7 @@ static int file_of(struct backup_reader *reader, const struct copy *copy)
 static int read_file(struct backup_reader *reader, const struct copy *copy, uint64_t at,
 		     uint8_t *data, struct reterr *err)
 {
-	const size_t size = (size_t)lesser(CHUNK_SIZE, copy->size - at);
+	const size_t size = (size_t)min_u64(CHUNK_SIZE, copy->size - at);
 	const int fd = file_of(reader, copy);
 	size_t got = 0;
 
@@ -156,7 +152,7 @@ static int compute_sums(struct backup_reader *reader, struct copy *copy, size_t 
 		sums.sums[sums.count] = copy->sums.sums[sums.count];
 	for (uint64_t at = (uint64_t)kept * CHUNK_SIZE; r == 0 && at < sums.length;
 	     at += CHUNK_SIZE) {
-		const size_t size = (size_t)lesser(CHUNK_SIZE, sums.length - at);
+		const size_t size = (size_t)min_u64(CHUNK_SIZE, sums.length - at);
 		r = read_file(reader, copy, at, data, &why);
 		if (r < 0)
 			break;
@@ -182,7 +178,7 @@ static int compute_sums(struct backup_reader *reader, struct copy *copy, size_t 
 static int try_point(struct backup_reader *reader, struct copy *copy, struct reterr *err)
 {
 	const size_t shared =
-		(size_t)(lesser(copy->sums.length, copy->listed->length) / CHUNK_SIZE);
+		(size_t)(min_u64(copy->sums.length, copy->listed->length) / CHUNK_SIZE);
 
 	int r = compute_sums(reader, copy, shared, err);
 	if (r == 0 && shared > 0)
@@ -391,7 +387,7 @@ static int read_verified(struct backup_reader *reader, const struct copy *copy, 
 	return reterr_set(err, -EBADMSG,
 			  "the %" PRIu64 " bytes from byte %" PRIu64
 			  " on do not match their checksum: the copy is corrupt",
-			  lesser(CHUNK_SIZE, copy->length - at), at);
+			  min_u64(CHUNK_SIZE, copy->length - at), at);
 }
 
 /* Reads the MiB at AT, or records it as lost. */
@@ -467,7 +463,7 @@ int backup_reader_read(struct backup_reader *reader, const struct segment_range 
 		return reterr_set(err, -ESTALE, "it shrank while being read");
 	for (struct segment_range piece = *range; r == 0 && piece.from < range->to;
 	     piece.from = piece.to) {
-		piece.to = lesser(range->to, piece.from - piece.from % CHUNK_SIZE + CHUNK_SIZE);
+		piece.to = min_u64(range->to, piece.from - piece.from % CHUNK_SIZE + CHUNK_SIZE);
 		r = read_piece(reader, copy, &piece, (uint8_t *)data + (piece.from - range->from),
 			       err);
 	}

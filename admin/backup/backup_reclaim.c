@@ -1,5 +1,5 @@
 /* A failed run leaves whole segments, and bytes appended to the segments of the recorded point. */
-#include "admin/backup/backup_reclaim.h"
+#include "admin/backup/backup_segment.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,7 @@
  * What a backup records about itself: its store, its root and its recovery points. Each fact in
  * roots/ is in at least two files.
  */
-#include "admin/backup/backup_record.h"
+#include "admin/backup/backup_dir.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -13,11 +13,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "admin/backup/backup_preserve.h"
+#include "base/compare.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/utc.h"
+#include "codec/atom_pointers.h"
 #include "codec/root_json.h"
 #include "process/log.h"
 
@@ -49,12 +50,6 @@ static int replace(const struct backup_dir *dir, const char *path, struct slice 
 				: io_replace_file(roots, path + strlen("roots/"), text.data,
 						  text.size, 0644);
 	return r < 0 ? failed(path, r, err) : 0;
-}
-
-/* Also for a struct point_segment, which begins with its UUID. */
-static int compare_uuids(const void *a, const void *b)
-{
-	return memcmp(a, b, sizeof(struct uuid));
 }
 
 static int parse_point(struct backup_dir *dir, struct slice text, uint64_t time_ns)
@@ -248,8 +243,7 @@ static int read_payload(struct slice text, bool published, struct engine_root *r
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	r = root_parse((struct slice){.data = root->payload, .size = root->payload_size}, &shown);
-	if (r == 0 && (shown.pointer.offset != root->pointer.offset ||
-		       !uuid_equal(&shown.pointer.segment, &root->pointer.segment)))
+	if (r == 0 && !pointer_equal(&shown.pointer, &root->pointer))
 		root->payload_size = 0;
 	return 0;
 }
@@ -270,8 +264,7 @@ static bool prefers_space_root(const struct backup_dir *dir, struct slice curren
 	    io_read_file(dir->top, "space/space_root", &text) < 0 ||
 	    root_parse(buf_slice(&text), &shown) < 0)
 		return false;
-	if (newest.pointer.offset == shown.pointer.offset &&
-	    uuid_equal(&newest.pointer.segment, &shown.pointer.segment))
+	if (pointer_equal(&newest.pointer, &shown.pointer))
 		return true;
 	if (fstatat(dir->segments, uuid_format(&newest.pointer.segment, name), &st, 0) < 0 &&
 	    errno != ENOENT)

@@ -3,6 +3,7 @@
 #define PROTOFS_ADMIN_BACKUP_BACKUP_SEGMENT_H
 
 #include "admin/backup/backup_dir.h"
+#include "admin/target/segments.h"
 #include "admin/target/target.h"
 
 struct backup_segment {
@@ -25,5 +26,16 @@ struct backup_segment {
  * still copied, and the .sum lists the hole as lost.
  */
 MUST_CHECK int backup_segment_update(struct backup_segment *job, struct reterr *err);
+
+/*
+ * backup_reclaim.c: frees what failed runs have copied in vain, so that a disk that one run has filled
+ * does not stop the next. The recorded point stays whole, and so does all that the next point can use.
+ */
+
+/*
+ * NEXT has the segments of the next point. CHUNK is ENGINE_SUM_SIZE bytes of scratch space. Errors
+ * are ignored: the same files are deleted after the commit, which reports them.
+ */
+void backup_reclaim(const struct backup_dir *dir, const struct segments *next, uint8_t *chunk);
 
 #endif

@@ -1,28 +1,25 @@
 /* Recognizes a copy by the names in its directories, and opens its pieces. */
 #include "admin/backup/portable_copy.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/compare.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "codec/point_file.h"
 
 static const char *const views[] = {"space", "wal", "atoms", "roots", ".ctl", "snap"};
 
-/* ---- Recognizing a copy ---------------------------------------------------------------------- */
-
 static bool is_view(const char *name)
 {
-	for (size_t i = 0; i < ARRAY_SIZE(views); i++)
-		if (strcmp(name, views[i]) == 0)
-			return true;
-	return false;
+	return text_is_one_of(name, views, ARRAY_SIZE(views));
 }
+
+/* ---- Recognizing a copy ---------------------------------------------------------------------- */
 
 /* An interrupted copy has only some of these. */
 static bool belongs_in_data(const char *name)
@@ -188,29 +185,20 @@ int portable_copy_find_trace(const struct portable_copy *copy, char ret[static P
 	return r;
 }
 
-static bool skip(const char **path, const char *prefix)
-{
-	const bool found = strncmp(*path, prefix, strlen(prefix)) == 0;
-
-	if (found)
-		*path += strlen(prefix);
-	return found;
-}
-
 /* An absolute target proves nothing, since it may lie in another mount. */
 bool portable_copy_is_record_link(const char *target, unsigned depth)
 {
-	(void)skip(&target, "./");
+	(void)text_skip(&target, "./");
 	for (; depth > 0; depth--)
-		if (!skip(&target, "../"))
+		if (!text_skip(&target, "../"))
 			return false;
-	if (skip(&target, LAYOUT_DIRECTORY "/"))
-		(void)skip(&target, "data/");
-	if (skip(&target, "atoms/in/"))
+	if (text_skip(&target, LAYOUT_DIRECTORY "/"))
+		(void)text_skip(&target, "data/");
+	if (text_skip(&target, "atoms/in/"))
 		return *target != '\0';
-	if (skip(&target, "atoms/") || skip(&target, "space/"))
+	if (text_skip(&target, "atoms/") || text_skip(&target, "space/"))
 		return uuid_take(&target, &(struct uuid){{0}}) == 0;
-	return skip(&target, "roots/current");
+	return text_skip(&target, "roots/current");
 }
 
 static char *path_of(const struct incoming_dir *dir, const char *name, char path[static PATH_MAX])

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
@@ -229,21 +230,12 @@ static const struct linked *find_linked(const struct walk *walk, const struct fi
 /* A new tree allocates its inode numbers in ascending order. */
 static int note_origin(struct portable_files *files, const struct file *file)
 {
-	const int r = array_reserve((void *)&files->origins, &files->capacity, files->count + 1,
-				    sizeof(*files->origins));
+	const int r = ARRAY_APPEND(
+		files, origins, (struct file_origin){file->inode, file->parent, files->names.size});
 	if (r < 0)
 		return r;
-	files->origins[files->count++] =
-		(struct file_origin){file->inode, file->parent, files->names.size};
 	files->names.max = TREE_REPORT_MAX;
 	return buf_append(&files->names, file->name, strlen(file->name) + 1);
-}
-
-static int by_inode(const void *first, const void *second)
-{
-	const struct file_origin *a = first, *b = second;
-
-	return (a->inode > b->inode) - (a->inode < b->inode);
 }
 
 static int open_below(int at, const char *name)
@@ -260,7 +252,7 @@ static int open_origin(const struct portable_files *files, const struct portable
 		return open_below(copy->fd, inode == TREE_TOP ? "." : AUXILIARY);
 	const struct file_origin *origin = bsearch(&(struct file_origin){.inode = inode},
 						   files->origins, files->count, sizeof(*origin),
-						   by_inode);
+						   compare_u64);
 	if (!origin)
 		return -ENOENT;
 	CLEANUP(fd_close) int parent = open_origin(files, copy, origin->parent);
@@ -426,12 +418,7 @@ int portable_files_load(const struct portable_copy *copy, struct restore_from *f
 	int r = copy_all(walk);
 	progress_end();
 	r = r < 0 ? reterr_set(err, r, "'%.380s': %s", walk->path, strerror(-r)) : 0;
-	for (struct hash_link *link = hash_table_next(&walk->linked, NULL), *next; link;
-	     link = next) {
-		next = hash_table_next(&walk->linked, link);
-		free(HASH_ENTRY(link, struct linked, link));
-	}
-	hash_table_done(&walk->linked);
+	hash_table_free_all(&walk->linked, offsetof(struct linked, link));
 	free(walk);
 	return r;
 }

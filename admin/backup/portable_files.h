@@ -9,6 +9,7 @@
 
 #include "admin/backup/portable_copy.h"
 #include "admin/backup/restore_from.h"
+#include "codec/point_file.h"
 #include "tree/tree.h"
 
 /* Where the files of a tree without data came from. Starts zeroed. */
@@ -31,5 +32,15 @@ void portable_files_done(struct portable_files *files);
 
 /* The attributes of a file. FOR_STORE, only root keeps other owners, as with cp. */
 struct tree_attr portable_files_attr(const struct stat *st, bool for_store);
+
+/* portable_names.c: recreates the names of a portable copy in a tree, and compares them with its point. */
+
+/*
+ * The segments of POINT are sorted by UUID. A missing name is a flaw of FROM. A name that POINT does
+ * not list is kept if its atom is.
+ */
+MUST_CHECK int portable_names_load(const struct portable_copy *copy, const struct point_file *point,
+				   struct restore_from *from, struct tree *tree,
+				   struct reterr *err);
 
 #endif

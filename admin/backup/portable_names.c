@@ -1,5 +1,5 @@
 /* The names are created in the order of their atoms, in which `export` and `gc` then read those. */
-#include "admin/backup/portable_names.h"
+#include "admin/backup/portable_files.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -7,14 +7,13 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "admin/backup/portable_files.h"
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/dir_iter.h"
 #include "codec/text.h"
 #include "fs/atoms/names.h"
 #include "fs/pack/name_check.h"
 #include "process/log.h"
-#include "tree/hidden.h"
 
 #define NAMES PORTABLE_DATA "/atoms/in"
 
@@ -89,7 +88,8 @@ static int add_link(struct links *links, int directory, const char *name)
 	if (r < 0 && r != -EINVAL && r != -EIO)
 		return r;
 	const struct point_segment *segment = point_file_find(links->point, &link.atom.segment);
-	const bool resolves = r == 0 && segment && link.atom.offset < segment->length;
+	const bool resolves = r == 0 && ((segment && link.atom.offset < segment->length) ||
+					 point_file_has_remnant(links->point, &link.atom.segment));
 	/* Only a checksum can show that a name had no atom in the original either. */
 	const bool listed = r == 0 && (resolves || links->point->names.checksums) &&
 			    name_check_add(&links->check, checksum);
@@ -99,10 +99,9 @@ static int add_link(struct links *links, int directory, const char *name)
 	}
 	if (!listed && links->point->time_ns)
 		group_add(&links->unlisted, name);
-	r = array_reserve((void *)&links->items, &links->capacity, links->count + 1, sizeof(link));
+	r = ARRAY_APPEND(links, items, link);
 	if (r < 0)
 		return r;
-	links->items[links->count++] = link;
 	return buf_append(&links->names, name, strlen(name) + 1);
 }
 
@@ -131,8 +130,7 @@ static int store_links(struct links *links, struct tree *tree)
 {
 	int r = 0;
 
-	if (links->count > 0)
-		qsort(links->items, links->count, sizeof(*links->items), by_atom);
+	SORT(links->items, links->count, by_atom);
 	for (size_t i = 0; r == 0 && i < links->count; i++) {
 		const struct link *link = &links->items[i];
 		const struct named_atom atom = {.pointer = link->atom,

@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "admin/backup/restore_loss.h"
 #include "engine/damage.h"

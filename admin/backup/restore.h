@@ -25,4 +25,13 @@ MUST_CHECK int restore_run(struct restore_from *from, struct engine *e, struct s
 MUST_CHECK int restore_check(struct restore_from *from, struct restore_result *ret,
 			     struct reterr *err);
 
+/* restore_store.c: creates a store with the data and the properties of a restore's source. */
+
+/*
+ * With a bucket in SETTINGS, it uploads and evicts meanwhile. All manifests but the last have
+ * MARK_RESTORING, so nobody can open the bucket before it is complete. -EEXIST the bucket is not empty.
+ */
+MUST_CHECK int restore_store(struct restore_from *from, const char *path, struct settings *settings,
+			     struct restore_result *ret, struct reterr *err);
+
 #endif

@@ -88,10 +88,12 @@ struct restore_from {
 	struct restore_options options;
 	/* Empty if not recorded. */
 	struct lineage lineage;
-	uint64_t time_ns;      /* of the chosen point; 0 if not recorded */
-	bool may_lag;          /* a bucket whose owner may have later changes */
-	bool of_follower;      /* as in struct point_file */
-	enum layout layout;    /* of the original store; LAYOUT_STANDARD if not recorded */
+	uint64_t time_ns;   /* of the chosen point; 0 if not recorded */
+	bool may_lag;       /* a bucket whose owner may have later changes */
+	bool of_follower;   /* as in struct point_file */
+	enum layout layout; /* of the original store; LAYOUT_STANDARD if not recorded */
+	bool recommended; /* a file copy, which has no settings, in the layout of `protofs create` */
+	bool overrides_layout; /* the user has chosen LAYOUT, whatever the original stores */
 	const char *files_dir; /* if set, has the ordinary files, without checksums */
 	bool only_files;       /* FILES_DIR does not show whether the original had atoms */
 	bool has_file_copies;  /* beside the segments that hold those files; they are not read */

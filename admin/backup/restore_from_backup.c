@@ -330,8 +330,8 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		backup_close(&backup->from);
 		return r == -ENOMEDIUM ? restore_from_portable(dir, options, err, ret) : r;
 	}
-	backup->from.layout = backup->dir.point.layout == LAYOUT_FILES ? LAYOUT_FILES
-								       : backup->dir.layout;
+	backup->from.layout = backup->dir.point.layout != LAYOUT_STANDARD ? backup->dir.point.layout
+									  : backup->dir.layout;
 	backup->from.lineage = backup->dir.lineage;
 	backup->from.of_follower = backup->dir.of_follower;
 	backup->from.has_file_copies = backup->dir.of_mount;

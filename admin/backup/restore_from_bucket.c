@@ -13,7 +13,6 @@
 #include <string.h>
 
 #include <protofs/block_store.h>
-#include <protofs/remote.h>
 #include <protofs/segment_source.h>
 
 #include "admin/backup/backup_dir.h"
@@ -319,13 +318,12 @@ static int connect_bucket(struct bucket *bucket, const struct settings *settings
 
 static int open_bucket(struct bucket *bucket, const struct settings *settings, struct reterr *err)
 {
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
 	r = restore_choose_point(remote, &bucket->from.options, err, &bucket->point);
-	block_store_free(remote);
 	return r < 0 ? r : connect_bucket(bucket, settings, err);
 }
 

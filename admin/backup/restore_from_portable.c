@@ -5,12 +5,10 @@
  * are kept as far as they verify: they might be newer ones, whose point file is missing.
  */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "admin/backup/portable_files.h"
-#include "admin/backup/portable_names.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
@@ -119,6 +117,7 @@ static int choose_point(struct portable *p, struct reterr *err)
 	p->from.time_ns = p->root_ns = p->point.time_ns;
 	if (p->point.layout != LAYOUT_STANDARD)
 		p->from.layout = p->point.layout;
+	p->from.recommended = p->point.layout == LAYOUT_RECORDS;
 	point_file_sort(&p->point);
 	r = segment_ranges_add_all(&p->from.accepted, &p->point.lost);
 	return explain(r < 0 ? r : segment_ranges_add_all(&p->from.lost, &p->point.lost), err);

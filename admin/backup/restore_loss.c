@@ -6,12 +6,14 @@
 #include <unistd.h>
 
 #include "codec/text.h"
+#include "engine/compact.h"
 #include "engine/damage.h"
 #include "fs/collect/name_damage.h"
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
 #include "fs/posix/view_top.h"
 #include "process/log.h"
+#include "store/remote/properties.h"
 #include "store/store.h"
 #include "tree/loss.h"
 #include "tree/owners.h"
@@ -133,7 +135,10 @@ static int examine(struct naming *naming, struct engine *e, struct tree *tree, s
 	if (tree_is_damaged(tree))
 		return -EBADMSG;
 	naming->is_partial = restore_loss_is_partial(tree);
-	return top_check_layout(tree, naming->from->layout, err);
+	const enum layout layout = naming->from->layout;
+	return top_check_layout(
+		tree, naming->from->overrides_layout ? layout : properties_layout_in(tree, layout),
+		err);
 }
 
 int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr *why)
@@ -207,10 +212,11 @@ static int is_whole(struct engine *e, const struct engine_pointer *pointer,
 		    struct segment_range *ret, struct reterr *err)
 {
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
+	const struct engine_pointer stored = engine_pointer_stored(e, pointer);
 	struct engine_frame frame;
 
-	*ret = (struct segment_range){pointer->segment, pointer->offset,
-				      pointer->offset + ENGINE_FRAME_HEADER_SIZE};
+	*ret = (struct segment_range){stored.segment, stored.offset,
+				      stored.offset + ENGINE_FRAME_HEADER_SIZE};
 	if (!segment || engine_damage_find(e, ENGINE_DAMAGE_LOST, ret, NULL))
 		return 0;
 	int r = engine_frame_at(e, segment, pointer->offset, &frame);

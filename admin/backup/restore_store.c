@@ -1,5 +1,5 @@
 /* The recipe of a restored store, with or without a bucket. */
-#include "admin/backup/restore_store.h"
+#include "admin/backup/restore.h"
 
 #include <errno.h>
 
@@ -158,6 +158,8 @@ int restore_store(struct restore_from *from, const char *path, struct settings *
 		.settings = settings,
 		.block_size = from->details.block_size,
 		.layout = from->layout,
+		.overrides_layout = from->overrides_layout,
+		.undo = from->recommended,
 		.portable = settings->cloud && is_copy,
 		.lineage = &unfinished,
 		.inherit = settings->cloud && !is_copy ? copy_properties_early : NULL,

@@ -2,10 +2,10 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "admin/backup/salvage.h"
 #include "base/array.h"
+#include "base/compare.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/manifest/segment_checksum.h"
@@ -79,12 +79,6 @@ static int note_edges(void *arg, const struct block_object *object)
 	return 0;
 }
 
-static int compare_edges(const void *a, const void *b)
-{
-	const uint64_t *x = a, *y = b;
-	return (*x > *y) - (*x < *y);
-}
-
 static int lose(struct verification *v, const struct segment_range *range, const char *why)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
@@ -141,8 +135,7 @@ static int verify_pieces(struct verification *v, const struct restore_segment *s
 	size_t next = 0;
 	int r = 0;
 
-	if (v->count > 0)
-		qsort(v->edges, v->count, sizeof(*v->edges), compare_edges);
+	SORT(v->edges, v->count, compare_u64);
 	for (; r == 0 && piece.from < segment->length; piece.from = piece.to) {
 		while (next < v->count && v->edges[next] <= piece.from)
 			next++;

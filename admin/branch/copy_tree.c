@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -18,6 +19,7 @@
 
 enum {
 	PIECE_SIZE = 1 << 30, /* bytes per copy_file_range(2); it shares only aligned ranges */
+	SEND_SIZE = 64 << 20,
 	/* A file has these permissions until it is complete. */
 	NEW_FILE_MODE = 0600,
 	NEW_DIRECTORY_MODE = 0700,
@@ -108,6 +110,8 @@ MUST_CHECK static int copy_xattrs(struct copy *copy)
 			acl = name;
 		else
 			r = copy_xattr(copy, name);
+		if (r == -ENOTSUP) /* by another filesystem; as with cp, only an ACL is essential */
+			r = 0;
 	}
 	return r == 0 && acl ? copy_xattr(copy, acl) : r;
 }
@@ -131,18 +135,33 @@ MUST_CHECK static int copy_attributes(struct copy *copy, const struct stat *st)
 
 /* ---- Contents -------------------------------------------------------------------------------- */
 
+/* For another filesystem: as copy_file_range(2), up to the next hole. */
+static ssize_t send_piece(int from, off_t *at, int to)
+{
+	const off_t hole = lseek(from, *at, SEEK_HOLE);
+	const off_t size = hole < 0 ? SEND_SIZE : hole > *at ? hole - *at : 1;
+
+	return lseek(to, *at, SEEK_SET) < 0
+		       ? -1
+		       : sendfile(to, from, at, (size_t)(size < SEND_SIZE ? size : SEND_SIZE));
+}
+
 /* A piece keeps its holes. Seeking between the pieces only saves time in a huge sparse file. */
 MUST_CHECK static int share_data(const struct copy *copy, int from, int to, off_t size)
 {
 	for (off_t at = 0; !atomic_load(copy->options->stop);) {
 		off_t to_at = at;
-		const ssize_t count = copy_file_range(from, &at, to, &to_at, PIECE_SIZE, 0);
+		ssize_t count = copy_file_range(from, &at, to, &to_at, PIECE_SIZE, 0);
+		if (count < 0 && errno == EXDEV)
+			count = send_piece(from, &at, to);
 		if (count <= 0)
 			return count < 0 ? -errno : -ENODATA;
 		if (at >= size)
 			return 0;
-		at = lseek(from, at, SEEK_DATA);
-		if (at < 0)
+		const off_t data = lseek(from, at, SEEK_DATA);
+		if (data >= 0)
+			at = data;
+		else if (errno != EINVAL) /* a record has no holes to seek */
 			return errno != ENXIO || ftruncate(to, size) < 0 ? -errno : 0;
 	}
 	return -EINTR;
@@ -168,7 +187,7 @@ static bool leads_out(const char *path, const char *target)
 
 	if (target[0] == '/')
 		return true;
-	while ((path = strchr(path + 1, '/')))
+	while (*path && (path = strchr(path + 1, '/')))
 		depth++;
 	while (*target && depth >= 0) {
 		const size_t length = strcspn(target, "/"), dots = strspn(target, ".");
@@ -227,17 +246,6 @@ static const struct linked *find_linked(struct copy *copy, ino_t inode)
 			  link);
 }
 
-static void forget_linked(struct copy *copy)
-{
-	for (struct hash_link *link = hash_table_next(&copy->linked, NULL), *next; link;
-	     link = next) {
-		next = hash_table_next(&copy->linked, link);
-		free(HASH_ENTRY(link, struct linked, link));
-	}
-	hash_table_done(&copy->linked);
-	copy->linked = (struct hash_table){0};
-}
-
 MUST_CHECK static int copy_current(struct copy *copy)
 {
 	struct stat st;
@@ -261,7 +269,10 @@ MUST_CHECK static int copy_current(struct copy *copy)
 
 static bool is_omitted(const struct copy *copy, const struct dir_iter *entry)
 {
-	return entry->type == DT_DIR && copy->options->omits(entry->name);
+	const struct copy_tree_options *options = copy->options;
+
+	return (entry->type == DT_DIR && options->omits(entry->name)) ||
+	       (options->selects && !options->selects(options->arg, copy->below + 1));
 }
 
 static int copy_child(void *arg, const struct dir_iter *entry)
@@ -314,13 +325,13 @@ int copy_tree(int from, int to, const char *name, const struct copy_tree_options
 	copy->options = options;
 	copy->result = result;
 	copy->demand.directory = to;
-	path_at(from, ".", copy->from);
+	path_at(from, options->name ? options->name : ".", copy->from);
 	path_at(to, name, copy->to);
 	copy->below = copy->from + strlen(copy->from);
 
 	progress_begin_count("counting", "files", 0);
 	int r = count_current(copy);
-	forget_linked(copy);
+	hash_table_free_all(&copy->linked, offsetof(struct linked, link));
 	result->quota_bytes = copy->demand.bytes;
 	if (r == 0)
 		r = demand_check(&copy->demand);
@@ -330,7 +341,7 @@ int copy_tree(int from, int to, const char *name, const struct copy_tree_options
 	}
 	progress_end();
 	(void)snprintf(result->failed, sizeof(result->failed), "%s", copy->below);
-	forget_linked(copy);
+	hash_table_free_all(&copy->linked, offsetof(struct linked, link));
 	free(copy);
 	return r;
 }
@@ -350,10 +361,10 @@ static int remove_path(void *arg, const struct dir_iter *entry)
 	return r == 0 && rmdir(path) < 0 ? -errno : r;
 }
 
-int copy_tree_remove(int to, const char *name)
+int copy_tree_clear(int to)
 {
 	char path[PATH_MAX];
 
-	path_at(to, name, path);
-	return remove_path(path, NULL);
+	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", to);
+	return each_child(path, remove_path, path);
 }

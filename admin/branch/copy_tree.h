@@ -1,5 +1,5 @@
 /*
- * Copies a directory of a snapshot into the same mount, as `cp -a` does, and shares all file data.
+ * Copies a directory of a snapshot, as `cp -a` does. A copy in the same mount shares all file data.
  *
  * Both functions work by path. That is safe only because a snapshot never changes, and because the
  * copy lies in a directory that no other user can enter.
@@ -16,7 +16,11 @@
 
 struct copy_tree_options {
 	bool (*omits)(const char *name); /* selects subdirectories to leave out */
-	const atomic_int *stop;          /* nonzero ends the copy with -EINTR */
+	/* Optional: selects the files to copy, by their paths below the top directory. */
+	bool (*selects)(const void *arg, const char *path);
+	const void *arg;
+	const char *name;       /* optional: copy this entry of FROM, which may have any type */
+	const atomic_int *stop; /* nonzero ends the copy with -EINTR */
 };
 
 struct copy_tree_result {
@@ -38,7 +42,7 @@ struct copy_tree_result {
 MUST_CHECK int copy_tree(int from, int to, const char *name,
 			 const struct copy_tree_options *options, struct copy_tree_result *result);
 
-/* Removes a whole or partial copy, including its read-only directories. Accepts a missing one. */
-MUST_CHECK int copy_tree_remove(int to, const char *name);
+/* Empties the directory TO of whole or partial copies, including their read-only directories. */
+MUST_CHECK int copy_tree_clear(int to);
 
 #endif

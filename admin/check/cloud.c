@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include <protofs/block_store.h>
 
@@ -85,7 +84,14 @@ void cloud_fsck_print(const struct cloud_fsck *fsck)
 		return;
 	}
 	(void)printf("cloud: %" PRIu64 " objects, %s%s\n", result->objects,
-		     text_size(result->bytes, bytes), fsck->deep ? ", all read and compared" : "");
+		     text_size(result->bytes, bytes),
+		     !fsck->deep ? ""
+		     : result->removed || result->orphans
+			     ? "; those of the current state were all read and compared"
+			     : ", all read and compared");
+	if (!fsck->deep)
+		(void)puts(
+			"cloud: their data was not read; `protofs fsck --cloud --deep` and `protofs scrub --cloud` verify it");
 	if (result->orphans)
 		(void)printf("cloud: %" PRIu64
 			     " objects belong to no segment of this store: nothing "
@@ -97,9 +103,11 @@ void cloud_fsck_print(const struct cloud_fsck *fsck)
 			     "their bytes may be missing; `protofs clone` updates it\n",
 			     result->outdated);
 	else if (result->removed)
-		(void)printf("cloud: %" PRIu64
-			     " objects belong to removed segments, and will be deleted\n",
-			     result->removed);
+		(void)printf(
+			"cloud: %" PRIu64
+			" objects belong to removed segments, and will be deleted. They were not checked: "
+			"`protofs fsck URL --at TIME` verifies an earlier state that needs them\n",
+			result->removed);
 	if (result->behind)
 		(void)printf(
 			"cloud: %s of %" PRIu64 " segments are not uploaded yet; %s\n",
@@ -319,8 +327,7 @@ int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 		r = store_open_with_cloud(store, STORE_CLOUD_LOOK, &options, err);
 	if (r == 0)
 		r = check_store(fsck, store, ret_left, err);
-	const int closed = store_shut(store, r == 0 ? err : NULL);
-	return r < 0 ? r : closed;
+	return store_shut(store, r, err);
 }
 
 /* ---- Through a mount ------------------------------------------------------------------------ */
@@ -330,7 +337,7 @@ static int check_target(struct cloud_fsck *fsck, struct target *target, struct r
 {
 	CLEANUP(store_abandon) struct store store = {0};
 	struct target_source source;
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_begin(fsck->store, NULL, STORE_FOR_LOOK, err, &store);
 	if (r == 0)
@@ -346,10 +353,8 @@ static int check_target(struct cloud_fsck *fsck, struct target *target, struct r
 	fsck->target = target;
 	fsck->format = &store.settings->format;
 	r = store_cloud_open_remote(store.settings, how, err, &remote);
-	if (r == 0) {
+	if (r == 0)
 		r = check(fsck, &source.source, remote, store.opened.block_size, NULL, err);
-		block_store_free(remote);
-	}
 	target_source_done(&source);
 	return r;
 }

@@ -9,10 +9,8 @@
 #include "base/bucket_check.h"
 #include "base/reterr.h"
 
-struct block_store;
 struct bucket_format;
 struct segment_range;
-struct segment_source;
 struct remote_reader;
 struct store;
 struct target;

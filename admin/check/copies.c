@@ -7,7 +7,6 @@
 #include "store/attach/attach.h"
 #include "store/follow/catch_up.h"
 #include "store/remote/cloud.h"
-#include "store/store.h"
 
 static int add_cloud(struct store *local, struct fsck_copies *copies, struct reterr *err)
 {

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <string.h>
 
 #include "engine/damage.h"
 #include "fs/collect/name_damage.h"
@@ -20,7 +19,6 @@ enum access {
 
 struct open_tree {
 	struct store *store;
-	const char *path;
 	bool use_cloud;
 	struct tree *tree;
 	struct reterr corruption; /* the last one that the tree has reported */
@@ -55,17 +53,18 @@ MUST_CHECK static int open_files(struct open_tree *open, enum access access, str
 	return tree_open(open->store->engine, &options, err, &open->tree);
 }
 
-/* Must be followed by close_tree(), also after an error. */
+/* OPEN must be closed, also after an error. */
 MUST_CHECK static int open_tree(struct open_tree *open, enum access access, struct reterr *err)
 {
 	int r = open_engine(open, access, err);
 	return r < 0 ? r : open_files(open, access, err);
 }
 
-static int close_tree(struct open_tree *open, struct reterr *err)
+/* For a read-only tree. */
+static void close_tree(struct open_tree *open)
 {
 	(void)tree_close(open->tree, NULL); /* no file was written to */
-	return store_shut(open->store, err);
+	(void)!store_shut(open->store, 0, NULL);
 }
 
 /* ---- The check ------------------------------------------------------------------------------ */
@@ -74,7 +73,7 @@ static void on_finding(void *arg, const char *pass, const char *text)
 {
 	const struct open_tree *open = arg;
 
-	log_error("'%s': namespace check, %s: %s", open->path, pass, text);
+	log_error("'%s': namespace check, %s: %s", open->store->path, pass, text);
 }
 
 /* Sets RET_BAD if a file has lost data or the namespace is inconsistent. */
@@ -86,7 +85,7 @@ MUST_CHECK static int check_namespace(struct open_tree *open, bool *ret_bad)
 
 	int r = tree_lost(open->tree, &lost);
 	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line);)
-		log_error("'%s': %.*s", open->path, (int)line.size, (const char *)line.data);
+		log_error("'%s': %.*s", open->store->path, (int)line.size, (const char *)line.data);
 	if (r == 0)
 		r = tree_check(open->tree, on_finding, open, &problems);
 	/* Lost data shows as bad extents, too, and the lines above have its remedy. */
@@ -95,26 +94,26 @@ MUST_CHECK static int check_namespace(struct open_tree *open, bool *ret_bad)
 			"'%s': the namespace has %" PRIu64
 			" inconsistencies, which --repair does not fix. "
 			"Mount the store with `-o ro`, copy its files to a new store, and report the bug",
-			open->path, problems);
+			open->store->path, problems);
 	*ret_bad = lost.size > 0 || problems > 0;
 	return r;
 }
 
 static void report_corruption(const struct open_tree *open)
 {
-	log_error("'%s': %s", open->path, open->corruption.text);
+	log_error("'%s': %s", open->store->path, open->corruption.text);
 	if (open->store->opened.role == STORE_MEMBER)
-		fsck_advise_member(open->path);
+		fsck_advise_member(open->store->path);
 	else if (open->tree && tree_is_damaged(open->tree))
 		log_error("'%s': if you have a backup, `protofs fsck --deep --repair --from DIR` "
 			  "may repair that. Otherwise `protofs fsck --allow-data-loss` shows what "
 			  "is lost, and `protofs fsck --repair --allow-data-loss` gives it up",
-			  open->path);
+			  open->store->path);
 }
 
-enum fsck_files fsck_files_check(struct store *store, const char *path, bool use_cloud)
+enum fsck_files fsck_files_check(struct store *store, bool use_cloud)
 {
-	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
+	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
 	struct reterr err = {0};
 	bool bad = false;
 
@@ -126,14 +125,13 @@ enum fsck_files fsck_files_check(struct store *store, const char *path, bool use
 		r = check_namespace(&open, &bad);
 	const bool unchecked = remote && r == -EIO;
 	if (r < 0 && !unchecked)
-		log_error("'%s': cannot check whether files have lost bytes: %s", path,
+		log_error("'%s': cannot check whether files have lost bytes: %s", store->path,
 			  store_why(err.code ? &err : &open.notice, r));
 	else if (r == 0 && open.notice.code &&
 		 store->opened.role != STORE_MEMBER) /* a follower may lag */
-		log_warning("'%s': %s", path, open.notice.text);
+		log_warning("'%s': %s", store->path, open.notice.text);
 	if (open.corruption.code)
 		report_corruption(&open);
-	(void)close_tree(&open, NULL); /* read-only */
 	if (bad || open.corruption.code || (r < 0 && !unchecked))
 		return FSCK_FILES_BAD;
 	return unchecked ? FSCK_FILES_UNCHECKED : FSCK_FILES_CLEAN;
@@ -176,11 +174,11 @@ static int find_owners(struct open_tree *open, const struct segment_ranges *rang
 					  naming);
 }
 
-bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
-		     const struct segment_ranges *ranges, const char *label)
+bool fsck_files_name(struct store *store, bool use_cloud, const struct segment_ranges *ranges,
+		     const char *label)
 {
-	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
-	struct naming naming = {.path = path, .label = label};
+	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
+	struct naming naming = {.path = store->path, .label = label};
 	struct reterr err = {0};
 
 	if (ranges->count == 0)
@@ -189,17 +187,16 @@ bool fsck_files_name(struct store *store, const char *path, bool use_cloud,
 	if (r == 0 && tree_is_damaged(open.tree))
 		r = reterr_set(&err, -EIO, "the metadata log cannot be read to its end");
 	if (r < 0)
-		log_error("'%s': cannot list all affected files: %s", path, store_why(&err, r));
-	(void)close_tree(&open, NULL); /* read-only */
+		log_error("'%s': cannot list all affected files: %s", store->path,
+			  store_why(&err, r));
 	return naming.any || r < 0;
 }
 
-void fsck_files_name_given_up(struct store *store, const char *path, bool use_cloud,
-			      const char *backup)
+void fsck_files_name_given_up(struct store *store, bool use_cloud, const char *backup)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
-	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
-	struct naming naming = {.path = path, .label = "lost earlier"};
+	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
+	struct naming naming = {.path = store->path, .label = "lost earlier"};
 	struct reterr err = {0};
 
 	int r = open_tree(&open, ACCESS_READ, &err);
@@ -208,20 +205,20 @@ void fsck_files_name_given_up(struct store *store, const char *path, bool use_cl
 	if (r == 0)
 		r = name_damage_owners(store->engine, open.tree, &lost, log_owner, &naming);
 	if (r < 0)
-		log_error("'%s': cannot list all affected files: %s", path, store_why(&err, r));
+		log_error("'%s': cannot list all affected files: %s", store->path,
+			  store_why(&err, r));
 	if (naming.any)
 		log_warning(
 			"'%s': bytes that were given up stay lost, even if the backup has them. "
 			"Get those files or records with `protofs export '%s' PATH --to DIR`, "
 			"and copy them into the mount",
-			path, backup);
-	(void)close_tree(&open, NULL); /* read-only */
+			store->path, backup);
 }
 
-void fsck_files_referenced(struct store *store, const char *path, bool use_cloud,
-			   enum fsck_references kind, struct segment_ranges *ret)
+void fsck_files_referenced(struct store *store, bool use_cloud, enum fsck_references kind,
+			   struct segment_ranges *ret)
 {
-	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
+	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
 	struct reterr err = {0};
 
 	int r = open_tree(&open, kind == FSCK_LOGGED ? ACCESS_ASSUME_DATA : ACCESS_READ, &err);
@@ -229,16 +226,14 @@ void fsck_files_referenced(struct store *store, const char *path, bool use_cloud
 		r = kind == FSCK_LOGGED ? tree_missing(open.tree, ret)
 					: tree_missing_ranges(open.tree, ret);
 	if (r < 0 && kind == FSCK_LOGGED) /* otherwise fsck_files_check() reports it */
-		log_warning("'%s': cannot tell which missing bytes the files need: %s", path,
+		log_warning("'%s': cannot tell which missing bytes the files need: %s", store->path,
 			    store_why(&err, r));
-	(void)close_tree(&open, NULL); /* read-only */
 }
 
-int fsck_files_describe_loss(struct store *store, const char *path, bool use_cloud,
-			     struct reterr *err)
+int fsck_files_describe_loss(struct store *store, bool use_cloud, struct reterr *err)
 {
-	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
-	struct naming naming = {.path = path, .label = "data loss"};
+	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
+	struct naming naming = {.path = store->path, .label = "data loss"};
 
 	int r = open_tree(&open, ACCESS_READ, err);
 	/* A gap that this open has found is not given up yet, and a copy may fill it. */
@@ -251,17 +246,15 @@ int fsck_files_describe_loss(struct store *store, const char *path, bool use_clo
 	if (r == 0)
 		r = tree_describe_loss(open.tree, log_line, &naming);
 	if (r == -EREMOTE)
-		(void)reterr_set(
-			err, r, "the repair discards nothing until the bucket is reachable: %.300s",
-			open.notice.text);
-	(void)close_tree(&open, NULL); /* read-only */
+		(void)reterr_set(err, r,
+				 "the repair discards nothing until the bucket is reachable: %s",
+				 open.notice.text);
 	return r;
 }
 
-int fsck_files_repair(struct store *store, const char *path, bool use_cloud, bool drop,
-		      struct reterr *err)
+int fsck_files_repair(struct store *store, bool use_cloud, bool drop, struct reterr *err)
 {
-	struct open_tree open = {.store = store, .path = path, .use_cloud = use_cloud};
+	struct open_tree open = {.store = store, .use_cloud = use_cloud};
 
 	int r = open_tree(&open, ACCESS_REPAIR, err);
 	if (r == 0 && drop)
@@ -271,9 +264,10 @@ int fsck_files_repair(struct store *store, const char *path, bool use_cloud, boo
 	if (r == 1 && drop)
 		log_error("'%s': those changes are DISCARDED, and the files are writable again. "
 			  "lost+found/ in the store has their bytes",
-			  path);
-	const int closed = close_tree(&open, r < 0 ? NULL : err);
-	return r >= 0 && closed < 0 ? closed : r;
+			  store->path);
+	(void)tree_close(open.tree, NULL);
+	const int closed = store_shut(store, r, err);
+	return closed < 0 ? closed : r;
 }
 
 void fsck_advise_member(const char *store)

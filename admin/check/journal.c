@@ -3,11 +3,11 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include <protofs/segment_source.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "cloud/cloud.h"
 #include "store/adapters/journal.h"
 #include "store/adapters/segments.h"
@@ -17,18 +17,8 @@ static int note(void *arg, const struct uuid *segment, uint64_t length)
 {
 	struct fsck_journal *journal = arg;
 
-	int r = array_reserve(&journal->segments, &journal->capacity, journal->count + 1,
-			      sizeof(*journal->segments));
-	if (r < 0)
-		return r;
-	journal->segments[journal->count++] =
-		(struct fsck_journal_segment){.segment = *segment, .length = length};
-	return 0;
-}
-
-static int by_uuid(const void *a, const void *b)
-{
-	return memcmp(a, b, sizeof(struct uuid));
+	return ARRAY_APPEND(journal, segments,
+			    (struct fsck_journal_segment){.segment = *segment, .length = length});
 }
 
 /* Sorts, and keeps the greatest length of each segment: an in-flight manifest can repeat one. */
@@ -37,8 +27,7 @@ static void merge(struct fsck_journal *journal)
 	struct fsck_journal_segment *all = journal->segments;
 	size_t kept = 0;
 
-	if (journal->count)
-		qsort(all, journal->count, sizeof(*all), by_uuid);
+	SORT(all, journal->count, compare_uuids);
 	for (size_t i = 0; i < journal->count; i++) {
 		if (kept == 0 || !uuid_equal(&all[kept - 1].segment, &all[i].segment))
 			all[kept++] = all[i];
@@ -81,8 +70,6 @@ void fsck_journal_done(struct fsck_journal *journal)
 uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uuid *segment)
 {
 	const struct fsck_journal_segment *found =
-		journal->count ? bsearch(segment, journal->segments, journal->count,
-					 sizeof(*journal->segments), by_uuid)
-			       : NULL;
+		SEARCH(segment, journal->segments, journal->count, compare_uuids);
 	return found ? found->length : 0;
 }

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/remnant.h"
 #include "base/root_history.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/superblock.h"
@@ -25,7 +26,8 @@ static int note_atoms(void *arg, const struct catalogue_record *record)
 	if (record->state == CATALOGUE_REMOVED)
 		return 0;
 	const uint64_t length = record->state == CATALOGUE_OPEN ? record->durable : record->length;
-	atoms->found->has_segment |= uuid_equal(&record->uuid, atoms->wanted);
+	atoms->found->has_segment |= uuid_equal(&record->uuid, atoms->wanted) ||
+				     uuid_is_remnant_of(&record->uuid, atoms->wanted);
 	root_batch_raise_end(&record->uuid, length, UINT64_MAX, &atoms->found->batches_end);
 	return 0;
 }

@@ -34,13 +34,9 @@ bool fsck_owner_release(struct fsck_session *session)
 
 int fsck_owner_create_bucket(const struct fsck_session *session, struct reterr *err)
 {
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	if (!session->copies.cloud)
 		return 0;
-	const int r =
-		store_cloud_open_remote(session->store.settings, STORE_CLOUD_CREATE, err, &remote);
-	if (r == 0)
-		block_store_free(remote);
-	return r;
+	return store_cloud_open_remote(session->store.settings, STORE_CLOUD_CREATE, err, &remote);
 }

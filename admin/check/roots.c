@@ -1,9 +1,6 @@
 /*
- * engine_fsck() fills the gaps inside the root log, and cuts off a damaged end. This file then
- * extends the log to the newest root of each of these, if that root continues it:
- *  1. the store's own state in the bucket;
- *  2. the backup, which may have roots that were not uploaded;
- *  3. the upload journal. It has no earlier roots, but the bucket takes only higher numbers.
+ * engine_fsck() fills the gaps inside the root log, and cuts off a damaged end. lost_roots_restore()
+ * then extends the log from the copies that this file has read.
  *
  * No later repair fills a gap that an extension leaves. So the bucket is read before anything is
  * changed, and the repair stops if that fails.
@@ -12,10 +9,17 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
+#include <sys/param.h>
 
+#include "admin/check/backup.h"
+#include "admin/check/copies.h"
+#include "cloud/cloud.h"
+#include "cloud/manifest/chain.h"
 #include "engine/history.h"
 #include "process/log.h"
+#include "store/adapters/segments.h"
+#include "store/attach/attach.h"
+#include "store/remote/cloud.h"
 
 static int read_log(const struct fsck_session *session, struct fsck_newest_root *ret)
 {
@@ -47,10 +51,114 @@ int fsck_roots_check(struct fsck_session *session, struct engine_fsck_result *re
 
 /* ---- Reading the copies ---------------------------------------------------------------------- */
 
+void fsck_roots_done(struct root_copies *roots)
+{
+	root_history_done(&roots->own.history);
+	root_history_done(&roots->other.history);
+	root_history_done(&roots->backup.history);
+}
+
+static int set_history(struct root_copy *copy, const struct root_history *history,
+		       struct reterr *err)
+{
+	root_history_done(&copy->history);
+	const int r = root_history_copy(history, &copy->history);
+	return r < 0 ? reterr_set(err, r, "out of memory for the roots") : 0;
+}
+
+static int read_backup(struct fsck_session *session, struct reterr *err)
+{
+	struct root_copy *copy = &session->roots.backup;
+	const struct root_history *history;
+
+	const int r = fsck_backup_roots(session->copies.backup, session->options->store,
+					&session->copies.description, &copy->newest, &history, err);
+	return r < 0 ? r : set_history(copy, history, err);
+}
+
+static bool is_damage(int r)
+{
+	return r == -ENOENT || r == -EBADMSG || r == -E2BIG;
+}
+
+static int set_from_chain(struct root_copy *copy, const struct manifest_chain *chain,
+			  struct reterr *err)
+{
+	struct engine_root newest;
+
+	int r = store_segments_root(&chain->newest.root, &newest, err);
+	if (r == 0)
+		r = set_history(copy, &chain->newest.history, err);
+	if (r == 0)
+		copy->newest = newest;
+	return r;
+}
+
+/* The journal may lack the confirmation of the last manifest, or be lost. */
+static bool is_own(const struct manifest_chain *chain, const struct uuid *store,
+		   const struct cloud_position *position)
+{
+	return hash_equal(&chain->hash, &position->hash) ||
+	       (uuid_equal(&chain->newest.owner, store) &&
+		(position->n == 0 || chain->newest.n <= position->n + 1));
+}
+
+static int read_states(struct root_copies *roots, struct block_store *remote,
+		       const struct uuid *store, const struct cloud_position *position,
+		       struct reterr *err)
+{
+	CLEANUP(manifest_chain_done) struct manifest_chain newest = {0};
+	CLEANUP(manifest_chain_done) struct manifest_chain earlier = {0};
+
+	int r = manifest_chain_read_left(remote, err, &newest);
+	if (r < 0)
+		return r;
+	if (is_own(&newest, store, position))
+		return set_from_chain(&roots->own, &newest, err);
+	r = set_from_chain(&roots->other, &newest, err);
+	if (r < 0 || position->n == 0)
+		return r;
+	r = manifest_chain_read_at(remote, position->n, err, &earlier);
+	if (r < 0 || !hash_equal(&earlier.hash, &position->hash))
+		return r;
+	return set_from_chain(&roots->own, &earlier, err);
+}
+
+/*
+ * Reads the bucket once. Damage in it is no error. An empty bucket may be on the wrong server, so it
+ * gives -ENOMEDIUM, unless the operator has confirmed a refill.
+ */
 static int read_bucket(struct fsck_session *session, struct reterr *err)
 {
-	return root_copies_read_bucket(&session->roots, &session->copies, &session->store,
-				       session->options->store, session->options->refill, err);
+	const struct fsck_copies *copies = &session->copies;
+	const struct store *store = &session->store;
+	struct cloud_position position = {0};
+	struct block_store *remote;
+	struct reterr why = {0};
+
+	if (session->has_read_bucket)
+		return 0;
+	if (!copies->cloud)
+		return settings_exist(store->path) || !copies->description.in_cloud
+			       ? 0
+			       : reterr_set(err, -EAGAIN, "its " SETTINGS_FILE " is missing");
+	int r = store_attach_position(store, &position, &why);
+	if (r == 0 || is_damage(r))
+		r = store_cloud_remote(copies->cloud, &why, &remote);
+	if (r < 0)
+		return reterr_set(err, -EAGAIN, "%s", store_why(&why, r));
+	r = store_attach_identify(store, remote, REFUSE_EMPTY, &why);
+	if (r == 0)
+		r = read_states(&session->roots, remote, &copies->description.uuid, &position,
+				&why);
+	if (r == -ENOMEDIUM && !session->options->refill)
+		return reterr_set(
+			err, r,
+			"the bucket is empty: check the endpoint, or confirm it with --cloud --attach-bucket");
+	if (r < 0 && r != -ENOMEDIUM && !is_damage(r))
+		return reterr_set(err, r, "%s", store_why(&why, r));
+	session->has_read_bucket = true;
+	return 0;
 }
 
 static int require_bucket(struct fsck_session *session, const struct fsck_newest_root *log,
@@ -85,9 +193,8 @@ int fsck_roots_prepare(struct fsck_session *session, struct reterr *err)
 	struct reterr why = {0};
 
 	int r = read_log(session, &session->root_before);
-	if (r == 0)
-		r = root_copies_read_backup(&session->roots, &session->copies,
-					    session->options->store, err);
+	if (r == 0 && session->copies.backup)
+		r = read_backup(session, err);
 	if (r == 0)
 		r = require_bucket(session, &session->root_before, err);
 	if (r == 0 && may_have_had_roots(session) && read_bucket(session, &why) < 0)
@@ -102,7 +209,7 @@ int fsck_roots_find(void *arg, uint64_t seq, const struct engine_root *later,
 	struct fsck_session *session = arg;
 
 	const int r = read_bucket(session, err);
-	if (r < 0 || root_copies_find(&session->roots, seq, later, ret))
+	if (r < 0 || lost_roots_find(&session->roots, seq, later, ret))
 		return r;
 	if (seq < session->root_before.batches_end)
 		return -EALREADY;
@@ -112,115 +219,29 @@ int fsck_roots_find(void *arg, uint64_t seq, const struct engine_root *later,
 
 /* ---- Extending the log ----------------------------------------------------------------------- */
 
-/* Adds what the copies have of the roots from FROM until NEWEST to HISTORY. Returns their number. */
-static int collect(const struct root_copies *copies, uint64_t from,
-		   const struct engine_root *newest, struct root_history *history)
+/* Updates LOG. The cloud stays closed, because it would write past the overlay of a dry run. */
+static int extend(struct fsck_session *session, struct fsck_newest_root *log, struct reterr *err)
 {
-	struct engine_root *found = calloc(ROOT_HISTORY_ROOTS_MAX + 1, sizeof(*found));
-	int count = 0, r = 0;
-
-	if (!found)
-		return -ENOMEM;
-	found[0] = *newest;
-	for (uint64_t seq = newest->seq - 1;
-	     seq >= from && newest->seq - seq <= ROOT_HISTORY_ROOTS_MAX; seq--)
-		if (root_copies_find(copies, seq, &found[count], &found[count + 1]))
-			count++;
-	for (int i = count; r == 0 && i > 0; i--) {
-		const struct root_entry entry = entry_of_root(&found[i]);
-		r = root_history_add(history, &entry);
-	}
-	free(found);
-	return r < 0 ? r : count;
-}
-
-/*
- * -EROFS the store is still damaged, or a copy. The cloud stays closed, because it would write past the
- * overlay of a dry run.
- */
-static int adopt(struct fsck_session *session, const struct root_history *history,
-		 const struct engine_root *newest, struct reterr *err)
-{
-	const bool follows = store_role_follows(session->copies.description.role);
-	const struct engine_options options = {.member = follows ? ENGINE_FOLLOWER : ENGINE_ALONE,
+	const enum store_role role = session->copies.description.role;
+	const struct engine_options options = {.member = store_role_follows(role) ? ENGINE_FOLLOWER
+										  : ENGINE_ALONE,
 					       .witnesses = true};
+	struct root_repair repair = {.path = session->options->store,
+				     .is_dry = session->options->mode == FSCK_DRY_RUN,
+				     .is_clone = role == STORE_CLONE,
+				     .batches_end = log->batches_end};
+	struct root_copies *roots = &session->roots;
 
+	roots->journal = session->copies.journal.root;
+	if (MAX(roots->own.newest.seq, roots->backup.newest.seq) <= log->readable &&
+	    (!log->has_segment || roots->journal.seq <= log->readable))
+		return 0;
 	int r = store_open(&session->store, &options, err);
 	if (r == 0)
-		r = engine_history_adopt(session->store.engine, history, newest, err);
-	const int closed = store_shut(&session->store, r < 0 ? NULL : err);
-	return r < 0 ? r : closed;
-}
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
-
-/* Extends the log to the newest root of COPY, which is named SOURCE, and updates LOG. */
-static int extend(struct fsck_session *session, const struct root_copy *copy, const char *source,
-		  struct fsck_newest_root *log, struct reterr *err)
-{
-	CLEANUP(root_history_done) struct root_history history = {.first = copy->history.first};
-	const char *path = session->options->store;
-	const bool is_dry = session->options->mode == FSCK_DRY_RUN;
-	const uint64_t seq = copy->newest.seq;
-	const uint64_t batched = log->batches_end <= seq ? log->batches_end : 0;
-	const uint64_t from = larger(larger(log->readable + 1, history.first), batched);
-	struct reterr why = {0};
-
-	if (seq <= log->readable)
-		return 0;
-	const int found = collect(&session->roots, from, &copy->newest, &history);
-	if (found < 0)
-		return reterr_set(err, found, "out of memory for the roots");
-	if (found > 0 && history.first == 0)
-		history.first = 1;
-	const int r = adopt(session, &history, &copy->newest, &why);
-	if (r == -EROFS || r == -EINVAL) {
-		log_error("'%s': root %" PRIu64 " cannot be restored from the %s: %s", path, seq,
-			  source, why.text);
-		return 0;
-	}
-	if (r < 0)
-		return reterr_set(err, r, "%s", store_why(&why, r));
-	if (from + (uint64_t)found >= seq) {
-		log_error("'%s': the roots up to %" PRIu64 " %s restored from the %s", path, seq,
-			  is_dry ? "would be" : "are", source);
-		return read_log(session, log);
-	}
-	session->lost_history = true;
-	log_error("'%s': root %" PRIu64 " %s restored from the %s, but no copy has %" PRIu64
-		  " of the roots before it",
-		  path, seq, is_dry ? "would be" : "is", source, seq - from - (uint64_t)found);
-	return read_log(session, log);
-}
-
-/* A root that was set after a loss stays, although a copy has higher numbers. */
-static bool continues(const struct root_copy *copy, uint64_t seq, uint64_t time_ns)
-{
-	const struct root_entry newest = entry_of_root(&copy->newest);
-
-	return root_history_continues(&copy->history, &newest, seq, time_ns);
-}
-
-static int extend_from_all(struct fsck_session *session, struct fsck_newest_root *log,
-			   struct reterr *err)
-{
-	const struct root_copy journal = {session->copies.journal.root, {.first = 1}};
-	const struct root_copies *copies = &session->roots;
-
-	int r = require_bucket(session, log, err);
-	if (r == 0 && continues(&copies->own, log->readable, log->time_ns))
-		r = extend(session, &copies->own, "bucket", log, err);
-	/* A backup may be newer than the state that a clone shows. */
-	if (r == 0 && session->copies.description.role != STORE_CLONE &&
-	    continues(&copies->backup, log->readable, log->time_ns) &&
-	    continues(&copies->backup, journal.newest.seq, journal.newest.time_ns))
-		r = extend(session, &copies->backup, "backup", log, err);
-	if (r == 0 && log->has_segment)
-		r = extend(session, &journal, "upload journal", log, err);
-	return r;
+		r = lost_roots_restore(session->store.engine, roots, &repair, err);
+	session->lost_history |= repair.lost_history;
+	r = store_shut(&session->store, r, err);
+	return r < 0 ? r : read_log(session, log);
 }
 
 int fsck_roots_restore(struct fsck_session *session, struct engine_fsck_result *result,
@@ -232,7 +253,9 @@ int fsck_roots_restore(struct fsck_session *session, struct engine_fsck_result *
 
 	int r = read_log(session, &after);
 	if (r == 0)
-		r = extend_from_all(session, &after, err);
+		r = require_bucket(session, &after, err);
+	if (r == 0)
+		r = extend(session, &after, err);
 	if (r < 0)
 		return r;
 	if (after.readable > before->readable)

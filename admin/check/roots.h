@@ -16,4 +16,6 @@ MUST_CHECK int fsck_roots_find(void *arg, uint64_t seq, const struct engine_root
 MUST_CHECK int fsck_roots_restore(struct fsck_session *session, struct engine_fsck_result *result,
 				  struct reterr *err);
 
+void fsck_roots_done(struct root_copies *roots); /* accepts a zeroed one */
+
 #endif

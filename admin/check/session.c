@@ -3,8 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "admin/check/backup.h"
 #include "admin/check/cloud.h"
@@ -22,7 +20,7 @@
 void fsck_session_end(struct fsck_session *session)
 {
 	fsck_copies_done(&session->copies);
-	root_copies_done(&session->roots);
+	fsck_roots_done(&session->roots);
 	store_abandon(&session->store);
 	segment_ranges_done(&session->lost_before);
 	segment_ranges_done(&session->damaged);
@@ -94,6 +92,7 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 	int r = store_begin(options->store, NULL, STORE_FOR_DISK, err, &session->store);
 	if (r < 0)
 		return r;
+	session->store.ends_repair = session->store.in_fsck = true;
 	r = lock(session->store.disk, options->mode == FSCK_REPAIR, err);
 	if (r == 0)
 		r = check_small_files(session, err);
@@ -136,8 +135,7 @@ static uint64_t on_required(void *arg, const struct uuid *segment, bool end_dama
 	if (!end_damaged && session->options->mode == FSCK_CHECK)
 		return rest.from;
 	if (!session->referenced_known[kind])
-		fsck_files_referenced(&session->store, session->options->store,
-				      end_damaged && session->copies.cloud, kind,
+		fsck_files_referenced(&session->store, end_damaged && session->copies.cloud, kind,
 				      &session->referenced[kind]);
 	session->referenced_known[kind] = true;
 	for (struct segment_range found;
@@ -234,17 +232,6 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 	return r;
 }
 
-/* The length to which TEXT can be cut, without the last full stop. */
-static int whole_sentences(const char *text, int length_max)
-{
-	if (strlen(text) <= (size_t)length_max)
-		return length_max;
-	for (int length = length_max; length > 0; length--)
-		if (strncmp(text + length, ". ", 2) == 0)
-			return length;
-	return length_max;
-}
-
 /* Completes OPTIONS, and runs engine_fsck(). */
 static int run(struct fsck_session *session, struct engine_fsck_options *options,
 	       struct engine_fsck_result *result, struct reterr *err)
@@ -282,8 +269,8 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	if (r == -EAGAIN && (session->copies.cloud || session->copies.description.in_cloud))
 		return reterr_set(
 			err, r,
-			"%.*s; to continue without data that only the bucket may have, %s its " SETTINGS_FILE,
-			whole_sentences(store_why(&cause, r), 400), store_why(&cause, r),
+			"%s; to continue without data that only the bucket may have, %s its " SETTINGS_FILE,
+			store_why(&cause, r),
 			settings_exist(session->options->store) ? "remove `cloud` from"
 								: "write `# none` into");
 	return explain(r, &cause, err);
@@ -396,8 +383,8 @@ static void name_lost(struct fsck_session *session, const struct segment_ranges 
 			  uuid_format(&lost->items[i].segment, uuid), lost->items[i].from,
 			  lost->items[i].to,
 			  session->options->mode == FSCK_REPAIR ? "are" : "would be");
-	session->lost_data |= fsck_files_name(&session->store, path, session->copies.cloud != NULL,
-					      lost, "data loss");
+	session->lost_data |=
+		fsck_files_name(&session->store, session->copies.cloud != NULL, lost, "data loss");
 }
 
 /* Rewriting the metadata may have removed corrupt segments. */
@@ -426,23 +413,20 @@ int fsck_session_repair_files(struct fsck_session *session, struct engine_fsck_r
 	if (r < 0)
 		return r;
 	name_lost(session, &damage.lost);
-	(void)fsck_files_name(&session->store, options->store, use_cloud, &session->unverified,
-			      "unverified");
+	(void)fsck_files_name(&session->store, use_cloud, &session->unverified, "unverified");
 	if (result->segments_undecided > 0)
 		return segment_ranges_add_all(&session->damaged, &damage.corrupt);
 	/* While bytes are only corrupt, a copy may still complete the log. */
 	const bool may_drop = damage.corrupt.count == 0 && result->problems == result->fixed &&
 			      (options->allowed & FSCK_LOSS_LOCAL || damage.lost.count > 0);
-	const int drops =
-		may_drop ? fsck_files_describe_loss(&session->store, options->store, use_cloud, err)
-			 : 0;
+	const int drops = may_drop ? fsck_files_describe_loss(&session->store, use_cloud, err) : 0;
 	if (drops < 0)
 		return drops;
 	session->lost_data |= drops > 0;
 	result->problems += drops > 0;
 	result->fixed += drops > 0;
 	if (options->mode == FSCK_REPAIR && (drops || damage.lost.count + damage.corrupt.count > 0))
-		r = fsck_files_repair(&session->store, options->store, use_cloud, drops > 0, err);
+		r = fsck_files_repair(&session->store, use_cloud, drops > 0, err);
 	session->rewrote |= r > 0;
 	if (r > 0)
 		r = recount(session, result, err);

@@ -17,10 +17,10 @@
 #include "admin/check/copies.h"
 #include "admin/check/files.h"
 #include "admin/check/newest_root.h"
-#include "admin/check/root_copies.h"
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "store/files.h"
+#include "store/remote/lost_roots.h"
 #include "store/store.h"
 
 struct engine_fsck_result;
@@ -54,6 +54,7 @@ struct fsck_session {
 	struct store store;                         /* only its disk stays open between stages */
 	struct fsck_copies copies;
 	struct root_copies roots;
+	bool has_read_bucket;                /* for ROOTS */
 	struct fsck_newest_root root_before; /* when engine_fsck() began */
 	struct segment_ranges lost_before;   /* when the session began */
 	struct segment_ranges damaged;       /* corrupt or missing, and neither restored nor lost */

@@ -10,7 +10,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "admin/export/node.h"
 #include "admin/export/selection.h"
 #include "admin/export/sink.h"
 #include "base/hash.h"
@@ -134,15 +133,6 @@ static const char *first_name_of(const struct walk *walk, uint64_t inode)
 			   struct first_name, link);
 
 	return first ? first->path : NULL;
-}
-
-static void forget_names(struct hash_table *names)
-{
-	for (struct hash_link *link = hash_table_next(names, NULL), *next; link; link = next) {
-		next = hash_table_next(names, link);
-		free(HASH_ENTRY(link, struct first_name, link));
-	}
-	hash_table_done(names);
 }
 
 /* ---- Files ----------------------------------------------------------------------------------- */
@@ -323,6 +313,11 @@ static void visit(struct walk *walk, struct export_node node, const char *name,
 
 /* ---- The whole ------------------------------------------------------------------------------- */
 
+static struct export_node base_of(const struct export_options *options)
+{
+	return options->base ? *options->base : EXPORT_NODE_TOP;
+}
+
 /* Reports and drops the paths that do not exist, so that they create no parent directories. */
 static struct selection select_existing(struct walk *walk)
 {
@@ -330,7 +325,8 @@ static struct selection select_existing(struct walk *walk)
 	size_t found = 0;
 
 	for (size_t i = 0; i < walk->options->path_count && !walk->stop.code; i++) {
-		const int r = selection_find(walk->source, paths[i]);
+		struct export_node node = base_of(walk->options);
+		const int r = selection_descend(walk->source, &node, paths[i]);
 		if (r == -ENOENT || r == -ENOTDIR)
 			(void)reterr_set(&walk->why, r,
 					 "there is no such path in this state; paths start at the "
@@ -371,7 +367,7 @@ static int run(struct walk *walk)
 	if (r < 0)
 		return r;
 	progress_begin("exporting", 0);
-	visit(walk, EXPORT_NODE_TOP, "", selection);
+	visit(walk, base_of(options), options->base ? options->base_name : "", selection);
 	r = walk->stop.code ? walk->stop.code : walk->sink->ops->finish(walk->sink, &walk->stop);
 	progress_end();
 	walk->sink->ops->close(walk->sink);
@@ -387,7 +383,7 @@ int export_run(struct export_source *source, const struct export_options *option
 			    .path = calloc(1, PATH_SIZE)};
 
 	int r = walk.data && walk.path ? run(&walk) : -ENOMEM;
-	forget_names(&walk.first_names);
+	hash_table_free_all(&walk.first_names, offsetof(struct first_name, link));
 	free(walk.path);
 	free(walk.data);
 	if (r < 0)

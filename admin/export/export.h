@@ -2,7 +2,7 @@
 #ifndef PROTOFS_ADMIN_EXPORT_EXPORT_H
 #define PROTOFS_ADMIN_EXPORT_EXPORT_H
 
-#include "admin/export/source.h"
+#include "admin/export/node.h"
 
 /* What happens to a file that the destination already has. */
 enum export_existing { EXPORT_REFUSE, EXPORT_SKIP, EXPORT_OVERWRITE };
@@ -11,6 +11,9 @@ struct export_options {
 	const char *source; /* its name; with PATHS, it identifies an export to resume */
 	char **paths;       /* see selection_normalize(); the export changes the array */
 	size_t path_count;
+	/* Optional, with DIRECTORY: PATHS start at BASE, which is written as DIRECTORY/BASE_NAME. */
+	const struct export_node *base;
+	const char *base_name;
 	const char *directory; /* NULL: write a tar stream, */
 	const char *archive;   /* to this file, or to standard output if NULL */
 	enum export_existing existing;

@@ -9,11 +9,14 @@
 
 #include "base/array.h"
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/fd.h"
 #include "base/le.h"
 #include "codec/root_json.h"
+#include "engine/compact.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/files/segment_file.h"
+#include "store/remote/properties.h"
 #include "tree/hidden.h"
 
 #define SPACE_NAME "space"
@@ -82,9 +85,17 @@ static void list_space(struct export_source *source, struct export_listing *list
 	char name[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment;
 	struct engine_root root;
+	uint32_t cursor = 0;
+	int r;
 
+	const bool has_root = export_source_root(source, &root) != -ENOENT;
+	if (!has_root && source->tree != source->present)
+		return;
 	note_error(listing, tree_list(source->tree, TREE_SPACE, 0, add_inode, listing));
-	while ((segment = engine_segment_next(source->engine, info.number))) {
+	while ((r = engine_segment_next_addressed(source->engine, &cursor, &segment, NULL)) != 0) {
+		note_error(listing, r);
+		if (r < 0)
+			continue;
 		engine_segment_info(source->engine, segment, &info);
 		if (segment_file_holds_tree(&info) || info.state == ENGINE_SEGMENT_VOLATILE)
 			continue;
@@ -94,7 +105,7 @@ static void list_space(struct export_source *source, struct export_listing *list
 		else if (!tree_has_space(source->tree))
 			note_error(listing, -ENOTSUP);
 	}
-	if (export_source_root(source, &root) != -ENOENT)
+	if (has_root)
 		add(listing, "space_root", EXPORT_NODE_ROOT, 0);
 }
 
@@ -124,12 +135,10 @@ static void place_views(struct export_source *source, struct export_listing *top
 	CLEANUP(export_listing_done) struct export_listing views = {0};
 	struct tree_attr attr;
 
-	if (source->tree != source->present)
-		return;
 	list_views(source, &views);
 	note_error(top, views.error);
 	for (size_t i = 0; i < views.count; i++) {
-		if (source->layout == LAYOUT_FILES ||
+		if (properties_layout_in(source->present, source->layout) != LAYOUT_STANDARD ||
 		    tree_lookup(source->tree, TREE_TOP, views.children[i].name, &attr) == 0) {
 			add(top, LAYOUT_DIRECTORY, EXPORT_NODE_VIEWS, 0);
 			return;
@@ -178,11 +187,27 @@ void export_node_list(struct export_source *source, struct export_node directory
 	if (is_stored(directory))
 		note_error(listing, tree_list(source->tree, directory.id, 0, add_inode, listing));
 	list_others(source, directory, listing);
-	if (listing->count > 1)
-		qsort(listing->children, listing->count, sizeof(*listing->children),
-		      compare_children);
+	SORT(listing->children, listing->count, compare_children);
 	for (size_t i = 0; directory.kind == EXPORT_NODE_NAMES && i < listing->count; i++)
 		listing->children[i].node = named_node(source, listing->children[i].node.id);
+}
+
+/* The other paths by which a mount reaches the records. */
+static int lookup_unlisted(struct export_source *source, struct export_node directory,
+			   const char *name, struct export_node *ret)
+{
+	const bool is_top = directory.kind == EXPORT_NODE_TREE && directory.id == TREE_TOP;
+
+	if (is_top && strcmp(name, LAYOUT_DIRECTORY) == 0)
+		*ret = (struct export_node){EXPORT_NODE_VIEWS, 0};
+	else if (is_top && strcmp(name, ATOMS_NAME) == 0 &&
+		 properties_layout_in(source->present, source->layout) == LAYOUT_RECORDS)
+		*ret = (struct export_node){EXPORT_NODE_ATOMS, 0};
+	else if (directory.kind == EXPORT_NODE_ATOMS && strcmp(name, "by-name") == 0)
+		*ret = (struct export_node){EXPORT_NODE_NAMES, TREE_NAMES};
+	else
+		return -ENOENT;
+	return 0;
 }
 
 int export_node_lookup(struct export_source *source, struct export_node directory, const char *name,
@@ -206,7 +231,9 @@ int export_node_lookup(struct export_source *source, struct export_node director
 			return 0;
 		}
 	}
-	return others.error < 0 ? others.error : r;
+	if (others.error < 0)
+		return others.error;
+	return r == -ENOENT ? lookup_unlisted(source, directory, name, ret) : r;
 }
 
 /* ---- Attributes ------------------------------------------------------------------------------ */
@@ -259,6 +286,7 @@ static int complete_record_attr(struct export_source *source, struct export_node
 	attr->size = load_le64(header);
 	attr->atime_ns = name.atime_ns;
 	attr->mtime_ns = name.mtime_ns;
+	attr->ctime_ns = name.ctime_ns;
 	const uint8_t format = header[sizeof(header) - 1];
 	return attr->size > ENGINE_FRAME_PAYLOAD_MAX || format > ENGINE_FORMAT_MSGPACK ? -EBADMSG
 										       : 0;
@@ -406,8 +434,8 @@ int export_node_read(struct export_source *source, struct export_node node, void
 	if (node.kind == EXPORT_NODE_TREE) {
 		r = read_file(source, node.id, data, size, offset, &got);
 	} else if (node.kind == EXPORT_NODE_SEGMENT) {
-		r = engine_read(source->engine, segment_of(source, node), data, size, offset, 0,
-				&got, NULL);
+		r = engine_read(source->engine, segment_of(source, node), data, size, offset,
+				ENGINE_READ_GAPS, &got, NULL);
 	} else {
 		CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
 		r = root_text(source, &text);

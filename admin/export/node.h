@@ -2,7 +2,7 @@
  * The names that an export has: the files of the tree and, unless it is empty, space/ where a mount
  * shows it. That becomes a plain ProtoBase directory, with every segment of atoms, space_root and
  * the auxiliary files. Beside it, atoms/in/ has each named atom as a regular file. A snapshot has
- * neither.
+ * space/ only if it has a root.
  */
 #ifndef PROTOFS_ADMIN_EXPORT_NODE_H
 #define PROTOFS_ADMIN_EXPORT_NODE_H

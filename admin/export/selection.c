@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/export/node.h"
+#include "base/compare.h"
 
 /* Copies the first component of PATH, and returns the rest. */
 static const char *take_name(const char *path, char name[static TREE_NAME_MAX + 1])
@@ -42,10 +42,8 @@ static int rank(char byte)
 	return byte == '/' ? 1 : 2 * (unsigned char)byte;
 }
 
-static int compare_paths(const void *a, const void *b)
+int selection_order(const char *left, const char *right)
 {
-	const char *left = *(char *const *)a, *right = *(char *const *)b;
-
 	while (*left && *left == *right) {
 		left++;
 		right++;
@@ -53,22 +51,54 @@ static int compare_paths(const void *a, const void *b)
 	return rank(*left) - rank(*right);
 }
 
+bool selection_is_below(const char *path, const char *directory)
+{
+	const size_t length = strlen(directory);
+
+	return strncmp(path, directory, length) == 0 && (!path[length] || path[length] == '/');
+}
+
+static int compare_paths(const void *a, const void *b)
+{
+	return selection_order(*(char *const *)a, *(char *const *)b);
+}
+
+/* Equal if one path lies below the other. */
+static int compare_branches(const void *key, const void *item)
+{
+	const char *path = key, *selected = *(char *const *)item;
+
+	return selection_is_below(path, selected) || selection_is_below(selected, path)
+		       ? 0
+		       : selection_order(path, selected);
+}
+
+bool selection_touches(const struct selection *selection, const char *path)
+{
+	return selection_is_all(selection) ||
+	       bsearch(path, (const void *)selection->paths, selection->count,
+		       sizeof(*selection->paths), compare_branches);
+}
+
 struct selection selection_of(char **paths, size_t count)
 {
-	if (count > 1)
-		qsort((void *)paths, count, sizeof(*paths), compare_paths);
+	SORT(paths, count, compare_paths);
 	return (struct selection){.paths = paths, .count = count};
 }
 
 int selection_find(struct export_source *source, const char *path)
 {
-	struct export_node node = EXPORT_NODE_TOP;
+	return selection_descend(source, &EXPORT_NODE_TOP, path);
+}
+
+int selection_descend(struct export_source *source, struct export_node *node, const char *path)
+{
 	char name[TREE_NAME_MAX + 1];
 	int r = 0;
 
 	while (r == 0 && *path) {
 		path = take_name(path, name);
-		r = export_node_lookup(source, node, name, &node);
+		r = export_node_lookup(source, *node, name, node);
 	}
 	return r;
 }

@@ -16,7 +16,6 @@
 #include "admin/export/libarchive.h"
 #include "admin/export/partial.h"
 #include "admin/export/sink.h"
-#include "admin/export/tar_amend.h"
 #include "admin/export/tar_header.h"
 #include "base/fd.h"
 #include "base/hash.h"

@@ -7,6 +7,7 @@
 #include "admin/backup/restore_loss.h"
 #include "process/log.h"
 #include "tree/loss.h"
+#include "tree/snapshot_atoms.h"
 
 static bool has_damaged_segment(struct engine *e)
 {
@@ -167,6 +168,8 @@ int export_source_root(struct export_source *source, struct engine_root *ret)
 	struct reterr why = {0};
 
 	*ret = (struct engine_root){0};
+	if (source->tree != source->present)
+		return tree_snapshot_root(source->tree, ret);
 	return source->from ? source->from->ops->root(source->from, ret, &why)
 			    : engine_root_current(source->engine, ret);
 }

@@ -1,5 +1,5 @@
 /* A pax record is "LENGTH KEY=VALUE\n". LENGTH is decimal, and counts the whole record. */
-#include "admin/export/tar_amend.h"
+#include "admin/export/tar_header.h"
 
 #include <errno.h>
 #include <inttypes.h>

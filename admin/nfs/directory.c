@@ -121,25 +121,20 @@ static int check_handles(const char *path, struct reterr *err)
 /* Up to version 0.6.0, only the prose of the status tells. */
 static int older_daemon_fences(int views)
 {
-	CLEANUP(fd_close) int fd = openat(views, ".ctl/status", O_RDONLY | O_CLOEXEC);
 	char status[8192] = "";
 
-	if (fd < 0 || read(fd, status, sizeof(status) - 1) < 0)
-		return -errno;
-	return strstr(status, "\nfence      fence_programs is on\n") != NULL;
+	const int r = io_read_start(views, ".ctl/status", status, sizeof(status));
+	return r < 0 ? r : strstr(status, "\nfence      fence_programs is on\n") != NULL;
 }
 
 static int check_no_fence(int views, struct reterr *err)
 {
-	yajl_val stats = NULL;
+	CLEANUP(json_free) yajl_val stats = NULL;
 
 	int r = views_read_stats(views, &stats);
-	if (r == 0 && yajl_tree_get(stats, (const char *[]){"cluster", NULL}, yajl_t_object)) {
-		yajl_val fences = yajl_tree_get(
-			stats, (const char *[]){"cluster", "fence_programs", NULL}, yajl_t_any);
+	yajl_val cluster = json_get(stats, "cluster"), fences = json_get(cluster, "fence_programs");
+	if (YAJL_IS_OBJECT(cluster))
 		r = fences ? YAJL_IS_TRUE(fences) : older_daemon_fences(views);
-	}
-	yajl_tree_free(stats);
 	if (r < 0)
 		return reterr_set(err, r, "cannot read the status of its mount: %s", strerror(-r));
 	if (r == 0)

@@ -21,8 +21,8 @@
 
 #include "base/decimal.h"
 #include "base/fd.h"
+#include "process/child.h"
 #include "process/log.h"
-#include "process/spawn.h"
 
 #define PROGRAM "ganesha.nfsd"
 

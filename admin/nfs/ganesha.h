@@ -43,4 +43,11 @@ bool ganesha_lacks_export(const struct ganesha *ganesha, const struct nfs_export
 /* Makes the server fail, so that it is restarted. False: none runs yet. */
 bool ganesha_kill(const struct ganesha *ganesha);
 
+/* server.c: the loop of `protofs nfs`. It supervises Ganesha, and tells the daemon whether it answers. */
+
+/* Whether the server could start on this machine. Every start checks this again. */
+MUST_CHECK int nfs_server_check(const struct nfs_export *export, struct reterr *err);
+/* As supervisor_run(). */
+MUST_CHECK int nfs_server_run(struct ganesha *ganesha, struct nfs_export *export);
+
 #endif

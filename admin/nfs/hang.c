@@ -1,7 +1,6 @@
 /* Reads the states of a process's threads from /proc; see hang.h. */
 #include "admin/nfs/hang.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -9,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/dir_iter.h"
-#include "base/fd.h"
+#include "base/io.h"
 
 enum { TEXT_SIZE = 128 };
 
@@ -17,10 +16,8 @@ static int read_start(const struct dir_iter *thread, const char *name, char ret[
 {
 	char path[PATH_MAX];
 
-	memset(ret, 0, TEXT_SIZE);
 	(void)snprintf(path, sizeof(path), "%s/%s", thread->name, name);
-	CLEANUP(fd_close) int fd = openat(thread->fd, path, O_RDONLY | O_CLOEXEC);
-	return fd < 0 || read(fd, ret, TEXT_SIZE - 1) < 0 ? -errno : 0;
+	return io_read_start(thread->fd, path, ret, TEXT_SIZE);
 }
 
 /* The wait for a FUSE reply is interruptible, so only the kernel's function tells it apart. */

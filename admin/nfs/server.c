@@ -1,5 +1,5 @@
-/* Ganesha as a service of the supervisor; see server.h. */
-#include "admin/nfs/server.h"
+/* Ganesha as a service of the supervisor. */
+#include "admin/nfs/ganesha.h"
 
 #include <errno.h>
 #include <signal.h>

@@ -8,12 +8,14 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "admin/target/warm.h"
 #include "base/fd.h"
 #include "base/remedy.h"
 #include "base/reterr.h"
+#include "base/slice.h"
+#include "base/uuid.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/locate/locate.h"
 
 enum { PIN_ROUNDS = 3 }; /* files may move into a directory during its download */
 
@@ -84,10 +86,10 @@ static int session_open(struct session *session, const char *path, size_t resolv
 	if (r < 0 || stat(real, &st) < 0)
 		return r < 0 ? r : -errno;
 	session->exists = !*rest;
-	r = mountinfo_holding(real, &session->mount);
+	r = mountinfo_whole(real, st.st_dev, &session->mount);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	if (r < 0 || session->mount.device != st.st_dev)
+	if (r < 0)
 		return *rest ? -ENOENT
 			     : reterr_set(&session->err, -EINVAL, "it is not in a protofs mount");
 	if (!append_names(relative, real + strlen(session->mount.mountpoint)) ||
@@ -113,8 +115,10 @@ static int send_call(struct session *session)
 	if (call->result < 0 && call->why[0])
 		return reterr_set(&session->err, call->result, "%s", call->why);
 	if (call->result == -ENOENT && session->exists)
-		return reterr_set(&session->err, -ENOENT,
-				  "it is no ordinary file, but in a snapshot or another view");
+		return reterr_set(
+			&session->err, -ENOENT,
+			"it is no ordinary file, but a record or part of a snapshot or view. Reading it caches it; "
+			"`protofs flush` uploads everything, and `protofs status` shows what is on this disk");
 	if (call->result == -EBADMSG)
 		return remedy_add(&session->err,
 				  reterr_set(&session->err, -EBADMSG, "it has damaged files"),
@@ -169,9 +173,11 @@ static size_t find_replaced(const char *path)
 	return at;
 }
 
-bool cache_apply(enum cache_action action, const char *path, cache_report_fn *fn, void *arg)
+static bool apply(enum cache_action action, const char *path, uint64_t batch, cache_report_fn *fn,
+		  void *arg)
 {
-	CLEANUP(session_done) struct session session = {.top = -1, .call.action = action};
+	CLEANUP(session_done)
+	struct session session = {.top = -1, .call = {.action = action, .batch = batch}};
 
 	int r = session_open(&session, path,
 			     action == CACHE_UNPIN ? find_replaced(path) : strlen(path));
@@ -189,12 +195,41 @@ bool cache_apply(enum cache_action action, const char *path, cache_report_fn *fn
 	return false;
 }
 
+static bool select_path(const char *path, uint64_t batch)
+{
+	CLEANUP(session_done)
+	struct session session = {.top = -1, .call = {.action = CACHE_SELECT, .batch = batch}};
+
+	return session_open(&session, path, strlen(path)) == 0 && send_call(&session) == 0;
+}
+
+/* Files share chunks, so they are evicted together. A path that cannot be selected is tried alone. */
+bool cache_apply(enum cache_action action, char *const *paths, size_t count, cache_report_fn *fn,
+		 void *arg)
+{
+	struct uuid random = {0};
+	bool *selected = action == CACHE_EVICT && uuid_random(&random) == 0
+				 ? calloc(count, sizeof(bool))
+				 : NULL;
+	const uint64_t batch = load_le64(random.bytes);
+	bool done = true;
+
+	for (size_t i = 0; selected && i < count; i++)
+		selected[i] = select_path(paths[i], batch);
+	for (size_t i = 0; i < count; i++)
+		done &= apply(action, paths[i], selected && selected[i] ? batch : 0, fn, arg);
+	free(selected);
+	return done;
+}
+
 bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg)
 {
 	CLEANUP(session_done) struct session session = {.top = -1, .call.action = CACHE_LIST};
+	CLEANUP(location_done) struct location at = {0};
 	char *pin = session.call.path, whole[PATH_MAX + CACHE_PATH_SIZE];
 
-	int r = session_open(&session, path, strlen(path));
+	const char *top = locate_mounted(path, &at, NULL) == 0 ? at.mount.mountpoint : path;
+	int r = session_open(&session, top, strlen(top));
 	*pin = '\0';
 	while (r == 0 && (r = send_call(&session)) == 0 && *pin) {
 		(void)snprintf(whole, sizeof(whole), "%s/%s", session.mount.mountpoint, pin);

@@ -1,8 +1,7 @@
 /* Checks that a store's remote responds, and is the right one. */
-#include "admin/target/cloud_unreachable.h"
+#include "admin/target/target.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #include <protofs/block_store.h>
 
@@ -15,7 +14,7 @@
 static int ask(const char *store, const struct settings *settings, struct reterr *err)
 {
 	struct block_head head;
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_AWAIT, err, &remote);
 	if (r < 0)
@@ -23,25 +22,16 @@ static int ask(const char *store, const struct settings *settings, struct reterr
 	r = block_store_head(remote, "roots/00000000000000000001", &head, err);
 	if (r == 0 || r == -ENOENT)
 		r = store_cloud_check_bucket(remote, store, err);
-	block_store_free(remote);
 	return r;
 }
 
 bool cloud_is_unreachable(const char *path, struct reterr *ret)
 {
-	struct store_description description = {0};
-	struct settings settings = {0};
-	struct reterr err = {0};
-	char *store = NULL;
+	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = locate_store(path, &store, &err);
-	if (r == 0)
-		r = store_resolve_settings(store, &settings, &err);
-	if (r == 0)
-		r = store_describe_at(store, &description, &err);
-	bool unreachable = r == 0 && settings.cloud && description.in_cloud &&
-			   ask(store, &settings, ret) < 0;
-	settings_done(&settings);
-	free(store);
-	return unreachable;
+	return locate(path, &at, NULL) == 0 &&
+	       store_begin(at.store, NULL, STORE_FOR_LOOK, NULL, &store) == 0 &&
+	       store_load_settings(&store, NULL) == 0 && store.settings->cloud &&
+	       store.opened.in_cloud && ask(at.store, store.settings, ret) < 0;
 }

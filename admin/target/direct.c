@@ -11,7 +11,6 @@
 #include "admin/target/target.h"
 #include "base/bookmark.h"
 #include "base/buf.h"
-#include "base/clock.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "codec/point_file.h"
@@ -31,7 +30,6 @@
 #include "fs/pack/record.h"
 #include "fs/scrub/record.h"
 #include "process/inherited.h"
-#include "process/log.h"
 #include "process/progress.h"
 #include "status/status.h"
 #include "store/config/settings.h"
@@ -42,7 +40,6 @@
 #include "store/report.h"
 #include "store/store.h"
 #include "tree/hidden.h"
-#include "tree/owners.h"
 
 enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 
@@ -176,11 +173,15 @@ static int direct_sync(struct target *target, struct reterr *err)
 	return engine_sync(direct_of(target)->engine, err);
 }
 
-static int find_segment(struct direct *direct, const struct uuid *uuid, struct engine_segment **ret,
-			struct reterr *err)
+enum segment_use { FOR_ATOMS, FOR_COPY };
+
+static int find_segment(struct direct *direct, enum segment_use use, const struct uuid *uuid,
+			struct engine_segment **ret, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct engine_segment *segment = engine_segment_find_readable(direct->engine, uuid);
+	struct engine_segment *segment =
+		use == FOR_COPY ? engine_segment_find_readable(direct->engine, uuid)
+				: engine_segment_find(direct->engine, uuid);
 	if (!segment)
 		return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
 	*ret = segment;
@@ -254,19 +255,13 @@ static int direct_cat(struct target *target, const struct engine_pointer *pointe
 	struct engine_segment *segment = NULL;
 	struct engine_frame frame;
 
-	int r = find_segment(direct, &pointer->segment, &segment, err);
+	int r = find_segment(direct, FOR_ATOMS, &pointer->segment, &segment, err);
 	if (r < 0)
 		return r;
 	r = engine_frame_at(direct->engine, segment, pointer->offset, &frame);
 	if (r == -ENOENT) {
 		engine_segment_info(direct->engine, segment, &info);
-		return reterr_set(err, r,
-				  pointer->offset >= info.length
-					  ? "it points past the end: the segment has %" PRIu64
-					    " bytes"
-					  : "no atom begins there (the segment has %" PRIu64
-					    " bytes; `protofs ls ... atoms` lists them)",
-				  info.length);
+		return target_no_atom(pointer->offset, info.length, err);
 	}
 	if (r < 0)
 		return read_failed(r, &pointer->segment, pointer->offset, err);
@@ -333,7 +328,7 @@ static int direct_atoms(struct target *target, const struct uuid *uuid, target_a
 	struct engine_segment *segment = NULL;
 	uint64_t from = 0;
 
-	int r = find_segment(direct, uuid, &segment, err);
+	int r = find_segment(direct, FOR_ATOMS, uuid, &segment, err);
 	while (r == 0) {
 		size_t count = 0;
 		r = engine_frames(direct->engine, segment, from, frames, ATOMS_BATCH, &count);
@@ -354,7 +349,7 @@ static int direct_read(struct target *target, const struct uuid *uuid, void *dat
 	struct direct *direct = direct_of(target);
 	struct engine_segment *segment = NULL;
 
-	int r = find_segment(direct, uuid, &segment, err);
+	int r = find_segment(direct, FOR_COPY, uuid, &segment, err);
 	if (r < 0)
 		return r;
 	r = engine_read(direct->engine, segment, data, size, offset,
@@ -367,7 +362,7 @@ static bool direct_sum_known(struct target *target, const struct uuid *uuid, uin
 			     struct hash *ret)
 {
 	struct direct *direct = direct_of(target);
-	struct engine_segment *segment = engine_segment_find(direct->engine, uuid);
+	struct engine_segment *segment = engine_segment_find_stored(direct->engine, uuid);
 
 	if (!segment || !direct->store.cloud)
 		return false;
@@ -383,7 +378,7 @@ static int direct_sums(struct target *target, const struct uuid *uuid, struct ch
 	struct engine_segment *segment = NULL;
 	struct checksum_file file = {0};
 
-	int r = find_segment(direct, uuid, &segment, err);
+	int r = find_segment(direct, FOR_COPY, uuid, &segment, err);
 	if (r < 0)
 		return r;
 	engine_segment_info(direct->engine, segment, &info);
@@ -442,7 +437,7 @@ static int direct_publish(struct target *target, uint64_t expected,
 	struct engine_frame frame;
 
 	/* The engine asks only whether the bytes look like a frame. */
-	int r = find_segment(direct_of(target), &wanted->pointer.segment, &segment, err);
+	int r = find_segment(direct_of(target), FOR_ATOMS, &wanted->pointer.segment, &segment, err);
 	if (r < 0)
 		return r;
 	r = engine_frame_at(direct_of(target)->engine, segment, wanted->pointer.offset, &frame);
@@ -568,7 +563,7 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);
 	if (metadata_is_local(direct->engine) && open_tree(direct, NULL) == 0) {
 		struct reterr copy;
-		status_count_files(&report, direct->tree);
+		status_count_files(&report, direct->engine, direct->tree);
 		if (import_check_complete(direct->tree, &copy) == -EINPROGRESS)
 			report.copy_incomplete = copy;
 		report.restore_incomplete = restore_mark_load(direct->tree) > 0;

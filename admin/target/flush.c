@@ -5,17 +5,11 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
-#include <stdint.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include <yajl/yajl_tree.h>
 
-#include "base/buf.h"
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/io.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -52,31 +46,23 @@ static void *run_flush(void *arg)
 	return NULL;
 }
 
-static const char *string_at(yajl_val stats, const char *a, const char *b, const char *c)
-{
-	const char *path[] = {a, b, c, NULL};
-	yajl_val value = yajl_tree_get(stats, path, yajl_t_string);
-	return value ? YAJL_GET_STRING(value) : "";
-}
-
 /* Parses stats.json; the caller frees the tree. NULL on any error. */
-static yajl_val read_stats(const struct flush *flush)
+static yajl_val read_stats(int top)
 {
 	yajl_val stats;
 
-	return views_read_stats(flush->top, &stats) < 0 ? NULL : stats;
+	return top < 0 || views_read_stats(top, &stats) < 0 ? NULL : stats;
 }
 
 static void show(struct flush *flush)
 {
-	const char *behind_path[] = {"cloud", "bytes_behind", NULL};
-	yajl_val stats = read_stats(flush);
-	yajl_val behind = stats ? yajl_tree_get(stats, behind_path, yajl_t_number) : NULL;
-	const char *state = stats ? string_at(stats, "cloud", "state", NULL) : "";
-	const char *why = stats ? string_at(stats, "cloud", "error", "text") : "";
+	CLEANUP(json_free) yajl_val stats = read_stats(flush->top);
+	yajl_val cloud = json_get(stats, "cloud");
+	const char *state = json_get_text(cloud, "state");
+	const char *why = json_get_text(json_get(cloud, "error"), "text");
 
-	if (behind && YAJL_IS_INTEGER(behind) && YAJL_GET_INTEGER(behind) >= 0) {
-		uint64_t bytes = (uint64_t)YAJL_GET_INTEGER(behind);
+	if (json_get(cloud, "bytes_behind")) {
+		const uint64_t bytes = json_get_uint(cloud, "bytes_behind");
 		if (!flush->started)
 			progress_begin("uploading", flush->total = bytes);
 		flush->started = true;
@@ -92,15 +78,14 @@ static void show(struct flush *flush)
 			    flush->mountpoint, why);
 		flush->warned = true;
 	}
-	yajl_tree_free(stats);
 }
 
 /* Logs the cause of a failed flush, as stats.json reports it. */
 static void log_failure(const struct flush *flush)
 {
-	yajl_val stats = read_stats(flush);
-	const char *why = stats ? string_at(stats, "cloud", "error", "text") : "";
-	const char *reason = stats ? string_at(stats, "read_only_reason", NULL, NULL) : "";
+	CLEANUP(json_free) yajl_val stats = read_stats(flush->top);
+	const char *why = json_get_text(json_get(json_get(stats, "cloud"), "error"), "text");
+	const char *reason = json_get_text(stats, "read_only_reason");
 
 	if (!*why)
 		why = *reason                   ? reason
@@ -108,7 +93,6 @@ static void log_failure(const struct flush *flush)
 						: strerror(-flush->result);
 	log_error("cannot flush '%s' to its bucket: %s; it is still mounted", flush->mountpoint,
 		  why);
-	yajl_tree_free(stats);
 }
 
 static int flush_opened(struct flush *flush)
@@ -158,29 +142,19 @@ int flush_mount(const char *mountpoint, enum flush_mode mode)
 	return flush_opened(&flush);
 }
 
-/* Sets RET to the number at PATH in stats.json, or to 0 if there is none. False if it is unreadable. */
-static bool read_number(const char *mountpoint, const char **path, uint64_t *ret)
-{
-	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
-	yajl_val stats = top < 0 ? NULL : read_stats(&(struct flush){.top = top});
-
-	if (!stats)
-		return false;
-	yajl_val number = yajl_tree_get(stats, path, yajl_t_number);
-	*ret = YAJL_IS_INTEGER(number) ? (uint64_t)YAJL_GET_INTEGER(number) : 0;
-	yajl_tree_free(stats);
-	return true;
-}
-
 uint64_t flush_volatile_names(const char *mountpoint)
 {
-	uint64_t count = 0;
+	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
+	CLEANUP(json_free) yajl_val stats = read_stats(top);
 
-	return read_number(mountpoint, (const char *[]){"volatile_names", NULL}, &count) ? count
-											 : 0;
+	return json_get_uint(stats, "volatile_names");
 }
 
 bool flush_backlog(const char *mountpoint, uint64_t *ret_bytes)
 {
-	return read_number(mountpoint, (const char *[]){"cloud", "bytes_behind", NULL}, ret_bytes);
+	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
+	CLEANUP(json_free) yajl_val stats = read_stats(top);
+
+	*ret_bytes = json_get_uint(json_get(stats, "cloud"), "bytes_behind");
+	return stats != NULL;
 }

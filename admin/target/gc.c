@@ -37,7 +37,7 @@ static uint64_t draw(void *arg)
 {
 	static const char *const titles[COLLECT_PHASES] = {
 		[COLLECT_MARKING] = "marking atoms",
-		[COLLECT_REMOVING] = "removing segments",
+		[COLLECT_REMOVING] = "freeing atoms",
 		[COLLECT_FILES] = "compacting files",
 	};
 	struct bar *bar = arg;
@@ -109,11 +109,18 @@ int target_gc_mounted(struct target *target, const struct collect_options *optio
 	if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) < 0)
 		return explain(mounted, -errno, err);
 	bar_start(&bar);
-	const int r = fd_write(fd, command, strlen(command));
+	int r = fd_write(fd, command, strlen(command));
+	if (r == -EINVAL && options->dry_run &&
+	    options->force) { /* up to 0.6.0, it takes only one */
+		struct collect_options unforced = *options;
+		unforced.force = false;
+		command = collect_command(&unforced, text);
+		r = fd_write(fd, command, strlen(command));
+	}
 	bar_stop(&bar);
 	const int reported = read_report(mounted->top, &report);
 	(void)flock(fd, LOCK_UN); /* in a cluster, the release after a close is asynchronous */
-	if (r == -EINVAL && options->all) /* it does not know the command */
+	if (r == -EINVAL && (options->all || options->compact)) /* it does not know the command */
 		return explain(mounted, -ENOENT, err);
 	if (r < 0 && report.error[0])
 		return reterr_set(err, r, "%s", report.error);

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,14 +12,12 @@
 #include <unistd.h>
 
 #include "admin/target/gc.h"
-#include "base/buf.h"
 #include "base/decimal.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/lineage.h"
 #include "codec/point_file.h"
-#include "codec/text.h"
 #include "process/views.h"
 #include "store/config/bucket_format.h"
 #include "store/locate/locate.h"
@@ -31,6 +28,7 @@ static void free_mounted(struct mounted *mounted)
 	if (!mounted)
 		return;
 	fd_close(&mounted->segment_fd);
+	fd_close(&mounted->put.fd);
 	fd_close(&mounted->roots.fd);
 	buf_done(&mounted->roots.lines);
 	fd_close(&mounted->top);
@@ -217,13 +215,6 @@ static int mounted_sums(struct target *target, const struct uuid *segment,
 
 /* ---- Control files --------------------------------------------------------------------------- */
 
-static int mounted_sync(struct target *target, struct reterr *err)
-{
-	(void)target; /* every put was an fsync */
-	(void)err;
-	return 0;
-}
-
 static int mounted_settle(struct target *target, struct reterr *err)
 {
 	static const char path[] = ".ctl/sync";
@@ -244,9 +235,8 @@ static int mounted_note_gaps(struct target *target, const struct uuid *segment, 
 	static const char path[] = ".ctl/flush";
 	struct mounted *mounted = target_mount_of(target);
 	char text[UUID_TEXT_LENGTH + 1];
-	const char *command = segment ? uuid_format(segment, text) : "audit";
-	CLEANUP(fd_close) int fd = openat(mounted->top, path, O_WRONLY | O_CLOEXEC);
-	int r = fd < 0 ? -errno : fd_write(fd, command, strlen(command));
+	const int r =
+		target_mount_command(target, path, segment ? uuid_format(segment, text) : "audit");
 	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }
 
@@ -350,7 +340,7 @@ static const struct target_ops mounted_ops = {
 	.mounted = true,
 	.close = mounted_close,
 	.put = target_mount_put,
-	.sync = mounted_sync,
+	.sync = target_mount_sync,
 	.settle = mounted_settle,
 	.resolve = target_mount_resolve,
 	.cat = target_mount_cat,
@@ -384,7 +374,7 @@ int target_mount_open(const char *mountpoint, struct reterr *err, struct target 
 
 	if (r == 0) {
 		mounted->target.ops = &mounted_ops;
-		mounted->segment_fd = mounted->roots.fd = -1;
+		mounted->segment_fd = mounted->roots.fd = mounted->put.fd = -1;
 		mounted->mountpoint = strdup(mountpoint);
 		mounted->chunk = io_alloc(TARGET_MOUNT_CHUNK_SIZE);
 		mounted->top = views_open(mountpoint, mounted->views_path);

@@ -18,6 +18,13 @@ struct mounted {
 	uint64_t names;    /* counter for temporary names */
 	uint64_t point_ns; /* of the point file in the last listing of wal/, or 0 */
 
+	/* The file of the last put, or -1. Its fsync commits its segment, and fails after a failover. */
+	struct {
+		int fd;
+		struct uuid segment;
+		struct reterr failure; /* of any such fsync */
+	} put;
+
 	/* The segment that was read last, or -1. */
 	int segment_fd;
 	struct uuid segment;
@@ -45,6 +52,8 @@ char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_N
 
 /* Reads an extended attribute as text, which is empty if absent or private. Returns 0 or -errno. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size);
+/* Writes COMMAND to the control file PATH. */
+MUST_CHECK int target_mount_command(struct target *target, const char *path, const char *command);
 
 /* The cause of the failure R, a -errno: that of this thread's last request. May be empty. */
 void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size);
@@ -63,6 +72,7 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 
 MUST_CHECK int target_mount_put(struct target *target, struct source *source,
 				struct engine_pointer *ret, struct reterr *err);
+MUST_CHECK int target_mount_sync(struct target *target, struct reterr *err);
 MUST_CHECK int target_mount_resolve(struct target *target, const char *name,
 				    struct engine_pointer *ret, struct reterr *err);
 MUST_CHECK int target_mount_cat(struct target *target, const struct engine_pointer *pointer,

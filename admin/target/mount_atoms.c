@@ -1,7 +1,6 @@
 /* Atoms of a mounted store: written through atoms/in, read from atoms/<uuid>/<offset>. */
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -88,6 +87,27 @@ static const char *name_suffix(uint8_t format)
 						 : "";
 }
 
+int target_mount_sync(struct target *target, struct reterr *err)
+{
+	struct mounted *mounted = target_mount_of(target);
+	struct reterr *failure = &mounted->put.failure;
+
+	if (mounted->put.fd >= 0 && fsync(mounted->put.fd) < 0)
+		(void)target_mount_failed(mounted, -errno, "the commit has failed", failure);
+	fd_close(&mounted->put.fd);
+	return failure->code < 0 ? reterr_set(err, failure->code, "%s", failure->text) : 0;
+}
+
+/* Closing any descriptor of the file appends its atom. */
+static int append_atom(struct mounted *mounted, int fd, struct reterr *err)
+{
+	const int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+
+	return copy < 0 || close(copy) < 0
+		       ? target_mount_failed(mounted, -errno, "cannot append it", err)
+		       : 0;
+}
+
 int target_mount_put(struct target *target, struct source *source, struct engine_pointer *ret,
 		     struct reterr *err)
 {
@@ -96,14 +116,13 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 
 	(void)snprintf(path, sizeof(path), "atoms/in/" ATOMS_IN_TRANSIENT "%s%s",
 		       target_mount_name(mounted, name), name_suffix(source->format));
-	CLEANUP(fd_close)
 	int fd = openat(mounted->top, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return target_mount_failed(mounted, -errno, "cannot create a file in atoms/in",
 					   err);
 	int r = copy_source(mounted, source, fd, err);
-	if (r == 0 && fsync(fd) < 0)
-		r = target_mount_failed(mounted, -errno, "it is not durable", err);
+	if (r == 0)
+		r = append_atom(mounted, fd, err);
 	if (r == 0)
 		r = read_address(mounted, path, ret, err);
 	if (r == 0)
@@ -112,7 +131,16 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 	if (r < 0 && ftruncate(fd, 0) < 0 && errno != ESTALE)
 		log_warning("cannot discard the partial file in atoms/in: %s", strerror(errno));
 	(void)unlinkat(mounted->top, path, 0);
-	return r;
+	if (r == 0 && !uuid_equal(&ret->segment, &mounted->put.segment))
+		r = target_mount_sync(target, err);
+	if (r < 0) {
+		fd_close(&fd);
+		return r;
+	}
+	fd_close(&mounted->put.fd);
+	mounted->put.fd = fd;
+	mounted->put.segment = ret->segment;
+	return 0;
 }
 
 /* ---- Atoms ---------------------------------------------------------------------------------- */

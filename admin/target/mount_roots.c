@@ -14,9 +14,10 @@
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "codec/atom_pointers.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
-#include "fs/ctl/roots.h"
+#include "fs/ctl/files.h"
 
 enum {
 	PUBLISH_TRIES_MAX = 100,
@@ -171,8 +172,7 @@ static int read_payload(struct mounted *mounted, struct engine_root *root, struc
 	if (r < 0)
 		return r;
 	r = root_parse(buf_slice(&text), &shown);
-	if (r < 0 || newest.seq != root->seq || shown.pointer.offset != root->pointer.offset ||
-	    !uuid_equal(&shown.pointer.segment, &root->pointer.segment))
+	if (r < 0 || newest.seq != root->seq || !pointer_equal(&shown.pointer, &root->pointer))
 		return -EAGAIN;
 	memcpy(root->payload, text.data, text.size);
 	root->payload_size = (uint32_t)text.size;
@@ -258,8 +258,7 @@ static int find_published(struct target *target, const struct engine_pointer *po
 	struct reterr cause = {0};
 
 	int r = read_root(target_mount_of(target), "roots/current", ret, &cause);
-	while (r == 0 && (ret->pointer.offset != pointer->offset ||
-			  !uuid_equal(&ret->pointer.segment, &pointer->segment)))
+	while (r == 0 && !pointer_equal(&ret->pointer, pointer))
 		r = target_mount_root(target, ret->seq - 1, ret, &cause);
 	return r < 0 ? reterr_set(err, r, "it is published, but cannot be shown: %s", cause.text)
 		     : 0;
@@ -300,13 +299,6 @@ int target_mount_prune(struct target *target, uint64_t keep_from, bool dry_run,
 	*ret_dropped = keep_from > first ? keep_from - first : 0;
 	if (dry_run || *ret_dropped == 0)
 		return 0;
-	CLEANUP(fd_close) int fd = openat(mounted->top, ".ctl/prune", O_WRONLY | O_CLOEXEC);
-	if (fd < 0)
-		return target_mount_failed(mounted, -errno, ".ctl/prune", err);
-	int length = snprintf(seq, sizeof(seq), "%" PRIu64, keep_from);
-	/* One write is one command. */
-	if (write(fd, seq, (size_t)length) != length)
-		return target_mount_failed(mounted, errno ? -errno : -EIO, "cannot drop roots",
-					   err);
-	return 0;
+	r = target_mount_command(target, ".ctl/prune", decimal_format(keep_from, seq));
+	return r < 0 ? target_mount_failed(mounted, r, "cannot drop roots", err) : 0;
 }

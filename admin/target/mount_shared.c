@@ -12,6 +12,7 @@
 
 #include "admin/target/mount.h"
 #include "base/decimal.h"
+#include "base/fd.h"
 #include "base/io.h"
 
 enum { ERRORS_SIZE_MAX = 1 << 20 };
@@ -122,14 +123,16 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 	char path[64], uuid[UUID_TEXT_LENGTH + 1];
 	struct stat st;
 
-	(void)snprintf(path, sizeof(path), "wal/%s", uuid_format(&pointer->segment, uuid));
+	(void)snprintf(path, sizeof(path), "space/%s", uuid_format(&pointer->segment, uuid));
 	if (fstatat(mounted->top, path, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return errno == ENOENT ? target_mount_no_segment(&pointer->segment, err)
 				       : target_mount_failed(mounted, -errno, path, err);
-	return reterr_set(err, -ENOENT,
-			  pointer->offset >= (uint64_t)st.st_size
-				  ? "it points past the end: the segment has %jd bytes"
-				  : "no atom begins there (the segment has %jd bytes; `protofs ls "
-				    "... atoms` lists them)",
-			  (intmax_t)st.st_size);
+	return target_no_atom(pointer->offset, (uint64_t)st.st_size, err);
+}
+
+int target_mount_command(struct target *target, const char *path, const char *command)
+{
+	CLEANUP(fd_close) int fd = openat(target_mount_of(target)->top, path, O_WRONLY | O_CLOEXEC);
+
+	return fd < 0 ? -errno : fd_write(fd, command, strlen(command));
 }

@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "admin/target/cloud_unreachable.h"
 #include "admin/target/mount.h"
 #include "base/fd.h"
 #include "base/periodic.h"
@@ -26,14 +25,6 @@
 enum { COMMAND_SIZE = 128, POLL_MS = 100 };
 
 static const char control[] = ".ctl/scrub";
-
-MUST_CHECK static int send_command(struct target *target, const char *command)
-{
-	CLEANUP(fd_close)
-	int fd = openat(target_mount_of(target)->top, control, O_WRONLY | O_CLOEXEC);
-
-	return fd < 0 ? -errno : fd_write(fd, command, strlen(command));
-}
 
 MUST_CHECK static int call_daemon(struct target *target, unsigned long command, void *call)
 {
@@ -80,7 +71,8 @@ static void step_by_reading(struct target *target, struct scrub_step *step)
 	const uint64_t before = count_unreadable(target, step, ENGINE_PAGE_SIZE);
 	(void)snprintf(command, sizeof(command), "repair %s %" PRIu64 " %" PRIu64,
 		       uuid_format(&range->segment, uuid), range->from, range->to);
-	(void)!send_command(target, command); /* only another read shows the result */
+	(void)!target_mount_command(target, control,
+				    command); /* only another read shows the result */
 	step->found.corrupt = count_unreadable(target, step, ENGINE_PAGE_SIZE);
 	step->found.repaired = before - MIN(before, step->found.corrupt);
 }
@@ -177,21 +169,18 @@ MUST_CHECK static int record_direct(struct engine *e, const char *store, uint64_
 int target_scrub_record(struct target *target, uint64_t verified, uint64_t repaired,
 			struct reterr *err)
 {
-	char command[COMMAND_SIZE], *store = NULL;
+	char command[COMMAND_SIZE];
 	int r;
 
 	if (target->ops->mounted) {
 		(void)snprintf(command, sizeof(command), "done %" PRIu64 " %" PRIu64, verified,
 			       repaired);
-		r = send_command(target, command);
+		r = target_mount_command(target, control, command);
 		if (r < 0)
 			r = target_mount_failed(target_mount_of(target), r, control, err);
 	} else {
-		r = locate_store(target->path, &store, err);
-		if (r == 0)
-			r = record_direct(target_direct_store(target)->engine, store, verified,
-					  repaired, err);
-		free(store);
+		r = record_direct(target_direct_store(target)->engine,
+				  target_direct_store(target)->path, verified, repaired, err);
 	}
 	return r == -EROFS || r == -ENOENT || r == -EACCES ? 0 : r;
 }

@@ -52,29 +52,17 @@ static bool source_here(struct segment_source *base, const struct uuid *uuid, ui
 	return false;
 }
 
-static int source_first_frame(struct segment_source *base, const struct uuid *uuid, uint64_t from,
-			      uint64_t to, uint64_t *ret)
-{
-	(void)base;
-	(void)uuid;
-	(void)from;
-	(void)to;
-	(void)ret;
-	return -ENOENT;
-}
-
 static int source_lost(struct segment_source *base, struct segment_ranges *ret)
 {
 	return segment_ranges_add_all(ret, &target_source_of(base)->lost);
 }
 
-/* Only the uploader needs the other operations. */
+/* Only an upload or a repair needs the other operations. */
 static const struct segment_source_ops source_ops = {
 	.next = source_next,
 	.find = source_find,
 	.read = source_read,
 	.here = source_here,
-	.first_frame = source_first_frame,
 	.lost = source_lost,
 };
 

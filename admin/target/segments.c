@@ -1,11 +1,11 @@
 /* Collects the segment list of a target into an array. */
 #include "admin/target/segments.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/compare.h"
 
 /* A store has at most 2^25 segments. */
 #define SEGMENTS_SIZE_MAX (((size_t)1 << 25) * sizeof(struct target_segment))
@@ -45,25 +45,14 @@ int segments_list(struct target *target, struct segments *ret, struct reterr *er
 	return 0;
 }
 
-static int compare_segments(const void *a, const void *b)
-{
-	const struct target_segment *left = a, *right = b;
-	return memcmp(&left->uuid, &right->uuid, sizeof(left->uuid));
-}
-
 void segments_sort(struct segments *segments)
 {
-	if (segments->count > 0)
-		qsort(segments->items, segments->count, sizeof(*segments->items), compare_segments);
+	SORT(segments->items, segments->count, compare_uuids);
 }
 
 const struct target_segment *segments_find(const struct segments *segments, const struct uuid *uuid)
 {
-	const struct target_segment key = {.uuid = *uuid};
-
-	return segments->count > 0 ? bsearch(&key, segments->items, segments->count, sizeof(key),
-					     compare_segments)
-				   : NULL;
+	return SEARCH(uuid, segments->items, segments->count, compare_uuids);
 }
 
 void segments_done(struct segments *segments)

@@ -10,17 +10,35 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/target/config.h"
 #include "admin/target/mount.h"
 #include "base/array.h"
+#include "base/clock.h"
+#include "base/compare.h"
 #include "base/decimal.h"
+#include "base/dir_iter.h"
 #include "base/io.h"
-#include "store/store.h"
-#include "tree/tree.h"
+#include "base/utc.h"
+#include "fs/collect/name_scan.h"
+#include "process/log.h"
+#include "tree/hidden.h"
+#include "tree/snapshot_atoms.h"
 
 bool target_snapshot_name_is_valid(const char *name)
 {
 	return name[0] && strlen(name) <= TREE_NAME_MAX && !strchr(name, '/') &&
 	       strcmp(name, ".") != 0 && strcmp(name, "..") != 0;
+}
+
+const char *target_snapshot_name(const char *prefix, char name[static TARGET_SNAPSHOT_NAME_SIZE])
+{
+	char time[UTC_TEXT_SIZE];
+
+	(void)snprintf(name, TARGET_SNAPSHOT_NAME_SIZE, "%s%.23sZ", prefix,
+		       utc_format(clock_wall_ns(), time));
+	for (char *colon = name; (colon = strchr(colon, ':'));)
+		*colon = '-';
+	return name;
 }
 
 /* Explains the result R of an operation on the snapshot NAME. */
@@ -42,14 +60,15 @@ static int explain(struct target *target, int r, const char *name, struct reterr
 
 /* ---- Changes --------------------------------------------------------------------------------- */
 
-MUST_CHECK static int change_mounted(struct target *target, const char *name, bool create)
+/* A MODE of 0 deletes the snapshot. */
+MUST_CHECK static int change_mounted(struct target *target, const char *name, mode_t mode)
 {
 	const int top = target_mount_of(target)->top;
 	char path[sizeof("snap/") + TREE_NAME_MAX];
 
 	(void)snprintf(path, sizeof(path), "snap/%s", name);
-	return (create ? mkdirat(top, path, 0755) : unlinkat(top, path, AT_REMOVEDIR)) < 0 ? -errno
-											   : 0;
+	return (mode ? mkdirat(top, path, mode) : unlinkat(top, path, AT_REMOVEDIR)) < 0 ? -errno
+											 : 0;
 }
 
 MUST_CHECK static int writable_tree(struct target *target, struct tree **ret, struct reterr *err)
@@ -75,7 +94,7 @@ MUST_CHECK static int change_direct(struct target *target, const char *name, boo
 MUST_CHECK static int change(struct target *target, const char *name, bool create,
 			     struct reterr *err)
 {
-	int r = target->ops->mounted ? change_mounted(target, name, create)
+	int r = target->ops->mounted ? change_mounted(target, name, create ? 0755 : 0)
 				     : change_direct(target, name, create, err);
 	return explain(target, r, name, err);
 }
@@ -85,13 +104,113 @@ int target_snapshot_create(struct target *target, const char *name, struct reter
 	return change(target, name, true, err);
 }
 
+int target_snapshot_create_undo(struct target *target, const char *name, struct reterr *err)
+{
+	return explain(target, change_mounted(target, name, S_ISVTX | 0755), name, err);
+}
+
 int target_snapshot_delete(struct target *target, const char *name, struct reterr *err)
 {
 	return change(target, name, false, err);
 }
 
+static bool config_has(struct target *target, const char *line)
+{
+	CLEANUP(buf_done) struct buf config = {.max = TREE_REPORT_MAX};
+
+	return target_config_get(target, &config, &(struct reterr){0}) >= 0 &&
+	       memmem(config.data, config.size, line, strlen(line));
+}
+
+bool target_snapshot_holds_names(struct target *target)
+{
+	return config_has(target, "portable\tyes\t");
+}
+
+bool target_snapshot_has_undo(struct target *target)
+{
+	return config_has(target, "undo\tyes\t");
+}
+
+bool target_snapshot_omits_names(struct target *target)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+
+	if (!target->ops->mounted || !config_has(target, "portable\tno\t"))
+		return false;
+	int r = dir_iter_open(target_mount_of(target)->top, "atoms/in", &it);
+	return dir_iter_next(&it, &r);
+}
+
+struct lost_names {
+	struct engine *engine;
+	uint64_t count;
+};
+
+static int count_lost(void *arg, const struct scanned_name *name, const struct engine_pointer *atom)
+{
+	struct lost_names *lost = arg;
+
+	(void)name;
+	lost->count += !engine_segment_find(lost->engine, &atom->segment);
+	return 0;
+}
+
+/* Publishes the root of PAST, and warns of what the snapshot cannot bring back. */
+MUST_CHECK static int revert_root(struct target *target, struct tree *past, struct tree *present,
+				  struct reterr *err)
+{
+	struct lost_names lost = {.engine = target_direct_store(target)->engine};
+	struct engine_root root, published = {0};
+
+	int r = name_scan(past, count_lost, &lost);
+	if (lost.count > 0)
+		log_warning("records of the snapshot whose atoms no longer exist: %" PRIu64,
+			    lost.count);
+	if (r == 0)
+		r = tree_snapshot_root_change(past, present);
+	if (r == '+')
+		log_warning("the snapshot has no root, so the present root stays");
+	if (r <= 0 || r == '+')
+		return r < 0 ? r : 0;
+	r = tree_snapshot_root(past, &root);
+	return r < 0 ? r
+		     : target->ops->publish(target, ENGINE_ROOT_EXPECT_ANY, &root, &published, err);
+}
+
+static void warn_of_atoms(struct tree *past, struct tree *present)
+{
+	struct tree_attr then, now;
+
+	if (tree_attr(past, TREE_NAMES, &then) < 0 || tree_attr(present, TREE_NAMES, &now) < 0 ||
+	    then.ctime_ns != now.ctime_ns || then.size != now.size ||
+	    tree_snapshot_root_change(past, present) == 'M')
+		log_warning(
+			"records or the root have changed since the snapshot, and stay as they are; --atoms reverts them too");
+}
+
+/* The root comes first, so that nothing changes if its atom is missing. */
+MUST_CHECK static int roll_back(struct target *target, struct tree *tree,
+				const struct tree_snapshot *snapshot, bool atoms,
+				struct reterr *err)
+{
+	struct tree *past;
+
+	int r = tree_snapshot_open(tree, snapshot, &past);
+	if (r < 0)
+		return r;
+	if (atoms)
+		r = revert_root(target, past, tree, err);
+	else
+		warn_of_atoms(past, tree);
+	(void)tree_close(past, NULL); /* it was only read */
+	if (r < 0)
+		return r;
+	return atoms ? tree_rollback_with_names(tree, snapshot) : tree_rollback(tree, snapshot);
+}
+
 int target_snapshot_rollback(struct target *target, const char *name, const char *save_as,
-			     struct reterr *err)
+			     bool atoms, struct reterr *err)
 {
 	struct tree_snapshot snapshot;
 	struct tree *tree;
@@ -111,7 +230,7 @@ int target_snapshot_rollback(struct target *target, const char *name, const char
 			err, r,
 			"the disk is too full to save the present state; --discard omits that");
 	if (r == 0)
-		r = tree_rollback(tree, &snapshot);
+		r = roll_back(target, tree, &snapshot, atoms, err);
 	return explain(target, r, name, err);
 }
 
@@ -183,6 +302,7 @@ MUST_CHECK static int list(struct target *target, bool with_sizes, target_snapsh
 			return reterr_set(err, -EPROTO, "the daemon's list is malformed");
 		snapshot.name = text;
 		snapshot.scheduled = scheduled != 0;
+		snapshot.undo = scheduled == 2;
 		fn(arg, &snapshot);
 	}
 	return r;
@@ -192,6 +312,65 @@ int target_snapshot_list(struct target *target, target_snapshot_fn *fn, void *ar
 			 struct reterr *err)
 {
 	return list(target, true, fn, arg, err);
+}
+
+/* Builds the SET of tree_snapshot_freed(). */
+struct choice {
+	char *const *names;
+	size_t count;
+	bool *found; /* by name */
+	uint64_t first, last, chosen, skipped;
+	char runs[TREE_NAME_MAX + 1]; /* those before the last CHOSEN snapshots */
+};
+
+static void choose(void *arg, const struct target_snapshot *snapshot)
+{
+	struct choice *choice = arg;
+	const size_t used = strlen(choice->runs);
+	bool named = false;
+
+	for (size_t i = 0; i < choice->count; i++)
+		if (strcmp(choice->names[i], snapshot->name) == 0)
+			named = choice->found[i] = true;
+	if (!named) {
+		choice->skipped += choice->first != 0;
+		return;
+	}
+	if (choice->skipped > 0) {
+		(void)snprintf(choice->runs + used, sizeof(choice->runs) - used,
+			       ".%" PRIu64 ".%" PRIu64, choice->chosen, choice->skipped);
+		choice->chosen = choice->skipped = 0;
+	}
+	choice->first = choice->first ? choice->first : snapshot->number;
+	choice->last = snapshot->number;
+	choice->chosen++;
+}
+
+int target_snapshot_freed(struct target *target, char *const *names, size_t count, uint64_t *ret,
+			  struct reterr *err)
+{
+	static const char prefix[] = ".ctl/snapshot-freed-";
+	struct choice choice = {
+		.names = names, .count = count, .found = calloc(count, sizeof(bool))};
+	CLEANUP(buf_done) struct buf answer = {.max = TREE_NAME_MAX};
+	char path[TREE_NAME_MAX];
+	struct tree *tree;
+
+	int r = choice.found ? list(target, false, choose, &choice, err) : -ENOMEM;
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = choice.found[i] ? 0 : explain(target, -ENOENT, names[i], err);
+	free(choice.found);
+	if (r != 0)
+		return r;
+	if (snprintf(path, sizeof(path), "%s%" PRIu64 "-%" PRIu64 "%s.%" PRIu64, prefix,
+		     choice.first, choice.last, choice.runs, choice.chosen) >= (int)sizeof(path))
+		return reterr_set(err, -E2BIG,
+				  "name at most about 50 groups of consecutive snapshots");
+	if (target->ops->mounted)
+		r = ask_daemon(target, path, &answer, err);
+	else if ((r = target_direct_tree(target, &tree, err)) == 0)
+		r = tree_snapshot_freed(tree, path + strlen(prefix), &answer);
+	return r < 0 ? r : decimal_parse(answer.size ? (const char *)answer.data : "", ret);
 }
 
 struct pair {
@@ -254,8 +433,8 @@ int target_snapshot_diff(struct target *target, const char *from, const char *to
 		if (r == 0)
 			changes[count++] = text;
 	}
-	if (r == 0 && count > 0)
-		qsort(changes, count, sizeof(*changes), compare_changes);
+	if (r == 0)
+		SORT(changes, count, compare_changes);
 	for (size_t i = 0; r == 0 && i < count; i++)
 		fn(arg, changes[i][0], changes[i] + 1);
 	free(changes);

@@ -2,18 +2,18 @@
 #include "admin/target/target.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "codec/text.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "store/attach/acquire.h"
+#include "store/attach/attach.h"
 #include "store/attach/release.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
-#include "store/store.h"
 
 /* -EBUSY if a daemon holds the store, but its mount is not visible here. */
 static int target_open(const char *path, enum target_access access, struct reterr *err,
@@ -42,7 +42,9 @@ static int target_open(const char *path, enum target_access access, struct reter
 			at.store);
 	} else {
 		log_info("'%s' is not mounted: opening the store itself", path);
-		r = target_direct_open(at.store, (enum store_purpose)access, err, ret);
+		r = access == TARGET_WRITE ? store_attach_refuse_deposed(at.store, err) : 0;
+		if (r == 0)
+			r = target_direct_open(at.store, (enum store_purpose)access, err, ret);
 	}
 	if (r == 0)
 		(*ret)->path = path;
@@ -140,11 +142,13 @@ int target_end(struct target *target, int r, const char *verb, const struct rete
 
 int target_atom_parse(const char *text, struct target_atom *ret)
 {
-	static const char directory[] = "atoms/in/";
-	const char *name =
-		text + (strncmp(text, directory, strlen(directory)) == 0 ? strlen(directory) : 0);
+	static const char *const directories[] = {"atoms/in/", "atoms/by-name/"};
+	const char *name = text;
 	char link[TEXT_POINTER_LENGTH + 16] = "";
 
+	for (size_t i = 0; i < ARRAY_SIZE(directories); i++)
+		if (strncmp(text, directories[i], strlen(directories[i])) == 0)
+			name += strlen(directories[i]);
 	*ret = (struct target_atom){0};
 	if (text_parse_pointer(text, &ret->pointer) == 0)
 		return 0;
@@ -153,8 +157,10 @@ int target_atom_parse(const char *text, struct target_atom *ret)
 		return 0;
 	}
 	/* The path may lie in a backup or another mount, where the name has another atom. */
-	return readlink(text, link, sizeof(link) - 1) < 0 ? -EINVAL
-							  : text_parse_pointer(link, &ret->pointer);
+	if (readlink(text, link, sizeof(link) - 1) < 0 &&
+	    getxattr(text, "user.protofs.pointer", link, sizeof(link) - 1) < 0)
+		return -EINVAL;
+	return text_parse_pointer(link, &ret->pointer);
 }
 
 int target_atom_find(struct target *target, const struct target_atom *atom,
@@ -168,6 +174,16 @@ int target_atom_find(struct target *target, const struct target_atom *atom,
 	if (r != -ENOENT && r != -EINVAL)
 		return r;
 	return reterr_set(err, -ENOENT, "no atom is named '%.255s' in atoms/in", atom->name);
+}
+
+int target_no_atom(uint64_t offset, uint64_t length, struct reterr *err)
+{
+	return reterr_set(
+		err, -ENOENT,
+		offset >= length
+			? "it points past the end: the segment has %ju bytes"
+			: "no atom begins there (the segment has %ju bytes; `protofs ls ... atoms` lists them)",
+		(uintmax_t)length);
 }
 
 int target_root_unreadable(struct reterr *err)

@@ -31,7 +31,7 @@ struct tree;
 enum target_form { TARGET_PAYLOAD, TARGET_JSON, TARGET_FRAME };
 
 struct target_segment {
-	struct uuid uuid;
+	struct uuid uuid; /* first, for compare_uuids() */
 	uint64_t length;
 	uint64_t durable; /* bytes from 0 that have reached this disk */
 	uint64_t modified_ns;
@@ -53,7 +53,7 @@ struct target_ops {
 	/* Frees TARGET, also on failure. Synced data is not affected by an error. */
 	int (*close)(struct target *target, struct reterr *err);
 
-	/* Appends an atom; it is durable after sync. */
+	/* Appends an atom; it is durable after SYNC. */
 	int (*put)(struct target *target, struct source *source, struct engine_pointer *ret,
 		   struct reterr *err);
 	int (*sync)(struct target *target, struct reterr *err);
@@ -188,7 +188,7 @@ struct target_atom {
 	struct engine_pointer pointer;
 };
 
-/* TEXT is a pointer, a name with or without "atoms/in/", or the path of a link to an atom. -EINVAL. */
+/* TEXT is a pointer, a name with or without its directory in atoms/, or the path of a record. -EINVAL. */
 MUST_CHECK int target_atom_parse(const char *text, struct target_atom *ret);
 /* -ENOENT no atom has that name. */
 MUST_CHECK int target_atom_find(struct target *target, const struct target_atom *atom,
@@ -196,6 +196,8 @@ MUST_CHECK int target_atom_find(struct target *target, const struct target_atom 
 
 /* For the implementations: explains that the newest root is unreadable, and returns -EIO. */
 int target_root_unreadable(struct reterr *err);
+/* Likewise -ENOENT, for a segment of LENGTH bytes. */
+int target_no_atom(uint64_t offset, uint64_t length, struct reterr *err);
 /* The newest root, RET->seq 0 if there is none. */
 MUST_CHECK int target_root_newest(struct target *target, struct engine_root *ret,
 				  struct reterr *err);
@@ -212,5 +214,14 @@ MUST_CHECK int target_direct_upload(struct target *target, struct reterr *err);
 /* Borrows the open engine E, which may be in use, for backup_run(). */
 MUST_CHECK int target_of_engine(struct engine *e, struct target **ret);
 MUST_CHECK int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret);
+
+/* cloud_unreachable.c: tells an unreachable remote from corruption after a failed read. */
+
+/*
+ * Returns true, with the cause in RET, if the remote of the store or mount at PATH does not
+ * respond, or may be the wrong one. Returns false if the store has no remote, or its
+ * settings cannot be read.
+ */
+bool cloud_is_unreachable(const char *path, struct reterr *ret);
 
 #endif

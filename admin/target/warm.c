@@ -2,7 +2,7 @@
  * Lists the remote blocks of all files (fs/warm.h), and fetches each block once, in several threads.
  * The list is bounded: the walk ends as soon as the blocks exceed the cache.
  */
-#include "admin/target/warm.h"
+#include "admin/target/cache.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -48,7 +48,7 @@ struct warming {
 	uint64_t slice_size; /* 0: an older daemon, which fetches whole blocks */
 	struct stat views;   /* their directory */
 	bool failed;
-	bool pinned; /* the daemon has found that the files fit, and keeps their whole blocks */
+	bool pinned; /* the daemon has found that the files fit */
 
 	atomic_size_t next; /* the job to start */
 	atomic_uint running;
@@ -149,8 +149,7 @@ static int list_file(struct warming *w, const char *path, uint64_t size)
 		w->cache_size = list.cache_size;
 		w->slice_size = list.slice_size;
 		for (size_t i = 0; r == 0 && i < list.count && i < WARM_BLOCKS_MAX; i++)
-			r = add_block(w, path, &list.blocks[i],
-				      w->pinned ? UINT64_MAX : list.slices[i]);
+			r = add_block(w, path, &list.blocks[i], list.slices[i]);
 	}
 	return r;
 }
@@ -237,7 +236,10 @@ static void *fetch_jobs(void *arg)
 	while (!atomic_load(&w->given_up) && (i = atomic_fetch_add(&w->next, 1)) < w->count) {
 		struct warm_fetch *fetch = &w->jobs[i]->fetch;
 		CLEANUP(fd_close) int fd = open_file(w->jobs[i]->path);
-		if (fd < 0 || ioctl(fd, w->slice_size ? WARM_FETCH : WARM_FETCH_WHOLE, fetch) < 0)
+		if (fd < 0 ||
+		    (ioctl(fd, WARM_FETCH, fetch) < 0 &&
+		     (errno != ENOTTY ||
+		      ioctl(fd, w->slice_size ? WARM_FETCH_BRIEF : WARM_FETCH_WHOLE, fetch) < 0)))
 			fetch->result = fd < 0 ? fd : -errno;
 		if (fetch->result == 0)
 			atomic_fetch_add(&w->done, size_of(w, fetch));
@@ -283,8 +285,9 @@ static void report_failures(const struct warming *w)
 			(void)snprintf(others, sizeof(others), " and %" PRIu64 " more in its block",
 				       job->files - 1);
 		last = job->path;
-		log_error("cannot %s '%s'%s: %.399s", verb_of(w), job->path, others,
-			  job->fetch.why[0] ? job->fetch.why : strerror((int)-job->fetch.result));
+		const char *why = job->fetch.cause[0] ? job->fetch.cause : job->fetch.why;
+		log_error("cannot %s '%s'%s: %.*s", verb_of(w), job->path, others, RETERR_TEXT_SIZE,
+			  *why ? why : strerror((int)-job->fetch.result));
 	}
 }
 

@@ -113,10 +113,11 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 			const struct manifest *newest, const struct hash *hash,
 			struct attach_bucket *ret);
 
-/* Buckets that cannot show whose they are. Each gives -ENOMEDIUM. */
+/* Buckets that cannot show whose they are. The first two give -ENOMEDIUM. */
 enum attach_refusal {
 	REFUSE_EMPTY = 1,        /* as cloud_check_remote() */
 	REFUSE_UNIDENTIFIED = 2, /* it has manifests, but no valid one */
+	REFUSE_LATER_STATE = 4,  /* a corrupt end follows a state that the store lacks: -EROFS */
 };
 
 /*

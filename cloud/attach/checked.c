@@ -33,10 +33,7 @@ int checked_clear(const char *store, struct reterr *err)
 
 void checked_set(const char *store)
 {
-	CLEANUP(fd_close) int dir = open_store(store);
-
-	if (dir >= 0)
-		(void)!io_replace_file(dir, CHECKED_FILE, "", 0, 0600);
+	(void)!io_save(store, CHECKED_FILE, "", 0, NULL);
 }
 
 bool checked_is_set(const char *store)

@@ -1,5 +1,6 @@
 /* Collects what attach_decide() needs to know of a bucket. */
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
 
 #include "cloud/attach/attach.h"
@@ -100,7 +101,8 @@ int attach_identify(struct block_store *remote, const struct attach_store *store
 	uint64_t n = 0;
 
 	int r = refusals & REFUSE_EMPTY ? cloud_check_remote(remote, err) : 0;
-	if (r < 0 || (store->lineage.count == 0 && !(refusals & REFUSE_UNIDENTIFIED)))
+	if (r < 0 ||
+	    (store->lineage.count == 0 && !(refusals & (REFUSE_UNIDENTIFIED | REFUSE_LATER_STATE))))
 		return r;
 	r = manifest_find_newest(remote, &bucket.detail, &n);
 	if (r == 0)
@@ -110,6 +112,12 @@ int attach_identify(struct block_store *remote, const struct attach_store *store
 							       : 0;
 	if (r < 0)
 		set_unreadable(&bucket, r);
+	else if (refusals & REFUSE_LATER_STATE && !attach_may_roll_forward(store, &valid))
+		return reterr_set(
+			err, -EROFS,
+			"manifest %" PRIu64 " is corrupt, and follows one of another store, on "
+			"host %s. Check the URL and the endpoint, or run the repair there",
+			n, valid.host);
 	else if (store->lineage.count == 0 || lineage_is_related(&store->lineage, &valid.lineage))
 		return 0;
 	else

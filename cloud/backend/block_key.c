@@ -4,20 +4,10 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
+#include "base/compare.h"
 #include "base/decimal.h"
 #include "base/invariant.h"
-
-/* If TEXT starts with EXPECTED, advances past it. */
-static bool skip(const char **text, const char *expected)
-{
-	size_t length = strlen(expected);
-	if (strncmp(*text, expected, length) != 0)
-		return false;
-	*text += length;
-	return true;
-}
 
 /* Exactly DIGITS digits, of a number up to MAX. */
 static bool take_number(const char **text, unsigned digits, uint64_t max, uint64_t *ret)
@@ -29,46 +19,46 @@ static bool take_number(const char **text, unsigned digits, uint64_t max, uint64
 static bool take_range(const char **text, struct block_key *key)
 {
 	const uint64_t max = BLOCK_STORE_SIZE_MAX;
-	return take_number(text, BLOCK_KEY_RANGE_DIGITS, max, &key->from) && skip(text, "-") &&
+	return take_number(text, BLOCK_KEY_RANGE_DIGITS, max, &key->from) && text_skip(text, "-") &&
 	       take_number(text, BLOCK_KEY_RANGE_DIGITS, max, &key->to) && key->from < key->to;
 }
 
 static bool take_key(const char **text, struct block_key *key)
 {
 	const unsigned digits = BLOCK_KEY_POSITION_DIGITS;
-	if (skip(text, BLOCK_KEY_SEGMENTS)) {
-		if (uuid_take(text, &key->segment) < 0 || !skip(text, "/") ||
+	if (text_skip(text, BLOCK_KEY_SEGMENTS)) {
+		if (uuid_take(text, &key->segment) < 0 || !text_skip(text, "/") ||
 		    !take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position))
 			return false;
 		key->kind = BLOCK_KEY_BLOCK;
-		if (!skip(text, "+"))
+		if (!text_skip(text, "+"))
 			return true;
 		key->kind = BLOCK_KEY_DELTA;
 		return take_range(text, key);
 	}
-	if (skip(text, BLOCK_KEY_INDEXES)) {
+	if (text_skip(text, BLOCK_KEY_INDEXES)) {
 		key->kind = BLOCK_KEY_INDEX;
-		return uuid_take(text, &key->segment) >= 0 && skip(text, "/") &&
+		return uuid_take(text, &key->segment) >= 0 && text_skip(text, "/") &&
 		       take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
-	if (skip(text, BLOCK_KEY_MANIFESTS)) {
+	if (text_skip(text, BLOCK_KEY_MANIFESTS)) {
 		key->kind = BLOCK_KEY_ROOT;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
-	if (skip(text, BLOCK_KEY_KEYS)) {
+	if (text_skip(text, BLOCK_KEY_KEYS)) {
 		key->kind = BLOCK_KEY_WRAPPED;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
-	if (skip(text, BLOCK_KEY_RECORDS)) {
+	if (text_skip(text, BLOCK_KEY_RECORDS)) {
 		key->kind = BLOCK_KEY_RECORD;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
-	if (skip(text, BLOCK_KEY_PROBES)) {
+	if (text_skip(text, BLOCK_KEY_PROBES)) {
 		key->kind = BLOCK_KEY_PROBE;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
 	key->kind = BLOCK_KEY_OWNER;
-	return skip(text, "owner");
+	return text_skip(text, "owner");
 }
 
 int block_key_parse(const char *text, struct block_key *ret)

@@ -25,6 +25,8 @@ int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call, s
 	struct block_store *below = wrapper->below;
 	char after[sizeof(call->after)];
 
+	if (call->ask)
+		return call->ask(below, call, err);
 	switch (call->method) {
 	case BLOCK_PUT:
 		return block_store_put(below, call->key, call->source, call->size,
@@ -151,15 +153,36 @@ static int wrapper_check_write(struct block_store *base, struct reterr *err)
 	return block_store_check_write(wrapper_of(base)->below, err);
 }
 
+static int ask(struct block_store *base, struct block_call *call, struct reterr *err)
+{
+	struct block_wrapper *wrapper = wrapper_of(base);
+	call->method = BLOCK_HEAD;
+	return wrapper->ops->takes_questions ? around(base, call, err)
+					     : block_wrapper_pass(wrapper, call, err);
+}
+
+static int ask_foreign(struct block_store *store, const struct block_call *call, struct reterr *err)
+{
+	(void)call;
+	return block_store_has_foreign(store, err);
+}
+
 static int wrapper_has_foreign(struct block_store *base, struct reterr *err)
 {
-	return block_store_has_foreign(wrapper_of(base)->below, err);
+	return ask(base, &(struct block_call){.ask = ask_foreign}, err);
+}
+
+static int ask_question(struct block_store *store, const struct block_call *call,
+			struct reterr *err)
+{
+	return block_store_inspect(store, call->question, call->ret_answer, err);
 }
 
 static int wrapper_inspect(struct block_store *base, enum block_question question, int64_t *ret,
 			   struct reterr *err)
 {
-	return block_store_inspect(wrapper_of(base)->below, question, ret, err);
+	struct block_call call = {.ask = ask_question, .question = question, .ret_answer = ret};
+	return ask(base, &call, err);
 }
 
 static void wrapper_status(struct block_store *base, struct block_store_status *ret)

@@ -38,6 +38,11 @@ struct block_call {
 	/* The last key passed to FN. A retried listing resumes after it. */
 	char after[BLOCK_KEY_MAX + 1];
 	bool ended; /* FN ended the listing; the remote did not fail */
+
+	/* Set for has_foreign and inspect, which concern no object. It replaces METHOD. */
+	int (*ask)(struct block_store *store, const struct block_call *call, struct reterr *err);
+	enum block_question question;
+	int64_t *ret_answer;
 };
 
 struct block_wrapper;
@@ -45,6 +50,7 @@ struct block_wrapper;
 /* Only AROUND is required. Status, stop and free reach the store below automatically. */
 struct block_wrapper_ops {
 	int (*around)(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err);
+	bool takes_questions; /* AROUND also gets the calls that have ASK */
 	/* Adds to the STATUS of the store below. */
 	void (*status)(struct block_wrapper *wrapper, struct block_store_status *status);
 	void (*stop)(struct block_wrapper *wrapper);

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/lock.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
@@ -71,7 +72,7 @@ static void note_outcome(struct counting *counting, int r, const struct reterr *
 			counting->failing_since_ms = since_ms;
 		atomic_store(&counting->failed, true);
 		mutex_unlock(&counting->lock);
-	} else if (r == 0 && atomic_load(&counting->failed)) {
+	} else if ((r == 0 || r == -ENOENT || r == -EEXIST) && atomic_load(&counting->failed)) {
 		mutex_lock(&counting->lock);
 		counting->last_error = (struct reterr){0};
 		counting->failing_since_ms = 0;
@@ -102,23 +103,18 @@ static int counting_around(struct block_wrapper *wrapper, struct block_call *cal
 	return r;
 }
 
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
-
 static void counting_status(struct block_wrapper *wrapper, struct block_store_status *status)
 {
 	struct counting *counting = counting_of(wrapper);
 	for (size_t i = 0; i < BLOCK_REQUESTS; i++)
 		status->requests[i] =
-			greater(status->requests[i], atomic_load(&counting->requests[i]));
+			max_u64(status->requests[i], atomic_load(&counting->requests[i]));
 	status->bytes_sent = atomic_load(&counting->bytes_sent);
 	status->bytes_received = atomic_load(&counting->bytes_received);
 	status->failures = atomic_load(&counting->failures);
 	status->moved_ms = atomic_load(&counting->running) == 0
 				   ? 0
-				   : greater(status->moved_ms, atomic_load(&counting->moved_ms));
+				   : max_u64(status->moved_ms, atomic_load(&counting->moved_ms));
 	mutex_lock(&counting->lock);
 	status->last_error = counting->last_error;
 	status->failing_since_ms = counting->failing_since_ms;

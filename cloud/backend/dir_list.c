@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/dir_iter.h"
 #include "base/uuid.h"
 #include "cloud/backend/block_key.h"
@@ -63,8 +64,8 @@ static int names_read(int fd, const char *after, struct names *ret)
 	while (dir_iter_next(&it, &r))
 		if (strcmp(it.name, after) > 0)
 			r = names_add(ret, it.name);
-	if (r == 0 && ret->count)
-		qsort((void *)ret->names, ret->count, sizeof(*ret->names), compare_names);
+	if (r == 0)
+		SORT(ret->names, ret->count, compare_names);
 	return r;
 }
 
@@ -189,10 +190,7 @@ static bool is_foreign(const char *name)
 	static const char *const known[] = {"index",  "keylog", "keys", "owner",
 					    "probes", "roots",  "wal",  "lost+found"};
 
-	for (size_t i = 0; i < ARRAY_SIZE(known); i++)
-		if (strcmp(name, known[i]) == 0)
-			return false;
-	return name[0] != '.';
+	return !text_is_one_of(name, known, ARRAY_SIZE(known)) && name[0] != '.';
 }
 
 int block_dir_has_foreign(struct block_store *base, struct reterr *err)

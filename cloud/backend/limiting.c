@@ -1,4 +1,7 @@
-/* Downloads take turns: the urgent ones first, and then the oldest. */
+/*
+ * Downloads take turns: small urgent ones first, then other urgent ones, and within each rank the oldest.
+ * The first rank does not wait out the pause after a lower one, but prolongs it.
+ */
 #include "cloud/backend/limiting.h"
 
 #include "base/clock.h"
@@ -8,6 +11,8 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/backend/pace.h"
+
+enum rank { RANK_BULK, RANK_URGENT, RANK_SMALL };
 
 struct turn {
 	struct turn *next;
@@ -21,8 +26,9 @@ struct limiting {
 	struct mutex lock; /* guards the rest */
 	pthread_cond_t changed;
 	uint64_t rate;
-	uint64_t free_us;     /* when the next download may begin, of CLOCK_MONOTONIC */
-	struct turn *waiting; /* the newest first */
+	uint64_t free_us;       /* when the next download may begin, of CLOCK_MONOTONIC */
+	uint64_t small_free_us; /* the same, counting only RANK_SMALL */
+	struct turn *waiting;   /* the newest first */
 	bool stopped;
 };
 
@@ -33,24 +39,36 @@ void limiting_yield(const atomic_bool *urgent)
 	thread_urgent = urgent;
 }
 
-static bool is_urgent(const struct turn *turn)
+static enum rank rank_of(const struct turn *turn)
 {
-	return !turn->urgent || atomic_load(turn->urgent);
+	if (turn->urgent && !atomic_load(turn->urgent))
+		return RANK_BULK;
+	return turn->urgent && turn->size <= LIMITING_SMALL_SIZE ? RANK_SMALL : RANK_URGENT;
 }
 
-static void grant_next(struct limiting *l, uint64_t now_ms)
+/* Grants the next turn, or returns how many milliseconds it must wait. */
+static uint64_t grant_next(struct limiting *l)
 {
+	const uint64_t now_ms = clock_now_ms();
 	struct turn **next = &l->waiting;
 
 	for (struct turn **at = next; *at; at = &(*at)->next)
-		if (is_urgent(*at) || !is_urgent(*next))
+		if (rank_of(*at) >= rank_of(*next))
 			next = at;
 	struct turn *turn = *next;
 	invariant(turn);
+	const bool small = rank_of(turn) == RANK_SMALL;
+	const uint64_t free_ms =
+		(small && l->small_free_us < l->free_us ? l->small_free_us : l->free_us) / 1000;
+	if (now_ms < free_ms && !l->stopped)
+		return free_ms - now_ms;
 	*next = turn->next;
 	turn->granted = true;
 	(void)pace_reserve(&l->free_us, 1000 * now_ms, turn->size, l->rate);
+	if (small)
+		l->small_free_us = 1000 * now_ms + pace_duration_us(turn->size, l->rate);
 	(void)pthread_cond_broadcast(&l->changed);
+	return 0;
 }
 
 /* Waits until SIZE bytes may be downloaded, and charges them. False after a stop. */
@@ -60,12 +78,10 @@ static bool await_turn(struct limiting *l, uint64_t size)
 	struct turn turn = {.next = l->waiting, .urgent = thread_urgent, .size = size};
 	l->waiting = &turn;
 	while (!turn.granted) {
-		const uint64_t now_ms = clock_now_ms(), free_ms = l->free_us / 1000;
-		if (now_ms < free_ms && !l->stopped) {
-			const struct timespec deadline = cond_deadline(free_ms - now_ms);
+		const uint64_t wait_ms = grant_next(l);
+		if (wait_ms > 0) {
+			const struct timespec deadline = cond_deadline(wait_ms);
 			(void)cond_timedwait(&l->changed, &l->lock, &deadline);
-		} else {
-			grant_next(l, now_ms);
 		}
 	}
 	const bool goes_on = !l->stopped;
@@ -142,7 +158,7 @@ void limiting_set_rate(struct block_store *store, uint64_t rate)
 
 	mutex_lock(&l->lock);
 	if (rate != l->rate)
-		l->free_us = 0;
+		l->free_us = l->small_free_us = 0;
 	l->rate = rate;
 	(void)pthread_cond_broadcast(&l->changed);
 	mutex_unlock(&l->lock);

@@ -6,6 +6,10 @@
 
 #include <protofs/block_store.h>
 
+enum {
+	LIMITING_SMALL_SIZE = 1 << 20
+}; /* up to this size, *URGENT puts a download before all others */
+
 /* RATE is in bytes a second; 0 is no limit. Takes ownership of BELOW, even on failure. */
 MUST_CHECK int limiting_new(struct block_store *below, uint64_t rate, struct block_store **ret);
 /* STORE is a stack that has this wrapper. */

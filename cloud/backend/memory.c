@@ -43,18 +43,16 @@ static void entry_done(struct entry *entry)
 	free(entry->data);
 }
 
+static int compare_to_key(const void *entry, const void *key)
+{
+	return strcmp(((const struct entry *)entry)->key, key);
+}
+
 /* The first entry whose key is not below KEY. The lock is held. */
 static size_t lower_bound(const struct memory_store *store, const char *key)
 {
-	size_t low = 0, high = store->count;
-	while (low < high) {
-		size_t middle = low + (high - low) / 2;
-		if (strcmp(store->entries[middle].key, key) < 0)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
+	return array_lower_bound(store->entries, store->count, sizeof(*store->entries), key,
+				 compare_to_key);
 }
 
 /* NULL if there is none. The lock is held. */

@@ -3,7 +3,8 @@
  *
  * Before attempt n + 1, a call waits rand(0, 1) x min(2^(n-1) s, DELAY_MAX) (full jitter), plus the
  * server's Retry-After. It fails instead if the wait would pass its deadline. A short deadline lowers
- * DELAY_MAX, so that the first wait cannot use it up.
+ * DELAY_MAX, so that the first wait cannot use it up. Short deadlines are meant for an unreachable
+ * server, so one that answers "try again soon" gets a second attempt under any deadline.
  *
  * All calls share a token bucket. A retry takes tokens, and a success returns some. An empty bucket
  * means that the remote is down rather than busy: calls then wait the maximum delay, which limits
@@ -31,6 +32,7 @@ enum {
 	DELAY_MAX_MS = 20000,
 	DELAY_FIRST_MS = 1000,
 	DELAYS_MIN = 3, /* that fit into any deadline */
+	SOON_MS = 5000,
 	TOKENS_MAX = 500,
 	TOKENS_RETRY = 5,
 };
@@ -115,7 +117,7 @@ static void sleep_ms(struct retrying *retrying, uint64_t now_ms, uint64_t ms)
 	retrying->sleepers = &self;
 	if (retrying->options.sleep) {
 		mutex_unlock(&retrying->lock);
-		retrying->options.sleep(retrying->options.sleep_arg, ms);
+		retrying->options.sleep(ms);
 		mutex_lock(&retrying->lock);
 	} else {
 		wait_ms(retrying, ms);
@@ -190,8 +192,10 @@ static int retrying_around(struct block_wrapper *wrapper, struct block_call *cal
 		if (attempts == 1 && call->method == BLOCK_PUT && now_ms - start_ms > SLOW_PUT_MS)
 			start_ms = now_ms;
 		const uint64_t gone_ms = now_ms - start_ms;
-		if (gone_ms >= retrying->options.deadline_ms ||
-		    wait > retrying->options.deadline_ms - gone_ms)
+		const uint64_t deadline_ms = retrying->options.deadline_ms;
+		const bool invited = attempts == 1 && details.retry_after_ms <= SOON_MS &&
+				     (details.answered || details.retry_after_ms > 0);
+		if (!invited && (gone_ms >= deadline_ms || wait > deadline_ms - gone_ms))
 			return give_up(err, &details, attempts, gone_ms);
 		(void)atomic_fetch_add(&retrying->retries, 1);
 		sleep_ms(retrying, now_ms, wait);
@@ -241,6 +245,7 @@ int block_store_retrying_new(struct block_store *below, const struct retry_optio
 			     struct block_store **ret)
 {
 	static const struct block_wrapper_ops ops = {.around = retrying_around,
+						     .takes_questions = true,
 						     .status = retrying_status,
 						     .stop = retrying_stop,
 						     .done = retrying_done};

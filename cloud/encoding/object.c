@@ -21,6 +21,7 @@
 #include <zstd.h>
 #include <zstd_errors.h>
 
+#include "base/compare.h"
 #include "base/hex.h"
 #include "base/invariant.h"
 #include "base/le.h"
@@ -281,15 +282,10 @@ int object_encode(struct object_coder *coder, const char *name, struct slice pla
 
 /* ---- The format ---- */
 
-static bool starts_with(struct slice bytes, const char *text)
-{
-	return bytes.size >= strlen(text) && memcmp(bytes.data, text, strlen(text)) == 0;
-}
-
 int object_format(struct slice start, struct codec_format *ret)
 {
 	/* The checksum keeps a damaged key ID from passing for another key. */
-	if (start.size >= OBJECT_PREFIX_SIZE && starts_with(start, MAGIC) &&
+	if (start.size >= OBJECT_PREFIX_SIZE && slice_starts_with(start, MAGIC) &&
 	    load_le32(start.data + AT_CHECK) == prefix_checksum(start.data)) {
 		if (start.data[AT_CIPHER] > 1 || start.data[AT_SHIFT] != CHUNK_SHIFT)
 			return -EPROTONOSUPPORT;
@@ -297,10 +293,11 @@ int object_format(struct slice start, struct codec_format *ret)
 		memcpy(ret->key_id, start.data + AT_KEY_ID, CODEC_KEY_ID_SIZE);
 		return 0;
 	}
-	if (starts_with(start, "{\"version\":1000,"))
+	if (slice_starts_with(start, "{\"version\":1000,"))
 		return -EIDRM;
-	if (!starts_with(start, "{\"version\":1,") && !starts_with(start, "{\"version\":2,") &&
-	    !starts_with(start, "{\"version\":4,"))
+	if (!slice_starts_with(start, "{\"version\":1,") &&
+	    !slice_starts_with(start, "{\"version\":2,") &&
+	    !slice_starts_with(start, "{\"version\":4,"))
 		return -EBADMSG;
 	*ret = (struct codec_format){.kind = CODEC_PLAIN};
 	return 0;

@@ -32,8 +32,10 @@
 #include <openssl/rand.h>
 #include <openssl/sha.h>
 
+#include "base/compare.h"
 #include "base/hex.h"
 #include "base/invariant.h"
+#include "base/utf8.h"
 #include "cloud/backend/crypto_error.h"
 #include "cloud/cloud.h"
 
@@ -87,8 +89,7 @@ char *recovery_key_format(const struct master_key *key, char text[static RECOVER
 
 bool recovery_key_has_prefix(struct slice text)
 {
-	const size_t length = strlen(RECOVERY_KEY_PREFIX);
-	return text.size >= length && memcmp(text.data, RECOVERY_KEY_PREFIX, length) == 0;
+	return slice_starts_with(text, RECOVERY_KEY_PREFIX);
 }
 
 int recovery_key_parse(struct slice text, struct master_key *ret)
@@ -112,12 +113,7 @@ int recovery_key_parse(struct slice text, struct master_key *ret)
 
 struct slice key_secret_trim(struct slice text)
 {
-	static const uint8_t mark[] = {0xef, 0xbb, 0xbf};
-
-	if (text.size >= sizeof(mark) && memcmp(text.data, mark, sizeof(mark)) == 0) {
-		text.data += sizeof(mark);
-		text.size -= sizeof(mark);
-	}
+	utf8_skip_mark(&text);
 	while (text.size > 0 &&
 	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
 		text.size--;

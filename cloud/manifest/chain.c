@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wave.h"
 #include "cloud/encoding/object.h"
@@ -303,8 +304,7 @@ static int compare(const void *a, const void *b)
 static void unite(struct manifest_chain *chain)
 {
 	size_t kept = 0;
-	if (chain->count > 1)
-		qsort(chain->segments, chain->count, sizeof(*chain->segments), compare);
+	SORT(chain->segments, chain->count, compare);
 	for (size_t i = 0; i < chain->count; i++)
 		if (kept == 0 || !uuid_equal(&chain->segments[kept - 1].segment.uuid,
 					     &chain->segments[i].segment.uuid))
@@ -505,7 +505,7 @@ static void part_gone(struct manifest_chain *chain)
 	for (size_t i = 0; i < chain->count; i++)
 		chain->gone += chain->segments[i].segment.gone;
 	if (chain->gone > 0)
-		qsort(chain->segments, chain->count, sizeof(*chain->segments), compare_gone);
+		SORT(chain->segments, chain->count, compare_gone);
 	chain->count -= chain->gone;
 }
 
@@ -611,16 +611,10 @@ int manifest_chain_read(struct block_store *store, struct reterr *err, struct ma
 	return r < 0 ? r : manifest_chain_read_at(store, n, err, ret);
 }
 
-static int compare_uuid(const void *uuid, const void *item)
-{
-	const struct chain_segment *segment = item;
-	return memcmp(uuid, &segment->segment.uuid, sizeof(struct uuid));
-}
-
 static const struct chain_segment *find(const struct chain_segment *segments, size_t count,
 					const struct uuid *uuid)
 {
-	return count > 0 ? bsearch(uuid, segments, count, sizeof(*segments), compare_uuid) : NULL;
+	return SEARCH(uuid, segments, count, compare_uuids);
 }
 
 const struct chain_segment *manifest_chain_find(const struct manifest_chain *chain,

@@ -28,15 +28,15 @@ enum {
 
 /* A run: a manifest whose list covers several rounds, so that readers can skip them. */
 struct manifest_run {
-	uint64_t n;
+	uint64_t n; /* first, as the sort key */
 	struct hash hash;
 	uint64_t entries;
 	uint64_t root_seq; /* its root, if this session wrote it with a history; else 0 */
 };
 
 struct chain_segment {
-	struct manifest_segment segment;
-	uint64_t n; /* the manifest that this entry comes from */
+	struct manifest_segment segment; /* first, for compare_uuids() */
+	uint64_t n;                      /* the manifest that this entry comes from */
 };
 
 struct manifest_chain {

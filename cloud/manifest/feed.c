@@ -2,7 +2,7 @@
  * A poll lists the manifests from the applied one on. Asking for the next number by name would be
  * cheaper, but its absence also describes a manifest that has expired, and an emptied bucket.
  */
-#include "cloud/manifest/feed.h"
+#include "cloud/manifest/timeline.h"
 
 #include <errno.h>
 

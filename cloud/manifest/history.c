@@ -8,8 +8,8 @@
 
 #include "base/utc.h"
 #include "cloud/manifest/cache.h"
+#include "cloud/manifest/coverage.h"
 #include "cloud/manifest/dating.h"
-#include "cloud/manifest/restore_point.h"
 #include "cloud/manifest/segment_cover.h"
 
 /* Beyond so many manifests, a search takes steps that grow by FAR_GROWTH instead of doubling. */

@@ -9,6 +9,7 @@
 
 #include "base/hex.h"
 #include "base/json_writer.h"
+#include "base/remnant.h"
 
 /* What a manifest includes. It gives up details before it would exceed MANIFEST_SIZE_MAX. */
 enum detail { DETAIL_ALL, DETAIL_NO_TIMES, DETAIL_NO_EARLIER_ROOTS };
@@ -214,6 +215,9 @@ static enum manifest_version version_of(const struct manifest *m)
 {
 	if (m->mark == MARK_DESTROYING)
 		return MANIFEST_VERSION_TOMBSTONE;
+	for (size_t i = 0; i < m->segment_count; i++)
+		if (uuid_is_remnant(&m->segments[i].uuid))
+			return MANIFEST_VERSION_REMNANTS;
 	if (m->lost.count > 0)
 		return MANIFEST_VERSION_LOST;
 	if (m->policy.portable)

@@ -52,6 +52,7 @@ enum manifest_version {
 	MANIFEST_VERSION_LOST = 4,
 	MANIFEST_VERSION_PORTABLE = MANIFEST_VERSION_LOST, /* the same release added these */
 	MANIFEST_VERSION_SLICES = MANIFEST_VERSION_LOST,
+	MANIFEST_VERSION_REMNANTS = 5,
 	MANIFEST_VERSION_TOMBSTONE = 1000, /* MARK_DESTROYING, which older readers must refuse */
 };
 
@@ -59,7 +60,7 @@ enum manifest_version {
 #define MANIFEST_SIZE_MAX ((size_t)7 << 20)
 
 struct manifest_segment {
-	struct uuid uuid;
+	struct uuid uuid; /* first, for compare_uuids() */
 	uint64_t length;
 	uint64_t gone_n; /* an earlier manifest that first listed it as gone; 0: none is known */
 	uint8_t class;   /* enum engine_class of its store */

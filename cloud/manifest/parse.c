@@ -8,6 +8,7 @@
 #include <yajl/yajl_parse.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/hex.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/manifest/manifest.h"
@@ -361,7 +362,7 @@ static int on_number(void *arg, const char *text, size_t size)
 	*number_of(p, &other) = value;
 	if (p->member == MEMBER_VERSION && value != MANIFEST_VERSION_FIRST &&
 	    value != MANIFEST_VERSION_GONE && value != MANIFEST_VERSION_LOST &&
-	    value != MANIFEST_VERSION_TOMBSTONE) {
+	    value != MANIFEST_VERSION_REMNANTS && value != MANIFEST_VERSION_TOMBSTONE) {
 		p->error = reterr_set(
 			p->err, -EPROTONOSUPPORT,
 			"unsupported manifest version %" PRIu64 ": use a newer protofs", value);
@@ -739,24 +740,18 @@ static const yajl_callbacks callbacks = {
 	.yajl_end_array = on_list_end,
 };
 
-static int compare(const void *a, const void *b)
-{
-	const struct manifest_segment *x = a, *y = b;
-	return memcmp(x->uuid.bytes, y->uuid.bytes, sizeof(x->uuid.bytes));
-}
-
 /* Merges the sorted lists of live and removed segments, which must be disjoint. */
 static int unite_lists(struct parse *p)
 {
 	struct manifest_segment *all = p->m->segments;
 	const size_t count = p->m->segment_count;
 	for (size_t i = 1; i < count; i++)
-		if (all[i - 1].gone == all[i].gone && compare(&all[i - 1], &all[i]) >= 0)
+		if (all[i - 1].gone == all[i].gone && compare_uuids(&all[i - 1], &all[i]) >= 0)
 			return bad(p, "its segments are not in order");
-	if (p->seen >> MEMBER_GONE & 1 && count > 1)
-		qsort(all, count, sizeof(*all), compare);
+	if (p->seen >> MEMBER_GONE & 1)
+		SORT(all, count, compare_uuids);
 	for (size_t i = 1; i < count; i++)
-		if (compare(&all[i - 1], &all[i]) == 0)
+		if (compare_uuids(&all[i - 1], &all[i]) == 0)
 			return bad(p, "a segment is listed as both present and removed");
 	return 1;
 }

@@ -29,10 +29,8 @@ static int add_extent(struct census *census, const struct uuid *uuid, uint64_t l
 	if (census->count == MANIFEST_CHAIN_SEGMENTS_MAX)
 		return reterr_set(census->err, -E2BIG, "the bucket has more than %zu segments",
 				  MANIFEST_CHAIN_SEGMENTS_MAX);
-	if (array_reserve(&census->extents, &census->capacity, census->count + 1,
-			  sizeof(*census->extents)) < 0)
+	if (ARRAY_APPEND(census, extents, (struct extent){.uuid = *uuid, .length = length}) < 0)
 		return reterr_set(census->err, -ENOMEM, "out of memory for a list of segments");
-	census->extents[census->count++] = (struct extent){.uuid = *uuid, .length = length};
 	return 0;
 }
 

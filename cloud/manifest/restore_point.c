@@ -1,28 +1,24 @@
 /* Finds the newest restorable state of a remote, by matching its objects with its manifests. */
-#include "cloud/manifest/restore_point.h"
+#include "cloud/manifest/coverage.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "base/remedy.h"
+#include "base/remnant.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/rebuild.h"
 #include "cloud/manifest/segment_cover.h"
 #include "cloud/manifest/timeline.h"
 
-static int compare_uuid(const void *uuid, const void *segment)
-{
-	return memcmp(uuid, &((const struct restore_segment *)segment)->uuid, sizeof(struct uuid));
-}
-
 struct restore_segment *restore_point_segment(const struct restore_point *point,
 					      const struct uuid *uuid)
 {
-	return bsearch(uuid, point->segments, point->segment_count, sizeof(*point->segments),
-		       compare_uuid);
+	return SEARCH(uuid, point->segments, point->segment_count, compare_uuids);
 }
 
 int restore_point_lose(struct restore_point *point, const struct segment_range *range,
@@ -141,6 +137,9 @@ static int check_root(const struct restore_point *point, struct reterr *err)
 
 	if (root->seq == 0 || (segment && root->offset < segment->length_manifest))
 		return 0;
+	for (size_t i = 0; i < point->segment_count; i++)
+		if (uuid_is_remnant_of(&point->segments[i].uuid, &root->segment))
+			return 0;
 	return reterr_set(err, -EBADMSG,
 			  "manifest %" PRIu64 " has root %s/%" PRIu64
 			  ", which is outside the recorded segments",

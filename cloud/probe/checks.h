@@ -71,7 +71,7 @@ probe_check_fn probe_check_delete, probe_check_objects, probe_check_replace, pro
 probe_check_fn probe_check_conditional, probe_check_races;
 /* server.c */
 probe_check_fn probe_check_checksums, probe_check_lifecycle, probe_check_versioning,
-	probe_check_clock;
+	probe_check_soft_delete, probe_check_min_duration, probe_check_clock;
 /* speed.c */
 probe_check_fn probe_check_transfer;
 

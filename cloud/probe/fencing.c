@@ -53,7 +53,8 @@ int probe_check_conditional(struct probe *probe, struct reterr *err)
 struct race {
 	const struct probe *probe;
 	struct probe_object object;
-	atomic_size_t winners, winner;
+	atomic_size_t winners, winner, losers, throttled;
+	struct reterr throttling; /* of the first racer that was throttled to its deadline */
 };
 
 static int run_racer(void *arg, size_t index, struct reterr *err)
@@ -66,6 +67,14 @@ static int run_racer(void *arg, size_t index, struct reterr *err)
 	if (r == 0) {
 		(void)atomic_fetch_add(&race->winners, 1);
 		atomic_store(&race->winner, index);
+	}
+	if (r == -EEXIST)
+		(void)atomic_fetch_add(&race->losers, 1);
+	/* A server that takes one write a second for each key has no turn for the last racers. */
+	if (r == -ETIMEDOUT && err->answered) {
+		if (atomic_fetch_add(&race->throttled, 1) == 0)
+			race->throttling = *err;
+		return 0;
 	}
 	/* A loser must be able to see at once who has won. */
 	return r == -EEXIST ? block_store_head(race->probe->store, object.key, &head, err) : r;
@@ -81,6 +90,8 @@ static int run_race(struct probe *probe, uint64_t n, struct reterr *err)
 	if (r < 0)
 		return r;
 	const size_t winners = atomic_load(&race.winners);
+	if (race.throttling.code && (winners == 0 || winners + atomic_load(&race.losers) < 2))
+		return reterr_set(err, -ETIMEDOUT, "%s", race.throttling.text);
 	if (winners != 1)
 		return reterr_set(
 			err, -EPROTO,

@@ -56,6 +56,10 @@ static const struct check checks[] = {
 	 probe_check_lifecycle, NULL, MOUNTS, MOUNTS & ~EVICTION},
 	{"versioning", "deleted objects are not kept as versions",
 	 probe_check_versioning, NULL, 0, 0},
+	{"soft_delete", "deleted objects are not kept for recovery",
+	 probe_check_soft_delete, probe_check_delete, 0, 0},
+	{"min_duration", "no minimum storage duration is known",
+	 probe_check_min_duration, probe_check_objects, 0, 0},
 	{"clock", "the clocks of the server and this machine agree",
 	 probe_check_clock, NULL, 0, 0},
 };

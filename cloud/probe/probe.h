@@ -10,7 +10,7 @@
 #include <protofs/block_store.h>
 
 enum {
-	PROBE_CHECKS = 15,
+	PROBE_CHECKS = 17,
 	PROBE_PAGE_MAX = 3, /* with such pages, the probe's listings need several */
 };
 

@@ -97,6 +97,33 @@ int probe_check_versioning(struct probe *probe, struct reterr *err)
 	return (int)result;
 }
 
+int probe_check_soft_delete(struct probe *probe, struct reterr *err)
+{
+	int64_t enabled = 0;
+
+	const enum probe_result result = ask(probe->store, BLOCK_ASK_SOFT_DELETE, &enabled, err);
+	if (enabled)
+		return probe_explain(
+			err, PROBE_WARNING,
+			"soft delete bills deleted objects until its retention ends, which multiplies the cost of data that changes often: shorten it, or turn it off");
+	return (int)result;
+}
+
+int probe_check_min_duration(struct probe *probe, struct reterr *err)
+{
+	int64_t days = 0;
+
+	const enum probe_result result = ask(probe->store, BLOCK_ASK_BILLED_DAYS, &days, err);
+	if (days == 0)
+		return (int)result;
+	(void)reterr_set(
+		err, -EPROTO,
+		"each block is usually billed for at least %" PRId64
+		" days, even if it is deleted sooner: for data that changes often, choose another storage class or provider",
+		days);
+	return PROBE_WARNING;
+}
+
 int probe_check_clock(struct probe *probe, struct reterr *err)
 {
 	struct probe_report *report = probe->report;

@@ -1,7 +1,8 @@
 /* Measures latency and throughput, and thereby checks that the server takes full blocks. */
 #include <stdlib.h>
-#include <time.h>
 
+#include "base/clock.h"
+#include "base/compare.h"
 #include "cloud/backend/block_wave.h"
 #include "cloud/probe/checks.h"
 
@@ -12,14 +13,6 @@ enum {
 	WAVE_US = 2000000,      /* a slower link gets no wider waves */
 	TRANSFER_US = 10000000, /* no wave starts later */
 };
-
-static uint64_t now_us(void)
-{
-	struct timespec now;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &now);
-	return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
 
 /* Objects that are uploaded at once, and then downloaded at once. */
 struct wave {
@@ -49,29 +42,22 @@ static int get_one(void *arg, size_t index, struct reterr *err)
 
 static int run_wave(struct wave *wave, struct reterr *err)
 {
-	const uint64_t start_us = now_us();
+	const uint64_t start_us = clock_now_us();
 	int r = block_wave(wave->count, put_one, wave, err);
-	const uint64_t stored_us = now_us();
+	const uint64_t stored_us = clock_now_us();
 
 	if (r == 0)
 		r = probe_may_continue(wave->probe, err);
 	if (r == 0)
 		r = block_wave(wave->count, get_one, wave, err);
 	wave->put_us = stored_us - start_us + 1;
-	wave->get_us = now_us() - stored_us + 1;
+	wave->get_us = clock_now_us() - stored_us + 1;
 	return r;
-}
-
-static int compare_times(const void *a, const void *b)
-{
-	const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-	return (x > y) - (x < y);
 }
 
 static uint64_t median(uint64_t times[static SAMPLES])
 {
-	qsort(times, SAMPLES, sizeof(times[0]), compare_times);
+	qsort(times, SAMPLES, sizeof(times[0]), compare_u64);
 	return times[SAMPLES / 2];
 }
 
@@ -105,7 +91,7 @@ static void raise_rate(uint64_t *rate, uint64_t bytes, uint64_t us)
 /* The waves double in width. The fastest one counts. */
 static int measure_throughput(struct probe *probe, struct reterr *err)
 {
-	const uint64_t total = probe->options->transfer_max, end_us = now_us() + TRANSFER_US;
+	const uint64_t total = probe->options->transfer_max, end_us = clock_now_us() + TRANSFER_US;
 	const size_t block_size = probe->options->block_size;
 	uint64_t done = 0;
 	size_t width = 1;
@@ -131,7 +117,7 @@ static int measure_throughput(struct probe *probe, struct reterr *err)
 		raise_rate(&probe->report->download_rate, done - before, wave.get_us);
 		if (width < WIDTH_MAX && wave.put_us < WAVE_US)
 			width *= 2;
-	} while (done < total && now_us() < end_us);
+	} while (done < total && clock_now_us() < end_us);
 	return 0;
 }
 

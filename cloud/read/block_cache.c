@@ -170,7 +170,7 @@ int block_cache_keys(struct block_cache *cache, const char *prefix, block_cache_
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret)
 {
 	mutex_lock(&cache->lock);
-	const uint64_t pinned = cache->table.lists[CACHE_PINNED].bytes;
+	const uint64_t pinned = cache->table.lists[CACHE_PINNED].bytes - cache->table.surplus;
 	*ret = (struct block_cache_status){
 		.hits = cache->hits,
 		.misses = cache->misses,
@@ -239,6 +239,7 @@ static void cache_free(struct block_cache *cache)
 	(void)pthread_cond_destroy(&cache->changed);
 	mutex_done(&cache->lock);
 	fd_close(&cache->lent_fd);
+	fd_close(&cache->store_fd);
 	fd_close(&cache->dir_fd);
 	free(cache);
 }
@@ -253,7 +254,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	block_store_status(below, &remote);
 	cache->below = below;
 	cache->clock = options->clock ? options->clock : clock_system();
-	cache->dir_fd = cache->lent_fd = -1;
+	cache->dir_fd = cache->store_fd = cache->lent_fd = -1;
 	(void)snprintf(cache->name, sizeof(cache->name), "server_%s", options->server);
 	cache->block_size = options->block_size;
 	cache->chunk_size = (uint32_t)chunk_size_of(options->block_size);

@@ -66,6 +66,7 @@ struct fetch {
 	bool unverified; /* chunks without checksums: they never reach the disk */
 	bool unwritten;  /* done, and waiting to be written to disk */
 	bool urgent;     /* queued for a read that is about to join it */
+	bool extra;      /* its buffer is not from the pool */
 	bool partial;    /* it has only the SIZE bytes at FROM, which are whole chunks */
 	uint64_t from;
 	size_t size;
@@ -82,6 +83,7 @@ struct block_cache {
 	struct block_store *below;
 	const struct clock *clock;
 	int dir_fd;              /* -1: a temporary cache in memory */
+	int store_fd;            /* of the directory with cloud_page_cache/; -1 if temporary */
 	bool temporary;          /* its files have no names */
 	uint64_t charge_min;     /* per file; bounds the descriptors of a temporary cache */
 	int lent_fd;             /* directory of the read-only second cache; -1: none */
@@ -106,7 +108,7 @@ struct block_cache {
 	bool downloading; /* see download.h */
 	struct cache_table table;
 	struct cache_writer *writers;
-	struct cache_block *pins; /* sorted */
+	struct cache_chunks *pins; /* sorted */
 	size_t pin_count;
 	uint64_t reserved; /* bytes of disk that are being written */
 	uint64_t files;    /* written so far, for temporary names */
@@ -117,14 +119,14 @@ struct block_cache {
 
 	void *idle[CACHE_BUFFERS_MAX + CLOUD_TRANSFERS_MAX]; /* free buffers */
 	unsigned idle_count;
-	unsigned buffers_used;
+	unsigned buffers_used, buffers_extra;
 	/*
 	 * Completed fetches that stay in memory, oldest first: large objects, which bypass the page
 	 * cache, and those that did not fit on disk. They are released when a buffer is needed, or
 	 * after CACHE_PARKED_MS without use. So a full disk does not turn every small read into a
 	 * GET.
 	 */
-	struct fetch *parked[CACHE_BUFFERS_MAX + CLOUD_TRANSFERS_MAX];
+	struct fetch *parked[CACHE_BUFFERS_ASKED + CACHE_BUFFERS_MAX + CLOUD_TRANSFERS_MAX];
 	unsigned parked_count;
 	uint64_t parked_ms; /* when one was used last, of CLOCK_MONOTONIC */
 
@@ -136,7 +138,8 @@ struct block_cache {
 	bool dirty;        /* files have changed since the last export */
 	bool pins_changed; /* the saved index lacks a pinned file */
 	bool saving, fitting;
-	uint64_t save_ms, sweep_ms; /* the earliest next ones, of CLOCK_MONOTONIC */
+	uint64_t save_ms, sweep_ms, check_ms; /* the earliest next ones, of CLOCK_MONOTONIC */
+	time_t checked_s; /* when all files were last looked for, of CLOCK_REALTIME */
 
 	uint64_t hits, misses, evictions, damaged, read_ahead;
 	int unwritten; /* the first error that kept a block off the disk */
@@ -187,6 +190,9 @@ uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64
 MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char *lent,
 			  struct reterr *err);
 
+/* Without the lock. Creates the directory again if it was deleted, and keeps DIR_FD's number. */
+void cache_restore_directory(const struct block_cache *cache);
+
 /* ---- block_cache_store.c: the files. The lock is held unless noted ---- */
 
 /* The bytes that CHUNKS of an object of SIZE count against the limit. Needs no lock. */
@@ -198,6 +204,11 @@ MUST_CHECK int cache_open_entry(const struct block_cache *cache, int dir_fd,
 /* CACHE_WHOLE, or the chunks of a sparse file. One that was made for another size has none. */
 uint32_t cache_chunks_on_disk(const struct block_cache *cache, const struct hash *id,
 			      uint64_t object_size);
+/* Whether cache_trim() would free anything. */
+bool cache_may_trim(const struct block_cache *cache, const struct cache_entry *entry,
+		    uint32_t kept);
+/* Call when ENTRY's chunks or pins have changed. */
+void cache_recharge(struct block_cache *cache, struct cache_entry *entry);
 bool cache_is_writing(const struct block_cache *cache, const struct cache_block *block);
 
 /* Records a read from the buffer of FETCH. OFFSET is in the object. */
@@ -221,13 +232,17 @@ MUST_CHECK int cache_write(struct block_cache *cache, const struct cache_file *f
 bool cache_keep(struct block_cache *cache, struct fetch *fetch);
 /* Removes an ENTRY that is not busy. */
 void cache_drop(struct block_cache *cache, struct cache_entry *entry);
+/* Removes such an ENTRY if its file has been deleted. Returns whether ENTRY is still valid. */
+bool cache_confirm(struct block_cache *cache, struct cache_entry *entry);
+/* Frees what such an ENTRY has outside its pins and the chunks KEPT of its block. */
+void cache_trim(struct block_cache *cache, struct cache_entry *entry, uint32_t kept);
 /* Evicts until NEED more bytes fit, or returns false. COLDEST leaves probation no share. */
 bool cache_make_space(struct block_cache *cache, uint64_t need, bool coldest);
 
 /* ---- block_cache_ranges.c ---- */
 
 /* The lock is held. */
-bool cache_is_pinned(const struct block_cache *cache, const struct cache_block *block);
+uint32_t cache_pinned_chunks(const struct block_cache *cache, const struct cache_block *block);
 
 /* ---- block_cache_fetch.c: fetches in flight. The lock is held unless noted ---- */
 
@@ -257,11 +272,15 @@ MUST_CHECK int cache_fetch_read(struct block_cache *cache, struct fetch *fetch, 
 void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch);
 /* Wakes an idle worker, or starts one within the limit. */
 void cache_wake(struct block_cache *cache);
+/* Writes the parked fetches that are worth it; the others never will be. Temporarily releases the lock. */
+void cache_write_parked(struct block_cache *cache);
 /* Without the lock. Joins the workers, writes completed fetches to disk, and drops queued ones. */
 void cache_fetches_done(struct block_cache *cache);
 
 /* ---- block_cache_get.c ---- */
 
+/* The most that FETCH downloads. */
+uint64_t cache_expected_size(const struct block_cache *cache, const struct fetch *fetch);
 /* Without the lock. Fills BUFFER, and the FILE or ERR of a RUNNING fetch. */
 MUST_CHECK int cache_get(struct block_cache *cache, struct fetch *fetch, void *buffer);
 
@@ -292,8 +311,8 @@ MUST_CHECK int cache_upkeep_start(struct block_cache *cache);
 void cache_upkeep_stop(struct block_cache *cache);
 /* The lock is held. */
 void cache_mark_dirty(struct block_cache *cache);
-/* Drops the files of removed segments. Temporarily releases the lock. */
-void cache_sweep(struct block_cache *cache);
+/* Drops the files of removed segments that were last used before USED_NS. Temporarily releases the lock. */
+void cache_sweep(struct block_cache *cache, uint64_t used_ns);
 /* Saves the index. Temporarily releases the lock. */
 MUST_CHECK int cache_save(struct block_cache *cache, enum cache_save_reason reason);
 

@@ -2,7 +2,8 @@
  * Fetches into the block cache: their life cycle, the buffer pool, and the prefetch workers.
  *
  * A fetch holds a buffer until its last reader has copied the bytes. There are at least two more
- * buffers than prefetches, so prefetching never starves a demand read.
+ * buffers than prefetches, so prefetching never starves a demand read. If other work holds them all,
+ * a small read takes one beyond the limit.
  *
  * Readers do not wait for the cache's disk: a large block is parked in memory while a worker writes
  * it. If buffers run out, blocks that were read in full are dropped unwritten. Failing that,
@@ -18,6 +19,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
+#include "cloud/backend/limiting.h"
 #include "cloud/read/block_cache.h"
 
 enum { IDLE_BUFFERS = 2 }; /* kept while no buffer is in use */
@@ -32,23 +34,33 @@ static void buffer_unmap(struct block_cache *cache, void *buffer)
 	(void)munmap(buffer, (size_t)cache->block_size);
 }
 
+static bool may_exceed_buffers(const struct block_cache *cache, const struct fetch *fetch)
+{
+	return cache->buffers_extra < CACHE_BUFFERS_ASKED && atomic_load(&fetch->awaited) &&
+	       cache_expected_size(cache, fetch) <= LIMITING_SMALL_SIZE;
+}
+
 /* Temporarily releases the lock. NULL: stopped, or no memory. */
-static void *buffer_take(struct block_cache *cache, const struct fetch *fetch)
+static void *buffer_take(struct block_cache *cache, struct fetch *fetch)
 {
 	while (cache->idle_count == 0 && cache->buffers_used >= cache_buffers_limit(cache) &&
-	       !cache->stopped) {
-		if (!unpark(cache) && !keep_parked(cache, true))
+	       !cache->stopped && !fetch->extra) {
+		if (unpark(cache) || keep_parked(cache, true))
+			continue;
+		fetch->extra = may_exceed_buffers(cache, fetch);
+		if (!fetch->extra)
 			cond_wait(&cache->changed, &cache->lock);
 	}
 	if (cache->stopped)
 		return NULL;
-	cache->buffers_used++;
+	unsigned *used = fetch->extra ? &cache->buffers_extra : &cache->buffers_used;
+	(*used)++;
 	if (cache->idle_count)
 		return cache->idle[--cache->idle_count];
 	void *buffer = mmap(NULL, (size_t)cache->block_size, PROT_READ | PROT_WRITE,
 			    MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	if (buffer == MAP_FAILED) {
-		cache->buffers_used--;
+		(*used)--;
 		return NULL;
 	}
 	if (!fetch->partial && !strchr(fetch->file.key, '+')) /* a block, which fills its buffer */
@@ -113,8 +125,13 @@ void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch)
 			(void)pthread_cond_broadcast(&cache->changed);
 		return;
 	}
-	if (fetch->buffer)
+	if (fetch->buffer && fetch->extra) {
+		buffer_unmap(cache, fetch->buffer);
+		cache->buffers_extra--;
+		(void)pthread_cond_broadcast(&cache->changed);
+	} else if (fetch->buffer) {
 		buffer_give(cache, fetch->buffer);
+	}
 	free(fetch);
 }
 
@@ -208,6 +225,7 @@ void cache_fetch_queue(struct block_cache *cache, struct fetch *fetch, bool urge
 	cache->queue[i] = fetch;
 	fetch->state = FETCH_QUEUED;
 	fetch->urgent = urgent;
+	atomic_store(&fetch->awaited, urgent);
 	cache->misses += urgent;
 	cache_wake(cache);
 }
@@ -268,7 +286,6 @@ static bool is_unstarted(const struct fetch *fetch)
 
 int cache_fetch_await(struct block_cache *cache, struct fetch *fetch, struct reterr *err)
 {
-	atomic_store(&fetch->awaited, true);
 	if (is_unstarted(fetch))
 		run(cache, fetch, false);
 	while (fetch->state != FETCH_DONE && !cache->stopped)
@@ -289,6 +306,7 @@ int cache_fetch_read(struct block_cache *cache, struct fetch *fetch, void *data,
 	cache->misses += is_unstarted(fetch) && !fetch->urgent;
 	cache->hits += !is_unstarted(fetch);
 	fetch->refs++;
+	atomic_store(&fetch->awaited, true);
 	const int r = cache_fetch_await(cache, fetch, err);
 	if (r >= 0) {
 		const uint64_t to = fetch->partial ? fetch->from + fetch->size
@@ -389,6 +407,16 @@ void cache_wake(struct block_cache *cache)
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
+void cache_write_parked(struct block_cache *cache)
+{
+	while (keep_parked(cache, false))
+		;
+	for (unsigned i = 0; i < cache->parked_count; i++)
+		cache->parked[i]->unwritten = false;
+	while (cache->disk_writers > 0)
+		cond_wait(&cache->changed, &cache->lock);
+}
+
 void cache_fetches_done(struct block_cache *cache)
 {
 	mutex_lock(&cache->lock);
@@ -405,10 +433,7 @@ void cache_fetches_done(struct block_cache *cache)
 		dequeue(cache, fetch);
 		end(cache, fetch);
 	}
-	while (keep_parked(cache, false))
-		;
-	for (unsigned i = 0; i < cache->parked_count; i++)
-		cache->parked[i]->unwritten = false;
+	cache_write_parked(cache);
 	while (unpark(cache))
 		;
 	invariant(!cache->fetches && cache->buffers_used == 0);

@@ -240,6 +240,38 @@ static int write_buffered(int fd, const uint8_t *header, const struct cache_piec
 	return r < 0 ? r : write_at(fd, header, CACHE_FILE_HEADER_SIZE, 0);
 }
 
+static int punch(int fd, uint64_t offset, uint64_t size)
+{
+	return fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+			 (off_t)(CACHE_FILE_HEADER_SIZE + offset), (off_t)size) < 0
+		       ? -errno
+		       : 0;
+}
+
+/* The header comes first, so that it never names a hole. */
+int cache_file_trim(int fd, struct cache_header *header, uint32_t kept, bool flush)
+{
+	const uint64_t size = header->file.head.size, chunk = header->chunk_size;
+	uint8_t bytes[CACHE_FILE_HEADER_SIZE];
+
+	int r = punch(fd, round_to_disk(size), DISK_UNIT); /* a test, beyond the end */
+	if (r == 0 && !header->summed)
+		r = cache_file_verify(fd, header);
+	if (r < 0)
+		return r;
+	header->summed = true;
+	header->chunks &= kept & cache_chunks_of(chunk, 0, size);
+	header->file.head = (struct block_head){.size = size, .first_frame = BLOCK_NO_FRAME};
+	cache_file_encode(header, bytes);
+	r = write_at(fd, bytes, sizeof(bytes), 0);
+	if (r == 0 && flush && fdatasync(fd) < 0)
+		r = -errno;
+	for (uint64_t at = 0; r == 0 && at < size; at += chunk)
+		if (!(kept & cache_chunks_of(chunk, at, 1)))
+			r = punch(fd, at, chunk);
+	return r;
+}
+
 int cache_file_extend(int fd, struct cache_header *header, const struct cache_piece *piece)
 {
 	uint8_t bytes[CACHE_FILE_HEADER_SIZE];

@@ -102,6 +102,12 @@ MUST_CHECK int cache_file_write_unnamed(int dir_fd, struct cache_header *header,
 MUST_CHECK int cache_file_extend(int fd, struct cache_header *header,
 				 const struct cache_piece *piece);
 
+/*
+ * Reduces the file from which HEADER was loaded to those of its chunks that are in KEPT. With FLUSH, they
+ * survive a crash. HEADER describes the file afterwards. -EOPNOTSUPP the filesystem has no holes.
+ */
+MUST_CHECK int cache_file_trim(int fd, struct cache_header *header, uint32_t kept, bool flush);
+
 /* Returns a descriptor. ID is the hash of the key. -EINVAL a symlink. */
 MUST_CHECK int cache_file_open(int dir_fd, const struct hash *id, int access);
 /* Reads the header. -EBADMSG invalid header, key or length; -EINVAL not a regular file. */

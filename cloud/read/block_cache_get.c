@@ -46,7 +46,7 @@ static int get_whole(struct block_cache *cache, struct fetch *fetch, void *buffe
 	return r;
 }
 
-static uint64_t expected_size(const struct block_cache *cache, const struct fetch *fetch)
+uint64_t cache_expected_size(const struct block_cache *cache, const struct fetch *fetch)
 {
 	struct block_key key;
 
@@ -59,7 +59,7 @@ static uint64_t expected_size(const struct block_cache *cache, const struct fetc
 
 int cache_get(struct block_cache *cache, struct fetch *fetch, void *buffer)
 {
-	if (cache_get_from_peers(cache, fetch, buffer, (size_t)expected_size(cache, fetch)))
+	if (cache_get_from_peers(cache, fetch, buffer, (size_t)cache_expected_size(cache, fetch)))
 		return 0;
 	limiting_yield(&fetch->awaited);
 	const int r = (fetch->partial ? get_chunks : get_whole)(cache, fetch, buffer);

@@ -44,18 +44,19 @@ static int enter(int parent_fd, const char *name)
 	return r < 0 ? r : fd;
 }
 
-static int open_dir(const char *dir, const char *name)
+static int open_dir(const struct block_cache *cache)
 {
-	int store_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (store_fd < 0)
-		return -errno;
-	int all_fd = enter(store_fd, "cloud_page_cache");
-	(void)close(store_fd);
-	if (all_fd < 0)
-		return all_fd;
-	int fd = enter(all_fd, name);
-	(void)close(all_fd);
-	return fd;
+	CLEANUP(fd_close) int all_fd = enter(cache->store_fd, "cloud_page_cache");
+
+	return all_fd < 0 ? all_fd : enter(all_fd, cache->name);
+}
+
+void cache_restore_directory(const struct block_cache *cache)
+{
+	CLEANUP(fd_close) int fd = open_dir(cache);
+
+	if (fd >= 0) /* otherwise the next write fails, and tries again */
+		(void)dup3(fd, cache->dir_fd, O_CLOEXEC);
 }
 
 uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64_t limit)
@@ -201,7 +202,8 @@ static void load_lent(struct block_cache *cache, const char *dir)
 
 static int load_own(struct block_cache *cache, const char *dir, struct reterr *err)
 {
-	int fd = open_dir(dir, cache->name);
+	cache->store_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int fd = cache->store_fd < 0 ? -errno : open_dir(cache);
 	if (fd < 0)
 		return reterr_set(err, fd, "cannot open the cache %s/cloud_page_cache/%s: %s", dir,
 				  cache->name, strerror(-fd));

@@ -104,6 +104,8 @@ static int verify_entry(struct block_cache *cache, struct cache_entry *entry)
 	const uint64_t start = entry->block.position + entry->from;
 	size_t got;
 
+	if (entry->verified)
+		return entry->busy || cache_confirm(cache, entry) ? 0 : -EAGAIN;
 	for (struct run run = run_of(cache, entry, start); run.from < run.to;
 	     run = run_of(cache, entry, run.to)) {
 		const int r = cache_read_entry(cache, entry, NULL, (size_t)(run.to - run.from),
@@ -121,8 +123,7 @@ void block_cache_verify(struct block_cache *cache, const struct uuid *segment, u
 	mutex_lock(&cache->lock);
 	while (from < to) {
 		const struct run run = first_run(cache, segment, from, to);
-		const int r = run.entry && !run.entry->verified ? verify_entry(cache, run.entry)
-								: 0;
+		const int r = run.entry ? verify_entry(cache, run.entry) : 0;
 		if (r != -EAGAIN && r != -ENODATA)
 			from = run.to;
 	}
@@ -180,19 +181,53 @@ uint64_t block_cache_drop(struct block_cache *cache, const struct uuid *segment,
 	return freed;
 }
 
-int block_cache_put(struct block_cache *cache, const struct uuid *segment, uint64_t position,
-		    void *data, size_t size)
+void block_cache_sweep(struct block_cache *cache)
 {
-	const bool whole = size == cache->block_size;
+	if (cache->temporary)
+		return;
+	mutex_lock(&cache->lock);
+	cache_write_parked(cache);
+	cache_sweep(cache, UINT64_MAX);
+	mutex_unlock(&cache->lock);
+}
+
+void block_cache_trim(struct block_cache *cache, const struct cache_chunks *kept)
+{
+	const struct cache_block *block = &kept->block;
+
+	mutex_lock(&cache->lock);
+	drop_parked(cache, &block->segment, block->position, block->position + cache->block_size);
+	for (;;) {
+		struct cache_entry *entry = cache_table_next_of(&cache->table, block, NULL);
+		while (entry && !entry->busy && !cache_may_trim(cache, entry, kept->chunks))
+			entry = cache_table_next_of(&cache->table, block, entry);
+		if (cache_is_writing(cache, block) || (entry && entry->busy))
+			cond_wait(&cache->changed, &cache->lock);
+		else if (entry)
+			cache_trim(cache, entry, kept->chunks);
+		else
+			break;
+	}
+	mutex_unlock(&cache->lock);
+}
+
+int block_cache_put(struct block_cache *cache, const struct uuid *segment, uint64_t offset,
+		    void *data, size_t size, uint64_t length)
+{
+	const bool whole = length == cache->block_size;
+	const struct cache_piece piece = {.data = data,
+					  .size = size,
+					  .capacity = size,
+					  .partial = size < length,
+					  .from = offset % cache->block_size};
 	const struct block_key key = {.kind = whole ? BLOCK_KEY_BLOCK : BLOCK_KEY_DELTA,
 				      .segment = *segment,
-				      .position = position,
-				      .to = whole ? 0 : size};
-	struct cache_file file = {.head = {.size = size,
+				      .position = offset - piece.from,
+				      .to = whole ? 0 : length};
+	struct cache_file file = {.head = {.size = length,
 					   .first_frame = BLOCK_NO_FRAME,
-					   .hash = hash_of(data, size),
+					   .hash = hash_of(data, size), /* a sparse file omits it */
 					   .recorded = true}};
-	const struct cache_piece piece = {.data = data, .size = size, .capacity = size};
 
 	(void)block_key_format(&key, file.key);
 	mutex_lock(&cache->lock);
@@ -208,10 +243,14 @@ static int compare_blocks(const void *a, const void *b)
 	return memcmp(a, b, sizeof(struct cache_block));
 }
 
-bool cache_is_pinned(const struct block_cache *cache, const struct cache_block *block)
+uint32_t cache_pinned_chunks(const struct block_cache *cache, const struct cache_block *block)
 {
-	return cache->pin_count > 0 &&
-	       bsearch(block, cache->pins, cache->pin_count, sizeof(*block), compare_blocks);
+	const struct cache_chunks *pin = cache->pin_count > 0
+						 ? bsearch(block, cache->pins, cache->pin_count,
+							   sizeof(*pin), compare_blocks)
+						 : NULL;
+
+	return pin ? pin->chunks : 0;
 }
 
 static void apply_pins(struct block_cache *cache)
@@ -221,24 +260,27 @@ static void apply_pins(struct block_cache *cache)
 
 	while ((entry = next)) {
 		next = entry->newer;
-		if (!cache_is_pinned(cache, &entry->block)) {
+		if (!cache_pinned_chunks(cache, &entry->block)) {
 			cache_table_move(table, entry, CACHE_MAIN);
 			cache_mark_dirty(cache);
 		}
+		cache_recharge(cache, entry);
 	}
 	for (size_t i = 0; i < cache->pin_count; i++) {
-		while ((entry = cache_table_next_of(table, &cache->pins[i], entry))) {
+		while ((entry = cache_table_next_of(table, &cache->pins[i].block, entry))) {
 			if (entry->list == CACHE_PINNED || entry->list == CACHE_LENT)
 				continue;
 			cache_table_move(table, entry, CACHE_PINNED);
+			cache_recharge(cache, entry);
 			cache->pins_changed = true;
 		}
 	}
 }
 
-int block_cache_set_pins(struct block_cache *cache, const struct cache_block *blocks, size_t count)
+int block_cache_set_pins(struct block_cache *cache, const struct cache_chunks *blocks, size_t count)
 {
-	struct cache_block *pins = NULL;
+	struct cache_chunks *pins = NULL;
+	size_t merged = 0;
 
 	if (count > 0) {
 		pins = calloc(count, sizeof(*pins));
@@ -247,10 +289,16 @@ int block_cache_set_pins(struct block_cache *cache, const struct cache_block *bl
 		memcpy(pins, blocks, count * sizeof(*pins));
 		qsort(pins, count, sizeof(*pins), compare_blocks);
 	}
+	for (size_t i = 0; i < count; i++) {
+		if (merged > 0 && compare_blocks(&pins[merged - 1], &pins[i]) == 0)
+			pins[merged - 1].chunks |= pins[i].chunks;
+		else
+			pins[merged++] = pins[i];
+	}
 	mutex_lock(&cache->lock);
 	free(cache->pins);
 	cache->pins = pins;
-	cache->pin_count = count;
+	cache->pin_count = merged;
 	apply_pins(cache);
 	mutex_unlock(&cache->lock);
 	return 0;

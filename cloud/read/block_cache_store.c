@@ -2,7 +2,7 @@
  * Reads, writes and evicts the block cache's files.
  *
  * Space is reserved before it is written, and stays charged until its file is unlinked. So the
- * unpinned files never grow beyond the limit.
+ * unpinned files never grow beyond the limit. The surplus of a pinned file exceeds it only during its write.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -54,6 +54,111 @@ void cache_drop(struct block_cache *cache, struct cache_entry *entry)
 	unlink_entry(cache, entry, false);
 }
 
+bool cache_confirm(struct block_cache *cache, struct cache_entry *entry)
+{
+	char name[CACHE_FILE_NAME_SIZE];
+
+	if (cache->temporary || entry->list == CACHE_LENT)
+		return true;
+	entry->readers++;
+	mutex_unlock(&cache->lock);
+	const bool exists = faccessat(cache->dir_fd, hash_format(&entry->id, name), F_OK, 0) == 0 ||
+			    errno != ENOENT;
+	mutex_lock(&cache->lock);
+	entry->readers--;
+	if (entry->busy) {
+		(void)pthread_cond_broadcast(&cache->changed);
+		return false;
+	}
+	if (!exists) {
+		cache->damaged++;
+		cache_drop(cache, entry);
+	}
+	return exists;
+}
+
+/* The chunks of ENTRY that overlap its pins or the chunks KEPT of its block. A delta has its own grid. */
+static uint32_t chunks_to_keep(const struct block_cache *cache, const struct cache_entry *entry,
+			       uint32_t kept)
+{
+	const uint32_t pinned = cache_pinned_chunks(cache, &entry->block);
+	uint32_t chunks = 0;
+
+	/* After a restart, the pins are not known yet. */
+	if ((entry->list == CACHE_PINNED && !pinned) ||
+	    (uint64_t)entry->from + entry->size > cache->block_size)
+		return entry->chunks;
+	for (uint64_t at = 0; at < entry->size; at += cache->chunk_size) {
+		const uint64_t end = at + cache->chunk_size < entry->size ? at + cache->chunk_size
+									  : entry->size;
+		if ((kept | pinned) &
+		    cache_chunks_between(cache, entry->from + at, entry->from + end))
+			chunks |= cache_chunks_between(cache, at, end);
+	}
+	chunks &= entry->chunks;
+	/* Readers take a small object only as a whole. */
+	const bool whole = entry->solid || entry->size <= 2 * cache->chunk_size ||
+			   chunks == cache_chunks_between(cache, 0, entry->size);
+	return chunks && whole ? entry->chunks : chunks;
+}
+
+bool cache_may_trim(const struct block_cache *cache, const struct cache_entry *entry, uint32_t kept)
+{
+	return entry->list != CACHE_LENT && chunks_to_keep(cache, entry, kept) != entry->chunks;
+}
+
+void cache_recharge(struct block_cache *cache, struct cache_entry *entry)
+{
+	const uint64_t disk = cache_charge(cache, entry->size, entry->chunks);
+	const uint32_t kept = entry->list == CACHE_PINNED ? chunks_to_keep(cache, entry, 0)
+							  : entry->chunks;
+
+	if (entry->list != CACHE_LENT)
+		cache_table_charge(&cache->table, entry, disk,
+				   disk - cache_charge(cache, entry->size, kept));
+}
+
+void cache_trim(struct block_cache *cache, struct cache_entry *entry, uint32_t kept)
+{
+	claim(cache, entry);
+	struct cache_header header = {.chunks = entry->chunks};
+	const bool flush = entry->list == CACHE_PINNED;
+	/* From here on, no new pin relies on the other chunks. */
+	const uint32_t chunks = entry->chunks = chunks_to_keep(cache, entry, kept);
+	if (chunks == 0) {
+		cache_drop(cache, entry);
+		return;
+	}
+	mutex_unlock(&cache->lock);
+	int fd = cache_open_entry(cache, cache->dir_fd, entry, O_RDWR, &header);
+	header.chunk_size = cache->chunk_size;
+	const int r = fd < 0                  ? fd
+		      : chunks == CACHE_WHOLE ? 0
+					      : cache_file_trim(fd, &header, chunks, flush);
+	fd_close(&fd);
+	mutex_lock(&cache->lock);
+	entry->chunks = header.chunks;
+	entry->solid = r < 0; /* if the file is damaged, its next reader drops it */
+	entry->busy = false;
+	cache_recharge(cache, entry);
+	cache_mark_dirty(cache);
+	(void)pthread_cond_broadcast(&cache->changed);
+}
+
+/* Frees the oldest surplus, or returns false. Temporarily releases the lock. */
+static bool trim_surplus(struct block_cache *cache)
+{
+	struct cache_entry *entry = cache->table.surplus ? cache->table.lists[CACHE_PINNED].oldest
+							 : NULL;
+
+	while (entry && (entry->surplus == 0 || entry->busy || entry->readers > 0))
+		entry = entry->newer;
+	if (!entry)
+		return false;
+	cache_trim(cache, entry, 0);
+	return true;
+}
+
 static bool fits(const struct block_cache *cache, uint64_t need)
 {
 	const struct cache_table *table = &cache->table;
@@ -68,6 +173,9 @@ bool cache_make_space(struct block_cache *cache, uint64_t need, bool coldest)
 	while (!fits(cache, need)) {
 		struct cache_entry *victim = coldest ? cache_table_coldest(&cache->table)
 						     : cache_table_victim(&cache->table);
+		if ((!victim || cache->table.surplus > cache->table.size_max / 2) &&
+		    trim_surplus(cache))
+			continue;
 		if (!victim || need > cache->table.size_max)
 			return false;
 		cache->evictions++;
@@ -106,9 +214,7 @@ static void adopt(struct block_cache *cache, struct cache_entry *entry,
 {
 	entry->size = (uint32_t)header->file.head.size;
 	entry->chunks = header->chunks;
-	if (entry->list != CACHE_LENT)
-		cache_table_charge(&cache->table, entry,
-				   cache_charge(cache, entry->size, entry->chunks));
+	cache_recharge(cache, entry);
 }
 
 /* Without the lock. Supplies the page checksums of a file from an older version. */
@@ -238,8 +344,13 @@ static int write_file(const struct block_cache *cache, struct cache_writer *writ
 
 	if (r != -EBADMSG)
 		return r;
-	if (!cache->temporary)
+	if (!cache->temporary) {
+		r = cache_file_write(cache->dir_fd, number, &writer->header, &writer->piece);
+		if (r != -ENOENT)
+			return r;
+		cache_restore_directory(cache);
 		return cache_file_write(cache->dir_fd, number, &writer->header, &writer->piece);
+	}
 	r = cache_file_write_unnamed(cache->dir_fd, &writer->header, &writer->piece);
 	writer->entry->fd = r < 0 ? -1 : r;
 	return r < 0 ? r : 0;
@@ -247,7 +358,7 @@ static int write_file(const struct block_cache *cache, struct cache_writer *writ
 
 static bool is_pinned(const struct block_cache *cache, const struct cache_writer *writer)
 {
-	return cache_is_pinned(cache, &writer->entry->block) ||
+	return cache_pinned_chunks(cache, &writer->entry->block) != 0 ||
 	       (writer->old && writer->old->list == CACHE_PINNED);
 }
 
@@ -343,6 +454,8 @@ int cache_write(struct block_cache *cache, const struct cache_file *file,
 		writer.old->busy = false;
 	cache_entry_free(writer.entry);
 	(void)pthread_cond_broadcast(&cache->changed);
+	if (cache->table.surplus > 0)
+		(void)cache_make_space(cache, 0, warm);
 	return r;
 }
 

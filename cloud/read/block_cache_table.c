@@ -211,7 +211,8 @@ void cache_table_done(struct cache_table *table)
 
 uint64_t cache_table_size(const struct cache_table *table)
 {
-	return table->lists[CACHE_PROBATION].bytes + table->lists[CACHE_MAIN].bytes;
+	return table->lists[CACHE_PROBATION].bytes + table->lists[CACHE_MAIN].bytes +
+	       table->surplus;
 }
 
 uint64_t cache_table_probation_max(const struct cache_table *table)
@@ -268,6 +269,7 @@ void cache_table_remove(struct cache_table *table, struct cache_entry *entry, bo
 	hash_table_remove(&table->by_id, &entry->by_id);
 	hash_table_remove(&table->by_block, &entry->by_block);
 	list_take(&table->lists[entry->list], entry);
+	table->surplus -= entry->surplus;
 	if (!remember)
 		return;
 	if (entry->disk > entry->use.served)
@@ -275,8 +277,11 @@ void cache_table_remove(struct cache_table *table, struct cache_entry *entry, bo
 	ghost_put(table, &entry->id, entry->use);
 }
 
-void cache_table_charge(struct cache_table *table, struct cache_entry *entry, uint64_t disk)
+void cache_table_charge(struct cache_table *table, struct cache_entry *entry, uint64_t disk,
+			uint64_t surplus)
 {
+	table->surplus += surplus - entry->surplus;
+	entry->surplus = (uint32_t)surplus;
 	table->lists[entry->list].bytes -= entry->disk;
 	entry->disk = (uint32_t)disk;
 	table->lists[entry->list].bytes += entry->disk;

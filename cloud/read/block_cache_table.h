@@ -4,7 +4,7 @@
  *   list       holds                          is evicted
  *   PROBATION  objects that were read once    first, down to cache_table_probation_max(); FIFO
  *   MAIN       objects that were read again   next; LRU
- *   PINNED     objects of pinned blocks       never
+ *   PINNED     objects with pinned chunks     never, but their other chunks are: the surplus
  *   LENT       files of another cache         never
  *
  * An object counts as read again only if the same bytes were, so a scan promotes nothing in whatever
@@ -45,14 +45,16 @@ struct cache_entry {
 	uint32_t chunks; /* that the file holds, or CACHE_WHOLE */
 	int fd;          /* of a file without a name, or -1 */
 	unsigned readers;
-	bool busy; /* being extended, replaced or removed; it has no new readers */
+	bool busy;  /* being extended, replaced or removed; it has no new readers */
+	bool solid; /* no holes can be punched into its file */
 	bool flushed;
 	bool verified; /* all its pages were, so no crash has torn it */
 	uint64_t *sums; /* of a verified file whose header has none: their size, then one for each page */
 
-	/* For the replacement policy. LIST and DISK change only through the table. */
+	/* For the replacement policy. LIST, DISK and SURPLUS change only through the table. */
 	enum cache_list_id list;
-	uint32_t disk; /* bytes charged to this cache */
+	uint32_t disk;    /* bytes charged to this cache */
+	uint32_t surplus; /* those of a PINNED entry that no pin needs */
 	uint64_t used_ns;
 	struct cache_use use;
 	struct cache_entry *older, *newer;
@@ -67,7 +69,8 @@ struct cache_list {
 struct cache_ghost;
 
 struct cache_table {
-	uint64_t size_max;        /* of PROBATION and MAIN */
+	uint64_t size_max; /* of PROBATION, MAIN and SURPLUS */
+	uint64_t surplus;
 	uint64_t size_first;      /* SIZE_MAX at the start */
 	uint64_t reach;           /* a ghost expires after this much TRAFFIC */
 	uint64_t traffic;         /* bytes that were read for the first time, or evicted unread */
@@ -107,7 +110,8 @@ struct cache_entry *cache_table_next_of(const struct cache_table *table,
 void cache_table_insert(struct cache_table *table, struct cache_entry *entry);
 /* Passes ownership of ENTRY to the caller. REMEMBER leaves a ghost. */
 void cache_table_remove(struct cache_table *table, struct cache_entry *entry, bool remember);
-void cache_table_charge(struct cache_table *table, struct cache_entry *entry, uint64_t disk);
+void cache_table_charge(struct cache_table *table, struct cache_entry *entry, uint64_t disk,
+			uint64_t surplus);
 /* Makes ENTRY the newest of LIST. */
 void cache_table_move(struct cache_table *table, struct cache_entry *entry,
 		      enum cache_list_id list);

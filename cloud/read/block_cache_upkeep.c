@@ -1,4 +1,7 @@
 /* Fits the block cache to its budget, sweeps it, and saves its index, in a thread of its own. */
+#include <errno.h>
+#include <sys/stat.h>
+
 #include "base/clock.h"
 #include "base/periodic.h"
 #include "cloud/read/block_cache.h"
@@ -6,7 +9,9 @@
 
 enum {
 	FIT_MS = 1000,
-	SWEEP_MS = 60000,
+	SWEEP_MS = 10000,
+	FILES_PER_MS = 2, /* the pause after a look at all files grows with their number */
+	UNUSED_S = 10,    /* a replica caches some blocks before it lists their segment */
 	SAVE_MS = 5000,
 	SAVE_MS_PER_FILE = 5, /* so saving writes at most about 70 KB a second */
 };
@@ -73,6 +78,10 @@ int cache_save(struct block_cache *cache, enum cache_save_reason reason)
 	cache->pins_changed = false;
 	mutex_unlock(&cache->lock);
 	r = cache_index_save(cache->dir_fd, &index, flush);
+	if (r == -ENOENT && reason == CACHE_SAVE_PINS) {
+		cache_restore_directory(cache);
+		r = cache_index_save(cache->dir_fd, &index, flush);
+	}
 	if (reason != CACHE_SAVE_PINS) /* the next export makes up for a failed one */
 		(void)!cache_index_export(cache->dir_fd, &index, cache->chunk_size);
 	mutex_lock(&cache->lock);
@@ -82,28 +91,44 @@ int cache_save(struct block_cache *cache, enum cache_save_reason reason)
 	return r;
 }
 
-/* A small cache is left alone: a replica caches some blocks before it lists their segment. */
-static bool has_grown(const struct block_cache *cache)
-{
-	return cache_table_size(&cache->table) > cache->table.size_first && !cache->stopped;
-}
-
-void cache_sweep(struct block_cache *cache)
+void cache_sweep(struct block_cache *cache, uint64_t used_ns)
 {
 	CLEANUP(cache_index_done) struct cache_index index = {0};
 	struct cache_record record;
 
-	if (!cache->is_removed || !has_grown(cache) || cache_index_of(&cache->table, &index) < 0)
+	if (!cache->is_removed || cache_index_of(&cache->table, &index) < 0)
 		return;
-	for (size_t i = 0; has_grown(cache) && cache_index_get(&index, i, &record); i++) {
+	for (size_t i = 0; cache_index_get(&index, i, &record); i++) {
 		mutex_unlock(&cache->lock);
 		const bool removed = cache->is_removed(cache->budget_arg, &record.key.segment);
 		mutex_lock(&cache->lock);
 		struct cache_entry *entry = removed ? cache_table_find(&cache->table, &record.id)
 						    : NULL;
-		if (entry && !entry->busy && entry->list != CACHE_PINNED)
+		if (entry && !entry->busy && entry->list != CACHE_PINNED &&
+		    entry->used_ns < used_ns)
 			cache_drop(cache, entry);
 	}
+}
+
+/* Forgets the files that a user has deleted. Temporarily releases the lock. */
+static void check_files(struct block_cache *cache)
+{
+	CLEANUP(cache_index_done) struct cache_index index = {0};
+	struct cache_record record;
+	struct stat st;
+
+	mutex_unlock(&cache->lock);
+	const bool changed = fstat(cache->dir_fd, &st) < 0 || st.st_ctime >= cache->checked_s;
+	mutex_lock(&cache->lock);
+	if (!changed || cache_index_of(&cache->table, &index) < 0)
+		return;
+	cache->checked_s = time(NULL);
+	for (size_t i = 0; !cache->stopped && cache_index_get(&index, i, &record); i++) {
+		struct cache_entry *entry = cache_table_find(&cache->table, &record.id);
+		if (entry && !entry->busy)
+			(void)cache_confirm(cache, entry);
+	}
+	cache->check_ms = clock_now_ms() + cache->table.by_id.count / FILES_PER_MS;
 }
 
 static uint64_t upkeep(void *arg)
@@ -113,16 +138,19 @@ static uint64_t upkeep(void *arg)
 	block_cache_fit(cache, 0);
 	mutex_lock(&cache->lock);
 	if (clock_now_ms() >= cache->sweep_ms) {
-		cache_sweep(cache);
-		cache->sweep_ms = clock_now_ms() + SWEEP_MS;
+		cache_sweep(cache, cache_now_ns(cache) - UNUSED_S * UINT64_C(1000000000));
+		cache->sweep_ms =
+			clock_now_ms() + SWEEP_MS + cache->table.by_id.count / FILES_PER_MS;
 	}
+	if (clock_now_ms() >= cache->check_ms)
+		check_files(cache);
 	if (cache->dirty && clock_now_ms() >= cache->save_ms) {
 		cache->dirty = false;
 		(void)!cache_save(cache, CACHE_SAVE_CHANGES);
 		cache->save_ms = clock_now_ms() + SAVE_MS +
 				 (uint64_t)cache->table.by_id.count * SAVE_MS_PER_FILE;
 	}
-	const bool idle = !cache->dirty && (!cache->budget || cache->table.by_id.count == 0);
+	const bool idle = !cache->dirty && cache->table.by_id.count == 0;
 	mutex_unlock(&cache->lock);
 	return idle ? PERIODIC_IDLE : FIT_MS;
 }
@@ -139,6 +167,7 @@ int cache_upkeep_start(struct block_cache *cache)
 		table->size_max = cache_table_size(table);
 	(void)cache_make_space(cache, 0, false);
 	cache->evictions = 0;
+	cache->checked_s = time(NULL);
 	cache->sweep_ms = clock_now_ms() + SWEEP_MS;
 	mutex_unlock(&cache->lock);
 	return periodic_start("cache", upkeep, cache, FIT_MS, &cache->upkeep);

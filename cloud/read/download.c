@@ -1,8 +1,6 @@
 /* The reader's and the cache's share in a background download. */
 #include "cloud/read/download.h"
 
-#include <time.h>
-
 #include "base/clock.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
@@ -21,12 +19,10 @@ static bool is_nearly_full(struct block_cache *cache)
 
 void reader_await_download(struct cloud_reader *reader)
 {
-	const struct timespec step = {.tv_nsec = AWAIT_STEP_MS * 1000000L};
-
 	for (unsigned waited_ms = 0; waited_ms < AWAIT_MAX_MS; waited_ms += AWAIT_STEP_MS) {
 		if (!atomic_load(&reader->draining) || !is_nearly_full(reader->cache))
 			return;
-		(void)nanosleep(&step, NULL);
+		clock_sleep_ms(AWAIT_STEP_MS);
 	}
 }
 

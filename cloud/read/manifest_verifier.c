@@ -69,12 +69,10 @@ static int scan_object(void *arg, const struct block_object *object)
 	if (r < 0)
 		return r;
 	if (scan->count == OBJECTS_MAX ||
-	    array_reserve(&scan->objects, &scan->capacity, scan->count + 1,
-			  sizeof(*scan->objects)) < 0)
+	    ARRAY_APPEND(scan, objects,
+			 (struct scanned_object){.from = object->from, .hash = head.hash}) < 0)
 		return reterr_set(s->err, -ENOMEM, "out of memory for the checksum of %s",
 				  object->text);
-	scan->objects[scan->count++] =
-		(struct scanned_object){.from = object->from, .hash = head.hash};
 	const uint64_t overlap = s->checksum.offset - object->from;
 	if (overlap < head.size)
 		segment_checksum_add(&s->checksum, s->block + overlap,

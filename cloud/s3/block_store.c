@@ -42,8 +42,13 @@ int s3_request_init(struct s3_request *request, struct s3_store *store, enum blo
 
 int s3_request_do(struct s3_request *request, struct s3_store *store, struct reterr *err)
 {
-	return s3_client_call(&store->client, &request->call, &request->headers, &request->error,
-			      err);
+	const int r = s3_client_call(&store->client, &request->call, &request->headers,
+				     &request->error, err);
+	if (r == 0 && request->headers.soft_deleted)
+		atomic_store(&store->soft_deletes, true);
+	if (r == 0 && request->headers.billed_days > 0)
+		atomic_store(&store->billed_days, request->headers.billed_days);
+	return r;
 }
 
 void s3_forget(struct reterr *err)
@@ -392,8 +397,15 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 	};
 	for (unsigned i = 0; i < BLOCK_REQUESTS; i++)
 		ret->requests[i] = atomic_load(&client->requests[i]);
-	if (client->renewer)
+	struct s3_lifetime lifetime = client->settings.chain.lifetime;
+	if (client->renewer) {
 		s3_renewer_error(client->renewer, &ret->renewal_error);
+		lifetime.end_s = s3_renewer_end_s(client->renewer);
+	}
+	ret->credentials_end_s = lifetime.end_s;
+	const uint64_t now_s = client->clock->wall_ns(client->clock) / 1000000000;
+	if (!ret->renewal_error.code && s3_ends_soon(lifetime.end_s, now_s))
+		s3_lifetime_explain(&lifetime, now_s, &ret->renewal_error);
 }
 
 static void s3_stop(struct block_store *base)

@@ -3,7 +3,6 @@
 #define PROTOFS_CLOUD_S3_BLOCK_STORE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include <protofs/block_store.h>
 
@@ -38,6 +37,8 @@ struct s3_store {
 	_Atomic uint64_t crc_bytes; /* of the puts that a CRC would speed up */
 	atomic_bool one_by_one;     /* the server lacks DeleteObjects */
 	atomic_bool versions;       /* the bucket has versioning enabled */
+	atomic_bool soft_deletes;   /* as replies have shown, like the next */
+	atomic_uint billed_days;
 };
 
 static inline struct s3_store *s3_store_of(struct block_store *base)

@@ -13,7 +13,7 @@
 enum {
 	URL_MAX = 16 << 10,
 	HEADER_TEXT_MAX = 16 << 10, /* of the signed headers: a session token is the longest */
-	AUTHORIZATION_MAX = 8192,
+	AUTHORIZATION_MAX = S3_SESSION_TOKEN_SIZE + 64,
 	RELOAD_MS = 5000, /* between reloads of the credentials file */
 	SKEW_MIN_S = 300, /* a smaller skew does not explain a refusal */
 	CLOCK_LIMIT_S = 1 << 30,
@@ -430,11 +430,13 @@ static unsigned correct(const struct attempt *attempt, const struct s3_error *er
 /* Removes the credentials from a server's error message. */
 static void redact(const struct attempt *attempt, struct s3_error *error)
 {
-	char start[16] = "";
-	(void)snprintf(start, sizeof(start), "%.15s", attempt->credentials->token);
-	if ((start[0] && strstr(error->message, start)) ||
-	    (attempt->credentials->secret[0] &&
-	     strstr(error->message, attempt->credentials->secret)))
+	const struct s3_credentials *used = attempt->credentials;
+	/* A reason may well name the other fields of a SAS, such as its expiry. */
+	const struct slice token = used->kind == S3_CREDENTIALS_SAS
+					   ? s3_azure_sas_field(used->token, "sig")
+					   : slice_of_text(used->token);
+	if (s3_secret_is_quoted(token, error->message) ||
+	    s3_secret_is_quoted(slice_of_text(used->secret), error->message))
 		error->message[0] = '\0';
 	if (attempt->credentials->kind == S3_CREDENTIALS_SAS)
 		error->location[strcspn(error->location, "?")] = '\0';
@@ -449,8 +451,10 @@ static int name_failure(const struct s3_call *call, int r, const struct reterr *
 			struct reterr *err)
 {
 	(void)reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what, details->text);
-	if (err)
+	if (err) {
 		err->answered = details->answered;
+		err->retry_after_ms = details->retry_after_ms;
+	}
 	return r;
 }
 

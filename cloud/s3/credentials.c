@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -12,6 +11,7 @@
 #include "base/fd.h"
 #include "base/secret_file.h"
 #include "cloud/s3/ini.h"
+#include "cloud/s3/lifetime.h"
 #include "cloud/s3/secret.h"
 
 /* ---- Credentials ---- */
@@ -76,6 +76,7 @@ static const struct {
 	{NULL, FIELD(s3_endpoint)},
 	{NULL, FIELD(sts_endpoint)},
 	{NULL, FIELD(sign_on)},
+	{NULL, FIELD(other)},
 };
 
 void s3_profile_merge(struct s3_profile *sum, const struct s3_profile *profile)
@@ -190,6 +191,10 @@ static int take_value(struct parse *parse, const struct s3_ini_property *propert
 	}
 	if (s3_ini_is(property->name, "credential_process"))
 		return take_command(parse, property->raw);
+	char end[64]; /* a malformed time stays unknown */
+	if (s3_ini_is(property->name, "aws_credential_expiration") &&
+	    copy_value(property->value, end, sizeof(end)) == 0)
+		(void)!s3_time_parse(end, &credentials->end_s);
 	const bool older = s3_ini_is(property->name, "aws_security_token") &&
 			   property->value.size > 0;
 	if (older ||
@@ -236,14 +241,20 @@ static int take_services(struct slice text, struct s3_profile *profile, unsigned
 }
 
 /* The profile's last header. Of [default] and [profile default], the later replaces the earlier. */
-static struct slice find_header(struct slice text, enum s3_ini_kind kind, const char *name)
+static struct slice find_header(struct slice text, enum s3_ini_kind kind, const char *name,
+				char ret_other[static S3_PROFILE_SIZE])
 {
-	struct s3_ini ini = {.rest = text};
+	struct s3_ini ini = {.rest = text, .exports = kind == S3_INI_PRIVATE};
 	struct s3_ini_property property;
 	struct slice header = {.size = 0};
-	while (s3_ini_next(&ini, &property) != 0) {
+	for (int r; (r = s3_ini_next(&ini, &property)) != 0;) {
 		if (is_ours(&ini, kind, name))
 			header = ini.section;
+		else if (r == S3_INI_PROPERTY && ini.section.size &&
+			 (s3_ini_is(property.name, "aws_access_key_id") ||
+			  s3_ini_is(property.name, "sso_session") ||
+			  s3_ini_is(property.name, "sso_account_id")))
+			(void)copy_value(ini.section, ret_other, S3_PROFILE_SIZE);
 	}
 	return header;
 }
@@ -264,15 +275,24 @@ static int take_shared(struct parse *parse, struct slice text, struct slice head
 	return 0;
 }
 
+/* The setting that a pasted variable stands for, or else NAME. Keys have the same name in both forms. */
+static struct slice setting_of(struct slice name)
+{
+	if (s3_ini_is(name, "aws_region") || s3_ini_is(name, "aws_default_region"))
+		return slice_of_text("region");
+	return s3_ini_is(name, "aws_endpoint_url") ? slice_of_text("endpoint_url") : name;
+}
+
 static int take_private(struct parse *parse, struct slice text, const char *name)
 {
 	struct s3_ini *ini = &parse->ini;
 	struct s3_ini_property property;
 	int r;
-	*ini = (struct s3_ini){.rest = text};
+	*ini = (struct s3_ini){.rest = text, .exports = true};
 	while ((r = s3_ini_next(ini, &property)) > 0) {
 		if (r != S3_INI_PROPERTY)
 			continue;
+		property.name = setting_of(property.name);
 		if (is_ours(ini, S3_INI_PRIVATE, name) && take_value(parse, &property) < 0)
 			return -EINVAL;
 		/* The further lines of another profile's command are not malformed. */
@@ -289,7 +309,7 @@ int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
 	/* Every section of the file inherits from this one. */
 	const struct slice defaults = {.data = (const uint8_t *)"DEFAULT",
 				       .size = strlen("DEFAULT")};
-	const struct slice header = find_header(text, kind, name);
+	const struct slice header = find_header(text, kind, name, ret->other);
 	struct parse parse = {.credentials = credentials, .profile = ret};
 
 	ret->found |= header.size > 0;
@@ -378,10 +398,11 @@ int s3_file_parse(const char *path, bool private, s3_parse_fn *parse, void *arg,
 	if (r == 0) {
 		r = parse(arg, (struct slice){.data = text, .size = size}, &line);
 		if (r == -EINVAL)
-			(void)reterr_set(err, r,
-					 "%s, line %u: the line is too long, or is neither "
-					 "[section] nor name = value",
-					 path, line);
+			(void)reterr_set(
+				err, r,
+				"%s, line %u: the line is too long, has an unclosed quote, "
+				"or is neither [section] nor name = value",
+				path, line);
 		else if (r < 0)
 			(void)reterr_set(err, r, "%s: %s", path, strerror(-r));
 	}

@@ -18,7 +18,7 @@
 enum {
 	S3_KEY_ID_SIZE = 129,
 	S3_SECRET_SIZE = 257,
-	S3_SESSION_TOKEN_SIZE = 4097,
+	S3_SESSION_TOKEN_SIZE = (14 << 10) + 1, /* Azure's token lists a user's groups */
 	S3_PROFILE_SIZE = 129,
 	S3_ENDPOINT_SIZE = 256,
 	S3_PATH_SIZE = 1024,
@@ -40,6 +40,7 @@ struct s3_credentials {
 	char secret[S3_SECRET_SIZE];
 	char token[S3_SESSION_TOKEN_SIZE]; /* "" none */
 	uint64_t expires_s;                /* Unix time; 0: unknown */
+	uint64_t end_s;                    /* the same, for an expiry that no renewal defers */
 };
 
 /* Empty ones, with one reference. -ENOMEM. */
@@ -75,6 +76,7 @@ struct s3_profile {
 	char token_file[S3_PATH_SIZE]; /* web_identity_token_file */
 	char command[S3_COMMAND_SIZE]; /* credential_process */
 	char metadata_endpoint[S3_ENDPOINT_SIZE], metadata_mode[16];
+	char other[S3_PROFILE_SIZE]; /* the header of another profile that has credentials */
 	bool mfa;
 	char sign_on[32];  /* a setting that needs an interactive login, such as "sso_session" */
 	bool sign_on_role; /* the login has priority over keys */

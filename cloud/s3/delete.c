@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/utf8.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/s3/block_store.h"
 #include "cloud/s3/xml.h"
@@ -36,18 +37,6 @@ int s3_store_delete(struct block_store *base, const char *key, struct reterr *er
 
 /* ---- Many at once --------------------------------------------------------------------------- */
 
-/* The prefix is the user's, and may have any character. */
-static int append_escaped(struct buf *body, const char *text)
-{
-	int r = 0;
-	for (; *text && r == 0; text++)
-		r = *text == '&'   ? buf_append_text(body, "&amp;")
-		    : *text == '<' ? buf_append_text(body, "&lt;")
-		    : *text == '>' ? buf_append_text(body, "&gt;")
-				   : buf_append(body, text, 1);
-	return r;
-}
-
 static int make_body(const struct s3_store *store, const char *const *keys, size_t count,
 		     struct buf *body, struct reterr *err)
 {
@@ -57,7 +46,7 @@ static int make_body(const struct s3_store *store, const char *const *keys, size
 			return -EINVAL;
 		r = buf_append_text(body, "<Object><Key>");
 		if (r == 0)
-			r = append_escaped(body, store->client.settings.prefix);
+			r = utf8_append_markup(body, slice_of_text(store->client.settings.prefix));
 		if (r == 0)
 			r = buf_append_text(body, keys[i]);
 		if (r == 0)

@@ -3,12 +3,11 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <stdint.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
+#include "base/compare.h"
 #include "base/host_port.h"
 
 #define LOWER "abcdefghijklmnopqrstuvwxyz0123456789"
@@ -74,18 +73,12 @@ bool s3_host_valid(const char *text)
 	return split_host(text, host, &port) && (is_v6(host) || is_v4(host) || is_name(host));
 }
 
-static bool ends_with(const char *text, const char *end)
-{
-	size_t length = strlen(text), end_length = strlen(end);
-	return length >= end_length && strcasecmp(text + length - end_length, end) == 0;
-}
-
 static bool is_loopback(const char *host)
 {
 	if (is_v4(host))
 		return strncmp(host, "127.", 4) == 0;
 	return strcmp(host, "[::1]") == 0 || strcasecmp(host, "localhost") == 0 ||
-	       ends_with(host, ".localhost");
+	       text_ends_with_nocase(host, ".localhost");
 }
 
 static int bad(struct reterr *err, const char *url, const char *why)

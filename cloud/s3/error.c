@@ -138,6 +138,18 @@ static void copy_text(char *to, size_t size, const char *text)
 	(void)snprintf(to, size, "%s", text);
 }
 
+/* Azure quotes the request's signature, which is 32 bytes in Base64. */
+static void hide_signature(char *text)
+{
+	enum { LENGTH = 44 };
+
+	for (char *at = text; (at = strchr(at, '\''));) {
+		at++;
+		if (strcspn(at, "' ") == LENGTH && at[LENGTH - 1] == '=')
+			memset(at, '*', LENGTH);
+	}
+}
+
 int s3_error_from(const struct s3_headers *headers, const void *body, size_t size, uint64_t now_s,
 		  struct s3_error *ret)
 {
@@ -155,9 +167,10 @@ int s3_error_from(const struct s3_headers *headers, const void *body, size_t siz
 	if (ret->status == 429 && ret->retry_after_ms == 0)
 		ret->retry_after_ms = TOO_MANY_WAIT_MS;
 	copy_text(ret->code, sizeof(ret->code), xml.code[0] ? xml.code : headers->error_code);
-	if (headers->error_code[0]) /* Azure adds lines with the request id and the time */
-		xml.message[strcspn(xml.message, "\n")] = '\0';
-	copy_text(ret->message, sizeof(ret->message), xml.message);
+	copy_text(ret->message, sizeof(ret->message), xml.details[0] ? xml.details : xml.message);
+	if (headers->error_code[0]) /* Azure adds lines with the request id, or the signed text */
+		ret->message[strcspn(ret->message, "\n")] = '\0';
+	hide_signature(ret->message);
 	copy_text(ret->request_id, sizeof(ret->request_id),
 		  xml.request_id[0] ? xml.request_id : headers->request_id);
 	copy_text(ret->region, sizeof(ret->region), xml.region[0] ? xml.region : headers->region);
@@ -193,7 +206,7 @@ int s3_error_render(const struct s3_error *error, const char *method, const char
 			       error->location);
 	if (error->request_id[0])
 		(void)snprintf(id, sizeof(id), " (request id %.64s)", error->request_id);
-	(void)reterr_set(err, meaning->error, "%s %.140s: %u%s%s%s%.160s%s%s%s%s%s", method, what,
+	(void)reterr_set(err, meaning->error, "%s %.140s: %u%s%s%s%.200s%s%s%s%s%s", method, what,
 			 error->status, error->code[0] ? " " : "", error->code,
 			 error->message[0] ? ": " : "", error->message, id, region, location,
 			 meaning->advice[0] ? "; " : "", meaning->advice);

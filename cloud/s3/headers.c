@@ -90,6 +90,21 @@ static void take_metadata(struct s3_headers *headers, const char *name, const ch
 		headers->first_frame = BLOCK_NO_FRAME;
 }
 
+static unsigned billed_days_of(const char *class)
+{
+	static const struct {
+		const char *name;
+		unsigned days;
+	} classes[] = {
+		{"STANDARD_IA", 30}, {"ONEZONE_IA", 30}, {"GLACIER_IR", 90}, {"NEARLINE", 30},
+		{"COLDLINE", 90},    {"ARCHIVE", 365},   {"Cool", 30},       {"Cold", 90},
+	};
+	for (size_t i = 0; i < ARRAY_SIZE(classes); i++)
+		if (strcmp(class, classes[i].name) == 0)
+			return classes[i].days;
+	return 0;
+}
+
 static void take_vendor(struct s3_headers *headers, const char *name, const char *value)
 {
 	if (strncasecmp(name, "meta-", 5) == 0)
@@ -102,6 +117,10 @@ static void take_vendor(struct s3_headers *headers, const char *name, const char
 		copy_text(headers->region, sizeof(headers->region), value);
 	else if (strcasecmp(name, "archive-status") == 0)
 		headers->archived = true;
+	else if (strcasecmp(name, "storage-class") == 0 || strcasecmp(name, "access-tier") == 0)
+		headers->billed_days = billed_days_of(value);
+	else if (strcasecmp(name, "delete-type-permanent") == 0)
+		headers->soft_deleted = strcasecmp(value, "false") == 0;
 	else if (strcasecmp(name, "delete-marker") == 0)
 		headers->delete_marker = strcasecmp(value, "true") == 0;
 	else if (strcasecmp(name, "server-side-encryption") == 0)

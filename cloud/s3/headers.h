@@ -39,6 +39,8 @@ struct s3_headers {
 	bool etag_opaque;            /* server-side encryption: the ETag is no MD5 */
 	bool archived;               /* x-amz-archive-status */
 	bool delete_marker;          /* what was deleted stays as an old version */
+	bool soft_deleted;           /* it stays recoverable, by x-ms-delete-type-permanent */
+	unsigned billed_days;        /* the minimum duration of the storage class */
 	char region[S3_REGION_SIZE]; /* x-amz-bucket-region, if valid */
 	char error_code[64];         /* x-ms-error-code, also in the reply to a HEAD */
 	char request_id[S3_REQUEST_ID_SIZE];

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 /* Every libcurl knows CURLOPT_PROTOCOLS. Its successor would need 7.85 at run time. */
 #define CURL_DISABLE_DEPRECATION
@@ -14,6 +15,7 @@
 #include "base/invariant.h"
 #include "base/lock.h"
 #include "cloud/backend/crypto_error.h"
+#include "cloud/s3/ca_index.h"
 #include "cloud/s3/http_pool.h"
 #include "cloud/s3/http_transport.h"
 
@@ -44,6 +46,7 @@ enum expect_policy {
 struct http_curl {
 	struct http_transport base;
 	char *ca_bundle, *client_cert, *client_key;
+	struct ca_index *ca_index; /* NULL: libcurl loads the CAs */
 	struct http_proxy proxy;
 	long connect_timeout_ms, stall_timeout_s, timeout_ms;
 	_Atomic enum expect_policy expect_policy;
@@ -244,6 +247,11 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	}
 }
 
+static bool is_https(const char *url)
+{
+	return strncasecmp(url, "https:", strlen("https:")) == 0;
+}
+
 static int connection_setup(const struct http_curl *curl, struct http_connection *connection,
 			    struct exchange *exchange, struct curl_slist *headers,
 			    struct reterr *err)
@@ -258,6 +266,8 @@ static int connection_setup(const struct http_curl *curl, struct http_connection
 	set_text(&setup, CURLOPT_USERAGENT, "protofs/" PROTOFS_VERSION);
 	set_data(&setup, CURLOPT_HTTPHEADER, headers);
 	set_connection(&setup, curl);
+	if (setup.code == CURLE_OK && curl->ca_index && is_https(exchange->request->url))
+		setup.code = ca_index_attach(curl->ca_index, connection->easy);
 	set_method(&setup, exchange);
 	set_data(&setup, CURLOPT_HEADERDATA, exchange);
 	set_data(&setup, CURLOPT_WRITEDATA, exchange);
@@ -474,6 +484,7 @@ static void curl_free_transport(struct http_transport *base)
 {
 	struct http_curl *curl = curl_of(base);
 	http_pool_done(&curl->pool);
+	ca_index_free(curl->ca_index);
 	free(curl->ca_bundle);
 	free(curl->client_cert);
 	free(curl->client_key);
@@ -522,9 +533,13 @@ int http_curl_new(const struct http_curl_options *options, struct reterr *err,
 	curl->stall_timeout_s = (long)((options->stall_timeout_ms + 999) / 1000);
 	curl->timeout_ms = (long)options->timeout_ms;
 	http_pool_init(&curl->pool, options->connections_max);
+	/* A client's own chain may need any of the CAs. A server's bundle must not vouch for a proxy. */
+	const bool indexes = !options->client_cert &&
+			     !(options->ca_bundle && is_https(curl->proxy.url));
 	if (!copy_path(options->ca_bundle, &curl->ca_bundle) ||
 	    !copy_path(options->client_cert, &curl->client_cert) ||
-	    !copy_path(options->client_key, &curl->client_key)) {
+	    !copy_path(options->client_key, &curl->client_key) ||
+	    (indexes && ca_index_new(curl->ca_bundle, &curl->ca_index) < 0)) {
 		curl_free_transport(&curl->base);
 		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
 	}

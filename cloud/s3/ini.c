@@ -5,6 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/utf8.h"
+
 static bool is_blank(uint8_t c)
 {
 	return c == ' ' || c == '\t' || c == '\r' || c == '\f' || c == '\v';
@@ -97,9 +99,8 @@ bool s3_ini_in(const struct s3_ini *ini, const char *kind, const char *name)
 
 static struct slice next_line(struct s3_ini *ini)
 {
-	static const char mark[] = "\xef\xbb\xbf";
-	if (ini->line++ == 0 && ini->rest.size >= 3 && memcmp(ini->rest.data, mark, 3) == 0)
-		ini->rest = part(ini->rest, 3, ini->rest.size);
+	if (ini->line++ == 0)
+		utf8_skip_mark(&ini->rest);
 	size_t end = find(ini->rest, "\r\n");
 	const struct slice line = part(ini->rest, 0, end);
 	if (end + 1 < ini->rest.size && memcmp(ini->rest.data + end, "\r\n", 2) == 0)
@@ -136,6 +137,55 @@ static int take_section(struct s3_ini *ini, struct slice text)
 	return ini->section.size > 0 && end < text.size ? S3_INI_SECTION : -EINVAL;
 }
 
+static const char *const commands[] = {"export ", "export\t", "set ", "$env:", NULL};
+static const char *const quotes[] = {"\"", "'", "\u2018", "\u2019", "\u201c", "\u201d", NULL};
+
+/* The length of the one of WORDS that TEXT has at AT, in either case, or 0. */
+static size_t match(struct slice text, size_t at, const char *const *words)
+{
+	for (; *words; words++)
+		if (at + strlen(*words) <= text.size &&
+		    s3_ini_is(part(text, at, at + strlen(*words)), *words))
+			return strlen(*words);
+	return 0;
+}
+
+/* A semicolon inside a word belongs to a connection string. */
+static bool ends_word(struct slice text, size_t at)
+{
+	if (text.data[at] != ';')
+		return is_blank(text.data[at]);
+	return at + 1 == text.size || is_blank(text.data[at + 1]) || match(text, at + 1, commands);
+}
+
+/* Takes the first assignment of a shell's line. Nothing is expanded. */
+static int take_assignment(struct s3_ini *ini, struct slice text, struct s3_ini_property *ret)
+{
+	text = unquote(trim(part(text, match(text, 0, commands), text.size)));
+	const size_t at = find(text, "=");
+	const struct slice name = trim(part(text, 0, at));
+	ini->more.size = 0;
+	if (at == text.size || name.size == 0 || find(name, " \t") < name.size)
+		return -EINVAL;
+	text = part(text, at + 1, text.size);
+	text = name.size < at ? trim(text) : text; /* "A = x" has a value, but "A= B=y" has none */
+	const size_t quote = match(text, 0, quotes);
+	size_t end = quote;
+	while (end < text.size && !(quote == 1 ? text.data[end] == text.data[0]
+				    : quote    ? match(text, end, quotes) > 0
+					       : ends_word(text, end)))
+		end++;
+	if (quote && end == text.size)
+		return -EINVAL;
+	*ret = (struct s3_ini_property){.name = name, .value = part(text, quote, end), .raw = text};
+	end += match(text, end, quotes);
+	while (end < text.size && strchr("; \t&", text.data[end]))
+		end++;
+	if (end < text.size && text.data[end] != '#')
+		ini->more = part(text, end, text.size);
+	return S3_INI_PROPERTY;
+}
+
 static int take_property(struct s3_ini *ini, struct slice text, size_t indent,
 			 struct s3_ini_property *ret)
 {
@@ -144,6 +194,8 @@ static int take_property(struct s3_ini *ini, struct slice text, size_t indent,
 	if (at == text.size || name.size == 0)
 		return -EINVAL;
 	const struct slice value = value_of(part(text, at + 1, text.size));
+	if (ini->exports && (match(text, 0, commands) || match(value, 0, quotes) > 1 /* curly */))
+		return take_assignment(ini, text, ret);
 	/* Tolerate missing indentation in a [services] section. */
 	const bool services = ini->section.size > 8 &&
 			      memcmp(ini->section.data, "services", 8) == 0;
@@ -164,6 +216,8 @@ int s3_ini_next(struct s3_ini *ini, struct s3_ini_property *ret)
 {
 	struct slice text;
 	size_t indent;
+	if (ini->more.size > 0)
+		return take_assignment(ini, ini->more, ret);
 	if (!next_text(ini, &text, &indent))
 		return 0;
 	return text.data[0] == '[' ? take_section(ini, text)

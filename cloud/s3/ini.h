@@ -23,6 +23,8 @@
 /* The parser's state. Initialize as {.rest = text}. */
 struct s3_ini {
 	struct slice rest;
+	bool exports;         /* also takes the assignments of sh, cmd and PowerShell */
+	struct slice more;    /* further assignments on the current line */
 	unsigned line;        /* number of the last one that was read */
 	struct slice section; /* between its brackets; empty: none yet */
 	struct slice parent;  /* the property without a value that lines may belong to */

@@ -1,4 +1,4 @@
-/* Asks a server for its clock, and for a bucket's versioning and lifecycle rules. */
+/* Asks a server for its clock, and for a bucket's versioning, lifecycle rules and billing. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -166,6 +166,32 @@ static int ask_lifecycle(struct s3_store *store, int64_t *ret, struct reterr *er
 	return r;
 }
 
+/* ---- What is billed after a deletion ---- */
+
+static int ask_soft_delete(struct s3_store *store, int64_t *ret, struct reterr *err)
+{
+	const struct s3_settings *settings = &store->client.settings;
+
+	if (settings->service == CLOUD_GOOGLE ||
+	    strcasestr(settings->endpoint.host, s3_login_google.host))
+		return reterr_set(
+			err, -EOPNOTSUPP,
+			"Google's default is soft delete, which bills deleted objects for 7 days, and the probe cannot see it. "
+			"For data that changes often, run `gcloud storage buckets update gs://%s --clear-soft-delete`",
+			settings->bucket);
+	*ret = atomic_load(&store->soft_deletes);
+	return settings->service == CLOUD_AZURE ? 0 : -ENOSYS;
+}
+
+static int64_t billed_days(struct s3_store *store)
+{
+	enum { WASABI_DAYS = 90 };
+
+	if (strcasestr(store->client.settings.endpoint.host, ".wasabisys.com"))
+		return WASABI_DAYS;
+	return atomic_load(&store->billed_days);
+}
+
 /* ---- The server ---- */
 
 static int64_t now_s(const struct clock *clock)
@@ -215,6 +241,11 @@ int s3_store_inspect(struct block_store *base, enum block_question question, int
 		return ask_versioning(store, ret, err);
 	case BLOCK_ASK_LIFECYCLE:
 		return ask_lifecycle(store, ret, err);
+	case BLOCK_ASK_SOFT_DELETE:
+		return ask_soft_delete(store, ret, err);
+	case BLOCK_ASK_BILLED_DAYS:
+		*ret = billed_days(store);
+		return 0;
 	case BLOCK_ASK_CLOCK:
 		return ask_clock(store, ret, err);
 	}

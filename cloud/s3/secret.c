@@ -34,3 +34,13 @@ void s3_secret_buf_done(struct buf *buf)
 		explicit_bzero(buf->data, buf->size);
 	buf_done(buf);
 }
+
+bool s3_secret_is_quoted(struct slice secret, const char *text)
+{
+	const size_t part = secret.size < 8 ? secret.size : 8;
+
+	for (const char *at = text; part > 0 && strnlen(at, part) == part; at++)
+		if (memmem(secret.data, secret.size, at, part))
+			return true;
+	return false;
+}

@@ -5,6 +5,7 @@
 #include <stddef.h>
 
 #include "base/buf.h"
+#include "base/slice.h"
 
 /* Zeroed; NULL without memory. */
 void *s3_secret_alloc(size_t size);
@@ -15,5 +16,8 @@ void s3_secret_free(void *data, size_t size);
 MUST_CHECK int s3_secret_buf_init(struct buf *buf, size_t size_max);
 /* buf_done() of a buffer that has held a secret. Also for CLEANUP. */
 void s3_secret_buf_done(struct buf *buf);
+
+/* Whether a server's TEXT repeats eight bytes of SECRET, or all of a shorter one. */
+bool s3_secret_is_quoted(struct slice secret, const char *text);
 
 #endif

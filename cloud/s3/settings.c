@@ -4,7 +4,6 @@
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
@@ -112,7 +111,8 @@ static int take_place(struct loading *loading)
 
 /* ---- How objects are stored ---- */
 
-const char *s3_sse_find(const char *kind)
+/* The spelling that S3 wants for the sse KIND; NULL if there is none. */
+static const char *find_sse(const char *kind)
 {
 	static const char *const kinds[] = {"AES256", "aws:kms", "aws:kms:dsse"};
 
@@ -128,7 +128,7 @@ static int take_encryption(struct loading *loading)
 	const char *kind = given(loading->options->sse),
 		   *key = given(loading->options->sse_kms_key);
 
-	const char *sse = kind ? s3_sse_find(kind) : "";
+	const char *sse = kind ? find_sse(kind) : "";
 	if (!sse)
 		return reterr_set(loading->err, -EINVAL,
 				  "sse is \"%.40s\": it must be AES256, aws:kms or aws:kms:dsse",
@@ -444,6 +444,14 @@ void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *a
 		found(arg, "endpoint", server->aws ? "AWS" : url);
 	s3_endpoint_sts_url(&settings.chain.sts, url);
 	found(arg, "sts_endpoint", settings.chain.role_count > 0 ? url : "none");
+}
+
+struct s3_lifetime s3_resolve_lifetime(const struct s3_options *options)
+{
+	CLEANUP(s3_settings_done) struct s3_settings settings = {0};
+	struct loading loading = {.options = options, .settings = &settings};
+
+	return take_identity(&loading) < 0 ? (struct s3_lifetime){0} : settings.chain.lifetime;
 }
 
 static int load(struct loading *loading)

@@ -206,6 +206,8 @@ static int error_element(struct reader *reader, const char *text)
 		copy_text(ret->code, sizeof(ret->code), text);
 	else if (is_name(reader, 2, "Message"))
 		copy_text(ret->message, sizeof(ret->message), text);
+	else if (is_name(reader, 2, "Details") || is_name(reader, 2, "AuthenticationErrorDetail"))
+		copy_text(ret->details, sizeof(ret->details), text);
 	else if (is_name(reader, 2, "RequestId"))
 		copy_text(ret->request_id, sizeof(ret->request_id), text);
 	else if (is_name(reader, 2, "Region") && s3_region_valid(text))

@@ -27,6 +27,7 @@ enum {
 struct s3_xml_error {
 	char code[S3_CODE_SIZE];
 	char message[S3_MESSAGE_SIZE];
+	char details[S3_MESSAGE_SIZE]; /* of Google and Azure, whose messages are generic */
 	char request_id[S3_REQUEST_ID_SIZE];
 	char region[S3_REGION_SIZE];
 	char endpoint[S3_LOCATION_SIZE];

@@ -24,11 +24,6 @@ enum {
 
 static const char magic[] = "PFSAUD01";
 
-static int open_directory(const char *directory)
-{
-	return directory ? open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-}
-
 static uint64_t checksum(const struct buf *file)
 {
 	return hash64_of(file->data + AT_REMOTE, file->size - AT_REMOTE);
@@ -37,10 +32,9 @@ static uint64_t checksum(const struct buf *file)
 void census_file_save(const char *directory, const struct census_summary *summary,
 		      struct slice ledger)
 {
-	CLEANUP(fd_close) int dir = open_directory(directory);
 	CLEANUP(buf_done) struct buf file = {.max = AT_LEDGER + LEDGER_PRINTED_MAX};
 
-	if (dir < 0 || buf_append_zeros(&file, AT_LEDGER) < 0 ||
+	if (!directory || buf_append_zeros(&file, AT_LEDGER) < 0 ||
 	    buf_append(&file, ledger.data, ledger.size) < 0)
 		return;
 	memcpy(file.data, magic, AT_SUM);
@@ -49,19 +43,16 @@ void census_file_save(const char *directory, const struct census_summary *summar
 	store_le64(file.data + AT_AUDITED, summary->audited_ns);
 	store_le64(file.data + AT_COUNTED, summary->counted_ns);
 	store_le64(file.data + AT_SUM, checksum(&file));
-	(void)!io_replace_file(dir, SUMMARY_FILE, file.data, file.size, 0600);
+	(void)!io_save(directory, SUMMARY_FILE, file.data, file.size, NULL);
 }
 
 int census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger)
 {
-	CLEANUP(fd_close) int dir = open_directory(directory);
 	CLEANUP(buf_done) struct buf file = {.max = AT_LEDGER + LEDGER_PRINTED_MAX};
 
 	*ret = (struct census_summary){0};
 	*ret_ledger = (struct buf){.max = LEDGER_PRINTED_MAX};
-	if (dir < 0)
-		return directory ? -errno : -ENOENT;
-	int r = io_read_file(dir, SUMMARY_FILE, &file);
+	int r = directory ? io_load(directory, SUMMARY_FILE, &file, NULL) : -ENOENT;
 	if (r < 0)
 		return r;
 	if (file.size < AT_LEDGER || memcmp(file.data, magic, AT_SUM) != 0 ||
@@ -77,45 +68,27 @@ int census_file_load(const char *directory, struct census_summary *ret, struct b
 	return 0;
 }
 
-static int failed(int r, const char *verb, const char *directory, const char *name,
-		  struct reterr *err)
-{
-	return reterr_set(err, r, "cannot %s '%.300s/%s': %s", verb, directory, name, strerror(-r));
-}
-
-static int remove_file(const char *directory, const char *name, struct reterr *err)
-{
-	CLEANUP(fd_close) int dir = open_directory(directory);
-
-	if (!directory || (dir >= 0 && unlinkat(dir, name, 0) == 0 && fsync(dir) == 0))
-		return 0;
-	return errno == ENOENT ? 0 : failed(-errno, "remove", directory, name, err);
-}
-
 int census_file_remove(const char *directory, struct reterr *err)
 {
-	return remove_file(directory, SUMMARY_FILE, err);
+	return directory ? io_remove(directory, SUMMARY_FILE, err) : 0;
 }
 
 int census_file_owes_sweep(const char *directory, struct reterr *err)
 {
-	CLEANUP(fd_close) int dir = open_directory(directory);
-
+	if (!directory)
+		return 0;
+	CLEANUP(fd_close) int dir = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir >= 0 && faccessat(dir, SWEEP_FILE, F_OK, 0) == 0)
 		return 1;
-	return !directory || errno == ENOENT
-		       ? 0
-		       : failed(-errno, "look up", directory, SWEEP_FILE, err);
+	return errno == ENOENT ? 0
+			       : reterr_set(err, -errno, "cannot look up '%s/" SWEEP_FILE "': %s",
+					    directory, strerror(errno));
 }
 
 int census_file_set_sweep(const char *directory, bool owed, struct reterr *err)
 {
 	if (!directory || census_file_owes_sweep(directory, NULL) == (int)owed)
 		return 0;
-	if (!owed)
-		return remove_file(directory, SWEEP_FILE, err);
-	CLEANUP(fd_close) int dir = open_directory(directory);
-	const int r = dir < 0 ? -errno : io_replace_file(dir, SWEEP_FILE, "", 0, 0600);
-
-	return r < 0 ? failed(r, "update", directory, SWEEP_FILE, err) : 0;
+	return owed ? io_save(directory, SWEEP_FILE, "", 0, err)
+		    : io_remove(directory, SWEEP_FILE, err);
 }

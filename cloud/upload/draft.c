@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "cloud/upload/lists.h"
 #include "cloud/upload/plan.h"
 
@@ -83,12 +84,6 @@ bool upload_has_news(const struct upload_plan *plan)
 		news = upload_is_change(plan, s) || upload_marks_gone(plan, s);
 	}
 	return news;
-}
-
-static int compare(const void *a, const void *b)
-{
-	const struct manifest_segment *x = a, *y = b;
-	return memcmp(x->uuid.bytes, y->uuid.bytes, sizeof(x->uuid.bytes));
 }
 
 /* The manifest entry for S: changed, or repeated. */
@@ -178,7 +173,7 @@ static int fill(struct upload_plan *plan, size_t changes_max, size_t going_max)
 			goes ? (struct manifest_segment){.uuid = s->uuid, .gone = true}
 			     : entry_of(plan, s, change);
 	}
-	qsort(draft->segments, draft->segment_count, sizeof(*draft->segments), compare);
+	SORT(draft->segments, draft->segment_count, compare_uuids);
 	return 0;
 }
 

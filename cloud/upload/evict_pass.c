@@ -24,8 +24,8 @@ struct cover {
 	struct verify_walk walk;
 	struct block_object *objects; /* without TEXT */
 	size_t count, capacity;
-	bool inherited; /* its deltas count for an owner too */
-	bool archived;  /* one of the objects cannot be read */
+	uint64_t deltas_from; /* deltas from here on stay, and count for an owner too */
+	bool archived;        /* one of the objects cannot be read */
 	struct buf block;
 	struct segment_ranges lost; /* need no object */
 };
@@ -39,7 +39,7 @@ static int take_object(void *arg, const struct block_object *object)
 	if (object->from > next || object->from > cover->wanted || cover->count == OBJECTS_MAX)
 		return -ERANGE;
 	if (object->to > cover->durable ||
-	    (owner && !cover->inherited && object->key.kind != BLOCK_KEY_BLOCK) ||
+	    (owner && object->from < cover->deltas_from && object->key.kind != BLOCK_KEY_BLOCK) ||
 	    !verify_extend(&cover->walk, object))
 		return 0;
 	cover->archived = object->archived && object->from < cover->wanted;
@@ -93,42 +93,24 @@ static int list_cover(struct cover *cover, const struct source_part *part, struc
 /* Checks the size in OBJECT's header and, on a member, its checksum. Returns a verdict. */
 static int confirm(struct cover *cover, const struct block_object *object, struct reterr *why)
 {
-	struct segment_source *source = cover->pass->source;
 	const bool member = cover->pass->role != EVICT_OWNER;
-	const struct uuid *segment = &object->key.segment;
-	const size_t size = (size_t)object->size;
+	const struct segment_range range = {object->key.segment, object->from, object->to};
 	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head;
-	struct hash sum = {0};
 
-	if (member) {
-		if (atomic_load(cover->pass->stopping))
-			return -ECANCELED;
-		if (buf_reserve(&cover->block, cover->block.max) < 0)
-			return -ENOMEM;
-		uint8_t *bytes = cover->block.data;
-		size_t got = 0;
-		int r = source->ops->read_local(source, segment, bytes, size, object->from, &got,
-						NULL);
-		if (r == -EREMOTE)
-			return PROVEN; /* it was compared when its first bytes were evicted */
-		/* If the local bytes are corrupt, use a copy that matches their checksums. */
-		if ((r < 0 || got != size) &&
-		    upload_read(source, segment, object->from, object->to, bytes, why) < 0)
-			return UNPROVEN;
-		sum = hash_of(bytes, size);
-	}
-	int r = block_store_head(cover->pass->store, block_key_format(&object->key, key), &head,
-				 why);
-	if (r < 0)
-		return r == -ENOENT ? UNPROVEN : r; /* a block has just replaced this delta */
-	if (head.size == size && (!member || hash_equal(&sum, &head.hash)))
-		return PROVEN;
-	const struct segment_range range = {*segment, object->from, object->to};
-	if (member)
-		r = upload_equals_but_lost(source, &range, cover->block.data, cover->pass->store,
-					   key, why);
-	if (r != 0)
+	if (member && atomic_load(cover->pass->stopping))
+		return -ECANCELED;
+	if (buf_reserve(&cover->block, cover->block.max) < 0)
+		return -ENOMEM;
+	const struct verify v = {.walk = cover->walk,
+				 .source = cover->pass->source,
+				 .store = cover->pass->store,
+				 .buffer = cover->block.data,
+				 .depth = member ? VERIFY_EVICTABLE : VERIFY_SIZE,
+				 .authority = VERIFY_NON_OWNER};
+	const int r = verify_object(&v, block_key_format(&object->key, key), &range, why);
+	if (r == FAULT_UNCOMPARED || r == -ENOENT) /* or a block has just replaced this delta */
+		return UNPROVEN;
+	if (r <= 0)
 		return r < 0 ? r : PROVEN;
 	(void)reterr_set(why, -EBADMSG, "%s differs from the bytes on this disk", key);
 	remedy_set(why, REMEDY_CHECK_BUCKET, member ? REMEDY_MEMBER : REMEDY_OWNER);
@@ -150,8 +132,12 @@ static int prove(struct evict_pass *pass, struct cover *cover, struct source_par
 		return UNPROVEN;
 	pass->requested = true;
 	cover->durable = segment.durable;
-	cover->inherited = pass->source->ops->find(pass->source, &part->segment, &segment) &&
-			   segment.inherited;
+	cover->deltas_from = UINT64_MAX;
+	if (pass->source->ops->find(pass->source, &part->segment, &segment) &&
+	    (segment.inherited || part->ends_in_deltas))
+		cover->deltas_from = segment.inherited
+					     ? 0
+					     : segment.durable - segment.durable % pass->block_size;
 	int r = list_cover(cover, part, why);
 	if (r < 0)
 		return r;

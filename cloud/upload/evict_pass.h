@@ -8,6 +8,7 @@
  *   LEADER    blocks or deltas  its manifests          reported to the uploader
  *   FOLLOWER  blocks or deltas  their checksums        awaited
  *
+ * The deltas in which a segment ends for good count as its last block.
  * An archived object cannot be read, so its part stays. eviction.h schedules the passes.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_EVICT_PASS_H

@@ -173,6 +173,9 @@ void upload_eviction_listed(struct upload_eviction *eviction, const struct uploa
 		else if (colder == SIZE_MAX)
 			colder = kept;
 	eviction->part_count = kept;
+	for (struct source_part *part = eviction->parts; table && kept-- > 0; part++)
+		part->ends_in_deltas =
+			upload_keeps_deltas(upload_table_find(table, &part->segment));
 	eviction->retained = 0;
 	if (eviction->uploading)
 		retain_hot(eviction, colder);

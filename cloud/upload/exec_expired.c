@@ -29,10 +29,8 @@ static int add_removals(const struct manifest *manifest, uint64_t from,
 		if (!entry->gone || !uuid_is_ordered(&entry->uuid) ||
 		    manifest_gone_n(entry, manifest->n) <= from)
 			continue;
-		if (array_reserve(&expired->segments, &expired->capacity, expired->count + 1,
-				  sizeof(*expired->segments)) < 0)
+		if (ARRAY_APPEND(expired, segments, entry->uuid) < 0)
 			return -ENOMEM;
-		expired->segments[expired->count++] = entry->uuid;
 	}
 	return 0;
 }

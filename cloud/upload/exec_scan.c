@@ -55,6 +55,19 @@ static void hide_later_log(struct upload_io *io, struct source_segment *segment)
 	segment->final = false;
 }
 
+/* Later transactions may name atoms that the round does not wait for. */
+static void cut_log(struct upload_io *io, struct source_segment *segment)
+{
+	struct source_segment cut;
+
+	if (segment->class != SOURCE_CLASS_TREE_LOG ||
+	    !io->source->ops->point_find(io->source, &io->point, &segment->uuid, &cut) ||
+	    cut.durable >= segment->durable)
+		return;
+	segment->durable = cut.durable;
+	segment->final = false;
+}
+
 static int add_new_segments(struct upload_io *io, struct upload_scan *scan)
 {
 	struct source_segment segment;
@@ -135,6 +148,8 @@ static int scan_once(struct upload_io *io, struct upload_scan *scan, struct remo
 		struct source_segment *segment = &scan->segments[i];
 		if (i < scan->asked && !upload_is_readable(scan->seen[i]))
 			continue;
+		if (scan->pin == PIN_OPEN)
+			cut_log(io, segment);
 		segment->length = segment->durable;
 		if (majority && upload_is_needed(segment))
 			hold_back(majority, scan, segment);
@@ -147,11 +162,7 @@ static int note_changed(void *arg, uint32_t number, const struct uuid *uuid)
 	struct upload_removed *removed = arg;
 
 	(void)number;
-	const int r = array_reserve(&removed->uuids, &removed->capacity, removed->count + 1,
-				    sizeof(*removed->uuids));
-	if (r == 0)
-		removed->uuids[removed->count++] = *uuid;
-	return r;
+	return ARRAY_APPEND(removed, uuids, *uuid);
 }
 
 static int find_removed(struct segment_source *source, struct upload_scan *scan)

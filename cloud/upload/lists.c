@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "base/array.h"
+#include "base/compare.h"
 #include "cloud/upload/plan.h"
 
 /* From this many runs on, as many are merged as one list can hold. */
@@ -11,15 +13,8 @@ enum { RUNS_CROWDED = MANIFEST_RUNS_MAX / 2 };
 /* How many runs are older than manifest N. */
 static unsigned runs_before(const struct upload_chain *chain, uint64_t n)
 {
-	unsigned low = 0, high = chain->run_count;
-	while (low < high) {
-		unsigned middle = low + (high - low) / 2;
-		if (chain->runs[middle].n < n)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
+	return (unsigned)array_lower_bound(chain->runs, chain->run_count, sizeof(*chain->runs), &n,
+					   compare_u64);
 }
 
 uint64_t upload_newest_run(const struct upload_chain *chain)

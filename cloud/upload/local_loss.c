@@ -5,19 +5,15 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/source.h"
 
 enum { LAST_SIZE = 4096 };
 
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
-
 static uint64_t known_length(const struct upload_segment *s)
 {
-	return larger(larger(upload_covered(s), s->listed), s->intent_to);
+	return max_u64(max_u64(upload_covered(s), s->listed), s->intent_to);
 }
 
 static int report_all(const struct upload_plan *plan, upload_witness_fn *fn, void *arg)

@@ -64,6 +64,9 @@ void upload_plan_done(struct upload_plan *plan)
 
 int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
 {
+	/* The journal may be a copy of a running owner's: see upload_keeps_deltas(). */
+	for (size_t i = 0; plan->take_over && i < plan->table.count; i++)
+		plan->table.segments[i].tail_count = 0;
 	/* A store that has owned the remote before cannot take over again. */
 	if (plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store) && !plan->take_back)
 		plan->take_over = false;

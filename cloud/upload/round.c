@@ -384,6 +384,38 @@ static void open_round(struct upload_plan *plan, uint64_t now_ms)
 	}
 }
 
+/*
+ * Gives up the open round if a new one would end sooner. A writer can add data before the new point is
+ * taken, so only the limit on replacements guarantees progress.
+ */
+static void skip_dead_data(struct upload_plan *plan)
+{
+	enum { REPLACEMENTS_MAX = 4, GAIN_BLOCKS_MIN = 2 };
+	const struct upload_scan *scan = &plan->source.scan;
+	struct upload_round *round = &plan->round;
+	uint64_t dead = 0, added = 0;
+
+	if (!round->open || round->missed || round->carried || round->replaced == REPLACEMENTS_MAX)
+		return;
+	for (size_t i = 0; i < scan->asked; i++) {
+		const struct upload_segment *s =
+			scan->seen[i] == SEEN_RETIRED
+				? upload_table_find(&plan->table, &scan->segments[i].uuid)
+				: NULL;
+		if (s && s->pending && s->needed > upload_covered(s))
+			dead += s->needed - upload_covered(s);
+	}
+	/* What a dead segment has beyond its goal is in both sums. */
+	for (size_t i = 0; dead > 0 && i < plan->table.active_count; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		const uint64_t owed = s->goal > upload_covered(s) ? s->goal : upload_covered(s);
+		if (s->here && s->needed > owed)
+			added += s->needed - owed;
+	}
+	round->missed = dead >= added + GAIN_BLOCKS_MIN * plan->table.block_size;
+	round->replaced += round->missed;
+}
+
 /* Finished segments are rescanned only after their removal. */
 static void rescan_removed(struct upload_plan *plan, uint64_t now_ms)
 {
@@ -430,6 +462,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 	update_lag(plan);
 	if (scan->pin == PIN_OPEN && upload_tick_due(plan, now_ms))
 		open_round(plan, now_ms);
+	skip_dead_data(plan);
 	return 0;
 }
 
@@ -494,6 +527,7 @@ void upload_round_close(struct upload_plan *plan)
 	struct upload_round *round = &plan->round;
 	round->open = false;
 	round->ended = round->scan;
+	round->replaced = 0;
 	if (round->lacks)
 		return;
 	round->closed = round->scan;

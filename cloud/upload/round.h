@@ -7,6 +7,7 @@
  *
  * The pin is released during a failure, and renewed afterwards. If a segment was deleted before it
  * reached its goal, the point can never be whole, and a new round replaces the open one.
+ * So it does if pinned segments were deleted, and a new point needs less upload than the rest of the old.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_ROUND_H
 #define PROTOFS_CLOUD_UPLOAD_ROUND_H
@@ -107,6 +108,7 @@ struct upload_round {
 	bool intents;      /* deltas remain to be planned */
 	bool lacks;        /* a segment is unreadable, so the root is withheld */
 	bool missed;       /* a segment was deleted before it reached its goal */
+	unsigned replaced; /* rounds that gave way to a cheaper one since the last was closed */
 	uint64_t ended;    /* the newest scan whose round is over */
 	uint64_t closed;   /* the newest scan whose round a manifest lists completely */
 	uint64_t wanted;   /* the scan whose round a caller waits for */

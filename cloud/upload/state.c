@@ -367,7 +367,9 @@ static int learn(struct upload_plan *plan, const struct chain_segment *listed,
 	}
 	s->doubt = coverage->length + size;
 	s->trash = coverage->deltas;
-	s->checked = !coverage->trusted;
+	/* No fenced owner appends to what a manifest has ended, so its large deltas stay. */
+	s->checked = !coverage->trusted &&
+		     !(entry->ended && entry->length - s->full >= UPLOAD_DELTA_WORTH);
 	s->known = true; /* it is journaled before any upload */
 	s->class = entry->class;
 	s->listed = entry->length;

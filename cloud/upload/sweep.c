@@ -5,6 +5,7 @@
 
 #include "base/array.h"
 #include "cloud/upload/plan.h"
+#include "cloud/verify/verify.h"
 
 void upload_sweep_clear(struct upload_sweep *sweep)
 {
@@ -38,12 +39,15 @@ void upload_sweep_object(struct upload_sweep *sweep, const struct upload_plan *p
 	struct swept_segment *found =
 		sweep->state == SWEEP_OWED ? entry_of(sweep, plan, &key->segment) : NULL;
 
-	if (!found || !block_object_is_possible(object, plan->table.block_size))
+	if (!found)
+		return;
+	struct verify_walk walk = {key->segment, plan->table.block_size, &plan->lost.local,
+				   found->blocks};
+	if (!verify_size(&walk, object, 0))
 		return;
 	if (key->kind == BLOCK_KEY_DELTA && key->position < found->deltas)
 		found->deltas = key->position;
-	if (key->kind == BLOCK_KEY_BLOCK &&
-	    object->from <= upload_lost_skip(&plan->lost.local, &key->segment, found->blocks))
+	if (key->kind == BLOCK_KEY_BLOCK && object->from <= verify_next(&walk))
 		found->blocks = object->to;
 }
 

@@ -213,13 +213,26 @@ uint64_t upload_covered(const struct upload_segment *s)
 }
 
 /*
+ * Only the segment's writer has counted its deltas. Any other store keeps them only if a manifest has
+ * ended the segment, because that writer may otherwise still be appending.
+ */
+bool upload_keeps_deltas(const struct upload_segment *s)
+{
+	const uint64_t count = s->tail_count > 0 ? s->tail_count : s->listed_ended;
+
+	return s->final && !s->foreign && !s->inherited && count > 0 &&
+	       upload_covered(s) == s->durable &&
+	       s->durable - s->full >= count * UPLOAD_DELTA_WORTH;
+}
+
+/*
  * Whether its last block is uploaded short: it has ended, and is no client segment. Of inherited
  * deltas, only those that RECOVER has checked are replaced, which takes the block's key from the fenced
  * owner. Otherwise the successor of a large cluster would download the end of every segment.
  */
 static bool upload_ends_short(const struct upload_segment *s)
 {
-	return s->here && s->final && !s->foreign &&
+	return s->here && s->final && !s->foreign && !upload_keeps_deltas(s) &&
 	       !(s->inherited && !s->checked && upload_covered(s) == s->durable);
 }
 
@@ -230,7 +243,7 @@ bool upload_merge_is_optional(const struct upload_segment *s)
 
 uint64_t upload_permanent_end(const struct upload_segment *s)
 {
-	return s->inherited ? upload_covered(s) : s->full;
+	return s->inherited || upload_keeps_deltas(s) ? upload_covered(s) : s->full;
 }
 
 bool upload_sum_needs_check(const struct upload_segment *s)
@@ -250,7 +263,7 @@ bool upload_may_advance(const struct upload_segment *s)
 
 bool upload_ended(const struct upload_segment *s)
 {
-	bool by_deltas = s->foreign || s->inherited;
+	bool by_deltas = s->foreign || s->inherited || upload_keeps_deltas(s);
 	return s->here && s->final && (by_deltas ? upload_covered(s) : s->full) == s->durable;
 }
 

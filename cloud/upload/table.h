@@ -28,7 +28,8 @@
 enum {
 	UPLOAD_WINDOW = 64, /* blocks of a segment that may be in flight at once */
 	UPLOAD_AHEAD = 128,
-	UPLOAD_DELTAS_MAX = 2000, /* per block; each costs a reader a request */
+	UPLOAD_DELTAS_MAX = 2000,       /* per block; each costs a reader a request */
+	UPLOAD_DELTA_WORTH = 128 << 10, /* saving that request is worth this much upload */
 };
 
 /* A restore must hold all of them in memory. */
@@ -85,7 +86,7 @@ struct upload_segment {
 	uint64_t trash_sent; /* ... from here are being deleted; UPLOAD_NONE: none */
 	bool unsaved;        /* changed since its last record */
 	bool recorded;       /* it is in the record in progress */
-	bool checked;        /* RECOVER has listed its objects, in this session */
+	bool checked;        /* this session's RECOVER has listed its deltas for a merge */
 	bool known;          /* journaled, which precedes its first upload */
 
 	/* What the newest confirmed manifest says, and which manifest said it. */
@@ -166,7 +167,9 @@ void upload_segment_update(struct upload_segment *segment, const struct source_s
 uint64_t upload_covered(const struct upload_segment *segment);
 /* Whether this store can supply bytes of it that the bucket has never had. */
 bool upload_may_advance(const struct upload_segment *segment);
-/* Whether it has ended and is fully uploaded. Inherited and client segments may end in deltas. */
+/* Whether it has ended in deltas that are too large to be uploaded again as a block. */
+bool upload_keeps_deltas(const struct upload_segment *segment);
+/* Whether it has ended and is fully uploaded. Inherited and client segments may end in any deltas. */
 bool upload_ended(const struct upload_segment *segment);
 /* The segment's progress, for comparison with TARGET and GOAL. */
 uint64_t upload_progress(const struct upload_segment *segment);
@@ -190,7 +193,7 @@ bool upload_removal_unlisted(const struct upload_segment *segment);
 bool upload_may_have_index(const struct upload_segment *segment);
 /* Whether its deltas are due to become a last block, although they already have all its bytes. */
 bool upload_merge_is_optional(const struct upload_segment *segment);
-/* How far its complete blocks reach, or the deltas in which an inherited segment may end for good. */
+/* How far its complete blocks reach, or the deltas in which it may end for good. */
 uint64_t upload_permanent_end(const struct upload_segment *segment);
 /* Whether this store has written it, and this session has not yet compared it with SUM. */
 bool upload_sum_needs_check(const struct upload_segment *segment);

@@ -85,6 +85,7 @@ static void report_news(struct uploader *u)
 			u->io.source->ops->fence(u->io.source, &event);
 		mutex_lock(&u->lock);
 		u->fence_reported = true;
+		(void)pthread_cond_broadcast(&u->done);
 	}
 	if (upload_take_notice(&plan->backoff, &event))
 		report(u, &event);

@@ -45,7 +45,8 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 
 	if (w->safe(u, w->what) || (settled && unrepaired == 0))
 		return 0;
-	if (plan->backoff.state == UPLOADER_FENCED) {
+	/* The caller of a flush looks up the cause in the status, which shows only a reported fence. */
+	if (plan->backoff.state == UPLOADER_FENCED && (!w->whole || u->fence_reported)) {
 		if (err)
 			*err = plan->backoff.error;
 		return -EROFS;

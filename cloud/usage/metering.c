@@ -1,9 +1,10 @@
-/* Reports the requests that pass through to the ledger and the rate. */
+/* Reports the requests that pass through to the ledger and the traffic. */
 #include "cloud/usage/metering.h"
 
 #include <errno.h>
 
 #include "base/clock.h"
+#include "base/compare.h"
 
 static int put(struct metering *metering, struct block_call *call, struct reterr *err)
 {
@@ -15,10 +16,29 @@ static int put(struct metering *metering, struct block_call *call, struct reterr
 
 	mutex_lock(&metering->lock);
 	ledger_after_put(&metering->ledger, call->key, call->size, r);
-	if (r == 0)
-		rate_add(&metering->rate, clock_now_ms(), call->size);
+	metering->uploaded |= r == 0;
 	mutex_unlock(&metering->lock);
 	return r;
+}
+
+/* Only the backend sees each retry, and each page of a listing. */
+static void book_traffic(struct metering *metering)
+{
+	struct block_store_status status;
+
+	block_store_status(&metering->wrapper.base, &status);
+	struct traffic_sum more = {{[TRAFFIC_SENT] = status.bytes_sent,
+				    [TRAFFIC_RECEIVED] = status.bytes_received,
+				    [TRAFFIC_PUTS] = status.requests[BLOCK_REQUEST_PUT]}};
+	for (size_t i = 0; i < BLOCK_REQUESTS; i++)
+		more.of[TRAFFIC_REQUESTS] += status.requests[i];
+	mutex_lock(&metering->lock);
+	for (size_t i = 0; i < TRAFFIC_FIGURES; i++) {
+		more.of[i] -= min_u64(more.of[i], metering->booked.of[i]);
+		metering->booked.of[i] += more.of[i];
+	}
+	traffic_add(&metering->traffic, clock_wall_ns() / 1000000000, &more);
+	mutex_unlock(&metering->lock);
 }
 
 static int metering_around(struct block_wrapper *wrapper, struct block_call *call,
@@ -26,9 +46,9 @@ static int metering_around(struct block_wrapper *wrapper, struct block_call *cal
 {
 	struct metering *metering = (struct metering *)wrapper;
 
-	if (call->method == BLOCK_PUT)
-		return put(metering, call, err);
-	const int r = block_wrapper_pass(wrapper, call, err);
+	const int r = call->method == BLOCK_PUT ? put(metering, call, err)
+						: block_wrapper_pass(wrapper, call, err);
+	book_traffic(metering);
 	if (r == 0 && call->method == BLOCK_HEAD) {
 		mutex_lock(&metering->lock);
 		ledger_found(&metering->ledger, call->key, call->ret_head->size);
@@ -54,7 +74,6 @@ int metering_new(struct block_store *below, struct block_store **ret)
 	if (!metering)
 		return -ENOMEM;
 	mutex_init(&metering->lock, "cloud.metering");
-	metering->rate.began_ms = clock_now_ms();
 	*ret = &metering->wrapper.base;
 	return 0;
 }
@@ -75,7 +94,29 @@ struct metering_status metering_status(struct block_store *store)
 	status.counted = metering->ledger.state == LEDGER_COUNTED;
 	status.live = metering->ledger.live;
 	status.history = metering->ledger.history;
-	status.timed = rate_per_day(&metering->rate, clock_now_ms(), &status.per_day);
+	status.day = traffic_of_day(&metering->traffic, clock_wall_ns() / 1000000000);
 	mutex_unlock(&metering->lock);
 	return status;
+}
+
+void metering_load(struct block_store *store, const char *directory)
+{
+	struct metering *metering = metering_find(store);
+
+	if (metering)
+		traffic_load(&metering->traffic, directory);
+}
+
+void metering_save(struct block_store *store, const char *directory)
+{
+	struct metering *metering = metering_find(store);
+
+	if (!metering)
+		return;
+	mutex_lock(&metering->lock);
+	const struct traffic traffic = metering->traffic;
+	const bool uploaded = metering->uploaded;
+	mutex_unlock(&metering->lock);
+	if (uploaded)
+		traffic_save(&traffic, directory);
 }

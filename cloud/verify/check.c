@@ -14,7 +14,6 @@
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -23,7 +22,6 @@
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/chain.h"
-#include "cloud/manifest/restore_point.h"
 #include "cloud/manifest/segment_checksum.h"
 #include "cloud/upload/source.h"
 #include "cloud/upload/uploader_audit.h"

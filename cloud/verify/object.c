@@ -48,11 +48,18 @@ static int compare(const struct verify *v, const struct segment_range *range, bo
 	struct reterr why = {0};
 	size_t got = 0;
 
+	int r = v->depth == VERIFY_EVICTABLE
+			? v->source->ops->read_local(v->source, &range->segment, v->buffer, size,
+						     range->from, &got, NULL)
+			: -ENODATA;
+	if (r == -EREMOTE)
+		return FAULT_NONE; /* it was compared when its first bytes were evicted */
 	const bool own = here && v->leaves_disk;
-	const int r = own ? v->source->ops->read_own(v->source, &range->segment, v->buffer, size,
-						     range->from, &got, &why)
-			  : upload_read(v->source, &range->segment, range->from, range->to,
-					v->buffer, &why);
+	if (r < 0 || got != size)
+		r = own ? v->source->ops->read_own(v->source, &range->segment, v->buffer, size,
+						   range->from, &got, &why)
+			: upload_read(v->source, &range->segment, range->from, range->to, v->buffer,
+				      &why);
 	if (own && (r == -EBADMSG || r == -EIO))
 		return FAULT_NONE;
 	/* The store has fetched these bytes, and its checksums have rejected them. */
@@ -90,7 +97,8 @@ int verify_object(const struct verify *v, const char *key, const struct segment_
 	if (head.size < size || (head.size > size && v->authority != VERIFY_UPLOADER))
 		return FAULT_CORRUPT;
 	/* A removed segment is not found, but is uploaded while a recovery point has it. */
-	const bool here = v->source->ops->here(v->source, &range->segment, range->from, range->to);
+	const bool here = v->depth == VERIFY_EVICTABLE ||
+			  v->source->ops->here(v->source, &range->segment, range->from, range->to);
 	bool reads = here && v->depth > VERIFY_SIZE;
 	if (!here) {
 		if (!v->source->ops->find(v->source, &range->segment, &segment) ||

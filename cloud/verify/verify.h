@@ -48,10 +48,11 @@ bool verify_range(const struct verify_walk *walk, uint64_t full, const struct bl
 
 /* At any depth, an object without a checksum is compared with what the store reads. */
 enum verify_depth {
-	VERIFY_SIZE,     /* a HEAD */
-	VERIFY_CHECKSUM, /* ... whose checksum must be that of the bytes on this disk */
-	VERIFY_BYTES,    /* one GET; evicted bytes must match the store's checksums of whole MiBs */
-	VERIFY_ALL,      /* ... and the store reads the other evicted bytes, to verify them too */
+	VERIFY_SIZE,      /* a HEAD */
+	VERIFY_CHECKSUM,  /* ... whose checksum must be that of the bytes on this disk */
+	VERIFY_EVICTABLE, /* ... and only an earlier eviction excuses the comparison */
+	VERIFY_BYTES, /* one GET; evicted bytes must match the store's checksums of whole MiBs */
+	VERIFY_ALL,   /* ... and the store reads the other evicted bytes, to verify them too */
 };
 
 enum verify_authority { VERIFY_UPLOADER, VERIFY_OFFLINE_OWNER, VERIFY_NON_OWNER };

@@ -2,10 +2,9 @@
 #include "cluster/admin/control_client.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include "cluster/consensus/state.h"
-#include "cluster/transport/dial.h"
+#include "cluster/transport/identity.h"
 
 enum {
 	DIAL_MS = 5000,
@@ -84,12 +83,19 @@ int control_call(const struct identity *identity, const char *address, uint32_t 
 	return r < 0 ? r : call_on(identity, link, request, ret, err);
 }
 
-int control_ask(struct link *link, const struct control_request *request, unsigned timeout_ms,
-		struct buf *ret, struct reterr *err)
+int control_ask(const struct identity *identity, const struct member *member,
+		const struct control_request *request, unsigned timeout_ms, struct buf *ret,
+		struct reterr *err)
 {
 	struct control_failure failure;
+	struct link *link;
 
-	return exchange(link, request, timeout_ms, ret, &failure, err);
+	int r = link_dial(identity, member->address, member->node, timeout_ms, &link, err);
+	if (r < 0)
+		return r == -EPROTO ? r : -EHOSTUNREACH;
+	r = exchange(link, request, timeout_ms, ret, &failure, err);
+	link->ops->free(link);
+	return r;
 }
 
 /* Whether R justifies trying another member. */

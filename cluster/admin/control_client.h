@@ -18,9 +18,10 @@ MUST_CHECK int control_call(const struct identity *identity, const char *address
 MUST_CHECK int control_call_any(const struct identity *identity,
 				const struct control_request *request, uint32_t *ret_node,
 				struct buf *ret, struct reterr *err);
-/* Sends REQUEST on LINK, and follows no redirect. */
-MUST_CHECK int control_ask(struct link *link, const struct control_request *request,
-			   unsigned timeout_ms, struct buf *ret, struct reterr *err);
+/* Sends REQUEST to MEMBER, and follows no redirect. -EHOSTUNREACH no connection; -EPROTO refused. */
+MUST_CHECK int control_ask(const struct identity *identity, const struct member *member,
+			   const struct control_request *request, unsigned timeout_ms,
+			   struct buf *ret, struct reterr *err);
 /* Sends JOIN or RENEW to the member that issued TOKEN. */
 MUST_CHECK int control_join(const struct join_token *token, const struct control_request *request,
 			    struct buf *ret, struct reterr *err);

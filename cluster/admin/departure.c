@@ -25,27 +25,15 @@ void departure_serve(struct cluster *cluster, struct link *link, struct slice pa
 	control_reply(cluster, link, r, &err, &reply);
 }
 
-/* -EHOSTUNREACH no connection. */
-static int call(const struct identity *identity, const struct member *member,
-		enum control_type type, struct buf *ret)
-{
-	struct link *link;
-
-	if (link_dial(identity, member->address, member->node, ANSWER_MS, &link, NULL) < 0)
-		return -EHOSTUNREACH;
-	const int r =
-		control_ask(link, &(struct control_request){.type = type}, ANSWER_MS, ret, NULL);
-	link->ops->free(link);
-	return r;
-}
-
 /* False if MEMBER is gone. An older version closes the connection, but answers CONTROL_STATUS. */
 static bool ask(const struct identity *identity, const struct member *member, bool leads,
 		struct departure_answer *ret)
 {
 	CLEANUP(buf_done) struct buf reply = {0};
 
-	const int r = call(identity, member, CONTROL_DEPARTURE, &reply);
+	const int r = control_ask(identity, member,
+				  &(struct control_request){.type = CONTROL_DEPARTURE}, ANSWER_MS,
+				  &reply, NULL);
 	if (r == 0 && reply.size >= ANSWER_SIZE && reply.data[1] <= DEPARTURE_FINISHED) {
 		*ret = (struct departure_answer){.stopping = reply.data[0] != 0,
 						 .upload = (enum departure_upload)reply.data[1],
@@ -54,7 +42,9 @@ static bool ask(const struct identity *identity, const struct member *member, bo
 	}
 	*ret = (struct departure_answer){.upload = leads ? DEPARTURE_FINISHED
 							 : DEPARTURE_NO_UPLOADER};
-	return r != -EHOSTUNREACH && call(identity, member, CONTROL_STATUS, &reply) == 0;
+	return r != -EHOSTUNREACH &&
+	       control_ask(identity, member, &(struct control_request){.type = CONTROL_STATUS},
+			   ANSWER_MS, &reply, NULL) == 0;
 }
 
 void departure_survey(struct cluster *cluster, const struct identity *identity,

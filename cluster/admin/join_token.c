@@ -43,12 +43,6 @@ static uint64_t now_s(void)
 	return clock->wall_ns(clock) / 1000000000;
 }
 
-static void write_hex(const uint8_t *data, size_t size, char *ret)
-{
-	for (size_t i = 0; i < size; i++)
-		(void)snprintf(ret + 2 * i, 3, "%02x", data[i]);
-}
-
 static int hash_secret(const uint8_t secret[static JOIN_SECRET_SIZE], const struct uuid *salt,
 		       uint8_t ret[static JOIN_SECRET_SIZE], struct reterr *err)
 {
@@ -104,7 +98,7 @@ static int write_tokens(const struct identity *identity, const struct tokens *to
 	char digits[2 * JOIN_SECRET_SIZE + 1];
 
 	for (unsigned i = 0; i < tokens->count; i++) {
-		write_hex(tokens->issued[i].secret, JOIN_SECRET_SIZE, digits);
+		hex_format(tokens->issued[i].secret, JOIN_SECRET_SIZE, digits);
 		int r = buf_printf(&text, "%s%s %" PRIu64 "\n",
 				   tokens->issued[i].is_receipt ? RECEIPT_PREFIX : "", digits,
 				   tokens->issued[i].until_s);
@@ -182,8 +176,8 @@ int join_token_issue(const struct identity *identity, uint32_t valid_s,
 	r = keep_token(identity, &issued, err);
 	if (r < 0)
 		return r;
-	write_hex(token.fingerprint, sizeof(token.fingerprint), fingerprint);
-	write_hex(issued.secret, sizeof(issued.secret), secret);
+	hex_format(token.fingerprint, sizeof(token.fingerprint), fingerprint);
+	hex_format(issued.secret, sizeof(issued.secret), secret);
 	(void)snprintf(ret, JOIN_TOKEN_SIZE, "%s/%s%s", identity->address, fingerprint, secret);
 	return 0;
 }

@@ -35,15 +35,11 @@ static void ask(struct monitor *monitor, const struct member *member)
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct control_request request = {.type = CONTROL_STATUS};
 	struct cluster_status status;
-	struct link *link;
 
-	if (link_dial(monitor->identity, member->address, member->node, ANSWER_MS, &link, NULL) < 0)
-		return;
 	(void)snprintf(request.address, sizeof(request.address), "%s", monitor->identity->address);
 	request.payload = (struct slice){.data = (const uint8_t *)monitor->offer,
 					 .size = strlen(monitor->offer)};
-	int r = control_ask(link, &request, ANSWER_MS, &answer, NULL);
-	link->ops->free(link);
+	int r = control_ask(monitor->identity, member, &request, ANSWER_MS, &answer, NULL);
 	if (r == 0 && control_read_status(buf_slice(&answer), &status) == 0)
 		cluster_heard_status(monitor->cluster, &status);
 }

@@ -6,7 +6,7 @@
 #include "cluster/admin/departure.h"
 #include "cluster/admin/monitor.h"
 #include "cluster/admin/rotation.h"
-#include "cluster/peers/machines.h"
+#include "cluster/peers/peers.h"
 #include "cluster/run.h"
 
 struct tls_net {

@@ -12,17 +12,14 @@
 
 #include "base/buf.h"
 #include "base/io.h"
+#include "base/utf8.h"
 #include "cloud/backend/crypto_error.h"
 
 enum { FILE_SIZE_MAX = 4096 };
 
 static struct slice trim(struct slice text)
 {
-	static const uint8_t mark[] = {0xef, 0xbb, 0xbf};
-
-	if (text.size >= sizeof(mark) && memcmp(text.data, mark, sizeof(mark)) == 0)
-		text = (struct slice){.data = text.data + sizeof(mark),
-				      .size = text.size - sizeof(mark)};
+	utf8_skip_mark(&text);
 	for (; text.size > 0 && isspace(text.data[0]); text.size--)
 		text.data++;
 	while (text.size > 0 && isspace(text.data[text.size - 1]))

@@ -5,7 +5,6 @@
  * Once a majority has sent its inventory, each segment is requested from the peer with the longest
  * copy. If such a peer disconnects, the plan is rebuilt.
  */
-#include <errno.h>
 
 #include "cluster/consensus/core.h"
 

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/invariant.h"
 #include "cluster/consensus/promise.h"

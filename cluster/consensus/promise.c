@@ -1,6 +1,7 @@
 /* Gives and collects the promises behind a leader's lease; see promise.h. */
 #include "cluster/consensus/promise.h"
 
+#include "base/compare.h"
 #include "cluster/consensus/coordination.h"
 
 enum {
@@ -10,11 +11,6 @@ enum {
 	RENEWAL_GAP_MS = 500,
 	WAIT_MAX_MS = 200000, /* more than any election timeout can justify */
 };
-
-static uint64_t earlier(uint64_t a_ms, uint64_t b_ms)
-{
-	return a_ms < b_ms ? a_ms : b_ms;
-}
 
 static void extend(uint64_t *until_ms, uint64_t to_ms)
 {
@@ -29,7 +25,7 @@ static uint64_t time_left(const struct core *core, uint64_t until_ms)
 
 static uint64_t end_of_wait(const struct core *core, const struct message *message)
 {
-	return core->now_ms + earlier(message->time_ms, WAIT_MAX_MS);
+	return core->now_ms + min_u64(message->time_ms, WAIT_MAX_MS);
 }
 
 static bool is_sole_voter(const struct core *core)
@@ -126,7 +122,7 @@ void promise_take_reply(struct core *core, struct peer *peer, const struct messa
 		extend(&core->promises.given_ms, end_of_wait(core, reply));
 	else
 		extend(&peer->promised_ms,
-		       earlier(reply->time_ms, core->now_ms + core->election_ms));
+		       min_u64(reply->time_ms, core->now_ms + core->election_ms));
 }
 
 /* L3 and L4. If a transfer has skipped a term, another member may have led in between. */
@@ -166,8 +162,8 @@ uint64_t promise_renew(struct core *core, uint64_t paired_ms)
 	for (const struct peer *peer = core->peers; peer < core->peers + MEMBERS_MAX; peer++)
 		if (majority_has_promised(core, peer->promised_ms))
 			extend(&until_ms, peer->promised_ms);
-	if (earlier(paired_ms, longest_ms) > until_ms)
-		until_ms = core->promises.paired_ms = earlier(paired_ms, longest_ms);
+	if (min_u64(paired_ms, longest_ms) > until_ms)
+		until_ms = core->promises.paired_ms = min_u64(paired_ms, longest_ms);
 	/* Without a rival, the daemon goes on renewing the lease until its next call. */
 	extend(&core->promises.given_ms,
 	       until_ms + (promise_is_unrivalled(core) ? RENEWAL_GAP_MS : 0));

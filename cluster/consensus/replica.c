@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <string.h>
 
 /* ---- Inventory ------------------------------------------------------------------------------- */
 
@@ -249,7 +248,11 @@ int replica_apply(struct segment_source *source, struct segment_sink *sink,
 
 	switch (message->type) {
 	case MESSAGE_BYTES:
-		return apply_bytes(source, sink, message, err);
+		/* A new segment of the tree's log may name atoms that have only just arrived. */
+		r = message->segment.class == SOURCE_CLASS_TREE_LOG && message->segment.length == 0
+			    ? sink->ops->commit(sink, err)
+			    : 0;
+		return r < 0 ? r : apply_bytes(source, sink, message, err);
 	case MESSAGE_PART:
 		return apply_part(source, sink, message, err);
 	case MESSAGE_INHERITED:

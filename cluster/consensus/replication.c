@@ -215,7 +215,7 @@ static void add_inflight(struct peer *peer, uint32_t segment, uint32_t size, uin
 }
 
 /* Sends the next chunk of a segment. If LAST, the chunk that reaches LIMIT carries a barrier. */
-static void send_bytes(struct core *core, struct peer *peer, uint32_t number, uint64_t limit,
+static void send_chunk(struct core *core, struct peer *peer, uint32_t number, uint64_t limit,
 		       uint64_t chunk_max, bool last, struct core_step *ret)
 {
 	struct segment *segment = &core->segments[number];
@@ -235,6 +235,36 @@ static void send_bytes(struct core *core, struct peer *peer, uint32_t number, ui
 	if ((last && at->sent == limit) || peer->unflushed >= CORE_UNFLUSHED_MAX)
 		ret->message.number = next_barrier(peer);
 	add_inflight(peer, number, (uint32_t)size, at->sent, ret->message.number);
+}
+
+/* Returns a segment of atoms in PEER's backlog that an fsync has waited for, or SEGMENT_NONE. */
+static uint32_t unsent_atoms(const struct core *core, const struct peer *peer)
+{
+	const struct work_queue *queue = &peer->work;
+
+	for (size_t i = 0; i < queue->count; i++) {
+		const struct work *work = &queue->items[(queue->first + i) % queue->capacity];
+		if (work->kind != WORK_BYTES)
+			continue;
+		const struct segment *segment = &core->segments[work->segment];
+		if (segment->info.class < SOURCE_CLASS_TREE_LOG &&
+		    segment->at[peer - core->peers].sent < segment->wanted)
+			return work->segment;
+	}
+	return SEGMENT_NONE;
+}
+
+/* As send_chunk(), but the tree's log does not overtake the atoms that it may name (rule 7). */
+static void send_bytes(struct core *core, struct peer *peer, uint32_t number, uint64_t limit,
+		       uint64_t chunk_max, bool last, struct core_step *ret)
+{
+	const bool is_log = core->segments[number].info.class == SOURCE_CLASS_TREE_LOG;
+	const uint32_t atoms = is_log ? unsent_atoms(core, peer) : SEGMENT_NONE;
+
+	if (atoms == SEGMENT_NONE)
+		send_chunk(core, peer, number, limit, chunk_max, last, ret);
+	else
+		send_chunk(core, peer, atoms, core->segments[atoms].wanted, chunk_max, false, ret);
 }
 
 static void pop(struct work_queue *queue)
@@ -258,6 +288,8 @@ static bool next_urgent(struct core *core, struct peer *peer, struct core_step *
 		if (at->sent < segment->wanted)
 			send_bytes(core, peer, number, segment->wanted, CORE_CHUNK_MAX,
 				   peer->urgent.count == 1, ret);
+		else if (peer->urgent.count == 1) /* sent earlier, perhaps without a barrier */
+			peer->flush_urgent = peer->barrier_due;
 		if (at->sent >= segment->wanted) {
 			at->queued_urgent = false;
 			pop(&peer->urgent);

@@ -4,8 +4,8 @@
  */
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
+#include "base/compare.h"
 #include "cluster/consensus/core.h"
 
 enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26 };
@@ -40,16 +40,11 @@ static int grow(struct core *core)
 	return 0;
 }
 
-static uint64_t shorter(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
 void core_set_local(struct core *core, struct segment *segment, uint64_t length)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		core->peers[i].held -= shorter(segment->at[i].match, segment->local);
-		core->peers[i].held += shorter(segment->at[i].match, length);
+		core->peers[i].held -= min_u64(segment->at[i].match, segment->local);
+		core->peers[i].held += min_u64(segment->at[i].match, length);
 	}
 	core->local_bytes = core->local_bytes - segment->local + length;
 	segment->local = length;
@@ -59,8 +54,8 @@ void core_set_match(struct core *core, struct peer *peer, struct segment *segmen
 {
 	struct segment_progress *at = &segment->at[peer - core->peers];
 
-	peer->held -= shorter(at->match, segment->local);
-	peer->held += shorter(length, segment->local);
+	peer->held -= min_u64(at->match, segment->local);
+	peer->held += min_u64(length, segment->local);
 	at->match = length;
 }
 

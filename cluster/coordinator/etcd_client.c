@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/io.h"
 #include "base/utf8.h"
 #include "cloud/s3/http_transport.h"
@@ -54,16 +55,11 @@ static const char *next_url(const char *url)
 	return comma ? comma + 1 : NULL;
 }
 
-static bool starts_with(const char *text, const char *start)
-{
-	return strncmp(text, start, strlen(start)) == 0;
-}
-
 static int check_url(const char *url, bool has_files, struct reterr *err)
 {
 	static const char host_characters[] =
 		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:[]";
-	const bool tls = starts_with(url, "https://");
+	const bool tls = text_after(url, "https://");
 	const size_t length = url_length(url), scheme = strlen(tls ? "https://" : "http://");
 
 	if (memchr(url, '@', length))
@@ -71,7 +67,7 @@ static int check_url(const char *url, bool has_files, struct reterr *err)
 				  "an etcd URL cannot contain a password: use --etcd-user and "
 				  "--etcd-password-file");
 	const size_t host =
-		tls || starts_with(url, "http://") ? strspn(url + scheme, host_characters) : 0;
+		tls || text_after(url, "http://") ? strspn(url + scheme, host_characters) : 0;
 	if (host == 0 || scheme + host + (url[scheme + host] == '/') != length)
 		return reterr_set(err, -EINVAL,
 				  "'%.*s' is not an etcd URL, such as https://etcd1:2379",

@@ -3,16 +3,14 @@
  * returns once its result is replicated locally. The root lock has a dedicated connection, whose
  * loss releases the lock.
  */
-#include "cluster/peers/forward_client.h"
+#include "cluster/peers/peers.h"
 
 #include <errno.h>
-#include <string.h>
 
+#include "base/waiting.h"
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/barrier.h"
-#include "cluster/services/recorder.h"
-#include "cluster/services/root_lock.h"
+#include "cluster/services/services.h"
 
 enum {
 	POLL_MS = 100,          /* for an interrupted caller, a failover or an unmount */
@@ -296,16 +294,11 @@ void forward_close(struct cluster *cluster)
 	root_lock_release(cluster, &cluster->locker);
 }
 
-static bool is_past(void *deadline_ms)
-{
-	return clock_now_ms() >= *(const uint64_t *)deadline_ms;
-}
-
 uint64_t cluster_confirm(struct cluster *cluster)
 {
 	static const struct request all = {.kind = REQUEST_SYNC, .at.length = REQUEST_SYNC_POINT};
 	uint64_t deadline_ms = clock_now_ms() + CONFIRM_MS, seq;
-	const struct remote_caller caller = {.gone = is_past, .arg = &deadline_ms};
+	const struct remote_caller caller = {.gone = waiting_is_past, .arg = &deadline_ms};
 	const struct core *core = &cluster->core;
 
 	int r = cluster_commit_point(cluster, &caller, NULL);

@@ -1,14 +1,11 @@
 /* Executes the requests that followers forward. */
-#include "cluster/peers/forward_server.h"
+#include "cluster/peers/peers.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/barrier.h"
-#include "cluster/services/recorder.h"
-#include "cluster/services/root_lock.h"
+#include "cluster/services/services.h"
 
 static bool is_over(void *arg)
 {

@@ -1,11 +1,12 @@
 /* Sends and receives consensus messages on a link, and exchanges HELLO. */
-#include "cluster/peers/frames.h"
+#include "cluster/peers/peers.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "base/invariant.h"
 #include "cluster/runtime/events.h"
+#include "cluster/runtime/features.h"
 
 enum { KEY_ID_SIZE_MAX = 32 };
 
@@ -111,20 +112,24 @@ static int check_key(struct cluster *cluster, const struct link *link, struct sl
 }
 
 /* As the leader, an older version would collect named atoms. */
-static int check_portable(struct cluster *cluster, const struct link *link, struct reterr *err)
+static int check_features(struct cluster *cluster, const struct link *link, struct reterr *err)
 {
 	const struct cluster_options *options = &cluster->options;
 	struct reterr why;
 
-	if (link->version >= MESSAGE_VERSION_PORTABLE || !options->is_portable ||
-	    !options->is_portable(options->arg))
-		return 0;
-	(void)reterr_set(&why, -EPROTO,
-			 "member %u is refused, because a portable filesystem needs version 0.5.0: "
-			 "upgrade or remove that member",
-			 link->peer);
-	cluster_report(cluster, &why);
-	return reterr_set(err, why.code, "%s", why.text);
+	for (enum cluster_feature i = 0; options->has_feature && i < CLUSTER_FEATURES; i++) {
+		if (link->version >= cluster_features[i].protocol ||
+		    !options->has_feature(options->arg, i))
+			continue;
+		(void)reterr_set(&why, -EPROTO,
+				 "member %u is refused, because a %s filesystem needs version %s: "
+				 "upgrade or remove that member",
+				 link->peer, cluster_features[i].adjective,
+				 cluster_features[i].release);
+		cluster_report(cluster, &why);
+		return reterr_set(err, why.code, "%s", why.text);
+	}
+	return 0;
 }
 
 static int check_hello(struct cluster *cluster, struct link *link, const struct message *hello,
@@ -139,7 +144,7 @@ static int check_hello(struct cluster *cluster, struct link *link, const struct 
 				  link->peer);
 	link->version = hello->to > MESSAGE_VERSION ? MESSAGE_VERSION : hello->to - 1;
 	struct slice tail = hello->tail;
-	int r = check_portable(cluster, link, err);
+	int r = check_features(cluster, link, err);
 	if (r == 0)
 		r = check_key(cluster, link, &tail, err);
 	if (r == 0)

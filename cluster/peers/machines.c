@@ -2,11 +2,10 @@
  * Refuses a machine whose clone has replaced it. Both ends of a consensus connection have each other's
  * machine table: they exchange it first, and a member whose table changes makes its peers reconnect.
  */
-#include "cluster/peers/machines.h"
+#include "cluster/peers/peers.h"
 
 #include <errno.h>
 
-#include "cluster/peers/frames.h"
 #include "cluster/runtime/events.h"
 
 static void shut_if_outdated(struct link *link, const struct link *informant)

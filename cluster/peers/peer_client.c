@@ -1,14 +1,11 @@
 /* Outgoing connections of a candidate or leader, each with a sender and a receiver thread. */
-#include "cluster/peers/peer_client.h"
+#include "cluster/peers/peers.h"
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/backoff.h"
 #include "cluster/consensus/parts.h"
-#include "cluster/peers/frames.h"
-#include "cluster/peers/machines.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/store_pin.h"
 #include "cluster/runtime/waiters.h"

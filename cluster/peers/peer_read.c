@@ -8,15 +8,12 @@
  *
  * The reply to either is the bare data. A member without a bucket answers READ with none.
  */
-#include "cluster/peers/peer_read.h"
+#include "cluster/peers/peers.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include "cluster/consensus/lost.h"
 #include "cluster/format/request_message.h"
-#include "cluster/peers/frames.h"
-#include "cluster/peers/machines.h"
 #include "cluster/runtime/store_pin.h"
 
 enum {

@@ -2,7 +2,7 @@
  * Incoming connections. One thread receives. On the leader's connection, a second flushes while
  * more data arrives, and a third stands in for the heartbeats that a slow link or disk holds up.
  */
-#include "cluster/peers/peer_server.h"
+#include "cluster/peers/peers.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -11,15 +11,10 @@
 #include "base/lock.h"
 #include "base/periodic.h"
 #include "cluster/format/request_message.h"
-#include "cluster/peers/forward_server.h"
-#include "cluster/peers/frames.h"
-#include "cluster/peers/machines.h"
-#include "cluster/peers/peer_read.h"
-#include "cluster/peers/roster.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/store_pin.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/recorder.h"
+#include "cluster/services/services.h"
 
 enum { FIRST_FRAME_MS = 10000, ACCEPT_PAUSE_MS = 100 };
 

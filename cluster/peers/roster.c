@@ -1,8 +1,7 @@
 /* What a member knows about the others besides its configuration, and whom it refuses. */
-#include "cluster/peers/roster.h"
+#include "cluster/peers/peers.h"
 
-#include "cluster/peers/frames.h"
-#include "cluster/services/fence.h"
+#include "cluster/services/services.h"
 
 /* The monitor asks the leader more often than this. */
 enum { VIEW_VALID_MS = 10000 };

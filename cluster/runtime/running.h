@@ -18,7 +18,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/clock.h"
 #include "base/lock.h"
 #include "cluster/cluster.h"
 #include "cluster/consensus/core.h"

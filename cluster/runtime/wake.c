@@ -1,7 +1,6 @@
 /* Signals the condition variables of a running member. */
 #include "cluster/runtime/wake.h"
 
-#include "base/lock.h"
 #include "cluster/runtime/waiters.h"
 
 void wait_until(pthread_cond_t *cond, struct mutex *lock, uint64_t until_ms)

@@ -1,11 +1,11 @@
 /* The durability barrier: makes an fsync on the leader wait until a quorum has its data. */
-#include "cluster/services/barrier.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 
+#include "cluster/runtime/features.h"
 #include "cluster/runtime/waiters.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/recorder.h"
 
 enum { ASK_CALLER_MS = 1000 };
 
@@ -241,18 +241,20 @@ bool cluster_barrier_has_old_member(struct remote_keeper *barrier)
 	return found;
 }
 
-int cluster_barrier_check_portable(struct remote_keeper *barrier, struct reterr *err)
+int cluster_barrier_check_feature(struct remote_keeper *barrier, enum cluster_feature feature,
+				  struct reterr *err)
 {
 	struct cluster *cluster = cluster_of(barrier);
 
 	mutex_lock(&cluster->lock);
 	const uint64_t oldest = core_oldest_version(&cluster->core);
 	mutex_unlock(&cluster->lock);
-	if (oldest >= MESSAGE_VERSION_PORTABLE)
+	if (oldest >= cluster_features[feature].protocol)
 		return 0;
 	return reterr_set(err, -EPERM,
-			  "portable needs version 0.5.0 on every member: upgrade those that "
-			  "`protofs cluster status` shows as older");
+			  "%s needs version %s on every member: upgrade those that "
+			  "`protofs cluster status` shows as older",
+			  cluster_features[feature].option, cluster_features[feature].release);
 }
 
 void barrier_init(struct cluster *cluster)

@@ -1,9 +1,8 @@
 /* The thread that connects the coordinator to etcd, and elections while etcd is down. */
-#include "cluster/services/coordination.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "cluster/consensus/coordination.h"

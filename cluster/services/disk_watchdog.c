@@ -2,7 +2,7 @@
  * A leader with a hung disk sees no error and still sends heartbeats, so no failover would happen.
  * The watchdog periodically fsyncs a directory, and the clock thread times the call.
  */
-#include "cluster/services/disk_watchdog.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 #include <fcntl.h>

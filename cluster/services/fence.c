@@ -3,7 +3,7 @@
  * its status, so a later leader knows it even while the bucket is unreachable. The file has the
  * bucket's URL, a newline, and the reason. It does not apply to another URL.
  */
-#include "cluster/services/fence.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* The status of a running cluster, and membership changes. */
-#include "cluster/services/members.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -8,7 +8,6 @@
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/coordination.h"
 
 enum {
 	COMMIT_MS = 30000, /* for a majority to take a change */

@@ -1,5 +1,5 @@
 /* Tells the operator what the core has noticed. cluster_report() drops repetitions. */
-#include "cluster/services/notices.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 

@@ -2,7 +2,7 @@
  * Saves the commit record, and tells readers which roots are committed. The recorder's thread also
  * measures the free space, since both can hang with the disk and so must run outside LOCK.
  */
-#include "cluster/services/recorder.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 #include <string.h>

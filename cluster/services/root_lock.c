@@ -2,7 +2,7 @@
  * The lock only avoids conflicts; safety comes from publishing roots by compare-and-swap. The
  * leader may therefore revoke it from a silent member, and a new leader starts with it free.
  */
-#include "cluster/services/root_lock.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 

@@ -5,15 +5,12 @@
  *   cluster_promote  records the target, and asks the daemon to stop writing
  *   cluster_drain    replicates the remaining data, then sends TIMEOUT_NOW to the target
  */
-#include "cluster/services/transfer.h"
+#include "cluster/services/services.h"
 
 #include <errno.h>
 
-#include "cluster/consensus/coordination.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/wake.h"
-#include "cluster/services/coordination.h"
-#include "cluster/services/members.h"
 
 enum {
 	DRAIN_MS = 10000,   /* for the followers to catch up */
@@ -38,7 +35,7 @@ static const char *obstacle(const struct core *core, const struct peer *peer, ui
 	if (peer->version < MESSAGE_VERSION_TIMEOUT_NOW)
 		return "its version of protofs is too old for that. Upgrade it";
 	if (peer->phase == PEER_DIVERGED)
-		return "it has diverged from the cluster. See its .ctl/errors";
+		return "it has diverged from the cluster. See its .protofs/.ctl/errors";
 	if ((peer->full || peer->space < CORE_SPACE_FULL) && !core_is_full(core))
 		return "its disk is full. Free space there";
 	if (peer->config_acked == 0 || !core_is_voter(core, peer->node))

@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "cluster/transport/address.h"
-#include "cluster/transport/dial.h"
+#include "cluster/transport/identity.h"
 #include "cluster/transport/tls.h"
 
 /* Takes ownership of FD, which is connected to ADDRESS. */

@@ -7,7 +7,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -184,12 +183,7 @@ int identity_read_file(const struct identity *identity, const char *name, struct
 {
 	ret->max = CONF_SIZE_MAX;
 	buf_clear(ret);
-	CLEANUP(fd_close)
-	int fd = open(identity->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int r = fd < 0 ? -errno : io_read_file(fd, name, ret);
-	return r < 0 ? reterr_set(err, r, "cannot read '%.300s/%s': %s", identity->directory, name,
-				  strerror(-r))
-		     : 0;
+	return io_load(identity->directory, name, ret, err);
 }
 
 bool identity_has_file(const struct identity *identity, const char *name)
@@ -224,22 +218,12 @@ int identity_prepare(const char *store, struct identity *identity, struct reterr
 int identity_write_file(const struct identity *identity, const char *name, struct slice data,
 			struct reterr *err)
 {
-	CLEANUP(fd_close)
-	int fd = open(identity->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int r = fd < 0 ? -errno : io_replace_file(fd, name, data.data, data.size, 0600);
-	return r < 0 ? reterr_set(err, r, "cannot write '%.300s/%s': %s", identity->directory, name,
-				  strerror(-r))
-		     : 0;
+	return io_save(identity->directory, name, data.data, data.size, err);
 }
 
 int identity_remove_file(const struct identity *identity, const char *name, struct reterr *err)
 {
-	CLEANUP(fd_close)
-	int fd = open(identity->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int r = fd < 0 || unlinkat(fd, name, 0) < 0 ? -errno : io_sync_dir(fd);
-	return r < 0 && r != -ENOENT ? reterr_set(err, r, "cannot remove '%.300s/%s': %s",
-						  identity->directory, name, strerror(-r))
-				     : 0;
+	return io_remove(identity->directory, name, err);
 }
 
 int identity_write(const struct identity *identity, struct reterr *err)

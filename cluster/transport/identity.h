@@ -80,6 +80,12 @@ MUST_CHECK int link_dial(const struct identity *identity, const char *address, u
 /* Connects to the running member IDENTITY from its own machine, which needs no network or DNS. */
 MUST_CHECK int link_dial_self(const struct identity *identity, unsigned timeout_ms,
 			      struct link **ret, struct reterr *err);
+/*
+ * For a joining machine: connects without a client certificate, and pins the server's CA by its
+ * FINGERPRINT, unless that is NULL. -EACCES: another cluster; otherwise as link_dial().
+ */
+MUST_CHECK int link_dial_anonymous(const char *address, const uint8_t *fingerprint,
+				   unsigned timeout_ms, struct link **ret, struct reterr *err);
 /* Waits for connections at identity->listen; port 0 is a free one. -EADDRINUSE, -EACCES, -EADDRNOTAVAIL, -ENOENT. */
 MUST_CHECK int listener_open(const struct identity *identity, struct listener **ret,
 			     struct reterr *err);

@@ -21,7 +21,6 @@
 #include "base/le.h"
 #include "base/lock.h"
 #include "cluster/transport/certificate.h"
-#include "cluster/transport/tls_socket.h"
 
 enum {
 	HEADER_SIZE = 5,

@@ -1,10 +1,12 @@
-/* A link over TLS 1.3 on a connected socket. Private to dial.c and listener.c. */
+/* A link over TLS 1.3 on a connected socket. Private to this folder. */
 #ifndef PROTOFS_CLUSTER_TRANSPORT_TLS_H
 #define PROTOFS_CLUSTER_TRANSPORT_TLS_H
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
+#include <openssl/bio.h>
 #include <openssl/ssl.h>
 
 #include "base/attr.h"
@@ -13,12 +15,12 @@
 #include "cluster/transport/ca.h"
 #include "cluster/transport/identity.h"
 
+struct tls_link;
+
 enum {
 	TLS_FRAME_ANONYMOUS_MAX = 8192, /* largest frame from a client without a certificate */
 	TLS_ANONYMOUS_MS = 60000,       /* longest lifetime of its connection */
 };
-
-struct tls_link;
 
 /*
  * A context with this member's credentials, for both directions. It is shared until their files
@@ -56,5 +58,15 @@ void tls_link_limit(struct tls_link *link, atomic_uint *count);
 
 int tls_link_socket(const struct tls_link *link);
 struct link *tls_link_public(struct tls_link *link);
+
+/* tls_socket.c: an OpenSSL BIO over a connected socket. Private to tls.c. */
+
+struct tls_socket {
+	int fd;
+	bool more; /* send with MSG_MORE */
+};
+
+/* Borrows SOCKET, which stays open. NULL: no memory. */
+BIO *tls_socket_new(struct tls_socket *socket);
 
 #endif

@@ -1,5 +1,5 @@
 /* A socket BIO that supports MSG_MORE and, unlike OpenSSL's, raises no SIGPIPE. */
-#include "cluster/transport/tls_socket.h"
+#include "cluster/transport/tls.h"
 
 #include <errno.h>
 #include <pthread.h>

@@ -1,5 +1,4 @@
 /* protofs ls: segments, atoms of a segment, roots. */
-#include <errno.h>
 #include <string.h>
 
 #include "admin/target/target.h"
@@ -7,8 +6,6 @@
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
-#include "process/log.h"
-#include "store/store.h"
 
 /* In the order of the usage. */
 enum listed { LIST_SEGMENTS, LIST_ATOMS, LIST_ROOTS, LIST_CLOUD };
@@ -20,8 +17,8 @@ struct ls {
 	struct print print;
 };
 
-static const struct argp_option ls_options[] = {
-	{"json", 'j', NULL, 0, "Print a JSON array, one object per line", 0},
+static const struct command_option ls_options[] = {
+	{"json", 'j', NULL, 0, "Print a JSON array, one object per line", FIELD(ls, print.json)},
 	{0},
 };
 
@@ -42,22 +39,13 @@ static void take_arguments(struct argp_state *state)
 
 static error_t parse_ls(int key, char *arg, struct argp_state *state)
 {
-	struct ls *ls = state->input;
-
 	(void)arg;
-	switch (key) {
-	case 'j':
-		ls->print.json = true;
-		return 0;
-	case ARGP_KEY_ARGS:
-		take_arguments(state);
-		return 0;
-	case ARGP_KEY_NO_ARGS:
+	if (key == ARGP_KEY_NO_ARGS)
 		argp_error(state, "an argument is missing: WHERE");
-		return 0;
-	default:
+	if (key != ARGP_KEY_ARGS)
 		return ARGP_ERR_UNKNOWN;
-	}
+	take_arguments(state);
+	return 0;
 }
 
 static int on_segment(void *arg, const struct target_segment *segment)
@@ -75,22 +63,6 @@ static int on_atom(void *arg, uint64_t offset, uint64_t size)
 	return 0;
 }
 
-static int list_roots(struct target *target, struct print *print, struct reterr *err)
-{
-	struct engine_root root;
-	uint64_t first, last;
-
-	int r = target->ops->roots(target, &first, &last, err);
-	for (uint64_t seq = first; r == 0 && last != 0 && seq <= last; seq++) {
-		r = target->ops->root(target, seq, &root, err);
-		if (r == 0)
-			print_root(print, &root);
-		else if (r == -ENOENT)
-			r = 0; /* pruned meanwhile, or discarded by a repair */
-	}
-	return r;
-}
-
 static int list(struct ls *ls, struct target *target, struct reterr *err)
 {
 	switch (ls->what) {
@@ -99,7 +71,7 @@ static int list(struct ls *ls, struct target *target, struct reterr *err)
 	case LIST_ATOMS:
 		return target->ops->atoms(target, &ls->segment, on_atom, ls, err);
 	case LIST_ROOTS:
-		return list_roots(target, &ls->print, err);
+		return print_roots(&ls->print, target, 0, err);
 	case LIST_CLOUD:
 		break;
 	}

@@ -6,16 +6,13 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 
 #include <protofs/block_store.h>
 
 #include "base/utc.h"
 #include "cloud/read/block_cache_file.h"
+#include "cmd/common/command.h"
 #include "cmd/common/print.h"
-#include "cmd/subcommand.h"
-#include "process/log.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
@@ -111,9 +108,7 @@ int ls_cloud(const char *where, struct print *print)
 		r = store_load_settings(&store, &err);
 	if (r == 0)
 		r = list(&store, &listing, &err);
-	if (r < 0)
-		log_error("cannot list the bucket of '%s': %s", where, store_why(&err, r));
 	store_abandon(&store);
 	free(path);
-	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return command_exit_code("list the bucket of", where, r, &err);
 }

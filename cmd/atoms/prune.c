@@ -11,7 +11,6 @@
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
-#include "store/store.h"
 
 struct prune {
 	const char *target;
@@ -22,13 +21,14 @@ struct prune {
 	bool json, claim;
 };
 
-static const struct argp_option prune_options[] = {
+static const struct command_option prune_options[] = {
 	{"keep-roots", 'k', "N|AGE", 0,
-	 "Keep the newest N roots, or those of the last AGE: 30d, 12h, 2w", 0},
-	{"yes", 'y', NULL, 0, "Drop the roots", 0},
-	{"dry-run", 'n', NULL, 0, "Only show what would be dropped (default; overrides --yes)", 0},
-	{"json", 'j', NULL, 0, "Print JSON", 0},
-	CLAIM_OPTION,
+	 "Keep the newest N roots, or those of the last AGE: 30d, 12h, 2w", FIELD(prune, keep)},
+	{"yes", 'y', NULL, 0, "Drop the roots", FIELD(prune, yes)},
+	{"dry-run", 'n', NULL, 0, "Only show what would be dropped (default; overrides --yes)",
+	 FIELD(prune, dry_run)},
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(prune, json)},
+	CLAIM_OPTION(prune),
 	{0},
 };
 
@@ -43,41 +43,19 @@ static void warn_about_minutes(const char *age)
 			age);
 }
 
-static error_t parse_prune(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
 	struct prune *prune = state->input;
-	switch (key) {
-	case CLAIM_KEY:
-		prune->claim = true;
-		return 0;
-	case 'k':
-		prune->keep = arg;
-		if (decimal_parse_digits(arg, &prune->keep_count) == 0) {
-			if (prune->keep_count == 0)
-				argp_error(state,
-					   "the newest root is always kept: N must be at least 1");
-		} else {
-			prune->keep_age_ms =
-				args_value(state, "--keep-roots", VALUE_AGE, arg, 0, UINT64_MAX);
-			warn_about_minutes(arg);
-		}
-		return 0;
-	case 'y':
-		prune->yes = true;
-		return 0;
-	case 'n':
-		prune->dry_run = true;
-		return 0;
-	case 'j':
-		prune->json = true;
-		return 0;
-	case ARGP_KEY_END:
-		prune->yes = prune->yes && !prune->dry_run;
-		if (!prune->keep)
-			argp_error(state, "--keep-roots=N|AGE is missing");
-		return args_positional(state, key, arg, &prune->target, 1);
-	default:
-		return args_positional(state, key, arg, &prune->target, 1);
+
+	prune->yes = prune->yes && !prune->dry_run;
+	if (!prune->keep) {
+		argp_error(state, "--keep-roots=N|AGE is missing");
+	} else if (decimal_parse_digits(prune->keep, &prune->keep_count) < 0) {
+		prune->keep_age_ms =
+			args_value(state, "--keep-roots", VALUE_AGE, prune->keep, 0, UINT64_MAX);
+		warn_about_minutes(prune->keep);
+	} else if (prune->keep_count == 0) {
+		argp_error(state, "the newest root is always kept: N must be at least 1");
 	}
 }
 
@@ -200,6 +178,7 @@ const struct command command_prune = {
 	.examples = {"prune /srv/data --keep-roots 30d --dry-run",
 		     "prune /srv/data --keep-roots 100 --yes"},
 	.options = prune_options,
-	.parser = parse_prune,
+	.arguments = FIELD(prune, target),
+	.check = check_arguments,
 	.run = prune_main,
 };

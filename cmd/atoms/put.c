@@ -7,8 +7,10 @@
 
 #include "admin/target/input.h"
 #include "admin/target/target.h"
+#include "cmd/atoms/put_lines.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
+#include "codec/render.h"
 #include "codec/text.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -19,31 +21,31 @@ enum { BATCH_MAX = 1024 }; /* atoms per commit */
 struct put {
 	const char *target;
 	uint8_t format;
-	const char **files; /* all other arguments */
+	char **files; /* all other arguments */
 	int file_count;
-	bool claim;
+	bool claim, lines, has_format;
+	const char *key;
 };
 
-static const struct argp_option put_options[] = {
+static const struct command_option put_options[] = {
 	{"format", 'f', "raw|json|msgpack", 0,
 	 "Validate and store FILE in this format (default raw)", 0},
-	CLAIM_OPTION,
+	{"lines", 0, NULL, 0, "Read JSON Lines, and store each line as a named record",
+	 FIELD(put, lines)},
+	{"key", 0, "FIELD", 0, "With --lines: name each record after the value of this field",
+	 FIELD(put, key)},
+	CLAIM_OPTION(put),
 	{0},
 };
 
 static int parse_format(const char *name, uint8_t *ret)
 {
-	static const struct {
-		const char *name;
-		uint8_t format;
-	} formats[] = {
-		{"raw", ENGINE_FORMAT_RAW},
-		{"json", ENGINE_FORMAT_JSON},
-		{"msgpack", ENGINE_FORMAT_MSGPACK},
-	};
+	static const uint8_t formats[] = {ENGINE_FORMAT_RAW, ENGINE_FORMAT_JSON,
+					  ENGINE_FORMAT_MSGPACK};
+
 	for (size_t i = 0; i < ARRAY_SIZE(formats); i++) {
-		if (strcasecmp(name, formats[i].name) == 0) {
-			*ret = formats[i].format;
+		if (strcasecmp(name, render_format_name(formats[i])) == 0) {
+			*ret = formats[i];
 			return 0;
 		}
 	}
@@ -54,23 +56,24 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 {
 	struct put *put = state->input;
 	switch (key) {
-	case CLAIM_KEY:
-		put->claim = true;
-		return 0;
 	case 'f':
+		put->has_format = true;
 		if (parse_format(arg, &put->format) < 0)
 			argp_error(state, "--format must be raw, json or msgpack, not '%s'", arg);
 		return 0;
-	case ARGP_KEY_ARG:
-		if (state->arg_num == 0)
-			put->target = arg;
-		else
-			put->files[put->file_count++] = arg;
+	case ARGP_KEY_ARGS:
+		put->target = state->argv[state->next];
+		put->files = state->argv + state->next + 1;
+		put->file_count = state->argc - state->next - 1;
 		return 0;
 	case ARGP_KEY_END:
-		if (put->file_count == 0)
+		if (!put->target || (put->file_count == 0 && !put->lines))
 			argp_error(state, "an argument is missing: %s",
 				   put->target ? "FILE" : "WHERE");
+		if (put->key && !put->lines)
+			argp_error(state, "--key needs --lines");
+		if (put->lines && put->has_format && put->format != ENGINE_FORMAT_JSON)
+			argp_error(state, "--lines reads only JSON");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -135,23 +138,27 @@ static int put_all(struct target *target, const struct put *put)
 	return failed || r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
+static int put_all_lines(struct target *target, const struct put *put)
+{
+	bool done = put->file_count > 0 || put_lines(target, "-", put->key);
+
+	for (int i = 0; done && i < put->file_count; i++)
+		done = put_lines(target, put->files[i], put->key);
+	return done ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
+}
+
 static int put_main(int argc, char **argv)
 {
-	struct put put = {.files = calloc((size_t)argc, sizeof(*put.files))};
+	struct put put = {0};
 	struct target *target;
 
-	if (!put.files) {
-		log_error("cannot put: out of memory");
-		return EXIT_CODE_FAILED;
-	}
 	args_parse(&command_put, argc, argv, &put);
 	int code = target_open_claimed(put.target, TARGET_WRITE, put.claim, &target);
 	if (code == EXIT_CODE_DONE) {
-		code = put_all(target, &put);
+		code = put.lines ? put_all_lines(target, &put) : put_all(target, &put);
 		const int closed = target_close(target);
 		code = closed == EXIT_CODE_DONE ? code : closed;
 	}
-	free(put.files);
 	return code;
 }
 
@@ -161,8 +168,9 @@ const struct command command_put = {
 	.usage = "WHERE FILE...",
 	.doc = "Append each FILE ('-' is standard input) as an atom to the store WHERE, and print "
 	       "its pointer, <uuid>/<offset>, one per line, once it is durable.\v"
-	       "It stops at the first FILE that fails.",
-	.examples = {"put /srv/data photo.jpg", "put /srv/data --format json ada.json"},
+	       "It stops at the first FILE or line that fails. Without a FILE, --lines reads standard input.",
+	.examples = {"put /srv/data photo.jpg", "put /srv/data --format json ada.json",
+		     "put /srv/data --lines --key id orders.jsonl"},
 	.options = put_options,
 	.parser = parse_put,
 	.run = put_main,

@@ -1,21 +1,17 @@
 /* protofs root: shows, lists and publishes roots. */
 #include <errno.h>
-#include <inttypes.h>
-#include <string.h>
 
 #include "admin/target/target.h"
 #include "base/decimal.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
-#include "process/log.h"
-#include "store/store.h"
 
 /* In the order of the usage. */
 enum action { ACTION_SHOW, ACTION_LOG, ACTION_SET, ACTION_ROLLBACK };
 
 struct root_args {
-	const char *target;
+	struct args_action words;
 	enum action action;
 	const char *argument; /* required by set and rollback, optional for show */
 	struct target_atom atom;
@@ -25,58 +21,30 @@ struct root_args {
 	bool json, claim;
 };
 
-static const struct argp_option root_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", 0},
-	{"count", 'n', "N", 0, "log: list only the newest N roots", 0},
+static const struct command_option root_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(root_args, json)},
+	{"count", 'n', "N", 0, "log: list only the newest N roots", FIELD(root_args, count)},
 	{"expect", 'e', "SEQ", 0,
-	 "set, rollback: fail unless the newest root is SEQ (0: no root yet)", 0},
-	CLAIM_OPTION,
+	 "set, rollback: fail unless the newest root is SEQ (0: no root yet)",
+	 NUMBER_FIELD(root_args, expected, VALUE_COUNT, 0, ENGINE_ROOT_EXPECT_ANY - 1)},
+	CLAIM_OPTION(root_args),
 	{0},
 };
 
 static void take_arguments(struct argp_state *state)
 {
-	const struct args_action action = args_action(state, &command_root);
 	struct root_args *root = state->input;
 
-	root->action = (enum action)action.index;
-	root->target = action.where;
-	if (action.count == 0)
+	root->action = (enum action)root->words.index;
+	if (root->words.count == 0)
 		return;
-	const char *arg = root->argument = action.arguments[0];
+	const char *arg = root->argument = root->words.arguments[0];
 	if (root->action == ACTION_SET && target_atom_parse(arg, &root->atom) < 0)
 		argp_error(state, "'%s' is not a pointer, <uuid>/<offset>, or a name in atoms/in",
 			   arg);
 	if (root->action != ACTION_SET &&
 	    (decimal_parse_digits(arg, &root->seq) < 0 || root->seq == 0))
 		argp_error(state, "'%s' is not a root number: roots are numbered from 1", arg);
-}
-
-static error_t parse_root(int key, char *arg, struct argp_state *state)
-{
-	struct root_args *root = state->input;
-	switch (key) {
-	case CLAIM_KEY:
-		root->claim = true;
-		return 0;
-	case 'j':
-		root->json = true;
-		return 0;
-	case 'n':
-		root->count = args_value(state, "--count", VALUE_COUNT, arg, 1, UINT64_MAX);
-		return 0;
-	case 'e':
-		if (decimal_parse_digits(arg, &root->expected) < 0 ||
-		    root->expected == ENGINE_ROOT_EXPECT_ANY)
-			argp_error(state, "'%s' is not a root number", arg);
-		return 0;
-	case ARGP_KEY_ARGS:
-	case ARGP_KEY_NO_ARGS:
-		take_arguments(state);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
 }
 
 static int show(struct target *target, const struct root_args *subcommand, struct reterr *err)
@@ -95,21 +63,9 @@ static int show(struct target *target, const struct root_args *subcommand, struc
 static int list(struct target *target, const struct root_args *subcommand, struct reterr *err)
 {
 	struct print print = {.json = subcommand->json};
-	struct engine_root root;
-	uint64_t first, last;
 
-	int r = target->ops->roots(target, &first, &last, err);
-	if (r < 0)
-		return r;
 	print_begin(&print);
-	for (uint64_t i = 0; r == 0 && last != 0 && i <= last - first && i < subcommand->count;
-	     i++) {
-		r = target->ops->root(target, last - i, &root, err);
-		if (r == 0)
-			print_root(&print, &root);
-		else if (r == -ENOENT)
-			r = 0; /* pruned meanwhile, or discarded by a repair */
-	}
+	const int r = print_roots(&print, target, subcommand->count, err);
 	print_end(&print, r);
 	return r;
 }
@@ -136,7 +92,7 @@ static int root_main(int argc, char **argv)
 
 	args_parse(&command_root, argc, argv, &subcommand);
 	bool reads = subcommand.action == ACTION_SHOW || subcommand.action == ACTION_LOG;
-	int code = target_open_claimed(subcommand.target, reads ? TARGET_READ : TARGET_WRITE,
+	int code = target_open_claimed(subcommand.words.where, reads ? TARGET_READ : TARGET_WRITE,
 				       subcommand.claim, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
@@ -168,6 +124,7 @@ const struct command command_root = {
 		     "root set /srv/data ada.json", "root rollback /srv/data 41 --expect 42"},
 	.options = root_options,
 	.store_first = true,
-	.parser = parse_root,
+	.arguments = FIELD(root_args, words),
+	.check = take_arguments,
 	.run = root_main,
 };

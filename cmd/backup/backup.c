@@ -25,26 +25,12 @@ struct backup {
 	bool json;
 };
 
-static const struct argp_option backup_options[] = {
-	{"verify", 'V', NULL, 0, "Verify the whole copy, not only new data, and repair it", 0},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+static const struct command_option backup_options[] = {
+	{"verify", 'V', NULL, 0, "Verify the whole copy, not only new data, and repair it",
+	 FIELD(backup, options.verify)},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(backup, json)},
 	{0},
 };
-
-static error_t parse_backup(int key, char *arg, struct argp_state *state)
-{
-	struct backup *backup = state->input;
-	switch (key) {
-	case 'V':
-		backup->options.verify = true;
-		return 0;
-	case 'j':
-		backup->json = true;
-		return 0;
-	default:
-		return args_positional(state, key, arg, backup->slots, ARRAY_SIZE(backup->slots));
-	}
-}
 
 static void print_summary(const struct backup *backup, const struct backup_result *result)
 {
@@ -115,6 +101,7 @@ static int backup_main(int argc, char **argv)
 	int code = target_open_for(backup.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
+	locate_warn_if_part(backup.slots[0]);
 	warn_if_local(backup.slots[1]);
 	backup.options.user = user_of(backup.slots[0]);
 	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);
@@ -144,6 +131,6 @@ const struct command command_backup = {
 	       "copying it into wal/in of a mount.",
 	.examples = {"backup /srv/data /backup/data", "backup /srv/data /backup/data --verify"},
 	.options = backup_options,
-	.parser = parse_backup,
+	.arguments = FIELD(backup, slots[0]),
 	.run = backup_main,
 };

@@ -19,23 +19,16 @@ struct branch_args {
 	bool json;
 };
 
-static error_t parse_branch(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
-	struct branch_args *args = state->input;
+	const struct branch_args *args = state->input;
 
-	if (key == 's' && !target_snapshot_name_is_valid(arg))
+	if (args->snapshot && !target_snapshot_name_is_valid(args->snapshot))
 		argp_error(state,
 			   "'%s' is not a snapshot's name; `protofs snapshot list` shows them",
-			   arg);
-	if (key == ARGP_KEY_ARG && !arg[0])
+			   args->snapshot);
+	if (!*args->slots[0] || !*args->slots[1])
 		argp_error(state, "a path is empty");
-	if (key == 's')
-		args->snapshot = arg;
-	else if (key == 'j')
-		args->json = true;
-	else
-		return args_positional(state, key, arg, args->slots, ARRAY_SIZE(args->slots));
-	return 0;
 }
 
 static void print_summary(const struct branch_args *args, const struct copy_tree_result *result)
@@ -84,9 +77,10 @@ static int branch_main(int argc, char **argv)
 	return EXIT_CODE_DONE;
 }
 
-static const struct argp_option branch_options[] = {
-	{"snapshot", 's', "NAME", 0, "Copy SOURCE as it is in this snapshot", 0},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+static const struct command_option branch_options[] = {
+	{"snapshot", 's', "NAME", 0, "Copy SOURCE as it is in this snapshot",
+	 FIELD(branch_args, snapshot)},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(branch_args, json)},
 	{0},
 };
 
@@ -101,6 +95,7 @@ const struct command command_branch = {
 	.examples = {"branch /srv/data/pg /srv/data/pg-test",
 		     "branch /srv/data/pg /srv/data/pg-monday --snapshot monday"},
 	.options = branch_options,
-	.parser = parse_branch,
+	.arguments = FIELD(branch_args, slots[0]),
+	.check = check_arguments,
 	.run = branch_main,
 };

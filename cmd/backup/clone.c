@@ -7,7 +7,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include <protofs/block_store.h>
@@ -22,7 +21,6 @@
 #include "cloud/cloud.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
-#include "cmd/common/key_args.h"
 #include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
@@ -32,7 +30,6 @@
 #include "process/log.h"
 #include "status/cloud.h"
 #include "store/attach/acquire.h"
-#include "store/attach/clone_fetch.h"
 #include "store/attach/create.h"
 #include "store/attach/replica.h"
 #include "store/config/cloud_url.h"
@@ -42,8 +39,6 @@
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
-
-enum { OPTION_FULL = 256, OPTION_TAKE_OVER };
 
 struct clone {
 	const char *slots[2]; /* URL STORE */
@@ -58,48 +53,14 @@ struct clone {
 	bool salvaged; /* POINT differs from what the manifests say */
 };
 
-static error_t parse_clone(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
 	struct clone *clone = state->input;
-	struct reterr err = {0};
 
-	switch (key) {
-	case OPTION_FULL:
-		clone->full = true;
-		return 0;
-	case OPTION_TAKE_OVER:
-		clone->take_over = true;
-		return 0;
-	case 'n':
-		clone->node =
-			(uint32_t)args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
-		return 0;
-	case 'a':
-		clone->options.accept = true;
-		return 0;
-	case AT_KEY:
-		clone->options.at_ns = at_argument(state, arg);
-		return 0;
-	case 'j':
-		clone->json = true;
-		return 0;
-	case ARGP_KEY_END:
-		if (clone->options.at_ns && clone->take_over)
-			argp_error(state,
-				   "an earlier state cannot take over its bucket: copy files "
-				   "out of the clone, or restore a backup of it");
-		break;
-	case ARGP_KEY_ARG:
-		if (state->arg_num == 0 && settings_set(&clone->settings, "cloud", arg, &err) < 0)
-			argp_error(state, "%s", err.text);
-		break;
-	default:
-		if (key_args_parse(key, arg, state, &clone->keys) ||
-		    settings_flag(state, key, arg, &clone->settings) == 0)
-			return 0;
-		break;
-	}
-	return args_positional(state, key, arg, clone->slots, ARRAY_SIZE(clone->slots));
+	if (clone->options.at_ns && clone->take_over)
+		argp_error(state, "an earlier state cannot take over its bucket: copy files "
+				  "out of the clone, or restore a backup of it");
+	settings_url_argument(state, clone->slots[0], &clone->settings);
 }
 
 /* ---- Building the store ---------------------------------------------------------------------- */
@@ -363,13 +324,25 @@ static int run(struct clone *clone, struct reterr *err)
 	return 0;
 }
 
+/* Takes only the URL of a store or mount, since an existing clone keeps its own connection options. */
+static int find_url(struct clone *clone, struct reterr *err)
+{
+	CLEANUP(settings_done) struct settings source = {0};
+
+	locate_warn_if_part(clone->slots[0]);
+	const int r = settings_find_bucket(clone->slots[0], LOCATE_WITHOUT_KEY, &source, err);
+	return r < 0 ? r : settings_set(&clone->settings, "cloud", source.cloud, err);
+}
+
 static int clone_main(int argc, char **argv)
 {
 	struct clone clone = {0};
 	struct reterr err = {0};
 
 	args_parse(&command_clone, argc, argv, &clone);
-	int r = run(&clone, &err);
+	int r = clone.settings.cloud ? 0 : find_url(&clone, &err);
+	if (r == 0)
+		r = run(&clone, &err);
 	if (r < 0)
 		log_error("cannot clone '%s' to '%s': %s", clone.slots[0], clone.slots[1],
 			  store_why(&err, r));
@@ -378,24 +351,24 @@ static int clone_main(int argc, char **argv)
 	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-static const struct argp_option clone_options[] = {
-	AT_OPTION,
+static const struct command_option clone_options[] = {
+	AT_OPTION(clone, options.at_ns),
 	KEY_OPTIONS,
-	{"full", OPTION_FULL, NULL, 0, "Fetch everything now, and keep it on this disk", 0},
-	{"take-over", OPTION_TAKE_OVER, NULL, 0,
-	 "Make the clone writable, and fence the bucket's previous owner", 0},
+	{"full", 0, NULL, 0, "Fetch everything now, and keep it on this disk", FIELD(clone, full)},
+	{"take-over", 0, NULL, 0, "Make the clone writable, and fence the bucket's previous owner",
+	 FIELD(clone, take_over)},
 	{"allow-data-loss", 'a', NULL, 0,
-	 "Verify all data, list the lost files, and clone the rest", 0},
+	 "Verify all data, list the lost files, and clone the rest", FIELD(clone, options.accept)},
 	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
-	{.name = "node", .key = 'n'},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	{.name = "node", .key = 'n', .field = FIELD(clone, node)},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(clone, json)},
 	{0},
 };
 
 const struct command command_clone = {
 	.name = "clone",
 	.summary = "create a store from a bucket",
-	.usage = "URL STORE",
+	.usage = "URL|WHERE STORE",
 	.doc = "Create STORE from the newest state of the bucket at URL. STORE must be missing "
 	       "or empty. If it is an earlier clone of URL, it is updated.\v"
 	       "Data is downloaded on demand. The clone is read-only until it takes over. It "
@@ -406,6 +379,9 @@ const struct command command_clone = {
 	.options = clone_options,
 	.rows = ROWS_STORE_WITHOUT_URL,
 	.common = "at full take-over allow-data-loss endpoint credentials key-file json",
-	.parser = parse_clone,
+	.arguments = FIELD(clone, slots[0]),
+	.keys = FIELD(clone, keys),
+	.settings = FIELD(clone, settings),
+	.check = check_arguments,
 	.run = clone_main,
 };

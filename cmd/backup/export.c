@@ -3,9 +3,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -15,18 +13,14 @@
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"
-#include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "process/inherited.h"
 #include "process/log.h"
 #include "store/attach/destination.h"
+#include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
-
-#define FILE_SCHEME "file://"
-
-enum { OPTION_TO = 256, OPTION_TAR, OPTION_SNAPSHOT, OPTION_OVERWRITE, OPTION_SKIP_EXISTING };
 
 struct request {
 	const char *name;   /* of the source */
@@ -36,7 +30,7 @@ struct request {
 	struct export_origin origin;
 	struct export_options options;
 	enum backlog_state backlog;
-	bool json;
+	bool json, overwrite, skip_existing;
 };
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
@@ -66,6 +60,10 @@ static void check_output(struct argp_state *state, struct request *request)
 {
 	struct export_options *options = &request->options;
 
+	if (request->overwrite && request->skip_existing)
+		argp_error(state, "--overwrite cannot be combined with --skip-existing");
+	if (request->overwrite || request->skip_existing)
+		options->existing = request->overwrite ? EXPORT_OVERWRITE : EXPORT_SKIP;
 	if (!options->directory == !options->archive)
 		argp_error(state, "specify either --to DIR or --tar FILE");
 	if (options->archive && options->existing == EXPORT_SKIP)
@@ -79,52 +77,16 @@ static void check_output(struct argp_state *state, struct request *request)
 		argp_error(state, "standard output is a terminal: redirect it, or use --tar FILE");
 }
 
-static void choose_existing(struct argp_state *state, struct export_options *options,
-			    enum export_existing existing)
-{
-	if (options->existing != EXPORT_REFUSE && options->existing != existing)
-		argp_error(state, "--overwrite cannot be combined with --skip-existing");
-	options->existing = existing;
-}
-
 static error_t parse_export(int key, char *arg, struct argp_state *state)
 {
-	struct request *request = state->input;
-
-	switch (key) {
-	case OPTION_TO:
-		request->options.directory = arg;
-		return 0;
-	case OPTION_TAR:
-		request->options.archive = arg;
-		return 0;
-	case OPTION_OVERWRITE:
-		choose_existing(state, &request->options, EXPORT_OVERWRITE);
-		return 0;
-	case OPTION_SKIP_EXISTING:
-		choose_existing(state, &request->options, EXPORT_SKIP);
-		return 0;
-	case OPTION_SNAPSHOT:
-		request->origin.snapshot = arg;
-		return 0;
-	case AT_KEY:
-		request->origin.at_ns = at_argument(state, arg);
-		return 0;
-	case 'j':
-		request->json = true;
-		return 0;
-	case ARGP_KEY_ARGS:
-		take_arguments(state, request);
-		check_output(state, request);
-		return 0;
-	case ARGP_KEY_NO_ARGS:
+	(void)arg;
+	if (key == ARGP_KEY_NO_ARGS)
 		argp_error(state, "a store, a bucket's URL or a backup is missing");
-		return 0;
-	default:
-		return key_args_parse(key, arg, state, &request->keys)
-			       ? 0
-			       : settings_flag(state, key, arg, &request->settings);
-	}
+	if (key != ARGP_KEY_ARGS)
+		return ARGP_ERR_UNKNOWN;
+	take_arguments(state, state->input);
+	check_output(state, state->input);
+	return 0;
 }
 
 /* ---- The source ------------------------------------------------------------------------------ */
@@ -213,11 +175,11 @@ static void strip_mountpoint(const struct request *request, struct export_source
 static int check_apart(const struct request *request, struct reterr *err)
 {
 	const char *output = output_of(request), *url = request->settings.cloud;
-	const bool is_local = url && strncmp(url, FILE_SCHEME, strlen(FILE_SCHEME)) == 0;
+	const char *bucket = url ? cloud_url_directory(url) : NULL;
 
 	if (output &&
 	    ((request->origin.path && destination_is_inside(output, request->origin.path)) ||
-	     (is_local && destination_is_inside(output, url + strlen(FILE_SCHEME)))))
+	     (bucket && destination_is_inside(output, bucket))))
 		return reterr_set(err, -EINVAL, "'%s' lies inside the source: choose another place",
 				  output);
 	return 0;
@@ -275,6 +237,8 @@ static int run(struct request *request, struct reterr *err)
 	struct export_result result;
 
 	int r = choose_source(request, err);
+	if (r == 0 && request->options.path_count == 0)
+		locate_warn_if_part(request->name);
 	if (r == 0)
 		r = check_apart(request, err);
 	if (r == 0)
@@ -319,15 +283,19 @@ static int export_main(int argc, char **argv)
 	return r < 0 ? EXIT_CODE_FAILED : r;
 }
 
-static const struct argp_option export_options[] = {
-	{"to", OPTION_TO, "DIR", 0, "Write each PATH to DIR/PATH; creates DIR if it is missing", 0},
-	{"tar", OPTION_TAR, "FILE", 0, "Write a tar archive to FILE (-: standard output)", 0},
-	AT_OPTION,
-	{"snapshot", OPTION_SNAPSHOT, "NAME", 0, "Export the files of this snapshot", 0},
-	{"skip-existing", OPTION_SKIP_EXISTING, NULL, 0,
-	 "Keep files that DIR already has, without an error", 0},
-	{"overwrite", OPTION_OVERWRITE, NULL, 0, "Replace files that DIR already has, or FILE", 0},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+static const struct command_option export_options[] = {
+	{"to", 0, "DIR", 0, "Write each PATH to DIR/PATH; creates DIR if it is missing",
+	 FIELD(request, options.directory)},
+	{"tar", 0, "FILE", 0, "Write a tar archive to FILE (-: standard output)",
+	 FIELD(request, options.archive)},
+	AT_OPTION(request, origin.at_ns),
+	{"snapshot", 0, "NAME", 0, "Export the files of this snapshot",
+	 FIELD(request, origin.snapshot)},
+	{"skip-existing", 0, NULL, 0, "Keep files that DIR already has, without an error",
+	 FIELD(request, skip_existing)},
+	{"overwrite", 0, NULL, 0, "Replace files that DIR already has, or FILE",
+	 FIELD(request, overwrite)},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(request, json)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };
@@ -347,6 +315,8 @@ const struct command command_export = {
 	.options = export_options,
 	.rows = ROWS_CONNECTION,
 	.common = "to tar at snapshot skip-existing overwrite key-file json",
+	.keys = FIELD(request, keys),
+	.settings = FIELD(request, settings),
 	.parser = parse_export,
 	.run = export_main,
 };

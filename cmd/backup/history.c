@@ -1,25 +1,29 @@
-/* protofs history: prints the range of times that `clone --at` and `restore --at` can restore. */
+/* protofs history: prints the range of times that can be restored, or leaves a path to versions.c. */
 #include "cloud/manifest/history.h"
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/restore_from.h"
 #include "base/utc.h"
+#include "cmd/backup/versions.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"
-#include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
+enum { OPTION_SINCE = 256 };
+
 struct history {
 	const char *source;
-	bool json;
+	struct versions_options options;
 	struct settings settings;
 	struct key_args keys;
 	struct history_range range;
@@ -29,27 +33,21 @@ static error_t parse_history(int key, char *arg, struct argp_state *state)
 {
 	struct history *history = state->input;
 
-	if (key == 'j')
-		history->json = true;
-	else if (!key_args_parse(key, arg, state, &history->keys) &&
-		 settings_flag(state, key, arg, &history->settings) != 0)
-		return args_positional(state, key, arg, &history->source, 1);
+	if (key != OPTION_SINCE)
+		return ARGP_ERR_UNKNOWN;
+	history->options.since_ns = at_argument(state, "since", arg);
 	return 0;
 }
 
 static int range_of_remote(struct history *history, struct reterr *err)
 {
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = key_args_unlock(&history->keys, &history->settings, err);
 	if (r < 0)
 		return r;
 	r = store_cloud_open_remote(&history->settings, STORE_CLOUD_EXISTING, err, &remote);
-	if (r < 0)
-		return r;
-	r = history_range(remote, err, &history->range);
-	block_store_free(remote);
-	return r;
+	return r < 0 ? r : history_range(remote, err, &history->range);
 }
 
 static int range_of_backup(struct history *history, struct reterr *err)
@@ -82,7 +80,7 @@ static void print_range(const struct history *history)
 {
 	char oldest[UTC_TEXT_SIZE], newest[UTC_TEXT_SIZE];
 
-	if (history->json) {
+	if (history->options.json) {
 		struct json_writer w = json_line_begin(stdout);
 		at_json(&w, "oldest", history->range.oldest_ns);
 		at_json(&w, "newest", history->range.newest_ns);
@@ -93,39 +91,86 @@ static void print_range(const struct history *history)
 		     utc_format(history->range.newest_ns, newest));
 }
 
+/* A mountpoint stands for its bucket, and a store or a backup in a mount for itself. */
+static bool may_have_range(const char *source)
+{
+	CLEANUP(location_done) struct location at = {0};
+
+	return locate(source, &at, NULL) == 0 &&
+	       (at.kind == LOCATION_MOUNTPOINT
+			? strcmp(basename(source), ".") != 0
+			: at.kind != LOCATION_INSIDE || !location_is_filesystem(&at));
+}
+
+static int run(struct history *history, struct reterr *err)
+{
+	CLEANUP(subject_close) struct subject subject = {.settings = &history->settings};
+	const struct versions_options *options = &history->options;
+	const char *source = history->source;
+	struct reterr why = {0};
+
+	int r = locate_is_url(source)
+			? reterr_set(&why, -EXDEV, "only a path in a mount has versions")
+			: subject_open(&subject, source, &why);
+	const bool is_path = r == 0, in_mount = is_path || subject.mount.mountpoint;
+	if (!options->since_ns && !options->limit && !options->local &&
+	    (!in_mount || may_have_range(source))) {
+		why = (struct reterr){0};
+		r = find_range(history, &why);
+		if (r == 0)
+			print_range(history);
+		if (r == 0 && is_path && !options->json && isatty(STDOUT_FILENO))
+			(void)puts("add --since TIME to list the changes of its files");
+		if (!is_path || (r != -ENXIO && r != -ENOMEDIUM))
+			return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
+	}
+	return is_path ? versions_list(&subject, source, options, err)
+		       : reterr_set(err, r, "%s", why.text);
+}
+
 static int history_main(int argc, char **argv)
 {
 	struct history history = {0};
 	struct reterr err = {0};
 
 	args_parse(&command_history, argc, argv, &history);
-	int r = find_range(&history, &err);
+	int r = run(&history, &err);
 	if (r < 0)
 		log_error("cannot read the history of '%s': %s", history.source,
 			  store_why(&err, r));
-	else
-		print_range(&history);
 	settings_done(&history.settings);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-static const struct argp_option history_options[] = {
-	{"json", 'j', NULL, 0, "Print the range as JSON", 0},
+static const struct command_option history_options[] = {
+	{"since", OPTION_SINCE, "TIME", 0, "List only what has changed after TIME", NULL},
+	{"local", 0, NULL, 0, "Use only the snapshots, and not the bucket",
+	 FIELD(history, options.local)},
+	{"limit", 0, "N", 0, "Search the bucket for the newest N versions (default: 20)",
+	 FIELD(history, options.limit)},
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(history, options.json)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };
 
 const struct command command_history = {
 	.name = "history",
-	.summary = "show the range of times that can be restored",
-	.usage = "URL|WHERE|DIR",
-	.doc = "Print the times of the oldest and the newest state that a bucket or a "
-	       "backup can restore.\vPass a time to `protofs clone --at` or `protofs "
-	       "restore --at`. Any time after the newest selects the newest state.",
-	.examples = {"history s3://bucket/data", "history /backup/data"},
+	.summary = "list the versions of a path, or the times that can be restored",
+	.usage = "PATH|URL|WHERE|DIR",
+	.doc = "List the versions of a file or record in a mount, also after its deletion. For a "
+	       "directory, list what was added (+), removed (-) or modified (M). Both come from the "
+	       "snapshots and the bucket, newest first. Pass a time to `protofs revert --at`.\v"
+	       "For a bucket or a backup, print the times of the oldest and the newest state that "
+	       "`protofs clone --at` or `protofs restore --at` can restore. A store or, without "
+	       "--since, a mountpoint stands for its bucket.",
+	.examples = {"history /srv/data/notes.txt", "history /srv/data --since '1 day ago'",
+		     "history s3://bucket/data", "history /backup/data"},
 	.options = history_options,
 	.rows = ROWS_CONNECTION,
-	.common = "json key-file ask-passphrase",
+	.common = "since local limit json key-file ask-passphrase",
+	.arguments = FIELD(history, source),
+	.keys = FIELD(history, keys),
+	.settings = FIELD(history, settings),
 	.parser = parse_history,
 	.run = history_main,
 };

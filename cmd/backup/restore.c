@@ -5,12 +5,10 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/restore_store.h"
+#include "admin/backup/restore.h"
 #include "admin/target/backlog.h"
 #include "base/bucket_url.h"
 #include "base/json_writer.h"
@@ -29,13 +27,11 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum { OPTION_NO_ENCRYPT = 256 };
-
 struct restore {
 	const char *slots[2]; /* DIR|URL STORE */
 	struct restore_options options;
 	struct key_args keys;
-	bool no_encrypt;
+	bool no_encrypt, recommended;
 	struct settings settings;             /* of the new store */
 	const struct option_row *needs_cloud; /* one of those, if any was given */
 	struct settings source;               /* the URL and format of a bucket */
@@ -46,34 +42,27 @@ struct restore {
 	struct restore_result result;
 };
 
-static const struct argp_option restore_options[] = {
+static const struct command_option restore_options[] = {
 	{"allow-data-loss", 'a', NULL, 0,
-	 "List missing, truncated or unverifiable data, and restore the rest", 0},
+	 "List missing, truncated or unverifiable data, and restore the rest",
+	 FIELD(restore, options.accept)},
 	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
-	AT_OPTION,
-	LAYOUT_OPTION,
+	AT_OPTION(restore, options.at_ns),
+	{"layout", LAYOUT_KEY, "NAME", 0,
+	 "standard, files or records (default: that of the original)", NULL},
+	{"recommended", 0, NULL, 0, "Give a file copy the settings of `protofs create`",
+	 FIELD(restore, recommended)},
 	KEY_OPTIONS,
-	{"no-encrypt", OPTION_NO_ENCRYPT, NULL, 0,
-	 "Do not encrypt the new store's bucket, even if the original was encrypted", 0},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	{"no-encrypt", 0, NULL, 0,
+	 "Do not encrypt the new store's bucket, even if the original was encrypted",
+	 FIELD(restore, no_encrypt)},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(restore, json)},
 	{0},
 };
 
 static const char *directory_of(const char *name)
 {
-	return strncmp(name, "file://", strlen("file://")) == 0 ? name + strlen("file://") : name;
-}
-
-/* A file:// URL stands for its directory, which may also hold a backup. */
-static void take_url(struct argp_state *state, struct restore *restore)
-{
-	const char *source = restore->slots[0];
-	struct reterr err = {0};
-
-	if (!locate_is_url(source) || directory_of(source) != source || access(source, F_OK) == 0)
-		return;
-	if (settings_set(&restore->source, "cloud", source, &err) < 0)
-		argp_error(state, "%s", err.text);
+	return cloud_url_directory(name) ? cloud_url_directory(name) : name;
 }
 
 /* Connection options and the download limit apply to both buckets. */
@@ -89,9 +78,10 @@ static error_t take_setting(struct argp_state *state, int key, const char *arg,
 	return settings_flag(state, key, arg, &restore->settings);
 }
 
-static void check_settings(struct argp_state *state, const struct restore *restore)
+static void check_arguments(struct argp_state *state)
 {
-	const char *url = restore->settings.cloud;
+	struct restore *restore = state->input;
+	const char *source = restore->slots[0], *url = restore->settings.cloud;
 
 	if (restore->settings.key_path)
 		argp_error(
@@ -102,40 +92,20 @@ static void check_settings(struct argp_state *state, const struct restore *resto
 			   restore->needs_cloud->name);
 	if (url && store_is_memory(url))
 		argp_error(state, "data uploaded to mem: is lost when the restore ends");
+	/* A file:// URL stands for its directory, which may also hold a backup. */
+	if (directory_of(source) == source && access(source, F_OK) < 0)
+		settings_url_argument(state, source, &restore->source);
 }
 
 static error_t parse_restore(int key, char *arg, struct argp_state *state)
 {
 	struct restore *restore = state->input;
 
-	if (flags_row(key))
-		return take_setting(state, key, arg, restore);
-	switch (key) {
-	case 'a':
-		restore->options.accept = true;
-		return 0;
-	case AT_KEY:
-		restore->options.at_ns = at_argument(state, arg);
-		return 0;
-	case LAYOUT_KEY:
-		restore->layout = layout_argument(state, arg);
-		restore->has_layout = true;
-		return 0;
-	case 'j':
-		restore->json = true;
-		return 0;
-	case OPTION_NO_ENCRYPT:
-		restore->no_encrypt = true;
-		return 0;
-	case ARGP_KEY_SUCCESS:
-		check_settings(state, restore);
-		take_url(state, restore);
-		return 0;
-	default:
-		if (key_args_parse(key, arg, state, &restore->keys))
-			return 0;
-		return args_positional(state, key, arg, restore->slots, ARRAY_SIZE(restore->slots));
-	}
+	if (key != LAYOUT_KEY)
+		return flags_row(key) ? take_setting(state, key, arg, restore) : ARGP_ERR_UNKNOWN;
+	restore->layout = layout_argument(state, arg);
+	restore->has_layout = true;
+	return 0;
 }
 
 static int check_apart(const struct restore *restore, struct reterr *err)
@@ -177,6 +147,10 @@ static void print_summary(const struct restore *restore)
 			     " file%s, %s, as found: a file copy has no checksums for files\n",
 			     restore->from->files, text_plural(restore->from->files),
 			     text_size(restore->from->files_bytes, bytes));
+	if (restore->from->files_dir && !restore->from->recommended)
+		(void)printf(
+			"the copy has no settings, so undo %s off: for the defaults of `protofs create`, restore with --recommended\n",
+			restore->settings.format.compressed ? "is" : "and compression are");
 	if (restore->options.at_ns)
 		at_print(restore->from->time_ns);
 	if (result->unverified)
@@ -211,10 +185,21 @@ static int restore_all(struct restore *restore, struct reterr *err)
 {
 	struct store_description description;
 
+	if (restore->recommended && !restore->from->files_dir)
+		return reterr_set(
+			err, -EINVAL,
+			"--recommended applies only to a file copy; this source has its own settings");
+	if (restore->recommended) {
+		restore->from->recommended = true;
+		restore->from->layout = LAYOUT_RECORDS;
+	}
+	restore->from->overrides_layout = restore->has_layout;
 	if (restore->has_layout)
 		restore->from->layout = restore->layout;
 	if (restore->no_encrypt)
 		restore->settings.format.compressed = restore->keys.compress;
+	if (restore->from->recommended && !restore->keys.has_compression)
+		restore->settings.format.compressed = true;
 	int r = check_apart(restore, err);
 	if (r == 0)
 		r = restore_store(restore->from, restore->slots[1], &restore->settings,
@@ -264,9 +249,13 @@ static int open_backup(struct restore *restore, const char *dir, struct reterr *
 /* The new store gets a new key, or objects of its bucket would authenticate in this one. */
 static int open_bucket(struct restore *restore, struct reterr *err)
 {
+	const struct key_args secret = {.encrypt = restore->keys.encrypt,
+					.file = restore->keys.file};
+
+	locate_warn_if_part(restore->slots[0]);
 	if (!restore->options.at_ns)
 		(void)backlog_warn(restore->source.cloud);
-	int r = restore->no_encrypt ? key_args_unlock(&restore->keys, &restore->source, err)
+	int r = restore->no_encrypt ? key_args_unlock(&secret, &restore->source, err)
 				    : key_args_rekey(&restore->keys, &restore->source,
 						     &restore->settings.format, err);
 	return r < 0 ? r
@@ -327,7 +316,10 @@ const struct command command_restore = {
 	.rows = ROWS_STORE,
 	.hidden = "key-path",
 	.common =
-		"at allow-data-loss cloud disk-max endpoint encrypt no-encrypt key-file layout json",
+		"at allow-data-loss cloud disk-max endpoint encrypt no-encrypt key-file layout recommended json",
+	.arguments = FIELD(restore, slots[0]),
+	.keys = FIELD(restore, keys),
 	.parser = parse_restore,
+	.check = check_arguments,
 	.run = restore_main,
 };

@@ -1,24 +1,21 @@
 /* protofs snapshot: creates, lists, compares, restores and deletes snapshots. */
 #include <stdio.h>
-#include <string.h>
 
 #include "admin/target/snapshots.h"
-#include "base/clock.h"
 #include "base/text_size.h"
 #include "base/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
+#include "process/log.h"
 #include "store/store.h"
-
-enum { KEY_DISCARD = 256, GENERATED_NAME_SIZE = 64 };
 
 struct snapshot_args {
 	const struct action *action;
-	const char *where;
+	struct args_action words;
 	char **names;
 	int name_count;
-	bool json, discard, claim;
+	bool json, atoms, discard, dry_run, claim;
 };
 
 struct action {
@@ -40,7 +37,9 @@ static void print_snapshot(void *arg, const struct target_snapshot *snapshot)
 			(void)printf("%-20s  %10s  %-8s  NAME\n", "CREATED", "EXCLUSIVE", "BY");
 		print->any = true;
 		(void)printf("%.19sZ  %10s  %-8s  ", time, text_size(snapshot->exclusive, size),
-			     snapshot->scheduled ? "schedule" : "user");
+			     snapshot->undo        ? "undo"
+			     : snapshot->scheduled ? "schedule"
+						   : "user");
 		print_name(snapshot->name);
 		return;
 	}
@@ -49,6 +48,7 @@ static void print_snapshot(void *arg, const struct target_snapshot *snapshot)
 	json_name_string(&w, "time", time);
 	json_name_uint(&w, "exclusive_bytes", snapshot->exclusive);
 	json_name_bool(&w, "scheduled", snapshot->scheduled);
+	json_name_bool(&w, "undo", snapshot->undo);
 	json_close(&w, JSON_MAP);
 }
 
@@ -57,39 +57,25 @@ static void print_change(void *arg, char change, const char *path)
 	struct print *print = arg;
 
 	if (!print->json) {
-		(void)printf("%c ", change);
-		print_name(path);
+		print_path_change(NULL, change, path);
 		return;
 	}
 	struct json_writer w = print_next(print);
-	json_name_string(&w, "change",
-			 change == '+'   ? "added"
-			 : change == '-' ? "removed"
-					 : "modified");
-	print_json_name(&w, "path", path);
+	print_path_change(&w, change, path);
 	json_close(&w, JSON_MAP);
 }
 
 /* ---- Actions --------------------------------------------------------------------------------- */
 
-/* PREFIX and the time to the millisecond, without the colons that rsync and scp take for a host. */
-static const char *generate_name(const char *prefix, char name[static GENERATED_NAME_SIZE])
-{
-	char time[UTC_TEXT_SIZE];
-
-	(void)snprintf(name, GENERATED_NAME_SIZE, "%s%.23sZ", prefix,
-		       utc_format(clock_wall_ns(), time));
-	for (char *colon = name; (colon = strchr(colon, ':'));)
-		*colon = '-';
-	return name;
-}
-
 static int run_create(struct target *target, const struct snapshot_args *args, struct reterr *err)
 {
-	char generated[GENERATED_NAME_SIZE];
-	const char *name = args->name_count ? args->names[0] : generate_name("", generated);
+	char generated[TARGET_SNAPSHOT_NAME_SIZE];
+	const char *name = args->name_count ? args->names[0] : target_snapshot_name("", generated);
 
 	int r = target_snapshot_create(target, name, err);
+	if (r == 0 && target_snapshot_omits_names(target))
+		log_warning(
+			"the snapshot lacks the records, whose names this filesystem does not store: use `protofs config set MNT portable=yes`");
 	if (r == 0 && args->json) {
 		struct json_writer w = json_line_begin(stdout);
 		print_json_name(&w, "name", name);
@@ -124,11 +110,12 @@ static int run_diff(struct target *target, const struct snapshot_args *args, str
 
 static int run_rollback(struct target *target, const struct snapshot_args *args, struct reterr *err)
 {
-	char generated[GENERATED_NAME_SIZE];
-	const char *saved = args->discard ? NULL : generate_name("before-rollback-", generated);
+	char generated[TARGET_SNAPSHOT_NAME_SIZE];
+	const char *saved = args->discard ? NULL
+					  : target_snapshot_name("before-rollback-", generated);
 	struct reterr cause = {0};
 
-	int r = target_snapshot_rollback(target, args->names[0], saved, err);
+	int r = target_snapshot_rollback(target, args->names[0], saved, args->atoms, err);
 	if (r < 0)
 		return r;
 	if (args->json) {
@@ -169,6 +156,24 @@ static int run_delete(struct target *target, const struct snapshot_args *args, s
 	return r;
 }
 
+static int run_measure(struct target *target, const struct snapshot_args *args, struct reterr *err)
+{
+	char size[TEXT_SIZE_LENGTH];
+	uint64_t freed;
+
+	int r = target_snapshot_freed(target, args->names, (size_t)args->name_count, &freed, err);
+	if (r == 0 && args->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "freed_bytes", freed);
+		json_line_end(&w);
+	} else if (r == 0) {
+		(void)printf("would free %s\n", text_size(freed, size));
+	}
+	return r;
+}
+
+static const struct action measure = {run_measure, TARGET_READ, "measure snapshots of"};
+
 /* In the order of the usage. */
 static const struct action actions[] = {
 	{run_create, TARGET_WRITE, "create a snapshot of"},
@@ -182,45 +187,25 @@ static const struct action actions[] = {
 
 static void take_arguments(struct argp_state *state)
 {
-	const struct args_action action = args_action(state, &command_snapshot);
 	struct snapshot_args *args = state->input;
 
-	args->action = &actions[action.index];
-	args->where = action.where;
-	args->names = action.arguments;
-	args->name_count = (int)action.count;
+	args->action = &actions[args->words.index];
+	args->names = args->words.arguments;
+	args->name_count = (int)args->words.count;
+	if (args->atoms && args->action->run != run_rollback)
+		argp_error(state, "--atoms applies only to rollback");
 	if (args->discard && args->action->run != run_rollback)
 		argp_error(state, "--discard applies only to rollback");
+	if (args->dry_run && args->action->run != run_delete)
+		argp_error(state, "--dry-run applies only to delete");
+	if (args->dry_run)
+		args->action = &measure;
 	for (int i = 0; i < args->name_count; i++)
 		if (!target_snapshot_name_is_valid(args->names[i]))
 			argp_error(
 				state,
 				"'%s' is not a valid snapshot name: use a file name of up to 255 bytes, without '/'",
 				args->names[i]);
-}
-
-static error_t parse_snapshot(int key, char *arg, struct argp_state *state)
-{
-	struct snapshot_args *args = state->input;
-
-	(void)arg;
-	switch (key) {
-	case 'j':
-		args->json = true;
-		return 0;
-	case KEY_DISCARD:
-		args->discard = true;
-		return 0;
-	case CLAIM_KEY:
-		args->claim = true;
-		return 0;
-	case ARGP_KEY_ARGS:
-	case ARGP_KEY_NO_ARGS:
-		take_arguments(state);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
 }
 
 static int snapshot_main(int argc, char **argv)
@@ -230,18 +215,23 @@ static int snapshot_main(int argc, char **argv)
 	struct target *target;
 
 	args_parse(&command_snapshot, argc, argv, &args);
-	const int code = target_open_claimed(args.where, args.action->access, args.claim, &target);
+	const int code =
+		target_open_claimed(args.words.where, args.action->access, args.claim, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	return target_end(target, args.action->run(target, &args, &err), args.action->failure,
 			  &err);
 }
 
-static const struct argp_option snapshot_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", 0},
-	{"discard", KEY_DISCARD, NULL, 0, "rollback: do not save the current state as a snapshot",
-	 0},
-	CLAIM_OPTION,
+static const struct command_option snapshot_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(snapshot_args, json)},
+	{"atoms", 0, NULL, 0, "rollback: also revert the records, and publish the old root",
+	 FIELD(snapshot_args, atoms)},
+	{"discard", 0, NULL, 0, "rollback: do not save the current state as a snapshot",
+	 FIELD(snapshot_args, discard)},
+	{"dry-run", 'n', NULL, 0, "delete: only print what the snapshots would free together",
+	 FIELD(snapshot_args, dry_run)},
+	CLAIM_OPTION(snapshot_args),
 	{0},
 };
 
@@ -250,18 +240,19 @@ const struct command command_snapshot = {
 	.summary = "create, list, compare, roll back or delete snapshots",
 	.usage =
 		"create WHERE [NAME]\nlist WHERE\ndiff WHERE FROM [TO]\nrollback STORE NAME\ndelete WHERE NAME...",
-	.doc = "Manage read-only snapshots of all files. A mount shows them in "
-	       ".protofs/snap/.\v"
+	.doc = "Manage read-only snapshots of all files, the records and the root. A mount "
+	       "shows them in .protofs/snap/.\v"
 	       "Actions:\n"
 	       "  create    take a snapshot; the default NAME is the current time\n"
 	       "  list      list the snapshots, and the space that only each one uses\n"
 	       "  diff      list paths that were added (+), removed (-) or modified (M)\n"
 	       "  rollback  revert the files of an unmounted store; all snapshots are kept\n"
-	       "  delete    delete snapshots",
+	       "  delete    delete snapshots; `gc --atoms --compact` then frees their records",
 	.examples = {"snapshot create /srv/data before-upgrade",
 		     "snapshot diff /srv/data before-upgrade",
 		     "snapshot rollback /srv/store before-upgrade"},
 	.options = snapshot_options,
-	.parser = parse_snapshot,
+	.arguments = FIELD(snapshot_args, words),
+	.check = take_arguments,
 	.run = snapshot_main,
 };

@@ -1,4 +1,4 @@
-/* Argument handling and error reporting for the actions of `protofs cluster`. */
+/* Argument handling for the actions of `protofs cluster`. */
 #include "cmd/cluster/action.h"
 
 #include <errno.h>
@@ -6,9 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/subcommand.h"
-#include "process/log.h"
-#include "store/locate/locate.h"
 #include "store/store.h"
 
 #define BLANKS " \t\r\n"
@@ -63,12 +60,4 @@ int cluster_lock_member(const char *where, struct identity *ret_identity, struct
 	if (r == -EBUSY)
 		(void)reterr_set(err, r, "it is in use: unmount it first");
 	return r;
-}
-
-int cluster_exit_code(const char *what, const char *where, int r, const struct reterr *err)
-{
-	if (r >= 0)
-		return EXIT_CODE_DONE;
-	log_error("cannot %s '%s': %s", what, where, store_why(err, r));
-	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }

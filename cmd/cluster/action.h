@@ -24,7 +24,4 @@ void cluster_hide_token(char *arg, char ret[static CLUSTER_TOKEN_SIZE]);
 MUST_CHECK int cluster_take_token(char token_text[static CLUSTER_TOKEN_SIZE],
 				  struct join_token *ret, struct reterr *err);
 
-/* Logs that WHAT cannot be done, if R is an error. Returns the exit code. */
-int cluster_exit_code(const char *what, const char *where, int r, const struct reterr *err);
-
 #endif

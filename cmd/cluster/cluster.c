@@ -4,8 +4,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "cluster/admin/control_client.h"
 #include "cluster/transport/address.h"
@@ -15,22 +13,12 @@
 
 /* ---- invite ----------------------------------------------------------------------------------- */
 
+enum { VALID_MIN_MS = 1000, VALID_MAX_MS = 7 * 86400 * 1000 };
+
 struct invite_args {
 	const char *where;
 	uint64_t valid_ms;
 };
-
-static error_t parse_invite(int key, char *arg, struct argp_state *state)
-{
-	enum { MIN_MS = 1000, MAX_MS = 7 * 86400 * 1000 };
-	struct invite_args *subcommand = state->input;
-
-	if (key == 'f') {
-		subcommand->valid_ms = args_value(state, "--for", VALUE_AGE, arg, MIN_MS, MAX_MS);
-		return 0;
-	}
-	return args_positional(state, key, arg, &subcommand->where, 1);
-}
 
 #define RENEW_HINT                                                                                 \
 	"\nAn existing member can use the token to renew its certificate: protofs cluster renew STORE -"
@@ -80,11 +68,12 @@ static int invite_main(int argc, char **argv)
 		r = buf_append(&answer, "", 1);
 	if (r == 0)
 		print_token((const char *)answer.data);
-	return cluster_exit_code("invite a machine to the cluster of", subcommand.where, r, &err);
+	return command_exit_code("invite a machine to the cluster of", subcommand.where, r, &err);
 }
 
-static const struct argp_option invite_options[] = {
-	{"for", 'f', "TIME", 0, "How long the token is valid (default 1h)", 0},
+static const struct command_option invite_options[] = {
+	{"for", 'f', "TIME", 0, "How long the token is valid (default 1h)",
+	 NUMBER_FIELD(invite_args, valid_ms, VALUE_AGE, VALID_MIN_MS, VALID_MAX_MS)},
 	{0},
 };
 
@@ -98,34 +87,25 @@ const struct command command_cluster_invite = {
 	       "access to all data.",
 	.examples = {"cluster invite /srv/data --for 10min"},
 	.options = invite_options,
-	.parser = parse_invite,
+	.arguments = FIELD(invite_args, where),
 	.run = invite_main,
 };
 
 /* ---- remove and promote ----------------------------------------------------------------------- */
 
-enum { OPTION_FORCE = 256 };
-
 struct member_args {
 	const char *slots[2]; /* WHERE, MEMBER */
-	unsigned required;    /* number of mandatory slots */
 	uint32_t node;        /* 0: the member at WHERE */
 	bool force;
 };
 
-static error_t parse_member(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
-	struct member_args *subcommand = state->input;
+	struct member_args *args = state->input;
 
-	if (key == OPTION_FORCE) {
-		subcommand->force = true;
-		return 0;
-	}
-	if (key == ARGP_KEY_ARG && state->arg_num == 1)
-		subcommand->node =
-			(uint32_t)args_value(state, "MEMBER", VALUE_COUNT, arg, 1, UINT32_MAX);
-	return args_positional(state, key, arg, subcommand->slots,
-			       key == ARGP_KEY_END ? subcommand->required : 2);
+	if (args->slots[1])
+		args->node = (uint32_t)args_value(state, "MEMBER", VALUE_COUNT, args->slots[1], 1,
+						  UINT32_MAX);
 }
 
 static int ask_about(struct member_args *subcommand, enum control_type type, struct reterr *err)
@@ -148,14 +128,14 @@ static int ask_about(struct member_args *subcommand, enum control_type type, str
 
 static int remove_main(int argc, char **argv)
 {
-	struct member_args subcommand = {.required = 2};
+	struct member_args subcommand = {0};
 	struct reterr err = {0};
 
 	args_parse(&command_cluster_remove, argc, argv, &subcommand);
 	int r = ask_about(&subcommand, CONTROL_REMOVE, &err);
 	if (r == 0)
 		log_info("member %" PRIu32 " is removed", subcommand.node);
-	return cluster_exit_code("remove a member from the cluster of", subcommand.slots[0], r,
+	return command_exit_code("remove a member from the cluster of", subcommand.slots[0], r,
 				 &err);
 }
 
@@ -167,13 +147,14 @@ const struct command command_cluster_remove = {
 	       "status` shows the numbers.\v"
 	       "The member's store cannot rejoin, and can be deleted.",
 	.examples = {"cluster remove /srv/data 3"},
-	.parser = parse_member,
+	.arguments = FIELD(member_args, slots[0]),
+	.check = check_arguments,
 	.run = remove_main,
 };
 
 static int promote_main(int argc, char **argv)
 {
-	struct member_args subcommand = {.required = 1};
+	struct member_args subcommand = {0};
 	struct reterr err = {0};
 
 	args_parse(&command_cluster_promote, argc, argv, &subcommand);
@@ -188,15 +169,15 @@ static int promote_main(int argc, char **argv)
 			"shows the leader");
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING))
 		(void)printf("member %" PRIu32 " is the writer\n", subcommand.node);
-	return cluster_exit_code("transfer leadership in the cluster of", subcommand.slots[0], r,
+	return command_exit_code("transfer leadership in the cluster of", subcommand.slots[0], r,
 				 &err);
 }
 
-static const struct argp_option promote_options[] = {
-	{"force", OPTION_FORCE, NULL, 0,
+static const struct command_option promote_options[] = {
+	{"force", 0, NULL, 0,
 	 "With two voters: remove the other, permanently lost one. Commits that "
 	 "only it holds are lost",
-	 0},
+	 FIELD(member_args, force)},
 	{0},
 };
 
@@ -211,7 +192,8 @@ const struct command command_cluster_promote = {
 	       "writes.",
 	.examples = {"cluster promote /srv/data", "cluster promote /srv/data 2"},
 	.options = promote_options,
-	.parser = parse_member,
+	.arguments = FIELD(member_args, slots[0]),
+	.check = check_arguments,
 	.run = promote_main,
 };
 

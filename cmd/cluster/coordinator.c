@@ -78,12 +78,12 @@ static int coordinator_main(int argc, char **argv)
 		(void)fwrite(answer.data, 1, answer.size, stdout);
 	else if (r == 0 && log_shows(LOG_LEVEL_WARNING))
 		(void)printf("the coordinator is %s\n", args.slots[1]);
-	return cluster_exit_code(args.slots[1] ? "change the coordinator of"
+	return command_exit_code(args.slots[1] ? "change the coordinator of"
 					       : "show the coordinator of",
 				 args.slots[0], r, &err);
 }
 
-static const struct argp_option coordinator_options[] = {ETCD_CLIENT_OPTIONS, {0}};
+static const struct command_option coordinator_options[] = {ETCD_CLIENT_OPTIONS, {0}};
 
 const struct command command_cluster_coordinator = {
 	.name = "coordinator",

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cluster/coordinator/etcd_client.h"
-#include "cmd/common/secret_args.h"
+#include "cmd/common/args.h"
 #include "process/log.h"
 
 /* Symbolic links stay: tools that renew certificates change where they point. */

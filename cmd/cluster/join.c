@@ -17,16 +17,13 @@
 #include "cmd/cluster/own_ca.h"
 #include "cmd/common/args.h"
 #include "cmd/common/layout_args.h"
-#include "cmd/common/secret_args.h"
 #include "engine/engine.h"
+#include "process/child.h"
 #include "process/log.h"
-#include "process/spawn.h"
 #include "store/attach/create.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
-
-enum { OPTION_LEAVE = 256 };
 
 struct joining {
 	const char *slots[2]; /* STORE, TOKEN */
@@ -37,7 +34,7 @@ struct joining {
 	bool mounted; /* by an earlier run of the same command */
 	bool leave;   /* --leave: abandon the previous cluster */
 	bool moved;   /* STORE was a member already, and has a new address */
-	bool portable, has_layout;
+	bool portable, has_layout, recommended;
 	enum layout layout;
 	struct own_ca own_ca;
 	struct etcd_settings etcd; /* of a new cluster */
@@ -52,61 +49,32 @@ struct joining {
 	 0,                                                                                        \
 	 "Address to listen on (default: a free port of 127.0.0.1, for members "                   \
 	 "on this machine)",                                                                       \
-	 0},                                                                                       \
+	 FIELD(joining, listen)},                                                                  \
 	{                                                                                          \
-		"address", 'a', "HOST:PORT", 0, "Address to advertise, if it differs", 0           \
+		"address", 'a', "HOST:PORT", 0, "Address to advertise, if it differs",             \
+			FIELD(joining, address)                                                    \
 	}
-
-static error_t parse_option(int key, char *arg, struct joining *joining)
-{
-	if (key == 'l')
-		joining->listen = arg;
-	else if (key == 'a')
-		joining->address = arg;
-	else
-		return ARGP_ERR_UNKNOWN;
-	return 0;
-}
 
 static error_t parse_create(int key, char *arg, struct argp_state *state)
 {
 	struct joining *joining = state->input;
 
-	if (etcd_args_parse(key, arg, state, &joining->etcd))
-		return 0;
-	if (key == LAYOUT_KEY) {
-		joining->layout = layout_argument(state, arg);
-		joining->has_layout = true;
-		return 0;
-	}
-	if (key == PORTABLE_KEY) {
-		joining->portable = true;
-		return 0;
-	}
-	if (key == OPTION_LEAVE) {
-		joining->leave = true;
-		return 0;
-	}
-	return parse_option(key, arg, joining) == 0
-		       ? 0
-		       : args_positional(state, key, arg, joining->slots, 1);
+	if (key != LAYOUT_KEY)
+		return etcd_args_parse(key, arg, state, &joining->etcd) ? 0 : ARGP_ERR_UNKNOWN;
+	joining->layout = layout_argument(state, arg);
+	joining->has_layout = true;
+	return 0;
 }
 
 static error_t parse_join(int key, char *arg, struct argp_state *state)
 {
 	struct joining *joining = state->input;
 
-	if (own_ca_parse(key, arg, state, &joining->own_ca))
-		return 0;
-	if (key == 'm') {
-		joining->mountpoint = arg;
-		return 0;
-	}
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
 		cluster_hide_token(arg, joining->token_text);
-	return parse_option(key, arg, joining) == 0
-		       ? 0
-		       : args_positional(state, key, arg, joining->slots, 2);
+	if (key == ARGP_KEY_END)
+		own_ca_check(state, &joining->own_ca);
+	return ARGP_ERR_UNKNOWN;
 }
 
 /* Debian's /etc/hosts maps the host name to 127.0.1.1, which other machines cannot reach. */
@@ -128,14 +96,18 @@ void cluster_warn_of_loopback(const struct identity *identity)
 /* -EEXIST there is a store already. */
 static int create_new(struct joining *joining, struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings none = {0};
+	CLEANUP(settings_done) struct settings none = {.format.compressed = joining->recommended};
 	const struct store_recipe recipe = {.settings = &none,
-					    .portable = joining->portable,
+					    .layout = joining->recommended && !joining->has_layout
+							      ? LAYOUT_RECORDS
+							      : joining->layout,
+					    .portable = joining->portable || joining->recommended,
+					    .undo = joining->recommended,
 					    .membership = &joining->membership};
 	struct uuid uuid;
 	CLEANUP(destination_close) struct destination to = {0};
 
-	int r = layout_new_uuid(joining->layout, &uuid);
+	int r = layout_new_uuid(recipe.layout, &uuid);
 	if (r < 0)
 		return r;
 	r = membership_found(&uuid, 1, ENGINE_BLOCK_SIZE_DEFAULT, &joining->membership, err);
@@ -189,12 +161,14 @@ static int found(struct joining *joining, struct store *store, struct reterr *er
 static int check_choices(const struct joining *joining, const struct store *store,
 			 struct reterr *err)
 {
+	struct property_file saved = {0};
 	int r = 0;
 
-	if (joining->has_layout && layout_of(&store->opened.uuid) != joining->layout)
-		r = reterr_set(
-			err, -EINVAL,
-			"it has a different layout, which only `protofs restore --layout` can change");
+	property_file_load(joining->directory, &saved);
+	if (joining->has_layout &&
+	    property_set_layout(&saved.values, layout_of(&store->opened.uuid)) != joining->layout)
+		r = reterr_set(err, -EINVAL,
+			       "it has a different layout, which `protofs config set` can change");
 	if (r == 0 && joining->portable && !store->opened.portable)
 		r = reterr_set(
 			err, -EINVAL,
@@ -235,7 +209,7 @@ static int create_main(int argc, char **argv)
 	struct reterr why = {0};
 	int r = locate(joining.slots[0], &at, &why);
 	if (r < 0 && locate_is_url(joining.slots[0]))
-		return cluster_exit_code("create a cluster from", joining.slots[0], r, &why);
+		return command_exit_code("create a cluster from", joining.slots[0], r, &why);
 	joining.directory = r == 0 && at.kind != LOCATION_INSIDE ? at.store : joining.slots[0];
 	r = store_is_memory(joining.directory)
 		    ? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
@@ -257,18 +231,19 @@ static int create_main(int argc, char **argv)
 			cluster_warn_of_loopback(&joining.membership.identity);
 	}
 	membership_done(&joining.membership);
-	return cluster_exit_code("create a cluster from", joining.slots[0], r, &err);
+	return command_exit_code("create a cluster from", joining.slots[0], r, &err);
 }
 
-static const struct argp_option create_options[] = {
+static const struct command_option create_options[] = {
 	ADDRESS_OPTIONS,
 	LAYOUT_OPTION,
-	PORTABLE_OPTION,
+	{.name = "portable", .field = FIELD(joining, portable)},
+	{.name = "recommended", .field = FIELD(joining, recommended)},
 	ETCD_OPTIONS,
-	{"leave", OPTION_LEAVE, NULL, 0,
+	{"leave", 0, NULL, 0,
 	 "Leave a cluster whose other members are permanently lost, and keep the "
 	 "data",
-	 0},
+	 FIELD(joining, leave)},
 	{0},
 };
 
@@ -282,7 +257,8 @@ const struct command command_cluster_create = {
 	       "cluster move`.",
 	.examples = {"cluster create /srv/store --listen a.example.com:7420"},
 	.options = create_options,
-	.common = "listen address layout portable",
+	.common = "listen address recommended layout portable",
+	.arguments = FIELD(joining, slots[0]),
 	.parser = parse_create,
 	.run = create_main,
 };
@@ -464,7 +440,7 @@ static int join_main(int argc, char **argv)
 	}
 	membership_done(&joining.membership);
 	if (r < 0 || !joining.mountpoint)
-		return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
+		return command_exit_code("join a cluster with", joining.slots[0], r, &err);
 	r = joining.mounted ? 0 : mount_member(&joining, &err);
 	if (r == 0 && isatty(STDERR_FILENO))
 		log_warning("it is catching up, and continues after ^C. `protofs cluster wait %s` "
@@ -472,13 +448,14 @@ static int join_main(int argc, char **argv)
 			    joining.mountpoint);
 	if (r == 0)
 		r = cluster_await(joining.slots[0], UINT64_MAX, &err);
-	return cluster_exit_code("finish the join of", joining.slots[0], r, &err);
+	return command_exit_code("finish the join of", joining.slots[0], r, &err);
 }
 
-static const struct argp_option join_options[] = {
+static const struct command_option join_options[] = {
 	ADDRESS_OPTIONS,
-	{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up", 0},
-	OWN_CA_OPTIONS,
+	{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up",
+	 FIELD(joining, mountpoint)},
+	OWN_CA_OPTIONS(joining),
 	{0},
 };
 
@@ -493,6 +470,7 @@ const struct command command_cluster_join = {
 	       "With --mount, it keeps catching up if you interrupt the command.",
 	.examples = {"cluster join /srv/store - --listen b:7420 --mount /srv/data"},
 	.options = join_options,
+	.arguments = FIELD(joining, slots[0]),
 	.parser = parse_join,
 	.run = join_main,
 };

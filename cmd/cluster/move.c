@@ -1,5 +1,4 @@
 /* protofs cluster move: tells an unmounted member its new address, or those of the others. */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -38,11 +37,7 @@ static error_t parse_move(int key, char *arg, struct argp_state *state)
 
 	if (key == ARGP_KEY_END && move->store && !move->listen && !move->address && !move->count)
 		argp_error(state, "--listen, --address or MEMBER=HOST:PORT is missing");
-	if (key == 'l')
-		move->listen = arg;
-	else if (key == 'a')
-		move->address = arg;
-	else if (key == ARGP_KEY_ARG && state->arg_num > 0)
+	if (key == ARGP_KEY_ARG && state->arg_num > 0)
 		parse_other(arg, state);
 	else
 		return args_positional(state, key, arg, &move->store, 1);
@@ -82,12 +77,13 @@ static int move_main(int argc, char **argv)
 	if (r == 0)
 		(void)printf("'%s' is member %" PRIu32 ", and listens at %s. Mount it\n",
 			     move.store, identity.node, identity.listen);
-	return cluster_exit_code("move", move.store, r, &err);
+	return command_exit_code("move", move.store, r, &err);
 }
 
-static const struct argp_option move_options[] = {
-	{"listen", 'l', "HOST:PORT", 0, "The new address to listen on", 0},
-	{"address", 'a', "HOST:PORT", 0, "The new address to advertise, if it differs", 0},
+static const struct command_option move_options[] = {
+	{"listen", 'l', "HOST:PORT", 0, "The new address to listen on", FIELD(move_args, listen)},
+	{"address", 'a', "HOST:PORT", 0, "The new address to advertise, if it differs",
+	 FIELD(move_args, address)},
 	{0},
 };
 

@@ -6,19 +6,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "admin/nfs/server.h"
+#include "admin/nfs/ganesha.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 
-enum {
-	OPTION_CLIENTS = 256,
-	OPTION_LISTEN,
-	OPTION_SQUASH,
-	OPTION_UNPRIVILEGED_PORTS,
-	OPTION_LEASE,
-	OPTION_PRINT_CONFIG,
-};
+enum { OPTION_CLIENTS = 256, OPTION_SQUASH, OPTION_LEASE };
 
 /*
  * A healthy Linux client can be silent for 5 s plus a third of the lease, and Ganesha rounds by a second,
@@ -27,26 +20,26 @@ enum {
  */
 enum { LEASE_DEFAULT_S = 12, LEASE_MIN_MS = 10000, LEASE_MAX_MS = 90000 };
 
-static const struct argp_option nfs_options[] = {
-	{"clients", OPTION_CLIENTS, "NETWORKS", 0,
-	 "Admit these IP addresses or networks, separated by commas (default: loopback)", 0},
-	{"listen", OPTION_LISTEN, "IP[:PORT]", 0,
-	 "Listen here (default 127.0.0.1:2049; with --clients, *:2049)", 0},
-	{"squash", OPTION_SQUASH, "root|all|none", 0,
-	 "Which users of the clients act as nobody (default root)", 0},
-	{"unprivileged-ports", OPTION_UNPRIVILEGED_PORTS, NULL, 0,
-	 "Admit source ports from 1024 up, as behind NAT", 0},
-	{"lease", OPTION_LEASE, "TIME", 0,
-	 "How long a silent client keeps its locks (default 12s; 10s to 90s)", 0},
-	{"print-config", OPTION_PRINT_CONFIG, NULL, 0, "Print Ganesha's configuration, and exit",
-	 0},
-	{0},
-};
-
 struct nfs_args {
 	const char *path, *listen;
 	bool print_config;
 	struct nfs_export export;
+};
+
+static const struct command_option nfs_options[] = {
+	{"clients", OPTION_CLIENTS, "NETWORKS", 0,
+	 "Admit these IP addresses or networks, separated by commas (default: loopback)", 0},
+	{"listen", 0, "IP[:PORT]", 0,
+	 "Listen here (default 127.0.0.1:2049; with --clients, *:2049)", FIELD(nfs_args, listen)},
+	{"squash", OPTION_SQUASH, "root|all|none", 0,
+	 "Which users of the clients act as nobody (default root)", 0},
+	{"unprivileged-ports", 0, NULL, 0, "Admit source ports from 1024 up, as behind NAT",
+	 FIELD(nfs_args, export.unprivileged_ports)},
+	{"lease", OPTION_LEASE, "TIME", 0,
+	 "How long a silent client keeps its locks (default 12s; 10s to 90s)", 0},
+	{"print-config", 0, NULL, 0, "Print Ganesha's configuration, and exit",
+	 FIELD(nfs_args, print_config)},
+	{0},
 };
 
 static const char *parse_squash(struct argp_state *state, const char *text)
@@ -94,22 +87,13 @@ static error_t parse_nfs(int key, char *arg, struct argp_state *state)
 	case OPTION_CLIENTS:
 		add_clients(state, &args->export, arg);
 		return 0;
-	case OPTION_LISTEN:
-		args->listen = arg;
-		return 0;
 	case OPTION_SQUASH:
 		args->export.squash = parse_squash(state, arg);
-		return 0;
-	case OPTION_UNPRIVILEGED_PORTS:
-		args->export.unprivileged_ports = true;
 		return 0;
 	case OPTION_LEASE:
 		args->export.lease_s = (unsigned)args_value(state, "--lease", VALUE_TIMEOUT, arg,
 							    LEASE_MIN_MS, LEASE_MAX_MS) /
 				       1000;
-		return 0;
-	case OPTION_PRINT_CONFIG:
-		args->print_config = true;
 		return 0;
 	case ARGP_KEY_SUCCESS:
 		choose_address(state, &args->export, args->listen);

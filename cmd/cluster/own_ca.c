@@ -1,17 +1,12 @@
-/* Parses --ca-cert and --ca-key, and loads their files. */
+/* Checks --ca-cert and --ca-key, and loads their files. */
 #include "cmd/cluster/own_ca.h"
 
-#include "cmd/common/secret_args.h"
+#include "cmd/common/args.h"
 
-bool own_ca_parse(int key, const char *arg, struct argp_state *state, struct own_ca *own)
+void own_ca_check(struct argp_state *state, const struct own_ca *own)
 {
-	if (key == OWN_CA_CERTIFICATE_KEY)
-		own->certificate_path = arg;
-	if (key == OWN_CA_KEY_KEY)
-		own->key_path = arg;
-	if (key == ARGP_KEY_END && !own->certificate_path != !own->key_path)
+	if (!own->certificate_path != !own->key_path)
 		argp_error(state, "--ca-cert and --ca-key must be given together");
-	return key == OWN_CA_CERTIFICATE_KEY || key == OWN_CA_KEY_KEY;
 }
 
 int own_ca_load(struct own_ca *own, const struct ca **ret, struct reterr *err)

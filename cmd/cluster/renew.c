@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "cluster/admin/membership.h"
@@ -12,8 +11,6 @@
 #include "cmd/cluster/survey.h"
 #include "cmd/common/args.h"
 #include "store/store.h"
-
-enum { OPTION_NEW_CA = 256 };
 
 struct renewal {
 	const char *slots[2]; /* STORE, TOKEN */
@@ -27,15 +24,11 @@ static error_t parse_renew(int key, char *arg, struct argp_state *state)
 {
 	struct renewal *renewal = state->input;
 
-	if (own_ca_parse(key, arg, state, &renewal->own_ca))
-		return 0;
+	if (key == ARGP_KEY_END)
+		own_ca_check(state, &renewal->own_ca);
 	if (key == ARGP_KEY_END && renewal->new_ca && renewal->own_ca.key_path)
 		argp_error(state,
 			   "--ca-cert needs a TOKEN: `protofs cluster rotate` installs a CA");
-	if (key == OPTION_NEW_CA) {
-		renewal->new_ca = true;
-		return 0;
-	}
 	if (key == ARGP_KEY_END && renewal->slots[0] &&
 	    renewal->new_ca == (renewal->slots[1] != NULL))
 		argp_error(
@@ -140,15 +133,15 @@ static int renew_main(int argc, char **argv)
 
 	args_parse(&command_cluster_renew, argc, argv, &renewal);
 	int r = lock_and_renew(&renewal, &err);
-	return cluster_exit_code("renew the certificate of", renewal.slots[0], r, &err);
+	return command_exit_code("renew the certificate of", renewal.slots[0], r, &err);
 }
 
-static const struct argp_option renew_options[] = {
-	{"new-authority", OPTION_NEW_CA, NULL, 0,
+static const struct command_option renew_options[] = {
+	{"new-authority", 0, NULL, 0,
 	 "Create a new CA, instead of asking another member. Use this on one "
 	 "member only",
-	 0},
-	OWN_CA_OPTIONS,
+	 FIELD(renewal, new_ca)},
+	OWN_CA_OPTIONS(renewal),
 	{0},
 };
 

@@ -16,19 +16,13 @@ struct rotate_args {
 	struct own_ca own_ca;
 };
 
-static error_t parse_rotate(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
-	struct rotate_args *rotate = state->input;
+	const struct rotate_args *rotate = state->input;
 
-	if (own_ca_parse(key, arg, state, &rotate->own_ca))
-		return 0;
-	if (key == 'g') {
-		rotate->generates = true;
-		return 0;
-	}
-	if (key == ARGP_KEY_END && rotate->generates && rotate->own_ca.key_path)
+	own_ca_check(state, &rotate->own_ca);
+	if (rotate->generates && rotate->own_ca.key_path)
 		argp_error(state, "--generate and --ca-cert are mutually exclusive");
-	return args_positional(state, key, arg, &rotate->where, 1);
 }
 
 static int rotate_ca(struct rotate_args *rotate, struct identity *identity, struct reterr *err)
@@ -59,12 +53,13 @@ static int rotate_main(int argc, char **argv)
 	ca_done(&rotate.own_ca.ca);
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING) && membership_ca(&identity, ca))
 		(void)printf("all members have new keys, and trust only the CA %s\n", ca);
-	return cluster_exit_code("rotate the CA of the cluster of", rotate.where, r, &err);
+	return command_exit_code("rotate the CA of the cluster of", rotate.where, r, &err);
 }
 
-static const struct argp_option rotate_options[] = {
-	OWN_CA_OPTIONS,
-	{"generate", 'g', NULL, 0, "Go back from your own CA to a generated one", 0},
+static const struct command_option rotate_options[] = {
+	OWN_CA_OPTIONS(rotate_args),
+	{"generate", 'g', NULL, 0, "Go back from your own CA to a generated one",
+	 FIELD(rotate_args, generates)},
 	{0},
 };
 
@@ -81,6 +76,7 @@ const struct command command_cluster_rotate = {
 	.examples = {"cluster rotate /srv/data",
 		     "cluster rotate /srv/data --ca-cert ca.pem --ca-key ca.key"},
 	.options = rotate_options,
-	.parser = parse_rotate,
+	.arguments = FIELD(rotate_args, where),
+	.check = check_arguments,
 	.run = rotate_main,
 };

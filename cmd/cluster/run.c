@@ -1,15 +1,13 @@
 /* protofs run: keeps a command running on the member that leads. */
 #include <errno.h>
-#include <libgen.h>
-#include <limits.h>
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
 
 #include "cmd/common/args.h"
+#include "cmd/mount/mount.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -17,24 +15,21 @@
 #include "process/run/supervisor.h"
 #include "store/store.h"
 
-enum {
-	OPTION_NAME = 256,
-	OPTION_STOP_SIGNAL,
-	OPTION_STOP_TIMEOUT,
-	OPTION_USER,
-	OPTION_KILL_BEFORE_ERROR,
-	STOP_TIMEOUT_DEFAULT_MS = 10000,
-};
+enum { OPTION_STOP_SIGNAL = 256, OPTION_RUN_AS, STOP_TIMEOUT_DEFAULT_MS = 10000 };
 
-static const struct argp_option run_options[] = {
-	{"name", OPTION_NAME, "NAME", 0, "Distinguish several commands on one mount", 0},
+static const struct command_option run_options[] = {
+	{"name", 0, "NAME", 0, "Distinguish several commands on one mount",
+	 FIELD(supervisor_options, name)},
 	{"stop-signal", OPTION_STOP_SIGNAL, "SIGNAL", 0, "Signal that stops COMMAND (default TERM)",
 	 0},
-	{"stop-timeout", OPTION_STOP_TIMEOUT, "TIME", 0,
-	 "Time until COMMAND is killed instead (default 10s, at most 30s)", 0},
-	{"user", OPTION_USER, "USER", 0, "Run COMMAND as USER; needs root", 0},
-	{"kill-before-error", OPTION_KILL_BEFORE_ERROR, NULL, 0,
-	 "Kill COMMAND before it gets an error from a dead or deposed mount", 0},
+	{"stop-timeout", 0, "TIME", 0,
+	 "Time until COMMAND is killed instead (default 10s, at most 30s)",
+	 NUMBER_FIELD(supervisor_options, stop_timeout_ms, VALUE_TIMEOUT, 0,
+		      RUN_STOP_TIMEOUT_MAX_MS)},
+	{"user", OPTION_RUN_AS, "USER", 0, "Run COMMAND as USER; needs root", 0},
+	{"kill-before-error", 0, NULL, 0,
+	 "Kill COMMAND before it gets an error from a dead or deposed mount",
+	 FIELD(supervisor_options, kill_before_error)},
 	{0},
 };
 
@@ -67,21 +62,11 @@ static error_t parse_run(int key, char *arg, struct argp_state *state)
 	struct supervisor_options *options = state->input;
 
 	switch (key) {
-	case OPTION_NAME:
-		options->name = arg;
-		return 0;
 	case OPTION_STOP_SIGNAL:
 		options->stop_signal = parse_signal(state, arg);
 		return 0;
-	case OPTION_STOP_TIMEOUT:
-		options->stop_timeout_ms = args_value(state, "--stop-timeout", VALUE_TIMEOUT, arg,
-						      0, RUN_STOP_TIMEOUT_MAX_MS);
-		return 0;
-	case OPTION_USER:
+	case OPTION_RUN_AS:
 		options->user = parse_user(state, arg);
-		return 0;
-	case OPTION_KILL_BEFORE_ERROR:
-		options->kill_before_error = true;
 		return 0;
 	case ARGP_KEY_ARG:
 	case ARGP_KEY_END:
@@ -91,22 +76,6 @@ static error_t parse_run(int key, char *arg, struct argp_state *state)
 	default:
 		return ARGP_ERR_UNKNOWN;
 	}
-}
-
-/* The mountpoint may not exist yet, if its daemon starts at the same time. The caller frees RET. */
-static int resolve(const char *path, char **ret)
-{
-	char for_parent[PATH_MAX], for_name[PATH_MAX], parent[PATH_MAX];
-
-	int r = mountinfo_resolve(path, ret);
-	if (r != -ENOENT || path[0] == '\0')
-		return r;
-	(void)snprintf(for_parent, sizeof(for_parent), "%s", path);
-	(void)snprintf(for_name, sizeof(for_name), "%s", path);
-	if (!realpath(dirname(for_parent), parent))
-		return -errno;
-	r = asprintf(ret, "%s/%s", strcmp(parent, "/") == 0 ? "" : parent, basename(for_name));
-	return r < 0 ? -ENOMEM : 0;
 }
 
 static int run_main(int argc, char **argv)
@@ -122,7 +91,9 @@ static int run_main(int argc, char **argv)
 		own++;
 	options.argv = own < argc ? argv + own + 1 : NULL;
 	args_parse(&command_run, own, argv, &options);
-	int r = resolve(options.mountpoint, &mountpoint);
+	/* The mountpoint may not exist yet, if its daemon starts at the same time. */
+	int r = *options.mountpoint ? mount_url_resolve_store(options.mountpoint, &mountpoint, NULL)
+				    : -ENOENT;
 	if (r < 0) {
 		log_error("cannot use '%s': %s", options.mountpoint, strerror(-r));
 		return EXIT_CODE_FAILED;

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -19,11 +18,8 @@
 #include "cmd/common/args.h"
 #include "cmd/common/key_args.h"
 #include "cmd/common/layout_args.h"
-#include "cmd/common/secret_args.h"
 #include "cmd/mount/mount.h"
-#include "cmd/mount/mount_url.h"
-#include "daemon/guard/cover.h"
-#include "daemon/guard/hidden.h"
+#include "daemon/guard/guard.h"
 #include "daemon/mountpoint.h"
 #include "engine/engine.h"
 #include "process/log.h"
@@ -31,7 +27,7 @@
 #include "store/attach/create.h"
 #include "store/store.h"
 
-enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS, OPTION_RECOVER };
+enum { OPTION_PEERS = 256, OPTION_RECOVER };
 enum { MEMBERS_DEFAULT = 3 };
 enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000, REGISTER_MS = 5000 };
 
@@ -99,10 +95,6 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 	if (etcd_args_parse(key, arg, state, &start->etcd))
 		return 0;
 	switch (key) {
-	case OPTION_MEMBERS:
-		start->members =
-			(unsigned)args_value(state, "--members", VALUE_COUNT, arg, 1, MEMBERS_MAX);
-		return 0;
 	case OPTION_PEERS:
 		if (peer_list_add(&start->peers, arg, &err) < 0)
 			argp_error(state, "--peers: %s", err.text);
@@ -112,17 +104,9 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 			argp_error(state, "--recover needs the cluster ID from the log, not '%s'",
 				   arg);
 		return 0;
-	case OPTION_SECRET_FILE:
-		start->secret_file = arg;
-		return 0;
-	case 'l':
-		start->listen = arg;
-		return 0;
-	case 'a':
-		start->address = arg;
-		return 0;
 	case LAYOUT_KEY: /* it concerns only a founder, so it is not compared with the store */
 		start->mount.layout = layout_argument(state, arg);
+		start->mount.has_layout = true;
 		return 0;
 	case ARGP_KEY_SUCCESS:
 		check_arguments(start, state);
@@ -342,7 +326,9 @@ static int make_store(struct start *start, struct reterr *err)
 		return recovery_run(&start->recovery, &start->addresses, err);
 	if (outcome < 0)
 		return outcome;
-	const struct store_recipe first = {.settings = &start->founder, .membership = &membership};
+	struct store_recipe first = mount_recipe(&start->mount);
+	first.settings = &start->founder;
+	first.membership = &membership;
 	r = outcome == BOOTSTRAP_FOUNDER
 		    ? store_create(&first, &start->destination, err)
 		    : cluster_make_store(&membership, &start->destination, err);
@@ -494,24 +480,26 @@ static int start_main(int argc, char **argv)
 	destination_close(&start.destination);
 	recovery_done(&start.recovery);
 	settings_done(&start.founder);
-	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)
+	int code = r < 0 ? command_exit_code("start the member", start.mount.slots[0], r, &err)
 			 : mount_run(&start.mount);
 	mount_done(&start.mount);
 	return code;
 }
 
-static const struct argp_option start_options[] = {
+static const struct command_option start_options[] = {
 	{"peers", OPTION_PEERS, "HOST:PORT,...", 0,
 	 "The addresses of all members, including this one", 0},
 	ETCD_OPTIONS,
-	{"members", OPTION_MEMBERS, "N", 0,
+	{"members", 0, "N", 0,
 	 "Without --peers: how many members must register in etcd to create a cluster (default 3)",
-	 0},
-	{"secret-file", OPTION_SECRET_FILE, "FILE", 0,
-	 "At least 32 random characters, the same on all members", 0},
+	 NUMBER_FIELD(start, members, VALUE_COUNT, 1, MEMBERS_MAX)},
+	{"secret-file", 0, "FILE", 0, "At least 32 random characters, the same on all members",
+	 FIELD(start, secret_file)},
 	{"address", 'a', "HOST:PORT", 0,
-	 "This member's address (default: the local one in --peers, or else the host name)", 0},
-	{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
+	 "This member's address (default: the local one in --peers, or else the host name)",
+	 FIELD(start, address)},
+	{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs",
+	 FIELD(start, listen)},
 	{"recover", OPTION_RECOVER, "ID", 0,
 	 "Replace the lost cluster ID, from its last store or its bucket; harmless afterwards", 0},
 	LAYOUT_OPTION,

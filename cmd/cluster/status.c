@@ -1,5 +1,4 @@
 /* protofs cluster status: members, leader, replication lag and advice. The output is stable. */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -28,21 +27,10 @@ struct status_args {
 	struct cluster_version versions[MEMBERS_MAX];
 };
 
-static const struct argp_option status_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", 0},
+static const struct command_option status_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(status_args, json)},
 	{0},
 };
-
-static error_t parse_status(int key, char *arg, struct argp_state *state)
-{
-	struct status_args *subcommand = state->input;
-
-	if (key == 'j') {
-		subcommand->json = true;
-		return 0;
-	}
-	return args_positional(state, key, arg, &subcommand->where, 1);
-}
 
 /* ---- JSON ------------------------------------------------------------------------------------- */
 
@@ -191,7 +179,7 @@ static void advise_absent(const struct status_args *subcommand, uint32_t node)
 	if (node != subcommand->identity.node)
 		(void)printf(
 			"\nMember %" PRIu32
-			" is away: mount its store. If it is mounted, see its .ctl/errors. If the "
+			" is away: mount its store. If it is mounted, see its .protofs/.ctl/errors. If the "
 			"machine is permanently lost, run `protofs cluster remove %s %" PRIu32
 			"`, and invite another one.\n",
 			node, subcommand->where, node);
@@ -239,7 +227,7 @@ static void advise_no_leader(const struct status_args *subcommand, unsigned vote
 				"\n"
 				"The cluster cannot accept writes, but a majority is mounted, and will "
 				"elect a leader within twice its election_timeout. If it does not, see "
-				".ctl/errors of each member.\n");
+				".protofs/.ctl/errors of each member.\n");
 	} else if (subcommand->etcd.urls[0] && voters == 2) {
 		(void)printf(
 			"\n"
@@ -339,7 +327,7 @@ static int status_main(int argc, char **argv)
 		if (log_shows(LOG_LEVEL_WARNING))
 			advise(&subcommand);
 	}
-	return cluster_exit_code("show the cluster of", subcommand.where, r, &err);
+	return command_exit_code("show the cluster of", subcommand.where, r, &err);
 }
 
 const struct command command_cluster_status = {
@@ -350,6 +338,6 @@ const struct command command_cluster_status = {
 	       "to fix any problems.",
 	.examples = {"cluster status /srv/data"},
 	.options = status_options,
-	.parser = parse_status,
+	.arguments = FIELD(status_args, where),
 	.run = status_main,
 };

@@ -1,7 +1,6 @@
 /* protofs cluster wait, and `join --mount`: waits until a member is an in-sync voter. */
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/clock.h"
 #include "base/io.h"
@@ -151,18 +150,6 @@ struct wait_args {
 	uint64_t timeout_ms;
 };
 
-static error_t parse_wait(int key, char *arg, struct argp_state *state)
-{
-	struct wait_args *subcommand = state->input;
-
-	if (key == 't') {
-		subcommand->timeout_ms =
-			args_value(state, "--timeout", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
-		return 0;
-	}
-	return args_positional(state, key, arg, &subcommand->where, 1);
-}
-
 static int wait_main(int argc, char **argv)
 {
 	struct wait_args subcommand = {.timeout_ms = UINT64_MAX};
@@ -172,11 +159,12 @@ static int wait_main(int argc, char **argv)
 	int r = await_mount(subcommand.where, &subcommand.timeout_ms, &err);
 	if (r == 0)
 		r = cluster_await(subcommand.where, subcommand.timeout_ms, &err);
-	return cluster_exit_code("wait for", subcommand.where, r, &err);
+	return command_exit_code("wait for", subcommand.where, r, &err);
 }
 
-static const struct argp_option wait_options[] = {
-	{"timeout", 't', "TIME", 0, "Give up after this time, with exit code 1", 0},
+static const struct command_option wait_options[] = {
+	{"timeout", 't', "TIME", 0, "Give up after this time, with exit code 1",
+	 NUMBER_FIELD(wait_args, timeout_ms, VALUE_TIMEOUT, 0, UINT64_MAX)},
 	{0},
 };
 
@@ -189,6 +177,6 @@ const struct command command_cluster_wait = {
 	       "--timeout). The member keeps catching up if you interrupt the command.",
 	.examples = {"cluster wait /srv/data --timeout 10min"},
 	.options = wait_options,
-	.parser = parse_wait,
+	.arguments = FIELD(wait_args, where),
 	.run = wait_main,
 };

@@ -1,5 +1,5 @@
 /* Expands the released abbreviations before argp sees them, and refuses all others. */
-#include "cmd/common/abbreviations.h"
+#include "cmd/common/flags.h"
 
 #include <errno.h>
 #include <stdio.h>

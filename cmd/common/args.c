@@ -6,18 +6,20 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/common/abbreviations.h"
+#include "cmd/common/at_args.h"
 #include "cmd/common/flags.h"
+#include "cmd/common/key_args.h"
+#include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
 
 enum { HELP_TEXT_SIZE = 4096 };
 
-/* The input of parse_common(). The command's own parser is its child. */
+/* The input of parse_common(), and of its child parse_own(). */
 struct parse {
 	const struct command *command;
 	struct flags *flags;
-	void *input; /* of the child */
+	void *input; /* of the command */
 };
 
 static error_t parse_common(int key, char *arg, struct argp_state *state)
@@ -27,7 +29,7 @@ static error_t parse_common(int key, char *arg, struct argp_state *state)
 	(void)arg;
 	switch (key) {
 	case ARGP_KEY_INIT:
-		state->child_inputs[0] = parse->input;
+		state->child_inputs[0] = state->input;
 		return 0;
 	case FLAG_KEY_HELP_ALL:
 		flags_of(parse->command, parse->flags); /* undoes flags_abridge() */
@@ -45,6 +47,70 @@ static error_t parse_common(int key, char *arg, struct argp_state *state)
 	default:
 		return ARGP_ERR_UNKNOWN;
 	}
+}
+
+static void *address_of(const struct argp_state *state, const struct field *field)
+{
+	return (char *)state->input + field->offset;
+}
+
+static void take_option(struct argp_state *state, const struct command_option *option,
+			const char *arg)
+{
+	const struct field *f = option->field;
+	void *to = address_of(state, f);
+	char name[FLAG_NAME_SIZE + 2];
+
+	(void)snprintf(name, sizeof(name), "--%s", option->name);
+	if (f->kind == FIELD_FLAG)
+		*(bool *)to = true;
+	else if (f->kind == FIELD_TEXT)
+		*(const char **)to = arg;
+	else if (f->kind == FIELD_UINT32)
+		*(uint32_t *)to =
+			(uint32_t)args_value(state, name, f->unit, arg, f->min, (uint32_t)f->max);
+	else if (option->key == AT_KEY)
+		*(uint64_t *)to = at_argument(state, "at", arg);
+	else
+		*(uint64_t *)to = args_value(state, name, f->unit, arg, f->min, f->max);
+}
+
+static error_t take_arguments(struct argp_state *state, const struct command *command, int key,
+			      char *arg)
+{
+	void *to = address_of(state, command->arguments);
+	struct form form;
+
+	if (command->arguments->kind == FIELD_TEXT && command_form(command, 0, &form))
+		return args_positional(
+			state, key, arg, (const char **)to,
+			(unsigned)(key == ARGP_KEY_END ? form.required : form.count));
+	if (key != ARGP_KEY_ARGS && key != ARGP_KEY_NO_ARGS)
+		return ARGP_ERR_UNKNOWN;
+	*(struct args_action *)to = args_action(state, command);
+	return 0;
+}
+
+static error_t parse_own(int key, char *arg, struct argp_state *state)
+{
+	const struct parse *parse = state->input;
+	const struct command *command = parse->command;
+	const struct command_option *option = flags_own(command, key);
+
+	state->input = parse->input; /* argp sets it again before each call */
+	const error_t r = command->parser ? command->parser(key, arg, state) : ARGP_ERR_UNKNOWN;
+	if (r != ARGP_ERR_UNKNOWN)
+		return r;
+	if (option)
+		take_option(state, option, arg);
+	else if (key == ARGP_KEY_SUCCESS && command->check)
+		command->check(state);
+	else if (command->settings && flags_row(key))
+		return settings_flag(state, key, arg, address_of(state, command->settings));
+	else if (!command->keys ||
+		 !key_args_parse(key, arg, state, address_of(state, command->keys)))
+		return command->arguments ? take_arguments(state, command, key, arg) : r;
+	return 0;
 }
 
 static void print_usage_of_actions(const struct command *command, FILE *out)
@@ -104,7 +170,7 @@ void args_parse(const struct command *command, int argc, char **argv, void *inpu
 	flags_of(command, &flags);
 	flags_abridge(command, &flags);
 	const struct argp own = {.options = flags.count ? flags.options : NULL,
-				 .parser = command->parser};
+				 .parser = parse_own};
 	const struct argp_child children[] = {{.argp = &own}, {0}};
 	const struct argp argp = {
 		.options = flags_general,

@@ -27,11 +27,11 @@ uint64_t args_value(struct argp_state *state, const char *name, enum value_unit 
 		    const char *text, uint64_t min, uint64_t max);
 
 /* For the commands that change an unmounted store. */
-enum { CLAIM_KEY = 390 };
-#define CLAIM_OPTION                                                                               \
+#define CLAIM_OPTION(type)                                                                         \
 	{                                                                                          \
-		"claim", CLAIM_KEY, NULL, 0,                                                       \
-			"Claim an unmounted store's bucket, and release it afterwards", 0          \
+		"claim", 0, NULL, 0,                                                               \
+			"Claim an unmounted store's bucket, and release it afterwards",            \
+			FIELD(type, claim)                                                         \
 	}
 
 struct args_action {
@@ -46,5 +46,10 @@ struct args_action {
  * WHERE. Arguments that fit no line of the usage are a usage error.
  */
 struct args_action args_action(struct argp_state *state, const struct command *command);
+
+/* secret_args.c: arguments that name a secret file. */
+
+/* Warns if the file at PATH fails secret_file_check(). Its reader reports a missing one. */
+void secret_args_warn(const char *path);
 
 #endif

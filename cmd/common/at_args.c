@@ -10,7 +10,7 @@
 /* The times that `history` prints come from the clock of another machine. */
 #define CLOCK_SKEW_MAX_NS UINT64_C(60000000000)
 
-uint64_t at_argument(struct argp_state *state, const char *text)
+uint64_t at_argument(struct argp_state *state, const char *option, const char *text)
 {
 	const uint64_t now_ns = clock_wall_ns();
 	char time[UTC_TEXT_SIZE];
@@ -18,9 +18,10 @@ uint64_t at_argument(struct argp_state *state, const char *text)
 	uint64_t at_ns = 0;
 
 	if (time_spec_parse(text, now_ns, &at_ns, &err) < 0)
-		argp_error(state, "--at '%s': %s", text, err.text);
+		argp_error(state, "--%s '%s': %s", option, text, err.text);
 	else if (at_ns > now_ns + CLOCK_SKEW_MAX_NS)
-		argp_error(state, "--at '%s': %s is in the future", text, utc_format(at_ns, time));
+		argp_error(state, "--%s '%s': %s is in the future", option, text,
+			   utc_format(at_ns, time));
 	return at_ns ? at_ns : 1;
 }
 

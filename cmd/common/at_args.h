@@ -9,16 +9,16 @@
 
 enum { AT_KEY = 300 };
 
-#define AT_OPTION                                                                                  \
+#define AT_OPTION(type, member)                                                                    \
 	{                                                                                          \
 		"at", AT_KEY, "TIME", 0,                                                           \
 			"Use the newest state that is not after TIME: \"10 minutes ago\", "        \
 			"\"yesterday 14:00\", 2026-01-31T14:00Z",                                  \
-			0                                                                          \
+			FIELD(type, member)                                                        \
 	}
 
 /* Returns a positive time in ns. An invalid, ambiguous or future TEXT is a usage error. */
-uint64_t at_argument(struct argp_state *state, const char *text);
+uint64_t at_argument(struct argp_state *state, const char *option, const char *text);
 
 /* Writes null if TIME_NS is 0. */
 void at_json(struct json_writer *w, const char *name, uint64_t time_ns);

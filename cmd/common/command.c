@@ -2,10 +2,14 @@
 #include "cmd/common/command.h"
 
 #include <ctype.h>
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/invariant.h"
+#include "process/exit_code.h"
+#include "process/log.h"
+#include "store/store.h"
 
 static void add_argument(struct form *form, const char *word)
 {
@@ -61,4 +65,18 @@ int command_take_action(const struct command *command, char **words, size_t coun
 	words[0] = words[1];
 	words[1] = store;
 	return second;
+}
+
+int command_finish(const char *what, const char *where, int r, const struct reterr *err)
+{
+	if (r < 0)
+		log_error("cannot %s '%s': %s", what, where, store_why(err, r));
+	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}
+
+int command_exit_code(const char *what, const char *where, int r, const struct reterr *err)
+{
+	const int code = command_finish(what, where, r, err);
+
+	return r == -EINVAL ? EXIT_CODE_USAGE : code;
 }

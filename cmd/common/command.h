@@ -11,6 +11,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "store/config/value.h"
+
 enum { COMMAND_EXAMPLES_MAX = 4, FORM_WORDS_MAX = 6, FORM_SIZE = 80 };
 
 /* The rows of option_table that a command takes as flags. */
@@ -22,6 +24,48 @@ enum command_rows {
 	ROWS_CONNECTION,        /* likewise, and the command only reads it */
 };
 
+struct args_action;
+struct key_args;
+struct settings;
+
+/* A member of the struct that args_parse() fills. Its type says how it is parsed. */
+struct field {
+	enum {
+		FIELD_FLAG,
+		FIELD_TEXT,
+		FIELD_UINT32,
+		FIELD_UINT64,
+		FIELD_ACTION,
+		FIELD_KEYS,
+		FIELD_SETTINGS,
+	} kind;
+	size_t offset;
+	enum value_unit unit; /* of a number */
+	uint64_t min, max;
+};
+
+/* clang-format off */
+#define NUMBER_FIELD(type, member, unit, min, max) (&(const struct field){ \
+	_Generic(&((struct type *)NULL)->member, \
+		 bool *: FIELD_FLAG, const char **: FIELD_TEXT, \
+		 uint32_t *: FIELD_UINT32, uint64_t *: FIELD_UINT64, \
+		 struct args_action *: FIELD_ACTION, struct key_args *: FIELD_KEYS, \
+		 struct settings *: FIELD_SETTINGS), \
+	offsetof(struct type, member), unit, min, max})
+/* clang-format on */
+/* A number is a positive count. */
+#define FIELD(type, member) NUMBER_FIELD(type, member, VALUE_COUNT, 1, UINT64_MAX)
+
+/* As struct argp_option. An option with a FIELD needs a KEY only for its short form. */
+struct command_option {
+	const char *name;
+	int key;
+	const char *arg;
+	int flags;
+	const char *doc;
+	const struct field *field; /* NULL: the command's parser takes it */
+};
+
 struct command {
 	const char *name;
 	const char *summary; /* for lists of commands */
@@ -30,7 +74,7 @@ struct command {
 	const char *examples[COMMAND_EXAMPLES_MAX]; /* without "protofs" */
 
 	/* An option without a help text takes that, and its argument, from its row in option_table. */
-	const struct argp_option *options;
+	const struct command_option *options;
 	enum command_rows rows;
 	/* Long options, separated by spaces. */
 	const char *common; /* the help lists these first; see also flags_abridge() */
@@ -41,7 +85,10 @@ struct command {
 	/* Instead of USAGE: actions that have options of their own. Ends with NULL. */
 	const struct command *const *actions;
 
-	argp_parser_t parser;
+	/* All optional. ARGUMENTS is an action, or the first of as many strings as USAGE names. */
+	const struct field *arguments, *keys, *settings;
+	argp_parser_t parser; /* sees each key first; ARGP_ERR_UNKNOWN leaves it to the fields */
+	void (*check)(struct argp_state *state); /* once everything is parsed */
 	/* ARGV[0] is "protofs NAME". Returns the exit code. */
 	int (*run)(int argc, char **argv);
 };
@@ -63,5 +110,10 @@ bool command_form(const struct command *command, size_t index, struct form *ret)
  * and returns the index of its form. -1 if neither of the first two is an action.
  */
 int command_take_action(const struct command *command, char **words, size_t count);
+
+/* Logs "cannot WHAT 'WHERE'" if R is an error, and returns the exit code. */
+int command_finish(const char *what, const char *where, int r, const struct reterr *err);
+/* The same, where -EINVAL is a usage error. */
+int command_exit_code(const char *what, const char *where, int r, const struct reterr *err);
 
 #endif

@@ -7,7 +7,7 @@
 #include "base/invariant.h"
 #include "store/config/option_table.h"
 
-enum { KEY_FIRST_ROW = 512 };
+enum { KEY_FIRST_ROW = 512, KEY_FIRST_FIELD = 1024 };
 
 const struct argp_option flags_general[] = {
 	{NULL, 0, NULL, 0, "General options:", -1},
@@ -124,12 +124,26 @@ static bool shows_group(const struct flags *flags, int group)
 	return false;
 }
 
+static int key_of(const struct command *command, const struct command_option *own)
+{
+	return own->key || !own->field ? own->key : KEY_FIRST_FIELD + (int)(own - command->options);
+}
+
+const struct command_option *flags_own(const struct command *command, int key)
+{
+	for (const struct command_option *o = command->options; o && (o->name || o->key); o++)
+		if (o->field && key_of(command, o) == key)
+			return o;
+	return NULL;
+}
+
 void flags_of(const struct command *command, struct flags *ret)
 {
 	memset(ret, 0, sizeof(*ret));
-	for (const struct argp_option *own = command->options; own && (own->name || own->key);
-	     own++)
-		add_option(ret, command, *own);
+	for (const struct command_option *o = command->options; o && (o->name || o->key); o++)
+		add_option(ret, command,
+			   (struct argp_option){o->name, key_of(command, o), o->arg, o->flags,
+						o->doc, 0});
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (takes(command, row) && !flags_find(ret, row->name))
 			add_row(ret, command, row);

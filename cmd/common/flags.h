@@ -2,6 +2,8 @@
 #ifndef PROTOFS_CMD_COMMON_FLAGS_H
 #define PROTOFS_CMD_COMMON_FLAGS_H
 
+#include "base/attr.h"
+#include "base/reterr.h"
 #include "cmd/common/command.h"
 
 struct option_row;
@@ -25,10 +27,24 @@ void flags_of(const struct command *command, struct flags *ret);
 void flags_abridge(const struct command *command, struct flags *flags);
 /* Returns the row of option_table for the argp key KEY, or NULL. */
 const struct option_row *flags_row(int key);
+/* Likewise, the option of COMMAND that has a field. */
+const struct command_option *flags_own(const struct command *command, int key);
 /* Whether NAME begins with TYPED, up to an '=' in that. TYPED may have '_' for '-'. */
 bool flags_begins(const char *name, const char *typed);
 /* The option whose whole name is TYPED in that sense, or NULL. */
 const struct argp_option *flags_find(const struct flags *flags, const char *typed);
 const struct argp_option *flags_find_short(const struct flags *flags, char letter);
+
+/*
+ * abbreviations.c: up to 0.4.0, any unique prefix stood for a long option. Those prefixes keep their meaning, and
+ * there are no others, so a new option can neither break one nor add one.
+ */
+
+/*
+ * Spells each long option in ARGV as FLAGS do. ARGV[0] is "protofs COMMAND". The new words are never
+ * freed. -EINVAL a prefix is no released abbreviation; -ENOMEM.
+ */
+MUST_CHECK int abbreviations_expand(const struct flags *flags, int argc, char **argv,
+				    struct reterr *err);
 
 #endif

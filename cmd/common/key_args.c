@@ -88,7 +88,8 @@ static int ask_and_generate(const char *file, struct passphrase *secret,
 static int create(const struct key_args *args, struct settings *settings, struct passphrase *secret,
 		  struct reterr *err)
 {
-	settings->format.compressed = args->has_compression ? args->compress : args->encrypt;
+	settings->format.compressed = args->has_compression ? args->compress
+							    : args->encrypt || args->recommended;
 	if (!args->encrypt)
 		return refuse_key_path(settings, err);
 	if (settings->key_path && access(settings->key_path, F_OK) == 0)
@@ -192,8 +193,9 @@ int key_args_rekey(const struct key_args *args, struct settings *settings,
 		ret->compressed = !args->has_compression || args->compress;
 		return ask_and_generate(args->file, &secret, ret, err);
 	}
-	const int r = unlock(args, settings, &secret, err);
-	ret->compressed = settings->format.compressed;
+	const int r = unlock(&(struct key_args){.encrypt = args->encrypt, .file = args->file},
+			     settings, &secret, err);
+	ret->compressed = args->has_compression ? args->compress : settings->format.compressed;
 	if (r < 0 || !settings->format.encrypted)
 		return r;
 	const bool is_recovery_key = recovery_key_parse(secret.text, &ret->key) == 0;

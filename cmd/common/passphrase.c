@@ -11,7 +11,7 @@
 #include "base/core_dump.h"
 #include "base/fd.h"
 #include "cloud/keys/key_object.h"
-#include "cmd/common/secret_args.h"
+#include "cmd/common/args.h"
 
 void passphrase_done(struct passphrase *passphrase)
 {

@@ -1,12 +1,12 @@
 /* Prints segments, atoms and roots as text or JSON. */
 #include "cmd/common/print.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "admin/target/target.h"
-#include "base/json_writer.h"
 #include "base/utc.h"
 #include "base/utf8.h"
 #include "codec/root_json.h"
@@ -55,6 +55,20 @@ struct json_writer print_next(struct print *print)
 	return json_line_begin(stdout);
 }
 
+void print_path_change(struct json_writer *w, char change, const char *path)
+{
+	if (!w) {
+		(void)printf("%c ", change);
+		print_name(path);
+		return;
+	}
+	json_name_string(w, "change",
+			 change == '+'   ? "added"
+			 : change == '-' ? "removed"
+					 : "modified");
+	print_json_name(w, "path", path);
+}
+
 void print_segment(struct print *print, const struct target_segment *segment)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
@@ -92,7 +106,7 @@ void print_atom(struct print *print, const struct uuid *segment, uint64_t offset
 	json_close(&w, JSON_MAP);
 }
 
-void print_root(struct print *print, const struct engine_root *root)
+static void print_root(struct print *print, const struct engine_root *root)
 {
 	char time[UTC_TEXT_SIZE], pointer[TEXT_POINTER_LENGTH];
 
@@ -105,6 +119,22 @@ void print_root(struct print *print, const struct engine_root *root)
 	(void)printf("%8" PRIu64 "  %s  %-50s  node %" PRIu32 "\n", root->seq,
 		     utc_format(root->time_ns, time), text_pointer(&root->pointer, pointer),
 		     root->node);
+}
+
+int print_roots(struct print *print, struct target *target, uint64_t newest, struct reterr *err)
+{
+	struct engine_root root;
+	uint64_t first, last;
+
+	int r = target->ops->roots(target, &first, &last, err);
+	for (uint64_t i = 0; r == 0 && last && i <= last - first && (!newest || i < newest); i++) {
+		r = target->ops->root(target, newest ? last - i : first + i, &root, err);
+		if (r == 0)
+			print_root(print, &root);
+		else if (r == -ENOENT)
+			r = 0; /* pruned meanwhile, or discarded by a repair */
+	}
+	return r;
 }
 
 void print_root_alone(const struct engine_root *root, bool json)

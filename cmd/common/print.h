@@ -9,6 +9,8 @@
 #include "base/uuid.h"
 
 struct engine_root;
+struct reterr;
+struct target;
 struct target_segment;
 
 struct print {
@@ -27,10 +29,13 @@ struct json_writer print_next(struct print *print);
 void print_name(const char *name);
 /* JSON cannot hold a name that is not UTF-8, so KEY is then null and "base64" has the bytes. */
 void print_json_name(struct json_writer *w, const char *key, const char *name);
+/* CHANGE is '+', '-' or 'M'. Prints a line or, unless W is NULL, members of its open map. */
+void print_path_change(struct json_writer *w, char change, const char *path);
 
 void print_segment(struct print *print, const struct target_segment *segment);
 void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size);
-void print_root(struct print *print, const struct engine_root *root);
+/* Prints all roots, oldest first. If NEWEST is not 0, prints so many, newest first. */
+int print_roots(struct print *print, struct target *target, uint64_t newest, struct reterr *err);
 
 /* Prints a single root, as text or in the JSON format of roots/<seq>. */
 void print_root_alone(const struct engine_root *root, bool json);

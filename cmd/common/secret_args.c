@@ -1,5 +1,5 @@
 /* Released versions accept these files with any mode, so an open one is no error. */
-#include "cmd/common/secret_args.h"
+#include "cmd/common/args.h"
 
 #include <fcntl.h>
 

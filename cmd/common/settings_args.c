@@ -1,18 +1,19 @@
 /* Parses a cloud setting that is given as a flag, and warns of settings that mislead. */
 #include "cmd/common/settings_args.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/bucket_url.h"
+#include "base/clock.h"
 #include "cloud/cloud.h"
-#include "cmd/common/args.h"
+#include "cloud/s3/resolved.h"
 #include "cmd/common/flags.h"
 #include "process/child.h"
 #include "process/log.h"
 #include "store/config/cloud_url.h"
 #include "store/config/effective.h"
-#include "store/locate/locate.h"
 
 /* VALUE may be NULL. */
 static void warn_of_unit(const struct settings *settings, const struct option_row *option,
@@ -43,21 +44,23 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 	return 0;
 }
 
-error_t settings_url_args(struct argp_state *state, int key, char *arg, struct settings *settings,
-			  const char **ret_url)
+void settings_url_argument(struct argp_state *state, const char *name, struct settings *settings)
 {
 	struct reterr err = {0};
 
-	if (key == ARGP_KEY_ARG && state->arg_num == 0) {
-		if (!locate_is_url(arg))
-			argp_error(state, "expected " BUCKET_URL_FORMS " or file:///DIR, not '%s'",
-				   arg);
-		if (settings_set(settings, "cloud", arg, &err) < 0)
-			argp_error(state, "%s", err.text);
-	}
-	if (settings_flag(state, key, arg, settings) == 0)
-		return 0;
-	return args_positional(state, key, arg, ret_url, 1);
+	if (locate_is_url(name) && settings_set(settings, "cloud", name, &err) < 0)
+		argp_error(state, "%s", err.text);
+}
+
+int settings_find_bucket(const char *name, enum locate_key key, struct settings *settings,
+			 struct reterr *err)
+{
+	const int r = locate_bucket(name, key, settings, err);
+
+	if (r != -ENOENT && (r < 0 || settings->cloud))
+		return r;
+	return reterr_set(err, -EINVAL,
+			  "expected a store, a mount, " BUCKET_URL_FORMS " or file:///DIR");
 }
 
 /* An option in fstab is easily forgotten when the property is changed. */
@@ -96,6 +99,19 @@ static void warn_of_storage(const struct settings *settings)
 				property_name(ids[i]));
 }
 
+void settings_warn_of_expiry(const struct settings *settings)
+{
+	struct reterr warning = {0};
+
+	if (!bucket_url_scheme(settings->cloud))
+		return;
+	const struct s3_options route = settings_route(settings);
+	const struct s3_lifetime lifetime = s3_resolve_lifetime(&route);
+	s3_lifetime_explain(&lifetime, clock_wall_ns() / 1000000000, &warning);
+	if (warning.code)
+		log_warning("%s", warning.text);
+}
+
 static int is_public(void *url, struct reterr *err)
 {
 	(void)err;
@@ -124,6 +140,7 @@ void settings_warn(const struct settings *settings, bool is_member)
 		option_durability_name(effective_durability(settings, values, is_member));
 
 	warn_of_storage(settings);
+	settings_warn_of_expiry(settings);
 	warn_if_public(settings);
 	if (sts && *sts && settings->sts_endpoint &&
 	    !cloud_url_same_endpoint(sts, settings->sts_endpoint))

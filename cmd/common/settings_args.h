@@ -5,6 +5,7 @@
 #include <argp.h>
 
 #include "store/config/settings.h"
+#include "store/locate/locate.h"
 
 /*
  * Parses a flag that flags_of() generated from option_table; ARGP_ERR_UNKNOWN for another
@@ -13,11 +14,14 @@
 error_t settings_flag(struct argp_state *state, int key, const char *value,
 		      struct settings *settings);
 
-/* For the default case of a command whose only argument is a bucket's URL. Also parses the flags. */
-error_t settings_url_args(struct argp_state *state, int key, char *arg, struct settings *settings,
-			  const char **ret_url);
+/* If the argument NAME is a URL, stores it in SETTINGS. An invalid one is a usage error, which hides any password. */
+void settings_url_argument(struct argp_state *state, const char *name, struct settings *settings);
+/* As locate_bucket(), but -EINVAL if NAME is no filesystem. */
+MUST_CHECK int settings_find_bucket(const char *name, enum locate_key key,
+				    struct settings *settings, struct reterr *err);
 
 /* Warns where the resolved SETTINGS of a mount do not have the effect that they seem to have. */
 void settings_warn(const struct settings *settings, bool is_member);
+void settings_warn_of_expiry(const struct settings *settings); /* only of the credentials' end */
 
 #endif

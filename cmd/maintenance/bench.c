@@ -5,23 +5,20 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
-#include "codec/text.h"
 #include "engine/engine.h"
 #include "process/log.h"
-#include "process/progress.h"
 #include "store/attach/create.h"
 #include "store/store.h"
 
@@ -49,31 +46,12 @@ struct bench {
 	size_t counts[METHODS];
 };
 
-static const struct argp_option bench_options[] = {
-	{"time", 't', "TIME", 0, "How long to measure (default 3s)", 0},
-	{"json", 'j', NULL, 0, "Print JSON", 0},
+static const struct command_option bench_options[] = {
+	{"time", 't', "TIME", 0, "How long to measure (default 3s)",
+	 NUMBER_FIELD(bench, duration_ms, VALUE_TIMEOUT, 1, UINT64_MAX)},
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(bench, json)},
 	{0},
 };
-
-static error_t parse_bench(int key, char *arg, struct argp_state *state)
-{
-	struct bench *bench = state->input;
-	switch (key) {
-	case 't':
-		bench->duration_ms = args_value(state, "--time", VALUE_TIMEOUT, arg, 1, UINT64_MAX);
-		return 0;
-	case 'j':
-		bench->json = true;
-		return 0;
-	case ARGP_KEY_ARG:
-		if (state->arg_num > 0)
-			argp_error(state, "too many arguments: '%s'", arg);
-		bench->dir = arg;
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
-}
 
 /* ---- The three methods ----------------------------------------------------------------------- */
 
@@ -119,20 +97,13 @@ static const struct {
 	[METHOD_ENGINE] = {"protofs", "append and commit", write_engine},
 };
 
-static double now_us(void)
-{
-	struct timespec now;
-	(void)clock_gettime(CLOCK_MONOTONIC, &now);
-	return (double)now.tv_sec * 1e6 + (double)now.tv_nsec / 1e3;
-}
-
 static int measure(struct bench *bench, struct reterr *err)
 {
-	double start_us = now_us(), end_us = start_us + (double)bench->duration_ms * 1e3;
+	const uint64_t start_ms = clock_now_ms();
 
-	while (now_us() < end_us && bench->counts[METHOD_RAW] < SAMPLES_MAX) {
+	do {
 		for (int method = 0; method < METHODS; method++) {
-			double before_us = now_us();
+			const uint64_t before_us = clock_now_us();
 			int r = 0;
 			for (int i = 0; r == 0 && i < BATCH; i++)
 				r = methods[method].write(bench);
@@ -140,9 +111,10 @@ static int measure(struct bench *bench, struct reterr *err)
 				return reterr_set(err, r, "%s: %s", methods[method].name,
 						  strerror(-r));
 			bench->samples[method][bench->counts[method]++] =
-				(now_us() - before_us) / BATCH;
+				(double)(clock_now_us() - before_us) / BATCH;
 		}
-	}
+	} while (clock_now_ms() - start_ms < bench->duration_ms &&
+		 bench->counts[METHOD_RAW] < SAMPLES_MAX);
 	return 0;
 }
 
@@ -305,6 +277,6 @@ const struct command command_bench = {
 	       "The benchmark runs in a temporary directory in DIR.",
 	.examples = {"bench /srv --time 10s"},
 	.options = bench_options,
-	.parser = parse_bench,
+	.arguments = FIELD(bench, dir),
 	.run = bench_main,
 };

@@ -19,14 +19,13 @@
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/config/cloud_url.h"
+#include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { OPTION_CLAIM_FROM = 256, OPTION_FORCE };
-
 struct request {
-	const char *url;
+	const char *url, *claim_from;
 	bool yes, dry_run;
 	struct settings settings;
 	struct key_args keys;
@@ -35,32 +34,19 @@ struct request {
 	struct destroy_census census;
 };
 
-static error_t parse_destroy(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
 	struct request *request = state->input;
+	const char *id = request->claim_from;
 
-	switch (key) {
-	case 'y':
-		request->yes = true;
-		return 0;
-	case 'n':
-		request->dry_run = true;
-		return 0;
-	case OPTION_FORCE:
-		request->destroy.force = true;
-		return 0;
-	case OPTION_CLAIM_FROM:
-		if (strlen(arg) != 16 || arg[strspn(arg, "0123456789abcdef")])
-			argp_error(
-				state,
-				"--claim-from needs the 16 hex digits that `protofs owner` prints");
-		request->destroy.claim_from = strtoull(arg, NULL, 16);
-		return 0;
-	default:
-		if (key_args_parse(key, arg, state, &request->keys))
-			return 0;
-		return settings_url_args(state, key, arg, &request->settings, &request->url);
-	}
+	if (id && (strlen(id) != 16 || id[strspn(id, "0123456789abcdef")]))
+		argp_error(state,
+			   "--claim-from needs the 16 hex digits that `protofs owner` prints");
+	request->destroy.claim_from = id ? strtoull(id, NULL, 16) : 0;
+	if (!locate_is_url(request->url))
+		argp_error(state, "expected " BUCKET_URL_FORMS " or file:///DIR, not '%s'",
+			   request->url);
+	settings_url_argument(state, request->url, &request->settings);
 }
 
 /* NULL unless the bucket is a directory. */
@@ -74,14 +60,10 @@ static const char *directory_of(const struct request *request)
 /* Closes the bucket again, since the search for a key forks. */
 static int survey_once(struct request *request, struct reterr *err)
 {
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_cloud_open_remote(&request->settings, STORE_CLOUD_EXISTING, err, &remote);
-	if (r < 0)
-		return r;
-	r = destroy_survey(&request->destroy, remote, err);
-	block_store_free(remote);
-	return r;
+	return r < 0 ? r : destroy_survey(&request->destroy, remote, err);
 }
 
 static int survey(struct request *request, struct reterr *err)
@@ -248,17 +230,17 @@ static int destroy_main(int argc, char **argv)
 		log_error("cannot destroy '%s': %s", request.url, store_why(&err, r));
 	block_store_free(request.stored);
 	settings_done(&request.settings);
-	if (r == -EUSERS)
-		return EXIT_CODE_HELD;
-	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return exit_code_of(r);
 }
 
-static const struct argp_option destroy_options[] = {
-	{"yes", 'y', NULL, 0, "Do not ask for confirmation", 0},
-	{"dry-run", 'n', NULL, 0, "Only show what would be deleted", 0},
-	{"claim-from", OPTION_CLAIM_FROM, "ID", 0, "Destroy it even if this claim holds it", 0},
-	{"force", OPTION_FORCE, NULL, 0,
-	 "Destroy it even if its holder is unknown, as after a lost passphrase", 0},
+static const struct command_option destroy_options[] = {
+	{"yes", 'y', NULL, 0, "Do not ask for confirmation", FIELD(request, yes)},
+	{"dry-run", 'n', NULL, 0, "Only show what would be deleted", FIELD(request, dry_run)},
+	{"claim-from", 0, "ID", 0, "Destroy it even if this claim holds it",
+	 FIELD(request, claim_from)},
+	{"force", 0, NULL, 0,
+	 "Destroy it even if its holder is unknown, as after a lost passphrase",
+	 FIELD(request, destroy.force)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };
@@ -274,6 +256,9 @@ const struct command command_destroy = {
 	.options = destroy_options,
 	.rows = ROWS_CONNECTION,
 	.common = "yes dry-run claim-from force key-file",
-	.parser = parse_destroy,
+	.arguments = FIELD(request, url),
+	.keys = FIELD(request, keys),
+	.settings = FIELD(request, settings),
+	.check = check_arguments,
 	.run = destroy_main,
 };

@@ -18,102 +18,77 @@
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
-#include "cmd/maintenance/fsck_backup.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "engine/engine.h"
 #include "process/log.h"
-#include "process/mountinfo.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
-
-enum { OPTION_ALLOW_DATA_LOSS = 256, OPTION_ATTACH_BUCKET };
 
 struct fsck {
 	struct fsck_session_options options;
 	struct fsck_backup_args backup;
 	bool cloud;
 	bool repair;
-	bool json;
+	bool json, claim;
+	bool allow_loss, accept, give_up; /* the last two are its older halves */
 	bool claimed; /* the store was released, and owns its bucket for this repair */
 };
 
-static const struct argp_option fsck_options[] = {
+static const struct command_option fsck_options[] = {
 	{"cloud", 'c', NULL, 0,
 	 "Also compare the store with its bucket: with --deep byte by byte; with --repair, upload what is missing",
-	 0},
-	{"deep", 'd', NULL, 0, "Read and verify every byte, not only the structures", 0},
+	 FIELD(fsck, cloud)},
+	{"deep", 'd', NULL, 0, "Read and verify every byte, not only the structures",
+	 FIELD(fsck, options.deep)},
 	{"repair", 'r', NULL, 0,
-	 "Repair the store; replaced data is kept in lost+found/ of the store", 0},
+	 "Repair the store; replaced data is kept in lost+found/ of the store",
+	 FIELD(fsck, repair)},
 	{"from", 'f', "DIR", 0,
 	 "With --repair or --allow-data-loss: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the bucket",
-	 0},
-	{"allow-data-loss", OPTION_ALLOW_DATA_LOSS, NULL, 0,
+	 FIELD(fsck, options.from)},
+	{"allow-data-loss", 0, NULL, 0,
 	 "List the files whose bytes no copy has. With --repair, give up those bytes for good; with --cloud, also those that the bucket has lost",
-	 0},
-	{"attach-bucket", OPTION_ATTACH_BUCKET, NULL, 0,
+	 FIELD(fsck, allow_loss)},
+	{"attach-bucket", 0, NULL, 0,
 	 "With --cloud --repair: confirm that the empty bucket is the right one, and upload everything again",
-	 0},
-	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, 0},
-	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, 0},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
-	AT_OPTION,
+	 FIELD(fsck, options.refill)},
+	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, FIELD(fsck, accept)},
+	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, FIELD(fsck, give_up)},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(fsck, json)},
+	AT_OPTION(fsck, backup.at_ns),
+	{"claim", 0, NULL, 0,
+	 "With --repair: claim a released bucket meanwhile, as --cloud and --allow-data-loss do",
+	 FIELD(fsck, claim)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };
 
-static error_t parse_fsck(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
 	struct fsck *fsck = state->input;
-	switch (key) {
-	case 'd':
-		fsck->options.deep = true;
-		return 0;
-	case 'r':
-		fsck->repair = true;
-		return 0;
-	case 'c':
-		fsck->cloud = true;
-		return 0;
-	case 'f':
-		fsck->options.from = arg;
-		fsck->options.deep = true;
-		return 0;
-	case 'g':
-		fsck->options.allowed |= FSCK_LOSS_CLOUD;
-		return 0;
-	case 'a':
-	case OPTION_ALLOW_DATA_LOSS:
-		fsck->options.allowed |= key == 'a' ? FSCK_LOSS_LOCAL : FSCK_LOSS_ANY;
-		fsck->options.deep |= key == 'a';
-		return 0;
-	case OPTION_ATTACH_BUCKET:
-		fsck->options.refill = true;
-		return 0;
-	case 'j':
-		fsck->json = true;
-		return 0;
-	case ARGP_KEY_END:
-		fsck->options.deep_cloud = fsck->options.deep;
-		fsck->options.deep |= fsck->options.allowed == FSCK_LOSS_ANY;
-		if (fsck->repair || fsck->options.allowed)
-			fsck->options.mode = fsck->repair ? FSCK_REPAIR : FSCK_DRY_RUN;
-		if (fsck->options.from && fsck->options.mode == FSCK_CHECK)
-			argp_error(state,
-				   "--from requires --repair, or --allow-data-loss for a dry run");
-		if (fsck->options.allowed == FSCK_LOSS_LOCAL && !fsck->repair)
-			argp_error(state, "--accept requires --repair");
-		if (fsck->options.allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))
-			argp_error(state, "--give-up requires --cloud --repair");
-		if (fsck->options.refill && !(fsck->cloud && fsck->repair))
-			argp_error(state, "--attach-bucket requires --cloud --repair");
-		return args_positional(state, key, arg, &fsck->options.store, 1);
-	default:
-		if (fsck_backup_parse(key, arg, state, &fsck->backup))
-			return 0;
-		return args_positional(state, key, arg, &fsck->options.store, 1);
-	}
+	struct fsck_session_options *options = &fsck->options;
+	struct fsck_backup_args *backup = &fsck->backup;
+
+	backup->given = backup->at_ns || backup->keys.encrypt ||
+			memchr(backup->settings.given, 1, sizeof(backup->settings.given));
+	if (fsck->allow_loss || fsck->accept)
+		options->allowed |= FSCK_LOSS_LOCAL;
+	if (fsck->allow_loss || fsck->give_up)
+		options->allowed |= FSCK_LOSS_CLOUD;
+	options->deep_cloud = options->deep || options->from || fsck->accept;
+	options->deep = options->deep_cloud || fsck->allow_loss;
+	if (fsck->repair || options->allowed)
+		options->mode = fsck->repair ? FSCK_REPAIR : FSCK_DRY_RUN;
+	if (options->from && options->mode == FSCK_CHECK)
+		argp_error(state, "--from requires --repair, or --allow-data-loss for a dry run");
+	if (options->allowed == FSCK_LOSS_LOCAL && !fsck->repair)
+		argp_error(state, "--accept requires --repair");
+	if (options->allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))
+		argp_error(state, "--give-up requires --cloud --repair");
+	if (options->refill && !(fsck->cloud && fsck->repair))
+		argp_error(state, "--attach-bucket requires --cloud --repair");
 }
 
 static bool is_data_loss(const struct fsck_session *session)
@@ -253,11 +228,8 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 	uint64_t left = 0;
 
 	int r = cloud_fsck(&options, &session->store, &left, &err);
-	if (r < 0) {
-		log_error("cannot check the bucket of '%s': %s", fsck->options.store,
-			  store_why(&err, r));
-		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-	}
+	if (r < 0)
+		return command_exit_code("check the bucket of", fsck->options.store, r, &err);
 	if (left && !fsck->repair)
 		log_error("the bucket of '%s' has problems; `protofs fsck --cloud --repair%s` "
 			  "re-uploads the missing objects",
@@ -279,10 +251,8 @@ static int refuse_member(const char *store)
 	struct reterr err = {0};
 
 	const int r = store_describe_at(store, &description, &err);
-	if (r < 0) {
-		log_error("cannot check '%s': %s", store, store_why(&err, r));
-		return EXIT_CODE_FAILED;
-	}
+	if (r < 0)
+		return command_finish("check", store, r, &err);
 	if (description.role != STORE_MEMBER)
 		return EXIT_CODE_DONE;
 	log_error("cannot repair '%s'", store);
@@ -347,7 +317,7 @@ static int check_segments(struct fsck *fsck, struct fsck_session *session,
 	int r = fsck->options.refill ? fsck_owner_create_bucket(session, err) : 0;
 	if (r == 0)
 		r = fsck_session_check(session, result, err);
-	if (r == 0 && fsck->repair && (fsck->cloud || fsck->options.allowed))
+	if (r == 0 && fsck->repair && (fsck->claim || fsck->cloud || fsck->options.allowed))
 		fsck->claimed = fsck_owner_claim(session, scope_of(fsck));
 	*ret_bad = problems_remain(result);
 	if (r == 0 && repairs && fsck->cloud && !*ret_bad)
@@ -357,8 +327,8 @@ static int check_segments(struct fsck *fsck, struct fsck_session *session,
 	if (r < 0)
 		return r;
 	*ret_bad &= problems_remain(result);
-	(void)fsck_files_name(&session->store, fsck->options.store, session->copies.cloud != NULL,
-			      &session->damaged, "damaged");
+	(void)fsck_files_name(&session->store, session->copies.cloud != NULL, &session->damaged,
+			      "damaged");
 	if (session->damaged.count > 0 && !problems_remain(result)) {
 		result->problems++;
 		log_error(
@@ -426,17 +396,15 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	bool segments_bad;
 
 	int r = check_segments(fsck, session, &result, &segments_bad, &err);
-	if (r < 0) {
-		log_error("cannot check '%s': %s", path, store_why(&err, r));
-		return EXIT_CODE_FAILED;
-	}
+	if (r < 0)
+		return command_finish("check", path, r, &err);
 	if (fsck->options.mode == FSCK_DRY_RUN && result.problems > 0)
 		return end_dry_run(fsck, session, &result);
 	const bool no_bucket = cloud_is_unknown(fsck, &result);
 	if (!no_bucket && !segments_bad)
-		files = fsck_files_check(&session->store, path, false);
+		files = fsck_files_check(&session->store, false);
 	if (fsck->options.from && session->lost_before.count > 0 && !session->lost_data)
-		fsck_files_name_given_up(&session->store, path, session->copies.cloud != NULL,
+		fsck_files_name_given_up(&session->store, session->copies.cloud != NULL,
 					 fsck->options.from);
 	result.problems += files == FSCK_FILES_BAD;
 	result.problems += session->small_files.damaged;
@@ -453,7 +421,7 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 			    "bucket; `protofs fsck --cloud` checks them",
 			    path);
 	else if (code == EXIT_CODE_DONE && files == FSCK_FILES_UNCHECKED)
-		files = fsck_files_check(&session->store, path, true);
+		files = fsck_files_check(&session->store, true);
 	if (files == FSCK_FILES_BAD || problems_remain(&result))
 		return EXIT_CODE_FAILED;
 	return code == EXIT_CODE_DONE ? report_loss(path, session) : code;
@@ -476,12 +444,8 @@ static int check_store(struct fsck *fsck)
 		return code;
 	struct fsck_session session;
 	int r = fsck_session_begin(&fsck->options, &session, &err);
-	if (r < 0) {
-		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
-		return EXIT_CODE_FAILED;
-	}
-	session.store.ends_repair = true;
-	session.store.in_fsck = true;
+	if (r < 0)
+		return command_finish("check", fsck->options.store, r, &err);
 	code = check_all(fsck, &session);
 	if (fsck->claimed && !fsck_owner_release(&session))
 		code = EXIT_CODE_FAILED;
@@ -500,8 +464,6 @@ static int is_whole(const char *path, enum fsck_mode mode, struct reterr *err)
 	int r = fsck_session_begin(&fsck.options, &session, err);
 	if (r < 0)
 		return r;
-	session.store.ends_repair = true;
-	session.store.in_fsck = true;
 	r = check_segments(&fsck, &session, &result, &bad, err);
 	bad |= is_data_loss(&session) || session.lost_history ||
 	       (mode == FSCK_CHECK && session.small_files.damaged > 0);
@@ -582,10 +544,8 @@ static int check_url(struct fsck *fsck)
 		free(store);
 		return check_backup(fsck);
 	}
-	if (r < 0) {
-		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
-		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-	}
+	if (r < 0)
+		return command_exit_code("check", fsck->options.store, r, &err);
 	if (!fsck->cloud)
 		log_warning("only the local store '%s' is checked: add --cloud for its bucket",
 			    store);
@@ -632,6 +592,9 @@ const struct command command_fsck = {
 	.options = fsck_options,
 	.rows = ROWS_CONNECTION,
 	.common = "deep cloud repair from allow-data-loss at key-file json",
-	.parser = parse_fsck,
+	.arguments = FIELD(fsck, options.store),
+	.keys = FIELD(fsck, backup.keys),
+	.settings = FIELD(fsck, backup.settings),
+	.check = check_arguments,
 	.run = fsck_main,
 };

@@ -1,5 +1,5 @@
 /* Reads a backup as a restore does, and prints the verdict and its limits. */
-#include "cmd/maintenance/fsck_backup.h"
+#include "cmd/maintenance/fsck.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,24 +11,12 @@
 #include "base/fd.h"
 #include "base/json_writer.h"
 #include "cmd/common/at_args.h"
-#include "cmd/common/settings_args.h"
 #include "codec/text.h"
 #include "engine/meta/unfinished.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
-
-bool fsck_backup_parse(int key, char *arg, struct argp_state *state, struct fsck_backup_args *args)
-{
-	if (key == AT_KEY)
-		args->at_ns = at_argument(state, arg);
-	else if (!key_args_parse(key, arg, state, &args->keys) &&
-		 settings_flag(state, key, arg, &args->settings) != 0)
-		return false;
-	args->given = true;
-	return true;
-}
 
 static bool has(int directory, const char *name)
 {

@@ -8,9 +8,6 @@
 #include "cmd/subcommand.h"
 #include "fs/collect/report.h"
 #include "process/log.h"
-#include "store/store.h"
-
-enum { OPTION_ALL = 256 };
 
 struct gc_args {
 	const char *target;
@@ -18,46 +15,32 @@ struct gc_args {
 	bool json, claim;
 };
 
-static const struct argp_option gc_options[] = {
-	{"all", OPTION_ALL, NULL, 0,
-	 "Rewrite every segment that holds any deleted data or name, and defragment files", 0},
+static const struct command_option gc_options[] = {
+	{"all", 0, NULL, 0,
+	 "Rewrite every segment that holds any deleted data or name, and defragment files",
+	 FIELD(gc_args, options.all)},
 	{"atoms", 'a', NULL, 0,
-	 "Also remove the segments that no retained root and no stored name reaches", 0},
-	{"dry-run", 'n', NULL, 0, "Only show what would be freed", 0},
+	 "Also remove the segments that no retained root and no stored name reaches",
+	 FIELD(gc_args, options.atoms)},
+	{"compact", 0, NULL, 0, "With --atoms: also free single atoms; with --all, every dead one",
+	 FIELD(gc_args, options.compact)},
+	{"dry-run", 'n', NULL, 0, "Only show what would be freed", FIELD(gc_args, options.dry_run)},
 	{"force", 'f', NULL, 0,
-	 "With --atoms: assert that no open transaction is older than the oldest kept root", 0},
-	{"json", 'j', NULL, 0, "Print JSON", 0},
-	CLAIM_OPTION,
+	 "With --atoms: assert that no open transaction is older than the oldest kept root, or needs a deleted record",
+	 FIELD(gc_args, options.force)},
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(gc_args, json)},
+	CLAIM_OPTION(gc_args),
 	{0},
 };
 
-static error_t parse_gc(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
-	struct gc_args *gc = state->input;
-	switch (key) {
-	case CLAIM_KEY:
-		gc->claim = true;
-		return 0;
-	case 'a':
-		gc->options.atoms = true;
-		return 0;
-	case OPTION_ALL:
-		gc->options.all = true;
-		return 0;
-	case 'n':
-		gc->options.dry_run = true;
-		return 0;
-	case 'f':
-		gc->options.force = true;
-		return 0;
-	case 'j':
-		gc->json = true;
-		return 0;
-	default:
-		if (key == ARGP_KEY_END && gc->options.force && !gc->options.atoms)
-			argp_error(state, "--force needs --atoms");
-		return args_positional(state, key, arg, &gc->target, 1);
-	}
+	const struct gc_args *gc = state->input;
+
+	if (gc->options.force && !gc->options.atoms)
+		argp_error(state, "--force needs --atoms");
+	if (gc->options.compact && !gc->options.atoms)
+		argp_error(state, "--compact needs --atoms");
 }
 
 static void print_json(const struct collect_options *options, const struct collect_result *result)
@@ -67,6 +50,7 @@ static void print_json(const struct collect_options *options, const struct colle
 	json_name_bool(&w, "dry_run", options->dry_run);
 	json_name_bool(&w, "atoms", options->atoms);
 	json_name_bool(&w, "all", options->all);
+	json_name_bool(&w, "compact", options->compact);
 	collect_result_as_json(result, &w);
 	json_line_end(&w);
 }
@@ -93,6 +77,18 @@ static void print_text(const struct collect_options *options, const struct colle
 			     " roots\n",
 			     text_size(result->removed_bytes, a), freed, result->removed_segments,
 			     text_size(result->reachable_bytes, b), result->roots);
+	if (options->compact)
+		(void)printf("compacted %s %s in %" PRIu64 " more segments\n",
+			     text_size(result->compacted_bytes, a), freed,
+			     result->compacted_segments);
+	if (result->compactable_bytes > 0)
+		(void)printf("garbage   %s of dead atoms stay; --compact would free %s\n",
+			     text_size(result->garbage_bytes, a),
+			     text_size(result->compactable_bytes, b));
+	if (result->snapshot_bytes > 0)
+		(void)printf(
+			"snapshots %s of atoms stay until the snapshots that hold them are deleted\n",
+			text_size(result->snapshot_bytes, a));
 	if (result->names > 0)
 		(void)printf("names     %" PRIu64 " in atoms/in, whose atoms count as reachable\n",
 			     result->names);
@@ -122,6 +118,13 @@ static int gc_main(int argc, char **argv)
 	int r = target->ops->collect(target, &gc.options, &result, &err);
 	if (r >= 0)
 		(gc.json ? print_json : print_text)(&gc.options, &result);
+	if (r >= 0 && gc.options.compact && result.deferred_segments > 0 &&
+	    (gc.options.all || !gc.options.force))
+		log_warning(
+			"dead atoms stay in segments that a program may still be using: %s",
+			gc.options.force
+				? "close its database, run `protofs prune`, and repeat this"
+				: "repeat this in ten minutes, or with --force if no transaction is open");
 	return target_end(target, r, "collect garbage in", &err);
 }
 
@@ -133,9 +136,10 @@ const struct command command_gc = {
 	       "--atoms follows UUID/OFFSET and {transaction_id, offset} in JSON, MessagePack and "
 	       "text, from every root that `protofs prune` has kept and, in a portable filesystem, "
 	       "from every name in atoms/in. Do not use it if pointers are also stored in other "
-	       "formats, in files or in other systems: their atoms would be lost.",
-	.examples = {"gc /srv/data", "gc /srv/data --atoms --dry-run"},
+	       "formats, in files or in other systems: their atoms would be lost. After --compact, every live pointer is still valid, but versions up to 0.6.0 refuse the filesystem.",
+	.examples = {"gc /srv/data", "gc /srv/data --atoms --compact --dry-run"},
 	.options = gc_options,
-	.parser = parse_gc,
+	.arguments = FIELD(gc_args, target),
+	.check = check_arguments,
 	.run = gc_main,
 };

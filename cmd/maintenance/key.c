@@ -22,7 +22,7 @@
 #include "store/store.h"
 
 struct key_command {
-	const char *where;
+	struct args_action words;
 	const struct key_action *action;
 	struct key_args args;
 	bool json;
@@ -101,13 +101,12 @@ static void print_text(const struct settings *settings, const struct key_ring *r
 static int verify_ring(const struct key_command *command, struct reterr *err)
 {
 	struct keys_fsck fsck = {.store = command->store, .format = &command->settings.format};
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_cloud_open_remote(&command->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
 	r = keys_fsck(&fsck, remote, err);
-	block_store_free(remote);
 	return r == 0 && fsck.problem.code
 		       ? reterr_set(err, fsck.problem.code, "%s", fsck.problem.text)
 		       : r;
@@ -178,7 +177,7 @@ static int run_import(struct key_command *command, struct reterr *err)
 		r = bucket_format_save_key(command->store, command->settings.key_path, &format,
 					   err);
 	if (r == 0)
-		log_info("restored the key of '%s'", command->where);
+		log_info("restored the key of '%s'", command->words.where);
 	return r;
 }
 
@@ -222,14 +221,10 @@ static int replace_in_bucket(const struct key_command *command, bool in_cloud,
 			     const struct key_object *object, struct reterr *err)
 {
 	const enum store_cloud_open_mode how = in_cloud ? STORE_CLOUD_AWAIT : STORE_CLOUD_CREATE;
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_cloud_open_remote(&command->settings, how, err, &remote);
-	if (r < 0)
-		return r;
-	r = replace(command, remote, object, err);
-	block_store_free(remote);
-	return r;
+	return r < 0 ? r : replace(command, remote, object, err);
 }
 
 static int run_passwd(struct key_command *command, struct reterr *err)
@@ -275,29 +270,20 @@ static const struct key_action actions[] = {
 	{"import", "import the key", run_import, true},
 };
 
-static error_t parse_key(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
 	struct key_command *command = state->input;
 
-	if (key == 'j') {
-		command->json = true;
-	} else if (key == ARGP_KEY_ARGS || key == ARGP_KEY_NO_ARGS) {
-		const struct args_action action = args_action(state, &command_key);
-		command->action = &actions[action.index];
-		command->where = action.where;
-		if (command->args.encrypt && !command->action->reads_secret)
-			argp_error(state, "%s takes no passphrase", command->action->name);
-		if (command->json && command->action->run != run_status)
-			argp_error(state, "--json applies only to status");
-	} else if (!key_args_parse(key, arg, state, &command->args)) {
-		return ARGP_ERR_UNKNOWN;
-	}
-	return 0;
+	command->action = &actions[command->words.index];
+	if (command->args.encrypt && !command->action->reads_secret)
+		argp_error(state, "%s takes no passphrase", command->action->name);
+	if (command->json && command->action->run != run_status)
+		argp_error(state, "--json applies only to status");
 }
 
 static int run(struct key_command *command, struct reterr *err)
 {
-	int r = locate_store(command->where, &command->store, err);
+	int r = locate_store(command->words.where, &command->store, err);
 	if (r == 0 && !store_exists(command->store))
 		r = reterr_set(err, -ENOENT, "it is not a store");
 	if (r == 0)
@@ -317,19 +303,19 @@ static int key_main(int argc, char **argv)
 	args_parse(&command_key, argc, argv, &command);
 	int r = run(&command, &err);
 	if (r < 0)
-		log_error("cannot %s of '%s': %s", command.action->purpose, command.where,
+		log_error("cannot %s of '%s': %s", command.action->purpose, command.words.where,
 			  store_why(&err, r));
 	settings_done(&command.settings);
 	free(command.store);
 	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-static const struct argp_option key_options[] = {
+static const struct command_option key_options[] = {
 	{"key-file", KEY_ARG_FILE, "FILE", 0,
 	 "passwd, import: read the secret from FILE (-: standard input)", 0},
 	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "passwd, import: ask on the terminal (default)",
 	 0},
-	{"json", 'j', NULL, 0, "status: print JSON", 0},
+	{"json", 'j', NULL, 0, "status: print JSON", FIELD(key_command, json)},
 	{0},
 };
 
@@ -349,6 +335,8 @@ const struct command command_key = {
 	.examples = {"key export /srv/data", "key passwd /srv/data",
 		     "key import /srv/store --key-file recovery.txt"},
 	.options = key_options,
-	.parser = parse_key,
+	.arguments = FIELD(key_command, words),
+	.keys = FIELD(key_command, args),
+	.check = check_arguments,
 	.run = key_main,
 };

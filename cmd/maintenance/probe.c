@@ -24,7 +24,6 @@
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 
-enum { OPTION_SIZE_MAX = 256 };
 enum { TRANSFER_DEFAULT = 75 << 20, TRANSFER_MAX = 1 << 30, RETRY_DEADLINE_MS = 15000 };
 
 struct request {
@@ -36,18 +35,11 @@ struct request {
 	struct probe_options options;
 };
 
-static error_t parse_probe(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
 	struct request *request = state->input;
 
-	if (key == 'j')
-		request->json = true;
-	else if (key == OPTION_SIZE_MAX)
-		request->options.transfer_max =
-			args_value(state, "--size", VALUE_SIZE, arg, 0, TRANSFER_MAX);
-	else
-		return settings_url_args(state, key, arg, &request->settings, &request->url);
-	return 0;
+	settings_url_argument(state, request->url, &request->settings);
 }
 
 /* ---- The bucket, and the probe's prefix in it ------------------------------------------------ */
@@ -78,6 +70,7 @@ static int open_stores(struct request *request, struct reterr *err)
 			return reterr_set(err, -errno, "cannot create the directory %s: %s",
 					  directory, strerror(errno));
 	}
+	settings_warn_of_expiry(&request->settings);
 	options.codec = (struct codec_options){0};
 	options.retry.deadline_ms = RETRY_DEADLINE_MS;
 	int r = cloud_open(request->settings.cloud, &options, err, &request->options.bucket);
@@ -97,7 +90,6 @@ static void close_stores(struct request *request)
 {
 	const char *scratch = request->options.scratch ? cloud_url_directory(request->scratch_url)
 						       : NULL;
-	const char *directory = cloud_url_directory(request->settings.cloud);
 	struct reterr err = {0};
 
 	block_store_free(request->options.scratch);
@@ -105,8 +97,8 @@ static void close_stores(struct request *request)
 	if (scratch &&
 	    (block_dir_seal(scratch, &err) < 0 || block_dir_remove(scratch, false, &err) < 0))
 		log_warning("cannot remove '%s': %s", scratch, err.text);
-	if (directory && request->made_directory)
-		(void)rmdir(directory);
+	if (request->made_directory)
+		(void)rmdir(cloud_url_directory(request->settings.cloud));
 	free(request->scratch_url);
 }
 
@@ -237,14 +229,15 @@ static int probe_main(int argc, char **argv)
 
 	args_parse(&command_probe, argc, argv, &request);
 	progress_begin_count("probing", "checks", PROBE_CHECKS);
-	int r = locate_bucket(request.url, LOCATE_WITHOUT_KEY, &request.settings, &err);
+	int r = settings_find_bucket(request.url, LOCATE_WITHOUT_KEY, &request.settings, &err);
 	if (r == 0)
 		r = open_stores(&request, &err);
 	if (r == 0)
 		r = run(&request, &err);
 	progress_end();
 	if (r < 0)
-		log_error("cannot probe '%s': %s", request.settings.cloud, err.text);
+		log_error("cannot probe '%s': %s",
+			  request.settings.cloud ? request.settings.cloud : request.url, err.text);
 	close_stores(&request);
 	settings_done(&request.settings);
 	if (r < 0)
@@ -252,17 +245,18 @@ static int probe_main(int argc, char **argv)
 	return r > 0 ? EXIT_CODE_FAILED : exit_code_of(r);
 }
 
-static const struct argp_option probe_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON, without names or secrets", 0},
-	{"size", OPTION_SIZE_MAX, "SIZE", 0,
-	 "Upload and download at most this much to measure the throughput (default: 75M)", 0},
+static const struct command_option probe_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON, without names or secrets", FIELD(request, json)},
+	{"size", 0, "SIZE", 0,
+	 "Upload and download at most this much to measure the throughput (default: 75M)",
+	 NUMBER_FIELD(request, options.transfer_max, VALUE_SIZE, 0, TRANSFER_MAX)},
 	{0},
 };
 
 const struct command command_probe = {
 	.name = "probe",
 	.summary = "test whether a bucket is safe to use",
-	.usage = "URL",
+	.usage = "URL|WHERE",
 	.doc = "Test what protofs assumes of the bucket at URL, and measure its speed. The probe "
 	       "writes under a prefix of its own and cleans up, so a filesystem there may stay "
 	       "mounted.\vThe exit code is 1 if a verdict is \"no\", or if the probe cannot finish.",
@@ -270,6 +264,8 @@ const struct command command_probe = {
 	.options = probe_options,
 	.rows = ROWS_CONNECTION,
 	.common = "json size endpoint region sse sse-kms-key storage-class",
-	.parser = parse_probe,
+	.arguments = FIELD(request, url),
+	.settings = FIELD(request, settings),
+	.check = check_arguments,
 	.run = probe_main,
 };

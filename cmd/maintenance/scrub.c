@@ -9,6 +9,7 @@
 #include "admin/check/files.h"
 #include "admin/target/scrub.h"
 #include "admin/target/segments.h"
+#include "base/compare.h"
 #include "base/json_writer.h"
 #include "base/slice.h"
 #include "cmd/common/args.h"
@@ -19,8 +20,6 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 #include "tree/owners.h"
-
-enum { OPTION_QUICK = 256 };
 
 struct scrub {
 	const char *path;
@@ -34,46 +33,33 @@ struct scrub {
 	struct reterr unread_why;
 };
 
-static const struct argp_option scrub_options[] = {
+static const struct command_option scrub_options[] = {
 	{"cloud", 'c', NULL, 0,
-	 "Also download and compare every object of its bucket, at one request each", 0},
-	{"quick", OPTION_QUICK, NULL, 0,
-	 "With --cloud: compare only the sizes and recorded checksums of its objects", 0},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
+	 "Also download and compare every object of its bucket, at one request each",
+	 FIELD(scrub, cloud)},
+	{"quick", 0, NULL, 0,
+	 "With --cloud: compare only the sizes and recorded checksums of its objects",
+	 FIELD(scrub, quick)},
+	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(scrub, json)},
 	{0},
 };
 
-static error_t parse_scrub(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
-	struct scrub *scrub = state->input;
-	if (key == 'j') {
-		scrub->json = true;
-		return 0;
-	}
-	if (key == 'c') {
-		scrub->cloud = true;
-		return 0;
-	}
-	if (key == OPTION_QUICK) {
-		scrub->quick = true;
-		return 0;
-	}
-	if (key == ARGP_KEY_END && scrub->quick && !scrub->cloud)
+	const struct scrub *scrub = state->input;
+
+	if (scrub->quick && !scrub->cloud)
 		argp_error(state, "--quick requires --cloud");
-	return args_positional(state, key, arg, &scrub->path, 1);
 }
 
 static void problem(struct scrub *scrub, const struct uuid *segment, uint64_t offset,
 		    const char *why)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[96];
+	char uuid[UUID_TEXT_LENGTH + 1];
 
 	scrub->problems++;
-	(void)snprintf(prefix, sizeof(prefix), "segment %s, byte %" PRIu64 ": ",
-		       uuid_format(segment, uuid), offset);
-	/* A mount's message names the place itself. */
-	log_error("'%s': %s%s", scrub->path,
-		  strstr(why, uuid) && strstr(why, " byte") ? "" : prefix, why);
+	log_error("'%s': segment %s, byte %" PRIu64 ": %s", scrub->path, uuid_format(segment, uuid),
+		  offset, why);
 }
 
 /* After the bucket has failed, only the local rest of the segment is verified. */
@@ -102,13 +88,17 @@ static int scrub_segment(struct scrub *scrub, struct target *target,
 			scrub->unread_why = failure;
 		}
 		failure.code = 0;
-		if (step.result < 0 || step.found.corrupt > 0)
+		if (step.result == 0 && step.found.corrupt == 0) {
+			scrub->bytes += remote == scrub->remote ? step.range.to - at
+								: step.found.verified;
+		} else if (step.result == 0 && step.why.code) { /* a read's error names the place */
+			scrub->problems++;
+			log_error("'%s': %s", scrub->path, step.why.text);
+		} else {
 			problem(scrub, &found->uuid, at,
 				step.why.code ? step.why.text
 					      : "these bytes do not match their checksum");
-		else
-			scrub->bytes += remote == scrub->remote ? step.range.to - at
-								: step.found.verified;
+		}
 		progress_add(step.range.to - at);
 		at = step.range.to;
 	}
@@ -126,11 +116,9 @@ static int scrub_segment(struct scrub *scrub, struct target *target,
 
 static bool skip_prefix(struct slice *line, const char *prefix)
 {
-	const size_t size = strlen(prefix);
 	struct slice skipped;
 
-	return line->size >= size && memcmp(line->data, prefix, size) == 0 &&
-	       slice_take(line, size, &skipped) == 0;
+	return slice_starts_with(*line, prefix) && slice_take(line, strlen(prefix), &skipped) == 0;
 }
 
 /* Names the damaged files. Returns how many problems that shows; an accepted loss is none. */
@@ -242,10 +230,8 @@ static int report_bucket(const struct scrub *scrub, const struct cloud_fsck *fsc
 {
 	const uint64_t left = fsck->result.problems;
 
-	if (r < 0) {
-		log_error("cannot scrub the bucket of '%s': %s", scrub->path, store_why(err, r));
-		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-	}
+	if (r < 0)
+		return command_exit_code("scrub the bucket of", scrub->path, r, err);
 	cloud_fsck_print(fsck);
 	if (left && fsck->requeued)
 		log_error("the bucket of '%s' has problems; the mount re-uploads the missing "
@@ -297,6 +283,7 @@ const struct command command_scrub = {
 	       "Data that is only in the bucket is downloaded. The exit code is 1 if any data remains corrupt.",
 	.examples = {"scrub /srv/data", "scrub /srv/data --cloud --quick"},
 	.options = scrub_options,
-	.parser = parse_scrub,
+	.arguments = FIELD(scrub, path),
+	.check = check_arguments,
 	.run = scrub_main,
 };

@@ -1,5 +1,6 @@
-/* protofs stats: prints the throughput and the fsync latency of a mount, a line per interval. */
+/* protofs stats: prints the throughput, fsync latency and requests of a mount, per interval. */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/io.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
@@ -26,6 +28,8 @@ enum {
 	INTERVAL_MAX_MS = 24 * 60 * 60 * 1000,
 	MOUNT_POLL_MS = 1000,
 	CELL_SIZE = 32,
+	TALLIES_MAX = 128,
+	TALLIES_SHOWN = 3,
 };
 
 struct stats {
@@ -34,10 +38,10 @@ struct stats {
 	bool json;
 };
 
-static const struct argp_option stats_options[] = {
+static const struct command_option stats_options[] = {
 	{"interval", 'i', "TIME", 0, "Time between lines, such as 5 or 500ms (default 1s)", 0},
 	{"count", 'n', "N", 0, "Stop after N lines", 0},
-	{"json", 'j', NULL, 0, "Print JSON lines, in bytes and seconds", 0},
+	{"json", 'j', NULL, 0, "Print JSON lines, in bytes and seconds", FIELD(stats, json)},
 	{0},
 };
 
@@ -55,12 +59,115 @@ static error_t parse_stats(int key, char *arg, struct argp_state *state)
 	case 'n':
 		stats->count = args_value(state, "--count", VALUE_COUNT, arg, 1, UINT64_MAX);
 		return 0;
-	case 'j':
-		stats->json = true;
-		return 0;
 	default:
 		return args_positional(state, key, arg, &stats->path, 1);
 	}
+}
+
+/* ---- Requests --------------------------------------------------------------------------------- */
+
+/* By kind or by program. */
+struct tallies {
+	struct tally {
+		uint64_t added, count; /* ADDED is first, for compare_u64() */
+		char name[CELL_SIZE];
+		uint64_t pid;
+	} of[TALLIES_MAX];
+	size_t count;
+	uint64_t added;
+};
+
+struct sample {
+	struct activity activity;
+	struct tallies kinds, programs;
+};
+
+/* Takes the lines "PREFIX NAME COUNT" and "PREFIX NAME[PID] COUNT" of TEXT. */
+static void take_tallies(const char *text, const char *prefix, struct tallies *ret)
+{
+	*ret = (struct tallies){.count = 0};
+	while (ret->count < TALLIES_MAX && (text = strstr(text, prefix))) {
+		struct tally *tally = &ret->of[ret->count++];
+		text += strlen(prefix);
+		const size_t length = strcspn(text, "[ ");
+		(void)snprintf(tally->name, CELL_SIZE, "%.*s", (int)length, text);
+		tally->pid = text[length] == '[' ? strtoull(text + length + 1, NULL, 10) : 0;
+		tally->count = strtoull(text + strcspn(text, " "), NULL, 10);
+	}
+}
+
+static int compare_tallies(const void *a, const void *b)
+{
+	return -compare_u64(a, b);
+}
+
+/* Sorts AFTER by what it has added, the most first. */
+static void rank(const struct tallies *before, struct tallies *after)
+{
+	for (struct tally *tally = after->of; tally < after->of + after->count; tally++) {
+		tally->added = tally->count;
+		for (size_t i = 0; i < before->count; i++)
+			if (strcmp(before->of[i].name, tally->name) == 0 &&
+			    before->of[i].count <= tally->count)
+				tally->added = tally->count - before->of[i].count;
+		after->added += tally->added;
+	}
+	SORT(after->of, after->count, compare_tallies);
+}
+
+/* One word, with the percentages of the largest. */
+static void print_tallies(const struct tallies *tallies)
+{
+	(void)fputs(tallies->added ? " " : " -", stdout);
+	for (size_t i = 0; i < TALLIES_SHOWN && tallies->of[i].added > 0; i++) {
+		const struct tally *tally = &tallies->of[i];
+		(void)printf("%s%s", i ? "," : "", tally->name);
+		if (tally->pid)
+			(void)printf("[%" PRIu64 "]", tally->pid);
+		(void)printf(":%.0f%%", 100 * (double)tally->added / (double)tallies->added);
+	}
+}
+
+/* Ends the line. A terminal is too narrow for more columns, so it gets more lines. Returns how many. */
+static unsigned print_requests(const struct sample *sample, double seconds)
+{
+	const bool is_terminal = isatty(STDOUT_FILENO);
+
+	if (!is_terminal && sample->kinds.count == 0) { /* an older daemon */
+		(void)printf(" %10s - -", "-");
+	} else if (!is_terminal || sample->kinds.added > 0) {
+		(void)printf(is_terminal ? "\n%18.0f requests/s:" : " %10.0f",
+			     (double)sample->kinds.added / seconds);
+		print_tallies(&sample->kinds);
+		if (is_terminal)
+			(void)printf("\n%18s", "by");
+		print_tallies(&sample->programs);
+	}
+	(void)putchar('\n');
+	return is_terminal && sample->kinds.added > 0 ? 3 : 1;
+}
+
+static void requests_as_json(const struct sample *sample, double seconds, struct json_writer *w)
+{
+	const struct tallies *programs = &sample->programs;
+
+	json_key(w, "requests");
+	json_open(w, JSON_MAP);
+	for (size_t i = 0; i < sample->kinds.count; i++)
+		json_name_double(w, sample->kinds.of[i].name,
+				 (double)sample->kinds.of[i].added / seconds, 3);
+	json_close(w, JSON_MAP);
+	json_key(w, "programs");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < programs->count && programs->of[i].added > 0; i++) {
+		json_open(w, JSON_MAP);
+		json_name_string(w, "name", programs->of[i].name);
+		json_name_uint(w, "pid", programs->of[i].pid);
+		json_name_double(w, "share",
+				 (double)programs->of[i].added / (double)programs->added, 3);
+		json_close(w, JSON_MAP);
+	}
+	json_close(w, JSON_ARRAY);
 }
 
 /* ---- Output ----------------------------------------------------------------------------------- */
@@ -72,19 +179,21 @@ static void print_cells(const char *time, const char *const cells[static 7])
 		     cells[3], cells[4], cells[5], cells[6]);
 }
 
-/* A terminal repeats the header before it scrolls away; a pipe gets it once. */
-static void print_header_if_due(uint64_t line)
+/* A terminal repeats the header before it scrolls away; a pipe gets it once. *ROWS follow it. */
+static void print_header_if_due(uint64_t *rows)
 {
 	static const char *const names[] = {"read/s",  "write/s",   "upload/s", "download/s",
 					    "fsync/s", "fsync_p50", "fsync_p99"};
 	struct winsize window = {0};
 	const bool is_terminal = ioctl(STDOUT_FILENO, TIOCGWINSZ, &window) == 0;
 
-	if (line > 0 && (window.ws_row < 4 || line % (window.ws_row - 2U) != 0))
+	if (*rows > 0 && (window.ws_row < 4 || *rows < window.ws_row - 2U))
 		return;
+	*rows = 0;
 	const bool bold = is_terminal && !getenv("NO_COLOR");
 	(void)fputs(bold ? "\033[1m" : "", stdout);
 	print_cells("time", names);
+	(void)fputs(is_terminal ? "" : " requests/s kinds programs", stdout);
 	(void)puts(bold ? "\033[0m" : "");
 }
 
@@ -128,24 +237,25 @@ static void print_text(const struct activity_rates *rates)
 		rates->fsyncs > 0 ? format_latency(rates->fsync_p99_s, text[6]) : "-",
 	};
 	print_cells(clock, cells);
-	(void)putchar('\n');
 }
 
-static void print_json(const struct activity_rates *rates, uint64_t interval_ms)
+static void print_json(const struct activity_rates *rates, const struct sample *sample,
+		       double seconds)
 {
 	struct json_writer w = json_line_begin(stdout);
 	char time[UTC_TEXT_SIZE];
 
 	json_name_string(&w, "time", utc_format(clock_wall_ns(), time));
-	json_name_double(&w, "seconds", (double)interval_ms / 1000, 3);
+	json_name_double(&w, "seconds", seconds, 3);
 	activity_rates_as_json(rates, &w);
+	requests_as_json(sample, seconds, &w);
 	json_line_end(&w);
 }
 
 /* ---- Sampling --------------------------------------------------------------------------------- */
 
 /* Keeps nothing open, so that the mount can be unmounted between two samples. */
-static int take_sample(const struct mountinfo *mount, struct activity *ret)
+static int take_sample(const struct mountinfo *mount, struct sample *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = COUNTERS_SIZE_MAX};
 
@@ -156,7 +266,11 @@ static int take_sample(const struct mountinfo *mount, struct activity *ret)
 	(void)close(views);
 	if (r == 0)
 		r = buf_append(&text, "", 1);
-	return r < 0 ? r : activity_parse((const char *)text.data, ret);
+	if (r < 0)
+		return r;
+	take_tallies((const char *)text.data, "\nkind:", &ret->kinds);
+	take_tallies((const char *)text.data, "\nprogram:", &ret->programs);
+	return activity_parse((const char *)text.data, &ret->activity);
 }
 
 static bool is_unmounted(const struct mountinfo *mount)
@@ -178,25 +292,33 @@ static void wait_interval(const struct mountinfo *mount, uint64_t interval_ms)
 /* -ESTALE: another mount has taken the place of MOUNT. */
 static int print_lines(const struct stats *stats, const struct mountinfo *mount)
 {
-	struct activity before, after;
+	struct sample before, after;
+	uint64_t rows = 0;
 
 	int r = take_sample(mount, &before);
 	for (uint64_t line = 0; r == 0 && line < stats->count; line++) {
 		if (!stats->json)
-			print_header_if_due(line);
+			print_header_if_due(&rows);
 		if (fflush(stdout) != 0)
 			break; /* main() reports it */
 		wait_interval(mount, stats->interval_ms);
 		r = take_sample(mount, &after);
 		if (r < 0)
 			break;
-		if (after.mounted_ns != before.mounted_ns)
+		if (after.activity.mounted_ns != before.activity.mounted_ns)
 			return -ESTALE;
-		const struct activity_rates rates = activity_rates(&before, &after);
-		if (stats->json)
-			print_json(&rates, after.time_ms - before.time_ms);
-		else
+		const struct activity_rates rates =
+			activity_rates(&before.activity, &after.activity);
+		const double seconds =
+			(double)(after.activity.time_ms - before.activity.time_ms) / 1000;
+		rank(&before.kinds, &after.kinds);
+		rank(&before.programs, &after.programs);
+		if (stats->json) {
+			print_json(&rates, &after, seconds);
+		} else {
 			print_text(&rates);
+			rows += print_requests(&after, seconds);
+		}
 		before = after;
 	}
 	return r;
@@ -239,10 +361,8 @@ static int stats_main(int argc, char **argv)
 
 	args_parse(&command_stats, argc, argv, &stats);
 	int r = locate_mounted(stats.path, &at, &err);
-	if (r < 0) {
-		log_error("cannot watch '%s': %s", stats.path, store_why(&err, r));
-		return EXIT_CODE_FAILED;
-	}
+	if (r < 0)
+		return command_finish("watch", stats.path, r, &err);
 	return watch(&stats, &at.mount);
 }
 
@@ -250,7 +370,7 @@ const struct command command_stats = {
 	.name = "stats",
 	.summary = "show live throughput and fsync latency, like vmstat",
 	.usage = "MNT [INTERVAL [COUNT]]",
-	.doc = "Print a mount's throughput and fsync latency, one line per interval.\v"
+	.doc = "Print a mount's throughput, fsync latency, requests and busiest programs.\v"
 	       "Rates are in bytes per second, and exclude reads from the kernel's page cache. "
 	       "The command exits when MNT is unmounted. For health, see `protofs status`.",
 	.examples = {"stats /srv/data", "stats /srv/data 5 12 --json"},

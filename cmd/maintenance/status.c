@@ -1,4 +1,4 @@
-/* protofs status: prints the status report of a store, once or periodically. */
+/* protofs status: prints the status report of a store, once or periodically, or lists the stores. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,48 +9,37 @@
 #include "admin/target/target.h"
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
+#include "cmd/common/print.h"
+#include "cmd/maintenance/status_summary.h"
 #include "cmd/subcommand.h"
+#include "process/child.h"
 #include "process/log.h"
 #include "store/locate/locate.h"
+#include "store/locate/state_dir.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
 #include "tree/owners.h"
 
-enum { INTERVAL_MS = 1000 };
+enum { INTERVAL_MS = 1000, ANSWER_S = 20, LIST_SIZE_MAX = 16 << 20 };
 
 struct status {
 	const char *target;
-	bool json;
+	bool json, all, check;
 	bool watch;
 	uint64_t count; /* snapshots under --watch */
 };
 
-static const struct argp_option status_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", 0},
-	{"watch", 'w', NULL, 0, "Repeat every second until interrupted", 0},
-	{"count", 'n', "N", 0, "With --watch: stop after N reports", 0},
+static const struct command_option status_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(status, json)},
+	{"all", 'a', NULL, 0, "Print every line, as into a pipe", FIELD(status, all)},
+	{"check", 0, NULL, 0, "Exit with 1 unless the health is ok", FIELD(status, check)},
+	{"watch", 'w', NULL, 0, "Repeat every second until interrupted", FIELD(status, watch)},
+	{"count", 'n', "N", 0, "With --watch: stop after N reports", FIELD(status, count)},
 	{0},
 };
-
-static error_t parse_status(int key, char *arg, struct argp_state *state)
-{
-	struct status *status = state->input;
-	switch (key) {
-	case 'j':
-		status->json = true;
-		return 0;
-	case 'w':
-		status->watch = true;
-		return 0;
-	case 'n':
-		status->count = args_value(state, "--count", VALUE_COUNT, arg, 1, UINT64_MAX);
-		return 0;
-	default:
-		return args_positional(state, key, arg, &status->target, 1);
-	}
-}
 
 static bool is_uploading(const char *where, struct stop_progress *ret)
 {
@@ -97,10 +86,8 @@ MUST_CHECK static int damage_as_json(struct slice list, struct buf *out)
 /* Whether LIST has only ranges that a repair has given up. No later repair restores those. */
 static bool is_all_lost(struct slice list)
 {
-	const size_t length = strlen(TREE_DAMAGE_LOST);
-
 	for (struct slice line; slice_line(&list, &line);)
-		if (line.size < length || memcmp(line.data, TREE_DAMAGE_LOST, length) != 0)
+		if (!slice_starts_with(line, TREE_DAMAGE_LOST))
 			return false;
 	return true;
 }
@@ -131,51 +118,210 @@ MUST_CHECK static int add_damage(struct target *target, bool json, struct buf *o
 	return json ? damage_as_json(buf_slice(&list), out) : damage_as_text(buf_slice(&list), out);
 }
 
-/* Reopens the target each time, since the store may have been mounted meanwhile. */
-static int print_snapshot(const struct status *status)
+/* TEXT is what the store itself reports, and SUMMARY the same as JSON. Either may be absent. */
+struct report {
+	struct buf text, damage;
+	yajl_val summary;
+	int listed; /* the result of listing the damage */
+};
+
+static void report_done(struct report *report)
 {
-	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
+	buf_done(&report->text);
+	buf_done(&report->damage);
+	json_free(&report->summary);
+}
+
+static bool is_healthy(const struct report *report)
+{
+	return json_has_text(json_get(report->summary, "health"), "state", "ok");
+}
+
+/* Reopens the target each time, since the store may have been mounted meanwhile. Returns the exit code. */
+static int read_report(const struct status *status, struct report *ret)
+{
+	CLEANUP(buf_done) struct buf json = {.max = TREE_REPORT_MAX};
 	struct reterr err = {0};
 	struct target *target;
 	struct stop_progress left;
-	int r, listed = 0;
+	int r;
 
+	ret->text.max = ret->damage.max = TREE_REPORT_MAX;
 	if (is_uploading(status->target, &left)) {
-		r = describe_upload(&left, status->json, &text);
+		r = describe_upload(&left, status->json, &ret->text);
 	} else {
 		const int code = target_open_for(status->target, TARGET_READ, &target);
 		if (code != EXIT_CODE_DONE)
 			return code;
-		r = target->ops->status(target, status->json, &text, &err);
+		r = target->ops->status(target, true, &json, &err);
+		if (r == 0 && status->json)
+			r = buf_append(&ret->text, json.data, json.size);
+		/* The full text needs no summary. */
+		if (r == 0 && (json_parse(&json, &ret->summary) < 0 || status->all) &&
+		    !status->json)
+			r = target->ops->status(target, false, &ret->text, &err);
 		if (r == 0 && log_shows(LOG_LEVEL_INFO))
-			listed = add_damage(target, status->json, &text);
+			ret->listed = add_damage(target, status->json,
+						 status->json ? &ret->text : &ret->damage);
 		target_close(target);
 	}
-	if (r < 0) {
+	if (r < 0)
 		log_error("cannot print the state of '%s': %s", status->target, store_why(&err, r));
-		return EXIT_CODE_FAILED;
-	}
+	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}
+
+static void print_lines(const struct buf *text)
+{
+	if (text->size == 0)
+		return;
+	(void)fwrite(text->data, 1, text->size, stdout);
+	if (text->data[text->size - 1] != '\n')
+		(void)putchar('\n');
+}
+
+static void clear_screen(const struct status *status)
+{
 	if (status->watch && isatty(STDOUT_FILENO))
 		(void)fputs("\033[H\033[2J", stdout);
-	(void)fwrite(text.data, 1, text.size, stdout);
-	if (text.size && text.data[text.size - 1] != '\n')
-		(void)putchar('\n');
+}
+
+static int print_one(const struct status *status)
+{
+	CLEANUP(report_done) struct report report = {0};
+	char *store = NULL;
+
+	const int code = read_report(status, &report);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	clear_screen(status);
+	print_lines(&report.text);
+	if (report.summary && !status->json)
+		status_summary_print(report.summary,
+				     locate_store(status->target, &store, NULL) < 0 ? NULL : store,
+				     !status->all);
+	free(store);
+	print_lines(&report.damage);
 	(void)fflush(stdout);
-	if (listed < 0)
+	if (report.listed < 0)
 		log_error("cannot list the damaged files of '%s': %s", status->target,
-			  strerror(-listed));
-	return listed < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+			  strerror(-report.listed));
+	return report.listed < 0 || (status->check && !is_healthy(&report)) ? EXIT_CODE_FAILED
+									    : EXIT_CODE_DONE;
+}
+
+/* ---- The list of this user's filesystems ------------------------------------------------------ */
+
+struct stores {
+	struct buf paths; /* each with its NUL */
+	int result;
+};
+
+static void add_store(void *arg, const char *path)
+{
+	struct stores *stores = arg;
+	const char *paths = (const char *)stores->paths.data;
+
+	for (size_t at = 0; at < stores->paths.size; at += strlen(paths + at) + 1)
+		if (strcmp(paths + at, path) == 0)
+			return;
+	if (stores->result == 0)
+		stores->result = buf_append(&stores->paths, path, strlen(path) + 1);
+}
+
+/* Accepts no mount, so that the search visits them all. */
+static bool add_mounted(const void *arg, const char *source, uid_t user)
+{
+	if (user == geteuid() && *source == '/')
+		add_store(*(void *const *)arg, source);
+	return false;
+}
+
+/* Runs in a child, because a daemon may hang. Returns the exit code. */
+static int print_row(void *arg, struct reterr *err)
+{
+	const struct status *status = arg;
+	CLEANUP(report_done) struct report report = {0};
+	CLEANUP(location_done) struct location at = {0};
+
+	const int r = locate(status->target, &at, err);
+	if (r < 0 || read_report(status, &report) != EXIT_CODE_DONE)
+		return r < 0 ? r : EXIT_CODE_FAILED;
+	yajl_val cloud = json_get(report.summary, "cloud");
+	const char *health = report.summary
+				     ? json_get_text(json_get(report.summary, "health"), "state")
+				     : "stopping";
+	if (status->json) {
+		struct json_writer w = json_line_begin(stdout);
+		print_json_name(&w, "store", status->target);
+		json_name_string(&w, "mountpoint", at.mount.mountpoint);
+		json_key(&w, "status");
+		if (report.summary)
+			json_copy(&w, report.summary);
+		else
+			json_verbatim(&w, buf_slice(&report.text), false);
+		json_line_end(&w);
+	} else {
+		print_name(status->target);
+		if (*json_get_text(cloud, "url"))
+			(void)printf("  %s\n", json_get_text(cloud, "url"));
+		(void)printf("  %s; upload: ", health);
+		if (report.summary)
+			status_summary_print_upload(report.summary);
+		(void)printf("%s; %s", report.summary ? "" : "running",
+			     at.mount.mountpoint ? "at " : "");
+		print_name(at.mount.mountpoint ? at.mount.mountpoint : "not mounted");
+	}
+	return fflush(stdout) != 0 || (status->check && !is_healthy(&report)) ? EXIT_CODE_FAILED
+									      : EXIT_CODE_DONE;
+}
+
+static int print_list(const struct status *status)
+{
+	struct stores stores = {.paths.max = LIST_SIZE_MAX};
+	void *arg = &stores;
+	int code = EXIT_CODE_DONE;
+
+	int r = mountinfo_find(
+		0, &(struct mountinfo_query){.accepts = add_mounted, .arg = (const void *)&arg},
+		NULL);
+	if (r == -ENOENT)
+		r = state_dir_each(add_store, &stores);
+	if (r < 0 || stores.result < 0) {
+		log_error("cannot list all your filesystems: %s",
+			  strerror(r < 0 ? -r : -stores.result));
+		code = EXIT_CODE_FAILED;
+	} else if (stores.paths.size == 0) {
+		log_warning(
+			"no filesystem of yours is known: name a store, or see `protofs create`");
+	}
+	clear_screen(status);
+	(void)fflush(stdout);
+	for (size_t at = 0; at < stores.paths.size;) {
+		struct status one = {.target = (const char *)stores.paths.data + at,
+				     .json = status->json,
+				     .check = status->check};
+		struct reterr err = {0};
+		r = child_call(print_row, &one, ANSWER_S, &err);
+		if (r < 0)
+			log_error("cannot print the state of '%s': %s", one.target,
+				  r == -ETIME ? "it does not answer" : store_why(&err, r));
+		code = r != 0 ? EXIT_CODE_FAILED : code;
+		at += strlen(one.target) + 1;
+	}
+	buf_done(&stores.paths);
+	return code;
 }
 
 static int status_main(int argc, char **argv)
 {
-	struct status status = {.count = UINT64_MAX};
+	struct status status = {.count = UINT64_MAX, .all = !isatty(STDOUT_FILENO)};
 
 	args_parse(&command_status, argc, argv, &status);
-	int code = print_snapshot(&status);
+	int (*const print)(const struct status *) = status.target ? print_one : print_list;
+	int code = print(&status);
 	for (uint64_t i = 1; status.watch && code == EXIT_CODE_DONE && i < status.count; i++) {
 		clock_sleep_ms(INTERVAL_MS);
-		code = print_snapshot(&status);
+		code = print(&status);
 		if (ferror(stdout))
 			break;
 	}
@@ -185,12 +331,13 @@ static int status_main(int argc, char **argv)
 const struct command command_status = {
 	.name = "status",
 	.summary = "show health, sizes and the upload backlog",
-	.usage = "WHERE",
-	.doc = "Print a store's health, sizes, roots, pending writes and upload backlog. "
+	.usage = "[WHERE]",
+	.doc = "Print a filesystem's health, upload backlog, space and history. Without WHERE, list "
+	       "your filesystems. "
 	       "With -v, also list every damaged file.\v"
 	       "For throughput and latency, see `protofs stats`.",
-	.examples = {"status /srv/data", "status /srv/data --json"},
+	.examples = {"status", "status /srv/data", "status /srv/data --json"},
 	.options = status_options,
-	.parser = parse_status,
+	.arguments = FIELD(status, target),
 	.run = status_main,
 };

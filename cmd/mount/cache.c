@@ -2,7 +2,6 @@
 #include "admin/target/cache.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #include "base/text_size.h"
 #include "cmd/common/args.h"
@@ -58,20 +57,6 @@ static void print_row(void *arg, const char *path, const struct cache_report *re
 	print_name(path);
 }
 
-static error_t parse_cache(int key, char *arg, struct argp_state *state)
-{
-	struct cache_args *args = state->input;
-
-	(void)arg;
-	if (key == 'j')
-		args->print.json = true;
-	else if (key == ARGP_KEY_ARGS || key == ARGP_KEY_NO_ARGS)
-		args->action = args_action(state, &command_cache);
-	else
-		return ARGP_ERR_UNKNOWN;
-	return 0;
-}
-
 static int cache_main(int argc, char **argv)
 {
 	struct cache_args args = {0};
@@ -81,16 +66,17 @@ static int cache_main(int argc, char **argv)
 	cache_report_fn *fn = args.print.json ? print_json : print_row;
 
 	print_begin(&args.print);
-	bool done = action == CACHE_LIST ? cache_list_pins(args.action.where, fn, &args.print)
-					 : cache_apply(action, args.action.where, fn, &args.print);
-	for (size_t i = 0; i < args.action.count; i++)
-		done &= cache_apply(action, args.action.arguments[i], fn, &args.print);
+	/* WHERE is the argument before the others. */
+	const bool done = action == CACHE_LIST
+				  ? cache_list_pins(args.action.where, fn, &args.print)
+				  : cache_apply(action, args.action.arguments - 1,
+						args.action.count + 1, fn, &args.print);
 	print_end(&args.print, done ? 0 : -1);
 	return done ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 }
 
-static const struct argp_option cache_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", 0},
+static const struct command_option cache_options[] = {
+	{"json", 'j', NULL, 0, "Print JSON", FIELD(cache_args, print.json)},
 	{0},
 };
 
@@ -108,6 +94,6 @@ const struct command command_cache = {
 	       "space, and shows what has to stay. list shows the pins.",
 	.examples = {"cache status /srv/data/photos", "cache pin /srv/data/db"},
 	.options = cache_options,
-	.parser = parse_cache,
+	.arguments = FIELD(cache_args, action),
 	.run = cache_main,
 };

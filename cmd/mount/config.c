@@ -17,14 +17,12 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum { ROWS_MAX = 64, TEXT_MAX = 64 << 10, WAIT_DEFAULT_S = 300, WAIT_MAX_MS = 86400000 };
+enum { ROWS_MAX = 64, TEXT_MAX = 64 << 10, WAIT_DEFAULT_MS = 300000, WAIT_MAX_MS = 86400000 };
 
 struct config {
 	bool sets, json, claim;
-	unsigned wait_s;
-	const char *where;
-	char **words; /* NAME, or NAME=VALUE */
-	size_t word_count;
+	uint32_t wait_ms;
+	struct args_action action;
 	struct settings changes;
 };
 
@@ -86,10 +84,10 @@ static int choose(const struct config *config, struct table *table, struct reter
 {
 	struct table chosen = {.count = 0};
 
-	for (size_t i = 0; i < config->word_count; i++) {
-		const struct row *row = find(table, config->words[i]);
+	for (size_t i = 0; i < config->action.count; i++) {
+		const struct row *row = find(table, config->action.arguments[i]);
 		if (!row)
-			return refuse(config->words[i], err);
+			return refuse(config->action.arguments[i], err);
 		if (!find(&chosen, row->name))
 			chosen.rows[chosen.count++] = *row;
 	}
@@ -137,7 +135,7 @@ static int run_get(const struct config *config, struct reterr *err)
 	struct table table = {.count = 0};
 	struct target *target;
 
-	int r = target_open_for(config->where, TARGET_READ, &target);
+	int r = target_open_for(config->action.where, TARGET_READ, &target);
 	if (r != EXIT_CODE_DONE)
 		return r;
 	r = target_config_get(target, &text, err);
@@ -180,7 +178,8 @@ static int send_changes(void *arg, struct reterr *err)
 	if (r == 0)
 		r = buf_append(&text, "", 1);
 	if (r == 0)
-		r = target_open_claimed(config->where, TARGET_UPLOAD, config->claim, &target);
+		r = target_open_claimed(config->action.where, TARGET_UPLOAD, config->claim,
+					&target);
 	if (r != 0)
 		return r;
 	r = target_config_set(target, (const char *)text.data, err);
@@ -202,7 +201,7 @@ static int run_set(struct config *config, struct reterr *err)
 	const struct option_row *local = settings_first_given(&config->changes, SCOPE_MACHINE);
 	CLEANUP(location_done) struct location at = {0};
 
-	int r = local ? locate(config->where, &at, err) : 0;
+	int r = local ? locate(config->action.where, &at, err) : 0;
 	const bool mounted = at.mount.mountpoint != NULL;
 	if (r == 0)
 		r = settings_check_changes(&config->changes, mounted, err);
@@ -210,7 +209,7 @@ static int run_set(struct config *config, struct reterr *err)
 		return r;
 	if (local && !mounted)
 		return target_config_set_machine(at.store, &config->changes, err);
-	r = child_call(send_changes, config, config->wait_s, err);
+	r = child_call(send_changes, config, config->wait_ms / 1000, err);
 	if (r == -EROFS && local) /* the advice to ask the leader would change another machine */
 		return option_refuse(local->name, err);
 	if (r == 0)
@@ -223,49 +222,20 @@ static int run_set(struct config *config, struct reterr *err)
 static void take_arguments(struct argp_state *state)
 {
 	enum { GET, SET };
-	const struct args_action action = args_action(state, &command_config);
 	struct config *config = state->input;
 	struct reterr err = {0};
 
-	config->sets = action.index == SET;
+	config->sets = config->action.index == SET;
 	if (config->sets && config->json)
 		argp_error(state, "--json applies only to get");
-	config->where = action.where;
-	config->words = action.arguments;
-	config->word_count = action.count;
-	for (size_t i = 0; config->sets && i < config->word_count; i++)
-		if (settings_assign(&config->changes, config->words[i], &err) < 0)
+	for (size_t i = 0; config->sets && i < config->action.count; i++)
+		if (settings_assign(&config->changes, config->action.arguments[i], &err) < 0)
 			argp_error(state, "%s", err.text);
-}
-
-static error_t parse_config(int key, char *arg, struct argp_state *state)
-{
-	struct config *config = state->input;
-
-	switch (key) {
-	case CLAIM_KEY:
-		config->claim = true;
-		return 0;
-	case 'j':
-		config->json = true;
-		return 0;
-	case 'w':
-		config->wait_s = (unsigned)(args_value(state, "--wait", VALUE_TIMEOUT, arg, 1000,
-						       WAIT_MAX_MS) /
-					    1000);
-		return 0;
-	case ARGP_KEY_ARGS:
-	case ARGP_KEY_NO_ARGS:
-		take_arguments(state);
-		return 0;
-	default:
-		return ARGP_ERR_UNKNOWN;
-	}
 }
 
 static int config_main(int argc, char **argv)
 {
-	struct config config = {.wait_s = WAIT_DEFAULT_S};
+	struct config config = {.wait_ms = WAIT_DEFAULT_MS};
 	struct reterr err = {0};
 
 	args_parse(&command_config, argc, argv, &config);
@@ -278,19 +248,20 @@ static int config_main(int argc, char **argv)
 			"the peers or the bucket of '%s' have not confirmed the change after %u s. "
 			"`protofs config get` shows whether it applies here, and `protofs status` "
 			"what it waits for%s",
-			config.where, config.wait_s,
+			config.action.where, config.wait_ms / 1000,
 			config.claim ? ". Repeat the command, or the store may keep its bucket"
 				     : "");
 	else
 		log_error("cannot %s the settings of '%s': %s", config.sets ? "change" : "read",
-			  config.where, store_why(&err, r));
+			  config.action.where, store_why(&err, r));
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }
 
-static const struct argp_option config_options[] = {
-	{"json", 'j', NULL, 0, "get: print JSON", 0},
-	{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)", 0},
-	CLAIM_OPTION,
+static const struct command_option config_options[] = {
+	{"json", 'j', NULL, 0, "get: print JSON", FIELD(config, json)},
+	{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)",
+	 NUMBER_FIELD(config, wait_ms, VALUE_TIMEOUT, 1000, WAIT_MAX_MS)},
+	CLAIM_OPTION(config),
 	{0},
 };
 
@@ -308,6 +279,7 @@ const struct command command_config = {
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},
 	.options = config_options,
-	.parser = parse_config,
+	.arguments = FIELD(config, action),
+	.check = take_arguments,
 	.run = config_main,
 };

@@ -1,119 +1,98 @@
-/* protofs init: creates an empty store. */
+/* protofs init and protofs create: two sets of defaults for a new filesystem. */
 #include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
+#include "base/bucket_url.h"
 #include "cmd/common/args.h"
-#include "cmd/common/key_args.h"
 #include "cmd/common/layout_args.h"
 #include "cmd/common/settings_args.h"
+#include "cmd/mount/mount.h"
 #include "cmd/subcommand.h"
+#include "process/child.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
-#include "store/attach/create.h"
 #include "store/config/cloud_url.h"
-#include "store/config/options.h"
-#include "store/config/settings.h"
-#include "store/store.h"
+#include "store/locate/locate.h"
+#include "store/locate/state_dir.h"
 
-struct init {
-	const char *store;
-	struct store_recipe recipe;
-	struct settings settings;
-	struct key_args keys;
-};
-
-/* Parses TEXT as the numeric mount option NAME. */
-static uint64_t parse_number(struct argp_state *state, const char *name, const char *text)
+/* -EALREADY with is_create: the bucket holds a filesystem. */
+static int make_store(void *arg, struct reterr *err)
 {
-	const struct option_row *option = option_find(name);
-	struct options options = {0};
-	struct reterr err = {0};
-
-	if (option_set(option, &options, text, &err) < 0)
-		argp_error(state, "%s", err.text);
-	return option_number(option, &options);
-}
-
-static error_t parse_init(int key, char *arg, struct argp_state *state)
-{
-	struct init *init = state->input;
-
-	switch (key) {
-	case BLOCK_SIZE_KEY:
-		init->recipe.block_size = parse_number(state, "block_size", arg);
-		return 0;
-	case LAYOUT_KEY:
-		init->recipe.layout = layout_argument(state, arg);
-		return 0;
-	case PORTABLE_KEY:
-		init->recipe.portable = true;
-		return 0;
-	case NODE_KEY:
-		init->recipe.node = (uint32_t)parse_number(state, "node", arg);
-		return 0;
-	default:
-		if (key_args_parse(key, arg, state, &init->keys) ||
-		    settings_flag(state, key, arg, &init->settings) == 0)
-			return 0;
-		return args_positional(state, key, arg, &init->store, 1);
-	}
-}
-
-static int create(struct init *init, struct reterr *err)
-{
+	struct mount *mount = arg;
+	struct settings *settings = &mount->options.settings;
+	struct store_recipe recipe = mount_recipe(mount);
 	CLEANUP(destination_close) struct destination to = {0};
 
-	if (!init->settings.cloud && (init->keys.encrypt || init->keys.compress))
+	recipe.awaits_bucket = true;
+	if (!settings->cloud &&
+	    (mount->keys.encrypt || (mount->keys.compress && !mount->keys.recommended)))
 		return reterr_set(
 			err, -EINVAL,
 			"only a bucket is encrypted or compressed, not the local store: specify "
 			"one with --cloud URL");
-	if (init->settings.cloud)
-		cloud_url_warn_of_escapes(init->settings.cloud);
-	int r = store_create_check(&init->recipe, err);
+	if (settings->cloud)
+		cloud_url_warn_of_escapes(settings->cloud);
+	int r = store_create_check(&recipe, err);
+	if (r == 0 && mount->is_create && settings->cloud &&
+	    store_attach_new(settings, ATTACH_WRITE, true, NULL) == VERDICT_CLONE)
+		return -EALREADY;
 	if (r == 0)
-		r = destination_open_in_place(init->store, &to, err);
+		r = destination_open_in_place(mount->slots[0], &to, err);
 	if (r == 0)
-		r = key_args_create(&init->keys, &init->settings, err);
-	return r < 0 ? r : store_create(&init->recipe, &to, err);
+		r = key_args_create(&mount->keys, settings, err);
+	if (r == 0)
+		r = store_create(&recipe, &to, err);
+	destination_close(&to);
+	if (r == 0 && !mount->slots[1]) /* a mount warns itself */
+		store_attach_warn(mount->slots[0], settings, STORE_ATTACH_INIT, false);
+	if (r == 0 && mount->keys.encrypt)
+		key_args_advise(mount->slots[0]);
+	return r;
 }
 
-static int run(struct init *init)
-{
-	struct reterr err = {0};
+/* ---- init ------------------------------------------------------------------------------------ */
 
-	if (store_is_memory(init->store)) {
-		log_error("a mem: store needs no init: it starts empty at each mount");
-		return EXIT_CODE_USAGE;
-	}
-	int r = create(init, &err);
-	if (r < 0) {
-		log_error("cannot create a store in '%s': %s", init->store, store_why(&err, r));
-		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-	}
-	store_attach_warn(init->store, &init->settings, STORE_ATTACH_INIT, false);
-	if (init->keys.encrypt)
-		key_args_advise(init->store);
-	log_info("created the store '%s'; mount it with `protofs mount`", init->store);
-	return EXIT_CODE_DONE;
+static error_t parse_init(int key, char *arg, struct argp_state *state)
+{
+	struct mount *mount = state->input;
+
+	if (key == ARGP_KEY_END)
+		mount_end_options(mount, state);
+	if (key == ARGP_KEY_INIT || key == ARGP_KEY_ARG || key == ARGP_KEY_END)
+		return args_positional(state, key, arg, mount->slots, 1);
+	if (settings_flag(state, key, arg, &mount->options.settings) == 0)
+		return 0;
+	return mount_parse(mount, key, arg, state);
 }
 
 static int init_main(int argc, char **argv)
 {
-	struct init init = {.recipe = {.settings = &init.settings, .awaits_bucket = true}};
+	CLEANUP(mount_done) struct mount mount = {0};
+	struct reterr err = {0};
 
-	args_parse(&command_init, argc, argv, &init);
-	int code = run(&init);
-	settings_done(&init.settings);
-	return code;
+	options_init(&mount.options);
+	args_parse(&command_init, argc, argv, &mount);
+	if (store_is_memory(mount.slots[0])) {
+		log_error("a mem: store needs no init: it starts empty at each mount");
+		return EXIT_CODE_USAGE;
+	}
+	int r = make_store(&mount, &err);
+	if (r < 0)
+		return command_exit_code("create a store in", mount.slots[0], r, &err);
+	log_info("created the store '%s'; mount it with `protofs mount`", mount.slots[0]);
+	return EXIT_CODE_DONE;
 }
 
-static const struct argp_option init_options[] = {
-	GEOMETRY_OPTIONS, LAYOUT_OPTION, PORTABLE_OPTION, KEY_OPTIONS, {0},
+static const struct command_option init_options[] = {
+	GEOMETRY_OPTIONS, LAYOUT_OPTION, PORTABLE_OPTION, RECOMMENDED_OPTION, KEY_OPTIONS, {0},
 };
 
 const struct command command_init = {
 	.name = "init",
-	.summary = "create an empty store",
+	.summary = "create an empty store, with plain defaults",
 	.usage = "STORE",
 	.doc = "Create a store in the directory STORE, which must be empty or missing.\v"
 	       "The block size cannot be changed later. Bucket options are saved in "
@@ -121,7 +100,191 @@ const struct command command_init = {
 	.examples = {"init /srv/store", "init /srv/store --cloud s3://bucket/data --encrypt"},
 	.options = init_options,
 	.rows = ROWS_STORE,
-	.common = "cloud endpoint credentials encrypt disk-max layout portable block-size",
+	.common =
+		"cloud endpoint credentials encrypt disk-max recommended layout portable block-size",
 	.parser = parse_init,
 	.run = init_main,
+};
+
+/* ---- create ---------------------------------------------------------------------------------- */
+
+static error_t parse_create(int key, char *arg, struct argp_state *state)
+{
+	struct mount *mount = state->input;
+
+	if (key != ARGP_KEY_END || state->arg_num != 1)
+		return mount_parse(mount, key, arg, state);
+	mount_end_options(mount, state);
+	return 0;
+}
+
+/* Prints a space and WORD, as a shell would need it. */
+static void print_word(const char *word)
+{
+	const char *quote = strpbrk(word, " \t\n'\"\\$`&|;<>()[]{}*?!#~") ? "'" : "";
+
+	(void)printf(" %s", quote);
+	for (; *word; word++)
+		(void)printf(*word == '\'' ? "'\\%c'" : "%c", *word);
+	(void)fputs(quote, stdout);
+}
+
+static void print_flag(const char *name, const char *value)
+{
+	if (!value || !*value)
+		return;
+	(void)printf(" --%s", name);
+	print_word(value);
+}
+
+/* Without a local store, the mount needs the bucket's URL, and what reaches and opens that. */
+static void print_mount_command(const struct mount *mount)
+{
+	const struct options *options = &mount->options;
+	const bool is_local = store_exists(mount->store);
+	const char *mountpoint = mount->slots[1] ? mount->slots[1] : "MNT";
+	char value[OPTION_LINE_MAX + 1];
+
+	if (mount->slots[1] && access(mountpoint, F_OK) < 0 && errno == ENOENT) {
+		(void)fputs("mkdir", stdout);
+		print_word(mountpoint);
+		(void)fputs(" && ", stdout);
+	}
+	(void)fputs("protofs mount", stdout);
+	print_word(is_local ? mount->slots[0] : options->settings.cloud);
+	print_word(mountpoint);
+	print_flag("store",
+		   is_local || locate_is_url(mount->slots[0]) ? options->store : mount->store);
+	for (const struct option_row *row = option_table; !is_local && row->name; row++) {
+		if (!(row->traits & TRAIT_CONNECTS) || row->kind == OPTION_CLOUD)
+			continue;
+		if (row->argument)
+			print_flag(row->name, option_show(row, &options->settings, value));
+		else if (*option_show(row, &options->settings, value))
+			(void)printf(" -o %s=%s", row->name, value);
+	}
+	print_flag("key-file", is_local ? NULL : mount->keys.file);
+	(void)puts(!is_local && mount->keys.encrypt && !mount->keys.file ? " --encrypt" : "");
+}
+
+static void print_places(const struct mount *mount)
+{
+	const char *top = mount->slots[1] ? mount->slots[1] : "MNT";
+	const struct property *undo = &mount->options.settings.options.of[PROPERTY_UNDO];
+
+	(void)printf("Created a filesystem in %s.\n", mount->slots[0]);
+	(void)printf("  records    %s/%satoms/by-name\n", top,
+		     mount->layout == LAYOUT_FILES ? LAYOUT_DIRECTORY "/" : "");
+	(void)printf("  snapshots  %s/" LAYOUT_DIRECTORY "/snap%s\n", top,
+		     !undo->stamp || strcmp(undo->value, "yes") == 0
+			     ? ", every five minutes and for a week"
+			     : "");
+	if (!mount->slots[1]) {
+		(void)fputs("Mount it with: ", stdout);
+		print_mount_command(mount);
+	}
+	(void)fflush(stdout); /* before the daemon is forked */
+}
+
+static int find_new_store(struct mount *mount, struct reterr *err)
+{
+	if (store_is_memory(mount->slots[0]))
+		return reterr_set(err, -EINVAL,
+				  "a mem: store starts empty at each `protofs mount`");
+	int r = mount_check_combination(mount, err);
+	if (r == 0)
+		r = locate_is_url(mount->slots[0])
+			    ? mount_url_locate(mount, err)
+			    : mount_url_resolve_store(mount->slots[0], &mount->store, err);
+	return r == 0 && store_exists(mount->store) ? -EALREADY : r;
+}
+
+/* Creates nothing unless the mountpoint is usable. -EALREADY the filesystem exists. */
+static int create(struct mount *mount, struct reterr *err)
+{
+	const char *mountpoint = mount->slots[1];
+
+	int r = find_new_store(mount, err);
+	if (r < 0)
+		return r;
+	const bool made = mountpoint && mkdir(mountpoint, 0755) == 0;
+	if (mountpoint && !made && errno != EEXIST)
+		return reterr_set(err, -errno, "cannot create the mountpoint '%.300s': %s",
+				  mountpoint, strerror(errno));
+	if (mountpoint)
+		r = mount_find_mountpoint(mount, err);
+	if (r == 0 && mountpoint)
+		r = mount_check_apart(mount, mount->store, err);
+	if (r == 0) /* either works in a child: the daemon must inherit no passphrase */
+		r = locate_is_url(mount->slots[0]) ? mount_url_prepare(mount, err)
+						   : child_call(make_store, mount, 0, err);
+	if (r < 0 && made)
+		(void)rmdir(mountpoint);
+	return r;
+}
+
+static void warn_of_mount_options(const struct options *options)
+{
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (row->scope == SCOPE_MOUNT && row->kind != OPTION_PATH &&
+		    options_count(options, row->name))
+			log_warning("option %s is not saved: give it to each mount", row->name);
+}
+
+static int create_main(int argc, char **argv)
+{
+	CLEANUP(mount_done) struct mount mount = {.is_create = true, .foreground = getpid() == 1};
+	struct reterr err = {0};
+
+	options_init(&mount.options);
+	mount.options.recommended = true;
+	args_parse(&command_create, argc, argv, &mount);
+	const int r = create(&mount, &err);
+	if (r == -EALREADY) {
+		log_error("the filesystem exists already, and is unchanged. To mount it, run:");
+		print_mount_command(&mount);
+		return EXIT_CODE_FAILED;
+	}
+	if (r < 0) {
+		log_error("cannot create '%s': %s",
+			  cloud_url_has_password(mount.slots[0]) ? "URL" : mount.slots[0],
+			  store_why(&err, r));
+		return exit_code_of(r);
+	}
+	if (mount.options.store || !locate_is_url(mount.slots[0]))
+		state_dir_remember(mount.store);
+	print_places(&mount);
+	if (mount.slots[1])
+		return mount_run(&mount);
+	warn_of_mount_options(&mount.options);
+	return EXIT_CODE_DONE;
+}
+
+static const struct command_option create_options[] = {
+	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
+	{"foreground", 'f', NULL, 0, "With MNT: stay in the foreground", 0},
+	GEOMETRY_OPTIONS,
+	LAYOUT_OPTION,
+	KEY_OPTIONS,
+	{0},
+};
+
+const struct command command_create = {
+	.name = "create",
+	.summary = "create a filesystem, and mount it",
+	.usage = "STORE|URL [MNT]",
+	.doc = "Create a filesystem in the directory STORE, or in a bucket. Given MNT, make that "
+	       "directory and mount the filesystem there.\v"
+	       "URL is " BUCKET_URL_FORMS
+	       " or file:///DIR. Records keep their names, any copy of the mount is a "
+	       "backup, and a week of snapshots undoes mistakes. The options are those of init and "
+	       "mount, but these are the defaults: --portable --layout records --compression zstd --undo yes. "
+	       "An existing filesystem adopts all but the compression by `protofs config set WHERE portable=yes layout=records undo=yes`.",
+	.examples = {"create /srv/store /srv/data", "create s3://bucket/data /srv/data --encrypt"},
+	.options = create_options,
+	.rows = ROWS_ALL,
+	.common =
+		"foreground allow-other cloud store endpoint credentials encrypt disk-max private-views durability",
+	.parser = parse_create,
+	.run = create_main,
 };

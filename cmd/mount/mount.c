@@ -15,29 +15,19 @@
 #include "cmd/common/flags.h"
 #include "cmd/common/layout_args.h"
 #include "cmd/common/settings_args.h"
-#include "cmd/mount/mount_boot.h"
-#include "cmd/mount/mount_claim.h"
-#include "cmd/mount/mount_privileges.h"
-#include "cmd/mount/mount_unused.h"
-#include "cmd/mount/mount_url.h"
 #include "cmd/subcommand.h"
 #include "daemon/cluster/rehost.h"
 #include "daemon/daemon.h"
 #include "daemon/http/http.h"
-#include "daemon/member.h"
 #include "daemon/mountpoint.h"
-#include "daemon/remount.h"
-#include "daemon/standalone.h"
+#include "daemon/serve.h"
 #include "daemon/watcher.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "process/store_link.h"
 #include "store/attach/attach.h"
-#include "store/attach/create.h"
 #include "store/config/cloud_url.h"
-#include "store/config/options.h"
 #include "store/locate/locate.h"
-#include "store/store.h"
 
 enum { OPTION_CHECK_OPTIONS = 256 };
 
@@ -73,9 +63,36 @@ static const char *option_of(int key)
 		return "layout";
 	if (key == BLOCK_SIZE_KEY)
 		return "block_size";
+	if (key == PORTABLE_KEY)
+		return "portable";
+	if (key == RECOMMENDED_KEY)
+		return "recommended";
 	if (key == NODE_KEY)
 		return "node";
 	return option ? option->name : NULL;
+}
+
+void mount_end_options(struct mount *mount, struct argp_state *state)
+{
+	mount->keys.recommended = mount->options.recommended;
+	if (mount->options.layout)
+		mount->layout = layout_argument(state, mount->options.layout);
+	else if (mount->options.recommended && !mount->has_layout)
+		mount->layout = LAYOUT_RECORDS;
+}
+
+struct store_recipe mount_recipe(struct mount *mount)
+{
+	struct options *options = &mount->options;
+
+	return (struct store_recipe){.settings = &options->settings,
+				     .block_size = options->block_size,
+				     .node = (uint32_t)options->node,
+				     .layout = mount->layout,
+				     .portable = options->portable == OPTION_UNSET
+							 ? options->recommended
+							 : options->portable == OPTION_YES,
+				     .undo = options->recommended};
 }
 
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
@@ -102,8 +119,8 @@ error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *
 			argp_error(state, "%s", err.text);
 		return 0;
 	}
-	if (key == ARGP_KEY_END && mount->options.layout)
-		mount->layout = layout_argument(state, mount->options.layout);
+	if (key == ARGP_KEY_END)
+		mount_end_options(mount, state);
 	if (key == ARGP_KEY_ARG && *arg == '\0')
 		argp_error(state, "an argument is empty");
 	return args_positional(state, key, arg, mount->slots, 2);
@@ -121,8 +138,7 @@ static error_t parse_mount(int key, char *arg, struct argp_state *state)
 
 /* ---- Checks --------------------------------------------------------------------------------- */
 
-/* The checks that need neither the store nor the bucket. */
-static int check_combination(const struct mount *mount, struct reterr *err)
+int mount_check_combination(const struct mount *mount, struct reterr *err)
 {
 	const struct options *options = &mount->options;
 	const char *given = mount->slots[0];
@@ -158,7 +174,9 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 		return mount_url_locate(mount, err);
 	int r = mountinfo_resolve(given, &mount->store);
 	if (r == -ENOENT)
-		return reterr_set(err, r, "no such directory; create a store with `protofs init`");
+		return reterr_set(
+			err, r,
+			"no such directory; create a store with `protofs create` or `protofs init`");
 	return r;
 }
 
@@ -180,6 +198,22 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 					     mount->found.role == STORE_MEMBER, err);
 }
 
+/* A new clone or member has not read them yet. */
+static bool knows_properties(const struct mount *mount)
+{
+	return mount->found.role == STORE_LOCAL || mount->found.role == STORE_OWNER;
+}
+
+static bool has_layout(const struct mount *mount)
+{
+	const struct property_set *saved = &mount->options.settings.saved.values;
+
+	if (mount->layout == LAYOUT_RECORDS && !saved->of[PROPERTY_LAYOUT].stamp &&
+	    !knows_properties(mount))
+		return true;
+	return property_set_layout(saved, layout_of(&mount->found.uuid)) == mount->layout;
+}
+
 /* Refuses options that contradict a permanent choice of the filesystem. */
 static int check_permanent(const struct mount *mount, struct reterr *err)
 {
@@ -192,11 +226,11 @@ static int check_permanent(const struct mount *mount, struct reterr *err)
 		return reterr_set(err, -EINVAL, "a mem: store always has the layout standard");
 	if (uuid_is_zero(&mount->found.uuid))
 		return 0;
-	if (mount->options.layout && layout_of(&mount->found.uuid) != mount->layout)
+	if (mount->options.layout && !has_layout(mount))
 		return reterr_set(
 			err, -EINVAL,
 			"the filesystem exists, and its layout is not %s. Mount it without that option, or "
-			"convert it with `protofs restore --layout %s`",
+			"convert it with `protofs config set STORE layout=%s`",
 			mount->options.layout, mount->options.layout);
 	if (mount->options.block_size && mount->options.block_size != mount->found.block_size)
 		return reterr_set(
@@ -221,6 +255,13 @@ static void warn(const struct mount *mount)
 
 	mount_boot_warn(mount);
 	mount_unused_warn(mount);
+	if (mount->options.recommended && knows_properties(mount) &&
+	    !uuid_is_zero(&mount->found.uuid) && !settings->saved.values.of[PROPERTY_UNDO].stamp &&
+	    !settings->options.of[PROPERTY_UNDO].stamp)
+		log_warning(
+			"option recommended applies only to a new filesystem. This one adopts all but the compression by "
+			"`protofs config set %s portable=yes layout=records undo=yes`",
+			mount->store);
 	settings_warn(settings, mount->found.role == STORE_MEMBER);
 	if (!settings->cloud && !mount->options.read_only && mount->found.in_cloud)
 		log_warning(
@@ -324,8 +365,8 @@ static int check(struct mount *mount, struct reterr *err)
 {
 	int r = mount_boot_prepare(mount, err);
 	if (r == 0)
-		r = check_combination(mount, err);
-	if (r == 0)
+		r = mount_check_combination(mount, err);
+	if (r == 0 && !mount->is_create)
 		r = resolve_store(mount, err);
 	if (r == 0 && mount->options.repair)
 		r = mount_claim_await(mount, mount_claim_repair, err);
@@ -333,7 +374,7 @@ static int check(struct mount *mount, struct reterr *err)
 		r = describe(mount, err);
 	if (r == 0) /* again, now that the role is known */
 		r = mount_claim_check(mount, err);
-	if (r == 0 && locate_is_url(mount->slots[0]))
+	if (r == 0 && locate_is_url(mount->slots[0]) && !mount->is_create)
 		r = prepare_url(mount, err);
 	if (r == 0)
 		r = resolve_settings(mount, err);
@@ -455,7 +496,7 @@ static int check_options(struct mount *mount)
 			: reterr_set(&err, -EINVAL,
 				     "--check-options applies only to a mount by URL");
 	if (r == 0)
-		r = check_combination(mount, &err);
+		r = mount_check_combination(mount, &err);
 	if (r == 0)
 		r = store_create_check(&(struct store_recipe){.settings = &options->settings,
 							      .block_size = options->block_size},
@@ -487,7 +528,7 @@ int mount_helper_main(int argc, char **argv)
 	return parse_and_run(argc, argv, true);
 }
 
-static const struct argp_option mount_options[] = {
+static const struct command_option mount_options[] = {
 	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
 	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
 	{"check-options", OPTION_CHECK_OPTIONS, NULL, 0,

@@ -1,17 +1,15 @@
 /* Adjusts the options of a mount that fstab lists, or that a watcher restarts. */
-#include "cmd/mount/mount_boot.h"
+#include "cmd/mount/mount.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/mount.h>
 #include <unistd.h>
 
 #include "base/bucket_url.h"
 #include "base/decimal.h"
-#include "cmd/mount/mount.h"
 #include "daemon/guard/guard.h"
 #include "daemon/watcher.h"
 #include "process/fstab.h"

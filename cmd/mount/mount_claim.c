@@ -1,5 +1,5 @@
 /* Repeats a claim until it succeeds. Each attempt decides anew, in a child, so a kill needs no cleanup. */
-#include "cmd/mount/mount_claim.h"
+#include "cmd/mount/mount.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -9,8 +9,6 @@
 #include "base/backoff.h"
 #include "base/clock.h"
 #include "cmd/maintenance/fsck.h"
-#include "cmd/mount/mount.h"
-#include "cmd/mount/mount_url.h"
 #include "daemon/state/notify.h"
 #include "process/child.h"
 #include "process/log.h"

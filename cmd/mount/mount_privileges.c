@@ -2,7 +2,7 @@
  * Decides on dev and suid. These names say nothing in fstab: mount(8) drops them as defaults, and
  * mount.fuse3 adds them unless it is given their opposites. So each has a second name.
  */
-#include "cmd/mount/mount_privileges.h"
+#include "cmd/mount/mount.h"
 
 #include <stdlib.h>
 #include <string.h>

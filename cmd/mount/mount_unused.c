@@ -1,8 +1,7 @@
 /* What each option needs in order to have an effect. */
-#include "cmd/mount/mount_unused.h"
+#include "cmd/mount/mount.h"
 
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "base/bucket_url.h"
@@ -73,7 +72,7 @@ static void warn_of_mount(const struct mount *mount)
 	if (mount->found.role != STORE_MEMBER) {
 		warn_of_need(options, NEEDS_CLUSTER, "outside a cluster");
 		warn_of_bucket(options);
-		if (!locate_is_url(mount->slots[0]))
+		if (!locate_is_url(mount->slots[0]) && !mount->is_create)
 			warn(options, NAMES("key_file"), "on an existing store");
 	}
 	if (options->read_only || options->follow) {

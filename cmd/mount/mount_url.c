@@ -6,16 +6,14 @@
  *    DEPOSED   such a clone replaces the store, which is kept since it may hold unsent changes
  *    other     the store is mounted as it is, and its uploader or poller decides again
  */
-#include "cmd/mount/mount_url.h"
+#include "cmd/mount/mount.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/fd.h"
@@ -23,7 +21,6 @@
 #include "cloud/s3/resolved.h"
 #include "cmd/backup/clone.h"
 #include "cmd/common/key_args.h"
-#include "cmd/mount/mount.h"
 #include "daemon/watcher.h"
 #include "process/child.h"
 #include "process/fstab.h"
@@ -43,19 +40,9 @@
 
 int mount_url_resolve_store(const char *path, char **ret, struct reterr *err)
 {
-	char dir[PATH_MAX], name[PATH_MAX], *parent = NULL;
-
 	int r = mountinfo_resolve(path, ret);
-	if (r == -ENOENT) {
-		(void)snprintf(dir, sizeof(dir), "%s", path);
-		(void)snprintf(name, sizeof(name), "%s", path);
-		r = mountinfo_resolve(dirname(dir), &parent);
-	}
-	if (parent && asprintf(ret, "%s/%s", parent[1] ? parent : "", basename(name)) < 0) {
-		*ret = NULL;
-		r = -ENOMEM;
-	}
-	free(parent);
+	if (r == -ENOENT)
+		r = mountinfo_resolve_parent(path, ret);
 	return r < 0 ? reterr_set(err, r, "the store '%.300s': %s", path, strerror(-r)) : 0;
 }
 
@@ -88,9 +75,8 @@ static int owns_bucket(const struct mount *mount, const struct destination *to, 
 	if (store_describe_at(to->partial, &description, NULL) < 0 ||
 	    description.role != STORE_OWNER)
 		return 0;
-	const struct attach_store store = {.role = ATTACH_NEW_STORE,
-					   .uuid = description.uuid,
-					   .block_size = description.block_size};
+	struct attach_store store = store_attach_writer(&description);
+	store.role = ATTACH_NEW_STORE;
 	bucket_format_load(to->partial, settings.key_path, &settings.format);
 	store_attach_survey(&settings, &store, &bucket);
 	bucket_format_done(&settings.format);
@@ -130,13 +116,9 @@ static int claim_bucket(void *arg, const char *path, struct reterr *err)
 static int create_owner(struct mount *mount, struct destination *to, struct reterr *err)
 {
 	struct options *options = &mount->options;
-	const struct store_recipe recipe = {.settings = &options->settings,
-					    .block_size = options->block_size,
-					    .node = (uint32_t)options->node,
-					    .layout = mount->layout,
-					    .portable = options->portable == OPTION_YES,
-					    .fill = claim_bucket};
+	struct store_recipe recipe = mount_recipe(mount);
 
+	recipe.fill = claim_bucket;
 	cloud_url_warn_of_escapes(options->settings.cloud);
 	int r = store_create_check(&recipe, err);
 	if (r == 0 && options->claim)
@@ -168,6 +150,8 @@ static int resume_or_clone(struct mount *mount, struct destination *to, struct r
 		return r;
 	}
 	destination_close(to);
+	if (mount->is_create)
+		return -EALREADY;
 	return clone_store(mount->store, (uint32_t)mount->options.node, &mount->options.settings,
 			   &mount->keys, err);
 }

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/bucket_url.h"
 #include "base/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -22,20 +21,11 @@ struct owner {
 	struct key_args keys;
 };
 
-static error_t parse_owner(int key, char *arg, struct argp_state *state)
+static void check_arguments(struct argp_state *state)
 {
 	struct owner *owner = state->input;
-	struct reterr err = {0};
 
-	if (key == ARGP_KEY_ARG && locate_is_url(arg) &&
-	    settings_set(&owner->settings, "cloud", arg, &err) < 0)
-		argp_error(state, "%s", err.text);
-	if (key == 'j')
-		owner->json = true;
-	else if (!key_args_parse(key, arg, state, &owner->keys) &&
-		 settings_flag(state, key, arg, &owner->settings) != 0)
-		return args_positional(state, key, arg, &owner->url, 1);
-	return 0;
+	settings_url_argument(state, owner->url, &owner->settings);
 }
 
 static int survey(struct owner *owner, struct attach_bucket *ret, struct reterr *err)
@@ -43,10 +33,7 @@ static int survey(struct owner *owner, struct attach_bucket *ret, struct reterr 
 	const struct attach_store reader = {.role = ATTACH_CLONE};
 
 	*ret = (struct attach_bucket){.content = ATTACH_NOTHING};
-	int r = locate_bucket(owner->url, LOCATE_WITH_KEY, &owner->settings, err);
-	if (r == -ENOENT || (r == 0 && !owner->settings.cloud))
-		return reterr_set(err, -EINVAL,
-				  "expected a store, a mount, " BUCKET_URL_FORMS " or file:///DIR");
+	int r = settings_find_bucket(owner->url, LOCATE_WITH_KEY, &owner->settings, err);
 	struct settings keyless = owner->settings; /* borrows the strings */
 	bucket_format_done(&keyless.format);
 	if (r == 0)
@@ -102,8 +89,8 @@ static int owner_main(int argc, char **argv)
 	return exit_code_of(r);
 }
 
-static const struct argp_option owner_options[] = {
-	{"json", 'j', NULL, 0, "Print the owner as JSON", 0},
+static const struct command_option owner_options[] = {
+	{"json", 'j', NULL, 0, "Print the owner as JSON", FIELD(owner, json)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };
@@ -120,6 +107,9 @@ const struct command command_owner = {
 	.options = owner_options,
 	.rows = ROWS_CONNECTION,
 	.common = "json key-file ask-passphrase",
-	.parser = parse_owner,
+	.arguments = FIELD(owner, url),
+	.keys = FIELD(owner, keys),
+	.settings = FIELD(owner, settings),
+	.check = check_arguments,
 	.run = owner_main,
 };

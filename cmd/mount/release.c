@@ -3,7 +3,6 @@
 
 #include "admin/target/target.h"
 #include "cmd/common/args.h"
-#include "cmd/common/settings_args.h"
 #include "cmd/maintenance/fsck.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
@@ -11,32 +10,17 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum { OPTION_REPAIR = 256 };
-
 struct release {
 	const char *name;
 	struct settings settings;
 	bool repair;
 };
 
-static const struct argp_option release_options[] = {
-	{"repair", OPTION_REPAIR, NULL, 0,
-	 "First repair a damaged store; fail if that would lose data", 0},
+static const struct command_option release_options[] = {
+	{"repair", 0, NULL, 0, "First repair a damaged store; fail if that would lose data",
+	 FIELD(release, repair)},
 	{0},
 };
-
-static error_t parse_release(int key, char *arg, struct argp_state *state)
-{
-	struct release *release = state->input;
-
-	if (key == OPTION_REPAIR) {
-		release->repair = true;
-		return 0;
-	}
-	if (settings_flag(state, key, arg, &release->settings) == 0)
-		return 0;
-	return args_positional(state, key, arg, &release->name, 1);
-}
 
 static int repair(const char *name, struct reterr *err)
 {
@@ -76,6 +60,7 @@ const struct command command_release = {
 	.options = release_options,
 	.rows = ROWS_CONNECTION,
 	.common = "credentials repair",
-	.parser = parse_release,
+	.arguments = FIELD(release, name),
+	.settings = FIELD(release, settings),
 	.run = release_main,
 };

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -20,8 +19,6 @@
 #include "store/store.h"
 
 enum {
-	OPTION_FLUSH = 256,
-	OPTION_SHARED,
 	WAIT_DEFAULT_MS = 60000,
 	WAIT_SILENT_MS = 2000, /* after this long, a message explains the wait */
 	NAMES_GRACE_MS = 5000,
@@ -38,12 +35,14 @@ struct umount {
 	bool wait_given; /* then it includes the upload */
 };
 
-static const struct argp_option umount_options[] = {
-	{"flush", OPTION_FLUSH, NULL, 0, "Wait until all data is in the bucket, then unmount", 0},
+static const struct command_option umount_options[] = {
+	{"flush", 0, NULL, 0, "Wait until all data is in the bucket, then unmount",
+	 FIELD(umount, flush)},
 	{"lazy", 'l', NULL, 0,
-	 "Unmount even if files are open: they are served until they are closed", 0},
-	{"shared", OPTION_SHARED, NULL, 0,
-	 "Do not wait if a bind mount or a container still uses the mount", 0},
+	 "Unmount even if files are open: they are served until they are closed",
+	 FIELD(umount, lazy)},
+	{"shared", 0, NULL, 0, "Do not wait if a bind mount or a container still uses the mount",
+	 FIELD(umount, shared)},
 	{"wait", 'w', "TIME", 0,
 	 "How long to wait for the daemon (default: 60s beyond the upload; 0: not at all)", 0},
 	{0},
@@ -52,23 +51,12 @@ static const struct argp_option umount_options[] = {
 static error_t parse_umount(int key, char *arg, struct argp_state *state)
 {
 	struct umount *umount = state->input;
-	switch (key) {
-	case OPTION_FLUSH:
-		umount->flush = true;
-		return 0;
-	case 'l':
-		umount->lazy = true;
-		return 0;
-	case OPTION_SHARED:
-		umount->shared = true;
-		return 0;
-	case 'w':
-		umount->wait_ms = args_value(state, "--wait", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
-		umount->wait_given = true;
-		return 0;
-	default:
-		return args_positional(state, key, arg, &umount->mountpoint, 1);
-	}
+
+	if (key != 'w')
+		return ARGP_ERR_UNKNOWN;
+	umount->wait_ms = args_value(state, "--wait", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
+	umount->wait_given = true;
+	return 0;
 }
 
 /* The pid of the store's daemon; 0 if it is unknown or has exited. */
@@ -298,10 +286,8 @@ static int umount_main(int argc, char **argv)
 	if (r == 0 && at.kind == LOCATION_INSIDE)
 		r = reterr_set(&err, -EINVAL, "it is inside a mount: name '%s' instead",
 			       at.mount.mountpoint);
-	if (r < 0) {
-		log_error("cannot unmount '%s': %s", umount.mountpoint, store_why(&err, r));
-		return EXIT_CODE_FAILED;
-	}
+	if (r < 0)
+		return command_finish("unmount", umount.mountpoint, r, &err);
 	int code = umount.flush ? flush_mount(at.mount.mountpoint, FLUSH_FOR_UNMOUNT)
 				: EXIT_CODE_DONE;
 	struct mountinfo named = at.mount;  /* borrows the strings */
@@ -321,6 +307,7 @@ const struct command command_umount = {
 	       "MNT may also be the store's directory or URL.",
 	.examples = {"umount /srv/data", "umount /srv/data --flush"},
 	.options = umount_options,
+	.arguments = FIELD(umount, mountpoint),
 	.parser = parse_umount,
 	.run = umount_main,
 };

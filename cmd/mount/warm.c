@@ -1,5 +1,5 @@
 /* protofs warm: fetches files of a mount from its cloud into its cache. */
-#include "admin/target/warm.h"
+#include "admin/target/cache.h"
 
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"

@@ -11,10 +11,10 @@
 
 #include "base/decimal.h"
 #include "base/io.h"
-#include "csi/kube/json.h"
 #include "csi/volume/command.h"
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"
+#include "process/json_reader.h"
 
 enum {
 	STEP_TIMEOUT_MS = 2 * 60 * 1000,
@@ -113,8 +113,7 @@ int job_create(const struct job *job, const struct job_settings *settings)
 		job->store,
 		"--cloud",
 		job->volume.url,
-		"--layout",
-		"files",
+		settings->recommended ? "--recommended" : "--layout=files",
 		"--durability",
 		settings->durability,
 		settings->quota ? "--quota" : NULL,

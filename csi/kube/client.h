@@ -3,7 +3,7 @@
 #define PROTOFS_CSI_KUBE_CLIENT_H
 
 #include "base/reterr.h"
-#include "csi/kube/json.h"
+#include "process/json_reader.h"
 
 enum { KUBE_PATH_SIZE = 1024 };
 

@@ -96,4 +96,9 @@ MUST_CHECK int attachment_probe(struct attachment *a, struct reterr *err);
 MUST_CHECK int attachment_set_quota(struct attachment *a, const struct grpc_call *call,
 				    uint64_t quota, struct reterr *err);
 
+/* watch.c: looks after a volume between calls. Each volume has its own thread, so none delays another. */
+
+/* attachment_close() ends it. */
+MUST_CHECK int watch_start(struct attachment *a, struct reterr *err);
+
 #endif

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -122,15 +121,13 @@ int bind_check_group(int dir, gid_t group, struct reterr *err)
 /* Resolves only the parent, since PATH itself may hang. */
 static int find_mount(const char *path, struct mountinfo *ret)
 {
-	char copy[PATH_MAX], parent[PATH_MAX], resolved[2 * PATH_MAX];
+	char *resolved = NULL;
 
-	(void)snprintf(copy, sizeof(copy), "%s", path);
-	if (!realpath(dirname(copy), parent))
-		return -errno;
-	(void)snprintf(copy, sizeof(copy), "%s", path);
-	(void)snprintf(resolved, sizeof(resolved), "%s/%s", parent[1] ? parent : "",
-		       basename(copy));
-	return mountinfo_at(resolved, ret);
+	int r = mountinfo_resolve_parent(path, &resolved);
+	if (r == 0)
+		r = mountinfo_at(resolved, ret);
+	free(resolved);
+	return r;
 }
 
 int bind_exists(const char *path, struct reterr *err)

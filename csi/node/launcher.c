@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "process/child.h"
 #include "process/log.h"
-#include "process/spawn.h"
 
 enum { POD_POLL_MS = 500 };
 

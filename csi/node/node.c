@@ -10,10 +10,10 @@
 #include "base/fd.h"
 #include "base/periodic.h"
 #include "base/utf8.h"
+#include "csi/node/attachment.h"
 #include "csi/node/bind.h"
 #include "csi/node/publish.h"
 #include "csi/node/release.h"
-#include "csi/node/watch.h"
 #include "csi/supervisor/supervisor.h"
 #include "process/log.h"
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/fd.h"
-#include "csi/kube/json.h"
+#include "process/json_reader.h"
 #include "process/views.h"
 
 static int decode(yajl_val stats, struct probe *probe)

@@ -9,8 +9,6 @@
 #ifndef PROTOFS_CSI_NODE_STORES_H
 #define PROTOFS_CSI_NODE_STORES_H
 
-#include <limits.h>
-
 #include "csi/config.h"
 #include "csi/node/record.h"
 

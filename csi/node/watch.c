@@ -1,5 +1,5 @@
 /* Reports the daemon's health, replaces a pod whose mount is lost, and releases a volume that no pod uses. */
-#include "csi/node/watch.h"
+#include "csi/node/attachment.h"
 
 #include <errno.h>
 #include <string.h>

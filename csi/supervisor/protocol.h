@@ -22,7 +22,7 @@
 #define PROTOFS_CSI_SUPERVISOR_PROTOCOL_H
 
 #include "base/json_writer.h"
-#include "csi/kube/json.h"
+#include "process/json_reader.h"
 
 enum { PROTOCOL_PACKET_MAX = 32 << 10 };
 

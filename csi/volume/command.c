@@ -5,7 +5,6 @@
 #include <fnmatch.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/wait.h>
@@ -14,6 +13,7 @@
 #include "base/backoff.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/spawn.h"
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"
 
@@ -114,37 +114,6 @@ static int build_environment(const struct csi_command *command, struct words *en
 	return env->error;
 }
 
-static int spawn(char *const argv[], char *const env[], int output_fd, int error_fd, pid_t *ret)
-{
-	posix_spawn_file_actions_t files;
-	posix_spawnattr_t attributes;
-	sigset_t none, all;
-
-	/* In glibc, these cannot fail. */
-	(void)sigemptyset(&none);
-	(void)sigfillset(&all);
-	(void)posix_spawn_file_actions_init(&files);
-	(void)posix_spawnattr_init(&attributes);
-	(void)posix_spawnattr_setsigmask(&attributes, &none);
-	(void)posix_spawnattr_setsigdefault(&attributes, &all);
-	(void)posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF |
-							    POSIX_SPAWN_SETSID);
-
-	int r = posix_spawn_file_actions_adddup2(&files, output_fd, STDOUT_FILENO);
-	if (r == 0)
-		r = posix_spawn_file_actions_adddup2(&files, error_fd, STDERR_FILENO);
-	if (r == 0)
-		r = posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY,
-						     0);
-	if (r == 0) /* libraries open descriptors without O_CLOEXEC */
-		r = posix_spawn_file_actions_addclosefrom_np(&files, STDERR_FILENO + 1);
-	if (r == 0)
-		r = posix_spawnp(ret, argv[0], &files, &attributes, argv, env);
-	(void)posix_spawnattr_destroy(&attributes);
-	(void)posix_spawn_file_actions_destroy(&files);
-	return -r;
-}
-
 int command_start(const struct csi_command *command, int output_fd, int error_fd, pid_t *ret,
 		  struct reterr *err)
 {
@@ -155,7 +124,7 @@ int command_start(const struct csi_command *command, int output_fd, int error_fd
 	if (r == 0)
 		r = build_environment(command, &env);
 	if (r == 0)
-		r = spawn(argv.list, env.list, output_fd, error_fd, ret);
+		r = spawn_detached(argv.list, env.list, NULL, output_fd, error_fd, ret);
 	if (r < 0)
 		return reterr_set(err, r, "cannot run %s: %s", command->config->program,
 				  strerror(-r));

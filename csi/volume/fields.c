@@ -43,6 +43,7 @@ static const char *const mount_options[] = {
 	"spin=",
 	"storage_class=",
 	"transfers=",
+	"undo=",
 	"upload_interval=",
 	NULL,
 };
@@ -97,8 +98,10 @@ static int check_account(struct grpc_call *call, const char *name)
 int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 		      struct parameters *ret)
 {
-	static const char *const known[] = {"url", "durability", "serviceAccount", NULL};
+	static const char *const known[] = {"url", "durability", "recommended", "serviceAccount",
+					    NULL};
 	const char *unknown = unknown_key(entries, count, known);
+	const char *recommended = fields_find(entries, count, "recommended");
 	const char *url = fields_find(entries, count, "url");
 	const char *durability = fields_find(entries, count, "durability");
 	const char *account = fields_find(entries, count, "serviceAccount");
@@ -106,8 +109,10 @@ int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t
 	if (unknown)
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
-			"unknown parameter '%.100s'; a StorageClass has url, durability and serviceAccount",
+			"unknown parameter '%.100s'; a StorageClass has url, durability, recommended and serviceAccount",
 			unknown);
+	if (recommended && strcmp(recommended, "true") != 0 && strcmp(recommended, "false") != 0)
+		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "recommended must be true or false");
 	if (!url)
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
@@ -116,8 +121,11 @@ int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t
 	if (r == 0)
 		r = check_account(call, account);
 	if (r == 0)
-		*ret = (struct parameters){
-			.url = url, .durability = durability, .service_account = account};
+		*ret = (struct parameters){.url = url,
+					   .recommended = recommended &&
+							  strcmp(recommended, "true") == 0,
+					   .durability = durability,
+					   .service_account = account};
 	return r;
 }
 

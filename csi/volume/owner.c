@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "csi/kube/json.h"
+#include "process/json_reader.h"
 
 enum { OWNER_TIMEOUT_MS = 60000, OUTPUT_SIZE_MAX = 16384 };
 

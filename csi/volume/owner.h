@@ -3,7 +3,6 @@
 #define PROTOFS_CSI_VOLUME_OWNER_H
 
 #include "csi/volume/command.h"
-#include "csi/volume/volume.h"
 
 struct owner {
 	enum {

@@ -6,17 +6,12 @@
 #include <stdio.h>
 
 #include "base/bucket_url.h"
+#include "base/compare.h"
 #include "base/lock.h"
 #include "process/mountinfo.h"
 
 static struct mutex lock = MUTEX_INITIALIZER("csi.locked_volumes");
 static struct volume *locked; /* under LOCK */
-
-/* The rest of TEXT after PREFIX, or NULL. */
-static const char *after(const char *text, const char *prefix)
-{
-	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
-}
 
 bool volume_path_is_plain(const char *path)
 {
@@ -41,7 +36,7 @@ static bool is_below(const char *path, const char *root)
 /* Why URL is refused, or NULL. The reason does not quote it, since it may hold a password. */
 static const char *url_fault(const struct csi_config *config, const char *url)
 {
-	const char *bucket = bucket_url_rest(url), *path = after(url, "file://");
+	const char *bucket = bucket_url_rest(url), *path = text_after(url, "file://");
 
 	if (!bucket && (!path || *path != '/'))
 		return "must be " BUCKET_URL_FORMS " or file:///DIR";

@@ -114,14 +114,10 @@ static int check_term(const struct leader_cloud *leader, uint64_t term, uint64_t
 		      struct reterr *err)
 {
 	struct attach_bucket bucket;
-	struct engine_stats stats;
+	struct attach_store self = store_attach_writer(&leader->store->opened);
 
-	engine_stats(leader->store->engine, &stats);
-	const struct attach_store self = {.role = ATTACH_WRITER,
-					  .uuid = stats.store,
-					  .cluster = *leader->id,
-					  .term = term,
-					  .block_size = stats.block_size};
+	self.cluster = *leader->id;
+	self.term = term;
 	store_attach_survey(leader->settings, &self, &bucket);
 	if (bucket.content == ATTACH_NOTHING)
 		return 0;

@@ -66,7 +66,7 @@ static int prove_by_bucket(struct rehost *self, const struct store_attach_candid
 				      &(struct engine_options){.read_only = true}, err);
 	if (r == 0)
 		r = store_attach_check(&self->store, candidate, err);
-	(void)!store_shut(&self->store, NULL);
+	(void)!store_shut(&self->store, 0, NULL);
 	return r;
 }
 
@@ -149,18 +149,12 @@ static int send_table(const struct identity *identity, const struct member *peer
 {
 	CLEANUP(buf_done) struct buf encoded = {.max = MACHINE_TABLE_SIZE_MAX};
 	CLEANUP(buf_done) struct buf answer = {0};
-	struct link *link;
 
 	if (machine_table_write(table, &encoded) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	int r = link_dial(identity, peer->address, peer->node, ANSWER_MS, &link, err);
-	if (r < 0)
-		return r;
 	const struct control_request request = {.type = CONTROL_REHOST,
 						.payload = buf_slice(&encoded)};
-	r = control_ask(link, &request, ANSWER_MS, &answer, err);
-	link->ops->free(link);
-	return r;
+	return control_ask(identity, peer, &request, ANSWER_MS, &answer, err);
 }
 
 /* Afterwards every majority has a member that refuses the original. */

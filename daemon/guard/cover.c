@@ -2,7 +2,7 @@
  * Mode bits do not stop root, and a read-only bind mount becomes writable when it propagates to
  * another mount namespace. A read-only superblock has neither defect.
  */
-#include "daemon/guard/cover.h"
+#include "daemon/guard/guard.h"
 
 #include <errno.h>
 #include <sys/mount.h>

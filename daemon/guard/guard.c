@@ -14,7 +14,6 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "daemon/guard/hidden.h"
 #include "process/log.h"
 
 int guard_open(const char *mountpoint)

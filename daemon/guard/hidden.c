@@ -1,7 +1,6 @@
 /* Summarizes the contents of a mountpoint for a warning. */
-#include "daemon/guard/hidden.h"
+#include "daemon/guard/guard.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/fd.h"
 #include "cluster/transport/address.h"
 #include "daemon/http/page.h"
 #include "daemon/http/timeline.h"

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/json_writer.h"
+#include "base/utf8.h"
 #include "daemon/http/timeline.h"
 #include "fs/fs.h"
 #include "status/health.h"
@@ -50,29 +51,6 @@ const struct page_asset *page_asset(const char *path)
 
 /* ---- The status as text ----------------------------------------------------------------------- */
 
-/* Appends TEXT with HTML metacharacters escaped. */
-static int add_escaped(struct buf *out, struct slice text)
-{
-	int r = 0;
-
-	for (size_t i = 0; r == 0 && i < text.size; i++) {
-		switch (text.data[i]) {
-		case '&':
-			r = buf_append_text(out, "&amp;");
-			break;
-		case '<':
-			r = buf_append_text(out, "&lt;");
-			break;
-		case '>':
-			r = buf_append_text(out, "&gt;");
-			break;
-		default:
-			r = buf_append(out, &text.data[i], 1);
-		}
-	}
-	return r;
-}
-
 /* Appends the contents of .ctl/NAME under a heading. */
 static int add_section(struct fs *fs, const char *heading, const char *name, struct buf *out)
 {
@@ -82,7 +60,8 @@ static int add_section(struct fs *fs, const char *heading, const char *name, str
 	if (r == 0)
 		r = buf_printf(out, "<h2>%s</h2>\n<pre>", heading);
 	if (r == 0)
-		r = text.size ? add_escaped(out, buf_slice(&text)) : buf_append_text(out, "none");
+		r = text.size ? utf8_append_markup(out, buf_slice(&text))
+			      : buf_append_text(out, "none");
 	return r < 0 ? r : buf_append_text(out, "</pre>\n");
 }
 
@@ -95,7 +74,7 @@ static int add_headline(struct fs *fs, struct buf *out)
 	if (health.state == HEALTH_OK)
 		return buf_append_text(out, "Nothing needs attention.");
 	int r = health_as_text(&health, true, &text);
-	return r < 0 ? r : add_escaped(out, buf_slice(&text));
+	return r < 0 ? r : utf8_append_markup(out, buf_slice(&text));
 }
 
 static int add_text(struct fs *fs, struct buf *out)

@@ -1,13 +1,11 @@
 /* Decides whether a stop writes a checkpoint, and whether it waits for that. */
-#include "daemon/stop/final_checkpoint.h"
+#include "daemon/stop/final_upload.h"
 
 #include "daemon/state/lifecycle.h"
-#include "daemon/stop/final_upload.h"
 #include "fs/fs.h"
 #include "status/cloud.h"
 #include "status/members.h"
 #include "store/remote/cloud.h"
-#include "store/remote/stop.h"
 #include "store/store.h"
 
 enum { WAIT_MS = 3000 };

@@ -1,5 +1,5 @@
 /* Takes the steps of store/attach/release.h for a daemon that stops. */
-#include "daemon/stop/final_release.h"
+#include "daemon/stop/final_upload.h"
 
 #include <errno.h>
 #include <stdio.h>

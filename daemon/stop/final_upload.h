@@ -18,6 +18,8 @@
 #include "daemon/stop/stall.h"
 
 struct backlog;
+struct fs;
+struct fs_cluster;
 struct store;
 
 enum final_goal {
@@ -61,5 +63,22 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 uint64_t final_upload_backlog(struct store *store);
 /* Logs what has not been uploaded. RET is for lock_owner_closed(). */
 void final_upload_report(const struct final_upload *upload, struct backlog *ret);
+
+/*
+ * final_checkpoint.c: the checkpoint of a daemon that stops with a bucket or as a cluster's leader. It is an ordinary one,
+ * so it must run before commits stop waiting for uploads and followers. Being cancelled loses nothing.
+ */
+
+/* Call it from fs_options.ending. CLUSTER may be NULL. Waits for a few seconds at most. */
+void final_checkpoint(struct fs *fs, const struct final_upload *upload,
+		      const struct fs_cluster *cluster);
+
+/* final_release.c: the stop of a mount with the option `claim`. Both steps are bounded as the final upload is. */
+
+/* Instead of final_upload_run(). RET_OBSTACLE says what forbids a release; its code is 0 otherwise. */
+void final_release_upload(struct final_upload *upload, struct reterr *ret_obstacle);
+/* Once the engine is closed: releases the bucket, or says why not, in the log and in BACKLOG. */
+void final_release(struct final_upload *upload, const struct reterr *obstacle,
+		   struct backlog *backlog);
 
 #endif

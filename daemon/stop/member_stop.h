@@ -10,8 +10,6 @@
 #ifndef PROTOFS_DAEMON_STOP_MEMBER_STOP_H
 #define PROTOFS_DAEMON_STOP_MEMBER_STOP_H
 
-#include <stdatomic.h>
-
 #include "base/lock.h"
 #include "cluster/admin/departure.h"
 

@@ -121,6 +121,9 @@ An unknown parameter, attribute, key or mount option is an error. The controller
 *durability*
 	Required. With *local*, a dead node loses the writes that it has not uploaded. With *cloud*, fsync waits for the bucket.
 
+*recommended*
+	With *true*, a new volume gets the defaults of *protofs create*. A copy keeps the settings of its source.
+
 *serviceAccount*
 	The service account of the volumes' daemons, in the driver's namespace. They use its identity as with *--pod-identity*, so the class
 	needs no keys. The controller uses the identity of its own pod, and needs that option.
@@ -180,7 +183,7 @@ noatime nodiratime relatime strictatime
 bandwidth= bucket_keep= cache_max= cache_size= disk_max= download=
 download_bandwidth=
 flush_interval= free_min= max_read= read_ahead= receivers= scrub_bucket=
-scrub_interval= snapshot_interval= snapshot_keep= spin=
+scrub_interval= snapshot_interval= snapshot_keep= spin= undo=
 storage_class= transfers= upload_interval=
 ```
 

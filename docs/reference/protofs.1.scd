@@ -7,10 +7,11 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 # SYNOPSIS
 
 ```
+protofs create STORE|URL [MNT]
 protofs init STORE
 protofs fsck STORE|BACKUP
 protofs mount STORE|URL MNT
-protofs umount|flush MNT
+protofs umount MNT
 protofs owner URL|WHERE
 protofs release STORE
 protofs warm PATH...
@@ -29,10 +30,11 @@ protofs snapshot delete WHERE NAME...
 protofs branch SOURCE DEST
 protofs backup WHERE DIR
 protofs restore DIR|URL STORE
-protofs clone URL STORE
+protofs clone URL|WHERE STORE
 protofs export STORE|URL|BACKUP [PATH...]
-protofs history URL|WHERE|DIR
-protofs probe URL
+protofs history PATH|URL|WHERE|DIR
+protofs revert PATH
+protofs probe URL|WHERE
 protofs destroy URL
 protofs cluster start STORE MNT
 protofs cluster create STORE
@@ -47,6 +49,7 @@ protofs run MNT -- COMMAND [ARGUMENT...]
 protofs nfs DIR
 protofs put WHERE FILE...
 protofs cat WHERE POINTER|NAME
+protofs cat WHERE --all
 protofs ls segments|roots|cloud WHERE
 protofs ls atoms WHERE SEGMENT
 protofs root show WHERE [SEQ]
@@ -54,7 +57,8 @@ protofs root log WHERE
 protofs root set WHERE POINTER|NAME
 protofs root rollback WHERE SEQ
 protofs prune WHERE --keep-roots=N|AGE
-protofs ls|status|scrub|gc WHERE
+protofs ls|flush|scrub|gc WHERE
+protofs status [WHERE]
 protofs stats MNT [INTERVAL [COUNT]]
 protofs key status|passwd|export|import WHERE
 protofs bench [DIR]
@@ -97,6 +101,14 @@ seconds.
 
 # CREATING AND MOUNTING
 
+## create
+
+Creates a filesystem in the directory _STORE_, as *init* does, or in a bucket, as the first *mount* of a _URL_ does. Given _MNT_, it makes
+that directory and mounts the filesystem. It takes the options of both commands, with other defaults:
+*--portable --layout records --compression zstd --undo yes*. If the filesystem exists, it changes nothing, prints the command that mounts it, and exits with 1.
+
+An existing filesystem adopts all but the compression by *protofs config set* _WHERE_ *portable=yes layout=records undo=yes*.
+
 ## init
 
 Creates an empty store, accessible only to its owner. _STORE_ must be empty or missing. The options of *THE BUCKET* are accepted
@@ -107,8 +119,12 @@ such a line, which ends with *# unless in environment*. *clone* and the cluster 
 *-b*, *--block-size* _SIZE_
 	The unit of upload: a multiple of 64K up to 64M (default 5M). It cannot be changed later.
 
-*-L*, *--layout* standard|files
-	With *files*, only the name _.protofs_ is reserved in the top directory. Also for *mount*, *cluster create* and *restore*.
+*-L*, *--layout* standard|files|records
+	With *files*, only the name _.protofs_ is reserved in the top directory. With *records*, so is _atoms_, a symbolic link to
+	_.protofs/atoms_. Also for *mount*, *cluster create* and *restore*. *config set* changes the layout later.
+
+*--recommended*
+	Use the defaults of *create*. Also for *mount*, *cluster create* and *cluster start*.
 
 *--portable*
 	Set the property *portable*; see *mount*. Also for a new store of *cluster create*.
@@ -144,7 +160,10 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *encrypt*, *key_file*=_FILE_, *compression*=zstd|none, *--ask-passphrase*
 	For the first mount of a _URL_, as for *init* and *clone*. Later mounts ask for nothing, and fail if the store differs.
 
-*layout*=standard|files, *-L*, *block_size*=_SIZE_, *-b*
+*recommended*
+	If this mount creates the filesystem, use the defaults of *create*. An existing filesystem is mounted as it is.
+
+*layout*=standard|files|records, *-L*, *block_size*=_SIZE_, *-b*
 	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the filesystem differs.
 
 *node*=_N_, *-n*
@@ -216,8 +235,12 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Close atoms, roots, segments, _space/_ and snapshots to other users.
 
 *snapshot_interval*=_AGE_, *snapshot_keep*=_AGE_
-	Take a snapshot in each interval; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day
+	Take a snapshot in each interval in which something has changed; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day
 	for 30 days, and one a week, up to the age *snapshot_keep* (default 30d). Snapshots made by users are never deleted.
+
+*undo*=yes|no
+	Take a snapshot _undo-TIME_ every five minutes in which something has changed, and at an unmount. These are thinned
+	likewise, and kept for a week. They never make a write fail: the oldest are deleted when space is short.
 
 *scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no
 	Verify and repair the local disk in the background this often (default 30d); in a cluster, on every member. With
@@ -229,7 +252,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *portable*
 	Store the names in _atoms/in_, and list only the files and _.protofs/data_, so that any tool can copy the mount out and back.
-	This sets a property that cannot be turned off, and that versions before 0.5.0 refuse.
+	This sets a property that cannot be turned off.
 
 *auto_unmount*
 	Unmount at once if the daemon dies.
@@ -261,6 +284,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *read_ahead*=_SIZE_, *max_read*=_SIZE_
 	The kernel's read-ahead (8M), and its largest read request (1M, the maximum). More than 128K of read-ahead needs root.
+	For any user, the daemon itself also reads ahead of sequential readers.
 	With a bucket and less than 2 GiB of available memory, the default read-ahead shrinks in proportion.
 
 *receivers*=_N_, *spin*=_MICROSECONDS_
@@ -352,6 +376,7 @@ store holds the bucket. If it is interrupted, repeat it. The option has no effec
 
 Waits until everything written to the mount is in the bucket. That includes what the bucket has lost, as found by the audit that
 each mount runs at its start and daily. It does not wait for the audit of a bucket with more than 8,192 objects.
+If the store is not mounted, the command uploads its backlog itself. During an outage it waits until it is interrupted.
 
 ## warm
 
@@ -373,16 +398,26 @@ on a mount that does not upload.
 *pin* downloads _PATH_, and keeps whatever has that path on this machine's disk until *unpin*. It refuses pins beyond half of the store's
 space. If only the download fails, the pin stays, and the mount keeps trying.
 
-*evict* drops _PATH_ from the cache. It also uploads and evicts the parts that consist at least half of its files. It leaves pinned files alone.
+*evict* uploads the named files, and frees their disk space. Other files stay on this disk, and so do pinned files below a _PATH_.
+It fails if some of the data cannot be evicted yet, or if more than half stays because other files need the same chunks.
 
-## status [-w|--watch [-n|--count N]]
+## status [-a|--all] [--check] [-w|--watch [-n|--count N]]
 
-Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
+At a terminal, prints the health, the upload backlog, what takes the space, the bucket and its traffic, how far back one can go, and the
+daemon's version. The line _local_ is what *du* finds in the store; its overhead is the reserve for a full disk, preallocation and checksums.
+A pipe, or *--all*, also gets the lines of _.ctl/status_: roots, commits, members and what is not yet durable. With *--check*, the exit
+status is 1 unless the health is *ok*.
+
+Without _WHERE_, it lists your filesystems with their backlogs: those that you have mounted, those in the state directory, and those
+from *create*. *--json* then prints an object per line, with _store_, _mountpoint_ and _status_.
+
+*--watch* repeats the output every second, or _N_ times.
 *-v* also lists every file that is known to be damaged, in the present and in each snapshot; in JSON, as _damage_.
 
-The line _bucket_ has the bytes that are live in the bucket, the history that only *bucket_keep* retains, and the upload in a day at
-the rate of the last ten minutes. All are bytes as stored, after compression and encryption, and only the mount that uploads knows
+The line _bucket_ has the bytes that are live in the bucket, the history that only *bucket_keep* retains, and the upload of the last
+24 hours. All are bytes as stored, after compression and encryption, and only the mount that uploads knows
 them. In JSON they are _live_bytes_, _history_bytes_ and _daily_upload_bytes_ of _cloud_, and null while unknown.
+_daily_download_bytes_, _daily_requests_ and _daily_puts_ cover the same hours. They include earlier mounts that uploaded and stopped cleanly.
 
 ## stats [-i|--interval TIME] [-n|--count N]
 
@@ -391,14 +426,18 @@ second, and the median and 99th percentile of their latency. Reads from the kern
 lines or when _MNT_ is unmounted, and fails if the daemon dies. *--json* prints an object per line, with _time_, _seconds_, _read_,
 _write_, _upload_, _download_, _fsyncs_, _fsync_p50_seconds_ and _fsync_p99_seconds_; the last two are null without an fsync.
 
+It also prints the kernel's requests a second, with the shares of the three most frequent kinds and of the three busiest programs. Processes of
+one name count together, under the last one's ID. Writeback, and processes in other PID namespaces, count as _unknown_. Programs are
+counted only while *stats* runs, for up to a minute of each interval. In JSON, _requests_ has the rate of each kind, and _programs_ has _name_, _pid_ and _share_.
+
 # SETTINGS
 
 *durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *scrub_interval*, *scrub_bucket*,
-*portable*, *sse*, *sse_kms_key* and *storage_class* are
+*portable*, *layout*, *undo*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
-The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable*. So *init* and *clone* also take
-*--quota*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket* and *--run-handover*. Other mount options override them for
+The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable* and *layout*. So *init* and *clone* also take
+*--quota*, *--undo*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket* and *--run-handover*. Other mount options override them for
 that mount. Of those, a longer retention is also stored, as are *portable* and the first *sse*, *sse_kms_key* or *storage_class*.
 Only *config set* shortens a stored *bucket_keep* or *snapshot_keep*: a shorter option or line is ignored, with a warning.
 
@@ -421,27 +460,42 @@ It refuses *none* and *off* if they would shorten a retention.
 
 ## snapshot create|delete|list|diff|rollback
 
-*create* takes a read-only snapshot of all files and prints its name, by default the time. *delete* deletes snapshots, up to the
-first that fails. *list* shows them, oldest first, with the data that each holds alone.
+*create* takes a read-only snapshot of the files, the records and the root, and prints its name, by default the time. *delete* deletes snapshots, up to the
+first that fails. With *-n*, *--dry-run*, it only prints the file data and records that they would free together.
+*list* shows them, oldest first, with the data that each holds alone.
 
 *diff* prints the paths that were added (+), removed (-) or modified (M) between two snapshots, or since _FROM_. Control characters and
 backslashes appear as octal escapes. In JSON, a name that is not UTF-8 is null, and _base64_ has its bytes.
 
 *rollback* atomically returns the files of an unmounted store to a snapshot, and waits for the upload. Snapshots, atoms, roots and _space/_
-stay. Without *--discard*, the present is first saved as a snapshot. Cluster members are refused.
+stay, but *--atoms* also reverts the records and publishes the old root. Without *--discard*, the present is first saved as a snapshot. Cluster members are refused.
 A released store needs *--claim*; see *release*.
 
 # ATOMS AND ROOTS
 
-## put [-f|--format raw|json|msgpack] [--claim]
+## put [-f|--format raw|json|msgpack] [--lines [--key FIELD]] [--claim]
 
 Stores each _FILE_ ('-' is standard input) as an atom, and prints its pointer once it is durable. Stops at the first failure.
 JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order mark.
 
-## cat [-j|--json | -F|--frame]
+*--lines*
+	Read JSON Lines, by default from standard input, and store each line as a record in _atoms/by-name_. The filesystem must be
+	portable. A bad line ends the run: the message has its number, and counts the records before it, which are durable.
+
+*--key* _FIELD_
+	Name each record _VALUE_.json, after the string or number in this top-level field. It replaces a record of that name, unless
+	the two are equal. Without this option, every line gets a new name.
+
+## cat [-j|--json | -F|--frame] [--all [--names]]
 
 Prints an atom: its payload, indented JSON (base64 for raw data), or the stored frame with its header.
 Give its pointer, or its _NAME_ in _atoms/in_. An unmounted store has names only if it is portable.
+
+*--all*
+	Print all named records as JSON Lines. A record that cannot be printed is reported, and makes the exit status 1.
+
+*--names*
+	Print each record as an object with *name*, *pointer* and *value*.
 
 ## ls [segments|atoms|roots|cloud]
 
@@ -459,7 +513,7 @@ _atoms/in_, and *rollback* the pointer of an earlier root, after making all earl
 
 Drops all roots but the newest _N_, or those younger than _AGE_. The newest always stays. A dry run is the default, and overrides *--yes*.
 
-## gc [--all] [-a|--atoms [-f|--force]] [-n|--dry-run] [--claim]
+## gc [--all] [-a|--atoms [--compact] [-f|--force]] [-n|--dry-run] [--claim]
 
 Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate,
 which includes the most that would be downloaded from the bucket.
@@ -475,7 +529,11 @@ elsewhere protect nothing. If clients may be running, that root must be ten minu
 
 In a portable filesystem, each name in _atoms/in_ protects atoms as a root does, and names without an atom are counted as
 _dangling_. Without a root, all segments that no name reaches are removed. That needs *--force* if one of them is less than ten
-minutes old, or comes from a client or a restore.
+minutes old, or comes from a client or a restore. With a root, segments of later records stay for ten minutes, or until *--force*.
+
+*--compact* also frees single atoms, by rewriting each closed segment that takes more than 1.25 times its live atoms; with *--all*,
+each one that has a dead atom. Live pointers stay valid, and reading a freed atom fails. With *--force*, it includes every closed
+segment that is ten minutes old. Versions up to 0.6.0 refuse a compacted filesystem.
 
 # CHECKS AND BACKUPS
 
@@ -483,6 +541,7 @@ minutes old, or comes from a client or a restore.
 
 Checks an unmounted store: its log, and the link counts, directory entries and extents of its files. Each problem is one line.
 Nothing is changed without *--repair*. If the metadata is only in the bucket, checking the files needs *--cloud*.
+*--cloud* checks the current state. To verify an earlier one, use *fsck* _URL_ *--at* _TIME_.
 
 A _BACKUP_ is anything that *restore* takes. The command reads all of it, changes nothing, and names what is damaged or missing.
 
@@ -503,6 +562,9 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 *-c*, *--cloud*
 	Also check each object's size and checksum. With *--repair*, upload missing ones again and, as the owner, corrupt ones and lost
 	manifests. A released store claims its bucket for the repair and releases it again, unless another store has written since.
+
+*--claim*
+	With *--repair*, claim the bucket of a released store, and release it afterwards. *--cloud* and *--allow-data-loss* imply it.
 
 *--attach-bucket*
 	With *--cloud --repair*, confirm that the empty bucket is the right one, and upload everything again. Run it on the last
@@ -550,6 +612,8 @@ command names it and fails.
 In a file copy of a portable mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
 ordinary files needs *--allow-data-loss*, because nothing shows whether it is complete.
 
+A file copy has no settings. *--recommended* gives it those of *create*, which is the default if it has records and their layout.
+
 With *--at*, a store or a mount that has a bucket stands for that bucket.
 A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable. Without *--cloud*, it holds all data, and has no bucket.
 
@@ -567,7 +631,7 @@ A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable. Wi
 
 ## clone
 
-Creates a read-only store from the newest state in the bucket. Data is fetched on demand. Takes *--node* and the options of
+Creates a read-only store from the newest state in the bucket, which a store or mount may name. Data is fetched on demand. Takes *--node* and the options of
 *THE BUCKET*, as *init* does. It inherits the properties of *SETTINGS*. If
 _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 
@@ -614,15 +678,31 @@ On a disk without hard links, each name gets a copy.
 	As for *restore*. A store or a mountpoint then stands for its bucket, may be mounted, and supplies the key.
 
 *--snapshot* _NAME_
-	Export the files of this snapshot.
+	Export the files, records and root of this snapshot.
 
 *--skip-existing*, *--overwrite*
 	Keep, or replace, a file that the destination already has. By default it is kept, and counts as an error.
 
-## history
+## history [--since TIME] [--local] [--limit N]
 
-Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. _WHERE_ stands for its bucket.
-Takes the options of *THE BUCKET*.
+For the _PATH_ of a file or record in a mount, lists its versions, also after its deletion. For a directory, lists what was added (+), removed (-)
+or modified (M) after each saved state. The newest comes first, and *--since* ends the list at _TIME_. All snapshots are searched. The bucket is
+searched for the newest _N_ versions (default 20), or with *--local* not at all. If it does not answer, a warning says so.
+
+Otherwise, prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. _WHERE_ stands for its bucket.
+A mountpoint counts as a _PATH_ if it has no bucket, is written as *.*, or comes with one of these options. Takes the options of *THE BUCKET*.
+
+## revert [--at TIME] [-s|--snapshot NAME] [--to DEST] [-n|--dry-run] [--local] [--no-records] [--discard]
+
+Returns a file, record or directory in a mount to its previous version, to the newest saved state that is not after _TIME_, or to a snapshot.
+Prints the changes, and the time of that state. A directory also loses the files that were added since. *--to* instead writes a copy, in any
+filesystem, to the new path or into the existing directory _DEST_. *--local* ignores the bucket.
+
+If _PATH_ exists, the present is first saved as the snapshot _before-revert-TIME_. For a user who may not take one, each replaced file is
+kept with that suffix. *--discard* omits both. With *undo=yes*, that snapshot expires and gives way like the other undo snapshots.
+
+The mountpoint of a portable filesystem includes its records, except with *--no-records* or *--to*. The root stays as it is.
+*history* lists the changes of the records after those of the files.
 
 ## probe
 
@@ -868,8 +948,8 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 	disk, and shrinks when writers or other programs need that space.
 
 *free_min*=_SIZE_
-	Disk space that *disk_max*=auto, the default cache and the background download leave free for other programs.
-	While the bucket is unreachable, writes under *auto* fail with ENOSPC instead of filling that space.
+	Disk space that a store with a bucket leaves free for other programs. It evicts data to keep that space. With
+	*disk_max*=off, or while the bucket is unreachable, writes fail with ENOSPC instead.
 
 *download*=yes|no
 	After a claim or take-over, make the bucket's data local in the background, as far as the disk allows (yes). With
@@ -892,6 +972,7 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 	An AWS profile, or a file like _~/.aws/credentials_ with mode 0600 or 0440, or on a read-only mount,
 	which is reloaded when its keys expire. A profile
 	may name a role, a web identity or a *credential_process*. Temporary credentials are renewed before they expire.
+	After *aws sso login*, a profile in _~/.aws/config_ gets them from the AWS CLI.
 	For Azure and Google, _FILE_ has their variables as _NAME_=_VALUE_ lines, or is the JSON key of a service account.
 
 *instance_role*
@@ -969,6 +1050,8 @@ and such a backup can also be copied back into a new mount.
 :  every segment and its _.sum_ file, as of the recovery point that a listing pins; segments copied into _wal/in/_ are imported
 |  _atoms/<uuid>/<offset>_
 :  an atom; also with _.json_, _.frame_ or _.d_
+|  _atoms/by-name/_
+:  the named records as regular files, which any tool can read and replace; not listed
 |  _atoms/in/_
 :  a file written here becomes an atom on close, and its name a link: until unmount, or for good if *portable*
 |  _roots/_
@@ -994,7 +1077,7 @@ These files in _.ctl/_ take commands:
 |  _sweep_
 :  "1" compacts the metadata and collects garbage
 |  _gc_
-:  "files" or "atoms", optionally with " dry-run", or "atoms force", each optionally with " all": as *protofs gc*; reading gives the progress or last result
+:  "files [dry-run] [all]" or "atoms [dry-run] [force] [all] [compact]": as *protofs gc*; reading gives the progress or last result
 |  _prune_
 :  "keep _N_", or the oldest root to keep
 |  _allow-data-loss_ (also _accept_)
@@ -1032,20 +1115,22 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 *AWS_WEB_IDENTITY_TOKEN_FILE*, *AWS_ROLE_ARN*, *AWS_ROLE_SESSION_NAME*, *AWS_ENDPOINT_URL_STS*,
 *AWS_CONTAINER_CREDENTIALS_RELATIVE_URI*, *AWS_CONTAINER_CREDENTIALS_FULL_URI*, *AWS_CONTAINER_AUTHORIZATION_TOKEN*,
 *AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE*, *AWS_EC2_METADATA_SERVICE_ENDPOINT*, *AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE*,
-*AWS_EC2_METADATA_DISABLED*,
+*AWS_EC2_METADATA_DISABLED*, *AWS_CREDENTIAL_EXPIRATION*,
 *AWS_ENDPOINT_URL_S3*, *AWS_IGNORE_CONFIGURED_ENDPOINT_URLS*, *AWS_USE_FIPS_ENDPOINT*, *AWS_USE_DUALSTACK_ENDPOINT*
 	As for AWS's tools.
 
 *AZURE_STORAGE_CONNECTION_STRING*, *AZURE_STORAGE_KEY*, *AZURE_STORAGE_ACCOUNT_KEY*, *AZURE_STORAGE_SAS_TOKEN*,
 *AZURE_CLIENT_SECRET*, *AZURE_FEDERATED_TOKEN_FILE*
 	The credentials for az://, in this order. The last two need *AZURE_TENANT_ID* and *AZURE_CLIENT_ID*. With a key or SAS,
-	*AZURE_STORAGE_ACCOUNT* must be unset or agree with the URL.
+	*AZURE_STORAGE_ACCOUNT* must be unset or agree with the URL. The last choice is the session of *az login*, in *AZURE_CONFIG_DIR* or
+	_~/.azure_, unless *AZURE_CLIENT_CERTIFICATE_PATH* is set.
 
 *AZURE_STORAGE_SERVICE_ENDPOINT* or *AZURE_STORAGE_ENDPOINT*, *AZURE_AUTHORITY_HOST*, *AZURE_POD_IDENTITY_AUTHORITY_HOST*
 	Azure's storage, token and metadata services.
 
 *GS_ACCESS_KEY_ID* with *GS_SECRET_ACCESS_KEY*, *GOOGLE_OAUTH_ACCESS_TOKEN*, *GOOGLE_APPLICATION_CREDENTIALS*
 	The credentials for gs://, in this order. Then come gcloud's default credentials, in *CLOUDSDK_CONFIG* or _~/.config/gcloud_.
+	The last choice is the session of *gcloud auth login*.
 
 *STORAGE_EMULATOR_HOST*, *GCE_METADATA_HOST*
 	Google's storage and metadata services.

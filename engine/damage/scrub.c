@@ -41,7 +41,7 @@ static bool chunks_at(struct engine_segment *segment, uint64_t from, uint64_t to
 
 void engine_damage_note(struct engine *e, const struct segment_range *range)
 {
-	struct engine_segment *segment = engine_segment_find(e, &range->segment);
+	struct engine_segment *segment = engine_segment_find_stored(e, &range->segment);
 	struct chunks chunks;
 
 	if (!segment || segment_load_parts(segment, NULL) < 0)
@@ -62,7 +62,7 @@ int engine_damage_list_live(struct engine *e, enum engine_damage kinds, struct s
 
 	int r = engine_damage_list(e, kinds, &all);
 	for (size_t i = 0; r == 0 && i < all.count; i++)
-		if (engine_segment_find(e, &all.items[i].segment))
+		if (engine_segment_find_stored(e, &all.items[i].segment))
 			r = segment_ranges_add(ret, &all.items[i]);
 	return r;
 }

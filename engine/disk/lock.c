@@ -12,6 +12,7 @@
 
 #include "base/fd.h"
 #include "base/hex.h"
+#include "base/io.h"
 #include "base/proc_locks.h"
 #include "engine/disk/posix.h"
 
@@ -19,33 +20,19 @@ enum { COMMAND_SIZE = 128, LOCK_TEXT_SIZE = 64 };
 
 static const char original_line[] = "original ";
 
-/* Up to SIZE - 1 bytes of a small file, NUL-terminated. Returns their number, 0 if it cannot be read. */
-static size_t read_text(int dir_fd, const char *path, char *text, size_t size)
-{
-	text[0] = '\0';
-	int fd = openat(dir_fd, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	if (fd < 0)
-		return 0;
-	ssize_t n = pread(fd, text, size - 1, 0);
-	(void)close(fd);
-	size_t length = n > 0 ? (size_t)n : 0;
-	text[length] = '\0';
-	return length;
-}
-
 /* The arguments of process PID on one printable line, else its name; "" if neither can be read. */
 static void command_of(long pid, char text[COMMAND_SIZE])
 {
 	char path[64];
 	(void)snprintf(path, sizeof(path), "/proc/%ld/cmdline", pid);
-	size_t length = read_text(AT_FDCWD, path, text, COMMAND_SIZE);
-	if (length == 0) {
+	int length = io_read_start(AT_FDCWD, path, text, COMMAND_SIZE);
+	if (length <= 0) {
 		(void)snprintf(path, sizeof(path), "/proc/%ld/comm", pid);
-		length = read_text(AT_FDCWD, path, text, COMMAND_SIZE);
+		length = io_read_start(AT_FDCWD, path, text, COMMAND_SIZE);
 	}
-	while (length && (text[length - 1] == '\0' || text[length - 1] == '\n'))
+	while (length > 0 && (text[length - 1] == '\0' || text[length - 1] == '\n'))
 		text[--length] = '\0';
-	for (size_t i = 0; i < length; i++) {
+	for (int i = 0; i < length; i++) {
 		if (text[i] == '\0')
 			text[i] = ' ';
 		else if (!isprint((unsigned char)text[i]))
@@ -58,7 +45,7 @@ static int busy(const struct posix_disk *disk, struct reterr *err)
 	char text[32];
 	char command[COMMAND_SIZE] = "";
 
-	(void)read_text(disk->dir_fd, "lock", text, sizeof(text));
+	(void)io_read_start(disk->dir_fd, "lock", text, sizeof(text));
 	long pid = strtol(text, NULL, 10);
 	if (pid > 0)
 		command_of(pid, command);
@@ -158,7 +145,7 @@ static void read_id(const char *path, uint8_t out[static 16])
 	uint8_t id[16];
 	size_t digits = 0;
 
-	(void)read_text(AT_FDCWD, path, text, sizeof(text));
+	(void)io_read_start(AT_FDCWD, path, text, sizeof(text));
 	for (const char *c = text; *c && digits < 2 * sizeof(id); c++) {
 		int value = hex_digit_any(*c);
 		if (*c == '-')

@@ -19,6 +19,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "base/compare.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash.h"
@@ -57,11 +58,6 @@ static int open_slave(int device)
 	return r < 0 ? r : fd_take(&slave);
 }
 
-static bool has_prefix(const char *text, const char *prefix)
-{
-	return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 /* Appends the identity of DEVICE, a sysfs directory, to TEXT. */
 static bool describe(int device, unsigned depth, char text[static PATH_MAX])
 {
@@ -76,7 +72,7 @@ static bool describe(int device, unsigned depth, char text[static PATH_MAX])
 	}
 	if (faccessat(device, "dm", F_OK, 0) == 0) {
 		/* An encrypted device takes the identity of the underlying one. */
-		if (add_line(device, "dm/uuid", text) && has_prefix(text + used, "CRYPT-")) {
+		if (add_line(device, "dm/uuid", text) && text_after(text + used, "CRYPT-")) {
 			CLEANUP(fd_close) int slave = open_slave(device);
 			text[used] = '\0';
 			return slave >= 0 && depth < DEPTH_MAX && describe(slave, depth + 1, text);
@@ -130,7 +126,7 @@ static bool is_on_disk(int device, unsigned depth)
 		return faccessat(device, "loop", F_OK, 0) < 0 &&
 		       faccessat(device, "../loop", F_OK, 0) < 0;
 	CLEANUP(fd_close) int slave = open_slave(device);
-	return add_line(device, "dm/uuid", uuid) && has_prefix(uuid, "CRYPT-") && slave >= 0 &&
+	return add_line(device, "dm/uuid", uuid) && text_after(uuid, "CRYPT-") && slave >= 0 &&
 	       depth < DEPTH_MAX && is_on_disk(slave, depth + 1);
 }
 

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/list.h"
 
@@ -36,11 +37,6 @@ static int add_removed(struct fsck *f, const struct catalogue_record *record)
 	return r;
 }
 
-/* Compares structs that begin with a UUID. */
-static int by_uuid(const void *a, const void *b)
-{
-	return memcmp(a, b, sizeof(struct uuid));
-}
 _Static_assert(offsetof(struct fsck_segment, record.uuid) == 0 &&
 		       offsetof(struct catalogue_record, uuid) == 0,
 	       "what is sorted by UUID begins with it");
@@ -48,24 +44,24 @@ _Static_assert(offsetof(struct fsck_segment, record.uuid) == 0 &&
 static void sort(struct fsck *f)
 {
 	if (f->segment_count)
-		qsort(f->segments, f->segment_count, sizeof(*f->segments), by_uuid);
+		qsort(f->segments, f->segment_count, sizeof(*f->segments), compare_uuids);
 	if (f->removed_count)
-		qsort(f->removed, f->removed_count, sizeof(*f->removed), by_uuid);
+		qsort(f->removed, f->removed_count, sizeof(*f->removed), compare_uuids);
 	f->segment_sorted = f->segment_count;
 }
 
 struct fsck_segment *fsck_find_segment(struct fsck *f, const struct uuid *uuid)
 {
 	return f->segment_sorted ? bsearch(uuid, f->segments, f->segment_sorted,
-					   sizeof(*f->segments), by_uuid)
+					   sizeof(*f->segments), compare_uuids)
 				 : NULL;
 }
 
 static const struct catalogue_record *find_removed(const struct fsck *f, const struct uuid *uuid)
 {
-	return f->removed_count
-		       ? bsearch(uuid, f->removed, f->removed_count, sizeof(*f->removed), by_uuid)
-		       : NULL;
+	return f->removed_count ? bsearch(uuid, f->removed, f->removed_count, sizeof(*f->removed),
+					  compare_uuids)
+				: NULL;
 }
 
 /* Lost records at the end look like a torn tail, but the files of their segments remain. */

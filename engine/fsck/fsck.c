@@ -56,10 +56,8 @@ static int check_journal(struct fsck *f)
 
 static int refuse_unreachable(const struct fsck *f, struct reterr *err)
 {
-	return reterr_set(
-		err, -EAGAIN,
-		"nothing was discarded: bytes are missing here, and a copy that may have them is unreachable: %.400s",
-		f->unreachable.text);
+	return reterr_set(err, -EAGAIN, "nothing was discarded: a copy is unreachable: %s",
+			  f->unreachable.text);
 }
 
 /* F must be zeroed, except for DISK and OPTIONS. Findings are not errors. */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/block_sums.h"
@@ -473,12 +474,12 @@ static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 {
 	enum { PIECE = 64 << 10 };
 	uint8_t *piece = malloc(PIECE);
-	uint64_t end = scan->length + WAL_PENDING_MAX;
+	const uint64_t end = min_u64(scan->length + WAL_PENDING_MAX,
+				     scan->has_intent ? intent_start(&scan->geometry)
+						      : scan->geometry.data_size);
 	int r = piece ? 0 : -ENOMEM;
 
 	*ret = 0;
-	if (end > scan->geometry.data_size)
-		end = scan->geometry.data_size;
 	for (uint64_t at = scan->length; r == 0 && at < end; at += PIECE) {
 		size_t want = end - at < PIECE ? (size_t)(end - at) : PIECE, got;
 		r = disk_read_around(scan->file, piece, want, at, &got, NULL);
@@ -497,7 +498,7 @@ static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 
 struct open_check {
 	struct fsck *f;
-	unsigned gaps;
+	unsigned faults;        /* gaps, and a failed replay */
 	uint64_t verified_from; /* the end of the last gap */
 };
 
@@ -526,11 +527,34 @@ static int note_gap(void *arg, const struct part_scan *scan, const struct part_g
 
 	note_verified(check, scan);
 	check->verified_from = gap->to;
-	check->gaps++;
+	check->faults++;
 	report_commit(check->f, &scan->segment, gap->from, gap->unreadable);
 	fsck_set_corrupt(check->f, &range);
 	fsck_damaged_range(check->f, &range);
 	return 0;
+}
+
+/*
+ * A repair compares the data area with the copies, so that area must have all commits. If it has a
+ * bad sector, the part needs a new file.
+ */
+static int replay_logged(struct open_check *check, const struct part_scan *scan)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	struct disk_file *file;
+
+	int r = part_file_open(check->f->disk, PART_DATA, &scan->segment, scan->start, DISK_WRITE,
+			       &file);
+	if (r < 0)
+		return r;
+	r = intent_replay(&scan->logged, file, scan->length);
+	if (r == 0)
+		r = disk_flush(file);
+	disk_close(file);
+	if (r == -EIO && check->faults++ == 0)
+		fsck_damage(check->f, "segment %s: the part at byte %" PRIu64 " cannot be written",
+			    uuid_format(&scan->segment, text), scan->start);
+	return r == -EIO ? 0 : r;
 }
 
 static int check_commits(struct fsck *f, struct fsck_segment *segment, struct part_scan *scan)
@@ -543,6 +567,8 @@ static int check_commits(struct fsck *f, struct fsck_segment *segment, struct pa
 	scan->arg = &check;
 	int r = part_scan(scan);
 	scan->arg = NULL;
+	if (r == 0 && f->options.repair && scan->logged.count > 0)
+		r = replay_logged(&check, scan);
 	if (r == 0)
 		r = disk_size(scan->file, &size);
 	if (r < 0)
@@ -568,7 +594,7 @@ static int check_commits(struct fsck *f, struct fsck_segment *segment, struct pa
 	} else if (segment->length < scan->limit) {
 		r = torn_bytes(scan, &segment->torn);
 	}
-	if (r < 0 || (check.gaps == 0 && !scan->copy_damaged))
+	if (r < 0 || (check.faults == 0 && !scan->copy_damaged))
 		return r;
 	segment->damaged = true;
 	return f->pass == FSCK_PASS_REPAIR ? fsck_rebuild_open(f, segment, scan) : 0;

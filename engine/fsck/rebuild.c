@@ -207,7 +207,7 @@ static int patch_bytes(void *arg, const void *data, size_t size)
 
 /* Overlays the bytes in FILE with the pieces that the copies have. Returns 1 if they then match. */
 static int patch_commit(const struct new_part *part, struct disk_file *file,
-			const struct segment_range *commit, const struct hash *checksum,
+			const struct segment_range *commit, const struct part_gap *gap,
 			uint8_t *data)
 {
 	const size_t size = (size_t)(commit->to - commit->from);
@@ -215,7 +215,7 @@ static int patch_commit(const struct new_part *part, struct disk_file *file,
 	size_t got;
 
 	memset(data, 0, size);
-	int r = disk_read_around(file, data, size, commit->from - part->start, &got, NULL);
+	int r = disk_read_around(file, data, size, gap->position, &got, NULL);
 	while (r == 0 && patch.at < size) {
 		struct segment_range rest = {commit->segment, commit->from + patch.at, commit->to};
 
@@ -226,18 +226,18 @@ static int patch_commit(const struct new_part *part, struct disk_file *file,
 		patch.at = (size_t)(rest.to - commit->from);
 	}
 	const struct hash found = hash_of(data, size);
-	return r < 0 ? r : hash_equal(&found, checksum);
+	return r < 0 ? r : hash_equal(&found, gap->checksum);
 }
 
 static int append_commit(struct new_part *part, struct disk_file *file,
-			 const struct segment_range *commit, const struct hash *checksum)
+			 const struct segment_range *commit, const struct part_gap *gap)
 {
 	const size_t size = (size_t)(commit->to - commit->from);
 	uint8_t *data = malloc(size);
 
-	int r = data ? fsck_read_copies(part->f, commit, data, checksum) : -ENOMEM;
+	int r = data ? fsck_read_copies(part->f, commit, data, gap->checksum) : -ENOMEM;
 	if (r == 0 && part->f->options.copies_verified > 0)
-		r = patch_commit(part, file, commit, checksum, data);
+		r = patch_commit(part, file, commit, gap, data);
 	if (r == 1)
 		r = new_part_append(part, data, size);
 	free(data);
@@ -250,7 +250,7 @@ static int replace_piece(struct new_part *part, const struct part_scan *scan,
 {
 	struct segment_range range = {scan->segment, part->end, gap->to}, hole = range;
 
-	int r = gap->checksum ? append_commit(part, scan->file, &range, gap->checksum)
+	int r = gap->checksum ? append_commit(part, scan->file, &range, gap)
 			      : fsck_stream_copies(part->f, &range, new_part_append, part);
 	range.to = hole.from = part->end;
 	if (r == 0 && !gap->checksum)
@@ -273,7 +273,7 @@ static int replace_gap(void *arg, const struct part_scan *scan, const struct par
 		r = new_part_skip(part, gap->to);
 	while (r == 0 && part->end < gap->to)
 		r = replace_piece(part, scan, gap);
-	return r < 0 ? r : fsck_keep_bytes(part->f, scan->file, scan->start, &range);
+	return r < 0 ? r : fsck_keep_bytes(part->f, scan->file, gap->from - gap->position, &range);
 }
 
 int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment, struct part_scan *scan)

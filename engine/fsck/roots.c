@@ -12,10 +12,19 @@
 #include <protofs/clock.h>
 
 #include "base/le.h"
+#include "base/remnant.h"
 #include "engine/fsck/fsck.h"
 #include "engine/meta/journal.h"
 #include "engine/part/list.h"
 #include "engine/rootlog/root_log.h"
+
+static bool is_compacted(const struct fsck *f, const struct uuid *uuid)
+{
+	for (size_t i = 0; i < f->segment_sorted; i++)
+		if (uuid_is_remnant_of(&f->segments[i].record.uuid, uuid))
+			return true;
+	return false;
+}
 
 /*
  * Finds a segment that RECORD depends on. Returns NULL if it is unknown or younger than the root:
@@ -90,6 +99,9 @@ static uint64_t needed_of(struct fsck *f, const struct root_record *record,
 	if (!segment)
 		return 0;
 	const uint64_t header_end = record->root.pointer.offset + ENGINE_FRAME_HEADER_SIZE;
+	/* The original of a compacted segment may be an earlier, shorter copy. */
+	if (segment->length < header_end && is_compacted(f, &record->root.pointer.segment))
+		return 0;
 	if (segment->length < header_end && !restore_bytes(f, segment, header_end))
 		return header_end;
 	return frame_end(f, &record->root.pointer);
@@ -295,7 +307,10 @@ static int find_copy(void *arg, uint64_t seq, const struct engine_root *later,
 	if (r < 0)
 		return r;
 	const struct fsck_segment *segment = fsck_find_segment(f, &ret->pointer.segment);
-	return segment && ret->pointer.offset < segment->length ? 0 : -ENOENT;
+	return (segment && ret->pointer.offset < segment->length) ||
+			       is_compacted(f, &ret->pointer.segment)
+		       ? 0
+		       : -ENOENT;
 }
 
 static int repair_damaged_log(struct fsck *f, struct reterr *err)

@@ -102,6 +102,9 @@ static int pass_zeros(struct fsck *f, struct fsck_segment *segment, const struct
 	const bool is_tree = engine_class_is_tree((enum engine_class)segment->record.class);
 	uint64_t end;
 
+	if (segment->record.class == ENGINE_CLASS_TREE_LOG &&
+	    intent_has_records(&f->geometry, part->file, part_tag(&part->segment, part->start)))
+		*size = intent_start(&f->geometry);
 	int r = find_last_nonzero(part->file, *size, &end);
 	if (r < 0)
 		return r;

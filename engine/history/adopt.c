@@ -18,24 +18,21 @@ static void roots_done(struct roots *roots)
 
 static int add_root(struct roots *roots, struct engine_root root)
 {
-	const int r =
-		array_reserve(&roots->items, &roots->capacity, roots->count + 1, sizeof(root));
-	if (r == 0)
-		roots->items[roots->count++] = root;
-	return r;
+	return ARRAY_APPEND(roots, items, root);
 }
 
 int engine_history_check_root(struct engine *e, const struct engine_root *root, struct reterr *err)
 {
 	struct engine_segment *segment = engine_segment_find(e, &root->pointer.segment);
-	struct engine_segment_info info;
+	struct engine_segment_info info = {.length = UINT64_MAX};
 	char text[UUID_TEXT_LENGTH + 1];
 
 	(void)uuid_format(&root->pointer.segment, text);
 	if (!segment)
 		return reterr_set(err, -EINVAL,
 				  "the root points into segment %s, which does not exist", text);
-	engine_segment_info(e, segment, &info);
+	if (!engine_is_compacted(segment)) /* its length may need a download */
+		engine_segment_info(e, segment, &info);
 	if (root->pointer.offset >= info.length)
 		return reterr_set(err, -EINVAL,
 				  "the root points at byte %" PRIu64

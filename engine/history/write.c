@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/le.h"
 #include "engine/core.h"
 #include "engine/damage.h"
@@ -83,10 +84,7 @@ static int remove_obsolete(struct pass *pass)
 			r = engine_segment_remove(pass->engine, segment);
 			continue;
 		}
-		r = array_reserve(&pass->ends, &pass->capacity, pass->count + 1,
-				  sizeof(*pass->ends));
-		if (r == 0)
-			pass->ends[pass->count++] = root_batch_end(batch.first);
+		r = ARRAY_APPEND(pass, ends, root_batch_end(batch.first));
 	}
 	return r;
 }
@@ -122,20 +120,13 @@ static int write_batch(struct pass *pass, uint64_t first)
 	return r < 0 ? r : engine_import_from(e, &uuid, frame.size, read_frame, &frame, &pass->err);
 }
 
-static int compare_ends(const void *a, const void *b)
-{
-	const uint64_t *left = a, *right = b;
-	return (*left > *right) - (*left < *right);
-}
-
 static int write_missing(struct pass *pass)
 {
 	uint64_t first = engine_logged_first(pass->engine);
 	size_t next = 0;
 	int r = 0;
 
-	if (pass->count > 1)
-		qsort(pass->ends, pass->count, sizeof(*pass->ends), compare_ends);
+	SORT(pass->ends, pass->count, compare_u64);
 	while (r == 0 && pass->changes_left > 0 && root_batch_end(first) <= pass->last) {
 		const uint64_t end = root_batch_end(first);
 		while (next < pass->count && pass->ends[next] < end)

@@ -49,7 +49,6 @@
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/hex.h"
-#include "base/invariant.h"
 #include "base/le.h"
 #include "engine/engine.h"
 
@@ -314,7 +313,7 @@ static int read_bytes(struct disk *disk, uint8_t bytes[static FILE_SIZE], size_t
 	if (r == -ENOENT)
 		return reterr_set(err, r,
 				  "the file %s is missing, so this is not a protofs store: create "
-				  "one with `protofs init`",
+				  "one with `protofs create` or `protofs init`",
 				  SUPERBLOCK_PATH);
 	if (r < 0)
 		return reterr_set(err, r, "cannot open %s: %s", SUPERBLOCK_PATH, strerror(-r));

@@ -54,9 +54,16 @@ enum {
 #define SUPERBLOCK_INCOMPAT_LOST ((uint64_t)64)
 /* Atoms have stored names; an older version would collect them as garbage. */
 #define SUPERBLOCK_INCOMPAT_PORTABLE ((uint64_t)128)
+/* Segments have been compacted (engine/compact.h). */
+#define SUPERBLOCK_INCOMPAT_REMNANTS ((uint64_t)256)
+/* An open part may have an intent log, whose commits an older version would drop. */
+#define SUPERBLOCK_INCOMPAT_INTENT ((uint64_t)512)
+/* The property `layout` has moved the views from where the UUID places them. */
+#define SUPERBLOCK_INCOMPAT_LAYOUT ((uint64_t)4096)
 #define SUPERBLOCK_INCOMPAT_KNOWN                                                                  \
 	(SUPERBLOCK_INCOMPAT_REMOTE | SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS |      \
-	 SUPERBLOCK_INCOMPAT_RUNS | SUPERBLOCK_INCOMPAT_COMPRESSED |                               \
+	 SUPERBLOCK_INCOMPAT_RUNS | SUPERBLOCK_INCOMPAT_REMNANTS | SUPERBLOCK_INCOMPAT_INTENT |    \
+	 SUPERBLOCK_INCOMPAT_COMPRESSED | SUPERBLOCK_INCOMPAT_LAYOUT |                             \
 	 SUPERBLOCK_INCOMPAT_ENCRYPTED | SUPERBLOCK_INCOMPAT_LOST | SUPERBLOCK_INCOMPAT_PORTABLE)
 
 struct superblock {

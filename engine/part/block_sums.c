@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "base/slice.h"
 #include "engine/part/list.h"
 
 enum {

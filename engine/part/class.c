@@ -1,8 +1,6 @@
 /* The mark in the UUID of a segment of atoms. */
 #include "engine/part/class.h"
 
-#include "base/le.h"
-
 enum { MARK_OFFSET = 12 };
 
 void class_mark_log(struct uuid *uuid)

@@ -37,7 +37,7 @@ void part_entry_store(uint8_t bytes[static PART_ENTRY_SIZE], const struct part_e
 	store_le64(bytes + 16, entry->sequence);
 	memcpy(bytes + 24, entry->hash.bytes, HASH_SIZE);
 	store_le64(bytes + 40, tag);
-	store_le64(bytes + 48, 0);
+	store_le64(bytes + 48, entry->intent);
 	store_le64(bytes + 56, hash64_of(bytes, 56));
 }
 
@@ -52,13 +52,14 @@ int part_entry_load(const uint8_t bytes[static PART_ENTRY_SIZE], uint64_t tag, u
 	if (load_le64(bytes + 56) != hash64_of(bytes, 56))
 		return -EBADMSG;
 	if (load_le64(bytes + 16) != sequence || load_le64(bytes + 40) != tag ||
-	    load_le64(bytes + 48) != 0 || load_le32(bytes + 8) == 0)
+	    load_le64(bytes + 48) > 1 || load_le32(bytes + 8) == 0)
 		return -EBADMSG;
 
 	*ret = (struct part_entry){.offset = load_le64(bytes),
 				   .length = load_le32(bytes + 8),
 				   .epoch = load_le32(bytes + 12),
-				   .sequence = sequence};
+				   .sequence = sequence,
+				   .intent = bytes[48]};
 	memcpy(ret->hash.bytes, bytes + 24, HASH_SIZE);
 	return 0;
 }

@@ -13,7 +13,7 @@
  *   24  16   XXH3-128 of the data
  *   40  u64  tag: XXH3-64 of the segment's UUID and the part's start, so that no other part's entry is taken
  *            for one of this
- *   48  u64  zero
+ *   48  u64  1 if the part has an intent log (intent.h), else 0
  *   56  u64  XXH3-64 of the 56 bytes before
  *
  * An entry is valid if and only if its last field matches, tag and sequence are this slot's, it
@@ -60,6 +60,8 @@ struct part_entry {
 	uint32_t epoch;
 	uint64_t sequence;
 	struct hash hash;
+	bool intent;
+	uint64_t position; /* not stored: where in the file a scan expects the data */
 };
 
 uint64_t part_tag(const struct uuid *segment, uint64_t start);

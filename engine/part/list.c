@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "engine/part/class.h"
-#include "engine/part/format.h"
 #include "engine/part/scan.h"
 
 /* Other names are leftovers of an interrupted seal. */
@@ -30,17 +30,7 @@ static int collect(void *arg, const char *name, bool is_dir)
 		return 0;
 	if (list->count == PART_LIST_MAX)
 		return -E2BIG;
-	int r = array_reserve(&list->items, &list->capacity, list->count + 1, sizeof(*list->items));
-	if (r < 0)
-		return r;
-	list->items[list->count++] = found;
-	return 0;
-}
-
-static int compare(const void *a, const void *b)
-{
-	const struct part_found *x = a, *y = b;
-	return (x->start > y->start) - (x->start < y->start);
+	return ARRAY_APPEND(list, items, found);
 }
 
 /* Merges the entries with the same start, and drops lone eviction markers. */
@@ -78,8 +68,7 @@ int part_list_load(struct disk *disk, const struct uuid *segment, struct part_li
 		part_list_done(&list);
 		return r;
 	}
-	if (list.count)
-		qsort(list.items, list.count, sizeof(*list.items), compare);
+	SORT(list.items, list.count, compare_u64);
 	merge(&list);
 	*ret = list;
 	return 0;

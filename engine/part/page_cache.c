@@ -81,14 +81,17 @@ const struct page *page_cache_find(struct page_cache *cache, const struct page_k
 	return slot ? &slot->page : NULL;
 }
 
-bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key)
+bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key, unsigned near_max)
 {
+	unsigned near = 0;
+
 	mutex_lock(&cache->lock);
 	bool isolated = !find_locked(cache, key);
 	for (size_t i = 0; isolated && i < ARRAY_SIZE(cache->recent); i++) {
 		const struct page_key *recent = &cache->recent[i];
-		isolated = recent->segment != key->segment || recent->start != key->start ||
-			   (recent->index != key->index && recent->index + 1 != key->index);
+		near += recent->segment == key->segment && recent->start == key->start &&
+			(recent->index == key->index || recent->index + 1 == key->index);
+		isolated = near <= near_max;
 	}
 	cache->recent[cache->recent_next++ % ARRAY_SIZE(cache->recent)] = *key;
 	mutex_unlock(&cache->lock);

@@ -32,8 +32,9 @@ void page_cache_free(struct page_cache *cache); /* accepts NULL; no page may be 
 
 /* The page, pinned until page_unpin; NULL if it is not cached. */
 const struct page *page_cache_find(struct page_cache *cache, const struct page_key *key);
-/* Records a read of KEY. True if it is neither cached nor at or right after a recently recorded page. */
-bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key);
+/* Records a read of KEY. True unless it is cached, or over NEAR_MAX recent reads were at or right before it. */
+bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key,
+			    unsigned near_max);
 /* Takes over DATA (malloc'ed) and returns the page pinned; on error DATA is freed. -ENOMEM. */
 MUST_CHECK int page_cache_add(struct page_cache *cache, const struct page_key *key, uint8_t *data,
 			      size_t size, const struct page **ret);

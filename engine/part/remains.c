@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/slice.h"
 #include "engine/part/block_sums.h"
 #include "engine/part/list.h"
 

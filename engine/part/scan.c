@@ -9,6 +9,10 @@
  *  4. A file that is too short for its tables, with bytes that no entry covers, is corrupt.
  *  5. An unreadable block is corruption if it may have been acknowledged: an entry's data, or a
  *     slot that neither copy shows as unwritten. Data past the end is not read.
+ *  6. Once an entry has announced the intent log (intent.h), a slot's record is a third copy of its
+ *     entry, and counts for all rules. Its own data is tried last: a killed process may still be
+ *     overwriting a record that has had its checkpoint.
+ *  7. A record may be the only copy, so an unreadable cell of the first invalid slot is corruption.
  */
 #include "engine/part/scan.h"
 
@@ -19,8 +23,9 @@
 
 enum {
 	SLOTS_PER_READ = 1024,
-	PIECE_SIZE = 1 << 20, /* read and delivered at once */
-	DATA_MAX = 16 << 20,  /* an entry up to here is read once */
+	PIECE_SIZE = 1 << 20,       /* read and delivered at once */
+	DATA_MAX = 16 << 20,        /* an entry up to here is read once */
+	RECORD = PART_TABLE_COPIES, /* the copy of an entry in the intent log */
 };
 
 struct tables {
@@ -29,6 +34,7 @@ struct tables {
 	uint8_t *data;
 	uint32_t first; /* slot of the first entry in COPY */
 	uint64_t tag;
+	uint8_t records[INTENT_CELLS][PART_ENTRY_SIZE]; /* the start of each slot's cell, or zeros */
 	/* The first entry that find_later() has seen beyond the valid bytes; slot 0: none. */
 	uint32_t later_slot;
 	uint64_t later_offset;
@@ -92,8 +98,21 @@ static int tables_load(const struct part_scan *scan, struct tables *tables, uint
 	return 0;
 }
 
+static int records_load(struct part_scan *scan, struct tables *tables)
+{
+	int r = 0;
+
+	for (uint32_t i = 0; r == 0 && !scan->has_intent && i < INTENT_CELLS; i++)
+		r = read_padded(scan->file, tables->records[i], PART_ENTRY_SIZE,
+				intent_cell_offset(&scan->geometry, i), NULL);
+	scan->has_intent = true;
+	return r;
+}
+
 static const uint8_t *slot_bytes(const struct tables *tables, unsigned copy, uint32_t slot)
 {
+	if (copy == RECORD)
+		return tables->records[slot % INTENT_CELLS];
 	return tables->copy[copy] + (size_t)(slot - tables->first) * PART_ENTRY_SIZE;
 }
 
@@ -119,9 +138,9 @@ static bool is_unreadable(const struct tables *tables, uint32_t slot)
 }
 
 /* The offset of ENTRY's first byte in tables->data, which starts at a block boundary. */
-static size_t skew_of(const struct part_scan *scan, const struct part_entry *entry)
+static size_t skew_of(const struct part_entry *entry)
 {
-	return (size_t)((entry->offset - scan->start) % DISK_BLOCK_SIZE);
+	return (size_t)(entry->position % DISK_BLOCK_SIZE);
 }
 
 /*
@@ -131,8 +150,8 @@ static size_t skew_of(const struct part_scan *scan, const struct part_entry *ent
 static int read_piece(struct part_scan *scan, const struct part_entry *entry, uint64_t position,
 		      uint8_t *data, struct slice *ret)
 {
-	size_t skew = skew_of(scan, entry);
-	uint64_t at = entry->offset - scan->start - skew + position;
+	size_t skew = skew_of(entry);
+	uint64_t at = entry->position - skew + position;
 	uint64_t left = skew + entry->length - position;
 	size_t bytes = left < PIECE_SIZE ? (size_t)left : PIECE_SIZE;
 	size_t blocks = (bytes + DISK_BLOCK_SIZE - 1) / DISK_BLOCK_SIZE * DISK_BLOCK_SIZE;
@@ -153,7 +172,7 @@ static uint8_t *piece_memory(const struct tables *tables, const struct part_entr
 static int check_data(struct part_scan *scan, struct tables *tables, const struct part_entry *entry,
 		      struct hash_stream *stream)
 {
-	uint64_t end = skew_of(scan, entry) + entry->length;
+	uint64_t end = skew_of(entry) + entry->length;
 
 	hash_stream_reset(stream);
 	for (uint64_t position = 0; position < end; position += PIECE_SIZE) {
@@ -184,7 +203,7 @@ static int deliver_kept(struct part_scan *scan, const struct part_entry *entry, 
 /* Only called for data that have just been checked. */
 static int deliver(struct part_scan *scan, struct tables *tables, const struct part_entry *entry)
 {
-	size_t skew = skew_of(scan, entry);
+	size_t skew = skew_of(entry);
 	int r = 0;
 
 	if (!scan->bytes)
@@ -213,11 +232,19 @@ static bool fits(const struct part_scan *scan, const struct part_entry *entry)
 	       entry->epoch >= scan->epoch;
 }
 
+static uint64_t record_position(const struct part_scan *scan, uint32_t slot)
+{
+	return intent_cell_offset(&scan->geometry, slot) + PART_ENTRY_SIZE;
+}
+
 /* Whether COPY of SLOT is valid, all but its data. */
 static bool candidate(const struct part_scan *scan, const struct tables *tables, unsigned copy,
 		      uint32_t slot, struct part_entry *ret)
 {
-	return load_slot(tables, copy, slot, ret) == 0 && fits(scan, ret);
+	if (load_slot(tables, copy, slot, ret) < 0 || !fits(scan, ret))
+		return false;
+	ret->position = copy == RECORD ? record_position(scan, slot) : scan->length;
+	return copy != RECORD || ret->length <= intent_cell_size(&scan->geometry) - PART_ENTRY_SIZE;
 }
 
 /* Records that ENTRY was acknowledged but its data is lost. */
@@ -232,24 +259,32 @@ static void note_lost(struct part_scan *scan, const struct part_entry *entry)
 
 static bool same_data(const struct part_entry *a, const struct part_entry *b)
 {
-	return a->offset == b->offset && a->length == b->length && hash_equal(&a->hash, &b->hash);
+	return a->position == b->position && a->length == b->length &&
+	       hash_equal(&a->hash, &b->hash);
 }
 
 /* 1: a valid slot, delivered; 0: not valid; negative: the disk's error. */
 static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slot,
 		     struct hash_stream *stream)
 {
-	struct part_entry entry[PART_TABLE_COPIES];
-	bool usable[PART_TABLE_COPIES];
+	enum { IN_CELL = RECORD + 1 }; /* the record's entry is first tried on the data area */
+	struct part_entry entry[IN_CELL + 1] = {0};
+	bool usable[IN_CELL + 1];
 	const struct part_entry *unreadable = NULL;
 
-	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
+	for (unsigned copy = 0; copy <= RECORD; copy++)
 		usable[copy] = candidate(scan, tables, copy, slot, &entry[copy]);
+	usable[IN_CELL] = usable[RECORD];
+	entry[IN_CELL] = entry[RECORD];
+	entry[RECORD].position = scan->length;
 
-	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++) {
+	for (unsigned copy = 0; copy <= IN_CELL; copy++) {
 		if (!usable[copy] || (unreadable && same_data(unreadable, &entry[copy])))
 			continue;
-		int r = check_data(scan, tables, &entry[copy], stream);
+		int r = entry[copy].intent ? records_load(scan, tables) : 0;
+		if (r < 0)
+			return r;
+		r = check_data(scan, tables, &entry[copy], stream);
 		if (r == -EIO)
 			unreadable = &entry[copy];
 		if (r == -EBADMSG || r == -EIO)
@@ -262,8 +297,13 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 		scan->length += entry[copy].length;
 		scan->epoch = entry[copy].epoch;
 		scan->entries++;
-		scan->copy_damaged = !usable[0] || !usable[1] ||
-				     !hash_equal(&entry[0].hash, &entry[1].hash);
+		scan->copy_damaged =
+			!usable[RECORD] &&
+			(!usable[0] || !usable[1] || !hash_equal(&entry[0].hash, &entry[1].hash));
+		scan->unplaced |= copy == IN_CELL;
+		if (usable[RECORD])
+			scan->logged.extents[scan->logged.count++] = (struct intent_extent){
+				scan->last_from, scan->length, entry[copy].position};
 		return 1;
 	}
 	if (unreadable) {
@@ -288,9 +328,27 @@ static uint32_t next_written(const struct part_scan *scan, uint32_t slot)
 	return (uint32_t)(next / PART_ENTRY_SIZE);
 }
 
+static void note_later(struct part_scan *scan, struct tables *tables, unsigned copy, uint32_t slot)
+{
+	struct part_entry entry;
+
+	if (load_slot(tables, copy, slot, &entry) < 0 || entry.offset >= scan->limit ||
+	    entry.offset < scan->start)
+		return;
+	note_lost(scan, &entry);
+	if ((tables->later_slot == 0 || slot < tables->later_slot) &&
+	    entry.offset > scan->start + scan->length &&
+	    entry.offset - scan->start < scan->geometry.data_size) {
+		tables->later_slot = slot;
+		tables->later_offset = entry.offset;
+	}
+}
+
 /* Rule 3: does any slot from SLOT on hold an entry of this part? */
 static int find_later(struct part_scan *scan, struct tables *tables, uint32_t slot)
 {
+	for (uint32_t i = slot; scan->has_intent && i < scan->geometry.entries_max; i++)
+		note_later(scan, tables, RECORD, i);
 	for (; slot < scan->geometry.entries_max; slot++) {
 		if (slot - tables->first >= SLOTS_PER_READ) {
 			slot = next_written(scan, slot);
@@ -300,18 +358,8 @@ static int find_later(struct part_scan *scan, struct tables *tables, uint32_t sl
 			if (r < 0)
 				return r;
 		}
-		for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++) {
-			struct part_entry entry;
-			if (load_slot(tables, copy, slot, &entry) < 0 ||
-			    entry.offset >= scan->limit || entry.offset < scan->start)
-				continue;
-			note_lost(scan, &entry);
-			if (tables->later_slot == 0 && entry.offset > scan->start + scan->length &&
-			    entry.offset - scan->start < scan->geometry.data_size) {
-				tables->later_slot = slot;
-				tables->later_offset = entry.offset;
-			}
-		}
+		for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
+			note_later(scan, tables, copy, slot);
 	}
 	return 0;
 }
@@ -321,9 +369,12 @@ static int pass_invalid(struct part_scan *scan, struct tables *tables, uint32_t 
 {
 	struct part_entry entry = {0};
 	const bool has_entry = candidate(scan, tables, 0, *slot, &entry) ||
-			       candidate(scan, tables, 1, *slot, &entry);
+			       candidate(scan, tables, 1, *slot, &entry) ||
+			       candidate(scan, tables, RECORD, *slot, &entry);
+	const bool cell_unreadable =
+		!has_entry && disk_is_refused(slot_bytes(tables, RECORD, *slot), PART_ENTRY_SIZE);
 
-	if (is_unreadable(tables, *slot) && !has_ended(scan)) {
+	if ((is_unreadable(tables, *slot) || cell_unreadable) && !has_ended(scan)) {
 		scan->damaged = scan->unreadable = true;
 		scan->later_end = scan->geometry.data_size; /* unknown */
 	}
@@ -333,9 +384,13 @@ static int pass_invalid(struct part_scan *scan, struct tables *tables, uint32_t 
 	if (r < 0 || !scan->gap || !scan->damaged || !(has_entry || tables->later_slot))
 		return r;
 
+	const bool is_record = scan->has_intent && tables->later_slot == *slot + 1;
 	const struct part_gap gap = {
 		.from = scan->start + scan->length,
 		.to = has_entry ? entry.offset + entry.length : tables->later_offset,
+		.position = has_entry   ? entry.position
+			    : is_record ? record_position(scan, *slot)
+					: scan->length,
 		.checksum = has_entry ? &entry.hash : NULL,
 		.unreadable = scan->unreadable,
 	};
@@ -406,7 +461,9 @@ int part_scan(struct part_scan *scan)
 	scan->epoch = 0;
 	scan->later_end = 0;
 	scan->last_from = 0;
-	scan->damaged = scan->unreadable = scan->copy_damaged = false;
+	scan->damaged = scan->unreadable = scan->copy_damaged = scan->has_intent = false;
+	scan->logged.count = 0;
+	scan->unplaced = false;
 
 	tables.copy[0] = malloc(table_bytes);
 	tables.copy[1] = malloc(table_bytes);

@@ -5,11 +5,12 @@
 #include <stdbool.h>
 
 #include "engine/disk.h"
-#include "engine/part/format.h"
+#include "engine/part/intent.h"
 
 /* Acknowledged bytes [FROM, TO) of the segment that are corrupt, or have lost their entries. */
 struct part_gap {
 	uint64_t from, to;
+	uint64_t position;           /* of what is left of them in the file */
 	const struct hash *checksum; /* NULL without an entry */
 	bool unreadable;
 };
@@ -39,6 +40,9 @@ struct part_scan {
 	uint64_t later_end; /* if damaged: the length that later entries cover */
 	uint64_t torn_end;  /* where in the segment the first invalid entry ends; 0 unknown */
 	bool copy_damaged;  /* an acknowledged entry was valid in only one copy */
+	bool has_intent;    /* an entry has announced the intent log */
+	bool unplaced;      /* the data area lacks some of LOGGED */
+	struct intent_map logged;
 };
 
 /* 0 also when torn or damaged; -errno of the disk; -ENOMEM. */

@@ -319,7 +319,8 @@ static int find_start(const struct sealed *sealed, uint64_t page, uint64_t *ret_
 
 	/* Pages inside a large frame have no entry: go back in strides of one read. */
 	for (uint64_t end = page + 1; end > 0;) {
-		uint64_t first = end > ENTRIES ? end - ENTRIES : 0;
+		const uint64_t stride = end > page ? 1 : ENTRIES;
+		uint64_t first = end > stride ? end - stride : 0;
 		size_t size = (size_t)(end - first) * INDEX_ENTRY_SIZE;
 		int r = disk_read_full(sealed->index, entries, size,
 				       directory_offset(sealed) + first * INDEX_ENTRY_SIZE);
@@ -360,8 +361,10 @@ int sealed_frames(const struct sealed *sealed, uint64_t from, struct engine_fram
 
 	uint64_t at = INDEX_HEADER_SIZE + position;
 	uint64_t end = directory_offset(sealed);
+	size_t most = count == 1 ? 512 : sizeof(window); /* usually covers the frames of a page */
 	while (found < count && offset < h->frames_next && at < end) {
-		size_t size = end - at < sizeof(window) ? (size_t)(end - at) : sizeof(window);
+		size_t size = end - at < most ? (size_t)(end - at) : most;
+		most = sizeof(window);
 		r = disk_read_full(sealed->index, window, size, at);
 		if (r < 0)
 			return r;

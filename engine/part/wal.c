@@ -5,23 +5,29 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/compare.h"
 #include "base/invariant.h"
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
 #include "engine/part/wal_blocks.h"
+
+enum { INTENT_SPACE_MIN = 512 << 20 }; /* a store with less space left spares the intent log */
 
 /* ---- Open and free -------------------------------------------------------------------------- */
 
 static int make_memory(struct wal *wal, const void *head)
 {
 	size_t pages = (size_t)(wal->geometry.data_size / PART_PAGE_SIZE);
+	const bool logs = wal->intent == WAL_INTENT_ALLOWED;
+	const size_t block_size = logs ? INTENT_CELL_SIZE_MAX : DISK_BLOCK_SIZE;
+	const size_t slots_size =
+		DISK_BLOCK_SIZE + (logs ? (size_t)INTENT_CELLS * PART_ENTRY_SIZE : 0);
 	void *blocks = NULL;
 
-	if (posix_memalign(&blocks, DISK_BLOCK_SIZE, (size_t)2 * DISK_BLOCK_SIZE) != 0)
+	if (posix_memalign(&blocks, DISK_BLOCK_SIZE, block_size + slots_size) != 0)
 		return -ENOMEM;
 	wal->block = blocks;
-	wal->table_block = wal->block + DISK_BLOCK_SIZE;
-	memset(wal->block, 0, (size_t)2 * DISK_BLOCK_SIZE);
+	wal->slots = wal->block + block_size;
 	wal->first = malloc(pages * sizeof(*wal->first));
 	if (!wal->first)
 		return -ENOMEM;
@@ -44,6 +50,8 @@ static int sync_names(struct wal *wal, const char *dir)
 static int make_file(struct wal *wal, unsigned flags)
 {
 	const struct part_geometry *g = &wal->geometry;
+	const struct wal_zeros zeros = {WAL_ZERO_TABLE, 0,
+					min_u64(WAL_TABLE_WINDOW_MIN, g->table_size)};
 	char dir[DISK_PATH_MAX], path[DISK_PATH_MAX];
 
 	part_dir(PART_DATA, &wal->segment, dir);
@@ -68,9 +76,9 @@ static int make_file(struct wal *wal, unsigned flags)
 			wal_reserved(wal, &first);
 	}
 	if (r == 0)
-		r = wal_zero_write(wal, 0, wal_min(WAL_TABLE_WINDOW_MIN, g->table_size), true);
+		r = wal_zero_write(wal, &zeros);
 	if (r == 0)
-		wal->table_zeroed = wal_min(WAL_TABLE_WINDOW_MIN, g->table_size);
+		wal->table_zeroed = zeros.size;
 	return r < 0 ? r : sync_names(wal, dir);
 }
 
@@ -83,6 +91,7 @@ static struct wal *wal_new(struct disk *disk, struct pool *pool,
 		*wal = (struct wal){.disk = disk,
 				    .pool = pool,
 				    .geometry = *geometry,
+				    .capacity = geometry->data_size,
 				    .segment = *segment,
 				    .start = start,
 				    .tag = part_tag(segment, start)};
@@ -105,12 +114,12 @@ int wal_open(struct disk *disk, struct pool *pool, const struct wal_origin *orig
 		wal->frames.sizes.max = FRAME_SIZES_BYTES_MAX;
 	struct disk_space space;
 	if (disk->ops->space(disk, &space) == 0)
-		wal->window = wal_min(wal->window, wal_window(space.available));
+		wal->window = min_u64(wal->window, wal_window(space.available));
+	if (origin->class == ENGINE_CLASS_TREE_LOG && wal->window >= wal_window(INTENT_SPACE_MIN))
+		wal->intent = WAL_INTENT_ALLOWED;
 
 	int r = make_memory(wal, origin->head);
-	/* These hold the contents of files, which are read in any order. */
-	if (r == 0 &&
-	    (origin->class == ENGINE_CLASS_TREE_DATA || origin->class == ENGINE_CLASS_TREE_LOG))
+	if (r == 0)
 		r = part_checksums_add_blocks(wal->sums);
 	if (r == 0)
 		r = make_file(wal, origin->class == ENGINE_CLASS_TREE_DATA ? DISK_READ_ONCE : 0);
@@ -156,7 +165,7 @@ static int recovered_gap(void *arg, const struct part_scan *scan, const struct p
 	int r = segment_ranges_add(&recovering->wal->gaps,
 				   &(struct segment_range){scan->segment, gap->from, gap->to});
 	for (uint64_t at = gap->from; r == 0 && at < gap->to; at += sizeof(block)) {
-		const size_t size = (size_t)wal_min(gap->to - at, sizeof(block));
+		const size_t size = (size_t)min_u64(gap->to - at, sizeof(block));
 		size_t got = 0;
 
 		memset(block, 0, size);
@@ -172,14 +181,14 @@ static int recovered_gap(void *arg, const struct part_scan *scan, const struct p
 
 static int recover_tail(struct wal *wal, uint64_t length)
 {
-	wal->accepted = wal->durable = wal->reserved = length;
+	wal->accepted = wal->durable = wal->placed = wal->reserved = length;
 	wal->buffered = length - length % PART_PAGE_SIZE;
 	size_t size = (size_t)(length - wal->buffered);
 	wal->tail = malloc(size + 1);
 	if (!wal->tail)
 		return -ENOMEM;
 	if (wal->gaps.count == 0)
-		return disk_read_full(wal->file, wal->tail, size, wal->buffered);
+		return intent_read(&wal->logged, wal->file, wal->tail, size, wal->buffered);
 	size_t got = 0;
 	const int r = disk_read_around(wal->file, wal->tail, size, wal->buffered, &got, NULL);
 	if (r < 0 || got < size)
@@ -208,6 +217,7 @@ int wal_recover(struct disk *disk, struct pool *pool, struct part_scan *scan, co
 	scan->arg = &recovering;
 	if (r == 0)
 		r = part_scan(scan);
+	wal->logged = scan->logged;
 	if (r == 0)
 		r = recover_tail(wal, scan->length);
 	if (r < 0) {
@@ -229,7 +239,7 @@ static int rewrite(struct disk *disk, struct disk_file *file, uint64_t from, uin
 
 	while (r == 0 && from < to) {
 		struct iovec iov = {.iov_base = piece,
-				    .iov_len = (size_t)wal_min(to - from, WAL_ZERO_SLICE)};
+				    .iov_len = (size_t)min_u64(to - from, WAL_ZERO_SLICE)};
 		struct disk_job job = {.file = file, .write_count = 1, .no_flush = true};
 		job.writes[0] = (struct disk_write){.iov = &iov, .iov_count = 1, .offset = from};
 		r = disk_read_full(file, piece, iov.iov_len, from);
@@ -267,6 +277,18 @@ static int rewrite_tables(const struct wal *wal, struct disk_file *file, uint8_t
 	return r;
 }
 
+static int rewrite_commit(const struct wal *wal, struct disk_file *file, uint8_t *piece)
+{
+	const unsigned count = wal->logged.count;
+	const uint64_t cell = intent_cell_offset(&wal->geometry, wal->entries - 1);
+
+	if (count > 0 && wal->logged.extents[count - 1].to == wal->durable)
+		return rewrite(wal->disk, file, cell, cell + DISK_BLOCK_SIZE,
+			       piece); /* its data is replayed */
+	const int r = rewrite(wal->disk, file, wal->commit_from, wal->durable, piece);
+	return r < 0 ? r : rewrite_tables(wal, file, piece);
+}
+
 int wal_rewrite_last(struct wal *wal)
 {
 	struct disk_file *file = NULL;
@@ -276,9 +298,9 @@ int wal_rewrite_last(struct wal *wal)
 	part_path(PART_DATA, &wal->segment, wal->start, path);
 	int r = piece ? disk_open(wal->disk, path, DISK_WRITE, &file) : -ENOMEM;
 	if (r == 0)
-		r = rewrite(wal->disk, file, wal->commit_from, wal->durable, piece);
+		r = intent_replay(&wal->logged, file, wal->durable);
 	if (r == 0)
-		r = rewrite_tables(wal, file, piece);
+		r = rewrite_commit(wal, file, piece);
 	if (r == 0)
 		r = disk_flush(file);
 	disk_close(file);
@@ -286,12 +308,17 @@ int wal_rewrite_last(struct wal *wal)
 	return r;
 }
 
+static void give_chunks(struct wal *wal)
+{
+	while (wal->chunk_count > 0)
+		pool_give(wal->pool, wal->chunks[--wal->chunk_count]);
+}
+
 void wal_free(struct wal *wal)
 {
 	if (!wal)
 		return;
-	for (unsigned i = 0; i < wal->chunk_count; i++)
-		pool_give(wal->pool, wal->chunks[i]);
+	give_chunks(wal);
 	disk_close(wal->file);
 	part_checksums_free(wal->sums);
 	hash_stream_free(wal->entry_hash);
@@ -312,9 +339,15 @@ static uint64_t buffer_end(const struct wal *wal)
 	return wal->chunk_base + (uint64_t)wal->chunk_count * POOL_CHUNK_SIZE;
 }
 
+uint64_t wal_disk_size(const struct wal *wal)
+{
+	return min_u64(wal->reserved, wal->capacity) + (wal->geometry.data_size - wal->capacity) +
+	       PART_TABLE_COPIES * wal->table_reserved;
+}
+
 bool wal_has_space(const struct wal *wal, uint64_t size)
 {
-	return size <= wal->geometry.data_size - wal->accepted &&
+	return size <= wal->capacity - wal->accepted &&
 	       wal_table_needed(wal) <= wal->geometry.table_size;
 }
 
@@ -326,23 +359,33 @@ bool wal_fits(const struct wal *wal, uint64_t size)
 	       wal->accepted + size - wal->durable <= WAL_PENDING_MAX;
 }
 
-int wal_buffer(struct wal *wal, uint64_t size)
+static int add_chunks(struct wal *wal, uint64_t end)
 {
-	while (wal->accepted + size > buffer_end(wal)) {
-		uint8_t *chunk;
+	while (wal->chunk_base + (uint64_t)wal->chunk_count * POOL_CHUNK_SIZE < end) {
 		invariant(wal->chunk_count < WAL_CHUNKS_MAX);
-		int r = pool_take(wal->pool, &chunk);
+		const int r = pool_take(wal->pool, &wal->chunks[wal->chunk_count]);
 		if (r < 0)
 			return r;
-		if (wal->chunk_count == 0) {
-			wal->chunk_base = wal->buffered;
-			if (wal->accepted > wal->buffered)
-				memcpy(chunk, wal->tail, (size_t)(wal->accepted - wal->buffered));
-			free(wal->tail);
-			wal->tail = NULL;
-		}
-		wal->chunks[wal->chunk_count++] = chunk;
+		wal->chunk_count++;
 	}
+	return 0;
+}
+
+int wal_buffer(struct wal *wal, uint64_t size)
+{
+	if (wal->chunk_count > 0)
+		return add_chunks(wal, wal->accepted + size);
+	wal->chunk_base = wal->buffered;
+	const int r = add_chunks(wal, wal->accepted + size);
+	if (r < 0) {
+		give_chunks(wal);
+		return r;
+	}
+	const size_t tail_size = (size_t)(wal->accepted - wal->buffered);
+	wal->accepted = wal->buffered;
+	wal_accept(wal, wal->tail, tail_size);
+	free(wal->tail);
+	wal->tail = NULL;
 	return 0;
 }
 
@@ -361,9 +404,9 @@ struct wal_reservation wal_reservation_for(const struct wal *wal, uint64_t size)
 	uint64_t data = wal_block_ceil(wal->accepted + size);
 
 	if (data > wanted.data)
-		wanted.data = wal_min(data, g->data_size);
+		wanted.data = min_u64(data, g->data_size);
 	while (wanted.table < wal_table_needed(wal) && wanted.table < g->table_size)
-		wanted.table = wal_min(wanted.table + wal_table_ahead(wanted.table), g->table_size);
+		wanted.table = min_u64(wanted.table + wal_table_ahead(wanted.table), g->table_size);
 	return wanted;
 }
 
@@ -373,7 +416,7 @@ int wal_reserve(struct wal *wal, struct wal_reservation *wanted)
 	int r = 0;
 
 	if (wanted->data > wanted->data_from) {
-		uint64_t window = wal_min(wanted->data_from + wal_ahead(wal), g->data_size);
+		uint64_t window = min_u64(wanted->data_from + wal_ahead(wal), g->data_size);
 		if (window < wanted->data)
 			window = wanted->data;
 		r = disk_reserve(wal->file, wanted->data_from, window - wanted->data_from);
@@ -458,15 +501,13 @@ void wal_shrink(struct wal *wal)
 {
 	size_t size = (size_t)(wal->accepted - wal->buffered);
 
-	if (wal->chunk_count == 0 || wal->durable != wal->accepted)
+	if (wal->chunk_count == 0 || wal->durable != wal->accepted || wal->checkpointing)
 		return;
 	uint8_t *tail = malloc(size + 1);
 	if (!tail)
 		return; /* the chunks stay: no harm */
 	wal_copy(wal, tail, size, wal->buffered);
-	for (unsigned i = 0; i < wal->chunk_count; i++)
-		pool_give(wal->pool, wal->chunks[i]);
-	wal->chunk_count = 0;
+	give_chunks(wal);
 	wal->tail = tail;
 }
 

@@ -1,6 +1,7 @@
 /*
  * The open part of a segment: bytes wait in memory until a commit has written them, together with
- * one entry of the commit table (format.h), and flushed the file once.
+ * one entry of the commit table (format.h), and flushed the file once. A small commit may go to
+ * the intent log instead (intent.h). A checkpoint, or the next ordinary commit, then places it.
  *
  * Offsets in this file are physical: from the start of the part.
  *
@@ -8,11 +9,11 @@
  *     on disk    on disk + memory            memory only      promised by the file system
  *
  * Invariants:
- *  1. buffered <= durable <= accepted <= reserved <= data_size; buffered is page-aligned.
- *  2. Buffered bytes below accepted never change, and are freed only once durable.
+ *  1. buffered <= placed <= durable <= accepted <= reserved <= data_size; buffered is page-aligned.
+ *  2. Buffered bytes below accepted never change, and are freed only once placed.
  *  3. At most one commit is prepared at a time, by the owner of the COMMITTING claim.
  *  4. No block is in flight twice: writeback starts after the commit in flight, and a commit
- *     waits for the writeback slice in flight.
+ *     waits for the writeback slice in flight. Only records are written beside a checkpoint.
  *  5. Pre-zeroing never touches a block below ZEROED, nor a commit one above it while ZEROING is
  *     set. The same holds for TABLE_ZEROED and TABLE_ZEROING.
  *  6. A part is ended, replaced or removed only with no slice in flight, so no late write can
@@ -30,13 +31,14 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/part/checksums.h"
-#include "engine/part/format.h"
 #include "engine/part/frame_sizes.h"
+#include "engine/part/intent.h"
 #include "engine/part/pool.h"
 
 enum {
 	WAL_PENDING_MAX = 16 << 20, /* bytes of one part that wait for the disk */
-	WAL_CHUNKS_MAX = WAL_PENDING_MAX / POOL_CHUNK_SIZE + 3,
+	WAL_UNPLACED_MAX = 3 << 20, /* bytes that wait for a checkpoint */
+	WAL_CHUNKS_MAX = (WAL_PENDING_MAX + WAL_UNPLACED_MAX) / POOL_CHUNK_SIZE + 3,
 	/* Bounds of the preallocation window, which grows with the part. */
 	WAL_WINDOW_MIN = 64 << 10,
 	WAL_WINDOW = 16 << 20,
@@ -48,6 +50,22 @@ enum {
 	WAL_AHEAD_MIN = 1 << 20, /* pending bytes from which data are written before their commit */
 	WAL_AHEAD_SLICE = 4 << 20,
 	WAL_SMALL_COMMIT = 128 << 10, /* commits up to this size gain from pre-zeroing */
+	WAL_INTENT_COMMITS_MIN = 64,  /* before an intent log is worth its zeros */
+};
+
+/* A part passes through these in order, or falls back to the first if the zeros fail. */
+enum wal_intent {
+	WAL_INTENT_NEVER,
+	WAL_INTENT_ALLOWED,
+	WAL_INTENT_ZEROING,
+	WAL_INTENT_ZEROED, /* the next commit announces it */
+	WAL_INTENT_ACTIVE,
+};
+
+/* A slice to pre-zero. Table and intent log have two halves, and OFFSET is within each. */
+struct wal_zeros {
+	enum { WAL_ZERO_DATA, WAL_ZERO_TABLE, WAL_ZERO_INTENT } area;
+	uint64_t offset, size;
 };
 
 struct wal {
@@ -61,9 +79,15 @@ struct wal {
 	uint64_t tag;
 	uint32_t epoch;
 	struct segment_ranges gaps; /* corrupt commits that wal_recover() has passed; never read */
+	struct intent_map logged;   /* the records that wal_recover() has found */
 
 	/* Under the segment's lock. */
 	uint64_t buffered, durable, accepted, reserved;
+	uint64_t capacity; /* the data area, less any intent log */
+	enum wal_intent intent;
+	uint64_t placed;         /* durable bytes from here on are only in the intent log */
+	uint32_t placed_entries; /* the same for slots */
+	bool checkpointing;
 	uint64_t zeroed;                       /* data blocks below are written */
 	uint64_t table_reserved, table_zeroed; /* preallocated and zeroed bytes per table copy */
 	bool table_zeroing;                    /* a window from TABLE_ZEROED on is being written */
@@ -94,11 +118,14 @@ struct wal {
 	/* Of the one commit in flight. */
 	struct iovec iov[WAL_CHUNKS_MAX + 3]; /* all its blocks */
 	int iov_count;
+	size_t iov_skip;           /* bytes of them that precede COMMIT_FROM */
+	bool is_record, announces; /* it goes to the intent log; its entry says that there is one */
 	int head_count,
 		tail_start; /* of these, what is not written ahead: [0, head) and [tail, count) */
 	uint64_t tail_offset;
-	uint8_t *block; /* the last, partial data block, copied: appends go on in its chunk meanwhile */
-	uint8_t *table_block; /* the table block that holds the next free slot */
+	/* The record, or a copy of the last, partial data block: appends go on in its chunk meanwhile. */
+	uint8_t *block;
+	uint8_t *slots; /* the tables' entries, from the block of PLACED_ENTRIES on */
 	struct iovec table_iov;
 	struct hash_stream *entry_hash;
 
@@ -142,11 +169,14 @@ MUST_CHECK int wal_recover(struct disk *disk, struct pool *pool, struct part_sca
 			   struct wal **ret);
 /*
  * Rewrites and flushes the last commit of a recovered part. If its flush failed before the crash,
- * it exists only in the page cache. Earlier commits are known to be flushed.
+ * it exists only in the page cache. Earlier commits are known to be flushed. Also replays the
+ * intent log.
  */
 MUST_CHECK int wal_rewrite_last(struct wal *wal);
 void wal_free(struct wal *wal); /* accepts NULL; closes the file, drops what is not durable */
 
+/* Segment locked: the disk space that the part occupies. */
+uint64_t wal_disk_size(const struct wal *wal);
 /* Segment locked: whether SIZE more bytes can be accepted at once. */
 bool wal_fits(const struct wal *wal, uint64_t size);
 /* Segment locked: whether the part has the capacity and table slots for SIZE more bytes. */
@@ -173,16 +203,16 @@ uint64_t wal_memory_start(const struct wal *wal);
 /* Segment locked: copies bytes [offset, offset + size) from memory; they must lie in [wal_memory_start, accepted). */
 void wal_copy(const struct wal *wal, void *data, size_t size, uint64_t offset);
 /*
- * Segment locked: frees all buffers but the last partial page, when the part is idle or ended, or memory is
- * short. No effect while bytes are pending.
+ * Segment locked: frees the chunks, and keeps a copy from BUFFERED on, when the part is idle or ended, or memory is
+ * short. No effect while bytes are pending, or during a checkpoint.
  */
 void wal_shrink(struct wal *wal);
 /* Segment locked: drops the pending bytes after they have moved to another part. */
 void wal_forget_pending(struct wal *wal);
 
-/* Segment locked: whether a slice of zeros or data in flight blocks a commit. */
+/* Segment locked: whether a checkpoint, or a slice of zeros or data, blocks a commit. */
 bool wal_ahead_in_the_way(const struct wal *wal);
-/* Segment locked: whether any slice is in flight. */
+/* Segment locked: whether any of those is in flight. */
 bool wal_ahead_busy(const struct wal *wal);
 
 /* Segment locked: fixes what the commit covers: [durable, accepted), which must not be empty. */
@@ -194,6 +224,29 @@ void wal_commit_checksum(struct wal *wal);
 /* Segment locked: the commit's bytes are durable. */
 void wal_commit_done(struct wal *wal);
 
+/* Writes the commits that are only in the intent log to the data area and the tables. */
+struct wal_checkpoint {
+	uint64_t to;
+	uint32_t entries;
+	bool whole;    /* in one request */
+	uint8_t *copy; /* of the blocks that may change meanwhile */
+	struct iovec iov[WAL_UNPLACED_MAX / POOL_CHUNK_SIZE + 3], table_iov;
+	/* Data, then tables. A lone write is synchronous, so it cannot land after a killed process's replay. */
+	struct disk_job jobs[2];
+};
+/* Segment locked: whether the intent log is filling up. */
+bool wal_checkpoint_wanted(const struct wal *wal);
+/* Segment locked, with no checkpoint or ordinary commit in flight. -ENOMEM. */
+MUST_CHECK int wal_checkpoint_claim(struct wal *wal, struct wal_checkpoint *ret);
+/* Segment locked: RESULT of wal_write_aside(). */
+void wal_checkpoint_done(struct wal *wal, struct wal_checkpoint *checkpoint, int result);
+/*
+ * Runs JOBS in turn, through a descriptor of their own. Writeback errors are reported once per
+ * descriptor, and a commit must not miss one. WHOLE: not in slices.
+ */
+MUST_CHECK int wal_write_aside(const struct wal *wal, struct disk_job *jobs, size_t count,
+			       bool whole);
+
 /* Segment locked: whether so much is pending that data should be written before their commit. */
 bool wal_data_ahead_wanted(const struct wal *wal, bool committing);
 /* Segment locked: claims the next writeback slice. COMMITTING: a commit is in flight. */
@@ -202,20 +255,16 @@ void wal_data_ahead_claim(struct wal *wal, bool committing, struct disk_job *job
 void wal_data_ahead_done(struct wal *wal, const struct disk_job *job, int result);
 
 /*
- * Segment locked: SIZE bytes were committed. A small commit lets pre-zeroing run WAL_SMALL_COMMIT further
+ * Segment locked: a commit has succeeded. A small one in place lets pre-zeroing run WAL_SMALL_COMMIT further
  * ahead, and a large one takes its size back, so that a bulk load is not written twice.
  */
-void wal_zero_account(struct wal *wal, uint64_t size);
+void wal_zero_account(struct wal *wal);
 /* Segment locked: whether zero-writing should go on now: it starts again when half of the window is used up. */
 bool wal_zero_wanted(const struct wal *wal);
 /* Segment locked: claims the next slice to zero-write. False if there is none. */
-bool wal_zero_claim(struct wal *wal, uint64_t *ret_offset, uint64_t *ret_size, bool *ret_table);
-/*
- * Writes and flushes the claimed slice through its own descriptor. Writeback errors are reported
- * once per descriptor, and a commit must not miss one.
- */
-MUST_CHECK int wal_zero_write(const struct wal *wal, uint64_t offset, uint64_t size, bool table);
+bool wal_zero_claim(struct wal *wal, struct wal_zeros *ret);
+MUST_CHECK int wal_zero_write(const struct wal *wal, const struct wal_zeros *slice);
 /* Segment locked */
-void wal_zero_done(struct wal *wal, uint64_t offset, uint64_t size, bool table, int result);
+void wal_zero_done(struct wal *wal, const struct wal_zeros *slice, int result);
 
 #endif

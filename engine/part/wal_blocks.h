@@ -1,8 +1,10 @@
-/* Block and preallocation arithmetic, private to wal*.c. */
+/* Block and preallocation arithmetic, private to this folder. */
 #ifndef PROTOFS_ENGINE_PART_WAL_BLOCKS_H
 #define PROTOFS_ENGINE_PART_WAL_BLOCKS_H
 
 #include "engine/part/wal.h"
+
+#include "base/compare.h"
 
 static inline uint64_t wal_block_floor(uint64_t offset)
 {
@@ -14,14 +16,9 @@ static inline uint64_t wal_block_ceil(uint64_t offset)
 	return wal_block_floor(offset + DISK_BLOCK_SIZE - 1);
 }
 
-static inline uint64_t wal_min(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
 static inline uint64_t wal_between(uint64_t min, uint64_t value, uint64_t max)
 {
-	return wal_min(value < min ? min : value, max);
+	return min_u64(value < min ? min : value, max);
 }
 
 /* How much to preallocate past the accepted bytes. */
@@ -40,6 +37,17 @@ static inline uint64_t wal_table_ahead(uint64_t taken)
 static inline uint64_t wal_table_needed(const struct wal *wal)
 {
 	return ((uint64_t)wal->entries + 2) * PART_ENTRY_SIZE;
+}
+
+/*
+ * Each request that fills new space changes metadata, and the commit beside it pays for that. So a
+ * slice is one request if it lasts for many commits. Otherwise too many would meet that longer wait.
+ */
+static inline bool wal_writes_whole(const struct wal *wal)
+{
+	enum { COMMITS_MIN = 160 };
+
+	return wal->commit_size_mean <= WAL_ZERO_SLICE / COMMITS_MIN;
 }
 
 #endif

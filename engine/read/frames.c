@@ -3,7 +3,8 @@
  * frame headers from the first frame of a page or block, or from a nearer mark (frame_marks.h).
  *
  * A lost header ends the listing, unless an index predates the loss. Later atoms are then found only
- * by their pointers.
+ * by their pointers. An index also ends at the first gap in a plain copy of a compacted segment
+ * (ENGINE_READ_GAPS), but the headers lead on from there.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -26,19 +27,24 @@ struct walk {
 	uint64_t window_at;
 	size_t window_size;
 	uint8_t window[WALK_WINDOW];
-	bool bad; /* the last header was invalid or lost, as opposed to unreadable */
+	bool bad;     /* the last header was invalid or lost, as opposed to unreadable */
+	uint64_t gap; /* if a gap begins in its place, the size of that */
 };
 
 /* -ENODATA the stream ends inside the header; -EBADMSG invalid or corrupt. */
 static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, uint8_t *ret_format)
 {
+	walk->gap = 0;
 	walk->bad = damage_find(walk->segment, ENGINE_DAMAGE_LOST, offset,
 				offset + ENGINE_FRAME_HEADER_SIZE, NULL);
 	if (walk->bad)
 		return -EBADMSG;
 	if (offset < walk->window_at ||
 	    offset + ENGINE_FRAME_HEADER_SIZE > walk->window_at + walk->window_size) {
-		int r = engine_read(walk->e, walk->segment, walk->window, WALK_WINDOW, offset, 0,
+		/* The window ends with the block of the header, so that no further one is read. */
+		const size_t rest = WALK_WINDOW - (size_t)(offset % WALK_WINDOW);
+		int r = engine_read(walk->e, walk->segment, walk->window,
+				    rest < ENGINE_FRAME_HEADER_SIZE ? WALK_WINDOW : rest, offset, 0,
 				    &walk->window_size, NULL);
 		if (r == -EBADMSG) /* perhaps only the read-ahead reached a corrupt chunk */
 			r = engine_read(walk->e, walk->segment, walk->window,
@@ -54,6 +60,7 @@ static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, u
 	struct slice in = {.data = walk->window + skip, .size = walk->window_size - skip};
 	int r = frame_header_take(&in, ret_size, ret_format);
 	walk->bad = r == -EBADMSG;
+	walk->gap = walk->bad ? compacted_gap_size(walk->window + skip) : 0;
 	return r;
 }
 
@@ -68,6 +75,10 @@ static int walk_frames(struct walk *walk, uint64_t offset, uint64_t end, uint64_
 	while (*ret < count && offset + ENGINE_FRAME_HEADER_SIZE <= end) {
 		struct engine_frame frame = {.offset = offset};
 		int r = walk_header(walk, offset, &frame.size, &frame.format);
+		if (walk->gap > 0) {
+			offset += walk->gap;
+			continue;
+		}
 		if (r == -ENODATA || walk->bad)
 			return 0; /* no further frames */
 		if (r < 0)
@@ -235,6 +246,23 @@ static bool lacks_index(struct engine_segment *segment)
 		damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, NULL));
 }
 
+static int frames_after_gap(struct walk *walk, uint64_t from, struct engine_frame *frames,
+			    size_t count, size_t *ret)
+{
+	struct engine_segment_info info;
+	uint64_t size;
+	uint8_t format;
+
+	engine_segment_info(walk->e, walk->segment, &info);
+	if (info.frames_end + ENGINE_FRAME_HEADER_SIZE > info.length ||
+	    engine_class_is_tree(info.class))
+		return 0;
+	const int r = walk_header(walk, info.frames_end, &size, &format);
+	if (walk->gap == 0)
+		return r == -ENODATA || r == -EBADMSG ? 0 : r;
+	return walk_frames(walk, info.frames_end, info.length, from, frames, count, ret);
+}
+
 /* The last frame may be incomplete, and those after a lost range may be spurious. */
 static int list_frames(struct engine *e, struct engine_segment *segment, enum walk_purpose purpose,
 		       uint64_t from, struct engine_frame *frames, size_t count, size_t *ret)
@@ -266,6 +294,8 @@ static int list_frames(struct engine *e, struct engine_segment *segment, enum wa
 	     (e->options.others || segment_parts_are_copies(segment)))) {
 		n = 0;
 		r = unindexed_frames(&walk, from, frames, count, &n);
+	} else if (r == 0 && n == 0) {
+		r = frames_after_gap(&walk, from, frames, count, &n);
 	}
 	*ret = n;
 	return r;
@@ -327,7 +357,11 @@ static int whole_frames(struct engine *e, struct engine_segment *segment, enum w
 int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
 		  struct engine_frame *frames, size_t count, size_t *ret)
 {
-	return whole_frames(e, segment, WALK_LIST, from, frames, count, ret);
+	const int r = whole_frames(e, segment, WALK_LIST, from, frames, count, ret);
+
+	return compacted_of(segment)
+		       ? compacted_frames(compacted_of(segment), from, frames, count, ret)
+		       : r;
 }
 
 static bool segment_is_damaged(struct engine_segment *segment)
@@ -355,8 +389,8 @@ static int frame_after_loss(struct walk *walk, uint64_t offset, struct engine_fr
 	return 0;
 }
 
-int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
-		    struct engine_frame *ret)
+static int stored_frame_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
+			   struct engine_frame *ret)
 {
 	struct walk walk = {.e = e, .segment = segment};
 	struct engine_frame frame;
@@ -383,8 +417,8 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 	return 0;
 }
 
-int engine_frame_size_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
-			 struct engine_frame *ret)
+static int stored_frame_size_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
+				struct engine_frame *ret)
 {
 	struct engine_frame frame = {0};
 	size_t n = 0;
@@ -395,9 +429,34 @@ int engine_frame_size_at(struct engine *e, struct engine_segment *segment, uint6
 			return r;
 	}
 	if (n == 0 || frame.offset != offset)
-		return engine_frame_at(e, segment, offset, ret);
+		return stored_frame_at(e, segment, offset, ret);
 	*ret = (struct engine_frame){.offset = offset, .size = frame.size};
 	return 0;
+}
+
+static int find_frame(struct engine_segment *segment, frame_find_fn *find, uint64_t offset,
+		      struct engine_frame *ret)
+{
+	const int r = compacted_of(segment) ? -ENOENT
+					    : find(segment_engine(segment), segment, offset, ret);
+
+	return r < 0 && compacted_of(segment)
+		       ? compacted_frame_at(compacted_of(segment), find, offset, ret)
+		       : r;
+}
+
+int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
+		    struct engine_frame *ret)
+{
+	(void)e;
+	return find_frame(segment, stored_frame_at, offset, ret);
+}
+
+int engine_frame_size_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
+			 struct engine_frame *ret)
+{
+	(void)e;
+	return find_frame(segment, stored_frame_size_at, offset, ret);
 }
 
 /* Segment locked: a frame of WAL from which one can walk to the first header that ends after END. */

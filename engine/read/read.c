@@ -1,7 +1,7 @@
 /*
  * The read path. Recent bytes come from the write buffer; all others are read in 64 KiB pages and
  * verified against their checksums. Small reads use the page cache, and runs of whole pages go
- * straight to the caller. An isolated small read of file data takes only its 4 KiB blocks.
+ * straight to the caller. An isolated small read takes only its 4 KiB blocks.
  *
  * A corrupt page is fetched from a copy and rewritten. If either fails, it is recorded (damage.h).
  */
@@ -65,9 +65,11 @@ static int damaged(const struct source *source, uint64_t page, const char *what,
 static int read_local(const struct source *source, uint8_t *data, size_t size, uint64_t first,
 		      struct reterr *err)
 {
-	struct disk_file *file = source->sealed ? source->sealed->data : source->part->wal->file;
+	const struct wal *wal = source->part->wal;
+	const uint64_t at = first * PART_PAGE_SIZE;
 
-	int r = disk_read_full(file, data, size, first * PART_PAGE_SIZE);
+	int r = source->sealed ? disk_read_full(source->sealed->data, data, size, at)
+			       : intent_read(&wal->logged, wal->file, data, size, at);
 	if (r == -ENODATA)
 		return damaged(source, first, "are missing: the part is too short", err);
 	if (r < 0) {
@@ -359,8 +361,10 @@ static bool wants_blocks(const struct source *source, uint64_t offset, size_t si
 		return false;
 	if (source->flags & ENGINE_READ_BLOCKS)
 		return size < READ_AROUND_SIZE;
+	/* An atom takes two reads: its header, and then its payload. */
 	return size <= PART_PAGE_SIZE / 2 &&
-	       page_cache_is_isolated(segment_engine(source->segment)->cache, &key);
+	       page_cache_is_isolated(segment_engine(source->segment)->cache, &key,
+				      engine_class_is_tree(source->segment->class) ? 0 : 1);
 }
 
 /* Reads and verifies the blocks of a range. On false, the caller reads whole pages to find out why. */
@@ -391,6 +395,22 @@ static bool read_blocks(const struct source *source, uint64_t offset, uint8_t *d
 	return intact;
 }
 
+/*
+ * A backup finds the edges of a corrupt range by short reads, and then copies up to them by long
+ * ones. So in a corrupt page, both must get the intact blocks. Clears ERR if it succeeds.
+ */
+static bool rescue_blocks(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
+			  struct reterr *err)
+{
+	if (source->remote ||
+	    (source->flags & (ENGINE_READ_FILL | ENGINE_READ_DISK)) != ENGINE_READ_FILL ||
+	    !has_block_sums(source, offset + size) || !read_blocks(source, offset, data, size))
+		return false;
+	if (err)
+		*err = (struct reterr){0};
+	return true;
+}
+
 /* Bytes [offset, offset + size) of the part, which must be readable. */
 static int read_source(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 		       struct reterr *err)
@@ -412,6 +432,8 @@ static int read_source(const struct source *source, uint64_t offset, uint8_t *da
 			r = read_pages(source, page, piece / PART_PAGE_SIZE, data, err);
 		} else {
 			r = read_in_page(source, offset, data, piece, err);
+			if (r == -EBADMSG && rescue_blocks(source, offset, data, piece, err))
+				r = 0;
 		}
 		if (r < 0)
 			return r;
@@ -644,8 +666,8 @@ static void segment_set_all_corrupt(struct engine_segment *segment)
 	damage_set_corrupt(segment, 0, length);
 }
 
-int engine_read(struct engine *e, struct engine_segment *segment, void *data, size_t size,
-		uint64_t offset, unsigned flags, size_t *ret, struct reterr *err)
+static int read_stored(struct engine *e, struct engine_segment *segment, void *data, size_t size,
+		       uint64_t offset, unsigned flags, size_t *ret, struct reterr *err)
 {
 	uint8_t *to = data;
 
@@ -662,6 +684,17 @@ int engine_read(struct engine *e, struct engine_segment *segment, void *data, si
 		*ret += piece;
 	}
 	return r == 0 && *ret == 0 && size > 0 ? check_end(segment, offset, err) : r;
+}
+
+int engine_read(struct engine *e, struct engine_segment *segment, void *data, size_t size,
+		uint64_t offset, unsigned flags, size_t *ret, struct reterr *err)
+{
+	if (!compacted_of(segment)) {
+		const int r = read_stored(e, segment, data, size, offset, flags, ret, err);
+		if (r == 0 || !compacted_of(segment))
+			return r;
+	}
+	return compacted_read(compacted_of(segment), data, size, offset, flags, ret, err);
 }
 
 /* FROM and TO are offsets in the part. */

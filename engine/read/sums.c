@@ -13,7 +13,8 @@ static int computed_checksum(struct engine *e, struct engine_segment *segment, u
 
 	if (!data)
 		return -ENOMEM;
-	int r = engine_read(e, segment, data, size, offset, ENGINE_READ_FILL, &got, NULL);
+	const unsigned gaps = engine_is_compacted(segment) ? ENGINE_READ_GAPS : 0U;
+	int r = engine_read(e, segment, data, size, offset, ENGINE_READ_FILL | gaps, &got, NULL);
 	if (r == 0 && got != size)
 		r = -EIO;
 	if (r == 0)
@@ -59,23 +60,23 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 int engine_sums(struct engine *e, struct engine_segment *segment, uint64_t from, uint64_t length,
 		struct engine_sum *sums, size_t count, size_t *ret)
 {
+	struct engine_segment_info info;
 	size_t n = 0;
 
 	*ret = 0;
 	int r = segment_load_parts(segment, NULL);
-	segment_lock(segment);
-	if (segment->state == SEGMENT_REMOVED)
+	engine_segment_info(e, segment, &info);
+	if (info.state == ENGINE_SEGMENT_REMOVED)
 		r = -ENOENT;
-	if (length > segment->durable)
-		length = segment->durable;
-	segment_unlock(segment);
+	if (length > info.durable)
+		length = info.durable;
 
 	for (uint64_t offset = from - from % ENGINE_SUM_SIZE;
 	     r == 0 && offset < length && n < count; offset += ENGINE_SUM_SIZE) {
 		struct engine_sum *sum = &sums[n];
 		sum->offset = offset;
 		sum->length = length - offset < ENGINE_SUM_SIZE ? length - offset : ENGINE_SUM_SIZE;
-		if (sum->length == ENGINE_SUM_SIZE)
+		if (sum->length == ENGINE_SUM_SIZE && !engine_is_compacted(segment))
 			r = whole_checksum(e, segment, offset / ENGINE_SUM_SIZE, &sum->hash);
 		else
 			r = computed_checksum(e, segment, offset, (size_t)sum->length, &sum->hash);

@@ -59,7 +59,7 @@ static void inspect_root(struct engine *e)
 	if (root_log_last(e->root_log, &newest) < 0)
 		return;
 	for (unsigned i = 0; i <= newest.barrier_count; i++) {
-		struct engine_segment *segment = engine_segment_find(
+		struct engine_segment *segment = engine_segment_find_stored(
 			e, i < newest.barrier_count ? &newest.barrier[i].segment
 						    : &newest.root.pointer.segment);
 		if (segment && is_here(segment) && segment->listed)

@@ -9,6 +9,9 @@
  * durable, and because a segment is removed only when its replacement is durable. A log segment may
  * be created long before that, so it stays empty in the points that precede its first append.
  *
+ * Only the length of the newest log segment is part of the cut. A later transaction may name an atom
+ * that the point lacks, and replay notices that only in segments of ENGINE_CLASS_LOG.
+ *
  * Lock order: points.lock, then segment.lock or the root log's.
  */
 #include <errno.h>
@@ -25,6 +28,8 @@ struct point {
 	enum engine_pin pin;
 	atomic_bool broken;
 	struct point *older; /* under points.lock */
+	uint32_t log;        /* points.log at the cut, */
+	uint64_t log_length; /* and its durable length */
 	/* Frozen lengths, by segment number. Unused with ENGINE_PIN_UPLOAD. */
 	struct engine_position *positions;
 	size_t count, capacity;
@@ -263,6 +268,7 @@ void points_begin_log(struct engine_segment *segment)
 
 	points_lock(e);
 	atomic_store(&segment->first_point, e->points.taken + 1);
+	e->points.log = engine_segment_number(segment);
 	points_unlock(e);
 }
 
@@ -279,7 +285,20 @@ static uint64_t current_length(const struct point *point, struct engine_segment 
 	const uint64_t length =
 		importing || later || segment->state == SEGMENT_REMOVED ? 0 : segment->durable;
 	segment_unlock(segment);
-	return length;
+	const bool is_cut = engine_segment_number(segment) == point->log;
+	return is_cut && point->log_length < length ? point->log_length : length;
+}
+
+/* Under points.lock, so that no segment that the log needs is retired before the cut is complete. */
+static void cut_log(struct point *point)
+{
+	point->log = point->engine->points.log;
+	struct engine_segment *log = point->log ? slot_at(point->engine, point->log) : NULL;
+	if (!log)
+		return;
+	segment_lock(log);
+	point->log_length = log->durable;
+	segment_unlock(log);
 }
 
 static int freeze_lengths(struct point *point)
@@ -292,11 +311,9 @@ static int freeze_lengths(struct point *point)
 		const uint64_t length = current_length(point, segment);
 		if (length == 0)
 			continue;
-		int r = array_reserve(&point->positions, &point->capacity, point->count + 1,
-				      sizeof(*point->positions));
+		int r = ARRAY_APPEND(point, positions, (struct engine_position){segment, length});
 		if (r < 0)
 			return r;
-		point->positions[point->count++] = (struct engine_position){segment, length};
 	}
 	return 0;
 }
@@ -312,6 +329,7 @@ int engine_point_take(struct engine *e, enum engine_pin pin, struct engine_point
 	point->public.number = ++e->points.taken;
 	point->public.time_ns = e->clock->wall_ns(e->clock);
 	point->public.root_unreadable = engine_root_current(e, &point->public.root) == -EIO;
+	cut_log(point);
 	point->public.last = engine_number_last(e);
 	point->older = e->points.newest;
 	e->points.newest = point;

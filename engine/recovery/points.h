@@ -15,6 +15,7 @@ struct points {
 	pthread_cond_t changed; /* a point was released, or space was freed */
 	struct point *newest;
 	struct engine_segment *retired; /* still pinned; newest first */
+	uint32_t log;                   /* the number of the tree's newest log segment, or 0 */
 	uint64_t taken;                 /* since the open */
 	atomic_ullong frees;            /* purges and closed parts so far; read without the lock */
 	unsigned purging;               /* threads that are deleting segments */

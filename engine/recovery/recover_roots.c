@@ -41,7 +41,7 @@ static bool has_remote(const struct audit *audit)
 static bool is_short(struct engine *e, const struct root_record *record, const struct uuid *uuid,
 		     uint64_t needed, uint64_t *ret)
 {
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, uuid);
 
 	*ret = segment ? segment->durable : 0;
 	return segment && segment->born_root < record->root.seq && *ret < needed;
@@ -53,7 +53,7 @@ static bool is_short(struct engine *e, const struct root_record *record, const s
  */
 static bool is_damaged(struct engine *e, const struct uuid *uuid)
 {
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, uuid);
 	return segment && (segment->state == SEGMENT_DAMAGED || segment->needed);
 }
 
@@ -105,7 +105,7 @@ static bool read_header(struct audit *audit, struct engine_segment *segment, uin
 static uint64_t frame_end(struct audit *audit, const struct root_record *record)
 {
 	const struct engine_pointer *pointer = &record->root.pointer;
-	struct engine_segment *segment = engine_segment_find(audit->e, &pointer->segment);
+	struct engine_segment *segment = engine_segment_find_stored(audit->e, &pointer->segment);
 	uint64_t end = pointer->offset + ENGINE_FRAME_HEADER_SIZE;
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 
@@ -124,7 +124,7 @@ static void note(struct engine *e, const struct root_record *record, const struc
 
 	if (!is_short(e, record, uuid, needed, &length))
 		return;
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, uuid);
 	if (needed <= segment->needed)
 		return;
 	segment->needed = needed;
@@ -133,7 +133,9 @@ static void note(struct engine *e, const struct root_record *record, const struc
 
 static void note_needed_bytes(struct audit *audit, const struct root_record *record)
 {
-	note(audit->e, record, &record->root.pointer.segment, frame_end(audit, record));
+	/* The original of a compacted segment may be an earlier, shorter copy. */
+	if (!engine_has_remnants(audit->e, &record->root.pointer.segment))
+		note(audit->e, record, &record->root.pointer.segment, frame_end(audit, record));
 	for (unsigned i = 0; i < record->barrier_count; i++)
 		note(audit->e, record, &record->barrier[i].segment, record->barrier[i].length);
 }

@@ -178,7 +178,7 @@ static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, in
 int engine_restore_tail(struct engine *e, const struct uuid *uuid, uint64_t length,
 			struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, uuid);
 	struct engine_segment_info info;
 	struct reterr why = {0};
 

@@ -28,12 +28,7 @@ static void lengths_done(struct lengths *lengths)
 
 static int lengths_add(struct lengths *lengths, const struct remote_length *length)
 {
-	int r = array_reserve(&lengths->items, &lengths->capacity, lengths->count + 1,
-			      sizeof(*lengths->items));
-	if (r < 0)
-		return r;
-	lengths->items[lengths->count++] = *length;
-	return 0;
+	return ARRAY_APPEND(lengths, items, *length);
 }
 
 /*
@@ -44,7 +39,8 @@ static bool length_of(struct engine_segment *segment, uint64_t wanted, struct re
 {
 	segment_lock(segment);
 	bool removed = segment_is_removed(segment);
-	uint64_t length = segment->length;
+	/* The remote sees an import only once it is complete, and a commit must not wait for that. */
+	uint64_t length = segment_claimed(segment, SEGMENT_IMPORTING) ? 0 : segment->length;
 	segment_unlock(segment);
 	*ret = (struct remote_length){.segment = segment->uuid,
 				      .length = wanted < length ? wanted : length};

@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/compare.h"
 #include "engine/download.h"
 #include "engine/part/block_sums.h"
 #include "engine/part/inherited_list.h"
@@ -44,11 +45,6 @@ static void part_download_done(struct part_download *download)
 	part_checksums_free(download->sums);
 	part_unref(download->part);
 	part_unref(download->before);
-}
-
-static uint64_t smaller(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
 }
 
 static bool is_wanted(const struct engine_segment *segment, enum engine_download_scope scope,
@@ -91,13 +87,13 @@ static int choose(struct part_download *download)
 		return -ENOENT;
 	const uint64_t room = scope == ENGINE_DOWNLOAD_ALL ? engine_disk_unreserved(e, &total)
 							   : limit_download_room(e, &total);
-	const uint64_t size = smaller(smaller(PART_SIZE, e->geometry.data_size),
-				      smaller(limit_part_size(e), total / DISK_SHARE));
+	const uint64_t size = min_u64(min_u64(PART_SIZE, e->geometry.data_size),
+				      min_u64(limit_part_size(e), total / DISK_SHARE));
 	const uint64_t end = download->part->start + (size > block ? size : block);
 	download->at = download->part->start;
 	download->end = download->part->end;
 	if (download->part->location == ENGINE_ABSENT)
-		download->end = smaller(end - end % block, download->end);
+		download->end = min_u64(end - end % block, download->end);
 	return download->end - download->at > room ? -ENOSPC : 0;
 }
 
@@ -132,7 +128,7 @@ static int continue_before(struct part_download *download)
 	if (r == 0)
 		r = part_checksums_new(start, e->geometry.data_size, head, &download->sums);
 	free(head);
-	if (r == 0 && engine_class_is_tree(segment->class))
+	if (r == 0)
 		r = part_checksums_add_blocks(download->sums);
 	if (r < 0 || !download->before)
 		return r;
@@ -152,7 +148,7 @@ static int probe_remote(const struct part_download *download, uint64_t at, uint6
 	int r = piece ? 0 : -ENOMEM;
 
 	for (; r >= 0 && at < end; at += APPEND_PIECE_MAX)
-		r = fetch(download, piece, (size_t)smaller(APPEND_PIECE_MAX, end - at), at);
+		r = fetch(download, piece, (size_t)min_u64(APPEND_PIECE_MAX, end - at), at);
 	free(piece);
 	return r < 0 ? r : 0;
 }
@@ -177,7 +173,7 @@ static int check_replaceable(const struct part_download *download)
 		r = part_file_size(disk, uuid, found->start, &size);
 		if (r == 0)
 			r = probe_remote(download, found->start,
-					 smaller(found->start + size, download->part->end));
+					 min_u64(found->start + size, download->part->end));
 	}
 	return r;
 }
@@ -232,7 +228,7 @@ static int copy(struct part_download *download, int *ret_fetched)
 	int r = piece ? 0 : -ENOMEM;
 
 	while (r == 0 && at < download->end && !is_removed(segment)) {
-		const size_t size = (size_t)smaller(smaller(APPEND_PIECE_MAX, block - at % block),
+		const size_t size = (size_t)min_u64(min_u64(APPEND_PIECE_MAX, block - at % block),
 						    download->end - at);
 		*ret_fetched = fetch(download, piece, size, at);
 		if (*ret_fetched < 0)

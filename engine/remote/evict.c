@@ -20,7 +20,6 @@
  * it does grow, the follower first fetches the tail back into the markers.
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "engine/core.h"

@@ -220,7 +220,7 @@ static int prepare_length(struct engine *e, struct engine_segment *segment, uint
 int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
 			  struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(e, &inherited->uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, &inherited->uuid);
 
 	int r = check_follows(e, err);
 	if (r < 0)

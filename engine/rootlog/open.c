@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "base/invariant.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
@@ -65,12 +66,6 @@ static int list_name(void *arg, const char *name, bool is_dir)
 	return root_log_add_file(listing->log, first);
 }
 
-static int compare_firsts(const void *a, const void *b)
-{
-	const uint64_t *left = a, *right = b;
-	return (*left > *right) - (*left < *right);
-}
-
 /* Lists the log's files in order. */
 static int load_files(struct root_log *log, struct reterr *err)
 {
@@ -80,7 +75,7 @@ static int load_files(struct root_log *log, struct reterr *err)
 		return reterr_set(err, r, "cannot list %s: %s", ROOT_LOG_DIR, strerror(-r));
 	if (log->file_count == 0)
 		return reterr_set(err, -EBADMSG, "%s contains no root log file", ROOT_LOG_DIR);
-	qsort(log->firsts, log->file_count, sizeof(*log->firsts), compare_firsts);
+	SORT(log->firsts, log->file_count, compare_u64);
 	return 0;
 }
 

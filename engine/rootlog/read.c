@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/invariant.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 

@@ -21,7 +21,6 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/invariant.h"
 #include "base/root_history.h"
 #include "engine/meta/lost_found.h"
 #include "engine/rootlog/root_log.h"

@@ -16,7 +16,6 @@
 #include "base/lock.h"
 #include "engine/disk.h"
 #include "engine/rootlog/format.h"
-#include "engine/rootlog/root_log.h"
 
 enum {
 	ROOT_LOG_WINDOW_SIZE = 1 << 20, /* zero-written ahead at once: 1024 records */

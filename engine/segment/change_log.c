@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "engine/changes.h"
 #include "engine/core.h"
 #include "engine/download.h"
@@ -138,10 +139,7 @@ struct changes {
 static void add_change(struct changes *changes, struct segment_change change)
 {
 	if (changes->result == 0)
-		changes->result = array_reserve(&changes->items, &changes->capacity,
-						changes->count + 1, sizeof(change));
-	if (changes->result == 0)
-		changes->items[changes->count++] = change;
+		changes->result = ARRAY_APPEND(changes, items, change);
 }
 
 static void add_open(void *changes, struct engine_segment *segment)
@@ -162,12 +160,6 @@ static uint64_t add_logged(struct changes *changes, struct change_log *log, uint
 	return next;
 }
 
-static int compare_changes(const void *a, const void *b)
-{
-	const struct segment_change *x = a, *y = b;
-	return (x->number > y->number) - (x->number < y->number);
-}
-
 int engine_changes(struct engine *e, uint64_t *cursor, engine_change_fn *fn, void *arg)
 {
 	struct changes changes = {0};
@@ -176,8 +168,7 @@ int engine_changes(struct engine *e, uint64_t *cursor, engine_change_fn *fn, voi
 	segment_each_open(e, add_open, &changes);
 	const uint64_t next = add_logged(&changes, &e->changes, *cursor);
 	int r = changes.result;
-	if (changes.count > 1)
-		qsort(changes.items, changes.count, sizeof(*changes.items), compare_changes);
+	SORT(changes.items, changes.count, compare_u32);
 	for (size_t i = 0; r >= 0 && i < changes.count; i++)
 		if (i == 0 || changes.items[i].number != changes.items[i - 1].number)
 			r = fn(arg, changes.items[i].number, &changes.items[i].uuid);

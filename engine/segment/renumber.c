@@ -1,5 +1,4 @@
 /* Closes the gaps that removed segments leave in the numbers. Only the catalogue stores those. */
-#include <stdlib.h>
 
 #include "engine/age.h"
 #include "engine/meta/catalogue_table.h"

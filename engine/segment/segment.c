@@ -100,7 +100,7 @@ static uint64_t physical_size(const struct engine_segment *segment)
 {
 	uint64_t size = segment->sealed;
 	if (segment->wal)
-		size += segment->wal->reserved + PART_TABLE_COPIES * segment->wal->table_reserved;
+		size += wal_disk_size(segment->wal);
 	else
 		size = segment->length;
 	return size - segment->remote;
@@ -131,6 +131,10 @@ bool segment_has_files(const struct engine_segment *segment)
 void engine_segment_info(struct engine *e, struct engine_segment *segment,
 			 struct engine_segment_info *ret)
 {
+	if (engine_is_compacted(segment)) {
+		compacted_info(segment, ret);
+		return;
+	}
 	segment_lock(segment);
 	*ret = (struct engine_segment_info){
 		.uuid = segment->uuid,
@@ -292,8 +296,13 @@ int segment_clear_predecessors(struct engine_segment *segment, struct reterr *er
 {
 	struct engine_segment *old;
 	char text[UUID_TEXT_LENGTH + 1];
-	int r = 0;
 
+	int r = uuid_is_remnant(&segment->uuid)
+			? superblock_require(segment_engine(segment), 0,
+					     SUPERBLOCK_INCOMPAT_REMNANTS, 0, err)
+			: 0;
+	if (r < 0)
+		return r;
 	if (segment_uuid_is_reused(segment))
 		points_free_uuid(segment_engine(segment), &segment->uuid);
 	while (r == 0 && (old = segment_find_and_lock(segment_engine(segment), &segment->uuid,
@@ -346,6 +355,7 @@ static void forget_parts(struct engine_segment *segment)
 {
 	struct engine *e = segment_engine(segment);
 
+	segment_forward(segment);
 	segment_lock(segment);
 	while (segment->wal && wal_ahead_busy(segment->wal))
 		segment_wait(segment);

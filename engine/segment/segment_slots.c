@@ -202,7 +202,7 @@ void slot_publish(struct engine_segment *segment)
 {
 	(void)atomic_fetch_add(&arena_of(segment)->used, 1);
 	set_member(segment, SLOTS_USED, true);
-	set_member(segment, SLOTS_READABLE, true);
+	set_member(segment, SLOTS_READABLE, segment->state != SEGMENT_REMOVED);
 }
 
 bool slot_is_idle(const struct engine_segment *segment)

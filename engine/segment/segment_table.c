@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "engine/age.h"
 #include "engine/core.h"
 
@@ -69,6 +70,8 @@ void segment_table_done(struct engine *e)
 	     segment = slot_next(e, SLOTS_USED, engine_segment_number(segment)))
 		segment_done(segment);
 	hash_table_done(&e->table.by_uuid);
+	hash_table_done(&e->table.remnants);
+	hash_table_done(&e->table.compacted);
 	mutex_done(&e->table.lock);
 }
 
@@ -90,6 +93,11 @@ static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number
 	if (!segment)
 		return -ENOMEM;
 	hash_table_insert(&e->table.by_uuid, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
+	if (uuid_is_remnant(uuid)) {
+		segment->origin_key = remnant_key(uuid);
+		hash_table_insert(&e->table.remnants, &segment->by_origin, &segment->origin_key,
+				  sizeof(segment->origin_key));
+	}
 	slot_publish(segment);
 	if (number > atomic_load(&e->table.number_last))
 		atomic_store(&e->table.number_last, number);
@@ -187,6 +195,8 @@ static void free_oldest_discarded(struct segment_table *table)
 	if (!engine_class_is_tree(segment->class))
 		atomic_store(&table->forgot_uuids, true);
 	hash_table_remove(&table->by_uuid, &segment->by_uuid);
+	if (uuid_is_remnant(&segment->uuid))
+		hash_table_remove(&table->remnants, &segment->by_origin);
 	slot_free(segment);
 }
 
@@ -195,7 +205,7 @@ void segment_discard(struct engine_segment *segment)
 	struct segment_table *table = &segment_engine(segment)->table;
 
 	mutex_lock(&table->lock);
-	if (table->frees_removed)
+	if (table->frees_removed && !compacted_of(segment))
 		push_discarded(table, segment);
 	/* Two for one, so that the queue shrinks again. */
 	for (int i = 0; i < 2 && table->discarded_count > DISCARDED_KEPT; i++)
@@ -271,9 +281,129 @@ size_t segment_open_list(struct engine *e, struct engine_segment ***ret)
 	return n;
 }
 
+/* ---- Compacted segments (engine/compact.h) -------------------------------------------------- */
+
+/* Like with_uuid(), for the remnants of ORIGIN. */
+static struct engine_segment *with_origin(struct engine *e, const struct uuid *origin,
+					  const struct engine_segment *after)
+{
+	if (e->table.remnants.count == 0)
+		return NULL;
+	const uint64_t key = remnant_key_of_origin(origin);
+	struct hash_link *link = after ? hash_table_find_next(&after->by_origin)
+				       : hash_table_find(&e->table.remnants, &key, sizeof(key));
+	return HASH_ENTRY(link, struct engine_segment, by_origin);
+}
+
+static bool has_remnants_locked(struct engine *e, const struct uuid *origin)
+{
+	for (struct engine_segment *s = NULL; (s = with_origin(e, origin, s));)
+		if (is_visible(s))
+			return true;
+	return false;
+}
+
+bool engine_has_remnants(struct engine *e, const struct uuid *origin)
+{
+	mutex_lock(&e->table.lock);
+	const bool has = has_remnants_locked(e, origin);
+	mutex_unlock(&e->table.lock);
+	return has;
+}
+
+/* NULL if UUID has no remnants, or if memory or numbers have run out. */
+static struct engine_segment *compacted_locked(struct engine *e, const struct uuid *uuid)
+{
+	if (!has_remnants_locked(e, uuid))
+		return NULL;
+	struct hash_link *link = hash_table_find(&e->table.compacted, uuid, sizeof(*uuid));
+	if (link)
+		return HASH_ENTRY(link, struct engine_segment, by_uuid);
+	const uint32_t number = atomic_load(&e->table.number_last) + 1;
+	struct engine_segment *segment = number <= ENGINE_NUMBER_MAX ? slot_new(e, number) : NULL;
+	if (!segment)
+		return NULL;
+	segment->uuid = *uuid;
+	atomic_store(&segment->compacted, segment);
+	hash_table_insert(&e->table.compacted, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
+	slot_publish(segment);
+	atomic_store(&e->table.number_last, number);
+	return segment;
+}
+
+void segment_forward(struct engine_segment *segment)
+{
+	struct engine *e = segment_engine(segment);
+
+	mutex_lock(&e->table.lock);
+	atomic_store(&segment->compacted, compacted_locked(e, &segment->uuid));
+	mutex_unlock(&e->table.lock);
+}
+
+static int add_holder(struct engine_holders *holders, struct engine_segment *segment, bool retired)
+{
+	if (!(retired ? is_readable(segment) : is_visible(segment)))
+		return 0;
+	const int r = array_reserve((void *)&holders->items, &holders->capacity, holders->count + 1,
+				    sizeof(struct engine_segment *));
+	if (r < 0)
+		return r;
+	size_t at = holders->count++;
+	for (; at > 0 &&
+	       engine_segment_number(holders->items[at - 1]) > engine_segment_number(segment);
+	     at--)
+		holders->items[at] = holders->items[at - 1];
+	holders->items[at] = segment;
+	return 0;
+}
+
+int engine_holders(struct engine *e, const struct uuid *origin, bool retired,
+		   struct engine_holders *ret)
+{
+	int r = 0;
+
+	mutex_lock(&e->table.lock);
+	for (struct engine_segment *s = NULL; r == 0 && (s = with_uuid(e, origin, s));)
+		r = add_holder(ret, s, retired);
+	for (struct engine_segment *s = NULL; r == 0 && (s = with_origin(e, origin, s));)
+		r = add_holder(ret, s, retired);
+	mutex_unlock(&e->table.lock);
+	return r;
+}
+
+void engine_holders_done(struct engine_holders *holders)
+{
+	free((void *)holders->items);
+	*holders = (struct engine_holders){0};
+}
+
+struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number)
+{
+	struct engine_segment *segment = slot_at(e, number);
+
+	if (!segment || engine_is_compacted(segment) || is_visible(segment))
+		return segment;
+	mutex_lock(&e->table.lock);
+	segment = compacted_locked(e, &segment->uuid);
+	mutex_unlock(&e->table.lock);
+	return segment;
+}
+
 /* ---- Lookup --------------------------------------------------------------------------------- */
 
 struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *uuid)
+{
+	mutex_lock(&e->table.lock);
+	struct engine_segment *segment = compacted_locked(e, uuid);
+	if (!segment) {
+		segment = find_locked(e, uuid);
+		segment = segment && is_visible(segment) ? segment : NULL;
+	}
+	mutex_unlock(&e->table.lock);
+	return segment;
+}
+
+struct engine_segment *engine_segment_find_stored(struct engine *e, const struct uuid *uuid)
 {
 	mutex_lock(&e->table.lock);
 	struct engine_segment *segment = find_locked(e, uuid);
@@ -306,7 +436,7 @@ bool segment_is_known(struct engine *e, const struct uuid *uuid)
 struct engine_segment *engine_segment_at(struct engine *e, uint32_t number)
 {
 	struct engine_segment *segment = slot_at(e, number);
-	return segment && is_visible(segment) ? segment : NULL;
+	return segment && (engine_is_compacted(segment) || is_visible(segment)) ? segment : NULL;
 }
 
 struct engine_segment *segment_next_readable(struct engine *e, uint32_t after)

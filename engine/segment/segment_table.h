@@ -16,6 +16,8 @@ struct segment_table {
 	struct mutex lock; /* of all below; the atomic fields may be read without it */
 	atomic_uint number_last;
 	struct hash_table by_uuid;
+	struct hash_table remnants;  /* by the key of their origin */
+	struct hash_table compacted; /* by UUID; made at the first lookup, and never freed */
 	struct engine_segment *open_list;
 	unsigned open_count;
 	bool frees_removed; /* see age.h */
@@ -41,6 +43,8 @@ MUST_CHECK int segment_set_absent(struct engine_segment *segment, enum segment_o
 				  uint64_t length);
 /* As engine_segment_next, retired ones included. */
 struct engine_segment *segment_next_readable(struct engine *e, uint32_t after);
+/* Call before SEGMENT becomes REMOVED. If it has remnants, its handle reads from them from now on. */
+void segment_forward(struct engine_segment *segment);
 /* Call once, without a lock, after SEGMENT has become REMOVED. Frees earlier ones (age.h). */
 void segment_discard(struct engine_segment *segment);
 /* Whether a segment with UUID exists, or was removed and may have left files. */

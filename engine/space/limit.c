@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/compare.h"
 #include "base/text_size.h"
 #include "engine/core.h"
 #include "engine/resident.h"
@@ -10,11 +11,6 @@
 static uint64_t clamp(uint64_t value, uint64_t low, uint64_t high)
 {
 	return value < low ? low : value > high ? high : value;
-}
-
-static uint64_t excess(uint64_t value, uint64_t over)
-{
-	return value - clamp(over, 0, value);
 }
 
 /* ---- The cache's share ----------------------------------------------------------------------- */
@@ -58,7 +54,7 @@ static uint64_t obtainable(struct engine *e, uint64_t *ret_total)
 /* The part of SPACE that need not stay free. */
 static uint64_t usable_of(const struct engine *e, uint64_t space)
 {
-	return excess(excess(space, atomic_load(&e->limit.floor)), free_min(e));
+	return size_minus(size_minus(space, atomic_load(&e->limit.floor)), free_min(e));
 }
 
 static uint64_t slack(uint64_t limit)
@@ -73,12 +69,12 @@ bool engine_cache_room(struct engine *e, uint64_t wanted, struct engine_cache_ro
 	uint64_t total;
 	const uint64_t available = obtainable(e, &total), limit = engine_disk_max(e);
 	const uint64_t data = engine_evicts(e) ? engine_disk_evictable(e) : 0;
-	const uint64_t spare = excess(usable_of(e, available), wanted);
+	const uint64_t spare = size_minus(usable_of(e, available), wanted);
 	const bool fixed = e->options.disk_max > 0;
 
 	*ret = (struct engine_cache_room){
 		.disk = spare - clamp(total / FREE_SHARE, 0, spare / 2),
-		.limit = fixed ? excess(limit, engine_disk_used(e) + slack(limit)) : UINT64_MAX,
+		.limit = fixed ? size_minus(limit, engine_disk_used(e) + slack(limit)) : UINT64_MAX,
 		.shared = usable_of(e, available + cache_usage(e).pinned + data),
 	};
 	return total > 0;
@@ -104,7 +100,8 @@ static uint64_t cache_hot_since(struct engine *e, uint64_t time_ns)
 uint64_t engine_cache_claim(struct engine *e, uint64_t time_ns)
 {
 	/* Other evictors start from engine_disk_max(), which leaves out the pinned bytes. */
-	const bool pins = e->options.disk_max > 0 && e->options.member == ENGINE_ALONE;
+	const bool pins = e->options.disk_max > 0 && e->options.member == ENGINE_ALONE &&
+			  free_min(e) == 0;
 
 	return cache_hot_since(e, time_ns) + (pins ? cache_usage(e).pinned : 0);
 }
@@ -128,11 +125,24 @@ bool engine_evicts(const struct engine *e)
 	return e->options.disk_max > 0 || engine_limit_is_auto(e);
 }
 
+uint64_t engine_free_min_unevicted(const struct engine *e)
+{
+	return engine_evicts(e) ? 0 : free_min(e);
+}
+
+/* Whether the limit depends on the free space. */
+static bool follows_disk(const struct engine *e)
+{
+	return engine_limit_is_auto(e) || (e->options.disk_max > 0 && free_min(e) > 0);
+}
+
 uint64_t engine_disk_max(const struct engine *e)
 {
-	const uint64_t limit = atomic_load(&e->limit.bytes);
+	const uint64_t limit = atomic_load(&e->limit.bytes),
+		       fitting = atomic_load(&e->limit.fitting);
 
-	return limit - clamp(atomic_load(&e->limit.pinned), 0, limit / 2);
+	return clamp(limit - clamp(atomic_load(&e->limit.pinned), 0, limit / 2), 0,
+		     fitting ? fitting : UINT64_MAX);
 }
 
 void engine_limit_resize(struct engine *e, uint64_t size)
@@ -170,12 +180,16 @@ static uint64_t fitting_limit(struct engine *e, const struct usage_bytes *usage,
 uint64_t engine_limit_update(struct engine *e)
 {
 	uint64_t total = 0;
-	const uint64_t available = engine_limit_is_auto(e) ? obtainable(e, &total) : 0;
+	const uint64_t available = follows_disk(e) ? obtainable(e, &total) : 0;
 
 	if (total == 0)
 		return engine_disk_max(e);
 	const struct usage_bytes usage = disk_usage_totals(e);
 	const uint64_t limit = fitting_limit(e, &usage, available);
+	if (!engine_limit_is_auto(e)) {
+		atomic_store(&e->limit.fitting, limit);
+		return engine_disk_max(e);
+	}
 	const uint64_t yielded = usage.of[USAGE_DATA] > 0 ? cache_hot_since(e, 0) : 0;
 	if (engine_disk_max(e) == 0 && charged_of(&usage, limit) + yielded <= limit - limit / 4)
 		return 0;
@@ -220,9 +234,9 @@ uint64_t limit_download_room(struct engine *e, uint64_t *ret_total)
 						       : engine_disk_max(e);
 	const uint64_t charged = charged_of(&usage, limit);
 
-	const uint64_t room = clamp(excess(usable, *ret_total / FREE_SHARE),
-				    excess(usable / TINY_SHARE, charged), UINT64_MAX);
-	return limit ? clamp(room, 0, excess(limit / 8 * 5, charged)) : room;
+	const uint64_t room = clamp(size_minus(usable, *ret_total / FREE_SHARE),
+				    size_minus(usable / TINY_SHARE, charged), UINT64_MAX);
+	return limit ? clamp(room, 0, size_minus(limit / 8 * 5, charged)) : room;
 }
 
 uint64_t engine_backlog_max(struct engine *e)
@@ -341,7 +355,7 @@ int engine_await_room(struct engine *e)
 
 bool engine_await_disk(struct engine *e)
 {
-	const uint64_t limit = engine_limit_is_auto(e) ? engine_limit_update(e) : 0;
+	const uint64_t limit = follows_disk(e) ? engine_limit_update(e) : 0;
 
 	return limit > 0 && engine_disk_charged(e) > limit && await_eviction(e);
 }
@@ -363,9 +377,26 @@ static bool tree_may_exceed(struct engine *e, uint64_t used, uint64_t limit)
 	uint64_t total;
 
 	return used - limit <= slack(limit) ||
-	       (engine_limit_is_auto(e) &&
+	       (follows_disk(e) &&
+		(engine_limit_is_auto(e) || used <= atomic_load(&e->limit.bytes)) &&
 		engine_disk_unreserved(e, &total) >
 			atomic_load(&e->limit.floor) / 2 + free_min(e) / 2);
+}
+
+/* Without eviction, only a refusal keeps free_min. The tree and a leader have admitted their bytes. */
+static int check_free_min(struct engine_segment *segment, struct reterr *err)
+{
+	struct engine *e = segment_engine(segment);
+	const uint64_t least = engine_free_min_unevicted(e);
+	uint64_t total;
+
+	if (least == 0 || engine_class_is_tree(segment->class) ||
+	    e->options.member == ENGINE_FOLLOWER || obtainable(e, &total) >= least ||
+	    is_exempt(segment))
+		return 0;
+	return reterr_set(
+		err, -ENOSPC,
+		"the disk has less space than free_min: lower that, or use disk_max=auto");
 }
 
 int limit_check(struct engine_segment *segment, struct reterr *err)
@@ -374,7 +405,9 @@ int limit_check(struct engine_segment *segment, struct reterr *err)
 	const uint64_t limit = engine_limit_update(e);
 
 	(void)engine_cache_shrink(e, 0);
-	if (limit == 0 || is_exempt(segment))
+	if (limit == 0)
+		return check_free_min(segment, err);
+	if (is_exempt(segment))
 		return 0;
 	const struct usage_bytes usage = disk_usage_totals(e);
 	const uint64_t charged = charged_of(&usage, limit);

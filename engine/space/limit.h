@@ -6,6 +6,8 @@
  *   fixed      engine_options.disk_max     appends fail
  *   automatic  0 until the disk is short;  appends go on until the disk is full;
  *              then follows its free space with free_min, they fail
+ *
+ * free_min lowers a fixed limit to the automatic one. Without a limit, appends fail at free_min.
  */
 #ifndef PROTOFS_ENGINE_SPACE_LIMIT_H
 #define PROTOFS_ENGINE_SPACE_LIMIT_H
@@ -20,8 +22,9 @@ struct disk_limit {
 	atomic_uint_least64_t floor;                      /* see engine_limit_leave() */
 	_Atomic(const struct engine_eviction *) eviction; /* may be NULL */
 	_Atomic(const struct engine_cache *) cache;       /* may be NULL */
-	atomic_uint_least64_t pinned; /* in the cache; it lowers a fixed limit */
-	atomic_bool exceeded;         /* a wait has failed, and no append has found room since */
+	atomic_uint_least64_t pinned;  /* in the cache; it lowers a fixed limit */
+	atomic_uint_least64_t fitting; /* the most that free_min leaves of a fixed limit, or 0 */
+	atomic_bool exceeded;          /* a wait has failed, and no append has found room since */
 };
 
 /* The length at which an open part ends, so that eviction frees space in small steps. */

@@ -102,8 +102,7 @@ static bool count_part(struct engine_segment *segment, size_t at, enum usage_kin
 	if (sealed)
 		part_ref(part);
 	else if (part)
-		bytes->of[kind] +=
-			part->wal->reserved + PART_TABLE_COPIES * part->wal->table_reserved;
+		bytes->of[kind] += wal_disk_size(part->wal);
 	segment_unlock(segment);
 	if (!sealed)
 		return part != NULL;

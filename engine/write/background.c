@@ -4,9 +4,9 @@
  *   flusher  commits pending bytes after flush_interval, or earlier under pressure; publishes a
  *            dangling root once its atom is complete; saves corrupt ranges; frees buffers when idle
  *   writer   pre-zeroes space for small commits and roots, and writes back data ahead of large
- *            commits, so that writes overlap flushes
- *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes; copies
- *            the newest root; sheds evicted segments
+ *            commits, so that writes overlap flushes; checkpoints intent logs
+ *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes;
+ *            checkpoints idle intent logs; copies the newest root; sheds evicted segments
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -151,13 +151,12 @@ static void *flusher_main(void *arg)
 /* Pre-zeroes one slice of SEGMENT. Returns whether there was work. */
 static bool zero_slice(struct engine_segment *segment)
 {
-	uint64_t offset = 0, size = 0;
-	bool table = false;
+	struct wal_zeros slice;
+	int r = 0;
 
 	segment_lock(segment);
 	struct wal *wal = segment->wal;
-	bool claimed = wal && segment->open_part == OPEN_PART_OPEN &&
-		       wal_zero_claim(wal, &offset, &size, &table);
+	bool claimed = wal && segment->open_part == OPEN_PART_OPEN && wal_zero_claim(wal, &slice);
 	if (claimed)
 		part_ref(segment->parts[segment->part_count - 1]);
 	struct part *part = claimed ? segment->parts[segment->part_count - 1] : NULL;
@@ -165,9 +164,14 @@ static bool zero_slice(struct engine_segment *segment)
 	if (!claimed)
 		return false;
 
-	int r = wal_zero_write(wal, offset, size, table);
+	if (slice.area == WAL_ZERO_INTENT)
+		r = superblock_require(segment_engine(segment), 0, SUPERBLOCK_INCOMPAT_INTENT, 0,
+				       NULL);
+	if (r == 0)
+		r = wal_zero_write(wal, &slice);
 	segment_lock(segment);
-	wal_zero_done(wal, offset, size, table, r);
+	wal_zero_done(wal, &slice, r);
+	disk_usage_touch(segment);
 	segment_wake(segment);
 	segment_unlock(segment);
 	part_unref(part);
@@ -189,8 +193,10 @@ static void *writer_main(void *arg)
 		bool more = false;
 		struct engine_segment **list;
 		size_t count = segment_open_list(e, &list);
-		for (size_t i = 0; i < count; i++)
+		for (size_t i = 0; i < count; i++) {
+			segment_checkpoint_open(list[i], false);
 			more |= segment_write_ahead(list[i]) || zero_slice(list[i]);
+		}
 		free(list);
 		/* What cannot be prepared now is prepared when it is needed. */
 		(void)!root_log_prepare_ahead(e->root_log);
@@ -236,6 +242,11 @@ static void end_idle(struct engine_segment *segment, uint64_t now_ms)
 	segment_unlock(segment);
 }
 
+static bool is_at_rest(const struct wal *wal, uint64_t now_ms)
+{
+	return wal->durable == wal->seen_accepted && now_ms - wal->seen_ms >= SEALER_TICK_MS;
+}
+
 /*
  * Segment locked: whether the catalogue should record the open part again. The first record predates
  * the file, so without a second one a lost file looks like one that was never created.
@@ -253,8 +264,7 @@ static bool record_is_due(struct engine_segment *segment, uint64_t now_ms)
 		wal->begun_ms = now_ms;
 	if (wal->recorded == 0)
 		return now_ms - wal->begun_ms >= SEALER_TICK_MS;
-	return engine_class_is_tree(segment->class) && wal->durable == wal->seen_accepted &&
-	       now_ms - wal->seen_ms >= SEALER_TICK_MS;
+	return engine_class_is_tree(segment->class) && is_at_rest(wal, now_ms);
 }
 
 /* Best effort. */
@@ -265,7 +275,9 @@ static void record_durable(struct engine_segment *segment, uint64_t now_ms)
 		segment->wal->recorded = segment->wal->durable;
 		segment_record_durable(segment);
 	}
+	const bool at_rest = segment->wal && is_at_rest(segment->wal, now_ms);
 	segment_unlock(segment);
+	segment_checkpoint_open(segment, at_rest);
 }
 
 static void seal_ended(struct engine_segment *segment)

@@ -3,8 +3,8 @@
  * COMMITTING claim, writes all bytes appended so far, and wakes the waiters that its flush covered,
  * plus one later waiter to lead the next group.
  *
- * A failed write or flush poisons the part at its last acknowledged byte, and the file is never
- * written again. The unacknowledged bytes are still in memory, and move to a new part that starts
+ * A failed write or flush poisons the part at its last acknowledged byte, and the file takes no
+ * further commit. The unacknowledged bytes are still in memory, and move to a new part that starts
  * there. If that part fails before any commit succeeds, the store turns read-only.
  *
  * -ENOSPC is not such a failure: copy-on-write, thin or network volumes may not honour
@@ -36,7 +36,8 @@ static void commit_succeeded(struct engine_segment *segment, struct wal *wal)
 	wal_commit_done(wal);
 	segment->durable = wal->start + wal->durable;
 	segment->poisoned_in_a_row = 0;
-	bool wants_writer = wal_zero_wanted(wal) || wal_data_ahead_wanted(wal, false);
+	bool wants_writer = wal_zero_wanted(wal) || wal_checkpoint_wanted(wal) ||
+			    wal_data_ahead_wanted(wal, false);
 	struct sleeper *woken = segment_end_commit(segment);
 	segment_unlock(segment);
 	sleepers_wake(woken);
@@ -139,6 +140,42 @@ bool segment_write_ahead(struct engine_segment *segment)
 		report_poisoned(segment, r);
 	part_unref(part);
 	return r == 0;
+}
+
+int segment_checkpoint(struct engine_segment *segment, struct wal *wal)
+{
+	struct wal_checkpoint checkpoint;
+
+	if (wal->placed == wal->durable)
+		return 0;
+	int r = wal_checkpoint_claim(wal, &checkpoint);
+	if (r < 0)
+		return r;
+	segment_unlock(segment);
+	r = wal_write_aside(wal, checkpoint.jobs, ARRAY_SIZE(checkpoint.jobs), checkpoint.whole);
+	segment_lock(segment);
+	wal_checkpoint_done(wal, &checkpoint, r);
+	segment_wake(segment);
+	return r;
+}
+
+void segment_checkpoint_open(struct engine_segment *segment, bool is_idle)
+{
+	int r = 0;
+
+	segment_lock(segment);
+	struct wal *wal = segment->wal;
+	/* Not beside an ordinary commit or a removal, which both hold COMMITTING. */
+	if (segment->open_part == OPEN_PART_OPEN && !wal->checkpointing &&
+	    (wal->is_record || !segment_claimed(segment, SEGMENT_COMMITTING)) &&
+	    (is_idle || wal_checkpoint_wanted(wal)))
+		r = segment_checkpoint(segment, wal);
+	const bool poisons = r < 0 && r != -ENOMEM && r != -EMFILE && r != -ENFILE;
+	if (poisons)
+		segment_poison(segment, r);
+	segment_unlock(segment);
+	if (poisons)
+		report_poisoned(segment, r);
 }
 
 static int failed_error(const struct engine_segment *segment, struct reterr *err)
@@ -556,7 +593,8 @@ size_t commit_dirty_positions(struct engine *e, bool tree, struct engine_positio
 		segment_lock(list[i]);
 		if (list[i]->durable < list[i]->length &&
 		    (tree ||
-		     !(engine_class_is_tree(list[i]->class) || uuid_is_root_batch(&list[i]->uuid))))
+		     !(engine_class_is_tree(list[i]->class) || uuid_is_root_batch(&list[i]->uuid) ||
+		       uuid_is_remnant(&list[i]->uuid))))
 			positions[n++] = (struct engine_position){.segment = list[i],
 								  .length = list[i]->length};
 		segment_unlock(list[i]);

@@ -3,7 +3,6 @@
  * table.
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "engine/core.h"
@@ -67,7 +66,10 @@ static int rewrite_recovered(const struct part *part, struct reterr *err)
 	if (!part->wal->recovered)
 		return 0;
 	int r = wal_rewrite_last(part->wal);
-	return r < 0 ? reterr_set(err, r, "cannot write a recovered part: %s", strerror(-r)) : 0;
+	if (r >= 0)
+		return 0;
+	return reterr_set(err, r, "cannot write a recovered part: %s%s", strerror(-r),
+			  r == -EIO ? ". Check the disk, and run `protofs fsck --repair`" : "");
 }
 
 static void report_damage(struct engine *e, const struct reterr *damage)
@@ -86,7 +88,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 {
 	struct engine *e = segment_engine(segment);
 	uint8_t carry[ENGINE_FRAME_HEADER_SIZE];
-	uint8_t *head;
+	uint8_t *head = NULL;
 	struct sealed_header header;
 	struct reterr damage = {0};
 	struct seal_request request = {.disk = e->disk,
@@ -210,8 +212,15 @@ int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr
 		struct part *part = next_ended(segment, &before);
 		if (!part)
 			break;
+		r = segment_checkpoint(segment, part->wal);
+		wal_shrink(part->wal);
 		segment_unlock(segment);
-		r = seal_one(segment, part, before, &cause);
+		if (r < 0)
+			(void)reterr_set(&cause, r,
+					 "cannot write the last commits of a part in place: %s",
+					 strerror(-r));
+		else
+			r = seal_one(segment, part, before, &cause);
 		segment_lock(segment);
 		if (r == 0)
 			r = replace_part(segment, part);

@@ -92,7 +92,7 @@ static int append_all(struct engine_segment *segment, const uint8_t *data, size_
 static int copy_to_end(struct engine *e, const struct engine_copied *copied, struct slice data,
 		       bool adopts, uint64_t offset, struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(e, &copied->uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, &copied->uuid);
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr cause = {0};
 
@@ -138,7 +138,7 @@ int engine_copy_part(struct engine *e, const struct engine_copied *copied, struc
 static int prepare_inherited(struct engine *e, const struct engine_copied *copied,
 			     struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(e, &copied->uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, &copied->uuid);
 
 	int r = engine_class_is_tree(copied->class) ? engine_require_tree(e, err) : 0;
 	if (r < 0 || !segment)
@@ -171,7 +171,7 @@ int engine_copy_inherited(struct engine *e, const struct engine_copied *segments
 
 int engine_copy_remove(struct engine *e, const struct uuid *uuid, struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_stored(e, uuid);
 	char text[UUID_TEXT_LENGTH + 1];
 
 	int r = check_follower(e, err);
@@ -188,10 +188,10 @@ int engine_copy_remove(struct engine *e, const struct uuid *uuid, struct reterr 
 /* Recovery treats a root beyond its segment's end as corruption. A removed segment is fine. */
 static int check_reached(struct engine *e, const struct engine_root *root, struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(e, &root->pointer.segment);
+	struct engine_segment *segment = engine_segment_find_stored(e, &root->pointer.segment);
 	char text[UUID_TEXT_LENGTH + 1];
 
-	if (!segment)
+	if (!segment || engine_has_remnants(e, &root->pointer.segment))
 		return 0;
 	segment_lock(segment);
 	uint64_t length = segment->length;

@@ -98,6 +98,11 @@ static int check_pointer(struct engine *e, const struct engine_pointer *pointer,
 		return 1;
 	int r = engine_read(e, segment, bytes, sizeof(bytes), pointer->offset, 0, &header.size,
 			    err);
+	if (r == -ENOENT && compacted_of(segment))
+		return reterr_set(err, -EINVAL,
+				  "the root points at byte %" PRIu64
+				  ", whose atom `protofs gc` has freed",
+				  pointer->offset);
 	if (r < 0)
 		return r;
 	r = frame_header_take(&header, &size, &format);
@@ -239,8 +244,9 @@ static int validate_root(struct engine *e, uint64_t expected, bool whole, struct
 				  ", not %" PRIu64,
 				  last.root.seq, expected);
 	}
-	/* It may have been removed since it was known to be whole. */
-	whole = whole && find_target(e, &root->pointer);
+	/* It may have been removed or freed since it was known to be whole. */
+	whole = whole && find_target(e, &root->pointer) &&
+		!engine_has_remnants(e, &root->pointer.segment);
 	int r = whole ? 0 : check_pointer(e, &root->pointer, err);
 	if (r < 0)
 		return r;
@@ -315,11 +321,12 @@ static int publish_held(struct engine *e)
 	return r;
 }
 
-static bool is_remote(struct engine_segment *segment, uint64_t offset)
+static bool may_be_remote(struct engine_segment *segment, uint64_t offset)
 {
 	struct engine_range range;
 
-	return engine_locate(segment, offset, &range) == 0 && range.location != ENGINE_LOCAL;
+	return engine_is_compacted(segment) ||
+	       (engine_locate(segment, offset, &range) == 0 && range.location != ENGINE_LOCAL);
 }
 
 /*
@@ -331,10 +338,27 @@ static int probe_remote(struct engine *e, const struct engine_pointer *pointer, 
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
 	uint64_t last = pointer->offset + ENGINE_FRAME_HEADER_SIZE - 1;
 
-	if (!segment || (!is_remote(segment, pointer->offset) && !is_remote(segment, last)))
+	if (!segment || (!may_be_remote(segment, pointer->offset) && !may_be_remote(segment, last)))
 		return 0;
 	int r = check_pointer(e, pointer, err);
 	return r < 0 ? r : !r;
+}
+
+/* Takes PUBLISHING once no holders of POINTER's segment are being removed, since its atom may stay. */
+static void take_publishing_for(struct engine *e, const struct engine_pointer *pointer)
+{
+	for (;;) {
+		take_publishing(e);
+		const struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
+		if (!segment || !engine_is_compacted(segment) ||
+		    atomic_load(&segment->removers) == 0)
+			return;
+		release_publishing(e);
+		mutex_lock(&e->publisher.lock);
+		while (atomic_load(&segment->removers) > 0)
+			cond_wait(&e->publisher.changed, &e->publisher.lock);
+		mutex_unlock(&e->publisher.lock);
+	}
 }
 
 /*
@@ -351,7 +375,7 @@ static int publish_in_order(struct engine *e, uint64_t expected, struct remote_k
 	if (whole < 0)
 		return whole;
 	for (;;) {
-		take_publishing(e);
+		take_publishing_for(e, &root->pointer);
 		/* A completed dangling root was acknowledged earlier, so it goes first. */
 		int r = publish_held(e);
 		if (r == -ENOSPC)
@@ -565,9 +589,33 @@ int engine_segment_remove_unneeded(struct engine *e, struct engine_segment *segm
 	return r;
 }
 
-int engine_segment_remove_unreached(struct engine *e, struct engine_segment *segment,
-				    uint64_t length, engine_reached_fn *reached, void *arg)
+/* The original goes first, because only it can refuse: it may have a writer, or have grown. */
+static int remove_holders(struct engine_segment *segment, uint32_t last, uint64_t length)
 {
+	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	struct engine *e = segment_engine(segment);
+	struct engine_segment *original = engine_segment_find_stored(e, &segment->uuid);
+
+	int r = original ? segment_remove_up_to(original, length) : 0;
+	if (r == 0)
+		r = engine_holders(e, &segment->uuid, false, &holders);
+	for (size_t i = 0; r == 0 && i < holders.count; i++) {
+		struct uuid origin = segment->uuid; /* also if its table is incomplete or damaged */
+		(void)!engine_holder_origin(holders.items[i], &origin);
+		if (engine_segment_number(holders.items[i]) <= last &&
+		    uuid_equal(&origin, &segment->uuid))
+			r = segment_remove(holders.items[i]);
+		if (r == -EBUSY || r == -ENOENT) /* the caller would drop the replacement */
+			r = 0;
+	}
+	return r;
+}
+
+int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_t length,
+			  engine_reached_fn *reached, void *arg)
+{
+	struct engine *e = segment_engine(segment);
+
 	int r = engine_check_writable(e, NULL);
 	if (r < 0)
 		return r;
@@ -576,14 +624,24 @@ int engine_segment_remove_unreached(struct engine *e, struct engine_segment *seg
 	release_publishing(e);
 	r = reached(arg, segment);
 	if (r == 0) {
-		r = segment_remove_up_to(segment, length);
+		r = engine_is_compacted(segment) ? remove_holders(segment, last, length)
+						 : segment_remove_up_to(segment, length);
 		if (r == -EBUSY || r == -ENOENT)
 			r = 1;
 	}
+	mutex_lock(&e->publisher.lock);
 	atomic_fetch_sub(&segment->removers, 1);
-	if (r != 0)
+	(void)pthread_cond_broadcast(&e->publisher.changed);
+	mutex_unlock(&e->publisher.lock);
+	if (r != 0 || engine_is_compacted(segment))
 		background_flush(e); /* for a root that became dangling meanwhile */
 	return r;
+}
+
+int engine_segment_remove_unreached(struct engine *e, struct engine_segment *segment,
+				    uint64_t length, engine_reached_fn *reached, void *arg)
+{
+	return engine_holders_remove(segment, engine_number_last(e), length, reached, arg);
 }
 
 void engine_history_expect(struct engine *e, uint64_t seq)

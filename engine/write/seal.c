@@ -22,7 +22,6 @@
 #include "base/buf.h"
 #include "base/invariant.h"
 #include "base/leb128.h"
-#include "base/slice.h"
 #include "engine/part/scan.h"
 
 enum { INDEX_WRITE_SIZE = 64 << 10 };
@@ -157,7 +156,7 @@ static int scan_data(struct sealing *s, struct disk_file *data, struct reterr *e
 				   &s->scanned);
 	if (r == 0)
 		r = part_scan(&scan);
-	if (r == 0 && scan.unreadable)
+	if (r == 0 && (scan.unreadable || scan.unplaced))
 		r = -EIO;
 	if (r < 0)
 		return reterr_set(err, r, "segment %s: reading the part at %" PRIu64 " failed: %s",

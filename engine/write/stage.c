@@ -1,6 +1,5 @@
 /* Scratch files for incoming data, and the import of whole segments. */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 

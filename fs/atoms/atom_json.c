@@ -1,5 +1,5 @@
 /* Reads an atom from the engine and renders it as JSON. */
-#include "fs/atoms/atom_json.h"
+#include "fs/atoms/views.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -22,6 +22,7 @@
 #include "fs/core/portable.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
+#include "tree/undo.h"
 
 /*
  * Beyond LINKS_MAX links in memory, the oldest are evicted. The rest of NAMES_MAX is for staged
@@ -46,9 +47,13 @@ static int in_getattr(struct fs_request *request, const uint64_t *handle, struct
 	return r;
 }
 
-static int in_lookup(struct fs_request *request, const char *name, struct entry *ret)
+int in_find(struct fs_request *request, const char *name, struct entry *ret)
 {
+	struct node *const own = request->node;
+
+	request->node = node_get(fs_nodes(request->fs), NODE_ATOMS_IN);
 	int r = staging_lookup(request, name, ret);
+	request->node = own;
 	if (r != -ENOENT || strlen(name) >= STAGING_NAME_SIZE)
 		return r;
 	const bool is_open = staging_presence(in_of(request->fs)->staging, name) != STAGING_ABSENT;
@@ -56,6 +61,26 @@ static int in_lookup(struct fs_request *request, const char *name, struct entry 
 	if (is_open)
 		ret->entry_timeout = FS_NEVER;
 	return r;
+}
+
+static int in_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	aliases_enable(in_of(request->fs)->in_aliases);
+	return in_find(request, name, ret);
+}
+
+int in_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
+{
+	struct node *node = staging_find(in_of(request->fs)->staging, name);
+	struct named_atom atom;
+	const bool is_link = node && in_link_describe(node, &atom);
+
+	if (node)
+		node_unref(fs_nodes(request->fs), node, 1);
+	if (!is_link)
+		return names_resolve(request, name, ret);
+	*ret = atom.pointer;
+	return 0;
 }
 
 static enum view_tree_verdict filter_stored(struct fs *fs, const char *name)
@@ -90,6 +115,8 @@ static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offs
 		      struct listing *listing)
 {
 	(void)handle;
+	if (listing_wants_attr(listing))
+		aliases_enable(in_of(request->fs)->in_aliases);
 	if (offset < STORED_BEGIN && !staging_list(request, offset, listing))
 		return 0;
 	return names_list(request, STORED_BEGIN, offset, filter_stored, listing);
@@ -98,7 +125,7 @@ static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offs
 /* ---- Changing ------------------------------------------------------------------------------- */
 
 /* Shells ignore errors of close(2), so a name that cannot be stored is refused at the open. */
-static int allow(struct fs_request *request, const char *name)
+int in_allow(struct fs_request *request, const char *name)
 {
 	if (!in_name_is_durable(request->fs, name))
 		return 0;
@@ -113,7 +140,17 @@ static int allow(struct fs_request *request, const char *name)
 /* For the same reason, the write reports the quota. */
 static int admit(struct fs_request *request, uint64_t end)
 {
+	enum { WRITE_MAX = 1 << 20 }; /* by which the scratch file of a large record grows */
+
+	tree_undo_make_room(tree_of(request), end < WRITE_MAX ? end : WRITE_MAX);
 	return tree_check_quota(tree_of(request), ENGINE_FRAME_HEADER_SIZE + end);
+}
+
+int in_await_aliases(struct fs_request *request, int r)
+{
+	view_tree_settle(request->fs); /* the kernel may never have known a link that was removed */
+	aliases_await(in_of(request->fs)->in_aliases);
+	return r;
 }
 
 static int in_create(struct fs_request *request, const char *name, mode_t mode, int flags,
@@ -145,6 +182,8 @@ static int in_unlink(struct fs_request *request, const char *name)
 	if ((r == 0 || r == -ENOENT || fs_follows(request->fs)) &&
 	    staging_unlink(request, name) == 0)
 		r = 0;
+	if (r == 0)
+		in_draft_follow(request->fs, name, "", false);
 	in_unlock(request->fs);
 	return r;
 }
@@ -228,7 +267,7 @@ static int in_fsyncdir(struct fs_request *request)
 	return r < 0 ? r : change_commit(request, NULL, 0);
 }
 
-static const struct view view_in = {
+const struct view view_in = {
 	.name = "atoms/in",
 	.getattr = in_getattr,
 	.setattr = staging_setattr,
@@ -253,6 +292,20 @@ uint64_t fs_volatile_names(struct fs *fs)
 
 /* ---- The module ----------------------------------------------------------------------------- */
 
+static void module_atoms_in_stop(struct fs *fs, void *state)
+{
+	struct atoms_in *in = state;
+
+	(void)fs;
+	aliases_free(in->in_aliases);
+	aliases_free(in->copy_aliases);
+	in_draft_free_all(in);
+	staging_free(in->staging);
+	mutex_done(&in->drafts_lock);
+	mutex_done(&in->lock);
+	free(in);
+}
+
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	const struct staging_options options = {
@@ -265,16 +318,24 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		.mode = 01733,
 		/* The kernel may cache the files of a million names that are links by now. */
 		.ephemeral = true,
-		.allow = allow,
+		.allow = in_allow,
 		.admit = admit,
 	};
 	struct atoms_in *in = calloc(1, sizeof(*in));
-	int r = in ? staging_new(fs, &options, &in->staging) : -ENOMEM;
+	if (!in)
+		return reterr_set(err, -ENOMEM, "cannot create atoms/in");
+	mutex_init(&in->lock, "fs.atoms_in");
+	mutex_init(&in->drafts_lock, "fs.drafts");
+	int r = aliases_new(fs, NODE_ATOMS_IN, &in->in_aliases);
+	if (r == 0)
+		r = aliases_new(fs, NODE_COPY_NAMES, &in->copy_aliases);
+	if (r == 0)
+		r = staging_new(fs, &options, &in->staging);
 	if (r < 0) {
-		free(in);
+		module_atoms_in_stop(fs, in);
 		return reterr_set(err, r, "cannot create atoms/in");
 	}
-	mutex_init(&in->lock, "fs.atoms_in");
+	fs_add_fixed(fs, NODE_BY_NAME, &view_by_name);
 	*ret_state = in;
 	return 0;
 }
@@ -283,16 +344,6 @@ static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err
 {
 	(void)state;
 	return in_file_finish_all(fs, err);
-}
-
-static void module_atoms_in_stop(struct fs *fs, void *state)
-{
-	struct atoms_in *in = state;
-
-	(void)fs;
-	staging_free(in->staging);
-	mutex_done(&in->lock);
-	free(in);
 }
 
 const struct module module_atoms_in = {.start = module_atoms_in_start,

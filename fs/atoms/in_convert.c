@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "codec/atom_pointers.h"
 #include "codec/render.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/naming.h"
@@ -33,11 +34,6 @@ static int payload_source(void *arg, void *data, size_t size, uint64_t offset)
 			    &payload->request->err);
 	payload->error = r == 0 && n < size ? -EIO : r;
 	return payload->error;
-}
-
-static bool is_same(const struct engine_pointer *a, const struct engine_pointer *b)
-{
-	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
 }
 
 enum holder { HOLDER_NONE, HOLDER_FILE, HOLDER_LINK, HOLDER_TREE };
@@ -76,7 +72,7 @@ MUST_CHECK static int relink(struct fs_request *request, const char *name,
 	struct named_atom atom = {0};
 
 	const int holder = describe(request, name, file, &atom);
-	if (holder <= HOLDER_NONE || !is_same(&atom.pointer, original))
+	if (holder <= HOLDER_NONE || !pointer_equal(&atom.pointer, original))
 		return holder < 0 ? holder : 0;
 	atom.pointer = *copy;
 	atom.size = size;
@@ -85,7 +81,7 @@ MUST_CHECK static int relink(struct fs_request *request, const char *name,
 					: 0;
 	if (r < 0)
 		return r;
-	if (file && file->has_pointer && is_same(&file->pointer, original))
+	if (file && file->has_pointer && pointer_equal(&file->pointer, original))
 		file->pointer = *copy;
 	return holder == HOLDER_TREE && !file;
 }
@@ -104,13 +100,48 @@ MUST_CHECK static int commit_like(struct fs_request *request, const struct paylo
 	return segment ? change_commit(request, segment, copy->offset + size) : -EIO;
 }
 
+static bool selects_format(const char *from, const char *to)
+{
+	return in_name_format(to) != ENGINE_FORMAT_RAW &&
+	       in_name_format(to) != in_name_format(from);
+}
+
+/* Finds or appends the atom that PAYLOAD is to have as TO. Returns 1, 0 if it stays, or -errno. */
+MUST_CHECK static int choose_atom(struct payload *payload, const char *from, const char *to,
+				  bool reuse, struct engine_pointer *ret)
+{
+	struct in_content content = {in_name_format(to), payload->frame.size, payload_source,
+				     payload};
+	struct fs_request *request = payload->request;
+	const uint8_t present = payload->frame.format;
+	struct reterr why = {0};
+	int r = 0;
+
+	if (!selects_format(from, to))
+		content.format = present;
+	if (content.format != present &&
+	    in_name_check(to, content.size, payload_source, payload, present, &why) < 0) {
+		if (payload->error < 0)
+			return payload->error;
+		fs_report(request->fs, &why);
+		content.format = present;
+	}
+	const bool reused = reuse && in_reuse(request, to, &content, ret);
+	if (!reused && content.format == present)
+		return 0;
+	if (in_name_is_durable(request->fs, from) || in_name_is_durable(request->fs, to))
+		r = request_check_leader(request);
+	if (r == 0 && !reused)
+		r = in_append(request, &content, ret);
+	return r < 0 ? r : 1;
+}
+
 MUST_CHECK static int convert(struct fs_request *request, const char *from, const char *to,
-			      struct staging_file *file)
+			      struct staging_file *file, bool reuse)
 {
 	struct payload payload = {.request = request};
 	struct named_atom atom = {0};
-	struct engine_pointer copy;
-	struct reterr why = {0};
+	struct engine_pointer copy = {0};
 
 	in_lock(request->fs);
 	int r = describe(request, from, file, &atom);
@@ -121,38 +152,29 @@ MUST_CHECK static int convert(struct fs_request *request, const char *from, cons
 	r = payload.segment ? engine_frame_at(request->engine, payload.segment, atom.pointer.offset,
 					      &payload.frame)
 			    : -ENOENT;
-	if (r < 0 || payload.frame.format == in_name_format(to))
-		return r == -ENOENT ? 0 : r; /* a dangling name can be renamed */
-
-	const uint64_t size = payload.frame.size;
-	if (in_name_check(to, size, payload_source, &payload, payload.frame.format, &why) < 0) {
-		if (payload.error == 0)
-			fs_report(request->fs, &why);
-		return payload.error;
-	}
-	if (in_name_is_durable(request->fs, from) || in_name_is_durable(request->fs, to))
-		r = request_check_leader(request);
-	if (r == 0)
-		r = in_append(request, in_name_format(to), size, payload_source, &payload, &copy);
-	if (r == 0)
-		r = commit_like(request, &payload, &copy);
+	if (r < 0) /* a dangling name can be renamed */
+		return r == -ENOENT || !selects_format(from, to) ? 0 : r;
+	r = choose_atom(&payload, from, to, reuse, &copy);
+	if (r <= 0 || pointer_equal(&copy, &atom.pointer))
+		return r < 0 ? r : 0;
+	r = commit_like(request, &payload, &copy);
 	if (r < 0)
 		return r;
 	in_lock(request->fs);
-	r = relink(request, from, file, &atom.pointer, &copy, size);
+	r = relink(request, from, file, &atom.pointer, &copy, payload.frame.size);
 	in_unlock(request->fs);
 	return r;
 }
 
 int in_convert(struct fs_request *request, const char *from, const char *to,
-	       struct staging_file *file)
+	       struct staging_file *file, bool reuse)
 {
 	const uint8_t format = in_name_format(to);
 
-	if (format == ENGINE_FORMAT_RAW || format == in_name_format(from))
+	if (!reuse && !selects_format(from, to))
 		return 0;
 	naming_begin(fs_naming(request->fs));
-	const int r = convert(request, from, to, file);
+	const int r = convert(request, from, to, file, reuse);
 	naming_end(fs_naming(request->fs), NULL);
 	if (r >= 0)
 		return r;

@@ -19,11 +19,16 @@
  *
  * The final name selects the format: *.json or *.msgpack; see in_convert.c for renames. Invalid
  * content never fails a write: it becomes a raw atom, and .ctl/errors reports that.
+ *
+ * A file of atoms/by-name is *regular*: unchanged contents keep their atom, and an empty file makes
+ * one too. That waits for an fsync or the last RELEASE, because a shell closes a duplicate of the
+ * descriptor before the command writes.
  */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
@@ -52,12 +57,23 @@ bool in_file_describe(struct staging_file *file, struct named_atom *ret)
 	return true;
 }
 
-int in_append(struct fs_request *request, uint8_t format, uint64_t size, engine_source_fn *read,
-	      void *arg, struct engine_pointer *ret)
+void in_file_make_regular(struct staging_file *file)
+{
+	waiting_lock(&file->content_lock);
+	file->regular = true;
+	if (!file->has_pointer && file->settled == file->changes)
+		file->changes++;
+	mutex_unlock(&file->content_lock);
+}
+
+int in_append(struct fs_request *request, const struct in_content *content,
+	      struct engine_pointer *ret)
 {
 	const int r = space_holds_root(request) ? space_commit_files(request) : 0;
 
-	return r < 0 ? r : change_append_atom(request, format, size, read, arg, ret);
+	return r < 0 ? r
+		     : change_append_atom(request, content->format, content->size, content->read,
+					  content->arg, ret);
 }
 
 /* The caller holds content_lock. */
@@ -66,12 +82,15 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 {
 	const uint64_t size = file->content.size;
 	struct reterr why = {0};
-	uint8_t format = in_name_format(name);
+	uint8_t format = size > 0 ? in_name_format(name) : ENGINE_FORMAT_RAW;
 
 	if (format != ENGINE_FORMAT_RAW &&
 	    in_name_check(name, size, blob_source, &file->content, ENGINE_FORMAT_RAW, &why) < 0)
 		format = ENGINE_FORMAT_RAW;
-	int r = in_append(request, format, size, blob_source, &file->content, &file->pointer);
+	const struct in_content content = {format, size, blob_source, &file->content};
+	if (file->regular && in_reuse(request, name, &content, &file->pointer))
+		return 0;
+	int r = in_append(request, &content, &file->pointer);
 	if (r < 0) {
 		why = request->err;
 		return reterr_set(&request->err, r,
@@ -89,18 +108,27 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE];
 	const struct named_atom atom = atom_of(file);
 
-	if (staging_file_name(file, name) < 0)
+	/* The RELEASE of an empty file can arrive after the next writer's close. */
+	if (in_draft_name(request->fs, file, name) < 0 || (atom.size == 0 && file->superseded))
 		return 0;
-	const bool stays_file = in_name_is_temporary(name, final) && staging_file_shown(file);
-	if (!in_name_is_durable(request->fs, name))
-		return stays_file ? 0 : in_link_show(request->fs, file, &atom);
-	int r = names_put(request, name, &atom);
+	const bool stays_file = !file->regular && in_name_is_temporary(name, final) &&
+				staging_file_shown(file);
+	const bool is_durable = in_name_is_durable(request->fs, name);
+	int r = 0;
+	if (file->is_draft)
+		r = is_durable ? names_replace(request, name, &atom)
+			       : in_link_replace(request->fs, name, &atom);
+	else if (is_durable)
+		r = names_put(request, name, &atom);
+	else if (!stays_file)
+		r = in_link_show(request->fs, file, &atom);
 	if (r < 0) {
 		const struct reterr why = request->err;
 		return reterr_set(&request->err, r, "atoms/in/%s: the name cannot be stored: %s",
 				  name, why.code == r ? why.text : strerror(-r));
 	}
-	if (!stays_file)
+	in_draft_supersede(request->fs, name, file);
+	if (is_durable && !stays_file)
 		staging_hide(file->dir, name);
 	return 0;
 }
@@ -139,7 +167,8 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 	if (file->settled == file->changes)
 		return 0;
 	/* The atom of an unlinked file would be unreachable. */
-	if (file->content.size == 0 || staging_file_name(file, name) < 0) {
+	if ((file->content.size == 0 && !file->regular) ||
+	    in_draft_name(request->fs, file, name) < 0) {
 		file->has_pointer = false;
 		file->settled = file->changes;
 		return 0;
@@ -147,7 +176,117 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 	int r = make_atom(request, file, name);
 	if (r < 0)
 		file->rejected = file->changes;
+	if (r < 0 && file->is_draft)
+		file->superseded = true;
 	return r;
+}
+
+/* Releases content_lock after settle(), and returns R. */
+static int end_settle(struct fs_request *request, struct staging_file *file, int r)
+{
+	mutex_unlock(&file->content_lock);
+	return file->is_draft ? in_await_aliases(request, r) : r;
+}
+
+/* For a truncation that no writer's close follows. */
+MUST_CHECK static int settle_now(struct fs_request *request, struct staging_file *file)
+{
+	mutex_lock(&file->content_lock);
+	return end_settle(request, file,
+			  staging_file_writers(file) == 0 ? settle(request, file) : 0);
+}
+
+static int read_origin(struct fs_request *request, const struct staging_origin *origin, void *data,
+		       size_t size, uint64_t offset, struct slice *ret)
+{
+	const struct named_atom atom = {.pointer = origin->pointer, .size = origin->size};
+
+	return origin->is_lost ? record_report_lost(request, &origin->pointer)
+			       : record_read_atom(request, &atom, data, size, offset, ret);
+}
+
+/* A draft copies its record only when that is needed, which `touch` and `>` spare it. */
+MUST_CHECK static int load(struct fs_request *request, struct staging_file *file)
+{
+	uint8_t chunk[32 << 10];
+	struct slice bytes = {0};
+	int r = 0;
+
+	if (!file->is_draft)
+		return 0;
+	waiting_lock(&file->content_lock);
+	for (uint64_t at = 0; file->unloaded && r == 0 && at < file->origin.size;
+	     at += bytes.size) {
+		request_block_unrepeatable(request);
+		r = read_origin(request, &file->origin, chunk, sizeof(chunk), at, &bytes);
+		if (r == 0)
+			r = blob_write(&file->content, bytes.data, bytes.size, at);
+	}
+	file->unloaded = r < 0;
+	mutex_unlock(&file->content_lock);
+	return r;
+}
+
+static int file_open(struct fs_request *request, int flags, struct opened *ret)
+{
+	struct staging_file *file = staging_file_of(request->node);
+	char name[STAGING_NAME_SIZE] = "";
+
+	(void)!in_draft_name(request->fs, file, name);
+	int r = file->is_draft && open_changes(flags) ? in_allow(request, name) : 0;
+	if (r == 0)
+		r = staging_file_open(request, flags, ret);
+	if (r == 0 && file->regular && flags & O_TRUNC && ret->handle == STAGING_READER) {
+		r = settle_now(request, file);
+		if (r < 0)
+			staging_file_release(file, flags);
+	}
+	in_draft_arrived(request, file, open_changes(flags));
+	return r;
+}
+
+/* Without new contents, no later close would pass the owner and the times on to the link. */
+static int update_link(struct fs_request *request, struct staging_file *file,
+		       const struct setting *setting)
+{
+	char name[STAGING_NAME_SIZE];
+	struct entry link = {0};
+	int r = 0;
+
+	waiting_lock(&file->content_lock);
+	if (file->settled == file->changes && in_draft_name(request->fs, file, name) == 0)
+		r = in_find(request, name, &link);
+	mutex_unlock(&file->content_lock);
+	return r == 0 && S_ISLNK(link.attr.st_mode) ? record_set_link(request, link.id, setting)
+						    : r;
+}
+
+static int file_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
+{
+	struct staging_file *file = staging_file_of(request->node);
+	const bool resizes = setting->valid & SET_SIZE;
+
+	int r = resizes && setting->attr.st_size > 0 ? load(request, file) : 0;
+	if (r == 0)
+		r = staging_file_setattr(request, handle, setting, ret);
+	if (r == 0 && file->regular)
+		r = resizes ? settle_now(request, file) : update_link(request, file, setting);
+	if (resizes && !handle)
+		in_draft_arrived(request, file, true);
+	return r;
+}
+
+static int file_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
+{
+	struct staging_file *file = staging_file_of(request->node);
+
+	/* A reader gets a draft if the daemon cannot tell it from the writer. */
+	if (file->is_draft && handle == STAGING_READER && request->pid == 0)
+		return read_origin(request, &file->origin, data, size, offset, ret);
+	const int r = load(request, file);
+	return r < 0 ? r : staging_file_read(request, handle, flags, data, size, offset, ret);
 }
 
 static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
@@ -159,7 +298,8 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 	if (process != atomic_load(&file->last_writer))
 		atomic_store(&file->last_writer,
 			     request_process(request, &process) == 0 ? process : 0);
-	return staging_file_write(request, handle, flags, data, size, offset);
+	const int r = load(request, file);
+	return r < 0 ? r : staging_file_write(request, handle, flags, data, size, offset);
 }
 
 static int file_fsync(struct fs_request *request, uint64_t handle)
@@ -172,7 +312,7 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	bool has_pointer = file->has_pointer;
 	struct engine_pointer pointer = file->pointer;
 	uint64_t end = pointer.offset + ENGINE_FRAME_HEADER_SIZE + atomic_load(&file->size);
-	mutex_unlock(&file->content_lock);
+	r = end_settle(request, file, r);
 	if (r < 0 || !has_pointer)
 		return r;
 
@@ -183,7 +323,20 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	r = names_commit(request);
 	if (r < 0)
 		return r;
-	return change_commit(request, segment, end);
+	r = change_commit(request, segment, end);
+	struct engine_segment_info info;
+	engine_segment_info(request->engine, segment, &info);
+	if (r == 0 && info.length < end)
+		return reterr_set(&request->err, -EIO, "atoms/in: a failover has lost the atom");
+	return r;
+}
+
+static bool has_failed(struct staging_file *file)
+{
+	waiting_lock(&file->content_lock);
+	const bool failed = staging_file_check_whole(file, NULL) < 0;
+	mutex_unlock(&file->content_lock);
+	return failed;
 }
 
 /* The atom is appended here, so O_SYNC takes effect here too. */
@@ -200,6 +353,10 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 		(writer != 0 && !staging_file_is_inherited(request, (uint64_t)writer));
 	if (handle != STAGING_READER && is_writer && staging_file_abort_if_killed(request))
 		return 0;
+	if (file->regular && file->size == 0 && !has_failed(file)) {
+		file->emptied_ms = clock_now_ms();
+		return 0;
+	}
 	if (!inherited && staging_file_is_synchronous(file))
 		return file_fsync(request, handle);
 	request_block(request);
@@ -208,8 +365,7 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 		file->inherited = file->changes;
 	else
 		r = settle(request, file);
-	mutex_unlock(&file->content_lock);
-	return r;
+	return end_settle(request, file, r);
 }
 
 /* Runs at RELEASE, since invalidating a name during a create or rename would deadlock. */
@@ -230,14 +386,15 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	int r = 0;
 
 	waiting_lock(&file->content_lock);
-	if (file->settled != file->changes)
+	if (file->settled != file->changes || file->is_draft)
 		request_block(request);
 	/* Append before the release, after which the name can be evicted. */
 	if (handle != STAGING_READER && staging_file_writers(file) == 1 &&
 	    file->rejected != file->changes)
 		r = settle(request, file);
 	staging_file_release(file, flags);
-	mutex_unlock(&file->content_lock);
+	r = end_settle(request, file, r);
+	in_draft_closed(request->fs, file);
 	/* RELEASE cannot return an error. */
 	if (r < 0 && request->err.code < 0)
 		fs_report(request->fs, &request->err);
@@ -247,9 +404,9 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 const struct view view_in_file = {
 	.name = "new atom",
 	.getattr = staging_file_getattr,
-	.setattr = staging_file_setattr,
-	.open = staging_file_open,
-	.read = staging_file_read,
+	.setattr = file_setattr,
+	.open = file_open,
+	.read = file_read,
 	.write = file_write,
 	.flush = file_flush,
 	.fsync = file_fsync,
@@ -269,7 +426,8 @@ int in_file_finish_all(struct fs *fs, struct reterr *err)
 	struct staging_file *file;
 	int result = 0;
 
-	while ((file = staging_any_file(in_of(fs)->staging, is_left)) != NULL) {
+	while ((file = staging_any_file(in_of(fs)->staging, is_left)) != NULL ||
+	       (file = in_draft_any(fs, is_left)) != NULL) {
 		node_ref(&file->node, 1);
 		mutex_lock(&file->content_lock);
 		int r = settle(&request, file);

@@ -1,11 +1,16 @@
-/* Shared by the files that implement atoms/in. */
+/* Shared by the files that implement atoms/in and atoms/by-name. */
 #ifndef PROTOFS_FS_ATOMS_IN_INTERNAL_H
 #define PROTOFS_FS_ATOMS_IN_INTERNAL_H
 
+#include <sys/queue.h>
+
 #include "base/lock.h"
 #include "base/waiting.h"
+#include "fs/atoms/aliases.h"
 #include "fs/atoms/names.h"
 #include "fs/staging/staging.h"
+
+enum { RECORDS_RECENT = 8192, IN_REMOVED_MAX = 256 };
 
 struct atoms_in {
 	struct staging *staging;
@@ -15,6 +20,26 @@ struct atoms_in {
 	 */
 	struct mutex lock;
 	atomic_bool has_warned; /* of names that are not stored */
+	struct aliases *in_aliases, *copy_aliases;
+
+	_Atomic(struct node *) recent[RECORDS_RECENT]; /* each holds a reference */
+	atomic_size_t lookups;
+
+	struct mutex drafts_lock; /* protects the fields below; nests inside LOCK */
+	LIST_HEAD(in_drafts, in_draft) drafts;
+	LIST_HEAD(in_redirects, in_redirect) redirects;
+	struct in_removed {
+		uint64_t name_hash;
+		struct engine_pointer pointer;
+	} removed[IN_REMOVED_MAX];
+};
+
+/* The payload of a new atom. */
+struct in_content {
+	uint8_t format;
+	uint64_t size;
+	engine_source_fn *read;
+	void *arg;
 };
 
 static inline struct atoms_in *in_of(const struct fs *fs)
@@ -33,8 +58,22 @@ static inline void in_unlock(const struct fs *fs)
 	names_changed(fs);
 }
 
+/* ---- The directories (in.c, by_name.c) ------------------------------------------------------ */
+
+extern const struct view view_in, view_by_name;
+
+/* A lookup in atoms/in whose result is not for the kernel. REQUEST may be about any node. */
+MUST_CHECK int in_find(struct fs_request *request, const char *name, struct entry *ret);
+/* The atom of NAME, in memory or stored. Errors as names_resolve(). */
+MUST_CHECK int in_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret);
+/* Whether NAME can be written. */
+MUST_CHECK int in_allow(struct fs_request *request, const char *name);
+/* Call without locks after a change through atoms/by-name, so that atoms/in shows it. Returns R. */
+int in_await_aliases(struct fs_request *request, int r);
+
 /* ---- What a name implies (in_name.c) -------------------------------------------------------- */
 
+uint64_t in_name_hash(const char *name);
 /* Whether NAME is a temporary name of rsync. RET is the final name in either case. */
 bool in_name_is_temporary(const char *name, char ret[static STAGING_NAME_SIZE]);
 /* The format that the suffix of the final name selects. */
@@ -56,7 +95,7 @@ void in_name_warn(struct fs *fs, const char *name);
 /* Points the name of FILE at ATOM. -ENOMEM, -ENOSPC. */
 MUST_CHECK int in_link_show(struct fs *fs, struct staging_file *file,
 			    const struct named_atom *atom);
-/* The same for NAME, which is a link already. */
+/* The same for NAME, which is a link already. -ESTALE it has been evicted. */
 MUST_CHECK int in_link_replace(struct fs *fs, const char *name, const struct named_atom *atom);
 /* Returns false if NODE is not such a link. */
 bool in_link_describe(struct node *node, struct named_atom *ret);
@@ -68,20 +107,68 @@ extern const struct view view_in_file;
 /* Returns false unless the present content of FILE is an atom. The caller holds content_lock. */
 bool in_file_describe(struct staging_file *file, struct named_atom *ret);
 /* As change_append_atom(). If the append can publish a root, commits the auxiliary files first. */
-MUST_CHECK int in_append(struct fs_request *request, uint8_t format, uint64_t size,
-			 engine_source_fn *read, void *arg, struct engine_pointer *ret);
+MUST_CHECK int in_append(struct fs_request *request, const struct in_content *content,
+			 struct engine_pointer *ret);
+/* Gives FILE the rules of atoms/by-name: it may be empty, and unchanged contents keep their atom. */
+void in_file_make_regular(struct staging_file *file);
 /* Appends files whose inherited descriptor was closed successfully, but whose RELEASE never came. */
 MUST_CHECK int in_file_finish_all(struct fs *fs, struct reterr *err);
+
+/* ---- Records (record.c) --------------------------------------------------------------------- */
+
+/* Sets the size and mode of ATOM from its pointer. Returns 1, 0 if it is lost, or -errno. */
+MUST_CHECK int record_measure(struct fs_request *request, struct named_atom *atom);
+/* Returns -EIO, with the cause. */
+int record_report_lost(struct fs_request *request, const struct engine_pointer *pointer);
+/* As view.read, for the payload of ATOM. */
+MUST_CHECK int record_read_atom(struct fs_request *request, const struct named_atom *atom,
+				void *data, size_t size, uint64_t offset, struct slice *ret);
+/* Applies the owner and times of SETTING to the node LINK. */
+MUST_CHECK int record_set_link(struct fs_request *request, uint64_t link,
+			       const struct setting *setting);
+
+/* ---- Drafts (in_draft.c) -------------------------------------------------------------------- */
+
+/* Returns the error that makes the kernel repeat an open with FLAGS on a staged file. */
+MUST_CHECK int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags);
+/* Returns 1 with that file, 0 if the caller is not redirected, or -errno. */
+MUST_CHECK int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret);
+/* Ends the caller's redirect. It has opened FILE, or else NULL. CHANGES is from open_changes(). */
+void in_draft_arrived(const struct fs_request *request, const struct staging_file *file,
+		      bool changes);
+/* As staging_file_name(), also for a draft. */
+MUST_CHECK int in_draft_name(const struct fs *fs, struct staging_file *file,
+			     char ret[static STAGING_NAME_SIZE]);
+/* Repeats a rename, or an unlink if TO is empty. With in_lock. */
+void in_draft_follow(const struct fs *fs, const char *from, const char *to, bool exchange);
+/* NAME has got the contents of WINNER, which may be NULL. With in_lock. */
+void in_draft_supersede(const struct fs *fs, const char *name, const struct staging_file *winner);
+/* Call after staging_file_release(). */
+void in_draft_closed(const struct fs *fs, struct staging_file *file);
+/* As staging_any_file(). */
+struct staging_file *in_draft_any(const struct fs *fs, bool (*match)(const struct staging_file *));
+void in_draft_free_all(struct atoms_in *in); /* the node table frees their files */
+
+/* ---- Unchanged contents (in_reuse.c) -------------------------------------------------------- */
+
+/* Call before NAME is removed or renamed. */
+void in_reuse_remember(struct fs_request *request, const char *name);
+/* Whether ATOM is readable, and has CONTENT. Raw content matches any format. */
+bool in_atom_equals(struct engine *engine, const struct engine_pointer *atom,
+		    const struct in_content *content);
+/* Whether NAME has, or just had, such an atom. Call after naming_begin(). */
+bool in_reuse(struct fs_request *request, const char *name, const struct in_content *content,
+	      struct engine_pointer *ret);
 
 /* ---- Renaming (in_convert.c, in_rename.c) --------------------------------------------------- */
 
 /*
  * Gives the atom of FROM the format that TO selects, if its payload is valid in that format. FILE
  * is staging_find_file() of FROM, with content_lock. Returns 1 if the kernel may have cached the
- * link that was replaced.
+ * link that was replaced. If REUSE, FROM gets the atom of TO instead, if they are equal.
  */
 MUST_CHECK int in_convert(struct fs_request *request, const char *from, const char *to,
-			  struct staging_file *file);
+			  struct staging_file *file, bool reuse);
 
 int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags);
 

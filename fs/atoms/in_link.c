@@ -106,9 +106,10 @@ int in_link_replace(struct fs *fs, const char *name, const struct named_atom *at
 	struct node *link = NULL;
 
 	const int r = link_new(fs, atom, &link);
-	if (r == 0 && !staging_replace_result(in_of(fs)->staging, name, link))
-		node_unref(fs_nodes(fs), link, 1); /* evicted meanwhile */
-	return r;
+	if (r < 0 || staging_replace_result(in_of(fs)->staging, name, link))
+		return r;
+	node_unref(fs_nodes(fs), link, 1);
+	return -ESTALE;
 }
 
 bool in_link_describe(struct node *node, struct named_atom *ret)

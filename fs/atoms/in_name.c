@@ -2,13 +2,19 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
+#include "base/compare.h"
+#include "base/hash.h"
 #include "codec/format_check.h"
 #include "codec/render.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/core/portable.h"
+
+uint64_t in_name_hash(const char *name)
+{
+	return hash64_of(name, strlen(name));
+}
 
 bool in_name_is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
 {
@@ -26,21 +32,14 @@ bool in_name_is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
 	return true;
 }
 
-/* Case-insensitive, for names that come from Windows. */
-static bool ends_with(const char *text, const char *end)
-{
-	size_t length = strlen(text), end_length = strlen(end);
-	return length >= end_length && strcasecmp(text + length - end_length, end) == 0;
-}
-
 uint8_t in_name_format(const char *name)
 {
 	char final[STAGING_NAME_SIZE];
 
 	(void)in_name_is_temporary(name, final);
-	if (ends_with(final, ".json"))
+	if (text_ends_with_nocase(final, ".json"))
 		return ENGINE_FORMAT_JSON;
-	return ends_with(final, ".msgpack") ? ENGINE_FORMAT_MSGPACK : ENGINE_FORMAT_RAW;
+	return text_ends_with_nocase(final, ".msgpack") ? ENGINE_FORMAT_MSGPACK : ENGINE_FORMAT_RAW;
 }
 
 int in_name_check(const char *name, uint64_t size, engine_source_fn *read, void *arg,

@@ -96,7 +96,7 @@ MUST_CHECK static int convert_target(struct fs_request *request, const char *fro
 {
 	struct staging_file *file = hold_file(request->fs, to);
 
-	const int r = in_convert(request, to, from, file);
+	const int r = in_convert(request, to, from, file, false);
 	release_file(request->fs, file);
 	return r;
 }
@@ -112,16 +112,19 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 	struct staging_file *file = hold_file(request->fs, from);
 	struct rename rename = {.from = from, .to = to, .flags = flags, .file = file};
 
-	int r = in_convert(request, from, to, file);
+	const bool by_name = request->id == NODE_BY_NAME;
+	int r = in_convert(request, from, to, file, by_name && !(flags & RENAME_EXCHANGE));
 	/*
 	 * The kernel would move the replaced link to the new name, and cannot invalidate it during a
 	 * rename. After ESTALE, it looks both names up again and repeats the request.
 	 */
-	if (r > 0 || target > 0)
+	if (!by_name && (r > 0 || target > 0))
 		r = -ESTALE;
-	if (r == 0) {
+	if (r >= 0) {
 		in_lock(request->fs);
 		r = rename_locked(request, &rename);
+		if (r == 0)
+			in_draft_follow(request->fs, from, to, flags & RENAME_EXCHANGE);
 		in_unlock(request->fs);
 	}
 	release_file(request->fs, file);

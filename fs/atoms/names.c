@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/clock.h"
+#include "fs/atoms/in_internal.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/portable.h"
@@ -53,8 +54,14 @@ int names_resolve(struct fs_request *request, const char *name, struct engine_po
 {
 	struct entry entry = {0};
 
-	int r = names_lookup(request, name, &entry);
-	return r < 0 ? r : name_scan_target(tree_of(request), inode_of(entry.id), ret);
+	/* A writer may replace the link between the two steps. */
+	for (uint64_t tried = 0;; tried = entry.id) {
+		int r = names_lookup(request, name, &entry);
+		if (r == 0)
+			r = name_scan_target(tree_of(request), inode_of(entry.id), ret);
+		if (r != -EINVAL || entry.id == tried)
+			return r;
+	}
 }
 
 int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
@@ -84,7 +91,41 @@ static int leave_changed(struct fs_request *request, uint64_t id, int r)
 	return leave(request, id, r);
 }
 
-int names_make_link(struct tree *tree, const char *name, const struct named_atom *atom)
+struct aliases *names_copy_aliases(const struct fs *fs)
+{
+	return in_of(fs)->copy_aliases;
+}
+
+/* A change of one name, for the other directories that show it. */
+struct change {
+	struct alias *in, *copy;
+};
+
+/* Call change_end() also after an error. */
+MUST_CHECK static int change_begin(struct fs_request *request, const char *name, struct change *ret)
+{
+	const struct atoms_in *in = in_of(request->fs);
+
+	*ret = (struct change){0};
+	const int r = aliases_begin(in->copy_aliases, name, &ret->copy);
+	/* For a restore, see dispatch_refresh_name(). */
+	if (r < 0 || request->id == NODE_ATOMS_IN || request->id == NODE_COPY_NAMES)
+		return r;
+	return aliases_begin(in->in_aliases, name, &ret->in);
+}
+
+static void change_end(struct fs_request *request, const struct change *change, bool stale)
+{
+	const struct atoms_in *in = in_of(request->fs);
+
+	aliases_end(in->in_aliases, change->in, stale);
+	aliases_end(in->copy_aliases, change->copy, stale);
+	if (stale && request->id != NODE_COPY_NAMES)
+		aliases_await(in->copy_aliases);
+}
+
+/* Returns 1 if it has replaced a file. */
+static int make_link(struct tree *tree, const char *name, const struct named_atom *atom)
 {
 	char target[NAMES_TARGET_SIZE];
 	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
@@ -109,7 +150,25 @@ int names_make_link(struct tree *tree, const char *name, const struct named_atom
 		return r;
 	r = tree_link_over(tree, made.inode, TREE_NAMES, name);
 	tree_release(tree, made.inode);
-	return r;
+	return r < 0 ? r : 1;
+}
+
+int names_make_link(struct tree *tree, const char *name, const struct named_atom *atom)
+{
+	const int r = make_link(tree, name, atom);
+
+	return r < 0 ? r : 0;
+}
+
+static int change_link(struct fs_request *request, const char *name, const struct named_atom *atom)
+{
+	struct change change;
+
+	int r = change_begin(request, name, &change);
+	if (r == 0)
+		r = make_link(tree_of(request), name, atom);
+	change_end(request, &change, r > 0);
+	return r < 0 ? r : 0;
 }
 
 int names_put(struct fs_request *request, const char *name, const struct named_atom *atom)
@@ -126,9 +185,22 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 		.length = atom->pointer.offset + ENGINE_FRAME_HEADER_SIZE + atom->size};
 	r = end.segment ? tree_depend_on(tree, &end, &caller, &request->err) : -ENOENT;
 	if (r == 0)
-		r = names_make_link(tree, name, atom);
+		r = change_link(request, name, atom);
 	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : NULL);
 	names_changed(request->fs);
+	return r;
+}
+
+int names_replace(struct fs_request *request, const char *name, const struct named_atom *atom)
+{
+	struct unlinked *unlinked = &request->fs->unlinked;
+	struct entry old = {0};
+
+	const bool kept = names_lookup(request, name, &old) == 0 &&
+			  unlinked_keep(unlinked, tree_of(request), old.id) == 0;
+	const int r = names_put(request, name, atom);
+	if (r < 0 && kept)
+		unlinked_drop(unlinked, tree_of(request), old.id);
 	return r;
 }
 
@@ -144,7 +216,7 @@ int names_symlink(struct fs_request *request, const char *name,
 	if (r < 0)
 		return r;
 	naming_begin(fs_naming(request->fs));
-	r = names_make_link(tree_of(request), name, &atom);
+	r = change_link(request, name, &atom);
 	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
 	names_changed(request->fs);
 	return r < 0 ? r : names_lookup(request, name, ret);
@@ -163,8 +235,14 @@ int names_unlink(struct fs_request *request, const char *name)
 	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
-	const uint64_t id = enter(request);
-	return leave_changed(request, id, view_tree.unlink(request, name));
+	struct change change;
+	r = change_begin(request, name, &change);
+	if (r == 0) {
+		const uint64_t id = enter(request);
+		r = leave_changed(request, id, view_tree.unlink(request, name));
+	}
+	change_end(request, &change, r == 0);
+	return r;
 }
 
 /* A collection's scan may miss a name that moves, so the collection is told of its atom. */
@@ -191,11 +269,16 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 {
 	const bool exchange = flags & RENAME_EXCHANGE;
 	struct moving source, target = {0};
+	struct change old = {0}, new = {0};
 
 	int r = moving_begin(request, from, &source);
 	const int second = exchange ? moving_begin(request, to, &target) : 0;
 	if (r == 0)
 		r = second < 0 ? second : request_check_leader(request);
+	if (r == 0)
+		r = change_begin(request, from, &old);
+	if (r == 0)
+		r = change_begin(request, to, &new);
 	if (r == 0) {
 		const uint64_t id = enter(request);
 		r = leave_changed(request, id,
@@ -204,6 +287,8 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	if (exchange)
 		moving_end(request, &target);
 	moving_end(request, &source);
+	change_end(request, &old, r == 0);
+	change_end(request, &new, r == 0);
 	return r;
 }
 

@@ -40,11 +40,16 @@ MUST_CHECK int names_list(struct fs_request *request, uint64_t base, uint64_t of
 /* When a name last changed, or 0 if that is unknown. */
 uint64_t names_modified_ns(struct fs_request *request);
 
+/* Those of .protofs/data/atoms/in. */
+struct aliases *names_copy_aliases(const struct fs *fs);
 /* Drops the cached listing of atoms/in. The functions below call it themselves. */
 void names_changed(const struct fs *fs);
 /* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
 MUST_CHECK int names_put(struct fs_request *request, const char *name,
 			 const struct named_atom *atom);
+/* The same, but a path walk that has found the old link can still read it (unlinked.h). */
+MUST_CHECK int names_replace(struct fs_request *request, const char *name,
+			     const struct named_atom *atom);
 /* For a restore: as names_put(), but the atom may arrive later. */
 MUST_CHECK int names_symlink(struct fs_request *request, const char *name,
 			     const struct engine_pointer *pointer, struct entry *ret);

@@ -11,19 +11,17 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <limits.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/decimal.h"
 #include "codec/render.h"
 #include "engine/changes.h"
+#include "engine/compact.h"
 #include "engine/engine.h"
 #include "engine/locate.h"
-#include "fs/atoms/atom_json.h"
 #include "fs/atoms/names.h"
-#include "fs/atoms/view_values.h"
+#include "fs/atoms/views.h"
 #include "fs/core/change_time.h"
 #include "fs/core/files/atom_memo.h"
 #include "fs/core/files/segment_file.h"
@@ -154,7 +152,7 @@ static int refuse_write(struct fs_request *request)
 {
 	return reterr_set(&request->err, -EROFS,
 			  "atoms are immutable: to write to a name in atoms/in again, remove the "
-			  "name first%s",
+			  "name first, or write to it in atoms/by-name%s",
 			  fs_is_portable(request->fs)
 				  ? ""
 				  : ". To bring back a copy of a mount, use `protofs restore`");
@@ -211,7 +209,7 @@ static int atom_read(struct fs_request *request, uint64_t handle, int flags, voi
 	uint64_t from = node_offset(request->id) + offset;
 	if (node_kind(request->id) == NODE_ATOM)
 		from += ENGINE_FRAME_HEADER_SIZE;
-	return segment_file_read(request, atom.segment, flags, false, data, size, from, ret);
+	return segment_file_read(request, atom.segment, flags, 0, data, size, from, ret);
 }
 
 /* The caller may have opened the atom by its name. */
@@ -354,7 +352,8 @@ static int segment_lookup(struct fs_request *request, const char *name, struct e
 		r = values_entry(request, segment, &atom.frame, ret);
 	} else if (r == 0) {
 		atom_entry(request, &atom, ret);
-	} else if (r == -ENOENT && offset < info.sealed && offset < info.frames_end) {
+	} else if (r == -ENOENT && offset < info.sealed && offset < info.frames_end &&
+		   !engine_is_compacted(segment) /* a restore may bring a freed atom back */) {
 		*ret = (struct entry){.entry_timeout = FS_FOREVER};
 		r = 0;
 	}
@@ -485,6 +484,8 @@ static int atoms_lookup(struct fs_request *request, const char *name, struct ent
 	struct uuid uuid;
 	if (strcmp(name, "in") == 0)
 		return fs_entry_of(request, NODE_ATOMS_IN, ret);
+	if (strcmp(name, "by-name") == 0)
+		return fs_entry_of(request, NODE_BY_NAME, ret);
 	if (uuid_parse(name, &uuid) < 0)
 		return -ENOENT;
 	struct engine_segment *segment = engine_segment_find(request->engine, &uuid);
@@ -522,8 +523,9 @@ static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 
 	uint32_t number = (uint32_t)(offset - 1);
 	struct engine_segment *segment;
-	while ((segment = engine_segment_next(request->engine, number))) {
-		number = engine_segment_number(segment);
+	int r;
+	while ((r = engine_segment_next_addressed(request->engine, &number, &segment,
+						  &request->err)) > 0) {
 		if (!is_listed(request, segment))
 			continue;
 		char name[UUID_TEXT_LENGTH + 1];
@@ -531,14 +533,15 @@ static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 		if (listing_wants_attr(listing)) {
 			segment_entry(request, segment, &entry);
 		} else {
-			entry.id = node_make(NODE_SEGMENT, number, NODE_SUBTYPE_ATOMS);
+			entry.id = node_make(NODE_SEGMENT, engine_segment_number(segment),
+					     NODE_SUBTYPE_ATOMS);
 			entry.attr.st_mode = S_IFDIR;
 		}
 		uuid_format(engine_segment_uuid(segment), name);
 		if (!listing_add(listing, name, &entry, (uint64_t)number + 1))
 			return 0;
 	}
-	return 0;
+	return r;
 }
 
 static const struct view view_atoms = {
@@ -562,6 +565,7 @@ static int module_atoms_start(struct fs *fs, struct reterr *err, void **ret_stat
 	fs_set_view(fs, NODE_ATOM, &view_atom);
 	fs_set_view(fs, NODE_ATOM_JSON, &view_atom_json);
 	fs_set_view(fs, NODE_ATOM_FRAME, &view_atom_frame);
+	fs_set_view(fs, NODE_SNAP_ATOMS, &view_snapshot_atoms);
 	fs_set_subtype(fs, NODE_SUBTYPE_ATOMS, &view_atoms_segment);
 	fs_add_fixed(fs, NODE_ATOMS, &view_atoms);
 	return 0;

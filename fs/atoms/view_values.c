@@ -3,7 +3,7 @@
  * atom from the cache, or parses it. The node id encodes segment, atom and value (enum
  * node_subtype), so no state is kept per node.
  */
-#include "fs/atoms/view_values.h"
+#include "fs/atoms/views.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -13,7 +13,6 @@
 #include "base/decimal.h"
 #include "codec/render.h"
 #include "engine/engine.h"
-#include "fs/atoms/atom_json.h"
 #include "fs/atoms/tree_cache.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"

@@ -4,7 +4,6 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "engine/resident.h"
 #include "engine/retention.h"
 #include "fs/cache/keeper.h"
 #include "fs/cache/pin_list.h"
@@ -17,9 +16,9 @@ struct job {
 	struct keeper *keeper;
 	struct fs_request *request;
 	struct cache_call *call;
-	bool uploads;           /* this mount does */
-	bool logged;            /* all earlier writes are */
-	struct footprint local; /* of an eviction */
+	bool uploads; /* this mount does */
+	bool logged;  /* all earlier writes are */
+	uint64_t batch;
 	struct reterr err;
 };
 
@@ -100,16 +99,6 @@ static int make_report(struct job *job)
 
 /* ---- Pins. All require the lock ---- */
 
-/* Unless STRICT, trouble with pinned files is left for the thread to report. */
-static int survey(struct job *job, bool strict)
-{
-	CLEANUP(footprint_done) struct footprint footprint = {0};
-
-	job->keeper->resurvey = true;
-	const int r = keeper_survey(job->keeper, job->request, &footprint, &job->err);
-	return !strict && (r == -EFBIG || r == -EBADMSG) ? 0 : r;
-}
-
 static int set_pinned(struct job *job, bool pinned)
 {
 	CLEANUP(footprint_done) struct footprint footprint = {0};
@@ -120,7 +109,7 @@ static int set_pinned(struct job *job, bool pinned)
 	if (r == -EFBIG)
 		return reterr_set(&job->err, r, "too many paths are pinned: pin their directories");
 	if (r == 0 && pins.size == keeper->pins.size)
-		return survey(job, pinned);
+		return keeper_resurvey(keeper, job->request, pinned, &job->err);
 	if (r == 0 && pinned)
 		r = keeper_measure(keeper, &pins, job->request, &footprint, &job->err);
 	if (r < 0)
@@ -128,10 +117,11 @@ static int set_pinned(struct job *job, bool pinned)
 	r = pin_list_save(fs_options(keeper->fs)->store, &pins);
 	if (r < 0)
 		return reterr_set(&job->err, r, "cannot save the pins: %s", strerror(-r));
+	keeper->list_lost = false;
 	const struct buf old = keeper->pins;
 	keeper->pins = pins;
 	pins = old;
-	return survey(job, pinned);
+	return keeper_resurvey(keeper, job->request, pinned, &job->err);
 }
 
 static int refuse_pinned(struct job *job, const char *pin)
@@ -173,90 +163,13 @@ static int apply_to_pins(struct job *job, bool exists)
 	return pin ? refuse_pinned(job, pin) : 0;
 }
 
-/* ---- Eviction ---- */
-
-static int drop_or_collect(void *arg, const struct located *located)
-{
-	struct job *job = arg;
-	const struct fs_cloud *cloud = job->keeper->cloud;
-
-	cloud->cache->drop(cloud->arg, &located->pages);
-	return located->local ? footprint_add(&job->local, located) : 0;
-}
-
-/* Advances to the next part that consists at least half of the job's files. */
-static bool next_victim(const struct job *job, struct part_cells *part)
-{
-	while (footprint_next_part(&job->local, part))
-		if (part->file_bytes * 2 >= part->head->part.end - part->head->part.start)
-			return true;
-	return false;
-}
-
-static int seal_and_upload(struct job *job)
-{
-	const struct fs_cloud *cloud = job->keeper->cloud;
-	const struct remote_caller caller = request_caller(job->request);
-	bool pending = false;
-
-	int r = job->uploads ? tree_sync(keeper_tree(job->keeper), TREE_TOP, &caller, &job->err)
-			     : 0;
-	for (struct part_cells part = {0}; r == 0 && next_victim(job, &part);) {
-		const struct cell *head = part.head;
-		if (!head->part.sealed)
-			r = engine_seal(job->keeper->engine, head->segment, &job->err);
-		pending |= !head->part.sealed ||
-			   cloud->safe_length(cloud->arg, &head->needed.segment) < head->part.end;
-	}
-	return r == 0 && pending && job->uploads ? cloud->flush(cloud->arg, &caller, &job->err) : r;
-}
-
-static int survey_unlocked(struct job *job)
-{
-	mutex_lock(&job->keeper->lock);
-	const int r = survey(job, false);
-	mutex_unlock(&job->keeper->lock);
-	return r;
-}
-
-static int evict(struct job *job)
-{
-	struct keeper *keeper = job->keeper;
-	struct keeper_walk walk = {
-		.keeper = keeper, .request = job->request, .fn = drop_or_collect, .arg = job};
-
-	job->local = (struct footprint){.block_size = keeper->block_size, .size_max = UINT64_MAX};
-	int r = survey_unlocked(job); /* a cached file may just have moved to a pinned path */
-	if (r == 0)
-		r = keeper_walk_path(&walk, job->call->path);
-	if (r < 0 || job->local.count == 0)
-		return r;
-	if (!engine_evicts(keeper->engine))
-		return reterr_set(
-			&job->err, -EPERM,
-			"this mount keeps its data local: that changes with disk_max=auto, "
-			"unless it is read-only");
-	footprint_sort(&job->local);
-	r = seal_and_upload(job);
-	if (r == 0)
-		r = survey_unlocked(job);
-	for (struct part_cells cells = {0}; r == 0 && next_victim(job, &cells);) {
-		struct engine_part part;
-		if (keeper_is_cancelled(keeper, job->request))
-			r = -ECANCELED;
-		else if (engine_part_evictable(cells.head->segment, cells.head->part.start, &part))
-			r = keeper->cloud->cache->evict(keeper->cloud->arg, &part, &job->err);
-	}
-	return r;
-}
-
 /* ---- The ioctl ---- */
 
 static int check_call(struct job *job)
 {
 	const struct fs_request *request = job->request;
 
-	if (job->call->action > CACHE_LIST || !memchr(job->call->path, 0, CACHE_PATH_SIZE) ||
+	if (job->call->action > CACHE_SELECT || !memchr(job->call->path, 0, CACHE_PATH_SIZE) ||
 	    (job->call->action != CACHE_LIST && !job->call->path[0]))
 		return -EINVAL;
 	if (request->uid != 0 && request->uid != request->fs->uid)
@@ -274,7 +187,7 @@ static int run_job(struct job *job)
 {
 	struct keeper *keeper = job->keeper;
 	struct cloud_status status;
-	uint64_t inode;
+	uint64_t inode = 0;
 
 	keeper->cloud->status(keeper->cloud->arg, &status);
 	job->uploads = status.state != CLOUD_READING && status.state != CLOUD_FOLLOWING;
@@ -286,22 +199,29 @@ static int run_job(struct job *job)
 	mutex_lock(&keeper->lock);
 	r = apply_to_pins(job, r == 0);
 	mutex_unlock(&keeper->lock);
+	if (job->call->action == CACHE_SELECT)
+		return r < 0 ? r : keeper_select(keeper, job->batch, inode);
+	if (r == 0 && job->call->action == CACHE_EVICT && job->batch == 0) {
+		job->batch = (uintptr_t)job; /* unique while it runs */
+		r = keeper_select(keeper, job->batch, inode);
+	}
 	if (r == 0 && job->call->action == CACHE_EVICT)
-		r = evict(job);
+		r = keeper_evict(keeper, job->request, job->batch, job->uploads, &job->err);
 	return r < 0 || !job->call->path[0] ? r : make_report(job);
 }
 
 void keeper_serve(struct fs_request *request, struct cache_call *call)
 {
-	struct job job = {
-		.keeper = fs_state(request->fs, FS_MODULE_CACHE), .request = request, .call = call};
+	struct job job = {.keeper = fs_state(request->fs, FS_MODULE_CACHE),
+			  .request = request,
+			  .call = call,
+			  .batch = call->batch};
 
 	request_block_cancellable(request);
 	call->report = (struct cache_report){0};
 	int r = check_call(&job);
 	if (r == 0)
 		r = run_job(&job);
-	footprint_done(&job.local);
 	call->result = r;
 	(void)snprintf(call->why, sizeof(call->why), "%.511s",
 		       r < 0 && job.err.code == r ? job.err.text : "");

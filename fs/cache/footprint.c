@@ -1,4 +1,4 @@
-/* Maps extents to parts and blocks. */
+/* Maps extents to parts, blocks and chunks. */
 #include "fs/cache/footprint.h"
 
 #include <errno.h>
@@ -30,6 +30,40 @@ int locate_extent(const struct tree_extent *extent, located_fn *fn, void *arg)
 	return r;
 }
 
+uint64_t footprint_chunk_size(uint64_t block_size)
+{
+	uint64_t size = 256 << 10;
+
+	while (size * FOOTPRINT_CHUNKS_MAX < block_size)
+		size *= 2;
+	return size;
+}
+
+uint32_t footprint_chunks_of(uint64_t block_size, uint64_t position,
+			     const struct segment_range *range)
+{
+	const uint64_t chunk = footprint_chunk_size(block_size);
+	const uint64_t from = MAX(range->from, position) - position;
+	const uint64_t to = MIN(range->to - position, block_size);
+
+	return (1U << (to + chunk - 1) / chunk) - (1U << from / chunk);
+}
+
+bool cell_next_run(const struct cell *cell, uint64_t block_size, struct segment_range *run)
+{
+	const uint64_t chunk = footprint_chunk_size(block_size);
+
+	if (run->to == cell->needed.to)
+		return false;
+	uint64_t first = run->to ? (run->to - cell->position) / chunk : 0;
+	first += (uint64_t)__builtin_ctz(cell->chunks >> first);
+	const uint64_t end = first + (uint64_t)__builtin_ctz(~(cell->chunks >> first));
+	*run = (struct segment_range){cell->needed.segment,
+				      MAX(cell->position + first * chunk, cell->needed.from),
+				      MIN(cell->position + end * chunk, cell->needed.to)};
+	return true;
+}
+
 void footprint_done(struct footprint *footprint)
 {
 	hash_table_done(&footprint->by_key);
@@ -43,16 +77,24 @@ static int add_cell(struct footprint *footprint, const struct cell *added)
 	struct cell *cell =
 		HASH_ENTRY(hash_table_find(&footprint->by_key, &added->key, sizeof(added->key)),
 			   struct cell, link);
+	const uint32_t chunks = added->chunks | (cell ? cell->chunks : 0);
+	const uint64_t end = MIN(added->position + footprint->block_size, added->part.end);
+	const uint64_t size = MIN((uint64_t)__builtin_popcount(chunks) *
+					  footprint_chunk_size(footprint->block_size),
+				  end - added->key.start);
+	const uint64_t growth = size - MIN(size, cell ? cell->size : 0);
 
+	if (growth > footprint->size_max - footprint->size)
+		return -EFBIG;
+	footprint->size += growth;
 	if (cell) {
 		cell->needed.from = MIN(cell->needed.from, added->needed.from);
 		cell->needed.to = MAX(cell->needed.to, added->needed.to);
-		cell->file_bytes += added->file_bytes;
+		cell->chunks = chunks;
+		cell->size += growth;
 		cell->local &= added->local;
 		return 0;
 	}
-	if (added->size > footprint->size_max - footprint->size)
-		return -EFBIG;
 	if (array_reserve((void *)&footprint->cells, &footprint->capacity, footprint->count + 1,
 			  sizeof(struct cell *)) < 0)
 		return -ENOMEM;
@@ -60,9 +102,9 @@ static int add_cell(struct footprint *footprint, const struct cell *added)
 	if (!cell)
 		return -ENOMEM;
 	*cell = *added;
+	cell->size = size;
 	hash_table_insert(&footprint->by_key, &cell->link, &cell->key, sizeof(cell->key));
 	footprint->cells[footprint->count++] = cell;
-	footprint->size += cell->size;
 	return 0;
 }
 
@@ -82,10 +124,8 @@ int footprint_add(void *arg, const struct located *located)
 			.segment = located->segment,
 			.part = located->part,
 			.position = at,
-			.size = end - start,
 			.needed = {pages->segment, MAX(start, pages->from), MIN(end, pages->to)},
-			.file_bytes = at <= pages->from ? located->bytes.to - located->bytes.from
-							: 0,
+			.chunks = footprint_chunks_of(block_size, at, pages),
 			.local = located->local,
 		};
 		r = add_cell(footprint, &cell);
@@ -110,6 +150,14 @@ void footprint_sort(struct footprint *footprint)
 		      compare_cells);
 }
 
+size_t footprint_seek(const struct footprint *footprint, uint64_t number, uint64_t offset)
+{
+	struct cell *const wanted = &(struct cell){.key = {.number = number, .start = offset}};
+
+	return array_lower_bound((const void *)footprint->cells, footprint->count,
+				 sizeof(struct cell *), (const void *)&wanted, compare_cells);
+}
+
 bool footprint_next_part(const struct footprint *footprint, struct part_cells *part)
 {
 	const size_t first = part->end;
@@ -123,7 +171,6 @@ bool footprint_next_part(const struct footprint *footprint, struct part_cells *p
 		    cell->part.start != part->head->part.start)
 			break;
 		part->size += cell->size;
-		part->file_bytes += cell->file_bytes;
 	}
 	return true;
 }

@@ -11,8 +11,9 @@ enum cache_action {
 	CACHE_STATUS,
 	CACHE_PIN, /* downloads nothing. What is already on the disk is safe when it returns */
 	CACHE_UNPIN,
-	CACHE_EVICT,
-	CACHE_LIST, /* replaces PATH by the pin that sorts after it; "" is both start and end */
+	CACHE_EVICT,  /* with a BATCH other than 0: not PATH, but all that is selected for it */
+	CACHE_LIST,   /* replaces PATH by the pin that sorts after it; "" is both start and end */
+	CACHE_SELECT, /* adds PATH to BATCH, and reports nothing. Before 0.7.0: -EINVAL */
 };
 
 enum cache_uploaded {
@@ -34,9 +35,12 @@ struct cache_report {
 };
 
 struct cache_call {
-	uint32_t action;            /* enum cache_action */
-	int32_t result;             /* 0 or -errno: a failed ioctl could not return WHY */
-	struct cache_report report; /* of PATH, after the action */
+	uint32_t action; /* enum cache_action */
+	int32_t result;  /* 0 or -errno: a failed ioctl could not return WHY */
+	union {
+		uint64_t batch;             /* in: chosen at random */
+		struct cache_report report; /* out: of PATH, after the action */
+	};
 	char path[CACHE_PATH_SIZE]; /* as for tree_resolve() */
 	char why[CACHE_WHY_SIZE];
 };

@@ -17,7 +17,7 @@
 enum {
 	TICK_MS = 250,
 	SURVEY_PAUSE_MS = 1000,
-	SURVEY_AGE_MS = 60000, /* the budget may shrink, or a cached block turn out corrupt */
+	SURVEY_AGE_MS = 60000, /* the budget may shrink */
 	FETCH_MS = 2000,       /* of downloads between two surveys, at least */
 	RETRY_MS = 10000,
 	/* A pause lasts this many times the CPU time of the work before it. */
@@ -82,6 +82,7 @@ static bool survey_is_due(const struct keeper *keeper)
 	if (age_ms < MAX(SURVEY_PAUSE_MS, PAUSE_FACTOR * keeper->survey_ms))
 		return false;
 	return tree_generation(keeper_tree(keeper)) != keeper->generation ||
+	       keeper->cloud->cache->losses(keeper->cloud->arg) != keeper->losses ||
 	       age_ms >= (keeper->reported ? RETRY_MS : SURVEY_AGE_MS);
 }
 
@@ -107,13 +108,12 @@ static int fetch_missing(struct keeper *keeper, const struct footprint *footprin
 	       !atomic_load(&keeper->stopping)) {
 		const struct cell *cell = footprint->cells[i++];
 		cloud->cache->verify(cloud->arg, &cell->needed);
-		if (cell->local || keeper_has_cached(keeper, &cell->needed))
+		if (cell->local || keeper_has_cached(keeper, cell))
 			continue;
-		const int r = cloud->warm(cloud->arg, &cell->needed.segment, cell->needed.from,
-					  cell->needed.to - cell->needed.from,
-					  result < 0 ? NULL : err);
-		fetched |= r == 0 && keeper_has_cached(keeper, &cell->needed);
-		if (result == 0 && engine_segment_find(keeper->engine, &cell->needed.segment))
+		const int r = keeper_cache(keeper, cell, result < 0 ? NULL : err);
+		fetched |= r == 0 && keeper_has_cached(keeper, cell);
+		if (result == 0 &&
+		    engine_segment_find_stored(keeper->engine, &cell->needed.segment))
 			result = r;
 	}
 	if (result < 0 && !fetched)
@@ -140,18 +140,17 @@ static void report_once(struct keeper *keeper, int r, const struct reterr *why)
 	keeper->reported = r;
 }
 
-/* Copies the blocks that a survey has chosen. Returns whether any part may be free now. */
+/* Copies the chunks that a survey has chosen. Returns whether any part may be free now. */
 static bool move_to_cache(struct keeper *keeper, const struct footprint *footprint)
 {
-	const struct fs_cloud *cloud = keeper->cloud;
 	bool moved = false;
 
 	for (size_t i = 0; i < footprint->count && !atomic_load(&keeper->stopping); i++) {
 		const struct cell *cell = footprint->cells[i];
 		struct reterr why = {0};
-		if (!cell->moves || keeper_has_cached(keeper, &cell->needed))
+		if (!cell->moves || keeper_has_cached(keeper, cell))
 			continue;
-		const int r = cloud->cache->copy(cloud->arg, cell->segment, cell->position, &why);
+		const int r = keeper_cache(keeper, cell, &why);
 		if (r == -ENOENT) /* it was collected, or is not uploaded yet */
 			continue;
 		if (r != keeper->copy_error)
@@ -159,7 +158,7 @@ static bool move_to_cache(struct keeper *keeper, const struct footprint *footpri
 			       "cannot copy pinned data to the cache, so its neighbours cannot be evicted",
 			       r, &why);
 		keeper->copy_error = r;
-		moved |= r == 0 && keeper_has_cached(keeper, &cell->needed);
+		moved |= r == 0 && keeper_has_cached(keeper, cell);
 		if (r < 0 && r != -EBADMSG) /* a full disk or an outage would fail the others too */
 			break;
 	}
@@ -180,6 +179,7 @@ static uint64_t keep_pinned(struct keeper *keeper)
 	const uint64_t began_ms = cpu_ms();
 	keeper->resurvey = false;
 	keeper->generation = tree_generation(keeper_tree(keeper));
+	keeper->losses = keeper->cloud->cache->losses(keeper->cloud->arg);
 	int r = keeper_survey(keeper, NULL, &footprint, &err);
 	mutex_unlock(&keeper->lock);
 	keeper->survey_ms = cpu_ms() - began_ms;
@@ -189,7 +189,7 @@ static uint64_t keep_pinned(struct keeper *keeper)
 		request_survey(keeper); /* at once: a writer may be waiting for those parts */
 		return 0;
 	}
-	if (keeper->surveyed_ms < keeper->fetch_after_ms)
+	if (keeper->surveyed_ms < keeper->fetch_after_ms && footprint.count > 0)
 		return TICK_MS;
 	/* Of files that do not fit, each survey may choose other blocks, so none is downloaded. */
 	if (r == 0)
@@ -201,6 +201,14 @@ static uint64_t keep_pinned(struct keeper *keeper)
 }
 
 /* ---- The module ---- */
+
+bool keeper_pins_fail(struct fs *fs)
+{
+	const struct keeper *keeper = fs_state(fs, FS_MODULE_CACHE);
+
+	return keeper &&
+	       (keeper->list_lost || (keeper->reported != 0 && keeper->reported != -ECANCELED));
+}
 
 static uint64_t run(void *arg)
 {
@@ -236,6 +244,7 @@ static int module_cache_start(struct fs *fs, struct reterr *err, void **ret_stat
 		(void)reterr_set(&why, r, "cannot read their list: %s. Pin them again",
 				 strerror(-r));
 		report_once(keeper, r, &why);
+		keeper->list_lost = true;
 	}
 	if (keeper->cloud->cache->budget(keeper->cloud->arg) == 0)
 		return 0;
@@ -252,6 +261,7 @@ static void module_cache_stop(struct fs *fs, void *state)
 	atomic_store(&keeper->stopping, true);
 	periodic_stop(&keeper->thread);
 	buf_done(&keeper->pins);
+	free(keeper->selection.items);
 	mutex_done(&keeper->lock);
 	free(keeper);
 }

@@ -13,6 +13,15 @@
 
 enum { KEEPER_IN_USE_MAX = 16384 };
 
+/* The inodes that commands have named with CACHE_SELECT, and not evicted yet. */
+struct selection {
+	struct selected {
+		uint64_t batch, inode;
+	} * items;
+	size_t count, capacity;
+	uint64_t changed_ms;
+};
+
 struct keeper {
 	struct fs *fs;
 	struct engine *engine;
@@ -20,17 +29,20 @@ struct keeper {
 	uint64_t block_size;
 	struct periodic *thread; /* NULL if the cache ends with the mount */
 	atomic_bool stopping;
+	atomic_bool list_lost; /* the stored pins were unreadable, and have not been replaced */
+	atomic_int reported;   /* the trouble that .ctl/errors already has, or 0 */
 
-	struct mutex lock; /* serializes surveys, and protects the next two */
-	struct buf pins;   /* see pin_list.h */
-	bool resurvey;     /* a survey is due even if the tree has not changed */
+	struct mutex lock; /* serializes surveys, and protects the next three */
+	struct selection selection;
+	struct buf pins; /* see pin_list.h */
+	bool resurvey;   /* a survey is due even if the tree has not changed */
 
 	/* Only for the thread. */
 	uint64_t generation;             /* of the tree, before the last survey */
+	uint64_t losses;                 /* of the cache, likewise */
 	uint64_t surveyed_ms, survey_ms; /* when that ended, and its CPU time */
 	uint64_t touch_after_ms, fetch_after_ms;
-	int reported;   /* the trouble that .ctl/errors already has, or 0 */
-	int copy_error; /* likewise, of the last copy to the cache */
+	int copy_error; /* as REPORTED, of the last copy to the cache */
 	uint64_t in_use[KEEPER_IN_USE_MAX];
 };
 
@@ -39,17 +51,18 @@ static inline struct tree *keeper_tree(const struct keeper *keeper)
 	return fs_state(keeper->fs, FS_MODULE_TREE);
 }
 
-static inline bool keeper_has_cached(const struct keeper *keeper, const struct segment_range *range)
-{
-	return keeper->cloud->cache->held(keeper->cloud->arg, range) == range->to - range->from;
-}
+/* Whether some pinned files may need the bucket. Does not wait. */
+bool keeper_pins_fail(struct fs *fs);
 
 /* ---- walk.c ---- */
 
 struct keeper_walk {
 	const struct keeper *keeper;
 	const struct fs_request *request; /* whose interruption ends the walk; may be NULL */
-	uint64_t file_max; /* unless 0, larger files and all directories are skipped */
+	uint64_t file_max;              /* unless 0, larger files and all directories are skipped */
+	const struct footprint *within; /* unless NULL, only the segments of this sorted one count */
+	int (*filter)(void *arg,
+		      const struct tree_attr *attr); /* as tree_walk.inode; may be NULL */
 	located_fn *fn;
 	void *arg;
 
@@ -63,7 +76,14 @@ MUST_CHECK int keeper_walk(struct keeper_walk *walk, uint64_t inode);
 MUST_CHECK int keeper_walk_path(struct keeper_walk *walk, const char *path);
 bool keeper_is_cancelled(const struct keeper *keeper, const struct fs_request *request);
 
-/* ---- survey.c. Both require the lock. REQUEST may be NULL ---- */
+/* ---- survey.c ---- */
+
+bool keeper_has_cached(const struct keeper *keeper, const struct cell *cell);
+/* Brings CELL into the cache, from its part or from the bucket. */
+MUST_CHECK int keeper_cache(const struct keeper *keeper, const struct cell *cell,
+			    struct reterr *err);
+
+/* The rest require the lock. REQUEST may be NULL. */
 
 /* Initializes RET, also after a failure. -EFBIG, -EBADMSG: it holds only some of the files. */
 MUST_CHECK int keeper_measure(const struct keeper *keeper, const struct buf *pins,
@@ -72,6 +92,16 @@ MUST_CHECK int keeper_measure(const struct keeper *keeper, const struct buf *pin
 /* Measures the pinned files, and protects what the disk has of them, also after those two errors. */
 MUST_CHECK int keeper_survey(struct keeper *keeper, const struct fs_request *request,
 			     struct footprint *ret, struct reterr *err);
+/* A survey for a command. Unless STRICT, those two errors are left for the thread to report. */
+MUST_CHECK int keeper_resurvey(struct keeper *keeper, const struct fs_request *request, bool strict,
+			       struct reterr *err);
+
+/* ---- evict.c. Both take the lock ---- */
+
+MUST_CHECK int keeper_select(struct keeper *keeper, uint64_t batch, uint64_t inode);
+/* Evicts what BATCH has selected, if anything. UPLOADS: this mount does. */
+MUST_CHECK int keeper_evict(struct keeper *keeper, struct fs_request *request, uint64_t batch,
+			    bool uploads, struct reterr *err);
 
 /* ---- commands.c ---- */
 

@@ -2,10 +2,8 @@
 #include "fs/cache/pin_list.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
 
-#include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
 
@@ -25,10 +23,8 @@ static bool is_intact(const struct buf *file)
 
 int pin_list_load(const char *store, struct buf *ret)
 {
-	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-
 	*ret = (struct buf){.max = FILE_MAX};
-	int r = fd < 0 ? -errno : io_read_file(fd, PINS_FILE, ret);
+	int r = io_load(store, PINS_FILE, ret, NULL);
 	if (r == 0 && !is_intact(ret))
 		r = -EBADMSG;
 	ret->size = r < 0 ? 0 : ret->size - sizeof(struct hash);
@@ -43,8 +39,7 @@ int pin_list_save(const char *store, const struct buf *list)
 	if (buf_append(&file, list->data, list->size) < 0 ||
 	    buf_append(&file, &hash, sizeof(hash)) < 0)
 		return -ENOMEM;
-	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return fd < 0 ? -errno : io_replace_file(fd, PINS_FILE, file.data, file.size, 0600);
+	return io_save(store, PINS_FILE, file.data, file.size, NULL);
 }
 
 const char *pin_list_next(const struct buf *list, const char *pin)

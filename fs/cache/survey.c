@@ -6,7 +6,6 @@
 
 #include "base/remedy.h"
 #include "base/text_size.h"
-#include "engine/resident.h"
 #include "engine/retention.h"
 #include "fs/cache/keeper.h"
 #include "fs/cache/pin_list.h"
@@ -32,7 +31,7 @@ int keeper_measure(const struct keeper *keeper, const struct buf *pins,
 		if (r == -EFBIG)
 			return reterr_set(
 				err, r,
-				"with '%.200s', the blocks of the pinned files exceed %s, which is half "
+				"with '%.200s', the pinned files exceed %s, which is half "
 				"of this store's space: unpin some, or give the store more space",
 				pin, text_size(ret->size_max, size));
 		if (r == -EBADMSG)
@@ -44,23 +43,47 @@ int keeper_measure(const struct keeper *keeper, const struct buf *pins,
 	return result;
 }
 
-/* Local blocks are pinned too, so that a copy of them is safe from its first moment. */
+/* Local chunks are pinned too, so that a copy of them is safe from its first moment. */
 static int pin_blocks(const struct keeper *keeper, const struct footprint *footprint)
 {
-	struct segment_range *blocks = calloc(footprint->count + 1, sizeof(*blocks));
+	struct block_chunks *blocks = calloc(footprint->count + 1, sizeof(*blocks));
 
 	if (!blocks)
 		return -ENOMEM;
-	for (size_t i = 0; i < footprint->count; i++)
-		blocks[i] = footprint->cells[i]->needed;
+	for (size_t i = 0; i < footprint->count; i++) {
+		const struct cell *cell = footprint->cells[i];
+		blocks[i] =
+			(struct block_chunks){cell->needed.segment, cell->position, cell->chunks};
+	}
 	const int r = keeper->cloud->cache->set_pins(keeper->cloud->arg, blocks, footprint->count);
 	free(blocks);
 	return r;
 }
 
+bool keeper_has_cached(const struct keeper *keeper, const struct cell *cell)
+{
+	for (struct segment_range run = {0}; cell_next_run(cell, keeper->block_size, &run);)
+		if (keeper->cloud->cache->held(keeper->cloud->arg, &run) < run.to - run.from)
+			return false;
+	return true;
+}
+
+int keeper_cache(const struct keeper *keeper, const struct cell *cell, struct reterr *err)
+{
+	const struct fs_cloud *cloud = keeper->cloud;
+	int r = 0;
+
+	for (struct segment_range run = {0};
+	     r == 0 && cell_next_run(cell, keeper->block_size, &run);)
+		r = cell->local ? cloud->cache->copy(cloud->arg, cell->segment, &run, err)
+				: cloud->warm(cloud->arg, &run.segment, run.from, run.to - run.from,
+					      err);
+	return r;
+}
+
 static bool needs_part(const struct keeper *keeper, const struct cell *cell)
 {
-	return cell->local && !keeper_has_cached(keeper, &cell->needed);
+	return cell->local && !keeper_has_cached(keeper, cell);
 }
 
 static bool is_needed(const struct keeper *keeper, const struct footprint *footprint,
@@ -119,4 +142,14 @@ int keeper_survey(struct keeper *keeper, const struct fs_request *request, struc
 		return reterr_set(err, r, "cannot pin blocks in the cache: %s", strerror(-r));
 	engine_survey_end(keeper->engine, retained);
 	return measured;
+}
+
+int keeper_resurvey(struct keeper *keeper, const struct fs_request *request, bool strict,
+		    struct reterr *err)
+{
+	CLEANUP(footprint_done) struct footprint footprint = {0};
+
+	keeper->resurvey = true;
+	const int r = keeper_survey(keeper, request, &footprint, err);
+	return !strict && (r == -EFBIG || r == -EBADMSG) ? 0 : r;
 }

@@ -24,7 +24,7 @@ static int visit_inode(void *arg, const struct tree_attr *attr)
 	if (walk->file_max > 0 && (S_ISDIR(attr->mode) || attr->stored > walk->file_max))
 		return TREE_WALK_SKIP;
 	walk->files += S_ISREG(attr->mode);
-	return 0;
+	return walk->filter ? walk->filter(walk->arg, attr) : 0;
 }
 
 static int visit_extent(void *arg, const struct tree_extent *extent)
@@ -33,6 +33,10 @@ static int visit_extent(void *arg, const struct tree_extent *extent)
 
 	if (keeper_is_cancelled(walk->keeper, walk->request))
 		return -ECANCELED;
+	const uint64_t number = engine_segment_number(extent->segment);
+	if (walk->within &&
+	    footprint_seek(walk->within, number, 0) == footprint_seek(walk->within, number + 1, 0))
+		return 0;
 	const int r = locate_extent(extent, walk->fn, walk->arg);
 	walk->corrupt |= r == -EBADMSG;
 	return r == -EBADMSG ? 0 : r;

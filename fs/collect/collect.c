@@ -7,6 +7,7 @@
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
 #include "tree/tree.h"
+#include "tree/undo.h"
 
 static int collect_files(struct collection *run)
 {
@@ -57,6 +58,8 @@ int collect_run(struct collection *run, struct reterr *err)
 		return reterr_set(
 			err, -EBUSY,
 			"a backup is only partly restored, so its root and names may be missing: see `protofs status`");
+	if (r == 0 && run->options.atoms && !run->options.dry_run)
+		r = tree_undo_release_atoms(run->tree);
 	if (r == 0 && run->options.atoms)
 		r = collect_atoms(run, err);
 	if (r < 0)

@@ -15,7 +15,8 @@ enum { COLLECT_GRACE_MINUTES = 10 };
 
 struct collect_options {
 	bool atoms;   /* also remove the segments that no kept root and no name reaches */
-	bool all;     /* rewrite every segment of files that has a dead byte */
+	bool compact; /* with ATOMS: also free the dead atoms of the other segments */
+	bool all;     /* rewrite every segment that has a dead byte */
 	bool dry_run; /* change nothing, and estimate the result */
 	bool force;   /* no open transaction is older than the oldest kept root */
 };
@@ -29,7 +30,11 @@ struct collect_result {
 	uint64_t names,
 		dangling_names; /* the latter are those of the former whose atom is missing */
 	uint64_t removed_segments, removed_bytes;
-	uint64_t deferred_segments, deferred_bytes; /* unreachable, but open or too recent */
+	uint64_t deferred_segments, deferred_bytes;   /* unreachable, but open or too recent */
+	uint64_t compacted_segments, compacted_bytes; /* the latter were freed */
+	uint64_t compactable_bytes;                   /* that the option COMPACT would free */
+	uint64_t garbage_bytes;  /* of the dead atoms that stay, for any reason */
+	uint64_t snapshot_bytes; /* of the atoms that only snapshots reach */
 };
 
 enum collect_phase { COLLECT_MARKING, COLLECT_REMOVING, COLLECT_FILES, COLLECT_PHASES };
@@ -47,7 +52,7 @@ struct collection {
 	struct collect_options options;
 	bool member;                  /* of a cluster: clients may run on other members */
 	bool (*cancelled)(void *arg); /* optional */
-	/* Optional. Called without locks, after each removal of a segment of atoms. */
+	/* Optional. Called without locks, for each segment of atoms that was removed or compacted. */
 	void (*removed)(void *arg, const struct engine_segment_info *info);
 	void *arg;
 

@@ -1,7 +1,7 @@
 /*
  * Traces atoms depth-first. Atoms are immutable, so each is read once however many roots share it,
- * and a later root costs only what it has added. A named atom is marked only through its segment, so
- * names take no memory.
+ * and a later root costs only what it has added. A named atom gets no mark, but only an extent of its
+ * segment, so a name takes at most 16 bytes.
  *
  * Strings and raw atoms are searched too. Earlier versions ignored their pointers, so the targets may
  * have been collected already. They are therefore traced after the roots, and tolerate missing atoms
@@ -20,57 +20,79 @@
 #include "engine/portable.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
+#include "tree/snapshot_atoms.h"
 
-enum { OFFSET_BITS = 38, MARKS_MAX = 1 << 25 /* about 2 GiB of memory */ };
+enum { MARKS_MAX = 1 << 25 /* about 2 GiB of memory */ };
 enum { GUESS_FIRST_SIZE = 4096, GUESS_WINDOW_SIZE = 1 << 20 };
 
-/* In place of an offset: the mark of the segment itself. */
-#define WHOLE_SEGMENT (((uint64_t)1 << OFFSET_BITS) - 1)
+#define OFFSET_MAX ((uint64_t)1 << 38)
+
+struct mark_key {
+	struct marked_segment *segment;
+	uint64_t offset;
+};
 
 struct mark {
 	struct hash_link link;
-	uint64_t key;      /* segment number and offset */
+	struct mark_key key;
 	struct mark *next; /* in marks.unread */
 };
 
-static uint64_t key_of(uint32_t number, uint64_t offset)
+struct marked_segment *marks_find(const struct marks *marks, const struct uuid *uuid)
 {
-	return (uint64_t)number << OFFSET_BITS | offset;
+	return HASH_ENTRY(hash_table_find(&marks->segments, uuid, sizeof(*uuid)),
+			  struct marked_segment, link);
 }
 
-static bool contains(const struct marks *marks, uint64_t key)
+/* Marks the segment of POINTER. -ENOENT there is none. */
+static int key_of(struct marks *marks, const struct engine_pointer *pointer, struct mark_key *ret)
 {
-	return hash_table_find(&marks->table, &key, sizeof(key)) != NULL;
-}
+	struct engine *e = marks->run->engine;
+	const struct uuid *uuid = &pointer->segment;
 
-static int add(struct marks *marks, uint32_t number, uint64_t offset)
-{
-	if (contains(marks, key_of(number, offset)))
+	memset(ret, 0, sizeof(*ret)); /* any padding is hashed too */
+	ret->segment = marks_find(marks, uuid);
+	ret->offset = pointer->offset;
+	if (pointer->offset >= OFFSET_MAX)
+		return -ENOENT;
+	if (ret->segment)
 		return 0;
-	struct mark *mark = malloc(sizeof(*mark));
-	if (!mark)
+	if (!engine_segment_find(e, uuid) && !engine_has_remnants(e, uuid))
+		return -ENOENT;
+	ret->segment = calloc(1, sizeof(*ret->segment));
+	if (!ret->segment)
 		return -ENOMEM;
-	*mark = (struct mark){.key = key_of(number, offset), .next = marks->unread};
-	hash_table_insert(&marks->table, &mark->link, &mark->key, sizeof(mark->key));
-	if (offset != WHOLE_SEGMENT)
-		marks->unread = mark;
+	ret->segment->uuid = *uuid;
+	hash_table_insert(&marks->segments, &ret->segment->link, &ret->segment->uuid,
+			  sizeof(*uuid));
 	return 0;
+}
+
+static bool contains(const struct marks *marks, const struct mark_key *key)
+{
+	return hash_table_find(&marks->table, key, sizeof(*key)) != NULL;
 }
 
 static int add_pointer(void *arg, const struct engine_pointer *pointer)
 {
 	struct marks *marks = arg;
-	const struct engine_segment *segment =
-		engine_segment_find(marks->run->engine, &pointer->segment);
+	struct mark_key key;
 
-	if (!segment || pointer->offset >= WHOLE_SEGMENT) {
-		if (marks->tolerant) /* a record may quote the pointers of another store */
-			return 0;
+	const int r = key_of(marks, pointer, &key);
+	if (r == -ENOENT && marks->tolerant) /* a record may quote the pointers of another store */
+		return 0;
+	if (r == -ENOENT)
 		marks->at = *pointer;
-		return -ENOENT;
-	}
-	int r = add(marks, engine_segment_number(segment), WHOLE_SEGMENT);
-	return r < 0 ? r : add(marks, engine_segment_number(segment), pointer->offset);
+	if (r < 0 || contains(marks, &key))
+		return r;
+	struct mark *mark = malloc(sizeof(*mark));
+	if (!mark)
+		return -ENOMEM;
+	memcpy(&mark->key, &key, sizeof(key));
+	mark->next = marks->unread;
+	marks->unread = mark;
+	hash_table_insert(&marks->table, &mark->link, &mark->key, sizeof(mark->key));
+	return 0;
 }
 
 /* Text and raw bytes may resemble a pointer by accident, so POINTER counts only if an atom begins there. */
@@ -173,12 +195,11 @@ static int search(struct marks *marks, struct source *payload, uint64_t size, ui
 }
 
 /* Marks the atoms that the atom KEY points to. -ENOENT the atom marks.at does not exist. */
-static int scan(struct marks *marks, uint64_t key, struct reterr *err)
+static int scan(struct marks *marks, const struct mark_key *key, struct reterr *err)
 {
 	struct collection *run = marks->run;
-	struct engine_segment *segment =
-		engine_segment_at(run->engine, (uint32_t)(key >> OFFSET_BITS));
-	const uint64_t offset = key & WHOLE_SEGMENT;
+	struct engine_segment *segment = engine_segment_find(run->engine, &key->segment->uuid);
+	const uint64_t offset = key->offset;
 	struct source source = {
 		.engine = run->engine, .segment = segment, .start = offset, .err = err};
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
@@ -193,6 +214,9 @@ static int scan(struct marks *marks, uint64_t key, struct reterr *err)
 	const uint8_t format = header[sizeof(header) - 1];
 	if (size > ENGINE_FRAME_PAYLOAD_MAX || format > ENGINE_FORMAT_MSGPACK)
 		return reterr_set(err, -EBADMSG, "no atom of a known format begins there");
+	r = engine_extents_add(&key->segment->live, offset, offset + sizeof(header) + size);
+	if (r < 0)
+		return r;
 	run->result.reachable_atoms++;
 	run->result.reachable_bytes += sizeof(header) + size;
 	if (atomic_load(&run->phase) == COLLECT_MARKING)
@@ -218,7 +242,7 @@ static int scan_unread(struct marks *marks, struct reterr *err)
 		if (marks->table.count > MARKS_MAX)
 			return -E2BIG;
 		marks->unread = mark->next;
-		r = scan(marks, mark->key, err);
+		r = scan(marks, &mark->key, err);
 		if (r == -ENOENT && marks->tolerant)
 			r = 0;
 	}
@@ -304,15 +328,18 @@ static int trace_mentions(struct marks *marks, struct reterr *err)
 int marks_update_roots(struct marks *marks, struct reterr *err)
 {
 	struct engine *e = marks->run->engine;
-	const struct engine_segment *awaited = NULL;
+	struct mark_key key;
 	struct engine_root dangling;
 	uint64_t first, last;
 
 	/* In this order, a dangling root that is being published is seen at least once. */
-	if (engine_root_dangling(e, &dangling) == 0)
-		awaited = engine_segment_find(e, &dangling.pointer.segment);
+	int r = engine_root_dangling(e, &dangling);
+	if (r == 0)
+		r = key_of(marks, &dangling.pointer, &key);
+	if (r == 0)
+		key.segment->awaited = true;
+	r = r == -ENOENT ? 0 : r;
 	engine_root_range(e, &first, &last);
-	int r = awaited ? add(marks, engine_segment_number(awaited), WHOLE_SEGMENT) : 0;
 	while (r == 0 && marks->next_root <= last)
 		r = trace_number(marks, marks->next_root++, err);
 	return r < 0 ? r : trace_mentions(marks, err);
@@ -323,16 +350,12 @@ int marks_update_roots(struct marks *marks, struct reterr *err)
 /* -ENOENT ATOM does not exist. */
 static int scan_named(struct marks *marks, const struct engine_pointer *atom, struct reterr *err)
 {
-	const struct engine_segment *segment =
-		engine_segment_find(marks->run->engine, &atom->segment);
+	struct mark_key key;
 
-	if (!segment || atom->offset >= WHOLE_SEGMENT)
-		return -ENOENT;
-	const uint64_t key = key_of(engine_segment_number(segment), atom->offset);
 	marks->tolerant = true;
-	int r = add(marks, engine_segment_number(segment), WHOLE_SEGMENT);
-	if (r == 0 && !contains(marks, key))
-		r = scan(marks, key, err);
+	int r = key_of(marks, atom, &key);
+	if (r == 0 && !contains(marks, &key))
+		r = scan(marks, &key, err);
 	return r < 0 ? r : scan_unread(marks, err);
 }
 
@@ -368,17 +391,57 @@ static int trace_name(void *arg, const struct scanned_name *name, const struct e
 			  cause.code ? cause.text : strerror(-r));
 }
 
+/* An earlier version ignores snapshots and may have collected their atoms, so those may be missing. */
+static int trace_held(void *arg, const struct tree_held *held)
+{
+	const struct name_trace *trace = arg;
+	char pointer[TEXT_POINTER_LENGTH];
+	struct reterr cause = {0};
+	struct engine_root root;
+
+	int r = held->name ? name_scan_target(held->state, held->inode, &root.pointer)
+			   : tree_snapshot_root(held->state, &root);
+	if (r < 0)
+		return r == -EINVAL || r == -ENOENT ? 0 : r;
+	r = is_cancelled(trace->marks->run) ? -ECANCELED
+					    : scan_named(trace->marks, &root.pointer, &cause);
+	if (r == 0 || r == -ENOENT)
+		return 0;
+	if (r == -ECANCELED)
+		return r;
+	if (r == -E2BIG)
+		return too_many(trace->err);
+	return reterr_set(trace->err, r,
+			  "snapshot '%.150s' reaches the atom %s, whose pointers are unknown: %s. "
+			  "If that snapshot is obsolete, delete it",
+			  held->snapshot->name, text_pointer(&trace->marks->at, pointer),
+			  cause.code ? cause.text : strerror(-r));
+}
+
+static uint64_t live_bytes(const struct marks *marks)
+{
+	uint64_t size = 0;
+
+	for (struct hash_link *link = NULL; (link = hash_table_next(&marks->segments, link));)
+		size += engine_extents_merge(&HASH_ENTRY(link, struct marked_segment, link)->live);
+	return size;
+}
+
 int marks_scan_names(struct marks *marks, struct reterr *err)
 {
 	struct collection *run = marks->run;
 	struct reterr why = {0};
+	struct name_trace trace = {marks, &why};
 
 	/* A damaged tree shows an older state, which lacks the newest names. */
-	const bool is_damaged = tree_is_damaged(run->tree);
-	if (is_damaged && !engine_is_portable(run->engine))
-		return 0;
-	int r = is_damaged ? -EIO
-			   : name_scan(run->tree, trace_name, &(struct name_trace){marks, &why});
+	int r = engine_is_portable(run->engine) ? -EIO : 0;
+	if (!tree_is_damaged(run->tree))
+		r = name_scan(run->tree, trace_name, &trace);
+	const uint64_t present = live_bytes(marks);
+	/* Snapshots come second, because one may take over a name that the first scan then misses. */
+	if (r == 0)
+		r = tree_snapshots_held(run->tree, trace_held, &trace);
+	run->result.snapshot_bytes = live_bytes(marks) - present;
 	if (r == 0 || r == -ECANCELED)
 		return r;
 	if (why.code)
@@ -403,11 +466,6 @@ int marks_update_names(struct marks *marks, struct reterr *err)
 
 /* ---- The set --------------------------------------------------------------------------------- */
 
-bool marks_reach(const struct marks *marks, uint32_t number)
-{
-	return contains(marks, key_of(number, WHOLE_SEGMENT));
-}
-
 void marks_done(struct marks *marks)
 {
 	struct hash_link *link = hash_table_next(&marks->table, NULL);
@@ -418,5 +476,12 @@ void marks_done(struct marks *marks)
 		free(mark);
 	}
 	hash_table_done(&marks->table);
+	for (link = hash_table_next(&marks->segments, NULL); link;) {
+		struct marked_segment *segment = HASH_ENTRY(link, struct marked_segment, link);
+		link = hash_table_next(&marks->segments, link);
+		engine_extents_done(&segment->live);
+		free(segment);
+	}
+	hash_table_done(&marks->segments);
 	buf_done(&marks->mentions);
 }

@@ -4,6 +4,7 @@
 
 #include "base/buf.h"
 #include "base/hash_table.h"
+#include "engine/compact.h"
 #include "fs/collect/collect.h"
 
 struct mark;
@@ -13,7 +14,7 @@ struct marks {
 	struct collection *run;
 	uint64_t next_root; /* the oldest root that has not been traced */
 	bool tolerant;      /* the current trace began at a name, or has passed a raw atom */
-	struct hash_table table;
+	struct hash_table segments, table; /* of struct marked_segment, and of struct mark */
 	struct mark *unread; /* a stack of the marked atoms whose pointers are still unknown */
 	struct buf mentions; /* untraced pointers in the strings and raw atoms that roots reach */
 	struct engine_pointer at; /* the atom being examined, for error messages */
@@ -23,13 +24,21 @@ struct marks {
 
 /* Traces the roots published since the last call. */
 MUST_CHECK int marks_update_roots(struct marks *marks, struct reterr *err);
-/* Traces the stored names. Call it once, after naming_watch(). */
+/* Traces the stored names, and what snapshots hold. Call it once, after naming_watch(). */
 MUST_CHECK int marks_scan_names(struct marks *marks, struct reterr *err);
 /* Traces the atoms that have been named since then, or since the last call. */
 MUST_CHECK int marks_update_names(struct marks *marks, struct reterr *err);
 
-/* Whether the segment NUMBER holds a reachable atom. */
-bool marks_reach(const struct marks *marks, uint32_t number);
+/* A segment that holds a reachable atom. Its UUID outlasts a compaction, unlike its number. */
+struct marked_segment {
+	struct hash_link link;
+	struct uuid uuid;
+	struct engine_extents live;
+	bool awaited; /* by a dangling root, whose atoms are unknown */
+};
+
+/* NULL if nothing in the segment UUID is reachable. */
+struct marked_segment *marks_find(const struct marks *marks, const struct uuid *uuid);
 void marks_done(struct marks *marks);
 
 #endif

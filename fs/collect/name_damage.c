@@ -11,6 +11,7 @@
 
 #include "base/le.h"
 #include "base/utf8.h"
+#include "engine/compact.h"
 #include "engine/damage.h"
 #include "fs/collect/name_scan.h"
 #include "tree/hidden.h"
@@ -44,13 +45,35 @@ static const struct segment_range *next_range(const struct segment_ranges *range
 	return bsearch(&overlap, ranges->items, ranges->count, sizeof(overlap), compare_ends);
 }
 
+/* Whether ATOM cannot be located, because the ranges have taken both tables of its remnant. */
+static bool has_lost_its_table(const struct search *search, const struct engine_pointer *atom)
+{
+	if (!engine_has_remnants(search->engine, &atom->segment))
+		return false;
+	for (size_t i = 0; i < search->ranges->count; i++) {
+		const struct uuid *uuid = &search->ranges->items[i].segment;
+		struct engine_segment *remnant =
+			uuid_is_remnant_of(uuid, &atom->segment)
+				? engine_segment_find_stored(search->engine, uuid)
+				: NULL;
+		const int r = remnant ? engine_holder_locate(remnant, atom->offset, &(uint64_t){0})
+				      : 0;
+		if (r == -EBADMSG || r == -EIO)
+			return !engine_kept_atom(search->engine, atom);
+	}
+	return false;
+}
+
 static int note_nearest(void *arg, const struct scanned_name *name,
-			const struct engine_pointer *atom)
+			const struct engine_pointer *named)
 {
 	struct search *search = arg;
+	const struct engine_pointer stored = engine_pointer_stored(search->engine, named),
+				    *atom = &stored;
 	const struct segment_range *range = next_range(search->ranges, atom);
 
 	(void)name;
+	search->has_candidates = search->has_candidates || has_lost_its_table(search, atom);
 	if (!range)
 		return 0;
 	uint64_t *nearest = &search->nearest[range - search->ranges->items];
@@ -86,7 +109,8 @@ static int announce(void *arg, const struct scanned_name *name, const struct eng
 	const struct search *search = arg;
 	char plain[TREE_NAME_MAX + 1];
 
-	const int r = is_affected(search, atom);
+	const struct engine_pointer stored = engine_pointer_stored(search->engine, atom);
+	const int r = has_lost_its_table(search, &stored) ? 1 : is_affected(search, &stored);
 	if (r <= 0)
 		return r;
 	if (buf_append_text(&text, "'atoms/in/") < 0 ||

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/compare.h"
 #include "codec/text.h"
 #include "tree/hidden.h"
 
@@ -43,13 +44,6 @@ static bool add_entry(void *arg, const char *name, uint64_t inode, uint32_t mode
 	return batch->count < BATCH_MAX;
 }
 
-static int compare_inodes(const void *a, const void *b)
-{
-	const struct scanned_name *left = a, *right = b;
-
-	return (left->inode > right->inode) - (left->inode < right->inode);
-}
-
 static int visit(struct tree *tree, const struct scanned_name *name, name_scan_fn *fn, void *arg)
 {
 	struct engine_pointer atom;
@@ -70,7 +64,7 @@ int name_scan(struct tree *tree, name_scan_fn *fn, void *arg)
 	do {
 		batch.count = 0;
 		r = tree_list(tree, TREE_NAMES, batch.position, add_entry, &batch);
-		qsort(batch.names, batch.count, sizeof(*batch.names), compare_inodes);
+		SORT(batch.names, batch.count, compare_u64);
 		for (size_t i = 0; r == 0 && i < batch.count; i++)
 			r = visit(tree, &batch.names[i], fn, arg);
 	} while (r == 0 && batch.count == BATCH_MAX);

@@ -2,20 +2,22 @@
 #include "fs/collect/report.h"
 
 #include <errno.h>
-#include <yajl/yajl_tree.h>
+
+#include "process/json_reader.h"
 
 const char *collect_command(const struct collect_options *options, char text[COLLECT_COMMAND_SIZE])
 {
-	const char *mode = options->atoms && options->force ? " force" : "";
-
-	(void)snprintf(text, COLLECT_COMMAND_SIZE, "%s%s%s", options->atoms ? "atoms" : "files",
-		       options->dry_run ? " dry-run" : mode, options->all ? " all" : "");
+	(void)snprintf(text, COLLECT_COMMAND_SIZE, "%s%s%s%s%s", options->atoms ? "atoms" : "files",
+		       options->dry_run ? " dry-run" : "",
+		       options->atoms && options->force ? " force" : "", options->all ? " all" : "",
+		       options->atoms && options->compact ? " compact" : "");
 	return text;
 }
 
 int collect_command_parse(const char *text, struct collect_options *ret)
 {
 	const struct collect_options options = {.atoms = strstr(text, "atoms") != NULL,
+						.compact = strstr(text, "compact") != NULL,
 						.all = strstr(text, "all") != NULL,
 						.dry_run = strstr(text, "dry-run") != NULL,
 						.force = strstr(text, "force") != NULL};
@@ -47,6 +49,11 @@ static const struct {
 	{"removed_bytes", offsetof(struct collect_result, removed_bytes)},
 	{"deferred_segments", offsetof(struct collect_result, deferred_segments)},
 	{"deferred_bytes", offsetof(struct collect_result, deferred_bytes)},
+	{"compacted_segments", offsetof(struct collect_result, compacted_segments)},
+	{"compacted_bytes", offsetof(struct collect_result, compacted_bytes)},
+	{"compactable_bytes", offsetof(struct collect_result, compactable_bytes)},
+	{"garbage_bytes", offsetof(struct collect_result, garbage_bytes)},
+	{"snapshot_bytes", offsetof(struct collect_result, snapshot_bytes)},
 };
 
 void collect_result_as_json(const struct collect_result *result, struct json_writer *w)
@@ -72,23 +79,18 @@ int collect_report_print(const struct collect_report *report, struct buf *out)
 	return r < 0 ? r : buf_append_text(out, "\n");
 }
 
-static uint64_t number_at(yajl_val map, const char *name)
-{
-	yajl_val value = yajl_tree_get(map, (const char *[]){name, NULL}, yajl_t_number);
-	return YAJL_IS_INTEGER(value) ? (uint64_t)YAJL_GET_INTEGER(value) : 0;
-}
-
 int collect_report_parse(const char *text, struct collect_report *ret)
 {
 	yajl_val map = yajl_tree_parse(text, NULL, 0);
 	yajl_val error = yajl_tree_get(map, (const char *[]){"error", NULL}, yajl_t_string);
-	const bool valid = error && number_at(map, "phase") < COLLECT_PHASES;
+	const bool valid = error && json_get_uint(map, "phase") < COLLECT_PHASES;
 
 	if (valid) {
-		ret->progress = (struct collect_progress){
-			number_at(map, "phase"), number_at(map, "done"), number_at(map, "total")};
+		ret->progress = (struct collect_progress){json_get_uint(map, "phase"),
+							  json_get_uint(map, "done"),
+							  json_get_uint(map, "total")};
 		for (size_t i = 0; i < ARRAY_SIZE(counters); i++) {
-			const uint64_t value = number_at(map, counters[i].name);
+			const uint64_t value = json_get_uint(map, counters[i].name);
 			memcpy((char *)&ret->result + counters[i].offset, &value, sizeof(value));
 		}
 		(void)snprintf(ret->error, sizeof(ret->error), "%s", error->u.string);

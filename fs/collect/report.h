@@ -5,10 +5,9 @@
 #include "base/json_writer.h"
 #include "fs/collect/collect.h"
 
-#define COLLECT_COMMANDS                                                                           \
-	"files or atoms, optionally followed by dry-run; or atoms force; then optionally all"
+#define COLLECT_COMMANDS "files [dry-run] [all], or atoms [dry-run] [force] [all] [compact]"
 
-enum { COLLECT_COMMAND_SIZE = 32 };
+enum { COLLECT_COMMAND_SIZE = 48 };
 const char *collect_command(const struct collect_options *options, char text[COLLECT_COMMAND_SIZE]);
 /* -EINVAL TEXT is none of COLLECT_COMMANDS. */
 MUST_CHECK int collect_command_parse(const char *text, struct collect_options *ret);

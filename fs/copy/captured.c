@@ -56,23 +56,29 @@ int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directo
 	int r = begin_read(request, capture);
 	if (r == 0)
 		r = tree_lookup(capture->tree, directory, name, &attr);
-	if (r == 0)
-		fill(request, capture, &attr, ret);
-	return r;
+	if (r != 0)
+		return r;
+	fill(request, capture, &attr, ret);
+	copy_share_name(request, capture, name, attr.inode, ret);
+	return 0;
 }
 
 struct filling {
+	struct fs_request *request;
+	const struct capture *capture;
 	struct listing *listing;
 	uint32_t type; /* omits the unreadable placeholders of an interrupted `tar -x` */
 };
 
-/* Without a node id, since the kernel must look each name up anyway. */
+/* A name that the kernel may not cache needs no node id. */
 static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
 {
 	const struct filling *filling = arg;
-	const struct entry entry = {
+	struct entry entry = {
 		.attr = {.st_ino = inode_number_of(node_of_tree(inode)), .st_mode = mode}};
 
+	if (listing_wants_attr(filling->listing))
+		copy_share_name(filling->request, filling->capture, name, inode, &entry);
 	return mode != filling->type || listing_add(filling->listing, name, &entry, position);
 }
 
@@ -81,7 +87,8 @@ int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory
 {
 	CLEANUP(capture_put)
 	struct capture *capture = captures_find(copy_state_of(request)->captures, lease, directory);
-	struct filling filling = {listing, directory == TREE_NAMES ? S_IFLNK : S_IFREG};
+	struct filling filling = {request, capture, listing,
+				  directory == TREE_NAMES ? S_IFLNK : S_IFREG};
 
 	int r = begin_read(request, capture);
 	return r < 0 ? r : tree_list(capture->tree, directory, offset, list_name, &filling);
@@ -103,24 +110,28 @@ static int captured_getattr(struct fs_request *request, const uint64_t *handle, 
 	return r;
 }
 
-/* Fails the copy if the point lacks an atom that the store has, as after a failed commit. */
+bool captured_lacks_atom(struct fs_request *request, uint64_t lease,
+			 const struct engine_pointer *atom)
+{
+	struct engine_segment *segment = engine_segment_find(request->engine, &atom->segment);
+	struct engine_segment_info info;
+
+	if (!segment || engine_is_compacted(segment) /* it was durable before */ ||
+	    atom->offset < leases_length(copy_state_of(request)->leases, lease, segment))
+		return false;
+	/* In other segments, names may precede the atoms that a restore is still to bring. */
+	engine_segment_info(request->engine, segment, &info);
+	return info.class == ENGINE_CLASS_LOG && atom->offset < info.length;
+}
+
 MUST_CHECK static int check_atom(struct fs_request *request, uint64_t lease, const struct buf *link)
 {
-	struct engine_segment_info info;
 	struct engine_pointer pointer;
 	char target[128] = "";
 
 	(void)buf_read(link, target, sizeof(target) - 1, 0);
-	struct engine_segment *segment =
-		text_parse_pointer(target, &pointer) < 0
-			? NULL
-			: engine_segment_find(request->engine, &pointer.segment);
-	if (!segment ||
-	    pointer.offset < leases_length(copy_state_of(request)->leases, lease, segment))
-		return 0;
-	/* In other segments, names may precede the atoms that a restore is still to bring. */
-	engine_segment_info(request->engine, segment, &info);
-	if (info.class != ENGINE_CLASS_LOG || pointer.offset >= info.length)
+	if (text_parse_pointer(target, &pointer) < 0 ||
+	    !captured_lacks_atom(request, lease, &pointer))
 		return 0;
 	return reterr_set(&request->err, -EIO,
 			  "a copy of .protofs/data lacks the atom %s, which was not durable here "

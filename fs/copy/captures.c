@@ -173,3 +173,26 @@ struct capture *captures_of_node(struct captures *captures, uint64_t id)
 	mutex_unlock(&captures->lock);
 	return capture;
 }
+
+bool captures_agree(struct captures *captures, uint64_t directory, const char *name, uint64_t inode)
+{
+	struct row *rows[CAPTURES_MAX];
+	size_t count = 0;
+	bool agree = true;
+
+	mutex_lock(&captures->lock);
+	for (struct row *row = TAILQ_FIRST(&captures->rows); row; row = TAILQ_NEXT(row, link)) {
+		if (row->capture.directory != directory)
+			continue;
+		atomic_fetch_add(&row->users, 1);
+		rows[count++] = row;
+	}
+	mutex_unlock(&captures->lock);
+	for (size_t i = 0; i < count; i++) {
+		struct tree_attr attr;
+		const int r = tree_lookup(rows[i]->capture.tree, directory, name, &attr);
+		agree &= r == -ENOENT || (r == 0 && attr.inode == inode);
+		row_put(rows[i]);
+	}
+	return agree;
+}

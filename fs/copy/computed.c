@@ -74,7 +74,7 @@ static int piece_getattr(struct fs_request *request, const uint64_t *handle, str
 
 static int piece_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	CLEANUP(buf_done) struct buf text = {.max = PACK_FILE_SIZE_MAX};
+	CLEANUP(buf_done) struct buf text = {.max = PACK_INDEX_SIZE_MAX};
 	struct piece_source source;
 	struct piece piece;
 

@@ -10,6 +10,8 @@
 #include "base/hash.h"
 #include "base/remedy.h"
 #include "engine/changes.h"
+#include "fs/atoms/aliases.h"
+#include "fs/atoms/names.h"
 #include "fs/copy/state.h"
 #include "fs/pack/name_check.h"
 #include "fs/posix/view_access.h"
@@ -45,12 +47,12 @@ static int list_fixed(struct fs_request *request, const char *name, enum node_fi
 
 /* ---- .log/<uuid>/ and atoms/<uuid>/ --------------------------------------------------------- */
 
-static void segment_entry(struct fs_request *request, const struct engine_segment_info *info,
+static void segment_entry(struct fs_request *request, const struct engine_segment *segment,
 			  uint64_t subtype, struct entry *ret)
 {
-	*ret = (struct entry){.generation = load_le32(info->uuid.bytes)};
-	directory_entry(request, node_make(NODE_SEGMENT, info->number, subtype), DIRECTORY_MODE,
-			ret);
+	*ret = (struct entry){.generation = load_le32(engine_segment_uuid(segment)->bytes)};
+	directory_entry(request, node_make(NODE_SEGMENT, engine_segment_number(segment), subtype),
+			DIRECTORY_MODE, ret);
 }
 
 static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
@@ -58,64 +60,55 @@ static int segment_getattr(struct fs_request *request, const uint64_t *handle, s
 	struct engine_segment_info info;
 
 	(void)handle;
-	if (!leases_segment(copy_state_of(request)->leases, node_number(request->id), &info))
+	const bool exists = node_offset(request->id) == NODE_SUBTYPE_COPY_ATOMS
+				    ? copy_atoms_origin(request, &info.uuid) == 0
+				    : leases_segment(copy_state_of(request)->leases,
+						     node_number(request->id), &info) != NULL;
+	if (!exists)
 		return -ESTALE;
-	segment_entry(request, &info, node_offset(request->id), ret);
+	*ret = (struct entry){.generation = load_le32(info.uuid.bytes)};
+	directory_entry(request, request->id, DIRECTORY_MODE, ret);
 	return 0;
 }
 
-/* The readdir offset after a piece is its end. */
 static bool list_piece(struct fs_request *request, const struct piece_source *source,
-		       const struct piece *piece, struct listing *listing)
+		       const struct piece *piece, uint64_t next, struct listing *listing)
 {
 	char name[PACK_NAME_SIZE];
 	struct entry entry;
 
 	copy_piece_entry(request, source, piece, &entry);
-	return listing_add(listing, piece_name(piece, name), &entry, piece->to);
+	return listing_add(listing, piece_name(piece, name), &entry, next);
 }
 
-static int list_atoms(struct fs_request *request, const struct piece_source *source,
-		      uint64_t offset, struct listing *listing)
-{
-	struct engine_frame frames[128];
-	size_t count = 1;
-	int r = 0;
-
-	while (r == 0 && count > 0 && source->loose) {
-		r = engine_frames(source->engine, source->segment, offset, frames,
-				  ARRAY_SIZE(frames), &count);
-		for (size_t i = 0; r == 0 && i < count; i++) {
-			const struct piece atom = piece_of_frame(&frames[i]);
-			if (atom.to > source->length ||
-			    !list_piece(request, source, &atom, listing))
-				return 0;
-			offset = atom.from + 1;
-		}
-	}
-	return r;
-}
-
+/* The tables of a remnant come first. The readdir offset after another piece is TABLES plus its end. */
 static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			   struct listing *listing)
 {
+	enum { TABLES = 2 };
 	struct piece_source source;
-	struct piece piece = {.to = offset};
+	struct piece piece;
 
+	if (node_offset(request->id) == NODE_SUBTYPE_COPY_ATOMS)
+		return copy_atoms_list(request, handle, offset, listing);
 	int r = copy_source(request, &source);
 	if (r < 0)
 		return r;
 	const uint64_t leased =
 		leases_length(copy_state_of(request)->leases, handle, source.segment);
 	source.length = leased < source.length ? leased : source.length;
-	if (node_offset(request->id) == NODE_SUBTYPE_COPY_ATOMS)
-		return list_atoms(request, &source, offset, listing);
-	while (piece.to < source.length) {
-		r = piece_next(&source, piece.to, &piece);
-		if (r < 0 || !list_piece(request, &source, &piece, listing))
-			break;
+	for (; offset < TABLES; offset++) {
+		r = piece_of_table(&source, offset > 0, &piece);
+		if (r != -ENOENT &&
+		    (r < 0 || !list_piece(request, &source, &piece, offset + 1, listing)))
+			return r;
 	}
-	return r;
+	for (piece.to = offset - TABLES; piece.to < source.length;) {
+		r = piece_next(&source, piece.to, &piece);
+		if (r < 0 || !list_piece(request, &source, &piece, TABLES + piece.to, listing))
+			return r;
+	}
+	return 0;
 }
 
 int copy_directory_open(struct fs_request *request, struct opened *ret)
@@ -178,15 +171,23 @@ static int segments_lookup(struct fs_request *request, const char *name, struct 
 		return fs_entry_of(request, NODE_COPY_NAMES, ret);
 	if (uuid_parse(name, &uuid) < 0)
 		return -ENOENT;
-	const struct engine_segment *segment = engine_segment_find_readable(request->engine, &uuid);
+	const struct engine_segment *segment =
+		request->id == NODE_COPY_ATOMS
+			? copy_atoms_directory(request, &uuid)
+			: engine_segment_find_readable(request->engine, &uuid);
 	if (!segment)
 		segment = revive(request, &uuid);
-	if (!segment ||
-	    !leases_segment(copy_state_of(request)->leases, engine_segment_number(segment),
-			    &info) ||
-	    !copy_includes(request->fs, &info))
+	if (!segment)
 		return -ENOENT;
-	segment_entry(request, &info, subtype_in(request), ret);
+	if (!engine_is_compacted(segment) &&
+	    (!leases_segment(copy_state_of(request)->leases, engine_segment_number(segment),
+			     &info) ||
+	     !copy_includes(request->fs, &info)))
+		return -ENOENT;
+	segment_entry(request, segment, subtype_in(request), ret);
+	/* A copy walks this path for each atom. */
+	if (leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE))
+		ret->entry_timeout = FS_BRIEFLY;
 	return 0;
 }
 
@@ -195,7 +196,7 @@ int copy_check_importable(struct fs_request *request, const struct uuid *segment
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	char uuid[UUID_TEXT_LENGTH + 1];
 
-	if (!cloud || engine_segment_find(request->engine, segment) ||
+	if (!cloud || engine_segment_find_stored(request->engine, segment) ||
 	    !cloud->knows(cloud->arg, segment))
 		return 0;
 	return reterr_set(&request->err, -EPERM,
@@ -216,7 +217,9 @@ static int segments_mkdir(struct fs_request *request, const char *name, mode_t m
 		copy_explain_stray(request, name);
 		return -EPERM;
 	}
-	int r = copy_check_importable(request, &uuid);
+	int r = request->id == NODE_COPY_ATOMS && engine_has_remnants(request->engine, &uuid)
+			? 0
+			: copy_check_importable(request, &uuid);
 	if (r == 0)
 		r = copy_begin_change(request);
 	if (r == 0)
@@ -243,12 +246,16 @@ static int segments_readdir(struct fs_request *request, uint64_t handle, uint64_
 		if (!segment)
 			break;
 		piece_source_init(&source, request->engine, segment, NULL);
-		if (!copy_includes(request->fs, &source.info) || source.length == 0 ||
-		    (of_atoms && !source.loose))
+		if (!copy_includes(request->fs, &source.info) || source.length == 0)
 			continue;
-		segment_entry(request, &source.info, subtype_in(request), &entry);
-		if (!listing_add(listing, uuid_format(&source.info.uuid, name), &entry,
-				 source.info.number))
+		struct uuid uuid = source.info.uuid;
+		const int r = of_atoms ? copy_atoms_name(request, handle, &source, &uuid) : 0;
+		if (r < 0 && r != -ENOENT)
+			return r;
+		if (r < 0 || (of_atoms && !(segment = copy_atoms_directory(request, &uuid))))
+			continue;
+		segment_entry(request, segment, subtype_in(request), &entry);
+		if (!listing_add(listing, uuid_format(&uuid, name), &entry, source.info.number))
 			return 0;
 	}
 	int r = of_atoms ? list_fixed(request, "in", NODE_COPY_NAMES, NODE_NUMBER_MAX + 1, listing)
@@ -336,6 +343,8 @@ int copy_begin_listing(struct fs_request *request, uint64_t lease, struct listin
 	if (r == 0)
 		r = captures_take(captures, fs_state(request->fs, FS_MODULE_TREE), lease,
 				  TREE_NAMES);
+	/* The capture may have a change whose old link the kernel still caches. */
+	aliases_flush(names_copy_aliases(request->fs));
 	if (r == 0)
 		r = list_point(request, lease, listing);
 	copy_check_lease(request->fs, lease);

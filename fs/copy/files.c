@@ -133,12 +133,15 @@ static int find_place(struct fs_request *request, const char *name, struct place
 				: 0;
 		return id ? fs_entry_of(request, id, &ret->computed) : 0;
 	}
-	int r = copy_source(request, &source);
+	request_block(request);
+	int r = of_atoms ? copy_atoms_origin(request, &source.info.uuid)
+			 : copy_source(request, &source);
 	if (r < 0)
 		return r;
 	ret->dir =
 		(struct incoming_dir){of_atoms ? INCOMING_ATOMS : INCOMING_LOG, source.info.uuid};
-	r = piece_find(&source, of_atoms, name, &piece);
+	r = of_atoms ? copy_atoms_find(request, &ret->dir.segment, name, &source, &piece)
+		     : piece_find(&source, name, &piece);
 	if (r != 0)
 		return r == -ENOENT ? 0 : r;
 	copy_piece_entry(request, &source, &piece, &ret->computed);

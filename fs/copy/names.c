@@ -1,6 +1,9 @@
 /*
  * .protofs/data/atoms/in: the stored names of atoms/in, as plain symlinks. A name may be copied in
- * before its atom. The kernel caches no entry, since atoms/in and leases show other files.
+ * before its atom.
+ *
+ * All processes share the kernel's cache, but each lease shows the names of its own time. So only a
+ * name on which they all agree with the present is cached, until it changes (atoms/aliases.h).
  *
  * A link here can be replaced, but not removed (whiteouts.c). tar and unzip first create a regular
  * file as a placeholder, and make the symlinks at their end. They may never get there, so the
@@ -14,10 +17,14 @@
 
 #include "base/hash.h"
 #include "codec/text.h"
+#include "fs/atoms/aliases.h"
 #include "fs/atoms/in.h"
+#include "fs/collect/name_scan.h"
 #include "fs/copy/state.h"
 #include "fs/pack/name_check.h"
 #include "tree/hidden.h"
+
+enum { CACHED_DAYS = 8 }; /* outlasts the pause between two backups */
 
 /* Returns R. */
 static int uncached(int r, struct entry *entry)
@@ -65,6 +72,28 @@ MUST_CHECK static int find_slot(struct fs_request *request, const char *name, st
 	if (r == 0)
 		ret->placeholder = entry;
 	return r == -ENOENT ? 0 : r;
+}
+
+void copy_share_name(struct fs_request *request, const struct capture *capture, const char *name,
+		     uint64_t inode, struct entry *entry)
+{
+	struct tree_attr then;
+	struct engine_pointer atom;
+	struct slot slot;
+
+	if (capture->directory != TREE_NAMES || fs_options(request->fs)->role != FS_ROLE_STANDALONE)
+		return;
+	aliases_enable(names_copy_aliases(request->fs));
+	if (find_slot(request, name, &slot) < 0 || slot.placeholder.id ||
+	    node_tree_inode(slot.link.id) != inode || tree_attr(capture->tree, inode, &then) < 0 ||
+	    attr_ns_of(&slot.link.attr.st_ctim) != (uint64_t)then.ctime_ns ||
+	    !captures_agree(copy_state_of(request)->captures, TREE_NAMES, name, inode) ||
+	    name_scan_target(capture->tree, inode, &atom) < 0 ||
+	    captured_lacks_atom(request, capture->lease, &atom))
+		return;
+	*entry = slot.link;
+	entry->entry_timeout *= CACHED_DAYS;
+	entry->attr_timeout *= CACHED_DAYS;
 }
 
 static int links_lookup(struct fs_request *request, const char *name, struct entry *ret)
@@ -135,6 +164,30 @@ MUST_CHECK static int end_replace(struct fs_request *request, const char *name,
 	return copy_import_name(request, &link);
 }
 
+/* A link must not replace a record unless its atom is here, or can still arrive. */
+static int check_target(struct fs_request *request, const struct engine_pointer *atom)
+{
+	CLEANUP(engine_holders_done) struct engine_holders all = {0};
+	struct engine *e = request->engine;
+	struct engine_segment_info info;
+
+	if (engine_kept_atom(e, atom))
+		return 0;
+	int r = copy_check_importable(request, &atom->segment);
+	if (r == 0 && engine_has_remnants(e, &atom->segment))
+		r = engine_holders(e, &atom->segment, true, &all);
+	/* The tool has skipped the files that a retired holder still shows. */
+	for (size_t i = 0; r == 0 && i < all.count; i++) {
+		const uint32_t number = engine_segment_number(all.items[i]);
+		if (!engine_segment_at(e, number) &&
+		    leases_segment(copy_state_of(request)->leases, number, &info))
+			r = reterr_set(
+				&request->err, -EBUSY,
+				"this atom was freed during an earlier copy of the mount: copy it in once that one has ended");
+	}
+	return r;
+}
+
 static int links_symlink(struct fs_request *request, const char *name, const char *target,
 			 struct entry *ret)
 {
@@ -148,7 +201,7 @@ static int links_symlink(struct fs_request *request, const char *name, const cha
 	int r = strcmp(target, canonical) == 0 ? begin_change(request, name, &slot)
 					       : refuse(request, name);
 	if (r == 0)
-		r = copy_check_importable(request, &pointer.segment);
+		r = check_target(request, &pointer);
 	if (r == 0)
 		r = begin_replace(request, &slot, true);
 	if (r == 0)

@@ -80,6 +80,12 @@ int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directo
 		    const char *name, struct entry *ret);
 int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory, uint64_t offset,
 		  struct listing *listing);
+/* NAME is INODE in CAPTURE. If the kernel may cache it, sets ENTRY to the present link. */
+void copy_share_name(struct fs_request *request, const struct capture *capture, const char *name,
+		     uint64_t inode, struct entry *entry);
+/* Whether the point of LEASE lacks an ATOM that the store has, as after a failed commit. */
+bool captured_lacks_atom(struct fs_request *request, uint64_t lease,
+			 const struct engine_pointer *atom);
 
 /* ---- computed.c: pieces and point files ----------------------------------------------------- */
 
@@ -101,5 +107,19 @@ int copy_file_mknod(struct fs_request *request, const char *name, mode_t mode, d
 		    struct entry *ret);
 int copy_file_unlink(struct fs_request *request, const char *name);
 int copy_file_rename(struct fs_request *request, const char *from, const char *to, unsigned flags);
+
+/* ---- atoms.c ---- */
+
+/* The segment whose number identifies atoms/ORIGIN/, or NULL; and the ORIGIN of a request to that node. */
+struct engine_segment *copy_atoms_directory(struct fs_request *request, const struct uuid *origin);
+MUST_CHECK int copy_atoms_origin(struct fs_request *request, struct uuid *ret);
+/* The name under which atoms/ lists HOLDER. -ENOENT it is not loose, or an earlier holder has that name. */
+MUST_CHECK int copy_atoms_name(struct fs_request *request, uint64_t lease,
+			       const struct piece_source *holder, struct uuid *ret);
+MUST_CHECK int copy_atoms_find(struct fs_request *request, const struct uuid *origin,
+			       const char *name, struct piece_source *ret_source,
+			       struct piece *ret);
+MUST_CHECK int copy_atoms_list(struct fs_request *request, uint64_t lease, uint64_t offset,
+			       struct listing *listing);
 
 #endif

@@ -37,9 +37,7 @@ int mappings_track(struct mappings *mappings, uint64_t id, int flags)
 	if ((flags & O_ACCMODE) != O_RDWR)
 		return 0;
 	mutex_lock(&mappings->lock);
-	int r = array_reserve(&mappings->ids, &mappings->capacity, mappings->count + 1, sizeof(id));
-	if (r == 0)
-		mappings->ids[mappings->count++] = id;
+	int r = ARRAY_APPEND(mappings, ids, id);
 	mutex_unlock(&mappings->lock);
 	return r;
 }

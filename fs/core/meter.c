@@ -1,9 +1,6 @@
 /* The activity counters of a mount; see meter.h. */
 #include "fs/core/meter.h"
 
-#include <time.h>
-
-#include "base/clock.h"
 #include "fs/core/core.h"
 #include "status/cloud.h"
 
@@ -30,18 +27,10 @@ void meter_written(const struct fs_request *request, uint64_t bytes)
 		add(&request->fs->meter.bytes_written, bytes);
 }
 
-uint64_t meter_now_us(void)
-{
-	struct timespec now;
-
-	(void)clock_gettime(CLOCK_MONOTONIC, &now);
-	return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-}
-
 void meter_fsync(const struct fs_request *request, uint64_t start_us)
 {
 	struct meter *meter = &request->fs->meter;
-	const uint64_t latency_us = meter_now_us() - start_us;
+	const uint64_t latency_us = clock_now_us() - start_us;
 
 	add(&meter->fsync_us, latency_us);
 	add(&meter->fsyncs[activity_bucket(latency_us)], 1);

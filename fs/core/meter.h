@@ -5,11 +5,14 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
+#include "base/clock.h"
 #include "status/activity.h"
 
 struct fs_request;
+struct load;
 
 struct meter {
+	struct load *load; /* the workers feed it */
 	_Atomic uint64_t bytes_read, bytes_written;
 	_Atomic uint64_t fsync_us, fsyncs[ACTIVITY_BUCKETS];
 };
@@ -17,8 +20,7 @@ struct meter {
 /* Call these before the reply, so that a caller finds its own request counted. */
 void meter_read(const struct fs_request *request, uint64_t bytes);
 void meter_written(const struct fs_request *request, uint64_t bytes);
-/* START_US is what meter_now_us() returned before the fsync began. */
+/* START_US is what clock_now_us() returned before the fsync began. */
 void meter_fsync(const struct fs_request *request, uint64_t start_us);
-uint64_t meter_now_us(void);
 
 #endif

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/waiting.h"
+#include "engine/compact.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
@@ -98,7 +99,12 @@ int request_process(const struct fs_request *request, pid_t *ret)
 
 struct engine_segment *request_segment(const struct fs_request *request)
 {
-	return engine_segment_at(request->engine, node_number(request->id));
+	const uint64_t subtype = node_offset(request->id);
+	const bool shows_atoms = node_kind(request->id) != NODE_SEGMENT ||
+				 subtype == NODE_SUBTYPE_SPACE || subtype == NODE_SUBTYPE_ATOMS;
+
+	return shows_atoms ? engine_segment_follow(request->engine, node_number(request->id))
+			   : engine_segment_at(request->engine, node_number(request->id));
 }
 
 int request_segment_info(const struct fs_request *request, struct engine_segment_info *ret)

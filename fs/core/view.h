@@ -170,6 +170,8 @@ MUST_CHECK bool listing_add(struct listing *listing, const char *name, const str
 /* The entry for a name of TYPE whose lookup fails, so that it hides no other name. */
 struct entry listing_unreadable(mode_t type);
 bool listing_wants_attr(const struct listing *listing);
+/* From now on, names are listed as regular files without a node id, so the kernel looks each one up. */
+void listing_show_links_as_files(struct listing *listing);
 
 /* ---- The view ------------------------------------------------------------------------------- */
 

@@ -1,5 +1,5 @@
 /* Lists the decisions for which a mount waits, and passes the operator's answer on. */
-#include "fs/ctl/data_loss.h"
+#include "fs/ctl/files.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* Runs a collection in the worker that serves the write to .ctl/gc. */
-#include "fs/ctl/gc.h"
+#include "fs/ctl/files.h"
 
 #include <errno.h>
 
@@ -27,11 +27,12 @@ static void invalidate(void *arg, const struct engine_segment_info *info)
 
 int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 {
+	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
 	struct collection run = {
 		.engine = request->engine,
 		.tree = fs_state(request->fs, FS_MODULE_TREE),
 		.naming = &request->fs->naming,
-		.member = fs_options(request->fs)->cluster != NULL,
+		.member = cluster != NULL,
 		.cancelled = is_cancelled,
 		.removed = invalidate,
 		.arg = request,
@@ -51,7 +52,10 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 
 	/* Pages that find no space stay dirty, and need the collection all the more. */
 	(void)!view_tree_flush(request->fs);
-	r = collect_run(&run, &err);
+	if (cluster && run.options.compact && !run.options.dry_run)
+		r = cluster->check_compaction(cluster->arg, &err);
+	if (r == 0)
+		r = collect_run(&run, &err);
 
 	mutex_lock(&gc->lock);
 	gc->running = NULL;

@@ -2,11 +2,12 @@
  * A write moves from the tree's dirty pages to the engine's buffers, to the disk and to the cloud.
  * The stages are sampled in that order, so a moving byte may be counted twice but is never missed.
  */
-#include "fs/ctl/report.h"
+#include "fs/ctl/files.h"
 
 #include "base/clock.h"
 #include "engine/damage.h"
 #include "engine/resident.h"
+#include "fs/cache/keeper.h"
 #include "fs/copy/copy.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
@@ -62,6 +63,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 
 	*ret = (struct status_report){
 		.now_ns = clock_wall_ns(),
+		.version = PROTOFS_VERSION,
 		.role = role_of(options),
 		.portable = fs_is_portable(fs),
 		.volatile_names = fs_volatile_names(fs),
@@ -71,6 +73,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.read_from_peers = engine_has_asked_others(engine),
 		.metadata_remote = tree_residence(tree) == TREE_LOCALIZING,
 		.metadata_large = tree_residence(tree) == TREE_OVERSIZED,
+		.pins_incomplete = keeper_pins_fail(fs),
 		.pinned_bytes = engine_pinned_size(engine),
 		.settings_missing = !options->cloud && options->settings_missing &&
 				    options->settings_missing(options->store),

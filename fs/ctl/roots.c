@@ -1,6 +1,6 @@
 /* Reads of .ctl/roots. Lines have a fixed size, so an offset maps directly to a root number. */
-#include "fs/ctl/roots.h"
 #include "fs/core/cluster/visible_roots.h"
+#include "fs/ctl/files.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -28,6 +28,7 @@ int ctl_scrub_start(struct fs *fs, struct scrubber **ret)
 		.properties = writes ? mount->properties : NULL,
 		.cloud = follower ? NULL : mount->cloud,
 		.has_copies = mount->cloud || mount->cluster,
+		.member = mount->cluster != NULL,
 		.report = report,
 		.arg = fs,
 	};

@@ -1,10 +1,11 @@
-/* Serves the list of snapshots and their differences; see snapshots.h. */
-#include "fs/ctl/snapshots.h"
+/* Serves the list of snapshots and their differences; see files.h. */
+#include "fs/ctl/files.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "base/decimal.h"
 #include "fs/core/files/text.h"
 #include "tree/tree.h"
@@ -13,6 +14,7 @@ struct query {
 	struct node node; /* first */
 	bool is_diff, is_names;
 	uint64_t from, to;
+	char set[]; /* of snapshot-freed; otherwise empty */
 };
 
 static int query_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
@@ -35,7 +37,9 @@ static int query_open(struct fs_request *request, int flags, struct opened *ret)
 	request_block(request);
 	int r = tree_flush(tree);
 	/* The list must work on a full disk, where it shows what to delete. */
-	if (query->is_names)
+	if (*query->set)
+		r = tree_snapshot_freed(tree, query->set, &text.tail);
+	else if (query->is_names)
 		r = tree_snapshot_names(tree, &text.tail);
 	else if (!query->is_diff)
 		r = tree_snapshot_list(tree, &text.tail);
@@ -55,13 +59,8 @@ static const struct view view_query = {
 
 static bool parse_diff(const char *name, uint64_t *ret_from, uint64_t *ret_to)
 {
-	static const char prefix[] = "snapshot-diff-";
-
-	if (strncmp(name, prefix, strlen(prefix)) != 0)
-		return false;
-	name += strlen(prefix);
-	return decimal_take(&name, ret_from) == 0 && name[0] == '-' &&
-	       decimal_parse(name + 1, ret_to) == 0;
+	return text_skip(&name, "snapshot-diff-") && decimal_take(&name, ret_from) == 0 &&
+	       name[0] == '-' && decimal_parse(name + 1, ret_to) == 0;
 }
 
 static void query_free(struct node *node)
@@ -71,16 +70,19 @@ static void query_free(struct node *node)
 
 int ctl_snapshots_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
+	static const char freed[] = "snapshot-freed-";
+	const char *set = strncmp(name, freed, strlen(freed)) == 0 ? name + strlen(freed) : "";
 	uint64_t from = 0, to = 0;
 	const bool is_diff = parse_diff(name, &from, &to);
 	const bool is_names = strcmp(name, "snapshot-names") == 0;
 
-	if (!is_diff && !is_names && strcmp(name, "snapshot-list") != 0)
+	if (!is_diff && !is_names && !*set && strcmp(name, "snapshot-list") != 0)
 		return -ENOENT;
-	struct query *query = malloc(sizeof(*query));
+	struct query *query = malloc(sizeof(*query) + strlen(set) + 1);
 	if (!query)
 		return -ENOMEM;
 	*query = (struct query){.is_diff = is_diff, .is_names = is_names, .from = from, .to = to};
+	memcpy(query->set, set, strlen(set) + 1);
 	int r = node_add(fs_nodes(request->fs), &query->node, &view_query, query_free);
 	if (r < 0) {
 		free(query);

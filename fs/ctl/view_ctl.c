@@ -5,7 +5,7 @@
  *    sync    "1": make all writes durable; "disk": locally, whatever the durability level
  *    seal    "1": seal every open part
  *    sweep   "1": compact the metadata and collect garbage
- *    gc      see gc.h
+ *    gc      see files.h
  *    scrub   see scrub.h
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
@@ -14,7 +14,7 @@
  *    config  lines "NAME=VALUE": change properties, and upload them; reads as all settings
  *    attach-bucket   "1": upload to a new bucket, although it is empty
  *    run, supervisors   see run.h
- *    allow-data-loss   see data_loss.h; accept is its older name
+ *    allow-data-loss   see files.h; accept is its older name
  *
  * A command is one write(2), which returns its result; .ctl/errors has the cause of a failure.
  * Most control files read as empty, so that a recursive copy of the mount succeeds.
@@ -35,19 +35,17 @@
 #include "fs/core/portable.h"
 #include "fs/core/run_host.h"
 #include "fs/core/view.h"
-#include "fs/ctl/data_loss.h"
-#include "fs/ctl/gc.h"
-#include "fs/ctl/report.h"
-#include "fs/ctl/roots.h"
+#include "fs/ctl/files.h"
 #include "fs/ctl/run.h"
 #include "fs/ctl/scrub.h"
-#include "fs/ctl/snapshots.h"
+#include "fs/fuse/load.h"
+#include "fs/posix/view_snap.h"
+#include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
-#include "fs/roots/prune.h"
+#include "fs/roots/view_roots.h"
 #include "status/cloud.h"
 #include "status/health.h"
 #include "status/status.h"
-#include "tree/owners.h"
 
 struct ctl {
 	struct mutex lock;             /* a leaf lock */
@@ -89,7 +87,7 @@ static struct status_report full_report(struct fs *fs)
 {
 	struct status_report report = report_now(fs);
 
-	status_count_files(&report, fs_state(fs, FS_MODULE_TREE));
+	status_count_files(&report, fs_engine(fs), fs_state(fs, FS_MODULE_TREE));
 	fs_activity(fs, &report.activity);
 	return report;
 }
@@ -137,7 +135,8 @@ static int make_counters(struct fs_request *request, struct buf *out)
 	struct activity activity;
 
 	fs_activity(request->fs, &activity);
-	return activity_as_text(&activity, out);
+	const int r = activity_as_text(&activity, out);
+	return r < 0 ? r : load_print(request->fs->meter.load, request->pid, out);
 }
 
 static int make_last_error(struct fs_request *request, struct buf *out)
@@ -260,6 +259,7 @@ static int do_flush(struct fs_request *request, const char *text)
 	if (cloud && strcmp(text, "audit") == 0)
 		return cloud->note_gaps(cloud->arg, NULL, &request->err);
 	if (cloud && strcmp(text, "checkpoint") == 0) {
+		view_snap_prepare_stop(request->fs, &caller);
 		tree_prepare_stop(fs_state(request->fs, FS_MODULE_TREE), &caller);
 		return 0;
 	}
@@ -281,12 +281,15 @@ static int do_config(struct fs_request *request, const char *text)
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	const struct remote_caller caller = request_caller(request);
 	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+	const enum layout layout = top_layout(request->fs);
 
 	int r = properties ? request_check_leader(request) : -ENOTSUP;
 	if (r == 0)
 		r = engine_check_writable(request->engine, &request->err);
 	if (r == 0)
 		r = properties->change(properties->arg, tree, text, &request->err);
+	if (top_layout(request->fs) != layout)
+		top_layout_changed(request->fs);
 	if (r > 0) /* only settings of this machine, which must not wait for the upload */
 		return 0;
 	scrubber_wake(ctl_of(request->fs)->scrubber);

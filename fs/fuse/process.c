@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <signal.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +14,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "base/io.h"
 #include "base/proc_locks.h"
 #include "process/mountinfo.h"
 
@@ -27,15 +27,7 @@ static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 	if (tid <= 0)
 		return -ESRCH;
 	snprintf(path, sizeof(path), "/proc/%d/%s", (int)tid, name);
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return -ESRCH;
-	ssize_t size = read(fd, text, STATUS_SIZE - 1);
-	close(fd);
-	if (size <= 0)
-		return -ESRCH;
-	text[size] = '\0';
-	return 0;
+	return io_read_start(AT_FDCWD, path, text, STATUS_SIZE) > 0 ? 0 : -ESRCH;
 }
 
 /* Parses the number after KEY, which includes the preceding newline. Returns 0 if KEY is absent. */

@@ -5,6 +5,7 @@
 #include <linux/fuse.h>
 #include <string.h>
 #include <sys/sysmacros.h>
+#include <unistd.h>
 
 #include "base/invariant.h"
 
@@ -124,4 +125,16 @@ struct protocol_statx protocol_statx_of(const struct stat *attr, struct timespec
 	return (struct protocol_statx){.valid_s = timeout_ms / 1000,
 				       .valid_ns = (uint32_t)(timeout_ms % 1000 * 1000000),
 				       .attr = extended};
+}
+
+void protocol_prune(struct fuse_session *session, uint64_t id)
+{
+	enum { NOTIFY_PRUNE = 9 }; /* FUSE 7.45 */
+	const struct {
+		struct fuse_out_header header;
+		uint32_t count, padding;
+		uint64_t spare, id;
+	} notice = {.header = {.len = sizeof(notice), .error = NOTIFY_PRUNE}, .count = 1, .id = id};
+
+	(void)!write(fuse_session_fd(session), &notice, sizeof(notice));
 }

@@ -5,6 +5,7 @@
  *  - STATX, which carries birth times, arrives as a GETATTR for which protocol_is_statx() is true.
  *  - SYNCFS comes as an FSYNCDIR of the top directory with PROTOCOL_SYNCFS_HANDLE.
  *  - An open can spare its file the FLUSH at each close.
+ *  - The kernel can be told to drop the unused names of a node.
  */
 #ifndef PROTOFS_FS_FUSE_PROTOCOL_H
 #define PROTOFS_FS_FUSE_PROTOCOL_H
@@ -33,6 +34,9 @@ struct protocol_open {
 int protocol_reply_open(fuse_req_t req, const struct protocol_open *file);
 int protocol_reply_create(fuse_req_t req, const struct fuse_entry_param *entry,
 			  const struct protocol_open *file);
+
+/* Drops the cached names of node ID that nothing uses. No effect before Linux 6.18. */
+void protocol_prune(struct fuse_session *session, uint64_t id);
 
 /* Returns the size of REQUEST if it is idempotent and can be served again, or else 0. */
 size_t protocol_repeatable(const void *request);

@@ -1,5 +1,5 @@
 /* Asks the scheduler for short time slices. */
-#include "fs/fuse/time_slice.h"
+#include "fs/fuse/worker.h"
 
 #include <sched.h>
 #include <stdint.h>

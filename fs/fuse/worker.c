@@ -7,8 +7,8 @@
 #include "base/cond.h"
 #include "base/invariant.h"
 #include "base/waiting.h"
+#include "fs/fuse/load.h"
 #include "fs/fuse/standby.h"
-#include "fs/fuse/time_slice.h"
 
 enum {
 	WORKERS_STACK_SIZE = 256 << 10,
@@ -263,6 +263,8 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 		worker->is_large = r > WORKERS_LARGE_SIZE;
 		worker->large_size = worker->is_large ? (size_t)r : 0;
 		worker->served = worker->request.mem;
+		if (workers->options.load)
+			load_note(workers->options.load, worker->served);
 		worker->is_syncing = callers_note(&workers->callers, worker->served);
 		r = connection_serve(&workers->connection, &worker->request);
 		worker_end_sync(worker);

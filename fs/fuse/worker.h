@@ -80,4 +80,13 @@ void workers_dismiss(struct workers *workers);
 /* The standby has seen a request. Callers overlap, so the next replacements will be needed too. */
 void workers_on_unread_request(void *arg);
 
+/* time_slice.c: the scheduling of a thread that callers wait for. */
+
+/*
+ * Gives the calling thread the shortest time slice, so that on waking it preempts a running program
+ * instead of queueing behind it. Its share of the CPU stays the same, so this needs no privilege.
+ * No effect before Linux 6.12, or under a policy other than the default.
+ */
+void time_slice_shorten(void);
+
 #endif

@@ -26,11 +26,13 @@ enum { WORKERS_THREADS_MAX = 4096 };
 
 struct workers;
 struct connection;
+struct load;
 
 struct workers_options {
 	unsigned listeners; /* listening workers; at least 1 */
 	unsigned spares;    /* further listeners while callers are concurrent */
 	unsigned spin_us;
+	struct load *load; /* counts the requests; may be NULL */
 	/* Called by a worker once per run, after the first request has been answered. */
 	void (*ready)(void *arg);
 	/*

@@ -5,13 +5,16 @@
 
 #include "engine/damage.h"
 #include "fs/pack/incoming.h"
+#include "fs/pack/piece.h"
 #include "fs/pack/unpack.h"
 
 enum { APPEND_MAX = 1 << 20 };
 
 struct assembly {
 	const struct import_target *target;
-	struct incoming_dir log, atoms;
+	struct incoming_dir log;
+	struct copy_files incoming;
+	struct piece_source holder; /* of the one open file that is not incoming */
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment; /* NULL until the first append */
 	uint64_t length;
@@ -21,12 +24,58 @@ struct assembly {
 
 uint64_t assemble_length(struct engine *e, const struct uuid *segment)
 {
-	struct engine_segment *found = engine_segment_find(e, segment);
+	struct engine_segment *found = engine_segment_find_stored(e, segment);
 	struct engine_segment_info info = {.length = 0};
 
 	if (found)
 		engine_segment_info(e, found, &info);
 	return info.length;
+}
+
+/* ---- The files of a copy --------------------------------------------------------------------- */
+
+/*
+ * A copy may have a segment both before and after its compaction. The two share the files of their
+ * atoms, so the second reads those from the first. Such a file has this stamp, and its offset as handle.
+ */
+#define STAMP_OF_HOLDER INT64_MIN
+
+static int list_files(void *self, const struct incoming_dir *dir, copy_name_fn *fn, void *arg)
+{
+	const struct assembly *a = self;
+
+	return a->incoming.list(a->incoming.self, dir, fn, arg);
+}
+
+static int open_file(void *self, const struct incoming_dir *dir, const char *name,
+		     struct copy_file *ret)
+{
+	struct assembly *a = self;
+	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	struct piece atom;
+
+	int r = a->incoming.open(a->incoming.self, dir, name, ret);
+	if (r != -ENOENT || dir->area != INCOMING_ATOMS)
+		return r;
+	r = engine_holders(a->target->engine, &dir->segment, false, &holders);
+	if (r == 0)
+		r = piece_find_atom(a->target->engine, &holders, name, &a->holder, &atom);
+	if (r == 0)
+		*ret = (struct copy_file){.is_open = true,
+					  .handle = atom.to - atom.size,
+					  .size = atom.size,
+					  .stamp = STAMP_OF_HOLDER};
+	return r;
+}
+
+static int read_file(void *self, const struct copy_file *file, void *data, size_t size,
+		     uint64_t offset)
+{
+	const struct assembly *a = self;
+
+	return file->stamp == STAMP_OF_HOLDER
+		       ? piece_read(&a->holder, data, size, file->handle + offset)
+		       : a->incoming.read(a->incoming.self, file, data, size, offset);
 }
 
 /* ---- Appending ------------------------------------------------------------------------------ */
@@ -89,25 +138,20 @@ static int lose(struct assembly *a, struct segment_ranges *lost)
 /* A user may have synced an incoming file, so it stays until the segment is as durable. */
 static int commit(struct assembly *a)
 {
-	const struct engine_position all = {engine_segment_find(a->target->engine, &a->log.segment),
-					    a->length};
+	const struct engine_position all = {
+		engine_segment_find_stored(a->target->engine, &a->log.segment), a->length};
 
 	return all.segment
 		       ? engine_commit_for(a->target->engine, &all, 1, a->target->caller, a->why)
 		       : -ESTALE;
 }
 
-static int discard(struct assembly *a, const struct incoming_dir *dir, const char *name)
+static int discard(void *arg, const struct incoming_dir *dir, const char *name)
 {
+	const struct assembly *a = arg;
+
 	int r = incoming_unlink(a->target->tree, dir, name);
 	return r == -ENOENT ? 0 : r;
-}
-
-static int discard_atom(void *arg, const char *name)
-{
-	struct assembly *a = arg;
-
-	return discard(a, &a->atoms, name);
 }
 
 /* ---- Spans ---------------------------------------------------------------------------------- */
@@ -157,7 +201,7 @@ static int apply_span(struct assembly *a)
 		return r;
 	r = commit(a);
 	if (r == 0)
-		r = unpack_list_atoms(&a->unpack, discard_atom, a);
+		r = unpack_list_atoms(&a->unpack, discard, a);
 	if (r < 0)
 		return r;
 	pack_name_format(piece, name);
@@ -209,14 +253,15 @@ static int apply_spans(struct assembly *a, uint64_t length)
 int assemble_with_loss(const struct import_target *target, const struct uuid *segment,
 		       uint64_t length, struct reterr *why)
 {
-	const struct copy_files files = incoming_files(target->tree);
 	struct assembly a = {
 		.target = target,
 		.log = {INCOMING_LOG, *segment},
-		.atoms = {INCOMING_ATOMS, *segment},
+		.incoming = incoming_files(target->tree),
 		.length = assemble_length(target->engine, segment),
 		.why = why,
 	};
+	const struct copy_files files = {
+		.list = list_files, .open = open_file, .read = read_file, .self = &a};
 
 	why->code = 0;
 	uuid_format(segment, a.uuid);

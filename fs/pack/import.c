@@ -10,8 +10,10 @@
 
 #include "base/decimal.h"
 #include "base/lock.h"
+#include "codec/atom_pointers.h"
 #include "codec/pack_file.h"
 #include "codec/point_file.h"
+#include "engine/compact.h"
 #include "fs/pack/name_check.h"
 #include "fs/pack/record.h"
 #include "fs/pack/unpack.h"
@@ -156,11 +158,6 @@ static int check_names(struct tree *tree, const struct point_file *file, struct 
 
 /* ---- Completing a point --------------------------------------------------------------------- */
 
-static bool is_same(const struct engine_pointer *a, const struct engine_pointer *b)
-{
-	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
-}
-
 static int explain_root(const struct engine_pointer *root, const char *reason, struct reterr *ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
@@ -200,16 +197,17 @@ static int publish(struct import *import, const struct import_target *target,
 	int r = engine_root_current(target->engine, &current);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	if (r == 0 && is_same(&current.pointer, &root->pointer) &&
+	if (r == 0 && pointer_equal(&current.pointer, &root->pointer) &&
 	    current.payload_size == root->payload_size &&
 	    memcmp(current.payload, root->payload, root->payload_size) == 0)
 		return 0;
 	const bool was_imported =
 		current.seq + 1 == record->root_seq ||
-		(current.seq == record->root_seq && is_same(&current.pointer, &record->root));
+		(current.seq == record->root_seq && pointer_equal(&current.pointer, &record->root));
 	if (r == 0 && !was_imported)
-		return is_same(&current.pointer, &root->pointer) ? 0
-								 : refuse_root(&root->pointer, err);
+		return pointer_equal(&current.pointer, &root->pointer)
+			       ? 0
+			       : refuse_root(&root->pointer, err);
 	r = segment ? engine_frame_at(target->engine, segment, root->pointer.offset, &frame)
 		    : -ENOENT;
 	if (r == -ENOENT || r == -EBADMSG)
@@ -329,33 +327,51 @@ static int end(struct import *import, int r)
 	return r < 0 ? r : published;
 }
 
-/* Whether the piece NAME may continue its segment. */
-static bool is_next(struct engine *e, const struct incoming_dir *dir, const char *name)
+/* Whether the file NAME in DIR may continue SEGMENT. */
+static bool is_next(struct engine *e, struct engine_segment *segment,
+		    const struct incoming_dir *dir, const char *name)
 {
 	struct pack_name piece = {0};
-	const bool valid = dir->area == INCOMING_LOG ? pack_name_parse(name, &piece)
-						     : decimal_parse(name, &piece.from) == 0;
 
-	return valid && piece.from <= assemble_length(e, &dir->segment);
+	if (!pack_name_parse(name, &piece) && decimal_parse(name, &piece.from) < 0)
+		return false;
+	if (dir->area == INCOMING_ATOMS && uuid_is_remnant(engine_segment_uuid(segment))) {
+		const int r = engine_holder_locate(segment, piece.from, &piece.from);
+		if (r < 0)
+			return r != -ENOENT && r != -ENODATA;
+	}
+	return piece.from <= assemble_length(e, engine_segment_uuid(segment));
+}
+
+/* The file of an atom may continue each holder of its segment. */
+static int continue_segments(struct import *import, const struct import_target *target,
+			     const struct incoming_dir *dir, const char *name, struct reterr *err)
+{
+	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	const struct points *points = &import->points;
+	struct reterr why;
+
+	int r = engine_holders(target->engine, &dir->segment, false, &holders);
+	for (size_t i = 0; r == 0 && i < holders.count; i++) {
+		const struct uuid uuid = *engine_segment_uuid(holders.items[i]);
+		if (!is_next(target->engine, holders.items[i], dir, name))
+			continue;
+		r = assemble(target, &uuid, &why);
+		if (points->count > 0 && uuid_equal(&points->items[0].awaited.uuid, &uuid))
+			set_problem(import, &why);
+		if (r < 0)
+			*err = why;
+	}
+	return r;
 }
 
 int import_changed(struct import *import, const struct import_target *target,
 		   const struct incoming_dir *dir, const char *name, struct reterr *err)
 {
-	const struct points *points = &import->points;
-	struct reterr why;
-	int r = 0;
-
 	begin(import);
-	if (dir->area == INCOMING_POINTS) {
-		r = list_points(target->tree, &import->points);
-	} else if (is_next(target->engine, dir, name)) {
-		r = assemble(target, &dir->segment, &why);
-		if (points->count > 0 && uuid_equal(&points->items[0].awaited.uuid, &dir->segment))
-			set_problem(import, &why);
-		if (r < 0)
-			*err = why;
-	}
+	const int r = dir->area == INCOMING_POINTS
+			      ? list_points(target->tree, &import->points)
+			      : continue_segments(import, target, dir, name, err);
 	const int reviewed = review(import, target, r < 0 ? NULL : err);
 	return end(import, r < 0 ? r : reviewed);
 }
@@ -383,7 +399,7 @@ int import_name_added(struct import *import, const struct import_target *target,
 
 	begin(import);
 	if (points->count == 0) {
-		if (points->has_imported ||
+		if (points->has_imported || engine_kept_atom(target->engine, atom) ||
 		    atom->offset < assemble_length(target->engine, &atom->segment))
 			return end(import, 0);
 		/* A name without its atom begins a copy, as any other file does. */

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/utf8.h"
 #include "tree/hidden.h"
 
@@ -43,11 +44,10 @@ static bool note_link(void *arg, const char *name, uint64_t inode, uint32_t mode
 	(void)position;
 	if (!S_ISLNK(mode))
 		return true;
-	links->error = array_reserve((void *)&links->items, &links->capacity, links->count + 1,
-				     sizeof(*links->items));
+	links->error = ARRAY_APPEND(links, items,
+				    (struct link){.inode = inode, .name = links->names.size});
 	if (links->error < 0)
 		return false;
-	links->items[links->count++] = (struct link){.inode = inode, .name = links->names.size};
 	links->error = buf_append(&links->names, name, strlen(name) + 1);
 	return links->error == 0;
 }
@@ -59,17 +59,10 @@ static int by_inode(const void *first, const void *second)
 	return (a->inode > b->inode) - (a->inode < b->inode);
 }
 
-static int by_value(const void *first, const void *second)
-{
-	const uint32_t *a = first, *b = second;
-
-	return (*a > *b) - (*a < *b);
-}
-
 static int by_checksum(const void *first, const void *second)
 {
 	const struct link *a = first, *b = second;
-	const int order = by_value(&a->checksum, &b->checksum);
+	const int order = compare_u32(&a->checksum, &b->checksum);
 
 	return order ? order : by_inode(a, b);
 }
@@ -85,7 +78,7 @@ static int sum_links(struct tree *tree, struct links *links)
 	CLEANUP(buf_done) struct buf target = {.max = PATH_MAX};
 	size_t kept = 0;
 
-	qsort(links->items, links->count, sizeof(*links->items), by_inode);
+	SORT(links->items, links->count, by_inode);
 	for (size_t i = 0; i < links->count; i++) {
 		struct link link = links->items[i];
 		buf_clear(&target);
@@ -109,7 +102,7 @@ static int describe_links(struct links *links, struct point_names *ret)
 	ret->checksums = calloc(links->count, sizeof(*ret->checksums));
 	if (!ret->checksums)
 		return -ENOMEM;
-	qsort(links->items, links->count, sizeof(*links->items), by_checksum);
+	SORT(links->items, links->count, by_checksum);
 	for (size_t i = 0; r == 0 && i < links->count; i++) {
 		ret->checksums[ret->count++] = links->items[i].checksum;
 		r = utf8_append_escaped(&list, name_of(links, &links->items[i]));
@@ -166,8 +159,7 @@ bool name_check_add(struct name_check *check, uint32_t checksum)
 		check->missing -= check->missing > 0;
 		return check->wanted.count > 0;
 	}
-	const uint32_t *match =
-		bsearch(&checksum, all, check->wanted.count, sizeof(*all), by_value);
+	const uint32_t *match = SEARCH(&checksum, all, check->wanted.count, compare_u32);
 	if (!match)
 		return false;
 	/* Names that share a checksum each need their own match. */

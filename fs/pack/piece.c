@@ -23,7 +23,8 @@ void piece_source_init(struct piece_source *ret, struct engine *e, struct engine
 	*ret = (struct piece_source){.engine = e, .segment = segment, .err = err};
 	engine_segment_info(e, segment, &ret->info);
 	ret->length = ret->info.length;
-	ret->loose = class_is_marked_log(&all.segment) && ret->length >> LOOSE_BITS == 0 &&
+	ret->loose = (class_is_marked_log(&all.segment) || uuid_is_loose_remnant(&all.segment)) &&
+		     ret->length >> LOOSE_BITS == 0 &&
 		     !engine_damage_find(e, ENGINE_DAMAGE_LOST, &all, NULL);
 }
 
@@ -78,11 +79,12 @@ static int index_until(const struct piece_source *source, uint64_t last, uint64_
 {
 	struct engine_frame frames[FRAME_BATCH];
 	struct piece index = {.type = PIECE_INDEX};
+	const size_t entry_size = pack_entry_size(&source->info.uuid);
 	bool more = source->loose;
 
 	for (uint64_t from = window_of(last); more; from = index.last + 1) {
 		/* Large frames are few, and each header beyond the window may cost a download. */
-		const size_t seen = (size_t)(index.size / PACK_ENTRY_SIZE);
+		const size_t seen = (size_t)(index.size / entry_size);
 		size_t count;
 		int r = engine_frames(source->engine, source->segment, from, frames,
 				      seen < FRAME_BATCH ? seen + 1 : FRAME_BATCH, &count);
@@ -97,7 +99,7 @@ static int index_until(const struct piece_source *source, uint64_t last, uint64_
 			index.from = index.size == 0 ? atom.from : index.from;
 			index.last = atom.from;
 			index.to = atom.to;
-			index.size += PACK_ENTRY_SIZE;
+			index.size += entry_size;
 			more = atom.to <= last;
 		}
 	}
@@ -140,14 +142,46 @@ int piece_next(const struct piece_source *source, uint64_t from, struct piece *r
 	return pack_until(source, last < source->length ? last : source->length - 1, ret);
 }
 
-int piece_find(const struct piece_source *source, bool atom, const char *name, struct piece *ret)
+int piece_find_atom(struct engine *e, const struct engine_holders *holders, const char *name,
+		    struct piece_source *ret_source, struct piece *ret)
+{
+	uint64_t offset = 0, stored = 0;
+
+	if (decimal_parse(name, &offset) < 0)
+		return -ENOENT;
+	for (size_t i = 0; i < holders->count; i++) {
+		piece_source_init(ret_source, e, holders->items[i], NULL);
+		int r = ret_source->loose ? engine_holder_locate(holders->items[i], offset, &stored)
+					  : -ENOENT;
+		if (r == 0)
+			r = atom_at(ret_source, stored, ret);
+		if (r != -ENOENT && r != -ENODATA)
+			return r;
+	}
+	return -ENOENT;
+}
+
+int piece_of_table(const struct piece_source *source, bool second, struct piece *ret)
+{
+	int r = uuid_is_remnant(&source->info.uuid) ? atom_at(source, 0, ret) : -ENOENT;
+
+	if (r < 0 || !second)
+		return r;
+	return engine_holder_overhead(source->segment) > 0
+		       ? atom_at(source, source->info.length - ret->to, ret)
+		       : -ENOENT;
+}
+
+int piece_find(const struct piece_source *source, const char *name, struct piece *ret)
 {
 	struct pack_name parsed;
 	struct piece index;
 	uint64_t offset;
 
-	if (atom)
-		return decimal_parse(name, &offset) < 0 ? -ENOENT : atom_at(source, offset, ret);
+	if (decimal_parse(name, &offset) == 0) {
+		const int r = piece_of_table(source, offset > 0, ret);
+		return r == 0 && ret->from != offset ? -ENOENT : r;
+	}
 	if (!pack_name_parse(name, &parsed) || parsed.to > source->length)
 		return -ENOENT;
 	if (!parsed.is_index)
@@ -208,11 +242,14 @@ static int render_index(const struct piece_source *source, const struct piece *i
 		if (r < 0)
 			return r;
 		struct pack_entry entry = {
-			.frame = {offset, load_le64(header), header[sizeof(header) - 1]}};
-		r = pack_entry_checksum(&source->info.uuid, &entry.frame, read_payload, &payload,
-					&entry.checksum);
+			.frame = {offset, load_le64(header), header[sizeof(header) - 1]},
+			.file = {source->info.uuid, offset}};
+		r = engine_holder_address(source->segment, offset, &entry.file);
+		if (r == 0 || r == -ENOENT) /* the latter for a table */
+			r = pack_entry_checksum(&source->info.uuid, &entry.frame, read_payload,
+						&payload, &entry.checksum);
 		if (r == 0)
-			r = pack_entry_append(&entry, index->from, ret);
+			r = pack_entry_append(&source->info.uuid, &entry, index->from, ret);
 		if (r < 0)
 			return r;
 		offset = payload.start + entry.frame.size;

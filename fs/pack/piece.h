@@ -4,11 +4,15 @@
  * As in git, atoms are either loose or packed. A segment that atoms/in has written is loose: each
  * payload is a file, so that names resolve in a copy, and indexes hold the rest of the frames.
  * Other segments are cut into packs, and so is a tail that is no whole frame.
+ *
+ * A remnant (engine/compact.h) is loose if its origin was. Its atoms keep the names of their files,
+ * and its two tables are files beside its indexes.
  */
 #ifndef PROTOFS_FS_PACK_PIECE_H
 #define PROTOFS_FS_PACK_PIECE_H
 
 #include "codec/pack_file.h"
+#include "engine/compact.h"
 
 /* A prefix of a segment. */
 struct piece_source {
@@ -36,9 +40,14 @@ void piece_source_init(struct piece_source *ret, struct engine *e, struct engine
 struct piece piece_of_frame(const struct engine_frame *frame);
 /* The index or pack that follows one that ends at FROM. -ENOENT at the end. */
 MUST_CHECK int piece_next(const struct piece_source *source, uint64_t from, struct piece *ret);
-/* Finds an atom, or else an index or pack, of this or any shorter prefix. -ENOENT. */
-MUST_CHECK int piece_find(const struct piece_source *source, bool atom, const char *name,
-			  struct piece *ret);
+/* Finds the file atoms/ORIGIN/NAME in the first of the HOLDERS of ORIGIN that has it. -ENOENT. */
+MUST_CHECK int piece_find_atom(struct engine *e, const struct engine_holders *holders,
+			       const char *name, struct piece_source *ret_source,
+			       struct piece *ret);
+/* The first or SECOND table of a loose remnant. -ENOENT. */
+MUST_CHECK int piece_of_table(const struct piece_source *source, bool second, struct piece *ret);
+/* Finds a table, index or pack, of this or any shorter prefix. -ENOENT. */
+MUST_CHECK int piece_find(const struct piece_source *source, const char *name, struct piece *ret);
 char *piece_name(const struct piece *piece, char text[static PACK_NAME_SIZE]);
 
 /* A number below 2^36 that identifies a piece within its segment. -ENOENT. */

@@ -6,7 +6,9 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/decimal.h"
+#include "base/remnant.h"
 
 enum { POINT_SIZE_MAX = 1 << 30 /* over 100 million names */ };
 
@@ -24,11 +26,24 @@ static void close_file(const struct copy_files *files, struct copy_file *file)
 	*file = (struct copy_file){0};
 }
 
-static int open_file(struct unpack *u, enum incoming_area area, const char *name,
+static struct incoming_dir log_of(const struct unpack *u)
+{
+	return (struct incoming_dir){INCOMING_LOG, u->segment};
+}
+
+static struct incoming_dir dir_of(const struct pack_entry *entry)
+{
+	const struct uuid *segment = &entry->file.segment;
+
+	return (struct incoming_dir){uuid_is_remnant(segment) ? INCOMING_LOG : INCOMING_ATOMS,
+				     *segment};
+}
+
+static int open_file(struct unpack *u, struct incoming_dir dir, const char *name,
 		     struct copy_file *file)
 {
 	close_file(&u->files, file);
-	return u->files.open(u->files.self, &(struct incoming_dir){area, u->segment}, name, file);
+	return u->files.open(u->files.self, &dir, name, file);
 }
 
 /* Replaces the contents of RET with FILE, and closes FILE. */
@@ -64,23 +79,24 @@ int unpack_point(const struct copy_files *files, uint64_t time_ns, struct point_
 
 static uint64_t entry_count(const struct unpack *u)
 {
-	return u->index.size / PACK_ENTRY_SIZE;
+	return u->index.size / pack_entry_size(&u->segment);
 }
 
 /* -EBADMSG unless its neighbours decode too: a corrupt offset must not mislead a search. */
 static int read_entry(const struct unpack *u, uint64_t number, struct pack_entry *ret)
 {
-	uint8_t bytes[4 * PACK_ENTRY_SIZE];
+	uint8_t bytes[4 * PACK_ENTRY_SIZE_MAX];
+	const size_t entry_size = pack_entry_size(&u->segment);
 	const uint64_t first = number > 0 ? number - 1 : 0;
-	const uint64_t left = u->index.size - first * PACK_ENTRY_SIZE;
-	const size_t size = left < sizeof(bytes) ? (size_t)left : sizeof(bytes);
+	const uint64_t left = u->index.size - first * entry_size;
+	const size_t size = left < 4 * entry_size ? (size_t)left : 4 * entry_size;
 
-	int r = u->files.read(u->files.self, &u->index, bytes, size, first * PACK_ENTRY_SIZE);
+	int r = u->files.read(u->files.self, &u->index, bytes, size, first * entry_size);
 	for (uint64_t i = first; r == 0 && i <= number + 1 && i < entry_count(u); i++) {
-		const size_t at = (size_t)(i - first) * PACK_ENTRY_SIZE;
+		const size_t at = (size_t)(i - first) * entry_size;
 		struct pack_entry neighbour;
-		r = pack_entry_parse((struct slice){bytes + at, size - at}, &u->index_name,
-				     i == number ? ret : &neighbour);
+		r = pack_entry_parse(&u->segment, (struct slice){bytes + at, size - at},
+				     &u->index_name, i == number ? ret : &neighbour);
 	}
 	return r;
 }
@@ -137,13 +153,13 @@ static int open_index(struct unpack *u, const struct pack_name *index)
 		return 0;
 	u->index_name = *index;
 	u->entry_end = 0;
-	const int r = open_file(u, INCOMING_LOG, pack_name_format(index, name), &u->index);
-	if (u->index.size > PACK_WINDOW) /* an entry is shorter than its frame */
-		u->index.size = PACK_WINDOW;
+	const int r = open_file(u, log_of(u), pack_name_format(index, name), &u->index);
+	if (u->index.size > PACK_INDEX_SIZE_MAX)
+		u->index.size = PACK_INDEX_SIZE_MAX;
 	return r;
 }
 
-int unpack_list_atoms(struct unpack *u, copy_name_fn *fn, void *arg)
+int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg)
 {
 	char name[DECIMAL_SIZE];
 	struct pack_entry entry = {0};
@@ -153,8 +169,9 @@ int unpack_list_atoms(struct unpack *u, copy_name_fn *fn, void *arg)
 		r = next_entry(u, &i, entry_count(u), &entry);
 		if (r == -ENOENT)
 			return 0;
+		const struct incoming_dir dir = dir_of(&entry);
 		if (r == 0)
-			r = fn(arg, decimal_format(entry.frame.offset, name));
+			r = fn(arg, &dir, decimal_format(entry.file.offset, name));
 	}
 	return r;
 }
@@ -162,15 +179,16 @@ int unpack_list_atoms(struct unpack *u, copy_name_fn *fn, void *arg)
 /* ---- Spans ---------------------------------------------------------------------------------- */
 
 /* Says that the file NAME makes SPAN bad, if R is damage. Returns any other error. */
-static int blame(const struct unpack *u, int r, const char *area, const char *name,
-		 const char *state, struct span *span)
+static int blame(int r, struct incoming_dir dir, const char *name, const char *state,
+		 struct span *span)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	if (!is_damage(r))
 		return r;
-	(void)reterr_set(&span->why, -ENODATA, ".protofs/data/%s/%s/%s is %s", area,
-			 uuid_format(&u->segment, uuid), name, r == -ENOENT ? "missing" : state);
+	(void)reterr_set(&span->why, -ENODATA, ".protofs/data/%s/%s/%s is %s",
+			 dir.area == INCOMING_LOG ? ".log" : "atoms",
+			 uuid_format(&dir.segment, uuid), name, r == -ENOENT ? "missing" : state);
 	return 0;
 }
 
@@ -178,7 +196,7 @@ static int blame_piece(const struct unpack *u, int r, struct span *span)
 {
 	char name[PACK_NAME_SIZE];
 
-	return blame(u, r == -ENOENT ? -EBADMSG : r, ".log", pack_name_format(&span->piece, name),
+	return blame(r == -ENOENT ? -EBADMSG : r, log_of(u), pack_name_format(&span->piece, name),
 		     "incomplete or corrupt", span);
 }
 
@@ -198,7 +216,7 @@ static int try_atom(struct unpack *u, const struct pack_entry *entry, struct spa
 	char name[DECIMAL_SIZE];
 	uint32_t checksum = 0;
 
-	int r = open_file(u, INCOMING_ATOMS, decimal_format(frame->offset, name), &u->atom);
+	int r = open_file(u, dir_of(entry), decimal_format(entry->file.offset, name), &u->atom);
 	if (r == 0 && u->atom.size != frame->size)
 		r = -EBADMSG;
 	if (r == 0 && frame->size <= PACK_WINDOW)
@@ -215,7 +233,7 @@ static int try_atom(struct unpack *u, const struct pack_entry *entry, struct spa
 		return 0;
 	span->bad = frame->size > 0 ? span->to - frame->size : span->from;
 	span->format = frame->format > ENGINE_FORMAT_MSGPACK ? ENGINE_FORMAT_RAW : frame->format;
-	return blame(u, r, "atoms", name, "corrupt, or its index is", span);
+	return blame(r, dir_of(entry), name, "corrupt, or its index is", span);
 }
 
 /* In the next two, SPAN starts as a gap from the wanted byte to the end of its piece. */
@@ -241,7 +259,7 @@ static int try_pack(struct unpack *u, struct span *span)
 	struct copy_file file = {0};
 
 	close_file(&u->files, &u->atom);
-	int r = open_file(u, INCOMING_LOG, pack_name_format(&span->piece, name), &file);
+	int r = open_file(u, log_of(u), pack_name_format(&span->piece, name), &file);
 	if (r == 0)
 		r = load(&u->files, &file, &u->data);
 	if (r == 0)
@@ -326,10 +344,9 @@ static int note_piece(void *arg, const char *name)
 
 	if (!pack_name_parse(name, &piece))
 		return 0; /* a temporary name */
-	int r = array_reserve((void *)&u->pieces, &u->capacity, u->count + 1, sizeof(piece));
+	int r = ARRAY_APPEND(u, pieces, piece);
 	if (r < 0)
 		return r;
-	u->pieces[u->count++] = piece;
 	u->length = piece.to > u->length ? piece.to : u->length;
 	return 0;
 }
@@ -350,8 +367,7 @@ int unpack_init(struct unpack *ret, const struct copy_files *files, const struct
 	*ret = (struct unpack){
 		.segment = *segment, .files = *files, .data.max = PACK_FILE_SIZE_MAX};
 	const int r = files->list(files->self, &log, note_piece, ret);
-	if (ret->count > 0)
-		qsort(ret->pieces, ret->count, sizeof(*ret->pieces), by_offset);
+	SORT(ret->pieces, ret->count, by_offset);
 	return r;
 }
 

@@ -56,8 +56,9 @@ MUST_CHECK int unpack_read(struct unpack *u, void *data, size_t size, uint64_t o
  */
 struct segment_range unpack_loss(const struct unpack *u, uint64_t from, uint64_t to,
 				 const struct segment_ranges *known);
-/* If the span is an intact atom, calls FN with the file name of each atom in its index. */
-MUST_CHECK int unpack_list_atoms(struct unpack *u, copy_name_fn *fn, void *arg);
+/* If the span is an intact atom, calls FN with the file of each atom in its index. */
+typedef int unpack_file_fn(void *arg, const struct incoming_dir *dir, const char *name);
+MUST_CHECK int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg);
 
 /* Fills the zeroed RET from a point file. -EINVAL it is missing, incomplete or corrupt. */
 MUST_CHECK int unpack_point(const struct copy_files *files, uint64_t time_ns,

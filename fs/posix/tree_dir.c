@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/reply/readdir_cache.h"
+#include "fs/fuse/protocol.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_top.h"
@@ -272,6 +273,9 @@ static uint64_t keep(const struct fs_request *request, uint64_t directory, const
 	/* The daemon also removes names of atoms unknown to the kernel, so no FORGET need follow. */
 	if (node_is_auxiliary(id) && S_ISLNK(attr.mode) && !replaced)
 		return 0;
+	/* A cached name that another leader has removed would delay the FORGET indefinitely. */
+	if (request->fs->had_role[FS_ROLE_FOLLOWER])
+		protocol_prune(request->fs->session, id);
 	return unlinked_keep(&request->fs->unlinked, tree_of(request), id) == 0 ? id : 0;
 }
 

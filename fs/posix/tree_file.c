@@ -66,9 +66,6 @@ bool tree_node_resume(struct fs_request *request, int flags)
 	return tree_node_hold(request, request->id, flags) == 0;
 }
 
-/* A read of at least this size takes long enough to count as blocking. */
-enum { LONG_READ = 64 << 10 };
-
 /* Names the unreadable file in .ctl/errors. */
 static void report_unreadable(struct fs_request *request, int r, uint64_t offset)
 {
@@ -89,8 +86,6 @@ int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void 
 	size_t count = 0;
 	(void)handle;
 	tree_node_note_access(request, flags, false);
-	if (size >= LONG_READ)
-		request_block(request);
 	int r = tree_read(tree_of(request), inode_of(request->id), data, size, offset, &count);
 	*ret = (struct slice){.data = data, .size = count};
 	if (r == -EBADMSG || r == -EIO)

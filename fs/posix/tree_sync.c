@@ -13,6 +13,7 @@
 #include <errno.h>
 
 #include "base/clock.h"
+#include "base/waiting.h"
 #include "engine/engine.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/posix/tree_node.h"
@@ -74,11 +75,6 @@ int tree_node_fsyncdir(struct fs_request *request)
 	return r < 0 ? r : flushed;
 }
 
-static bool is_overdue(void *deadline_ms)
-{
-	return clock_now_ms() >= *(const uint64_t *)deadline_ms;
-}
-
 int view_tree_syncfs(struct fs_request *request)
 {
 	if (request->fs->options.read_only || fs_only_reads(request->fs))
@@ -90,7 +86,7 @@ int view_tree_syncfs(struct fs_request *request)
 	if (r < 0 || written < 0)
 		return r < 0 ? r : written;
 	uint64_t deadline_ms = clock_now_ms() + (uint64_t)SYNCFS_WAIT_MAX_S * 1000;
-	const struct remote_caller caller = {.gone = is_overdue, .arg = &deadline_ms};
+	const struct remote_caller caller = {.gone = waiting_is_past, .arg = &deadline_ms};
 	r = engine_sync_for(request->engine, &caller, &request->err);
 	if (r != -EINTR)
 		return r;

@@ -21,6 +21,8 @@
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "tree/hidden.h"
+#include "tree/snapshot_atoms.h"
+#include "tree/undo.h"
 
 struct snaps {
 	struct snap_handles *handles;
@@ -106,6 +108,33 @@ int view_snap_parent(struct fs_request *request, uint64_t *ret)
 	return handle_put(request, snap, r);
 }
 
+int view_snap_entry(struct fs_request *request, mode_t mode, uint64_t size, struct entry *ret)
+{
+	struct tree_attr attr = {.inode = node_snap_inode(request->id),
+				 .mode = mode,
+				 .links = 1,
+				 .uid = request->fs->uid,
+				 .gid = request->fs->gid,
+				 .size = size};
+	struct snap_handle *snap;
+
+	const int r = handle_get(request, &snap);
+	if (r < 0)
+		return r;
+	attr.atime_ns = attr.mtime_ns = attr.ctime_ns = snap->snapshot.time_ns;
+	fill(snap, &attr, ret);
+	ret->attr_timeout = FS_NEVER;
+	return handle_put(request, snap, 0);
+}
+
+int view_snap_root(struct fs_request *request, struct engine_root *ret)
+{
+	struct snap_handle *snap;
+
+	const int r = handle_get(request, &snap);
+	return r < 0 ? r : handle_put(request, snap, tree_snapshot_root(snap->tree, ret));
+}
+
 static int snap_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct tree_attr attr;
@@ -132,11 +161,13 @@ static int snap_lookup(struct fs_request *request, const char *name, struct entr
 	if (r < 0)
 		return r;
 	r = tree_lookup(snap->tree, node_snap_inode(request->id), name, &attr);
+	const bool is_free = r == -ENOENT && node_snap_inode(request->id) == TREE_TOP;
 	if (r == 0)
 		fill(snap, &attr, ret);
-	else if (r == -ENOENT && node_snap_inode(request->id) == TREE_TOP &&
-		 strcmp(name, "space") == 0)
+	else if (is_free && strcmp(name, "space") == 0)
 		r = space_entry(request, snap, ret);
+	else if (is_free && strcmp(name, LAYOUT_DIRECTORY) == 0)
+		r = fs_entry_of(request, node_of_snap(snap->slot, NODE_SNAP_PLACES), ret);
 	return handle_put(request, snap, r);
 }
 
@@ -309,7 +340,7 @@ static int snap_setattr(struct fs_request *request, const uint64_t *handle,
 	return -EROFS;
 }
 
-static const struct view view_snapshot = {
+const struct view view_snapshot = {
 	.name = "a snapshot",
 	.getattr = snap_getattr,
 	.setattr = snap_setattr,
@@ -363,6 +394,8 @@ static int fill_snapshot(struct fs_request *request, const struct tree_snapshot 
 	r = tree_attr(snap->tree, TREE_TOP, &attr);
 	if (r == 0)
 		fill(snap, &attr, ret);
+	if (snapshot->undo) /* the tree deletes it without telling the kernel */
+		ret->entry_timeout = FS_NEVER;
 	return handle_put(request, snap, r);
 }
 
@@ -410,15 +443,19 @@ static int sync_snapshots(struct fs_request *request)
 	return tree_sync(live_tree(request), TREE_TOP, &caller, &request->err);
 }
 
+/* With undo=yes, the sticky bit asks for an undo snapshot. */
 static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
-	struct tree_snapshot snapshot;
+	struct tree_snapshot snapshot = {0};
+	const struct fs_properties *properties = fs_options(request->fs)->properties;
+	const bool undo = (mode & S_ISVTX) && properties &&
+			  properties->schedule(properties->arg).undo;
 
-	(void)mode;
 	request_block_unrepeatable(request);
 	int r = mappings_write_back(request->fs);
 	if (r == 0)
-		r = tree_snapshot_make(live_tree(request), name, &snapshot);
+		r = undo ? tree_undo_make(live_tree(request), name, &snapshot)
+			 : tree_snapshot_make(live_tree(request), name, &snapshot);
 	if (r == 0)
 		r = sync_snapshots(request);
 	return r < 0 ? r : fill_snapshot(request, &snapshot, ret);
@@ -456,6 +493,13 @@ static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state
 	if (r < 0 || !fs->options.properties || fs->options.read_only || fs_only_reads(fs))
 		return r;
 	return snap_schedule_start(fs, snaps->handles, &snaps->schedule);
+}
+
+void view_snap_prepare_stop(struct fs *fs, const struct remote_caller *caller)
+{
+	const struct snaps *snaps = fs->states[FS_MODULE_SNAP];
+
+	snap_schedule_prepare_stop(snaps ? snaps->schedule : NULL, caller);
 }
 
 static int module_snap_finish(struct fs *fs, void *state, struct reterr *err)

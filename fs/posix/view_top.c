@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +14,7 @@
 #include "fs/core/portable.h"
 #include "fs/posix/view_access.h"
 #include "tree/hidden.h"
+#include "tree/layout.h"
 
 static const struct {
 	const char *name;
@@ -24,12 +26,13 @@ static const struct {
 
 /* .ctl and snap are unlisted: copying them back would run commands and make snapshots. */
 enum { VIEWS = ARRAY_SIZE(views), VIEWS_LISTED = VIEWS - 2 };
-static_assert(NODE_VIEW_LINKS + VIEWS <= NODE_COPY, "each symlink needs a fixed node id");
+enum { NODE_ATOMS_LINK = (int)NODE_VIEW_LINKS + VIEWS }; /* in the top directory */
+static_assert(NODE_ATOMS_LINK < (int)NODE_COPY, "each symlink needs a fixed node id");
 
 enum { CLOCK_TICK_NS = 10 * 1000 * 1000 };
 
 struct top {
-	enum layout layout;
+	enum layout layout; /* that of the UUID */
 	bool always_listed; /* version 0.1.0 created the store */
 	atomic_bool listed; /* in the latest listing */
 	/* Since when the reserved names are listed. 0 if they are not, or if that was not noticed yet. */
@@ -45,12 +48,14 @@ static struct top *top_of(const struct fs *fs)
 
 enum layout top_layout(const struct fs *fs)
 {
-	return top_of(fs)->layout;
+	const struct fs_properties *properties = fs_options(fs)->properties;
+
+	return properties ? properties->layout(properties->arg) : top_of(fs)->layout;
 }
 
 uint64_t top_views_parent(const struct fs *fs)
 {
-	return top_layout(fs) == LAYOUT_FILES ? NODE_VIEWS : NODE_TOP;
+	return top_layout(fs) == LAYOUT_STANDARD ? NODE_TOP : NODE_VIEWS;
 }
 
 /* The index of NAME in views[], or VIEWS. */
@@ -91,21 +96,37 @@ static int list_views(struct fs_request *request, uint64_t offset, struct listin
 
 /* ---- The top directory ---------------------------------------------------------------------- */
 
-int top_find(struct fs_request *request, const char *name)
+/* A version that did not reserve NAME may have given it to a file, which keeps it. */
+static int unless_taken(struct fs_request *request, const char *name, int id)
 {
-	const bool is_directory = strcmp(name, LAYOUT_DIRECTORY) == 0;
 	struct tree_attr attr;
 
-	if (top_layout(request->fs) == LAYOUT_FILES)
-		return is_directory ? NODE_VIEWS : 0;
-	if (!is_directory) {
-		const size_t i = view_index(name);
-		return i < VIEWS ? (int)views[i].id : 0;
-	}
-	/* Earlier versions did not reserve this name, so an existing file keeps it. */
 	request_block_unrepeatable(request);
 	int r = tree_lookup(fs_state(request->fs, FS_MODULE_TREE), TREE_TOP, name, &attr);
-	return r == -ENOENT ? NODE_VIEWS : r;
+	return r == -ENOENT ? id : r;
+}
+
+int top_find(struct fs_request *request, const char *name)
+{
+	const enum layout layout = top_layout(request->fs);
+	const size_t i = view_index(name);
+
+	if (strcmp(name, LAYOUT_DIRECTORY) == 0)
+		return layout == LAYOUT_STANDARD ? unless_taken(request, name, NODE_VIEWS)
+						 : NODE_VIEWS;
+	if (i == VIEWS || layout == LAYOUT_FILES)
+		return 0;
+	if (layout == LAYOUT_STANDARD)
+		return (int)views[i].id;
+	return views[i].id == NODE_ATOMS ? unless_taken(request, name, NODE_ATOMS_LINK) : 0;
+}
+
+void top_layout_changed(struct fs *fs)
+{
+	for (size_t i = 0; i < VIEWS; i++) {
+		fs_invalidate_entry(fs, NODE_VIEWS, views[i].name);
+		fs_invalidate_entry(fs, NODE_TOP, views[i].name);
+	}
 }
 
 /* Whether there is an auxiliary file or a stored name: 1, 0 or -errno. */
@@ -213,21 +234,15 @@ unsigned top_count(const struct fs *fs)
 
 int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err)
 {
-	const bool files = layout == LAYOUT_FILES;
-	struct tree_attr attr;
+	const char *name;
 
-	for (size_t i = 0; i < (files ? 1 : VIEWS); i++) {
-		const char *name = files ? LAYOUT_DIRECTORY : views[i].name;
-		int r = tree_lookup(tree, TREE_TOP, name, &attr);
-		if (r == 0)
-			return reterr_set(err, -EEXIST,
-					  "the restored files include '%s', which this layout "
-					  "reserves: restore them with --layout %s",
-					  name, files ? "standard" : "files");
-		if (r != -ENOENT)
-			return r;
-	}
-	return 0;
+	const int r = tree_check_layout(tree, layout, &name);
+	if (r != -EEXIST)
+		return r;
+	return reterr_set(err, r,
+			  "the restored files include '%s', which this layout "
+			  "reserves: restore them with --layout %s",
+			  name, strcmp(name, LAYOUT_DIRECTORY) == 0 ? "standard" : "files");
 }
 
 /* ---- .protofs/ ------------------------------------------------------------------------------ */
@@ -280,23 +295,29 @@ static const struct view view_views = {
 	.read_only = true,
 };
 
-static const char *link_name(const struct fs_request *request)
+enum { LINK_TARGET_SIZE = 32 };
+
+static const char *link_target(const struct fs_request *request, char text[static LINK_TARGET_SIZE])
 {
-	return views[request->id - NODE_VIEW_LINKS].name;
+	if (request->id == NODE_ATOMS_LINK)
+		return LAYOUT_DIRECTORY "/atoms";
+	(void)snprintf(text, LINK_TARGET_SIZE, "../%s", views[request->id - NODE_VIEW_LINKS].name);
+	return text;
 }
 
 static int link_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	attr_symlink(request->fs, &ret->attr, request->id,
-		     strlen("../") + strlen(link_name(request)), fs_started_ns(request->fs));
+		     strlen(link_target(request, (char[LINK_TARGET_SIZE]){0})),
+		     fs_started_ns(request->fs));
 	ret->attr_timeout = FS_FOREVER;
 	return 0;
 }
 
 static int link_readlink(struct fs_request *request, struct buf *ret)
 {
-	return buf_printf(ret, "../%s", link_name(request));
+	return buf_append_text(ret, link_target(request, (char[LINK_TARGET_SIZE]){0}));
 }
 
 static const struct view view_link = {
@@ -320,7 +341,7 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 	top->always_listed = !stats.files_first;
 	atomic_init(&top->listed, top->always_listed || atoms_since_ns(fs_engine(fs)) > 0);
 	fs_add_fixed(fs, NODE_VIEWS, &view_views);
-	for (size_t i = 0; i < VIEWS; i++)
+	for (size_t i = 0; i <= VIEWS; i++)
 		fs_add_fixed(fs, (enum node_fixed)(NODE_VIEW_LINKS + i), &view_link);
 	*ret_state = top;
 	return 0;

@@ -6,7 +6,9 @@
  *   .protofs/          a symlink to each view              the views
  *   listed at the top  the views                           .protofs
  *
- * On a portable filesystem, the top lists .protofs in either layout, and that lists only data/.
+ * LAYOUT_RECORDS is LAYOUT_FILES with an unlisted symlink atoms in the top directory.
+ *
+ * On a portable filesystem, the top lists .protofs in every layout, and that lists only data/.
  *
  * Reserved names can always be looked up. They are listed while the store has an atom, a root or a
  * file in space/, so that a recursive copy of the mount includes that data. snap/ is never listed
@@ -42,5 +44,7 @@ uint64_t top_views_parent(const struct fs *fs);
  */
 MUST_CHECK int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err);
 enum layout top_layout(const struct fs *fs);
+/* Makes the kernel forget where the views were. The rules of fs_invalidate_entry() apply. */
+void top_layout_changed(struct fs *fs);
 
 #endif

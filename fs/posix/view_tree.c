@@ -188,10 +188,12 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 
 int view_tree_follow(struct fs *fs, struct reterr *err)
 {
-	int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);
-	if (r == 0)
-		view_tree_reconcile(fs, fs_state(fs, FS_MODULE_TREE));
-	return r == -EAGAIN ? 0 : r; /* no complete transaction has arrived */
+	const int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);
+	if (r < 0 && r != -EAGAIN)
+		return r;
+	/* Also without a new transaction: the first request may have replayed it. */
+	view_tree_reconcile(fs, fs_state(fs, FS_MODULE_TREE));
+	return 0;
 }
 
 static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)

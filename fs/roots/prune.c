@@ -1,5 +1,5 @@
 /* Implements .ctl/prune: drops old roots, and invalidates their names in the kernel. */
-#include "fs/roots/prune.h"
+#include "fs/roots/view_roots.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* Interface between the directory roots/ (view_roots.c) and its entries (view_root.c). */
+/* The directory roots/ (view_roots.c), its entries (view_root.c), and their pruning. */
 #ifndef PROTOFS_FS_ROOTS_VIEW_ROOTS_H
 #define PROTOFS_FS_ROOTS_VIEW_ROOTS_H
 
@@ -26,5 +26,13 @@ MUST_CHECK int root_entry(struct fs_request *request, uint64_t id, const struct 
 /* Lists the roots after seq AFTER, named as in roots/ or by-time/, at readdir offset seq + BASE. */
 MUST_CHECK int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t base,
 			 struct listing *listing, bool *ret_full);
+
+/* prune.c: drops old roots of a mounted store, for .ctl/prune. */
+
+/*
+ * TEXT is the seq of the oldest root to keep, or "keep N". The newest root is always kept. -EINVAL
+ * for other text or a future seq. Call request_block() first.
+ */
+MUST_CHECK int root_prune(struct fs_request *request, const char *text);
 
 #endif

@@ -2,11 +2,9 @@
 #include "fs/scrub/record.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/fd.h"
 #include "base/io.h"
 #include "base/le.h"
 #include "engine/damage.h"
@@ -20,13 +18,10 @@ _Static_assert(sizeof(struct scrub_record) == FIELDS_SIZE, "the record is a stor
 int scrub_record_load(const char *store, struct scrub_record *ret)
 {
 	CLEANUP(buf_done) struct buf file = {.max = (size_t)2 * FILE_SIZE};
-	CLEANUP(fd_close) int fd = store ? open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
 	uint64_t fields[FIELDS];
 
 	*ret = (struct scrub_record){0};
-	if (fd < 0)
-		return store ? -errno : -ENOENT;
-	const int r = io_read_file(fd, RECORD_FILE, &file);
+	const int r = store ? io_load(store, RECORD_FILE, &file, NULL) : -ENOENT;
 	if (r < 0 || file.size != FILE_SIZE)
 		return r < 0 ? r : -EBADMSG;
 	const struct hash hash = hash_of(file.data, FIELDS_SIZE);
@@ -53,8 +48,7 @@ int scrub_record_save(const char *store, const struct scrub_record *record, stru
 	const struct hash hash = hash_of(file, FIELDS_SIZE);
 	memcpy(file + FIELDS_SIZE, &hash, sizeof(hash));
 
-	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int r = fd < 0 ? -errno : io_replace_file(fd, RECORD_FILE, file, sizeof(file), 0600);
+	const int r = io_save(store, RECORD_FILE, file, sizeof(file), NULL);
 	return r < 0 ? reterr_set(err, r,
 				  "cannot record the scrub in '%.300s': %s. It will be repeated",
 				  store, strerror(-r))

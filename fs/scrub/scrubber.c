@@ -8,6 +8,8 @@
  * does not delay it. The position is saved once a minute and at a stop, and the next mount or role
  * continues there. scrub_interval=off suspends a pass.
  *
+ * A mount that ends before a pass may begin does its share at its stop.
+ *
  * Between steps and passes, the thread also restores known corrupt ranges from the copies.
  */
 #include "fs/scrub/scrubber.h"
@@ -30,6 +32,7 @@ enum {
 	MS_NS = 1000000,
 	MINUTE_MS = 60000,
 	HEAL_PAUSE_MAX_MS = 24 * 60 * MINUTE_MS,
+	SHARE_MS = 500,
 	STEP_SIZE = 1 << 20,
 	BYTES_PER_SECOND = 32 << 20, /* leaves the disk and the CPU to readers, too */
 	REST_FACTOR = 3,       /* a slow or busy network serves the scrub a quarter of the time */
@@ -266,35 +269,64 @@ static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool 
 
 /* ---- The thread ----------------------------------------------------------------------------- */
 
+/* How much longer no pass begins. Programs need the disk most after a boot or a failover. */
+static uint64_t quiet_ms(const struct scrubber *scrubber, const struct fs_schedule *schedule)
+{
+	const uint64_t until_ms =
+		scrubber->started_ms + MIN(schedule->scrub_interval_ms, MINUTE_MS);
+	const uint64_t now_ms = clock_now_ms();
+
+	return now_ms < until_ms ? until_ms - now_ms : 0;
+}
+
+static struct scrub_pass new_pass(const struct scrubber *scrubber)
+{
+	return (struct scrub_pass){.phase = SCRUB_DISK,
+				   .segment_last = engine_number_last(scrubber->options.engine)};
+}
+
 /* Does what is due, and returns how long to sleep. */
 static uint64_t work(struct scrubber *scrubber)
 {
 	const struct fs_schedule schedule = schedule_now(scrubber);
-	const uint64_t interval_ms = schedule.scrub_interval_ms;
-	const uint64_t quiet_ms = interval_ms < MINUTE_MS ? interval_ms : MINUTE_MS;
-	const uint64_t uptime_ms = clock_now_ms() - scrubber->started_ms;
-	struct scrub_record record = record_now(scrubber);
+	const uint64_t wait_ms = quiet_ms(scrubber, &schedule);
+	const struct scrub_record record = record_now(scrubber);
 
-	if (interval_ms == 0)
+	if (schedule.scrub_interval_ms == 0)
 		return MINUTE_MS;
 	if (record.pass.phase != SCRUB_IDLE)
 		return advance(scrubber, record.pass, schedule.scrub_bucket);
-	/* Programs need the disk most after a boot or a failover. */
-	if (uptime_ms < quiet_ms)
-		return quiet_ms - uptime_ms;
+	if (wait_ms > 0)
+		return wait_ms;
 	const uint64_t due = due_ns(scrubber, &record, &schedule), now = clock_wall_ns();
 	if (now < due)
 		return (due - now) / MS_NS + 1;
-	record.pass = (struct scrub_pass){
-		.phase = SCRUB_DISK, .segment_last = engine_number_last(scrubber->options.engine)};
-	return advance(scrubber, record.pass, schedule.scrub_bucket);
+	return advance(scrubber, new_pass(scrubber), schedule.scrub_bucket);
+}
+
+/* After the thread has ended: if the mount was short, verifies the disk without pauses for a moment. */
+static void do_share(struct scrubber *scrubber)
+{
+	const struct fs_schedule schedule = schedule_now(scrubber);
+	const struct scrub_record record = record_now(scrubber);
+	const uint64_t until_ms = clock_now_ms() + SHARE_MS;
+	struct scrub_pass pass = record.pass;
+
+	if (scrubber->options.member || quiet_ms(scrubber, &schedule) == 0)
+		return;
+	if (pass.phase == SCRUB_IDLE && due_ns(scrubber, &record, &schedule) <= clock_wall_ns())
+		pass = new_pass(scrubber);
+	while (pass.phase == SCRUB_DISK && clock_now_ms() < until_ms) {
+		(void)advance(scrubber, pass, schedule.scrub_bucket);
+		pass = record_now(scrubber).pass;
+	}
 }
 
 /* Returns false at a stop. */
 static bool heal_range(struct scrubber *scrubber, const struct segment_range *range)
 {
 	struct engine *e = scrubber->options.engine;
-	struct engine_segment *segment = engine_segment_find(e, &range->segment);
+	struct engine_segment *segment = engine_segment_find_stored(e, &range->segment);
 
 	for (uint64_t at = range->from; segment && at < range->to; at += ENGINE_PAGE_SIZE) {
 		const uint64_t began_ms = clock_now_ms();
@@ -412,7 +444,10 @@ int scrubber_note_command(struct scrubber *scrubber, uint64_t verified, uint64_t
 
 void scrubber_stop(struct scrubber *scrubber)
 {
-	if (periodic_join(scrubber->worker) && record_now(scrubber).pass.phase != SCRUB_IDLE)
+	if (!periodic_join(scrubber->worker))
+		return;
+	do_share(scrubber);
+	if (record_now(scrubber).pass.phase != SCRUB_IDLE)
 		(void)!save(scrubber, NULL); /* otherwise the next mount repeats some steps */
 }
 

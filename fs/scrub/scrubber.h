@@ -21,6 +21,7 @@ struct scrubber_options {
 	const struct fs_properties *properties; /* NULL: only show the record, and write nothing */
 	const struct fs_cloud *cloud;           /* may be NULL */
 	bool has_copies;                        /* a bucket, or other members */
+	bool member; /* of a cluster, whose change of role must not wait */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
 };

@@ -4,7 +4,6 @@
  * interrupted transfer leaves a prefix of the segment, and the next one extends it.
  */
 #include <ctype.h>
-#include <errno.h>
 #include <string.h>
 
 #include "fs/space/space.h"

@@ -17,14 +17,10 @@
 #include <unistd.h>
 
 #include "base/periodic.h"
+#include "codec/atom_pointers.h"
 #include "fs/space/space.h"
 
 enum { LOOK_DELAY_MS = 1000 };
-
-static bool pointer_equal(const struct engine_pointer *a, const struct engine_pointer *b)
-{
-	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
-}
 
 /* Stops watching the publisher. The caller holds space.lock. */
 static void publisher_forget(struct space_held *held)

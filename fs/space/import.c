@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "engine/locate.h"
 #include "fs/core/core.h"
 #include "fs/space/small_table.h"
@@ -151,10 +152,8 @@ MUST_CHECK static int consider(struct import *import, struct engine_segment *seg
 		source.first_seq = change.seq;
 	else if (r != -ETIMEDOUT && r != -ENOMEM)
 		r = read_segment(import, segment, &source.first_seq);
-	if (r == -ENOMEM || array_reserve(&import->sources, &import->capacity, import->count + 1,
-					  sizeof(source)) < 0)
+	if (r == -ENOMEM || ARRAY_APPEND(import, sources, source) < 0)
 		return -ENOMEM;
-	import->sources[import->count++] = source;
 	return 0;
 }
 
@@ -175,8 +174,7 @@ MUST_CHECK static int read_all(struct import *import)
 	while (r == 0 && (segment = engine_segment_next(e, segment ? engine_segment_number(segment)
 								   : 0)) != NULL)
 		r = consider(import, segment);
-	if (import->count > 0)
-		qsort(import->sources, import->count, sizeof(*import->sources), source_compare);
+	SORT(import->sources, import->count, source_compare);
 	for (size_t i = 0; r == 0 && i < import->count; i++) {
 		segment = import->sources[i].segment;
 		engine_segment_info(e, segment, &info);
@@ -290,7 +288,7 @@ int space_import_check(struct fs_request *request)
 	return reterr_set(&request->err, -EIO,
 			  "the log of the auxiliary files in space/ is corrupt, and any of them"
 			  " may be affected; repair the store, or keep what is readable: `echo "
-			  "space > MNT/.ctl/allow-data-loss`");
+			  "space > MNT/.protofs/.ctl/allow-data-loss`");
 }
 
 int space_accept_loss(struct fs_request *request)

@@ -11,6 +11,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/waiting.h"
+#include "engine/compact.h"
 #include "engine/damage.h"
 #include "engine/resident.h"
 #include "fs/collect/atoms.h"
@@ -32,7 +34,8 @@ enum { SEGMENT_LONG_WRITE = 64 << 10, SEGMENT_COMPARE_SIZE = 64 << 10 };
 
 static bool segment_is_writable(const struct engine_segment_info *info)
 {
-	return info->class == ENGINE_CLASS_FOREIGN && info->state != ENGINE_SEGMENT_DAMAGED;
+	return info->class == ENGINE_CLASS_FOREIGN && info->state != ENGINE_SEGMENT_DAMAGED &&
+	       !uuid_is_remnant(&info->uuid);
 }
 
 /* Segments that store files are not listed, so that `rsync --delete` leaves them alone. */
@@ -40,7 +43,8 @@ bool space_segment_is_listed(const struct engine_segment_info *info)
 {
 	bool is_clients = info->class == ENGINE_CLASS_FOREIGN ||
 			  info->class == ENGINE_CLASS_RESTORED;
-	return is_clients && !info->small_files && !segment_file_holds_tree(info);
+	return is_clients && !info->small_files && !segment_file_holds_tree(info) &&
+	       !uuid_is_remnant(&info->uuid);
 }
 
 void space_segment_entry(struct fs_request *request, const struct engine_segment_info *info,
@@ -59,14 +63,25 @@ void space_segment_entry(struct fs_request *request, const struct engine_segment
 	}
 }
 
-static int segment_info(const struct fs_request *request, struct engine_segment **ret_segment,
+/* A compacted segment whose table is unreadable has no known length, and must not look empty. */
+static int describe(struct fs_request *request, struct engine_segment *segment,
+		    struct engine_segment_info *ret)
+{
+	engine_segment_info(request->engine, segment, ret);
+	if (!engine_is_compacted(segment) || ret->state == ENGINE_SEGMENT_SEALED)
+		return 0;
+	return ret->state == ENGINE_SEGMENT_REMOVED
+		       ? -ENOENT
+		       : reterr_set(
+				 &request->err, -EIO,
+				 "the table of this compacted segment cannot be read: see `protofs status`");
+}
+
+static int segment_info(struct fs_request *request, struct engine_segment **ret_segment,
 			struct engine_segment_info *ret)
 {
 	*ret_segment = request_segment(request);
-	if (!*ret_segment)
-		return -ESTALE;
-	engine_segment_info(request->engine, *ret_segment, ret);
-	return 0;
+	return *ret_segment ? describe(request, *ret_segment, ret) : -ESTALE;
 }
 
 static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
@@ -136,11 +151,11 @@ int space_segment_lookup(struct fs_request *request, const struct uuid *uuid, st
 {
 	struct engine_segment_info info;
 	struct engine_segment *segment = engine_segment_find(request->engine, uuid);
-	if (!segment)
-		return -ENOENT;
-	engine_segment_info(request->engine, segment, &info);
-	space_segment_entry(request, &info, ret);
-	return 0;
+
+	const int r = segment ? describe(request, segment, &info) : -ENOENT;
+	if (r == 0)
+		space_segment_entry(request, &info, ret);
+	return r;
 }
 
 /* File handles. Any other value points to a struct rewrite, and is writable too. */
@@ -197,7 +212,7 @@ static int segment_open(struct fs_request *request, int flags, struct opened *re
 					   &(struct segment_range){info.uuid, 0, UINT64_MAX}, NULL);
 		return 0;
 	}
-	if (!segment_is_writable(&info))
+	if (!segment_is_writable(&info) || engine_is_compacted(segment))
 		return -EROFS;
 	r = change_check_segment(request, segment);
 	if (r < 0)
@@ -225,7 +240,12 @@ static int segment_read(struct fs_request *request, uint64_t handle, int flags, 
 	if (engine_damage_find(request->engine, ENGINE_DAMAGE_LOST, &lost, &lost) &&
 	    lost.from > offset)
 		size = (size_t)(lost.from - offset);
-	return segment_file_read(request, segment, flags, false, data, size, offset, ret);
+	const int r = segment_file_read(request, segment, flags, ENGINE_READ_GAPS, data, size,
+					offset, ret);
+	/* The node of an original may have been opened without direct_io. */
+	const bool may_end_short = engine_is_compacted(segment) &&
+				   engine_segment_number(segment) == node_number(request->id);
+	return may_end_short && ret->size > 0 ? 0 : r;
 }
 
 /* The remote keeps the objects of a removed segment, so its UUID cannot be reused. */
@@ -373,7 +393,8 @@ static bool segment_resume(struct fs_request *request, int flags)
 static void segment_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)flags;
-	struct engine_segment *segment = request_segment(request);
+	struct engine_segment *segment =
+		engine_segment_at(request->engine, node_number(request->id));
 	struct rewrite *rewrite = rewrite_of(handle);
 	struct engine_segment_info info;
 	if (rewrite && atomic_load(&rewrite->written) == 0 && rewrite_check(request, rewrite) < 0)
@@ -412,11 +433,6 @@ void space_segment_invalidate(struct fs *fs, const struct engine_segment_info *i
 	fs_invalidate_entry(fs, NODE_ATOMS, name);
 }
 
-static bool has_expired(void *until_ms)
-{
-	return clock_now_ms() >= *(const uint64_t *)until_ms;
-}
-
 /*
  * Gives every electable member the whole segment, in case a failover undoes its removal. The wait
  * is bounded, because on full disks only the removal lets replication continue.
@@ -425,7 +441,7 @@ static void prepare_removal(const struct fs_cluster *cluster)
 {
 	enum { WAIT_MS = 5000 };
 	uint64_t until_ms = clock_now_ms() + WAIT_MS;
-	const struct remote_caller timer = {.gone = has_expired, .arg = &until_ms};
+	const struct remote_caller timer = {.gone = waiting_is_past, .arg = &until_ms};
 	struct members_status status;
 
 	if (!cluster)
@@ -457,8 +473,9 @@ static int remove_unneeded(struct fs_request *request, struct engine_segment *se
 		&run, segment, unprotected ? engine_segment_remove : engine_segment_remove_unneeded,
 		&request->err);
 	if (r > 0)
-		return reterr_set(&request->err, -EPERM,
-				  "a name in atoms/in needs this segment: remove the name first");
+		return reterr_set(
+			&request->err, -EPERM,
+			"a name in atoms/in needs this segment: remove the name first, and the snapshots that hold it");
 	if (r == -EPERM)
 		return reterr_set(
 			&request->err, r,
@@ -482,6 +499,10 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 	}
 	if (!space_segment_is_listed(&info))
 		return refuse_unlink(request, &info);
+	if (engine_is_compacted(segment))
+		return reterr_set(
+			&request->err, -EPERM,
+			"this segment is compacted: `protofs gc --atoms` removes it once it is unreachable");
 	int r = request_check_leader(request);
 	if (r < 0)
 		return r;

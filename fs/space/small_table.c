@@ -34,12 +34,7 @@ static void list_remove(struct small_list *list, struct small_entry *entry)
 
 static int list_add(struct small_list *list, const struct small_entry *entry)
 {
-	int r = array_reserve(&list->entries, &list->capacity, list->count + 1,
-			      sizeof(*list->entries));
-	if (r < 0)
-		return r;
-	list->entries[list->count++] = *entry;
-	return 0;
+	return ARRAY_APPEND(list, entries, *entry);
 }
 
 static void entry_name(struct small_entry *entry, const char *name)

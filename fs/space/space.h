@@ -5,7 +5,6 @@
 #ifndef PROTOFS_FS_SPACE_SPACE_H
 #define PROTOFS_FS_SPACE_SPACE_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "base/lock.h"

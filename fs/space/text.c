@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/invariant.h"
 #include "fs/core/cluster/change.h"
 #include "fs/space/space.h"
 

@@ -8,13 +8,12 @@
 #include "base/clock.h"
 #include "base/periodic.h"
 #include "engine/changes.h"
+#include "engine/compact.h"
 #include "fs/core/change_time.h"
 #include "fs/core/cluster/visible_roots.h"
-#include "fs/core/files/segment_file.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
-#include "tree/hidden.h"
 
 /* ---- Names ----------------------------------------------------------------------------------- */
 
@@ -307,23 +306,26 @@ enum { POSITION_LOCK = 1, POSITION_ROOT = 2 };
 #define POSITION_SEGMENTS ((uint64_t)1 << 32)
 #define POSITION_TEXTS ((uint64_t)1 << 40)
 
-static bool list_segments(struct fs_request *request, uint32_t after, struct listing *listing)
+/* Returns 1 if the reply is full. */
+static int list_segments(struct fs_request *request, uint32_t after, struct listing *listing)
 {
 	struct engine_segment *segment;
-	while ((segment = engine_segment_next(request->engine, after)) != NULL) {
+	int r;
+
+	while ((r = engine_segment_next_addressed(request->engine, &after, &segment,
+						  &request->err)) > 0) {
 		char name[UUID_TEXT_LENGTH + 1];
 		struct engine_segment_info info;
 		struct entry entry;
 		engine_segment_info(request->engine, segment, &info);
-		after = info.number;
 		if (!space_segment_is_listed(&info))
 			continue;
 		space_segment_entry(request, &info, &entry);
 		uuid_format(&info.uuid, name);
-		if (!listing_add(listing, name, &entry, POSITION_SEGMENTS + info.number))
-			return false;
+		if (!listing_add(listing, name, &entry, POSITION_SEGMENTS + after))
+			break;
 	}
-	return true;
+	return r;
 }
 
 static bool list_texts(struct fs_request *request, uint64_t order, struct listing *listing)
@@ -368,8 +370,9 @@ static int space_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	if (offset < POSITION_TEXTS) {
 		uint32_t after = offset > POSITION_SEGMENTS ? (uint32_t)(offset - POSITION_SEGMENTS)
 							    : 0;
-		if (!list_segments(request, after, listing))
-			return 0;
+		const int full = list_segments(request, after, listing);
+		if (full != 0)
+			return full < 0 ? full : 0;
 	}
 	if (offset < SPACE_FILES_BEGIN &&
 	    !list_texts(request, offset > POSITION_TEXTS ? offset - POSITION_TEXTS : 0, listing))

@@ -99,6 +99,23 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 	mutex_unlock(&file->dir->lock);
 }
 
+struct staging_file *staging_file_hold(struct staging_file *file)
+{
+	node_ref(&file->node, 1);
+	mutex_lock(&file->dir->lock);
+	file->opens++;
+	mutex_unlock(&file->dir->lock);
+	return file;
+}
+
+bool staging_file_is_open(struct staging_file *file)
+{
+	mutex_lock(&file->dir->lock);
+	const bool is_open = file->opens > 0;
+	mutex_unlock(&file->dir->lock);
+	return is_open;
+}
+
 void staging_file_release(struct staging_file *file, int flags)
 {
 	mutex_lock(&file->dir->lock);
@@ -123,6 +140,8 @@ void staging_file_attr(struct staging_file *file, struct stat *ret)
 	ret->st_uid = file->uid;
 	ret->st_gid = file->gid;
 	mutex_unlock(&file->dir->lock);
+	if (file->is_draft)
+		ret->st_ino = file->origin.inode_number;
 	ret->st_blksize = 1 << 20; /* Python and cp use it as their write size */
 }
 
@@ -207,10 +226,14 @@ MUST_CHECK static int resize(struct fs_request *request, struct staging_file *fi
 	mutex_lock(&file->content_lock);
 	int r = blob_truncate(&file->content, size);
 	if (r == 0) {
+		file->unloaded = false;
 		file->changes++;
 		if (size <= file->gap.start)
 			file->gap = (struct staging_gap){0};
 		atomic_store(&file->size, size);
+		mutex_lock(&file->dir->lock);
+		file->mtime_ns = clock_wall_ns();
+		mutex_unlock(&file->dir->lock);
 	}
 	mutex_unlock(&file->content_lock);
 	return r;
@@ -238,8 +261,6 @@ int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
 		file->gid = setting->attr.st_gid;
 	if (setting->valid & SET_MTIME)
 		file->mtime_ns = attr_ns_of(&setting->attr.st_mtim);
-	else if (setting->valid & SET_SIZE)
-		file->mtime_ns = clock_wall_ns();
 	mutex_unlock(&file->dir->lock);
 	return staging_file_getattr(request, handle, ret);
 }

@@ -41,9 +41,6 @@ void staging_name_set_file(struct staging_name *name, struct staging_file *file)
 /* Removes NAME, and returns its node with the name's reference. The caller holds the lock. */
 struct node *staging_take_out(struct staging *dir, struct staging_name *name);
 
-/* A file without a name, with one reference. -ENOMEM, -ENOSPC too many nodes. */
-MUST_CHECK int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mode,
-				struct staging_file **ret);
 void staging_unref(struct staging *dir);
 
 /* Prepares an existing file for an open with FLAGS. */

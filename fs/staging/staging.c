@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/invariant.h"
 #include "fs/core/cluster/change.h"
 #include "fs/staging/internal.h"
 
@@ -113,17 +112,29 @@ struct node *staging_find(struct staging *dir, const char *text)
 	return node;
 }
 
-struct staging_file *staging_find_file(struct staging *dir, const char *text)
+static struct staging_file *find_file(struct staging *dir, const char *text, unsigned opens)
 {
 	mutex_lock(&dir->lock);
 	const struct staging_name *name = find(dir, text);
 	struct staging_file *file = name ? name->file : NULL;
 	if (file && is_done(name) && file->opens == 0)
 		file = NULL; /* its last reference may be gone */
-	if (file)
+	if (file) {
 		node_ref(&file->node, 1);
+		file->opens += opens;
+	}
 	mutex_unlock(&dir->lock);
 	return file;
+}
+
+struct staging_file *staging_find_file(struct staging *dir, const char *text)
+{
+	return find_file(dir, text, 0);
+}
+
+struct staging_file *staging_hold(struct staging *dir, const char *text)
+{
+	return find_file(dir, text, 1);
 }
 
 bool staging_replace(struct staging_file *file, struct node *node)
@@ -150,8 +161,7 @@ bool staging_replace_result(struct staging *dir, const char *text, struct node *
 
 	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
-	if (name) {
-		invariant(is_done(name));
+	if (name && is_done(name)) {
 		old = name->node;
 		name->node = node;
 	}

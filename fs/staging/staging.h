@@ -42,6 +42,13 @@ struct staging_gap {
 	int error;
 };
 
+/* The record from which a draft of atoms/by-name has started. */
+struct staging_origin {
+	struct engine_pointer pointer;
+	uint64_t size, inode_number;
+	bool is_lost;
+};
+
 struct staging_file {
 	struct node node; /* first */
 	struct staging *dir;
@@ -49,9 +56,17 @@ struct staging_file {
 	_Atomic enum staging_copy copy;
 	_Atomic pid_t last_writer; /* atoms/in: a process, or 0 if unknown */
 
+	/* For atoms/by-name. */
+	atomic_bool regular;    /* it was opened there for writing */
+	atomic_bool superseded; /* its name has other contents, which a new writer must start from */
+	atomic_uint_least64_t emptied_ms; /* when it was last closed without contents */
+	bool is_draft;                    /* immutable, as is ORIGIN */
+	struct staging_origin origin;
+
 	/* Protects the fields up to ENTERED. */
 	struct mutex content_lock;
 	struct blob content;
+	bool unloaded;    /* a draft has not yet copied its origin into CONTENT */
 	uint64_t changes; /* how often the content was changed */
 	uint64_t settled; /* the value of CHANGES when the view last processed the content */
 	struct staging_gap gap;
@@ -146,6 +161,12 @@ bool staging_file_shown(struct staging_file *file);
 /* Descriptors open for writing. */
 unsigned staging_file_writers(struct staging_file *file);
 bool staging_file_is_synchronous(struct staging_file *file);
+/* A file without a name, with one reference. -ENOMEM, -ENOSPC too many nodes. */
+MUST_CHECK int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mode,
+				struct staging_file **ret);
+/* Counts a descriptor with O_RDONLY, and returns FILE. */
+struct staging_file *staging_file_hold(struct staging_file *file);
+bool staging_file_is_open(struct staging_file *file);
 /* Call this for each descriptor that is closed. */
 void staging_file_release(struct staging_file *file, int flags);
 
@@ -161,13 +182,15 @@ MUST_CHECK int staging_file_name(struct staging_file *file, char name[static STA
  * reference with the caller, if FILE has no name.
  */
 MUST_CHECK bool staging_replace(struct staging_file *file, struct node *node);
-/* The same for NAME, whose file has been converted. Returns false if NAME is absent. */
+/* The same for NAME. Returns false if NAME is absent, or its file has not been converted. */
 MUST_CHECK bool staging_replace_result(struct staging *dir, const char *name, struct node *node);
 
 /* Returns the node of NAME with a new reference, or NULL if it is absent or hidden. */
 struct node *staging_find(struct staging *dir, const char *name);
 /* Returns the file of NAME with a new reference, if NAME shows it or it is open. Otherwise NULL. */
 struct staging_file *staging_find_file(struct staging *dir, const char *name);
+/* The same with staging_file_hold(), which keeps a hidden name. */
+struct staging_file *staging_hold(struct staging *dir, const char *name);
 
 /* Returns how many names there are, and the first one in RET. */
 size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE]);

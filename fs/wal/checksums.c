@@ -3,7 +3,7 @@
  * which trusts the size from stat. So all open descriptors share one snapshot of the text, and stat
  * reports the size of that snapshot while it is open.
  */
-#include "fs/wal/checksums.h"
+#include "fs/wal/view_wal.h"
 
 #include <errno.h>
 #include <stdlib.h>

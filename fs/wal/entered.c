@@ -1,12 +1,11 @@
 /* Serves the unlisted names of wal/in/: imported segments, and the empty directory in/. */
-#include "fs/wal/entered.h"
+#include "fs/wal/view_wal.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/wal/view_wal.h"
 
 /* ---- An imported segment and its .sum -------------------------------------------------------- */
 
@@ -113,7 +112,7 @@ int wal_entered_lookup(struct fs_request *request, const char *name, struct entr
 		return fs_entry_of(request, NODE_WAL_IN_COPIED, ret);
 	if (wal_name_parse(name, &uuid, &subtype) < 0)
 		return -ENOENT;
-	const struct engine_segment *segment = engine_segment_find(request->engine, &uuid);
+	const struct engine_segment *segment = engine_segment_find_stored(request->engine, &uuid);
 	if (!segment)
 		return -ENOENT;
 	subtype = subtype == NODE_SUBTYPE_WAL ? NODE_SUBTYPE_ENTERED : NODE_SUBTYPE_ENTERED_SUM;

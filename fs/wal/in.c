@@ -31,7 +31,6 @@
 #include "fs/core/view.h"
 #include "fs/space/space.h"
 #include "fs/staging/staging.h"
-#include "fs/wal/entered.h"
 #include "fs/wal/view_wal.h"
 
 enum { NAMES_MAX = 8192 };
@@ -88,7 +87,7 @@ static int allow(struct fs_request *request, const char *name)
 			"atoms/in for other files",
 			name);
 	if (wal_name_parse(name, &uuid, &subtype) == 0 &&
-	    engine_segment_find(request->engine, &uuid))
+	    engine_segment_find_stored(request->engine, &uuid))
 		return reterr_set(&request->err, -EEXIST, "wal/in/%s: the segment already exists",
 				  name);
 	return 0;

@@ -3,7 +3,7 @@
  * and so may not verify its tail. The point file therefore has a checksum of each segment that
  * changed recently. Computing one reads up to a MiB, which would be too slow for all segments.
  */
-#include "fs/wal/view_point.h"
+#include "fs/wal/view_wal.h"
 
 #include "engine/damage.h"
 #include "fs/core/files/segment_file.h"

@@ -4,7 +4,6 @@
  * Lost ranges read as zeros here, and the .sum names them.
  */
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -12,13 +11,13 @@
 #include "base/hash.h"
 #include "base/le.h"
 #include "engine/changes.h"
+#include "engine/damage.h"
 #include "engine/pace.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 #include "fs/wal/state.h"
-#include "fs/wal/view_point.h"
 #include "fs/wal/view_wal.h"
 #include "tree/tree.h"
 
@@ -64,7 +63,8 @@ static int wal_file_read(struct fs_request *request, uint64_t handle, int flags,
 		leases_renew(wal_leases(request), handle);
 	if (offset < info.length) /* the reader is a backup or a scrub */
 		engine_pace(request->engine, MIN(size, info.length - offset));
-	return segment_file_read(request, segment, flags, true, data, size, offset, ret);
+	return segment_file_read(request, segment, flags, ENGINE_READ_FILL, data, size, offset,
+				 ret);
 }
 
 static int wal_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)

@@ -1,10 +1,12 @@
-/* The parts of the view wal/ that wal/in/ reuses. */
+/* What the views of wal/ and wal/in/ use of each other. */
 #ifndef PROTOFS_FS_WAL_VIEW_WAL_H
 #define PROTOFS_FS_WAL_VIEW_WAL_H
 
 #include "base/uuid.h"
+#include "fs/core/files/segment_file.h"
 #include "fs/core/view.h"
-#include "fs/wal/checksums.h"
+
+struct wal_checksums;
 
 /* Serves wal/<uuid>. */
 extern const struct view view_wal_file;
@@ -12,5 +14,35 @@ extern const struct view view_wal_file;
 /* Parses "<uuid>" (NODE_SUBTYPE_WAL) or "<uuid>.sum" (NODE_SUBTYPE_SUM). -ENOENT otherwise. */
 MUST_CHECK int wal_name_parse(const char *name, struct uuid *ret_uuid,
 			      enum node_subtype *ret_subtype);
+
+/* checksums.c serves wal/<uuid>.sum: the checksums of a segment's durable bytes, as of the open. */
+
+MUST_CHECK int wal_checksums_new(struct wal_checksums **ret);
+void wal_checksums_free(struct wal_checksums *sums); /* accepts NULL; none is open */
+
+/* Attributes of the .sum of a segment; ENTRY's id is set. */
+void wal_checksums_attr(struct fs_request *request, const struct engine_segment_info *info,
+			struct entry *entry);
+
+extern const struct view view_wal_sum;
+
+/* view_point.c serves wal/.point-<ns>: the recovery point of a listing (codec/point_file.h). */
+
+/* Serves a struct leased_point. */
+extern const struct view view_wal_point;
+
+/*
+ * entered.c: unlisted names in wal/in/ that copying tools need in order to finish:
+ *
+ *   <uuid>, <uuid>.sum   an existing segment. Many tools set mode and times by name after the close
+ *                        that imported it. These calls succeed and have no effect
+ *   in/                  an empty directory, which a recursive copy of wal/ contains
+ */
+
+/* -ENOENT if NAME is none of them. */
+MUST_CHECK int wal_entered_lookup(struct fs_request *request, const char *name, struct entry *ret);
+
+/* Registers their views. */
+void wal_entered_start(struct fs *fs);
 
 #endif

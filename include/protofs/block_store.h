@@ -117,6 +117,7 @@ struct block_store_status {
 	struct reterr last_error; /* of the last failure; code 0: none, or nothing failed since */
 	struct reterr renewal_error; /* why credentials cannot be renewed; code 0: they can */
 	struct reterr key_error;     /* what is wrong with the key objects; code 0: nothing */
+	uint64_t credentials_end_s;  /* Unix time of an expiry that no renewal defers; 0: unknown */
 };
 
 /* A negative return ends the listing with that value. */
@@ -138,6 +139,9 @@ enum block_question {
 	BLOCK_ASK_VERSIONING, /* 1 if it keeps deleted objects, else 0 */
 	BLOCK_ASK_LIFECYCLE,  /* BLOCK_RULE_* of the rules that apply to current objects */
 	BLOCK_ASK_CLOCK,      /* its clock minus ours, in seconds */
+	/* These two rely on the replies to an earlier DELETE and HEAD of a block. */
+	BLOCK_ASK_SOFT_DELETE, /* 1 if deleted objects stay recoverable for a time, else 0 */
+	BLOCK_ASK_BILLED_DAYS, /* the minimum storage duration; 0: none is known */
 };
 
 enum { BLOCK_RULE_EXPIRES = 1, BLOCK_RULE_ARCHIVES = 2 };
@@ -222,7 +226,7 @@ struct block_store_ops {
 	int (*has_foreign)(struct block_store *store, struct reterr *err);
 
 	/*
-	 * Optional. Asks the server once, and stores nothing. -ENOSYS there is no server. After any
+	 * Optional. Asks the server, and stores nothing. -ENOSYS it does not apply. After any
 	 * other error, the answer is unknown.
 	 */
 	int (*inspect)(struct block_store *store, enum block_question question, int64_t *ret,

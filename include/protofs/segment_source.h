@@ -61,9 +61,10 @@ struct source_part {
 	struct uuid segment;
 	uint32_t number; /* of the segment, since a UUID may be reused */
 	uint64_t start, end;
-	uint64_t away;    /* bytes below this offset can be evicted */
-	uint64_t size;    /* disk space that eviction frees */
-	uint64_t used_ns; /* when it was last read or written, as far as known */
+	uint64_t away;       /* bytes below this offset can be evicted */
+	uint64_t size;       /* disk space that eviction frees */
+	uint64_t used_ns;    /* when it was last read or written, as far as known */
+	bool ends_in_deltas; /* set by the uploader: no block will replace its segment's last ones */
 };
 
 /* A pinned recovery point. engine.h describes it, and the two kinds of pins. */

@@ -15,7 +15,7 @@
 
 #include "base/clock.h"
 #include "base/dir_iter.h"
-#include "base/fd.h"
+#include "base/io.h"
 #include "process/log.h"
 #include "process/run/tripwire.h"
 
@@ -46,9 +46,8 @@ static long parent_of(long pid)
 	char path[64], text[512] = "";
 
 	(void)snprintf(path, sizeof(path), "/proc/%ld/status", pid);
-	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
-	const char *line = fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 ? strstr(text, label)
-									   : NULL;
+	(void)io_read_start(AT_FDCWD, path, text, sizeof(text));
+	const char *line = strstr(text, label);
 	return line ? strtol(line + strlen(label), NULL, 10) : 0;
 }
 

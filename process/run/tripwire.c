@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -13,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/spawn.h"
 #include "base/uuid.h"
 #include "process/run/run_lock.h"
 
@@ -125,10 +125,8 @@ int tripwire_request(int orders, const char *mountpoint)
 
 int tripwire_arm(int trigger)
 {
-	if (fcntl(trigger, F_SETOWN, -getpid()) < 0 || fcntl(trigger, F_SETSIG, SIGKILL) < 0 ||
-	    fcntl(trigger, F_SETFL, O_ASYNC) < 0)
-		return -errno;
-	return tripwire_is_cut(trigger) ? -EPIPE : 0;
+	const int r = spawn_kill_on_hangup(trigger, getpid());
+	return r == 0 && tripwire_is_cut(trigger) ? -EPIPE : r;
 }
 
 /* ---- The daemon ------------------------------------------------------------------------------ */

@@ -12,7 +12,7 @@ declare -A installed_groups=(
 	[python]="python3-msgpack"
 	[short]="@python jq rsync attr xxhash xz-utils procps util-linux mount git netbase sqlite3 openssl python3-pytest
 		python3-cryptography python3-zstandard python3-grpcio python3-protobuf"
-	[test]="@short python3-lmdb strace zip unzip faketime python3-botocore restic borgbackup rclone unison tinyproxy-bin @fuse-examples"
+	[test]="@short python3-lmdb strace zip unzip faketime python3-botocore restic borgbackup rclone unison vim tinyproxy-bin @fuse-examples"
 	[loop]="e2fsprogs mount"
 	[disks]="@loop xfsprogs btrfs-progs exfatprogs exfat-fuse"
 	[network]="iproute2 nftables"

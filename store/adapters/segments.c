@@ -11,7 +11,6 @@
 #include "engine/budget.h"
 #include "engine/changes.h"
 #include "engine/damage.h"
-#include "engine/engine.h"
 #include "engine/history.h"
 #include "engine/locate.h"
 #include "engine/pace.h"
@@ -164,7 +163,7 @@ static bool source_next(struct segment_source *source, uint32_t after, struct so
 static bool source_find(struct segment_source *source, const struct uuid *uuid,
 			struct source_segment *ret)
 {
-	struct engine_segment *segment = engine_segment_find(engine_of(source), uuid);
+	struct engine_segment *segment = engine_segment_find_stored(engine_of(source), uuid);
 	struct engine_segment_info info;
 
 	if (!segment)
@@ -177,7 +176,7 @@ static bool source_find(struct segment_source *source, const struct uuid *uuid,
 
 static bool source_removed(struct segment_source *source, const struct uuid *uuid)
 {
-	return !engine_segment_find(engine_of(source), uuid);
+	return !engine_segment_find_stored(engine_of(source), uuid);
 }
 
 static uint64_t source_removals(struct segment_source *source)
@@ -328,7 +327,7 @@ static size_t source_boundaries(struct segment_source *source, const struct uuid
 	if (!segment || !engine_is_indexable(segment) ||
 	    engine_bytes_in(segment, ENGINE_ABSENT) > 0 ||
 	    engine_frames(e, segment, from, frames, count <= BATCH ? count - 1 : BATCH, &n) < 0 ||
-	    n == 0)
+	    n == 0 || engine_segment_find_readable(e, uuid) != segment /* compacted meanwhile */)
 		return 0;
 	for (size_t i = 0; i < n; i++)
 		offsets[i] = frames[i].offset;

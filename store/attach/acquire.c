@@ -13,6 +13,7 @@
 #include "store/config/settings.h"
 #include "store/follow/position.h"
 #include "store/remote/cloud.h"
+#include "store/remote/properties.h"
 #include "store/remote/stop.h"
 #include "store/store.h"
 
@@ -295,7 +296,7 @@ int acquire_locked(struct store *store, struct reterr *err)
 		r = replica_fence(store, &how, err);
 	if (r == 0)
 		r = acquire_open(store, &how, &(struct engine_options){.report = log_event}, err);
-	return r < 0 ? r : store_shut(store, err);
+	return r < 0 ? r : store_shut(store, 0, err);
 }
 
 int acquire_new_bucket(const char *path, struct reterr *err)
@@ -305,6 +306,11 @@ int acquire_new_bucket(const char *path, struct reterr *err)
 	int r = store_begin(path, NULL, STORE_FOR_CREATE, err, &store);
 	if (r == 0) /* a flush would wait for ever if another creator has won, with another key */
 		r = store_cloud_claim(store.cloud, NULL, err);
+	/* No manifest has the layout, and another machine may be the first to mount. */
+	if (r == 0 && store.settings->saved.values.of[PROPERTY_LAYOUT].stamp) {
+		r = properties_publish(store.properties, store.engine, err);
+		r = r < 0 ? r : engine_sync_here(store.engine, err);
+	}
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
 	return store_end(&store, r, err);

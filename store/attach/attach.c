@@ -12,6 +12,7 @@
 #include "cloud/attach/checked.h"
 #include "cloud/backend/probe.h"
 #include "cloud/cloud.h"
+#include "cloud/s3/resolved.h"
 #include "cloud/upload/attach.h"
 #include "engine/meta/journal.h"
 #include "process/child.h"
@@ -19,6 +20,7 @@
 #include "store/adapters/journal.h"
 #include "store/adapters/segments.h"
 #include "store/attach/bucket_keys.h"
+#include "store/config/cloud_url.h"
 #include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/follow/dormant.h"
@@ -26,16 +28,16 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { TIMEOUT_S = 3, RETRY_DEADLINE_MS = 500, PRECHECK_DEADLINE_MS = 5000 };
+enum { TIMEOUT_S = 3, LOGIN_TIMEOUT_S = 15, RETRY_DEADLINE_MS = 500, PRECHECK_DEADLINE_MS = 5000 };
 
 /* See block_store_dir_await(). */
 static bool looks_unmounted(const char *url)
 {
 	char path[PATH_MAX];
 
-	if (strncmp(url, "file://", strlen("file://")) != 0)
+	if (!cloud_url_directory(url))
 		return false;
-	(void)snprintf(path, sizeof(path), "%s/roots", url + strlen("file://"));
+	(void)snprintf(path, sizeof(path), "%s/roots", cloud_url_directory(url));
 	return access(path, F_OK) < 0 && errno == ENOENT;
 }
 
@@ -47,9 +49,12 @@ static int survey(const struct settings *settings, const struct attach_store *st
 		  struct attach_bucket *ret, struct reterr *ret_denial)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
-	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE};
+	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE,
+				      .detail = settings->format.unusable};
+	if (ret->detail.code)
+		return ret->detail.code;
 	options.retry.deadline_ms = patient ? 0 : RETRY_DEADLINE_MS;
 	options.await = store->role == ATTACH_CLONE || store->role == ATTACH_WRITER;
 	int r = cloud_open(settings->cloud, &options, &ret->detail, &remote);
@@ -69,27 +74,21 @@ static int survey(const struct settings *settings, const struct attach_store *st
 		if (r == -EACCES || r == -ENOSPC)
 			*ret_denial = why;
 	}
-	block_store_free(remote);
 	return 0;
 }
 
 void store_attach_survey(const struct settings *settings, const struct attach_store *store,
 			 struct attach_bucket *ret)
 {
-	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE,
-				      .detail = settings->format.unusable};
-	if (!ret->detail.code)
-		(void)survey(settings, store, false, ret, NULL);
+	(void)survey(settings, store, false, ret, NULL);
 }
 
 int store_attach_reach(const struct settings *settings, struct reterr *err)
 {
 	const struct attach_store writer = {.role = ATTACH_WRITER};
-	struct attach_bucket bucket = {.content = ATTACH_UNREADABLE,
-				       .detail = settings->format.unusable};
+	struct attach_bucket bucket;
 
-	if (!bucket.detail.code)
-		(void)survey(settings, &writer, true, &bucket, NULL);
+	(void)survey(settings, &writer, true, &bucket, NULL);
 	if (bucket.content != ATTACH_UNREADABLE)
 		return 0;
 	return reterr_set(err, bucket.detail.code, "%s",
@@ -127,14 +126,13 @@ int store_attach_check_server(struct block_store *remote, struct reterr *err)
 int store_attach_precheck_server(const struct settings *settings, struct reterr *err)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 	struct reterr why = {0};
 
 	options.retry.deadline_ms = PRECHECK_DEADLINE_MS;
 	if (cloud_open(settings->cloud, &options, &why, &remote) < 0)
 		return 0;
 	const int r = store_attach_check_server(remote, &why);
-	block_store_free(remote);
 	return r == -ENOTSUP ? store_attach_refuse_server(err) : 0;
 }
 
@@ -189,6 +187,12 @@ enum view {
 	VIEW_CLAIMANT,
 };
 
+struct attach_store store_attach_writer(const struct store_description *found)
+{
+	return (struct attach_store){
+		.role = ATTACH_WRITER, .uuid = found->uuid, .block_size = found->block_size};
+}
+
 /* The only description of an existing store. RET_CLONED is the position of the clone that it was, if that matters. */
 static int describe(const struct store *store, enum view view, struct attach_store *ret,
 		    struct cloud_position *ret_cloned, struct reterr *err)
@@ -197,8 +201,8 @@ static int describe(const struct store *store, enum view view, struct attach_sto
 
 	int r = store_describe(store, &found, err);
 	const bool as_clone = view != VIEW_JOURNAL && store_role_follows(found.role);
-	*ret = (struct attach_store){
-		.role = ATTACH_CLONE, .uuid = found.uuid, .block_size = found.block_size};
+	*ret = store_attach_writer(&found);
+	ret->role = ATTACH_CLONE;
 	*ret_cloned = (struct cloud_position){0};
 	if (r < 0)
 		return r;
@@ -316,6 +320,16 @@ static int warn(void *arg, struct reterr *err)
 	return 0;
 }
 
+/* A provider's CLI takes seconds to start. */
+static unsigned timeout_s(const struct settings *settings)
+{
+	const struct s3_options route = settings_route(settings);
+
+	return bucket_url_scheme(settings->cloud) && s3_resolve_lifetime(&route).login[0]
+		       ? LOGIN_TIMEOUT_S
+		       : TIMEOUT_S;
+}
+
 void store_attach_warn(const char *path, const struct settings *settings,
 		       enum store_attach_purpose purpose, bool read_only)
 {
@@ -325,10 +339,10 @@ void store_attach_warn(const char *path, const struct settings *settings,
 
 	if (!settings->cloud || settings->format.unusable.code)
 		return;
-	int r = child_call(warn, &probe, TIMEOUT_S, &err);
+	int r = child_call(warn, &probe, timeout_s(settings), &err);
 	if (r == -ETIME)
-		log_warning("the bucket '%s' did not answer within %d s: see `protofs status`",
-			    settings->cloud, TIMEOUT_S);
+		log_warning("the bucket '%s' did not answer within %u s: see `protofs status`",
+			    settings->cloud, timeout_s(settings));
 	else if (r < 0)
 		log_warning("cannot check the bucket '%s': %s", settings->cloud, err.text);
 }
@@ -356,8 +370,23 @@ bool store_attach_is_deposed(const char *path, const struct settings *settings, 
 			      .take_back = take_back};
 	struct reterr err = {0};
 
-	return !settings->format.unusable.code &&
-	       child_call(is_deposed, &probe, take_back ? 0 : TIMEOUT_S, &err) > 0;
+	return child_call(is_deposed, &probe, take_back ? 0 : timeout_s(settings), &err) > 0;
+}
+
+int store_attach_refuse_deposed(const char *path, struct reterr *err)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+	struct attach_store self;
+
+	if (store_begin(path, NULL, STORE_FOR_LOOK, NULL, &store) != 0 ||
+	    store.opened.role != STORE_OWNER || store_load_settings(&store, NULL) != 0 ||
+	    !store.settings->cloud || store_attach_journal(&store, &self, NULL) < 0)
+		return 0;
+	if (!self.fenced && !store_attach_is_deposed(path, store.settings, false))
+		return 0;
+	return reterr_set(
+		err, -EROFS,
+		"it is read-only, because it no longer owns its bucket. Use the store that `protofs owner` names, or mount this one with --take-back");
 }
 
 int store_attach_position(const struct store *store, struct cloud_position *ret, struct reterr *err)
@@ -451,9 +480,7 @@ int store_attach_identify(const struct store *store, struct block_store *remote,
 	int r = store_describe(store, &description, err);
 	if (r < 0)
 		return r;
-	struct attach_store self = {.role = ATTACH_WRITER,
-				    .uuid = description.uuid,
-				    .block_size = description.block_size};
+	struct attach_store self = store_attach_writer(&description);
 	if (description.role == STORE_MEMBER || description.role == STORE_LOCAL)
 		return attach_identify(remote, &self, refusals, err);
 	/* A position can only prove a relation, so the check is stricter without it. */

@@ -7,6 +7,7 @@
 struct restore_point;
 struct settings;
 struct store;
+struct store_description;
 
 /*
  * For a machine without a store: returns VERDICT_CREATE or VERDICT_CLONE, else as attach_explain().
@@ -55,6 +56,8 @@ void store_attach_warn(const char *path, const struct settings *settings,
  * acquire_replace() then decides by the store's contents.
  */
 bool store_attach_is_deposed(const char *path, const struct settings *settings, bool take_back);
+/* For a write without an uploader: -EROFS if that holds, or its journal has a fence. The open reports all else. */
+MUST_CHECK int store_attach_refuse_deposed(const char *path, struct reterr *err);
 
 /*
  * Decides for ATTACH_CLAIM. CLAIM_FROM is as in struct attach_store. Returns
@@ -66,6 +69,8 @@ MUST_CHECK int store_attach_claim(const struct store *store, uint64_t claim_from
 /* The position that such a decision starts from. Its number is 0 if the store has none. */
 MUST_CHECK int store_attach_position(const struct store *store, struct cloud_position *ret,
 				     struct reterr *err);
+/* A store as a writer without a position, such as a member, whose journal may be stale. */
+struct attach_store store_attach_writer(const struct store_description *found);
 /* STORE as the owner that its upload journal describes, also after a release. Always sets RET. */
 MUST_CHECK int store_attach_journal(const struct store *store, struct attach_store *ret,
 				    struct reterr *err);

@@ -36,16 +36,14 @@ int bucket_keys_survey(const struct settings *settings, bool patient, struct buc
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	struct reterr cause = {0};
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	*ret = (struct bucket_survey){.kind = BUCKET_EMPTY};
 	options.codec = (struct codec_options){0};
 	options.retry.deadline_ms = patient ? 0 : IMPATIENT_MS;
 	int r = cloud_open(settings->cloud, &options, &cause, &remote);
-	if (r == 0) {
+	if (r == 0)
 		r = survey(remote, ret, &cause);
-		block_store_free(remote);
-	}
 	return r == 0 || r == -ENOENT ? 0 : reterr_set(err, r, "%s", store_why(&cause, r));
 }
 
@@ -129,14 +127,10 @@ int bucket_keys_unlock(const struct bucket_survey *found, struct slice secret,
 
 static int read_log(const struct settings *settings, struct key_log *ret, struct reterr *err)
 {
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
-	if (r < 0)
-		return r;
-	r = key_log_read(remote, ret, err);
-	block_store_free(remote);
-	return r;
+	return r < 0 ? r : key_log_read(remote, ret, err);
 }
 
 /* Without a key record or a passphrase, only the manifests can confirm the key object's flag. */

@@ -1,11 +1,10 @@
 /* Opens a store for the downloader, without an upload. */
-#include "store/attach/clone_fetch.h"
+#include "store/attach/replica.h"
 
 #include <errno.h>
 
 #include "base/text_size.h"
 #include "engine/resident.h"
-#include "store/remote/cloud.h"
 #include "store/remote/downloader.h"
 #include "store/store.h"
 

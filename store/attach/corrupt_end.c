@@ -26,27 +26,6 @@ static int find_corrupt(struct block_store *remote, uint64_t last, uint64_t *ret
 	return manifest_get(remote, *ret, NULL, &manifest, &hash, NULL) == -EBADMSG;
 }
 
-static int check_ours(struct block_store *remote, const struct attach_store *owner, uint64_t n,
-		      enum acquire_scope scope, struct reterr *err)
-{
-	CLEANUP(manifest_done) struct manifest valid = {0};
-	struct reterr why = {0};
-	struct hash hash;
-
-	const int r = manifest_get_until(remote, n - 1, &why, &valid, &hash, NULL);
-	if (r == 0 ? attach_may_roll_forward(owner, &valid)
-		   : r == -ENOENT && scope == ACQUIRE_EMPTY)
-		return 0;
-	if (r == -ENOENT)
-		return attach_explain_unidentified(err);
-	if (r < 0)
-		return reterr_set(err, r, "%s", store_why(&why, r));
-	return reterr_set(err, -EROFS,
-			  "manifest %" PRIu64 " is corrupt, and follows one of another store, on "
-			  "host %s. Check the URL and the endpoint, or run the repair there",
-			  n, valid.host);
-}
-
 /* Copies the stored bytes, unverified and still encrypted. An unreadable object leaves an empty copy. */
 static int keep_copy(struct disk *disk, struct block_store *remote, uint64_t n,
 		     char ret_path[static DISK_PATH_MAX], struct reterr *err)
@@ -82,7 +61,10 @@ int acquire_clear_corrupt_end(const struct store *store, struct block_store *rem
 	/* The mark of a release follows the last manifest in the journal. */
 	for (uint64_t last = owner.position.n + owner.released;
 	     r == 0 && (r = find_corrupt(remote, last, &n, err)) > 0; last = n - 1) {
-		r = check_ours(remote, &owner, n, scope, err);
+		r = attach_identify(remote, &owner,
+				    REFUSE_LATER_STATE |
+					    (scope == ACQUIRE_EMPTY ? 0U : REFUSE_UNIDENTIFIED),
+				    err);
 		if (r == 0)
 			r = keep_copy(store->disk, remote, n, copy, err);
 		if (r == 0)

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "base/io.h"
 #include "base/lineage.h"
@@ -106,6 +107,19 @@ static int format(const struct store_recipe *recipe, const struct destination *t
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
 
+static int save_properties(const struct store_recipe *recipe, const char *path, struct reterr *err)
+{
+	struct settings settings = *recipe->settings; /* borrows the strings */
+	struct property *of = settings.options.of;
+	const uint64_t now_ms = clock_wall_ns() / 1000000;
+
+	if (recipe->layout == LAYOUT_RECORDS || recipe->overrides_layout)
+		property_change(&of[PROPERTY_LAYOUT], layout_name(recipe->layout), now_ms);
+	if (recipe->undo && !of[PROPERTY_UNDO].stamp)
+		property_change(&of[PROPERTY_UNDO], "yes", now_ms);
+	return settings_save_properties(path, &settings, err);
+}
+
 int store_create(const struct store_recipe *recipe, struct destination *to, struct reterr *err)
 {
 	struct settings *settings = recipe->settings;
@@ -125,7 +139,7 @@ int store_create(const struct store_recipe *recipe, struct destination *to, stru
 	if (r == 0 && recipe->inherit)
 		r = recipe->inherit(recipe->arg, to->partial, err);
 	if (r == 0)
-		r = settings_save_properties(to->partial, settings, err);
+		r = save_properties(recipe, to->partial, err);
 	if (r == 0 && recipe->fill)
 		r = recipe->fill(recipe->arg, to->partial, err);
 	return r < 0 ? r : destination_take(to, err);

@@ -25,8 +25,10 @@ struct store_recipe {
 	uint64_t block_size;
 	uint32_t node;
 	enum layout layout;
+	bool overrides_layout; /* LAYOUT also replaces one that the contents store */
 	bool portable;
-	const struct membership *membership; /* decides block size, node and layout instead */
+	bool undo;                           /* unless SETTINGS decide that */
+	const struct membership *membership; /* decides block size, node and UUID instead */
 	const struct lineage *lineage;
 	/* PATH is the closed store. */
 	int (*inherit)(void *arg, const char *path, struct reterr *err);

@@ -88,7 +88,7 @@ int release_put_mark(const struct settings *settings, const struct attach_bucket
 	char host[MANIFEST_HOST_MAX + 1];
 	const struct timeline_writer writer = {
 		.store = bucket->newest.owner, .host = timeline_host(host), .mark = mark};
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 	struct hash hash;
 
 	options.retry.deadline_ms = RETRY_DEADLINE_MS;
@@ -103,7 +103,6 @@ int release_put_mark(const struct settings *settings, const struct attach_bucket
 		r = hash_equal(&hash, &bucket->hash)
 			    ? timeline_claim(remote, &last, &hash, &writer, err)
 			    : reterr_set(err, -ESTALE, "the bucket was replaced meanwhile");
-	block_store_free(remote);
 	return r;
 }
 
@@ -183,8 +182,7 @@ static int upload_all(struct store *store, struct reterr *err)
 		r = -EUSERS;
 	if (r == 0)
 		r = release_check_uploaded(store, err);
-	const int shut = store_shut(store, r < 0 ? NULL : err);
-	return r < 0 ? r : shut;
+	return store_shut(store, r, err);
 }
 
 int release_locked(struct store *store, struct reterr *err)

@@ -75,13 +75,6 @@ static int begin(struct store *store, struct catch_up *clone, struct reterr *err
 	return r;
 }
 
-static int end(struct store *store, int r, struct reterr *err)
-{
-	const int shut = store_shut(store, r < 0 ? NULL : err);
-
-	return r < 0 ? r : shut;
-}
-
 /* Refuses a bucket that lacks objects, unless the clone has given up their bytes. */
 static int check_objects(const struct catch_up *clone, struct restore_point *ret,
 			 struct reterr *err)
@@ -106,7 +99,7 @@ int replica_refresh(struct store *store, struct restore_point *ret, struct reter
 		r = check_objects(&clone, ret, err);
 	if (r == 0)
 		r = catch_up(&clone, err);
-	return end(store, r, err);
+	return store_shut(store, r, err);
 }
 
 /* The fence is a PUT, and so needs the filesystem's server-side encryption. */
@@ -130,14 +123,10 @@ int replica_repair_bucket(const struct settings *settings, const struct restore_
 {
 	char host[MANIFEST_HOST_MAX + 1];
 	const struct timeline_writer writer = {.store = *store, .host = timeline_host(host)};
-	struct block_store *remote;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
-	if (r < 0)
-		return r;
-	r = rebuild_claim(remote, point, &writer, err);
-	block_store_free(remote);
-	return r;
+	return r < 0 ? r : rebuild_claim(remote, point, &writer, err);
 }
 
 /* The first catch-up refuses a foreign bucket while its owner is still undisturbed. */
@@ -177,10 +166,9 @@ static int fence(struct catch_up *clone, struct properties *properties, struct r
 /* Lets the uploader continue after the claim. On a full disk, it reads its state from the bucket instead. */
 static int resume(const struct store *store, const struct catch_up *clone, struct reterr *err)
 {
-	struct attach_store self = {.path = clone->path,
-				    .uuid = store->opened.uuid,
-				    .block_size = store->opened.block_size};
+	struct attach_store self = store_attach_writer(&store->opened);
 
+	self.path = store->path;
 	int r = dormant_position(store->disk, &self, err);
 	if (r == 0)
 		r = dormant_resume(store->disk, clone->remote, &self, UPLOAD_RESUME_SAVE, err);
@@ -208,5 +196,5 @@ int replica_fence(struct store *store, const struct acquire *how, struct reterr 
 		r = fence(&clone, store->properties, err);
 	if (r == 0 && clone.released)
 		r = resume(store, &clone, err);
-	return end(store, r, err);
+	return store_shut(store, r, err);
 }

@@ -2,8 +2,6 @@
 #ifndef PROTOFS_STORE_ATTACH_REPLICA_H
 #define PROTOFS_STORE_ATTACH_REPLICA_H
 
-#include <stdint.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 
@@ -19,7 +17,7 @@ MUST_CHECK int replica_check(const struct store *store, struct reterr *err);
 /*
  * Brings the clone to the newest state of its bucket. STORE keeps its
  * lock, and has no engine afterwards. RET is the state that was checked first; the
- * caller releases it, even after an error. Errors as replica_check() and restore_point_find().
+ * caller releases it, even after an error. Errors as replica_check() and restore_point_find_holes().
  */
 MUST_CHECK int replica_refresh(struct store *store, struct restore_point *ret, struct reterr *err);
 
@@ -38,5 +36,10 @@ MUST_CHECK int replica_start(const struct store *store, void (*applied)(void *ar
 MUST_CHECK int replica_repair_bucket(const struct settings *settings,
 				     const struct restore_point *point, const struct uuid *store,
 				     struct reterr *err);
+
+/* clone_fetch.c: `protofs clone --full` makes all data of a store local. */
+
+/* As for store_begin(), with a bucket. Resumes an earlier attempt. -EINVAL the data exceeds disk_max. */
+MUST_CHECK int clone_fetch(const char *path, const struct settings *settings, struct reterr *err);
 
 #endif

@@ -96,17 +96,6 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
 
 /* ---- Writing ---------------------------------------------------------------------------------- */
 
-static int save(const char *store, const char *name, const void *data, size_t size,
-		struct reterr *err)
-{
-	CLEANUP(fd_close) int directory = open_directory(store);
-
-	int r = directory < 0 ? directory : io_replace_file(directory, name, data, size, 0600);
-	return r < 0 ? reterr_set(err, r, "cannot write '%.200s/%.100s': %s", store, name,
-				  strerror(-r))
-		     : 0;
-}
-
 /* PATH is absolute. It may hold another store's only key, so it is never overwritten. */
 static int save_elsewhere(const char *path, const struct key_id *id, const char *line, size_t size,
 			  struct reterr *err)
@@ -124,7 +113,7 @@ static int save_elsewhere(const char *path, const struct key_id *id, const char 
 			err, -EEXIST,
 			"'%.200s' exists, and is not this key: name a new file as key_path", path);
 	(void)snprintf(parent, sizeof(parent), "%.*s.", (int)(name - path), path);
-	return save(parent, name, line, size, err);
+	return io_save(parent, name, line, size, err);
 }
 
 int bucket_format_save_key(const char *store, const char *key_path,
@@ -136,7 +125,7 @@ int bucket_format_save_key(const char *store, const char *key_path,
 		return 0;
 	recovery_key_format(&format->key, line)[sizeof(line) - 1] = '\n';
 	int r = key_path ? save_elsewhere(key_path, &format->id, line, sizeof(line), err)
-			 : save(store, KEY_FILE, line, sizeof(line), err);
+			 : io_save(store, KEY_FILE, line, sizeof(line), err);
 	explicit_bzero(line, sizeof(line));
 	return r < 0 ? r : key_files_save(store, &format->record, err);
 }

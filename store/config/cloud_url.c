@@ -11,6 +11,7 @@
 
 #include "base/bucket_url.h"
 #include "base/buf.h"
+#include "base/compare.h"
 #include "base/hex.h"
 #include "process/log.h"
 
@@ -145,9 +146,7 @@ int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 
 const char *cloud_url_directory(const char *url)
 {
-	static const char scheme[] = "file://";
-
-	return strncmp(url, scheme, strlen(scheme)) == 0 ? url + strlen(scheme) : NULL;
+	return text_after(url, "file://");
 }
 
 int cloud_url_print(const char *url, struct buf *out)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/layout.h"
 #include "cloud/cloud.h"
 #include "engine/engine.h"
 #include "store/config/cloud_url.h"
@@ -74,6 +75,14 @@ static int check_class(const struct option_row *option, const char *value, struc
 {
 	(void)option;
 	return s3_options_check_storage(&(struct s3_options){.storage_class = value}, err);
+}
+
+static int check_layout(const struct option_row *option, const char *value, struct reterr *err)
+{
+	if (layout_parse(value, &(enum layout){0}) == 0)
+		return 0;
+	return reterr_set(err, -EINVAL, "%s must be records, standard or files, not '%.100s'",
+			  option->name, value);
 }
 
 static int check_block_size(const struct option_row *option, const char *value, struct reterr *err)
@@ -168,6 +177,13 @@ const struct option_row option_table[] = {
 	{"storage_class", FILESYSTEM(PROPERTY_STORAGE_CLASS), TEXT("CLASS"), .check = check_class,
 	 .fallback = "none", .traits = TRAIT_STICKY | TRAIT_MIRRORED | NEEDS_S3,
 	 HELP(BUCKET, "Storage class of full blocks instead of the bucket's, such as STANDARD_IA")},
+	{"layout", FILESYSTEM(PROPERTY_LAYOUT), TEXT("standard|files|records"),
+	 .field = offsetof(struct options, layout), .check = check_layout, .fallback = "standard",
+	 .traits = TRAIT_PERMANENT,
+	 HELP(ATOMS, "What the top directory reserves besides .protofs: all views (standard), nothing (files), or atoms (records)")},
+	{"undo", FILESYSTEM(PROPERTY_UNDO), ANSWER("yes|no"), .fallback = "no",
+	 .traits = NEEDS_WRITER,
+	 HELP(SNAPSHOTS, "Keep a week of five-minute snapshots, which give way when space is short")},
 
 	{"cloud", MACHINE(cloud), .kind = OPTION_CLOUD, .argument = "URL", .check = check_no_password,
 	 .fallback = "none", .traits = TRAIT_CONNECTS | TRAIT_LITERAL,
@@ -186,7 +202,7 @@ const struct option_row option_table[] = {
 	 .check = check_disk_max, .traits = TRAIT_LIVE,
 	 HELP(SPACE, "Evict uploaded data above this disk usage; a clone or a mount by URL starts with auto")},
 	{"cache_max", MACHINE(cache_max), SIZE(MIB, UINT64_MAX),
-	 .fallback = "<=500MB", .traits = NEEDS_BUCKET,
+	 .fallback = "none", .traits = NEEDS_BUCKET,
 	 HELP(SPACE, "Fixed disk space for downloaded blocks; by default they also use what is free")},
 	{"free_min", MACHINE(free_min), SIZE(MIB, UINT64_MAX), .fallback = "none",
 	 .traits = NEEDS_BUCKET,
@@ -247,8 +263,8 @@ const struct option_row option_table[] = {
 	{"compression", CREATION(compression), CHOICE("zstd|none"),
 	 .fallback = "zstd with --encrypt, else none", .traits = TRAIT_LITERAL,
 	 HELP(ENCRYPTION, "Compress what is uploaded")},
-	{"layout", CREATION(layout), TEXT("standard|files"), .fallback = "standard",
-	 HELP(ATOMS, "Where space/, wal/, atoms/, roots/, snap/ and .ctl/ appear: in the top directory (standard), or only in .protofs/ (files)")},
+	{"recommended", CREATION(recommended), FLAG,
+	 HELP(UNATTENDED, "Give a new filesystem the defaults of `protofs create`")},
 	{"block_size", CREATION(block_size), SIZE(ENGINE_BLOCK_SIZE_MIN, ENGINE_BLOCK_SIZE_MAX),
 	 .check = check_block_size, .fallback = "5M",
 	 HELP(UPLOAD, "Size of a new filesystem's uploaded blocks: a multiple of 64K, up to 64M")},

@@ -38,6 +38,8 @@ enum property_id {
 	PROPERTY_SSE,
 	PROPERTY_SSE_KMS_KEY,
 	PROPERTY_STORAGE_CLASS,
+	PROPERTY_LAYOUT,
+	PROPERTY_UNDO,
 	PROPERTY_COUNT,
 };
 
@@ -139,7 +141,7 @@ struct option_row {
 };
 
 enum {
-	OPTION_ROWS_MAX = 80,
+	OPTION_ROWS_MAX = 96,
 	OPTION_LINE_MAX = 180, /* the longest value in cloud.conf, in bytes */
 };
 

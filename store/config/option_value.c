@@ -11,6 +11,7 @@
 
 #include "base/decimal.h"
 #include "base/invariant.h"
+#include "base/secret_file.h"
 #include "store/config/cloud_url.h"
 #include "store/config/option_table.h"
 
@@ -66,6 +67,8 @@ static int read_text(const struct option_row *option, const char *value, char **
 {
 	if (option->kind == OPTION_CLOUD)
 		return cloud_url_read(value, ret, err);
+	if (strcmp(option->name, "credentials") == 0 && secret_file_check_path(value, err) < 0)
+		return -EINVAL;
 	if (option->kind == OPTION_PATH)
 		return read_path(option, value, ret, err);
 	*ret = strdup(value);

@@ -6,9 +6,9 @@
 #include <string.h>
 #include <sys/mount.h>
 
+#include "base/compare.h"
 #include "fs/fs.h"
 #include "fs/fuse/version.h"
-#include "store/config/option_table.h"
 
 enum {
 	FUSE_OPTIONS_SIZE_MAX = 4096,
@@ -100,10 +100,7 @@ static bool is_ignored(const char *name)
 	    strcmp(name, "comment") == 0 || strcmp(name, "uhelper") == 0 ||
 	    strcmp(name, "helper") == 0)
 		return true;
-	for (size_t i = 0; i < ARRAY_SIZE(ignored); i++)
-		if (strcmp(name, ignored[i]) == 0)
-			return true;
-	return false;
+	return text_is_one_of(name, ignored, ARRAY_SIZE(ignored));
 }
 
 int options_add_fuse(struct options *options, const char *name, const char *value)

@@ -6,7 +6,6 @@
 #define PROTOFS_STORE_CONFIG_OPTIONS_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -54,7 +53,7 @@ struct options {
 	bool http_public;
 	/* For a store that the mount creates; the strings are owned. */
 	char *store; /* NULL: in the state directory */
-	bool encrypt;
+	bool encrypt, recommended;
 	char *key_file, *compression, *layout;
 	uint64_t block_size, node;
 	struct settings settings; /* those of the machine and the filesystem */

@@ -88,6 +88,13 @@ bool property_set_is_portable(const struct property_set *set)
 	return strcmp(set->of[PROPERTY_PORTABLE].value, "yes") == 0;
 }
 
+enum layout property_set_layout(const struct property_set *set, enum layout initial)
+{
+	enum layout layout;
+
+	return layout_parse(set->of[PROPERTY_LAYOUT].value, &layout) == 0 ? layout : initial;
+}
+
 bool property_set_equal(const struct property_set *a, const struct property_set *b)
 {
 	for (size_t i = 0; i < PROPERTY_COUNT; i++)
@@ -161,12 +168,11 @@ int property_set_take(struct slice *in, struct property_set *ret)
 	struct slice taken;
 
 	for (;;) {
-		const uint8_t *end = in->size ? memchr(in->data, '\n', in->size) : NULL;
-		if (!end || slice_take(in, (size_t)(end - in->data) + 1, &taken) < 0)
+		if (!slice_line(in, &taken))
 			return -EBADMSG;
-		if (taken.size == 1)
+		if (taken.size == 0)
 			break;
-		(void)snprintf(line, sizeof(line), "%.*s", (int)taken.size - 1,
+		(void)snprintf(line, sizeof(line), "%.*s", (int)taken.size,
 			       (const char *)taken.data);
 		int r = parse_line(line, &set);
 		if (r < 0)

@@ -7,6 +7,7 @@
 #ifndef PROTOFS_STORE_CONFIG_PROPERTY_H
 #define PROTOFS_STORE_CONFIG_PROPERTY_H
 
+#include "base/layout.h"
 #include "base/slice.h"
 #include "store/config/option_table.h"
 
@@ -47,6 +48,8 @@ void property_set_merge(struct property_set *set, const struct property_set *fro
 /* Takes each value of FROM that SET lacks. */
 void property_set_fill(struct property_set *set, const struct property_set *from);
 bool property_set_is_portable(const struct property_set *set);
+/* INITIAL applies unless SET has a layout. */
+enum layout property_set_layout(const struct property_set *set, enum layout initial);
 bool property_set_equal(const struct property_set *a, const struct property_set *b);
 /* The undated values that a manifest's POLICY records. -EINVAL. */
 MUST_CHECK int property_set_of_policy(const struct cloud_policy *policy, struct property_set *ret,

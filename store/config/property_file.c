@@ -2,11 +2,9 @@
 #include "store/config/property_file.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
 
@@ -23,12 +21,11 @@ static const char *checksum(const uint8_t *data, size_t size,
 int property_file_load(const char *store, struct property_file *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
-	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	struct property_file file = {.exists = true};
 	char sum[HASH_TEXT_LENGTH + 1];
 
 	*ret = (struct property_file){0};
-	const int r = fd < 0 ? -errno : io_read_file(fd, PROPERTY_FILE, &text);
+	const int r = io_load(store, PROPERTY_FILE, &text, NULL);
 	if (r < 0)
 		return r;
 	struct slice rest = buf_slice(&text);
@@ -44,19 +41,15 @@ int property_file_load(const char *store, struct property_file *ret)
 int property_file_save(const char *store, const struct property_file *file, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
-	CLEANUP(fd_close) int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	char sum[HASH_TEXT_LENGTH + 1];
 
-	int r = fd < 0 ? -errno : property_set_print(&file->values, &text);
+	int r = property_set_print(&file->values, &text);
 	if (r == 0)
 		r = property_set_print(&file->lines, &text);
 	if (r == 0)
 		r = buf_printf(&text, "%s\n", checksum(text.data, text.size, sum));
-	if (r == 0)
-		r = io_replace_file(fd, PROPERTY_FILE, text.data, text.size, 0600);
-	return r < 0 ? reterr_set(err, r, "cannot write '%.300s/" PROPERTY_FILE "': %s", store,
-				  strerror(-r))
-		     : 0;
+	return r < 0 ? reterr_set(err, r, "out of memory")
+		     : io_save(store, PROPERTY_FILE, text.data, text.size, err);
 }
 
 void property_file_take_lines(struct property_file *file, const struct property_set *lines,

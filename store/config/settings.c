@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
@@ -387,10 +386,9 @@ static dev_t device_of(const char *path)
 
 void settings_default_disk_max(struct settings *settings, const char *store)
 {
-	static const char scheme[] = "file://";
+	const char *bucket = cloud_url_directory(settings->cloud);
 	/* Such a bucket fills up with the store, so eviction gains nothing. */
-	const bool shares_disk = strncmp(settings->cloud, scheme, strlen(scheme)) == 0 &&
-				 device_of(settings->cloud + strlen(scheme)) == device_of(store);
+	const bool shares_disk = bucket && device_of(bucket) == device_of(store);
 
 	if (settings->disk_max == 0 && !shares_disk)
 		settings->disk_max = LIMIT_AUTO;

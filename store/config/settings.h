@@ -56,6 +56,7 @@ struct settings {
 	/* Not in cloud.conf. settings_load() and settings_resolve() read it from the store. */
 	struct bucket_format format;
 	struct file_owner user; /* likewise: the store's owner; for a new store, that of its source */
+	struct block_memo *memo; /* optional and borrowed: all connections share it */
 
 	/* By the row in option_table. */
 	bool given[OPTION_ROWS_MAX];  /* as an option, and not in cloud.conf */

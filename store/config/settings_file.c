@@ -5,7 +5,6 @@
 #include <ini.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -94,9 +93,8 @@ static char *next_line(char *line, int size, void *arg)
 /* An existing path keeps its '#', which earlier releases did not treat as a comment. */
 static bool exists(const char *value)
 {
-	static const char scheme[] = "file://";
-	if (strncmp(value, scheme, strlen(scheme)) == 0)
-		value += strlen(scheme);
+	if (cloud_url_directory(value))
+		value = cloud_url_directory(value);
 	return *value == '/' && access(value, F_OK) == 0;
 }
 

@@ -10,7 +10,6 @@
 #include <strings.h>
 
 #include "base/decimal.h"
-#include "codec/text.h"
 
 struct unit {
 	const char *name;

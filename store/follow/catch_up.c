@@ -15,7 +15,6 @@
 #include "engine/locate.h"
 #include "store/adapters/segments.h"
 #include "store/follow/dormant.h"
-#include "store/follow/local_data.h"
 #include "store/follow/position.h"
 
 /* NODE may be 0. */
@@ -93,7 +92,7 @@ int catch_up_inherit(struct engine *engine, const struct restore_point *point, s
  */
 static bool is_current(struct engine *engine, const struct manifest_segment *entry)
 {
-	struct engine_segment *segment = engine_segment_find(engine, &entry->uuid);
+	struct engine_segment *segment = engine_segment_find_stored(engine, &entry->uuid);
 	struct engine_segment_info info = {.length = 0};
 
 	if (segment)
@@ -110,7 +109,7 @@ static int apply_lost(struct engine *engine, const struct manifest_chain *chain,
 	for (size_t i = 0; i < chain->newest.lost.count; i++) {
 		const struct segment_range *range = &chain->newest.lost.items[i];
 		if ((manifest_chain_find(chain, &range->segment) ||
-		     engine_segment_find(engine, &range->segment)) &&
+		     engine_segment_find_stored(engine, &range->segment)) &&
 		    segment_ranges_add(&lost, range) < 0)
 			return reterr_set(err, -ENOMEM, "out of memory for the lost ranges");
 	}
@@ -155,7 +154,7 @@ static int apply_removals(struct engine *engine, const struct manifest_chain *ch
 
 	for (size_t i = 0; r == 0 && chain->since > 0 && i < chain->gone; i++) {
 		const struct uuid *uuid = &chain->segments[chain->count + i].segment.uuid;
-		if (engine_segment_find(engine, uuid))
+		if (engine_segment_find_stored(engine, uuid))
 			r = engine_copy_remove(engine, uuid, err);
 	}
 	if (chain->since > 0)

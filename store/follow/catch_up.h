@@ -3,7 +3,8 @@
 #define PROTOFS_STORE_FOLLOW_CATCH_UP_H
 
 #include "cloud/attach/attach.h"
-#include "cloud/manifest/feed.h"
+#include "cloud/manifest/chain.h"
+#include "cloud/manifest/timeline.h"
 #include "engine/engine.h"
 
 /* The pointers are borrowed. One caller at a time. */
@@ -37,5 +38,18 @@ MUST_CHECK int catch_up_inherit(struct engine *engine, const struct restore_poin
 /* Then gives it the roots. -EINVAL NEWEST points outside the segments. */
 MUST_CHECK int catch_up_roots(struct engine *engine, const struct source_root *newest,
 			      const struct root_history *history, struct reterr *err);
+
+/* local_data.c: what a clone may keep of the data that it had as the bucket's owner. */
+
+/*
+ * Deletes the local bytes that may differ from those in CHAIN, which must continue the clone's
+ * position. Call it before CHAIN is applied. After a failure or a crash, it can be repeated.
+ */
+MUST_CHECK int local_data_reconcile(struct engine *engine, const struct manifest_chain *chain,
+				    struct reterr *err);
+
+/* -ENOTEMPTY this disk has bytes of LOST, which a later owner has given up. They may be the last copy. */
+MUST_CHECK int local_data_check_lost(struct engine *engine, const struct segment_ranges *lost,
+				     struct reterr *err);
 
 #endif

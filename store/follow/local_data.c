@@ -4,7 +4,7 @@
  * or else by their time of creation.
  * They also become inherited: a later owner may have ended them, so they must not grow here.
  */
-#include "store/follow/local_data.h"
+#include "store/follow/catch_up.h"
 
 #include <errno.h>
 #include <string.h>
@@ -48,7 +48,7 @@ static int disown_if_damaged(struct engine *engine, struct engine_segment *segme
 static int reconcile(struct engine *engine, const struct manifest_segment *entry,
 		     struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(engine, &entry->uuid);
+	struct engine_segment *segment = engine_segment_find_stored(engine, &entry->uuid);
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct engine_segment_info info;
 	int same = 0;
@@ -90,7 +90,7 @@ int local_data_reconcile(struct engine *engine, const struct manifest_chain *cha
 /* Parts begin and end at blocks, so one look at each block is enough. */
 static bool has_any(struct engine *engine, const struct segment_range *range)
 {
-	struct engine_segment *segment = engine_segment_find(engine, &range->segment);
+	struct engine_segment *segment = engine_segment_find_stored(engine, &range->segment);
 	struct engine_segment_info info;
 
 	if (!segment || engine_bytes_in(segment, ENGINE_LOCAL) == 0)

@@ -2,12 +2,9 @@
 #include "store/follow/position.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/buf.h"
-#include "base/fd.h"
 #include "base/io.h"
 #include "base/le.h"
 
@@ -38,11 +35,10 @@ static int parse(struct slice in, struct cloud_position *ret)
 
 int position_load(const char *store, struct cloud_position *ret, struct reterr *err)
 {
-	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	CLEANUP(buf_done) struct buf bytes = {.max = 2 * (size_t)SIZE};
 
 	*ret = (struct cloud_position){0};
-	int r = dir < 0 ? -errno : io_read_file(dir, POSITION_FILE, &bytes);
+	int r = io_load(store, POSITION_FILE, &bytes, NULL);
 	if (r == 0)
 		r = parse(buf_slice(&bytes), ret);
 	if (r == 0 || r == -ENOENT)
@@ -66,20 +62,10 @@ int position_save(const char *store, const struct cloud_position *position, stru
 	store_le64(bytes + AT_SESSION, position->claim.session);
 	store_le64(bytes + AT_SUM, hash64_of(bytes, AT_SUM));
 
-	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int r = dir < 0 ? -errno : io_replace_file(dir, POSITION_FILE, bytes, sizeof(bytes), 0600);
-	return r < 0 ? reterr_set(err, r, "cannot write '%.300s/" POSITION_FILE "': %s", store,
-				  strerror(-r))
-		     : 0;
+	return io_save(store, POSITION_FILE, bytes, sizeof(bytes), err);
 }
 
 int position_remove(const char *store, struct reterr *err)
 {
-	CLEANUP(fd_close) int dir = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-
-	const int r = dir < 0 || unlinkat(dir, POSITION_FILE, 0) < 0 ? -errno : io_sync_dir(dir);
-	if (r == 0 || r == -ENOENT)
-		return 0;
-	return reterr_set(err, r, "cannot delete '%.300s/" POSITION_FILE "': %s", store,
-			  strerror(-r));
+	return io_remove(store, POSITION_FILE, err);
 }

@@ -205,19 +205,37 @@ int locate_store(const char *name, char **ret, struct reterr *err)
 	return r;
 }
 
-bool location_is_filesystem(const struct location *location)
+static bool has_segments(int at, const char *name)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	struct uuid segment;
 
+	int r = dir_iter_open(at, name, &it);
+	while (dir_iter_next(&it, &r))
+		if (uuid_parse(it.name, &segment) == 0)
+			return true;
+	return false;
+}
+
+/* A whole backup stands for itself. What remains is a copy of only the segments. */
+bool location_is_filesystem(const struct location *location)
+{
 	if (location->kind != LOCATION_INSIDE)
 		return location->mount.mountpoint || store_exists(location->path);
-	int r = dir_iter_open(AT_FDCWD, location->path, &it);
-	while (dir_iter_next(&it, &r))
-		if (strcmp(it.name, "roots") == 0 || strcmp(it.name, "wal") == 0 ||
-		    strcmp(it.name, LAYOUT_DIRECTORY) == 0 || uuid_parse(it.name, &segment) == 0)
-			return false;
-	return r == 0 || r == -ENOTDIR;
+	CLEANUP(fd_close) int at = open(location->path, O_PATH | O_CLOEXEC);
+	return !has_segments(at, ".") && !has_segments(at, "wal");
+}
+
+void locate_warn_if_part(const char *name)
+{
+	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(mountinfo_done) struct mountinfo named = {0};
+
+	if (locate(name, &at, NULL) == 0 && location_is_filesystem(&at) &&
+	    (at.kind == LOCATION_INSIDE || (mountinfo_at(at.path, &named) == 0 && named.partial)))
+		log_warning(
+			"'%s' stands for its whole filesystem. `protofs export MNT PATH --at TIME --to DIR` copies only a part",
+			name);
 }
 
 int locate_bucket(const char *name, enum locate_key key, struct settings *settings,

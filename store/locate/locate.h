@@ -43,6 +43,8 @@ MUST_CHECK int locate_store(const char *name, char **ret, struct reterr *err);
 
 /* For a command that also reads backups, which may be kept in a mount: false for such a directory. */
 bool location_is_filesystem(const struct location *location);
+/* For a command that copies a filesystem: warns if NAME is only a file or directory of it. */
+void locate_warn_if_part(const char *name);
 
 enum locate_key { LOCATE_WITHOUT_KEY, LOCATE_WITH_KEY };
 /*

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
@@ -13,12 +14,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/compare.h"
 #include "base/dir_iter.h"
+#include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
 #include "store/config/settings.h"
+#include "store/store.h"
 
 #define ELSEWHERE "; --store DIR keeps the store elsewhere"
+#define LINK_PREFIX "link-"
 #define BELOW_HOME "/.local/state/protofs"
 
 enum { LABEL_SIZE = 65, HASH_DIGITS = 16 };
@@ -161,4 +166,59 @@ int state_dir_store(const char *url, char **ret, struct reterr *err)
 	}
 	*ret = path;
 	return 0;
+}
+
+static void forget_deleted(const char *directory)
+{
+	CLEANUP(fd_close) int fd = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+
+	int r = dir_iter_open(AT_FDCWD, directory, &it);
+	while (fd >= 0 && dir_iter_next(&it, &r))
+		if (text_after(it.name, LINK_PREFIX) && !strchr(it.name, '.') &&
+		    faccessat(fd, it.name, F_OK, 0) < 0 && errno == ENOENT)
+			(void)unlinkat(fd, it.name, 0);
+}
+
+void state_dir_remember(const char *store)
+{
+	char link[PATH_MAX], *path = NULL;
+
+	if (state_dir_store("file:///", &path, NULL) < 0 || !path)
+		return;
+	const char *directory = dirname(path);
+	forget_deleted(directory);
+	(void)snprintf(link, sizeof(link), "%s/" LINK_PREFIX "%016" PRIx64, directory,
+		       hash64_of(store, strlen(store)));
+	(void)!symlink(store, link);
+	free(path);
+}
+
+static int each_in(const char *base, const char *below, void (*fn)(void *arg, const char *store),
+		   void *arg)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	char path[PATH_MAX], resolved[PATH_MAX];
+
+	if (!base || *base != '/')
+		return 0;
+	(void)snprintf(path, sizeof(path), "%s%s", base, below);
+	int r = dir_iter_open(AT_FDCWD, path, &it);
+	while (dir_iter_next(&it, &r)) {
+		(void)snprintf(path, sizeof(path), "%s%s/%s", base, below, it.name);
+		if (!strstr(it.name, ".partial") && realpath(path, resolved) &&
+		    store_exists(resolved))
+			fn(arg, resolved);
+	}
+	return r == -ENOENT ? 0 : r;
+}
+
+int state_dir_each(void (*fn)(void *arg, const char *store), void *arg)
+{
+	const char *state = own_directory("XDG_STATE_HOME");
+
+	if (state)
+		return each_in(state, "/protofs", fn, arg);
+	const int r = each_in(home_directory(), BELOW_HOME, fn, arg);
+	return r < 0 ? r : each_in(getenv("PROTOFS_STATE_DIR"), "", fn, arg);
 }

@@ -13,5 +13,9 @@
 MUST_CHECK int state_dir_path(const char *url, char **ret, struct reterr *err);
 /* The same, and creates the directories above the store with mode 0700. */
 MUST_CHECK int state_dir_store(const char *url, char **ret, struct reterr *err);
+/* Links STORE, a canonical path elsewhere, into the state directory. After a failure it is just not listed. */
+void state_dir_remember(const char *store);
+/* Calls FN with the canonical path of each store there, and of each remembered one that still exists. */
+MUST_CHECK int state_dir_each(void (*fn)(void *arg, const char *store), void *arg);
 
 #endif

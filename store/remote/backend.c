@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "store/config/cloud_url.h"
 #include "store/config/effective.h"
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
@@ -21,10 +22,9 @@ bool store_cloud_is_backup(const char *path)
 /* A directory must not be both a backup and a cloud, or `restore` could not identify it. */
 static int refuse_backup(const char *url, struct reterr *err)
 {
-	static const char scheme[] = "file://";
-	const size_t length = strlen(scheme);
+	const char *directory = cloud_url_directory(url);
 
-	if (strncmp(url, scheme, length) != 0 || !store_cloud_is_backup(url + length))
+	if (!directory || !store_cloud_is_backup(directory))
 		return 0;
 	return reterr_set(err, -EEXIST,
 			  "the bucket '%s' is the backup of a store; set `cloud =` in cloud.conf "
@@ -39,6 +39,7 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 		.s3 = settings_route(settings),
 		.codec = {.encrypt = settings->format.encrypted,
 			  .compress = settings->format.compressed},
+		.memo = settings->memo,
 		.download_rate = settings_download_bandwidth(settings),
 	};
 
@@ -84,4 +85,9 @@ int store_cloud_open_remote(const struct settings *settings, enum store_cloud_op
 			    struct reterr *err, struct block_store **ret)
 {
 	return store_cloud_open_live(settings, NULL, how, err, ret);
+}
+
+void store_cloud_close_remote(struct block_store **remote)
+{
+	block_store_free(*remote);
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "cloud/backend/chunk_sums.h"
 #include "cloud/evictor.h"
 #include "cloud/read/block_cache_ranges.h"
 #include "engine/retention.h"
@@ -17,6 +18,14 @@ static uint64_t backend_budget(void *arg)
 static struct block_cache *cache_of(const struct store_cloud *cloud)
 {
 	return cloud->cache;
+}
+
+static uint64_t backend_losses(void *arg)
+{
+	struct block_cache_status status;
+
+	block_cache_status(cache_of(arg), &status);
+	return status.damaged;
 }
 
 static uint64_t backend_held(void *arg, const struct segment_range *range)
@@ -34,22 +43,27 @@ static void backend_touch(void *arg, const struct segment_range *range)
 	block_cache_touch(cache_of(arg), &range->segment, range->from, range->to);
 }
 
-static void backend_drop(void *arg, const struct segment_range *range)
+static struct cache_chunks convert(const struct block_chunks *block)
 {
-	(void)block_cache_drop(cache_of(arg), &range->segment, range->from, range->to);
+	return (struct cache_chunks){{block->segment, block->position}, block->chunks};
 }
 
-static int backend_set_pins(void *arg, const struct segment_range *ranges, size_t count)
+static void backend_trim(void *arg, const struct block_chunks *kept)
+{
+	const struct cache_chunks converted = convert(kept);
+
+	block_cache_trim(cache_of(arg), &converted);
+}
+
+static int backend_set_pins(void *arg, const struct block_chunks *pins, size_t count)
 {
 	const struct store_cloud *cloud = arg;
-	struct cache_block *blocks = calloc(count + 1, sizeof(*blocks));
+	struct cache_chunks *blocks = calloc(count + 1, sizeof(*blocks));
 
 	if (!blocks)
 		return -ENOMEM;
 	for (size_t i = 0; i < count; i++)
-		blocks[i] = (struct cache_block){
-			.segment = ranges[i].segment,
-			.position = ranges[i].from - ranges[i].from % cloud->options.block_size};
+		blocks[i] = convert(&pins[i]);
 	const int r = block_cache_set_pins(cloud->cache, blocks, count);
 	free(blocks);
 	return r;
@@ -60,27 +74,33 @@ static int backend_flush_pins(void *arg)
 	return block_cache_flush_pins(cache_of(arg));
 }
 
-static int backend_copy(void *arg, struct engine_segment *segment, uint64_t position,
-			struct reterr *err)
+static int backend_copy(void *arg, struct engine_segment *segment,
+			const struct segment_range *range, struct reterr *err)
 {
 	struct store_cloud *cloud = arg;
+	const uint64_t block_size = cloud->options.block_size, chunk = chunk_size_of(block_size);
+	const uint64_t position = range->from - range->from % block_size;
 	struct engine_segment_info info;
 	size_t size = 0;
 
 	engine_segment_info(cloud->engine, segment, &info);
-	const uint64_t end = MIN(position + cloud->options.block_size, info.durable);
-	if (end <= position)
+	const uint64_t end = MIN(position + block_size, info.durable);
+	const uint64_t from = range->from - (range->from - position) % chunk;
+	const uint64_t to = MIN(position + roundup(range->to - position, chunk), end);
+	if (to <= from)
 		return -ENODATA;
 	/* A failover may still replace a member's bytes, but never the bucket's. */
 	if (cloud->options.member)
-		return cloud_reader_warm(cloud->blocks, &info.uuid, position, end - position, err);
-	void *data = malloc(end - position);
+		return cloud_reader_warm(cloud->blocks, &info.uuid, from, to - from, err);
+	void *data = malloc(to - from);
 	if (!data)
 		return -ENOMEM;
-	int r = engine_read(cloud->engine, segment, data, end - position, position,
-			    ENGINE_READ_UNTOUCHED, &size, err);
+	int r = engine_read(cloud->engine, segment, data, to - from, from, ENGINE_READ_UNTOUCHED,
+			    &size, err);
 	if (r == 0)
-		r = block_cache_put(cloud->cache, &info.uuid, position, data, size);
+		r = size < to - from ? -ENODATA
+				     : block_cache_put(cloud->cache, &info.uuid, from, data, size,
+						       end - position);
 	free(data);
 	return r;
 }
@@ -103,10 +123,11 @@ static int backend_evict(void *arg, const struct engine_part *part, struct reter
 
 const struct fs_cache_backend store_cloud_cache_backend = {
 	.budget = backend_budget,
+	.losses = backend_losses,
 	.held = backend_held,
 	.verify = backend_verify,
 	.touch = backend_touch,
-	.drop = backend_drop,
+	.trim = backend_trim,
 	.set_pins = backend_set_pins,
 	.flush_pins = backend_flush_pins,
 	.copy = backend_copy,

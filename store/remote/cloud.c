@@ -13,7 +13,9 @@
 #include "cloud/cloud.h"
 #include "cloud/evictor.h"
 #include "cloud/manifest/timeline.h"
+#include "cloud/read/block_cache_ranges.h"
 #include "cloud/upload/claim.h"
+#include "cloud/usage/metering.h"
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
@@ -193,6 +195,8 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 		how = STORE_CLOUD_EXISTING;
 	int r = store_cloud_open_live(cloud->options.settings, cloud->options.properties, how, err,
 				      &cloud->remote);
+	if (r == 0 && cloud->store)
+		metering_load(cloud->remote, cloud->store);
 	if (r == 0 && cloud->store && cloud->options.settings->format.encrypted)
 		r = key_keeper_new(cloud->remote, cloud->store, cloud->options.read_only,
 				   &cloud->options.settings->format, &cloud->remote);
@@ -444,6 +448,8 @@ void store_cloud_end_upload(struct store_cloud *cloud)
 		return;
 	properties_attach_uploader(cloud->options.properties, cloud->engine, NULL);
 	uploader_free(uploader);
+	if (cloud->store)
+		metering_save(cloud->remote, cloud->store);
 }
 
 void store_cloud_stop(struct store_cloud *cloud)
@@ -456,6 +462,8 @@ void store_cloud_stop(struct store_cloud *cloud)
 	poller_free(cloud->poller);
 	cloud->poller = NULL;
 	store_cloud_end_upload(cloud);
+	if (atomic_load(&cloud->connected)) /* a short mount has had no sweep */
+		block_cache_sweep(cloud->cache);
 	store_cloud_set_engine(cloud, NULL);
 }
 

@@ -24,7 +24,6 @@ struct fs_cloud;
 struct hash;
 struct properties;
 struct remote_reader;
-struct segment_source;
 struct settings;
 struct source_segment;
 struct store_cloud;
@@ -170,6 +169,8 @@ enum store_cloud_open_mode {
 MUST_CHECK int store_cloud_open_remote(const struct settings *settings,
 				       enum store_cloud_open_mode how, struct reterr *err,
 				       struct block_store **ret);
+/* For CLEANUP. */
+void store_cloud_close_remote(struct block_store **remote);
 
 /* Whether the directory PATH holds what `protofs backup` writes, whatever else is there. */
 bool store_cloud_is_backup(const char *path);

@@ -37,8 +37,6 @@ void defaults_resolve(const struct settings *settings, const char *store,
 
 	memset(ret, 0, sizeof(*ret));
 	resolve_s3(settings, ret);
-	put(ret, "cache_max",
-	    value_print(VALUE_SIZE, store_cloud_cache_max(settings, store), text));
 	(void)snprintf(text, sizeof(text), "%s/" KEY_FILE, store ? store : "");
 	put(ret, "key_path", store && settings->format.encrypted ? text : "none");
 }

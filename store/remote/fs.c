@@ -46,7 +46,10 @@ static struct bucket_usage usage_of(struct block_store *remote)
 
 	return (struct bucket_usage){.live = {status.counted, status.live},
 				     .history = {status.counted, status.history},
-				     .per_day = {status.timed, status.per_day}};
+				     .per_day = {true, status.day.of[TRAFFIC_SENT]},
+				     .downloaded = status.day.of[TRAFFIC_RECEIVED],
+				     .puts = status.day.of[TRAFFIC_PUTS],
+				     .requests = status.day.of[TRAFFIC_REQUESTS]};
 }
 
 static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret)
@@ -97,11 +100,14 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);
 	block_store_status(cloud->remote, &ret->remote);
 	const struct uuid corrupt = corruption_get(&cloud->corruption, &ret->corrupt);
-	if (ret->corrupt.code && cloud->engine && !engine_segment_find(cloud->engine, &corrupt))
+	if (ret->corrupt.code && cloud->engine &&
+	    !engine_segment_find_stored(cloud->engine, &corrupt))
 		ret->corrupt = (struct reterr){0}; /* the segment has been collected */
 	ret->conditional = ret->remote.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
+	const uint64_t keep_ms = properties_policy(cloud->options.properties).keep_ms;
+	ret->usage.keep_ms = keep_ms ? keep_ms : property_ms(PROPERTY_BUCKET_KEEP, "");
 	ret->conditional &= !ret->remote.unproven;
 	if (cloud->poller)
 		poller_status(cloud->poller, ret);
@@ -133,7 +139,7 @@ static uint64_t fs_safe_length(void *arg, const struct uuid *segment)
 		return keeper->ops->safe_length(keeper, segment);
 	}
 	/* Without an uploader, only inherited segments are known to be in the remote. */
-	struct engine_segment *found = engine_segment_find(cloud->engine, segment);
+	struct engine_segment *found = engine_segment_find_stored(cloud->engine, segment);
 	if (!found)
 		return 0;
 	engine_segment_info(cloud->engine, found, &info);

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <sys/statvfs.h>
 
+#include "base/compare.h"
 #include "base/text_size.h"
 #include "cloud/backend/limiting.h"
 #include "cloud/upload/pressure.h"
@@ -74,8 +75,10 @@ uint64_t store_cloud_upload_disk_max(const struct store_cloud *cloud)
 {
 	if (cloud->options.member) /* it has an evictor instead */
 		return 0;
-	return cloud->eviction.automatic ? UPLOAD_DISK_MAX_AUTO
-					 : parts_max(cloud) - parts_max(cloud) / EVICT_EARLY_PART;
+	const bool follows_disk = cloud->eviction.automatic ||
+				  (parts_max(cloud) > 0 && cloud->options.settings->free_min > 0);
+	return follows_disk ? UPLOAD_DISK_MAX_AUTO
+			    : parts_max(cloud) - parts_max(cloud) / EVICT_EARLY_PART;
 }
 
 void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options *ret)
@@ -96,21 +99,6 @@ void store_cloud_warn_of_size(const struct store_cloud *cloud)
 
 /* ---- The cache's budget; see engine/budget.h ------------------------------------------------- */
 
-static uint64_t beyond(uint64_t size, uint64_t mark)
-{
-	return size > mark ? size - mark : 0;
-}
-
-static uint64_t smaller(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
-
 /* The cache's guaranteed part of disk_max, or else of the disk. */
 static uint64_t cache_share(const struct store_cloud *cloud)
 {
@@ -128,8 +116,8 @@ static struct engine_cache_usage cache_usage(void *arg)
 	if (atomic_load(&cloud->connected))
 		block_cache_status(cloud->cache, &status);
 	return (struct engine_cache_usage){
-		.borrowed = beyond(status.bytes - status.pinned,
-				   smaller(cloud->cache_min, cache_share(cloud))),
+		.borrowed = size_minus(status.bytes - status.pinned,
+				       min_u64(cloud->cache_min, cache_share(cloud))),
 		.pinned = status.pinned};
 }
 
@@ -139,7 +127,7 @@ static uint64_t cache_hot_since(void *arg, uint64_t time_ns)
 
 	if (!atomic_load(&cloud->connected))
 		return 0;
-	return beyond(block_cache_hot_since(cloud->cache, time_ns), cache_share(cloud));
+	return size_minus(block_cache_hot_since(cloud->cache, time_ns), cache_share(cloud));
 }
 
 void store_cloud_fit_cache(void *arg, uint64_t wanted)
@@ -155,7 +143,7 @@ void store_cloud_init_budget(struct store_cloud *cloud)
 	const struct settings *settings = cloud->options.settings;
 	const uint64_t size = store_cloud_cache_max(settings, cloud->store);
 
-	cloud->cache_min = settings->cache_max ? size : smaller(size, CACHE_MIN);
+	cloud->cache_min = settings->cache_max ? size : min_u64(size, CACHE_MIN);
 	cloud->sharing = (struct engine_cache){.usage = cache_usage,
 					       .hot_since = cache_hot_since,
 					       .fit = store_cloud_fit_cache,
@@ -171,7 +159,7 @@ static bool measure(struct store_cloud *cloud, uint64_t wanted, struct engine_ca
 	const bool known = engine && engine_cache_room(engine, wanted, ret);
 	mutex_unlock(&cloud->engine_lock);
 	if (known && disk_max)
-		ret->shared = smaller(ret->shared, disk_max);
+		ret->shared = min_u64(ret->shared, disk_max);
 	return known;
 }
 
@@ -185,11 +173,12 @@ bool store_cloud_cache_budget(void *arg, uint64_t wanted, struct block_cache_bud
 	if (!atomic_load(&cloud->connected))
 		return false;
 	block_cache_status(cloud->cache, &status);
-	if (!measure(cloud, wanted + beyond(cloud->cache_min, status.bytes - status.pinned), &room))
+	if (!measure(cloud, wanted + size_minus(cloud->cache_min, status.bytes - status.pinned),
+		     &room))
 		return false;
-	ret->size_max = smaller(cloud->cache_min + room.disk,
-				cache_share(cloud) + smaller(room.limit, room.disk));
-	ret->reach = larger(ret->size_max, room.shared / 4 * 3);
+	ret->size_max = min_u64(cloud->cache_min + room.disk,
+				cache_share(cloud) + min_u64(room.limit, room.disk));
+	ret->reach = max_u64(ret->size_max, room.shared / 4 * 3);
 	return true;
 }
 
@@ -204,16 +193,16 @@ uint64_t store_cloud_budget(struct store_cloud *cloud)
 	if (disk_max)
 		return disk_max;
 	if (!measure(cloud, 0, &room))
-		return larger(atomic_load(&cloud->budget_max), CACHE_MIN);
+		return max_u64(atomic_load(&cloud->budget_max), CACHE_MIN);
 	if (!engine_evicts(cloud->engine))
 		engine_stats(cloud->engine, &stats);
-	const uint64_t now =
-		larger(room.shared + beyond(stats.bytes_stored, stats.bytes_remote), CACHE_MIN);
+	const uint64_t now = max_u64(
+		room.shared + size_minus(stats.bytes_stored, stats.bytes_remote), CACHE_MIN);
 	const uint64_t before = atomic_load(&cloud->budget_max);
-	const uint64_t most = larger(now, before ? before : 2 * pinned);
+	const uint64_t most = max_u64(now, before ? before : 2 * pinned);
 
 	atomic_store(&cloud->budget_max, most);
-	return larger(now, smaller(2 * (pinned + engine_retained(cloud->engine)), most));
+	return max_u64(now, min_u64(2 * (pinned + engine_retained(cloud->engine)), most));
 }
 
 /* ---- Changes on a running mount -------------------------------------------------------------- */

@@ -11,10 +11,10 @@
 #include "cloud/manifest/chain.h"
 #include "engine/engine.h"
 #include "engine/history.h"
-#include "process/log.h"
 #include "store/adapters/segments.h"
 #include "store/config/settings.h"
 #include "store/remote/cloud.h"
+#include "store/remote/lost_roots.h"
 #include "store/store.h"
 
 struct restoring {
@@ -54,38 +54,23 @@ static bool has_written(struct engine *engine, const struct manifest *manifest)
 	return uuid_equal(&manifest->owner, &stats.store);
 }
 
-static int adopt(struct engine *engine, const struct root_history *history,
-		 const struct engine_root *root, struct reterr *err)
+/* Lets COPIES borrow the roots of CHAIN, the bucket's state. Those of another writer may belong to a fork. */
+static int read_uploaded(struct engine *engine, struct store_cloud *cloud,
+			 struct manifest_chain *chain, struct root_copies *copies,
+			 struct reterr *err)
 {
-	uint64_t first, last;
+	const struct engine_root *newest = &copies->journal;
+	struct engine_root *root = &copies->own.newest;
 
-	engine_root_range(engine, &first, &last);
-	if (root->seq <= last)
-		return 0;
-	const int r = engine_history_adopt(engine, history, root, err);
-	if (r == 0)
-		log_warning("the roots up to %" PRIu64
-			    ", which this disk had lost, were restored from the bucket",
-			    root->seq);
-	return r;
-}
-
-/* Adopts the bucket's roots up to NEWEST. Those of another writer may belong to a fork. */
-static int adopt_uploaded(struct engine *engine, struct store_cloud *cloud,
-			  const struct engine_root *newest, struct reterr *err)
-{
-	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
-	struct engine_root root = {0};
-
-	const int r = cloud ? read_bucket(cloud, &chain, &root, err)
+	const int r = cloud ? read_bucket(cloud, chain, root, err)
 			    : reterr_set(err, -ENOENT, "none is configured");
 	if (r < 0)
 		return r;
-	const bool is_own = root.seq == newest->seq
-				    ? root.time_ns == newest->time_ns
-				    : root.seq < newest->seq && has_written(engine, &chain.newest);
-	return is_own ? adopt(engine, &chain.newest.history, &root, err)
-		      : reterr_set(err, -ESTALE, "it holds another state");
+	copies->own.history = chain->newest.history;
+	const bool is_own = root->seq == newest->seq ? root->time_ns == newest->time_ns
+						     : root->seq < newest->seq &&
+							       has_written(engine, &chain->newest);
+	return is_own ? 0 : reterr_set(err, -ESTALE, "it holds another state");
 }
 
 /*
@@ -95,24 +80,27 @@ static int adopt_uploaded(struct engine *engine, struct store_cloud *cloud,
 static int restore_roots(struct engine *engine, struct store_cloud *cloud,
 			 const struct source_root *root, struct reterr *err)
 {
-	struct engine_root newest;
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
+	struct root_copies copies = {0};
 	struct reterr reason, why = {0};
 	uint64_t first, last;
 
-	int r = store_segments_root(root, &newest, err);
+	int r = store_segments_root(root, &copies.journal, err);
 	if (r < 0)
 		return r;
 	engine_root_range(engine, &first, &last);
-	if (newest.seq > last + 1 && engine_history_check_root(engine, &newest, NULL) == 0)
-		r = adopt_uploaded(engine, cloud, &newest, &why);
+	if (root->seq > last + 1 && engine_history_check_root(engine, &copies.journal, NULL) == 0)
+		r = read_uploaded(engine, cloud, &chain, &copies, &why);
 	if (r == 0)
-		return engine_restore_root(engine, &newest, err);
+		r = lost_roots_restore(engine, &copies, NULL, &why);
+	if (r == 0 || engine_check_writable(engine, NULL) < 0)
+		return 0;
 	(void)reterr_set(
 		&reason, r,
 		"the roots up to %" PRIu64
 		" are missing on this disk. Mount it again when the bucket can be read, or run "
 		"`protofs fsck --repair STORE`. The bucket: %s",
-		newest.seq, store_why(&why, r));
+		root->seq, store_why(&why, r));
 	engine_fence(engine, &reason);
 	return 0;
 }
@@ -191,7 +179,7 @@ static enum lack compare_segments(struct engine *engine, const struct manifest_c
 
 	for (size_t i = 0; i < chain->count; i++) {
 		const struct manifest_segment *entry = &chain->segments[i].segment;
-		if (engine_segment_find(engine, &entry->uuid))
+		if (engine_segment_find_stored(engine, &entry->uuid))
 			continue;
 		if (!engine_class_is_tree((enum engine_class)entry->class))
 			lack = LACKS_ATOMS;
@@ -212,15 +200,6 @@ static void refuse_outdated(struct engine *engine)
 	engine_fence(engine, &reason);
 }
 
-/* A root that was set since the loss stays. */
-static bool may_follow(struct engine *engine, const struct engine_root *root)
-{
-	struct engine_root here;
-
-	return engine_history_check_root(engine, root, NULL) == 0 &&
-	       (engine_root_current(engine, &here) < 0 || here.time_ns <= root->time_ns);
-}
-
 /* The store's last manifest stands in for the journal's root, and with TAILS for its lengths too. */
 static int restore_manifest(struct restoring *restoring, const struct manifest_chain *chain,
 			    const struct engine_root *root, bool tails, struct reterr *err)
@@ -237,7 +216,10 @@ static int restore_manifest(struct restoring *restoring, const struct manifest_c
 	for (size_t i = 0; tails && i < chain->count; i++)
 		(void)restore(restoring, &chain->segments[i].segment.uuid,
 			      chain->segments[i].segment.length);
-	return may_follow(engine, root) ? adopt(engine, &chain->newest.history, root, err) : 0;
+	const struct root_copies copies = {.own = {*root, chain->newest.history}};
+	return engine_history_check_root(engine, root, NULL) < 0
+		       ? 0
+		       : lost_roots_restore(engine, &copies, NULL, err);
 }
 
 static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, bool tails)

@@ -2,9 +2,6 @@
 #ifndef PROTOFS_STORE_REMOTE_LOCAL_LOSS_H
 #define PROTOFS_STORE_REMOTE_LOCAL_LOSS_H
 
-#include <stdbool.h>
-#include <stdint.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -9,7 +9,6 @@
 
 #include "base/buf.h"
 #include "base/clock.h"
-#include "base/layout.h"
 #include "base/lock.h"
 #include "cloud/cloud.h"
 #include "cluster/cluster.h"
@@ -21,7 +20,9 @@
 #include "store/adapters/barrier_chain.h"
 #include "store/config/effective.h"
 #include "store/remote/defaults.h"
+#include "tree/layout.h"
 #include "tree/tree.h"
+#include "tree/undo.h"
 
 #define ATTRIBUTE "protofs.properties"
 
@@ -33,7 +34,9 @@ struct properties {
 	atomic_bool known; /* no copy has newer values */
 	_Atomic(enum option_durability) durability;
 	atomic_bool portable;
-	struct engine *opened; /* for its superblock */
+	_Atomic(enum layout) layout;
+	enum layout initial_layout; /* that of the UUID */
+	struct engine *opened;      /* for its superblock */
 	struct resolved_defaults defaults;
 	properties_limits_fn *change_limits; /* NULL without a bucket */
 	void *limits_arg;
@@ -104,6 +107,7 @@ static void apply(struct properties *p)
 		engine_set_keeper(p->engine, barrier_for(p, level));
 	atomic_store(&p->durability, level);
 	atomic_store(&p->portable, policy.portable);
+	atomic_store(&p->layout, property_set_layout(&p->values, p->initial_layout));
 }
 
 static void apply_quota(const struct properties *p, struct tree *tree)
@@ -113,6 +117,9 @@ static void apply_quota(const struct properties *p, struct tree *tree)
 
 	int r = value_read(VALUE_SIZE, value, 0, UINT64_MAX, &limit, NULL);
 	tree_set_quota(tree, r < 0 ? 0 : limit);
+	/* After `undo` is turned off, its snapshots remain, and must still give way. */
+	if (p->values.of[PROPERTY_UNDO].stamp || p->settings->options.of[PROPERTY_UNDO].stamp)
+		tree_undo_enable(tree);
 }
 
 void properties_attach_majority(struct properties *p, struct engine *engine,
@@ -155,16 +162,21 @@ void properties_attach_superblock(struct properties *p, struct engine *engine)
 	engine_stats(engine, &stats);
 	defaults_set_node(&p->defaults, stats.node);
 	p->opened = engine;
-	if (!engine_is_portable(engine) || property_set_is_portable(&p->values))
-		return;
-	p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
+	p->initial_layout = layout_of(&stats.store);
+	if (engine_is_portable(engine) && !property_set_is_portable(&p->values))
+		p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
 	apply(p);
 }
 
 static int save_superblock(struct properties *p, const struct property_set *values,
 			   struct reterr *err)
 {
-	return property_set_is_portable(values) ? engine_require_portable(p->opened, err) : 0;
+	const bool moved = (property_set_layout(values, p->initial_layout) == LAYOUT_STANDARD) !=
+			   (p->initial_layout == LAYOUT_STANDARD);
+	const int r = moved ? engine_require_layout(p->opened, err) : 0;
+
+	return r == 0 && property_set_is_portable(values) ? engine_require_portable(p->opened, err)
+							  : r;
 }
 
 static int save_file(struct properties *p, struct reterr *err)
@@ -213,6 +225,13 @@ static int read_tree(struct tree *tree, struct property_set *ret, struct reterr 
 	if (r == 0)
 		r = property_set_take(&rest, ret);
 	return r == -ENOMEM ? reterr_set(err, r, "out of memory") : 0;
+}
+
+enum layout properties_layout_in(struct tree *tree, enum layout initial)
+{
+	struct property_set stored;
+
+	return read_tree(tree, &stored, NULL) < 0 ? initial : property_set_layout(&stored, initial);
 }
 
 static int write_tree(struct tree *tree, const struct property_set *values, bool deferred)
@@ -304,6 +323,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	if ((is_news || writes) && save_superblock(p, &values, &why) < 0)
 		log_warning("%s", why.text);
 	take_values(p, &values);
+	tree_set_layout(tree, atomic_load(&p->layout));
 	if (writes || p->is_member)
 		apply_quota(p, tree);
 	if ((is_news || writes) && save_file(p, &why) < 0)
@@ -450,10 +470,26 @@ static int check_portable(struct properties *p, struct tree *tree, struct proper
 			" in the top directory, but one of your files has it: rename that file first");
 	if (r != -ENOENT)
 		return reterr_set(err, r, "the top directory cannot be read: %s", strerror(-r));
-	return p->majority ? cluster_barrier_check_portable(p->majority, err) : 0;
+	return p->majority ? cluster_barrier_check_feature(p->majority, CLUSTER_PORTABLE, err) : 0;
 }
 
-/* A portable filesystem lists its atoms under another name, so the top directory has changed. */
+static int check_layout(struct properties *p, struct tree *tree, const struct property_set *changes,
+			struct reterr *err)
+{
+	const enum layout layout = property_set_layout(changes, p->initial_layout);
+	const char *name = "";
+
+	const int r = changes->of[PROPERTY_LAYOUT].stamp ? tree_check_layout(tree, layout, &name)
+							 : 0;
+	if (r == -EEXIST)
+		return reterr_set(
+			err, r,
+			"the layout %s needs the name %s in the top directory, but one of your files has it: rename that file first",
+			layout_name(layout), name);
+	return r < 0 ? reterr_set(err, r, "the top directory cannot be read: %s", strerror(-r)) : 0;
+}
+
+/* The atoms are listed under another name now, so the top directory has changed. */
 static int touch_top(struct properties *p, struct tree *tree)
 {
 	struct tree_attr attr = {.mtime_ns = tree_now_ns(tree)};
@@ -485,6 +521,7 @@ static int change_locked(struct properties *p, struct tree *tree,
 		return reterr_set(err, r, "the settings cannot be stored: %s", strerror(-r));
 	p->has_changed = true;
 	take_values(p, &values);
+	tree_set_layout(tree, atomic_load(&p->layout));
 	apply_quota(p, tree);
 	return save_file(p, err);
 }
@@ -507,8 +544,10 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 	if (r == 0)
 		r = check_portable(p, tree, &changes, err);
 	if (r == 0)
+		r = check_layout(p, tree, &changes, err);
+	if (r == 0)
 		r = change_locked(p, tree, &changes, err);
-	if (r == 0 && property_set_is_portable(&changes))
+	if (r == 0 && (property_set_is_portable(&changes) || changes.of[PROPERTY_LAYOUT].stamp))
 		r = touch_top(p, tree);
 	mutex_unlock(&p->changing);
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
@@ -525,7 +564,9 @@ static int describe(void *arg, struct tree *tree, struct buf *out, struct reterr
 	int r = reconcile(p, tree, false, err);
 	if (r < 0)
 		return r;
-	const struct property_set values = values_now(p);
+	struct property_set values = values_now(p);
+	if (!*values.of[PROPERTY_LAYOUT].value && p->initial_layout != LAYOUT_STANDARD)
+		property_change(&values.of[PROPERTY_LAYOUT], layout_name(p->initial_layout), 0);
 	return effective_describe(p->settings, &values, p->is_member, &p->defaults, out);
 }
 
@@ -545,6 +586,7 @@ static struct fs_schedule schedule(void *arg)
 	return (struct fs_schedule){
 		.interval_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_INTERVAL),
 		.keep_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_KEEP),
+		.undo = strcmp(effective_value(p->settings, &values, PROPERTY_UNDO), "yes") == 0,
 		.scrub_interval_ms = duration_ms(p, &values, PROPERTY_SCRUB_INTERVAL),
 		.scrub_bucket = strcmp(effective_value(p->settings, &values, PROPERTY_SCRUB_BUCKET),
 				       "yes") == 0,
@@ -554,6 +596,13 @@ static struct fs_schedule schedule(void *arg)
 static bool is_portable(void *arg)
 {
 	return properties_portable(arg);
+}
+
+static enum layout current_layout(void *arg)
+{
+	struct properties *p = arg;
+
+	return atomic_load(&p->layout);
 }
 
 const struct fs_properties *properties_fs(struct properties *p)
@@ -580,6 +629,7 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 				       .change = change,
 				       .schedule = schedule,
 				       .is_portable = is_portable,
+				       .layout = current_layout,
 				       .arg = p};
 	p->settings = settings;
 	defaults_resolve(settings, store, &p->defaults);

@@ -17,7 +17,6 @@
 
 #include "store/config/settings.h"
 
-struct cloud_storage;
 struct engine;
 struct engine_options;
 struct fs_properties;
@@ -61,6 +60,8 @@ void properties_attach_limits(struct properties *properties, properties_limits_f
 enum option_durability properties_durability(struct properties *properties);
 bool properties_run_handover(struct properties *properties);
 struct cloud_policy properties_policy(struct properties *properties);
+/* The layout that TREE stores; INITIAL if it has none, or cannot be read. */
+enum layout properties_layout_in(struct tree *tree, enum layout initial);
 
 /* For the mount, and for commands that open the tree. Lives as long as PROPERTIES. */
 const struct fs_properties *properties_fs(struct properties *properties);

@@ -18,7 +18,7 @@ TOP = Path(__file__).resolve().parent.parent.parent
 LAYERS = """
     base
     engine/budget.h engine/disk.h engine/engine.h engine/locate.h engine/disk engine/meta engine/rootlog engine/part
-    engine(/(segment|write|read|recovery|history|damage|remote|space))? engine/fsck
+    engine(/(segment|write|read|recovery|history|compact|damage|remote|space))? engine/fsck
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/dialects
     cloud/s3/(settings|client|block_store|read|list|delete|inspect).[ch]
     cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/(upload|verify) cloud
@@ -30,7 +30,7 @@ LAYERS = """
     fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs
     store/config store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
-    admin/target admin/nfs admin/branch admin/backup admin/export admin/check
+    admin/target admin/nfs admin/branch admin/backup admin/export admin/history admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
     csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/supervisor csi/node csi
 """.split()

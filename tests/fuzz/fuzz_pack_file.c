@@ -2,21 +2,22 @@
 #include <stdint.h>
 
 #include "base/invariant.h"
+#include "base/remnant.h"
 #include "codec/pack_file.h"
 #include "codec/point_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_index(struct slice file, const struct pack_name *name)
+static void check_index(const struct uuid *segment, struct slice file, const struct pack_name *name)
 {
 	struct pack_entry entry;
 	struct slice skipped;
 
-	while (pack_entry_parse(file, name, &entry) == 0) {
+	while (pack_entry_parse(segment, file, name, &entry) == 0) {
 		invariant(entry.frame.offset >= name->from && entry.frame.size < name->to);
 		invariant(entry.frame.offset + ENGINE_FRAME_HEADER_SIZE + entry.frame.size <=
 			  name->to);
-		invariant(slice_take(&file, PACK_ENTRY_SIZE, &skipped) == 0);
+		invariant(slice_take(&file, pack_entry_size(segment), &skipped) == 0);
 	}
 }
 
@@ -36,14 +37,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct slice file = {.data = data, .size = size}, line;
 	char text[PACK_NAME_SIZE] = {0};
 	struct pack_name name;
+	struct uuid segment = {0};
 
 	if (!slice_line(&file, &line) || line.size >= sizeof(text))
 		return 0;
+	if (size % 2)
+		invariant(remnant_uuid(&(struct uuid){0}, true, &segment) == 0);
 	memcpy(text, line.data, line.size);
 	if (!pack_name_parse(text, &name))
 		(void)!point_file_parse_checked(file, &point);
 	else if (name.is_index)
-		check_index(file, &name);
+		check_index(&segment, file, &name);
 	else
 		check_pack(file, &name);
 	return 0;

@@ -18,6 +18,11 @@ static void parse_replies(struct slice text)
 	int r = s3_document_parse(text, text.size % 2 == 0, &json, &why);
 	invariant(r == 0 ? s3_credentials_usable(&json) : r == -EBADMSG && why);
 	invariant(strlen(json.secret) < S3_SECRET_SIZE);
+	r = s3_token_parse(text, &json);
+	invariant(r == 0 ? json.token[0] && s3_is_printable(json.token) : r == -EBADMSG);
+	char lines[40] = "";
+	r = s3_members_parse(text, &(struct s3_member){NULL, lines, sizeof(lines), 1}, 1);
+	invariant((r == 0 || r == -EBADMSG) && strlen(lines) < sizeof(lines));
 	r = s3_xml_session_parse(text.data, text.size, &session);
 	invariant(r == 0 || r == -EBADMSG);
 	invariant(strlen(xml.key_id) < S3_KEY_ID_SIZE && strlen(xml.secret) < S3_SECRET_SIZE);

@@ -100,6 +100,13 @@ def check_volume_pod():
     assert "--keep-released=0" in str(render(node={"keepReleasedSeconds": 0}))
 
 
+def check_quota():
+    """On GKE, a critical pod needs a quota for its priority class."""
+    items = render()
+    [scope] = only(items, "ResourceQuota")["spec"]["scopeSelector"]["matchExpressions"]
+    assert set(re.findall(r"priorityClassName\W+([\w-]+)", str(items))) == set(scope["values"])
+
+
 def check_monitoring():
     """The PodMonitor must label as the scrape configuration does, which the torture test gives to Prometheus."""
     assert "metrics" not in str(render(metrics={"enabled": False}))
@@ -113,5 +120,5 @@ def check_monitoring():
 
 if __name__ == "__main__":
     for check in (check_lint, check_version, check_refusals, check_secrets, check_text_stays_text, check_service_account,
-                  check_volume_pod, check_monitoring):
+                  check_volume_pod, check_quota, check_monitoring):
         check()

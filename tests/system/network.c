@@ -1,7 +1,7 @@
 /* The cluster's surroundings: links with delays and partitions, and each member's election state. */
 #include "cluster/format/commit_file.h"
 #include "cluster/format/machine_table.h"
-#include "cluster/peers/frames.h"
+#include "cluster/peers/peers.h"
 #include "cluster/run.h"
 #include "tests/system/world.h"
 #include "tests/system/wrap.h"

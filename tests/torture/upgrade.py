@@ -5,6 +5,7 @@ Two versions in one cluster: PROTOFS, and the one in PROTOFS_OTHER. `./dev upgra
 The other version makes three members. While the clients of part_cluster.py write, one member after the other gets this version, as
 the manual says, and then the other one again. While the versions differ, the leader is also killed, so that they
 elect each other and copy from each other. Then all that happens once more, and the leader is the first to change.
+That time, each member is killed before its upgrade, so that this version recovers what the other one was writing.
 """
 
 import functools
@@ -36,9 +37,14 @@ def install(report, cluster, program, leader_first):
     left = [member for member in cluster.members if member.program != program]
     member = min(left, key=lambda one: (one is leader) != leader_first)
     what = f"{'upgrade' if program == OURS else 'downgrade'} of {'the leader' if member is leader else 'a follower'}"
+    crashes = leader_first and program == OURS
+    what += " after a crash" if crashes else ""
     print(f"{what}: {member.name}", flush=True)
     report.injected(what)
-    member.mount.terminate()
+    if crashes:
+        member.kill9()
+    else:
+        member.mount.terminate()
     member.program = program
     member.start()
     lib.protofs("cluster", "wait", member)

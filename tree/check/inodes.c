@@ -1,23 +1,15 @@
 /* The pass "inodes": validates each inode by itself, and builds the inode table. */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
 #include <sys/stat.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "tree/check/passes.h"
-
-static int compare_number(const void *key, const void *row)
-{
-	const uint64_t a = *(const uint64_t *)key, b = ((const struct check_inode *)row)->number;
-
-	return a < b ? -1 : a > b;
-}
 
 struct check_inode *check_find(const struct check *check, uint64_t number)
 {
-	return bsearch(&number, check->inodes, check->inode_count, sizeof(*check->inodes),
-		       compare_number);
+	return SEARCH(&number, check->inodes, check->inode_count, compare_u64);
 }
 
 static bool is_valid(uint64_t number, const struct inode *inode)

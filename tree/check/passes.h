@@ -10,7 +10,7 @@ enum check_walk { WALK_UNVISITED, WALK_ON_PATH, WALK_DONE };
 
 /* One row of the inode table. */
 struct check_inode {
-	uint64_t number;
+	uint64_t number;         /* first, as the sort key */
 	uint64_t parent;         /* first directory found to have an entry for it; 0 if none */
 	uint32_t links;          /* link count stored in the inode */
 	uint32_t entries;        /* directory entries that refer to it */

@@ -81,7 +81,7 @@ struct file {
 
 enum { FILE_STREAMS_MAX = 64 };
 
-/* The readers of remote or scattered data: see prefetch.c. */
+/* The readers of one kind of data: see prefetch.c. */
 struct file_streams {
 	struct file_stream {
 		uint64_t inode;
@@ -91,11 +91,14 @@ struct file_streams {
 		uint64_t announced;    /* the end of its window */
 		uint64_t refill_at;    /* for NEXT; UINT64_MAX while a thread refills the window */
 		bool contiguous;       /* its window has at most two runs */
+		bool in_order;         /* its last read began at NEXT */
 		bool ended;            /* NEXT is the end of the file */
 	} slots[FILE_STREAMS_MAX];
 	uint64_t reads;
 	_Atomic uint64_t last_end; /* a pointer: where the file that was announced last ends */
 };
+
+enum { READ_BUFFER_SIZE = 1 << 20, READ_WINDOW_MAX = 8 << 20 /* for all streams together */ };
 
 struct file_table {
 	struct tree_log *log;
@@ -107,6 +110,7 @@ struct file_table {
 	struct mutex writeback_lock;
 	atomic_uint writeback_waiters; /* for that lock */
 	struct recent_pages recent;
+	struct read_buffers *own_buffers, *buffers; /* a snapshot uses those of the present */
 
 	struct mutex lock; /* protects the rest; a leaf */
 	struct hash_table by_inode;
@@ -117,7 +121,7 @@ struct file_table {
 	TAILQ_HEAD(file_queue, file) written;
 	size_t dirty_count, written_count;
 	uint64_t *opened; /* for files_take_in_use(), or NULL: inodes by their low bits; 0 is none */
-	struct file_streams streams, scattered_streams;
+	struct file_streams streams, scattered_streams, contiguous_streams;
 };
 
 /* ---- The table (table.c): file.lock is not required ------------------------------------------ */
@@ -244,6 +248,8 @@ void files_prefetch(struct file_table *files, const struct file_request *read);
  * to the disk. That is empty if an earlier read has covered it.
  */
 struct range files_claim_window(struct file_table *files, const struct file_request *read);
+/* Likewise for contiguous data, and the range to load into read buffers. */
+struct range files_claim_buffers(struct file_table *files, const struct file_request *read);
 /* Call before a read, with no lock held. Returns true if the range is scattered, and thus announced. */
 bool files_read_ahead(struct file_table *files, uint64_t inode, uint64_t offset, size_t size);
 /* Implements tree_read(). */
@@ -265,5 +271,16 @@ void file_note_written(struct file_table *files, struct file *file, const struct
 MUST_CHECK int file_truncate(struct file_table *files, struct file *file, uint64_t size);
 MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mode,
 			     struct range *range);
+
+/* ---- Read buffers (read_buffers.c) ----------------------------------------------------------- */
+
+struct read_buffers *read_buffers_new(struct engine *e); /* NULL: out of memory */
+void read_buffers_free(struct read_buffers *pool);       /* accepts NULL */
+/* Advice that SIZE bytes at POINTER will be read once: later if AHEAD, and otherwise now. */
+void read_buffers_announce(struct file_table *files, uint64_t pointer, uint64_t size, bool ahead);
+/* Wakes enough loader threads for SIZE announced bytes. */
+void read_buffers_start(struct read_buffers *pool, uint64_t size);
+/* Returns how many leading bytes the buffers had. The caller reads the rest, and so gets any error. */
+size_t read_buffers_copy(struct file_table *files, uint64_t pointer, uint8_t *data, size_t size);
 
 #endif

@@ -14,6 +14,7 @@
  */
 #include "engine/prefetch.h"
 
+#include "base/compare.h"
 #include "tree/files/files.h"
 
 enum {
@@ -190,6 +191,7 @@ static struct file_stream *record(struct file_streams *streams, const struct fil
 	struct file_stream *stream = stream_of(streams, read);
 
 	stream->used = ++streams->reads;
+	stream->in_order = read->offset == stream->next;
 	stream->served += fetched_by(read);
 	if (read->offset < stream->start)
 		stream->start = read->offset;
@@ -222,6 +224,30 @@ struct range files_claim_window(struct file_table *files, const struct file_requ
 	if (to > read->file_size)
 		to = read->file_size;
 	return (struct range){.offset = from, .size = to > from ? to - from : 0};
+}
+
+/*
+ * A wrong guess costs whole buffers. So only a read in order extends the window, and a stream that
+ * began within the file, as a long random read does, earns it slowly.
+ */
+struct range files_claim_buffers(struct file_table *files, const struct file_request *read)
+{
+	struct file_streams *streams = &files->contiguous_streams;
+
+	mutex_lock(&files->lock);
+	struct file_stream *stream = record(streams, read);
+	const uint64_t from = max_u64(stream->announced, stream->next);
+	uint64_t to = from;
+	if (stream->in_order && is_active(streams, stream)) {
+		const uint64_t earned = stream->start == 0 ? stream->served * LOCAL_WINDOW_GROWTH
+							   : stream->served / LOCAL_WINDOW_GROWTH;
+		const uint64_t window = min_u64(earned, READ_WINDOW_MAX / count_active(streams));
+		const uint64_t end = (stream->next + window) / READ_BUFFER_SIZE * READ_BUFFER_SIZE;
+		if (window >= READ_BUFFER_SIZE && end > from)
+			to = stream->announced = end;
+	}
+	mutex_unlock(&files->lock);
+	return (struct range){.offset = from, .size = to - from};
 }
 
 /* Announces the window of STREAM, of which SEEN is a copy. */

@@ -3,17 +3,11 @@
 #include <string.h>
 
 #include "base/waiting.h"
-#include "engine/tier.h"
 #include "tree/files/files.h"
 
 enum { READ_TRIES_MAX = 8 }; /* garbage collection may relocate data during a read */
 
-enum {
-	SPAN_PIECES_MAX = 16,
-	SPAN_SIZE_MIN = 256 << 10,
-	SPAN_SIZE_MAX = (1 << 20) + PAGE_SIZE_, /* the largest FUSE read, plus frame headers */
-	SPAN_BUFFERS = 7,                       /* as many as fit in four huge pages */
-};
+enum { SPAN_PIECES_MAX = 16, SPAN_SIZE_MIN = 256 << 10 };
 
 /* The file range [FROM, TO), stored at POINTER. */
 struct piece {
@@ -40,80 +34,23 @@ struct reading {
 	int result;
 };
 
-static uint8_t *destination_of(const struct reading *reading, const struct piece *piece)
-{
-	return reading->data + (piece->from - reading->offset);
-}
-
-/* Spans pay only for local data. Remote data has its own cache, and must not time out twice. */
-static bool is_here(struct file_table *files, struct engine_segment *segment)
-{
-	struct engine_segment_info info;
-
-	engine_segment_info(files->log->engine, segment, &info);
-	return info.remote == 0 && !info.asks;
-}
-
-/* NULL: out of memory. */
-static struct huge_buffers *span_buffers(struct tree_log *log)
-{
-	struct huge_buffers *buffers = atomic_load(&log->span_buffers), *fresh;
-
-	if (buffers ||
-	    huge_buffers_new(SPAN_SIZE_MAX + 2 * ENGINE_PAGE_SIZE, SPAN_BUFFERS, 0, &fresh) < 0)
-		return buffers;
-	if (atomic_compare_exchange_strong(&log->span_buffers, &buffers, fresh))
-		return fresh;
-	huge_buffers_free(fresh);
-	return buffers;
-}
-
-/*
- * Frame headers misalign file pages with checksum chunks, so widen a long span to chunk boundaries
- * and read it in one uncached request. On false, the caller reads each piece to get its error.
- */
-static bool read_span(const struct reading *reading)
-{
-	const uint64_t first = reading->span[0].pointer;
-	const uint64_t size = piece_end(&reading->span[reading->count - 1]) - first;
-	const uint64_t skip = pointer_offset(first) % ENGINE_PAGE_SIZE;
-	const uint64_t pages = (skip + size + ENGINE_PAGE_SIZE - 1) / ENGINE_PAGE_SIZE;
-	struct file_table *files = reading->files;
-	size_t got = 0;
-
-	if (size < SPAN_SIZE_MIN || size > SPAN_SIZE_MAX)
-		return false;
-	struct engine_segment *engine = segment_of_pointer(files->index, first, NULL);
-	if (!engine || !is_here(files, engine))
-		return false;
-	struct huge_buffers *buffers = span_buffers(files->log->present);
-	if (!buffers)
-		return false;
-	uint8_t *buffer = huge_buffers_take(buffers);
-	const bool done =
-		buffer &&
-		engine_read(files->log->engine, engine, buffer, (size_t)pages * ENGINE_PAGE_SIZE,
-			    pointer_offset(first) - skip, ENGINE_READ_LOCAL, &got, NULL) == 0 &&
-		got >= skip + size;
-	for (unsigned i = 0; done && i < reading->count; i++) {
-		const struct piece *piece = &reading->span[i];
-		memcpy(destination_of(reading, piece), buffer + skip + (piece->pointer - first),
-		       (size_t)(piece->to - piece->from));
-	}
-	huge_buffers_give(buffers, buffer);
-	return done;
-}
-
+/* A long span gets a read buffer, unless the read-ahead has given it one. */
 MUST_CHECK static int read_pending(struct reading *reading)
 {
-	const bool done = reading->count == 0 || read_span(reading);
+	const struct piece *first = reading->span, *end = first + reading->count;
+	const bool is_long = first < end && piece_end(end - 1) - first->pointer >= SPAN_SIZE_MIN;
+	struct file_table *files = reading->files;
 	int r = 0;
 
-	for (unsigned i = 0; !done && r == 0 && i < reading->count; i++) {
-		const struct piece *piece = &reading->span[i];
-		r = segment_read_pointer(reading->files->index, piece->pointer,
-					 destination_of(reading, piece),
-					 (size_t)(piece->to - piece->from));
+	for (const struct piece *piece = first; is_long && piece < end; piece++)
+		read_buffers_announce(files, piece->pointer, piece->to - piece->from, false);
+	for (const struct piece *piece = first; r == 0 && piece < end; piece++) {
+		uint8_t *data = reading->data + (piece->from - reading->offset);
+		const size_t size = (size_t)(piece->to - piece->from);
+		const size_t got = read_buffers_copy(files, piece->pointer, data, size);
+		if (got < size)
+			r = segment_read_pointer(files->index, piece->pointer + got, data + got,
+						 size - got);
 		if (r == FETCH_NEEDED) { /* go on, so that one more attempt is enough */
 			reading->incomplete = true;
 			r = 0;

@@ -1,5 +1,6 @@
 /*
- * Read-ahead of scattered files on the local disk.
+ * Read-ahead on the local disk. Without root, the kernel reads only 128 KiB ahead, which leaves the disk
+ * idle. So the contiguous chunks ahead of a sequential reader are loaded into read buffers.
  *
  * Random overwrites leave a file in short extents, and each would cost the disk a request. But a
  * writeback stores its pages in file order, so an extent's neighbours on the disk tend to follow soon in
@@ -8,6 +9,7 @@
  *
  * All of this is advice: errors are left to the reads, and the file may change meanwhile.
  */
+#include "base/compare.h"
 #include "base/waiting.h"
 #include "engine/prefetch.h"
 #include "tree/files/files.h"
@@ -32,26 +34,36 @@ static bool is_scattered(struct file_table *files, const struct file_request *re
 	return false;
 }
 
-static void add_short_extents(struct file_table *files, uint64_t inode, struct range window,
-			      struct span_set *spans)
+/* Adds the short extents of the SCATTERED chunks in READ's window to SPANS, or loads the other chunks. */
+static void walk_window(struct file_table *files, const struct file_request *read, bool scattered,
+			struct span_set *spans)
 {
-	const uint64_t end = window.offset + window.size;
+	const struct range window = scattered ? files_claim_window(files, read)
+					      : files_claim_buffers(files, read);
+	const uint64_t end = min_u64(window.offset + window.size, read->file_size);
 	struct extent_map map;
 	int r = 0;
 
 	for (uint64_t chunk = window.offset / CHUNK_SIZE;
 	     r == 0 && window.size > 0 && chunk * CHUNK_SIZE < end; chunk++) {
-		r = index_extent_map(files->index, inode, chunk, &map);
-		const unsigned count = r == 0 && map_is_scattered(&map) ? map.count : 0;
+		r = index_extent_map(files->index, read->inode, chunk, &map);
+		const unsigned count = r == 0 && map_is_scattered(&map) == scattered ? map.count
+										     : 0;
 		for (unsigned i = 0; r == 0 && i < count; i++) {
 			const struct extent *extent = &map.extents[i];
 			const uint64_t begin =
 				chunk * CHUNK_SIZE + extent->first * (uint64_t)PAGE_SIZE_;
 			const uint64_t size = extent_stored(extent);
-			if (size < LONG_SIZE && begin < end && begin + size > window.offset)
+			const uint64_t skip = max_u64(begin, window.offset) - begin;
+			if (!scattered && skip < size)
+				read_buffers_announce(files, extent->pointer + skip, size - skip,
+						      true);
+			else if (size < LONG_SIZE && begin < end && skip < size)
 				r = span_set_add(spans, extent->pointer, size, 0);
 		}
 	}
+	if (!scattered && window.offset < end && !files->log->present->options->no_flusher)
+		read_buffers_start(files->buffers, end - window.offset);
 }
 
 /* Returns whether READ is scattered, and adds what it must announce to SPANS. Fetches no metadata. */
@@ -60,7 +72,7 @@ static bool find_spans(struct file_table *files, struct file_request *read, stru
 	const bool follows = files->log->options->follows;
 	struct fetches fetches;
 	struct inode inode;
-	bool scattered;
+	bool scattered = false;
 	int r = 0;
 
 	fetches_begin(&fetches);
@@ -68,12 +80,11 @@ static bool find_spans(struct file_table *files, struct file_request *read, stru
 		if (follows)
 			waiting_rdlock(&files->log->present->apply_lock);
 		fetches_begin_prefetch();
-		scattered = index_inode(files->index, read->inode, &inode) == 0 &&
-			    read->offset < inode.size && is_scattered(files, read);
-		if (scattered) {
+		if (index_inode(files->index, read->inode, &inode) == 0 &&
+		    read->offset < inode.size) {
 			read->file_size = inode.size;
-			add_short_extents(files, read->inode, files_claim_window(files, read),
-					  spans);
+			scattered = is_scattered(files, read);
+			walk_window(files, read, scattered, spans);
 		}
 		fetches_end_prefetch();
 		if (follows)

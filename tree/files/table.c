@@ -21,8 +21,9 @@ int files_new(struct tree_log *log, struct file_table **ret)
 	files->dirty_end = &files->dirty;
 	TAILQ_INIT(&files->written);
 	recent_init(&files->recent);
-	*ret = files;
-	return 0;
+	files->buffers = files->own_buffers = read_buffers_new(log->engine);
+	*ret = files; /* the caller frees it after a failure too */
+	return files->buffers ? 0 : -ENOMEM;
 }
 
 static void chunk_free(struct chunk *chunk)
@@ -51,6 +52,7 @@ void files_free(struct file_table *files)
 	}
 	hash_table_done(&files->by_inode);
 	recent_done(&files->recent);
+	read_buffers_free(files->own_buffers);
 	mutex_done(&files->lock);
 	mutex_done(&files->writeback_lock);
 	free(files->opened);

@@ -1,6 +1,7 @@
 /*
  * Admission control. A buffered write is acknowledged before it reaches the disk, so free space is
- * checked first. If space is short, one writer collects garbage while the others wait.
+ * checked first. If space is short, one writer collects garbage while the others wait. If that is
+ * not enough, it deletes undo snapshots (tree/undo.h).
  */
 #include <errno.h>
 
@@ -86,6 +87,54 @@ MUST_CHECK static int make_space(struct collector *gc, enum space_use use, uint6
 	return 0;
 }
 
+int undo_drop(struct collector *gc, uint64_t number)
+{
+	struct tree_snapshot snapshot;
+	struct transaction txn;
+
+	int r = txn_begin(gc->log, &txn);
+	if (r < 0)
+		return r;
+	if (!snapshot_by_number(gc->index, number, &snapshot))
+		return txn_end(&txn, 0);
+	txn.freed = max_u64(gc_snapshot_garbage(gc, number), RETRY_GARBAGE);
+	r = txn_end(&txn, txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, number)));
+	atomic_fetch_add(&gc->undo_dropped, r == 0);
+	return r;
+}
+
+/* Deletes up to COUNT undo snapshots, unless SIZE bytes would not fit even without snapshots and atoms. */
+static bool undo_yield(struct collector *gc, uint64_t size, unsigned count)
+{
+	const uint64_t stored = census_stored(gc);
+	const struct census_record census = estimate_census(gc, stored);
+	struct tree_snapshot oldest;
+	unsigned dropped = 0;
+	uint64_t total;
+
+	if (size > engine_disk_available(gc->engine, &total) + census_others(gc) + stored -
+			   (census.live - census.only_snapshots) + FULL_SIZE)
+		return false;
+	while (dropped < count && snapshot_next_undo(gc->index, 0, &oldest) &&
+	       undo_drop(gc, oldest.number) == 0)
+		dropped++;
+	return dropped > 0;
+}
+
+bool undo_yield_room(struct collector *gc)
+{
+	struct tree_snapshot oldest;
+	struct tree_usage usage;
+
+	if (!snapshot_next_undo(gc->index, 0, &oldest) || usage_get(gc, &usage) < 0 ||
+	    usage.only_snapshots < FULL_SIZE || !undo_yield(gc, 0, 1))
+		return false;
+	mutex_lock(&gc->lock);
+	const int r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE});
+	mutex_unlock(&gc->lock);
+	return r == 0;
+}
+
 /* While a writer collects, others may not take the space that it has freed. */
 static bool is_granted(struct collector *gc, enum space_use use, uint64_t size)
 {
@@ -110,13 +159,14 @@ MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t s
 			continue;
 		}
 		if (!mutex_trylock(&gc->lock)) {
-			if (gc->log->options->never_waits)
-				return free_space_check(gc, use, size);
 			clock_sleep_ms(POLL_MS);
 			continue;
 		}
 		atomic_store(&gc->writer_collects, true);
-		int r = make_space(gc, use, size_max(size, 1));
+		int r = make_space(gc, use, max_u64(size, 1));
+		/* Each round costs a collection, so later ones delete more. */
+		for (unsigned count = 1; r == -ENOSPC && undo_yield(gc, size, count); count++)
+			r = make_space(gc, use, max_u64(size, 1));
 		atomic_store(&gc->writer_collects, false);
 		mutex_unlock(&gc->lock);
 		return r;
@@ -137,6 +187,15 @@ int free_space_take(struct collector *gc, uint64_t size)
 	return r < 0 || free_space_debit(gc, size) ? r : admit(gc, USE_GROWTH, size);
 }
 
+void undo_admit_atoms(struct collector *gc, uint64_t size)
+{
+	if (!atomic_load(&gc->undo) || free_space_debit(gc, size) || engine_evicts(gc->engine) ||
+	    is_granted(gc, USE_GROWTH, size))
+		return;
+	waiting_begin();
+	(void)!admit(gc, USE_GROWTH, size);
+}
+
 int free_space_check_margin(struct collector *gc, uint64_t size)
 {
 	enum { MARGIN_SHARE = 16, MARGIN_MAX = 64 << 20 };
@@ -148,22 +207,33 @@ int free_space_check_margin(struct collector *gc, uint64_t size)
 	(void)engine_disk_available(gc->engine, &total);
 	if (size > total)
 		return -ENOSPC;
-	return admit(gc, USE_GROWTH, size + size_min(total / MARGIN_SHARE, MARGIN_MAX));
+	return admit(gc, USE_GROWTH, size + min_u64(total / MARGIN_SHARE, MARGIN_MAX));
 }
 
-int free_space_take_write(struct collector *gc, uint64_t inode, const struct range *range)
+MUST_CHECK static int admit_write(struct collector *gc, uint64_t inode, const struct range *range)
 {
 	enum space_use use;
 
-	int r = limit_memtable(gc);
-	if (r < 0 || free_space_debit(gc, range->size) || is_granted(gc, USE_GROWTH, range->size))
-		return r;
-	r = promise_classify(gc, inode, range, &use);
+	int r = promise_classify(gc, inode, range, &use);
 	if (r == 0 && use == USE_GROWTH) { /* it may overwrite pages that are still dirty */
 		r = writeback_inode(gc->files, inode);
 		r = r < 0 ? r : promise_classify(gc, inode, range, &use);
 	}
 	return r < 0 ? r : admit(gc, use, range->size);
+}
+
+int free_space_take_write(struct collector *gc, uint64_t inode, const struct range *range)
+{
+	uint64_t dropped;
+
+	int r = limit_memtable(gc);
+	if (r < 0 || free_space_debit(gc, range->size) || is_granted(gc, USE_GROWTH, range->size))
+		return r;
+	do { /* without a snapshot that shared its pages, the write may be an overwrite */
+		dropped = atomic_load(&gc->undo_dropped);
+		r = admit_write(gc, inode, range);
+	} while (r == -ENOSPC && dropped != atomic_load(&gc->undo_dropped));
+	return r;
 }
 
 int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,

@@ -216,7 +216,7 @@ int census_take(struct collector *gc, const struct census_request *request, stru
 	struct census_record *record = &scan.record;
 
 	atomic_fetch_add(&gc->censuses, 1);
-	record->time_s = size_max(1, (uint64_t)inode_now_ns() / 1000000000);
+	record->time_s = max_u64(1, (uint64_t)inode_now_ns() / 1000000000);
 	record->freed = atomic_load(&gc->log->garbage);
 	rwlock_rdlock(&gc->index->lock);
 	record->newest_snapshot = gc->index->snapshot_count ? gc->index->snapshots[0] : 0;
@@ -228,11 +228,11 @@ int census_take(struct collector *gc, const struct census_request *request, stru
 		r = count_exactly(&scan);
 	if (r == 0) {
 		sum_tallies(&scan);
-		*ret = (struct census){.live = size_min(stored, record->live),
+		*ret = (struct census){.live = min_u64(stored, record->live),
 				       .metadata = record->metadata,
 				       .garbage = size_minus(stored, record->live),
 				       .dead = sum_dead(&scan, set)};
-		record->declined = size_min(ret->garbage, log_census(gc->log).declined);
+		record->declined = min_u64(ret->garbage, log_census(gc->log).declined);
 		save(gc, record, changes);
 	}
 	tallies_done(&scan.tallies);

@@ -66,7 +66,7 @@ bool checkpoint_is_old(struct collector *gc, uint64_t now_ms)
 
 static uint64_t purge_size(const struct collector *gc)
 {
-	return size_max(gc->large_size, atomic_load(&gc->purge_size));
+	return max_u64(gc->large_size, atomic_load(&gc->purge_size));
 }
 
 /* Like LevelDB's seek compaction. A snapshot can pin tombstones, so each one needs new deletions. */
@@ -74,7 +74,7 @@ bool compaction_claim(struct collector *gc)
 {
 	enum { BYTES_PER_SKIP = 64, SKIPS_MIN = 1 << 16 };
 	struct tree_index *index = gc->index;
-	const uint64_t size = size_min(atomic_load(&gc->runs_size), purge_size(gc)) +
+	const uint64_t size = min_u64(atomic_load(&gc->runs_size), purge_size(gc)) +
 			      atomic_load(&index->memtable_size);
 
 	if (atomic_load(&index->skipped) < SKIPS_MIN + size / BYTES_PER_SKIP)
@@ -367,9 +367,9 @@ static uint64_t sum_live(struct collector *gc)
 		if (!segment->engine)
 			continue;
 		engine_segment_info(gc->engine, segment->engine, &info);
-		sum += size_min(segment->live, info.length);
-		largest = size_max(largest,
-				   size_min(segment->live, size_minus(info.length, info.remote)));
+		sum += min_u64(segment->live, info.length);
+		largest = max_u64(largest,
+				  min_u64(segment->live, size_minus(info.length, info.remote)));
 	}
 	atomic_store(&gc->largest, largest);
 	return sum;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/hash.h"
 
 enum { CELL_SHIFT = 20, CELL_BITS = 1 << 23, SEGMENT_BITS = 1 << 20 };
@@ -100,15 +101,20 @@ MUST_CHECK static int add_claim(struct claims *claims, const struct claim *claim
 
 int claims_add(struct claims *claims, const struct extent *extent, uint32_t owner)
 {
-	const uint32_t number = pointer_segment(extent->pointer), cell = 1 << CELL_SHIFT;
-	struct claim claim = {.start = extent->pointer, .owner = owner};
+	return claims_add_range(claims, extent->pointer, extent_stored(extent), owner);
+}
+
+int claims_add_range(struct claims *claims, uint64_t pointer, uint64_t size, uint32_t owner)
+{
+	const uint32_t number = pointer_segment(pointer), cell = 1 << CELL_SHIFT;
+	struct claim claim = {.start = pointer, .owner = owner};
 	int r = 0;
 
 	if (owner == CLAIM_SHARED && !claims_may_touch(claims, number))
 		return 0;
 	set_bit(claims->segments, number % SEGMENT_BITS);
-	claims->owners[owner].claimed += extent_stored(extent);
-	for (uint64_t left = extent_stored(extent); r == 0 && left > 0; left -= claim.size) {
+	claims->owners[owner].claimed += size;
+	for (uint64_t left = size; r == 0 && left > 0; left -= claim.size) {
 		const uint64_t room = cell - claim.start % cell;
 		claim.size = (uint32_t)(left < room ? left : room);
 		r = add_claim(claims, &claim);
@@ -117,33 +123,22 @@ int claims_add(struct claims *claims, const struct extent *extent, uint32_t owne
 	return r;
 }
 
-static int compare_claims(const void *a, const void *b)
-{
-	const struct claim *left = a, *right = b;
-	return left->start < right->start ? -1 : left->start > right->start;
-}
-
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
-
 /* Of the claims so far, those of OWNER reach furthest, to END. All others end by OTHERS_END. */
 static void sum_exclusive(struct claim *claims, size_t count, uint64_t *exclusive)
 {
 	uint64_t end = 0, others_end = 0;
 	uint32_t owner = CLAIM_SHARED;
 
-	qsort(claims, count, sizeof(*claims), compare_claims);
+	SORT(claims, count, compare_u64);
 	for (size_t i = 0; i < count; i++) {
 		const uint64_t claim_end = claims[i].start + claims[i].size;
 		if (claims[i].owner != owner)
-			others_end = claim_end > end ? end : greater(others_end, claim_end);
+			others_end = claim_end > end ? end : max_u64(others_end, claim_end);
 		if (claim_end > end) {
 			end = claim_end;
 			owner = claims[i].owner;
 		}
-		const uint64_t from = greater(claims[i].start, others_end);
+		const uint64_t from = max_u64(claims[i].start, others_end);
 		const uint64_t to = i + 1 < count && claims[i + 1].start < end ? claims[i + 1].start
 									       : end;
 		if (from < to)

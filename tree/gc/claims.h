@@ -18,6 +18,8 @@ MUST_CHECK int claims_new(size_t owners, size_t count_max, struct claims **ret);
 void claims_free(struct claims *claims); /* accepts NULL */
 /* Add the shared extents last: only those near another claim are kept. */
 MUST_CHECK int claims_add(struct claims *claims, const struct extent *extent, uint32_t owner);
+MUST_CHECK int claims_add_range(struct claims *claims, uint64_t pointer, uint64_t size,
+				uint32_t owner);
 /* False if no owner has a claim in segment NUMBER. */
 bool claims_may_touch(const struct claims *claims, uint32_t number);
 /* Fills EXCLUSIVE, which starts as zeros, by owner. Call it once. */

@@ -18,7 +18,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/clock.h"
 #include "tree/gc/collector.h"
 
 enum {
@@ -29,6 +28,10 @@ enum {
 	UNUSED_SHARE = 3,     /* deferred garbage takes one part in this many of the unused space */
 	PIN_WAIT_MS = 100,
 	PASSES_MAX = 3, /* of gc_run_all() */
+	/* Of gc_run_share(). It copies in the first half of its time. */
+	SHARE_MS = 2000,
+	SHARE_SIZE_MIN = 16 << 20,
+	SHARE_RUNS_MAX = 64 << 20, /* more cannot be scanned and compacted in that time */
 };
 
 int gc_new(struct file_table *files, struct collector **ret)
@@ -44,6 +47,7 @@ int gc_new(struct file_table *files, struct collector **ret)
 	gc->garbage_min = gc->log->options->garbage_min ? gc->log->options->garbage_min
 							: GARBAGE_MIN;
 	gc->large_size = LARGE_SIZE;
+	gc->stored_at_open = census_stored(gc);
 	mutex_init(&gc->lock, "tree.gc");
 	mutex_init(&gc->usage_lock, "tree.gc.usage");
 	mutex_init(&gc->room_lock, "tree.gc.room");
@@ -73,10 +77,9 @@ void gc_free(struct collector *gc)
  */
 static bool reclaim_pinned(struct collector *gc)
 {
-	const bool waits = !gc->log->options->never_waits;
-	const int r = engine_pins_reclaim(gc->engine, waits ? PIN_WAIT_MS : 0);
+	const int r = engine_pins_reclaim(gc->engine, PIN_WAIT_MS);
 
-	return r == 1 || (r == -EAGAIN && waits && !atomic_load(&gc->stopping));
+	return r == 1 || (r == -EAGAIN && !atomic_load(&gc->stopping));
 }
 
 bool gc_reaches(struct collector *gc, const struct goal *goal)
@@ -129,12 +132,11 @@ static bool choose_victims(struct collector *gc, struct plan *plan)
 		const uint64_t wanted = STEP_REWRITES * gc_rewrite_cost(gc);
 		if (budget.single == UINT64_MAX && gc->eviction_use != EVICTION_FAILED &&
 		    wanted > budget.step &&
-		    budget.step >= size_max(FULL_SIZE, log_segment_max(gc->log)) &&
+		    budget.step >= max_u64(FULL_SIZE, log_segment_max(gc->log)) &&
 		    mark_victims(gc, plan, wanted, SIZE_MAX)) {
 			if (atomic_load(&gc->claimed) > budget.step)
 				gc->eviction_use = EVICTION_NEEDED;
-			atomic_store(&gc->claimed,
-				     size_min(atomic_load(&gc->claimed), budget.step));
+			atomic_store(&gc->claimed, min_u64(atomic_load(&gc->claimed), budget.step));
 			return true;
 		}
 		if (mark_victims(gc, plan, budget.step, SIZE_MAX) ||
@@ -158,8 +160,8 @@ static bool choose_victims_to_sort(struct collector *gc, struct plan *plan)
 {
 	const struct budget budget = free_space_budget(gc);
 	const int64_t spare = free_space_for(gc, USE_GROWTH);
-	const uint64_t size = size_min(spare > 0 ? (uint64_t)spare / 2 : 0,
-				       size_max(budget.step, free_space_without(gc, 0) / 2));
+	const uint64_t size = min_u64(spare > 0 ? (uint64_t)spare / 2 : 0,
+				      max_u64(budget.step, free_space_without(gc, 0) / 2));
 
 	return (size > budget.step || plan->victims[0].optional) &&
 	       mark_victims(gc, plan, size, SIZE_MAX);
@@ -271,15 +273,26 @@ static void unmark_victims(struct collector *gc, const struct plan *plan)
 	atomic_store(&gc->claimed, 0);
 }
 
+bool gc_has_done_share(const struct collector *gc)
+{
+	const uint64_t copied = atomic_load(&gc->copied);
+
+	return gc->share_size > 0 && copied > 0 &&
+	       (copied >= gc->share_size ||
+		clock_now_ms() + SHARE_MS / 2 >= atomic_load(&gc->grace_ms));
+}
+
 static bool is_stopping(const struct collector *gc)
 {
+	if (gc->share_size > 0)
+		return gc_has_done_share(gc) || gc_is_interrupted(gc);
 	return atomic_load(&gc->stopping) || gc_is_interrupted(gc);
 }
 
 /* Whether writers were busy since the collection began. Each new start takes a census. */
 static bool is_disturbed(const struct collector *gc)
 {
-	return atomic_load(&gc->log->garbage) > size_max(gc->garbage_min, gc_rewrite_cost(gc));
+	return atomic_load(&gc->log->garbage) > max_u64(gc->garbage_min, gc_rewrite_cost(gc));
 }
 
 MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal, struct plan *plan)
@@ -330,8 +343,8 @@ static uint64_t idle_limit(const struct collector *gc, uint64_t live)
 /* Beyond busy_limit(), the garbage that may stay in segments that are costly to empty. */
 static uint64_t allowance(struct collector *gc, const struct census *census)
 {
-	return size_min(census->live + 8 * gc->garbage_min,
-			free_space_without(gc, census->garbage) / UNUSED_SHARE);
+	return min_u64(census->live + 8 * gc->garbage_min,
+		       free_space_without(gc, census->garbage) / UNUSED_SHARE);
 }
 
 /* Whether garbage exceeds the limit for a busy tree, apart from what a compaction alone removes. */
@@ -348,6 +361,8 @@ MUST_CHECK static int reclaim(struct collector *gc, const struct goal *goal, str
 {
 	if (!goal->forced)
 		plan_weigh_downloads(plan);
+	if (gc->share_size > 0)
+		plan_limit(plan, gc->share_size);
 	if (goal->percent == LIVE_PERCENT_BUSY) {
 		if (needs_copies(gc, plan, compacted))
 			atomic_store(&gc->deferred, plan_defer(plan, allowance(gc, &plan->census)));
@@ -369,7 +384,7 @@ static void note_declined(struct collector *gc, bool idle)
 	struct census_record census = log_census(gc->log);
 	const uint64_t left = size_minus(census_stored(gc), census.live);
 
-	census.declined = idle ? left : size_min(left, census.declined);
+	census.declined = idle ? left : min_u64(left, census.declined);
 	log_set_census(gc->log, census);
 }
 
@@ -383,7 +398,7 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	atomic_store(&gc->to_copy, 0);
 	atomic_store(&gc->running, true);
 	atomic_store(&gc->deferred, 0);
-	gc->idle_recount_at = gc->retry_ms = gc->forgone = 0;
+	gc->idle_recount_at = gc->retry_ms = gc->forgone = gc->allocated_peak = 0;
 	gc->partly_sorted = false;
 	/* A memtable that a failed checkpoint left frozen lacks the latest deletions. */
 	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
@@ -399,7 +414,8 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	}
 	if (gc_is_interrupted(gc)) /* the next mount must try again */
 		atomic_fetch_add(&gc->log->garbage, freed);
-	note_declined(gc, r == 0 && goal->yields && !is_disturbed(gc) && !is_stopping(gc));
+	note_declined(gc, r == 0 && goal->yields && !plan.limited && !is_disturbed(gc) &&
+				  !is_stopping(gc));
 	/* That would take a waiting writer's space. At worst, the next mount repeats the census. */
 	if (!atomic_load(&gc->writer_collects))
 		(void)!usage_save(gc);
@@ -510,13 +526,13 @@ MUST_CHECK static int collect_idle_large(struct collector *gc)
 
 	if (census.time_s == 0 || start_ms < gc->idle_retry_ms || index_is_remote(gc->index) ||
 	    log_is_untouched(gc->log) ||
-	    garbage <= size_max(idle_limit(gc, census.live),
-				census.declined + usage_tolerance(gc, census.live)))
+	    garbage <= max_u64(idle_limit(gc, census.live),
+			       census.declined + usage_tolerance(gc, census.live)))
 		return 0;
 	int r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
 	if (r < 0)
-		gc->idle_retry_ms = start_ms + size_min(RETRY_SHARE * (clock_now_ms() - start_ms),
-							RETRY_MS_MAX);
+		gc->idle_retry_ms =
+			start_ms + min_u64(RETRY_SHARE * (clock_now_ms() - start_ms), RETRY_MS_MAX);
 	return r;
 }
 
@@ -524,6 +540,45 @@ int gc_run_idle(struct collector *gc)
 {
 	mutex_lock(&gc->lock);
 	int r = gc_is_large(gc) ? collect_idle_large(gc) : collect_idle(gc);
+	mutex_unlock(&gc->lock);
+	return r;
+}
+
+/* A short mount is never idle. Its stop waits for the upload of the copies, so they are limited too. */
+int gc_run_share(struct collector *gc)
+{
+	if (!checkpoint_is_ours(gc) || atomic_load(&gc->runs_size) > SHARE_RUNS_MAX)
+		return 0;
+	gc->share_size = max_u64(size_minus(census_stored(gc), gc->stored_at_open), SHARE_SIZE_MIN);
+	atomic_store(&gc->grace_ms, clock_now_ms() + SHARE_MS);
+	const int r = gc_is_large(gc) ? collect_idle_large(gc) : collect_idle(gc);
+	atomic_store(&gc->grace_ms, 0);
+	gc->share_size = gc->idle_recount_at = 0;
+	return r;
+}
+
+/* Whatever garbage the tree may tolerate, an upload skips deleted data only once its segment is removed. */
+int gc_run_deleted(struct collector *gc)
+{
+	int r = 0;
+
+	if (gc->log->options->only_copy || !mutex_trylock(&gc->lock))
+		return 0;
+	mutex_lock(&gc->log->lock);
+	const struct totals totals = log_totals(gc->log);
+	mutex_unlock(&gc->log->lock);
+	const uint64_t allocated = totals_are_known(totals) ? totals.allocated : gc->allocated_peak;
+	if (size_minus(gc->allocated_peak, allocated) >
+		    GARBAGE_MIN + DEAD_REWRITES * gc_rewrite_cost(gc) &&
+	    atomic_load(&gc->deferred) == 0 && !index_is_remote(gc->index)) {
+		const uint64_t garbage = atomic_load(&gc->log->garbage),
+			       freed = atomic_load(&gc->freed);
+		r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_DELETED});
+		/* The rest still counts towards the next collection. */
+		atomic_fetch_add(&gc->log->garbage,
+				 size_minus(garbage, atomic_load(&gc->freed) - freed));
+	}
+	gc->allocated_peak = max_u64(gc->allocated_peak, allocated);
 	mutex_unlock(&gc->lock);
 	return r;
 }

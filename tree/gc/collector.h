@@ -2,6 +2,8 @@
 #ifndef PROTOFS_TREE_GC_COLLECTOR_H
 #define PROTOFS_TREE_GC_COLLECTOR_H
 
+#include "base/clock.h"
+#include "base/compare.h"
 #include "base/lock.h"
 #include "engine/quota.h"
 #include "tree/files/files.h"
@@ -12,28 +14,15 @@ enum {
 	LIVE_PERCENT_BUSY = 60,
 	LIVE_PERCENT_IDLE = 90,
 	LIVE_PERCENT_FULL = 99,
+	LIVE_PERCENT_DELETED = 10,      /* after a large deletion */
 	LIVE_PERCENT_ALL = 100,         /* one dead byte makes a victim */
 	LIVE_PERCENT_NONE = 0,          /* only damage does */
 	SPANS_MAX = 1 << 22,            /* in memory at a time */
+	SMALL_SEGMENT_SIZE = 4 << 20,   /* smaller segments are merged, even without garbage */
 	SMALL_SEGMENT_GAIN = 256 << 10, /* merging a small segment is worth this much garbage */
 	PAUSE_ITEMS = 4096,             /* a long scan calls gc_keep_up() this often */
 	FULL_SIZE = 1 << 20,            /* a disk is full if files cannot grow by this much */
 };
-
-static inline uint64_t size_min(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
-static inline uint64_t size_max(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
-
-static inline uint64_t size_minus(uint64_t a, uint64_t b)
-{
-	return a > b ? a - b : 0;
-}
 
 /* Bytes in the tree's segments. LIVE includes METADATA. */
 struct census {
@@ -77,6 +66,7 @@ struct collector {
 	uint64_t large_size;     /* see gc_is_large() */
 	atomic_bool stop_wanted; /* see tree_prepare_stop() */
 	atomic_bool stopping;    /* the tree is closing: end after the current step */
+	atomic_ullong grace_ms;  /* gc_run_share() ignores both until this time; 0 outside it */
 	_Atomic enum locality locality;
 	atomic_bool used; /* a file was written while LOCALITY was not METADATA_LOCAL */
 
@@ -99,6 +89,8 @@ struct collector {
 
 	struct mutex promise_lock; /* serializes promises_recount() */
 	struct quota quota;
+	atomic_bool undo;           /* see tree_undo_enable() */
+	atomic_ullong undo_dropped; /* undo snapshots that have given way */
 
 	atomic_bool running; /* see struct tree_progress */
 	atomic_ullong copied, to_copy, collections, freed;
@@ -121,6 +113,8 @@ struct collector {
 	uint64_t idle_retry_ms;   /* after a failed idle collection of a large tree */
 	uint64_t damage_checked, damage_check_ms; /* see damaged.c */
 	uint64_t small_logs_left;                 /* by the last attempt to merge them */
+	uint64_t stored_at_open, share_size;      /* see gc_run_share() */
+	uint64_t allocated_peak;                  /* of the files, since the last collection */
 	uint64_t purged;                          /* tombstones that COMPACT_PURGE has dropped */
 };
 
@@ -135,7 +129,8 @@ static inline bool gc_is_interrupted(const struct collector *gc)
 {
 	return gc_is_large(gc) &&
 	       (atomic_load(&gc->stopping) ||
-		(atomic_load(&gc->stop_wanted) && !atomic_load(&gc->writer_collects)));
+		(atomic_load(&gc->stop_wanted) && !atomic_load(&gc->writer_collects))) &&
+	       clock_now_ms() >= atomic_load(&gc->grace_ms);
 }
 
 /* What a full compaction writes, and so must gain. 0 if that is too little to weigh. */
@@ -169,6 +164,12 @@ MUST_CHECK int free_space_take_write(struct collector *gc, uint64_t inode,
 /* Sets space aside for the holes in RANGE. */
 MUST_CHECK int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,
 				  enum quota_mode mode);
+/* Deletes the undo snapshot NUMBER, if it still exists. */
+MUST_CHECK int undo_drop(struct collector *gc, uint64_t number);
+/* No lock held: makes room for atoms if undo snapshots may take it. The append itself may yet fail. */
+void undo_admit_atoms(struct collector *gc, uint64_t size);
+/* No lock held, at disk_max: deletes some undo snapshots and collects. False if there are none. */
+bool undo_yield_room(struct collector *gc);
 
 /* collector.c. gc_run() implements tree_collect(). */
 MUST_CHECK int gc_new(struct file_table *files, struct collector **ret);
@@ -177,6 +178,11 @@ MUST_CHECK int gc_run(struct collector *gc, bool always);
 MUST_CHECK int gc_run_all(struct collector *gc);   /* implements tree_collect_all() */
 MUST_CHECK int gc_run_short(struct collector *gc); /* until the disk is no longer full */
 MUST_CHECK int gc_run_idle(struct collector *gc); /* if there is too much garbage for an idle tree */
+/* The same at a stop, within limits on time and copies. These two require gc.lock. */
+MUST_CHECK int gc_run_share(struct collector *gc);
+bool gc_has_done_share(const struct collector *gc); /* it must copy no more */
+/* If files have shrunk by much, removes the segments that are nearly dead. Cheap enough for every round. */
+MUST_CHECK int gc_run_deleted(struct collector *gc);
 bool gc_is_due(struct collector *gc);
 /* Takes a census if one is due, and then returns 1. Collects if it finds unexpected garbage. */
 MUST_CHECK int gc_run_census(struct collector *gc);
@@ -213,6 +219,7 @@ struct plan {
 	uint64_t copied, kept; /* live bytes of the victims; garbage in the other segments */
 	uint64_t blocked_segments, blocked; /* those with DAMAGE_LIVE, and their part of KEPT */
 	size_t missed;                      /* victims that have survived their step */
+	bool limited;                       /* plan_limit() has dropped some */
 };
 
 /* Requires gc.lock. Call plan_done() also after a failure. */
@@ -223,6 +230,8 @@ uint64_t plan_defer(struct plan *plan, uint64_t allowance);
 void plan_keep_dead(struct plan *plan);
 /* Drops the victims that may have more live bytes to download than garbage. */
 void plan_weigh_downloads(struct plan *plan);
+/* Keeps the best local victims, until they have COPY_MAX live bytes. */
+void plan_limit(struct plan *plan, uint64_t copy_max);
 void plan_done(struct plan *plan);
 MUST_CHECK int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret);
 
@@ -311,7 +320,8 @@ enum { CHECKPOINT_AGE_MS = 5 * 60 * 1000 };
 MUST_CHECK int checkpoint_if_damaged(struct collector *gc);
 /* Both do nothing on a full disk. */
 MUST_CHECK int checkpoint_if_old(struct collector *gc, uint64_t now_ms);
-MUST_CHECK int checkpoint_for_stop(struct collector *gc); /* if this mount has logged anything */
+/* If this mount has logged anything. A tree that COLLECTS then calls gc_run_share(). */
+MUST_CHECK int checkpoint_for_stop(struct collector *gc, bool collects);
 
 /* localize.c. Whether a copy of a run is not on the local disk. */
 bool localize_lacks_runs(struct collector *gc);
@@ -342,7 +352,8 @@ void quota_set(struct collector *gc, uint64_t limit);
 MUST_CHECK int quota_get(struct collector *gc, struct tree_quota *ret);
 MUST_CHECK int quota_check(struct collector *gc, uint64_t size);
 bool quota_is_set(const struct collector *gc);
-void quota_detach(struct collector *gc); /* from the engine */
+void quota_attach(struct collector *gc); /* to the engine's appends */
+void quota_detach(struct collector *gc);
 void quota_recount_atoms(struct collector *gc);
 /* Adds SIZE to file_table.growth, under any lock. After -EDQUOT, unlock and call quota_retry(). */
 MUST_CHECK int quota_take(struct collector *gc, uint64_t size, enum quota_mode mode);

@@ -38,7 +38,7 @@ static uint64_t guess_files(const struct run *run, uint64_t *seen)
 								 : run->last;
 		if (next.object <= *seen || tree_is_hidden(next.object))
 			continue;
-		const uint64_t numbers = size_minus(next.object, size_max(first.object, *seen));
+		const uint64_t numbers = size_minus(next.object, max_u64(first.object, *seen));
 		if (numbers <= run->blocks[i].size / INODE_HEADER_SIZE)
 			files += numbers;
 		else if (key_type(first) == ITEM_MAP && key_rest(first) >= LARGE_FILE_CHUNKS)
@@ -64,7 +64,7 @@ static struct census_record guess_from_runs(struct tree_index *index)
 		guess.totals.files += guess_files(run, &seen);
 		for (size_t j = 0; j < run->ref_count; j++) {
 			guess.totals.allocated += run->refs[j].bytes;
-			guess.live += size_min(run->refs[j].bytes, run->refs[j].end);
+			guess.live += min_u64(run->refs[j].bytes, run->refs[j].end);
 		}
 	}
 	run_set_put(set);
@@ -77,7 +77,7 @@ static uint64_t scale_down(uint64_t bytes, uint64_t before, uint64_t now)
 {
 	if (now >= before)
 		return bytes;
-	return (uint64_t)((double)size_min(bytes, INT64_MAX) * ((double)now / (double)before));
+	return (uint64_t)((double)min_u64(bytes, INT64_MAX) * ((double)now / (double)before));
 }
 
 /* Growth counts as live. So does what was deleted, if a snapshot may hold it. */
@@ -106,7 +106,7 @@ struct census_record estimate_census(struct collector *gc, uint64_t stored)
 		census = guess_from_runs(gc->index);
 	if (totals_are_known(now))
 		advance(&census, now, snapshots_count(gc->index, &unused) > 0);
-	census.live = size_min(census.live, stored);
-	census.only_snapshots = size_min(census.only_snapshots, census.live);
+	census.live = min_u64(census.live, stored);
+	census.only_snapshots = min_u64(census.only_snapshots, census.live);
 	return census;
 }

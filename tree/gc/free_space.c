@@ -31,14 +31,14 @@ static uint64_t scale_of(struct collector *gc, uint64_t total, uint64_t availabl
 	enum { SEGMENTS = 64 };
 	const uint64_t least = engine_evicts(gc->engine) ? 0 : SEGMENTS * atomic_load(&gc->largest);
 
-	return size_max(disk_scale(total, available), size_min(least, total));
+	return max_u64(disk_scale(total, available), min_u64(least, total));
 }
 
 /* Enough to empty any segment, also a larger one that was written on another disk. */
 static uint64_t victims_size(struct collector *gc, uint64_t total)
 {
 	const uint64_t segment = data_segment_max(total);
-	return segment + size_max(segment, size_min(atomic_load(&gc->largest), total / 8));
+	return segment + max_u64(segment, min_u64(atomic_load(&gc->largest), total / 8));
 }
 
 static uint64_t thick_size(struct collector *gc)
@@ -49,7 +49,7 @@ static uint64_t thick_size(struct collector *gc)
 /* The promised bytes that have disk space. If the store evicts, that makes room for the rest. */
 static uint64_t backed_size(struct collector *gc)
 {
-	return engine_evicts(gc->engine) ? size_min(thick_size(gc), atomic_load(&gc->backed_max))
+	return engine_evicts(gc->engine) ? min_u64(thick_size(gc), atomic_load(&gc->backed_max))
 					 : atomic_load(&gc->promised);
 }
 
@@ -64,7 +64,7 @@ static uint64_t promised_size(struct collector *gc, uint64_t total)
 static uint64_t floor_of(struct collector *gc, enum space_use use, uint64_t total)
 {
 	return files_size(gc->files) + compaction_size(gc) +
-	       size_max(victims_size(gc, total), atomic_load(&gc->claimed)) +
+	       max_u64(victims_size(gc, total), atomic_load(&gc->claimed)) +
 	       (use == USE_PROMISED ? 0 : promised_size(gc, total)) +
 	       (use == USE_GROWTH ? data_segment_max(total) : 0);
 }
@@ -77,7 +77,9 @@ static int64_t spare_for(struct collector *gc, enum space_use use)
 
 	if (use == USE_GROWTH)
 		engine_limit_leave(gc->engine, floor);
-	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor;
+	/* Overwrites and the collector may borrow from free_min, as they do from the headroom. */
+	const uint64_t others = use == USE_GROWTH ? engine_free_min_unevicted(gc->engine) : 0;
+	return (int64_t)min_u64(size_minus(available, others), INT64_MAX) - (int64_t)floor;
 }
 
 /*
@@ -135,7 +137,7 @@ int free_space_check(struct collector *gc, enum space_use use, uint64_t size)
 	const bool fits = spare >= (int64_t)size;
 	const uint64_t more = fits && use == USE_GROWTH ? ((uint64_t)spare - size) / 2 : 0;
 
-	atomic_store(&gc->credit, (int64_t)size_min(more, CREDIT_MAX));
+	atomic_store(&gc->credit, (int64_t)min_u64(more, CREDIT_MAX));
 	return fits ? 0 : -ENOSPC;
 }
 
@@ -152,7 +154,7 @@ uint64_t free_space_without(struct collector *gc, uint64_t garbage)
 	if (disk_max == 0)
 		return unused;
 	const uint64_t used = size_minus(census_stored(gc) + census_others(gc), garbage);
-	return size_min(unused, size_minus(disk_max, used));
+	return min_u64(unused, size_minus(disk_max, used));
 }
 
 struct budget free_space_budget(struct collector *gc)
@@ -168,13 +170,13 @@ struct budget free_space_budget(struct collector *gc)
 		size_minus(stats.disk_available, files_size(gc->files) + compaction + segment / 4);
 	/* Leave half to the writers, and copy enough to outweigh the compaction. */
 	const uint64_t wanted =
-		size_min(size_max(usable / 2, victims_size(gc, total)),
-			 size_max(STEP_SEGMENTS * segment, STEP_COMPACTIONS * compaction));
+		min_u64(max_u64(usable / 2, victims_size(gc, total)),
+			max_u64(STEP_SEGMENTS * segment, STEP_COMPACTIONS * compaction));
 	/* Under disk_max, eviction makes space while a victim is being copied. */
 	const bool evicts = stats.disk_max && size_minus(stats.disk_max, stats.disk_used) < usable;
 
 	return (struct budget){
-		.step = size_min(usable, wanted),
+		.step = min_u64(usable, wanted),
 		.single = evicts ? UINT64_MAX : usable,
 		.reserve = size_minus(stats.disk_available + engine_reserve_size(gc->engine),
 				      compaction + OVERHEAD_SIZE),
@@ -190,5 +192,5 @@ void free_space_size_reserve(struct collector *gc)
 	const uint64_t segment = data_segment_max(scale_of(gc, total, available));
 
 	engine_reserve_set(gc->engine, compaction_size(gc) +
-					       size_min(segment, census_stored(gc) / STORED_SHARE));
+					       min_u64(segment, census_stored(gc) / STORED_SHARE));
 }

@@ -8,8 +8,7 @@
 #include "tree/gc/collector.h"
 
 enum {
-	SMALL_SIZE = 4 << 20,   /* smaller segments are merged, even without garbage */
-	GAIN_MIN = 256 << 10,   /* both are lower on a small disk */
+	GAIN_MIN = 256 << 10,   /* this and SMALL_SEGMENT_SIZE are lower on a small disk */
 	LIVE_PERCENT_CHEAP = 3, /* waiting for less than this saves nothing */
 };
 
@@ -60,7 +59,7 @@ static bool has_dead_bytes(struct collector *gc, const struct candidate *c)
 static bool is_worthwhile(const struct candidate *c, unsigned percent, uint64_t segment_max)
 {
 	if (c->live * 100 < c->length * percent &&
-	    c->length - c->live >= size_min(GAIN_MIN, segment_max / 64))
+	    c->length - c->live >= min_u64(GAIN_MIN, segment_max / 64))
 		return true;
 	/* Each checkpoint leaves short log segments behind, which the next one removes. */
 	if (c->replayed)
@@ -78,6 +77,8 @@ static bool is_victim(struct collector *gc, const struct candidate *c, const str
 		return c->damage == DAMAGE_DEAD;
 	if (goal->percent == LIVE_PERCENT_ALL)
 		return (c->segment->number < goal->horizon || c->replayed) && has_dead_bytes(gc, c);
+	if (goal->percent == LIVE_PERCENT_DELETED)
+		return !c->replayed && c->live * 100 < c->length * LIVE_PERCENT_DELETED;
 	return goal->percent != LIVE_PERCENT_NONE && is_worthwhile(c, goal->percent, segment_max);
 }
 
@@ -136,9 +137,9 @@ int plan_make(struct collector *gc, const struct goal *goal, struct plan *ret)
 		struct candidate candidate = ret->victims[i];
 		if (!candidate.segment->engine) /* a checkpoint has removed it meanwhile */
 			continue;
-		candidate.live = size_min(candidate.live, candidate.length);
+		candidate.live = min_u64(candidate.live, candidate.length);
 		candidate.small = !candidate.open &&
-				  candidate.length < size_min(SMALL_SIZE, segment_max / 4);
+				  candidate.length < min_u64(SMALL_SEGMENT_SIZE, segment_max / 4);
 		candidate.optional = !is_victim(gc, &candidate, goal, segment_max);
 		if (!candidate.optional ||
 		    (candidate.scatter == SCATTER_FIXABLE && candidate.length > 0)) {
@@ -211,12 +212,30 @@ static bool is_worth_download(const struct candidate *c)
 {
 	const uint64_t gain = c->length - c->live + (c->small ? SMALL_SEGMENT_GAIN : 0);
 
-	return c->damage != DAMAGE_NONE || size_min(c->live, c->remote) <= gain;
+	return c->damage != DAMAGE_NONE || min_u64(c->live, c->remote) <= gain;
 }
 
 void plan_weigh_downloads(struct plan *plan)
 {
 	keep_victims(plan, is_worth_download);
+}
+
+static bool needs_no_download(const struct candidate *c)
+{
+	return is_dead(c) || c->remote == 0;
+}
+
+void plan_limit(struct plan *plan, uint64_t copy_max)
+{
+	const size_t count = plan->count;
+
+	keep_victims(plan, needs_no_download);
+	while (plan->count > 1 && plan->copied - plan->victims[plan->count - 1].live >= copy_max) {
+		const struct candidate *victim = &plan->victims[--plan->count];
+		plan->kept += victim->length - victim->live;
+		plan->copied -= victim->live;
+	}
+	plan->limited = plan->count < count;
 }
 
 /* Live bytes are fetched in whole blocks, with the garbage between them. */

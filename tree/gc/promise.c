@@ -9,7 +9,6 @@
  * any write is refused.
  */
 #include <errno.h>
-#include <string.h>
 
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
@@ -40,8 +39,8 @@ static const struct pages all_pages = {.end = FILE_SIZE_MAX / PAGE_SIZE_};
 
 static struct pages intersect(struct pages a, struct pages b)
 {
-	const uint64_t first = size_max(a.first, b.first);
-	return (struct pages){.first = first, .end = size_max(first, size_min(a.end, b.end))};
+	const uint64_t first = max_u64(a.first, b.first);
+	return (struct pages){.first = first, .end = max_u64(first, min_u64(a.end, b.end))};
 }
 
 /* ---- Holes ----------------------------------------------------------------------------------- */

@@ -23,7 +23,7 @@ MUST_CHECK static int find_damage(struct collector *gc)
 	int r = engine_damage_list(gc->engine, ENGINE_DAMAGE_ANY, &damage);
 	for (size_t i = 0; r == 0 && i < damage.count; i++) {
 		struct engine_segment *segment =
-			engine_segment_find(gc->engine, &damage.items[i].segment);
+			engine_segment_find_stored(gc->engine, &damage.items[i].segment);
 		if (!segment)
 			continue;
 		engine_segment_info(gc->engine, segment, &info);
@@ -71,9 +71,9 @@ static void merge_small_logs(struct collector *gc)
 {
 	const uint64_t count = count_small_logs(gc);
 
-	gc->small_logs_left = gc_is_large(gc) ? size_min(gc->small_logs_left, count) : 0;
+	gc->small_logs_left = gc_is_large(gc) ? min_u64(gc->small_logs_left, count) : 0;
 	if (count - gc->small_logs_left <=
-	    size_max(SMALL_LOGS_MAX, 2 * gc_rewrite_cost(gc) / SMALL_SEGMENT_GAIN))
+	    max_u64(SMALL_LOGS_MAX, 2 * gc_rewrite_cost(gc) / SMALL_SEGMENT_GAIN))
 		return;
 	/* After a failure, a later checkpoint retries. */
 	(void)!gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
@@ -91,7 +91,7 @@ int checkpoint_if_old(struct collector *gc, uint64_t now_ms)
 	return r;
 }
 
-int checkpoint_for_stop(struct collector *gc)
+int checkpoint_for_stop(struct collector *gc, bool collects)
 {
 	mutex_lock(&gc->log->lock);
 	const bool has_logged = gc->log->segment != NULL;
@@ -102,5 +102,9 @@ int checkpoint_for_stop(struct collector *gc)
 	int r = log_commit(gc->log, true, NULL, NULL); /* in case of a kill below */
 	if (r == 0 && gc->index->frozen)
 		r = checkpoint(gc, COMPACT_SMALL, NULL);
-	return r == 0 && checkpoint_has_changes(gc) ? checkpoint(gc, COMPACT_SMALL, NULL) : r;
+	if (r == 0 && checkpoint_has_changes(gc))
+		r = checkpoint(gc, COMPACT_SMALL, NULL);
+	if (r == 0 && collects)
+		(void)!gc_run_share(gc); /* after a failure, the garbage waits for the next mount */
+	return r;
 }

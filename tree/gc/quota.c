@@ -114,7 +114,7 @@ static void set_provisional(struct collector *gc)
 	const struct totals totals = estimate_census(gc, stored).totals;
 
 	mutex_lock(&gc->quota.lock);
-	gc->quota.provisional = size_max(stored, totals.allocated) + totals.files * PAGE_SIZE_;
+	gc->quota.provisional = max_u64(stored, totals.allocated) + totals.files * PAGE_SIZE_;
 	mutex_unlock(&gc->quota.lock);
 }
 
@@ -157,6 +157,8 @@ static int begin_append(void *arg, uint64_t size)
 	do
 		r = quota_take(arg, size, QUOTA_ENFORCE);
 	while (quota_retry(arg, &retried, &r));
+	if (r == 0)
+		undo_admit_atoms(arg, size);
 	return r;
 }
 
@@ -173,7 +175,13 @@ void quota_set(struct collector *gc, uint64_t limit)
 	if (!quota_is_set(gc))
 		atomic_store(&gc->quota.counted, false);
 	atomic_store(&gc->quota.limit, limit);
-	if (limit == 0 || gc->log->read_only || gc->quota.appends.arg)
+	if (limit > 0)
+		quota_attach(gc);
+}
+
+void quota_attach(struct collector *gc)
+{
+	if (gc->log->read_only || gc->quota.appends.arg)
 		return;
 	gc->quota.appends = (struct engine_quota){begin_append, end_append, gc};
 	engine_set_quota(gc->engine, &gc->quota.appends);

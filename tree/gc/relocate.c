@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "engine/barrier.h"
 #include "engine/pace.h"
 #include "engine/prefetch.h"
@@ -40,6 +41,8 @@ struct relocation {
 	uint32_t *queue;       /* indexes of SPANS, in the order of copying */
 	bool in_file_order;    /* QUEUE is */
 	uint8_t *buffer;       /* for one request */
+	bool apart;            /* the copies go to SURVIVORS, and not among new writes */
+	struct survivors survivors;
 };
 
 /* One read, of the pointers [FROM, TO). It covers the queued spans before END. */
@@ -57,17 +60,11 @@ struct piece {
 
 /* ---- The order of the windows ---------------------------------------------------------------- */
 
-static int by_index(const void *left, const void *right)
-{
-	const uint32_t *a = left, *b = right;
-	return *a < *b ? -1 : *a > *b;
-}
-
 static int by_span_order(const void *left, const void *right, void *arg)
 {
 	const struct span *spans = arg;
 	const uint32_t *a = left, *b = right;
-	return by_index(&spans[*a].order, &spans[*b].order);
+	return compare_u32(&spans[*a].order, &spans[*b].order);
 }
 
 static const struct span *queued(const struct relocation *relocation, size_t at)
@@ -85,7 +82,7 @@ static void queue_in_file_order(struct relocation *relocation)
 static void queue_in_stored_order(struct relocation *relocation, size_t first)
 {
 	qsort(relocation->queue + first, relocation->spans.count - first,
-	      sizeof(*relocation->queue), by_index);
+	      sizeof(*relocation->queue), compare_u32);
 	relocation->in_file_order = false;
 	relocation->gc->partly_sorted = true;
 }
@@ -99,7 +96,7 @@ static size_t take_window(struct relocation *relocation, size_t first, uint64_t 
 				used + FRAME_SIZE <= size;
 	     end++)
 		used += queued(relocation, end)->size;
-	qsort(relocation->queue + first, end - first, sizeof(*relocation->queue), by_index);
+	qsort(relocation->queue + first, end - first, sizeof(*relocation->queue), compare_u32);
 	return end;
 }
 
@@ -128,7 +125,7 @@ static struct read_request next_request(const struct relocation *relocation, siz
 
 static uint64_t request_cost(const struct read_request *request)
 {
-	return size_max(request->to - request->from, REQUEST_COST_MIN);
+	return max_u64(request->to - request->from, REQUEST_COST_MIN);
 }
 
 /* Leaves each window sorted for reading. */
@@ -187,7 +184,7 @@ static void share_disk(const struct relocation *relocation, uint64_t size)
 	enum { LIVE_SHARE = 4 };
 	struct collector *gc = relocation->gc;
 	const uint64_t garbage_max =
-		size_max(gc->garbage_min, atomic_load(&gc->counted) / LIVE_SHARE);
+		max_u64(gc->garbage_min, atomic_load(&gc->counted) / LIVE_SHARE);
 
 	if (relocation->goal.size == 0 && atomic_load(&gc->log->garbage) <= garbage_max &&
 	    !atomic_load(&gc->stop_wanted) && !atomic_load(&gc->stopping) &&
@@ -210,7 +207,9 @@ MUST_CHECK static int write_frame(struct relocation *relocation, const struct pi
 	} while ((size_t)taken < count && taken < STAGE_PAGES_MAX &&
 		 size + pieces[taken].bytes.iov_len <= FRAME_SIZE);
 	share_disk(relocation, size);
-	int r = data_stage_copy(gc->log, iov, taken, (size_t)taken, &pointer);
+	int r = relocation->apart
+			? data_stage_survivor(gc->log, &relocation->survivors, iov, taken, &pointer)
+			: data_stage_copy(gc->log, iov, taken, (size_t)taken, &pointer);
 	if (r < 0)
 		return r;
 	for (int i = 0; i < taken; i++) {
@@ -239,13 +238,14 @@ MUST_CHECK static int await_upload(struct relocation *relocation, const struct p
 	if (relocation->block == before || copied - relocation->paced < WINDOW_SIZE)
 		return 0;
 	relocation->paced = copied;
+	if (relocation->apart) {
+		const struct engine_position all = {relocation->survivors.segment->engine,
+						    UINT64_MAX};
+		const int r = engine_commit_for(gc->engine, &all, 1, NULL, NULL);
+		if (r < 0)
+			return r;
+	}
 	return log_commit(gc->log, true, NULL, NULL);
-}
-
-static int by_order(const void *left, const void *right)
-{
-	const struct piece *a = left, *b = right;
-	return a->order < b->order ? -1 : a->order > b->order;
 }
 
 /* Eviction may fail, and an automatic limit then stops no append. The compaction must still fit. */
@@ -256,7 +256,7 @@ static uint64_t await_window(struct collector *gc)
 	if (gc->eviction_use != EVICTION_NEEDED)
 		return WINDOW_SIZE;
 	do
-		size = size_min(free_space_budget(gc).step, WINDOW_SIZE);
+		size = min_u64(free_space_budget(gc).step, WINDOW_SIZE);
 	while (size < FRAME_SIZE && !gc_is_interrupted(gc) && engine_await_disk(gc->engine));
 	return size;
 }
@@ -266,7 +266,7 @@ static uint64_t read_request(struct relocation *relocation, const struct read_re
 {
 	struct collector *gc = relocation->gc;
 	struct engine_segment *segment = segment_of_pointer(gc->index, request->from, NULL);
-	const size_t size = (size_t)size_min(request->to - request->from, REQUEST_SIZE_MAX);
+	const size_t size = (size_t)min_u64(request->to - request->from, REQUEST_SIZE_MAX);
 	size_t got = 0;
 
 	if (!segment || engine_read(gc->engine, segment, relocation->buffer, size,
@@ -326,7 +326,7 @@ MUST_CHECK static int copy_window(struct relocation *relocation, size_t *next, u
 	if (r < 0)
 		return r;
 	const size_t count = (size_t)r;
-	qsort(pieces, count, sizeof(*pieces), by_order);
+	SORT(pieces, count, compare_u32);
 	for (size_t done = 0; done < count;) {
 		r = write_frame(relocation, pieces + done, count - done);
 		if (r < 0)
@@ -346,8 +346,11 @@ MUST_CHECK static int copy_spans(struct relocation *relocation)
 
 	if (count == 0)
 		return 0;
-	uint8_t *window = malloc((size_t)size_min(size, WINDOW_SIZE));
-	struct piece *pieces = calloc((size_t)size_min(count, WINDOW_SPANS), sizeof(*pieces));
+	/* A small segment would be merged again, and a full disk has no space for another open one. */
+	relocation->apart = size >= SMALL_SEGMENT_SIZE && relocation->goal.size == 0 &&
+			    !free_space_is_exhausted(relocation->gc);
+	uint8_t *window = malloc((size_t)min_u64(size, WINDOW_SIZE));
+	struct piece *pieces = calloc((size_t)min_u64(count, WINDOW_SPANS), sizeof(*pieces));
 	relocation->copies = calloc(count, sizeof(*relocation->copies));
 	relocation->queue = calloc(count, sizeof(*relocation->queue));
 	relocation->buffer = aligned_alloc(PAGE_SIZE_, REQUEST_SIZE_MAX);
@@ -363,6 +366,8 @@ MUST_CHECK static int copy_spans(struct relocation *relocation)
 			break;
 		}
 		r = copy_window(relocation, &next, window, window_size, pieces);
+		if (gc_has_done_share(relocation->gc))
+			break;
 		if (r == 0 && next < count)
 			r = gc_keep_up(relocation->gc);
 	}
@@ -383,7 +388,10 @@ int relocation_new(struct collector *gc, const struct goal *goal, struct relocat
 	relocation->paced = atomic_load(&gc->copied);
 	relocation->spans.count_max = SPANS_MAX;
 	int r = layout_spans(gc, &relocation->spans);
-	return r < 0 ? r : copy_spans(relocation);
+	if (r == 0)
+		r = copy_spans(relocation);
+	const int ended = data_end_survivors(gc->log, &relocation->survivors);
+	return r < 0 ? r : ended;
 }
 
 void relocation_free(struct relocation *relocation)

@@ -24,8 +24,7 @@ static bool try_take(struct collector *gc, uint64_t size)
 		const uint64_t room = engine_room(gc->engine);
 		const bool fits = pending + size <= room || (room > 0 && pending == 0);
 		gc->room_credit =
-			fits ? size + size_min(size_minus(room, pending + size) / 2, CREDIT_MAX)
-			     : 0;
+			fits ? size + min_u64(size_minus(room, pending + size) / 2, CREDIT_MAX) : 0;
 	}
 	const bool granted = gc->room_credit >= size;
 	if (granted) {
@@ -64,6 +63,8 @@ int room_take(struct collector *gc, uint64_t size)
 	for (bool again = false; !try_take(gc, size); again = true) {
 		waiting_begin();
 		r = engine_await_room(gc->engine);
+		if (r == -ENOSPC && undo_yield_room(gc))
+			continue;
 		if (r == 0) /* dirty pages take room, but cannot be evicted */
 			r = writeback_all(gc->files, false);
 		if (r < 0 || waiting_is_abandoned())

@@ -157,7 +157,7 @@ static bool census_is_due(struct collector *gc, uint64_t size)
 
 	if (last.time_s == 0 || !totals_are_known(now))
 		return true;
-	if (size_max(freed, distance(now.allocated, last.totals.allocated)) >
+	if (max_u64(freed, distance(now.allocated, last.totals.allocated)) >
 	    usage_tolerance(gc, last.live))
 		return true;
 	/* One deleted snapshot may have held far more than its share. */

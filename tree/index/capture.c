@@ -1,5 +1,4 @@
 /* Captures the contents of an index; see tree/capture.h. */
-#include <errno.h>
 
 #include "tree/index/index.h"
 

@@ -45,7 +45,13 @@ static int visit_if_changed(void *arg, const struct version *version)
 
 int index_changes(struct tree_index *index, uint64_t after, version_fn *fn, void *arg)
 {
-	struct changes changes = {.rest = {.to = KEY_LAST, .after = after},
+	return index_changes_from(index, (struct key){0}, after, fn, arg);
+}
+
+int index_changes_from(struct tree_index *index, struct key from, uint64_t after, version_fn *fn,
+		       void *arg)
+{
+	struct changes changes = {.rest = {.from = from, .to = KEY_LAST, .after = after},
 				  .fn = fn,
 				  .arg = arg,
 				  .deleted = UINT64_MAX};

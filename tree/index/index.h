@@ -168,6 +168,8 @@ MUST_CHECK int index_select(struct tree_index *index, const struct selection *se
  * the items of the inodes that were deleted since. The cost depends on these, not on the index.
  */
 MUST_CHECK int index_changes(struct tree_index *index, uint64_t after, version_fn *fn, void *arg);
+MUST_CHECK int index_changes_from(struct tree_index *index, struct key from, uint64_t after,
+				  version_fn *fn, void *arg);
 bool index_has_space(struct tree_index *index); /* TREE_SPACE is known to have an inode item */
 bool index_is_remote(struct tree_index *index); /* part of a run is not on the local disk */
 
@@ -184,6 +186,8 @@ void snapshots_free(struct tree_index *index);
 /* These take constant time, and do no I/O. */
 bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_snapshot *ret);
 bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_snapshot *ret);
+/* Finds the oldest undo snapshot with a number above AFTER. */
+bool snapshot_next_undo(struct tree_index *index, uint64_t after, struct tree_snapshot *ret);
 size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns);
 size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, size_t max);
 
@@ -232,6 +236,7 @@ MUST_CHECK int segment_read_pointer(struct tree_index *index, uint64_t pointer, 
 /* ---- Writing a run (run_writer.c) ------------------------------------------------------------ */
 
 struct run_writer {
+	size_t last_at; /* where the last version begins in BLOCK */
 	struct tree_index *index;
 	struct engine_segment *copies[2];
 	struct run_handle name;

@@ -15,8 +15,9 @@
 #include "tree/index/index.h"
 
 enum {
-	READ_TRIES_MAX = 8,   /* compaction may remove a run during a read */
-	BATCH_SIZE = 16 << 10 /* bytes copied from a memtable at a time */
+	READ_TRIES_MAX = 8,    /* compaction may remove a run during a read */
+	BATCH_SIZE = 16 << 10, /* bytes copied from a memtable at a time */
+	BATCH_VISITS = 4096    /* versions of a memtable that a selection examines at a time */
 };
 
 /*
@@ -54,13 +55,9 @@ MUST_CHECK static int get_from_run(struct tree_index *index, struct run *run, st
 
 	if (!run_reaches(run, key, key))
 		return 0;
-	int r = run_iterator_start(&iter, index->engine, index->blocks, run, &position);
-	if (r == 0)
-		r = iter.base.next(&iter.base, &version);
-	if (r == 1 && key_compare(version.item.key, key) == 0)
+	const int r = run_find(&iter, index->engine, index->blocks, run, &position, &version);
+	if (r == 1)
 		*ret = copy_item(&version, copy);
-	else if (r == 1)
-		r = 0;
 	run_iterator_done(&iter);
 	return r;
 }
@@ -121,24 +118,29 @@ struct batch {
 	struct run_set *set;
 };
 
-/* Under index.lock: copies the batch's range, and lowers batch->to if it exceeds BATCH_SIZE. */
+/* Under index.lock: copies what the batch selects, and lowers batch->to if the range is too large. */
 MUST_CHECK static int copy_range(struct batch *batch, const struct memtable *table, struct buf *ret)
 {
 	struct memtable_cursor cursor;
 	struct version version;
 	struct key last = batch->from;
+	size_t visits = 0;
 	int r = 0;
 
 	memtable_seek(table, batch->from, &cursor);
 	while (r == 0 && memtable_next(&cursor, &version) &&
 	       key_compare(version.item.key, batch->to) <= 0) {
 		/* Never split the versions of one key. */
-		if (ret->size >= BATCH_SIZE && key_compare(version.item.key, last) != 0) {
+		if ((ret->size >= BATCH_SIZE || ++visits > BATCH_VISITS) &&
+		    key_compare(version.item.key, last) != 0) {
 			batch->to = last;
 			break;
 		}
 		last = version.item.key;
-		r = version_append(ret, &version);
+		if (!batch->selection || selection_has(batch->selection, &version))
+			r = version_append(ret, &version);
+		else
+			memtable_skip(&cursor, batch->selection);
 	}
 	return r;
 }

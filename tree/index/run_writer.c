@@ -139,11 +139,33 @@ MUST_CHECK static int add_reference(struct run_writer *writer, const struct exte
 	return 0;
 }
 
+/*
+ * If only a read separates the last version from OLDER, that version takes OLDER's sequence number and
+ * serves its snapshots too. Otherwise each snapshot would keep a copy of every inode that is read.
+ */
+static bool merge_access(struct run_writer *writer, const struct version *older)
+{
+	struct version last;
+
+	if (writer->block.size == 0 || key_compare(writer->last, older->item.key) != 0)
+		return false;
+	uint8_t *at = writer->block.data + writer->last_at;
+	struct slice bytes = {.data = at, .size = writer->block.size - writer->last_at};
+	if (version_take(&bytes, &last) < 0 || !item_is_access(&last.item, &older->item))
+		return false;
+	store_le64(at, older->seq);
+	if (writer->last_at == 0) /* the block's index entry repeats that number */
+		store_le64(writer->block_index.data + writer->block_index.size - 16, older->seq);
+	return true;
+}
+
 int run_write(struct run_writer *writer, const struct version *version)
 {
 	struct extent_map map;
 	int r = 0;
 
+	if (merge_access(writer, version))
+		return 0;
 	if (item_map(&version->item, &map)) {
 		for (unsigned i = 0; r == 0 && i < map.count; i++)
 			r = add_reference(writer, &map.extents[i]);
@@ -155,6 +177,7 @@ int run_write(struct run_writer *writer, const struct version *version)
 	if (version->seq > writer->newest)
 		writer->newest = version->seq;
 	writer->last = version->item.key;
+	writer->last_at = writer->block.size;
 	return r < 0 ? r : version_append(&writer->block, version);
 }
 

@@ -1,6 +1,5 @@
 /* The segment table: translates the segment numbers in extent pointers to engine segments. */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/array.h"

@@ -5,7 +5,7 @@
 
 #include "tree/index/index.h"
 
-enum { TIME_SIZE = 8, FLAG_SCHEDULED = 1 };
+enum { TIME_SIZE = 8, FLAG_SCHEDULED = 1, FLAG_UNDO = 0x80 };
 
 struct snapshot_entry {
 	struct hash_link by_name, by_number;
@@ -18,7 +18,7 @@ size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out)
 
 	store_le64(out, (uint64_t)snapshot->time_ns);
 	memcpy(out + TIME_SIZE, snapshot->name, size + 1);
-	out[TIME_SIZE + size + 1] = FLAG_SCHEDULED;
+	out[TIME_SIZE + size + 1] = snapshot->undo ? FLAG_SCHEDULED | FLAG_UNDO : FLAG_SCHEDULED;
 	return TIME_SIZE + size + (snapshot->scheduled ? SNAPSHOT_FLAGS_SIZE : 0);
 }
 
@@ -32,6 +32,7 @@ bool snapshot_parse(const struct item *item, struct tree_snapshot *ret)
 	memcpy(ret->name, item->value.data + TIME_SIZE, size);
 	const size_t flags_at = strlen(ret->name) + 1;
 	ret->scheduled = flags_at < size && (ret->name[flags_at] & FLAG_SCHEDULED);
+	ret->undo = ret->scheduled && ((uint8_t)ret->name[flags_at] & FLAG_UNDO);
 	return true;
 }
 
@@ -123,6 +124,22 @@ bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_s
 	const bool found = entry != NULL;
 	if (found)
 		*ret = entry->snapshot;
+	rwlock_unlock(&index->lock);
+	return found;
+}
+
+bool snapshot_next_undo(struct tree_index *index, uint64_t after, struct tree_snapshot *ret)
+{
+	bool found = false;
+
+	rwlock_rdlock(&index->lock);
+	for (size_t i = read_points_from(index->snapshots, index->snapshot_count, after + 1);
+	     !found && i-- > 0;) {
+		const struct snapshot_entry *entry = entry_of(index, index->snapshots[i]);
+		found = entry && entry->snapshot.undo;
+		if (found)
+			*ret = entry->snapshot;
+	}
 	rwlock_unlock(&index->lock);
 	return found;
 }

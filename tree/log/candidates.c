@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 
 void candidates_init(struct candidates *candidates)
 {
@@ -21,16 +22,8 @@ void candidates_done(struct candidates *candidates)
 
 static size_t count_below(const struct candidate_list *list, const struct uuid *uuid)
 {
-	size_t low = 0, high = list->count;
-
-	while (low < high) {
-		const size_t middle = (low + high) / 2;
-		if (memcmp(&list->uuids[middle], uuid, sizeof(*uuid)) < 0)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
+	return array_lower_bound(list->uuids, list->count, sizeof(*list->uuids), uuid,
+				 compare_uuids);
 }
 
 /* Drops removed segments, and leaves half of the array free, so that this is rare. */

@@ -2,8 +2,9 @@
  * Dependencies of the log on atoms. A dependency is a frame {16 UUID, u64 length} between two
  * transactions. Replay stops there if that segment is shorter, as it does for missing file data.
  *
- * 1. A segment's first bytes are committed before the first dependency on it. So a segment that is
- *    absent has been removed, and holds nothing back.
+ * 1. The first name in a new segment of atoms begins a log segment, after those atoms are committed.
+ *    A copy with that log segment thus had the atoms' segment too. If that is absent, it has been
+ *    removed, and holds nothing back.
  * 2. Only log.atoms may be uncommitted, and each commit of the log includes it.
  * 3. Corruption of atoms costs no transaction.
  * 4. A writer ends the log where replay has stopped, before that segment can grow or be removed.
@@ -12,6 +13,7 @@
 #include <string.h>
 
 #include "base/waiting.h"
+#include "engine/compact.h"
 #include "engine/damage.h"
 #include "tree/log/log.h"
 
@@ -33,6 +35,19 @@ MUST_CHECK static int append(struct tree_log *log, const struct engine_position 
 	return r;
 }
 
+/* Under log.lock: rule 1, for the segment of atoms with NUMBER. */
+MUST_CHECK static int rotate_if_new(struct tree_log *log, uint32_t number)
+{
+	if (number <= log->named_last)
+		return 0;
+	int r = log->segment ? log_commit_locked(log) : 0;
+	if (r == 0 && log->segment)
+		r = log_rotate(log);
+	if (r == 0)
+		log->named_last = number;
+	return r;
+}
+
 /* Commits ATOMS and PREVIOUS, the value of log.atoms, which can then move to the new segment. */
 MUST_CHECK static int switch_segment(struct tree_log *log, const struct engine_position *previous,
 				     const struct engine_position *atoms,
@@ -42,11 +57,13 @@ MUST_CHECK static int switch_segment(struct tree_log *log, const struct engine_p
 	struct engine_segment_info info;
 
 	int r = engine_commit_for(log->engine, both, previous->segment ? 2 : 1, caller, err);
-	engine_segment_info(log->engine, atoms->segment, &info);
-	if (r < 0 || info.class != ENGINE_CLASS_LOG)
+	if (r < 0)
 		return r;
+	engine_segment_info(log->engine, atoms->segment, &info);
 	waiting_lock(&log->lock);
-	if (log->atoms.segment == previous->segment && log->atoms.length == previous->length) {
+	r = rotate_if_new(log, info.number);
+	if (r == 0 && info.class == ENGINE_CLASS_LOG && log->atoms.segment == previous->segment &&
+	    log->atoms.length == previous->length) {
 		log->atoms = (struct engine_position){.segment = atoms->segment};
 		r = append(log, atoms);
 	}
@@ -76,7 +93,7 @@ int dependency_is_met(struct tree_log *log, struct slice payload, bool restored)
 		return -EBADMSG;
 	memcpy(all.segment.bytes, payload.data, LENGTH_OFFSET);
 	struct engine_segment *segment = engine_segment_find(log->engine, &all.segment);
-	if (!segment)
+	if (!segment || engine_is_compacted(segment))
 		return 1;
 	engine_segment_info(log->engine, segment, &info);
 	/* A segment of another class is a copy that was imported after the original's removal. */

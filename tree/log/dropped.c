@@ -3,7 +3,6 @@
  * each offset is tried until a whole transaction parses. Embedded file data can imitate one: the
  * results serve to name files, and are never applied.
  */
-#include <errno.h>
 #include <string.h>
 
 #include "engine/set_aside.h"

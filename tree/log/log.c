@@ -4,11 +4,9 @@
  * segment of an earlier mount. docs/internals/formats.md has the encoding.
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/invariant.h"
 #include "base/waiting.h"
 #include "engine/prepare.h"
 #include "tree/log/log.h"
@@ -22,6 +20,7 @@ int log_new(struct engine *e, const struct tree_options *options, struct tree_lo
 	log->engine = e;
 	log->options = options;
 	log->inode_last = TREE_TOP;
+	log->named_last = engine_number_last(e);
 	log->adopted.max = SIZE_MAX;
 	log_set_totals(log, (struct totals){0});
 	mutex_init(&log->lock, "tree.log");
@@ -47,7 +46,6 @@ void log_free(struct tree_log *log)
 	candidates_done(&log->candidates);
 	buf_done(&log->adopted);
 	engine_point_release(log->shown);
-	huge_buffers_free(atomic_load(&log->span_buffers));
 	mutex_done(&log->lock);
 	mutex_done(&log->census_lock);
 	mutex_done(&log->data_lock);

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_TREE_LOG_LOG_H
 #define PROTOFS_TREE_LOG_LOG_H
 
-#include "base/huge_buffers.h"
 #include "base/lock.h"
 #include "tree/index/index.h"
 #include "tree/log/candidates.h"
@@ -37,8 +36,6 @@ struct tree_log {
 	atomic_ullong files, allocated, allocated_end;
 	struct mutex census_lock; /* protects CENSUS; a leaf */
 	struct census_record census;
-	_Atomic(struct huge_buffers *)
-		span_buffers; /* made on demand, for long reads of data segments */
 	struct candidates candidates;
 
 	struct mutex follow_lock;   /* serializes log_follow() */
@@ -65,6 +62,7 @@ struct tree_log {
 	uint64_t adopted_count;
 	uint64_t data_referenced;     /* transactions point into DATA up to this offset */
 	struct engine_position atoms; /* the newest dependency, or zero */
+	uint32_t named_last;          /* segments of atoms with higher numbers have no name yet */
 	bool is_held_back; /* replay has stopped at a dependency, and no durable header says so */
 
 	struct mutex data_lock;         /* serializes appends to DATA */
@@ -96,6 +94,7 @@ struct transaction {
 	uint64_t added;             /* bytes of other segments that it maps into a file */
 	uint64_t freed;             /* bytes that it unmaps */
 	uint64_t allocated;         /* what it adds to log.allocated, modulo 2^64 */
+	uint64_t created;           /* an inode that has no earlier version to look up, or 0 */
 	uint64_t seq;
 	uint64_t pointer; /* once it is logged: what makes the pointers of txn_embed() absolute */
 	int files_added;
@@ -203,6 +202,15 @@ MUST_CHECK int data_stage(struct tree_log *log, const struct iovec *iov, int cou
 /* The same for the collector, which may use the engine's reserve. */
 MUST_CHECK int data_stage_copy(struct tree_log *log, const struct iovec *iov, int count,
 			       size_t pages, uint64_t *ret_pointer);
+/* The open segment for the copies of one relocation, under gc.lock. Starts zeroed. */
+struct survivors {
+	struct tree_segment *segment;
+	uint64_t size_max;
+};
+/* As data_stage_copy(), for COUNT pages. No item may point to them before the next call succeeds. */
+MUST_CHECK int data_stage_survivor(struct tree_log *log, struct survivors *to,
+				   const struct iovec *iov, int count, uint64_t *ret_pointer);
+MUST_CHECK int data_end_survivors(struct tree_log *log, struct survivors *survivors);
 void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages);
 /* Flushes the open data segment. A failure surfaces in the next fsync of its bytes. */
 void data_commit_local(struct tree_log *log);

@@ -217,7 +217,9 @@ MUST_CHECK static int account(struct transaction *txn)
 	while (rest.size > 0 && item_take(&rest, &item) == 0) {
 		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE)
 			continue;
-		const int r = index_get(txn->log->index, item.key, &before);
+		const int r = item.key.object == txn->created
+				      ? -ENOENT
+				      : index_get(txn->log->index, item.key, &before);
 		if (r == FETCH_NEEDED)
 			return r;
 		account_allocated(txn, &item, r, &before);

@@ -2,8 +2,8 @@
 #include "tree/lsm/block_summary.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
+#include "base/compare.h"
 #include "base/hash.h"
 #include "tree/lsm/iterator.h"
 
@@ -13,28 +13,20 @@ enum {
 	QUERIES_MAX = 128 /* so more inodes than this match nearly every filter */
 };
 
-/* The inode to which ITEM leads; 0 unless it is a directory entry. */
-static uint64_t target_of(const struct item *item)
+uint64_t item_target(const struct item *item)
 {
 	return key_type(item->key) == ITEM_NAME && !item->tombstone ? load_le64(item->value.data)
 								    : 0;
 }
 
-static int compare_inodes(const void *a, const void *b)
-{
-	const uint64_t *left = a, *right = b;
-	return *left < *right ? -1 : *left > *right;
-}
-
 bool selection_has(const struct selection *selection, const struct version *version)
 {
-	const uint64_t inode = target_of(&version->item);
+	const uint64_t inode = item_target(&version->item);
 
 	if (version->seq <= selection->after)
 		return false;
-	return !selection->inodes ||
-	       (inode != 0 && bsearch(&inode, selection->inodes, selection->inode_count,
-				      sizeof(inode), compare_inodes));
+	return !selection->inodes || (inode != 0 && SEARCH(&inode, selection->inodes,
+							   selection->inode_count, compare_u64));
 }
 
 /* The bits of INODE in a filter of SIZE bytes. */
@@ -69,6 +61,23 @@ static bool filter_has(struct slice filter, uint64_t inode)
 	return true;
 }
 
+int block_keys_fill(uint8_t filter[static BLOCK_KEYS_SIZE], struct slice block)
+{
+	struct version version;
+
+	while (block.size > 0) {
+		if (version_take(&block, &version) < 0)
+			return -EBADMSG;
+		filter_add(filter, BLOCK_KEYS_SIZE, version.item.key.sub);
+	}
+	return 0;
+}
+
+bool block_keys_admit(const uint8_t filter[static BLOCK_KEYS_SIZE], struct key key)
+{
+	return filter_has((struct slice){filter, BLOCK_KEYS_SIZE}, key.sub);
+}
+
 int block_summary_append(struct buf *out, struct slice block)
 {
 	struct version version;
@@ -77,7 +86,7 @@ int block_summary_append(struct buf *out, struct slice block)
 
 	for (struct slice rest = block; version_take(&rest, &version) == 0;) {
 		newest = version.seq > newest ? version.seq : newest;
-		entries += target_of(&version.item) != 0;
+		entries += item_target(&version.item) != 0;
 	}
 	int r = buf_append_zeros(out, HEADER_SIZE + entries);
 	if (r < 0)
@@ -86,8 +95,8 @@ int block_summary_append(struct buf *out, struct slice block)
 	store_le64(header, newest);
 	store_le16(header + 8, (uint16_t)entries);
 	while (entries > 0 && version_take(&block, &version) == 0) {
-		if (target_of(&version.item) != 0)
-			filter_add(header + HEADER_SIZE, entries, target_of(&version.item));
+		if (item_target(&version.item) != 0)
+			filter_add(header + HEADER_SIZE, entries, item_target(&version.item));
 	}
 	return 0;
 }

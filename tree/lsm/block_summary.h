@@ -15,6 +15,8 @@ struct selection {
 	size_t inode_count;
 };
 
+/* The inode to which ITEM leads; 0 unless it is a directory entry. */
+uint64_t item_target(const struct item *item);
 bool selection_has(const struct selection *selection, const struct version *version);
 
 struct block_summary {
@@ -28,5 +30,11 @@ MUST_CHECK int block_summary_append(struct buf *out, struct slice block);
 MUST_CHECK int block_summary_take(struct slice *in, struct block_summary *ret);
 /* False only if the block has no version of SELECTION. */
 bool block_summary_admits(const struct block_summary *summary, const struct selection *selection);
+
+/* A Bloom filter of the keys in a BLOCK that has only one object, and so of their second halves. */
+enum { BLOCK_KEYS_SIZE = 512 };
+/* FILTER is zeroed. -EBADMSG. */
+MUST_CHECK int block_keys_fill(uint8_t filter[static BLOCK_KEYS_SIZE], struct slice block);
+bool block_keys_admit(const uint8_t filter[static BLOCK_KEYS_SIZE], struct key key);
 
 #endif

@@ -69,11 +69,9 @@ static const struct fetched *find(struct fetches *fetches, const struct fetched 
 
 MUST_CHECK static int note(struct fetches *fetches, const struct fetched *item)
 {
-	int r = array_reserve(&fetches->items, &fetches->capacity, fetches->count + 1,
-			      sizeof(*fetches->items));
+	int r = ARRAY_APPEND(fetches, items, *item);
 	if (r < 0)
 		return r;
-	fetches->items[fetches->count++] = *item;
 	fetches->size += item->size;
 	return FETCH_NEEDED;
 }

@@ -1,6 +1,7 @@
 /* Encodes and decodes INODE items. */
 #include "tree/lsm/inode.h"
 
+#include <string.h>
 #include <time.h>
 
 int64_t inode_now_ns(void)
@@ -67,6 +68,19 @@ bool item_map(const struct item *item, struct extent_map *ret)
 	if (is_inode && slice_take(&value, INODE_HEADER_SIZE, &header) < 0)
 		return false;
 	return map_parse(value, ret) == 0;
+}
+
+bool item_is_access(const struct item *a, const struct item *b)
+{
+	enum { ATIME_AT = 40, ATIME_END = 48 };
+	const uint8_t *left = a->value.data, *right = b->value.data;
+
+	if (key_compare(a->key, b->key) != 0 || key_type(a->key) != ITEM_INODE || a->tombstone ||
+	    b->tombstone || a->value.size < INODE_HEADER_SIZE || a->value.size != b->value.size)
+		return false;
+	return load_le64(left + ATIME_AT) != load_le64(right + ATIME_AT) &&
+	       memcmp(left, right, ATIME_AT) == 0 &&
+	       memcmp(left + ATIME_END, right + ATIME_END, a->value.size - ATIME_END) == 0;
 }
 
 uint64_t item_allocated(const struct item *item)

@@ -25,6 +25,8 @@ size_t inode_store(const struct inode *inode, uint8_t *out);
 MUST_CHECK int inode_parse(struct slice in, struct inode *ret);
 /* Decodes the extent map of an INODE or MAP item. Returns false if ITEM has none. */
 bool item_map(const struct item *item, struct extent_map *ret);
+/* Whether A and B are versions of one inode that differ in the access time, and in nothing else. */
+bool item_is_access(const struct item *a, const struct item *b);
 /* Decodes only the field STORED of an encoded inode. */
 uint64_t inode_stored(struct slice in);
 

@@ -12,7 +12,7 @@
  *   NAME       directory, hash            u64 inode, u8 type (of a mode, >> 12), name; inode 0: see dirent.c
  *   TARGET     inode, 0                   the target of a symbolic link
  *   SEGMENT    0, number                  16 UUID, u8 class; declares a number for pointers
- *   SNAPSHOT   0, sequence number         s64 time in ns, name; then the bytes 0, 1 if the schedule made it
+ *   SNAPSHOT   0, sequence number         s64 time in ns, name; then the bytes 0, 1 if scheduled, or 0, 0x81 for undo
  *   ORPHAN     0, inode                   empty; the file was unlinked while open
  *   PROMISE    0, inode                   u64 sequence number; {u64 first page, u64 end} for each range of fallocate
  *

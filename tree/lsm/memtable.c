@@ -7,7 +7,9 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/invariant.h"
+#include "tree/lsm/block_summary.h"
 
 enum { NODE_ENTRIES = 40, BLOCK_SIZE = 1 << 20, HEIGHT_MAX = 16 };
 
@@ -21,6 +23,10 @@ struct entry {
 struct memtable_leaf {
 	unsigned count;
 	struct memtable_leaf *next;
+	struct leaf_summary {
+		uint64_t newest;                 /* sequence number */
+		uint64_t target_min, target_max; /* enclose each item_target() */
+	} summary;
 	struct entry entries[NODE_ENTRIES];
 };
 
@@ -92,6 +98,7 @@ static struct memtable_leaf *leaf_new(struct memtable *table)
 	struct memtable_leaf *leaf = allocate(table, sizeof(*leaf));
 	leaf->count = 0;
 	leaf->next = NULL;
+	leaf->summary = (struct leaf_summary){.target_min = UINT64_MAX};
 	return leaf;
 }
 
@@ -221,6 +228,26 @@ bool memtable_next(struct memtable_cursor *cursor, struct version *ret)
 	return true;
 }
 
+static bool summary_admits(const struct leaf_summary *summary, const struct selection *selection)
+{
+	if (summary->newest <= selection->after)
+		return false;
+	if (!selection->inodes)
+		return true;
+	const size_t at = array_lower_bound(selection->inodes, selection->inode_count,
+					    sizeof(uint64_t), &summary->target_min, compare_u64);
+	return at < selection->inode_count && selection->inodes[at] <= summary->target_max;
+}
+
+void memtable_skip(struct memtable_cursor *cursor, const struct selection *selection)
+{
+	const struct entry *entry;
+
+	while ((entry = entry_at(cursor)) && key_compare(entry->position.key, selection->to) <= 0 &&
+	       !summary_admits(&cursor->leaf->summary, selection))
+		cursor->at = cursor->leaf->count;
+}
+
 bool memtable_get(const struct memtable *table, struct key key, uint64_t at, struct version *ret)
 {
 	struct memtable_cursor cursor;
@@ -240,11 +267,25 @@ static unsigned cut_of(unsigned at)
 	return at == NODE_ENTRIES ? NODE_ENTRIES - 2 : NODE_ENTRIES / 2;
 }
 
+static void summary_add(struct leaf_summary *summary, const struct entry *entry)
+{
+	struct version version;
+
+	version_of(entry, &version);
+	const uint64_t target = item_target(&version.item);
+	summary->newest = max_u64(summary->newest, version.seq);
+	summary->target_min = target ? min_u64(summary->target_min, target) : summary->target_min;
+	summary->target_max = max_u64(summary->target_max, target);
+}
+
 /* Moves the upper part of LEAF to a new leaf. */
 static struct memtable_leaf *leaf_split(struct memtable *table, struct memtable_leaf *leaf,
 					unsigned cut)
 {
 	struct memtable_leaf *right = leaf_new(table);
+	leaf->summary = right->summary;
+	for (unsigned i = 0; i < leaf->count; i++)
+		summary_add(i < cut ? &leaf->summary : &right->summary, &leaf->entries[i]);
 	right->count = leaf->count - cut;
 	memcpy(right->entries, leaf->entries + cut, right->count * sizeof(struct entry));
 	leaf->count = cut;
@@ -271,6 +312,7 @@ static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable
 	memmove(&leaf->entries[at + 1], &leaf->entries[at],
 		(leaf->count - at) * sizeof(struct entry));
 	leaf->entries[at] = *entry;
+	summary_add(&leaf->summary, entry);
 	leaf->count++;
 	return right;
 }
@@ -365,6 +407,7 @@ void memtable_put(struct memtable *table, const struct item *item, uint64_t seq,
 	    newest->position.seq > floor &&
 	    newest->position.seq > atomic_load(&table->shared_seq)) {
 		entry_set(table, newest, item);
+		summary_add(&((struct memtable_leaf *)(uintptr_t)cursor.leaf)->summary, newest);
 		return;
 	}
 	struct entry entry = {.position = {.key = item->key, .seq = seq}};

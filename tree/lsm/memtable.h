@@ -35,6 +35,9 @@ struct memtable_cursor {
 void memtable_seek(const struct memtable *table, struct key key, struct memtable_cursor *ret);
 /* Returns the version at CURSOR and advances. False at the end. */
 bool memtable_next(struct memtable_cursor *cursor, struct version *ret);
+/* Advances CURSOR past the leaves that have no version of SELECTION, but not past its range. */
+struct selection;
+void memtable_skip(struct memtable_cursor *cursor, const struct selection *selection);
 
 /* Returns the memory in use, in bytes. */
 size_t memtable_size(const struct memtable *table);

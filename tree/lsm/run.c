@@ -11,6 +11,11 @@
 #include "engine/tier.h"
 #include "tree/lsm/run_format.h"
 
+enum {
+	FILTERS_MAX = (32 << 20) / BLOCK_KEYS_SIZE
+}; /* in the process; for about 15 million names */
+static atomic_size_t filter_count;
+
 /* ---- The two copies -------------------------------------------------------------------------- */
 
 struct uuid run_twin(const struct uuid *uuid)
@@ -284,6 +289,10 @@ void run_put(struct run *run)
 {
 	if (!run || atomic_fetch_sub(&run->users, 1) > 1)
 		return;
+	for (size_t i = 0; i < run->block_count; i++) {
+		filter_count -= run->blocks[i].keys != NULL;
+		free(run->blocks[i].keys);
+	}
 	free(run->blocks);
 	free(run->refs);
 	free(atomic_load(&run->summaries));
@@ -522,6 +531,50 @@ int run_iterator_select(struct run_iterator *iter, struct engine *e, struct run_
 	int r = load_summaries(e, run);
 	return r < 0 ? r
 		     : seek(iter, &(struct version_key){.key = selection->from, .seq = UINT64_MAX});
+}
+
+/* The block of one directory's entries that alone can hold KEY, or NULL. */
+static struct run_block *block_of_name(const struct run *run, struct key key)
+{
+	if (key_type(key) != ITEM_NAME)
+		return NULL;
+	struct run_block *block =
+		&run->blocks[block_of(run, &(struct version_key){.key = key, .seq = UINT64_MAX})];
+	const struct key from = block->first.key, to = block[1].first.key;
+	return from.object == to.object && key_compare(from, key) < 0 && key_compare(key, to) < 0
+		       ? block
+		       : NULL;
+}
+
+static void add_filter(struct run_block *entry, const struct block *block)
+{
+	uint8_t *keys = filter_count < FILTERS_MAX ? calloc(1, BLOCK_KEYS_SIZE) : NULL,
+		*none = NULL;
+
+	if (keys && block_keys_fill(keys, (struct slice){block->bytes, block->size}) == 0 &&
+	    atomic_compare_exchange_strong(&entry->keys, &none, keys))
+		filter_count++;
+	else
+		free(keys);
+}
+
+int run_find(struct run_iterator *iter, struct engine *e, struct run_cache *cache, struct run *run,
+	     const struct version_key *position, struct version *ret)
+{
+	struct run_block *entry = block_of_name(run, position->key);
+	const uint8_t *keys = entry ? entry->keys : NULL;
+
+	iter->block = NULL;
+	if (keys && !block_keys_admit(keys, position->key))
+		return 0;
+	int r = run_iterator_start(iter, e, cache, run, position);
+	if (r == 0)
+		r = next_of_run(&iter->base, ret);
+	if (r != 1 || key_compare(ret->item.key, position->key) == 0)
+		return r;
+	if (!keys && entry && entry == &run->blocks[iter->block->number])
+		add_filter(entry, iter->block);
+	return 0;
 }
 
 void run_iterator_done(struct run_iterator *iter)

@@ -23,6 +23,7 @@ struct run_block {
 	struct version_key first;
 	uint64_t offset;
 	uint64_t size;
+	_Atomic(uint8_t *) keys; /* see run_find(); or NULL */
 };
 
 /* The references of a run into one segment. */
@@ -112,6 +113,13 @@ MUST_CHECK int run_iterator_start(struct run_iterator *iter, struct engine *e,
 MUST_CHECK int run_iterator_select(struct run_iterator *iter, struct engine *e,
 				   struct run_cache *cache, struct run *run,
 				   const struct selection *selection);
+/*
+ * Likewise for the version of one key. Returns 1 with RET, which lasts as long as ITER, or 0.
+ * Each new name is searched in every run, at a random place. So a block of a large directory keeps a
+ * filter of its keys in memory, once a search of it has failed.
+ */
+MUST_CHECK int run_find(struct run_iterator *iter, struct engine *e, struct run_cache *cache,
+			struct run *run, const struct version_key *position, struct version *ret);
 void run_iterator_done(struct run_iterator *iter);
 
 #endif

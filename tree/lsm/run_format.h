@@ -8,8 +8,6 @@
 #ifndef PROTOFS_TREE_LSM_RUN_FORMAT_H
 #define PROTOFS_TREE_LSM_RUN_FORMAT_H
 
-#include <stdint.h>
-
 enum {
 	BLOCK_SIZE_WANTED = 16 << 10,
 	BLOCK_SIZE_BITS = 16, /* a block's location is offset << 16 | size */

@@ -4,23 +4,18 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 
 void span_set_done(struct span_set *set)
 {
 	free(set->spans);
 }
 
-static int by_pointer(const void *left, const void *right)
-{
-	const struct span *a = left, *b = right;
-	return a->pointer < b->pointer ? -1 : a->pointer > b->pointer;
-}
-
 uint64_t span_set_merge(struct span_set *set)
 {
 	if (set->count == 0)
 		return 0;
-	qsort(set->spans, set->count, sizeof(*set->spans), by_pointer);
+	SORT(set->spans, set->count, compare_u64);
 	struct span *last = set->spans;
 	uint64_t bytes = 0;
 	for (size_t i = 1; i < set->count; i++) {
@@ -72,6 +67,5 @@ static int locate(const void *key, const void *member)
 
 const struct span *span_set_find(const struct span_set *set, uint64_t pointer)
 {
-	return set->count ? bsearch(&pointer, set->spans, set->count, sizeof(*set->spans), locate)
-			  : NULL;
+	return SEARCH(&pointer, set->spans, set->count, locate);
 }

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from .provider import BlockProvider
     from .storage import Storage
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 __all__ = ["BlockProvider", "CloudObject", "Mount", "ProtofsError", "Storage", "objects"]
 
 

@@ -16,6 +16,7 @@ from .errors import ProtofsError
 _ERROR_LINE = re.compile(r"(?P<time>\S+)Z (?P<name>[A-Z0-9]+): (?P<text>.*)")
 
 _STORE = "user.protofs.store"  # an extended attribute of a mount's top directory
+_LAYOUT = "user.protofs.layout"  # another one
 _VIEWS = ".protofs"
 _FILES_LAYOUT = re.compile(r"\w{8}-\w{4}-81")  # the UUID of a store that was created with --layout files
 _DAEMON_ENDED = (errno.ENOTCONN, errno.ECONNABORTED)
@@ -38,13 +39,19 @@ class Mount:
         self.path = self.views = path
         self.space = os.path.join(path, "space")
         self.store = self._read_store(path)
-        if _FILES_LAYOUT.match(self.store):
+        if not self._has_standard_layout():
             # Daemons before version 0.3.0 show every store in the standard layout.
             with self.explaining(f"cannot use {path}"), contextlib.suppress(FileNotFoundError):
                 os.stat(os.path.join(path, _VIEWS))
                 self.views = os.path.join(path, _VIEWS)
                 self.space = os.path.join(self.views, "space")
         self._space_from_top = os.path.relpath(self.space, path)
+
+    def _has_standard_layout(self) -> bool:
+        try:
+            return os.getxattr(self.path, _LAYOUT) == b"standard"
+        except OSError:  # up to version 0.6.0, the UUID alone decides
+            return not _FILES_LAYOUT.match(self.store)
 
     def _read_store(self, where: str | int) -> str:
         """The UUID of the store that is mounted at WHERE, a path or an open directory."""

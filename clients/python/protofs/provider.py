@@ -24,7 +24,7 @@ from .unpublished import Unpublished
 
 CACHE_SIZE = 64 << 20
 LOCK_TIMEOUT_S = 60.0
-# Segments are small, because one reachable atom keeps a whole one from `protofs gc --atoms`. They grow to a share of
+# Segments are small, because `protofs gc --atoms` frees nothing in one that is still open. They grow to a share of
 # what the process has written, because a bucket holds a limited number of them.
 SEGMENT_SIZE = 4 << 20
 SEGMENT_SIZE_MAX = 1 << 30

@@ -24,6 +24,7 @@ FORMAT_RAW, FORMAT_JSON, FORMAT_MSGPACK = 0, 1, 2
 BLOB_MAX = 2 << 30
 
 _HEADER = struct.Struct("<QB")  # size of the payload, format
+_FREED = b"\xff" * 4  # ends the header of an atom that compaction has freed
 
 Result = TypeVar("Result")
 
@@ -127,6 +128,8 @@ class Storage(SharedStorage):  # type: ignore[misc]
         if len(header) < _HEADER.size:
             raise self._broken(pointer, "it is past the end of the segment")
         size, format_type = _HEADER.unpack(header)
+        if header.endswith(_FREED):
+            raise self._broken(pointer, "`protofs gc` has freed it")
         payload = self.block_provider.read(pointer.transaction_id, pointer.offset + _HEADER.size, size)
         if len(payload) < size:
             raise self._broken(pointer, f"the segment ends after {len(payload)} of its {size} bytes")

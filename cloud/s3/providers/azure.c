@@ -1,9 +1,11 @@
 /*
  * Azure's credentials, in this order: a connection string, an account key, a shared access signature
- * (SAS), a service principal's secret, a workload identity, and the machine's managed identity.
+ * (SAS), a service principal's secret, a workload identity, the machine's managed identity, and the
+ * session of `az login`.
  */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -16,18 +18,28 @@
 #define PUBLIC_SUFFIX "core.windows.net"
 #define RESOURCE "https://storage.azure.com/"
 
-/* The value of NAME in "Name=value;Name=value". Empty if it is absent, or STRING is NULL. */
-static struct slice field(const char *string, const char *name)
+/* The value of NAME in a list of "Name=value". Empty if it is absent, or LIST is NULL. */
+static struct slice find_value(const char *list, const char *separators, const char *name)
 {
 	const size_t length = strlen(name);
 
-	for (const char *at = string; at && *at; at += strcspn(at, ";")) {
-		at += strspn(at, "; \r\n");
+	for (const char *at = list; at && *at; at += strcspn(at, separators)) {
+		at += strspn(at, separators);
 		if (strncasecmp(at, name, length) == 0 && at[length] == '=')
 			return (struct slice){.data = (const uint8_t *)at + length + 1,
-					      .size = strcspn(at + length + 1, "; \r\n")};
+					      .size = strcspn(at + length + 1, separators)};
 	}
 	return slice_of_text("");
+}
+
+static struct slice field(const char *connection_string, const char *name)
+{
+	return find_value(connection_string, "; \r\n", name);
+}
+
+struct slice s3_azure_sas_field(const char *sas, const char *name)
+{
+	return find_value(sas, "&", name);
 }
 
 static struct slice variable(const struct s3_variables *variables, const char *name)
@@ -79,6 +91,23 @@ static int grant_key(struct slice text, struct reterr *err, struct s3_grant *ret
 	return 0;
 }
 
+/* The time in the field NAME, or 0. It may lack the seconds, or the whole time of day. */
+static uint64_t sas_time(const char *sas, const char *name)
+{
+	const struct slice value = s3_azure_sas_field(sas, name);
+	char text[64] = "0000-00-00T00:00:00";
+	uint64_t time_s = 0;
+
+	for (size_t from = 0, to = 0;
+	     from < value.size && value.data[from] != 'Z' && to + 1 < sizeof(text); to++) {
+		const char *at = (const char *)value.data + from;
+		const bool escaped = *at == '%' && value.size - from >= 3;
+		text[to] = (char)(escaped ? strtol((char[]){at[1], at[2], '\0'}, NULL, 16) : *at);
+		from += escaped ? 3 : 1;
+	}
+	return s3_time_parse(text, &time_s) == 0 ? time_s : 0;
+}
+
 static int grant_sas(struct slice sas, struct reterr *err, struct s3_grant *ret)
 {
 	const uint8_t *mark =
@@ -90,7 +119,12 @@ static int grant_sas(struct slice sas, struct reterr *err, struct s3_grant *ret)
 	if (!memmem(sas.data, sas.size, "sig=", strlen("sig=")))
 		return reterr_set(err, -EACCES,
 				  "the SAS has no signature: in a shell, put it in quotes");
-	return s3_grant_token(ret, S3_CREDENTIALS_SAS, sas, "the SAS", err);
+	const int r = s3_grant_token(ret, S3_CREDENTIALS_SAS, sas, "the SAS", err);
+	/* A user delegation SAS also ends with the key that has signed it. */
+	const uint64_t own_s = sas_time(ret->credentials->token, "se");
+	const uint64_t key_s = sas_time(ret->credentials->token, "ske");
+	ret->credentials->end_s = key_s != 0 && key_s < own_s ? key_s : own_s;
+	return r;
 }
 
 /* Asks Microsoft Entra ID with the application's SECRET or, if that is NULL, with the token in FILE. */
@@ -134,6 +168,7 @@ static int grant_managed(const struct s3_variables *variables, struct reterr *er
 	};
 
 	ret->metadata_header = "Metadata: true";
+	ret->awaits_404 = true;
 	return s3_grant_request(ret, host ? host : "169.254.169.254",
 				"/metadata/identity/oauth2/token", fields, ARRAY_SIZE(fields), err);
 }
@@ -144,16 +179,21 @@ static int grant_identity(const struct s3_variables *variables, struct reterr *e
 	const char *secret = s3_login_identity(variables, "AZURE_CLIENT_SECRET");
 	const char *file = s3_login_identity(variables, "AZURE_FEDERATED_TOKEN_FILE");
 	const char *path = variables->chain->source.path;
+	char profile[S3_PATH_SIZE];
 
 	if (secret || file)
 		return grant_application(variables, secret, file, err, ret);
 	if (variables->chain->asks_metadata)
 		return grant_managed(variables, err, ret);
+	/* A certificate is not supported, but it shows that another identity is meant. */
+	if (!*path && !s3_variable("AZURE_CLIENT_CERTIFICATE_PATH") &&
+	    s3_login_find(variables, "AZURE_CONFIG_DIR", "/.azure", "azureProfile.json", profile))
+		return s3_grant_cli(ret, S3_CLI_AZURE, "az login", err);
 	return reterr_set(
 		err, -EACCES,
 		"there are no Azure credentials: set AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN or " CONNECTION_STRING
 		" in %.200s; for a managed identity, use -o instance_role",
-		*path ? path : "the environment or in -o credentials=FILE");
+		*path ? path : "the environment or in -o credentials=FILE, or run `az login`");
 }
 
 static int grant(const struct s3_variables *variables, struct reterr *err, struct s3_grant *ret)
@@ -187,6 +227,7 @@ static int grant(const struct s3_variables *variables, struct reterr *err, struc
 const struct s3_login s3_login_azure = {
 	.name = "Azure",
 	.host = "blob." PUBLIC_SUFFIX,
+	.lasting = "a service principal or account key in --credentials FILE, or --instance-role",
 	.endpoint = find_endpoint,
 	.grant = grant,
 };

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/compare.h"
 #include "base/decimal.h"
 #include "cloud/s3/providers/provider.h"
 
@@ -57,6 +58,12 @@ static int take_environment(struct walk *walk)
 	}
 	if (r == 0)
 		r = s3_keys_check_pair(keys, "the environment", walk->err);
+	if (keys->token[0]) {
+		const char *end = s3_variable("AWS_CREDENTIAL_EXPIRATION");
+		walk->chain->lifetime.token = "AWS_SESSION_TOKEN";
+		if (end) /* a malformed time stays unknown */
+			(void)!s3_time_parse(end, &walk->chain->lifetime.end_s);
+	}
 	return r < 0 ? r : 1;
 }
 
@@ -151,27 +158,45 @@ static int take_role(struct walk *walk, const struct s3_loaded_profile *loaded)
 	return 1;
 }
 
-static int refuse_sign_on(const struct walk *walk, const struct s3_profile *profile)
+static void take_program(struct s3_chain *chain, enum s3_origin origin)
 {
+	chain->origin = origin;
+	if (!getcwd(chain->directory, sizeof(chain->directory)))
+		chain->directory[0] = '\0';
+}
+
+static int take_sign_on(struct walk *walk, const struct s3_profile *profile)
+{
+	struct s3_chain *chain = walk->chain;
 	const char *name = current_name(walk);
-	return reterr_set(walk->err, -EACCES,
-			  "profile \"%.64s\" signs in by %s, which needs the AWS CLI: run `aws %s "
-			  "--profile %.64s`, and give protofs another profile with "
-			  "`credential_process = aws configure export-credentials --profile %.64s "
-			  "--format process`",
-			  name, profile->sign_on,
-			  strncmp(profile->sign_on, "sso", 3) == 0 ? "sso login" : "login", name,
-			  name);
+
+	/* The CLI would take its own profile of that name, which may be another identity. */
+	if (walk->files.private)
+		return refuse(
+			walk,
+			"needs a login of the AWS CLI, which does not read this file: move it to ~/.aws/config, and use --profile instead of --credentials");
+	take_program(chain, S3_ORIGIN_CLI);
+	(void)snprintf(chain->source.profile, sizeof(chain->source.profile), "%s", name);
+	(void)snprintf(chain->lifetime.login, sizeof(chain->lifetime.login), "aws %s --profile %s",
+		       strncmp(profile->sign_on, "sso", 3) == 0 ? "sso login" : "login", name);
+	return 0;
 }
 
 /* The profile has no credentials. */
 static int take_machine(struct walk *walk, const struct s3_profile *profile)
 {
+	const char *other = text_after(profile->other, "profile ");
+	char hint[S3_PROFILE_SIZE + 64] = "";
+
+	if (profile->other[0])
+		(void)snprintf(hint, sizeof(hint),
+			       ". Another profile has some: try --profile %.128s",
+			       other ? other : profile->other);
 	if (walk->files.private)
 		return reterr_set(
 			walk->err, -EACCES,
-			"%s has no aws_access_key_id and aws_secret_access_key for profile \"%s\"",
-			walk->files.paths[0], current_name(walk));
+			"%s has no aws_access_key_id and aws_secret_access_key for profile \"%s\"%s",
+			walk->files.paths[0], current_name(walk), hint);
 	if (walk->chain->role_count > 0)
 		return refuse(walk, "is a source_profile, but has no credentials");
 	int r = s3_container_locate(walk->chain, walk->err);
@@ -182,9 +207,9 @@ static int take_machine(struct walk *walk, const struct s3_profile *profile)
 	return reterr_set(walk->err, -EACCES,
 			  "there are no S3 credentials: set AWS_ACCESS_KEY_ID and "
 			  "AWS_SECRET_ACCESS_KEY, or write them into %s for profile \"%s\", or use "
-			  "-o credentials=FILE; on EC2, use -o instance_role",
+			  "-o credentials=FILE; on EC2, use -o instance_role%s",
 			  walk->files.paths[0][0] ? walk->files.paths[0] : "~/.aws/credentials",
-			  current_name(walk));
+			  current_name(walk), hint);
 }
 
 /* Returns 0 at the origin, or 1 if the walk continues with another profile. */
@@ -205,18 +230,19 @@ static int take_profile(struct walk *walk, const struct s3_loaded_profile *loade
 					 environment);
 	if (profile->sign_on[0] &&
 	    (profile->sign_on_role || !(loaded->keys || profile->command[0])))
-		return refuse_sign_on(walk, profile);
+		return take_sign_on(walk, profile);
 	if (loaded->keys && !(profile->command[0] && loaded->source.kind == S3_INI_CONFIG)) {
 		chain->keys = s3_credentials_ref(loaded->keys);
 		chain->source = loaded->source;
+		chain->lifetime.end_s = chain->keys->end_s;
+		chain->lifetime.token = chain->keys->token[0] ? "the session token" : NULL;
+		chain->lifetime.in_file = chain->lifetime.token || chain->keys->end_s != 0;
 		return s3_keys_check_pair(chain->keys, chain->source.path, walk->err);
 	}
 	if (!profile->command[0])
 		return take_machine(walk, profile);
-	chain->origin = S3_ORIGIN_PROCESS;
+	take_program(chain, S3_ORIGIN_PROCESS);
 	memcpy(chain->command, profile->command, sizeof(chain->command));
-	if (!getcwd(chain->directory, sizeof(chain->directory)))
-		chain->directory[0] = '\0';
 	return 0;
 }
 
@@ -224,6 +250,7 @@ int s3_chain_resolve(const struct s3_options *options, const char *name, struct 
 		     struct s3_profile *ret_profile, struct s3_chain *ret)
 {
 	struct walk walk = {.options = options, .chain = ret, .err = err};
+	ret->lifetime.lasting = "an access key in --credentials FILE, or --instance-role";
 	int r = s3_copy_setting(err, walk.names[0], S3_PROFILE_SIZE, name, "the profile's name");
 	if (r == 0)
 		r = s3_files_find(options->credentials_file, &walk.files, err);

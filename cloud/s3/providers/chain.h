@@ -4,7 +4,7 @@
  *	1. keys in the environment        5. keys in ~/.aws/credentials
  *	2. the profile's role_arn         6. credential_process
  *	3. a web identity                 7. keys in ~/.aws/config
- *	4. single sign-on (refused)       8. the container's endpoint, then the instance's
+ *	4. a login of the AWS CLI         8. the container's endpoint, then the instance's
  *
  * The first source that is configured is the only one. If it fails, no later one is tried, since
  * that would upload under another identity. Resolving reads files, but runs and sends nothing.
@@ -15,6 +15,7 @@
 #include "cloud/cloud.h"
 #include "cloud/s3/endpoint.h"
 #include "cloud/s3/http_transport.h"
+#include "cloud/s3/lifetime.h"
 #include "cloud/s3/profiles.h"
 
 enum { S3_ROLES_MAX = 8, S3_URL_SIZE = 2048 };
@@ -22,6 +23,7 @@ enum { S3_ROLES_MAX = 8, S3_URL_SIZE = 2048 };
 enum s3_origin {
 	S3_ORIGIN_KEYS, /* of the environment or a file */
 	S3_ORIGIN_PROCESS,
+	S3_ORIGIN_CLI,          /* with the profile of SOURCE */
 	S3_ORIGIN_WEB_IDENTITY, /* a token, with which the last of ROLES is assumed */
 	S3_ORIGIN_CONTAINER,
 	S3_ORIGIN_INSTANCE,
@@ -39,6 +41,7 @@ struct s3_chain {
 	char url[S3_URL_SIZE];         /* of the container's or instance's endpoint */
 	struct s3_role roles[S3_ROLES_MAX];
 	unsigned role_count;
+	struct s3_lifetime lifetime;
 	/* S3_ORIGIN_LOGIN */
 	const struct s3_login *login;
 	char account[S3_BUCKET_SIZE]; /* Azure's; "" unknown */
@@ -60,7 +63,7 @@ MUST_CHECK int s3_chain_resolve(const struct s3_options *options, const char *na
 /* Whether the credentials must be fetched, as opposed to being keys that are used as they are. */
 static inline bool s3_chain_is_fetched(const struct s3_chain *chain)
 {
-	return chain->origin != S3_ORIGIN_KEYS || chain->role_count > 0;
+	return chain->origin != S3_ORIGIN_KEYS || chain->role_count > 0 || chain->lifetime.in_file;
 }
 
 #endif

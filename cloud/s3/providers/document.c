@@ -1,67 +1,11 @@
 /* Parses the JSON in which programs and metadata endpoints return credentials. It is untrusted. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include <yajl/yajl_parse.h>
 
 #include "cloud/s3/providers/provider.h"
-
-/* Takes COUNT digits from MIN to MAX and then, unless AFTER is empty, one of its characters. */
-static bool take_number(const char **text, unsigned count, int min, int max, const char *after,
-			int *ret)
-{
-	*ret = 0;
-	for (; count > 0; count--, ++*text) {
-		if (**text < '0' || **text > '9')
-			return false;
-		*ret = 10 * *ret + (**text - '0');
-	}
-	if (after[0] && (!**text || !strchr(after, *(*text)++)))
-		return false;
-	return *ret >= min && *ret <= max;
-}
-
-static bool take_zone(const char *text, int *ret_s)
-{
-	int hours = 0, minutes = 0;
-	*ret_s = 0;
-	if (!text[0] || strcmp(text, "Z") == 0 || strcmp(text, "z") == 0 ||
-	    strcmp(text, "UTC") == 0)
-		return true;
-	const char sign = *text++;
-	if ((sign != '+' && sign != '-') || !take_number(&text, 2, 0, 23, "", &hours))
-		return false;
-	text += *text == ':';
-	if (!take_number(&text, 2, 0, 59, "", &minutes) || *text)
-		return false;
-	*ret_s = (sign == '+' ? 60 : -60) * (60 * hours + minutes);
-	return true;
-}
-
-int s3_time_parse(const char *text, uint64_t *ret_s)
-{
-	struct tm tm = {0};
-	int zone_s = 0;
-	if (!take_number(&text, 4, 1970, 9999, "-", &tm.tm_year) ||
-	    !take_number(&text, 2, 1, 12, "-", &tm.tm_mon) ||
-	    !take_number(&text, 2, 1, 31, "Tt ", &tm.tm_mday) ||
-	    !take_number(&text, 2, 0, 23, ":", &tm.tm_hour) ||
-	    !take_number(&text, 2, 0, 59, ":", &tm.tm_min) ||
-	    !take_number(&text, 2, 0, 60, "", &tm.tm_sec))
-		return -EBADMSG;
-	if (*text == '.')
-		text += 1 + strspn(text + 1, "0123456789");
-	tm.tm_year -= 1900;
-	tm.tm_mon--;
-	if (!take_zone(text, &zone_s))
-		return -EBADMSG;
-	const int64_t time_s = (int64_t)timegm(&tm) - zone_s;
-	if (time_s <= 0)
-		return -EBADMSG;
-	*ret_s = (uint64_t)time_s;
-	return 0;
-}
 
 bool s3_credentials_usable(const struct s3_credentials *credentials)
 {
@@ -82,12 +26,22 @@ static int on_key(void *arg, const unsigned char *name, size_t size)
 	struct document *document = arg;
 	const struct s3_member *members = document->members;
 	document->to = NULL;
-	for (size_t i = 0; i < document->count; i++) {
-		if (members[i].depth == document->depth &&
-		    slice_is_text((struct slice){.data = name, .size = size}, members[i].name)) {
-			document->to = members[i].to;
-			document->size = members[i].size;
+	for (size_t i = 0; i < document->count && !document->to; i++) {
+		const struct s3_member *member = &members[i];
+		size_t used = 0;
+		if (member->depth != document->depth ||
+		    (member->name &&
+		     !slice_is_text((struct slice){.data = name, .size = size}, member->name)))
+			continue;
+		if (!member->name) {
+			used = strlen(member->to);
+			used += (size_t)snprintf(member->to + used, member->size - used,
+						 "\n%.*s: ", (int)size, (const char *)name);
 		}
+		if (used >= member->size)
+			return 0;
+		document->to = member->to + used;
+		document->size = member->size - used;
 	}
 	return 1;
 }

@@ -1,6 +1,7 @@
 /* Runs a chain of providers, and has the I/O that they share. */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -43,6 +44,19 @@ int s3_fetch_http(struct http_transport *transport, const struct http_request *r
 				  r == -EFBIG ? "the reply has more than 64 KiB" : cause.text);
 	ret->body.data[ret->body.size] = '\0';
 	return 0;
+}
+
+int s3_fetch_metadata(const struct s3_fetch *fetch, const struct http_request *request,
+		      const char *who, struct reterr *err, struct s3_reply *ret)
+{
+	enum { ATTEMPTS = 3, PAUSE_MS = 300 };
+
+	for (int attempt = 1;; attempt++) {
+		const int r = s3_fetch_http(fetch->metadata, request, who, err, ret);
+		if (r < 0 || ret->headers.status != 404 || attempt == ATTEMPTS)
+			return r;
+		(void)poll(NULL, 0, attempt * PAUSE_MS);
+	}
 }
 
 int s3_fetch_form(const struct sigv4_pair *fields, size_t count, struct buf *ret)
@@ -95,6 +109,8 @@ static int fetch_origin(const struct s3_fetch *fetch, struct reterr *err,
 	const struct s3_chain *chain = fetch->chain;
 	if (chain->origin == S3_ORIGIN_WEB_IDENTITY)
 		return 0;
+	if (chain->origin == S3_ORIGIN_KEYS && chain->lifetime.in_file && chain->role_count == 0)
+		return s3_source_read(&chain->source, err, ret);
 	if (chain->origin == S3_ORIGIN_KEYS) {
 		/* The keys may have been rotated. If their file is unreadable, try the old ones. */
 		if (!chain->source.again || s3_source_read(&chain->source, NULL, ret) < 0)
@@ -105,6 +121,8 @@ static int fetch_origin(const struct s3_fetch *fetch, struct reterr *err,
 		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
 	if (chain->origin == S3_ORIGIN_LOGIN)
 		return s3_login_fetch(fetch, err, *ret);
+	if (chain->origin == S3_ORIGIN_CLI)
+		return s3_cli_fetch(fetch, S3_CLI_AWS, chain->lifetime.login, err, *ret);
 	if (chain->origin == S3_ORIGIN_PROCESS)
 		return s3_process_fetch(fetch, err, *ret);
 	return chain->origin == S3_ORIGIN_CONTAINER ? s3_container_fetch(fetch, err, *ret)
@@ -121,6 +139,8 @@ int s3_fetch_credentials(const struct s3_fetch *fetch, struct reterr *err,
 		r = s3_credentials_new(&assumed) < 0
 			    ? reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM))
 			    : s3_sts_assume(fetch, &fetch->chain->roles[i - 1], held, err, assumed);
+		if (held && assumed)
+			assumed->end_s = held->end_s;
 		s3_credentials_unref(held);
 		held = assumed;
 	}

@@ -1,12 +1,12 @@
 /*
  * Google's credentials, in this order: an HMAC key, an access token, the JSON file of a service
- * account, a user or a federated workload, and the metadata server of GCE and GKE.
+ * account, a user or a federated workload, the metadata server of GCE and GKE, and the session of
+ * `gcloud auth login`.
  */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <openssl/err.h>
 #include <openssl/evp.h>
@@ -16,6 +16,7 @@
 #include "cloud/s3/secret.h"
 
 #define SCOPE "https://www.googleapis.com/auth/devstorage.read_write"
+#define IAM_SCOPE "https://www.googleapis.com/auth/cloud-platform"
 #define TOKEN_URL "https://oauth2.googleapis.com/token"
 
 enum {
@@ -33,7 +34,8 @@ struct account {
 	char client_id[TEXT_SIZE], client_secret[TEXT_SIZE], refresh_token[TEXT_SIZE];
 	/* external_account */
 	char audience[TEXT_SIZE], token_type[TEXT_SIZE], token_file[TEXT_SIZE];
-	char token_format[64], impersonation_url[TEXT_SIZE];
+	char token_format[64], token_field[TEXT_SIZE], impersonation_url[TEXT_SIZE];
+	char source_url[S3_URL_SIZE], source_headers[16 * TEXT_SIZE], environment[64];
 };
 
 static int parse_account(struct slice text, struct account *ret)
@@ -51,7 +53,11 @@ static int parse_account(struct slice text, struct account *ret)
 		{"subject_token_type", ret->token_type, TEXT_SIZE, 1},
 		{"service_account_impersonation_url", ret->impersonation_url, TEXT_SIZE, 1},
 		{"file", ret->token_file, TEXT_SIZE, 2}, /* in credential_source */
+		{"url", ret->source_url, sizeof(ret->source_url), 2},
+		{"environment_id", ret->environment, sizeof(ret->environment), 2},
 		{"type", ret->token_format, sizeof(ret->token_format), 3}, /* in its format */
+		{"subject_token_field_name", ret->token_field, TEXT_SIZE, 3},
+		{NULL, ret->source_headers, sizeof(ret->source_headers), 3},
 	};
 
 	strcpy(ret->token_url, TOKEN_URL);
@@ -134,6 +140,148 @@ static int grant_service_account(const struct account *account, const char *path
 	return s3_grant_request(ret, account->token_url, "", fields, ARRAY_SIZE(fields), err);
 }
 
+/* ---- A federated workload exchanges a token of its own platform (RFC 8693) ---- */
+
+/* Sends REQUEST to a URL of the file, whose path may be secret. Any status but 200 is an error. */
+static int ask(const struct s3_fetch *fetch, const struct http_request *request, struct reterr *err,
+	       struct s3_reply *ret)
+{
+	const char *url = request->url, *scheme_end = strstr(url, "://");
+	const char *host = scheme_end ? scheme_end + strlen("://") : url;
+	char base[S3_URL_SIZE], who[128], why[TEXT_SIZE] = "";
+	const struct s3_member members[] = {{"message", why, sizeof(why), 1},
+					    {"message", why, sizeof(why), 2}};
+	struct s3_endpoint server;
+
+	(void)snprintf(base, sizeof(base), "%.*s", (int)(host + strcspn(host, "/?") - url), url);
+	int r = s3_endpoint_parse(base, "", false, !request->body, err, &server);
+	if (r < 0)
+		return r;
+	(void)snprintf(who, sizeof(who), "the identity service at %.80s", server.host);
+	if (!server.tls && !server.loopback && !fetch->chain->asks_metadata)
+		return reterr_set(
+			err, -EACCES,
+			"%s has no TLS: if it is a metadata service, allow it with -o instance_role",
+			who);
+	r = server.tls ? s3_fetch_http(fetch->sts, request, who, err, ret)
+		       : s3_fetch_metadata(fetch, request, who, err, ret);
+	if (r < 0 || ret->headers.status == 200)
+		return r;
+	bool shows = s3_members_parse(buf_slice(&ret->body), members, ARRAY_SIZE(members)) == 0 &&
+		     why[0] && s3_is_printable(why) &&
+		     !s3_secret_is_quoted(slice_of_text(strchrnul(url, '?')), why);
+	for (size_t i = 0; i < request->header_count; i++)
+		shows &= !s3_secret_is_quoted(slice_of_text(strchrnul(request->headers[i], ' ')),
+					      why);
+	return reterr_set(err, s3_fetch_status_error(ret->headers.status),
+			  "%s returned HTTP %u%s%.200s", who, ret->headers.status,
+			  shows ? ": " : "", shows ? why : "");
+}
+
+static int download_subject(const struct s3_fetch *fetch, struct account *account,
+			    struct reterr *err, struct s3_reply *ret)
+{
+	struct http_request request = {.method = "GET", .url = account->source_url};
+	char *rest = NULL;
+
+	for (const char *line = strtok_r(account->source_headers, "\n", &rest); line;
+	     line = strtok_r(NULL, "\n", &rest)) {
+		if (request.header_count == HTTP_HEADERS_MAX || !s3_is_printable(line))
+			return reterr_set(
+				err, -EACCES,
+				"a credential_source may have 16 headers of printable ASCII");
+		request.headers[request.header_count++] = line;
+	}
+	return ask(fetch, &request, err, ret);
+}
+
+/* RET is zeroed, and then a secret C string. Without FETCH, a token at a URL stays NULL. */
+static int read_subject(const struct s3_variables *variables, const struct s3_fetch *fetch,
+			struct account *account, struct reterr *err, struct buf *ret)
+{
+	CLEANUP(s3_reply_done) struct s3_reply source = {0};
+
+	if (!account->token_file[0] && !fetch)
+		return 0;
+	int r = account->token_file[0]
+			? s3_login_read(variables, account->token_file, err, &source.body)
+			: download_subject(fetch, account, err, &source);
+	if (r < 0)
+		return r;
+	if (s3_secret_buf_init(ret, S3_DOCUMENT_SIZE_MAX + 1) < 0)
+		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
+	struct slice text = slice_of_text((const char *)source.body.data);
+	const struct s3_member token = {account->token_field, (char *)ret->data, ret->max, 1};
+	ret->size = ret->max;
+	memset(token.to, 0, token.size);
+	while (text.size > 0 && text.data[text.size - 1] <= ' ')
+		text.size--;
+	if (strcmp(account->token_format, "json") == 0)
+		r = s3_members_parse(text, &token, 1);
+	else
+		memcpy(token.to, text.data, text.size);
+	if (r < 0 || !token.to[0])
+		return reterr_set(
+			err, -EACCES,
+			"the credential_source gave no token: check its format and subject_token_field_name");
+	return 0;
+}
+
+/* Replaces the federated identity's token by that of a service account. */
+static int impersonate(const char *url, struct reterr *err, struct s3_grant *grant)
+{
+	static const char body[] = "{\"scope\":[\"" SCOPE "\"]}";
+	CLEANUP(s3_secret_buf_done) struct buf header = {0};
+	CLEANUP(s3_reply_done) struct s3_reply reply = {0};
+
+	int r = s3_grant_exchange(grant, err);
+	if (r < 0)
+		return r;
+	if (s3_secret_buf_init(&header, S3_DOCUMENT_SIZE_MAX) < 0 ||
+	    buf_printf(&header, "Authorization: Bearer %s%c", grant->credentials->token, '\0') < 0)
+		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
+	const struct http_request request = {
+		.method = "POST",
+		.url = url,
+		.headers = {(const char *)header.data, "Content-Type: application/json"},
+		.header_count = 2,
+		.body = body,
+		.body_size = strlen(body),
+	};
+	r = ask(grant->fetch, &request, err, &reply);
+	if (r < 0)
+		return r;
+	r = s3_token_parse(buf_slice(&reply.body), grant->credentials);
+	return r < 0 ? reterr_set(err, r, "the impersonation returned no usable accessToken") : 0;
+}
+
+static int grant_federated(const struct s3_variables *variables, struct account *account,
+			   struct reterr *err, struct s3_grant *ret)
+{
+	CLEANUP(s3_secret_buf_done) struct buf token = {0};
+	const bool impersonates = account->impersonation_url[0] != '\0';
+
+	if (account->environment[0] || !(account->token_file[0] || account->source_url[0]))
+		return reterr_set(
+			err, -EACCES,
+			"an external_account must read its token from a file or a URL, not from AWS, a program or a certificate");
+	int r = read_subject(variables, ret->fetch, account, err, &token);
+	if (r < 0)
+		return r;
+	const struct sigv4_pair fields[] = {
+		{"grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"},
+		{"requested_token_type", "urn:ietf:params:oauth:token-type:access_token"},
+		{"scope", impersonates ? IAM_SCOPE : SCOPE},
+		{"audience", account->audience},
+		{"subject_token_type", account->token_type},
+		{"subject_token", (const char *)token.data},
+	};
+	r = s3_grant_request(ret, account->token_url, "", fields, ARRAY_SIZE(fields), err);
+	return r == 0 && impersonates && ret->fetch
+		       ? impersonate(account->impersonation_url, err, ret)
+		       : r;
+}
+
 /* ---- The other files ---- */
 
 static int grant_user(const struct account *account, struct reterr *err, struct s3_grant *ret)
@@ -144,30 +292,7 @@ static int grant_user(const struct account *account, struct reterr *err, struct 
 		{"client_secret", account->client_secret},
 		{"refresh_token", account->refresh_token},
 	};
-	return s3_grant_request(ret, account->token_url, "", fields, ARRAY_SIZE(fields), err);
-}
-
-static int grant_federated(const struct s3_variables *variables, const struct account *account,
-			   struct reterr *err, struct s3_grant *ret)
-{
-	CLEANUP(s3_secret_buf_done) struct buf token = {0};
-
-	if (!account->token_file[0] || account->impersonation_url[0] ||
-	    strcmp(account->token_format, "json") == 0)
-		return reterr_set(
-			err, -EACCES,
-			"an external_account must read its token from a text file, and cannot impersonate a service account: give the federated identity access to the bucket");
-	const int r = s3_login_read(variables, account->token_file, err, &token);
-	if (r < 0)
-		return r;
-	const struct sigv4_pair fields[] = {
-		{"grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"},
-		{"requested_token_type", "urn:ietf:params:oauth:token-type:access_token"},
-		{"scope", SCOPE},
-		{"audience", account->audience},
-		{"subject_token_type", account->token_type},
-		{"subject_token", (const char *)token.data},
-	};
+	ret->login = "gcloud auth application-default login";
 	return s3_grant_request(ret, account->token_url, "", fields, ARRAY_SIZE(fields), err);
 }
 
@@ -201,18 +326,10 @@ static int grant_file(const struct s3_variables *variables, const char *path, st
 	return r;
 }
 
-/* Returns the JSON file to use, or NULL. The last choice is that of `gcloud auth application-default login`. */
-static const char *find_file(const struct s3_variables *variables, char path[static S3_PATH_SIZE])
+static bool gcloud_has(const struct s3_variables *variables, const char *name,
+		       char ret[static S3_PATH_SIZE])
 {
-	const char *named = s3_login_identity(variables, "GOOGLE_APPLICATION_CREDENTIALS");
-	const char *config = s3_login_identity(variables, "CLOUDSDK_CONFIG");
-	const char *home = s3_login_identity(variables, "HOME");
-
-	if (named || (!config && !home))
-		return named;
-	(void)snprintf(path, S3_PATH_SIZE, "%s%s/application_default_credentials.json",
-		       config ? config : home, config ? "" : "/.config/gcloud");
-	return access(path, F_OK) == 0 ? path : NULL;
+	return s3_login_find(variables, "CLOUDSDK_CONFIG", "/.config/gcloud", name, ret);
 }
 
 /* ---- The choice ---- */
@@ -248,16 +365,20 @@ static int grant(const struct s3_variables *variables, struct reterr *err, struc
 	if (token)
 		return s3_grant_token(ret, S3_CREDENTIALS_BEARER, slice_of_text(token),
 				      "GOOGLE_OAUTH_ACCESS_TOKEN", err);
-	const char *file = find_file(variables, path);
-	if (file)
-		return grant_file(variables, file, err, ret);
+	const char *file = s3_login_identity(variables, "GOOGLE_APPLICATION_CREDENTIALS");
+	if (file || gcloud_has(variables, "application_default_credentials.json", path))
+		return grant_file(variables, file ? file : path, err, ret);
+	if (!chain->asks_metadata && !chain->source.path[0] &&
+	    gcloud_has(variables, "credentials.db", path))
+		return s3_grant_cli(ret, S3_CLI_GOOGLE, "gcloud auth login", err);
 	if (!chain->asks_metadata)
 		return reterr_set(
 			err, -EACCES,
 			"there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS, or GS_ACCESS_KEY_ID and "
 			"GS_SECRET_ACCESS_KEY, in %.200s; on GCE and GKE, use -o instance_role",
-			chain->source.path[0] ? chain->source.path
-					      : "the environment or in -o credentials=FILE");
+			chain->source.path[0]
+				? chain->source.path
+				: "the environment or in -o credentials=FILE, or run `gcloud auth login`");
 	ret->metadata_header = "Metadata-Flavor: Google";
 	return s3_grant_request(ret, host ? host : "169.254.169.254",
 				"/computeMetadata/v1/instance/service-accounts/default/token", NULL,
@@ -276,6 +397,7 @@ static void find_endpoint(const struct s3_variables *variables, char ret[static 
 const struct s3_login s3_login_google = {
 	.name = "Google",
 	.host = "storage.googleapis.com",
+	.lasting = "a service account's key in --credentials FILE, or --instance-role",
 	.endpoint = find_endpoint,
 	.grant = grant,
 };

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/decimal.h"
+#include "base/secret_file.h"
 #include "base/utf8.h"
 #include "cloud/s3/ini.h"
 #include "cloud/s3/secret.h"
@@ -46,35 +47,68 @@ int s3_login_read(const struct s3_variables *variables, const char *path, struct
 {
 	char whole[2 * S3_PATH_SIZE];
 
-	/* Messages quote the path. */
-	if (path[0] == '{' || strchr(path, '\n'))
-		return reterr_set(
-			err, -EACCES,
-			"a variable holds the contents of a credentials file: set it to the file's path");
 	(void)snprintf(whole, sizeof(whole), "%s/%s", variables->chain->directory, path);
-	return s3_fetch_token_file(path[0] == '/' ? path : whole, err, ret);
+	path = path[0] == '/' ? path : whole;
+	return secret_file_check_path(path, err) < 0 ? -EACCES
+						     : s3_fetch_token_file(path, err, ret);
+}
+
+bool s3_login_find(const struct s3_variables *variables, const char *variable, const char *in_home,
+		   const char *name, char ret[static S3_PATH_SIZE])
+{
+	const char *named = s3_login_identity(variables, variable);
+	const char *top = named ? named : s3_login_identity(variables, "HOME");
+
+	if (!top)
+		return false;
+	const bool relative = top[0] != '/';
+	const int length = snprintf(ret, S3_PATH_SIZE, "%s%s%s%s/%s",
+				    relative ? variables->chain->directory : "",
+				    relative ? "/" : "", top, named ? "" : in_home, name);
+	return length < S3_PATH_SIZE && access(ret, F_OK) == 0;
+}
+
+/* Azure's portal offers a connection string or a SAS without the name of a variable. */
+static void name_bare_value(struct s3_ini_property *line)
+{
+	static const struct {
+		const char *mark, *name;
+	} kinds[] = {
+		{"AccountKey=", "AZURE_STORAGE_CONNECTION_STRING"},
+		{"SharedAccessSignature=", "AZURE_STORAGE_CONNECTION_STRING"},
+		{"sig=", "AZURE_STORAGE_SAS_TOKEN"},
+	};
+	const uint8_t *start = line->name.data, *end = line->raw.data + line->raw.size;
+	const size_t quote = strchr("\"'", *start) && end[-1] == *start;
+	const struct slice whole = {.data = start + quote,
+				    .size = (size_t)(end - start) - 2 * quote};
+
+	for (size_t i = 0; i < ARRAY_SIZE(kinds) && !memchr(line->name.data, '_', line->name.size);
+	     i++)
+		if (memmem(whole.data, whole.size, kinds[i].mark, strlen(kinds[i].mark)))
+			*line = (struct s3_ini_property){.name = slice_of_text(kinds[i].name),
+							 .value = whole};
 }
 
 static int parse_file(void *arg, struct slice text, unsigned *ret_line)
 {
-	static const char export[] = "export ";
+	enum { ADDED_NAMES_SIZE = 256 };
 	struct s3_variables *variables = arg;
-	struct s3_ini ini = {.rest = text};
+	struct s3_ini ini = {.rest = text, .exports = true};
 	struct s3_ini_property line;
+	size_t first = 0;
 
 	utf8_skip_mark(&text);
-	variables->is_json = text.size > 0 && text.data[0] == '{';
-	int r = s3_secret_buf_init(&variables->file, text.size + 2);
+	while (first < text.size && text.data[first] <= ' ')
+		first++;
+	variables->is_json = first < text.size && text.data[first] == '{';
+	int r = s3_secret_buf_init(&variables->file, text.size + ADDED_NAMES_SIZE);
 	while (r >= 0 && !variables->is_json && (r = s3_ini_next(&ini, &line)) > 0) {
 		if (r != S3_INI_PROPERTY)
 			continue;
-		const size_t skip =
-			line.name.size > strlen(export) &&
-					memcmp(line.name.data, export, strlen(export)) == 0
-				? strlen(export)
-				: 0;
-		r = buf_printf(&variables->file, "%.*s%c%.*s%c", (int)(line.name.size - skip),
-			       (const char *)line.name.data + skip, '\0', (int)line.value.size,
+		name_bare_value(&line);
+		r = buf_printf(&variables->file, "%.*s%c%.*s%c", (int)line.name.size,
+			       (const char *)line.name.data, '\0', (int)line.value.size,
 			       (const char *)line.value.data, '\0');
 	}
 	*ret_line = ini.line;
@@ -88,17 +122,23 @@ static void variables_done(struct s3_variables *variables)
 
 /* ---- Grants ---- */
 
+int s3_grant_cli(struct s3_grant *grant, enum s3_cli cli, const char *login, struct reterr *err)
+{
+	grant->login = login;
+	return grant->fetch ? s3_cli_fetch(grant->fetch, cli, login, err, grant->credentials) : 0;
+}
+
 int s3_grant_token(struct s3_grant *grant, enum s3_credentials_kind kind, struct slice token,
 		   const char *what, struct reterr *err)
 {
 	char *to = grant->credentials->token;
 
+	grant->token = what;
 	grant->credentials->kind = kind;
 	if (snprintf(to, S3_SESSION_TOKEN_SIZE, "%.*s", (int)token.size,
 		     (const char *)token.data) >= S3_SESSION_TOKEN_SIZE ||
 	    !s3_is_printable(to) || strpbrk(to, " #\""))
-		return reterr_set(err, -EACCES, "%s must be one word of at most 4096 characters",
-				  what);
+		return reterr_set(err, -EACCES, "%s must be one word of at most 14 KiB", what);
 	return 0;
 }
 
@@ -154,13 +194,12 @@ struct answer {
 /* Whether TEXT repeats a part of the form's last field, which is its secret. */
 static bool quotes_secret(const char *text, const struct buf *form)
 {
-	enum { PART = 8 };
 	const uint8_t *secret = memrchr(form->data, '=', form->size);
 
-	for (const char *at = text; secret && strnlen(at, PART) == PART; at++)
-		if (memmem(secret, (size_t)(form->data + form->size - secret), at, PART))
-			return true;
-	return false;
+	return secret && s3_secret_is_quoted(
+				 (struct slice){.data = secret,
+						.size = (size_t)(form->data + form->size - secret)},
+				 text);
 }
 
 static int refusal(const struct s3_grant *grant, unsigned status, const struct answer *answer,
@@ -175,7 +214,11 @@ static int refusal(const struct s3_grant *grant, unsigned status, const struct a
 	if (!s3_is_printable(why) || (!metadata && quotes_secret(why, &grant->form)))
 		why[0] = '\0';
 	/* Azure's metadata service answers 410 while it is being updated. */
-	const int r = metadata && status == 410 ? -EAGAIN : s3_fetch_status_error(status);
+	const bool passing = metadata && (status == 410 || (status == 404 && grant->awaits_404));
+	const int r = passing ? -EAGAIN : s3_fetch_status_error(status);
+	if (grant->login && r == -EACCES)
+		return reterr_set(err, r, "%s returned HTTP %u %s; run `%s`", who, status, why,
+				  grant->login);
 	return reterr_set(err, r, "%s returned HTTP %u%s%s%s", who, status, why[0] ? " " : "", why,
 			  metadata && r == -EACCES ? "; attach an identity to this machine" : "");
 }
@@ -205,7 +248,7 @@ static int take_reply(const struct s3_grant *grant, const struct s3_reply *reply
 	return 0;
 }
 
-static int exchange(const struct s3_fetch *fetch, const struct s3_grant *grant, struct reterr *err)
+int s3_grant_exchange(struct s3_grant *grant, struct reterr *err)
 {
 	CLEANUP(s3_reply_done) struct s3_reply reply = {0};
 	const bool metadata = grant->metadata_header != NULL;
@@ -223,8 +266,9 @@ static int exchange(const struct s3_fetch *fetch, const struct s3_grant *grant, 
 	}
 	(void)snprintf(who, sizeof(who), "the %s service at %.80s", metadata ? "metadata" : "token",
 		       grant->server.host);
-	const int r =
-		s3_fetch_http(metadata ? fetch->metadata : fetch->sts, &request, who, err, &reply);
+	const int r = metadata ? s3_fetch_metadata(grant->fetch, &request, who, err, &reply)
+			       : s3_fetch_http(grant->fetch->sts, &request, who, err, &reply);
+	grant->url[0] = '\0';
 	return r < 0 ? r : take_reply(grant, &reply, who, err);
 }
 
@@ -233,9 +277,10 @@ int s3_login_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3_c
 	CLEANUP(variables_done) struct s3_variables variables = {.chain = fetch->chain};
 	CLEANUP(grant_done) struct s3_grant grant = {.credentials = s3_credentials_ref(ret)};
 
+	grant.fetch = fetch;
 	grant.now_s = fetch->clock->wall_ns(fetch->clock) / 1000000000;
 	const int r = find_grant(&variables, err, &grant);
-	return r == 0 && grant.url[0] ? exchange(fetch, &grant, err) : r;
+	return r == 0 && grant.url[0] ? s3_grant_exchange(&grant, err) : r;
 }
 
 /* ---- Settings ---- */
@@ -254,6 +299,8 @@ static int init_chain(const struct s3_login *login, const struct s3_options *opt
 		strcpy(chain->directory, ".");
 	if (!file || !*file)
 		file = s3_variable("PROTOFS_CREDENTIALS_FILE");
+	if (file && secret_file_check_path(file, err) < 0)
+		return -EINVAL;
 	return file ? s3_absolute_path(file, chain->source.path, err) : 0;
 }
 
@@ -295,6 +342,12 @@ int s3_login_resolve(const struct s3_login *login, const struct s3_options *opti
 	}
 	if (!grant.metadata_header)
 		ret->sts = grant.server;
+	(void)snprintf(ret->lifetime.login, sizeof(ret->lifetime.login), "%s",
+		       grant.login ? grant.login : "");
+	ret->lifetime.token = grant.token;
+	ret->lifetime.end_s = grant.credentials->end_s;
+	ret->lifetime.in_file = ret->source.path[0] != '\0';
+	ret->lifetime.lasting = login->lasting;
 	return take_profile(&variables, err, ret_profile);
 }
 

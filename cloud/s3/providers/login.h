@@ -20,17 +20,20 @@ struct s3_variables {
 
 struct s3_grant {
 	struct s3_credentials *credentials; /* complete unless there is a URL */
+	const struct s3_fetch *fetch; /* NULL while settings are resolved: run and send nothing */
+	const char *login, *token;    /* as in struct s3_lifetime, or NULL */
 	uint64_t now_s;
 	char url[S3_URL_SIZE];
 	struct s3_endpoint server;   /* of URL */
 	const char *metadata_header; /* for a GET from a metadata service; NULL: POST the form */
+	bool awaits_404;             /* that service has another status for a missing identity */
 	struct buf form;             /* secret */
 };
 
-/* Neither function sends anything. */
 struct s3_login {
 	const char *name;
-	const char *host; /* of the default endpoint, after the account if there is one */
+	const char *host;    /* of the default endpoint, after the account if there is one */
+	const char *lasting; /* as in struct s3_lifetime */
 	/* Leaves RET empty for the default endpoint. */
 	void (*endpoint)(const struct s3_variables *variables, char ret[static S3_URL_SIZE]);
 	int (*grant)(const struct s3_variables *variables, struct reterr *err,
@@ -52,6 +55,8 @@ void s3_login_environment_endpoint(const struct s3_login *login, const struct s3
 /* Returns the size of the account's key. -EINVAL it is not Base64. */
 MUST_CHECK int s3_azure_key_decode(const struct s3_credentials *credentials,
 				   uint8_t ret[static S3_SECRET_SIZE]);
+/* A field of a SAS, still percent-encoded; empty if it is absent. */
+struct slice s3_azure_sas_field(const char *sas, const char *name);
 
 /* ---- For azure.c and google.c. A variable that is unset or empty is NULL ---- */
 
@@ -62,12 +67,20 @@ const char *s3_login_address(const struct s3_variables *variables, const char *n
 /* As s3_fetch_token_file(). A relative PATH starts where the command was run. */
 MUST_CHECK int s3_login_read(const struct s3_variables *variables, const char *path,
 			     struct reterr *err, struct buf *ret);
+/* Whether a CLI has the file NAME in its directory: that of VARIABLE, or else IN_HOME. RET is its path. */
+bool s3_login_find(const struct s3_variables *variables, const char *variable, const char *in_home,
+		   const char *name, char ret[static S3_PATH_SIZE]);
 
+/* Grants the token of the session that the command LOGIN has begun. */
+MUST_CHECK int s3_grant_cli(struct s3_grant *grant, enum s3_cli cli, const char *login,
+			    struct reterr *err);
 /* Grants TOKEN, which messages call WHAT. */
 MUST_CHECK int s3_grant_token(struct s3_grant *grant, enum s3_credentials_kind kind,
 			      struct slice token, const char *what, struct reterr *err);
 /* Prepares a request to BASE followed by PATH. Fields without a value are omitted. */
 MUST_CHECK int s3_grant_request(struct s3_grant *grant, const char *base, const char *path,
 				const struct sigv4_pair *fields, size_t count, struct reterr *err);
+/* Sends that request now, which completes the credentials. */
+MUST_CHECK int s3_grant_exchange(struct s3_grant *grant, struct reterr *err);
 
 #endif

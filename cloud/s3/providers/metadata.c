@@ -45,7 +45,7 @@ static int ask(const struct s3_fetch *fetch, const char *method, const char *pat
 	const struct http_request request = {
 		.method = method, .url = url, .headers = {header}, .header_count = header ? 1 : 0};
 
-	int r = s3_fetch_http(fetch->metadata, &request, who, err, ret);
+	int r = s3_fetch_metadata(fetch, &request, who, err, ret);
 	if (r < 0 || ret->headers.status == 200)
 		return r;
 	const char *advice = "";

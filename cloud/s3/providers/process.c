@@ -1,24 +1,27 @@
 /*
- * credential_process: runs a program without a shell, and reads credentials from its output. Its
+ * Runs a credential_process or a provider's CLI without a shell, and reads its output. Its
  * arguments and its standard error may contain secrets, so messages show neither.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/spawn.h"
 #include "cloud/s3/providers/provider.h"
 #include "cloud/s3/secret.h"
 
 #define BLANKS " \t\n"
 
-enum { POLL_MS = 20 };
+enum { POLL_MS = 20, CLI_TIMEOUT_MS = 20 * 1000 };
 
 /* Unquotes the word at *TEXT in place, and advances past it. False if a quote is not closed. */
 static bool take_word(char **text)
@@ -54,48 +57,22 @@ int s3_command_split(char *command, char *ret[static S3_WORDS_MAX + 1])
 	return count > 0 ? 0 : -EINVAL;
 }
 
-/* Returns 0 or an errno, as posix_spawn does. */
-static int prepare(posix_spawn_file_actions_t *files, posix_spawnattr_t *attributes, int output)
+/* Our environment with VARIABLE, unless that is empty. The caller frees only the array. */
+static char **environment_with(char *variable)
 {
-	sigset_t none, all;
-	(void)sigemptyset(&none);
-	(void)sigfillset(&all);
-	(void)posix_spawnattr_setsigmask(attributes, &none);
-	(void)posix_spawnattr_setsigdefault(attributes, &all);
-	/* A session of its own cannot prompt on our terminal, and can be killed as a whole. */
-	(void)posix_spawnattr_setflags(attributes, POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGMASK |
-							   POSIX_SPAWN_SETSIGDEF);
-	int e = posix_spawn_file_actions_adddup2(files, output, STDOUT_FILENO);
-	if (e == 0)
-		e = posix_spawn_file_actions_addopen(files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-	if (e == 0)
-		e = posix_spawn_file_actions_addopen(files, STDERR_FILENO, "/dev/null", O_WRONLY,
-						     0);
-#if defined(__GLIBC__) && __GLIBC_MINOR__ >= 34
-	if (e == 0)
-		e = posix_spawn_file_actions_addclosefrom_np(files, STDERR_FILENO + 1);
-#endif
-	return e;
-}
+	const size_t name_size = strcspn(variable, "=") + 1;
+	size_t count = 0, kept = 0;
 
-static int start(char *const *words, const char *directory, int output, pid_t *ret)
-{
-	posix_spawn_file_actions_t files;
-	posix_spawnattr_t attributes;
-	int e = posix_spawn_file_actions_init(&files);
-	if (e != 0)
-		return -e;
-	e = posix_spawnattr_init(&attributes);
-	if (e == 0) {
-		e = prepare(&files, &attributes, output);
-		if (e == 0 && access(directory, X_OK) == 0)
-			e = posix_spawn_file_actions_addchdir_np(&files, directory);
-		if (e == 0)
-			e = posix_spawnp(ret, words[0], &files, &attributes, words, environ);
-		(void)posix_spawnattr_destroy(&attributes);
-	}
-	(void)posix_spawn_file_actions_destroy(&files);
-	return -e;
+	while (environ && environ[count])
+		count++;
+	char **all = calloc(count + 2, sizeof(*all));
+	if (!all)
+		return NULL;
+	for (size_t i = 0; i < count; i++)
+		if (strncmp(environ[i], variable, name_size) != 0)
+			all[kept++] = environ[i];
+	all[kept] = variable[0] ? variable : NULL;
+	return all;
 }
 
 /* Appends what the pipe holds now. At its end, clears PIPE's descriptor. -EFBIG. */
@@ -115,10 +92,10 @@ static int drain(struct pollfd *pipe, struct buf *output)
 }
 
 /* Reads until CHILD exits, not until the pipe ends: an agent that it started may keep that open. */
-static int collect(const struct s3_fetch *fetch, pid_t child, int fd, struct buf *output,
-		   int *ret_status)
+static int collect(const struct s3_fetch *fetch, uint64_t timeout_ms, pid_t child, int fd,
+		   struct buf *output, int *ret_status)
 {
-	const uint64_t deadline_ms = clock_now_ms() + fetch->process_timeout_ms;
+	const uint64_t deadline_ms = clock_now_ms() + timeout_ms;
 	struct pollfd pipe = {.fd = fd, .events = POLLIN};
 	int r = 0;
 	while (r == 0) {
@@ -139,52 +116,79 @@ static int collect(const struct s3_fetch *fetch, pid_t child, int fd, struct buf
 	return r;
 }
 
-static int run(const struct s3_fetch *fetch, char *const *words, struct buf *output,
-	       int *ret_status)
+/* If this process dies, the kernel closes LIFELINE, which kills the program and its children. */
+static int run(const struct s3_fetch *fetch, char *const *words, struct s3_program *program,
+	       struct buf *output, int *ret_status)
 {
-	int ends[2];
+	const uint64_t timeout_ms = program->is_cli ? CLI_TIMEOUT_MS : fetch->process_timeout_ms;
+	int ends[2], lifeline[2] = {-1, -1};
 	pid_t child = 0;
 	if (pipe2(ends, O_CLOEXEC) < 0)
 		return -errno;
-	int r = start(words, fetch->chain->directory, ends[1], &child);
+	char **variables = environment_with(program->variable);
+	int r = variables ? spawn_detached(words, variables, fetch->chain->directory, ends[1], -1,
+					   &child)
+			  : -ENOMEM;
+	free(variables);
 	fd_close(&ends[1]);
+	const bool tied = r == 0 &&
+			  socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, lifeline) == 0;
+	for (int i = 0; tied && i < 2; i++)
+		(void)spawn_kill_on_hangup(lifeline[i], child);
 	if (r == 0)
-		r = collect(fetch, child, ends[0], output, ret_status);
+		r = collect(fetch, timeout_ms, child, ends[0], output, ret_status);
+	for (int i = 0; tied && i < 2; i++) /* spares an agent that the program has started */
+		(void)fcntl(lifeline[i], F_SETFL, 0);
+	fd_close(&lifeline[0]);
+	fd_close(&lifeline[1]);
 	fd_close(&ends[0]);
 	return r;
 }
 
-int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3_credentials *ret)
+int s3_program_run(const struct s3_fetch *fetch, struct s3_program *program, struct reterr *err,
+		   struct buf *ret)
 {
-	char command[S3_COMMAND_SIZE], *words[S3_WORDS_MAX + 1];
-	CLEANUP(s3_secret_buf_done) struct buf output = {0};
-	const char *why = NULL;
+	char command[S3_COMMAND_SIZE], *words[S3_WORDS_MAX + 2] = {0}, **end = words;
 	int status = 0;
 
-	memcpy(command, fetch->chain->command, sizeof(command));
+	(void)snprintf(command, sizeof(command), "%s", program->command);
 	if (s3_command_split(command, words) < 0)
-		return reterr_set(
-			err, -EACCES,
-			"credential_process has an unterminated quote, or more than 64 words");
-	int r = s3_secret_buf_init(&output, S3_DOCUMENT_SIZE_MAX + 1);
+		return reterr_set(err, -EACCES,
+				  "%s has an unterminated quote, or more than 64 words",
+				  program->kind);
+	(void)snprintf(program->name, sizeof(program->name), "%s %.200s", program->kind, words[0]);
+	while (*end)
+		end++;
+	*end = program->last_word;
+	int r = s3_secret_buf_init(ret, S3_DOCUMENT_SIZE_MAX + 1);
 	if (r == 0)
-		r = run(fetch, words, &output, &status);
+		r = run(fetch, words, program, ret, &status);
 	if (r == -ETIMEDOUT)
-		return reterr_set(
-			err, -EAGAIN,
-			"credential_process %.200s did not finish in time, and was killed",
-			words[0]);
+		return reterr_set(err, program->is_cli ? -ETIME : -EAGAIN,
+				  "%s did not finish in time, and was killed", program->name);
 	if (r < 0)
-		return reterr_set(err, r, "credential_process %.200s: %s", words[0],
+		return reterr_set(err, r, "%s: %s", program->name,
 				  r == -EFBIG ? "it prints more than 64 KiB" : strerror(-r));
 	if (status != 0)
-		return reterr_set(err, -EACCES,
-				  "credential_process %.200s ended with %s %d: run it by hand to "
-				  "see why",
-				  words[0], WIFEXITED(status) ? "status" : "signal",
+		return reterr_set(err, -ECHILD, "%s ended with %s %d", program->name,
+				  WIFEXITED(status) ? "status" : "signal",
 				  WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
+	return 0;
+}
+
+int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3_credentials *ret)
+{
+	CLEANUP(s3_secret_buf_done) struct buf output = {0};
+	struct s3_program program = {.kind = "credential_process",
+				     .command = fetch->chain->command};
+	const char *why = NULL;
+
+	int r = s3_program_run(fetch, &program, err, &output);
+	if (r == -ECHILD)
+		return reterr_set(err, -EACCES, "%s: run it by hand to see why",
+				  err ? err->text : "");
+	if (r < 0)
+		return r;
 	r = s3_document_parse(buf_slice(&output), true, ret, &why);
-	return r < 0 ? reterr_set(err, r, "the output of credential_process %.200s %s", words[0],
-				  why)
-		     : 0;
+	return r < 0 ? reterr_set(err, r, "the output of %s %s", program.name, why) : 0;
 }

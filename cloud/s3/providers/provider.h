@@ -44,6 +44,9 @@ void s3_reply_done(struct s3_reply *reply);
 /* Returns 0 for any complete reply. RET is zeroed or was used before. WHO starts the message. */
 MUST_CHECK int s3_fetch_http(struct http_transport *transport, const struct http_request *request,
 			     const char *who, struct reterr *err, struct s3_reply *ret);
+/* The same for a metadata service. Briefly repeats a 404, which a new identity can cause. */
+MUST_CHECK int s3_fetch_metadata(const struct s3_fetch *fetch, const struct http_request *request,
+				 const char *who, struct reterr *err, struct s3_reply *ret);
 /* Encodes the FIELDS that have a value. RET is zeroed, and then secret. -ENOMEM; -EFBIG. */
 MUST_CHECK int s3_fetch_form(const struct sigv4_pair *fields, size_t count, struct buf *ret);
 /* -EAGAIN for a status that is worth another attempt, otherwise -EACCES. */
@@ -55,7 +58,7 @@ MUST_CHECK int s3_fetch_token_file(const char *path, struct reterr *err, struct 
 
 /* Where to copy a string or number of a JSON document. */
 struct s3_member {
-	const char *name;
+	const char *name; /* NULL, in the last member: all others, each as "\nNAME: VALUE" */
 	char *to;
 	size_t size;
 	unsigned depth; /* 1: in the outermost object */
@@ -63,8 +66,6 @@ struct s3_member {
 
 /* -EBADMSG it is not JSON, or a value does not fit; -ENOMEM. */
 MUST_CHECK int s3_members_parse(struct slice text, const struct s3_member *members, size_t count);
-/* Parses an RFC 3339 time after 1970. -EBADMSG. */
-MUST_CHECK int s3_time_parse(const char *text, uint64_t *ret_s);
 /* Whether there are a key and a secret, and all can be sent in a header. */
 bool s3_credentials_usable(const struct s3_credentials *credentials);
 /*
@@ -80,6 +81,29 @@ MUST_CHECK int s3_document_parse(struct slice text, bool versioned, struct s3_cr
 MUST_CHECK int s3_command_split(char *command, char *ret[static S3_WORDS_MAX + 1]);
 MUST_CHECK int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err,
 				struct s3_credentials *ret);
+
+struct s3_program {
+	const char *kind; /* precedes its name in messages */
+	const char *command;
+	char *last_word;   /* follows COMMAND's words, or NULL */
+	char variable[64]; /* NAME=VALUE for its environment, or "" */
+	bool is_cli;       /* it cannot be waiting for the user, so it fails sooner, with -ETIME */
+	char name[256];    /* set by the run: KIND and the first word */
+};
+
+/* Collects the output in RET, which is zeroed, and then secret. -ECHILD it has failed; -ENOENT. */
+MUST_CHECK int s3_program_run(const struct s3_fetch *fetch, struct s3_program *program,
+			      struct reterr *err, struct buf *ret);
+
+/* ---- cli.c ---- */
+
+enum s3_cli { S3_CLI_AWS, S3_CLI_AZURE, S3_CLI_GOOGLE };
+
+/* LOGIN is the command that an error advises. */
+MUST_CHECK int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *login,
+			    struct reterr *err, struct s3_credentials *ret);
+/* Parses an access token in the JSON of az, gcloud or Google's IAM. -EBADMSG; -ENOMEM. */
+MUST_CHECK int s3_token_parse(struct slice text, struct s3_credentials *ret);
 
 /* ---- metadata.c. Locating sets the chain's origin and URL, and sends nothing ---- */
 

@@ -139,6 +139,11 @@ static void note_success(struct s3_renewer *renewer, struct s3_credentials *fres
 		renewer->renew_wall_ms =
 			renewer->ends_wall_ms - (life_ms / 2 < AHEAD_MS ? life_ms / 2 : AHEAD_MS);
 	}
+	/* While the health warns of a token's end, watch its file for a new one. */
+	if (fresh->end_s != 0 && fresh->expires_s == 0 && renewer->fetch.chain->lifetime.in_file)
+		renewer->renew_wall_ms = s3_ends_soon(fresh->end_s, now / 1000)
+						 ? now + REPLACE_MS
+						 : (fresh->end_s - S3_NOTICE_S) * 1000;
 	s3_credentials_unref(renewer->held);
 	renewer->held = fresh;
 	renewer->error = (struct reterr){0};
@@ -147,6 +152,8 @@ static void note_success(struct s3_renewer *renewer, struct s3_credentials *fres
 
 static void note_failure(struct s3_renewer *renewer, int r, const struct reterr *cause)
 {
+	if (r == -ETIME && renewer->held) /* requests wait only for a CLI that has worked before */
+		r = -EAGAIN;
 	/* A missing token file must not look like a missing object. */
 	if (r != -EAGAIN && r != -ECANCELED && r != -ENOMEM)
 		r = -EACCES;
@@ -217,6 +224,9 @@ int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err, struct s3_cre
 		r = reterr_set(err, renewer->error.code, "no credentials: %s", renewer->error.text);
 	else
 		*ret = s3_credentials_ref(renewer->held);
+	const uint64_t now = now_ms(renewer);
+	if (r == -EAGAIN && err) /* an earlier retry would only get the same error */
+		err->retry_after_ms = 1 + (renewer->retry_ms > now ? renewer->retry_ms - now : 0);
 	mutex_unlock(&renewer->lock);
 	return r;
 }
@@ -238,6 +248,17 @@ void s3_renewer_error(struct s3_renewer *renewer, struct reterr *ret)
 	mutex_lock(&renewer->lock);
 	*ret = renewer->error;
 	mutex_unlock(&renewer->lock);
+}
+
+uint64_t s3_renewer_end_s(struct s3_renewer *renewer)
+{
+	const struct s3_lifetime *lifetime = &renewer->fetch.chain->lifetime;
+
+	mutex_lock(&renewer->lock);
+	const uint64_t end_s = renewer->held && lifetime->in_file ? renewer->held->end_s
+								  : lifetime->end_s;
+	mutex_unlock(&renewer->lock);
+	return end_s;
 }
 
 static int open_transport(const char *ca_bundle, const struct http_proxy *proxy,

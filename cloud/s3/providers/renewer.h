@@ -40,5 +40,7 @@ bool s3_renewer_replace(struct s3_renewer *renewer, const struct s3_credentials 
 
 /* The failure of the latest attempt; code 0 if it succeeded. Does not block. */
 void s3_renewer_error(struct s3_renewer *renewer, struct reterr *ret);
+/* The current value of the end_s in the chain's lifetime. Does not block. */
+uint64_t s3_renewer_end_s(struct s3_renewer *renewer);
 
 #endif

@@ -116,7 +116,7 @@ static int post(struct assumption *assumption, uint64_t time_s, struct reterr *e
 
 static bool quotes(const char *message, const char *secret)
 {
-	return secret[0] && memmem(message, strlen(message), secret, strnlen(secret, 15));
+	return s3_secret_is_quoted(slice_of_text(secret), message);
 }
 
 static int refusal(const struct assumption *assumption, struct s3_xml_error *error,

@@ -70,7 +70,8 @@ function roleTile({cloud, cluster, clone, read_only}, live) {
       `member ${cluster.node}, term ${cluster.term}`];
   if (cloud?.state === "following")
     return ["Role", "Read replica", "follows its bucket"];
-  return ["Role", clone ? "Clone" : "Standalone", read_only ? "read-only" : "read-write"];
+  const role = cloud && !read_only ? "Owner" : "Standalone";
+  return ["Role", clone ? "Clone" : role, read_only ? "read-only" : "read-write"];
 }
 
 function storedTile({bytes_stored, files}) {
@@ -148,9 +149,9 @@ function showBucket({cloud}, live) {
     html("div", "", html("dt", classes, label), html("dd", "", bytes === null ? "Unknown" : size(bytes)));
   fill($("usage"), bar("bar", cloud.live_bytes + cloud.history_bytes, parts),
     html("dl", "parts", ...parts.map(({label, colour, bytes}) => figure(`key ${colour}`, label, bytes)),
-      figure("", "Upload a day", cloud.daily_upload_bytes)),
+      figure("", "Uploaded in 24 h", cloud.daily_upload_bytes)),
     none(["reading", "following", "fenced"].includes(cloud.state) ? "Only the mount that uploads has these figures."
-      : "Bytes as stored. History is deleted after bucket_keep. The upload is at the rate of the last ten minutes."));
+      : `Bytes as stored. History is deleted after bucket_keep. The last 24 hours had ${count(cloud.daily_requests ?? 0, "request")}.`));
 }
 
 // ---- Members, snapshots, the store and errors

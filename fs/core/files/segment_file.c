@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "base/remnant.h"
 #include "base/root_history.h"
-#include "engine/damage.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/atom_memo.h"
 #include "fs/core/files/xattr.h"
@@ -63,7 +63,8 @@ mode_t segment_file_mode(struct fs_request *request, const struct engine_segment
 			 mode_t mode)
 {
 	bool is_private = info->small_files || segment_file_holds_tree(info);
-	if (!is_private && info->class == ENGINE_CLASS_RESTORED && info->remote == 0)
+	if (!is_private && info->class == ENGINE_CLASS_RESTORED && info->remote == 0 &&
+	    !uuid_is_remnant(&info->uuid))
 		is_private = begins_with_files(request, info->number);
 	return is_private ? mode & S_IRWXU : mode;
 }
@@ -87,7 +88,8 @@ void segment_file_open(const struct engine_segment_info *info, struct opened *re
 }
 
 int segment_file_read(struct fs_request *request, struct engine_segment *segment, int flags,
-		      bool fill, void *data, size_t size, uint64_t offset, struct slice *ret)
+		      unsigned read_flags, void *data, size_t size, uint64_t offset,
+		      struct slice *ret)
 {
 	bool from_disk = (flags & O_DIRECT) != 0;
 	struct engine_segment_info info;
@@ -99,9 +101,9 @@ int segment_file_read(struct fs_request *request, struct engine_segment *segment
 	if (from_disk || (size < left ? size : left) >= SEGMENT_FILE_LONG_READ)
 		request_block(request);
 	int r = engine_read(request->engine, segment, data, size, offset,
-			    (from_disk ? ENGINE_READ_DISK : 0U) | (fill ? ENGINE_READ_FILL : 0U),
-			    &count, &request->err);
-	*ret = (struct slice){.data = data, .size = r < 0 ? 0 : count};
+			    (from_disk ? ENGINE_READ_DISK : 0U) | read_flags, &count,
+			    &request->err);
+	*ret = (struct slice){.data = data, .size = count};
 	return r;
 }
 

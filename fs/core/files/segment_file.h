@@ -47,12 +47,12 @@ void segment_file_attr(struct fs_request *request, const struct engine_segment_i
 void segment_file_open(const struct engine_segment_info *info, struct opened *ret);
 
 /*
- * Reads at most SIZE bytes at OFFSET; O_DIRECT in FLAGS reads and verifies on the disk. With FILL,
- * lost bytes read as zeros.
+ * Reads at most SIZE bytes at OFFSET; O_DIRECT in FLAGS reads and verifies on the disk. READ_FLAGS go
+ * to engine_read(). After an error, RET has the bytes before it.
  */
 MUST_CHECK int segment_file_read(struct fs_request *request, struct engine_segment *segment,
-				 int flags, bool fill, void *data, size_t size, uint64_t offset,
-				 struct slice *ret);
+				 int flags, unsigned read_flags, void *data, size_t size,
+				 uint64_t offset, struct slice *ret);
 
 /* view.read for the segment of the request's node. */
 

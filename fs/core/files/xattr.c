@@ -11,6 +11,7 @@
 #include "base/bookmark.h"
 #include "base/lineage.h"
 #include "codec/render.h"
+#include "engine/compact.h"
 #include "engine/engine.h"
 #include "engine/locate.h"
 #include "tree/owners.h"
@@ -96,18 +97,38 @@ MUST_CHECK static int put_durable(uint64_t local, uint64_t quorum, uint64_t in_c
 			  in_cloud);
 }
 
+/* A compacted segment is safe once a whole remnant is. */
+static uint64_t safe_length(struct engine *e,
+			    uint64_t (*ask)(void *arg, const struct uuid *segment), void *arg,
+			    const struct uuid *uuid)
+{
+	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment_info stored, whole;
+
+	if (!segment || !engine_is_compacted(segment) ||
+	    engine_holders(e, uuid, false, &holders) < 0 || holders.count == 0)
+		return ask(arg, uuid);
+	engine_segment_info(e, holders.items[0], &stored);
+	engine_segment_info(e, segment, &whole);
+	return uuid_is_remnant(&stored.uuid) && ask(arg, &stored.uuid) >= stored.length
+		       ? whole.length
+		       : ask(arg, uuid);
+}
+
 /* The length of the prefix of SEGMENT that a quorum has. */
 static uint64_t on_majority(const struct fs_request *request, const struct uuid *segment)
 {
 	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
-	return cluster ? cluster->safe_length(cluster->arg, segment) : 0;
+	return cluster ? safe_length(request->engine, cluster->safe_length, cluster->arg, segment)
+		       : 0;
 }
 
 /* The length of the prefix of SEGMENT that has been uploaded. */
 static uint64_t in_cloud(const struct fs_request *request, const struct uuid *segment)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	return cloud ? cloud->safe_length(cloud->arg, segment) : 0;
+	return cloud ? safe_length(request->engine, cloud->safe_length, cloud->arg, segment) : 0;
 }
 
 /* ---- The top directory ---------------------------------------------------------------------- */
@@ -155,12 +176,15 @@ static int get_bookmark(struct fs_request *request, const char *which, struct bu
 int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 {
 	static const char bookmark[] = PREFIX "bookmark.";
+	const struct fs_properties *properties = fs_options(request->fs)->properties;
 	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_stats stats;
 
 	if (strcmp(name, PREFIX "encrypted") == 0)
 		return buf_append_text(ret, fs_options(request->fs)->encrypted ? "1" : "0");
+	if (properties && strcmp(name, PREFIX "layout") == 0)
+		return buf_append_text(ret, layout_name(properties->layout(properties->arg)));
 	if (strcmp(name, PREFIX "lineage") == 0)
 		return get_lineage(request, ret);
 	if (strncmp(name, bookmark, strlen(bookmark)) == 0)

@@ -14,6 +14,7 @@
  *
  *   user.protofs.files.FROM-TO  segments: which ordinary files have bytes there (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
+ *   user.protofs.layout         the top directory: see base/layout.h (not listed)
  *   user.protofs.lineage        the top directory: see base/lineage.h (not listed)
  *   user.protofs.confirmed      the top directory of a member: see cluster_confirm() (not listed)
  *   user.protofs.bookmark.after.N  the top directory: each read adds one; see base/bookmark.h (not listed)

@@ -44,6 +44,7 @@ uint64_t inode_number_of(uint64_t id)
 		return bit(SEGMENT_BITS) +
 		       spread(node_number(id), 4 * node_offset(id) + node_kind(id), SEGMENT_BITS);
 	case NODE_SNAP:
+	case NODE_SNAP_ATOMS:
 	case NODE_KINDS:
 		break;
 	}

@@ -85,11 +85,18 @@ void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *n
 int node_add(struct node_table *table, struct node *node, const struct view *view,
 	     void (*free_node)(struct node *node))
 {
+	return node_add_as(table, 0, node, view, free_node);
+}
+
+int node_add_as(struct node_table *table, uint64_t id, struct node *node, const struct view *view,
+		void (*free_node)(struct node *node))
+{
 	int r = -ENOSPC;
 
 	mutex_lock(&table->lock);
-	if (table->by_id.count < NODE_TABLE_MAX && table->next_id < NODE_OFFSET_MAX) {
-		node->id = table->next_id++;
+	if (table->by_id.count < NODE_TABLE_MAX && table->next_id < NODE_CHOSEN_MIN) {
+		const bool is_free = id != 0 && !hash_table_find(&table->by_id, &id, sizeof(id));
+		node->id = is_free ? id : table->next_id++;
 		node->view = view;
 		node->free = free_node;
 		atomic_init(&node->refs, 1);

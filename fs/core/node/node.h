@@ -14,6 +14,7 @@
  *    2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
  *    5  root: (seq << 1 | by-time) in the lower 61 bits
  *    6  file in a snapshot: slot << 45 | inode
+ *       With the inodes from NODE_SNAP_PLACES on, NODE_SNAP_ATOMS: a node in its .protofs/
  *    7  file of the tree: NODE_AUXILIARY | NODE_INCOMING | incarnation << 45 | inode
  *       With only the second flag, NODE_CAPTURED: a file in a capture, as slot << 45 | inode
  *
@@ -42,9 +43,10 @@ enum node_kind {
 	NODE_ROOT = 5,
 	NODE_SNAP = 6,
 	NODE_TREE = 7,
-	NODE_PIECE = 8,    /* shares its three bits with NODE_ALLOCATED */
-	NODE_CAPTURED = 9, /* shares them with NODE_TREE */
-	NODE_KINDS = 10,
+	NODE_PIECE = 8,       /* shares its three bits with NODE_ALLOCATED */
+	NODE_CAPTURED = 9,    /* shares them with NODE_TREE */
+	NODE_SNAP_ATOMS = 10, /* shares them with NODE_SNAP */
+	NODE_KINDS = 11,
 };
 
 /* The files that one segment appears as. */
@@ -102,6 +104,7 @@ enum node_fixed {
 	NODE_COPY_ATOMS,
 	NODE_COPY_NAMES, /* its atoms/in/ */
 	NODE_COPY_SPACE,
+	NODE_BY_NAME,        /* atoms/by-name/ */
 	NODE_FIXED_MAX = 64, /* ids below are fixed */
 };
 
@@ -131,12 +134,17 @@ static inline uint64_t node_offset(uint64_t id)
 #define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
 #define NODE_INCARNATION_MASK (NODE_INCOMING - NODE_INCARNATION_ONE)
 
+/* Begins 2^32 inode numbers that lie below the hidden directories, and far above all files. */
+#define NODE_SNAP_PLACES (NODE_INCARNATION_ONE - ((uint64_t)2 << 32))
+
 static inline enum node_kind node_kind(uint64_t id)
 {
 	const enum node_kind kind = (enum node_kind)(id >> NODE_KIND_SHIFT);
 
 	if (kind == NODE_TREE && (id & (NODE_AUXILIARY | NODE_INCOMING)) == NODE_INCOMING)
 		return NODE_CAPTURED;
+	if (kind == NODE_SNAP && id % NODE_INCARNATION_ONE >> 32 == NODE_SNAP_PLACES >> 32)
+		return NODE_SNAP_ATOMS;
 	return kind == NODE_ALLOCATED && id > NODE_OFFSET_MAX ? NODE_PIECE : kind;
 }
 
@@ -213,6 +221,10 @@ void node_table_clear(struct node_table *table);
  */
 MUST_CHECK int node_add(struct node_table *table, struct node *node, const struct view *view,
 			void (*free_node)(struct node *node));
+/* The same with the given ID, unless that is 0 or taken. The table allocates only lower ones. */
+#define NODE_CHOSEN_MIN ((uint64_t)1 << (NODE_OFFSET_BITS - 2))
+MUST_CHECK int node_add_as(struct node_table *table, uint64_t id, struct node *node,
+			   const struct view *view, void (*free_node)(struct node *node));
 /* Adds a node with a fixed id, before requests are served. Such nodes are found without a lock. */
 void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *node,
 		    const struct view *view);

@@ -26,11 +26,7 @@ void revoked_init(struct revoked *revoked, bool per_file)
 
 void revoked_done(struct revoked *revoked)
 {
-	for (struct hash_link *at = hash_table_next(&revoked->ids, NULL), *next; at; at = next) {
-		next = hash_table_next(&revoked->ids, at);
-		free(HASH_ENTRY(at, struct open_id, link));
-	}
-	hash_table_done(&revoked->ids);
+	hash_table_free_all(&revoked->ids, offsetof(struct open_id, link));
 	mutex_done(&revoked->lock);
 }
 

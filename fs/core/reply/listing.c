@@ -43,7 +43,7 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 		 uint64_t next)
 {
 	struct node *node = NULL;
-	if (listing->plus && node_kind(entry->id) == NODE_ALLOCATED &&
+	if (listing_wants_attr(listing) && node_kind(entry->id) == NODE_ALLOCATED &&
 	    entry->id >= NODE_FIXED_MAX) {
 		if (listing->node_count == LISTING_NODES_MAX)
 			return false;
@@ -52,6 +52,8 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 	struct entry plain = *entry;
 	if (plain.attr.st_ino == 0)
 		plain.attr.st_ino = inode_number_of(entry->id);
+	if (listing->as_files)
+		plain = (struct entry){.attr = {.st_ino = plain.attr.st_ino, .st_mode = S_IFREG}};
 	if (!listing_put(listing, name, &plain, next + LISTING_DOTS)) {
 		if (node)
 			node_unref(listing->fs->nodes, node, 1);
@@ -70,7 +72,12 @@ struct entry listing_unreadable(mode_t type)
 
 bool listing_wants_attr(const struct listing *listing)
 {
-	return listing->plus;
+	return listing->plus && !listing->as_files;
+}
+
+void listing_show_links_as_files(struct listing *listing)
+{
+	listing->as_files = true;
 }
 
 void listing_undo(struct listing *listing)

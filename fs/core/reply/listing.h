@@ -17,6 +17,7 @@ struct listing {
 	size_t size; /* capacity of DATA */
 	size_t used;
 	bool plus;
+	bool as_files;                         /* listing_show_links_as_files() */
 	struct node *nodes[LISTING_NODES_MAX]; /* referenced for the kernel */
 	size_t node_count;
 };

@@ -11,7 +11,7 @@
 #include "fs/core/errors.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
-#include "status/status.h"
+#include "status/health.h"
 #include "tree/tree.h"
 
 /* These errors are recorded even if the operation gave no cause. */
@@ -20,9 +20,14 @@ static bool error_is_grave(int error)
 	return error == EIO || error == EBADMSG || error == ENOSPC || error == ENOMEM;
 }
 
-static bool could_evict(const struct fs *fs)
+static const char *advice_for(const struct fs *fs, int error)
 {
-	return fs->options.cloud && !engine_evicts(fs->engine);
+	int64_t unused;
+
+	if (error != ENOSPC)
+		return "";
+	return health_space_advice(fs->options.cloud && !engine_evicts(fs->engine),
+				   tree_snapshot_count(fs_state(fs, FS_MODULE_TREE), &unused) > 0);
 }
 
 /* Applications see corruption as EIO. The details are in .ctl/errors. */
@@ -34,12 +39,12 @@ static int error_shown(int error)
 static void error_record(struct fs_request *request, int error)
 {
 	struct reterr *event = &request->err;
+	const char *advice = advice_for(request->fs, error);
 
 	if (event->code == 0 && error_is_grave(error))
-		reterr_set(event, -error, "a request for node %#llx failed: %s%s",
-			   (unsigned long long)request->id, strerror(error),
-			   error == ENOSPC && could_evict(request->fs) ? "; " STATUS_EVICTION_ADVICE
-								       : "");
+		reterr_set(event, -error, "a request for node %#llx failed: %s%s%s",
+			   (unsigned long long)request->id, strerror(error), *advice ? "; " : "",
+			   advice);
 	if (event->code != 0)
 		fs_report(request->fs, event);
 	/* The reason was reported once, when the engine or the tree turned read-only. */
@@ -127,7 +132,7 @@ static uint64_t generation_of(const struct fs *fs, const struct entry *entry)
 	uint32_t generation = entry->generation; /* the kernel keeps 32 bits */
 
 	if (kind == NODE_ALLOCATED && id >= NODE_FIXED_MAX) {
-		generation = (uint32_t)hash64_of(&fs->started_ns, sizeof(fs->started_ns));
+		generation ^= (uint32_t)hash64_of(&fs->started_ns, sizeof(fs->started_ns));
 	} else if (kind >= NODE_SEGMENT && kind <= NODE_ATOM_FRAME) {
 		const struct engine_segment *segment =
 			engine_segment_at(fs->engine, node_number(id));

@@ -57,3 +57,31 @@ def test_a_database_of_version_6_is_read_and_changed():
     with Store() as store, store.mount() as mnt:
         run(["tar", "-xf", f"{CHECKOUT}/tests/e2e/stores/protobase/6.tar.xz", "--overwrite", "--no-same-owner", "-C", mnt / "space"])
         python(READ_AND_CHANGE, mnt)
+
+
+@pytest.mark.parametrize("number", range(max(1, MODELS // 10)))
+def test_commits_read_back_after_compactions_snapshots_and_a_file_copy(number):
+    def compact_beside_the_client(mnt):
+        protofs("prune", mnt, "--keep-roots", "1", "--yes")
+        with model.running(mnt, 8):
+            protofs("gc", mnt, "--atoms", "--compact", "--force", "--all")
+            mnt.kill9()
+        mnt.start()
+        model.run(mnt, 8)
+
+    with Store("--portable") as store, Store("--portable") as restored:
+        model = new_model(store, rng.getrandbits(32) + number)
+        with store.mount() as mnt:
+            model.run(mnt, 25)
+            protofs("snapshot", "create", mnt, "earlier")
+            saved = model.save()
+            model.run(mnt, 15)
+            compact_beside_the_client(mnt)
+        protofs("snapshot", "rollback", store, "earlier", "--atoms", "--discard")
+        model.restore(saved)
+        with store.mount() as mnt, restored.mount() as other:
+            protofs("snapshot", "delete", mnt, "earlier")
+            compact_beside_the_client(mnt)
+            run(["cp", "-aT", mnt, f"{store.base}/copy"])
+            run(["cp", "-aT", f"{store.base}/copy", other])
+            compact_beside_the_client(other)

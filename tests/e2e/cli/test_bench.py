@@ -66,9 +66,9 @@ def need_ceph():
 def test_named_atoms_are_compared_with_files():
     with temporary_dir() as base:
         rows = {row["row"]: row for row in bench(base, "names")[1]["rows"]}
-        for name in "write", "list-cold", "list-warm", "grep-cold", "grep-warm":
+        for name in "write", "list-cold", "list-warm", "grep-cold", "grep-warm", "by-name-grep-cold", "by-name-tar-warm", "replace":
             check_eq(set(rows[f"names-{name}"]["rates"]), {"atoms", "files"}, f"the sides of {name}")
-        check(rows["names-growth"]["value"] and rows["names-memory"]["value"], f"no result: {rows}")
+        check(all(rows[f"names-{name}"]["value"] for name in ("growth", "memory", "put", "cat")), f"no result: {rows}")
 
 
 def test_the_scale_rows_cover_each_goal():
@@ -285,6 +285,31 @@ def test_both_kinds_of_ext4_are_told_apart_and_the_loop_device_is_removed():
     check_in("e2fsck", found["sides"]["plain"]["fsync"], "the promise without a journal")
 
 
+@pytest.mark.root("for loop devices, and to become another user")
+def test_a_users_mount_and_device_writes_are_measured_on_modelled_disks():
+    need("losetup", "mkfs.ext4", "setpriv")
+    with temporary_dir() as base:
+        os.chmod(base, 0o700)
+        _, found = bench(base, "user", "iops", env=os.environ | {"PROTOFS_BENCH_DIR": os.environ["PROTOFS_BUILD"]})
+    check_rows(found | {"rows": found["rows"][:2]}, ["user-read", "user-model-read"], ["user", "mount"], ["ext4"])
+    check_rows(found | {"rows": found["rows"][2:]}, ["iops-append", "iops-append-writes", "iops-sqlite", "iops-sqlite-writes"],
+               ["mount", "ext4"])
+    check_eq([(row["limit"], row["at_most"]) for row in found["rows"] if row["limit"]], [(0.9, False), (0.9, False), (1.2, True)], "goals")
+    check(min(found["rows"][-1]["rates"].values()) >= 1, f"a commit without a write: {found['rows'][-1]}")
+
+
+def test_files_are_measured_with_the_defaults_of_create_if_the_program_has_it():
+    with temporary_dir() as base:
+        write(f"{base}/old", f'#!/bin/sh\ncase $1 in --help) exit;; create) exit 2; esac\nexec {PROTOFS} "$@"\n'.encode(), mode=0o755)
+        check_eq(evaluate(f"""
+            import sys, mounts, run, sides
+            sys.argv[1:], found = ["--dir", {base!r}, "--beside-protofs", "old={base}/old"], []
+            for b in sides.programs(run.make_bench(run.parse_args())).values():
+                with sides.new_store(b) as side:
+                    found.append(mounts.run(b.protofs, "config", "get", side.path.parent, "undo").split()[-2])
+            """), ["yes", "no"], "undo")
+
+
 def test_commits_are_measured_with_and_without_a_bucket():
     need_ceph()
     with temporary_dir() as base:
@@ -299,7 +324,8 @@ def test_a_distant_bucket_is_measured_in_bare_requests():
     *found["rows"], median, worst, copied, written, scanned = found["rows"]
     check(0.025 <= median["value"] <= worst["value"] and copied["value"] > 0, f"beside a copy: {median}, {worst}, {copied}")
     check_rows(found | {"rows": [written, scanned]}, ["distant-write", "distant-scan"], ["cloud"])
-    check_rows(found, ["distant-fsync", "distant-fsync-8", "distant-cluster", "distant-read", "distant-open"], ["cloud", "bare"])
+    check_rows(found, ["distant-fsync", "distant-fsync-8", "distant-cluster", "distant-read", "distant-read-zstd", "distant-open"],
+               ["cloud", "bare"])
     for row in found["rows"]:
         check_eq((row["value"], row["at_most"]), (row["rates"]["bare"] / row["rates"]["cloud"], True), "a ratio of times")
         check(row["rates"]["bare"] <= 40, f"the proxy did not delay: {row}")  # no machine can make it faster
@@ -351,11 +377,15 @@ def test_a_passage_is_published_whole_or_not_at_all():
                  result(f"{base}/database", ["database-overwrite-p99", "database-request-getxattr"], 0.5, at_most=True,
                         groups=["database-commits", "database-pgbench"], requests={"mount": [120, 0.5]},
                         beside={"ext4": {"speedup": 0.25, "settled": False}}),
-                 result(f"{base}/loss", ["tree-append-8", "fio-randwrite"], 0.5, settled=False, verdict="MISS"),
+                 result(f"{base}/loss", ["tree-append-8", "tree-write", "fio-randwrite"], 0.5, settled=False, verdict="MISS"),
                  result(f"{base}/bytes", ["pgbench-zstd", "amplification-written"], 3, unit="KiB", at_most=True),
                  result(f"{base}/distant", ["distant-read", "distant-scan"], 2, unit="PUTs", at_most=True),
                  result(f"{base}/gp3", ["gp3-read", "gp3-table-gc", "gp3-beside-gc"], 0.75, journal=False,
                         groups=["gp3-files", "gp3-aging", "gp3-beside"]),
+                 result(f"{base}/iops", ["iops-sqlite"], 0.9, journal=False, groups=["iops"]),
+                 result(f"{base}/writes", ["iops-sqlite-writes"], 1.1, rates={"mount": 1.1, "ext4": 1}),
+                 result(f"{base}/user", ["user-model-read"], 2, groups=["user"], rates={"user": 400, "mount": 200, "ext4": 800},
+                        beside={"ext4": {"speedup": 0.5, "settled": True}}),
                  result(f"{base}/soak", ["soak-throughput"], 1, what="scale 5: rate", unit="/s", verdict="MISS", thirds=[300, 200, 100],
                         series={"mount": [[300, 2], [600, 1]]})]
         failed = result(f"{base}/failed", ["tree-read"], 1, error="no room")
@@ -378,6 +408,7 @@ def test_a_passage_is_published_whole_or_not_at_all():
                      "| <tree-append-8> | 1,230 | **≈0.50** | 0.50-0.50 |", "| <pgbench-p99> | 0.81 ms | 4.00 ms | 2.00 ms |",
                      "| <pgbench-zstd> | 3.00 KiB | | | | |\n", "| <distant-read> | 50 ms | 2.00 PUTs |\n",
                      "| <gp3-read> | 1,230 | **0.75** |\n", "| <gp3-beside-gc> | 0.75 |\n", "ext4 on a model of",
+                     "| <iops-sqlite> | 1,230 | **0.90** | 1.10 | 1.00 |\n", "| <user-model-read> | 400 MiB | 2.00 | **0.50** |\n",
                      "| scale 5, 10 min |", "| rate | 300 /s | 200 /s | 100 /s | **no** | 500 /s |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
         for label in ">2.00<", "on a model of", ">0.75<":

@@ -16,9 +16,9 @@ from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, 
                  close_dead, daemon_pid, exe_of, flip, frame, has_ended, is_mounted, let_time_pass, need, new_uuid, protofs,
                  publish, put, random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 
-VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
+VERBS = ("create", "init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
          "destroy", "probe", "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "cache",
-         "snapshot", "branch", "config", "export", "version", "owner", "release")
+         "snapshot", "branch", "revert", "config", "export", "version", "owner", "release")
 
 
 @contextlib.contextmanager
@@ -69,7 +69,7 @@ def test_wrong_use_is_2():
     refused("help", "frobnicate", code=2, says=["frobnicate"])
     for verb in VERBS:
         refused(verb, "--no-such-option", code=2)
-        if verb not in ("bench", "version"):
+        if verb not in ("bench", "version", "status"):
             refused(verb, code=2)
     for args in (["init", "a", "b"], ["version", "x"], ["ls", "a", "files"], ["ls", "a", "atoms"],
                  ["ls", "a", "atoms", "x"], ["ls", "a", "roots", "x"], ["root", "a"], ["root", "a", "drop"],

@@ -53,8 +53,8 @@ def test_long_lists_of_options_have_headings():
 
 @pytest.mark.short
 def test_the_plain_help_fits_two_screens():
-    assert len(re.findall(r"^  [a-z]+ ", protofs("--help").out, re.M)) == 10
-    for name in "", "init", "mount", "clone", "cluster start":
+    assert len(re.findall(r"^  [a-z]+ ", protofs("--help").out, re.M)) == 12
+    for name in "", "create", "init", "mount", "clone", "cluster start":
         text = protofs("help", *name.split()).out
         assert text.count("\n") <= 60 and "--help-all" in text, name
     assert helps()["mount"].split("\n\n")[1] in protofs("mount", "--help").out
@@ -236,7 +236,8 @@ def test_completion_in_a_shell(name):
 
 # Where else a command's options are described.
 SHARED = ("DESCRIPTION", "THE BUCKET", "ENCRYPTION AND COMPRESSION", "SETTINGS")
-INHERITED = {"clone": ["init"], "restore": ["init"], "cluster create": ["init"], "cluster start": ["init", "mount", "cluster create"],
+INHERITED = {"create": ["init", "mount"],
+             "clone": ["init"], "restore": ["init"], "cluster create": ["init"], "cluster start": ["init", "mount", "cluster create"],
              "cluster join": ["cluster create", "cluster rotate"], "cluster move": ["cluster create"],
              "cluster renew": ["cluster rotate"], "cluster coordinator": ["cluster create"]}
 

@@ -183,7 +183,7 @@ def test_set_edits_the_settings_of_an_unmounted_machine():
             want = {"disk_max": ("1G", "cloud.conf"), "transfers": ("", "default"), "bandwidth": ("", "default")}
             check_eq(get(mnt, *want), want, "the settings")
             shown = {name: value for name, value, _ in map(str.split, protofs("config", "get", mnt).out.splitlines())}
-            check_eq((shown["transfers"], shown["cache_max"], get(mnt)["cache_max"][0]), ("none", str(2**30 // 10), ""), "defaults")
+            check_eq((shown["transfers"], shown["cache_max"], get(mnt)["cache_max"][0]), ("none", "none", ""), "defaults")
             for word in "transfers=2", "disk_max=off", "disk_max=auto":
                 refused("config", "set", mnt, "bandwidth=1M", word, code=2, says=["unmount"])
             check_eq(get(mnt, *want), want, "after the refusals")

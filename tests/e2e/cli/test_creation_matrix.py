@@ -14,9 +14,10 @@ COMMANDS = "init", "mount a new URL", "mount a used URL", "clone", "restore", "c
 VALUES = {"durability": "cloud", "upload_interval": "2s", "bucket_keep": "3d", "snapshot_interval": "2h", "snapshot_keep": "40d",
           "run_handover": "no", "quota": "2G", "scrub_interval": "5d", "scrub_bucket": "yes", "sse": "aws:kms", "sse_kms_key": "key",
           "storage_class": "STANDARD_IA", "transfers": "3", "bandwidth": "90M", "download_bandwidth": "80M", "disk_max": "1G",
+          "undo": "yes",
           "cache_max": "70M", "free_min": "2M", "download": "no", "proxy_bypass": "127.0.0.1", "profile": "team", "server_id": "seven"}
 # The format is the bucket's. The last two would send requests to other servers.
-NOT_GIVEN = {"cloud", "encryption", "compression", "key_path", "portable", "virtual_host", "instance_role"}
+NOT_GIVEN = {"cloud", "encryption", "compression", "key_path", "portable", "layout", "virtual_host", "instance_role"}
 UNMOUNTABLE = {"--disk-max=16M --cache-max=8M": "disk_max", "--sse=AES256 --sse-kms-key=key": "sse_kms_key", "--key-path=key": "key_path",
                "--durability=quorum": "needs peers"}
 
@@ -106,3 +107,19 @@ def test_the_environment_is_saved(command, original, new):
     for env, wanted in (at_boot, endpoint), (at_boot | {"AWS_ENDPOINT_URL": alias}, endpoint if is_pinned else alias):
         found = settings(new, env)
         check_eq((found["endpoint"], found["region"]), (wanted, region), "endpoint and region")
+
+
+@pytest.mark.parametrize("options", [[], ["--no-encrypt"]])
+def test_a_restore_chooses_its_own_compression(original, new, options):
+    create("restore", original, new, ["--compression=zstd", *options], original.env)
+    check_eq(settings(new, original.env)["compression"], "zstd", "the new bucket's format")
+    protofs("fsck", new, "--cloud", "--deep", env=original.env)
+
+
+@pytest.mark.parametrize("words", [["create"], ["join", "-"]])
+def test_cluster_create_and_join_refuse_every_option(words, new):
+    """They keep the settings of the existing store, or of the cluster."""
+    for name, value in VALUES.items():
+        said = protofs("cluster", words[0], new, *words[1:], f"--{name.replace('_', '-')}={value}", input="", ok=2).err
+        check_in("unrecognized option", said, name)
+    check_eq(sorted(os.listdir(new.base)), ["mnt", "secret"], "what they have left")

@@ -283,7 +283,7 @@ def test_the_manual_and_the_alerts_name_the_metrics_and_reasons_that_exist():
                             "a leader that has measured its bucket", interval=0.2)
     exported = set(re.findall(r"^\w+", text, re.MULTILINE)) | {"protofs_disk_full_days"}  # appears after an hour
     check_eq(documented ^ exported, set(), "metrics that only one side has")
-    reasons = re.findall(r"`(\w+)` \| (?:failed|degraded)", read_text(f"{CHECKOUT}/docs/operations/running.md"))
+    reasons = re.findall(r"`(\w+)` \| (?:failed|degraded)", read_text(f"{CHECKOUT}/docs/reference/health.md"))
     check_eq(set(reasons) ^ set(re.findall(r'reason="(\w+)"', text)), set(), "reasons that only one side has")
     rules = read_text(f"{CHECKOUT}/packaging/prometheus/protofs.rules.yml")
     check_eq(set(re.findall(r"protofs_\w+", rules)) - exported, set(), "unknown metrics in the alert rules")

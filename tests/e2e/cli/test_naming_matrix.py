@@ -63,9 +63,12 @@ def check_name(m, name, then):
         command(words)
     check_in(m.url, command("config get URL cloud"), "the settings")
     check_in("claim", command("owner URL"), "the owner")
-    check_in("newest", command("history URL"), "the history")
+    check_in({"mnt/docs": "M mnt/docs/file", "mnt/docs/file": "present"}.get(name, "newest"), command("history URL"), "the history")
     command(f"export URL docs/file --at {then} --to out")
-    command(f"restore URL out/store --at {then} --key-file key")
+    for words in f"restore {name} out/store --at {then}", f"clone {name} out/clone":
+        said = protofs(*words.split(), "--key-file", "key", env=m.env, cwd=m.base).err
+        check_eq("whole filesystem" in said, name.startswith(("mnt/", "bound")), f"the warning in {said!r}")
+    command("probe URL --size 0")
     m.run("export out/store --to out/restored")
     check_eq([read(f"{m.base}/{top}/docs/file") for top in ("out", "out/restored")], [b"first"] * 2, "the earlier state")
     run(["rm", "-r", f"{m.base}/out"])
@@ -81,6 +84,8 @@ def test_every_name_leads_to_the_filesystem(m, name):
         os.mkdir(f"{m.base}/bound")
         run(["mount", "--bind", f"{m.mnt}/docs", f"{m.base}/bound"])
         m.run("warm bound")
+    m.run(f"cache pin {'bound' if name == 'bound' else 'mnt/docs'}/file")
+    check_in(f"{m.mnt}/docs/file", m.run(f"cache list {name}"), "the pins")
     m.run(f"flush {name}")
     m.run(f"stats {name} 100ms 1")
     check_name(m, name, then)
@@ -93,7 +98,7 @@ def test_every_name_leads_to_the_filesystem(m, name):
         check_eq(read(f"{m.base}/out/docs/file"), b"first", "a file that was named with its mountpoint")
     else:
         m.run(f"umount {name} --flush")
-        m.refuses(f"flush {name}", "mounted")
+        m.run(f"flush {name}")
         check_name(m, name, then)
         for command in UNMOUNTED:
             m.run(command.replace("URL", name))

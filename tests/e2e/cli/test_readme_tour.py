@@ -1,4 +1,4 @@
-"""The README's opening and the tour, typed in a terminal and in an empty home directory, print what those pages show."""
+"""The README's opening, the tour and the everyday tasks, typed in a terminal and in a new home directory, do what those pages show."""
 import contextlib
 import os
 import pty
@@ -11,17 +11,20 @@ import termios
 import pytest
 
 from cluster_lib import free_port
-from lib import CHECKOUT, PROTOFS, SEED, check, check_eq, mounted_below, protofs, read_text, shell, temporary_dir
+from lib import CHECKOUT, PROTOFS, SEED, check, check_eq, check_in, mounted_below, protofs, read_text, shell, temporary_dir, write
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
 README = f"{CHECKOUT}/README.md"
 TOUR = f"{CHECKOUT}/docs/guide/tour.md"
+TASKS = f"{CHECKOUT}/docs/guide/tasks.md"
 MARK = "=== the next command ==="
 # What differs from run to run. Equal UUIDs stay equal: they are numbered in the order in which they come.
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 CHANGING = (
     (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"), "TIME"),
+    (re.compile(r"(s3|file)://\S+"), "URL"),
+    (re.compile(r"snapshot undo-\S+"), "snapshot first"),  # an automatic one may follow that of the README
     (re.compile(r".*\r\x1b\[K"), ""),  # a progress bar, which erases itself
 )
 
@@ -94,10 +97,10 @@ def test_the_tour_prints_what_it_shows():
 
 @pytest.mark.short
 def test_the_readme_opens_with_a_backup_and_a_restore():
-    bucket, = re.findall(r"^    (protofs mount s3:.*)", read_text(README), re.M)
+    bucket, = re.findall(r"^    (protofs create s3:.*)", read_text(README), re.M)
     with FaultServer(seed=SEED) as server:
         server.make_bucket("my-bucket")
-        steps = [*steps_of(README), (f"{bucket} --quiet", []), ("protofs umount mnt --flush", [])]
+        steps = [*steps_of(README), (f"{bucket} --quiet > /dev/null", []), ("protofs umount mnt --flush", [])]
         check_tour(steps, clean_environment(**server.environment()))
 
 
@@ -118,6 +121,39 @@ def test_the_backup_of_the_readme_can_be_repeated():
 def test_the_tour_works_without_a_bucket():
     directory = re.search(r"`(url=file:.*?)`", read_text(TOUR))[1]
     check_tour([(directory if command.startswith("url=") else command, lines) for command, lines in steps_of(TOUR)], os.environ)
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("bucket", [True, False], ids=["bucket", "local"])
+def test_the_everyday_tasks_end_with_the_directory_that_moved_in(bucket):
+    page = read_text(TASKS)
+    script = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.S | re.M))
+    if not bucket:
+        script = re.sub(r"protofs create .*", re.search(r"`(protofs create .*?)`", page)[1], script)
+        script = re.sub(r"protofs (flush|destroy) .*\n", "", script)
+    commands = script.splitlines()
+    files = {"notes.txt": "milk", "site/index.html": "http", "snap/firefox/profile": "not a snapshot"}
+    with FaultServer(seed=SEED) as server, temporary_dir() as home:
+        server.make_bucket("my-bucket")
+        for name, text in files.items():
+            os.makedirs(os.path.dirname(f"{home}/work/{name}"), exist_ok=True)
+            write(f"{home}/work/{name}", text.encode())
+        environment = clean_environment(**server.environment()) | {"PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}
+        try:
+            printed = typed([f"{{ {command}\n}} || exit" for command in commands], home, home, environment)
+            check_eq(commands[len(printed) - 1:], [], f"the commands that are left after {printed[-1]!r}")
+            check_eq(mounted_below(home), [], "mounts after leaving")
+        finally:
+            for mountpoint in mounted_below(home):
+                protofs("umount", mountpoint, "--lazy", ok=None)
+        answers = {command.partition("#")[0].strip(): output for command, output in zip(commands, printed)}
+        for command, answer in (("history work/notes.txt", "deleted"), ('history work --since "1 day ago"', "- work/notes.txt"),
+                                ("status", "work.store"), ("status work", "Snapshots"), ("snapshot list work", "before-edit")):
+            check_in(answer, answers[f"protofs {command}"], command)
+        protofs("export", f"{home}/restored.store", "--to", f"{home}/restored")
+        files[".protofs/atoms/in/ada.json"] = '{"name": "ada"}\n'
+        for top in "work", "restored":
+            check_eq({name: read_text(f"{home}/{top}/{name}") for name in files}, files, f"the files in {top}")
 
 
 @pytest.mark.short

@@ -1,10 +1,11 @@
 """Offline commands by the store's role: all can be read, and a change is made or refused with its remedy."""
 import json
+import shutil
 
 import pytest
 
 from file_bucket import cloned, clouded
-from lib import Store, check_eq, check_in, protofs, refused, write
+from lib import Store, check_eq, check_in, protofs, refused, stats, wait_for, write
 
 READS = ("status STORE", "ls STORE", "cat STORE POINTER", "root log STORE", "snapshot list STORE", "config get STORE", "scrub STORE",
          "gc STORE --dry-run --claim", "prune STORE --keep-roots 1", "fsck STORE", "backup STORE backup", "export STORE --to out")
@@ -56,6 +57,26 @@ def test_offline_commands(role, claim):
             if claim:
                 check_eq(json.loads(protofs("owner", path, "--json").out)["state"], "released", f"the bucket after {command}")
         if claim and not refusal:
+            protofs("fsck", path, "--repair", "--claim")
+            check_in("released", protofs("owner", path).out, "the bucket after fsck")
             with cloned(store) as other:
                 check_in("second", protofs("snapshot", "list", other).out, "the snapshots on the next machine")
                 check_in("1G", protofs("config", "get", other, "quota").out, "the quota there")
+
+
+def test_a_deposed_owner_takes_no_change():
+    """At first only the bucket tells. After a mount, the journal does too."""
+    def check_refusals():
+        for command in ("put", store, __file__), ("snapshot", "create", store), ("gc", store):
+            refused(*command, says=["no longer owns", "--take-back"])
+
+    with clouded() as store:
+        with store.mount("stop_timeout=1m") as mnt:
+            write(mnt / "file", b"data")
+        protofs("clone", store.cloud.url, f"{store.base}/successor", "--take-over")
+        check_refusals()
+        with store.mount() as mnt:
+            wait_for(lambda: stats(mnt)["read_only"], "the fence")
+        shutil.rmtree(store.cloud.url.removeprefix("file://"))
+        check_refusals()
+        check_in("state      READ-ONLY", protofs("status", store).out, "the status")

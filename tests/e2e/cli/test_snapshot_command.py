@@ -124,6 +124,7 @@ def test_the_schedule_deletes_only_its_own_snapshots():
         wait_for(lambda: len(listed(mnt)) > 1, "a scheduled snapshot")
         mnt.remount()
         first = next(name for name, entry in listed(mnt).items() if entry["scheduled"])
+        write(mnt / "file", b"a change")
         wait_for(lambda: not os.path.exists(mnt / f"snap/{first}"), "the snapshot expires")
         check_eq(listed(mnt)[mine]["scheduled"], False, "the origin of the user's snapshot")
 
@@ -136,4 +137,5 @@ def test_the_schedule_moves_with_the_leader():
         leader.kill9()
         successor = cluster.leader()
         before = set(os.listdir(successor / "snap"))
+        write(successor / "file", b"y")
         wait_for(lambda: set(os.listdir(successor / "snap")) - before, "a snapshot by the next leader")

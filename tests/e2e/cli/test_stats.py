@@ -16,7 +16,7 @@ from cloud_lib import cloud_of, faulty, flush
 from lib import (MIB, PATIENCE, PROTOFS, Store, append, check, check_eq, check_in, protofs, put, random_bytes, read, read_text,
                  refused, stats, wait_for, write)
 
-HEADER = ["time", "read/s", "write/s", "upload/s", "download/s", "fsync/s", "fsync_p50", "fsync_p99"]
+HEADER = ["time", "read/s", "write/s", "upload/s", "download/s", "fsync/s", "fsync_p50", "fsync_p99", "requests/s", "kinds", "programs"]
 
 
 @contextlib.contextmanager
@@ -95,7 +95,7 @@ def test_a_slow_fsync_shows_in_the_latency_and_the_histogram():
 def test_a_pipe_gets_plain_lines_and_a_terminal_a_repeated_header():
     with Store() as store, store.mount() as mnt:
         lines = [line.split() for line in protofs("stats", store, "100ms", 3).out.splitlines()]
-        check_eq([lines[0], *(line[1:] for line in lines[1:])], [HEADER] + [list("00000--")] * 3, "an idle mount")
+        check_eq([lines[0], *(line[1:] for line in lines[1:])], [HEADER] + [list("00000--0--")] * 3, "an idle mount")
         master, terminal = pty.openpty()
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 4, 80, 0, 0))
         subprocess.run([PROTOFS, "stats", mnt, "-i", "100ms", "-n", "3"], stdout=terminal, check=True)
@@ -105,6 +105,23 @@ def test_a_pipe_gets_plain_lines_and_a_terminal_a_repeated_header():
             while more := screen.read(4096):
                 shown += more
         check_eq(shown.count(b"fsync_p99"), 2, "headers on a terminal of four rows")
+
+
+def test_it_shows_the_kinds_of_requests_and_their_programs():
+    with Store() as store, store.mount() as mnt:
+        stop = f"{store.base}/stop"
+        with subprocess.Popen(["sh", "-c", f"until [ -e {stop} ]; do mkdir {mnt}/d; rmdir {mnt}/d; done"]):
+            def busy_line():
+                line = json.loads(protofs("stats", mnt, "200ms", 1, "--json").out)
+                return line["requests"]["create"] > 10 and line
+
+            try:
+                line = wait_for(busy_line, "a busy interval")
+                wait_for(lambda: re.search(r" \d+ [a-z]+:\d+%\S* (mk|rm)dir\[\d+]:\d+%", protofs("stats", mnt, "200ms", 1).out), "the text")
+            finally:
+                write(stop, b"")
+        assert line["requests"]["delete"] > 0 and line["requests"]["write"] == 0
+        assert {"mkdir", "rmdir"} <= {program["name"] for program in line["programs"]}
 
 
 def test_it_ends_with_the_mount():

@@ -1,7 +1,6 @@
 """What the status says of the bucket equals the sizes of its objects, to the byte."""
 import os
 import re
-import time
 
 import pytest
 
@@ -116,20 +115,19 @@ def test_the_figures_are_unknown_until_the_bucket_can_be_listed():
             check_usage(store, mnt)
 
 
-def test_the_daily_upload_extrapolates_the_stored_bytes():
-    with faulty(*ZSTD) as (_, store):
-        began = time.monotonic()
+def test_the_traffic_of_a_day_is_counted_across_mounts():
+    with faulty(*ZSTD) as (server, store):
+        puts, sent = server.count("PUT"), server.received("PUT")
         with store.mount() as mnt:
-            mounted = time.monotonic()
             make_history(mnt)
             check_usage(store, mnt)
-            wait_for(lambda: cloud_of(mnt)["daily_upload_bytes"], "a rate", interval=0.5)
-            least = sum(usage(mnt))
-            shortest = time.monotonic() - mounted
-            rate = cloud_of(mnt)["daily_upload_bytes"] / 86400
-            longest = time.monotonic() - began
-            check(0.99 * least / longest <= rate <= 1.01 * cloud_of(mnt)["bytes_sent"] / shortest, f"{rate} bytes a second")
-            line = r"^bucket     [\d.]+ .iB live, [\d.]+ .iB of history; uploads [\d.]+ .iB a day at the present rate$"
+            mnt.remount("stop_timeout=1min")
+            check_usage(store, mnt)
+            cloud = cloud_of(mnt)
+            assert cloud["requests"]["put"] < cloud["daily_puts"] < cloud["daily_requests"]
+            assert cloud["daily_puts"] <= server.count("PUT") - puts + 8  # a stop may cancel some
+            assert sum(usage(mnt)) <= cloud["daily_upload_bytes"] <= 1.5 * (server.received("PUT") - sent)
+            line = r"^bucket     [\d.]+ .iB live, [\d.]+ .iB of history; uploads [\d.]+ .iB in the last 24 hours, in \d+ PUTs$"
             for text in protofs("status", mnt).out, upload_text(mnt):
                 check(re.search(line, text, re.MULTILINE), text)
             for name in "live", "history", "daily_upload":

@@ -9,7 +9,7 @@ import sqlite3
 
 import pytest
 
-from cloud_lib import flush
+from cloud_lib import cloud_of, flush
 from file_bucket import cloned, clouded
 from lib import (MIB, PROTOFS, Store, check_eq, check_in, prompt, protofs, random_bytes, read, refused, run, stats,
                  wait_for, write)
@@ -143,6 +143,107 @@ def test_a_pinned_file_stays_until_it_outgrows_its_share():
 
         write(mnt / "file", DATA * 10, sync=True)  # beyond disk_max
         wait_for(lambda: b"not all pinned files are kept" in read(mnt / ".ctl/errors"), "the report")
+        wait_for(lambda: "pins_incomplete" in json.dumps(stats(mnt)["health"]), "degraded health")
+        cache("unpin", mnt / "file")
+        wait_for(lambda: stats(mnt)["health"]["state"] == "ok", "good health")
+
+
+def write_interleaved(mnt):
+    """Each block has a document among its photos."""
+    for folder in "documents", "photos":
+        os.mkdir(mnt / folder)
+    for n in range(6):
+        write(mnt / f"documents/{n}", DATA[n:n + 100_000], sync=True)
+        write(mnt / f"photos/{n}", DATA, sync=True)
+
+
+def check_documents_offline(store):
+    with outage(store), store.mount("disk_max=1G") as mnt:
+        for n in range(6):
+            check_eq(read(mnt / f"documents/{n}"), DATA[n:n + 100_000], "a document without the bucket")
+
+
+@pytest.mark.parametrize("where", ["local", "pinned", "cached"])
+def test_an_eviction_frees_the_named_files_and_no_others(where):
+    with clouded(block="5M") as store:
+        with store.mount("disk_max=1G") as mnt:
+            write_interleaved(mnt)
+            if where == "pinned":
+                cache("pin", mnt / "documents")
+            elif where == "cached":
+                expect("evict", mnt, local_bytes=0)
+                protofs("warm", mnt)
+            refused("cache", "evict", mnt / "documents/3", says=["is pinned" if where == "pinned" else "need the same chunks"])
+            cache("evict", *glob.glob(mnt / "photos/*"))
+            assert expect("status", mnt / "photos", local_bytes=0)["cached_bytes"] < 3 * MIB
+            assert sum(os.stat(file).st_blocks * 512 for file in glob.glob(store / ("cloud_page_cache/*/" + "?" * 32))) < 4 * MIB
+            expect("status", mnt / "documents", remote_bytes=0)
+        check_documents_offline(store)
+
+
+def test_small_files_are_evicted_together():
+    with clouded() as store, store.mount("disk_max=1G") as mnt:
+        paths = [mnt / str(n) for n in range(30)]
+        for path in paths:
+            write(path, DATA[:10_000])
+        check_eq({row["remote_bytes"] for row in cache("evict", *paths)}, {10_000}, "the evicted bytes")
+        mnt.remount()
+        check_eq({read(path) for path in paths}, {DATA[:10_000]}, "the files")
+
+
+def test_an_eviction_fails_if_the_other_files_do_not_fit_the_cache():
+    with clouded() as store, store.mount("disk_max=1G", "cache_max=1M") as mnt:
+        write(mnt / "named", DATA[:MIB // 2], sync=True)
+        write(mnt / "other", DATA, sync=True)
+        refused("cache", "evict", mnt / "named", says=["the cache has no room"])
+        expect("status", mnt, remote_bytes=0)
+
+
+def test_a_pin_downloads_only_its_chunks_also_after_the_cache_was_deleted():
+    with clouded(block="5M") as store:
+        with store.mount("disk_max=1G") as mnt:
+            write_interleaved(mnt)
+            expect("evict", mnt, local_bytes=0)
+            for deleted in "nothing", "cloud_page_cache/*/*", "cloud_page_cache/*", "cloud_page_cache":
+                before = cloud_of(mnt)["bytes_received"]
+                for path in glob.glob(store / deleted):
+                    run(["rm", "-rf", path], ok=(0, 1))  # the daemon may be adding a file
+                expect("pin", mnt / "documents", remote_bytes=0)
+                assert 600_000 <= cloud_of(mnt)["bytes_received"] - before <= 6 * (200_000 + MIB // 4)
+        check_documents_offline(store)
+
+
+def test_pinned_files_return_by_themselves_after_the_cache_was_deleted():
+    """The first loss may meet a survey that was due anyway. The periodic one takes a minute."""
+    with clouded(block="5M") as store:
+        with store.mount("disk_max=1G") as mnt:
+            write_interleaved(mnt)
+            expect("evict", mnt, local_bytes=0)
+            expect("pin", mnt / "documents", remote_bytes=0)
+            for _ in range(3):
+                before = cloud_of(mnt)["bytes_received"]
+                run(["rm", "-rf", store / "cloud_page_cache"], ok=(0, 1))  # the daemon may be adding a file
+                with prompt("the new download"):
+                    wait_for(lambda: cloud_of(mnt)["bytes_received"] >= before + 600_000, "the pinned files")
+                wait_for(lambda: expect("status", mnt / "documents")["remote_bytes"] == 0, "their place in the cache")
+        check_documents_offline(store)
+
+
+def test_a_small_read_passes_the_download_of_a_pin():
+    """The pause after one block of the pin lasts over an hour."""
+    with clouded(block="5M") as store, store.mount("disk_max=1G") as mnt:
+        write(mnt / "letter", DATA[:100_000], sync=True)
+        write(mnt / "between", DATA[:MIB], sync=True)
+        write(mnt / "film", DATA * 4, sync=True)
+        os.mkdir(mnt / "pinned")
+        expect("evict", mnt, local_bytes=0)
+        mnt.remount()
+        cache("pin", mnt / "pinned")
+        protofs("config", "set", mnt, "download_bandwidth=1K")
+        os.rename(mnt / "film", mnt / "pinned/film")
+        wait_for(lambda: expect("status", mnt / "pinned")["cached_bytes"], "the first block")
+        with prompt("the read"):
+            check_eq(read(mnt / "letter"), DATA[:100_000], "the letter")
 
 
 @pytest.mark.parametrize("use", ["held", "reopened"])
@@ -241,7 +342,7 @@ def test_refusals():
     with clouded() as store, store.mount() as mnt:
         write(mnt / "file", DATA[:MIB])
         os.mkdir(mnt / "snap/one")
-        for action, path, why in [("evict", mnt / "file", "disk_max=auto"), ("pin", mnt / "snap/one/file", "in a snapshot"),
+        for action, path, why in [("evict", mnt / "file", "disk_max=auto"), ("pin", mnt / "snap/one/file", "of a snapshot"),
                                   ("pin", mnt / "missing/file", "No such file"), ("unpin", mnt / "missing", "No such file"),
                                   ("status", store.dir, "not in a protofs mount")]:
             refused("cache", action, path, says=[path, why])

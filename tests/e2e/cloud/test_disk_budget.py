@@ -6,7 +6,8 @@ import shutil
 
 from cloud_lib import QUICK, cloud_of, flush
 from file_bucket import small_filesystem
-from lib import MIB, Store, check, check_eq, check_errno, protofs, random_bytes, read, stats, temporary_dir, wait_for, write
+from lib import (MIB, Store, append, check, check_eq, check_errno, new_uuid, protofs, random_bytes, read, stats, temporary_dir,
+                 wait_for, write)
 
 DATA = random_bytes(MIB) * 12
 
@@ -75,6 +76,24 @@ def test_auto_leaves_free_min_and_grants_what_df_offers():
         with store.mount(QUICK, "disk_max=auto") as mnt:
             write(mnt / "next", DATA, sync=True)
             check_eq(os.path.getsize(mnt / "large"), 1 << 40, "the preallocated size")
+
+
+def test_a_fixed_limit_leaves_free_min():
+    with cold_store(512) as store, store.mount(QUICK, "take_over", "download=no", "disk_max=400M", "free_min=448M") as mnt:
+        write(mnt / "file", DATA * 6, sync=True)
+        wait_for(lambda: stats(mnt)["bytes_remote"] > 28 * MIB and shutil.disk_usage(store.dir).free > 440 * MIB, "eviction")
+
+
+def test_without_eviction_writes_fail_at_free_min():
+    with cold_store(128) as store, store.mount(QUICK, "take_over", "download=no", "disk_max=off", "free_min=80M") as mnt:
+        assert shutil.disk_usage(mnt).free < 48 * MIB
+        check_errno(errno.ENOSPC, "a file", write, mnt / "file", DATA * 5)
+        assert shutil.disk_usage(store.dir).free > 80 * MIB
+        os.unlink(mnt / "file")
+        mnt.remount()
+        write(mnt / "file", DATA, sync=True)
+        check_errno(errno.ENOSPC, "a segment", append, mnt / f"space/{new_uuid()}", DATA * 6)
+        assert shutil.disk_usage(store.dir).free > 70 * MIB
 
 
 def test_a_preallocation_that_fits_holds_during_an_outage():

@@ -70,7 +70,7 @@ def test_a_filesystem_moves_and_is_destroyed(google, tmp_path):
 
 
 def test_the_probe_passes(google):
-    assert remarks(probe_report(URL, google.environment())) == {}
+    assert remarks(probe_report(URL, google.environment())) == {"soft_delete": "unknown"}
 
 
 def test_curl_computes_the_same_signature(google):
@@ -113,14 +113,15 @@ def test_a_service_account_signs_its_request(google, tmp_path):
 def test_the_login_of_gcloud(google, tmp_path):
     (tmp_path / ".config/gcloud").mkdir(parents=True)
     private(tmp_path / ".config/gcloud/application_default_credentials.json", user_file(google))
-    assert log_in(google, HOME=str(tmp_path)).fields == {"grant_type": "refresh_token", "client_id": "id", "client_secret": "s",
-                                                         "refresh_token": "1//confidential"}
+    home = {"HOME": str(tmp_path), "CLOUDSDK_CONFIG": ""}
+    assert log_in(google, **home).fields == {"grant_type": "refresh_token", "client_id": "id", "client_secret": "s",
+                                             "refresh_token": "1//confidential"}
     for google.service.status, google.service.reply, says in [
         (400, {"error": "invalid_grant", "error_description": "revoked\r\nTrace"}, "HTTP 400 invalid_grant: revoked"),
         (400, {"error": "1//confidential is wrong"}, "HTTP 400"),
         (200, {"access_token": "a\r\nb", "expires_in": 9}, "no usable access_token"),
     ]:
-        with client(google, HOME=str(tmp_path)) as probe:
+        with client(google, **home) as probe:
             must(probe.get(block(0)), -errno.EACCES, says)
 
 
@@ -131,6 +132,40 @@ def test_a_federated_workload(google, tmp_path):
     fields = log_in(google, GOOGLE_APPLICATION_CREDENTIALS=path).fields
     assert fields.items() >= {"subject_token": "confidential-oidc", "audience": "//pool", "subject_token_type": "jwt"}.items()
     refused("owner", URL, "--credentials", path, env=clean_environment(**google.addresses), says=["may name an external_account"])
+
+
+def test_a_federated_token_from_a_url_impersonates_a_service_account(google, tmp_path):
+    service = google.service
+    service.reply |= {"value": "confidential-oidc", "access_token": "federated", "accessToken": TOKEN, "expireTime": "2099-01-01T00:00:00Z"}
+    source = {"url": f"{service.url}/oidc?audience=a%2Fb", "headers": {"Authorization": "Bearer confidential-job", "X-More": "1"},
+              "format": {"type": "json", "subject_token_field_name": "value"}}
+    path = private(tmp_path / "pool.json", json.dumps({
+        "type": "external_account", "credential_source": source, "token_url": f"{service.url}/v1/token",
+        "service_account_impersonation_url": f"{service.url}/a@b.example:generateAccessToken"}))
+    with client(google, GOOGLE_APPLICATION_CREDENTIALS=path) as probe:
+        must(probe.list())
+    subject, exchange, account = service.asked
+    assert subject.fields == {"audience": "a/b"} and dict(subject.headers).items() >= source["headers"].items()
+    assert exchange.fields["subject_token"] == "confidential-oidc" and exchange.fields["scope"].endswith("/cloud-platform")
+    assert (account.line, account.headers["Authorization"]) == ("POST /a@b.example:generateAccessToken", "Bearer federated")
+    for service.status, service.reply, says in [(403, {"error": {"message": "the job has ended"}}, "403: the job has ended"),
+                                                (403, {"message": "confidential-job is wrong"}, "403"), (200, {}, "gave no token")]:
+        with client(google, GOOGLE_APPLICATION_CREDENTIALS=path) as probe:
+            must(probe.list(), -errno.EACCES, says)
+
+
+def test_a_federation_refuses_plain_http(google, tmp_path):
+    service = google.service
+    remote = service.url.replace("127.0.0.1", "[::ffff:7f00:1]")  # the same mock, but protofs does not take it for loopback
+    account = {"type": "external_account", "credential_source": {"url": f"{remote}/oidc"}, "token_url": f"{service.url}/v1/token"}
+    path = private(tmp_path / "pool.json", json.dumps(account))
+    env = clean_environment(**google.addresses, GOOGLE_APPLICATION_CREDENTIALS=path)
+    refused("owner", URL, env=env, says=["has no TLS", "instance_role"])
+    assert service.asked == []
+    account |= {"credential_source": {"file": private(tmp_path / "token", "oidc")}, "service_account_impersonation_url": f"{remote}/a"}
+    private(tmp_path / "pool.json", json.dumps(account))
+    refused("owner", URL, "--instance-role", env=env, says=["::ffff:7f00:1", "http"])
+    assert {asked.line for asked in service.asked} == {"POST /v1/token"}
 
 
 def test_the_metadata_server_is_asked_only_on_request(google):

@@ -33,8 +33,10 @@ CLAIMS = [
     " create_stranger raced, seize a running",
 ]
 REPAIRS_AND_RESTORES = [
-    "claim portable quota: write, root rollback, snapshot, roll_back_snapshot, gc files, rewrite_record sed, exceed_quota,"
-    " restart umount, kill_during snapshot umount, try_restore cp, copy_back rsync",
+    "portable encrypted: undelete record snapshot, undelete file bucket, revert_to_snapshot",
+    "claim portable: gc compact, move b release, gc compact, try_restore cp, restore backup, export bucket",
+    "claim created portable quota: write, root rollback, snapshot, roll_back_snapshot, gc files, rewrite_record sed, exceed_quota,"
+    " replace_record shell, replace_record lines, restart umount, kill_during snapshot umount, try_restore cp, copy_back rsync",
     "claim encrypted: move b signal, damage_store data_and_table stopped, damage_bucket manifest missing stopped, lose_bucket stopped,"
     " move a signal, roll_back_bucket move stopped, move b signal, damage_both nothing, export bucket",
     "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed, lose_roots files away unreachable",
@@ -43,7 +45,7 @@ REPAIRS_AND_RESTORES = [
     "encrypted evicting small_blocks: evict_by_path, pin evicted crashed",
 ]
 CLUSTERS_AND_PRUNING = [
-    "cluster cloud: promote, misdirect_cluster unreachable, force_both_members",
+    "cluster cloud: gc compact, promote, misdirect_cluster unreachable, force_both_members",
     "cluster encrypted quota: recover_cluster, take_over_cluster",
     "short_retention: pause_while_pruning committing, pause_while_pruning claiming",
 ]

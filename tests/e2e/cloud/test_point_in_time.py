@@ -158,7 +158,7 @@ def test_backups_and_copies_have_times():
         check_eq([file_at("restore", copy, when) for when in times], [b"first", b"second"], "the points of a copy")
         check_eq(file_at("restore", backup, times[1]), b"second", "the backup")
         refused("restore", backup, f"{store.base}/new", "--at", times[0], says=["earliest", history(backup)["oldest"]])
-        refused("history", mnt, says=["it has no bucket"])
+        refused("history", store, says=["it has no bucket"])
         shell(f"rm -f {copy}/.point-*")
         refused("restore", copy, f"{store.base}/new", "--at", "now", says=["no time"])
 

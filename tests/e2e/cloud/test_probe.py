@@ -11,6 +11,7 @@ import threading
 import pytest
 
 import s3_fault_server
+from dialects import mock_bucket
 from lib import MIB, PATIENCE, PROTOFS, protofs, refused, wait_for
 from probe_lib import probe_report, remarks
 from s3_fault_server import Answer, FaultServer, Refused
@@ -69,7 +70,7 @@ def test_a_good_server_passes_despite_transient_errors(server):
     server.fault("status", method="PUT", key="*/roots/*", status=429, code="SlowDown", skip=1)
     server.fault("reset", method="PUT", key="*/wal/*", effect=True)
     report = probe_report(URL, server.environment(), "--sse", "AES256", size="5M")
-    assert {name for name, result in report["checks"].items() if result != "ok"} == {"replace"}
+    assert {name for name, result in report["checks"].items() if result != "ok"} == {"replace", "soft_delete"}
     assert (remarks(report), leftovers(server), report["clock_skew_s"]) == ({}, [], 0)
     assert all(report[name] > 0 for name in ("write_latency_us", "read_latency_us", "upload_bytes_per_s", "download_bytes_per_s"))
     assert {put.headers["x-amz-server-side-encryption"] for put in server.log("PUT")} == {"AES256"}
@@ -225,3 +226,11 @@ def test_a_terminal_shows_progress_and_an_interruption_cleans_up(server):
         assert process.wait(PATIENCE) == -signal.SIGINT
         assert b"probing" in screen.read(4096)
     assert leftovers(server) == []
+
+
+def test_the_probe_warns_of_what_is_billed_after_a_deletion():
+    with mock_bucket("az") as server:
+        server.fault("header", times=None, method="DELETE", set={"x-ms-delete-type-permanent": "false"})
+        server.fault("header", times=None, method="HEAD", set={"x-ms-access-tier": "Cold"})
+        said = " ".join(protofs("probe", server.url, "--size", "0", env=clean_environment(**server.environment())).out.split())
+        assert "soft_delete warning" in said and "min_duration warning" in said and "90 days" in said

@@ -1,6 +1,7 @@
 """Damaged objects by checker: each finds the same damage, repairs it from the same copies, and downloads the rest once."""
 import contextlib
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -174,6 +175,19 @@ def test_evicted_data_is_missed_although_no_manifest_lists_it(site):
     for key in sorted(key for key in site.objects if "/roots/" in key)[1:]:
         del site.objects[key]
     check_in("'evicted'", site.run("scrub", site.store, "--cloud", ok=1).err, "the scrub")
+
+
+def test_a_check_says_what_it_has_not_read(site):
+    check_in("--deep", site.run("fsck", site.store, "--cloud", ok=0).out.partition("cloud:")[2], "a shallow check")
+    then = json.loads(site.run("history", site.store, "--json").out)["newest"]
+    with site.store.mount("stop_timeout=2m") as mnt:
+        os.unlink(mnt / "evicted")
+        protofs("gc", mnt, "--all")
+    site.damage("evicted", ["flipped"])
+    for command in ("scrub", "--cloud"), ("fsck", "--cloud", "--deep"):
+        said = site.run(*command, site.store, ok=0).out
+        check("not checked: `protofs fsck URL --at TIME`" in said and ", all read" not in said, said)
+    check_in("evicted", site.run("fsck", site.store.url, "--at", then, ok=1).err, "the advised check")
 
 
 def test_a_restore_keeps_to_the_limit(site):

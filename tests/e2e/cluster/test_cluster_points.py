@@ -1,13 +1,15 @@
 """Removals are committed, and a follower moves from one whole recovery point to the next."""
 import contextlib
+import glob
 import json
 import os
 
 import pytest
 
 from cloud_lib import QUICK, flush
-from cluster_lib import Cluster, Member
-from lib import CHECKOUT, MIB, Store, check, check_eq, check_in, protofs, read, run, temporary_dir, wait_for, wait_released, write
+from cluster_lib import Cluster, Member, Network
+from lib import (CHECKOUT, MIB, Store, append, check, check_eq, check_in, frame, new_uuid, protofs, read, run, temporary_dir,
+                 wait_for, wait_released, write)
 from stored_cluster import FILES, StoredCluster
 
 REMOVED, REUSED = (f"space/0b1e7c52-93d4-4a68-8f20-6c7d5e4f3a1{n}" for n in range(2))
@@ -110,6 +112,61 @@ def test_copies_of_a_follower_say_so_and_restore():
                 protofs("restore", source, store.dir)
                 with store.mount() as mnt:
                     check_eq(read(mnt / "file"), b"content", "the file")
+
+
+class StallingNetwork(Network):
+    """Cuts a member off as soon as it has begun to receive a given segment."""
+
+    member = segment = None
+
+    def stalls(self):
+        return self.member and glob.glob(f"{self.member.store.dir}/**/{self.segment}*", recursive=True)
+
+    def _passes(self, sender, receiver):
+        return self.member not in (sender, receiver) or not self.stalls()
+
+
+@pytest.mark.parametrize("first", [b"", frame(b"first")], ids=["new_segment", "old_segment"])
+def test_a_follower_gets_no_name_before_its_atom(first):
+    """The fsyncs make the log urgent, while the atom waits in the follower's backlog."""
+    network, large, later = StallingNetwork(None), new_uuid(), new_uuid()
+    with Store("--portable") as store, contextlib.ExitStack() as stack:
+        network.cluster = Cluster(3, first_at=store.dir, network=network, patient=True)
+        cluster = stack.enter_context(network.cluster)
+        leader, follower, backup = cluster.leader(), cluster.followers()[0], f"{cluster.base}/backup"
+
+        def backed_up(source):
+            protofs("backup", source, backup)
+            with Store(init=False) as other:
+                protofs("restore", backup, other.dir)
+                with other.mount() as mnt:
+                    return read(mnt / "atoms/by-name/record")
+
+        def stalls_beside_fsyncs():
+            write(leader / "file", b"urgent", sync=True)
+            return network.stalls()
+
+        write(leader / "atoms/by-name/record", b"old", sync=True)
+        cluster.wait_in_sync()
+        follower.mount.umount()
+        append(leader / f"space/{large}", frame(os.urandom(8 * MIB)) * 3)  # more than can be in flight
+        if first:
+            append(leader / f"space/{later}", first)
+            run(["ln", "-s", f"../{later}/0", leader / "atoms/in/first"])
+        append(leader / f"space/{later}", frame(b"new"))
+        run(["ln", "-sf", f"../{later}/{len(first)}", leader / "atoms/in/record"])
+        run(["sync", leader / "atoms/in"])
+        network.member, network.segment = follower, large
+        follower.start()
+        wait_for(stalls_beside_fsyncs, "the follower has begun with its backlog")
+        check_in(read(follower / "atoms/by-name/record"), (b"old", b"new"), "the follower's record")
+        follower.mount.umount()
+        check_in(backed_up(follower.store), (b"old", b"new"), "the backup's record")
+
+        network.member = None
+        follower.start()
+        cluster.wait_in_sync()
+        check_eq(backed_up(follower), b"new", "the record after the follower has caught up")
 
 
 def test_a_cluster_of_the_second_release_goes_on():

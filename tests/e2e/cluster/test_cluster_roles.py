@@ -4,6 +4,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import re
 import subprocess
 import threading
 
@@ -12,7 +13,7 @@ import pytest
 from cluster_lib import Cluster, Member, wait_same
 from failing_disk import FailingDisk
 from lib import (MIB, PATIENCE, PROTOFS, append, check, check_eq, check_errno, check_in, check_output, die_with_parent,
-                 errors_text, fail, frame, is_mounted, new_uuid, put, random_bytes, read, wait_error, wait_for, write)
+                 errors_text, fail, frame, is_mounted, new_uuid, protofs, put, random_bytes, read, wait_error, wait_for, write)
 
 
 def opened(stack, path, flags=os.O_RDONLY):
@@ -86,6 +87,25 @@ def test_readers_go_on_when_their_member_becomes_the_leader():
         os.fsync(folders[new])
         os.posix_fadvise(files[new][0], 0, 0, os.POSIX_FADV_DONTNEED)
         check_eq(os.pread(files[new][0], MIB, 0), content, "a file that was open, and is removed now")
+
+
+def test_a_file_that_the_previous_leader_has_renamed_frees_its_space():
+    def used():
+        disk = os.statvfs(new / ".")
+        return (disk.f_blocks - disk.f_bfree) * disk.f_frsize
+
+    with Cluster(2) as cluster:
+        old, (new,) = cluster.leader(), cluster.followers()
+        protofs("config", "set", old / ".", "quota=64M")
+        write(old / "before", random_bytes(MIB), sync=True)
+        wait_for(lambda: os.path.exists(new / "before"), "the follower's kernel knows the name")
+        os.rename(old / "before", old / "after")
+        cluster.elect(new)
+        wait_for(lambda: MIB <= used() < 2 * MIB, "the quota counts the file")
+        os.unlink(new / "after")
+        if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 18):  # cannot be told to drop the old name
+            wait_for(lambda: not os.path.exists(new / "before"), "the old name expires")
+        wait_for(lambda: used() < MIB, "the space is free")
 
 
 @pytest.mark.short

@@ -27,7 +27,7 @@ def until(condition, what):
 
 
 def state(compose, member):
-    done = compose.exec(member, "cat", f"{MNT}/.ctl/stats.json", ok=None)
+    done = compose.exec(member, "cat", f"{MNT}/.protofs/.ctl/stats.json", ok=None)
     return json.loads(done.out)["cluster"] if done.code == 0 else {}
 
 
@@ -118,7 +118,7 @@ def test_the_example_of_the_dockerfile_works():
         for command in commands[:3]:
             engine.docker(*command)
         until(lambda: engine.docker(*commands[3], ok=None).code == 0, "the write succeeds")
-        engine.docker("exec", "demo", "test", "-s", f"{MNT}/hello.txt", "-a", "-e", f"{MNT}/.ctl")
+        engine.docker("exec", "demo", "test", "-s", f"{MNT}/hello.txt", "-a", "-e", f"{MNT}/.protofs/.ctl")
         engine.docker(*commands[4])
 
 

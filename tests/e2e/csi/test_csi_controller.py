@@ -77,6 +77,16 @@ def test_the_life_of_a_volume(driver):
     driver.refuses("ValidateVolumeCapabilities", "NOT_FOUND", volume_id=url, volume_capabilities=good)
 
 
+def test_a_class_asks_for_the_recommended_defaults(driver):
+    request = creation(f"file://{driver.base}/volumes")
+    request["parameters"]["recommended"] = "maybe"
+    driver.refuses("CreateVolume", "INVALID_ARGUMENT", "true or false", **request)
+    request["parameters"]["recommended"] = "true"
+    protofs("clone", driver.call("CreateVolume", **request)["volume"]["volume_id"], f"{driver.base}/store")
+    rows = json.loads(protofs("config", "get", f"{driver.base}/store", "portable", "layout", "undo", "compression", "--json").out)
+    assert [row["value"] for row in rows.values()] == ["yes", "records", "yes", "zstd"]
+
+
 def test_sizes(driver):
     for size, quota in (0, 0), (1, MIB), (10**18 + 1, 10**18 + 1):
         for _ in "new", "repeated":

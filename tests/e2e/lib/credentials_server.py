@@ -24,6 +24,7 @@ class CredentialsServer:
         self.life_s = 3600
         self.token = "HUSH-token+/="  # the web identity, and the container's authorization
         self.reply = None             # (status, body) in place of any answer
+        self.errors = []              # the statuses of the next answers
         self.clock_offset_s = 0
         self.sts_path = "/"
         self.arrived = 0
@@ -72,6 +73,8 @@ class CredentialsServer:
                 "Expiration": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(self.now() + self.life_s))}
 
     def route(self, method, path, headers, body):
+        if self.errors:
+            return self.errors.pop(0), ""
         if (method, path) == ("POST", self.sts_path):
             return self.sts({name.lower(): value for name, value in headers.items()}, body)
         if path == "/container?id=HUSH-path":

@@ -50,7 +50,8 @@ os.umask(0o022)  # Debian 13 gives users 002
 _CLOUD_VARIABLES = "AWS_", "AZURE_", "GOOGLE_", "GS_", "CLOUDSDK_", "PROTOFS_CREDENTIALS_FILE", "PROTOFS_MANAGED_IDENTITY"
 for _name in [name for name in os.environ if name.startswith(_CLOUD_VARIABLES)]:
     del os.environ[_name]
-os.environ.update(AWS_SHARED_CREDENTIALS_FILE="/nonexistent", AWS_CONFIG_FILE="/nonexistent")
+# Without a login in these places, protofs starts no provider's CLI.
+os.environ.update(dict.fromkeys(["AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AZURE_CONFIG_DIR", "CLOUDSDK_CONFIG"], "/nonexistent"))
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 CHECKOUT = os.path.normpath(os.path.join(HERE, "../../.."))
@@ -922,7 +923,10 @@ def wait_durable(mnt, segment, size):
 
 
 def stats(mnt):
-    return json.loads(read_text(f"{mnt}/.ctl/stats.json"))
+    try:
+        return json.loads(read_text(f"{mnt}/.ctl/stats.json"))
+    except FileNotFoundError:  # only the standard layout has .ctl at the top
+        return json.loads(read_text(f"{mnt}/.protofs/.ctl/stats.json"))
 
 
 def flat(value, prefix=""):

@@ -69,6 +69,9 @@ def tail(path, size=3000):
 
 # ---- Certificates --------------------------------------------------------------------------------
 
+SYSTEM_CAS = "/etc/ssl/certs/ca-certificates.crt"
+
+
 class Authority:
     """A certificate authority made on the spot: .ca is its bundle."""
 
@@ -84,6 +87,13 @@ class Authority:
         done = subprocess.run(["openssl", *args], capture_output=True, text=True, check=False)
         if done.returncode != 0:
             raise ServerFailed(f"openssl {args[0]}: {done.stderr.strip()}")
+
+    def full_bundle(self) -> str:
+        """A file with all of the system's authorities, and this one."""
+        path = os.path.join(self.dir, "full.pem")
+        with open(path, "wb") as bundle, open(SYSTEM_CAS, "rb") as system, open(self.ca, "rb") as ours:
+            bundle.write(system.read() + ours.read())
+        return path
 
     def certificate(self, name, hosts=("DNS:localhost", "DNS:*.localhost", "IP:127.0.0.1")):
         """Files (certificate, key) of a server that is known as HOSTS."""

@@ -1,7 +1,9 @@
 #!/usr/bin/python3
 """Makes docs/status-page.png: the leader of three busy members, whose bucket is on the tests' S3 server.
 
-usage: PROTOFS=build/dev/bin/protofs tests/e2e/lib/screenshot.py docs/status-page.png
+usage: PROTOFS=build/dev/bin/protofs tests/e2e/lib/screenshot.py docs/status-page.png /srv/data
+
+The second argument is an empty directory for the leader's mount, whose path the page shows.
 """
 import math
 import os
@@ -48,13 +50,16 @@ def work(leader: Member) -> Iterator[int]:
         yield second
 
 
-def main(path: str) -> None:
+def main(path: str, mountpoint: str) -> None:
     with FaultServer() as server, browser() as tab:
         server.make_bucket("acme-data")
         port = free_port()
         options = ("cloud=s3://acme-data/prod", "upload_interval=1s")
         with Cluster(1, *options, f"http=127.0.0.1:{port}", env=clean_environment(**server.environment())) as cluster:
             leader, cluster.options = cluster.leader(), options
+            leader.mount.umount()
+            leader.mount.path = mountpoint
+            leader.mount.start()
             cluster.add()
             cluster.add()
             cluster.elect(leader)
@@ -67,4 +72,4 @@ def main(path: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])

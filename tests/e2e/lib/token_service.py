@@ -20,6 +20,7 @@ class TokenService(http.server.HTTPServer):
         self.host = f"127.0.0.1:{self.server_port}"
         self.url = f"http://{self.host}"
         self.status, self.reply = 200, {"access_token": token, "expires_in": 3599}
+        self.errors: list[int] = []  # the statuses of the next replies
         self.asked: list[Asked] = []
 
 
@@ -30,7 +31,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         form = self.rfile.read(int(self.headers["content-length"])).decode() if self.command == "POST" else query
         self.server.asked.append(Asked(f"{self.command} {path}", dict(urllib.parse.parse_qsl(form)), self.headers))
-        self.send_response_only(self.server.status)
+        self.send_response_only(self.server.errors.pop(0) if self.server.errors else self.server.status)
         self.end_headers()
         self.wfile.write(json.dumps(self.server.reply).encode())
 

@@ -184,11 +184,12 @@ def test_links_that_lead_out_are_reported():
 
 
 @pytest.mark.root("for a bind mount")
-def test_a_bind_mount_of_a_subdirectory_is_explained():
+def test_a_bind_mount_of_a_subdirectory_is_branched_through_the_whole_mount():
     with Store() as store, store.mount() as mnt, temporary_dir() as volume:
         make_source(mnt / "a")
         run(["mount", "--bind", mnt / "a", volume])
-        refused("branch", f"{volume}/closed", f"{volume}/b", says=["whole mount"])
+        protofs("branch", f"{volume}/closed", f"{volume}/b")
+        assert os.listdir(mnt / "a/b") == os.listdir(mnt / "a/closed")
 
 
 def test_refusals_leave_nothing():

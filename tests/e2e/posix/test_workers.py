@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from lib import Store, check, check_eq, has_work, preloading, protofs, put, read, temporary_dir, wait_blocked, wait_for, write
+from lib import MIB, Store, check, check_eq, has_work, preloading, protofs, put, read, temporary_dir, wait_blocked, wait_for, write
 
 
 def listeners(mnt):
@@ -55,6 +55,22 @@ def test_a_number_of_receivers_is_exact():
     with Store() as store, store.mount("receivers=1") as mnt:
         commit_together(mnt, 8)
         wait_for(lambda: not has_work(mnt.pid) and len(listeners(mnt)) == 1, "one listener, with no worker still running")
+
+
+@pytest.mark.short
+def test_the_daemon_reads_further_ahead_than_the_kernel():
+    def bytes_read():
+        return int(re.search(rb"rchar: (\d+)", read(f"/proc/{mnt.pid}/io"))[1])
+
+    data = os.urandom(16 * MIB)
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / "file", data)
+        with store.mount("read_ahead=128K") as mnt, open(mnt / "file", "rb") as file:
+            before = bytes_read()
+            head = file.read(4 * MIB)
+            wait_for(lambda: bytes_read() - before > 8 * MIB, "the read-ahead")
+            check(head + file.read() == data, "the contents differ")
 
 
 def test_small_reads_reach_a_slow_disk_together():

@@ -3,6 +3,7 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import glob
 import json
 import os
 import re
@@ -535,6 +536,45 @@ def test_small_files_that_move_during_a_backup():
             protofs("restore", target, other.dir)
             with other.mount() as again:
                 check_eq(read(again / "space/quiet"), b"written once", "the file whose segment went")
+
+
+@pytest.mark.parametrize("first", [b"", frame(b"first")], ids=["new_segment", "copied_segment"])
+def test_a_record_that_is_replaced_during_a_backup(first):
+    """The backup lacks the new atom, so it must have the record as it was before."""
+    with Store("--portable") as store, store.mount() as mnt:
+        target, large, later = f"{store.base}/backup", new_uuid(), new_uuid()
+        if first:
+            append(mnt / f"space/{later}", first)
+        append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)) * 12)
+        publish(mnt, Pointer(large, 0))
+        mnt.remount()  # starts a log segment, which is copied after the large one
+        write(mnt / "atoms/by-name/record", b"old", sync=True)
+        with stopped_backup(mnt, target, large):
+            append(mnt / f"space/{later}", frame(b"new"))
+            run(["ln", "-sf", f"../{later}/{len(first)}", mnt / "atoms/in/record"])
+            run(["sync", mnt / "atoms/in"])
+        for expected in b"old", b"new":
+            with Store(init=False) as other:
+                protofs("restore", target, other.dir)
+                with other.mount() as again:
+                    check_eq(read(again / "atoms/by-name/record"), expected, "the record")
+            protofs("backup", mnt, target, "--verify")
+
+
+def test_a_record_that_is_replaced_during_a_plain_copy_of_wal(tmp_path):
+    """The copy has each listed segment to its present end, and lacks the one that has begun since the listing."""
+    with Store("--portable") as store, store.mount() as mnt:
+        write(mnt / "atoms/by-name/record", b"old", sync=True)
+        mnt.remount()
+        write(mnt / "file", b"begins a log segment", sync=True)
+        listed = glob.glob(mnt / "wal/*-*-*-*-*")
+        write(mnt / "atoms/by-name/record", b"new", sync=True)
+        run(["cp", *listed, tmp_path])
+    with Store() as other, other.mount() as mnt:
+        run(["cp", *tmp_path.iterdir(), mnt / "wal/in"])
+        protofs("config", "set", mnt, "portable=yes")
+        mnt.remount()
+        check_eq(read(mnt / "atoms/by-name/record"), b"old", "the record")
 
 
 def test_an_interrupted_backup_still_is_the_older_one():

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from damage_sweep import recoveries
+from damage_sweep import intent, recoveries
 from damage_sweep.member import ClusterMember
 from lib import Failure, check, sample, temporary_dir
 
@@ -22,6 +22,8 @@ DRAWN = int(os.environ.get("DRAWN") or 1)
 LISTED = {
     recoveries.StoppedStore: ["catalogue:missing", "segments/run0/0:cut", "segments/log0/0:eio"],
     recoveries.CrashedStore: ["segments/data2/0:sector", "segments/log4/0:sector"],
+    intent.LoggedStore: ["record2:sector-first", "record0:eio-first"],
+    intent.LoggedStoreWithBucket: ["record2:sector-first"],
     recoveries.StoreWithBucket: [],
     recoveries.StoreAheadOfBucket: ["segments/log4/0:missing", "journal:sector-last"],
     recoveries.StoreWithBackup: ["segments/data0/0:cut"],

@@ -167,6 +167,19 @@ def test_warm(base):
             fail_each_call(base, trial, always=["getdents64"])
 
 
+def test_revert(base):
+    with filled() as store, store.mount() as mnt:
+        os.mkdir(mnt / "snap/before")
+
+        def trial(attempt):
+            for name in FILES:
+                write(mnt / name, b"changed")
+            done = attempt("revert", mnt / "dir", "--snapshot=before").code == 0
+            for name, data in FILES.items():
+                assert read(mnt / name) in ([data] if done else [data, b"changed"])
+        fail_each_call(base, trial)
+
+
 def test_branch(base):
     with filled() as store, store.mount() as mnt:
         os.setxattr(mnt / "dir/small", "user.colour", b"red")

@@ -73,7 +73,8 @@ def test_roots_of_its_own_do_not_make_it_current(when, pruned, fault, tmp_path):
         atom = outdate(store, "root" if when == "before_the_damage" else "atom_and_root", tmp_path)
         manifests = store.cloud.manifests()
         if when == "before_the_damage":
-            fork()
+            with hidden(store.cloud.dir):
+                fork()
         JOURNAL_FAULTS[fault](store / "journal")
         store.fsck("--repair")
         if when == "after_the_repair":
@@ -90,10 +91,11 @@ def test_a_former_owner_does_not_replace_the_root_of_its_successor(pruned):
             ours, theirs = put_json(mnt, "ours"), put_json(mnt, "theirs")
         with cloned(store) as successor, successor.mount("take_over,stop_timeout=2m") as mnt:
             set_root(mnt, theirs)
-        for _ in range(2):
-            protofs("root", "set", store, ours)
-        if pruned:
-            protofs("prune", store, "--keep-roots", "1", "--yes")
+        with hidden(store.cloud.dir):
+            for _ in range(2):
+                protofs("root", "set", store, ours)
+            if pruned:
+                protofs("prune", store, "--keep-roots", "1", "--yes")
         manifests = store.cloud.manifests()
         with store.mount("take_back") as mnt:
             refused("flush", mnt, says=["the bucket's root 1 is not among this store's"])

@@ -216,9 +216,10 @@ def waiting_for_the_uploader(target):
         stack.callback(run, ["umount", "--lazy", disk])
         store = stack.enter_context(Store("--cloud", f"file://{bucket}", "--bandwidth", "1K", at=f"{disk}/store"))
         mnt = stack.enter_context(store.mount())
-        write(mnt / "junk", bytes(32 * MIB), sync=True)
+        write(mnt / "junk", bytes(24 * MIB), sync=True)
         mnt.remount()
         wait_for(lambda: stats(mnt)["cloud"]["blocks_uploaded"] > 0, "a round")
+        write(mnt / "newer", b"x" * (18 * MIB), sync=True)  # so that a new round would be no cheaper
         os.unlink(mnt / "junk")
         collect(mnt)
         writer = subprocess.Popen(["dd", "if=/dev/zero", f"of={mnt / target}", "bs=1M", "count=36", "conv=fsync"],

@@ -74,11 +74,13 @@ def policy(trial: Trial) -> None:
     spec, container = real["spec"], real["spec"]["containers"][0]
     cases = [(spec, ""), *((changed(spec, key, value), refusal) for key, value, refusal in REFUSED_IN_SPEC),
              *((spec | {"containers": [changed(container, key, value)]}, refusal) for key, value, refusal in REFUSED_IN_CONTAINER)]
+    for account, refusal in (spec["serviceAccountName"], ""), ("other", "Secrets"):  # as on OpenShift
+        cases.append((changed(spec, "imagePullSecrets", [{"name": f"{account}-dockercfg-x7k2p"}]), refusal))
     for case, refusal in cases:
         pod = new("Pod", "other", spec=case)
         pod["metadata"]["labels"] = real["metadata"]["labels"]
         expect(refusal, "n1", "create", "--validate=false", "--filename=-", stdin=json.dumps(pod))
-    print(f"  it may create a volume's pod, and none of {len(cases) - 1} variations")
+    print(f"  it may create a volume's pod, and none of {len(cases) - 2} variations")
 
 
 class IdentityProvider(http.server.ThreadingHTTPServer):

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "tests/lib/fault_alloc.h"
 
 START_TEST(test_grows)
@@ -49,12 +50,33 @@ START_TEST(test_fails)
 }
 END_TEST
 
+START_TEST(test_search_finds_the_first_of_equal_items)
+{
+	struct {
+		uint32_t *items;
+		size_t count, capacity;
+	} list = {0};
+
+	for (uint32_t i = 0; i < 20; i++) {
+		for (uint32_t key = 0; key < 12; key++) {
+			const size_t at = array_lower_bound(list.items, list.count, sizeof(key),
+							    &key, compare_u32);
+			ck_assert_uint_eq(at, min_u64(2 * (uint64_t)key, i));
+		}
+		const int r = ARRAY_APPEND(&list, items, i / 2);
+		ck_assert_int_eq(r, 0);
+	}
+	free(list.items);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("array");
 	TCase *tests = tcase_create("all");
 	tcase_add_test(tests, test_grows);
 	tcase_add_test(tests, test_fails);
+	tcase_add_test(tests, test_search_finds_the_first_of_equal_items);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

@@ -33,7 +33,6 @@ START_TEST(the_stated_order_passes)
 	mutex_lock(&leaf);
 	mutex_unlock(&outer);
 	mutex_assert_held(&inner);
-	rwlock_assert_held(&files[1]);
 	ck_assert(mutex_trylock(&outer));
 	ck_assert(!mutex_trylock(&outer));
 	mutex_unlock(&leaf);

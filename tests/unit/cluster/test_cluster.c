@@ -6,8 +6,7 @@
 #include <unistd.h>
 
 #include "cluster/consensus/state.h"
-#include "cluster/peers/frames.h"
-#include "cluster/peers/machines.h"
+#include "cluster/peers/peers.h"
 #include "cluster/run.h"
 #include "cluster/runtime/wake.h"
 #include "tests/lib/sink_model.h"

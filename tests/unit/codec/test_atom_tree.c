@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "codec/atom_tree.h"
-#include "codec/value_name.h"
 #include "tests/lib/fault_alloc.h"
 
 #define SEGMENT "f1bc5825-1a79-4af7-8a6d-54c5aef0a00b"

@@ -294,14 +294,14 @@ static uint64_t zeros_after_commit(size_t size)
 {
 	static char bytes[BLOCK];
 	const struct iovec iov = {.iov_base = bytes, .iov_len = size};
-	uint64_t zeros = 0, offset, slice;
-	bool table;
+	uint64_t zeros = 0;
+	struct wal_zeros slice;
 
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 	ck_assert_int_eq(engine_sync(e, NULL), 0);
-	while (wal_zero_claim(segment->wal, &offset, &slice, &table)) {
-		wal_zero_done(segment->wal, offset, slice, table, 0);
-		zeros += table ? 0 : slice;
+	while (wal_zero_claim(segment->wal, &slice)) {
+		wal_zero_done(segment->wal, &slice, 0);
+		zeros += slice.area == WAL_ZERO_DATA ? slice.size : 0;
 	}
 	return zeros;
 }

@@ -77,7 +77,7 @@ START_TEST(test_text_of_trouble)
 	ck_assert_ptr_nonnull(strstr(text, "state      READ-ONLY: the disk \"failed\"\n"));
 	ck_assert_ptr_nonnull(strstr(text, "after a crash: recovered"));
 	ck_assert_ptr_nonnull(strstr(text, "FULL IN 1.2 DAYS"));
-	ck_assert_ptr_nonnull(strstr(text, "errors     2 (see .ctl/errors)"));
+	ck_assert_ptr_nonnull(strstr(text, "errors     2 (see .protofs/.ctl/errors)"));
 
 	buf_clear(&out);
 	ck_assert_int_eq(status_as_json(report_of(&stats, &growth), &out), 0);

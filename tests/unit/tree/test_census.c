@@ -69,7 +69,7 @@ static int put(uint64_t inode, uint64_t size)
 	int r = 0;
 
 	for (uint64_t at = 0; r == 0 && at < size; at += MIB)
-		r = tree_write(tree, inode, data, (size_t)size_min(size, MIB), at, 0);
+		r = tree_write(tree, inode, data, (size_t)min_u64(size, MIB), at, 0);
 	OK(tree_flush(tree));
 	return r;
 }

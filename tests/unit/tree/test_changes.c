@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/le.h"
+#include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
@@ -245,6 +247,89 @@ START_TEST(two_changes_in_a_large_run_take_few_reads)
 }
 END_TEST
 
+static int count_version(void *arg, const struct version *version)
+{
+	(void)version;
+	++*(unsigned *)arg;
+	return 0;
+}
+
+/* The history of a directory makes one such scan for each snapshot. */
+START_TEST(a_selection_copies_only_its_part_of_the_memtable)
+{
+	enum { FILES = 5000, STRIDE = 500 };
+	uint64_t inodes[FILES / STRIDE];
+	char name[TREE_NAME_MAX + 1];
+	unsigned found = 0;
+
+	for (int i = 0; i < FILES; i++) {
+		(void)snprintf(name, sizeof(name), "%d", i);
+		inodes[i / STRIDE] = make(TREE_TOP, name, S_IFREG);
+	}
+	const struct selection none = {.to = KEY_LAST, .after = log_last_seq(tree->log)};
+	fault_alloc_fail(1);
+	const int r = index_select(tree->index, &none, count_version, &found);
+	ck_assert(!fault_alloc_stop() && r == 0 && found == 0);
+
+	const struct selection some = {
+		.to = KEY_LAST, .inodes = inodes, .inode_count = FILES / STRIDE};
+	OK(index_select(tree->index, &some, count_version, &found));
+	ck_assert_uint_eq(found, FILES / STRIDE);
+}
+END_TEST
+
+/* Returns how many versions of SELECTION a scan finds, and adds those that it examines to *VISITS. */
+static unsigned select_from(const struct memtable *table, const struct selection *selection,
+			    bool skips, unsigned *visits)
+{
+	struct memtable_cursor cursor;
+	struct version version;
+	unsigned found = 0;
+
+	for (memtable_seek(table, selection->from, &cursor); memtable_next(&cursor, &version);
+	     ++*visits) {
+		if (selection_has(selection, &version))
+			found++;
+		else if (skips)
+			memtable_skip(&cursor, selection);
+	}
+	return found;
+}
+
+START_TEST(a_selection_skips_only_the_leaves_that_lack_its_versions)
+{
+	enum { PUTS = 20000, DIRECTORIES = 50, ENTRIES = 200, SNAPSHOT_EVERY = 1000, QUERIES = 40 };
+	unsigned seed = 1, visits[2] = {0};
+	struct memtable *table;
+
+	OK(memtable_new(&table));
+	for (uint64_t seq = 1; seq <= PUTS; seq++) {
+		const uint64_t directory = 1 + (uint64_t)rand_r(&seed) % DIRECTORIES;
+		const uint64_t entry = (uint64_t)rand_r(&seed) % ENTRIES;
+		uint8_t value[10] = {0};
+		const struct item item = {.key = key_of(ITEM_NAME, directory, entry),
+					  .tombstone = seq % 7 == 0,
+					  .value = {value, sizeof(value)}};
+		store_le64(value, directory * PUTS + seq); /* an overwrite leaves the old bounds */
+		OK(memtable_reserve(table, 1, sizeof(value)));
+		memtable_put(table, &item, seq, (seq - 1) / SNAPSHOT_EVERY * SNAPSHOT_EVERY);
+	}
+	for (uint64_t i = 0; i < QUERIES; i++) {
+		uint64_t inodes[SNAPSHOT_EVERY];
+		for (size_t k = 0; k < SNAPSHOT_EVERY; k++)
+			inodes[k] = (i + 2) * PUTS - SNAPSHOT_EVERY + 1 + k;
+		const struct selection selections[] = {
+			{.to = KEY_LAST, .after = PUTS - i},
+			{.to = KEY_LAST, .inodes = inodes, .inode_count = SNAPSHOT_EVERY}};
+		for (unsigned k = 0; k < 2; k++)
+			ck_assert_uint_eq(select_from(table, &selections[k], true, &visits[1]),
+					  select_from(table, &selections[k], false, &visits[0]));
+	}
+	ck_assert_uint_lt(visits[1], visits[0] / 10);
+	memtable_free(table);
+}
+END_TEST
+
 START_TEST(a_rollback_restores_a_map_whose_inode_is_unchanged)
 {
 	const uint64_t file = make(TREE_TOP, "a", S_IFREG);
@@ -363,6 +448,8 @@ int main(void)
 	tcase_add_checked_fixture(tests, setup, teardown);
 	tcase_add_loop_test(tests, a_diff_equals_a_walk_of_both_trees, 0, THOROUGH ? 4 : 1);
 	tcase_add_test(tests, two_changes_in_a_large_run_take_few_reads);
+	tcase_add_test(tests, a_selection_copies_only_its_part_of_the_memtable);
+	tcase_add_test(tests, a_selection_skips_only_the_leaves_that_lack_its_versions);
 	tcase_add_test(tests, a_rollback_restores_a_map_whose_inode_is_unchanged);
 	tcase_add_test(tests, a_truncation_never_rescans_what_it_has_deleted);
 	tcase_add_test(tests, a_hole_takes_few_transactions);

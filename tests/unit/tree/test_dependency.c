@@ -142,6 +142,50 @@ START_TEST(a_removed_segment_holds_nothing_back)
 }
 END_TEST
 
+static uint64_t log_length(const struct engine_point *point)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_position at;
+	uint64_t length = 0;
+
+	while (engine_point_next(point, info.number, &at)) {
+		engine_segment_info(engine, at.segment, &info);
+		length += info.class == ENGINE_CLASS_TREE_LOG ? at.length : 0;
+	}
+	return length;
+}
+
+START_TEST(a_point_has_no_later_name)
+{
+	struct engine_point *point;
+
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	/* Such a point reads its lengths at each lookup, like any other whose thread is delayed. */
+	ck_assert_int_eq(engine_point_take(engine, ENGINE_PIN_UPLOAD, &point), 0);
+	const uint64_t before = log_length(point);
+	ck_assert_uint_gt(before, 0);
+	add("third");
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert_uint_eq(log_length(point), before);
+	engine_point_release(point);
+}
+END_TEST
+
+START_TEST(a_name_in_a_new_segment_is_logged_in_a_later_one)
+{
+	engine_roll(engine, ENGINE_CLASS_LOG);
+	add("third");
+	struct engine_segment_info info = {.number = engine_segment_number(atoms)};
+	struct engine_segment *later = engine_segment_next(engine, info.number);
+
+	ck_assert_ptr_nonnull(later);
+	engine_segment_info(engine, later, &info);
+	ck_assert_int_eq(info.class, ENGINE_CLASS_TREE_LOG);
+	add("fourth");
+	ck_assert_uint_eq(engine_number_last(engine), info.number);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("dependency");
@@ -153,6 +197,8 @@ int main(void)
 	tcase_add_test(tests, a_sync_covers_earlier_segments);
 	tcase_add_test(tests, a_checkpoint_commits_the_atoms);
 	tcase_add_test(tests, a_removed_segment_holds_nothing_back);
+	tcase_add_test(tests, a_point_has_no_later_name);
+	tcase_add_test(tests, a_name_in_a_new_segment_is_logged_in_a_later_one);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

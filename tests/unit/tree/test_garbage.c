@@ -5,6 +5,7 @@
 
 #include "engine/disk.h"
 #include "tree/core.h"
+#include "tree/placement.h"
 
 /* What the log itself adds to the count stays far below SLACK. */
 enum { PIECE = 1 << 20, SIZE = 8 * PIECE, SLACK = 64 << 10 };
@@ -104,6 +105,60 @@ START_TEST(the_next_mount_knows_what_was_overwritten)
 }
 END_TEST
 
+static void write_piece(const char *name, uint64_t number)
+{
+	static uint8_t data[PIECE];
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = name, .mode = S_IFREG | 0600};
+	struct tree_attr attr;
+
+	memset(data, 1, sizeof(data));
+	if (tree_resolve(tree, name, &attr.inode) < 0)
+		ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	ck_assert_int_eq(tree_write(tree, attr.inode, data, PIECE, number * PIECE, 0), 0);
+	ck_assert_int_eq(tree_flush(tree), 0);
+}
+
+/* Leaves COUNT pieces each of live data and of garbage, in the same segments. */
+static void leave_half_dead(uint64_t count)
+{
+	for (uint64_t i = 0; i < 2 * count; i++)
+		write_piece(i % 2 ? "kept" : "deleted", i / 2);
+	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "deleted"), 0);
+	ck_assert_int_eq(data_segment_end(tree->log), 0);
+}
+
+START_TEST(a_large_deletion_removes_its_segments_and_copies_no_others)
+{
+	leave_half_dead(4);
+	for (uint64_t i = 0; i < 66; i++)
+		write_piece("mistake", i);
+	ck_assert_int_eq(gc_run_deleted(tree->gc), 0);
+	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "mistake"), 0);
+	ck_assert_int_eq(gc_run_deleted(tree->gc), 0);
+	ck_assert_uint_eq(census_stored(tree->gc) / PIECE, 8);
+	ck_assert_uint_gt(atomic_load(&tree->log->garbage) / PIECE, 2);
+}
+END_TEST
+
+START_TEST(each_stop_copies_only_its_share)
+{
+	leave_half_dead(48);
+	if (_i)
+		tree->gc->large_size = 1;
+	ck_assert_int_ge(usage_update(tree->gc, &(struct census){0}), 0);
+	atomic_store(&tree->gc->stopping, true);
+	for (int stops = 0; census_stored(tree->gc) / PIECE > 48 + 34; stops++) {
+		ck_assert_int_lt(stops, 10);
+		mutex_lock(&tree->gc->lock);
+		tree->gc->stored_at_open = census_stored(tree->gc);
+		ck_assert_int_eq(checkpoint(tree->gc, COMPACT_SMALL, NULL), 0);
+		(void)!gc_run_share(tree->gc); /* it may run out of time */
+		mutex_unlock(&tree->gc->lock);
+		ck_assert_uint_le(atomic_load(&tree->gc->copied) / PIECE, 32);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -113,6 +168,9 @@ int main(void)
 	tcase_add_test(tcase, bytes_that_were_never_mapped_are_garbage);
 	tcase_add_test(tcase, bytes_replaced_by_a_copy_are_garbage);
 	tcase_add_test(tcase, the_next_mount_knows_what_was_overwritten);
+	tcase_add_test(tcase, a_large_deletion_removes_its_segments_and_copies_no_others);
+	tcase_add_loop_test(tcase, each_stop_copies_only_its_share, 0, 2);
+	tcase_set_timeout(tcase, 120);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -83,9 +83,11 @@ spec:
         object.spec.volumes.all(v, has(v.emptyDir) || (has(v.hostPath) && v.hostPath.path in {{ toJson $paths }}) ||
         (has(v.projected) && v.projected.sources.all(s, has(s.serviceAccountToken))))
       message: a volume's pod may mount only the driver's directories and its own token
+    # OpenShift gives each service account a pull secret for its own registry.
     - expression: >-
         !has(variables.container.envFrom) &&
         variables.container.env.all(e, !e.?valueFrom.?secretKeyRef.hasValue() || e.valueFrom.secretKeyRef.name in {{ toJson $secrets }}) &&
         variables.container.env.all(e, !e.?valueFrom.?configMapKeyRef.hasValue() || e.valueFrom.configMapKeyRef.name in {{ toJson $maps }}) &&
-        object.spec.?imagePullSecrets.orValue([]).all(s, s.name in {{ .Values.image.pullSecrets | default list | toJson }})
+        object.spec.?imagePullSecrets.orValue([]).all(s, s.name in {{ .Values.image.pullSecrets | default list | toJson }} ||
+        s.name.startsWith(object.spec.serviceAccountName + "-dockercfg-"))
       message: a volume's pod may use only the Secrets and ConfigMaps in the chart's env and image.pullSecrets

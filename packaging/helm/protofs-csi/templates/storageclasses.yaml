@@ -1,5 +1,8 @@
 {{- range $name, $class := .Values.storageClasses }}
 {{- $parameters := pick $class "url" "durability" "serviceAccount" }}
+{{- if $class.recommended }}
+{{- $_ := set $parameters "recommended" "true" }}
+{{- end }}
 {{- if $class.secret }}
 {{- range list "provisioner" "node-publish" }}
 {{- $_ := set $parameters (printf "csi.storage.k8s.io/%s-secret-name" .) $class.secret }}

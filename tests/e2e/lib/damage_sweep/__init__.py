@@ -7,5 +7,6 @@ The damage sweep: one fault in one file of a store, a bucket or a backup, and th
     oracle.py      what such a fault may cost, and whether a recovery has stayed within that
     scenario.py    the directories of a trial, and the checks after every recovery
     recoveries.py  the scenarios on one machine
+    intent.py      those with commits in the intent log
     member.py      the scenario in a cluster
 """

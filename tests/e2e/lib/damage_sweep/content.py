@@ -71,6 +71,10 @@ class Content:
         self._create(top, "files/tail-last", LARGE)
         upload()
 
+    def small_commits(self, top: Path, count: int) -> None:
+        for number in range(count):
+            self._create(top, f"files/logged-{number}", 5_000)
+
     def session_elsewhere(self, top: Path) -> None:
         self._create(top, "files/away-large", LARGE)
         self._replace(top, "files/old-03", SMALL)

@@ -50,6 +50,9 @@ class Scenario(abc.ABC):
         if self.has_bucket:
             self.protofs("flush", top)
 
+    def before_stop(self, top: Path) -> None:
+        """Adds to the last session."""
+
     def prepare(self) -> None:
         """Completes the intact state."""
 
@@ -135,6 +138,7 @@ class Scenario(abc.ABC):
                 session(top)
         with self.mounted(self.store, *self.last_options, crash=self.crashed) as top:
             self.content.last_session(top, lambda: self.upload(top))
+            self.before_stop(top)
             if self.crashed and self.target == "store":
                 wait_for(lambda: open_parts_are_recorded(self.store), "the catalogue to record the open parts")
             if self.has_backup and self.crashed:

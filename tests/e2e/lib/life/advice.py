@@ -61,7 +61,7 @@ class Operator:
             self.world.control("attach-bucket")
         except OSError as refusal:
             check(refusal.errno == errno.ENODATA and "evicting" in self.world.traits, f"attach-bucket: {refusal}")
-            self.follow(read_text(f"{self.machine.mnt}/.ctl/errors").partition("only in the previous bucket")[2])
+            self.follow(read_text(f"{self.machine.views}/.ctl/errors").partition("only in the previous bucket")[2])
 
     def _advice_in(self, message: str) -> list[str]:
         advice = [name for name, pattern in PHRASES.items() if re.search(pattern, message)]
@@ -90,7 +90,7 @@ class Operator:
     def _flushes(self) -> bool:
         """A flush waits through what may be an outage, so the operator watches the status meanwhile."""
         def has_new_advice() -> bool:
-            return bool(set(self._advice_in(read_text(f"{self.machine.mnt}/.ctl/upload"))) - set(self.followed))
+            return bool(set(self._advice_in(read_text(f"{self.machine.views}/.ctl/upload"))) - set(self.followed))
         with self.machine.in_background("flush", self.machine.mnt) as flush:
             wait_for(lambda: flush.poll() is not None or has_new_advice(), "the end of the flush, or advice")
             flush.kill()
@@ -98,4 +98,4 @@ class Operator:
 
     def _reports(self) -> str:
         status = self.machine.run("status", "-v", self.machine.mnt, ok=(0, FAILED)).out
-        return f"{status}{read_text(f'{self.machine.mnt}/.ctl/errors')}"
+        return f"{status}{read_text(f'{self.machine.views}/.ctl/errors')}"

@@ -47,8 +47,17 @@ def check_files(top: str, files: Files) -> None:
     check_bytes(top, files)
 
 
+def views_of(mnt: str) -> str:
+    """In the standard layout, a path through .protofs would need the metadata."""
+    try:
+        return mnt if os.getxattr(mnt, "user.protofs.layout") == b"standard" else f"{mnt}/.protofs"
+    except OSError:
+        return f"{mnt}/.protofs"  # the caller meets the error too
+
+
 def roots_of(mnt: str) -> dict[int, bytes]:
-    return {number: read(f"{mnt}/roots/{number}") for number in sorted(map(int, filter(str.isdigit, os.listdir(f"{mnt}/roots"))))}
+    roots = f"{views_of(mnt)}/roots"
+    return {number: read(f"{roots}/{number}") for number in sorted(map(int, filter(str.isdigit, os.listdir(roots))))}
 
 
 @dataclass
@@ -78,17 +87,20 @@ class Contents:
 
     def check_mount(self, mnt: str) -> None:
         check_files(mnt, self.files)
-        check_eq(sorted(os.listdir(f"{mnt}/snap")), sorted(self.snapshots), f"the snapshots of {mnt}")
+        named = [name for name in os.listdir(f"{views_of(mnt)}/snap") if not (name.startswith("undo-") and "undo" in self.settings)]
+        check_eq(sorted(named), sorted(self.snapshots), f"the snapshots of {mnt}")
         for name, files in self.snapshots.items():
-            check_files(f"{mnt}/snap/{name}", files)
+            check_files(f"{views_of(mnt)}/snap/{name}", files)
         check_bytes(f"{mnt}/atoms", {str(pointer): record for pointer, record in self.atoms.items()})
         if self.settings["portable"] == "yes":
             found = {name: Pointer.parse(os.readlink(f"{mnt}/atoms/in/{name}")[3:]) for name in os.listdir(f"{mnt}/atoms/in")}
             check_eq(found, self.names, f"the names of {mnt}")
-        self._check_newest_root(mnt)
+            check_bytes(f"{mnt}/atoms/by-name", {name: self.atoms[pointer] for name, pointer in self.names.items()})
+        self._check_newest_root(views_of(mnt))
 
     def check_export(self, top: str) -> None:
         check_files(top, self.readable() | {path: self.files[path] for path in self.lost() if os.path.exists(f"{top}/{path}")})
+        top += "/.protofs" * ("layout" in self.settings)
         for pointer, record in self.atoms.items():
             check_eq(read(f"{top}/space/{pointer.segment}")[pointer.offset + HEADER.size:][:len(record)], record, f"the atom {pointer}")
         check_bytes(f"{top}/atoms/in", {name: self.atoms[pointer] for name, pointer in self.names.items()})

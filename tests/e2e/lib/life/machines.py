@@ -16,6 +16,7 @@ from lib import (PATIENCE, PROTOFS, Result, check, check_eq, check_output, detac
 from s3_lib import clean_environment
 
 from .buckets import Bucket
+from .contents import views_of
 
 FAILED, LOST_DATA, HELD = 1, 3, 4  # exit statuses
 Role = Enum("Role", "BLANK OWNER RELEASED DEPOSED CLONE")
@@ -156,7 +157,7 @@ class Machine:
     def serves(self) -> bool:
         """The kernel caches no statvfs, so a dead mount fails it."""
         with contextlib.suppress(OSError):
-            return bool(os.stat(f"{self.mnt}/.ctl") and os.statvfs(f"{self.mnt}/.ctl"))
+            return bool(os.stat(f"{self.views}/.ctl") and os.statvfs(f"{self.views}/.ctl"))
         return False
 
     def comes_up(self) -> bool:
@@ -252,7 +253,11 @@ class Machine:
         return bool(is_mounted(self.mnt))
 
     def status(self) -> Any:
-        return stats(self.mnt)
+        return stats(self.views)
+
+    @property
+    def views(self) -> str:
+        return views_of(self.mnt)
 
     def complaints(self) -> set[str]:
         return {reason["reason"] for reason in self.status()["health"]["reasons"]} - self.excused

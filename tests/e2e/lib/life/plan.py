@@ -16,6 +16,7 @@ LENGTH = 8
 TRAITS = {
     "claim": 0.55,           # every mount has --claim; otherwise machines take over
     "portable": 0.5,
+    "created": 0.3,          # the defaults of `protofs create`, which replaces `init`; implies portable
     "encrypted": 0.25,
     "cloud": 0.4,            # durability=cloud
     "lazy": 0.5,             # uploads only on request, so that a crash leaves a backlog
@@ -95,6 +96,8 @@ class Plan:
         traits = frozenset(trait for trait, share in TRAITS.items() if rng.random() < share).union(given).difference(excluded)
         if "evicting" in traits:
             traits |= {"small_blocks"}
+        if "created" in traits:
+            traits |= {"portable"}
         if "cluster" in traits:
             traits -= NOT_IN_A_CLUSTER
         possible = sorted(name for name, operation in OPERATIONS.items() if satisfies(traits, operation.needs))
@@ -117,6 +120,8 @@ class Plan:
         possible = set(TRAITS) - (NOT_IN_A_CLUSTER if "cluster" in self.traits else set())
         if "small_blocks" not in self.traits:
             possible.discard("evicting")
+        if "portable" not in self.traits:
+            possible.discard("created")
         return sorted(self.traits - possible) + [str(one) for one in self.steps if not one.fits(self.traits)]
 
     def simplifications(self) -> Iterator["Plan"]:

@@ -51,7 +51,8 @@ class PendingWrite:
     def __init__(self, world: "World", machine: Machine) -> None:
         self.machine, self.path, self.data = machine, world.new_name(SECRET), world.new_bytes(500)
         write(source := f"{world.site.base}/{self.path}", self.data)
-        command = ["dd", f"if={source}", f"of={machine.mnt}/.ctl/../{self.path}", "bs=4k", "conv=fsync"]  # fails if unmounted
+        top = f"{machine.mnt}/{'.protofs' if 'created' in world.traits else '.ctl'}/.."  # fails if unmounted
+        command = ["dd", f"if={source}", f"of={top}/{self.path}", "bs=4k", "conv=fsync"]
         world.site.record(machine.name, *command)
         self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
 
@@ -117,6 +118,7 @@ class World:
                 "upload_interval": "1h" if "lazy" in self.traits else "100ms",
                 "bucket_keep": "1s" if "short_retention" in self.traits else "2d",
                 "portable": "yes" if "portable" in self.traits else "no",
+                **({"layout": "records", "undo": "yes", "compression": "zstd"} if "created" in self.traits else {}),
                 **({"quota": "64M"} if "quota" in self.traits else {}),
                 **({"compression": "zstd"} if "small_blocks" in self.traits else {})}
 
@@ -124,7 +126,8 @@ class World:
         return ["--encrypt", "--key-file", self.passphrase] if "encrypted" in self.traits else []
 
     def block_flags(self) -> list[str]:
-        return [f"--block-size={SMALL_BLOCK}", "--compression=zstd"] * ("small_blocks" in self.traits)
+        small = [f"--block-size={SMALL_BLOCK}", "--compression=zstd"] * ("small_blocks" in self.traits)
+        return small + ["--recommended"] * ("created" in self.traits)
 
     def format_flags(self) -> list[str]:
         return self.block_flags() + self.encryption_flags()
@@ -134,13 +137,14 @@ class World:
 
     def creation_flags(self) -> list[str]:
         flags = [f"--{name.replace('_', '-')}={value}" for name, value in self.initial_settings().items()
-                 if name not in ("portable", "compression")]
-        return flags + ["--portable"] * ("portable" in self.traits) + self.format_flags()
+                 if name not in ("portable", "compression", "layout", "undo")]
+        return flags + ["--portable"] * ("portable" in self.traits and "created" not in self.traits) + self.format_flags()
 
     def create(self) -> None:
         self.contents, self.key_flags, self.open_segment = Contents(settings=self.initial_settings()), [], None
         if "small_blocks" in self.traits:
-            self.owner.run("init", self.owner.store, "--cloud", self.site.url, *self.creation_flags())
+            command = "create" if "created" in self.traits else "init"
+            self.owner.run(command, self.owner.store, "--cloud", self.site.url, *self.creation_flags())
             self.mount_owner()
         else:
             self.mount_owner(*self.creation_flags())
@@ -231,8 +235,8 @@ class World:
     # ---- Changes on the owner ----
 
     def control(self, name: str, text: str = "1") -> None:
-        self.site.record(self.owner.name, "sh", "-c", f"echo {text} > {self.owner.mnt}/.ctl/{name}")
-        write(f"{self.owner.mnt}/.ctl/{name}", text.encode(), os.O_WRONLY)
+        self.site.record(self.owner.name, "sh", "-c", f"echo {text} > {self.owner.views}/.ctl/{name}")
+        write(f"{self.owner.views}/.ctl/{name}", text.encode(), os.O_WRONLY)
 
     def flush(self) -> None:
         self.owner.run("flush", self.owner.mnt)
@@ -283,18 +287,18 @@ class World:
     def commit(self) -> None:
         """Appends a record to a segment and publishes it, as ProtoBase does."""
         record, self.open_segment = self.new_record(), self.open_segment or f"{next(self.serials):08x}-0000-4000-8000-000000000000"
-        path = f"{self.owner.mnt}/space/{self.open_segment}"
+        path = f"{self.owner.views}/space/{self.open_segment}"
         pointer = Pointer(self.open_segment, os.path.getsize(path) if os.path.exists(path) else 0)
         self.site.note(f"{self.owner.name} appends space/{pointer}, and publishes it")
         append(path, frame(record, JSON))
         self.contents.atoms[pointer] = record
-        publish(self.owner.mnt, pointer)
+        publish(self.owner.views, pointer)
         self.expect_root(pointer)
 
     def expect_root(self, pointer: Pointer) -> None:
-        number = int(os.readlink(f"{self.owner.mnt}/roots/current"))
+        number = int(os.readlink(f"{self.owner.views}/roots/current"))
         check(number > max(self.contents.roots, default=0), f"the new root has the old number {number}")
-        self.contents.roots[number] = read(f"{self.owner.mnt}/roots/{number}")
+        self.contents.roots[number] = read(f"{self.owner.views}/roots/{number}")
         check_eq(self.contents.root_pointers()[-1], pointer, "the new root")
 
     def work(self) -> None:
@@ -337,7 +341,7 @@ class World:
         check_eq(owner.status()["cloud"]["durability"] == "cloud", self.syncs_to_bucket(), "whether fsync waits for the bucket")
         for path in self.contents.lost():
             if read_or_none(f"{owner.mnt}/{path}") is None:
-                check_in(f"'{path}'".encode(), read(f"{owner.mnt}/.ctl/lost"), ".ctl/lost")
+                check_in(f"'{path}'".encode(), read(f"{owner.views}/.ctl/lost"), ".ctl/lost")
         if "quota" in self.traits:
             eventually(self.check_usage)
         self.back_up()

@@ -37,9 +37,8 @@ static void open_dir(void)
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
-static void no_sleep(void *arg, uint64_t ms)
+static void no_sleep(uint64_t ms)
 {
-	(void)arg;
 	(void)ms;
 }
 

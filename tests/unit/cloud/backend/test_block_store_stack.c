@@ -167,9 +167,8 @@ static uint64_t slept[SCRIPT_MAX];
 static unsigned sleeps;
 static struct block_store_status seen; /* while it slept last */
 
-static void fake_sleep(void *arg, uint64_t ms)
+static void fake_sleep(uint64_t ms)
 {
-	(void)arg;
 	ck_assert_uint_lt(sleeps, SCRIPT_MAX);
 	slept[sleeps++] = ms;
 	block_store_status(store, &seen);

@@ -1,6 +1,6 @@
 /* What the searches of a large remote cost, and what they still find. Odd loops compress. */
+#include "cloud/manifest/coverage.h"
 #include "cloud/manifest/history.h"
-#include "cloud/manifest/restore_point.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 enum { LARGE = COVERAGE_SMALL_MAX + 8, SMALL = 200, DATA = 6, RUN = 7 };

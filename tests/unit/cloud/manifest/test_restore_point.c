@@ -1,8 +1,8 @@
 /* Finding restore points in intact, corrupt and hostile remotes. */
 #include <inttypes.h>
 
+#include "cloud/manifest/coverage.h"
 #include "cloud/manifest/history.h"
-#include "cloud/manifest/restore_point.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 static struct watch_store *remote;

@@ -968,10 +968,11 @@ START_TEST(large_blocks)
 	ck_assert_uint_gt(buffers_used(), 0);
 	wait_for(the_last_is_kept);
 	ck_assert_int_eq(unlink(path_of(1030, path)), 0);
+	const uint64_t misses = status_now().misses;
 	check_large(30);
 	let_go(fetch);
 	wait_for(no_buffer_is_used);
-	ck_assert_uint_eq(status_now().damaged, 0);
+	ck_assert_uint_eq(status_now().misses, misses);
 	check_large(30);
 	ck_assert_uint_eq(status_now().damaged, 1);
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/fd.h"
@@ -162,7 +163,7 @@ START_TEST(chunks_share_a_file_and_survive_a_restart)
 	OK(read_range(3 * CHUNK, CHUNK));
 	ck_assert_int_eq(read_range(2 * CHUNK - 1, 2), -ENOENT);
 
-	OK(block_cache_put(cache, &segment, 0, bytes, BLOCK));
+	OK(block_cache_put(cache, &segment, 0, bytes, BLOCK, BLOCK));
 	OK(read_range(0, BLOCK));
 	ck_assert_uint_eq(block_cache_drop(cache, &segment, 5, 6), DISK);
 	ck_assert_uint_eq(status_now().bytes, 0);
@@ -273,13 +274,13 @@ END_TEST
 
 START_TEST(pins_outlast_an_empty_budget_and_a_crash)
 {
-	const struct cache_block pins[] = {{segment, BLOCK}, {segment, 0}};
+	const struct cache_chunks pins[] = {{{segment, BLOCK}, 1}, {{segment, 0}, 1}};
 
 	put_chunks(0, 0, 1);
 	put_chunks(2, 0, 1);
 	OK(block_cache_set_pins(cache, pins, 2));
 	resize(0);
-	OK(block_cache_put(cache, &segment, BLOCK, bytes, 100));
+	OK(block_cache_put(cache, &segment, BLOCK, bytes, 100, 100));
 	OK(block_cache_flush_pins(cache));
 	keep_index();
 	crash();
@@ -293,6 +294,32 @@ START_TEST(pins_outlast_an_empty_budget_and_a_crash)
 }
 END_TEST
 
+START_TEST(only_the_pinned_chunks_of_a_block_are_exempt)
+{
+	const struct cache_chunks pins[] = {{{segment, 0}, 1}, {{segment, 0}, 4}};
+	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
+	struct stat st;
+
+	OK(block_cache_set_pins(cache, pins, 2));
+	OK(block_cache_put(cache, &segment, 0, bytes, BLOCK, BLOCK));
+	OK(block_cache_flush_pins(cache));
+	keep_index(); /* which lists the whole block */
+	ck_assert_uint_eq(status_now().pinned, DISK - 2 * CHUNK);
+	block_cache_trim(cache, &(struct cache_chunks){{segment, 0}, 2});
+	ck_assert_uint_eq(held(0), 3 * CHUNK);
+	resize(0);
+	ck_assert_uint_eq(status_now().bytes, DISK - 2 * CHUNK);
+	OK(fstatat(dir_fd, cache_file_name(block_key_of_block(&segment, 0, key), name), &st, 0));
+	ck_assert_uint_lt((size_t)st.st_blocks * 512, 3 * CHUNK);
+	crash();
+	open_cache();
+	block_cache_verify(cache, &segment, 0, BLOCK);
+	ck_assert_uint_eq(held(0), 2 * CHUNK);
+	OK(read_range(0, CHUNK));
+	OK(read_range(2 * CHUNK, CHUNK));
+}
+END_TEST
+
 START_TEST(a_torn_pinned_file_fails_its_verification)
 {
 	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
@@ -301,7 +328,7 @@ START_TEST(a_torn_pinned_file_fails_its_verification)
 	put_chunks(0, 2, 1);
 	put_chunks(1, 1, 2);
 	spoil(cache_file_name(block_key_of_block(&segment, 0, key), name), 3 * CHUNK);
-	OK(block_cache_set_pins(cache, &(struct cache_block){segment, 0}, 1));
+	OK(block_cache_set_pins(cache, &(struct cache_chunks){{segment, 0}, 5}, 1));
 	OK(block_cache_flush_pins(cache));
 	block_cache_close(cache); /* which must not vouch for the file */
 	open_cache();
@@ -314,10 +341,12 @@ END_TEST
 START_TEST(a_sweep_drops_removed_segments)
 {
 	put_chunks(0, 0, 4);
-	OK(block_cache_put(cache, &(struct uuid){{2}}, 0, bytes, BLOCK));
+	OK(block_cache_put(cache, &(struct uuid){{2}}, 0, bytes, BLOCK, BLOCK));
 	put_chunks(1, 0, 4);
 	mutex_lock(&cache->lock);
-	cache_sweep(cache);
+	cache_sweep(cache, 0);
+	ck_assert_uint_eq(cache->table.by_id.count, 3);
+	cache_sweep(cache, UINT64_MAX);
 	mutex_unlock(&cache->lock);
 	ck_assert_uint_eq(status_now().blocks, 2);
 	ck_assert_uint_eq(held(0) + held(1), 2 * BLOCK);
@@ -338,6 +367,7 @@ int main(void)
 	tcase_add_test(tcase, a_smaller_budget_takes_what_was_read_once);
 	tcase_add_test(tcase, pins_outlast_an_empty_budget_and_a_crash);
 	tcase_add_test(tcase, a_torn_pinned_file_fails_its_verification);
+	tcase_add_test(tcase, only_the_pinned_chunks_of_a_block_are_exempt);
 	tcase_add_test(tcase, a_sweep_drops_removed_segments);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

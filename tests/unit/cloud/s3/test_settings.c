@@ -180,8 +180,8 @@ START_TEST(aws_config_files)
 	ck_assert_int_eq(load((struct s3_options){.profile = "half"}), -EACCES);
 	ck_assert_int_eq(load((struct s3_options){.profile = "unprefixed"}), -EACCES);
 	ck_text("\"unprefixed\"");
-	ck_assert_int_eq(load((struct s3_options){.profile = "sso"}), -EACCES);
-	ck_text("sso_session");
+	ck_assert_int_eq(load((struct s3_options){.profile = "sso"}), 0);
+	ck_assert_str_eq(settings.chain.lifetime.login, "aws sso login --profile sso");
 	char name[S3_PROFILE_SIZE + 1] = "";
 	memset(name, 'n', S3_PROFILE_SIZE);
 	ck_assert_int_eq(load((struct s3_options){.profile = name}), -EINVAL);
@@ -321,10 +321,11 @@ START_TEST(a_role_comes_before_keys)
 	for (size_t i = 0; i < ARRAY_SIZE(roles); i++) {
 		(void)snprintf(config, sizeof(config), "[default]\n%s", roles[i]);
 		write_file(".aws/config", config, 0600);
-		ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
-		(void)snprintf(config, sizeof(config), "%.*s", (int)strcspn(roles[i], " "),
-			       roles[i]);
-		ck_text(config);
+		ck_assert_int_eq(load((struct s3_options){0}), i == 0 ? -EACCES : 0);
+		if (i == 0)
+			ck_text("role_arn");
+		else
+			ck_assert_int_eq(settings.chain.origin, S3_ORIGIN_CLI);
 	}
 	/*
 	 * A credential_process ranks below the credentials file, and above the keys in the config
@@ -442,7 +443,7 @@ END_TEST
 
 START_TEST(long_lines)
 {
-	char text[8192] = KEYS("F") "aws_session_token = ";
+	char text[2 * S3_SESSION_TOKEN_SIZE] = KEYS("F") "aws_session_token = ";
 	size_t length = strlen(text);
 	memset(text + length, 't', S3_SESSION_TOKEN_SIZE - 1);
 	write_file("private", text, 0600);

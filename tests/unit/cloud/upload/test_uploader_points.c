@@ -118,6 +118,18 @@ START_TEST(points_complete_under_faster_overwrites_and_the_lag_is_their_age)
 }
 END_TEST
 
+START_TEST(a_round_gives_way_to_a_cheaper_one)
+{
+	overwrite();
+	source_model_append(&source, 1, 50 * BLOCK);
+	run_until_round();
+	overwrite();
+	writer_settle(&writer, &random_state);
+	ck_assert_uint_eq(remote_state(), 2);
+	ck_assert_uint_lt(writer.plan->blocks_uploaded, 25);
+}
+END_TEST
+
 START_TEST(an_outage_releases_the_pin_and_a_flush_awaits_the_next_point)
 {
 	overwrite();
@@ -376,6 +388,43 @@ START_TEST(a_log_that_was_empty_at_the_point_waits_for_the_next_round)
 }
 END_TEST
 
+static bool find_first_half(struct segment_source *from, const struct source_point *point,
+			    const struct uuid *uuid, struct source_segment *ret)
+{
+	(void)point;
+	const bool found = from->ops->find(from, uuid, ret);
+	ret->durable /= 2;
+	return found;
+}
+
+START_TEST(transactions_after_the_point_wait_for_the_next_round)
+{
+	struct segment_source *base = writer.io.source;
+	const struct segment_source_ops *model_ops = base->ops;
+	struct segment_source_ops ops = *model_ops;
+	struct manifest_chain chain;
+
+	overwrite();
+	writer_settle(&writer, &random_state);
+	now_ms += INTERVAL_MS;
+	source_model_append(&source, 2, 3 * LOG_SIZE);
+	upload_plan_changed(writer.plan, now_ms);
+	ops.point_find = find_first_half;
+	base->ops = &ops;
+	run_until_round();
+	base->ops = model_ops;
+	for (uint64_t goal = 2 * LOG_SIZE; goal <= 4 * LOG_SIZE; goal *= 2) {
+		upload_plan_changed(writer.plan, now_ms);
+		run_until_round();
+		while (writer.plan->round.open)
+			run(1);
+		ck_assert_int_eq(manifest_chain_read(&remote->base, NULL, &chain), 0);
+		ck_assert_uint_eq(listed(&chain, 2), goal);
+		manifest_chain_done(&chain);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uploader: recovery points");
@@ -386,6 +435,7 @@ int main(void)
 	tcase_add_loop_test(tcase, points_complete_under_faster_overwrites_and_the_lag_is_their_age,
 			    0, 3);
 	tcase_add_test(tcase, an_outage_releases_the_pin_and_a_flush_awaits_the_next_point);
+	tcase_add_test(tcase, a_round_gives_way_to_a_cheaper_one);
 	tcase_add_test(tcase, a_round_does_not_open_with_a_broken_point);
 	tcase_add_test(tcase, a_restart_keeps_the_time_of_the_point_and_the_lag);
 	tcase_add_test(tcase, a_leader_lists_a_point_once_a_majority_has_all_of_it);
@@ -395,6 +445,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_leader_waits_briefly_to_carry_a_whole_point, 0, 2);
 	tcase_add_test(tcase, our_own_manifest_does_not_delay_a_deletion);
 	tcase_add_test(tcase, a_log_that_was_empty_at_the_point_waits_for_the_next_round);
+	tcase_add_test(tcase, transactions_after_the_point_wait_for_the_next_round);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cloud/usage/ledger.h"
-#include "cloud/usage/rate.h"
+#include "cloud/usage/traffic.h"
 
 enum { SEGMENTS = 4, BLOCKS = 6, OBJECTS = SEGMENTS * BLOCKS, PAGE = 5 };
 
@@ -150,22 +150,21 @@ START_TEST(manifests_before_a_full_one_are_history_but_claims_stay)
 }
 END_TEST
 
-START_TEST(the_rate_follows_the_last_ten_minutes)
+START_TEST(traffic_counts_for_a_day)
 {
-	struct rate rate = {.began_ms = 777};
-	uint64_t now_ms = rate.began_ms, bytes;
+	enum { DAY_S = 86400 };
+	const struct traffic_sum one = {{[TRAFFIC_PUTS] = 1}};
+	struct traffic traffic = {0};
+	uint64_t now_s = 1800000000;
 
-	ck_assert(!rate_per_day(&rate, now_ms + RATE_SLOT_MS - 1, &bytes));
-	for (unsigned second = 1; second <= 1500; second++) {
-		rate_add(&rate, now_ms, 1000);
-		now_ms += 1000;
-		ck_assert(second < 10 ||
-			  (rate_per_day(&rate, now_ms, &bytes) && bytes == 86400000));
+	for (uint64_t hours = 1; hours <= 60; hours++) {
+		traffic_add(&traffic, now_s += 3600, &one);
+		ck_assert_uint_eq(traffic_of_day(&traffic, now_s).of[TRAFFIC_PUTS],
+				  hours < 24 ? hours : 24);
 	}
-	ck_assert(rate_per_day(&rate, now_ms + 300000, &bytes));
-	ck_assert(bytes > 42000000 && bytes < 44000000);
-	ck_assert(rate_per_day(&rate, now_ms + 600000, &bytes));
-	ck_assert_uint_eq(bytes, 0);
+	ck_assert_uint_eq(traffic_of_day(&traffic, now_s + DAY_S / 2).of[TRAFFIC_PUTS], 12);
+	ck_assert_uint_eq(traffic_of_day(&traffic, now_s + DAY_S).of[TRAFFIC_PUTS], 0);
+	ck_assert_uint_eq(traffic_of_day(&traffic, now_s - DAY_S).of[TRAFFIC_PUTS], 0);
 }
 END_TEST
 
@@ -202,7 +201,7 @@ int main(void)
 	tcase_add_test(tcase, each_object_counts_once_whatever_races_with_the_census);
 	tcase_add_test(tcase, manifests_before_a_full_one_are_history_but_claims_stay);
 	tcase_add_test(tcase, archived_segments_need_no_account);
-	tcase_add_test(tcase, the_rate_follows_the_last_ten_minutes);
+	tcase_add_test(tcase, traffic_counts_for_a_day);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -10,7 +10,7 @@
 
 #include "base/fd.h"
 #include "cluster/transport/address.h"
-#include "cluster/transport/dial.h"
+#include "cluster/transport/identity.h"
 #include "tests/lib/temp_dir.h"
 #include "tests/lib/wait.h"
 #include "tests/unit/cluster/members.h"

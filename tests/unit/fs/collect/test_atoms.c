@@ -208,6 +208,43 @@ START_TEST(a_name_keeps_what_its_atom_points_to)
 	ck_assert(!exists(second));
 }
 
+static void snapshot(const char *text)
+{
+	ck_assert_int_eq(tree_snapshot_make(run.tree, text, &(struct tree_snapshot){0}), 0);
+}
+
+START_TEST(a_snapshot_keeps_the_atoms_of_its_names_only)
+{
+	snapshot("before");
+	name("record", first, 0);
+	ck_assert_int_eq(tree_unlink(run.tree, TREE_NAMES, "record"), 0);
+	name("record", pointing_to(second, "0"), 0);
+	snapshot("during");
+	ck_assert_int_eq(tree_unlink(run.tree, TREE_NAMES, "record"), 0);
+	snapshot("after");
+	ck_assert_int_eq(tree_checkpoint(run.tree, _i), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second));
+	ck_assert_int_eq(tree_snapshot_remove(run.tree, "during"), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(second));
+}
+
+START_TEST(a_snapshot_keeps_its_pruned_root)
+{
+	ck_assert_int_eq(publish(pointing_to(second, "0")), 0);
+	snapshot("old");
+	ck_assert_int_eq(publish(segment_with("4")), 0);
+	snapshot("new");
+	ck_assert_int_eq(engine_root_prune(e, 3, false, NULL, NULL), 0);
+	ck_assert_int_eq(tree_checkpoint(run.tree, _i), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second));
+	ck_assert_int_eq(tree_snapshot_remove(run.tree, "old"), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(second));
+}
+
 START_TEST(dangling_names_are_counted)
 {
 	struct engine_segment *gone = segment_with("4");
@@ -336,6 +373,8 @@ int main(void)
 	tcase_add_loop_test(tcase, an_atom_with_unknown_pointers_ends_the_run, 0,
 			    ARRAY_SIZE(bad_offsets));
 	tcase_add_test(tcase, a_name_keeps_what_its_atom_points_to);
+	tcase_add_loop_test(tcase, a_snapshot_keeps_the_atoms_of_its_names_only, 0, 2);
+	tcase_add_loop_test(tcase, a_snapshot_keeps_its_pruned_root, 0, 2);
 	tcase_add_test(tcase, dangling_names_are_counted);
 	tcase_add_test(tcase, a_named_atom_with_unknown_pointers_ends_the_run);
 	tcase_add_loop_test(tcase, a_raw_record_keeps_what_it_points_to, 0,

@@ -27,7 +27,8 @@ START_TEST(thinning_leaves_hours_then_days_then_weeks)
 		kept[count].time_ns = now_ms * MS_NS;
 		const size_t before = count + 1;
 		for (size_t i = 0; i < before; i++)
-			stays[i] = snap_schedule_keeps(kept, before, i, now_ms, keep_ms);
+			stays[i] =
+				snap_schedule_keeps(kept, before, i, now_ms, HOUR_MS / 4, keep_ms);
 		count = 0;
 		for (size_t i = 0; i < before; i++)
 			if (stays[i])
@@ -42,7 +43,27 @@ START_TEST(thinning_leaves_hours_then_days_then_weeks)
 		ck_assert(age_ms >= DAY_MS || gap_ms <= HOUR_MS);
 		ck_assert(count - i > 24 || gap_ms == HOUR_MS / 4);
 	}
-	ck_assert(snap_schedule_keeps(kept, count, count - 1, 10 * end_ms, keep_ms));
+	ck_assert(snap_schedule_keeps(kept, count, count - 1, 10 * end_ms, HOUR_MS / 4, keep_ms));
+}
+END_TEST
+
+START_TEST(a_snapshot_ages_only_after_a_change)
+{
+	const struct tree_snapshot pair[] = {{.time_ns = 0}, {.time_ns = 100 * DAY_MS * MS_NS}};
+
+	ck_assert(snap_schedule_keeps(pair, 2, 0, 105 * DAY_MS, HOUR_MS, 7 * DAY_MS));
+	ck_assert(!snap_schedule_keeps(pair, 2, 0, 107 * DAY_MS, HOUR_MS, 7 * DAY_MS));
+}
+END_TEST
+
+START_TEST(the_last_state_before_a_pause_stays)
+{
+	static struct tree_snapshot all[30];
+
+	for (int64_t i = 0; i < 30; i++)
+		all[i].time_ns = (i * 60000 + (i < 3 ? 0 : 5 * HOUR_MS)) * MS_NS;
+	ck_assert(!snap_schedule_keeps(all, 30, 1, 6 * HOUR_MS, 60000, DAY_MS));
+	ck_assert(snap_schedule_keeps(all, 30, 2, 6 * HOUR_MS, 60000, DAY_MS));
 }
 END_TEST
 
@@ -91,6 +112,8 @@ int main(void)
 	TCase *tests = tcase_create("snap_schedule");
 	tcase_set_timeout(tests, 240);
 	tcase_add_test(tests, thinning_leaves_hours_then_days_then_weeks);
+	tcase_add_test(tests, a_snapshot_ages_only_after_a_change);
+	tcase_add_test(tests, the_last_state_before_a_pause_stays);
 	tcase_add_test(tests, slots_are_reused_unless_a_file_is_open);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);

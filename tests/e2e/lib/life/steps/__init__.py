@@ -1,4 +1,4 @@
 """The steps of a life. Importing a module registers its steps."""
-from . import changes, clusters, copies, damage, fencing, moves
+from . import changes, clusters, copies, damage, fencing, moves, past
 
-__all__ = ["changes", "clusters", "copies", "damage", "fencing", "moves"]
+__all__ = ["changes", "clusters", "copies", "damage", "fencing", "moves", "past"]

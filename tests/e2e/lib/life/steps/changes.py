@@ -59,6 +59,20 @@ def rewrite_record(world: World, tool: str) -> None:
     gc(world, "atoms")
 
 
+@step(2, {"shell": "", "lines": "portable"})
+def replace_record(world: World, tool: str) -> None:
+    """Writes a record of atoms/by-name with other contents, and then with the same."""
+    key, mnt = f"{SECRET}{world.random.randrange(4)}", world.owner.mnt
+    old, new = (json.dumps(json.loads(world.new_record()) | {"key": key}) for _ in range(2))
+    sink = f"> {mnt}/atoms/by-name/{key}.json" if tool == "shell" else f"| {lib.PROTOFS} put {mnt} --lines --key=key"
+    pointers = []
+    for record in old, new, new:
+        world.site.record(world.owner.name, "sh", "-c", script := f"echo '{record}' {sink}")
+        lib.run(["sh", "-c", script])
+        pointers.append(world.expect_record(f"{key}.json", f"{record}\n".encode()))
+    lib.check_eq(pointers[2], pointers[1], "the pointer of unchanged contents")
+
+
 @step(2, "set rollback")
 def root(world: World, how: str) -> None:
     if how == "set":
@@ -94,18 +108,27 @@ def roll_back_snapshot(world: World) -> None:
     world.mount_owner()
 
 
-@step(5, "files all atoms")
+@step(7, "files all atoms compact")
 def gc(world: World, kind: str) -> None:
     contents, mnt = world.contents, world.owner.mnt
     write(world)
-    if kind == "atoms":
+    if kind == "compact":  # leaves dead and live atoms in both kinds of segment
+        for _ in range(3):
+            world.store_record()
+            world.commit()
+        world.open_segment = None
+        world.commit()
+        world.commit()
+        world.open_segment = None
+    if kind in ("atoms", "compact"):
         for name in list(contents.names)[:1]:
             os.unlink(f"{mnt}/atoms/in/{name}")
             del contents.names[name]
         world.owner.run("prune", mnt, "--keep-roots=2", "--yes")
         contents.roots = dict(list(contents.roots.items())[-2:])
         contents.forget_unreachable_atoms()
-    world.owner.run("gc", mnt, *{"files": "", "all": "--all", "atoms": "--atoms --force"}[kind].split())
+    options = {"files": "", "all": "--all", "atoms": "--atoms --force", "compact": "--atoms --compact --all --force"}
+    world.owner.run("gc", mnt, *options[kind].split())
 
 
 @step(2, {"durability": "-cluster", "upload_interval": "", "bucket_keep": "-short_retention", "snapshot_keep": "",
@@ -144,8 +167,15 @@ def cache(world: World, action: str, path: str) -> Any:
     return json.loads(world.owner.run("cache", action, "--json", f"{world.owner.mnt}/{path}").out)[0]
 
 
+def try_to_evict(world: World, path: str) -> bool:
+    """A file stays if the collector happens to move it, or if the cache has no room for the rest of its part."""
+    said = world.owner.run("cache", "evict", f"{world.owner.mnt}/{path}", ok=(0, 1)).err
+    check(not said or "stay on this disk" in said, said)
+    return not said and cache(world, "status", path)["remote_bytes"] > 0
+
+
 def write_own_part(world: World) -> str:
-    """A file that is large enough to be evicted while its segment is open."""
+    """A file that shares its part with no other."""
     world.control("sync")
     world.control("seal")
     return world.write_file(2 * MIB)
@@ -153,8 +183,7 @@ def write_own_part(world: World) -> str:
 
 @step(4, needs="evicting")
 def evict_by_path(world: World) -> None:
-    """A file stays if the collector happens to fill its part with other data."""
-    check(any(cache(world, "evict", write_own_part(world))["remote_bytes"] > 0 for _ in range(4)), "the files stay local")
+    check(any(try_to_evict(world, write_own_part(world)) for _ in range(4)), "the files stay local")
 
 
 @step(4, "local evicted", "running remounted crashed", needs="evicting")
@@ -162,7 +191,7 @@ def pin(world: World, where: str, then: str) -> None:
     """A pinned file outlasts evictions and a collection, and needs no bucket."""
     path = write_own_part(world)
     if where == "evicted":
-        cache(world, "evict", path)
+        try_to_evict(world, path)
     cache(world, "pin", path)
     if then == "remounted":
         restart(world, "signal")
@@ -249,6 +278,6 @@ def kill_during(world: World, command: str, cleaner: str) -> None:
         check(not owner.is_mounted(), "umount leaves the dead mount")
     check("claim" not in world.traits or world.holder()["state"] == "held", "a crashed owner does not hold its bucket")
     world.mount_owner()
-    if command == "snapshot" and (process.returncode == 0 or name in os.listdir(f"{world.owner.mnt}/snap")):
+    if command == "snapshot" and (process.returncode == 0 or name in os.listdir(f"{world.owner.views}/snap")):
         world.contents.snapshots[name] = dict(world.contents.files)
     world.commit()

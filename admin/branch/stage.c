@@ -1,0 +1,88 @@
+/* The staging directory; see stage.h. */
+#include "admin/branch/stage.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "admin/branch/copy_tree.h"
+#include "base/fd.h"
+#include "base/hash.h"
+
+enum { DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
+
+bool stage_is_name(const char *name)
+{
+	const size_t prefix = strlen(STAGE_PREFIX);
+
+	return strncmp(name, STAGE_PREFIX, prefix) == 0 &&
+	       strspn(name + prefix, "0123456789abcdef") == STAGE_HASH_DIGITS &&
+	       !name[prefix + STAGE_HASH_DIGITS];
+}
+
+int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
+{
+	struct stat st;
+
+	if (fstat(stage->parent, &st) < 0)
+		return -errno;
+	(void)snprintf(stage->name, sizeof(stage->name), STAGE_PREFIX "%016" PRIx64,
+		       hash64_of(dest, strlen(dest)) + st.st_ino);
+	if (mkdirat(stage->parent, stage->name, 0700) < 0 && errno != EEXIST)
+		return -errno;
+	stage->fd = openat(stage->parent, stage->name, DIRECTORY_FLAGS);
+	const int r = stage->fd < 0 || flock(stage->fd, LOCK_EX | LOCK_NB) < 0 ||
+				      fstat(stage->fd, &st) < 0
+			      ? -errno
+			      : 0;
+	/* The previous holder of the lock removes the directory. */
+	if (r == -EWOULDBLOCK || r == -ENOENT || (r == 0 && st.st_nlink == 0))
+		return reterr_set(err, -EBUSY,
+				  "another branch or revert to this destination is in progress");
+	if (r == -EACCES || (r == 0 && (st.st_uid != geteuid() || (st.st_mode & 077))))
+		return reterr_set(
+			err, -EBUSY,
+			"'%s' beside the destination is not private to this user: remove it, unless another user's branch is in progress",
+			stage->name);
+	return r;
+}
+
+int stage_reset(const struct stage *stage)
+{
+	if (fchmod(stage->fd, 0700) < 0 ||
+	    (fremovexattr(stage->fd, "system.posix_acl_default") < 0 && errno != ENODATA &&
+	     errno != ENOTSUP))
+		return -errno;
+	return copy_tree_clear(stage->fd);
+}
+
+int stage_remove(const struct stage *stage)
+{
+	const int r = copy_tree_clear(stage->fd);
+
+	return r == 0 && unlinkat(stage->parent, stage->name, AT_REMOVEDIR) < 0 ? -errno : r;
+}
+
+int stage_publish(int from, const char *name, int to, const char *dest, unsigned flags)
+{
+	struct stat st;
+
+	if (fstatat(from, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return -errno;
+	/* Moving a directory needs the permission to change its "..". */
+	const bool read_only = geteuid() != 0 && S_ISDIR(st.st_mode) && !(st.st_mode & S_IWUSR);
+	CLEANUP(fd_close) int copy = read_only ? openat(from, name, DIRECTORY_FLAGS) : -1;
+	if (read_only && (copy < 0 || fchmod(copy, st.st_mode | S_IWUSR) < 0))
+		return -errno;
+	/* NFS supports no flags. */
+	if (renameat2(from, name, to, dest, flags) < 0 &&
+	    (errno != EINVAL || renameat(from, name, to, dest) < 0))
+		return -errno;
+	return read_only && fchmod(copy, st.st_mode) < 0 ? -errno : 0;
+}

@@ -1,0 +1,34 @@
+/*
+ * A private directory in which `branch` and `revert` build a copy before they rename it into place.
+ * It is named after the destination, so the next attempt removes what a killed one has left.
+ * Functions return 0 or -errno.
+ */
+#ifndef PROTOFS_ADMIN_BRANCH_STAGE_H
+#define PROTOFS_ADMIN_BRANCH_STAGE_H
+
+#include <stdbool.h>
+
+#include "base/reterr.h"
+
+#define STAGE_PREFIX ".protofs-branch-"
+#define STAGE_COPY "unfinished-branch" /* in the staging directory */
+
+enum { STAGE_HASH_DIGITS = 16 };
+
+/* The caller sets PARENT, makes FD -1, and closes both. */
+struct stage {
+	int parent, fd;
+	char name[sizeof(STAGE_PREFIX) + STAGE_HASH_DIGITS];
+};
+
+bool stage_is_name(const char *name);
+
+/* Creates and locks the directory for DEST, a name in PARENT. Sets ERR only for -EBUSY. */
+MUST_CHECK int stage_lock(struct stage *stage, const char *dest, struct reterr *err);
+/* Leaves it empty, and with nothing for the copy to inherit. */
+MUST_CHECK int stage_reset(const struct stage *stage);
+MUST_CHECK int stage_remove(const struct stage *stage);
+/* As renameat2(2) of a staged file, which may be a read-only directory. */
+MUST_CHECK int stage_publish(int from, const char *name, int to, const char *dest, unsigned flags);
+
+#endif

@@ -1,0 +1,44 @@
+/* Joins the snapshots and the bucket's recovery points into the history of one path. */
+#ifndef PROTOFS_ADMIN_HISTORY_TIMELINE_H
+#define PROTOFS_ADMIN_HISTORY_TIMELINE_H
+
+#include "admin/history/subject.h"
+
+/* CHANGES lead from OLDER to NEWER. Returns 0 to continue, 1 to stop, or -errno. */
+typedef int timeline_fn(void *arg, struct moment *older, const struct moment *newer,
+			const struct inventory *changes);
+
+/* The caller sets the first group of fields, and zeroes the rest. */
+struct timeline {
+	const struct subject *subject;
+	uint64_t limit; /* the bucket is searched for so many more versions */
+	timeline_fn *fn;
+	void *arg;
+
+	struct moment *states; /* the snapshots, oldest first, and then the present */
+	size_t count, capacity;
+	int64_t oldest_ns, newest_ns; /* of the recovery points; 0 without a bucket */
+	int64_t reached_ns;           /* the oldest state that a walk has read */
+	bool warned;                  /* of closed snapshots */
+};
+
+/* All return -errno on failure. If the bucket fails, they log that and go on with the snapshots. */
+
+MUST_CHECK int timeline_open(struct timeline *timeline);
+void timeline_close(struct timeline *timeline);
+static inline struct moment *timeline_present(const struct timeline *timeline)
+{
+	return &timeline->states[timeline->count - 1];
+}
+
+/* Calls FN for each change after SINCE_NS, newest first. Returns 1 if FN has stopped it, else 0. */
+MUST_CHECK int timeline_walk(struct timeline *timeline, int64_t since_ns);
+/* Finds the newest saved state that is not after AT_NS. RET starts zeroed. Returns whether there is one. */
+bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret);
+
+/* The end of a message that no version was found. */
+const char *timeline_advice(const struct timeline *timeline);
+/* Sets ERR for the error R of these functions or of moment_read(), unless it is set. Returns R. */
+int timeline_explain(int r, struct reterr *err);
+
+#endif

@@ -1,0 +1,95 @@
+/* Asks a provider's CLI for the credentials of the user who is logged in to it. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/decimal.h"
+#include "cloud/s3/providers/provider.h"
+#include "cloud/s3/secret.h"
+
+/* Before version 2.54, az gives only the local time. */
+static int parse_local_time(const char *text, uint64_t *ret_s)
+{
+	struct tm tm = {.tm_isdst = -1};
+	const time_t time_s = strptime(text, "%Y-%m-%d %H:%M:%S", &tm) ? mktime(&tm) : -1;
+
+	if (time_s <= 0)
+		return -EBADMSG;
+	*ret_s = (uint64_t)time_s;
+	return 0;
+}
+
+int s3_token_parse(struct slice text, struct s3_credentials *ret)
+{
+	char seconds[16] = "", local[64] = "", utc[64] = "";
+	const struct s3_member members[] = {
+		{"accessToken", ret->token, sizeof(ret->token), 1}, /* az and IAM */
+		{"expires_on", seconds, sizeof(seconds), 1},
+		{"expiresOn", local, sizeof(local), 1},
+		{"expireTime", utc, sizeof(utc), 1},
+		{"access_token", ret->token, sizeof(ret->token), 2}, /* gcloud */
+		{"token_expiry", utc, sizeof(utc), 2},
+	};
+
+	ret->kind = S3_CREDENTIALS_BEARER;
+	ret->token[0] = '\0';
+	const int r = s3_members_parse(text, members, ARRAY_SIZE(members));
+	if (r < 0)
+		return r;
+	if (!ret->token[0] || !s3_is_printable(ret->token))
+		return -EBADMSG;
+	if (seconds[0])
+		return decimal_parse_digits(seconds, &ret->expires_s) < 0 ? -EBADMSG : 0;
+	if (local[0])
+		return parse_local_time(local, &ret->expires_s);
+	return utc[0] ? s3_time_parse(utc, &ret->expires_s) : 0;
+}
+
+static int parse_keys(struct slice text, struct s3_credentials *ret)
+{
+	const char *why = NULL;
+
+	return s3_document_parse(text, true, ret, &why);
+}
+
+static const struct {
+	const char *command;
+	const char *variable; /* keeps the CLI from contacting what the user has not asked for */
+	int (*parse)(struct slice text, struct s3_credentials *ret);
+} clis[] = {
+	[S3_CLI_AWS] = {"aws configure export-credentials --format process",
+			"AWS_EC2_METADATA_DISABLED=true", parse_keys},
+	[S3_CLI_AZURE] =
+		{"az account get-access-token --resource https://storage.azure.com/ --output json",
+		 "AZURE_CORE_COLLECT_TELEMETRY=false", s3_token_parse},
+	/* Unlike `auth print-access-token`, this tells the expiry of a cached token. */
+	[S3_CLI_GOOGLE] = {"gcloud config config-helper --min-expiry=20m --format=json",
+			   "CLOUDSDK_CORE_CHECK_GCE_METADATA=false", s3_token_parse},
+};
+
+int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *login,
+		 struct reterr *err, struct s3_credentials *ret)
+{
+	CLEANUP(s3_secret_buf_done) struct buf output = {0};
+	char profile[S3_PROFILE_SIZE + 16];
+	struct s3_program program = {.kind = "the CLI",
+				     .is_cli = true,
+				     .command = clis[cli].command,
+				     .last_word = cli == S3_CLI_AWS ? profile : NULL};
+	struct reterr why = {0};
+
+	(void)snprintf(profile, sizeof(profile), "--profile=%s", fetch->chain->source.profile);
+	(void)snprintf(program.variable, sizeof(program.variable), "%s", clis[cli].variable);
+	int r = s3_program_run(fetch, &program, &why, &output);
+	if (r == -ENOENT)
+		return reterr_set(err, r, "%s: add its directory to PATH, or use other credentials",
+				  why.text);
+	if (r == 0 && (r = clis[cli].parse(buf_slice(&output), ret)) < 0)
+		(void)reterr_set(&why, r, "the CLI printed no usable credentials");
+	if (r == 0)
+		return 0;
+	return reterr_set(err, r, "%s: run `%s`. If that does not help, try `%s%s%s` by hand",
+			  why.text, login, program.command, program.last_word ? " " : "",
+			  program.last_word ? profile : "");
+}

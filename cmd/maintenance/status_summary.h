@@ -1,0 +1,12 @@
+/* The short forms of `protofs status`. They derive from the JSON report, as the status page does. */
+#ifndef PROTOFS_CMD_MAINTENANCE_STATUS_SUMMARY_H
+#define PROTOFS_CMD_MAINTENANCE_STATUS_SUMMARY_H
+
+#include "process/json_reader.h"
+
+/* STORE is NULL if it has no directory. Unless ALONE, omits what the full report has lines for. */
+void status_summary_print(yajl_val status, const char *store, bool alone);
+/* Whether everything is uploaded, and else the backlog. Prints no newline. */
+void status_summary_print_upload(yajl_val status);
+
+#endif

@@ -1,0 +1,115 @@
+/*
+ * Compaction frees single atoms, and keeps the pointers of all others valid.
+ *
+ * It copies the live frames of a segment into a *remnant*, a new segment with a table of their old
+ * offsets, and then removes the original. Uploads, replication and backups see one ordinary addition
+ * and one removal.
+ *
+ * A segment that has a remnant is *compacted*. For it, engine_segment_find() returns a handle that
+ * stores nothing, and reads from its *holders*: the remnants, and the original while that exists.
+ *
+ *  1. All holders agree on the byte at an offset, so any of them may serve it. A crash, a failover or
+ *     a copy that mixes two days can leave several; the next compaction leaves one.
+ *  2. A holder is removed only after a durable remnant has all of its live atoms.
+ *  3. An incomplete remnant is ignored.
+ *  4. A byte that no holder has is *freed*. Reading it fails with -ENOENT.
+ *  5. After the removal of the original, reads through its handle go to the compacted segment.
+ */
+#ifndef PROTOFS_ENGINE_COMPACT_H
+#define PROTOFS_ENGINE_COMPACT_H
+
+#include "base/remnant.h"
+#include "engine/engine.h"
+
+/*
+ * For engine_read(): freed bytes read as 0xff, in which no client finds a valid frame. The first five
+ * bytes of a gap hold its size, so that the atoms in a copy of the stream can still be listed.
+ */
+enum { ENGINE_READ_GAPS = 1 << 25 };
+
+/* ---- Compacted segments --------------------------------------------------------------------- */
+
+/* These three do no I/O. */
+bool engine_is_compacted(const struct engine_segment *segment);
+bool engine_has_remnants(struct engine *e, const struct uuid *origin);
+/* Like engine_segment_at(), but the number of a removed original leads to the compacted segment. */
+struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number);
+
+/*
+ * Iterates over the segments that pointers name, from *CURSOR = 0: a compacted segment stands for its
+ * holders. Returns 1, or 0 at the end. One that is compacted meanwhile may appear twice.
+ */
+MUST_CHECK int engine_segment_next_addressed(struct engine *e, uint32_t *cursor,
+					     struct engine_segment **ret, struct reterr *err);
+/* Whether POINTER's segment is compacted, and has that atom. */
+bool engine_kept_atom(struct engine *e, const struct engine_pointer *pointer);
+/* Where the byte at POINTER is stored. Returns POINTER itself if no remnant is known to have it. */
+struct engine_pointer engine_pointer_stored(struct engine *e, const struct engine_pointer *pointer);
+
+/* ---- Holders -------------------------------------------------------------------------------- */
+
+struct engine_holders {
+	struct engine_segment **items; /* by number */
+	size_t count, capacity;
+};
+
+/* Fills the zeroed RET with the holders of ORIGIN, complete or not, and the RETIRED ones if asked. */
+MUST_CHECK int engine_holders(struct engine *e, const struct uuid *origin, bool retired,
+			      struct engine_holders *ret);
+void engine_holders_done(struct engine_holders *holders);
+
+/* The size of the tables of a complete remnant; otherwise 0. */
+uint64_t engine_holder_overhead(struct engine_segment *segment);
+
+/*
+ * The next four accept any stored segment; all but a remnant are their own origin. They fail as
+ * engine_read(), or with -ENODATA if the table of a remnant has not arrived.
+ */
+MUST_CHECK int engine_holder_origin(struct engine_segment *segment, struct uuid *ret);
+/* Translates an offset of the origin to one of SEGMENT, and back. -ENOENT there is none. */
+MUST_CHECK int engine_holder_locate(struct engine_segment *segment, uint64_t offset, uint64_t *ret);
+MUST_CHECK int engine_holder_address(struct engine_segment *segment, uint64_t stored,
+				     struct engine_pointer *ret);
+/* Like engine_frames(), with the offsets of the origin. */
+MUST_CHECK int engine_holder_frames(struct engine_segment *segment, uint64_t from,
+				    struct engine_frame *frames, size_t count, size_t *ret);
+
+/* ---- Compacting ----------------------------------------------------------------------------- */
+
+/* A set of the bytes of one segment. A zeroed one is empty. */
+struct engine_extents {
+	struct engine_extent {
+		uint64_t from, to;
+	} * items;
+	size_t count, capacity;
+	size_t merged; /* the first ones are sorted, and neither overlap nor touch */
+};
+
+MUST_CHECK int engine_extents_add(struct engine_extents *set, uint64_t from, uint64_t to);
+/* Merges all extents, and returns their bytes. */
+uint64_t engine_extents_merge(struct engine_extents *set);
+void engine_extents_done(struct engine_extents *set);
+
+/* The length of a remnant with the bytes LIVE. */
+uint64_t engine_remnant_size(struct engine_extents *live);
+/*
+ * Extends LIVE to whole frames, and copies it into a new, locally durable remnant of the first LENGTH
+ * bytes of SEGMENT. PROGRESS gets the size of each copied piece, and stops the copy with an error.
+ * -EBUSY the segment has grown.
+ */
+MUST_CHECK int engine_remnant_write(struct engine_segment *segment, uint64_t length,
+				    struct engine_extents *live,
+				    int (*progress)(void *arg, uint64_t size), void *arg,
+				    struct engine_segment **ret, struct reterr *err);
+/*
+ * Like engine_segment_remove_unreached(), for the holders of the compacted SEGMENT with numbers up to
+ * LAST. A root that points into SEGMENT waits meanwhile.
+ */
+MUST_CHECK int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_t length,
+				     engine_reached_fn *reached, void *arg);
+
+/* The bytes of dead atoms that the last collection left. They are saved, if possible, when SAVE is set. */
+uint64_t engine_garbage(const struct engine *e);
+void engine_garbage_set(struct engine *e, uint64_t size, bool save);
+
+#endif

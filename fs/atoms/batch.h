@@ -1,0 +1,47 @@
+/*
+ * The ioctls behind `protofs put --lines` and `protofs cat --all`, on the directory atoms/by-name.
+ * Each handles the first records of a call, and returns how many in COUNT. It fails only if the very
+ * first one fails, so the caller learns of an error when it continues.
+ */
+#ifndef PROTOFS_FS_ATOMS_BATCH_H
+#define PROTOFS_FS_ATOMS_BATCH_H
+
+#include <sys/ioctl.h>
+
+#include "engine/engine.h"
+
+struct fs_request;
+
+enum { BATCH_ITEMS_MAX = 64, BATCH_DATA_SIZE = 13600 }; /* an ioctl carries less than 16 KiB */
+
+enum batch_state {
+	BATCH_ABSENT,  /* the name is gone, or has no atom yet */
+	BATCH_LOST,    /* its atom is missing or corrupt */
+	BATCH_POINTER, /* the caller must read the atom itself */
+	BATCH_WHOLE,
+};
+
+struct batch_call {
+	uint32_t count, used; /* of ITEMS and of DATA */
+	struct batch_item {
+		struct engine_pointer pointer;
+		uint64_t inode_number;              /* from a listing, to spare a lookup; or 0 */
+		uint16_t name_at, payload_at, size; /* in DATA; a name ends with a NUL */
+		uint8_t format, state;
+	} items[BATCH_ITEMS_MAX];
+	uint8_t data[BATCH_DATA_SIZE];
+};
+
+/* Stores JSON payloads under their names, and sets the pointers. For root and the mount's owner. */
+#define BATCH_PUT _IOWR(0xb7, 0x74, struct batch_call)
+/* Fills in the items, given their names. */
+#define BATCH_GET _IOWR(0xb7, 0x75, struct batch_call)
+
+#define BATCH_NOT_PORTABLE                                                                         \
+	"only a portable filesystem keeps the names of records: set portable=yes with `protofs config set`"
+
+/* Whether BATCH_PUT accepts NAME. */
+bool batch_name_is_valid(const char *name);
+MUST_CHECK int batch_serve(struct fs_request *request, unsigned command, struct batch_call *call);
+
+#endif

@@ -1,0 +1,121 @@
+/*
+ * atoms/by-name/: the names of atoms/in as regular files. Each request goes to that directory, and
+ * record.c converts the links that it finds. atoms/ does not list it, or a copy of the mount would
+ * have each record twice.
+ */
+#include <errno.h>
+
+#include "fs/atoms/in_internal.h"
+#include "fs/atoms/views.h"
+
+enum { LOOKUPS_MAX = 100 };
+
+/* Fixed nodes count no references. The request's id still tells the directories apart. */
+static struct fs_request *as_in(struct fs_request *request)
+{
+	request->node = node_get(fs_nodes(request->fs), NODE_ATOMS_IN);
+	return request;
+}
+
+static int by_name_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	const int r = view_in.getattr(as_in(request), handle, ret);
+
+	/* Otherwise a copy is world-writable, and fs.protected_regular limits even root. */
+	if (ret->attr.st_mode & S_ISVTX && !fs_options(request->fs)->allow_other)
+		ret->attr.st_mode &= S_IFMT | S_IRWXU;
+	return r;
+}
+
+static int by_name_setattr(struct fs_request *request, const uint64_t *handle,
+			   const struct setting *setting, struct entry *ret)
+{
+	const int r = view_in.setattr(as_in(request), handle, setting, ret);
+
+	fs_invalidate_attr(request->fs, NODE_ATOMS_IN);
+	return r < 0 ? r : by_name_getattr(request, handle, ret);
+}
+
+static int by_name_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	int r = in_draft_lookup(request, name, ret);
+
+	if (r != 0)
+		return r < 0 ? r : 0;
+	/* A writer may replace the link between the two steps. */
+	r = -ESTALE;
+	for (unsigned n = 0; r == -ESTALE && n < LOOKUPS_MAX; n++) {
+		r = in_find(request, name, ret);
+		if (r == 0)
+			r = record_show(request, name, ret);
+	}
+	return r;
+}
+
+static int by_name_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+			   struct listing *listing)
+{
+	listing_show_links_as_files(listing);
+	return view_in.readdir(as_in(request), handle, offset, listing);
+}
+
+static int by_name_fsyncdir(struct fs_request *request)
+{
+	return view_in.fsyncdir(request);
+}
+
+static int by_name_create(struct fs_request *request, const char *name, mode_t mode, int flags,
+			  struct entry *ret, struct opened *ret_opened)
+{
+	in_draft_arrived(request, NULL, true); /* if the record has just been removed */
+	const int r = view_in.create(as_in(request), name, mode, flags, ret, ret_opened);
+	struct node *node = r < 0 ? NULL : node_get(fs_nodes(request->fs), ret->id);
+
+	if (node) {
+		in_file_make_regular(staging_file_of(node));
+		node_unref(fs_nodes(request->fs), node, 1);
+	}
+	return r;
+}
+
+static int by_name_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+			 struct entry *ret)
+{
+	(void)device;
+	return by_name_create(request, name, mode, 0, ret, NULL);
+}
+
+static int by_name_unlink(struct fs_request *request, const char *name)
+{
+	in_reuse_remember(request, name);
+	return in_await_aliases(request, view_in.unlink(as_in(request), name));
+}
+
+static int by_name_move(struct fs_request *request, const char *from, uint64_t directory,
+			const char *to, unsigned flags)
+{
+	/* After EXDEV, mv would remove TO first, which may be this very record. */
+	if (directory == NODE_ATOMS_IN || directory == NODE_COPY_NAMES)
+		return reterr_set(&request->err, -EPERM,
+				  "atoms/in and atoms/by-name have the same names: rename '%s' "
+				  "within one of them",
+				  from);
+	if (directory != NODE_BY_NAME)
+		return -EXDEV;
+	in_reuse_remember(request, from);
+	return in_await_aliases(request, in_rename(as_in(request), from, to, flags));
+}
+
+const struct view view_by_name = {
+	.name = "atoms/by-name",
+	.getattr = by_name_getattr,
+	.setattr = by_name_setattr,
+	.lookup = by_name_lookup,
+	.readdir = by_name_readdir,
+	.fsyncdir = by_name_fsyncdir,
+	.create = by_name_create,
+	.mknod = by_name_mknod,
+	.unlink = by_name_unlink,
+	.move = by_name_move,
+	.any_member = true,
+};

@@ -1,0 +1,322 @@
+/*
+ * A draft is a staged file that replaces a record of atoms/by-name. It shadows nothing: until it is
+ * closed, the name shows the old atom.
+ *
+ * A writer needs another inode than the readers, since the kernel keeps one size and one page cache
+ * for each. But a lookup does not tell what it is for. So the open of a record fails with ESTALE, and
+ * leaves a *redirect* for its thread. The kernel looks the name up again, once, and now gets the draft.
+ *
+ * A writer with O_TRUNC gets a draft of its own, and the last close wins. Other writers join the open
+ * file that has the present contents, so that concurrent appends all arrive.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "fs/atoms/in_internal.h"
+#include "fs/core/core.h"
+
+enum {
+	REDIRECT_MS = 10000, /* an open by a file handle is never repeated */
+	RELEASE_WAIT_MS = 50,
+};
+
+struct in_draft {
+	LIST_ENTRY(in_draft) link;
+	struct staging_file *file;    /* referenced, as long as it is open */
+	char name[STAGING_NAME_SIZE]; /* empty after an unlink; changes only with in_lock */
+};
+
+struct in_redirect {
+	LIST_ENTRY(in_redirect) link;
+	pid_t thread; /* 0 for all that are outside the daemon's PID namespace */
+	uid_t uid;
+	uint64_t name_hash, until_ms;
+	int flags;
+	struct staging_file *file; /* held open from the first lookup on */
+};
+
+/* ---- Drafts --------------------------------------------------------------------------------- */
+
+static struct in_draft *draft_of(const struct atoms_in *in, const struct staging_file *file)
+{
+	struct in_draft *draft = LIST_FIRST(&in->drafts);
+
+	while (draft && draft->file != file)
+		draft = LIST_NEXT(draft, link);
+	return draft;
+}
+
+int in_draft_name(const struct fs *fs, struct staging_file *file,
+		  char ret[static STAGING_NAME_SIZE])
+{
+	struct atoms_in *in = in_of(fs);
+
+	if (!file->is_draft)
+		return staging_file_name(file, ret);
+	mutex_lock(&in->drafts_lock);
+	const struct in_draft *draft = draft_of(in, file);
+	(void)snprintf(ret, STAGING_NAME_SIZE, "%s", draft ? draft->name : "");
+	mutex_unlock(&in->drafts_lock);
+	return ret[0] ? 0 : -ENOENT;
+}
+
+void in_draft_follow(const struct fs *fs, const char *from, const char *to, bool exchange)
+{
+	struct atoms_in *in = in_of(fs);
+
+	mutex_lock(&in->drafts_lock);
+	for (struct in_draft *at = LIST_FIRST(&in->drafts); at; at = LIST_NEXT(at, link)) {
+		if (strcmp(at->name, from) == 0)
+			(void)snprintf(at->name, sizeof(at->name), "%s", to);
+		else if (strcmp(at->name, to) == 0)
+			(void)snprintf(at->name, sizeof(at->name), "%s", exchange ? from : "");
+	}
+	mutex_unlock(&in->drafts_lock);
+}
+
+void in_draft_supersede(const struct fs *fs, const char *name, const struct staging_file *winner)
+{
+	struct atoms_in *in = in_of(fs);
+	struct staging_file *creator = staging_find_file(in->staging, name);
+
+	if (creator) {
+		creator->superseded = creator != winner;
+		node_unref(fs_nodes(fs), &creator->node, 1);
+	}
+	mutex_lock(&in->drafts_lock);
+	for (struct in_draft *at = LIST_FIRST(&in->drafts); at; at = LIST_NEXT(at, link))
+		if (strcmp(at->name, name) == 0)
+			at->file->superseded = at->file != winner;
+	mutex_unlock(&in->drafts_lock);
+}
+
+void in_draft_closed(const struct fs *fs, struct staging_file *file)
+{
+	struct atoms_in *in = in_of(fs);
+
+	mutex_lock(&in->drafts_lock);
+	struct in_draft *draft = draft_of(in, file);
+	if (draft && staging_file_is_open(file))
+		draft = NULL;
+	if (draft)
+		LIST_REMOVE(draft, link);
+	mutex_unlock(&in->drafts_lock);
+	if (draft)
+		node_unref(fs_nodes(fs), &file->node, 1);
+	free(draft);
+}
+
+struct staging_file *in_draft_any(const struct fs *fs, bool (*match)(const struct staging_file *))
+{
+	const struct in_draft *draft = LIST_FIRST(&in_of(fs)->drafts);
+
+	while (draft && !match(draft->file))
+		draft = LIST_NEXT(draft, link);
+	return draft ? draft->file : NULL;
+}
+
+/* Ends staging_file_hold(). FILE may be NULL. */
+static void let_go(const struct fs *fs, struct staging_file *file)
+{
+	if (!file)
+		return;
+	node_ref(&file->node, 1);
+	staging_file_release(file, O_RDONLY);
+	in_draft_closed(fs, file);
+	node_unref(fs_nodes(fs), &file->node, 1);
+}
+
+static bool is_joinable(const struct staging_file *file)
+{
+	return !file->superseded && file->copy == STAGING_COPY_INTACT;
+}
+
+/* Holds the existing file that an open of NAME with FLAGS gets, if there is one. */
+static struct staging_file *join(const struct fs *fs, const char *name, int flags)
+{
+	const bool joins = open_changes(flags) && !(flags & O_TRUNC);
+	struct atoms_in *in = in_of(fs);
+	struct staging_file *file = staging_hold(in->staging, name);
+
+	if (file && (staging_file_shown(file) || (joins && is_joinable(file))))
+		return file;
+	let_go(fs, file);
+	file = NULL;
+	mutex_lock(&in->drafts_lock);
+	for (struct in_draft *at = LIST_FIRST(&in->drafts); at && !file; at = LIST_NEXT(at, link))
+		if (joins && strcmp(at->name, name) == 0 && is_joinable(at->file))
+			file = staging_file_hold(at->file);
+	mutex_unlock(&in->drafts_lock);
+	return file;
+}
+
+/* Holds a new draft, which looks like the record NAME. vim compares even the inode numbers. */
+static int begin_draft(struct fs_request *request, const char *name, struct staging_file **ret)
+{
+	struct atoms_in *in = in_of(request->fs);
+	struct staging_file *file = NULL;
+	struct named_atom atom = {0};
+	struct entry link = {0};
+
+	int r = in_find(request, name, &link);
+	if (r == 0)
+		r = in_resolve(request, name, &atom.pointer);
+	const int found = r < 0 ? r : record_measure(request, &atom);
+	if (found < 0)
+		return found;
+	struct in_draft *draft = calloc(1, sizeof(*draft));
+	r = draft ? staging_file_new(request, in->staging, atom.mode, &file) : -ENOMEM;
+	if (r != 0) {
+		free(draft);
+		return r;
+	}
+	file->is_draft = file->unloaded = file->has_pointer = true;
+	file->origin = (struct staging_origin){atom.pointer, atom.size, link.attr.st_ino, !found};
+	file->pointer = atom.pointer;
+	file->size = atom.size;
+	file->uid = atom.mode == ATTR_FILE_MODE ? link.attr.st_uid : request->fs->uid;
+	file->gid = link.attr.st_gid;
+	file->mtime_ns = attr_ns_of(&link.attr.st_mtim);
+	*ret = draft->file = staging_file_hold(file);
+	(void)snprintf(draft->name, sizeof(draft->name), "%s", name);
+	mutex_lock(&in->drafts_lock);
+	LIST_INSERT_HEAD(&in->drafts, draft, link);
+	mutex_unlock(&in->drafts_lock);
+	return 0;
+}
+
+/* ---- Redirects ------------------------------------------------------------------------------ */
+
+static struct in_redirect *redirect_of(const struct fs_request *request, uint64_t name_hash)
+{
+	struct in_redirect *at = LIST_FIRST(&in_of(request->fs)->redirects);
+
+	while (at && (at->thread != request->pid || at->uid != request->uid ||
+		      at->name_hash != name_hash || at->until_ms < clock_now_ms()))
+		at = LIST_NEXT(at, link);
+	return at;
+}
+
+/* Removes REDIRECT, which may be NULL, and unlocks. */
+static void end_redirect(const struct fs *fs, struct in_redirect *redirect)
+{
+	if (redirect)
+		LIST_REMOVE(redirect, link);
+	mutex_unlock(&in_of(fs)->drafts_lock);
+	if (redirect)
+		let_go(fs, redirect->file);
+	free(redirect);
+}
+
+int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags)
+{
+	struct atoms_in *in = in_of(request->fs);
+	struct in_redirect *redirect = malloc(sizeof(*redirect));
+	const uint64_t now_ms = clock_now_ms();
+
+	if (!redirect)
+		return -ENOMEM;
+	*redirect = (struct in_redirect){.thread = request->pid,
+					 .uid = request->uid,
+					 .name_hash = name_hash,
+					 .until_ms = now_ms + REDIRECT_MS,
+					 .flags = flags};
+	mutex_lock(&in->drafts_lock);
+	/* Each takes the place of one that was never used. */
+	struct in_redirect *old = LIST_FIRST(&in->redirects);
+	while (old && old->until_ms >= now_ms && (old->thread == 0 || old->thread != request->pid))
+		old = LIST_NEXT(old, link);
+	LIST_INSERT_HEAD(&in->redirects, redirect, link);
+	end_redirect(request->fs, old);
+	return -ESTALE;
+}
+
+void in_draft_arrived(const struct fs_request *request, const struct staging_file *file,
+		      bool changes)
+{
+	struct atoms_in *in = in_of(request->fs);
+
+	mutex_lock(&in->drafts_lock);
+	struct in_redirect *at = LIST_FIRST(&in->redirects);
+	while (at && (at->thread != request->pid ||
+		      (at->thread == 0 &&
+		       (!file || at->file != file || open_changes(at->flags) != changes))))
+		at = LIST_NEXT(at, link);
+	end_redirect(request->fs, at);
+}
+
+/* An empty file replaces its record at the RELEASE, for which close(2) does not wait. */
+static bool awaits_release(const struct atoms_in *in, const char *name)
+{
+	const struct in_draft *draft = LIST_FIRST(&in->drafts);
+
+	while (draft && (strcmp(draft->name, name) != 0 || draft->file->size > 0 ||
+			 draft->file->emptied_ms + RELEASE_WAIT_MS < clock_now_ms()))
+		draft = LIST_NEXT(draft, link);
+	return draft != NULL;
+}
+
+/* Holds the file for an open with FLAGS. RET stays NULL if a reader is to get the record. */
+static int hold_file(struct fs_request *request, const char *name, int flags,
+		     struct staging_file **ret)
+{
+	request_block(request);
+	in_lock(request->fs);
+	*ret = join(request->fs, name, flags);
+	const int r = !*ret && open_changes(flags) ? begin_draft(request, name, ret) : 0;
+	in_unlock(request->fs);
+	if (*ret && open_changes(flags))
+		in_file_make_regular(*ret);
+	return r;
+}
+
+int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	const uint64_t name_hash = in_name_hash(name);
+	struct atoms_in *in = in_of(request->fs);
+	struct staging_file *file = NULL;
+	int r = 0;
+
+	mutex_lock(&in->drafts_lock);
+	for (unsigned n = 0; n < RELEASE_WAIT_MS && awaits_release(in, name); n++) {
+		mutex_unlock(&in->drafts_lock);
+		request_block(request);
+		clock_sleep_ms(1);
+		mutex_lock(&in->drafts_lock);
+	}
+	struct in_redirect *redirect = redirect_of(request, name_hash);
+	if (redirect && !redirect->file) {
+		const int flags = redirect->flags;
+		mutex_unlock(&in->drafts_lock);
+		r = hold_file(request, name, flags, &file);
+		mutex_lock(&in->drafts_lock);
+		redirect = redirect_of(request, name_hash);
+	}
+	if (redirect && !redirect->file) {
+		redirect->file = file;
+		file = NULL;
+	}
+	const uint64_t id = redirect && redirect->file ? redirect->file->node.id : 0;
+	end_redirect(request->fs, r < 0 && r != -ENOENT ? redirect : NULL);
+	let_go(request->fs, file);
+	if (id == 0)
+		return r;
+	r = fs_entry_of(request, id, ret);
+	ret->entry_timeout = FS_NEVER;
+	return r == 0;
+}
+
+void in_draft_free_all(struct atoms_in *in)
+{
+	for (struct in_redirect *at = LIST_FIRST(&in->redirects), *next; at; at = next) {
+		next = LIST_NEXT(at, link);
+		free(at);
+	}
+	for (struct in_draft *at = LIST_FIRST(&in->drafts), *next; at; at = next) {
+		next = LIST_NEXT(at, link);
+		free(at);
+	}
+}

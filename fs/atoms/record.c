@@ -1,0 +1,331 @@
+/*
+ * A record is a node that shows one link as a regular file. Its atom never changes, so a reader keeps
+ * its contents and its size. Writers get another node (in_draft.c).
+ *
+ * The kernel looks a name up at each use, so a node need only last while it is open or among the
+ * RECORDS_RECENT last lookups. Its id follows from the link's, and so keeps the page cache beyond that.
+ *
+ * A staged file has a record too, which redirects every open. The file itself vanishes at its close,
+ * and an open that had just found it would use up its one retry.
+ */
+#include "fs/atoms/views.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/mount.h>
+
+#include "base/hash.h"
+#include "codec/atom_pointers.h"
+#include "codec/text.h"
+#include "engine/locate.h"
+#include "fs/atoms/in_internal.h"
+#include "fs/core/core.h"
+#include "fs/core/files/segment_file.h"
+#include "fs/core/files/xattr.h"
+
+enum content { CONTENT_ATOM, CONTENT_STAGED, CONTENT_LOST };
+
+struct record {
+	struct node node;
+	atomic_uint_least64_t name_hash; /* of the last lookup; the other fields are immutable */
+	struct entry link;               /* as it was found, for the time after its removal */
+	enum content content;
+	struct named_atom atom;
+	bool read_only;
+};
+
+static struct record *record_of(struct node *node)
+{
+	return (struct record *)node;
+}
+
+static void record_free(struct node *node)
+{
+	free(record_of(node));
+}
+
+/* ---- Requests to the link ------------------------------------------------------------------- */
+
+struct target_node {
+	uint64_t id;
+	struct node *node;
+};
+
+/* Redirects REQUEST to the node ID until leave(). Returns its view, or NULL if ID is stale. */
+static const struct view *enter(struct fs_request *request, uint64_t id, struct target_node *ret)
+{
+	*ret = (struct target_node){request->id, request->node};
+	request->id = id;
+	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(request->fs->nodes, id) : NULL;
+	return fs_view_of(request->fs, id, request->node);
+}
+
+/* Returns R. */
+static int leave(struct fs_request *request, const struct target_node *own, int r)
+{
+	if (request->node)
+		node_unref(request->fs->nodes, request->node, 1);
+	request->id = own->id;
+	request->node = own->node;
+	return r;
+}
+
+static int read_link(struct fs_request *request, struct record *record)
+{
+	CLEANUP(buf_done) struct buf target = {.max = NAMES_TARGET_SIZE};
+	struct target_node own;
+
+	const struct view *view = enter(request, record->link.id, &own);
+	int r = leave(request, &own, view ? view->readlink(request, &target) : -ESTALE);
+	record->read_only = view && view->read_only;
+	if (r == 0)
+		r = buf_append(&target, "", 1);
+	if (r == 0)
+		r = text_parse_pointer((const char *)target.data, &record->atom.pointer);
+	return r == -EINVAL ? -ESTALE : r;
+}
+
+int record_set_link(struct fs_request *request, uint64_t link, const struct setting *setting)
+{
+	const struct setting kept = {setting->valid & ~(unsigned)(SET_MODE | SET_SIZE),
+				     setting->attr};
+	struct entry entry = {.id = link};
+	struct target_node own;
+
+	int r = node_kind(link) == NODE_TREE ? request_check_leader(request) : 0;
+	if (r < 0 || kept.valid == 0)
+		return r;
+	const struct view *view = enter(request, link, &own);
+	r = leave(request, &own, view ? view->setattr(request, NULL, &kept, &entry) : -ESTALE);
+	fs_invalidate_attr(request->fs, link);
+	if (r < 0 || !(fs_mount_flags(request->fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
+		return r;
+	request_block_unrepeatable(request);
+	return names_commit(request);
+}
+
+/* ---- The view ------------------------------------------------------------------------------- */
+
+/* Converts ENTRY, which is the link's. The file keeps its inode number, owner and times. */
+static void convert(const struct fs *fs, const struct record *record, struct entry *entry)
+{
+	entry->id = record->node.id;
+	entry->entry_timeout = FS_NEVER;
+	entry->generation =
+		(uint32_t)hash64_of(&record->atom.pointer, sizeof(record->atom.pointer));
+	if (record->content == CONTENT_STAGED)
+		return;
+	entry->attr.st_mode = S_IFREG | record->atom.mode;
+	entry->attr.st_size = (off_t)record->atom.size;
+	entry->attr.st_blocks = (entry->attr.st_size + S_BLKSIZE - 1) / S_BLKSIZE;
+	if (record->atom.mode != ATTR_FILE_MODE) /* a link must not open a private segment */
+		entry->attr.st_uid = fs->uid;
+}
+
+static int record_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	const struct record *record = record_of(request->node);
+
+	(void)handle;
+	if (fs_entry_of(request, record->link.id, ret) < 0)
+		*ret = record->link;
+	convert(request->fs, record, ret);
+	return 0;
+}
+
+static int record_setattr(struct fs_request *request, const uint64_t *handle,
+			  const struct setting *setting, struct entry *ret)
+{
+	const struct record *record = record_of(request->node);
+
+	if (record->read_only)
+		return -EROFS;
+	if (setting->valid & SET_SIZE)
+		return in_draft_redirect(request, record->name_hash, O_WRONLY);
+	const int r = record_set_link(request, record->link.id, setting);
+	return r < 0 ? r : record_getattr(request, handle, ret);
+}
+
+int record_report_lost(struct fs_request *request, const struct engine_pointer *pointer)
+{
+	char text[TEXT_POINTER_LENGTH];
+
+	return reterr_set(&request->err, -EIO,
+			  "atoms/by-name: the atom %s of a record is missing or corrupt",
+			  text_pointer(pointer, text));
+}
+
+static int record_open(struct fs_request *request, int flags, struct opened *ret)
+{
+	const struct record *record = record_of(request->node);
+
+	if (open_changes(flags) || record->content == CONTENT_STAGED)
+		return record->read_only ? -EROFS
+					 : in_draft_redirect(request, record->name_hash, flags);
+	in_draft_arrived(request, NULL, false);
+	if (record->content == CONTENT_LOST)
+		return record_report_lost(request, &record->atom.pointer);
+	node_ref(request->node, 1);
+	ret->keep_cache = ret->flushless = true;
+	return 0;
+}
+
+static void record_release(struct fs_request *request, uint64_t handle, int flags)
+{
+	(void)handle;
+	(void)flags;
+	node_unref(request->fs->nodes, request->node, 1);
+}
+
+int record_read_atom(struct fs_request *request, const struct named_atom *atom, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
+{
+	struct engine_segment *segment =
+		engine_segment_find(request->engine, &atom->pointer.segment);
+	const uint64_t left = offset < atom->size ? atom->size - offset : 0;
+	const size_t count = size < left ? size : (size_t)left;
+
+	*ret = (struct slice){.data = data};
+	if (count == 0)
+		return 0;
+	const uint64_t from = atom->pointer.offset + ENGINE_FRAME_HEADER_SIZE + offset;
+	const int r =
+		segment ? segment_file_read(request, segment, 0, false, data, count, from, ret)
+			: -ENOENT;
+	return r == -ENOENT || (r == 0 && ret->size < count)
+		       ? record_report_lost(request, &atom->pointer)
+		       : r;
+}
+
+static int record_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		       size_t size, uint64_t offset, struct slice *ret)
+{
+	(void)handle;
+	(void)flags;
+	return record_read_atom(request, &record_of(request->node)->atom, data, size, offset, ret);
+}
+
+static struct engine_segment *segment_of(const struct fs_request *request)
+{
+	return engine_segment_find(request->engine,
+				   &record_of(request->node)->atom.pointer.segment);
+}
+
+static bool record_is_remote(struct fs_request *request)
+{
+	return request_is_remote(request, segment_of(request));
+}
+
+static int record_fsync(struct fs_request *request, uint64_t handle)
+{
+	(void)handle;
+	return view_in.fsyncdir(request);
+}
+
+/* The attributes are not listed, or copies of the file would keep them. */
+static int record_getxattr(struct fs_request *request, const char *name, struct buf *ret)
+{
+	const uint64_t offset = record_of(request->node)->atom.pointer.offset;
+	struct engine_segment *segment = segment_of(request);
+
+	return segment ? xattr_atom(request, segment, offset, name, ret) : -ENODATA;
+}
+
+static const struct view view_record = {
+	.name = "record",
+	.getattr = record_getattr,
+	.setattr = record_setattr,
+	.open = record_open,
+	.read = record_read,
+	.is_remote = record_is_remote,
+	.fsync = record_fsync,
+	.release = record_release,
+	.getxattr = record_getxattr,
+	.any_member = true,
+};
+
+/* ---- Lookup --------------------------------------------------------------------------------- */
+
+int record_measure(struct fs_request *request, struct named_atom *atom)
+{
+	struct engine_segment *segment =
+		engine_segment_find(request->engine, &atom->pointer.segment);
+	struct engine_segment_info info;
+	struct engine_frame frame = {0};
+
+	/* A lost record can be removed or replaced. It is not empty, or tar would not open it. */
+	atom->size = 1;
+	atom->mode = ATTR_FILE_MODE;
+	const int r = segment ? engine_frame_size_at(request->engine, segment, atom->pointer.offset,
+						     &frame)
+			      : -ENOENT;
+	if (r < 0)
+		return r == -ENOENT || r == -EBADMSG ? 0 : r;
+	engine_segment_info(request->engine, segment, &info);
+	atom->size = frame.size;
+	atom->mode = segment_file_mode(request, &info, ATTR_FILE_MODE);
+	return 1;
+}
+
+/* The id for the record of LINK, or 0 for any. */
+static uint64_t id_for(uint64_t link)
+{
+	if (node_kind(link) == NODE_ALLOCATED)
+		return NODE_CHOSEN_MIN + link;
+	if (node_kind(link) == NODE_TREE && node_tree_inode(link) < NODE_CHOSEN_MIN)
+		return 2 * NODE_CHOSEN_MIN + node_tree_inode(link);
+	return 0;
+}
+
+/* Returns a node like WANTED, with a reference. */
+static int get_node(struct fs_request *request, struct record *wanted, struct node **ret)
+{
+	const uint64_t id = id_for(wanted->link.id);
+
+	*ret = node_get(request->fs->nodes, id);
+	/* After a failover, another link can have the inode number. */
+	if (*ret && pointer_equal(&record_of(*ret)->atom.pointer, &wanted->atom.pointer))
+		return 0;
+	if (*ret)
+		node_unref(request->fs->nodes, *ret, 1);
+	int r = wanted->content == CONTENT_ATOM ? record_measure(request, &wanted->atom) : 1;
+	if (r < 0)
+		return r;
+	if (r == 0)
+		wanted->content = CONTENT_LOST;
+	struct record *record = malloc(sizeof(*record));
+	if (!record)
+		return -ENOMEM;
+	*record = *wanted;
+	r = node_add_as(request->fs->nodes, r > 0 ? id : 0, &record->node, &view_record,
+			record_free);
+	if (r < 0)
+		free(record);
+	else
+		*ret = &record->node;
+	return r;
+}
+
+int record_show(struct fs_request *request, const char *name, struct entry *entry)
+{
+	const bool is_link = S_ISLNK(entry->attr.st_mode);
+	struct record wanted = {.node.ephemeral = true,
+				.link = *entry,
+				.content = is_link ? CONTENT_ATOM : CONTENT_STAGED};
+	struct atoms_in *in = in_of(request->fs);
+	struct node *node = NULL;
+
+	if (!is_link && node_kind(entry->id) != NODE_ALLOCATED)
+		return 0; /* the placeholder of a restore */
+	int r = is_link ? read_link(request, &wanted) : 0;
+	if (r == 0)
+		r = get_node(request, &wanted, &node);
+	if (r != 0)
+		return r;
+	record_of(node)->name_hash = in_name_hash(name);
+	convert(request->fs, record_of(node), entry);
+	node = atomic_exchange(&in->recent[in->lookups++ % RECORDS_RECENT], node);
+	if (node)
+		node_unref(request->fs->nodes, node, 1);
+	return 0;
+}

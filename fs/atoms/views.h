@@ -1,0 +1,36 @@
+/* What the views of stored atoms use of each other. */
+#ifndef PROTOFS_FS_ATOMS_VIEWS_H
+#define PROTOFS_FS_ATOMS_VIEWS_H
+
+#include "fs/core/view.h"
+
+struct engine_frame;
+
+/* atom_json.c: an atom of the engine as JSON text (render.h), for the views that show it. */
+
+/*
+ * Appends the text of the atom FRAME of SEGMENT to OUT, whose max is RENDER_TEXT_MAX. After request_block(). Errors are
+ * the engine's and render_atom()'s; REQUEST->err then says which atom it is and why.
+ */
+MUST_CHECK int atom_json(struct fs_request *request, struct engine_segment *segment,
+			 const struct engine_frame *frame, struct buf *out);
+
+/* view_values.c serves atoms/<uuid>/<offset>.d/: the values of one atom as directories, files and links (atom_tree.h). */
+
+/* The entry <offset>.d of the atom FRAME. -EFBIG if its offset is too large for node ids. */
+MUST_CHECK int values_entry(struct fs_request *request, struct engine_segment *segment,
+			    const struct engine_frame *frame, struct entry *ret);
+
+/* record.c: shows the name of an atom, which is a symlink, as a regular file with the atom's contents. */
+
+/*
+ * ENTRY is the result of a lookup of NAME, in any view. Replaces it by the entry of the file, which
+ * is read-only if that view is. For listings, see listing_show_links_as_files(). May block.
+ */
+MUST_CHECK int record_show(struct fs_request *request, const char *name, struct entry *entry);
+
+/* snapshot.c serves snap/NAME/.protofs/: the records and the root of a snapshot. */
+
+extern const struct view view_snapshot_atoms; /* of the kind NODE_SNAP_ATOMS */
+
+#endif

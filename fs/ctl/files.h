@@ -1,0 +1,65 @@
+/* The files of .ctl/ that view_ctl.c delegates. run.h and scrub.h have two more. */
+#ifndef PROTOFS_FS_CTL_FILES_H
+#define PROTOFS_FS_CTL_FILES_H
+
+#include "base/lock.h"
+#include "fs/collect/report.h"
+#include "fs/core/view.h"
+#include "status/status.h"
+
+struct fs;
+
+/* report.c: collects the status report of a mount from its tree, engine, uploader and cluster. */
+
+/* Fills all of RET but the growth rate and the scrub. Never waits for the network. Any thread. */
+void ctl_report(struct fs *fs, struct status_report *ret);
+
+/* data_loss.c serves .ctl/allow-data-loss: decisions that a mount leaves to its operator, because they can lose data. */
+
+/* Appends a line for each kind of pending decision: what to write, a colon, and the consequence. */
+MUST_CHECK int data_loss_list(struct fs_request *request, struct buf *out);
+/* Takes the decision that TEXT names: "space", "cloud", or the UUID of a segment in wal/in/. */
+MUST_CHECK int data_loss_allow(struct fs_request *request, const char *text);
+
+/* gc.c serves .ctl/gc: a write runs a collection, and a read describes the running or the last one. */
+
+struct ctl_gc {
+	struct mutex lock; /* a leaf lock; protects the fields below */
+	const struct collection *running;
+	bool has_run;
+	struct collect_report last;
+};
+
+/* TEXT is one of COLLECT_COMMANDS. -EBUSY a collection is running. */
+MUST_CHECK int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text);
+/* Appends nothing before the first collection. */
+MUST_CHECK int ctl_gc_describe(struct ctl_gc *gc, struct buf *out);
+
+/*
+ * roots.c serves .ctl/roots: the retained roots, oldest first, as roots/<seq> shows them. Lines are padded to
+ * CTL_ROOTS_LINE_SIZE bytes, which allows seeks and bulk reads; roots/ costs three requests per
+ * root. A blank line is a root that a repair discarded, or that was pruned after open().
+ */
+
+enum { CTL_ROOTS_LINE_SIZE = 256 };
+
+/* The file's open and read handlers. */
+int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret);
+int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+		   uint64_t offset, struct slice *ret);
+
+/*
+ * snapshots.c: the files of .ctl/ behind `protofs snapshot`. Opening one may scan all metadata, so they are not
+ * listed. The arguments are in the name, because a read-only mount accepts no writes.
+ *
+ *    snapshot-list           the output of tree_snapshot_list()
+ *    snapshot-names          the output of tree_snapshot_names()
+ *    snapshot-freed-SET      the output of tree_snapshot_freed()
+ *    snapshot-diff-FROM-TO   the output of tree_snapshot_diff()
+ */
+
+/* -ENOENT for any other name. */
+MUST_CHECK int ctl_snapshots_lookup(struct fs_request *request, const char *name,
+				    struct entry *ret);
+
+#endif

@@ -1,0 +1,71 @@
+"""`history` and `revert`, compared with what the model has seen."""
+import json
+import os
+from typing import Any
+
+import lib
+from lib import check, check_eq
+
+from ..contents import Lost
+from ..plan import step
+from ..world import SECRET, World
+from .changes import gc, snapshot
+
+
+def ask(world: World, command: str, path: str, *flags: str) -> Any:
+    return json.loads(world.owner.run(command, f"{world.owner.mnt}/{path}", "--json", *flags).out)
+
+
+def delete_snapshots(world: World, *names: str | None) -> None:
+    for name in filter(None, names):
+        done = world.owner.run("snapshot", "delete", world.owner.mnt, name, ok=(0, 1))
+        gave_way = "created" in world.traits and "no snapshot 'before-revert-" in done.err
+        check(done.code == 0 or gave_way, done.err)
+
+
+@step(2)
+def revert_to_snapshot(world: World) -> None:
+    """The history names each file that differs from a snapshot, and a revert brings those back."""
+    contents = world.contents
+    snapshot(world)
+    name, past = world.random.choice(list(contents.snapshots.items()))
+    differing = sorted(path for path in past | contents.files if past.get(path) != contents.files.get(path))
+    listed = {os.path.relpath(change["path"], world.owner.mnt) for change in ask(world, "history", "", "--local")}
+    check(listed >= set(differing), f"the history lacks {set(differing) - listed}")
+    for path in differing[:4]:
+        sizes = {version["size"] for version in ask(world, "history", path, "--local") if not version["deleted"]}
+        wanted = {len(files[path]) for files in (*contents.snapshots.values(), contents.files) if path in files}
+        check(sizes >= wanted, f"{path} has versions of the sizes {sizes}, and not {wanted}")
+    if any(isinstance(data, Lost) for data in (*past.values(), *contents.files.values())):
+        return
+    delete_snapshots(world, ask(world, "revert", "", "--snapshot", name, "--no-records")["saved"])
+    contents.files = dict(past)
+
+
+@step(3, {"file": "", "record": "portable"}, {"snapshot": "", "bucket": "-short_retention"})
+def undelete(world: World, kind: str, source: str) -> None:
+    """Two versions outlast their deletion and a collection. The second revert is undone."""
+    owner, name, temporary = world.owner, f"{world.new_name(SECRET)}.json", []
+    path = name if kind == "file" else f"atoms/in/{name}"
+    versions = [json.dumps({"name": SECRET * count, "link": None}).encode() for count in (1, 2)]
+    for data in versions:
+        lib.write(f"{owner.mnt}/{path}.json", data)
+        os.rename(f"{owner.mnt}/{path}.json", f"{owner.mnt}/{path}")
+        if source == "bucket":
+            world.flush()
+        else:
+            temporary.append(owner.run("snapshot", "create", owner.mnt).out.strip())
+    os.unlink(f"{owner.mnt}/{path}")
+    gc(world, "atoms")
+
+    flags = ["--local"] * (source == "snapshot")
+    found = [version for version in ask(world, "history", path, *flags) if not version["deleted"]]
+    check_eq([version["size"] for version in reversed(found)], list(map(len, versions)), f"the versions of {path}")
+    for when, data in ([], versions[1]), (["--at", found[1]["time"]], versions[0]), ([], versions[1]):
+        temporary.append(ask(world, "revert", path, *when, *flags)["saved"])
+        check_eq(lib.read(f"{owner.mnt}/{path}"), data, f"{path} after a revert")
+    delete_snapshots(world, *temporary)
+    if kind == "file":
+        world.contents.files[path] = versions[1]
+    else:
+        world.expect_record(name, versions[1])
