@@ -17,6 +17,12 @@ def compact(where, *args):
     return json.loads(protofs("gc", where, "--json", "--atoms", "--compact", "--force", *args).out)
 
 
+def keep_only_a_new_root(mnt):
+    """A failed commit leaves atoms that are newer than the last root, which protects their segment for ten minutes."""
+    publish(mnt, Pointer.of_json(read_text(mnt / "space/space_root")))
+    protofs("prune", mnt, "--keep-roots=1", "--yes")
+
+
 class Data:
     """Records, and a client's segment with the root. Every dead atom contains its own secret."""
 
@@ -303,9 +309,9 @@ def test_a_cluster_compacts_beside_its_clients():
         model = Model(f"{leader.store.base}/expected", rng.getrandbits(32))
         model.run(follower, 30)
         absent.kill9()
-        protofs("prune", leader, "--keep-roots=1", "--yes")
+        keep_only_a_new_root(leader)
         with model.running(follower, 3):
-            assert compact(leader)["compacted_segments"] > 0
+            assert compact(leader, "--all")["compacted_segments"] > 0
         leader.kill9()
         absent.start()
         cluster.leader()
@@ -328,8 +334,7 @@ def test_an_aged_database_shrinks_to_its_reachable_bytes():
             finally:
                 clients.kill9()
         mnt.remount()
-        publish(mnt, Pointer.of_json(read_text(mnt / "space/space_root")))
-        protofs("prune", mnt, "--keep-roots=1", "--yes")
+        keep_only_a_new_root(mnt)
         before, reachable = stats(mnt)["atom_bytes"], compact(mnt)["reachable_bytes"]
         assert stats(mnt)["atom_bytes"] <= 1.25 * reachable + 2048 < before / 2
         clients.check()
