@@ -131,7 +131,8 @@ def test_the_everyday_tasks_end_with_the_directory_that_moved_in(bucket):
     if not bucket:
         script = re.sub(r"protofs create .*", re.search(r"`(protofs create .*?)`", page)[1], script)
         script = re.sub(r"protofs (flush|destroy) .*\n", "", script)
-    commands = script.splitlines()
+    # A bare `status` would open the mounts of other suites too. test_answers.py runs it with a mount table of its own.
+    commands = [line for line in script.splitlines() if not re.match(r"protofs status +#", line)]
     files = {"notes.txt": "milk", "site/index.html": "http", "snap/firefox/profile": "not a snapshot"}
     with FaultServer(seed=SEED) as server, temporary_dir() as home:
         server.make_bucket("my-bucket")
@@ -148,7 +149,7 @@ def test_the_everyday_tasks_end_with_the_directory_that_moved_in(bucket):
                 protofs("umount", mountpoint, "--lazy", ok=None)
         answers = {command.partition("#")[0].strip(): output for command, output in zip(commands, printed)}
         for command, answer in (("history work/notes.txt", "deleted"), ('history work --since "1 day ago"', "- work/notes.txt"),
-                                ("status", "work.store"), ("status work", "Snapshots"), ("snapshot list work", "before-edit")):
+                                ("status work", "Snapshots"), ("snapshot list work", "before-edit")):
             check_in(answer, answers[f"protofs {command}"], command)
         protofs("export", f"{home}/restored.store", "--to", f"{home}/restored")
         files[".protofs/atoms/in/ada.json"] = '{"name": "ada"}\n'
