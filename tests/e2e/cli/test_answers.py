@@ -94,6 +94,7 @@ def test_it_lists_this_users_filesystems(monkeypatch):
             rows = {row["store"]: row for row in map(json.loads, protofs("status", "--json", ok=None).out.splitlines())}
             text = protofs("status", "--check", ok=1).out
             assert rows[store.dir]["mountpoint"] == str(mnt) and f"; at {mnt}\n" in text
+            assert f"{store.dir}\n" in protofs("status", ok=0).out
         assert rows[f"{base}/made"]["status"]["cloud"]["bytes_behind"] > 0
         assert re.search(r"/first\n  degraded; upload: .* to upload; not mounted\n", text)
         assert "/second\n  ok; upload: everything is uploaded; not mounted\n" in text
