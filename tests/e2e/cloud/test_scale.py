@@ -1,11 +1,12 @@
 """Work grows with the change, not with the filesystem: the requests and bytes of each task at two sizes. No case judges a time."""
 import contextlib
+import itertools
 
 import pytest
 
 from computed_bucket import ComputedServer
 from computed_tree import RUN, Shape
-from lib import MIB, Store, check, check_eq, read, read_text, wait_for
+from lib import MIB, Store, check, check_eq, read, read_text, wait_for, write
 from s3_fault_server import FaultServer
 from scale_lib import Life, Meter
 
@@ -34,6 +35,17 @@ def check_flat(small, large, tasks, **slack):
     for field, more in slack.items():
         before, after = ({task: getattr(costs[task], field) for task in tasks} for costs in (small, large))
         check(sum(after.values()) <= 1.5 * sum(before.values()) + more, f"{field} grows from {before} to {after}")
+
+
+def wait_for_totals(mnt, files):
+    """A computed log has no totals, so the daemon scans for them once. Only from then on does it count a new file at once."""
+    counts = itertools.count(files + 1)
+
+    def counts_a_new_file():
+        count = next(counts)
+        write(mnt / f"probe{count}", b"")
+        return f"\nfiles      {count}," in read_text(mnt / ".ctl/status")
+    wait_for(counts_a_new_file, "the totals", interval=0.2)
 
 
 @pytest.mark.parametrize("shape", [Shape(4, 100, 16 << 10), Shape(4, 4, 2 * MIB, fragments=8)], ids=["files", "fragments"])
@@ -66,8 +78,7 @@ def test_daily_tasks_cost_the_same_at_ten_times_the_size(files, size):
         run_size = max(segment.length for segment in server.tree.segments.values() if segment.kind == RUN)
         with measured(server, server.url) as (life, costs):
             life.take_over()
-            exact = f"\nfiles      {directories * (files + 1) + 1},"
-            wait_for(lambda: exact in read_text(life.mnt / ".ctl/status"), "the first census")
+            wait_for_totals(life.mnt, directories * (files + 1) + 1)
             life.meter.settle()
             life.restart()
             life.change()
