@@ -43,7 +43,8 @@ def test_disk_max_evicts_and_reads_come_back():
         check_in("not read: `protofs fsck --cloud --deep`", store.fsck("--deep").out, "what fsck says of evicted bytes")
         check(json.loads(store.fsck("--deep", "--json").out)["bytes_unverified"] > 0, "the JSON says nothing of them")
         store.fsck("--deep", "--cloud")
-        # The bucket has the only copy of an evicted part, so even a corrupt object is not deleted.
+        # Without the cache, the bucket has the only copy of an evicted part, so even a corrupt object is not deleted.
+        shutil.rmtree(store / "cloud_page_cache")
         evicted = next(p.segment for p in contents if not os.listdir(store / f"segments/{p.segment}"))
         path = f"{store.cloud.dir}/wal/{evicted}/{BLOCK:020}"
         flip(path, 77)
