@@ -8,6 +8,7 @@
 #include "engine/disk/path.h"
 #include "tests/lib/sim_alloc.h"
 #include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/wait.h"
 
 /* What an inode takes of the disk's space, besides its bytes. */
 enum { INODE_COST = 4096 };
@@ -610,9 +611,17 @@ uint64_t sim_disk_operations(struct disk *base)
 	return operations;
 }
 
+/* Pending background work would use up some of the N operations, and a loop over N would skip states. */
+static void await_background(uint64_t n)
+{
+	if (n > 0)
+		wait_until_others_block();
+}
+
 void sim_disk_cut_after(struct disk *base, uint64_t n)
 {
 	struct sim_disk *disk = sim_disk_of(base);
+	await_background(n);
 	lock_disk(disk);
 	disk->cut_at = disk->operations + n;
 	disk->off = n == 0;
@@ -622,6 +631,7 @@ void sim_disk_cut_after(struct disk *base, uint64_t n)
 void sim_disk_kill_after(struct disk *base, uint64_t n)
 {
 	struct sim_disk *disk = sim_disk_of(base);
+	await_background(n);
 	lock_disk(disk);
 	disk->kill_at = disk->operations + n;
 	unlock_disk(disk);

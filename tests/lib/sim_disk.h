@@ -75,7 +75,10 @@ uint64_t sim_choices_states(const struct sim_choices *choices);
 /* ---- Power ---- */
 
 uint64_t sim_disk_operations(struct disk *disk);
-/* The power goes off after N more operations (0: at once): the next one after those fails and has no effect. */
+/*
+ * The power goes off after N more operations (0: at once): the next one after those fails and has no effect.
+ * For N > 0, the count begins once all other threads sleep.
+ */
 void sim_disk_cut_after(struct disk *disk, uint64_t n);
 bool sim_disk_is_off(struct disk *disk);
 /*
