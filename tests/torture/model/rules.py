@@ -42,9 +42,21 @@ def want_error(result, *errors):
 # ---- Operations ----------------------------------------------------------------------------------
 # Each changes the copy that it gets, or raises Mismatch, or returns a list of states instead.
 
+def close_is_refused(s, process, slot, result):
+    """Closing a segment that was opened with O_TRUNC fails unless its bytes were written again. Success is allowed too, since
+    the missing bytes may be a later append by another process."""
+    o = s.opens.get((process, slot))
+    is_short = o is not None and o.kind == "segment" and o.rewritten is not None and o.rewritten < len(s.segments[o.key].content)
+    return is_short and not result.ok and result.value == errno.EPERM
+
+
 def open_file(s, process, number, args, result):
+    """Closes the slot's descriptor first, and ends there if that fails."""
     slot, name, flags, mode = args
+    is_refused = close_is_refused(s, process, slot, result)
     s.close(process, slot)
+    if is_refused:
+        return None
     if name in UUIDS:
         return open_segment(s, process, args, result)
     key = s.find(name)
@@ -82,13 +94,7 @@ def open_segment(s, process, args, result):
 
 
 def close_op(s, process, number, args, result):
-    o = s.opens.get((process, args[0]))
-    if o is not None and o.rewritten is not None and o.rewritten < len(s.segments[o.key].content):
-        if result.ok:  # an append by another process in the meantime does not matter
-            want_ok(result)
-        else:
-            want_error(result, errno.EPERM)
-    elif o is not None:
+    if (process, args[0]) in s.opens and not close_is_refused(s, process, args[0], result):
         want_ok(result)
     s.close(process, args[0])
 
