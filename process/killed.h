@@ -1,6 +1,7 @@
 /*
- * A daemon can be killed while one of its threads waits for the mount's own writeback. That thread cannot end, and keeps
- * /dev/fuse open. Every access to the mount then hangs, until another process aborts the connection.
+ * A daemon can be killed while one of its threads waits for its own mount: for a writeback, or for the lock of a directory in
+ * which it invalidates a name. That thread cannot end, and keeps /dev/fuse open. Every access to the mount then hangs, until
+ * another process aborts the connection.
  */
 #ifndef PROTOFS_PROCESS_KILLED_H
 #define PROTOFS_PROCESS_KILLED_H

@@ -53,6 +53,13 @@ static int root_text(struct fs_request *request, struct buf *ret, uint64_t *ret_
 				     : root_json_print(&root.pointer, ret);
 }
 
+static void root_freeze(struct space_text *file)
+{
+	mutex_lock(&file->space->lock);
+	file->frozen = true;
+	mutex_unlock(&file->space->lock);
+}
+
 /* Makes FILE the current space_root. */
 static void root_show(struct space *space, struct space_text *file)
 {
@@ -181,7 +188,10 @@ int space_root_publish(struct fs_request *request, struct slice text, struct spa
 		return r;
 	if (r == 1)
 		space_held_begin(request, &pointer, comes == 1);
-	if (file && !(r == 1 && comes == 1))
+	/* Even if the root is hidden, the kernel now knows FILE as space_root. */
+	if (file && r == 1 && comes == 1)
+		root_freeze(file);
+	else if (file)
 		root_show(space_of(request), file);
 	return 0;
 }

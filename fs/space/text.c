@@ -297,7 +297,7 @@ void space_text_entry(const struct fs_request *request, struct space_text *text,
 	mutex_lock(&text->space->lock);
 	attr_file(request->fs, &ret->attr, text->node.id, text->mode, text->bytes.size,
 		  (uint64_t)text->mtime_ns);
-	if (!text->linked && !text->frozen)
+	if (!text->linked && !text->frozen && !text->moved)
 		ret->attr.st_nlink = 0;
 	mutex_unlock(&text->space->lock);
 }

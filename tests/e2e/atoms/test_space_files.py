@@ -141,6 +141,27 @@ def test_temporary_files_and_small_files_take_each_other_s_names():
         check(not os.path.exists(kept_name), "the auxiliary file is still there")
 
 
+@pytest.mark.short
+def test_a_renamed_temporary_file_keeps_its_link():
+    with Store() as store, store.mount() as mnt, open(mnt / "space/space_root.a.tmp", "wb") as file:
+        os.rename(file.name, mnt / "space/config")
+        check_eq([os.stat(mnt / "space/config").st_nlink, os.fstat(file.fileno()).st_nlink], [1, 1], "the link counts")
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("name", ["space_root.a.tmp", "auxiliary"])
+def test_a_root_can_be_replaced_right_after_one_whose_segment_is_missing(name):
+    with Store() as store, store.mount() as mnt:
+        pointer = put(mnt, b"next")
+        with open(mnt / f"space/{name}", "wb", buffering=0) as file:
+            file.write(Pointer(new_uuid(), 0).json())
+            os.rename(file.name, mnt / "space/space_root")
+            write(mnt / "space/space_root", pointer.json())
+            if name.endswith(".tmp"):
+                check_errno(errno.EPERM, "a write to the renamed file", file.write, b"x")
+        check_eq(Pointer.of_json(read(mnt / "roots/current")), pointer, "the current root")
+
+
 def test_many_rewrites_are_compacted():
     with Store() as store, store.mount() as mnt:
         for n in range(300):

@@ -378,7 +378,11 @@ class Daemon:
 
     def kill9(self):
         os.kill(self.pid, signal.SIGKILL)
-        self.process.wait(PATIENCE)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.process.wait(PROMPT)
+        if self.alive():  # a thread waits for the daemon's own mount; see process/killed.h
+            protofs("umount", self.mnt, ok=None)
+        self.wait()
 
     def wait(self, timeout=PATIENCE):
         try:

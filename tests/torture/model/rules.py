@@ -284,7 +284,7 @@ def fstat(s, handle, o, args, result):
         size = len(s.segments[o.key].content)
         return want_ok(result, (size - 1 if model.state.wrong == "size" else size, 1, 0o644, None))
     f = s.files[o.key]
-    links = 1 if f.name is not None or f.frozen else 0
+    links = 1 if f.name is not None or f.frozen or f.moved else 0
     return check_stat(result, (len(f.content), links, f.mode, f.mtime))
 
 
