@@ -63,10 +63,10 @@ static void root_freeze(struct space_text *file)
 /* Makes FILE the current space_root. */
 static void root_show(struct space *space, struct space_text *file)
 {
+	root_freeze(file);
 	mutex_lock(&space->lock);
 	struct space_text *old = space->root;
 	node_ref(&file->node, 1);
-	file->frozen = true;
 	space->root = file;
 	mutex_unlock(&space->lock);
 	space_text_put(space, old);
@@ -186,10 +186,11 @@ int space_root_publish(struct fs_request *request, struct slice text, struct spa
 		r = change_publish(request, ENGINE_ROOT_EXPECT_ANY, &pointer, text);
 	if (r < 0)
 		return r;
+	const bool hidden = r == 1 && comes == 1;
 	if (r == 1)
-		space_held_begin(request, &pointer, comes == 1);
+		space_held_begin(request, &pointer, hidden);
 	/* Even if the root is hidden, the kernel now knows FILE as space_root. */
-	if (file && r == 1 && comes == 1)
+	if (file && hidden)
 		root_freeze(file);
 	else if (file)
 		root_show(space_of(request), file);
