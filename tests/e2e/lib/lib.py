@@ -487,11 +487,11 @@ def wait_released(mnt):
 
 
 def open_files(pid):
-    """The paths of what a process has open; it may close some meanwhile."""
-    names = []
-    with contextlib.suppress(FileNotFoundError):
+    """The paths of what a process has open. It may close some meanwhile, or exit, which leaves its /proc/PID/fd to root."""
+    names, ended = [], contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError)
+    with ended:
         for fd in os.listdir(f"/proc/{pid}/fd"):
-            with contextlib.suppress(FileNotFoundError):
+            with ended:
                 names.append(os.readlink(f"/proc/{pid}/fd/{fd}"))
     return names
 
