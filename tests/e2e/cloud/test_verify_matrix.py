@@ -183,6 +183,7 @@ def test_a_check_says_what_it_has_not_read(site):
     with site.store.mount("stop_timeout=2m") as mnt:
         os.unlink(mnt / "evicted")
         protofs("gc", mnt, "--all")
+        settle(mnt)  # a stop does not wait until the manifests list a removal
     site.damage("evicted", ["flipped"])
     for command in ("scrub", "--cloud"), ("fsck", "--cloud", "--deep"):
         said = site.run(*command, site.store, ok=0).out

@@ -1,10 +1,12 @@
 """protofs run: a command runs on the leader only, stops before a handover, and changes nothing in a later leadership."""
 import contextlib
 import errno
+import fcntl
 import itertools
 import os
 import re
 import signal
+import struct
 import subprocess
 import time
 import uuid
@@ -276,6 +278,16 @@ def test_the_command_of_a_leader_that_is_cut_off_ends_before_the_next_starts():
         cluster.network.isolated = set()
 
 
+def wait_renewed(leader):
+    """Until a renewal of the lease has begun and ended. Each one extends a lock on the parent of the mountpoint; see run_lease.h."""
+    directory, probe = os.open(os.path.dirname(leader), os.O_RDONLY), struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 1 << 62, 0, 0)
+    try:
+        seen = set()
+        wait_for(lambda: seen.add(fcntl.fcntl(directory, fcntl.F_OFD_GETLK, probe)) or len(seen) > 2, "two renewals of the lease")
+    finally:
+        os.close(directory)
+
+
 def stall_saving_the_state(leader, seconds):
     """The removal of a segment saves the election state, which ends by opening the spare file."""
     state, segment = f"{leader.store}/cluster/state", leader / f"space/{uuid.uuid4()}"
@@ -299,6 +311,7 @@ def test_the_command_of_a_frozen_daemon_ends():
         leader = cluster.leader()
         with Supervisor(leader, "--", "sh", "-c", server, leader) as supervisor:
             supervisor.wait_says("child")
+            wait_renewed(leader)  # one from before the promotion of the follower was committed must expire in a stall
             stall_saving_the_state(leader, 4)  # longer than the lease
             check("killing" not in supervisor.output() and "lease" not in supervisor.output(), supervisor.output())
             pause(leader.mount.pid)
