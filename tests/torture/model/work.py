@@ -9,6 +9,7 @@ import signal
 import time
 
 from model.ops import HIDDEN, UUIDS, real
+from model.state import pointer_of
 
 # The errors of a call whose daemon has been killed.
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EINTR)
@@ -190,6 +191,7 @@ class Worker:
         elif what == "link":
             os.link(path, f"{path}.l")
         elif what == "open root":
+            self.do_root()
             os.close(os.open(root, os.O_WRONLY))
         elif what == "unlink root":
             os.unlink(root)
@@ -237,6 +239,12 @@ class Worker:
             raise
 
     def do_root(self):
+        """A root without its atom may have been dropped, and the kernel caches the name of a renamed one for 20 ms."""
+        text = read_all(self.path("space_root"))
+        pointer = pointer_of(text)
+        if pointer is None or os.path.exists(f"{self.mnt}/atoms/{pointer[0]}/{pointer[1]}"):
+            return text
+        time.sleep(0.05)  # sleeps: the cached name expires
         return read_all(self.path("space_root"))
 
     def do_roots(self):
