@@ -372,6 +372,7 @@ def test_the_backup_returns_to_a_store_that_takes_the_bucket_back(site):
         save(mnt, 1)
         protofs("flush", mnt)
     with site.mounted("b", "take_over") as mnt:
+        protofs("flush", mnt)  # the first round ignores upload_interval
         save(mnt, 2)
         site.back_up(mnt)
         mnt.kill9()
