@@ -311,7 +311,7 @@ def test_the_command_of_a_frozen_daemon_ends():
         leader = cluster.leader()
         with Supervisor(leader, "--", "sh", "-c", server, leader) as supervisor:
             supervisor.wait_says("child")
-            wait_renewed(leader)  # one from before the promotion of the follower was committed must expire in a stall
+            wait_renewed(leader)  # a lease that was last renewed during the join would expire in the stall
             stall_saving_the_state(leader, 4)  # longer than the lease
             check("killing" not in supervisor.output() and "lease" not in supervisor.output(), supervisor.output())
             pause(leader.mount.pid)
