@@ -29,6 +29,11 @@ size_t inode_store(const struct inode *inode, uint8_t *out)
 	return INODE_HEADER_SIZE + map_store(&inode->map, out + INODE_HEADER_SIZE);
 }
 
+bool inode_is_unlinked(struct slice in)
+{
+	return in.size >= INODE_HEADER_SIZE && load_le32(in.data + 4) == 0;
+}
+
 uint64_t inode_stored(struct slice in)
 {
 	return in.size < INODE_HEADER_SIZE ? 0 : load_le64(in.data + 32);

@@ -29,6 +29,7 @@ bool item_map(const struct item *item, struct extent_map *ret);
 bool item_is_access(const struct item *a, const struct item *b);
 /* Decodes only the field STORED of an encoded inode. */
 uint64_t inode_stored(struct slice in);
+bool inode_is_unlinked(struct slice in); /* it has no name, and lasts only while it is open */
 
 /* What an inode with STORED bytes counts against the quota: whole pages. */
 static inline uint64_t inode_allocated(uint64_t stored)

@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "tree/lsm/inode.h"
+
 /* ---- Iterators ------------------------------------------------------------------------------- */
 
 static int next_of_memtable(struct iterator *iter, struct version *ret)
@@ -178,9 +180,12 @@ bool filter_keeps(struct filter *filter, const struct version *version, bool *re
 	count_viewers(filter, range);
 	if (filter->viewers == 0)
 		return false;
-	if (is_inode && item->tombstone)
+	/* In a snapshot, no path leads to a file that was unlinked but open, and no program holds it. */
+	const bool deletes = item->tombstone || (is_inode && filter->all && range.first > 0 &&
+						 inode_is_unlinked(item->value));
+	if (is_inode && deletes)
 		filter->dead[filter->dead_count++] = range;
-	if (item->tombstone && filter->all) {
+	if (deletes && filter->all) {
 		filter->tombstone = true;
 		filter->tombstone_seq = version->seq;
 		return false;

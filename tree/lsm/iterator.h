@@ -57,7 +57,8 @@ struct read_range {
 
 /*
  * The compaction filter. A read point is a sequence number, and sees the newest version up to it. A
- * version is kept if some read point sees it, unless its inode is deleted at that point.
+ * version is kept if some read point sees it, unless its inode is deleted at that point. For a
+ * snapshot, an inode without links counts as deleted.
  */
 struct filter {
 	const uint64_t *read_points; /* descending; the first is UINT64_MAX, the present */
