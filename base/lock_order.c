@@ -37,6 +37,7 @@ static const struct lock_rule rules[] = {
 	{"engine.quota", .hold = LOCK_MAY_REPLICATE},
 
 	/* tree: its locks may be held during a fetch of evicted metadata (tree/lsm/fetch.h) */
+	{"tree.rescues.taking", .hold = LOCK_MAY_REPLICATE},
 	{"tree.gc", .hold = LOCK_MAY_REPLICATE},
 	{"tree.snapshot_gate", .hold = LOCK_MAY_REPLICATE},
 	{"tree.gc.promise", .hold = LOCK_MAY_REQUEST},

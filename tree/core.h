@@ -2,8 +2,18 @@
 #ifndef PROTOFS_TREE_CORE_H
 #define PROTOFS_TREE_CORE_H
 
+#include <protofs/clock.h>
+
 #include "base/lock.h"
 #include "tree/gc/collector.h"
+
+/* See aging.h. */
+struct aging {
+	atomic_bool runs;
+	struct mutex lock; /* protects the rest; a leaf */
+	int64_t ns;
+	uint64_t at_ms; /* when it had that value, by the monotonic clock */
+};
 
 struct tree {
 	struct engine *engine;
@@ -17,7 +27,19 @@ struct tree {
 	struct flusher *flusher;
 	atomic_uint layout;          /* 1 + enum layout, or 0 until it is set */
 	struct rwlock snapshot_gate; /* see snapshot.c */
+	struct rescues *rescues;
+	struct aging aging;
 };
+
+static inline uint64_t tree_now_ms(const struct tree *tree)
+{
+	return tree->options.clock->now_ms(tree->options.clock);
+}
+
+static inline int64_t tree_wall_ns(const struct tree *tree)
+{
+	return (int64_t)tree->options.clock->wall_ns(tree->options.clock);
+}
 
 /* tree.c. Creates an empty tree without reading the log. */
 MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
@@ -28,10 +50,22 @@ MUST_CHECK int tree_remove_orphans(struct tree *tree);
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */
 void snapshot_pass_gate(struct tree *tree);
+enum snapshot_origin { BY_USER, BY_SCHEDULE, FOR_UNDO, FOR_RESCUE };
+/* Takes a snapshot without waiting for space. Call tree_flush() first, since writers wait for this. */
+MUST_CHECK int snapshot_take(struct tree *tree, const char *name, enum snapshot_origin origin,
+			     struct tree_snapshot *ret);
 /* Opens a read-only tree that reads the index of TREE as of transaction AT. */
 MUST_CHECK int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret);
 /* snapshot_atoms.c. Adds the newest root, if there is one, to the transaction of a snapshot. */
 MUST_CHECK int snapshot_put_root(struct tree *tree, struct transaction *txn);
+
+/* rescue.c */
+struct tree_undo_status;
+MUST_CHECK int rescues_new(struct rescues **ret);
+void rescues_free(struct rescues *rescues); /* accepts NULL */
+/* Some have been deleted for space. If that happens again soon, they are suspended. */
+void rescues_note_squeeze(struct tree *tree);
+void rescues_describe(struct tree *tree, struct tree_undo_status *ret); /* RET starts as zeros */
 
 /* dirent.c */
 struct dir_entry {

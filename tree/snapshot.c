@@ -7,15 +7,15 @@
  * snapshot has every write that has returned, and never waits for one that is in progress.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
+#include <time.h>
 
-#include "base/clock.h"
 #include "base/waiting.h"
+#include "tree/aging.h"
 #include "tree/core.h"
 #include "tree/snapshot_atoms.h"
 #include "tree/undo.h"
-
-enum origin { BY_USER, BY_SCHEDULE, FOR_UNDO };
 
 struct visiting {
 	tree_snapshot_fn *fn;
@@ -89,7 +89,19 @@ int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot
 	return why_absent(tree, -ENOENT);
 }
 
-MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, enum origin origin,
+int tree_snapshot_date(const char *prefix, int64_t seconds, char ret[static SNAPSHOT_DATED_SIZE])
+{
+	char date[32];
+	struct tm utc;
+
+	if (!gmtime_r(&(time_t){seconds}, &utc) ||
+	    strftime(date, sizeof(date), "%Y-%m-%dT%H-%M-%SZ", &utc) == 0)
+		return -EOVERFLOW;
+	(void)snprintf(ret, SNAPSHOT_DATED_SIZE, "%s%s", prefix, date);
+	return 0;
+}
+
+MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, enum snapshot_origin origin,
 				   struct tree_snapshot *ret)
 {
 	uint8_t value[SNAPSHOT_SIZE_MAX];
@@ -107,9 +119,11 @@ MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, enum ori
 	if (r < 0)
 		return txn_end(&txn, r);
 	*ret = (struct tree_snapshot){.number = txn.seq,
-				      .time_ns = (int64_t)clock_wall_ns(),
+				      .time_ns = tree_wall_ns(tree),
 				      .scheduled = origin != BY_USER,
-				      .undo = origin == FOR_UNDO};
+				      .undo = origin == FOR_UNDO || origin == FOR_RESCUE,
+				      .rescue = origin == FOR_RESCUE};
+	ret->stamp_ns = ret->scheduled ? tree_aging_now_ns(tree) : ret->time_ns;
 	memcpy(ret->name, name, strlen(name) + 1);
 	const size_t size = snapshot_store(ret, value);
 	return txn_end(&txn, txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value, size));
@@ -121,22 +135,26 @@ void snapshot_pass_gate(struct tree *tree)
 	rwlock_unlock(&tree->snapshot_gate);
 }
 
-MUST_CHECK static int make(struct tree *tree, const char *name, enum origin origin,
+int snapshot_take(struct tree *tree, const char *name, enum snapshot_origin origin,
+		  struct tree_snapshot *ret)
+{
+	waiting_wrlock(&tree->snapshot_gate);
+	int r = writeback_all(tree->files, false);
+	if (r == 0)
+		r = log_snapshot(tree, name, origin, ret);
+	rwlock_unlock(&tree->snapshot_gate);
+	return r;
+}
+
+MUST_CHECK static int make(struct tree *tree, const char *name, enum snapshot_origin origin,
 			   struct tree_snapshot *ret)
 {
 	if (strlen(name) + (origin != BY_USER ? SNAPSHOT_FLAGS_SIZE : 0) > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
 	int r = free_space_take(tree->gc, SNAPSHOT_SIZE_MAX);
 	if (r == 0)
-		r = tree_flush(tree); /* leaves little to do behind the gate */
-	if (r < 0)
-		return r;
-	waiting_wrlock(&tree->snapshot_gate);
-	r = writeback_all(tree->files, false);
-	if (r == 0)
-		r = log_snapshot(tree, name, origin, ret);
-	rwlock_unlock(&tree->snapshot_gate);
-	return r;
+		r = tree_flush(tree);
+	return r < 0 ? r : snapshot_take(tree, name, origin, ret);
 }
 
 int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret)

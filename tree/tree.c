@@ -12,10 +12,12 @@ void tree_free(struct tree *tree)
 {
 	if (!tree)
 		return;
+	rescues_free(tree->rescues);
 	atimes_free(tree->atimes);
 	gc_free(tree->gc);
 	files_free(tree->files);
 	log_free(tree->log);
+	mutex_done(&tree->aging.lock);
 	rwlock_done(&tree->snapshot_gate);
 	free(tree);
 }
@@ -27,8 +29,11 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 	if (!tree)
 		return -ENOMEM;
 	rwlock_init(&tree->snapshot_gate, "tree.snapshot_gate");
+	mutex_init(&tree->aging.lock, "tree.aging");
 	tree->engine = e;
 	tree->options = *options;
+	if (!options->clock)
+		tree->options.clock = clock_system();
 	int r = log_new(e, &tree->options, &tree->log);
 	if (r == 0)
 		r = files_new(tree->log, &tree->files);
@@ -36,6 +41,8 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 		r = gc_new(tree->files, &tree->gc);
 	if (r == 0)
 		r = atimes_new(&tree->atimes);
+	if (r == 0)
+		r = rescues_new(&tree->rescues);
 	if (r < 0) {
 		tree_free(tree);
 		return r;

@@ -24,6 +24,7 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 
+struct clock;
 struct engine;
 struct uuid;
 struct tree;
@@ -71,6 +72,7 @@ struct tree_options {
 	enum tree_replica (*replica)(void *arg);
 	/* Replay even what points to missing data, for tree_missing_ranges(). Write nothing. */
 	bool assume_data;
+	const struct clock *clock; /* for snapshots; NULL: the system's */
 	/* Receives failures that no caller waits for. Called from any thread. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
@@ -395,10 +397,17 @@ enum { TREE_SNAPSHOTS_MAX = 1 << 15 };
 struct tree_snapshot {
 	uint64_t number; /* never reused */
 	int64_t time_ns;
+	int64_t stamp_ns; /* by the retention clock (aging.h); TIME_NS if none is stored */
 	char name[TREE_NAME_MAX + 1];
 	bool scheduled; /* made by the schedule, which may also delete it */
 	bool undo;      /* scheduled, and deleted when space is short: see undo.h */
+	bool rescue;    /* undo, and taken just before a deletion: see rescue.h */
 };
+
+enum { SNAPSHOT_DATED_SIZE = 48 };
+/* Writes the name of an automatic snapshot: a short PREFIX, and the date in UTC. -EOVERFLOW. */
+MUST_CHECK int tree_snapshot_date(const char *prefix, int64_t seconds,
+				  char ret[static SNAPSHOT_DATED_SIZE]);
 
 /* Snapshots all files as of one instant. -EEXIST, -ENAMETOOLONG, -ENOSPC, -EMLINK. */
 MUST_CHECK int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret);

@@ -1,10 +1,12 @@
-/* Keeps the undo snapshots within their share of the space. */
+/* Keeps the undo snapshots within their share of the space, and records what that has cost. */
 #include "tree/undo.h"
 
 #include <errno.h>
 
+#include "base/le.h"
 #include "engine/budget.h"
 #include "engine/resident.h"
+#include "tree/aging.h"
 #include "tree/core.h"
 #include "tree/snapshot_atoms.h"
 
@@ -27,6 +29,52 @@ bool tree_undo_is_allowed(struct tree *tree)
 {
 	return !log_is_untouched(tree->log);
 }
+
+size_t tree_undo_count_rescues(struct tree *tree)
+{
+	struct tree_snapshot unused;
+
+	return snapshots_count_rescues(tree->index, &unused);
+}
+
+/* ---- The status ------------------------------------------------------------------------------ */
+
+/* An attribute of TREE_SPACE: s64 dropped_ns, s64 dropped_until_ns. */
+static const char attribute[] = "protofs.undo-dropped";
+
+enum { ATTRIBUTE_SIZE = 16 };
+
+void tree_undo_status(struct tree *tree, struct tree_undo_status *ret)
+{
+	CLEANUP(buf_done) struct buf saved = {.max = TREE_XATTR_MAX};
+
+	*ret = (struct tree_undo_status){.dropped = atomic_load(&tree->gc->undo_dropped)};
+	rescues_describe(tree, ret);
+	if (ret->dropped > 0) {
+		ret->dropped_ns = atomic_load(&tree->gc->undo_dropped_ns);
+		ret->dropped_until_ns = atomic_load(&tree->gc->undo_dropped_until_ns);
+	}
+	if (tree_may_wait_for_cloud(tree) || tree_is_damaged(tree) ||
+	    tree_getxattr(tree, TREE_SPACE, attribute, &saved) < 0 || saved.size < ATTRIBUTE_SIZE)
+		return;
+	if (ret->dropped == 0)
+		ret->dropped_ns = (int64_t)load_le64(saved.data);
+	if ((int64_t)load_le64(saved.data + 8) > ret->dropped_until_ns)
+		ret->dropped_until_ns = (int64_t)load_le64(saved.data + 8);
+}
+
+int tree_undo_save_status(struct tree *tree)
+{
+	struct tree_undo_status status;
+	uint8_t value[ATTRIBUTE_SIZE];
+
+	tree_undo_status(tree, &status);
+	store_le64(value, (uint64_t)status.dropped_ns);
+	store_le64(value + 8, (uint64_t)status.dropped_until_ns);
+	return tree_set_space_xattr(tree, attribute, (struct slice){value, sizeof(value)}, false);
+}
+
+/* ---- The shares ------------------------------------------------------------------------------ */
 
 /* FREEABLE is what they hold, with the garbage. NEEDED is the rest of the stored bytes. */
 static uint64_t share_of(struct tree *tree, uint64_t freeable, uint64_t needed)
@@ -54,7 +102,7 @@ static bool has_grace(struct tree *tree, const struct tree_snapshot *oldest)
 	if (available < total / SHORT_SHARE && !engine_evicts(tree->engine))
 		return false;
 	return !snapshot_next_undo(tree->index, oldest->number, &next) ||
-	       inode_now_ns() - next.time_ns < GRACE_NS;
+	       next.stamp_ns > tree_aging_now_ns(tree) - GRACE_NS;
 }
 
 static bool is_undo(void *arg, const struct tree_snapshot *snapshot)
@@ -63,8 +111,35 @@ static bool is_undo(void *arg, const struct tree_snapshot *snapshot)
 	return snapshot->undo;
 }
 
+static bool is_rescue(void *arg, const struct tree_snapshot *snapshot)
+{
+	(void)arg;
+	return snapshot->rescue;
+}
+
+/* Each round costs a scan, and so deletes a quarter of them. The newest stays. */
+MUST_CHECK static int trim_rescues(struct tree *tree)
+{
+	struct tree_usage usage;
+
+	if (tree_undo_count_rescues(tree) < 2 ||
+	    census_stored(tree->gc) <= share_of(tree, 0, 0) / SHARE)
+		return 0;
+	int r = tree_usage(tree, &usage);
+	if (r < 0)
+		return r == -EREMOTE ? 0 : r;
+	uint64_t held = usage.only_snapshots; /* an upper bound */
+	const uint64_t share = share_of(tree, held + usage.garbage, usage.live - held) / SHARE;
+	for (size_t count; r == 0 && held > share && (count = tree_undo_count_rescues(tree)) > 1;) {
+		r = tree_snapshots_exclusive(tree, is_rescue, NULL, &held);
+		if (r == 0 && held > share)
+			r = undo_drop_rescues(tree->gc, (count + 3) / 4);
+	}
+	return r;
+}
+
 /* *BASELINE is the live size when the snapshots were last within their share. */
-int tree_undo_trim(struct tree *tree, uint64_t *baseline)
+MUST_CHECK static int trim_all(struct tree *tree, uint64_t *baseline)
 {
 	const uint64_t stored = census_stored(tree->gc);
 	struct tree_usage usage = {.live = stored};
@@ -81,13 +156,26 @@ int tree_undo_trim(struct tree *tree, uint64_t *baseline)
 	if (*baseline == 0)
 		*baseline = usage.live;
 	while (r == 0 && held > share && snapshot_next_undo(tree->index, 0, &oldest)) {
-		if (needed + held <= *baseline + share / SHARE && has_grace(tree, &oldest))
+		const bool has_grown = needed + held > *baseline + share / SHARE;
+		if (!has_grown && has_grace(tree, &oldest))
 			return 0;
-		r = undo_drop(tree->gc, oldest.number);
+		const size_t rescues = has_grown ? tree_undo_count_rescues(tree) : 0;
+		r = rescues > 0 ? undo_drop_rescues(tree->gc, (rescues + 3) / 4)
+				: undo_drop(tree->gc, oldest.number);
 		if (r == 0)
 			r = tree_snapshots_exclusive(tree, is_undo, NULL, &held);
 	}
 	*baseline = needed + held + 1;
+	return r;
+}
+
+int tree_undo_trim(struct tree *tree, uint64_t *baseline)
+{
+	int r = trim_rescues(tree);
+	if (r == 0)
+		r = trim_all(tree, baseline);
+	if (atomic_exchange(&tree->gc->rescue_dropped, false))
+		rescues_note_squeeze(tree);
 	return r;
 }
 

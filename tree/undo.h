@@ -7,11 +7,31 @@
  *
  * Their share is a quarter of the space that nothing else needs, and at most the quota. If the store
  * evicts, that space is in the bucket, and the share is at least the size of the files.
+ *
+ * Rescue snapshots (rescue.h) may hold a quarter of that share, and give way first. Otherwise one large
+ * temporary file would cost all older history.
  */
 #ifndef PROTOFS_TREE_UNDO_H
 #define PROTOFS_TREE_UNDO_H
 
-#include "tree/tree.h"
+#include "tree/rescue.h"
+
+#define UNDO_PREFIX "undo-" /* of the names that the daemon chooses */
+
+struct tree_undo_status {
+	enum tree_rescues rescues;
+	uint64_t resume_in_ms; /* if they are suspended */
+	int error;             /* if they are failing */
+	uint64_t dropped;      /* undo snapshots that have been deleted for space since the open */
+	/* When that last happened, also before the open, and the time of the newest one. 0: never. */
+	int64_t dropped_ns, dropped_until_ns;
+};
+
+/* Never waits for the remote. */
+void tree_undo_status(struct tree *tree, struct tree_undo_status *ret);
+/* Stores the times of the status in the tree, for later mounts and other members. */
+MUST_CHECK int tree_undo_save_status(struct tree *tree);
+size_t tree_undo_count_rescues(struct tree *tree);
 
 /* From now on, appends of atoms make room as writes do. Never concurrent with tree_set_quota(). */
 void tree_undo_enable(struct tree *tree);

@@ -164,6 +164,8 @@ static int change_link(struct fs_request *request, const char *name, const struc
 {
 	struct change change;
 
+	/* Nobody repeats a close(2), so the record is stored even if its writer was killed. */
+	(void)!tree_node_rescue_name(request, TREE_NAMES, name, TREE_REMOVE);
 	int r = change_begin(request, name, &change);
 	if (r == 0)
 		r = make_link(tree_of(request), name, atom);

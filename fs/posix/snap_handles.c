@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
+#include "base/clock.h"
 #include "base/lock.h"
 #include "fs/core/node/node.h"
 
@@ -12,6 +13,7 @@ enum {
 	SLOTS = NODE_SNAP_SLOT_MAX + 1,
 	QUARANTINE_SIZE = SLOTS / 4,
 	IDLE_MAX = 8,
+	LINGER_MS = 10000,
 	DELETED_MIN = 16, /* fewer handles of deleted snapshots are not worth a search */
 };
 
@@ -21,6 +23,7 @@ struct slot {
 	TAILQ_ENTRY(slot) idle; /* linked while the tree is open but has no users */
 	unsigned users;         /* operations in progress */
 	unsigned pins;          /* open files */
+	uint64_t read_until_ms; /* LINGER_MS after the last close */
 };
 
 struct snap_handles {
@@ -109,18 +112,28 @@ static uint32_t first_free(const struct snap_handles *handles, uint32_t first)
 	return SLOTS;
 }
 
-/* Finds or adds the slot of SNAPSHOT. A failover can give its number to another snapshot. */
-MUST_CHECK static int slot_of(struct snap_handles *handles, const struct tree_snapshot *snapshot,
-			      struct slot **ret)
+/* A failover can give the number of SNAPSHOT to another one. */
+static struct slot *slot_find_snapshot(const struct snap_handles *handles,
+				       const struct tree_snapshot *snapshot)
 {
 	struct hash_link *link =
 		hash_table_find(&handles->by_number, &snapshot->number, sizeof(snapshot->number));
 
 	for (; link; link = hash_table_find_next(link)) {
-		*ret = HASH_ENTRY(link, struct slot, by_number);
-		if ((*ret)->handle.snapshot.time_ns == snapshot->time_ns)
-			return 0;
+		struct slot *slot = HASH_ENTRY(link, struct slot, by_number);
+		if (slot->handle.snapshot.time_ns == snapshot->time_ns)
+			return slot;
 	}
+	return NULL;
+}
+
+/* Finds or adds the slot of SNAPSHOT. */
+MUST_CHECK static int slot_of(struct snap_handles *handles, const struct tree_snapshot *snapshot,
+			      struct slot **ret)
+{
+	*ret = slot_find_snapshot(handles, snapshot);
+	if (*ret)
+		return 0;
 	const uint32_t number = first_free(handles, (uint32_t)(snapshot->number % SLOTS));
 	if (number == SLOTS)
 		return -ENOSPC;
@@ -250,9 +263,20 @@ void snap_slot_unpin(struct snap_handles *handles, uint32_t slot)
 {
 	mutex_lock(&handles->lock);
 	struct slot *found = slot_find(handles, slot);
-	if (found)
+	if (found) {
 		found->pins--;
+		found->read_until_ms = clock_now_ms() + LINGER_MS;
+	}
 	mutex_unlock(&handles->lock);
+}
+
+bool snap_handles_is_read(struct snap_handles *handles, const struct tree_snapshot *snapshot)
+{
+	mutex_lock(&handles->lock);
+	const struct slot *slot = slot_find_snapshot(handles, snapshot);
+	const bool is_read = slot && (slot->pins > 0 || clock_now_ms() < slot->read_until_ms);
+	mutex_unlock(&handles->lock);
+	return is_read;
 }
 
 void snap_handles_suspend(struct snap_handles *handles)

@@ -40,5 +40,7 @@ MUST_CHECK int snap_handle_put(struct snap_handles *handles, struct tree *live,
 /* An open file keeps its slot from being reused. -ESTALE. */
 MUST_CHECK int snap_slot_pin(struct snap_handles *handles, uint32_t slot);
 void snap_slot_unpin(struct snap_handles *handles, uint32_t slot);
+/* Whether a file of SNAPSHOT is open, or was some seconds ago, as between two files of a copy. */
+bool snap_handles_is_read(struct snap_handles *handles, const struct tree_snapshot *snapshot);
 
 #endif

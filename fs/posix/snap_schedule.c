@@ -9,190 +9,157 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
-#include "base/array.h"
 #include "base/clock.h"
 #include "base/periodic.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
+#include "fs/posix/snap_thinning.h"
+#include "tree/aging.h"
 #include "tree/undo.h"
 
 #define MS_NS INT64_C(1000000)
-#define HOUR_MS INT64_C(3600000)
-#define DAY_MS (24 * HOUR_MS)
 
-#define UNDO_INTERVAL_MS (HOUR_MS / 12)
-#define UNDO_KEEP_MS (7 * DAY_MS)
-
-enum { RECENT_COUNT = 24, POLL_MS = 500, RETRY_MS = 60000, TRIM_MS = 5000, TRIM_SHARE = 100 };
+enum {
+	UNDO_INTERVAL_MS = 300000,
+	UNDO_KEEP_MS = 7 * 86400000,
+	POLL_MS = 500,
+	RETRY_MS = 60000,
+	TRIM_MS = 5000,
+	TRIM_SHARE = 100,
+	RESCUES_BATCH = 64, /* are deleted together, since a deletion causes a garbage collection */
+	REPORT_MS = 3600000, /* between two reports of one kind */
+};
 
 struct plan {
-	bool undo;
-	int64_t interval_ms, keep_ms;
+	struct snap_policy policy;
 	int64_t done;         /* the interval of the last successful round, or -1 */
 	uint64_t retry_at_ms; /* 0 unless the last round has failed */
 };
 
 struct snap_schedule {
 	struct fs *fs;
-	const struct snap_handles *handles;
+	struct snap_handles *handles;
 	struct periodic *worker;
 	atomic_bool stop_wanted; /* the undo snapshot of an unmount is due */
 
 	/* Only the worker uses these. */
 	struct plan user, undo;
 	uint64_t trim_at_ms, trim_baseline;
+	uint64_t dropped_saved, dropped_reported; /* values of tree_undo_status.dropped */
+	uint64_t report_dropped_at_ms, report_rescues_at_ms;
 };
 
-/* The snapshots of a plan, oldest first. */
-struct series {
-	const struct plan *plan;
-	struct tree_snapshot *snapshots;
-	size_t count, capacity;
-	int result;
-};
-
-static int64_t step_at(int64_t age_ms)
+static struct tree *tree_of(const struct snap_schedule *schedule)
 {
-	return age_ms <= DAY_MS ? HOUR_MS : age_ms <= 30 * DAY_MS ? DAY_MS : 7 * DAY_MS;
+	return fs_state(schedule->fs, FS_MODULE_TREE);
 }
 
-bool snap_schedule_keeps(const struct tree_snapshot *snapshots, size_t count, size_t at,
-			 int64_t now_ms, int64_t interval_ms, int64_t keep_ms)
+MUST_CHECK static int make(struct tree *tree, bool undo, int64_t now_ms)
 {
-	if (at == count - 1)
-		return true;
-	const int64_t time_ms = snapshots[at].time_ns / MS_NS,
-		      next_ms = snapshots[at + 1].time_ns / MS_NS;
-	/* Thinning explains a gap of one step. In a longer one, nothing has changed. */
-	const int64_t gap_ms = step_at(keep_ms) < keep_ms / 2 ? step_at(keep_ms) : keep_ms / 2;
-	if (now_ms - time_ms > keep_ms && now_ms - (next_ms - gap_ms) > keep_ms)
-		return false;
-	if (at == 0 || count - at <= RECENT_COUNT)
-		return true;
-	const int64_t step_ms = step_at(now_ms - time_ms), next_step_ms = step_at(now_ms - next_ms);
-	return snapshots[at - 1].time_ns / MS_NS / step_ms != time_ms / step_ms ||
-	       (next_ms - interval_ms) / next_step_ms > time_ms / next_step_ms;
-}
+	char dated[SNAPSHOT_DATED_SIZE], name[SNAPSHOT_DATED_SIZE + sizeof(".-123")];
+	struct tree_snapshot snapshot;
 
-static bool add_scheduled(void *arg, const struct tree_snapshot *snapshot)
-{
-	struct series *series = arg;
-
-	if (!snapshot->scheduled || snapshot->undo != series->plan->undo)
-		return true;
-	series->result = array_reserve(&series->snapshots, &series->capacity, series->count + 1,
-				       sizeof(*snapshot));
-	if (series->result == 0)
-		series->snapshots[series->count++] = *snapshot;
-	return series->result == 0;
-}
-
-MUST_CHECK static int make(struct tree *tree, bool undo, int64_t now_ms, struct tree_snapshot *ret)
-{
-	const time_t seconds = (time_t)(now_ms / 1000);
-	char time[40], name[64];
-	struct tm utc;
-
-	if (!gmtime_r(&seconds, &utc) ||
-	    strftime(time, sizeof(time), "%Y-%m-%dT%H-%M-%SZ", &utc) == 0)
-		return -EOVERFLOW;
-	(void)snprintf(name, sizeof(name), "%s-%s", undo ? "undo" : "auto", time);
+	const int r = tree_snapshot_date(undo ? UNDO_PREFIX : "auto-", now_ms / 1000, dated);
+	if (r < 0)
+		return r;
 	if (!undo)
-		return tree_snapshot_make_scheduled(tree, name, ret);
-	if (tree_snapshot_find(tree, name, ret) ==
-	    0) /* an unmount cannot wait for the next second */
-		(void)snprintf(name, sizeof(name), "undo-%s.%03d", time, (int)(now_ms % 1000));
-	return tree_undo_make(tree, name, ret);
+		return tree_snapshot_make_scheduled(tree, dated, &snapshot);
+	if (tree_snapshot_find(tree, dated, &snapshot) < 0)
+		return tree_undo_make(tree, dated, &snapshot);
+	/* An unmount cannot wait for the next second. */
+	(void)snprintf(name, sizeof(name), "%s.%03d", dated, (int)(now_ms % 1000));
+	return tree_undo_make(tree, name, &snapshot);
+}
+
+struct search {
+	enum snap_series series;
+	struct tree_snapshot last;
+};
+
+static bool note_last(void *arg, const struct tree_snapshot *snapshot)
+{
+	struct search *search = arg;
+
+	if (snap_series_of(snapshot) == search->series)
+		search->last = *snapshot;
+	return true;
 }
 
 /*
- * Adds a snapshot to SERIES if one is due. It is durable like any write. An undo snapshot lacks what
- * mmap has not written back, as after a power loss: a database would otherwise lose its page cache.
+ * Takes a snapshot if one is due. It is durable like any write. An undo snapshot lacks what mmap has
+ * not written back, as after a power loss: a database would otherwise lose its page cache.
  */
-MUST_CHECK static int take(const struct snap_schedule *schedule, struct tree *tree,
-			   struct series *series, int64_t now_ms)
+MUST_CHECK static int take(const struct snap_schedule *schedule, const struct plan *plan,
+			   int64_t now_ms)
 {
-	const struct plan *plan = series->plan;
-	struct tree_snapshot last = series->count ? series->snapshots[series->count - 1]
-						  : (struct tree_snapshot){0};
+	struct search search = {.series = plan->policy.undo ? SERIES_UNDO : SERIES_SCHEDULE};
+	const struct tree_snapshot *last = &search.last;
+	struct tree *tree = tree_of(schedule);
 
-	if (last.time_ns / MS_NS / plan->interval_ms == now_ms / plan->interval_ms &&
-	    !(plan->undo && atomic_load(&schedule->stop_wanted)))
-		return 0;
-	int r = plan->undo ? 0 : mappings_write_back(schedule->fs);
+	int r = tree_snapshots(tree, note_last, &search);
+	if (r < 0 || (last->time_ns / MS_NS / plan->policy.interval_ms ==
+			      now_ms / plan->policy.interval_ms &&
+		      !(plan->policy.undo && atomic_load(&schedule->stop_wanted))))
+		return r;
+	r = plan->policy.undo ? 0 : mappings_write_back(schedule->fs);
 	if (r == 0)
-		r = series->count || plan->undo ? tree_changed_since(tree, last.number) : 1;
-	if (r <= 0)
-		return r;
-	r = make(tree, plan->undo, now_ms, &last);
-	if (r != 0)
-		return r;
-	return add_scheduled(series, &last) ? 0 : series->result;
+		r = last->number || plan->policy.undo ? tree_changed_since(tree, last->number) : 1;
+	return r <= 0 ? r : make(tree, plan->policy.undo, now_ms);
 }
 
-MUST_CHECK static int thin(const struct snap_schedule *schedule, struct tree *tree,
-			   const struct series *series, int64_t now_ms)
+static int remove_unless_read(void *arg, const struct tree_snapshot *snapshot)
 {
-	for (size_t i = 0; i < series->count; i++) {
-		if (snap_schedule_keeps(series->snapshots, series->count, i, now_ms,
-					series->plan->interval_ms, series->plan->keep_ms))
-			continue;
-		int r = tree_snapshot_remove_scheduled(tree, series->snapshots[i].name);
-		if (r < 0 && r != -ENOENT)
-			return r;
-		if (snap_handles_are_used(schedule->handles))
-			fs_invalidate_entry(schedule->fs, NODE_SNAPS, series->snapshots[i].name);
-	}
+	const struct snap_schedule *schedule = arg;
+
+	if (snap_handles_is_read(schedule->handles, snapshot))
+		return 0;
+	const int r = tree_snapshot_remove_scheduled(tree_of(schedule), snapshot->name);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	if (snap_handles_are_used(schedule->handles))
+		fs_invalidate_entry(schedule->fs, NODE_SNAPS, snapshot->name);
 	return 0;
+}
+
+MUST_CHECK static int thin(struct snap_schedule *schedule, const struct plan *plan)
+{
+	return snap_thin(tree_of(schedule), &plan->policy, remove_unless_read, schedule);
 }
 
 static bool may_write(const struct snap_schedule *schedule, const struct plan *plan)
 {
-	struct tree *tree = fs_state(schedule->fs, FS_MODULE_TREE);
+	struct tree *tree = tree_of(schedule);
 
 	/* The first transaction would end a restore through wal/in/. A fenced store reports itself. */
 	return tree_has_own_log(tree) &&
 	       engine_check_writable(schedule->fs->engine, NULL) != -EROFS &&
-	       (!plan->undo || (tree_undo_is_allowed(tree) && !tree_is_damaged(tree)));
+	       (!plan->policy.undo || (tree_undo_is_allowed(tree) && !tree_is_damaged(tree)));
 }
 
 /* -EAGAIN: the round should be repeated shortly, and nothing is wrong. */
-MUST_CHECK static int run_round(const struct snap_schedule *schedule, const struct plan *plan,
+MUST_CHECK static int run_round(struct snap_schedule *schedule, const struct plan *plan,
 				int64_t now_ms)
 {
-	struct tree *tree = fs_state(schedule->fs, FS_MODULE_TREE);
-	struct series series = {.plan = plan};
-
 	if (!may_write(schedule, plan))
 		return -EAGAIN;
-	int r = tree_snapshots(tree, add_scheduled, &series);
-	if (r == 0)
-		r = series.result;
-	if (r == 0) {
-		/* Thin out even if no snapshot can be taken, as on a full disk. */
-		const int taken = take(schedule, tree, &series, now_ms);
-		r = taken == -ECANCELED ? 0 : thin(schedule, tree, &series, now_ms);
-		if (taken < 0)
-			r = taken;
-	}
-	free(series.snapshots);
+	/* Thin out even if no snapshot can be taken, as on a full disk. */
+	const int taken = take(schedule, plan, now_ms);
+	const int thinned = taken == -ECANCELED ? 0 : thin(schedule, plan);
+	const int r = taken < 0 ? taken : thinned;
 	return r == -ECANCELED || r == -EEXIST ? -EAGAIN : r;
 }
 
 static void configure(struct plan *plan, int64_t interval_ms, int64_t keep_ms, bool restart)
 {
-	if (restart || interval_ms != plan->interval_ms || keep_ms != plan->keep_ms)
-		*plan = (struct plan){.undo = plan->undo,
-				      .interval_ms = interval_ms,
-				      .keep_ms = keep_ms,
+	if (restart || interval_ms != plan->policy.interval_ms || keep_ms != plan->policy.keep_ms)
+		*plan = (struct plan){.policy = {plan->policy.undo, interval_ms, keep_ms},
 				      .done = -1};
 }
 
 static uint64_t retry_ms(const struct plan *plan)
 {
-	return plan->interval_ms < RETRY_MS ? (uint64_t)plan->interval_ms : RETRY_MS;
+	return plan->policy.interval_ms < RETRY_MS ? (uint64_t)plan->policy.interval_ms : RETRY_MS;
 }
 
 static void follow(struct snap_schedule *schedule, struct plan *plan)
@@ -200,15 +167,15 @@ static void follow(struct snap_schedule *schedule, struct plan *plan)
 	const int64_t now_ms = (int64_t)clock_wall_ns() / MS_NS;
 	struct reterr event;
 
-	if (plan->interval_ms == 0 || now_ms / plan->interval_ms == plan->done ||
+	if (plan->policy.interval_ms == 0 || now_ms / plan->policy.interval_ms == plan->done ||
 	    clock_now_ms() < plan->retry_at_ms)
 		return;
 	const int r = run_round(schedule, plan, now_ms);
 	if (r == -EAGAIN)
 		return;
 	if (r == 0) {
-		plan->done = now_ms / plan->interval_ms;
-	} else if (plan->retry_at_ms == 0 && !(plan->undo && r == -ENOSPC)) {
+		plan->done = now_ms / plan->policy.interval_ms;
+	} else if (plan->retry_at_ms == 0 && !(plan->policy.undo && r == -ENOSPC)) {
 		(void)reterr_set(&event, r,
 				 "the snapshot schedule has failed: %s. It retries automatically",
 				 strerror(-r));
@@ -223,9 +190,41 @@ static void trim(struct snap_schedule *schedule)
 
 	if (start_ms < schedule->trim_at_ms || !may_write(schedule, &schedule->undo))
 		return;
-	/* After a failure, the snapshots still give way to a writer. */
-	(void)!tree_undo_trim(fs_state(schedule->fs, FS_MODULE_TREE), &schedule->trim_baseline);
+	/* The next round reports a failure, and the snapshots still give way to a writer. */
+	if (tree_undo_count_rescues(tree_of(schedule)) >= RESCUES_KEPT + RESCUES_BATCH)
+		(void)!thin(schedule, &schedule->undo);
+	(void)!tree_undo_trim(tree_of(schedule), &schedule->trim_baseline);
 	schedule->trim_at_ms = start_ms + TRIM_MS + TRIM_SHARE * (clock_now_ms() - start_ms);
+}
+
+/* Reports what a user would otherwise learn only from a revert that fails. */
+static void report_losses(struct snap_schedule *schedule)
+{
+	const uint64_t now_ms = clock_now_ms();
+	struct tree_undo_status status;
+	struct reterr event;
+
+	tree_undo_status(tree_of(schedule), &status);
+	if (status.dropped != schedule->dropped_saved &&
+	    tree_undo_save_status(tree_of(schedule)) == 0)
+		schedule->dropped_saved = status.dropped;
+	if (status.dropped != schedule->dropped_reported &&
+	    now_ms >= schedule->report_dropped_at_ms) {
+		(void)reterr_set(
+			&event, -ENOSPC,
+			"undo snapshots were deleted to free space; `protofs status` shows how far back you can still go");
+		fs_report(schedule->fs, &event);
+		schedule->dropped_reported = status.dropped;
+		schedule->report_dropped_at_ms = now_ms + REPORT_MS;
+	}
+	if (status.rescues == TREE_RESCUES_FAILING && now_ms >= schedule->report_rescues_at_ms) {
+		(void)reterr_set(
+			&event, status.error,
+			"no undo snapshot could be taken before a deletion: %s. Later deletions try again",
+			strerror(-status.error));
+		fs_report(schedule->fs, &event);
+		schedule->report_rescues_at_ms = now_ms + REPORT_MS;
+	}
 }
 
 static uint64_t tick(void *arg)
@@ -235,6 +234,7 @@ static uint64_t tick(void *arg)
 	const struct fs_schedule now = properties->schedule(properties->arg);
 	const bool stops = atomic_load(&schedule->stop_wanted);
 
+	(void)tree_aging_now_ns(tree_of(schedule));
 	configure(&schedule->user, now.interval_ms, now.keep_ms, false);
 	configure(&schedule->undo, now.undo ? UNDO_INTERVAL_MS : 0, UNDO_KEEP_MS, stops);
 	if (!stops)
@@ -242,6 +242,7 @@ static uint64_t tick(void *arg)
 	if (!stops && now.undo)
 		trim(schedule);
 	follow(schedule, &schedule->undo);
+	report_losses(schedule);
 	if (stops)
 		atomic_store(&schedule->stop_wanted, false);
 	return POLL_MS;
@@ -259,14 +260,13 @@ void snap_schedule_prepare_stop(struct snap_schedule *schedule, const struct rem
 		clock_sleep_ms(1);
 }
 
-int snap_schedule_start(struct fs *fs, const struct snap_handles *handles,
-			struct snap_schedule **ret)
+int snap_schedule_start(struct fs *fs, struct snap_handles *handles, struct snap_schedule **ret)
 {
 	struct snap_schedule *schedule = malloc(sizeof(*schedule));
 
 	if (!schedule)
 		return -ENOMEM;
-	*schedule = (struct snap_schedule){.fs = fs, .handles = handles, .undo.undo = true};
+	*schedule = (struct snap_schedule){.fs = fs, .handles = handles, .undo.policy.undo = true};
 	/* What a crash or a command has left must be saved before programs change it. */
 	const bool undo = fs->options.properties->schedule(fs->options.properties->arg).undo;
 	int r = periodic_start("snap-schedule", tick, schedule, undo ? 0 : POLL_MS,

@@ -302,6 +302,9 @@ int tree_node_unlink(struct fs_request *request, const char *name)
 {
 	if (is_reserved(request, request->id, name))
 		return -EISDIR;
+	const int r = tree_node_rescue_name(request, inode_of(request->id), name, TREE_REMOVE);
+	if (r < 0)
+		return r;
 	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
 }
@@ -310,6 +313,9 @@ int tree_node_rmdir(struct fs_request *request, const char *name)
 {
 	if (is_reserved(request, request->id, name))
 		return -EBUSY;
+	const int r = tree_node_rescue_name(request, inode_of(request->id), name, TREE_REMOVE);
+	if (r < 0)
+		return r;
 	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
 }
@@ -342,6 +348,11 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 		if (r == 0 && flags & RENAME_EXCHANGE)
 			r = find_subdirectory(request, directory, to, &moved[1]);
 	}
+	if (r == 0)
+		r = tree_node_rescue_name(request, inode_of(request->id), from, TREE_MOVE);
+	if (r == 0 && !(flags & RENAME_NOREPLACE))
+		r = tree_node_rescue_name(request, inode_of(directory), to,
+					  flags & RENAME_EXCHANGE ? TREE_MOVE : TREE_REMOVE);
 	if (r < 0)
 		return r;
 	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to, true);

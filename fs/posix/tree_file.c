@@ -30,8 +30,10 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 	r = tree_node_hold(request, request->id, flags);
 	if (r == 0 && flags & O_TRUNC) {
 		request_block_unrepeatable(request);
-		r = tree_node_changed(request,
-				      tree_set(tree_of(request), inode, set, &attr, &attr));
+		r = tree_node_rescue_size(request, 0);
+		if (r == 0)
+			r = tree_node_changed(request,
+					      tree_set(tree_of(request), inode, set, &attr, &attr));
 		if (r < 0) {
 			mappings_untrack(&request->fs->mappings, request->id, flags);
 			tree_release(tree_of(request), inode);

@@ -1,10 +1,12 @@
 /* Node ids, attributes and access times of the files and directories in the tree. */
 #include "fs/posix/tree_node.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <sys/mount.h>
 
 #include "base/hash.h"
+#include "base/waiting.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
@@ -101,6 +103,36 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	ret->attr.st_gid = request->fs->gid;
 }
 
+MUST_CHECK static int rescue(struct tree *tree, const struct tree_attr *victim,
+			     enum tree_threat threat)
+{
+	return tree_rescue(tree, victim, threat) && waiting_is_abandoned() ? -EINTR : 0;
+}
+
+/* The change itself reports a victim that cannot be read. */
+int tree_node_rescue_name(struct fs_request *request, uint64_t directory, const char *name,
+			  enum tree_threat threat)
+{
+	struct tree *tree = tree_of(request);
+	struct tree_attr victim;
+
+	if (directory == TREE_SPACE || !tree_rescue_is_enabled(tree) ||
+	    tree_lookup(tree, directory, name, &victim) < 0)
+		return 0;
+	return rescue(tree, &victim, threat);
+}
+
+int tree_node_rescue_size(struct fs_request *request, uint64_t size)
+{
+	struct tree *tree = tree_of(request);
+	struct tree_attr victim;
+
+	if (node_is_auxiliary(request->id) || !tree_rescue_is_enabled(tree) ||
+	    tree_attr(tree, inode_of(request->id), &victim) < 0 || size >= victim.size)
+		return 0;
+	return rescue(tree, &victim, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
+}
+
 int tree_node_changed(const struct fs_request *request, int r)
 {
 	for (size_t i = 0; r == 0 && i < FS_MODULES; i++)
@@ -153,8 +185,11 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 		request_block_unrepeatable(request);
 		fs_invalidate_data(request->fs, request->id);
 	}
-	int r = tree_node_changed(
-		request, tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
+	int r = setting->valid & SET_SIZE ? tree_node_rescue_size(request, attr.size) : 0;
+	if (r < 0)
+		return r;
+	r = tree_node_changed(request,
+			      tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;

@@ -3,7 +3,7 @@
 #define PROTOFS_FS_POSIX_TREE_NODE_H
 
 #include "fs/core/core.h"
-#include "tree/tree.h"
+#include "tree/rescue.h"
 
 static inline struct tree *tree_of(const struct fs_request *request)
 {
@@ -32,6 +32,14 @@ uint64_t tree_node_id(const struct fs_request *request, uint64_t inode);
 bool tree_node_may_be_replaced(const struct fs_request *request);
 void tree_node_entry(const struct fs_request *request, const struct tree_attr *attr,
 		     struct entry *ret);
+/*
+ * Call these before NAME in the inode DIRECTORY is removed, replaced or moved, and before the file of
+ * REQUEST is truncated. They may take a rescue snapshot. -EINTR: the caller was killed meanwhile, so
+ * the kernel has released its locks, and the change must not follow.
+ */
+MUST_CHECK int tree_node_rescue_name(struct fs_request *request, uint64_t directory,
+				     const char *name, enum tree_threat threat);
+MUST_CHECK int tree_node_rescue_size(struct fs_request *request, uint64_t size);
 /* If R is 0, calls the `changed` hook of each module. Returns R. */
 int tree_node_changed(const struct fs_request *request, int r);
 /*

@@ -110,6 +110,11 @@ static void apply(struct properties *p)
 	atomic_store(&p->layout, property_set_layout(&p->values, p->initial_layout));
 }
 
+static bool has_undo(const struct properties *p, const struct property_set *values)
+{
+	return strcmp(effective_value(p->settings, values, PROPERTY_UNDO), "yes") == 0;
+}
+
 static void apply_quota(const struct properties *p, struct tree *tree)
 {
 	const char *value = effective_value(p->settings, &p->values, PROPERTY_QUOTA);
@@ -120,6 +125,7 @@ static void apply_quota(const struct properties *p, struct tree *tree)
 	/* After `undo` is turned off, its snapshots remain, and must still give way. */
 	if (p->values.of[PROPERTY_UNDO].stamp || p->settings->options.of[PROPERTY_UNDO].stamp)
 		tree_undo_enable(tree);
+	tree_rescue_enable(tree, has_undo(p, &p->values));
 }
 
 void properties_attach_majority(struct properties *p, struct engine *engine,
@@ -586,7 +592,7 @@ static struct fs_schedule schedule(void *arg)
 	return (struct fs_schedule){
 		.interval_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_INTERVAL),
 		.keep_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_KEEP),
-		.undo = strcmp(effective_value(p->settings, &values, PROPERTY_UNDO), "yes") == 0,
+		.undo = has_undo(p, &values),
 		.scrub_interval_ms = duration_ms(p, &values, PROPERTY_SCRUB_INTERVAL),
 		.scrub_bucket = strcmp(effective_value(p->settings, &values, PROPERTY_SCRUB_BUCKET),
 				       "yes") == 0,

@@ -5,6 +5,8 @@
  */
 #include <errno.h>
 
+#include <protofs/clock.h>
+
 #include "base/clock.h"
 #include "base/waiting.h"
 #include "engine/budget.h"
@@ -87,6 +89,19 @@ MUST_CHECK static int make_space(struct collector *gc, enum space_use use, uint6
 	return 0;
 }
 
+/* Under log.lock. */
+static void note_dropped(struct collector *gc, const struct tree_snapshot *snapshot)
+{
+	const struct clock *clock = gc->log->options->clock;
+
+	atomic_store(&gc->undo_dropped_ns, (int64_t)clock->wall_ns(clock));
+	if (snapshot->time_ns > atomic_load(&gc->undo_dropped_until_ns))
+		atomic_store(&gc->undo_dropped_until_ns, snapshot->time_ns);
+	if (snapshot->rescue)
+		atomic_store(&gc->rescue_dropped, true);
+	atomic_fetch_add(&gc->undo_dropped, 1);
+}
+
 int undo_drop(struct collector *gc, uint64_t number)
 {
 	struct tree_snapshot snapshot;
@@ -98,12 +113,27 @@ int undo_drop(struct collector *gc, uint64_t number)
 	if (!snapshot_by_number(gc->index, number, &snapshot))
 		return txn_end(&txn, 0);
 	txn.freed = max_u64(gc_snapshot_garbage(gc, number), RETRY_GARBAGE);
-	r = txn_end(&txn, txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, number)));
-	atomic_fetch_add(&gc->undo_dropped, r == 0);
+	r = txn_finish(&txn, txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, number)));
+	if (r == 0)
+		note_dropped(gc, &snapshot);
+	mutex_unlock(&gc->log->lock);
 	return r;
 }
 
-/* Deletes up to COUNT undo snapshots, unless SIZE bytes would not fit even without snapshots and atoms. */
+int undo_drop_rescues(struct collector *gc, size_t count)
+{
+	struct tree_snapshot oldest;
+	int r = 0;
+
+	for (; r == 0 && count > 0 && snapshots_count_rescues(gc->index, &oldest) > 0; count--)
+		r = undo_drop(gc, oldest.number);
+	return r;
+}
+
+/*
+ * Deletes half of the rescue snapshots, or else up to COUNT other undo snapshots. Deletes none if SIZE
+ * bytes would not fit even without snapshots and atoms.
+ */
 static bool undo_yield(struct collector *gc, uint64_t size, unsigned count)
 {
 	const uint64_t stored = census_stored(gc);
@@ -115,6 +145,9 @@ static bool undo_yield(struct collector *gc, uint64_t size, unsigned count)
 	if (size > engine_disk_available(gc->engine, &total) + census_others(gc) + stored -
 			   (census.live - census.only_snapshots) + FULL_SIZE)
 		return false;
+	const size_t rescues = snapshots_count_rescues(gc->index, &oldest);
+	if (rescues > 0)
+		return undo_drop_rescues(gc, (rescues + 1) / 2) == 0;
 	while (dropped < count && snapshot_next_undo(gc->index, 0, &oldest) &&
 	       undo_drop(gc, oldest.number) == 0)
 		dropped++;

@@ -91,6 +91,8 @@ struct collector {
 	struct quota quota;
 	atomic_bool undo;           /* see tree_undo_enable() */
 	atomic_ullong undo_dropped; /* undo snapshots that have given way */
+	atomic_bool rescue_dropped; /* one of them, since tree_undo_trim() has cleared this */
+	atomic_llong undo_dropped_ns, undo_dropped_until_ns; /* see struct tree_undo_status */
 
 	atomic_bool running; /* see struct tree_progress */
 	atomic_ullong copied, to_copy, collections, freed;
@@ -164,8 +166,10 @@ MUST_CHECK int free_space_take_write(struct collector *gc, uint64_t inode,
 /* Sets space aside for the holes in RANGE. */
 MUST_CHECK int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,
 				  enum quota_mode mode);
-/* Deletes the undo snapshot NUMBER, if it still exists. */
+/* Deletes the undo snapshot NUMBER for space, if it still exists. */
 MUST_CHECK int undo_drop(struct collector *gc, uint64_t number);
+/* Likewise the oldest COUNT rescue snapshots. */
+MUST_CHECK int undo_drop_rescues(struct collector *gc, size_t count);
 /* No lock held: makes room for atoms if undo snapshots may take it. The append itself may yet fail. */
 void undo_admit_atoms(struct collector *gc, uint64_t size);
 /* No lock held, at disk_max: deletes some undo snapshots and collects. False if there are none. */

@@ -188,6 +188,9 @@ bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_sn
 bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_snapshot *ret);
 /* Finds the oldest undo snapshot with a number above AFTER. */
 bool snapshot_next_undo(struct tree_index *index, uint64_t after, struct tree_snapshot *ret);
+/* Returns how many rescue snapshots there are. If there is one, RET_OLDEST is set. */
+size_t snapshots_count_rescues(struct tree_index *index, struct tree_snapshot *ret_oldest);
+bool snapshot_newest_scheduled(struct tree_index *index, struct tree_snapshot *ret);
 size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns);
 size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, size_t max);
 

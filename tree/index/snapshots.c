@@ -5,7 +5,7 @@
 
 #include "tree/index/index.h"
 
-enum { TIME_SIZE = 8, FLAG_SCHEDULED = 1, FLAG_UNDO = 0x80 };
+enum { TIME_SIZE = 8, FLAG_SCHEDULED = 1, FLAG_RESCUE = 0x40, FLAG_UNDO = 0x80 };
 
 struct snapshot_entry {
 	struct hash_link by_name, by_number;
@@ -18,8 +18,15 @@ size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out)
 
 	store_le64(out, (uint64_t)snapshot->time_ns);
 	memcpy(out + TIME_SIZE, snapshot->name, size + 1);
-	out[TIME_SIZE + size + 1] = snapshot->undo ? FLAG_SCHEDULED | FLAG_UNDO : FLAG_SCHEDULED;
-	return TIME_SIZE + size + (snapshot->scheduled ? SNAPSHOT_FLAGS_SIZE : 0);
+	if (!snapshot->scheduled)
+		return TIME_SIZE + size;
+	out[TIME_SIZE + size + 1] = FLAG_SCHEDULED | (snapshot->undo ? FLAG_UNDO : 0) |
+				    (snapshot->rescue ? FLAG_RESCUE : 0);
+	const size_t stamp_at = TIME_SIZE + size + SNAPSHOT_FLAGS_SIZE;
+	if (stamp_at > TREE_NAME_MAX) /* earlier versions accept no longer value */
+		return stamp_at;
+	store_le64(out + stamp_at, (uint64_t)snapshot->stamp_ns);
+	return stamp_at + TIME_SIZE;
 }
 
 bool snapshot_parse(const struct item *item, struct tree_snapshot *ret)
@@ -33,6 +40,10 @@ bool snapshot_parse(const struct item *item, struct tree_snapshot *ret)
 	const size_t flags_at = strlen(ret->name) + 1;
 	ret->scheduled = flags_at < size && (ret->name[flags_at] & FLAG_SCHEDULED);
 	ret->undo = ret->scheduled && ((uint8_t)ret->name[flags_at] & FLAG_UNDO);
+	ret->rescue = ret->undo && (ret->name[flags_at] & FLAG_RESCUE);
+	ret->stamp_ns = flags_at + 1 + TIME_SIZE <= size
+				? (int64_t)load_le64(item->value.data + TIME_SIZE + flags_at + 1)
+				: ret->time_ns;
 	return true;
 }
 
@@ -137,6 +148,40 @@ bool snapshot_next_undo(struct tree_index *index, uint64_t after, struct tree_sn
 	     !found && i-- > 0;) {
 		const struct snapshot_entry *entry = entry_of(index, index->snapshots[i]);
 		found = entry && entry->snapshot.undo;
+		if (found)
+			*ret = entry->snapshot;
+	}
+	rwlock_unlock(&index->lock);
+	return found;
+}
+
+size_t snapshots_count_rescues(struct tree_index *index, struct tree_snapshot *ret_oldest)
+{
+	const struct snapshot_entry *oldest = NULL;
+	size_t count = 0;
+
+	rwlock_rdlock(&index->lock);
+	for (size_t i = 0; i < index->snapshot_count; i++) {
+		const struct snapshot_entry *entry = entry_of(index, index->snapshots[i]);
+		if (entry && entry->snapshot.rescue) {
+			oldest = entry;
+			count++;
+		}
+	}
+	if (oldest)
+		*ret_oldest = oldest->snapshot;
+	rwlock_unlock(&index->lock);
+	return count;
+}
+
+bool snapshot_newest_scheduled(struct tree_index *index, struct tree_snapshot *ret)
+{
+	bool found = false;
+
+	rwlock_rdlock(&index->lock);
+	for (size_t i = 0; !found && i < index->snapshot_count; i++) {
+		const struct snapshot_entry *entry = entry_of(index, index->snapshots[i]);
+		found = entry && entry->snapshot.scheduled;
 		if (found)
 			*ret = entry->snapshot;
 	}

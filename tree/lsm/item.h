@@ -12,7 +12,8 @@
  *   NAME       directory, hash            u64 inode, u8 type (of a mode, >> 12), name; inode 0: see dirent.c
  *   TARGET     inode, 0                   the target of a symbolic link
  *   SEGMENT    0, number                  16 UUID, u8 class; declares a number for pointers
- *   SNAPSHOT   0, sequence number         s64 time in ns, name; then the bytes 0, 1 if scheduled, or 0, 0x81 for undo
+ *   SNAPSHOT   0, sequence number         s64 time in ns, name; if it is automatic, then a NUL, u8 flags (1, 0x81 for
+ *                                         undo, 0xc1 for a rescue) and an optional s64 stamp (aging.h)
  *   ORPHAN     0, inode                   empty; the file was unlinked while open
  *   PROMISE    0, inode                   u64 sequence number; {u64 first page, u64 end} for each range of fallocate
  *

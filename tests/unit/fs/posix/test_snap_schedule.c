@@ -6,7 +6,8 @@
 
 #include "engine/engine.h"
 #include "fs/core/node/node.h"
-#include "fs/posix/snap_schedule.h"
+#include "fs/posix/snap_handles.h"
+#include "fs/posix/snap_thinning.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 
@@ -28,7 +29,7 @@ START_TEST(thinning_leaves_hours_then_days_then_weeks)
 		const size_t before = count + 1;
 		for (size_t i = 0; i < before; i++)
 			stays[i] =
-				snap_schedule_keeps(kept, before, i, now_ms, HOUR_MS / 4, keep_ms);
+				snap_thinning_keeps(kept, before, i, now_ms, HOUR_MS / 4, keep_ms);
 		count = 0;
 		for (size_t i = 0; i < before; i++)
 			if (stays[i])
@@ -43,7 +44,7 @@ START_TEST(thinning_leaves_hours_then_days_then_weeks)
 		ck_assert(age_ms >= DAY_MS || gap_ms <= HOUR_MS);
 		ck_assert(count - i > 24 || gap_ms == HOUR_MS / 4);
 	}
-	ck_assert(snap_schedule_keeps(kept, count, count - 1, 10 * end_ms, HOUR_MS / 4, keep_ms));
+	ck_assert(snap_thinning_keeps(kept, count, count - 1, 10 * end_ms, HOUR_MS / 4, keep_ms));
 }
 END_TEST
 
@@ -51,8 +52,8 @@ START_TEST(a_snapshot_ages_only_after_a_change)
 {
 	const struct tree_snapshot pair[] = {{.time_ns = 0}, {.time_ns = 100 * DAY_MS * MS_NS}};
 
-	ck_assert(snap_schedule_keeps(pair, 2, 0, 105 * DAY_MS, HOUR_MS, 7 * DAY_MS));
-	ck_assert(!snap_schedule_keeps(pair, 2, 0, 107 * DAY_MS, HOUR_MS, 7 * DAY_MS));
+	ck_assert(snap_thinning_keeps(pair, 2, 0, 105 * DAY_MS, HOUR_MS, 7 * DAY_MS));
+	ck_assert(!snap_thinning_keeps(pair, 2, 0, 107 * DAY_MS, HOUR_MS, 7 * DAY_MS));
 }
 END_TEST
 
@@ -62,8 +63,8 @@ START_TEST(the_last_state_before_a_pause_stays)
 
 	for (int64_t i = 0; i < 30; i++)
 		all[i].time_ns = (i * 60000 + (i < 3 ? 0 : 5 * HOUR_MS)) * MS_NS;
-	ck_assert(!snap_schedule_keeps(all, 30, 1, 6 * HOUR_MS, 60000, DAY_MS));
-	ck_assert(snap_schedule_keeps(all, 30, 2, 6 * HOUR_MS, 60000, DAY_MS));
+	ck_assert(!snap_thinning_keeps(all, 30, 1, 6 * HOUR_MS, 60000, DAY_MS));
+	ck_assert(snap_thinning_keeps(all, 30, 2, 6 * HOUR_MS, 60000, DAY_MS));
 }
 END_TEST
 

@@ -1,0 +1,41 @@
+/* The retention clock; see aging.h. */
+#include "tree/aging.h"
+
+#include "tree/core.h"
+
+#define MS_NS INT64_C(1000000)
+
+/* Moves the clock towards WALL_NS, by LEAST_NS to MOST_NS. A stored stamp can have any value. */
+static int64_t advance(int64_t from_ns, int64_t wall_ns, int64_t least_ns, int64_t most_ns)
+{
+	if (from_ns > INT64_MAX - most_ns)
+		return from_ns;
+	if (wall_ns < from_ns + least_ns)
+		return from_ns + least_ns;
+	return wall_ns < from_ns + most_ns ? wall_ns : from_ns + most_ns;
+}
+
+int64_t tree_aging_now_ns(struct tree *tree)
+{
+	struct aging *aging = &tree->aging;
+	struct tree_snapshot newest;
+
+	/* The clock starts with the first stamp, which a restore through wal/in/ may yet bring. */
+	const bool resumes = !atomic_load(&aging->runs);
+	if (resumes && !snapshot_newest_scheduled(tree->index, &newest))
+		return tree_wall_ns(tree);
+	mutex_lock(&aging->lock);
+	const int64_t wall_ns = tree_wall_ns(tree);
+	const uint64_t now_ms = tree_now_ms(tree);
+	if (resumes && !atomic_exchange(&aging->runs, true)) {
+		aging->ns = advance(newest.stamp_ns, wall_ns, 0, AGING_CREDIT_MS * MS_NS);
+	} else {
+		const int64_t elapsed_ns = (int64_t)(now_ms - aging->at_ms) * MS_NS;
+		aging->ns =
+			advance(aging->ns, wall_ns, elapsed_ns / 2, elapsed_ns * AGING_PACE_MAX);
+	}
+	aging->at_ms = now_ms;
+	const int64_t now_ns = aging->ns;
+	mutex_unlock(&aging->lock);
+	return now_ns;
+}

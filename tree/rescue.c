@@ -1,0 +1,228 @@
+/* Decides when a rescue snapshot is due, and takes it; see rescue.h. */
+#include "tree/rescue.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/waiting.h"
+#include "tree/core.h"
+#include "tree/undo.h"
+
+enum {
+	EMPTIED_MAX = 64,
+	TICK_MS = 10,          /* by which the times of an inode may lag */
+	SQUEEZES_MS = 60000,   /* two squeezes within this time suspend the rescues */
+	SUSPENSION_MS = 300000 /* for this time */
+};
+
+struct rescues {
+	atomic_bool enabled;
+	struct mutex taking; /* a caller waits here for the rescue that is in progress */
+
+	struct mutex lock;  /* protects the rest; a leaf. Times are monotonic. */
+	uint64_t due_ms;    /* before then, the last rescue has all that is a second old */
+	unsigned allowance; /* what is left of it until REFILL_MS */
+	uint64_t refill_ms;
+	uint64_t squeezed_until_ms, suspended_until_ms;
+	int error; /* of the last attempt */
+	struct {
+		uint64_t inode, young_until_ms;
+	} emptied[EMPTIED_MAX]; /* by inode number; a collision only causes a rescue */
+};
+
+enum verdict { NOT_DUE, DUE, ALLOWED };
+
+int rescues_new(struct rescues **ret)
+{
+	struct rescues *rescues = calloc(1, sizeof(*rescues));
+
+	if (!rescues)
+		return -ENOMEM;
+	mutex_init(&rescues->taking, "tree.rescues.taking");
+	mutex_init(&rescues->lock, "tree.rescues");
+	*ret = rescues;
+	return 0;
+}
+
+void rescues_free(struct rescues *rescues)
+{
+	if (!rescues)
+		return;
+	mutex_done(&rescues->lock);
+	mutex_done(&rescues->taking);
+	free(rescues);
+}
+
+void tree_rescue_enable(struct tree *tree, bool enabled)
+{
+	atomic_store(&tree->rescues->enabled, enabled);
+}
+
+bool tree_rescue_is_enabled(struct tree *tree)
+{
+	return atomic_load(&tree->rescues->enabled) && !tree->log->read_only;
+}
+
+/* ---- Deciding -------------------------------------------------------------------------------- */
+
+static bool is_within(const struct tree *tree, int64_t time_ns, int64_t span_ms)
+{
+	const int64_t now_ns = tree_wall_ns(tree);
+
+	return time_ns <= now_ns && time_ns > now_ns - span_ms * 1000000;
+}
+
+/* Whether the newest snapshot is an undo snapshot that has VICTIM as it is now. */
+static bool is_saved(struct tree *tree, const struct tree_attr *victim)
+{
+	struct tree_snapshot newest;
+	struct tree *past = NULL;
+	struct tree_attr then;
+
+	const bool saved = tree_snapshots_newest(tree, &newest, 1) == 1 && newest.undo &&
+			   tree_open_past(tree, newest.number, &past) == 0 &&
+			   tree_attr(past, victim->inode, &then) == 0 &&
+			   then.ctime_ns == victim->ctime_ns && then.size == victim->size;
+	tree_free(past);
+	return saved;
+}
+
+/* Whether THREAT would destroy a change of the last second. */
+static bool loses_fresh_work(struct tree *tree, const struct tree_attr *victim,
+			     enum tree_threat threat)
+{
+	if (threat == TREE_MOVE || S_ISDIR(victim->mode) ||
+	    (threat == TREE_REMOVE && victim->links > 1))
+		return false;
+	/* A ctime can be slightly ahead of the clock. */
+	return is_within(tree, victim->ctime_ns - TICK_MS * 1000000, RESCUE_MS + 2 * TICK_MS) &&
+	       !is_saved(tree, victim);
+}
+
+static enum verdict judge(struct tree *tree, const struct tree_attr *victim,
+			  enum tree_threat threat)
+{
+	struct rescues *rescues = tree->rescues;
+	const size_t slot = victim->inode % EMPTIED_MAX;
+	const uint64_t now_ms = tree_now_ms(tree);
+
+	mutex_lock(&rescues->lock);
+	const bool suspended = now_ms < rescues->suspended_until_ms;
+	const bool covered = now_ms < rescues->due_ms ||
+			     (rescues->emptied[slot].inode == victim->inode &&
+			      now_ms < rescues->emptied[slot].young_until_ms);
+	const bool allowed = rescues->allowance > 0 || now_ms >= rescues->refill_ms;
+	mutex_unlock(&rescues->lock);
+	if (suspended)
+		return NOT_DUE;
+	if (!covered && !is_within(tree, victim->birth_ns, RESCUE_MS))
+		return DUE;
+	return allowed && loses_fresh_work(tree, victim, threat) ? ALLOWED : NOT_DUE;
+}
+
+/* ---- Taking ---------------------------------------------------------------------------------- */
+
+MUST_CHECK static int log_rescue(struct tree *tree)
+{
+	char name[SNAPSHOT_DATED_SIZE + sizeof(".123456")], dated[SNAPSHOT_DATED_SIZE];
+	struct tree_snapshot snapshot;
+	int64_t now_us = tree_wall_ns(tree) / 1000;
+
+	do { /* the clock may have been set back */
+		const int r = tree_snapshot_date(UNDO_PREFIX, now_us / 1000000, dated);
+		if (r < 0)
+			return r;
+		(void)snprintf(name, sizeof(name), "%s.%06u", dated,
+			       (unsigned)((uint64_t)now_us++ % 1000000));
+	} while (snapshot_by_name(tree->index, name, &snapshot));
+	return snapshot_take(tree, name, FOR_RESCUE, &snapshot);
+}
+
+/* Requires rescues.taking. A failed attempt counts too, so that it slows no more calls. */
+static void take(struct tree *tree, enum verdict verdict)
+{
+	struct rescues *rescues = tree->rescues;
+
+	int r = tree_flush(tree);
+	const uint64_t now_ms = tree_now_ms(tree); /* the snapshot has every earlier write */
+	if (r == 0)
+		r = log_rescue(tree);
+	mutex_lock(&rescues->lock);
+	if (verdict == ALLOWED && now_ms >= rescues->refill_ms) {
+		rescues->allowance = RESCUE_ALLOWANCE;
+		rescues->refill_ms = now_ms + RESCUE_ALLOWANCE_MS;
+	}
+	rescues->allowance -= verdict == ALLOWED;
+	rescues->due_ms = now_ms + RESCUE_MS;
+	rescues->error = r;
+	mutex_unlock(&rescues->lock);
+}
+
+static void note_emptied(struct tree *tree, uint64_t inode)
+{
+	struct rescues *rescues = tree->rescues;
+	const uint64_t now_ms = tree_now_ms(tree);
+
+	mutex_lock(&rescues->lock);
+	rescues->emptied[inode % EMPTIED_MAX].inode = inode;
+	rescues->emptied[inode % EMPTIED_MAX].young_until_ms = now_ms + RESCUE_MS;
+	mutex_unlock(&rescues->lock);
+}
+
+/* Whether the removal of VICTIM is going to fail. */
+static bool is_occupied(struct tree *tree, const struct tree_attr *victim, enum tree_threat threat)
+{
+	return threat == TREE_REMOVE && S_ISDIR(victim->mode) &&
+	       directory_is_empty(tree->index, victim->inode) == 0;
+}
+
+bool tree_rescue(struct tree *tree, const struct tree_attr *victim, enum tree_threat threat)
+{
+	if (!tree_rescue_is_enabled(tree) || victim->links == 0)
+		return false;
+	const bool waits = judge(tree, victim, threat) != NOT_DUE &&
+			   !is_occupied(tree, victim, threat);
+	if (waits) {
+		waiting_begin();
+		mutex_lock(&tree->rescues->taking);
+		const enum verdict verdict = judge(tree, victim, threat);
+		if (verdict != NOT_DUE)
+			take(tree, verdict);
+		mutex_unlock(&tree->rescues->taking);
+	}
+	if (threat == TREE_EMPTY && !(waits && waiting_is_abandoned()))
+		note_emptied(tree, victim->inode);
+	return waits;
+}
+
+/* ---- Suspension ------------------------------------------------------------------------------ */
+
+void rescues_note_squeeze(struct tree *tree)
+{
+	struct rescues *rescues = tree->rescues;
+	const uint64_t now_ms = tree_now_ms(tree);
+
+	mutex_lock(&rescues->lock);
+	if (now_ms < rescues->squeezed_until_ms && now_ms >= rescues->suspended_until_ms)
+		rescues->suspended_until_ms = now_ms + SUSPENSION_MS;
+	rescues->squeezed_until_ms = now_ms + SQUEEZES_MS;
+	mutex_unlock(&rescues->lock);
+}
+
+void rescues_describe(struct tree *tree, struct tree_undo_status *ret)
+{
+	struct rescues *rescues = tree->rescues;
+	const uint64_t now_ms = tree_now_ms(tree);
+
+	if (!tree_rescue_is_enabled(tree))
+		return;
+	mutex_lock(&rescues->lock);
+	ret->resume_in_ms = size_minus(rescues->suspended_until_ms, now_ms);
+	ret->error = rescues->error;
+	mutex_unlock(&rescues->lock);
+	ret->rescues = ret->resume_in_ms ? TREE_RESCUES_SUSPENDED
+		       : ret->error      ? TREE_RESCUES_FAILING
+					 : TREE_RESCUES_ON;
+}
