@@ -1,4 +1,7 @@
-/* A recursive-descent parser of times. Each take_*() advances its cursor only if it returns true. */
+/*
+ * A recursive-descent parser of times, and its inverse. Each take_*() advances its cursor only if it
+ * returns true.
+ */
 #include "codec/time_spec.h"
 
 #include <ctype.h>
@@ -12,7 +15,7 @@
 #include "base/decimal.h"
 
 enum { NS_PER_S = 1000000000, MINUTE = 60, HOUR = 3600, DAY = 86400, WEEK = 7 * DAY };
-enum { TEXT_SIZE_MAX = 64 };
+enum { HALF_YEAR = 184 * DAY, LEAP_YEAR_GAP_MAX = 8 };
 
 #define SECONDS_MAX (INT64_MAX / NS_PER_S)
 
@@ -149,30 +152,44 @@ static int parse_relative(const char *at, uint64_t now_ns, uint64_t *ret_ns, str
 
 struct civil {
 	struct tm date;
-	bool has_date, has_clock, has_zone;
+	bool has_date, has_year, has_clock, has_zone;
 	bool yesterday;
 	int clock_s, zone_s; /* since midnight; east of UTC */
 	uint64_t ns;
+	char zone_name[8]; /* an abbreviation such as CET, or "" */
 };
 
-static bool take_date(const char **at, struct tm *ret)
+static bool take_date(const char **at, struct civil *civil)
 {
 	static const char *const formats[] = {"%Y-%m-%d", "%Y/%m/%d", "%d %b %Y", "%b %d, %Y",
-					      "%b %d %Y"};
+					      "%b %d %Y", "%b %d",    "%d %b",    "%m-%d"};
 
 	for (size_t i = 0; i < ARRAY_SIZE(formats); i++) {
+		const bool has_year = strchr(formats[i], 'Y') != NULL;
 		struct tm date = {0};
 		const char *end = strptime(*at, formats[i], &date);
-		if (!end || isdigit((unsigned char)*end) || date.tm_year < 70)
+		if (!end || isdigit((unsigned char)*end) || (has_year && date.tm_year < 70))
 			continue;
-		const int day = date.tm_mday;
-		if (timegm(&date) < 0 || date.tm_mday != day)
-			return false; /* such as 30 February */
-		*ret = date;
+		civil->date = date;
+		civil->has_year = has_year;
 		*at = end;
 		return true;
 	}
 	return false;
+}
+
+/* date(1) and git print the year after the clock. */
+static bool take_year(const char **at, struct civil *civil)
+{
+	const char *next = skip(*at);
+	int year;
+
+	if (!civil->has_date || civil->has_year || !take_digits(&next, 4, 4, &year))
+		return false;
+	civil->date.tm_year = year - 1900;
+	civil->has_year = true;
+	*at = next;
+	return true;
 }
 
 static bool take_clock(const char **at, struct civil *civil)
@@ -198,7 +215,9 @@ static bool take_clock(const char **at, struct civil *civil)
 		civil->ns = fraction(&next, ".,");
 	}
 	const bool pm = take_word(&next, "pm p.m."), twelve = pm || take_word(&next, "am a.m.");
-	if (twelve ? hour < 1 || hour > 12 : !has_minute || hour > 23)
+	/* `date -Ihours` prints T14+01:00. */
+	const bool is_iso_hour = civil->has_year && next == *at + 2 && strspn(next, "+-") == 1;
+	if (twelve ? hour < 1 || hour > 12 : !(has_minute || is_iso_hour) || hour > 23)
 		return false;
 	if (minute > 59 || second > 60)
 		return false;
@@ -225,23 +244,61 @@ static bool take_offset(const char **at, int *ret_s)
 	return true;
 }
 
+static bool take_zone(const char **at, struct civil *civil)
+{
+	if (civil->has_zone || *civil->zone_name)
+		return false;
+	civil->has_zone = take_word(at, "z utc gmt") ||
+			  (civil->has_clock && take_offset(at, &civil->zone_s));
+	if (civil->has_zone)
+		return true;
+
+	const char *name = skip(*at);
+	size_t length = 0;
+	while (isalpha((unsigned char)name[length]))
+		length++;
+	/* This leaves "yesterday", but would take "today". */
+	if (!civil->has_clock || length == 0 || length >= sizeof(civil->zone_name) ||
+	    strncasecmp(name, "today", strlen("today")) == 0)
+		return false;
+	memcpy(civil->zone_name, name, length);
+	*at = name + length;
+	return true;
+}
+
 static long local_offset(time_t time)
 {
 	struct tm local;
 	return localtime_r(&time, &local) ? local.tm_gmtoff : 0;
 }
 
+/* Whether local clocks showed TIME at OFFSET_S from UTC, under the abbreviation NAME unless it is "". */
+static bool was_shown(time_t time, long offset_s, const char *name)
+{
+	struct tm local;
+
+	time -= offset_s;
+	return localtime_r(&time, &local) && local.tm_gmtoff == offset_s &&
+	       (!*name || strcasecmp(name, local.tm_zone) == 0);
+}
+
 /* Converts a local TIME to UTC, by trying the offsets of the day before and the day after. */
-static int local_to_utc(time_t *time, struct reterr *err)
+static int local_to_utc(time_t *time, const char *zone_name, struct reterr *err)
 {
 	const long before = local_offset(*time - DAY), after = local_offset(*time + DAY);
-	const bool fits_before = local_offset(*time - before) == before;
-	const bool fits_after = local_offset(*time - after) == after;
+	const bool fits_before = was_shown(*time, before, zone_name);
+	const bool fits_after = was_shown(*time, after, zone_name);
 
 	if (fits_before && fits_after && before != after)
 		return ambiguous(err,
 				 "the clocks were set back, so this local time occurred twice; "
 				 "add its UTC offset, such as +01:00");
+	if (!fits_before && !fits_after && *zone_name)
+		return reterr_set(
+			err, -EINVAL,
+			"ambiguous: %s was not this machine's time zone at that time; write "
+			"UTC, or an offset such as +01:00",
+			zone_name);
 	if (!fits_before && !fits_after)
 		return reterr_set(err, -EINVAL,
 				  "the clocks were set forward, so this local time does not exist");
@@ -249,14 +306,45 @@ static int local_to_utc(time_t *time, struct reterr *err)
 	return 0;
 }
 
-static int resolve(struct civil *civil, time_t now, uint64_t *ret_ns, struct reterr *err)
+/* Negative for a date such as 30 February. */
+static time_t midnight_of(struct tm date)
+{
+	const int day = date.tm_mday;
+	const time_t time = timegm(&date);
+
+	return date.tm_mday == day ? time : -1;
+}
+
+/* A date without a year is the last one up to tomorrow, which another time zone may have reached. */
+static time_t last_midnight_of(struct tm date, time_t today)
+{
+	const time_t tomorrow = today + DAY;
+	struct tm latest;
+
+	if (!gmtime_r(&tomorrow, &latest))
+		return -1;
+	for (int years = 0; years <= LEAP_YEAR_GAP_MAX; years++) {
+		date.tm_year = latest.tm_year - years;
+		const time_t time = midnight_of(date);
+		if (time >= 0 && time <= tomorrow)
+			return time;
+	}
+	return -1;
+}
+
+static int resolve(const struct civil *civil, time_t now, uint64_t *ret_ns, struct reterr *err)
 {
 	tzset();
 	const time_t today = now + (civil->has_zone ? civil->zone_s : local_offset(now));
-	time_t time = civil->has_date ? timegm(&civil->date) : today - today % DAY;
+	time_t time = today - today % DAY;
 
+	if (civil->has_date)
+		time = civil->has_year ? midnight_of(civil->date)
+				       : last_midnight_of(civil->date, today);
+	if (time < 0)
+		return invalid(err);
 	time += civil->clock_s - civil->zone_s - (civil->yesterday ? DAY : 0);
-	int r = civil->has_zone ? 0 : local_to_utc(&time, err);
+	int r = civil->has_zone ? 0 : local_to_utc(&time, civil->zone_name, err);
 	if (r < 0)
 		return r;
 	if (time < 0 || time >= SECONDS_MAX)
@@ -272,48 +360,70 @@ static bool take_day(const char **at, struct civil *civil)
 	return civil->yesterday || take_word(at, "today");
 }
 
-/* date(1) prints the clock and the zone between day and year. Returns TEXT with the year first. */
-static const char *year_first(const char *text, char ret[static TEXT_SIZE_MAX])
-{
-	const char *year = strrchr(text, ' ');
-	const char *clock = strptime(text, "%b %d ", &(struct tm){0});
-
-	if (!clock || !year || year < clock || strspn(year + 1, "0123456789") != 4 ||
-	    *skip(year + 5) || strlen(text) + 1 >= TEXT_SIZE_MAX)
-		return text;
-	(void)snprintf(ret, TEXT_SIZE_MAX, "%.*s%.5s %.*s", (int)(clock - text), text, year + 1,
-		       (int)(year - clock), clock);
-	return ret;
-}
-
 static int parse_absolute(const char *at, uint64_t now_ns, uint64_t *ret_ns, struct reterr *err)
 {
-	char reordered[TEXT_SIZE_MAX];
 	struct civil civil = {0};
 
-	const bool has_weekday = take_word(&at, "mon, tue, wed, thu, fri, sat, sun, "
-						"mon tue wed thu fri sat sun");
-	at = year_first(skip(at), reordered);
+	const bool has_weekday = take_word(&at, "mon tue wed thu fri sat sun monday tuesday "
+						"wednesday thursday friday saturday sunday");
+	if (has_weekday)
+		(void)take_char(&at, ',');
+	at = skip(at);
 	const bool has_day = take_day(&at, &civil);
-	civil.has_date = !has_day && take_date(&at, &civil.date);
-	if (has_weekday && !civil.has_date)
-		return ambiguous(err, "write the date as well as the day of the week");
+	civil.has_date = !has_day && take_date(&at, &civil);
 	const bool needs_clock = take_word(&at, "t at ,") || !civil.has_date;
 	civil.has_clock = take_clock(&at, &civil);
-	civil.has_zone = take_word(&at, "z utc gmt") ||
-			 (civil.has_clock && take_offset(&at, &civil.zone_s));
+	(void)take_zone(&at, &civil);
+	if (take_year(&at, &civil))
+		(void)take_zone(&at, &civil);
 	if (!has_day && !civil.has_date)
 		(void)take_day(&at, &civil);
-	at = skip(at);
-	if (civil.has_clock && !civil.has_zone && isalpha((unsigned char)*at))
-		return ambiguous(err, "write the time zone as UTC, or as an offset such as +01:00");
-	if (has_day && !civil.has_clock && !*at)
+	if (*skip(at))
+		return invalid(err);
+	if (has_weekday && !civil.has_date)
+		return ambiguous(err, "write the date as well as the day of the week");
+	if (has_day && !civil.has_clock)
 		return ambiguous(err, "add a time of day, or write \"24 hours ago\"");
-	if (*at || (needs_clock && !civil.has_clock))
+	if (needs_clock && !civil.has_clock)
 		return invalid(err);
 	return resolve(&civil, (time_t)(now_ns / NS_PER_S), ret_ns, err);
 }
 
+/* ---- Other forms ---------------------------------------------------------------------------- */
+
+/* Whether AT has the shape of PATTERN, in which 0 stands for any digit. */
+static bool begins_like(const char *at, const char *pattern)
+{
+	for (; *pattern; at++, pattern++)
+		if (*pattern == '0' ? !isdigit((unsigned char)*at) : *at != *pattern)
+			return false;
+	return true;
+}
+
+/* Skips the prefix of a snapshot's name, such as "undo-". */
+static const char *skip_label(const char *at)
+{
+	const char *time = at + strspn(at, "abcdefghijklmnopqrstuvwxyz-");
+
+	return isalpha((unsigned char)*at) && time > at && time[-1] == '-' &&
+			       begins_like(time, "0000-00-00T00-00-00")
+		       ? time
+		       : at;
+}
+
+/* `ls --time-style=iso` prints MM-DD HH:MM, and only for the last six months. */
+static bool parse_recent(const char *at, uint64_t now_ns, uint64_t *ret_ns)
+{
+	uint64_t ns = 0;
+
+	if (!begins_like(at, "00-00 00:00") || parse_absolute(at, now_ns, &ns, NULL) < 0 ||
+	    ns / NS_PER_S + HALF_YEAR < now_ns / NS_PER_S)
+		return false;
+	*ret_ns = ns;
+	return true;
+}
+
+/* `git log --date=raw` appends the author's offset, which does not change the time. */
 static int parse_unix(const char *at, uint64_t *ret_ns, struct reterr *err)
 {
 	uint64_t seconds;
@@ -321,15 +431,29 @@ static int parse_unix(const char *at, uint64_t *ret_ns, struct reterr *err)
 	if (decimal_take_digits(&at, &seconds) < 0 || seconds >= SECONDS_MAX)
 		return invalid(err);
 	const uint64_t ns = fraction(&at, ".");
+	if (begins_like(at, " +0000") || begins_like(at, " -0000"))
+		at += strlen(" +0000");
 	if (*skip(at))
 		return invalid(err);
 	*ret_ns = seconds * NS_PER_S + ns;
 	return 0;
 }
 
+/* Ten digits are Unix time if that has passed. Read so, a date such as 2026013114 lies in the future. */
+static bool parse_bare_unix(const char *at, uint64_t now_ns, uint64_t *ret_ns)
+{
+	uint64_t ns = 0;
+
+	if (*at == '0' || !begins_like(at, "0000000000") || parse_unix(at, &ns, NULL) < 0 ||
+	    ns / NS_PER_S > now_ns / NS_PER_S + DAY)
+		return false;
+	*ret_ns = ns;
+	return true;
+}
+
 int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns, struct reterr *err)
 {
-	const char *at = skip(text);
+	const char *at = skip_label(skip(text));
 	const size_t digits = strspn(at, "0123456789");
 
 	if (take_char(&at, '@'))
@@ -337,9 +461,32 @@ int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns, struct 
 	int r = parse_relative(at, now_ns, ret_ns, err);
 	if (r <= 0)
 		return r;
+	if (parse_bare_unix(at, now_ns, ret_ns) || parse_recent(at, now_ns, ret_ns))
+		return 0;
 	if (digits > 0 && !*skip(at + digits))
 		return ambiguous(err, "add a unit, or write Unix time as @SECONDS");
 	if (digits > 0 && digits < 4 && strspn(at + digits, "/.-") > 0)
 		return ambiguous(err, "the order of day and month varies; write YYYY-MM-DD");
 	return parse_absolute(at, now_ns, ret_ns, err);
+}
+
+/* ---- Printing ------------------------------------------------------------------------------- */
+
+char *time_spec_format(uint64_t time_ns, unsigned digits, char text[static TIME_SPEC_SIZE])
+{
+	const time_t time = (time_t)(time_ns / NS_PER_S);
+	struct tm local = {0};
+	char decimals[sizeof(".123456789")];
+
+	tzset();
+	(void)localtime_r(&time, &local);
+	size_t length = strftime(text, TIME_SPEC_SIZE, "%Y-%m-%d %H:%M:%S", &local);
+	(void)snprintf(decimals, sizeof(decimals), ".%09u", (unsigned)(time_ns % NS_PER_S));
+	length += (size_t)snprintf(text + length, TIME_SPEC_SIZE - length, "%.*s",
+				   digits ? (int)digits + 1 : 0, decimals);
+
+	time_t shown = time + local.tm_gmtoff;
+	if (local_to_utc(&shown, "", NULL) < 0)
+		(void)strftime(text + length, TIME_SPEC_SIZE - length, " %z", &local);
+	return text;
 }

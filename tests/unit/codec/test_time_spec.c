@@ -38,6 +38,39 @@ static const char *const accepted[][2] = {
 	{"Sun Feb  1 02:00:01 PM UTC 2026", "2026-02-01T14:00:01Z"},
 	{"Sat, 31 Jan 2026 14:00:01 +0100", "2026-01-31T13:00:01Z"},
 	{"2026-01-31T14-02-57.651Z", "2026-01-31T14:02:57.651Z"},
+	/* date */
+	{"Sat Jan 31 14:00:01 CET 2026", "2026-01-31T13:00:01Z"},
+	{"Sun Oct 25 02:30:00 CEST 2026", "2026-10-25T00:30:00Z"},
+	{"Sun Oct 25 02:30:00 AM CET 2026", "2026-10-25T01:30:00Z"},
+	{"Sat 31 Jan 2026 02:00:01 PM CET", "2026-01-31T13:00:01Z"},
+	{"Sat 31 Jan 14:00:01 GMT 2026", "2026-01-31T14:00:01Z"},
+	{"Sat Jan 31 14:00:01 -03 2026", "2026-01-31T17:00:01Z"},
+	{"Sat Jan 31 14:00:01 +0545 2026", "2026-01-31T08:15:01Z"},
+	{"2026-01-31T14+01:00", "2026-01-31T13:00:00Z"},
+	{"2026-01-31T14-05:00", "2026-01-31T19:00:00Z"},
+	{"2026-01-31T14:00-05:00", "2026-01-31T19:00:00Z"},
+	{"2026-01-31 14:00:01.000000002+01:00", "2026-01-31T13:00:01.000000002Z"},
+	{"1769868000.5", "2026-01-31T14:00:00.5Z"},
+	/* ls and stat */
+	{"Oct  4 17:30", "2026-10-04T15:30:00Z"},
+	{" 4 Oct 17:30", "2026-10-04T15:30:00Z"},
+	{"Dec 31 17:30", "2025-12-31T16:30:00Z"},
+	{"Feb 29 17:30", "2024-02-29T16:30:00Z"},
+	{"Jan  4  2026", "2026-01-03T23:00:00Z"},
+	{"10-04 17:30", "2026-10-04T15:30:00Z"},
+	{"2026-01-31 14:00:01.123456789 +0100", "2026-01-31T13:00:01.123456789Z"},
+	/* git log */
+	{"Sun Jan 4 17:30:07 2026 -0800", "2026-01-05T01:30:07Z"},
+	{"Sun Jan 4 17:30:07 2026", "2026-01-04T16:30:07Z"},
+	{"Sun, 4 Jan 2026 17:30:07 +0100", "2026-01-04T16:30:07Z"},
+	{"Sun Oct 4 17:30", "2026-10-04T15:30:00Z"},
+	{"1769868000", "2026-01-31T14:00:00Z"},
+	{"1769868000 -0500", "2026-01-31T14:00:00Z"},
+	/* protofs */
+	{"undo-2026-01-31T14-02-57Z", "2026-01-31T14:02:57Z"},
+	{"before-revert-2026-01-31T14-02-57.651Z", "2026-01-31T14:02:57.651Z"},
+	{"9:05 today", "2026-10-25T08:05:00Z"},
+	{"9:05 CEST yesterday", "2026-10-24T07:05:00Z"},
 	{"@86400.25", "1970-01-02T00:00:00.25Z"},
 };
 
@@ -48,7 +81,16 @@ static const char *const refused[][2] = {
 	{"1.2.26", "ambiguous"},
 	{"6m", "ambiguous"},
 	{"1 month ago", "ambiguous"},
-	{"1769868000", "ambiguous"},
+	{"20260131", "ambiguous"},
+	{"2026013114", "ambiguous"},
+	{"01-02 14:00", "ambiguous"},
+	{"10-04", "ambiguous"},
+	{"Sat Jan 31 14:00:01 CEST 2026", "not this machine's"},
+	{"Sat Jan 32 14:00:01 2026 +0100", "not a valid"},
+	{"Feb 30 14:00", "not a valid"},
+	{"Feb 29 14:00 2026", "not a valid"},
+	{"Jan 31 14:00 +0100 2026 +0200", "not a valid"},
+	{"2026-01-31 14", "not a valid"},
 	{"yesterday", "ambiguous"},
 	{"Sat 14:00", "ambiguous"},
 	{"Sat Jan 31 14:00:01 CST 2026", "ambiguous"},
@@ -96,6 +138,32 @@ START_TEST(a_spelling_is_refused)
 }
 END_TEST
 
+static const struct {
+	const char *time;
+	unsigned digits;
+	const char *text;
+} printed[] = {
+	{"2026-01-31T14:00:01.999999999Z", 0, "2026-01-31 15:00:01"},
+	{"2026-07-31T14:00:01.012999999Z", 3, "2026-07-31 16:00:01.012"},
+	{"2026-10-24T23:59:59Z", 0, "2026-10-25 01:59:59"},
+	{"2026-10-25T00:00:00Z", 0, "2026-10-25 02:00:00 +0200"},
+	{"2026-10-25T01:59:59.000000001Z", 9, "2026-10-25 02:59:59.000000001 +0100"},
+	{"2026-10-25T02:00:00Z", 1, "2026-10-25 03:00:00.0"},
+};
+
+START_TEST(a_printed_time_is_read_back)
+{
+	const uint64_t time_ns = utc(printed[_i].time);
+	char text[TIME_SPEC_SIZE];
+	uint64_t ns = 0;
+
+	ck_assert_str_eq(time_spec_format(time_ns, printed[_i].digits, text), printed[_i].text);
+	ck_assert_int_eq(time_spec_parse(time_spec_format(time_ns, 9, text), utc(NOW), &ns, NULL),
+			 0);
+	ck_assert_uint_eq(ns, time_ns);
+}
+END_TEST
+
 int main(void)
 {
 	if (setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1) < 0)
@@ -103,6 +171,7 @@ int main(void)
 	TCase *tcase = tcase_create("time_spec");
 	tcase_add_loop_test(tcase, a_spelling_is_understood, 0, (int)ARRAY_SIZE(accepted));
 	tcase_add_loop_test(tcase, a_spelling_is_refused, 0, (int)ARRAY_SIZE(refused));
+	tcase_add_loop_test(tcase, a_printed_time_is_read_back, 0, (int)ARRAY_SIZE(printed));
 	Suite *suite = suite_create("codec/time_spec");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
