@@ -1,14 +1,16 @@
 """Keeps a commit from being published after one of its reads or writes has failed.
 
 ProtoBase catches many storage errors and continues with an empty collection in place of the unreadable one. A root that
-is built on that would drop the rest of the database. The storage cannot see whether an error reached the application,
-so it refuses the thread's next commit in either case:
+is built on that would drop the rest of the database. So the storage refuses the thread's next commit:
 
     clean --failure--> tainted --publication refused--> refused
       ^                   |                                |
       +-- an exception ---+                                |
       |   leaves the root lock                             |
       +-------------------- the root lock is released -----+
+
+If the application has caught the last failure, it knows that its work is incomplete. The thread then becomes clean when it
+begins another transaction, and only the older transactions stay tainted.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import threading
+import time
 import uuid
 from collections.abc import Iterator
 
@@ -26,13 +29,32 @@ class CommitGuard(threading.local):
     """The state of the calling thread."""
 
     _failure: Exception | None = None
+    _latest: Exception | None = None  # of the failures since that one
+    _caught: tuple[Exception, int] | None = None  # a failure that taints the transactions begun before this time
     _refused = False
     _first_attempt: OSError | None = None  # why publishing has failed under the current root lock
     pushed: tuple[uuid.UUID, int] | None = None  # segment and offset of the thread's last bytes
 
     def taint(self, failure: Exception) -> None:
         """Records FAILURE, unless an earlier one is pending."""
-        self._failure = self._failure or failure
+        self._failure, self._latest = self._failure or failure, failure
+
+    def note_raised(self, error: Exception) -> None:
+        """ERROR is leaving a method of a transaction."""
+        if self._failure and isinstance(error, OSError):
+            self._latest = error
+
+    def begin_transaction(self) -> int:
+        """Returns the time to pass to begin_commit()."""
+        now = time.monotonic_ns()
+        if self._failure and self._latest and _has_reached_application(self._latest):
+            self._caught, self._failure, self._latest, self._refused = (self._failure, now), None, None, False
+        return now
+
+    def begin_commit(self, began: int) -> None:
+        """BEGAN is when the transaction began."""
+        if self._caught and began < self._caught[1]:
+            self.taint(self._caught[0])
 
     def check(self, mountpoint: str) -> None:
         """Raises if a failure is pending. It stays pending, because ProtoBase retries a refused publication."""
@@ -63,4 +85,12 @@ class CommitGuard(threading.local):
         """Called when the thread releases the root lock."""
         self._first_attempt = None
         if failed or self._refused:
-            self._failure, self._refused, self.pushed = None, False, None
+            self._failure, self._latest, self._refused, self.pushed = None, None, False, None
+
+
+def _has_reached_application(error: Exception) -> bool:
+    """A traceback begins at the frame that has caught the exception."""
+    if error.__traceback__ is None:
+        return False
+    module = error.__traceback__.tb_frame.f_globals.get("__name__", "")
+    return module.partition(".")[0] not in ("proto_db", "protofs")

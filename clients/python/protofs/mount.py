@@ -19,7 +19,7 @@ _STORE = "user.protofs.store"  # an extended attribute of a mount's top director
 _LAYOUT = "user.protofs.layout"  # another one
 _VIEWS = ".protofs"
 _FILES_LAYOUT = re.compile(r"\w{8}-\w{4}-81")  # the UUID of a store that was created with --layout files
-_DAEMON_ENDED = (errno.ENOTCONN, errno.ECONNABORTED)
+DAEMON_ENDED = (errno.ENOTCONN, errno.ECONNABORTED)
 _ENDED = "its daemon has exited; restart it with `protofs mount STORE {path}`"
 
 
@@ -64,7 +64,7 @@ class Mount:
             raise ProtofsError(code, f"cannot use {self.path}", self.path, self._why_unusable(code)) from error
 
     def _why_unusable(self, code: int) -> str:
-        if code in _DAEMON_ENDED:
+        if code in DAEMON_ENDED:
             return _ENDED.format(path=self.path)
         if code == errno.EACCES:
             return "only the user who mounted it may use it, unless it is mounted with -o allow_other"
@@ -101,6 +101,21 @@ class Mount:
         finally:
             os.close(space)
 
+    def newest_root(self) -> int:
+        """The number of the current root, or 0 if it cannot be read."""
+        try:
+            return int(os.readlink(os.path.join(self.views, "roots", "current")))
+        except OSError:
+            return 0
+
+    def has_root(self, number: int) -> bool:
+        """False if the root NUMBER was pruned, or cannot be read. It opens the file, since the kernel caches names."""
+        try:
+            os.close(os.open(os.path.join(self.views, "roots", str(number)), os.O_RDONLY))
+        except OSError:
+            return False
+        return True
+
     @contextlib.contextmanager
     def explaining(self, what: str) -> Iterator[None]:
         """An OSError inside becomes a ProtofsError that says what failed and why."""
@@ -114,7 +129,7 @@ class Mount:
             raise ProtofsError(code, what, self.path, self._reason(code, began)) from error
 
     def _reason(self, code: int, began: float) -> str:
-        if code in _DAEMON_ENDED:
+        if code in DAEMON_ENDED:
             return _ENDED.format(path=self.path)
         reason = self._logged_reason(code, began)
         if not reason and code == errno.EROFS:

@@ -20,7 +20,7 @@ import time
 import uuid
 
 from .errors import ProtofsError
-from .mount import Mount
+from .mount import DAEMON_ENDED, Mount
 
 PENDING_MAX = 8 << 20  # bytes; a larger transaction is written while it is being made
 _IDLE_S = 0.1  # a failover takes longer than this
@@ -143,14 +143,16 @@ class Segment:
                     raise
 
     def _write(self, data: bytes) -> None:
-        written = 0
-        if self._file is None:
-            self._file = self._open()
-            written = self._count_written(self._file, data)
-        view = memoryview(data)
-        while written < len(data):
-            written += os.write(self._file, view[written:])
-        os.fsync(self._file)
+        if self._file is not None:
+            try:
+                _write_durably(self._file, data, 0)
+                return
+            except OSError as error:
+                if error.errno not in DAEMON_ENDED:
+                    raise
+            self._close_file()  # the daemon may have been restarted since
+        self._file = self._open()
+        _write_durably(self._file, data, self._count_written(self._file, data))
 
     def _open(self) -> int:
         # Recreating a file that had durable bytes would hide their loss.
@@ -184,6 +186,13 @@ class Segment:
         finally:
             with self._writing:
                 self._close_file()
+
+
+def _write_durably(file: int, data: bytes, written: int) -> None:
+    view = memoryview(data)
+    while written < len(data):
+        written += os.write(file, view[written:])
+    os.fsync(file)
 
 
 def _read(file: int, offset: int, size: int) -> bytes:

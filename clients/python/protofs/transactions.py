@@ -2,7 +2,8 @@
 
 When it saves a nested object, ProtoBase swallows that error and raises ProtoCorruptionException. When it reads a root
 object, it raises ProtoUnexpectedException. Both happen outside the root lock, where the storage has no say, and
-ProtoBase offers no hook. So the three methods in question are wrapped. Transactions of other storages are unaffected.
+ProtoBase offers no hook. So the three methods in question are wrapped. The commit guard also learns when a transaction
+begins. Transactions of other storages are unaffected.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
-from proto_db import ObjectTransaction  # type: ignore[import]
+from proto_db import Database, ObjectTransaction  # type: ignore[import]
 
 
 def raise_errors_of(storage_class: type[Any]) -> None:
@@ -23,9 +24,30 @@ def raise_errors_of(storage_class: type[Any]) -> None:
                 return method(transaction, *args, **kwargs)
             except Exception as error:
                 if isinstance(transaction.storage, storage_class):
-                    transaction.storage.root_context_manager().guard.explain(error)
+                    guard = transaction.storage.root_context_manager().guard
+                    guard.note_raised(error)
+                    guard.explain(error)
                 raise
         return call
 
+    new_transaction, commit = Database.new_transaction, ObjectTransaction.commit
+
+    @functools.wraps(new_transaction)
+    def begin(database: Any) -> Any:
+        storage = database.object_space.storage
+        if not isinstance(storage, storage_class):
+            return new_transaction(database)
+        began = storage.root_context_manager().guard.begin_transaction()
+        transaction = new_transaction(database)
+        transaction._began = began
+        return transaction
+
+    @functools.wraps(commit)
+    def end(transaction: Any) -> Any:
+        if isinstance(transaction.storage, storage_class) and transaction.new_roots.count and hasattr(transaction, "_began"):
+            transaction.storage.root_context_manager().guard.begin_commit(transaction._began)
+        return commit(transaction)
+
+    Database.new_transaction, ObjectTransaction.commit = begin, end
     for name in ("get_root_object", "set_root_object", "commit"):
         setattr(ObjectTransaction, name, wrap(getattr(ObjectTransaction, name)))

@@ -63,6 +63,23 @@ class InterruptedTest(unittest.TestCase):
             except ProtofsError:  # the one commit that is refused after a failure
                 self.storage.set_current_root(root)
 
+    def test_a_failure_that_the_application_has_caught_fails_only_older_transactions(self):
+        older = self.database.new_transaction()
+        older.set_root_object("older", 1)
+        with failing_from(0, self.storage.block_provider, "read"):
+            try:
+                change(self.database)
+            except ProtofsError:
+                pass
+        change(self.database)
+        self.assertRaisesRegex(ProtofsError, "may be incomplete", older.commit)
+        change(self.database)
+
+    def test_a_swallowed_failure_fails_a_newer_transaction(self):
+        with failing_from(0, self.storage.block_provider, "read"):
+            self.storage.get_atom(self.storage.read_current_root())
+        self.assertRaisesRegex(ProtofsError, "may be incomplete", change, self.database)
+
     def test_appends(self):
         self.fail_each_call("append")
 
