@@ -78,6 +78,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         self._unpublished = Unpublished(self._losses)
         self._unpublished.add(self._segment)
         self._publication_failed = False  # and the segments were not verified since
+        self.last_root: tuple[Any, int] = None, 0  # see Storage.last_root()
 
     # What protofs.Storage uses
 
@@ -111,6 +112,10 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
                 return pending
         with self.mount.explaining(f"cannot read segment {segment}"):
             return self._pages.read(segment, offset, size)
+
+    def drop_cache(self) -> None:
+        """The cache may hold atoms that have been freed."""
+        self._pages.clear()
 
     def _leave_stuck_segment(self) -> None:
         """Looks for the cause of a failure, so that it does not fail the next commit too."""
@@ -214,6 +219,14 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
 
     def get_current_root_object(self) -> Any:
         """The AtomPointer that was published last; None in a new store."""
+        root = self._current_root()
+        if root != self.last_root[0]:
+            number = self.mount.newest_root()  # first, so that it is not newer than the root
+            root = self._current_root()
+            self.last_root = root, number
+        return root
+
+    def _current_root(self) -> Any:
         with self.mount.explaining("cannot read the root"):
             try:
                 text = _read_root(os.path.join(self.mount.space, "space_root"))

@@ -96,6 +96,18 @@ class Storage(SharedStorage):  # type: ignore[misc]
             self.block_provider.sync()
             self.block_provider.update_root_object(new_root_pointer)
 
+    def last_root(self) -> tuple[AtomPointer | None, int]:
+        """The root that was read last, and its number in roots/ or a lower one. The number is 0 if it is unknown."""
+        return self.block_provider.last_root
+
+    def keeps_root(self, number: int) -> bool:
+        """Whether the root NUMBER is known to protect its atoms from `protofs gc`."""
+        return self.block_provider.mount.has_root(number)
+
+    def drop_cache(self) -> None:
+        """Makes the next reads ask the mount."""
+        self.block_provider.drop_cache()
+
     def root_context_manager(self) -> RootLock:
         """The lock under which a root is read, changed and published."""
         return self.block_provider.root_context_manager()
@@ -129,7 +141,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
             raise self._broken(pointer, "it is past the end of the segment")
         size, format_type = _HEADER.unpack(header)
         if header.endswith(_FREED):
-            raise self._broken(pointer, "`protofs gc` has freed it")
+            raise self._broken(pointer, "`protofs gc` has freed it; repeat the work in a new transaction, with objects that it has read")
         payload = self.block_provider.read(pointer.transaction_id, pointer.offset + _HEADER.size, size)
         if len(payload) < size:
             raise self._broken(pointer, f"the segment ends after {len(payload)} of its {size} bytes")

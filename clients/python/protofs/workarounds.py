@@ -13,9 +13,12 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
+import hashlib
 import json
+import re
 import uuid
 import warnings
+import weakref
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import date, datetime, timedelta
@@ -26,6 +29,9 @@ from proto_db.common import Atom, AtomPointer, DBObject, Literal, RootObject  # 
 from proto_db.dictionaries import Dictionary, DictionaryItem, RepeatedKeysDictionary  # type: ignore[import]
 from proto_db.exceptions import ProtoLockingException, ProtoValidationException  # type: ignore[import]
 from proto_db.sets import CountedSet, Set  # type: ignore[import]
+
+from . import freed
+from .objects import children, fields, is_field, reachable
 
 Method = Callable[..., Any]
 
@@ -73,6 +79,9 @@ def install(storage_class: type) -> list[str]:
 
 def _inherited(owner: Any, name: str) -> Method:
     """Looks the method up at each call, since a later workaround may wrap it in the base class."""
+    if name == "__bool__" and not hasattr(owner, name):
+        return lambda self: True
+
     @functools.wraps(getattr(owner, name))
     def call(self: Any, *args: Any, **kwargs: Any) -> Any:
         return getattr(super(owner, self), name)(*args, **kwargs)
@@ -114,6 +123,18 @@ class _ProbeStorage:
     def set_current_root(self, pointer: Any) -> None:
         self._root = pointer
 
+    def last_root(self) -> tuple[Any, int]:
+        return self._root, 0
+
+    def keeps_root(self, number: int) -> bool:
+        return False
+
+    def drop_cache(self) -> None:
+        pass
+
+    def free(self, pointer: Any) -> None:
+        self._atoms[pointer] = ""
+
     @staticmethod
     def _done(result: Any) -> Future[Any]:
         future: Future[Any] = Future()
@@ -141,13 +162,9 @@ def _error(kind: Callable[..., Exception], message: str) -> Exception:
     return error
 
 
-def _is_field(name: str) -> bool:
-    """Whether ProtoBase stores the attribute NAME."""
-    return not name.startswith("_") and name not in ("transaction", "atom_pointer")
-
-
-def _fields(atom: Any) -> dict[str, Any]:
-    return {name: value for name, value in vars(atom).items() if _is_field(name)}
+def _constructed(atom: Any) -> dict[str, Any]:
+    """The attributes that its constructor gives ATOM when it is read."""
+    return fields(type(atom)(transaction=atom.transaction, atom_pointer=None))
 
 
 def _is_from_protobase(definition: Any) -> bool:
@@ -186,10 +203,10 @@ class _LoadOnAccess:
 
 
 @functools.cache
-def _load_on_access(owner: type, fields: tuple[str, ...]) -> None:
-    for name in {*fields, *dir(owner)}:
+def _load_on_access(owner: type, names: tuple[str, ...]) -> None:
+    for name in {*names, *dir(owner)}:
         default = getattr(owner, name, None)
-        if _is_field(name) and not callable(default) and not hasattr(default, "__get__"):
+        if is_field(name) and not callable(default) and not hasattr(default, "__get__"):
             setattr(owner, name, _LoadOnAccess(owner, name))
 
 
@@ -198,7 +215,7 @@ def _hide_defaults(original: Method, transaction: Any, class_name: str, atom_poi
     with transaction.lock:
         atom = original(transaction, class_name, atom_pointer)
         if not atom._loaded and "_defaults" not in vars(atom) and _is_from_protobase(atom._load):
-            atom._defaults = {name: atom.__dict__.pop(name) for name in _fields(atom)}
+            atom._defaults = {name: atom.__dict__.pop(name) for name in fields(atom)}
             _load_on_access(atom.__class__, tuple(atom._defaults))
         return atom
 
@@ -237,18 +254,23 @@ def _forget_earlier_states(original: Method, space: Any, *args: Any, **kwargs: A
 @Workaround
 def values(transaction: Any) -> object:
     """A timedelta loses its days and seconds, and a date cannot be saved. A tuple returns as a list, and a function as
-    None. An attribute that is None returns as its constructor's default."""
+    None. An attribute that is None returns as its constructor's default. A datetime loses its fold."""
     def survives(value: object) -> bool:
         return bool(_read_back(transaction.new_list().append_last(value)).get_at(0) == value)
     return survives(timedelta(1)) and survives(date.min) and all(_raises(survives, odd) or survives(odd) for odd in ((), len))
 
 
+_SURROGATE_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")  # JSON would join the two into one character
+
+
 def _is_json(value: object) -> bool:
+    if isinstance(value, str):
+        return value.isascii() or not _SURROGATE_PAIR.search(value)
     if isinstance(value, dict):
-        return all(isinstance(key, str) and _is_json(member) for key, member in value.items())
+        return all(isinstance(key, str) and _is_json(key) and _is_json(member) for key, member in value.items())
     if isinstance(value, list):
         return all(map(_is_json, value))
-    return value is None or isinstance(value, (str, int, float))
+    return value is None or isinstance(value, (int, float))
 
 
 def _is_storable(value: object) -> bool:
@@ -257,18 +279,24 @@ def _is_storable(value: object) -> bool:
     return isinstance(value, (date, timedelta)) or _is_json(value)
 
 
+def _is_constructed(atom: Any, name: str, function: object) -> bool:
+    """Whether the constructor assigns the same function or method, so that it need not be stored."""
+    constructed = None if _is_from_protobase(type(atom)) else _constructed(atom).get(name)
+    return getattr(constructed, "__code__", constructed) is getattr(function, "__code__", function)
+
+
 @values.wraps("_save", Atom)
 def _check_values(original: Method, atom: Any) -> None:
     if atom.atom_pointer:
         return
-    for name, value in _fields(atom).items():
-        if callable(value) and not _is_from_protobase(type(atom)):
-            continue  # a method of the application's object
-        if isinstance(value, Atom):
+    for name, value in fields(atom).items():
+        if callable(value) and _is_constructed(atom, name, value):
+            continue
+        if isinstance(value, Atom) and not callable(value):
             _save_child(atom, value)  # the original would report the child's error as corruption
         elif not _is_storable(value):
             raise TypeError(f"ProtoBase cannot read back this {type(value).__name__} as the {name} of a {type(atom).__name__}; "
-                            'use its objects, dates, or JSON values without the key "className"')
+                            'use its objects, dates, or JSON values without surrogate pairs and the key "className"')
     try:
         original(atom)
     finally:
@@ -283,9 +311,32 @@ def _encode_exactly(original: Method, atom: Any, data: dict[str, Any]) -> Any:
             encoded[name] = {"className": "datetime.timedelta", "microseconds": value // timedelta.resolution}
         elif isinstance(value, date) and not isinstance(value, datetime):
             encoded[name] = {"className": "datetime.date", "iso": value.isoformat()}
+        elif isinstance(value, datetime) and value.fold:
+            encoded[name]["fold"] = 1  # ProtoBase ignores it
         elif value is None and not _is_from_protobase(type(atom)):
             encoded[name] = None
     return encoded
+
+
+@values.wraps("_json_to_dict", Atom)
+def _decode_exactly(original: Method, atom: Any, json_data: Any) -> Any:
+    decoded = original(atom, json_data)
+    for name, value in json_data.items():
+        if type(value) is dict and "fold" in value and isinstance(decoded[name], datetime):
+            decoded[name] = decoded[name].replace(fold=1)
+    return decoded
+
+
+@Workaround
+def empty_strings(transaction: Any) -> object:
+    """A string returns as a Literal, which is true even if it is empty."""
+    return not _read_back(transaction.new_list().append_last("")).get_at(0)
+
+
+@empty_strings.wraps("__bool__", Literal)
+def _is_not_empty(_: Method, literal: Any) -> bool:
+    literal._load()
+    return bool(literal.string)
 
 
 @Workaround
@@ -302,8 +353,8 @@ def _check_pointers(original: Method, atom: Any, json_value: Any) -> Any:
     pointer = original(atom, json_value)
     present = atom.transaction.__dict__.setdefault("_segments_present", set())
     present.add(pointer.transaction_id)
-    for child in _fields(atom).values():
-        if isinstance(child, Atom) and child.atom_pointer and child.atom_pointer.transaction_id not in present:
+    for child in children(atom):
+        if child.atom_pointer and child.atom_pointer.transaction_id not in present:
             atom.transaction.storage.get_atom(child.atom_pointer).result()
             present.add(child.atom_pointer.transaction_id)
     return pointer
@@ -324,8 +375,8 @@ def _plain(key: Any) -> Any:
     if isinstance(key, Literal):
         return key.string
     if isinstance(key, (str, int, float)) and type(key) not in (str, int, float, bool):  # such as an enumeration
-        return json.loads(json.dumps(key))
-    return key
+        return str.__str__(key) if isinstance(key, str) else json.loads(json.dumps(key))
+    return copy.deepcopy(key) if isinstance(key, (list, dict)) else key  # a later change would break the order
 
 
 def _find(table: Any, key: Any) -> tuple[int, Any]:
@@ -433,7 +484,10 @@ def _stable_hash(original: Method, members: Any, key: Any) -> Any:
         for table, known in (members._new_objects, id(key)), (members.content, original(members, key)):
             if table.has(known):
                 return known
-    return original(members, _plain(key))
+    key = _plain(key)
+    if isinstance(key, str) and not key.isascii():  # for a lone surrogate, the original's hash differs between processes
+        return int.from_bytes(hashlib.sha256(key.encode(errors="surrogatepass")).digest(), "big")
+    return original(members, key)
 
 
 @sets.wraps("_save", Set, CountedSet)
@@ -442,6 +496,8 @@ def _move_new_members(original: Method, members: Any) -> None:
         content, counts = members.content, getattr(members, "counts", None)
         for old, member in members._new_objects.as_iterable():
             new = old
+            if isinstance(member, (list, dict)) and members._hash_of(member) != old:
+                raise _error(ProtoValidationException, f"a {type(member).__name__} was changed after it was added to a set; add a copy")
             if old == id(member):
                 _save_child(members, member)
                 new = member.atom_pointer.hash()
@@ -472,10 +528,10 @@ def _remove_record(original: Method, table: Any, key: Any, record: Any) -> Any:
 
 @Workaround
 def attributes(transaction: Any) -> object:
-    """A stored DBObject keeps its pointer through set_at() and assignments, so the change is never saved."""
+    """A stored DBObject keeps its pointer through set_at(), assignments and deletions, so the change is never saved."""
     stored = _read_back(DBObject(transaction=transaction, a=1, b=2))
     changed = _read_back(stored.set_at("a", 3))
-    return (changed.a, changed.b) == (3, 2) and _raises(setattr, stored, "a", 4)
+    return (changed.a, changed.b) == (3, 2) and _raises(setattr, stored, "a", 4) and _raises(delattr, stored, "a")
 
 
 @attributes.wraps("set_at", DBObject)
@@ -498,11 +554,49 @@ def _allow_after_load(original: Method, record: Any) -> None:
             record.__dict__.pop("_loading", None)
 
 
+def _check_changeable(record: Any, verb: str, name: str) -> None:
+    if is_field(name) and vars(record).get("atom_pointer") and "_loading" not in vars(record):
+        raise _error(ProtoValidationException, f"cannot {verb} {name}: the object is already stored; set_at() returns a changed copy")
+
+
 @attributes.wraps("__setattr__", DBObject)
 def _refuse_assignment(original: Method, record: Any, key: str, value: Any) -> None:
-    if _is_field(key) and vars(record).get("atom_pointer") and "_loading" not in vars(record):
-        raise _error(ProtoValidationException, f"cannot assign {key}: the object is already stored; set_at() returns a changed copy")
+    _check_changeable(record, "assign", key)
     original(record, key, value)
+
+
+@attributes.wraps("__delattr__", DBObject)
+def _refuse_deletion(original: Method, record: Any, name: str) -> None:
+    _check_changeable(record, "delete", name)
+    if is_field(name) and "_loading" not in vars(record) and _constructed(record).get(name) is not None:
+        raise _error(ProtoValidationException, f"cannot delete {name}: it would read back as its constructor's default; set it to None")
+    original(record, name)
+
+
+class _ProtofsProbeObject(DBObject):  # type: ignore[misc]  # ProtoBase registers classes by their names
+    pass
+
+
+@Workaround
+def subclasses(transaction: Any) -> object:
+    """In a subclass of DBObject, all that is inherited is None, even set_at(). That method also drops the class."""
+    return type(_ProtofsProbeObject(transaction=transaction).set_at("a", 1)) is _ProtofsProbeObject
+
+
+@subclasses.wraps("__getattr__", DBObject)
+def _find_inherited(original: Method, record: Any, name: str) -> Any:
+    value = original(record, name)
+    if value is None and name not in vars(record) and not hasattr(Atom, name):
+        with contextlib.suppress(AttributeError):
+            return object.__getattribute__(record, name)
+    return value
+
+
+@subclasses.wraps("set_at", DBObject)
+def _keep_class(original: Method, record: Any, name: str, value: Any) -> Any:
+    changed = object.__new__(type(record))
+    vars(changed).update(vars(original(record, name, value)))
+    return changed
 
 
 @Workaround
@@ -565,6 +659,103 @@ def _commit_without_merging(original: Method, transaction: Any) -> None:
                 roots = roots.set_at(name, value)
             _publish(space, state, state.object_root.set_at(database, roots))
         transaction.state = "Commited"  # ProtoBase's spelling
+
+
+def _values_written(transaction: Any) -> list[Any]:
+    return [value for _, value in transaction.new_roots.as_iterable()]
+
+
+def _items_read(transaction: Any) -> dict[str, Any]:
+    """The DictionaryItem of each root object that TRANSACTION has read, or None."""
+    snapshot = transaction.initial_transaction_root
+    return {name: snapshot and _find(snapshot, name)[1] for name in vars(transaction).get("_names_read", ())}
+
+
+@Workaround
+def freed_objects(transaction: Any) -> object:
+    """An object is committed as its pointer, even if the garbage collector has freed its atoms meanwhile."""
+    held = transaction.new_list().append_last(1)
+    transaction.set_root_object("a", transaction.new_list().append_last(held))
+    transaction.storage.free(held.atom_pointer)
+    return _raises(transaction.commit)
+
+
+@freed_objects.wraps("_json_to_dict", Atom)
+def _note_read(original: Method, atom: Any, json_data: Any) -> Any:
+    decoded = original(atom, json_data)
+    freed.note_read(atom, decoded.values())
+    return decoded
+
+
+@freed_objects.wraps("_push_to_storage", Atom)
+def _note_saved(original: Method, atom: Any, json_value: Any) -> Any:
+    freed.note_saved(atom)
+    return original(atom, json_value)
+
+
+@freed_objects.wraps("commit", ObjectTransaction)
+def _refuse_freed(original: Method, transaction: Any) -> None:
+    """What the transaction has read belongs to the current root, or else the commit fails with a conflict."""
+    with transaction.lock:
+        if transaction.state != "Running" or not transaction.new_roots.count:
+            original(transaction)
+            return
+        with freed.publishing(transaction.storage, _values_written(transaction), list(_items_read(transaction).values())):
+            original(transaction)
+
+
+@Workaround
+def changes_in_place(transaction: Any) -> object:
+    """A stored object is never saved again, so a change to a list or dict in it is lost. So is an assignment, if the
+    application has derived its class from Atom."""
+    stored = _read_back(DBObject(transaction=transaction, tags=[]))
+    stored.tags.append(1)
+    transaction.set_root_object("a", stored)
+    return _raises(transaction.commit) or transaction.database.new_transaction().get_root_object("a").tags == stored.tags
+
+
+_WATCHED_STORAGES: weakref.WeakSet[Any] = weakref.WeakSet()  # the commits of others have nothing to compare
+
+
+def _fingerprint(value: Any) -> object:
+    return value.atom_pointer if isinstance(value, Atom) else hash(repr(value))
+
+
+def _watch(atom: Any) -> None:
+    """Records the attributes of a stored object that can change unnoticed."""
+    is_guarded = _is_from_protobase(type(atom)) or isinstance(atom, DBObject)
+    vars(atom)["_watched"] = watched = {name: _fingerprint(value) for name, value in fields(atom).items()
+                                        if isinstance(value, (list, dict)) or not is_guarded}
+    if watched:
+        _WATCHED_STORAGES.add(atom.transaction.storage)
+
+
+@changes_in_place.wraps("_load", Atom)
+def _watch_loaded(original: Method, atom: Any) -> None:
+    was_loaded = atom._loaded
+    original(atom)
+    if not was_loaded and atom.atom_pointer and atom.transaction:
+        _watch(atom)
+
+
+@changes_in_place.wraps("_push_to_storage", Atom)
+def _watch_saved(original: Method, atom: Any, json_value: Any) -> Any:
+    _watch(atom)
+    return original(atom, json_value)
+
+
+@changes_in_place.wraps("commit", ObjectTransaction)
+def _refuse_changed(original: Method, transaction: Any) -> None:
+    """A changed object does no harm once it has been replaced, so only those count that the new root would reach."""
+    with transaction.lock:
+        if transaction.state == "Running" and transaction.storage in _WATCHED_STORAGES:
+            kept = [item for name, item in _items_read(transaction).items() if not transaction.new_roots.has(name)]
+            for atom in reachable(_values_written(transaction) + kept):
+                for name, fingerprint in vars(atom).get("_watched", {}).items():
+                    if atom.atom_pointer and _fingerprint(vars(atom).get(name)) != fingerprint:
+                        raise _error(ProtoValidationException, f"cannot commit: the {name} of a stored {type(atom).__name__} was changed "
+                                     "in place; store the new value with set_at() or set_root_object()")
+        original(transaction)
 
 
 @Workaround

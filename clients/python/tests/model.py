@@ -33,9 +33,15 @@ ROOTS = DATABASES + ["", "m/é"]
 KEYS = [*"abcdefghijkl", "", "counter", "ü\n", -1, 0, 1, 2, 3, 2.5, *range(2 ** 62, 2 ** 62 + 4), None, date(2020, 2, 29)]
 SCALARS = [None, False, True, 0, 0.0, -0.0, "", [], {}, 10, 50, -2 ** 200, 1e-300, float("inf"), float("nan"), "text", "\0é😀\udc80",
            "large " * 20_000, [1, {"a": [None]}], date.max, datetime(2020, 1, 2, 3, 4, 5, 6), datetime(1970, 1, 1, tzinfo=timezone.utc),
-           timedelta(0), timedelta(-3, 2, 1)]
-UNSTORABLE = [(1, 2), {1: 2}, [()], {"className": "None"}, {1}, b"bytes", len]
-CLASSES = {kind.__name__: kind for kind in (List, Dictionary, HashDictionary, Set, CountedSet, RepeatedKeysDictionary, DBObject)}
+           datetime(2020, 10, 25, 2, 30, fold=1), timedelta(0), timedelta(-3, 2, 1)]
+UNSTORABLE = [(1, 2), {1: 2}, [()], {"className": "None"}, {1}, b"bytes", len, "\ud83d\ude00"]
+
+
+class Derived(DBObject):
+    pass
+
+
+CLASSES = {kind.__name__: kind for kind in (List, Dictionary, HashDictionary, Set, CountedSet, RepeatedKeysDictionary, DBObject, Derived)}
 KINDS = [*CLASSES, "List", "List", "Dictionary", "Dictionary", "Set"]
 DEPTH_MAX = 2
 
@@ -68,10 +74,11 @@ def compare(found, expected, path):
     """Reads FOUND by iteration and by lookup."""
     if not isinstance(expected, Object):
         same(repr(plain(found)), repr(expected), path)
+        same(bool(found), bool(expected), f"{path}: truth")
         return
     kind, contents = expected
     same(type(found).__name__, kind, path)
-    if kind == "DBObject":
+    if kind in ("DBObject", "Derived"):
         for name in "abcd":
             compare(getattr(found, name), contents.get(name), f"{path}.{name}")
         return
@@ -88,6 +95,15 @@ def compare(found, expected, path):
     for key, value in enumerate(items) if kind == "List" else items:
         compare(value, contents[key], f"{path}[{key!r}]")
         same(found.get_at(key) is value, True, f"{path}[{key!r}]: lookup")
+
+
+def json_containers(found, expected):
+    """The lists and dicts in FOUND."""
+    if isinstance(found, (list, dict)):
+        yield found
+    elif isinstance(expected, Object) and not isinstance(expected.contents, Counter):
+        for key, value in enumerate(expected.contents) if expected.kind == "List" else expected.contents.items():
+            yield from json_containers(getattr(found, key) if isinstance(found, DBObject) else found.get_at(key), value)
 
 
 class Editor:
@@ -116,7 +132,7 @@ class Editor:
             return self.new(depth)
         self.earlier.append((value, expected))
         edit = {"List": self.edit_list, "Set": self.edit_set, "CountedSet": self.edit_set, "DBObject": self.edit_object,
-                "RepeatedKeysDictionary": self.edit_records}.get(expected.kind, self.edit_dictionary)
+                "Derived": self.edit_object, "RepeatedKeysDictionary": self.edit_records}.get(expected.kind, self.edit_dictionary)
         contents = expected.contents.copy()
         return edit(value, contents, depth + 1), Object(expected.kind, contents)
 
@@ -287,7 +303,8 @@ class Model:
                 compare(transaction.get_root_object(name), self.state[database].get(name), f"{database}/{name}")
 
     def step(self):
-        steps = {self.commit: 20, self.begin: 5, self.abort: 1, self.commit_unstorable: 1, self.change_databases: 2, self.reopen: 1}
+        steps = {self.commit: 20, self.begin: 5, self.abort: 1, self.commit_unstorable: 1, self.change_in_place: 2,
+                 self.change_databases: 2, self.reopen: 1}
         (self.rng.choices(list(steps), steps.values())[0] if self.state else self.change_databases)()
 
     def begin(self):
@@ -329,6 +346,15 @@ class Model:
         with raising((TypeError, ProtoLockingException), f"a commit of {value!r}"):
             real.set_root_object("a", self.rng.choice([value, real.new_dictionary().set_at("a", real.new_list().append_last(value))]))
             real.commit()
+
+    def change_in_place(self):
+        transaction = Transaction(self, self.rng.choice(list(self.state)))
+        for name in ROOTS:
+            if (value := next(json_containers(*transaction.get(name)), None)) is not None:
+                value.append(1) if isinstance(value, list) else value.update(new=1)
+                with raising(ProtoValidationException, f"a commit after a change in place below {name!r}"):
+                    transaction.real.commit()
+                return
 
     def change_databases(self):
         name, other = self.rng.sample(DATABASES, 2)

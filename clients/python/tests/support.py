@@ -17,10 +17,20 @@ class PlainDirectory(Mount):
         self.mounted = True
         self._directory = tempfile.TemporaryDirectory()
         test.addCleanup(self._directory.cleanup)
-        for name in ("space", ".ctl"):
+        for name in ("space", "roots", ".ctl"):
             os.mkdir(os.path.join(self._directory.name, name))
         super().__init__(self._directory.name)
         with open(os.path.join(self.space, "space_root.lock"), "w", encoding="utf-8"):
+            pass
+        self.keep_only_root(1)
+
+    def keep_only_root(self, number):
+        """As a prune does. Commits do not change roots/ here."""
+        roots = os.path.join(self.path, "roots")
+        for name in os.listdir(roots):
+            os.unlink(os.path.join(roots, name))
+        os.symlink(str(number), os.path.join(roots, "current"))
+        with open(os.path.join(roots, str(number)), "w", encoding="utf-8"):
             pass
 
     def _read_store(self, where):

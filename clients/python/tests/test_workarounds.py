@@ -1,12 +1,17 @@
 """When the workarounds apply, and the cases that model.py does not draw."""
 
 import enum
+import functools
+import hashlib
+import heapq
+import itertools
 import unittest
 from unittest import mock
 
 from support import PlainDirectory
 
 from proto_db import DBObject, ObjectSpace, ProtoValidationException
+from proto_db.common import Atom
 
 from protofs import ProtofsError, Storage, workarounds
 
@@ -19,6 +24,18 @@ class Customer(DBObject):
 
     def after_load(self):
         self.visits = self.visits
+
+
+class Subscriber(Customer):
+    def __init__(self, **more):
+        super().__init__(greet=self.greeting, **more)
+
+    def greeting(self):
+        return f"welcome, {self.rank} customer"
+
+
+class Note(Atom):
+    pass
 
 
 class OtherStorage:
@@ -89,6 +106,95 @@ class WorkaroundsTest(unittest.TestCase):
         for stored in self.read_back(customer), customer:
             self.assertRaisesRegex(ProtoValidationException, "set_at", setattr, stored, "visits", 2)
             self.assertEqual(stored.visits, 1)
+
+    def test_a_deletion_reads_back_or_is_refused(self):
+        stored = self.read_back(Customer(3, city="Oslo", transaction=self.transaction))
+        self.assertRaisesRegex(ProtoValidationException, "set_at", delattr, stored, "city")
+        changed = stored.set_at("visits", 4)
+        self.assertRaisesRegex(ProtoValidationException, "default", delattr, changed, "visits")
+        del changed.city
+        self.assertEqual([(each.city, each.visits) for each in (stored, self.read_back(changed))], [("Oslo", 3), (None, 4)])
+
+    def test_a_subclass_inherits_and_keeps_its_class(self):
+        new = Subscriber(transaction=self.transaction)
+        self.assertEqual(new.rank, "new")
+        changed = self.read_back(self.read_back(new).set_at("rank", "old"))
+        self.assertEqual((type(changed), changed.greet()), (Subscriber, "welcome, old customer"))
+
+    def test_a_function_is_refused_unless_the_constructor_assigns_it(self):
+        for record in Customer(greet=len), Subscriber().set_at("greet", lambda: ""):
+            self.assertRaises(TypeError, self.read_back, self.transaction.new_list().append_last(record))
+
+    def test_a_change_in_place_fails_the_commit(self):
+        new = self.transaction
+        holders = {
+            "root": (lambda value: value, lambda held: held),
+            "object": (lambda value: DBObject(new, a=value), lambda held: held.a),
+            "atom": (lambda value: Note(new, a=value), lambda held: held.a),
+            "list": (lambda value: new.new_list().append_last(0).append_last(value), lambda held: held.get_at(1)),
+            "dictionary": (lambda value: new.new_dictionary().set_at("a", DBObject(b=value)), lambda held: held.get_at("a").b),
+            "hashes": (lambda value: new.new_hash_dictionary().set_at(1, value), lambda held: held.get_at(1)),
+            "set": (lambda value: new.new_hash_set().add(value), lambda held: next(held.as_iterable())),
+        }
+        changes = [dict.clear, lambda value: heapq.heappush(value["tags"], 0), lambda value: value["tags"].__setitem__(0, True)]
+        for (name, (hold, find)), change, how in itertools.product(holders.items(), changes, ("read", "set again", "carried over", "new")):
+            with self.subTest(name=name, how=how):
+                earlier = self.read_back(hold({"tags": [1]}))
+                transaction = self.database.new_transaction()
+                held = {"carried over": earlier, "new": hold({"tags": [1]})}.get(how) or transaction.get_root_object("value")
+                if how != "read":
+                    transaction.set_root_object("value", held)
+                change(value := find(held))
+                if name == "root" and how != "read":  # it is saved by the commit
+                    transaction.commit()
+                else:
+                    self.assertRaisesRegex(ProtoValidationException, "changed in place", transaction.commit)
+                    value = {"tags": [1]}
+                self.assertEqual(repr(find(self.database.new_transaction().get_root_object("value"))), repr(value))
+
+    def test_a_changed_value_can_be_stored_again(self):
+        self.read_back(self.transaction.new_dictionary().set_at("a", DBObject(tags=["a"])).set_at("b", {"n": 1}))
+        transaction = self.database.new_transaction()
+        table = transaction.get_root_object("value")
+        user, counts = table.get_at("a"), table.get_at("b")
+        user.tags.append("b")
+        counts["n"] += 1
+        transaction.set_root_object("value", table.set_at("a", user.set_at("tags", user.tags)).set_at("b", counts))
+        transaction.commit()
+        table = self.database.new_transaction().get_root_object("value")
+        self.assertEqual((table.get_at("a").tags, table.get_at("b")), (["a", "b"], {"n": 2}))
+
+    def test_an_assignment_to_a_stored_atom_fails_the_commit(self):
+        note = self.read_back(Note(self.transaction, text="old"))
+        note.text = "new"
+        self.assertRaisesRegex(ProtoValidationException, "changed in place", self.read_back, note)
+
+    def test_a_key_or_member_that_changes_before_it_is_saved_is_not_lost(self):
+        key = [5]
+        table, members = self.transaction.new_dictionary().set_at([3], 3).set_at(key, 5), self.transaction.new_hash_set().add(key)
+        key[0] = 1
+        self.assertEqual(list(map(self.read_back(table).get_at, ([3], [5]))), [3, 5])
+        self.assertRaisesRegex(ProtoValidationException, "add a copy", self.read_back, members)
+
+    def test_a_lone_surrogate_has_the_same_hash_in_every_process(self):
+        members = self.read_back(self.transaction.new_hash_set().add("\udc80"))
+        self.assertEqual([key for key, _ in members.content.as_iterable()], [int(hashlib.sha256(b"\xed\xb2\x80").hexdigest(), 16)])
+
+    def test_a_held_object_is_verified_once_after_a_prune(self):
+        def reads_to_commit(transaction, value):
+            with mock.patch.object(self.storage, "get_atom", wraps=self.storage.get_atom) as calls:
+                transaction.set_root_object("value", value.append_last(0))
+                transaction.commit()
+            return calls.call_count
+
+        held = functools.reduce(lambda items, number: items.append_last(number), range(500), self.transaction.new_list())
+        self.read_back(held)
+        began_before = self.database.new_transaction()
+        self.storage.block_provider.mount.keep_only_root(2)
+        self.assertLess(reads_to_commit(began_before, began_before.get_root_object("value")), 100)
+        self.assertGreater(reads_to_commit(self.database.new_transaction(), held), 400)
+        self.storage.block_provider.mount.keep_only_root(3)
+        self.assertLess(reads_to_commit(self.database.new_transaction(), held), 100)
 
     def test_a_key_is_found_again_or_refused(self):
         table, red = self.transaction.new_dictionary().set_at(0, 0).set_at(2, 2), enum.IntEnum("Colour", "RED").RED

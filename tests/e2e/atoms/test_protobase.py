@@ -6,6 +6,7 @@ PROTO_DB=DIR runs all of it with the real one, which lies in DIR.
 import json
 import os
 import re
+import subprocess
 
 import pytest
 
@@ -68,6 +69,88 @@ def test_no_acknowledged_commit_is_lost():
 def test_a_commit_is_whole_or_fails_whatever_is_removed():
     with Store() as store, store.mount() as mnt:
         check_commits_while_removing(mnt, mnt)
+
+
+HOLDER = """
+import subprocess, sys
+from proto_db import DBObject, ObjectSpace
+from protofs import ProtofsError, Storage
+mnt, freed = sys.argv[1:]
+def commit(shop, name, make):
+    change = shop.new_transaction()
+    change.set_root_object(name, make(change))
+    change.commit()
+    return change
+def commit_elsewhere(**roots):
+    with Storage(mnt) as storage:
+        for name, make in roots.items():
+            commit(ObjectSpace(storage).open_database("shop"), name, make)
+def collect():
+    for command in ["prune", mnt, "--keep-roots", "1", "--yes"], ["gc", mnt, "--atoms", "--compact", "--force"]:
+        subprocess.run(["protofs", *command], check=True, stdout=subprocess.DEVNULL)
+def large(change, letter):
+    return DBObject(transaction=change, text=letter * 100_000)
+with Storage(mnt) as storage:
+    ObjectSpace(storage).new_database("shop")
+commit_elsewhere(kept=lambda change: large(change, "k"), draft=lambda change: large(change, "d"))
+if freed == "child":  # the dead parent stays, because its segment is not worth compacting
+    commit_elsewhere(ballast=lambda change: large(change, "b"),
+                     draft=lambda change: DBObject(transaction=change, child=change.get_root_object("draft")))
+shop = ObjectSpace(Storage(mnt)).open_database("shop")
+reader = shop.new_transaction()
+kept, draft = reader.get_root_object("kept"), reader.get_root_object("draft")
+change = shop.new_transaction()
+change.set_root_object("archive", change.new_list().append_last(kept).append_last(draft))
+commit_elsewhere(draft=lambda change: None)
+collect()
+try:
+    change.commit()
+except ProtofsError as error:
+    print(error)
+commit(shop, "archive", lambda change: kept)
+collect()
+print(str(shop.new_transaction().get_root_object("archive").text)[:4])
+"""
+
+
+@pytest.mark.parametrize("freed", ["object", "child"])
+def test_a_commit_of_an_object_that_compaction_has_freed_fails(freed):
+    with Store() as store, store.mount() as mnt:
+        error, kept = python(HOLDER, mnt, freed).out.splitlines()
+        check_in("`protofs gc` has freed it", error, "why the commit fails")
+        check_eq(kept, "kkkk", "a held object that is still reachable")
+
+
+def test_the_first_transaction_after_a_restart_commits():
+    program = """
+import sys
+from proto_db import ObjectSpace
+from protofs import ProtofsError, Storage
+shop = ObjectSpace(Storage(sys.argv[1])).new_database("shop")
+def change():
+    transaction = shop.new_transaction()
+    transaction.set_root_object("items", transaction.new_list().append_last(1))
+    return transaction
+for line in sys.stdin:
+    try:
+        eval(line)
+        print("done", flush=True)
+    except ProtofsError:
+        print("failed", flush=True)
+"""
+    with Store() as store, store.mount() as mnt, subprocess.Popen(["/usr/bin/python3", "-c", program, str(mnt)], env=ENVIRONMENT, text=True,
+                                                                  stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
+        def answer(line):
+            print(line, file=client.stdin, flush=True)
+            return client.stdout.readline().strip()
+
+        for meanwhile in None, "interrupted.commit()", "change().commit()":
+            check_eq(answer("change().commit(), (interrupted := change())"), "done", "a commit")
+            mnt.kill9()
+            if meanwhile:
+                check_eq(answer(meanwhile), "failed", "a commit without a daemon")
+            mnt.start()
+            check_eq(answer("change().commit()"), "done", f"the first commit after {meanwhile}")
 
 
 def test_a_read_only_clone_opens():

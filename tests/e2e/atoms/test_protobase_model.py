@@ -47,7 +47,7 @@ def test_commits_read_back_after_kills_and_a_restore():
 
 
 @pytest.mark.parametrize("workaround", ["lazy_loading", "history", "values", "dictionary_keys", "absent_hashes", "sets", "repeated_keys",
-                                        "attributes", "commits", "renaming"])
+                                        "attributes", "commits", "renaming", "empty_strings", "subclasses", "changes_in_place"])
 def test_the_model_fails_without(workaround):
     with Store() as store, store.mount() as mnt:
         check_in(", in step\n", new_model(store, 1).run(mnt, 2000, "--without", workaround, ok=1).err, "the traceback")

@@ -96,7 +96,7 @@ class Atom:
 
 
 class Literal(Atom):
-    """A string that was read."""
+    """A string that was read. Bug: an empty one is true."""
 
     def __str__(self):
         return self.string
@@ -113,11 +113,17 @@ class RootObject(Atom):
 
 
 class DBObject(Atom):
+    def __getattribute__(self, name):
+        is_inherited = name not in vars(type(self)) and not hasattr(Atom, name)
+        if is_inherited and name[0] != "_" and name not in vars(self):  # Bug: a subclass inherits nothing
+            raise AttributeError(name)
+        return super().__getattribute__(name)
+
     def __getattr__(self, name):
         return vars(loaded(self)).get(name)
 
     def set_at(self, name, value):
-        return DBObject(**{**vars(self), name: value})  # Bug: the copy keeps the pointer
+        return DBObject(**{**vars(self), name: value})  # Bug: the copy keeps the pointer, and loses the class
 
 
 def _abstract(*names):
