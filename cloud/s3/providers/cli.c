@@ -1,10 +1,12 @@
 /* Asks a provider's CLI for the credentials of the user who is logged in to it. */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
 #include "base/decimal.h"
+#include "base/io.h"
 #include "cloud/s3/providers/provider.h"
 #include "cloud/s3/secret.h"
 
@@ -55,18 +57,44 @@ static int parse_keys(struct slice text, struct s3_credentials *ret)
 
 static const struct {
 	const char *command;
-	const char *variable; /* keeps the CLI from contacting what the user has not asked for */
+	const char *no_contact; /* keeps the CLI from contacting what the user has not asked for */
+	const char *no_log;     /* keeps the token out of its log files */
 	int (*parse)(struct slice text, struct s3_credentials *ret);
 } clis[] = {
 	[S3_CLI_AWS] = {"aws configure export-credentials --format process",
-			"AWS_EC2_METADATA_DISABLED=true", parse_keys},
+			"AWS_EC2_METADATA_DISABLED=true", NULL, parse_keys},
 	[S3_CLI_AZURE] =
 		{"az account get-access-token --resource https://storage.azure.com/ --output json",
-		 "AZURE_CORE_COLLECT_TELEMETRY=false", s3_token_parse},
+		 "AZURE_CORE_COLLECT_TELEMETRY=false", "AZURE_LOGGING_ENABLE_LOG_FILE=false",
+		 s3_token_parse},
 	/* Unlike `auth print-access-token`, this tells the expiry of a cached token. */
 	[S3_CLI_GOOGLE] = {"gcloud config config-helper --min-expiry=20m --format=json",
-			   "CLOUDSDK_CORE_CHECK_GCE_METADATA=false", s3_token_parse},
+			   "CLOUDSDK_CORE_CHECK_GCE_METADATA=false",
+			   "CLOUDSDK_CORE_DISABLE_FILE_LOGGING=true", s3_token_parse},
 };
+
+/*
+ * With cli_history, aws records the replies that hold the keys, and no variable turns that off. So its
+ * history goes to a private directory that lasts for one run, or else to a file that cannot be created.
+ */
+static int run_aws(const struct s3_fetch *fetch, const struct s3_program *program,
+		   struct reterr *err, struct buf *ret)
+{
+	const char *temporary = s3_variable("TMPDIR");
+	char directory[S3_PATH_SIZE], history[S3_PATH_SIZE + 64];
+	struct s3_program diverted = *program;
+
+	(void)snprintf(directory, sizeof(directory), "%s/protofs-aws-XXXXXX",
+		       temporary && temporary[0] == '/' ? temporary : "/tmp");
+	const bool made = mkdtemp(directory) != NULL;
+	(void)snprintf(history, sizeof(history), "AWS_CLI_HISTORY_FILE=%s/history.db",
+		       made ? directory : "/proc");
+	diverted.variables[1] = history;
+	const int r = s3_program_run(fetch, &diverted, err, ret);
+	if (made)
+		io_remove_tree(directory);
+	return r;
+}
 
 int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *login,
 		 struct reterr *err, struct s3_credentials *ret)
@@ -76,12 +104,13 @@ int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *logi
 	struct s3_program program = {.kind = "the CLI",
 				     .is_cli = true,
 				     .command = clis[cli].command,
-				     .last_word = cli == S3_CLI_AWS ? profile : NULL};
+				     .last_word = cli == S3_CLI_AWS ? profile : NULL,
+				     .variables = {clis[cli].no_contact, clis[cli].no_log}};
 	struct reterr why = {0};
 
 	(void)snprintf(profile, sizeof(profile), "--profile=%s", fetch->chain->source.profile);
-	(void)snprintf(program.variable, sizeof(program.variable), "%s", clis[cli].variable);
-	int r = s3_program_run(fetch, &program, &why, &output);
+	int r = cli == S3_CLI_AWS ? run_aws(fetch, &program, &why, &output)
+				  : s3_program_run(fetch, &program, &why, &output);
 	if (r == -ENOENT)
 		return reterr_set(err, r, "%s: add its directory to PATH, or use other credentials",
 				  why.text);

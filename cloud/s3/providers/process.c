@@ -57,21 +57,34 @@ int s3_command_split(char *command, char *ret[static S3_WORDS_MAX + 1])
 	return count > 0 ? 0 : -EINVAL;
 }
 
-/* Our environment with VARIABLE, unless that is empty. The caller frees only the array. */
-static char **environment_with(char *variable)
+static bool is_set_by(const struct s3_program *program, const char *variable)
 {
 	const size_t name_size = strcspn(variable, "=") + 1;
+
+	for (size_t i = 0; i < S3_PROGRAM_VARIABLES_MAX; i++)
+		if (program->variables[i] &&
+		    strncmp(program->variables[i], variable, name_size) == 0)
+			return true;
+	return false;
+}
+
+/* Our environment with the variables of PROGRAM. The caller frees only the array. */
+static char **environment_of(const struct s3_program *program)
+{
 	size_t count = 0, kept = 0;
 
 	while (environ && environ[count])
 		count++;
-	char **all = calloc(count + 2, sizeof(*all));
+	char **all = calloc(count + S3_PROGRAM_VARIABLES_MAX + 1, sizeof(*all));
 	if (!all)
 		return NULL;
 	for (size_t i = 0; i < count; i++)
-		if (strncmp(environ[i], variable, name_size) != 0)
+		if (!is_set_by(program, environ[i]))
 			all[kept++] = environ[i];
-	all[kept] = variable[0] ? variable : NULL;
+	/* The types differ only because posix_spawn(3) predates const. */
+	for (size_t i = 0; i < S3_PROGRAM_VARIABLES_MAX; i++)
+		if (program->variables[i])
+			memcpy(&all[kept++], &program->variables[i], sizeof(*all));
 	return all;
 }
 
@@ -125,7 +138,7 @@ static int run(const struct s3_fetch *fetch, char *const *words, struct s3_progr
 	pid_t child = 0;
 	if (pipe2(ends, O_CLOEXEC) < 0)
 		return -errno;
-	char **variables = environment_with(program->variable);
+	char **variables = environment_of(program);
 	int r = variables ? spawn_detached(words, variables, fetch->chain->directory, ends[1], -1,
 					   &child)
 			  : -ENOMEM;

@@ -22,6 +22,12 @@ CLIS = {
 }
 STAND_IN = """#!/bin/sh
 echo "$(printf '%s|' "$@" "$AWS_EC2_METADATA_DISABLED$CLOUDSDK_CORE_CHECK_GCE_METADATA")" >>"$HOME/calls"
+case ${0##*/} in # each logs what it prints, unless it is told otherwise
+aws) log=${AWS_CLI_HISTORY_FILE:-$HOME/log} ;;
+az) [ "$AZURE_LOGGING_ENABLE_LOG_FILE" = false ] || log=$HOME/log ;;
+gcloud) [ "$CLOUDSDK_CORE_DISABLE_FILE_LOGGING" = true ] || log=$HOME/log ;;
+esac
+[ -z "$log" ] || { /bin/cat "$HOME/answer" >"$log" && echo "$log" >>"$HOME/logs"; }
 echo confidential >&2
 exec /bin/cat "$HOME/answer"
 """
@@ -78,6 +84,15 @@ def test_a_mount_asks_the_cli_once_and_says_that_the_login_ends(cli, tmp_path):
         protofs("flush", tmp_path / "mnt")
         assert f"`{cli.advice}`" in said and "unattended" in said and not bucket_troubles(tmp_path / "mnt")
     assert cli.calls() == [cli.call]
+
+
+def test_no_log_of_the_cli_keeps_the_token(cli):
+    cli.log_in()
+    private(cli.home / "logs", "")
+    cli.server.env |= {"AWS_CLI_HISTORY_FILE": f"{cli.home}/history", "AZURE_LOGGING_ENABLE_LOG_FILE": "true"}
+    with cli.client() as probe:
+        must(probe.list())
+    assert cli.calls() and not [log for log in read_text(cli.home / "logs").splitlines() if os.path.exists(os.path.dirname(log))]
 
 
 def test_a_login_is_renewed_and_its_end_is_explained(cli):
