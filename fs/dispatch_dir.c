@@ -13,6 +13,7 @@
 #include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_gitignore.h"
 #include "fs/posix/view_snap.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
@@ -82,6 +83,17 @@ static int lookup_by_handle(struct fs_request *request, const char *name, struct
 	return r == -ENOENT ? -ESTALE : r;
 }
 
+static int lookup_by_name(struct fs_request *request, const struct view *view, const char *name,
+			  struct entry *ret)
+{
+	const int r = view->lookup(request, name, ret);
+
+	if (r != -ENOENT && (r < 0 || ret->id != 0))
+		return r;
+	const int found = gitignore_lookup(request, name, ret);
+	return found == 0 ? r : found < 0 ? found : 0;
+}
+
 void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	struct fs_request request;
@@ -94,7 +106,7 @@ void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
 		r = lookup_by_handle(&request, name, &entry);
 	else if (view->lookup)
-		r = view->lookup(&request, name, &entry);
+		r = lookup_by_name(&request, view, name, &entry);
 	if (r < 0)
 		reply_error(&request, r);
 	else

@@ -13,6 +13,7 @@
 #include "fs/core/files/segment_file.h"
 #include "fs/core/portable.h"
 #include "fs/posix/view_access.h"
+#include "fs/posix/view_gitignore.h"
 #include "tree/hidden.h"
 #include "tree/layout.h"
 
@@ -341,6 +342,7 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 	top->always_listed = !stats.files_first;
 	atomic_init(&top->listed, top->always_listed || atoms_since_ns(fs_engine(fs)) > 0);
 	fs_add_fixed(fs, NODE_VIEWS, &view_views);
+	fs_add_fixed(fs, NODE_GITIGNORE, &view_gitignore);
 	for (size_t i = 0; i <= VIEWS; i++)
 		fs_add_fixed(fs, (enum node_fixed)(NODE_VIEW_LINKS + i), &view_link);
 	*ret_state = top;

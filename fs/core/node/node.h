@@ -105,6 +105,7 @@ enum node_fixed {
 	NODE_COPY_NAMES, /* its atoms/in/ */
 	NODE_COPY_SPACE,
 	NODE_BY_NAME,        /* atoms/by-name/ */
+	NODE_GITIGNORE,      /* in each directory that the top reserves */
 	NODE_FIXED_MAX = 64, /* ids below are fixed */
 };
 
