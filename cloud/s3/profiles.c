@@ -1,8 +1,8 @@
 /* Locates ~/.aws/credentials and ~/.aws/config, and merges a profile from both. */
 #include "cloud/s3/profiles.h"
+#include "base/home.h"
 
 #include <errno.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,7 +31,9 @@ int s3_copy_setting(struct reterr *err, char *to, size_t size, const char *text,
 
 int s3_absolute_path(const char *path, char to[static S3_PATH_SIZE], struct reterr *err)
 {
-	char here[S3_PATH_SIZE] = "";
+	char here[S3_PATH_SIZE] = "", room[PATH_MAX];
+
+	path = home_expand(path, room);
 	if (path[0] != '/' && !getcwd(here, sizeof(here)))
 		return reterr_set(err, -EINVAL, "%s: %s", path, strerror(errno));
 	int length = snprintf(to, S3_PATH_SIZE, "%s%s%s", here, here[0] ? "/" : "", path);
@@ -84,25 +86,6 @@ static bool expand_variables(const char *from, char ret[static S3_PATH_SIZE])
 	return true;
 }
 
-/* PATH begins with "~" or "~USER". RET stays empty if there is no such home. */
-static int expand_home(const char *path, char ret[static S3_PATH_SIZE], struct reterr *err)
-{
-	char user[S3_PATH_SIZE], room[1024], whole[S3_PATH_SIZE];
-	struct passwd entry, *found = NULL;
-	const char *rest = strchrnul(path, '/');
-
-	(void)snprintf(user, sizeof(user), "%.*s", (int)(rest - path - 1), path + 1);
-	const char *home = user[0] ? NULL : s3_variable("HOME");
-	if (user[0])
-		(void)getpwnam_r(user, &entry, room, sizeof(room), &found);
-	else if (!home)
-		(void)getpwuid_r(geteuid(), &entry, room, sizeof(room), &found);
-	if (found)
-		home = found->pw_dir;
-	const int length = home ? snprintf(whole, sizeof(whole), "%s%s", home, rest) : 0;
-	return length <= 0 || length >= S3_PATH_SIZE ? 0 : s3_absolute_path(whole, ret, err);
-}
-
 /* Expands VARIABLE as AWS's tools do, since a systemd unit has no shell. If empty, it names no file. */
 static int find_file(const char *variable, const char *fallback, char ret[static S3_PATH_SIZE],
 		     struct reterr *err)
@@ -112,8 +95,8 @@ static int find_file(const char *variable, const char *fallback, char ret[static
 
 	if (!expand_variables(from ? from : fallback, path))
 		return reterr_set(err, -EINVAL, "%s: the path is too long", variable);
-	if (path[0] == '~')
-		return expand_home(path, ret, err);
+	if (path[0] == '~' && home_expand(path, (char[PATH_MAX]){0}) == path)
+		return 0; /* there is no such home */
 	return path[0] ? s3_absolute_path(path, ret, err) : 0;
 }
 

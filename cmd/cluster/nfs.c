@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "admin/nfs/ganesha.h"
+#include "base/home.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
@@ -155,7 +156,8 @@ static int nfs_main(int argc, char **argv)
 	int code = EXIT_CODE_DONE;
 
 	args_parse(&command_nfs, argc, argv, &args);
-	int r = nfs_directory_find(args.path, &args.export.directory, &err);
+	int r = nfs_directory_find(home_expand(args.path, (char[PATH_MAX]){0}),
+				   &args.export.directory, &err);
 	if (r == 0)
 		r = ganesha_find(&ganesha, &err);
 	if (r == 0 && !args.print_config)

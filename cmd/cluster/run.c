@@ -6,6 +6,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/home.h"
 #include "cmd/common/args.h"
 #include "cmd/mount/mount.h"
 #include "cmd/subcommand.h"
@@ -84,13 +85,14 @@ static int run_main(int argc, char **argv)
 					     .stop_signal = SIGTERM,
 					     .stop_timeout_ms = STOP_TIMEOUT_DEFAULT_MS,
 					     .is_store = store_exists};
-	char *mountpoint;
+	char *mountpoint, room[PATH_MAX];
 	int own = 1;
 
 	while (own < argc && strcmp(argv[own], "--") != 0)
 		own++;
 	options.argv = own < argc ? argv + own + 1 : NULL;
 	args_parse(&command_run, own, argv, &options);
+	options.mountpoint = home_expand(options.mountpoint, room);
 	/* The mountpoint may not exist yet, if its daemon starts at the same time. */
 	int r = *options.mountpoint ? mount_url_resolve_store(options.mountpoint, &mountpoint, NULL)
 				    : -ENOENT;

@@ -10,6 +10,7 @@
 
 #include "base/bucket_url.h"
 #include "base/clock.h"
+#include "base/home.h"
 #include "base/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
@@ -513,6 +514,9 @@ static int parse_and_run(int argc, char **argv, bool is_helper)
 
 	options_init(&mount.options);
 	args_parse(&command_mount, argc, argv, &mount);
+	for (size_t i = 0; i < ARRAY_SIZE(mount.slots); i++)
+		if (mount.slots[i])
+			mount.slots[i] = home_expand(mount.slots[i], mount.expanded[i]);
 	int code = mount.only_checks ? check_options(&mount) : mount_run(&mount);
 	mount_done(&mount);
 	return code;

@@ -7,6 +7,8 @@
 
 #include "base/layout.h"
 #include "cluster/admin/expected.h"
+#include <limits.h>
+
 #include "cmd/common/key_args.h"
 #include "store/attach/acquire.h"
 #include "store/attach/create.h"
@@ -18,6 +20,7 @@ struct secret;
 
 struct mount {
 	const char *slots[2];           /* STORE and MNT as they were given */
+	char expanded[2][PATH_MAX];     /* holds each of those that began with "~" */
 	char *store;                    /* absolute, without symlinks; "mem:" */
 	struct store_description found; /* the store, once it exists and before any claim */
 	char *mountpoint;

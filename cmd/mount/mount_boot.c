@@ -5,7 +5,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/bucket_url.h"
@@ -15,6 +17,7 @@
 #include "process/fstab.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 /* What excludes a restart, or NULL. */
@@ -64,6 +67,31 @@ static int keep_flags(struct options *options, const char *mountpoint)
 	return r;
 }
 
+/* As `mkdir -p`, for all users to enter, whatever the umask. */
+static int make_mountpoint(const char *given, struct reterr *err)
+{
+	char path[PATH_MAX], *found = NULL;
+
+	int r = mountinfo_resolve(given, &found);
+	free(found);
+	if (r != -ENOENT || strlen(given) >= sizeof(path) || locate_is_url(given))
+		return 0; /* mount_find_mountpoint() reports any obstacle */
+	if (given[0] == '~' || given[0] == '%' || strchr(given, '$'))
+		return reterr_set(
+			err, -ENOENT,
+			"the mountpoint '%s' does not exist, and only '~' or an existing '~USER' is expanded: write it in full",
+			given);
+	const mode_t mask = umask(022);
+	const char *end = given;
+	for (r = 0; r == 0 && *end;) {
+		end = strchrnul(end + 1, '/');
+		(void)snprintf(path, sizeof(path), "%.*s", (int)(end - given), given);
+		r = mkdir(path, 0777) < 0 && errno != EEXIST ? -errno : 0;
+	}
+	(void)umask(mask);
+	return r < 0 ? reterr_set(err, r, "cannot create '%s': %s", path, strerror(-r)) : 0;
+}
+
 int mount_boot_prepare(struct mount *mount, struct reterr *err)
 {
 	struct options *options = &mount->options;
@@ -81,10 +109,13 @@ int mount_boot_prepare(struct mount *mount, struct reterr *err)
 		options->no_create = true;
 		watcher_drop_outranked(&options->settings);
 	}
+	int r = options->makes_mountpoint ? make_mountpoint(mount->slots[1], err) : 0;
+	if (r < 0)
+		return r;
 	if (mountinfo_resolve(mount->slots[1], &mountpoint) < 0)
 		return 0; /* mount_find_mountpoint() reports it */
 	prepare_for_fstab(mount, mountpoint);
-	const int r = watcher_is_restart() ? keep_flags(options, mountpoint) : 0;
+	r = watcher_is_restart() ? keep_flags(options, mountpoint) : 0;
 	free(mountpoint);
 	return r;
 }

@@ -197,6 +197,10 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	data, a _STORE_ stays read-only. A mount by _URL_ then renames its store to _NAME.deposed-TIME_, and goes on with the
 	bucket's state. If the bucket is unreachable, the mount fails, and a cluster's leader is read-only.
 
+*mkdir*
+	Create _MNT_ and its parents if they are missing. For systemd's units, where no shell runs, *mount* also expands a leading
+	_~_ or _~USER_ in its arguments and in the paths of its options.
+
 *no_create*
 	With a _URL_ or *cluster start*: fail unless the local store exists, instead of creating one. Use this in fstab.
 	With *claim*, it forbids only a new filesystem.
@@ -405,11 +409,11 @@ It fails if some of the data cannot be evicted yet, or if more than half stays b
 
 At a terminal, prints the health, the upload backlog, what takes the space, the bucket and its traffic, how far back one can go, and the
 daemon's version. The line _local_ is what *du* finds in the store; its overhead is the reserve for a full disk, preallocation and checksums.
-A pipe, or *--all*, also gets the lines of _.ctl/status_: roots, commits, members and what is not yet durable. With *--check*, the exit
+A pipe, or *--all*, also gets the lines of _.protofs/.ctl/status_: roots, commits, members and what is not yet durable. With *--check*, the exit
 status is 1 unless the health is *ok*.
 
 Without _WHERE_, it lists your filesystems with their backlogs: those that you have mounted, those in the state directory, and those
-from *create*. *--json* then prints an object per line, with _store_, _mountpoint_ and _status_.
+from *create*. A further line gives the reasons of a health that is not *ok*. *--json* then prints an object per line, with _store_, _mountpoint_ and _status_.
 
 *--watch* repeats the output every second, or _N_ times.
 *-v* also lists every file that is known to be damaged, in the present and in each snapshot; in JSON, as _damage_.

@@ -306,6 +306,8 @@ const struct option_row option_table[] = {
 	 HELP(UNATTENDED, "Mount again if the daemon dies")},
 	{"guard", MOUNT(guard), ANSWER(NULL), .fallback = "only in fstab",
 	 HELP(UNATTENDED, "Block writes to the mountpoint while nothing is mounted")},
+	{"mkdir", MOUNT(makes_mountpoint), FLAG,
+	 HELP(UNATTENDED, "Create the mountpoint if it is missing")},
 	{"no_create", MOUNT(no_create), FLAG,
 	 HELP(UNATTENDED, "Fail rather than create a filesystem or a local store; for fstab")},
 	{"repair", MOUNT(repair), FLAG,

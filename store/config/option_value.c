@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/decimal.h"
+#include "base/home.h"
 #include "base/invariant.h"
 #include "base/secret_file.h"
 #include "store/config/cloud_url.h"
@@ -48,13 +49,11 @@ static int check_line(const struct option_row *option, const char *value, struct
 }
 
 /* Makes the path absolute, since the daemon changes its working directory. */
-static int read_path(const struct option_row *option, const char *path, char **ret,
-		     struct reterr *err)
+static int read_path(const char *path, char **ret, struct reterr *err)
 {
-	if (strncmp(path, "~/", 2) == 0 && access("~", F_OK) < 0)
-		return reterr_set(err, -EINVAL,
-				  "option %s: '~' is not expanded here: use an absolute path",
-				  option->name);
+	char room[PATH_MAX];
+
+	path = home_expand(path, room);
 	char *directory = path[0] == '/' ? strdup("") : realpath(".", NULL);
 	int n = directory ? asprintf(ret, "%s%s%s", directory, *directory ? "/" : "", path) : -1;
 	free(directory);
@@ -70,7 +69,7 @@ static int read_text(const struct option_row *option, const char *value, char **
 	if (strcmp(option->name, "credentials") == 0 && secret_file_check_path(value, err) < 0)
 		return -EINVAL;
 	if (option->kind == OPTION_PATH)
-		return read_path(option, value, ret, err);
+		return read_path(value, ret, err);
 	*ret = strdup(value);
 	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
 }

@@ -34,7 +34,7 @@ struct options {
 	char *claim_from; /* owned; 16 hexadecimal digits, or NULL */
 	uint64_t claim_timeout_ms;
 	bool new_store; /* no option: this command has created or cloned the store */
-	bool no_create, repair, reconfigure;
+	bool makes_mountpoint, no_create, repair, reconfigure;
 	struct option_owner uid, gid;
 	uint64_t flush_interval_ms; /* 0 here and below: the engine's, or the mount's, default */
 	uint64_t cache_size_max;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/decimal.h"
+#include "base/home.h"
 #include "base/secret_file.h"
 #include "base/utf8.h"
 #include "cloud/s3/ini.h"
@@ -45,8 +46,9 @@ const char *s3_login_address(const struct s3_variables *variables, const char *n
 int s3_login_read(const struct s3_variables *variables, const char *path, struct reterr *err,
 		  struct buf *ret)
 {
-	char whole[2 * S3_PATH_SIZE];
+	char whole[S3_PATH_SIZE + PATH_MAX], room[PATH_MAX];
 
+	path = home_expand(path, room);
 	(void)snprintf(whole, sizeof(whole), "%s/%s", variables->chain->directory, path);
 	path = path[0] == '/' ? path : whole;
 	return secret_file_check_path(path, err) < 0 ? -EACCES

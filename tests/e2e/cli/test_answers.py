@@ -108,17 +108,37 @@ def test_a_full_disk_names_snapshots():
         wait_error(mnt, "snapshots keep deleted data")
 
 
+def start_user_unit(home, ok=0, **settings):
+    """As systemd, which expands nothing in the SETTINGS of the unit's file."""
+    unit = read_text(f"{CHECKOUT}/packaging/user/protofs@.service").replace("%h", home).replace("%i", "notes")
+    env = dict(word.split("=") for line in re.findall(r"^Environment=(.*)", unit, re.M) for word in shlex.split(line))
+    os.makedirs(env["STORE"], exist_ok=True)
+    protofs("create", env["STORE"])
+    env |= settings | {"HOME": home}
+    [line] = re.findall(r"^ExecStart(?:Pre)?=-?(.*)", unit, re.M)
+    words = [PROTOFS if word == "protofs" else string.Template(word).substitute(env) for word in shlex.split(line)]
+    return run(words, env=os.environ | env, cwd=home, ok=ok).err
+
+
 def test_the_commands_of_the_user_unit_mount():
     with temporary_dir() as home:
-        unit = read_text(f"{CHECKOUT}/packaging/user/protofs@.service").replace("%h", home).replace("%i", "notes")
-        env = dict(word.split("=") for line in re.findall(r"^Environment=(.*)", unit, re.M) for word in shlex.split(line))
-        os.makedirs(env["STORE"])
-        protofs("create", env["STORE"])
-        for line in re.findall(r"^ExecStart(?:Pre)?=-?(.*)", unit, re.M):
-            words = [PROTOFS if word == "protofs" else string.Template(word).substitute(env) for word in shlex.split(line)]
-            assert run(words, env=os.environ | env).err == ""
+        assert start_user_unit(home) == ""
         assert os.path.isdir(f"{home}/notes/atoms/in")
         protofs("umount", f"{home}/notes")
+
+
+def test_the_paths_of_a_unit_may_begin_with_a_tilde():
+    with temporary_dir() as home:
+        start_user_unit(home, STORE="~/.local/share/protofs/notes", MOUNTPOINT="~/My Documents/notes", OPTIONS="log=~/log")
+        assert os.path.isdir(f"{home}/My Documents/notes/atoms/in") and os.path.exists(f"{home}/log") and not os.path.exists(f"{home}/~")
+        protofs("umount", f"{home}/My Documents/notes")
+
+
+@pytest.mark.parametrize("path", ["$HOME/notes", "%h/notes", "~no-such-user/notes"])
+def test_a_unit_creates_no_mountpoint_that_is_named_after_a_variable(path):
+    with temporary_dir() as home:
+        assert "write it in full" in start_user_unit(home, ok=1, MOUNTPOINT=path)
+        assert os.listdir(home) == [".local"]
 
 
 def test_systemd_accepts_the_user_unit():

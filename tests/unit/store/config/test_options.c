@@ -178,8 +178,6 @@ static const struct {
 	{"virtual_host=2", "yes or no"},
 	{"server_id=0", "server_id"},
 	{"server_id=a/../b", "server_id"},
-	{"credentials=~/key", "absolute path"}, /* only a shell knows what '~' is */
-	{"log=~/log", "absolute path"},
 	{"=1", ""},
 	{"fsname=x", "fsname"}, /* ours to say */
 	{"subtype=x", "subtype"},
