@@ -42,7 +42,7 @@ static const char *state_text(const struct cloud_status *status)
 		return "WAITING: the bucket returns an error; the mount keeps running, and the "
 		       "upload is retried";
 	if (status->state == CLOUD_PAUSED && status->error.code == -ENOMEDIUM)
-		return "PAUSED: the bucket is empty, and may be the wrong one; the mount keeps "
+		return "PAUSED: the bucket has no manifests, and may be the wrong one; the mount keeps "
 		       "running";
 	return status->state < CLOUD_STATES ? state_texts[status->state] : "?";
 }
@@ -331,7 +331,7 @@ static int summary_state(const struct cloud_status *status, struct buf *out)
 	if (r < 0 || !cloud_status_error(status))
 		return r < 0 ? r : buf_append_text(out, "\n");
 	r = buf_printf(out, "%s\ntrouble    ",
-		       status->state == CLOUD_UNMOUNTED ? "" : " (see .ctl/upload)");
+		       status->state == CLOUD_UNMOUNTED ? "" : " (see .protofs/.ctl/upload)");
 	return r < 0 ? r : text_error(status, out);
 }
 

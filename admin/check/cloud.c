@@ -252,7 +252,7 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 	if (r == 0 && fsck->attach)
 		r = resume_refill(fsck, in, err);
 	if (r == -ENOMEDIUM && fsck->attach)
-		(void)reterr_set(&finding, r, "the bucket is empty");
+		(void)reterr_set(&finding, r, "the bucket has no manifests");
 	else if (r <= 0)
 		return r < 0 ? r : record_lost(fsck, in, err);
 	struct lineage lineage;

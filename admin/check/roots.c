@@ -154,7 +154,7 @@ static int read_bucket(struct fsck_session *session, struct reterr *err)
 	if (r == -ENOMEDIUM && !session->options->refill)
 		return reterr_set(
 			err, r,
-			"the bucket is empty: check the endpoint, or confirm it with --cloud --attach-bucket");
+			"the bucket has no manifests: check the endpoint, or confirm it with --cloud --attach-bucket");
 	if (r < 0 && r != -ENOMEDIUM && !is_damage(r))
 		return reterr_set(err, r, "%s", store_why(&why, r));
 	session->has_read_bucket = true;

@@ -52,6 +52,7 @@ struct attach_bucket {
 	enum attach_content content;
 	struct manifest newest; /* without its lists */
 	struct hash hash;       /* of NEWEST */
+	bool has_remains;       /* for a store that has uploaded: no manifest, but other objects */
 	bool diverged;          /* its timeline does not include the store's position */
 	bool broken;            /* ... or only cannot show that it does */
 	/*
@@ -108,7 +109,9 @@ struct attach_decision {
 /* Reads only. A failure makes the bucket ATTACH_UNREADABLE. */
 void attach_survey(struct block_store *remote, const struct attach_store *store,
 		   struct attach_bucket *ret);
-/* The same for a caller that has read the NEWEST manifest, whose bytes have HASH. */
+/* Whether a bucket without manifests has segments. It changes only the explanation, so an error counts as no. */
+bool attach_has_remains(struct block_store *remote);
+/* As attach_survey(), for a caller that has read the NEWEST manifest, whose bytes have HASH. */
 void attach_survey_from(struct block_store *remote, const struct attach_store *store,
 			const struct manifest *newest, const struct hash *hash,
 			struct attach_bucket *ret);

@@ -71,11 +71,13 @@ static int explain_tombstone(const struct manifest *tombstone, struct reterr *er
  * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
  * a foreign server, and the journal would forget the real one.
  */
-static int explain_emptied(const struct attach_store *store, struct reterr *err)
+static int explain_emptied(const struct attach_store *store, bool has_remains, struct reterr *err)
 {
 	const char *text = "the bucket was emptied or destroyed, or the endpoint is wrong";
 
-	if (role_of(store) == REMEDY_OWNER)
+	if (has_remains)
+		text = "the bucket has objects of a filesystem, but has lost its manifests (roots/)";
+	else if (role_of(store) == REMEDY_OWNER)
 		text = "the bucket is empty, though this store was uploaded: it may be a bucket of the same name on another server";
 	else if (role_of(store) == REMEDY_MEMBER)
 		text = "the bucket is empty, though members of this cluster may have uploaded";
@@ -204,7 +206,7 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 			"it holds objects of a filesystem, but no manifest (roots/). Restore "
 			"the manifests; for a new filesystem, choose an empty prefix");
 	case CASE_EMPTIED:
-		return explain_emptied(store, err);
+		return explain_emptied(store, bucket->has_remains, err);
 	case CASE_DESTROYING:
 		return explain_tombstone(&bucket->newest, err);
 	case CASE_REFILLED_AVAILABLE:

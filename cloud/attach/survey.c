@@ -63,6 +63,14 @@ static int survey_names(struct block_store *remote, const struct attach_store *s
 	return r < 0 || first > 0 ? r : find_remains(remote, store, ret);
 }
 
+bool attach_has_remains(struct block_store *remote)
+{
+	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
+
+	(void)find_remains(remote, &(struct attach_store){.encrypts = true}, &bucket);
+	return bucket.content == ATTACH_REMAINS;
+}
+
 static int survey_newest(struct block_store *remote, const struct attach_store *store,
 			 struct attach_bucket *ret)
 {
@@ -72,6 +80,8 @@ static int survey_newest(struct block_store *remote, const struct attach_store *
 
 	int r = manifest_find_last(remote, store->position.n ? store->position.n : store->seen,
 				   &ret->detail, &n);
+	if (r == 0 && n == 0 && store->role != ATTACH_NEW_STORE)
+		ret->has_remains = attach_has_remains(remote);
 	if (r < 0 || n == 0)
 		return r;
 	r = manifest_get(remote, n, &ret->detail, &newest, &hash, NULL);
@@ -130,7 +140,7 @@ int attach_identify(struct block_store *remote, const struct attach_store *store
 int cloud_check_remote(struct block_store *remote, struct reterr *err)
 {
 	const struct attach_store store = {.role = ATTACH_WRITER};
-	const struct attach_bucket empty = {.content = ATTACH_NOTHING};
+	struct attach_bucket empty = {.content = ATTACH_NOTHING};
 	struct block_store_status status;
 	uint64_t first = 0;
 
@@ -140,5 +150,6 @@ int cloud_check_remote(struct block_store *remote, struct reterr *err)
 	int r = manifest_find_next(remote, 0, err, &first);
 	if (r < 0 || first > 0)
 		return r;
+	empty.has_remains = attach_has_remains(remote);
 	return attach_explain(&store, &empty, attach_decide(&store, &empty, ATTACH_WRITE), err);
 }

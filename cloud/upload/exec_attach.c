@@ -136,6 +136,8 @@ static int judge_contents(struct upload_io *io, struct upload_plan *plan, bool m
 		attach_survey_from(io->store, &store, &chain->newest, &chain->hash, &bucket);
 	else if (r != -ENOENT)
 		return r;
+	else if (store.role != ATTACH_NEW_STORE && !may_refill)
+		bucket.has_remains = attach_has_remains(io->store);
 	const struct attach_decision first = attach_decide(&store, &bucket, intent);
 	if (first.verdict == VERDICT_CLAIM) {
 		enum upload_title title = title_of(plan, first.found);
@@ -232,7 +234,7 @@ int upload_check_candidate(struct segment_source *source, struct block_store *re
 	if (r == 0 && result.empty && candidate->needs_history)
 		return reterr_set(
 			err, -ENOENT,
-			"the bucket is empty, so it cannot show whether another copy is in use");
+			"the bucket has no manifests, so it cannot show whether another copy is in use");
 	if (r == 0 && candidate->claim && !result.empty)
 		r = claim_after(remote, &plan.chain_read, writer, &result.err);
 	if (r == 0)

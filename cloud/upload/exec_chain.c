@@ -294,5 +294,5 @@ void upload_put_manifest(struct upload_io *io, const struct upload_plan *plan,
 		return;
 	ret->r = upload_reconsider(io, plan, step, ret);
 	if (ret->r == 0) /* the verification after this failure begins to fill it */
-		ret->r = reterr_set(&ret->err, -EAGAIN, "the bucket has lost everything");
+		ret->r = reterr_set(&ret->err, -EAGAIN, "the bucket has lost all its manifests");
 }

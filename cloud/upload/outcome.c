@@ -19,7 +19,7 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 		upload_notify(&plan->backoff, -ENOENT, "%s: uploading everything again",
 			      plan->emptiness == EMPTY_CONFIRMED
 				      ? "the empty bucket was accepted"
-				      : "the bucket has lost everything");
+				      : "the bucket has lost all its manifests");
 		upload_forget_remote(plan);
 		plan->session =
 			hash64_of(&plan->session, sizeof(plan->session)); /* a new timeline */

@@ -52,6 +52,10 @@ static int check_empty(const struct settings *settings, struct reterr *err)
 
 	if (kind < 0 || kind == BUCKET_EMPTY)
 		return 0;
+	if (kind == BUCKET_DAMAGED)
+		return reterr_set(err, -EEXIST,
+				  "'%.200s' holds a damaged filesystem: choose an empty prefix",
+				  settings->cloud);
 	return reterr_set(
 		err, -EEXIST, "'%.200s' holds a store %s", settings->cloud,
 		kind == BUCKET_ENCRYPTED
@@ -152,6 +156,9 @@ static int unlock(const struct key_args *args, struct settings *settings, struct
 		settings->format = format;
 		return 0;
 	}
+	if (found.kind == BUCKET_DAMAGED) /* a plain one may still have something to recover */
+		return args->encrypt ? reterr_set(err, found.damage.code, "%s", found.damage.text)
+				     : 0;
 	if (found.kind == BUCKET_EMPTY)
 		store_attach_warn_of_outer(settings);
 	if (found.kind == BUCKET_EMPTY) /* the caller reports it, unless a store appears first */

@@ -56,6 +56,8 @@ static int read_ring(const struct key_command *command, struct bucket_survey *re
 		return r;
 	if (ret->ring_error.code)
 		return reterr_set(err, ret->ring_error.code, "%s", ret->ring_error.text);
+	if (ret->kind == BUCKET_DAMAGED)
+		return reterr_set(err, ret->damage.code, "%s", ret->damage.text);
 	if (ret->kind == BUCKET_EMPTY && format->record.state == KEY_RECORD_CURRENT)
 		ret->ring.entries[ret->ring.count++].object = format->record.object;
 	if (ret->kind != BUCKET_EMPTY &&

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cloud/attach/attach.h"
 #include "cloud/cloud.h"
 #include "cloud/keys/key_log.h"
 #include "process/log.h"
@@ -12,13 +13,36 @@
 
 enum { IMPATIENT_MS = 500 };
 
+/* No manifest has told the format. An interrupted creation leaves only a key object. */
+static int survey_remains(struct block_store *remote, struct bucket_survey *ret, struct reterr *err)
+{
+	const struct attach_store none = {.role = ATTACH_NO_STORE, .encrypts = true};
+	struct attach_bucket bucket;
+
+	attach_survey(remote, &none, &bucket);
+	if (bucket.content == ATTACH_UNREADABLE)
+		return reterr_set(err, bucket.detail.code, "%s", bucket.detail.text);
+	if (bucket.content == ATTACH_NOTHING)
+		return 0;
+	ret->kind = BUCKET_DAMAGED;
+	if (bucket.content == ATTACH_REMAINS)
+		(void)attach_explain(&none, &bucket, attach_decide(&none, &bucket, ATTACH_READ),
+				     &ret->damage);
+	else
+		(void)reterr_set(
+			&ret->damage, -EBADMSG,
+			"its first manifests (roots/) are corrupt, so its key is unknown. Restore "
+			"them, or run `protofs fsck --cloud --repair` on the store that wrote to the bucket last");
+	return 0;
+}
+
 static int survey(struct block_store *remote, struct bucket_survey *ret, struct reterr *err)
 {
 	struct codec_format format;
 
 	int r = codec_probe(remote, err, &format);
 	if (r < 0)
-		return r;
+		return r == -ENOENT ? survey_remains(remote, ret, err) : r;
 	if (format.kind != CODEC_ENCRYPTED) {
 		ret->kind = format.kind == CODEC_PLAIN ? BUCKET_PLAIN : BUCKET_COMPRESSED;
 		return 0;

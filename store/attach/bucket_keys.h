@@ -5,13 +5,20 @@
 #include "cloud/keys/key_ring.h"
 #include "store/config/settings.h"
 
-enum bucket_kind { BUCKET_EMPTY, BUCKET_PLAIN, BUCKET_COMPRESSED, BUCKET_ENCRYPTED };
+enum bucket_kind {
+	BUCKET_EMPTY,
+	BUCKET_PLAIN,
+	BUCKET_COMPRESSED,
+	BUCKET_ENCRYPTED,
+	BUCKET_DAMAGED, /* it has objects of a filesystem, but no manifest tells their format */
+};
 
 /* What a bucket shows without a key. ID and RING are set if it is encrypted. */
 struct bucket_survey {
 	enum bucket_kind kind;
 	struct key_id id;
 	struct key_ring ring;
+	struct reterr damage; /* for BUCKET_DAMAGED */
 	struct reterr
 		ring_error; /* why RING is unread, which no recovery key minds; code 0: it is read */
 };

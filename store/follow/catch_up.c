@@ -238,6 +238,8 @@ static int advance(struct catch_up *clone, const struct manifest_chain *chain, s
 		return r;
 	if (next.n > 0)
 		attach_survey_from(clone->remote, &store, &chain->newest, &chain->hash, &bucket);
+	else
+		bucket.has_remains = attach_has_remains(clone->remote);
 	r = attach_explain(&store, &bucket, attach_decide(&store, &bucket, clone->intent), err);
 	if (r < 0)
 		clone->applied = 0; /* another manifest may come to have its number */

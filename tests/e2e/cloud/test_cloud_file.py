@@ -72,7 +72,7 @@ def test_a_flush_of_nothing_new_checks_the_remote():
             for segment, data in wal(mnt).items():
                 if data:
                     check_eq(store.cloud.assemble(segment), data, f"segment {segment} in the bucket")
-            wait_for(lambda: "lost everything" in read_text(mnt.logs[-1]), "a message about it in the log")
+            wait_for(lambda: "lost all its manifests" in read_text(mnt.logs[-1]), "a message about it in the log")
 
 
 @pytest.mark.short

@@ -233,7 +233,7 @@ def test_an_empty_bucket_on_another_server_gets_nothing_unasked():
         mnt.remount(QUICK, f"endpoint={other.endpoint}")
         put(mnt, b"more")
         wait_for(state_is(mnt, "paused"), "a paused upload")
-        check_in("PAUSED: the bucket is empty", upload_text(mnt), ".ctl/upload")
+        check_in("PAUSED: the bucket has no manifests", upload_text(mnt), ".ctl/upload")
         check_in("endpoint", upload_text(mnt), ".ctl/upload")
         check_eq(other.buckets["bucket"], {}, "what went to the other server")
         mnt.remount(QUICK, f"endpoint={server.endpoint}")

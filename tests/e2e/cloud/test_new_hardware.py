@@ -105,7 +105,7 @@ def test_an_empty_bucket_proves_nothing():
         os.makedirs(f"{bucket}/roots")
         set_hardware(2)
         check(is_read_only(mnt.start()), "the clone is writable")
-        check_in("the bucket is empty", mnt.output(), "the warning")
+        check_in("the bucket has no manifests", mnt.output(), "the warning")
         mnt.umount()
         remove_tree(bucket)
         os.rename(f"{bucket}.away", bucket)
