@@ -135,6 +135,7 @@ enum fs_role {
 };
 
 struct lineage;
+struct status_report;
 
 struct fs_options {
 	/* All strings are borrowed until fs_free. */
@@ -176,6 +177,9 @@ struct fs_options {
 	const struct fs_properties *properties; /* the same; may be NULL */
 	enum fs_role role;
 
+	/* Adds to REPORT what lies outside the store. Any thread; may block. May be NULL. */
+	void (*surroundings)(void *arg, struct status_report *report);
+	void *surroundings_arg;
 	/* Called for each entry of .ctl/errors, on any thread, with no lock held. May be NULL. */
 	void (*log)(void *arg, const struct reterr *event);
 	void *log_arg;

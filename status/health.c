@@ -15,6 +15,8 @@ static const struct {
 	enum health_state state;
 	const char *summary;
 } reasons[HEALTH_REASONS] = {
+	[HEALTH_DEAD_MOUNT] = {"dead_mount", HEALTH_FAILED,
+			       "its daemon is gone, and every access to the mount fails"},
 	[HEALTH_NO_LEADER] = {"no_leader", HEALTH_FAILED,
 			      "the cluster has no leader: see `protofs cluster status`"},
 	[HEALTH_ROLE_CHANGE] = {"role_change", HEALTH_FAILED, "this member is changing its role"},
@@ -88,10 +90,16 @@ static const struct {
 			       "the filesystem is approaching a limit"},
 	[HEALTH_COPY_INCOMPLETE] =
 		{"copy_incomplete", HEALTH_DEGRADED,
-		 "a backup is only partly restored: copy it in again, or read .ctl/allow-data-loss"},
+		 "a backup is only partly restored: copy it in again, or read .protofs/.ctl/allow-data-loss"},
 	[HEALTH_RESTORE_INCOMPLETE] =
 		{"restore_incomplete", HEALTH_DEGRADED,
 		 "it was restored from an incomplete backup: to accept the loss, run `echo restore > MNT/.protofs/.ctl/allow-data-loss`"},
+	[HEALTH_SET_ASIDE] =
+		{"set_aside", HEALTH_DEGRADED,
+		 "a store that was set aside may have changes that were never uploaded: copy them out, then delete that store"},
+	[HEALTH_HIDDEN_FILES] =
+		{"hidden_files", HEALTH_DEGRADED,
+		 "the mount hides files in its mountpoint: run `protofs umount`, move them away, and mount again"},
 };
 
 /* ---- Evaluation ----------------------------------------------------------------------------- */
@@ -232,6 +240,12 @@ void health_evaluate(const struct status_report *report, struct health *ret)
 {
 	*ret = (struct health){.state = HEALTH_OK};
 	check_store(report, ret);
+	if (report->dead_mount.code)
+		add(ret, HEALTH_DEAD_MOUNT, report->dead_mount.text);
+	if (report->set_aside.code)
+		add(ret, HEALTH_SET_ASIDE, report->set_aside.text);
+	if (report->hidden_files.code)
+		add(ret, HEALTH_HIDDEN_FILES, report->hidden_files.text);
 	if (report->run_failing.code)
 		add(ret, HEALTH_RUN_FAILING, report->run_failing.text);
 	if (report->run_missing.code)

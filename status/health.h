@@ -23,6 +23,7 @@ enum health_state {
 
 /* Those that fail a store come first. health.c has the name, state and summary of each. */
 enum health_reason {
+	HEALTH_DEAD_MOUNT,
 	HEALTH_NO_LEADER,
 	HEALTH_ROLE_CHANGE,
 	HEALTH_LEARNER,
@@ -60,6 +61,8 @@ enum health_reason {
 	HEALTH_NEAR_LIMIT,
 	HEALTH_COPY_INCOMPLETE,
 	HEALTH_RESTORE_INCOMPLETE,
+	HEALTH_SET_ASIDE,
+	HEALTH_HIDDEN_FILES,
 	HEALTH_REASONS,
 };
 

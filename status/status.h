@@ -61,6 +61,9 @@ struct status_report {
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */
 	struct reterr run_missing;     /* likewise, one whose supervisor only other members have */
+	struct reterr dead_mount;      /* how to replace a mount without a daemon; code 0: none */
+	struct reterr set_aside;       /* how to see a predecessor's unsent changes; code 0: none */
+	struct reterr hidden_files;    /* what lies beneath the mount; code 0: nothing */
 	uint64_t snapshots, segment_number, damaged_ranges; /* for limits.c; zero unless mounted */
 	struct export_status export;
 	struct scrub_status scrub;

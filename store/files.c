@@ -128,6 +128,7 @@ static const struct store_file files[] = {
 	{"scrub", STORE_FILE_DISPOSABLE, .check = check_scrub},
 	{"pins", STORE_FILE_DISPOSABLE, .check = check_pins},
 	{"cloud.checked", STORE_FILE_DISPOSABLE, .check = NULL},
+	{"cloud.complete", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.audit", STORE_FILE_DISPOSABLE, .check = check_audit},
 	{"garbage", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"bookmarks", STORE_FILE_DISPOSABLE, .check = NULL},

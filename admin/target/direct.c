@@ -30,6 +30,7 @@
 #include "fs/pack/record.h"
 #include "fs/scrub/record.h"
 #include "process/inherited.h"
+#include "process/mountinfo.h"
 #include "process/progress.h"
 #include "status/status.h"
 #include "store/config/settings.h"
@@ -38,6 +39,7 @@
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/report.h"
+#include "store/set_aside.h"
 #include "store/store.h"
 #include "tree/hidden.h"
 
@@ -556,10 +558,14 @@ static bool metadata_is_local(struct engine *e)
 static int direct_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
+	CLEANUP(mountinfo_done) struct mountinfo dead = {0};
 	struct status_report report;
 
 	store_report(direct->engine, direct->store.settings, direct->is_member, &report);
 	report.settings_missing = direct->settings_missing;
+	(void)set_aside_find(direct->directory, &report.set_aside);
+	if (mountinfo_of(direct->directory, &dead) == 0) /* a live mount would be the target */
+		target_explain_dead(&dead, &report.dead_mount);
 	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);
 	if (metadata_is_local(direct->engine) && open_tree(direct, NULL) == 0) {
 		struct reterr copy;

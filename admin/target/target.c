@@ -15,6 +15,18 @@
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 
+void target_explain_dead(const struct mountinfo *mount, struct reterr *ret)
+{
+	if (store_is_memory(mount->source))
+		(void)reterr_set(ret, -ENOTCONN, "`protofs umount '%s'` removes the mount",
+				 mount->mountpoint);
+	else
+		(void)reterr_set(
+			ret, -ENOTCONN,
+			"`protofs umount` removes the mount, and `protofs mount '%s' '%s'` replaces it",
+			mount->source, mount->mountpoint);
+}
+
 /* -EBUSY if a daemon holds the store, but its mount is not visible here. */
 static int target_open(const char *path, enum target_access access, struct reterr *err,
 		       struct target **ret)
@@ -36,10 +48,8 @@ static int target_open(const char *path, enum target_access access, struct reter
 				err, r,
 				"it is a bind mount of a subdirectory: run the command where the whole filesystem is mounted");
 	} else if (at.kind != LOCATION_DIRECTORY) {
-		return reterr_set(
-			err, -ENOTCONN,
-			"its daemon is gone; `protofs umount` removes the mount, then the store is at '%.200s'",
-			at.store);
+		target_explain_dead(&at.mount, err);
+		return reterr_set(err, -ENOTCONN, "its daemon is gone; %s", err->text);
 	} else {
 		log_info("'%s' is not mounted: opening the store itself", path);
 		r = access == TARGET_WRITE ? store_attach_refuse_deposed(at.store, err) : 0;

@@ -23,6 +23,7 @@ struct buf;
 struct collect_options;
 struct collect_result;
 struct lineage;
+struct mountinfo;
 struct point_file;
 struct source;
 struct target;
@@ -162,6 +163,9 @@ enum target_access {
 	TARGET_UPLOAD =
 		STORE_FOR_UPLOAD, /* as TARGET_WRITE, and an unmounted store runs its uploader */
 };
+
+/* Sets RET to the commands that remove and replace the dead MOUNT. */
+void target_explain_dead(const struct mountinfo *mount, struct reterr *ret);
 
 /*
  * Opens what locate() finds for PATH (borrowed until target_close). Under TARGET_READ nothing is

@@ -14,6 +14,7 @@
 #include "engine/engine.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
+#include "store/set_aside.h"
 #include "store/store.h"
 
 static int name_paths(struct recovery *recovery, struct reterr *err)
@@ -27,7 +28,8 @@ static int name_paths(struct recovery *recovery, struct reterr *err)
 		length--;
 	if (snprintf(recovery->clone, PATH_MAX, "%.*s.recovering-%s", length, store, id) >=
 		    PATH_MAX ||
-	    snprintf(recovery->aside, PATH_MAX, "%.*s.replaced-%s", length, store, id) >= PATH_MAX)
+	    snprintf(recovery->aside, PATH_MAX, "%.*s" SET_ASIDE_REPLACED "%s", length, store,
+		     id) >= PATH_MAX)
 		return reterr_set(err, -ENAMETOOLONG, "the name is too long");
 	return 0;
 }
@@ -223,7 +225,7 @@ static int found_in_clone(struct recovery *recovery, const struct identity *addr
 	if (r == 0 && recovery->survivor)
 		r = move(recovery->store, recovery->aside, err);
 	if (r == 0 && recovery->survivor)
-		log_warning(
+		log_error(
 			"the bucket has data that '%s' lacked, so the cluster continues from the bucket. Changes that were never uploaded are only in '%s': mount that with -o ro to copy them out, then delete it",
 			recovery->store, recovery->aside);
 	return r < 0 ? r : move(recovery->clone, recovery->store, err);

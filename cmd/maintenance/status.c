@@ -17,6 +17,8 @@
 #include "cmd/subcommand.h"
 #include "process/child.h"
 #include "process/log.h"
+#include "status/health.h"
+#include "status/status.h"
 #include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
 #include "store/lock_owner.h"
@@ -137,6 +139,27 @@ static bool is_healthy(const struct report *report)
 	return json_has_text(json_get(report->summary, "health"), "state", "ok");
 }
 
+/* For a target that cannot be opened: if its mount is dead, RET gets a report of only the health. */
+static bool report_dead(const char *target, struct report *ret)
+{
+	CLEANUP(location_done) struct location at = {0};
+	struct status_report known = {.role = STATUS_READER};
+	CLEANUP(buf_done) struct buf json = {.max = STATUS_TEXT_MAX};
+	struct json_writer w = {.out = &json};
+	struct health health;
+
+	if (locate_mounted(target, &at, NULL) < 0 || !locate_is_dead(&at.mount))
+		return false;
+	target_explain_dead(&at.mount, &known.dead_mount);
+	health_evaluate(&known, &health);
+	buf_clear(&ret->text);
+	json_free(&ret->summary);
+	json_open(&w, JSON_MAP);
+	health_as_json(&health, &w);
+	return json_close(&w, JSON_MAP) >= 0 && buf_append(&ret->text, json.data, json.size) == 0 &&
+	       json_parse(&json, &ret->summary) == 0;
+}
+
 /* Reopens the target each time, since the store may have been mounted meanwhile. Returns the exit code. */
 static int read_report(const struct status *status, struct report *ret)
 {
@@ -191,6 +214,8 @@ static int print_one(const struct status *status)
 	char *store = NULL;
 
 	const int code = read_report(status, &report);
+	if (code != EXIT_CODE_DONE && status->json && report_dead(status->target, &report))
+		print_lines(&report.text);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	clear_screen(status);
@@ -236,43 +261,102 @@ static bool add_mounted(const void *arg, const char *source, uid_t user)
 	return false;
 }
 
+static void print_row_as_json(const char *store, const char *mountpoint,
+			      const struct report *report)
+{
+	struct json_writer w = json_line_begin(stdout);
+
+	print_json_name(&w, "store", store);
+	json_name_string(&w, "mountpoint", mountpoint);
+	json_key(&w, "status");
+	if (report->summary)
+		json_copy(&w, report->summary);
+	else
+		json_verbatim(&w, buf_slice(&report->text), false);
+	json_line_end(&w);
+}
+
+static void print_row_as_text(const char *store, const char *mountpoint,
+			      const struct report *report)
+{
+	yajl_val summary = report->summary;
+	const char *url = json_get_text(json_get(summary, "cloud"), "url");
+
+	print_name(store);
+	if (*url)
+		(void)printf("  %s\n", url);
+	(void)printf("  %s; upload: ",
+		     summary ? json_get_text(json_get(summary, "health"), "state") : "stopping");
+	if (json_get(summary, "bytes_stored"))
+		status_summary_print_upload(summary);
+	else
+		(void)fputs(summary ? "unknown" : "running", stdout);
+	(void)fputs(mountpoint ? "; at " : "; ", stdout);
+	print_name(mountpoint ? mountpoint : "not mounted");
+	if (summary && !is_healthy(report)) {
+		(void)fputs("  ", stdout);
+		status_summary_print_health(summary);
+	}
+}
+
+/* Returns the exit code. */
+static int print_row(const struct status *status, const char *mountpoint,
+		     const struct report *report)
+{
+	(status->json ? print_row_as_json : print_row_as_text)(status->target, mountpoint, report);
+	return fflush(stdout) != 0 || (status->check && !is_healthy(report)) ? EXIT_CODE_FAILED
+									     : EXIT_CODE_DONE;
+}
+
+/* Accepts one mount of a store: that which comes after SKIP others. */
+struct nth_mount {
+	const char *store;
+	unsigned *skip;
+};
+
+static bool is_nth_mount(const void *arg, const char *source, uid_t user)
+{
+	const struct nth_mount *nth = arg;
+
+	return user == geteuid() && strcmp(source, nth->store) == 0 && (*nth->skip)-- == 0;
+}
+
+/* A store that was mounted again elsewhere has left its dead mount behind. Returns the exit code. */
+static int print_abandoned(const struct status *status, dev_t current)
+{
+	int code = EXIT_CODE_DONE;
+
+	for (unsigned n = 0;; n++) {
+		CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+		CLEANUP(report_done) struct report report = {.text.max = TREE_REPORT_MAX};
+		const struct nth_mount nth = {.store = status->target, .skip = &(unsigned){n}};
+		const struct mountinfo_query query = {.accepts = is_nth_mount, .arg = &nth};
+
+		if (mountinfo_find(0, &query, &mount) < 0)
+			return code;
+		if (mount.device != current && report_dead(mount.mountpoint, &report) &&
+		    print_row(status, mount.mountpoint, &report) != EXIT_CODE_DONE)
+			code = EXIT_CODE_FAILED;
+	}
+}
+
 /* Runs in a child, because a daemon may hang. Returns the exit code. */
-static int print_row(void *arg, struct reterr *err)
+static int print_store(void *arg, struct reterr *err)
 {
 	const struct status *status = arg;
 	CLEANUP(report_done) struct report report = {0};
 	CLEANUP(location_done) struct location at = {0};
 
 	const int r = locate(status->target, &at, err);
-	if (r < 0 || read_report(status, &report) != EXIT_CODE_DONE)
-		return r < 0 ? r : EXIT_CODE_FAILED;
-	yajl_val cloud = json_get(report.summary, "cloud");
-	const char *health = report.summary
-				     ? json_get_text(json_get(report.summary, "health"), "state")
-				     : "stopping";
-	if (status->json) {
-		struct json_writer w = json_line_begin(stdout);
-		print_json_name(&w, "store", status->target);
-		json_name_string(&w, "mountpoint", at.mount.mountpoint);
-		json_key(&w, "status");
-		if (report.summary)
-			json_copy(&w, report.summary);
-		else
-			json_verbatim(&w, buf_slice(&report.text), false);
-		json_line_end(&w);
-	} else {
-		print_name(status->target);
-		if (*json_get_text(cloud, "url"))
-			(void)printf("  %s\n", json_get_text(cloud, "url"));
-		(void)printf("  %s; upload: ", health);
-		if (report.summary)
-			status_summary_print_upload(report.summary);
-		(void)printf("%s; %s", report.summary ? "" : "running",
-			     at.mount.mountpoint ? "at " : "");
-		print_name(at.mount.mountpoint ? at.mount.mountpoint : "not mounted");
-	}
-	return fflush(stdout) != 0 || (status->check && !is_healthy(&report)) ? EXIT_CODE_FAILED
-									      : EXIT_CODE_DONE;
+	if (r < 0)
+		return r;
+	const bool is_read = read_report(status, &report) == EXIT_CODE_DONE;
+	if (!is_read && !report_dead(status->target, &report))
+		return EXIT_CODE_FAILED;
+	const int code = print_row(status, at.mount.mountpoint, &report);
+	return print_abandoned(status, at.mount.device) == EXIT_CODE_DONE && is_read
+		       ? code
+		       : EXIT_CODE_FAILED;
 }
 
 static int print_list(const struct status *status)
@@ -301,7 +385,7 @@ static int print_list(const struct status *status)
 				     .json = status->json,
 				     .check = status->check};
 		struct reterr err = {0};
-		r = child_call(print_row, &one, ANSWER_S, &err);
+		r = child_call(print_store, &one, ANSWER_S, &err);
 		if (r < 0)
 			log_error("cannot print the state of '%s': %s", one.target,
 				  r == -ETIME ? "it does not answer" : store_why(&err, r));

@@ -23,9 +23,9 @@ static bool knows(yajl_val object, const char *name)
 	return value && !YAJL_IS_NULL(value);
 }
 
-static void print_health(yajl_val status)
+void status_summary_print_health(yajl_val status)
 {
-	yajl_val health = json_get(status, "health"), cluster = json_get(status, "cluster"), reason;
+	yajl_val health = json_get(status, "health"), reason;
 
 	(void)printf("health     %s", json_get_text(health, "state"));
 	for (size_t i = 0; (reason = json_at(json_get(health, "reasons"), i)); i++) {
@@ -34,6 +34,13 @@ static void print_health(yajl_val status)
 			(void)printf(" (%s)", json_get_text(reason, "cause"));
 	}
 	(void)putchar('\n');
+}
+
+static void print_health(yajl_val status)
+{
+	yajl_val cluster = json_get(status, "cluster");
+
+	status_summary_print_health(status);
 	if (json_is_true(status, "read_only"))
 		(void)printf("state      READ-ONLY: %s\n",
 			     json_get_text(status, "read_only_reason"));

@@ -8,5 +8,7 @@
 void status_summary_print(yajl_val status, const char *store, bool alone);
 /* Whether everything is uploaded, and else the backlog. Prints no newline. */
 void status_summary_print_upload(yajl_val status);
+/* The line with the health and its reasons. */
+void status_summary_print_health(yajl_val status);
 
 #endif

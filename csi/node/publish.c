@@ -123,7 +123,7 @@ static int prepare_filesystem(struct publish *p)
 	struct attachment *a = p->a;
 	const uint64_t size = p->persistent.capacity, quota = size < QUOTA_MIN ? QUOTA_MIN : size;
 
-	if (attachment_probe(a, &p->err) < 0 || release_keep_deposed(a, false, &p->err) < 0)
+	if (release_keep_deposed(a, false, &p->err) < 0 || attachment_probe(a, &p->err) < 0)
 		return fail(p, GRPC_INTERNAL);
 	if (a->probe.lossless != p->self.lossless)
 		return grpc_fail(p->call, GRPC_INTERNAL, "the mount does not have durability=%s",

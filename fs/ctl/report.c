@@ -85,6 +85,8 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 			   &ret->run_missing);
 	programs_export(&fs->programs, &ret->export);
 	copy_problem(fs, &ret->copy_incomplete);
+	if (options->surroundings)
+		options->surroundings(options->surroundings_arg, ret);
 	add_limits(engine, tree, ret);
 	tree_dirty(tree, &dirty);
 	engine_stats(engine, &ret->stats);

@@ -13,6 +13,8 @@
 #include "store/attach/acquire.h"
 #include "store/attach/attach.h"
 #include "store/config/settings.h"
+#include "store/report.h"
+#include "store/set_aside.h"
 #include "store/store.h"
 
 /* -EROFS the bucket has something that the store lacks. A take-back excuses no difference. */
@@ -35,7 +37,7 @@ static void name_aside(const char *store, char ret[static PATH_MAX])
 
 	do {
 		(void)strftime(date, sizeof(date), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
-		(void)snprintf(ret, PATH_MAX, "%s.deposed-%s", store, date);
+		(void)snprintf(ret, PATH_MAX, "%s" SET_ASIDE_DEPOSED "%s", store, date);
 		now++;
 	} while (access(ret, F_OK) == 0);
 }
@@ -64,35 +66,67 @@ static bool is_empty_clone(const char *store)
 	       store_role_follows(description.role) && io_dir_is_empty(path) > 0;
 }
 
+static bool has_no_backlog(const struct acquire *how)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+	struct status_report report;
+
+	if (store_begin(how->path, how->settings, STORE_FOR_READ, NULL, &store) < 0)
+		return false;
+	store_report(store.engine, store.settings, false, &report);
+	return !report.stats.damaged && report.cloud.manifest > 0 &&
+	       report.cloud.bytes_behind == 0 && !report.cloud.root_behind;
+}
+
+/* Whether the bucket's history continues from the store's last manifest. */
+static bool is_succeeded(const struct acquire *how)
+{
+	CLEANUP(store_abandon) struct store store = {0};
+	struct attach_decision decision = {.found = CASE_UNREADABLE};
+	struct attach_bucket bucket;
+
+	if (store_begin(how->path, how->settings, STORE_FOR_DISK, NULL, &store) == 0)
+		(void)!store_attach_claim(&store, 0, &bucket, &decision, NULL);
+	return decision.found == CASE_OUTDATED || decision.found == CASE_SUCCEEDED;
+}
+
+static void advise_deletion(const char *url, const char *aside)
+{
+	log_warning(
+		"another machine has taken over '%s', so a new clone replaces this store. It had uploaded everything: you can delete '%s'",
+		url, aside);
+}
+
+/* Files may leave the mount, so -q does not silence this. */
 static void advise(enum acquire_cause cause, const char *url, const char *aside)
 {
 	switch (cause) {
 	case ACQUIRE_DEPOSED:
-		log_warning(
+		log_error(
 			"another machine has taken over '%s', or this store cannot continue it. Changes that were never uploaded are "
 			"only in '%s': mount that with -o ro to copy them out, then delete it",
 			url, aside);
 		break;
 	case ACQUIRE_COPIED:
-		log_warning(
+		log_error(
 			"the store was copied or moved, so a new clone replaces it. Delete '%s' once `protofs scrub --cloud` finds the bucket intact",
 			aside);
 		break;
 	case ACQUIRE_REFILLED:
-		log_warning(
+		log_error(
 			"another store has filled the bucket anew, or an old manifest is lost, so a new clone replaces this store. If files are missing, "
 			"recover them with `protofs export '%s' --to DIR`. Then delete that store",
 			aside);
 		break;
 	case ACQUIRE_LAST_COPY:
-		log_warning(
+		log_error(
 			"a later owner has given up data that this machine still has, so a new clone replaces its store. "
-			"Recover the files in .ctl/lost with `protofs export '%s' --to DIR`, then delete that store",
+			"Recover the files in .protofs/.ctl/lost with `protofs export '%s' --to DIR`, then delete that store",
 			aside);
 		break;
 	case ACQUIRE_OUTDATED:
 	case ACQUIRE_UNUSABLE:
-		log_warning(
+		log_error(
 			"the store is damaged, so a new clone replaces it. If files are missing, "
 			"recover them with `protofs export '%s' --to DIR`. Then delete that store",
 			aside);
@@ -128,11 +162,17 @@ int acquire_replace(const struct acquire *how, enum acquire_cause cause, struct 
 		io_remove_tree(aside);
 		return r;
 	}
-	r = file_owner_give_tree(AT_FDCWD, aside, file_owner_of(AT_FDCWD, how->path));
+	const bool is_uploaded = cause == ACQUIRE_DEPOSED && has_no_backlog(how) &&
+				 is_succeeded(how);
+	r = set_aside_mark(how->path, is_uploaded);
+	if (r == 0)
+		r = file_owner_give_tree(AT_FDCWD, aside, file_owner_of(AT_FDCWD, how->path));
 	if (r == 0)
 		r = exchange(aside, how->path);
 	if (is_empty_clone(aside))
 		io_remove_tree(aside);
+	else if (r == 0 && is_uploaded)
+		advise_deletion(how->settings->cloud, aside);
 	else if (r == 0)
 		advise(cause, how->settings->cloud, aside);
 	if (r < 0)

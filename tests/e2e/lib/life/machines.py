@@ -260,7 +260,8 @@ class Machine:
         return views_of(self.mnt)
 
     def complaints(self) -> set[str]:
-        return {reason["reason"] for reason in self.status()["health"]["reasons"]} - self.excused
+        kept = {"set_aside"} if any(".deposed-" in store or ".replaced-" in store for store in self.stores()) else set()
+        return {reason["reason"] for reason in self.status()["health"]["reasons"]} - self.excused - kept
 
     def reports_failure(self) -> bool:
         """A request that is merely slow also shows in the health."""

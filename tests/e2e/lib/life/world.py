@@ -220,6 +220,7 @@ class World:
         if files:
             stores = [store for store in machine.stores() if store != machine.store and f"{store}'" in machine.said()]
             check_eq(len(stores), 1, f"the stores that {machine.name} has set aside and named, for {sorted(files)}")
+            check(not os.path.exists(f"{stores[0]}/cloud.complete"), f"health keeps silent about {sorted(files)}")
             reader = self.visitor()
             reader.spawn("mount", "-f", stores[0], reader.mnt, "--ro")
             reader.wait_mounted()

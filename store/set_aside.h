@@ -1,0 +1,25 @@
+/*
+ * Stores that a new clone has replaced. Each lies beside its replacement, as STORE.deposed-TIME or
+ * STORE.replaced-ID, until the user deletes or moves it.
+ */
+#ifndef PROTOFS_STORE_SET_ASIDE_H
+#define PROTOFS_STORE_SET_ASIDE_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+#define SET_ASIDE_DEPOSED ".deposed-"
+#define SET_ASIDE_REPLACED ".replaced-"
+
+/* Call before STORE is set aside. IS_UPLOADED: the bucket is known to have all its changes. */
+MUST_CHECK int set_aside_mark(const char *store, bool is_uploaded);
+
+/*
+ * Whether a predecessor of STORE may have changes that the bucket lacks. If so, RET has the command
+ * that shows them. Lists the parent of STORE, which is canonical. Any thread.
+ */
+bool set_aside_find(const char *store, struct reterr *ret);
+
+#endif
