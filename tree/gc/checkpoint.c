@@ -203,15 +203,16 @@ MUST_CHECK static int write_version(struct run_writer *writer, struct filter *fi
 	bool tombstone;
 	int r = 0;
 
-	if (!filter_keeps(filter, version, &tombstone))
-		return 0;
+	const bool keeps = filter_keeps(filter, version, &tombstone);
 	if (tombstone)
 		r = run_write(writer, &(struct version){
 					      .item = {.key = version->item.key, .tombstone = true},
 					      .seq = filter->tombstone_seq});
-	if (r == 0 && relocation)
+	if (r < 0 || !keeps)
+		return r;
+	if (relocation)
 		relocate_item(relocation, &version->item, value);
-	return r < 0 ? r : run_write(writer, version);
+	return run_write(writer, version);
 }
 
 /* What a checkpoint does with the frozen memtable and the newest COUNT runs. */

@@ -139,7 +139,7 @@ static void begin_key(struct filter *filter, struct key key)
 		filter->dead_count = 0;
 	filter->key = key;
 	filter->served = 0;
-	filter->tombstone = false;
+	filter->tombstone = filter->has_kept = filter->is_open = false;
 }
 
 /* Counts the read points of RANGE at which the inode exists. */
@@ -157,6 +157,21 @@ static void count_viewers(struct filter *filter, struct read_range range)
 		if (first == filter->viewer)
 			filter->viewer = end;
 	}
+}
+
+/*
+ * Whether ITEM, as RANGE sees it, belongs to a file that was unlinked but open, and has been closed or
+ * linked since. No path in those snapshots leads to it. Its ORPHAN item goes in the same compaction.
+ */
+static bool is_past_orphan(struct filter *filter, const struct item *item, struct read_range range)
+{
+	const bool is_orphan = !item->tombstone &&
+			       (item->key.object == 0 ? key_type(item->key) == ITEM_ORPHAN
+						      : key_type(item->key) == ITEM_INODE &&
+								inode_is_unlinked(item->value));
+	if (range.first == 0)
+		filter->is_open = is_orphan;
+	return is_orphan && filter->all && !filter->is_open;
 }
 
 bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_tombstone)
@@ -180,17 +195,18 @@ bool filter_keeps(struct filter *filter, const struct version *version, bool *re
 	count_viewers(filter, range);
 	if (filter->viewers == 0)
 		return false;
-	/* In a snapshot, no path leads to a file that was unlinked but open, and no program holds it. */
-	const bool deletes = item->tombstone || (is_inode && filter->all && range.first > 0 &&
-						 inode_is_unlinked(item->value));
+	const bool deletes = is_past_orphan(filter, item, range) || item->tombstone;
 	if (is_inode && deletes)
 		filter->dead[filter->dead_count++] = range;
 	if (deletes && filter->all) {
-		filter->tombstone = true;
+		/* A file that was linked later keeps its older items, which RANGE must never hold. */
+		*ret_tombstone = is_inode && filter->has_kept;
+		filter->tombstone = !*ret_tombstone;
 		filter->tombstone_seq = version->seq;
 		return false;
 	}
 	*ret_tombstone = filter->tombstone;
 	filter->tombstone = false;
+	filter->has_kept = true;
 	return true;
 }

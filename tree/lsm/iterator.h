@@ -57,8 +57,8 @@ struct read_range {
 
 /*
  * The compaction filter. A read point is a sequence number, and sees the newest version up to it. A
- * version is kept if some read point sees it, unless its inode is deleted at that point. For a
- * snapshot, an inode without links counts as deleted.
+ * version is kept if some read point sees it, unless its inode is deleted at that point. Once
+ * a file is no longer open, a version without links counts as deleted.
  */
 struct filter {
 	const uint64_t *read_points; /* descending; the first is UINT64_MAX, the present */
@@ -66,6 +66,8 @@ struct filter {
 	bool all; /* no older run remains, so final tombstones can be dropped */
 
 	struct key key;
+	bool has_kept; /* a version of KEY */
+	bool is_open;  /* KEY belongs to a file that the present has without links */
 	size_t served; /* read points that have found their version of KEY */
 	/* The read points at which the inode of KEY is deleted. A rollback can revive an inode. */
 	struct read_range *dead;
@@ -80,7 +82,7 @@ struct filter {
 MUST_CHECK int filter_start(struct filter *filter, const uint64_t *read_points,
 			    size_t read_point_count, bool all);
 void filter_done(struct filter *filter);
-/* Whether to keep VERSION. RET_TOMBSTONE: first write a tombstone at filter.tombstone_seq. */
+/* Whether to keep VERSION. RET_TOMBSTONE: in either case, first write a tombstone at filter.tombstone_seq. */
 bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_tombstone);
 
 #endif
