@@ -1,6 +1,6 @@
 /*
  * Random operations on a tree and on a model of it in memory. After a power cut the tree must be what the log said at some
- * moment, and not before the last sync.
+ * moment, and not before the last sync. From seed RESCUE_SEED on, time passes, and rescue snapshots precede deletions.
  *
  *	test_model              some seeds
  *	test_model SEED         one of them, tracing each operation
@@ -16,10 +16,12 @@
 #include "base/invariant.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
+#include "tree/rescue.h"
 
 enum {
 	NODES = 24,
@@ -29,7 +31,8 @@ enum {
 	SIZE_MAX_ = 400 << 10,
 	STEPS = 120,
 	STATES = 1 << 12,
-	SNAPSHOTS_MAX = 64,
+	SNAPSHOTS_MAX = 2 * STEPS,
+	RESCUE_SEED = 1000,
 	OPERATIONS = 150, /* disk operations in a collection and a checkpoint */
 };
 
@@ -44,6 +47,8 @@ struct node {
 	int parent; /* of a directory */
 	unsigned links;
 	struct content now, logged;
+	uint64_t born_ms;
+	uint64_t unsaved_ms; /* of its oldest write that no rescue has, or 0 */
 };
 
 struct model {
@@ -59,9 +64,15 @@ struct model {
 	 */
 	uint64_t states[STATES];
 	size_t state_count, synced;
-	uint64_t snapshots[SNAPSHOTS_MAX]; /* their states; each has its number here as its name */
+	uint64_t snapshots[SNAPSHOTS_MAX]; /* their states */
+	char snapshot_names[SNAPSHOTS_MAX][SNAPSHOT_DATED_SIZE];
 	bool kept[SNAPSHOTS_MAX];
 	int snapshot_count;
+	bool rescues;
+	struct fake_clock clock;
+	uint64_t rescue_ms;               /* of the last one in this mount, or 0 */
+	uint64_t rescued[SNAPSHOTS_MAX];  /* for a rescue, its transaction */
+	size_t rescued_at[SNAPSHOTS_MAX]; /* and its index in STATES */
 	const char *problem;
 };
 
@@ -211,8 +222,10 @@ static bool is_consistent(struct tree *tree)
 
 static void open_tree(struct model *model)
 {
-	const struct tree_options options = {
-		.no_flusher = true, .data_size = 300000, .report = tell_event};
+	const struct tree_options options = {.no_flusher = true,
+					     .data_size = 300000,
+					     .clock = model->rescues ? &model->clock.clock : NULL,
+					     .report = tell_event};
 	struct reterr err = {0};
 	int r = engine_open(model->disk, NULL, &err, &model->engine);
 	if (r == 0)
@@ -220,8 +233,75 @@ static void open_tree(struct model *model)
 	if (r < 0)
 		(void)printf("%s\n", err.text);
 	CHECK(model, r == 0);
-	if (r == 0)
-		CHECK(model, is_consistent(model->tree));
+	if (r < 0)
+		return;
+	CHECK(model, is_consistent(model->tree));
+	tree_rescue_enable(model->tree, model->rescues);
+	model->rescue_ms = 0;
+}
+
+/* ---- Rescues -------------------------------------------------------------------------------- */
+
+static void note_rescue(struct model *model, const struct tree_snapshot *rescue)
+{
+	const uint64_t now_ms = model->clock.now_ms;
+	const int number = model->snapshot_count++;
+
+	invariant(number < SNAPSHOTS_MAX);
+	tell(model, "rescue", number, 0, now_ms);
+	CHECK(model, model->rescue_ms == 0 || now_ms - model->rescue_ms >= RESCUE_MS);
+	model->rescue_ms = now_ms;
+	(void)memccpy(model->snapshot_names[number], rescue->name, '\0', SNAPSHOT_DATED_SIZE);
+	model->snapshots[number] = model_state(model, 0, false, 1);
+	model->kept[number] = true;
+	for (int i = DIRECTORIES; i < NODES; i++) {
+		log_node(&model->nodes[i]);
+		model->nodes[i].unsaved_ms = 0;
+	}
+	model->rescued[number] = rescue->number;
+	model->rescued_at[number] = model->state_count;
+	note_state(model);
+}
+
+/* As the mount does before NODE is moved or loses contents. Checks invariants 1 and 4 of rescue.h. */
+static void threaten(struct model *model, int node, enum tree_threat threat)
+{
+	struct tree_snapshot newest = {0};
+	struct tree_attr attr;
+
+	if (!model->rescues || node < 0)
+		return;
+	struct node *victim = &model->nodes[node];
+	const uint64_t now_ms = model->clock.now_ms, seq = log_last_seq(model->tree->log);
+	CHECK(model, tree_attr(model->tree, victim->inode, &attr) == 0);
+	attr.birth_ns = (int64_t)(model->clock.wall_ns - (now_ms - victim->born_ms) * 1000000);
+	attr.ctime_ns = 0; /* the allowance would hide a rescue that is missing */
+	(void)tree_rescue(model->tree, &attr, threat);
+	if (tree_snapshots_newest(model->tree, &newest, 1) == 1 && newest.number > seq) {
+		CHECK(model, newest.rescue && now_ms - victim->born_ms >= RESCUE_MS);
+		note_rescue(model, &newest);
+	}
+	CHECK(model, victim->unsaved_ms == 0 || now_ms - victim->unsaved_ms < RESCUE_MS);
+	if (threat == TREE_EMPTY)
+		victim->unsaved_ms = 0;
+}
+
+/*
+ * Checks invariant 2: CRASHED has every rescue that precedes one of its transactions. Returns whether
+ * the cut may have come during the writeback for one, which leaves a state that the model lacks.
+ */
+static bool check_rescues(const struct model *model, struct model *crashed)
+{
+	struct tree_snapshot found;
+
+	for (int i = 0; i < model->snapshot_count; i++) {
+		if (model->rescued[i] > log_last_seq(crashed->tree->log))
+			return model->rescued_at[i] > model->synced;
+		if (model->rescued[i] && model->kept[i])
+			CHECK(crashed, tree_snapshot_find(crashed->tree, model->snapshot_names[i],
+							  &found) == 0);
+	}
+	return false;
 }
 
 /* ---- Operations ----------------------------------------------------------------------------- */
@@ -258,6 +338,8 @@ static void op_make(struct model *model)
 	made->inode = attr.inode;
 	made->links = 1;
 	made->parent = directory;
+	made->born_ms = model->clock.now_ms;
+	made->unsaved_ms = 0;
 	made->now.size = made->logged.size = 0;
 	model->names[directory][name] = node;
 	for (int i = 0; sub && i < NAMES; i++)
@@ -284,6 +366,8 @@ static void write_node(struct model *model, int node, const uint8_t *data, size_
 	tell(model, "write", node, (int)size, offset);
 	CHECK(model, tree_write(model->tree, model->nodes[node].inode, data, size, offset, 0) == 0);
 	if (size > 0) {
+		if (model->nodes[node].unsaved_ms == 0)
+			model->nodes[node].unsaved_ms = model->clock.now_ms;
 		if (offset > now->size)
 			memset(now->bytes + now->size, 0, offset - now->size);
 		memcpy(now->bytes + offset, data, size);
@@ -347,6 +431,10 @@ static void op_truncate(struct model *model)
 		return;
 	struct content *now = &model->nodes[node].now;
 	size_t size = (size_t)draw(model, draw(model, 2) ? SIZE_MAX_ : now->size + 1);
+	if (model->rescues && draw(model, 2))
+		size = 0;
+	if (size < now->size)
+		threaten(model, node, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
 	struct tree_attr attr = {.size = size};
 	bool clean = draw(model, 2);
 	if (clean)
@@ -428,6 +516,7 @@ static void op_remove(struct model *model)
 		CHECK(model, tree_unlink(model->tree, parent, name_of(name)) == -ENOENT);
 		return;
 	}
+	threaten(model, node, TREE_REMOVE);
 	if (!is_directory(model, node)) {
 		CHECK(model, tree_rmdir(model->tree, parent, name_of(name)) == -ENOTDIR);
 		CHECK(model, tree_unlink(model->tree, parent, name_of(name)) == 0);
@@ -500,6 +589,14 @@ static int rename_outcome(const struct model *model, int from, int to, int from_
 	return is_directory(model, to) && !is_empty(model, to) ? -ENOTEMPTY : 0;
 }
 
+/* The rename of a directory writes back all files, each in a transaction of its own. */
+static void sync_all_nodes(struct model *model)
+{
+	for (int i = DIRECTORIES; i < NODES; i++)
+		log_node(&model->nodes[i]);
+	sync_node(model, 0);
+}
+
 static void op_rename(struct model *model)
 {
 	int from_directory = draw_directory(model), to_directory = draw_directory(model);
@@ -510,22 +607,29 @@ static void op_rename(struct model *model)
 	int outcome = rename_outcome(model, from, to, from_directory, to_directory, exchange);
 
 	tell(model, exchange ? "exchange" : "rename", from, to, (uint64_t)to_directory);
+	if (outcome == 0) {
+		threaten(model, from, TREE_MOVE);
+		threaten(model, to, exchange ? TREE_MOVE : TREE_REMOVE);
+	}
+	const bool flushes = from >= 0 && from < DIRECTORIES && files_dirty(model->tree->files) > 0;
 	int r = tree_rename(model->tree, model->nodes[from_directory].inode, name_of(from_name),
 			    model->nodes[to_directory].inode, name_of(to_name),
 			    exchange ? RENAME_EXCHANGE : 0);
 	CHECK(model, r == (outcome == 1 ? 0 : outcome));
 	if (from >= DIRECTORIES)
 		log_node(&model->nodes[from]);
-	if (outcome != 0)
-		return;
-	if (!exchange && to >= 0)
-		drop_node(model, to);
-	model->names[from_directory][from_name] = exchange ? to : -1;
-	model->names[to_directory][to_name] = from;
-	if (is_directory(model, from))
-		model->nodes[from].parent = to_directory;
-	if (exchange && is_directory(model, to))
-		model->nodes[to].parent = from_directory;
+	if (outcome == 0) {
+		if (!exchange && to >= 0)
+			drop_node(model, to);
+		model->names[from_directory][from_name] = exchange ? to : -1;
+		model->names[to_directory][to_name] = from;
+		if (is_directory(model, from))
+			model->nodes[from].parent = to_directory;
+		if (exchange && is_directory(model, to))
+			model->nodes[to].parent = from_directory;
+	}
+	if (flushes)
+		sync_all_nodes(model);
 }
 
 static void op_sync(struct model *model)
@@ -562,12 +666,12 @@ static void op_checkpoint(struct model *model)
 static void op_snapshot(struct model *model)
 {
 	struct tree_snapshot snapshot;
-	char name[16];
 
 	if (model->snapshot_count == SNAPSHOTS_MAX)
 		return;
 	int number = model->snapshot_count++;
-	(void)snprintf(name, sizeof(name), "%d", number);
+	char *name = model->snapshot_names[number];
+	(void)snprintf(name, SNAPSHOT_DATED_SIZE, "%d", number);
 	tell(model, "snapshot", number, 0, 0);
 	CHECK(model, tree_snapshot_make(model->tree, name, &snapshot) == 0);
 	CHECK(model, tree_snapshot_make(model->tree, name, &snapshot) == -EEXIST);
@@ -584,9 +688,8 @@ static void op_snapshot(struct model *model)
 static void op_forget_snapshot(struct model *model)
 {
 	int number = model->snapshot_count ? (int)draw(model, (uint64_t)model->snapshot_count) : 0;
-	char name[16];
+	const char *name = model->snapshot_names[number];
 
-	(void)snprintf(name, sizeof(name), "%d", number);
 	tell(model, "forget", number, 0, 0);
 	CHECK(model,
 	      tree_snapshot_remove(model->tree, name) == (model->kept[number] ? 0 : -ENOENT));
@@ -603,9 +706,12 @@ struct checking {
 static bool check_snapshot(void *arg, const struct tree_snapshot *snapshot)
 {
 	struct checking *checking = arg;
-	long number = strtol(snapshot->name, NULL, 10);
 	struct tree *past = NULL;
+	int number = 0;
 
+	while (number + 1 < checking->model->snapshot_count &&
+	       strcmp(checking->model->snapshot_names[number], snapshot->name) != 0)
+		number++;
 	checking->count++;
 	checking->wrong = tree_snapshot_open(checking->tree, snapshot, &past) < 0 ||
 			  tree_state(past, TREE_TOP, 1) != checking->model->snapshots[number];
@@ -702,8 +808,14 @@ static void step(struct model *model)
 		op_checkpoint, op_checkpoint, op_snapshot, op_forget_snapshot,
 		op_extend,     op_rewrite,    op_rewrite,
 	};
+	static void (*const destructions[])(struct model *) = {op_truncate, op_remove, op_rename};
+
+	if (model->rescues)
+		fake_clock_advance_ms(&model->clock, draw(model, 4) * RESCUE_MS / 8);
 	if (draw(model, 40) == 0)
 		op_remount(model);
+	else if (model->rescues && draw(model, 3) == 0)
+		destructions[draw(model, ARRAY_SIZE(destructions))](model);
 	else
 		operations[draw(model, ARRAY_SIZE(operations))](model);
 	if (!model->problem && !sim_disk_is_off(model->disk))
@@ -769,7 +881,8 @@ static void check_cut(struct model *model, uint64_t seed)
 		uint64_t state = tree_state(after.tree, TREE_TOP, 1);
 		for (size_t i = model->synced; i < model->state_count; i++)
 			known = known || model->states[i] == state;
-		CHECK(&after, known);
+		const bool is_partial = check_rescues(model, &after);
+		CHECK(&after, known || is_partial);
 		change_and_sync(&after);
 	}
 	if (!after.problem)
@@ -784,6 +897,8 @@ static struct model *model_new(uint64_t seed, bool told)
 	invariant(model != NULL);
 	model->random = seed * 7919 + 88172645463325252u;
 	model->told = told;
+	model->rescues = seed >= RESCUE_SEED;
+	fake_clock_init(&model->clock);
 	model->disk = sim_disk_new(seed);
 	for (int i = 0; i < NODES; i++) {
 		model->nodes[i].now.bytes = calloc(1, SIZE_MAX_);
@@ -847,8 +962,8 @@ int main(int argc, char **argv)
 	if (argc > 1)
 		return !run(strtoull(argv[1], NULL, 10), true);
 	for (uint64_t seed = 1; seed <= seeds && good; seed++)
-		good = run(seed, false);
+		good = run(seed, false) && run(RESCUE_SEED + seed, false);
 	(void)printf("%llu histories of %d operations, each with %d power cuts\n",
-		     (unsigned long long)seeds, STEPS, STEPS / CUT_EVERY + 1);
+		     2 * (unsigned long long)seeds, STEPS, STEPS / CUT_EVERY + 1);
 	return !good;
 }
