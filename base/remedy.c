@@ -5,7 +5,7 @@
 #include <string.h>
 
 #define ATTACH_BUCKET "`protofs fsck --cloud --repair --attach-bucket STORE`"
-#define ATTACH_MOUNTED "`echo 1 > MOUNTPOINT/.ctl/attach-bucket`"
+#define ATTACH_MOUNTED "`echo 1 > MOUNTPOINT/.protofs/.ctl/attach-bucket`"
 #define REPAIR_BUCKET "run `protofs fsck --cloud --repair STORE`"
 #define ON_LAST_OWNER " on the last machine that had the filesystem mounted"
 #define NEW_BUCKET "a new, empty bucket (`cloud =` in cloud.conf)"

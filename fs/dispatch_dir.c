@@ -333,7 +333,7 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 	if (r == -EPERM)
 		reterr_set(&request.err, r,
 			   "directories can be created only among the ordinary files, not in "
-			   "space/, atoms/ or wal/");
+			   "the views of .protofs");
 	if (r == 0)
 		r = view->mkdir(&request, name, masked(&request, view, mode), &entry);
 	reply_made(&request, r, parent, name, &entry);

@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "tree/core.h"
+#include "tree/layout.h"
 #include "tree/loss.h"
 
 enum { ENTRY_PREFIX_SIZE = 9, DEPTH_MAX = 1024, LINE_SIZE_MAX = 1 << 20, NS_PER_S = 1000000000 };
@@ -242,7 +243,11 @@ static int name_missing(struct report *report, const struct item *item)
 
 	if (key_type(item->key) == ITEM_SNAPSHOT && snapshot_parse(item, &snapshot))
 		return emit(report, &line,
-			    buf_printf(&line, "'snap/%s' is missing", snapshot.name));
+			    buf_printf(&line, "'%ssnap/%s' is missing",
+				       tree_layout(report->tree) == LAYOUT_STANDARD
+					       ? ""
+					       : LAYOUT_DIRECTORY "/",
+				       snapshot.name));
 	if (inode_of(item) == 0)
 		return 0;
 	int r = surviving_entry(report, item->key, &old);

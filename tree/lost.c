@@ -109,8 +109,9 @@ void owners_report_lost(struct tree *tree)
 	for (struct slice rest = buf_slice(&lost);
 	     count <= REPORTED_MAX && slice_line(&rest, &line); count++) {
 		if (count == REPORTED_MAX)
-			(void)reterr_set(&event, -EBADMSG,
-					 "more files have lost bytes; .ctl/lost lists them all");
+			(void)reterr_set(
+				&event, -EBADMSG,
+				"more files have lost bytes; .protofs/.ctl/lost lists them all");
 		else
 			(void)reterr_set(&event, -EBADMSG, "%.*s", (int)line.size,
 					 (const char *)line.data);

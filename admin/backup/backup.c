@@ -110,10 +110,11 @@ static int sums_of(struct backup *backup, const struct target_segment *found,
 		backup->pauses++;
 		clock_sleep_ms(PAUSE_MS);
 	}
-	return reterr_set(err, -EAGAIN,
-			  "wal/%s.sum is older than the segment: a process is holding it open; "
-			  "stop that process and try again",
-			  uuid_format(&found->uuid, uuid));
+	return reterr_set(
+		err, -EAGAIN,
+		".protofs/wal/%s.sum is older than the segment: a process is holding it open; "
+		"stop that process and try again",
+		uuid_format(&found->uuid, uuid));
 }
 
 /* Whether SUMS have a hole that no finished backup has recorded. The store may have those bytes. */

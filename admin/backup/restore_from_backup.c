@@ -223,7 +223,7 @@ static int check_files(struct backup *backup, struct reterr *err)
 	if (r == 0 && count > 0)
 		restore_from_flaw(
 			&backup->from, RESTORE_FLAW_LOSS,
-			"%zu auxiliary files of space/ are left out: `cp` them into space/ "
+			"%zu auxiliary files of space/ are left out: `cp` them into .protofs/space/ "
 			"of the new mount",
 			count);
 	return r;

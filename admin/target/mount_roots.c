@@ -148,7 +148,7 @@ int target_mount_root(struct target *target, uint64_t seq, struct engine_root *r
 		if (r == 0 && ret->seq == seq)
 			return 0;
 		if (r == -ENOENT)
-			return reterr_set(err, r, "roots/%" PRIu64 " is not kept", seq);
+			return reterr_set(err, r, ".protofs/roots/%" PRIu64 " is not kept", seq);
 	} else {
 		mounted->roots.asked = seq;
 	}
@@ -230,7 +230,8 @@ static int try_publish(struct mounted *mounted, uint64_t expected, const struct 
 	(void)snprintf(path, sizeof(path), "roots/%s", target_mount_name(mounted, name));
 	link_target(wanted, link_text, sizeof(link_text));
 	if (symlinkat(link_text, mounted->top, path) < 0)
-		return target_mount_failed(mounted, -errno, "cannot create a link in roots/", err);
+		return target_mount_failed(mounted, -errno,
+					   "cannot create a link in .protofs/roots/", err);
 
 	/*
 	 * The rename fails if the root has changed since the link was created, so this check is

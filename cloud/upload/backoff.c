@@ -19,7 +19,7 @@ int upload_explain(struct reterr *err, int r)
 		return reterr_set(
 			err, r,
 			"the store has more than %zu segments, the limit for a bucket: nothing is "
-			"uploaded. `rm MOUNTPOINT/space/UUID` removes those that no root needs",
+			"uploaded. `rm MOUNTPOINT/.protofs/space/UUID` removes those that no root needs",
 			UPLOAD_SEGMENTS_MAX);
 	return reterr_set(err, r, "%s", strerror(-r));
 }

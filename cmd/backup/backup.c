@@ -128,7 +128,7 @@ const struct command command_backup = {
 	.doc = "Back up a store, mounted or not, into the directory DIR. An existing"
 	       " backup there is updated incrementally.\vAll data is verified, and "
 	       "new data is read back. Restore it with `protofs restore`, or by "
-	       "copying it into wal/in of a mount.",
+	       "copying it into .protofs/wal/in of a mount.",
 	.examples = {"backup /srv/data /backup/data", "backup /srv/data /backup/data --verify"},
 	.options = backup_options,
 	.arguments = FIELD(backup, slots[0]),

@@ -375,7 +375,7 @@ static int report_loss(const char *path, const struct fsck_session *session)
 			path);
 	if (session->lost_data)
 		log_error(
-			"'%s' is repaired, and data was lost. Keep the list above: .ctl/lost of the mount "
+			"'%s' is repaired, and data was lost. Keep the list above: .protofs/.ctl/lost of the mount "
 			"names only the files that remain and give EIO. Delete those, or replace them, "
 			"for example by `protofs export` from a backup",
 			path);

@@ -79,7 +79,7 @@ MUST_CHECK static int begin_change(struct fs_request *request, const char *name)
 	if (space_name_of(space_of(request), name, &uuid) != SPACE_NAME_FILE)
 		return reterr_set(&request->err, -EPERM,
 				  ".protofs/data/space takes only auxiliary files: copy '%s' into "
-				  "the mount's space/",
+				  "the mount's .protofs/space/",
 				  name);
 	return copy_begin_change(request);
 }

@@ -19,8 +19,9 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 
 	if (atomic_load(&space_of(request)->import) == SPACE_DAMAGED)
 		r = buf_append_text(
-			out, "space: discard the unreadable changes to auxiliary files that "
-			     ".ctl/errors lists; any of these files may be old or missing\n");
+			out,
+			"space: discard the unreadable changes to auxiliary files that "
+			".protofs/.ctl/errors lists; any of these files may be old or missing\n");
 	if (cloud)
 		cloud->status(cloud->arg, &status);
 	if (r == 0 && status.error.code == -ENOMEDIUM)
@@ -39,7 +40,7 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 	if (r == 0 && staged > 0)
 		r = buf_printf(out,
 			       "UUID: import that segment without checksums, although it may be "
-			       "incomplete; files waiting in wal/in/: %zu\n",
+			       "incomplete; files waiting in .protofs/wal/in/: %zu\n",
 			       staged);
 	return r;
 }

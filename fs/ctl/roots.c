@@ -17,7 +17,7 @@ int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)
 	uint64_t last;
 
 	if ((flags & O_ACCMODE) != O_RDONLY)
-		return reterr_set(&request->err, -EACCES, ".ctl/roots is read-only");
+		return reterr_set(&request->err, -EACCES, ".protofs/.ctl/roots is read-only");
 	visible_root_range(request, &ret->handle, &last);
 	ret->direct_io = true;
 	ret->flushless = true;

@@ -50,7 +50,7 @@ static int query_open(struct fs_request *request, int flags, struct opened *ret)
 }
 
 static const struct view view_query = {
-	.name = "snapshot query of .ctl",
+	.name = "snapshot query of .protofs/.ctl",
 	.getattr = query_getattr,
 	.open = query_open,
 	.read = text_read,

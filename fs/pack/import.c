@@ -170,10 +170,11 @@ static int explain_root(const struct engine_pointer *root, const char *reason, s
 
 static int refuse_root(const struct engine_pointer *root, struct reterr *err)
 {
-	return explain_root(root,
-			    "this filesystem has its own. If you want the copy's, publish it with "
-			    "`protofs root set`. Then write discard-copy to .ctl/allow-data-loss",
-			    err);
+	return explain_root(
+		root,
+		"this filesystem has its own. If you want the copy's, publish it with "
+		"`protofs root set`. Then write discard-copy to .protofs/.ctl/allow-data-loss",
+		err);
 }
 
 static int skip_lost_root(const struct import *import, const struct engine_pointer *root)

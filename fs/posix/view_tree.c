@@ -182,7 +182,7 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 		return 0;
 	return reterr_set(err, -EIO,
 			  "no file can be read, since the metadata has not been fetched from the "
-			  "bucket. %s.ctl/errors has the cause",
+			  "bucket. %s.protofs/.ctl/errors has the cause",
 			  fs->options.cloud ? "The mount retries automatically; " : "");
 }
 

@@ -195,7 +195,7 @@ int pending_make(struct fs_request *request, struct pending_table *pending_table
 		r = -EEXIST;
 	} else if (pending_table->count == PENDING_MAX) {
 		r = reterr_set(&request->err, -ENOSPC,
-			       "%d links in roots/ are waiting to be renamed: remove some",
+			       "%d links in .protofs/roots/ are waiting to be renamed: remove some",
 			       PENDING_MAX);
 	} else {
 		pending->position = PENDING_POSITION + ++pending_table->made;

@@ -94,7 +94,7 @@ int root_prune(struct fs_request *request, const char *text)
 	if (r < 0)
 		return reterr_set(
 			&request->err, r,
-			".ctl/prune takes the number of the oldest root to keep, or \"keep N\"");
+			".protofs/.ctl/prune takes the number of the oldest root to keep, or \"keep N\"");
 	uint64_t *times = calloc(SLICE, sizeof(*times));
 	if (!times)
 		return -ENOMEM;

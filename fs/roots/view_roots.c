@@ -73,7 +73,7 @@ MUST_CHECK static int root_spec_resolve(struct fs_request *request,
 	if (root_spec->seq > 0) {
 		int r = visible_root_get(request, root_spec->seq, ret);
 		if (r == -ENOENT)
-			reterr_set(&request->err, r, "roots/%" PRIu64 " is not kept",
+			reterr_set(&request->err, r, ".protofs/roots/%" PRIu64 " is not kept",
 				   root_spec->seq);
 		return r;
 	}
@@ -111,10 +111,11 @@ MUST_CHECK static int publish(struct fs_request *request, const struct root_spec
 	if (r == -ESTALE && engine_root_current(request->engine, &newest) < 0)
 		newest.seq = 0;
 	if (r == -ESTALE)
-		return reterr_set(&request->err, -EBUSY,
-				  "the link for roots/current was created when root %" PRIu64
-				  " was the newest; now it is %" PRIu64 ": create it again",
-				  base, newest.seq);
+		return reterr_set(
+			&request->err, -EBUSY,
+			"the link for .protofs/roots/current was created when root %" PRIu64
+			" was the newest; now it is %" PRIu64 ": create it again",
+			base, newest.seq);
 	return r < 0 ? r : 0;
 }
 
@@ -200,8 +201,8 @@ MUST_CHECK static int name_allowed(struct fs_request *request, const char *name)
 		return 0;
 	if (seq > 0 && visible_root_get(request, seq, &root) == 0)
 		return -EEXIST;
-	return reterr_set(&request->err, -EPERM, "roots/%s: numeric names are reserved for roots",
-			  name);
+	return reterr_set(&request->err, -EPERM,
+			  ".protofs/roots/%s: numeric names are reserved for roots", name);
 }
 
 static int roots_symlink(struct fs_request *request, const char *name, const char *target,
@@ -215,7 +216,7 @@ static int roots_symlink(struct fs_request *request, const char *name, const cha
 		return r;
 	if (root_spec_parse(target, &root_spec) < 0)
 		return reterr_set(&request->err, -EINVAL,
-				  "a link in roots/ must point to <seq> or to "
+				  "a link in .protofs/roots/ must point to <seq> or to "
 				  "../atoms/<uuid>/<offset>, not to '%.80s'",
 				  target);
 	r = visible_root_current(request, &newest);
@@ -238,10 +239,11 @@ MUST_CHECK static int refusal(struct fs_request *request, const char *name)
 	struct entry entry = {0};
 	int r = roots_lookup(request, name, &entry);
 	return r < 0 ? r
-		     : reterr_set(&request->err, -EROFS,
-				  "roots/%s is immutable: drop old roots with `protofs prune`, or "
-				  "rename a symlink to roots/current to publish one",
-				  name);
+		     : reterr_set(
+			       &request->err, -EROFS,
+			       ".protofs/roots/%s is immutable: drop old roots with `protofs prune`, or "
+			       "rename a symlink to .protofs/roots/current to publish one",
+			       name);
 }
 
 static int roots_unlink(struct fs_request *request, const char *name)
@@ -302,7 +304,7 @@ static int module_roots_start(struct fs *fs, struct reterr *err, void **ret_stat
 	struct pending_table *pending_table;
 	int r = pending_table_new(fs, &pending_table);
 	if (r < 0)
-		return reterr_set(err, r, "out of memory for roots/");
+		return reterr_set(err, r, "out of memory for .protofs/roots/");
 	fs_set_view(fs, NODE_ROOT, &view_root);
 	fs_add_fixed(fs, NODE_ROOTS, &view_roots);
 	fs_add_fixed(fs, NODE_ROOTS_BY_TIME, &view_roots_by_time);

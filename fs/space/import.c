@@ -232,7 +232,8 @@ MUST_CHECK static int run(struct import *import, bool accepts, struct reterr *er
 	small_table_done(&import->table);
 	free(import->sources);
 	free(import->payload);
-	return r < 0 ? reterr_set(err, r, "the auxiliary files of space/ cannot be read: %s",
+	return r < 0 ? reterr_set(err, r,
+				  "the auxiliary files of .protofs/space/ cannot be read: %s",
 				  strerror(-r))
 		     : 0;
 }
@@ -282,13 +283,15 @@ int space_import_check(struct fs_request *request)
 	if (import == SPACE_COMPLETE)
 		return 0;
 	if (import == SPACE_UNREACHABLE)
-		return reterr_set(&request->err, -EIO,
-				  "the auxiliary files of space/ have not been fetched from the "
-				  "bucket yet; the mount retries automatically");
-	return reterr_set(&request->err, -EIO,
-			  "the log of the auxiliary files in space/ is corrupt, and any of them"
-			  " may be affected; repair the store, or keep what is readable: `echo "
-			  "space > MNT/.protofs/.ctl/allow-data-loss`");
+		return reterr_set(
+			&request->err, -EIO,
+			"the auxiliary files of .protofs/space/ have not been fetched from the "
+			"bucket yet; the mount retries automatically");
+	return reterr_set(
+		&request->err, -EIO,
+		"the log of the auxiliary files in .protofs/space/ is corrupt, and any of them"
+		" may be affected; repair the store, or keep what is readable: `echo "
+		"space > MNT/.protofs/.ctl/allow-data-loss`");
 }
 
 int space_accept_loss(struct fs_request *request)
@@ -300,10 +303,11 @@ int space_accept_loss(struct fs_request *request)
 	mutex_lock(&space->importing);
 	enum space_import import = atomic_load(&space->import);
 	if (import == SPACE_COMPLETE)
-		r = reterr_set(&request->err, -EINVAL, "no auxiliary file of space/ has lost data");
+		r = reterr_set(&request->err, -EINVAL,
+			       "no auxiliary file of .protofs/space/ has lost data");
 	else if (import == SPACE_UNREACHABLE)
 		r = reterr_set(&request->err, -ETIMEDOUT,
-			       "the auxiliary files of space/ are not lost: the bucket is "
+			       "the auxiliary files of .protofs/space/ are not lost: the bucket is "
 			       "unreachable, and the mount retries automatically");
 	if (r == 0 && tree_has_space(space_tree(space)))
 		atomic_store(&space->import, SPACE_COMPLETE);

@@ -62,7 +62,7 @@ void space_lock_set_removed(struct space *space, bool removed)
 }
 
 const struct view view_space_lock = {
-	.name = "space/space_root.lock",
+	.name = ".protofs/space/space_root.lock",
 	.getattr = lock_getattr,
 	.setattr = lock_setattr,
 	.open = lock_open,

@@ -256,10 +256,11 @@ static int check_name(struct fs_request *request, const struct uuid *uuid)
 
 	if (!cloud || engine_segment_find(request->engine, uuid) || !cloud->knows(cloud->arg, uuid))
 		return 0;
-	return reterr_set(&request->err, -EEXIST,
-			  "space/%s was removed here, but its bytes are in the bucket, where "
-			  "nothing is overwritten: a new segment needs a new UUID",
-			  uuid_format(uuid, text));
+	return reterr_set(
+		&request->err, -EEXIST,
+		".protofs/space/%s was removed here, but its bytes are in the bucket, where "
+		"nothing is overwritten: a new segment needs a new UUID",
+		uuid_format(uuid, text));
 }
 
 int space_segment_create(struct fs_request *request, const struct uuid *uuid, int flags,
@@ -415,7 +416,7 @@ static int refuse_unlink(struct fs_request *request, const struct engine_segment
 	if (!info->small_files && !segment_file_holds_tree(info))
 		return -EPERM;
 	return reterr_set(&request->err, -EPERM,
-			  "space/%s stores files and cannot be removed: remove the files "
+			  ".protofs/space/%s stores files and cannot be removed: remove the files "
 			  "instead",
 			  uuid_format(&info->uuid, text));
 }
@@ -517,7 +518,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 }
 
 const struct view view_space_segment = {
-	.name = "space/<uuid>",
+	.name = ".protofs/space/<uuid>",
 	.getattr = segment_getattr,
 	.setattr = segment_setattr,
 	.open = segment_open,

@@ -120,8 +120,9 @@ static int resize(struct fs_request *request, struct space_text *text, uint64_t 
 	for (const struct space_text *other = space->texts; other; other = other->next)
 		all += other->bytes.size;
 	if (all + size - before > SPACE_TEXTS_SIZE_MAX)
-		return reterr_set(&request->err, -ENOSPC,
-				  "the temporary files of space/ exceed their memory limit");
+		return reterr_set(
+			&request->err, -ENOSPC,
+			"the temporary files of .protofs/space/ exceed their memory limit");
 	return buf_append_zeros(&text->bytes, (size_t)size - before);
 }
 
@@ -140,7 +141,7 @@ static int link_text(struct space *space, struct space_text *text, const char *n
 		count += other->linked ? 1 : 0;
 	if (count >= SPACE_TEXTS_MAX)
 		return reterr_set(err, -ENOSPC,
-				  "space/ holds %d temporary files, which is the limit",
+				  ".protofs/space/ holds %d temporary files, which is the limit",
 				  SPACE_TEXTS_MAX);
 	strcpy(text->name, name);
 	text->linked = true;
@@ -245,7 +246,8 @@ int space_text_copy_file(struct fs_request *request, const char *name, struct sp
 	if (r < 0)
 		return r;
 	if (entry.attr.st_size > SPACE_TEXT_SIZE_MAX)
-		return reterr_set(&request->err, -EFBIG, "space/%s is too long for a root", name);
+		return reterr_set(&request->err, -EFBIG, ".protofs/space/%s is too long for a root",
+				  name);
 	CLEANUP(buf_done) struct buf bytes = {.max = SPACE_TEXT_SIZE_MAX};
 	r = buf_append_zeros(&bytes, (size_t)entry.attr.st_size);
 	if (r == 0)
@@ -423,7 +425,7 @@ static int text_listxattr(struct fs_request *request, struct buf *ret)
 }
 
 const struct view view_space_text = {
-	.name = "a root in space/",
+	.name = "a root in .protofs/space/",
 	.getattr = text_getattr,
 	.setattr = text_setattr,
 	.open = text_open,

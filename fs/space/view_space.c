@@ -381,7 +381,7 @@ static int space_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 }
 
 static const struct view view_space = {
-	.name = "space/",
+	.name = ".protofs/space/",
 	.getattr = space_getattr,
 	.setattr = space_setattr,
 	.lookup = space_lookup,

@@ -240,7 +240,7 @@ static void sum_release(struct fs_request *request, uint64_t handle, int flags)
 }
 
 const struct view view_wal_sum = {
-	.name = "wal/<uuid>.sum",
+	.name = ".protofs/wal/<uuid>.sum",
 	.within = NODE_WAL,
 	.getattr = sum_getattr,
 	.open = sum_open,

@@ -29,10 +29,10 @@ MUST_CHECK static int refuse(struct fs_request *request)
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment = request_segment(request);
 
-	return !segment
-		       ? -ESTALE
-		       : reterr_set(&request->err, -EEXIST, "wal/in/%s: the segment already exists",
-				    uuid_format(engine_segment_uuid(segment), text));
+	return !segment ? -ESTALE
+			: reterr_set(&request->err, -EEXIST,
+				     ".protofs/wal/in/%s: the segment already exists",
+				     uuid_format(engine_segment_uuid(segment), text));
 }
 
 static int file_setattr(struct fs_request *request, const uint64_t *handle,
@@ -95,7 +95,7 @@ static int copied_readdir(struct fs_request *request, uint64_t handle, uint64_t 
 }
 
 static const struct view view_copied = {
-	.name = "wal/in/in",
+	.name = ".protofs/wal/in/in",
 	.getattr = copied_getattr,
 	.lookup = copied_lookup,
 	.readdir = copied_readdir,

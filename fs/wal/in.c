@@ -83,13 +83,13 @@ static int allow(struct fs_request *request, const char *name)
 	if (!holds_uuid(name) && !strstr(name, POINT_FILE_PREFIX))
 		return reterr_set(
 			&request->err, -EINVAL,
-			"wal/in/%s: only UUID and UUID.sum in lower case are accepted; use "
+			".protofs/wal/in/%s: only UUID and UUID.sum in lower case are accepted; use "
 			"atoms/in for other files",
 			name);
 	if (wal_name_parse(name, &uuid, &subtype) == 0 &&
 	    engine_segment_find_stored(request->engine, &uuid))
-		return reterr_set(&request->err, -EEXIST, "wal/in/%s: the segment already exists",
-				  name);
+		return reterr_set(&request->err, -EEXIST,
+				  ".protofs/wal/in/%s: the segment already exists", name);
 	return 0;
 }
 
@@ -126,7 +126,7 @@ MUST_CHECK static int check_copy(struct fs_request *request, const struct uuid *
 		if (r == 0 && !checksum_file_verify(sums, i, data))
 			r = reterr_set(
 				&request->err, -EBADMSG,
-				"wal/in/%s: bytes %" PRIu64 " to %" PRIu64
+				".protofs/wal/in/%s: bytes %" PRIu64 " to %" PRIu64
 				" do not match line %zu of its .sum: not restored; copy it again",
 				uuid_format(uuid, text), sum->offset, sum->offset + sum->length - 1,
 				i + 1);
@@ -146,14 +146,15 @@ MUST_CHECK static int read_sums(struct fs_request *request, const struct uuid *u
 
 	if (content->size > CHECKSUM_FILE_SIZE_MAX)
 		return reterr_set(&request->err, -EFBIG,
-				  "wal/in/%s is not a valid .sum file: it has %" PRIu64 " bytes",
+				  ".protofs/wal/in/%s is not a valid .sum file: it has %" PRIu64
+				  " bytes",
 				  sum_name(uuid, name), content->size);
 	uint8_t *text = malloc((size_t)content->size + 1);
 	int r = text ? blob_read(content, text, (size_t)content->size, 0, &n) : -ENOMEM;
 	if (r == 0)
 		r = checksum_file_parse((struct slice){.data = text, .size = n}, ret, &why);
 	if (why.code < 0)
-		reterr_set(&request->err, why.code, "wal/in/%s: %s", sum_name(uuid, name),
+		reterr_set(&request->err, why.code, ".protofs/wal/in/%s: %s", sum_name(uuid, name),
 			   why.text);
 	free(text);
 	return r;
@@ -168,13 +169,14 @@ static void report_unverified(struct fs_request *request, const struct uuid *uui
 	struct reterr event;
 
 	if (verdict->unchecked > 0)
-		reterr_set(&event, -ENODATA,
-			   "wal/in/%s is restored, but is shorter than its .sum: it ends at byte "
-			   "%" PRIu64 "; %" PRIu64 " lines beyond that were not checked",
-			   uuid_format(uuid, text), length, verdict->unchecked);
+		reterr_set(
+			&event, -ENODATA,
+			".protofs/wal/in/%s is restored, but is shorter than its .sum: it ends at byte "
+			"%" PRIu64 "; %" PRIu64 " lines beyond that were not checked",
+			uuid_format(uuid, text), length, verdict->unchecked);
 	else if (verdict->checked < length)
 		reterr_set(&event, -ENODATA,
-			   "wal/in/%s is restored; its .sum covers %" PRIu64
+			   ".protofs/wal/in/%s is restored; its .sum covers %" PRIu64
 			   " bytes, and the remaining %" PRIu64 " were not checked",
 			   uuid_format(uuid, text), verdict->checked, length - verdict->checked);
 	else
@@ -368,10 +370,11 @@ int wal_in_accept(struct fs_request *request, const struct uuid *uuid)
 	char text[UUID_TEXT_LENGTH + 1];
 	int r = enter(request, uuid, true);
 	if (r == -ENOENT)
-		reterr_set(&request->err, r, "wal/in has no copy of segment %s",
+		reterr_set(&request->err, r, ".protofs/wal/in has no copy of segment %s",
 			   uuid_format(uuid, text));
 	if (r == -EBUSY)
-		reterr_set(&request->err, r, "wal/in/%s or its .sum is still being written",
+		reterr_set(&request->err, r,
+			   ".protofs/wal/in/%s or its .sum is still being written",
 			   uuid_format(uuid, text));
 	return r;
 }
@@ -489,10 +492,11 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	mutex_unlock(&file->content_lock);
 	if (entered || staging_file_name(file, name) < 0)
 		return 0;
-	return reterr_set(&request->err, -EINVAL,
-			  "wal/in/%s is only staged, and not durable: add its .sum, or write "
-			  "its UUID to .ctl/allow-data-loss",
-			  name);
+	return reterr_set(
+		&request->err, -EINVAL,
+		".protofs/wal/in/%s is only staged, and not durable: add its .sum, or write "
+		"its UUID to .protofs/.ctl/allow-data-loss",
+		name);
 }
 
 /* For descriptors that outlived the process that opened the file. */
@@ -555,7 +559,7 @@ static int in_rename(struct fs_request *request, const char *from, const char *t
 }
 
 static const struct view view_in = {
-	.name = "wal/in",
+	.name = ".protofs/wal/in",
 	.getattr = staging_getattr,
 	.setattr = staging_setattr,
 	.lookup = in_lookup,
@@ -582,7 +586,7 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 	int r = in ? staging_new(fs, &options, &in->dir) : -ENOMEM;
 	if (r < 0) {
 		free(in);
-		return reterr_set(err, r, "cannot create wal/in");
+		return reterr_set(err, r, "cannot create .protofs/wal/in");
 	}
 	mutex_init(&in->import_lock, "fs.wal_in.import");
 	wal_entered_start(fs);
@@ -602,9 +606,9 @@ static int module_wal_in_finish(struct fs *fs, void *state, struct reterr *err)
 	if (count == 0)
 		return 0;
 	(void)reterr_set(&event, -ENODATA,
-			 "wal/in/%s never became a segment and is dropped, with %zu other "
+			 ".protofs/wal/in/%s never became a segment and is dropped, with %zu other "
 			 "names: copy each segment again with its .sum, or write its UUID to "
-			 ".ctl/allow-data-loss",
+			 ".protofs/.ctl/allow-data-loss",
 			 name, count - 1);
 	fs_report(fs, &event);
 	return 0;

@@ -87,7 +87,7 @@ static int point_open(struct fs_request *request, int flags, struct opened *ret)
 }
 
 const struct view view_wal_point = {
-	.name = "wal/.point",
+	.name = ".protofs/wal/.point",
 	.within = NODE_WAL,
 	.getattr = point_getattr,
 	.open = point_open,

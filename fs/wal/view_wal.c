@@ -77,7 +77,7 @@ static int wal_file_getxattr(struct fs_request *request, const char *name, struc
 }
 
 const struct view view_wal_file = {
-	.name = "wal/<uuid>",
+	.name = ".protofs/wal/<uuid>",
 	.within = NODE_WAL,
 	.getattr = wal_file_getattr,
 	.open = wal_file_open,
@@ -190,7 +190,7 @@ static void commit_writes(struct fs_request *request)
 	if (r == 0)
 		r = synced;
 	if (r < 0 && r != -EROFS) {
-		(void)reterr_set(&event, r, "wal/ lacks the latest writes to files: %s",
+		(void)reterr_set(&event, r, ".protofs/wal/ lacks the latest writes to files: %s",
 				 strerror(-r));
 		fs_report(request->fs, &event);
 	}
@@ -277,7 +277,7 @@ static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 }
 
 static const struct view view_wal = {
-	.name = "wal/",
+	.name = ".protofs/wal/",
 	.within = NODE_WAL,
 	.getattr = wal_getattr,
 	.lookup = wal_lookup,

@@ -47,14 +47,14 @@ groups:
         expr: protofs_scrub_skipped_bytes > 0
         labels: {severity: warning}
         annotations:
-          summary: The last scrub has skipped data. See .ctl/errors, and run `protofs scrub`.
+          summary: The last scrub has skipped data. See .protofs/.ctl/errors, and run `protofs scrub`.
 
       - alert: ProtofsUploadLag
         expr: protofs_cloud_seconds_behind > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The upload or the replica is {{ $value | humanizeDuration }} behind. See .ctl/upload.
+          summary: The upload or the replica is {{ $value | humanizeDuration }} behind. See .protofs/.ctl/upload.
 
       # A Kubernetes volume serves no metrics during its last upload. The scrape configuration sets these labels.
       - alert: ProtofsVolumeNotReleased
@@ -87,7 +87,7 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: The daily audit of the bucket does not finish. See .ctl/upload.
+          summary: The daily audit of the bucket does not finish. See .protofs/.ctl/upload.
 
       - alert: ProtofsDiskLow
         expr: protofs_disk_available_bytes / protofs_disk_total_bytes < 0.1

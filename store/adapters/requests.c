@@ -10,10 +10,11 @@ static int lost(const struct request *request, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	return reterr_set(err, -EIO,
-			  "the leader lacks bytes of space/%s that were not synced before the last "
-			  "failover, or has removed them: open a new segment",
-			  uuid_format(&request->at.segment, text));
+	return reterr_set(
+		err, -EIO,
+		"the leader lacks bytes of .protofs/space/%s that were not synced before the last "
+		"failover, or has removed them: open a new segment",
+		uuid_format(&request->at.segment, text));
 }
 
 static int begin_segment(const struct store_requests *store, const struct request *request,
@@ -25,9 +26,10 @@ static int begin_segment(const struct store_requests *store, const struct reques
 	if (request->at.length > 0)
 		return lost(request, err);
 	if (store->cloud && store->cloud->knows(store->cloud->arg, uuid))
-		return reterr_set(err, -EEXIST,
-				  "space/%s was removed, and a new segment needs a new UUID",
-				  uuid_format(uuid, text));
+		return reterr_set(
+			err, -EEXIST,
+			".protofs/space/%s was removed, and a new segment needs a new UUID",
+			uuid_format(uuid, text));
 	int r = engine_segment_create(store->engine, uuid, ret);
 	return r == -EEXIST ? 0 : r;
 }

@@ -121,6 +121,6 @@ int local_data_check_lost(struct engine *engine, const struct segment_ranges *lo
 			return reterr_set(
 				err, -ENOTEMPTY,
 				"a later owner has given up data that this store still has. Rename the store, and mount the URL "
-				"again. Then recover the files in .ctl/lost with `protofs export RENAMED --to DIR`");
+				"again. Then recover the files in .protofs/.ctl/lost with `protofs export RENAMED --to DIR`");
 	return 0;
 }

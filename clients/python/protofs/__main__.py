@@ -43,7 +43,7 @@ def parse_arguments(arguments: list[str] | None) -> argparse.Namespace:
         else:
             options.add_argument("-d", "--depth", type=int, default=3, metavar="N",
                                  help="expand nested objects to this depth (default 3)")
-        options.add_argument("-r", "--root", type=int, metavar="SEQ", help="as of an older root: see MNT/roots")
+        options.add_argument("-r", "--root", type=int, metavar="SEQ", help="as of an older root: see MNT/.protofs/roots")
         options.add_argument("mountpoint", metavar="MNT", help="where the store is mounted")
         options.add_argument("path", metavar="NAME/NAME...", nargs="?", default="", help="nothing: the databases")
     return parser.parse_args(arguments)

@@ -13,7 +13,7 @@ from typing import Any
 from .errors import ProtofsError
 
 FAILOVER = "it was not yet written when the leader changed"
-REMOVED = "space/{} was removed before the commit"
+REMOVED = ".protofs/space/{} was removed before the commit"
 
 
 class Losses:

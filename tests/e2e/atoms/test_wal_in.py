@@ -161,7 +161,7 @@ def test_without_sum_by_accept():
         check_errno(errno.EBUSY, "still open", accept, mnt, segment)
         os.close(fd)
         check(not is_there(mnt, segment), "without .sum it waits")
-        check_in("waiting in wal/in/: 1", read_text(mnt / ".ctl/allow-data-loss"), "the pending decision")
+        check_in("waiting in .protofs/wal/in/: 1", read_text(mnt / ".ctl/allow-data-loss"), "the pending decision")
         shell(f"echo {segment} > {mnt}/.ctl/allow-data-loss")
         check_eq(read(mnt / f"wal/{segment}"), data, "accepted")
         check_eq(waiting(mnt), [], "names")

@@ -83,12 +83,12 @@ tests:
         eval_time: 9d
         exp_alerts:
           - exp_labels: {instance: bad, severity: warning}
-            exp_annotations: {summary: "The last scrub has skipped data. See .ctl/errors, and run `protofs scrub`."}
+            exp_annotations: {summary: "The last scrub has skipped data. See .protofs/.ctl/errors, and run `protofs scrub`."}
       - alertname: ProtofsAuditOverdue
         eval_time: 9d
         exp_alerts:
           - exp_labels: {instance: bad, severity: warning}
-            exp_annotations: {summary: "The daily audit of the bucket does not finish. See .ctl/upload."}
+            exp_annotations: {summary: "The daily audit of the bucket does not finish. See .protofs/.ctl/upload."}
 
   - name: bucket and disk
     interval: 5m
@@ -112,7 +112,7 @@ tests:
         eval_time: 1h
         exp_alerts:
           - exp_labels: {instance: bad, severity: warning}
-            exp_annotations: {summary: "The upload or the replica is 1h 0m 0s behind. See .ctl/upload."}
+            exp_annotations: {summary: "The upload or the replica is 1h 0m 0s behind. See .protofs/.ctl/upload."}
       - alertname: ProtofsBucketDamaged
         eval_time: 1h
         exp_alerts:
