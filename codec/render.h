@@ -4,7 +4,7 @@
  *   JSON         the same text, indented by two spaces. Numbers and strings stay as they were written,
  *                byte by byte; keys keep their order, repeated ones included. Python's bare NaN,
  *                Infinity and -Infinity become strings, so that the result is valid JSON.
- *   MessagePack  integers exactly, floats as the shortest text that reads back to the same value
+ *   MessagePack  integers exactly, floats as the shortest text that reads back to the same double
  *                (with ".0" where it would look like an integer), NaN and the infinities, for which
  *                JSON has nothing, as the strings "NaN", "Infinity" and "-Infinity"; binary as a
  *                string of base64, and so a "string" that is not UTF-8, as old encoders wrote bytes;

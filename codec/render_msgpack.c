@@ -45,18 +45,17 @@ enum { NUMBER_SIZE = 40 };
 
 static void format_float(const struct msgpack_item *item, char text[static NUMBER_SIZE])
 {
-	bool narrow = item->kind == MSGPACK_KIND_FLOAT32;
-	double value = narrow ? (double)item->float32 : item->float64;
+	/* Readers of JSON parse doubles, so the shortest text of a float would change its value. */
+	double value = item->kind == MSGPACK_KIND_FLOAT32 ? (double)item->float32 : item->float64;
 	if (isnan(value) || isinf(value)) {
 		(void)snprintf(text, NUMBER_SIZE, "%s",
 			       isnan(value) ? "NaN" : (value < 0 ? "-Infinity" : "Infinity"));
 		return;
 	}
-	/* 9 and 17 digits always read back to the same value. */
-	int digits_max = narrow ? 9 : 17;
-	for (int digits = narrow ? 6 : 15; digits <= digits_max; digits++) {
+	/* 17 digits always read back to the same value. */
+	for (int digits = 15; digits <= 17; digits++) {
 		(void)snprintf(text, NUMBER_SIZE - 2, "%.*g", digits, value);
-		if (narrow ? strtof(text, NULL) == item->float32 : strtod(text, NULL) == value)
+		if (strtod(text, NULL) == value)
 			break;
 	}
 	if (!strpbrk(text, ".e"))

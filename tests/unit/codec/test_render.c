@@ -139,13 +139,14 @@ END_TEST
 START_TEST(test_msgpack_floats)
 {
 	expect(MSGPACK("\xcb\x3f\xb9\x99\x99\x99\x99\x99\x9a"), "0.1\n");
-	expect(MSGPACK("\xca\x3d\xcc\xcc\xcd"), "0.1\n");
+	expect(MSGPACK("\xca\x3d\xcc\xcc\xcd"), "0.10000000149011612\n");
+	expect(MSGPACK("\xca\x4f\x00\x00\x00"), "2147483648.0\n");
 	expect(MSGPACK("\xcb\x3f\xd3\x33\x33\x33\x33\x33\x34"), "0.30000000000000004\n");
 	expect(MSGPACK("\xcb\x3f\xf0\x00\x00\x00\x00\x00\x00"), "1.0\n");
 	expect(MSGPACK("\xcb\x80\x00\x00\x00\x00\x00\x00\x00"), "-0.0\n");
 	expect(MSGPACK("\xcb\x44\x80\xf0\xcf\x06\x4d\xd5\x92"), "1e+22\n");
 	expect(MSGPACK("\xcb\x00\x00\x00\x00\x00\x00\x00\x01"), "4.94065645841247e-324\n");
-	expect(MSGPACK("\xca\x7f\x7f\xff\xff"), "3.4028235e+38\n");
+	expect(MSGPACK("\xca\x7f\x7f\xff\xff"), "3.4028234663852886e+38\n");
 	expect(MSGPACK("\xcb\x7f\xf8\x00\x00\x00\x00\x00\x00"), "\"NaN\"\n");
 	expect(MSGPACK("\xcb\x7f\xf0\x00\x00\x00\x00\x00\x00"), "\"Infinity\"\n");
 	expect(MSGPACK("\xca\xff\x80\x00\x00"), "\"-Infinity\"\n");
