@@ -12,6 +12,7 @@
 #include "base/invariant.h"
 #include "base/json_writer.h"
 #include "base/uuid.h"
+#include "codec/json_string.h"
 #include "codec/render.h"
 
 struct atom_tree {
@@ -56,6 +57,9 @@ enum key { KEY_OTHER, KEY_SEGMENT, KEY_OFFSET, KEY_CLASS };
 
 struct builder {
 	struct atom_tree *tree;
+	yajl_handle yajl;
+	struct slice json;
+	struct buf string; /* the one being parsed */
 	/* The first is <offset>.d itself, as if it were a map around an atom that is a single value. */
 	struct level levels[JSON_DEPTH_MAX + 1];
 	unsigned depth; /* of the innermost level */
@@ -155,7 +159,13 @@ static int on_number(void *arg, const char *text, size_t size)
 static int on_string(void *arg, const unsigned char *text, size_t size)
 {
 	struct builder *b = arg;
-	struct slice string = {.data = text, .size = size};
+
+	(void)text;
+	(void)size;
+	const int r = json_string_decode(b->yajl, b->json, &b->string);
+	if (r < 0)
+		return done(b, r);
+	const struct slice string = buf_slice(&b->string);
 	if (b->key == KEY_SEGMENT)
 		note_segment(&b->levels[b->depth].reference, string);
 	return done(b, add_file(b, string));
@@ -164,8 +174,13 @@ static int on_string(void *arg, const unsigned char *text, size_t size)
 static int on_key(void *arg, const unsigned char *text, size_t size)
 {
 	struct builder *b = arg;
-	struct slice key = {.data = text, .size = size};
 
+	(void)text;
+	(void)size;
+	const int r = json_string_decode(b->yajl, b->json, &b->string);
+	if (r < 0)
+		return done(b, r);
+	const struct slice key = buf_slice(&b->string);
 	b->key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
 		 : slice_is_text(key, "offset")       ? KEY_OFFSET
 		 : slice_is_text(key, "className")    ? KEY_CLASS
@@ -243,11 +258,15 @@ MUST_CHECK static int parse(struct builder *b, struct slice json)
 	yajl_handle yajl = yajl_alloc(&callbacks, NULL, b);
 	if (!yajl)
 		return -ENOMEM;
+	b->yajl = yajl;
+	b->json = json;
+	b->string.max = json.size;
 	(void)yajl_config(yajl, yajl_dont_validate_strings, 1);
 	yajl_status status = yajl_parse(yajl, json.data, json.size);
 	if (status == yajl_status_ok)
 		status = yajl_complete_parse(yajl);
 	yajl_free(yajl);
+	buf_done(&b->string);
 	if (status == yajl_status_client_canceled)
 		return b->result;
 	return status == yajl_status_ok ? 0 : -EBADMSG;

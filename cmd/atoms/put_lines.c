@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/utf8.h"
 #include "codec/format_check.h"
+#include "codec/json_string.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "fs/atoms/batch.h"
@@ -47,6 +48,8 @@ struct importer {
 struct search {
 	const char *key;
 	char *name;
+	yajl_handle parser;
+	struct slice line;
 	unsigned depth;
 	bool matches;
 };
@@ -71,7 +74,15 @@ static int on_number(void *arg, const char *text, size_t size)
 
 static int on_string(void *arg, const unsigned char *text, size_t size)
 {
-	return on_number(arg, (const char *)text, size);
+	const struct search *search = arg;
+	CLEANUP(buf_done) struct buf string = {.max = NAME_MAX};
+
+	(void)text;
+	(void)size;
+	if (!search->matches)
+		return 1;
+	return json_string_decode(search->parser, search->line, &string) == 0 &&
+	       on_number(arg, (const char *)string.data, string.size);
 }
 
 static int on_open(void *arg)
@@ -97,7 +108,7 @@ static int choose_name(struct importer *im, struct slice line, char ret[static N
 						 .yajl_end_map = on_close,
 						 .yajl_start_array = on_open,
 						 .yajl_end_array = on_close};
-	struct search search = {.key = im->key, .name = ret};
+	struct search search = {.key = im->key, .name = ret, .line = line};
 
 	if (!im->key) {
 		(void)snprintf(ret, NAME_MAX, "%016" PRIx64 "-%09" PRIu64 ".json", im->started_ns,
@@ -107,6 +118,7 @@ static int choose_name(struct importer *im, struct slice line, char ret[static N
 	yajl_handle parser = yajl_alloc(&callbacks, NULL, &search);
 	if (!parser)
 		return -ENOMEM;
+	search.parser = parser;
 	ret[0] = '\0';
 	(void)yajl_parse(parser, line.data, line.size);
 	yajl_free(parser);

@@ -55,6 +55,12 @@ def test_a_key_replaces_only_what_has_changed(where):
     assert protofs("cat", where, "--all").out == lines(2) + '{"id": "2"}\n'
 
 
+def test_keys_with_unpaired_surrogates_stay_distinct(where):
+    text = "".join(json.dumps({"id": key}) + "\n" for key in ("\ud800\ud800", "\U00010000", "\ud800a", "\ud800b", "?"))
+    protofs("put", where, "--lines", "--key=id", input=text)
+    assert protofs("cat", where, "--all").out == text
+
+
 def test_a_bad_line_is_named_with_what_was_stored(where):
     keys = "a/b", "", "a\0b", "x" * 251, ".protofs-a", None, [1]
     for bad in "{", '{"id": 1} 2', "[1]", lines(1, 17 * MIB), *(json.dumps({"id": key}) for key in keys):

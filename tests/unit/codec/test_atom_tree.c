@@ -136,6 +136,16 @@ START_TEST(test_references)
 }
 END_TEST
 
+START_TEST(test_escapes)
+{
+	expect("\"\\\"\\\\\"", "value=\"\\");
+	expect("[\"\",\"a\\/\\b\\f\\n\\r\\t\\u0041\\u00e9\\u20AC\\ud83d\\ude00z\"]",
+	       "0= 1=a/\b\f\n\r\tA\xc3\xa9\xe2\x82\xac\xf0\x9f\x98\x80z");
+	expect("{\"\\uD800\\uD800\":\"\\ud800x\",\"\\udc00\\ud800\":\"\\ud800\\n\"}",
+	       "\xed\xa0\x80\xed\xa0\x80=\xed\xa0\x80x \xed\xb0\x80\xed\xa0\x80=\xed\xa0\x80\n");
+}
+END_TEST
+
 START_TEST(test_payload_link)
 {
 	struct atom_tree *tree;
@@ -200,6 +210,7 @@ int main(void)
 	tcase_add_test(tests, test_long_names);
 	tcase_add_test(tests, test_values);
 	tcase_add_test(tests, test_references);
+	tcase_add_test(tests, test_escapes);
 	tcase_add_test(tests, test_payload_link);
 	tcase_add_test(tests, test_too_many_values);
 	tcase_add_test(tests, test_failing_allocations);
