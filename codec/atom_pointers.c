@@ -1,72 +1,104 @@
-/* Renders an atom as compact JSON, which validates both formats, and searches that for pointers. */
+/* The renderers validate an atom. The search has a stack of its own, since atoms may be deeper than they go. */
 #include "codec/atom_pointers.h"
 
 #include <ctype.h>
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <yajl/yajl_parse.h>
 
+#include "base/array.h"
 #include "base/decimal.h"
-#include "base/invariant.h"
+#include "base/utf8.h"
+#include "codec/msgpack_reader.h"
 #include "codec/render_impl.h"
+
+enum { STRING_WINDOW_SIZE = 1 << 20 };
 
 /* An open map or array. */
 struct container {
-	enum { KEY_OTHER, KEY_SEGMENT, KEY_OFFSET } key; /* of the next value */
-	enum { OFFSET_ABSENT, OFFSET_VALID, OFFSET_INVALID } offset;
-	bool has_segment;
+	enum {
+		KEY_NONE,
+		KEY_OTHER,
+		KEY_SEGMENT,
+		KEY_OFFSET,
+		KEY_CLASS
+	} key; /* of the next value */
+	bool has_segment, has_offset, has_class, has_more;
+	bool is_map;   /* MessagePack only */
+	uint64_t left; /* its keys and values that have yet to begin; MessagePack only */
 	struct engine_pointer pointer;
 };
 
 struct search {
-	atom_pointer_fn *referenced, *mentioned;
+	atom_pointer_fn *fn;
 	void *arg;
-	struct buf *string; /* scratch space */
-	struct reterr *err;
+	struct buf window; /* on a string */
 	int result;
-	unsigned depth;
-	struct container open[JSON_DEPTH_MAX + 1];
+	bool is_protobase;
+	struct container *open; /* the first one surrounds the atom */
+	size_t count, capacity;
 };
 
-/* Returns whether the search goes on. */
+/* ---- Events, which return whether the search goes on ------------------------------------------- */
+
+static struct container *innermost(const struct search *search)
+{
+	return &search->open[search->count - 1];
+}
+
 static bool search_string(struct search *search, const unsigned char *text, size_t size)
 {
-	if (size <= UUID_TEXT_LENGTH)
-		return true;
-	buf_clear(search->string);
-	search->result = buf_append(search->string, text, size);
-	if (search->result == 0)
+	for (size_t at = 0; search->result >= 0 && at + UUID_TEXT_LENGTH < size;
+	     at += STRING_WINDOW_SIZE - ATOM_POINTERS_GUESS_SPAN) {
+		buf_clear(&search->window);
 		search->result =
-			atom_pointers_guess(search->string, search->mentioned, search->arg);
+			buf_append(&search->window, text + at, MIN(size - at, STRING_WINDOW_SIZE));
+		if (search->result == 0)
+			search->result =
+				atom_pointers_guess(&search->window, search->fn, search->arg);
+	}
 	return search->result >= 0;
 }
 
 static int on_key(void *arg, const unsigned char *text, size_t size)
 {
 	struct search *search = arg;
+	struct container *map = innermost(search);
 	const struct slice key = {.data = text, .size = size};
 
-	search->open[search->depth].key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
-					  : slice_is_text(key, "offset")       ? KEY_OFFSET
-									       : KEY_OTHER;
+	if (search->count == 2 && map->key == KEY_NONE)
+		search->is_protobase = slice_is_text(key, "className");
+	map->key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
+		   : slice_is_text(key, "offset")       ? KEY_OFFSET
+		   : slice_is_text(key, "className")    ? KEY_CLASS
+							: KEY_OTHER;
+	map->has_class |= map->key == KEY_CLASS;
+	map->has_more |= map->key == KEY_OTHER;
 	return search_string(search, text, size);
+}
+
+static void note_offset(struct container *map, uint64_t offset)
+{
+	if (map->key == KEY_OFFSET) {
+		map->has_offset = true;
+		map->pointer.offset = offset;
+	}
 }
 
 static int on_scalar(void *arg, const char *text, size_t size)
 {
-	struct search *search = arg;
-	struct container *map = &search->open[search->depth];
+	struct container *map = innermost(arg);
 	char value[UUID_TEXT_LENGTH + 1] = "";
+	uint64_t offset;
 
 	if (size < sizeof(value))
 		memcpy(value, text, size);
 	if (map->key == KEY_SEGMENT)
 		map->has_segment = uuid_parse_typed(value, &map->pointer.segment) == 0;
-	if (map->key == KEY_OFFSET)
-		map->offset = decimal_parse_digits(value, &map->pointer.offset) == 0
-				      ? OFFSET_VALID
-				      : OFFSET_INVALID;
+	note_offset(map,
+		    decimal_parse_digits(value, &offset) == 0 ? offset : ATOM_POINTERS_BAD_OFFSET);
 	return true;
 }
 
@@ -79,26 +111,28 @@ static int on_open(void *arg)
 {
 	struct search *search = arg;
 
-	invariant(search->depth < JSON_DEPTH_MAX); /* the renderer has checked it */
-	search->open[++search->depth] = (struct container){0};
-	return true;
+	search->result = search->count > ATOM_POINTERS_DEPTH_MAX
+				 ? -EFBIG
+				 : ARRAY_APPEND(search, open, (struct container){0});
+	return search->result >= 0;
 }
 
 static int on_close(void *arg)
 {
 	struct search *search = arg;
-	const struct container *map = &search->open[search->depth--];
+	const struct container *map = &search->open[--search->count];
+	enum atom_pointer_kind kind = map->has_more ? ATOM_POINTER_ANNOTATED : ATOM_POINTER_BARE;
 
-	if (map->has_segment && map->offset == OFFSET_VALID)
-		search->result = search->referenced(search->arg, &map->pointer);
-	if (map->has_segment && map->offset == OFFSET_INVALID)
-		search->result =
-			reterr_set(search->err, -EBADMSG, "a pointer has an invalid offset");
+	if (search->is_protobase && search->count > (map->has_class ? 2 : 1))
+		kind = ATOM_POINTER_DATA;
+	if (map->has_segment && map->has_offset)
+		search->result = search->fn(search->arg, kind, &map->pointer);
 	return search->result >= 0;
 }
 
-int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *referenced,
-		  atom_pointer_fn *mentioned, void *arg, struct reterr *err)
+/* ---- The formats ------------------------------------------------------------------------------ */
+
+static int search_json(struct search *search, struct slice payload)
 {
 	static const yajl_callbacks callbacks = {
 		.yajl_number = on_scalar,
@@ -109,27 +143,85 @@ int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *referen
 		.yajl_start_array = on_open,
 		.yajl_end_array = on_close,
 	};
-	CLEANUP(buf_done) struct buf text = {.max = 4 * ATOM_POINTERS_PAYLOAD_MAX};
-	CLEANUP(buf_done) struct buf string = {.max = text.max};
-	struct json_writer w = {.out = &text, .style = JSON_COMPACT};
-	struct search search = {.referenced = referenced,
-				.mentioned = mentioned,
-				.arg = arg,
-				.string = &string,
-				.err = err};
+	CLEANUP(buf_done) struct buf masked = {.max = payload.size};
 
-	int r = format == ENGINE_FORMAT_JSON ? render_json(payload, &w, err)
-					     : render_msgpack(payload, &w, err);
+	utf8_skip_mark(&payload);
+	const int r = render_mask_non_finite(payload, &masked);
 	if (r < 0)
-		return w.too_deep ? reterr_set(err, r, "it is nested too deeply") : r;
-	yajl_handle yajl = yajl_alloc(&callbacks, NULL, &search);
+		return r;
+	yajl_handle yajl = yajl_alloc(&callbacks, NULL, search);
 	if (!yajl)
 		return -ENOMEM;
 	(void)yajl_config(yajl, yajl_dont_validate_strings, 1);
-	r = yajl_parse(yajl, text.data, text.size) == yajl_status_error ? -EBADMSG : search.result;
+	yajl_status status =
+		yajl_parse(yajl, masked.size ? masked.data : payload.data, payload.size);
+	if (status == yajl_status_ok)
+		status = yajl_complete_parse(yajl);
 	yajl_free(yajl);
+	return status == yajl_status_error ? -EBADMSG : search->result;
+}
+
+static void on_item(struct search *search, const struct msgpack_item *item)
+{
+	struct container *around = innermost(search);
+	const bool is_key = around->is_map && around->left % 2 == 0;
+	const bool is_map = item->kind == MSGPACK_KIND_MAP;
+
+	around->left--;
+	if (item->kind == MSGPACK_KIND_STRING) {
+		(void)(is_key ? on_key : on_string)(search, item->data.data, item->data.size);
+		return;
+	}
+	if (is_key)
+		(void)on_key(search, (const unsigned char *)"", 0);
+	if (is_map || item->kind == MSGPACK_KIND_ARRAY) {
+		if (!on_open(search))
+			return;
+		innermost(search)->is_map = is_map;
+		innermost(search)->left = (uint64_t)item->count * (is_map ? 2 : 1);
+	} else if (item->kind != MSGPACK_KIND_NIL && item->kind != MSGPACK_KIND_BOOL) {
+		note_offset(around, item->kind == MSGPACK_KIND_UINT ? item->unsigned_value
+								    : ATOM_POINTERS_BAD_OFFSET);
+	}
+}
+
+static int search_msgpack(struct search *search, struct slice rest)
+{
+	struct msgpack_item item;
+
+	innermost(search)->left = 1;
+	while (search->result >= 0 && search->count > 0) {
+		if (innermost(search)->left == 0)
+			(void)on_close(search);
+		else if (msgpack_take(&rest, &item) == 0)
+			on_item(search, &item);
+		else
+			return -EBADMSG;
+	}
+	return search->result >= 0 && rest.size > 0 ? -EBADMSG : search->result;
+}
+
+int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
+		  struct reterr *err)
+{
+	const bool is_json = format == ENGINE_FORMAT_JSON;
+	struct search search = {.fn = fn, .arg = arg, .window.max = STRING_WINDOW_SIZE + 1};
+	struct json_writer w = {0};
+
+	int r = is_json ? render_json(payload, &w, err) : render_msgpack(payload, &w, err);
+	if (r < 0 && !w.too_deep)
+		return r;
+	if (!on_open(&search))
+		return search.result;
+	r = is_json ? search_json(&search, payload) : search_msgpack(&search, payload);
+	if (r == -EFBIG && search.count > ATOM_POINTERS_DEPTH_MAX)
+		reterr_set(err, r, "it is nested too deeply");
+	free(search.open);
+	buf_done(&search.window);
 	return r;
 }
+
+/* ---- Guesses ---------------------------------------------------------------------------------- */
 
 uint8_t atom_pointers_guess_format(uint8_t first)
 {
@@ -158,7 +250,7 @@ static int guess_offsets(const char *text, const char *end, struct engine_pointe
 
 	while (r == 0 && text < end) {
 		if (decimal_take_digits(&text, &pointer.offset) == 0)
-			r = fn(arg, &pointer);
+			r = fn(arg, ATOM_POINTER_MENTION, &pointer);
 		else
 			text++;
 	}
@@ -177,11 +269,11 @@ static int guess_at(const char *text, size_t size, size_t at, bool is_record, at
 		return 0;
 	const char *digits = after + 1;
 	if (*after == '/' && decimal_take_digits(&digits, &pointer.offset) == 0)
-		return fn(arg, &pointer);
+		return fn(arg, ATOM_POINTER_MENTION, &pointer);
 	if (!is_record)
 		return 0;
 	const size_t from = at - MIN(at, near), to = MIN(size, at + UUID_TEXT_LENGTH + near);
-	int r = fn(arg, &pointer);
+	int r = fn(arg, ATOM_POINTER_MENTION, &pointer);
 	if (r == 0)
 		r = guess_offsets(text + from, text + at, pointer, fn, arg);
 	return r != 0 ? r : guess_offsets(after, text + to, pointer, fn, arg);

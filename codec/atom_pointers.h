@@ -1,7 +1,6 @@
 /*
- * Finds the pointers in an atom. A reference is a map, at any depth, with a UUID as "transaction_id"
- * and an "offset". It may have other members. A mention is a pointer inside text, such as the
- * UUID/OFFSET that protofs prints. Text may resemble one by accident.
+ * Finds the pointers in an atom: each map, at any depth, with a UUID as "transaction_id" and an "offset",
+ * and each UUID/OFFSET in its text. An application's data may resemble either by accident.
  */
 #ifndef PROTOFS_CODEC_ATOM_POINTERS_H
 #define PROTOFS_CODEC_ATOM_POINTERS_H
@@ -11,18 +10,32 @@
 #include "base/slice.h"
 #include "engine/engine.h"
 
-#define ATOM_POINTERS_PAYLOAD_MAX ((size_t)256 << 20)
+#define ATOM_POINTERS_PAYLOAD_MAX ((size_t)2 << 30)
+#define ATOM_POINTERS_BAD_OFFSET UINT64_MAX /* stands for one that is no natural number */
+enum { ATOM_POINTERS_DEPTH_MAX = 1 << 20 };
+
+/* From the most certain to the least. */
+enum atom_pointer_kind {
+	ATOM_POINTER_BARE,      /* a map with no other member than "className" */
+	ATOM_POINTER_ANNOTATED, /* a map with other members */
+	/*
+	 * A map that ProtoBase reads as plain data. Its atoms begin with the key "className", and refer
+	 * to others only by direct members that have that key too.
+	 */
+	ATOM_POINTER_DATA,
+	ATOM_POINTER_MENTION, /* within text */
+};
 
 /* A negative return ends the search with that value. */
-typedef int atom_pointer_fn(void *arg, const struct engine_pointer *pointer);
+typedef int atom_pointer_fn(void *arg, enum atom_pointer_kind kind,
+			    const struct engine_pointer *pointer);
 
 /*
- * Calls REFERENCED for each reference in PAYLOAD, whose FORMAT is JSON or MessagePack, and MENTIONED
- * for each mention in its strings and keys.
- * -EBADMSG the payload or an offset is malformed; -EFBIG nested too deeply; -ENOMEM.
+ * Calls FN for each pointer in PAYLOAD, whose FORMAT is JSON or MessagePack.
+ * -EBADMSG the payload is malformed; -EFBIG nested too deeply; -ENOMEM.
  */
-MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *referenced,
-			     atom_pointer_fn *mentioned, void *arg, struct reterr *err);
+MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
+			     struct reterr *err);
 
 /*
  * The format in which a payload that begins with the byte FIRST could be a map or an array, and so

@@ -11,4 +11,7 @@
 MUST_CHECK int render_json(struct slice payload, struct json_writer *w, struct reterr *err);
 MUST_CHECK int render_msgpack(struct slice payload, struct json_writer *w, struct reterr *err);
 
+/* Copies the JSON TEXT to RET with digits in place of each non-finite number. Without one, RET stays empty. */
+MUST_CHECK int render_mask_non_finite(struct slice text, struct buf *ret);
+
 #endif

@@ -139,8 +139,7 @@ static bool is_non_finite(struct slice word)
 	       slice_is_text(word, "-Infinity");
 }
 
-/* Copies TEXT to RET with digits in place of each non-finite number. Without one, RET stays empty. */
-MUST_CHECK static int mask_non_finite(struct slice text, struct buf *ret)
+int render_mask_non_finite(struct slice text, struct buf *ret)
 {
 	bool in_string = false;
 
@@ -169,7 +168,7 @@ MUST_CHECK static int parse(struct indenter *in, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf masked = {.max = in->text.size};
 
-	int r = mask_non_finite(in->text, &masked);
+	int r = render_mask_non_finite(in->text, &masked);
 	if (r < 0)
 		return r;
 	yajl_status status =

@@ -97,6 +97,12 @@ static void print_text(const struct collect_options *options, const struct colle
 			"dangling  %" PRIu64
 			" names have no atom: `find MNT/.protofs/atoms/in -xtype l` lists them\n",
 			result->dangling_names);
+	if (result->unresolved_pointers > 0)
+		(void)printf(
+			"ignored   %" PRIu64
+			" maps with a transaction_id and an offset that name no atom: if they are "
+			"pointers, those atoms are missing\n",
+			result->unresolved_pointers);
 	if (result->deferred_segments > 0)
 		(void)printf("deferred  %s in %" PRIu64
 			     " segments that are open, or newer than the oldest root\n",

@@ -529,7 +529,8 @@ A segment whose damaged bytes a file or snapshot still needs always stays, and i
 
 *--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches. It follows
 *<uuid>/<offset>*, and maps of _transaction_id_ and _offset_, in atoms of JSON, MessagePack or text. Pointers in binary data, in files or
-elsewhere protect nothing. If clients may be running, that root must be ten minutes old; *--force* declares instead that no open transaction began before it.
+elsewhere protect nothing. A missing atom stops the run, but maps that may be plain data are only counted, as _ignored_.
+If clients may be running, that root must be ten minutes old; *--force* declares instead that no open transaction began before it.
 
 In a portable filesystem, each name in _atoms/in_ protects atoms as a root does, and names without an atom are counted as
 _dangling_. Without a root, all segments that no name reaches are removed. That needs *--force* if one of them is less than ten

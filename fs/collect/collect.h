@@ -28,7 +28,8 @@ struct collect_result {
 	uint64_t blocked_segments, blocked_bytes; /* garbage that stays with damaged files */
 	uint64_t roots, reachable_atoms, reachable_bytes;
 	uint64_t names,
-		dangling_names; /* the latter are those of the former whose atom is missing */
+		dangling_names;       /* the latter are those of the former whose atom is missing */
+	uint64_t unresolved_pointers; /* maps below a root that resemble a pointer, but name no atom */
 	uint64_t removed_segments, removed_bytes;
 	uint64_t deferred_segments, deferred_bytes;   /* unreachable, but open or too recent */
 	uint64_t compacted_segments, compacted_bytes; /* the latter were freed */

@@ -44,10 +44,14 @@ struct marked_segment *marks_find(const struct marks *marks, const struct uuid *
 			  struct marked_segment, link);
 }
 
+static bool has_segment(struct engine *e, const struct uuid *uuid)
+{
+	return engine_segment_find(e, uuid) || engine_has_remnants(e, uuid);
+}
+
 /* Marks the segment of POINTER. -ENOENT there is none. */
 static int key_of(struct marks *marks, const struct engine_pointer *pointer, struct mark_key *ret)
 {
-	struct engine *e = marks->run->engine;
 	const struct uuid *uuid = &pointer->segment;
 
 	memset(ret, 0, sizeof(*ret)); /* any padding is hashed too */
@@ -57,7 +61,7 @@ static int key_of(struct marks *marks, const struct engine_pointer *pointer, str
 		return -ENOENT;
 	if (ret->segment)
 		return 0;
-	if (!engine_segment_find(e, uuid) && !engine_has_remnants(e, uuid))
+	if (!has_segment(marks->run->engine, uuid))
 		return -ENOENT;
 	ret->segment = calloc(1, sizeof(*ret->segment));
 	if (!ret->segment)
@@ -73,9 +77,8 @@ static bool contains(const struct marks *marks, const struct mark_key *key)
 	return hash_table_find(&marks->table, key, sizeof(*key)) != NULL;
 }
 
-static int add_pointer(void *arg, const struct engine_pointer *pointer)
+static int add_pointer(struct marks *marks, const struct engine_pointer *pointer)
 {
-	struct marks *marks = arg;
 	struct mark_key key;
 
 	const int r = key_of(marks, pointer, &key);
@@ -95,17 +98,18 @@ static int add_pointer(void *arg, const struct engine_pointer *pointer)
 	return 0;
 }
 
-/* Text and raw bytes may resemble a pointer by accident, so POINTER counts only if an atom begins there. */
-static int add_mention(void *arg, const struct engine_pointer *pointer)
+/* Data may resemble a pointer by accident, so POINTER counts only if an atom begins there. 1: none does. */
+static int add_mention(struct marks *marks, const struct engine_pointer *pointer)
 {
-	struct marks *marks = arg;
 	struct engine *e = marks->run->engine;
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
 	struct engine_frame frame;
 
-	const int r = segment ? engine_frame_at(e, segment, pointer->offset, &frame) : -ENOENT;
+	const int r = segment && pointer->offset < OFFSET_MAX
+			      ? engine_frame_at(e, segment, pointer->offset, &frame)
+			      : -ENOENT;
 	if (r == -ENOENT || (r == 0 && frame.format > ENGINE_FORMAT_MSGPACK))
-		return 0;
+		return 1;
 	if (r < 0) {
 		marks->at = *pointer;
 		return r;
@@ -114,6 +118,33 @@ static int add_mention(void *arg, const struct engine_pointer *pointer)
 		return add_pointer(marks, pointer);
 	marks->mentions.max = MARKS_MAX * sizeof(*pointer);
 	return buf_append(&marks->mentions, pointer, sizeof(*pointer));
+}
+
+/* An atom_pointer_fn for raw atoms. */
+static int found_in_raw(void *arg, enum atom_pointer_kind kind,
+			const struct engine_pointer *pointer)
+{
+	const int r = add_mention(arg, pointer);
+
+	(void)kind;
+	return r < 0 ? r : 0;
+}
+
+/* An atom_pointer_fn for JSON and MessagePack. -ERANGE a pointer into a segment has an invalid offset. */
+static int found_in_value(void *arg, enum atom_pointer_kind kind,
+			  const struct engine_pointer *pointer)
+{
+	struct marks *marks = arg;
+	const bool is_valid = pointer->offset != ATOM_POINTERS_BAD_OFFSET;
+
+	if (kind == ATOM_POINTER_BARE && is_valid)
+		return add_pointer(marks, pointer);
+	if (kind <= ATOM_POINTER_ANNOTATED && has_segment(marks->run->engine, &pointer->segment))
+		return is_valid ? add_pointer(marks, pointer) : -ERANGE;
+	const int r = add_mention(marks, pointer);
+	marks->run->result.unresolved_pointers += r > 0 && kind != ATOM_POINTER_MENTION &&
+						  !marks->tolerant;
+	return r < 0 ? r : 0;
 }
 
 /* The bytes of SEGMENT from START on. */
@@ -168,7 +199,7 @@ static int guess(struct marks *marks, struct source *payload, uint64_t size)
 			r = read_exactly(payload, window.data, window.size, at);
 		if (r < 0 || (at == 0 && !atom_pointers_is_text(buf_slice(&window))))
 			return r;
-		r = atom_pointers_guess(&window, add_mention, marks);
+		r = atom_pointers_guess(&window, found_in_raw, marks);
 		if (r < 0 || is_last)
 			return r;
 	}
@@ -188,10 +219,11 @@ static int search(struct marks *marks, struct source *payload, uint64_t size, ui
 	int r = buf_append_zeros(&data, (size_t)size);
 	if (r == 0)
 		r = read_exactly(payload, data.data, data.size, 0);
-	return r < 0 ? r
-		     : atom_pointers((uint8_t)format, buf_slice(&data),
-				     is_raw ? add_mention : add_pointer, add_mention, marks,
-				     payload->err);
+	if (r == 0)
+		r = atom_pointers((uint8_t)format, buf_slice(&data),
+				  is_raw ? found_in_raw : found_in_value, marks, payload->err);
+	return r == -ERANGE ? reterr_set(payload->err, -EBADMSG, "a pointer has an invalid offset")
+			    : r;
 }
 
 /* Marks the atoms that the atom KEY points to. -ENOENT the atom marks.at does not exist. */

@@ -43,6 +43,7 @@ static const struct {
 	{"roots", offsetof(struct collect_result, roots)},
 	{"names", offsetof(struct collect_result, names)},
 	{"dangling_names", offsetof(struct collect_result, dangling_names)},
+	{"unresolved_pointers", offsetof(struct collect_result, unresolved_pointers)},
 	{"reachable_atoms", offsetof(struct collect_result, reachable_atoms)},
 	{"reachable_bytes", offsetof(struct collect_result, reachable_bytes)},
 	{"removed_segments", offsetof(struct collect_result, removed_segments)},

@@ -18,9 +18,11 @@ static int read_slice(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-static int ignore_pointer(void *arg, const struct engine_pointer *pointer)
+static int ignore_pointer(void *arg, enum atom_pointer_kind kind,
+			  const struct engine_pointer *pointer)
 {
 	(void)arg;
+	(void)kind;
 	(void)pointer;
 	return 0;
 }
@@ -72,9 +74,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	/* Only rendering accepts Python's non-finite numbers. */
 	invariant((checked == 0) == renders ||
 		  (renders && (memmem(data, size, "NaN", 3) || memmem(data, size, "Infinity", 8))));
-	invariant(atom_pointers(ENGINE_FORMAT_JSON, payload, ignore_pointer, ignore_pointer, NULL,
-				NULL) < 0 ||
-		  renders);
+	const bool is_searched =
+		atom_pointers(ENGINE_FORMAT_JSON, payload, ignore_pointer, NULL, NULL) == 0;
+	invariant(is_searched == renders ||
+		  render_atom(ENGINE_FORMAT_JSON, payload, NULL, NULL) == -EFBIG);
 
 	int r = render_atom(ENGINE_FORMAT_JSON, payload, &first, &err);
 	invariant(r == 0 || err.code == r);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "codec/atom_pointers.h"
 #include "codec/format_check.h"
 #include "codec/render.h"
 #include "engine/engine.h"
@@ -13,6 +14,15 @@ static int read_slice(void *arg, void *data, size_t size, uint64_t offset)
 {
 	const struct slice *payload = arg;
 	memcpy(data, payload->data + offset, size);
+	return 0;
+}
+
+static int ignore_pointer(void *arg, enum atom_pointer_kind kind,
+			  const struct engine_pointer *pointer)
+{
+	(void)arg;
+	(void)kind;
+	(void)pointer;
 	return 0;
 }
 
@@ -41,6 +51,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	int checked = format_check(ENGINE_FORMAT_MSGPACK, size, read_slice, &payload, NULL);
 	invariant(check_bytes(payload) == checked);
 	invariant((checked == 0) == (render_atom(ENGINE_FORMAT_MSGPACK, payload, NULL, NULL) == 0));
+	const int searched =
+		atom_pointers(ENGINE_FORMAT_MSGPACK, payload, ignore_pointer, NULL, NULL);
+	invariant(checked == -EFBIG || (checked == 0) == (searched == 0));
 
 	int r = render_atom(ENGINE_FORMAT_MSGPACK, payload, &out, &err);
 	invariant(r == 0 || err.code == r);

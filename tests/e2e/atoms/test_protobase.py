@@ -121,6 +121,25 @@ def test_a_commit_of_an_object_that_compaction_has_freed_fails(freed):
         check_eq(kept, "kkkk", "a held object that is still reachable")
 
 
+def test_no_value_stops_garbage_collection():
+    with Store() as store, store.mount() as mnt:
+        python(SHOP + """
+import functools, uuid
+space = ObjectSpace(Storage(sys.argv[1]))
+change = space.open_database("shop").new_transaction()
+segments = uuid.uuid4(), space.storage.read_current_root().transaction_id
+events = change.new_list().append_last(functools.reduce(lambda inner, _: [inner], range(200), []))
+for event in ({"transaction_id": str(segment), "offset": offset} for segment in segments for offset in (1, -1, "late", 2 ** 70)):
+    events = events.append_last(event).append_last([{"className": "List", **event}])
+change.set_root_object("events", events)
+change.commit()
+space.close()
+""", mnt)
+        protofs("prune", mnt, "--keep-roots", "1", "--yes")
+        check_in("ignored   16 maps", protofs("gc", mnt, "--atoms", "--compact", "--force").out, "the report")
+        check_eq(names("cat", mnt, "shop/customers/ada/city").out, "London\n", "an object beside them")
+
+
 def test_the_first_transaction_after_a_restart_commits():
     program = """
 import sys

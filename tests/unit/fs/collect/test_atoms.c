@@ -6,13 +6,17 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
+#include "base/json_writer.h"
 #include "base/le.h"
+#include "codec/atom_pointers.h"
 #include "engine/disk.h"
 #include "engine/portable.h"
 #include "fs/collect/atoms.h"
 #include "fs/collect/naming.h"
 #include "tests/lib/wait.h"
 #include "tree/hidden.h"
+
+enum { PAYLOAD_MAX = 2000 };
 
 static struct disk *disk;
 static struct engine *e;
@@ -22,7 +26,8 @@ static struct collection run;
 
 static void append_as(struct engine_segment *segment, uint8_t format, const char *payload)
 {
-	uint8_t frame[256] = {[ENGINE_FRAME_HEADER_SIZE - 1] = format};
+	uint8_t frame[ENGINE_FRAME_HEADER_SIZE + PAYLOAD_MAX] = {[ENGINE_FRAME_HEADER_SIZE - 1] =
+									 format};
 	const struct iovec iov = {frame, ENGINE_FRAME_HEADER_SIZE + strlen(payload)};
 
 	store_le64(frame, strlen(payload));
@@ -289,14 +294,20 @@ static const struct raw_case {
 	{"\x89PNG\r\n\x01{", "", false},
 };
 
-static struct engine_segment *raw_pointing_to(const struct engine_segment *target,
-					      const struct raw_case *text)
+static struct engine_segment *holding(uint8_t format, const struct engine_segment *target,
+				      const struct raw_case *text)
 {
 	char payload[200], uuid[UUID_TEXT_LENGTH + 1];
 
 	(void)snprintf(payload, sizeof(payload), "%s%s%s", text->before,
 		       uuid_format(engine_segment_uuid(target), uuid), text->after);
-	return segment_of(ENGINE_FORMAT_RAW, payload);
+	return segment_of(format, payload);
+}
+
+static struct engine_segment *raw_pointing_to(const struct engine_segment *target,
+					      const struct raw_case *text)
+{
+	return holding(ENGINE_FORMAT_RAW, target, text);
 }
 
 enum reach { BY_ROOT, BY_ATOM, BY_NAME, REACHES };
@@ -316,7 +327,8 @@ START_TEST(a_raw_record_keeps_what_it_points_to)
 
 START_TEST(a_raw_record_may_reach_a_missing_atom)
 {
-	struct engine_segment *gone = segment_with("4"), *referrer = pointing_to(gone, "0");
+	struct engine_segment *gone = segment_with("4");
+	struct engine_segment *referrer = holding(ENGINE_FORMAT_JSON, gone, raw_cases);
 
 	ck_assert_int_eq(publish(raw_pointing_to(gone, raw_cases)), 0);
 	ck_assert_int_eq(publish(raw_pointing_to(referrer, raw_cases)), 0);
@@ -324,6 +336,63 @@ START_TEST(a_raw_record_may_reach_a_missing_atom)
 	ck_assert_int_eq(collect(), 0);
 	ck_assert_int_eq(publish(referrer), 0);
 	ck_assert_int_eq(collect(), -EBADMSG);
+}
+
+#define PROTOBASE "{\"className\": \"List\", \"value\": "
+#define SEGMENT_KEY "\"transaction_id\": \""
+
+static const struct lookalike {
+	struct raw_case text;
+	bool is_reference; /* so that a missing segment ends the run */
+} lookalikes[] = {
+	{{"[{" SEGMENT_KEY, "\", \"offset\": 0}]", true}, true},
+	{{"[{" SEGMENT_KEY, "\", \"offset\": 0, \"topic\": 1}]", true}, false},
+	{{"\x83\xa6offset\xa1\x30\x01\xc0\xaetransaction_id\xd9\x24", "", true}, false},
+	{{"\x91\x82\xa6offset\xa1\x30\xaetransaction_id\xd9\x24", "", true}, true},
+	{{PROTOBASE "{\"className\": \"List\", " SEGMENT_KEY, "\", \"offset\": 0}}", true}, true},
+	{{PROTOBASE "[{\"className\": \"List\", " SEGMENT_KEY, "\", \"offset\": 0}]}", true},
+	 false},
+	{{PROTOBASE "{" SEGMENT_KEY, "\", \"offset\": 0}}", true}, false},
+	{{PROTOBASE "{" SEGMENT_KEY, "\", \"offset\": 1}}", false}, false},
+	{{PROTOBASE "{" SEGMENT_KEY, "\", \"offset\": -0.5}}", false}, false},
+	{{PROTOBASE "{" SEGMENT_KEY, "\", \"offset\": 274877906944}}", false}, false},
+};
+
+START_TEST(only_a_reference_needs_its_atom)
+{
+	const struct lookalike *map = &lookalikes[_i];
+	const uint8_t format = atom_pointers_guess_format((uint8_t)map->text.before[0]);
+	struct engine_segment *gone = segment_with("4");
+
+	ck_assert_int_eq(publish(holding(format, second, &map->text)), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second) == map->text.keeps);
+	ck_assert_uint_eq(run.result.unresolved_pointers, !map->text.keeps);
+
+	ck_assert_int_eq(publish(holding(format, gone, &map->text)), 0);
+	ck_assert_int_eq(engine_segment_remove(e, gone), 0);
+	run.result = (struct collect_result){0};
+	ck_assert_int_eq(collect(), map->is_reference ? -EBADMSG : 0);
+	ck_assert(map->is_reference || run.result.unresolved_pointers > 0);
+}
+
+START_TEST(a_pointer_is_found_below_the_depth_that_renders)
+{
+	enum { DEPTH = 5 * JSON_DEPTH_MAX };
+	const bool is_json = _i == ENGINE_FORMAT_JSON;
+	char arrays[DEPTH + 1] = "", ends[DEPTH + 1] = "", payload[PAYLOAD_MAX];
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	memset(arrays, is_json ? '[' : 0x91, DEPTH);
+	memset(ends, ']', DEPTH);
+	(void)snprintf(payload, sizeof(payload), "%s%s%s%s%s", arrays,
+		       is_json ? "{\"offset\": 0, " SEGMENT_KEY
+			       : "\x82\xa6offset\xa1\x30\xaetransaction_id\xd9\x24",
+		       uuid_format(engine_segment_uuid(second), uuid), is_json ? "\"}" : "",
+		       is_json ? ends : "");
+	ck_assert_int_eq(publish(segment_of((uint8_t)_i, payload)), 0);
+	ck_assert_int_eq(collect(), 0);
+	ck_assert(!exists(first) && exists(second));
 }
 
 static void *name_once_awaited(void *arg)
@@ -380,6 +449,9 @@ int main(void)
 	tcase_add_loop_test(tcase, a_raw_record_keeps_what_it_points_to, 0,
 			    REACHES * ARRAY_SIZE(raw_cases));
 	tcase_add_test(tcase, a_raw_record_may_reach_a_missing_atom);
+	tcase_add_loop_test(tcase, only_a_reference_needs_its_atom, 0, ARRAY_SIZE(lookalikes));
+	tcase_add_loop_test(tcase, a_pointer_is_found_below_the_depth_that_renders,
+			    ENGINE_FORMAT_JSON, ENGINE_FORMAT_MSGPACK + 1);
 	tcase_add_test(tcase, a_removal_waits_for_a_name_that_is_being_written);
 	tcase_add_test(tcase, the_wait_for_a_name_is_bounded);
 	tcase_set_timeout(tcase, 60);
