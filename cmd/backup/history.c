@@ -2,12 +2,15 @@
 #include "cloud/manifest/history.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/restore_from.h"
+#include "base/fd.h"
+#include "base/layout.h"
 #include "base/utc.h"
 #include "cmd/backup/versions.h"
 #include "cmd/common/args.h"
@@ -102,6 +105,34 @@ static bool may_have_range(const char *source)
 			: at.kind != LOCATION_INSIDE || !location_is_filesystem(&at));
 }
 
+/* Whether PATH may be a store, a backup or a bucket, even a damaged one. */
+static bool may_hold_filesystem(const char *path)
+{
+	static const char *const signs[] = {"wal", "roots", "space", "segments", LAYOUT_DIRECTORY};
+	CLEANUP(fd_close) int at = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+
+	if (at < 0)
+		return errno != ENOENT && errno != ENOTDIR;
+	for (size_t i = 0; i < ARRAY_SIZE(signs); i++)
+		if (faccessat(at, signs[i], F_OK, 0) == 0 || errno != ENOENT)
+			return true;
+	return store_exists(path);
+}
+
+/* Replaces ERR if SOURCE has no history because nothing serves it. OPENED is from subject_open(). */
+static int blame_mount(const char *source, int opened, int r, struct reterr *err)
+{
+	if ((opened == -ENOTCONN || opened == -ECONNABORTED) && (r == opened || r == -ENXIO))
+		return reterr_set(
+			err, opened,
+			"the daemon of its mount is gone: run `protofs umount`, and mount it again");
+	if (opened == -EXDEV && !locate_is_url(source) && !may_hold_filesystem(source))
+		return reterr_set(
+			err, opened,
+			"it is not in a protofs mount; if its filesystem is not mounted, mount it first");
+	return r;
+}
+
 static int run(struct history *history, struct reterr *err)
 {
 	CLEANUP(subject_close) struct subject subject = {.settings = &history->settings};
@@ -113,6 +144,8 @@ static int run(struct history *history, struct reterr *err)
 			? reterr_set(&why, -EXDEV, "only a path in a mount has versions")
 			: subject_open(&subject, source, &why);
 	const bool is_path = r == 0, in_mount = is_path || subject.mount.mountpoint;
+	/* A bind mount of a subdirectory gives -EXDEV too. */
+	const int opened = in_mount && r == -EXDEV ? 0 : r;
 	if (!options->since_ns && !options->limit && !options->local &&
 	    (!in_mount || may_have_range(source))) {
 		why = (struct reterr){0};
@@ -121,11 +154,13 @@ static int run(struct history *history, struct reterr *err)
 			print_range(history);
 		if (r == 0 && is_path && !options->json && isatty(STDOUT_FILENO))
 			(void)puts("add --since TIME to list the changes of its files");
-		if (!is_path || (r != -ENXIO && r != -ENOMEDIUM))
+		if (r == 0 || (is_path && r != -ENXIO && r != -ENOMEDIUM))
 			return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
 	}
-	return is_path ? versions_list(&subject, source, options, err)
-		       : reterr_set(err, r, "%s", why.text);
+	if (is_path)
+		return versions_list(&subject, source, options, err);
+	(void)reterr_set(err, r, "%s", store_why(&why, r));
+	return blame_mount(source, opened, r, err);
 }
 
 static int history_main(int argc, char **argv)
