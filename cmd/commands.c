@@ -60,8 +60,31 @@ static bool resembles(const char *typed, const char *name)
 	       (typed[0] == name[1] && typed[1] == name[0] && strcasecmp(typed + 2, name + 2) == 0);
 }
 
+/* The commands that do what other tools call TYPED, in quotes, or NULL. */
+static const char *synonym_of(const char *typed)
+{
+	static const char *const synonyms[][2] = {
+		{"undo", "'revert'"},
+		{"undelete", "'revert'"},
+		{"unrm", "'revert'"},
+		{"recover", "'revert' or 'restore'"},
+		{"checkout", "'revert'"},
+		{"rollback", "'revert' or 'snapshot rollback'"},
+		{"log", "'history'"},
+		{"versions", "'history' or 'version'"},
+		{"trash", "'history' or 'revert'"},
+		{"diff", "'history' or 'snapshot diff'"},
+	};
+
+	for (size_t i = 0; i < ARRAY_SIZE(synonyms); i++)
+		if (strcasecmp(typed, synonyms[i][0]) == 0)
+			return synonyms[i][1];
+	return NULL;
+}
+
 static void report_unknown(const char *typed)
 {
+	const char *synonym = synonym_of(typed);
 	char similar[128] = "";
 
 	for (const struct command_group *group = command_groups; group->heading; group++) {
@@ -72,9 +95,9 @@ static void report_unknown(const char *typed)
 					       used ? " or " : "", (*command)->name);
 		}
 	}
-	if (*similar)
+	if (synonym || *similar)
 		log_error("unknown command '%s'; did you mean %s? See `protofs --help`", typed,
-			  similar);
+			  synonym ? synonym : similar);
 	else
 		log_error("unknown command '%s'; see `protofs --help`", typed);
 }

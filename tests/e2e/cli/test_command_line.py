@@ -105,7 +105,9 @@ def test_misplaced_arguments_are_explained():
 @pytest.mark.short
 def test_a_mistyped_command_gets_a_suggestion():
     for typed, meant in (("unmount", "'umount'"), ("mont", "'mount'"), ("fcsk", "'fsck'"), ("clune", "'clone'"), ("LS", "'ls'"),
-                         ("snapshots", "'snapshot'"), ("help snap", "'snapshot'"), ("stat", "'status' or 'stats'")):
+                         ("snapshots", "'snapshot'"), ("help snap", "'snapshot'"), ("stat", "'status' or 'stats'"),
+                         ("undo file", "'revert'"), ("undelete", "'revert'"), ("log", "'history'"),
+                         ("diff", "'history' or 'snapshot diff'")):
         refused(*typed.split(), code=2, says=[f"did you mean {meant}?"])
     for typed in "", "frobnicate":
         refused(typed, code=2, says=[f"unknown command '{typed}'; see"])
