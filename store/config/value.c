@@ -26,6 +26,13 @@ static const struct unit times[] = {
 	{"w", UINT64_C(7) * 86400 * 1000},
 	{"m", UINT64_C(60) * 1000},
 	{"sec", 1000},
+	{"second", 1000},
+	{"minute", UINT64_C(60) * 1000},
+	{"hr", UINT64_C(3600) * 1000},
+	{"hour", UINT64_C(3600) * 1000},
+	{"day", UINT64_C(86400) * 1000},
+	{"wk", UINT64_C(7) * 86400 * 1000},
+	{"week", UINT64_C(7) * 86400 * 1000},
 };
 
 static const struct unit sizes[] = {
@@ -78,8 +85,12 @@ static uint64_t time_factor(const char *name)
 {
 	if (strcmp(name, "M") == 0) /* ambiguous: often means months */
 		return 0;
+	size_t length = strlen(name);
+	if (length >= strlen("hrs") && tolower((unsigned char)name[length - 1]) == 's')
+		length--; /* a plural */
 	for (size_t i = 0; i < ARRAY_SIZE(times); i++)
-		if (strcasecmp(name, times[i].name) == 0)
+		if (strlen(times[i].name) == length &&
+		    strncasecmp(name, times[i].name, length) == 0)
 			return times[i].factor;
 	return 0;
 }
