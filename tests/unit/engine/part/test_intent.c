@@ -1,4 +1,4 @@
-/* The intent log: one write a commit, and recovery from each crash and each fault. */
+/* The intent log: one write a commit, commits at each boundary, and recovery from each crash and each fault. */
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>
@@ -16,7 +16,7 @@ enum {
 	SMALL = 700,
 	TWO_BLOCKS = 5000,
 	LARGE = 20000, /* more than a cell */
-	SLOTS_MAX = 1024,
+	SLOTS_MAX = 2048,
 	FIRST_RECORD = WAL_INTENT_COMMITS_MIN + 1,
 };
 
@@ -27,10 +27,11 @@ static struct disk *disk;
 static struct engine *e;
 static struct engine_segment *segment;
 
-static uint8_t stream[PART_BLOCKS * (size_t)BLOCK];
+static uint8_t stream[2 * PART_BLOCKS * (size_t)BLOCK];
 static uint64_t starts[SLOTS_MAX + 1]; /* of each commit */
 static uint32_t commits;
 static uint64_t acknowledged, disk_seed;
+static uint32_t block_size = BLOCK;
 
 /* ---- Writing --------------------------------------------------------------------------------- */
 
@@ -92,8 +93,10 @@ static struct wal wal_now(void)
 static void create(void)
 {
 	disk = sim_disk_new(disk_seed);
-	ck_assert_int_eq(
-		engine_format(disk, &(struct engine_format_options){.block_size = BLOCK}, NULL), 0);
+	ck_assert_int_eq(engine_format(disk,
+				       &(struct engine_format_options){.block_size = block_size},
+				       NULL),
+			 0);
 	e = open_engine(disk, false);
 	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
 	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_LOG, &uuid, &segment), 0);
@@ -603,6 +606,115 @@ START_TEST(data_never_passes_for_a_record)
 }
 END_TEST
 
+/* ---- Boundaries ------------------------------------------------------------------------------ */
+
+/* A rule may be wrong by a byte, a frame's header or an entry, to either side. */
+static const int distances[] = {-PART_ENTRY_SIZE - 1,
+				-PART_ENTRY_SIZE,
+				-PART_ENTRY_SIZE + 1,
+				-ENGINE_FRAME_HEADER_SIZE,
+				-1,
+				0,
+				1,
+				ENGINE_FRAME_HEADER_SIZE,
+				PART_ENTRY_SIZE - 1,
+				PART_ENTRY_SIZE,
+				PART_ENTRY_SIZE + 1};
+
+enum part_kind { SMALL_CELLS, LARGE_CELLS, NO_CELLS, PART_KINDS };
+
+static void begin_part(enum part_kind kind)
+{
+	block_size = kind == LARGE_CELLS ? 4 * BLOCK : BLOCK;
+	if (kind == NO_CELLS) {
+		create();
+		background_stop(e);
+		commit(1, SMALL);
+	} else {
+		setup();
+	}
+	block_size = BLOCK;
+	ck_assert((intent_cell_size(&geometry) == INTENT_CELL_SIZE_MAX) == (kind == LARGE_CELLS));
+}
+
+/* The next two records take the adjacent cell, and so overwrite whatever has overflowed into it. */
+static void check_after_more_commits(void)
+{
+	commit(2, SMALL);
+	struct disk *crashed = sim_disk_crash(disk, commits);
+	ck_assert_uint_eq(recovered_length(crashed), acknowledged);
+	disk_free(crashed);
+	ck_assert_uint_eq(verified_length(e), acknowledged);
+}
+
+static const size_t sizes[] = {DISK_BLOCK_SIZE, 0 /* a cell */, PART_PAGE_SIZE, WAL_SMALL_COMMIT,
+			       POOL_CHUNK_SIZE};
+
+START_TEST(a_commit_of_each_critical_size_survives)
+{
+	begin_part(_i % PART_KINDS);
+	const size_t size = sizes[_i / PART_KINDS] ? sizes[_i / PART_KINDS]
+						   : (size_t)intent_cell_size(&geometry);
+
+	if (size == POOL_CHUNK_SIZE)
+		start_threads(); /* these commits may fill the part */
+	for (size_t i = 0; i < ARRAY_SIZE(distances); i++) {
+		commit(1, (size_t)((ptrdiff_t)size + distances[i]));
+		check_after_more_commits();
+	}
+	teardown();
+}
+END_TEST
+
+enum boundary { AT_DISK_BLOCK, AT_BLOCK, AT_CHUNK, AT_PART_END, BOUNDARIES };
+
+/* The last commit before the boundary is a record if the part has cells. The one after it may begin the next part. */
+START_TEST(a_commit_that_ends_at_each_boundary_survives)
+{
+	const enum part_kind kind = _i % 2 ? SMALL_CELLS : NO_CELLS;
+
+	for (size_t i = 0; i < ARRAY_SIZE(distances); i += THOROUGH ? 1 : 5) {
+		begin_part(kind);
+		const uint64_t boundaries[] = {[AT_DISK_BLOCK] = 4 * (uint64_t)DISK_BLOCK_SIZE,
+					       [AT_BLOCK] = BLOCK,
+					       [AT_CHUNK] = POOL_CHUNK_SIZE,
+					       [AT_PART_END] = kind == NO_CELLS
+								       ? geometry.data_size
+								       : intent_start(&geometry)};
+		const uint64_t end = (uint64_t)((int64_t)boundaries[_i / 2] + distances[i]);
+
+		start_threads();
+		while (end - acknowledged > 2 * (uint64_t)POOL_CHUNK_SIZE)
+			commit(1, POOL_CHUNK_SIZE);
+		commit(1, (size_t)(end - SMALL - acknowledged));
+		commit(1, SMALL);
+		check_power_cuts();
+		check_after_more_commits();
+		teardown();
+	}
+}
+END_TEST
+
+static bool is_near_multiple(uint32_t number, uint32_t unit)
+{
+	return (number + 1) % unit <= 2;
+}
+
+/* The blocks of the commit table, the rounds of the cells, and the end of the table. */
+START_TEST(each_critical_number_of_commits_survives)
+{
+	begin_part(_i ? SMALL_CELLS : NO_CELLS);
+	while (commits <= geometry.entries_max + 1) {
+		if (commits == geometry.entries_max - 2)
+			start_threads(); /* they seal the part */
+		commit(1, SMALL / 7);
+		if (is_near_multiple(commits, THOROUGH ? PART_ENTRIES_PER_BLOCK : INTENT_CELLS))
+			check_power_cuts();
+	}
+	teardown();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("engine: intent log");
@@ -639,6 +751,14 @@ int main(void)
 	tcase_add_test(damage, a_part_without_tables_ends_before_its_cells);
 	tcase_add_test(damage, a_repair_copies_a_part_that_cannot_be_written);
 	tcase_add_test(damage, data_never_passes_for_a_record);
+	TCase *boundaries = tcase_create("boundaries");
+	tcase_set_timeout(boundaries, 120);
+	suite_add_tcase(suite, boundaries);
+	tcase_add_loop_test(boundaries, a_commit_of_each_critical_size_survives, 0,
+			    PART_KINDS * ARRAY_SIZE(sizes));
+	tcase_add_loop_test(boundaries, a_commit_that_ends_at_each_boundary_survives, 0,
+			    2 * BOUNDARIES);
+	tcase_add_loop_test(boundaries, each_critical_number_of_commits_survives, 0, 2);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
 	int failed = srunner_ntests_failed(runner);
