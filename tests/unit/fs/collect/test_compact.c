@@ -12,6 +12,7 @@
 #include "engine/portable.h"
 #include "fs/collect/atoms.h"
 #include "fs/collect/naming.h"
+#include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tree/hidden.h"
 
@@ -346,6 +347,53 @@ START_TEST(incomplete_holders_do_no_harm)
 	(void)only_holder();
 }
 
+static int remnant_wait_result;
+static uint64_t awaited_length; /* of a remnant, while its origin was still there */
+
+static int wait_for_remnant(struct remote_keeper *keeper, const struct remote_length *lengths,
+			    size_t count, const struct remote_caller *caller, struct reterr *err)
+{
+	(void)keeper;
+	(void)caller;
+	for (size_t i = 0; i < count; i++) {
+		if (!uuid_is_remnant_of(&lengths[i].segment, &origin) ||
+		    !engine_segment_find_stored(e, &origin))
+			continue;
+		awaited_length = lengths[i].length;
+		if (remnant_wait_result < 0)
+			return reterr_set(err, remnant_wait_result,
+					  "the remnant has no other copy");
+	}
+	return 0;
+}
+
+START_TEST(the_origin_stays_until_the_majority_or_the_bucket_has_the_remnant)
+{
+	static struct remote_model model;
+	struct engine_segment_info info;
+
+	remote_model_init(&model);
+	struct remote_keeper_ops ops = *model.keeper.ops;
+	ops.level = _i ? "cloud" : "quorum";
+	ops.wait_bytes = wait_for_remnant;
+	model.keeper.ops = &ops;
+	engine_set_keeper(e, &model.keeper);
+
+	remnant_wait_result = -EINTR;
+	ck_assert_int_eq(collect(), -EINTR);
+	ck_assert_ptr_nonnull(engine_segment_find_stored(e, &origin));
+	ck_assert_uint_eq(verify(), ATOMS / 3);
+
+	remnant_wait_result = 0;
+	awaited_length = 0;
+	ck_assert_int_eq(collect(), 0);
+	ck_assert_uint_eq(verify(), 0);
+	engine_segment_info(e, only_holder(), &info);
+	ck_assert_uint_eq(awaited_length, info.length);
+	engine_set_keeper(e, NULL);
+	remote_model_done(&model);
+}
+
 int main(void)
 {
 	Suite *suite = suite_create("collect: compact");
@@ -358,6 +406,8 @@ int main(void)
 	tcase_add_test(tcase, readers_and_publishers_notice_nothing);
 	tcase_add_test(tcase, a_bad_sector_in_the_table_costs_only_its_neighbours);
 	tcase_add_loop_test(tcase, incomplete_holders_do_no_harm, 0, 3);
+	tcase_add_loop_test(
+		tcase, the_origin_stays_until_the_majority_or_the_bucket_has_the_remnant, 0, 2);
 	tcase_set_timeout(tcase, 600);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
