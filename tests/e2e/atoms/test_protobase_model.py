@@ -53,9 +53,10 @@ def test_the_model_fails_without(workaround):
         check_in(", in step\n", new_model(store, 1).run(mnt, 2000, "--without", workaround, ok=1).err, "the traceback")
 
 
-def test_a_database_of_version_6_is_read_and_changed():
+@pytest.mark.parametrize("release", [6, 7])
+def test_a_database_of_an_earlier_version_is_read_and_changed(release):
     with Store() as store, store.mount() as mnt:
-        run(["tar", "-xf", f"{CHECKOUT}/tests/e2e/stores/protobase/6.tar.xz", "--overwrite", "--no-same-owner", "-C", mnt / "space"])
+        run(["tar", "-xf", f"{CHECKOUT}/tests/e2e/stores/protobase/{release}.tar.xz", "--overwrite", "--no-same-owner", "-C", mnt / "space"])
         python(READ_AND_CHANGE, mnt)
 
 

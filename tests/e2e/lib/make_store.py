@@ -7,6 +7,7 @@ What was put into a store is noted in expected.json while it is put in, not read
 """
 import base64
 import contextlib
+import glob
 import json
 import os
 import sys
@@ -18,6 +19,7 @@ from lib import (Pointer, Store, append, check, frame, guard, new_uuid, protofs,
 
 BLOCK = 64 << 10
 PART = 64 * BLOCK
+LOGGED = "only in the intent log"
 
 
 class Contents:
@@ -27,6 +29,7 @@ class Contents:
         self.mnt = mnt
         self.atoms, self.segments, self.files, self.roots = {}, {}, {}, {}
         self.ordinary, self.xattrs = {}, {}
+        self.freed, self.undo = [], {}
 
     def put(self, data, format="raw"):
         pointer = put(self.mnt, data, format)
@@ -59,7 +62,7 @@ class Contents:
             "atoms": self.atoms,
             "segments": {n: {"size": len(d), "xxh3": xxh3(d)} for n, d in self.segments.items()},
             "ordinary": self.ordinary, "files": {n: base64.b64encode(d).decode() for n, d in self.files.items()},
-            "roots": self.roots, "xattrs": self.xattrs,
+            "roots": self.roots, "xattrs": self.xattrs, "freed": self.freed, "undo": self.undo,
         }
 
 
@@ -112,9 +115,56 @@ def ordinary_files(contents):
     write(f"{mnt}/.ctl/sweep", b"1", os.O_WRONLY)
 
 
+def compacted_segment(contents):
+    """A client's segment, of which a compaction has left every other atom. It comes first, since it frees all unreachable atoms."""
+    mnt, segment = contents.mnt, new_uuid()
+    payloads = [dull(number, 3000) for number in range(20, 26)]
+    pointers = [Pointer(segment, index * len(frame(payloads[0]))) for index in range(len(payloads))]
+    append(f"{mnt}/space/{segment}", b"".join(map(frame, payloads)))
+    for pointer, data in zip(pointers[::2], payloads[::2]):
+        contents.atoms[str(pointer)] = {"size": len(data), "xxh3": xxh3(data)}
+    contents.set_root(contents.put(json.dumps(list(contents.atoms)).encode(), "json"))
+    done = json.loads(protofs("gc", mnt, "--atoms", "--compact", "--force", "--json").out)
+    check(done["compacted_segments"] == 1, "the segment was not compacted")
+    contents.freed = list(map(str, pointers[1::2]))
+
+
+def undo_snapshot(contents):
+    """One that an unmount has taken. It holds a removed file."""
+    mnt, data = contents.mnt, b"removed by mistake\n"
+    protofs("config", "set", mnt, "undo=yes")
+    write(f"{mnt}/undone", data, sync=True)
+    mnt.remount()
+    os.unlink(f"{mnt}/undone")
+    name, = (one["name"] for one in json.loads(protofs("snapshot", "list", mnt, "--json").out) if one["undo"])
+    contents.undo[name] = {"undone": {"size": len(data), "xxh3": xxh3(data)}}
+
+
+def is_only_in_intent_log(store):
+    """Whether the name LOGGED is in the cells of an open part, and nowhere else in STORE or its bucket."""
+    found = []
+    for path in filter(os.path.isfile, glob.glob(f"{store}/**", recursive=True) + glob.glob(f"{store}.cloud/**", recursive=True)):
+        data = read(path)
+        if LOGGED.encode() in data:
+            found.append(path.startswith(f"{store}/segments/") and len(data) > PART and PART // 2 <= data.find(LOGGED.encode()) < PART)
+    return found == [True]
+
+
+def kill_with_intent_log(contents):
+    """A log of the tree gets its cells after some dozens of small commits."""
+    for number in range(200):
+        write(f"{contents.mnt}/counter", b"%d" % number, sync=True)
+    write(f"{contents.mnt}/{LOGGED}", b"logged\n", sync=True)
+    contents.mnt.kill9()
+    contents.ordinary["counter"] = {"size": 3, "xxh3": xxh3(b"199")}
+    contents.ordinary[LOGGED] = {"size": 7, "xxh3": xxh3(b"logged\n")}
+
+
 def fill(contents):
     """One of everything that a store can hold."""
     mnt = contents.mnt
+    compacted_segment(contents)
+    undo_snapshot(contents)
     contents.file("settings", b"colour = red\n")
     contents.file("settings", b"colour = blue\n")
     contents.file("gone", b"x")
@@ -168,15 +218,16 @@ def flush(mnt):
 def mounted(base, name, *options):
     with Store(init=False, at=f"{base}/{name}") as store:
         protofs("init", store, "--block-size", BLOCK, "--cloud", f"file://{base}/{name}.cloud")
-        with store.mount("noprotect", "upload_interval=50ms", *options) as mnt:
+        with store.mount("noprotect", *options) as mnt:
             yield mnt
 
 
 def make_stopped(base):
     """A store that was unmounted, with parts that only its cloud has, a backup and a clone."""
-    with mounted(base, "stopped", "disk_max=16M", "segment_size=4M") as mnt:
+    with mounted(base, "stopped", "upload_interval=50ms", "disk_max=16M", "segment_size=4M") as mnt:
         contents = Contents(mnt)
         fill(contents)
+        protofs("config", "set", mnt, "undo=no")  # or its snapshot would expire a week from now
         evict(contents)
         contents.set_root(contents.put(b"the newest root"))
         protofs("prune", mnt, "--keep-roots", "3", "--yes")
@@ -189,14 +240,15 @@ def make_stopped(base):
 
 
 def make_killed(base):
-    """A store whose daemon was killed: open parts, and bytes that are on their way to the cloud."""
-    with mounted(base, "killed") as mnt:
+    """A store whose daemon was killed: open parts, an intent log, and bytes that are on their way to the cloud."""
+    with mounted(base, "killed", "upload_interval=1h") as mnt:
         contents = Contents(mnt)
         fill(contents)
         flush(mnt)
         contents.set_root(contents.append(new_uuid(), b"durable, and not uploaded yet"))
         contents.file("last", b"written just before the end\n")
-        mnt.kill9()
+        kill_with_intent_log(contents)
+        check(is_only_in_intent_log(f"{base}/killed"), "a checkpoint has come before the kill")
         return contents.expected()
 
 

@@ -15,7 +15,7 @@ STORES = os.path.join(CHECKOUT, "tests/e2e/stores")
 UPLOADED = {"file": VERSIONS[1], "snap/0/file": VERSIONS[0]}
 NEW = b"written by a later version\n"
 
-pytestmark = pytest.mark.parametrize("release", [3, 4, 5, 6])
+pytestmark = pytest.mark.parametrize("release", [3, 4, 5, 6, 7])
 
 
 @contextlib.contextmanager

@@ -16,6 +16,7 @@ import pytest
 
 from lib import (CHECKOUT, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, frame, is_read_only, new_uuid,
                  protofs, put, read, remove_tree, run, small_names, temporary_dir, wait_for, write, xxh3)
+from make_store import LOGGED, is_only_in_intent_log
 
 ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
 ORIGINALS = []  # a directory for each archive
@@ -68,6 +69,8 @@ def check_contents(mnt, want, roots=True):
     """All that was put in is there. ROOTS is false where only the newest one can be."""
     for pointer, atom in want["atoms"].items():
         check_sum(f"{mnt}/atoms/{pointer}", atom)
+    for pointer in want.get("freed", ()):
+        check_errno(errno.ENOENT, "an atom that compaction has freed", read, f"{mnt}/atoms/{pointer}")
     for segment, stream in want["segments"].items():
         check_sum(f"{mnt}/wal/{segment}", stream)
     for name, file in want.get("ordinary", {}).items():
@@ -125,6 +128,28 @@ def test_a_store_is_read_and_written_to():
                         mnt.daemon.wait()
                         mnt.ended()
                     store.fsck("--deep", "--cloud")
+
+
+def test_version_7_has_left_a_compaction_an_intent_log_and_undo_snapshots():
+    """The other cases would also pass without them."""
+    top = next(original for original in ORIGINALS if original.endswith("/7.tar.xz"))
+    expected = json.loads(read(f"{top}/expected.json"))
+    check(is_only_in_intent_log(f"{top}/killed") and LOGGED in expected["killed"]["ordinary"], "the intent log holds no file")
+    for name, want in ("killed/segments", "killed"), ("killed.cloud/wal", "killed"), ("stopped.cloud/wal", "stopped"), ("backup/wal", "stopped"):
+        origin = Pointer.parse(expected[want]["freed"][0]).segment
+        key = xxh3(bytes.fromhex(origin.replace("-", "")))[:8]  # the UUID of a remnant begins with it
+        names = [os.path.basename(path) for path in glob.glob(f"{top}/{name}/**", recursive=True)]
+        check(any(one.startswith(key) for one in names), f"{name} has no remnant")
+        check(name.endswith(".cloud/wal") or origin not in names, f"{name} has the origin")  # a bucket keeps it for its history
+    with temporary_dir() as copy:
+        for name in "killed", "stopped":
+            run(["cp", "-a", name, f"{name}.cloud", copy], cwd=top)
+            write(f"{copy}/{name}/cloud.conf", read(f"{top}/{name}/cloud.conf").replace(b"file:///srv", f"file://{copy}".encode()))
+            listed = {one["name"] for one in json.loads(protofs("snapshot", "list", f"{copy}/{name}", "--json").out)}
+            check(set() < expected[name]["undo"].keys() <= listed, f"{name} has no undo snapshot")
+        with Store(init=False, at=f"{copy}/stopped") as store, store.mount() as mnt:  # with undo=no, it never expires
+            for snapshot, files in expected["stopped"]["undo"].items():
+                check_sum(f"{mnt}/snap/{snapshot}/undone", files["undone"])
 
 
 def test_a_backup_is_restored():
