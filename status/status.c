@@ -44,6 +44,7 @@ void status_count_files(struct status_report *report, const struct engine *e, st
 {
 	report->has_usage = !tree_is_damaged(tree) && tree_usage(tree, &report->usage) == 0;
 	report->oldest_snapshot_ns = (uint64_t)tree_snapshot_oldest_ns(tree);
+	tree_undo_status(tree, &report->undo);
 	report->atom_bytes = report->has_usage ? tree_other_segments_size(tree) : 0;
 	report->dead_atom_bytes = engine_garbage(e) < report->atom_bytes ? engine_garbage(e)
 									 : report->atom_bytes;
@@ -224,6 +225,8 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	if (r == 0)
 		r = text_usage(report, out);
 	if (r == 0)
+		r = undo_as_text(&report->undo, out);
+	if (r == 0)
 		r = text_disk(&stats, report, out);
 	if (r == 0)
 		r = text_disk_max(&stats, out);
@@ -354,6 +357,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_name_uint(&w, "volatile_names", report->volatile_names);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);
+	undo_as_json(&report->undo, &w);
 	scrub_as_json(&report->scrub, &w);
 	activity_as_json(&report->activity, &w);
 	json_name_string(&w, "read_only_reason", stats.read_only_reason);
@@ -385,6 +389,8 @@ int status_as_metrics(const struct status_report *report, struct buf *out)
 	int r = metrics_as_text("protofs_", numbers, NUMBERS, out);
 	if (r == 0)
 		r = metrics_as_text("protofs_", usage, usage_of(report, usage), out);
+	if (r == 0)
+		r = undo_as_metrics(&report->undo, out);
 	if (r == 0)
 		r = scrub_as_metrics(&report->scrub, out);
 	if (r == 0)

@@ -13,6 +13,7 @@
 #include "status/export.h"
 #include "status/members.h"
 #include "status/scrub.h"
+#include "status/undo.h"
 #include "tree/tree.h"
 
 enum { STATUS_TEXT_MAX = 64 << 10 };
@@ -67,6 +68,7 @@ struct status_report {
 	uint64_t snapshots, segment_number, damaged_ranges; /* for limits.c; zero unless mounted */
 	struct export_status export;
 	struct scrub_status scrub;
+	struct tree_undo_status undo;
 	bool has_cloud, has_members; /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 
@@ -149,14 +150,39 @@ static void print_bucket(yajl_val cloud)
 	(void)putchar('\n');
 }
 
-static void print_reach(yajl_val status)
+enum { LOCAL_TIME_SIZE = 32 };
+
+/* Formats the member KEY of STATUS, a Unix time. False if that is 0 or absent. */
+static bool format_local(yajl_val status, const char *key, char ret[static LOCAL_TIME_SIZE])
 {
-	const time_t oldest = (time_t)json_get_uint(status, "oldest_snapshot_seconds");
-	const uint64_t keep_s = json_get_uint(json_get(status, "cloud"), "keep_seconds");
-	char when[32], keep[VALUE_TEXT_SIZE];
+	const time_t seconds = (time_t)json_get_uint(status, key);
 	struct tm local;
 
-	if (oldest && localtime_r(&oldest, &local) && strftime(when, sizeof(when), "%F %R", &local))
+	return seconds && localtime_r(&seconds, &local) &&
+	       strftime(ret, LOCAL_TIME_SIZE, "%F %R", &local);
+}
+
+static void print_undo(yajl_val status)
+{
+	const char *rescues = knows(status, "rescues") ? json_get_text(status, "rescues") : "";
+	char when[LOCAL_TIME_SIZE];
+
+	if (strcmp(rescues, "suspended") == 0)
+		(void)printf("rescues    SUSPENDED for %" PRIu64
+			     " s: deletions took too much space, and are not saved\n",
+			     json_get_uint(status, "rescues_suspended_seconds"));
+	else if (strcmp(rescues, "failing") == 0)
+		(void)puts("rescues    FAILING: the last deletion was not saved");
+	if (format_local(status, "undo_deleted_seconds", when))
+		(void)printf("undo       snapshots were deleted to free space, last at %s\n", when);
+}
+
+static void print_reach(yajl_val status)
+{
+	const uint64_t keep_s = json_get_uint(json_get(status, "cloud"), "keep_seconds");
+	char when[LOCAL_TIME_SIZE], keep[VALUE_TEXT_SIZE];
+
+	if (format_local(status, "oldest_snapshot_seconds", when))
 		(void)printf("go back    to %s by snapshot", when);
 	else
 		(void)printf("go back    %s", knows(status, "snapshots") ? "no snapshot yet"
@@ -194,6 +220,7 @@ void status_summary_print(yajl_val status, const char *store, bool alone)
 		return;
 	}
 	print_reach(status);
+	print_undo(status);
 	(void)printf("daemon     %s\n", knows(status, "version") ? json_get_text(status, "version")
 								 : "none: it is not mounted");
 }

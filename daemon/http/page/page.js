@@ -199,15 +199,31 @@ function showExport({nfs}, live) {
     [[name(nfs.path), name(nfs.address), html("span", `state ${tone}`, state)]]));
 }
 
+// How far back `protofs revert` can go, and what limits that.
+function reachNotes(status, now_ms) {
+  const {oldest_snapshot_seconds: oldest, undo_deleted_seconds: deleted} = status;
+  const keep = status.cloud?.keep_seconds;
+
+  return [
+    oldest > 0 && html("p", "", `You can go back to ${new Date(oldest * 1000).toLocaleString()} (`, ago(oldest * 1000, now_ms), ")."),
+    keep > 0 && html("p", "", `The bucket's history covers up to ${duration(keep)}.`),
+    status.rescues === "suspended" && html("p", "",
+      `Deletions are not saved for ${duration(status.rescues_suspended_seconds)}, because they kept taking too much space.`),
+    status.rescues === "failing" && html("p", "", "The last deletion could not be saved."),
+    deleted > 0 && html("p", "", "Undo snapshots were deleted to free space, last ", ago(deleted * 1000, now_ms), "."),
+  ];
+}
+
 function showSnapshots({snapshots, status, now_ms}) {
   const rows = snapshots.map(snapshot => [name(snapshot.name),
     snapshot.scheduled ? "schedule" : "user", ago(snapshot.time_ms, now_ms)]);
   const older = (status.snapshots ?? 0) - rows.length;
+  const notes = reachNotes(status, now_ms);
 
   if (rows.length === 0)
-    fill($("snapshots"), none(status.snapshots === null ? "Unknown." : "None. mkdir in snap/ takes one."));
+    fill($("snapshots"), ...notes, none(status.snapshots === null ? "Unknown." : "None. mkdir in snap/ takes one."));
   else
-    fill($("snapshots"), table([["Name"], ["By", "short"], ["Taken", "number"]], rows),
+    fill($("snapshots"), ...notes, table([["Name"], ["By", "short"], ["Taken", "number"]], rows),
       older > 0 && none(`${count(older, "older snapshot")}: see protofs snapshot list.`));
 }
 

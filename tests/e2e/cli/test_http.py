@@ -174,7 +174,8 @@ def test_a_browser_shows_a_cluster_and_names_as_text():
             wait_for(lambda: "MiB verified" in tab.text("#store"), "the last scrub")
             write(mnt / ".ctl/supervisors", b"export:none *:2049 /")
             for selector, text in (("#verdict", "Healthy"), ("#tiles", "Up to date"), ("#tiles", "Leader"), ("#members", "(this one)"),
-                                   ("#store", f"file://{store.base}/bucket"), ("#errors", "<img src=x>.json"), ("#space", "Files\n1 MiB")):
+                                   ("#store", f"file://{store.base}/bucket"), ("#errors", "<img src=x>.json"), ("#space", "Files\n1 MiB"),
+                                   ("#snapshots", "You can go back to ")):
                 wait_for(lambda: text in tab.text(selector), f"{text} in {selector}")
             wait_for(lambda: re.search(r"Live\s+[\d.]+ MiB\s+History\s+\d", tab.text("#bucket")), "what the bucket holds")
             check_eq(tab.value("[...document.querySelectorAll('#snapshots .name')].map(node => node.textContent).reverse()"),
