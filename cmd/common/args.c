@@ -12,8 +12,9 @@
 #include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
+#include "store/config/option_table.h"
 
-enum { HELP_TEXT_SIZE = 4096 };
+enum { HELP_TEXT_SIZE = 8192 };
 
 /* The input of parse_common(), and of its child parse_own(). */
 struct parse {
@@ -126,6 +127,35 @@ static void print_usage_of_actions(const struct command *command, FILE *out)
 	}
 }
 
+/* In the columns of the options. argp would not indent the lines that it wraps itself. */
+static void print_property(const struct option_row *row, FILE *out)
+{
+	enum { INDENT = 28, WIDTH = 78 };
+	char help[FLAG_HELP_SIZE], *rest = help;
+
+	(void)snprintf(help, sizeof(help), "%s (default: %s)", row->help, row->fallback);
+	int column = fprintf(out, "  %s=%s", row->name, row->argument ? row->argument : "yes");
+	if (column >= INDENT)
+		column = WIDTH;
+	for (const char *word; (word = strsep(&rest, " "));) {
+		if (column + 1 + (int)strlen(word) > WIDTH) {
+			(void)fputc('\n', out);
+			column = 0;
+		}
+		column += fprintf(out, "%*s %s", column < INDENT ? INDENT - column : 0, "", word);
+	}
+	(void)fputc('\n', out);
+}
+
+static void print_properties(FILE *out)
+{
+	(void)fputs("Settings of the filesystem:\n", out);
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (row->scope == SCOPE_FILESYSTEM)
+			print_property(row, out);
+	(void)fputc('\n', out);
+}
+
 static void print_doc(const struct command *command, FILE *out)
 {
 	(void)fprintf(out, "%s%s", command->doc, strchr(command->doc, '\v') ? "\n\n" : "\v");
@@ -135,6 +165,8 @@ static void print_doc(const struct command *command, FILE *out)
 			(void)fprintf(out, "  %-13s%s\n", (*action)->name, (*action)->summary);
 		(void)fputc('\n', out);
 	}
+	if (command->lists_properties)
+		print_properties(out);
 	if (command->actions || (command->usage && strstr(command->usage, "WHERE")))
 		(void)fputs("WHERE is a store's directory, a path in its mount, or its URL.\n\n",
 			    out);

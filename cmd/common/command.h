@@ -76,6 +76,7 @@ struct command {
 	/* An option without a help text takes that, and its argument, from its row in option_table. */
 	const struct command_option *options;
 	enum command_rows rows;
+	bool lists_properties; /* its help describes the settings of a filesystem */
 	/* Long options, separated by spaces. */
 	const char *common; /* the help lists these first; see also flags_abridge() */
 	const char *hidden; /* accepted, but of no use here */

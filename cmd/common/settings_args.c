@@ -131,6 +131,16 @@ static void warn_if_public(const struct settings *settings)
 			directory);
 }
 
+void settings_warn_of_idle_retentions(const struct property_set *given, bool has_schedule,
+				      bool has_undo)
+{
+	if (*given->of[PROPERTY_SNAPSHOT_KEEP].value && !has_schedule)
+		log_warning("snapshot_keep has no effect without snapshot_interval%s",
+			    has_undo ? "; undo_keep sets how long undo snapshots stay" : "");
+	if (*given->of[PROPERTY_UNDO_KEEP].value && !has_undo)
+		log_warning("undo_keep has no effect without undo=yes");
+}
+
 void settings_warn(const struct settings *settings, bool is_member)
 {
 	const struct property_set *values = &settings->saved.values;
@@ -148,9 +158,9 @@ void settings_warn(const struct settings *settings, bool is_member)
 			    settings->sts_endpoint);
 	for (const struct option_row *row = option_table; row->name; row++)
 		warn_of_unit(settings, row, NULL);
-	if (settings->options.of[PROPERTY_SNAPSHOT_KEEP].stamp &&
-	    !*effective_value(settings, values, PROPERTY_SNAPSHOT_INTERVAL))
-		log_warning("snapshot_keep has no effect without snapshot_interval");
+	settings_warn_of_idle_retentions(
+		&settings->options, *effective_value(settings, values, PROPERTY_SNAPSHOT_INTERVAL),
+		strcmp(effective_value(settings, values, PROPERTY_UNDO), "yes") == 0);
 	if (*wanted && strcmp(wanted, level) != 0)
 		log_warning(
 			"the filesystem's durability=%s is not possible in this store, so it is %s; `protofs config set` changes the setting",

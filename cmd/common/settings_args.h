@@ -22,6 +22,9 @@ MUST_CHECK int settings_find_bucket(const char *name, enum locate_key key,
 
 /* Warns where the resolved SETTINGS of a mount do not have the effect that they seem to have. */
 void settings_warn(const struct settings *settings, bool is_member);
+/* Warns if GIVEN has the retention of snapshots that the filesystem does not take. */
+void settings_warn_of_idle_retentions(const struct property_set *given, bool has_schedule,
+				      bool has_undo);
 void settings_warn_of_expiry(const struct settings *settings); /* only of the credentials' end */
 
 #endif

@@ -10,6 +10,7 @@
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
+#include "cmd/common/settings_args.h"
 #include "cmd/subcommand.h"
 #include "process/child.h"
 #include "process/log.h"
@@ -128,6 +129,18 @@ static void print_columns(const struct table *table)
 		(void)printf("%-17s  %-*s  %s\n", row->name, (int)width, shown(row), row->source);
 }
 
+/* RET points into TEXT. */
+static int read_table(struct target *target, struct buf *text, struct table *ret,
+		      struct reterr *err)
+{
+	int r = target_config_get(target, text, err);
+	if (r == 0)
+		r = buf_append(text, "", 1);
+	if (r == 0)
+		split((char *)text->data, ret);
+	return r;
+}
+
 /* Returns the exit code, or -errno with ERR, as does run_set(). */
 static int run_get(const struct config *config, struct reterr *err)
 {
@@ -138,13 +151,10 @@ static int run_get(const struct config *config, struct reterr *err)
 	int r = target_open_for(config->action.where, TARGET_READ, &target);
 	if (r != EXIT_CODE_DONE)
 		return r;
-	r = target_config_get(target, &text, err);
+	r = read_table(target, &text, &table, err);
 	target_close(target);
-	if (r == 0)
-		r = buf_append(&text, "", 1);
 	if (r < 0)
 		return r;
-	split((char *)text.data, &table);
 	r = choose(config, &table, err);
 	if (r == 0)
 		(config->json ? print_json : print_columns)(&table);
@@ -165,6 +175,22 @@ static int print_change(const struct settings *changes, const struct option_row 
 			  changes->doubts[row - option_table] == DOUBT_FOREVER ? "none" : value);
 }
 
+static void warn_of_idle_retentions(struct target *target, const struct property_set *changes)
+{
+	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
+	struct table table = {.count = 0};
+
+	if ((!changes->of[PROPERTY_SNAPSHOT_KEEP].stamp &&
+	     !changes->of[PROPERTY_UNDO_KEEP].stamp) ||
+	    read_table(target, &text, &table, &(struct reterr){0}) < 0)
+		return;
+	const struct row *interval = find(&table, property_name(PROPERTY_SNAPSHOT_INTERVAL));
+	const struct row *undo = find(&table, property_name(PROPERTY_UNDO));
+	if (interval && undo)
+		settings_warn_of_idle_retentions(changes, strcmp(shown(interval), "none") != 0,
+						 strcmp(shown(undo), "yes") == 0);
+}
+
 static int send_changes(void *arg, struct reterr *err)
 {
 	const struct config *config = arg;
@@ -183,6 +209,8 @@ static int send_changes(void *arg, struct reterr *err)
 	if (r != 0)
 		return r;
 	r = target_config_set(target, (const char *)text.data, err);
+	if (r == 0)
+		warn_of_idle_retentions(target, &config->changes.options);
 	const int code = target_close(target);
 	return r < 0 ? r : code;
 }
@@ -271,14 +299,15 @@ const struct command command_config = {
 	.usage = "get WHERE [SETTING...]\n"
 		 "set WHERE SETTING=VALUE...",
 	.doc = "Show or change the settings of a filesystem.\v"
-	       "get lists them, and `protofs init --help` describes them. Those of the filesystem "
+	       "get lists them. Those of the filesystem "
 	       "apply at once, and are stored with it. Those of this machine, such as endpoint, are "
-	       "saved in cloud.conf; of these, only the two bandwidths and the size of disk_max change on a "
+	       "saved in cloud.conf, and `protofs init --help-all` describes them; of these, only the two bandwidths and the size of disk_max change on a "
 	       "mount. `none` or an empty VALUE restores "
 	       "the default; portable=yes is permanent.",
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},
 	.options = config_options,
+	.lists_properties = true,
 	.arguments = FIELD(config, action),
 	.check = take_arguments,
 	.run = config_main,

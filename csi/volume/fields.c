@@ -44,6 +44,7 @@ static const char *const mount_options[] = {
 	"storage_class=",
 	"transfers=",
 	"undo=",
+	"undo_keep=",
 	"upload_interval=",
 	NULL,
 };

@@ -22,7 +22,7 @@ from token_service import token_service
 SIZE = 64 * MIB
 MOUNT_OPTIONS = """rw noexec nosuid nodev sync dirsync noatime nodiratime relatime strictatime bandwidth=100M bucket_keep=2d cache_max=64M
     cache_size=4M disk_max=auto flush_interval=2s max_read=128K read_ahead=1M receivers=1 scrub_bucket=no scrub_interval=off
-    snapshot_interval=1h snapshot_keep=7d spin=0 download_bandwidth=100M transfers=2 upload_interval=1.5s""".split()
+    snapshot_interval=1h snapshot_keep=7d spin=0 download_bandwidth=100M transfers=2 upload_interval=1.5s undo_keep=9d""".split()
 
 
 @pytest.fixture
