@@ -167,18 +167,31 @@ static void print_mount_command(const struct mount *mount)
 	(void)puts(!is_local && mount->keys.encrypt && !mount->keys.file ? " --encrypt" : "");
 }
 
+static void print_undo(const struct settings *settings)
+{
+	const struct property *undo = &settings->options.of[PROPERTY_UNDO];
+	const char *given = settings->options.of[PROPERTY_UNDO_KEEP].value;
+	const char *keep = *given ? given : property_default(PROPERTY_UNDO_KEEP);
+
+	if (undo->stamp && strcmp(undo->value, "yes") != 0)
+		return;
+	(void)printf("  undo       A file that is a second old is saved before it is deleted,\n"
+		     "             truncated or replaced, for %s or until 640 later saves.\n"
+		     "             Five-minute snapshots thin out to hours and days, and last %s.\n"
+		     "             Both give way when space is short%s.\n",
+		     property_ms(PROPERTY_UNDO_KEEP, keep) < 86400000 ? keep : "1d", keep,
+		     settings->cloud ? ", and both are uploaded" : "");
+}
+
 static void print_places(const struct mount *mount)
 {
 	const char *top = mount->slots[1] ? mount->slots[1] : "MNT";
-	const struct property *undo = &mount->options.settings.options.of[PROPERTY_UNDO];
 
 	(void)printf("Created a filesystem in %s.\n", mount->slots[0]);
 	(void)printf("  records    %s/%satoms/by-name\n", top,
 		     mount->layout == LAYOUT_FILES ? LAYOUT_DIRECTORY "/" : "");
-	(void)printf("  snapshots  %s/" LAYOUT_DIRECTORY "/snap%s\n", top,
-		     !undo->stamp || strcmp(undo->value, "yes") == 0
-			     ? ", every five minutes and for a week"
-			     : "");
+	(void)printf("  snapshots  %s/" LAYOUT_DIRECTORY "/snap\n", top);
+	print_undo(&mount->options.settings);
 	if (!mount->slots[1]) {
 		(void)fputs("Mount it with: ", stdout);
 		print_mount_command(mount);
@@ -277,7 +290,7 @@ const struct command command_create = {
 	       "directory and mount the filesystem there.\v"
 	       "URL is " BUCKET_URL_FORMS
 	       " or file:///DIR. Records keep their names, any copy of the mount is a "
-	       "backup, and a week of snapshots undoes mistakes. The options are those of init and "
+	       "backup, and `protofs revert` brings back what was deleted, truncated or replaced. The options are those of init and "
 	       "mount, but these are the defaults: --portable --layout records --compression zstd --undo yes. "
 	       "An existing filesystem adopts all but the compression by `protofs config set WHERE portable=yes layout=records undo=yes`.",
 	.examples = {"create /srv/store /srv/data", "create s3://bucket/data /srv/data --encrypt"},

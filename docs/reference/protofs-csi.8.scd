@@ -183,12 +183,12 @@ noatime nodiratime relatime strictatime
 bandwidth= bucket_keep= cache_max= cache_size= disk_max= download=
 download_bandwidth=
 flush_interval= free_min= max_read= read_ahead= receivers= scrub_bucket=
-scrub_interval= snapshot_interval= snapshot_keep= spin= undo=
+scrub_interval= snapshot_interval= snapshot_keep= spin= undo= undo_keep=
 storage_class= transfers= upload_interval=
 ```
 
 *free_min* takes a size, such as 20G. It defaults to 16 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
-pods of the volume have ended. Only *storage_class* and a longer *bucket_keep* or *snapshot_keep* stay with the filesystem.
+pods of the volume have ended. Only *storage_class* and a longer *bucket_keep*, *snapshot_keep* or *undo_keep* stay with the filesystem.
 
 # ENVIRONMENT
 

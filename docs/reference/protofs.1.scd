@@ -240,11 +240,14 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *snapshot_interval*=_AGE_, *snapshot_keep*=_AGE_
 	Take a snapshot in each interval in which something has changed; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day
-	for 30 days, and one a week, up to the age *snapshot_keep* (default 30d). Snapshots made by users are never deleted.
+	for 30 days, and one a week, up to the age *snapshot_keep* (default 30d). The last one before a pause stays too.
+	Snapshots made by users are never deleted. Whatever the date, a snapshot ages at most 24 times as fast as time passes, plus a day for each mount.
 
-*undo*=yes|no
+*undo*=yes|no, *undo_keep*=_AGE_
 	Take a snapshot _undo-TIME_ every five minutes in which something has changed, and at an unmount. These are thinned
-	likewise, and kept for a week. They never make a write fail: the oldest are deleted when space is short.
+	likewise, up to the age *undo_keep* (default 7d). Also take one before a file or record is deleted, truncated or replaced, if it
+	was written at least a second earlier. That one stays for at most a day, and until 640 newer ones exist. All are uploaded. They
+	never make a write fail: when space is short, they are deleted, and those before deletions may be suspended. *status* shows both.
 
 *scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no
 	Verify and repair the local disk in the background this often (default 30d); in a cluster, on every member. With
@@ -437,13 +440,13 @@ counted only while *stats* runs, for up to a minute of each interval. In JSON, _
 # SETTINGS
 
 *durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *scrub_interval*, *scrub_bucket*,
-*portable*, *layout*, *undo*, *sse*, *sse_kms_key* and *storage_class* are
+*portable*, *layout*, *undo*, *undo_keep*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable* and *layout*. So *init* and *clone* also take
-*--quota*, *--undo*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket* and *--run-handover*. Other mount options override them for
+*--quota*, *--undo*, *--undo-keep*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket* and *--run-handover*. Other mount options override them for
 that mount. Of those, a longer retention is also stored, as are *portable* and the first *sse*, *sse_kms_key* or *storage_class*.
-Only *config set* shortens a stored *bucket_keep* or *snapshot_keep*: a shorter option or line is ignored, with a warning.
+Only *config set* shortens a stored *bucket_keep*, *snapshot_keep* or *undo_keep*: a shorter option or line is ignored, with a warning.
 
 *none* and *off* restore the default of any setting, unless they are among its values or could be a name, as for *profile* and *log*.
 
