@@ -209,11 +209,16 @@ struct cloud_options {
 	bool make;                /* file:///: the directory is made if it is not there */
 	bool await;               /* file:///: blocks were put there; see block_store_dir_await */
 	struct file_owner user;   /* file:///: whose data it is made for */
+	const char *relay;        /* optional: a .ctl/ to read through; see backend/relay.h */
+	bool relay_decodes;       /* its daemon applies the codec, and CODEC is ignored */
 };
 
 /* The whole stack for a bucket's URL, file:///dir or mem:. -EINVAL no such URL. */
 MUST_CHECK int cloud_open(const char *url, const struct cloud_options *options, struct reterr *err,
 			  struct block_store **ret);
+/* Only the backend and the codec: each call is one attempt. */
+MUST_CHECK int cloud_open_bare(const char *url, const struct cloud_options *options,
+			       struct reterr *err, struct block_store **ret);
 
 /* ---- The cache of blocks -------------------------------------------------------------------- */
 

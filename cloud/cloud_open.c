@@ -9,7 +9,7 @@
  *    verifying  checks each GET against the object's checksum
  *    retrying   retries transient errors
  *    counting   counts every attempt
- *    backend    s3://, gs://, az://, file:///dir or mem:
+ *    backend    s3://, gs://, az://, file:///dir or mem:, or the relay to a daemon
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -21,6 +21,7 @@
 #include "cloud/backend/dir_remove.h"
 #include "cloud/backend/limiting.h"
 #include "cloud/backend/memo.h"
+#include "cloud/backend/relay.h"
 #include "cloud/cloud.h"
 #include "cloud/usage/metering.h"
 
@@ -161,11 +162,38 @@ static int open_remote(const char *url, const struct cloud_options *options, str
 	return reterr_set(err, -EINVAL, "invalid bucket URL \"%.200s\": expected " FORMS, url);
 }
 
+static int open_relay(const char *url, const struct cloud_options *options, struct reterr *err,
+		      struct block_store **ret)
+{
+	const unsigned flags = (options->s3.stall_timeout_ms ? RELAY_BRIEF : 0U) |
+			       (options->relay_decodes ? RELAY_DECODED : 0U);
+	struct block_store *own = NULL;
+	struct reterr why = {0};
+
+	if (!options->relay_decodes && open_remote(url, options, &why, &own) < 0)
+		own = NULL;
+	const int r = relay_open(options->relay, flags, own, &why, ret);
+	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
+}
+
+int cloud_open_bare(const char *url, const struct cloud_options *options, struct reterr *err,
+		    struct block_store **ret)
+{
+	struct block_store *store;
+	const int r = open_remote(url, options, err, &store);
+	if (r < 0)
+		return r;
+	return block_store_codec_new(store, &options->codec, ret) < 0
+		       ? reterr_set(err, -ENOMEM, "out of memory for the bucket")
+		       : 0;
+}
+
 int cloud_open(const char *url, const struct cloud_options *options, struct reterr *err,
 	       struct block_store **ret)
 {
 	struct block_store *store;
-	int r = open_remote(url, options, err, &store);
+	int r = options->relay ? open_relay(url, options, err, &store)
+			       : open_remote(url, options, err, &store);
 	if (r < 0)
 		return r;
 	r = block_store_counting_new(store, &store);
@@ -175,7 +203,7 @@ int cloud_open(const char *url, const struct cloud_options *options, struct rete
 		r = block_store_verifying_new(store, &store);
 	if (r == 0)
 		r = metering_new(store, &store);
-	if (r == 0)
+	if (r == 0 && !options->relay_decodes)
 		r = block_store_codec_new(store, &options->codec, &store);
 	if (r == 0)
 		r = limiting_new(store, options->download_rate, &store);

@@ -68,6 +68,11 @@ struct fs_cloud {
 	/* Fetches SIZE bytes within one block onto the cache's disk. May be NULL. */
 	int (*warm)(void *arg, const struct uuid *segment, uint64_t offset, uint64_t size,
 		    struct reterr *err);
+	/*
+	 * Fills OUT with the reply to NAME, a request of cloud/backend/relay.h; without OUT, only checks
+	 * NAME. -ENOENT: it is no request. May be NULL.
+	 */
+	int (*relay)(void *arg, const char *name, struct buf *out);
 	const struct fs_cache_backend *cache; /* may be NULL; needs WARM */
 	/* Cancels current and future waits for the remote, so that requests can finish. */
 	void (*stop)(void *arg);

@@ -20,6 +20,7 @@
 #include "store/attach/destination.h"
 #include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
+#include "store/locate/relay.h"
 #include "store/remote/cloud.h"
 
 struct request {
@@ -134,7 +135,10 @@ static int choose_store(struct request *request, struct reterr *err)
 		return reterr_set(
 			err, -EINVAL,
 			"a store needs no passphrase; if it has lost its key, name its bucket's URL");
-	return request->origin.at_ns ? 0 : refuse_mounted(request, err);
+	if (!request->origin.at_ns)
+		return refuse_mounted(request, err);
+	locate_relay(request->name, &request->settings);
+	return 0;
 }
 
 static int choose_source(struct request *request, struct reterr *err)

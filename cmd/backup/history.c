@@ -19,6 +19,7 @@
 #include "cmd/subcommand.h"
 #include "process/log.h"
 #include "store/locate/locate.h"
+#include "store/locate/relay.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -46,7 +47,10 @@ static int range_of_remote(struct history *history, struct reterr *err)
 {
 	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
 
-	int r = key_args_unlock(&history->keys, &history->settings, err);
+	if (!history->keys.encrypt)
+		locate_relay(history->source, &history->settings);
+	int r = history->settings.relay ? 0
+					: key_args_unlock(&history->keys, &history->settings, err);
 	if (r < 0)
 		return r;
 	r = store_cloud_open_remote(&history->settings, STORE_CLOUD_EXISTING, err, &remote);

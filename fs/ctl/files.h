@@ -62,4 +62,21 @@ int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void 
 MUST_CHECK int ctl_snapshots_lookup(struct fs_request *request, const char *name,
 				    struct entry *ret);
 
+/*
+ * bucket.c: the unlisted files through which root and the mount's owner read the bucket. Their names
+ * and contents are those of cloud/backend/relay.h.
+ */
+
+enum { CTL_BUCKET_NODES = 256 };
+
+/* The newest nodes. The open of an older one gets ESTALE, and the kernel looks its name up again. */
+struct ctl_bucket {
+	_Atomic(struct node *) ring[CTL_BUCKET_NODES];
+	atomic_uint next;
+};
+
+/* -ENOENT for any other name. */
+MUST_CHECK int ctl_bucket_lookup(struct ctl_bucket *bucket, struct fs_request *request,
+				 const char *name, struct entry *ret);
+
 #endif

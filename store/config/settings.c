@@ -24,6 +24,7 @@ void settings_done(struct settings *settings)
 	if (settings->live)
 		(void)munmap(settings->live, LIVE_VALUES_SIZE);
 	bucket_format_done(&settings->format);
+	free(settings->relay);
 	*settings = (struct settings){0};
 }
 

@@ -57,6 +57,8 @@ struct settings {
 	struct bucket_format format;
 	struct file_owner user; /* likewise: the store's owner; for a new store, that of its source */
 	struct block_memo *memo; /* optional and borrowed: all connections share it */
+	char *relay;             /* from locate_relay(), as in struct cloud_options */
+	bool relay_decodes;
 
 	/* By the row in option_table. */
 	bool given[OPTION_ROWS_MAX];  /* as an option, and not in cloud.conf */

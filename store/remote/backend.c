@@ -40,6 +40,8 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 		.codec = {.encrypt = settings->format.encrypted,
 			  .compress = settings->format.compressed},
 		.memo = settings->memo,
+		.relay = settings->relay,
+		.relay_decodes = settings->relay_decodes,
 		.download_rate = settings_download_bandwidth(settings),
 	};
 

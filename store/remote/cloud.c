@@ -472,6 +472,7 @@ void store_cloud_free(struct store_cloud *cloud)
 	if (!cloud)
 		return;
 	disconnect(cloud);
+	store_cloud_relay_done(cloud);
 	cloud_checksums_done(&cloud->checksums);
 	mutex_done(&cloud->connecting);
 	mutex_done(&cloud->engine_lock);

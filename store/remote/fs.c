@@ -295,6 +295,7 @@ static void fs_stop_waiting(void *arg)
 	struct store_cloud *cloud = arg;
 
 	downloader_cancel(cloud->downloader);
+	store_cloud_relay_stop(cloud);
 	if (cloud->uploader) {
 		struct remote_keeper *keeper = uploader_keeper(cloud->uploader);
 		keeper->ops->stop(keeper);
@@ -343,6 +344,7 @@ void store_cloud_init_fs(struct store_cloud *cloud)
 		.check = fs_check,
 		.accept_empty = fs_accept_empty,
 		.warm = fs_warm,
+		.relay = store_cloud_relay,
 		.cache = &store_cloud_cache_backend,
 		.stop = fs_stop_waiting,
 		.arg = cloud,

@@ -36,6 +36,11 @@ struct store_cloud {
 	struct block_cache *cache;
 	struct remote_reader *blocks;
 
+	struct {
+		struct block_store *connections[2]; /* the patient and the brief one */
+		bool stopped;
+	} relay; /* set under CONNECTING */
+
 	bool (*stays_open)(void *arg); /* see stop.h */
 	void *stays_open_arg;
 
@@ -76,6 +81,11 @@ int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *s
 
 /* Rises with each eviction. Manifests that are read afterwards list all that can have been shed. */
 uint64_t store_cloud_generation(struct store_cloud *cloud);
+
+/* relay.c. The first is the `relay` of struct fs_cloud. */
+MUST_CHECK int store_cloud_relay(void *arg, const char *name, struct buf *out);
+void store_cloud_relay_stop(struct store_cloud *cloud);
+void store_cloud_relay_done(struct store_cloud *cloud);
 
 void store_cloud_init_fs(struct store_cloud *cloud);
 extern const struct fs_cache_backend store_cloud_cache_backend;
