@@ -57,20 +57,28 @@ def publishing(storage: Any, values: list[Any], current: list[Any]) -> Iterator[
     with storage.root_context_manager():
         atoms = list(reachable(values, is_exposed))
         exposed = list(filter(is_exposed, atoms))
-        if exposed:
-            intact = {atom.atom_pointer for atom in [*reachable(current), *itertools.filterfalse(is_exposed, atoms)]}
-            storage.drop_cache()
-            _read_all(storage, [atom.atom_pointer for atom in atoms_among(values) if atom.atom_pointer], intact)
-            storage.read_current_root()
-        previous = storage.last_root()[1]
+        if not exposed:
+            yield
+            return
+        tops = [atom.atom_pointer for atom in atoms_among(values) if atom.atom_pointer]
+        intact = {atom.atom_pointer for atom in [*reachable(current), *itertools.filterfalse(is_exposed, atoms)]}
+        _read_all(storage, tops, intact)
+        previous, number = storage.read_current_root(), storage.last_root()[1]
         yield
-        _protect(exposed, previous and previous + 1)
+        try:
+            _read_all(storage, tops, intact)  # a running collection has not seen the new root until now
+        except OSError:
+            storage.restore_root(previous)
+            raise
+        _protect(exposed, number and number + 1)
 
 
-def _read_all(storage: Any, unread: list[Any], intact: set[Any]) -> None:
+def _read_all(storage: Any, tops: list[Any], intact: set[Any]) -> None:
+    unread, seen = list(tops), set(intact)
+    storage.drop_cache()
     while unread:
-        if (pointer := unread.pop()) not in intact:
-            intact.add(pointer)
+        if (pointer := unread.pop()) not in seen:
+            seen.add(pointer)
             unread += [AtomPointer(uuid.UUID(value["transaction_id"]), value["offset"])
                        for value in storage.get_atom(pointer).result().values()
                        if isinstance(value, dict) and value.keys() >= {"className", "transaction_id", "offset"}]

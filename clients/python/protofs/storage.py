@@ -96,6 +96,11 @@ class Storage(SharedStorage):  # type: ignore[misc]
             self.block_provider.sync()
             self.block_provider.update_root_object(new_root_pointer)
 
+    def restore_root(self, pointer: AtomPointer) -> None:
+        """Under the root lock, publishes the root that a faulty commit has replaced, even after a failed read."""
+        self.root_context_manager().guard.end_commit(failed=True)
+        self.set_current_root(pointer)
+
     def last_root(self) -> tuple[AtomPointer | None, int]:
         """The root that was read last, and its number in roots/ or a lower one. The number is 0 if it is unknown."""
         return self.block_provider.last_root

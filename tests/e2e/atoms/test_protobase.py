@@ -75,7 +75,7 @@ HOLDER = """
 import subprocess, sys
 from proto_db import DBObject, ObjectSpace
 from protofs import ProtofsError, Storage
-mnt, freed = sys.argv[1:]
+mnt, freed, when = sys.argv[1:]
 def commit(shop, name, make):
     change = shop.new_transaction()
     change.set_root_object(name, make(change))
@@ -85,9 +85,10 @@ def commit_elsewhere(**roots):
     with Storage(mnt) as storage:
         for name, make in roots.items():
             commit(ObjectSpace(storage).open_database("shop"), name, make)
+def prune():
+    subprocess.run(["protofs", "prune", mnt, "--keep-roots", "1", "--yes"], check=True, stdout=subprocess.DEVNULL)
 def collect():
-    for command in ["prune", mnt, "--keep-roots", "1", "--yes"], ["gc", mnt, "--atoms", "--compact", "--force"]:
-        subprocess.run(["protofs", *command], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["protofs", "gc", mnt, "--atoms", "--compact", "--force"], check=True, stdout=subprocess.DEVNULL)
 def large(change, letter):
     return DBObject(transaction=change, text=letter * 100_000)
 with Storage(mnt) as storage:
@@ -102,21 +103,32 @@ kept, draft = reader.get_root_object("kept"), reader.get_root_object("draft")
 change = shop.new_transaction()
 change.set_root_object("archive", change.new_list().append_last(kept).append_last(draft))
 commit_elsewhere(draft=lambda change: None)
-collect()
+prune()
+def collect_and_publish(pointer):
+    del change.storage.set_current_root
+    collect()
+    change.storage.set_current_root(pointer)
+if when == "before":
+    collect()
+else:
+    change.storage.set_current_root = collect_and_publish
 try:
     change.commit()
 except ProtofsError as error:
     print(error)
+assert shop.new_transaction().get_root_object("archive") is None
 commit(shop, "archive", lambda change: kept)
+prune()
 collect()
 print(str(shop.new_transaction().get_root_object("archive").text)[:4])
 """
 
 
 @pytest.mark.parametrize("freed", ["object", "child"])
-def test_a_commit_of_an_object_that_compaction_has_freed_fails(freed):
+@pytest.mark.parametrize("when", ["before", "during"])
+def test_a_commit_of_an_object_that_compaction_has_freed_fails(freed, when):
     with Store() as store, store.mount() as mnt:
-        error, kept = python(HOLDER, mnt, freed).out.splitlines()
+        error, kept = python(HOLDER, mnt, freed, when).out.splitlines()
         check_in("`protofs gc` has freed it", error, "why the commit fails")
         check_eq(kept, "kkkk", "a held object that is still reachable")
 

@@ -56,7 +56,8 @@ def test_the_model_fails_without(workaround):
 @pytest.mark.parametrize("release", [6, 7])
 def test_a_database_of_an_earlier_version_is_read_and_changed(release):
     with Store() as store, store.mount() as mnt:
-        run(["tar", "-xf", f"{CHECKOUT}/tests/e2e/stores/protobase/{release}.tar.xz", "--overwrite", "--no-same-owner", "-C", mnt / "space"])
+        archive = f"{CHECKOUT}/tests/e2e/stores/protobase/{release}.tar.xz"
+        run(["tar", "-xf", archive, "--overwrite", "--no-same-owner", "-C", mnt / "space"])
         python(READ_AND_CHANGE, mnt)
 
 

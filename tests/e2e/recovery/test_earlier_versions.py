@@ -135,7 +135,8 @@ def test_version_7_has_left_a_compaction_an_intent_log_and_undo_snapshots():
     top = next(original for original in ORIGINALS if original.endswith("/7.tar.xz"))
     expected = json.loads(read(f"{top}/expected.json"))
     check(is_only_in_intent_log(f"{top}/killed") and LOGGED in expected["killed"]["ordinary"], "the intent log holds no file")
-    for name, want in ("killed/segments", "killed"), ("killed.cloud/wal", "killed"), ("stopped.cloud/wal", "stopped"), ("backup/wal", "stopped"):
+    for name in "killed/segments", "killed.cloud/wal", "stopped.cloud/wal", "backup/wal":
+        want = "killed" if name.startswith("killed") else "stopped"
         origin = Pointer.parse(expected[want]["freed"][0]).segment
         key = xxh3(bytes.fromhex(origin.replace("-", "")))[:8]  # the UUID of a remnant begins with it
         names = [os.path.basename(path) for path in glob.glob(f"{top}/{name}/**", recursive=True)]
