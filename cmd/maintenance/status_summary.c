@@ -7,12 +7,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "base/compare.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/text_size.h"
+#include "codec/time_spec.h"
 #include "store/config/value.h"
 
 #define SIZE(bytes) text_size(bytes, (char[TEXT_SIZE_LENGTH]){0})
@@ -150,22 +150,19 @@ static void print_bucket(yajl_val cloud)
 	(void)putchar('\n');
 }
 
-enum { LOCAL_TIME_SIZE = 32 };
-
 /* Formats the member KEY of STATUS, a Unix time. False if that is 0 or absent. */
-static bool format_local(yajl_val status, const char *key, char ret[static LOCAL_TIME_SIZE])
+static bool format_local(yajl_val status, const char *key, char ret[static TIME_SPEC_SIZE])
 {
-	const time_t seconds = (time_t)json_get_uint(status, key);
-	struct tm local;
+	const uint64_t seconds = json_get_uint(status, key);
 
-	return seconds && localtime_r(&seconds, &local) &&
-	       strftime(ret, LOCAL_TIME_SIZE, "%F %R", &local);
+	(void)time_spec_format(seconds * 1000000000, 0, ret);
+	return seconds > 0;
 }
 
 static void print_undo(yajl_val status)
 {
 	const char *rescues = knows(status, "rescues") ? json_get_text(status, "rescues") : "";
-	char when[LOCAL_TIME_SIZE];
+	char when[TIME_SPEC_SIZE];
 
 	if (strcmp(rescues, "suspended") == 0)
 		(void)printf("rescues    SUSPENDED for %" PRIu64
@@ -180,7 +177,7 @@ static void print_undo(yajl_val status)
 static void print_reach(yajl_val status)
 {
 	const uint64_t keep_s = json_get_uint(json_get(status, "cloud"), "keep_seconds");
-	char when[LOCAL_TIME_SIZE], keep[VALUE_TEXT_SIZE];
+	char when[TIME_SPEC_SIZE], keep[VALUE_TEXT_SIZE];
 
 	if (format_local(status, "oldest_snapshot_seconds", when))
 		(void)printf("go back    to %s by snapshot", when);

@@ -199,13 +199,22 @@ function showExport({nfs}, live) {
     [[name(nfs.path), name(nfs.address), html("span", `state ${tone}`, state)]]));
 }
 
+// The browser's local time, in a form that --at accepts in any time zone.
+function atTime(seconds) {
+  const east_min = -new Date(seconds * 1000).getTimezoneOffset();
+  const iso = (s) => new Date(s * 1000).toISOString();
+  const offset = (east_min < 0 ? "-" : "+") + iso(Math.abs(east_min) * 60).slice(11, 16);
+
+  return `${iso(seconds + east_min * 60).slice(0, 19).replace("T", " ")} ${offset}`;
+}
+
 // How far back `protofs revert` can go, and what limits that.
 function reachNotes(status, now_ms) {
   const {oldest_snapshot_seconds: oldest, undo_deleted_seconds: deleted} = status;
   const keep = status.cloud?.keep_seconds;
 
   return [
-    oldest > 0 && html("p", "", `You can go back to ${new Date(oldest * 1000).toLocaleString()} (`, ago(oldest * 1000, now_ms), ")."),
+    oldest > 0 && html("p", "", `You can go back to ${atTime(oldest)} (`, ago(oldest * 1000, now_ms), ")."),
     keep > 0 && html("p", "", `The bucket's history covers up to ${duration(keep)}.`),
     status.rescues === "suspended" && html("p", "",
       `Deletions are not saved for ${duration(status.rescues_suspended_seconds)}, because they kept taking too much space.`),

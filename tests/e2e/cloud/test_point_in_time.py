@@ -168,3 +168,17 @@ def test_a_filesystem_that_was_never_written_has_no_history(tmp_path):
     protofs("init", tmp_path / "store", "--cloud", f"file://{tmp_path}/bucket")
     protofs("release", tmp_path / "store")
     refused("history", tmp_path / "bucket", says=["no recovery point yet"])
+
+
+def test_a_printed_time_selects_its_state(tmp_path):
+    def said(*args):
+        return json.loads(protofs(*args, "--json").out)
+
+    url, backup = f"file://{tmp_path}/bucket", tmp_path / "backup"
+    with Store("--cloud", url, "--upload-interval=1h") as store, store.mount() as mnt:
+        for data in b"first", b"second":
+            upload(mnt, data, collect=False)
+            backed_up = said("backup", mnt, backup)["time"]
+        printed = [(url, at) for at in (*said("history", url).values(), said("owner", url)["time"])]
+    for number, (source, at) in enumerate([*printed, (backup, backed_up), (backup, said("history", backup)["oldest"])]):
+        assert said("export", source, "--at", at, "--to", tmp_path / f"out{number}")["time"] == at
