@@ -79,6 +79,8 @@ store or a backup. *umount* refuses such a path.
 *history*, *owner*, *export*, *clone*, *restore*, *fsck* and *probe* reach a _URL_ with the endpoint, credentials and other connection
 options that its store has saved. The first three also use that store's key. Options and variables take precedence, and nothing
 saved is used if they name another endpoint, profile or credentials file. *destroy* uses only what it is given.
+Given a path in a mount, *history*, *revert* and *export --at* read the bucket through its daemon, and need no credentials. That is
+open to root and the mount's owner. They connect themselves if they get a connection option, or if the daemon is denied or older than 0.8.0.
 A _URL_ names a whole filesystem, never a directory in it; one that lies inside another's prefix draws a warning.
 
 Every command takes *-h*, *--help* and *--usage*; *-v*, *--verbose*; and *-q*, *--quiet*, which leaves only errors and hides
@@ -92,7 +94,7 @@ Options and the lines of _cloud.conf_ take these values. Units may be in either 
 |  _RATE_
 :  bytes per second: 10M, 10 MB/s; not 10Mb, which could be megabits
 |  _TIME_, _AGE_
-:  *ms*, *s*, *min* or *m*, *h*, *d*, *w*: 500ms, 5min, 1.5h
+:  *ms*, *s*, *min* or *m*, *h*, *d*, *w*, or their words: 500ms, 5min, 1.5h, 7 days
 |  flag
 :  the name alone, or *=yes*, *true*, *on*, *1*, *no*, *false*, *off*, *0*
 
@@ -648,7 +650,7 @@ _STORE_ is an unmounted clone of _URL_, it is brought up to date.
 
 *--at* _TIME_
 	Use the newest state that is not after _TIME_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
-	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Such a clone can neither follow nor
+	RFC 3339, @_SECONDS_, or what *date*, *ls -l*, *stat* and *git log* print. Ambiguous spellings such as 6m and 01/02/2026 are refused. Such a clone can neither follow nor
 	take over.
 
 *--take-over*
