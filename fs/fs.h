@@ -112,6 +112,7 @@ struct fs_schedule {
 	uint64_t scrub_interval_ms; /* 0: no background scrub */
 	bool scrub_bucket;
 	bool undo; /* undo snapshots are taken, whatever INTERVAL_MS is */
+	int64_t undo_keep_ms;
 };
 
 /* The settings that are stored in the tree. Thread-safe; all but the last three may block. */

@@ -22,7 +22,6 @@
 
 enum {
 	UNDO_INTERVAL_MS = 300000,
-	UNDO_KEEP_MS = 7 * 86400000,
 	POLL_MS = 500,
 	RETRY_MS = 60000,
 	TRIM_MS = 5000,
@@ -236,7 +235,7 @@ static uint64_t tick(void *arg)
 
 	(void)tree_aging_now_ns(tree_of(schedule));
 	configure(&schedule->user, now.interval_ms, now.keep_ms, false);
-	configure(&schedule->undo, now.undo ? UNDO_INTERVAL_MS : 0, UNDO_KEEP_MS, stops);
+	configure(&schedule->undo, now.undo ? UNDO_INTERVAL_MS : 0, now.undo_keep_ms, stops);
 	if (!stops)
 		follow(schedule, &schedule->user);
 	if (!stops && now.undo)

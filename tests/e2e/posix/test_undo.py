@@ -36,6 +36,13 @@ def save_versions(mnt, count, mib):
         mnt.remount()
 
 
+def age(mnt, days):
+    """The wall clock is ahead. The retention clock follows it by a day in each mount that takes a snapshot."""
+    for day in range(days):
+        os.mkdir(mnt / f"day-{day}")
+        mnt.remount()
+
+
 @pytest.mark.short
 def test_an_unmount_takes_one_after_each_kind_of_change():
     with Store("--recommended") as store, store.mount() as mnt:
@@ -75,8 +82,7 @@ def test_they_follow_the_clock_beside_a_users_schedule():
         clock = WallClock(f"{store.base}/clock")
         with store.mount(env=clock.env) as mnt:
             def change_at(seconds):
-                write(mnt / "new", b"%d" % seconds)
-                os.rename(mnt / "new", mnt / str(seconds))
+                os.mkdir(mnt / str(seconds))
                 clock.set(seconds)
                 wait_for(lambda: taken(mnt) and os.path.exists(f"{newest(mnt)}/{seconds}"), "a snapshot")
                 return newest(mnt)
@@ -84,9 +90,35 @@ def test_they_follow_the_clock_beside_a_users_schedule():
             first, second = change_at(300), change_at(600)
             users = taken(mnt, "auto")
             change_at(20 * 86400)
+            assert os.path.exists(first), "a jump of the date ages nothing"
+            age(mnt, 8)
             wait_for(lambda: not os.path.exists(first), "the expiry")
             assert os.path.exists(second), "it was the state until just now"
             assert users and set(users) < set(taken(mnt, "auto"))
+
+
+def test_undo_keep_ends_them_unless_they_are_read():
+    with Store("--recommended") as store, store.mount() as mnt:
+        write(mnt / "file", b"old")
+        names = []
+        for _ in range(3):
+            os.mkdir(mnt / f"directory-{len(names)}")
+            mnt.remount()
+            names.append(taken(mnt)[-1])
+        with open(mnt / f".protofs/snap/{names[0]}/file", "rb") as file:
+            let_time_pass(1.1, "for them to age")
+            protofs("config", "set", mnt, "undo_keep=1s")
+            wait_for(lambda: names[1] not in taken(mnt), "the expiry")
+            assert taken(mnt) == [names[0], names[2]] and file.read() == b"old"
+
+
+def test_a_retention_without_effect_is_named():
+    with Store("--recommended") as store, store.mount() as mnt:
+        assert "undo_keep" in protofs("config", "set", mnt, "snapshot_keep=90d").err
+        assert protofs("config", "set", mnt, "snapshot_keep=80d", "snapshot_interval=1h", "undo_keep=30d").err == ""
+        assert "undo_keep has no effect" in protofs("config", "set", mnt, "undo=no", "undo_keep=20d").err
+    described = protofs("config", "--help").out
+    assert all(f"\n  {name}=" in described for name in ("undo", "undo_keep", "snapshot_keep", "quota"))
 
 
 def test_a_users_schedule_rests():
@@ -157,6 +189,7 @@ def test_they_keep_their_share_of_a_quota():
             protofs("snapshot", "create", mnt, "mine")
             save_versions(mnt, 6, 3)
             clock.set(2 * 86400)
+            age(mnt, 2)
             wait_for(lambda: stats(mnt / ".protofs")["snapshot_bytes"] <= 8 * MIB, "the oldest to go")
             assert len(taken(mnt)) >= 2 and taken(mnt, "mine")
 
