@@ -44,7 +44,7 @@ void status_count_files(struct status_report *report, const struct engine *e, st
 {
 	report->has_usage = !tree_is_damaged(tree) && tree_usage(tree, &report->usage) == 0;
 	report->oldest_snapshot_ns = (uint64_t)tree_snapshot_oldest_ns(tree);
-	tree_undo_status(tree, &report->undo);
+	tree_undo_load_status(tree, &report->undo);
 	report->atom_bytes = report->has_usage ? tree_other_segments_size(tree) : 0;
 	report->dead_atom_bytes = engine_garbage(e) < report->atom_bytes ? engine_garbage(e)
 									 : report->atom_bytes;

@@ -63,8 +63,8 @@ MUST_CHECK int snapshot_put_root(struct tree *tree, struct transaction *txn);
 struct tree_undo_status;
 MUST_CHECK int rescues_new(struct rescues **ret);
 void rescues_free(struct rescues *rescues); /* accepts NULL */
-/* Some have been deleted for space. If that happens again soon, they are suspended. */
-void rescues_note_squeeze(struct tree *tree);
+/* After each trim. SQUEEZED: some were deleted for space since the last. A repetition suspends them. */
+void rescues_note_trim(struct tree *tree, bool squeezed);
 void rescues_describe(struct tree *tree, struct tree_undo_status *ret); /* RET starts as zeros */
 
 /* dirent.c */

@@ -26,7 +26,8 @@ struct rescues {
 	unsigned allowance; /* what is left of it until REFILL_MS */
 	uint64_t refill_ms;
 	uint64_t squeezed_until_ms, suspended_until_ms;
-	int error; /* of the last attempt */
+	bool was_squeezed; /* at the last trim, which in a large tree is minutes ago */
+	int error;         /* of the last attempt */
 	struct {
 		uint64_t inode, young_until_ms;
 	} emptied[EMPTIED_MAX]; /* by inode number; a collision only causes a rescue */
@@ -199,15 +200,18 @@ bool tree_rescue(struct tree *tree, const struct tree_attr *victim, enum tree_th
 
 /* ---- Suspension ------------------------------------------------------------------------------ */
 
-void rescues_note_squeeze(struct tree *tree)
+void rescues_note_trim(struct tree *tree, bool squeezed)
 {
 	struct rescues *rescues = tree->rescues;
 	const uint64_t now_ms = tree_now_ms(tree);
 
 	mutex_lock(&rescues->lock);
-	if (now_ms < rescues->squeezed_until_ms && now_ms >= rescues->suspended_until_ms)
+	if (squeezed && (rescues->was_squeezed || now_ms < rescues->squeezed_until_ms) &&
+	    now_ms >= rescues->suspended_until_ms)
 		rescues->suspended_until_ms = now_ms + SUSPENSION_MS;
-	rescues->squeezed_until_ms = now_ms + SQUEEZES_MS;
+	if (squeezed)
+		rescues->squeezed_until_ms = now_ms + SQUEEZES_MS;
+	rescues->was_squeezed = squeezed;
 	mutex_unlock(&rescues->lock);
 }
 

@@ -46,14 +46,17 @@ enum { ATTRIBUTE_SIZE = 16 };
 
 void tree_undo_status(struct tree *tree, struct tree_undo_status *ret)
 {
+	*ret = (struct tree_undo_status){.dropped = atomic_load(&tree->gc->undo_dropped)};
+	ret->dropped_ns = atomic_load(&tree->gc->undo_dropped_ns);
+	ret->dropped_until_ns = atomic_load(&tree->gc->undo_dropped_until_ns);
+	rescues_describe(tree, ret);
+}
+
+void tree_undo_load_status(struct tree *tree, struct tree_undo_status *ret)
+{
 	CLEANUP(buf_done) struct buf saved = {.max = TREE_XATTR_MAX};
 
-	*ret = (struct tree_undo_status){.dropped = atomic_load(&tree->gc->undo_dropped)};
-	rescues_describe(tree, ret);
-	if (ret->dropped > 0) {
-		ret->dropped_ns = atomic_load(&tree->gc->undo_dropped_ns);
-		ret->dropped_until_ns = atomic_load(&tree->gc->undo_dropped_until_ns);
-	}
+	tree_undo_status(tree, ret);
 	if (tree_may_wait_for_cloud(tree) || tree_is_damaged(tree) ||
 	    tree_getxattr(tree, TREE_SPACE, attribute, &saved) < 0 || saved.size < ATTRIBUTE_SIZE)
 		return;
@@ -68,7 +71,7 @@ int tree_undo_save_status(struct tree *tree)
 	struct tree_undo_status status;
 	uint8_t value[ATTRIBUTE_SIZE];
 
-	tree_undo_status(tree, &status);
+	tree_undo_load_status(tree, &status);
 	store_le64(value, (uint64_t)status.dropped_ns);
 	store_le64(value + 8, (uint64_t)status.dropped_until_ns);
 	return tree_set_space_xattr(tree, attribute, (struct slice){value, sizeof(value)}, false);
@@ -174,8 +177,7 @@ int tree_undo_trim(struct tree *tree, uint64_t *baseline)
 	int r = trim_rescues(tree);
 	if (r == 0)
 		r = trim_all(tree, baseline);
-	if (atomic_exchange(&tree->gc->rescue_dropped, false))
-		rescues_note_squeeze(tree);
+	rescues_note_trim(tree, atomic_exchange(&tree->gc->rescue_dropped, false));
 	return r;
 }
 

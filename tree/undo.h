@@ -23,12 +23,14 @@ struct tree_undo_status {
 	uint64_t resume_in_ms; /* if they are suspended */
 	int error;             /* if they are failing */
 	uint64_t dropped;      /* undo snapshots that have been deleted for space since the open */
-	/* When that last happened, also before the open, and the time of the newest one. 0: never. */
+	/* When that last happened, and the time of the newest one. 0: never. */
 	int64_t dropped_ns, dropped_until_ns;
 };
 
-/* Never waits for the remote. */
+/* Does no I/O, and so knows only the deletions since the open. */
 void tree_undo_status(struct tree *tree, struct tree_undo_status *ret);
+/* Also has the stored times, unless they are damaged or remote. */
+void tree_undo_load_status(struct tree *tree, struct tree_undo_status *ret);
 /* Stores the times of the status in the tree, for later mounts and other members. */
 MUST_CHECK int tree_undo_save_status(struct tree *tree);
 size_t tree_undo_count_rescues(struct tree *tree);

@@ -258,25 +258,36 @@ int tree_node_link(struct fs_request *request, uint64_t id, const char *name, st
 }
 
 /*
- * Pins the inode of NAME before it is removed or REPLACED (unlinked.h). Returns its node id for
- * removed(), or 0. The removal does not depend on the pin, and reports its own errors.
+ * Pins an inode before its name is removed or REPLACED (unlinked.h). Returns its node id for
+ * removed(), or 0. The removal does not depend on the pin.
  */
-static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name,
-		     bool replaced)
+static uint64_t keep(const struct fs_request *request, const struct tree_attr *attr, bool replaced)
 {
-	struct tree_attr attr;
-
-	if (tree_lookup(tree_of(request), inode_of(directory), name, &attr) < 0 ||
-	    (!S_ISDIR(attr.mode) && attr.links > 1))
+	if (!S_ISDIR(attr->mode) && attr->links > 1)
 		return 0;
-	const uint64_t id = tree_node_id(request, attr.inode);
+	const uint64_t id = tree_node_id(request, attr->inode);
 	/* The daemon also removes names of atoms unknown to the kernel, so no FORGET need follow. */
-	if (node_is_auxiliary(id) && S_ISLNK(attr.mode) && !replaced)
+	if (node_is_auxiliary(id) && S_ISLNK(attr->mode) && !replaced)
 		return 0;
 	/* A cached name that another leader has removed would delay the FORGET indefinitely. */
 	if (request->fs->had_role[FS_ROLE_FOLLOWER])
 		protocol_prune(request->fs->session, id);
 	return unlinked_keep(&request->fs->unlinked, tree_of(request), id) == 0 ? id : 0;
+}
+
+/* Rescues and pins the inode of NAME. If that cannot be found, the removal reports the error. */
+MUST_CHECK static int prepare_removal(struct fs_request *request, uint64_t directory,
+				      const char *name, bool replaced, uint64_t *ret_kept)
+{
+	struct tree_attr attr;
+
+	*ret_kept = 0;
+	if (tree_lookup(tree_of(request), inode_of(directory), name, &attr) < 0)
+		return 0;
+	const int r = tree_node_rescue(request, inode_of(directory), &attr, TREE_REMOVE);
+	if (r == 0)
+		*ret_kept = keep(request, &attr, replaced);
+	return r;
 }
 
 /* Ends a removal from the directory of REQUEST, and unpins KEPT if it has failed. Returns R. */
@@ -302,10 +313,10 @@ int tree_node_unlink(struct fs_request *request, const char *name)
 {
 	if (is_reserved(request, request->id, name))
 		return -EISDIR;
-	const int r = tree_node_rescue_name(request, inode_of(request->id), name, TREE_REMOVE);
+	uint64_t kept;
+	const int r = prepare_removal(request, request->id, name, false, &kept);
 	if (r < 0)
 		return r;
-	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
 }
 
@@ -313,10 +324,10 @@ int tree_node_rmdir(struct fs_request *request, const char *name)
 {
 	if (is_reserved(request, request->id, name))
 		return -EBUSY;
-	const int r = tree_node_rescue_name(request, inode_of(request->id), name, TREE_REMOVE);
+	uint64_t kept;
+	const int r = prepare_removal(request, request->id, name, false, &kept);
 	if (r < 0)
 		return r;
-	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
 }
 
@@ -350,12 +361,13 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 	}
 	if (r == 0)
 		r = tree_node_rescue_name(request, inode_of(request->id), from, TREE_MOVE);
-	if (r == 0 && !(flags & RENAME_NOREPLACE))
-		r = tree_node_rescue_name(request, inode_of(directory), to,
-					  flags & RENAME_EXCHANGE ? TREE_MOVE : TREE_REMOVE);
+	uint64_t kept = 0;
+	if (r == 0)
+		r = flags & RENAME_EXCHANGE
+			    ? tree_node_rescue_name(request, inode_of(directory), to, TREE_MOVE)
+			    : prepare_removal(request, directory, to, true, &kept);
 	if (r < 0)
 		return r;
-	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to, true);
 	r = tree_rename(tree_of(request), inode_of(request->id), from, inode_of(directory), to,
 			flags);
 	listing_changed(request, directory);

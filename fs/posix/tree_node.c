@@ -109,6 +109,12 @@ MUST_CHECK static int rescue(struct tree *tree, const struct tree_attr *victim,
 	return tree_rescue(tree, victim, threat) && waiting_is_abandoned() ? -EINTR : 0;
 }
 
+int tree_node_rescue(struct fs_request *request, uint64_t directory, const struct tree_attr *victim,
+		     enum tree_threat threat)
+{
+	return directory == TREE_SPACE ? 0 : rescue(tree_of(request), victim, threat);
+}
+
 /* The change itself reports a victim that cannot be read. */
 int tree_node_rescue_name(struct fs_request *request, uint64_t directory, const char *name,
 			  enum tree_threat threat)
@@ -116,10 +122,9 @@ int tree_node_rescue_name(struct fs_request *request, uint64_t directory, const 
 	struct tree *tree = tree_of(request);
 	struct tree_attr victim;
 
-	if (directory == TREE_SPACE || !tree_rescue_is_enabled(tree) ||
-	    tree_lookup(tree, directory, name, &victim) < 0)
+	if (!tree_rescue_is_enabled(tree) || tree_lookup(tree, directory, name, &victim) < 0)
 		return 0;
-	return rescue(tree, &victim, threat);
+	return tree_node_rescue(request, directory, &victim, threat);
 }
 
 int tree_node_rescue_size(struct fs_request *request, uint64_t size)

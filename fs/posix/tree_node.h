@@ -33,10 +33,12 @@ bool tree_node_may_be_replaced(const struct fs_request *request);
 void tree_node_entry(const struct fs_request *request, const struct tree_attr *attr,
 		     struct entry *ret);
 /*
- * Call these before NAME in the inode DIRECTORY is removed, replaced or moved, and before the file of
- * REQUEST is truncated. They may take a rescue snapshot. -EINTR: the caller was killed meanwhile, so
- * the kernel has released its locks, and the change must not follow.
+ * Call it before VICTIM loses a name in the inode DIRECTORY. It may take a rescue snapshot. -EINTR: the
+ * caller was killed meanwhile, so the kernel has released its locks, and the change must not follow.
  */
+MUST_CHECK int tree_node_rescue(struct fs_request *request, uint64_t directory,
+				const struct tree_attr *victim, enum tree_threat threat);
+/* Likewise for the file that has NAME, if any; and for that of REQUEST before it gets SIZE. */
 MUST_CHECK int tree_node_rescue_name(struct fs_request *request, uint64_t directory,
 				     const char *name, enum tree_threat threat);
 MUST_CHECK int tree_node_rescue_size(struct fs_request *request, uint64_t size);

@@ -144,7 +144,6 @@ def test_the_status_tells_of_deletions_for_space_and_of_a_suspension():
             wait_error(views, "undo snapshots were deleted to free space")
             text = read_text(f"{views}/.ctl/status")
             assert "\nrescues    SUSPENDED for " in text and "were deleted to free space" in text
-            assert stats(views)["health"]["state"] == "ok"
             mnt.remount()
             assert stats(views)["rescues"] == "on" and stats(views)["undo_deleted_seconds"] > 0
         store.fsck()

@@ -93,7 +93,7 @@ static struct tree_undo_status status(void)
 {
 	struct tree_undo_status status;
 
-	tree_undo_status(tree, &status);
+	tree_undo_load_status(tree, &status);
 	return status;
 }
 
@@ -151,6 +151,10 @@ START_TEST(they_are_suspended_if_they_keep_exceeding_their_share)
 
 	for (int round = 0; round < 2; round++) {
 		ck_assert_int_eq(status().rescues, TREE_RESCUES_ON);
+		if (_i == 0)
+			OK(tree_undo_trim(tree, &baseline));
+		else /* as in a large tree */
+			fake_clock_advance_ms(&fake, 600000);
 		for (int i = 0; i < 3; i++)
 			use_temporary_file(5 * MIB, RESCUE_MS);
 		OK(tree_undo_trim(tree, &baseline));
@@ -253,7 +257,7 @@ int main(void)
 	tcase_add_test(tests, young_files_have_an_allowance);
 	tcase_add_loop_test(tests, one_rescue_serves_a_whole_deletion, 0, 2);
 	tcase_add_test(tests, a_journal_that_is_truncated_stays_young);
-	tcase_add_test(tests, they_are_suspended_if_they_keep_exceeding_their_share);
+	tcase_add_loop_test(tests, they_are_suspended_if_they_keep_exceeding_their_share, 0, 2);
 	tcase_add_loop_test(tests, large_temporary_files_cost_no_older_history, 0, 2);
 	tcase_add_test(tests, a_full_disk_permits_a_deletion_and_then_a_write);
 	tcase_add_test(tests, a_snapshot_keeps_no_unlinked_file);
