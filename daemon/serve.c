@@ -377,6 +377,7 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 	notify_set_fs(NULL);
 	fs_free(serve->fs);
 	serve->fs = NULL;
+	watcher_stop();
 	timeline_free(serve->timeline);
 	serve->timeline = NULL;
 	return code;
@@ -385,11 +386,9 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 int serve_begin(const struct serve *serve)
 {
 	const struct options *options = serve->options;
-	int r = 0;
 
 	(void)signal(SIGPIPE, SIG_IGN);
-	if (options->auto_unmount || options->restart == OPTION_YES)
-		r = watcher_start(serve->mountpoint, options);
+	const int r = watcher_start(serve->mountpoint, options);
 	if (r < 0) {
 		log_error("cannot mount '%s': cannot start its watcher: %s", serve->store,
 			  strerror(-r));

@@ -15,10 +15,12 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/vfs.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/fd.h"
 #include "base/io.h"
 #include "daemon/mountpoint.h"
 #include "process/child.h"
@@ -27,6 +29,7 @@
 #include "process/killed.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "process/proc_self.h"
 #include "store/config/options.h"
 
 #define RESTART_VARIABLE "PROTOFS_RESTARTED"
@@ -34,12 +37,21 @@
 enum { PAUSE_MS = 500, PAUSE_MAX_MS = 32000, ARGUMENTS_MAX = 256, COMMAND_SIZE_MAX = 1 << 20 };
 enum { KILLED_POLL_MS = 3000 };
 
-static int pipe_fd = -1; /* the daemon's end, which stays open until it exits */
+static int pipe_fd = -1;   /* the daemon's end, which stays open until it exits */
+static pid_t idle_watcher; /* the watcher, if it neither unmounts nor restarts */
 
 struct command {
 	char program[PATH_MAX], directory[PATH_MAX];
 	struct buf text;
 	const char *argv[ARGUMENTS_MAX + 1];
+};
+
+struct watched {
+	pid_t daemon; /* as /proc numbers it */
+	const char *mountpoint;
+	bool armed;
+	struct mountinfo mount; /* as it was when armed; zeroed if it was gone */
+	int abort_fd;           /* of its connection; negative without /sys/fs/fuse/connections */
 };
 
 /* The program is named by its path, so that a restart after an upgrade runs the new version. */
@@ -60,22 +72,43 @@ static int command_read(struct command *ret)
 	return r;
 }
 
-/* Returns when the daemon is gone, or is killed and cannot exit: true if it had armed the watcher. */
-static bool await_end(int fd, pid_t daemon)
+static void arm(struct watched *watched)
+{
+	watched->armed = true;
+	if (mountinfo_at(watched->mountpoint, &watched->mount) == 0)
+		watched->abort_fd = killed_open_abort(watched->mount.device);
+}
+
+/* Programs then get errors from the mount, and the daemon can exit. */
+static void abort_connection(const struct watched *watched)
+{
+	const struct mountinfo_query same = {.mountpoint = watched->mountpoint,
+					     .source = watched->mount.source};
+
+	if (watched->abort_fd >= 0)
+		(void)!killed_abort_fd(watched->abort_fd);
+	else if (same.source && mountinfo_find(0, &same, NULL) == 0)
+		(void)!killed_abort(&watched->mount);
+}
+
+/* Returns when the daemon is gone, or was killed and has been freed. */
+static void await_end(int fd, struct watched *watched)
 {
 	struct pollfd pipe_end = {.fd = fd, .events = POLLIN};
-	bool armed = false;
 	char byte;
 
 	for (;;) {
 		const int ready = poll(&pipe_end, 1, KILLED_POLL_MS);
 		if (ready < 0 && errno != EINTR)
 			clock_sleep_ms(KILLED_POLL_MS);
-		if (ready <= 0 && killed_is_pending(daemon))
-			return armed;
+		if (ready <= 0 && killed_is_pending(watched->daemon)) {
+			abort_connection(watched);
+			return;
+		}
 		if (ready > 0 && read(fd, &byte, 1) <= 0)
-			return armed;
-		armed = armed || ready > 0;
+			return;
+		if (ready > 0 && !watched->armed)
+			arm(watched);
 	}
 }
 
@@ -160,17 +193,18 @@ void watcher_drop_outranked(struct settings *given)
 	}
 }
 
-/* Without a COMMAND, the job is to unmount. */
-NORETURN static void watch(int fd, const char *mountpoint, const struct options *options,
+/* COMMAND restarts the daemon, and may be NULL. */
+NORETURN static void watch(int fd, struct watched *watched, const struct options *options,
 			   const struct command *command)
 {
-	const pid_t daemon = getppid();
+	const char *mountpoint = watched->mountpoint;
 
 	detach(fd);
-	const bool armed = await_end(STDIN_FILENO, daemon);
-	if (!command)
+	await_end(STDIN_FILENO, watched);
+	fd_close(&watched->abort_fd);
+	if (options->auto_unmount)
 		_exit(mountpoint_clear(mountpoint, NULL) < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE);
-	if (armed) {
+	if (command && watched->armed) {
 		handle_stop_signals(SIG_DFL);
 		log_to_background(options->log_path);
 		for (const struct option_row *row = option_table; row->name; row++)
@@ -184,6 +218,8 @@ NORETURN static void watch(int fd, const char *mountpoint, const struct options 
 static int fork_watcher(const char *mountpoint, const struct options *options,
 			const struct command *command)
 {
+	struct watched watched = {
+		.daemon = proc_self_pid(), .mountpoint = mountpoint, .abort_fd = -1};
 	int fds[2];
 
 	if (pipe2(fds, O_CLOEXEC) < 0)
@@ -192,13 +228,15 @@ static int fork_watcher(const char *mountpoint, const struct options *options,
 	const int r = child < 0 ? -errno : 0;
 	if (child == 0) {
 		(void)close(fds[1]);
-		watch(fds[0], mountpoint, options, command);
+		watch(fds[0], &watched, options, command);
 	}
 	(void)close(fds[0]);
 	if (r < 0)
 		(void)close(fds[1]);
 	else
 		pipe_fd = fds[1];
+	if (r == 0 && !command && !options->auto_unmount)
+		idle_watcher = child;
 	return r;
 }
 
@@ -206,7 +244,7 @@ int watcher_start(const char *mountpoint, const struct options *options)
 {
 	struct command command = {.text.max = COMMAND_SIZE_MAX};
 
-	if (options->auto_unmount)
+	if (options->auto_unmount || options->restart != OPTION_YES)
 		return fork_watcher(mountpoint, options, NULL);
 	int r = command_read(&command);
 	if (r == 0)
@@ -219,6 +257,14 @@ void watcher_arm(void)
 {
 	if (pipe_fd >= 0)
 		(void)!write(pipe_fd, "", 1); /* fails only if the watcher was killed */
+}
+
+/* An orphan would stay a zombie in a container whose first process does not reap. */
+void watcher_stop(void)
+{
+	if (idle_watcher > 0 && kill(idle_watcher, SIGKILL) == 0)
+		(void)waitpid(idle_watcher, NULL, 0);
+	idle_watcher = 0;
 }
 
 bool watcher_is_restart(void)

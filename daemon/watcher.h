@@ -1,5 +1,6 @@
 /*
- * A process that outlives the daemon, and deals with the dead mount that a crash leaves. libfuse 3.14
+ * A process that outlives the daemon, and deals with what a crash leaves. Every mount has one, because only
+ * another process can free a killed daemon that waits for its own mount (process/killed.h). libfuse 3.14
  * has auto_unmount only for root, and systemd restarts no mount unit.
  */
 #ifndef PROTOFS_DAEMON_WATCHER_H
@@ -13,14 +14,16 @@ struct options;
 struct settings;
 
 /*
- * Forks the watcher for the absolute MOUNTPOINT. With auto_unmount in OPTIONS it unmounts. Otherwise it
- * repeats this process's command line until the mount is live or gone.
+ * Forks the watcher for the absolute MOUNTPOINT. With auto_unmount in OPTIONS it unmounts a dead mount.
+ * With restart, it repeats this process's command line until the mount is live or gone.
  * Call it once, before starting threads or locking the store. -errno of pipe(2) or fork(2).
  */
 MUST_CHECK int watcher_start(const char *mountpoint, const struct options *options);
 
-/* Tells the watcher, if there is one, that the mount is now this daemon's. */
+/* Tells the watcher that the mount is now this daemon's. */
 void watcher_arm(void);
+/* After the unmount. Ends and reaps a watcher that has nothing left to do. */
+void watcher_stop(void);
 
 /* Whether a watcher has started this process. */
 bool watcher_is_restart(void);

@@ -56,13 +56,25 @@ bool killed_is_pending(pid_t pid)
 	return false;
 }
 
-int killed_abort_device(dev_t device)
+int killed_open_abort(dev_t device)
 {
 	char path[PATH_SIZE];
 
 	(void)snprintf(path, sizeof(path), "/sys/fs/fuse/connections/%u/abort", minor(device));
-	CLEANUP(fd_close) int fd = open(path, O_WRONLY | O_CLOEXEC);
-	return fd < 0 || write(fd, "1", 1) != 1 ? -errno : 0;
+	const int fd = open(path, O_WRONLY | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
+}
+
+int killed_abort_fd(int fd)
+{
+	return write(fd, "1", 1) != 1 ? -errno : 0;
+}
+
+int killed_abort_device(dev_t device)
+{
+	CLEANUP(fd_close) int fd = killed_open_abort(device);
+
+	return fd < 0 ? fd : killed_abort_fd(fd);
 }
 
 int killed_abort(const struct mountinfo *mount)

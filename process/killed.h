@@ -21,4 +21,11 @@ MUST_CHECK int killed_abort_device(dev_t device);
 /* The same. Root needs no /sys. The mount stays in place. */
 MUST_CHECK int killed_abort(const struct mountinfo *mount);
 
+/*
+ * killed_abort_device() in two steps. The descriptor stays with its connection, also after a lazy unmount, and never
+ * reaches a later mount that has the same device number. -errno.
+ */
+MUST_CHECK int killed_open_abort(dev_t device);
+MUST_CHECK int killed_abort_fd(int fd);
+
 #endif

@@ -17,6 +17,7 @@
 #include "base/dir_iter.h"
 #include "base/io.h"
 #include "process/log.h"
+#include "process/proc_self.h"
 #include "process/run/tripwire.h"
 
 enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200, POLL_MS = 50, GENERATIONS_MAX = 64 };
@@ -61,19 +62,10 @@ static bool is_descendant(long pid)
 	return false;
 }
 
-/* Whether /proc belongs to the pid namespace of this process. */
-static bool has_own_proc(void)
-{
-	char self[32] = "";
-
-	return readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
-	       strtol(self, NULL, 10) == getpid();
-}
-
 /* A killed child that closes a file of a frozen mount cannot exit, so it keeps its own children. */
 static void sweep(void)
 {
-	const bool sees_parents = has_own_proc();
+	const bool sees_parents = proc_is_own();
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
 	int r = dir_iter_open(AT_FDCWD, "/proc", &it);

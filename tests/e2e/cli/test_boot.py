@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import unpacked
-from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, children_of, daemon_pid, has_ended, have, is_root,
+from lib import (PROTOFS, Store, check, check_eq, check_errno, check_in, children_of, has_ended, have, is_root, mount_processes,
                  mounted_below, need, pause, protofs, read, read_text, refused, run, skip, wait_for, write)
 
 GENERATOR = Path(__file__).resolve().parents[3] / "packaging/protofs-generator"
@@ -58,7 +58,7 @@ def machine():
             protofs("umount", "--lazy", one.mnt, ok=None)
             if have("chattr"):
                 run(["chattr", "-i", one.mnt], ok=None)
-            wait_for(lambda: not daemon_pid(one.mnt), "the daemon and its watcher to end")
+            wait_for(lambda: not any(mount_processes(one.mnt)), "the daemon and its watcher to end")
 
 
 def test_no_write_lands_beneath_while_a_dead_mount_is_replaced():

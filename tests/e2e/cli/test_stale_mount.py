@@ -13,7 +13,8 @@ import pytest
 
 from lib import (PATIENCE, PROTOFS, STRACE, Pointer, Store, append, at_best, check, check_eq, check_errno, check_in, children_of,
                  close_dead, daemon_pid, detach, exe_of, frame, has_ended, is_mounted, let_time_pass, mounted_below, need,
-                 new_uuid, pause, preloading, protofs, publish, put, read, run, wait_blocked, wait_for, waits_for_daemon, write)
+                 new_uuid, pause, preloading, protofs, publish, put, read, run, wait_blocked, wait_for, waits_for_daemon,
+                 watcher_pid, write)
 
 CONNECTIONS = "/sys/fs/fuse/connections"
 
@@ -42,6 +43,7 @@ def test_in_the_background():
             check(is_mounted(mountpoint), "not mounted when `protofs mount` has returned")
             pid = daemon_pid(mountpoint)
             check(pid, "no daemon")
+            watcher = watcher_pid(mountpoint)
             check_eq(os.readlink(f"/proc/{pid}/cwd"), "/", "the daemon's working directory")
             for fd in (0, 1, 2):
                 check_eq(os.readlink(f"/proc/{pid}/fd/{fd}"), "/dev/null", f"descriptor {fd} of the daemon")
@@ -49,6 +51,7 @@ def test_in_the_background():
             append(f"{mountpoint}/space/{name}", frame(b"x"), sync=False)
             protofs("umount", mountpoint)
             check(not is_mounted(mountpoint), "mounted after umount")
+            check(not os.path.exists(f"/proc/{watcher}"), "the daemon has not reaped its watcher")
             # When umount returns the store is free and everything is committed.
             check_eq(protofs("ls", store, "segments").out.count(name), 1, "the segment after umount")
             store.fsck("--deep")
@@ -189,6 +192,8 @@ def test_a_daemon_that_is_killed_in_its_own_writeback_is_cleared(remedy, fusectl
         write(f"{store.base}/write", b"")
         program = subprocess.Popen([sys.executable, "-c", dirty], cwd=path, stderr=subprocess.DEVNULL)
         wait_for(lambda: not os.path.exists(f"{store.base}/write"), "the writeback")
+        if remedy != "restart":
+            os.kill(watcher_pid(path), signal.SIGKILL)
         os.kill(daemon, signal.SIGKILL)
 
         if remedy == "umount":

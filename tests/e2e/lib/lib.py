@@ -380,7 +380,7 @@ class Daemon:
         os.kill(self.pid, signal.SIGKILL)
         with contextlib.suppress(subprocess.TimeoutExpired):
             self.process.wait(PROMPT)
-        if self.alive():  # a thread waits for the daemon's own mount; see process/killed.h
+        if self.alive():  # a thread waits for the daemon's own mount, and no watcher has freed it; see process/killed.h
             protofs("umount", self.mnt, ok=None)
         self.wait()
 
@@ -503,15 +503,23 @@ def exe_of(pid):
         return None
 
 
-def daemon_pid(mnt):
-    """The pid of a daemon in the background, by its binary and its mountpoint. None if there is none."""
+def mount_processes(mnt):
+    """Yields the pid and the name of a daemon in the background and of its watcher, found by their binary and mountpoint."""
     for pid in filter(str.isdigit, os.listdir("/proc")):
         if exe_of(pid) != os.path.realpath(PROTOFS):
             continue
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as file:
             if os.fsencode(mnt) in file.read().split(b"\0"):
-                return int(pid)
-    return None
+                yield int(pid), read_text(f"/proc/{pid}/comm").strip()
+
+
+def daemon_pid(mnt):
+    """The pid of a daemon in the background. None if there is none."""
+    return next((pid for pid, name in mount_processes(mnt) if name != "protofs-watcher"), None)
+
+
+def watcher_pid(mnt):
+    return wait_for(lambda: [pid for pid, name in mount_processes(mnt) if name == "protofs-watcher"], "the watcher")[0]
 
 
 class Mount:

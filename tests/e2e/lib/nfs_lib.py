@@ -63,6 +63,17 @@ def background(command, log, **options):
             signal_all([-process.pid], signal.SIGKILL)
 
 
+@contextlib.contextmanager
+def user_mode_linux(size, arguments, console):
+    """Boots a kernel with SIZE of memory, and the host's root directory, read-only."""
+    kernel = program("linux.uml")
+    with temporary_dir() as memory:  # /dev/shm may be small, or noexec
+        run(["mount", "-t", "tmpfs", "-o", "mode=700", "tmpfs", memory])
+        command = [kernel, f"mem={size}", "root=/dev/root", "rootfstype=hostfs", "ro", f"uml_dir={memory}", "con=null", "con0=null,fd:1"]
+        with background([*command, *arguments], console, env={"HOME": memory, "TMPDIR": memory}) as process:
+            yield process
+
+
 class Client(contextlib.ExitStack):
     """A machine on the bridge of the Lan. It has the host's root directory, read-only, and .out as its /run/out."""
 
@@ -73,18 +84,15 @@ class Client(contextlib.ExitStack):
         self.out = self.kernel = None
 
     def __enter__(self):
-        kernel, helpers, tap = program("linux.uml"), os.path.dirname(program("mount.nfs")), f"tap{self.number}"
+        helpers, tap = os.path.dirname(program("mount.nfs")), f"tap{self.number}"
         run(["ip", "-batch", "-"], input=f"tuntap add {tap} mode tap\nlink set {tap} master lan up")
         self.callback(run, ["ip", "link", "delete", tap])
         self.out = self.enter_context(temporary_dir())
         os.chmod(self.out, 0o755)
-        memory = self.enter_context(temporary_dir())  # /dev/shm may be small, or noexec
-        run(["mount", "-t", "tmpfs", "-o", "mode=700", "tmpfs", memory])
-        command = [kernel, f"mem={self.memory}", "root=/dev/root", "rootfstype=hostfs", "ro", f"uml_dir={memory}", "con=null",
-                   "con0=null,fd:1", f"vec0:transport=tap,gro=1,ifname={tap},mac=02:00:00:00:01:{self.number:02x}",
-                   f"GUEST_OUT={self.out}", f"GUEST_SBIN={helpers}", f"GUEST_NUMBER={self.number}", f"GUEST_ADDRESS={self.address}",
-                   "init=/usr/bin/python3", "--", "-B", nfs_guest.__file__]
-        self.kernel = self.enter_context(background(command, f"{self.out}/console", env={"HOME": memory, "TMPDIR": memory}))
+        guest = [f"vec0:transport=tap,gro=1,ifname={tap},mac=02:00:00:00:01:{self.number:02x}",
+                 f"GUEST_OUT={self.out}", f"GUEST_SBIN={helpers}", f"GUEST_NUMBER={self.number}", f"GUEST_ADDRESS={self.address}",
+                 "init=/usr/bin/python3", "--", "-B", nfs_guest.__file__]
+        self.kernel = self.enter_context(user_mode_linux(self.memory, guest, f"{self.out}/console"))
         return self
 
     def sh(self, script, ok=0, user=USER):
