@@ -227,9 +227,12 @@ bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg)
 	CLEANUP(session_done) struct session session = {.top = -1, .call.action = CACHE_LIST};
 	CLEANUP(location_done) struct location at = {0};
 	char *pin = session.call.path, whole[PATH_MAX + CACHE_PATH_SIZE];
+	struct reterr why = {0};
 
-	const char *top = locate_mounted(path, &at, NULL) == 0 ? at.mount.mountpoint : path;
-	int r = session_open(&session, top, strlen(top));
+	int r = locate_mounted(path, &at, &why);
+	const char *top = r == 0 ? at.mount.mountpoint : path;
+	r = r == -EMEDIUMTYPE ? reterr_set(&session.err, r, "%s", why.text)
+			      : session_open(&session, top, strlen(top));
 	*pin = '\0';
 	while (r == 0 && (r = send_call(&session)) == 0 && *pin) {
 		(void)snprintf(whole, sizeof(whole), "%s/%s", session.mount.mountpoint, pin);

@@ -14,9 +14,10 @@ struct mounted {
 	char *mountpoint;
 	int top; /* the directory that holds the views, O_PATH */
 	char views_path[PATH_MAX];
-	uint8_t *chunk;    /* CHUNK_SIZE bytes, aligned */
-	uint64_t names;    /* counter for temporary names */
-	uint64_t point_ns; /* of the point file in the last listing of wal/, or 0 */
+	char snapshot[NAME_MAX + 1]; /* whose records are read; empty for the present */
+	uint8_t *chunk;              /* CHUNK_SIZE bytes, aligned */
+	uint64_t names;              /* counter for temporary names */
+	uint64_t point_ns;           /* of the point file in the last listing of wal/, or 0 */
 
 	/* The file of the last put, or -1. Its fsync commits its segment, and fails after a failover. */
 	struct {
@@ -49,6 +50,12 @@ static inline struct mounted *target_mount_of(struct target *target)
 
 /* Generates a unique temporary name. */
 char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_NAME_SIZE]);
+
+enum { TARGET_MOUNT_ATOMS_PATH_SIZE = 2 * NAME_MAX + 64 };
+/* The path atoms/DIRECTORY/NAME below TOP, in SNAPSHOT if that is set. NAME may be empty. */
+const char *target_mount_atoms_path(const struct mounted *mounted, const char *directory,
+				    const char *name,
+				    char ret[static TARGET_MOUNT_ATOMS_PATH_SIZE]);
 
 /* Reads an extended attribute as text, which is empty if absent or private. Returns 0 or -errno. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size);

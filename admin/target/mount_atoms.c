@@ -149,11 +149,11 @@ int target_mount_resolve(struct target *target, const char *name, struct engine_
 			 struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
-	char path[sizeof("atoms/in/") + NAME_MAX];
+	char path[TARGET_MOUNT_ATOMS_PATH_SIZE];
 
-	if ((size_t)snprintf(path, sizeof(path), "atoms/in/%s", name) >= sizeof(path))
+	if (strlen(name) > NAME_MAX)
 		return -ENOENT;
-	const int r = read_link(mounted, path, ret);
+	const int r = read_link(mounted, target_mount_atoms_path(mounted, "in", name, path), ret);
 	return r == 0 || r == -ENOENT || r == -EINVAL ? r
 						      : target_mount_failed(mounted, r, path, err);
 }

@@ -14,6 +14,7 @@
 #include "base/decimal.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/layout.h"
 
 enum { ERRORS_SIZE_MAX = 1 << 20 };
 
@@ -135,4 +136,16 @@ int target_mount_command(struct target *target, const char *path, const char *co
 	CLEANUP(fd_close) int fd = openat(target_mount_of(target)->top, path, O_WRONLY | O_CLOEXEC);
 
 	return fd < 0 ? -errno : fd_write(fd, command, strlen(command));
+}
+
+const char *target_mount_atoms_path(const struct mounted *mounted, const char *directory,
+				    const char *name, char ret[static TARGET_MOUNT_ATOMS_PATH_SIZE])
+{
+	if (*mounted->snapshot)
+		(void)snprintf(ret, TARGET_MOUNT_ATOMS_PATH_SIZE,
+			       "snap/%s/" LAYOUT_DIRECTORY "/atoms/%s/%s", mounted->snapshot,
+			       directory, name);
+	else
+		(void)snprintf(ret, TARGET_MOUNT_ATOMS_PATH_SIZE, "atoms/%s/%s", directory, name);
+	return ret;
 }

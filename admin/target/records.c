@@ -62,8 +62,15 @@ int records_open(struct target *target, struct reterr *err, struct records **ret
 	records->payload.max = RENDER_PAYLOAD_MAX;
 	records->listed.max = records->names.max = SORTED_SIZE_MAX;
 	if (target->ops->mounted) {
-		const int r =
-			dir_iter_open(target_mount_of(target)->top, "atoms/by-name", &records->dir);
+		char path[TARGET_MOUNT_ATOMS_PATH_SIZE];
+		const int r = dir_iter_open(
+			target_mount_of(target)->top,
+			target_mount_atoms_path(target_mount_of(target), "by-name", "", path),
+			&records->dir);
+		if (r == -ENOENT && *target_mount_of(target)->snapshot)
+			return reterr_set(
+				err, r,
+				"the snapshot holds no records: it is older than version 0.7.0, or was deleted");
 		if (r == -ENOENT)
 			return reterr_set(err, r, "an older version serves it: mount it again");
 		return r < 0 ? mount_failed(records, r) : 0;
@@ -202,6 +209,34 @@ static int get_file(struct records *records, struct target_record *record)
 	return r < 0 ? mount_failed(records, r) : 0;
 }
 
+/* A snapshot has no ioctls. -EINVAL the name is no link. */
+static int get_from_snapshot(struct records *records, struct target_record *record)
+{
+	const struct mounted *mounted = target_mount_of(records->target);
+	char path[PATH_MAX + TEXT_POINTER_LENGTH + 8], text[TEXT_POINTER_LENGTH], format[16];
+
+	int r = target_mount_resolve(records->target, record->name, &record->pointer, records->err);
+	if (r == -ENOENT)
+		return reterr_set(records->err, r, "the snapshot has been deleted");
+	if (r < 0)
+		return r;
+	(void)snprintf(path, sizeof(path), "%s/atoms/%s", mounted->views_path,
+		       text_pointer(&record->pointer, text));
+	r = target_mount_attribute(path, "user.protofs.format", format, sizeof(format));
+	if (r == -ENOENT || r == -EBADMSG || r == -EIO) {
+		record->problem = lost;
+		return 0;
+	}
+	if (r < 0)
+		return mount_failed(records, r);
+	record->format = strcmp(format, render_format_name(ENGINE_FORMAT_JSON)) == 0
+				 ? ENGINE_FORMAT_JSON
+			 : strcmp(format, render_format_name(ENGINE_FORMAT_MSGPACK)) == 0
+				 ? ENGINE_FORMAT_MSGPACK
+				 : ENGINE_FORMAT_RAW;
+	return get_file(records, record);
+}
+
 /* ---- Writing -------------------------------------------------------------------------------- */
 
 int records_put(struct records *records, struct target_record *items, size_t count)
@@ -270,8 +305,9 @@ static int visit(struct records *records, const struct listed *listed, size_t co
 	struct target_record record = {.name = names + listed->name_at};
 	struct batch_call *call = &records->call;
 
-	if (records->tree) {
-		int r = get_direct(records, listed->inode, &record);
+	if (records->tree || *target_mount_of(records->target)->snapshot) {
+		int r = records->tree ? get_direct(records, listed->inode, &record)
+				      : get_from_snapshot(records, &record);
 		r = r == 0 ? fn(arg, &record) : r == -EINVAL ? 0 : r;
 		return r < 0 ? r : 1;
 	}

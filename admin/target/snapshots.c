@@ -20,9 +20,31 @@
 #include "base/io.h"
 #include "base/utc.h"
 #include "fs/collect/name_scan.h"
+#include "process/exit_code.h"
 #include "process/log.h"
+#include "store/locate/locate.h"
 #include "tree/hidden.h"
 #include "tree/snapshot_atoms.h"
+
+int target_snapshot_open_for(const char *path, struct target **ret)
+{
+	CLEANUP(location_done) struct location at = {0};
+	struct reterr err = {0};
+
+	if (locate_any_state(path, &at, NULL) < 0 || !*at.snapshot)
+		return target_open_for(path, TARGET_READ, ret);
+	if (at.mount.partial || target_mount_open(at.mount.mountpoint, &err, ret) < 0) {
+		log_error(
+			"cannot open '%s': %s", path,
+			at.mount.partial
+				? "it is a bind mount of a snapshot: run the command where the whole filesystem is mounted"
+				: err.text);
+		return EXIT_CODE_FAILED;
+	}
+	(*ret)->path = path;
+	memcpy(target_mount_of(*ret)->snapshot, at.snapshot, sizeof(at.snapshot));
+	return EXIT_CODE_DONE;
+}
 
 bool target_snapshot_name_is_valid(const char *name)
 {

@@ -18,6 +18,9 @@ const char *target_snapshot_name(const char *prefix, char name[static TARGET_SNA
 /* The names passed to the other functions must satisfy this. */
 bool target_snapshot_name_is_valid(const char *name);
 
+/* As target_open_for() with TARGET_READ. If PATH lies in a snapshot, RESOLVE and records.h read that one. */
+MUST_CHECK int target_snapshot_open_for(const char *path, struct target **ret);
+
 MUST_CHECK int target_snapshot_create(struct target *target, const char *name, struct reterr *err);
 MUST_CHECK int target_snapshot_delete(struct target *target, const char *name, struct reterr *err);
 /* Whether TARGET is a mount with names in atoms/in that no snapshot holds, since it is not portable. */

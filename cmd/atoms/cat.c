@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "admin/target/records.h"
+#include "admin/target/snapshots.h"
 #include "base/compare.h"
 #include "base/json_writer.h"
 #include "cmd/common/args.h"
@@ -97,7 +98,7 @@ static int cat_all(const struct cat *cat)
 	struct records *records = NULL;
 	struct target *target;
 
-	int code = target_open_for(cat->slots[0], TARGET_READ, &target);
+	int code = target_snapshot_open_for(cat->slots[0], &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = records_open(target, &printer.err, &records);
@@ -127,7 +128,7 @@ static int cat_main(int argc, char **argv)
 			  cat.slots[1]);
 		return EXIT_CODE_USAGE;
 	}
-	int code = target_open_for(cat.slots[0], TARGET_READ, &target);
+	int code = target_snapshot_open_for(cat.slots[0], &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = target_atom_find(target, &atom, &pointer, &err);
@@ -145,7 +146,7 @@ const struct command command_cat = {
 	.summary = "print an atom, or all records",
 	.usage = "WHERE POINTER|NAME\nWHERE --all",
 	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>, or the atom "
-	       "that has NAME in atoms/in.",
+	       "that has NAME in atoms/in. A path in a snapshot as WHERE selects the records of that snapshot.",
 	.examples = {"cat /srv/data ada.json",
 		     "cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json",
 		     "cat /srv/data --all"},

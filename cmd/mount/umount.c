@@ -282,7 +282,7 @@ static int umount_main(int argc, char **argv)
 	CLEANUP(location_done) struct location at = {0};
 
 	args_parse(&command_umount, argc, argv, &umount);
-	int r = locate_mounted(umount.mountpoint, &at, &err);
+	int r = locate_any_mount(umount.mountpoint, &at, &err);
 	if (r == 0 && at.kind == LOCATION_INSIDE)
 		r = reterr_set(&err, -EINVAL, "it is inside a mount: name '%s' instead",
 			       at.mount.mountpoint);

@@ -22,6 +22,7 @@
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/config/superblock_file.h"
+#include "store/locate/snapshot_path.h"
 #include "store/locate/state_dir.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
@@ -129,18 +130,45 @@ static bool stands_for_itself(const char *path)
 	       (faccessat(at, "wal", F_OK, 0) == 0 && faccessat(at, "roots", F_OK, 0) == 0);
 }
 
+static bool has_segments(int at, const char *name)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	struct uuid segment;
+
+	int r = dir_iter_open(at, name, &it);
+	while (dir_iter_next(&it, &r))
+		if (uuid_parse(it.name, &segment) == 0)
+			return true;
+	return false;
+}
+
+static bool is_copy_of_segments(const char *path)
+{
+	CLEANUP(fd_close) int at = open(path, O_PATH | O_CLOEXEC);
+
+	return has_segments(at, ".") || has_segments(at, "wal");
+}
+
 /* Returns the kind of PATH, or -errno. Another filesystem may lie below a mountpoint too. */
-static int find_mount(const char *path, bool as_files, struct mountinfo *ret)
+static int find_mount(const char *path, bool as_files, struct mountinfo *ret,
+		      char ret_snapshot[static NAME_MAX + 1])
 {
 	struct stat st;
 
 	int r = mountinfo_at(path, ret);
+	if (r == 0)
+		(void)snapshot_path_find(path, ret, ret_snapshot);
 	if (r != -ENOENT)
 		return r < 0 ? r : LOCATION_MOUNTPOINT;
 	r = mountinfo_holding(path, ret);
-	if (r == 0 && (as_files || !stands_for_itself(path)) &&
-	    (stat(path, &st) < 0 || st.st_dev == ret->device))
-		return LOCATION_INSIDE;
+	if (r == 0 && (stat(path, &st) < 0 || st.st_dev == ret->device)) {
+		const enum snapshot_path place = snapshot_path_find(path, ret, ret_snapshot);
+		if (as_files || place == SNAPSHOT_PATH_OWN ||
+		    !(stands_for_itself(path) ||
+		      (place == SNAPSHOT_PATH_FILE && is_copy_of_segments(path))))
+			return LOCATION_INSIDE;
+		*ret_snapshot = '\0';
+	}
 	mountinfo_done(ret);
 	if (r == 0 || r == -ENOENT)
 		r = mountinfo_of(path, ret);
@@ -156,12 +184,14 @@ static int find(const char *name, bool as_files, struct location *ret, struct re
 	int r = find_path(name, &path, err);
 	if (r != 0)
 		return r;
-	r = find_mount(path, as_files, mount);
+	r = find_mount(path, as_files, mount, ret->snapshot);
 	ret->path = path;
 	if (r < 0) {
 		location_done(ret);
 		return reterr_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
 	}
+	if (r == LOCATION_INSIDE && !*ret->snapshot)
+		snapshot_path_find_link(name, path, mount, ret->snapshot);
 	const struct mountinfo_query same = {.source = mount->source, .device = mount->device};
 	if (mount->partial && mountinfo_find(0, &same, &whole) == 0) {
 		mountinfo_done(mount);
@@ -172,9 +202,27 @@ static int find(const char *name, bool as_files, struct location *ret, struct re
 	return 0;
 }
 
-int locate(const char *name, struct location *ret, struct reterr *err)
+int locate_any_state(const char *name, struct location *ret, struct reterr *err)
 {
 	return find(name, false, ret, err);
+}
+
+/* Passes on the result R of a search for AT, unless that lies in a snapshot. */
+static int refuse_snapshot(int r, struct location *at, struct reterr *err)
+{
+	if (r < 0 || !*at->snapshot)
+		return r;
+	r = reterr_set(
+		err, -EMEDIUMTYPE,
+		"it lies in the snapshot '%.100s', but this command acts only on the present: for that, name '%.200s'",
+		at->snapshot, at->mount.partial ? at->store : at->mount.mountpoint);
+	location_done(at);
+	return r;
+}
+
+int locate(const char *name, struct location *ret, struct reterr *err)
+{
+	return refuse_snapshot(locate_any_state(name, ret, err), ret, err);
 }
 
 int locate_files(const char *path, struct location *ret)
@@ -184,7 +232,12 @@ int locate_files(const char *path, struct location *ret)
 
 int locate_mounted(const char *name, struct location *ret, struct reterr *err)
 {
-	const int r = locate(name, ret, err);
+	return refuse_snapshot(locate_any_mount(name, ret, err), ret, err);
+}
+
+int locate_any_mount(const char *name, struct location *ret, struct reterr *err)
+{
+	const int r = locate_any_state(name, ret, err);
 	if (r < 0 || ret->mount.mountpoint)
 		return r;
 	location_done(ret);
@@ -205,25 +258,12 @@ int locate_store(const char *name, char **ret, struct reterr *err)
 	return r;
 }
 
-static bool has_segments(int at, const char *name)
-{
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
-	struct uuid segment;
-
-	int r = dir_iter_open(at, name, &it);
-	while (dir_iter_next(&it, &r))
-		if (uuid_parse(it.name, &segment) == 0)
-			return true;
-	return false;
-}
-
 /* A whole backup stands for itself. What remains is a copy of only the segments. */
 bool location_is_filesystem(const struct location *location)
 {
 	if (location->kind != LOCATION_INSIDE)
 		return location->mount.mountpoint || store_exists(location->path);
-	CLEANUP(fd_close) int at = open(location->path, O_PATH | O_CLOEXEC);
-	return !has_segments(at, ".") && !has_segments(at, "wal");
+	return !is_copy_of_segments(location->path);
 }
 
 void locate_warn_if_part(const char *name)

@@ -2,6 +2,7 @@
 #ifndef PROTOFS_STORE_LOCATE_LOCATE_H
 #define PROTOFS_STORE_LOCATE_LOCATE_H
 
+#include <limits.h>
 #include <stdbool.h>
 
 #include "base/attr.h"
@@ -21,6 +22,7 @@ struct location {
 	char *path;             /* canonical; for a URL, that of its store */
 	const char *store;      /* PATH, or the source of the mount that holds it. May be "mem:" */
 	struct mountinfo mount; /* of the whole store, if one is visible. Zeroed if there is none */
+	char snapshot[NAME_MAX + 1]; /* the one in which the path lies, or empty */
 };
 
 void location_done(struct location *location);
@@ -31,12 +33,17 @@ bool locate_is_url(const char *name);
 /*
  * A URL stands for its store in the state directory, or else for the one that this user has mounted.
  * Creates nothing, sends no request, and accesses a mount only if NAME lies below it. RET is zeroed on
- * failure. -ENOENT there is none; -ENOTUNIQ there are several; -EINVAL not a valid URL.
+ * failure. -ENOENT there is none; -ENOTUNIQ there are several; -EINVAL not a valid URL; -EMEDIUMTYPE
+ * NAME lies in a snapshot, which a caller must not take for the present.
  */
 MUST_CHECK int locate(const char *name, struct location *ret, struct reterr *err);
 /* The same, but -ENOENT unless it is mounted. */
 MUST_CHECK int locate_mounted(const char *name, struct location *ret, struct reterr *err);
-/* For a command that acts on the files at PATH, even if they are a store or a backup. */
+/* As locate_mounted(), but accepts a snapshot, which may have a bind mount. */
+MUST_CHECK int locate_any_mount(const char *name, struct location *ret, struct reterr *err);
+/* As locate(), for a command that honours RET->snapshot. */
+MUST_CHECK int locate_any_state(const char *name, struct location *ret, struct reterr *err);
+/* For a command that acts on the files at PATH, even if they are a store or a backup, or in a snapshot. */
 MUST_CHECK int locate_files(const char *path, struct location *ret);
 /* Only the store's directory, which the caller frees. -EINVAL it is in memory. */
 MUST_CHECK int locate_store(const char *name, char **ret, struct reterr *err);

@@ -4,9 +4,11 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/layout.h"
 #include "fs/core/node/node.h"
 
-enum { PIECE_BITS = 48, ROOT_BITS = 49, TREE_BITS = 50, SEGMENT_BITS = 51, SNAPSHOT_BITS = 52 };
+enum { PIECE_BITS = 48, ROOT_BITS = 49, TREE_BITS = 50, SEGMENT_BITS = 51 };
+enum { SNAPSHOT_BITS = LAYOUT_SNAPSHOT_INODE_BITS };
 
 static uint64_t bit(unsigned number)
 {
