@@ -14,6 +14,8 @@
  *  3. An incomplete remnant is ignored.
  *  4. A byte that no holder has is *freed*. Reading it fails with -ENOENT.
  *  5. After the removal of the original, reads through its handle go to the compacted segment.
+ *  6. On a follower, a pointer also reaches retired segments. A removal arrives before the mount has
+ *     switched to the names that no longer need the segment.
  */
 #ifndef PROTOFS_ENGINE_COMPACT_H
 #define PROTOFS_ENGINE_COMPACT_H
@@ -29,10 +31,12 @@ enum { ENGINE_READ_GAPS = 1 << 25 };
 
 /* ---- Compacted segments --------------------------------------------------------------------- */
 
-/* These three do no I/O. */
+/* These four do no I/O. */
 bool engine_is_compacted(const struct engine_segment *segment);
 bool engine_has_remnants(struct engine *e, const struct uuid *origin);
-/* Like engine_segment_at(), but the number of a removed original leads to the compacted segment. */
+/* Like engine_segment_find(), for reading the atom at a pointer: see rule 6. */
+struct engine_segment *engine_segment_find_atoms(struct engine *e, const struct uuid *uuid);
+/* The same by number. That of a removed original leads to the compacted segment. */
 struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number);
 
 /*

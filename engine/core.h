@@ -280,6 +280,12 @@ static inline bool segment_is_removed(const struct engine_segment *segment)
 	return segment->state == SEGMENT_REMOVED || atomic_load(&segment->retired) != 0;
 }
 
+/* Rule 6 of compact.h. */
+static inline bool reads_retired(const struct engine *e)
+{
+	return e->options.member == ENGINE_FOLLOWER;
+}
+
 /* ---- identity.c: copy detection -------------------------------------------------------------- */
 
 /*

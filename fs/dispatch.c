@@ -300,6 +300,9 @@ static void dispatch_readlink(fuse_req_t req, fuse_ino_t id)
 
 	CLEANUP(buf_done) struct buf target = {.max = LINK_TARGET_MAX};
 	int r = view->readlink ? view->readlink(&request, &target) : -EINVAL;
+	/* A follower has removed the link since the lookup, which the kernel then repeats. */
+	if (r == -EINVAL && node_kind(id) == NODE_TREE)
+		r = -ESTALE;
 	if (r < 0)
 		reply_error(&request, r);
 	else

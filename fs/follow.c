@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/periodic.h"
+#include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
 
@@ -26,16 +27,18 @@ static uint64_t follow(void *arg)
 {
 	struct fs *fs = arg;
 	const uint64_t start_ms = clock_now_ms();
+	const uint64_t removals = engine_segments_removed(fs->engine);
 	const bool done = update(fs);
 	/* Use at most half of one CPU. */
 	const uint64_t wait_ms = done ? clock_now_ms() - start_ms : RETRY_MS;
 
 	(void)periodic_sleep(fs->follower, wait_ms > PAUSE_MIN_MS ? wait_ms : PAUSE_MIN_MS);
-	return done ? PERIODIC_IDLE : 0;
+	return done ? follow_grace_renew(&fs->grace, fs->engine, removals) : 0;
 }
 
 int follow_start(struct fs *fs)
 {
+	follow_grace_begin(&fs->grace, fs->engine);
 	/* Data may have arrived while the views started. */
 	return periodic_start("follower", follow, fs, 0, &fs->follower);
 }

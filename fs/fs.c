@@ -152,6 +152,7 @@ static void role_end(struct fs *fs, bool suspend)
 {
 	(void)fs_finish(fs, NULL);
 	periodic_stop(&fs->follower);
+	follow_grace_end(&fs->grace);
 	for (size_t i = FS_MODULES; i-- > 0;) {
 		const struct module *module = fs_modules[i];
 		if (fs->states[i] && suspend && module->suspend) {

@@ -15,6 +15,7 @@
 /* The holders during one attempt. */
 struct attempt {
 	struct engine_holders all;
+	bool retired; /* ALL includes those */
 	struct holder *complete;
 	size_t count;
 	uint64_t length;
@@ -41,12 +42,12 @@ static bool is_complete(const struct holder *holder)
 	return complete;
 }
 
-static void attempt_begin(struct attempt *ret, struct engine_segment *segment)
+static void attempt_begin(struct attempt *ret, struct engine_segment *segment, bool retired)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	*ret = (struct attempt){0};
-	if (engine_holders(segment_engine(segment), &segment->uuid, false, &ret->all) == 0)
+	*ret = (struct attempt){.retired = retired};
+	if (engine_holders(segment_engine(segment), &segment->uuid, retired, &ret->all) == 0)
 		ret->complete = calloc(ret->all.count + 1, sizeof(*ret->complete));
 	if (!ret->complete) {
 		note_failure(ret, -ENOMEM, NULL);
@@ -75,9 +76,11 @@ static bool attempt_end(struct attempt *attempt)
 	bool valid = true;
 
 	for (size_t i = 0; valid && i < attempt->all.count; i++) {
-		segment_lock(attempt->all.items[i]);
-		valid = !segment_is_removed(attempt->all.items[i]);
-		segment_unlock(attempt->all.items[i]);
+		struct engine_segment *holder = attempt->all.items[i];
+		segment_lock(holder);
+		valid = attempt->retired ? holder->state != SEGMENT_REMOVED
+					 : !segment_is_removed(holder);
+		segment_unlock(holder);
 	}
 	engine_holders_done(&attempt->all);
 	free(attempt->complete);
@@ -167,7 +170,7 @@ int compacted_read(struct engine_segment *segment, void *data, size_t size, uint
 	struct attempt attempt;
 
 	do {
-		attempt_begin(&attempt, segment);
+		attempt_begin(&attempt, segment, reads_retired(segment_engine(segment)));
 		size_t got = 1;
 		for (*ret = 0; got > 0 && *ret < size; *ret += got)
 			got = read_piece(&attempt, (uint8_t *)data + *ret, size - *ret,
@@ -207,7 +210,7 @@ int compacted_frame_at(struct engine_segment *segment, frame_find_fn *find, uint
 	int r;
 
 	do {
-		attempt_begin(&attempt, segment);
+		attempt_begin(&attempt, segment, reads_retired(segment_engine(segment)));
 		r = find_frame(&attempt, find, offset, ret);
 	} while (!attempt_end(&attempt));
 	return r;
@@ -244,7 +247,7 @@ int compacted_frames(struct engine_segment *segment, uint64_t from, struct engin
 	int r;
 
 	do {
-		attempt_begin(&attempt, segment);
+		attempt_begin(&attempt, segment, false);
 		r = list_frames(&attempt, from, frames, count, ret);
 	} while (!attempt_end(&attempt));
 	return r;
@@ -273,7 +276,7 @@ void compacted_info(struct engine_segment *segment, struct engine_segment_info *
 	struct attempt attempt;
 
 	do {
-		attempt_begin(&attempt, segment);
+		attempt_begin(&attempt, segment, reads_retired(segment_engine(segment)));
 		*ret = (struct engine_segment_info){
 			.uuid = segment->uuid,
 			.number = engine_segment_number(segment),
@@ -299,7 +302,7 @@ static bool stands_for(const struct engine_segment *holder, struct engine_segmen
 	if (!engine_is_compacted(segment))
 		return holder == segment;
 	do {
-		attempt_begin(&attempt, segment);
+		attempt_begin(&attempt, segment, false);
 		stands = attempt.count > 0 && attempt.complete[0].segment == holder;
 	} while (!attempt_end(&attempt));
 	return stands;

@@ -295,10 +295,10 @@ static struct engine_segment *with_origin(struct engine *e, const struct uuid *o
 	return HASH_ENTRY(link, struct engine_segment, by_origin);
 }
 
-static bool has_remnants_locked(struct engine *e, const struct uuid *origin)
+static bool has_remnants_locked(struct engine *e, const struct uuid *origin, bool retired)
 {
 	for (struct engine_segment *s = NULL; (s = with_origin(e, origin, s));)
-		if (is_visible(s))
+		if (retired ? is_readable(s) : is_visible(s))
 			return true;
 	return false;
 }
@@ -306,15 +306,16 @@ static bool has_remnants_locked(struct engine *e, const struct uuid *origin)
 bool engine_has_remnants(struct engine *e, const struct uuid *origin)
 {
 	mutex_lock(&e->table.lock);
-	const bool has = has_remnants_locked(e, origin);
+	const bool has = has_remnants_locked(e, origin, false);
 	mutex_unlock(&e->table.lock);
 	return has;
 }
 
 /* NULL if UUID has no remnants, or if memory or numbers have run out. */
-static struct engine_segment *compacted_locked(struct engine *e, const struct uuid *uuid)
+static struct engine_segment *compacted_locked(struct engine *e, const struct uuid *uuid,
+					       bool retired)
 {
-	if (!has_remnants_locked(e, uuid))
+	if (!has_remnants_locked(e, uuid, retired))
 		return NULL;
 	struct hash_link *link = hash_table_find(&e->table.compacted, uuid, sizeof(*uuid));
 	if (link)
@@ -336,7 +337,7 @@ void segment_forward(struct engine_segment *segment)
 	struct engine *e = segment_engine(segment);
 
 	mutex_lock(&e->table.lock);
-	atomic_store(&segment->compacted, compacted_locked(e, &segment->uuid));
+	atomic_store(&segment->compacted, compacted_locked(e, &segment->uuid, false));
 	mutex_unlock(&e->table.lock);
 }
 
@@ -377,6 +378,18 @@ void engine_holders_done(struct engine_holders *holders)
 	*holders = (struct engine_holders){0};
 }
 
+struct engine_segment *engine_segment_find_atoms(struct engine *e, const struct uuid *uuid)
+{
+	struct engine_segment *segment = engine_segment_find(e, uuid);
+
+	if (segment || !reads_retired(e))
+		return segment;
+	mutex_lock(&e->table.lock);
+	segment = compacted_locked(e, uuid, true);
+	mutex_unlock(&e->table.lock);
+	return segment ? segment : engine_segment_find_readable(e, uuid);
+}
+
 struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number)
 {
 	struct engine_segment *segment = slot_at(e, number);
@@ -384,9 +397,9 @@ struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number)
 	if (!segment || engine_is_compacted(segment) || is_visible(segment))
 		return segment;
 	mutex_lock(&e->table.lock);
-	segment = compacted_locked(e, &segment->uuid);
+	struct engine_segment *compacted = compacted_locked(e, &segment->uuid, reads_retired(e));
 	mutex_unlock(&e->table.lock);
-	return segment;
+	return !compacted && reads_retired(e) && is_readable(segment) ? segment : compacted;
 }
 
 /* ---- Lookup --------------------------------------------------------------------------------- */
@@ -394,7 +407,7 @@ struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number)
 struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *uuid)
 {
 	mutex_lock(&e->table.lock);
-	struct engine_segment *segment = compacted_locked(e, uuid);
+	struct engine_segment *segment = compacted_locked(e, uuid, false);
 	if (!segment) {
 		segment = find_locked(e, uuid);
 		segment = segment && is_visible(segment) ? segment : NULL;

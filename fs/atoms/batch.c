@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "codec/format_check.h"
+#include "engine/compact.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/name_scan.h"
@@ -95,7 +96,7 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 		return r == -ENOENT || r == -EINVAL ? 0 : r;
 	item->state = BATCH_LOST;
 	struct engine_segment *segment =
-		engine_segment_find(request->engine, &item->pointer.segment);
+		engine_segment_find_atoms(request->engine, &item->pointer.segment);
 	r = segment ? engine_frame_at(request->engine, segment, item->pointer.offset, &frame)
 		    : -ENOENT;
 	if (r < 0)

@@ -17,6 +17,7 @@
 #include "base/hash.h"
 #include "codec/atom_pointers.h"
 #include "codec/text.h"
+#include "engine/compact.h"
 #include "engine/locate.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/core/core.h"
@@ -181,7 +182,7 @@ int record_read_atom(struct fs_request *request, const struct named_atom *atom, 
 		     size_t size, uint64_t offset, struct slice *ret)
 {
 	struct engine_segment *segment =
-		engine_segment_find(request->engine, &atom->pointer.segment);
+		engine_segment_find_atoms(request->engine, &atom->pointer.segment);
 	const uint64_t left = offset < atom->size ? atom->size - offset : 0;
 	const size_t count = size < left ? size : (size_t)left;
 
@@ -207,8 +208,8 @@ static int record_read(struct fs_request *request, uint64_t handle, int flags, v
 
 static struct engine_segment *segment_of(const struct fs_request *request)
 {
-	return engine_segment_find(request->engine,
-				   &record_of(request->node)->atom.pointer.segment);
+	return engine_segment_find_atoms(request->engine,
+					 &record_of(request->node)->atom.pointer.segment);
 }
 
 static bool record_is_remote(struct fs_request *request)
@@ -249,7 +250,7 @@ static const struct view view_record = {
 int record_measure(struct fs_request *request, struct named_atom *atom)
 {
 	struct engine_segment *segment =
-		engine_segment_find(request->engine, &atom->pointer.segment);
+		engine_segment_find_atoms(request->engine, &atom->pointer.segment);
 	struct engine_segment_info info;
 	struct engine_frame frame = {0};
 

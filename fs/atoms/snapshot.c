@@ -14,6 +14,7 @@
 
 #include "codec/root_json.h"
 #include "codec/text.h"
+#include "engine/compact.h"
 #include "engine/engine.h"
 #include "fs/core/files/text.h"
 #include "fs/posix/view_access.h"
@@ -104,9 +105,10 @@ static int place_lookup(struct fs_request *request, const char *name, struct ent
 	for (uint64_t i = ATOMS; i < SEGMENTS; i++)
 		if (places[i].parent == place && strcmp(places[i].name, name) == 0)
 			return entry_of(request, i, ret);
-	const struct engine_segment *segment = place == ATOMS && uuid_parse(name, &uuid) == 0
-						       ? engine_segment_find(request->engine, &uuid)
-						       : NULL;
+	const struct engine_segment *segment =
+		place == ATOMS && uuid_parse(name, &uuid) == 0
+			? engine_segment_find_atoms(request->engine, &uuid)
+			: NULL;
 	return segment ? entry_of(request, SEGMENTS + engine_segment_number(segment), ret)
 		       : -ENOENT;
 }

@@ -488,7 +488,7 @@ static int atoms_lookup(struct fs_request *request, const char *name, struct ent
 		return fs_entry_of(request, NODE_BY_NAME, ret);
 	if (uuid_parse(name, &uuid) < 0)
 		return -ENOENT;
-	struct engine_segment *segment = engine_segment_find(request->engine, &uuid);
+	struct engine_segment *segment = engine_segment_find_atoms(request->engine, &uuid);
 	if (!segment || !segment_shown(request, segment))
 		return -ENOENT;
 	segment_entry(request, segment, ret);

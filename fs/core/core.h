@@ -9,6 +9,7 @@
 #include "fs/collect/naming.h"
 #include "fs/core/bulk.h"
 #include "fs/core/change_time.h"
+#include "fs/core/follow_grace.h"
 #include "fs/core/mappings.h"
 #include "fs/core/meter.h"
 #include "fs/core/node/revoked.h"
@@ -44,6 +45,7 @@ struct fs {
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
 	struct periodic *follower; /* NULL unless fs_follows() */
+	struct follow_grace grace;
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */

@@ -3,13 +3,15 @@ import errno
 import glob
 import json
 import os
+import signal
+import time
 
 import pytest
 
 from cloud_lib import flush
 from cluster_lib import Cluster
-from lib import (Pointer, Store, append, check_errno, check_in, flip, frame, json_frame, new_uuid, protofs, publish, random_bytes, read,
-                 read_text, refused, rng, run, stats, wait_for, write)
+from lib import (Pointer, Store, append, check_errno, check_in, flip, frame, json_frame, new_uuid, pause, protofs, publish, random_bytes,
+                 read, read_text, refused, rng, run, stats, wait_for, write)
 from protobase_lib import Clients, Model
 
 
@@ -299,6 +301,51 @@ def test_an_earlier_copy_brings_back_a_freed_record_or_fails(obstacle):
         compact(mnt, "--all")
         failed = run(["rsync", "-a", f"{copy}/", mnt], ok=None if obstacle else 0)[0]
         assert read(mnt / f"atoms/by-name/{name}") == (b"newer" if failed else data.live[pointer])
+
+
+def read_during_collections(owner, reader, pid, deliver):
+    """READER, whose daemon is PID, lags behind each collection, and is read while it catches up. DELIVER() sends it the changes."""
+    paths = [f"atoms/{directory}/{n}" for n in range(40) for directory in ("by-name", "in")]
+
+    def shows(version):
+        found = set()
+        for path in paths:
+            start = time.monotonic()
+            try:
+                found.add(read(reader / path)[:1])
+            except OSError:
+                if version > 0 and time.monotonic() - start < 0.9:  # a follower keeps a freed atom for a second
+                    raise
+                return False
+        return found == {b"%d" % version}
+
+    for version in range(5):
+        pause(pid)
+        try:
+            for n in range(40):
+                write(owner / f"atoms/by-name/{n}", b"%d" % version * 1000)
+            write(owner / f"atoms/by-name/other{version // 2}", b"%d" % version)  # every other segment leaves a remnant
+            compact(owner)
+            deliver()
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        wait_for(lambda: shows(version), "the new records", interval=0)
+
+
+def test_a_replica_fails_no_read_while_it_catches_up(tmp_path):
+    url = f"file://{tmp_path}/bucket"
+    with Store("--portable", "--cloud", url, "--upload-interval", "100ms") as store, store.mount() as owner, Store(init=False) as clone:
+        flush(owner)
+        protofs("clone", url, clone)
+        with clone.mount("follow") as replica:
+            read_during_collections(owner, replica, replica.pid, lambda: flush(owner))
+
+
+def test_a_follower_fails_no_read_while_it_catches_up():
+    with Cluster(3, patient=True) as cluster:
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        protofs("config", "set", leader, "portable=yes")
+        read_during_collections(leader, follower, follower.mount.pid, lambda: run(["sync", leader]))
 
 
 def test_a_cluster_compacts_beside_its_clients():
