@@ -40,11 +40,18 @@ def pytest_report_header():
     return f"PROTOFS={lib.PROTOFS} SEED={lib.SEED}"
 
 
+def pytest_generate_tests(metafunc):
+    case = metafunc.definition
+    if case.get_closest_marker("each_namespace") and not case.get_closest_marker("sees_callers"):
+        apart = pytest.param(True, id="apart", marks=pytest.mark.root("for a PID namespace"))
+        metafunc.parametrize("daemons_apart", [pytest.param(False, id="together"), apart], indirect=True)
+
+
 def pytest_collection_modifyitems(config, items):
     """Chooses the cases of the short run, of a later one, or of a sample. See README.md."""
     chosen = [item for item in items if not deferred.is_done(item.nodeid)]
     if os.environ.get("PROTOFS_TEST_SHORT"):
-        chosen = [item for item in chosen if item.get_closest_marker("short")]
+        chosen = [item for item in chosen if item.get_closest_marker("short") and not item.get_closest_marker("root")]
         for item in items:
             if item not in chosen:
                 deferred.add(item.nodeid)
@@ -102,6 +109,13 @@ def guarded_suite(request, private_mounts):
 def seeded_case(request):
     """Each case has its own random numbers, so that it behaves the same when it runs alone."""
     lib.rng.seed(f"{lib.SEED} {request.node.name}")
+
+
+@pytest.fixture(autouse=True)
+def daemons_apart(request, monkeypatch):
+    """Whether each Daemon gets a PID namespace of its own: see the marker each_namespace."""
+    monkeypatch.setattr(lib.Daemon, "apart", getattr(request, "param", False))
+    return lib.Daemon.apart
 
 
 @pytest.fixture

@@ -21,7 +21,8 @@ struct copy_state {
 	size_t contents_capacity;
 	struct whiteout {
 		uint64_t id, until_ms;
-		pid_t process;
+		pid_t process; /* 0 for all outside the daemon's PID namespace */
+		uid_t uid;
 	} whiteouts[COPY_WHITEOUTS_MAX];
 	size_t next_whiteout;
 };

@@ -18,7 +18,8 @@ static pid_t process_of(const struct fs_request *request)
 
 void copy_whiteout_add(const struct fs_request *request, uint64_t id)
 {
-	const struct whiteout whiteout = {id, clock_now_ms() + TIMEOUT_MS, process_of(request)};
+	const struct whiteout whiteout = {id, clock_now_ms() + TIMEOUT_MS, process_of(request),
+					  request->uid};
 	struct copy_state *copy = copy_state_of(request);
 
 	mutex_lock(&copy->lock);
@@ -26,15 +27,17 @@ void copy_whiteout_add(const struct fs_request *request, uint64_t id)
 	mutex_unlock(&copy->lock);
 }
 
-/* Whether ID is hidden from PROCESS, or from any process if that is NULL. */
-static bool is_hidden(struct copy_state *copy, uint64_t id, const pid_t *process)
+/* Whether ID is hidden from the caller's user in PROCESS, or in any process if that is NULL. */
+static bool is_hidden(const struct fs_request *request, uint64_t id, const pid_t *process)
 {
+	struct copy_state *copy = copy_state_of(request);
 	bool found = false;
 
 	mutex_lock(&copy->lock);
 	for (size_t i = 0; !found && i < COPY_WHITEOUTS_MAX; i++) {
 		const struct whiteout *whiteout = &copy->whiteouts[i];
-		found = whiteout->id == id && (!process || whiteout->process == *process) &&
+		found = whiteout->id == id && whiteout->uid == request->uid &&
+			(!process || whiteout->process == *process) &&
 			whiteout->until_ms > clock_now_ms();
 	}
 	mutex_unlock(&copy->lock);
@@ -43,10 +46,10 @@ static bool is_hidden(struct copy_state *copy, uint64_t id, const pid_t *process
 
 bool copy_whiteout_hides(const struct fs_request *request, uint64_t id)
 {
-	if (!is_hidden(copy_state_of(request), id, NULL)) /* saves a read of /proc */
+	if (!is_hidden(request, id, NULL)) /* saves a read of /proc */
 		return false;
 	const pid_t process = process_of(request);
-	return is_hidden(copy_state_of(request), id, &process);
+	return is_hidden(request, id, &process);
 }
 
 void copy_whiteout_end(const struct fs_request *request, uint64_t id)

@@ -20,6 +20,7 @@ enum { CALLERS_MAX = 64 };
 
 struct caller_error {
 	pid_t thread;
+	uid_t uid;
 	struct reterr what; /* its code is 0 if the slot is free */
 };
 
@@ -136,31 +137,33 @@ bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_
 	return should_log;
 }
 
-static struct caller_error *find_caller(struct error_ring *ring, pid_t thread)
+static struct caller_error *find_caller(struct error_ring *ring, pid_t thread, uid_t uid)
 {
 	mutex_assert_held(&ring->lock);
 	for (size_t i = 0; i < CALLERS_MAX; i++)
-		if (ring->callers[i].thread == thread && ring->callers[i].what.code != 0)
+		if (ring->callers[i].thread == thread && ring->callers[i].uid == uid &&
+		    ring->callers[i].what.code != 0)
 			return &ring->callers[i];
 	return NULL;
 }
 
-void error_ring_note_caller(struct error_ring *ring, pid_t thread, const struct reterr *event)
+void error_ring_note_caller(struct error_ring *ring, pid_t thread, uid_t uid,
+			    const struct reterr *event)
 {
 	mutex_lock(&ring->lock);
-	struct caller_error *slot = find_caller(ring, thread);
+	struct caller_error *slot = find_caller(ring, thread, uid);
 	if (!slot)
 		slot = &ring->callers[ring->next_caller++ % CALLERS_MAX];
-	*slot = (struct caller_error){thread, *event};
+	*slot = (struct caller_error){thread, uid, *event};
 	mutex_unlock(&ring->lock);
 }
 
-int error_ring_take_caller(struct error_ring *ring, pid_t thread, struct buf *out)
+int error_ring_take_caller(struct error_ring *ring, pid_t thread, uid_t uid, struct buf *out)
 {
 	struct reterr what = {0};
 
 	mutex_lock(&ring->lock);
-	struct caller_error *slot = find_caller(ring, thread);
+	struct caller_error *slot = find_caller(ring, thread, uid);
 	if (slot) {
 		what = slot->what;
 		slot->what.code = 0;

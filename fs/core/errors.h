@@ -26,10 +26,15 @@ enum { FS_ERRORS_MAX = 64 }; /* that .ctl/errors shows */
  */
 bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_t time_ns);
 
-/* Keeps EVENT as the last error of the calling THREAD. Only the latest 64 threads have one. */
-void error_ring_note_caller(struct error_ring *ring, pid_t thread, const struct reterr *event);
+/*
+ * Keeps EVENT as the last error of the calling THREAD. Only the latest 64 threads have one. Outside the
+ * daemon's PID namespace, only UID tells callers apart.
+ */
+void error_ring_note_caller(struct error_ring *ring, pid_t thread, uid_t uid,
+			    const struct reterr *event);
 /* Moves that error to OUT, as .ctl/last-error shows it: the errno, a space and the text. */
-MUST_CHECK int error_ring_take_caller(struct error_ring *ring, pid_t thread, struct buf *out);
+MUST_CHECK int error_ring_take_caller(struct error_ring *ring, pid_t thread, uid_t uid,
+				      struct buf *out);
 
 /* The number of events added, evicted ones included. */
 uint64_t error_ring_total(struct error_ring *ring);

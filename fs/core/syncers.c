@@ -12,6 +12,8 @@ enum { RECENT_S = 10 };
 
 void syncers_add(struct syncers *syncers, pid_t thread, uint64_t id)
 {
+	if (thread == 0)
+		return;
 	syncers->slots[thread % SYNCERS_MAX] = (clock_now_ms() / 1000 + RECENT_S) << 32 |
 					       (uint32_t)thread;
 	syncers->files[thread % SYNCERS_MAX] = id;

@@ -141,7 +141,7 @@ static int make_counters(struct fs_request *request, struct buf *out)
 
 static int make_last_error(struct fs_request *request, struct buf *out)
 {
-	return error_ring_take_caller(request->fs->errors, request->pid, out);
+	return error_ring_take_caller(request->fs->errors, request->pid, request->uid, out);
 }
 
 static int make_errors(struct fs_request *request, struct buf *out)

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,14 +18,25 @@
 #include "base/io.h"
 #include "base/proc_locks.h"
 #include "process/mountinfo.h"
+#include "process/proc_self.h"
 
 enum { STATUS_SIZE = 2048 };
+
+/* Whether /proc/TID is the thread that the kernel calls TID in its requests. */
+static bool is_visible(pid_t tid)
+{
+	static atomic_bool has_own_proc;
+
+	if (tid > 0 && !has_own_proc)
+		has_own_proc = proc_is_own();
+	return tid > 0 && has_own_proc;
+}
 
 /* Reads /proc/TID/NAME as a string. -ESRCH. */
 static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 {
 	char path[32];
-	if (tid <= 0)
+	if (!is_visible(tid))
 		return -ESRCH;
 	snprintf(path, sizeof(path), "/proc/%d/%s", (int)tid, name);
 	return io_read_start(AT_FDCWD, path, text, STATUS_SIZE) > 0 ? 0 : -ESRCH;
@@ -124,6 +136,8 @@ int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id)
 	struct statx attr;
 	char path[32];
 
+	if (!is_visible(tid))
+		return -ESRCH;
 	snprintf(path, sizeof(path), "/proc/%d/cwd", (int)tid);
 	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &attr) < 0)
 		return errno == ENOENT ? -ESRCH : -errno;
@@ -145,7 +159,7 @@ bool process_sees_all(void)
 {
 	char text[STATUS_SIZE];
 
-	return proc_read(getpid(), "status", text) == 0 &&
+	return io_read_start(AT_FDCWD, "/proc/self/status", text, sizeof(text)) > 0 &&
 	       status_number(text, "\nCapEff:", 16) & (uint64_t)1 << CAP_SYS_PTRACE;
 }
 

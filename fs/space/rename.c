@@ -64,7 +64,8 @@ static int space_publish(struct fs_request *request, enum space_name kind, const
 	request_block_unrepeatable(request);
 	r = read_source(request, kind, from, text, sizeof(text), &size, &file);
 	if (r == 0)
-		r = space_root_publish(request, (struct slice){.data = text, .size = size}, file);
+		r = space_root_publish(request, (struct slice){.data = text, .size = size}, file,
+				       kind == SPACE_NAME_TEMPORARY);
 	if (r == 0)
 		unlink_published(request, kind, from);
 	space_text_put(space, file);

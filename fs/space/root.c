@@ -136,6 +136,11 @@ static int root_fence(struct fs_request *request)
 {
 	if (!fs_options(request->fs)->fence_root || holds_lock(request))
 		return 0;
+	if (request->pid == 0)
+		return reterr_set(
+			&request->err, -EPERM,
+			"fence_root cannot tell whether a process outside the daemon's PID namespace "
+			"holds space_root.lock: share that namespace, or mount without the option");
 	return reterr_set(&request->err, -EPERM,
 			  "process %d publishes a root without holding space_root.lock, which "
 			  "fence_root requires",
@@ -145,14 +150,17 @@ static int root_fence(struct fs_request *request)
 /*
  * Returns 0 if the segment of POINTER exists, and 1 if it may still be copied in. A client that
  * holds the lock is not copying: it opened the segment before a remount, and its writes are lost.
+ * The locks of a caller outside the daemon's PID namespace are invisible, so it counts as a client if
+ * it publishes like one.
  */
-static int check_segment(struct fs_request *request, const struct engine_pointer *pointer)
+static int check_segment(struct fs_request *request, const struct engine_pointer *pointer,
+			 bool like_client)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	if (engine_segment_find(request->engine, &pointer->segment))
 		return 0;
-	if (!holds_lock(request))
+	if (request->pid == 0 ? !like_client : !holds_lock(request))
 		return 1;
 	return reterr_set(&request->err, -ENODATA,
 			  "process %d publishes a root in the segment %s, which does not exist:"
@@ -169,14 +177,15 @@ static int parse_pointer(struct slice text, struct engine_pointer *ret, struct r
 	return r;
 }
 
-int space_root_publish(struct fs_request *request, struct slice text, struct space_text *file)
+int space_root_publish(struct fs_request *request, struct slice text, struct space_text *file,
+		       bool like_client)
 {
 	struct engine_pointer pointer;
 
 	int r = root_fence(request);
 	if (r == 0)
 		r = parse_pointer(text, &pointer, &request->err);
-	int comes = r == 0 ? check_segment(request, &pointer) : r;
+	int comes = r == 0 ? check_segment(request, &pointer, like_client) : r;
 	if (comes < 0)
 		return comes;
 	/* Earlier writes, synced or not, must be durable before the root is. */

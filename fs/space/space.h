@@ -125,9 +125,12 @@ bool space_segment_is_listed(const struct engine_segment_info *info);
 /* ---- root.c ---------------------------------------------------------------------------------- */
 /* Returns the file of the newest root, with a reference. -ENOENT if there is no root. */
 MUST_CHECK int space_root_file(struct fs_request *request, struct space_text **ret);
-/* Publishes the pointer in TEXT. FILE, if not NULL, holds TEXT and becomes space_root. */
+/*
+ * Publishes the pointer in TEXT. FILE, if not NULL, holds TEXT and becomes space_root. LIKE_CLIENT: it had a
+ * temporary name of ProtoBase.
+ */
 MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
-				  struct space_text *file);
+				  struct space_text *file, bool like_client);
 
 /* Whether the kernel may cache the name space_root, because only its own requests change it. */
 bool space_root_is_settled(const struct fs_request *request);

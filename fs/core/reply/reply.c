@@ -53,7 +53,7 @@ static void error_record(struct fs_request *request, int error)
 	if (event->code == 0)
 		return;
 	event->code = -error_shown(error);
-	error_ring_note_caller(request->fs->errors, request->pid, event);
+	error_ring_note_caller(request->fs->errors, request->pid, request->uid, event);
 }
 
 static void request_done(struct fs_request *request)

@@ -20,6 +20,8 @@ from lib import (MIB, SANITIZED, SEED, Pointer, Store, append, check, check_eq, 
                  frame, have, is_being_served, is_root, need, new_uuid, parse_frames, protofs, publish, put, random_bytes, read,
                  run, shell, temporary_dir, wait_for, words, write, write_all)
 
+pytestmark = pytest.mark.each_namespace
+
 
 def link(path):
     """The pointer that a name in atoms/in shows."""
@@ -61,6 +63,7 @@ def test_echo_makes_one_atom():
 
 
 @pytest.mark.short
+@pytest.mark.sees_callers("to tell the opener from its children")
 def test_several_commands_write_one_atom():
     """Each command closes the descriptor when it ends, but the shell opened it: the atom is of the shell's close."""
     with Store() as store, store.mount() as mnt:
@@ -74,6 +77,7 @@ def test_several_commands_write_one_atom():
 
 
 @pytest.mark.short
+@pytest.mark.sees_callers("to tell the opener from its children")
 def test_each_opener_makes_an_atom():
     """Two processes have one name open: each one's own close is an atom with what is there by then."""
     script = "import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND); os.write(fd, b'two'); os.close(fd)"
@@ -115,6 +119,7 @@ def test_threads_are_their_process():
             check(shown, f"{name} is no link")
 
 
+@pytest.mark.sees_callers("to tell the opener from its children")
 def test_children_append_by_fsync_only():
     """Its fsync makes an atom, too, and is durable; its end makes none while we have the file open."""
     with Store() as store, store.mount() as mnt:
@@ -238,6 +243,7 @@ os.wait()
         check_eq(atom_count(mnt), 2, "atoms")
 
 
+@pytest.mark.sees_callers("to tell the opener from its children")
 def test_what_a_child_closed_survives_a_clean_stop():
     """There is no further close: the daemon stops before we close the file, or before it receives the last release."""
     with Store() as store, store.mount() as mnt:
@@ -462,6 +468,7 @@ def test_a_copy_that_fails_midway_makes_no_atom():
         check_eq(content(path), b"short", "after overwriting it")
 
 
+@pytest.mark.sees_callers("to tell a kill from an exit")
 def test_a_killed_writer_makes_no_atom():
     """A killed child aborts the copy only if it was writing."""
     dies = "sh -c 'printf half; kill -9 $$'"

@@ -16,6 +16,8 @@ import protodb_client as pdb
 from lib import (HERE, JSON, MIB, PATIENCE, RAW, Pointer, Store, append, check, check_eq, check_errno, check_in, die_with_parent,
                  fail, frame, need, new_uuid, publish, put, random_bytes, read, rng, run, shell, temporary_dir, wait_for, write)
 
+pytestmark = pytest.mark.each_namespace
+
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
 COMMITS = int(os.environ.get("COMMITS") or 40)
 
@@ -109,8 +111,8 @@ def test_history_of_a_client_as_protodb_is():
     history_survives("seed")
 
 
-def test_two_processes_contend_for_the_lock():
-    with Store() as store, store.mount("fence_root") as mnt:
+def test_two_processes_contend_for_the_lock(daemons_apart):
+    with Store() as store, store.mount(*[] if daemons_apart else ["fence_root"]) as mnt:
         log = f"{store.base}/ack"
         clients = [start_client(mnt / "space", "--mode", mode, "--commits", COMMITS, "--name", mode, "--ack", log)
                    for mode in ("shim", "flushed")]
@@ -172,6 +174,7 @@ def test_a_client_that_outlives_a_restart_gets_an_error():
 
 
 @pytest.mark.short
+@pytest.mark.sees_callers("to tell a copy from a client by its lock")
 def test_a_root_that_is_copied_in_waits_for_its_segment():
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))

@@ -15,6 +15,8 @@ import pytest
 from lib import (PATIENCE, PROMPT, Pointer, Store, at_best, check, check_eq, check_errno, die_with_parent, fail, publish, put,
                  read, wait_for, write)
 
+pytestmark = pytest.mark.each_namespace
+
 
 def opened(mnt, flags=os.O_RDWR | os.O_CREAT):
     return os.open(mnt / "space/space_root.lock", flags, 0o777)
@@ -206,6 +208,7 @@ def test_it_belongs_to_the_open_file_and_its_duplicates():
         os.close(second)
 
 
+@pytest.mark.sees_callers("for fence_root")
 def test_fence_root_refuses_without_the_lock():
     with Store() as store, store.mount("fence_root") as mnt, Other(mnt) as other:
         pointers = [put(mnt, b"root %d" % n) for n in range(4)]

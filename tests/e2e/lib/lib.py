@@ -322,6 +322,9 @@ def remove_tree(path):
 # A test decides what its bucket holds, and often ends in an outage. The mount option stop_timeout overrides this.
 KEEP_BACKLOG = {"PROTOFS_STOP_TIMEOUT": "0"}
 
+# Without a mount namespace, /proc stays that of the tests, in which LeakSanitizer cannot find its threads.
+OWN_PID_NAMESPACE = ("setpriv", "--pdeathsig", "KILL", "env", "LSAN_OPTIONS=detect_leaks=0", "unshare", "--pid", "--fork", "--kill-child")
+
 PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -333,11 +336,14 @@ def die_with_parent():
 class Daemon:
     """`protofs mount STORE MNT -f`, whose pid is therefore known."""
 
+    apart = False  # in a PID namespace of its own, unless it has another wrapper
+
     def __init__(self, store, mnt, options=(), flags=(), env=None, wrapper=(), timeout=PATIENCE, log=None, program=None):
         if "allow_other" in ",".join(options).split(","):
             need_root("to mount with allow_other")
         if "strace" in wrapper:
             need_root("to mount under strace, which disables the setuid bit of fusermount3")
+        wrapper = wrapper or (OWN_PID_NAMESPACE if self.apart else ())
         self.mnt = mnt
         self.log = log or os.path.join(os.path.dirname(mnt), f"daemon-{time.monotonic_ns()}.log")
         command = [*wrapper, program or PROTOFS, "mount", store, mnt, "-f", *flags]

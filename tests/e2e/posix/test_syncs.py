@@ -8,6 +8,8 @@ import pytest
 
 from lib import MIB, Store, check_errno, close_dead, errors_text, preloading, random_bytes, read, run, shell, temporary_dir, write
 
+pytestmark = pytest.mark.each_namespace
+
 NO_FLUSHER = "flush_interval=10m"
 FILES = {f"f{size}": random_bytes(size) for size in (1, 5000, 100_000, MIB + 1)}
 
@@ -82,6 +84,7 @@ def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt):
     assert read(mnt / "tree/deep/f5000") == b"" and os.path.getsize(mnt / "below/db") > 0
 
 
+@pytest.mark.sees_callers("to recognize the thread of SQLite")
 def test_neither_does_that_of_sqlite_without_fdatasync(mnt):
     database = sqlite3.connect(mnt / "db", isolation_level=None)
     database.executescript("create table t (x); begin; insert into t values (1)")
@@ -95,6 +98,28 @@ def test_neither_does_that_of_sqlite_without_fdatasync(mnt):
             sync_directory(mnt / name, os.fsync)
         crash(mnt)
         assert is_whole(mnt / name) == covered
+
+
+def test_the_syncs_of_a_database_weaken_those_of_no_other_program(mnt):
+    database = sqlite3.connect(mnt / "db", isolation_level=None)
+    database.executescript("create table t (x); begin; insert into t values (1)")
+    journal = read(mnt / "db-journal")
+    database.close()
+    for directory, covers_open_files in ("tree", False), (".", True):
+        unpack(mnt / directory)
+        files = [os.open(mnt / name, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for name in ("journal", "mapped")]
+        os.write(files[0], journal)
+        os.write(files[1], b"old")
+        os.fsync(files[0])
+        with mmap.mmap(files[1], 0) as pages:
+            pages.madvise(mmap.MADV_DONTFORK)
+            pages[:] = b"new"
+            run(["sync", mnt / directory])
+            mnt.kill9()
+        for fd in files:
+            close_dead(fd)
+        mnt.start()
+        assert is_whole(mnt / directory) and (read(mnt / "mapped") == b"new" or not covers_open_files)
 
 
 def test_a_file_that_only_looks_open_is_included(mnt):

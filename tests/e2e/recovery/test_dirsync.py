@@ -13,6 +13,8 @@ from cluster_lib import Cluster
 from lib import (Store, append, check_errno, file_names, frame, new_uuid, protofs, read, refused, small_names, stats, wait_for,
                  write)
 
+pytestmark = pytest.mark.each_namespace
+
 NO_FLUSH = "flush_interval=10m"
 BULK_BEGIN = 0xb772
 
@@ -104,6 +106,7 @@ def test_a_remount_switches_sync_and_refuses_dirsync():
 
 
 @pytest.mark.short
+@pytest.mark.sees_callers("to exempt a thread")
 def test_a_branch_takes_few_commits():
     with Store() as store, store.mount("dirsync", NO_FLUSH) as mnt:
         os.mkdir(mnt / "a")
@@ -117,6 +120,7 @@ def test_a_branch_takes_few_commits():
 
 
 @pytest.mark.short
+@pytest.mark.sees_callers("to exempt a thread")
 def test_only_the_thread_that_asks_is_exempt_and_only_until_it_closes():
     def commits():
         before = stats(mnt)["fsyncs"]

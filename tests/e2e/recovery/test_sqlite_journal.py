@@ -8,6 +8,8 @@ from cloud_lib import faulty
 from cluster_lib import Cluster
 from lib import STRACE, Store, need, run, stats
 
+pytestmark = pytest.mark.each_namespace
+
 NO_FLUSH = "flush_interval=10m"
 INSERT = "insert into t values (1)"
 EXTRA = f"pragma synchronous = extra; {INSERT}"
