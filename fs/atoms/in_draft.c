@@ -8,6 +8,9 @@
  *
  * A writer with O_TRUNC gets a draft of its own, and the last close wins. Other writers join the open
  * file that has the present contents, so that concurrent appends all arrive.
+ *
+ * Outside the daemon's PID namespace all callers are thread 0, so a lookup can get the draft that was
+ * meant for another. The open then redirects again, unless sharing the draft is harmless.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -129,9 +132,10 @@ static void let_go(const struct fs *fs, struct staging_file *file)
 	node_unref(fs_nodes(fs), &file->node, 1);
 }
 
+/* A child of a killed appender may still have the file open, and resume it. */
 static bool is_joinable(const struct staging_file *file)
 {
-	return !file->superseded && file->copy == STAGING_COPY_INTACT;
+	return !file->superseded && (file->copy == STAGING_COPY_INTACT || file->is_log);
 }
 
 /* Holds the existing file that an open of NAME with FLAGS gets, if there is one. */
@@ -174,7 +178,8 @@ static int begin_draft(struct fs_request *request, const char *name, struct stag
 		return r;
 	}
 	file->is_draft = file->unloaded = file->has_pointer = true;
-	file->origin = (struct staging_origin){atom.pointer, atom.size, link.attr.st_ino, !found};
+	file->origin = (struct staging_origin){atom.pointer, atom.size, link.attr.st_ino,
+					       in_name_hash(name), !found};
 	file->pointer = atom.pointer;
 	file->size = atom.size;
 	file->uid = atom.mode == ATTR_FILE_MODE ? link.attr.st_uid : request->fs->uid;
@@ -234,6 +239,17 @@ int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags)
 	return -ESTALE;
 }
 
+int in_draft_take(struct fs_request *request, struct staging_file *file, int flags)
+{
+	char name[STAGING_NAME_SIZE];
+	const bool was_taken = atomic_exchange(&file->is_taken, true);
+
+	if (request->pid != 0 || (in_draft_name(request->fs, file, name) == 0 &&
+				  (flags & O_TRUNC ? !was_taken : is_joinable(file))))
+		return 0;
+	return in_draft_redirect(request, file->origin.name_hash, flags);
+}
+
 void in_draft_arrived(const struct fs_request *request, const struct staging_file *file,
 		      bool changes)
 {
@@ -273,11 +289,20 @@ static int hold_file(struct fs_request *request, const char *name, int flags,
 	return r;
 }
 
+/* A redirect of thread 0 can outlast its open. Its FILE must then not stand in for a later record. */
+static bool is_outdated(const struct atoms_in *in, const struct staging_file *file,
+			const char *name)
+{
+	const struct in_draft *draft = draft_of(in, file);
+
+	return file->superseded || (file->is_draft && (!draft || strcmp(draft->name, name) != 0));
+}
+
 int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	const uint64_t name_hash = in_name_hash(name);
 	struct atoms_in *in = in_of(request->fs);
-	struct staging_file *file = NULL;
+	struct staging_file *file = NULL, *outdated = NULL;
 	int r = 0;
 
 	mutex_lock(&in->drafts_lock);
@@ -288,6 +313,11 @@ int in_draft_lookup(struct fs_request *request, const char *name, struct entry *
 		mutex_lock(&in->drafts_lock);
 	}
 	struct in_redirect *redirect = redirect_of(request, name_hash);
+	if (redirect && redirect->file && redirect->thread == 0 &&
+	    is_outdated(in, redirect->file, name)) {
+		outdated = redirect->file;
+		redirect->file = NULL;
+	}
 	if (redirect && !redirect->file) {
 		const int flags = redirect->flags;
 		mutex_unlock(&in->drafts_lock);
@@ -302,6 +332,7 @@ int in_draft_lookup(struct fs_request *request, const char *name, struct entry *
 	const uint64_t id = redirect && redirect->file ? redirect->file->node.id : 0;
 	end_redirect(request->fs, r < 0 && r != -ENOENT ? redirect : NULL);
 	let_go(request->fs, file);
+	let_go(request->fs, outdated);
 	if (id == 0)
 		return r;
 	r = fs_entry_of(request, id, ret);

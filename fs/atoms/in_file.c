@@ -11,7 +11,8 @@
  *
  * A descriptor that stays open can modify the staged content, which makes another atom and moves
  * the symlink. Empty or unlinked files make no atom, nor do those that a failed write or a killed
- * writer left incomplete.
+ * writer left incomplete. A kill costs no other process its writes: if another one has the file open,
+ * has written to it, or writes later, all finished writes stay, as in an ordinary file.
  *
  * rsync writes `.<name>.XXXXXX`, closes it, sets its mode and times, and renames it. Such a name
  * stays a regular file until the rename, although its atom exists. It is stored all the same, since
@@ -233,7 +234,13 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	char name[STAGING_NAME_SIZE] = "";
 
 	(void)!in_draft_name(request->fs, file, name);
-	int r = file->is_draft && open_changes(flags) ? in_allow(request, name) : 0;
+	const bool changes_draft = file->is_draft && open_changes(flags);
+	int r = changes_draft ? in_allow(request, name) : 0;
+	if (r == 0 && changes_draft) {
+		r = in_draft_take(request, file, flags);
+		if (r < 0)
+			return r; /* the new redirect must stay */
+	}
 	if (r == 0)
 		r = staging_file_open(request, flags, ret);
 	if (r == 0 && file->regular && flags & O_TRUNC && ret->handle == STAGING_READER) {
@@ -295,9 +302,12 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 	struct staging_file *file = staging_file_of(request->node);
 	pid_t process = request->pid;
 
-	if (process != atomic_load(&file->last_writer))
-		atomic_store(&file->last_writer,
-			     request_process(request, &process) == 0 ? process : 0);
+	if (process != atomic_load(&file->last_writer) && request_process(request, &process) < 0)
+		process = 0;
+	const pid_t previous = atomic_exchange(&file->last_writer, process);
+	if (previous != 0 && previous != process)
+		file->is_mixed = true;
+	staging_file_resume(file);
 	const int r = load(request, file);
 	return r < 0 ? r : staging_file_write(request, handle, flags, data, size, offset);
 }
@@ -339,6 +349,20 @@ static bool has_failed(struct staging_file *file)
 	return failed;
 }
 
+/* Whether the file is the caller's own work, so that the caller's death would leave it incomplete. */
+static bool may_abort(const struct fs_request *request, const struct staging_file *file,
+		      bool inherited)
+{
+	const pid_t writer = atomic_load(&file->last_writer);
+
+	/* The output of a script is that of its children too, whereas the lines of a log are independent. */
+	if (!inherited && (!file->is_log || writer == 0))
+		return true;
+	/* A child that merely holds the descriptor may be killed, as by SIGPIPE in a pipeline. */
+	return writer != 0 && !file->is_mixed &&
+	       !staging_file_is_inherited(request, (uint64_t)writer);
+}
+
 /* The atom is appended here, so O_SYNC takes effect here too. */
 static int file_flush(struct fs_request *request, uint64_t handle)
 {
@@ -346,12 +370,8 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	bool inherited = staging_file_is_inherited(request, handle);
 	int r = 0;
 
-	/* A child that merely holds the descriptor may be killed, as by SIGPIPE in a pipeline. */
-	const pid_t writer = atomic_load(&file->last_writer);
-	const bool is_writer =
-		!inherited ||
-		(writer != 0 && !staging_file_is_inherited(request, (uint64_t)writer));
-	if (handle != STAGING_READER && is_writer && staging_file_abort_if_killed(request))
+	if (handle != STAGING_READER && may_abort(request, file, inherited) &&
+	    staging_file_abort_if_killed(request) && file->copy != STAGING_COPY_INTACT)
 		return 0;
 	if (file->regular && file->size == 0 && !has_failed(file)) {
 		file->emptied_ms = clock_now_ms();
@@ -389,7 +409,8 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	if (file->settled != file->changes || file->is_draft)
 		request_block(request);
 	/* Append before the release, after which the name can be evicted. */
-	if (handle != STAGING_READER && staging_file_writers(file) == 1 &&
+	if (handle != STAGING_READER &&
+	    (staging_file_writers(file) == 1 || file->inherited > file->settled) &&
 	    file->rejected != file->changes)
 		r = settle(request, file);
 	staging_file_release(file, flags);

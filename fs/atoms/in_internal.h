@@ -133,6 +133,8 @@ MUST_CHECK int record_set_link(struct fs_request *request, uint64_t link,
 MUST_CHECK int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags);
 /* Returns 1 with that file, 0 if the caller is not redirected, or -errno. */
 MUST_CHECK int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret);
+/* Call before an open of the draft FILE that changes it. Fails as in_draft_redirect() if it is another writer's. */
+MUST_CHECK int in_draft_take(struct fs_request *request, struct staging_file *file, int flags);
 /* Ends the caller's redirect. It has opened FILE, or else NULL. CHANGES is from open_changes(). */
 void in_draft_arrived(const struct fs_request *request, const struct staging_file *file,
 		      bool changes);

@@ -76,6 +76,34 @@ int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mod
 	return 0;
 }
 
+static void move_copy(struct staging_file *file, enum staging_copy from, enum staging_copy to)
+{
+	(void)atomic_compare_exchange_strong(&file->copy, &from, to);
+}
+
+static void add_writer(struct staging_file *file, uint64_t handle, int flags)
+{
+	mutex_assert_held(&file->dir->lock);
+	if (file->writers++ > 0 && file->opener != handle)
+		file->is_shared = true;
+	file->opener = handle;
+	if ((flags & (O_APPEND | O_TRUNC)) == O_APPEND && file->copy == STAGING_COPY_INTACT)
+		file->is_log = true;
+	/* The other writer may have been killed since staging_file_reopen(). */
+	move_copy(file, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED);
+}
+
+static void remove_writer(struct staging_file *file)
+{
+	mutex_assert_held(&file->dir->lock);
+	if (--file->writers <= 1)
+		file->is_shared = false;
+	if (file->writers > 0)
+		return;
+	file->is_log = file->is_mixed = false;
+	file->last_writer = 0;
+}
+
 void staging_file_opened(struct fs_request *request, struct staging_file *file, int flags,
 			 struct opened *ret)
 {
@@ -93,7 +121,7 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 	mutex_lock(&file->dir->lock);
 	file->opens++;
 	if (writes(flags)) {
-		file->writers++;
+		add_writer(file, ret->handle, flags);
 		file->synchronous |= synchronous;
 	}
 	mutex_unlock(&file->dir->lock);
@@ -122,7 +150,7 @@ void staging_file_release(struct staging_file *file, int flags)
 	invariant(file->opens > 0);
 	unsigned left = --file->opens;
 	if (writes(flags))
-		file->writers--;
+		remove_writer(file);
 	struct node *dropped = left == 0 && file->name && file->name->hidden
 				       ? staging_take_out(file->dir, file->name)
 				       : NULL;
@@ -186,17 +214,22 @@ bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle
 	       request_process(request, &process) == 0 && handle != (uint64_t)process;
 }
 
-static void move_copy(struct staging_file *file, enum staging_copy from, enum staging_copy to)
-{
-	(void)atomic_compare_exchange_strong(&file->copy, &from, to);
-}
-
 bool staging_file_abort_if_killed(const struct fs_request *request)
 {
+	struct staging_file *file = staging_file_of(request->node);
+
 	if (!process_was_killed(request->pid))
 		return false;
-	atomic_store(&staging_file_of(request->node)->copy, STAGING_COPY_ABORTED);
+	mutex_lock(&file->dir->lock);
+	if (!file->is_shared)
+		atomic_store(&file->copy, STAGING_COPY_ABORTED);
+	mutex_unlock(&file->dir->lock);
 	return true;
+}
+
+void staging_file_resume(struct staging_file *file)
+{
+	atomic_store(&file->copy, STAGING_COPY_INTACT);
 }
 
 int staging_file_check_whole(const struct staging_file *file, struct reterr *why)
@@ -325,6 +358,11 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	(void)flags;
 	move_copy(file, STAGING_COPY_REOPENED, STAGING_COPY_INTACT);
 	waiting_lock(&file->content_lock);
+	/* The caller was killed during a wait, so the kernel may have given OFFSET to another appender. */
+	if (request_interrupted(request)) {
+		mutex_unlock(&file->content_lock);
+		return -EINTR;
+	}
 	int r = file->dir->options.admit(request, offset + size);
 	if (r == 0 && !blob_reserve_memory(&file->content, offset + size))
 		request_block_unrepeatable(request);

@@ -31,6 +31,8 @@ struct staging_name;
  *      ^                                                                          |
  *      +---------------- a write: the copy is resumed or repeated ----------------+
  *
+ * A kill aborts nothing while another process has the file open for writing, since its writes would be lost too.
+ *
  * Once the request of a killed process blocks, it may be answered early and overtaken by the next
  * one. So a request changes the state before it blocks.
  */
@@ -45,7 +47,7 @@ struct staging_gap {
 /* The record from which a draft of atoms/by-name has started. */
 struct staging_origin {
 	struct engine_pointer pointer;
-	uint64_t size, inode_number;
+	uint64_t size, inode_number, name_hash;
 	bool is_lost;
 };
 
@@ -55,10 +57,14 @@ struct staging_file {
 	atomic_uint_least64_t size; /* of the content; readable without content_lock */
 	_Atomic enum staging_copy copy;
 	_Atomic pid_t last_writer; /* atoms/in: a process, or 0 if unknown */
+	/* These two last until no descriptor is open for writing. */
+	atomic_bool is_mixed; /* atoms/in: several processes have written */
+	atomic_bool is_log;   /* it was opened for appending, and not to resume a copy */
 
 	/* For atoms/by-name. */
 	atomic_bool regular;    /* it was opened there for writing */
 	atomic_bool superseded; /* its name has other contents, which a new writer must start from */
+	atomic_bool is_taken;   /* a writer has opened this draft */
 	atomic_uint_least64_t emptied_ms; /* when it was last closed without contents */
 	bool is_draft;                    /* immutable, as is ORIGIN */
 	struct staging_origin origin;
@@ -82,6 +88,8 @@ struct staging_file {
 	unsigned opens;   /* open descriptors */
 	unsigned writers; /* of these, the ones open for writing */
 	bool synchronous; /* one of them was opened with O_SYNC */
+	bool is_shared;   /* they belong to several processes */
+	uint64_t opener;  /* the handle of the last one */
 	mode_t mode;
 	uid_t uid;
 	gid_t gid;
@@ -150,8 +158,10 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 #define STAGING_READER UINT64_MAX
 /* Whether REQUEST comes from another process than the one that opened HANDLE. False if that is unknown. */
 bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle);
-/* Call in FLUSH, before it blocks. If the caller was killed, aborts the copy and returns true. */
+/* Call in FLUSH, before it blocks. Returns whether the caller was killed, and then aborts a copy that is not shared. */
 bool staging_file_abort_if_killed(const struct fs_request *request);
+/* Call in WRITE, before it blocks, if a process that has survived the killed writer may complete the file. */
+void staging_file_resume(struct staging_file *file);
 /* Returns 0, or why the content is incomplete. WHY can be NULL. The caller holds content_lock. */
 MUST_CHECK int staging_file_check_whole(const struct staging_file *file, struct reterr *why);
 /* What stat(2) shows of it. */

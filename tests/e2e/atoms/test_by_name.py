@@ -13,6 +13,8 @@ from cluster_lib import Cluster
 from lib import (MIB, Store, append, check_errno, close_dead, errors_text, need, new_uuid, protofs, random_bytes, read, run, shell,
                  wait_for, wait_released, write)
 
+pytestmark = pytest.mark.each_namespace
+
 OLD, NEW = b'{"name": "ada"}\n', b'{"name": "grace"}\n'
 
 
@@ -84,7 +86,7 @@ WRITERS = {
 }
 
 
-def test_each_tool_replaces_a_record_and_keeps_an_unchanged_one(mnt, tmp_path):
+def test_each_tool_replaces_a_record_and_keeps_an_unchanged_one(mnt, tmp_path, daemons_apart):
     need("vim")
     write(tmp_path / "a.json", NEW)
     for tool, script in WRITERS.items():
@@ -95,7 +97,8 @@ def test_each_tool_replaces_a_record_and_keeps_an_unchanged_one(mnt, tmp_path):
             assert records(mnt) == {"a.json": NEW}, tool
             assert os.getxattr(at(mnt, "a.json"), "user.protofs.format") == b"json", tool
             pointers.append(pointer(mnt, "a.json"))
-        assert pointers[0] != pointers[1] == pointers[2], tool
+        assert pointers[0] != pointers[1], tool
+        assert pointers[1] == pointers[2] or (daemons_apart and tool == "group"), tool  # there, the close of each child counts
 
 
 @pytest.mark.short
@@ -159,26 +162,64 @@ def test_a_writer_follows_its_name(mnt):
     assert records(mnt) == {}
 
 
-def test_concurrent_writers_mix_nothing_and_lose_no_append(mnt):
+def test_concurrent_writers_mix_nothing_and_lose_no_append(mnt, daemons_apart):
     versions = [b'"%s"' % (b"%d" % n * 3000 * n) for n in range(1, 4)]
+
+    def store(*args):
+        """Simultaneous opens may fail if the daemon cannot tell its callers apart."""
+        while True:
+            try:
+                return write(*args)
+            except OSError as error:
+                if not daemons_apart or error.errno != errno.ESTALE:
+                    raise
 
     def work(n):
         for i in range(100):
-            write(at(mnt, "a.json"), versions[n])
+            store(at(mnt, "a.json"), versions[n])
             assert read(at(mnt, "a.json")) in versions
-            write(at(mnt, "log"), b"%d.%d\n" % (n, i), os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+            store(at(mnt, "log"), b"%d.%d\n" % (n, i), os.O_WRONLY | os.O_CREAT | os.O_APPEND)
 
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(work, range(3)))
     assert len(set(records(mnt)["log"].split())) == 300
+    write(at(mnt, "a.json"), NEW)
+    os.unlink(at(mnt, "log"))
+    assert records(mnt) == {"a.json": NEW} and not os.path.exists(at(mnt, "log"))
 
 
+@pytest.mark.sees_callers("to tell a kill from an exit")
 def test_a_killed_writer_leaves_the_old_record(mnt):
-    for data in b"", b"{":
-        script = f"import os; os.write(os.open('{at(mnt, 'a.json')}', os.O_WRONLY | os.O_TRUNC), {data}); os.kill(os.getpid(), 9)"
+    for flag, data in ("O_TRUNC", b""), ("O_TRUNC", b"{"), ("O_APPEND", b"{"):
+        script = f"import os; os.write(os.open('{at(mnt, 'a.json')}', os.O_WRONLY | os.{flag}), {data}); os.kill(os.getpid(), 9)"
         assert subprocess.run([sys.executable, "-c", script]).returncode == -9
         wait_released(mnt)
         assert records(mnt) == {"a.json": OLD}
+
+
+DIES = "sh -c 'echo killed; kill -9 $$'"
+SHARED_WRITES = {
+    "beside another appender": (f"exec 3>>log; echo a >&3; {DIES} >>log; echo b >&3", "a killed b"),
+    "after the other's last write": (f"exec 3>>log; /bin/echo a >&3; {DIES} >>log", "a killed"),
+    "before the other's first write": (f"exec 3>>log; {DIES} >>log; echo a >>log; echo b >&3", "killed a b"),
+    "without having written": ("exec 3>>log; /bin/echo a >&3; sh -c 'exec 4>>log; kill -9 $$'", "a"),
+    "as a child": (f"exec >>log; echo a; {DIES}", "a killed"),
+    "as the first child": (f"exec >>log; {DIES}; /bin/echo a", "killed a"),
+    "as the parent": ("exec >>log; /bin/echo a; echo killed; kill -9 $$", "a killed"),
+    "before its child writes": ("exec >>log; (while kill -0 $$; do :; done; echo a) & echo killed; kill -9 $$", "killed a"),
+    "in the output of a script": (f"exec >log; echo old a; {DIES}; echo b", "a killed b"),
+    "beside an update in place": (f"exec 3<>log; /bin/echo old a >&3; {DIES} >>log", "a killed"),
+}
+
+
+@pytest.mark.parametrize("exists", [False, True], ids=["new", "existing"])
+def test_a_killed_writer_costs_no_other_its_writes(portable, exists):
+    for name, (script, want) in SHARED_WRITES.items():
+        if exists:
+            write(at(portable, name), b"old ")
+        subprocess.run(["bash", "-c", script.replace("log", f'"{name}"') + "; true"], cwd=at(portable))
+        words = ["old"] * (exists or "old" in script) + want.split()
+        wait_for(lambda: os.path.islink(portable / f"atoms/in/{name}") and read(at(portable, name)).decode().split() == words, name)
 
 
 def test_a_failed_write_leaves_the_old_record(portable):
@@ -239,8 +280,13 @@ def test_followers_read_records_and_a_failover_keeps_them():
         assert records(cluster.leader()) == {"a.json": NEW + OLD}
 
 
-@pytest.mark.root("for a PID namespace")
-def test_a_daemon_that_cannot_see_its_callers_replaces_records():
-    with Store("--portable") as store, store.mount(wrapper=["unshare", "--pid", "--fork", "--kill-child"]) as mnt:
-        shell("set -e; echo a > a; echo b > a; echo c >> a", cwd=at(mnt))
-        assert records(mnt) == {"a": b"b\nc\n"}
+@pytest.mark.root("to act as another user")
+def test_a_failure_or_an_unlink_in_the_copy_concerns_no_other_user():
+    with Store("--portable") as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        os.chmod(mnt / "atoms/in", 0o777)
+        write(mnt / "space/auxiliary", OLD)
+        os.unlink(mnt / ".protofs/data/space/auxiliary")
+        assert run(["cat", mnt / ".protofs/data/space/auxiliary"], user=65534).out == OLD.decode()
+        run(["ln", "-s", "no-atom", mnt / "atoms/in/link"], user=65534, ok=1)
+        assert "target of a symlink" in errors_text(mnt) and read(mnt / ".ctl/last-error") == b""
