@@ -74,7 +74,8 @@ was published last; everything written before it is durable before it becomes vi
 _STORE_ is a store's directory and _MNT_ its mount point. _WHERE_ is either: commands reach a mounted store through its mount.
 The _URL_ by which a store was mounted names it too, mounted or not. A store outside the state directory is found that way
 only while you have it mounted. Any path in a mount, or in a bind mount of it, stands for the whole filesystem, unless it is itself a
-store or a backup. *umount* refuses such a path.
+store or a backup. *umount* refuses such a path. A path in a snapshot never stands for the present: *cat* and *warm* read that
+snapshot, and other commands that take a _WHERE_ refuse it.
 
 *history*, *owner*, *export*, *clone*, *restore*, *fsck* and *probe* reach a _URL_ with the endpoint, credentials and other connection
 options that its store has saved. The first three also use that store's key. Options and variables take precedence, and nothing
@@ -226,7 +227,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Refuse a root whose atom is not written yet (ENODATA), instead of publishing it when the atom arrives.
 
 *fence_root*
-	Only the holder of _space/space_root.lock_ may publish a root through _space/_.
+	Only the holder of _space/space_root.lock_ may publish a root through _space/_. It must share the daemon's PID namespace.
 
 *noprotect*
 	Allow the removal of segments that a retained root may need.
@@ -499,6 +500,7 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 
 Prints an atom: its payload, indented JSON (base64 for raw data), or the stored frame with its header.
 Give its pointer, or its _NAME_ in _atoms/in_. An unmounted store has names only if it is portable.
+If _WHERE_ is a path in a snapshot, the names are those of that snapshot.
 
 *--all*
 	Print all named records as JSON Lines. A record that cannot be printed is reported, and makes the exit status 1.
