@@ -67,7 +67,7 @@ static int mount_vacant(struct serve *serve, struct reterr *err)
 	int r = fs_mount(serve->fs, err);
 	if (r == 0 && serve->url)
 		r = link_store(serve, err);
-	(void)hidden_describe(beneath, ".", serve->hidden);
+	serve->hides = *hidden_describe(beneath, ".", serve->hidden) != '\0';
 	return r;
 }
 

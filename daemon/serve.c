@@ -9,6 +9,7 @@
 
 #include "base/backoff.h"
 #include "base/clock.h"
+#include "base/layout.h"
 #include "base/periodic.h"
 #include "daemon/cluster/placement.h"
 #include "daemon/daemon.h"
@@ -22,12 +23,14 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "status/status.h"
 #include "store/config/options.h"
 #include "store/config/settings_copy.h"
 #include "store/lineage.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
+#include "store/set_aside.h"
 #include "store/store.h"
 
 enum {
@@ -133,14 +136,14 @@ static void greet(const struct serve *serve, struct engine *engine)
 
 	if (isatty(STDERR_FILENO) && engine_check_writable(engine, &why) == 0)
 		log_warning("'%s' is mounted. Keep files in '%s' as in any directory; ProtoBase "
-			    "works in '%s/space'; see `man protofs`",
+			    "works in '%s/" LAYOUT_DIRECTORY "/space'; see `man protofs`",
 			    serve->store, mnt, mnt);
 }
 
 /* Called twice: for the terminal, and for an operator who later searches the log. */
 static void log_hidden(const struct serve *serve)
 {
-	if (serve->hidden[0] != '\0')
+	if (serve->hides)
 		log_warning("'%s' is not empty, and this mount hides its contents: %s. They were "
 			    "probably written while the store was not mounted. Run `protofs "
 			    "umount`, move them away, and mount again",
@@ -260,6 +263,17 @@ static void on_ending(void *arg, struct fs *fs)
 	final_checkpoint(fs, &serve->upload, serve->cluster);
 }
 
+/* No store is set aside during a mount, so only one that had a predecessor looks again. */
+static void add_surroundings(void *arg, struct status_report *report)
+{
+	const struct serve *serve = arg;
+
+	if (serve->has_set_aside)
+		(void)set_aside_find(serve->store, &report->set_aside);
+	if (serve->hides)
+		(void)reterr_set(&report->hidden_files, -ENOTEMPTY, "%s", serve->hidden);
+}
+
 static struct fs_options fs_options_of(struct serve *serve, const struct store *store)
 {
 	const struct options *options = serve->options;
@@ -295,6 +309,8 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.cloud = store->cloud ? store_cloud_fs(store->cloud) : NULL,
 		.cluster = serve->cluster,
 		.role = serve->role,
+		.surroundings = add_surroundings,
+		.surroundings_arg = serve,
 		.log = log_event, /* receives each entry of .ctl/errors */
 		.ending = on_ending,
 		.ending_arg = serve,
@@ -326,6 +342,8 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	const bool first = !serve->fs;
 	struct reterr cause = {0};
 
+	if (first)
+		serve->has_set_aside = set_aside_find(serve->store, NULL);
 	notify_queue_reports();
 	int r = first ? fs_new(store->engine, &options, &cause, &serve->fs)
 		      : fs_resume(serve->fs, store->engine, &options, &cause);

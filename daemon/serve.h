@@ -2,6 +2,8 @@
 #ifndef PROTOFS_DAEMON_SERVE_H
 #define PROTOFS_DAEMON_SERVE_H
 
+#include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"
@@ -26,6 +28,8 @@ struct serve {
 	const char *mountpoint;          /* absolute */
 	const char *url;                 /* the source in the mount table; NULL: the store */
 	char hidden[HIDDEN_TEXT_LENGTH]; /* files that the mount hides */
+	atomic_bool hides;               /* HIDDEN is set; other threads may then read it */
+	bool has_set_aside;              /* set_aside_find() before the mount */
 	const struct options *options;
 	const struct secret *secret;          /* with which blank peers can join, or NULL */
 	const struct etcd_settings *registry; /* where they find this member, or NULL */

@@ -17,8 +17,8 @@
 MUST_CHECK int set_aside_mark(const char *store, bool is_uploaded);
 
 /*
- * Whether a predecessor of STORE may have changes that the bucket lacks. If so, RET has the command
- * that shows them. Lists the parent of STORE, which is canonical. Any thread.
+ * Whether a predecessor of STORE may have changes that the bucket lacks. If so, RET, which may be NULL,
+ * gets the command that shows them. Lists the parent of STORE, which is canonical. Any thread.
  */
 bool set_aside_find(const char *store, struct reterr *ret);
 
