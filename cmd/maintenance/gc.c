@@ -69,9 +69,10 @@ static void print_text(const struct collect_options *options, const struct colle
 		(void)printf("postponed %s until a file is changed, which ends a restore\n",
 			     text_size(result->postponed_bytes, a));
 	if (result->blocked_segments > 0)
-		(void)printf("blocked   %s in %" PRIu64
-			     " segments with damaged files: replace those that .ctl/lost lists\n",
-			     text_size(result->blocked_bytes, a), result->blocked_segments);
+		(void)printf(
+			"blocked   %s in %" PRIu64
+			" segments with damaged files: replace those that .protofs/.ctl/lost lists\n",
+			text_size(result->blocked_bytes, a), result->blocked_segments);
 	if (options->atoms)
 		(void)printf("atoms     %s %s in %" PRIu64 " segments; %s reachable from %" PRIu64
 			     " roots\n",

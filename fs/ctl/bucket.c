@@ -47,7 +47,7 @@ static void bucket_release(struct fs_request *request, uint64_t handle, int flag
 }
 
 static const struct view view_bucket = {
-	.name = "bucket request of .ctl",
+	.name = "bucket request of .protofs/.ctl",
 	.getattr = bucket_getattr,
 	.open = bucket_open,
 	.read = text_read,

@@ -222,7 +222,7 @@ static int do_attach_bucket(struct fs_request *request, const char *text)
 			&request->err, -ENODATA,
 			"some data is only in the previous bucket: correct the endpoint. If that bucket is lost, unmount, "
 			"and run `protofs fsck --cloud --repair --attach-bucket --from BACKUP STORE`. "
-			"Without a backup, see .ctl/allow-data-loss");
+			"Without a backup, see .protofs/.ctl/allow-data-loss");
 	return cloud->accept_empty(cloud->arg, &request->err);
 }
 
@@ -316,7 +316,7 @@ struct ctl_file {
 static const struct view view_ctl_roots, view_ctl_run;
 
 #define LOSS_COMMANDS                                                                              \
-	"the UUID of a segment in wal/in/, or space, cloud, restore, copy or discard-copy"
+	"the UUID of a segment in .protofs/wal/in/, or space, cloud, restore, copy or discard-copy"
 
 static const struct ctl_file ctl_files[] = {
 	{.name = "status", .make = make_status},
@@ -398,7 +398,8 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 
 	/* The mode bits do not stop root. */
 	if (!file->command && (flags & O_ACCMODE) != O_RDONLY)
-		return reterr_set(&request->err, -EACCES, ".ctl/%s is read-only", file->name);
+		return reterr_set(&request->err, -EACCES, ".protofs/.ctl/%s is read-only",
+				  file->name);
 	request_block(request);
 	int r = file->make ? file->make(request, &text) : 0;
 	return r < 0 ? r : text_open(request, &text, ret);
@@ -456,9 +457,11 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 		r = file->command(request, text);
 	}
 	if (r == -EINVAL && request->err.code == 0)
-		reterr_set(&request->err, r, ".ctl/%s accepts only %s", file->name, file->takes);
+		reterr_set(&request->err, r, ".protofs/.ctl/%s accepts only %s", file->name,
+			   file->takes);
 	else if (r < 0 && r != -EINTR && request->err.code == 0)
-		reterr_set(&request->err, r, ".ctl/%s failed: %s", file->name, strerror(-r));
+		reterr_set(&request->err, r, ".protofs/.ctl/%s failed: %s", file->name,
+			   strerror(-r));
 	return r;
 }
 
@@ -468,7 +471,7 @@ static bool file_stores_nothing(const struct fs_request *request)
 }
 
 static const struct view view_ctl_file = {
-	.name = "file of .ctl",
+	.name = "file of .protofs/.ctl",
 	.getattr = file_getattr,
 	.setattr = file_setattr,
 	.open = file_open,
@@ -480,7 +483,7 @@ static const struct view view_ctl_file = {
 };
 
 static const struct view view_ctl_roots = {
-	.name = "roots of .ctl",
+	.name = "roots of .protofs/.ctl",
 	.getattr = file_getattr,
 	.setattr = file_setattr,
 	.open = ctl_roots_open,
@@ -488,7 +491,7 @@ static const struct view view_ctl_roots = {
 };
 
 static const struct view view_ctl_run = {
-	.name = "run of .ctl",
+	.name = "run of .protofs/.ctl",
 	.getattr = file_getattr,
 	.open = ctl_run_open,
 	.read = ctl_run_read,
@@ -543,15 +546,16 @@ static int ctl_create(struct fs_request *request, const char *name, mode_t mode,
 	(void)ret_opened;
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
 		if (ctl_files[i].of_cloud && strcmp(name, ctl_files[i].name) == 0)
-			return reterr_set(&request->err, -EPERM,
-					  ".ctl/%s needs a bucket: mount with --cloud URL first",
-					  name);
+			return reterr_set(
+				&request->err, -EPERM,
+				".protofs/.ctl/%s needs a bucket: mount with --cloud URL first",
+				name);
 	return reterr_set(&request->err, -EPERM,
-			  ".ctl has no such control file, and does not support new files");
+			  ".protofs/.ctl has no such control file, and does not support new files");
 }
 
 static const struct view view_ctl = {
-	.name = ".ctl",
+	.name = ".protofs/.ctl",
 	.getattr = ctl_getattr,
 	.lookup = ctl_lookup,
 	.readdir = ctl_readdir,
@@ -563,7 +567,7 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	struct engine_stats stats;
 	struct ctl *ctl = calloc(1, sizeof(*ctl));
 	if (!ctl)
-		return reterr_set(err, -ENOMEM, "out of memory for .ctl/");
+		return reterr_set(err, -ENOMEM, "out of memory for .protofs/.ctl/");
 	int r = ctl_scrub_start(fs, &ctl->scrubber);
 	if (r < 0) {
 		free(ctl);

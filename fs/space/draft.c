@@ -196,7 +196,7 @@ static void draft_release(struct fs_request *request, uint64_t handle, int flags
 }
 
 const struct view view_space_draft = {
-	.name = "a draft of space/space_root",
+	.name = "a draft of .protofs/space/space_root",
 	.getattr = draft_getattr,
 	.setattr = draft_setattr,
 	.read = draft_read,

@@ -21,7 +21,8 @@ static void unlink_published(struct fs_request *request, enum space_name kind, c
 	int r = unlink_source(request, kind, from);
 	if (r == 0 || r == -ENOENT)
 		return;
-	(void)reterr_set(&why, r, "space/%s was published as the root, but its old name stays: %s",
+	(void)reterr_set(&why, r,
+			 ".protofs/space/%s was published as the root, but its old name stays: %s",
 			 from, request->err.code ? request->err.text : strerror(-r));
 	request->err = (struct reterr){0};
 	fs_report(request->fs, &why);
@@ -79,8 +80,8 @@ static int rename_copied(struct fs_request *request, const char *from, const cha
 	struct uuid target;
 
 	if (uuid_parse_typed(to, &target) < 0 || !uuid_equal(&target, uuid))
-		return reterr_set(&request->err, -EPERM, "space/%s is not a copy of segment %s",
-				  from, to);
+		return reterr_set(&request->err, -EPERM,
+				  ".protofs/space/%s is not a copy of segment %s", from, to);
 	space_copying_end(space_of(request), from);
 	return 0;
 }

@@ -230,7 +230,7 @@ function showSnapshots({snapshots, status, now_ms}) {
   const notes = reachNotes(status, now_ms);
 
   if (rows.length === 0)
-    fill($("snapshots"), ...notes, none(status.snapshots === null ? "Unknown." : "None. mkdir in snap/ takes one."));
+    fill($("snapshots"), ...notes, none(status.snapshots === null ? "Unknown." : "None. mkdir in .protofs/snap/ takes one."));
   else
     fill($("snapshots"), ...notes, table([["Name"], ["By", "short"], ["Taken", "number"]], rows),
       older > 0 && none(`${count(older, "older snapshot")}: see protofs snapshot list.`));

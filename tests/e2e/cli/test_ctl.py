@@ -232,7 +232,7 @@ def test_each_thread_gets_the_cause_of_its_own_failure():
     with Store() as store, store.mount() as mnt, ThreadPoolExecutor(1) as other:
         check_errno(errno.EINVAL, "a bad command", command, mnt, "sync", b"nonsense")
         other.submit(check_errno, errno.EINVAL, "a later one", command, mnt, "seal", b"nonsense").result()
-        assert read_text(mnt / ".ctl/last-error") == f"{errno.EINVAL} .ctl/sync accepts only 1, or disk\n"
+        assert read_text(mnt / ".ctl/last-error") == f"{errno.EINVAL} .protofs/.ctl/sync accepts only 1, or disk\n"
         assert read_text(mnt / ".ctl/last-error") == ""
         assert ".ctl/seal" in other.submit(read_text, mnt / ".ctl/last-error").result()
 
