@@ -52,6 +52,7 @@ struct ctl {
 	struct status_history history; /* guarded by lock */
 	struct ctl_gc gc;
 	struct ctl_checks checks;
+	struct ctl_bucket bucket;
 	struct scrubber *scrubber;
 };
 
@@ -516,7 +517,8 @@ static int ctl_lookup(struct fs_request *request, const char *name, struct entry
 		if (exists(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
 			return fs_entry_of(request, id_of(i), ret);
 	}
-	return ctl_snapshots_lookup(request, name, ret);
+	const int r = ctl_bucket_lookup(&ctl_of(request->fs)->bucket, request, name, ret);
+	return r == -ENOENT ? ctl_snapshots_lookup(request, name, ret) : r;
 }
 
 static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
