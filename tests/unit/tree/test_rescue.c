@@ -203,6 +203,25 @@ START_TEST(a_full_disk_permits_a_deletion_and_then_a_write)
 }
 END_TEST
 
+START_TEST(a_failure_shows_in_the_status_and_stops_no_deletion)
+{
+	struct tree_snapshot snapshot;
+	char name[16];
+
+	for (int i = 0; i < TREE_SNAPSHOTS_MAX; i++) {
+		(void)snprintf(name, sizeof(name), "%d", i);
+		OK(tree_snapshot_make(tree, name, &snapshot));
+	}
+	use_temporary_file(10, RESCUE_MS);
+	ck_assert_int_eq(status().rescues, TREE_RESCUES_FAILING);
+	ck_assert_int_eq(status().error, -EMLINK);
+	while (tree_snapshots_newest(tree, &snapshot, 1) == 1)
+		OK(tree_snapshot_remove(tree, snapshot.name));
+	use_temporary_file(10, RESCUE_MS);
+	ck_assert_int_eq(status().rescues, TREE_RESCUES_ON);
+}
+END_TEST
+
 START_TEST(a_snapshot_keeps_no_unlinked_file)
 {
 	struct tree_snapshot named, unlinked;
@@ -260,6 +279,7 @@ int main(void)
 	tcase_add_loop_test(tests, they_are_suspended_if_they_keep_exceeding_their_share, 0, 2);
 	tcase_add_loop_test(tests, large_temporary_files_cost_no_older_history, 0, 2);
 	tcase_add_test(tests, a_full_disk_permits_a_deletion_and_then_a_write);
+	tcase_add_test(tests, a_failure_shows_in_the_status_and_stops_no_deletion);
 	tcase_add_test(tests, a_snapshot_keeps_no_unlinked_file);
 	tcase_add_test(tests, a_file_that_is_linked_after_a_snapshot_survives);
 	suite_add_tcase(suite, tests);
