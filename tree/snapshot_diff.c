@@ -1,6 +1,5 @@
 /*
- * Compares two states of the tree path by path, without reading file data. Garbage collection and
- * access times create versions too, so files are compared by inode number and change time.
+ * Compares two states of the tree path by path, by the rule of equality.h.
  * In a directory that both states have, only the entries on the trail are compared.
  */
 #include <errno.h>
@@ -8,8 +7,8 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/hash.h"
 #include "tree/core.h"
+#include "tree/equality.h"
 #include "tree/snapshot_atoms.h"
 #include "tree/trail.h"
 
@@ -35,51 +34,34 @@ struct diff {
 	int result;
 };
 
-static bool hash_item(void *arg, const struct item *item)
+MUST_CHECK static int fingerprint_of(struct tree *tree, uint64_t inode, struct fingerprint *ret)
 {
-	uint64_t *hash = arg;
-	const uint64_t parts[] = {*hash, item->key.sub,
-				  hash64_of(item->value.data, item->value.size)};
+	const int r = fingerprint_contents(tree, inode, &ret->contents);
 
-	*hash = hash64_of(parts, sizeof(parts));
-	return true;
+	return r < 0 ? r : fingerprint_xattrs(tree, inode, &ret->xattrs);
 }
 
-/* Hashes the extended attributes of an inode and, with EXTENTS, the locations of its data. */
-MUST_CHECK static int fingerprint(struct tree *tree, uint64_t number, const struct inode *inode,
-				  bool extents, uint64_t *ret)
+/* Returns 1 if two inodes of one type differ. */
+MUST_CHECK static int is_modified(const struct diff *diff, const uint64_t inodes[SIDES])
 {
-	uint8_t map[MAP_SIZE_MAX];
+	struct fingerprint prints[SIDES] = {0};
+	struct tree_attr attrs[SIDES] = {0};
+	int r = 0;
 
-	*ret = extents ? hash64_of(map, map_store(&inode->map, map)) : 0;
-	int r = extents ? index_each(tree->index, key_of(ITEM_MAP, number, 0), hash_item, ret) : 0;
-	return r < 0 ? r : index_each(tree->index, key_of(ITEM_XATTR, number, 0), hash_item, ret);
-}
-
-/* Returns 1 if two inodes of one type differ. The entries and times of a directory do not count. */
-MUST_CHECK static int is_modified(const struct diff *diff, const uint64_t numbers[SIDES])
-{
-	uint64_t old_hash = 0, new_hash = 0;
-	struct inode old, new;
-
-	int r = index_inode(diff->trees[OLD]->index, numbers[OLD], &old);
-	if (r == 0)
-		r = index_inode(diff->trees[NEW]->index, numbers[NEW], &new);
-	if (r != 0)
-		return r == -ESTALE ? 1 : r; /* deleted concurrently */
-	if (old.mode != new.mode || old.uid != new.uid || old.gid != new.gid)
+	for (int side = 0; r == 0 && side < SIDES; side++)
+		r = tree_attr(diff->trees[side], inodes[side], &attrs[side]);
+	const struct version_attr old = equality_attr(&attrs[OLD]),
+				  new = equality_attr(&attrs[NEW]);
+	if (r == 0 && equality_compare_attrs(&old, &new))
 		return 1;
-	const bool is_file = !S_ISDIR(old.mode);
-	if (is_file && (numbers[OLD] != numbers[NEW] || old.size != new.size ||
-			old.mtime_ns != new.mtime_ns || old.ctime_ns != new.ctime_ns))
-		return 1;
-	/* As in git's index, an equal time proves nothing within the clock tick of the capture. */
-	if (is_file && old.ctime_ns < diff->earlier_ns - CLOCK_TICK_MAX_NS)
+	if (r == 0 && equality_is_untouched(&old, &new, diff->earlier_ns))
 		return 0;
-	r = fingerprint(diff->trees[OLD], numbers[OLD], &old, is_file, &old_hash);
-	if (r == 0)
-		r = fingerprint(diff->trees[NEW], numbers[NEW], &new, is_file, &new_hash);
-	return r < 0 ? r : old_hash != new_hash;
+	for (int side = 0; r == 0 && side < SIDES; side++)
+		r = fingerprint_of(diff->trees[side], inodes[side], &prints[side]);
+	if (r < 0)
+		return r == -ESTALE ? 1 : r; /* deleted concurrently */
+	return prints[OLD].contents != prints[NEW].contents ||
+	       prints[OLD].xattrs != prints[NEW].xattrs;
 }
 
 MUST_CHECK static int push(struct diff *diff, const uint64_t inodes[SIDES], const char *parent,

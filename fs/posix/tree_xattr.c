@@ -1,9 +1,24 @@
 /* The extended attributes and ACLs of view_tree. */
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
 
 #include "fs/core/files/xattr.h"
 #include "fs/posix/tree_node.h"
+#include "fs/posix/view_tree.h"
+#include "tree/equality.h"
+
+int view_tree_getxattr(struct fs_request *request, struct tree *tree, uint64_t inode,
+		       const char *name, struct buf *ret)
+{
+	uint64_t contents;
+
+	if (strcmp(name, EQUALITY_CONTENTS_XATTR) != 0)
+		return tree_getxattr(tree, inode, name, ret);
+	request_block(request);
+	const int r = fingerprint_contents(tree, inode, &contents);
+	return r < 0 ? r : buf_printf(ret, "%" PRIu64, contents);
+}
 
 int tree_node_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
@@ -12,7 +27,7 @@ int tree_node_getxattr(struct fs_request *request, const char *name, struct buf 
 		return r;
 	if (!xattr_is_supported(name))
 		return -ENOTSUP;
-	r = tree_getxattr(tree_of(request), inode_of(request->id), name, ret);
+	r = view_tree_getxattr(request, tree_of(request), inode_of(request->id), name, ret);
 	/*
 	 * `ls -l` queries the label of every file until it gets ENOTSUP. With SELinux the kernel
 	 * answers instead.

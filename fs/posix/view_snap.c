@@ -314,7 +314,7 @@ static int snap_getxattr(struct fs_request *request, const char *name, struct bu
 	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_getxattr(snap->tree, node_snap_inode(request->id), name, ret);
+	r = view_tree_getxattr(request, snap->tree, node_snap_inode(request->id), name, ret);
 	return handle_put(request, snap, r);
 }
 

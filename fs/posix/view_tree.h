@@ -31,6 +31,10 @@ MUST_CHECK int view_tree_copy(struct fs_request *request, struct tree *source, u
 			      uint64_t offset, uint64_t to, uint64_t to_offset, uint64_t size,
 			      uint64_t *ret);
 
+/* As tree_getxattr(), for the tree or a snapshot. Also computes EQUALITY_CONTENTS_XATTR. */
+MUST_CHECK int view_tree_getxattr(struct fs_request *request, struct tree *tree, uint64_t inode,
+				  const char *name, struct buf *ret);
+
 /* The kernel has forgotten the node ID. */
 void view_tree_forget(struct fs *fs, uint64_t id);
 /* As unlinked_settle(). Call before a request changes, counts or commits the stored data. */

@@ -13,6 +13,7 @@
  *   user.protofs.store    the top directory: the UUID of the store
  *
  *   user.protofs.files.FROM-TO  segments: which ordinary files have bytes there (not listed)
+ *   user.protofs.contents       ordinary files, also in snapshots: see tree/equality.h (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
  *   user.protofs.layout         the top directory: see base/layout.h (not listed)
  *   user.protofs.lineage        the top directory: see base/lineage.h (not listed)

@@ -144,8 +144,8 @@ static size_t expect(struct tree *const states[2], const uint64_t parents[2], co
 					  path, names[i / 2], directory ? "/" : ""),
 				 PATH_SIZE);
 		if (record[0] != 'M' || a.uid != b.uid ||
-		    (!directory && (a.inode != b.inode || a.size != b.size ||
-				    a.mtime_ns != b.mtime_ns || a.ctime_ns != b.ctime_ns))) {
+		    (!directory && (a.links != b.links || a.size != b.size ||
+				    a.mtime_ns != b.mtime_ns || (a.size && a.inode != b.inode)))) {
 			ck_assert_msg(changes->size > 0 && memmem(changes->data, changes->size,
 								  record, strlen(record) + 1),
 				      "%s", record);
