@@ -8,6 +8,7 @@
 
 /* These paths work in a snapshot, and in a mount of any layout. */
 #define TREE_RECORDS_PATH LAYOUT_DIRECTORY "/atoms/by-name"
+#define TREE_LINKS_PATH LAYOUT_DIRECTORY "/atoms/in"
 #define TREE_ROOT_PATH LAYOUT_DIRECTORY "/roots/current"
 
 /*

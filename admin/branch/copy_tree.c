@@ -42,6 +42,11 @@ struct copy {
 	char names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
 };
 
+static bool is_stopped(const atomic_int *stop)
+{
+	return stop && atomic_load(stop);
+}
+
 /* ---- Paths ----------------------------------------------------------------------------------- */
 
 static void path_at(int directory, const char *name, char path[static PATH_MAX])
@@ -147,9 +152,9 @@ static ssize_t send_piece(int from, off_t *at, int to)
 }
 
 /* A piece keeps its holes. Seeking between the pieces only saves time in a huge sparse file. */
-MUST_CHECK static int share_data(const struct copy *copy, int from, int to, off_t size)
+int copy_tree_data(int from, int to, off_t size, const atomic_int *stop)
 {
-	for (off_t at = 0; !atomic_load(copy->options->stop);) {
+	for (off_t at = 0; !is_stopped(stop);) {
 		off_t to_at = at;
 		ssize_t count = copy_file_range(from, &at, to, &to_at, PIECE_SIZE, 0);
 		if (count < 0 && errno == EXDEV)
@@ -177,7 +182,7 @@ MUST_CHECK static int copy_regular(struct copy *copy, off_t size)
 	if (to < 0)
 		return -errno;
 	copy->result->bytes += (uint64_t)size;
-	return share_data(copy, from, to, size);
+	return copy_tree_data(from, to, size, copy->options->stop);
 }
 
 /* Whether the TARGET of the link at PATH is absolute, or climbs above the top directory. */
@@ -271,7 +276,7 @@ static bool is_omitted(const struct copy *copy, const struct dir_iter *entry)
 {
 	const struct copy_tree_options *options = copy->options;
 
-	return (entry->type == DT_DIR && options->omits(entry->name)) ||
+	return (entry->type == DT_DIR && options->omits && options->omits(entry->name)) ||
 	       (options->selects && !options->selects(options->arg, copy->below + 1));
 }
 
@@ -282,7 +287,7 @@ static int copy_child(void *arg, const struct dir_iter *entry)
 
 	if (is_omitted(copy, entry))
 		return 0;
-	int r = atomic_load(copy->options->stop) ? -EINTR : path_push(copy->to, entry->name);
+	int r = is_stopped(copy->options->stop) ? -EINTR : path_push(copy->to, entry->name);
 	if (r == 0)
 		r = copy_current(copy);
 	copy->to[length] = '\0';
@@ -312,7 +317,7 @@ static int count_child(void *arg, const struct dir_iter *entry)
 
 	if (is_omitted(copy, entry))
 		return 0;
-	return atomic_load(copy->options->stop) ? -EINTR : count_current(copy);
+	return is_stopped(copy->options->stop) ? -EINTR : count_current(copy);
 }
 
 int copy_tree(int from, int to, const char *name, const struct copy_tree_options *options,

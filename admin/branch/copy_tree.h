@@ -1,7 +1,7 @@
 /*
  * Copies a directory of a snapshot, as `cp -a` does. A copy in the same mount shares all file data.
  *
- * Both functions work by path. That is safe only because a snapshot never changes, and because the
+ * Its functions work by path. That is safe only because a snapshot never changes, and because the
  * copy lies in a directory that no other user can enter.
  */
 #ifndef PROTOFS_ADMIN_BRANCH_COPY_TREE_H
@@ -11,16 +11,17 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "base/attr.h"
 
 struct copy_tree_options {
-	bool (*omits)(const char *name); /* selects subdirectories to leave out */
+	bool (*omits)(const char *name); /* optional: selects subdirectories to leave out */
 	/* Optional: selects the files to copy, by their paths below the top directory. */
 	bool (*selects)(const void *arg, const char *path);
 	const void *arg;
 	const char *name;       /* optional: copy this entry of FROM, which may have any type */
-	const atomic_int *stop; /* nonzero ends the copy with -EINTR */
+	const atomic_int *stop; /* optional: nonzero ends the copy with -EINTR */
 };
 
 struct copy_tree_result {
@@ -41,6 +42,9 @@ struct copy_tree_result {
  */
 MUST_CHECK int copy_tree(int from, int to, const char *name,
 			 const struct copy_tree_options *options, struct copy_tree_result *result);
+
+/* Fills the empty file TO with the SIZE bytes of FROM, which are more than 0. STOP may be NULL. */
+MUST_CHECK int copy_tree_data(int from, int to, off_t size, const atomic_int *stop);
 
 /* Empties the directory TO of whole or partial copies, including their read-only directories. */
 MUST_CHECK int copy_tree_clear(int to);

@@ -69,6 +69,34 @@ int stage_remove(const struct stage *stage)
 	return r == 0 && unlinkat(stage->parent, stage->name, AT_REMOVEDIR) < 0 ? -errno : r;
 }
 
+/* Returns a descriptor that holds its lock, or -EBUSY. */
+MUST_CHECK static int open_abandoned(int at, const char *name)
+{
+	CLEANUP(fd_close) int fd = openat(at, name, DIRECTORY_FLAGS);
+	struct stat st;
+
+	return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, &st) == 0 &&
+			       st.st_uid == geteuid() && !(st.st_mode & 077)
+		       ? fd_take(&fd)
+		       : -EBUSY;
+}
+
+bool stage_is_abandoned(int at, const char *name)
+{
+	CLEANUP(fd_close) int fd = open_abandoned(at, name);
+
+	return fd >= 0;
+}
+
+int stage_remove_abandoned(int parent, const char *name)
+{
+	CLEANUP(fd_close) int fd = open_abandoned(parent, name);
+	struct stage stage = {.parent = parent, .fd = fd};
+
+	(void)snprintf(stage.name, sizeof(stage.name), "%s", name);
+	return fd < 0 ? fd : stage_remove(&stage);
+}
+
 int stage_publish(int from, const char *name, int to, const char *dest, unsigned flags)
 {
 	struct stat st;

@@ -28,6 +28,10 @@ MUST_CHECK int stage_lock(struct stage *stage, const char *dest, struct reterr *
 /* Leaves it empty, and with nothing for the copy to inherit. */
 MUST_CHECK int stage_reset(const struct stage *stage);
 MUST_CHECK int stage_remove(const struct stage *stage);
+/* Whether NAME below AT is a staging directory that this user may remove, and that no command is using. */
+bool stage_is_abandoned(int at, const char *name);
+/* Removes such a one. -EBUSY it is none. */
+MUST_CHECK int stage_remove_abandoned(int parent, const char *name);
 /* As renameat2(2) of a staged file, which may be a read-only directory. */
 MUST_CHECK int stage_publish(int from, const char *name, int to, const char *dest, unsigned flags);
 

@@ -295,6 +295,25 @@ static void visit_directory(struct walk *walk, struct export_node node, struct e
 		fail(walk, "cannot fully preserve", entry->path);
 }
 
+static bool is_selected(const struct walk *walk)
+{
+	const char *below = strchr(walk->path, '/');
+
+	return !walk->options->selects || !below ||
+	       walk->options->selects(walk->options->arg, below + 1);
+}
+
+static void visit_entry(struct walk *walk, struct export_node node, struct export_entry *entry,
+			struct selection selection)
+{
+	if (read_attr(walk, node, &entry->attr) < 0)
+		fail(walk, "cannot export", entry->path);
+	else if (S_ISDIR(entry->attr.mode))
+		visit_directory(walk, node, entry, selection);
+	else
+		visit_file(walk, node, entry);
+}
+
 static void visit(struct walk *walk, struct export_node node, const char *name,
 		  struct selection selection)
 {
@@ -302,12 +321,8 @@ static void visit(struct walk *walk, struct export_node node, const char *name,
 	const size_t parent = strlen(walk->path);
 
 	(void)snprintf(walk->path + parent, PATH_SIZE - parent, "%s%s", parent ? "/" : "", name);
-	if (read_attr(walk, node, &entry.attr) < 0)
-		fail(walk, "cannot export", entry.path);
-	else if (S_ISDIR(entry.attr.mode))
-		visit_directory(walk, node, &entry, selection);
-	else
-		visit_file(walk, node, &entry);
+	if (is_selected(walk))
+		visit_entry(walk, node, &entry, selection);
 	walk->path[parent] = '\0';
 }
 

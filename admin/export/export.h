@@ -14,6 +14,9 @@ struct export_options {
 	/* Optional, with DIRECTORY: PATHS start at BASE, which is written as DIRECTORY/BASE_NAME. */
 	const struct export_node *base;
 	const char *base_name;
+	/* Optional, with BASE: selects the files to export, by their paths below it. */
+	bool (*selects)(const void *arg, const char *path);
+	const void *arg;
 	const char *directory; /* NULL: write a tar stream, */
 	const char *archive;   /* to this file, or to standard output if NULL */
 	enum export_existing existing;

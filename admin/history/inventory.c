@@ -1,4 +1,4 @@
-/* Compares files without reading them: each change of an inode advances its change time. */
+/* Sorted lists of paths, and their merge. */
 #include "admin/history/inventory.h"
 
 #include <errno.h>
@@ -9,8 +9,9 @@
 #include "admin/export/selection.h"
 #include "base/array.h"
 #include "base/compare.h"
+#include "tree/snapshot_atoms.h"
 
-enum { ENTRIES_MAX = 1 << 22 /* about 500 MiB */ };
+enum { ENTRIES_MAX = 1 << 22 /* about 600 MiB */ };
 
 void inventory_done(struct inventory *inventory)
 {
@@ -34,32 +35,65 @@ int inventory_add(struct inventory *inventory, struct inventory_entry entry, con
 	return 0;
 }
 
+int inventory_add_all(struct inventory *inventory, const struct inventory *more)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < more->count; i++)
+		r = inventory_add(inventory, more->entries[i], more->entries[i].path);
+	return r;
+}
+
+static int compare_to_path(const void *path, const void *entry)
+{
+	return selection_order(path, ((const struct inventory_entry *)entry)->path);
+}
+
 static int compare_entries(const void *a, const void *b)
 {
-	const struct inventory_entry *left = a, *right = b;
+	return compare_to_path(((const struct inventory_entry *)a)->path, b);
+}
 
-	return selection_order(left->path, right->path);
+/* The removal of a path precedes its addition. */
+static int compare_for_sorting(const void *a, const void *b)
+{
+	const struct inventory_entry *left = a, *right = b;
+	const int order = compare_entries(left, right);
+
+	return order ? order : right->change - left->change;
 }
 
 void inventory_sort(struct inventory *inventory)
 {
-	SORT(inventory->entries, inventory->count, compare_entries);
+	SORT(inventory->entries, inventory->count, compare_for_sorting);
 }
 
-/* As in `snapshot diff`, the entries and times of a directory do not count. */
-static bool is_modified(const struct inventory_entry *a, const struct inventory_entry *b)
+struct inventory_entry *inventory_find(const struct inventory *inventory, const char *path)
 {
-	if (a->mode != b->mode || a->uid != b->uid || a->gid != b->gid)
-		return true;
-	return !S_ISDIR(a->mode) &&
-	       (a->size != b->size || a->mtime_ns != b->mtime_ns || a->ctime_ns != b->ctime_ns ||
-		(a->inode && b->inode && a->inode != b->inode));
+	return SEARCH(path, inventory->entries, inventory->count, compare_to_path);
+}
+
+bool inventory_is_record(const char *path)
+{
+	return selection_is_below(path, TREE_RECORDS_PATH);
+}
+
+bool inventory_is_within(const char *path, const char *directory)
+{
+	return *directory ? selection_is_below(path, directory) : !inventory_is_record(path);
+}
+
+size_t inventory_parent_length(const char *path)
+{
+	const char *slash = strrchr(path, '/');
+
+	return slash ? (size_t)(slash - path) : 0;
 }
 
 static void skip_below(const struct inventory *inventory, size_t *at, const char *directory)
 {
 	while (*at < inventory->count &&
-	       selection_is_below(inventory->entries[*at].path, directory))
+	       (!*directory || selection_is_below(inventory->entries[*at].path, directory)))
 		++*at;
 }
 
@@ -70,23 +104,24 @@ static int note(struct inventory *changes, struct inventory_entry entry, char ch
 }
 
 int inventory_compare(const struct inventory *from, const struct inventory *to,
-		      struct inventory *changes)
+		      inventory_differ_fn *differ, void *arg, struct inventory *changes)
 {
 	size_t i = 0, j = 0;
 	int r = 0;
 
 	while (r == 0 && i < from->count && j < to->count) {
-		const struct inventory_entry *old = &from->entries[i], *new = &to->entries[j];
+		struct inventory_entry *old = &from->entries[i], *new = &to->entries[j];
 		const int order = compare_entries(old, new);
 		if (order > 0) {
 			r = note(changes, to->entries[j++], '+');
-		} else if (order == 0 && (old->opaque || new->opaque)) {
+		} else if (order == 0 && (old->cover || new->cover)) {
 			skip_below(from, &i, old->path);
 			skip_below(to, &j, old->path);
-		} else if (order < 0 || (old->mode ^ new->mode) & S_IFMT) {
+		} else if (order < 0 || (old->attr.mode ^ new->attr.mode) & S_IFMT) {
 			r = note(changes, from->entries[i++], '-');
 		} else {
-			r = is_modified(old, new) ? note(changes, *new, 'M') : 0;
+			r = differ(arg, old, new);
+			r = r > 0 ? note(changes, *new, 'M') : r;
 			i++;
 			j++;
 		}

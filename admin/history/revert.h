@@ -1,40 +1,90 @@
-/* The work of `protofs revert`. Functions return 0 or -errno; timeline_explain() completes ERR. */
+/*
+ * The work of `protofs revert`, which plans everything before it changes anything:
+ *
+ *   revert_choose.c   picks the state to go back to
+ *   revert_plan.c     lists the changes, with revert_links.c and revert_database.c
+ *   revert_check.c    collects the obstacles
+ *   revert_stage.c    copies the files that return into a private directory
+ *   revert_apply.c    saves the present, and makes the changes
+ *
+ * Invariants:
+ *
+ * 1. A foreseeable obstacle changes nothing.
+ * 2. After a revert, the same revert to the same state finds nothing to do, unless it has warned.
+ * 3. Nothing is replaced before its saved copy is durable, except with DISCARD.
+ * 4. At no moment has a user an access that both states deny.
+ * 5. It acts only through the mount, so it can do nothing that its user could not do with cp and mv.
+ *
+ * Functions return 0 or -errno; timeline_explain() completes the error.
+ */
 #ifndef PROTOFS_ADMIN_HISTORY_REVERT_H
 #define PROTOFS_ADMIN_HISTORY_REVERT_H
 
 #include <stdatomic.h>
 
 #include "admin/history/timeline.h"
+#include "admin/target/snapshots.h"
+
+#define REVERT_SAVED_PREFIX "before-revert-"
 
 struct revert_options {
 	uint64_t at_ns;       /* 0: the previous version, */
 	const char *snapshot; /* unless this is set */
 	const char *to;       /* NULL: in place */
+	bool earlier;         /* the version before the one that a revert has brought back */
 	bool local;           /* ignore the bucket */
 	bool discard;         /* keep nothing for an undo */
+	bool missing;         /* only bring back what is gone */
+	bool touch;           /* the files that return get the current time */
+	bool force;           /* also replace files that are in use */
+};
+
+struct revert_change {
+	char change;                  /* '+', '-' or 'M' */
+	const char *path;             /* borrowed from an entry */
+	struct inventory_entry *now;  /* NULL for '+' */
+	struct inventory_entry *then; /* NULL for '-' */
+	/* The present file that this name keeps or gets, for the sake of its other links. Or NULL. */
+	struct inventory_entry *kept;
+	bool rewrites;     /* this change gives KEPT its old contents and attributes, in place */
+	bool splits_links; /* the file that returns has fewer links than it had, or than NOW has */
+	bool in_parent;    /* it comes or goes together with its directory */
+	/* Of a '+': the length of the first path on its way that is missing. That is what is published. */
+	size_t missing_length;
+};
+
+/* In the order of their paths. A '-' precedes the '+' of the same path. */
+struct revert_changes {
+	struct revert_change *items;
+	size_t count, capacity;
 };
 
 /* The caller sets the first group of fields, and zeroes the rest. */
 struct revert {
-	const struct subject *subject;
+	struct subject *subject; /* gains the files that belong to its databases */
 	struct revert_options options;
+	struct reterr *err;
 
-	struct moment past;
-	struct inventory changes; /* from the destination to PAST */
-	char dest[PATH_MAX];      /* with the option TO */
+	struct moment present, past;
+	bool undoes_revert; /* PAST is what an earlier revert of these paths has replaced */
+	struct revert_changes changes;
+	bool to_directory; /* the option TO names one, which receives the copies */
+
 	enum { REVERT_UNSAVED, REVERT_IN_SNAPSHOT, REVERT_BESIDE } saved; /* what was replaced */
+	char saved_as[TARGET_SNAPSHOT_NAME_SIZE]; /* that snapshot, or the suffix of those files */
+	bool has_begun;                           /* some files may have changed */
 };
 
 void revert_done(struct revert *revert);
-/* Chooses PAST and lists CHANGES. Writes nothing. */
-MUST_CHECK int revert_plan(struct revert *revert, struct reterr *err);
-/* Plans both for one state. By default, that is the newest in which either differs from the present. */
-MUST_CHECK int revert_plan_both(struct revert *files, struct revert *records, struct reterr *err);
-/*
- * Makes the changes durably, each file atomically. SAVE_AS names the snapshot for an undo; if this user
- * may take none, it is the suffix for replaced files. A nonzero STOP gives -EINTR. Sets the umask.
- */
-MUST_CHECK int revert_apply(struct revert *revert, const char *save_as, const atomic_int *stop,
-			    struct reterr *err);
+/* Chooses PAST, lists CHANGES, and logs what it will leave alone. Writes nothing. */
+MUST_CHECK int revert_plan(struct revert *revert);
+/* Fails if the changes would not all succeed. Logs each of several obstacles. Writes nothing. */
+MUST_CHECK int revert_check(struct revert *revert);
+/* Makes the changes durably. A nonzero STOP gives -EINTR, unless they have begun. Sets the umask. */
+MUST_CHECK int revert_apply(struct revert *revert, const atomic_int *stop);
+
+/* Returns RET: where the user finds PATH afterwards. */
+const char *revert_show(const struct revert *revert, const char *path,
+			char ret[static SUBJECT_SHOWN_SIZE]);
 
 #endif

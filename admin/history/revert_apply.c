@@ -1,416 +1,483 @@
 /*
- * The steps of a revert:
+ * The steps of a revert in place:
  *
- * 1. Copy the files that return into a staging directory: from a snapshot as `branch` does, sharing
- *    their data, or from the bucket as `export` does. A failure up to here changes nothing.
- * 2. Take a snapshot for the undo.
- * 3. Remove what the past lacks, from the bottom up.
- * 4. Rename the copies into place. A record from a snapshot gets its old atom back instead.
+ * 1. Copy the files that return into a staging directory, with an empty copy of each modified directory.
+ * 2. Look for writers once more, and take a snapshot for the undo. Up to here, nothing has changed.
+ * 3. Narrow the modified directories to the access that both states grant.
+ * 4. Rewrite the files that other links share, and link their missing names in the staging directory.
+ * 5. Remove what the past lacks, from the bottom up.
+ * 6. Rename the copies into place.
+ * 7. Give the modified directories their old attributes, from the bottom up.
  *
- * Unchanged files are not touched. No link is followed, since other users may own the directories.
+ * Unchanged files are not touched.
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "admin/branch/copy_tree.h"
 #include "admin/branch/mount_path.h"
-#include "admin/branch/stage.h"
-#include "admin/export/export.h"
-#include "admin/export/selection.h"
-#include "admin/history/revert.h"
+#include "admin/history/revert_internal.h"
 #include "admin/target/mount.h"
-#include "admin/target/snapshots.h"
+#include "base/clock.h"
 #include "base/fd.h"
-#include "process/log.h"
+#include "tree/snapshot_atoms.h"
+
+enum { SAVE_TRIES_MAX = 100 };
 
 struct job {
 	struct revert *revert;
-	const struct subject *subject;
-	const char *save_as;
+	const struct revert_changes *changes;
 	const atomic_int *stop;
-	struct reterr *err;
 
-	/* The copy is of BASE, a prefix of the subject's path. It belongs at NAME in DIRECTORY. */
-	char base[PATH_MAX], name[PATH_MAX];
-	int directory;
-	bool into_records;
-	struct selection wanted; /* below BASE */
-	struct stage stage;
+	int top;   /* of the mount, O_PATH */
+	int links; /* atoms/in, if a record changes */
+	char directory[PATH_MAX];
+	struct stage stage; /* in DIRECTORY. Its FD is -1 if there is none */
+	struct revert_copy files, records;
 };
 
-static int failed(const struct job *job, int r, const char *path)
-{
-	char what[RETERR_TEXT_SIZE / 2];
+typedef int change_fn(const struct job *job, const struct revert_change *change);
 
-	if (r >= 0 || r == -EINTR || job->err->code)
-		return r;
-	(void)snprintf(what, sizeof(what), "'%.100s%.100s'", job->name, path);
-	return target_mount_failed(target_mount_of(job->subject->target), r, what, job->err);
+enum order { TOP_DOWN, BOTTOM_UP };
+
+MUST_CHECK static int each_change(const struct job *job, enum order order, change_fn *fn)
+{
+	const size_t count = job->changes->count;
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		const struct revert_change *change =
+			&job->changes->items[order == TOP_DOWN ? i : count - 1 - i];
+		r = revert_failed(job->revert, fn(job, change), change->path);
+	}
+	return r;
 }
 
-/* The directory that holds a file, and the file's name there. */
-struct place {
-	int directory; /* or -errno */
-	char name[NAME_MAX + 1];
-};
-
-static void place_done(struct place *place)
+static struct revert_place staged_place(const struct job *job, const char *path)
 {
-	fd_close(&place->directory);
-}
+	const struct revert_copy *copy = inventory_is_record(path) ? &job->records : &job->files;
+	char staged[PATH_MAX];
 
-static struct place place_of(int at, const char *top, const char *below)
-{
-	struct place place = {.directory = -ENAMETOOLONG};
-	char path[PATH_MAX];
-
-	if (snprintf(path, sizeof(path), "%s%s", top, below) < PATH_MAX &&
-	    snprintf(place.name, sizeof(place.name), "%s", basename(path)) <= NAME_MAX)
-		place.directory = mount_path_open(at, dirname(path));
-	return place;
-}
-
-/* Returns the index after the change AT and, unless that is a modified directory, those below it. */
-static size_t after_subtree(const struct inventory *changes, size_t at)
-{
-	const struct inventory_entry *top = &changes->entries[at++];
-
-	while (top->change != 'M' && at < changes->count &&
-	       changes->entries[at].change == top->change &&
-	       selection_is_below(changes->entries[at].path, top->path))
-		at++;
-	return at;
-}
-
-static bool needs_copy(const struct inventory_entry *entry)
-{
-	return entry->change == '+' || (entry->change == 'M' && !S_ISDIR(entry->mode));
+	if (!*copy->name)
+		return (struct revert_place){.directory = -ENOENT};
+	return revert_place_to_change(job->stage.fd, revert_copy_path(copy, path, staged));
 }
 
 /* ---- Step 1 ---------------------------------------------------------------------------------- */
 
-/* Returns an O_PATH descriptor for DIRECTORY. Missing parents return too, so BASE is the first of them. */
-MUST_CHECK static int find_original(struct job *job)
+/* Shortens COMMON, which is unset if FIRST, to the path that it shares with the first LENGTH bytes of PATH. */
+static void share(char common[static PATH_MAX], bool first, const char *path, size_t length)
 {
-	const char *path = job->subject->path, *rest = path;
+	char other[PATH_MAX];
 
-	CLEANUP(fd_close) int start = moment_open_start(job->subject, &(struct moment){0});
-	CLEANUP(fd_close) int found = start < 0 ? start : mount_path_descend(start, &rest);
-	if (found < 0)
-		return found;
-	if (!*rest && !moment_is_directory(&job->revert->past)) {
-		const struct place place = place_of(start, path, "");
-		(void)snprintf(job->name, sizeof(job->name), "%s", place.name);
-		return place.directory;
+	(void)snprintf(first ? common : other, PATH_MAX, "%.*s", (int)length, path);
+	while (!first && !inventory_is_within(other, common) && *common)
+		common[inventory_parent_length(common)] = '\0';
+}
+
+static void name_copies(struct job *job)
+{
+	for (size_t i = 0; i < job->changes->count; i++) {
+		const struct revert_change *change = &job->changes->items[i];
+		const bool is_record = inventory_is_record(change->path);
+		struct revert_copy *copy = is_record ? &job->records : &job->files;
+		if (!change->then || change->in_parent ||
+		    (is_record && job->revert->past.source == MOMENT_SNAPSHOT))
+			continue;
+		share(copy->base, !*copy->name, change->path,
+		      change->change == '+' ? change->missing_length : strlen(change->path));
+		(void)snprintf(copy->name, sizeof(copy->name), is_record ? "records" : STAGE_COPY);
 	}
-	const size_t length = strcspn(rest, "/");
-	if (length > 0)
-		(void)snprintf(job->name, sizeof(job->name), "%.*s", (int)length, rest);
-	job->base[(size_t)(rest - path) + length] = '\0';
-	return fd_take(&found);
 }
 
-MUST_CHECK static int open_dest(struct job *job)
+static bool is_directory_in(const struct moment *state, const char *path)
 {
-	CLEANUP(fd_close) int found = -1;
-	const char *directory = job->into_records ? "../in" : ".";
-	char dest[PATH_MAX];
+	const struct inventory_entry *entry = inventory_find(&state->files, path);
 
-	memcpy(job->base, job->subject->path, sizeof(job->base));
-	if (job->revert->options.to) {
-		memcpy(dest, job->revert->dest, sizeof(dest));
-		(void)snprintf(job->name, sizeof(job->name), "%s", basename(dest));
-		directory = dirname(dest);
-	} else if ((found = find_original(job)) < 0) {
-		return found;
+	return entry && S_ISDIR(entry->attr.mode);
+}
+
+/* Shortens DIRECTORY to the part that exists. */
+MUST_CHECK static int cut_missing(const struct job *job, char *directory)
+{
+	const char *rest = directory;
+
+	CLEANUP(fd_close) int found = mount_path_descend(job->top, &rest);
+	if (found >= 0 && *rest)
+		directory[rest - directory - (rest > directory)] = '\0';
+	return found < 0 ? found : 0;
+}
+
+/* A later revert looks for the note in the directory that all paths share. The records have none. */
+MUST_CHECK static int choose_directory(struct job *job)
+{
+	const struct revert *revert = job->revert;
+
+	for (size_t i = 0; i < revert->subject->count; i++) {
+		const char *path = revert->subject->paths[i].path;
+		const bool stays = is_directory_in(&revert->present, path) &&
+				   is_directory_in(&revert->past, path);
+		share(job->directory, i == 0, path,
+		      inventory_is_record(path) ? 0
+		      : stays                   ? strlen(path)
+						: inventory_parent_length(path));
 	}
-	job->directory =
-		openat(found < 0 ? AT_FDCWD : found, directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return job->directory < 0 ? -errno : 0;
-}
-
-/* Selects the topmost files that return. A copy of the top names its entries, to omit the views. */
-MUST_CHECK static int select_wanted(struct job *job)
-{
-	const struct inventory *changes = &job->revert->changes;
-	struct selection *wanted = &job->wanted;
-	const size_t length = strlen(job->base);
-
-	wanted->paths = (char **)calloc(changes->count, sizeof(*wanted->paths));
-	if (!wanted->paths)
-		return -ENOMEM;
-	for (size_t i = length == 0 && job->revert->options.to; i < changes->count;
-	     i = after_subtree(changes, i)) {
-		char *path = changes->entries[i].path;
-		if (needs_copy(&changes->entries[i]))
-			wanted->paths[wanted->count++] = path + (*path == '/');
+	int r = cut_missing(job, job->directory);
+	for (size_t i = 0;
+	     r == 0 && i < job->changes->count && !revert_may_change(revert, job->directory); i++) {
+		const struct revert_change *change = &job->changes->items[i];
+		if (inventory_is_record(change->path) || change->in_parent)
+			continue;
+		const bool stays = change->change == 'M' && revert_is_of_directory(change);
+		share(job->directory, true, change->path,
+		      stays ? strlen(change->path) : inventory_parent_length(change->path));
+		r = cut_missing(job, job->directory);
 	}
-	if (job->subject->path[length])
-		wanted->paths[0] = job->base + length + 1; /* the rest of the subject's path */
-	return 0;
-}
-
-static bool is_wanted(const void *arg, const char *path)
-{
-	return selection_touches(arg, path);
-}
-
-MUST_CHECK static int copy_from_snapshot(struct job *job)
-{
-	struct copy_tree_result result = {0};
-
-	CLEANUP(fd_close) int start = moment_open_start(job->subject, &job->revert->past);
-	if (start < 0)
-		return start;
-	CLEANUP(place_done) struct place from = place_of(start, job->base, "");
-	if (from.directory < 0)
-		return from.directory;
-	const struct copy_tree_options options = {.name = from.name,
-						  .omits = stage_is_name,
-						  .selects = is_wanted,
-						  .arg = &job->wanted,
-						  .stop = job->stop};
-	const int r = copy_tree(from.directory, job->stage.fd, STAGE_COPY, &options, &result);
-	if (r == 0 && result.other_owner && !job->subject->of_records)
-		log_warning(
-			"only root can keep all owners and groups, so some files get this user's");
-	return r == -ESTALE ? r : failed(job, r, result.failed);
-}
-
-MUST_CHECK static int copy_from_bucket(struct job *job)
-{
-	CLEANUP(export_source_close) struct export_source source = {0};
-	struct export_result result;
-	struct export_node base;
-	char directory[TARGET_MOUNT_NAME_SIZE];
-	const struct export_options options = {.source = job->base,
-					       .paths = job->wanted.paths,
-					       .path_count = job->wanted.count,
-					       .base = &base,
-					       .base_name = STAGE_COPY,
-					       .directory = directory};
-
-	(void)snprintf(directory, sizeof(directory), "/proc/self/fd/%d", job->stage.fd);
-	int r = moment_open_point(job->subject, job->revert->past.time_ns, &source, &base,
-				  job->err);
-	if (r == 0)
-		r = selection_descend(&source, &base, job->base);
-	if (r == 0)
-		r = export_run(&source, &options, &result, job->err);
-	if (r == 0 && (result.failed || source.damaged))
-		return reterr_set(job->err, -EIO,
-				  "the copy from the bucket is incomplete, so nothing was changed");
 	return r;
 }
 
-/* ---- Steps 2 to 4 ---------------------------------------------------------------------------- */
+/* Makes DIRECTORY writable until the place is done. */
+static struct revert_place stage_place(const struct job *job)
+{
+	char path[PATH_MAX + 2];
+
+	(void)snprintf(path, sizeof(path), "%s%s.", job->directory, *job->directory ? "/" : "");
+	return revert_place_to_change(job->top, path);
+}
+
+MUST_CHECK static int lock_stage(struct job *job)
+{
+	const struct subject *subject = job->revert->subject;
+
+	CLEANUP(revert_place_done) struct revert_place at = stage_place(job);
+	if (at.directory < 0)
+		return at.directory;
+	job->stage.parent = openat(at.directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (job->stage.parent < 0)
+		return -errno;
+	const int r = stage_lock(&job->stage, subject->paths[0].path, job->revert->err);
+	if (r < 0)
+		fd_close(&job->stage.fd);
+	return r;
+}
+
+MUST_CHECK static int make_stage(struct job *job)
+{
+	name_copies(job);
+	int r = choose_directory(job);
+	if (r == 0)
+		r = lock_stage(job);
+	/* Without copies, it would only hold the note. Deleting must work on a full disk too. */
+	if (!*job->files.name && !*job->records.name && job->stage.parent >= 0 &&
+	    (r == -ENOSPC || r == -EDQUOT || r == -EACCES))
+		return 0;
+	if (r == 0)
+		r = stage_reset(&job->stage);
+	if (r == 0 && *job->files.name)
+		r = revert_copy(job->revert, &job->stage, &job->files, job->stop);
+	if (r == 0 && *job->records.name)
+		r = revert_copy(job->revert, &job->stage, &job->records, job->stop);
+	return r;
+}
+
+/* ---- Step 2 ---------------------------------------------------------------------------------- */
+
+/* Whether each path of the subject either returns as a whole, or stays as it is. */
+static bool is_undeletion(const struct job *job)
+{
+	for (size_t i = 0; i < job->changes->count; i++) {
+		const char *path = job->changes->items[i].path;
+		if (job->changes->items[i].rewrites ||
+		    inventory_find(&job->revert->present.files,
+				   subject_find(job->revert->subject, path)->path))
+			return false;
+	}
+	return true;
+}
 
 MUST_CHECK static int save_present(const struct job *job)
 {
 	struct revert *revert = job->revert;
-	const struct inventory_entry *first = revert->changes.entries;
-	struct reterr why = {0};
+	const bool saves = !revert->options.discard && !is_undeletion(job);
+	struct reterr why;
+	int r = -EEXIST;
 
-	if (revert->options.discard || (first->change == '+' && !*first->path))
-		return 0;
-	const int r = target_snapshot_create_undo(job->subject->target, job->save_as, &why);
+	/* Another revert can take the name of this millisecond. */
+	for (int tries = 0; r == -EEXIST && tries < SAVE_TRIES_MAX; tries++) {
+		clock_sleep_ms(tries > 0);
+		why = (struct reterr){0};
+		(void)target_snapshot_name(REVERT_SAVED_PREFIX, revert->saved_as);
+		r = job->stage.fd < 0 ? 0 : revert_note_write(revert, &job->stage, job->directory);
+		if (r < 0 && r != -ENOSPC && r != -EDQUOT)
+			return r;
+		r = saves ? target_snapshot_create_undo(revert->subject->target, revert->saved_as,
+							&why)
+			  : 0;
+	}
 	if (r < 0 && r != -EACCES)
-		return reterr_set(job->err, r,
+		return reterr_set(revert->err, r,
 				  "cannot save the present state (--discard omits that): %s",
 				  why.text);
-	revert->saved = r == 0 ? REVERT_IN_SNAPSHOT : REVERT_BESIDE;
+	if (saves)
+		revert->saved = r == 0 ? REVERT_IN_SNAPSHOT : REVERT_BESIDE;
 	return 0;
 }
 
-MUST_CHECK static int displace(const struct job *job, const struct inventory_entry *entry)
-{
-	CLEANUP(place_done) struct place at = place_of(job->directory, job->name, entry->path);
-	char aside[NAME_MAX + 1];
+/* ---- Steps 3 and 7 --------------------------------------------------------------------------- */
 
-	int r = at.directory < 0 ? at.directory : 0;
-	(void)snprintf(aside, sizeof(aside), "%.200s.%s", at.name, job->save_as);
-	if (r == 0 &&
-	    (job->revert->saved == REVERT_BESIDE
-		     ? renameat2(at.directory, at.name, at.directory, aside, RENAME_NOREPLACE)
-		     : unlinkat(at.directory, at.name, S_ISDIR(entry->mode) ? AT_REMOVEDIR : 0)) <
-		    0)
-		r = -errno;
-	return r == -ENOENT ? 0 : failed(job, r, entry->path);
+static bool is_modified_directory(const struct revert_change *change)
+{
+	return change->change == 'M' && revert_is_of_directory(change);
 }
 
-MUST_CHECK static int link_old_atom(const struct job *job, const char *record, const char *name)
+/* Returns a descriptor. */
+MUST_CHECK static int open_directory(const struct job *job, const char *path)
 {
-	char path[PATH_MAX], target[PATH_MAX] = "";
-	struct stat st;
+	CLEANUP(fd_close) int found = mount_path_open(job->top, path);
+	if (found < 0)
+		return found;
+	const int fd = openat(found, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
+}
 
-	CLEANUP(fd_close) int start = moment_open_start(job->subject, &job->revert->past);
-	if (start < 0)
-		return start;
-	CLEANUP(fd_close)
-	int atom = openat(start, record, O_RDONLY | O_CLOEXEC); /* fails if it is lost */
-	if (atom < 0)
-		return -errno;
-	(void)snprintf(path, sizeof(path), "../in/%s", record);
-	if (readlinkat(start, path, target, sizeof(target) - 1) < 0 ||
-	    symlinkat(target, job->directory, name) < 0 || fstat(atom, &st) < 0)
-		return -errno;
-	return geteuid() == 0 && fchownat(job->directory, name, st.st_uid, st.st_gid,
-					  AT_SYMLINK_NOFOLLOW) < 0
+static int narrow_directory(const struct job *job, const struct revert_change *change)
+{
+	const struct revert *revert = job->revert;
+
+	if (!is_modified_directory(change))
+		return 0;
+	moment_read_fingerprint(revert->subject, &revert->present, change->now);
+	if (revert->past.source == MOMENT_SNAPSHOT)
+		moment_read_fingerprint(revert->subject, &revert->past, change->then);
+	CLEANUP(fd_close) int fd = open_directory(job, change->path);
+	return fd < 0 ? fd : revert_narrow(fd, change);
+}
+
+static int restore_directory(const struct job *job, const struct revert_change *change)
+{
+	if (!is_modified_directory(change))
+		return 0;
+	CLEANUP(revert_place_done) struct revert_place staged = staged_place(job, change->path);
+	if (staged.directory < 0)
+		return staged.directory;
+	CLEANUP(fd_close) int fd = open_directory(job, change->path);
+	return fd < 0 ? fd : revert_set_attributes(job->revert, fd, change, &staged);
+}
+
+/* ---- Step 4 ---------------------------------------------------------------------------------- */
+
+static const char *aside_name(const struct job *job, const char *name,
+			      char ret[static NAME_MAX + 1])
+{
+	(void)snprintf(ret, NAME_MAX + 1, "%.180s.%s", name, job->revert->saved_as);
+	return ret;
+}
+
+/* A user without snapshots keeps a copy of the file that is about to be rewritten. */
+MUST_CHECK static int copy_aside(const struct job *job, const struct revert_place *at)
+{
+	static const char name[] = "replaced";
+	const struct copy_tree_options options = {.name = at->name};
+	struct copy_tree_result result = {0};
+	char aside[NAME_MAX + 1];
+
+	int r = copy_tree(at->directory, job->stage.fd, name, &options, &result);
+	if (r == 0)
+		r = stage_publish(job->stage.fd, name, at->directory,
+				  aside_name(job, at->name, aside), RENAME_NOREPLACE);
+	return r == 0 && fsync(job->stage.fd) < 0 ? -errno : r;
+}
+
+static int rewrite(const struct job *job, const struct revert_change *change)
+{
+	if (!change->rewrites)
+		return 0;
+	CLEANUP(revert_place_done) struct revert_place staged = staged_place(job, change->path);
+	CLEANUP(revert_place_done)
+	struct revert_place at = revert_place_to_change(job->top, change->kept->path);
+	if (staged.directory < 0 || at.directory < 0)
+		return staged.directory < 0 ? staged.directory : at.directory;
+	const int r = job->revert->saved == REVERT_BESIDE ? copy_aside(job, &at) : 0;
+	return r < 0 ? r : revert_rewrite(job->revert, change, &at, &staged);
+}
+
+static bool keeps_its_file(const struct revert_change *change)
+{
+	return change->kept && change->now && change->kept->attr.inode == change->now->attr.inode;
+}
+
+static int link_in_stage(const struct job *job, const struct revert_change *change)
+{
+	if (!change->kept || keeps_its_file(change))
+		return 0;
+	CLEANUP(revert_place_done) struct revert_place staged = staged_place(job, change->path);
+	CLEANUP(revert_place_done)
+	struct revert_place at = revert_place_of(job->top, change->kept->path);
+	if (staged.directory < 0 || at.directory < 0)
+		return staged.directory < 0 ? staged.directory : at.directory;
+	return unlinkat(staged.directory, staged.name, 0) < 0 ||
+			       linkat(at.directory, at.name, staged.directory, staged.name, 0) < 0
 		       ? -errno
 		       : 0;
 }
 
-MUST_CHECK static int store_new_atom(const struct job *job, const char *below, const char *name)
+/* ---- Steps 5 and 6 --------------------------------------------------------------------------- */
+
+static struct revert_place present_place(const struct job *job, const char *path)
+{
+	if (!inventory_is_record(path))
+		return revert_place_to_change(job->top, path);
+	return revert_place_of(job->links, path + sizeof(TREE_RECORDS_PATH));
+}
+
+MUST_CHECK static int set_aside(const struct job *job, const struct revert_place *at)
+{
+	char aside[NAME_MAX + 1];
+
+	return renameat2(at->directory, at->name, at->directory, aside_name(job, at->name, aside),
+			 RENAME_NOREPLACE) < 0 &&
+			       errno != ENOENT
+		       ? -errno
+		       : 0;
+}
+
+/* Killed commands have left these in directories that are to be removed. */
+MUST_CHECK static int remove_abandoned_stages(const struct job *job)
+{
+	const struct inventory *stages = &job->revert->present.stages;
+	char parent[PATH_MAX];
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < stages->count; i++) {
+		const char *path = stages->entries[i].path;
+		(void)snprintf(parent, sizeof(parent), "%.*s", (int)inventory_parent_length(path),
+			       path);
+		const struct revert_change *change = revert_changes_find(job->changes, parent);
+		if (!change || change->change == 'M')
+			continue;
+		CLEANUP(revert_place_done)
+		struct revert_place at = revert_place_to_change(job->top, path);
+		r = at.directory < 0 ? at.directory : stage_remove_abandoned(at.directory, at.name);
+		r = revert_failed(job->revert, r, path);
+	}
+	return r;
+}
+
+/* A directory is set aside with its contents, but removed after them. */
+static int displace(const struct job *job, const struct revert_change *change)
+{
+	const bool aside = job->revert->saved == REVERT_BESIDE;
+
+	if (change->change != '-' || (aside && change->in_parent))
+		return 0;
+	CLEANUP(revert_place_done) struct revert_place at = present_place(job, change->path);
+	if (at.directory < 0)
+		return at.directory == -ENOENT ? 0 : at.directory;
+	if (aside)
+		return set_aside(job, &at);
+	return unlinkat(at.directory, at.name, revert_is_of_directory(change) ? AT_REMOVEDIR : 0) <
+				       0 &&
+			       errno != ENOENT
+		       ? -errno
+		       : 0;
+}
+
+static int publish(const struct job *job, const struct revert_change *change)
 {
 	char path[PATH_MAX];
 
-	(void)snprintf(path, sizeof(path), STAGE_COPY "%s", below);
-	CLEANUP(fd_close) int from = openat(job->stage.fd, path, O_RDONLY | O_CLOEXEC);
-	if (from < 0)
-		return -errno;
-	const int to = openat(job->directory, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (to < 0)
-		return -errno;
-	const int r = fd_copy(from, to);
-	return close(to) < 0 && r == 0 ? -errno : r;
-}
-
-/* The temporary name ends as the record's does, because that selects the format. */
-MUST_CHECK static int put_record(const struct job *job, const struct inventory_entry *entry,
-				 const char *record)
-{
-	enum { TAIL_MAX = 200 };
-	const struct timespec times[] = {{.tv_nsec = UTIME_OMIT}, export_timespec(entry->mtime_ns)};
-	const size_t length = strlen(record);
-	char name[NAME_MAX + 1];
-
-	(void)snprintf(name, sizeof(name), STAGE_PREFIX "%.*s", TAIL_MAX,
-		       record + (length > TAIL_MAX ? length - TAIL_MAX : 0));
-	(void)unlinkat(job->directory, name, 0); /* from a killed attempt */
-	int r = job->revert->past.source == MOMENT_SNAPSHOT
-			? link_old_atom(job, record, name)
-			: store_new_atom(job, entry->path, name);
-	if (r == 0 && (utimensat(job->directory, name, times, AT_SYMLINK_NOFOLLOW) < 0 ||
-		       renameat(job->directory, name, job->directory, record) < 0))
-		r = -errno;
+	if (!change->then || change->in_parent || is_modified_directory(change) ||
+	    keeps_its_file(change))
+		return 0;
+	share(path, true, change->path,
+	      change->change == '+' ? change->missing_length : strlen(change->path));
+	CLEANUP(revert_place_done) struct revert_place from = staged_place(job, path);
+	CLEANUP(revert_place_done) struct revert_place to = present_place(job, path);
+	int r = to.directory < 0 ? to.directory : 0;
+	if (r == 0 && change->change == 'M' && job->revert->saved == REVERT_BESIDE)
+		r = set_aside(job, &to);
 	if (r < 0)
-		(void)unlinkat(job->directory, name, 0);
-	return r;
+		return r;
+	if (inventory_is_record(path))
+		return revert_put_record(job->revert, job->links, change, &from);
+	return from.directory < 0 ? from.directory
+				  : stage_publish(from.directory, from.name, to.directory, to.name,
+						  change->change == '+' ? RENAME_NOREPLACE : 0);
 }
 
-MUST_CHECK static int put_back(const struct job *job, const struct inventory_entry *entry)
-{
-	CLEANUP(place_done) struct place to = place_of(job->directory, job->name, entry->path);
-
-	if (to.directory < 0)
-		return to.directory;
-	if (job->into_records)
-		return put_record(job, entry, to.name);
-	if (!needs_copy(entry)) {
-		CLEANUP(fd_close)
-		int fd = openat(to.directory, to.name,
-				O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-		return fd < 0 || fchown(fd, entry->uid, entry->gid) < 0 ||
-				       fchmod(fd, entry->mode & ALLPERMS) < 0
-			       ? -errno
-			       : 0;
-	}
-	CLEANUP(place_done) struct place from = place_of(job->stage.fd, STAGE_COPY, entry->path);
-	if (from.directory < 0 || fchmodat(from.directory, ".", S_IRWXU, 0) < 0)
-		return from.directory < 0 ? from.directory : -errno;
-	return stage_publish(from.directory, from.name, to.directory, to.name,
-			     entry->change == '+' ? RENAME_NOREPLACE : 0);
-}
+/* ---- The whole ------------------------------------------------------------------------------- */
 
 MUST_CHECK static int change_files(const struct job *job)
 {
-	const struct inventory *changes = &job->revert->changes;
-
-	int r = atomic_load(job->stop) ? -EINTR : save_present(job);
-	/* A directory is set aside with its contents, but removed after them. */
-	const bool aside = job->revert->saved == REVERT_BESIDE;
-	for (size_t i = 0; r == 0 && i < changes->count; i++) {
-		const struct inventory_entry *entry =
-			&changes->entries[aside ? i : changes->count - 1 - i];
-		if (entry->change == '-' || (aside && entry->change == 'M' && needs_copy(entry)))
-			r = displace(job, entry);
-	}
-	for (size_t i = 0; r == 0 && i < changes->count; i = after_subtree(changes, i))
-		if (needs_copy(&changes->entries[i]))
-			r = failed(job, put_back(job, &changes->entries[i]),
-				   changes->entries[i].path);
-	return r;
+	job->revert->has_begun = true;
+	int r = each_change(job, TOP_DOWN, narrow_directory);
+	if (r == 0)
+		r = each_change(job, TOP_DOWN, rewrite);
+	if (r == 0)
+		r = each_change(job, TOP_DOWN, link_in_stage);
+	if (r == 0)
+		r = remove_abandoned_stages(job);
+	if (r == 0)
+		r = each_change(job, BOTTOM_UP, displace);
+	if (r == 0)
+		r = each_change(job, TOP_DOWN, publish);
+	return r < 0 ? r : each_change(job, BOTTOM_UP, restore_directory);
 }
 
-MUST_CHECK static int stage_and_change(struct job *job)
+MUST_CHECK static int open_mount(struct job *job)
 {
-	struct stage *stage = &job->stage;
+	job->top = moment_open_top(job->revert->subject, &job->revert->present);
+	for (size_t i = 0; job->top >= 0 && job->links < 0 && i < job->changes->count; i++) {
+		if (!inventory_is_record(job->changes->items[i].path))
+			continue;
+		job->links = openat(job->top, TREE_LINKS_PATH, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		if (job->links < 0)
+			return -errno;
+	}
+	return job->top < 0 ? job->top : 0;
+}
 
-	/* The records' directory takes no subdirectory. */
-	stage->parent = openat(job->directory,
-			       job->into_records ? job->subject->mount.mountpoint : ".",
-			       O_PATH | O_CLOEXEC);
-	int r = stage->parent < 0 ? -errno : stage_lock(stage, job->name, job->err);
-	if (r < 0)
-		return r;
-	r = stage_reset(stage);
+MUST_CHECK static int run(struct job *job)
+{
+	int r = open_mount(job);
 	if (r == 0)
-		r = job->revert->past.source == MOMENT_SNAPSHOT ? copy_from_snapshot(job)
-								: copy_from_bucket(job);
-	/* The fsync fails if a failover may have lost a part of the copy. */
-	if (r == 0 && ((job->revert->options.to && syncfs(stage->fd) < 0) || fsync(stage->fd) < 0))
-		r = -errno;
+		r = make_stage(job);
+	if (r == 0)
+		r = revert_check_users(job->revert);
+	if (r == 0)
+		r = atomic_load(job->stop) ? -EINTR : save_present(job);
 	if (r == 0)
 		r = change_files(job);
-	const int removed = stage_remove(stage);
-	if (removed < 0)
-		log_warning("cannot remove the temporary directory '%s': %s", stage->name,
-			    strerror(-removed));
+	if (job->stage.fd >= 0) {
+		CLEANUP(revert_place_done) struct revert_place writable = stage_place(job);
+		revert_remove_stage(&job->stage);
+	}
+	if (r == 0 && (fsync(job->stage.parent) < 0 || (job->links >= 0 && fsync(job->links) < 0)))
+		r = -errno;
 	return r;
 }
 
-int revert_apply(struct revert *revert, const char *save_as, const atomic_int *stop,
-		 struct reterr *err)
+int revert_apply(struct revert *revert, const atomic_int *stop)
 {
 	struct job job = {.revert = revert,
-			  .subject = revert->subject,
-			  .save_as = save_as,
+			  .changes = &revert->changes,
 			  .stop = stop,
-			  .err = err,
-			  .name = ".",
-			  .directory = -1,
-			  .into_records = revert->subject->of_records && !revert->options.to,
+			  .top = -1,
+			  .links = -1,
 			  .stage = {.parent = -1, .fd = -1}};
 
 	if (revert->changes.count == 0)
 		return 0;
 	(void)umask(077);
-	int r = open_dest(&job);
-	if (r == 0)
-		r = select_wanted(&job);
-	const bool copies = revert->options.to ||
-			    (job.wanted.count > 0 &&
-			     (!job.into_records || revert->past.source == MOMENT_BUCKET));
-	if (r == 0)
-		r = copies ? stage_and_change(&job) : change_files(&job);
-	/* Last, because a directory may become read-only. */
-	for (size_t i = revert->changes.count; r == 0 && i > 0; i--) {
-		const struct inventory_entry *entry = &revert->changes.entries[i - 1];
-		if (entry->change == 'M' && !needs_copy(entry))
-			r = failed(&job, put_back(&job, entry), entry->path);
-	}
-	if (r == 0 && fsync(job.directory) < 0)
-		r = -errno;
-	r = failed(&job, r, "");
-	free((void *)job.wanted.paths);
+	if (revert->options.to)
+		return revert_copy_out(revert, stop);
+	const int r = run(&job);
 	fd_close(&job.stage.fd);
 	fd_close(&job.stage.parent);
-	fd_close(&job.directory);
-	return r;
+	fd_close(&job.links);
+	fd_close(&job.top);
+	return r == -ESTALE ? r : revert_failed(revert, r, revert->changes.items[0].path);
 }

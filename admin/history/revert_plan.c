@@ -1,159 +1,442 @@
-/* Chooses the state that `revert` brings back, and lists what that changes. */
+/* Lists what a revert changes, and tells the user what it leaves alone. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
+#include <unistd.h>
 
-#include "admin/history/revert.h"
+#include "admin/branch/mount_path.h"
+#include "admin/export/selection.h"
+#include "admin/history/revert_internal.h"
+#include "admin/target/mount.h"
+#include "base/array.h"
+#include "base/compare.h"
+#include "base/fd.h"
 #include "base/utc.h"
+#include "process/log.h"
 
-struct choice {
-	struct revert *revert;
-	struct moment present;
-};
+/* ---- Lists of changes ------------------------------------------------------------------------ */
 
-static int take_previous(void *arg, struct moment *older, const struct moment *newer,
-			 const struct inventory *changes)
+void revert_changes_done(struct revert_changes *changes)
 {
-	struct choice *choice = arg;
+	free(changes->items);
+	*changes = (struct revert_changes){0};
+}
 
-	(void)newer;
-	(void)changes;
-	int r = moment_read(choice->revert->subject, older, MOMENT_WHOLE);
-	if (r == 0 && older->files.count > 0)
-		r = inventory_compare(&choice->present.files, &older->files, NULL);
-	if (r > 0) {
-		choice->revert->past = *older;
-		older->files = (struct inventory){0};
+static int compare_to_path(const void *change, const void *path)
+{
+	return selection_order(((const struct revert_change *)change)->path, path);
+}
+
+static int compare_changes(const void *a, const void *b)
+{
+	const struct revert_change *left = a, *right = b;
+	const int order = compare_to_path(left, right->path);
+
+	return order ? order : (left->change != '-') - (right->change != '-');
+}
+
+/* Also removes the changes whose kind has been set to 0. */
+void revert_changes_sort(struct revert_changes *changes)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < changes->count; i++)
+		if (changes->items[i].change)
+			changes->items[kept++] = changes->items[i];
+	changes->count = kept;
+	SORT(changes->items, changes->count, compare_changes);
+}
+
+static size_t position_of(const struct revert_changes *changes, const char *path)
+{
+	return array_lower_bound(changes->items, changes->count, sizeof(*changes->items), path,
+				 compare_to_path);
+}
+
+struct revert_change *revert_changes_find(const struct revert_changes *changes, const char *path)
+{
+	struct revert_change *found = NULL;
+
+	for (size_t i = position_of(changes, path);
+	     i < changes->count && strcmp(changes->items[i].path, path) == 0; i++)
+		found = &changes->items[i];
+	return found;
+}
+
+/* ---- What stays ------------------------------------------------------------------------------ */
+
+/* PATH stays as it is. So it cannot become a file of another type either, with what lies below that. */
+static void keep_path(struct revert_changes *changes, const char *path)
+{
+	for (size_t i = position_of(changes, path);
+	     i < changes->count && selection_is_below(changes->items[i].path, path); i++)
+		if (changes->items[i].change == '+' || strcmp(changes->items[i].path, path) == 0)
+			changes->items[i].change = 0;
+}
+
+/* The same for a present file, whose directories must stay too. */
+static void keep_with_parents(struct revert_changes *changes, const char *path)
+{
+	char prefix[PATH_MAX];
+
+	(void)snprintf(prefix, sizeof(prefix), "%s", path);
+	for (; *prefix; prefix[inventory_parent_length(prefix)] = '\0') {
+		const size_t at = position_of(changes, prefix);
+		if (at == changes->count || changes->items[at].change != '-' ||
+		    strcmp(changes->items[at].path, prefix) != 0)
+			return;
+		keep_path(changes, prefix);
+	}
+}
+
+/* Whether an earlier revert by a user without snapshots has set PATH aside. */
+static bool is_set_aside(const char *path)
+{
+	return strstr(path, "." REVERT_SAVED_PREFIX);
+}
+
+static void keep_covered(const struct revert *revert, struct revert_changes *changes)
+{
+	const bool sets_aside = !revert_may_snapshot(revert) && !revert->options.discard;
+
+	for (size_t i = 0; i < changes->count; i++) {
+		struct revert_change *change = &changes->items[i];
+		if (change->change == '+' && change->then->cover)
+			change->change = 0;
+		else if (change->change == '-' &&
+			 (change->now->cover || (sets_aside && is_set_aside(change->path))))
+			keep_with_parents(changes, change->path);
+	}
+}
+
+/* A named path that the past lacks is not deleted. */
+static void keep_new_paths(const struct revert *revert, const struct moment *past,
+			   struct revert_changes *changes)
+{
+	for (size_t i = 0; i < changes->count; i++) {
+		const struct subject_path *of =
+			subject_find(revert->subject, changes->items[i].path);
+		if (!of->implied && !inventory_find(&past->files, of->path))
+			changes->items[i].change = 0;
+	}
+}
+
+/*
+ * Decides whether the side file of a DATABASE stays. It does if that is left alone although it differs.
+ * DIFFERENCES has all changes from the present to the past.
+ */
+static bool follows_kept_database(const struct revert *revert, const struct moment *past,
+				  const struct inventory *differences, const char *database,
+				  char change)
+{
+	const struct inventory_entry *now = inventory_find(&revert->present.files, database);
+	const struct subject_path *of = subject_find(revert->subject, database);
+
+	if (of && subject_excludes(revert->subject, database))
+		return true;
+	if (!now)
+		return false;
+	if (revert->options.missing)
+		return change != '+' || inventory_find(differences, database);
+	return of && !of->implied && strcmp(of->path, database) == 0 &&
+	       !inventory_find(&past->files, database);
+}
+
+MUST_CHECK static int keep_by_options(const struct revert *revert, struct comparison *comparison,
+				      const struct inventory *differences,
+				      struct revert_changes *changes)
+{
+	char database[PATH_MAX];
+
+	for (size_t i = 0; i < changes->count; i++) {
+		struct revert_change *change = &changes->items[i];
+		const char *suffix = change->change ? revert_side_suffix(change->path) : NULL;
+		bool stays = revert->options.missing && change->change != '+';
+		if (suffix) {
+			(void)snprintf(database, sizeof(database), "%.*s",
+				       (int)(suffix - change->path), change->path);
+			const bool as_side = follows_kept_database(
+				revert, comparison->to, differences, database, change->change);
+			const int r = as_side == stays ? 0
+						       : revert_database_of(comparison,
+									    change->path, database);
+			if (r < 0)
+				return r;
+			stays = r ? as_side : stays;
+		}
+		if (stays && change->change == '-')
+			keep_path(changes, change->path);
+		if (stays)
+			change->change = 0;
+	}
+	return 0;
+}
+
+/* ---- The list -------------------------------------------------------------------------------- */
+
+MUST_CHECK static int add_changes(const struct comparison *comparison,
+				  const struct inventory *differences, struct revert_changes *ret)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < differences->count; i++) {
+		const struct inventory_entry *entry = &differences->entries[i];
+		struct revert_change change = {.change = entry->change};
+		if (change.change != '+')
+			change.now = inventory_find(&comparison->from->files, entry->path);
+		if (change.change != '-')
+			change.then = inventory_find(&comparison->to->files, entry->path);
+		change.path = change.then ? change.then->path : change.now->path;
+		r = ARRAY_APPEND(ret, items, change);
 	}
 	return r;
 }
 
-MUST_CHECK static int choose(struct revert *revert, struct timeline *timeline, struct reterr *err)
+int revert_list(struct revert *revert, struct moment *past, struct revert_changes *ret)
 {
-	const struct revert_options *options = &revert->options;
+	CLEANUP(comparison_done)
+	struct comparison comparison = {.subject = revert->subject,
+					.from = &revert->present,
+					.to = past,
+					.ignored = revert->options.touch ? DIFFERS_IN_MTIME : 0,
+					.download_err = revert->err};
+	CLEANUP(inventory_done) struct inventory differences = {0};
 
-	for (size_t i = 0; options->snapshot && i + 1 < timeline->count; i++) {
-		revert->past = timeline->states[i];
-		if (strcmp(revert->past.snapshot, options->snapshot) == 0)
-			return 0;
-	}
-	if (options->snapshot)
-		return reterr_set(err, -ENOENT,
-				  "there is no snapshot '%s'; `protofs snapshot list` shows them",
-				  options->snapshot);
-	if (options->at_ns)
-		return timeline_at(timeline, (int64_t)options->at_ns, &revert->past)
-			       ? 0
-			       : reterr_set(
-					 err, -ERANGE,
-					 "no saved state is that old; `protofs history` lists the versions");
-	const int r = timeline_walk(timeline, 0);
-	if (r != 0)
-		return r < 0 ? r : 0;
-	return reterr_set(err, -ENOENT, "no earlier version was found%s",
-			  timeline_advice(timeline));
+	int r = comparison_run(&comparison, &differences);
+	if (r >= 0)
+		r = add_changes(&comparison, &differences, ret);
+	if (r < 0)
+		return r;
+	keep_covered(revert, ret);
+	keep_new_paths(revert, past, ret);
+	r = keep_by_options(revert, &comparison, &differences, ret);
+	revert_changes_sort(ret);
+	return r < 0 ? r : revert_plan_links(revert, &comparison, ret);
 }
 
-MUST_CHECK static int check_transparent(const struct inventory *files, struct reterr *err)
+MUST_CHECK static int list_copies(struct revert *revert)
 {
-	for (size_t i = 0; i < files->count; i++)
-		if (files->entries[i].opaque)
-			return reterr_set(
-				err, -EACCES,
-				"'.%.200s' in it is closed to this user, or is another mount: revert the other paths one by one",
-				files->entries[i].path);
+	const struct inventory *files = &revert->past.files;
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < files->count; i++) {
+		struct inventory_entry *then = &files->entries[i];
+		if (!then->cover)
+			r = ARRAY_APPEND(&revert->changes, items,
+					 (struct revert_change){'+', then->path, .then = then});
+	}
+	return r;
+}
+
+/* Missing parents return too. */
+MUST_CHECK static int find_missing(const struct revert *revert, int top,
+				   struct revert_change *change)
+{
+	const char *rest = change->path;
+
+	change->missing_length = strlen(change->path);
+	if (revert->options.to || inventory_is_record(rest) ||
+	    strcmp(subject_find(revert->subject, rest)->path, rest) != 0)
+		return 0;
+	CLEANUP(fd_close) int found = mount_path_descend(top, &rest);
+	if (found >= 0 && *rest)
+		change->missing_length = (size_t)(rest - change->path) + strcspn(rest, "/");
+	return found < 0 ? found : 0;
+}
+
+/* Marks the changes that come or go with their directory. */
+MUST_CHECK static int find_subtrees(struct revert *revert)
+{
+	const struct revert_change *added = NULL, *removed = NULL;
+	char subtree[PATH_MAX] = "";
+
+	CLEANUP(fd_close) int top = moment_open_top(revert->subject, &revert->present);
+	int r = top < 0 ? top : 0;
+	for (size_t i = 0; r == 0 && i < revert->changes.count; i++) {
+		struct revert_change *change = &revert->changes.items[i];
+		if (change->change == '-') {
+			change->in_parent = removed &&
+					    selection_is_below(change->path, removed->path);
+			removed = change->in_parent ? removed : change;
+		} else if (change->change == '+') {
+			change->in_parent = added && inventory_is_within(change->path, subtree);
+			if (change->in_parent)
+				continue;
+			added = change;
+			r = find_missing(revert, top, change);
+			(void)snprintf(subtree, sizeof(subtree), "%.*s",
+				       (int)change->missing_length, change->path);
+		}
+	}
+	return r;
+}
+
+/* ---- The whole plan -------------------------------------------------------------------------- */
+
+bool revert_may_snapshot(const struct revert *revert)
+{
+	return faccessat(target_mount_of(revert->subject->target)->top, "snap", W_OK, AT_EACCESS) ==
+		       0 ||
+	       errno != EACCES;
+}
+
+int revert_failed(const struct revert *revert, int r, const char *path)
+{
+	char shown[SUBJECT_SHOWN_SIZE], what[RETERR_TEXT_SIZE / 2];
+
+	if (r >= 0 || r == -EINTR || revert->err->code)
+		return r;
+	(void)snprintf(what, sizeof(what), "'%.200s'", revert_show(revert, path, shown));
+	return target_mount_failed(target_mount_of(revert->subject->target), r, what, revert->err);
+}
+
+const char *revert_show(const struct revert *revert, const char *path,
+			char ret[static SUBJECT_SHOWN_SIZE])
+{
+	const struct subject_path *of = subject_find(revert->subject, path);
+	const char *to = revert->options.to;
+	char place[PATH_MAX];
+
+	if (!to || !of)
+		return subject_show(revert->subject, path, ret);
+	const size_t parent = inventory_parent_length(of->path);
+	const char *side = of->implied ? revert_side_suffix(of->path) : NULL;
+	if (revert->to_directory)
+		(void)snprintf(place, sizeof(place), "%s%s%s", to,
+			       to[strlen(to) - 1] == '/' ? "" : "/",
+			       of->path + parent + (parent > 0));
+	else
+		(void)snprintf(place, sizeof(place), "%s%s", to, side ? side : "");
+	return subject_show_at(of, path, place, ret);
+}
+
+/* Reads STATE, and the present, again if the subject grows by the files of a database. */
+MUST_CHECK static int read_with_databases(struct revert *revert, struct moment *state)
+{
+	int r = moment_read(revert->subject, state, MOMENT_WHOLE);
+	if (r == 0)
+		r = revert_add_databases(revert, state);
+	if (r <= 0)
+		return r;
+	moment_done(&revert->present);
+	moment_done(state);
+	r = state->source == MOMENT_BUCKET
+		    ? moment_fetch(revert->subject, state->time_ns, state, revert->err)
+		    : moment_read(revert->subject, state, MOMENT_WHOLE);
+	return r < 0 ? r : moment_read(revert->subject, &revert->present, MOMENT_WHOLE);
+}
+
+/* Without its contents, no state could be chosen. */
+MUST_CHECK static int refuse_closed(const struct revert *revert, const struct moment *state)
+{
+	char shown[SUBJECT_SHOWN_SIZE];
+
+	for (size_t i = 0; i < state->files.count; i++) {
+		const struct inventory_entry *entry = &state->files.entries[i];
+		if (entry->cover != COVER_CLOSED)
+			continue;
+		const bool is_present = state->source == MOMENT_PRESENT;
+		return reterr_set(
+			revert->err, -EACCES, "'%.200s' %s closed to this user: %s",
+			subject_show(revert->subject, entry->path, shown),
+			is_present ? "is" : "was",
+			is_present && entry->attr.uid == geteuid()
+				? "open it with `chmod -R u+rX`, or leave it out with --exclude"
+				: "leave it out with --exclude, or revert as root");
+	}
 	return 0;
 }
 
-/* As with cp, an existing directory receives the file under its own name. */
-MUST_CHECK static int name_dest(struct revert *revert, struct reterr *err)
+/* A path that only the present has stays. One that neither has is probably a typing error. */
+MUST_CHECK static int check_paths(const struct revert *revert)
+{
+	const struct subject *subject = revert->subject;
+	char time[UTC_TEXT_SIZE];
+	size_t named = 0;
+
+	(void)utc_format((uint64_t)revert->past.time_ns, time);
+	for (size_t i = 0; i < subject->count; i++)
+		named += !subject->paths[i].implied;
+	for (size_t i = 0; i < subject->count; i++) {
+		const struct subject_path *path = &subject->paths[i];
+		if (path->implied || inventory_find(&revert->past.files, path->path))
+			continue;
+		if (named > 1 && revert->past.files.count > 0 &&
+		    inventory_find(&revert->present.files, path->path))
+			log_warning("'%s' did not exist in the state of %s, and stays as it is",
+				    path->shown, time);
+		else
+			return reterr_set(
+				revert->err, -ENOENT,
+				"%s%.150s%s did not exist in the state of %s; `protofs history` lists its versions",
+				named > 1 ? "'" : "it", named > 1 ? path->shown : "",
+				named > 1 ? "'" : "", time);
+	}
+	return 0;
+}
+
+static bool matches_any(const struct subject *subject, const struct subject_exclusion *exclusion,
+			const struct inventory *files)
+{
+	for (size_t i = 0; i < files->count; i++)
+		if (files->entries[i].cover &&
+		    subject_matches(subject, exclusion, files->entries[i].path))
+			return true;
+	return false;
+}
+
+static void warn_of_covered(const struct revert *revert)
+{
+	const struct subject *subject = revert->subject;
+	const struct inventory *files = &revert->present.files;
+	char shown[SUBJECT_SHOWN_SIZE];
+
+	for (size_t i = 0; !revert->options.to && i < files->count; i++)
+		if (files->entries[i].cover == COVER_MOUNT)
+			log_warning("skipping '%s', which is another mount",
+				    subject_show(subject, files->entries[i].path, shown));
+	for (size_t i = 0; i < subject->exclusions.count; i++) {
+		const struct subject_exclusion *exclusion = &subject->exclusions.items[i];
+		if (!matches_any(subject, exclusion, files) &&
+		    !matches_any(subject, exclusion, &revert->past.files))
+			log_warning("--exclude '%s' matches nothing", exclusion->given);
+	}
+}
+
+int revert_plan(struct revert *revert)
 {
 	const char *to = revert->options.to;
 	struct stat st;
 
-	const bool into = stat(to, &st) == 0 && S_ISDIR(st.st_mode);
-	if (snprintf(revert->dest, PATH_MAX, "%s%s%s", to, into ? "/" : "",
-		     into ? basename(revert->subject->path) : "") >= PATH_MAX)
-		return -ENAMETOOLONG;
-	return lstat(revert->dest, &st) < 0
-		       ? 0
-		       : reterr_set(err, -EEXIST, "'%.200s' exists: give --to a new name",
-				    revert->dest);
-}
-
-MUST_CHECK static int list_changes(struct revert *revert, const struct inventory *present,
-				   struct reterr *err)
-{
-	char time[UTC_TEXT_SIZE];
-
-	int r = moment_read(revert->subject, &revert->past, MOMENT_WHOLE);
-	if (r == 0 && revert->past.files.count == 0)
-		return reterr_set(
-			err, -ENOENT,
-			"it did not exist in the state of %s; `protofs history` lists its versions",
-			utc_format((uint64_t)revert->past.time_ns, time));
+	revert->to_directory = to && stat(to, &st) == 0 && S_ISDIR(st.st_mode);
+	if (to && !revert->to_directory && revert->subject->count > 1)
+		return reterr_set(revert->err, -ENOTDIR,
+				  "with several paths, --to must name an existing directory");
+	revert->present.time_ns = INT64_MAX;
+	int r = read_with_databases(revert, &revert->present);
+	if (r == 0 && !to)
+		r = refuse_closed(revert, &revert->present);
 	if (r == 0)
-		r = check_transparent(&revert->past.files, err);
+		r = revert_choose(revert);
 	if (r == 0)
-		r = check_transparent(present, err);
+		r = read_with_databases(revert, &revert->past);
 	if (r == 0)
-		r = inventory_compare(present, &revert->past.files, &revert->changes);
-	return r < 0 ? r : 0;
-}
-
-int revert_plan(struct revert *revert, struct reterr *err)
-{
-	const struct revert_options *options = &revert->options;
-	struct choice choice = {.revert = revert};
-	CLEANUP(timeline_close)
-	struct timeline timeline = {.subject = revert->subject,
-				    .limit = options->local || options->snapshot ? 0 : UINT64_MAX,
-				    .fn = take_previous,
-				    .arg = &choice};
-
-	int r = options->to ? name_dest(revert, err) : 0;
+		r = refuse_closed(revert, &revert->past);
 	if (r == 0)
-		r = timeline_open(&timeline);
+		r = check_paths(revert);
 	if (r == 0)
-		r = moment_read(revert->subject, &choice.present, MOMENT_WHOLE);
-	if (r == 0)
-		r = choose(revert, &timeline, err);
-	if (r == 0)
-		r = list_changes(revert,
-				 options->to ? &(struct inventory){0} : &choice.present.files, err);
-	moment_done(&choice.present);
-	return r;
-}
-
-MUST_CHECK static int plan_for(struct revert *revert, const struct moment *past, struct reterr *err)
-{
-	revert_done(revert);
-	revert->past = (struct moment){0};
-	revert->options.snapshot = past->source == MOMENT_SNAPSHOT ? past->snapshot : NULL;
-	revert->options.at_ns = (uint64_t)past->time_ns;
-	return revert_plan(revert, err);
-}
-
-int revert_plan_both(struct revert *files, struct revert *records, struct reterr *err)
-{
-	const bool previous = !files->options.snapshot && !files->options.at_ns;
-	struct reterr why = {0};
-
-	const int found = previous ? revert_plan(records, &why) : -ENOENT;
-	if (found < 0 && found != -ENOENT)
-		return reterr_set(err, timeline_explain(found, &why), "%s", why.text);
-	const int r = revert_plan(files, err);
-	if (found == 0 &&
-	    (r == -ENOENT || (r == 0 && records->past.time_ns > files->past.time_ns))) {
-		*err = (struct reterr){0};
-		return plan_for(files, &records->past, err);
-	}
-	return r < 0 ? r : plan_for(records, &files->past, err);
+		r = to ? list_copies(revert) : revert_list(revert, &revert->past, &revert->changes);
+	if (r < 0)
+		return r;
+	warn_of_covered(revert);
+	return find_subtrees(revert);
 }
 
 void revert_done(struct revert *revert)
 {
+	revert_changes_done(&revert->changes);
+	moment_done(&revert->present);
 	moment_done(&revert->past);
-	inventory_done(&revert->changes);
 }

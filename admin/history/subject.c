@@ -1,34 +1,32 @@
-/* Finds a path in the mount, in its snapshots and in its bucket, and takes its inventory there. */
+/* Resolves the user's paths and patterns in a mount. */
 #include "admin/history/subject.h"
 
 #include <errno.h>
-#include <fcntl.h>
+#include <fnmatch.h>
 #include <libgen.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "admin/branch/mount_path.h"
-#include "admin/branch/stage.h"
 #include "admin/export/selection.h"
 #include "admin/target/mount.h"
 #include "admin/target/snapshots.h"
-#include "base/dir_iter.h"
-#include "base/fd.h"
-#include "base/hash.h"
+#include "base/array.h"
+#include "base/compare.h"
 #include "cloud/backend/memo.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/node.h"
 #include "store/config/settings.h"
-#include "tree/hidden.h"
 #include "tree/snapshot_atoms.h"
 
-/* ---- The subject ----------------------------------------------------------------------------- */
+/* ---- Resolving ------------------------------------------------------------------------------- */
 
-static bool is_view(const struct stat *st)
-{
-	return st->st_ino < NODE_FIXED_MAX && st->st_ino != inode_number_of(NODE_TOP);
-}
+struct resolved {
+	char path[PATH_MAX];
+	const char *unsaid; /* what the user's spelling lacks at its end */
+};
 
 static bool take_component(const char **path, const char *name)
 {
@@ -40,315 +38,277 @@ static bool take_component(const char **path, const char *name)
 }
 
 /* Accepts every spelling of a record's path, and refuses the other views. */
-MUST_CHECK static int classify(struct subject *subject, const char *path, struct reterr *err)
+MUST_CHECK static int classify(const struct mountinfo *mount, const char *path,
+			       struct resolved *ret, struct reterr *err)
 {
 	char first[PATH_MAX];
 	struct stat st;
 
-	(void)snprintf(first, sizeof(first), "%s/%.*s", subject->mount.mountpoint,
-		       (int)strcspn(path, "/"), path);
-	subject->of_records = lstat(first, &st) == 0 && is_view(&st);
-	if (subject->of_records) {
-		(void)take_component(&path, LAYOUT_DIRECTORY);
-		if (!take_component(&path, "atoms") ||
-		    (*path && !take_component(&path, "in") && !take_component(&path, "by-name")))
-			return reterr_set(
-				err, -EINVAL,
-				"only files and the records in atoms/by-name have a history: name the original, not its copy in a snapshot. For roots, use `protofs root`");
+	(void)snprintf(first, sizeof(first), "%s/%.*s", mount->mountpoint, (int)strcspn(path, "/"),
+		       path);
+	ret->unsaid = "";
+	if (lstat(first, &st) < 0 || !inode_number_is_view(st.st_ino)) {
+		(void)snprintf(ret->path, sizeof(ret->path), "%s", path);
+		return 0;
 	}
-	(void)snprintf(subject->path, sizeof(subject->path), "%s", path);
-	return 0;
+	(void)take_component(&path, LAYOUT_DIRECTORY);
+	const bool in_atoms = take_component(&path, "atoms");
+	if (in_atoms && !*path)
+		ret->unsaid = "/by-name";
+	else if (!in_atoms || (!take_component(&path, "in") && !take_component(&path, "by-name")))
+		return reterr_set(
+			err, -EINVAL,
+			"only files and the records in atoms/by-name have a history: name the original, not its copy in a snapshot. For roots, use `protofs root`");
+	return snprintf(ret->path, sizeof(ret->path), TREE_RECORDS_PATH "%s%s", *path ? "/" : "",
+			path) < PATH_MAX
+		       ? 0
+		       : reterr_set(err, -ENAMETOOLONG, "%s", strerror(ENAMETOOLONG));
+}
+
+/* MOUNT is as for mount_path_resolve(). A link in a mount stands for itself. */
+MUST_CHECK static int resolve(const char *path, struct mountinfo *mount, struct resolved *ret,
+			      struct reterr *err)
+{
+	char copy[PATH_MAX], resolved[PATH_MAX], below[PATH_MAX];
+	const char *link = strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
+	struct stat st;
+
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	int r = lstat(path, &st) == 0 && S_ISLNK(st.st_mode)
+			? mount_path_resolve(dirname(copy), resolved, mount, NULL)
+			: -EXDEV;
+	if (r < 0) {
+		link = "";
+		mountinfo_done(mount);
+		r = mount_path_resolve(path, resolved, mount, err);
+	}
+	if (r < 0)
+		return r;
+	if (snprintf(below, sizeof(below), "%s/%s", resolved + strlen(mount->mountpoint), link) >=
+		    PATH_MAX ||
+	    selection_normalize(below) < 0)
+		return reterr_set(err, -ENAMETOOLONG, "%s", strerror(ENAMETOOLONG));
+	return classify(mount, below, ret, err);
+}
+
+/* ---- The paths ------------------------------------------------------------------------------- */
+
+static int compare_to_path(const void *item, const void *path)
+{
+	return selection_order(((const struct subject_path *)item)->path, path);
+}
+
+static size_t position_of(const struct subject *subject, const char *path)
+{
+	return array_lower_bound(subject->paths, subject->count, sizeof(*subject->paths), path,
+				 compare_to_path);
+}
+
+const struct subject_path *subject_find(const struct subject *subject, const char *path)
+{
+	const size_t at = position_of(subject, path);
+
+	if (at < subject->count && strcmp(subject->paths[at].path, path) == 0)
+		return &subject->paths[at];
+	if (at > 0 && inventory_is_within(path, subject->paths[at - 1].path))
+		return &subject->paths[at - 1];
+	/* Records can lie between the top and its files. */
+	return at > 0 && inventory_is_within(path, subject->paths[0].path) ? subject->paths : NULL;
+}
+
+static void path_done(struct subject_path *path)
+{
+	free(path->path);
+	free(path->shown);
+}
+
+static void drop_paths_within(struct subject *subject, const char *directory)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < subject->count; i++) {
+		if (inventory_is_within(subject->paths[i].path, directory))
+			path_done(&subject->paths[i]);
+		else
+			subject->paths[kept++] = subject->paths[i];
+	}
+	subject->count = kept;
+}
+
+/* Returns 1 if the subject has grown. */
+MUST_CHECK static int insert(struct subject *subject, const char *path, const char *given,
+			     const char *unsaid, bool implied)
+{
+	struct subject_path added = {.implied = implied};
+	int length = (int)strlen(given);
+
+	if (subject_find(subject, path))
+		return 0;
+	while (length > 1 && given[length - 1] == '/')
+		length--;
+	if (asprintf(&added.shown, "%.*s%s", length, given, unsaid) < 0)
+		return -ENOMEM;
+	added.path = strdup(path);
+	if (!added.path || array_reserve(&subject->paths, &subject->capacity, subject->count + 1,
+					 sizeof(added)) < 0) {
+		path_done(&added);
+		return -ENOMEM;
+	}
+	drop_paths_within(subject, path);
+	const size_t at = position_of(subject, path);
+	memmove(&subject->paths[at + 1], &subject->paths[at],
+		(subject->count++ - at) * sizeof(added));
+	subject->paths[at] = added;
+	return 1;
+}
+
+MUST_CHECK static int insert_named(struct subject *subject, const struct resolved *resolved,
+				   const char *given, struct reterr *err)
+{
+	return insert(subject, resolved->path, given, resolved->unsaid, false) < 0
+		       ? reterr_set(err, -ENOMEM, "out of memory")
+		       : 0;
 }
 
 int subject_open(struct subject *subject, const char *path, struct reterr *err)
 {
-	char copy[PATH_MAX], resolved[PATH_MAX], below[PATH_MAX];
-	struct stat st;
+	struct resolved resolved = {.unsaid = ""};
 
-	/* A link in a mount stands for itself. */
-	const char *link = strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
-	(void)snprintf(copy, sizeof(copy), "%s", path);
-	int r = lstat(path, &st) == 0 && S_ISLNK(st.st_mode)
-			? mount_path_resolve(dirname(copy), resolved, &subject->mount, NULL)
-			: -EXDEV;
-	if (r < 0) {
-		link = "";
-		mountinfo_done(&subject->mount);
-		r = mount_path_resolve(path, resolved, &subject->mount, err);
-	}
+	int r = resolve(path, &subject->mount, &resolved, err);
+	if (r == 0)
+		r = insert_named(subject, &resolved, path, err);
 	if (r < 0)
 		return r;
-	if (snprintf(below, sizeof(below), "%s/%s", resolved + strlen(subject->mount.mountpoint),
-		     link) >= PATH_MAX ||
-	    selection_normalize(below) < 0)
-		return reterr_set(err, -ENAMETOOLONG, "%s", strerror(ENAMETOOLONG));
 	subject->reads_all = geteuid() == 0 || !subject->mount.allow_other;
-	r = classify(subject, below, err);
-	if (r == 0 && block_memo_new(&subject->settings->memo) < 0)
-		r = reterr_set(err, -ENOMEM, "out of memory");
-	return r < 0 ? r : target_mount_open(subject->mount.mountpoint, err, &subject->target);
+	if (block_memo_new(&subject->settings->memo) < 0)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	return target_mount_open(subject->mount.mountpoint, err, &subject->target);
 }
 
-bool subject_records(const struct subject *subject, struct subject *ret)
+int subject_add(struct subject *subject, const char *path, struct reterr *err)
 {
-	*ret = *subject;
-	ret->of_records = true;
-	return !subject->of_records && !*subject->path &&
-	       target_snapshot_holds_names(subject->target);
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	struct resolved resolved = {.unsaid = ""};
+
+	const int r = resolve(path, &mount, &resolved, err);
+	if (r < 0)
+		return r;
+	if (mount.device != subject->mount.device)
+		return reterr_set(
+			err, -EXDEV,
+			"it lies in another filesystem than '%.200s': revert each by itself",
+			subject->paths[0].shown);
+	return insert_named(subject, &resolved, path, err);
+}
+
+int subject_imply(struct subject *subject, const char *path, const char *shown)
+{
+	return insert(subject, path, shown, "", true);
+}
+
+int subject_imply_records(struct subject *subject)
+{
+	const struct subject_path *top = subject->paths;
+
+	if (*top->path || !target_snapshot_holds_names(subject->target))
+		return 0;
+	return insert(subject, TREE_RECORDS_PATH, top->shown, "/" TREE_RECORDS_PATH, true);
 }
 
 void subject_close(struct subject *subject)
 {
+	for (size_t i = 0; i < subject->count; i++)
+		path_done(&subject->paths[i]);
+	free(subject->paths);
+	for (size_t i = 0; i < subject->exclusions.count; i++) {
+		free(subject->exclusions.items[i].pattern);
+		free(subject->exclusions.items[i].resolved);
+	}
+	free(subject->exclusions.items);
 	block_memo_free(subject->settings->memo);
 	subject->settings->memo = NULL;
 	target_close(subject->target);
 	mountinfo_done(&subject->mount);
 }
 
-/* ---- States ---------------------------------------------------------------------------------- */
+/* ---- Exclusions ------------------------------------------------------------------------------ */
 
-struct reading {
-	const struct subject *subject;
-	struct moment *state;
-	char path[PATH_MAX]; /* in the mount, of the subject; in the bucket, of the current entry */
-	int result;
-};
-
-void moment_done(struct moment *state)
+int subject_exclude(struct subject *subject, const char *pattern)
 {
-	inventory_done(&state->files);
-	state->depth = MOMENT_UNREAD;
-	state->parents = 0;
-}
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	struct resolved resolved;
 
-bool moment_is_directory(const struct moment *state)
-{
-	return state->files.count > 0 && S_ISDIR(state->files.entries[0].mode);
-}
-
-MUST_CHECK static int add(const struct reading *reading, struct inventory_entry entry,
-			  const char *path)
-{
-	struct moment *state = reading->state;
-
-	if (reading->subject->of_records) { /* whose other attributes depend on the mount */
-		entry.mode &= S_IFMT;
-		entry.uid = entry.gid = 0;
-	}
-	if (state->files.count == 0 || entry.ctime_ns > state->changed_ns)
-		state->changed_ns = entry.ctime_ns;
-	return inventory_add(&state->files, entry, path);
-}
-
-static void note_parent(struct moment *state, uint64_t inode, int64_t ctime_ns)
-{
-	state->parents += hash64_of(&inode, sizeof(inode));
-	if (ctime_ns > state->parents_ns)
-		state->parents_ns = ctime_ns;
-}
-
-/* ---- Through the mount ----------------------------------------------------------------------- */
-
-int moment_open_start(const struct subject *subject, const struct moment *state)
-{
-	const int views = target_mount_of(subject->target)->top;
-	char path[PATH_MAX];
-
-	if (state->source == MOMENT_PRESENT) {
-		const int fd = openat(
-			views, subject->of_records ? "atoms/by-name" : subject->mount.mountpoint,
-			O_PATH | O_CLOEXEC);
-		return fd < 0 ? -errno : fd;
-	}
-	(void)snprintf(path, sizeof(path), "snap/%s/%s", state->snapshot,
-		       subject->of_records ? TREE_RECORDS_PATH : "");
-	const int r = mount_path_open(views, path);
-	return r == -ENOENT ? -ESTALE : r;
-}
-
-static struct inventory_entry entry_of(const struct reading *reading, const struct stat *st)
-{
-	const struct moment *state = reading->state;
-	const uint64_t inode =
-		st->st_ino - (state->source == MOMENT_PRESENT
-				      ? inode_number_of(node_of_tree(0))
-				      : inode_number_in_snapshot(state->snapshot, 0));
-
-	return (struct inventory_entry){.inode = inode < TREE_INODE_MAX ? inode : 0,
-					.size = (uint64_t)st->st_size,
-					.mtime_ns = moment_ns_of(st->st_mtim),
-					.ctime_ns = moment_ns_of(st->st_ctim),
-					.mode = st->st_mode,
-					.uid = st->st_uid,
-					.gid = st->st_gid,
-					.opaque = st->st_dev != reading->subject->mount.device};
-}
-
-static enum dir_walk_step visit(void *arg, const struct dir_walk_entry *found)
-{
-	struct reading *reading = arg;
-	struct inventory *files = &reading->state->files;
-	struct inventory_entry entry = entry_of(reading, &found->st);
-
-	if (found->error == -ENOENT && reading->state->source == MOMENT_PRESENT)
-		return DIR_WALK_SKIP; /* deleted meanwhile */
-	if (found->error == -EACCES &&
-	    files->count > 0) { /* the last entry is the closed directory */
-		files->entries[files->count - 1].opaque = true;
-		return DIR_WALK_SKIP;
-	}
-	if (found->error == 0 && found->parent && !entry.opaque &&
-	    (is_view(&found->st) || entry.inode == TREE_SPACE || stage_is_name(found->name)))
-		return DIR_WALK_SKIP;
-	reading->result = found->error < 0
-				  ? found->error
-				  : add(reading, entry, found->path + strlen(reading->path));
-	if (reading->result < 0)
-		return DIR_WALK_STOP;
-	return entry.opaque || reading->state->depth == MOMENT_SHALLOW ? DIR_WALK_SKIP
-								       : DIR_WALK_CONTINUE;
-}
-
-/* Notes the directories of the subject's path that come before REST. */
-MUST_CHECK static int read_parents(const struct reading *reading, int start, const char *rest)
-{
-	char path[PATH_MAX];
-	struct stat st;
-
-	(void)snprintf(path, sizeof(path), "%.*s%s", (int)(rest - reading->subject->path),
-		       reading->subject->path, *rest ? "" : "/");
-	for (char *slash; (slash = strrchr(path, '/')) && slash > path;) {
-		*slash = '\0';
-		if (fstatat(start, path, &st, 0) < 0)
-			return -errno;
-		note_parent(reading->state, entry_of(reading, &st).inode, moment_ns_of(st.st_ctim));
-	}
-	return 0;
-}
-
-int moment_read(const struct subject *subject, struct moment *state, enum moment_depth depth)
-{
-	struct reading reading = {.subject = subject, .state = state};
-	const char *rest = subject->path;
-	struct stat st;
-
-	if (state->depth >= depth)
+	if (ARRAY_APPEND(&subject->exclusions, items,
+			 (struct subject_exclusion){.given = pattern}) < 0)
+		return -ENOMEM;
+	struct subject_exclusion *added = &subject->exclusions.items[subject->exclusions.count - 1];
+	added->pattern = strdup(pattern);
+	if (!added->pattern)
+		return -ENOMEM;
+	for (size_t end = strlen(pattern); end > 1 && pattern[end - 1] == '/'; end--)
+		added->pattern[end - 1] = '\0';
+	if (resolve(added->pattern, &mount, &resolved, &(struct reterr){0}) < 0 ||
+	    mount.device != subject->mount.device)
 		return 0;
-	moment_done(state);
-	CLEANUP(fd_close) int start = moment_open_start(subject, state);
-	CLEANUP(fd_close) int directory = start < 0 ? start : mount_path_descend(start, &rest);
-	if (directory < 0 || fstat(directory, &st) < 0)
-		return directory < 0 ? directory : -errno;
-	state->changed_ns = moment_ns_of(st.st_ctim);
-	state->depth = *rest ? MOMENT_WHOLE : depth;
-	const int r = read_parents(&reading, start, rest);
-	if (r < 0 || strchr(rest, '/'))
-		return r;
-	if (*rest && fstatat(directory, rest, &st, AT_SYMLINK_NOFOLLOW) < 0)
-		return errno == ENOENT ? 0 : -errno;
-	if (*rest)
-		return add(&reading, entry_of(&reading, &st), "");
-	(void)snprintf(reading.path, sizeof(reading.path), "/proc/self/fd/%d", directory);
-	dir_walk(reading.path, visit, &reading);
-	inventory_sort(&state->files);
-	return reading.result;
+	added->resolved = strdup(resolved.path);
+	return added->resolved ? 0 : -ENOMEM;
 }
 
-/* ---- From the bucket ------------------------------------------------------------------------- */
-
-int moment_open_point(const struct subject *subject, int64_t at_ns, struct export_source *source,
-		      struct export_node *ret_start, struct reterr *err)
+/* A name such as "[id]" also stands for itself. */
+static bool fits(const char *pattern, const char *path)
 {
-	const struct export_origin origin = {
-		.kind = EXPORT_BUCKET, .settings = subject->settings, .at_ns = (uint64_t)at_ns};
-
-	*ret_start = subject->of_records ? (struct export_node){EXPORT_NODE_NAMES, TREE_NAMES}
-					 : EXPORT_NODE_TOP;
-	const int r = export_source_open(&origin, source, err);
-	return r == 0 && source->damaged
-		       ? reterr_set(
-				 err, -EBADMSG,
-				 "a recovery point is damaged; `protofs export --at` rescues what it can")
-		       : r;
+	return strcmp(pattern, path) == 0 || fnmatch(pattern, path, FNM_PATHNAME) == 0;
 }
 
-MUST_CHECK static int attr_of(struct export_source *source, struct export_node node,
-			      struct tree_attr *ret)
+static const char *rest_of(const struct subject_path *of, const char *path)
 {
-	return node.kind == EXPORT_NODE_NAMES ? tree_attr(source->tree, node.id, ret)
-					      : export_node_attr(source, node, ret);
+	path += strlen(of->path);
+	return path + (*path == '/');
 }
 
-MUST_CHECK static int add_node(struct reading *reading, struct export_source *source,
-			       struct export_node node)
+bool subject_matches(const struct subject *subject, const struct subject_exclusion *exclusion,
+		     const char *path)
 {
-	CLEANUP(export_listing_done) struct export_listing listing = {0};
-	const size_t length = strlen(reading->path), room = sizeof(reading->path) - length;
-	struct tree_attr attr;
+	const char *pattern = exclusion->pattern;
 
-	int r = attr_of(source, node, &attr);
-	if (r < 0)
-		return r;
-	const struct inventory_entry entry = {.inode = attr.inode,
-					      .size = attr.size,
-					      .mtime_ns = attr.mtime_ns,
-					      .ctime_ns = attr.ctime_ns,
-					      .mode = attr.mode,
-					      .uid = attr.uid,
-					      .gid = attr.gid};
-	r = add(reading, entry, reading->path);
-	if (r == 0 && S_ISDIR(attr.mode))
-		export_node_list(source, node, &listing);
-	for (size_t i = 0; r == 0 && i < listing.count; i++) {
-		const struct export_child *child = &listing.children[i];
-		if ((child->node.kind != EXPORT_NODE_TREE &&
-		     child->node.kind != EXPORT_NODE_RECORD) ||
-		    stage_is_name(child->name))
-			continue;
-		r = (size_t)snprintf(reading->path + length, room, "/%s", child->name) < room
-			    ? add_node(reading, source, child->node)
-			    : -ENAMETOOLONG;
+	if (exclusion->resolved && fits(exclusion->resolved, path))
+		return true;
+	if (!strchr(pattern, '/')) {
+		const size_t parent = inventory_parent_length(path);
+		return *path && fits(pattern, path + parent + (parent > 0));
 	}
-	return r < 0 ? r : listing.error;
+	if (!text_skip(&pattern, "./"))
+		(void)text_skip(&pattern, "/");
+	return fits(pattern, rest_of(subject_find(subject, path), path));
 }
 
-MUST_CHECK static int fetch_parents(const struct reading *reading, struct tree *tree)
+bool subject_excludes(const struct subject *subject, const char *path)
 {
-	struct tree_attr attr = {.inode = TREE_TOP};
-	char path[PATH_MAX];
-
-	memcpy(path, reading->subject->path, sizeof(path));
-	for (char *rest = path; !reading->subject->of_records && rest && *rest;) {
-		const int r = tree_lookup(tree, attr.inode, strsep(&rest, "/"), &attr);
-		if (r < 0 || !S_ISDIR(attr.mode))
-			return r == -ENOENT ? 0 : r;
-		note_parent(reading->state, attr.inode, attr.ctime_ns);
-	}
-	return 0;
+	for (size_t i = 0; i < subject->exclusions.count; i++)
+		if (subject_matches(subject, &subject->exclusions.items[i], path))
+			return true;
+	return false;
 }
 
-int moment_fetch(const struct subject *subject, int64_t at_ns, struct moment *state,
-		 struct reterr *err)
-{
-	CLEANUP(export_source_close) struct export_source source = {0};
-	struct reading reading = {.subject = subject, .state = state};
-	struct tree_attr parent = {0};
-	struct export_node node;
+/* ---- Output ---------------------------------------------------------------------------------- */
 
-	int r = moment_open_point(subject, at_ns, &source, &node, err);
-	if (r < 0)
-		return r;
-	*state = (struct moment){
-		.source = MOMENT_BUCKET, .time_ns = (int64_t)source.time_ns, .depth = MOMENT_WHOLE};
-	r = selection_descend(&source, &node, subject->path);
-	if (r == 0) {
-		r = add_node(&reading, &source, node);
-	} else if (r == -ENOENT || r == -ENOTDIR) {
-		r = attr_of(&source, node, &parent);
-		state->changed_ns = parent.ctime_ns;
-	}
-	if (r == 0)
-		r = fetch_parents(&reading, source.tree);
-	inventory_sort(&state->files);
-	return r < 0 ? reterr_set(err, r, "cannot read a recovery point: %s", strerror(-r)) : 0;
+const char *subject_show_at(const struct subject_path *of, const char *path, const char *place,
+			    char ret[static SUBJECT_SHOWN_SIZE])
+{
+	const char *rest = rest_of(of, path);
+	const bool needs_slash = *rest && place[strlen(place) - 1] != '/';
+
+	(void)snprintf(ret, SUBJECT_SHOWN_SIZE, "%s%s%s", place, needs_slash ? "/" : "", rest);
+	return ret;
+}
+
+const char *subject_show(const struct subject *subject, const char *path,
+			 char ret[static SUBJECT_SHOWN_SIZE])
+{
+	const struct subject_path *of = subject_find(subject, path);
+
+	if (of)
+		return subject_show_at(of, path, of->shown, ret);
+	return subject_show_at(&(struct subject_path){.path = (char[]){""}}, path,
+			       subject->mount.mountpoint, ret);
 }

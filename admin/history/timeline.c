@@ -29,11 +29,12 @@
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
+#include "store/locate/relay.h"
 #include "store/remote/cloud.h"
 #include "tree/lsm/inode.h"
 #include "tree/snapshot_atoms.h"
 
-enum { MISSES_MAX = 8, OLDEST_TRIES_MAX = 12, PATIENCE_MS = 2000 };
+enum { MISSES_MAX = 8, OLDEST_TRIES_MAX = 12, PATIENCE_MS = 2000, SECOND_NS = 1000000000 };
 
 /* ---- The sources ----------------------------------------------------------------------------- */
 
@@ -71,8 +72,10 @@ static void open_bucket(struct timeline *timeline)
 	int r = locate_bucket(subject->mount.mountpoint, LOCATE_WITH_KEY, subject->settings, &why);
 	if (r == 0 && !subject->reads_all)
 		r = reterr_set(&why, -EPERM, "other users share this mount, so that needs root");
-	if (r == 0)
+	if (r == 0) {
+		locate_relay(subject->mount.mountpoint, subject->settings);
 		r = read_range(subject->settings, &range, &why);
+	}
 	timeline->oldest_ns = (int64_t)range.oldest_ns;
 	timeline->newest_ns = (int64_t)range.newest_ns;
 	/* There is no bucket, none that this user can know of, or no point yet. */
@@ -122,6 +125,8 @@ MUST_CHECK static int add_state(struct timeline *timeline, enum moment_source so
 	struct moment state = {.source = source, .time_ns = time_ns};
 
 	(void)snprintf(state.snapshot, sizeof(state.snapshot), "%s", name);
+	if (timeline->count > 0 && source == MOMENT_SNAPSHOT)
+		timeline->states[timeline->count - 1].next_ns = time_ns;
 	return ARRAY_APPEND(timeline, states, state);
 }
 
@@ -153,22 +158,64 @@ void timeline_close(struct timeline *timeline)
 	free(timeline->states);
 }
 
-bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret)
+const struct moment *timeline_snapshot(const struct timeline *timeline, const char *name)
+{
+	for (size_t i = 0; i + 1 < timeline->count; i++)
+		if (strcmp(timeline->states[i].snapshot, name) == 0)
+			return &timeline->states[i];
+	return NULL;
+}
+
+/* Searches the first COUNT snapshots. After a wrong clock, their times need not rise. */
+static const struct moment *snapshot_at(const struct timeline *timeline, size_t count,
+					int64_t at_ns)
 {
 	const struct moment *best = NULL;
 
-	for (size_t i = 0; i + 1 < timeline->count; i++)
-		if (timeline->states[i].time_ns <= at_ns)
-			best = &timeline->states[i];
-	if (timeline->limit > 0 && at_ns >= timeline->oldest_ns && fetch(timeline, at_ns, ret) &&
+	for (const struct moment *state = timeline->states; state < timeline->states + count;
+	     state++)
+		if (state->time_ns <= at_ns && (!best || state->time_ns >= best->time_ns))
+			best = state;
+	return best;
+}
+
+const struct moment *timeline_snapshot_at(const struct timeline *timeline, int64_t at_ns)
+{
+	return snapshot_at(timeline, timeline->count - 1, at_ns);
+}
+
+/* Returns the time of the first snapshot that is listed with the time AT_NS, or else AT_NS. */
+static int64_t exact_time(const struct timeline *timeline, int64_t at_ns)
+{
+	for (size_t i = 0; i + 1 < timeline->count; i++) {
+		const int64_t time_ns = timeline->states[i].time_ns;
+		if (time_ns - time_ns % SECOND_NS == at_ns)
+			return time_ns;
+	}
+	return at_ns;
+}
+
+static bool state_at(struct timeline *timeline, size_t snapshots, int64_t at_ns, struct moment *ret)
+{
+	const struct moment *best = snapshot_at(timeline, snapshots, at_ns);
+
+	if (timeline->limit > 0 && at_ns >= timeline->oldest_ns &&
+	    (!best || best->time_ns < at_ns) && fetch(timeline, at_ns, ret) &&
 	    (!best || ret->time_ns > best->time_ns))
 		return true;
 	moment_done(ret);
 	if (best) {
-		*ret = (struct moment){.source = MOMENT_SNAPSHOT, .time_ns = best->time_ns};
+		*ret = (struct moment){.source = MOMENT_SNAPSHOT,
+				       .time_ns = best->time_ns,
+				       .next_ns = best->next_ns};
 		memcpy(ret->snapshot, best->snapshot, sizeof(ret->snapshot));
 	}
 	return best != NULL;
+}
+
+bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret)
+{
+	return state_at(timeline, timeline->count - 1, exact_time(timeline, at_ns), ret);
 }
 
 /* ---- Comparing ------------------------------------------------------------------------------- */
@@ -179,29 +226,34 @@ struct filter {
 	int result;
 };
 
-static void add_if_below(void *arg, char change, const char *path)
+static bool is_in_subject(const struct subject *subject, char *path)
+{
+	if (strstr(path, STAGE_PREFIX) ||
+	    (selection_is_below(path, LAYOUT_DIRECTORY) && !inventory_is_record(path)))
+		return false;
+	const struct subject_path *of = subject_find(subject, path);
+	bool excluded = !of;
+	for (size_t end = strlen(path); !excluded && end >= MAX(1, strlen(of->path)); end--) {
+		const char next = path[end];
+		path[end] = '\0';
+		excluded = (!next || next == '/') && subject_excludes(subject, path);
+		path[end] = next;
+	}
+	return !excluded;
+}
+
+static void add_if_in_subject(void *arg, char change, const char *listed)
 {
 	struct filter *filter = arg;
-	const struct subject *subject = filter->subject;
-	char below[PATH_MAX];
+	const bool is_directory = listed[strlen(listed) - 1] == '/';
+	const struct inventory_entry entry = {.change = change,
+					      .attr.mode = is_directory ? S_IFDIR : 0};
+	char path[PATH_MAX];
 
-	if (subject->of_records ? !selection_is_below(path, TREE_RECORDS_PATH)
-				: selection_is_below(path, LAYOUT_DIRECTORY))
-		return;
-	path += subject->of_records ? sizeof(TREE_RECORDS_PATH) : 0;
-	if (filter->result < 0 || (*subject->path && !selection_is_below(path, subject->path)) ||
-	    strstr(path, STAGE_PREFIX))
-		return;
-	const bool is_directory = path[strlen(path) - 1] == '/';
-	path += strlen(subject->path);
-	filter->result = snprintf(below, sizeof(below), "%s%.*s", *subject->path ? "" : "/",
-				  (int)strlen(path) - is_directory, path) < PATH_MAX
-				 ? inventory_add(filter->changes,
-						 (struct inventory_entry){
-							 .change = change,
-							 .mode = is_directory ? S_IFDIR : 0},
-						 below)
-				 : -ENAMETOOLONG;
+	const bool fits = snprintf(path, sizeof(path), "%.*s", (int)strlen(listed) - is_directory,
+				   listed) < PATH_MAX;
+	if (filter->result == 0 && is_in_subject(filter->subject, path))
+		filter->result = fits ? inventory_add(filter->changes, entry, path) : -ENAMETOOLONG;
 }
 
 MUST_CHECK static int read_both(const struct subject *subject, struct moment *a, struct moment *b)
@@ -210,46 +262,64 @@ MUST_CHECK static int read_both(const struct subject *subject, struct moment *a,
 	return r < 0 ? r : moment_read(subject, b, MOMENT_WHOLE);
 }
 
-/* As inventory_compare(). The daemon compares directories of snapshots without listing them. */
-MUST_CHECK static int compare(const struct subject *subject, struct moment *older,
+static bool has_copies(const struct timeline *timeline, const struct moment *a,
+		       const struct moment *b)
+{
+	return timeline->reports_copies && moment_has_copies(timeline->subject, a, b);
+}
+
+/* As inventory_compare(), for states that have been read whole. */
+MUST_CHECK static int compare_read(const struct timeline *timeline, struct moment *older,
+				   struct moment *newer, struct inventory *changes)
+{
+	struct comparison comparison = {.subject = timeline->subject, .from = older, .to = newer};
+
+	const int r = comparison_run(&comparison, changes);
+	return r == 0 ? has_copies(timeline, older, newer) : r;
+}
+
+/* The same for any states. The daemon compares directories of snapshots without listing them. */
+MUST_CHECK static int compare(const struct timeline *timeline, struct moment *older,
 			      struct moment *newer, struct inventory *changes)
 {
+	const struct subject *subject = timeline->subject;
 	struct filter filter = {.subject = subject, .changes = changes};
 
 	int r = moment_read(subject, older, MOMENT_SHALLOW);
 	if (r == 0 && subject->reads_all && older->depth == MOMENT_SHALLOW &&
 	    newer->source != MOMENT_BUCKET) {
 		r = target_snapshot_diff(subject->target, older->snapshot,
-					 *newer->snapshot ? newer->snapshot : NULL, add_if_below,
-					 &filter, &(struct reterr){0});
+					 *newer->snapshot ? newer->snapshot : NULL,
+					 add_if_in_subject, &filter, &(struct reterr){0});
 		if (r == 0)
-			return filter.result < 0 ? filter.result : changes->count > 0;
+			return filter.result < 0
+				       ? filter.result
+				       : changes->count > 0 || has_copies(timeline, older, newer);
 		r = 0; /* a listing works on a full disk too, or finds the cause */
 	}
 	if (r == 0)
 		r = read_both(subject, older, newer);
-	return r < 0 ? r : inventory_compare(&older->files, &newer->files, changes);
+	return r < 0 ? r : compare_read(timeline, older, newer, changes);
 }
 
-static bool differ(const struct moment *a, const struct moment *b)
+static bool differ(const struct timeline *timeline, struct moment *a, struct moment *b)
 {
-	return inventory_compare(&a->files, &b->files, NULL) != 0;
+	return compare_read(timeline, a, b, NULL) != 0;
 }
 
 /* Whether nothing can have come and gone between the two either. */
-static bool is_quiet(const struct moment *older, const struct moment *newer)
+static bool is_quiet(const struct timeline *timeline, struct moment *older, struct moment *newer)
 {
-	return !differ(older, newer) && older->parents == newer->parents &&
+	return !differ(timeline, older, newer) && older->parents == newer->parents &&
 	       (older->changed_ns == newer->changed_ns ||
 		newer->changed_ns + CLOCK_TICK_MAX_NS < older->time_ns);
 }
 
-MUST_CHECK static int report(struct timeline *timeline, struct moment *older,
-			     const struct moment *newer)
+MUST_CHECK static int report(struct timeline *timeline, struct moment *older, struct moment *newer)
 {
 	CLEANUP(inventory_done) struct inventory changes = {0};
 
-	const int r = inventory_compare(&older->files, &newer->files, &changes);
+	const int r = compare_read(timeline, older, newer, &changes);
 	if (r <= 0)
 		return r;
 	timeline->limit -= timeline->limit > 0;
@@ -259,15 +329,15 @@ MUST_CHECK static int report(struct timeline *timeline, struct moment *older,
 /* ---- Searching ------------------------------------------------------------------------------- */
 
 /* Reports the changes from OLDER to NEWER, with those of the points after LOW_NS and up to HIGH_NS. */
-MUST_CHECK static int search(struct timeline *timeline, struct moment *older,
-			     const struct moment *newer, int64_t low_ns, int64_t high_ns)
+MUST_CHECK static int search(struct timeline *timeline, struct moment *older, struct moment *newer,
+			     int64_t low_ns, int64_t high_ns)
 {
 	CLEANUP(moment_done) struct moment kept = {0};
 	int64_t first_ns = 0; /* where the misses began */
 	unsigned misses = 0;
 	int r = 0;
 
-	while (r == 0 && timeline->limit > 0 && !is_quiet(older, newer)) {
+	while (r == 0 && timeline->limit > 0 && !is_quiet(timeline, older, newer)) {
 		struct moment point = {0};
 		const int64_t began_ns = newer->changed_ns + CLOCK_TICK_MAX_NS;
 		const int64_t moved_ns = MAX(began_ns, newer->parents_ns + CLOCK_TICK_MAX_NS);
@@ -281,8 +351,9 @@ MUST_CHECK static int search(struct timeline *timeline, struct moment *older,
 			at_ns -= MIN(llabs(first_ns - at_ns), (at_ns - low_ns) / 2);
 		if (high_ns <= low_ns || !fetch(timeline, at_ns, &point))
 			break;
-		const bool is_news = differ(&point, newer) || point.parents != newer->parents;
-		if (point.time_ns <= low_ns || (is_news && is_quiet(older, &point))) {
+		const bool is_news = differ(timeline, &point, newer) ||
+				     point.parents != newer->parents;
+		if (point.time_ns <= low_ns || (is_news && is_quiet(timeline, older, &point))) {
 			low_ns = at_ns;
 			moment_done(&point);
 			continue;
@@ -301,7 +372,7 @@ MUST_CHECK static int search(struct timeline *timeline, struct moment *older,
 
 /* Reports CHANGES, which may be none, or the finer steps that the bucket has between the two states. */
 MUST_CHECK static int cross(struct timeline *timeline, struct moment *older, struct moment *newer,
-			    const struct inventory *changes)
+			    struct inventory *changes)
 {
 	const int64_t low_ns = MAX(older->time_ns, timeline->oldest_ns - 1);
 	const int64_t high_ns = MIN(newer->time_ns - 1, timeline->newest_ns);
@@ -328,7 +399,7 @@ MUST_CHECK static int step_back(struct timeline *timeline, struct run *run, stru
 	timeline->warned |= r == -EACCES;
 	if (r < 0)
 		return r == -EACCES || r == -ESTALE ? 0 : r;
-	r = compare(timeline->subject, older, run->oldest, &changes);
+	r = compare(timeline, older, run->oldest, &changes);
 	if (r > 0) {
 		r = cross(timeline, run->oldest, run->newest, NULL);
 		if (r == 0)
@@ -347,40 +418,17 @@ int timeline_walk(struct timeline *timeline, int64_t since_ns)
 {
 	CLEANUP(moment_done) struct moment first = {0};
 	struct run run = {timeline_present(timeline), timeline_present(timeline)};
+	size_t earlier = 0; /* the snapshots before the first one after SINCE_NS */
 	int r = 0;
 
-	for (size_t i = timeline->count - 1;
-	     r == 0 && i > 0 && timeline->states[i - 1].time_ns > since_ns; i--)
+	since_ns = exact_time(timeline, since_ns);
+	while (earlier + 1 < timeline->count && timeline->states[earlier].time_ns <= since_ns)
+		earlier++;
+	for (size_t i = timeline->count - 1; r == 0 && i > earlier; i--)
 		r = step_back(timeline, &run, &timeline->states[i - 1]);
-	if (r == 0 && (timeline_at(timeline, since_ns, &first) ||
+	if (r == 0 && (state_at(timeline, earlier, since_ns, &first) ||
 		       (timeline->limit > 0 && timeline->oldest_ns < run.oldest->time_ns &&
 			fetch_oldest(timeline, &first) && first.time_ns < run.oldest->time_ns)))
 		r = step_back(timeline, &run, &first);
 	return r != 0 ? r : cross(timeline, run.oldest, run.newest, NULL);
-}
-
-const char *timeline_advice(const struct timeline *timeline)
-{
-	if (timeline->subject->of_records && target_snapshot_omits_names(timeline->subject->target))
-		return "; records keep their names only after `protofs config set MNT portable=yes`";
-	if (timeline->count > 1)
-		return "";
-	return target_snapshot_has_undo(timeline->subject->target)
-		       ? "; there is no snapshot yet, since they are taken every five minutes"
-		       : "; `protofs config set MNT undo=yes` takes snapshots from now on";
-}
-
-int timeline_explain(int r, struct reterr *err)
-{
-	if (r >= 0 || err->code)
-		return r;
-	if (r == -ESTALE)
-		return reterr_set(
-			err, r,
-			"a snapshot was deleted, or the member changed its role: try again");
-	if (r == -E2BIG)
-		return reterr_set(
-			err, r,
-			"it has too many files: name its subdirectories, or use `protofs snapshot`");
-	return reterr_set(err, r, "%s", strerror(-r));
 }

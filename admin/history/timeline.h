@@ -1,17 +1,19 @@
-/* Joins the snapshots and the bucket's recovery points into the history of one path. */
+/* Joins the snapshots and the bucket's recovery points into the history of the subject. */
 #ifndef PROTOFS_ADMIN_HISTORY_TIMELINE_H
 #define PROTOFS_ADMIN_HISTORY_TIMELINE_H
 
-#include "admin/history/subject.h"
+#include "admin/history/moment.h"
 
 /* CHANGES lead from OLDER to NEWER. Returns 0 to continue, 1 to stop, or -errno. */
-typedef int timeline_fn(void *arg, struct moment *older, const struct moment *newer,
-			const struct inventory *changes);
+typedef int timeline_fn(void *arg, struct moment *older, struct moment *newer,
+			struct inventory *changes);
 
 /* The caller sets the first group of fields, and zeroes the rest. */
 struct timeline {
 	const struct subject *subject;
 	uint64_t limit; /* the bucket is searched for so many more versions */
+	/* A step also counts if it only replaces one of the subject's paths by an equal copy. */
+	bool reports_copies;
 	timeline_fn *fn;
 	void *arg;
 
@@ -33,11 +35,21 @@ static inline struct moment *timeline_present(const struct timeline *timeline)
 
 /* Calls FN for each change after SINCE_NS, newest first. Returns 1 if FN has stopped it, else 0. */
 MUST_CHECK int timeline_walk(struct timeline *timeline, int64_t since_ns);
-/* Finds the newest saved state that is not after AT_NS. RET starts zeroed. Returns whether there is one. */
+/*
+ * Finds the saved state with the greatest time that is not after AT_NS. Listings cut times to seconds,
+ * so a whole second stands for its first snapshot, if it has one. RET starts zeroed. Returns whether
+ * there is such a state.
+ */
 bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret);
+/* Both return NULL if there is none. The second finds the greatest time that is not after AT_NS. */
+const struct moment *timeline_snapshot(const struct timeline *timeline, const char *name);
+const struct moment *timeline_snapshot_at(const struct timeline *timeline, int64_t at_ns);
 
-/* The end of a message that no version was found. */
-const char *timeline_advice(const struct timeline *timeline);
+/* ---- timeline_advice.c ----------------------------------------------------------------------- */
+
+enum { TIMELINE_ADVICE_SIZE = 160 };
+/* Returns RET: the end of a message that no version was found. It may be empty. */
+const char *timeline_advice(const struct timeline *timeline, char ret[static TIMELINE_ADVICE_SIZE]);
 /* Sets ERR for the error R of these functions or of moment_read(), unless it is set. Returns R. */
 int timeline_explain(int r, struct reterr *err);
 

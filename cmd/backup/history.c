@@ -162,7 +162,7 @@ static int run(struct history *history, struct reterr *err)
 			return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
 	}
 	if (is_path)
-		return versions_list(&subject, source, options, err);
+		return versions_list(&subject, options, err);
 	(void)reterr_set(err, r, "%s", store_why(&why, r));
 	return blame_mount(source, opened, r, err);
 }

@@ -1,11 +1,13 @@
-/* protofs revert: brings back an earlier version of a file, a record or a directory. */
+/* protofs revert: brings back an earlier version of files, records or directories. */
 #include "admin/history/revert.h"
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
-#include "admin/target/snapshots.h"
+#include "base/array.h"
 #include "cmd/backup/versions.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -17,76 +19,169 @@
 #include "store/config/settings.h"
 #include "tree/snapshot_atoms.h"
 
+enum { OPTION_EXCLUDE = 256 };
+
 struct revert_args {
-	const char *path;
+	char **paths;
+	size_t path_count;
+	struct {
+		const char **patterns;
+		size_t count, capacity;
+	} excluded;
 	struct revert_options options;
 	bool no_records, dry_run, json;
 };
 
+/* ---- Arguments ------------------------------------------------------------------------------- */
+
+static void args_done(struct revert_args *args)
+{
+	free((void *)args->excluded.patterns);
+}
+
+static error_t parse_revert(int key, char *arg, struct argp_state *state)
+{
+	struct revert_args *args = state->input;
+
+	if (key == ARGP_KEY_NO_ARGS) {
+		argp_error(state, "an argument is missing");
+	} else if (key == ARGP_KEY_ARGS) {
+		args->paths = state->argv + state->next;
+		args->path_count = (size_t)(state->argc - state->next);
+	} else if (key == OPTION_EXCLUDE) {
+		if (!*arg)
+			argp_error(state, "--exclude is empty");
+		return -ARRAY_APPEND(&args->excluded, patterns, arg);
+	} else {
+		return ARGP_ERR_UNKNOWN;
+	}
+	return 0;
+}
+
 static void check_revert(struct argp_state *state)
 {
 	const struct revert_args *args = state->input;
+	const struct revert_options *options = &args->options;
+	bool is_empty = options->to && !*options->to;
 
-	if (!*args->path || (args->options.to && !*args->options.to))
+	for (size_t i = 0; i < args->path_count; i++)
+		is_empty |= !*args->paths[i];
+	if (is_empty)
 		argp_error(state, "a path is empty");
-	if (args->options.at_ns && args->options.snapshot)
+	if (options->to && strcmp(options->to, "-") == 0)
+		argp_error(state,
+			   "--to takes a path, not standard output; write ./- for that name");
+	if (options->at_ns && options->snapshot)
 		argp_error(state, "--at cannot be combined with --snapshot");
+	if (options->earlier && (options->at_ns || options->snapshot || options->missing))
+		argp_error(state,
+			   "--earlier cannot be combined with --at, --snapshot or --missing");
+	if (options->missing && options->to)
+		argp_error(state, "--missing cannot be combined with --to");
 }
 
-static void print_list(struct json_writer *w, const char *dest, const struct inventory *changes)
+/* ---- Output ---------------------------------------------------------------------------------- */
+
+static void print_changes(struct json_writer *w, const struct revert *revert)
 {
-	for (size_t i = 0; i < changes->count; i++) {
+	char shown[SUBJECT_SHOWN_SIZE];
+
+	for (size_t i = 0; i < revert->changes.count; i++) {
+		const struct revert_change *change = &revert->changes.items[i];
 		if (w)
 			json_open(w, JSON_MAP);
-		versions_print_change(w, dest, &changes->entries[i]);
+		versions_print_change(w, change->change, revert_show(revert, change->path, shown),
+				      (change->then ? change->then : change->now)->attr.mode);
 		if (w)
 			json_close(w, JSON_MAP);
 	}
 }
 
-static void print_changes(struct json_writer *w, const struct revert *revert,
-			  const struct revert *records, const char *dest)
-{
-	char path[PATH_MAX];
-
-	print_list(w, dest, &revert->changes);
-	print_list(w, versions_records_path(dest, path), &records->changes);
-}
-
-static void print_json(const struct revert *revert, const struct revert *records, const char *dest,
-		       const char *saved)
+static void print_json(const struct revert *revert)
 {
 	struct json_writer w = json_line_begin(stdout);
 
 	versions_print_state(&w, &revert->past);
-	json_name_string(&w, "saved", revert->saved == REVERT_IN_SNAPSHOT ? saved : NULL);
-	json_name_string(&w, "saved_suffix", revert->saved == REVERT_BESIDE ? saved : NULL);
+	json_name_string(&w, "saved",
+			 revert->saved == REVERT_IN_SNAPSHOT ? revert->saved_as : NULL);
+	json_name_string(&w, "saved_suffix",
+			 revert->saved == REVERT_BESIDE ? revert->saved_as : NULL);
 	json_key(&w, "changes");
 	json_open(&w, JSON_ARRAY);
-	print_changes(&w, revert, records, dest);
+	print_changes(&w, revert);
 	json_close(&w, JSON_ARRAY);
 	json_line_end(&w);
 }
 
-static void print_text(const struct revert *revert, const struct revert *records, const char *dest,
-		       bool dry_run)
-{
-	print_changes(NULL, revert, records, dest);
-	(void)printf("%s the state of ", revert->changes.count + records->changes.count == 0
-						 ? "unchanged since"
-					 : dry_run ? "would bring back"
-						   : "brought back");
-	versions_print_state(NULL, &revert->past);
-}
-
-static void print_undo(FILE *out, const struct revert *revert, const char *saved)
+static void print_undo(FILE *out, const struct revert *revert)
 {
 	if (revert->saved == REVERT_IN_SNAPSHOT)
-		(void)fprintf(out, "to undo this, revert it with --snapshot %s\n", saved);
+		(void)fprintf(out, "to undo this, revert it with --snapshot %s\n",
+			      revert->saved_as);
 	else if (revert->saved == REVERT_BESIDE)
 		(void)fprintf(out, "replaced and removed files are kept with the suffix .%s\n",
-			      saved);
+			      revert->saved_as);
 }
+
+static bool makes_a_file_older(const struct revert *revert)
+{
+	for (size_t i = 0; !revert->options.touch && i < revert->changes.count; i++) {
+		const struct revert_change *change = &revert->changes.items[i];
+		if (change->change == 'M' && S_ISREG(change->now->attr.mode) &&
+		    !inventory_is_record(change->path) &&
+		    change->then->attr.mtime_ns < change->now->attr.mtime_ns)
+			return true;
+	}
+	return false;
+}
+
+/* These go to stderr, since programs may read the last line of stdout. */
+static void print_hints(const struct revert *revert, bool dry_run)
+{
+	const struct revert_options *options = &revert->options;
+
+	if (fflush(stdout) != 0 || !log_shows(LOG_LEVEL_WARNING))
+		return;
+	if (revert->undoes_revert)
+		(void)fprintf(
+			stderr,
+			"this %s the last revert; to go further back instead, repeat it with --earlier\n",
+			dry_run ? "would undo" : "has undone");
+	else if (!options->at_ns && !options->snapshot && !options->missing && !options->to &&
+		 !dry_run)
+		(void)fputs("to go further back, repeat it with --earlier\n", stderr);
+	if (makes_a_file_older(revert))
+		(void)fputs(
+			"files get their old times, so `make` takes its outputs for up to date; --touch avoids that\n",
+			stderr);
+}
+
+static void print_text(const struct revert *revert, bool dry_run)
+{
+	print_changes(NULL, revert);
+	(void)printf("%s the state of ", revert->changes.count == 0 ? "unchanged since"
+					 : dry_run                  ? "would bring back"
+								    : "brought back");
+	versions_print_state(NULL, &revert->past);
+	print_undo(stdout, revert);
+	print_hints(revert, dry_run);
+}
+
+static void print_failure(const struct revert *revert, const struct revert_args *args,
+			  const char *path)
+{
+	if (path || args->path_count == 1)
+		log_error("cannot revert '%s': %s", path ? path : args->paths[0],
+			  revert->err->text);
+	else
+		log_error("cannot revert '%s' and %zu more: %s", args->paths[0],
+			  args->path_count - 1, revert->err->text);
+	if (revert->has_begun)
+		(void)fputs("some files may have changed; to finish, repeat the command\n", stderr);
+	print_undo(stderr, revert);
+}
+
+/* ---- The command ----------------------------------------------------------------------------- */
 
 static void warn_of_root(void *arg, char change, const char *path)
 {
@@ -96,77 +191,84 @@ static void warn_of_root(void *arg, char change, const char *path)
 			"the root has changed since the snapshot, and stays as it is; `protofs root set` publishes the old one");
 }
 
-static int plan_top(struct revert *revert, struct revert *records, struct reterr *err)
+/* RET_PATH is the one that has failed, if any. */
+MUST_CHECK static int open_subject(const struct revert_args *args, struct subject *subject,
+				   const char **ret_path, struct reterr *err)
 {
-	if (revert->options.to) {
-		log_warning("--to copies only the files: name " TREE_RECORDS_PATH
-			    " to copy the records");
-		return revert_plan(revert, err);
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < args->path_count; i++) {
+		r = i == 0 ? subject_open(subject, args->paths[i], err)
+			   : subject_add(subject, args->paths[i], err);
+		*ret_path = r < 0 ? args->paths[i] : NULL;
 	}
-	const int r = revert_plan_both(revert, records, err);
-	if (r == 0 && revert->past.source == MOMENT_SNAPSHOT)
-		(void)!target_snapshot_diff(revert->subject->target, revert->past.snapshot, NULL,
-					    warn_of_root, NULL, &(struct reterr){0});
+	for (size_t i = 0; r == 0 && i < args->excluded.count; i++)
+		r = subject_exclude(subject, args->excluded.patterns[i]);
 	return r;
 }
 
-/* One snapshot saves both. */
-static int apply(struct revert *revert, struct revert *records, const char *saved,
-		 struct reterr *err)
+MUST_CHECK static int plan(const struct revert_args *args, struct revert *revert)
 {
-	const atomic_int *stop = interrupt_catch();
+	struct subject *subject = revert->subject;
+	const bool has_records = !args->no_records && !*subject->paths[0].path &&
+				 target_snapshot_holds_names(subject->target);
 
-	int r = revert_apply(revert, saved, stop, err);
-	records->options.discard |= revert->saved == REVERT_IN_SNAPSHOT;
-	if (r == 0)
-		r = revert_apply(records, saved, stop, err);
-	if (revert->saved == REVERT_UNSAVED)
-		revert->saved = records->saved;
-	return r;
+	if (has_records && args->options.to)
+		log_warning("--to copies only the files: name " TREE_RECORDS_PATH
+			    " to copy the records");
+	int r = has_records && !args->options.to ? subject_imply_records(subject) : 0;
+	if (r >= 0)
+		r = revert_plan(revert);
+	if (r == 0 && has_records && !args->options.to && revert->past.source == MOMENT_SNAPSHOT)
+		(void)!target_snapshot_diff(subject->target, revert->past.snapshot, NULL,
+					    warn_of_root, NULL, &(struct reterr){0});
+	return r < 0 ? r : revert_check(revert);
 }
 
 static int revert_main(int argc, char **argv)
 {
 	CLEANUP(settings_done) struct settings settings = {0};
 	CLEANUP(subject_close) struct subject subject = {.settings = &settings};
-	char saved[TARGET_SNAPSHOT_NAME_SIZE] = "";
-	struct subject of_records = {0};
-	struct revert_args args = {0};
+	CLEANUP(args_done) struct revert_args args = {0};
+	const char *failed_path = NULL;
 	struct reterr err = {0};
 
 	args_parse(&command_revert, argc, argv, &args);
 	inherited_limits();
-	CLEANUP(revert_done) struct revert revert = {.subject = &subject, .options = args.options};
 	CLEANUP(revert_done)
-	struct revert records = {.subject = &of_records, .options = args.options};
-	int r = subject_open(&subject, args.path, &err);
+	struct revert revert = {.subject = &subject, .options = args.options, .err = &err};
+	int r = open_subject(&args, &subject, &failed_path, &err);
 	if (r == 0)
-		r = !args.no_records && subject_records(&subject, &of_records)
-			    ? plan_top(&revert, &records, &err)
-			    : revert_plan(&revert, &err);
+		r = plan(&args, &revert);
 	if (r == 0 && !args.dry_run)
-		r = apply(&revert, &records, target_snapshot_name("before-revert-", saved), &err);
+		r = revert_apply(&revert, interrupt_catch());
 	if (r == -EINTR)
 		interrupt_raise();
-	const char *dest = args.options.to ? revert.dest : args.path;
-	if (timeline_explain(r, &err) < 0) {
-		log_error("cannot revert '%s': %s", args.path, err.text);
-		print_undo(stderr, &revert, saved);
-	} else if (args.json) {
-		print_json(&revert, &records, dest, saved);
-	} else {
-		print_text(&revert, &records, dest, args.dry_run);
-		print_undo(stdout, &revert, saved);
-	}
+	if (timeline_explain(r, &err) < 0)
+		print_failure(&revert, &args, failed_path);
+	else if (args.json)
+		print_json(&revert);
+	else
+		print_text(&revert, args.dry_run);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
 static const struct command_option revert_options[] = {
 	AT_OPTION(revert_args, options.at_ns),
 	{"snapshot", 's', "NAME", 0, "Use this snapshot", FIELD(revert_args, options.snapshot)},
+	{"earlier", 0, NULL, 0, "After a revert, go one version further back",
+	 FIELD(revert_args, options.earlier)},
+	{"missing", 0, NULL, 0, "Only bring back what is gone",
+	 FIELD(revert_args, options.missing)},
+	{"exclude", OPTION_EXCLUDE, "PATTERN", 0,
+	 "Leave this path alone, or the names that match; may be repeated", NULL},
 	{"to", 0, "DEST", 0, "Write to the new path DEST, and leave PATH as it is",
 	 FIELD(revert_args, options.to)},
 	{"dry-run", 'n', NULL, 0, "Only list what would change", FIELD(revert_args, dry_run)},
+	{"touch", 0, NULL, 0, "Give the files that return the current time, so that make sees them",
+	 FIELD(revert_args, options.touch)},
+	{"force", 0, NULL, 0, "Also replace files that a program has open for writing",
+	 FIELD(revert_args, options.force)},
 	{"local", 0, NULL, 0, "Use only the snapshots, and not the bucket",
 	 FIELD(revert_args, options.local)},
 	{"no-records", 0, NULL, 0, "If PATH is the mountpoint, leave the records as they are",
@@ -179,18 +281,20 @@ static const struct command_option revert_options[] = {
 
 const struct command command_revert = {
 	.name = "revert",
-	.summary = "bring back a file, record or directory",
-	.usage = "PATH",
-	.doc = "Return PATH, in a mount, to its previous version, also after its deletion. The "
-	       "version comes from a snapshot or from the bucket.\v"
+	.summary = "bring back files, records or directories",
+	.usage = "PATH...",
+	.doc = "Return each PATH, in a mount, to its previous version, also after its deletion. All "
+	       "come from one state, in a snapshot or in the bucket.\v"
 	       "A directory also loses the files that were added since. The current state is first "
-	       "saved as a snapshot, so that another revert can undo this one. `protofs history "
+	       "saved as a snapshot, so that another revert can undo this one. If a file is open for "
+	       "writing, or something else is in the way, nothing changes. `protofs history "
 	       "PATH` lists the versions.",
 	.examples = {"revert /srv/data/notes.txt",
 		     "revert /srv/data/site --at '2 hours ago' --dry-run",
+		     "revert /srv/data/site --missing --exclude node_modules",
 		     "revert /srv/data/atoms/by-name/ada.json --to /tmp/ada.json"},
 	.options = revert_options,
-	.arguments = FIELD(revert_args, path),
+	.parser = parse_revert,
 	.check = check_revert,
 	.run = revert_main,
 };

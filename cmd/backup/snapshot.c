@@ -1,5 +1,6 @@
 /* protofs snapshot: creates, lists, compares, restores and deletes snapshots. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "admin/target/snapshots.h"
 #include "base/text_size.h"
@@ -7,6 +8,7 @@
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
+#include "codec/time_spec.h"
 #include "process/log.h"
 #include "store/store.h"
 
@@ -26,26 +28,46 @@ struct action {
 
 /* ---- Output ---------------------------------------------------------------------------------- */
 
+struct listing {
+	struct print print;
+	uint64_t previous_ns;
+};
+
+/* To --at, a whole second stands for the first snapshot within it. Further ones need their fraction. */
+static void print_row(struct listing *listing, const struct target_snapshot *snapshot)
+{
+	enum { SECOND_NS = 1000000000 };
+	const bool is_first = snapshot->time_ns / SECOND_NS != listing->previous_ns / SECOND_NS;
+	char time[TIME_SPEC_SIZE], size[TEXT_SIZE_LENGTH];
+
+	if (!listing->print.any)
+		(void)printf("%-20s  %10s  %-8s  NAME\n", "CREATED", "EXCLUSIVE", "BY");
+	listing->print.any = true;
+	listing->previous_ns = snapshot->time_ns;
+	if (isatty(STDOUT_FILENO))
+		(void)printf("%-20s", time_spec_format(snapshot->time_ns, is_first ? 0 : 9, time));
+	else
+		(void)printf(is_first ? "%.19sZ" : "%s", utc_format(snapshot->time_ns, time));
+	(void)printf("  %10s  %-8s  ", text_size(snapshot->exclusive, size),
+		     snapshot->undo        ? "undo"
+		     : snapshot->scheduled ? "schedule"
+					   : "user");
+	print_name(snapshot->name);
+}
+
 static void print_snapshot(void *arg, const struct target_snapshot *snapshot)
 {
-	char time[UTC_TEXT_SIZE], size[TEXT_SIZE_LENGTH];
-	struct print *print = arg;
+	struct listing *listing = arg;
+	struct print *print = &listing->print;
+	char time[UTC_TEXT_SIZE];
 
-	(void)utc_format(snapshot->time_ns, time);
 	if (!print->json) {
-		if (!print->any)
-			(void)printf("%-20s  %10s  %-8s  NAME\n", "CREATED", "EXCLUSIVE", "BY");
-		print->any = true;
-		(void)printf("%.19sZ  %10s  %-8s  ", time, text_size(snapshot->exclusive, size),
-			     snapshot->undo        ? "undo"
-			     : snapshot->scheduled ? "schedule"
-						   : "user");
-		print_name(snapshot->name);
+		print_row(listing, snapshot);
 		return;
 	}
 	struct json_writer w = print_next(print);
 	print_json_name(&w, "name", snapshot->name);
-	json_name_string(&w, "time", time);
+	json_name_string(&w, "time", utc_format(snapshot->time_ns, time));
 	json_name_uint(&w, "exclusive_bytes", snapshot->exclusive);
 	json_name_bool(&w, "scheduled", snapshot->scheduled);
 	json_name_bool(&w, "undo", snapshot->undo);
@@ -88,11 +110,11 @@ static int run_create(struct target *target, const struct snapshot_args *args, s
 
 static int run_list(struct target *target, const struct snapshot_args *args, struct reterr *err)
 {
-	struct print print = {.json = args->json};
+	struct listing listing = {.print.json = args->json};
 
-	print_begin(&print);
-	int r = target_snapshot_list(target, print_snapshot, &print, err);
-	print_end(&print, r);
+	print_begin(&listing.print);
+	int r = target_snapshot_list(target, print_snapshot, &listing, err);
+	print_end(&listing.print, r);
 	return r;
 }
 

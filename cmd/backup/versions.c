@@ -1,4 +1,9 @@
-/* protofs history PATH. The newest version that exists decides whether PATH counts as a directory. */
+/*
+ * protofs history PATH. The newest version that exists decides whether PATH counts as a directory.
+ *
+ * A terminal gets local times, a column for what differs, and a summary of many changes. A pipe gets
+ * the released format, with every change.
+ */
 #include "cmd/backup/versions.h"
 
 #include <errno.h>
@@ -6,28 +11,34 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/text_size.h"
 #include "base/utc.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/print.h"
+#include "codec/time_spec.h"
 #include "process/log.h"
-#include "tree/snapshot_atoms.h"
 
-enum { LIMIT_DEFAULT = 20 };
+enum { LIMIT_DEFAULT = 20, DIFFERENCES_SIZE = 96 };
 
 struct versions {
-	const char *path;
+	const struct subject *subject;
 	struct print print;
+	bool to_terminal;
+	bool has_summed_up;
 	enum { NEVER_SEEN, OF_FILE, OF_DIRECTORY } kind;
 };
+
+/* ---- States and changes ---------------------------------------------------------------------- */
 
 void versions_print_state(struct json_writer *w, const struct moment *state)
 {
 	static const char *const sources[] = {[MOMENT_PRESENT] = "present",
 					      [MOMENT_SNAPSHOT] = "snapshot",
 					      [MOMENT_BUCKET] = "bucket"};
-	char time[UTC_TEXT_SIZE];
+	const bool to_terminal = isatty(STDOUT_FILENO);
+	char time[TIME_SPEC_SIZE] = "-";
 
 	if (w) {
 		at_json(w, "time", state->source == MOMENT_PRESENT ? 0 : (uint64_t)state->time_ns);
@@ -36,139 +47,211 @@ void versions_print_state(struct json_writer *w, const struct moment *state)
 			print_json_name(w, "snapshot", state->snapshot);
 		return;
 	}
-	(void)printf("%-30s  %s%s",
-		     state->source == MOMENT_PRESENT ? "-"
-						     : utc_format((uint64_t)state->time_ns, time),
-		     sources[state->source], *state->snapshot ? " " : "");
+	if (state->source != MOMENT_PRESENT && to_terminal)
+		(void)at_format_local((uint64_t)state->time_ns, (uint64_t)state->next_ns, time);
+	else if (state->source != MOMENT_PRESENT)
+		(void)utc_format((uint64_t)state->time_ns, time);
+	(void)printf("%-*s  %s%s", to_terminal ? 23 : 30, time, sources[state->source],
+		     *state->snapshot ? " " : "");
 	print_name(state->snapshot);
 }
 
-const char *versions_records_path(const char *top, char ret[static PATH_MAX])
+void versions_print_change(struct json_writer *w, char change, const char *shown, uint32_t mode)
 {
-	(void)snprintf(ret, PATH_MAX, "%s%s" TREE_RECORDS_PATH, top, *basename(top) ? "/" : "");
-	return ret;
-}
+	char whole[SUBJECT_SHOWN_SIZE + 1];
 
-void versions_print_change(struct json_writer *w, const char *path,
-			   const struct inventory_entry *entry)
-{
-	char whole[2 * PATH_MAX];
-	int length = (int)strlen(path);
-
-	while (length > 0 && path[length - 1] == '/')
-		length--;
-	(void)snprintf(whole, sizeof(whole), "%.*s%s%s", length, path, entry->path,
-		       S_ISDIR(entry->mode) ? "/" : "");
-	print_path_change(w, entry->change, whole);
-}
-
-static void print_version(struct print *print, const struct moment *state)
-{
-	const struct inventory_entry *file = state->files.count ? state->files.entries : NULL;
-	const uint64_t mtime_ns = file && file->mtime_ns > 0 ? (uint64_t)file->mtime_ns : 0;
-	char time[UTC_TEXT_SIZE], size[TEXT_SIZE_LENGTH];
-
-	if (print->json) {
-		struct json_writer w = print_next(print);
-		versions_print_state(&w, state);
-		json_name_bool(&w, "deleted", !file);
-		at_json(&w, "modified", mtime_ns);
-		json_name_uint(&w, "size", file ? file->size : 0);
-		json_close(&w, JSON_MAP);
-		return;
-	}
-	if (!print->any)
-		(void)printf("%-20s  %10s  %-30s  SOURCE\n", "MODIFIED", "SIZE", "SAVED");
-	print->any = true;
-	if (file)
-		(void)printf("%.19sZ  %10s  ", utc_format(mtime_ns, time),
-			     S_ISDIR(file->mode) ? "directory" : text_size(file->size, size));
-	else
-		(void)printf("%-20s  %10s  ", "deleted", "-");
-	versions_print_state(NULL, state);
+	(void)snprintf(whole, sizeof(whole), "%s%s", shown,
+		       S_ISDIR(mode) && shown[strlen(shown) - 1] != '/' ? "/" : "");
+	print_path_change(w, change, whole);
 }
 
 static void print_changes(struct versions *versions, const struct moment *older,
-			  const struct inventory *changes)
+			  struct inventory *changes)
 {
 	struct print *print = &versions->print;
+	char shown[SUBJECT_SHOWN_SIZE];
 
 	if (!print->json) {
 		(void)fputs(print->any ? "\nafter " : "after ", stdout);
 		versions_print_state(NULL, older);
 		print->any = true;
 	}
+	if (versions->to_terminal) {
+		inventory_sort(changes);
+		versions->has_summed_up |= !versions_summarize(versions->subject, changes);
+		return;
+	}
 	for (size_t i = 0; i < changes->count; i++) {
+		const struct inventory_entry *entry = &changes->entries[i];
+		(void)subject_show(versions->subject, entry->path, shown);
 		if (!print->json) {
-			versions_print_change(NULL, versions->path, &changes->entries[i]);
+			versions_print_change(NULL, entry->change, shown, entry->attr.mode);
 			continue;
 		}
 		struct json_writer w = print_next(print);
 		versions_print_state(&w, older);
-		versions_print_change(&w, versions->path, &changes->entries[i]);
+		versions_print_change(&w, entry->change, shown, entry->attr.mode);
 		json_close(&w, JSON_MAP);
 	}
 }
 
+/* ---- Versions of a file ---------------------------------------------------------------------- */
+
+static const struct {
+	enum difference difference;
+	const char *name;
+} differences[] = {
+	{DIFFERS_IN_TYPE, "type"},     {DIFFERS_IN_CONTENTS, "contents"},
+	{DIFFERS_IN_MTIME, "mtime"},   {DIFFERS_IN_MODE, "mode"},
+	{DIFFERS_IN_OWNER, "owner"},   {DIFFERS_IN_LINKS, "links"},
+	{DIFFERS_IN_XATTRS, "xattrs"},
+};
+
+/* Returns RET: the differences FOUND, with the values of FILE. */
+static const char *describe(unsigned found, const struct version_attr *file,
+			    char ret[static DIFFERENCES_SIZE])
+{
+	char *end = ret;
+
+	if (found & DIFFERS_IN_CONTENTS)
+		found &= ~(unsigned)DIFFERS_IN_MTIME; /* which has a column */
+	(void)snprintf(ret, DIFFERENCES_SIZE, "-");
+	for (size_t i = 0; i < ARRAY_SIZE(differences); i++) {
+		const enum difference difference = differences[i].difference;
+		char value[32] = "";
+		if (!(found & difference))
+			continue;
+		if (difference == DIFFERS_IN_MODE)
+			(void)snprintf(value, sizeof(value), " %04o", file->mode & ALLPERMS);
+		else if (difference == DIFFERS_IN_OWNER)
+			(void)snprintf(value, sizeof(value), " %u:%u", file->uid, file->gid);
+		end += snprintf(end, (size_t)(ret + DIFFERENCES_SIZE - end), "%s%s%s",
+				end > ret ? ", " : "", differences[i].name, value);
+	}
+	return ret;
+}
+
+static void print_version_json(struct print *print, const struct moment *state,
+			       const struct version_attr *file, unsigned found)
+{
+	struct json_writer w = print_next(print);
+
+	versions_print_state(&w, state);
+	json_name_bool(&w, "deleted", !file);
+	at_json(&w, "modified", file && file->mtime_ns > 0 ? (uint64_t)file->mtime_ns : 0);
+	json_name_uint(&w, "size", file ? file->size : 0);
+	json_key(&w, "differs");
+	json_open(&w, JSON_ARRAY);
+	for (size_t i = 0; i < ARRAY_SIZE(differences); i++)
+		if (found & differences[i].difference)
+			(void)json_string(&w, slice_of_text(differences[i].name), false);
+	json_close(&w, JSON_ARRAY);
+	json_close(&w, JSON_MAP);
+}
+
+/* FOUND has its differences from the version that was printed before it. */
+static void print_version(struct versions *versions, const struct moment *state, unsigned found)
+{
+	const struct version_attr *file = state->files.count ? &state->files.entries->attr : NULL;
+	char time[TIME_SPEC_SIZE] = "deleted", size[TEXT_SIZE_LENGTH] = "-";
+	char text[DIFFERENCES_SIZE];
+	struct print *print = &versions->print;
+
+	if (print->json) {
+		print_version_json(print, state, file, found);
+		return;
+	}
+	if (!print->any && versions->to_terminal)
+		(void)printf("%-19s  %10s  %-12s  %-23s  SOURCE\n", "MODIFIED", "SIZE",
+			     "DIFFERS IN", "SAVED");
+	else if (!print->any)
+		(void)printf("%-20s  %10s  %-30s  SOURCE\n", "MODIFIED", "SIZE", "SAVED");
+	print->any = true;
+	const uint64_t mtime_ns = file && file->mtime_ns > 0 ? (uint64_t)file->mtime_ns : 0;
+	const char *amount = !file                 ? size
+			     : S_ISDIR(file->mode) ? "directory"
+						   : text_size(file->size, size);
+	if (versions->to_terminal)
+		(void)printf("%-19s  %10s  %-12s  ",
+			     file ? time_spec_format(mtime_ns, 0, time) : time, amount,
+			     file ? describe(found, file, text) : "-");
+	else if (file)
+		(void)printf("%.19sZ  %10s  ", utc_format(mtime_ns, time), amount);
+	else
+		(void)printf("%-20s  %10s  ", time, amount);
+	versions_print_state(NULL, state);
+}
+
+/* NEWER is NULL for the present. */
+MUST_CHECK static int print_versions(struct versions *versions, struct moment *older,
+				     struct moment *newer)
+{
+	struct comparison comparison = {.subject = versions->subject, .from = older, .to = newer};
+	int found = 0;
+
+	if (newer && newer->files.count == 0)
+		print_version(versions, newer, 0);
+	else if (newer)
+		found = comparison_of_entries(&comparison, older->files.entries,
+					      newer->files.entries);
+	if (found >= 0)
+		print_version(versions, older, (unsigned)found);
+	return found < 0 ? found : 0;
+}
+
+/* ---- The walk -------------------------------------------------------------------------------- */
+
 /* NEWER and CHANGES are NULL for the present. */
-static int print_step(void *arg, struct moment *older, const struct moment *newer,
-		      const struct inventory *changes)
+static int print_step(void *arg, struct moment *older, struct moment *newer,
+		      struct inventory *changes)
 {
 	struct versions *versions = arg;
 	const bool exists = older->files.count > 0;
 
 	if (exists && versions->kind == NEVER_SEEN)
-		versions->kind = moment_is_directory(older) ? OF_DIRECTORY : OF_FILE;
+		versions->kind = S_ISDIR(older->files.entries->attr.mode) ? OF_DIRECTORY : OF_FILE;
 	if (versions->kind == OF_DIRECTORY && changes)
 		print_changes(versions, older, changes);
-	if (versions->kind == OF_FILE && exists) {
-		if (newer && newer->files.count == 0)
-			print_version(&versions->print, newer);
-		print_version(&versions->print, older);
-	}
-	return fflush(stdout) == 0 ? 0 : -errno; /* the next version may take a while */
+	const int r = versions->kind == OF_FILE && exists ? print_versions(versions, older, newer)
+							  : 0;
+	return r == 0 && fflush(stdout) != 0 ? -errno : r; /* the next version may take a while */
 }
 
-int versions_list(const struct subject *subject, const char *path,
-		  const struct versions_options *options, struct reterr *err)
+int versions_list(struct subject *subject, const struct versions_options *options,
+		  struct reterr *err)
 {
 	const uint64_t limit = options->limit ? options->limit : LIMIT_DEFAULT;
-	struct versions versions = {.path = path, .print.json = options->json};
+	struct versions versions = {.subject = subject,
+				    .print.json = options->json,
+				    .to_terminal = !options->json && isatty(STDOUT_FILENO)};
 	CLEANUP(timeline_close)
 	struct timeline timeline = {.subject = subject,
 				    .limit = options->local ? 0 : limit,
 				    .fn = print_step,
 				    .arg = &versions};
-	CLEANUP(timeline_close) struct timeline of_records = timeline;
-	char time[UTC_TEXT_SIZE], records_path[PATH_MAX];
-	struct subject records;
+	char time[UTC_TEXT_SIZE], advice[TIMELINE_ADVICE_SIZE];
 
-	int r = timeline_open(&timeline);
+	int r = subject_imply_records(subject);
+	if (r >= 0)
+		r = timeline_open(&timeline);
 	if (r < 0)
 		return timeline_explain(r, err);
 	print_begin(&versions.print);
 	r = print_step(&versions, timeline_present(&timeline), NULL, NULL);
 	if (r == 0)
 		r = timeline_walk(&timeline, (int64_t)options->since_ns);
-	if (r == 0 && subject_records(subject, &records)) {
-		versions.path = versions_records_path(path, records_path);
-		of_records.subject = &records;
-		of_records.limit = timeline.oldest_ns ? limit : 0;
-		r = timeline_open(&of_records);
-		if (r == 0)
-			r = timeline_walk(&of_records, (int64_t)options->since_ns);
-	}
 	print_end(&versions.print, r);
 	if (r < 0)
 		return timeline_explain(r, err);
 	if (versions.kind == NEVER_SEEN)
 		return reterr_set(err, -ENOENT,
 				  "it does not exist, and no earlier version was found%s",
-				  timeline_advice(&timeline));
+				  timeline_advice(&timeline, advice));
+	if (versions.has_summed_up)
+		(void)puts("\nto see every change, name a subdirectory, or pipe this into `less`");
 	if (timeline.reached_ns == 0)
-		log_warning("no earlier state was found%s", timeline_advice(&timeline));
-	else if ((timeline.oldest_ns && timeline.limit == 0) ||
-		 (of_records.oldest_ns && of_records.limit == 0))
+		log_warning("no earlier state was found%s", timeline_advice(&timeline, advice));
+	else if (timeline.oldest_ns && timeline.limit == 0)
 		log_warning("the bucket was searched for the newest %" PRIu64
 			    " versions; --limit finds more",
 			    limit);

@@ -12,14 +12,14 @@ struct versions_options {
 };
 
 /* Prints the versions of a file or record, or the changes of a directory. Sets ERR. */
-MUST_CHECK int versions_list(const struct subject *subject, const char *path,
-			     const struct versions_options *options, struct reterr *err);
+MUST_CHECK int versions_list(struct subject *subject, const struct versions_options *options,
+			     struct reterr *err);
 
-/* Both end a line of text or, unless W is NULL, write members of its open map. PATH is as the user gave it. */
+/* Both end a line of text or, unless W is NULL, write members of its open map. */
 void versions_print_state(struct json_writer *w, const struct moment *state);
-void versions_print_change(struct json_writer *w, const char *path,
-			   const struct inventory_entry *entry);
-/* Returns RET: the directory of the records in the mount TOP. */
-const char *versions_records_path(const char *top, char ret[static PATH_MAX]);
+void versions_print_change(struct json_writer *w, char change, const char *shown, uint32_t mode);
+
+/* versions_summary.c: prints the sorted CHANGES in at most a screen. Returns false if it has left some out. */
+bool versions_summarize(const struct subject *subject, const struct inventory *changes);
 
 #endif

@@ -5,7 +5,6 @@
 
 #include "base/clock.h"
 #include "base/utc.h"
-#include "codec/time_spec.h"
 
 /* The times that `history` prints come from the clock of another machine. */
 #define CLOCK_SKEW_MAX_NS UINT64_C(60000000000)
@@ -23,6 +22,18 @@ uint64_t at_argument(struct argp_state *state, const char *option, const char *t
 		argp_error(state, "--%s '%s': %s is in the future", option, text,
 			   utc_format(at_ns, time));
 	return at_ns ? at_ns : 1;
+}
+
+const char *at_format_local(uint64_t time_ns, uint64_t next_ns, char text[static TIME_SPEC_SIZE])
+{
+	enum { MILLISECOND_NS = 1000000, SECOND_NS = 1000000000 };
+	const uint64_t rounded_ns =
+		(time_ns + MILLISECOND_NS - 1) / MILLISECOND_NS * MILLISECOND_NS;
+
+	/* A whole second would stand for a later snapshot within it. */
+	if (rounded_ns % SECOND_NS == 0 || (next_ns >= time_ns && next_ns <= rounded_ns))
+		return time_spec_format(time_ns, 9, text);
+	return time_spec_format(rounded_ns, 3, text);
 }
 
 void at_json(struct json_writer *w, const char *name, uint64_t time_ns)

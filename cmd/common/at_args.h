@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "base/json_writer.h"
+#include "codec/time_spec.h"
 
 enum { AT_KEY = 300 };
 
@@ -20,6 +21,11 @@ enum { AT_KEY = 300 };
 /* Returns a positive time in ns. An invalid, ambiguous or future TEXT is a usage error. */
 uint64_t at_argument(struct argp_state *state, const char *option, const char *text);
 
+/*
+ * Returns TEXT: a local time that selects the state of TIME_NS in --at. It is rounded up, to milliseconds
+ * unless the next state, at NEXT_NS, is that close. NEXT_NS is 0 if there is none.
+ */
+const char *at_format_local(uint64_t time_ns, uint64_t next_ns, char text[static TIME_SPEC_SIZE]);
 /* Writes null if TIME_NS is 0. */
 void at_json(struct json_writer *w, const char *name, uint64_t time_ns);
 /* The line that --at adds to a summary. */

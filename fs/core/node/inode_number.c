@@ -57,3 +57,8 @@ uint64_t inode_number_in_snapshot(const char *name, uint64_t inode)
 {
 	return bit(SNAPSHOT_BITS) + spread(hash64_of(name, strlen(name)), inode, SNAPSHOT_BITS);
 }
+
+bool inode_number_is_view(uint64_t number)
+{
+	return number < NODE_FIXED_MAX && number != inode_number_of(NODE_TOP);
+}

@@ -19,10 +19,13 @@
 #ifndef PROTOFS_FS_CORE_NODE_INODE_NUMBER_H
 #define PROTOFS_FS_CORE_NODE_INODE_NUMBER_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Returns 0 for a node in a snapshot, whose id does not determine its number. */
 uint64_t inode_number_of(uint64_t id);
+/* Whether NUMBER is that of a fixed node other than the top directory. */
+bool inode_number_is_view(uint64_t number);
 
 /*
  * Depending on the name serves two kinds of program. An incremental backup recognizes unchanged files in a snapshot

@@ -1,0 +1,397 @@
+/*
+ * Chooses the state that `revert` brings back. Without a time or a snapshot, that is the newest one in
+ * which something would change, with four exceptions:
+ *
+ * - A state that was saved in the middle of a mistake, such as `rm -r`, gives way to the one before.
+ * - After an undeletion, the present is a copy of the previous version. There is nothing to do.
+ * - If a revert of these paths is incomplete, or its result was changed, its state is chosen again.
+ * - Only a revert of the same paths is undone. Any other would get its mistake back, so the user has
+ *   to choose.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "admin/history/revert_internal.h"
+#include "base/compare.h"
+#include "base/utc.h"
+
+#define DELETION_GAP_MAX_NS INT64_C(3000000000) /* between the snapshots of one `rm -r` */
+#define WORK_PAUSE_MAX_NS INT64_C(250000000)    /* between the files of one `sed -i` */
+
+enum { WALK_ON, WALK_ENDS }; /* the results of a timeline_fn */
+
+struct choice {
+	struct revert *revert;
+	struct timeline timeline;
+	enum {
+		SEARCHING,
+		EXTENDING, /* PAST is a candidate, but the mistake may have begun before it */
+		CHOSEN,
+	} phase;
+	int64_t newest_mtime_ns; /* for EARLIER: no state before this can equal the present */
+
+	/* The paths of the reverts that the walk has met, and the snapshot of the newest one. */
+	struct inventory reverted;
+	char newest_saved[TARGET_SNAPSHOT_NAME_SIZE];
+	bool is_ambiguous; /* a state was passed over because it would undo one of them */
+};
+
+static bool is_undo_snapshot(const struct moment *state)
+{
+	return text_after(state->snapshot, "undo-");
+}
+
+/* Counts the subject's named paths that STATE has, and those that neither it nor the present has. */
+static size_t count_paths(const struct revert *revert, const struct moment *state,
+			  size_t *ret_absent)
+{
+	size_t found = 0;
+
+	*ret_absent = 0;
+	for (size_t i = 0; i < revert->subject->count; i++) {
+		const struct subject_path *path = &revert->subject->paths[i];
+		if (path->implied)
+			continue;
+		if (inventory_find(&state->files, path->path))
+			found++;
+		else if (!inventory_find(&revert->present.files, path->path))
+			++*ret_absent;
+	}
+	return found;
+}
+
+/* ---- One mistake ----------------------------------------------------------------------------- */
+
+static bool has_change(const struct inventory *step, char change)
+{
+	for (size_t i = 0; i < step->count; i++)
+		if (step->entries[i].change == change)
+			return true;
+	return false;
+}
+
+/* Whether the file PATH of the candidate has since been renamed, as the temporary file of an editor is. */
+static bool was_renamed(const struct revert *revert, const char *path)
+{
+	const struct inventory_entry *then = inventory_find(&revert->past.files, path);
+	const struct inventory *now = &revert->present.files;
+
+	for (size_t i = 0; then && i < now->count; i++)
+		if (now->entries[i].attr.inode == then->attr.inode)
+			return !inventory_find(now, path);
+	return false;
+}
+
+/* Whether STEP has modified a file for the last time, and has added none that a user would miss. */
+static bool is_series_of_edits(const struct revert *revert, const struct inventory *step)
+{
+	bool is_final = false;
+
+	for (size_t i = 0; i < step->count; i++) {
+		const char *path = step->entries[i].path;
+		const struct inventory_entry *then = inventory_find(&revert->past.files, path);
+		const struct inventory_entry *now = inventory_find(&revert->present.files, path);
+		if (step->entries[i].change == '+' && !was_renamed(revert, path))
+			return false;
+		is_final |= step->entries[i].change == 'M' && then && now &&
+			    !equality_compare_attrs(&then->attr, &now->attr);
+	}
+	return is_final;
+}
+
+static bool may_be_within_mistake(const struct revert *revert)
+{
+	const struct moment *past = &revert->past;
+
+	return (is_undo_snapshot(past) || past->source == MOMENT_BUCKET) &&
+	       (past->depth != MOMENT_WHOLE || past->files.count > 1 ||
+		revert->subject->count > 1 || S_ISDIR(past->files.entries[0].attr.mode));
+}
+
+/* Returns 1 if STEP, from OLDER to the candidate, belongs to the mistake that followed the candidate. */
+MUST_CHECK static int is_same_mistake(struct revert *revert, const struct moment *older,
+				      const struct inventory *step)
+{
+	struct moment *past = &revert->past;
+	size_t absent;
+
+	(void)count_paths(revert, past, &absent);
+	if (absent > 0)
+		return !has_change(step, '+') && !has_change(step, 'M');
+	if (!is_undo_snapshot(older) || !may_be_within_mistake(revert))
+		return 0;
+	const int64_t gap_ns = past->time_ns - older->time_ns;
+	if (gap_ns < 0 || gap_ns > DELETION_GAP_MAX_NS)
+		return 0;
+	if (has_change(step, '-') && !has_change(step, '+'))
+		return 1;
+	const int r = moment_read(revert->subject, past, MOMENT_WHOLE);
+	if (r < 0)
+		return r;
+	return past->time_ns - past->changed_ns < WORK_PAUSE_MAX_NS &&
+	       is_series_of_edits(revert, step);
+}
+
+/* ---- Earlier reverts ------------------------------------------------------------------------- */
+
+static bool touches(const struct revert_changes *changes, const struct inventory *paths)
+{
+	for (size_t i = 0; paths->count > 0 && i < changes->count; i++)
+		if (revert_paths_contain(paths, changes->items[i].path))
+			return true;
+	return false;
+}
+
+/* Returns 1 if going back to STATE would change something. */
+MUST_CHECK static int would_change(struct revert *revert, struct moment *state)
+{
+	CLEANUP(revert_changes_done) struct revert_changes changes = {0};
+
+	int r = state->source == MOMENT_BUCKET
+			? moment_fetch(revert->subject, state->time_ns, state, revert->err)
+			: moment_read(revert->subject, state, MOMENT_WHOLE);
+	if (r == 0)
+		r = revert_list(revert, state, &changes);
+	return r < 0 ? r : changes.count > 0;
+}
+
+/* Returns how many of the subject's paths lie within PATHS. */
+static size_t count_within(const struct subject *subject, const struct inventory *paths)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < subject->count; i++)
+		count += revert_paths_contain(paths, subject->paths[i].path);
+	return count;
+}
+
+static bool are_the_subjects(const struct inventory *paths, const struct subject *subject)
+{
+	for (size_t i = 0; i < paths->count; i++)
+		if (!subject_find(subject, paths->entries[i].path))
+			return false;
+	return true;
+}
+
+MUST_CHECK static int settle(struct choice *choice, const struct moment *state)
+{
+	const int r = moment_copy(&choice->revert->past, state);
+
+	choice->phase = CHOSEN;
+	return r < 0 ? r : WALK_ENDS;
+}
+
+/* STATE was saved during the revert of NOTE, which has covered the whole subject. */
+MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *state,
+				    struct revert_note *note)
+{
+	struct revert *revert = choice->revert;
+
+	const int r = would_change(revert, &note->source);
+	if (r > 0)
+		return settle(choice, &note->source);
+	if (r < 0 && r != -ESTALE && r != -ERANGE) /* unless that state has expired */
+		return r;
+	*revert->err = (struct reterr){0};
+	if (!are_the_subjects(&note->paths, revert->subject))
+		return r == 0 ? settle(choice, &note->source) : WALK_ON;
+	const struct moment *saved = timeline_snapshot(&choice->timeline, note->saved_as);
+	revert->undoes_revert = true;
+	return settle(choice, saved ? saved : state);
+}
+
+/* Settles the choice, or notes the paths of the revert during which STATE was saved, if any. */
+MUST_CHECK static int pass_revert(struct choice *choice, struct moment *state)
+{
+	CLEANUP(revert_note_done) struct revert_note note = {0};
+	const struct subject *subject = choice->revert->subject;
+
+	int r = revert_note_find(choice->revert, &choice->timeline, state, &note);
+	if (r <= 0)
+		return r;
+	if (!*choice->newest_saved && count_within(subject, &note.paths) == subject->count) {
+		r = follow_revert(choice, state, &note);
+		if (r != WALK_ON)
+			return r;
+	}
+	r = inventory_add_all(&choice->reverted, &note.paths);
+	inventory_sort(&choice->reverted);
+	if (!*choice->newest_saved)
+		memcpy(choice->newest_saved, note.saved_as, sizeof(note.saved_as));
+	return r;
+}
+
+MUST_CHECK static int refuse_undoing(const struct choice *choice)
+{
+	const struct moment *past = &choice->revert->past;
+	char time[UTC_TEXT_SIZE];
+	char before[RETERR_TEXT_SIZE / 3] = "`protofs history` lists them";
+	char undo[RETERR_TEXT_SIZE / 3] = "";
+
+	if (choice->phase != SEARCHING)
+		(void)snprintf(before, sizeof(before), "%s %.80s is from before the mistake",
+			       *past->snapshot ? "--snapshot" : "--at",
+			       *past->snapshot ? past->snapshot
+					       : utc_format((uint64_t)past->time_ns, time));
+	if (timeline_snapshot(&choice->timeline, choice->newest_saved))
+		(void)snprintf(undo, sizeof(undo), ", and --snapshot %s undoes that revert",
+			       choice->newest_saved);
+	return reterr_set(
+		choice->revert->err, -EINVAL,
+		"a part of it has been reverted already, and its previous state has that mistake. Choose a state: %s%s",
+		before, undo);
+}
+
+/* ---- The walk -------------------------------------------------------------------------------- */
+
+/* Nothing would change by going back to STATE. */
+MUST_CHECK static int pass_equal(struct choice *choice, const struct moment *state)
+{
+	struct revert *revert = choice->revert;
+
+	if (revert->options.earlier) {
+		choice->phase = SEARCHING;
+		return WALK_ON;
+	}
+	if (!choice->is_ambiguous &&
+	    (revert->options.to || !moment_has_copies(revert->subject, state, &revert->present)))
+		return WALK_ON;
+	choice->is_ambiguous = false; /* the reverts have repaired everything */
+	return settle(choice, state);
+}
+
+MUST_CHECK static int propose(struct choice *choice, const struct moment *state)
+{
+	struct revert *revert = choice->revert;
+	size_t absent;
+
+	const int r = moment_copy(&revert->past, state);
+	if (r < 0)
+		return r;
+	(void)count_paths(revert, state, &absent);
+	choice->phase = absent > 0 || may_be_within_mistake(revert) ? EXTENDING : CHOSEN;
+	if (revert->options.earlier)
+		return WALK_ON;
+	if (absent == 0)
+		choice->timeline.limit = 0; /* only snapshots can extend it */
+	return choice->phase == CHOSEN ? WALK_ENDS : WALK_ON;
+}
+
+MUST_CHECK static int consider(struct choice *choice, struct moment *state)
+{
+	CLEANUP(revert_changes_done) struct revert_changes changes = {0};
+	struct revert *revert = choice->revert;
+	size_t absent;
+
+	int r = moment_read(revert->subject, state, MOMENT_WHOLE);
+	if (r < 0 || count_paths(revert, state, &absent) == 0)
+		return r;
+	r = revert_list(revert, state, &changes);
+	if (r < 0)
+		return r;
+	if (changes.count == 0)
+		return pass_equal(choice, state);
+	if (choice->phase == CHOSEN || revert_is_only_bookkeeping(revert, &changes))
+		return WALK_ON;
+	if (!revert->options.earlier && !revert->options.to && !revert->options.missing)
+		r = pass_revert(choice, state);
+	if (r != WALK_ON)
+		return r;
+	if (!touches(&changes, &choice->reverted))
+		return propose(choice, state);
+	choice->is_ambiguous = true;
+	return WALK_ON;
+}
+
+static int take_step(void *arg, struct moment *older, struct moment *newer, struct inventory *step)
+{
+	struct choice *choice = arg;
+	struct revert *revert = choice->revert;
+
+	(void)newer;
+	if (choice->phase == EXTENDING) {
+		const int r = is_same_mistake(revert, older, step);
+		if (r != 0)
+			return r < 0 ? r : moment_copy(&revert->past, older);
+		choice->phase = CHOSEN;
+	}
+	if (choice->phase == CHOSEN &&
+	    (!revert->options.earlier || older->time_ns < choice->newest_mtime_ns))
+		return WALK_ENDS;
+	return consider(choice, older);
+}
+
+static int64_t newest_mtime(const struct revert *revert)
+{
+	const struct inventory *files = &revert->present.files;
+	int64_t newest_ns = 0;
+
+	for (size_t i = 0; !revert->options.touch && i < files->count; i++) {
+		const struct version_attr *attr = &files->entries[i].attr;
+		if (!S_ISDIR(attr->mode) && !files->entries[i].cover &&
+		    attr->mtime_ns > newest_ns && attr->mtime_ns <= attr->ctime_ns)
+			newest_ns = attr->mtime_ns;
+	}
+	return newest_ns;
+}
+
+MUST_CHECK static int choose_previous(struct choice *choice)
+{
+	struct revert *revert = choice->revert;
+
+	choice->newest_mtime_ns = newest_mtime(revert);
+	const int r = timeline_walk(&choice->timeline, 0);
+	if (r < 0)
+		return r;
+	if (choice->is_ambiguous)
+		return refuse_undoing(choice);
+	if (choice->phase != SEARCHING)
+		return 0;
+	return reterr_set(revert->err, -ENOENT, "no earlier version was found%s",
+			  timeline_advice(&choice->timeline, (char[TIMELINE_ADVICE_SIZE]){0}));
+}
+
+MUST_CHECK static int choose(struct choice *choice)
+{
+	struct revert *revert = choice->revert;
+	const struct revert_options *options = &revert->options;
+
+	if (options->snapshot) {
+		const struct moment *found =
+			timeline_snapshot(&choice->timeline, options->snapshot);
+		return found ? moment_copy(&revert->past, found)
+			     : reterr_set(
+				       revert->err, -ENOENT,
+				       "there is no snapshot '%s'; `protofs snapshot list` shows them",
+				       options->snapshot);
+	}
+	if (!options->at_ns)
+		return choose_previous(choice);
+	return timeline_at(&choice->timeline, (int64_t)options->at_ns, &revert->past)
+		       ? 0
+		       : reterr_set(
+				 revert->err, -ERANGE,
+				 "no saved state is that old; `protofs history` lists the versions%s",
+				 timeline_advice(&choice->timeline,
+						 (char[TIMELINE_ADVICE_SIZE]){0}));
+}
+
+int revert_choose(struct revert *revert)
+{
+	const struct revert_options *options = &revert->options;
+	struct choice choice = {
+		.revert = revert,
+		.timeline = {.subject = revert->subject,
+			     .limit = options->local || options->snapshot ? 0 : UINT64_MAX,
+			     .reports_copies = true,
+			     .fn = take_step,
+			     .arg = &choice}};
+
+	int r = timeline_open(&choice.timeline);
+	if (r == 0)
+		r = choose(&choice);
+	timeline_close(&choice.timeline);
+	inventory_done(&choice.reverted);
+	return r;
+}

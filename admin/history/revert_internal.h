@@ -1,0 +1,135 @@
+/* Private to revert_*.c. Functions return 0 or -errno. */
+#ifndef PROTOFS_ADMIN_HISTORY_REVERT_INTERNAL_H
+#define PROTOFS_ADMIN_HISTORY_REVERT_INTERNAL_H
+
+#include <sys/stat.h>
+
+#include "admin/branch/stage.h"
+#include "admin/history/revert.h"
+
+static inline bool revert_is_of_directory(const struct revert_change *change)
+{
+	return S_ISDIR((change->then ? change->then : change->now)->attr.mode);
+}
+
+/* ---- revert_choose.c ------------------------------------------------------------------------- */
+
+/* Sets PAST. The present has been read. */
+MUST_CHECK int revert_choose(struct revert *revert);
+
+/* ---- revert_plan.c --------------------------------------------------------------------------- */
+
+void revert_changes_done(struct revert_changes *changes);
+void revert_changes_sort(struct revert_changes *changes);
+/* Returns the change of PATH, and of two the '+'. NULL if there is none. */
+struct revert_change *revert_changes_find(const struct revert_changes *changes, const char *path);
+/* Lists the changes that lead from the present to PAST, which has been read. RET starts zeroed. */
+MUST_CHECK int revert_list(struct revert *revert, struct moment *past, struct revert_changes *ret);
+/* Whether this user may take snapshots. Otherwise replaced files stay beside the new ones. */
+bool revert_may_snapshot(const struct revert *revert);
+/* Explains R, unless it is no error or has been explained. Returns R. */
+int revert_failed(const struct revert *revert, int r, const char *path);
+
+/* ---- revert_links.c -------------------------------------------------------------------------- */
+
+/* Amends CHANGES for the files that have several names in either state. */
+MUST_CHECK int revert_plan_links(const struct revert *revert, struct comparison *comparison,
+				 struct revert_changes *changes);
+/* Replaces KEPT by a copy under all of its names, instead of rewriting it. */
+void revert_split_links(struct revert_changes *changes, const struct inventory_entry *kept);
+
+/* ---- revert_database.c ----------------------------------------------------------------------- */
+
+/* Returns the suffix if PATH ends like one of SQLite's side files, and else NULL. */
+const char *revert_side_suffix(const char *path);
+/* Returns 1 if PATH is such a side file in the compared states. RET is then its database. */
+MUST_CHECK int revert_database_of(struct comparison *comparison, const char *path,
+				  char ret[static PATH_MAX]);
+/* Adds the files that belong to the named ones in STATE to the subject. Returns 1 if it has grown. */
+MUST_CHECK int revert_add_databases(struct revert *revert, struct moment *state);
+/* Whether CHANGES would leave the rows of their databases, and everything else, as they are. */
+bool revert_is_only_bookkeeping(const struct revert *revert, const struct revert_changes *changes);
+
+/* ---- revert_note.c --------------------------------------------------------------------------- */
+
+/*
+ * While a revert changes files, its staging directory has a note. The snapshots of that time keep it,
+ * which lets a later revert tell this one's changes from a user's.
+ */
+struct revert_note {
+	struct moment source; /* the state that it has brought back; unread */
+	char saved_as[TARGET_SNAPSHOT_NAME_SIZE];
+	int64_t time_ns;
+	struct inventory paths; /* sorted */
+};
+
+void revert_note_done(struct revert_note *note);
+MUST_CHECK int revert_note_write(const struct revert *revert, const struct stage *stage,
+				 const char *directory);
+/*
+ * Returns 1 if STATE, which has been read, was saved during a revert of a part of the subject. RET
+ * starts zeroed. The TIMELINE is that of STATE.
+ */
+MUST_CHECK int revert_note_find(struct revert *revert, const struct timeline *timeline,
+				struct moment *state, struct revert_note *ret);
+/* Whether PATH lies within one of the sorted PATHS. */
+bool revert_paths_contain(const struct inventory *paths, const char *path);
+
+/* ---- revert_check.c -------------------------------------------------------------------------- */
+
+/* The part of revert_check() that is about files in use. */
+MUST_CHECK int revert_check_users(struct revert *revert);
+/* Whether this user may add and remove names in the present DIRECTORY, at least after a chmod. */
+bool revert_may_change(const struct revert *revert, const char *directory);
+
+/* ---- revert_stage.c -------------------------------------------------------------------------- */
+
+/* A copy of the files at and below BASE, as NAME in the staging directory. */
+struct revert_copy {
+	char name[32], base[PATH_MAX];
+};
+
+/* Copies those of the files that return, and flushes them. */
+MUST_CHECK int revert_copy(const struct revert *revert, const struct stage *stage,
+			   const struct revert_copy *copy, const atomic_int *stop);
+/* Returns RET: where PATH is in the staging directory. */
+const char *revert_copy_path(const struct revert_copy *copy, const char *path,
+			     char ret[static PATH_MAX]);
+/* The whole of revert_apply() with the option TO. */
+MUST_CHECK int revert_copy_out(struct revert *revert, const atomic_int *stop);
+/* Removes the staging directory, and logs a failure. */
+void revert_remove_stage(const struct stage *stage);
+
+/* ---- revert_file.c --------------------------------------------------------------------------- */
+
+/* The directory that holds a file, and the file's name there. */
+struct revert_place {
+	int directory; /* O_PATH, or -errno */
+	char name[NAME_MAX + 1];
+	mode_t old_mode; /* if the directory has been made writable, else 0 */
+};
+
+/* Finds PATH below AT. Follows no link, since other users may own the directories. */
+struct revert_place revert_place_of(int at, const char *path);
+/* The same. A read-only directory of this user is writable until the place is done. */
+struct revert_place revert_place_to_change(int at, const char *path);
+void revert_place_done(struct revert_place *place);
+
+/* Leaves the open file FD no more access for other users than both states of CHANGE grant. */
+MUST_CHECK int revert_narrow(int fd, const struct revert_change *change);
+/* Gives it the attributes of the change's past, with the extended ones of its copy at STAGED. */
+MUST_CHECK int revert_set_attributes(const struct revert *revert, int fd,
+				     const struct revert_change *change,
+				     const struct revert_place *staged);
+/* Gives the change's kept file, at PLACE, the contents and attributes of STAGED. */
+MUST_CHECK int revert_rewrite(const struct revert *revert, const struct revert_change *change,
+			      const struct revert_place *place, const struct revert_place *staged);
+
+/* ---- revert_records.c ------------------------------------------------------------------------ */
+
+/* Makes the change of a record in LINKS, the open atoms/in. STAGED has it if it is from the bucket. */
+MUST_CHECK int revert_put_record(const struct revert *revert, int links,
+				 const struct revert_change *change,
+				 const struct revert_place *staged);
+
+#endif

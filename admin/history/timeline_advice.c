@@ -1,0 +1,70 @@
+/* Tells the user why a version is missing, and what to do. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "admin/history/timeline.h"
+#include "admin/target/mount.h"
+#include "admin/target/snapshots.h"
+#include "codec/time_spec.h"
+#include "process/views.h"
+
+static bool has_records(const struct subject *subject)
+{
+	for (size_t i = 0; i < subject->count; i++)
+		if (inventory_is_record(subject->paths[i].path))
+			return true;
+	return false;
+}
+
+/* Writes RET only if the status has a reason. An older daemon's has none. */
+static void advise_by_status(const struct subject *subject, char ret[static TIMELINE_ADVICE_SIZE])
+{
+	CLEANUP(json_free) yajl_val status = NULL;
+	char time[TIME_SPEC_SIZE];
+
+	if (views_read_stats(target_mount_of(subject->target)->top, &status) < 0)
+		return;
+	const uint64_t deleted_s = json_get_uint(status, "undo_deleted_seconds");
+	const char *rescues = json_get_text(status, "rescues");
+	if (deleted_s > 0)
+		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
+			       "; undo snapshots were deleted to free disk space, last at %s",
+			       time_spec_format(deleted_s * 1000000000, 0, time));
+	else if (strcmp(rescues, "suspended") == 0 || strcmp(rescues, "failing") == 0)
+		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
+			       "; snapshots before deletions are %s, as `protofs status` explains",
+			       rescues);
+}
+
+const char *timeline_advice(const struct timeline *timeline, char ret[static TIMELINE_ADVICE_SIZE])
+{
+	const struct subject *subject = timeline->subject;
+	const char *advice = "";
+
+	if (has_records(subject) && target_snapshot_omits_names(subject->target))
+		return "; records keep their names only after `protofs config set MNT portable=yes`";
+	if (timeline->count <= 1)
+		advice =
+			target_snapshot_has_undo(subject->target)
+				? "; there is no snapshot yet"
+				: "; `protofs config set MNT undo=yes` takes snapshots from now on";
+	(void)snprintf(ret, TIMELINE_ADVICE_SIZE, "%s", advice);
+	advise_by_status(subject, ret);
+	return ret;
+}
+
+int timeline_explain(int r, struct reterr *err)
+{
+	if (r >= 0 || err->code)
+		return r;
+	if (r == -ESTALE)
+		return reterr_set(
+			err, r,
+			"a snapshot was deleted, or the member changed its role: try again");
+	if (r == -E2BIG)
+		return reterr_set(
+			err, r,
+			"it has too many files: name its subdirectories, or use `protofs snapshot`");
+	return reterr_set(err, r, "%s", strerror(-r));
+}
