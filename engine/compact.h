@@ -31,13 +31,14 @@ enum { ENGINE_READ_GAPS = 1 << 25 };
 
 /* ---- Compacted segments --------------------------------------------------------------------- */
 
-/* These four do no I/O. */
+/* These five do no I/O. */
 bool engine_is_compacted(const struct engine_segment *segment);
 bool engine_has_remnants(struct engine *e, const struct uuid *origin);
-/* Like engine_segment_find(), for reading the atom at a pointer: see rule 6. */
-struct engine_segment *engine_segment_find_atoms(struct engine *e, const struct uuid *uuid);
-/* The same by number. That of a removed original leads to the compacted segment. */
+/* Like engine_segment_at(), but the number of a removed original leads to the compacted segment. */
 struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number);
+/* Like engine_segment_find() and engine_segment_follow(), only for reading atoms: see rule 6. */
+struct engine_segment *engine_segment_find_atoms(struct engine *e, const struct uuid *uuid);
+struct engine_segment *engine_segment_follow_atoms(struct engine *e, uint32_t number);
 
 /*
  * Iterates over the segments that pointers name, from *CURSOR = 0: a compacted segment stands for its

@@ -390,16 +390,26 @@ struct engine_segment *engine_segment_find_atoms(struct engine *e, const struct 
 	return segment ? segment : engine_segment_find_readable(e, uuid);
 }
 
-struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number)
+static struct engine_segment *follow(struct engine *e, uint32_t number, bool retired)
 {
 	struct engine_segment *segment = slot_at(e, number);
 
 	if (!segment || engine_is_compacted(segment) || is_visible(segment))
 		return segment;
 	mutex_lock(&e->table.lock);
-	struct engine_segment *compacted = compacted_locked(e, &segment->uuid, reads_retired(e));
+	struct engine_segment *compacted = compacted_locked(e, &segment->uuid, retired);
 	mutex_unlock(&e->table.lock);
-	return !compacted && reads_retired(e) && is_readable(segment) ? segment : compacted;
+	return !compacted && retired && is_readable(segment) ? segment : compacted;
+}
+
+struct engine_segment *engine_segment_follow(struct engine *e, uint32_t number)
+{
+	return follow(e, number, false);
+}
+
+struct engine_segment *engine_segment_follow_atoms(struct engine *e, uint32_t number)
+{
+	return follow(e, number, reads_retired(e));
 }
 
 /* ---- Lookup --------------------------------------------------------------------------------- */

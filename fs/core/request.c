@@ -100,11 +100,12 @@ int request_process(const struct fs_request *request, pid_t *ret)
 struct engine_segment *request_segment(const struct fs_request *request)
 {
 	const uint64_t subtype = node_offset(request->id);
-	const bool shows_atoms = node_kind(request->id) != NODE_SEGMENT ||
-				 subtype == NODE_SUBTYPE_SPACE || subtype == NODE_SUBTYPE_ATOMS;
+	const uint32_t number = node_number(request->id);
 
-	return shows_atoms ? engine_segment_follow(request->engine, node_number(request->id))
-			   : engine_segment_at(request->engine, node_number(request->id));
+	if (node_kind(request->id) != NODE_SEGMENT || subtype == NODE_SUBTYPE_ATOMS)
+		return engine_segment_follow_atoms(request->engine, number);
+	return subtype == NODE_SUBTYPE_SPACE ? engine_segment_follow(request->engine, number)
+					     : engine_segment_at(request->engine, number);
 }
 
 int request_segment_info(const struct fs_request *request, struct engine_segment_info *ret)
