@@ -373,7 +373,8 @@ static int parse_absolute(const char *at, uint64_t now_ns, uint64_t *ret_ns, str
 	civil.has_date = !has_day && take_date(&at, &civil);
 	const bool needs_clock = take_word(&at, "t at ,") || !civil.has_date;
 	civil.has_clock = take_clock(&at, &civil);
-	(void)take_zone(&at, &civil);
+	if (take_zone(&at, &civil) && at[-1] == 'Z' && civil.has_clock && civil.ns == 0)
+		civil.ns = fraction(&at, "."); /* the suffix of a snapshot's name */
 	if (take_year(&at, &civil))
 		(void)take_zone(&at, &civil);
 	if (!has_day && !civil.has_date)
@@ -409,6 +410,11 @@ static const char *skip_label(const char *at)
 			       begins_like(time, "0000-00-00T00-00-00")
 		       ? time
 		       : at;
+}
+
+bool time_spec_is_name(const char *text)
+{
+	return skip_label(text) != text;
 }
 
 /* `ls --time-style=iso` prints MM-DD HH:MM, and only for the last six months. */

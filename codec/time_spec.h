@@ -17,6 +17,7 @@
 #ifndef PROTOFS_CODEC_TIME_SPEC_H
 #define PROTOFS_CODEC_TIME_SPEC_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"
@@ -25,6 +26,9 @@
 /* -EINVAL, and ERR says what to write instead. */
 MUST_CHECK int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns,
 			       struct reterr *err);
+
+/* Whether TEXT is the name of a dated snapshot. Its time may lie just before that snapshot. */
+bool time_spec_is_name(const char *text);
 
 enum { TIME_SPEC_SIZE = 48 };
 

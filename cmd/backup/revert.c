@@ -19,7 +19,7 @@
 #include "store/config/settings.h"
 #include "tree/snapshot_atoms.h"
 
-enum { OPTION_EXCLUDE = 256 };
+enum { OPTION_EXCLUDE = 256, OPTION_AT };
 
 struct revert_args {
 	char **paths;
@@ -29,6 +29,7 @@ struct revert_args {
 		size_t count, capacity;
 	} excluded;
 	struct revert_options options;
+	const char *at_name; /* a snapshot that --at has named */
 	bool no_records, dry_run, json;
 };
 
@@ -48,6 +49,9 @@ static error_t parse_revert(int key, char *arg, struct argp_state *state)
 	} else if (key == ARGP_KEY_ARGS) {
 		args->paths = state->argv + state->next;
 		args->path_count = (size_t)(state->argc - state->next);
+	} else if (key == OPTION_AT) {
+		args->at_name = time_spec_is_name(arg) ? arg : NULL;
+		args->options.at_ns = args->at_name ? 0 : at_argument(state, "at", arg);
 	} else if (key == OPTION_EXCLUDE) {
 		if (!*arg)
 			argp_error(state, "--exclude is empty");
@@ -60,8 +64,8 @@ static error_t parse_revert(int key, char *arg, struct argp_state *state)
 
 static void check_revert(struct argp_state *state)
 {
-	const struct revert_args *args = state->input;
-	const struct revert_options *options = &args->options;
+	struct revert_args *args = state->input;
+	struct revert_options *options = &args->options;
 	bool is_empty = options->to && !*options->to;
 
 	for (size_t i = 0; i < args->path_count; i++)
@@ -71,8 +75,10 @@ static void check_revert(struct argp_state *state)
 	if (options->to && strcmp(options->to, "-") == 0)
 		argp_error(state,
 			   "--to takes a path, not standard output; write ./- for that name");
-	if (options->at_ns && options->snapshot)
+	if ((options->at_ns || args->at_name) && options->snapshot)
 		argp_error(state, "--at cannot be combined with --snapshot");
+	if (args->at_name)
+		options->snapshot = args->at_name;
 	if (options->earlier && (options->at_ns || options->snapshot || options->missing))
 		argp_error(state,
 			   "--earlier cannot be combined with --at, --snapshot or --missing");
@@ -254,7 +260,7 @@ static int revert_main(int argc, char **argv)
 }
 
 static const struct command_option revert_options[] = {
-	AT_OPTION(revert_args, options.at_ns),
+	{"at", OPTION_AT, "TIME", 0, AT_HELP, NULL},
 	{"snapshot", 's', "NAME", 0, "Use this snapshot", FIELD(revert_args, options.snapshot)},
 	{"earlier", 0, NULL, 0, "After a revert, go one version further back",
 	 FIELD(revert_args, options.earlier)},

@@ -10,12 +10,12 @@
 
 enum { AT_KEY = 300 };
 
+#define AT_HELP                                                                                    \
+	"Use the newest state that is not after TIME: \"10 minutes ago\", "                        \
+	"\"yesterday 14:00\", 2026-01-31T14:00Z"
 #define AT_OPTION(type, member)                                                                    \
 	{                                                                                          \
-		"at", AT_KEY, "TIME", 0,                                                           \
-			"Use the newest state that is not after TIME: \"10 minutes ago\", "        \
-			"\"yesterday 14:00\", 2026-01-31T14:00Z",                                  \
-			FIELD(type, member)                                                        \
+		"at", AT_KEY, "TIME", 0, AT_HELP, FIELD(type, member)                              \
 	}
 
 /* Returns a positive time in ns. An invalid, ambiguous or future TEXT is a usage error. */

@@ -1,7 +1,10 @@
-"""What `protofs history` says about a path that no daemon serves."""
+"""What protofs says about the way back is true, and its times can be pasted into --at."""
+import os
+import re
+
 import pytest
 
-from lib import Store, refused, write
+from lib import Store, protofs, read, refused, write
 
 
 @pytest.mark.short
@@ -18,3 +21,25 @@ def test_an_unserved_path_is_not_taken_for_a_backup(options, tmp_path):
             refused("history", path, *options, says=["not in a protofs mount", "mount it first"])
         refused("history", store, says=["it has no bucket"])
         mnt.start()
+
+
+def test_the_time_to_go_back_to_selects_the_oldest_snapshot():
+    env = os.environ | {"TZ": "CET-1CEST,M3.5.0,M10.5.0/3"}
+    with Store() as store, store.mount() as mnt:
+        for data in b"oldest", b"later":
+            write(mnt / "file", data)
+            protofs("snapshot", "create", mnt)
+        when = re.search("^go back +to (.*) by snapshot", protofs("status", mnt, env=env).out, re.M)[1]
+        protofs("revert", mnt / "file", "--at", when, env=env)
+        assert read(mnt / "file") == b"oldest"
+
+
+def test_the_name_of_a_snapshot_selects_it():
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "file", b"old")
+        protofs("snapshot", "create", mnt, "first")
+        write(mnt / "file", b"newer")
+        protofs("revert", mnt / "file")
+        saved, = set(os.listdir(mnt / "snap")) - {"first"}
+        protofs("revert", mnt / "file", "--at", saved)
+        assert read(mnt / "file") == b"newer"
