@@ -165,7 +165,8 @@ def test_errors_say_why():
         check_errno(errno.EINVAL, "a bad root link", os.symlink, "nowhere", mnt / "roots/x")
         lines = errors_text(mnt).splitlines()
         check_eq(len(lines), 1, "lines")
-        check(re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z EINVAL: a link in \.protofs/roots/ must point to .* not to 'nowhere'", lines[0]),
+        check(re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z EINVAL: a link in \.protofs/roots/ must point to .* "
+                           r"not to 'nowhere'", lines[0]),
               f"the line: {lines[0]}")
         for _ in range(5):
             check_errno(errno.EINVAL, "again", os.symlink, "nowhere", mnt / "roots/x")
