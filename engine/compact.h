@@ -108,7 +108,7 @@ MUST_CHECK int engine_remnant_write(struct engine_segment *segment, uint64_t len
 				    struct engine_segment **ret, struct reterr *err);
 /*
  * Like engine_segment_remove_unreached(), for the holders of the compacted SEGMENT with numbers up to
- * LAST. A root that points into SEGMENT waits meanwhile.
+ * LAST.
  */
 MUST_CHECK int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_t length,
 				     engine_reached_fn *reached, void *arg);

@@ -314,9 +314,10 @@ PROTOFS_API MUST_CHECK int engine_segment_remove_unneeded(struct engine *e,
 							  struct engine_segment *segment);
 
 /*
- * The same for a garbage collector. REACHED is called once no new root can point into SEGMENT, and
- * returns 1 if a published root needs it, 0, or an error. Returns 1 and removes nothing if the
- * segment is reached, has writers, has grown beyond LENGTH, or is gone.
+ * The same for a garbage collector. New roots wait from before the call of REACHED until the
+ * removal has ended. REACHED returns 1 if a published root needs SEGMENT, 0, or an error.
+ * Returns 1 and removes nothing if the segment is reached, has writers, has grown beyond LENGTH,
+ * or is gone.
  */
 typedef int engine_reached_fn(void *arg, const struct engine_segment *segment);
 MUST_CHECK int engine_segment_remove_unreached(struct engine *e, struct engine_segment *segment,

@@ -344,21 +344,23 @@ static int probe_remote(struct engine *e, const struct engine_pointer *pointer, 
 	return r < 0 ? r : !r;
 }
 
-/* Takes PUBLISHING once no holders of POINTER's segment are being removed, since its atom may stay. */
-static void take_publishing_for(struct engine *e, const struct engine_pointer *pointer)
+/* Takes PUBLISHING for a new root, which may reach any segment, once the collector has finished a removal. */
+static void take_publishing_for_root(struct engine *e)
 {
-	for (;;) {
-		take_publishing(e);
-		const struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
-		if (!segment || !engine_is_compacted(segment) ||
-		    atomic_load(&segment->removers) == 0)
-			return;
-		release_publishing(e);
-		mutex_lock(&e->publisher.lock);
-		while (atomic_load(&segment->removers) > 0)
-			cond_wait(&e->publisher.changed, &e->publisher.lock);
-		mutex_unlock(&e->publisher.lock);
+	struct publisher *publisher = &e->publisher;
+	bool is_held_back = false;
+
+	mutex_lock(&publisher->lock);
+	while (publisher->publishing || publisher->sweeping) {
+		if (publisher->sweeping && !is_held_back) {
+			is_held_back = true;
+			publisher->held_back++;
+		}
+		cond_wait(&publisher->changed, &publisher->lock);
 	}
+	publisher->held_back -= is_held_back;
+	publisher->publishing = true;
+	mutex_unlock(&publisher->lock);
 }
 
 /*
@@ -375,7 +377,7 @@ static int publish_in_order(struct engine *e, uint64_t expected, struct remote_k
 	if (whole < 0)
 		return whole;
 	for (;;) {
-		take_publishing_for(e, &root->pointer);
+		take_publishing_for_root(e);
 		/* A completed dangling root was acknowledged earlier, so it goes first. */
 		int r = publish_held(e);
 		if (r == -ENOSPC)
@@ -611,6 +613,26 @@ static int remove_holders(struct engine_segment *segment, uint32_t last, uint64_
 	return r;
 }
 
+/* The roots that the previous removal held back go first, so that a root waits for at most one removal. */
+static void begin_sweeping(struct publisher *publisher, struct engine_segment *segment)
+{
+	mutex_lock(&publisher->lock);
+	while (publisher->publishing || publisher->sweeping || publisher->held_back > 0)
+		cond_wait(&publisher->changed, &publisher->lock);
+	publisher->sweeping = true;
+	atomic_fetch_add(&segment->removers, 1); /* for a dangling root */
+	mutex_unlock(&publisher->lock);
+}
+
+static void end_sweeping(struct publisher *publisher, struct engine_segment *segment)
+{
+	mutex_lock(&publisher->lock);
+	atomic_fetch_sub(&segment->removers, 1);
+	publisher->sweeping = false;
+	(void)pthread_cond_broadcast(&publisher->changed);
+	mutex_unlock(&publisher->lock);
+}
+
 int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_t length,
 			  engine_reached_fn *reached, void *arg)
 {
@@ -619,9 +641,7 @@ int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_
 	int r = engine_check_writable(e, NULL);
 	if (r < 0)
 		return r;
-	take_publishing(e);
-	atomic_fetch_add(&segment->removers, 1);
-	release_publishing(e);
+	begin_sweeping(&e->publisher, segment);
 	r = reached(arg, segment);
 	if (r == 0) {
 		r = engine_is_compacted(segment) ? remove_holders(segment, last, length)
@@ -629,10 +649,7 @@ int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_
 		if (r == -EBUSY || r == -ENOENT)
 			r = 1;
 	}
-	mutex_lock(&e->publisher.lock);
-	atomic_fetch_sub(&segment->removers, 1);
-	(void)pthread_cond_broadcast(&e->publisher.changed);
-	mutex_unlock(&e->publisher.lock);
+	end_sweeping(&e->publisher, segment);
 	if (r != 0 || engine_is_compacted(segment))
 		background_flush(e); /* for a root that became dangling meanwhile */
 	return r;

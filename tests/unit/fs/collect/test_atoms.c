@@ -9,6 +9,7 @@
 #include "base/json_writer.h"
 #include "base/le.h"
 #include "codec/atom_pointers.h"
+#include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/portable.h"
 #include "fs/collect/atoms.h"
@@ -157,18 +158,58 @@ START_TEST(a_victim_that_a_client_uses_meanwhile_stays)
 		engine_writer_drop(e, second);
 }
 
+static void *publish_in_thread(void *segment)
+{
+	return (void *)(intptr_t)publish(segment);
+}
+
+struct late_root {
+	struct engine_segment *segment;
+	pthread_t thread;
+};
+
+static uint64_t newest_root(void)
+{
+	struct engine_root root;
+
+	ck_assert_int_eq(engine_root_current(e, &root), 0);
+	return root.seq;
+}
+
 static int publish_too_late(void *arg, const struct engine_segment *segment)
 {
-	(void)arg;
-	ck_assert_int_eq(publish(segment), -ENODATA);
+	struct late_root *late = arg;
+
+	(void)segment;
+	ck_assert_int_eq(pthread_create(&late->thread, NULL, publish_in_thread, late->segment), 0);
+	for (bool is_held_back = false; !is_held_back; poll_pause()) {
+		mutex_lock(&e->publisher.lock);
+		is_held_back = e->publisher.held_back > 0;
+		mutex_unlock(&e->publisher.lock);
+		ck_assert_uint_eq(newest_root(), 1);
+	}
 	return 1;
 }
 
-START_TEST(no_root_points_into_a_segment_during_its_last_check)
+static int expect_late_root(void *arg, const struct engine_segment *segment)
 {
+	(void)arg;
+	(void)segment;
+	ck_assert_uint_eq(newest_root(), 2);
+	return 1;
+}
+
+START_TEST(a_root_waits_for_the_current_removal_only)
+{
+	struct late_root late = {.segment = _i ? pointing_to(first, "0") : first};
+	void *result;
+
 	ck_assert_int_eq(
-		engine_segment_remove_unreached(e, first, UINT64_MAX, publish_too_late, NULL), 1);
-	ck_assert_int_eq(publish(first), 0);
+		engine_segment_remove_unreached(e, first, UINT64_MAX, publish_too_late, &late), 1);
+	ck_assert_int_eq(
+		engine_segment_remove_unreached(e, second, UINT64_MAX, expect_late_root, NULL), 1);
+	ck_assert_int_eq(pthread_join(late.thread, &result), 0);
+	ck_assert_ptr_null(result);
 }
 
 START_TEST(unpublished_atoms_stay)
@@ -436,7 +477,7 @@ int main(void)
 
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_loop_test(tcase, a_victim_that_a_client_uses_meanwhile_stays, 0, ACTIONS);
-	tcase_add_test(tcase, no_root_points_into_a_segment_during_its_last_check);
+	tcase_add_loop_test(tcase, a_root_waits_for_the_current_removal_only, 0, 2);
 	tcase_add_test(tcase, unpublished_atoms_stay);
 	tcase_add_test(tcase, running_clients_get_a_grace_period);
 	tcase_add_loop_test(tcase, an_atom_with_unknown_pointers_ends_the_run, 0,
