@@ -239,3 +239,16 @@ def test_a_corrupt_segment_goes_with_its_last_damaged_file():
         wait_for(lambda: not os.path.exists(part), "the background collection")
         check_eq(read(mnt / "kept"), kept, "the other file")
         protofs("scrub", mnt)
+
+
+@pytest.mark.parametrize("repairs", [False, True])
+def test_a_map_that_points_into_a_lost_segment_stops_the_run(repairs):
+    with Store() as store:
+        with store.mount() as mnt:
+            leaf = atom(mnt, frame(b"leaf"))
+            middle = atom(mnt, json_frame(link(leaf)))
+            publish(mnt, atom(mnt, json_frame({**link(middle), "note": 1})))
+        run(["find", f"{store}/segments", "-type", "f", "-path", f"*{middle.segment}*", "-delete"])
+        if repairs:
+            protofs("fsck", store, "--repair", ok=None)
+        refused("gc", store, "--atoms", "--force", says=[f"reaches the atom {middle}" if repairs else middle.segment])
