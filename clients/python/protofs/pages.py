@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import threading
@@ -70,6 +71,13 @@ class PageCache:
                 offset += len(piece)
                 size -= len(piece)
         return b"".join(pieces)
+
+    def drop(self, segment: uuid.UUID) -> None:
+        """Drops the pages of SEGMENT, also in the kernel, which learns of a compaction only some time after it."""
+        with contextlib.suppress(FileNotFoundError), open(os.path.join(self._space, str(segment)), "rb", buffering=0) as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        with self._lock:
+            self._pages = OrderedDict((key, page) for key, page in self._pages.items() if key[0] != segment)
 
     def clear(self) -> None:
         """Empties the cache."""

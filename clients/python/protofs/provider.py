@@ -74,6 +74,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         self._root_lock = RootLock(self.mount, lock_timeout_s)
         self._lock = threading.Lock()  # serializes segment rotation
         self._segment = Segment(self.mount)
+        self.own_segments = [self._segment.id]  # see Storage.own_segments()
         self._written = 0  # bytes in earlier segments
         self._unpublished = Unpublished(self._losses)
         self._unpublished.add(self._segment)
@@ -113,9 +114,10 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         with self.mount.explaining(f"cannot read segment {segment}"):
             return self._pages.read(segment, offset, size)
 
-    def drop_cache(self) -> None:
-        """The cache may hold atoms that have been freed."""
-        self._pages.clear()
+    def drop_cache(self, segment: uuid.UUID) -> None:
+        """The caches may hold atoms that have been freed."""
+        with self.mount.explaining(f"cannot read segment {segment}"):
+            self._pages.drop(segment)
 
     def _leave_stuck_segment(self) -> None:
         """Looks for the cause of a failure, so that it does not fail the next commit too."""
@@ -174,6 +176,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         self._segment.close()
         self._written += self._segment.end
         self._segment = Segment(self.mount)
+        self.own_segments.append(self._segment.id)
         self._unpublished.add(self._segment)
 
     # ProtoBase's interface

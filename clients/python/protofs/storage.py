@@ -109,9 +109,13 @@ class Storage(SharedStorage):  # type: ignore[misc]
         """Whether the root NUMBER is known to protect its atoms from `protofs gc`."""
         return self.block_provider.mount.has_root(number)
 
-    def drop_cache(self) -> None:
-        """Makes the next reads ask the mount."""
-        self.block_provider.drop_cache()
+    def own_segments(self) -> list[uuid.UUID]:
+        """The segments that this storage has begun, oldest first. Only the last one is open."""
+        return self.block_provider.own_segments
+
+    def drop_cache(self, segment: uuid.UUID) -> None:
+        """Makes the next reads of SEGMENT ask the daemon."""
+        self.block_provider.drop_cache(segment)
 
     def root_context_manager(self) -> RootLock:
         """The lock under which a root is read, changed and published."""

@@ -30,7 +30,7 @@ from proto_db.dictionaries import Dictionary, DictionaryItem, RepeatedKeysDictio
 from proto_db.exceptions import ProtoLockingException, ProtoValidationException  # type: ignore[import]
 from proto_db.sets import CountedSet, Set  # type: ignore[import]
 
-from . import freed
+from . import datetimes, freed
 from .objects import children, fields, is_field, reachable
 
 Method = Callable[..., Any]
@@ -129,7 +129,10 @@ class _ProbeStorage:
     def keeps_root(self, number: int) -> bool:
         return False
 
-    def drop_cache(self) -> None:
+    def own_segments(self) -> list[uuid.UUID]:
+        return [self._segment]
+
+    def drop_cache(self, segment: uuid.UUID) -> None:
         pass
 
     def free(self, pointer: Any) -> None:
@@ -254,7 +257,8 @@ def _forget_earlier_states(original: Method, space: Any, *args: Any, **kwargs: A
 @Workaround
 def values(transaction: Any) -> object:
     """A timedelta loses its days and seconds, and a date cannot be saved. A tuple returns as a list, and a function as
-    None. An attribute that is None returns as its constructor's default. A datetime loses its fold."""
+    None. An attribute that is None returns as its constructor's default. A datetime loses its fold, and the
+    name of its time zone."""
     def survives(value: object) -> bool:
         return bool(_read_back(transaction.new_list().append_last(value)).get_at(0) == value)
     return survives(timedelta(1)) and survives(date.min) and all(_raises(survives, odd) or survives(odd) for odd in ((), len))
@@ -311,8 +315,8 @@ def _encode_exactly(original: Method, atom: Any, data: dict[str, Any]) -> Any:
             encoded[name] = {"className": "datetime.timedelta", "microseconds": value // timedelta.resolution}
         elif isinstance(value, date) and not isinstance(value, datetime):
             encoded[name] = {"className": "datetime.date", "iso": value.isoformat()}
-        elif isinstance(value, datetime) and value.fold:
-            encoded[name]["fold"] = 1  # ProtoBase ignores it
+        elif isinstance(value, datetime):
+            encoded[name].update(datetimes.extras(value))
         elif value is None and not _is_from_protobase(type(atom)):
             encoded[name] = None
     return encoded
@@ -322,8 +326,8 @@ def _encode_exactly(original: Method, atom: Any, data: dict[str, Any]) -> Any:
 def _decode_exactly(original: Method, atom: Any, json_data: Any) -> Any:
     decoded = original(atom, json_data)
     for name, value in json_data.items():
-        if type(value) is dict and "fold" in value and isinstance(decoded[name], datetime):
-            decoded[name] = decoded[name].replace(fold=1)
+        if type(value) is dict and "iso" in value and isinstance(decoded[name], datetime):
+            decoded[name] = datetimes.restore(decoded[name], value)
     return decoded
 
 
@@ -498,6 +502,9 @@ def _move_new_members(original: Method, members: Any) -> None:
             new = old
             if isinstance(member, (list, dict)) and members._hash_of(member) != old:
                 raise _error(ProtoValidationException, f"a {type(member).__name__} was changed after it was added to a set; add a copy")
+            if isinstance(member, datetime) and not datetimes.is_exact(member):
+                raise _error(ProtoValidationException, f"a set would not find {member!r} after reading it back; "
+                             "use a plain datetime with a zoneinfo.ZoneInfo or a datetime.timezone")
             if old == id(member):
                 _save_child(members, member)
                 new = member.atom_pointer.hash()
@@ -689,8 +696,9 @@ def _note_read(original: Method, atom: Any, json_data: Any) -> Any:
 
 @freed_objects.wraps("_push_to_storage", Atom)
 def _note_saved(original: Method, atom: Any, json_value: Any) -> Any:
-    freed.note_saved(atom)
-    return original(atom, json_value)
+    pointer = original(atom, json_value)
+    freed.note_saved(atom, pointer)
+    return pointer
 
 
 @freed_objects.wraps("commit", ObjectTransaction)

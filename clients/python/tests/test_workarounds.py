@@ -5,7 +5,12 @@ import functools
 import hashlib
 import heapq
 import itertools
+import pathlib
+import struct
+import tempfile
 import unittest
+import zoneinfo
+from datetime import datetime, timedelta, timezone, tzinfo
 from unittest import mock
 
 from support import PlainDirectory
@@ -36,6 +41,11 @@ class Subscriber(Customer):
 
 class Note(Atom):
     pass
+
+
+class OtherZone(tzinfo):
+    def utcoffset(self, when):
+        return timedelta(hours=1)
 
 
 class OtherStorage:
@@ -73,6 +83,64 @@ class WorkaroundsTest(unittest.TestCase):
         with mock.patch.dict(workarounds.WORKAROUNDS, clear=True), self.assertWarnsRegex(RuntimeWarning, "may lose data"):
             workarounds.Workaround(lambda transaction: False)
             workarounds.install(Storage)
+
+    def new_zone(self):
+        """The machine may have no time zone database."""
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        pathlib.Path(directory.name, "Town").write_bytes(struct.pack(">4s32x2Ii2x4s", b"TZif", 1, 4, 3600, b"CET"))
+        zoneinfo.reset_tzpath([directory.name])
+        self.addCleanup(zoneinfo.reset_tzpath)
+        return zoneinfo.ZoneInfo("Town")
+
+    def test_a_set_finds_a_datetime_with_a_named_zone(self):
+        for zone in self.new_zone(), timezone(timedelta(hours=1), "CET"), timezone(timedelta(0), "UTC"), timezone.utc:
+            for fold in 0, 1:
+                added = datetime(2020, 10, 25, 2, 30, tzinfo=zone, fold=fold)
+                members = self.read_back(self.transaction.new_hash_set().add(added))
+                [found] = members.as_iterable()
+                self.assertEqual(repr(found), repr(added))
+                self.assertTrue(members.has(found) and members.has(added))
+
+    def test_a_set_refuses_a_zone_that_cannot_be_stored(self):
+        with self.assertRaisesRegex(ProtoValidationException, "a set would not find"):
+            self.read_back(self.transaction.new_hash_set().add(datetime(2020, 1, 1, tzinfo=OtherZone())))
+
+    def test_an_uncommitted_object_in_a_closed_segment_is_verified(self):
+        provider = self.storage.block_provider
+        provider.mount.has_root = lambda number: True
+        for when in "before", "during":
+            transaction = self.database.new_transaction()
+            child = DBObject(transaction=transaction, number=1)
+            transaction.set_root_object("value", transaction.new_list().append_last(child))
+
+            def free_child():
+                provider.get_new_wal()
+                with open(f"{provider.mount.space}/{child.atom_pointer.transaction_id}", "r+b") as segment:
+                    segment.seek(child.atom_pointer.offset)
+                    segment.write(b"\xff" * 9)
+
+            def free_and_publish(pointer):
+                del self.storage.set_current_root
+                free_child()
+                self.storage.set_current_root(pointer)
+
+            if when == "before":
+                free_child()
+            else:
+                self.storage.set_current_root = free_and_publish
+            with self.assertRaisesRegex(ProtofsError, "has freed it"):
+                transaction.commit()
+            self.assertIsNone(self.database.new_transaction().get_root_object("value"))
+
+    def test_a_committed_object_is_not_verified_again(self):
+        self.storage.block_provider.mount.has_root = lambda number: True
+        held = self.transaction.new_list().append_last(1)
+        self.read_back(held)
+        self.storage.block_provider.get_new_wal()
+        with mock.patch.object(self.storage, "drop_cache") as verifies:
+            self.read_back(self.database.new_transaction().new_list().append_last(held))
+        verifies.assert_not_called()
 
     def test_other_storages_are_left_alone(self):
         space = ObjectSpace(OtherStorage(self.storage))

@@ -103,9 +103,11 @@ kept, draft = reader.get_root_object("kept"), reader.get_root_object("draft")
 change = shop.new_transaction()
 change.set_root_object("archive", change.new_list().append_last(kept).append_last(draft))
 commit_elsewhere(draft=lambda change: None)
-prune()
+if when != "pruned during":
+    prune()
 def collect_and_publish(pointer):
     del change.storage.set_current_root
+    prune()
     collect()
     change.storage.set_current_root(pointer)
 if when == "before":
@@ -125,7 +127,7 @@ print(str(shop.new_transaction().get_root_object("archive").text)[:4])
 
 
 @pytest.mark.parametrize("freed", ["object", "child"])
-@pytest.mark.parametrize("when", ["before", "during"])
+@pytest.mark.parametrize("when", ["before", "during", "pruned during"])
 def test_a_commit_of_an_object_that_compaction_has_freed_fails(freed, when):
     with Store() as store, store.mount() as mnt:
         error, kept = python(HOLDER, mnt, freed, when).out.splitlines()
