@@ -26,7 +26,7 @@ bool stage_is_name(const char *name)
 	       !name[prefix + STAGE_HASH_DIGITS];
 }
 
-int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
+int stage_name(struct stage *stage, const char *dest)
 {
 	struct stat st;
 
@@ -34,13 +34,22 @@ int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
 		return -errno;
 	(void)snprintf(stage->name, sizeof(stage->name), STAGE_PREFIX "%016" PRIx64,
 		       hash64_of(dest, strlen(dest)) + st.st_ino);
+	return 0;
+}
+
+int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
+{
+	struct stat st;
+
+	int r = stage_name(stage, dest);
+	if (r < 0)
+		return r;
 	if (mkdirat(stage->parent, stage->name, 0700) < 0 && errno != EEXIST)
 		return -errno;
 	stage->fd = openat(stage->parent, stage->name, DIRECTORY_FLAGS);
-	const int r = stage->fd < 0 || flock(stage->fd, LOCK_EX | LOCK_NB) < 0 ||
-				      fstat(stage->fd, &st) < 0
-			      ? -errno
-			      : 0;
+	r = stage->fd < 0 || flock(stage->fd, LOCK_EX | LOCK_NB) < 0 || fstat(stage->fd, &st) < 0
+		    ? -errno
+		    : 0;
 	/* The previous holder of the lock removes the directory. */
 	if (r == -EWOULDBLOCK || r == -ENOENT || (r == 0 && st.st_nlink == 0))
 		return reterr_set(err, -EBUSY,

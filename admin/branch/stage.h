@@ -23,7 +23,9 @@ struct stage {
 
 bool stage_is_name(const char *name);
 
-/* Creates and locks the directory for DEST, a name in PARENT. Sets ERR only for -EBUSY. */
+/* Names the directory for DEST, a name in PARENT. */
+MUST_CHECK int stage_name(struct stage *stage, const char *dest);
+/* Also creates and locks it. Sets ERR only for -EBUSY. */
 MUST_CHECK int stage_lock(struct stage *stage, const char *dest, struct reterr *err);
 /* Leaves it empty, and with nothing for the copy to inherit. */
 MUST_CHECK int stage_reset(const struct stage *stage);

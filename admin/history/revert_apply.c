@@ -13,6 +13,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -23,9 +24,10 @@
 #include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/hash.h"
 #include "tree/snapshot_atoms.h"
 
-enum { SAVE_TRIES_MAX = 100 };
+enum { SAVE_TRIES_MAX = 100, STAGE_KEY_SIZE = PATH_MAX + 16 };
 
 struct job {
 	struct revert *revert;
@@ -148,9 +150,17 @@ static struct revert_place stage_place(const struct job *job)
 	return revert_place_to_change(job->top, path);
 }
 
+/* Returns RET, after which the stage is named. What another user's killed revert has left is not in its way. */
+static const char *stage_key(const struct job *job, char ret[static STAGE_KEY_SIZE])
+{
+	(void)snprintf(ret, STAGE_KEY_SIZE, "%u/%s", geteuid(),
+		       job->revert->subject->paths[0].path);
+	return ret;
+}
+
 MUST_CHECK static int lock_stage(struct job *job)
 {
-	const struct subject *subject = job->revert->subject;
+	char key[STAGE_KEY_SIZE];
 
 	CLEANUP(revert_place_done) struct revert_place at = stage_place(job);
 	if (at.directory < 0)
@@ -158,10 +168,27 @@ MUST_CHECK static int lock_stage(struct job *job)
 	job->stage.parent = openat(at.directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (job->stage.parent < 0)
 		return -errno;
-	const int r = stage_lock(&job->stage, subject->paths[0].path, job->revert->err);
+	const int r = stage_lock(&job->stage, stage_key(job, key), job->revert->err);
 	if (r < 0)
 		fd_close(&job->stage.fd);
 	return r;
+}
+
+/* The same revert may have been killed after its last change. */
+MUST_CHECK static int remove_leftover(struct job *job)
+{
+	char key[STAGE_KEY_SIZE];
+
+	int r = choose_directory(job);
+	if (r < 0)
+		return r;
+	job->stage.parent = mount_path_open(job->top, job->directory);
+	r = job->stage.parent < 0 ? job->stage.parent
+				  : stage_name(&job->stage, stage_key(job, key));
+	if (r < 0 || !stage_is_abandoned(job->stage.parent, job->stage.name))
+		return r;
+	CLEANUP(revert_place_done) struct revert_place writable = stage_place(job);
+	return stage_remove_abandoned(job->stage.parent, job->stage.name);
 }
 
 MUST_CHECK static int make_stage(struct job *job)
@@ -269,17 +296,28 @@ static int restore_directory(const struct job *job, const struct revert_change *
 
 /* ---- Step 4 ---------------------------------------------------------------------------------- */
 
-static const char *aside_name(const struct job *job, const char *name,
+/* A long NAME is cut, and stays unique by its hash. */
+static const char *aside_name(const struct job *job, const char *name, const char *infix,
 			      char ret[static NAME_MAX + 1])
 {
-	(void)snprintf(ret, NAME_MAX + 1, "%.180s.%s", name, job->revert->saved_as);
+	enum { KEPT_MAX = 160 };
+	char hash[sizeof("-0123456789abcdef")] = "";
+
+	if (strlen(name) > KEPT_MAX)
+		(void)snprintf(hash, sizeof(hash), "-%016" PRIx64, hash64_of(name, strlen(name)));
+	(void)snprintf(ret, NAME_MAX + 1, "%.*s%s%.5s.%s", KEPT_MAX, name, hash, infix,
+		       job->revert->saved_as);
 	return ret;
 }
 
-/* A user without snapshots keeps a copy of the file that is about to be rewritten. */
-MUST_CHECK static int copy_aside(const struct job *job, const struct revert_place *at)
+/* A user without snapshots keeps a copy of the file AT, called PATH, that is about to be rewritten. */
+MUST_CHECK static int copy_aside(const struct job *job, const char *path,
+				 const struct revert_place *at)
 {
 	static const char name[] = "replaced";
+	const struct revert_change *own = revert_changes_find(job->changes, path);
+	const char *infix =
+		own && revert_keeps_file(own) ? "" : ".copy"; /* or its name goes aside too */
 	const struct copy_tree_options options = {.name = at->name};
 	struct copy_tree_result result = {0};
 	char aside[NAME_MAX + 1];
@@ -287,7 +325,7 @@ MUST_CHECK static int copy_aside(const struct job *job, const struct revert_plac
 	int r = copy_tree(at->directory, job->stage.fd, name, &options, &result);
 	if (r == 0)
 		r = stage_publish(job->stage.fd, name, at->directory,
-				  aside_name(job, at->name, aside), RENAME_NOREPLACE);
+				  aside_name(job, at->name, infix, aside), RENAME_NOREPLACE);
 	return r == 0 && fsync(job->stage.fd) < 0 ? -errno : r;
 }
 
@@ -300,18 +338,14 @@ static int rewrite(const struct job *job, const struct revert_change *change)
 	struct revert_place at = revert_place_to_change(job->top, change->kept->path);
 	if (staged.directory < 0 || at.directory < 0)
 		return staged.directory < 0 ? staged.directory : at.directory;
-	const int r = job->revert->saved == REVERT_BESIDE ? copy_aside(job, &at) : 0;
+	const int r = job->revert->saved == REVERT_BESIDE ? copy_aside(job, change->kept->path, &at)
+							  : 0;
 	return r < 0 ? r : revert_rewrite(job->revert, change, &at, &staged);
-}
-
-static bool keeps_its_file(const struct revert_change *change)
-{
-	return change->kept && change->now && change->kept->attr.inode == change->now->attr.inode;
 }
 
 static int link_in_stage(const struct job *job, const struct revert_change *change)
 {
-	if (!change->kept || keeps_its_file(change))
+	if (!change->kept || revert_keeps_file(change))
 		return 0;
 	CLEANUP(revert_place_done) struct revert_place staged = staged_place(job, change->path);
 	CLEANUP(revert_place_done)
@@ -337,8 +371,8 @@ MUST_CHECK static int set_aside(const struct job *job, const struct revert_place
 {
 	char aside[NAME_MAX + 1];
 
-	return renameat2(at->directory, at->name, at->directory, aside_name(job, at->name, aside),
-			 RENAME_NOREPLACE) < 0 &&
+	return renameat2(at->directory, at->name, at->directory,
+			 aside_name(job, at->name, "", aside), RENAME_NOREPLACE) < 0 &&
 			       errno != ENOENT
 		       ? -errno
 		       : 0;
@@ -390,7 +424,7 @@ static int publish(const struct job *job, const struct revert_change *change)
 	char path[PATH_MAX];
 
 	if (!change->then || change->in_parent || is_modified_directory(change) ||
-	    keeps_its_file(change))
+	    revert_keeps_file(change))
 		return 0;
 	share(path, true, change->path,
 	      change->change == '+' ? change->missing_length : strlen(change->path));
@@ -443,6 +477,8 @@ MUST_CHECK static int open_mount(struct job *job)
 MUST_CHECK static int run(struct job *job)
 {
 	int r = open_mount(job);
+	if (r == 0 && job->changes->count == 0)
+		return remove_leftover(job);
 	if (r == 0)
 		r = make_stage(job);
 	if (r == 0)
@@ -469,15 +505,13 @@ int revert_apply(struct revert *revert, const atomic_int *stop)
 			  .links = -1,
 			  .stage = {.parent = -1, .fd = -1}};
 
-	if (revert->changes.count == 0)
-		return 0;
 	(void)umask(077);
 	if (revert->options.to)
-		return revert_copy_out(revert, stop);
+		return revert->changes.count > 0 ? revert_copy_out(revert, stop) : 0;
 	const int r = run(&job);
 	fd_close(&job.stage.fd);
 	fd_close(&job.stage.parent);
 	fd_close(&job.links);
 	fd_close(&job.top);
-	return r == -ESTALE ? r : revert_failed(revert, r, revert->changes.items[0].path);
+	return r == -ESTALE ? r : revert_failed(revert, r, revert->subject->paths[0].path);
 }

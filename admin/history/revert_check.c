@@ -140,11 +140,9 @@ static void check_users(struct check *check)
 	(void)signal(SIGIO, SIG_IGN); /* which tells the holder of a lease about another open */
 	for (size_t i = 0; i < changes->count; i++) {
 		const struct revert_change *change = &changes->items[i];
-		const bool is_kept = change->kept && change->now &&
-				     change->kept->attr.inode == change->now->attr.inode;
 		if (change->rewrites)
 			check_use(check, change->kept, true);
-		if (change->now && !is_kept)
+		if (change->now && !revert_keeps_file(change))
 			check_use(check, change->now, false);
 	}
 }

@@ -12,6 +12,12 @@ static inline bool revert_is_of_directory(const struct revert_change *change)
 	return S_ISDIR((change->then ? change->then : change->now)->attr.mode);
 }
 
+/* Whether the name of CHANGE goes on to mean the same inode. */
+static inline bool revert_keeps_file(const struct revert_change *change)
+{
+	return change->kept && change->now && change->kept->attr.inode == change->now->attr.inode;
+}
+
 /* ---- revert_choose.c ------------------------------------------------------------------------- */
 
 /* Sets PAST. The present has been read. */

@@ -105,9 +105,11 @@ static void keep_covered(const struct revert *revert, struct revert_changes *cha
 		struct revert_change *change = &changes->items[i];
 		if (change->change == '+' && change->then->cover)
 			change->change = 0;
-		else if (change->change == '-' &&
-			 (change->now->cover || (sets_aside && is_set_aside(change->path))))
+		else if (change->change == '-' && change->now->cover)
 			keep_with_parents(changes, change->path);
+		else if (change->change == '-' && sets_aside && is_set_aside(change->path))
+			keep_path(changes,
+				  change->path); /* unless its directory is set aside too */
 	}
 }
 
@@ -387,16 +389,30 @@ static bool matches_any(const struct subject *subject, const struct subject_excl
 	return false;
 }
 
+static bool keeps_new_type(const struct revert *revert, const struct inventory_entry *now)
+{
+	const struct inventory_entry *then = inventory_find(&revert->past.files, now->path);
+
+	return S_ISDIR(now->attr.mode) && !now->cover && then && !S_ISDIR(then->attr.mode) &&
+	       !revert->options.missing && !revert_changes_find(&revert->changes, now->path);
+}
+
 static void warn_of_covered(const struct revert *revert)
 {
 	const struct subject *subject = revert->subject;
 	const struct inventory *files = &revert->present.files;
 	char shown[SUBJECT_SHOWN_SIZE];
 
-	for (size_t i = 0; !revert->options.to && i < files->count; i++)
-		if (files->entries[i].cover == COVER_MOUNT)
+	for (size_t i = 0; !revert->options.to && i < files->count; i++) {
+		const struct inventory_entry *now = &files->entries[i];
+		if (now->cover == COVER_MOUNT)
 			log_warning("skipping '%s', which is another mount",
-				    subject_show(subject, files->entries[i].path, shown));
+				    subject_show(subject, now->path, shown));
+		else if (keeps_new_type(revert, now))
+			log_warning(
+				"'%s' stays a directory, since it holds a path that is left alone",
+				subject_show(subject, now->path, shown));
+	}
 	for (size_t i = 0; i < subject->exclusions.count; i++) {
 		const struct subject_exclusion *exclusion = &subject->exclusions.items[i];
 		if (!matches_any(subject, exclusion, files) &&

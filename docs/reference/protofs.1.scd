@@ -33,7 +33,7 @@ protofs restore DIR|URL STORE
 protofs clone URL|WHERE STORE
 protofs export STORE|URL|BACKUP [PATH...]
 protofs history PATH|URL|WHERE|DIR
-protofs revert PATH
+protofs revert PATH...
 protofs probe URL|WHERE
 protofs destroy URL
 protofs cluster start STORE MNT
@@ -700,21 +700,59 @@ On a disk without hard links, each name gets a copy.
 For the _PATH_ of a file or record in a mount, lists its versions, also after its deletion. For a directory, lists what was added (+), removed (-)
 or modified (M) after each saved state. The newest comes first, and *--since* ends the list at _TIME_. All snapshots are searched. The bucket is
 searched for the newest _N_ versions (default 20), or with *--local* not at all. If it does not answer, a warning says so.
+A terminal gets local times, what differs between the versions, and a summary of many changes.
 
 Otherwise, prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. _WHERE_ stands for its bucket.
 A mountpoint counts as a _PATH_ if it has no bucket, is written as *.*, or comes with one of these options. Takes the options of *THE BUCKET*.
 
-## revert [--at TIME] [-s|--snapshot NAME] [--to DEST] [-n|--dry-run] [--local] [--no-records] [--discard]
+## revert
 
-Returns a file, record or directory in a mount to its previous version, to the newest saved state that is not after _TIME_, or to a snapshot.
-Prints the changes, and the time of that state. A directory also loses the files that were added since. *--to* instead writes a copy, in any
-filesystem, to the new path or into the existing directory _DEST_. *--local* ignores the bucket.
+Returns each _PATH_ in a mount, a file, record or directory, to one saved state. By default that is the previous version; right after a revert
+of the same paths, it undoes that. Prints the changes, and the time of the state. A directory also loses the files that were added since.
+An SQLite database returns with its log or journal. If anything is in the way, such as a file that is open for writing, nothing changes.
 
-If _PATH_ exists, the present is first saved as the snapshot _before-revert-TIME_. For a user who may not take one, each replaced file is
-kept with that suffix. *--discard* omits both. With *undo=yes*, that snapshot expires and gives way like the other undo snapshots.
+If a _PATH_ exists, the present is first saved as the snapshot _before-revert-TIME_. For a user who may not take one, each replaced file is
+kept with that suffix. With *undo=yes*, that snapshot expires and gives way like the other undo snapshots.
 
-The mountpoint of a portable filesystem includes its records, except with *--no-records* or *--to*. The root stays as it is.
-*history* lists the changes of the records after those of the files.
+The mountpoint of a portable filesystem includes its records. The root stays as it is.
+
+*--at* _TIME_
+	Use the newest saved state that is not after _TIME_.
+
+*-s*, *--snapshot* _NAME_
+	Use this snapshot.
+
+*--earlier*
+	After a revert, go one version further back.
+
+*--missing*
+	Only bring back what is gone.
+
+*--exclude* _PATTERN_
+	Leave the matching paths alone. _PATTERN_ is a *glob*(7) for a name, for a path below _PATH_, or for a path from the current directory.
+	May be repeated.
+
+*--to* _DEST_
+	Write a copy, in any filesystem, to the new path or into the existing directory _DEST_. Several paths need a directory.
+	A copy of the mountpoint has no records.
+
+*-n*, *--dry-run*
+	Only list the changes and the obstacles.
+
+*--touch*
+	Give the files that return the current time. With their old times, *make*(1) takes its outputs for up to date.
+
+*--force*
+	Also replace files that are in use. Their programs keep the old files.
+
+*--local*
+	Ignore the bucket.
+
+*--no-records*
+	Leave the records as they are, if _PATH_ is the mountpoint.
+
+*--discard*
+	Do not save the present. With *undo=yes*, the replaced files are still saved like any others.
 
 ## probe
 

@@ -3,7 +3,6 @@ import contextlib
 import errno
 import json
 import os
-import pty
 import re
 import shlex
 import string
@@ -12,7 +11,7 @@ import subprocess
 import pytest
 
 from file_bucket import small_filesystem
-from lib import (CHECKOUT, MIB, PROTOFS, Store, check_errno, need, protofs, random_bytes, read, read_text, refused, run, temporary_dir,
+from lib import (CHECKOUT, MIB, PROTOFS, Store, at_terminal, check_errno, need, protofs, random_bytes, read, read_text, refused, run, temporary_dir,
                  wait_error, wait_for, write)
 
 UNITS = {"B": 1, "KiB": 1 << 10, "MiB": MIB}
@@ -22,14 +21,8 @@ def lines_of(text):
     return {line[:10].strip(): line[11:] for line in text.splitlines()}
 
 
-def at_terminal(*args):
-    master, terminal = pty.openpty()
-    shown = b""
-    with subprocess.Popen([PROTOFS, "status", *args], stdout=terminal), contextlib.suppress(OSError), open(master, "rb", 0) as screen:
-        os.close(terminal)
-        while more := screen.read(4096):
-            shown += more
-    return lines_of(shown.decode())
+def status_at_terminal(*args):
+    return lines_of(at_terminal("status", *args))
 
 
 def sizes(line):
@@ -53,15 +46,15 @@ def test_a_terminal_gets_a_summary_that_accounts_for_all_space():
             protofs("snapshot", "create", mnt)
             write(mnt / "video", random_bytes(2 * MIB))
             protofs("flush", mnt)
-            shown = wait_for(lambda: (lines := at_terminal(mnt))["upload"] == "everything is uploaded" and lines, "the upload")
+            shown = wait_for(lambda: (lines := status_at_terminal(mnt))["upload"] == "everything is uploaded" and lines, "the upload")
             assert list(shown) == ["health", "upload", "space", "local", "disk", "bucket", "last 24 h", "go back", "daemon"]
             assert shown["space"].startswith("Files 2.0 MiB, Snapshots 3.0 MiB") and shown["bucket"].startswith(url)
             assert re.fullmatch(r"to 20\S+ \S+ by snapshot; up to 1d by History", shown["go back"])
             assert shown["daemon"] == protofs("version").out.split()[1]
             piped = lines_of(protofs("status", mnt).out)
-            assert {*lines_of(read_text(mnt / ".ctl/status")), *shown} - {"scrub"} <= piped.keys() & at_terminal(mnt, "--all").keys()
+            assert {*lines_of(read_text(mnt / ".ctl/status")), *shown} - {"scrub"} <= piped.keys() & status_at_terminal(mnt, "--all").keys()
             assert piped["snapshots"] == "1 (3.0 MiB of that)"
-        shown = at_terminal(store)
+        shown = status_at_terminal(store)
         total, *rest = sizes(shown["local"])
         assert total == pytest.approx(int(run(["du", "-sB1", store]).out.split()[0]), rel=0.02)
         assert total == pytest.approx(sum(sizes(shown["space"]) + rest), rel=0.04)

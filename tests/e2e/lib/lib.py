@@ -202,6 +202,17 @@ def protofs(*args, **kwargs):
     return run([PROTOFS, *args], **kwargs)
 
 
+def at_terminal(*args):
+    """What a command prints if its standard output is a terminal."""
+    master, terminal = os.openpty()
+    shown = b""
+    with subprocess.Popen([PROTOFS, *map(str, args)], stdout=terminal), contextlib.suppress(OSError), open(master, "rb", 0) as screen:
+        os.close(terminal)
+        while more := screen.read(4096):
+            shown += more
+    return shown.decode()
+
+
 def refused(*args, code=1, says=(), **kwargs):
     """A command that must fail with CODE, and say why: all of SAYS, behind the program's name."""
     done = protofs(*args, ok=code, **kwargs)
