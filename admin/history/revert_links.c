@@ -186,7 +186,9 @@ MUST_CHECK static int plan(struct linking *linking)
 	if (r == 0)
 		r = collect(&linking->comparison->to->files, &linking->then);
 	for (size_t i = 0; r == 0 && i < linking->then.count;) {
-		const struct names file = names_of(&linking->then, linking->then.items[i].inode);
+		struct name *first = &linking->then.items[i];
+		const struct names file = {first,
+					   .count = names_of(&linking->then, first->inode).count};
 		if (has_several_names(linking, file))
 			r = plan_file(linking, file);
 		i += file.count;

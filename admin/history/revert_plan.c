@@ -13,6 +13,7 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "base/fd.h"
+#include "base/invariant.h"
 #include "base/utc.h"
 #include "process/log.h"
 
@@ -190,7 +191,9 @@ MUST_CHECK static int add_changes(const struct comparison *comparison,
 			change.now = inventory_find(&comparison->from->files, entry->path);
 		if (change.change != '-')
 			change.then = inventory_find(&comparison->to->files, entry->path);
-		change.path = change.then ? change.then->path : change.now->path;
+		const struct inventory_entry *known = change.then ? change.then : change.now;
+		invariant(known);
+		change.path = known->path;
 		r = ARRAY_APPEND(ret, items, change);
 	}
 	return r;

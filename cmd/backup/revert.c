@@ -201,13 +201,14 @@ static void warn_of_root(void *arg, char change, const char *path)
 MUST_CHECK static int open_subject(const struct revert_args *args, struct subject *subject,
 				   const char **ret_path, struct reterr *err)
 {
-	int r = 0;
-
-	for (size_t i = 0; r == 0 && i < args->path_count; i++) {
-		r = i == 0 ? subject_open(subject, args->paths[i], err)
-			   : subject_add(subject, args->paths[i], err);
-		*ret_path = r < 0 ? args->paths[i] : NULL;
+	*ret_path = args->paths[0];
+	int r = subject_open(subject, *ret_path, err);
+	for (size_t i = 1; r == 0 && i < args->path_count; i++) {
+		*ret_path = args->paths[i];
+		r = subject_add(subject, *ret_path, err);
 	}
+	if (r == 0)
+		*ret_path = NULL;
 	for (size_t i = 0; r == 0 && i < args->excluded.count; i++)
 		r = subject_exclude(subject, args->excluded.patterns[i]);
 	return r;

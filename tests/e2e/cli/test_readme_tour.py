@@ -23,6 +23,7 @@ MARK = "=== the next command ==="
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 CHANGING = (
     (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"), "TIME"),
+    (re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+"), "LOCAL TIME"),
     (re.compile(r"(s3|file)://\S+"), "URL"),
     (re.compile(r"snapshot undo-\S+"), "snapshot undo-TIME"),
     (re.compile(r".*\r\x1b\[K"), ""),  # a progress bar, which erases itself
