@@ -186,7 +186,7 @@ static int publish_too_late(void *arg, const struct engine_segment *segment)
 		mutex_lock(&e->publisher.lock);
 		is_held_back = e->publisher.held_back > 0;
 		mutex_unlock(&e->publisher.lock);
-		ck_assert_uint_eq(newest_root(), 1);
+		ck_assert_int_eq(pthread_tryjoin_np(late->thread, NULL), EBUSY);
 	}
 	return 1;
 }
