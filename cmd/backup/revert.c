@@ -301,6 +301,7 @@ const struct command command_revert = {
 		     "revert /srv/data/site --missing --exclude node_modules",
 		     "revert /srv/data/atoms/by-name/ada.json --to /tmp/ada.json"},
 	.options = revert_options,
+	.common = "at snapshot earlier missing exclude to dry-run",
 	.parser = parse_revert,
 	.check = check_revert,
 	.run = revert_main,

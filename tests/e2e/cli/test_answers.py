@@ -6,13 +6,12 @@ import os
 import re
 import shlex
 import string
-import subprocess
 
 import pytest
 
 from file_bucket import small_filesystem
-from lib import (CHECKOUT, MIB, PROTOFS, Store, at_terminal, check_errno, need, protofs, random_bytes, read, read_text, refused, run, temporary_dir,
-                 wait_error, wait_for, write)
+from lib import (CHECKOUT, MIB, PROTOFS, Store, at_terminal, check_errno, need, protofs, random_bytes, read, read_text, refused, run,
+                 temporary_dir, wait_error, wait_for, write)
 
 UNITS = {"B": 1, "KiB": 1 << 10, "MiB": MIB}
 
