@@ -98,7 +98,7 @@ void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file
 void dispatch_lseek(fuse_req_t req, fuse_ino_t id, off_t offset, int whence,
 		    struct fuse_file_info *info);
 
-/* dispatch_warm.c */
+/* dispatch_ioctl.c */
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size);
