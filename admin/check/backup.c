@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 #include "engine/engine.h"
 #include "store/store.h"
 

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "admin/backup/restore_loss.h"
+#include "admin/restore/restore_loss.h"
 #include "process/log.h"
 #include "tree/loss.h"
 #include "tree/snapshot_atoms.h"

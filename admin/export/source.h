@@ -2,7 +2,7 @@
 #ifndef PROTOFS_ADMIN_EXPORT_SOURCE_H
 #define PROTOFS_ADMIN_EXPORT_SOURCE_H
 
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 #include "engine/engine.h"
 #include "store/store.h"
 #include "tree/tree.h"

@@ -11,8 +11,8 @@
 
 #include <protofs/block_store.h>
 
-#include "admin/backup/restore_from.h"
-#include "admin/backup/restore_loss.h"
+#include "admin/restore/restore_from.h"
+#include "admin/restore/restore_loss.h"
 #include "admin/target/backlog.h"
 #include "admin/target/config.h"
 #include "base/json_writer.h"

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 #include "base/fd.h"
 #include "base/layout.h"
 #include "base/utc.h"

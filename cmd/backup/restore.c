@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/restore.h"
+#include "admin/restore/restore.h"
 #include "admin/target/backlog.h"
 #include "base/bucket_url.h"
 #include "base/json_writer.h"

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "admin/backup/restore.h"
+#include "admin/restore/restore.h"
 #include "base/fd.h"
 #include "base/json_writer.h"
 #include "cmd/common/at_args.h"

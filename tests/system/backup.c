@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/restore.h"
+#include "admin/restore/restore.h"
 #include "base/buf.h"
 #include "codec/point_file.h"
 #include "tests/system/world.h"

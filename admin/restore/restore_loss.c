@@ -1,5 +1,5 @@
 /* The losses of a restore or a clone: files, changes and the root. */
-#include "admin/backup/restore_loss.h"
+#include "admin/restore/restore_loss.h"
 
 #include <errno.h>
 #include <inttypes.h>

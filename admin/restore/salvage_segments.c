@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/backup/salvage.h"
+#include "admin/restore/salvage.h"
 #include "base/le.h"
 #include "cloud/backend/block_list.h"
 #include "engine/engine.h"

@@ -1,8 +1,8 @@
 /* Fills an empty store from a backup, a copy of a mount or a bucket; or only checks that it could. */
-#ifndef PROTOFS_ADMIN_BACKUP_RESTORE_H
-#define PROTOFS_ADMIN_BACKUP_RESTORE_H
+#ifndef PROTOFS_ADMIN_RESTORE_RESTORE_H
+#define PROTOFS_ADMIN_RESTORE_RESTORE_H
 
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 
 struct store_cloud;
 

@@ -1,5 +1,5 @@
 /* What all sources have in common: the record of their damage, and the view of their segments. */
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 
 #include <errno.h>
 #include <stdarg.h>

@@ -2,11 +2,11 @@
  * Reads the segments of a backup directory, and decides which checksum vouches for each byte. It
  * records damage in its source. Most functions implement the restore_from_ops of the same name.
  */
-#ifndef PROTOFS_ADMIN_BACKUP_BACKUP_READER_H
-#define PROTOFS_ADMIN_BACKUP_BACKUP_READER_H
+#ifndef PROTOFS_ADMIN_RESTORE_BACKUP_READER_H
+#define PROTOFS_ADMIN_RESTORE_BACKUP_READER_H
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 
 struct backup_reader;
 

@@ -1,5 +1,5 @@
 /* The names are created in the order of their atoms, in which `export` and `gc` then read those. */
-#include "admin/backup/portable_files.h"
+#include "admin/restore/portable_files.h"
 
 #include <errno.h>
 #include <fcntl.h>

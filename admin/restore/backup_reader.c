@@ -10,7 +10,7 @@
  *
  * Files and metadata are scattered over segments, so the MiBs that were used last are cached.
  */
-#include "admin/backup/backup_reader.h"
+#include "admin/restore/backup_reader.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -2,13 +2,13 @@
  * Recreates the ordinary and auxiliary files of a portable copy in a tree, as `cp -a` would. They
  * have no checksums. A file that cannot be read is a flaw of the source, and is left out.
  */
-#ifndef PROTOFS_ADMIN_BACKUP_PORTABLE_FILES_H
-#define PROTOFS_ADMIN_BACKUP_PORTABLE_FILES_H
+#ifndef PROTOFS_ADMIN_RESTORE_PORTABLE_FILES_H
+#define PROTOFS_ADMIN_RESTORE_PORTABLE_FILES_H
 
 #include <sys/stat.h>
 
 #include "admin/backup/portable_copy.h"
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 #include "codec/point_file.h"
 #include "tree/tree.h"
 

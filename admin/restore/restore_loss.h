@@ -2,10 +2,10 @@
  * Says what a restore or a clone has lost. The engine E has the segments of FROM, and their
  * lost ranges.
  */
-#ifndef PROTOFS_ADMIN_BACKUP_RESTORE_LOSS_H
-#define PROTOFS_ADMIN_BACKUP_RESTORE_LOSS_H
+#ifndef PROTOFS_ADMIN_RESTORE_RESTORE_LOSS_H
+#define PROTOFS_ADMIN_RESTORE_RESTORE_LOSS_H
 
-#include "admin/backup/restore_from.h"
+#include "admin/restore/restore_from.h"
 
 /*
  * Logs each lost file, in the present and in snapshots, and the changes that a damaged log costs.

@@ -2,12 +2,12 @@
  * The steps of a restore: import the segments, check that they form whole files, publish the root.
  * A check takes the same steps, but drops the bytes, and examines a view of the source.
  */
-#include "admin/backup/restore.h"
+#include "admin/restore/restore.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
-#include "admin/backup/restore_loss.h"
+#include "admin/restore/restore_loss.h"
 #include "engine/damage.h"
 #include "engine/resident.h"
 #include "process/log.h"

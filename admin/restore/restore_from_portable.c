@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "admin/backup/portable_files.h"
+#include "admin/restore/portable_files.h"
 #include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"

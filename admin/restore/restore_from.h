@@ -6,8 +6,8 @@
  *
  * Functions return 0 or -errno, with the cause in ERR. Not thread-safe.
  */
-#ifndef PROTOFS_ADMIN_BACKUP_RESTORE_FROM_H
-#define PROTOFS_ADMIN_BACKUP_RESTORE_FROM_H
+#ifndef PROTOFS_ADMIN_RESTORE_RESTORE_FROM_H
+#define PROTOFS_ADMIN_RESTORE_RESTORE_FROM_H
 
 #include <stdbool.h>
 #include <stdint.h>

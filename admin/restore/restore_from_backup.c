@@ -7,9 +7,9 @@
 
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/backup_lineage.h"
-#include "admin/backup/backup_reader.h"
 #include "admin/backup/portable_copy.h"
-#include "admin/backup/restore_from.h"
+#include "admin/restore/backup_reader.h"
+#include "admin/restore/restore_from.h"
 #include "base/bookmark.h"
 #include "base/dir_iter.h"
 #include "base/utc.h"

@@ -1,5 +1,5 @@
 /* The recipe of a restored store, with or without a bucket. */
-#include "admin/backup/restore.h"
+#include "admin/restore/restore.h"
 
 #include <errno.h>
 

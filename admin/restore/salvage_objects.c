@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "admin/backup/salvage.h"
+#include "admin/restore/salvage.h"
 #include "base/array.h"
 #include "base/compare.h"
 #include "cloud/backend/block_list.h"

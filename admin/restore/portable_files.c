@@ -1,5 +1,5 @@
 /* The walk follows no symbolic link. An error of the tree ends it, while one of the copy does not. */
-#include "admin/backup/portable_files.h"
+#include "admin/restore/portable_files.h"
 
 #include <errno.h>
 #include <fcntl.h>

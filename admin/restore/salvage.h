@@ -2,8 +2,8 @@
  * Completes the restore point of a damaged bucket by reading its objects. Only an object that is
  * absent or fails its checksum counts as lost; any other error ends the call.
  */
-#ifndef PROTOFS_ADMIN_BACKUP_SALVAGE_H
-#define PROTOFS_ADMIN_BACKUP_SALVAGE_H
+#ifndef PROTOFS_ADMIN_RESTORE_SALVAGE_H
+#define PROTOFS_ADMIN_RESTORE_SALVAGE_H
 
 #include "cloud/cloud.h"
 

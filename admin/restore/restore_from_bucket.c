@@ -16,9 +16,9 @@
 #include <protofs/segment_source.h>
 
 #include "admin/backup/backup_dir.h"
-#include "admin/backup/restore_from.h"
-#include "admin/backup/restore_loss.h"
-#include "admin/backup/salvage.h"
+#include "admin/restore/restore_from.h"
+#include "admin/restore/restore_loss.h"
+#include "admin/restore/salvage.h"
 #include "base/invariant.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/chain.h"
