@@ -24,6 +24,7 @@ include(ProtofsDependencies)
 # The order is that of the layers: a module only knows those above it.
 add_subdirectory(base)
 add_subdirectory(engine)
+add_subdirectory(net)
 add_subdirectory(cloud)
 add_subdirectory(cluster)
 add_subdirectory(tree)
@@ -42,8 +43,8 @@ add_subdirectory(bench)
 include(ProtofsInstall)
 
 # Only these files are recompiled when the version changes.
-set_property(SOURCE cloud/s3/http_curl.c cluster/services/members.c cmd/maintenance/probe.c cmd/maintenance/version.c daemon/serve.c
-	fs/ctl/report.c DIRECTORY cloud cluster cmd daemon fs APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
+set_property(SOURCE net/http_curl.c cluster/services/members.c cmd/maintenance/probe.c cmd/maintenance/version.c daemon/serve.c
+	fs/ctl/report.c DIRECTORY net cluster cmd daemon fs APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
 
 if(BUILD_TESTING)
 	enable_testing()

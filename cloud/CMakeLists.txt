@@ -1,2 +1,2 @@
-protofs_module(cloud MODULES base LIBRARIES CURL::libcurl OpenSSL::SSL OpenSSL::Crypto EXPAT::EXPAT
+protofs_module(cloud MODULES net base LIBRARIES CURL::libcurl OpenSSL::Crypto EXPAT::EXPAT
 	PkgConfig::YAJL PkgConfig::ZSTD)

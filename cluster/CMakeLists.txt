@@ -1,1 +1,1 @@
-protofs_module(cluster MODULES cloud base LIBRARIES OpenSSL::SSL OpenSSL::Crypto PkgConfig::YAJL)
+protofs_module(cluster MODULES net base LIBRARIES OpenSSL::SSL OpenSSL::Crypto PkgConfig::YAJL)

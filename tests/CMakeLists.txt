@@ -4,7 +4,7 @@
 pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 
-set(modules base engine cloud cluster tree codec status fs process store daemon admin cmd)
+set(modules base engine net cloud cluster tree codec status fs process store daemon admin cmd)
 if(TARGET protofs-csi)
 	list(APPEND modules csi)
 endif()

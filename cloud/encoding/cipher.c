@@ -12,7 +12,7 @@
 
 #include "base/invariant.h"
 #include "base/le.h"
-#include "cloud/backend/crypto_error.h"
+#include "net/crypto_error.h"
 
 enum { NONCE_SIZE = 12 };
 

@@ -25,7 +25,7 @@
 #include "base/hex.h"
 #include "base/invariant.h"
 #include "base/le.h"
-#include "cloud/backend/crypto_error.h"
+#include "net/crypto_error.h"
 
 #define MAGIC "{\"version\":3}\n"
 

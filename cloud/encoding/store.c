@@ -15,9 +15,9 @@
 #include "base/lock.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
-#include "cloud/backend/crypto_error.h"
 #include "cloud/encoding/cipher.h"
 #include "cloud/encoding/object.h"
+#include "net/crypto_error.h"
 
 enum {
 	HEADERS_MAX = 256, /* 2.3 KiB each */

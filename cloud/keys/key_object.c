@@ -36,8 +36,8 @@
 #include "base/hex.h"
 #include "base/invariant.h"
 #include "base/utf8.h"
-#include "cloud/backend/crypto_error.h"
 #include "cloud/cloud.h"
+#include "net/crypto_error.h"
 
 enum {
 	AT_ID = 8,

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cloud/backend/crypto_error.h"
-#include "cloud/s3/secret.h"
+#include "net/crypto_error.h"
+#include "net/secret.h"
 
 enum {
 	URL_MAX = 16 << 10,

@@ -19,10 +19,10 @@
 #include "base/reterr.h"
 #include "cloud/s3/error.h"
 #include "cloud/s3/headers.h"
-#include "cloud/s3/http_transport.h"
 #include "cloud/s3/providers/renewer.h"
 #include "cloud/s3/settings.h"
 #include "cloud/s3/sigv4.h"
+#include "net/http_transport.h"
 
 enum { S3_OBJECT_SIZE = S3_PREFIX_SIZE + BLOCK_KEY_MAX + 1 };
 

@@ -12,7 +12,7 @@
 #include "base/secret_file.h"
 #include "cloud/s3/ini.h"
 #include "cloud/s3/lifetime.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 /* ---- Credentials ---- */
 

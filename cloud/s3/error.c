@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cloud/s3/http_transport.h"
+#include "net/http_transport.h"
 
 enum { TOO_MANY_WAIT_MS = 1000 };
 

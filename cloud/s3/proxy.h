@@ -6,7 +6,7 @@
 #define PROTOFS_CLOUD_S3_PROXY_H
 
 #include "cloud/s3/endpoint.h"
-#include "cloud/s3/http_transport.h"
+#include "net/http_transport.h"
 
 /*
  * The proxy for SERVER is that of OPTIONS, or else the environment's; loopback has none. LOGIN is

@@ -12,8 +12,8 @@
 
 #include "base/hex.h"
 #include "base/invariant.h"
-#include "cloud/backend/crypto_error.h"
-#include "cloud/s3/secret.h"
+#include "net/crypto_error.h"
+#include "net/secret.h"
 
 static const struct {
 	const char *prefix, *terminator;

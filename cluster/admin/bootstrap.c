@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cloud/backend/crypto_error.h"
 #include "cluster/admin/discovery.h"
+#include "net/crypto_error.h"
 
 enum { REQUEST_MS = 2000 }; /* a silent client delays the others by this much */
 

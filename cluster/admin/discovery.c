@@ -13,8 +13,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "cloud/backend/crypto_error.h"
 #include "cluster/admin/control_client.h"
+#include "net/crypto_error.h"
 
 enum {
 	AT_MEMBER = 16,

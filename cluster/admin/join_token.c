@@ -16,9 +16,9 @@
 #include "base/hex.h"
 #include "base/layout.h"
 #include "base/lock.h"
-#include "cloud/backend/crypto_error.h"
 #include "cluster/transport/address.h"
 #include "cluster/transport/identity.h"
+#include "net/crypto_error.h"
 
 #define TOKENS_FILE "words"
 #define RECEIPT_PREFIX "used " /* versions before 0.5.0 skip such a line */

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/periodic.h"
-#include "cloud/backend/crypto_error.h"
 #include "cluster/coordinator/etcd_client.h"
+#include "net/crypto_error.h"
 
 #define KEY "peers"
 #define CLUSTER_KEY "cluster"

@@ -13,7 +13,7 @@
 #include "base/buf.h"
 #include "base/io.h"
 #include "base/utf8.h"
-#include "cloud/backend/crypto_error.h"
+#include "net/crypto_error.h"
 
 enum { FILE_SIZE_MAX = 4096 };
 

@@ -15,10 +15,10 @@
 #include "base/compare.h"
 #include "base/io.h"
 #include "base/utf8.h"
-#include "cloud/s3/http_transport.h"
-#include "cloud/s3/secret.h"
 #include "cluster/coordinator/etcd_json.h"
 #include "cluster/coordinator/outage.h"
+#include "net/http_transport.h"
+#include "net/secret.h"
 
 enum {
 	PROBE_MS = 5000,

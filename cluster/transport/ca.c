@@ -17,8 +17,8 @@
 #include <openssl/x509v3.h>
 
 #include "base/io.h"
-#include "cloud/backend/crypto_error.h"
 #include "cluster/transport/certificate.h"
+#include "net/crypto_error.h"
 
 enum { SERIAL_BITS = 127, CA_FILE_MAX = 16 << 10 };
 

@@ -6,9 +6,9 @@
 #include <sys/stat.h>
 
 #include "base/lock.h"
-#include "cloud/backend/crypto_error.h"
 #include "cluster/transport/certificate.h"
 #include "cluster/transport/tls.h"
+#include "net/crypto_error.h"
 
 enum { READ_BUFFER_SIZE = 64 << 10 };
 

@@ -12,7 +12,7 @@
 #include "base/fd.h"
 #include "base/hex.h"
 #include "base/io.h"
-#include "cloud/backend/crypto_error.h"
+#include "net/crypto_error.h"
 #include "store/config/key_files.h"
 #include "store/config/superblock_file.h"
 

@@ -19,6 +19,7 @@ LAYERS = """
     base
     engine/budget.h engine/disk.h engine/engine.h engine/locate.h engine/disk engine/meta engine/rootlog engine/part
     engine(/(segment|write|read|recovery|history|compact|damage|remote|space))? engine/fsck
+    net
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/dialects
     cloud/s3/(settings|client|block_store|read|list|delete|inspect).[ch]
     cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/(upload|verify) cloud

@@ -11,7 +11,7 @@ cd "$1"
 declare -A owners=(
 	['xxhash\.h']="base"
 	['liburing\.h|liburing/.*']="engine bench"
-	['curl/.*|openssl/.*']="cloud cluster csi bench"
+	['curl/.*|openssl/.*']="net cloud cluster csi bench"
 	['zstd(_errors)?\.h']="cloud"
 	['expat\.h']="cloud"
 	['archive(_entry)?\.h']="admin"

@@ -8,8 +8,9 @@ set -euo pipefail
 declare -A may_include=(
 	[base]="base"
 	[engine]="engine base"
-	[cloud]="cloud base"
-	[cluster]="cluster cloud base"
+	[net]="net base"
+	[cloud]="cloud net base"
+	[cluster]="cluster net base"
 	[tree]="tree engine base"
 	[codec]="codec engine base"
 	[status]="status codec tree engine base"
@@ -17,7 +18,7 @@ declare -A may_include=(
 	[fs]="fs process status codec tree engine base"
 )
 may_include[csi]="csi ${may_include[process]}"
-may_include[store]="store cloud cluster ${may_include[fs]}"
+may_include[store]="store cloud cluster net ${may_include[fs]}"
 may_include[daemon]="daemon ${may_include[store]}"
 may_include[admin]="admin ${may_include[store]}"
 may_include[cmd]="cmd admin ${may_include[daemon]}"

@@ -11,8 +11,8 @@
 #include <openssl/hmac.h>
 
 #include "base/invariant.h"
-#include "cloud/backend/crypto_error.h"
 #include "cloud/s3/dialects/dialect.h"
+#include "net/crypto_error.h"
 
 #define API_VERSION "2023-11-03"
 #define ADVICE_LOGIN "check the account's name, and that the key or token is current"

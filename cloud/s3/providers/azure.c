@@ -12,7 +12,7 @@
 #include <openssl/evp.h>
 
 #include "cloud/s3/providers/login.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 #define CONNECTION_STRING "AZURE_STORAGE_CONNECTION_STRING"
 #define PUBLIC_SUFFIX "core.windows.net"

@@ -14,9 +14,9 @@
 
 #include "cloud/cloud.h"
 #include "cloud/s3/endpoint.h"
-#include "cloud/s3/http_transport.h"
 #include "cloud/s3/lifetime.h"
 #include "cloud/s3/profiles.h"
+#include "net/http_transport.h"
 
 enum { S3_ROLES_MAX = 8, S3_URL_SIZE = 2048 };
 

@@ -8,7 +8,7 @@
 #include "base/decimal.h"
 #include "base/io.h"
 #include "cloud/s3/providers/provider.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 /* Before version 2.54, az gives only the local time. */
 static int parse_local_time(const char *text, uint64_t *ret_s)

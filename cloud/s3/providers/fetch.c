@@ -7,7 +7,7 @@
 
 #include "base/fd.h"
 #include "cloud/s3/providers/login.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 void s3_reply_done(struct s3_reply *reply)
 {

@@ -13,7 +13,7 @@
 #include <openssl/pem.h>
 
 #include "cloud/s3/providers/login.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 #define SCOPE "https://www.googleapis.com/auth/devstorage.read_write"
 #define IAM_SCOPE "https://www.googleapis.com/auth/cloud-platform"

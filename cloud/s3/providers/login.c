@@ -12,7 +12,7 @@
 #include "base/secret_file.h"
 #include "base/utf8.h"
 #include "cloud/s3/ini.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 enum { LIFE_MAX_S = 24 * 3600 };
 

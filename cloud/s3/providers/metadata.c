@@ -9,7 +9,7 @@
 #include <strings.h>
 
 #include "cloud/s3/providers/provider.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 #define CONTAINER "the container's credentials endpoint"
 #define INSTANCE "the instance metadata service"

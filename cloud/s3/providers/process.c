@@ -17,7 +17,7 @@
 #include "base/fd.h"
 #include "base/spawn.h"
 #include "cloud/s3/providers/provider.h"
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 #define BLANKS " \t\n"
 

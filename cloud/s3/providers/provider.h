@@ -11,9 +11,9 @@
 #include <protofs/clock.h>
 
 #include "base/buf.h"
-#include "cloud/s3/http_transport.h"
 #include "cloud/s3/providers/chain.h"
 #include "cloud/s3/sigv4.h"
+#include "net/http_transport.h"
 
 enum {
 	S3_DOCUMENT_SIZE_MAX = 64 << 10, /* of a reply, a program's output and a token file */

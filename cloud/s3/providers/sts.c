@@ -4,11 +4,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cloud/backend/crypto_error.h"
 #include "cloud/s3/providers/provider.h"
-#include "cloud/s3/secret.h"
 #include "cloud/s3/sigv4.h"
 #include "cloud/s3/xml.h"
+#include "net/crypto_error.h"
+#include "net/secret.h"
 
 #define FORM "application/x-www-form-urlencoded; charset=utf-8"
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cloud/s3/http_transport.h"
+#include "net/http_transport.h"
 #include "tests/lib/fault_alloc.h"
 
 enum { SCRIPT_MAX = 64, SCRIPT_HEADERS_MAX = 8192 };

@@ -5,8 +5,8 @@
  * The lock guards the lists; only the wakeup is called under it. A taken connection belongs to its
  * caller.
  */
-#ifndef PROTOFS_CLOUD_S3_HTTP_POOL_H
-#define PROTOFS_CLOUD_S3_HTTP_POOL_H
+#ifndef PROTOFS_NET_HTTP_POOL_H
+#define PROTOFS_NET_HTTP_POOL_H
 
 #include <pthread.h>
 #include <stdatomic.h>

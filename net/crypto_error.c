@@ -1,5 +1,5 @@
 /* Tells a lack of memory from the other failures of OpenSSL. */
-#include "cloud/backend/crypto_error.h"
+#include "net/crypto_error.h"
 
 #include <string.h>
 

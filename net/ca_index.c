@@ -1,5 +1,5 @@
 /* Gives each TLS handshake the few CA certificates that it needs. */
-#include "cloud/s3/ca_index.h"
+#include "net/ca_index.h"
 
 #include <errno.h>
 #include <stdio.h>

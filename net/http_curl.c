@@ -14,10 +14,10 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/lock.h"
-#include "cloud/backend/crypto_error.h"
-#include "cloud/s3/ca_index.h"
-#include "cloud/s3/http_pool.h"
-#include "cloud/s3/http_transport.h"
+#include "net/ca_index.h"
+#include "net/crypto_error.h"
+#include "net/http_pool.h"
+#include "net/http_transport.h"
 
 enum {
 	/* curl allocates these for each transfer, and malloc() would map larger ones anew. */

@@ -17,7 +17,7 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
-#include "cloud/s3/http_transport.h"
+#include "net/http_transport.h"
 #include "tests/lib/wait.h"
 
 /* ---- The server: a thread for each connection ---- */

@@ -1,6 +1,6 @@
 /* Memory for secrets: excluded from core dumps, locked if the limit allows, and wiped on free. */
-#ifndef PROTOFS_CLOUD_S3_SECRET_H
-#define PROTOFS_CLOUD_S3_SECRET_H
+#ifndef PROTOFS_NET_SECRET_H
+#define PROTOFS_NET_SECRET_H
 
 #include <stddef.h>
 

@@ -5,8 +5,8 @@
  *
  * The first handshake reads the file, and later ones do so if it has changed. Thread-safe.
  */
-#ifndef PROTOFS_CLOUD_S3_CA_INDEX_H
-#define PROTOFS_CLOUD_S3_CA_INDEX_H
+#ifndef PROTOFS_NET_CA_INDEX_H
+#define PROTOFS_NET_CA_INDEX_H
 
 #include <curl/curl.h>
 

@@ -1,5 +1,5 @@
 /* Allocates and wipes memory for secrets. */
-#include "cloud/s3/secret.h"
+#include "net/secret.h"
 
 #include <string.h>
 #include <sys/mman.h>

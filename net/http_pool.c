@@ -1,5 +1,5 @@
 /* The pool of libcurl connections. */
-#include "cloud/s3/http_pool.h"
+#include "net/http_pool.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* Failures of OpenSSL. Most come from its configuration, such as FIPS mode, and few from memory. */
-#ifndef PROTOFS_CLOUD_BACKEND_CRYPTO_ERROR_H
-#define PROTOFS_CLOUD_BACKEND_CRYPTO_ERROR_H
+#ifndef PROTOFS_NET_CRYPTO_ERROR_H
+#define PROTOFS_NET_CRYPTO_ERROR_H
 
 #include <errno.h>
 #include <stdbool.h>

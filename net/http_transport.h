@@ -4,8 +4,8 @@
  *
  * Any number of threads may call perform; they wait if all connections are busy.
  */
-#ifndef PROTOFS_CLOUD_S3_HTTP_TRANSPORT_H
-#define PROTOFS_CLOUD_S3_HTTP_TRANSPORT_H
+#ifndef PROTOFS_NET_HTTP_TRANSPORT_H
+#define PROTOFS_NET_HTTP_TRANSPORT_H
 
 #include <stdbool.h>
 #include <stddef.h>

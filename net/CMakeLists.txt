@@ -1,0 +1,1 @@
+protofs_module(net MODULES base LIBRARIES CURL::libcurl OpenSSL::SSL OpenSSL::Crypto)
