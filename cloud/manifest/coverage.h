@@ -25,7 +25,7 @@ struct restore_coverage {
 	bool has_hole;   /* LENGTH passes over listed bytes that are missing, and not lost */
 	bool trusted; /* not checked: LENGTH is the manifest's, and BLOCKS and DELTAS are unknown */
 	/*
-	 * Set by the uploader: the local segment conflicts from LOST_AT on (cloud/upload/table.h).
+	 * Set by the uploader: the local segment conflicts from LOST_AT on (cloud/upload/plan/table.h).
 	 */
 	bool lost;
 	uint64_t lost_at;

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "cloud/upload/exec.h"
+#include "cloud/upload/exec/exec.h"
 
 static const char older_copy[] =
 	"this directory is an older copy of the store, or its journal was damaged. Clone the bucket, "

@@ -18,7 +18,7 @@
 #include "base/slice.h"
 #include "base/uuid.h"
 #include "cloud/manifest/chain.h"
-#include "cloud/upload/table.h"
+#include "cloud/upload/plan/table.h"
 
 /* This store's view of the manifest chain. */
 struct upload_chain {

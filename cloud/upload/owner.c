@@ -7,7 +7,7 @@
 
 #include "base/remedy.h"
 #include "cloud/attach/attach.h"
-#include "cloud/upload/exec.h"
+#include "cloud/upload/exec/exec.h"
 
 enum { OWNER_SIZE_MAX = 4096 };
 

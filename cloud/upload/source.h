@@ -5,7 +5,7 @@
 #include <protofs/block_store.h>
 #include <protofs/segment_source.h>
 
-#include "cloud/upload/plan.h"
+#include "cloud/upload/plan/plan.h"
 
 /* Reads exactly [FROM, TO). -EIO fewer are there. */
 MUST_CHECK int upload_read(struct segment_source *source, const struct uuid *segment, uint64_t from,

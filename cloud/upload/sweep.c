@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
-#include "cloud/upload/plan.h"
+#include "cloud/upload/plan/plan.h"
 #include "cloud/verify/verify.h"
 
 void upload_sweep_clear(struct upload_sweep *sweep)

@@ -10,10 +10,10 @@
 #include "base/lock.h"
 #include "cloud/backend/concurrency.h"
 #include "cloud/cloud.h"
-#include "cloud/upload/exec.h"
+#include "cloud/upload/exec/exec.h"
 #include "cloud/upload/gather.h"
 #include "cloud/upload/indexer.h"
-#include "cloud/upload/plan.h"
+#include "cloud/upload/plan/plan.h"
 #include "cloud/upload/usage.h"
 #include "cloud/upload/window.h"
 

@@ -13,7 +13,7 @@
 #include <protofs/block_store.h>
 
 #include "cloud/upload/census_file.h"
-#include "cloud/upload/step.h"
+#include "cloud/upload/plan/step.h"
 #include "cloud/upload/sweep.h"
 
 struct uploader;

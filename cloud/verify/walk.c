@@ -1,7 +1,7 @@
 /* Maps between the bytes of a segment and its objects. */
 #include <sys/param.h>
 
-#include "cloud/upload/lost_ranges.h"
+#include "cloud/upload/plan/lost_ranges.h"
 #include "cloud/verify/verify.h"
 
 uint64_t verify_next(const struct verify_walk *walk)

@@ -22,7 +22,7 @@ LAYERS = """
     net
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/dialects
     cloud/s3/(settings|client|block_store|read|list|delete|inspect).[ch]
-    cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/(upload|verify) cloud
+    cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/(upload(/plan|/exec)?|verify) cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
     tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check

@@ -6,7 +6,7 @@
 
 #include "base/invariant.h"
 #include "base/le.h"
-#include "cloud/upload/plan.h"
+#include "cloud/upload/plan/plan.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "cloud/upload/eviction.h"
+#include "cloud/upload/plan/eviction.h"
 
 enum { LIMIT = 800 };
 

@@ -4,7 +4,7 @@
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/evict_pass.h"
-#include "cloud/upload/eviction.h"
+#include "cloud/upload/plan/eviction.h"
 #include "cloud/upload/uploader.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/upload/usage.h"

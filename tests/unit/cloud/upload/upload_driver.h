@@ -17,8 +17,8 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/chain.h"
-#include "cloud/upload/exec.h"
-#include "cloud/upload/plan.h"
+#include "cloud/upload/exec/exec.h"
+#include "cloud/upload/plan/plan.h"
 #include "tests/lib/faulty_store.h"
 #include "tests/lib/source_model.h"
 
