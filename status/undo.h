@@ -2,7 +2,7 @@
 #ifndef PROTOFS_STATUS_UNDO_H
 #define PROTOFS_STATUS_UNDO_H
 
-#include "tree/undo.h"
+#include "tree/snapshot/undo.h"
 
 struct json_writer;
 

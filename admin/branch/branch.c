@@ -31,7 +31,7 @@
 #include "fs/core/node/node.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 struct branch {
 	const struct branch_options *options;

@@ -7,7 +7,7 @@
 #include "admin/restore/restore_loss.h"
 #include "process/log.h"
 #include "tree/loss.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 static bool has_damaged_segment(struct engine *e)
 {

@@ -9,7 +9,7 @@
 #include "admin/export/selection.h"
 #include "base/array.h"
 #include "base/compare.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 enum { ENTRIES_MAX = 1 << 22 /* about 600 MiB */ };
 

@@ -21,7 +21,7 @@
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/node.h"
 #include "tree/hidden.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 /* ---- States ---------------------------------------------------------------------------------- */
 

@@ -8,7 +8,7 @@
 #include "admin/history/moment.h"
 #include "base/compare.h"
 #include "tree/hidden.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 struct fetching {
 	const struct subject *subject;

@@ -25,7 +25,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/hash.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 enum { SAVE_TRIES_MAX = 100, STAGE_KEY_SIZE = PATH_MAX + 16 };
 

@@ -7,7 +7,7 @@
 
 #include "admin/history/revert_internal.h"
 #include "base/fd.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 MUST_CHECK static int link_old_atom(const struct revert *revert, int links, const char *record,
 				    const char *name)

@@ -19,7 +19,7 @@
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/node.h"
 #include "store/config/settings.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 /* ---- Resolving ------------------------------------------------------------------------------- */
 

@@ -32,7 +32,7 @@
 #include "store/locate/relay.h"
 #include "store/remote/cloud.h"
 #include "tree/lsm/inode.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 enum { MISSES_MAX = 8, OLDEST_TRIES_MAX = 12, PATIENCE_MS = 2000, SECOND_NS = 1000000000 };
 

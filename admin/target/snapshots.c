@@ -24,7 +24,7 @@
 #include "process/log.h"
 #include "store/locate/locate.h"
 #include "tree/hidden.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 int target_snapshot_open_for(const char *path, struct target **ret)
 {

@@ -17,7 +17,7 @@
 #include "process/interrupt.h"
 #include "process/log.h"
 #include "store/config/settings.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 enum { OPTION_EXCLUDE = 256, OPTION_AT };
 

@@ -22,7 +22,7 @@
 #include "fs/core/portable.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
-#include "tree/undo.h"
+#include "tree/snapshot/undo.h"
 
 /*
  * Beyond LINKS_MAX links in memory, the oldest are evicted. The rest of NAMES_MAX is for staged

@@ -18,7 +18,7 @@
 #include "protofs/remote.h"
 #include "tree/dependency.h"
 #include "tree/hidden.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 #define GRACE_NS ((uint64_t)COLLECT_GRACE_MINUTES * 60 * 1000000000)
 enum { FREEZE_WAIT_MS = 30000 };

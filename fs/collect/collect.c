@@ -6,8 +6,8 @@
 #include "fs/collect/atoms.h"
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
+#include "tree/snapshot/undo.h"
 #include "tree/tree.h"
-#include "tree/undo.h"
 
 static int collect_files(struct collection *run)
 {

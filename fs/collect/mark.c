@@ -20,7 +20,7 @@
 #include "engine/portable.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 enum { MARKS_MAX = 1 << 25 /* about 2 GiB of memory */ };
 enum { GUESS_FIRST_SIZE = 4096, GUESS_WINDOW_SIZE = 1 << 20 };

@@ -15,8 +15,8 @@
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/posix/snap_thinning.h"
-#include "tree/aging.h"
-#include "tree/undo.h"
+#include "tree/snapshot/aging.h"
+#include "tree/snapshot/undo.h"
 
 #define MS_NS INT64_C(1000000)
 

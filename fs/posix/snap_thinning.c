@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "tree/aging.h"
-#include "tree/undo.h"
+#include "tree/snapshot/aging.h"
+#include "tree/snapshot/undo.h"
 
 #define MS_NS INT64_C(1000000)
 #define HOUR_MS INT64_C(3600000)

@@ -1,4 +1,4 @@
-/* The retention policy: which automatic snapshots stay. Ages follow the clock of tree/aging.h. */
+/* The retention policy: which automatic snapshots stay. Ages follow the clock of tree/snapshot/aging.h. */
 #ifndef PROTOFS_FS_POSIX_SNAP_THINNING_H
 #define PROTOFS_FS_POSIX_SNAP_THINNING_H
 

@@ -3,7 +3,7 @@
 #define PROTOFS_FS_POSIX_TREE_NODE_H
 
 #include "fs/core/core.h"
-#include "tree/rescue.h"
+#include "tree/snapshot/rescue.h"
 
 static inline struct tree *tree_of(const struct fs_request *request)
 {

@@ -21,8 +21,8 @@
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "tree/hidden.h"
-#include "tree/snapshot_atoms.h"
-#include "tree/undo.h"
+#include "tree/snapshot/snapshot_atoms.h"
+#include "tree/snapshot/undo.h"
 
 struct snaps {
 	struct snap_handles *handles;

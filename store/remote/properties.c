@@ -21,8 +21,8 @@
 #include "store/config/effective.h"
 #include "store/remote/defaults.h"
 #include "tree/layout.h"
+#include "tree/snapshot/undo.h"
 #include "tree/tree.h"
-#include "tree/undo.h"
 
 #define ATTRIBUTE "protofs.properties"
 

@@ -25,7 +25,7 @@ LAYERS = """
     cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/(upload(/plan|/exec)?|verify) cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
-    tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
+    tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree(/snapshot)? tree/check
     codec status process process/run
     fs/pack fs/collect fs/fs.h fs/scrub fs/fuse fs/core/node fs/core fs/core/cluster fs/core/files fs/core/reply
     fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs

@@ -1,7 +1,7 @@
 /*
  * Admission control. A buffered write is acknowledged before it reaches the disk, so free space is
  * checked first. If space is short, one writer collects garbage while the others wait. If that is
- * not enough, it deletes undo snapshots (tree/undo.h).
+ * not enough, it deletes undo snapshots (tree/snapshot/undo.h).
  */
 #include <errno.h>
 

@@ -21,7 +21,7 @@
 #include "tests/lib/thorough.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
-#include "tree/rescue.h"
+#include "tree/snapshot/rescue.h"
 
 enum {
 	NODES = 24,

@@ -10,7 +10,7 @@
 #include "tests/lib/sim_disk.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
-#include "tree/undo.h"
+#include "tree/snapshot/undo.h"
 
 #define OK(call) ck_assert_int_eq(call, 0)
 

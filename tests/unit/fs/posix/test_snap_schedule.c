@@ -13,8 +13,8 @@
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
-#include "tree/aging.h"
-#include "tree/undo.h"
+#include "tree/snapshot/aging.h"
+#include "tree/snapshot/undo.h"
 
 #define OK(call) ck_assert_int_eq(call, 0)
 

@@ -1,5 +1,5 @@
 /* The retention clock; see aging.h. */
-#include "tree/aging.h"
+#include "tree/snapshot/aging.h"
 
 #include "tree/core.h"
 

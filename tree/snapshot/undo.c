@@ -1,14 +1,14 @@
 /* Keeps the undo snapshots within their share of the space, and records what that has cost. */
-#include "tree/undo.h"
+#include "tree/snapshot/undo.h"
 
 #include <errno.h>
 
 #include "base/le.h"
 #include "engine/budget.h"
 #include "engine/resident.h"
-#include "tree/aging.h"
 #include "tree/core.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/aging.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 #define GRACE_NS (INT64_C(86400) * 1000000000)
 

@@ -11,10 +11,10 @@
  * Rescue snapshots (rescue.h) may hold a quarter of that share, and give way first. Otherwise one large
  * temporary file would cost all older history.
  */
-#ifndef PROTOFS_TREE_UNDO_H
-#define PROTOFS_TREE_UNDO_H
+#ifndef PROTOFS_TREE_SNAPSHOT_UNDO_H
+#define PROTOFS_TREE_SNAPSHOT_UNDO_H
 
-#include "tree/rescue.h"
+#include "tree/snapshot/rescue.h"
 
 #define UNDO_PREFIX "undo-" /* of the names that the daemon chooses */
 

@@ -17,7 +17,7 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "tree/core.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 _Static_assert(RUNS_MAX_WITH_USAGE < RUNS_MAX, "a checkpoint leaves room for the run of step 2");
 

@@ -1,6 +1,6 @@
 /* What snapshots hold of the atoms: the names in TREE_NAMES, and the root of their time. */
-#ifndef PROTOFS_TREE_SNAPSHOT_ATOMS_H
-#define PROTOFS_TREE_SNAPSHOT_ATOMS_H
+#ifndef PROTOFS_TREE_SNAPSHOT_SNAPSHOT_ATOMS_H
+#define PROTOFS_TREE_SNAPSHOT_SNAPSHOT_ATOMS_H
 
 #include "base/layout.h"
 #include "engine/engine.h"

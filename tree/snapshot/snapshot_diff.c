@@ -9,7 +9,7 @@
 
 #include "tree/core.h"
 #include "tree/equality.h"
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 #include "tree/trail.h"
 
 enum side { OLD, NEW, SIDES };

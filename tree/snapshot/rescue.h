@@ -17,8 +17,8 @@
  *  3. A rescue fails no call, and waits neither for free space nor for a commit.
  *  4. There is at most one a second, plus RESCUE_ALLOWANCE in each RESCUE_ALLOWANCE_MS.
  */
-#ifndef PROTOFS_TREE_RESCUE_H
-#define PROTOFS_TREE_RESCUE_H
+#ifndef PROTOFS_TREE_SNAPSHOT_RESCUE_H
+#define PROTOFS_TREE_SNAPSHOT_RESCUE_H
 
 #include "tree/tree.h"
 

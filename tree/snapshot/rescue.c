@@ -1,5 +1,5 @@
 /* Decides when a rescue snapshot is due, and takes it; see rescue.h. */
-#include "tree/rescue.h"
+#include "tree/snapshot/rescue.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -8,7 +8,7 @@
 
 #include "base/waiting.h"
 #include "tree/core.h"
-#include "tree/undo.h"
+#include "tree/snapshot/undo.h"
 
 enum {
 	EMPTIED_MAX = 64,

@@ -12,10 +12,10 @@
 #include <time.h>
 
 #include "base/waiting.h"
-#include "tree/aging.h"
 #include "tree/core.h"
-#include "tree/snapshot_atoms.h"
-#include "tree/undo.h"
+#include "tree/snapshot/aging.h"
+#include "tree/snapshot/snapshot_atoms.h"
+#include "tree/snapshot/undo.h"
 
 struct visiting {
 	tree_snapshot_fn *fn;

@@ -6,8 +6,8 @@
  * A wrong date or a long absence thus deletes no history at once, while a filesystem that is mounted
  * for an hour each day ages as fast as on a server.
  */
-#ifndef PROTOFS_TREE_AGING_H
-#define PROTOFS_TREE_AGING_H
+#ifndef PROTOFS_TREE_SNAPSHOT_AGING_H
+#define PROTOFS_TREE_SNAPSHOT_AGING_H
 
 #include "tree/tree.h"
 

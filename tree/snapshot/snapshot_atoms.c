@@ -8,7 +8,7 @@
  *
  * It is valid only in the snapshot with that number, because earlier versions leave it unchanged.
  */
-#include "tree/snapshot_atoms.h"
+#include "tree/snapshot/snapshot_atoms.h"
 
 #include <errno.h>
 #include <string.h>
