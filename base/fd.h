@@ -25,7 +25,7 @@ MUST_CHECK int fd_copy(int from, int to);
  * out. Succeeds also where chown is unsupported.
  */
 MUST_CHECK int fd_give_to_owner(int fd, int dir_fd);
-/* The same for an owner that root has chosen (base/file_owner.h). */
+/* The same for an owner that root has chosen (base/os/file_owner.h). */
 MUST_CHECK int fd_give(int fd, uid_t uid, gid_t gid);
 
 #endif

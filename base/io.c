@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "base/buf.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/lock.h"
+#include "base/os/dir_iter.h"
 #include "base/reterr.h"
 
 enum { READ_CHUNK_SIZE = 16384, DIRECT_ALIGNMENT = 4096, TREE_FDS = 16 };

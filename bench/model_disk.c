@@ -20,9 +20,9 @@
 #include <sys/prctl.h>
 #include <time.h>
 
-#include "base/decimal.h"
 #include "base/invariant.h"
 #include "base/slice.h"
+#include "base/text/decimal.h"
 
 enum {
 	SECOND_NS = 1000000000,

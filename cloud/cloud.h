@@ -18,13 +18,13 @@
 #include <protofs/segment_source.h>
 
 #include "base/attr.h"
-#include "base/bucket_check.h"
-#include "base/bucket_url.h"
-#include "base/file_owner.h"
 #include "base/hash.h"
-#include "base/lineage.h"
+#include "base/model/bucket_check.h"
+#include "base/model/lineage.h"
+#include "base/model/root_history.h"
+#include "base/os/file_owner.h"
 #include "base/reterr.h"
-#include "base/root_history.h"
+#include "base/text/bucket_url.h"
 #include "base/uuid.h"
 
 /* ---- Backends ---- */

@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "base/compare.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "cloud/upload/plan/eviction.h"
 
 enum { FIRST_PASS_MS = 100 };

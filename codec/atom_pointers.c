@@ -9,8 +9,8 @@
 #include <yajl/yajl_parse.h>
 
 #include "base/array.h"
-#include "base/decimal.h"
-#include "base/utf8.h"
+#include "base/text/decimal.h"
+#include "base/text/utf8.h"
 #include "codec/msgpack_reader.h"
 #include "codec/render_impl.h"
 

@@ -8,9 +8,9 @@
 #include <string.h>
 #include <yajl/yajl_parse.h>
 
-#include "base/decimal.h"
 #include "base/invariant.h"
-#include "base/json_writer.h"
+#include "base/text/decimal.h"
+#include "base/text/json_writer.h"
 #include "base/uuid.h"
 #include "codec/json_string.h"
 #include "codec/render.h"

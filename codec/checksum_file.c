@@ -11,7 +11,7 @@
 #include <strings.h>
 
 #include "base/invariant.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "engine/damage.h"
 
 enum { OFFSET_DIGITS = 11, LENGTH_DIGITS = 7 };

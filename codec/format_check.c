@@ -9,8 +9,8 @@
 
 #include <yajl/yajl_parse.h>
 
-#include "base/json_writer.h"
-#include "base/utf8.h"
+#include "base/text/json_writer.h"
+#include "base/text/utf8.h"
 #include "codec/msgpack_reader.h"
 #include "engine/engine.h"
 

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/decimal.h"
-#include "base/remnant.h"
+#include "base/model/remnant.h"
+#include "base/text/decimal.h"
 
 enum { ADDRESS_SIZE = 24, OFFSET_BITS = 24, READ_SIZE = 1 << 20 };
 

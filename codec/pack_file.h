@@ -12,14 +12,14 @@
  *                 3  the offset of its frame, minus FROM. The frame ends at the next one, or at TO
  *                 1  its format
  *                 4  the first bytes of the XXH3-128 of the UUID, the u64 offset and the frame
- *                The index of a remnant (base/remnant.h) adds the name of the atom's file:
+ *                The index of a remnant (base/model/remnant.h) adds the name of the atom's file:
  *                16  a UUID: the origin's for a file in atoms/, its own for a table in .log/
  *                 8  the offset in that segment
  */
 #ifndef PROTOFS_CODEC_PACK_FILE_H
 #define PROTOFS_CODEC_PACK_FILE_H
 
-#include "base/segment_ranges.h"
+#include "base/model/segment_ranges.h"
 #include "engine/engine.h"
 
 enum {

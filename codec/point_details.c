@@ -8,8 +8,8 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/decimal.h"
-#include "base/json_writer.h"
+#include "base/text/decimal.h"
+#include "base/text/json_writer.h"
 #include "codec/point_file.h"
 #include "codec/root_json.h"
 

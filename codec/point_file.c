@@ -9,9 +9,9 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/decimal.h"
 #include "base/hex.h"
-#include "base/remnant.h"
+#include "base/model/remnant.h"
+#include "base/text/decimal.h"
 #include "codec/root_json.h"
 #include "engine/damage.h"
 #include "engine/portable.h"

@@ -9,10 +9,10 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
-#include "base/json_writer.h"
-#include "base/layout.h"
-#include "base/segment_ranges.h"
+#include "base/model/layout.h"
+#include "base/model/segment_ranges.h"
 #include "base/slice.h"
+#include "base/text/json_writer.h"
 #include "codec/point_details.h"
 #include "engine/engine.h"
 

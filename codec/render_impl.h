@@ -3,9 +3,9 @@
 #define PROTOFS_CODEC_RENDER_IMPL_H
 
 #include "base/attr.h"
-#include "base/json_writer.h"
 #include "base/reterr.h"
 #include "base/slice.h"
+#include "base/text/json_writer.h"
 
 /* As render_atom; the writer's own errors come back without a text. */
 MUST_CHECK int render_json(struct slice payload, struct json_writer *w, struct reterr *err);

@@ -14,7 +14,7 @@
 #include <yajl/yajl_parse.h>
 
 #include "base/invariant.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "codec/render_impl.h"
 
 struct indenter {

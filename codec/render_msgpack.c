@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "codec/msgpack_reader.h"
 #include "codec/render.h"
 #include "codec/render_impl.h"

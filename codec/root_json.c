@@ -5,11 +5,11 @@
 #include <string.h>
 #include <yajl/yajl_parse.h>
 
-#include "base/decimal.h"
 #include "base/hex.h"
-#include "base/lineage.h"
-#include "base/utc.h"
-#include "base/utf8.h"
+#include "base/model/lineage.h"
+#include "base/text/decimal.h"
+#include "base/text/utc.h"
+#include "base/text/utf8.h"
 #include "codec/text.h"
 
 enum { DEPTH_MAX = 16 };

@@ -14,11 +14,11 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-#include "base/json_writer.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
+#include "base/model/segment_ranges.h"
 #include "base/reterr.h"
-#include "base/segment_ranges.h"
 #include "base/slice.h"
+#include "base/text/json_writer.h"
 #include "engine/engine.h"
 
 enum {
@@ -67,7 +67,7 @@ bool root_is_of_follower(struct slice text);
  * versions would ignore a new member, but they refuse this list.
  */
 #define ROOT_JSON_PORTABLE "portable"
-/* Likewise before that word, if a segment is a remnant (base/remnant.h). */
+/* Likewise before that word, if a segment is a remnant (base/model/remnant.h). */
 #define ROOT_JSON_COMPACTED "compacted"
 bool root_is_portable(struct slice text);
 /* The member "layout", or LAYOUT_STANDARD. */

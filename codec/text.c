@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "engine/engine.h"
 
 int text_parse_time(const char *text, uint64_t *ret_ns)

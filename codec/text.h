@@ -8,12 +8,12 @@
 #include <stdint.h>
 
 #include "base/attr.h"
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 #include "base/uuid.h"
 
 struct engine_pointer;
 
-/* What utc_format() of base/utc.h writes, with 0 to 9 digits after the second. */
+/* What utc_format() of base/text/utc.h writes, with 0 to 9 digits after the second. */
 MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);
 
 /*

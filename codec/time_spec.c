@@ -12,7 +12,7 @@
 #include <strings.h>
 #include <time.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 
 enum { NS_PER_S = 1000000000, MINUTE = 60, HOUR = 3600, DAY = 86400, WEEK = 7 * DAY };
 enum { HALF_YEAR = 184 * DAY, LEAP_YEAR_GAP_MAX = 8 };

@@ -7,10 +7,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/core_dump.h"
-#include "base/decimal.h"
 #include "base/fd.h"
 #include "base/hash.h"
+#include "base/os/core_dump.h"
+#include "base/text/decimal.h"
 #include "csi/config.h"
 #include "csi/controller/controller.h"
 #include "csi/identity.h"

@@ -7,10 +7,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/backoff.h"
 #include "base/clock.h"
-#include "base/layout.h"
-#include "base/periodic.h"
+#include "base/model/layout.h"
+#include "base/thread/backoff.h"
+#include "base/thread/periodic.h"
 #include "daemon/cluster/placement.h"
 #include "daemon/daemon.h"
 #include "daemon/http/http.h"

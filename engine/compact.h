@@ -20,7 +20,7 @@
 #ifndef PROTOFS_ENGINE_COMPACT_H
 #define PROTOFS_ENGINE_COMPACT_H
 
-#include "base/remnant.h"
+#include "base/model/remnant.h"
 #include "engine/engine.h"
 
 /*

@@ -1,6 +1,6 @@
 /*
  * What another store needs beside the bytes of the segments: their times, the fixed settings, and the
- * retained roots. base/root_history.h says how those roots are stored.
+ * retained roots. base/model/root_history.h says how those roots are stored.
  *
  * The root log of a clone or a restored store begins after the last root batch. engine_root_get()
  * reads older roots from the batches, so it may wait for the remote.
@@ -8,7 +8,7 @@
 #ifndef PROTOFS_ENGINE_HISTORY_H
 #define PROTOFS_ENGINE_HISTORY_H
 
-#include "base/root_history.h"
+#include "base/model/root_history.h"
 #include "engine/engine.h"
 
 struct segment_times {

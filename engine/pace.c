@@ -2,7 +2,7 @@
 #include "engine/pace.h"
 
 #include "base/clock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/core.h"
 
 uint64_t engine_pace_ms(struct engine *e, uint64_t size)

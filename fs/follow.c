@@ -2,7 +2,7 @@
 #include "fs/follow.h"
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"

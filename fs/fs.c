@@ -8,8 +8,8 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
-#include "base/periodic.h"
-#include "base/waiting.h"
+#include "base/thread/periodic.h"
+#include "base/thread/waiting.h"
 #include "engine/engine.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/core.h"

@@ -17,8 +17,8 @@
 #include <sys/types.h>
 
 #include "base/attr.h"
-#include "base/bucket_check.h"
-#include "base/layout.h"
+#include "base/model/bucket_check.h"
+#include "base/model/layout.h"
 #include "base/reterr.h"
 
 struct buf;

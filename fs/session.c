@@ -11,7 +11,7 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/portable.h"

@@ -8,7 +8,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 
 /* Appends a NUL to TEXT, and parses it. -EBADMSG: not an object. */
 MUST_CHECK int json_parse(struct buf *text, yajl_val *ret);

@@ -11,9 +11,9 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 #include "process/mountinfo.h"
 
 enum { PATH_SIZE = 320, STATUS_SIZE = 4096, NAME_SIZE = 32 };

@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/dir_iter.h"
+#include "base/os/dir_iter.h"
 #include "process/child.h"
 #include "process/store_link.h"
 

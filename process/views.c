@@ -8,7 +8,7 @@
 
 #include "base/buf.h"
 #include "base/io.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
 
 static int open_path(const char *mountpoint, const char *suffix, char path[static PATH_MAX])
 {

@@ -5,8 +5,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/decimal.h"
-#include "base/json_writer.h"
+#include "base/text/decimal.h"
+#include "base/text/json_writer.h"
 #include "status/metric.h"
 
 /* ---- The histogram ---------------------------------------------------------------------------- */

@@ -6,8 +6,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/json_writer.h"
-#include "base/text_size.h"
+#include "base/text/json_writer.h"
+#include "base/text/text_size.h"
 #include "status/metric.h"
 
 static const char *const state_names[CLOUD_STATES] = {

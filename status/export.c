@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/json_writer.h"
-#include "base/utf8.h"
+#include "base/text/json_writer.h"
+#include "base/text/utf8.h"
 #include "status/metric.h"
 
 #define PREFIX "export:"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "status/metric.h"
 #include "status/status.h"
 

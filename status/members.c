@@ -5,8 +5,8 @@
 
 #include <inttypes.h>
 
-#include "base/json_writer.h"
-#include "base/text_size.h"
+#include "base/text/json_writer.h"
+#include "base/text/text_size.h"
 #include "status/metric.h"
 
 const struct member_status *members_leader(const struct members_status *status)

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 
 void metrics_as_json(const struct metric *metrics, size_t count, struct json_writer *w)
 {

@@ -4,8 +4,8 @@
 #include <inttypes.h>
 
 #include "base/clock.h"
-#include "base/text_size.h"
-#include "base/utc.h"
+#include "base/text/text_size.h"
+#include "base/text/utc.h"
 #include "status/metric.h"
 
 enum { FIGURES = 11, SECOND_NS = 1000000000, OVERDUE_S = 24 * 3600 };

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/json_writer.h"
-#include "base/text_size.h"
-#include "base/utc.h"
+#include "base/text/json_writer.h"
+#include "base/text/text_size.h"
+#include "base/text/utc.h"
 #include "engine/compact.h"
 #include "status/health.h"
 #include "status/metric.h"

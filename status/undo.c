@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/json_writer.h"
-#include "base/utc.h"
+#include "base/text/json_writer.h"
+#include "base/text/utc.h"
 #include "status/metric.h"
 
 enum { NUMBERS = 4 };

@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 
-#include "base/json_writer.h"
-#include "base/text_size.h"
+#include "base/text/json_writer.h"
+#include "base/text/text_size.h"
 #include "status/metric.h"
 
 int usage_as_text(const struct bucket_usage *usage, struct buf *out)

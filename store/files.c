@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/lineage.h"
+#include "base/model/lineage.h"
 #include "cloud/upload/census_file.h"
 #include "cluster/consensus/state.h"
 #include "cluster/format/machine_table.h"

@@ -1,8 +1,8 @@
 /* The file has what a store has inherited. Its own part follows from its role, so no write updates it. */
 #include "store/lineage.h"
 
-#include "base/bookmark.h"
 #include "base/clock.h"
+#include "base/model/bookmark.h"
 #include "cluster/consensus/state.h"
 #include "cluster/transport/identity.h"
 #include "engine/engine.h"

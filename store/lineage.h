@@ -2,7 +2,7 @@
 #ifndef PROTOFS_STORE_LINEAGE_H
 #define PROTOFS_STORE_LINEAGE_H
 
-#include "base/lineage.h"
+#include "base/model/lineage.h"
 
 struct engine;
 

@@ -14,8 +14,8 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/decimal.h"
 #include "base/fd.h"
+#include "base/text/decimal.h"
 #include "process/log.h"
 #include "process/progress.h"
 

@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "base/compare.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 #include "store/store.h"
 
 #define UPLOADED_FILE "cloud.complete"

@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/core.h"
 
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret)

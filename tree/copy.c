@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/core.h"
 
 enum {

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/core.h"
 
 enum { XATTR_NAMES_MAX = 16 << 20 };

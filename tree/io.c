@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "base/invariant.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/pace.h"
 #include "tree/core.h"
 

@@ -2,7 +2,7 @@
 #ifndef PROTOFS_TREE_LAYOUT_H
 #define PROTOFS_TREE_LAYOUT_H
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 
 struct tree;
 

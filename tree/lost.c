@@ -1,7 +1,7 @@
 /* Describes what the tree has lost. */
 #include <errno.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "engine/damage.h"
 #include "tree/core.h"
 #include "tree/owners.h"

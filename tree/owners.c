@@ -18,7 +18,7 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "engine/part/class.h"
 #include "tree/core.h"
 #include "tree/layout.h"

@@ -3,7 +3,7 @@
 #define PROTOFS_ADMIN_BACKUP_BACKUP_H
 
 #include "admin/target/target.h"
-#include "base/file_owner.h"
+#include "base/os/file_owner.h"
 
 struct backup_options {
 	bool verify;            /* read back the whole copy, not only new data */

@@ -32,9 +32,9 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-#include "base/file_owner.h"
-#include "base/layout.h"
-#include "base/lineage.h"
+#include "base/model/layout.h"
+#include "base/model/lineage.h"
+#include "base/os/file_owner.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 #include "codec/checksum_file.h"
@@ -47,7 +47,7 @@ enum { BACKUP_DIR_PRESERVED_SIZE = sizeof(BACKUP_DIR_PRESERVED) + 20 };
 struct backup_origin {
 	struct uuid store;
 	struct lineage lineage;
-	uint64_t bookmark; /* one that the store has (base/bookmark.h), or 0 */
+	uint64_t bookmark; /* one that the store has (base/model/bookmark.h), or 0 */
 };
 
 struct backup_dir {

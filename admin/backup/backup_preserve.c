@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 
 /* Whether DIR has neither the bytes of RANGE nor a record of their loss. */
 static bool is_new_loss(const struct backup_dir *dir, const struct segment_range *range)

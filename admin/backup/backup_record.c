@@ -14,10 +14,10 @@
 #include <unistd.h>
 
 #include "base/compare.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/utc.h"
+#include "base/os/dir_iter.h"
+#include "base/text/utc.h"
 #include "codec/atom_pointers.h"
 #include "codec/root_json.h"
 #include "process/log.h"

@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "base/compare.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/os/dir_iter.h"
 #include "codec/point_file.h"
 
 static const char *const views[] = {"space", "wal", "atoms", "roots", ".ctl", "snap"};

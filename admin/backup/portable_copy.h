@@ -8,7 +8,7 @@
 #include <errno.h>
 #include <limits.h>
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "base/reterr.h"
 #include "fs/pack/copy_files.h"
 

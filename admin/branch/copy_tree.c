@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "admin/branch/demand.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
+#include "base/os/dir_iter.h"
 #include "process/progress.h"
 
 enum {

@@ -10,7 +10,7 @@
 #include "admin/check/keys.h"
 #include "admin/target/scrub.h"
 #include "admin/target/segment_source.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "cloud/cloud.h"
 #include "codec/text.h"
 #include "engine/engine.h"

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
-#include "base/bucket_check.h"
+#include "base/model/bucket_check.h"
 #include "base/reterr.h"
 
 struct bucket_format;

@@ -3,8 +3,8 @@
 
 #include <errno.h>
 
-#include "base/remnant.h"
-#include "base/root_history.h"
+#include "base/model/remnant.h"
+#include "base/model/root_history.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/superblock.h"
 #include "engine/rootlog/root_log.h"

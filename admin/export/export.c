@@ -15,7 +15,7 @@
 #include "base/hash.h"
 #include "base/hash_table.h"
 #include "base/io.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "process/log.h"
 #include "process/progress.h"
 

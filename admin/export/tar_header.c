@@ -9,7 +9,7 @@
 
 #include "admin/export/libarchive.h"
 #include "base/le.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "tree/acl.h"
 
 static int acl_tag_of(unsigned tag)

@@ -14,7 +14,7 @@
 
 #include "admin/history/revert_internal.h"
 #include "base/compare.h"
-#include "base/utc.h"
+#include "base/text/utc.h"
 
 #define DELETION_GAP_MAX_NS INT64_C(3000000000) /* between the snapshots of one `rm -r` */
 #define WORK_PAUSE_MAX_NS INT64_C(250000000)    /* between the files of one `sed -i` */

@@ -16,8 +16,8 @@
 #include "admin/history/revert_internal.h"
 #include "base/clock.h"
 #include "base/compare.h"
-#include "base/decimal.h"
-#include "base/dir_iter.h"
+#include "base/os/dir_iter.h"
+#include "base/text/decimal.h"
 
 #define NOTE_XATTR "user.protofs-revert"
 /* A killed revert leaves its note in all later states, which are none of its doing. */

@@ -14,7 +14,7 @@
 #include "base/compare.h"
 #include "base/fd.h"
 #include "base/invariant.h"
-#include "base/utc.h"
+#include "base/text/utc.h"
 #include "process/log.h"
 
 /* ---- Lists of changes ------------------------------------------------------------------------ */

@@ -24,7 +24,7 @@
 #include "admin/target/snapshots.h"
 #include "base/array.h"
 #include "base/clock.h"
-#include "base/dir_iter.h"
+#include "base/os/dir_iter.h"
 #include "cloud/manifest/history.h"
 #include "process/log.h"
 #include "store/config/settings.h"

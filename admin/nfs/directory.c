@@ -10,11 +10,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
+#include "base/os/dir_iter.h"
 #include "process/mountinfo.h"
 #include "process/views.h"
 

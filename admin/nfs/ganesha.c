@@ -19,8 +19,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "base/decimal.h"
 #include "base/fd.h"
+#include "base/text/decimal.h"
 #include "process/child.h"
 #include "process/log.h"
 

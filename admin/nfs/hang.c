@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/dir_iter.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 
 enum { TEXT_SIZE = 128 };
 

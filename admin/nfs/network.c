@@ -6,9 +6,9 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#include "base/decimal.h"
 #include "base/fd.h"
-#include "base/host_port.h"
+#include "base/text/decimal.h"
+#include "base/text/host_port.h"
 
 enum { WORD_SIZE = 64, GANESHA_PREFIX_MAX = 99 };
 

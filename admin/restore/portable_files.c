@@ -11,10 +11,10 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
-#include "base/utf8.h"
+#include "base/os/dir_iter.h"
+#include "base/text/utf8.h"
 #include "fs/core/files/xattr.h"
 #include "process/log.h"
 #include "process/progress.h"

@@ -9,7 +9,7 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/dir_iter.h"
+#include "base/os/dir_iter.h"
 #include "codec/text.h"
 #include "fs/atoms/names.h"
 #include "fs/pack/name_check.h"

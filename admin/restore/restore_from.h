@@ -13,10 +13,10 @@
 #include <stdint.h>
 
 #include "base/attr.h"
-#include "base/layout.h"
-#include "base/lineage.h"
+#include "base/model/layout.h"
+#include "base/model/lineage.h"
+#include "base/model/segment_ranges.h"
 #include "base/reterr.h"
-#include "base/segment_ranges.h"
 #include "base/uuid.h"
 #include "codec/point_details.h"
 

@@ -9,10 +9,10 @@
 #include <unistd.h>
 
 #include "admin/restore/portable_files.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/utc.h"
+#include "base/os/dir_iter.h"
+#include "base/text/utc.h"
 #include "fs/pack/unpack.h"
 #include "process/inherited.h"
 #include "process/log.h"

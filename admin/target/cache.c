@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/fd.h"
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"

@@ -8,7 +8,7 @@
 #include "admin/target/mount.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "fs/collect/report.h"
 #include "process/progress.h"
 

@@ -12,11 +12,11 @@
 #include <unistd.h>
 
 #include "admin/target/gc.h"
-#include "base/decimal.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/lineage.h"
+#include "base/model/lineage.h"
+#include "base/os/dir_iter.h"
+#include "base/text/decimal.h"
 #include "codec/point_file.h"
 #include "process/views.h"
 #include "store/config/bucket_format.h"

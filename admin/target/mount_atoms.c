@@ -9,9 +9,9 @@
 
 #include "admin/target/input.h"
 #include "admin/target/mount.h"
-#include "base/decimal.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/os/dir_iter.h"
+#include "base/text/decimal.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "fs/atoms/in.h"

@@ -11,10 +11,10 @@
 #include <unistd.h>
 
 #include "admin/target/mount.h"
-#include "base/decimal.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
+#include "base/text/decimal.h"
 
 enum { ERRORS_SIZE_MAX = 1 << 20 };
 

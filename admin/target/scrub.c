@@ -14,7 +14,7 @@
 
 #include "admin/target/mount.h"
 #include "base/fd.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "engine/damage.h"
 #include "fs/scrub/record.h"
 #include "fs/scrub/scrubber.h"

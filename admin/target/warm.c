@@ -17,9 +17,9 @@
 
 #include "base/array.h"
 #include "base/clock.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
-#include "base/text_size.h"
+#include "base/os/dir_iter.h"
+#include "base/text/text_size.h"
 #include "fs/warm.h"
 #include "process/exit_code.h"
 #include "process/log.h"

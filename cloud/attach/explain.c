@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/chain.h"
 

@@ -6,8 +6,8 @@
 #include <stdio.h>
 
 #include "base/compare.h"
-#include "base/decimal.h"
 #include "base/invariant.h"
+#include "base/text/decimal.h"
 
 /* Exactly DIGITS digits, of a number up to MAX. */
 static bool take_number(const char **text, unsigned digits, uint64_t max, uint64_t *ret)

@@ -3,8 +3,8 @@
 
 #include <pthread.h>
 
-#include "base/bucket_url.h"
 #include "base/invariant.h"
+#include "base/text/bucket_url.h"
 
 struct call {
 	block_wave_fn *fn;

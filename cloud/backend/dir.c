@@ -30,13 +30,13 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/decimal.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
-#include "base/file_owner.h"
 #include "base/hash.h"
 #include "base/invariant.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
+#include "base/os/file_owner.h"
+#include "base/text/decimal.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/chunk_sums.h"
 #include "cloud/backend/dir.h"

@@ -12,7 +12,7 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/dir_iter.h"
+#include "base/os/dir_iter.h"
 #include "base/uuid.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/dir.h"

@@ -6,9 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 #include "cloud/backend/block_key.h"
 
 int block_dir_seal(const char *path, struct reterr *err)

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "base/compare.h"
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "cloud/backend/relay.h"
 
 enum { AT_HASH = 48, AT_ETAG = 64, AT_SUMS = 136, AT_TEXT = 400, ERRNO_MAX = 4095 };

@@ -19,10 +19,10 @@
 #include <stdatomic.h>
 #include <sys/random.h>
 
-#include "base/backoff.h"
 #include "base/cond.h"
 #include "base/hash.h"
 #include "base/lock.h"
+#include "base/thread/backoff.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
 

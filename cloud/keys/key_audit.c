@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/backend/block_list.h"
 
 #define BY_PASSWD "set the passphrase again with `protofs key passwd`"

@@ -35,7 +35,7 @@
 #include "base/compare.h"
 #include "base/hex.h"
 #include "base/invariant.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "cloud/cloud.h"
 #include "net/crypto_error.h"
 

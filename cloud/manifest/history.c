@@ -6,7 +6,7 @@
 
 #include <errno.h>
 
-#include "base/utc.h"
+#include "base/text/utc.h"
 #include "cloud/manifest/cache.h"
 #include "cloud/manifest/coverage.h"
 #include "cloud/manifest/dating.h"

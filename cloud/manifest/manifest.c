@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "base/hex.h"
-#include "base/json_writer.h"
-#include "base/remnant.h"
+#include "base/model/remnant.h"
+#include "base/text/json_writer.h"
 
 /* What a manifest includes. It gives up details before it would exceed MANIFEST_SIZE_MAX. */
 enum detail { DETAIL_ALL, DETAIL_NO_TIMES, DETAIL_NO_EARLIER_ROOTS };

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/compare.h"
-#include "base/remedy.h"
-#include "base/remnant.h"
+#include "base/model/remedy.h"
+#include "base/model/remnant.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/rebuild.h"

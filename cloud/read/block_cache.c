@@ -8,7 +8,7 @@
 
 #include "base/cond.h"
 #include "base/fd.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/chunk_sums.h"
 

@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "base/json_writer.h"
 #include "base/le.h"
+#include "base/text/json_writer.h"
 #include "cloud/read/block_cache_file.h"
 
 #define TEMPORARY CACHE_FILE_TEMPORARY "mappings"

@@ -13,8 +13,8 @@
 #include <unistd.h>
 
 #include "base/array.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/os/dir_iter.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/block_cache_index.h"
 

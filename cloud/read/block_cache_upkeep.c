@@ -3,7 +3,7 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "cloud/read/block_cache.h"
 #include "cloud/read/block_cache_index.h"
 

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "base/secret_file.h"
+#include "base/os/secret_file.h"
 #include "cloud/s3/ini.h"
 #include "cloud/s3/lifetime.h"
 #include "net/secret.h"

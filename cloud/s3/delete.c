@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/s3/block_store.h"
 #include "cloud/s3/xml.h"

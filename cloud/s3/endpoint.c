@@ -8,7 +8,7 @@
 #include <strings.h>
 
 #include "base/compare.h"
-#include "base/host_port.h"
+#include "base/text/host_port.h"
 
 #define LOWER "abcdefghijklmnopqrstuvwxyz0123456789"
 #define UPPER "ABCDEFGHIJKLMNOPQRSTUVWXYZ"

@@ -7,7 +7,7 @@
 
 #include <curl/curl.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 
 enum { VALUE_MAX = 256 };
 

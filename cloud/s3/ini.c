@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 static bool is_blank(uint8_t c)
 {

@@ -1,6 +1,6 @@
 /* Locates ~/.aws/credentials and ~/.aws/config, and merges a profile from both. */
 #include "cloud/s3/profiles.h"
-#include "base/home.h"
+#include "base/os/home.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -7,9 +7,9 @@
 
 #include <expat.h>
 
-#include "base/decimal.h"
 #include "base/hex.h"
 #include "base/invariant.h"
+#include "base/text/decimal.h"
 
 enum {
 	DEPTH_MAX = 16,

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/cloud.h"
 #include "cloud/upload/source.h"
 #include "cloud/verify/verify.h"

@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/upload/exec/exec.h"
 

@@ -15,8 +15,8 @@
 #include <unistd.h>
 
 #include "base/cond.h"
-#include "base/memory.h"
-#include "base/remedy.h"
+#include "base/model/remedy.h"
+#include "base/os/memory.h"
 #include "cloud/backend/pace.h"
 #include "cloud/upload/hurry.h"
 

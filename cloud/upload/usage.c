@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/backoff.h"
+#include "base/thread/backoff.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/uploader.h"
 #include "cloud/usage/metering.h"

@@ -18,7 +18,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/chain.h"

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 
 /* Whether NOW is to be logged. */
 static bool is_news(struct watched *watched, enum trouble now, uint64_t now_ms)

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/control_message.h"
 #include "cluster/admin/discovery.h"

@@ -14,8 +14,8 @@
 #include <protofs/clock.h>
 
 #include "base/hex.h"
-#include "base/layout.h"
 #include "base/lock.h"
+#include "base/model/layout.h"
 #include "cluster/transport/address.h"
 #include "cluster/transport/identity.h"
 #include "net/crypto_error.h"

@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "cluster/admin/changes.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/offers.h"

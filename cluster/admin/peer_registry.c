@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "cluster/coordinator/etcd_client.h"
 #include "net/crypto_error.h"
 

@@ -12,7 +12,7 @@
 
 #include "base/buf.h"
 #include "base/io.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "net/crypto_error.h"
 
 enum { FILE_SIZE_MAX = 4096 };

@@ -14,7 +14,7 @@
 #include "base/clock.h"
 #include "base/compare.h"
 #include "base/io.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "cluster/coordinator/etcd_json.h"
 #include "cluster/coordinator/outage.h"
 #include "net/http_transport.h"

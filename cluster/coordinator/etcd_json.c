@@ -12,8 +12,8 @@
 #include <openssl/evp.h>
 #include <yajl/yajl_tree.h>
 
-#include "base/decimal.h"
-#include "base/json_writer.h"
+#include "base/text/decimal.h"
+#include "base/text/json_writer.h"
 
 enum {
 	FULL_KEY_SIZE = ETCD_PREFIX_SIZE + ETCD_KEY_SIZE,

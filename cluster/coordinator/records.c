@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/decimal.h"
 #include "base/invariant.h"
+#include "base/text/decimal.h"
 
 /* No cluster gets this far. A greater term in etcd would exhaust the members' own counters. */
 #define TERM_MAX ((uint64_t)1 << 48)

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 
 #define FILE_NAME "timeout"
 

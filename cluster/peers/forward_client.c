@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
 #include "cluster/services/services.h"

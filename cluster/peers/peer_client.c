@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/backoff.h"
+#include "base/thread/backoff.h"
 #include "cluster/consensus/parts.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/store_pin.h"

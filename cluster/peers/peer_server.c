@@ -9,7 +9,7 @@
 
 #include "base/cond.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/store_pin.h"

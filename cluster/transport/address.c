@@ -16,7 +16,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/host_port.h"
+#include "base/text/host_port.h"
 #include "cluster/transport/resolver.h"
 
 enum {

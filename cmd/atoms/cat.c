@@ -6,7 +6,7 @@
 #include "admin/target/records.h"
 #include "admin/target/snapshots.h"
 #include "base/compare.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "codec/render.h"

@@ -9,7 +9,7 @@
 
 #include <protofs/block_store.h>
 
-#include "base/utc.h"
+#include "base/text/utc.h"
 #include "cloud/read/block_cache_file.h"
 #include "cmd/common/command.h"
 #include "cmd/common/print.h"

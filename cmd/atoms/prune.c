@@ -6,8 +6,8 @@
 
 #include "admin/target/target.h"
 #include "base/clock.h"
-#include "base/decimal.h"
-#include "base/json_writer.h"
+#include "base/text/decimal.h"
+#include "base/text/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"

@@ -15,7 +15,7 @@
 #include "admin/target/records.h"
 #include "base/buf.h"
 #include "base/clock.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "codec/format_check.h"
 #include "codec/json_string.h"
 #include "codec/render.h"

@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "admin/target/target.h"
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"

@@ -8,9 +8,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/json_writer.h"
-#include "base/layout.h"
-#include "base/utc.h"
+#include "base/model/layout.h"
+#include "base/text/json_writer.h"
+#include "base/text/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"

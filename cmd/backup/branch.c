@@ -6,8 +6,8 @@
 #include <stdio.h>
 
 #include "admin/target/snapshots.h"
-#include "base/json_writer.h"
-#include "base/text_size.h"
+#include "base/text/json_writer.h"
+#include "base/text/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/interrupt.h"

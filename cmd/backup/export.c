@@ -9,7 +9,7 @@
 
 #include "admin/export/selection.h"
 #include "admin/target/backlog.h"
-#include "base/utc.h"
+#include "base/text/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"

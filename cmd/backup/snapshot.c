@@ -3,8 +3,8 @@
 #include <unistd.h>
 
 #include "admin/target/snapshots.h"
-#include "base/text_size.h"
-#include "base/utc.h"
+#include "base/text/text_size.h"
+#include "base/text/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"

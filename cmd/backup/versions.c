@@ -13,8 +13,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/text_size.h"
-#include "base/utc.h"
+#include "base/text/text_size.h"
+#include "base/text/utc.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/print.h"
 #include "codec/time_spec.h"

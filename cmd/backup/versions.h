@@ -3,7 +3,7 @@
 #define PROTOFS_CMD_BACKUP_VERSIONS_H
 
 #include "admin/history/timeline.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 
 struct versions_options {
 	uint64_t since_ns; /* 0: as far back as possible */

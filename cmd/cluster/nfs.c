@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "admin/nfs/ganesha.h"
-#include "base/home.h"
+#include "base/os/home.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"

@@ -6,7 +6,7 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "base/home.h"
+#include "base/os/home.h"
 #include "cmd/common/args.h"
 #include "cmd/mount/mount.h"
 #include "cmd/subcommand.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "cluster/admin/membership.h"
 #include "cluster/consensus/state.h"
 #include "cluster/coordinator/etcd_client.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/clock.h"
-#include "base/utc.h"
+#include "base/text/utc.h"
 
 /* The times that `history` prints come from the clock of another machine. */
 #define CLOCK_SKEW_MAX_NS UINT64_C(60000000000)

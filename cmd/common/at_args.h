@@ -5,7 +5,7 @@
 #include <argp.h>
 #include <stdint.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "codec/time_spec.h"
 
 enum { AT_KEY = 300 };

@@ -4,7 +4,7 @@
 
 #include <argp.h>
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 
 enum {
 	LAYOUT_KEY = 'L',

@@ -8,8 +8,8 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include "base/core_dump.h"
 #include "base/fd.h"
+#include "base/os/core_dump.h"
 #include "cloud/keys/key_object.h"
 #include "cmd/common/args.h"
 

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "admin/target/target.h"
-#include "base/utc.h"
-#include "base/utf8.h"
+#include "base/text/utc.h"
+#include "base/text/utf8.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
 #include "engine/engine.h"

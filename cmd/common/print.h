@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "base/uuid.h"
 
 struct engine_root;

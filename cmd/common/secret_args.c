@@ -4,7 +4,7 @@
 #include <fcntl.h>
 
 #include "base/fd.h"
-#include "base/secret_file.h"
+#include "base/os/secret_file.h"
 #include "process/log.h"
 
 void secret_args_warn(const char *path)

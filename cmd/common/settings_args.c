@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bucket_url.h"
 #include "base/clock.h"
+#include "base/text/bucket_url.h"
 #include "cloud/cloud.h"
 #include "cloud/s3/resolved.h"
 #include "cmd/common/flags.h"

@@ -14,7 +14,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "engine/engine.h"

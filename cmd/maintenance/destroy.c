@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/utc.h"
+#include "base/text/utc.h"
 #include "cloud/backend/dir_remove.h"
 #include "cloud/s3/resolved.h"
 #include "cmd/common/args.h"

@@ -9,7 +9,7 @@
 
 #include "admin/restore/restore.h"
 #include "base/fd.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "cmd/common/at_args.h"
 #include "codec/text.h"
 #include "engine/meta/unfinished.h"

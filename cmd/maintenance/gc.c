@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "admin/target/target.h"
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "fs/collect/report.h"

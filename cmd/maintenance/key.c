@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "admin/check/keys.h"
-#include "base/json_writer.h"
-#include "base/utc.h"
+#include "base/text/json_writer.h"
+#include "base/text/utc.h"
 #include "cloud/keys/key_audit.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"

@@ -9,8 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/json_writer.h"
-#include "base/text_size.h"
+#include "base/text/json_writer.h"
+#include "base/text/text_size.h"
 #include "cloud/backend/dir_remove.h"
 #include "cloud/cloud.h"
 #include "cmd/common/args.h"

@@ -10,7 +10,7 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/compare.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/maintenance/status_summary.h"

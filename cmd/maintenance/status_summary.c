@@ -9,9 +9,9 @@
 #include <sys/stat.h>
 
 #include "base/compare.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
-#include "base/text_size.h"
+#include "base/os/dir_iter.h"
+#include "base/text/text_size.h"
 #include "codec/time_spec.h"
 #include "store/config/value.h"
 

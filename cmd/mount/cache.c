@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"

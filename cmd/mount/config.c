@@ -7,7 +7,7 @@
 #include <strings.h>
 
 #include "base/buf.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/common/settings_args.h"

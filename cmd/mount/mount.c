@@ -8,10 +8,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/bucket_url.h"
 #include "base/clock.h"
-#include "base/home.h"
-#include "base/text_size.h"
+#include "base/os/home.h"
+#include "base/text/bucket_url.h"
+#include "base/text/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
 #include "cmd/common/layout_args.h"

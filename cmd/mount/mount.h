@@ -5,7 +5,7 @@
 #include <argp.h>
 #include <stdbool.h>
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "cluster/admin/expected.h"
 #include <limits.h>
 

@@ -10,8 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/bucket_url.h"
-#include "base/decimal.h"
+#include "base/text/bucket_url.h"
+#include "base/text/decimal.h"
 #include "daemon/guard/guard.h"
 #include "daemon/watcher.h"
 #include "process/fstab.h"

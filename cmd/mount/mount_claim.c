@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/backoff.h"
 #include "base/clock.h"
+#include "base/thread/backoff.h"
 #include "cmd/maintenance/fsck.h"
 #include "daemon/state/notify.h"
 #include "process/child.h"

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/bucket_url.h"
+#include "base/text/bucket_url.h"
 #include "process/log.h"
 #include "store/config/options.h"
 #include "store/locate/locate.h"

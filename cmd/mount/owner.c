@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/utc.h"
+#include "base/text/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/key_args.h"

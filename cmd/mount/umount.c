@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "admin/target/flush.h"
-#include "base/backoff.h"
 #include "base/clock.h"
+#include "base/thread/backoff.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/fusermount.h"

@@ -9,8 +9,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/decimal.h"
 #include "base/io.h"
+#include "base/text/decimal.h"
 #include "csi/volume/command.h"
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"

@@ -7,7 +7,7 @@
 #include <sys/eventfd.h>
 
 #include "base/invariant.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "csi/grpc/wire.h"
 #include "process/log.h"
 

@@ -16,7 +16,7 @@
 #include <nghttp2/nghttp2.h>
 
 #include "base/clock.h"
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "csi/grpc/wire.h"
 
 enum { STREAMS_MAX = 64, PATH_SIZE = 128, READ_SIZE = 16384, RECEIVE_TIMEOUT_MS = 60000 };

@@ -11,8 +11,8 @@
 #include <endian.h>
 #include <stdio.h>
 
-#include "base/decimal.h"
-#include "base/utf8.h"
+#include "base/text/decimal.h"
+#include "base/text/utf8.h"
 
 enum { PREFIX_SIZE = 5 };
 

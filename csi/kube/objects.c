@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/decimal.h"
-#include "base/json_writer.h"
-#include "base/utc.h"
+#include "base/text/decimal.h"
+#include "base/text/json_writer.h"
+#include "base/text/utc.h"
 
 enum { BODY_MAX = 16 << 10 };
 

@@ -13,7 +13,7 @@
 #include "base/fd.h"
 #include "base/invariant.h"
 #include "base/io.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "csi/node/bind.h"
 #include "csi/node/order.h"
 #include "process/exit_code.h"

@@ -11,8 +11,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/os/dir_iter.h"
 #include "process/mountinfo.h"
 
 enum { FD_PATH_SIZE = 32, FILE_BITS = 0660, DIRECTORY_BITS = S_ISGID | 0770 };

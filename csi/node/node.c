@@ -8,8 +8,8 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/periodic.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
+#include "base/thread/periodic.h"
 #include "csi/node/attachment.h"
 #include "csi/node/bind.h"
 #include "csi/node/publish.h"

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/decimal.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
+#include "base/text/decimal.h"
 #include "csi/node/bind.h"
 #include "csi/volume/volume.h"
 

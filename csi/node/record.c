@@ -12,7 +12,7 @@
 #include "base/fd.h"
 #include "base/invariant.h"
 #include "base/io.h"
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 
 enum { TEXT_MAX = 64 << 10 };
 

@@ -8,8 +8,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/backoff.h"
 #include "base/clock.h"
+#include "base/thread/backoff.h"
 #include "csi/volume/owner.h"
 #include "process/exit_code.h"
 

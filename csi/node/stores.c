@@ -11,10 +11,10 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/utc.h"
+#include "base/os/dir_iter.h"
+#include "base/text/utc.h"
 #include "process/log.h"
 
 enum {

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "csi/node/bind.h"
 #include "csi/node/release.h"
 #include "process/log.h"

@@ -21,7 +21,7 @@
 #ifndef PROTOFS_CSI_SUPERVISOR_PROTOCOL_H
 #define PROTOFS_CSI_SUPERVISOR_PROTOCOL_H
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "process/json_reader.h"
 
 enum { PROTOCOL_PACKET_MAX = 32 << 10 };

@@ -13,7 +13,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 

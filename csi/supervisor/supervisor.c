@@ -10,7 +10,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "csi/supervisor/protocol.h"
 #include "csi/supervisor/runner.h"
 #include "csi/volume/volume.h"

@@ -10,10 +10,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/backoff.h"
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/spawn.h"
+#include "base/os/spawn.h"
+#include "base/thread/backoff.h"
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"
 

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/bucket_url.h"
 #include "base/invariant.h"
+#include "base/text/bucket_url.h"
 #include "csi/kube/objects.h"
 #include "csi/volume/volume.h"
 

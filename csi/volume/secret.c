@@ -10,7 +10,7 @@
 #include "base/buf.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "csi/volume/fields.h"
 
 enum key {

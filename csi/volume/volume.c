@@ -5,9 +5,9 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "base/bucket_url.h"
 #include "base/compare.h"
 #include "base/lock.h"
+#include "base/text/bucket_url.h"
 #include "process/mountinfo.h"
 
 static struct mutex lock = MUTEX_INITIALIZER("csi.locked_volumes");

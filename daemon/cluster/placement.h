@@ -7,7 +7,7 @@
 #define PROTOFS_DAEMON_CLUSTER_PLACEMENT_H
 
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "process/run/run_lease.h"
 
 struct cluster;

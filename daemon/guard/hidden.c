@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/dir_iter.h"
+#include "base/os/dir_iter.h"
 
 enum {
 	NAMES = 3,

@@ -5,8 +5,8 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
-#include "base/json_writer.h"
-#include "base/utf8.h"
+#include "base/text/json_writer.h"
+#include "base/text/utf8.h"
 #include "daemon/http/timeline.h"
 #include "fs/fs.h"
 #include "status/health.h"

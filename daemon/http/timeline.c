@@ -5,9 +5,9 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
-#include "base/json_writer.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/text/json_writer.h"
+#include "base/thread/periodic.h"
 #include "fs/fs.h"
 #include "status/activity.h"
 

@@ -2,7 +2,7 @@
 #ifndef PROTOFS_DAEMON_STATE_SPACE_WATCH_H
 #define PROTOFS_DAEMON_STATE_SPACE_WATCH_H
 
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 
 struct space_watch {
 	const char *store;

@@ -13,8 +13,8 @@
 #ifndef PROTOFS_DAEMON_STOP_FINAL_UPLOAD_H
 #define PROTOFS_DAEMON_STOP_FINAL_UPLOAD_H
 
-#include "base/periodic.h"
 #include "base/reterr.h"
+#include "base/thread/periodic.h"
 #include "daemon/stop/stall.h"
 
 struct backlog;

@@ -13,7 +13,7 @@
 #include "base/fd.h"
 #include "base/hex.h"
 #include "base/io.h"
-#include "base/proc_locks.h"
+#include "base/os/proc_locks.h"
 #include "engine/disk/posix.h"
 
 enum { COMMAND_SIZE = 128, LOCK_TEXT_SIZE = 64 };

@@ -15,10 +15,10 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
+#include "base/os/dir_iter.h"
 #include "base/slice.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/disk/path.h"
 
 enum {

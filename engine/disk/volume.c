@@ -20,9 +20,9 @@
 #include <unistd.h>
 
 #include "base/compare.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash.h"
+#include "base/os/dir_iter.h"
 #include "engine/disk/posix.h"
 
 #define ZFS_SUPER_MAGIC 0x2fc12fc1

@@ -12,7 +12,7 @@
 #include <protofs/clock.h>
 
 #include "base/le.h"
-#include "base/remnant.h"
+#include "base/model/remnant.h"
 #include "engine/fsck/fsck.h"
 #include "engine/meta/journal.h"
 #include "engine/part/list.h"

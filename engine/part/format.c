@@ -4,9 +4,9 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "base/decimal.h"
 #include "base/invariant.h"
 #include "base/slice.h"
+#include "base/text/decimal.h"
 
 struct part_geometry part_geometry_of(uint64_t block_size)
 {

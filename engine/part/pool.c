@@ -7,9 +7,9 @@
 #include <time.h>
 
 #include "base/cond.h"
-#include "base/huge_buffers.h"
 #include "base/invariant.h"
 #include "base/lock.h"
+#include "base/os/huge_buffers.h"
 
 enum { PLAIN_CHUNKS = 8 }; /* small commits need no more, and no huge page */
 

@@ -10,7 +10,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/root_history.h"
+#include "base/model/root_history.h"
 #include "engine/core.h"
 #include "engine/follow.h"
 

@@ -73,9 +73,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/decimal.h"
 #include "base/invariant.h"
 #include "base/le.h"
+#include "base/text/decimal.h"
 #include "engine/meta/checksummed.h"
 
 enum {

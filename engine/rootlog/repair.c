@@ -21,7 +21,7 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/root_history.h"
+#include "base/model/root_history.h"
 #include "engine/meta/lost_found.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/compare.h"
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 #include "engine/core.h"
 #include "engine/resident.h"
 

@@ -9,7 +9,7 @@
 
 #include "base/cond.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 
 enum { ALIASES_MAX = 1 << 16, WAIT_MS = 1000 };
 

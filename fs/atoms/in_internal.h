@@ -5,7 +5,7 @@
 #include <sys/queue.h>
 
 #include "base/lock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "fs/atoms/aliases.h"
 #include "fs/atoms/names.h"
 #include "fs/staging/staging.h"

@@ -14,7 +14,7 @@
 #include <limits.h>
 #include <string.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "codec/render.h"
 #include "engine/changes.h"
 #include "engine/compact.h"

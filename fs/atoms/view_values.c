@@ -10,7 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "codec/render.h"
 #include "engine/engine.h"
 #include "fs/atoms/tree_cache.h"

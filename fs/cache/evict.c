@@ -15,7 +15,7 @@
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/compare.h"
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 #include "engine/resident.h"
 #include "engine/retention.h"
 #include "fs/cache/keeper.h"

@@ -8,7 +8,7 @@
 #include <time.h>
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "engine/resident.h"
 #include "engine/retention.h"
 #include "fs/cache/pin_list.h"

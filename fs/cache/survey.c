@@ -4,8 +4,8 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "base/remedy.h"
-#include "base/text_size.h"
+#include "base/model/remedy.h"
+#include "base/text/text_size.h"
 #include "engine/retention.h"
 #include "fs/cache/keeper.h"
 #include "fs/cache/pin_list.h"

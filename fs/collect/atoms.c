@@ -10,7 +10,7 @@
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/compare.h"
-#include "base/root_history.h"
+#include "base/model/root_history.h"
 #include "engine/part/class.h"
 #include "engine/portable.h"
 #include "fs/collect/mark.h"

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "engine/compact.h"
 #include "engine/damage.h"
 #include "fs/collect/name_scan.h"

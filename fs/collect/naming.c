@@ -6,7 +6,7 @@
 
 #include "base/cond.h"
 #include "base/invariant.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/engine.h"
 
 enum { NAMED_MAX = 1 << 20, PAUSE_MS = 100 };

@@ -2,7 +2,7 @@
 #ifndef PROTOFS_FS_COLLECT_REPORT_H
 #define PROTOFS_FS_COLLECT_REPORT_H
 
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "fs/collect/collect.h"
 
 #define COLLECT_COMMANDS "files [dry-run] [all], or atoms [dry-run] [force] [all] [compact]"

@@ -4,7 +4,7 @@
  */
 #include <errno.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "fs/copy/state.h"
 
 /* Keeps those holders of ORIGIN that have bytes in the point of LEASE; without a lease, all that can be read. */

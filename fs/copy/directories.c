@@ -8,7 +8,7 @@
 #include <errno.h>
 
 #include "base/hash.h"
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "engine/changes.h"
 #include "fs/atoms/aliases.h"
 #include "fs/atoms/names.h"

@@ -97,7 +97,7 @@ extern const struct module *const fs_modules[FS_MODULES];
 /* Whether the engine is read-only in this role, but may be writable in a later one. */
 bool fs_only_reads(const struct fs *fs);
 
-/* Until the reply, a long wait of this thread (base/waiting.h) blocks REQUEST. */
+/* Until the reply, a long wait of this thread (base/thread/waiting.h) blocks REQUEST. */
 void request_observe_waits(struct fs_request *request);
 
 /* The operations that libfuse calls; dispatch*.c. */

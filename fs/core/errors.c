@@ -7,7 +7,7 @@
 
 #include "base/hash.h"
 #include "base/lock.h"
-#include "base/utc.h"
+#include "base/text/utc.h"
 
 struct error_event {
 	struct reterr what;

@@ -2,7 +2,7 @@
 #include "fs/core/follow_grace.h"
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "engine/follow.h"
 
 enum { GRACE_MS = 1000 };

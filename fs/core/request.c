@@ -8,7 +8,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/compact.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"

@@ -1,5 +1,5 @@
 /* What the status page shows of a mount, as JSON. */
-#include "base/json_writer.h"
+#include "base/text/json_writer.h"
 #include "fs/core/view.h"
 #include "status/status.h"
 #include "tree/tree.h"

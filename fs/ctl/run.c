@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "fs/core/core.h"
 #include "process/run/run_lease.h"
 #include "process/run/run_lock.h"

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/decimal.h"
-#include "base/waiting.h"
+#include "base/text/decimal.h"
+#include "base/thread/waiting.h"
 #include "engine/damage.h"
 #include "engine/pace.h"
 #include "fs/core/run_host.h"

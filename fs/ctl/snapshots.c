@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/compare.h"
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "fs/core/files/text.h"
 #include "tree/tree.h"
 

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "base/io.h"
-#include "base/proc_locks.h"
+#include "base/os/proc_locks.h"
 #include "process/mountinfo.h"
 #include "process/proc_self.h"
 

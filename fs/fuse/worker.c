@@ -6,7 +6,7 @@
 
 #include "base/cond.h"
 #include "base/invariant.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/standby.h"
 

@@ -8,8 +8,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/decimal.h"
 #include "base/lock.h"
+#include "base/text/decimal.h"
 #include "codec/atom_pointers.h"
 #include "codec/pack_file.h"
 #include "codec/point_file.h"

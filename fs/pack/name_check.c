@@ -10,7 +10,7 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "tree/hidden.h"
 
 static uint32_t hash32_of(struct slice text)

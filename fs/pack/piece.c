@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "engine/damage.h"
 #include "engine/part/class.h"
 

@@ -7,8 +7,8 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "base/decimal.h"
-#include "base/remnant.h"
+#include "base/model/remnant.h"
+#include "base/text/decimal.h"
 
 enum { POINT_SIZE_MAX = 1 << 30 /* over 100 million names */ };
 

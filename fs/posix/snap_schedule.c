@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/posix/snap_thinning.h"

@@ -6,7 +6,7 @@
 #include <sys/mount.h>
 
 #include "base/hash.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"

@@ -13,7 +13,7 @@
 #include <errno.h>
 
 #include "base/clock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/engine.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/posix/tree_node.h"

@@ -17,7 +17,7 @@
 #ifndef PROTOFS_FS_POSIX_VIEW_TOP_H
 #define PROTOFS_FS_POSIX_VIEW_TOP_H
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "fs/core/view.h"
 
 struct tree;

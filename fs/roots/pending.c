@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/decimal.h"
 #include "base/lock.h"
+#include "base/text/decimal.h"
 
 enum { TARGET_SIZE = 64 /* "../atoms/", a UUID, "/", 11 digits */ };
 

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "engine/engine.h"
 #include "engine/history.h"
 #include "fs/core/cluster/visible_roots.h"

@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "codec/root_json.h"
 #include "engine/engine.h"
 #include "fs/core/change_time.h"

@@ -15,7 +15,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "engine/engine.h"
 #include "engine/history.h"
 #include "fs/core/cluster/change.h"

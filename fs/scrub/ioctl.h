@@ -4,7 +4,7 @@
 
 #include <sys/ioctl.h>
 
-#include "base/bucket_check.h"
+#include "base/model/bucket_check.h"
 #include "engine/damage.h"
 
 /* See scrub_step(). */

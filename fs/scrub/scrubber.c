@@ -19,10 +19,10 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "base/backoff.h"
 #include "base/clock.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/thread/backoff.h"
+#include "base/thread/periodic.h"
 #include "engine/age.h"
 #include "engine/damage.h"
 #include "engine/pace.h"

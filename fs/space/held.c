@@ -16,7 +16,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "codec/atom_pointers.h"
 #include "fs/space/space.h"
 

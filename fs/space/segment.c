@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/compact.h"
 #include "engine/damage.h"
 #include "engine/resident.h"

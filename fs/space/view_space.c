@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "engine/changes.h"
 #include "engine/compact.h"
 #include "fs/core/change_time.h"

@@ -10,7 +10,7 @@
 
 #include "base/clock.h"
 #include "base/invariant.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "fs/core/cluster/change.h"
 #include "fs/fuse/process.h"
 #include "fs/staging/internal.h"

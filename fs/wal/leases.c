@@ -19,7 +19,7 @@
 
 #include "base/clock.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "fs/core/change_time.h"
 #include "fs/posix/view_top.h"
 

@@ -14,8 +14,8 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/dir_iter.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 #include "process/log.h"
 #include "process/proc_self.h"
 #include "process/run/tripwire.h"

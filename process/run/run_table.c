@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/backoff.h"
+#include "base/thread/backoff.h"
 
 void run_table_init(struct run_table *table)
 {

@@ -24,11 +24,11 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "base/backoff.h"
 #include "base/clock.h"
-#include "base/decimal.h"
 #include "base/fd.h"
 #include "base/hash.h"
+#include "base/text/decimal.h"
+#include "base/thread/backoff.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"

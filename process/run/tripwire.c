@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "base/spawn.h"
+#include "base/os/spawn.h"
 #include "base/uuid.h"
 #include "process/run/run_lock.h"
 

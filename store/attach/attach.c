@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/bucket_url.h"
-#include "base/utc.h"
+#include "base/text/bucket_url.h"
+#include "base/text/utc.h"
 #include "cloud/attach/checked.h"
 #include "cloud/backend/probe.h"
 #include "cloud/cloud.h"

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 #include "engine/resident.h"
 #include "store/remote/downloader.h"
 #include "store/store.h"

@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/io.h"
-#include "base/lineage.h"
+#include "base/model/lineage.h"
 #include "cluster/admin/membership.h"
 #include "engine/engine.h"
 #include "engine/meta/superblock.h"

@@ -11,7 +11,7 @@
 #ifndef PROTOFS_STORE_ATTACH_CREATE_H
 #define PROTOFS_STORE_ATTACH_CREATE_H
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "store/attach/destination.h"
 #include "store/config/settings.h"
 

@@ -10,9 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 #include "base/uuid.h"
 #include "engine/meta/superblock.h"
 #include "engine/meta/unfinished.h"

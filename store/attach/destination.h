@@ -11,7 +11,7 @@
 #include <stdbool.h>
 
 #include "base/attr.h"
-#include "base/file_owner.h"
+#include "base/os/file_owner.h"
 #include "base/reterr.h"
 
 struct key_id;

@@ -6,8 +6,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/file_owner.h"
 #include "base/io.h"
+#include "base/os/file_owner.h"
 #include "cloud/attach/checked.h"
 #include "process/log.h"
 #include "store/attach/acquire.h"

@@ -8,10 +8,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/core_dump.h"
 #include "base/fd.h"
 #include "base/hex.h"
 #include "base/io.h"
+#include "base/os/core_dump.h"
 #include "net/crypto_error.h"
 #include "store/config/key_files.h"
 #include "store/config/superblock_file.h"

@@ -9,10 +9,10 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "base/bucket_url.h"
 #include "base/buf.h"
 #include "base/compare.h"
 #include "base/hex.h"
+#include "base/text/bucket_url.h"
 #include "process/log.h"
 
 static const char file_scheme[] = "file:";

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "cloud/cloud.h"
 #include "engine/engine.h"
 #include "store/config/cloud_url.h"

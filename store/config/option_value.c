@@ -9,10 +9,10 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "base/decimal.h"
-#include "base/home.h"
 #include "base/invariant.h"
-#include "base/secret_file.h"
+#include "base/os/home.h"
+#include "base/os/secret_file.h"
+#include "base/text/decimal.h"
 #include "store/config/cloud_url.h"
 #include "store/config/option_table.h"
 

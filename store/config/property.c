@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "cloud/cloud.h"
 
 const char *property_name(enum property_id id)

@@ -7,7 +7,7 @@
 #ifndef PROTOFS_STORE_CONFIG_PROPERTY_H
 #define PROTOFS_STORE_CONFIG_PROPERTY_H
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "base/slice.h"
 #include "store/config/option_table.h"
 

@@ -12,10 +12,10 @@
 #include <stdint.h>
 
 #include "base/attr.h"
-#include "base/decimal.h"
-#include "base/file_owner.h"
+#include "base/os/file_owner.h"
 #include "base/reterr.h"
 #include "base/slice.h"
+#include "base/text/decimal.h"
 #include "store/config/bucket_format.h"
 #include "store/config/option_table.h"
 #include "store/config/property_file.h"

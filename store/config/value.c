@@ -9,7 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 
 struct unit {
 	const char *name;

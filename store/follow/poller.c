@@ -11,7 +11,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "status/cloud.h"
 #include "store/follow/catch_up.h"
 #include "store/store.h"

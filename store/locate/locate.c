@@ -11,11 +11,11 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
-#include "base/bucket_url.h"
 #include "base/clock.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
+#include "base/os/dir_iter.h"
+#include "base/text/bucket_url.h"
 #include "engine/meta/superblock.h"
 #include "process/killed.h"
 #include "process/log.h"

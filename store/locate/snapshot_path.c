@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 
 /* Advances *PATH, which is empty or begins with a slash, if its first component is NAME. */
 static bool take(const char **path, const char *name)

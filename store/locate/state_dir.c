@@ -15,10 +15,10 @@
 #include <unistd.h>
 
 #include "base/compare.h"
-#include "base/dir_iter.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
+#include "base/os/dir_iter.h"
 #include "store/config/settings.h"
 #include "store/store.h"
 

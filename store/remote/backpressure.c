@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/clock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "cloud/evictor.h"
 #include "engine/barrier.h"
 #include "engine/resident.h"

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/backoff.h"
-#include "base/periodic.h"
+#include "base/thread/backoff.h"
+#include "base/thread/periodic.h"
 #include "cloud/read/download.h"
 #include "engine/download.h"
 #include "engine/locate.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "cloud/backend/limiting.h"
 #include "cloud/keys/key_audit.h"
 #include "cloud/upload/uploader_audit.h"

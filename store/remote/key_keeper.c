@@ -9,9 +9,9 @@
 #include <stdatomic.h>
 #include <string.h>
 
-#include "base/bucket_url.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/text/bucket_url.h"
+#include "base/thread/periodic.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/keys/key_audit.h"

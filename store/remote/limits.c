@@ -3,7 +3,7 @@
 #include <sys/statvfs.h>
 
 #include "base/compare.h"
-#include "base/text_size.h"
+#include "base/text/text_size.h"
 #include "cloud/backend/limiting.h"
 #include "cloud/upload/pressure.h"
 #include "engine/engine.h"

@@ -2,7 +2,7 @@
 #ifndef PROTOFS_STORE_REMOTE_LOST_ROOTS_H
 #define PROTOFS_STORE_REMOTE_LOST_ROOTS_H
 
-#include "base/root_history.h"
+#include "base/model/root_history.h"
 #include "engine/engine.h"
 
 struct root_copy {

@@ -1,7 +1,7 @@
 /* The engine's remote reader: connects on first use, and explains missing objects. */
 #include <errno.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "cloud/attach/attach.h"
 #include "store/remote/private.h"
 

@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/remote/private.h"

@@ -5,7 +5,7 @@
 #ifndef PROTOFS_STORE_REMOTE_SHED_PROBE_H
 #define PROTOFS_STORE_REMOTE_SHED_PROBE_H
 
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 #include "base/uuid.h"
 
 struct store_cloud;

@@ -16,7 +16,7 @@ TOP = Path(__file__).resolve().parent.parent.parent
 # Lowest first. A module's public header lies below its subfolders, and its other top-level files above them.
 # Each layer is a regular expression for a folder or for files.
 LAYERS = """
-    base
+    base(/(os|text|thread))? base/model
     engine/budget.h engine/disk.h engine/engine.h engine/locate.h engine/disk engine/meta engine/rootlog engine/part
     engine(/(segment|write|read|recovery|history|compact|damage|remote|space))? engine/fsck
     net

@@ -55,7 +55,7 @@ done <<<"$includes"
 
 # These make it easy to take a failed listing for a short one.
 while IFS=: read -r file line _; do
-	complain "$file:$line: list directories through base/dir_iter.h"
+	complain "$file:$line: list directories through base/os/dir_iter.h"
 done < <(grep -rHnE '[ (!](readdir|scandir|fts_open)\([^0-9]' --include='*.c' --exclude=dir_iter.c \
 	--exclude-dir={build,tests,bench})
 

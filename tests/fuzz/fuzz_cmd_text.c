@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/decimal.h"
 #include "base/invariant.h"
+#include "base/text/decimal.h"
 #include "codec/point_file.h"
 #include "codec/root_json.h"
 #include "codec/text.h"

@@ -1,6 +1,6 @@
 /* gRPC requests: the strings of an accepted one are UTF-8. */
 #include "base/invariant.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "csi.pb-c.h"
 #include "csi/grpc/wire.h"
 

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/decimal.h"
 #include "base/hash.h"
 #include "base/invariant.h"
+#include "base/text/decimal.h"
 #include "base/uuid.h"
 #include "cloud/backend/block_key.h"
 #include "engine/part/format.h"

@@ -2,7 +2,7 @@
 #include <stdint.h>
 
 #include "base/invariant.h"
-#include "base/remnant.h"
+#include "base/model/remnant.h"
 #include "codec/pack_file.h"
 #include "codec/point_file.h"
 

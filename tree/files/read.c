@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/files/files.h"
 
 enum { READ_TRIES_MAX = 8 }; /* garbage collection may relocate data during a read */

@@ -10,7 +10,7 @@
  * All of this is advice: errors are left to the reads, and the file may change meanwhile.
  */
 #include "base/compare.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/prefetch.h"
 #include "tree/files/files.h"
 #include "tree/lsm/span_set.h"

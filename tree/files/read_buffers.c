@@ -9,9 +9,9 @@
 #include <string.h>
 
 #include "base/compare.h"
-#include "base/huge_buffers.h"
-#include "base/periodic.h"
-#include "base/waiting.h"
+#include "base/os/huge_buffers.h"
+#include "base/thread/periodic.h"
+#include "base/thread/waiting.h"
 #include "engine/tier.h"
 #include "tree/files/files.h"
 

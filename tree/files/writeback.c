@@ -9,7 +9,7 @@
 #include <time.h>
 
 #include "base/invariant.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/pace.h"
 #include "tree/files/files.h"
 

@@ -8,7 +8,7 @@
 #include <protofs/clock.h>
 
 #include "base/clock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/budget.h"
 #include "engine/resident.h"
 #include "tree/gc/collector.h"

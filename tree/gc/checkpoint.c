@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/locate.h"
 #include "engine/resident.h"
 #include "tree/gc/collector.h"

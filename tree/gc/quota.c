@@ -14,8 +14,8 @@
  */
 #include <errno.h>
 
-#include "base/text_size.h"
-#include "base/waiting.h"
+#include "base/text/text_size.h"
+#include "base/thread/waiting.h"
 #include "tree/gc/collector.h"
 
 bool quota_is_set(const struct collector *gc)

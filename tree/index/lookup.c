@@ -9,8 +9,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/backoff.h"
 #include "base/clock.h"
+#include "base/thread/backoff.h"
 #include "engine/locate.h"
 #include "tree/index/index.h"
 

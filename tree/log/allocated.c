@@ -5,7 +5,7 @@
  * The log of an earlier version has none. A scan then counts them while transactions go on: it
  * advances log.allocated_end in short steps under log.lock, and they account for the inodes below it.
  */
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/log/log.h"
 
 enum { STEP_ITEMS = 256 };

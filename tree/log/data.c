@@ -4,7 +4,7 @@
  */
 #include <sys/param.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/changes.h"
 #include "engine/prepare.h"
 #include "tree/log/log.h"

@@ -12,7 +12,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/compact.h"
 #include "engine/damage.h"
 #include "tree/log/log.h"

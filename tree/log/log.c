@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/prepare.h"
 #include "tree/log/log.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/log/log.h"
 
 /* ---- Building ------------------------------------------------------------------------------- */

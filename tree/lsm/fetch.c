@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "engine/prefetch.h"
 #include "engine/tier.h"
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/core.h"
 #include "tree/snapshot/undo.h"
 

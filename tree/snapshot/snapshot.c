@@ -11,7 +11,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/waiting.h"
+#include "base/thread/waiting.h"
 #include "tree/core.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/snapshot_atoms.h"

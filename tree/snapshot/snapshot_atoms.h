@@ -2,7 +2,7 @@
 #ifndef PROTOFS_TREE_SNAPSHOT_SNAPSHOT_ATOMS_H
 #define PROTOFS_TREE_SNAPSHOT_SNAPSHOT_ATOMS_H
 
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "engine/engine.h"
 #include "tree/tree.h"
 

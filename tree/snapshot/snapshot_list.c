@@ -14,9 +14,9 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/decimal.h"
 #include "base/hash.h"
-#include "base/waiting.h"
+#include "base/text/decimal.h"
+#include "base/thread/waiting.h"
 #include "tree/core.h"
 #include "tree/gc/claims.h"
 

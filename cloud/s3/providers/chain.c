@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/compare.h"
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 #include "cloud/s3/providers/provider.h"
 
 enum { DURATION_MIN_S = 900, DURATION_MAX_S = 43200 }; /* STS's limits */

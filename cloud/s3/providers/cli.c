@@ -5,8 +5,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/decimal.h"
 #include "base/io.h"
+#include "base/text/decimal.h"
 #include "cloud/s3/providers/provider.h"
 #include "net/secret.h"
 

@@ -7,10 +7,10 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "base/decimal.h"
-#include "base/home.h"
-#include "base/secret_file.h"
-#include "base/utf8.h"
+#include "base/os/home.h"
+#include "base/os/secret_file.h"
+#include "base/text/decimal.h"
+#include "base/text/utf8.h"
 #include "cloud/s3/ini.h"
 #include "net/secret.h"
 

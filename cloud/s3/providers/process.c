@@ -15,7 +15,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/spawn.h"
+#include "base/os/spawn.h"
 #include "cloud/s3/providers/provider.h"
 #include "net/secret.h"
 

@@ -13,11 +13,11 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "base/backoff.h"
 #include "base/cond.h"
 #include "base/hash.h"
 #include "base/lock.h"
-#include "base/periodic.h"
+#include "base/thread/backoff.h"
+#include "base/thread/periodic.h"
 #include "cloud/s3/providers/provider.h"
 
 enum {

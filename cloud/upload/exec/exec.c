@@ -8,7 +8,7 @@
 #include <sys/mman.h>
 
 #include "base/invariant.h"
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/manifest/timeline.h"

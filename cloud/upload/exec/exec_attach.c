@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/attach/checked.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/upload/attach.h"

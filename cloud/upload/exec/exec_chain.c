@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/carried.h"
 #include "cloud/manifest/timeline.h"

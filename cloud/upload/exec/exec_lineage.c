@@ -4,8 +4,8 @@
  */
 #include <errno.h>
 
-#include "base/bookmark.h"
 #include "base/clock.h"
+#include "base/model/bookmark.h"
 #include "cloud/attach/checked.h"
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/exec/exec.h"

@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "cloud/upload/exec/exec.h"
 #include "cloud/upload/usage.h"
 #include "cloud/verify/verify.h"

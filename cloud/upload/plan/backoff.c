@@ -6,7 +6,7 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "base/backoff.h"
+#include "base/thread/backoff.h"
 
 bool upload_in_backoff(const struct upload_backoff *backoff)
 {

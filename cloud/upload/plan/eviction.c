@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "base/backoff.h"
+#include "base/thread/backoff.h"
 
 enum { IDLE_MS = 1000 }; /* the longest pause after a search that has sent no request */
 

@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <fcntl.h>
 
-#include "base/remnant.h"
-#include "base/root_history.h"
+#include "base/model/remnant.h"
+#include "base/model/root_history.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/atom_memo.h"
 #include "fs/core/files/xattr.h"

@@ -8,8 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/bookmark.h"
-#include "base/lineage.h"
+#include "base/model/bookmark.h"
+#include "base/model/lineage.h"
 #include "codec/render.h"
 #include "engine/compact.h"
 #include "engine/engine.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/layout.h"
+#include "base/model/layout.h"
 #include "fs/core/node/node.h"
 
 enum { PIECE_BITS = 48, ROOT_BITS = 49, TREE_BITS = 50, SEGMENT_BITS = 51 };

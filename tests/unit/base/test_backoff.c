@@ -3,7 +3,7 @@
 #include <limits.h>
 
 #include "base/attr.h"
-#include "base/backoff.h"
+#include "base/thread/backoff.h"
 
 START_TEST(test_doubles_up_to_the_maximum)
 {

@@ -2,7 +2,7 @@
 #include <check.h>
 #include <errno.h>
 
-#include "base/decimal.h"
+#include "base/text/decimal.h"
 
 START_TEST(test_take)
 {

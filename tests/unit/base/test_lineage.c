@@ -2,7 +2,7 @@
 #include <check.h>
 #include <stdlib.h>
 
-#include "base/lineage.h"
+#include "base/model/lineage.h"
 
 #define ID(n) (&(struct uuid){{(uint8_t)(n)}})
 

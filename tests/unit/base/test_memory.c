@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 
 #include "base/attr.h"
-#include "base/memory.h"
+#include "base/os/memory.h"
 #include "tests/lib/temp_dir.h"
 
 #define V1 "sys/fs/cgroup/memory/"

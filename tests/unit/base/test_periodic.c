@@ -5,7 +5,7 @@
 #include <signal.h>
 
 #include "base/clock.h"
-#include "base/periodic.h"
+#include "base/thread/periodic.h"
 
 enum { SHORT_MS = 10, HOUR_MS = 3600000 };
 

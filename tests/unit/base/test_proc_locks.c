@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/proc_locks.h"
+#include "base/os/proc_locks.h"
 #include "tests/lib/wait.h"
 
 static int new_lock(int kind, struct stat *ret)

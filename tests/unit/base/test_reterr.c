@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/remedy.h"
+#include "base/model/remedy.h"
 #include "base/reterr.h"
 
 START_TEST(test_set)

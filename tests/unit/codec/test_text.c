@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/attr.h"
-#include "base/utc.h"
+#include "base/text/utc.h"
 #include "codec/text.h"
 #include "engine/engine.h"
 

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/decimal.h"
-#include "base/utc.h"
+#include "base/text/decimal.h"
+#include "base/text/utc.h"
 #include "codec/root_json.h"
 #include "fs/roots/pending.h"
 

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/json_writer.h"
 #include "base/slice.h"
+#include "base/text/json_writer.h"
 #include "codec/render.h"
 #include "engine/engine.h"
 

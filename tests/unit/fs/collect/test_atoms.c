@@ -6,8 +6,8 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
-#include "base/json_writer.h"
 #include "base/le.h"
+#include "base/text/json_writer.h"
 #include "codec/atom_pointers.h"
 #include "engine/core.h"
 #include "engine/disk.h"

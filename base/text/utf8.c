@@ -1,0 +1,78 @@
+/* Incremental UTF-8 validation. */
+#include "base/text/utf8.h"
+
+#include "base/buf.h"
+
+/* What may follow a lead byte: how many bytes, and the range of the first of them. */
+static struct utf8 after_lead(uint8_t lead)
+{
+	if (lead >= 0xc2 && lead <= 0xdf)
+		return (struct utf8){1, 0x80, 0xbf};
+	if (lead == 0xe0)
+		return (struct utf8){2, 0xa0, 0xbf}; /* below: overlong */
+	if (lead == 0xed)
+		return (struct utf8){2, 0x80, 0x9f}; /* above: surrogates */
+	if (lead >= 0xe1 && lead <= 0xef)
+		return (struct utf8){2, 0x80, 0xbf};
+	if (lead == 0xf0)
+		return (struct utf8){3, 0x90, 0xbf}; /* below: overlong */
+	if (lead >= 0xf1 && lead <= 0xf3)
+		return (struct utf8){3, 0x80, 0xbf};
+	if (lead == 0xf4)
+		return (struct utf8){3, 0x80, 0x8f}; /* above: more than U+10FFFF */
+	return (struct utf8){0};
+}
+
+bool utf8_step(struct utf8 *state, uint8_t byte)
+{
+	if (state->missing > 0) {
+		bool fits = byte >= state->min && byte <= state->max;
+		*state = (struct utf8){(uint8_t)(state->missing - 1), 0x80, 0xbf};
+		return fits;
+	}
+	if (byte < 0x80)
+		return true;
+	*state = after_lead(byte);
+	return state->missing > 0;
+}
+
+bool utf8_valid(struct slice text, size_t *ret_at)
+{
+	struct utf8 state = {0};
+	size_t good = 0;
+
+	for (size_t i = 0; i < text.size && utf8_step(&state, text.data[i]); i++)
+		if (state.missing == 0)
+			good = i + 1;
+	if (ret_at)
+		*ret_at = good;
+	return good == text.size;
+}
+
+int utf8_append_escaped(struct buf *out, const char *text)
+{
+	const struct slice bytes = {.data = (const uint8_t *)text, .size = strlen(text)};
+	const bool is_utf8 = utf8_valid(bytes, NULL);
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < bytes.size; i++) {
+		const uint8_t byte = bytes.data[i];
+		const bool plain = byte < 0x80 ? byte >= ' ' && byte != 0x7f && byte != '\\'
+					       : is_utf8;
+
+		r = plain ? buf_append(out, &byte, 1) : buf_printf(out, "\\x%02x", byte);
+	}
+	return r;
+}
+
+int utf8_append_markup(struct buf *out, struct slice text)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < text.size; i++)
+		r = text.data[i] == '&'   ? buf_append_text(out, "&amp;")
+		    : text.data[i] == '<' ? buf_append_text(out, "&lt;")
+		    : text.data[i] == '>' ? buf_append_text(out, "&gt;")
+					  : buf_append(out, &text.data[i], 1);
+	return r;
+}

@@ -1,0 +1,40 @@
+/* UTF-8 as RFC 3629 has it: no overlong forms, no surrogates, nothing above U+10FFFF. */
+#ifndef PROTOFS_BASE_TEXT_UTF8_H
+#define PROTOFS_BASE_TEXT_UTF8_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "base/slice.h"
+
+/* RET_AT (may be NULL) receives the offset of the first invalid sequence, or TEXT's size. */
+bool utf8_valid(struct slice text, size_t *ret_at);
+
+struct buf;
+/* Appends TEXT as one line of UTF-8: control characters, '\' and invalid text appear as \xNN. */
+MUST_CHECK int utf8_append_escaped(struct buf *out, const char *text);
+
+/* State of an incremental validator; all zero between characters. */
+struct utf8 {
+	uint8_t missing;
+	uint8_t min, max; /* of the next byte */
+};
+
+/* False if BYTE is invalid in this state. */
+bool utf8_step(struct utf8 *state, uint8_t byte);
+
+/* Skips a leading byte-order mark, if any. */
+static inline void utf8_skip_mark(struct slice *text)
+{
+	if (text->size >= 3 && memcmp(text->data, "\xef\xbb\xbf", 3) == 0) {
+		text->data += 3;
+		text->size -= 3;
+	}
+}
+
+/* Appends TEXT as character data of XML or HTML. */
+MUST_CHECK int utf8_append_markup(struct buf *out, struct slice text);
+
+#endif

@@ -1,0 +1,63 @@
+/* The observer of each thread's long waits. */
+#include "base/thread/waiting.h"
+
+#include "base/clock.h"
+
+/* Longer than ordinary contention. */
+enum { PATIENCE_MS = 20 };
+
+/* Per thread, because a wait lies many layers below the request that causes it. */
+static _Thread_local const struct waiting_observer *current;
+static _Thread_local void *current_arg;
+
+void waiting_observe(const struct waiting_observer *observer, void *arg)
+{
+	current = observer;
+	current_arg = arg;
+}
+
+void waiting_begin(void)
+{
+	if (current)
+		current->begin(current_arg);
+}
+
+void waiting_for_disk(void)
+{
+	if (current && current->for_disk)
+		current->for_disk();
+}
+
+bool waiting_is_abandoned(void)
+{
+	return current && current->is_abandoned && current->is_abandoned(current_arg);
+}
+
+void waiting_lock(struct mutex *lock)
+{
+	if (current && mutex_lock_for(lock, PATIENCE_MS))
+		return;
+	waiting_begin();
+	mutex_lock(lock);
+}
+
+void waiting_rdlock(struct rwlock *lock)
+{
+	if (current && rwlock_rdlock_for(lock, PATIENCE_MS))
+		return;
+	waiting_begin();
+	rwlock_rdlock(lock);
+}
+
+void waiting_wrlock(struct rwlock *lock)
+{
+	if (current && rwlock_wrlock_for(lock, PATIENCE_MS))
+		return;
+	waiting_begin();
+	rwlock_wrlock(lock);
+}
+
+bool waiting_is_past(void *deadline_ms)
+{
+	return clock_now_ms() >= *(const uint64_t *)deadline_ms;
+}
