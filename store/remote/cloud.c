@@ -24,7 +24,7 @@
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/follow/poller.h"
-#include "store/remote/key_keeper.h"
+#include "store/remote/key_monitor.h"
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
 
@@ -198,8 +198,8 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 	if (r == 0 && cloud->store)
 		metering_load(cloud->remote, cloud->store);
 	if (r == 0 && cloud->store && cloud->options.settings->format.encrypted)
-		r = key_keeper_new(cloud->remote, cloud->store, cloud->options.read_only,
-				   &cloud->options.settings->format, &cloud->remote);
+		r = key_monitor_new(cloud->remote, cloud->store, cloud->options.read_only,
+				    &cloud->options.settings->format, &cloud->remote);
 	if (r == 0)
 		r = manifest_verifier_new(cloud->remote, lacks_checksums, cloud, &cloud->remote);
 	if (r < 0) {

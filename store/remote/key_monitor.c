@@ -3,7 +3,7 @@
  * uploads makes them: before its first manifest, before manifest 1, and after the thread has found
  * something to repair.
  */
-#include "store/remote/key_keeper.h"
+#include "store/remote/key_monitor.h"
 
 #include <errno.h>
 #include <stdatomic.h>
@@ -24,7 +24,7 @@ enum {
 	SAMPLE_MAX = 4, /* manifests; one alone may be corrupt */
 };
 
-struct keeper {
+struct monitor {
 	struct block_wrapper wrapper;
 	const char *store;
 	bool read_only;
@@ -41,34 +41,34 @@ struct keeper {
 enum { AFTER_REPAIR = 0 };
 
 /* Gets the latest record, which `protofs key` may have saved. Returns a ticket for publish(). */
-static uint64_t recall(struct keeper *keeper, struct key_record *ret)
+static uint64_t recall(struct monitor *monitor, struct key_record *ret)
 {
-	key_files_load(keeper->store, &keeper->id, ret);
-	mutex_lock(&keeper->lock);
-	if (!key_record_supersedes(ret, &keeper->record))
-		*ret = keeper->record;
-	const uint64_t ticket = keeper->repairs + 1;
-	mutex_unlock(&keeper->lock);
+	key_files_load(monitor->store, &monitor->id, ret);
+	mutex_lock(&monitor->lock);
+	if (!key_record_supersedes(ret, &monitor->record))
+		*ret = monitor->record;
+	const uint64_t ticket = monitor->repairs + 1;
+	mutex_unlock(&monitor->lock);
 	return ticket;
 }
 
 /* TICKET is that of a check, or AFTER_REPAIR. */
-static void publish(struct keeper *keeper, uint64_t ticket, const struct key_audit *audit)
+static void publish(struct monitor *monitor, uint64_t ticket, const struct key_audit *audit)
 {
 	struct reterr problem = audit->problem, unsaved = {0};
 
-	if (!keeper->read_only && key_files_save(keeper->store, &audit->record, &unsaved) < 0 &&
+	if (!monitor->read_only && key_files_save(monitor->store, &audit->record, &unsaved) < 0 &&
 	    problem.code == 0)
 		problem = unsaved;
-	mutex_lock(&keeper->lock);
-	if (ticket == AFTER_REPAIR || ticket > keeper->repairs) {
-		keeper->record = audit->record;
-		keeper->problem = problem;
-		keeper->repairs += ticket == AFTER_REPAIR;
+	mutex_lock(&monitor->lock);
+	if (ticket == AFTER_REPAIR || ticket > monitor->repairs) {
+		monitor->record = audit->record;
+		monitor->problem = problem;
+		monitor->repairs += ticket == AFTER_REPAIR;
 		if (ticket != AFTER_REPAIR && key_audit_can_repair(audit))
-			atomic_store(&keeper->repair_due, true);
+			atomic_store(&monitor->repair_due, true);
 	}
-	mutex_unlock(&keeper->lock);
+	mutex_unlock(&monitor->lock);
 }
 
 /* ---- Whose key the bucket has ---- */
@@ -127,19 +127,19 @@ static int identify(struct block_store *remote, uint64_t next, struct reterr *er
 /* Returns the pause until the next check. The store below reports a failed request in its status. */
 static uint64_t check(void *arg)
 {
-	struct keeper *keeper = arg;
+	struct monitor *monitor = arg;
 	struct block_store_status status;
 	struct key_record known;
 	struct key_audit audit;
 
-	const uint64_t ticket = recall(keeper, &known);
-	if (key_audit_check(keeper->wrapper.below, &keeper->id, &known, &audit, NULL) < 0)
+	const uint64_t ticket = recall(monitor, &known);
+	if (key_audit_check(monitor->wrapper.below, &monitor->id, &known, &audit, NULL) < 0)
 		return PAUSE_MS;
 	/* Another filesystem's bucket never had this key. The uploader reports that bucket. */
-	if (audit.problem.code && identify(keeper->wrapper.below, 0, NULL) == BUCKET_FOREIGN)
+	if (audit.problem.code && identify(monitor->wrapper.below, 0, NULL) == BUCKET_FOREIGN)
 		audit.problem = (struct reterr){0};
-	publish(keeper, ticket, &audit);
-	block_store_status(keeper->wrapper.below, &status);
+	publish(monitor, ticket, &audit);
+	block_store_status(monitor->wrapper.below, &status);
 	if (!bucket_scheme_exists(status.place))
 		return PAUSE_MS;
 	return audit.problem.code ? PAUSE_S3_PROBLEM_MS : PAUSE_S3_MS;
@@ -151,15 +151,15 @@ static uint64_t check(void *arg)
  * If the passphrase opens the bucket, a failed repair does not stop the upload. An unknown bucket
  * is not repaired: its problem stays in the status, and the next manifest tries again.
  */
-static int repair(struct keeper *keeper, uint64_t next, struct reterr *err)
+static int repair(struct monitor *monitor, uint64_t next, struct reterr *err)
 {
-	struct block_store *remote = keeper->wrapper.below;
+	struct block_store *remote = monitor->wrapper.below;
 	struct reterr cause = {0};
 	struct key_record known;
 	struct key_audit audit;
 
-	(void)recall(keeper, &known);
-	int r = key_audit_read(remote, &keeper->id, &known, &audit, err);
+	(void)recall(monitor, &known);
+	int r = key_audit_read(remote, &monitor->id, &known, &audit, err);
 	if (r < 0)
 		return r;
 	r = key_audit_can_repair(&audit) ? identify(remote, next, &cause) : BUCKET_OURS;
@@ -170,63 +170,65 @@ static int repair(struct keeper *keeper, uint64_t next, struct reterr *err)
 		r = key_audit_repair(remote, &audit, &cause);
 	if (r < 0 && !key_ring_has(&audit.ring, &audit.record.object))
 		return reterr_set(err, r, "%s", cause.code ? cause.text : strerror(-r));
-	publish(keeper, AFTER_REPAIR, &audit);
-	atomic_store(&keeper->repair_due, !may_write);
+	publish(monitor, AFTER_REPAIR, &audit);
+	atomic_store(&monitor->repair_due, !may_write);
 	return 0;
 }
 
-static int keeper_around(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err)
+static int monitor_around(struct block_wrapper *wrapper, struct block_call *call,
+			  struct reterr *err)
 {
-	struct keeper *keeper = (struct keeper *)wrapper;
+	struct monitor *monitor = (struct monitor *)wrapper;
 	struct block_key key;
 
 	if (call->method == BLOCK_PUT && block_key_parse(call->key, &key) == 0 &&
-	    key.kind == BLOCK_KEY_ROOT && (key.position == 1 || atomic_load(&keeper->repair_due))) {
-		const int r = repair(keeper, key.position, err);
+	    key.kind == BLOCK_KEY_ROOT &&
+	    (key.position == 1 || atomic_load(&monitor->repair_due))) {
+		const int r = repair(monitor, key.position, err);
 		if (r < 0) /* the caller would take any other error for one of its manifest */
 			return r == -EACCES || r == -ECANCELED || r == -EKEYREJECTED ? r : -EIO;
 	}
 	return block_wrapper_pass(wrapper, call, err);
 }
 
-static void keeper_status(struct block_wrapper *wrapper, struct block_store_status *status)
+static void monitor_status(struct block_wrapper *wrapper, struct block_store_status *status)
 {
-	struct keeper *keeper = (struct keeper *)wrapper;
+	struct monitor *monitor = (struct monitor *)wrapper;
 
-	mutex_lock(&keeper->lock);
-	status->key_error = keeper->problem;
-	mutex_unlock(&keeper->lock);
+	mutex_lock(&monitor->lock);
+	status->key_error = monitor->problem;
+	mutex_unlock(&monitor->lock);
 }
 
-static void keeper_done(struct block_wrapper *wrapper)
+static void monitor_done(struct block_wrapper *wrapper)
 {
-	struct keeper *keeper = (struct keeper *)wrapper;
+	struct monitor *monitor = (struct monitor *)wrapper;
 
-	periodic_cancel(keeper->checker);
+	periodic_cancel(monitor->checker);
 	block_store_stop(wrapper->below);
-	periodic_stop(&keeper->checker);
-	mutex_done(&keeper->lock);
+	periodic_stop(&monitor->checker);
+	mutex_done(&monitor->lock);
 }
 
-int key_keeper_new(struct block_store *below, const char *store, bool read_only,
-		   const struct bucket_format *format, struct block_store **ret)
+int key_monitor_new(struct block_store *below, const char *store, bool read_only,
+		    const struct bucket_format *format, struct block_store **ret)
 {
 	static const struct block_wrapper_ops ops = {
-		.around = keeper_around, .status = keeper_status, .done = keeper_done};
-	struct keeper *keeper = block_wrapper_new(sizeof(*keeper), &ops, below);
+		.around = monitor_around, .status = monitor_status, .done = monitor_done};
+	struct monitor *monitor = block_wrapper_new(sizeof(*monitor), &ops, below);
 
-	if (!keeper)
+	if (!monitor)
 		return -ENOMEM;
-	keeper->store = store;
-	keeper->read_only = read_only;
-	keeper->id = format->id;
-	keeper->record = format->record;
-	atomic_init(&keeper->repair_due, true);
-	mutex_init(&keeper->lock, "store.key_keeper");
-	const int r = periodic_start("key-keeper", check, keeper, 0, &keeper->checker);
+	monitor->store = store;
+	monitor->read_only = read_only;
+	monitor->id = format->id;
+	monitor->record = format->record;
+	atomic_init(&monitor->repair_due, true);
+	mutex_init(&monitor->lock, "store.key_monitor");
+	const int r = periodic_start("key-monitor", check, monitor, 0, &monitor->checker);
 	if (r < 0)
-		block_store_free(&keeper->wrapper.base);
+		block_store_free(&monitor->wrapper.base);
 	else
-		*ret = &keeper->wrapper.base;
+		*ret = &monitor->wrapper.base;
 	return r;
 }

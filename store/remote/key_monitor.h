@@ -1,6 +1,6 @@
 /* Watches and repairs the key objects of an open store's bucket. */
-#ifndef PROTOFS_STORE_REMOTE_KEY_KEEPER_H
-#define PROTOFS_STORE_REMOTE_KEY_KEEPER_H
+#ifndef PROTOFS_STORE_REMOTE_KEY_MONITOR_H
+#define PROTOFS_STORE_REMOTE_KEY_MONITOR_H
 
 #include <protofs/block_store.h>
 
@@ -11,7 +11,7 @@
  * status has the result as KEY_ERROR. Unless READ_ONLY, the key record in STORE follows the bucket's.
  * STORE is borrowed.
  */
-MUST_CHECK int key_keeper_new(struct block_store *below, const char *store, bool read_only,
-			      const struct bucket_format *format, struct block_store **ret);
+MUST_CHECK int key_monitor_new(struct block_store *below, const char *store, bool read_only,
+			       const struct bucket_format *format, struct block_store **ret);
 
 #endif

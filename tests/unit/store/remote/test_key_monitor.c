@@ -1,4 +1,4 @@
-/* When the keeper puts a key object. */
+/* When the monitor puts a key object. */
 #include <check.h>
 #include <errno.h>
 #include <stdlib.h>
@@ -7,7 +7,7 @@
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
 #include "cloud/keys/key_ring.h"
-#include "store/remote/key_keeper.h"
+#include "store/remote/key_monitor.h"
 
 static struct bucket_format format = {.record.state = KEY_RECORD_CURRENT};
 static struct block_store *store;
@@ -36,7 +36,7 @@ static void setup(void)
 
 START_TEST(no_manifest_is_put_without_a_key_object)
 {
-	ck_assert_int_eq(key_keeper_new(store, "", true, &format, &store), 0);
+	ck_assert_int_eq(key_monitor_new(store, "", true, &format, &store), 0);
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_BLOCK, 0), 0);
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_ROOT, 7), 1);
 	/* An emptied bucket begins again at manifest 1. */
@@ -54,7 +54,7 @@ START_TEST(a_foreign_bucket_gets_no_key_object)
 
 	ck_assert_int_eq(
 		block_store_codec_new(store, &(struct codec_options){.encrypt = true}, &store), 0);
-	ck_assert_int_eq(key_keeper_new(store, "", true, &format, &store), 0);
+	ck_assert_int_eq(key_monitor_new(store, "", true, &format, &store), 0);
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_BLOCK, 0), 0);
 	ck_assert_int_eq(block_store_put(bucket, block_key_of_manifest(1, name), plain,
 					 sizeof(plain) - 1, BLOCK_NO_FRAME, NULL),
@@ -88,7 +88,7 @@ static void start_with_unreadable_manifests(uint64_t count, int error)
 	read_error = error;
 	struct block_wrapper *failing = block_wrapper_new(sizeof(*failing), &ops, store);
 	ck_assert_ptr_nonnull(failing);
-	ck_assert_int_eq(key_keeper_new(&failing->base, "", true, &format, &store), 0);
+	ck_assert_int_eq(key_monitor_new(&failing->base, "", true, &format, &store), 0);
 }
 
 START_TEST(failed_reads_fail_the_put_until_its_predecessor_is_readable)
@@ -123,8 +123,8 @@ END_TEST
 
 int main(void)
 {
-	Suite *suite = suite_create("key_keeper");
-	TCase *tcase = tcase_create("key_keeper");
+	Suite *suite = suite_create("key_monitor");
+	TCase *tcase = tcase_create("key_monitor");
 	tcase_set_timeout(tcase, 120);
 	tcase_add_checked_fixture(tcase, setup, NULL);
 	tcase_add_test(tcase, a_foreign_bucket_gets_no_key_object);
