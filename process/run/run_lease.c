@@ -57,7 +57,7 @@ void run_lease_renew(struct run_lease *lease, uint64_t promised_ms)
 	if (before_ms != 0 && now_ms >= before_ms &&
 	    now_ms + RUN_LEASE_WAIT_MS > atomic_load(&lease->from_ms))
 		atomic_store(&lease->from_ms, now_ms + RUN_LEASE_WAIT_MS);
-	if (lease->directory >= 0) /* on failure the lease expires, which the keeper reports */
+	if (lease->directory >= 0) /* on failure the lease expires, which the reaper reports */
 		(void)fcntl(lease->directory, F_OFD_SETLK, &lock);
 	atomic_store(&lease->until_ms, until_ms);
 }

@@ -4,11 +4,11 @@
  * programs.h has the fence.
  *
  * The daemon holds a lock like that of run_lock.h, with one byte for each millisecond of its clock up
- * to the end of the lease. The command's keeper tests the byte of the present. That never blocks, and
+ * to the end of the lease. The command's reaper tests the byte of the present. That never blocks, and
  * does not mistake a long queue of FUSE requests for a frozen daemon.
  *
  * A supervisor that has only a bind mount cannot see the lock. It reads the remaining time through the
- * mount, and *relays* it to its keeper. The daemon cannot revoke that time.
+ * mount, and *relays* it to its reaper. The daemon cannot revoke that time.
  */
 #ifndef PROTOFS_PROCESS_RUN_RUN_LEASE_H
 #define PROTOFS_PROCESS_RUN_RUN_LEASE_H
@@ -20,7 +20,7 @@
 enum {
 	RUN_LEASE_RENEW_MS = 250,
 	RUN_LEASE_SLACK_MS = 750, /* by which it outlasts the cluster's promise */
-	RUN_LEASE_KILL_MS = 250,  /* for a keeper to notice its end, and to kill the command */
+	RUN_LEASE_KILL_MS = 250,  /* for a reaper to notice its end, and to kill the command */
 	RUN_LEASE_WAIT_MS = 1000, /* before a start, once it has expired */
 };
 

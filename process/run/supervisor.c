@@ -1,7 +1,7 @@
 /*
  * The supervisor polls .ctl/run for orders, and reports to .ctl/supervisors (run_order.h). It
  * needs only the mount, so it also works in another container. A frozen daemon
- * blocks the supervisor, so the keeper watches the lease (run_lease.h).
+ * blocks the supervisor, so the reaper watches the lease (run_lease.h).
  *
  *              RUN                STOP, or SIGTERM             timeout, KILL
  *    WAITING -------> RUNNING ---------------------> STOPPING ---------------> KILLING
@@ -32,7 +32,7 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
-#include "process/run/keeper.h"
+#include "process/run/reaper.h"
 #include "process/run/run_lease.h"
 #include "process/run/run_lock.h"
 #include "process/run/run_order.h"
@@ -48,7 +48,7 @@ enum {
 
 enum state { WAITING, RUNNING, STOPPING, KILLING };
 
-/* In memory that is shared with the keeper. */
+/* In memory that is shared with the reaper. */
 struct relay {
 	_Atomic(uint64_t) until_ms;
 };
@@ -67,7 +67,7 @@ struct supervisor {
 	enum state state;
 	uint64_t since_ms; /* in this state */
 	struct registration registration;
-	pid_t keeper;
+	pid_t reaper;
 	uint64_t restart_ms;     /* the last pause after a failure */
 	uint64_t start_after_ms; /* the end of that pause */
 	uint64_t report_due_ms;
@@ -207,7 +207,7 @@ static int begin_relay(struct registration *registration)
 	return 0;
 }
 
-/* After a failure the lease expires, which the keeper reports. */
+/* After a failure the lease expires, which the reaper reports. */
 static void relay_lease(const struct registration *registration)
 {
 	uint64_t until_ms = 0;
@@ -245,7 +245,7 @@ static int find_lease(const char *mountpoint, struct registration *ret)
 	return begin_relay(ret);
 }
 
-/* Runs in the keeper. */
+/* Runs in the reaper. */
 static const char *check_lease(const void *arg)
 {
 	const struct supervisor *self = arg;
@@ -402,14 +402,14 @@ static void try_to_start(struct supervisor *self)
 	if (r == RUN_ORDER_RUN) {
 		log_warning("'%s' leads: starting '%s'", options->mountpoint, options->argv[0]);
 		const bool leased = self->registration.leased || self->registration.relay;
-		const struct keeper_command command = {.argv = options->argv,
+		const struct reaper_command command = {.argv = options->argv,
 						       .user = options->user,
 						       .tripwire = self->registration.tripwire,
 						       .prepare = options->service ? prepare_service
 										   : NULL,
 						       .must_end = leased ? check_lease : NULL,
 						       .arg = self};
-		r = keeper_start(&command, &self->keeper);
+		r = reaper_start(&command, &self->reaper);
 		report(self, RUN_EVENT_STARTED);
 		if (r == 0) {
 			enter(self, RUNNING);
@@ -434,14 +434,14 @@ static void try_to_start(struct supervisor *self)
 static void stop(struct supervisor *self, const char *why)
 {
 	log_warning("stopping '%s': %s", self->options->argv[0], why);
-	keeper_signal(self->keeper, self->options->stop_signal);
+	reaper_signal(self->reaper, self->options->stop_signal);
 	enter(self, STOPPING);
 }
 
 static void kill_command(struct supervisor *self, const char *why)
 {
 	log_warning("killing '%s': %s", self->options->argv[0], why);
-	keeper_signal(self->keeper, SIGKILL);
+	reaper_signal(self->reaper, SIGKILL);
 	enter(self, KILLING);
 }
 
@@ -469,7 +469,7 @@ static void note_exit(struct supervisor *self, int status)
 	const uint64_t now_ms = clock_now_ms();
 
 	report(self, finished ? RUN_EVENT_FINISHED : RUN_EVENT_FAILED);
-	if (finished || status == KEEPER_CANNOT_EXECUTE) {
+	if (finished || status == REAPER_CANNOT_EXECUTE) {
 		self->exits = true;
 		self->exit_code = finished ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 		return;
@@ -486,7 +486,7 @@ static void watch(struct supervisor *self)
 {
 	int status;
 
-	if (!keeper_reap(self->keeper, &status)) {
+	if (!reaper_collect(self->reaper, &status)) {
 		if (self->state != KILLING)
 			follow_order(self);
 		relay_lease(&self->registration);
@@ -531,7 +531,7 @@ int supervisor_run(const struct supervisor_options *options)
 		if (number == SIGTERM || number == SIGINT || number == SIGQUIT)
 			self.exits = true;
 		else if (number > 0 && number != SIGCHLD && self.state == RUNNING)
-			keeper_signal(self.keeper, number);
+			reaper_signal(self.reaper, number);
 	}
 	if (self.exit_code == EXIT_CODE_DONE)
 		report_service(&self);

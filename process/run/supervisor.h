@@ -17,7 +17,7 @@ enum supervisor_phase {
 
 /* For a command that protofs manages itself. It is restarted after any exit. */
 struct supervisor_service {
-	bool (*prepare)(void *arg); /* as in struct keeper_command */
+	bool (*prepare)(void *arg); /* as in struct reaper_command */
 	/* Called about once a second. Returns a further report for .ctl/supervisors. */
 	const char *(*describe)(void *arg, enum supervisor_phase phase);
 	void *arg;

@@ -1,7 +1,7 @@
 /*
  * Makes the kernel kill a process group before a daemon's death fails any request on its mount.
  *
- * A tripwire is a socket pair. The daemon holds the *anchor*, and the command's keeper holds the
+ * A tripwire is a socket pair. The daemon holds the *anchor*, and the command's reaper holds the
  * *trigger*, which sends SIGKILL when the anchor is closed. The anchor has a copy of /dev/fuse in its
  * receive queue. The kernel signals the peer of a closed socket before it purges that queue, so the
  * connection cannot end before the signal is pending. The trigger gives no access to /dev/fuse.

@@ -1,5 +1,5 @@
-/* The process between `protofs run` and its command; see keeper.h. */
-#include "process/run/keeper.h"
+/* The process between `protofs run` and its command; see reaper.h. */
+#include "process/run/reaper.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -22,13 +22,13 @@
 
 enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200, POLL_MS = 50, GENERATIONS_MAX = 64 };
 
-/* Asks the keeper to kill the command, since it could not forward a SIGKILL. */
+/* Asks the reaper to kill the command, since it could not forward a SIGKILL. */
 #define SIGNAL_KILL_COMMAND SIGRTMAX
 
 static int status_of(int wait_status)
 {
 	return WIFEXITED(wait_status) ? WEXITSTATUS(wait_status)
-				      : KEEPER_SIGNALLED + WTERMSIG(wait_status);
+				      : REAPER_SIGNALLED + WTERMSIG(wait_status);
 }
 
 /* ---- Killing descendants --------------------------------------------------------------------- */
@@ -95,7 +95,7 @@ static void kill_descendants(void)
 /* ---- The command ----------------------------------------------------------------------------- */
 
 /*
- * Makes the kernel kill this process group when the keeper's SOCKETS are closed. The end that is
+ * Makes the kernel kill this process group when the reaper's SOCKETS are closed. The end that is
  * closed first signals the owner of the other. Unlike PR_SET_PDEATHSIG, this covers children, and
  * survives a change of user.
  */
@@ -118,7 +118,7 @@ static int become(const struct passwd *user)
 }
 
 /* Returns only if it fails. */
-static int execute(const struct keeper_command *command, const int sockets[static 2])
+static int execute(const struct reaper_command *command, const int sockets[static 2])
 {
 	sigset_t none;
 
@@ -141,7 +141,7 @@ static int execute(const struct keeper_command *command, const int sockets[stati
 	return -errno;
 }
 
-/* ---- The keeper ------------------------------------------------------------------------------ */
+/* ---- The reaper ------------------------------------------------------------------------------ */
 
 /* Reaps orphans, but leaves COMMAND a zombie, which reserves the id of its process group. */
 static bool has_exited(pid_t command)
@@ -158,7 +158,7 @@ static bool has_exited(pid_t command)
 }
 
 /* Forwards the signals of PARENT until the command has to end. Returns the reason of must_end, if any. */
-static const char *watch(pid_t parent, const struct keeper_command *options, pid_t command,
+static const char *watch(pid_t parent, const struct reaper_command *options, pid_t command,
 			 const sigset_t *signals)
 {
 	const struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
@@ -179,7 +179,7 @@ static const char *watch(pid_t parent, const struct keeper_command *options, pid
 }
 
 /* Returns the exit status of the command. */
-static int keep(pid_t parent, const struct keeper_command *options, pid_t command,
+static int keep(pid_t parent, const struct reaper_command *options, pid_t command,
 		const sigset_t *signals)
 {
 	const char *reason = watch(parent, options, command, signals);
@@ -196,8 +196,8 @@ static int keep(pid_t parent, const struct keeper_command *options, pid_t comman
 	return status_of(status);
 }
 
-/* Runs in the keeper, and returns its exit status. All SIGNALS are blocked. */
-static int run_keeper(pid_t parent, const struct keeper_command *options, const sigset_t *signals)
+/* Runs in the reaper, and returns its exit status. All SIGNALS are blocked. */
+static int run_reaper(pid_t parent, const struct reaper_command *options, const sigset_t *signals)
 {
 	int sockets[2];
 	pid_t command = -1;
@@ -212,12 +212,12 @@ static int run_keeper(pid_t parent, const struct keeper_command *options, const 
 		return keep(parent, options, command, signals);
 	const int r = command < 0 ? -errno : execute(options, sockets);
 	log_error("cannot start '%s': %s", options->argv[0], strerror(-r));
-	return KEEPER_CANNOT_EXECUTE;
+	return REAPER_CANNOT_EXECUTE;
 }
 
 /* ---- The caller ------------------------------------------------------------------------------ */
 
-int keeper_start(const struct keeper_command *command, pid_t *ret)
+int reaper_start(const struct reaper_command *command, pid_t *ret)
 {
 	const pid_t parent = getpid();
 	sigset_t all, before;
@@ -226,31 +226,31 @@ int keeper_start(const struct keeper_command *command, pid_t *ret)
 		return -errno;
 	(void)sigfillset(&all);
 	(void)sigprocmask(SIG_BLOCK, &all, &before);
-	const pid_t keeper = fork();
-	if (keeper == 0)
-		_exit(run_keeper(parent, command, &all));
-	const int r = keeper < 0 ? -errno : 0;
+	const pid_t reaper = fork();
+	if (reaper == 0)
+		_exit(run_reaper(parent, command, &all));
+	const int r = reaper < 0 ? -errno : 0;
 	(void)sigprocmask(SIG_SETMASK, &before, NULL);
 	if (r == 0)
-		*ret = keeper;
+		*ret = reaper;
 	return r;
 }
 
-void keeper_signal(pid_t keeper, int number)
+void reaper_signal(pid_t reaper, int number)
 {
-	(void)kill(keeper, number == SIGKILL ? SIGNAL_KILL_COMMAND : number);
-	(void)kill(keeper, SIGCONT);
+	(void)kill(reaper, number == SIGKILL ? SIGNAL_KILL_COMMAND : number);
+	(void)kill(reaper, SIGCONT);
 }
 
-bool keeper_reap(pid_t keeper, int *ret_status)
+bool reaper_collect(pid_t reaper, int *ret_status)
 {
 	int status = 0;
 	pid_t reaped;
 
 	do /* as process 1 of a container, the caller also adopts unrelated orphans */
 		reaped = waitpid(-1, &status, WNOHANG);
-	while (reaped > 0 && reaped != keeper);
-	if (reaped != keeper)
+	while (reaped > 0 && reaped != reaper);
+	if (reaped != reaper)
 		return false;
 	if (WIFSIGNALED(status))
 		kill_descendants();
