@@ -45,6 +45,6 @@ uint64_t engine_cache_borrowed(struct engine *e);
 /* Takes back what the parts need now, and WANTED more bytes. Returns whether that freed anything. */
 bool engine_cache_shrink(struct engine *e, uint64_t wanted);
 /* The space that parts which were last used before TIME_NS should yield to the cache. */
-uint64_t engine_cache_claim(struct engine *e, uint64_t time_ns);
+uint64_t engine_cache_demand(struct engine *e, uint64_t time_ns);
 
 #endif

@@ -408,7 +408,7 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		return r;
 	memcpy(&plan.session, random.bytes, sizeof(plan.session));
 	r = upload_plan_init(&u->plan, &plan);
-	u->plan.eviction.shared = u->io.source->ops->cache_claim != NULL;
+	u->plan.eviction.shared = u->io.source->ops->cache_demand != NULL;
 	return r;
 }
 

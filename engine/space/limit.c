@@ -97,7 +97,7 @@ static uint64_t cache_hot_since(struct engine *e, uint64_t time_ns)
 	return cache ? cache->hot_since(e->options.room_arg, time_ns) : 0;
 }
 
-uint64_t engine_cache_claim(struct engine *e, uint64_t time_ns)
+uint64_t engine_cache_demand(struct engine *e, uint64_t time_ns)
 {
 	/* Other evictors start from engine_disk_max(), which leaves out the pinned bytes. */
 	const bool pins = e->options.disk_max > 0 && e->options.member == ENGINE_ALONE &&

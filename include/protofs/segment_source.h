@@ -236,7 +236,7 @@ struct segment_source_ops {
 			    struct root_history *history);
 
 	/* Optional: the disk space that parts last used before TIME_NS should yield to the cache. */
-	uint64_t (*cache_claim)(struct segment_source *source, uint64_t time_ns);
+	uint64_t (*cache_demand)(struct segment_source *source, uint64_t time_ns);
 
 	/*
 	 * Optional. Lists the offsets of the next complete atoms at or after FROM, and the end of the

@@ -452,9 +452,9 @@ static uint64_t source_disk_used(struct segment_source *source)
 	return engine_disk_charged(engine_of(source));
 }
 
-static uint64_t source_cache_claim(struct segment_source *source, uint64_t time_ns)
+static uint64_t source_cache_demand(struct segment_source *source, uint64_t time_ns)
 {
-	return engine_cache_claim(engine_of(source), time_ns);
+	return engine_cache_demand(engine_of(source), time_ns);
 }
 
 static uint64_t source_disk_max(struct segment_source *source)
@@ -566,7 +566,7 @@ static const struct segment_source_ops source_ops = {
 	.parts = source_parts,
 	.disk_used = source_disk_used,
 	.disk_max = source_disk_max,
-	.cache_claim = source_cache_claim,
+	.cache_demand = source_cache_demand,
 	.evict = source_evict,
 	.fence = source_fence,
 	.point_take = source_point_take,

@@ -45,11 +45,11 @@ void upload_eviction_hasten(struct upload_eviction *eviction)
 static uint64_t threshold_at(const struct evict_pass *pass, uint64_t time_ns)
 {
 	struct segment_source *source = pass->source;
-	const uint64_t claim = source->ops->cache_claim ? source->ops->cache_claim(source, time_ns)
-							: 0;
+	const uint64_t demand =
+		source->ops->cache_demand ? source->ops->cache_demand(source, time_ns) : 0;
 	const uint64_t most = pass->threshold - pass->threshold / 8;
 
-	return pass->threshold - (claim < most ? claim : most);
+	return pass->threshold - (demand < most ? demand : most);
 }
 
 /* Lowers the threshold as far as parts are colder than what the cache holds. */

@@ -29,7 +29,7 @@ struct upload_eviction {
 	uint64_t disk_max; /* 0: no limit; always IDLE. UPLOAD_DISK_MAX_AUTO: never IDLE again */
 	struct evict_pass pass; /* the caller sets its inputs, except the threshold */
 	enum upload_eviction_state state;
-	bool shared; /* with a cache, whose claim grows without writes; never IDLE again */
+	bool shared; /* with a cache, whose demand grows without writes; never IDLE again */
 	bool idle;   /* the owner's session has written nothing yet */
 	bool again;  /* LIST follows EVICT */
 	uint64_t listed_ms, pause_ms;
