@@ -6,7 +6,7 @@
  * looks for those, except in the oldest runs that point into none of the same segments.
  * Concurrent writes and garbage collection make the result approximate.
  *
- * A record's name is a link, which claims the frame of its atom. Pointers in atoms are not followed.
+ * A record's name is a link, which references the frame of its atom. Pointers in atoms are not followed.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -18,9 +18,9 @@
 #include "base/text/decimal.h"
 #include "base/thread/waiting.h"
 #include "tree/core.h"
-#include "tree/gc/claims.h"
+#include "tree/gc/references.h"
 
-enum { CLAIMS_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
+enum { REFERENCES_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
 /* Segments of atoms have no number. They get one from here on, by a hash of their UUID. */
 enum { ATOM_NUMBERS = 1 << (63 - POINTER_OFFSET_BITS) };
 
@@ -29,11 +29,11 @@ struct survey {
 	struct tree_snapshot *snapshots; /* oldest first */
 	size_t count, capacity;
 	struct filter filter;
-	uint64_t *read_points; /* the present, then the snapshots from the newest */
-	struct claims *claims; /* an owner is the index of a read point */
+	uint64_t *read_points;         /* the present, then the snapshots from the newest */
+	struct references *references; /* an owner is the index of a read point */
 	size_t *unchosen; /* for a set, which is owner 1: how many read points below each index it lacks */
-	bool shared; /* which claims the current scan adds */
-	bool any;    /* a snapshot has a claim */
+	bool shared; /* which references the current scan adds */
+	bool any;    /* a snapshot has a reference */
 	bool any_record;
 	uint64_t versions;
 	int result;
@@ -53,7 +53,7 @@ static size_t owner_of(const struct survey *survey)
 	const struct filter *filter = &survey->filter;
 
 	if (!survey->unchosen)
-		return filter->viewers == 1 ? filter->viewer : CLAIM_SHARED;
+		return filter->viewers == 1 ? filter->viewer : REFERENCE_SHARED;
 	size_t others = survey->unchosen[filter->served] - survey->unchosen[filter->viewer];
 	for (size_t i = 0; i < filter->dead_count; i++) {
 		const size_t first = max_u64(filter->dead[i].first, filter->viewer);
@@ -61,7 +61,7 @@ static size_t owner_of(const struct survey *survey)
 		if (first < end)
 			others -= survey->unchosen[end] - survey->unchosen[first];
 	}
-	return others == 0 ? 1 : CLAIM_SHARED;
+	return others == 0 ? 1 : REFERENCE_SHARED;
 }
 
 /* The target of a record's link is "../UUID/OFFSET". */
@@ -78,8 +78,8 @@ static bool parse_record(struct slice target, struct engine_pointer *ret)
 }
 
 /* A lost or damaged atom counts as nothing. */
-MUST_CHECK static int claim_record(struct survey *survey, const struct engine_pointer *atom,
-				   uint32_t owner)
+MUST_CHECK static int add_record(struct survey *survey, const struct engine_pointer *atom,
+				 uint32_t owner)
 {
 	const uint32_t number =
 		ATOM_NUMBERS +
@@ -88,17 +88,17 @@ MUST_CHECK static int claim_record(struct survey *survey, const struct engine_po
 	struct engine_frame frame;
 	size_t count;
 
-	if (!segment || (survey->shared && !claims_may_touch(survey->claims, number)))
+	if (!segment || (survey->shared && !references_may_touch(survey->references, number)))
 		return 0;
 	const int r = engine_frames(survey->engine, segment, atom->offset, &frame, 1, &count);
 	if (r < 0 || count == 0 || frame.offset != atom->offset)
 		return r == -ENOENT || r == -EBADMSG || r == -EIO ? 0 : r;
 	survey->any = survey->any_record = true;
-	return claims_add_range(survey->claims, pointer_make(number, frame.offset),
-				ENGINE_FRAME_HEADER_SIZE + frame.size, owner);
+	return references_add_range(survey->references, pointer_make(number, frame.offset),
+				    ENGINE_FRAME_HEADER_SIZE + frame.size, owner);
 }
 
-static int add_claims(void *arg, const struct version *version)
+static int add_references(void *arg, const struct version *version)
 {
 	struct survey *survey = arg;
 	struct engine_pointer atom;
@@ -110,17 +110,17 @@ static int add_claims(void *arg, const struct version *version)
 	if (!filter_keeps(&survey->filter, version, &unused))
 		return 0;
 	const size_t owner = owner_of(survey);
-	if ((owner == CLAIM_SHARED) != survey->shared)
+	if ((owner == REFERENCE_SHARED) != survey->shared)
 		return 0;
 	if (survey->engine && key_type(version->item.key) == ITEM_TARGET &&
 	    parse_record(version->item.value, &atom))
-		return claim_record(survey, &atom, (uint32_t)owner);
+		return add_record(survey, &atom, (uint32_t)owner);
 	if (!item_map(&version->item, &map))
 		return 0;
 	survey->any |= map.count > 0;
 	int r = 0;
 	for (unsigned i = 0; r == 0 && i < map.count; i++)
-		r = claims_add(survey->claims, &map.extents[i], (uint32_t)owner);
+		r = references_add(survey->references, &map.extents[i], (uint32_t)owner);
 	return r;
 }
 
@@ -128,22 +128,22 @@ MUST_CHECK static int scan_after(struct tree_index *index, struct survey *survey
 {
 	int r = filter_start(&survey->filter, survey->read_points, survey->count + 1, true);
 	if (r == 0)
-		r = index_changes(index, seq, add_claims, survey);
+		r = index_changes(index, seq, add_references, survey);
 	filter_done(&survey->filter);
 	return r;
 }
 
-static bool may_share(const struct run *run, const struct claims *claims)
+static bool may_share(const struct run *run, const struct references *references)
 {
 	for (size_t i = 0; i < run->ref_count; i++) {
-		if (claims_may_touch(claims, run->refs[i].number))
+		if (references_may_touch(references, run->refs[i].number))
 			return true;
 	}
 	return false;
 }
 
-/* No version up to this sequence number shares bytes with CLAIMS. */
-static uint64_t last_unrelated(struct tree_index *index, const struct claims *claims)
+/* No version up to this sequence number shares bytes with REFERENCES. */
+static uint64_t last_unrelated(struct tree_index *index, const struct references *references)
 {
 	uint64_t seq = 0;
 
@@ -151,7 +151,7 @@ static uint64_t last_unrelated(struct tree_index *index, const struct claims *cl
 	struct run_set *set = run_set_get(index->run_set);
 	rwlock_unlock(&index->lock);
 	/* run.newest may be too high, but each block names a sequence number that it has. */
-	for (unsigned i = set->count; i-- > 0 && !may_share(set->runs[i], claims);) {
+	for (unsigned i = set->count; i-- > 0 && !may_share(set->runs[i], references);) {
 		for (size_t j = 0; j < set->runs[i]->block_count; j++)
 			seq = max_u64(seq, set->runs[i]->blocks[j].first.seq);
 	}
@@ -168,17 +168,17 @@ MUST_CHECK static int measure(struct tree *tree, struct survey *survey, uint64_t
 	survey->read_points[0] = UINT64_MAX;
 	for (size_t i = 0; i < survey->count; i++)
 		survey->read_points[survey->count - i] = survey->snapshots[i].number;
-	int r = claims_new(survey->count + 1, CLAIMS_MAX, &survey->claims);
+	int r = references_new(survey->count + 1, REFERENCES_MAX, &survey->references);
 	if (r == 0)
 		r = scan_after(tree->index, survey, survey->snapshots[0].number);
 	survey->shared = true;
 	if (r == 0 && survey->any)
-		r = scan_after(tree->index, survey,
-			       survey->any_record ? 0
-						  : last_unrelated(tree->index, survey->claims));
+		r = scan_after(
+			tree->index, survey,
+			survey->any_record ? 0 : last_unrelated(tree->index, survey->references));
 	if (r == 0)
-		claims_sum(survey->claims, exclusive);
-	claims_free(survey->claims);
+		references_sum(survey->references, exclusive);
+	references_free(survey->references);
 	free(survey->read_points);
 	return r;
 }

@@ -10,7 +10,7 @@
 #include "engine/resident.h"
 #include "tests/lib/remote_model.h"
 #include "tree/core.h"
-#include "tree/gc/claims.h"
+#include "tree/gc/references.h"
 #include "tree/gc/tally.h"
 
 #define OK(call) ck_assert_int_eq(call, 0)
@@ -417,22 +417,23 @@ START_TEST(a_tally_in_ten_terabytes_is_close)
 }
 END_TEST
 
-START_TEST(claims_that_do_not_fit_are_sampled)
+START_TEST(references_that_do_not_fit_are_sampled)
 {
 	uint64_t exclusive[3] = {0};
-	struct claims *claims;
+	struct references *references;
 
-	int r = claims_new(3, 1 << 14, &claims);
-	r |= claims_add(claims, &(struct extent){.pointer = pointer_make(2, 0), .pages = 1}, 2);
+	int r = references_new(3, 1 << 14, &references);
+	r |= references_add(references, &(struct extent){.pointer = pointer_make(2, 0), .pages = 1},
+			    2);
 	for (uint64_t i = 0; i < (uint64_t)2 * PAGES; i += i < PAGES ? 1 : 4) {
 		const struct extent extent = scattered(i);
-		r |= claims_add(claims, &extent, i < PAGES ? 1 : CLAIM_SHARED);
+		r |= references_add(references, &extent, i < PAGES ? 1 : REFERENCE_SHARED);
 	}
 	OK(r);
-	claims_sum(claims, exclusive);
+	references_sum(references, exclusive);
 	NEAR(exclusive[1], 768 * MIB, 1);
 	ck_assert_uint_eq(exclusive[2], PAGE_SIZE_);
-	claims_free(claims);
+	references_free(references);
 }
 END_TEST
 
@@ -462,7 +463,7 @@ int main(void)
 	suite_add_tcase(suite, full);
 	tcase_set_timeout(samples, 120);
 	tcase_add_loop_test(samples, a_tally_in_ten_terabytes_is_close, 0, 2);
-	tcase_add_test(samples, claims_that_do_not_fit_are_sampled);
+	tcase_add_test(samples, references_that_do_not_fit_are_sampled);
 	suite_add_tcase(suite, samples);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
