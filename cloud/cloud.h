@@ -163,7 +163,7 @@ struct codec_options {
  * reports it as empty. In a remote of another format, reads fail and nothing is written or deleted:
  *   -EKEYREJECTED  it is encrypted with another key, or not at all
  *   -ENOKEY        it is encrypted, and OPTIONS have no key
- *   -EMEDIUMTYPE   it is plain, and OPTIONS ask for compression alone
+ *   -ERR_WRONG_ENCODING   it is plain, and OPTIONS ask for compression alone
  */
 MUST_CHECK int block_store_codec_new(struct block_store *below, const struct codec_options *options,
 				     struct block_store **ret);
@@ -518,7 +518,7 @@ void uploader_status(struct uploader *uploader, struct uploader_status *ret);
 MUST_CHECK int uploader_flush(struct uploader *uploader, uint64_t timeout_ms,
 			      const struct remote_caller *caller, struct reterr *err);
 /*
- * Confirms that the empty remote (PAUSED with -ENOMEDIUM) is the right one, and uploads everything
+ * Confirms that the empty remote (PAUSED with -ERR_BUCKET_EMPTY) is the right one, and uploads everything
  * again. -ENOENT the uploader is not in that state.
  */
 MUST_CHECK int uploader_accept_empty(struct uploader *uploader, struct reterr *err);
@@ -572,7 +572,7 @@ MUST_CHECK int upload_backlog(struct segment_source *source, const struct uuid *
 /* ---- Checking the remote ---- */
 
 /*
- * Checks a remote that should hold objects. -ENOMEDIUM it is an empty bucket, perhaps on the wrong
+ * Checks a remote that should hold objects. -ERR_BUCKET_EMPTY it is an empty bucket, perhaps on the wrong
  * server; or the remote's errors.
  */
 MUST_CHECK int cloud_check_remote(struct block_store *remote, struct reterr *err);

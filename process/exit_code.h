@@ -4,6 +4,8 @@
 
 #include <errno.h>
 
+#include "base/model/errors.h"
+
 enum exit_code {
 	EXIT_CODE_DONE = 0,
 	EXIT_CODE_FAILED = 1,    /* the work failed */
@@ -26,7 +28,7 @@ static inline int exit_code_of(int r)
 {
 	if (r >= 0)
 		return EXIT_CODE_DONE;
-	if (r == -EUSERS)
+	if (r == -ERR_BUCKET_HELD)
 		return EXIT_CODE_HELD;
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/model/errors.h"
 #include "base/text/json_writer.h"
 #include "base/text/text_size.h"
 #include "status/metric.h"
@@ -41,7 +42,7 @@ static const char *state_text(const struct cloud_status *status)
 	if (status->state == CLOUD_WAITING && status->error.answered)
 		return "WAITING: the bucket returns an error; the mount keeps running, and the "
 		       "upload is retried";
-	if (status->state == CLOUD_PAUSED && status->error.code == -ENOMEDIUM)
+	if (status->state == CLOUD_PAUSED && status->error.code == -ERR_BUCKET_EMPTY)
 		return "PAUSED: the bucket has no manifests, and may be the wrong one; the mount keeps "
 		       "running";
 	return status->state < CLOUD_STATES ? state_texts[status->state] : "?";

@@ -11,6 +11,7 @@
 
 #include "base/hash.h"
 #include "base/invariant.h"
+#include "base/model/errors.h"
 #include "tree/acl.h"
 #include "tree/core.h"
 
@@ -349,7 +350,7 @@ MUST_CHECK static int get_followed(struct tree_log *log, uint64_t inode, const c
 	rwlock_rdlock(&log->present->apply_lock);
 	int r = get(log->index, inode, name, ret);
 	rwlock_unlock(&log->present->apply_lock);
-	if (r != -ENOENT && r != -EREMCHG)
+	if (r != -ENOENT && r != -ERR_RUN_REPLACED)
 		return r;
 	r = log_follow(log->present, NULL);
 	return r == 0 || r == -EAGAIN ? -ENOENT : r;

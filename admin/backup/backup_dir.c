@@ -16,6 +16,7 @@
 #include "base/compare.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/model/errors.h"
 #include "base/os/dir_iter.h"
 #include "cloud/backend/block_key.h"
 #include "engine/engine.h"
@@ -184,7 +185,7 @@ static int check_names(const char *path, int top, struct reterr *err)
 	while (dir_iter_next(&it, &r)) {
 		if (strcmp(it.name, LAYOUT_DIRECTORY) != 0 && (is_backup || is_expected(it.name)))
 			continue;
-		if (portable_copy_refuse(path, NULL) == -EMEDIUMTYPE)
+		if (portable_copy_refuse(path, NULL) == -ERR_WRONG_BACKUP_KIND)
 			return reterr_set(
 				err, -ENOTEMPTY,
 				"it is a file copy of a portable mount: update it with the tool "

@@ -84,7 +84,7 @@ static inline bool backup_dir_is_damage(int r)
 
 /*
  * For reading. Waits for a running backup. -ENOENT there is no such directory; -EINVAL it is a store;
- * -EMEDIUMTYPE see portable_copy.h; -EBUSY the wait has timed out.
+ * -ERR_WRONG_BACKUP_KIND see portable_copy.h; -EBUSY the wait has timed out.
  */
 MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
 /*

@@ -9,6 +9,7 @@
 
 #include "base/compare.h"
 #include "base/fd.h"
+#include "base/model/errors.h"
 #include "base/os/dir_iter.h"
 #include "codec/point_file.h"
 
@@ -106,13 +107,13 @@ int portable_copy_open(const char *path, struct portable_copy *ret)
 	if (top < 0)
 		return -errno;
 	if (is_mount(ret->top))
-		return -EMEDIUMTYPE;
+		return -ERR_WRONG_BACKUP_KIND;
 	int r = has_name(top, PORTABLE_DATA, belongs_in_data);
 	ret->has_data = r > 0;
 	if (r == 0)
 		r = has_only_files(top);
 	if (r <= 0)
-		return r < 0 ? r : -EMEDIUMTYPE;
+		return r < 0 ? r : -ERR_WRONG_BACKUP_KIND;
 	ret->fd = openat(top, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	r = ret->fd < 0 ? -errno : find_layout(top, ret);
 	return r < 0 ? r : 0;
@@ -124,11 +125,11 @@ int portable_copy_refuse(const char *path, struct reterr *err)
 
 	const int r = portable_copy_open(path, &copy);
 	fd_close(&copy.fd);
-	if (r < 0 && r != -EMEDIUMTYPE)
+	if (r < 0 && r != -ERR_WRONG_BACKUP_KIND)
 		return reterr_set(err, r, "%s", strerror(-r));
 	if (!copy.has_data)
 		return 0;
-	return reterr_set(err, -EMEDIUMTYPE,
+	return reterr_set(err, -ERR_WRONG_BACKUP_KIND,
 			  "it is a file copy of a portable mount, which only `protofs restore`, "
 			  "`export` and `fsck` read");
 }

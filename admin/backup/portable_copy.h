@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <limits.h>
 
+#include "base/model/errors.h"
 #include "base/model/layout.h"
 #include "base/reterr.h"
 #include "fs/pack/copy_files.h"
@@ -24,14 +25,14 @@ struct portable_copy {
 
 /*
  * PATH is the copy, or its .protofs or .protofs/data. The caller closes RET->fd, even after an error.
- * -EMEDIUMTYPE it has neither .protofs/data nor just ordinary files.
+ * -ERR_WRONG_BACKUP_KIND it has neither .protofs/data nor just ordinary files.
  */
 MUST_CHECK int portable_copy_open(const char *path, struct portable_copy *ret);
-/* For users of a backup directory. -EMEDIUMTYPE PATH is a copy with .protofs/data. */
+/* For users of a backup directory. -ERR_WRONG_BACKUP_KIND PATH is a copy with .protofs/data. */
 MUST_CHECK int portable_copy_refuse(const char *path, struct reterr *err);
 static inline bool portable_copy_is(const char *path)
 {
-	return portable_copy_refuse(path, NULL) == -EMEDIUMTYPE;
+	return portable_copy_refuse(path, NULL) == -ERR_WRONG_BACKUP_KIND;
 }
 
 /* Whether NAME in its top directory is no ordinary file. */

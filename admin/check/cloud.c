@@ -10,6 +10,7 @@
 #include "admin/check/keys.h"
 #include "admin/target/scrub.h"
 #include "admin/target/segment_source.h"
+#include "base/model/errors.h"
 #include "base/text/json_writer.h"
 #include "cloud/cloud.h"
 #include "codec/text.h"
@@ -251,7 +252,7 @@ static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reter
 				  in->stats.block_size, &finding, err);
 	if (r == 0 && fsck->attach)
 		r = resume_refill(fsck, in, err);
-	if (r == -ENOMEDIUM && fsck->attach)
+	if (r == -ERR_BUCKET_EMPTY && fsck->attach)
 		(void)reterr_set(&finding, r, "the bucket has no manifests");
 	else if (r <= 0)
 		return r < 0 ? r : record_lost(fsck, in, err);

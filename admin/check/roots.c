@@ -13,6 +13,7 @@
 
 #include "admin/check/backup.h"
 #include "admin/check/copies.h"
+#include "base/model/errors.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest/chain.h"
 #include "engine/history.h"
@@ -126,7 +127,7 @@ static int read_states(struct root_copies *roots, struct block_store *remote,
 
 /*
  * Reads the bucket once. Damage in it is no error. An empty bucket may be on the wrong server, so it
- * gives -ENOMEDIUM, unless the operator has confirmed a refill.
+ * gives -ERR_BUCKET_EMPTY, unless the operator has confirmed a refill.
  */
 static int read_bucket(struct fsck_session *session, struct reterr *err)
 {
@@ -151,11 +152,11 @@ static int read_bucket(struct fsck_session *session, struct reterr *err)
 	if (r == 0)
 		r = read_states(&session->roots, remote, &copies->description.uuid, &position,
 				&why);
-	if (r == -ENOMEDIUM && !session->options->refill)
+	if (r == -ERR_BUCKET_EMPTY && !session->options->refill)
 		return reterr_set(
 			err, r,
 			"the bucket has no manifests: check the endpoint, or confirm it with --cloud --attach-bucket");
-	if (r < 0 && r != -ENOMEDIUM && !is_damage(r))
+	if (r < 0 && r != -ERR_BUCKET_EMPTY && !is_damage(r))
 		return reterr_set(err, r, "%s", store_why(&why, r));
 	session->has_read_bucket = true;
 	return 0;

@@ -156,7 +156,7 @@ void restore_from_done(struct restore_from *from);
 
 /* ---- Opening --------------------------------------------------------------------------------- */
 
-/* -ERANGE no point is as old as OPTIONS ask; -ENOMEDIUM DIR is no backup. */
+/* -ERANGE no point is as old as OPTIONS ask; -ERR_NO_BACKUP DIR is no backup. */
 MUST_CHECK int restore_from_backup(const char *dir, const struct restore_options *options,
 				   struct reterr *err, struct restore_from **ret);
 /* The same for a copy of a mount without its log, which restore_from_backup() recognizes. */

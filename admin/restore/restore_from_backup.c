@@ -11,6 +11,7 @@
 #include "admin/restore/backup_reader.h"
 #include "admin/restore/restore_from.h"
 #include "base/model/bookmark.h"
+#include "base/model/errors.h"
 #include "base/os/dir_iter.h"
 #include "base/text/utc.h"
 #include "codec/point_file.h"
@@ -276,7 +277,7 @@ static int check_not_empty(struct backup *backup, struct reterr *err)
 	bool found = backup->from.time_ns != 0;
 
 	const int r = found ? 0 : backup_list(&backup->from, note_bytes, &found, err);
-	return r < 0 || found ? r : -ENOMEDIUM;
+	return r < 0 || found ? r : -ERR_NO_BACKUP;
 }
 
 /* A repair takes single ranges, so it does not need a whole state. */
@@ -328,7 +329,7 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		r = reterr_set(err, -ENOMEM, "out of memory");
 	if (r < 0) {
 		backup_close(&backup->from);
-		return r == -ENOMEDIUM ? restore_from_portable(dir, options, err, ret) : r;
+		return r == -ERR_NO_BACKUP ? restore_from_portable(dir, options, err, ret) : r;
 	}
 	backup->from.layout = backup->dir.point.layout != LAYOUT_STANDARD ? backup->dir.point.layout
 									  : backup->dir.layout;

@@ -11,6 +11,7 @@
 #include "admin/restore/portable_files.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/model/errors.h"
 #include "base/os/dir_iter.h"
 #include "base/text/utc.h"
 #include "fs/pack/unpack.h"
@@ -310,13 +311,14 @@ static int check_only_files(struct portable *p, struct reterr *err)
 	char trace[PATH_MAX];
 
 	if (p->from.options.for_repair)
-		return reterr_set(err, -ENOMEDIUM, "it holds no segment that a repair could use");
+		return reterr_set(err, -ERR_NO_BACKUP,
+				  "it holds no segment that a repair could use");
 	const int r = portable_copy_find_trace(&p->copy, trace);
 	if (r <= 0)
 		return r < 0 ? reterr_set(err, r, "cannot list its files: %s", strerror(-r)) : 0;
 	if (!p->from.options.accept)
 		return reterr_set(
-			err, -ENOMEDIUM,
+			err, -ERR_NO_BACKUP,
 			"it holds no segment, but '%.200s' is part of a store or a backup. If that is in a "
 			"subdirectory, specify it. `protofs restore --allow-data-loss` restores only ordinary files",
 			trace);
@@ -333,10 +335,10 @@ static int refuse_unknown(const struct portable_copy *copy, struct reterr *err)
 
 	(void)snprintf(wal, sizeof(wal), "%s/wal", copy->top);
 	if (io_dir_is_empty(wal) != 0)
-		return reterr_set(err, -ENOMEDIUM,
+		return reterr_set(err, -ERR_NO_BACKUP,
 				  "it holds no segment, so it is not a store or a backup");
 	return reterr_set(
-		err, -ENOMEDIUM,
+		err, -ERR_NO_BACKUP,
 		"it is not a store or a backup, although it has wal/. If it is a bucket, its manifests "
 		"(roots/) are missing: restore them, or run `protofs fsck --cloud STORE` on its owner");
 }
@@ -349,7 +351,7 @@ int restore_from_portable(const char *dir, const struct restore_options *options
 	if (!p)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	int r = portable_copy_open(dir, &p->copy);
-	r = r == -EMEDIUMTYPE ? refuse_unknown(&p->copy, err) : explain(r, err);
+	r = r == -ERR_WRONG_BACKUP_KIND ? refuse_unknown(&p->copy, err) : explain(r, err);
 	p->pieces = portable_copy_pieces(&p->copy);
 	p->from = (struct restore_from){.ops = &portable_ops,
 					.options = *options,

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/fd.h"
+#include "base/model/errors.h"
 #include "base/model/remedy.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -231,8 +232,8 @@ bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg)
 
 	int r = locate_mounted(path, &at, &why);
 	const char *top = r == 0 ? at.mount.mountpoint : path;
-	r = r == -EMEDIUMTYPE ? reterr_set(&session.err, r, "%s", why.text)
-			      : session_open(&session, top, strlen(top));
+	r = r == -ERR_IN_SNAPSHOT ? reterr_set(&session.err, r, "%s", why.text)
+				  : session_open(&session, top, strlen(top));
 	*pin = '\0';
 	while (r == 0 && (r = send_call(&session)) == 0 && *pin) {
 		(void)snprintf(whole, sizeof(whole), "%s/%s", session.mount.mountpoint, pin);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "base/model/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/chain.h"
@@ -44,7 +45,8 @@ int attach_explain_unmounted(const struct attach_store *clone, struct reterr *er
 
 int attach_explain_unidentified(struct reterr *err)
 {
-	const int r = reterr_set(err, -ENOMEDIUM, "no valid manifest shows whose the bucket is");
+	const int r =
+		reterr_set(err, -ERR_BUCKET_EMPTY, "no valid manifest shows whose the bucket is");
 	return remedy_add(err, r, REMEDY_IDENTIFY);
 }
 
@@ -61,7 +63,7 @@ static int explain_tombstone(const struct manifest *tombstone, struct reterr *er
 {
 	if (tombstone->unauthenticated)
 		return manifest_refuse_unauthenticated(tombstone->n, err);
-	return reterr_set(err, -EIDRM,
+	return reterr_set(err, -ERR_DESTROYED,
 			  "host %s has begun to destroy this filesystem. If that was "
 			  "interrupted, repeat `protofs destroy URL`",
 			  tombstone->host);
@@ -81,10 +83,10 @@ static int explain_emptied(const struct attach_store *store, bool has_remains, s
 		text = "the bucket is empty, though this store was uploaded: it may be a bucket of the same name on another server";
 	else if (role_of(store) == REMEDY_MEMBER)
 		text = "the bucket is empty, though members of this cluster may have uploaded";
-	(void)advise(store, reterr_set(err, -ENOMEDIUM, "%s", text), REMEDY_REFILL, err);
+	(void)advise(store, reterr_set(err, -ERR_BUCKET_EMPTY, "%s", text), REMEDY_REFILL, err);
 	if (err)
 		err->answered = true;
-	return -ENOMEDIUM;
+	return -ERR_BUCKET_EMPTY;
 }
 
 static int explain_rolled_back(const struct attach_store *store, const struct manifest *newest,
@@ -165,7 +167,7 @@ static int explain_holder(const struct manifest *newest, struct reterr *err)
 		advice = "It leads a cluster, which never releases its bucket.";
 	else if (newest->mark == MARK_STOPPED)
 		advice = "Run `protofs release STORE` there, with its directory or URL.";
-	return reterr_set(err, -EUSERS,
+	return reterr_set(err, -ERR_BUCKET_HELD,
 			  "host %s holds the bucket%s. %s If that host is gone for good, add -o "
 			  "claim_from=%016" PRIx64 ", which gives up what it has not uploaded",
 			  newest->host,
@@ -202,7 +204,7 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 		return reterr_set(err, -ENOENT, "no store was ever uploaded there: check the URL");
 	case CASE_REMAINS:
 		return reterr_set(
-			err, -ENOMEDIUM,
+			err, -ERR_BUCKET_EMPTY,
 			"it holds objects of a filesystem, but no manifest (roots/). Restore "
 			"the manifests; for a new filesystem, choose an empty prefix");
 	case CASE_EMPTIED:

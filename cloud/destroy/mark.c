@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/model/errors.h"
 #include "cloud/backend/probe.h"
 #include "cloud/destroy/destroy.h"
 #include "cloud/manifest/timeline.h"
@@ -20,7 +21,8 @@ static int survey_remains(struct destroy *destroy, struct block_store *remote, s
 	if (bucket->content == ATTACH_UNREADABLE)
 		return reterr_set(err, bucket->detail.code, "%s", bucket->detail.text);
 	return bucket->content == ATTACH_FILESYSTEM
-		       ? reterr_set(err, -EUSERS, "another machine is creating a filesystem there")
+		       ? reterr_set(err, -ERR_BUCKET_HELD,
+				    "another machine is creating a filesystem there")
 		       : 0;
 }
 
@@ -50,7 +52,7 @@ static int survey_newest(struct destroy *destroy, struct block_store *remote, st
 		return r;
 	*bucket = (struct attach_bucket){.content = ATTACH_UNREADABLE};
 	r = manifest_get(remote, destroy->n, &bucket->detail, &newest, &bucket->hash, NULL);
-	if (r == -EBADMSG || r == -ENOKEY || r == -EMEDIUMTYPE)
+	if (r == -EBADMSG || r == -ENOKEY || r == -ERR_WRONG_ENCODING)
 		return 0;
 	if (r < 0)
 		return reterr_set(err, r, "%s", bucket->detail.text);
@@ -113,13 +115,14 @@ static int check_holder(const struct destroy *destroy, struct reterr *err)
 	if (decision.verdict == VERDICT_CLAIM && destroy->claim_from &&
 	    destroy->claim_from != newest->session)
 		return reterr_set(
-			err, -EUSERS,
+			err, -ERR_BUCKET_HELD,
 			"host %s has used it since the claim that --claim-from names. To destroy it anyway, omit that option",
 			newest->host);
 	if (decision.verdict == VERDICT_CLAIM || decision.found == CASE_DESTROYING)
 		return 0;
 	return reterr_set(
-		err, -EUSERS, "host %s holds it. %s add --claim-from %016" PRIx64, newest->host,
+		err, -ERR_BUCKET_HELD, "host %s holds it. %s add --claim-from %016" PRIx64,
+		newest->host,
 		uuid_is_zero(&newest->cluster)
 			? "Unmount it there. If it is not mounted, or that host is gone for good,"
 			: "Stop all members of its cluster, and then",
@@ -179,7 +182,7 @@ int destroy_mark(struct destroy *destroy, struct block_store *stored, struct ret
 		r = survey_newest(destroy, stored, err);
 	if (r == 0 && !destroy_has_begun(destroy))
 		return reterr_set(
-			err, -EUSERS,
+			err, -ERR_BUCKET_HELD,
 			"another machine has changed it meanwhile, so nothing was deleted: see `protofs owner`");
 	return r;
 }

@@ -25,6 +25,7 @@
 #include "base/hex.h"
 #include "base/invariant.h"
 #include "base/le.h"
+#include "base/model/errors.h"
 #include "net/crypto_error.h"
 
 #define MAGIC "{\"version\":3}\n"
@@ -294,7 +295,7 @@ int object_format(struct slice start, struct codec_format *ret)
 		return 0;
 	}
 	if (slice_starts_with(start, "{\"version\":1000,"))
-		return -EIDRM;
+		return -ERR_DESTROYED;
 	if (!slice_starts_with(start, "{\"version\":1,") &&
 	    !slice_starts_with(start, "{\"version\":2,") &&
 	    !slice_starts_with(start, "{\"version\":4,"))
@@ -306,7 +307,7 @@ int object_format(struct slice start, struct codec_format *ret)
 int object_refuse_tombstone(struct reterr *err)
 {
 	return reterr_set(
-		err, -EIDRM,
+		err, -ERR_DESTROYED,
 		"this filesystem is being destroyed. If that was interrupted, repeat `protofs destroy URL`");
 }
 
@@ -347,7 +348,7 @@ static int check_format(const struct codec_options *options, const uint8_t *key_
 			name);
 	if (compressed == options->compress)
 		return 0;
-	return reterr_set(err, -EMEDIUMTYPE,
+	return reterr_set(err, -ERR_WRONG_ENCODING,
 			  "%s is %scompressed, unlike this store's objects, and formats cannot be "
 			  "mixed: check the URL",
 			  name, compressed ? "" : "not ");
@@ -412,7 +413,7 @@ int object_open(struct object_coder *coder, const char *name, struct slice start
 	struct codec_format format;
 
 	int r = object_format(start, &format);
-	if (r == -EIDRM)
+	if (r == -ERR_DESTROYED)
 		return object_refuse_tombstone(err);
 	if (r == -EPROTONOSUPPORT)
 		return reterr_set(err, r, "%s has an unknown format: use a newer protofs", name);

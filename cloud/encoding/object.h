@@ -50,13 +50,13 @@ MUST_CHECK int object_encode(struct object_coder *coder, const char *name, struc
 
 /*
  * The format that an object's first bytes claim. Only a manifest can be told to be plain. -EBADMSG;
- * -EPROTONOSUPPORT an unknown cipher or chunk size; -EIDRM a tombstone (destroy/destroy.h).
+ * -EPROTONOSUPPORT an unknown cipher or chunk size; -ERR_DESTROYED a tombstone (destroy/destroy.h).
  */
 MUST_CHECK int object_format(struct slice start, struct codec_format *ret);
-/* Explains and returns that -EIDRM. */
+/* Explains and returns that -ERR_DESTROYED. */
 int object_refuse_tombstone(struct reterr *err);
 
-/* For a reader of plain objects: -ENOKEY or -EMEDIUMTYPE if NAME is encoded, otherwise 0. */
+/* For a reader of plain objects: -ENOKEY or -ERR_WRONG_ENCODING if NAME is encoded, otherwise 0. */
 MUST_CHECK int object_refuse_encoded(const char *name, struct slice start, struct reterr *err);
 
 /* Whether TEXT, a manifest as protofs prints it, carries deltas. */

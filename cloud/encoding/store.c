@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/lock.h"
+#include "base/model/errors.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/encoding/cipher.h"
@@ -183,7 +184,7 @@ int codec_probe(struct block_store *store, struct reterr *err, struct codec_form
 			r = object_format((struct slice){.data = start, .size = got}, ret);
 		if (r == 0)
 			return 0;
-		if (r == -EIDRM)
+		if (r == -ERR_DESTROYED)
 			return object_refuse_tombstone(err);
 		if (r != -EBADMSG && r != -ENOENT)
 			return reterr_set(
@@ -378,7 +379,7 @@ static int inspect(struct codec_store *store, struct workspace *work, const char
 	struct reterr why = {0};
 	int r = blame(store, work, fetch_header(store, work, key, &why, ret), &why);
 
-	if (r == -EBADMSG || r == -EIDRM || (r == 0 && ret->stored_size != stored_size)) {
+	if (r == -EBADMSG || r == -ERR_DESTROYED || (r == 0 && ret->stored_size != stored_size)) {
 		*ret = (struct object_header){.first_frame = BLOCK_NO_FRAME};
 		return 0;
 	}

@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "base/compare.h"
+#include "base/model/errors.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wave.h"
 #include "cloud/encoding/object.h"
@@ -220,7 +221,7 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 		 struct hash *ret_hash, struct block_head *ret_head)
 {
 	int r = get_from(store, n, err, ret, ret_hash, ret_head);
-	if (r != -EIDRM)
+	if (r != -ERR_DESTROYED)
 		return r;
 	/* A tombstone is never encoded. Even without a valid tag it occupies its number, and so fences. */
 	CLEANUP(manifest_done) struct manifest plain = {0};
@@ -242,7 +243,7 @@ int manifest_refuse_unauthenticated(uint64_t n, struct reterr *err)
 	char key[BLOCK_KEY_MAX + 1];
 
 	return reterr_set(
-		err, -EIDRM,
+		err, -ERR_DESTROYED,
 		"%s marks this filesystem as being destroyed, but was not written with its key. "
 		"If you began that, finish with `protofs destroy --force URL`. "
 		"Otherwise delete that object, and check who can write to the bucket",

@@ -66,7 +66,7 @@ MUST_CHECK int manifest_find_last(struct block_store *store, uint64_t hint, stru
 MUST_CHECK int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err,
 				  uint64_t *ret);
 
-/* Explains that tombstone N is unauthenticated, and returns -EIDRM. */
+/* Explains that tombstone N is unauthenticated, and returns -ERR_DESTROYED. */
 int manifest_refuse_unauthenticated(uint64_t n, struct reterr *err);
 
 /* Reads manifest N. -ENOENT; -EBADMSG invalid, or has another number. RET_HEAD may be NULL. */

@@ -2,6 +2,7 @@
  * A poll lists the manifests from the applied one on. Asking for the next number by name would be
  * cheaper, but its absence also describes a manifest that has expired, and an emptied bucket.
  */
+#include "base/model/errors.h"
 #include "cloud/manifest/timeline.h"
 
 #include <errno.h>
@@ -63,7 +64,7 @@ static int fence_after(struct fence *fence, uint64_t n, struct reterr *err)
 	if (r < 0)
 		return r;
 	if (fence->session != 0 && manifest.session != fence->session)
-		return reterr_set(err, -EUSERS, "host %s has claimed the bucket first",
+		return reterr_set(err, -ERR_BUCKET_HELD, "host %s has claimed the bucket first",
 				  manifest.host);
 	r = timeline_claim(fence->store, &manifest, &hash, fence->writer, err);
 	if (r != -EEXIST || !manifest.policy.synchronous || manifest.mark != MARK_HELD ||

@@ -93,7 +93,7 @@ MUST_CHECK int manifest_feed_poll(struct block_store *store, uint64_t applied, s
 
 /*
  * Fences the remote's owner with a claim of WRITER. N is a recent manifest. -EBUSY the owner was faster
- * every time; -EUSERS the newest manifest is not of SESSION (0: any); the errors of manifest_get()
+ * every time; -ERR_BUCKET_HELD the newest manifest is not of SESSION (0: any); the errors of manifest_get()
  * and of a put.
  */
 MUST_CHECK int manifest_feed_fence(struct block_store *store, uint64_t n, uint64_t session,

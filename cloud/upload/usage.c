@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "base/thread/backoff.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/uploader.h"
@@ -189,7 +190,7 @@ void upload_usage_follow(struct uploader *u, const struct upload_step *step,
 	mutex_lock(&metering->lock);
 	/* Another writer has changed the remote, or it has lost its objects. */
 	if (step->kind == UPLOAD_RECOVER || result->fenced || result->empty ||
-	    result->r == -ENOMEDIUM) {
+	    result->r == -ERR_BUCKET_EMPTY) {
 		ledger_close(&metering->ledger);
 		u->census = (struct upload_census){.number = u->census.number + 1};
 		u->indexer.surveyed = false;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "base/model/layout.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/control_message.h"
@@ -161,7 +162,7 @@ static int add_on_leader(struct service *service, struct cluster_config *ret, st
 	add.request = &request;
 	add.answer = &answer;
 	int r = serve_add(&add, err);
-	if (r == -EREMCHG) {
+	if (r == -ERR_NOT_LEADER) {
 		cluster_status(service->cluster, &status);
 		for (unsigned i = 0; i < status.count; i++)
 			if (status.members[i].member.node == status.leader)
@@ -400,9 +401,10 @@ void control_reply(struct cluster *cluster, struct link *link, int r, const stru
 	struct control_failure failure = {.code = r};
 
 	if (r < 0) {
-		if (r == -EREMCHG && cluster)
+		if (r == -ERR_NOT_LEADER && cluster)
 			name_leader(cluster, &failure);
-		if (r == -EREMCHG && payload->size > 0 && payload->size < sizeof(failure.warning))
+		if (r == -ERR_NOT_LEADER && payload->size > 0 &&
+		    payload->size < sizeof(failure.warning))
 			memcpy(failure.warning, payload->data, payload->size);
 		(void)snprintf(failure.text, sizeof(failure.text), "%s",
 			       err->code ? err->text : strerror(-r));

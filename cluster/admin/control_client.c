@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/model/errors.h"
 #include "cluster/consensus/state.h"
 #include "cluster/transport/identity.h"
 
@@ -66,7 +67,7 @@ static int call_on(const struct identity *identity, struct link *link,
 		link->ops->free(link);
 		if (r == 0 && request->type == CONTROL_PROMOTE && failure.warning[0])
 			return buf_append_text(ret, failure.warning);
-		if (r != -EREMCHG || failure.leader == 0 || hops == HOPS_MAX)
+		if (r != -ERR_NOT_LEADER || failure.leader == 0 || hops == HOPS_MAX)
 			return r;
 		r = dial(identity, failure.address, failure.leader, &link, err);
 		if (r < 0)
@@ -102,7 +103,7 @@ int control_ask(const struct identity *identity, const struct member *member,
 static bool is_unreachable(int r)
 {
 	return r == -ECONNREFUSED || r == -ETIMEDOUT || r == -EPIPE || r == -EHOSTUNREACH ||
-	       r == -ENETUNREACH || r == -ENOENT || r == -ENOMEDIUM;
+	       r == -ENETUNREACH || r == -ENOENT || r == -ERR_BLANK_PEER;
 }
 
 int control_call_any(const struct identity *identity, const struct control_request *request,

@@ -63,7 +63,7 @@ MUST_CHECK int control_read_request(uint8_t type, struct slice payload,
 
 struct control_failure {
 	int code;        /* -errno */
-	uint32_t leader; /* with -EREMCHG: the redirect target */
+	uint32_t leader; /* with -ERR_NOT_LEADER: the redirect target */
 	char address[MEMBER_ADDRESS_MAX + 1];
 	char text[RETERR_TEXT_SIZE];
 	char warning[RETERR_TEXT_SIZE]; /* of a leader that has handed over; optional on the wire */

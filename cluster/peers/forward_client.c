@@ -7,6 +7,7 @@
 
 #include <errno.h>
 
+#include "base/model/errors.h"
 #include "base/thread/waiting.h"
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
@@ -136,7 +137,7 @@ static int take_connection(const struct forwarding *a, struct pooled_link **ret)
 
 /* ---- With a connection, and without LOCK ----------------------------------------------------- */
 
-/* -EREMCHG: the leader is unreachable, and nothing was sent. */
+/* -ERR_NOT_LEADER: the leader is unreachable, and nothing was sent. */
 static int ensure_connected(const struct forwarding *a, struct pooled_link *connection)
 {
 	const struct net *net = &a->cluster->net;
@@ -151,7 +152,7 @@ static int ensure_connected(const struct forwarding *a, struct pooled_link *conn
 	if (connection->link || net->dial(net->arg, &a->leader, &connection->link, NULL) == 0)
 		return 0;
 	connection->link = NULL;
-	return -EREMCHG;
+	return -ERR_NOT_LEADER;
 }
 
 static int receive_answer(const struct forwarding *a, struct link *link, struct answer *ret)
@@ -174,7 +175,7 @@ static int receive_answer(const struct forwarding *a, struct link *link, struct 
 
 /* ---- Under LOCK, which is released during I/O ------------------------------------------------ */
 
-/* -EREMCHG: the request had no effect, and can be retried. */
+/* -ERR_NOT_LEADER: the request had no effect, and can be retried. */
 static int exchange(const struct forwarding *a, struct pooled_link *connection,
 		    const struct request *request, struct answer *ret)
 {
@@ -188,8 +189,8 @@ static int exchange(const struct forwarding *a, struct pooled_link *connection,
 		pooled_link_close(connection);
 	connection->used_ms = clock_now_ms();
 	mutex_lock(&a->cluster->lock);
-	if (r == 0 && ret->result.code == -EREMCHG)
-		return -EREMCHG;
+	if (r == 0 && ret->result.code == -ERR_NOT_LEADER)
+		return -ERR_NOT_LEADER;
 	return r < 0 ? r : wait_for_copy(a, request, ret);
 }
 
@@ -221,11 +222,11 @@ int cluster_forward(struct cluster *cluster, const struct request *request,
 
 	mutex_lock(&cluster->lock);
 	/* Retry: the leader may have just died, or may still be opening its store. */
-	while ((r = ask_once(&a, request, until_ms, &answer)) == -EREMCHG &&
+	while ((r = ask_once(&a, request, until_ms, &answer)) == -ERR_NOT_LEADER &&
 	       clock_now_ms() < until_ms)
 		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
 	mutex_unlock(&cluster->lock);
-	if (r == -EREMCHG)
+	if (r == -ERR_NOT_LEADER)
 		return reterr_set(
 			err, -EROFS,
 			"this member cannot reach the leader of its cluster, member %u at %s",

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/model/errors.h"
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
 #include "cluster/services/services.h"
@@ -19,7 +20,7 @@ static int check_forwarder(struct cluster *cluster, uint32_t node, struct reterr
 	if (!cluster_config_find(&cluster->core.state.config, node))
 		return reterr_set(err, -EACCES, "this member was removed from its cluster");
 	if (is_over(cluster) || cluster->core.phase != CORE_LEADER)
-		return reterr_set(err, -EREMCHG, "member %u is not the leader",
+		return reterr_set(err, -ERR_NOT_LEADER, "member %u is not the leader",
 				  cluster->identity.node);
 	return 0;
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/runtime/wake.h"
@@ -126,7 +127,7 @@ int cluster_check_leader(struct cluster *cluster, struct reterr *err)
 	/* While etcd takes no writes, no election replaces a leader that has fallen silent. */
 	if (!leader || (core_uses_etcd(core) && !core_hears_leader(core)))
 		return explain_no_leader(cluster, err);
-	return reterr_set(err, -EREMCHG, "only the leader can do that. It is member %u, %s",
+	return reterr_set(err, -ERR_NOT_LEADER, "only the leader can do that. It is member %u, %s",
 			  leader->node, leader->address);
 }
 

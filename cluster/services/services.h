@@ -33,7 +33,7 @@ void coordination_bypass(struct cluster *cluster);
 
 /* members.c: what other services need of the membership. */
 
-/* Under LOCK. 0 on the leader; -EREMCHG, and ERR names the leader; -EAGAIN: there is none. */
+/* Under LOCK. 0 on the leader; -ERR_NOT_LEADER, and ERR names the leader; -EAGAIN: there is none. */
 MUST_CHECK int cluster_check_leader(struct cluster *cluster, struct reterr *err);
 
 /* transfer.c: automatic leadership transfer. */

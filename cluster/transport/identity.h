@@ -72,7 +72,7 @@ struct listener;
 MUST_CHECK int tls_check_files(const struct identity *identity, struct reterr *err);
 
 /*
- * Connects to member NODE at ADDRESS. -EACCES: the server's certificate is not NODE's; -ENOMEDIUM:
+ * Connects to member NODE at ADDRESS. -EACCES: the server's certificate is not NODE's; -ERR_BLANK_PEER:
  * the server claims to be a blank peer.
  */
 MUST_CHECK int link_dial(const struct identity *identity, const char *address, uint32_t node,

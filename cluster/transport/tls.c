@@ -20,6 +20,7 @@
 #include "base/invariant.h"
 #include "base/le.h"
 #include "base/lock.h"
+#include "base/model/errors.h"
 #include "cluster/transport/certificate.h"
 
 enum {
@@ -399,14 +400,15 @@ static bool claims_to_be_blank(const struct tls_link *link)
 	       certificate_node(sk_X509_value(chain, 0)) == IDENTITY_BLANK_NODE;
 }
 
-/* Turns the handshake error R into -EACCES or -ENOMEDIUM if certificate verification caused it. */
+/* Turns the handshake error R into -EACCES or -ERR_BLANK_PEER if certificate verification caused it. */
 static int why_not_trusted(const struct tls_link *link, int r, struct reterr *err)
 {
 	long verified = SSL_get_verify_result(link->ssl);
 	if (r != -EPROTO || verified == X509_V_OK)
 		return r;
 	if (claims_to_be_blank(link))
-		return reterr_set(err, -ENOMEDIUM, "it is a blank peer that is waiting to join");
+		return reterr_set(err, -ERR_BLANK_PEER,
+				  "it is a blank peer that is waiting to join");
 	return reterr_set(err, -EACCES,
 			  "the peer has no certificate of this cluster: %s. If only one of the two "
 			  "has new certificates, the other needs `protofs cluster renew`",

@@ -37,7 +37,7 @@ enum tls_side { TLS_CLIENT, TLS_SERVER };
 
 /*
  * Advances the handshake without blocking. 0: done, and link.peer is set; positive: poll(2) events
- * to wait for; -EACCES: untrusted; -ENOMEDIUM: a blank peer; -EPROTO: not TLS; -EPIPE: disconnected.
+ * to wait for; -EACCES: untrusted; -ERR_BLANK_PEER: a blank peer; -EPROTO: not TLS; -EPIPE: disconnected.
  */
 MUST_CHECK int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr *err);
 /* The same, waiting until it is done. */

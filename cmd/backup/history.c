@@ -10,6 +10,7 @@
 #include "admin/backup/backup_dir.h"
 #include "admin/restore/restore_from.h"
 #include "base/fd.h"
+#include "base/model/errors.h"
 #include "base/model/layout.h"
 #include "base/text/utc.h"
 #include "cmd/backup/versions.h"
@@ -158,7 +159,7 @@ static int run(struct history *history, struct reterr *err)
 			print_range(history);
 		if (r == 0 && is_path && !options->json && isatty(STDOUT_FILENO))
 			(void)puts("add --since TIME to list the changes of its files");
-		if (r == 0 || (is_path && r != -ENXIO && r != -ENOMEDIUM))
+		if (r == 0 || (is_path && r != -ENXIO && r != -ERR_NO_BACKUP))
 			return r < 0 ? reterr_set(err, r, "%s", store_why(&why, r)) : 0;
 	}
 	if (is_path)

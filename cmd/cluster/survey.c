@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/buf.h"
+#include "base/model/errors.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/transport/address.h"
 
@@ -27,7 +28,7 @@ static enum reach probe(const struct identity *identity, const struct member *me
 	struct link *link;
 
 	int r = link_dial(identity, member->address, member->node, PROBE_MS, &link, NULL);
-	if (r == -ENOMEDIUM)
+	if (r == -ERR_BLANK_PEER)
 		return REACH_BLANK;
 	if (r < 0)
 		return r == -EACCES ? REACH_FOREIGN : REACH_NONE;

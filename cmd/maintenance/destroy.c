@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/model/errors.h"
 #include "base/text/utc.h"
 #include "cloud/backend/dir_remove.h"
 #include "cloud/s3/resolved.h"
@@ -75,7 +76,7 @@ static int survey(struct request *request, struct reterr *err)
 		return r;
 	if (destroy_has_begun(destroy) && (!destroy->distrusted || destroy->force))
 		return 0;
-	if (!request->keys.encrypt && destroy->bucket.detail.code != -EMEDIUMTYPE)
+	if (!request->keys.encrypt && destroy->bucket.detail.code != -ERR_WRONG_ENCODING)
 		return 0;
 	r = key_args_unlock(&request->keys, &request->settings, err);
 	return r < 0 ? r : survey_once(request, err);

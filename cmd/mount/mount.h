@@ -95,7 +95,7 @@ MUST_CHECK int mount_claim_check(const struct mount *mount, struct reterr *err);
 
 /*
  * Repeats STEP while the bucket is held or unreachable, until claim_timeout. Returns its last result:
- * -EUSERS another store holds the bucket. The process must be single-threaded.
+ * -ERR_BUCKET_HELD another store holds the bucket. The process must be single-threaded.
  */
 typedef int mount_claim_fn(struct mount *mount, struct reterr *err);
 MUST_CHECK int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *err);

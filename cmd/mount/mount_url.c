@@ -18,6 +18,7 @@
 
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/model/errors.h"
 #include "cloud/s3/resolved.h"
 #include "cmd/backup/clone.h"
 #include "cmd/common/key_args.h"
@@ -81,7 +82,7 @@ static int owns_bucket(const struct mount *mount, const struct destination *to, 
 	store_attach_survey(&settings, &store, &bucket);
 	bucket_format_done(&settings.format);
 	const int r = bucket.content == ATTACH_UNREADABLE ? bucket.detail.code : 0;
-	if (r < 0 && r != -EKEYREJECTED && r != -ENOKEY && r != -EMEDIUMTYPE)
+	if (r < 0 && r != -EKEYREJECTED && r != -ENOKEY && r != -ERR_WRONG_ENCODING)
 		return reterr_set(err, r, "%s", bucket.detail.text);
 	return attach_decide(&store, &bucket, ATTACH_WRITE).found == CASE_OURS;
 }
@@ -216,7 +217,8 @@ static int create(void *arg, struct reterr *err)
 	r = create_owner(mount, &to, err);
 	if (r < 0 && mount->options.claim &&
 	    store_attach_new(settings, ATTACH_CLAIM, true, NULL) == VERDICT_CLONE)
-		return reterr_set(err, -EUSERS, "another store has created the filesystem first");
+		return reterr_set(err, -ERR_BUCKET_HELD,
+				  "another store has created the filesystem first");
 	return r;
 }
 
@@ -224,7 +226,7 @@ static int create(void *arg, struct reterr *err)
 static int create_in_child(struct mount *mount, struct reterr *err)
 {
 	int r = child_call(create, mount, 0, err);
-	if (r == -EUSERS) /* a clone finds out who has won */
+	if (r == -ERR_BUCKET_HELD) /* a clone finds out who has won */
 		r = child_call(create, mount, 0, err);
 	mount->options.new_store = r == 0;
 	return r;

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/model/errors.h"
 #include "base/text/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -41,7 +42,7 @@ static int survey(struct owner *owner, struct attach_bucket *ret, struct reterr 
 	if (r != VERDICT_CLONE)
 		return r < 0 ? r : 0;
 	r = key_args_unlock(&owner->keys, &owner->settings, err);
-	if (r < 0 && r != -EIDRM) /* a tombstone needs no key */
+	if (r < 0 && r != -ERR_DESTROYED) /* a tombstone needs no key */
 		return r;
 	store_attach_survey(&owner->settings, &reader, ret);
 	if (ret->content == ATTACH_UNREADABLE)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/model/errors.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
 #include "store/attach/release.h"
@@ -57,7 +58,7 @@ void final_release(struct final_upload *upload, const struct reterr *obstacle,
 		return;
 	}
 	backlog->unreleased = true;
-	backlog->fenced = r == -EUSERS;
+	backlog->fenced = r == -ERR_BUCKET_HELD;
 	(void)snprintf(backlog->cause, sizeof(backlog->cause), "%s", store_why(&why, r));
 	log_error("'%s' has not released its bucket. The cause: %s", upload->path, backlog->cause);
 	if (!backlog->fenced)

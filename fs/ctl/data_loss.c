@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "fs/copy/copy.h"
 #include "fs/space/space.h"
 #include "fs/wal/in.h"
@@ -24,7 +25,7 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 			".protofs/.ctl/errors lists; any of these files may be old or missing\n");
 	if (cloud)
 		cloud->status(cloud->arg, &status);
-	if (r == 0 && status.error.code == -ENOMEDIUM)
+	if (r == 0 && status.error.code == -ERR_BUCKET_EMPTY)
 		r = buf_append_text(out, "cloud: upload to the empty bucket; data that only the "
 					 "previous bucket had stays missing\n");
 	copy_problem(request->fs, &copy);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/model/errors.h"
 #include "process/run/run_lease.h"
 #include "process/run/run_lock.h"
 #include "process/run/tripwire.h"
@@ -195,7 +196,7 @@ int programs_add_tripwire(struct programs *programs, struct slice request, int d
 		close(anchor);
 	programs->tripwire_count = count;
 	mutex_unlock(&programs->lock);
-	return fits ? 0 : -EUSERS;
+	return fits ? 0 : -ERR_TOO_MANY_COMMANDS;
 }
 
 /* The count falls last, so that no other worker replies before the signals are sent. */

@@ -81,7 +81,7 @@ void programs_remove(struct programs *programs, uint64_t ticket);
 /* What the supervisor of TICKET has to do: RUN_ORDER_RUN, RUN_ORDER_STOP or RUN_ORDER_KILL. */
 enum run_order programs_order(struct programs *programs, uint64_t ticket);
 
-/* Answers a supervisor's REQUEST for the FUSE DEVICE. -EUSERS: there are RUN_COMMANDS_MAX; or as tripwire_send(). */
+/* Answers a supervisor's REQUEST for the FUSE DEVICE. -ERR_TOO_MANY_COMMANDS: there are RUN_COMMANDS_MAX; or as tripwire_send(). */
 MUST_CHECK int programs_add_tripwire(struct programs *programs, struct slice request, int device);
 /* Kills the programs that have a tripwire. */
 void programs_trip(struct programs *programs);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/model/errors.h"
 #include "cloud/upload/hurry.h"
 #include "engine/engine.h"
 #include "process/log.h"
@@ -119,9 +120,9 @@ int acquire_put_claim(const struct acquire *how, struct reterr *err)
 
 static int refuse_take_over(const struct reterr *why, int r, struct reterr *err)
 {
-	return reterr_set(err, r == -EINVAL ? -EIO : r, "it cannot take over: %s%s",
-			  store_why(why, r),
-			  r == -ENOMEDIUM ? " on a mount without take_over and take_back" : "");
+	return reterr_set(
+		err, r == -EINVAL ? -EIO : r, "it cannot take over: %s%s", store_why(why, r),
+		r == -ERR_BUCKET_EMPTY ? " on a mount without take_over and take_back" : "");
 }
 
 static int prepare_take_over(struct store *store, const struct acquire *how,
@@ -223,7 +224,7 @@ static int confirm_claim(const struct store *store, const struct acquire *how, s
 		return refuse_read_only(store->engine, &why, err);
 	int r = store_cloud_claim(store->cloud, how->wait, err);
 	if (r < 0)
-		return r == -EROFS ? -EUSERS : r;
+		return r == -EROFS ? -ERR_BUCKET_HELD : r;
 	r = release_check_server(store, err);
 	/* If the journal were lost, this old position would make the store look deposed. */
 	return r < 0 ? r : position_remove(store->path, err);
@@ -276,7 +277,7 @@ static int check_claim(const struct store *store, struct reterr *err)
 	const int r = store_attach_claim(store, 0, &bucket, &decision, &why);
 	if (decision.verdict == VERDICT_WAIT)
 		return reterr_set(
-			err, -EUSERS,
+			err, -ERR_BUCKET_HELD,
 			"host %s holds the bucket. Unmount it there, or run `protofs release STORE` there",
 			bucket.newest.host);
 	if (decision.verdict == VERDICT_CREATE || decision.verdict == VERDICT_DEPOSED ||

@@ -48,7 +48,7 @@ struct acquire {
 /*
  * A mount with ATTACH_CLAIM repeats these two before it forks its daemon. The first puts nothing in the
  * bucket, and returns 1 if the second, step 3 -> 2, is needed. Either may replace the store.
- * -EUSERS another store holds the bucket; -EBADMSG the holder is DAMAGED; as attach_explain().
+ * -ERR_BUCKET_HELD another store holds the bucket; -EBADMSG the holder is DAMAGED; as attach_explain().
  */
 MUST_CHECK int acquire_decide(const struct acquire *how, struct reterr *err);
 MUST_CHECK int acquire_put_claim(const struct acquire *how, struct reterr *err);
@@ -126,7 +126,7 @@ MUST_CHECK int acquire_after_repair(struct store *store, const struct acquire *h
 
 /*
  * For a locked OWNER or RELEASED store without an uploader: moves its corrupt manifests from the end of
- * REMOTE to lost+found/. -EROFS they follow another store's; -ENOMEDIUM no manifest is valid, which only
+ * REMOTE to lost+found/. -EROFS they follow another store's; -ERR_BUCKET_EMPTY no manifest is valid, which only
  * ACQUIRE_EMPTY accepts.
  */
 MUST_CHECK int acquire_clear_corrupt_end(const struct store *store, struct block_store *remote,

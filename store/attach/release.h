@@ -10,13 +10,13 @@ struct store;
 /* After store_cloud_claim(): -ENOTSUP the server could let two claims succeed. */
 MUST_CHECK int release_check_server(const struct store *store, struct reterr *err);
 
-/* For an open STORE that has no writer left. -EBUSY its bucket lacks something; -EUSERS it is fenced. */
+/* For an open STORE that has no writer left. -EBUSY its bucket lacks something; -ERR_BUCKET_HELD it is fenced. */
 MUST_CHECK int release_check_uploaded(const struct store *store, struct reterr *err);
 
 /*
  * From state 1 or 2 to 3, for a locked STORE without an engine. It is read-only, or has passed that check and was
  * closed without an error. One brief attempt, which may be repeated after any result. A clone that does
- * not hold the bucket has nothing to do. -EUSERS the store is deposed; as attach_explain().
+ * not hold the bucket has nothing to do. -ERR_BUCKET_HELD the store is deposed; as attach_explain().
  */
 MUST_CHECK int release_closed(const struct store *store, struct reterr *err);
 

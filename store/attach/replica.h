@@ -24,7 +24,7 @@ MUST_CHECK int replica_refresh(struct store *store, struct restore_point *ret, s
 /*
  * The same, but fences the owner before the last step, so that the clone has all that the owner
  * ever confirmed. After an error STORE is still read-only, and may try again. ATTACH_CLAIM is a
- * compare-and-swap: -EUSERS another store holds the bucket.
+ * compare-and-swap: -ERR_BUCKET_HELD another store holds the bucket.
  */
 MUST_CHECK int replica_fence(struct store *store, const struct acquire *how, struct reterr *err);
 

@@ -8,6 +8,7 @@
  */
 #include <errno.h>
 
+#include "base/model/errors.h"
 #include "engine/meta/superblock.h"
 #include "process/log.h"
 #include "store/attach/acquire.h"
@@ -87,7 +88,7 @@ static int claim(struct wake *wake, struct reterr *err)
 	r = release_put_mark(wake->store->settings, &wake->bucket, MARK_HELD, err);
 	if (r == 0)
 		r = decide(wake, err);
-	if (r == -EEXIST || r == -EUSERS)
+	if (r == -EEXIST || r == -ERR_BUCKET_HELD)
 		return 0;
 	if (r == 0)
 		r = follow_claims(wake, UPLOAD_RESUME_SAVE, err);

@@ -33,7 +33,7 @@ bool locate_is_url(const char *name);
 /*
  * A URL stands for its store in the state directory, or else for the one that this user has mounted.
  * Creates nothing, sends no request, and accesses a mount only if NAME lies below it. RET is zeroed on
- * failure. -ENOENT there is none; -ENOTUNIQ there are several; -EINVAL not a valid URL; -EMEDIUMTYPE
+ * failure. -ENOENT there is none; -ENOTUNIQ there are several; -EINVAL not a valid URL; -ERR_IN_SNAPSHOT
  * NAME lies in a snapshot, which a caller must not take for the present.
  */
 MUST_CHECK int locate(const char *name, struct location *ret, struct reterr *err);

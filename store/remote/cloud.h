@@ -54,7 +54,7 @@ MUST_CHECK int store_cloud_check_sizes(const struct settings *settings, uint64_t
 
 /*
  * Fails if REMOTE may be the wrong bucket for the directory STORE, which has uploaded and may be NULL:
- * -ENOMEDIUM it is empty; -EROFS it holds another filesystem; or the remote's errors.
+ * -ERR_BUCKET_EMPTY it is empty; -EROFS it holds another filesystem; or the remote's errors.
  */
 MUST_CHECK int store_cloud_check_bucket(struct block_store *remote, const char *store,
 					struct reterr *err);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/model/errors.h"
 #include "cloud/encoding/object.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -23,7 +24,7 @@ static int decode(struct object_coder *coder, size_t size)
 	if (r == 0 && header.size <= sizeof(plain))
 		r = object_decode(coder, NAME, &header, stored, size, plain, NULL);
 	invariant(r == 0 || r == -EBADMSG || r == -ENOKEY || r == -EKEYREJECTED ||
-		  r == -EMEDIUMTYPE || r == -EPROTONOSUPPORT);
+		  r == -ERR_WRONG_ENCODING || r == -EPROTONOSUPPORT);
 	return r;
 }
 

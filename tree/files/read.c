@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "base/thread/waiting.h"
 #include "tree/files/files.h"
 
@@ -245,7 +246,7 @@ MUST_CHECK static int read_followed(struct file_table *files, struct file *file,
 {
 	for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
 		int r = read_locked(files, file, data, size, offset, ret);
-		if (r != -ENOENT && r != -EREMCHG)
+		if (r != -ENOENT && r != -ERR_RUN_REPLACED)
 			return r;
 		r = log_follow(files->log->present, NULL);
 		if (r < 0 && r != -EAGAIN)

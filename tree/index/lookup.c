@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
+#include "base/model/errors.h"
 #include "base/thread/backoff.h"
 #include "engine/locate.h"
 #include "tree/index/index.h"
@@ -22,12 +23,12 @@ enum {
 
 /*
  * Returns 0 if a read that lost its run should be retried. A follower gets new runs from
- * log_follow(), which a file read blocks; the final -EREMCHG makes that read start over.
+ * log_follow(), which a file read blocks; the final -ERR_RUN_REPLACED makes that read start over.
  */
 MUST_CHECK static int prepare_retry(const struct tree_index *index, unsigned tries)
 {
 	if (tries == READ_TRIES_MAX)
-		return index->options->follows ? -EREMCHG : -EIO;
+		return index->options->follows ? -ERR_RUN_REPLACED : -EIO;
 	if (index->options->follows)
 		clock_sleep_ms(backoff_after(tries + 1, 1, UINT64_MAX));
 	return 0;
@@ -100,7 +101,7 @@ int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
 		if (set)
 			r = get_from_runs(index, set, key, at, ret);
 		run_set_put(set);
-	} while (r == -EREMCHG && (r = prepare_retry(of, ++tries)) == 0);
+	} while (r == -ERR_RUN_REPLACED && (r = prepare_retry(of, ++tries)) == 0);
 	return r;
 }
 
@@ -244,7 +245,7 @@ MUST_CHECK static int scan(struct tree_index *index, struct batch batch, item_fn
 		if (r == 0)
 			next = key_after(batch.to);
 		/* Compaction has removed a run. Resume at the next key. */
-		else if (r == -EREMCHG)
+		else if (r == -ERR_RUN_REPLACED)
 			r = prepare_retry(index, ++tries);
 		batch.from = next;
 	}

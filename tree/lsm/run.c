@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
+#include "base/model/errors.h"
 #include "engine/damage.h"
 #include "engine/locate.h"
 #include "engine/tier.h"
@@ -400,7 +401,7 @@ MUST_CHECK static int load_summaries(struct engine *e, struct run *run)
 		r = parse_summaries(summaries, size, run->block_count);
 	if (r < 0 || !atomic_compare_exchange_strong(&run->summaries, &none, summaries))
 		free(summaries);
-	return r == -ENOENT ? -EREMCHG : r;
+	return r == -ENOENT ? -ERR_RUN_REPLACED : r;
 }
 
 static bool block_is_selected(const struct run *run, size_t number,
@@ -444,7 +445,7 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 	int r = run_read(iter->engine, iter->run, block->bytes, block->size, position->offset);
 	if (r < 0) {
 		free(block);
-		return r == -ENOENT ? -EREMCHG : r;
+		return r == -ENOENT ? -ERR_RUN_REPLACED : r;
 	}
 	if (iter->cache)
 		run_cache_add(iter->cache, block);

@@ -1,7 +1,7 @@
 /*
  * A run is an immutable sorted table (an SSTable) in two identical segments. A run set lists the
  * current runs, newest first. Both are reference-counted, but compaction may still remove the
- * segments of a run. Reads then fail with -EREMCHG, and a newer run set has the same items.
+ * segments of a run. Reads then fail with -ERR_RUN_REPLACED, and a newer run set has the same items.
  */
 #ifndef PROTOFS_TREE_LSM_RUN_H
 #define PROTOFS_TREE_LSM_RUN_H

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
+#include "base/model/errors.h"
 #include "base/model/remedy.h"
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/carried.h"
@@ -29,7 +30,7 @@ static int probe_manifest(struct block_store *store, uint64_t n, const struct ha
 static bool is_foreign(int found)
 {
 	return found == -EEXIST || found == -EKEYREJECTED || found == -ENOKEY ||
-	       found == -EMEDIUMTYPE;
+	       found == -ERR_WRONG_ENCODING;
 }
 
 /*

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "base/thread/backoff.h"
 
 bool upload_in_backoff(const struct upload_backoff *backoff)
@@ -43,7 +44,7 @@ void upload_retry_later(struct upload_backoff *backoff, uint64_t now_ms,
 	if (upload_in_backoff(backoff) && now_ms < backoff->retry_ms)
 		return;
 	bool refused = result->r == -EACCES || result->r == -ENOENT || result->r == -EPERM ||
-		       result->r == -ENOSPC || result->r == -ENOMEDIUM;
+		       result->r == -ENOSPC || result->r == -ERR_BUCKET_EMPTY;
 	bool damage = result->local && result->r != -ENOSPC && result->r != -EDQUOT &&
 		      result->r != -ENOMEM;
 	enum uploader_state state = UPLOADER_WAITING;
@@ -94,7 +95,7 @@ void upload_retry_now(struct upload_backoff *backoff, uint64_t now_ms)
 
 int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms)
 {
-	if (!upload_in_backoff(backoff) || backoff->error.code != -ENOMEDIUM)
+	if (!upload_in_backoff(backoff) || backoff->error.code != -ERR_BUCKET_EMPTY)
 		return -ENOENT;
 	upload_retry_now(backoff, now_ms);
 	return 0;

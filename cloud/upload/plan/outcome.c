@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "base/invariant.h"
+#include "base/model/errors.h"
 #include "cloud/upload/plan/plan.h"
 
 /* ---- Serial steps --------------------------------------------------------------------------- */
@@ -287,7 +288,7 @@ static void judge_remote(struct upload_plan *plan, const struct upload_result *r
 static bool ends_backoff(const struct upload_plan *plan, enum upload_kind kind)
 {
 	/* An empty bucket accepts the transfers that were in flight when it was found empty. */
-	if (kind >= UPLOAD_BLOCK && plan->backoff.error.code == -ENOMEDIUM)
+	if (kind >= UPLOAD_BLOCK && plan->backoff.error.code == -ERR_BUCKET_EMPTY)
 		return false;
 	const bool is_request = kind >= UPLOAD_BLOCK || (kind >= UPLOAD_RECOVER &&
 							 kind != UPLOAD_SUM && kind < UPLOAD_PARTS);

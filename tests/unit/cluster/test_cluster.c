@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/model/errors.h"
 #include "cluster/consensus/state.h"
 #include "cluster/peers/peers.h"
 #include "cluster/run.h"
@@ -475,7 +476,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 	}
 	ck_assert_int_eq(cluster_remove(first->cluster, 1, &err), -EBUSY);
 	ck_assert_int_eq(cluster_remove(first->cluster, 9, &err), -ENOENT);
-	ck_assert_int_eq(cluster_remove(world->nodes[2].cluster, 3, &err), -EREMCHG);
+	ck_assert_int_eq(cluster_remove(world->nodes[2].cluster, 3, &err), -ERR_NOT_LEADER);
 	wait_in_sync(first);
 	stop(first);
 	atomic_store(&candidate, 2);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/model/errors.h"
 #include "cloud/encoding/object.h"
 #include "cloud/manifest/chain.h"
 #include "tests/lib/faulty_store.h"
@@ -265,9 +266,9 @@ END_TEST
 static const struct {
 	int written, opened, error; /* written -1: plain */
 } mismatches[] = {
-	{BOTH, OTHER_KEY, -EKEYREJECTED},  {BOTH, COMPRESSED, -ENOKEY},
-	{COMPRESSED, BOTH, -EKEYREJECTED}, {-1, BOTH, -EKEYREJECTED},
-	{-1, COMPRESSED, -EMEDIUMTYPE},
+	{BOTH, OTHER_KEY, -EKEYREJECTED},      {BOTH, COMPRESSED, -ENOKEY},
+	{COMPRESSED, BOTH, -EKEYREJECTED},     {-1, BOTH, -EKEYREJECTED},
+	{-1, COMPRESSED, -ERR_WRONG_ENCODING},
 };
 
 START_TEST(test_another_format_changes_nothing)
@@ -314,7 +315,7 @@ START_TEST(test_without_the_wrapper)
 		ck_assert_int_eq(codec_key_id(modes[_i].key, id), 0);
 	ck_assert_mem_eq(format.key_id, id, sizeof(id));
 	ck_assert_int_eq(manifest_get(remote, 2, &err, &manifest, &hash, NULL),
-			 modes[_i].encrypt ? -ENOKEY : -EMEDIUMTYPE);
+			 modes[_i].encrypt ? -ENOKEY : -ERR_WRONG_ENCODING);
 
 	/* Released versions hand the object to this parser. */
 	const struct slice text = {.data = raw, .size = read_raw("roots/00000000000000000002")};

@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/model/errors.h"
 #include "cloud/upload/evict_pass.h"
 #include "cloud/upload/uploader.h"
 #include "tests/lib/wait.h"
@@ -768,7 +769,7 @@ START_TEST(test_another_bucket)
 	source_model_append(&source, log_number, BLOCK);
 	start();
 	struct uploader_status status = wait_state(UPLOADER_PAUSED);
-	ck_assert_int_eq(status.error.code, -ENOMEDIUM);
+	ck_assert_int_eq(status.error.code, -ERR_BUCKET_EMPTY);
 	ck_assert_ptr_nonnull(strstr(status.error.text, ".ctl/attach-bucket"));
 	ck_assert_int_eq(block_store_list(below, "", "", count_key, &objects, NULL), 0);
 	ck_assert_uint_eq(objects, 0);

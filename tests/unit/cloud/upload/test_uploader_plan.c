@@ -1,4 +1,5 @@
 /* The upload plan in virtual time: its cost and its error handling. */
+#include "base/model/errors.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
@@ -398,7 +399,7 @@ START_TEST(test_a_concurrent_success_hides_no_failure)
 	ck_assert_ptr_nonnull(strstr(results[0].err.text, "--from BACKUP"));
 	ck_assert_int_eq(results[1].r, 0);
 	if (_i == 1)
-		results[0] = (struct upload_result){.r = -ENOMEDIUM};
+		results[0] = (struct upload_result){.r = -ERR_BUCKET_EMPTY};
 	for (size_t i = 0; i < 2; i++)
 		upload_plan_done_step(plan, now_ms, &steps[i], &results[i]);
 	ck_assert(_i == 0 ? plan->backoff.damage.broken == 1

@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 
 #include "base/fd.h"
+#include "base/model/errors.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/discovery.h"
 #include "cluster/admin/membership.h"
@@ -72,7 +73,7 @@ int cluster_add(struct cluster *cluster, const struct member *member, struct clu
 		struct reterr *err)
 {
 	if (cluster->identity.node != leader)
-		return reterr_set(err, -EREMCHG, "member %u writes", leader);
+		return reterr_set(err, -ERR_NOT_LEADER, "member %u writes", leader);
 	if (add_fails)
 		return reterr_set(err, add_fails, "it fails");
 	(void)pthread_mutex_lock(&lock);
@@ -88,7 +89,7 @@ int cluster_add(struct cluster *cluster, const struct member *member, struct clu
 int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	if (cluster->identity.node != leader)
-		return reterr_set(err, -EREMCHG, "member %u writes", leader);
+		return reterr_set(err, -ERR_NOT_LEADER, "member %u writes", leader);
 	(void)pthread_mutex_lock(&lock);
 	bool last = config.count > 0 && config.members[config.count - 1].node == node;
 	config.count -= last;
@@ -386,7 +387,7 @@ START_TEST(the_leader_removes_members)
 	ck_assert_int_eq(ask(&request, &answer, &err), -ENOENT);
 	ck_assert_str_eq(err.text, "there is no member 7");
 	leader = 0;
-	ck_assert_int_eq(ask(&request, &answer, &err), -EREMCHG);
+	ck_assert_int_eq(ask(&request, &answer, &err), -ERR_NOT_LEADER);
 	leader = 1;
 	request.node = 2;
 	ck_assert_int_eq(ask(&request, &answer, &err), 0);
