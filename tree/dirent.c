@@ -137,7 +137,7 @@ int tree_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_f
 		return -ENOTDIR;
 	if (after > ITEM_REST_MAX)
 		return 0;
-	if (tree->flusher && compaction_claim(tree->gc))
+	if (tree->flusher && compaction_take_due(tree->gc))
 		flusher_request_compaction(tree->flusher);
 	return index_each(tree->index, key_of(ITEM_NAME, directory, after), list_one, &listing);
 }

@@ -54,7 +54,7 @@ void huge_buffers_free(struct huge_buffers *buffers)
 	free(buffers);
 }
 
-static bool claim(struct huge_buffers *buffers, unsigned i)
+static bool take_buffer(struct huge_buffers *buffers, unsigned i)
 {
 	return !atomic_load(&buffers->taken[i]) && !atomic_exchange(&buffers->taken[i], true);
 }
@@ -62,7 +62,7 @@ static bool claim(struct huge_buffers *buffers, unsigned i)
 uint8_t *huge_buffers_take(struct huge_buffers *buffers)
 {
 	for (unsigned i = 0; i < buffers->count; i++)
-		if (claim(buffers, i))
+		if (take_buffer(buffers, i))
 			return buffers->first + i * buffers->size;
 	return aligned_alloc(BUFFER_ALIGNMENT, buffers->size);
 }
@@ -83,7 +83,7 @@ void huge_buffers_trim(struct huge_buffers *buffers)
 	if (buffers->size % (size_t)sysconf(_SC_PAGESIZE) != 0)
 		return;
 	for (unsigned from = 0, to = 0; from < buffers->count; from = ++to) {
-		while (to < buffers->count && claim(buffers, to))
+		while (to < buffers->count && take_buffer(buffers, to))
 			to++;
 		(void)madvise(buffers->first + from * buffers->size, (to - from) * buffers->size,
 			      MADV_DONTNEED);

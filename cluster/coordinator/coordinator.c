@@ -64,8 +64,8 @@ static void watch_core(struct coordinator *coordinator, struct core *core, uint6
 /* ---- Writes. Each returns whether it has filled the transaction RET -------------------------- */
 
 /* Replaces the key `leader`, whatever it was at the last read. */
-static void claim(const struct coordinator *coordinator, const struct core *core, uint64_t term,
-		  bool evicts, struct etcd_request *ret)
+static void put_leader(const struct coordinator *coordinator, const struct core *core,
+		       uint64_t term, bool evicts, struct etcd_request *ret)
 {
 	const struct leader_record leader = {
 		.member = core->node,
@@ -99,7 +99,7 @@ static bool publish(const struct coordinator *coordinator, const struct core *co
 	if (holder.member != core->node &&
 	    (holder.term > core->state.term || !(core_has_majority(core) || armed)))
 		return false;
-	claim(coordinator, core, core->state.term, armed && coordinator->pair.stalled, ret);
+	put_leader(coordinator, core, core->state.term, armed && coordinator->pair.stalled, ret);
 	record_expect(&coordinator->snapshot, "config", ret);
 	record_write_config(proposes ? &core->proposal.config : &core->state.config,
 			    &ret->writes[ret->write_count++]);
@@ -158,7 +158,7 @@ static bool campaign(struct coordinator *coordinator, const struct core *core,
 		return false;
 	coordinator->state = COORDINATOR_CAMPAIGNING;
 	coordinator->term = campaign_term(coordinator, core);
-	claim(coordinator, core, coordinator->term, false, ret);
+	put_leader(coordinator, core, coordinator->term, false, ret);
 	record_expect(&coordinator->snapshot, "term", ret);
 	return true;
 }
@@ -173,7 +173,7 @@ static bool next_write(struct coordinator *coordinator, const struct core *core,
 	if (coordinator->state == COORDINATOR_LEADING)
 		return publish(coordinator, core, ret);
 	if (coordinator->state == COORDINATOR_EVICTING && holder == core->node) {
-		claim(coordinator, core, coordinator->term, true, ret);
+		put_leader(coordinator, core, coordinator->term, true, ret);
 		return changes_anything(coordinator, ret);
 	}
 	if (coordinator->state != COORDINATOR_WATCHING)

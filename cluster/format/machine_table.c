@@ -46,13 +46,13 @@ int machine_table_advance(struct machine_table *table, uint32_t node, uint64_t h
 	return put(table, (struct machine_entry){node, get(table, node).generation + 1, hardware});
 }
 
-bool machine_table_refutes(const struct machine_table *known, const struct machine_table *claimed,
+bool machine_table_refutes(const struct machine_table *known, const struct machine_table *reported,
 			   uint32_t node)
 {
-	const struct machine_entry fact = get(known, node), claim = get(claimed, node);
+	const struct machine_entry fact = get(known, node), report = get(reported, node);
 
-	return fact.generation > claim.generation ||
-	       (fact.generation == claim.generation && fact.hardware != claim.hardware);
+	return fact.generation > report.generation ||
+	       (fact.generation == report.generation && fact.hardware != report.hardware);
 }
 
 int machine_table_merge(struct machine_table *table, const struct machine_table *from)

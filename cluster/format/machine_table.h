@@ -22,8 +22,8 @@ struct machine_table {
 
 /* Moves NODE to HARDWARE, in its next generation. -E2BIG. */
 MUST_CHECK int machine_table_advance(struct machine_table *table, uint32_t node, uint64_t hardware);
-/* Whether KNOWN shows that another machine has replaced the one that CLAIMED names for NODE. */
-bool machine_table_refutes(const struct machine_table *known, const struct machine_table *claimed,
+/* Whether KNOWN shows that another machine has replaced the one that REPORTED names for NODE. */
+bool machine_table_refutes(const struct machine_table *known, const struct machine_table *reported,
 			   uint32_t node);
 /* Takes the later generations of FROM. Returns 1 if there were any. -E2BIG. */
 MUST_CHECK int machine_table_merge(struct machine_table *table, const struct machine_table *from);

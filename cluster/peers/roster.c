@@ -58,15 +58,15 @@ static bool is_removed(const struct cluster *cluster, uint32_t node, const struc
 
 bool roster_refuses(struct cluster *cluster, struct link *link, const struct message *message)
 {
-	const struct cluster_config claimed = {.term = message->config_term,
-					       .number = message->config_number};
+	const struct cluster_config reported = {.term = message->config_term,
+						.number = message->config_number};
 
 	/* All other messages are accepted only on the connection of an accepted LEAD. */
 	if (message->type != MESSAGE_VOTE && message->type != MESSAGE_LEAD)
 		return false;
 	mutex_lock(&cluster->lock);
 	const bool removed = is_removed(cluster, link->peer, message);
-	const bool outdated = cluster_config_compare(&claimed, &cluster->core.state.config) < 0;
+	const bool outdated = cluster_config_compare(&reported, &cluster->core.state.config) < 0;
 	const struct message reply = {.type = MESSAGE_VOTED,
 				      .flags = (message->flags & MESSAGE_PRE_VOTE) |
 					       MESSAGE_REMOVED,

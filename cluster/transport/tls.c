@@ -391,8 +391,8 @@ struct link *tls_link_public(struct tls_link *link)
 
 /* ---- The handshake ---------------------------------------------------------------------------- */
 
-/* The claim is not authenticated, and only selects the error. */
-static bool claims_to_be_blank(const struct tls_link *link)
+/* This is not authenticated, and only selects the error. */
+static bool says_it_is_blank(const struct tls_link *link)
 {
 	STACK_OF(X509) *chain = SSL_get_peer_cert_chain(link->ssl);
 
@@ -406,7 +406,7 @@ static int why_not_trusted(const struct tls_link *link, int r, struct reterr *er
 	long verified = SSL_get_verify_result(link->ssl);
 	if (r != -EPROTO || verified == X509_V_OK)
 		return r;
-	if (claims_to_be_blank(link))
+	if (says_it_is_blank(link))
 		return reterr_set(err, -ERR_BLANK_PEER,
 				  "it is a blank peer that is waiting to join");
 	return reterr_set(err, -EACCES,

@@ -102,7 +102,7 @@ bool interrupt_poll(struct interrupt_watch *watch)
 		if (!should_interrupt(wait, now - wait->signalled_ms) ||
 		    !interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED))
 			continue;
-		/* WAIT stays valid: interrupt_claim() blocks until it has left the list. */
+		/* WAIT stays valid: interrupt_take_reply() blocks until it has left the list. */
 		mutex_unlock(&watch->lock);
 		fuse_req_interrupt_func(wait->req, NULL, NULL);
 		(void)fuse_reply_err(wait->req, EINTR);
@@ -163,7 +163,7 @@ void interrupt_arm(struct interrupt_wait *wait, struct interrupt_watch *watch, s
 	(void)fuse_reply_err(req, EINTR);
 }
 
-bool interrupt_claim(struct interrupt_wait *wait)
+bool interrupt_take_reply(struct interrupt_wait *wait)
 {
 	if (!interrupt_armed(wait))
 		return true;

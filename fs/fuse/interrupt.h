@@ -8,7 +8,7 @@
  * The kernel reports only the first signal of a request. So a caller who survives it is watched from then on, since a
  * later signal may kill it.
  *
- * Two threads may want to answer a request: the one that runs the operation, and the one that sees the signal. interrupt_claim()
+ * Two threads may want to answer a request: the one that runs the operation, and the one that sees the signal. interrupt_take_reply()
  * decides. The loser must not touch the request, which no longer exists.
  */
 #ifndef PROTOFS_FS_FUSE_INTERRUPT_H
@@ -94,7 +94,7 @@ void interrupt_arm(struct interrupt_wait *wait, struct interrupt_watch *watch, s
  * Returns true if the thread that calls this must answer the request, and false if it was answered with EINTR. WAIT can be
  * freed afterwards.
  */
-MUST_CHECK bool interrupt_claim(struct interrupt_wait *wait);
+MUST_CHECK bool interrupt_take_reply(struct interrupt_wait *wait);
 
 static inline bool interrupt_armed(const struct interrupt_wait *wait)
 {

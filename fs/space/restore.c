@@ -146,7 +146,7 @@ static void report_hidden_files(struct fs_request *request, struct tree *restore
 /* ---- Importing a segment --------------------------------------------------------------------- */
 
 /* Logs the auxiliary files imported from version 0.1.0, so that no restored tree replaces them. */
-MUST_CHECK static int claim_adopted(struct fs_request *request)
+MUST_CHECK static int log_adopted(struct fs_request *request)
 {
 	struct tree *tree = space_tree(space_of(request));
 	struct engine_segment *segment;
@@ -196,7 +196,7 @@ int space_restore(struct fs_request *request, const struct uuid *uuid, struct en
 	if (first_format < ENGINE_FORMAT_OURS_MIN)
 		return engine_import(request->engine, uuid, stage, &request->err);
 	mutex_lock(&space->importing);
-	int r = claim_adopted(request);
+	int r = log_adopted(request);
 	if (r == 0 && tree_has_own_log(space_tree(space)))
 		r = open_restored(space, &before, &request->err);
 	if (r == 0)

@@ -247,9 +247,9 @@ void files_prefetch(struct file_table *files, const struct file_request *read);
  * Records READ, which has met scattered data, and returns the file range that its thread is to announce
  * to the disk. That is empty if an earlier read has covered it.
  */
-struct range files_claim_window(struct file_table *files, const struct file_request *read);
+struct range files_advance_window(struct file_table *files, const struct file_request *read);
 /* Likewise for contiguous data, and the range to load into read buffers. */
-struct range files_claim_buffers(struct file_table *files, const struct file_request *read);
+struct range files_advance_buffers(struct file_table *files, const struct file_request *read);
 /* Call before a read, with no lock held. Returns true if the range is scattered, and thus announced. */
 bool files_read_ahead(struct file_table *files, uint64_t inode, uint64_t offset, size_t size);
 /* Implements tree_read(). */

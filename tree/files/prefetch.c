@@ -204,7 +204,7 @@ static struct file_stream *record(struct file_streams *streams, const struct fil
 /* ---- Announcing ---- */
 
 /* Whole windows, because only the extents of one window can share a request. */
-struct range files_claim_window(struct file_table *files, const struct file_request *read)
+struct range files_advance_window(struct file_table *files, const struct file_request *read)
 {
 	struct file_streams *streams = &files->scattered_streams;
 	uint64_t from = read->offset, to = read->offset + read->size;
@@ -230,7 +230,7 @@ struct range files_claim_window(struct file_table *files, const struct file_requ
  * A wrong guess costs whole buffers. So only a read in order extends the window, and a stream that
  * began within the file, as a long random read does, earns it slowly.
  */
-struct range files_claim_buffers(struct file_table *files, const struct file_request *read)
+struct range files_advance_buffers(struct file_table *files, const struct file_request *read)
 {
 	struct file_streams *streams = &files->contiguous_streams;
 

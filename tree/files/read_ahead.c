@@ -38,8 +38,8 @@ static bool is_scattered(struct file_table *files, const struct file_request *re
 static void walk_window(struct file_table *files, const struct file_request *read, bool scattered,
 			struct span_set *spans)
 {
-	const struct range window = scattered ? files_claim_window(files, read)
-					      : files_claim_buffers(files, read);
+	const struct range window = scattered ? files_advance_window(files, read)
+					      : files_advance_buffers(files, read);
 	const uint64_t end = min_u64(window.offset + window.size, read->file_size);
 	struct extent_map map;
 	int r = 0;

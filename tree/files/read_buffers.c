@@ -85,8 +85,8 @@ static struct read_buffer *find(struct read_buffers *pool, struct engine_segment
 	return found;
 }
 
-static struct read_buffer *claim(struct read_buffers *pool, struct engine_segment *segment,
-				 uint64_t at, unsigned count)
+static struct read_buffer *take_buffer(struct read_buffers *pool, struct engine_segment *segment,
+				       uint64_t at, unsigned count)
 {
 	if (!pool->memory && huge_buffers_new(CAPACITY, BUFFERS, 0, &pool->memory) < 0)
 		return NULL;
@@ -136,7 +136,7 @@ void read_buffers_announce(struct file_table *files, uint64_t pointer, uint64_t 
 	for (uint64_t at = pointer_offset(pointer), to = at + size, end; at < to; at = end) {
 		struct read_buffer *b = find(pool, segment, at);
 		if (!b)
-			b = claim(pool, segment, at, ahead ? AHEAD_BUFFERS : BUFFERS);
+			b = take_buffer(pool, segment, at, ahead ? AHEAD_BUFFERS : BUFFERS);
 		if (!b)
 			break;
 		const bool grows = b->state == QUEUED;

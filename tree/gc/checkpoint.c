@@ -70,7 +70,7 @@ static uint64_t purge_size(const struct collector *gc)
 }
 
 /* Like LevelDB's seek compaction. A snapshot can pin tombstones, so each one needs new deletions. */
-bool compaction_claim(struct collector *gc)
+bool compaction_take_due(struct collector *gc)
 {
 	enum { BYTES_PER_SKIP = 64, SKIPS_MIN = 1 << 16 };
 	struct tree_index *index = gc->index;

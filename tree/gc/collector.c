@@ -118,7 +118,7 @@ static bool mark_victims(struct collector *gc, struct plan *plan, uint64_t budge
 		spans += victim->spans;
 		count++;
 	}
-	atomic_store(&gc->claimed, size);
+	atomic_store(&gc->step_left, size);
 	atomic_store(&gc->credit, 0);
 	return count > 0;
 }
@@ -134,9 +134,10 @@ static bool choose_victims(struct collector *gc, struct plan *plan)
 		    wanted > budget.step &&
 		    budget.step >= max_u64(FULL_SIZE, log_segment_max(gc->log)) &&
 		    mark_victims(gc, plan, wanted, SIZE_MAX)) {
-			if (atomic_load(&gc->claimed) > budget.step)
+			if (atomic_load(&gc->step_left) > budget.step)
 				gc->eviction_use = EVICTION_NEEDED;
-			atomic_store(&gc->claimed, min_u64(atomic_load(&gc->claimed), budget.step));
+			atomic_store(&gc->step_left,
+				     min_u64(atomic_load(&gc->step_left), budget.step));
 			return true;
 		}
 		if (mark_victims(gc, plan, budget.step, SIZE_MAX) ||
@@ -190,7 +191,7 @@ MUST_CHECK static int empty_victims(struct collector *gc, const struct goal *goa
 	struct relocation *relocation = NULL;
 
 	int r = relocation_new(gc, goal, &relocation);
-	atomic_store(&gc->claimed, 0);
+	atomic_store(&gc->step_left, 0);
 	if (r == 0)
 		r = checkpoint(gc, COMPACT_ALL, relocation);
 	bool changed = atomic_load(&gc->log->replay_size) > 0;
@@ -254,7 +255,7 @@ static bool pays(struct collector *gc, const struct goal *goal, const struct pla
 		return true;
 	return atomic_load(&gc->writer_collects) &&
 	       free_space_for(gc, goal->use) >=
-		       (int64_t)goal->size - (int64_t)(of_all + atomic_load(&gc->claimed));
+		       (int64_t)goal->size - (int64_t)(of_all + atomic_load(&gc->step_left));
 }
 
 static uint64_t gain_left(const struct goal *goal, const struct plan *plan)
@@ -270,7 +271,7 @@ static void unmark_victims(struct collector *gc, const struct plan *plan)
 {
 	for (size_t i = 0; i < plan->count; i++)
 		plan->victims[i].segment->victim = false;
-	atomic_store(&gc->claimed, 0);
+	atomic_store(&gc->step_left, 0);
 }
 
 bool gc_has_done_share(const struct collector *gc)

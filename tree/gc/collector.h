@@ -77,7 +77,7 @@ struct collector {
 	/* If the store evicts: those of thin promises, and the most of the others that take disk space. */
 	atomic_ullong thin, backed_max;
 	atomic_bool promised_zeros; /* promise_zeros() has added to it since the last recount */
-	atomic_ullong claimed;      /* bytes that the current step has yet to copy */
+	atomic_ullong step_left;    /* bytes that the current step has yet to copy */
 	atomic_ullong reclaimable;  /* garbage that the last collection did not need to free */
 	atomic_ullong deferred;     /* of that, what it left only because the disk had room */
 	atomic_ullong counted;      /* the live bytes that it found */
@@ -304,7 +304,7 @@ bool checkpoint_is_due(const struct collector *gc);
 /* Whether the log takes too much of disk_max. Its file data is evictable only after a checkpoint. */
 bool checkpoint_makes_room(const struct collector *gc);
 /* Returns true, once, when scans have wasted more work on tombstones than dropping them costs. */
-bool compaction_claim(struct collector *gc);
+bool compaction_take_due(struct collector *gc);
 MUST_CHECK int checkpoint_purge(struct collector *gc); /* drops them; takes gc.lock */
 /* These require gc.lock. The age of a change counts from the first call that sees it. */
 bool checkpoint_has_changes(const struct collector *gc);

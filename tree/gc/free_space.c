@@ -64,7 +64,7 @@ static uint64_t promised_size(struct collector *gc, uint64_t total)
 static uint64_t floor_of(struct collector *gc, enum space_use use, uint64_t total)
 {
 	return files_size(gc->files) + compaction_size(gc) +
-	       max_u64(victims_size(gc, total), atomic_load(&gc->claimed)) +
+	       max_u64(victims_size(gc, total), atomic_load(&gc->step_left)) +
 	       (use == USE_PROMISED ? 0 : promised_size(gc, total)) +
 	       (use == USE_GROWTH ? data_segment_max(total) : 0);
 }

@@ -217,7 +217,7 @@ MUST_CHECK static int write_frame(struct relocation *relocation, const struct pi
 		pointer += iov[i].iov_len;
 	}
 	atomic_fetch_add(&gc->copied, size);
-	atomic_store(&gc->claimed, size_minus(atomic_load(&gc->claimed), size));
+	atomic_store(&gc->step_left, size_minus(atomic_load(&gc->step_left), size));
 	return taken;
 }
 

@@ -59,7 +59,8 @@ struct tree_index {
 	struct run_cache *blocks;
 	atomic_size_t memtable_size;
 	atomic_ullong changes; /* grows whenever the contents change */
-	atomic_ullong skipped; /* tombstones passed by scans that met many; see compaction_claim() */
+	atomic_ullong
+		skipped; /* tombstones passed by scans that met many; see compaction_take_due() */
 	atomic_ullong deletions; /* of directory entries, since such a compaction */
 
 	struct rwlock lock; /* protects this group */

@@ -63,11 +63,11 @@ static void request_done(struct fs_request *request)
 	request->node = NULL;
 }
 
-/* Claims the right to reply. Returns false if an interrupt has already answered the request. */
-static bool request_claim(struct fs_request *request)
+/* Takes the right to reply. Returns false if an interrupt has already answered the request. */
+static bool request_take_reply(struct fs_request *request)
 {
 	workers_observe_waits();
-	request->reply_lost = !interrupt_claim(&request->wait);
+	request->reply_lost = !interrupt_take_reply(&request->wait);
 	if (request->reply_lost)
 		request_done(request);
 	else
@@ -96,7 +96,7 @@ static bool reply_arrived(struct fs_request *request, int r)
  */
 static void postpone(struct fs_request *request)
 {
-	if (!request_claim(request))
+	if (!request_take_reply(request))
 		return;
 	if (workers_postpone() < 0) {
 		(void)reply_arrived(request, fuse_reply_err(request->req, ECANCELED));
@@ -117,7 +117,7 @@ void reply_error(struct fs_request *request, int result)
 	/* An interrupted caller is not worth recording. */
 	if (result < 0 && result != -EINTR)
 		error_record(request, -result);
-	if (request_claim(request))
+	if (request_take_reply(request))
 		(void)reply_arrived(request, fuse_reply_err(request->req, error_shown(-result)));
 }
 
@@ -190,7 +190,7 @@ static bool entry_arrived(struct fs_request *request, struct node *node, int r)
 
 bool reply_entry(struct fs_request *request, const struct entry *entry)
 {
-	if (!request_claim(request))
+	if (!request_take_reply(request))
 		return false;
 	struct fuse_entry_param param = entry_param(request->fs, entry);
 	struct node *node = entry_ref(request, entry);
@@ -205,7 +205,7 @@ void reply_attr(struct fs_request *request, const struct entry *entry)
 		const struct protocol_statx reply =
 			protocol_statx_of(&entry->attr, entry->birth, timeout);
 		(void)reply_data(request, &reply, sizeof(reply));
-	} else if (request_claim(request)) {
+	} else if (request_take_reply(request)) {
 		(void)reply_arrived(request, fuse_reply_attr(request->req, &entry->attr, timeout));
 	}
 }
@@ -229,7 +229,7 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 		reply_error(request, r);
 		return false;
 	}
-	if (request_claim(request))
+	if (request_take_reply(request))
 		return true;
 	(void)open_table_remove(request->fs, &ret->handle);
 	return false;
@@ -264,31 +264,31 @@ bool reply_create(struct fs_request *request, const struct entry *entry,
 
 bool reply_data(struct fs_request *request, const void *data, size_t size)
 {
-	return request_claim(request) &&
+	return request_take_reply(request) &&
 	       reply_arrived(request, fuse_reply_buf(request->req, data, size));
 }
 
 void reply_written(struct fs_request *request, size_t size)
 {
-	if (request_claim(request))
+	if (request_take_reply(request))
 		(void)reply_arrived(request, fuse_reply_write(request->req, size));
 }
 
 void reply_offset(struct fs_request *request, uint64_t offset)
 {
-	if (request_claim(request))
+	if (request_take_reply(request))
 		(void)reply_arrived(request, fuse_reply_lseek(request->req, (off_t)offset));
 }
 
 void reply_ioctl(struct fs_request *request, const void *data, size_t size)
 {
-	if (request_claim(request))
+	if (request_take_reply(request))
 		(void)reply_arrived(request, fuse_reply_ioctl(request->req, 0, data, size));
 }
 
 void reply_statfs(struct fs_request *request, const struct statvfs *statfs)
 {
-	if (request_claim(request))
+	if (request_take_reply(request))
 		(void)reply_arrived(request, fuse_reply_statfs(request->req, statfs));
 }
 
@@ -298,7 +298,7 @@ void reply_xattr(struct fs_request *request, const struct buf *value, size_t siz
 		reply_error(request, -ERANGE);
 		return;
 	}
-	if (!request_claim(request))
+	if (!request_take_reply(request))
 		return;
 	int r = size == 0 ? fuse_reply_xattr(request->req, value->size)
 			  : fuse_reply_buf(request->req, (const char *)value->data, value->size);
