@@ -194,7 +194,7 @@ set(CPACK_DEBIAN_PROTOFS_PACKAGE_CONTROL_EXTRA "${scripts}/postinst;${scripts}/p
 set(CPACK_DEBIAN_PROTOFS_DEBUGINFO_PACKAGE ON)
 set(CPACK_COMPONENT_PROTOFS_DESCRIPTION
 	"protofs commits to a write-ahead log on the local disk, and replicates it
-to peers and to S3. It stores files, snapshots and immutable records.")
+to peers and to S3. It stores files, snapshots and records.")
 
 # The package and all its files are named after the SONAME, so that two can be installed together.
 set(CPACK_DEBIAN_ENGINE_PACKAGE_NAME libprotofs-engine${PROTOFS_SOVERSION})

@@ -23,7 +23,7 @@ what_to_try() {
 		  echo hi > $m/hello.txt
 		  cat $m/hello.txt
 
-		An atom is an immutable record. Write one, then read its address and its contents:
+		An atom is an immutable value. Write one, then read its address and its contents:
 		  echo '{"hello": "world"}' > $m/atoms/in/$record
 		  readlink $m/atoms/in/$record
 		  cat $m/atoms/in/$record

@@ -68,7 +68,7 @@ protofs version
 # DESCRIPTION
 
 protofs keeps its data in a _store_, a directory on a local disk that holds a log of append-only _segments_. Beside files, a
-store can hold immutable records called _atoms_. A _pointer_, *<uuid>/<offset>*, names an atom. The _root_ is the pointer that
+store can hold immutable values called _atoms_. A _pointer_, *<uuid>/<offset>*, identifies an atom, and a _record_ is a name for one. The _root_ is the pointer that
 was published last; everything written before it is durable before it becomes visible. Earlier roots stay readable.
 
 _STORE_ is a store's directory and _MNT_ its mount point. _WHERE_ is either: commands reach a mounted store through its mount.

@@ -1,4 +1,4 @@
-"""The README's opening, the tour and the everyday tasks, typed in a terminal and in a new home directory, do what those pages show."""
+"""The README's opening, the everyday tasks and the commands for a cluster, typed in a terminal and in a new home directory, do what those pages show."""
 import contextlib
 import os
 import pty
@@ -16,7 +16,7 @@ from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
 README = f"{CHECKOUT}/README.md"
-TOUR = f"{CHECKOUT}/docs/guide/tour.md"
+CLUSTER = f"{CHECKOUT}/docs/guide/cluster.md"
 TASKS = f"{CHECKOUT}/docs/guide/tasks.md"
 MARK = "=== the next command ==="
 # What differs from run to run. Equal UUIDs stay equal: they are numbered in the order in which they come.
@@ -90,13 +90,6 @@ def check_tour(steps, environment):
 
 
 @pytest.mark.short
-def test_the_tour_prints_what_it_shows():
-    with FaultServer(seed=SEED) as server:
-        server.make_bucket("my-bucket")
-        check_tour(steps_of(TOUR), clean_environment(**server.environment()))
-
-
-@pytest.mark.short
 def test_the_readme_opens_with_a_backup_and_a_restore():
     bucket, = re.findall(r"^    (protofs create s3:.*)", read_text(README), re.M)
     with FaultServer(seed=SEED) as server:
@@ -116,12 +109,6 @@ def test_the_backup_of_the_readme_can_be_repeated():
                 ("sed -i s/ada/grace/ mnt/atoms/in/ada.json && echo 2 > mnt/atoms/in/new.json", []), backup, *restore,
                 ("cat mnt/* mnt/atoms/in/*", ["bye", '{"name": "grace"}', "2"]),
                 ("protofs status mnt | sed -n 1p", ["health     ok"]), steps[-1]], os.environ)
-
-
-@pytest.mark.short
-def test_the_tour_works_without_a_bucket():
-    directory = re.search(r"`(url=file:.*?)`", read_text(TOUR))[1]
-    check_tour([(directory if command.startswith("url=") else command, lines) for command, lines in steps_of(TOUR)], os.environ)
 
 
 @pytest.mark.short
@@ -161,16 +148,18 @@ def test_the_everyday_tasks_end_with_the_directory_that_moved_in(bucket):
 @pytest.mark.short
 def test_five_commands_make_a_cluster():
     """Each machine is a directory, and its name stands for a port of this one."""
-    commands = re.findall(r"^([ab])\$ (.*)$", read_text(TOUR), re.M)
+    commands = re.findall(r"^([ab])\$ (.*)$", read_text(CLUSTER), re.M)
     check_eq(len(commands), 5, "commands for a cluster")
     meant = {"protofs": shlex.quote(PROTOFS)} | {f"{machine}:7420": f"127.0.0.1:{free_port()}" for machine in "ab"}
+    pasted = ""
     with temporary_dir() as base:
         try:
             for machine, command in commands:
                 os.makedirs(f"{base}/{machine}", exist_ok=True)
-                printed = shell(" ".join(meant.get(word, word) for word in command.split()), cwd=f"{base}/{machine}").out
+                line = " ".join(meant.get(word, word) for word in command.split())
+                printed = shell(f"exec <<<{shlex.quote(pasted)}; {line}", cwd=f"{base}/{machine}").out
                 if token := re.search(r"\S+/[0-9a-f]{64}", printed):
-                    meant["TOKEN"] = token[0]
+                    pasted = token[0]
         finally:
             for mountpoint in reversed(mounted_below(base)):
                 protofs("umount", mountpoint)
