@@ -128,7 +128,7 @@ static void print_other_names(const struct command_group *group)
 
 static void print_help(bool all)
 {
-	(void)puts("protofs is a filesystem for ordinary files and immutable records (atoms). It\n"
+	(void)puts("protofs is a filesystem for ordinary files, records and immutable atoms. It\n"
 		   "writes to the local disk, and keeps copies in S3 or on other machines.\n\n"
 		   "Usage: protofs COMMAND [ARGUMENT...]");
 	if (!all) {

@@ -1,4 +1,4 @@
-"""The README's opening, the everyday tasks and the commands for a cluster, typed in a terminal and in a new home directory, do what those pages show."""
+"""The README's opening, the everyday tasks and the commands that make a cluster do what their pages show."""
 import contextlib
 import os
 import pty
