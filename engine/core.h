@@ -74,6 +74,7 @@ struct part {
 	atomic_ullong kept_size;   /* bytes kept in its eviction marker; set with the above */
 	struct part *successor;    /* the same file once it is sealed; holds a reference */
 	struct engine *awaited_by; /* see points_await_close() */
+	void (*on_close)(struct engine *awaited_by); /* for the last part_unref(); may be NULL */
 	/* Numbers of surveys (retention.h), or 0: */
 	uint64_t sealed_after;
 	atomic_ullong spared_by;

@@ -11,9 +11,7 @@
 enum { ROOT_BATCH_FORMAT = 0x8b }; /* of a batch's only frame */
 
 struct batch_index {
-	atomic_uint_least64_t oldest;  /* first root of any batch since the open; 0: none */
-	atomic_uint_least64_t changes; /* counts changes of the batches' segments */
-	atomic_bool reported;          /* a corrupt record of the root log */
+	atomic_bool reported; /* a corrupt record of the root log */
 	struct mutex lock;
 	struct loaded_batch *cached; /* lock: the last one that was read, or NULL */
 };
@@ -31,8 +29,6 @@ struct batch_writer {
 
 void batch_index_init(struct batch_index *index);
 void batch_index_done(struct batch_index *index);
-/* The batch SEGMENT now has LENGTH bytes; 0 if it was removed. Takes no lock. */
-void batch_index_note(struct batch_index *index, const struct uuid *segment, uint64_t length);
 /* Iterates over the batches, complete or not. INFO starts zeroed. */
 struct engine_segment *batch_next(struct engine *e, struct engine_segment_info *info,
 				  struct root_batch *ret);

@@ -28,25 +28,12 @@ void batch_index_done(struct batch_index *index)
 	mutex_done(&index->lock);
 }
 
-void batch_index_note(struct batch_index *index, const struct uuid *segment, uint64_t length)
-{
-	struct root_batch batch;
-
-	if (!root_batch_parse(segment, &batch))
-		return;
-	(void)atomic_fetch_add(&index->changes, 1);
-	uint64_t oldest = atomic_load(&index->oldest);
-	while (length > 0 && (oldest == 0 || batch.first < oldest))
-		if (atomic_compare_exchange_weak(&index->oldest, &oldest, batch.first))
-			break;
-}
-
 struct engine_segment *batch_next(struct engine *e, struct engine_segment_info *info,
 				  struct root_batch *ret)
 {
 	struct engine_segment *segment;
 
-	if (atomic_load(&e->batches.oldest) == 0)
+	if (atomic_load(&e->changes.batch_oldest) == 0)
 		return NULL;
 	for (uint32_t after = info->number; (segment = engine_segment_next(e, after));) {
 		after = engine_segment_number(segment);
@@ -125,7 +112,7 @@ static int index_records(struct loaded_batch *batch, bool truncated)
 
 static int load_batch(struct engine *e, uint64_t end, struct loaded_batch **ret)
 {
-	const uint64_t changes = atomic_load(&e->batches.changes);
+	const uint64_t changes = atomic_load(&e->changes.batch_changes);
 	bool truncated = false;
 	size_t size = 0;
 	int r = 0;
@@ -166,7 +153,7 @@ static int get_from_batch(struct engine *e, uint64_t seq, struct engine_root *re
 	mutex_lock(&index->lock);
 	struct loaded_batch *batch = index->cached;
 	const bool hit = batch && batch->end == root_batch_end(seq) &&
-			 batch->changes == atomic_load(&index->changes);
+			 batch->changes == atomic_load(&e->changes.batch_changes);
 	int r = hit ? look_up(batch, seq, ret) : 0;
 	mutex_unlock(&index->lock);
 	if (hit)
@@ -203,7 +190,7 @@ uint64_t engine_logged_first(struct engine *e)
 
 void engine_root_range(struct engine *e, uint64_t *ret_first, uint64_t *ret_last)
 {
-	const uint64_t batched = atomic_load(&e->batches.oldest);
+	const uint64_t batched = atomic_load(&e->changes.batch_oldest);
 
 	root_log_range(e->root_log, ret_first, ret_last);
 	if (batched == 0)

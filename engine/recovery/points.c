@@ -171,22 +171,23 @@ void points_close(struct engine *e, bool purge)
 
 /* ---- Space ---------------------------------------------------------------------------------- */
 
+static void part_closed(struct engine *e)
+{
+	points_lock(e);
+	e->points.closing--;
+	(void)atomic_fetch_add(&e->points.frees, 1);
+	(void)pthread_cond_broadcast(&e->points.changed);
+	points_unlock(e);
+}
+
 void points_await_close(struct engine *e, struct part *part)
 {
 	if (part->location != ENGINE_LOCAL) /* frees next to nothing, and its readers are slow */
 		return;
 	points_lock(e);
 	part->awaited_by = e;
+	part->on_close = part_closed;
 	e->points.closing++;
-	points_unlock(e);
-}
-
-void points_part_closed(struct engine *e)
-{
-	points_lock(e);
-	e->points.closing--;
-	(void)atomic_fetch_add(&e->points.frees, 1);
-	(void)pthread_cond_broadcast(&e->points.changed);
 	points_unlock(e);
 }
 

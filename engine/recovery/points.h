@@ -31,10 +31,9 @@ void points_begin_log(struct engine_segment *segment);
 bool points_retire(struct engine_segment *segment);
 /*
  * A deleted file keeps its space while a reader or a background thread has it open. This makes
- * engine_pins_reclaim() wait for PART, whose last part_unref() calls points_part_closed().
+ * engine_pins_reclaim() wait for PART's last part_unref().
  */
 void points_await_close(struct engine *e, struct part *part);
-void points_part_closed(struct engine *e);
 /* Purges the retired segments with UUID, and breaks their points. */
 void points_free_uuid(struct engine *e, const struct uuid *uuid);
 /* Breaks all points and detaches them from E. */

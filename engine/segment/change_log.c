@@ -4,6 +4,7 @@
 
 #include "base/array.h"
 #include "base/compare.h"
+#include "base/model/root_history.h"
 #include "engine/changes.h"
 #include "engine/core.h"
 #include "engine/download.h"
@@ -42,6 +43,20 @@ static struct segment_totals totals_of(const struct engine_segment *segment)
 	};
 }
 
+/* The batch SEGMENT now has LENGTH bytes; 0 if it was removed. Takes no lock. */
+static void note_batch(struct change_log *log, const struct uuid *segment, uint64_t length)
+{
+	struct root_batch batch;
+
+	if (!root_batch_parse(segment, &batch))
+		return;
+	(void)atomic_fetch_add(&log->batch_changes, 1);
+	uint64_t oldest = atomic_load(&log->batch_oldest);
+	while (length > 0 && (oldest == 0 || batch.first < oldest))
+		if (atomic_compare_exchange_weak(&log->batch_oldest, &oldest, batch.first))
+			break;
+}
+
 void change_log_count(struct engine_segment *segment)
 {
 	struct change_log *log = &segment_engine(segment)->changes;
@@ -49,7 +64,7 @@ void change_log_count(struct engine_segment *segment)
 	const struct segment_totals now = totals_of(segment);
 
 	if (now.batch_bytes != old.batch_bytes)
-		batch_index_note(&segment_engine(segment)->batches, &segment->uuid, now.bytes);
+		note_batch(log, &segment->uuid, now.bytes);
 	segment->totals = now;
 	mutex_lock(&log->lock);
 	log->totals.segments += now.segments - old.segments;

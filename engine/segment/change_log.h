@@ -5,6 +5,8 @@
 #ifndef PROTOFS_ENGINE_SEGMENT_CHANGE_LOG_H
 #define PROTOFS_ENGINE_SEGMENT_CHANGE_LOG_H
 
+#include <stdatomic.h>
+
 #include "base/lock.h"
 #include "engine/engine.h"
 
@@ -25,6 +27,9 @@ struct segment_totals {
 };
 
 struct change_log {
+	atomic_uint_least64_t batch_oldest;  /* first root of any batch since the open; 0: none */
+	atomic_uint_least64_t batch_changes; /* counts changes of the batches' segments */
+
 	struct mutex lock; /* of all below */
 	uint64_t next;     /* the position of the next change, from 1 */
 	struct segment_change ring[CHANGE_LOG_SIZE];

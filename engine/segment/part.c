@@ -39,8 +39,8 @@ void part_unref(struct part *part)
 		return;
 	wal_free(part->wal);
 	invariant(!part->sealed);
-	if (part->awaited_by)
-		points_part_closed(part->awaited_by);
+	if (part->on_close)
+		part->on_close(part->awaited_by);
 	part_unref(part->successor);
 	free(part->verified);
 	free(part);
