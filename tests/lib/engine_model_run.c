@@ -362,7 +362,7 @@ static int create_foreign(struct engine_model *model)
 	return 0;
 }
 
-static int open_engine(struct engine_model *model)
+static int open_and_compare(struct engine_model *model)
 {
 	struct reterr err = {0};
 	int r = model_open(model, &err);
@@ -385,7 +385,7 @@ static int reopen(struct engine_model *model)
 		(void)failed(model, "close", r, &err);
 	else
 		model_acknowledge_all(model);
-	int opened = open_engine(model);
+	int opened = open_and_compare(model);
 	return r < 0 ? r : opened;
 }
 
@@ -475,7 +475,7 @@ static int start_again(struct engine_model *model, bool power)
 	if (power)
 		sim_disk_lose(model->disk, sim_random_next(&model->random));
 	uint64_t failures = sim_disk_failures(model->disk);
-	int r = open_engine(model);
+	int r = open_and_compare(model);
 	if (model->engine && sim_disk_failures(model->disk) == failures)
 		check_writable(model);
 	return r;
@@ -600,7 +600,7 @@ int engine_model_do(struct engine_model *model, struct disk *disk,
 {
 	model->disk = disk;
 	model->lenient = true;
-	int r = open_engine(model);
+	int r = open_and_compare(model);
 	if (model->engine && (r == 0 || flags & ENGINE_MODEL_GO_ON))
 		r = work(model, steps, count, flags & ENGINE_MODEL_GO_ON);
 	if (model->engine) {

@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "store/store.h"
 #include "tests/lib/temp_dir.h"
+#include "tests/lib/tree_fixture.h"
 #include "tests/unit/store/empty_store.h"
 #include "tree/tree.h"
 
@@ -25,7 +26,7 @@ static int fsck_with_file(uint32_t mode)
 	(void)snprintf(path, sizeof(path), "%s/store", dir);
 	empty_store_make(path);
 	ck_assert_int_eq(store_begin(path, NULL, STORE_FOR_FILL, NULL, &store), 0);
-	ck_assert_int_eq(tree_open(store.engine, &(struct tree_options){0}, NULL, &tree), 0);
+	tree = open_tree(store.engine, &(struct tree_options){0});
 	ck_assert_int_eq(tree_make(tree, &file, &attr), 0);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
 	ck_assert_int_eq(store_end(&store, 0, NULL), 0);

@@ -10,6 +10,7 @@
 #include "engine/core.h"
 #include "engine/download.h"
 #include "engine/resident.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 
@@ -20,11 +21,11 @@ static struct engine *e;
 static struct remote_model model;
 static uint64_t disk_max;
 
-static void open_engine(void)
+static void start_engine(void)
 {
 	const struct engine_options options = {.reader = &model.reader, .disk_max = disk_max};
 
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), 0);
+	e = open_engine(disk, &options);
 	ck_assert_int_eq(engine_check_writable(e, NULL), 0);
 	background_stop(e);
 }
@@ -43,7 +44,7 @@ static void setup_on(struct disk *fresh)
 	disk_max = 0;
 	remote_model_init(&model);
 	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
 }
 
@@ -234,7 +235,7 @@ START_TEST(renumbering_frees_the_numbers_and_keeps_the_order)
 	const struct uuid first = *engine_segment_uuid(sealed());
 	close_engine();
 	ck_assert_int_eq(engine_renumber(disk, NULL), 0);
-	open_engine();
+	start_engine();
 	engine_skip_numbers(e, ENGINE_NUMBER_MAX - 1);
 	segment = begin();
 	ck_assert_int_eq(append(segment), 0);
@@ -243,7 +244,7 @@ START_TEST(renumbering_frees_the_numbers_and_keeps_the_order)
 	engine_abandon(e);
 
 	ck_assert_int_eq(engine_renumber(disk, NULL), 1);
-	open_engine();
+	start_engine();
 	ck_assert_ptr_eq(engine_segment_at(e, 1), engine_segment_find(e, &first));
 	ck_assert_int_eq(read_payload(engine_segment_at(e, 1)), 0);
 	ck_assert_int_eq(read_payload(engine_segment_at(e, 2)), 0);
@@ -381,7 +382,7 @@ static int remote_verifies(void *arg, const struct uuid *segment)
 static void open_small(void)
 {
 	disk_max = 64 << 10;
-	open_engine();
+	start_engine();
 	engine_shed_evicted(e, remote_verifies, NULL);
 }
 
@@ -521,7 +522,7 @@ START_TEST(tables_that_are_never_shed_leave_room_for_writes)
 	close_engine();
 
 	disk_max = 16 << 10;
-	open_engine();
+	start_engine();
 	ck_assert_uint_gt(engine_disk_used(e) - 2 * file_size(CATALOGUE_PATH), disk_max);
 	ck_assert_uint_eq(engine_disk_charged(e), disk_max / 2);
 	ck_assert_int_eq(engine_await_room(e), 0);

@@ -17,6 +17,7 @@
 #include "engine/meta/journal_format.h"
 #include "engine/meta/superblock.h"
 #include "tests/lib/bad_sector.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fsck_told.h"
 
 enum { BLOCK = 64 << 10, PIECE = DISK_BLOCK_SIZE, PIECES = 3, ROOTS = 8 };
@@ -24,14 +25,6 @@ enum { BLOCK = 64 << 10, PIECE = DISK_BLOCK_SIZE, PIECES = 3, ROOTS = 8 };
 static struct disk *disk;
 static struct engine *e;
 static const struct uuid uuid = {{0xf0, 3}}, whole = {{0xf0, 4}};
-
-static void open_engine(void)
-{
-	const struct engine_options options = {.flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
-}
 
 static void stop_hard(void)
 {
@@ -66,7 +59,7 @@ static void setup(void)
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	append(&whole, 0);
 	ck_assert_int_eq(engine_seal(e, engine_segment_find(e, &whole), NULL), 0);
 	for (unsigned nth = 0; nth < PIECES; nth++)
@@ -120,7 +113,7 @@ static void assert_goes_on(void)
 {
 	struct engine_root root;
 
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert_msg(!stats().read_only, "%s", stats().read_only_reason);
 	assert_holds(&uuid, PIECES);
 	assert_holds(&whole, 1);
@@ -195,7 +188,7 @@ START_TEST(acknowledged_bytes_that_cannot_be_read_are_damage)
 	size_t got;
 
 	bad_part((uint64_t)_i * PIECE, BAD_SECTOR_FOREVER);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(stats().damaged);
 	ck_assert_msg(strstr(stats().read_only_reason, "cannot read"), "%s",
 		      stats().read_only_reason);
@@ -209,7 +202,7 @@ START_TEST(acknowledged_bytes_that_cannot_be_read_are_damage)
 	ck_assert_uint_gt(fsck(true).fixed, 0);
 	ck_assert_msg(strstr(fsck_told, "kept in lost+found"), "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(!stats().read_only);
 	for (int nth = 0; nth < 3; nth++)
 		ck_assert_int_eq(engine_read(e, engine_segment_find(e, &uuid), &byte, 1,
@@ -231,7 +224,7 @@ START_TEST(a_bad_area_is_not_read_through)
 	struct engine_segment *segment;
 	char path[DISK_PATH_MAX];
 
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	store_le64(bytes, SIZE - ENGINE_FRAME_HEADER_SIZE);
 	ck_assert_int_eq(engine_segment_create(e, &large, &segment), 0);
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
@@ -241,7 +234,7 @@ START_TEST(a_bad_area_is_not_read_through)
 	part_path(PART_DATA, &large, 0, path);
 	bad_sector_make(disk, path, 3 * DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
 	bad_sector_widen(BAD);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(stats().damaged);
 	stop_hard();
 	uint32_t failed = bad_sector_end(disk);
@@ -267,7 +260,7 @@ START_TEST(an_unreadable_catalogue_is_rebuilt)
 {
 	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_MIRROR_PATH), 0);
 	bad_sector_make(disk, CATALOGUE_PATH, (uint64_t)_i * DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(stats().damaged && stats().read_only);
 	ck_assert_msg(strstr(stats().read_only_reason, "the disk cannot read the block"), "%s",
 		      stats().read_only_reason);
@@ -298,11 +291,11 @@ START_TEST(roots_that_cannot_be_read_are_damage)
 	struct engine_root root;
 
 	if (_i == 4) {
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		stop_hard();
 	}
 	bad_roots((uint64_t)(_i == 4 ? 1 : _i) * DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(stats().damaged && stats().read_only);
 	ck_assert_msg(strstr(stats().read_only_reason, "cannot be read from the disk"), "%s",
 		      stats().read_only_reason);
@@ -315,7 +308,7 @@ START_TEST(roots_that_cannot_be_read_are_damage)
 
 	ck_assert_uint_gt(fsck(true).fixed, 0);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(!stats().read_only);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.seq, left[_i]);
@@ -329,7 +322,7 @@ END_TEST
 START_TEST(the_first_root_that_is_kept_can_be_found_again)
 {
 	bad_sector_make(disk, "rootlog/kept", 0, BAD_SECTOR_FOREVER);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(stats().damaged && stats().read_only);
 	stop_hard();
 	ck_assert_uint_gt(fsck(true).fixed, 0);
@@ -389,13 +382,13 @@ START_TEST(a_sealed_part_lacks_one_page)
 	char path[DISK_PATH_MAX];
 	size_t got;
 
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	for (unsigned i = 0; i < PAGES * PAGE / PIECE; i++)
 		append(&large, (uint8_t)i);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	part_path(PART_DATA, &large, 0, path);
 	bad_sector_make(disk, path, 5 * PAGE + PIECE, BAD_SECTOR_FOREVER);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(!stats().read_only);
 	struct engine_segment *segment = engine_segment_find(e, &large);
 	ck_assert_int_eq(engine_read(e, segment, bytes, 5 * PAGE, 0, 0, &got, NULL), 0);
@@ -506,7 +499,7 @@ START_TEST(roots_that_can_be_read_at_last_are_kept)
 		bad_roots(DISK_BLOCK_SIZE, times);
 		repair_until_done();
 		(void)bad_sector_end(disk);
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		ck_assert_int_eq(engine_root_current(e, &root), 0);
 		ck_assert_msg(root.seq == ROOTS, "root %u after %u of %u", (unsigned)root.seq,
 			      times, enough);

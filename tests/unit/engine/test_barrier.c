@@ -10,6 +10,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/wait.h"
 
@@ -19,12 +20,10 @@ static struct disk *disk;
 static struct engine *e;
 static struct remote_model model;
 
-static void open_engine(void)
+static void start_engine(void)
 {
-	struct reterr err = {0};
 	struct engine_options options = {.flush_interval_ms = 10};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%s", err.text);
+	e = open_engine(disk, &options);
 }
 
 static void setup(void)
@@ -33,7 +32,7 @@ static void setup(void)
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
 	remote_model_init(&model);
-	open_engine();
+	start_engine();
 	engine_set_keeper(e, &model.keeper);
 }
 
@@ -99,7 +98,7 @@ START_TEST(the_barrier_is_notified_before_the_disk_flushes)
 	struct engine_root root;
 
 	ck_assert_int_eq(engine_close(e, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), 0);
+	e = open_engine(disk, &options);
 	ops.expect = expect;
 	model.keeper.ops = &ops;
 	engine_set_keeper(e, &model.keeper);
@@ -325,7 +324,7 @@ START_TEST(a_listener_is_notified_of_bytes_roots_and_segments_until_removed)
 	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
 
 	ck_assert_int_eq(engine_close(e, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), 0);
+	e = open_engine(disk, &options);
 	engine_listen(e, count_change, &changes);
 	struct engine_pointer pointer = append("x");
 	ck_assert_int_eq(engine_sync(e, NULL), 0);
@@ -408,7 +407,7 @@ START_TEST(a_fenced_engine_refuses_and_still_keeps_what_it_accepted)
 	ck_assert_str_eq(stats.read_only_reason, "node 7 took over");
 
 	ck_assert_int_eq(engine_close(e, NULL), 0);
-	open_engine();
+	start_engine();
 	struct engine_frame frame;
 	ck_assert_int_eq(engine_frame_at(e, engine_segment_find(e, &pointer.segment),
 					 pointer.offset, &frame),

@@ -6,6 +6,7 @@
 
 #include "engine/core.h"
 #include "engine/disk/overlay.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 
@@ -19,12 +20,12 @@ static struct engine_segment *segment;
 static struct remote_model bucket;
 static uint8_t original[LENGTH], copy[LENGTH];
 
-static void open_engine(struct remote_reader *reader)
+static void start_engine(struct remote_reader *reader)
 {
 	const struct engine_options options = {.flush_interval_ms = 60 * 1000, .reader = reader};
 	struct reterr err = {0};
 
-	ck_assert_msg(engine_open(disk, &options, &err, &e) == 0, "%s", err.text);
+	e = open_engine(disk, &options);
 	ck_assert_msg(engine_check_writable(e, &err) == 0, "%s", err.text);
 	segment = engine_segment_find(e, &uuid);
 }
@@ -41,7 +42,7 @@ static void setup(void)
 	remote_model_init(&bucket);
 	ck_assert_int_eq(
 		engine_format(disk, &(struct engine_format_options){.block_size = CHUNK}, NULL), 0);
-	open_engine(NULL);
+	start_engine(NULL);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	for (size_t i = 0; i < ATOMS; i++) {
 		const struct iovec iov = {.iov_base = original + i * ATOM, .iov_len = ATOM};
@@ -132,11 +133,11 @@ START_TEST(a_finding_survives_a_restart_until_a_scrub_heals_it)
 	struct engine_scrubbed scrubbed = {0};
 
 	(void)stop_and_damage(true);
-	open_engine(NULL);
+	start_engine(NULL);
 	ck_assert_int_eq(read_range(0, LENGTH, 0), -EBADMSG);
 	close_engine();
 
-	open_engine(&bucket.reader);
+	start_engine(&bucket.reader);
 	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_CORRUPT), CHUNK);
 	bucket.read_error = -ETIMEDOUT;
 	ck_assert_int_eq(engine_scrub(e, segment, 0, UINT64_MAX, false, &scrubbed, NULL), 0);
@@ -146,7 +147,7 @@ START_TEST(a_finding_survives_a_restart_until_a_scrub_heals_it)
 	ck_assert_uint_eq(scrubbed.repaired, CHUNK);
 	close_engine();
 
-	open_engine(NULL);
+	start_engine(NULL);
 	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_ANY), 0);
 	ck_assert_int_eq(read_range(0, LENGTH, 0), 0);
 	ck_assert(memcmp(copy, original, LENGTH) == 0);
@@ -166,7 +167,7 @@ START_TEST(an_interrupted_repair_loses_the_same_bytes)
 		disk = sim_disk_crash(during, n);
 		disk_free(during);
 		ck_assert_int_eq(repair(disk), 0);
-		open_engine(NULL);
+		start_engine(NULL);
 		assert_only_lost(&lost);
 		close_engine();
 		disk_free(disk);
@@ -183,7 +184,7 @@ START_TEST(a_dry_run_loses_the_same_bytes_and_writes_nothing)
 	ck_assert_int_eq(disk_overlay_new(lower, &disk), 0);
 	sim_disk_cut_after(lower, 1); /* a write would switch it off */
 	ck_assert_int_eq(repair(disk), 0);
-	open_engine(NULL);
+	start_engine(NULL);
 	assert_only_lost(&lost);
 	close_engine();
 	ck_assert(!sim_disk_is_off(lower));
@@ -198,7 +199,7 @@ START_TEST(one_copy_of_the_record_is_enough_and_necessary)
 	ck_assert_int_eq(repair(disk), 0);
 	for (size_t i = 0; i < ARRAY_SIZE(paths); i++) {
 		sim_disk_flip(disk, paths[i], 40, 1);
-		open_engine(NULL);
+		start_engine(NULL);
 		assert_only_lost(&lost);
 		close_engine();
 	}
@@ -227,7 +228,7 @@ START_TEST(the_ranges_belong_to_one_segment_of_a_uuid)
 	struct engine_point *point;
 
 	ck_assert_int_eq(repair(disk), 0);
-	open_engine(NULL);
+	start_engine(NULL);
 	assert_only_lost(&lost);
 	ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_BREAKABLE, &point), 0);
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
@@ -241,7 +242,7 @@ START_TEST(the_ranges_belong_to_one_segment_of_a_uuid)
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
 	import(original);
 	engine_abandon(e);
-	open_engine(NULL);
+	start_engine(NULL);
 	ck_assert_int_eq(read_range(0, LENGTH, 0), 0);
 }
 END_TEST
@@ -268,7 +269,7 @@ START_TEST(an_inherited_segment_loses_only_what_no_copy_has)
 	close_engine();
 	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
 	ck_assert(result.problems > 0 && result.fixed == result.problems);
-	open_engine(_i ? &bucket.reader : NULL);
+	start_engine(_i ? &bucket.reader : NULL);
 	if (_i)
 		assert_only_lost(&missing);
 	else

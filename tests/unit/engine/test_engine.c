@@ -9,6 +9,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, PART_DATA_SIZE = 64 * BLOCK };
@@ -18,9 +19,7 @@ static struct engine *e;
 
 static void open_engine_with(const struct engine_options *options)
 {
-	struct reterr err = {0};
-	int r = engine_open(disk, options, &err, &e);
-	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
+	e = open_engine(disk, options);
 }
 
 static void close_engine(void)

@@ -11,6 +11,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/wait.h"
 
@@ -101,12 +102,10 @@ static int hooked_commit(struct disk *d, struct disk_job *jobs, size_t count)
 	return memory_ops->commit(d, jobs, count);
 }
 
-static void open_engine(void)
+static void start_engine(void)
 {
 	struct engine_options options = {.clock = &fake.clock, .flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%s", err.text);
+	e = open_engine(disk, &options);
 }
 
 static void setup(void)
@@ -128,7 +127,7 @@ static void setup(void)
 	hooked_ops.commit = hooked_commit;
 	disk->ops = &hooked_ops;
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine();
+	start_engine();
 }
 
 static void teardown(void)
@@ -169,7 +168,7 @@ START_TEST(more_readers_of_parts_than_open_files)
 	gather = true;
 	(void)pthread_mutex_unlock(&lock);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
-	open_engine();
+	start_engine();
 	segment = engine_segment_find(e, &uuid);
 	for (unsigned i = 0; i < READERS; i++) {
 		numbers[i] = i;

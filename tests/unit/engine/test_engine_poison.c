@@ -7,6 +7,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 
 enum { BLOCK = 64 << 10, PAGE = 64 << 10, HEADER = ENGINE_FRAME_HEADER_SIZE };
 
@@ -44,8 +45,6 @@ static int faulty_rename(struct disk *d, const char *from, const char *to)
 static void setup(void)
 {
 	struct engine_format_options format = {.block_size = BLOCK};
-	struct engine_options options = {.flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
 	struct uuid uuid;
 
 	atomic_store(&failing_commits, 0);
@@ -58,8 +57,7 @@ static void setup(void)
 	faulty_ops.rename = faulty_rename;
 	disk->ops = &faulty_ops;
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%s", err.text);
+	e = open_engine(disk, &slow_flusher);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 }

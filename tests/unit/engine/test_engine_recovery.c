@@ -23,7 +23,7 @@ static int open_with(const struct engine_options *options, struct reterr *err)
 	return engine_open(disk, options, err, &e);
 }
 
-static void open_engine(void)
+static void start_engine(void)
 {
 	struct engine_options options = {.flush_interval_ms = 60 * 1000};
 	struct reterr err = {0};
@@ -37,7 +37,7 @@ static void setup(void)
 
 	disk = sim_disk_new(1);
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 }
 
@@ -117,12 +117,12 @@ START_TEST(damage_removes_no_root)
 	stop_hard();
 	part_name(path, "segments", 0, "");
 	sim_disk_flip(disk, path, SIZE + 100, 1);
-	open_engine();
+	start_engine();
 	check_damaged("damage at byte 4096");
 	stop_hard();
 	/* The operator restores the byte from a good copy. */
 	sim_disk_flip(disk, path, SIZE + 100, 1);
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.seq, 1);
 }
@@ -149,7 +149,7 @@ START_TEST(missing_parts_are_damage_even_when_no_part_is_left)
 	remove_file("segments", 0, "");
 	remove_file("segments", SIZE, "");
 	remove_file("sealed", 0, ".table");
-	open_engine();
+	start_engine();
 	check_damaged("missing");
 }
 END_TEST
@@ -170,7 +170,7 @@ START_TEST(an_open_part_that_was_cut_is_damage)
 	ck_assert_int_eq(disk_open(disk, path, DISK_WRITE, &file), 0);
 	ck_assert_int_eq(disk_truncate(file, SIZE + 10), 0);
 	disk_close(file);
-	open_engine();
+	start_engine();
 	check_damaged("damage at byte 0");
 }
 END_TEST
@@ -205,12 +205,12 @@ START_TEST(an_open_part_that_cannot_be_read_is_damage_of_its_segment)
 	stop_hard();
 	part_name(path, "segments", 0, "");
 	bad_sector_make(disk, path, 0, BAD_SECTOR_FOREVER);
-	open_engine();
+	start_engine();
 	check_damaged("cannot read");
 	check_end_is_an_error();
 	stop_hard();
 	(void)bad_sector_end(disk);
-	open_engine();
+	start_engine();
 	struct engine_segment_info info;
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
 	ck_assert_uint_eq(info.length, SIZE);
@@ -238,7 +238,7 @@ START_TEST(an_interrupted_copy_is_not_a_segment)
 	struct disk *after = sim_disk_crash(disk, 7);
 	disk_free(disk);
 	disk = after;
-	open_engine();
+	start_engine();
 	ck_assert_ptr_null(engine_segment_find(e, &uuid));
 }
 END_TEST
@@ -326,7 +326,7 @@ START_TEST(a_record_that_contradicts_its_segment_is_damage)
 					  .state = CATALOGUE_SEALED,
 					  .length = sizeof(bytes)};
 	ck_assert_int_eq(catalogue_rebuild(disk, &stats.store, &record, 1, NULL), 0);
-	open_engine();
+	start_engine();
 	segment = engine_segment_find(e, &uuid);
 	ck_assert_ptr_nonnull(segment);
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EBADMSG);

@@ -10,6 +10,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10, OLD_SIZE = 10000, NEW_SIZE = 20000 };
@@ -89,13 +90,10 @@ static int hooked_commit(struct disk *d, struct disk_job *jobs, size_t count)
 	return r;
 }
 
-static void open_engine(void)
+static void start_engine(void)
 {
-	struct engine_options options = {.flush_interval_ms = 60 * 1000};
 	struct engine_stats stats;
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
+	e = open_engine(disk, &slow_flusher);
 	engine_stats(e, &stats);
 	ck_assert_msg(!stats.damaged && !stats.read_only, "%s", stats.read_only_reason);
 }
@@ -115,7 +113,7 @@ static void setup(void)
 	hooked_ops.commit = hooked_commit;
 	disk->ops = &hooked_ops;
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 }
 
@@ -188,7 +186,7 @@ START_TEST(the_next_open_does_not_remove_the_new_segment)
 	atomic_store(&no_unlinks, false);
 	(void)create('n', NEW_SIZE);
 	engine_abandon(e);
-	open_engine();
+	start_engine();
 	check_bytes('n', NEW_SIZE);
 }
 END_TEST
@@ -239,7 +237,7 @@ START_TEST(a_slow_removal_does_not_hit_the_new_segment)
 	ck_assert_int_eq(pthread_join(remover, NULL), 0);
 	ck_assert_int_eq(pthread_join(maker, NULL), 0);
 	engine_abandon(e);
-	open_engine();
+	start_engine();
 	check_bytes('n', NEW_SIZE);
 }
 END_TEST
@@ -317,10 +315,10 @@ START_TEST(a_first_part_that_could_not_be_made_leaves_no_record)
 	atomic_store(&no_directories, false);
 	(void)create('n', NEW_SIZE);
 	engine_abandon(e);
-	open_engine();
+	start_engine();
 	check_bytes('n', NEW_SIZE);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
-	open_engine();
+	start_engine();
 	check_bytes('n', NEW_SIZE);
 }
 END_TEST
@@ -340,7 +338,7 @@ START_TEST(an_import_whose_segment_is_removed_ends)
 	ck_assert_ptr_null(engine_segment_find(e, &uuid));
 	(void)create('n', NEW_SIZE);
 	engine_abandon(e);
-	open_engine();
+	start_engine();
 	check_bytes('n', NEW_SIZE);
 }
 END_TEST
@@ -362,7 +360,7 @@ START_TEST(a_root_outlives_a_recreated_segment)
 	ck_assert_int_eq(engine_segment_remove(e, old), 0);
 	(void)create('n', OLD_SIZE);
 	engine_abandon(e);
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(engine_root_current(e, &current), 0);
 	ck_assert_uint_eq(current.seq, root.seq);
 }
@@ -398,7 +396,7 @@ START_TEST(a_root_in_flight_does_not_depend_on_a_recreated_segment)
 	ck_assert_int_eq(pthread_join(publisher, NULL), 0);
 	ck_assert_int_eq(pthread_join(maker, NULL), 0);
 	engine_abandon(e);
-	open_engine();
+	start_engine();
 	check_bytes('n', 1);
 }
 END_TEST

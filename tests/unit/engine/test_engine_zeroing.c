@@ -10,6 +10,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/wait.h"
 
 /* Table copies of 1 MiB, which are zero-written in windows that grow. A late one has room for many commits before it. */
@@ -106,14 +107,6 @@ static bool is_gate_reached(void)
 	return reached;
 }
 
-static void open_engine(void)
-{
-	struct engine_options options = {.flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
-}
-
 static void setup(void)
 {
 	struct engine_format_options options = {.block_size = BLOCK};
@@ -127,7 +120,7 @@ static void setup(void)
 	gated_ops.commit = gated_commit;
 	disk->ops = &gated_ops;
 	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 }
@@ -242,7 +235,7 @@ START_TEST(zeros_ahead_of_the_table_never_hide_a_commit)
 	uint64_t length = length_of();
 	engine_abandon(e);
 
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	segment = engine_segment_find(e, &uuid);
 	ck_assert_ptr_nonnull(segment);
 	ck_assert_uint_eq(length_of(), length);

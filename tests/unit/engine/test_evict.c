@@ -42,7 +42,7 @@ static int try_open(bool with_reader)
 	return engine_open(disk, &options, &err, &e);
 }
 
-static void open_engine(bool with_reader)
+static void start_engine(bool with_reader)
 {
 	ck_assert_int_eq(try_open(with_reader), 0);
 }
@@ -62,7 +62,7 @@ static void setup_on(struct disk *new)
 	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
 	remote_model_init(&model);
 	fake_clock_init(&fake);
-	open_engine(true);
+	start_engine(true);
 }
 
 static void setup(void)
@@ -354,7 +354,7 @@ START_TEST(locally_corrupt_data_is_read_remotely)
 	flip(segment, 0, 9 * PAGE);
 	model.flip_at = 9 * PAGE + 1;
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	segment = again(&model.copies[0].uuid);
 	ck_assert_int_eq(read_byte(segment, 9 * PAGE, &err), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(err.text, "do not match their checksum"));
@@ -373,7 +373,7 @@ START_TEST(without_a_reader_the_error_names_the_cloud)
 	struct reterr err = {0};
 	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
 	close_engine();
-	open_engine(false);
+	start_engine(false);
 	segment = again(&uuid);
 	ck_assert_uint_eq(remote_of(segment), PART); /* known at once, without a read */
 	ck_assert_int_eq(read_byte(segment, 5, &err), -EIO);
@@ -441,12 +441,12 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 		ck_assert_uint_gt(remote_of(segment), 0);
 		close_engine();
 
-		open_engine(false);
+		start_engine(false);
 		segment = again(&foreign_uuid);
 		ck_assert_int_eq(append_foreign(segment, 3000), 0);
 		ck_assert_int_eq(engine_sync(e, NULL), 0);
 		engine_abandon(e);
-		open_engine(false); /* recovery, and sealing of the new part */
+		start_engine(false); /* recovery, and sealing of the new part */
 		segment = again(&foreign_uuid);
 		ck_assert_int_eq(append_foreign(segment, 2 << 20), 0);
 		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
@@ -456,7 +456,7 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 		close_engine();
 
 		model.reads = 0;
-		open_engine(true);
+		start_engine(true);
 		segment = again(&foreign_uuid);
 		uint64_t length = sizes[i] + 3000 + (2 << 20);
 		uint8_t *data = malloc(length);
@@ -512,7 +512,7 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 		 * The segment grows, so the marker's copy of the now full block can be evicted too.
 		 */
 		close_engine();
-		open_engine(true);
+		start_engine(true);
 		segment = again(&foreign_uuid);
 		ck_assert_int_eq(append_foreign(segment, 2 * BIG), 0);
 		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
@@ -529,7 +529,7 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 		check_local(segment, (sizes[i] + 2 * BIG) / BIG * BIG);
 		close_engine();
 		ck_assert_uint_eq(check(true, false, true).problems, 0);
-		open_engine(true);
+		start_engine(true);
 	}
 }
 END_TEST
@@ -559,7 +559,7 @@ START_TEST(many_open_parts_take_little_of_a_small_disk_max)
 
 	disk_max = 64 << 20;
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	for (unsigned i = 0; i < MANY; i++) {
 		struct engine_segment *segment;
 		struct uuid name = nobody;
@@ -604,13 +604,13 @@ START_TEST(a_frame_header_across_the_end_of_an_evicted_part)
 		remote_model_copy(&model, e, segment);
 		ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
 		close_engine();
-		open_engine(false);
+		start_engine(false);
 		segment = again(&foreign_uuid);
 		iov[0] = (struct iovec){header + over, ENGINE_FRAME_HEADER_SIZE - over};
 		iov[1] = (struct iovec){frame, 1};
 		ck_assert_int_eq(engine_segment_append(e, segment, iov, 2, NULL), 0);
 		engine_abandon(e);
-		open_engine(false);
+		start_engine(false);
 		segment = again(&foreign_uuid);
 		ck_assert_int_eq(engine_segment_append(e, segment, iov, 2, NULL) < 0, 0);
 		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
@@ -648,12 +648,12 @@ START_TEST(a_missing_part_without_a_marker_is_damage)
 	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL),
 			 0); /* its neighbour is no excuse */
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	segment = again(&uuid);
 	ck_assert_int_eq(unlink_of(segment, PART), 0);
 	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, &err), -EBADMSG);
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	segment = again(&uuid);
 	check_only_remote(segment, &err);
 	ck_assert_ptr_nonnull(strstr(err.text, "missing"));
@@ -674,7 +674,7 @@ START_TEST(a_part_with_a_damaged_table_is_not_evicted)
 	ck_assert_int_eq(disk_open(disk, path, DISK_WRITE, &file), 0);
 	ck_assert_int_eq(disk_write_flush(file, &wrong, 1, 140), 0);
 	disk_close(file);
-	open_engine(true);
+	start_engine(true);
 	segment = again(&uuid);
 	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), -EBADMSG);
 	ck_assert(has_file("segments", segment, PART, ""));
@@ -803,7 +803,7 @@ START_TEST(totals_follow_changes_without_visiting_evicted_segments)
 	engine_set_resident(local, true);
 	ck_assert_uint_eq(engine_disk_evictable(e), 0);
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	ck_assert_uint_eq(engine_disk_evictable(e), evictable);
 }
 END_TEST
@@ -865,7 +865,7 @@ START_TEST(fsck_recognizes_evicted_parts)
 	model.flip_at = PART + 100;
 	result = check(true, false, true);
 	ck_assert_uint_eq(result.problems, 1);
-	open_engine(true);
+	start_engine(true);
 }
 END_TEST
 
@@ -897,7 +897,7 @@ START_TEST(repair_of_the_catalogue_finds_evicted_parts)
 	ck_assert_uint_gt(result.problems, 0);
 
 	model.reads = 0;
-	open_engine(true);
+	start_engine(true);
 	ck_assert_uint_eq(model.reads, 0);
 	segment = again(&uuid);
 	struct engine_segment_info info;
@@ -909,7 +909,7 @@ START_TEST(repair_of_the_catalogue_finds_evicted_parts)
 	ck_assert_uint_eq(stats.segments, 1);
 	ck_assert(!stats.read_only);
 	close_engine();
-	open_engine(false); /* and it is noted in the new catalogue */
+	start_engine(false); /* and it is noted in the new catalogue */
 	ck_assert_uint_eq(remote_of(again(&uuid)), info.length);
 }
 END_TEST
@@ -926,7 +926,7 @@ START_TEST(repair_does_not_take_a_remote_part_with_a_bad_table_for_an_open_one)
 	struct engine_fsck_result result = check(false, true, false);
 	ck_assert_uint_eq(result.problems, 1);
 	ck_assert_uint_eq(result.fixed, 0);
-	open_engine(true);
+	start_engine(true);
 	segment = again(&uuid);
 	check_bytes(segment, 0, PART, 0);
 	check_bytes(segment, 2 * PART, 1000, 0);
@@ -949,7 +949,7 @@ START_TEST(a_marker_of_the_wrong_size_is_damage)
 	ck_assert_int_eq(disk_truncate(file, 100), 0);
 	disk_close(file);
 	ck_assert_uint_eq(check(false, false, false).problems, 1);
-	open_engine(true);
+	start_engine(true);
 	check_only_remote(again(&foreign_uuid), NULL);
 }
 END_TEST
@@ -1079,7 +1079,7 @@ START_TEST(eviction_during_appends)
 	ck_assert_int_eq(pthread_join(thread, NULL), 0);
 	ck_assert_uint_gt(atomic_load(&evicted), 0);
 	close_engine();
-	open_engine(false);
+	start_engine(false);
 	struct engine_segment_info info;
 	engine_segment_info(e, again(&foreign_uuid), &info);
 	ck_assert_uint_eq(info.length, PART + 40 * (1 << 20));
@@ -1121,7 +1121,7 @@ static void check_after(const struct uuid *own, uint64_t foreign_length, uint64_
 	size_t got;
 	ck_assert_uint_eq(check(true, false, true).problems, 0);
 	model.reads = 0;
-	open_engine(true);
+	start_engine(true);
 	ck_assert_uint_eq(model.reads, 0); /* opening needs no cloud */
 	engine_stats(e, &stats);
 	ck_assert_msg(!stats.read_only, "%s", stats.read_only_reason);
@@ -1214,7 +1214,7 @@ START_TEST(waiting_for_space_blocks_nothing_else)
 
 	disk_max = PART;
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	struct engine_segment *segment = make_foreign(size);
 	if (!_i)
 		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
@@ -1226,7 +1226,7 @@ START_TEST(waiting_for_space_blocks_nothing_else)
 	ck_assert_uint_eq(copy->length, size + PART / 2);
 	check_filled(copy->data, copy->length);
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	check_all(again(&foreign_uuid));
 }
 END_TEST
@@ -1249,7 +1249,7 @@ START_TEST(a_segment_being_imported_is_not_evicted)
 {
 	disk_max = PART;
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	ck_assert_int_eq(engine_import_from(e, &foreign_uuid, 4 * PART, read_import, NULL, NULL),
 			 0);
 	struct engine_segment *segment = again(&foreign_uuid);
@@ -1268,7 +1268,7 @@ START_TEST(a_final_segment_gets_no_atom_that_waited_for_space)
 {
 	disk_max = PART;
 	close_engine();
-	open_engine(true);
+	start_engine(true);
 	for (unsigned i = 0; i < 10; i++) {
 		struct engine_segment *segment = append_atoms(ATOMS / 10, ATOM);
 		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);

@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
@@ -29,14 +30,12 @@ static struct stream streams[STREAMS];
 static uint64_t root; /* the newest acknowledged one */
 static unsigned refused;
 
-static void open_engine(uint64_t flush_interval_ms)
+static void start_engine(uint64_t flush_interval_ms)
 {
 	const struct engine_options options = {.flush_interval_ms = flush_interval_ms};
 	struct engine_stats stats;
-	struct reterr err = {0};
 
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%d %s", r, err.text);
+	e = open_engine(disk, &options);
 	engine_stats(e, &stats);
 	ck_assert_msg(!stats.read_only, "%s", stats.read_only_reason);
 }
@@ -47,7 +46,7 @@ static void begin(uint64_t seed, uint64_t flush_interval_ms)
 
 	disk = sim_disk_new(seed);
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine(flush_interval_ms);
+	start_engine(flush_interval_ms);
 	root = refused = 0;
 	memset(streams, 0, sizeof(streams));
 	for (unsigned i = 0; i < STREAMS; i++) {
@@ -179,7 +178,7 @@ static void check_after_power_cut(uint64_t seed)
 	struct engine *live = e;
 
 	disk = sim_disk_crash(disk, seed);
-	open_engine(60 * 1000);
+	start_engine(60 * 1000);
 	check_store();
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	disk_free(disk);

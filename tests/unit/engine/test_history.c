@@ -6,6 +6,7 @@
 #include "engine/core.h"
 #include "engine/damage.h"
 #include "engine/follow.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 
@@ -20,10 +21,7 @@ static struct engine_root newest;
 
 static struct engine *open_on(struct disk *disk)
 {
-	struct engine *e;
-	ck_assert_int_eq(
-		engine_open(disk, &(struct engine_options){.reader = &remote.reader}, NULL, &e), 0);
-	return e;
+	return open_engine(disk, &(struct engine_options){.reader = &remote.reader});
 }
 
 static void publish(struct engine *e, unsigned count)

@@ -18,6 +18,7 @@
 #include "engine/part/download_file.h"
 #include "engine/part/list.h"
 #include "engine/resident.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
@@ -35,9 +36,7 @@ static struct engine *e;
 
 static void open_on(struct disk *on, const struct engine_options *options)
 {
-	struct reterr err = {0};
-	int r = engine_open(on, options, &err, &e);
-	ck_assert_msg(r == 0, "%d %s", r, err.text);
+	e = open_engine(on, options);
 }
 
 static void open_clone(bool take_over)

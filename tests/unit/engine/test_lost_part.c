@@ -10,6 +10,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/part/list.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/wait.h"
 
@@ -21,14 +22,12 @@ static struct fake_clock fake;
 static struct uuid uuid;
 static struct engine_segment *segment;
 
-static void open_engine(void)
+static void start_engine(void)
 {
 	/* No part is ever idle, however far await_witness() moves the clock while the sealer is late. */
 	const struct engine_options options = {
 		.clock = &fake.clock, .idle_seal_ms = UINT64_MAX, .flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%s", err.text);
+	e = open_engine(disk, &options);
 	segment = engine_segment_find(e, &uuid);
 }
 
@@ -40,7 +39,7 @@ static void setup(void)
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 }
 
@@ -109,7 +108,7 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 
 	ck_assert_uint_eq(fsck(false).problems, 1);
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		start_engine();
 		engine_stats(e, &stats);
 		ck_assert(stats.read_only && stats.damaged);
 		ck_assert_ptr_nonnull(strstr(stats.read_only_reason, uuid_format(&uuid, text)));
@@ -118,7 +117,7 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 		engine_abandon(e);
 	}
 	ck_assert_uint_eq(fsck(true).fixed, 1);
-	open_engine();
+	start_engine();
 	engine_stats(e, &stats);
 	ck_assert(!stats.read_only);
 	ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, NULL), -EBADMSG);
@@ -151,11 +150,11 @@ START_TEST(the_last_commit_before_a_rest_is_no_torn_write)
 	ck_assert_int_eq(disk_write_flush(file, "rot", 3, offset), 0);
 	disk_close(file);
 
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(engine_check_writable(e, NULL), -EROFS);
 	engine_abandon(e);
 	ck_assert_uint_eq(fsck(true).fixed, 1);
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(engine_read(e, segment, bytes, SIZE, 0, 0, &got, NULL), 0);
 	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_LOST),
 			  ENGINE_FRAME_HEADER_SIZE + SIZE);
@@ -170,7 +169,7 @@ START_TEST(a_part_that_was_never_created_is_not_lost)
 	append();
 	lose_part(0);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	start_engine();
 	engine_stats(e, &stats);
 	ck_assert(!stats.read_only);
 	ck_assert_ptr_null(segment);
@@ -196,7 +195,7 @@ static struct engine_stats reopened(void)
 {
 	struct engine_stats stats;
 
-	open_engine();
+	start_engine();
 	engine_stats(e, &stats);
 	return stats;
 }
@@ -274,7 +273,7 @@ START_TEST(a_store_that_is_read_only_from_the_start_seals_nothing)
 	await_witness();
 	lose_part(0);
 
-	open_engine();
+	start_engine();
 	ck_assert_int_eq(engine_seal(e, NULL, &err), -EROFS);
 	ck_assert_msg(strstr(err.text, uuid_format(&lost, path)), "%s", err.text);
 	ck_assert_int_eq(engine_seal(e, engine_segment_find(e, &other), NULL), -EROFS);

@@ -5,6 +5,7 @@
 
 #include "engine/core.h"
 #include "engine/part/list.h"
+#include "tests/lib/engine_fixture.h"
 
 static struct disk *disk;
 static const struct disk_ops *plain_ops;
@@ -29,7 +30,7 @@ static void setup(void)
 	counting_ops.read = counting_read;
 	disk->ops = &counting_ops;
 	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
 }
 

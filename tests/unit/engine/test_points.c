@@ -8,6 +8,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 
 enum { SIZE = 10000, DISK_SIZE = 64 << 20, LONG_WAIT_MS = 600000 };
 
@@ -60,7 +61,7 @@ static void crash(void)
 	ck_assert_int_eq(
 		engine_fsck(disk, &(struct engine_fsck_options){.deep = true}, &result, NULL), 0);
 	ck_assert_uint_eq(result.problems, 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	ck_assert_int_eq(engine_check_writable(e, NULL), 0);
 }
 
@@ -96,7 +97,7 @@ static void setup(void)
 	hooked.reserve = hooked_reserve;
 	disk->ops = &hooked;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	old = append(&first, 'o');
 }
 

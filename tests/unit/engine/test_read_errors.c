@@ -6,6 +6,7 @@
 #include "engine/meta/catalogue.h"
 #include "engine/part/list.h"
 #include "engine/part/sealed.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/sim_disk.h"
 
 /* The second header lies just before a chunk boundary, and the third after it. */
@@ -24,7 +25,7 @@ static void setup(void)
 
 	disk = sim_disk_new(1);
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	for (unsigned i = 0; i < ATOMS; i++)
 		ck_assert_int_eq(engine_append(e, ENGINE_CLASS_META, ENGINE_FORMAT_SMALL_FILE, &iov,
 					       1, &atoms[i]),
@@ -46,7 +47,7 @@ START_TEST(corrupt_header_in_an_unsealed_part)
 	char path[DISK_PATH_MAX];
 	size_t count;
 
-	ck_assert_int_eq(engine_open(disk, &read_only, NULL, &e), 0);
+	e = open_engine(disk, &read_only);
 	struct engine_segment *segment = engine_segment_find(e, &atoms[0].segment);
 	part_path(PART_DATA, &atoms[0].segment, 0, path);
 	sim_disk_flip(disk, path, atoms[2].offset, 1);
@@ -65,7 +66,7 @@ START_TEST(failed_listing_of_uncatalogued_segments)
 	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_PATH), 0);
 	sim_disk_fail(disk, SIM_LIST, 1, -EBADMSG, false);
 	ck_assert_int_eq(engine_open(disk, &read_only, NULL, &e), -EBADMSG);
-	ck_assert_int_eq(engine_open(disk, &read_only, NULL, &e), 0);
+	e = open_engine(disk, &read_only);
 	ck_assert_ptr_nonnull(engine_segment_find(e, &atoms[0].segment));
 }
 END_TEST

@@ -10,6 +10,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/part/format.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
@@ -31,11 +32,9 @@ static uint8_t bytes[PIECE_MAX], others[PIECE_MAX];
 static struct engine *open_as(struct disk *on, enum engine_member member)
 {
 	const struct engine_options options = {.member = member, .flush_interval_ms = 1000 * 1000};
-	struct reterr err = {0};
 	struct engine *ret = NULL;
 
-	int r = engine_open(on, &options, &err, &ret);
-	ck_assert_msg(r == 0, "%d %s", r, err.text);
+	ret = open_engine(on, &options);
 	return ret;
 }
 
@@ -500,9 +499,7 @@ static struct engine *open_with(struct disk *on, enum engine_member member,
 				const struct fake_clock *clock)
 {
 	const struct engine_options options = {.member = member, .clock = &clock->clock};
-	struct engine *ret;
-	ck_assert_int_eq(engine_open(on, &options, NULL, &ret), 0);
-	return ret;
+	return open_engine(on, &options);
 }
 
 static enum engine_segment_state state_in(struct engine *of, const struct uuid *uuid)

@@ -9,6 +9,7 @@
 #include "base/le.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
@@ -41,19 +42,12 @@ static void on_report(void *arg, const struct reterr *event)
 	(void)pthread_mutex_unlock(&report_lock);
 }
 
-static void open_engine(void)
-{
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%d %s", r, err.text);
-}
-
 static void format_on(struct disk *new)
 {
 	const struct engine_format_options format = {.block_size = BLOCK};
 	disk = new;
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine();
+	e = open_engine(disk, &options);
 }
 
 static void setup(void)
@@ -214,7 +208,7 @@ START_TEST(a_foreign_tail_is_restored)
 {
 	make_foreign(FRAMES);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert_uint_eq(info_of(&foreign_uuid).durable, WHOLE - FRAME);
 	ck_assert(!stats_of().read_only);
 	check_restored(&foreign_uuid, WHOLE);
@@ -233,7 +227,7 @@ START_TEST(a_foreign_tail_is_restored)
 	check_frames(&foreign_uuid, FRAMES + 1);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	check_fsck();
-	open_engine();
+	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, WHOLE + FRAME);
 	check_frames(&foreign_uuid, FRAMES + 1);
 }
@@ -246,7 +240,7 @@ START_TEST(a_tail_within_a_frame_is_restored)
 	append_foreign(3 * FRAME + 4, 3 * FRAME + 500);
 	remote_model_copy(&model, e, engine_segment_find(e, &foreign_uuid));
 	die_and_tear(&foreign_uuid, 3 * FRAME + 300);
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert_uint_eq(info_of(&foreign_uuid).durable, 3 * FRAME + 4);
 	check_restored(&foreign_uuid, 3 * FRAME + 500);
 	append_foreign(3 * FRAME + 500, 4 * FRAME);
@@ -261,7 +255,7 @@ START_TEST(an_own_tail_is_restored_and_final)
 		uuid = append_atom(i);
 	remote_model_copy(&model, e, engine_segment_find(e, &uuid));
 	die_and_tear(&uuid, WHOLE - 100);
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert_uint_eq(info_of(&uuid).durable, WHOLE - FRAME);
 	check_restored(&uuid, WHOLE);
 	check_frames(&uuid, FRAMES);
@@ -274,7 +268,7 @@ START_TEST(an_own_tail_is_restored_and_final)
 	ck_assert(!uuid_equal(&next, &uuid));
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	check_fsck();
-	open_engine();
+	e = open_engine(disk, &options);
 	check_frames(&uuid, FRAMES);
 	ck_assert(!stats_of().read_only);
 }
@@ -298,7 +292,7 @@ START_TEST(a_tail_of_many_parts_is_restored)
 	append_foreign(length, length + FRAME);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	check_fsck();
-	open_engine();
+	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, length + FRAME);
 	check_frames(&foreign_uuid, 1301);
 }
@@ -310,19 +304,19 @@ START_TEST(a_completely_lost_segment_is_restored)
 	make_foreign(1);
 	die_and_tear(&foreign_uuid, 100);
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		e = open_engine(disk, &options);
 		ck_assert_uint_eq(info_of(&foreign_uuid).length, 0);
 		ck_assert(!stats_of().read_only);
 		/* Unlike a newly created segment, it cannot be forgotten. */
 		engine_segment_forget(e, engine_segment_find(e, &foreign_uuid));
 		engine_abandon(e);
 	}
-	open_engine();
+	e = open_engine(disk, &options);
 	check_restored(&foreign_uuid, FRAME);
 	check_frames(&foreign_uuid, 1);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	check_fsck();
-	open_engine();
+	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, FRAME);
 }
 END_TEST
@@ -331,13 +325,13 @@ START_TEST(an_empty_segment_without_a_witness_is_removed)
 {
 	make_foreign(1);
 	die_and_tear(&foreign_uuid, 100);
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert_int_eq(engine_tails_restored(e, NULL), 0);
 	ck_assert_ptr_null(engine_segment_find(e, &foreign_uuid));
 	append_foreign(0, 2 * FRAME);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	check_fsck();
-	open_engine();
+	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, 2 * FRAME);
 }
 END_TEST
@@ -368,7 +362,7 @@ START_TEST(disk_max_does_not_block_a_restore)
 	make_foreign(FRAMES);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 	options.disk_max = 1;
-	open_engine();
+	e = open_engine(disk, &options);
 	check_restored(&foreign_uuid, WHOLE);
 }
 END_TEST
@@ -400,7 +394,7 @@ START_TEST(a_root_is_restored_after_its_bytes)
 	remote_model_copy(&model, e, segment);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert_uint_eq(root_of().seq, 1);
 	/* Not while its bytes are missing. */
 	ck_assert_int_eq(engine_restore_root(e, &published, NULL), 0);
@@ -421,7 +415,7 @@ START_TEST(a_root_is_restored_after_its_bytes)
 	ck_assert_int_eq(engine_tails_restored(e, NULL), 0);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	check_fsck();
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert_uint_eq(root_of().seq, 2);
 }
 END_TEST
@@ -462,14 +456,14 @@ START_TEST(a_root_is_restored_after_lost_ones)
 			check_gap(seq, before);
 			engine_abandon(e);
 			check_fsck();
-			open_engine();
+			e = open_engine(disk, &options);
 			check_gap(seq, before);
 			ck_assert_int_eq(engine_root_publish(e, seq, &pointer, "", 0, &root, NULL),
 					 0);
 			ck_assert_uint_eq(root.seq, seq + 1);
 			ck_assert_int_eq(engine_close(e, NULL), 0);
 			check_fsck();
-			open_engine();
+			e = open_engine(disk, &options);
 			ck_assert_uint_eq(root_of().seq, seq + 1);
 		}
 	}
@@ -503,7 +497,7 @@ START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 			for (uint64_t crash = 0; crash < (THOROUGH ? 6 : 2); crash++) {
 				disk = sim_disk_crash(whole, cut * 6 + crash);
 				check_fsck();
-				open_engine();
+				e = open_engine(disk, &options);
 				ck_assert_msg(!stats_of().read_only, "%s",
 					      stats_of().read_only_reason);
 				tails += before && root_of().seq == before;
@@ -516,7 +510,7 @@ START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 					(void)!engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY,
 								   &pointer, "far", 3, &root, NULL);
 				engine_abandon(e);
-				open_engine();
+				e = open_engine(disk, &options);
 				ck_assert_msg(!stats_of().read_only, "%s",
 					      stats_of().read_only_reason);
 				ck_assert_int_eq(engine_restore_root(e, &far, NULL), 0);
@@ -566,7 +560,7 @@ static void lose_what_a_root_needs(void)
 
 static void check_whole_again(void)
 {
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert_msg(!stats_of().read_only, "%s", stats_of().read_only_reason);
 	ck_assert_uint_eq(info_of(&foreign_uuid).durable, WHOLE);
 	ck_assert_uint_eq(root_of().seq, 2);
@@ -576,7 +570,7 @@ static void check_whole_again(void)
 	ck_assert_int_eq(engine_tails_restored(e, NULL), 0);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	check_fsck();
-	open_engine();
+	e = open_engine(disk, &options);
 	check_frames(&foreign_uuid, FRAMES + 1);
 }
 
@@ -633,7 +627,7 @@ END_TEST
 static void check_not_now(int error, bool damaged, const char *why)
 {
 	model.read_error = error;
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert(stats_of().read_only);
 	ck_assert_int_eq(stats_of().damaged, damaged);
 	ck_assert_msg(strstr(stats_of().read_only_reason, why), "%s", stats_of().read_only_reason);
@@ -683,7 +677,7 @@ START_TEST(recovers_from_a_power_cut_while_a_root_gets_its_bytes)
 		struct disk *before = disk;
 		for (uint64_t crash = 0; crash < STATES; crash++) {
 			disk = sim_disk_crash(before, cut * 3 + crash);
-			open_engine();
+			e = open_engine(disk, &options);
 			ck_assert_msg(!stats_of().read_only, "%s", stats_of().read_only_reason);
 			check_restored(&foreign_uuid, WHOLE); /* the journal is a witness, too */
 			ck_assert_uint_eq(root_of().seq, 2);
@@ -712,7 +706,7 @@ START_TEST(recovers_from_no_memory_while_a_root_gets_its_bytes)
 		ck_assert(r == 0 || r == -ENOMEM);
 		ck_assert(r < 0 || !stats_of().damaged);
 		engine_abandon(r == 0 ? e : NULL);
-		open_engine();
+		e = open_engine(disk, &options);
 		check_restored(&foreign_uuid, WHOLE); /* the journal is a witness, too */
 		ck_assert_uint_eq(root_of().seq, 2);
 	}
@@ -738,7 +732,7 @@ static void check_refused(int code, bool damaged, const char *why)
 {
 	struct reterr err = {0};
 
-	open_engine();
+	e = open_engine(disk, &options);
 	reports = 0;
 	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, &err), code);
 	ck_assert(stats_of().read_only);
@@ -777,7 +771,7 @@ START_TEST(unavailable_data_leaves_the_store_read_only)
 	options.reader = &model.reader;
 
 	/* It can be had again. */
-	open_engine();
+	e = open_engine(disk, &options);
 	check_restored(&foreign_uuid, WHOLE);
 }
 END_TEST
@@ -792,7 +786,7 @@ START_TEST(available_data_is_restored_and_the_rest_refused)
 			die_and_tear(&foreign_uuid, WHOLE - 100);
 			model.copies[0].length = length;
 			options.repair = repair;
-			open_engine();
+			e = open_engine(disk, &options);
 			ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), -EBADMSG);
 			ck_assert_uint_eq(info_of(&foreign_uuid).durable, length);
 			ck_assert_int_eq(stats_of().read_only, !repair);
@@ -800,7 +794,7 @@ START_TEST(available_data_is_restored_and_the_rest_refused)
 			check_bytes(&foreign_uuid, length);
 			ck_assert_int_eq(engine_close(e, NULL), 0);
 			check_fsck();
-			open_engine();
+			e = open_engine(disk, &options);
 			check_bytes(&foreign_uuid, length);
 			model.copies[0].length = WHOLE;
 			check_restored(&foreign_uuid, WHOLE);
@@ -815,7 +809,7 @@ START_TEST(a_read_only_store_knows_of_each_segment_that_is_short)
 	make_foreign(FRAMES);
 	struct uuid uuid = append_atom(0);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
-	open_engine();
+	e = open_engine(disk, &options);
 	model.read_error = -ETIMEDOUT;
 	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), -ETIMEDOUT);
 	ck_assert_int_eq(restore(&uuid, FRAME, NULL), 0);
@@ -830,7 +824,7 @@ START_TEST(a_full_disk_leaves_the_store_read_only)
 	struct reterr err = {0};
 	make_foreign(FRAMES);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
-	open_engine();
+	e = open_engine(disk, &options);
 	sim_disk_set_space(disk, 1);
 	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, &err), -ENOSPC);
 	ck_assert(stats_of().read_only);
@@ -838,7 +832,7 @@ START_TEST(a_full_disk_leaves_the_store_read_only)
 	ck_assert(engine_needs_room(e));
 	engine_abandon(e);
 	sim_disk_set_space(disk, UINT64_MAX);
-	open_engine();
+	e = open_engine(disk, &options);
 	ck_assert(!engine_needs_room(e));
 	check_restored(&foreign_uuid, WHOLE);
 }
@@ -867,14 +861,14 @@ START_TEST(the_next_start_recovers_from_a_power_cut_in_the_middle)
 			setup();
 			make_foreign(frames);
 			die_and_tear(&foreign_uuid, whole - 100);
-			open_engine();
+			e = open_engine(disk, &options);
 			sim_disk_cut_after(disk, cut);
 			done = restore(&foreign_uuid, whole, NULL) == 0 && !sim_disk_is_off(disk);
 			engine_abandon(e);
 			struct disk *before = disk;
 			for (uint64_t crash = 0; crash < STATES; crash++) {
 				disk = sim_disk_crash(before, cut * 3 + crash);
-				open_engine();
+				e = open_engine(disk, &options);
 				ck_assert_msg(!stats_of().read_only, "%s",
 					      stats_of().read_only_reason);
 				if (done)
@@ -901,13 +895,13 @@ START_TEST(no_memory_is_an_error_and_the_next_start_recovers)
 		setup();
 		make_foreign(FRAMES);
 		die_and_tear(&foreign_uuid, WHOLE - 100);
-		open_engine();
+		e = open_engine(disk, &options);
 		fault_alloc_fail(nth);
 		int r = restore(&foreign_uuid, WHOLE, NULL);
 		done = !fault_alloc_stop();
 		ck_assert(r == 0 || (r == -ENOMEM && stats_of().read_only));
 		engine_abandon(e);
-		open_engine();
+		e = open_engine(disk, &options);
 		check_restored(&foreign_uuid, WHOLE);
 	}
 }

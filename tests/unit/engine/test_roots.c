@@ -10,6 +10,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/rootlog/state.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/wait.h"
 
@@ -86,13 +87,11 @@ static int test_commit(struct disk *d, struct disk_job *jobs, size_t count)
 	return -EIO;
 }
 
-static void open_engine(void)
+static void start_engine(void)
 {
 	/* The flusher works when it is woken. */
 	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%d %s", r, err.text);
+	e = open_engine(disk, &options);
 	atomic_store(&root_iov, &e->root_log->iov);
 }
 
@@ -108,7 +107,7 @@ static void setup(void)
 	test_ops.commit = test_commit;
 	disk->ops = &test_ops;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	open_engine();
+	start_engine();
 }
 
 static void teardown(void)
@@ -184,7 +183,7 @@ START_TEST(a_held_root_whose_bytes_have_come_is_not_replaced)
 	/* The second one is based on the first, and follows it. */
 	append_frame(segment);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
-	open_engine();
+	start_engine();
 	check_current(3, 2 * FRAME);
 }
 END_TEST
@@ -217,7 +216,7 @@ START_TEST(a_held_root_whose_bytes_have_come_is_published_by_a_close)
 		ck_assert_int_eq(publish(segment, 0), 1);
 		append_frame(segment);
 		ck_assert_int_eq(engine_close(e, NULL), 0);
-		open_engine();
+		start_engine();
 		check_current(seq, 0);
 	}
 }
@@ -242,13 +241,13 @@ START_TEST(a_late_write_of_a_killed_process_hits_no_root)
 	ck_assert_int_eq(disk_read_full(old, block, sizeof(block), 0), 0);
 	engine_abandon(e);
 
-	open_engine();
+	start_engine();
 	segment = engine_segment_next(e, 0);
 	ck_assert_int_eq(publish(segment, FRAME), 0);
 	engine_abandon(e);
 	ck_assert_int_eq(disk_write_flush(old, block, sizeof(block), 0), 0);
 	disk_close(old);
-	open_engine();
+	start_engine();
 	check_current((uint64_t)_i + 1, FRAME);
 }
 END_TEST
@@ -310,7 +309,7 @@ START_TEST(readers_have_a_root_while_roots_are_skipped)
 	atomic_store(&watched, NULL);
 	check_current(root.seq, FRAME);
 	engine_abandon(e);
-	open_engine();
+	start_engine();
 	check_current(root.seq, FRAME);
 }
 END_TEST

@@ -12,6 +12,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/wait.h"
 
 /*
@@ -69,13 +70,6 @@ static int read_source(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-static void open_engine(void)
-{
-	struct reterr err = {0};
-	int r = engine_open(disk, NULL, &err, &e);
-	ck_assert_msg(r == 0, "%s", err.text);
-}
-
 static void setup(void)
 {
 	const struct engine_format_options format = {.block_size = BLOCK};
@@ -86,7 +80,7 @@ static void setup(void)
 	hooked_ops.rename = hooked_rename;
 	disk->ops = &hooked_ops;
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine();
+	e = open_engine(disk, NULL);
 }
 
 static void teardown(void)
@@ -106,7 +100,7 @@ START_TEST(an_import_is_done_when_the_catalogue_says_so)
 		int r = engine_import_from(e, &uuid, SIZE, read_source, NULL, &err);
 		ck_assert_msg(r == 0, "round %u: %d %s", i, r, err.text);
 		engine_abandon(e);
-		open_engine();
+		e = open_engine(disk, NULL);
 		struct engine_segment *segment = engine_segment_find(e, &uuid);
 		ck_assert_msg(segment != NULL, "round %u: what was imported is gone", i);
 		engine_segment_info(e, segment, &info);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/sim_disk.h"
 
 enum { ATOMS = 100, ATOM_SIZE_MAX = 200000 };
@@ -16,14 +17,12 @@ static struct engine *e;
 static struct engine_segment *segment;
 static uint64_t offsets[ATOMS];
 
-static struct engine *open_engine(struct disk *on)
+static struct engine *start_engine(struct disk *on)
 {
 	const struct engine_options options = {.flush_interval_ms = 600 * 1000,
 					       .idle_seal_ms = 600 * 1000};
-	struct engine *opened;
 
-	ck_assert_int_eq(engine_open(on, &options, NULL, &opened), 0);
-	return opened;
+	return open_engine(on, &options);
 }
 
 static void setup(void)
@@ -32,7 +31,7 @@ static void setup(void)
 
 	disk = sim_disk_new(1);
 	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
-	e = open_engine(disk);
+	e = start_engine(disk);
 	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
 }
 
@@ -78,7 +77,7 @@ static void check_same_as_recovered(uint64_t start)
 	struct disk *crashed = sim_disk_crash(disk, 1);
 
 	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
-	ck_assert_int_eq(engine_close(open_engine(crashed), NULL), 0);
+	ck_assert_int_eq(engine_close(start_engine(crashed), NULL), 0);
 	const struct hash written = table_hash(disk, start), scanned = table_hash(crashed, start);
 	ck_assert(hash_equal(&written, &scanned));
 	disk_free(crashed);

@@ -5,6 +5,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/temp_dir.h"
 
 static struct disk *disk;
@@ -38,15 +39,6 @@ static void teardown(void)
 	temp_dir_remove(dir);
 }
 
-static struct engine *open_engine(void)
-{
-	struct reterr err = {0};
-	struct engine *e;
-	int r = engine_open(disk, NULL, &err, &e);
-	ck_assert_msg(r == 0, "%s", err.text);
-	return e;
-}
-
 static struct engine_segment *append(struct engine *e, struct uuid *uuid)
 {
 	char bytes[] = "\7\0\0\0\0\0\0\0\1{\"a\":1}";
@@ -66,7 +58,7 @@ START_TEST(sealing_and_recovery_read_what_was_written)
 	struct engine_segment_info info;
 	struct uuid uuid;
 
-	struct engine *e = open_engine();
+	struct engine *e = open_engine(disk, NULL);
 	struct engine_segment *segment = append(e, &uuid);
 	atomic_store(&bytes_read, 0);
 	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
@@ -75,7 +67,7 @@ START_TEST(sealing_and_recovery_read_what_was_written)
 	(void)append(e, &uuid);
 	engine_abandon(e);
 	atomic_store(&bytes_read, 0);
-	e = open_engine();
+	e = open_engine(disk, NULL);
 	ck_assert_uint_lt(atomic_load(&bytes_read), few);
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
 	ck_assert_uint_eq(info.length, 16);

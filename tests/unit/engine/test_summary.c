@@ -7,6 +7,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/tier.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
@@ -36,11 +37,9 @@ static struct engine *open_as(struct disk *on, enum engine_member member)
 					       .reader = &model.reader,
 					       .disk_max = disk_max,
 					       .flush_interval_ms = 1000 * 1000};
-	struct reterr err = {0};
 	struct engine *ret = NULL;
 
-	int r = engine_open(on, &options, &err, &ret);
-	ck_assert_msg(r == 0, "%d %s", r, err.text);
+	ret = open_engine(on, &options);
 	return ret;
 }
 

@@ -11,6 +11,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
+#include "tests/lib/engine_fixture.h"
 
 #define CONNECTIONS "/sys/fs/fuse/connections"
 
@@ -43,7 +44,7 @@ START_TEST(test_an_aborted_mount_is_detached)
 	const dev_t before = device_of(mountpoint);
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	engine = open_engine(disk, NULL);
 	ck_assert_int_eq(fs_new(engine, &options, &err, &fs), 0);
 	ck_assert_msg(fs_mount(fs, &err) == 0, "%s", err.text);
 	session_abort(fs);

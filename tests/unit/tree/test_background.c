@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/core.h"
 
@@ -18,14 +19,13 @@ static void setup(void)
 {
 	ck_assert_int_eq(disk_memory_new((uint64_t)96 << 20, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &(struct tree_options){0}, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &(struct tree_options){0});
 }
 
 static void teardown(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 

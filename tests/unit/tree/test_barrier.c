@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
 static struct engine *engine;
@@ -82,8 +83,8 @@ static void setup(void)
 
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
 	engine_set_keeper(engine, &keeper);
@@ -91,8 +92,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 

@@ -9,10 +9,9 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/capture.h"
 #include "tree/hidden.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 enum { ROUNDS = 12, FILE_SIZE = 300 << 10 };
 
@@ -27,16 +26,15 @@ static void setup(void)
 
 	disk = sim_disk_new(1);
 	OK(engine_format(disk, NULL, NULL));
-	OK(engine_open(disk, NULL, NULL, &engine));
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree));
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 	OK(tree_make(tree, &wanted, &file));
 }
 
 static void teardown(void)
 {
 	ck_assert_uint_eq(engine_pinned_size(engine), 0);
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 

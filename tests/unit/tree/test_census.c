@@ -9,11 +9,11 @@
 #include "engine/disk.h"
 #include "engine/resident.h"
 #include "tests/lib/remote_model.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 #include "tree/gc/references.h"
 #include "tree/gc/tally.h"
 
-#define OK(call) ck_assert_int_eq(call, 0)
 #define NEAR(value, wanted, percent)                                                               \
 	ck_assert_double_eq_tol((double)(value), (double)(wanted),                                 \
 				(double)(wanted) * (percent) / 100)
@@ -28,13 +28,13 @@ static struct tree *tree;
 static uint64_t big;
 static struct uuid first_run;
 
-static struct tree *open_tree(bool follows)
+static struct tree *start_tree(bool follows)
 {
 	const struct tree_options options = {
 		.no_flusher = true, .follows = follows, .garbage_min = MIB, .data_size = SIZE / 4};
 	struct tree *opened;
 
-	OK(tree_open(engine, &options, NULL, &opened));
+	opened = open_tree(engine, &options);
 	opened->gc->large_size = LARGE_SIZE;
 	return opened;
 }
@@ -43,7 +43,7 @@ static struct tree *open_tree(bool follows)
 static void remount(void)
 {
 	OK(tree_close(tree, NULL));
-	tree = open_tree(false);
+	tree = start_tree(false);
 }
 
 static const char *name_of(int number)
@@ -79,8 +79,8 @@ static void setup_on(uint64_t disk_size)
 	OK(disk_memory_new(disk_size, &disk));
 	OK(engine_format(disk, NULL, NULL));
 	remote_model_init(&bucket);
-	OK(engine_open(disk, &(struct engine_options){.reader = &bucket.reader}, NULL, &engine));
-	tree = open_tree(false);
+	engine = open_engine(disk, &(struct engine_options){.reader = &bucket.reader});
+	tree = start_tree(false);
 	big = make("big");
 	OK(put(big, SIZE));
 	for (int i = 1; i < FILES; i++)
@@ -102,8 +102,7 @@ static void setup_small(void)
 
 static void teardown(void)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 	remote_model_done(&bucket);
 }
@@ -145,7 +144,7 @@ static void snapshot(const char *name)
 
 START_TEST(mounts_and_followers_know_the_usage_without_a_scan)
 {
-	struct tree *follower = open_tree(true);
+	struct tree *follower = start_tree(true);
 	struct tree_quota quota;
 
 	ck_assert_uint_eq(background(), 0);

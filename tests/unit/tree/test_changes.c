@@ -12,10 +12,9 @@
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 enum { HOUR_MS = 3600 * 1000, NAMES = 4, PATH_SIZE = 256 };
 
@@ -28,14 +27,13 @@ static void open_store(void)
 {
 	const struct engine_options idle = {.flush_interval_ms = HOUR_MS, .idle_seal_ms = HOUR_MS};
 
-	OK(engine_open(disk, &idle, NULL, &engine));
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree));
+	engine = open_engine(disk, &idle);
+	tree = open_idle_tree(engine);
 }
 
 static void close_store(void)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 }
 
 static void setup(void)

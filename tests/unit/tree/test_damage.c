@@ -10,6 +10,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 enum { FILES = 1500, PIECES_MAX = 24 };
@@ -44,14 +45,13 @@ static void open_store(void)
 		.no_flusher = true, .only_copy = only_copy, .report = report};
 
 	second_copies = reports = 0;
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &options);
 }
 
 static void close_store(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 }
 
 static uint64_t make(const char *name)
@@ -401,9 +401,9 @@ START_TEST(a_new_leader_reports_that_it_cannot_start_its_log)
 {
 	const struct tree_options options = {.no_flusher = true, .member = true, .report = report};
 
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	engine = open_engine(disk, NULL);
 	sim_disk_fail_own(disk, SIM_CREATE, 1, -EMFILE);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	tree = open_tree(engine, &options);
 	ck_assert_uint_eq(reports, 1);
 	ck_assert_ptr_nonnull(strstr(last_report.text, strerror(EMFILE)));
 	(void)make("more");

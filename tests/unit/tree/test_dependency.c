@@ -6,6 +6,7 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/dependency.h"
 
 static const struct engine_options engine_options = {.flush_interval_ms = 3600000};
@@ -52,13 +53,12 @@ static bool survives(const char *name)
 	struct tree *replayed;
 	struct tree_attr attr;
 
-	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &recovered), 0);
-	ck_assert_int_eq(tree_open(recovered, &tree_options, NULL, &replayed), 0);
+	recovered = open_engine(crashed, NULL);
+	replayed = open_tree(recovered, &tree_options);
 	ck_assert(!tree_is_damaged(replayed));
 	const int r = tree_lookup(replayed, TREE_TOP, name, &attr);
 	ck_assert(r == 0 || r == -ENOENT);
-	ck_assert_int_eq(tree_close(replayed, NULL), 0);
-	ck_assert_int_eq(engine_close(recovered, NULL), 0);
+	close_tree_and_engine(replayed, recovered);
 	disk_free(crashed);
 	return r == 0;
 }
@@ -67,16 +67,15 @@ static void set_up(void)
 {
 	disk = sim_disk_new(7);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &engine_options, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &tree_options, NULL, &tree), 0);
+	engine = open_engine(disk, &engine_options);
+	tree = open_tree(engine, &tree_options);
 	add("first");
 	add("second");
 }
 
 static void tear_down(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 
@@ -99,8 +98,8 @@ START_TEST(a_dropped_name_stays_dropped)
 	struct disk *crashed = sim_disk_crash(disk, 1);
 	tear_down();
 	disk = crashed;
-	ck_assert_int_eq(engine_open(disk, &engine_options, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &tree_options, NULL, &tree), 0);
+	engine = open_engine(disk, &engine_options);
+	tree = open_tree(engine, &tree_options);
 	ck_assert_int_eq(engine_segment_remove(engine, engine_segment_find(engine, &uuid)), 0);
 	ck_assert(!survives("second"));
 }

@@ -12,6 +12,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "tests/lib/fault_alloc.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 enum { DEPTH = 400 }; /* enough inodes for several blocks */
@@ -29,8 +30,8 @@ static void setup(void)
 
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_adopt(tree, NULL, 0), 0);
 	for (int i = 0; i < DEPTH; i++) {
 		ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
@@ -41,8 +42,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 
@@ -54,7 +54,7 @@ static void fail_each_read(int (*operation)(void), int expected)
 	ck_assert(fault_alloc_available());
 	for (uint64_t n = 1; failed; n++) {
 		ck_assert_int_eq(tree_close(tree, NULL), 0);
-		ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+		tree = open_tree(engine, &options);
 		fault_alloc_fail(n);
 		int r = operation();
 		failed = fault_alloc_stop();

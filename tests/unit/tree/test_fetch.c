@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "engine/disk.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tree/lsm/fetch.h"
 
@@ -23,7 +24,7 @@ static void open_new(void)
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), 0);
+	e = open_engine(disk, &options);
 }
 
 static void close_store(void)

@@ -17,6 +17,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
 #include "tree/tree.h"
@@ -56,19 +57,18 @@ static void tree_start(struct member *member, bool follows)
 {
 	const struct tree_options options = {
 		.no_flusher = true, .data_size = 500000, .follows = follows, .member = true};
-	ck_assert_int_eq(tree_open(member->engine, &options, NULL, &member->tree), 0);
+	member->tree = open_tree(member->engine, &options);
 }
 
 static void member_open(struct member *member, bool follows)
 {
-	ck_assert_int_eq(engine_open(member->disk, NULL, NULL, &member->engine), 0);
+	member->engine = open_engine(member->disk, NULL);
 	tree_start(member, follows);
 }
 
 static void member_close(struct member *member)
 {
-	ck_assert_int_eq(tree_close(member->tree, NULL), 0);
-	ck_assert_int_eq(engine_close(member->engine, NULL), 0);
+	close_tree_and_engine(member->tree, member->engine);
 }
 
 static void member_new(struct member *member, uint64_t seed, bool follows)

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 #include "tree/placement.h"
 
@@ -14,24 +15,17 @@ static struct disk *disk;
 static struct engine *engine;
 static struct tree *tree;
 
-static void open_tree(void)
-{
-	ck_assert_int_eq(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree),
-			 0);
-}
-
 static void setup(void)
 {
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	open_tree();
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 }
 
 static void teardown(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 
@@ -100,7 +94,7 @@ START_TEST(the_next_mount_knows_what_was_overwritten)
 	check_garbage(0);
 	fill(inode);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	open_tree();
+	tree = open_idle_tree(engine);
 	check_garbage(SIZE);
 }
 END_TEST

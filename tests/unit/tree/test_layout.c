@@ -6,9 +6,8 @@
 #include <sys/stat.h>
 
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 enum { MIB = 1 << 20, PAGE = 8192, MIB_PAGES = MIB / PAGE };
 enum {
@@ -62,15 +61,14 @@ static int hooked_read(struct disk_file *part, void *data, size_t size, uint64_t
 
 static void store_open(void)
 {
-	OK(engine_open(disk, NULL, NULL, &engine));
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree));
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 	announced_count = unannounced_reads = 0;
 }
 
 static void store_close(void)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 }
 
 static uint64_t make_file(const char *name)

@@ -7,6 +7,7 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 enum { KIB = 1 << 10, FILE_SIZE = 3 << 20, READ_SIZE_MAX = 1200 * KIB };
@@ -19,16 +20,14 @@ static uint8_t expected[FILE_SIZE], got[READ_SIZE_MAX];
 
 static void store_open(void)
 {
-	const struct tree_options options = {.no_flusher = true};
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 }
 
 /* This seals all that was written. */
 static void store_close(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 }
 
 /* The pattern differs between offsets and between writes. */

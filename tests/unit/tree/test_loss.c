@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "engine/damage.h"
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
@@ -38,19 +39,13 @@ static void open_tree_with(struct tree_options options)
 {
 	options.report = note_event;
 	said[0] = '\0';
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
-}
-
-static void open_tree(void)
-{
-	open_tree_with((struct tree_options){.no_flusher = true});
+	tree = open_tree(engine, &options);
 }
 
 static void close_tree(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	close_tree_and_engine(tree, engine);
+	engine = open_engine(disk, NULL);
 	tree = NULL;
 }
 
@@ -58,20 +53,19 @@ static void new_store(void)
 {
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	engine = open_engine(disk, NULL);
 }
 
 static void setup(void)
 {
 	memset(bytes, 'x', sizeof(bytes));
 	new_store();
-	open_tree();
+	open_tree_with((struct tree_options){.no_flusher = true});
 }
 
 static void teardown(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 
@@ -166,7 +160,7 @@ static void strike(enum fault fault, struct segment_range range)
 			0);
 	else if (fault != FAULT_SHORT_RESTORED)
 		ck_assert_int_eq(engine_damage_lose(engine, &set, NULL), 0);
-	open_tree();
+	open_tree_with((struct tree_options){.no_flusher = true});
 }
 
 static void write_and_checkpoint(void)
@@ -217,7 +211,7 @@ START_TEST(after_a_checkpoint_a_log_segment_costs_only_its_files)
 	strike((enum fault)(_i / 3), nth(ENGINE_CLASS_TREE_LOG, n));
 	(void)put("more", 1);
 	close_tree();
-	open_tree();
+	open_tree_with((struct tree_options){.no_flusher = true});
 	ck_assert_int_eq(tree_describe_loss(tree, note_line, NULL), 0);
 	ck_assert(read_file("large") == LARGE && read_file("more") == 1);
 	ck_assert(n == 0 ? read_file("small") < 0 : read_file("small") == 10);
@@ -309,7 +303,7 @@ START_TEST(a_gap_in_the_log_is_described_and_accepted)
 	check_set_aside(&gap.segment, 0, log_end);
 	check_set_aside(&data.segment, data.to, data.to);
 	close_tree();
-	open_tree();
+	open_tree_with((struct tree_options){.no_flusher = true});
 	(void)put("more", 1);
 	ck_assert_int_eq(tree_collect(tree, true), 0);
 	ck_assert(read_file("whole") == 10 && read_file("link") == 10 &&

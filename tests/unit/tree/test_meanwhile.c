@@ -15,6 +15,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
 enum { FILES = 8, WORDS_MAX = 30000, ROUNDS = THOROUGH ? 200 : 60, CUT_EVERY = 12 };
@@ -79,15 +80,14 @@ static void cut_power(struct disk *disk, uint64_t seed, const uint32_t synced[FI
 	struct engine *engine;
 	struct tree *tree;
 
-	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(crashed, NULL);
+	tree = open_tree(engine, &options);
 	for (unsigned i = 0; i < FILES; i++) {
 		uint32_t found = read_file(tree, i);
 		/* 0: the file was truncated and not rewritten yet. */
 		ck_assert(found == 0 || found >= synced[i]);
 	}
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(crashed);
 }
 
@@ -104,8 +104,8 @@ START_TEST(changes_go_on_during_checkpoints)
 	char name[16];
 
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &worker.tree), 0);
+	engine = open_engine(disk, NULL);
+	worker.tree = open_tree(engine, &options);
 	for (unsigned i = 0; i < FILES; i++) {
 		const struct tree_new wanted = {
 			.parent = TREE_TOP, .name = name_of(i, name), .mode = S_IFREG | 0600};
@@ -132,8 +132,7 @@ START_TEST(changes_go_on_during_checkpoints)
 	ck_assert_uint_eq((uintptr_t)failed, 0);
 	for (unsigned i = 0; i < FILES; i++)
 		ck_assert_uint_eq(read_file(worker.tree, i), written[i]);
-	ck_assert_int_eq(tree_close(worker.tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(worker.tree, engine);
 	disk_free(disk);
 }
 END_TEST
@@ -202,8 +201,8 @@ START_TEST(space_is_reclaimed_during_overwrites)
 	pthread_t thread;
 
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &large, NULL, &o.tree), 0);
+	engine = open_engine(disk, NULL);
+	o.tree = open_tree(engine, &large);
 	ck_assert_int_eq(tree_make(o.tree, &wanted, &attr), 0);
 	o.inode = attr.inode;
 	for (unsigned i = 0; i < 3 * PAGES; i++) {
@@ -253,8 +252,8 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	size_t size;
 
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &o.tree), 0);
+	engine = open_engine(disk, NULL);
+	o.tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(o.tree, &wanted, &attr), 0);
 	o.inode = attr.inode;
 	for (unsigned page = 0; page < CHUNK_PAGES; page++)
@@ -278,18 +277,16 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	relocation_free(moves);
 
 	struct disk *crashed = sim_disk_crash(disk, 1);
-	ck_assert_int_eq(tree_close(o.tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
-	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &o.tree), 0);
+	close_tree_and_engine(o.tree, engine);
+	engine = open_engine(crashed, NULL);
+	o.tree = open_tree(engine, &options);
 	for (unsigned page = 0; page < CHUNK_PAGES; page++) {
 		ck_assert_int_eq(tree_read(o.tree, o.inode, &word, sizeof(word),
 					   (uint64_t)page * PAGE, &size),
 				 0);
 		ck_assert_uint_eq(word, o.numbers[page]);
 	}
-	ck_assert_int_eq(tree_close(o.tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(o.tree, engine);
 	disk_free(crashed);
 	disk_free(disk);
 }

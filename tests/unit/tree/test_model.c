@@ -220,7 +220,7 @@ static bool is_consistent(struct tree *tree)
 	return tree_check(tree, NULL, NULL, &problems) == 0 && problems == 0;
 }
 
-static void open_tree(struct model *model)
+static void start_tree(struct model *model)
 {
 	const struct tree_options options = {.no_flusher = true,
 					     .data_size = 300000,
@@ -792,7 +792,7 @@ static void op_remount(struct model *model)
 	CHECK(model, engine_close(model->engine, NULL) == 0);
 	for (int i = DIRECTORIES; i < NODES; i++)
 		log_node(&model->nodes[i]);
-	open_tree(model);
+	start_tree(model);
 	note_state(model);
 	model->synced = model->state_count - 1;
 }
@@ -854,7 +854,7 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 	(void)!engine_close(after->engine, NULL);
 	struct disk *crashed = sim_disk_crash(after->disk, seed);
 	struct model last = {.disk = crashed};
-	open_tree(&last);
+	start_tree(&last);
 	if (!last.problem) {
 		CHECK(&last, tree_state(last.tree, TREE_TOP, 1) == state);
 		CHECK(&last, check_snapshots(model, last.tree) == snapshots);
@@ -876,7 +876,7 @@ static void check_cut(struct model *model, uint64_t seed)
 	struct model after = {.disk = crashed};
 	bool known = false;
 
-	open_tree(&after);
+	start_tree(&after);
 	if (!after.problem) {
 		uint64_t state = tree_state(after.tree, TREE_TOP, 1);
 		for (size_t i = model->synced; i < model->state_count; i++)
@@ -936,7 +936,7 @@ static bool run(uint64_t seed, bool told)
 	int at = 0;
 
 	CHECK(model, engine_format(model->disk, NULL, &err) == 0);
-	open_tree(model);
+	start_tree(model);
 	note_state(model);
 	for (; at < STEPS && !model->problem; at++) {
 		step(model);

@@ -7,6 +7,7 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 enum { SIZE = 300000 };
@@ -30,7 +31,6 @@ static void commit_class(struct engine *engine, enum engine_class class)
 /* Returns the size of "new" after a power cut, or -ENOENT, and verifies its contents. */
 static int64_t size_after_cut(struct disk *disk, uint64_t seed)
 {
-	const struct tree_options options = {.no_flusher = true};
 	static uint8_t data[SIZE];
 	struct disk *crashed = sim_disk_crash(disk, seed);
 	struct engine *engine;
@@ -38,8 +38,8 @@ static int64_t size_after_cut(struct disk *disk, uint64_t seed)
 	struct tree_attr attr;
 	size_t got = 0;
 
-	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(crashed, NULL);
+	tree = open_idle_tree(engine);
 	int r = tree_lookup(tree, TREE_TOP, "new", &attr);
 	if (r == 0) {
 		ck_assert_int_eq(tree_read(tree, attr.inode, data, sizeof(data), 0, &got), 0);
@@ -47,8 +47,7 @@ static int64_t size_after_cut(struct disk *disk, uint64_t seed)
 		for (size_t i = 0; i < got; i++)
 			ck_assert_int_eq(data[i], 'x');
 	}
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(crashed);
 	return r < 0 ? r : (int64_t)got;
 }
@@ -56,7 +55,6 @@ static int64_t size_after_cut(struct disk *disk, uint64_t seed)
 START_TEST(names_wait_for_their_bytes)
 {
 	const struct engine_options idle = {.flush_interval_ms = 3600000};
-	const struct tree_options options = {.no_flusher = true};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "old", .mode = S_IFREG | 0600};
 	struct disk *disk = sim_disk_new(7);
 	uint8_t *data = malloc(SIZE);
@@ -67,8 +65,8 @@ START_TEST(names_wait_for_their_bytes)
 	ck_assert_ptr_nonnull(data);
 	memset(data, 'x', SIZE);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &idle, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, &idle);
+	tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);
 	ck_assert_int_eq(tree_rename(tree, TREE_TOP, "old", TREE_TOP, "new", 0), 0);
@@ -81,8 +79,7 @@ START_TEST(names_wait_for_their_bytes)
 	commit_class(engine, ENGINE_CLASS_TREE_DATA);
 	for (uint64_t seed = 1; seed <= 5; seed++)
 		ck_assert_int_eq(size_after_cut(disk, seed), SIZE);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 	free(data);
 }
@@ -91,7 +88,6 @@ END_TEST
 /* A long write only stages its pages. No item references their segment until writeback. */
 START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
 {
-	const struct tree_options options = {.no_flusher = true};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "new", .mode = S_IFREG | 0600};
 	static uint8_t data[SIZE];
 	struct disk *disk = sim_disk_new(7);
@@ -101,8 +97,8 @@ START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
 
 	memset(data, 'x', SIZE);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	/* Garbage in the same segment makes it a victim. */
 	for (int i = 0; i < 8; i++) {
@@ -115,8 +111,7 @@ START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
 	ck_assert_int_eq(tree_collect(tree, true), 0);
 	ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
 	ck_assert_int_eq(size_after_cut(disk, 1), SIZE);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 END_TEST

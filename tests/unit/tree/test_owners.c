@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "engine/part/class.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/hidden.h"
 #include "tree/owners.h"
 
@@ -25,16 +26,14 @@ static void setup(void)
 	memset(bytes, 'x', sizeof(bytes));
 	disk = sim_disk_new(1);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree),
-			 0);
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 }
 
 static void teardown(void)
 {
 	segment_ranges_done(&ranges);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 

@@ -6,6 +6,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 enum { PAGE = 4096, MIB = 1 << 20 };
@@ -33,7 +34,6 @@ static const struct {
 START_TEST(only_streams_are_paced)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "file", .mode = S_IFREG | 0644};
-	const struct tree_options options = {.no_flusher = true};
 	static uint8_t data[MIB];
 	struct tree_attr file;
 	struct engine *engine;
@@ -45,8 +45,8 @@ START_TEST(only_streams_are_paced)
 	ops.pace_ms = count_paced;
 	disk->ops = &ops;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(tree, &wanted, &file), 0);
 	ck_assert_int_eq(tree_hold(tree, file.inode), 0);
 
@@ -62,8 +62,7 @@ START_TEST(only_streams_are_paced)
 	ck_assert_uint_eq(paced, writers[_i].paced_mib * MIB);
 
 	tree_release(tree, file.inode);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 END_TEST

@@ -7,9 +7,9 @@
 #include <sys/stat.h>
 
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-#define OK(call) ck_assert_int_eq(call, 0)
 #define REFUSED(call) ck_assert_int_eq(call, -EDQUOT)
 #define MIB ((uint64_t)1 << 20)
 #define PAGE ((uint64_t)PAGE_SIZE_)
@@ -24,15 +24,14 @@ static uint8_t bytes[LIMIT];
 
 static void mount(void)
 {
-	OK(engine_open(disk, NULL, NULL, &engine));
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree));
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 	tree_set_quota(tree, LIMIT);
 }
 
 static void unmount(void)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 }
 
 static void setup(void)

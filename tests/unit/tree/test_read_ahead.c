@@ -7,10 +7,9 @@
 #include <sys/stat.h>
 
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/core.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 enum { MIB = 1 << 20, FILE_MIB = 32, SIZE = FILE_MIB * MIB, STEP = 128 << 10 };
 
@@ -43,15 +42,14 @@ static int hooked_read(struct disk_file *part, void *data, size_t size, uint64_t
 
 static void store_open(bool threads)
 {
-	OK(engine_open(disk, NULL, NULL, &engine));
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = !threads}, NULL, &tree));
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &(struct tree_options){.no_flusher = !threads});
 	requests = loaded = ahead = 0;
 }
 
 static void store_close(void)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 }
 
 static uint64_t make_file(const char *name)

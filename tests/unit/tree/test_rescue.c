@@ -8,11 +8,10 @@
 #include "engine/engine.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
 #include "tree/snapshot/undo.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 enum { MIB = 1 << 20, DISK_SIZE = 128 * MIB };
 
@@ -21,10 +20,9 @@ static struct engine *engine;
 static struct tree *tree;
 static struct fake_clock fake;
 
-static void open_tree(void)
+static void start_tree(void)
 {
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = true, .clock = &fake.clock}, NULL,
-		     &tree));
+	tree = open_tree(engine, &(struct tree_options){.no_flusher = true, .clock = &fake.clock});
 	tree_undo_enable(tree);
 	tree_rescue_enable(tree, true);
 }
@@ -35,8 +33,8 @@ static void set_up(void)
 	disk = sim_disk_new(1);
 	sim_disk_set_space(disk, DISK_SIZE);
 	OK(engine_format(disk, NULL, NULL));
-	OK(engine_open(disk, NULL, NULL, &engine));
-	open_tree();
+	engine = open_engine(disk, NULL);
+	start_tree();
 }
 
 static void tear_down(void)
@@ -45,8 +43,7 @@ static void tear_down(void)
 
 	OK(tree_check(tree, NULL, NULL, &problems));
 	ck_assert_uint_eq(problems, 0);
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 
@@ -189,7 +186,7 @@ START_TEST(large_temporary_files_cost_no_older_history)
 
 	OK(tree_undo_save_status(tree));
 	OK(tree_close(tree, NULL));
-	open_tree();
+	start_tree();
 	ck_assert_int_eq(status().dropped_ns, before.dropped_ns);
 	ck_assert_int_eq(status().dropped_until_ns, before.dropped_until_ns);
 }

@@ -8,10 +8,9 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 enum { FILES = 4, PAGES = 4, STRIDE = CHUNK_SIZE / 2, SNAPSHOTS = 5, HOUR_MS = 3600 * 1000 };
 
@@ -34,8 +33,8 @@ static void open_store(void)
 {
 	const struct engine_options idle = {.flush_interval_ms = HOUR_MS, .idle_seal_ms = HOUR_MS};
 
-	OK(engine_open(disk, &idle, NULL, &engine));
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree));
+	engine = open_engine(disk, &idle);
+	tree = open_idle_tree(engine);
 	ck_assert(!tree_is_damaged(tree));
 }
 

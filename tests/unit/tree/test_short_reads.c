@@ -7,6 +7,7 @@
 
 #include "engine/engine.h"
 #include "engine/part/list.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 /* The file is three times as large as the cache. STRIDE and PAGES are coprime. */
@@ -31,17 +32,15 @@ static int counting_read(struct disk_file *file, void *data, size_t size, uint64
 static void store_open(void)
 {
 	const struct engine_options engine_options = {.cache_size_max = CACHE_SIZE};
-	const struct tree_options options = {.no_flusher = true};
 
-	ck_assert_int_eq(engine_open(disk, &engine_options, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, &engine_options);
+	tree = open_idle_tree(engine);
 }
 
 /* This seals all that was written. */
 static void store_close(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 }
 
 static void setup(void)

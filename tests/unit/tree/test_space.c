@@ -10,9 +10,9 @@
 #include "engine/disk.h"
 #include "engine/resident.h"
 #include "engine/space/reserve.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-#define OK(call) ck_assert_int_eq(call, 0)
 #define MIB ((uint64_t)1 << 20)
 #define PIECE (MIB / 4)
 
@@ -25,14 +25,13 @@ static void mount(void)
 {
 	const struct tree_options options = {.no_flusher = true, .garbage_min = MIB};
 
-	OK(engine_open(disk, NULL, NULL, &engine));
-	OK(tree_open(engine, &options, NULL, &tree));
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &options);
 }
 
 static void unmount(void)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 }
 
 static void start(uint64_t size)

@@ -12,6 +12,7 @@
 #include "engine/engine.h"
 #include "engine/meta/catalogue_format.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/core.h"
 
@@ -202,8 +203,8 @@ static void setup(void)
 	slow_ops.sync_dir = slow_sync_dir;
 	disk->ops = &slow_ops;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &quiet, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, &quiet);
+	tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
 	for (int i = 0; i < 4; i++) {
@@ -217,8 +218,7 @@ static void teardown(void)
 {
 	atomic_store(&is_slow, false);
 	tick();
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 
@@ -352,14 +352,13 @@ static void check_power_cut(void)
 	uint8_t first;
 	size_t size;
 
-	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &recovered), 0);
-	ck_assert_int_eq(tree_open(recovered, &options, NULL, &files), 0);
+	recovered = open_engine(crashed, NULL);
+	files = open_tree(recovered, &options);
 	ck_assert(!tree_is_damaged(files));
 	ck_assert_int_eq(tree_read(files, inode, &first, 1, 0, &size), 0);
 	ck_assert_uint_eq(first, written);
 	ck_assert_int_eq(tree_checkpoint(files, true), 0);
-	ck_assert_int_eq(tree_close(files, NULL), 0);
-	ck_assert_int_eq(engine_close(recovered, NULL), 0);
+	close_tree_and_engine(files, recovered);
 	disk_free(crashed);
 }
 

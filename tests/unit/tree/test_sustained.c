@@ -7,6 +7,7 @@
 
 #include "engine/age.h"
 #include "engine/disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
 enum {
@@ -43,8 +44,8 @@ static void start(bool member)
 	seed = 1;
 	ck_assert_int_eq(disk_memory_new((uint64_t)128 * MIB, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
 	for (uint64_t i = 0; i < PIECES; i++)
@@ -54,8 +55,7 @@ static void start(bool member)
 
 static void teardown(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 

@@ -10,6 +10,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
 enum { PAGE = 4096, PAGES = 48, HOUR_MS = 3600 * 1000, OPERATIONS_MAX = 2000 };
@@ -66,8 +67,8 @@ static void make_store(void)
 	store.disk = sim_disk_new(1);
 	store.writes = 0;
 	ck_assert_int_eq(engine_format(store.disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(store.disk, &idle, NULL, &store.engine), 0);
-	ck_assert_int_eq(tree_open(store.engine, &options, NULL, &store.tree), 0);
+	store.engine = open_engine(store.disk, &idle);
+	store.tree = open_tree(store.engine, &options);
 	ck_assert_int_eq(tree_make(store.tree, &wanted, &attr), 0);
 	store.inode = attr.inode;
 	for (int round = 0; round < 3; round++) {
@@ -117,12 +118,11 @@ static void check_after_cut(uint64_t seed)
 	struct engine *engine;
 	struct tree *tree;
 
-	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(crashed, NULL);
+	tree = open_tree(engine, &options);
 	ck_assert(!tree_is_damaged(tree));
 	check_pages(tree, store.synced);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(crashed);
 }
 

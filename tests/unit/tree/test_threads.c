@@ -8,6 +8,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 struct shared {
@@ -33,7 +34,6 @@ static void *look(void *arg)
 
 START_TEST(a_size_never_decreases)
 {
-	const struct tree_options options = {.no_flusher = true};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "log", .mode = S_IFREG | 0600};
 	struct shared shared = {0};
 	struct tree_attr attr;
@@ -44,8 +44,8 @@ START_TEST(a_size_never_decreases)
 
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &shared.tree), 0);
+	engine = open_engine(disk, NULL);
+	shared.tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(shared.tree, &wanted, &attr), 0);
 	shared.inode = attr.inode;
 
@@ -59,8 +59,7 @@ START_TEST(a_size_never_decreases)
 	ck_assert_int_eq(pthread_join(thread, &wrong), 0);
 	ck_assert_uint_eq((uintptr_t)wrong, 0);
 
-	ck_assert_int_eq(tree_close(shared.tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(shared.tree, engine);
 	disk_free(disk);
 }
 END_TEST

@@ -10,6 +10,7 @@
 #include "engine/engine.h"
 #include "engine/resident.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/core.h"
 #include "tree/tree.h"
@@ -28,8 +29,8 @@ static void setup(void)
 
 	disk = sim_disk_new(1);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &manual, NULL, &tree), 0);
+	engine = open_engine(disk, &options);
+	tree = open_tree(engine, &manual);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
 	ck_assert_int_eq(tree_write(tree, inode, "old", 3, 0, 0), 0);
@@ -38,8 +39,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 
@@ -76,8 +76,8 @@ START_TEST(a_rewritten_file_is_not_empty_after_a_crash)
 	tree_release(tree, inode);
 	teardown();
 	disk = crashed;
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &manual, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &manual);
 	check_bytes(0, "new");
 }
 END_TEST
@@ -102,7 +102,7 @@ END_TEST
 START_TEST(writeback_follows_the_flush_interval)
 {
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(tree_open(engine, &(struct tree_options){0}, NULL, &tree), 0);
+	tree = open_tree(engine, &(struct tree_options){0});
 	for (int tries = 0;; tries++) {
 		const uint64_t start_ms = clock_now_ms();
 		ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
@@ -316,10 +316,9 @@ START_TEST(a_throttled_write_does_not_fail_for_another_file)
 	struct tree_attr other;
 
 	ck_assert_int_eq(tree_make(tree, &wanted, &other), 0);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &limited, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &manual, NULL, &tree), 0);
+	close_tree_and_engine(tree, engine);
+	engine = open_engine(disk, &limited);
+	tree = open_tree(engine, &manual);
 	ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
 	ck_assert_int_eq(engine_seal(engine, NULL, NULL), 0); /* a writeback must create a part */
 	engine_set_eviction(engine, &eviction);

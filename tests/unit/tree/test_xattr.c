@@ -13,6 +13,7 @@
 #include "base/le.h"
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 #define ACCESS "system.posix_acl_access"
@@ -26,15 +27,13 @@ struct store {
 
 static void store_open(struct store *store)
 {
-	const struct tree_options options = {.no_flusher = true};
-	ck_assert_int_eq(engine_open(store->disk, NULL, NULL, &store->engine), 0);
-	ck_assert_int_eq(tree_open(store->engine, &options, NULL, &store->tree), 0);
+	store->engine = open_engine(store->disk, NULL);
+	store->tree = open_idle_tree(store->engine);
 }
 
 static void store_close(struct store *store)
 {
-	ck_assert_int_eq(tree_close(store->tree, NULL), 0);
-	ck_assert_int_eq(engine_close(store->engine, NULL), 0);
+	close_tree_and_engine(store->tree, store->engine);
 }
 
 static struct store store_new(void)

@@ -14,6 +14,7 @@
 #include "engine/engine.h"
 #include "engine/part/format.h"
 #include "engine/part/list.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/store_image.h"
@@ -34,16 +35,6 @@ static uint64_t lost_at;
 
 /* ---- A store and its copy ------------------------------------------------------------------- */
 
-static struct engine *open_engine(void)
-{
-	const struct engine_options options = {.flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
-	struct engine *e;
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
-	return e;
-}
-
 /* Each piece is a frame, and a commit. OPEN: the process dies, and the last part is open. */
 static void fill(bool open)
 {
@@ -55,7 +46,7 @@ static void fill(bool open)
 
 	disk = sim_disk_new(7);
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	struct engine *e = open_engine();
+	struct engine *e = open_engine(disk, &slow_flusher);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	for (unsigned i = 0; i < PIECES; i++) {
 		memset(bytes, (int)i + 1, sizeof(bytes));
@@ -284,7 +275,7 @@ static void assert_whole(const char *after)
 
 	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
 	ck_assert_msg(result.problems == 0, "%s: problems are left", after);
-	struct engine *e = open_engine();
+	struct engine *e = open_engine(disk, &slow_flusher);
 	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, LENGTH, 0, 0, &got, NULL);
 	ck_assert_msg(r == 0 && got == LENGTH, "%s: %d, %zu bytes", after, r, got);
 	ck_assert_msg(memcmp(bytes, remote_model_find(&model, &uuid)->data, LENGTH) == 0,
@@ -388,7 +379,7 @@ END_TEST
 static void assert_lost_from(uint64_t from)
 {
 	struct segment_ranges lost = {0};
-	struct engine *e = open_engine();
+	struct engine *e = open_engine(disk, &slow_flusher);
 
 	ck_assert_int_eq(engine_damage_list(e, ENGINE_DAMAGE_ANY, &lost), 0);
 	ck_assert_uint_eq(lost.count, 1);
@@ -447,7 +438,7 @@ static int repair_alone(struct disk *of, bool allow_data_loss, struct engine_fsc
 static void assert_all_but(uint64_t lost)
 {
 	static uint8_t bytes[PART_PAGE_SIZE];
-	struct engine *e = open_engine();
+	struct engine *e = open_engine(disk, &slow_flusher);
 
 	for (uint64_t at = 0; at < LENGTH; at += sizeof(bytes)) {
 		size_t got = 0;

@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "engine/meta/catalogue.h"
 #include "engine/meta/superblock.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fsck_told.h"
 
 enum { BLOCK = 64 << 10, LENGTH = 5000 };
@@ -28,7 +29,7 @@ static void setup(void)
 	struct iovec iov = {.iov_base = bytes, .iov_len = LENGTH};
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 	ck_assert_int_eq(engine_sync(e, NULL), 0);
@@ -66,7 +67,7 @@ static int keep_record(void *arg, const struct catalogue_record *found)
 static bool opens_damaged(void)
 {
 	struct engine_stats stats;
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	engine_stats(e, &stats);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	return stats.damaged;
@@ -103,7 +104,7 @@ END_TEST
 static enum engine_class class_of_number(uint32_t number)
 {
 	struct engine_segment_info info;
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	struct engine_segment *segment = engine_segment_at(e, number);
 	ck_assert_ptr_nonnull(segment);
 	engine_segment_info(e, segment, &info);
@@ -168,7 +169,7 @@ START_TEST(a_record_that_was_never_begun_gives_way)
 	ck_assert_uint_eq(check(true).fixed, 1);
 	ck_assert(!opens_damaged());
 	ck_assert_uint_eq(check(false).problems, 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
+	e = open_engine(disk, NULL);
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
 	ck_assert_uint_eq(info.length, LENGTH);
 	ck_assert_int_eq(engine_close(e, NULL), 0);

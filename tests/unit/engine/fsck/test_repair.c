@@ -17,6 +17,7 @@
 #include "engine/meta/catalogue_format.h"
 #include "engine/meta/superblock.h"
 #include "engine/rootlog/format.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fsck_told.h"
 
 enum { BLOCK = 64 << 10, PIECE = 5000 };
@@ -24,14 +25,6 @@ enum { BLOCK = 64 << 10, PIECE = 5000 };
 static struct disk *disk;
 static struct engine *e;
 static const struct uuid uuid = {{0xf0, 3}}, other = {{0xf0, 4}}, third = {{0xf0, 5}};
-
-static void open_engine(void)
-{
-	const struct engine_options options = {.flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
-}
 
 static void close_engine(void)
 {
@@ -45,7 +38,7 @@ static void setup(void)
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 }
 
 static void teardown(void)
@@ -202,7 +195,7 @@ START_TEST(an_import_outlives_its_record)
 	ck_assert_msg(strstr(fsck_told, "may have been interrupted"), "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		ck_assert(is_writable());
 		assert_holds(&uuid, 1);
 		close_engine();
@@ -244,7 +237,7 @@ START_TEST(a_segment_outgrows_its_record)
 	append(&uuid, 0);
 	close_engine();
 	uint64_t mark = catalogue_slots() - 1;
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	append(&uuid, 1);
 	if (_i == 1) {
 		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
@@ -260,13 +253,13 @@ START_TEST(a_segment_outgrows_its_record)
 			ck_assert_uint_eq(fsck(true).fixed, 1);
 	}
 
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_holds(&uuid, 2);
 	append(&uuid, 2);
 	close_engine();
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	assert_holds(&uuid, 3);
 }
 END_TEST
@@ -307,7 +300,7 @@ START_TEST(a_removed_segment_stays_removed)
 	ck_assert_uint_eq(fsck(true).fixed, 1);
 	ck_assert_int_eq(!strstr(fsck_told, "removed"), _i < 2);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_holds(&other, 1);
 	if (_i == 2)
@@ -332,7 +325,7 @@ START_TEST(the_later_owner_wins)
 	uint64_t forgotten = catalogue_slots();
 	if (_i == 1) {
 		close_engine();
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 	}
 	append(later, 0);
 	append(later, 1);
@@ -342,7 +335,7 @@ START_TEST(the_later_owner_wins)
 	(void)fsck(true);
 	ck_assert_msg(!strstr(fsck_told, "found without a record"), "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_holds(later, 2);
 	if (_i == 1)
@@ -415,7 +408,7 @@ START_TEST(an_unrepairable_part_costs_no_root)
 		(void)(_i == 2 && i == 1 ? fsck_allowing_loss(disk) : fsck(true));
 		ck_assert_msg(!strstr(fsck_told, "root"), "%s", fsck_told);
 	}
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&uuid, 1);
 	if (_i == 2) {
@@ -449,7 +442,7 @@ START_TEST(a_part_that_was_just_sealed_stays)
 	rot_part(PART_INDEX, PIECE, 0);
 
 	ck_assert_uint_eq(fsck(true).fixed, 1);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&uuid, 1);
 	assert_holds(&uuid, 2);
@@ -471,7 +464,7 @@ START_TEST(a_part_that_has_lost_its_table_stays)
 
 	ck_assert_uint_eq((_i ? fsck_allowing_loss(disk) : fsck(true)).fixed, 1);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&uuid, 1);
 	assert_holds(&uuid, 2);
@@ -505,7 +498,7 @@ START_TEST(a_sealed_part_without_a_table_is_repaired)
 		ck_assert_uint_eq(fsck_allowing_loss(disk).fixed, 1);
 	ck_assert_int_eq(!strstr(fsck_told, "kept unchanged"), _i < 2);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&uuid, 1);
 	assert_holds(&uuid, 2);
@@ -529,7 +522,7 @@ START_TEST(an_unreadable_page_does_not_prevent_opening)
 		rot_part(PART_DATA, 0, PIECE + 1);
 
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		ck_assert(is_writable());
 		assert_holds(&other, (uint8_t)(1 + i));
 		append(&other, (uint8_t)(1 + i));
@@ -576,7 +569,7 @@ START_TEST(a_second_repair_keeps_what_the_first_one_did)
 	rot_part(PART_DATA, 0, PIECE + 100);
 	(void)fsck(true);
 
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	append(&uuid, 3);
 	append(&uuid, 4);
 	publish(&uuid, 4);
@@ -585,7 +578,7 @@ START_TEST(a_second_repair_keeps_what_the_first_one_did)
 	(void)fsck(true);
 	assert_kept(1);
 	assert_kept(3);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&uuid, 4);
 	for (uint8_t nth = 0; nth < 5; nth++)
@@ -612,7 +605,7 @@ START_TEST(a_cut_keeps_bytes_that_no_entry_covers)
 	ck_assert_uint_eq(((uint8_t *)bytes)[PIECE - 1], 1);
 	ck_assert_uint_eq(((uint8_t *)bytes)[2 * PIECE - 1], 2);
 	free(bytes);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	ck_assert_int_eq(read_piece(0), 0);
 	ck_assert_int_eq(read_piece(1), -EBADMSG);
@@ -641,7 +634,7 @@ START_TEST(an_acknowledged_root_whose_bytes_are_lost_is_repaired)
 	ck_assert_msg((strstr(fsck_told, "is published again") == NULL) == _i, "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		ck_assert(is_writable());
 		assert_root(&other, (uint8_t)_i);
 		assert_holds(&other, 2);
@@ -671,7 +664,7 @@ START_TEST(a_damaged_root_is_not_treated_as_torn)
 	(void)fsck(true);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		ck_assert(is_writable());
 		assert_root(&other, 1);
 		assert_holds(&other, 2);
@@ -706,7 +699,7 @@ START_TEST(a_torn_root_is_not_taken_for_a_whole_one)
 	(void)fsck(true);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		ck_assert(is_writable());
 		assert_root(&other, 0);
 		assert_holds(&uuid, 1);
@@ -734,7 +727,7 @@ START_TEST(a_torn_root_is_skipped_with_the_lost_ones_before_it)
 	unlink_part(PART_DATA, &third);
 
 	(void)fsck(true);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&other, 0);
 	close_engine();
@@ -774,7 +767,7 @@ START_TEST(a_cut_root_tells_of_the_one_before)
 		ck_assert_uint_eq(fsck(false).problems, 0);
 	}
 	for (unsigned i = 0; i < 2; i++) {
-		open_engine();
+		e = open_engine(disk, &slow_flusher);
 		ck_assert_int_eq(is_writable(), _i);
 		assert_root(&other, 1);
 		close_engine();
@@ -797,7 +790,7 @@ START_TEST(a_full_disk_costs_no_root)
 	ck_assert_int_eq(engine_fsck(disk, &repair, &result, NULL), -ENOSPC);
 	disk_close(filler);
 	ck_assert_int_eq(disk_unlink(disk, "filler"), 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	assert_root(&other, 1);
 	close_engine();
 }
@@ -827,7 +820,7 @@ START_TEST(an_adopted_segment_counts_for_the_roots)
 	(void)fsck(true);
 	ck_assert_msg(strstr(fsck_told, "found without a record"), "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&uuid, 0);
 	assert_holds(&uuid, 1);
@@ -860,7 +853,7 @@ START_TEST(read_errors_discard_no_root)
 	ck_assert_uint_gt(fsck(true).problems, 0);
 	disk->ops = plain_ops;
 	ck_assert_uint_eq(fsck(true).problems, 0);
-	open_engine();
+	e = open_engine(disk, &slow_flusher);
 	ck_assert(is_writable());
 	assert_root(&uuid, 0);
 	assert_holds(&uuid, 1);

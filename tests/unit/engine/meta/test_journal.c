@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/journal_format.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/sim_disk.h"
 
@@ -484,7 +485,7 @@ START_TEST(the_engine_keeps_a_journal)
 	struct engine_fsck_options options = {.repair = true};
 	ck_assert_int_eq(disk_memory_new(64 << 20, &memory), 0);
 	ck_assert_int_eq(engine_format(memory, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(memory, NULL, NULL, &e), 0);
+	e = open_engine(memory, NULL);
 	told[0] = '\0';
 	ck_assert_int_eq(engine_journal_load(e, tell, NULL, NULL), 0);
 	ck_assert_str_eq(told, "");
@@ -493,7 +494,7 @@ START_TEST(the_engine_keeps_a_journal)
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 
 	struct engine_options reader = {.read_only = true};
-	ck_assert_int_eq(engine_open(memory, &reader, NULL, &e), 0);
+	e = open_engine(memory, &reader);
 	ck_assert_int_eq(engine_journal_load(e, tell, NULL, NULL), 0);
 	ck_assert_str_eq(told, "one two ");
 	ck_assert_int_eq(engine_journal_append(e, "no", 2, NULL), -EROFS);

@@ -6,6 +6,7 @@
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
 enum { DISK_SIZE = 64 << 20, RECORD_SIZE = 40 };
@@ -23,7 +24,6 @@ static void fill_disk(struct disk *disk, const struct import_target *target)
 START_TEST(a_failed_discard_does_not_hide_the_next_incomplete_copy)
 {
 	const struct incoming_dir points = {.area = INCOMING_POINTS};
-	const struct tree_options options = {.no_flusher = true};
 	struct disk *disk = sim_disk_new(1);
 	struct import_target target = {0};
 	struct import_record record;
@@ -32,8 +32,8 @@ START_TEST(a_failed_discard_does_not_hide_the_next_incomplete_copy)
 
 	sim_disk_set_space(disk, DISK_SIZE);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &target.engine), 0);
-	ck_assert_int_eq(tree_open(target.engine, &options, NULL, &target.tree), 0);
+	target.engine = open_engine(disk, NULL);
+	target.tree = open_idle_tree(target.engine);
 	ck_assert_int_eq(import_new(NULL, NULL, &import), 0);
 	ck_assert_int_eq(incoming_note(target.tree, &points, "first"), 0);
 	ck_assert_int_eq(tree_flush(target.tree), 0);
@@ -51,8 +51,7 @@ START_TEST(a_failed_discard_does_not_hide_the_next_incomplete_copy)
 	ck_assert_int_eq(import_check_complete(target.tree, &err), -EINPROGRESS);
 
 	import_free(import);
-	ck_assert_int_eq(tree_close(target.tree, NULL), 0);
-	ck_assert_int_eq(engine_close(target.engine, NULL), 0);
+	close_tree_and_engine(target.tree, target.engine);
 	disk_free(disk);
 }
 END_TEST

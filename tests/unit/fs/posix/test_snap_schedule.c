@@ -13,10 +13,9 @@
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 #define HOUR_MS INT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
@@ -116,7 +115,7 @@ static void mount(void)
 {
 	const struct tree_options options = {.no_flusher = true, .clock = &world.clock.clock};
 
-	OK(tree_open(world.engine, &options, NULL, &world.tree));
+	world.tree = open_tree(world.engine, &options);
 	tree_rescue_enable(world.tree, true);
 	(void)tree_aging_now_ns(world.tree);
 	world.budget_ms += AGING_CREDIT_MS;
@@ -137,14 +136,13 @@ static void begin_world(void)
 	fake_clock_set_wall_ns(&world.clock, 20000 * DAY_MS * MS_NS);
 	world.disk = sim_disk_new(1);
 	OK(engine_format(world.disk, NULL, NULL));
-	OK(engine_open(world.disk, NULL, NULL, &world.engine));
+	world.engine = open_engine(world.disk, NULL);
 	mount();
 }
 
 static void end_world(void)
 {
-	OK(tree_close(world.tree, NULL));
-	OK(engine_close(world.engine, NULL));
+	close_tree_and_engine(world.tree, world.engine);
 	disk_free(world.disk);
 }
 
@@ -311,9 +309,8 @@ START_TEST(slots_are_reused_unless_a_file_is_open)
 	bool reused = false;
 
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree),
-			 0);
+	engine = open_engine(disk, NULL);
+	tree = open_idle_tree(engine);
 	ck_assert_int_eq(snap_handles_new(&handles), 0);
 	const uint32_t pinned = visit_deleted(handles, tree, 1);
 	ck_assert_int_eq(snap_slot_pin(handles, pinned), 0);
@@ -322,8 +319,7 @@ START_TEST(slots_are_reused_unless_a_file_is_open)
 		reused |= visit_deleted(handles, tree, number) == pinned;
 	ck_assert(!reused);
 	snap_handles_free(handles);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 }
 END_TEST

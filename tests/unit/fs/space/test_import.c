@@ -9,6 +9,7 @@
 #include "fs/fs.h"
 #include "fs/space/small_file.h"
 #include "fs/space/space.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/old_change.h"
 #include "tests/lib/remote_model.h"
@@ -23,8 +24,7 @@ static struct fs *fs;
 
 static void store_open_with(const struct engine_options *options)
 {
-	struct reterr err = {0};
-	ck_assert_msg(engine_open(disk, options, &err, &engine) == 0, "%s", err.text);
+	engine = open_engine(disk, options);
 }
 
 static void store_close(void)

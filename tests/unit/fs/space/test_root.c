@@ -13,17 +13,10 @@
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/space/space.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/sim_disk.h"
 
 static const char from[] = "new_root";
-
-static struct engine *open_engine(struct disk *disk)
-{
-	struct engine *engine;
-	struct reterr err = {0};
-	ck_assert_msg(engine_open(disk, NULL, &err, &engine) == 0, "%s", err.text);
-	return engine;
-}
 
 static struct fs *open_fs(struct engine *engine)
 {
@@ -39,7 +32,7 @@ static void make_root_file(struct disk *disk)
 	const struct tree_new wanted = {.parent = TREE_SPACE, .name = from, .mode = S_IFREG | 0600};
 	const struct iovec iov = {.iov_base = (char[]){"atom"}, .iov_len = 4};
 	struct buf text = {.max = 1000};
-	struct engine *engine = open_engine(disk);
+	struct engine *engine = open_engine(disk, NULL);
 	struct fs *fs = open_fs(engine);
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 	struct engine_pointer pointer;
@@ -63,7 +56,7 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	make_root_file(disk);
-	struct engine *engine = open_engine(disk);
+	struct engine *engine = open_engine(disk, NULL);
 	struct fs *fs = open_fs(engine);
 
 	/* So full that it stays full when the engine's threads give a spare file back. */

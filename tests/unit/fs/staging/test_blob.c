@@ -7,6 +7,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "fs/staging/blob.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
 
 enum { SIZE_MAX_TEST = 300 << 10 };
@@ -28,7 +29,7 @@ static void setup(void)
 {
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	engine = open_engine(disk, NULL);
 }
 
 static void teardown(void)

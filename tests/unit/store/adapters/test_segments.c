@@ -8,6 +8,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "store/adapters/segments.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/sink_model.h"
 #include "tests/lib/thorough.h"
 
@@ -34,7 +35,7 @@ static void setup(void)
 	ops.pace_ms = count_paced;
 	disk->ops = &ops;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	engine = open_engine(disk, NULL);
 	store_segments_init(&source, engine);
 }
 
@@ -159,7 +160,7 @@ static void open_follower(void)
 {
 	const struct engine_options options = {.member = ENGINE_FOLLOWER};
 	ck_assert_int_eq(engine_close(engine, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &engine), 0);
+	engine = open_engine(disk, &options);
 	store_segments_init_cluster(&source, engine);
 }
 

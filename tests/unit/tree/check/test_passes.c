@@ -7,10 +7,9 @@
 
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
-
-#define OK(call) ck_assert_int_eq(call, 0)
 
 enum { NO_INODE = 999 };
 
@@ -23,14 +22,13 @@ static struct buf findings = {.max = 1 << 20};
 
 static void open_store(bool read_only)
 {
-	OK(engine_open(disk, &(struct engine_options){.read_only = read_only}, NULL, &engine));
-	OK(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree));
+	engine = open_engine(disk, &(struct engine_options){.read_only = read_only});
+	tree = open_idle_tree(engine);
 }
 
 static void close_store(void)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	close_tree_and_engine(tree, engine);
 }
 
 static uint64_t create(uint64_t parent, const char *name, uint32_t mode)

@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "fs/core/reply/database_file.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
 static struct disk *disk;
@@ -21,14 +22,13 @@ static void open_store(void)
 {
 	const struct tree_options options = {.no_flusher = true, .only_copy = true};
 
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	engine = open_engine(disk, NULL);
+	tree = open_tree(engine, &options);
 }
 
 static void close_store(void)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	close_tree_and_engine(tree, engine);
 }
 
 static void setup(void)
