@@ -7,7 +7,9 @@
  * leaves a *redirect* for its thread. The kernel looks the name up again, once, and now gets the draft.
  *
  * A writer with O_TRUNC gets a draft of its own, and the last close wins. Other writers join the open
- * file that has the present contents, so that concurrent appends all arrive.
+ * file that has the present contents, so that concurrent appends all arrive. While an appender has
+ * the record open, a writer with O_TRUNC joins it too. Otherwise the appender's close would bring the
+ * old contents back, and undo the replacement and all that was appended to it.
  *
  * Outside the daemon's PID namespace all callers are thread 0, so a lookup can get the draft that was
  * meant for another. The open then redirects again, unless sharing the draft is harmless.
@@ -133,25 +135,25 @@ static void let_go(const struct fs *fs, struct staging_file *file)
 }
 
 /* A child of a killed appender may still have the file open, and resume it. */
-static bool is_joinable(const struct staging_file *file)
+static bool is_joinable(const struct staging_file *file, int flags)
 {
-	return !file->superseded && (file->copy == STAGING_COPY_INTACT || file->is_log);
+	return open_changes(flags) && !file->superseded &&
+	       (file->is_log || (file->copy == STAGING_COPY_INTACT && !(flags & O_TRUNC)));
 }
 
 /* Holds the existing file that an open of NAME with FLAGS gets, if there is one. */
 static struct staging_file *join(const struct fs *fs, const char *name, int flags)
 {
-	const bool joins = open_changes(flags) && !(flags & O_TRUNC);
 	struct atoms_in *in = in_of(fs);
 	struct staging_file *file = staging_hold(in->staging, name);
 
-	if (file && (staging_file_shown(file) || (joins && is_joinable(file))))
+	if (file && (staging_file_shown(file) || is_joinable(file, flags)))
 		return file;
 	let_go(fs, file);
 	file = NULL;
 	mutex_lock(&in->drafts_lock);
 	for (struct in_draft *at = LIST_FIRST(&in->drafts); at && !file; at = LIST_NEXT(at, link))
-		if (joins && strcmp(at->name, name) == 0 && is_joinable(at->file))
+		if (strcmp(at->name, name) == 0 && is_joinable(at->file, flags))
 			file = staging_file_hold(at->file);
 	mutex_unlock(&in->drafts_lock);
 	return file;
@@ -245,7 +247,7 @@ int in_draft_take(struct fs_request *request, struct staging_file *file, int fla
 	const bool was_taken = atomic_exchange(&file->is_taken, true);
 
 	if (request->pid != 0 || (in_draft_name(request->fs, file, name) == 0 &&
-				  (flags & O_TRUNC ? !was_taken : is_joinable(file))))
+				  ((flags & O_TRUNC && !was_taken) || is_joinable(file, flags))))
 		return 0;
 	return in_draft_redirect(request, file->origin.name_hash, flags);
 }
@@ -264,15 +266,35 @@ void in_draft_arrived(const struct fs_request *request, const struct staging_fil
 	end_redirect(request->fs, at);
 }
 
-/* An empty file replaces its record at the RELEASE, for which close(2) does not wait. */
+/* Whether the RELEASE of FILE may be under way, for which close(2) does not wait. */
+static bool was_just_closed(const struct staging_file *file)
+{
+	return file->closed_ms + RELEASE_WAIT_MS >= clock_now_ms();
+}
+
+/* An empty file replaces its record at the RELEASE. */
 static bool awaits_release(const struct atoms_in *in, const char *name)
 {
 	const struct in_draft *draft = LIST_FIRST(&in->drafts);
 
 	while (draft && (strcmp(draft->name, name) != 0 || draft->file->size > 0 ||
-			 draft->file->emptied_ms + RELEASE_WAIT_MS < clock_now_ms()))
+			 !was_just_closed(draft->file)))
 		draft = LIST_NEXT(draft, link);
 	return draft != NULL;
+}
+
+/* A replacement must not join a log that its last appender has closed: it would no longer be atomic. */
+static void await_appender(const struct fs *fs, const char *name, int flags)
+{
+	for (unsigned n = 0; n < RELEASE_WAIT_MS; n++) {
+		struct staging_file *file = join(fs, name, flags);
+		const bool is_closing = file && file->is_log && was_just_closed(file);
+
+		let_go(fs, file);
+		if (!is_closing)
+			return;
+		clock_sleep_ms(1);
+	}
 }
 
 /* Holds the file for an open with FLAGS. RET stays NULL if a reader is to get the record. */
@@ -280,6 +302,8 @@ static int hold_file(struct fs_request *request, const char *name, int flags,
 		     struct staging_file **ret)
 {
 	request_block(request);
+	if (flags & O_TRUNC)
+		await_appender(request->fs, name, flags);
 	in_lock(request->fs);
 	*ret = join(request->fs, name, flags);
 	const int r = !*ret && open_changes(flags) ? begin_draft(request, name, ret) : 0;

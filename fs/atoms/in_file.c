@@ -141,6 +141,11 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 	struct reterr why = {0};
 
 	int r = staging_file_check_whole(file, &why);
+	if (r < 0 && !staging_file_shown(file))
+		return reterr_set(
+			&request->err, r,
+			"atoms/in/%s is intact, but lacks its last change, since %s: repeat that change",
+			name, why.text);
 	if (r < 0)
 		return reterr_set(&request->err, r,
 				  "atoms/in/%s is incomplete, since %s: overwrite or remove it",
@@ -364,7 +369,7 @@ static bool may_abort(const struct fs_request *request, const struct staging_fil
 }
 
 /* The atom is appended here, so O_SYNC takes effect here too. */
-static int file_flush(struct fs_request *request, uint64_t handle)
+static int close_descriptor(struct fs_request *request, uint64_t handle)
 {
 	struct staging_file *file = staging_file_of(request->node);
 	bool inherited = staging_file_is_inherited(request, handle);
@@ -373,10 +378,8 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	if (handle != STAGING_READER && may_abort(request, file, inherited) &&
 	    staging_file_abort_if_killed(request) && file->copy != STAGING_COPY_INTACT)
 		return 0;
-	if (file->regular && file->size == 0 && !has_failed(file)) {
-		file->emptied_ms = clock_now_ms();
+	if (file->regular && file->size == 0 && !has_failed(file))
 		return 0;
-	}
 	if (!inherited && staging_file_is_synchronous(file))
 		return file_fsync(request, handle);
 	request_block(request);
@@ -386,6 +389,15 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	else
 		r = settle(request, file);
 	return end_settle(request, file, r);
+}
+
+static int file_flush(struct fs_request *request, uint64_t handle)
+{
+	const int r = close_descriptor(request, handle);
+
+	if (handle != STAGING_READER)
+		staging_file_of(request->node)->closed_ms = clock_now_ms();
+	return r;
 }
 
 /* Runs at RELEASE, since invalidating a name during a create or rename would deadlock. */
@@ -408,9 +420,12 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	waiting_lock(&file->content_lock);
 	if (file->settled != file->changes || file->is_draft)
 		request_block(request);
+	/* A log that was emptied does not wait for its appenders, which may keep it open for days. */
+	const bool has_emptied = file->regular && file->is_log && file->size == 0 &&
+				 !(flags & O_APPEND);
 	/* Append before the release, after which the name can be evicted. */
 	if (handle != STAGING_READER &&
-	    (staging_file_writers(file) == 1 || file->inherited > file->settled) &&
+	    (staging_file_writers(file) == 1 || file->inherited > file->settled || has_emptied) &&
 	    file->rejected != file->changes)
 		r = settle(request, file);
 	staging_file_release(file, flags);

@@ -355,7 +355,6 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	struct staging_file *file = staging_file_of(request->node);
 
 	(void)handle;
-	(void)flags;
 	move_copy(file, STAGING_COPY_REOPENED, STAGING_COPY_INTACT);
 	waiting_lock(&file->content_lock);
 	/* The caller was killed during a wait, so the kernel may have given OFFSET to another appender. */
@@ -363,6 +362,9 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 		mutex_unlock(&file->content_lock);
 		return -EINTR;
 	}
+	/* The kernel's OFFSET can be from before or after another process's open with O_TRUNC. */
+	if (flags & O_APPEND && file->gap.error == 0)
+		offset = file->content.size;
 	int r = file->dir->options.admit(request, offset + size);
 	if (r == 0 && !blob_reserve_memory(&file->content, offset + size))
 		request_block_unrepeatable(request);

@@ -65,8 +65,8 @@ struct staging_file {
 	atomic_bool regular;    /* it was opened there for writing */
 	atomic_bool superseded; /* its name has other contents, which a new writer must start from */
 	atomic_bool is_taken;   /* a writer has opened this draft */
-	atomic_uint_least64_t emptied_ms; /* when it was last closed without contents */
-	bool is_draft;                    /* immutable, as is ORIGIN */
+	atomic_uint_least64_t closed_ms; /* when a writer last closed a descriptor */
+	bool is_draft;                   /* immutable, as is ORIGIN */
 	struct staging_origin origin;
 
 	/* Protects the fields up to ENTERED. */

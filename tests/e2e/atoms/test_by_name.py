@@ -195,6 +195,7 @@ def test_a_killed_writer_leaves_the_old_record(mnt):
         assert subprocess.run([sys.executable, "-c", script]).returncode == -9
         wait_released(mnt)
         assert records(mnt) == {"a.json": OLD}
+    assert "a.json is intact" in errors_text(mnt) and "remove it" not in errors_text(mnt)
 
 
 DIES = "sh -c 'echo killed; kill -9 $$'"
@@ -220,6 +221,25 @@ def test_a_killed_writer_costs_no_other_its_writes(portable, exists):
         subprocess.run(["bash", "-c", script.replace("log", f'"{name}"') + "; true"], cwd=at(portable))
         words = ["old"] * (exists or "old" in script) + want.split()
         wait_for(lambda: os.path.islink(portable / f"atoms/in/{name}") and read(at(portable, name)).decode().split() == words, name)
+
+
+@pytest.mark.parametrize("exists", [False, True], ids=["new", "existing"])
+def test_an_open_appender_does_not_undo_a_replacement(mnt, exists):
+    """That is how logrotate's copytruncate and `: > log` empty a log."""
+    log = at(mnt, "log")
+    if exists:
+        write(log, b"old ")
+    with open(log, "ab", buffering=0) as appender:
+        appender.write(b"a ")
+        os.fsync(appender.fileno())
+        write(log, b"")
+        wait_for(lambda: read(log) == b"", "the emptied record")
+        appender.write(b"b ")
+        write(log, b"new ")
+        append(log, b"c ")
+        assert read(log) == b"new c "
+        appender.write(b"d")
+    assert records(mnt)["log"] == b"new c d"
 
 
 def test_a_failed_write_leaves_the_old_record(portable):
