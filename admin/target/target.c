@@ -27,6 +27,14 @@ void target_explain_dead(const struct mountinfo *mount, struct reterr *ret)
 			mount->source, mount->mountpoint);
 }
 
+int target_fail_dead(const struct mountinfo *mount, struct reterr *err)
+{
+	struct reterr remedy = {0};
+
+	target_explain_dead(mount, &remedy);
+	return reterr_set(err, -ENOTCONN, "its daemon is gone; %s", remedy.text);
+}
+
 /* -EBUSY if a daemon holds the store, but its mount is not visible here. */
 static int target_open(const char *path, enum target_access access, struct reterr *err,
 		       struct target **ret)
@@ -48,8 +56,7 @@ static int target_open(const char *path, enum target_access access, struct reter
 				err, r,
 				"it is a bind mount of a subdirectory: run the command where the whole filesystem is mounted");
 	} else if (at.kind != LOCATION_DIRECTORY) {
-		target_explain_dead(&at.mount, err);
-		return reterr_set(err, -ENOTCONN, "its daemon is gone; %s", err->text);
+		return target_fail_dead(&at.mount, err);
 	} else {
 		log_info("'%s' is not mounted: opening the store itself", path);
 		r = access == TARGET_WRITE ? store_attach_refuse_deposed(at.store, err) : 0;

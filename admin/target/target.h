@@ -166,6 +166,8 @@ enum target_access {
 
 /* Sets RET to the commands that remove and replace the dead MOUNT. */
 void target_explain_dead(const struct mountinfo *mount, struct reterr *ret);
+/* Returns -ENOTCONN, with that explanation. */
+int target_fail_dead(const struct mountinfo *mount, struct reterr *err);
 
 /*
  * Opens what locate() finds for PATH (borrowed until target_close). Under TARGET_READ nothing is

@@ -46,6 +46,8 @@ static int flush_main(int argc, char **argv)
 		return flush_store(path, at.store);
 	location_done(&at);
 	int r = locate_mounted(path, &at, &err);
+	if (r == 0 && locate_is_dead(&at.mount))
+		r = target_fail_dead(&at.mount, &err);
 	if (r < 0)
 		return command_finish("flush", path, r, &err);
 	return flush_mount(at.mount.mountpoint, FLUSH_ONLY);

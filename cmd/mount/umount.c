@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "admin/target/flush.h"
+#include "admin/target/target.h"
 #include "base/clock.h"
 #include "base/thread/backoff.h"
 #include "cmd/common/args.h"
@@ -286,6 +287,9 @@ static int umount_main(int argc, char **argv)
 	if (r == 0 && at.kind == LOCATION_INSIDE)
 		r = reterr_set(&err, -EINVAL, "it is inside a mount: name '%s' instead",
 			       at.mount.mountpoint);
+	if (r == 0 && umount.flush && locate_is_dead(&at.mount))
+		return command_finish("flush", umount.mountpoint, target_fail_dead(&at.mount, &err),
+				      &err);
 	if (r < 0)
 		return command_finish("unmount", umount.mountpoint, r, &err);
 	int code = umount.flush ? flush_mount(at.mount.mountpoint, FLUSH_FOR_UNMOUNT)
