@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/io.h"
 #include "base/model/layout.h"
 #include "base/thread/backoff.h"
 #include "base/thread/periodic.h"
@@ -263,11 +264,20 @@ static void on_ending(void *arg, struct fs *fs)
 	final_checkpoint(fs, &serve->upload, serve->cluster);
 }
 
+/* Writes to the open files of a deleted store still succeed, and are lost at the unmount. */
+static bool is_missing(const char *store)
+{
+	const int r = store_is_memory(store) ? 0 : io_dir_is_empty(store);
+
+	return r > 0 || r == -ENOENT;
+}
+
 /* No store is set aside during a mount, so only one that had a predecessor looks again. */
 static void add_surroundings(void *arg, struct status_report *report)
 {
 	const struct serve *serve = arg;
 
+	report->store_missing = is_missing(serve->store);
 	if (serve->has_set_aside)
 		(void)set_aside_find(serve->store, &report->set_aside);
 	if (serve->hides)

@@ -28,6 +28,9 @@ static const struct {
 			      "fsync waits for a majority: see `protofs cluster status`"},
 	[HEALTH_OLD_PROGRAM] = {"old_program", HEALTH_FAILED,
 				"an earlier command of `protofs run` is still running: kill it"},
+	[HEALTH_STORE_MISSING] =
+		{"store_missing", HEALTH_FAILED,
+		 "the store was deleted or moved during this mount: move it back, or copy the files out before you unmount"},
 	[HEALTH_DAMAGED] = {"damaged", HEALTH_FAILED, "the store is damaged: run `protofs fsck`"},
 	[HEALTH_METADATA_UNAVAILABLE] = {"metadata_unavailable", HEALTH_FAILED,
 					 "the metadata is not loaded"},
@@ -129,6 +132,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		health_space_advice(report->has_cloud && !evicts, report->snapshots > 0);
 	double days;
 
+	if (report->store_missing)
+		add(health, HEALTH_STORE_MISSING, "");
 	if (stats->damaged)
 		add(health, HEALTH_DAMAGED, "");
 	if (report->scrub.corrupt_bytes > 0)
@@ -188,7 +193,8 @@ static void check_cloud(const struct status_report *report, struct health *healt
 	else if (stalled || error)
 		add(health, HEALTH_CLOUD_ERROR, cause);
 	else if (cloud->state == CLOUD_UNMOUNTED && (cloud->bytes_behind > 0 || cloud->root_behind))
-		add(health, HEALTH_CLOUD_INCOMPLETE, "");
+		add(health, report->is_set_aside.code ? HEALTH_SET_ASIDE : HEALTH_CLOUD_INCOMPLETE,
+		    report->is_set_aside.text);
 }
 
 /* The leader of a pair commits alone while its partner is a learner. */

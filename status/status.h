@@ -56,6 +56,7 @@ struct status_report {
 	bool metadata_remote;          /* a writer has some metadata only in the cloud */
 	bool pins_incomplete;          /* some pinned files may need the bucket */
 	bool metadata_large;           /* it takes more than its share of disk_max */
+	bool store_missing;            /* the directory of a mounted store is gone */
 	bool settings_missing;         /* it has no bucket because its cloud.conf is gone */
 	bool restore_incomplete;       /* `restore` has lost data, which is not acknowledged */
 	struct reterr copy_incomplete; /* what a copy into .protofs/data lacks; code 0: nothing */
@@ -64,6 +65,7 @@ struct status_report {
 	struct reterr run_missing;     /* likewise, one whose supervisor only other members have */
 	struct reterr dead_mount;      /* how to replace a mount without a daemon; code 0: none */
 	struct reterr set_aside;       /* how to see a predecessor's unsent changes; code 0: none */
+	struct reterr is_set_aside;    /* the same, if this store is such a predecessor */
 	struct reterr hidden_files;    /* what lies beneath the mount; code 0: nothing */
 	uint64_t snapshots, segment_number, damaged_ranges; /* for limits.c; zero unless mounted */
 	struct export_status export;

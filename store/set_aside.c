@@ -54,6 +54,12 @@ static bool may_have_changes(const char *aside)
 	return r <= 0 && r != -ENOENT && r != -ENOTDIR;
 }
 
+static void explain(const char *prefix, const char *aside, struct reterr *ret)
+{
+	(void)reterr_set(ret, -EEXIST, "%s`protofs mount '%s' DIR -o ro` shows its files", prefix,
+			 aside);
+}
+
 bool set_aside_find(const char *store, struct reterr *ret)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
@@ -76,7 +82,14 @@ bool set_aside_find(const char *store, struct reterr *ret)
 	if (count > 1)
 		(void)snprintf(more, sizeof(more), "the first of %u: ", count);
 	if (count > 0)
-		(void)reterr_set(ret, -EEXIST, "%s`protofs mount '%s' DIR -o ro` shows its files",
-				 more, first);
+		explain(more, first, ret);
 	return count > 0;
+}
+
+void set_aside_describe(const char *store, struct reterr *ret)
+{
+	const char *suffix = strrchr(store, '.');
+
+	if (suffix && !strchr(suffix, '/') && is_predecessor(suffix, ""))
+		explain("", store, ret);
 }

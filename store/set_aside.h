@@ -21,5 +21,7 @@ MUST_CHECK int set_aside_mark(const char *store, bool is_uploaded);
  * gets the command that shows them. Lists the parent of STORE, which is canonical. Any thread.
  */
 bool set_aside_find(const char *store, struct reterr *ret);
+/* If STORE, which is canonical, was set aside itself, sets RET to that command. */
+void set_aside_describe(const char *store, struct reterr *ret);
 
 #endif

@@ -564,6 +564,7 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	store_report(direct->engine, direct->store.settings, direct->is_member, &report);
 	report.settings_missing = direct->settings_missing;
 	(void)set_aside_find(direct->directory, &report.set_aside);
+	set_aside_describe(direct->directory, &report.is_set_aside);
 	if (mountinfo_of(direct->directory, &dead) == 0) /* a live mount would be the target */
 		target_explain_dead(&dead, &report.dead_mount);
 	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);

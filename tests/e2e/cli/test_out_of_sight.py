@@ -60,6 +60,8 @@ def test_a_dead_mount_is_named_with_the_command_that_replaces_it(home):
     assert reasons(mnt, ok=1) == listed(store)[str(mnt)] == {"dead_mount": cause}
     assert cause in protofs("status", mnt, ok=1).err and cause in protofs("status", store, "--check", ok=1).out
     assert re.search(f"^  failed; .* at {re.escape(str(mnt))}\n  health .*{re.escape(cause)}", protofs("status", ok=None).out, re.M)
+    for command in ["flush", mnt], ["flush", store], ["umount", "--flush", mnt]:
+        assert cause in protofs(*command, ok=1).err
     protofs(*command_in(cause))
     assert listed(store) == {str(mnt): {}}
 
@@ -78,6 +80,17 @@ def test_a_dead_mount_is_listed_without_its_store(home):
     crash(store, home / "a")
     shutil.rmtree(store / "segments")
     assert "dead_mount" in reasons(home / "a", ok=1) and "dead_mount" in listed(store)[f"{home}/a"]
+
+
+def test_a_mount_whose_store_is_gone_has_failed(home):
+    store, mnt = home / "store", home / "a"
+    protofs("create", store, mnt)
+    os.rename(store, home / "moved")
+    assert list(reasons(mnt)) == ["store_missing"]
+    os.rename(home / "moved", store)
+    assert reasons(mnt) == {}
+    shutil.rmtree(store)
+    assert "deleted" in protofs("status", mnt, "--check", ok=1).out
 
 
 @pytest.mark.short
@@ -128,6 +141,7 @@ def test_work_that_was_set_aside_is_named_until_its_store_is_gone(home, how):
     cause = reasons(mnt)["set_aside"]
     protofs("umount", mnt)
     assert reasons(store)["set_aside"] == cause
+    assert reasons(aside) == {"set_aside": cause}  # no flush can upload it
     come_back(home, "--claim")
     assert listed(store)[str(mnt)] == {"set_aside": cause} and cause in protofs("status", mnt, "--check", ok=1).out
 
