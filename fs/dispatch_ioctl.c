@@ -1,4 +1,4 @@
-/* The ioctls of fs/warm.h, fs/atoms/batch.h, fs/cache/ioctl.h, fs/scrub/ioctl.h and fs/core/bulk.h. */
+/* The ioctls of fs/call/wire.h, fs/warm.h, fs/atoms/batch.h, fs/cache/ioctl.h, fs/scrub/ioctl.h and fs/core/bulk.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -7,6 +7,7 @@
 #include "fs/atoms/batch.h"
 #include "fs/cache/keeper.h"
 #include "fs/core/reply/reply.h"
+#include "fs/ctl/call.h"
 #include "fs/ctl/scrub.h"
 #include "fs/dispatch.h"
 #include "fs/posix/view_top.h"
@@ -216,6 +217,31 @@ static void serve_batch(fuse_req_t req, unsigned command, struct fuse_file_info 
 		reply_ioctl(&request, &call, sizeof(call));
 }
 
+static int may_change_store(struct fs_request *request)
+{
+	static const struct view store = {.name = "the store"};
+
+	return dispatch_may_change(request, &store);
+}
+
+static void serve_call(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, const void *in)
+{
+	struct fs_request request;
+	const struct view *view;
+	struct call_frame frame;
+
+	if (!dispatch_begin_open(&request, req, id, info, &view))
+		return;
+	memcpy(&frame, in, sizeof(frame));
+	const int r = view == &view_ctl_call
+			      ? ctl_call_serve(&request, info->fh, may_change_store, &frame)
+			      : -ENOTTY;
+	if (r < 0)
+		reply_error(&request, r);
+	else
+		reply_ioctl(&request, &frame, sizeof(frame));
+}
+
 static bool is_scrub(unsigned command)
 {
 	return command == SCRUB_STEP || command == SCRUB_BUCKET_RUN || command == SCRUB_BUCKET_POLL;
@@ -235,6 +261,10 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 	const struct view *view;
 
 	(void)arg;
+	if (command == CALL_FRAME && !(flags & FUSE_IOCTL_DIR) && is_whole) {
+		serve_call(req, id, info, in);
+		return;
+	}
 	if (command == BULK_BEGIN && flags & FUSE_IOCTL_DIR) {
 		serve_bulk(req, id, info);
 		return;

@@ -42,6 +42,7 @@ struct fs {
 	const struct view *subtypes[NODE_SUBTYPES];
 	const struct view *incoming; /* NODE_INCOMING */
 	struct node fixed[NODE_FIXED_MAX];
+	const struct call_host *call_host;
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
 	struct periodic *follower; /* NULL unless fs_follows() */

@@ -7,7 +7,11 @@
 #include "fs/core/view.h"
 #include "status/status.h"
 
+struct call;
 struct fs;
+
+/* view_ctl.c: makes all writes durable. */
+MUST_CHECK int ctl_sync_all(struct fs_request *request);
 
 /* report.c: collects the status report of a mount from its tree, engine, uploader and cluster. */
 
@@ -30,8 +34,12 @@ struct ctl_gc {
 	struct collect_report last;
 };
 
-/* TEXT is one of COLLECT_COMMANDS. -EBUSY a collection is running. */
-MUST_CHECK int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text);
+struct ctl_gc *ctl_gc_of(const struct fs *fs);
+/* TEXT is one of COLLECT_COMMANDS. */
+MUST_CHECK int ctl_gc_command(struct fs_request *request, const char *text);
+/* As call_host.collect. -EBUSY a collection is running. */
+MUST_CHECK int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection *run,
+			  struct call *call);
 /* Appends nothing before the first collection. */
 MUST_CHECK int ctl_gc_describe(struct ctl_gc *gc, struct buf *out);
 
@@ -49,8 +57,7 @@ int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void 
 		   uint64_t offset, struct slice *ret);
 
 /*
- * snapshots.c: the files of .ctl/ behind `protofs snapshot`. Opening one may scan all metadata, so they are not
- * listed. The arguments are in the name, because a read-only mount accepts no writes.
+ * snapshots.c: the unlisted files through which commands up to version 0.7.0 ask about snapshots.
  *
  *    snapshot-list           the output of tree_snapshot_list()
  *    snapshot-names          the output of tree_snapshot_names()

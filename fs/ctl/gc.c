@@ -1,18 +1,17 @@
-/* Runs a collection in the worker that serves the write to .ctl/gc. */
+/* Runs a collection in the worker that serves its call, and describes it in .ctl/gc. */
 #include "fs/ctl/files.h"
 
 #include <errno.h>
 
 #include "fs/core/core.h"
-#include "fs/fuse/worker_pool.h"
+#include "fs/core/request_call.h"
+#include "fs/ctl/call.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
 
-/* An unmount or a role change waits for this worker. */
 static bool is_cancelled(void *arg)
 {
-	const struct fs_request *request = arg;
-	return request_interrupted(request) || workers_are_stopping(request->fs->workers);
+	return ctl_call_is_cancelled(arg);
 }
 
 static void invalidate(void *arg, const struct engine_segment_info *info)
@@ -25,47 +24,57 @@ static void invalidate(void *arg, const struct engine_segment_info *info)
 	space_segment_invalidate(request->fs, info);
 }
 
-int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
+int ctl_gc_command(struct fs_request *request, const char *text)
 {
-	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
-	struct collection run = {
-		.engine = request->engine,
-		.tree = fs_state(request->fs, FS_MODULE_TREE),
-		.naming = &request->fs->naming,
-		.member = cluster != NULL,
-		.cancelled = is_cancelled,
-		.removed = invalidate,
-		.arg = request,
-	};
-	struct reterr err = {0};
+	struct collect_options options = {0};
 
-	int r = collect_command_parse(text, &run.options);
+	int r = collect_command_parse(text, &options);
 	if (r < 0)
 		return r;
+	struct call_gc params = {.flags = call_gc_flags(&options)};
+	r = request_call(request, &(struct call){CALL_GC, .params = &params});
+	if (request->err.code)
+		reterr_wrap(&request->err, "garbage collection failed: ");
+	return r;
+}
+
+int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection *run,
+	       struct call *call)
+{
+	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
+	struct reterr err = {0};
+	int r = 0;
+
+	run->tree = fs_state(request->fs, FS_MODULE_TREE);
+	run->naming = &request->fs->naming;
+	run->member = cluster != NULL;
+	run->cancelled = is_cancelled;
+	run->removed = invalidate;
+	run->arg = request;
 	mutex_lock(&gc->lock);
 	const bool busy = gc->running != NULL;
 	if (!busy)
-		gc->running = &run;
+		gc->running = run;
 	mutex_unlock(&gc->lock);
 	if (busy)
 		return reterr_set(&request->err, -EBUSY, "another collection is running");
 
 	/* Pages that find no space stay dirty, and need the collection all the more. */
 	(void)!view_tree_flush(request->fs);
-	if (cluster && run.options.compact && !run.options.dry_run)
+	if (cluster && run->options.compact && !run->options.dry_run)
 		r = cluster->check_compaction(cluster->arg, &err);
 	if (r == 0)
-		r = collect_run(&run, &err);
+		r = call_collect(run, call, &err);
 
 	mutex_lock(&gc->lock);
 	gc->running = NULL;
 	gc->has_run = true;
-	gc->last.result = run.result;
+	gc->last.result = run->result;
 	memcpy(gc->last.error, err.text, sizeof(gc->last.error));
 	mutex_unlock(&gc->lock);
 	if (r == 0 || r == -ECANCELED)
 		return r;
-	return reterr_set(&request->err, r, "garbage collection failed: %s", err.text);
+	return reterr_set(&request->err, r, "%s", err.text);
 }
 
 int ctl_gc_describe(struct ctl_gc *gc, struct buf *out)

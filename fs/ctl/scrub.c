@@ -1,16 +1,14 @@
-/* Connects the scrubber to a mount, and serves `protofs scrub`. */
+/* Connects the scrubber to a mount, and passes the requests of older commands to their calls. */
 #include "fs/ctl/scrub.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "base/text/decimal.h"
-#include "base/thread/waiting.h"
 #include "engine/damage.h"
-#include "engine/pace.h"
+#include "fs/core/request_call.h"
 #include "fs/core/run_host.h"
+#include "fs/ctl/call.h"
 
 static void report(void *arg, const struct reterr *event)
 {
@@ -65,16 +63,16 @@ MUST_CHECK static int repair(struct fs_request *request, const char *text)
 			    &request->err);
 }
 
-int ctl_scrub_command(struct scrubber *scrubber, struct fs_request *request, const char *text)
+int ctl_scrub_command(struct fs_request *request, const char *text)
 {
-	uint64_t verified, repaired;
+	struct call_scrubbed params;
 
 	if (strncmp(text, "repair ", strlen("repair ")) == 0)
 		return repair(request, text + strlen("repair "));
 	if (strncmp(text, "done", strlen("done")) != 0 ||
-	    !parse_pair(text + strlen("done"), &verified, &repaired))
+	    !parse_pair(text + strlen("done"), &params.verified, &params.repaired))
 		return -EINVAL;
-	return scrubber_note_command(scrubber, verified, repaired, &request->err);
+	return request_call(request, &(struct call){CALL_SCRUB_RECORD, .params = &params});
 }
 
 /* ---- The ioctls ---- */
@@ -86,44 +84,28 @@ struct ctl_check {
 	struct scrub_bucket *call;
 };
 
-static bool goes_on(const struct ctl_check *check)
-{
-	return !request_interrupted(check->request) && !fs_is_stopping(check->request->fs);
-}
-
-static bool on_progress(void *arg, uint64_t done, uint64_t total)
+static void on_progress(void *arg, const struct call_progress *progress)
 {
 	struct ctl_check *check = arg;
 
 	mutex_lock(check->lock);
-	check->call->done = done;
-	check->call->total = total;
+	check->call->done = progress->done;
+	check->call->total = progress->total;
 	mutex_unlock(check->lock);
-	return goes_on(check);
 }
 
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
-	enum { FULL_PAUSE_MS = 20 };
 	struct ctl_check *check = arg;
-	char *text = check->call->findings;
 
 	(void)fixed;
-	for (; goes_on(check); clock_sleep_ms(FULL_PAUSE_MS)) {
-		mutex_lock(check->lock);
-		const size_t used = strlen(text), room = sizeof(check->call->findings) - used;
-		const bool fits = room > sizeof(finding->text);
-		if (fits)
-			(void)snprintf(text + used, room, "%s\n", finding->text);
-		mutex_unlock(check->lock);
-		if (fits)
-			return;
-	}
+	ctl_call_queue(check->request, finding, check->lock, check->call->findings,
+		       sizeof(check->call->findings));
 }
 
-static void run_check(struct fs_request *request, const struct fs_cloud *cloud,
-		      struct scrub_bucket *call)
+static void run_check(struct fs_request *request, struct scrub_bucket *call)
 {
+	struct call_bucket params = {.deep = call->deep};
 	struct ctl_checks *checks = ctl_checks_of(request->fs);
 
 	mutex_lock(&checks->lock);
@@ -131,9 +113,12 @@ static void run_check(struct fs_request *request, const struct fs_cloud *cloud,
 			 **at = &checks->first;
 	checks->first = &check;
 	mutex_unlock(&checks->lock);
-	waiting_begin();
-	call->result = cloud->check(cloud->arg, call->deep, on_found, on_progress, &check,
-				    &call->counts, &call->why);
+	call->result = request_call(request, &(struct call){CALL_SCRUB_BUCKET, .params = &params,
+							    .progress = on_progress,
+							    .found = on_found, .arg = &check});
+	call->counts = params.counts;
+	if (request->err.code)
+		(void)reterr_set(&call->why, request->err.code, "%s", request->err.text);
 	mutex_lock(&checks->lock);
 	while (*at != &check)
 		at = &(*at)->next;
@@ -161,19 +146,13 @@ int ctl_scrub_ioctl(struct fs_request *request, unsigned command, void *call)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct scrub_bucket *bucket = call;
-	struct scrub_step *step = call;
 
 	if (command == SCRUB_BUCKET_POLL)
 		return poll_check(ctl_checks_of(request->fs), bucket);
-	request_block(request);
-	if (command == SCRUB_STEP) {
-		scrub_step(request->engine, step);
-		engine_pace(request->engine, step->found.verified);
-		return step->result == -ECANCELED ? -ECANCELED
-						  : 0; /* the next role may repeat it */
-	}
+	if (command == SCRUB_STEP)
+		return request_call(request, &(struct call){CALL_SCRUB_STEP, .params = call});
 	*bucket = (struct scrub_bucket){.id = bucket->id, .deep = bucket->deep};
 	if (cloud)
-		run_check(request, cloud, bucket);
+		run_check(request, bucket);
 	return cloud ? 0 : -ENOTTY;
 }

@@ -1,5 +1,5 @@
 /*
- * The daemon's side of `protofs scrub`: the ioctls of fs/scrub/ioctl.h, and .ctl/scrub.
+ * The scrubber of a mount, and what commands up to version 0.7.0 use: the ioctls of fs/scrub/ioctl.h, and .ctl/scrub.
  *
  *    "repair UUID FROM TO"        restore the corrupt chunks of up to 1 MiB from a copy, for older commands
  *    "done VERIFIED REPAIRED"     record a whole scrub, with these bytes
@@ -13,8 +13,8 @@
 
 /* Starts the scrubber for the current role of FS. */
 MUST_CHECK int ctl_scrub_start(struct fs *fs, struct scrubber **ret);
-MUST_CHECK int ctl_scrub_command(struct scrubber *scrubber, struct fs_request *request,
-				 const char *text);
+struct scrubber *ctl_scrubber_of(const struct fs *fs);
+MUST_CHECK int ctl_scrub_command(struct fs_request *request, const char *text);
 
 /* The running checks of the bucket. */
 struct ctl_checks {

@@ -8,6 +8,7 @@
 #include "base/compare.h"
 #include "base/text/decimal.h"
 #include "fs/core/files/text.h"
+#include "fs/core/request_call.h"
 #include "tree/tree.h"
 
 struct query {
@@ -27,25 +28,23 @@ static int query_getattr(struct fs_request *request, const uint64_t *handle, str
 static int query_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	const struct query *query = (const struct query *)request->node;
-	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
 	CLEANUP(long_text_done)
 	struct long_text text = {
 		.directory = fs_options(request->fs)->store, .fd = -1, .tail.max = TREE_REPORT_MAX};
+	struct call_list list = {.with_sizes = !query->is_names};
+	struct call_diff diff = {query->from, query->to};
+	struct call call = {CALL_SNAPSHOT_LIST,   .params = &list,          .input = query->set,
+			    .output = &text.tail, .drain = long_text_spill, .arg = &text};
 
 	if (open_changes(flags))
 		return -EACCES;
-	request_block(request);
-	int r = tree_flush(tree);
-	/* The list must work on a full disk, where it shows what to delete. */
 	if (*query->set)
-		r = tree_snapshot_freed(tree, query->set, &text.tail);
-	else if (query->is_names)
-		r = tree_snapshot_names(tree, &text.tail);
-	else if (!query->is_diff)
-		r = tree_snapshot_list(tree, &text.tail);
-	else if (r == 0 || query->to != 0)
-		r = tree_snapshot_diff(tree, query->from, query->to, long_text_spill, &text,
-				       &text.tail);
+		call.id = CALL_SNAPSHOT_FREED;
+	if (query->is_diff) {
+		call.id = CALL_SNAPSHOT_DIFF;
+		call.params = &diff;
+	}
+	const int r = request_call(request, &call);
 	return r < 0 ? r : long_text_open(request, &text, ret);
 }
 

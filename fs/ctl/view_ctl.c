@@ -13,6 +13,7 @@
  *    prune   the number of the oldest root to keep, or "keep N"
  *    config  lines "NAME=VALUE": change properties, and upload them; reads as all settings
  *    attach-bucket   "1": upload to a new bucket, although it is empty
+ *    call    see call.h
  *    run, supervisors   see run.h
  *    allow-data-loss   see files.h; accept is its older name
  *
@@ -32,15 +33,15 @@
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
 #include "fs/core/files/text.h"
-#include "fs/core/portable.h"
+#include "fs/core/request_call.h"
 #include "fs/core/run_host.h"
 #include "fs/core/view.h"
+#include "fs/ctl/call.h"
 #include "fs/ctl/files.h"
 #include "fs/ctl/run.h"
 #include "fs/ctl/scrub.h"
 #include "fs/fuse/load.h"
 #include "fs/posix/view_snap.h"
-#include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/view_roots.h"
 #include "status/cloud.h"
@@ -54,6 +55,7 @@ struct ctl {
 	struct ctl_checks checks;
 	struct ctl_bucket bucket;
 	struct scrubber *scrubber;
+	struct handle_list *calls;
 };
 
 static struct ctl *ctl_of(const struct fs *fs)
@@ -64,6 +66,21 @@ static struct ctl *ctl_of(const struct fs *fs)
 struct ctl_checks *ctl_checks_of(const struct fs *fs)
 {
 	return &ctl_of(fs)->checks;
+}
+
+struct ctl_gc *ctl_gc_of(const struct fs *fs)
+{
+	return &ctl_of(fs)->gc;
+}
+
+struct scrubber *ctl_scrubber_of(const struct fs *fs)
+{
+	return ctl_of(fs)->scrubber;
+}
+
+struct handle_list *ctl_calls_of(const struct fs *fs)
+{
+	return ctl_of(fs)->calls;
 }
 
 /* ---- Texts ---------------------------------------------------------------------------------- */
@@ -173,15 +190,12 @@ static int make_upload(struct fs_request *request, struct buf *out)
 
 static int make_config(struct fs_request *request, struct buf *out)
 {
-	const struct fs_properties *properties = fs_options(request->fs)->properties;
-	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
-
-	return properties ? properties->describe(properties->arg, tree, out, &request->err) : 0;
+	return request_call(request, &(struct call){CALL_CONFIG_GET, .output = out});
 }
 
 /* ---- Commands: TEXT is what was written, without the white space around it ------------------- */
 
-MUST_CHECK static int sync_all(struct fs_request *request)
+int ctl_sync_all(struct fs_request *request)
 {
 	int r = view_tree_flush(request->fs);
 	const struct remote_caller caller = request_caller(request);
@@ -201,7 +215,7 @@ static int do_sync(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "disk") == 0)
 		return sync_locally(request);
-	return strcmp(text, "1") == 0 ? sync_all(request) : -EINVAL;
+	return strcmp(text, "1") == 0 ? ctl_sync_all(request) : -EINVAL;
 }
 
 static int do_seal(struct fs_request *request, const char *text)
@@ -239,16 +253,6 @@ static int do_collect(struct fs_request *request, const char *text)
 		     : 0;
 }
 
-static int do_gc(struct fs_request *request, const char *text)
-{
-	return ctl_gc_run(&ctl_of(request->fs)->gc, request, text);
-}
-
-static int do_scrub(struct fs_request *request, const char *text)
-{
-	return ctl_scrub_command(ctl_of(request->fs)->scrubber, request, text);
-}
-
 static int do_flush(struct fs_request *request, const char *text)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
@@ -268,7 +272,7 @@ static int do_flush(struct fs_request *request, const char *text)
 		return -EINVAL;
 	if (strcmp(text, "last") == 0)
 		view_tree_await_collection(request);
-	int r = sync_all(request);
+	int r = ctl_sync_all(request);
 	if (r == -EROFS && !request_interrupted(request))
 		r = 0; /* accepted data is durable; the flush reports why it cannot upload */
 	if (r < 0)
@@ -278,27 +282,7 @@ static int do_flush(struct fs_request *request, const char *text)
 
 static int do_config(struct fs_request *request, const char *text)
 {
-	const struct fs_properties *properties = fs_options(request->fs)->properties;
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	const struct remote_caller caller = request_caller(request);
-	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
-	const enum layout layout = top_layout(request->fs);
-
-	int r = properties ? request_check_leader(request) : -ENOTSUP;
-	if (r == 0)
-		r = engine_check_writable(request->engine, &request->err);
-	if (r == 0)
-		r = properties->change(properties->arg, tree, text, &request->err);
-	if (top_layout(request->fs) != layout)
-		top_layout_changed(request->fs);
-	if (r > 0) /* only settings of this machine, which must not wait for the upload */
-		return 0;
-	scrubber_wake(ctl_of(request->fs)->scrubber);
-	if (r == 0)
-		r = fs_store_names(request);
-	if (r == 0) /* a higher durability also covers the earlier writes */
-		r = sync_all(request);
-	return r < 0 || !cloud ? r : cloud->flush(cloud->arg, &caller, &request->err);
+	return request_call(request, &(struct call){CALL_CONFIG_SET, .input = text});
 }
 
 /* ---- Files ---------------------------------------------------------------------------------- */
@@ -339,7 +323,7 @@ static const struct ctl_file ctl_files[] = {
 	 .make = data_loss_list,
 	 .command = data_loss_allow,
 	 .takes = LOSS_COMMANDS},
-	{.name = "gc", .make = make_gc, .command = do_gc, .takes = COLLECT_COMMANDS},
+	{.name = "gc", .make = make_gc, .command = ctl_gc_command, .takes = COLLECT_COMMANDS},
 	{.name = "run", .view = &view_ctl_run},
 	{.name = "counters", .make = make_counters},
 	{.name = "config", .make = make_config, .command = do_config, .takes = "NAME=VALUE"},
@@ -351,7 +335,7 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "attach-bucket", .command = do_attach_bucket, .takes = "1", .of_cloud = true},
 	{.name = "scrub",
 	 .stores_nothing = true,
-	 .command = do_scrub,
+	 .command = ctl_scrub_command,
 	 .takes = "the requests of `protofs scrub`"},
 	{.name = "last-error", .make = make_last_error},
 };
@@ -364,6 +348,12 @@ static bool exists(const struct fs *fs, const struct ctl_file *file)
 static enum node_fixed id_of(size_t index)
 {
 	return (enum node_fixed)(NODE_FIXED_FREE + index);
+}
+
+/* The unlisted .ctl/call follows the listed files. */
+static enum node_fixed call_node(void)
+{
+	return id_of(ARRAY_SIZE(ctl_files));
 }
 
 static const struct ctl_file *file_of(const struct fs_request *request)
@@ -517,6 +507,8 @@ static int ctl_lookup(struct fs_request *request, const char *name, struct entry
 		if (exists(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
 			return fs_entry_of(request, id_of(i), ret);
 	}
+	if (strcmp(name, "call") == 0)
+		return fs_entry_of(request, call_node(), ret);
 	const int r = ctl_bucket_lookup(&ctl_of(request->fs)->bucket, request, name, ret);
 	return r == -ENOENT ? ctl_snapshots_lookup(request, name, ret) : r;
 }
@@ -570,8 +562,11 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	struct ctl *ctl = calloc(1, sizeof(*ctl));
 	if (!ctl)
 		return reterr_set(err, -ENOMEM, "out of memory for .protofs/.ctl/");
-	int r = ctl_scrub_start(fs, &ctl->scrubber);
+	int r = handle_list_new(ctl_call_free, &ctl->calls);
+	if (r == 0)
+		r = ctl_scrub_start(fs, &ctl->scrubber);
 	if (r < 0) {
+		handle_list_free(ctl->calls);
 		free(ctl);
 		return reterr_set(err, r, "cannot start the scrub: %s", strerror(-r));
 	}
@@ -583,6 +578,8 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	fs_add_fixed(fs, NODE_CTL, &view_ctl);
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
 		fs_add_fixed(fs, id_of(i), ctl_files[i].view ? ctl_files[i].view : &view_ctl_file);
+	fs_add_fixed(fs, call_node(), &view_ctl_call);
+	fs->call_host = &ctl_call_host;
 	*ret_state = ctl;
 	return 0;
 }
@@ -601,6 +598,7 @@ static void module_ctl_stop(struct fs *fs, void *state)
 	struct ctl *ctl = state;
 	(void)fs;
 	scrubber_free(ctl->scrubber);
+	handle_list_free(ctl->calls);
 	mutex_done(&ctl->checks.lock);
 	mutex_done(&ctl->gc.lock);
 	mutex_done(&ctl->lock);

@@ -14,6 +14,7 @@
 #include "fs/core/core.h"
 #include "fs/core/mappings.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/core/request_call.h"
 #include "fs/posix/snap_handles.h"
 #include "fs/posix/snap_schedule.h"
 #include "fs/posix/view_access.h"
@@ -435,37 +436,19 @@ static int snaps_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	return r < 0 ? r : snaps.result;
 }
 
-/* The creation or deletion of a snapshot is durable when the system call returns. */
-static int sync_snapshots(struct fs_request *request)
-{
-	const struct remote_caller caller = request_caller(request);
-
-	return tree_sync(live_tree(request), TREE_TOP, &caller, &request->err);
-}
-
 /* With undo=yes, the sticky bit asks for an undo snapshot. */
 static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
-	struct tree_snapshot snapshot = {0};
-	const struct fs_properties *properties = fs_options(request->fs)->properties;
-	const bool undo = (mode & S_ISVTX) && properties &&
-			  properties->schedule(properties->arg).undo;
+	struct call_snapshot params = {.undo = (mode & S_ISVTX) != 0};
 
-	request_block_unrepeatable(request);
-	int r = mappings_write_back(request->fs);
-	if (r == 0)
-		r = undo ? tree_undo_make(live_tree(request), name, &snapshot)
-			 : tree_snapshot_make(live_tree(request), name, &snapshot);
-	if (r == 0)
-		r = sync_snapshots(request);
-	return r < 0 ? r : fill_snapshot(request, &snapshot, ret);
+	const int r = request_call(
+		request, &(struct call){CALL_SNAPSHOT_CREATE, .params = &params, .input = name});
+	return r < 0 ? r : snaps_lookup(request, name, ret);
 }
 
 static int snaps_rmdir(struct fs_request *request, const char *name)
 {
-	request_block_unrepeatable(request);
-	int r = tree_snapshot_remove(live_tree(request), name);
-	return r < 0 ? r : sync_snapshots(request);
+	return request_call(request, &(struct call){CALL_SNAPSHOT_DELETE, .input = name});
 }
 
 static const struct view view_snaps = {

@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "engine/history.h"
 #include "fs/core/cluster/visible_roots.h"
+#include "fs/core/request_call.h"
 #include "fs/roots/pending.h"
 
 /* Roots per batch. Their times are read first, to invalidate by-time/ afterwards. */
@@ -95,6 +96,18 @@ int root_prune(struct fs_request *request, const char *text)
 		return reterr_set(
 			&request->err, r,
 			".protofs/.ctl/prune takes the number of the oldest root to keep, or \"keep N\"");
+	return request_call(request,
+			    &(struct call){CALL_PRUNE, .params = &(struct call_prune){keep_from}});
+}
+
+int root_prune_before(struct fs_request *request, uint64_t keep_from)
+{
+	uint64_t first, last;
+	int r = 0;
+
+	visible_root_range(request, &first, &last);
+	if (keep_from > last)
+		keep_from = last;
 	uint64_t *times = calloc(SLICE, sizeof(*times));
 	if (!times)
 		return -ENOMEM;

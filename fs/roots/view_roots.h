@@ -34,5 +34,7 @@ MUST_CHECK int root_list(struct fs_request *request, bool by_time, uint64_t afte
  * for other text or a future seq. Call request_block() first.
  */
 MUST_CHECK int root_prune(struct fs_request *request, const char *text);
+/* As engine_root_prune(), and drops the roots' names from the kernel's cache. */
+MUST_CHECK int root_prune_before(struct fs_request *request, uint64_t keep_from);
 
 #endif

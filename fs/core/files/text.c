@@ -71,13 +71,11 @@ int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
 	return r;
 }
 
-int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
-	      uint64_t offset, struct slice *ret)
+int long_text_read(struct fs_request *request, const struct long_text *text, void *data,
+		   size_t size, uint64_t offset, struct slice *ret)
 {
-	const struct long_text *text = &text_from(handle)->bytes;
 	size_t got = 0;
 
-	(void)flags;
 	if (offset >= text->spilled) {
 		got = buf_read(&text->tail, data, size, offset - text->spilled);
 		*ret = (struct slice){.data = data, .size = got};
@@ -92,6 +90,13 @@ int text_read(struct fs_request *request, uint64_t handle, int flags, void *data
 	got += buf_read(&text->tail, (char *)data + got, size - got, 0);
 	*ret = (struct slice){.data = data, .size = got};
 	return 0;
+}
+
+int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+	      uint64_t offset, struct slice *ret)
+{
+	(void)flags;
+	return long_text_read(request, &text_from(handle)->bytes, data, size, offset, ret);
 }
 
 void text_release(struct fs_request *request, uint64_t handle, int flags)

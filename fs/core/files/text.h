@@ -31,6 +31,9 @@ void long_text_spill(void *arg);
 /* As text_open(). */
 MUST_CHECK int long_text_open(struct fs_request *request, struct long_text *text,
 			      struct opened *ret);
+/* As view.read. */
+MUST_CHECK int long_text_read(struct fs_request *request, const struct long_text *text, void *data,
+			      size_t size, uint64_t offset, struct slice *ret);
 void long_text_done(struct long_text *text);
 
 /* For struct view. */

@@ -8,12 +8,12 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/model/bookmark.h"
 #include "base/model/lineage.h"
 #include "codec/render.h"
 #include "engine/compact.h"
 #include "engine/engine.h"
 #include "engine/locate.h"
+#include "fs/core/request_call.h"
 #include "tree/owners.h"
 
 #define PREFIX "user.protofs."
@@ -157,20 +157,17 @@ static bool is_from_owner(const struct fs_request *request)
 /* A read adds the bookmark, because the kernel refuses setxattr(2) on a read-only mount. */
 static int get_bookmark(struct fs_request *request, const char *which, struct buf *ret)
 {
-	const struct fs_options *options = fs_options(request->fs);
 	const bool adds = strncmp(which, "after.", strlen("after.")) == 0;
-	uint64_t bookmark = 0;
+	struct call_bookmark params = {0};
+	struct call call = {adds ? CALL_BOOKMARK_ADD : CALL_BOOKMARK_FIND, .params = &params};
 
-	if (!options->lineage ||
-	    decimal_parse_digits(which + (adds ? strlen("after.") : 0), &bookmark) < 0)
+	if (decimal_parse_digits(which + (adds ? strlen("after.") : 0), &params.bookmark) < 0)
 		return -ENODATA;
 	/* Other users could displace all bookmarks. */
-	if (adds && !is_from_owner(request))
+	if (call_row(call.id)->permission != CALL_BY_ANYONE && !is_from_owner(request))
 		return -EACCES;
-	request_block(request);
-	const int r = adds ? bookmark_add(options->store, bookmark, &bookmark)
-			   : bookmark_find(options->store, bookmark);
-	return r < 0 ? r : buf_printf(ret, "%" PRIu64, adds ? bookmark : (uint64_t)r);
+	const int r = request_call(request, &call);
+	return r < 0 ? r : buf_printf(ret, "%" PRIu64, params.result);
 }
 
 int xattr_top(struct fs_request *request, const char *name, struct buf *ret)

@@ -1,0 +1,11 @@
+/* Runs an operation of fs/call/call.h in the daemon. */
+#ifndef PROTOFS_FS_CORE_REQUEST_CALL_H
+#define PROTOFS_FS_CORE_REQUEST_CALL_H
+
+#include "fs/call/call.h"
+#include "fs/core/view.h"
+
+/* Blocks as the row says, and sets CALL's error to that of REQUEST. The caller has checked the permission. */
+MUST_CHECK int request_call(struct fs_request *request, struct call *call);
+
+#endif

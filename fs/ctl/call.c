@@ -1,0 +1,241 @@
+/*
+ * Serves .ctl/call. Each open file is an exchange:
+ *
+ *    FEEDING --CALL_RUN--> RUNNING --the function returns--> ENDED
+ *
+ * While it is RUNNING, only its worker touches the input and the output. Afterwards neither changes.
+ */
+#include "fs/ctl/call.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "fs/core/files/text.h"
+#include "fs/core/request_call.h"
+#include "tree/tree.h"
+
+enum { FULL_PAUSE_MS = 20 };
+
+enum exchange_state { FEEDING, RUNNING, ENDED };
+
+struct exchange {
+	struct handle_link link; /* first */
+	atomic_uint references;  /* a killed caller's file is closed while its call still runs */
+	bool writable;
+	struct fs_request *request; /* that runs the call */
+	struct buf input;
+	struct long_text output;
+
+	struct mutex lock; /* a leaf; guards the fields below, and the input while FEEDING */
+	enum exchange_state state;
+	struct call_frame reply; /* to the next CALL_POLL */
+};
+
+static struct exchange *exchange_from(uint64_t handle)
+{
+	return (struct exchange *)(uintptr_t)handle;
+}
+
+static void exchange_unref(struct exchange *exchange)
+{
+	if (atomic_fetch_sub(&exchange->references, 1) > 1)
+		return;
+	buf_done(&exchange->input);
+	long_text_done(&exchange->output);
+	mutex_done(&exchange->lock);
+	free(exchange);
+}
+
+void ctl_call_free(struct handle_link *link)
+{
+	exchange_unref((struct exchange *)link);
+}
+
+/* ---- Running --------------------------------------------------------------------------------- */
+
+static void on_progress(void *arg, const struct call_progress *progress)
+{
+	struct exchange *exchange = arg;
+
+	mutex_lock(&exchange->lock);
+	exchange->reply.progress = *progress;
+	mutex_unlock(&exchange->lock);
+}
+
+void ctl_call_queue(const struct fs_request *request, const struct reterr *finding,
+		    struct mutex *lock, char *text, size_t size)
+{
+	for (; !ctl_call_is_cancelled(request); clock_sleep_ms(FULL_PAUSE_MS)) {
+		mutex_lock(lock);
+		const size_t used = strlen(text);
+		const bool fits = size - used > sizeof(finding->text);
+		if (fits)
+			(void)snprintf(text + used, size - used, "%s\n", finding->text);
+		mutex_unlock(lock);
+		if (fits)
+			return;
+	}
+}
+
+static void on_found(void *arg, const struct reterr *finding, bool fixed)
+{
+	struct exchange *exchange = arg;
+
+	(void)fixed;
+	ctl_call_queue(exchange->request, finding, &exchange->lock, exchange->reply.text,
+		       sizeof(exchange->reply.text));
+}
+
+static void spill(void *arg)
+{
+	long_text_spill(&((struct exchange *)arg)->output);
+}
+
+/* -ENOSYS: the command is newer, and uses an operation or an argument that this version lacks. */
+MUST_CHECK static int find_row(const struct call_frame *frame, enum call_id *ret)
+{
+	*ret = call_find(frame->name);
+	if (*ret == CALLS)
+		return -ENOSYS;
+	for (size_t i = call_row(*ret)->params_size; i < sizeof(frame->params); i++)
+		if (frame->params[i])
+			return -ENOSYS;
+	return 0;
+}
+
+MUST_CHECK static int run(struct exchange *exchange, int (*may_change)(struct fs_request *request),
+			  struct call_frame *frame)
+{
+	struct fs_request *request = exchange->request;
+	struct call call = {.params = frame->params,
+			    .output = &exchange->output.tail,
+			    .progress = on_progress,
+			    .found = on_found,
+			    .drain = spill,
+			    .arg = exchange};
+
+	int r = find_row(frame, &call.id);
+	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITABLE && !exchange->writable)
+		r = -EBADF;
+	if (r == 0 && call_row(call.id)->permission == CALL_IF_LEADER)
+		r = may_change(request);
+	if (r == 0)
+		r = buf_append(&exchange->input, "", 1);
+	call.input = (const char *)exchange->input.data;
+	if (r == 0)
+		r = request_call(request, &call);
+
+	mutex_lock(&exchange->lock);
+	exchange->state = ENDED;
+	exchange->reply.ran = call.ran;
+	exchange->reply.result = r;
+	memcpy(exchange->reply.params, frame->params, sizeof(frame->params));
+	if (r < 0 && request->err.code)
+		(void)snprintf(exchange->reply.error, sizeof(exchange->reply.error), "%s",
+			       request->err.text);
+	mutex_unlock(&exchange->lock);
+	return r == -ENOSYS ? -EOPNOTSUPP : r; /* to the kernel, ENOSYS means "no ioctls at all" */
+}
+
+/* With the lock held. Returns 1 if the caller is to run the call. */
+MUST_CHECK static int accept_frame(struct exchange *exchange, struct call_frame *frame)
+{
+	if (frame->verb == CALL_POLL) {
+		*frame = exchange->reply;
+		exchange->reply.text[0] = '\0';
+		return 0;
+	}
+	if (exchange->state != FEEDING || frame->verb > CALL_POLL)
+		return -EINVAL;
+	if (frame->verb == CALL_FEED)
+		return buf_append(&exchange->input, frame->text,
+				  strnlen(frame->text, sizeof(frame->text)));
+	frame->name[sizeof(frame->name) - 1] = '\0';
+	exchange->state = RUNNING;
+	return 1;
+}
+
+int ctl_call_serve(struct fs_request *request, uint64_t handle,
+		   int (*may_change)(struct fs_request *request), struct call_frame *frame)
+{
+	struct exchange *exchange = exchange_from(handle);
+
+	atomic_fetch_add(&exchange->references, 1);
+	mutex_lock(&exchange->lock);
+	int r = accept_frame(exchange, frame);
+	mutex_unlock(&exchange->lock);
+	if (r > 0) {
+		exchange->request = request;
+		r = run(exchange, may_change, frame);
+	}
+	exchange_unref(exchange);
+	return r;
+}
+
+/* ---- The file -------------------------------------------------------------------------------- */
+
+static int call_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	ret->attr_timeout = FS_FOREVER;
+	attr_file(request->fs, &ret->attr, request->id, 0600, 0, fs_started_ns(request->fs));
+	return 0;
+}
+
+static int call_open(struct fs_request *request, int flags, struct opened *ret)
+{
+	struct exchange *exchange = calloc(1, sizeof(*exchange));
+
+	if (!exchange)
+		return -ENOMEM;
+	atomic_init(&exchange->references, 1);
+	exchange->writable = (flags & O_ACCMODE) != O_RDONLY;
+	exchange->input.max = CALL_INPUT_MAX + 1;
+	exchange->output = (struct long_text){
+		.directory = fs_options(request->fs)->store, .fd = -1, .tail.max = TREE_REPORT_MAX};
+	mutex_init(&exchange->lock, "fs.ctl.call");
+	handle_list_add(ctl_calls_of(request->fs), &exchange->link);
+	*ret = (struct opened){.handle = (uintptr_t)exchange, .direct_io = true, .flushless = true};
+	return 0;
+}
+
+static int call_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
+{
+	struct exchange *exchange = exchange_from(handle);
+
+	(void)flags;
+	atomic_fetch_add(&exchange->references, 1);
+	mutex_lock(&exchange->lock);
+	const bool ended = exchange->state == ENDED;
+	mutex_unlock(&exchange->lock);
+	const int r = ended ? long_text_read(request, &exchange->output, data, size, offset, ret)
+			    : 0;
+	exchange_unref(exchange);
+	return r;
+}
+
+static void call_release(struct fs_request *request, uint64_t handle, int flags)
+{
+	(void)flags;
+	handle_list_drop(ctl_calls_of(request->fs), &exchange_from(handle)->link);
+}
+
+/* The open is allowed in every role. The row decides later. */
+static bool call_stores_nothing(const struct fs_request *request)
+{
+	(void)request;
+	return true;
+}
+
+const struct view view_ctl_call = {
+	.name = "call of .protofs/.ctl",
+	.getattr = call_getattr,
+	.open = call_open,
+	.read = call_read,
+	.release = call_release,
+	.stores_nothing = call_stores_nothing,
+};

@@ -1,0 +1,32 @@
+/* .ctl/call: the daemon's end of fs/call/wire.h. */
+#ifndef PROTOFS_FS_CTL_CALL_H
+#define PROTOFS_FS_CTL_CALL_H
+
+#include "fs/call/wire.h"
+#include "fs/core/handle_list.h"
+#include "fs/core/view.h"
+
+/* call_host.c: what operations need of a mount. The site's argument is the request. */
+extern const struct call_host ctl_call_host;
+/* Whether the caller was interrupted, or an unmount or a role change waits for its worker. */
+bool ctl_call_is_cancelled(const struct fs_request *request);
+/*
+ * Appends FINDING as a line to TEXT, which has SIZE bytes and is guarded by LOCK. While TEXT is full, waits
+ * for the command to fetch it, unless the call is cancelled.
+ */
+void ctl_call_queue(const struct fs_request *request, const struct reterr *finding,
+		    struct mutex *lock, char *text, size_t size);
+
+/* The open calls of this role, and their destructor. */
+struct handle_list *ctl_calls_of(const struct fs *fs);
+void ctl_call_free(struct handle_link *link);
+
+/* Unlisted, since no program can use it as a file. */
+extern const struct view view_ctl_call;
+
+/* Serves FRAME, which becomes the reply. MAY_CHANGE decides on CALL_IF_LEADER. */
+MUST_CHECK int ctl_call_serve(struct fs_request *request, uint64_t handle,
+			      int (*may_change)(struct fs_request *request),
+			      struct call_frame *frame);
+
+#endif

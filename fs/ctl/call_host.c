@@ -1,0 +1,99 @@
+/* A mount as the host of the operations in fs/call/call.h. */
+#include "fs/ctl/call.h"
+
+#include "fs/core/core.h"
+#include "fs/core/portable.h"
+#include "fs/core/run_host.h"
+#include "fs/ctl/files.h"
+#include "fs/ctl/scrub.h"
+#include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_top.h"
+#include "fs/roots/view_roots.h"
+
+static struct fs *fs_of(const struct call_site *site)
+{
+	return ((const struct fs_request *)site->arg)->fs;
+}
+
+static int tree(const struct call_site *site, struct tree **ret, struct reterr *err)
+{
+	(void)err;
+	*ret = fs_state(fs_of(site), FS_MODULE_TREE);
+	return 0;
+}
+
+static int collect(const struct call_site *site, struct collection *run, struct call *call)
+{
+	return ctl_gc_run(ctl_gc_of(fs_of(site)), site->arg, run, call);
+}
+
+static int prune(const struct call_site *site, uint64_t keep_from, struct reterr *err)
+{
+	(void)err; /* it is the request's */
+	return root_prune_before(site->arg, keep_from);
+}
+
+static int configured(const struct call_site *site, int r, enum layout before, struct reterr *err)
+{
+	if (top_layout(fs_of(site)) != before)
+		top_layout_changed(fs_of(site));
+	if (r > 0) /* only settings of this machine, which must not wait for the upload */
+		return 0;
+	scrubber_wake(ctl_scrubber_of(fs_of(site)));
+	if (r == 0)
+		r = fs_store_names(site->arg);
+	if (r == 0) /* a higher durability also covers the earlier writes */
+		r = ctl_sync_all(site->arg);
+	return r < 0 || !site->cloud ? r : site->cloud->flush(site->cloud->arg, site->caller, err);
+}
+
+static int record_scrub(const struct call_site *site, const struct call_scrubbed *scrubbed,
+			struct reterr *err)
+{
+	return scrubber_note_command(ctl_scrubber_of(fs_of(site)), scrubbed->verified,
+				     scrubbed->repaired, err);
+}
+
+bool ctl_call_is_cancelled(const struct fs_request *request)
+{
+	return request_interrupted(request) || fs_is_stopping(request->fs) ||
+	       workers_are_stopping(request->fs->workers);
+}
+
+static bool is_cancelled(const struct call_site *site)
+{
+	return ctl_call_is_cancelled(site->arg);
+}
+
+static int write_back(const struct call_site *site)
+{
+	return mappings_write_back(fs_of(site));
+}
+
+static void snapshot_changed(const struct call_site *site, const char *name)
+{
+	const struct fs_request *request = site->arg;
+
+	if (request->id ==
+	    NODE_SNAPS) /* the kernel knows of a mkdir or rmdir, and holds the lock */
+		return;
+	fs_invalidate_entry(request->fs, NODE_SNAPS, name);
+	fs_invalidate_attr(request->fs, NODE_SNAPS);
+}
+
+static uint64_t volatile_names(const struct call_site *site)
+{
+	return fs_volatile_names(fs_of(site));
+}
+
+const struct call_host ctl_call_host = {
+	.tree = tree,
+	.collect = collect,
+	.prune = prune,
+	.configured = configured,
+	.record_scrub = record_scrub,
+	.is_cancelled = is_cancelled,
+	.write_back = write_back,
+	.snapshot_changed = snapshot_changed,
+	.volatile_names = volatile_names,
+};
