@@ -140,7 +140,7 @@ foreach(source IN LISTS sources)
 endforeach()
 
 # --- tests/fuzz ---
-file(GLOB sources CONFIGURE_DEPENDS fuzz/fuzz_*.c)
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS fuzz/fuzz_*.c)
 if(NOT TARGET protofs-csi)
 	list(FILTER sources EXCLUDE REGEX "/fuzz_csi_")
 endif()
