@@ -6,6 +6,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/model/errors.h"
 #include "codec/text.h"
 #include "process/exit_code.h"
 #include "process/log.h"
@@ -109,7 +110,7 @@ static int release(const char *path)
 	const int r = target_change_owner(path, NULL, release_locked, &err);
 	if (r < 0)
 		log_error("'%s' has not released its bucket: %s%s", path, store_why(&err, r),
-			  r == -EUSERS ? "" : ". Finish with `protofs release`");
+			  r == -ERR_BUCKET_HELD ? "" : ". Finish with `protofs release`");
 	return exit_code_of(r);
 }
 
