@@ -5,7 +5,7 @@
 
 #include "engine/engine.h"
 #include "fs/atoms/batch.h"
-#include "fs/cache/keeper.h"
+#include "fs/cache/retainer.h"
 #include "fs/core/reply/reply.h"
 #include "fs/ctl/call.h"
 #include "fs/ctl/scrub.h"
@@ -174,7 +174,7 @@ static void serve_cache(struct fs_request *request, const void *in)
 	struct cache_call call;
 
 	memcpy(&call, in, sizeof(call));
-	keeper_serve(request, &call);
+	retainer_serve(request, &call);
 	reply_ioctl(request, &call, sizeof(call));
 }
 

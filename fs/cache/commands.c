@@ -5,15 +5,15 @@
 #include <sys/param.h>
 
 #include "engine/retention.h"
-#include "fs/cache/keeper.h"
 #include "fs/cache/pin_list.h"
+#include "fs/cache/retainer.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
 #include "status/cloud.h"
 #include "tree/placement.h"
 
 struct job {
-	struct keeper *keeper;
+	struct retainer *retainer;
 	struct fs_request *request;
 	struct cache_call *call;
 	bool uploads; /* this mount does */
@@ -27,7 +27,7 @@ struct job {
 static int count_bytes(void *arg, const struct located *located)
 {
 	struct job *job = arg;
-	const struct fs_cloud *cloud = job->keeper->cloud;
+	const struct fs_cloud *cloud = job->retainer->cloud;
 	struct cache_report *report = &job->call->report;
 	const struct segment_range *bytes = &located->bytes;
 	const uint64_t size = bytes->to - bytes->from;
@@ -51,17 +51,17 @@ static int count_bytes(void *arg, const struct located *located)
 	return 0;
 }
 
-static bool metadata_is_uploaded(const struct keeper *keeper)
+static bool metadata_is_uploaded(const struct retainer *retainer)
 {
 	struct engine_segment_info info = {.number = 0};
 	struct engine_segment *segment;
 
-	while ((segment = engine_segment_next(keeper->engine, info.number))) {
-		engine_segment_info(keeper->engine, segment, &info);
+	while ((segment = engine_segment_next(retainer->engine, info.number))) {
+		engine_segment_info(retainer->engine, segment, &info);
 		/* A restored segment may be of any kind. */
 		if ((info.class == ENGINE_CLASS_TREE_LOG || info.class == ENGINE_CLASS_TREE_RUN ||
 		     info.class == ENGINE_CLASS_RESTORED) &&
-		    keeper->cloud->safe_length(keeper->cloud->arg, &info.uuid) < info.length)
+		    retainer->cloud->safe_length(retainer->cloud->arg, &info.uuid) < info.length)
 			return false;
 	}
 	return true;
@@ -71,7 +71,7 @@ static enum cache_uploaded judge_upload(const struct job *job)
 {
 	const bool data = job->logged && job->call->report.pending == 0;
 
-	if (data && metadata_is_uploaded(job->keeper))
+	if (data && metadata_is_uploaded(job->retainer))
 		return CACHE_UPLOADED_YES;
 	if (!job->uploads)
 		return CACHE_UPLOADED_UNKNOWN;
@@ -80,20 +80,20 @@ static enum cache_uploaded judge_upload(const struct job *job)
 
 static int make_report(struct job *job)
 {
-	struct keeper *keeper = job->keeper;
+	struct retainer *retainer = job->retainer;
 	struct cache_report *report = &job->call->report;
-	struct keeper_walk walk = {
-		.keeper = keeper, .request = job->request, .fn = count_bytes, .arg = job};
+	struct retainer_walk walk = {
+		.retainer = retainer, .request = job->request, .fn = count_bytes, .arg = job};
 
-	const int r = keeper_walk_path(&walk, job->call->path);
+	const int r = retainer_walk_path(&walk, job->call->path);
 	report->files = walk.files;
 	report->uploaded = judge_upload(job);
-	mutex_lock(&keeper->lock);
-	const char *pin = pin_list_covering(&keeper->pins, job->call->path);
+	mutex_lock(&retainer->lock);
+	const char *pin = pin_list_covering(&retainer->pins, job->call->path);
 	if (pin)
 		report->pinned = strcmp(pin, job->call->path) == 0 ? CACHE_PINNED_ITSELF
 								   : CACHE_PINNED_ABOVE;
-	mutex_unlock(&keeper->lock);
+	mutex_unlock(&retainer->lock);
 	return r;
 }
 
@@ -103,31 +103,31 @@ static int set_pinned(struct job *job, bool pinned)
 {
 	CLEANUP(footprint_done) struct footprint footprint = {0};
 	CLEANUP(buf_done) struct buf pins = {0};
-	struct keeper *keeper = job->keeper;
+	struct retainer *retainer = job->retainer;
 
-	int r = pin_list_edit(&keeper->pins, job->call->path, pinned, &pins);
+	int r = pin_list_edit(&retainer->pins, job->call->path, pinned, &pins);
 	if (r == -EFBIG)
 		return reterr_set(&job->err, r, "too many paths are pinned: pin their directories");
-	if (r == 0 && pins.size == keeper->pins.size)
-		return keeper_resurvey(keeper, job->request, pinned, &job->err);
+	if (r == 0 && pins.size == retainer->pins.size)
+		return retainer_resurvey(retainer, job->request, pinned, &job->err);
 	if (r == 0 && pinned)
-		r = keeper_measure(keeper, &pins, job->request, &footprint, &job->err);
+		r = retainer_measure(retainer, &pins, job->request, &footprint, &job->err);
 	if (r < 0)
 		return r;
-	r = pin_list_save(fs_options(keeper->fs)->store, &pins);
+	r = pin_list_save(fs_options(retainer->fs)->store, &pins);
 	if (r < 0)
 		return reterr_set(&job->err, r, "cannot save the pins: %s", strerror(-r));
-	keeper->list_lost = false;
-	const struct buf old = keeper->pins;
-	keeper->pins = pins;
+	retainer->list_lost = false;
+	const struct buf old = retainer->pins;
+	retainer->pins = pins;
 	pins = old;
-	return keeper_resurvey(keeper, job->request, pinned, &job->err);
+	return retainer_resurvey(retainer, job->request, pinned, &job->err);
 }
 
 static int refuse_pinned(struct job *job, const char *pin)
 {
 	return reterr_set(&job->err, -EBUSY, "'%.200s/%.200s' is pinned: unpin that first",
-			  fs_options(job->keeper->fs)->mountpoint, pin);
+			  fs_options(job->retainer->fs)->mountpoint, pin);
 }
 
 static void next_pin(const struct buf *pins, char path[static CACHE_PATH_SIZE])
@@ -144,18 +144,18 @@ static void next_pin(const struct buf *pins, char path[static CACHE_PATH_SIZE])
 static int apply_to_pins(struct job *job, bool exists)
 {
 	struct cache_call *call = job->call;
-	const char *pin = pin_list_covering(&job->keeper->pins, call->path);
+	const char *pin = pin_list_covering(&job->retainer->pins, call->path);
 	const bool listed = pin && strcmp(pin, call->path) == 0;
 
 	if (call->action == CACHE_LIST) {
-		next_pin(&job->keeper->pins, call->path);
+		next_pin(&job->retainer->pins, call->path);
 		return 0;
 	}
 	if (!exists && !listed)
 		return -ENOENT;
 	if (call->action == CACHE_STATUS)
 		return 0;
-	if (!job->keeper->thread)
+	if (!job->retainer->thread)
 		return reterr_set(&job->err, -EROFS,
 				  "this mount's store is read-only, or only in memory");
 	if (call->action == CACHE_PIN || (call->action == CACHE_UNPIN && listed))
@@ -177,7 +177,7 @@ static int check_call(struct job *job)
 	if (request->id != NODE_TOP)
 		return reterr_set(&job->err, -EXDEV,
 				  "it is in a bind mount: use its path in the whole mount");
-	if (!job->keeper)
+	if (!job->retainer)
 		return reterr_set(&job->err, -ENOTSUP,
 				  "the mount has no bucket, so all its data is local");
 	return view_tree_check_readable(request->fs, &job->err);
@@ -185,34 +185,34 @@ static int check_call(struct job *job)
 
 static int run_job(struct job *job)
 {
-	struct keeper *keeper = job->keeper;
+	struct retainer *retainer = job->retainer;
 	struct cloud_status status;
 	uint64_t inode = 0;
 
-	keeper->cloud->status(keeper->cloud->arg, &status);
+	retainer->cloud->status(retainer->cloud->arg, &status);
 	job->uploads = status.state != CLOUD_READING && status.state != CLOUD_FOLLOWING;
 	/* Pages that find no space stay dirty. An eviction or an unpin may be the remedy. */
-	job->logged = view_tree_flush(keeper->fs) == 0;
-	int r = tree_resolve(keeper_tree(keeper), job->call->path, &inode);
+	job->logged = view_tree_flush(retainer->fs) == 0;
+	int r = tree_resolve(retainer_tree(retainer), job->call->path, &inode);
 	if (r < 0 && r != -ENOENT && job->call->action != CACHE_UNPIN)
 		return r;
-	mutex_lock(&keeper->lock);
+	mutex_lock(&retainer->lock);
 	r = apply_to_pins(job, r == 0);
-	mutex_unlock(&keeper->lock);
+	mutex_unlock(&retainer->lock);
 	if (job->call->action == CACHE_SELECT)
-		return r < 0 ? r : keeper_select(keeper, job->batch, inode);
+		return r < 0 ? r : retainer_select(retainer, job->batch, inode);
 	if (r == 0 && job->call->action == CACHE_EVICT && job->batch == 0) {
 		job->batch = (uintptr_t)job; /* unique while it runs */
-		r = keeper_select(keeper, job->batch, inode);
+		r = retainer_select(retainer, job->batch, inode);
 	}
 	if (r == 0 && job->call->action == CACHE_EVICT)
-		r = keeper_evict(keeper, job->request, job->batch, job->uploads, &job->err);
+		r = retainer_evict(retainer, job->request, job->batch, job->uploads, &job->err);
 	return r < 0 || !job->call->path[0] ? r : make_report(job);
 }
 
-void keeper_serve(struct fs_request *request, struct cache_call *call)
+void retainer_serve(struct fs_request *request, struct cache_call *call)
 {
-	struct job job = {.keeper = fs_state(request->fs, FS_MODULE_CACHE),
+	struct job job = {.retainer = fs_state(request->fs, FS_MODULE_CACHE),
 			  .request = request,
 			  .call = call,
 			  .batch = call->batch};

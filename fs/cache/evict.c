@@ -18,8 +18,8 @@
 #include "base/text/text_size.h"
 #include "engine/resident.h"
 #include "engine/retention.h"
-#include "fs/cache/keeper.h"
 #include "fs/cache/pin_list.h"
+#include "fs/cache/retainer.h"
 #include "status/cloud.h"
 #include "tree/placement.h"
 
@@ -31,7 +31,7 @@ struct inodes {
 };
 
 struct eviction {
-	struct keeper *keeper;
+	struct retainer *retainer;
 	struct fs_request *request;
 	struct reterr *err;
 	struct inodes roots, pins; /* the named paths, and the pinned ones */
@@ -59,11 +59,11 @@ static bool inodes_have(const struct inodes *sorted, uint64_t inode)
 	return SEARCH(&inode, sorted->items, sorted->count, compare_u64);
 }
 
-int keeper_select(struct keeper *keeper, uint64_t batch, uint64_t inode)
+int retainer_select(struct retainer *retainer, uint64_t batch, uint64_t inode)
 {
-	struct selection *all = &keeper->selection;
+	struct selection *all = &retainer->selection;
 
-	mutex_lock(&keeper->lock);
+	mutex_lock(&retainer->lock);
 	if (clock_now_ms() - all->changed_ms > ABANDONED_MS) /* by commands that were killed */
 		all->count = 0;
 	const int r = all->count == SELECTED_MAX
@@ -74,19 +74,19 @@ int keeper_select(struct keeper *keeper, uint64_t batch, uint64_t inode)
 		all->items[all->count++] = (struct selected){batch, inode};
 		all->changed_ms = clock_now_ms();
 	}
-	mutex_unlock(&keeper->lock);
+	mutex_unlock(&retainer->lock);
 	return r;
 }
 
 static int take_batch(struct eviction *job, uint64_t batch)
 {
-	struct keeper *keeper = job->keeper;
-	struct selection *all = &keeper->selection;
+	struct retainer *retainer = job->retainer;
+	struct selection *all = &retainer->selection;
 	size_t kept = 0;
 	uint64_t inode;
 	int r = 0;
 
-	mutex_lock(&keeper->lock);
+	mutex_lock(&retainer->lock);
 	for (size_t i = 0; i < all->count; i++) {
 		if (all->items[i].batch != batch)
 			all->items[kept++] = all->items[i];
@@ -95,10 +95,10 @@ static int take_batch(struct eviction *job, uint64_t batch)
 	}
 	all->count = kept;
 	for (const char *pin = NULL;
-	     r == 0 && job->roots.count > 0 && (pin = pin_list_next(&keeper->pins, pin));)
-		if (tree_resolve(keeper_tree(keeper), pin, &inode) == 0)
+	     r == 0 && job->roots.count > 0 && (pin = pin_list_next(&retainer->pins, pin));)
+		if (tree_resolve(retainer_tree(retainer), pin, &inode) == 0)
 			r = inodes_add(&job->pins, inode);
-	mutex_unlock(&keeper->lock);
+	mutex_unlock(&retainer->lock);
 	inodes_sort(&job->roots);
 	inodes_sort(&job->pins);
 	return r;
@@ -116,7 +116,7 @@ static int skip_pinned(void *arg, const struct tree_attr *attr)
 static int add_named(void *arg, const struct located *located)
 {
 	struct eviction *job = arg;
-	const struct fs_cloud *cloud = job->keeper->cloud;
+	const struct fs_cloud *cloud = job->retainer->cloud;
 	const uint64_t size = located->bytes.to - located->bytes.from;
 
 	job->size += size;
@@ -127,19 +127,19 @@ static int add_named(void *arg, const struct located *located)
 /* Sets NAMED, LINKED, SIZE and LEFT. */
 static int measure_named(struct eviction *job)
 {
-	struct keeper_walk walk = {.keeper = job->keeper,
-				   .request = job->request,
-				   .filter = skip_pinned,
-				   .fn = add_named,
-				   .arg = job};
+	struct retainer_walk walk = {.retainer = job->retainer,
+				     .request = job->request,
+				     .filter = skip_pinned,
+				     .fn = add_named,
+				     .arg = job};
 	int r = 0;
 
 	footprint_done(&job->named);
 	job->named =
-		(struct footprint){.block_size = job->keeper->block_size, .size_max = UINT64_MAX};
+		(struct footprint){.block_size = job->retainer->block_size, .size_max = UINT64_MAX};
 	job->size = job->left = job->linked.count = 0;
 	for (size_t i = 0; r == 0 && i < job->roots.count; i++)
-		r = keeper_walk(&walk, job->roots.items[i]);
+		r = retainer_walk(&walk, job->roots.items[i]);
 	footprint_sort(&job->named);
 	inodes_sort(&job->linked);
 	return r;
@@ -166,19 +166,19 @@ static int add_other(void *arg, const struct located *located)
 /* Step 2. Damage elsewhere does not stop the command. */
 static int measure_others(struct eviction *job)
 {
-	struct keeper_walk walk = {.keeper = job->keeper,
-				   .request = job->request,
-				   .within = &job->named,
-				   .filter = skip_named,
-				   .fn = add_other,
-				   .arg = job};
+	struct retainer_walk walk = {.retainer = job->retainer,
+				     .request = job->request,
+				     .within = &job->named,
+				     .filter = skip_named,
+				     .fn = add_other,
+				     .arg = job};
 
 	job->others =
-		(struct footprint){.block_size = job->keeper->block_size, .size_max = UINT64_MAX};
-	int r = keeper_walk(&walk, TREE_TOP);
+		(struct footprint){.block_size = job->retainer->block_size, .size_max = UINT64_MAX};
+	int r = retainer_walk(&walk, TREE_TOP);
 	walk.filter = NULL;
 	for (size_t i = 0; (r == 0 || r == -EBADMSG) && i < job->pins.count; i++)
-		r = keeper_walk(&walk, job->pins.items[i]);
+		r = retainer_walk(&walk, job->pins.items[i]);
 	footprint_sort(&job->others);
 	return r == -EBADMSG ? 0 : r;
 }
@@ -201,8 +201,8 @@ static struct block_chunks kept_of(const struct eviction *job, const struct cell
 /* Step 1. */
 static int seal_and_upload(struct eviction *job, bool uploads)
 {
-	struct keeper *keeper = job->keeper;
-	const struct fs_cloud *cloud = keeper->cloud;
+	struct retainer *retainer = job->retainer;
+	const struct fs_cloud *cloud = retainer->cloud;
 	const struct remote_caller caller = request_caller(job->request);
 	bool pending = false;
 	int r = 0;
@@ -211,29 +211,29 @@ static int seal_and_upload(struct eviction *job, bool uploads)
 		const struct cell *head = part.head;
 		if (!head->local)
 			continue;
-		if (!engine_evicts(keeper->engine))
+		if (!engine_evicts(retainer->engine))
 			return reterr_set(
 				job->err, -EPERM,
 				"this mount keeps its data local: that changes with disk_max=auto, "
 				"unless it is read-only");
-		pending |= uploads && tree_leave_segment(keeper_tree(keeper), head->segment);
+		pending |= uploads && tree_leave_segment(retainer_tree(retainer), head->segment);
 		pending |= !head->part.sealed ||
 			   cloud->safe_length(cloud->arg, &head->needed.segment) < head->part.end;
 		if (!head->part.sealed &&
-		    engine_segment_find_stored(keeper->engine, &head->needed.segment))
-			r = engine_seal(keeper->engine, head->segment, job->err);
+		    engine_segment_find_stored(retainer->engine, &head->needed.segment))
+			r = engine_seal(retainer->engine, head->segment, job->err);
 	}
 	if (r < 0 || !pending || !uploads)
 		return r;
-	r = tree_sync(keeper_tree(keeper), TREE_TOP, &caller, job->err);
+	r = tree_sync(retainer_tree(retainer), TREE_TOP, &caller, job->err);
 	return r < 0 ? r : cloud->flush(cloud->arg, &caller, job->err);
 }
 
 static int survey(struct eviction *job)
 {
-	mutex_lock(&job->keeper->lock);
-	const int r = keeper_resurvey(job->keeper, job->request, false, job->err);
-	mutex_unlock(&job->keeper->lock);
+	mutex_lock(&job->retainer->lock);
+	const int r = retainer_resurvey(job->retainer, job->request, false, job->err);
+	mutex_unlock(&job->retainer->lock);
 	return r;
 }
 
@@ -252,11 +252,11 @@ static int copy_others(struct eviction *job, const struct cell *head)
 		return -ENOSPC;
 	job->room -= size;
 	for (size_t i = first; r == 0 && i < end; i++)
-		r = keeper_is_cancelled(job->keeper, job->request)
+		r = retainer_is_cancelled(job->retainer, job->request)
 			    ? -ECANCELED
-			    : keeper_cache(job->keeper, cells[i], job->err);
+			    : retainer_cache(job->retainer, cells[i], job->err);
 	for (size_t i = first; r == 0 && i < end; i++)
-		r = keeper_has_cached(job->keeper, cells[i]) ? 0 : -ENOSPC;
+		r = retainer_has_cached(job->retainer, cells[i]) ? 0 : -ENOSPC;
 	/* If some are pinned, the survey flushes their copies and releases the part. */
 	return r == 0 && size > 0 ? survey(job) : r;
 }
@@ -275,11 +275,11 @@ static bool frees_space(const struct eviction *job, const struct part_cells *par
 /* Step 4, for the part of HEAD. */
 static int evict_part(struct eviction *job, const struct cell *head)
 {
-	const struct fs_cloud *cloud = job->keeper->cloud;
+	const struct fs_cloud *cloud = job->retainer->cloud;
 	struct engine_range now;
 	struct engine_part part;
 
-	if (keeper_is_cancelled(job->keeper, job->request))
+	if (retainer_is_cancelled(job->retainer, job->request))
 		return -ECANCELED;
 	int r = head->part.sealed ? copy_others(job, head) : 0;
 	if (r == -ENOSPC) {
@@ -315,7 +315,7 @@ static int judge(struct eviction *job)
 
 static int evict(struct eviction *job, bool uploads)
 {
-	const struct fs_cloud *cloud = job->keeper->cloud;
+	const struct fs_cloud *cloud = job->retainer->cloud;
 	struct cloud_status status;
 
 	int r = measure_named(job);
@@ -340,10 +340,10 @@ static int evict(struct eviction *job, bool uploads)
 	return r < 0 ? r : judge(job);
 }
 
-int keeper_evict(struct keeper *keeper, struct fs_request *request, uint64_t batch, bool uploads,
-		 struct reterr *err)
+int retainer_evict(struct retainer *retainer, struct fs_request *request, uint64_t batch,
+		   bool uploads, struct reterr *err)
 {
-	struct eviction job = {.keeper = keeper, .request = request, .err = err};
+	struct eviction job = {.retainer = retainer, .request = request, .err = err};
 
 	int r = take_batch(&job, batch);
 	if (r == 0 && job.roots.count > 0)

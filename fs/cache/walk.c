@@ -2,24 +2,24 @@
 #include <errno.h>
 #include <sys/stat.h>
 
-#include "fs/cache/keeper.h"
+#include "fs/cache/retainer.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
 #include "tree/placement.h"
 
 /* An unmount or a role change waits for both the thread and the workers. */
-bool keeper_is_cancelled(const struct keeper *keeper, const struct fs_request *request)
+bool retainer_is_cancelled(const struct retainer *retainer, const struct fs_request *request)
 {
 	if (!request)
-		return atomic_load(&keeper->stopping);
-	return request_interrupted(request) || workers_are_stopping(keeper->fs->workers);
+		return atomic_load(&retainer->stopping);
+	return request_interrupted(request) || workers_are_stopping(retainer->fs->workers);
 }
 
 static int visit_inode(void *arg, const struct tree_attr *attr)
 {
-	struct keeper_walk *walk = arg;
+	struct retainer_walk *walk = arg;
 
-	if (keeper_is_cancelled(walk->keeper, walk->request))
+	if (retainer_is_cancelled(walk->retainer, walk->request))
 		return -ECANCELED;
 	if (walk->file_max > 0 && (S_ISDIR(attr->mode) || attr->stored > walk->file_max))
 		return TREE_WALK_SKIP;
@@ -29,9 +29,9 @@ static int visit_inode(void *arg, const struct tree_attr *attr)
 
 static int visit_extent(void *arg, const struct tree_extent *extent)
 {
-	struct keeper_walk *walk = arg;
+	struct retainer_walk *walk = arg;
 
-	if (keeper_is_cancelled(walk->keeper, walk->request))
+	if (retainer_is_cancelled(walk->retainer, walk->request))
 		return -ECANCELED;
 	const uint64_t number = engine_segment_number(extent->segment);
 	if (walk->within &&
@@ -42,21 +42,21 @@ static int visit_extent(void *arg, const struct tree_extent *extent)
 	return r == -EBADMSG ? 0 : r;
 }
 
-int keeper_walk(struct keeper_walk *walk, uint64_t inode)
+int retainer_walk(struct retainer_walk *walk, uint64_t inode)
 {
 	const struct tree_walk visitor = {
 		.inode = visit_inode, .extent = visit_extent, .arg = walk};
 
-	const int r = tree_walk(keeper_tree(walk->keeper), inode, &visitor);
+	const int r = tree_walk(retainer_tree(walk->retainer), inode, &visitor);
 	return r == 0 && walk->corrupt ? -EBADMSG : r;
 }
 
-int keeper_walk_path(struct keeper_walk *walk, const char *path)
+int retainer_walk_path(struct retainer_walk *walk, const char *path)
 {
 	uint64_t inode;
 
-	const int r = tree_resolve(keeper_tree(walk->keeper), path, &inode);
+	const int r = tree_resolve(retainer_tree(walk->retainer), path, &inode);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
-	return keeper_walk(walk, inode);
+	return retainer_walk(walk, inode);
 }

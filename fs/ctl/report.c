@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "engine/damage.h"
 #include "engine/resident.h"
-#include "fs/cache/keeper.h"
+#include "fs/cache/retainer.h"
 #include "fs/copy/copy.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
@@ -73,7 +73,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.read_from_peers = engine_has_asked_others(engine),
 		.metadata_remote = tree_residence(tree) == TREE_LOCALIZING,
 		.metadata_large = tree_residence(tree) == TREE_OVERSIZED,
-		.pins_incomplete = keeper_pins_fail(fs),
+		.pins_incomplete = retainer_pins_fail(fs),
 		.pinned_bytes = engine_pinned_size(engine),
 		.settings_missing = !options->cloud && options->settings_missing &&
 				    options->settings_missing(options->store),

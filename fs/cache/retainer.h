@@ -1,6 +1,6 @@
 /* The state of this module, and what its files share. README.md has the design. */
-#ifndef PROTOFS_FS_CACHE_KEEPER_H
-#define PROTOFS_FS_CACHE_KEEPER_H
+#ifndef PROTOFS_FS_CACHE_RETAINER_H
+#define PROTOFS_FS_CACHE_RETAINER_H
 
 #include <stdatomic.h>
 
@@ -11,7 +11,7 @@
 #include "fs/core/view.h"
 #include "fs/fs.h"
 
-enum { KEEPER_IN_USE_MAX = 16384 };
+enum { RETAINER_IN_USE_MAX = 16384 };
 
 /* The inodes that commands have named with CACHE_SELECT, and not evicted yet. */
 struct selection {
@@ -22,7 +22,7 @@ struct selection {
 	uint64_t changed_ms;
 };
 
-struct keeper {
+struct retainer {
 	struct fs *fs;
 	struct engine *engine;
 	const struct fs_cloud *cloud;
@@ -43,21 +43,21 @@ struct keeper {
 	uint64_t surveyed_ms, survey_ms; /* when that ended, and its CPU time */
 	uint64_t touch_after_ms, fetch_after_ms;
 	int copy_error; /* as REPORTED, of the last copy to the cache */
-	uint64_t in_use[KEEPER_IN_USE_MAX];
+	uint64_t in_use[RETAINER_IN_USE_MAX];
 };
 
-static inline struct tree *keeper_tree(const struct keeper *keeper)
+static inline struct tree *retainer_tree(const struct retainer *retainer)
 {
-	return fs_state(keeper->fs, FS_MODULE_TREE);
+	return fs_state(retainer->fs, FS_MODULE_TREE);
 }
 
 /* Whether some pinned files may need the bucket. Does not wait. */
-bool keeper_pins_fail(struct fs *fs);
+bool retainer_pins_fail(struct fs *fs);
 
 /* ---- walk.c ---- */
 
-struct keeper_walk {
-	const struct keeper *keeper;
+struct retainer_walk {
+	const struct retainer *retainer;
 	const struct fs_request *request; /* whose interruption ends the walk; may be NULL */
 	uint64_t file_max;              /* unless 0, larger files and all directories are skipped */
 	const struct footprint *within; /* unless NULL, only the segments of this sorted one count */
@@ -71,41 +71,41 @@ struct keeper_walk {
 };
 
 /* As tree_walk(). -ECANCELED. */
-MUST_CHECK int keeper_walk(struct keeper_walk *walk, uint64_t inode);
+MUST_CHECK int retainer_walk(struct retainer_walk *walk, uint64_t inode);
 /* The same; a PATH that does not exist has no files. */
-MUST_CHECK int keeper_walk_path(struct keeper_walk *walk, const char *path);
-bool keeper_is_cancelled(const struct keeper *keeper, const struct fs_request *request);
+MUST_CHECK int retainer_walk_path(struct retainer_walk *walk, const char *path);
+bool retainer_is_cancelled(const struct retainer *retainer, const struct fs_request *request);
 
 /* ---- survey.c ---- */
 
-bool keeper_has_cached(const struct keeper *keeper, const struct cell *cell);
+bool retainer_has_cached(const struct retainer *retainer, const struct cell *cell);
 /* Brings CELL into the cache, from its part or from the bucket. */
-MUST_CHECK int keeper_cache(const struct keeper *keeper, const struct cell *cell,
-			    struct reterr *err);
+MUST_CHECK int retainer_cache(const struct retainer *retainer, const struct cell *cell,
+			      struct reterr *err);
 
 /* The rest require the lock. REQUEST may be NULL. */
 
 /* Initializes RET, also after a failure. -EFBIG, -EBADMSG: it holds only some of the files. */
-MUST_CHECK int keeper_measure(const struct keeper *keeper, const struct buf *pins,
-			      const struct fs_request *request, struct footprint *ret,
-			      struct reterr *err);
+MUST_CHECK int retainer_measure(const struct retainer *retainer, const struct buf *pins,
+				const struct fs_request *request, struct footprint *ret,
+				struct reterr *err);
 /* Measures the pinned files, and protects what the disk has of them, also after those two errors. */
-MUST_CHECK int keeper_survey(struct keeper *keeper, const struct fs_request *request,
-			     struct footprint *ret, struct reterr *err);
+MUST_CHECK int retainer_survey(struct retainer *retainer, const struct fs_request *request,
+			       struct footprint *ret, struct reterr *err);
 /* A survey for a command. Unless STRICT, those two errors are left for the thread to report. */
-MUST_CHECK int keeper_resurvey(struct keeper *keeper, const struct fs_request *request, bool strict,
-			       struct reterr *err);
+MUST_CHECK int retainer_resurvey(struct retainer *retainer, const struct fs_request *request,
+				 bool strict, struct reterr *err);
 
 /* ---- evict.c. Both take the lock ---- */
 
-MUST_CHECK int keeper_select(struct keeper *keeper, uint64_t batch, uint64_t inode);
+MUST_CHECK int retainer_select(struct retainer *retainer, uint64_t batch, uint64_t inode);
 /* Evicts what BATCH has selected, if anything. UPLOADS: this mount does. */
-MUST_CHECK int keeper_evict(struct keeper *keeper, struct fs_request *request, uint64_t batch,
-			    bool uploads, struct reterr *err);
+MUST_CHECK int retainer_evict(struct retainer *retainer, struct fs_request *request, uint64_t batch,
+			      bool uploads, struct reterr *err);
 
 /* ---- commands.c ---- */
 
 /* Fills in the result of CALL. */
-void keeper_serve(struct fs_request *request, struct cache_call *call);
+void retainer_serve(struct fs_request *request, struct cache_call *call);
 
 #endif
