@@ -296,6 +296,7 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 struct cloud_policy {
 	bool synchronous;     /* fsync waits for the upload: durability=cloud */
 	bool portable;        /* that property: older versions must not take over */
+	uint64_t features;    /* those of format_features_marked() that the filesystem has */
 	uint64_t interval_ms; /* upload_interval */
 	uint64_t keep_ms;     /* bucket_keep */
 	struct cloud_storage storage;

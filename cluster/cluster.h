@@ -33,9 +33,6 @@ enum cluster_role {
 	CLUSTER_LEADER,   /* elected, and holds all acknowledged data */
 };
 
-/* What every member must understand before a store may have it. */
-enum cluster_feature { CLUSTER_PORTABLE, CLUSTER_COMPACTED, CLUSTER_FEATURES };
-
 struct cluster_options {
 	const char *cloud;    /* its URL, which the members compare; borrowed. NULL: none */
 	const char *store;    /* its directory; borrowed */
@@ -59,8 +56,8 @@ struct cluster_options {
 	 * The store is attached and no lock is held. May block; may be NULL.
 	 */
 	int (*approve_force)(void *arg, uint64_t *term, bool elected, struct reterr *err);
-	/* Peers that predate a feature of the store are refused. No lock is held; may be NULL. */
-	bool (*has_feature)(void *arg, enum cluster_feature feature);
+	/* The store's format features, which each peer must know. No lock is held; may be NULL. */
+	uint64_t (*features)(void *arg);
 	/* Answers a member that is stopping (admin/departure.h). No lock is held; may be NULL. */
 	void (*departure)(void *arg, struct departure_answer *ret);
 	void *arg;
@@ -97,9 +94,9 @@ struct remote_keeper *cluster_barrier(struct cluster *cluster);
 uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier);
 /* Whether a member ran a version before 0.3.0 when this one last reached it. */
 bool cluster_barrier_has_old_member(struct remote_keeper *barrier);
-/* -EPERM a member ran a version without FEATURE when this one last reached it. */
-MUST_CHECK int cluster_barrier_check_feature(struct remote_keeper *barrier,
-					     enum cluster_feature feature, struct reterr *err);
+/* -EPERM a member ran a version without one of the format FEATURES when this one last reached it. */
+MUST_CHECK int cluster_barrier_check_features(struct remote_keeper *barrier, uint64_t features,
+					      struct reterr *err);
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
 MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
 				    struct reterr *err);

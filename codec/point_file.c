@@ -39,6 +39,11 @@ int point_file_add(struct point_file *file, const struct point_segment *segment)
 	return ARRAY_APPEND(file, segments, *segment);
 }
 
+static uint64_t permanent(uint64_t features)
+{
+	return features & (FEATURE_PORTABLE | format_features_marked());
+}
+
 int point_file_of(struct engine *e, const struct engine_point *point, point_filter_fn *includes,
 		  void *arg, struct point_file *file)
 {
@@ -48,7 +53,7 @@ int point_file_of(struct engine *e, const struct engine_point *point, point_filt
 
 	file->time_ns = point->time_ns;
 	file->root = point->root;
-	file->portable = engine_is_portable(e);
+	file->features = permanent(engine_features(e));
 	for (uint32_t after = 0; r == 0 && engine_point_next(point, after, &at);) {
 		const struct point_segment segment = {
 			.uuid = *engine_segment_uuid(at.segment),
@@ -173,10 +178,10 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
 		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
-	if (point_file_has_remnant(file, NULL))
-		json_string(w, slice_of_text(ROOT_JSON_COMPACTED), false);
-	if (file->portable)
-		json_string(w, slice_of_text(ROOT_JSON_PORTABLE), false);
+	uint64_t features = file->features |
+			    (point_file_has_remnant(file, NULL) ? FEATURE_REMNANTS : 0);
+	for (const char *word; (word = format_features_take_word(&features)) != NULL;)
+		json_string(w, slice_of_text(word), false);
 	json_close(w, JSON_ARRAY);
 	json_key(w, "lengths");
 	json_open(w, JSON_ARRAY);
@@ -244,7 +249,7 @@ static int parse_names(struct slice text, struct point_names *names)
 int point_file_parse(struct slice text, struct point_file *file)
 {
 	file->of_follower = root_is_of_follower(text);
-	file->portable = root_is_portable(text);
+	file->features = permanent(root_features(text));
 	int r = root_parse(text, &file->root);
 	if (r == 0)
 		r = root_parse_payload(text, &file->root);

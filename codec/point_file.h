@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
+#include "base/model/format_feature.h"
 #include "base/model/layout.h"
 #include "base/model/segment_ranges.h"
 #include "base/slice.h"
@@ -42,7 +43,7 @@ struct point_file {
 	uint64_t time_ns;        /* from the name; not part of the text */
 	struct engine_root root; /* seq 0: none */
 	bool of_follower;        /* it may hold the beginning of a later state, too */
-	bool portable;           /* see ROOT_JSON_PORTABLE */
+	uint64_t features;       /* the permanent ones; the segments show the others */
 	enum layout layout;      /* LAYOUT_STANDARD if not recorded */
 	struct point_names names;
 	struct point_details details; /* point_file_of() leaves them out */

@@ -6,6 +6,7 @@
 #include <yajl/yajl_parse.h>
 
 #include "base/hex.h"
+#include "base/model/format_feature.h"
 #include "base/model/lineage.h"
 #include "base/text/decimal.h"
 #include "base/text/utc.h"
@@ -59,7 +60,7 @@ struct document {
 	struct buf text[UNKNOWN]; /* of the value, or of each element; each ends in a NUL */
 	enum key key;             /* the member being parsed */
 	unsigned depth;
-	bool portable;
+	uint64_t features;
 	const char *problem;
 	int error;
 };
@@ -92,14 +93,13 @@ static int on_value(struct document *doc, enum type type, const void *text, size
 		doc->type[doc->key] = type;
 	if (depth == 1 && type == LIST)
 		return 1;
-	if (depth == 2 && doc->key == SEGMENTS &&
-	    slice_is_text((struct slice){.data = text, .size = size}, ROOT_JSON_PORTABLE)) {
-		doc->portable = true;
-		return 1;
+	if (depth == 2 && doc->key == SEGMENTS) {
+		const uint64_t feature =
+			format_feature_of_word((struct slice){.data = text, .size = size});
+		doc->features |= feature;
+		if (feature)
+			return 1;
 	}
-	if (depth == 2 && doc->key == SEGMENTS &&
-	    slice_is_text((struct slice){.data = text, .size = size}, ROOT_JSON_COMPACTED))
-		return 1;
 	/* An embedded NUL would truncate the string to one that may look valid. */
 	struct buf *out = &doc->text[doc->key];
 	doc->error = buf_append(out, text, memchr(text, '\0', size) ? 0 : size);
@@ -330,11 +330,11 @@ int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_che
 	return hex ? buf_append_text(ret_checksums, hex) : 0;
 }
 
-bool root_is_portable(struct slice text)
+uint64_t root_features(struct slice text)
 {
 	CLEANUP(document_done) struct document doc = {0};
 
-	return document_parse(&doc, text) == 0 && doc.portable;
+	return document_parse(&doc, text) == 0 ? doc.features : 0;
 }
 
 /* Returns the element of list KEY at offset AT, and advances AT. NULL at the end. */

@@ -63,13 +63,10 @@ void root_json_members_with_payload(struct json_writer *w, const struct engine_r
 /* Whether the text of a point file, or of a backup's root, has the member "follower". */
 bool root_is_of_follower(struct slice text);
 /*
- * In a portable filesystem, "segments" ends in this word, which the other functions skip. Older
- * versions would ignore a new member, but they refuse this list.
+ * The format features whose words follow the UUIDs in "segments". The other functions skip those
+ * words. Older versions would ignore a new member, but they refuse such a list.
  */
-#define ROOT_JSON_PORTABLE "portable"
-/* Likewise before that word, if a segment is a remnant (base/model/remnant.h). */
-#define ROOT_JSON_COMPACTED "compacted"
-bool root_is_portable(struct slice text);
+uint64_t root_features(struct slice text);
 /* The member "layout", or LAYOUT_STANDARD. */
 MUST_CHECK int root_parse_layout(struct slice text, enum layout *ret);
 /*

@@ -3,6 +3,7 @@
  * daemon; the engine is reopened for each role (lifecycle.h). A leader also reopens its engine
  * after a disk error. If errors persist, it exits so that another member can be elected.
  */
+#include "base/model/format_feature.h"
 #include "daemon/serve.h"
 
 #include <errno.h>
@@ -185,18 +186,18 @@ static int commit_point(void *arg, const struct remote_caller *caller, struct re
 
 static int check_compaction(void *arg, struct reterr *err)
 {
-	return cluster_barrier_check_feature(cluster_barrier(((struct self *)arg)->cluster),
-					     CLUSTER_COMPACTED, err);
+	return cluster_barrier_check_features(cluster_barrier(((struct self *)arg)->cluster),
+					      FEATURE_REMNANTS, err);
 }
 
 /* Peers also connect while the store is closed. */
-static bool has_feature(void *arg, enum cluster_feature feature)
+static uint64_t store_features(void *arg)
 {
 	const struct self *self = arg;
 	struct store_description description;
 
-	return store_describe_at(self->serve->store, &description, NULL) == 0 &&
-	       (feature == CLUSTER_PORTABLE ? description.portable : description.compacted);
+	return store_describe_at(self->serve->store, &description, NULL) == 0 ? description.features
+									      : 0;
 }
 
 static uint64_t confirm(void *arg)
@@ -627,7 +628,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.replicated = notify_replicated,
 		.report = notify_report,
 		.log = log_event,
-		.has_feature = has_feature,
+		.features = store_features,
 		.approve_force = approve_force,
 		.departure = answer_departure,
 		.arg = self,

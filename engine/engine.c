@@ -489,7 +489,7 @@ static void clear_intent_feature(struct engine *e)
 
 	superblock_change_begin(e, &next);
 	if (segment_open_count(e) == 0)
-		next.incompat &= ~SUPERBLOCK_INCOMPAT_INTENT;
+		next.incompat &= ~FEATURE_INTENT;
 	(void)!superblock_change_end(e, &next, NULL);
 }
 

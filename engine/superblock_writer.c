@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/invariant.h"
 #include "engine/core.h"
 #include "engine/portable.h"
 
@@ -86,6 +87,8 @@ static int require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_
 int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_t ro_compat,
 		       struct reterr *err)
 {
+	/* A bit without a row would lock this version out as well. */
+	invariant((incompat & ~format_features_known()) == 0);
 	int r = require(e, compat, incompat, ro_compat, err);
 
 	/* Eviction needs a feature bit first, so this must work on a full disk. */
@@ -98,41 +101,38 @@ int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat, uin
 
 int engine_require_tree(struct engine *e, struct reterr *err)
 {
-	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS, 0,
-				  err);
+	return superblock_require(e, 0, FEATURE_TREE | FEATURE_XATTRS, 0, err);
 }
 
 int engine_require_runs(struct engine *e, struct reterr *err)
 {
-	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_RUNS, 0, err);
+	return superblock_require(e, 0, FEATURE_RUNS, 0, err);
 }
 
 void engine_fixed_settings(const struct engine *e, uint64_t *ret_block_size, bool *ret_compressed)
 {
 	*ret_block_size = e->superblock.block_size;
-	*ret_compressed = e->superblock.incompat & SUPERBLOCK_INCOMPAT_COMPRESSED;
+	*ret_compressed = e->superblock.incompat & FEATURE_COMPRESSED;
 }
 
-bool engine_is_portable(struct engine *e)
+uint64_t engine_features(struct engine *e)
 {
 	struct superblock_writer *writer = &e->superblock_writer;
 
 	mutex_lock(&writer->lock);
-	const bool portable = writer->current.incompat & SUPERBLOCK_INCOMPAT_PORTABLE;
+	const uint64_t features = writer->current.incompat;
 	mutex_unlock(&writer->lock);
-	return portable;
+	return features;
 }
 
-int engine_require_layout(struct engine *e, struct reterr *err)
+bool engine_is_portable(struct engine *e)
 {
-	if (e->options.read_only || e->superblock.read_only)
-		return 0;
-	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_LAYOUT, 0, err);
+	return engine_features(e) & FEATURE_PORTABLE;
 }
 
-int engine_require_portable(struct engine *e, struct reterr *err)
+int engine_require_features(struct engine *e, uint64_t features, struct reterr *err)
 {
-	if (e->options.read_only || e->superblock.read_only)
+	if (features == 0 || e->options.read_only || e->superblock.read_only)
 		return 0;
-	return superblock_require(e, 0, SUPERBLOCK_INCOMPAT_PORTABLE, 0, err);
+	return superblock_require(e, 0, features, 0, err);
 }

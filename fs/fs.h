@@ -123,6 +123,11 @@ struct fs_properties {
 	int (*describe)(void *arg, struct tree *tree, struct buf *out, struct reterr *err);
 	/* Stores and applies the lines "NAME=VALUE". 0: the caller syncs TREE; 1: no need. -EINVAL. */
 	int (*change)(void *arg, struct tree *tree, const char *text, struct reterr *err);
+	/*
+	 * Closes all gates of the format FEATURES (base/model/format_feature.h). The leader calls it before
+	 * each change of TREE that may be their first use. -EPERM a member's version is too old.
+	 */
+	int (*require)(void *arg, struct tree *tree, uint64_t features, struct reterr *err);
 	struct fs_schedule (*schedule)(void *arg);
 	bool (*is_portable)(void *arg);
 	enum layout (*layout)(void *arg);

@@ -135,10 +135,10 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 		.block_size = superblock.block_size,
 		.node = superblock.node,
 		.in_cloud = journal || superblock.compat & SUPERBLOCK_COMPAT_UPLOADS ||
-			    superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE,
+			    superblock.incompat & FEATURE_REMOTE,
 		.moved = moved,
-		.portable = superblock.incompat & SUPERBLOCK_INCOMPAT_PORTABLE,
-		.compacted = superblock.incompat & SUPERBLOCK_INCOMPAT_REMNANTS,
+		.portable = superblock.incompat & FEATURE_PORTABLE,
+		.features = superblock.incompat,
 		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
 	};
 	if (member)

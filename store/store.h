@@ -41,7 +41,7 @@ struct store_description {
 	bool in_cloud; /* it has data in a bucket, or may have */
 	bool moved;    /* it was copied or moved to this directory, disk or machine */
 	bool portable;
-	bool compacted;    /* it has had remnants (engine/compact.h) */
+	uint64_t features; /* as in base/model/format_feature.h */
 	bool fixed;        /* a clone of a chosen state, which it must keep */
 	bool lost_journal; /* an OWNER that had an upload journal, and has none now */
 	bool in_repair; /* an OWNER only for a repair, which may not have claimed the bucket yet */

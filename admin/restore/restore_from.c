@@ -12,6 +12,7 @@
 #include "base/lock.h"
 #include "engine/damage.h"
 #include "engine/portable.h"
+#include "fs/pack/record.h"
 #include "process/log.h"
 #include "store/store.h"
 #include "tree/tree.h"
@@ -106,14 +107,17 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 	const struct tree_options options = {.uid = geteuid(), .gid = getegid()};
 	struct tree *tree = NULL;
 
+	const uint64_t marked = from->features & format_features_marked();
 	if (!from->ops->populate)
-		return 0;
-	int r = engine_require_portable(e, err);
+		return engine_require_features(e, marked, err);
+	int r = engine_require_features(e, marked | FEATURE_PORTABLE, err);
 	if (r == 0)
 		r = tree_open(e, &options, err, &tree);
 	if (r < 0)
 		return r;
-	r = from->ops->populate(from, tree, with_data, err);
+	r = feature_mark_add(tree, marked);
+	r = r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
+		  : from->ops->populate(from, tree, with_data, err);
 	const int closed = tree_close(tree, r < 0 ? NULL : err);
 	return r < 0 ? r : closed;
 }

@@ -235,7 +235,7 @@ static void warn_of_names(const struct backup_dir *dir)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	if (!dir->of_mount || dir->point.portable)
+	if (!dir->of_mount || (dir->point.features & FEATURE_PORTABLE))
 		return;
 	int r = dir_iter_open(dir->top, "atoms/in", &it);
 	if (dir_iter_next(&it, &r))
@@ -333,6 +333,7 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 	}
 	backup->from.layout = backup->dir.point.layout != LAYOUT_STANDARD ? backup->dir.point.layout
 									  : backup->dir.layout;
+	backup->from.features = backup->dir.point.features;
 	backup->from.lineage = backup->dir.lineage;
 	backup->from.of_follower = backup->dir.of_follower;
 	backup->from.has_file_copies = backup->dir.of_mount;

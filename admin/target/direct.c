@@ -609,7 +609,7 @@ static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
 	struct superblock superblock;
 
 	const int r = superblock_read(direct_of(target)->store.disk, &superblock, err);
-	*ret = r == 0 && (superblock.incompat & SUPERBLOCK_INCOMPAT_ENCRYPTED);
+	*ret = r == 0 && (superblock.incompat & FEATURE_ENCRYPTED);
 	return r;
 }
 

@@ -45,14 +45,11 @@ enum {
 	MANIFEST_CARRIED_SIZE_MAX = 128 << 10, /* of all of them */
 };
 
-/* Version 3 marks an encoded object (encoding/object.h). */
+/* Version 3 marks an encoded object (encoding/object.h). base/model/format_feature.h has further ones. */
 enum manifest_version {
 	MANIFEST_VERSION_FIRST = 1,
 	MANIFEST_VERSION_GONE = 2,
-	MANIFEST_VERSION_LOST = 4,
-	MANIFEST_VERSION_PORTABLE = MANIFEST_VERSION_LOST, /* the same release added these */
-	MANIFEST_VERSION_SLICES = MANIFEST_VERSION_LOST,
-	MANIFEST_VERSION_REMNANTS = 5,
+	MANIFEST_VERSION_SLICES = 4,
 	MANIFEST_VERSION_TOMBSTONE = 1000, /* MARK_DESTROYING, which older readers must refuse */
 };
 

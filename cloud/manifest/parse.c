@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "base/hex.h"
+#include "base/model/format_feature.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/manifest/manifest.h"
 
@@ -50,6 +51,7 @@ enum member {
 	MEMBER_BLOCK_SIZE,
 	MEMBER_SYNCHRONOUS,
 	MEMBER_PORTABLE,
+	MEMBER_FEATURES,
 	MEMBER_INTERVAL,
 	MEMBER_KEEP,
 	MEMBER_SSE,
@@ -126,6 +128,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_BLOCK_SIZE] = {"block_size", AT_TOP, KIND_NUMBER, BLOCK_STORE_SIZE_MAX, true},
 	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_PORTABLE] = {"portable", AT_TOP, KIND_TRUE, 0, false},
+	[MEMBER_FEATURES] = {"features", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_KEEP] = {"keep_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_SSE] = {"sse", AT_TOP, KIND_STRING, 0, false},
@@ -282,6 +285,8 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->pruned;
 	case MEMBER_BLOCK_SIZE:
 		return &m->block_size;
+	case MEMBER_FEATURES:
+		return &m->policy.features;
 	case MEMBER_INTERVAL:
 		return &m->policy.interval_ms;
 	case MEMBER_KEEP:
@@ -361,11 +366,18 @@ static int on_number(void *arg, const char *text, size_t size)
 	uint64_t other;
 	*number_of(p, &other) = value;
 	if (p->member == MEMBER_VERSION && value != MANIFEST_VERSION_FIRST &&
-	    value != MANIFEST_VERSION_GONE && value != MANIFEST_VERSION_LOST &&
-	    value != MANIFEST_VERSION_REMNANTS && value != MANIFEST_VERSION_TOMBSTONE) {
+	    value != MANIFEST_VERSION_GONE && value != MANIFEST_VERSION_SLICES &&
+	    value != MANIFEST_VERSION_TOMBSTONE && !format_features_have_manifest_version(value)) {
 		p->error = reterr_set(
 			p->err, -EPROTONOSUPPORT,
 			"unsupported manifest version %" PRIu64 ": use a newer protofs", value);
+		return 0;
+	}
+	if (p->member == MEMBER_FEATURES && (value & ~format_features_marked())) {
+		p->error = reterr_set(p->err, -EPROTONOSUPPORT,
+				      "the bucket uses unsupported features (0x%" PRIx64
+				      "): use a newer protofs",
+				      value & ~format_features_marked());
 		return 0;
 	}
 	if (p->member == MEMBER_ROOT_NODE)

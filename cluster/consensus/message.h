@@ -24,11 +24,9 @@ enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has PART, GET_PART and READ
 enum {
 	MESSAGE_VERSION_CARRIED = 3
 }; /* the first whose leaders upload a manifest's carried deltas */
-enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5, MESSAGE_VERSION_PORTABLE = 5 };
+enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5 };
 enum { MESSAGE_VERSION_INHERITED = 5, MESSAGE_VERSION_PRUNE = 5 };
-enum {
-	MESSAGE_VERSION_REMNANTS = 6
-}; /* the same messages, from a member that reads compacted segments */
+/* Version 6 has the messages of 5. It is the gate of a format feature (base/model/format_feature.h). */
 enum { MESSAGE_VERSION_TIMED = 5 }; /* the first that has message.time_ms */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */

@@ -1,4 +1,5 @@
 /* Sends and receives consensus messages on a link, and exchanges HELLO. */
+#include "base/model/format_feature.h"
 #include "cluster/peers/peers.h"
 
 #include <errno.h>
@@ -6,7 +7,6 @@
 
 #include "base/invariant.h"
 #include "cluster/runtime/events.h"
-#include "cluster/runtime/features.h"
 
 enum { KEY_ID_SIZE_MAX = 32 };
 
@@ -117,19 +117,19 @@ static int check_features(struct cluster *cluster, const struct link *link, stru
 	const struct cluster_options *options = &cluster->options;
 	struct reterr why;
 
-	for (enum cluster_feature i = 0; options->has_feature && i < CLUSTER_FEATURES; i++) {
-		if (link->version >= cluster_features[i].protocol ||
-		    !options->has_feature(options->arg, i))
-			continue;
-		(void)reterr_set(&why, -EPROTO,
-				 "member %u is refused, because a %s filesystem needs version %s: "
-				 "upgrade or remove that member",
-				 link->peer, cluster_features[i].adjective,
-				 cluster_features[i].release);
-		cluster_report(cluster, &why);
-		return reterr_set(err, why.code, "%s", why.text);
-	}
-	return 0;
+	/* Reading the store's features takes I/O, which a current member does not need. */
+	if (!options->features || !format_feature_beyond(UINT64_MAX, link->version))
+		return 0;
+	const struct format_feature *unknown =
+		format_feature_beyond(options->features(options->arg), link->version);
+	if (!unknown)
+		return 0;
+	(void)reterr_set(&why, -EPROTO,
+			 "member %u is refused, because a %s filesystem needs version %s: "
+			 "upgrade or remove that member",
+			 link->peer, unknown->name, unknown->release);
+	cluster_report(cluster, &why);
+	return reterr_set(err, why.code, "%s", why.text);
 }
 
 static int check_hello(struct cluster *cluster, struct link *link, const struct message *hello,

@@ -1,9 +1,9 @@
 /* The durability barrier: makes an fsync on the leader wait until a quorum has its data. */
+#include "base/model/format_feature.h"
 #include "cluster/services/services.h"
 
 #include <errno.h>
 
-#include "cluster/runtime/features.h"
 #include "cluster/runtime/waiters.h"
 #include "cluster/runtime/wake.h"
 
@@ -241,20 +241,21 @@ bool cluster_barrier_has_old_member(struct remote_keeper *barrier)
 	return found;
 }
 
-int cluster_barrier_check_feature(struct remote_keeper *barrier, enum cluster_feature feature,
-				  struct reterr *err)
+int cluster_barrier_check_features(struct remote_keeper *barrier, uint64_t features,
+				   struct reterr *err)
 {
 	struct cluster *cluster = cluster_of(barrier);
 
 	mutex_lock(&cluster->lock);
 	const uint64_t oldest = core_oldest_version(&cluster->core);
 	mutex_unlock(&cluster->lock);
-	if (oldest >= cluster_features[feature].protocol)
+	const struct format_feature *unknown = format_feature_beyond(features, oldest);
+	if (!unknown)
 		return 0;
 	return reterr_set(err, -EPERM,
 			  "%s needs version %s on every member: upgrade those that "
 			  "`protofs cluster status` shows as older",
-			  cluster_features[feature].option, cluster_features[feature].release);
+			  unknown->option, unknown->release);
 }
 
 void barrier_init(struct cluster *cluster)

@@ -199,6 +199,7 @@ static int create(struct clone *clone, struct reterr *err)
 					    .node = clone->node,
 					    .layout = layout_of(&clone->point.owner),
 					    .portable = clone->point.policy.portable,
+					    .features = clone->point.policy.features,
 					    .lineage = &clone->point.lineage,
 					    .fill = fill,
 					    .arg = clone};

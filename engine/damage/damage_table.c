@@ -41,8 +41,8 @@ int damage_load(struct engine *e, struct reterr *err)
 		return r;
 	changed_locked(table);
 	/* A crash may have come between the two copies, or before the feature bit. */
-	table->unsaved = r > 0 || (table->file.lost.count > 0 &&
-				   !(e->superblock.incompat & SUPERBLOCK_INCOMPAT_LOST));
+	table->unsaved = r > 0 ||
+			 (table->file.lost.count > 0 && !(e->superblock.incompat & FEATURE_LOST));
 	if (table->unsaved)
 		background_flush(e);
 	return 0;
@@ -58,7 +58,7 @@ static int write_files(struct engine *e, const struct damage_file *file, struct 
 		reserve_restore(e);
 	}
 	if (r == 0 && file->lost.count > 0)
-		r = superblock_require(e, 0, SUPERBLOCK_INCOMPAT_LOST, 0, err);
+		r = superblock_require(e, 0, FEATURE_LOST, 0, err);
 	return r;
 }
 

@@ -258,7 +258,7 @@ static bool inherits(const struct fsck *f)
 			return true;
 	return f->superblock.compat & SUPERBLOCK_COMPAT_INHERITS ||
 	       f->superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE ||
-	       (f->superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE &&
+	       (f->superblock.incompat & FEATURE_REMOTE &&
 		part_list_segments(f->disk, find_evicted, f->disk) != -EEXIST);
 }
 

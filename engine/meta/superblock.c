@@ -113,7 +113,7 @@ static int check_features(const struct superblock *sb, struct reterr *err)
 				  ", but only version %d is supported: use a newer protofs",
 				  sb->version, SUPERBLOCK_VERSION);
 
-	uint64_t unknown = sb->incompat & ~SUPERBLOCK_INCOMPAT_KNOWN;
+	uint64_t unknown = sb->incompat & ~format_features_known();
 	if (unknown)
 		return reterr_set(err, -ENOTSUP,
 				  "the store uses unsupported features (incompat bits 0x%" PRIx64

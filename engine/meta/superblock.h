@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/model/format_feature.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
@@ -39,32 +40,7 @@ enum {
 #define SUPERBLOCK_COMPAT_UPLOADS ((uint64_t)32)
 #define SUPERBLOCK_RO_COMPAT_CLONE ((uint64_t)1) /* a clone, not taken over */
 #define SUPERBLOCK_RO_COMPAT_KNOWN SUPERBLOCK_RO_COMPAT_CLONE
-/* Parts may be evicted; an older version would consider them lost. */
-#define SUPERBLOCK_INCOMPAT_REMOTE ((uint64_t)1)
-/* There is a file tree; an older version would consider its records corrupt. */
-#define SUPERBLOCK_INCOMPAT_TREE ((uint64_t)2)
-/* Extended attributes may be ACLs or span pages; an older version would mishandle them. */
-#define SUPERBLOCK_INCOMPAT_XATTRS ((uint64_t)4)
-/* The tree has sorted runs, so replaying its log alone is incomplete. */
-#define SUPERBLOCK_INCOMPAT_RUNS ((uint64_t)8)
-/* The format of the bucket; an older version would upload plain objects into it. */
-#define SUPERBLOCK_INCOMPAT_COMPRESSED ((uint64_t)16)
-#define SUPERBLOCK_INCOMPAT_ENCRYPTED ((uint64_t)32)
-/* Segments may have lost ranges; an older version would read their filler as data. */
-#define SUPERBLOCK_INCOMPAT_LOST ((uint64_t)64)
-/* Atoms have stored names; an older version would collect them as garbage. */
-#define SUPERBLOCK_INCOMPAT_PORTABLE ((uint64_t)128)
-/* Segments have been compacted (engine/compact.h). */
-#define SUPERBLOCK_INCOMPAT_REMNANTS ((uint64_t)256)
-/* An open part may have an intent log, whose commits an older version would drop. */
-#define SUPERBLOCK_INCOMPAT_INTENT ((uint64_t)512)
-/* The property `layout` has moved the views from where the UUID places them. */
-#define SUPERBLOCK_INCOMPAT_LAYOUT ((uint64_t)4096)
-#define SUPERBLOCK_INCOMPAT_KNOWN                                                                  \
-	(SUPERBLOCK_INCOMPAT_REMOTE | SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS |      \
-	 SUPERBLOCK_INCOMPAT_RUNS | SUPERBLOCK_INCOMPAT_REMNANTS | SUPERBLOCK_INCOMPAT_INTENT |    \
-	 SUPERBLOCK_INCOMPAT_COMPRESSED | SUPERBLOCK_INCOMPAT_LAYOUT |                             \
-	 SUPERBLOCK_INCOMPAT_ENCRYPTED | SUPERBLOCK_INCOMPAT_LOST | SUPERBLOCK_INCOMPAT_PORTABLE)
+/* The incompat bits are in base/model/format_feature.h. */
 
 struct superblock {
 	uint32_t version;
@@ -76,7 +52,7 @@ struct superblock {
 	uint32_t node;
 	uint8_t seed[SUPERBLOCK_SEED_SIZE]; /* random; older versions seed hash tables with it */
 	uint64_t created_ns;
-	uint8_t key_id[SUPERBLOCK_KEY_ID_SIZE]; /* with INCOMPAT_ENCRYPTED */
+	uint8_t key_id[SUPERBLOCK_KEY_ID_SIZE]; /* with FEATURE_ENCRYPTED */
 	struct disk_identity
 		identity; /* of the directory in which the store was made or taken over */
 

@@ -57,8 +57,7 @@ int inherit_group(struct engine *e, const struct engine_inherited *inherited, si
 	for (size_t i = 0; r == 0 && i < count; i++)
 		r = check(&inherited[i], err);
 	if (r == 0)
-		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE, 0,
-				       err);
+		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, FEATURE_REMOTE, 0, err);
 	for (size_t i = 0; r == 0 && i < count; i++)
 		r = add(e, &inherited[i], now_ns, &segments[i], err);
 	if (r == 0)
@@ -116,7 +115,7 @@ int engine_make_clone(struct engine *e, const struct engine_root *root, struct r
 		r = engine_history_check_root(e, root, err);
 	/* Set first, so that a clone interrupted by a crash is never writable. */
 	if (r == 0)
-		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE,
+		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, FEATURE_REMOTE,
 				       SUPERBLOCK_RO_COMPAT_CLONE, err);
 	if (r == 0 && root)
 		r = roots_begin(e, root, 1, err);

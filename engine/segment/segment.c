@@ -298,8 +298,7 @@ int segment_clear_predecessors(struct engine_segment *segment, struct reterr *er
 	char text[UUID_TEXT_LENGTH + 1];
 
 	int r = uuid_is_remnant(&segment->uuid)
-			? superblock_require(segment_engine(segment), 0,
-					     SUPERBLOCK_INCOMPAT_REMNANTS, 0, err)
+			? superblock_require(segment_engine(segment), 0, FEATURE_REMNANTS, 0, err)
 			: 0;
 	if (r < 0)
 		return r;

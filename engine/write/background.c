@@ -165,8 +165,7 @@ static bool zero_slice(struct engine_segment *segment)
 		return false;
 
 	if (slice.area == WAL_ZERO_INTENT)
-		r = superblock_require(segment_engine(segment), 0, SUPERBLOCK_INCOMPAT_INTENT, 0,
-				       NULL);
+		r = superblock_require(segment_engine(segment), 0, FEATURE_INTENT, 0, NULL);
 	if (r == 0)
 		r = wal_zero_write(wal, &slice);
 	segment_lock(segment);

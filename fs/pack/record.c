@@ -1,18 +1,28 @@
 /*
  * The record is an extended attribute of TREE_INCOMING: the point's time, the root's number
- * and its offset as u64, and the UUID of its segment. The mark is a one-byte attribute of TREE_SPACE.
+ * and its offset as u64, and the UUID of its segment.
+ *
+ * The marks share an attribute of TREE_SPACE: one byte for the restore, and then the format features
+ * as u64, unless there are none. Versions up to 0.7.0 cannot read the longer form, and then neither
+ * collect atoms nor serve a copy.
  */
 #include "fs/pack/record.h"
 
 #include <errno.h>
 
+#include "base/model/format_feature.h"
 #include "tree/hidden.h"
 #include "tree/tree.h"
 
 static const char attribute[] = "protofs.imported";
 static const char mark_attribute[] = "protofs.restore_incomplete";
 
-enum { RECORD_SIZE = 40 };
+enum { RECORD_SIZE = 40, MARKS_SIZE = 9 };
+
+struct marks {
+	bool incomplete;
+	uint64_t features;
+};
 
 int import_record_load(struct tree *tree, struct import_record *ret)
 {
@@ -42,20 +52,71 @@ int import_record_save(struct tree *tree, const struct import_record *record)
 	return tree_setxattr(tree, TREE_INCOMING, attribute, value, sizeof(value), 0);
 }
 
-int restore_mark_load(struct tree *tree)
+static int marks_load(struct tree *tree, struct marks *ret)
 {
-	CLEANUP(buf_done) struct buf value = {.max = 1};
+	CLEANUP(buf_done) struct buf value = {.max = MARKS_SIZE};
 
+	*ret = (struct marks){0};
 	const int r = tree_getxattr(tree, TREE_SPACE, mark_attribute, &value);
 	if (r < 0)
 		return r == -ENODATA ? 0 : r;
-	return value.size == 1 ? value.data[0] != 0 : -EBADMSG;
+	if (value.size != 1 && value.size != MARKS_SIZE)
+		return -EBADMSG;
+	ret->incomplete = value.data[0] != 0;
+	ret->features = value.size == MARKS_SIZE ? load_le64(value.data + 1) : 0;
+	return ret->features & ~format_features_marked() ? -ENOTSUP : 0;
+}
+
+static int marks_save(struct tree *tree, const struct marks *marks)
+{
+	uint8_t value[MARKS_SIZE] = {marks->incomplete};
+
+	store_le64(value + 1, marks->features);
+	return tree_set_space_xattr(
+		tree, mark_attribute,
+		(struct slice){.data = value, .size = marks->features ? MARKS_SIZE : 1}, false);
+}
+
+int restore_mark_load(struct tree *tree)
+{
+	struct marks marks;
+
+	const int r = marks_load(tree, &marks);
+	return r < 0 ? r : marks.incomplete;
 }
 
 int restore_mark_save(struct tree *tree, bool incomplete)
 {
-	const uint8_t value = incomplete;
+	struct marks marks;
 
-	return tree_set_space_xattr(tree, mark_attribute, (struct slice){.data = &value, .size = 1},
-				    false);
+	/* A restore must be able to record its loss in a tree whose old marks are among that loss. */
+	const int r = marks_load(tree, &marks);
+	if (r < 0 && r != -ENOTSUP && r != -EBADMSG && !tree_is_damaged(tree))
+		return r;
+	marks.incomplete = incomplete;
+	return marks_save(tree, &marks);
+}
+
+int feature_mark_load(struct tree *tree, uint64_t *ret)
+{
+	struct marks marks = {0};
+
+	const int r = format_features_marked() ? marks_load(tree, &marks) : 0;
+	if (r == 0)
+		*ret = marks.features;
+	return r;
+}
+
+int feature_mark_add(struct tree *tree, uint64_t features)
+{
+	struct marks marks;
+
+	features &= format_features_marked();
+	if (features == 0)
+		return 0;
+	const int r = marks_load(tree, &marks);
+	if (r < 0 || (features & ~marks.features) == 0)
+		return r;
+	marks.features |= features;
+	return marks_save(tree, &marks);
 }

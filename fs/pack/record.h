@@ -29,4 +29,12 @@ MUST_CHECK int restore_mark_load(struct tree *tree);
 /* Durable after the next tree_sync(). */
 MUST_CHECK int restore_mark_save(struct tree *tree, bool incomplete);
 
+/*
+ * The features of format_features_marked() that TREE records. -ENOTSUP it has one of a newer version;
+ * restore_mark_load() then fails likewise.
+ */
+MUST_CHECK int feature_mark_load(struct tree *tree, uint64_t *ret);
+/* Adds those of FEATURES that mark a tree. Durable no later than the tree's next change. */
+MUST_CHECK int feature_mark_add(struct tree *tree, uint64_t features);
+
 #endif

@@ -37,7 +37,7 @@ static const unsigned timeouts_s[] = {
 struct pin {
 	struct leased_point file;     /* first; the leases share one reference */
 	struct engine_point *point;   /* valid while LEASES > 0 */
-	bool portable;                /* as its file says, whose size must not change */
+	uint64_t features;            /* as its file says, whose size must not change */
 	struct point_names names;     /* likewise; valid while LEASES > 0 */
 	struct point_details details; /* likewise */
 	unsigned leases;              /* lock */
@@ -313,7 +313,7 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 		return -ENOMEM;
 	pin->file.time_ns = leases->last_time_ns;
 	pin->file.size = text.size;
-	pin->portable = file.portable;
+	pin->features = file.features;
 	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
 	if (r < 0) {
 		free(pin);
@@ -574,7 +574,7 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 	mutex_lock(&leases->lock);
 
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
-	ret->portable = pin->portable;
+	ret->features = pin->features;
 	if (r == 0)
 		r = point_names_copy(&pin->names, &ret->names);
 	if (r == 0)

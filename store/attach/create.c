@@ -72,9 +72,9 @@ static int choose_identity(const struct store_recipe *recipe, struct engine_form
 static int mark_features(const struct store_recipe *recipe, struct disk *disk, struct reterr *err)
 {
 	const struct bucket_format *bucket = &recipe->settings->format;
-	const uint64_t features = (bucket->compressed ? SUPERBLOCK_INCOMPAT_COMPRESSED : 0) |
-				  (bucket->encrypted ? SUPERBLOCK_INCOMPAT_ENCRYPTED : 0) |
-				  (recipe->portable ? SUPERBLOCK_INCOMPAT_PORTABLE : 0);
+	const uint64_t features = (bucket->compressed ? FEATURE_COMPRESSED : 0) |
+				  (bucket->encrypted ? FEATURE_ENCRYPTED : 0) |
+				  (recipe->portable ? FEATURE_PORTABLE : 0) | recipe->features;
 	struct superblock superblock;
 
 	const int r = superblock_read(disk, &superblock, err);

@@ -71,7 +71,7 @@ static int demote(const struct store *store, const struct attach_bucket *bucket,
 	superblock.compat |= SUPERBLOCK_COMPAT_INHERITS;
 	superblock.compat &= ~SUPERBLOCK_COMPAT_REPAIR;
 	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
-	superblock.incompat |= SUPERBLOCK_INCOMPAT_REMOTE;
+	superblock.incompat |= FEATURE_REMOTE;
 	return superblock_write(store->disk, &superblock, err);
 }
 

@@ -16,6 +16,7 @@
 #include "engine/engine.h"
 #include "engine/portable.h"
 #include "fs/fs.h"
+#include "fs/pack/record.h"
 #include "process/log.h"
 #include "store/adapters/barrier_chain.h"
 #include "store/config/effective.h"
@@ -33,6 +34,7 @@ struct properties {
 	bool is_member, follows;
 	atomic_bool known; /* no copy has newer values */
 	_Atomic(enum option_durability) durability;
+	_Atomic uint64_t features; /* those that mark the tree */
 	atomic_bool portable;
 	_Atomic(enum layout) layout;
 	enum layout initial_layout; /* that of the UUID */
@@ -85,7 +87,9 @@ struct cloud_policy properties_policy(struct properties *p)
 {
 	const struct property_set values = values_now(p);
 
-	return effective_policy(p->settings, &values);
+	struct cloud_policy policy = effective_policy(p->settings, &values);
+	policy.features = atomic_load(&p->features);
+	return policy;
 }
 
 static struct remote_keeper *barrier_for(struct properties *p, enum option_durability level)
@@ -99,8 +103,9 @@ static void apply(struct properties *p)
 {
 	const enum option_durability level =
 		effective_durability(p->settings, &p->values, p->is_member);
-	const struct cloud_policy policy = effective_policy(p->settings, &p->values);
+	struct cloud_policy policy = effective_policy(p->settings, &p->values);
 
+	policy.features = atomic_load(&p->features);
 	if (p->uploader && atomic_load(&p->known))
 		uploader_set_policy(p->uploader, &policy);
 	if (p->engine)
@@ -168,10 +173,21 @@ void properties_attach_superblock(struct properties *p, struct engine *engine)
 	engine_stats(engine, &stats);
 	defaults_set_node(&p->defaults, stats.node);
 	p->opened = engine;
+	atomic_store(&p->features, engine_features(engine) & format_features_marked());
 	p->initial_layout = layout_of(&stats.store);
 	if (engine_is_portable(engine) && !property_set_is_portable(&p->values))
 		p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
 	apply(p);
+}
+
+/* Closes the gate of the store and, with the next apply(), that of the bucket. */
+static int take_features(struct properties *p, uint64_t features, struct reterr *err)
+{
+	const int r = engine_require_features(p->opened, features, err);
+
+	if (r == 0)
+		atomic_fetch_or(&p->features, features & format_features_marked());
+	return r;
 }
 
 static int save_superblock(struct properties *p, const struct property_set *values,
@@ -179,10 +195,11 @@ static int save_superblock(struct properties *p, const struct property_set *valu
 {
 	const bool moved = (property_set_layout(values, p->initial_layout) == LAYOUT_STANDARD) !=
 			   (p->initial_layout == LAYOUT_STANDARD);
-	const int r = moved ? engine_require_layout(p->opened, err) : 0;
 
-	return r == 0 && property_set_is_portable(values) ? engine_require_portable(p->opened, err)
-							  : r;
+	return take_features(p,
+			     (moved ? FEATURE_LAYOUT : 0) |
+				     (property_set_is_portable(values) ? FEATURE_PORTABLE : 0),
+			     err);
 }
 
 static int save_file(struct properties *p, struct reterr *err)
@@ -307,6 +324,19 @@ static bool may_defer(struct tree *tree, const struct property_set *values,
 	return !tree_has_own_log(tree) || !has_change(values, stored);
 }
 
+/* A follower, a replica or a file copy receives the tree, but not the superblock of its origin. */
+static void adopt_features(struct properties *p, struct tree *tree)
+{
+	struct reterr why = {0};
+	uint64_t marked = 0;
+
+	const int r = feature_mark_load(tree, &marked);
+	if (r < 0)
+		log_warning("the filesystem's format features cannot be read: %s", strerror(-r));
+	else if (take_features(p, marked, &why) < 0)
+		log_warning("%s", why.text);
+}
+
 /* A copy that cannot be written, as on a full disk, is written by a later call. */
 static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *err)
 {
@@ -328,6 +358,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	const bool is_news = !atomic_load(&p->known) || !property_set_equal(&values, &p->values);
 	if ((is_news || writes) && save_superblock(p, &values, &why) < 0)
 		log_warning("%s", why.text);
+	adopt_features(p, tree);
 	take_values(p, &values);
 	tree_set_layout(tree, atomic_load(&p->layout));
 	if (writes || p->is_member)
@@ -476,7 +507,7 @@ static int check_portable(struct properties *p, struct tree *tree, struct proper
 			" in the top directory, but one of your files has it: rename that file first");
 	if (r != -ENOENT)
 		return reterr_set(err, r, "the top directory cannot be read: %s", strerror(-r));
-	return p->majority ? cluster_barrier_check_feature(p->majority, CLUSTER_PORTABLE, err) : 0;
+	return p->majority ? cluster_barrier_check_features(p->majority, FEATURE_PORTABLE, err) : 0;
 }
 
 static int check_layout(struct properties *p, struct tree *tree, const struct property_set *changes,
@@ -563,6 +594,34 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 	return r;
 }
 
+/* The mark comes last, so a tree that has it has passed the other gates. */
+static int require_locked(struct properties *p, struct tree *tree, uint64_t features,
+			  struct reterr *err)
+{
+	const bool is_new = features & ~engine_features(p->opened);
+
+	int r = is_new && p->majority ? cluster_barrier_check_features(p->majority, features, err)
+				      : 0;
+	if (r == 0)
+		r = take_features(p, features, err);
+	if (r < 0)
+		return r;
+	apply(p);
+	r = feature_mark_add(tree, features);
+	return r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
+		     : 0;
+}
+
+static int require(void *arg, struct tree *tree, uint64_t features, struct reterr *err)
+{
+	struct properties *p = arg;
+
+	mutex_lock(&p->changing);
+	const int r = require_locked(p, tree, features, err);
+	mutex_unlock(&p->changing);
+	return r;
+}
+
 static int describe(void *arg, struct tree *tree, struct buf *out, struct reterr *err)
 {
 	struct properties *p = arg;
@@ -634,6 +693,7 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 	p->fs = (struct fs_properties){.reconcile = reconcile,
 				       .describe = describe,
 				       .change = change,
+				       .require = require,
 				       .schedule = schedule,
 				       .is_portable = is_portable,
 				       .layout = current_layout,

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/model/format_feature.h"
 #include "cluster/peers/peers.h"
 
 static struct cluster cluster = {.identity.cluster = {{1}}};
@@ -66,22 +67,23 @@ START_TEST(a_member_of_another_cluster_is_named)
 }
 END_TEST
 
-static bool has_feature(void *arg, enum cluster_feature feature)
+static uint64_t features(void *arg)
 {
-	return (int)feature == *(int *)arg;
+	return *(uint64_t *)arg;
 }
 
 START_TEST(a_feature_of_the_store_refuses_older_members)
 {
-	const uint64_t version = _i == CLUSTER_PORTABLE ? 5 : 6;
+	uint64_t feature = _i == 0 ? FEATURE_PORTABLE : FEATURE_REMNANTS;
+	const uint64_t version = _i == 0 ? 5 : 6;
 	const struct uuid ours = cluster.identity.cluster;
 	struct reterr err = {0};
 
 	mutex_init(&cluster.clock_lock, "cluster.clock");
 	pthread_cond_init(&cluster.clock_wake, NULL);
 	ck_assert_int_eq(greet(ours, 1, version - 1, NULL), 0);
-	cluster.options.has_feature = has_feature;
-	cluster.options.arg = &_i;
+	cluster.options.features = features;
+	cluster.options.arg = &feature;
 	ck_assert_int_eq(greet(ours, 1, version, NULL), 0);
 	ck_assert_int_eq(greet(ours, 1, version - 1, &err), -EPROTO);
 	ck_assert_msg(strstr(err.text, "member 2 is refused") != NULL, "%s", err.text);
@@ -94,8 +96,7 @@ int main(void)
 	tcase_add_test(tcase, versions_one_apart_work_together);
 	tcase_add_test(tcase, versions_with_nothing_in_common_are_named);
 	tcase_add_test(tcase, a_member_of_another_cluster_is_named);
-	tcase_add_loop_test(tcase, a_feature_of_the_store_refuses_older_members, 0,
-			    CLUSTER_FEATURES);
+	tcase_add_loop_test(tcase, a_feature_of_the_store_refuses_older_members, 0, 2);
 	Suite *suite = suite_create("cluster/frames");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -314,7 +314,7 @@ START_TEST(older_versions_refuse_clones_and_evicted_parts)
 	ck_assert_uint_eq(sb.ro_compat, 0);
 	ck_assert_int_eq(engine_inherit(e, &inherited, NULL), 0);
 	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
-	ck_assert_uint_eq(sb.incompat, SUPERBLOCK_INCOMPAT_REMOTE);
+	ck_assert_uint_eq(sb.incompat, FEATURE_REMOTE);
 	ck_assert_int_eq(engine_make_clone(e, NULL, NULL), 0);
 	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
 	ck_assert_uint_eq(sb.ro_compat, SUPERBLOCK_RO_COMPAT_CLONE);
@@ -322,7 +322,7 @@ START_TEST(older_versions_refuse_clones_and_evicted_parts)
 	open_engine(true, false);
 	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
 	ck_assert_uint_eq(sb.ro_compat, 0);
-	ck_assert_uint_eq(sb.incompat, SUPERBLOCK_INCOMPAT_REMOTE);
+	ck_assert_uint_eq(sb.incompat, FEATURE_REMOTE);
 }
 END_TEST
 

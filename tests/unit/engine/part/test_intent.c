@@ -202,7 +202,7 @@ static bool older_versions_refuse(struct disk *on)
 	struct superblock superblock;
 
 	ck_assert_int_eq(superblock_read(on, &superblock, NULL), 0);
-	return superblock.incompat & SUPERBLOCK_INCOMPAT_INTENT;
+	return superblock.incompat & FEATURE_INTENT;
 }
 
 /* ---- Ordinary use ---------------------------------------------------------------------------- */

@@ -83,7 +83,7 @@ static void name(const char *text, const struct engine_segment *segment, unsigne
 
 	(void)snprintf(target, sizeof(target), "../%s/%u", uuid_format(&atom.segment, uuid),
 		       offset);
-	ck_assert_int_eq(engine_require_portable(e, NULL), 0);
+	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, NULL), 0);
 	naming_begin(&naming);
 	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){0}), 0);
 	naming_end(&naming, &atom);

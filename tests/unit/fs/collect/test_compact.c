@@ -89,7 +89,7 @@ static void open_store(void)
 {
 	ck_assert_int_eq(engine_open(disk, &(struct engine_options){.strict_root = true}, NULL, &e),
 			 0);
-	ck_assert_int_eq(engine_require_portable(e, NULL), 0);
+	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, NULL), 0);
 	run = (struct collection){
 		.engine = e,
 		.naming = &naming,
