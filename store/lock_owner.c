@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/os/proc_locks.h"
 #include "base/text/decimal.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -123,6 +124,13 @@ pid_t lock_owner_pid(const char *path)
 	if (fd < 0 || fd_read_at(fd, text, sizeof(text) - 1, 0, &n) < 0)
 		return 0;
 	return (pid_t)strtol(text, NULL, 10);
+}
+
+pid_t lock_owner_holder(const char *path)
+{
+	CLEANUP(fd_close) int fd = open_lock(path, O_RDONLY | O_NONBLOCK);
+
+	return fd < 0 ? 0 : proc_locks_holder(fd, lock_owner_pid(path));
 }
 
 /* Whether a live daemon is between its unmount and the release of its lock. WAS: at the last call. */

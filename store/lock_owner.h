@@ -35,7 +35,7 @@ struct stop_progress {
 enum { STOP_PROGRESS_TEXT_SIZE = 2 * TEXT_SIZE_LENGTH + 64 };
 
 struct lock_owner {
-	pid_t pid;                     /* 0: unknown */
+	pid_t pid;                     /* in its own PID namespace; 0: unknown */
 	bool held;                     /* a process holds the lock now */
 	bool closed;                   /* PID has closed the store, and all of it is durable */
 	struct backlog backlog;        /* if CLOSED */
@@ -47,6 +47,8 @@ struct lock_owner {
 MUST_CHECK int lock_owner_find(const char *path, struct lock_owner *ret);
 /* Only the pid, or 0. It does not test the lock, which can make another process fail to take it. */
 pid_t lock_owner_pid(const char *path);
+/* The process that holds the lock, in the caller's PID namespace; 0 if none is visible. Slower. */
+pid_t lock_owner_holder(const char *path);
 
 /*
  * Waits, and shows the progress, while a stopping daemon uploads the store in PATH. Returns false if none

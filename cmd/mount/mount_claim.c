@@ -59,7 +59,10 @@ static int check_unused(const struct mount *mount, struct reterr *err)
 	if (locate_serving(mount->store, mount->mountpoint, &there) == 0)
 		return reterr_set(err, -EBUSY, "it is already mounted at '%.300s'",
 				  there.mountpoint);
-	return reterr_set(err, -EAGAIN, "process %d still uses the store", (int)user.pid);
+	const pid_t holder = lock_owner_holder(mount->store);
+	if (holder == 0)
+		return reterr_set(err, -EAGAIN, "another process still uses the store");
+	return reterr_set(err, -EAGAIN, "process %d still uses the store", (int)holder);
 }
 
 static int decide(void *how, struct reterr *err)

@@ -40,13 +40,14 @@ static void command_of(long pid, char text[COMMAND_SIZE])
 	}
 }
 
-static int busy(const struct posix_disk *disk, struct reterr *err)
+/* FD is the lock file. The pid in it may be that of another PID namespace. */
+static int busy(const struct posix_disk *disk, int fd, struct reterr *err)
 {
 	char text[32];
 	char command[COMMAND_SIZE] = "";
 
 	(void)io_read_start(disk->dir_fd, "lock", text, sizeof(text));
-	long pid = strtol(text, NULL, 10);
+	const long pid = proc_locks_holder(fd, (pid_t)strtol(text, NULL, 10));
 	if (pid > 0)
 		command_of(pid, command);
 	if (!*command)
@@ -125,11 +126,12 @@ int posix_lock(struct disk *base, bool exclusive, struct reterr *err)
 	} while (r < 0 && errno == EINTR);
 	if (r < 0) {
 		r = -errno;
+		r = r == -EWOULDBLOCK
+			    ? busy(disk, fd, err)
+			    : reterr_set(err, r, "cannot lock the store: %s", strerror(-r));
 		if (fd != disk->lock_fd)
 			(void)close(fd);
-		if (r == -EWOULDBLOCK)
-			return busy(disk, err);
-		return reterr_set(err, r, "cannot lock the store: %s", strerror(-r));
+		return r;
 	}
 	if (disk->lock_fd < 0)
 		disk->original_user = find_original_user(fd);

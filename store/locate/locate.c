@@ -324,7 +324,8 @@ bool locate_is_dead(const struct mountinfo *mount)
 	const pid_t daemon = lock_owner_pid(mount->source);
 	struct statfs st; /* not stat(2): the kernel may answer that from its cache */
 
-	if (!remains_killed(daemon, USUAL_EXIT_MS))
+	/* If the daemon is in a container, its pid belongs to another process here. */
+	if (!remains_killed(daemon, USUAL_EXIT_MS) || lock_owner_holder(mount->source) != daemon)
 		return statfs(mount->mountpoint, &st) < 0 &&
 		       (errno == ENOTCONN || errno == ECONNABORTED);
 

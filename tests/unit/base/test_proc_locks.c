@@ -30,6 +30,10 @@ START_TEST(only_the_exclusive_holder_is_found)
 	ck_assert(!proc_locks_has_flock(getpid(), st.st_dev, st.st_ino + 1));
 	ck_assert_int_eq(flock(fd, LOCK_SH), 0);
 	ck_assert(!proc_locks_has_flock(getpid(), st.st_dev, st.st_ino));
+	ck_assert_int_eq(proc_locks_holder(fd, getpid()), getpid());
+	ck_assert_int_eq(proc_locks_holder(fd, getppid()), getpid());
+	ck_assert_int_eq(flock(fd, LOCK_UN), 0);
+	ck_assert_int_eq(proc_locks_holder(fd, getpid()), 0);
 }
 END_TEST
 
