@@ -290,6 +290,16 @@ static void warn_of_bucket(const struct settings *settings, const char *what, co
 			    : "");
 }
 
+/* The first upload of a new store makes the owner of those objects read-only. */
+static void warn_of_remains(const struct settings *settings)
+{
+	if (store_attach_new(settings, ATTACH_WRITE, true, NULL) == -ENOMEDIUM)
+		log_warning(
+			"'%s' holds objects of a filesystem, but no manifest (roots/). Once this store uploads "
+			"there, the owner of that filesystem cannot repair it. Unless it is obsolete, choose an empty prefix",
+			settings->cloud);
+}
+
 static int warn(void *arg, struct reterr *err)
 {
 	const struct probe *probe = arg;
@@ -302,6 +312,8 @@ static int warn(void *arg, struct reterr *err)
 	const int r = run_probe(probe, &store, &bucket, &decision, &denial, err);
 	if (denial.code)
 		warn_of_bucket(probe->settings, "cannot write to the bucket", denial.text);
+	if (r == 0 && probe->purpose != STORE_ATTACH_SHARED && decision.verdict == VERDICT_CREATE)
+		warn_of_remains(probe->settings);
 	if (r == 0 && probe->purpose == STORE_ATTACH_INIT && decision.verdict == VERDICT_CREATE)
 		store_attach_warn_of_foreign(probe->settings);
 	if (r == 0 || r == -ECANCELED)

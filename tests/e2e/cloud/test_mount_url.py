@@ -185,6 +185,11 @@ def test_a_new_filesystem_is_announced_or_forbidden():
         for suffix in "", "2":  # data remains in the first, and a key object in the second
             shutil.rmtree(f"{a.bucket}{suffix}/roots")
             refused("mount", b.url + suffix, b.mnt, env=b.env, says=["no manifest"])
+        check_in("no manifest", protofs("init", f"{b.home}/new", "--cloud", b.url).err, "init")
+        protofs("init", f"{b.home}/local")
+        said = protofs("mount", f"{b.home}/local", b.mnt, "--cloud", b.url).err
+        protofs("umount", b.mnt)
+        check_in("no manifest", said, "the first mount with that bucket")
 
 
 def test_a_url_is_taken_back_in_one_command():
