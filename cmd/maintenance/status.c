@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statfs.h>
 #include <unistd.h>
 
 #include "admin/target/target.h"
@@ -208,11 +209,35 @@ static void clear_screen(const struct status *status)
 		(void)fputs("\033[H\033[2J", stdout);
 }
 
+/* Runs in a child. Returns once the daemon of the target ARG has answered, or if there is none. */
+static int ask_daemon(void *arg, struct reterr *err)
+{
+	const char *const *target = arg;
+	CLEANUP(location_done) struct location at = {0};
+	struct statfs st;
+
+	if (locate(*target, &at, err) == 0 && at.mount.mountpoint)
+		(void)statfs(at.mount.mountpoint, &st);
+	return 0;
+}
+
+/* Only this request has a timeout: the report on an unmounted store may take much longer. */
+static bool is_frozen(const char *target)
+{
+	return child_call(ask_daemon, (void *)&target, ANSWER_S, NULL) == -ETIME;
+}
+
 static int print_one(const struct status *status)
 {
 	CLEANUP(report_done) struct report report = {0};
 	char *store = NULL;
 
+	if (is_frozen(status->target)) {
+		log_error("cannot print the state of '%s': its daemon has not answered for %d s. "
+			  "Check whether it is stopped, or its disk hangs",
+			  status->target, ANSWER_S);
+		return EXIT_CODE_FAILED;
+	}
 	const int code = read_report(status, &report);
 	if (code != EXIT_CODE_DONE && status->json && report_dead(status->target, &report))
 		print_lines(&report.text);
