@@ -187,7 +187,7 @@ void cluster_get_config(struct cluster *cluster, struct cluster_config *ret);
 
 /*
  * Adds MEMBER as a learner with a new id; it becomes a voter once it has caught up. Returns the
- * committed configuration. -EREMCHG: not the leader, which ERR names; -EEXIST: store or address in
+ * committed configuration. -ERR_NOT_LEADER: not the leader, which ERR names; -EEXIST: store or address in
  * use; -ENOSPC: MEMBERS_MAX reached; -EAGAIN: another change is pending, or no quorum.
  */
 MUST_CHECK int cluster_add(struct cluster *cluster, const struct member *member,
@@ -198,7 +198,7 @@ MUST_CHECK int cluster_add(struct cluster *cluster, const struct member *member,
  */
 MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err);
 /*
- * Transfers leadership to NODE. 0: this member is NODE and leads. -EREMCHG: repeat the call on the
+ * Transfers leadership to NODE. 0: this member is NODE and leads. -ERR_NOT_LEADER: repeat the call on the
  * leader, which may now be NODE. -ENOENT; -EAGAIN: NODE is not eligible, and ERR says why.
  */
 MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
@@ -217,7 +217,7 @@ enum { CLUSTER_FORCE_SKIPS_TERMS = 1000000 };
  * or as cluster_options.approve_force.
  */
 MUST_CHECK int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err);
-/* Changes the coordinator. -EREMCHG; -EAGAIN: a member is missing or too old, as ERR says. */
+/* Changes the coordinator. -ERR_NOT_LEADER; -EAGAIN: a member is missing or too old, as ERR says. */
 MUST_CHECK int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
 				       struct reterr *err);
 

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/model/errors.h"
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/hurry.h"
 #include "codec/text.h"
@@ -44,8 +45,8 @@ int release_check_uploaded(const struct store *store, struct reterr *err)
 	/* Holding the bucket would not bring such bytes back. */
 	const bool has_loss = uploader_only_lacks_copies(uploader);
 	if (status.state == UPLOADER_FENCED || (status.state == UPLOADER_FAILED && !has_loss))
-		return reterr_set(err, status.state == UPLOADER_FENCED ? -EUSERS : -EBUSY, "%s",
-				  status.error.text);
+		return reterr_set(err, status.state == UPLOADER_FENCED ? -ERR_BUCKET_HELD : -EBUSY,
+				  "%s", status.error.text);
 	if (bytes > 0 || status.root_seq < stats.roots_last)
 		return reterr_set(err, -EBUSY, "the bucket lacks %s",
 				  bytes > 0 ? text_size(bytes, size) : "the newest root");
@@ -122,7 +123,7 @@ static int holds(const struct store *store, struct attach_bucket *ret, struct re
 	if (decision.found == CASE_AVAILABLE || (is_taken && store_role_follows(description.role)))
 		return 0;
 	if (is_taken)
-		return reterr_set(err, -EUSERS,
+		return reterr_set(err, -ERR_BUCKET_HELD,
 				  "another store, on host %s, has taken the bucket. Mount this one "
 				  "with -o ro to copy out what it never uploaded",
 				  ret->newest.host);
@@ -178,8 +179,8 @@ static int upload_all(struct store *store, struct reterr *err)
 		r = engine_sync_here(store->engine, err);
 	if (r == 0)
 		r = flush(store->cloud, err);
-	if (r == -EROFS && release_check_uploaded(store, NULL) == -EUSERS)
-		r = -EUSERS;
+	if (r == -EROFS && release_check_uploaded(store, NULL) == -ERR_BUCKET_HELD)
+		r = -ERR_BUCKET_HELD;
 	if (r == 0)
 		r = release_check_uploaded(store, err);
 	return store_shut(store, r, err);
