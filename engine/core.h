@@ -330,6 +330,8 @@ void segment_record_durable(struct engine_segment *segment);
 MUST_CHECK int segment_with_sealing(struct engine_segment *segment, int (*step)(void *arg),
 				    void *arg);
 
+/* ---- remove.c --------------------------------------------------------------------------------- */
+
 /* engine_segment_remove, also in a follower's engine. */
 MUST_CHECK int segment_remove(struct engine_segment *segment);
 /* The same, but -EBUSY if the segment is longer than LENGTH_MAX. */
