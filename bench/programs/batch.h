@@ -6,8 +6,8 @@
  * round (A B C, B C A, C A B ...), and only batches of one round are compared. The program prints the raw
  * samples, a JSON object a line; run.py makes ratios, medians and spreads of them.
  */
-#ifndef PROTOFS_BENCH_BATCH_H
-#define PROTOFS_BENCH_BATCH_H
+#ifndef PROTOFS_BENCH_PROGRAMS_BATCH_H
+#define PROTOFS_BENCH_PROGRAMS_BATCH_H
 
 #include <stdint.h>
 

@@ -1,6 +1,6 @@
 /* A store for benchmarks: its disk and its engine, made, filled and removed. */
-#ifndef PROTOFS_BENCH_STORE_H
-#define PROTOFS_BENCH_STORE_H
+#ifndef PROTOFS_BENCH_PROGRAMS_STORE_H
+#define PROTOFS_BENCH_PROGRAMS_STORE_H
 
 #include <stdint.h>
 

@@ -1,6 +1,6 @@
 /* The command line that the programs of bench/ share: PROGRAM COMMAND [--OPTION VALUE]... */
-#ifndef PROTOFS_BENCH_OPTIONS_H
-#define PROTOFS_BENCH_OPTIONS_H
+#ifndef PROTOFS_BENCH_PROGRAMS_OPTIONS_H
+#define PROTOFS_BENCH_PROGRAMS_OPTIONS_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -5,8 +5,8 @@
  *               writes. Each thread has a region of its own.
  *   raw_append  write at the end, then fdatasync: all threads on one file, or each on its own.
  */
-#ifndef PROTOFS_BENCH_RAW_H
-#define PROTOFS_BENCH_RAW_H
+#ifndef PROTOFS_BENCH_PROGRAMS_RAW_H
+#define PROTOFS_BENCH_PROGRAMS_RAW_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -10,8 +10,8 @@
  *             space_root, open the directory, fsync it, close
  *   unlock    flock LOCK_UN, close
  */
-#ifndef PROTOFS_BENCH_CLIENT_H
-#define PROTOFS_BENCH_CLIENT_H
+#ifndef PROTOFS_BENCH_PROGRAMS_CLIENT_H
+#define PROTOFS_BENCH_PROGRAMS_CLIENT_H
 
 #include <stdbool.h>
 #include <stddef.h>

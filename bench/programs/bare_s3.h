@@ -1,6 +1,6 @@
 /* The S3 baseline: a loop of signed libcurl requests. It shares no code with cloud/, and neither retries nor verifies. */
-#ifndef PROTOFS_BENCH_BARE_S3_H
-#define PROTOFS_BENCH_BARE_S3_H
+#ifndef PROTOFS_BENCH_PROGRAMS_BARE_S3_H
+#define PROTOFS_BENCH_PROGRAMS_BARE_S3_H
 
 #include <stddef.h>
 #include <stdint.h>
