@@ -52,6 +52,7 @@ struct attach_bucket {
 	enum attach_content content;
 	struct manifest newest; /* without its lists */
 	struct hash hash;       /* of NEWEST */
+	bool has_losses;        /* NEWEST lists data that an owner has given up */
 	bool has_remains;       /* for a store that has uploaded: no manifest, but other objects */
 	bool diverged;          /* its timeline does not include the store's position */
 	bool broken;            /* ... or only cannot show that it does */

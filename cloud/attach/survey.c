@@ -40,8 +40,10 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 			const struct manifest *newest, const struct hash *hash,
 			struct attach_bucket *ret)
 {
-	*ret = (struct attach_bucket){
-		.content = ATTACH_FILESYSTEM, .newest = manifest_head(newest), .hash = *hash};
+	*ret = (struct attach_bucket){.content = ATTACH_FILESYSTEM,
+				      .newest = manifest_head(newest),
+				      .hash = *hash,
+				      .has_losses = newest->lost.count > 0};
 	if (store->position.n == 0)
 		return;
 	int r = timeline_includes(remote, newest, hash, &store->position, &ret->detail);
@@ -87,8 +89,8 @@ static int survey_newest(struct block_store *remote, const struct attach_store *
 	r = manifest_get(remote, n, &ret->detail, &newest, &hash, NULL);
 	if (r < 0)
 		return r == -ENOENT ? -EAGAIN : r;
-	manifest_done(&newest);
 	attach_survey_from(remote, store, &newest, &hash, ret);
+	manifest_done(&newest);
 	return 0;
 }
 

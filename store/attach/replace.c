@@ -78,22 +78,23 @@ static bool has_no_backlog(const struct acquire *how)
 	       report.cloud.bytes_behind == 0 && !report.cloud.root_behind;
 }
 
-/* Whether the bucket's history continues from the store's last manifest. */
+/* Whether the bucket's history continues from the store's last manifest, and has lost nothing since. */
 static bool is_succeeded(const struct acquire *how)
 {
 	CLEANUP(store_abandon) struct store store = {0};
 	struct attach_decision decision = {.found = CASE_UNREADABLE};
-	struct attach_bucket bucket;
+	struct attach_bucket bucket = {0};
 
 	if (store_begin(how->path, how->settings, STORE_FOR_DISK, NULL, &store) == 0)
 		(void)!store_attach_claim(&store, 0, &bucket, &decision, NULL);
-	return decision.found == CASE_OUTDATED || decision.found == CASE_SUCCEEDED;
+	return (decision.found == CASE_OUTDATED || decision.found == CASE_SUCCEEDED) &&
+	       !bucket.has_losses;
 }
 
 static void advise_deletion(const char *url, const char *aside)
 {
 	log_warning(
-		"another machine has taken over '%s', so a new clone replaces this store. It had uploaded everything: you can delete '%s'",
+		"another machine has taken over '%s', so a new clone replaces this store. It had uploaded everything: delete '%s' once `protofs scrub --cloud` finds the bucket intact",
 		url, aside);
 }
 

@@ -42,6 +42,7 @@ REPAIRS_AND_RESTORES = [
     "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed, lose_roots files away unreachable",
     "claim lazy: stop_for_two_waiters, roll_back_bucket move crashed",
     "claim evicting small_blocks: lose_bucket running, heal_bucket, return_with_last_copy, restore backup, evict gc",
+    "small_blocks: return_with_last_copy #50",
     "encrypted evicting small_blocks: evict_by_path, pin evicted crashed",
 ]
 CLUSTERS_AND_PRUNING = [
