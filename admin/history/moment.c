@@ -20,8 +20,10 @@
 #include "base/text/decimal.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/node.h"
+#include "process/log.h"
 #include "tree/hidden.h"
 #include "tree/snapshot/snapshot_atoms.h"
+#include "tree/snapshot/undo.h"
 
 /* ---- States ---------------------------------------------------------------------------------- */
 
@@ -32,6 +34,16 @@ void moment_done(struct moment *state)
 	state->depth = MOMENT_UNREAD;
 	state->parents = 0;
 	state->changed_ns = state->parents_ns = 0;
+}
+
+bool moment_is_automatic(const struct moment *state)
+{
+	return state->source == MOMENT_BUCKET || text_after(state->snapshot, UNDO_PREFIX);
+}
+
+bool moment_names_rescue(const char *name)
+{
+	return text_after(name, UNDO_PREFIX) && strchr(name, '.');
 }
 
 int moment_copy(struct moment *to, const struct moment *from)
@@ -192,10 +204,13 @@ static enum dir_walk_step visit(void *arg, const struct dir_walk_entry *found)
 	const char *below = found->path + strlen(reading->walk);
 	char path[PATH_MAX];
 
-	const int r = snprintf(path, sizeof(path), "%s%s", reading->path,
-			       below + (!*reading->path && *below)) < PATH_MAX
-			      ? add_found(reading, found, path)
-			      : -ENAMETOOLONG;
+	const bool fits = snprintf(path, sizeof(path), "%s%s", reading->path,
+				   below + (!*reading->path && *below)) < PATH_MAX;
+	const int r = fits ? add_found(reading, found, path) : -ENAMETOOLONG;
+	if (r == -ENAMETOOLONG)
+		log_error(
+			"the paths below '%.300s' are too long; `revert --exclude` leaves them out",
+			path);
 	if (r < 0) {
 		reading->result = r;
 		return DIR_WALK_STOP;

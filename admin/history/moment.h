@@ -40,6 +40,10 @@ static inline int64_t moment_ns_of(struct timespec time)
 
 /* Forgets what was read, and keeps the source. */
 void moment_done(struct moment *state);
+/* Whether it was saved at an instant that no user has chosen. */
+bool moment_is_automatic(const struct moment *state);
+/* Whether the snapshot NAME was taken before a destruction. Listings give those their fraction. */
+bool moment_names_rescue(const char *name);
 /* Replaces TO. */
 MUST_CHECK int moment_copy(struct moment *to, const struct moment *from);
 

@@ -2,7 +2,7 @@
  * The work of `protofs revert`, which plans everything before it changes anything:
  *
  *   revert_choose.c   picks the state to go back to
- *   revert_plan.c     lists the changes, with revert_links.c and revert_database.c
+ *   revert_plan.c     lists the changes, with revert_links.c, revert_database.c and revert_transient.c
  *   revert_check.c    collects the obstacles
  *   revert_stage.c    copies the files that return into a private directory
  *   revert_apply.c    saves the present, and makes the changes

@@ -228,7 +228,10 @@ static bool is_undeletion(const struct job *job)
 MUST_CHECK static int save_present(const struct job *job)
 {
 	struct revert *revert = job->revert;
-	const bool saves = !revert->options.discard && !is_undeletion(job);
+	const bool replaces = !is_undeletion(job);
+	/* An undeletion has nothing to save. If the snapshot expires, it is taken for its note. */
+	const bool saves = !revert->options.discard &&
+			   (replaces || target_snapshot_has_undo(revert->subject->target));
 	struct reterr why;
 	int r = -EEXIST;
 
@@ -244,12 +247,13 @@ MUST_CHECK static int save_present(const struct job *job)
 							&why)
 			  : 0;
 	}
+	if (!saves || !replaces)
+		return 0;
 	if (r < 0 && r != -EACCES)
 		return reterr_set(revert->err, r,
 				  "cannot save the present state (--discard omits that): %s",
 				  why.text);
-	if (saves)
-		revert->saved = r == 0 ? REVERT_IN_SNAPSHOT : REVERT_BESIDE;
+	revert->saved = r == 0 ? REVERT_IN_SNAPSHOT : REVERT_BESIDE;
 	return 0;
 }
 

@@ -1,7 +1,8 @@
 /*
  * Chooses the state that `revert` brings back. Without a time or a snapshot, that is the newest one in
- * which something would change, with four exceptions:
+ * which something would change, with these exceptions:
  *
+ * - A state does not count if only the bookkeeping of git or an editor differs.
  * - A state that was saved in the middle of a mistake, such as `rm -r`, gives way to the one before.
  * - After an undeletion, the present is a copy of the previous version. There is nothing to do.
  * - If a revert of these paths is incomplete, or its result was changed, its state is chosen again.
@@ -16,8 +17,10 @@
 #include "base/compare.h"
 #include "base/text/utc.h"
 
-#define DELETION_GAP_MAX_NS INT64_C(3000000000) /* between the snapshots of one `rm -r` */
-#define WORK_PAUSE_MAX_NS INT64_C(250000000)    /* between the files of one `sed -i` */
+#define DELETION_GAP_MAX_NS INT64_C(3000000000)  /* between the snapshots of one `rm -r` */
+#define WORK_PAUSE_MAX_NS INT64_C(250000000)     /* between the files of one `sed -i` */
+#define REVERT_AGE_MAX_NS INT64_C(3600000000000) /* of one that EARLIER continues */
+#define SECOND_NS INT64_C(1000000000)
 
 enum { WALK_ON, WALK_ENDS }; /* the results of a timeline_fn */
 
@@ -29,18 +32,14 @@ struct choice {
 		EXTENDING, /* PAST is a candidate, but the mistake may have begun before it */
 		CHOSEN,
 	} phase;
-	int64_t newest_mtime_ns; /* for EARLIER: no state before this can equal the present */
+	/* For EARLIER: only states before the first count, and none before the second equals the present. */
+	int64_t before_ns, newest_mtime_ns;
 
 	/* The paths of the reverts that the walk has met, and the snapshot of the newest one. */
 	struct inventory reverted;
 	char newest_saved[TARGET_SNAPSHOT_NAME_SIZE];
 	bool is_ambiguous; /* a state was passed over because it would undo one of them */
 };
-
-static bool is_undo_snapshot(const struct moment *state)
-{
-	return text_after(state->snapshot, "undo-");
-}
 
 /* Counts the subject's named paths that STATE has, and those that neither it nor the present has. */
 static size_t count_paths(const struct revert *revert, const struct moment *state,
@@ -63,48 +62,44 @@ static size_t count_paths(const struct revert *revert, const struct moment *stat
 
 /* ---- One mistake ----------------------------------------------------------------------------- */
 
-static bool has_change(const struct inventory *step, char change)
+static bool has_change(const struct revert *revert, const struct inventory *step, char change)
 {
 	for (size_t i = 0; i < step->count; i++)
-		if (step->entries[i].change == change)
+		if (step->entries[i].change == change &&
+		    !revert_side_suffix(step->entries[i].path) &&
+		    !revert_may_be_transient(revert, step->entries[i].path))
 			return true;
 	return false;
 }
 
-/* Whether the file PATH of the candidate has since been renamed, as the temporary file of an editor is. */
-static bool was_renamed(const struct revert *revert, const char *path)
-{
-	const struct inventory_entry *then = inventory_find(&revert->past.files, path);
-	const struct inventory *now = &revert->present.files;
-
-	for (size_t i = 0; then && i < now->count; i++)
-		if (now->entries[i].attr.inode == then->attr.inode)
-			return !inventory_find(now, path);
-	return false;
-}
-
-/* Whether STEP has modified a file for the last time, and has added none that a user would miss. */
+/*
+ * Whether STEP has modified a file for the last time, just before the candidate was saved, and has added
+ * none that a user would miss. Each transaction of a database stands for itself.
+ */
 static bool is_series_of_edits(const struct revert *revert, const struct inventory *step)
 {
-	bool is_final = false;
+	bool goes_on = false;
 
 	for (size_t i = 0; i < step->count; i++) {
 		const char *path = step->entries[i].path;
 		const struct inventory_entry *then = inventory_find(&revert->past.files, path);
 		const struct inventory_entry *now = inventory_find(&revert->present.files, path);
-		if (step->entries[i].change == '+' && !was_renamed(revert, path))
+		if (revert_side_suffix(path) ||
+		    (step->entries[i].change == '+' && !revert_may_be_transient(revert, path) &&
+		     !(then && revert_was_renamed(revert, then))))
 			return false;
-		is_final |= step->entries[i].change == 'M' && then && now &&
-			    !equality_compare_attrs(&then->attr, &now->attr);
+		goes_on |= step->entries[i].change == 'M' && then && now &&
+			   !equality_compare_attrs(&then->attr, &now->attr) &&
+			   revert->past.time_ns - then->attr.ctime_ns < WORK_PAUSE_MAX_NS;
 	}
-	return is_final;
+	return goes_on;
 }
 
 static bool may_be_within_mistake(const struct revert *revert)
 {
 	const struct moment *past = &revert->past;
 
-	return (is_undo_snapshot(past) || past->source == MOMENT_BUCKET) &&
+	return moment_is_automatic(past) &&
 	       (past->depth != MOMENT_WHOLE || past->files.count > 1 ||
 		revert->subject->count > 1 || S_ISDIR(past->files.entries[0].attr.mode));
 }
@@ -118,19 +113,17 @@ MUST_CHECK static int is_same_mistake(struct revert *revert, const struct moment
 
 	(void)count_paths(revert, past, &absent);
 	if (absent > 0)
-		return !has_change(step, '+') && !has_change(step, 'M');
-	if (!is_undo_snapshot(older) || !may_be_within_mistake(revert))
+		return !has_change(revert, step, '+') && !has_change(revert, step, 'M');
+	if (older->source == MOMENT_BUCKET || !moment_is_automatic(older) ||
+	    !may_be_within_mistake(revert))
 		return 0;
 	const int64_t gap_ns = past->time_ns - older->time_ns;
 	if (gap_ns < 0 || gap_ns > DELETION_GAP_MAX_NS)
 		return 0;
-	if (has_change(step, '-') && !has_change(step, '+'))
+	if (has_change(revert, step, '-') && !has_change(revert, step, '+'))
 		return 1;
 	const int r = moment_read(revert->subject, past, MOMENT_WHOLE);
-	if (r < 0)
-		return r;
-	return past->time_ns - past->changed_ns < WORK_PAUSE_MAX_NS &&
-	       is_series_of_edits(revert, step);
+	return r < 0 ? r : is_series_of_edits(revert, step);
 }
 
 /* ---- Earlier reverts ------------------------------------------------------------------------- */
@@ -182,9 +175,17 @@ MUST_CHECK static int settle(struct choice *choice, const struct moment *state)
 	return r < 0 ? r : WALK_ENDS;
 }
 
-/* STATE was saved during the revert of NOTE, which has covered the whole subject. */
+static bool only_removes(const struct revert_changes *changes)
+{
+	for (size_t i = 0; i < changes->count; i++)
+		if (changes->items[i].change != '-')
+			return false;
+	return true;
+}
+
+/* STATE, to which CHANGES lead, was saved during the revert of NOTE. That has covered the whole subject. */
 MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *state,
-				    struct revert_note *note)
+				    const struct revert_changes *changes, struct revert_note *note)
 {
 	struct revert *revert = choice->revert;
 
@@ -194,7 +195,7 @@ MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *
 	if (r < 0 && r != -ESTALE && r != -ERANGE) /* unless that state has expired */
 		return r;
 	*revert->err = (struct reterr){0};
-	if (!are_the_subjects(&note->paths, revert->subject))
+	if (!are_the_subjects(&note->paths, revert->subject) || only_removes(changes))
 		return r == 0 ? settle(choice, &note->source) : WALK_ON;
 	const struct moment *saved = timeline_snapshot(&choice->timeline, note->saved_as);
 	revert->undoes_revert = true;
@@ -202,7 +203,8 @@ MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *
 }
 
 /* Settles the choice, or notes the paths of the revert during which STATE was saved, if any. */
-MUST_CHECK static int pass_revert(struct choice *choice, struct moment *state)
+MUST_CHECK static int pass_revert(struct choice *choice, struct moment *state,
+				  const struct revert_changes *changes)
 {
 	CLEANUP(revert_note_done) struct revert_note note = {0};
 	const struct subject *subject = choice->revert->subject;
@@ -211,7 +213,7 @@ MUST_CHECK static int pass_revert(struct choice *choice, struct moment *state)
 	if (r <= 0)
 		return r;
 	if (!*choice->newest_saved && count_within(subject, &note.paths) == subject->count) {
-		r = follow_revert(choice, state, &note);
+		r = follow_revert(choice, state, changes, &note);
 		if (r != WALK_ON)
 			return r;
 	}
@@ -245,8 +247,9 @@ MUST_CHECK static int refuse_undoing(const struct choice *choice)
 
 /* ---- The walk -------------------------------------------------------------------------------- */
 
-/* Nothing would change by going back to STATE. */
-MUST_CHECK static int pass_equal(struct choice *choice, const struct moment *state)
+/* The CHANGES that lead to STATE, if there are any, would bring back no work. */
+MUST_CHECK static int pass_equal(struct choice *choice, const struct moment *state,
+				 const struct revert_changes *changes)
 {
 	struct revert *revert = choice->revert;
 
@@ -254,8 +257,8 @@ MUST_CHECK static int pass_equal(struct choice *choice, const struct moment *sta
 		choice->phase = SEARCHING;
 		return WALK_ON;
 	}
-	if (!choice->is_ambiguous &&
-	    (revert->options.to || !moment_has_copies(revert->subject, state, &revert->present)))
+	if (!choice->is_ambiguous && (revert->options.to || changes->count > 0 ||
+				      !moment_has_copies(revert->subject, state, &revert->present)))
 		return WALK_ON;
 	choice->is_ambiguous = false; /* the reverts have repaired everything */
 	return settle(choice, state);
@@ -290,12 +293,12 @@ MUST_CHECK static int consider(struct choice *choice, struct moment *state)
 	r = revert_list(revert, state, &changes);
 	if (r < 0)
 		return r;
-	if (changes.count == 0)
-		return pass_equal(choice, state);
-	if (choice->phase == CHOSEN || revert_is_only_bookkeeping(revert, &changes))
+	if (revert_is_only_bookkeeping(revert, state, &changes))
+		return pass_equal(choice, state, &changes);
+	if (choice->phase == CHOSEN)
 		return WALK_ON;
 	if (!revert->options.earlier && !revert->options.to && !revert->options.missing)
-		r = pass_revert(choice, state);
+		r = pass_revert(choice, state, &changes);
 	if (r != WALK_ON)
 		return r;
 	if (!touches(&changes, &choice->reverted))
@@ -310,6 +313,8 @@ static int take_step(void *arg, struct moment *older, struct moment *newer, stru
 	struct revert *revert = choice->revert;
 
 	(void)newer;
+	if (older->time_ns >= choice->before_ns)
+		return WALK_ON;
 	if (choice->phase == EXTENDING) {
 		const int r = is_same_mistake(revert, older, step);
 		if (r != 0)
@@ -336,12 +341,40 @@ static int64_t newest_mtime(const struct revert *revert)
 	return newest_ns;
 }
 
+/*
+ * Goes on from the state that a recent revert of the subject has brought back. The present need not equal
+ * that any more: a mere query rolls a database's journal back.
+ */
+MUST_CHECK static int continue_last_revert(struct choice *choice)
+{
+	const struct timeline *timeline = &choice->timeline;
+	const struct subject *subject = choice->revert->subject;
+	const int64_t since_ns = timeline_present(timeline)->time_ns - REVERT_AGE_MAX_NS;
+	int r = 0;
+
+	for (size_t i = timeline->count - 1;
+	     r == 0 && i > 0 && timeline->states[i - 1].time_ns > since_ns; i--) {
+		CLEANUP(revert_note_done) struct revert_note note = {0};
+		struct moment *state = &timeline->states[i - 1];
+		if (!text_after(state->snapshot, REVERT_SAVED_PREFIX))
+			continue;
+		r = revert_note_find(choice->revert, timeline, state, &note);
+		moment_done(state);
+		if (r > 0 && count_within(subject, &note.paths) == subject->count &&
+		    !text_after(note.source.snapshot, REVERT_SAVED_PREFIX))
+			choice->before_ns = note.source.time_ns;
+	}
+	return r < 0 && r != -ESTALE && r != -EACCES ? r : 0;
+}
+
 MUST_CHECK static int choose_previous(struct choice *choice)
 {
 	struct revert *revert = choice->revert;
 
 	choice->newest_mtime_ns = newest_mtime(revert);
-	const int r = timeline_walk(&choice->timeline, 0);
+	int r = revert->options.earlier ? continue_last_revert(choice) : 0;
+	if (r == 0)
+		r = timeline_walk(&choice->timeline, 0);
 	if (r < 0)
 		return r;
 	if (choice->is_ambiguous)
@@ -350,6 +383,50 @@ MUST_CHECK static int choose_previous(struct choice *choice)
 		return 0;
 	return reterr_set(revert->err, -ENOENT, "no earlier version was found%s",
 			  timeline_advice(&choice->timeline, (char[TIMELINE_ADVICE_SIZE]){0}));
+}
+
+/* Stops at the saved version that `history` lists with the modification time AT_NS. */
+static int take_modified(void *arg, struct moment *older, struct moment *newer,
+			 struct inventory *step)
+{
+	struct choice *choice = arg;
+	const int64_t at_ns = (int64_t)choice->revert->options.at_ns;
+
+	(void)newer;
+	(void)step;
+	if (older->files.count == 0)
+		return WALK_ON;
+	const struct version_attr *file = &older->files.entries->attr;
+	if (S_ISDIR(file->mode))
+		return WALK_ENDS;
+	return file->mtime_ns - file->mtime_ns % SECOND_NS == at_ns ? settle(choice, older)
+								    : WALK_ON;
+}
+
+MUST_CHECK static int choose_by_time(struct choice *choice)
+{
+	enum { VERSIONS_MAX = 20 };
+	struct revert *revert = choice->revert;
+	struct timeline *timeline = &choice->timeline;
+	const struct inventory *now = &revert->present.files;
+	const int64_t at_ns = (int64_t)revert->options.at_ns;
+
+	const bool found = timeline_at(timeline, at_ns, &revert->past);
+	const bool is_listed = found && revert->past.time_ns >= at_ns &&
+			       !moment_names_rescue(revert->past.snapshot);
+	if (at_ns % SECOND_NS == 0 && !is_listed && revert->subject->count == 1 &&
+	    (now->count == 0 || !S_ISDIR(now->entries->attr.mode))) {
+		timeline->fn = take_modified;
+		timeline->limit = min_u64(timeline->limit, VERSIONS_MAX);
+		const int r = timeline_walk(timeline, at_ns - 1);
+		if (r < 0 || choice->phase == CHOSEN)
+			return r < 0 ? r : 0;
+	}
+	return found ? 0
+		     : reterr_set(
+			       revert->err, -ERANGE,
+			       "no saved state is that old; `protofs history` lists the versions%s",
+			       timeline_advice(timeline, (char[TIMELINE_ADVICE_SIZE]){0}));
 }
 
 MUST_CHECK static int choose(struct choice *choice)
@@ -366,15 +443,7 @@ MUST_CHECK static int choose(struct choice *choice)
 				       "there is no snapshot '%s'; `protofs snapshot list` shows them",
 				       options->snapshot);
 	}
-	if (!options->at_ns)
-		return choose_previous(choice);
-	return timeline_at(&choice->timeline, (int64_t)options->at_ns, &revert->past)
-		       ? 0
-		       : reterr_set(
-				 revert->err, -ERANGE,
-				 "no saved state is that old; `protofs history` lists the versions%s",
-				 timeline_advice(&choice->timeline,
-						 (char[TIMELINE_ADVICE_SIZE]){0}));
+	return options->at_ns ? choose_by_time(choice) : choose_previous(choice);
 }
 
 int revert_choose(struct revert *revert)
@@ -382,6 +451,7 @@ int revert_choose(struct revert *revert)
 	const struct revert_options *options = &revert->options;
 	struct choice choice = {
 		.revert = revert,
+		.before_ns = INT64_MAX,
 		.timeline = {.subject = revert->subject,
 			     .limit = options->local || options->snapshot ? 0 : UINT64_MAX,
 			     .reports_copies = true,

@@ -144,15 +144,11 @@ int revert_add_databases(struct revert *revert, struct moment *state)
 }
 
 /* The index holds no rows. Neither does a log that SQLite has removed after its last checkpoint. */
-bool revert_is_only_bookkeeping(const struct revert *revert, const struct revert_changes *changes)
+bool revert_holds_no_rows(const struct revert *revert, const struct revert_change *change)
 {
-	for (size_t i = 0; i < changes->count; i++) {
-		const struct revert_change *change = &changes->items[i];
-		const char *suffix = revert_side_suffix(change->path);
-		if (!suffix || !subject_find(revert->subject, change->path)->implied ||
-		    strcmp(suffix, suffixes[SIDE_JOURNAL]) == 0 ||
-		    (strcmp(suffix, suffixes[SIDE_WAL]) == 0 && change->change != '+'))
-			return false;
-	}
-	return true;
+	const char *suffix = revert_side_suffix(change->path);
+
+	return suffix && subject_find(revert->subject, change->path)->implied &&
+	       (strcmp(suffix, suffixes[SIDE_SHM]) == 0 ||
+		(strcmp(suffix, suffixes[SIDE_WAL]) == 0 && change->change == '+'));
 }

@@ -53,8 +53,21 @@ MUST_CHECK int revert_database_of(struct comparison *comparison, const char *pat
 				  char ret[static PATH_MAX]);
 /* Adds the files that belong to the named ones in STATE to the subject. Returns 1 if it has grown. */
 MUST_CHECK int revert_add_databases(struct revert *revert, struct moment *state);
-/* Whether CHANGES would leave the rows of their databases, and everything else, as they are. */
-bool revert_is_only_bookkeeping(const struct revert *revert, const struct revert_changes *changes);
+/* Whether CHANGE is of an implied side file, and makes no difference to the rows. */
+bool revert_holds_no_rows(const struct revert *revert, const struct revert_change *change);
+
+/* ---- revert_transient.c ---------------------------------------------------------------------- */
+
+/* Whether the past file THEN has another name now, as the temporary file of an editor has. */
+bool revert_was_renamed(const struct revert *revert, const struct inventory_entry *then);
+/* Whether THEN, which the present lacks, has existed in PAST only because a program was at work. */
+bool revert_is_transient(const struct revert *revert, const struct moment *past,
+			 const struct inventory_entry *then);
+/* Whether the name of PATH is that of such a file. */
+bool revert_may_be_transient(const struct revert *revert, const char *path);
+/* Whether the CHANGES that lead to PAST would bring back none of the user's work. */
+bool revert_is_only_bookkeeping(const struct revert *revert, const struct moment *past,
+				const struct revert_changes *changes);
 
 /* ---- revert_note.c --------------------------------------------------------------------------- */
 

@@ -152,6 +152,11 @@ MUST_CHECK static int plan_file(struct linking *linking, struct names file)
 	if (r <= 0)
 		return r < 0 ? r : change_all(linking, file, (struct revert_change){.kept = now});
 	now = successor.count > 0 ? successor.items[0].entry : NULL;
+	/* An earlier revert has given the file another inode. A missing name can share that. */
+	for (size_t i = 0; !now && linking->revert->options.missing && i < file.count; i++) {
+		now = now_at(linking, &file.items[i]);
+		now = now && is_linkable(now) ? now : NULL;
+	}
 	if (now && (now->attr.links > 1 || then->attr.links > 1) &&
 	    (geteuid() == 0 || now->attr.uid == geteuid())) {
 		r = is_modified(linking, now, then);
@@ -163,9 +168,12 @@ MUST_CHECK static int plan_file(struct linking *linking, struct names file)
 								 .kept = now,
 								 .rewrites = r > 0});
 	}
-	return change_all(linking, file,
-			  (struct revert_change){.change = 'M',
-						 .splits_links = then->attr.links > file.count});
+	return change_all(
+		linking, file,
+		(struct revert_change){.change = 'M',
+				       .splits_links = then->attr.links > file.count ||
+						       (now && linking->revert->options.missing &&
+							file.count > 1)});
 }
 
 static bool has_several_names(const struct linking *linking, struct names file)

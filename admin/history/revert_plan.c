@@ -114,6 +114,15 @@ static void keep_covered(const struct revert *revert, struct revert_changes *cha
 	}
 }
 
+static void omit_transient(const struct revert *revert, const struct moment *past,
+			   struct revert_changes *changes)
+{
+	for (size_t i = 0; i < changes->count; i++)
+		if (changes->items[i].change == '+' &&
+		    revert_is_transient(revert, past, changes->items[i].then))
+			changes->items[i].change = 0;
+}
+
 /* A named path that the past lacks is not deleted. */
 static void keep_new_paths(const struct revert *revert, const struct moment *past,
 			   struct revert_changes *changes)
@@ -216,6 +225,7 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 		return r;
 	keep_covered(revert, ret);
 	keep_new_paths(revert, past, ret);
+	omit_transient(revert, past, ret);
 	r = keep_by_options(revert, &comparison, &differences, ret);
 	revert_changes_sort(ret);
 	return r < 0 ? r : revert_plan_links(revert, &comparison, ret);
@@ -373,11 +383,12 @@ MUST_CHECK static int check_paths(const struct revert *revert)
 			log_warning("'%s' did not exist in the state of %s, and stays as it is",
 				    path->shown, time);
 		else
-			return reterr_set(
-				revert->err, -ENOENT,
-				"%s%.150s%s did not exist in the state of %s; `protofs history` lists its versions",
-				named > 1 ? "'" : "it", named > 1 ? path->shown : "",
-				named > 1 ? "'" : "", time);
+			return reterr_set(revert->err, -ENOENT,
+					  "%s%.150s%s did not exist in the state of %s; %s",
+					  named > 1 ? "'" : "it", named > 1 ? path->shown : "",
+					  named > 1 ? "'" : "", time,
+					  named > 1 ? "check its spelling, or revert it by itself"
+						    : "`protofs history` lists its versions");
 	}
 	return 0;
 }

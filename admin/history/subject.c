@@ -65,11 +65,27 @@ MUST_CHECK static int classify(const struct mountinfo *mount, const char *path,
 		       : reterr_set(err, -ENAMETOOLONG, "%s", strerror(ENAMETOOLONG));
 }
 
+/* Returns PATH or, if it starts at a working directory that has been deleted, the shell's name for it in RET. */
+static const char *from_deleted_directory(const char *path, char ret[static PATH_MAX])
+{
+	const char *shells = getenv("PWD");
+
+	if (*path == '/' || !shells || *shells != '/' || getcwd(ret, PATH_MAX) || errno != ENOENT)
+		return path;
+	(void)snprintf(ret, PATH_MAX, "%s", shells);
+	while (take_component(&path, ".."))
+		ret[inventory_parent_length(ret)] = '\0';
+	const size_t length = strlen(ret);
+	(void)snprintf(ret + length, PATH_MAX - length, "/%s", path);
+	return ret;
+}
+
 /* MOUNT is as for mount_path_resolve(). A link in a mount stands for itself. */
-MUST_CHECK static int resolve(const char *path, struct mountinfo *mount, struct resolved *ret,
+MUST_CHECK static int resolve(const char *given, struct mountinfo *mount, struct resolved *ret,
 			      struct reterr *err)
 {
-	char copy[PATH_MAX], resolved[PATH_MAX], below[PATH_MAX];
+	char copy[PATH_MAX], resolved[PATH_MAX], below[PATH_MAX], absolute[PATH_MAX];
+	const char *path = from_deleted_directory(given, absolute);
 	const char *link = strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
 	struct stat st;
 

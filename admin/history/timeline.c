@@ -184,15 +184,20 @@ const struct moment *timeline_snapshot_at(const struct timeline *timeline, int64
 	return snapshot_at(timeline, timeline->count - 1, at_ns);
 }
 
-/* Returns the time of the first snapshot that is listed with the time AT_NS, or else AT_NS. */
+/* Returns the time of the first snapshot within the whole second AT_NS, or else AT_NS. A rescue comes last. */
 static int64_t exact_time(const struct timeline *timeline, int64_t at_ns)
 {
+	int64_t found_ns = at_ns;
+
 	for (size_t i = 0; i + 1 < timeline->count; i++) {
-		const int64_t time_ns = timeline->states[i].time_ns;
-		if (time_ns - time_ns % SECOND_NS == at_ns)
-			return time_ns;
+		const struct moment *state = &timeline->states[i];
+		if (state->time_ns - state->time_ns % SECOND_NS != at_ns)
+			continue;
+		if (!moment_names_rescue(state->snapshot))
+			return state->time_ns;
+		found_ns = found_ns == at_ns ? state->time_ns : found_ns;
 	}
-	return at_ns;
+	return found_ns;
 }
 
 static bool state_at(struct timeline *timeline, size_t snapshots, int64_t at_ns, struct moment *ret)

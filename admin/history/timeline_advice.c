@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "admin/history/timeline.h"
 #include "admin/target/mount.h"
@@ -37,18 +38,33 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 			       rescues);
 }
 
+/* Returns NULL unless the user may have meant other files. */
+static const char *advise_by_path(const struct timeline *timeline)
+{
+	const struct subject_path *named = timeline->subject->paths;
+	const struct inventory_entry *now =
+		inventory_find(&timeline_present(timeline)->files, named->path);
+
+	if (!now && strpbrk(named->path, "*?["))
+		return "; the shell expands a pattern only to files that exist, so use `protofs revert DIRECTORY --missing`";
+	if (now && S_ISLNK(now->attr.mode))
+		return "; it is a symbolic link, so name the file that it leads to";
+	return NULL;
+}
+
 const char *timeline_advice(const struct timeline *timeline, char ret[static TIMELINE_ADVICE_SIZE])
 {
 	const struct subject *subject = timeline->subject;
-	const char *advice = "";
+	const char *advice = advise_by_path(timeline);
 
+	if (advice)
+		return advice;
 	if (has_records(subject) && target_snapshot_omits_names(subject->target))
 		return "; records keep their names only after `protofs config set MNT portable=yes`";
-	if (timeline->count <= 1)
-		advice =
-			target_snapshot_has_undo(subject->target)
-				? "; there is no snapshot yet"
-				: "; `protofs config set MNT undo=yes` takes snapshots from now on";
+	if (!target_snapshot_has_undo(subject->target))
+		advice = "; `protofs config set MNT undo=yes` takes snapshots from now on";
+	else
+		advice = timeline->count > 1 ? "" : "; there is no snapshot yet";
 	(void)snprintf(ret, TIMELINE_ADVICE_SIZE, "%s", advice);
 	advise_by_status(subject, ret);
 	return ret;

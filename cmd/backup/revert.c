@@ -153,9 +153,11 @@ static void print_hints(const struct revert *revert, bool dry_run)
 			stderr,
 			"this %s the last revert; to go further back instead, repeat it with --earlier\n",
 			dry_run ? "would undo" : "has undone");
-	else if (!options->at_ns && !options->snapshot && !options->missing && !options->to &&
-		 !dry_run)
-		(void)fputs("to go further back, repeat it with --earlier\n", stderr);
+	else if (!options->at_ns && !options->snapshot && !options->to && !dry_run)
+		(void)fputs(options->missing
+				    ? "to bring back what was deleted before that, repeat it\n"
+				    : "to go further back, repeat it with --earlier\n",
+			    stderr);
 	if (makes_a_file_older(revert))
 		(void)fputs(
 			"files get their old times, so `make` takes its outputs for up to date; --touch avoids that\n",
@@ -207,6 +209,10 @@ MUST_CHECK static int open_subject(const struct revert_args *args, struct subjec
 		*ret_path = args->paths[i];
 		r = subject_add(subject, *ret_path, err);
 	}
+	if (r == -ENOTCONN || r == -ECONNABORTED)
+		return reterr_set(
+			err, r,
+			"the daemon of its mount is gone: run `protofs umount`, and mount it again");
 	if (r == 0)
 		*ret_path = NULL;
 	for (size_t i = 0; r == 0 && i < args->excluded.count; i++)

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "admin/history/moment.h"
 #include "admin/target/snapshots.h"
 #include "base/text/text_size.h"
 #include "base/text/utc.h"
@@ -33,19 +34,27 @@ struct listing {
 	uint64_t previous_ns;
 };
 
-/* To --at, a whole second stands for the first snapshot within it. Further ones need their fraction. */
+/*
+ * Each time selects its snapshot in --at. There, a whole second stands for the first one within it that
+ * is no rescue, so the others need their fraction. At a terminal, all are rounded up to microseconds.
+ */
 static void print_row(struct listing *listing, const struct target_snapshot *snapshot)
 {
-	enum { SECOND_NS = 1000000000 };
-	const bool is_first = snapshot->time_ns / SECOND_NS != listing->previous_ns / SECOND_NS;
+	enum { SECOND_NS = 1000000000, MICROSECOND_NS = 1000 };
+	const bool to_terminal = isatty(STDOUT_FILENO);
+	const bool is_first = !moment_names_rescue(snapshot->name) &&
+			      snapshot->time_ns / SECOND_NS != listing->previous_ns / SECOND_NS;
 	char time[TIME_SPEC_SIZE], size[TEXT_SIZE_LENGTH];
 
 	if (!listing->print.any)
-		(void)printf("%-20s  %10s  %-8s  NAME\n", "CREATED", "EXCLUSIVE", "BY");
+		(void)printf("%-*s  %10s  %-8s  NAME\n", to_terminal ? 26 : 20, "CREATED",
+			     "EXCLUSIVE", "BY");
 	listing->print.any = true;
-	listing->previous_ns = snapshot->time_ns;
-	if (isatty(STDOUT_FILENO))
-		(void)printf("%-20s", time_spec_format(snapshot->time_ns, is_first ? 0 : 9, time));
+	if (is_first)
+		listing->previous_ns = snapshot->time_ns;
+	if (to_terminal)
+		(void)fputs(time_spec_format(snapshot->time_ns + MICROSECOND_NS - 1, 6, time),
+			    stdout);
 	else
 		(void)printf(is_first ? "%.19sZ" : "%s", utc_format(snapshot->time_ns, time));
 	(void)printf("  %10s  %-8s  ", text_size(snapshot->exclusive, size),

@@ -400,7 +400,7 @@ def test_a_backup_that_fails_still_is_the_older_one():
 
 def documented_recipe(store, mnt):
     """The steps of a backup by copy as docs/reference/backups.md prints them, to be typed in STORE.base, where MNT and DIR are."""
-    found = re.search(r"```\n(cat MNT/roots/current > .*?)```", read_text(f"{CHECKOUT}/docs/reference/backups.md"), re.S)
+    found = re.search(r"```\n(cat MNT/\.protofs/roots/current > .*?)```", read_text(f"{CHECKOUT}/docs/reference/backups.md"), re.S)
     check(found, "docs/reference/backups.md has no recipe")
     steps = found[1].strip().split("\n")
     check_eq(len(steps), 3, "steps of the recipe")

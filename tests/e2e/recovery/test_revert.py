@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from lib import Store, acl, at_terminal, let_time_pass, need, protofs, read, refused, run, shell, wait_for, write
+from lib import PROTOFS, Store, acl, at_terminal, let_time_pass, need, protofs, read, refused, run, shell, wait_for, write
 from revert_lib import ACCESS, DEFAULT, NOBODY, Tester, describe
 from wall_clock import WallClock
 
@@ -112,6 +112,61 @@ def test_a_mistake_is_undone_from_its_start(created, mistake, paths):
     # On a busy machine, the steps of the mistake may have been far enough apart to count as separate.
     assert texts(created, "src/3.c") == ["good"]
     assert times[-1] - times[0] > 0.2 or texts(created, "src/1.c", "src/2.c") == ["good"] * 2
+    assert sorted(os.listdir(created / "src"))[-1] == "3.c"
+
+
+@pytest.mark.parametrize("mistake", ["git reset -q --hard", "git checkout -q .", "rm f; git status"])
+def test_the_bookkeeping_of_git_is_no_version(created, mistake):
+    shell("git init -q p; cd p; echo 1 >f; git add f; git -c user.name=a -c user.email=a@example.com commit -qm1; echo 2 >f", cwd=created)
+    let_time_pass(1.1, "the work to be a second old")
+    shell(mistake, cwd=created / "p")
+    let_time_pass(1.1, "git's index to be a second old")
+    shell("touch .git/index.lock; cat .git/index >.git/index.lock; mv .git/index.lock .git/index", cwd=created / "p")
+    revert(created, "p")
+    assert shell("git add f && git status -s && cat f", cwd=created / "p").out == "M  f\n2\n"
+
+
+def test_the_files_of_an_editor_are_no_version(created):
+    shell("mkdir d; echo good >d/a; echo state >d/.a.swp", cwd=created)
+    let_time_pass(1.1, "the work to be a second old")
+    shell("touch 4913; rm 4913; mv a a~; echo bad >a; rm a~", cwd=created / "d")
+    let_time_pass(1.1, "the session to go on")
+    os.unlink(created / "d/.a.swp")
+    assert revert(created, "d") == ["M d/a"] and texts(created, "d/a") == ["good"]
+
+
+def test_an_undeletion_does_not_lead_its_directory_further_back(created):
+    shell("mkdir d; echo 1 | tee d/a d/notes; mkdir .protofs/snap/old; echo 2 >>d/notes", cwd=created)
+    let_time_pass(1.1, "the work to be a second old")
+    os.unlink(created / "d/a")
+    assert revert(created, "d/a") == ["+ d/a"] and revert(created, "d") == []
+
+
+def test_recovered_files_are_not_deleted_by_a_repeat(mnt):
+    shell("mkdir d; echo 1 >d/a; mkdir .protofs/snap/s; rm d/a", cwd=mnt)
+    assert revert(mnt, "d") == ["+ d/a"] and revert(mnt, "d") == []
+
+
+def test_a_database_goes_back_by_one_commit_at_a_time(created):
+    for statement in "create table t(v)", *["insert into t values (1)"] * 3, "delete from t":
+        run(["sqlite3", created / "db", statement])
+        let_time_pass(0.03, "a tick of the clock")
+    revert(created, "db")
+    assert rows(created / "db") == 3
+    for count in 2, 1:
+        revert(created, "db", "--earlier")
+        assert rows(created / "db") == count
+
+
+def test_a_deleted_working_directory_returns(created):
+    shell(f"mkdir d; echo 1 >d/f; cd d; rm -r ../d; {PROTOFS} revert .", cwd=created)
+    assert texts(created, "d/f") == ["1"]
+
+
+def test_what_the_user_may_have_meant_is_suggested(mnt):
+    os.symlink("target", mnt / "link")
+    refused("revert", mnt / "link", says=["symbolic link"])
+    refused("revert", mnt / "*.c", says=["--missing"])
 
 
 def test_separate_edits_are_undone_separately(created):
@@ -317,6 +372,13 @@ def test_links_outside_change_too(mnt):
     assert revert(mnt, "x", "-s", "good") == []
 
 
+def test_a_missing_link_shares_the_file_of_an_earlier_revert(mnt):
+    shell("mkdir d; echo 1 >d/f; ln d/f d/g; mkdir .protofs/snap/s; rm -r d", cwd=mnt)
+    revert(mnt, "d")
+    os.unlink(mnt / "d/g")
+    assert revert(mnt, "d", "-s", "s", "--missing") == ["+ d/g"] and os.path.samefile(mnt / "d/f", mnt / "d/g")
+
+
 def test_a_split_of_links_is_reported(mnt):
     shell("echo good >f; ln f g; mkdir .protofs/snap/good; rm f", cwd=mnt)
     assert "no longer shares" in protofs("revert", mnt / "f").err and revert(mnt, "f", "-s", "good") == []
@@ -429,6 +491,13 @@ def test_every_listed_time_selects_its_state(mnt, monkeypatch):
         assert len(found) == 5
         for time, name in found:
             assert json.loads(protofs("revert", mnt / "file", "--at", time, "-n", "--json").out)["snapshot"] == name
+
+
+def test_a_time_of_modification_selects_its_version(mnt):
+    for day in "123":
+        shell(f"echo {day} >f; touch -d '2020-01-0{day} 12:00:00.5Z' f; mkdir .protofs/snap/{day}", cwd=mnt)
+    assert "2020-01-02T12:00:00Z" in protofs("history", mnt / "f").out
+    assert revert(mnt, "f", "--at=2020-01-02T12:00:00Z") == ["M f"] and texts(mnt, "f") == ["2"]
 
 
 def test_history_says_what_differs(mnt):
