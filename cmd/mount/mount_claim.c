@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/model/errors.h"
 #include "base/thread/backoff.h"
 #include "cmd/maintenance/fsck.h"
 #include "daemon/state/notify.h"
@@ -129,7 +130,7 @@ static int repair(void *arg, struct reterr *err)
 	r = settings_pin(settings, mount->store, err);
 	if (r == 0)
 		r = acquire_replace(&how, ACQUIRE_UNUSABLE, err);
-	return r == -EUSERS ? 1 : r;
+	return r == -ERR_BUCKET_HELD ? 1 : r;
 }
 
 /* False for a store that names another bucket, and for a directory that never was a store. */
@@ -182,13 +183,13 @@ int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *
 		const uint64_t left_ms = time_left_ms(mount);
 		if (r == 0)
 			return 0;
-		if ((r != -EUSERS && !store_attach_is_outage(r)) || left_ms == 0)
+		if ((r != -ERR_BUCKET_HELD && !store_attach_is_outage(r)) || left_ms == 0)
 			return reterr_set(err, r, "%s", store_why(&why, r));
 		/* A holder stops just before it releases, so only a state that lasts is news. */
 		const bool is_news = strcmp(why.text, told.text) != 0 &&
 				     strcmp(why.text, seen.text) == 0;
 		seen = why;
-		if (r != told.code || (r == -EUSERS && is_news) ||
+		if (r != told.code || (r == -ERR_BUCKET_HELD && is_news) ||
 		    clock_now_ms() - told_ms >= REMIND_MS) {
 			(void)reterr_set(&told, r, "%s", store_why(&why, r));
 			told_ms = clock_now_ms();
