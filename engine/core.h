@@ -23,10 +23,10 @@
 #include "engine/meta/journal.h"
 #include "engine/meta/superblock.h"
 #include "engine/part/format.h"
+#include "engine/part/open_part.h"
 #include "engine/part/page_cache.h"
 #include "engine/part/pool.h"
 #include "engine/part/sealed.h"
-#include "engine/part/wal.h"
 #include "engine/read/frame_marks.h"
 #include "engine/recovery/points.h"
 #include "engine/remote/shed.h"
@@ -59,14 +59,14 @@ enum {
 enum { ENGINE_READ_HEAL = 1 << 18 };
 
 /*
- * One file of a segment. Reference-counted. START, *WAL and *SEALED are immutable, except as wal.h
+ * One file of a segment. Reference-counted. START, *OPEN_PART and *SEALED are immutable, except as open_part.h
  * describes.
  */
 struct part {
 	atomic_uint refs;
 	uint64_t start;
-	uint64_t end;    /* once ended; the open part ends at the segment's length */
-	struct wal *wal; /* open, or ended and not sealed yet; owned */
+	uint64_t end;                /* once ended; the open part ends at the segment's length */
+	struct open_part *open_part; /* open, or ended and not sealed yet; owned */
 	_Atomic enum engine_location location; /* never changes to or from ABSENT */
 	atomic_bool copy_reported;             /* a read from another copy has been reported */
 	atomic_ullong used_ns;                 /* when it was last read, or sealed */
@@ -128,9 +128,9 @@ struct engine_segment {
 
 	/* See segment_state.h, whose functions alone change these five. */
 	enum segment_state state;
-	enum open_part_state open_part;
-	struct wal *wal; /* the last part's, while it is open; owned by that part */
-	unsigned claims; /* enum segment_claim */
+	enum open_part_state open_state;
+	struct open_part *open_part; /* the last part's, while it is open; owned by that part */
+	unsigned claims;             /* enum segment_claim */
 	struct commit_waiter *commit_queue; /* threads waiting for a commit */
 
 	/* These facts are independent of the state and of each other. Only REGISTERED ever becomes false again. */
@@ -211,7 +211,7 @@ struct engine {
 	const struct clock *clock;
 	struct superblock superblock; /* its writer has the current feature bits and identity */
 	struct part_geometry geometry;
-	uint64_t window; /* see struct wal_origin */
+	uint64_t window; /* see struct open_part_origin */
 	struct open_facts opened;
 	struct journal *journal; /* one caller at a time */
 
@@ -354,10 +354,11 @@ void segment_purge(struct engine_segment *segment);
 
 /* ---- part.c: the parts of a segment --------------------------------------------------------- */
 
-MUST_CHECK int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret);
+MUST_CHECK int part_new(uint64_t start, uint64_t end, struct open_part *open_part,
+			struct part **ret);
 MUST_CHECK int part_new_absent(uint64_t length, struct part **ret);
 void part_ref(struct part *part);
-void part_unref(struct part *part); /* frees the WAL with the last reference; accepts NULL */
+void part_unref(struct part *part); /* frees the open part with the last reference; accepts NULL */
 /* Segment locked: appends to the segment's parts; takes over the reference. */
 MUST_CHECK int segment_push_part(struct engine_segment *segment, struct part *part);
 /* Segment locked: the bytes in its absent parts. */
@@ -437,8 +438,8 @@ void recover_roots_restore(struct engine *e);
  */
 MUST_CHECK int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_appending,
 			      struct reterr *err);
-/* Segment locked, which it drops: checkpoints the intent log of WAL; see wal_checkpoint_claim(). */
-MUST_CHECK int segment_checkpoint(struct engine_segment *segment, struct wal *wal);
+/* Segment locked, which it drops: checkpoints the intent log of OPEN_PART; see open_part_checkpoint_claim(). */
+MUST_CHECK int segment_checkpoint(struct engine_segment *segment, struct open_part *open_part);
 /* No lock held: the same for the open part, if it is due or IS_IDLE. A failed write poisons it. */
 void segment_checkpoint_open(struct engine_segment *segment, bool is_idle);
 /* Writes back one slice ahead of its commit. Returns whether there was one. No lock held. */
@@ -512,7 +513,7 @@ MUST_CHECK int segment_frames_behind(struct engine_segment *segment, const struc
  * Indexes the frames that the open part took over from the poisoned OLD. No lock held, owns
  * APPENDING.
  */
-void segment_note_frames(struct engine_segment *segment, const struct wal *old);
+void segment_note_frames(struct engine_segment *segment, const struct open_part *old);
 
 /* ---- missing.c: sealed parts whose files are gone ----------------------------------------------- */
 

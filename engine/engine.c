@@ -180,7 +180,7 @@ static int engine_new(struct disk *disk, const struct engine_options *options, s
 							       : IDLE_SEAL_MS_DEFAULT;
 	o->cache_size_max = o->cache_size_max ? o->cache_size_max : CACHE_SIZE_DEFAULT;
 	atomic_store(&e->limit.bytes, o->disk_max);
-	e->window = o->disk_max ? wal_window(o->disk_max) : WAL_WINDOW;
+	e->window = o->disk_max ? open_part_window(o->disk_max) : OPEN_PART_WINDOW;
 	e->clock = o->clock ? o->clock : clock_system();
 	e->opened.time_ns = e->clock->wall_ns(e->clock);
 	init_locks(e);

@@ -116,7 +116,7 @@ static bool needs_table(struct engine_segment *segment, const struct part *part,
 	struct sealed *sealed;
 
 	/* A new index would lack the frames after a lost header. */
-	if (part->wal || part->location != ENGINE_LOCAL ||
+	if (part->open_part || part->location != ENGINE_LOCAL ||
 	    damage_find(segment, ENGINE_DAMAGE_LOST, part->start, part->end, NULL))
 		return false;
 	const int r = sealed_open(segment_engine(segment)->disk, &segment->uuid, part->start, false,
@@ -151,7 +151,7 @@ uint64_t damage_heal_table(struct engine_segment *segment, uint64_t start)
 	h.part = segment_part_at(segment, start);
 	struct part *before = start > 0 ? segment_part_at(segment, start - 1) : NULL;
 	segment_unlock(segment);
-	if (h.part && h.part->start == start && (start == 0 || (before && !before->wal)) &&
+	if (h.part && h.part->start == start && (start == 0 || (before && !before->open_part)) &&
 	    needs_table(segment, h.part, &why)) {
 		atomic_store(&segment->table_failed, true);
 		healed = rebuild(&h, before) == 0;

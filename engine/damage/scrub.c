@@ -23,7 +23,7 @@ static bool chunks_at(struct engine_segment *segment, uint64_t from, uint64_t to
 	segment_lock(segment);
 	struct part *part = segment_part_at(segment, from);
 	const uint64_t start = part ? part->start : 0;
-	const bool ended = part && (!part->wal || part->wal != segment->wal);
+	const bool ended = part && (!part->open_part || part->open_part != segment->open_part);
 	const uint64_t end = ended && part->end < segment->durable ? part->end : segment->durable;
 	ret->remote = part && part->location != ENGINE_LOCAL;
 	segment_unlock(segment);

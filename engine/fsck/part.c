@@ -10,10 +10,10 @@
 #include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/block_sums.h"
+#include "engine/part/open_part.h"
 #include "engine/part/remains.h"
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
-#include "engine/part/wal.h"
 
 /* ---- Chunks ---------------------------------------------------------------------------------- */
 
@@ -468,13 +468,13 @@ int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t sta
 
 /*
  * Measures the unacknowledged data after the last commit. It need not have a table entry, but it
- * lies within WAL_PENDING_MAX.
+ * lies within OPEN_PART_PENDING_MAX.
  */
 static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 {
 	enum { PIECE = 64 << 10 };
 	uint8_t *piece = malloc(PIECE);
-	const uint64_t end = min_u64(scan->length + WAL_PENDING_MAX,
+	const uint64_t end = min_u64(scan->length + OPEN_PART_PENDING_MAX,
 				     scan->has_intent ? intent_start(&scan->geometry)
 						      : scan->geometry.data_size);
 	int r = piece ? 0 : -ENOMEM;

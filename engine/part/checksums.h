@@ -1,5 +1,5 @@
 /*
- * A part's checksums, computed as it is written (wal.c) or reread (seal.c): XXH3-128 of each 64 KiB
+ * A part's checksums, computed as it is written (open_part.c) or reread (seal.c): XXH3-128 of each 64 KiB
  * page, and of each MiB of the segment that ends in the part.
  *
  * The arrays never move, so readers may use completed entries while the one writer appends.

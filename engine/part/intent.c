@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/le.h"
-#include "engine/part/wal_blocks.h"
+#include "engine/part/open_part_blocks.h"
 
 uint64_t intent_cell_size(const struct part_geometry *geometry)
 {
@@ -70,8 +70,8 @@ int intent_replay(const struct intent_map *map, struct disk_file *file, uint64_t
 
 	/* In whole blocks, because a partial write fails on an unreadable one. */
 	for (unsigned i = 0; i < map->count; i++) {
-		const uint64_t from = wal_block_floor(map->extents[i].from);
-		const size_t size = (size_t)(wal_block_ceil(map->extents[i].to) - from);
+		const uint64_t from = open_part_block_floor(map->extents[i].from);
+		const size_t size = (size_t)(open_part_block_ceil(map->extents[i].to) - from);
 		size_t got;
 
 		int r = disk_read_around(file, blocks, size, from, &got, NULL);

@@ -92,29 +92,29 @@ static int walk_frames(struct walk *walk, uint64_t offset, uint64_t end, uint64_
 }
 
 /* Segment locked: the first frame that starts in the page of FROM or a later page. */
-static bool wal_first_frame(const struct wal *wal, uint64_t from, uint64_t *ret)
+static bool open_part_first_frame(const struct open_part *open_part, uint64_t from, uint64_t *ret)
 {
-	uint64_t page = from > wal->start ? (from - wal->start) / PART_PAGE_SIZE : 0;
-	uint64_t pages = (wal->accepted + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE;
+	uint64_t page = from > open_part->start ? (from - open_part->start) / PART_PAGE_SIZE : 0;
+	uint64_t pages = (open_part->accepted + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE;
 
 	for (; page < pages; page++) {
-		if (wal->first[page] == INDEX_NO_FRAME)
+		if (open_part->first[page] == INDEX_NO_FRAME)
 			continue;
-		*ret = wal->start + wal->first[page] - INDEX_BIAS;
+		*ret = open_part->start + open_part->first[page] - INDEX_BIAS;
 		return true;
 	}
 	return false;
 }
 
 /* Frames of a part that is not sealed, whose headers end before END. */
-static int wal_frames(struct walk *walk, struct part *part, uint64_t end, uint64_t from,
-		      struct engine_frame *frames, size_t count, size_t *ret)
+static int open_part_frames(struct walk *walk, struct part *part, uint64_t end, uint64_t from,
+			    struct engine_frame *frames, size_t count, size_t *ret)
 {
 	uint64_t offset;
 
 	*ret = 0;
 	segment_lock(walk->segment);
-	bool any = wal_first_frame(part->wal, from, &offset);
+	bool any = open_part_first_frame(part->open_part, from, &offset);
 	segment_unlock(walk->segment);
 	return any ? walk_frames(walk, offset, end, from, frames, count, ret) : 0;
 }
@@ -124,8 +124,8 @@ static int part_frames(struct walk *walk, struct part *part, uint64_t end, uint6
 {
 	struct sealed *sealed;
 
-	if (part->wal)
-		return wal_frames(walk, part, end, from, frames, count, ret);
+	if (part->open_part)
+		return open_part_frames(walk, part, end, from, frames, count, ret);
 	int r = part_acquire_sealed(walk->e, &walk->segment->uuid, part, NULL, &sealed);
 	if (r < 0)
 		return r;
@@ -147,7 +147,9 @@ static struct part *part_from(struct engine_segment *segment, uint64_t from, siz
 	if (segment->state != SEGMENT_REMOVED && i + at < segment->part_count) {
 		found = segment->parts[i + at];
 		part_ref(found);
-		*ret_end = found->wal && found->wal == segment->wal ? segment->length : found->end;
+		*ret_end = found->open_part && found->open_part == segment->open_part
+				   ? segment->length
+				   : found->end;
 	}
 	segment_unlock(segment);
 	return found;
@@ -459,37 +461,37 @@ int engine_frame_size_at(struct engine *e, struct engine_segment *segment, uint6
 	return find_frame(segment, stored_frame_size_at, offset, ret);
 }
 
-/* Segment locked: a frame of WAL from which one can walk to the first header that ends after END. */
-static bool wal_frame_before(const struct wal *wal, uint64_t end, uint64_t *ret)
+/* Segment locked: a frame of OPEN_PART from which one can walk to the first header that ends after END. */
+static bool open_part_frame_before(const struct open_part *open_part, uint64_t end, uint64_t *ret)
 {
-	for (uint64_t page = (end - wal->start) / PART_PAGE_SIZE + 1; page-- > 0;) {
-		if (page >= wal->geometry.data_size / PART_PAGE_SIZE ||
-		    wal->first[page] == INDEX_NO_FRAME)
+	for (uint64_t page = (end - open_part->start) / PART_PAGE_SIZE + 1; page-- > 0;) {
+		if (page >= open_part->geometry.data_size / PART_PAGE_SIZE ||
+		    open_part->first[page] == INDEX_NO_FRAME)
 			continue;
-		*ret = wal->start + wal->first[page] - INDEX_BIAS;
+		*ret = open_part->start + open_part->first[page] - INDEX_BIAS;
 		if (*ret <= end)
 			return true;
 	}
-	return wal_first_frame(wal, end, ret);
+	return open_part_first_frame(open_part, end, ret);
 }
 
-void segment_note_frames(struct engine_segment *segment, const struct wal *old)
+void segment_note_frames(struct engine_segment *segment, const struct open_part *old)
 {
 	struct walk walk = {.e = segment_engine(segment), .segment = segment};
 	uint64_t at, size;
 	uint8_t format;
 
 	segment_lock(segment);
-	struct wal *wal = segment->wal;
+	struct open_part *open_part = segment->open_part;
 	uint64_t length = segment->length;
-	bool any = wal_frame_before(old, wal->start, &at);
+	bool any = open_part_frame_before(old, open_part->start, &at);
 	segment_unlock(segment);
 	while (any && at + ENGINE_FRAME_HEADER_SIZE <= length) {
 		if (walk_header(&walk, at, &size, &format) < 0)
 			return; /* end of frames, or unreadable; sealing reindexes */
-		if (at + ENGINE_FRAME_HEADER_SIZE > wal->start) {
+		if (at + ENGINE_FRAME_HEADER_SIZE > open_part->start) {
 			segment_lock(segment);
-			wal_note_frame(wal, at, size);
+			open_part_note_frame(open_part, at, size);
 			segment_unlock(segment);
 		}
 		at += ENGINE_FRAME_HEADER_SIZE + size;
@@ -553,7 +555,7 @@ int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 
 	frame_scan_init(&scan, 0, 0, NULL);
 	if (!known && part) {
-		invariant(!part->wal && part->location != ENGINE_ABSENT);
+		invariant(!part->open_part && part->location != ENGINE_ABSENT);
 		r = part_acquire_sealed(e, &segment->uuid, part, err, &sealed);
 		if (r == 0) {
 			r = segment_frames_behind(segment, sealed, last, &scan, err);

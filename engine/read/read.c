@@ -30,7 +30,7 @@ _Static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "engine.h exports t
 struct source {
 	struct engine_segment *segment;
 	struct part *part;     /* referenced */
-	struct sealed *sealed; /* NULL: the part's WAL, or an absent part */
+	struct sealed *sealed; /* NULL: the part's open part, or an absent part */
 	bool remote;           /* the bytes come from the reader */
 	bool unverified;       /* ... which may leave their verification to the part's table */
 	uint64_t readable;     /* length of the part's prefix that this source serves */
@@ -41,7 +41,7 @@ static int page_checksum(const struct source *source, uint64_t page, struct hash
 {
 	if (source->sealed)
 		return sealed_page_checksum(source->sealed, page, ret);
-	*ret = source->part->wal->sums->pages[page];
+	*ret = source->part->open_part->sums->pages[page];
 	return 0;
 }
 
@@ -65,11 +65,11 @@ static int damaged(const struct source *source, uint64_t page, const char *what,
 static int read_local(const struct source *source, uint8_t *data, size_t size, uint64_t first,
 		      struct reterr *err)
 {
-	const struct wal *wal = source->part->wal;
+	const struct open_part *open_part = source->part->open_part;
 	const uint64_t at = first * PART_PAGE_SIZE;
 
 	int r = source->sealed ? disk_read_full(source->sealed->data, data, size, at)
-			       : intent_read(&wal->logged, wal->file, data, size, at);
+			       : intent_read(&open_part->logged, open_part->file, data, size, at);
 	if (r == -ENODATA)
 		return damaged(source, first, "are missing: the part is too short", err);
 	if (r < 0) {
@@ -175,7 +175,7 @@ static void record_page(const struct source *source, uint64_t page, bool intact)
 	const uint64_t to = from + page_size(source, page);
 
 	/* The checksums of a part with gaps do not prove that a page is intact. */
-	if (intact && source->part->wal && source->part->wal->gaps.count > 0)
+	if (intact && source->part->open_part && source->part->open_part->gaps.count > 0)
 		return;
 	if (intact)
 		damage_set_intact(source->segment, from, to);
@@ -348,7 +348,7 @@ static bool has_block_sums(const struct source *source, uint64_t end)
 	if (end > source->readable - source->readable % PART_PAGE_SIZE)
 		return false;
 	return source->sealed ? source->sealed->blocks != NULL
-			      : source->part->wal->sums->blocks != NULL;
+			      : source->part->open_part->sums->blocks != NULL;
 }
 
 /* Whether a read should take only its blocks. Reads near each other gain more from the cache. */
@@ -370,7 +370,8 @@ static bool wants_blocks(const struct source *source, uint64_t offset, size_t si
 /* Reads and verifies the blocks of a range. On false, the caller reads whole pages to find out why. */
 static bool read_blocks(const struct source *source, uint64_t offset, uint8_t *data, size_t size)
 {
-	struct disk_file *file = source->sealed ? source->sealed->data : source->part->wal->file;
+	struct disk_file *file = source->sealed ? source->sealed->data
+						: source->part->open_part->file;
 	const uint64_t first = offset / DISK_BLOCK_SIZE;
 	const size_t skip = (size_t)(offset % DISK_BLOCK_SIZE);
 	const size_t count = (skip + size + DISK_BLOCK_SIZE - 1) / DISK_BLOCK_SIZE;
@@ -384,10 +385,10 @@ static bool read_blocks(const struct source *source, uint64_t offset, uint8_t *d
 		const uint8_t *at = blocks + done * DISK_BLOCK_SIZE;
 		some = PAGE_BLOCKS - (size_t)((first + done) % PAGE_BLOCKS);
 		some = some < count - done ? some : count - done;
-		intact =
-			source->sealed
-				? block_sums_match_sealed(source->sealed, first + done, some, at)
-				: block_sums_match(source->part->wal->sums, first + done, some, at);
+		intact = source->sealed
+				 ? block_sums_match_sealed(source->sealed, first + done, some, at)
+				 : block_sums_match(source->part->open_part->sums, first + done,
+						    some, at);
 	}
 	if (intact)
 		memcpy(data, blocks + skip, size);
@@ -456,20 +457,22 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 	struct part *part = segment_part_at(segment, offset);
 	if (!part)
 		return -EBADMSG;
-	uint64_t end = part->wal && part->wal == segment->wal ? segment->length : part->end;
+	uint64_t end = part->open_part && part->open_part == segment->open_part ? segment->length
+										: part->end;
 	uint64_t at = offset - part->start;
 
 	*source = (struct source){
 		.segment = segment, .part = part, .readable = end - part->start, .flags = flags};
-	if (!part->wal)
+	if (!part->open_part)
 		return 0;
-	if (at < (flags & ENGINE_READ_DISK ? part->wal->buffered : wal_memory_start(part->wal))) {
+	if (at < (flags & ENGINE_READ_DISK ? part->open_part->buffered
+					   : open_part_memory_start(part->open_part))) {
 		/* Whole pages only: the last one is still in memory. */
-		source->readable = part->wal->buffered;
+		source->readable = part->open_part->buffered;
 		return 0;
 	}
 	size_t piece = end - offset < size ? (size_t)(end - offset) : size;
-	wal_copy(part->wal, data, piece, at);
+	open_part_copy(part->open_part, data, piece, at);
 	part_unref(part);
 	*ret_copied = piece;
 	return 0;
@@ -509,7 +512,7 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	struct part *part = source->part;
 	int r = 0;
 
-	if (!part->wal && part->location != ENGINE_ABSENT) {
+	if (!part->open_part && part->location != ENGINE_ABSENT) {
 		struct reterr why = {0};
 		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
 		if ((r == -EBADMSG || r == -EIO) && segment_parts_are_copies(source->segment)) {
@@ -535,7 +538,7 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	if (source->sealed)
 		part_release_sealed(e, part, source->sealed);
 	/* A scrub must not reorder eviction either. */
-	if (!part->wal && !(source->flags & (ENGINE_READ_UNTOUCHED | ENGINE_READ_DISK)))
+	if (!part->open_part && !(source->flags & (ENGINE_READ_UNTOUCHED | ENGINE_READ_DISK)))
 		atomic_store_explicit(&part->used_ns, e->clock->wall_ns(e->clock),
 				      memory_order_relaxed);
 	return r;
@@ -562,7 +565,7 @@ static struct part *find_gap(struct engine_segment *segment, const struct segmen
 	segment_assert_locked(segment);
 	for (size_t i = 0; segment->state == SEGMENT_DAMAGED && i < segment->part_count; i++) {
 		struct part *part = segment->parts[i];
-		if (part->wal && segment_ranges_find(&part->wal->gaps, range, ret))
+		if (part->open_part && segment_ranges_find(&part->open_part->gaps, range, ret))
 			return part;
 	}
 	return NULL;
@@ -700,7 +703,8 @@ int engine_read(struct engine *e, struct engine_segment *segment, void *data, si
 /* FROM and TO are offsets in the part. */
 static void read_ahead_source(const struct source *source, uint64_t from, uint64_t to)
 {
-	struct disk_file *file = source->sealed ? source->sealed->data : source->part->wal->file;
+	struct disk_file *file = source->sealed ? source->sealed->data
+						: source->part->open_part->file;
 	const uint64_t unit = has_block_sums(source, to) ? DISK_BLOCK_SIZE : PART_PAGE_SIZE;
 
 	from -= from % unit;
@@ -726,7 +730,7 @@ void engine_read_ahead(struct engine_segment *segment, uint64_t from, uint64_t t
 		if (!found)
 			return;
 		struct part *part = source.part;
-		if (part->wal ||
+		if (part->open_part ||
 		    (part->location != ENGINE_ABSENT &&
 		     part_acquire_sealed(e, &segment->uuid, part, NULL, &source.sealed) == 0))
 			read_ahead_source(&source, from - part->start, to - part->start);

@@ -41,8 +41,8 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 	int r = 0;
 	if (part->location == ENGINE_ABSENT) {
 		r = computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
-	} else if (part->wal) {
-		*ret = part->wal->sums->mibs[mib - part->wal->sums->mib_first];
+	} else if (part->open_part) {
+		*ret = part->open_part->sums->mibs[mib - part->open_part->sums->mib_first];
 	} else {
 		r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
 		if (r == 0) {

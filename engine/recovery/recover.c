@@ -21,13 +21,13 @@
 /* ---- One segment ---------------------------------------------------------------------------- */
 
 /* Adds a part to the segment. Recovery is single-threaded, but locking is cheap. */
-static int adopt(struct engine_segment *segment, uint64_t start, uint64_t end, struct wal *wal,
-		 bool remote)
+static int adopt(struct engine_segment *segment, uint64_t start, uint64_t end,
+		 struct open_part *open_part, bool remote)
 {
 	struct part *part;
-	int r = part_new(start, end, wal, &part);
+	int r = part_new(start, end, open_part, &part);
 	if (r < 0) {
-		wal_free(wal);
+		open_part_free(open_part);
 		return r;
 	}
 	part->location = remote ? ENGINE_EVICTED : ENGINE_LOCAL;
@@ -40,7 +40,7 @@ static int adopt(struct engine_segment *segment, uint64_t start, uint64_t end, s
 		segment->remote += end - start;
 		segment->flags |= CATALOGUE_REMOTE;
 	}
-	if (r == 0 && !wal)
+	if (r == 0 && !open_part)
 		segment->sealed = end;
 	segment_unlock(segment);
 	if (r < 0)
@@ -109,7 +109,7 @@ static int recover_part(struct engine_segment *segment, const struct part_found 
 	struct sealed *sealed;
 	struct reterr err = {0};
 	uint8_t *head;
-	struct wal *wal;
+	struct open_part *open_part;
 
 	int r = sealed_open(e->disk, &segment->uuid, start, false, &err, &sealed);
 	if (r == 0) {
@@ -134,17 +134,18 @@ static int recover_part(struct engine_segment *segment, const struct part_found 
 	/* File data is read by offset, so corruption stays local. A member has its peers for that. */
 	const bool pass_gaps = segment->class == ENGINE_CLASS_TREE_DATA &&
 			       e->options.member == ENGINE_ALONE;
-	r = wal_recover(e->disk, e->pool, &scan, head, pass_gaps, &segment->frames, &wal);
+	r = open_part_recover(e->disk, e->pool, &scan, head, pass_gaps, &segment->frames,
+			      &open_part);
 	free(head);
 	if (r == -EIO)
 		return damage_at(segment, start, "the part cannot be read");
 	if (r < 0)
 		return r;
-	note_gaps(segment, &wal->gaps);
+	note_gaps(segment, &open_part->gaps);
 	if (scan.length == 0)
-		wal_free(wal); /* never held a byte that was acknowledged */
+		open_part_free(open_part); /* never held a byte that was acknowledged */
 	else
-		r = adopt(segment, start, start + scan.length, wal, false);
+		r = adopt(segment, start, start + scan.length, open_part, false);
 	if (r < 0)
 		return r;
 	if (scan.damaged)
@@ -257,7 +258,7 @@ static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 	}
 	for (size_t i = 0; i < segment->part_count; i++) {
 		const struct part *part = segment->parts[i];
-		if (part->wal)
+		if (part->open_part)
 			continue;
 		r = seal_cut(segment_engine(segment)->disk, &segment->uuid, part->start,
 			     part->end - part->start, err);

@@ -93,7 +93,7 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 		return reterr_set(err, -EBUSY, "segment %s is still being imported", text);
 	if (engine_is_resident(segment))
 		return reterr_set(err, -EBUSY, "segment %s holds metadata", text);
-	if (part->wal)
+	if (part->open_part)
 		return reterr_set(err, -EBUSY, "segment %s: the part is not sealed yet", text);
 	if (survey_keeps(segment_engine(segment), part))
 		return reterr_set(err, -EBUSY, "segment %s: the part may hold pinned files", text);
@@ -384,11 +384,12 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 /* Segment locked: how much of the open part would be evictable if it were sealed now. */
 static uint64_t open_surplus(const struct engine_segment *segment)
 {
-	const struct wal *wal = segment->open_part == OPEN_PART_FAILED ? NULL : segment->wal;
-	uint64_t needed = wal ? needed_from(segment, segment->durable) : 0;
+	const struct open_part *open_part =
+		segment->open_state == OPEN_PART_FAILED ? NULL : segment->open_part;
+	uint64_t needed = open_part ? needed_from(segment, segment->durable) : 0;
 
 	segment_assert_locked(segment);
-	return wal && needed > wal->start ? needed - wal->start : 0;
+	return open_part && needed > open_part->start ? needed - open_part->start : 0;
 }
 
 int engine_seal_large(struct engine *e, struct reterr *err)
@@ -441,7 +442,7 @@ int segment_restore_markers(struct engine_segment *segment, struct reterr *err)
 	size_t at = segment->part_count;
 	/* The tail before an unsealed part is local. */
 	const bool may_lack = segment->flags & CATALOGUE_REMOTE && at > 0 &&
-			      !segment->parts[at - 1]->wal &&
+			      !segment->parts[at - 1]->open_part &&
 			      segment_engine(segment)->options.member != ENGINE_WRITER;
 	if (may_lack)
 		segment_take(segment, SEGMENT_SEALING); /* an eviction may be under way */

@@ -28,7 +28,7 @@ static struct part *sealed_part_at(struct engine_segment *segment, uint64_t offs
 	segment_lock(segment);
 	struct part *part = offset < segment->sealed ? segment_part_at(segment, offset) : NULL;
 	segment_unlock(segment);
-	if (!part || (!part->wal && part->location != ENGINE_ABSENT))
+	if (!part || (!part->open_part && part->location != ENGINE_ABSENT))
 		return part;
 	part_unref(part);
 	return NULL;

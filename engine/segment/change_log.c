@@ -86,7 +86,7 @@ static void count_open(void *arg, struct engine_segment *segment)
 	if (!stats || segment_is_removed(segment))
 		return;
 	stats->bytes_pending += segment->length - segment->durable;
-	stats->open_parts += segment->wal != NULL;
+	stats->open_parts += segment->open_part != NULL;
 }
 
 /* Adds what only open segments have to STATS, which may be NULL. */

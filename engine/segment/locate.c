@@ -16,9 +16,11 @@ int engine_locate(struct engine_segment *segment, uint64_t offset, struct engine
 	if (part)
 		*ret = (struct engine_range){
 			.start = part->start,
-			.end = part->wal && part->wal == segment->wal ? segment->length : part->end,
+			.end = part->open_part && part->open_part == segment->open_part
+				       ? segment->length
+				       : part->end,
 			.location = part->location,
-			.sealed = !part->wal,
+			.sealed = !part->open_part,
 		};
 	else
 		r = exists ? -EBADMSG : -ENOENT;

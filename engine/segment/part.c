@@ -6,7 +6,7 @@
 #include "engine/core.h"
 #include "engine/part/list.h"
 
-int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret)
+int part_new(uint64_t start, uint64_t end, struct open_part *open_part, struct part **ret)
 {
 	struct part *part = calloc(1, sizeof(*part));
 	if (!part)
@@ -14,7 +14,7 @@ int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret)
 	atomic_store(&part->refs, 1);
 	part->start = start;
 	part->end = end;
-	part->wal = wal;
+	part->open_part = open_part;
 	*ret = part;
 	return 0;
 }
@@ -37,7 +37,7 @@ void part_unref(struct part *part)
 {
 	if (!part || atomic_fetch_sub(&part->refs, 1) != 1)
 		return;
-	wal_free(part->wal);
+	open_part_free(part->open_part);
 	invariant(!part->sealed);
 	if (part->on_close)
 		part->on_close(part->awaited_by);
@@ -172,7 +172,7 @@ struct part *segment_part_at(struct engine_segment *segment, uint64_t offset)
 	if (low == 0)
 		return NULL;
 	struct part *part = segment->parts[low - 1];
-	if (part->wal != segment->wal || !part->wal) {
+	if (part->open_part != segment->open_part || !part->open_part) {
 		if (offset >= part->end)
 			return NULL;
 	}

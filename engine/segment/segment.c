@@ -9,8 +9,9 @@ static struct catalogue_record record_of(struct engine_segment *segment, enum ca
 	segment_assert_locked(segment);
 	struct part *last = segment->part_count ? segment->parts[segment->part_count - 1] : NULL;
 	/* Without an open part an OPEN record announces the next one. */
-	bool announced = state == CATALOGUE_OPEN && !segment->wal;
-	bool begun = state == CATALOGUE_OPEN && segment->wal && segment->wal->durable > 0;
+	bool announced = state == CATALOGUE_OPEN && !segment->open_part;
+	bool begun = state == CATALOGUE_OPEN && segment->open_part &&
+		     segment->open_part->durable > 0;
 	struct catalogue_record record = {
 		.uuid = segment->uuid,
 		.number = engine_segment_number(segment),
@@ -98,8 +99,8 @@ const struct uuid *engine_segment_uuid(const struct engine_segment *segment)
 static uint64_t physical_size(const struct engine_segment *segment)
 {
 	uint64_t size = segment->sealed;
-	if (segment->wal)
-		size += wal_disk_size(segment->wal);
+	if (segment->open_part)
+		size += open_part_disk_size(segment->open_part);
 	else
 		size = segment->length;
 	return size - segment->remote;

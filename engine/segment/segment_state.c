@@ -24,14 +24,14 @@ static bool holds(const struct engine_segment *segment, enum segment_state state
 	switch (state) {
 	case SEGMENT_NEW:
 	case SEGMENT_EMPTIED:
-		return !segment->wal && segment->length == 0;
+		return !segment->open_part && segment->length == 0;
 	case SEGMENT_FOUND:
 	case SEGMENT_REMOVED:
-		return !segment->wal;
+		return !segment->open_part;
 	case SEGMENT_OPEN:
 		return segment->sealed <= segment->durable && segment->durable <= segment->length;
 	case SEGMENT_SEALED:
-		return !segment->wal && segment->sealed == segment->durable &&
+		return !segment->open_part && segment->sealed == segment->durable &&
 		       segment->durable == segment->length;
 	case SEGMENT_DAMAGED:
 		return true;
@@ -106,27 +106,28 @@ enum engine_segment_state segment_public_state(const struct engine_segment *segm
 
 /* ---- The open part -------------------------------------------------------------------------- */
 
-void segment_set_wal(struct engine_segment *segment, struct wal *wal)
+void segment_set_open_part(struct engine_segment *segment, struct open_part *open_part)
 {
-	segment->wal = wal;
+	segment->open_part = open_part;
 	disk_usage_touch(segment);
-	if (segment->open_part != OPEN_PART_FAILED)
-		segment->open_part = wal ? OPEN_PART_OPEN : OPEN_PART_NONE;
+	if (segment->open_state != OPEN_PART_FAILED)
+		segment->open_state = open_part ? OPEN_PART_OPEN : OPEN_PART_NONE;
 }
 
 void segment_poison(struct engine_segment *segment, int result)
 {
 	/* A commit and the slice written ahead of the next one fail together: that counts once. */
-	if (segment->open_part != OPEN_PART_OPEN)
+	if (segment->open_state != OPEN_PART_OPEN)
 		return;
 	if (result != -ENOSPC)
 		segment->poisoned_in_a_row++;
-	segment->open_part = segment->poisoned_in_a_row > 1 ? OPEN_PART_FAILED : OPEN_PART_POISONED;
+	segment->open_state = segment->poisoned_in_a_row > 1 ? OPEN_PART_FAILED
+							     : OPEN_PART_POISONED;
 }
 
 void segment_fail(struct engine_segment *segment)
 {
-	segment->open_part = OPEN_PART_FAILED;
+	segment->open_state = OPEN_PART_FAILED;
 }
 
 /* ---- Claims --------------------------------------------------------------------------------- */
@@ -185,8 +186,8 @@ void segment_release(struct engine_segment *segment, unsigned claims)
 
 static bool can_commit(const struct engine_segment *segment, uint64_t length)
 {
-	return segment->durable < length && segment->open_part == OPEN_PART_OPEN &&
-	       !wal_ahead_in_the_way(segment->wal);
+	return segment->durable < length && segment->open_state == OPEN_PART_OPEN &&
+	       !open_part_ahead_in_the_way(segment->open_part);
 }
 
 void segment_await_commit(struct engine_segment *segment, uint64_t length)

@@ -24,13 +24,13 @@
  *
  * (1) Or OPEN, if its first part could not be made.
  *
- * The last part of a segment takes bytes while it is open. Its own state, where that is the segment's WAL:
+ * The last part of a segment takes bytes while it is open. Its own state, where that is the segment's open part:
  *
  *      NONE --> OPEN <--> POISONED
  *       ^        |            |
  *       +--------+            +----> FAILED
  *
- *   NONE      there is no WAL
+ *   NONE      there is no open part
  *   OPEN      bytes are accepted and committed
  *   POISONED  a write failed, so the part accepts and writes nothing. The next commit moves the
  *             pending bytes to a new part; on a full disk, a later commit retries
@@ -69,7 +69,7 @@
 #include "engine/engine.h"
 
 struct engine_segment;
-struct wal;
+struct open_part;
 
 enum segment_state {
 	SEGMENT_REMOVED,
@@ -114,8 +114,8 @@ void segment_set_full(struct engine_segment *segment);
 /* The state as engine.h exposes it. */
 enum engine_segment_state segment_public_state(const struct engine_segment *segment);
 
-/* WAL is the open part from now on; NULL: there is none. FAILED stays. */
-void segment_set_wal(struct engine_segment *segment, struct wal *wal);
+/* OPEN_PART is the open part from now on; NULL: there is none. FAILED stays. */
+void segment_set_open_part(struct engine_segment *segment, struct open_part *open_part);
 /*
  * Handles a failed write: POISONED, or FAILED if the previous part just failed too. -ENOSPC never
  * leads to FAILED.

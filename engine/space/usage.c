@@ -74,7 +74,7 @@ uint64_t part_measure(struct engine_segment *segment, struct part *part)
 {
 	uint64_t size = atomic_load(&part->sidecar_size);
 
-	if (size || part->location == ENGINE_ABSENT || part->wal)
+	if (size || part->location == ENGINE_ABSENT || part->open_part)
 		return size;
 	const bool remote = part->location != ENGINE_LOCAL;
 	if (remote && segment->class == ENGINE_CLASS_TREE_DATA)
@@ -98,11 +98,11 @@ static bool count_part(struct engine_segment *segment, size_t at, enum usage_kin
 {
 	segment_lock(segment);
 	struct part *part = at < segment->part_count ? segment->parts[at] : NULL;
-	const bool sealed = part && !part->wal;
+	const bool sealed = part && !part->open_part;
 	if (sealed)
 		part_ref(part);
 	else if (part)
-		bytes->of[kind] += wal_disk_size(part->wal);
+		bytes->of[kind] += open_part_disk_size(part->open_part);
 	segment_unlock(segment);
 	if (!sealed)
 		return part != NULL;

@@ -16,18 +16,18 @@
 /* ---- Starting and ending parts --------------------------------------------------------------- */
 
 /* Installs a new open part, which the catalogue already records. */
-static int adopt_new_part(struct engine_segment *segment, struct wal *wal)
+static int adopt_new_part(struct engine_segment *segment, struct open_part *open_part)
 {
 	struct part *part;
-	int r = part_new(wal->start, UINT64_MAX, wal, &part);
+	int r = part_new(open_part->start, UINT64_MAX, open_part, &part);
 	if (r < 0) {
-		wal_free(wal);
+		open_part_free(open_part);
 		return r;
 	}
 	segment_lock(segment);
 	r = segment_push_part(segment, part);
 	if (r == 0) {
-		segment_set_wal(segment, wal);
+		segment_set_open_part(segment, open_part);
 		segment_enter(segment, SEGMENT_OPEN);
 		segment->epoch_raised = true;
 		segment_wake(segment); /* eviction waits for this */
@@ -73,7 +73,7 @@ int segment_prepare_part(struct engine_segment *segment, struct reterr *err)
 static int begin_part(struct engine_segment *segment, struct reterr *err)
 {
 	struct engine *e = segment_engine(segment);
-	struct wal *wal;
+	struct open_part *open_part;
 	uint8_t *head;
 
 	int r = segment_load_parts(segment, err);
@@ -97,18 +97,18 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 	r = segment_read_head(segment, start, &head, err);
 	if (r == 0)
 		r = segment_record(segment, CATALOGUE_OPEN, err);
-	const struct wal_origin origin = {.geometry = &e->geometry,
-					  .segment = &segment->uuid,
-					  .start = start,
-					  .epoch = epoch,
-					  .head = head,
-					  .window = e->window,
-					  .class = segment->class};
+	const struct open_part_origin origin = {.geometry = &e->geometry,
+						.segment = &segment->uuid,
+						.start = start,
+						.epoch = epoch,
+						.head = head,
+						.window = e->window,
+						.class = segment->class};
 	if (r == 0)
-		r = wal_open(e->disk, e->pool, &origin, err, &wal);
+		r = open_part_open(e->disk, e->pool, &origin, err, &open_part);
 	free(head);
 	if (r == 0)
-		r = adopt_new_part(segment, wal);
+		r = adopt_new_part(segment, open_part);
 	if (r < 0)
 		return r;
 	segment_list_open(segment);
@@ -141,15 +141,16 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 	int r = segment_commit(segment, segment->length, true, err);
 	if (r < 0)
 		return r;
-	struct wal *wal = segment->wal;
-	while (wal && (segment_claimed(segment, SEGMENT_COMMITTING) || wal_ahead_busy(wal)))
+	struct open_part *open_part = segment->open_part;
+	while (open_part &&
+	       (segment_claimed(segment, SEGMENT_COMMITTING) || open_part_ahead_busy(open_part)))
 		segment_wait(segment);
-	if (!wal)
+	if (!open_part)
 		return 0;
 	struct part *part = segment->parts[segment->part_count - 1];
 	part->end = segment->length;
-	segment_set_wal(segment, NULL);
-	wal_shrink(wal);
+	segment_set_open_part(segment, NULL);
+	open_part_shrink(open_part);
 	if (part->start == part->end)
 		drop_empty_part(segment);
 	segment_wake(segment);
@@ -167,11 +168,11 @@ static uint64_t frees_so_far(const struct engine *e)
 static int ensure_space_step(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
 	struct engine *e = segment_engine(segment);
-	struct wal *wal = segment->wal;
+	struct open_part *open_part = segment->open_part;
 	int r;
 
 	segment_assert_locked(segment);
-	if (!wal) {
+	if (!open_part) {
 		segment_unlock(segment);
 		r = limit_check(segment, err);
 		if (r == 0)
@@ -179,39 +180,40 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 		segment_lock(segment);
 		return r;
 	}
-	if (segment->open_part == OPEN_PART_POISONED && wal->durable < wal->accepted)
+	if (segment->open_state == OPEN_PART_POISONED && open_part->durable < open_part->accepted)
 		return segment_commit(segment, segment->length, true, err);
-	if (segment->open_part == OPEN_PART_POISONED || !wal_has_space(wal, size) ||
-	    wal->accepted >= limit_part_size(e)) {
+	if (segment->open_state == OPEN_PART_POISONED || !open_part_has_space(open_part, size) ||
+	    open_part->accepted >= limit_part_size(e)) {
 		r = segment_end_part(segment, err);
 		background_seal(e);
 		return r;
 	}
-	if (wal->accepted + size - wal->durable > WAL_PENDING_MAX)
-		return segment_commit(segment, wal->start + wal->durable + 1, true, err);
+	if (open_part->accepted + size - open_part->durable > OPEN_PART_PENDING_MAX)
+		return segment_commit(segment, open_part->start + open_part->durable + 1, true,
+				      err);
 
-	struct wal_reservation space = wal_reservation_for(wal, size);
-	if (space.data > wal->reserved || space.table > wal->table_reserved) {
+	struct open_part_reservation space = open_part_reservation_for(open_part, size);
+	if (space.data > open_part->reserved || space.table > open_part->table_reserved) {
 		segment_unlock(segment);
 		r = limit_check(segment, err);
 		if (r != 0) {
 			segment_lock(segment);
 			return r;
 		}
-		r = wal_reserve(wal, &space);
+		r = open_part_reserve(open_part, &space);
 		segment_lock(segment);
 		if (r < 0)
 			return reterr_set(err, r, "no space for %" PRIu64 " more bytes: %s", size,
 					  strerror(-r));
-		wal_reserved(wal, &space);
+		open_part_reserved(open_part, &space);
 		disk_usage_touch(segment);
 		return 0;
 	}
-	r = wal_buffer(wal, size);
+	r = open_part_buffer(open_part, size);
 	if (r != -EAGAIN)
 		return r;
 	/* Release our buffers first, or waiting appenders could exhaust the pool. */
-	wal_shrink(wal);
+	open_part_shrink(open_part);
 	segment_unlock(segment);
 	background_flush(e);
 	pool_wait(e->pool, 100);
@@ -227,8 +229,8 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 static bool fits_now(const struct engine_segment *segment, uint64_t size)
 {
 	segment_assert_locked(segment);
-	return segment->wal && segment->open_part != OPEN_PART_POISONED &&
-	       wal_fits(segment->wal, size);
+	return segment->open_part && segment->open_state != OPEN_PART_POISONED &&
+	       open_part_fits(segment->open_part, size);
 }
 
 /* Segment locked, owns APPENDING, and releases both meanwhile. Returns 0 to retry, or -ENOSPC. */
@@ -253,14 +255,14 @@ static int ensure_space(struct engine_segment *segment, uint64_t size, struct re
 
 	segment_assert_locked(segment);
 	segment_take(segment, SEGMENT_GROWING);
-	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size)) {
+	while (r >= 0 && segment->open_state != OPEN_PART_FAILED && !fits_now(segment, size)) {
 		const uint64_t frees = frees_so_far(segment_engine(segment));
 		r = segment_is_removed(segment) ? -ENOENT : ensure_space_step(segment, size, err);
 		if (r == -ENOSPC)
 			r = relieve_full_disk(segment, frees, err);
 	}
 	segment_release(segment, SEGMENT_GROWING);
-	if (r >= 0 && segment->open_part == OPEN_PART_FAILED)
+	if (r >= 0 && segment->open_state == OPEN_PART_FAILED)
 		return reterr_set(err, -EIO, "the disk failed");
 	return r < 0 ? r : 0;
 }
@@ -288,14 +290,14 @@ enum wanted { WANT_WRITER = 1, WANT_FLUSHER = 2 };
 static unsigned note_accepted(struct engine_segment *segment, uint64_t size)
 {
 	struct engine *e = segment_engine(segment);
-	struct wal *wal = segment->wal;
-	uint64_t pending = wal->accepted - wal->durable;
+	struct open_part *open_part = segment->open_part;
+	uint64_t pending = open_part->accepted - open_part->durable;
 
 	segment_assert_locked(segment);
 	segment->length += size;
 	segment->modified_ns = e->clock->wall_ns(e->clock);
 	unsigned wanted = 0;
-	if (pending / WAL_AHEAD_MIN != (pending - size) / WAL_AHEAD_MIN)
+	if (pending / OPEN_PART_AHEAD_MIN != (pending - size) / OPEN_PART_AHEAD_MIN)
 		wanted |= WANT_WRITER;
 	if (pending >= FLUSH_SIZE && pending - size < FLUSH_SIZE)
 		wanted |= WANT_FLUSHER;
@@ -322,15 +324,15 @@ static void wake_after(struct engine *e, uint64_t size, unsigned wanted)
 
 static void on_frame(void *arg, uint64_t offset, uint64_t size)
 {
-	wal_note_frame(arg, offset, size);
+	open_part_note_frame(arg, offset, size);
 }
 
 /* Segment locked: appends bytes that fit, regardless of frame boundaries. */
 static void accept_bytes(struct engine_segment *segment, const void *data, size_t size)
 {
 	segment_assert_locked(segment);
-	wal_accept(segment->wal, data, size);
-	frame_scan_feed(&segment->frames, data, size, on_frame, segment->wal);
+	open_part_accept(segment->open_part, data, size);
+	frame_scan_feed(&segment->frames, data, size, on_frame, segment->open_part);
 }
 
 /* ---- Client segments ------------------------------------------------------------------------- */
@@ -369,7 +371,7 @@ static int check_foreign(const struct engine_segment *segment, uint64_t size)
 	int r = check_takes_bytes(segment, NULL);
 	if (r < 0)
 		return r;
-	if (segment->open_part == OPEN_PART_FAILED)
+	if (segment->open_state == OPEN_PART_FAILED)
 		return -EIO;
 	return size > ENGINE_FOREIGN_LENGTH_MAX - segment->length ? -EFBIG : 0;
 }
@@ -531,7 +533,7 @@ static bool takes_atom(struct engine_segment *segment, uint64_t size)
 	uint64_t max = segment_engine(segment)->options.segment_size_max;
 
 	segment_assert_locked(segment);
-	if (segment->full || segment->open_part == OPEN_PART_FAILED || segment_is_removed(segment))
+	if (segment->full || segment->open_state == OPEN_PART_FAILED || segment_is_removed(segment))
 		return false;
 	if (segment->length == 0)
 		return true;
@@ -559,7 +561,7 @@ static int lock_current(struct engine *e, enum engine_class class, uint64_t size
 			*ret = segment;
 			return 0;
 		}
-		if (segment->open_part == OPEN_PART_FAILED)
+		if (segment->open_state == OPEN_PART_FAILED)
 			r = -EIO;
 		/* META segments form one log, so the old one must be durable first. */
 		else if (class == ENGINE_CLASS_META)
@@ -611,12 +613,12 @@ static int append_atom(struct engine_segment *segment, uint8_t format, const str
 			return r;
 	}
 	*ret_offset = segment->length;
-	struct wal *wal = segment->wal;
+	struct open_part *open_part = segment->open_part;
 	frame_header_store(header, payload_size, format);
-	wal_note_frame(wal, segment->length, payload_size);
-	wal_accept(wal, header, sizeof(header));
+	open_part_note_frame(open_part, segment->length, payload_size);
+	open_part_accept(open_part, header, sizeof(header));
 	for (int i = 0; i < iov_count; i++)
-		wal_accept(wal, iov[i].iov_base, iov[i].iov_len);
+		open_part_accept(open_part, iov[i].iov_base, iov[i].iov_len);
 	frame_scan_whole(&segment->frames, payload_size);
 	*wanted = note_accepted(segment, size);
 	return 0;
@@ -659,7 +661,7 @@ int engine_segment_atom(struct engine *e, struct engine_segment *segment, uint8_
 		points_begin_log(segment);
 	segment_lock(segment);
 	await_end(segment);
-	if (segment->open_part == OPEN_PART_FAILED)
+	if (segment->open_state == OPEN_PART_FAILED)
 		r = -EIO;
 	else if (segment->full || segment_is_removed(segment))
 		r = -ESTALE;

@@ -73,9 +73,9 @@ static void shrink_idle(struct engine *e)
 
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
-		if (list[i]->wal &&
+		if (list[i]->open_part &&
 		    !segment_claimed(list[i], SEGMENT_APPENDING | SEGMENT_COMMITTING))
-			wal_shrink(list[i]->wal);
+			open_part_shrink(list[i]->open_part);
 		segment_unlock(list[i]);
 	}
 	free(list);
@@ -151,12 +151,13 @@ static void *flusher_main(void *arg)
 /* Pre-zeroes one slice of SEGMENT. Returns whether there was work. */
 static bool zero_slice(struct engine_segment *segment)
 {
-	struct wal_zeros slice;
+	struct open_part_zeros slice;
 	int r = 0;
 
 	segment_lock(segment);
-	struct wal *wal = segment->wal;
-	bool claimed = wal && segment->open_part == OPEN_PART_OPEN && wal_zero_claim(wal, &slice);
+	struct open_part *open_part = segment->open_part;
+	bool claimed = open_part && segment->open_state == OPEN_PART_OPEN &&
+		       open_part_zero_claim(open_part, &slice);
 	if (claimed)
 		part_ref(segment->parts[segment->part_count - 1]);
 	struct part *part = claimed ? segment->parts[segment->part_count - 1] : NULL;
@@ -164,12 +165,12 @@ static bool zero_slice(struct engine_segment *segment)
 	if (!claimed)
 		return false;
 
-	if (slice.area == WAL_ZERO_INTENT)
+	if (slice.area == OPEN_PART_ZERO_INTENT)
 		r = superblock_require(segment_engine(segment), 0, FEATURE_INTENT, 0, NULL);
 	if (r == 0)
-		r = wal_zero_write(wal, &slice);
+		r = open_part_zero_write(open_part, &slice);
 	segment_lock(segment);
-	wal_zero_done(wal, &slice, r);
+	open_part_zero_done(open_part, &slice, r);
 	disk_usage_touch(segment);
 	segment_wake(segment);
 	segment_unlock(segment);
@@ -211,15 +212,15 @@ static void *writer_main(void *arg)
 /* Segment locked: whether the open part has been idle long enough to be sealed. */
 static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 {
-	struct wal *wal = segment->wal;
+	struct open_part *open_part = segment->open_part;
 
-	if (wal->accepted != wal->seen_accepted || wal->seen_ms == 0) {
-		wal->seen_accepted = wal->accepted;
-		wal->seen_ms = now_ms;
+	if (open_part->accepted != open_part->seen_accepted || open_part->seen_ms == 0) {
+		open_part->seen_accepted = open_part->accepted;
+		open_part->seen_ms = now_ms;
 		return false;
 	}
-	uint64_t since = wal->seen_ms > segment->writers_gone_ms ? wal->seen_ms
-								 : segment->writers_gone_ms;
+	uint64_t since = open_part->seen_ms > segment->writers_gone_ms ? open_part->seen_ms
+								       : segment->writers_gone_ms;
 	return segment->writers == 0 &&
 	       now_ms - since >= segment_engine(segment)->options.idle_seal_ms;
 }
@@ -235,15 +236,16 @@ static void end_part(struct engine_segment *segment)
 static void end_idle(struct engine_segment *segment, uint64_t now_ms)
 {
 	segment_lock(segment);
-	if (segment->wal && !segment_claimed(segment, SEGMENT_APPENDING) &&
-	    segment->open_part != OPEN_PART_FAILED && (is_idle(segment, now_ms) || segment->full))
+	if (segment->open_part && !segment_claimed(segment, SEGMENT_APPENDING) &&
+	    segment->open_state != OPEN_PART_FAILED && (is_idle(segment, now_ms) || segment->full))
 		end_part(segment);
 	segment_unlock(segment);
 }
 
-static bool is_at_rest(const struct wal *wal, uint64_t now_ms)
+static bool is_at_rest(const struct open_part *open_part, uint64_t now_ms)
 {
-	return wal->durable == wal->seen_accepted && now_ms - wal->seen_ms >= SEALER_TICK_MS;
+	return open_part->durable == open_part->seen_accepted &&
+	       now_ms - open_part->seen_ms >= SEALER_TICK_MS;
 }
 
 /*
@@ -255,15 +257,16 @@ static bool is_at_rest(const struct wal *wal, uint64_t now_ms)
  */
 static bool record_is_due(struct engine_segment *segment, uint64_t now_ms)
 {
-	struct wal *wal = segment->wal;
+	struct open_part *open_part = segment->open_part;
 
-	if (!wal || wal->durable == wal->recorded || segment->open_part == OPEN_PART_FAILED)
+	if (!open_part || open_part->durable == open_part->recorded ||
+	    segment->open_state == OPEN_PART_FAILED)
 		return false;
-	if (wal->begun_ms == 0)
-		wal->begun_ms = now_ms;
-	if (wal->recorded == 0)
-		return now_ms - wal->begun_ms >= SEALER_TICK_MS;
-	return engine_class_is_tree(segment->class) && is_at_rest(wal, now_ms);
+	if (open_part->begun_ms == 0)
+		open_part->begun_ms = now_ms;
+	if (open_part->recorded == 0)
+		return now_ms - open_part->begun_ms >= SEALER_TICK_MS;
+	return engine_class_is_tree(segment->class) && is_at_rest(open_part, now_ms);
 }
 
 /* Best effort. */
@@ -271,10 +274,10 @@ static void record_durable(struct engine_segment *segment, uint64_t now_ms)
 {
 	segment_lock(segment);
 	if (record_is_due(segment, now_ms) && !segment_claimed(segment, SEGMENT_APPENDING)) {
-		segment->wal->recorded = segment->wal->durable;
+		segment->open_part->recorded = segment->open_part->durable;
 		segment_record_durable(segment);
 	}
-	const bool at_rest = segment->wal && is_at_rest(segment->wal, now_ms);
+	const bool at_rest = segment->open_part && is_at_rest(segment->open_part, now_ms);
 	segment_unlock(segment);
 	segment_checkpoint_open(segment, at_rest);
 }
@@ -295,13 +298,15 @@ static struct engine_segment *find_surplus(struct engine_segment **list, size_t 
 
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
-		const struct wal *wal = list[i]->open_part == OPEN_PART_FAILED ? NULL
-									       : list[i]->wal;
-		open += wal != NULL;
+		const struct open_part *open_part =
+			list[i]->open_state == OPEN_PART_FAILED ? NULL : list[i]->open_part;
+		open += open_part != NULL;
 		/* A part without a timestamp is new. The list starts with the newest. */
-		uint64_t seen_ms = wal && wal->seen_ms ? wal->seen_ms : UINT64_MAX;
-		if (wal && seen_ms <= oldest_ms && !segment_claimed(list[i], SEGMENT_APPENDING) &&
-		    wal->accepted == wal->durable) {
+		uint64_t seen_ms = open_part && open_part->seen_ms ? open_part->seen_ms
+								   : UINT64_MAX;
+		if (open_part && seen_ms <= oldest_ms &&
+		    !segment_claimed(list[i], SEGMENT_APPENDING) &&
+		    open_part->accepted == open_part->durable) {
 			oldest = list[i];
 			oldest_ms = seen_ms;
 		}
@@ -316,7 +321,7 @@ static void end_surplus(struct engine_segment **list, size_t count, size_t max)
 
 	for (size_t i = 0; i < count && (segment = find_surplus(list, count, max)); i++) {
 		segment_lock(segment);
-		if (segment->wal && !segment_claimed(segment, SEGMENT_APPENDING))
+		if (segment->open_part && !segment_claimed(segment, SEGMENT_APPENDING))
 			end_part(segment);
 		segment_unlock(segment);
 		seal_ended(segment);

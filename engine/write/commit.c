@@ -18,26 +18,27 @@
 
 /* ---- One commit ----------------------------------------------------------------------------- */
 
-/* Segment locked: makes this thread the group leader. The WAL cannot change until commit_end. */
+/* Segment locked: makes this thread the group leader. The open part cannot change until commit_end. */
 static void commit_begin(struct engine_segment *segment, struct disk_job *job)
 {
 	segment_assert_locked(segment);
 	segment_take(segment, SEGMENT_COMMITTING);
-	wal_commit_prepare(segment->wal);
-	struct wal *wal = segment->wal;
+	open_part_commit_prepare(segment->open_part);
+	struct open_part *open_part = segment->open_part;
 	segment_unlock(segment);
-	wal_commit_build(wal, job);
+	wal_commit_build(open_part, job);
 }
 
-static void commit_succeeded(struct engine_segment *segment, struct wal *wal)
+static void commit_succeeded(struct engine_segment *segment, struct open_part *open_part)
 {
-	wal_commit_checksum(wal);
+	open_part_commit_checksum(open_part);
 	segment_lock(segment);
-	wal_commit_done(wal);
-	segment->durable = wal->start + wal->durable;
+	open_part_commit_done(open_part);
+	segment->durable = open_part->start + open_part->durable;
 	segment->poisoned_in_a_row = 0;
-	bool wants_writer = wal_zero_wanted(wal) || wal_checkpoint_wanted(wal) ||
-			    wal_data_ahead_wanted(wal, false);
+	bool wants_writer = open_part_zero_wanted(open_part) ||
+			    open_part_checkpoint_wanted(open_part) ||
+			    open_part_data_ahead_wanted(open_part, false);
 	struct sleeper *woken = segment_end_commit(segment);
 	segment_unlock(segment);
 	sleepers_wake(woken);
@@ -76,7 +77,7 @@ static void report_poisoned(struct engine_segment *segment, int result)
 		return;
 	}
 	segment_lock(segment);
-	bool failed = segment->open_part == OPEN_PART_FAILED;
+	bool failed = segment->open_state == OPEN_PART_FAILED;
 	uint64_t durable = segment->durable;
 	segment_unlock(segment);
 	atomic_fetch_add(&e->counters.parts_poisoned, 1);
@@ -100,12 +101,12 @@ static void commit_failed(struct engine_segment *segment, int result)
 	report_poisoned(segment, result);
 }
 
-static void commit_end(struct engine_segment *segment, struct wal *wal, int result)
+static void commit_end(struct engine_segment *segment, struct open_part *open_part, int result)
 {
 	if (result < 0)
 		commit_failed(segment, result);
 	else
-		commit_succeeded(segment, wal);
+		commit_succeeded(segment, open_part);
 }
 
 bool segment_write_ahead(struct engine_segment *segment)
@@ -113,25 +114,26 @@ bool segment_write_ahead(struct engine_segment *segment)
 	struct disk_job job;
 
 	segment_lock(segment);
-	struct wal *wal = segment->wal;
+	struct open_part *open_part = segment->open_part;
 	bool committing = segment_claimed(segment, SEGMENT_COMMITTING);
-	bool wanted = wal && segment->open_part == OPEN_PART_OPEN &&
-		      segment->commits_waiting == 0 && wal_data_ahead_wanted(wal, committing);
+	bool wanted = open_part && segment->open_state == OPEN_PART_OPEN &&
+		      segment->commits_waiting == 0 &&
+		      open_part_data_ahead_wanted(open_part, committing);
 	if (!wanted) {
 		segment_unlock(segment);
 		return false;
 	}
-	struct part *part = segment->parts[segment->part_count - 1]; /* pins the WAL */
+	struct part *part = segment->parts[segment->part_count - 1]; /* pins the open part */
 	part_ref(part);
-	wal_data_ahead_claim(wal, committing, &job);
+	open_part_data_ahead_claim(open_part, committing, &job);
 	segment_unlock(segment);
 
 	int r = disk_commit(segment_engine(segment)->disk, &job, 1);
 
 	segment_lock(segment);
-	wal_data_ahead_done(wal, &job, r);
+	open_part_data_ahead_done(open_part, &job, r);
 	/* Poison now: a commit that waits for this slice must not assume that it was written. */
-	bool poisons = r < 0 && segment->wal == wal;
+	bool poisons = r < 0 && segment->open_part == open_part;
 	if (poisons)
 		segment_poison(segment, r);
 	segment_wake(segment);
@@ -142,19 +144,20 @@ bool segment_write_ahead(struct engine_segment *segment)
 	return r == 0;
 }
 
-int segment_checkpoint(struct engine_segment *segment, struct wal *wal)
+int segment_checkpoint(struct engine_segment *segment, struct open_part *open_part)
 {
-	struct wal_checkpoint checkpoint;
+	struct open_part_checkpoint checkpoint;
 
-	if (wal->placed == wal->durable)
+	if (open_part->placed == open_part->durable)
 		return 0;
-	int r = wal_checkpoint_claim(wal, &checkpoint);
+	int r = open_part_checkpoint_claim(open_part, &checkpoint);
 	if (r < 0)
 		return r;
 	segment_unlock(segment);
-	r = wal_write_aside(wal, checkpoint.jobs, ARRAY_SIZE(checkpoint.jobs), checkpoint.whole);
+	r = open_part_write_aside(open_part, checkpoint.jobs, ARRAY_SIZE(checkpoint.jobs),
+				  checkpoint.whole);
 	segment_lock(segment);
-	wal_checkpoint_done(wal, &checkpoint, r);
+	open_part_checkpoint_done(open_part, &checkpoint, r);
 	segment_wake(segment);
 	return r;
 }
@@ -164,12 +167,12 @@ void segment_checkpoint_open(struct engine_segment *segment, bool is_idle)
 	int r = 0;
 
 	segment_lock(segment);
-	struct wal *wal = segment->wal;
+	struct open_part *open_part = segment->open_part;
 	/* Not beside an ordinary commit or a removal, which both hold COMMITTING. */
-	if (segment->open_part == OPEN_PART_OPEN && !wal->checkpointing &&
-	    (wal->is_record || !segment_claimed(segment, SEGMENT_COMMITTING)) &&
-	    (is_idle || wal_checkpoint_wanted(wal)))
-		r = segment_checkpoint(segment, wal);
+	if (segment->open_state == OPEN_PART_OPEN && !open_part->checkpointing &&
+	    (open_part->is_record || !segment_claimed(segment, SEGMENT_COMMITTING)) &&
+	    (is_idle || open_part_checkpoint_wanted(open_part)))
+		r = segment_checkpoint(segment, open_part);
 	const bool poisons = r < 0 && r != -ENOMEM && r != -EMFILE && r != -ENFILE;
 	if (poisons)
 		segment_poison(segment, r);
@@ -188,8 +191,9 @@ static int failed_error(const struct engine_segment *segment, struct reterr *err
 
 /* ---- Repair --------------------------------------------------------------------------------- */
 
-/* Segment locked: copies what is not acknowledged from the poisoned WAL to the new one. */
-static int move_pending(struct engine_segment *segment, struct wal *from, struct wal *to)
+/* Segment locked: copies what is not acknowledged from the poisoned open part to the new one. */
+static int move_pending(struct engine_segment *segment, struct open_part *from,
+			struct open_part *to)
 {
 	uint64_t size = from->accepted - from->durable;
 	uint64_t done = 0;
@@ -201,18 +205,18 @@ static int move_pending(struct engine_segment *segment, struct wal *from, struct
 		int r = pool_take_reserve(segment_engine(segment)->pool, &chunk);
 		if (r < 0)
 			return r;
-		invariant(to->chunk_count < WAL_CHUNKS_MAX);
+		invariant(to->chunk_count < OPEN_PART_CHUNKS_MAX);
 		to->chunks[to->chunk_count++] = chunk;
-		wal_copy(from, chunk, (size_t)piece, from->durable + done);
+		open_part_copy(from, chunk, (size_t)piece, from->durable + done);
 		done += piece;
 	}
 	to->accepted = size;
 	return 0;
 }
 
-static int swap_part(struct engine_segment *segment, struct wal *fresh)
+static int swap_part(struct engine_segment *segment, struct open_part *fresh)
 {
-	struct wal *old = segment->wal;
+	struct open_part *old = segment->open_part;
 	struct part *part;
 
 	segment_assert_locked(segment);
@@ -223,7 +227,7 @@ static int swap_part(struct engine_segment *segment, struct wal *fresh)
 	if (r == 0)
 		r = segment_push_part(segment, part);
 	if (r < 0) {
-		part->wal = NULL; /* stays the caller's */
+		part->open_part = NULL; /* stays the caller's */
 		part_unref(part);
 		return r;
 	}
@@ -236,7 +240,7 @@ static int swap_part(struct engine_segment *segment, struct wal *fresh)
 	} else {
 		(*ended)->end = fresh->start;
 	}
-	segment_set_wal(segment, fresh);
+	segment_set_open_part(segment, fresh);
 	return 0;
 }
 
@@ -268,32 +272,32 @@ int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **re
 }
 
 /* Removes an unused new part and frees its space. */
-static void discard_part(struct disk *disk, struct wal *wal)
+static void discard_part(struct disk *disk, struct open_part *open_part)
 {
 	char path[DISK_PATH_MAX];
 
-	part_path(PART_DATA, &wal->segment, wal->start, path);
-	wal_free(wal);
+	part_path(PART_DATA, &open_part->segment, open_part->start, path);
+	open_part_free(open_part);
 	(void)!disk_unlink(disk, path); /* or the next part or recovery will */
 }
 
 /* Creates a part with space for PENDING bytes. */
-static int open_fresh(struct engine *e, const struct wal_origin *origin, uint64_t pending,
-		      struct wal **ret, struct reterr *err)
+static int open_fresh(struct engine *e, const struct open_part_origin *origin, uint64_t pending,
+		      struct open_part **ret, struct reterr *err)
 {
-	struct wal *fresh;
+	struct open_part *fresh;
 
-	int r = wal_open(e->disk, e->pool, origin, err, &fresh);
+	int r = open_part_open(e->disk, e->pool, origin, err, &fresh);
 	if (r < 0)
 		return r;
-	struct wal_reservation space = wal_reservation_for(fresh, pending);
-	r = wal_reserve(fresh, &space);
+	struct open_part_reservation space = open_part_reservation_for(fresh, pending);
+	r = open_part_reserve(fresh, &space);
 	if (r < 0) {
 		discard_part(e->disk, fresh);
 		return reterr_set(err, r, "no space to relocate the data of a failed part: %s",
 				  strerror(-r));
 	}
-	wal_reserved(fresh, &space);
+	open_part_reserved(fresh, &space);
 	*ret = fresh;
 	return 0;
 }
@@ -302,25 +306,25 @@ static int open_fresh(struct engine *e, const struct wal_origin *origin, uint64_
 static int replace_poisoned(struct engine_segment *segment, struct part *old, struct reterr *err)
 {
 	struct engine *e = segment_engine(segment);
-	struct wal *fresh = NULL;
+	struct open_part *fresh = NULL;
 	uint8_t *head;
 
 	segment_lock(segment);
 	uint64_t start = segment->durable;
-	uint64_t pending = old->wal->accepted - old->wal->durable;
+	uint64_t pending = old->open_part->accepted - old->open_part->durable;
 	uint32_t epoch = segment->epoch;
 	segment_unlock(segment);
 
 	int r = segment_read_head(segment, start, &head, err);
 	if (r < 0)
 		return r;
-	const struct wal_origin origin = {.geometry = &e->geometry,
-					  .segment = &segment->uuid,
-					  .start = start,
-					  .epoch = epoch,
-					  .head = head,
-					  .window = e->window,
-					  .class = segment->class};
+	const struct open_part_origin origin = {.geometry = &e->geometry,
+						.segment = &segment->uuid,
+						.start = start,
+						.epoch = epoch,
+						.head = head,
+						.window = e->window,
+						.class = segment->class};
 	r = open_fresh(e, &origin, pending, &fresh, err);
 	if (r == -ENOSPC && reserve_release(e))
 		r = open_fresh(e, &origin, pending, &fresh, err);
@@ -335,9 +339,9 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
 		return reterr_set(err, r, "cannot relocate the data of a failed part: %s",
 				  strerror(-r));
 	}
-	segment_note_frames(segment, old->wal);
+	segment_note_frames(segment, old->open_part);
 	segment_lock(segment);
-	wal_forget_pending(old->wal);
+	open_part_forget_pending(old->open_part);
 	segment_unlock(segment);
 	/* Must precede any acknowledgement: it supersedes a failed removal (segment.c). */
 	r = segment_record(segment, CATALOGUE_OPEN, err);
@@ -394,14 +398,14 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 		/* A removed segment succeeds, like fsync of an unlinked file. */
 		if (segment->durable >= length || segment->state == SEGMENT_REMOVED)
 			return 0;
-		if (segment->open_part == OPEN_PART_FAILED)
+		if (segment->open_state == OPEN_PART_FAILED)
 			return failed_error(segment, err);
-		invariant(segment->wal);
+		invariant(segment->open_part);
 		if (segment_claimed(segment, SEGMENT_COMMITTING)) {
 			segment_await_commit(segment, length);
 			continue;
 		}
-		if (wal_ahead_in_the_way(segment->wal)) {
+		if (open_part_ahead_in_the_way(segment->open_part)) {
 			segment->commits_waiting++;
 			segment_wait(segment);
 			segment->commits_waiting--;
@@ -409,8 +413,8 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 		}
 		/* Slices in flight read the poisoned part's buffers and write past its end. */
 		bool appending = segment_claimed(segment, SEGMENT_APPENDING) && !owns_appending;
-		bool poisoned = segment->open_part == OPEN_PART_POISONED;
-		if (poisoned && (wal_ahead_busy(segment->wal) || appending)) {
+		bool poisoned = segment->open_state == OPEN_PART_POISONED;
+		if (poisoned && (open_part_ahead_busy(segment->open_part) || appending)) {
 			segment_wait(segment);
 			continue;
 		}
@@ -434,11 +438,11 @@ int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_ap
 		int r = await_turn(segment, length, owns_appending, err);
 		if (r <= 0)
 			return r;
-		struct wal *wal = segment->wal;
+		struct open_part *open_part = segment->open_part;
 		struct disk_job job;
 		commit_begin(segment, &job);
 		r = disk_commit(segment_engine(segment)->disk, &job, 1);
-		commit_end(segment, wal, r);
+		commit_end(segment, open_part, r);
 		segment_lock(segment);
 		/* Retry once in a new part, for which there may be space. */
 		if (r == -ENOSPC && full)
@@ -455,7 +459,7 @@ int commit_together(struct engine *e, struct engine_position *positions, size_t 
 {
 	struct disk_job jobs[ENGINE_ROOT_BARRIER_MAX + 1];
 	struct engine_segment *led[ENGINE_ROOT_BARRIER_MAX];
-	struct wal *wals[ENGINE_ROOT_BARRIER_MAX];
+	struct open_part *wals[ENGINE_ROOT_BARRIER_MAX];
 	size_t n = 0;
 	int r = 0;
 
@@ -468,7 +472,7 @@ int commit_together(struct engine *e, struct engine_position *positions, size_t 
 			segment_unlock(segment);
 			continue;
 		}
-		wals[n] = segment->wal;
+		wals[n] = segment->open_part;
 		led[n] = segment;
 		commit_begin(segment, &jobs[n]);
 		n++;

@@ -48,7 +48,7 @@ static struct part *next_ended(struct engine_segment *segment, struct part **ret
 	*ret_before = NULL;
 	for (size_t i = 0; i < segment->part_count; i++) {
 		struct part *part = segment->parts[i];
-		if (!part->wal || part->wal == segment->wal)
+		if (!part->open_part || part->open_part == segment->open_part)
 			continue;
 		if (i > 0) {
 			*ret_before = segment->parts[i - 1];
@@ -63,9 +63,9 @@ static struct part *next_ended(struct engine_segment *segment, struct part **ret
 /* Recovered bytes may be only in the page cache. Sealing waits until they can be rewritten. */
 static int rewrite_recovered(const struct part *part, struct reterr *err)
 {
-	if (!part->wal->recovered)
+	if (!part->open_part->recovered)
 		return 0;
-	int r = wal_rewrite_last(part->wal);
+	int r = open_part_rewrite_last(part->open_part);
 	if (r >= 0)
 		return 0;
 	return reterr_set(err, r, "cannot write a recovered part: %s%s", strerror(-r),
@@ -97,10 +97,10 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 				       .start = part->start,
 				       .limit = part->end,
 				       .length_min = part->end - part->start,
-				       .cached = part->wal->recovered,
-				       .written = part->wal->sums,
-				       .frames = &part->wal->frames,
-				       .epoch = part->wal->epoch};
+				       .cached = part->open_part->recovered,
+				       .written = part->open_part->sums,
+				       .frames = &part->open_part->frames,
+				       .epoch = part->open_part->epoch};
 
 	/*
 	 * These are read by offset, so corruption stays local. In a log it would cost all that
@@ -126,7 +126,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 		r = reterr_set(err, -EBADMSG,
 			       "a sealed part's length differs from the acknowledged length");
 	if (r == 0)
-		block_sums_write(e->disk, &segment->uuid, part->wal->sums);
+		block_sums_write(e->disk, &segment->uuid, part->open_part->sums);
 	return r;
 }
 
@@ -174,7 +174,7 @@ static void seal_failed(struct engine_segment *segment, int result, const struct
 static int all_sealed(struct engine_segment *segment, struct reterr *err)
 {
 	segment_assert_locked(segment);
-	if (segment->wal || segment->state != SEGMENT_OPEN ||
+	if (segment->open_part || segment->state != SEGMENT_OPEN ||
 	    segment_claimed(segment, SEGMENT_APPENDING | SEGMENT_GROWING | SEGMENT_IMPORTING))
 		return 0;
 	/* An append that comes now waits: its new part must be recorded after this. */
@@ -212,8 +212,8 @@ int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr
 		struct part *part = next_ended(segment, &before);
 		if (!part)
 			break;
-		r = segment_checkpoint(segment, part->wal);
-		wal_shrink(part->wal);
+		r = segment_checkpoint(segment, part->open_part);
+		open_part_shrink(part->open_part);
 		segment_unlock(segment);
 		if (r < 0)
 			(void)reterr_set(&cause, r,
@@ -250,14 +250,14 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 	segment_lock(segment);
 	const bool was_damaged = segment->state == SEGMENT_DAMAGED;
 	while (segment_claimed(segment, SEGMENT_APPENDING) &&
-	       segment->open_part != OPEN_PART_FAILED)
+	       segment->open_state != OPEN_PART_FAILED)
 		segment_wait(segment);
-	if (segment->wal && segment->open_part != OPEN_PART_FAILED) {
+	if (segment->open_part && segment->open_state != OPEN_PART_FAILED) {
 		segment_take(segment, SEGMENT_APPENDING);
 		r = segment_end_part(segment, err);
 		segment_release(segment, SEGMENT_APPENDING);
 	}
-	bool failed = segment->open_part == OPEN_PART_FAILED;
+	bool failed = segment->open_state == OPEN_PART_FAILED;
 	segment_unlock(segment);
 	if (failed && r == 0)
 		r = reterr_set(err, -EIO, "the disk failed; unacknowledged writes are lost");

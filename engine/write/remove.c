@@ -129,11 +129,11 @@ static void forget_parts(struct engine_segment *segment)
 
 	segment_forward(segment);
 	segment_lock(segment);
-	while (segment->wal && wal_ahead_busy(segment->wal))
+	while (segment->open_part && open_part_ahead_busy(segment->open_part))
 		segment_wait(segment);
 	struct part **parts = segment->parts;
 	size_t count = segment->part_count;
-	segment_set_wal(segment, NULL);
+	segment_set_open_part(segment, NULL);
 	segment->parts = NULL;
 	segment->part_count = segment->part_capacity = 0;
 	segment_enter(segment, SEGMENT_REMOVED);
@@ -179,7 +179,7 @@ static void removal_refused(struct engine_segment *segment)
 	struct engine *e = segment_engine(segment);
 
 	segment_lock(segment);
-	if (segment->wal)
+	if (segment->open_part)
 		segment_poison(segment, -ENOSPC);
 	segment_unlock(segment);
 	atomic_store(&e->space.removal_refused, true);

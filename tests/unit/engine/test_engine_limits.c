@@ -235,7 +235,7 @@ static unsigned count_open_parts(void)
 	ck_assert_ptr_nonnull(list);
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
-		open += list[i]->wal != NULL;
+		open += list[i]->open_part != NULL;
 		segment_unlock(list[i]);
 	}
 	free(list);

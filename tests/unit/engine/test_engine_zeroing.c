@@ -145,7 +145,8 @@ static void commit_bytes(unsigned commits)
 static bool are_zeros_due(void)
 {
 	segment_lock(segment);
-	bool due = segment->wal && (wal_zero_wanted(segment->wal) || wal_ahead_busy(segment->wal));
+	bool due = segment->open_part && (open_part_zero_wanted(segment->open_part) ||
+					  open_part_ahead_busy(segment->open_part));
 	segment_unlock(segment);
 	return due;
 }
@@ -288,13 +289,13 @@ static uint64_t zeros_after_commit(size_t size)
 	static char bytes[BLOCK];
 	const struct iovec iov = {.iov_base = bytes, .iov_len = size};
 	uint64_t zeros = 0;
-	struct wal_zeros slice;
+	struct open_part_zeros slice;
 
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 	ck_assert_int_eq(engine_sync(e, NULL), 0);
-	while (wal_zero_claim(segment->wal, &slice)) {
-		wal_zero_done(segment->wal, &slice, 0);
-		zeros += slice.area == WAL_ZERO_DATA ? slice.size : 0;
+	while (open_part_zero_claim(segment->open_part, &slice)) {
+		open_part_zero_done(segment->open_part, &slice, 0);
+		zeros += slice.area == OPEN_PART_ZERO_DATA ? slice.size : 0;
 	}
 	return zeros;
 }
@@ -312,7 +313,7 @@ START_TEST(a_bulk_load_with_some_small_commits_is_not_written_twice)
 	ck_assert_uint_le(zeros, ROUNDS * BLOCK / 8);
 	for (unsigned i = 0; i < ROUNDS; i++)
 		(void)zeros_after_commit(100);
-	ck_assert_uint_ge(segment->wal->zeroed - segment->wal->accepted, BLOCK / 2);
+	ck_assert_uint_ge(segment->open_part->zeroed - segment->open_part->accepted, BLOCK / 2);
 }
 END_TEST
 

@@ -66,7 +66,7 @@ static void await_witness(void)
 		background_seal(e);
 		poll_pause();
 		segment_lock(segment);
-		told = segment->wal->recorded == segment->wal->durable &&
+		told = segment->open_part->recorded == segment->open_part->durable &&
 		       !segment_claimed(segment, SEGMENT_APPENDING);
 		segment_unlock(segment);
 	}

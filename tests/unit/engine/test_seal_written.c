@@ -118,7 +118,7 @@ START_TEST(a_part_with_too_many_frames_is_scanned)
 	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_LOG, &uuid, &segment), 0);
 	append(0, ATOMS - 1);
 	segment_lock(segment);
-	segment->wal->frames.sizes.max = segment->wal->frames.sizes.size;
+	segment->open_part->frames.sizes.max = segment->open_part->frames.sizes.size;
 	segment_unlock(segment);
 	append(ATOMS - 1, ATOMS);
 	check_same_as_recovered(0);

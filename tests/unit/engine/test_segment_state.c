@@ -52,7 +52,7 @@ START_TEST(a_state_without_its_conditions_is_refused)
 	if (_i == 0) /* a byte is not durable */
 		segment->length = 1;
 	if (_i == 1) /* the last part is open */
-		segment_set_wal(segment, (struct wal *)(void *)&memory);
+		segment_set_open_part(segment, (struct open_part *)(void *)&memory);
 	segment_enter(segment, _i == 2 ? SEGMENT_FOUND : SEGMENT_SEALED);
 }
 END_TEST
@@ -61,16 +61,16 @@ START_TEST(the_second_open_part_in_a_row_that_fails_ends_the_segment)
 {
 	static char memory[2];
 
-	segment_set_wal(segment, (struct wal *)(void *)&memory[0]);
+	segment_set_open_part(segment, (struct open_part *)(void *)&memory[0]);
 	segment_poison(segment, -EIO);
 	segment_poison(segment, -EIO); /* the slice written ahead, of the same part */
-	ck_assert_int_eq(segment->open_part, OPEN_PART_POISONED);
-	segment_set_wal(segment, (struct wal *)(void *)&memory[1]);
-	ck_assert_int_eq(segment->open_part, OPEN_PART_OPEN);
+	ck_assert_int_eq(segment->open_state, OPEN_PART_POISONED);
+	segment_set_open_part(segment, (struct open_part *)(void *)&memory[1]);
+	ck_assert_int_eq(segment->open_state, OPEN_PART_OPEN);
 	segment_poison(segment, -EIO);
-	ck_assert_int_eq(segment->open_part, OPEN_PART_FAILED);
-	segment_set_wal(segment, NULL);
-	ck_assert_int_eq(segment->open_part, OPEN_PART_FAILED);
+	ck_assert_int_eq(segment->open_state, OPEN_PART_FAILED);
+	segment_set_open_part(segment, NULL);
+	ck_assert_int_eq(segment->open_state, OPEN_PART_FAILED);
 }
 END_TEST
 
@@ -79,9 +79,9 @@ START_TEST(a_full_disk_never_ends_a_segment)
 	static char memory;
 
 	for (unsigned i = 0; i < 5; i++) {
-		segment_set_wal(segment, (struct wal *)(void *)&memory);
+		segment_set_open_part(segment, (struct open_part *)(void *)&memory);
 		segment_poison(segment, -ENOSPC);
-		ck_assert_int_eq(segment->open_part, OPEN_PART_POISONED);
+		ck_assert_int_eq(segment->open_state, OPEN_PART_POISONED);
 	}
 }
 END_TEST
@@ -142,9 +142,9 @@ static void *await_commit(void *arg)
 /* A commit is under way, and COUNT threads sleep, which wait for 10, 20, 30 ... bytes. */
 static void queue_up(struct committer *committers, unsigned count)
 {
-	static struct wal wal;
+	static struct open_part open_part;
 
-	segment_set_wal(segment, &wal);
+	segment_set_open_part(segment, &open_part);
 	segment_take(segment, SEGMENT_COMMITTING);
 	for (unsigned i = 0; i < count; i++) {
 		const struct commit_waiter *before = segment->commit_queue;
@@ -216,10 +216,10 @@ START_TEST(a_thread_woken_to_lead_that_cannot_wakes_the_others)
 	if (_i == 0)
 		segment_poison(segment, -EIO);
 	else
-		segment->wal->ahead_writing = true;
+		segment->open_part->ahead_writing = true;
 	join(committers, 3);
 	ck_assert_ptr_null(segment->commit_queue);
-	segment->wal->ahead_writing = false;
+	segment->open_part->ahead_writing = false;
 }
 END_TEST
 

@@ -17,7 +17,7 @@ enum {
 	TWO_BLOCKS = 5000,
 	LARGE = 20000, /* more than a cell */
 	SLOTS_MAX = 2048,
-	FIRST_RECORD = WAL_INTENT_COMMITS_MIN + 1,
+	FIRST_RECORD = OPEN_PART_INTENT_COMMITS_MIN + 1,
 };
 
 static const struct uuid uuid = {{1}};
@@ -81,11 +81,11 @@ static void commit(unsigned count, size_t size)
 	ck_assert_int_eq(r, 0);
 }
 
-static struct wal wal_now(void)
+static struct open_part open_part_now(void)
 {
 	segment_lock(segment);
-	const struct wal *wal = segment->wal;
-	const struct wal copy = {.intent = wal->intent, .placed = wal->placed};
+	const struct open_part *open_part = segment->open_part;
+	const struct open_part copy = {.intent = open_part->intent, .placed = open_part->placed};
 	segment_unlock(segment);
 	return copy;
 }
@@ -109,8 +109,8 @@ static void create(void)
 static void setup(void)
 {
 	create();
-	commit(WAL_INTENT_COMMITS_MIN, 100);
-	while (wal_now().intent != WAL_INTENT_ZEROED)
+	commit(OPEN_PART_INTENT_COMMITS_MIN, 100);
+	while (open_part_now().intent != OPEN_PART_INTENT_ZEROED)
 		poll_pause();
 	background_stop(e);
 	commit(1, SMALL);
@@ -246,7 +246,7 @@ START_TEST(an_idle_part_keeps_its_records_without_the_pool)
 	for (int round = 0; round < 2; round++) {
 		commit(70, TWO_BLOCKS);
 		segment_lock(segment);
-		wal_shrink(segment->wal);
+		open_part_shrink(segment->open_part);
 		segment_unlock(segment);
 		ck_assert_uint_eq(pool_bytes(e->pool), 0);
 		segment_checkpoint_open(segment, round == 1);
@@ -262,7 +262,7 @@ START_TEST(a_log_at_rest_needs_no_record)
 {
 	commit(100, SMALL);
 	start_threads();
-	while (wal_now().placed < acknowledged)
+	while (open_part_now().placed < acknowledged)
 		poll_pause();
 	kill_engine();
 	sim_disk_zero(disk, path, cell(0), geometry.data_size - cell(0));
@@ -298,17 +298,17 @@ static void *commit_large(void *arg)
 /* The checkpoint has older versions of the blocks that an ordinary commit writes. */
 START_TEST(only_records_pass_a_checkpoint)
 {
-	struct wal_checkpoint checkpoint;
+	struct open_part_checkpoint checkpoint;
 	pthread_t thread;
 
 	commit(70, SMALL);
-	ck_assert_int_eq(wal_checkpoint_claim(segment->wal, &checkpoint), 0);
+	ck_assert_int_eq(open_part_checkpoint_claim(segment->open_part, &checkpoint), 0);
 	commit(5, SMALL);
 	ck_assert_int_eq(pthread_create(&thread, NULL, commit_large, NULL), 0);
 	wait_until_others_block();
-	ck_assert_int_eq(wal_write_aside(segment->wal, checkpoint.jobs, 2, false), 0);
+	ck_assert_int_eq(open_part_write_aside(segment->open_part, checkpoint.jobs, 2, false), 0);
 	segment_lock(segment);
-	wal_checkpoint_done(segment->wal, &checkpoint, 0);
+	open_part_checkpoint_done(segment->open_part, &checkpoint, 0);
 	segment_wake(segment);
 	segment_unlock(segment);
 	ck_assert_int_eq(pthread_join(thread, NULL), 0);
@@ -647,8 +647,8 @@ static void check_after_more_commits(void)
 	ck_assert_uint_eq(verified_length(e), acknowledged);
 }
 
-static const size_t sizes[] = {DISK_BLOCK_SIZE, 0 /* a cell */, PART_PAGE_SIZE, WAL_SMALL_COMMIT,
-			       POOL_CHUNK_SIZE};
+static const size_t sizes[] = {DISK_BLOCK_SIZE, 0 /* a cell */, PART_PAGE_SIZE,
+			       OPEN_PART_SMALL_COMMIT, POOL_CHUNK_SIZE};
 
 START_TEST(a_commit_of_each_critical_size_survives)
 {

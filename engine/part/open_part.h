@@ -20,10 +20,10 @@
  *     reach a sealed part or a successor with the same name.
  *
  * Functions that need the segment's lock do no I/O. The others run without it, under the claim
- * APPENDING (wal_open, wal_reserve), COMMITTING (wal_commit_build), or on a slice (wal_zero_write).
+ * APPENDING (open_part_open, open_part_reserve), COMMITTING (wal_commit_build), or on a slice (open_part_zero_write).
  */
-#ifndef PROTOFS_ENGINE_PART_WAL_H
-#define PROTOFS_ENGINE_PART_WAL_H
+#ifndef PROTOFS_ENGINE_PART_OPEN_PART_H
+#define PROTOFS_ENGINE_PART_OPEN_PART_H
 
 #include <stdbool.h>
 
@@ -36,39 +36,41 @@
 #include "engine/part/pool.h"
 
 enum {
-	WAL_PENDING_MAX = 16 << 20, /* bytes of one part that wait for the disk */
-	WAL_UNPLACED_MAX = 3 << 20, /* bytes that wait for a checkpoint */
-	WAL_CHUNKS_MAX = (WAL_PENDING_MAX + WAL_UNPLACED_MAX) / POOL_CHUNK_SIZE + 3,
+	OPEN_PART_PENDING_MAX = 16 << 20, /* bytes of one part that wait for the disk */
+	OPEN_PART_UNPLACED_MAX = 3 << 20, /* bytes that wait for a checkpoint */
+	OPEN_PART_CHUNKS_MAX =
+		(OPEN_PART_PENDING_MAX + OPEN_PART_UNPLACED_MAX) / POOL_CHUNK_SIZE + 3,
 	/* Bounds of the preallocation window, which grows with the part. */
-	WAL_WINDOW_MIN = 64 << 10,
-	WAL_WINDOW = 16 << 20,
-	WAL_ZERO_SLICE = 2 << 20, /* one slice at a time: a commit waits for no more */
-	WAL_ZERO_AHEAD_MAX = 4 << 20,
+	OPEN_PART_WINDOW_MIN = 64 << 10,
+	OPEN_PART_WINDOW = 16 << 20,
+	OPEN_PART_ZERO_SLICE = 2 << 20, /* one slice at a time: a commit waits for no more */
+	OPEN_PART_ZERO_AHEAD_MAX = 4 << 20,
 	/* The same for each copy of the table. */
-	WAL_TABLE_WINDOW_MIN = 16 << 10,
-	WAL_TABLE_WINDOW = 256 << 10,
-	WAL_AHEAD_MIN = 1 << 20, /* pending bytes from which data are written before their commit */
-	WAL_AHEAD_SLICE = 4 << 20,
-	WAL_SMALL_COMMIT = 128 << 10, /* commits up to this size gain from pre-zeroing */
-	WAL_INTENT_COMMITS_MIN = 64,  /* before an intent log is worth its zeros */
+	OPEN_PART_TABLE_WINDOW_MIN = 16 << 10,
+	OPEN_PART_TABLE_WINDOW = 256 << 10,
+	OPEN_PART_AHEAD_MIN =
+		1 << 20, /* pending bytes from which data are written before their commit */
+	OPEN_PART_AHEAD_SLICE = 4 << 20,
+	OPEN_PART_SMALL_COMMIT = 128 << 10, /* commits up to this size gain from pre-zeroing */
+	OPEN_PART_INTENT_COMMITS_MIN = 64,  /* before an intent log is worth its zeros */
 };
 
 /* A part passes through these in order, or falls back to the first if the zeros fail. */
-enum wal_intent {
-	WAL_INTENT_NEVER,
-	WAL_INTENT_ALLOWED,
-	WAL_INTENT_ZEROING,
-	WAL_INTENT_ZEROED, /* the next commit announces it */
-	WAL_INTENT_ACTIVE,
+enum open_part_intent {
+	OPEN_PART_INTENT_NEVER,
+	OPEN_PART_INTENT_ALLOWED,
+	OPEN_PART_INTENT_ZEROING,
+	OPEN_PART_INTENT_ZEROED, /* the next commit announces it */
+	OPEN_PART_INTENT_ACTIVE,
 };
 
 /* A slice to pre-zero. Table and intent log have two halves, and OFFSET is within each. */
-struct wal_zeros {
-	enum { WAL_ZERO_DATA, WAL_ZERO_TABLE, WAL_ZERO_INTENT } area;
+struct open_part_zeros {
+	enum { OPEN_PART_ZERO_DATA, OPEN_PART_ZERO_TABLE, OPEN_PART_ZERO_INTENT } area;
 	uint64_t offset, size;
 };
 
-struct wal {
+struct open_part {
 	struct disk *disk;
 	struct pool *pool;
 	struct disk_file *file;
@@ -78,13 +80,14 @@ struct wal {
 	uint64_t start; /* stream offset of physical 0 */
 	uint64_t tag;
 	uint32_t epoch;
-	struct segment_ranges gaps; /* corrupt commits that wal_recover() has passed; never read */
-	struct intent_map logged;   /* the records that wal_recover() has found */
+	struct segment_ranges
+		gaps; /* corrupt commits that open_part_recover() has passed; never read */
+	struct intent_map logged; /* the records that open_part_recover() has found */
 
 	/* Under the segment's lock. */
 	uint64_t buffered, durable, accepted, reserved;
 	uint64_t capacity; /* the data area, less any intent log */
-	enum wal_intent intent;
+	enum open_part_intent intent;
 	uint64_t placed;         /* durable bytes from here on are only in the intent log */
 	uint32_t placed_entries; /* the same for slots */
 	bool checkpointing;
@@ -97,13 +100,13 @@ struct wal {
 	bool zero_whole;           /* in one request */
 	uint64_t commit_size_mean; /* of the last few commits */
 	bool small_commits;        /* the last commit was small, so pre-zeroing pays */
-	uint64_t zero_credit;      /* how far ahead it pays; see wal_zero_account() */
+	uint64_t zero_credit;      /* how far ahead it pays; see open_part_zero_account() */
 	/* Blocks past DURABLE that are written back, but not yet flushed or in an entry. */
 	uint64_t ahead_from, ahead_to;
 	bool ahead_writing; /* a slice from AHEAD_TO is in flight */
-	bool recovered;   /* by wal_recover: its bytes were just read, they are in the page cache */
+	bool recovered; /* by open_part_recover: its bytes were just read, they are in the page cache */
 	uint32_t entries; /* slots taken */
-	uint8_t *chunks[WAL_CHUNKS_MAX];
+	uint8_t *chunks[OPEN_PART_CHUNKS_MAX];
 	unsigned chunk_count;
 	uint64_t chunk_base; /* physical offset of chunks[0]; a multiple of a block */
 	uint8_t *tail;       /* replaces the chunks while idle: bytes [buffered, durable) */
@@ -116,7 +119,7 @@ struct wal {
 	struct frame_sizes frames; /* of the accepted bytes */
 
 	/* Of the one commit in flight. */
-	struct iovec iov[WAL_CHUNKS_MAX + 3]; /* all its blocks */
+	struct iovec iov[OPEN_PART_CHUNKS_MAX + 3]; /* all its blocks */
 	int iov_count;
 	size_t iov_skip;           /* bytes of them that precede COMMIT_FROM */
 	bool is_record, announces; /* it goes to the intent log; its entry says that there is one */
@@ -130,14 +133,14 @@ struct wal {
 	struct hash_stream *entry_hash;
 
 	/* Of the one slice of data that is written ahead. */
-	struct iovec ahead_iov[WAL_AHEAD_SLICE / POOL_CHUNK_SIZE + 1];
+	struct iovec ahead_iov[OPEN_PART_AHEAD_SLICE / POOL_CHUNK_SIZE + 1];
 	uint64_t ahead_size;
 
 	uint64_t commit_from, commit_to;
 };
 
 /* Where a new part begins. */
-struct wal_origin {
+struct open_part_origin {
 	const struct part_geometry *geometry;
 	const struct uuid *segment;
 	uint64_t start;
@@ -148,14 +151,15 @@ struct wal_origin {
 };
 
 /* The preallocation window for a store with BYTES left, small enough for many open parts. */
-uint64_t wal_window(uint64_t bytes);
+uint64_t open_part_window(uint64_t bytes);
 
 /*
  * Makes the file of a new part and all that its first commit needs, durably, but not yet the
  * catalogue's record. -ENOSPC and the disk's errors; ERR says what failed.
  */
-MUST_CHECK int wal_open(struct disk *disk, struct pool *pool, const struct wal_origin *origin,
-			struct reterr *err, struct wal **ret);
+MUST_CHECK int open_part_open(struct disk *disk, struct pool *pool,
+			      const struct open_part_origin *origin, struct reterr *err,
+			      struct open_part **ret);
 /*
  * Scans a part that a crash left open, without writing, and serves reads until it is sealed.
  * Advances FRAMES to the end of the part. SCAN reports torn and corrupt entries.
@@ -164,107 +168,113 @@ MUST_CHECK int wal_open(struct disk *disk, struct pool *pool, const struct wal_o
  * cover corrupt bytes, so it must never be sealed.
  */
 struct part_scan;
-MUST_CHECK int wal_recover(struct disk *disk, struct pool *pool, struct part_scan *scan,
-			   const void *head, bool pass_gaps, struct frame_scan *frames,
-			   struct wal **ret);
+MUST_CHECK int open_part_recover(struct disk *disk, struct pool *pool, struct part_scan *scan,
+				 const void *head, bool pass_gaps, struct frame_scan *frames,
+				 struct open_part **ret);
 /*
  * Rewrites and flushes the last commit of a recovered part. If its flush failed before the crash,
  * it exists only in the page cache. Earlier commits are known to be flushed. Also replays the
  * intent log.
  */
-MUST_CHECK int wal_rewrite_last(struct wal *wal);
-void wal_free(struct wal *wal); /* accepts NULL; closes the file, drops what is not durable */
+MUST_CHECK int open_part_rewrite_last(struct open_part *open_part);
+void open_part_free(
+	struct open_part *open_part); /* accepts NULL; closes the file, drops what is not durable */
 
 /* Segment locked: the disk space that the part occupies. */
-uint64_t wal_disk_size(const struct wal *wal);
+uint64_t open_part_disk_size(const struct open_part *open_part);
 /* Segment locked: whether SIZE more bytes can be accepted at once. */
-bool wal_fits(const struct wal *wal, uint64_t size);
+bool open_part_fits(const struct open_part *open_part, uint64_t size);
 /* Segment locked: whether the part has the capacity and table slots for SIZE more bytes. */
-bool wal_has_space(const struct wal *wal, uint64_t size);
+bool open_part_has_space(const struct open_part *open_part, uint64_t size);
 /* Segment locked: adds chunks until SIZE more bytes fit in memory. -EAGAIN the pool is empty; -ENOMEM. */
-MUST_CHECK int wal_buffer(struct wal *wal, uint64_t size);
-/* The request to wal_reserve, and its result. */
-struct wal_reservation {
+MUST_CHECK int open_part_buffer(struct open_part *open_part, uint64_t size);
+/* The request to open_part_reserve, and its result. */
+struct open_part_reservation {
 	uint64_t data_from, table_from; /* current values; pre-zeroing may raise them */
 	uint64_t data, table;           /* new values of reserved and table_reserved */
 };
 /* Segment locked: what SIZE more bytes need. */
-struct wal_reservation wal_reservation_for(const struct wal *wal, uint64_t size);
+struct open_part_reservation open_part_reservation_for(const struct open_part *open_part,
+						       uint64_t size);
 /* Reserves it, and a window beyond if that can be had. -ENOSPC. */
-MUST_CHECK int wal_reserve(struct wal *wal, struct wal_reservation *wanted);
+MUST_CHECK int open_part_reserve(struct open_part *open_part, struct open_part_reservation *wanted);
 /* Segment locked */
-void wal_reserved(struct wal *wal, const struct wal_reservation *got);
+void open_part_reserved(struct open_part *open_part, const struct open_part_reservation *got);
 /* Segment locked: copies SIZE bytes, which must fit. */
-void wal_accept(struct wal *wal, const void *data, size_t size);
+void open_part_accept(struct open_part *open_part, const void *data, size_t size);
 /* Segment locked: a frame with a payload of SIZE bytes begins at stream OFFSET. */
-void wal_note_frame(struct wal *wal, uint64_t offset, uint64_t size);
+void open_part_note_frame(struct open_part *open_part, uint64_t offset, uint64_t size);
 /* Segment locked: where the bytes in memory begin: at BUFFERED, or whole pages before it. */
-uint64_t wal_memory_start(const struct wal *wal);
-/* Segment locked: copies bytes [offset, offset + size) from memory; they must lie in [wal_memory_start, accepted). */
-void wal_copy(const struct wal *wal, void *data, size_t size, uint64_t offset);
+uint64_t open_part_memory_start(const struct open_part *open_part);
+/* Segment locked: copies bytes [offset, offset + size) from memory; they must lie in [open_part_memory_start, accepted). */
+void open_part_copy(const struct open_part *open_part, void *data, size_t size, uint64_t offset);
 /*
  * Segment locked: frees the chunks, and keeps a copy from BUFFERED on, when the part is idle or ended, or memory is
  * short. No effect while bytes are pending, or during a checkpoint.
  */
-void wal_shrink(struct wal *wal);
+void open_part_shrink(struct open_part *open_part);
 /* Segment locked: drops the pending bytes after they have moved to another part. */
-void wal_forget_pending(struct wal *wal);
+void open_part_forget_pending(struct open_part *open_part);
 
 /* Segment locked: whether a checkpoint, or a slice of zeros or data, blocks a commit. */
-bool wal_ahead_in_the_way(const struct wal *wal);
+bool open_part_ahead_in_the_way(const struct open_part *open_part);
 /* Segment locked: whether any of those is in flight. */
-bool wal_ahead_busy(const struct wal *wal);
+bool open_part_ahead_busy(const struct open_part *open_part);
 
 /* Segment locked: fixes what the commit covers: [durable, accepted), which must not be empty. */
-void wal_commit_prepare(struct wal *wal);
+void open_part_commit_prepare(struct open_part *open_part);
 /* Fills JOB with the writes of the prepared commit. */
-void wal_commit_build(struct wal *wal, struct disk_job *job);
-/* After JOB succeeded, before wal_commit_done: checksums the newly durable bytes. */
-void wal_commit_checksum(struct wal *wal);
+void wal_commit_build(struct open_part *open_part, struct disk_job *job);
+/* After JOB succeeded, before open_part_commit_done: checksums the newly durable bytes. */
+void open_part_commit_checksum(struct open_part *open_part);
 /* Segment locked: the commit's bytes are durable. */
-void wal_commit_done(struct wal *wal);
+void open_part_commit_done(struct open_part *open_part);
 
 /* Writes the commits that are only in the intent log to the data area and the tables. */
-struct wal_checkpoint {
+struct open_part_checkpoint {
 	uint64_t to;
 	uint32_t entries;
 	bool whole;    /* in one request */
 	uint8_t *copy; /* of the blocks that may change meanwhile */
-	struct iovec iov[WAL_UNPLACED_MAX / POOL_CHUNK_SIZE + 3], table_iov;
+	struct iovec iov[OPEN_PART_UNPLACED_MAX / POOL_CHUNK_SIZE + 3], table_iov;
 	/* Data, then tables. A lone write is synchronous, so it cannot land after a killed process's replay. */
 	struct disk_job jobs[2];
 };
 /* Segment locked: whether the intent log is filling up. */
-bool wal_checkpoint_wanted(const struct wal *wal);
+bool open_part_checkpoint_wanted(const struct open_part *open_part);
 /* Segment locked, with no checkpoint or ordinary commit in flight. -ENOMEM. */
-MUST_CHECK int wal_checkpoint_claim(struct wal *wal, struct wal_checkpoint *ret);
-/* Segment locked: RESULT of wal_write_aside(). */
-void wal_checkpoint_done(struct wal *wal, struct wal_checkpoint *checkpoint, int result);
+MUST_CHECK int open_part_checkpoint_claim(struct open_part *open_part,
+					  struct open_part_checkpoint *ret);
+/* Segment locked: RESULT of open_part_write_aside(). */
+void open_part_checkpoint_done(struct open_part *open_part, struct open_part_checkpoint *checkpoint,
+			       int result);
 /*
  * Runs JOBS in turn, through a descriptor of their own. Writeback errors are reported once per
  * descriptor, and a commit must not miss one. WHOLE: not in slices.
  */
-MUST_CHECK int wal_write_aside(const struct wal *wal, struct disk_job *jobs, size_t count,
-			       bool whole);
+MUST_CHECK int open_part_write_aside(const struct open_part *open_part, struct disk_job *jobs,
+				     size_t count, bool whole);
 
 /* Segment locked: whether so much is pending that data should be written before their commit. */
-bool wal_data_ahead_wanted(const struct wal *wal, bool committing);
+bool open_part_data_ahead_wanted(const struct open_part *open_part, bool committing);
 /* Segment locked: claims the next writeback slice. COMMITTING: a commit is in flight. */
-void wal_data_ahead_claim(struct wal *wal, bool committing, struct disk_job *job);
+void open_part_data_ahead_claim(struct open_part *open_part, bool committing, struct disk_job *job);
 /* Segment locked: RESULT of JOB, which the caller has submitted. */
-void wal_data_ahead_done(struct wal *wal, const struct disk_job *job, int result);
+void open_part_data_ahead_done(struct open_part *open_part, const struct disk_job *job, int result);
 
 /*
- * Segment locked: a commit has succeeded. A small one in place lets pre-zeroing run WAL_SMALL_COMMIT further
+ * Segment locked: a commit has succeeded. A small one in place lets pre-zeroing run OPEN_PART_SMALL_COMMIT further
  * ahead, and a large one takes its size back, so that a bulk load is not written twice.
  */
-void wal_zero_account(struct wal *wal);
+void open_part_zero_account(struct open_part *open_part);
 /* Segment locked: whether zero-writing should go on now: it starts again when half of the window is used up. */
-bool wal_zero_wanted(const struct wal *wal);
+bool open_part_zero_wanted(const struct open_part *open_part);
 /* Segment locked: claims the next slice to zero-write. False if there is none. */
-bool wal_zero_claim(struct wal *wal, struct wal_zeros *ret);
-MUST_CHECK int wal_zero_write(const struct wal *wal, const struct wal_zeros *slice);
+bool open_part_zero_claim(struct open_part *open_part, struct open_part_zeros *ret);
+MUST_CHECK int open_part_zero_write(const struct open_part *open_part,
+				    const struct open_part_zeros *slice);
 /* Segment locked */
-void wal_zero_done(struct wal *wal, const struct wal_zeros *slice, int result);
+void open_part_zero_done(struct open_part *open_part, const struct open_part_zeros *slice,
+			 int result);
 
 #endif
