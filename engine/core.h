@@ -2,7 +2,7 @@
  * State and functions shared by the engine's files; private to engine/.
  *
  * README.md has the lock order. A thread that needs exclusive access to a segment across I/O takes
- * a claim instead of a lock (segment_state.h).
+ * a latch instead of a lock (segment_state.h).
  */
 #ifndef PROTOFS_ENGINE_CORE_H
 #define PROTOFS_ENGINE_CORE_H
@@ -130,7 +130,7 @@ struct engine_segment {
 	enum segment_state state;
 	enum open_part_state open_state;
 	struct open_part *open_part; /* the last part's, while it is open; owned by that part */
-	unsigned claims;             /* enum segment_claim */
+	unsigned latches;            /* enum segment_latch */
 	struct commit_waiter *commit_queue; /* threads waiting for a commit */
 
 	/* These facts are independent of the state and of each other. Only REGISTERED ever becomes false again. */
@@ -316,7 +316,7 @@ static inline bool segment_class_is_known(unsigned class)
 bool segment_has_files(const struct engine_segment *segment);
 /*
  * Writes the segment's state to the catalogue, durably. Called without its lock, by the owner of a
- * claim.
+ * latch.
  */
 MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_state state,
 			      struct reterr *err);
@@ -380,7 +380,7 @@ uint64_t old_download_size(struct engine_segment *segment); /* on the disk */
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 
 /*
- * Fetches exactly SIZE bytes, with zeros for lost ones. May block for long: hold no lock or claim. -EIO
+ * Fetches exactly SIZE bytes, with zeros for lost ones. May block for long: hold no lock or latch. -EIO
  * READER is NULL; -EBADMSG the remote lacks them; or the reader's errors.
  */
 MUST_CHECK int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
@@ -434,11 +434,11 @@ void recover_roots_restore(struct engine *e);
 
 /*
  * Segment locked: waits until LENGTH bytes are durable, leading a commit if needed. Drops the lock.
- * OWNS_APPENDING: the caller holds that claim.
+ * OWNS_APPENDING: the caller holds that latch.
  */
 MUST_CHECK int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_appending,
 			      struct reterr *err);
-/* Segment locked, which it drops: checkpoints the intent log of OPEN_PART; see open_part_checkpoint_claim(). */
+/* Segment locked, which it drops: checkpoints the intent log of OPEN_PART; see open_part_checkpoint_latch(). */
 MUST_CHECK int segment_checkpoint(struct engine_segment *segment, struct open_part *open_part);
 /* No lock held: the same for the open part, if it is due or IS_IDLE. A failed write poisons it. */
 void segment_checkpoint_open(struct engine_segment *segment, bool is_idle);
@@ -470,7 +470,7 @@ MUST_CHECK int commit_together(struct engine *e, struct engine_position *positio
 
 /* ---- barrier.c: remote durability ------------------------------------------------------------ */
 
-/* Waits until all appended bytes are durable locally and remotely. No lock or claim held. */
+/* Waits until all appended bytes are durable locally and remotely. No lock or latch held. */
 MUST_CHECK int barrier_sync(struct engine *e, struct remote_keeper *keeper,
 			    const struct remote_caller *caller, struct reterr *err);
 

@@ -1,4 +1,4 @@
-/* One thread at a time claims the superblock, and writes it without the lock. */
+/* One thread at a time latches the superblock, and writes it without the lock. */
 #include <errno.h>
 #include <string.h>
 
@@ -47,9 +47,9 @@ void superblock_change_begin(struct engine *e, struct superblock *ret)
 	struct superblock_writer *writer = &e->superblock_writer;
 
 	mutex_lock(&writer->lock);
-	while (writer->claimed)
+	while (writer->latched)
 		cond_wait(&writer->released, &writer->lock);
-	writer->claimed = true;
+	writer->latched = true;
 	*ret = writer->current;
 	mutex_unlock(&writer->lock);
 }
@@ -66,7 +66,7 @@ int superblock_change_end(struct engine *e, const struct superblock *next, struc
 	mutex_lock(&writer->lock);
 	if (r == 0)
 		writer->current = *next;
-	writer->claimed = false;
+	writer->latched = false;
 	(void)pthread_cond_broadcast(&writer->released);
 	mutex_unlock(&writer->lock);
 	return r;

@@ -11,8 +11,8 @@
 struct superblock_writer {
 	struct mutex lock; /* of all below */
 	pthread_cond_t released;
-	bool claimed;
-	struct superblock current; /* the owner of the claim may read it without the lock */
+	bool latched;
+	struct superblock current; /* the owner of the latch may read it without the lock */
 };
 
 void superblock_writer_init(struct superblock_writer *writer);
@@ -21,9 +21,9 @@ void superblock_writer_done(struct superblock_writer *writer);
 /* During the open: reads the superblock into E. */
 MUST_CHECK int superblock_load(struct engine *e, struct reterr *err);
 uint64_t superblock_compat(struct superblock_writer *writer);
-/* Claims the superblock, and copies it. */
+/* Latches the superblock, and copies it. */
 void superblock_change_begin(struct engine *e, struct superblock *ret);
-/* Writes NEXT if it differs, and releases the claim. */
+/* Writes NEXT if it differs, and releases the latch. */
 MUST_CHECK int superblock_change_end(struct engine *e, const struct superblock *next,
 				     struct reterr *err);
 /*

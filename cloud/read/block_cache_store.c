@@ -24,7 +24,7 @@ uint64_t cache_charge(const struct block_cache *cache, uint64_t size, uint32_t c
 }
 
 /* Makes ENTRY, which is not busy, the caller's alone. Temporarily releases the lock. */
-static void claim(struct block_cache *cache, struct cache_entry *entry)
+static void latch(struct block_cache *cache, struct cache_entry *entry)
 {
 	entry->busy = true;
 	while (entry->readers > 0)
@@ -37,7 +37,7 @@ static void unlink_entry(struct block_cache *cache, struct cache_entry *entry, b
 	const bool named = !cache->temporary && entry->list != CACHE_LENT;
 	char name[CACHE_FILE_NAME_SIZE];
 
-	claim(cache, entry);
+	latch(cache, entry);
 	mutex_unlock(&cache->lock);
 	fd_close(&entry->fd);
 	if (named)
@@ -120,7 +120,7 @@ void cache_recharge(struct block_cache *cache, struct cache_entry *entry)
 
 void cache_trim(struct block_cache *cache, struct cache_entry *entry, uint32_t kept)
 {
-	claim(cache, entry);
+	latch(cache, entry);
 	struct cache_header header = {.chunks = entry->chunks};
 	const bool flush = entry->list == CACHE_PINNED;
 	/* From here on, no new pin relies on the other chunks. */
@@ -294,7 +294,7 @@ uint32_t cache_chunks_on_disk(const struct block_cache *cache, const struct hash
 struct cache_writer {
 	struct cache_writer *next;
 	struct cache_entry *entry; /* the new one, which is not in the table yet */
-	struct cache_entry *old;   /* claimed; may be NULL */
+	struct cache_entry *old;   /* latched; may be NULL */
 	bool extends;              /* OLD's file; otherwise it is replaced */
 	struct cache_piece piece;
 	struct cache_header header;
@@ -397,7 +397,7 @@ static int write_chunks(struct block_cache *cache, struct cache_writer *writer, 
 		old = NULL;
 	writer->old = old;
 	if (old)
-		claim(cache, old);
+		latch(cache, old);
 	writer->extends = old && writer->piece.partial && old->size == size;
 	writer->piece.flush = old && old->list == CACHE_PINNED;
 	uint64_t need = writer->extends

@@ -1,6 +1,6 @@
 /*
  * Reads a compacted segment as the union of its holders; engine/compact.h has the rules. A reader takes
- * no claim. If a holder was removed during its attempt, it starts again, and finds the replacement.
+ * no latch. If a holder was removed during its attempt, it starts again, and finds the replacement.
  */
 #include <errno.h>
 #include <inttypes.h>

@@ -34,7 +34,7 @@ void damage_set_corrupt(struct engine_segment *segment, uint64_t from, uint64_t 
 void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t to);
 /*
  * If a local sealed part begins at START, verifies its table and index, and tries to rebuild them if
- * they are damaged. Returns the size of the new checksums, or 0. No lock or claim held.
+ * they are damaged. Returns the size of the new checksums, or 0. No lock or latch held.
  */
 uint64_t damage_heal_table(struct engine_segment *segment, uint64_t start);
 /* Durably drops the ranges of SEGMENT, whose files are gone. No lock held. */

@@ -21,7 +21,7 @@ struct batch_writer {
 	atomic_bool due; /* a batch may be missing or obsolete */
 	struct mutex lock;
 	pthread_cond_t changed;
-	bool writing; /* lock: the claim on the batches, held across I/O */
+	bool writing; /* lock: the latch on the batches, held across I/O */
 	bool failed;  /* WRITING: the last pass reported an error */
 };
 

@@ -167,7 +167,7 @@ static bool run_pass(struct engine *e)
 	return r == 0 && pass.changes_left == 0;
 }
 
-static bool run_claimed(struct engine *e)
+static bool run_latched(struct engine *e)
 {
 	struct batch_writer *writer = &e->batch_writer;
 
@@ -195,7 +195,7 @@ void batch_writer_wake(struct engine *e)
 
 bool batch_writer_step(struct engine *e)
 {
-	return atomic_load(&e->batch_writer.started) && run_claimed(e);
+	return atomic_load(&e->batch_writer.started) && run_latched(e);
 }
 
 void engine_history_start(struct engine *e)
@@ -207,5 +207,5 @@ void engine_history_start(struct engine *e)
 void engine_history_sync(struct engine *e)
 {
 	for (bool more = true; more;)
-		more = run_claimed(e);
+		more = run_latched(e);
 }

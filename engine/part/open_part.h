@@ -11,7 +11,7 @@
  * Invariants:
  *  1. buffered <= placed <= durable <= accepted <= reserved <= data_size; buffered is page-aligned.
  *  2. Buffered bytes below accepted never change, and are freed only once placed.
- *  3. At most one commit is prepared at a time, by the owner of the COMMITTING claim.
+ *  3. At most one commit is prepared at a time, by the owner of the COMMITTING latch.
  *  4. No block is in flight twice: writeback starts after the commit in flight, and a commit
  *     waits for the writeback slice in flight. Only records are written beside a checkpoint.
  *  5. Pre-zeroing never touches a block below ZEROED, nor a commit one above it while ZEROING is
@@ -19,7 +19,7 @@
  *  6. A part is ended, replaced or removed only with no slice in flight, so no late write can
  *     reach a sealed part or a successor with the same name.
  *
- * Functions that need the segment's lock do no I/O. The others run without it, under the claim
+ * Functions that need the segment's lock do no I/O. The others run without it, under the latch
  * APPENDING (open_part_open, open_part_reserve), COMMITTING (wal_commit_build), or on a slice (open_part_zero_write).
  */
 #ifndef PROTOFS_ENGINE_PART_OPEN_PART_H
@@ -243,7 +243,7 @@ struct open_part_checkpoint {
 /* Segment locked: whether the intent log is filling up. */
 bool open_part_checkpoint_wanted(const struct open_part *open_part);
 /* Segment locked, with no checkpoint or ordinary commit in flight. -ENOMEM. */
-MUST_CHECK int open_part_checkpoint_claim(struct open_part *open_part,
+MUST_CHECK int open_part_checkpoint_latch(struct open_part *open_part,
 					  struct open_part_checkpoint *ret);
 /* Segment locked: RESULT of open_part_write_aside(). */
 void open_part_checkpoint_done(struct open_part *open_part, struct open_part_checkpoint *checkpoint,
@@ -257,8 +257,8 @@ MUST_CHECK int open_part_write_aside(const struct open_part *open_part, struct d
 
 /* Segment locked: whether so much is pending that data should be written before their commit. */
 bool open_part_data_ahead_wanted(const struct open_part *open_part, bool committing);
-/* Segment locked: claims the next writeback slice. COMMITTING: a commit is in flight. */
-void open_part_data_ahead_claim(struct open_part *open_part, bool committing, struct disk_job *job);
+/* Segment locked: latches the next writeback slice. COMMITTING: a commit is in flight. */
+void open_part_data_ahead_latch(struct open_part *open_part, bool committing, struct disk_job *job);
 /* Segment locked: RESULT of JOB, which the caller has submitted. */
 void open_part_data_ahead_done(struct open_part *open_part, const struct disk_job *job, int result);
 
@@ -269,8 +269,8 @@ void open_part_data_ahead_done(struct open_part *open_part, const struct disk_jo
 void open_part_zero_account(struct open_part *open_part);
 /* Segment locked: whether zero-writing should go on now: it starts again when half of the window is used up. */
 bool open_part_zero_wanted(const struct open_part *open_part);
-/* Segment locked: claims the next slice to zero-write. False if there is none. */
-bool open_part_zero_claim(struct open_part *open_part, struct open_part_zeros *ret);
+/* Segment locked: latches the next slice to zero-write. False if there is none. */
+bool open_part_zero_latch(struct open_part *open_part, struct open_part_zeros *ret);
 MUST_CHECK int open_part_zero_write(const struct open_part *open_part,
 				    const struct open_part_zeros *slice);
 /* Segment locked */

@@ -74,7 +74,7 @@ bool open_part_zero_wanted(const struct open_part *open_part)
 		open_part->zeroed < open_part->accepted + zeros_ahead(open_part) / 2);
 }
 
-bool open_part_zero_claim(struct open_part *open_part, struct open_part_zeros *ret)
+bool open_part_zero_latch(struct open_part *open_part, struct open_part_zeros *ret)
 {
 	const struct part_geometry *g = &open_part->geometry;
 

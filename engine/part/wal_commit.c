@@ -282,7 +282,7 @@ bool open_part_checkpoint_wanted(const struct open_part *open_part)
 		open_part->durable - open_part->placed >= OPEN_PART_UNPLACED_MAX / 3 * 2);
 }
 
-int open_part_checkpoint_claim(struct open_part *open_part, struct open_part_checkpoint *ret)
+int open_part_checkpoint_latch(struct open_part *open_part, struct open_part_checkpoint *ret)
 {
 	const uint64_t from = open_part_block_floor(open_part->placed);
 	const uint64_t copied =
@@ -352,7 +352,7 @@ bool open_part_data_ahead_wanted(const struct open_part *open_part, bool committ
 	       open_part->accepted >= ahead_start(open_part, committing) + OPEN_PART_AHEAD_MIN;
 }
 
-void open_part_data_ahead_claim(struct open_part *open_part, bool committing, struct disk_job *job)
+void open_part_data_ahead_latch(struct open_part *open_part, bool committing, struct disk_job *job)
 {
 	uint64_t from = ahead_start(open_part, committing);
 	uint64_t to =

@@ -4,7 +4,7 @@
  *
  * The requested lengths are fixed, announced to the barrier (struct remote_keeper), committed
  * locally, and then awaited. That wait lasts as long as the remote is unreachable, so it holds no
- * lock or claim. Background commits bypass the barrier.
+ * lock or latch. Background commits bypass the barrier.
  */
 #include "engine/barrier.h"
 
@@ -40,7 +40,7 @@ static bool length_of(struct engine_segment *segment, uint64_t wanted, struct re
 	segment_lock(segment);
 	bool removed = segment_is_removed(segment);
 	/* The remote sees an import only once it is complete, and a commit must not wait for that. */
-	uint64_t length = segment_claimed(segment, SEGMENT_IMPORTING) ? 0 : segment->length;
+	uint64_t length = segment_latched(segment, SEGMENT_IMPORTING) ? 0 : segment->length;
 	segment_unlock(segment);
 	*ret = (struct remote_length){.segment = segment->uuid,
 				      .length = wanted < length ? wanted : length};

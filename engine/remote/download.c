@@ -9,7 +9,7 @@
  * marker stays, since a part takes precedence over that.
  *
  * Steps 1 and 3 own SEALING, which excludes the segment's removal. Step 2 waits for the remote, and
- * owns no claim; its reference to the part prevents shedding. segment.downloading excludes other downloads.
+ * owns no latch; its reference to the part prevents shedding. segment.downloading excludes other downloads.
  */
 #include <errno.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /*
  * Eviction of sealed parts that the remote holds.
  *
- * The steps, under the SEALING claim, and the state after a crash:
+ * The steps, under the SEALING latch, and the state after a crash:
  *   1. set the superblock and catalogue flags         nothing is evicted yet
  *   2. write the marker sealed/<uuid>/<start>.remote  the part is still read locally
  *   3. unlink the part                                the part is local or remote
@@ -89,7 +89,7 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 	if (segment->state == SEGMENT_REMOVED || !part || part->location == ENGINE_ABSENT ||
 	    (part->location != ENGINE_LOCAL && atomic_load(&part->kept_size) == 0))
 		return reterr_set(err, -ENOENT, "segment %s: no such part is on this disk", text);
-	if (segment_claimed(segment, SEGMENT_IMPORTING))
+	if (segment_latched(segment, SEGMENT_IMPORTING))
 		return reterr_set(err, -EBUSY, "segment %s is still being imported", text);
 	if (engine_is_resident(segment))
 		return reterr_set(err, -EBUSY, "segment %s holds metadata", text);
@@ -211,8 +211,8 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 static void take_sealing(struct engine_segment *segment)
 {
 	segment_assert_locked(segment);
-	while (segment_claimed(segment, SEGMENT_SEALING) ||
-	       (segment->state == SEGMENT_SEALED && segment_claimed(segment, SEGMENT_APPENDING)))
+	while (segment_latched(segment, SEGMENT_SEALING) ||
+	       (segment->state == SEGMENT_SEALED && segment_latched(segment, SEGMENT_APPENDING)))
 		segment_wait(segment);
 	segment_take(segment, SEGMENT_SEALING);
 }

@@ -129,7 +129,7 @@ int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 	const int r = new_part(segment, ENGINE_ABSENT, bad->start, bad->end, &absent);
 	const size_t at = index_of(segment, bad);
 	const bool replaced = r == 0 && at < segment->part_count &&
-			      !segment_claimed(segment, SEGMENT_SEALING);
+			      !segment_latched(segment, SEGMENT_SEALING);
 	if (replaced) {
 		part_ref(absent);
 		segment->parts[at] = absent;

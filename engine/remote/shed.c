@@ -16,7 +16,7 @@
 #include "engine/resident.h"
 #include "engine/tier.h"
 
-enum { SHED_CLAIMS = SEGMENT_APPENDING | SEGMENT_SEALING };
+enum { SHED_LATCHES = SEGMENT_APPENDING | SEGMENT_SEALING };
 
 struct shed_entry {
 	uint32_t number;
@@ -48,7 +48,7 @@ static bool may_shed(struct engine_segment *segment)
 	       !damage_find(segment, ENGINE_DAMAGE_ANY, 0, UINT64_MAX, NULL);
 }
 
-/* Owns SHED_CLAIMS. Closes the part's files. -ENOTEMPTY its marker holds bytes. */
+/* Owns SHED_LATCHES. Closes the part's files. -ENOTEMPTY its marker holds bytes. */
 static int close_part(struct engine_segment *segment, struct part *part)
 {
 	struct engine *e = segment_engine(segment);
@@ -100,8 +100,8 @@ static int delete_files(struct engine_segment *segment)
 	return r < 0 ? r : segment_remove_dir(segment, PART_DATA);
 }
 
-/* Owns SHED_CLAIMS. */
-static int shed_claimed(struct engine_segment *segment)
+/* Owns SHED_LATCHES. */
+static int shed_latched(struct engine_segment *segment)
 {
 	int r = superblock_require(segment_engine(segment), SUPERBLOCK_COMPAT_INHERITS, 0, 0, NULL);
 
@@ -123,14 +123,14 @@ static int shed(struct engine_segment *segment)
 	int r = 0;
 
 	segment_lock(segment);
-	if (segment_claimed(segment, SHED_CLAIMS) || engine_is_resident(segment)) {
+	if (segment_latched(segment, SHED_LATCHES) || engine_is_resident(segment)) {
 		r = -EBUSY;
 	} else if (may_shed(segment)) {
-		segment_take(segment, SHED_CLAIMS);
+		segment_take(segment, SHED_LATCHES);
 		segment_unlock(segment);
-		r = shed_claimed(segment);
+		r = shed_latched(segment);
 		segment_lock(segment);
-		segment_release(segment, SHED_CLAIMS);
+		segment_release(segment, SHED_LATCHES);
 	}
 	segment_unlock(segment);
 	return r;

@@ -247,7 +247,7 @@ int root_log_begin(struct root_log *log, const struct engine_root *roots, size_t
 	int r = root_log_settle_cut(log);
 	if (r < 0)
 		return r;
-	root_log_claim_kept(log);
+	root_log_latch_kept(log);
 	r = begin(log, roots, count, epoch);
 	root_log_release_kept(log);
 	/* Remove the files before it; a failure is harmless. */
@@ -418,7 +418,7 @@ static int drop_below(struct root_log *log, uint64_t keep_from, bool prunes, str
 {
 	if (log->read_only)
 		return reterr_set(err, -EROFS, "the root log is open for reading only");
-	root_log_claim_kept(log);
+	root_log_latch_kept(log);
 
 	struct root_log_kept next;
 	int r = 0;
@@ -465,7 +465,7 @@ int root_log_mark(struct root_log *log, struct reterr *err)
 {
 	if (log->read_only)
 		return reterr_set(err, -EROFS, "the root log is open for reading only");
-	root_log_claim_kept(log);
+	root_log_latch_kept(log);
 
 	struct root_log_kept next;
 	int r = root_log_leave_failed(log);

@@ -76,7 +76,7 @@ int root_log_keep(struct root_log *log, const struct root_log_kept *next)
 	return 0;
 }
 
-void root_log_claim_kept(struct root_log *log)
+void root_log_latch_kept(struct root_log *log)
 {
 	mutex_lock(&log->lock);
 	while (log->keeping)
@@ -213,7 +213,7 @@ int root_log_allocate(struct root_log *log, uint64_t size)
 	while (size > log->ready && log->zeroing)
 		cond_wait(&log->changed, &log->lock);
 	uint64_t ready = log->ready;
-	/* From here on prepare_ahead must not claim what we are about to use. */
+	/* From here on prepare_ahead must not latch what we are about to use. */
 	log->zeroing |= size > ready;
 	mutex_unlock(&log->lock);
 	if (size <= ready)
@@ -237,14 +237,14 @@ int root_log_allocate(struct root_log *log, uint64_t size)
 
 /* ---- Ahead of the publisher ---- */
 
-/* The range that prepare_ahead zeroes; claimed and released under the lock. */
+/* The range that prepare_ahead zeroes; latched and released under the lock. */
 struct window {
 	uint64_t first;
 	uint64_t generation;
 	uint64_t from, to;
 };
 
-static bool window_claim(struct root_log *log, struct window *ret)
+static bool window_latch(struct root_log *log, struct window *ret)
 {
 	mutex_lock(&log->lock);
 	uint64_t first = log->firsts[log->file_count - 1];
@@ -318,7 +318,7 @@ int root_log_prepare_ahead(struct root_log *log)
 	int r = 0;
 	if (log->read_only)
 		return 0;
-	if (window_claim(log, &window)) {
+	if (window_latch(log, &window)) {
 		r = write_window(log, &window);
 		window_release(log, &window, r == 0);
 	}

@@ -107,8 +107,8 @@ MUST_CHECK int root_log_read_newest(struct disk *disk, struct root_log_entry *re
 /* Replaces the file "kept". */
 MUST_CHECK int root_log_write_kept(struct disk *disk, const struct root_log_kept *kept);
 
-/* Claim and release exclusive ownership of "kept". */
-void root_log_claim_kept(struct root_log *log);
+/* Latch and release exclusive ownership of "kept". */
+void root_log_latch_kept(struct root_log *log);
 void root_log_release_kept(struct root_log *log);
 /* Replaces "kept" on disk and in LOG. */
 MUST_CHECK int root_log_keep(struct root_log *log, const struct root_log_kept *next);

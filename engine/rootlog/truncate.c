@@ -73,7 +73,7 @@ int root_log_settle_cut(struct root_log *log)
 {
 	if (!log->unsettled)
 		return 0;
-	root_log_claim_kept(log);
+	root_log_latch_kept(log);
 	int r = root_log_keep(log, &log->kept);
 	if (r == 0 && log->kept.cut)
 		r = clear(log);
@@ -152,7 +152,7 @@ int root_log_cut_above(struct root_log *log, uint64_t seq)
 	r = find_new_last(log, seq, &last);
 	if (r < 0)
 		return r;
-	root_log_claim_kept(log);
+	root_log_latch_kept(log);
 	r = cut(log, &last);
 	root_log_release_kept(log);
 	return r;

@@ -70,7 +70,7 @@ int segment_record(struct engine_segment *segment, enum catalogue_state state, s
 
 void segment_record_durable(struct engine_segment *segment)
 {
-	invariant(!segment_claimed(segment, SEGMENT_APPENDING | SEGMENT_RECORDING));
+	invariant(!segment_latched(segment, SEGMENT_APPENDING | SEGMENT_RECORDING));
 	if (atomic_load(&segment->retired))
 		return;
 	const struct catalogue_record record = record_of(segment, CATALOGUE_OPEN);
@@ -109,7 +109,7 @@ static uint64_t physical_size(const struct engine_segment *segment)
 /* Segment locked: of the engine's own sealed segments, only the current one can still grow. */
 static bool is_final(struct engine *e, const struct engine_segment *segment)
 {
-	if (segment->state != SEGMENT_SEALED || segment_claimed(segment, SEGMENT_GROWING))
+	if (segment->state != SEGMENT_SEALED || segment_latched(segment, SEGMENT_GROWING))
 		return false;
 	if (!segment_may_grow(segment))
 		return !e->opened.clone || e->options.member != ENGINE_FOLLOWER;
@@ -190,7 +190,7 @@ void engine_segment_forget(struct engine *e, struct engine_segment *segment)
 	segment_lock(segment);
 	/* If its first part could not be made, the next segment of its UUID clears the record. */
 	const bool unused = segment->state == SEGMENT_NEW &&
-			    !segment_claimed(segment, SEGMENT_APPENDING) && segment->writers == 0;
+			    !segment_latched(segment, SEGMENT_APPENDING) && segment->writers == 0;
 	if (unused)
 		segment_enter(segment, SEGMENT_REMOVED);
 	segment_unlock(segment);

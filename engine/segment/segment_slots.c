@@ -209,7 +209,7 @@ bool slot_is_idle(const struct engine_segment *segment)
 {
 	segment_assert_locked(segment);
 	return segment->state == SEGMENT_REMOVED && !segment->registered && !segment->parts &&
-	       segment->claims == 0 && segment->writers == 0 && !segment->commit_queue;
+	       segment->latches == 0 && segment->writers == 0 && !segment->commit_queue;
 }
 
 /* The slots of a page have distinct locks, in rising order. If one is busy, the page stays. */

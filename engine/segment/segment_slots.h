@@ -8,7 +8,7 @@
  *  3. The engine, number and lock of a segment derive from its address, so they outlive the slot.
  *  4. A page is returned under the locks of all its slots, and only if all of them are idle.
  *
- * So a thread that has neither the lock nor a claim must expect a removed segment to lose its UUID,
+ * So a thread that has neither the lock nor a latch must expect a removed segment to lose its UUID,
  * class and lengths. Segments share locks, so no other code may hold two, and wakeups may be spurious.
  */
 #ifndef PROTOFS_ENGINE_SEGMENT_SEGMENT_SLOTS_H
@@ -28,7 +28,7 @@ enum {
 
 struct slot_lock {
 	struct mutex mutex;
-	pthread_cond_t changed; /* durable grew, a claim was released, a part ended */
+	pthread_cond_t changed; /* durable grew, a latch was released, a part ended */
 	char padding[64];       /* against false sharing */
 };
 

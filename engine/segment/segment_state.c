@@ -1,4 +1,4 @@
-/* State transitions, claims and the commit wait queue of a segment; see segment_state.h. */
+/* State transitions, latches and the commit wait queue of a segment; see segment_state.h. */
 #include "engine/segment/segment_state.h"
 
 #include <errno.h>
@@ -130,7 +130,7 @@ void segment_fail(struct engine_segment *segment)
 	segment->open_state = OPEN_PART_FAILED;
 }
 
-/* ---- Claims --------------------------------------------------------------------------------- */
+/* ---- Latches -------------------------------------------------------------------------------- */
 
 struct commit_waiter {
 	struct sleeper sleeper;
@@ -149,9 +149,9 @@ static void wake_commit_queue(struct engine_segment *segment)
 	sleepers_wake(woken);
 }
 
-bool segment_claimed(const struct engine_segment *segment, unsigned claims)
+bool segment_latched(const struct engine_segment *segment, unsigned latches)
 {
-	return segment->claims & claims;
+	return segment->latches & latches;
 }
 
 void segment_wait(struct engine_segment *segment)
@@ -161,24 +161,24 @@ void segment_wait(struct engine_segment *segment)
 	cond_wait(&lock->changed, &lock->mutex);
 }
 
-void segment_await(struct engine_segment *segment, unsigned claims)
+void segment_await(struct engine_segment *segment, unsigned latches)
 {
-	while (segment_claimed(segment, claims))
+	while (segment_latched(segment, latches))
 		segment_wait(segment);
 }
 
-void segment_take(struct engine_segment *segment, unsigned claims)
+void segment_take(struct engine_segment *segment, unsigned latches)
 {
-	segment_await(segment, claims);
-	segment->claims |= claims;
+	segment_await(segment, latches);
+	segment->latches |= latches;
 }
 
-void segment_release(struct engine_segment *segment, unsigned claims)
+void segment_release(struct engine_segment *segment, unsigned latches)
 {
-	invariant((segment->claims & claims) == claims);
-	segment->claims &= ~claims;
+	invariant((segment->latches & latches) == latches);
+	segment->latches &= ~latches;
 	segment_wake(segment);
-	if (claims & SEGMENT_COMMITTING)
+	if (latches & SEGMENT_COMMITTING)
 		wake_commit_queue(segment);
 }
 
@@ -194,15 +194,15 @@ void segment_await_commit(struct engine_segment *segment, uint64_t length)
 {
 	struct commit_waiter waiter = {.length = length, .next = segment->commit_queue};
 
-	invariant(segment_claimed(segment, SEGMENT_COMMITTING));
+	invariant(segment_latched(segment, SEGMENT_COMMITTING));
 	sleeper_init(&waiter.sleeper);
 	segment->commit_queue = &waiter;
 	segment_unlock(segment);
 	sleeper_sleep(&waiter.sleeper);
 	sleeper_done(&waiter.sleeper);
 	segment_lock(segment);
-	/* A sleeping waiter may hold a claim that this thread needs. */
-	if (waiter.leads && !segment_claimed(segment, SEGMENT_COMMITTING) &&
+	/* A sleeping waiter may hold a latch that this thread needs. */
+	if (waiter.leads && !segment_latched(segment, SEGMENT_COMMITTING) &&
 	    !can_commit(segment, length))
 		wake_commit_queue(segment);
 }
@@ -212,8 +212,8 @@ struct sleeper *segment_end_commit(struct engine_segment *segment)
 	struct commit_waiter *leader = NULL;
 	struct sleeper *woken = NULL;
 
-	invariant(segment_claimed(segment, SEGMENT_COMMITTING));
-	segment->claims &= ~(unsigned)SEGMENT_COMMITTING;
+	invariant(segment_latched(segment, SEGMENT_COMMITTING));
+	segment->latches &= ~(unsigned)SEGMENT_COMMITTING;
 	segment_wake(segment);
 	for (struct commit_waiter **next = &segment->commit_queue; *next;) {
 		struct commit_waiter *waiter = *next;

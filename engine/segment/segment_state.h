@@ -1,5 +1,5 @@
 /*
- * The state machines of a segment and of its open part, and the claims that guard them.
+ * The state machines of a segment and of its open part, and the latches that guard them.
  *
  *                 first part               its last part is sealed
  *      NEW ----------------------> OPEN ----------------------------> SEALED
@@ -42,7 +42,7 @@
  *   PARTS     PARTS is complete (segment_load_parts). Inherited segments start here
  *   FRAMES    FRAMES is valid too (segment_load_frames), as appends require. NEW starts here
  *
- * No lock is held across I/O. Instead, a thread takes a claim: an exclusive flag that is set and
+ * No lock is held across I/O. Instead, a thread takes a latch: an exclusive flag that is set and
  * cleared under the segment's lock. Only its owner may:
  *
  *   APPENDING   move the end of the stream: accept bytes, and start, end and record parts
@@ -54,7 +54,7 @@
  *   RESTORING   append bytes that this disk had lost, exempt from disk_max
  *   RECORDING   write a catalogue record while appends go on. Later records wait for it
  *
- * Removal holds APPENDING, COMMITTING and SEALING until the files are gone. Claims on several
+ * Removal holds APPENDING, COMMITTING and SEALING until the files are gone. Latches on several
  * segments are taken in order of segment number.
  *
  * All functions here need the segment's lock, unless the segment is not yet shared.
@@ -94,7 +94,7 @@ enum segment_loaded {
 	LOADED_NOTHING,
 };
 
-enum segment_claim {
+enum segment_latch {
 	SEGMENT_APPENDING = 1,
 	SEGMENT_GROWING = 2,
 	SEGMENT_COMMITTING = 4,
@@ -123,16 +123,16 @@ void segment_set_open_part(struct engine_segment *segment, struct open_part *ope
 void segment_poison(struct engine_segment *segment, int result);
 void segment_fail(struct engine_segment *segment);
 
-/* Whether any of CLAIMS is held. */
-bool segment_claimed(const struct engine_segment *segment, unsigned claims);
+/* Whether any of LATCHES is held. */
+bool segment_latched(const struct engine_segment *segment, unsigned latches);
 /* Waits for a change of the segment. Drops the lock meanwhile. */
 void segment_wait(struct engine_segment *segment);
-/* Waits until all of CLAIMS are free. Drops the lock meanwhile. */
-void segment_await(struct engine_segment *segment, unsigned claims);
+/* Waits until all of LATCHES are free. Drops the lock meanwhile. */
+void segment_await(struct engine_segment *segment, unsigned latches);
 /* The same, and takes them. The caller has none of them. */
-void segment_take(struct engine_segment *segment, unsigned claims);
-/* Releases CLAIMS and wakes the waiters. */
-void segment_release(struct engine_segment *segment, unsigned claims);
+void segment_take(struct engine_segment *segment, unsigned latches);
+/* Releases LATCHES and wakes the waiters. */
+void segment_release(struct engine_segment *segment, unsigned latches);
 
 /*
  * While another thread is COMMITTING, sleeps until LENGTH bytes are durable or the state changes.

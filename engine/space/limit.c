@@ -300,7 +300,7 @@ static bool await_eviction(struct engine *e)
 }
 
 /* Releases APPENDING while it waits, so that sealing and eviction may work on this segment. */
-static bool await_unclaimed(struct engine_segment *segment)
+static bool await_unlatched(struct engine_segment *segment)
 {
 	if (!segment_engine(segment)->options.wait_for_room)
 		return false;
@@ -364,8 +364,8 @@ static bool is_exempt(struct engine_segment *segment)
 {
 	segment_lock(segment);
 	/* An import is evictable only when complete, so it would wait for itself. */
-	const bool exempt = segment_claimed(segment, SEGMENT_RESTORING) ||
-			    (segment_claimed(segment, SEGMENT_IMPORTING) && segment->length > 0);
+	const bool exempt = segment_latched(segment, SEGMENT_RESTORING) ||
+			    (segment_latched(segment, SEGMENT_IMPORTING) && segment->length > 0);
 	segment_unlock(segment);
 	/* The sealer writes root batches, and eviction depends on that thread. */
 	return exempt || uuid_is_root_batch(&segment->uuid);
@@ -425,7 +425,7 @@ int limit_check(struct engine_segment *segment, struct reterr *err)
 	if (waits && e->options.member == ENGINE_FOLLOWER && charged / 2 <= limit) {
 		segment->slowed = !segment->slowed;
 		if (segment->slowed)
-			(void)await_unclaimed(segment);
+			(void)await_unlatched(segment);
 		return segment->slowed;
 	}
 	if (waits && engine_class_is_tree(segment->class) && tree_may_exceed(e, used, limit))
@@ -433,7 +433,7 @@ int limit_check(struct engine_segment *segment, struct reterr *err)
 	/* An excess log costs one wait, which fails while the remote takes no uploads. */
 	if (atomic_exchange(&segment->slowed, false) && charged <= limit)
 		waits = false;
-	if (waits && !await_unclaimed(segment))
+	if (waits && !await_unlatched(segment))
 		return give_up(e, err) < 0 ? -ENOSPC : 1;
 	atomic_store(&segment->slowed, waits);
 	atomic_store(&e->limit.exceeded, false);

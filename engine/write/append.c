@@ -1,6 +1,6 @@
 /*
  * The append path. The fast path copies into the write buffer under the segment's lock. An append
- * that first needs a new part, disk space or memory takes the APPENDING claim, which reserves the
+ * that first needs a new part, disk space or memory takes the APPENDING latch, which reserves the
  * end of the stream while the lock is dropped.
  */
 #include <errno.h>
@@ -143,7 +143,7 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 		return r;
 	struct open_part *open_part = segment->open_part;
 	while (open_part &&
-	       (segment_claimed(segment, SEGMENT_COMMITTING) || open_part_ahead_busy(open_part)))
+	       (segment_latched(segment, SEGMENT_COMMITTING) || open_part_ahead_busy(open_part)))
 		segment_wait(segment);
 	if (!open_part)
 		return 0;
@@ -412,7 +412,7 @@ static int append_iov(struct engine *e, struct engine_segment *segment, const st
 	uint64_t offset = segment->length;
 	if (r == 0 && wanted_offset != ANYWHERE && wanted_offset != offset)
 		r = -ESTALE;
-	/* Releasing the claim wakes all commit waiters, so take it only if the lock will drop. */
+	/* Releasing the latch wakes all commit waiters, so take it only if the lock will drop. */
 	bool alone = size > APPEND_PIECE_MAX || !fits_now(segment, size);
 	if (alone)
 		segment_take(segment, SEGMENT_APPENDING);

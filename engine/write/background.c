@@ -74,7 +74,7 @@ static void shrink_idle(struct engine *e)
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
 		if (list[i]->open_part &&
-		    !segment_claimed(list[i], SEGMENT_APPENDING | SEGMENT_COMMITTING))
+		    !segment_latched(list[i], SEGMENT_APPENDING | SEGMENT_COMMITTING))
 			open_part_shrink(list[i]->open_part);
 		segment_unlock(list[i]);
 	}
@@ -156,13 +156,13 @@ static bool zero_slice(struct engine_segment *segment)
 
 	segment_lock(segment);
 	struct open_part *open_part = segment->open_part;
-	bool claimed = open_part && segment->open_state == OPEN_PART_OPEN &&
-		       open_part_zero_claim(open_part, &slice);
-	if (claimed)
+	bool latched = open_part && segment->open_state == OPEN_PART_OPEN &&
+		       open_part_zero_latch(open_part, &slice);
+	if (latched)
 		part_ref(segment->parts[segment->part_count - 1]);
-	struct part *part = claimed ? segment->parts[segment->part_count - 1] : NULL;
+	struct part *part = latched ? segment->parts[segment->part_count - 1] : NULL;
 	segment_unlock(segment);
-	if (!claimed)
+	if (!latched)
 		return false;
 
 	if (slice.area == OPEN_PART_ZERO_INTENT)
@@ -236,7 +236,7 @@ static void end_part(struct engine_segment *segment)
 static void end_idle(struct engine_segment *segment, uint64_t now_ms)
 {
 	segment_lock(segment);
-	if (segment->open_part && !segment_claimed(segment, SEGMENT_APPENDING) &&
+	if (segment->open_part && !segment_latched(segment, SEGMENT_APPENDING) &&
 	    segment->open_state != OPEN_PART_FAILED && (is_idle(segment, now_ms) || segment->full))
 		end_part(segment);
 	segment_unlock(segment);
@@ -273,7 +273,7 @@ static bool record_is_due(struct engine_segment *segment, uint64_t now_ms)
 static void record_durable(struct engine_segment *segment, uint64_t now_ms)
 {
 	segment_lock(segment);
-	if (record_is_due(segment, now_ms) && !segment_claimed(segment, SEGMENT_APPENDING)) {
+	if (record_is_due(segment, now_ms) && !segment_latched(segment, SEGMENT_APPENDING)) {
 		segment->open_part->recorded = segment->open_part->durable;
 		segment_record_durable(segment);
 	}
@@ -305,7 +305,7 @@ static struct engine_segment *find_surplus(struct engine_segment **list, size_t 
 		uint64_t seen_ms = open_part && open_part->seen_ms ? open_part->seen_ms
 								   : UINT64_MAX;
 		if (open_part && seen_ms <= oldest_ms &&
-		    !segment_claimed(list[i], SEGMENT_APPENDING) &&
+		    !segment_latched(list[i], SEGMENT_APPENDING) &&
 		    open_part->accepted == open_part->durable) {
 			oldest = list[i];
 			oldest_ms = seen_ms;
@@ -321,7 +321,7 @@ static void end_surplus(struct engine_segment **list, size_t count, size_t max)
 
 	for (size_t i = 0; i < count && (segment = find_surplus(list, count, max)); i++) {
 		segment_lock(segment);
-		if (segment->open_part && !segment_claimed(segment, SEGMENT_APPENDING))
+		if (segment->open_part && !segment_latched(segment, SEGMENT_APPENDING))
 			end_part(segment);
 		segment_unlock(segment);
 		seal_ended(segment);

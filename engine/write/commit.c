@@ -1,6 +1,6 @@
 /*
  * Group commit. The first thread that needs durability becomes the group leader: it takes the
- * COMMITTING claim, writes all bytes appended so far, and wakes the waiters that its flush covered,
+ * COMMITTING latch, writes all bytes appended so far, and wakes the waiters that its flush covered,
  * plus one later waiter to lead the next group.
  *
  * A failed write or flush poisons the part at its last acknowledged byte, and the file takes no
@@ -115,7 +115,7 @@ bool segment_write_ahead(struct engine_segment *segment)
 
 	segment_lock(segment);
 	struct open_part *open_part = segment->open_part;
-	bool committing = segment_claimed(segment, SEGMENT_COMMITTING);
+	bool committing = segment_latched(segment, SEGMENT_COMMITTING);
 	bool wanted = open_part && segment->open_state == OPEN_PART_OPEN &&
 		      segment->commits_waiting == 0 &&
 		      open_part_data_ahead_wanted(open_part, committing);
@@ -125,7 +125,7 @@ bool segment_write_ahead(struct engine_segment *segment)
 	}
 	struct part *part = segment->parts[segment->part_count - 1]; /* pins the open part */
 	part_ref(part);
-	open_part_data_ahead_claim(open_part, committing, &job);
+	open_part_data_ahead_latch(open_part, committing, &job);
 	segment_unlock(segment);
 
 	int r = disk_commit(segment_engine(segment)->disk, &job, 1);
@@ -150,7 +150,7 @@ int segment_checkpoint(struct engine_segment *segment, struct open_part *open_pa
 
 	if (open_part->placed == open_part->durable)
 		return 0;
-	int r = open_part_checkpoint_claim(open_part, &checkpoint);
+	int r = open_part_checkpoint_latch(open_part, &checkpoint);
 	if (r < 0)
 		return r;
 	segment_unlock(segment);
@@ -170,7 +170,7 @@ void segment_checkpoint_open(struct engine_segment *segment, bool is_idle)
 	struct open_part *open_part = segment->open_part;
 	/* Not beside an ordinary commit or a removal, which both hold COMMITTING. */
 	if (segment->open_state == OPEN_PART_OPEN && !open_part->checkpointing &&
-	    (open_part->is_record || !segment_claimed(segment, SEGMENT_COMMITTING)) &&
+	    (open_part->is_record || !segment_latched(segment, SEGMENT_COMMITTING)) &&
 	    (is_idle || open_part_checkpoint_wanted(open_part)))
 		r = segment_checkpoint(segment, open_part);
 	const bool poisons = r < 0 && r != -ENOMEM && r != -EMFILE && r != -ENFILE;
@@ -388,7 +388,7 @@ MUST_CHECK static int segment_repair(struct engine_segment *segment, struct rete
 
 /*
  * Segment locked: waits until this thread may lead a commit (1), LENGTH bytes are durable (0), or they never
- * will be (-errno). OWNS_APPENDING: the caller holds that claim.
+ * will be (-errno). OWNS_APPENDING: the caller holds that latch.
  */
 static int await_turn(struct engine_segment *segment, uint64_t length, bool owns_appending,
 		      struct reterr *err)
@@ -401,7 +401,7 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 		if (segment->open_state == OPEN_PART_FAILED)
 			return failed_error(segment, err);
 		invariant(segment->open_part);
-		if (segment_claimed(segment, SEGMENT_COMMITTING)) {
+		if (segment_latched(segment, SEGMENT_COMMITTING)) {
 			segment_await_commit(segment, length);
 			continue;
 		}
@@ -412,7 +412,7 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 			continue;
 		}
 		/* Slices in flight read the poisoned part's buffers and write past its end. */
-		bool appending = segment_claimed(segment, SEGMENT_APPENDING) && !owns_appending;
+		bool appending = segment_latched(segment, SEGMENT_APPENDING) && !owns_appending;
 		bool poisoned = segment->open_state == OPEN_PART_POISONED;
 		if (poisoned && (open_part_ahead_busy(segment->open_part) || appending)) {
 			segment_wait(segment);
@@ -523,7 +523,7 @@ static int commit_one(const struct engine_position *position, struct reterr *err
 	return r;
 }
 
-/* Keeps the furthest position of each segment: a thread cannot claim a segment twice. */
+/* Keeps the furthest position of each segment: a thread cannot latch a segment twice. */
 static size_t merge_positions(struct engine_position *sorted, size_t count)
 {
 	size_t kept = 0;

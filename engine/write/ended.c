@@ -175,7 +175,7 @@ static int all_sealed(struct engine_segment *segment, struct reterr *err)
 {
 	segment_assert_locked(segment);
 	if (segment->open_part || segment->state != SEGMENT_OPEN ||
-	    segment_claimed(segment, SEGMENT_APPENDING | SEGMENT_GROWING | SEGMENT_IMPORTING))
+	    segment_latched(segment, SEGMENT_APPENDING | SEGMENT_GROWING | SEGMENT_IMPORTING))
 		return 0;
 	/* An append that comes now waits: its new part must be recorded after this. */
 	segment_take(segment, SEGMENT_APPENDING);
@@ -249,7 +249,7 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 
 	segment_lock(segment);
 	const bool was_damaged = segment->state == SEGMENT_DAMAGED;
-	while (segment_claimed(segment, SEGMENT_APPENDING) &&
+	while (segment_latched(segment, SEGMENT_APPENDING) &&
 	       segment->open_state != OPEN_PART_FAILED)
 		segment_wait(segment);
 	if (segment->open_part && segment->open_state != OPEN_PART_FAILED) {

@@ -100,15 +100,15 @@ int segment_clear_predecessors(struct engine_segment *segment, struct reterr *er
 	return 0;
 }
 
-enum { REMOVAL_CLAIMS = SEGMENT_APPENDING | SEGMENT_COMMITTING | SEGMENT_SEALING };
+enum { REMOVAL_LATCHES = SEGMENT_APPENDING | SEGMENT_COMMITTING | SEGMENT_SEALING };
 
-/* Claims the segment against appends, commits and seals. -EBUSY it has writers; -ENOENT removed. */
+/* Latches the segment against appends, commits and seals. -EBUSY it has writers; -ENOENT removed. */
 static int take_for_removal(struct engine_segment *segment, uint64_t length_max)
 {
 	int r = 0;
 
 	segment_lock(segment);
-	segment_await(segment, REMOVAL_CLAIMS);
+	segment_await(segment, REMOVAL_LATCHES);
 	if (segment_is_removed(segment))
 		r = -ENOENT;
 	else if (segment->writers && segment_engine(segment)->options.member !=
@@ -117,12 +117,12 @@ static int take_for_removal(struct engine_segment *segment, uint64_t length_max)
 	if (r == 0 && segment->length > length_max)
 		r = -EBUSY;
 	if (r == 0)
-		segment_take(segment, REMOVAL_CLAIMS);
+		segment_take(segment, REMOVAL_LATCHES);
 	segment_unlock(segment);
 	return r;
 }
 
-/* Owns REMOVAL_CLAIMS: drops the parts; current readers keep their references. */
+/* Owns REMOVAL_LATCHES: drops the parts; current readers keep their references. */
 static void forget_parts(struct engine_segment *segment)
 {
 	struct engine *e = segment_engine(segment);
@@ -151,7 +151,7 @@ static void forget_parts(struct engine_segment *segment)
 }
 
 /*
- * Owns REMOVAL_CLAIMS: the outcome is unknown until the next open, so the segment must not
+ * Owns REMOVAL_LATCHES: the outcome is unknown until the next open, so the segment must not
  * acknowledge further writes.
  */
 static void removal_failed(struct engine_segment *segment, const struct reterr *cause)
@@ -170,7 +170,7 @@ static void removal_failed(struct engine_segment *segment, const struct reterr *
 }
 
 /*
- * Owns REMOVAL_CLAIMS: the record failed with -ENOSPC, but a crash may resurrect it until the
+ * Owns REMOVAL_LATCHES: the record failed with -ENOSPC, but a crash may resurrect it until the
  * flusher has written another. The open part is poisoned, so that any further commit needs a new
  * part and thus a new record.
  */
@@ -223,7 +223,7 @@ int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 		r = take_for_removal(segment, length_max);
 	if (r < 0)
 		return r;
-	if (segment->registered) /* the claims are ours */
+	if (segment->registered) /* the latches are ours */
 		r = record_removal(segment, &cause);
 	if (r == 0 && !points_retire(segment)) {
 		forget_parts(segment);
@@ -235,7 +235,7 @@ int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 			(void)!segment_remove_files(segment);
 	}
 	segment_lock(segment);
-	segment_release(segment, REMOVAL_CLAIMS);
+	segment_release(segment, REMOVAL_LATCHES);
 	segment_unlock(segment);
 	if (r < 0)
 		return r;
@@ -252,13 +252,13 @@ void segment_purge(struct engine_segment *segment)
 	const bool writable = engine_check_running(e, NULL) == 0;
 
 	segment_lock(segment);
-	segment_take(segment, REMOVAL_CLAIMS);
+	segment_take(segment, REMOVAL_LATCHES);
 	segment_unlock(segment);
 	forget_parts(segment);
 	if (writable) /* otherwise, or after a failure, the next open deletes the files */
 		(void)!segment_remove_files(segment);
 	segment_lock(segment);
-	segment_release(segment, REMOVAL_CLAIMS);
+	segment_release(segment, REMOVAL_LATCHES);
 	segment_unlock(segment);
 	if (writable)
 		reserve_restore(e);

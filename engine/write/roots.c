@@ -1,5 +1,5 @@
 /*
- * Publication of roots. One publisher at a time holds the PUBLISHING claim across its I/O.
+ * Publication of roots. One publisher at a time holds the PUBLISHING latch across its I/O.
  *
  *  1. The newest root is compared with the expected one.
  *  2. The pointer must address a complete frame, or the root is held as dangling or rejected.
@@ -269,7 +269,7 @@ static int validate_root(struct engine *e, uint64_t expected, bool whole, struct
 	return r;
 }
 
-/* Steps 3 to 5, for a root validated under the current PUBLISHING claim. */
+/* Steps 3 to 5, for a root validated under the current PUBLISHING latch. */
 static int publish_validated(struct engine *e, struct engine_root *root, struct reterr *err)
 {
 	root->seq = newest(e).root.seq + 1;
@@ -331,7 +331,7 @@ static bool may_be_remote(struct engine_segment *segment, uint64_t offset)
 
 /*
  * Checks a remote pointer before PUBLISHING is taken, since a fetch may take minutes. 1: a complete
- * frame; 0: check it under the claim; or an error.
+ * frame; 0: check it under the latch; or an error.
  */
 static int probe_remote(struct engine *e, const struct engine_pointer *pointer, struct reterr *err)
 {
@@ -572,7 +572,7 @@ int engine_segment_remove_unneeded(struct engine *e, struct engine_segment *segm
 	struct engine_segment_info info;
 	struct engine_root held;
 
-	/* The claim waits out roots already validated; later ones see `removers`. */
+	/* The latch waits out roots already validated; later ones see `removers`. */
 	take_publishing(e);
 	engine_segment_info(e, segment, &info);
 	bool needed = newest(e).root.seq > info.born_root || engine_root_dangling(e, &held) == 0;

@@ -11,9 +11,9 @@
 struct publisher {
 	struct mutex lock; /* of all below */
 	pthread_cond_t changed;
-	bool publishing;          /* the claim on the root log, held across I/O */
+	bool publishing;          /* the latch on the root log, held across I/O */
 	bool sweeping;            /* engine_holders_remove() keeps new roots waiting */
-	int held_back;            /* publishers that have waited for that, and lack the claim */
+	int held_back;            /* publishers that have waited for that, and lack the latch */
 	int unlinks;              /* removals under way in engine_segment_remove_unneeded() */
 	atomic_bool has_dangling; /* also read without the lock, by every append */
 	struct engine_root dangling;

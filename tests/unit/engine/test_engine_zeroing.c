@@ -153,7 +153,7 @@ static bool are_zeros_due(void)
 
 /*
  * No commit starts while the background thread has work. If that thread were late, the commits
- * would fill the part, or run into the window that it has claimed and wait for a gate that never
+ * would fill the part, or run into the window that it has latched and wait for a gate that never
  * opens.
  */
 static void commit_until_gate_is_reached(void)
@@ -293,7 +293,7 @@ static uint64_t zeros_after_commit(size_t size)
 
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 	ck_assert_int_eq(engine_sync(e, NULL), 0);
-	while (open_part_zero_claim(segment->open_part, &slice)) {
+	while (open_part_zero_latch(segment->open_part, &slice)) {
 		open_part_zero_done(segment->open_part, &slice, 0);
 		zeros += slice.area == OPEN_PART_ZERO_DATA ? slice.size : 0;
 	}

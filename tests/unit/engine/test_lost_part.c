@@ -67,7 +67,7 @@ static void await_witness(void)
 		poll_pause();
 		segment_lock(segment);
 		told = segment->open_part->recorded == segment->open_part->durable &&
-		       !segment_claimed(segment, SEGMENT_APPENDING);
+		       !segment_latched(segment, SEGMENT_APPENDING);
 		segment_unlock(segment);
 	}
 }

@@ -38,7 +38,7 @@ static bool is_asked_for(void)
 	struct engine_segment *segment = engine_segment_find(e, &uuid);
 
 	segment_lock(segment);
-	bool asked = !segment_claimed(segment, SEGMENT_IMPORTING) && !segment->open_part;
+	bool asked = !segment_latched(segment, SEGMENT_IMPORTING) && !segment->open_part;
 	segment_unlock(segment);
 	return asked;
 }

@@ -1,4 +1,4 @@
-/* A segment's states: what cannot be undone, what may not happen, and claims that are waited for. */
+/* A segment's states: what cannot be undone, what may not happen, and latches that are waited for. */
 #include <check.h>
 #include <errno.h>
 #include <signal.h>
@@ -100,7 +100,7 @@ static void *take_both(void *arg)
 	return NULL;
 }
 
-START_TEST(claims_are_taken_when_all_of_them_are_free)
+START_TEST(latches_are_taken_when_all_of_them_are_free)
 {
 	bool in_time = false;
 	pthread_t thread;
@@ -118,7 +118,7 @@ START_TEST(claims_are_taken_when_all_of_them_are_free)
 	segment_unlock(segment);
 	(void)pthread_join(thread, NULL);
 	segment_lock(segment);
-	ck_assert(in_time && segment->claims == SEGMENT_COMMITTING);
+	ck_assert(in_time && segment->latches == SEGMENT_COMMITTING);
 }
 END_TEST
 
@@ -234,7 +234,7 @@ int main(void)
 					 0, 3);
 	tcase_add_test(tcase, the_second_open_part_in_a_row_that_fails_ends_the_segment);
 	tcase_add_test(tcase, a_full_disk_never_ends_a_segment);
-	tcase_add_test(tcase, claims_are_taken_when_all_of_them_are_free);
+	tcase_add_test(tcase, latches_are_taken_when_all_of_them_are_free);
 	tcase_add_test(tcase, a_commit_wakes_its_group_and_the_next_leader);
 	tcase_add_test(tcase, a_commit_that_fails_wakes_all);
 	tcase_add_loop_test(tcase, a_thread_woken_to_lead_that_cannot_wakes_the_others, 0, 2);

@@ -302,7 +302,7 @@ START_TEST(only_records_pass_a_checkpoint)
 	pthread_t thread;
 
 	commit(70, SMALL);
-	ck_assert_int_eq(open_part_checkpoint_claim(segment->open_part, &checkpoint), 0);
+	ck_assert_int_eq(open_part_checkpoint_latch(segment->open_part, &checkpoint), 0);
 	commit(5, SMALL);
 	ck_assert_int_eq(pthread_create(&thread, NULL, commit_large, NULL), 0);
 	wait_until_others_block();
