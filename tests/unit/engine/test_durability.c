@@ -17,6 +17,7 @@
 #include "engine/meta/journal_format.h"
 #include "engine/meta/superblock.h"
 #include "engine/part/format.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
@@ -34,11 +35,7 @@ static uint64_t disk_seed = 1; /* says what a failed flush has forgotten */
 static struct engine *open_at(struct disk *where)
 {
 	struct engine_options options = {.flush_interval_ms = 60 * 1000, .clock = &fake.clock};
-	struct reterr err = {0};
-	struct engine *opened;
-	int r = engine_open(where, &options, &err, &opened);
-	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
-	return opened;
+	return open_engine(where, &options);
 }
 
 static void setup(void)

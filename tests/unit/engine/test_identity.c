@@ -7,6 +7,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/meta/superblock.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/sim_disk.h"
 
 static struct disk *disk;
@@ -45,12 +46,10 @@ static void hook(void)
 	disk->ops = &hooked;
 }
 
-static void open_engine(bool take_over, bool read_only)
+static void start_engine(bool take_over, bool read_only)
 {
 	struct engine_options options = {.take_over = take_over, .read_only = read_only};
-	struct reterr err = {0};
-	int r = engine_open(disk, &options, &err, &e);
-	ck_assert_msg(r == 0, "%s", err.text);
+	e = open_engine(disk, &options);
 	engine_stats(e, &stats);
 }
 
@@ -67,7 +66,7 @@ static void setup(void)
 	hook();
 	move_to(10, 1);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	open_engine(false, false);
+	start_engine(false, false);
 }
 
 static void teardown(void)
@@ -97,7 +96,7 @@ START_TEST(without_a_journal_a_store_may_be_anywhere)
 {
 	close_engine();
 	move_to(11, 2);
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 }
 END_TEST
@@ -113,24 +112,24 @@ START_TEST(a_moved_uploading_store_is_read_only_until_take_over)
 	for (size_t i = 0; i < sizeof(moves) / sizeof(*moves); i++) {
 		close_engine();
 		move_to(moves[i].inode, moves[i].machine);
-		open_engine(false, false);
+		start_engine(false, false);
 		check_copied(moves[i].where);
 		ck_assert_int_eq(engine_journal_append(e, "x", 1, NULL), -EROFS);
 		close_engine();
 		move_to(10, 1); /* back home nothing has happened */
-		open_engine(false, false);
+		start_engine(false, false);
 		check_at_home();
 	}
 	close_engine();
 	move_to(11, 2);
-	open_engine(true, false);
+	start_engine(true, false);
 	check_at_home();
 	close_engine();
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 	close_engine();
 	move_to(10, 1); /* the original is the copy now */
-	open_engine(false, false);
+	start_engine(false, false);
 	check_copied("machine");
 }
 END_TEST
@@ -140,19 +139,19 @@ START_TEST(an_unknown_id_is_not_a_mismatch)
 	start_uploading();
 	close_engine();
 	move_to(0, 0);
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 	close_engine();
 	move_to(10, 0);
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 	close_engine();
 	move_to(0, 1);
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 	close_engine();
 	move_to(11, 0);
-	open_engine(false, false);
+	start_engine(false, false);
 	check_copied("directory");
 }
 END_TEST
@@ -176,12 +175,12 @@ START_TEST(a_damaged_copy_names_the_likely_cause)
 	ck_assert_int_eq(disk_open(disk, "catalogue", DISK_WRITE, &file), 0);
 	ck_assert_int_eq(disk_write_flush(file, "damage", 6, 4096 + 40), 0);
 	disk_close(file);
-	open_engine(false, false);
+	start_engine(false, false);
 	ck_assert(stats.damaged);
 	ck_assert_ptr_null(strstr(stats.read_only_reason, "copied"));
 	close_engine();
 	move_to(11, 1);
-	open_engine(false, false);
+	start_engine(false, false);
 	ck_assert(stats.damaged && !stats.copied);
 	ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "copied while it was mounted"));
 	ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "protofs backup"));
@@ -195,25 +194,25 @@ START_TEST(a_snapshot_and_a_clone_of_the_disk_are_copies)
 	close_engine();
 	here.volume[0] = 1; /* an earlier version did not know it: it is written down now */
 	here.hardware[0] = 1;
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 	close_engine();
 	here.volume[0] = 2;
-	open_engine(false, false);
+	start_engine(false, false);
 	check_copied("snapshot");
 	close_engine();
 	here.volume[0] = 1;
 	here.hardware[0] = 2;
-	open_engine(false, false);
+	start_engine(false, false);
 	check_copied("machine");
 	close_engine();
 	here.hardware[0] = 1;
 	user_of_original = 77;
-	open_engine(false, false);
+	start_engine(false, false);
 	check_copied("process 77");
 	close_engine();
 	user_of_original = 0;
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 }
 END_TEST
@@ -225,10 +224,10 @@ START_TEST(a_container_without_a_machine_id_has_no_hardware)
 	close_engine();
 	move_to(10, 0);
 	here.hardware[0] = 1;
-	open_engine(false, false);
+	start_engine(false, false);
 	close_engine();
 	here.hardware[0] = 2;
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 }
 END_TEST
@@ -237,14 +236,14 @@ START_TEST(the_first_upload_fixes_the_location_of_a_store)
 {
 	close_engine();
 	move_to(11, 2);
-	open_engine(false, false);
+	start_engine(false, false);
 	start_uploading();
 	close_engine();
-	open_engine(false, false);
+	start_engine(false, false);
 	check_at_home();
 	close_engine();
 	move_to(10, 1);
-	open_engine(false, false);
+	start_engine(false, false);
 	check_copied("machine");
 }
 END_TEST
@@ -254,10 +253,10 @@ START_TEST(a_reader_takes_nothing_over)
 	start_uploading();
 	close_engine();
 	move_to(11, 2);
-	open_engine(true, true);
+	start_engine(true, true);
 	ck_assert(stats.read_only && stats.copied);
 	close_engine();
-	open_engine(false, false);
+	start_engine(false, false);
 	check_copied("machine");
 }
 END_TEST
@@ -279,7 +278,7 @@ START_TEST(a_power_cut_during_the_takeover)
 		hook();
 		move_to(10, 1);
 		ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-		open_engine(false, false);
+		start_engine(false, false);
 		start_uploading();
 		close_engine();
 		move_to(11, 2);
@@ -291,7 +290,7 @@ START_TEST(a_power_cut_during_the_takeover)
 		disk = sim_disk_crash(sim, cut + 7);
 		disk_free(sim);
 		hook();
-		open_engine(false, false);
+		start_engine(false, false);
 		ck_assert(stats.copied || !stats.read_only);
 		ck_assert(!done || !stats.copied);
 		ck_assert(!stats.damaged);
@@ -319,7 +318,7 @@ START_TEST(older_versions_refuse_clones_and_evicted_parts)
 	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
 	ck_assert_uint_eq(sb.ro_compat, SUPERBLOCK_RO_COMPAT_CLONE);
 	close_engine();
-	open_engine(true, false);
+	start_engine(true, false);
 	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
 	ck_assert_uint_eq(sb.ro_compat, 0);
 	ck_assert_uint_eq(sb.incompat, FEATURE_REMOTE);

@@ -6,6 +6,7 @@
 
 #include "engine/core.h"
 #include "tests/lib/bad_sector.h"
+#include "tests/lib/engine_fixture.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
@@ -35,15 +36,12 @@ static uint32_t block_size = BLOCK;
 
 /* ---- Writing --------------------------------------------------------------------------------- */
 
-static struct engine *open_engine(struct disk *on, bool read_only)
+static struct engine *start_engine(struct disk *on, bool read_only)
 {
 	const struct engine_options options = {.flush_interval_ms = 600 * 1000,
 					       .read_only = read_only};
-	struct reterr err = {0};
-	struct engine *opened;
 
-	ck_assert_msg(engine_open(on, &options, &err, &opened) == 0, "%s", err.text);
-	return opened;
+	return open_engine(on, &options);
 }
 
 /* Commits the next SIZE bytes of STREAM as a frame. */
@@ -97,7 +95,7 @@ static void create(void)
 				       &(struct engine_format_options){.block_size = block_size},
 				       NULL),
 			 0);
-	e = open_engine(disk, false);
+	e = start_engine(disk, false);
 	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
 	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_LOG, &uuid, &segment), 0);
 	geometry = e->geometry;
@@ -167,10 +165,10 @@ static uint64_t problems(struct disk *on)
 static uint64_t recovered_length(struct disk *on)
 {
 	ck_assert_uint_eq(problems(on), 0);
-	struct engine *in = open_engine(on, true);
+	struct engine *in = start_engine(on, true);
 	const uint64_t length = verified_length(in);
 	engine_abandon(in);
-	in = open_engine(on, false);
+	in = start_engine(on, false);
 	ck_assert(!engine_is_read_only(in));
 	ck_assert_uint_eq(verified_length(in), length);
 	engine_abandon(in);
@@ -189,7 +187,7 @@ static void check_power_cuts(void)
 static void check_damaged_at(uint32_t slot)
 {
 	ck_assert_uint_gt(problems(disk), 0);
-	e = open_engine(disk, false);
+	e = start_engine(disk, false);
 	ck_assert(engine_is_read_only(e));
 	struct engine_segment_info info;
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
@@ -275,9 +273,9 @@ START_TEST(older_versions_refuse_the_store_until_a_clean_stop)
 	commit(3, SMALL);
 	struct disk *crashed = sim_disk_crash(disk, 1);
 	ck_assert(older_versions_refuse(crashed));
-	ck_assert_int_eq(engine_close(open_engine(crashed, true), NULL), 0);
+	ck_assert_int_eq(engine_close(start_engine(crashed, true), NULL), 0);
 	ck_assert(older_versions_refuse(crashed));
-	ck_assert_int_eq(engine_close(open_engine(crashed, false), NULL), 0);
+	ck_assert_int_eq(engine_close(start_engine(crashed, false), NULL), 0);
 	ck_assert(!older_versions_refuse(crashed));
 	disk_free(crashed);
 
@@ -390,7 +388,7 @@ START_TEST(a_recovered_record_is_rewritten)
 	kill_engine();
 	sim_disk_revive(disk);
 	sim_disk_fail(disk, SIM_CREATE, 1, -ENOSPC, true);
-	e = open_engine(disk, false);
+	e = start_engine(disk, false);
 	acknowledged = verified_length(e);
 	ck_assert_uint_eq(acknowledged, starts[commits]);
 	check_power_cuts();
@@ -401,7 +399,7 @@ static void recover_without_sealing(void)
 {
 	kill_engine();
 	sim_disk_fail(disk, SIM_CREATE, 1, -ENOSPC, true);
-	e = open_engine(disk, false);
+	e = start_engine(disk, false);
 	background_stop(e);
 	sim_disk_fail(disk, SIM_CREATE, 0, 0, false);
 }
@@ -525,7 +523,7 @@ START_TEST(a_repair_gives_up_only_the_corrupt_record)
 	const uint32_t bad = commits - 3;
 	sim_disk_flip(disk, path, cell(bad) + (uint64_t)_i * DISK_BLOCK_SIZE, 1);
 	repair(&(struct engine_fsck_options){.repair = true, .allow_data_loss = true});
-	e = open_engine(disk, false);
+	e = start_engine(disk, false);
 	segment = engine_segment_find(e, &uuid);
 	for (uint32_t slot = 0; slot < commits; slot++) {
 		const uint64_t at = starts[slot + 1] - 1;

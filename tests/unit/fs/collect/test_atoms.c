@@ -14,6 +14,7 @@
 #include "engine/portable.h"
 #include "fs/collect/atoms.h"
 #include "fs/collect/naming.h"
+#include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/hidden.h"
 
@@ -106,22 +107,19 @@ static void setup(void)
 	ck_assert_int_eq(
 		engine_format(disk, &(struct engine_format_options){.block_size = 64 << 10}, NULL),
 		0);
-	ck_assert_int_eq(engine_open(disk, &(struct engine_options){.strict_root = true}, NULL, &e),
-			 0);
+	e = open_engine(disk, &(struct engine_options){.strict_root = true});
 	first = segment_with("1");
 	second = segment_with("2");
 	ck_assert_int_eq(publish(segment_with("3")), 0);
 	run = (struct collection){.engine = e, .naming = &naming};
 	naming_init(&naming);
-	ck_assert_int_eq(tree_open(e, &(struct tree_options){.no_flusher = true}, NULL, &run.tree),
-			 0);
+	run.tree = open_idle_tree(e);
 }
 
 static void teardown(void)
 {
 	naming_done(&naming);
-	ck_assert_int_eq(tree_close(run.tree, NULL), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	close_tree_and_engine(run.tree, e);
 	disk_free(disk);
 }
 

@@ -14,6 +14,7 @@
 #include "fs/collect/naming.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/tree_fixture.h"
 #include "tree/hidden.h"
 
 enum { ATOMS = 600, PAYLOAD_MAX = 1500, FRAME_MAX = ENGINE_FRAME_HEADER_SIZE + PAYLOAD_MAX };
@@ -87,15 +88,13 @@ static int publish(unsigned i)
 
 static void open_store(void)
 {
-	ck_assert_int_eq(engine_open(disk, &(struct engine_options){.strict_root = true}, NULL, &e),
-			 0);
+	e = open_engine(disk, &(struct engine_options){.strict_root = true});
 	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, NULL), 0);
 	run = (struct collection){
 		.engine = e,
 		.naming = &naming,
 		.options = {.atoms = true, .compact = true, .all = true, .force = true}};
-	ck_assert_int_eq(tree_open(e, &(struct tree_options){.no_flusher = true}, NULL, &run.tree),
-			 0);
+	run.tree = open_idle_tree(e);
 }
 
 static void close_store(void)

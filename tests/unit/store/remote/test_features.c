@@ -23,6 +23,7 @@
 const struct format_feature *real_feature_at(size_t index);
 #define format_feature_at real_feature_at
 #include "base/model/format_feature_table.c" /* NOLINT(bugprone-suspicious-include) */
+#include "tests/lib/tree_fixture.h"
 #undef format_feature_at
 
 #define FEATURE_LATER ((uint64_t)1 << 50)
@@ -78,8 +79,8 @@ static void setup(void)
 	knows_later = true;
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, &(struct engine_format_options){0}, NULL), 0);
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), 0);
-	ck_assert_int_eq(tree_open(e, &tree_options, NULL, &tree), 0);
+	e = open_engine(disk, &options);
+	tree = open_tree(e, &tree_options);
 	ck_assert_int_eq(properties_new(NULL, false, &settings, &options, &properties), 0);
 	properties_attach_superblock(properties, e);
 }
@@ -115,7 +116,7 @@ START_TEST(the_store_is_refused)
 	knows_later = false;
 	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), -ENOTSUP);
 	knows_later = true;
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), 0);
+	e = open_engine(disk, &options);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 	e = NULL;
 }
