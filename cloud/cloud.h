@@ -19,12 +19,12 @@
 
 #include "base/attr.h"
 #include "base/hash.h"
+#include "base/model/backend.h"
 #include "base/model/bucket_check.h"
 #include "base/model/lineage.h"
 #include "base/model/root_history.h"
 #include "base/os/file_owner.h"
 #include "base/reterr.h"
-#include "base/text/bucket_url.h"
 #include "base/uuid.h"
 
 /* ---- Backends ---- */

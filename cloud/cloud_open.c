@@ -9,7 +9,7 @@
  *    verifying  checks each GET against the object's checksum
  *    retrying   retries transient errors
  *    counting   counts every attempt
- *    backend    s3://, gs://, az://, file:///dir or mem:, or the relay to a daemon
+ *    backend    a row of base/model/backend_table.c, or the relay to a daemon
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "base/compare.h"
+#include "base/model/backend.h"
 #include "cloud/backend/dir_remove.h"
 #include "cloud/backend/limiting.h"
 #include "cloud/backend/memo.h"
@@ -109,11 +110,11 @@ static char *split(char *text)
 static int open_bucket(const char *url, const char *rest, const struct cloud_options *options,
 		       struct reterr *err, struct block_store **ret)
 {
-	const struct bucket_scheme *scheme = bucket_url_scheme(url);
+	const struct backend *backend = backend_of_url(url);
 	char *names = strdup(rest);
 	if (!names)
 		return reterr_set(err, -ENOMEM, "out of memory for the bucket");
-	char *bucket = scheme->has_account ? split(names) : names;
+	char *bucket = backend->has_account ? split(names) : names;
 	char *prefix = split(bucket);
 	size_t length = strlen(prefix);
 	if (length > 0 && prefix[length - 1] == '/')
@@ -122,7 +123,7 @@ static int open_bucket(const char *url, const char *rest, const struct cloud_opt
 	int r;
 	if (!*bucket) {
 		r = reterr_set(err, -EINVAL, "%.200s has no bucket name: use %s or %s/prefix", url,
-			       scheme->form, scheme->form);
+			       backend->form, backend->form);
 	} else if (strpbrk(prefix, "?#")) {
 		r = reterr_set(err, -EINVAL,
 			       "%.200s: the URL cannot contain \"?\" or \"#\": pass settings as "
@@ -130,8 +131,8 @@ static int open_bucket(const char *url, const char *rest, const struct cloud_opt
 			       url);
 	} else {
 		struct s3_options s3 = options->s3;
-		s3.service = scheme->service;
-		s3.account = scheme->has_account ? names : NULL;
+		s3.service = backend->service;
+		s3.account = backend->has_account ? names : NULL;
 		s3.bucket = bucket;
 		s3.prefix = prefix;
 		r = block_store_s3_open(&s3, err, ret);
@@ -145,15 +146,19 @@ static int open_bucket(const char *url, const char *rest, const struct cloud_opt
 static int open_remote(const char *url, const struct cloud_options *options, struct reterr *err,
 		       struct block_store **ret)
 {
-	const char *rest = bucket_url_rest(url);
-	if (rest)
-		return open_bucket(url, rest, options, err, ret);
-	rest = text_after(url, "file://");
-	if (rest)
-		return open_directory(rest, options, err, ret);
-	rest = text_after(url, "mem:");
-	if (rest)
-		return open_memory(rest, options, err, ret);
+	const struct backend *backend = backend_of_url(url);
+	const char *rest = backend_url_rest(url);
+
+	if (backend && rest) {
+		switch (backend->opener) {
+		case BACKEND_S3_CLIENT:
+			return open_bucket(url, rest, options, err, ret);
+		case BACKEND_DIRECTORY:
+			return open_directory(rest, options, err, ret);
+		case BACKEND_MEMORY:
+			return open_memory(rest, options, err, ret);
+		}
+	}
 	if (text_after(url, "https://") || text_after(url, "http://"))
 		return reterr_set(err, -EINVAL,
 				  "%.200s: specify the bucket as s3://bucket/prefix, and the "

@@ -4,7 +4,7 @@
 #include <pthread.h>
 
 #include "base/invariant.h"
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 
 struct call {
 	block_wave_fn *fn;
@@ -21,7 +21,10 @@ size_t block_wave_width(struct block_store *store)
 	struct block_store_status status = {0};
 
 	block_store_status(store, &status);
-	return bucket_scheme_exists(status.place) ? BLOCK_WAVE_MAX : 1;
+	const struct backend *backend = backend_of_place(status.place);
+	if (!backend)
+		return 1;
+	return backend->concurrency < BLOCK_WAVE_MAX ? backend->concurrency : BLOCK_WAVE_MAX;
 }
 
 static void *run(void *arg)

@@ -6,7 +6,7 @@
 
 enum { BLOCK_WAVE_MAX = 16 };
 
-/* The size of wave that suits STORE: 1 unless its requests cross a network. */
+/* The size of wave that suits STORE: the concurrency of its backend. */
 size_t block_wave_width(struct block_store *store);
 
 typedef int block_wave_fn(void *arg, size_t index, struct reterr *err);

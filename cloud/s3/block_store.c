@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/model/backend.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/chunk_sums.h"
@@ -386,7 +387,7 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 	struct s3_client *client = &store->client;
 	const enum s3_condition condition = atomic_load(&store->condition);
 	*ret = (struct block_store_status){
-		.place = bucket_scheme_of(client->settings.service)->name,
+		.place = backend_of_service(client->settings.service)->place,
 		.conditional = condition != CONDITION_LACKING,
 		.unproven = condition < CONDITION_HONOURED,
 		.anonymous = true,

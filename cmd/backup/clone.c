@@ -15,6 +15,7 @@
 #include "admin/restore/restore_loss.h"
 #include "admin/target/backlog.h"
 #include "admin/target/config.h"
+#include "base/model/backend.h"
 #include "base/model/layout.h"
 #include "base/text/json_writer.h"
 #include "base/text/utc.h"
@@ -32,7 +33,6 @@
 #include "store/attach/acquire.h"
 #include "store/attach/create.h"
 #include "store/attach/replica.h"
-#include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/follow/catch_up.h"
 #include "store/follow/position.h"
@@ -193,7 +193,7 @@ static int create(struct clone *clone, struct reterr *err)
 		r = find_point(clone, err);
 	if (r == 0)
 		r = settings_inherit(&clone->settings, &clone->point.policy, err);
-	clone->settings.user = file_owner_in(cloud_url_directory(clone->settings.cloud), "roots");
+	clone->settings.user = file_owner_in(backend_url_directory(clone->settings.cloud), "roots");
 	const struct store_recipe recipe = {.settings = &clone->settings,
 					    .block_size = clone->point.block_size,
 					    .node = clone->node,

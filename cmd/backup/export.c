@@ -9,6 +9,7 @@
 
 #include "admin/export/selection.h"
 #include "admin/target/backlog.h"
+#include "base/model/backend.h"
 #include "base/text/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -18,7 +19,6 @@
 #include "process/inherited.h"
 #include "process/log.h"
 #include "store/attach/destination.h"
-#include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
 #include "store/locate/relay.h"
 #include "store/remote/cloud.h"
@@ -179,7 +179,7 @@ static void strip_mountpoint(const struct request *request, struct export_source
 static int check_apart(const struct request *request, struct reterr *err)
 {
 	const char *output = output_of(request), *url = request->settings.cloud;
-	const char *bucket = url ? cloud_url_directory(url) : NULL;
+	const char *bucket = url ? backend_url_directory(url) : NULL;
 
 	if (output &&
 	    ((request->origin.path && destination_is_inside(output, request->origin.path)) ||

@@ -10,7 +10,7 @@
 #include "admin/backup/backup_dir.h"
 #include "admin/restore/restore.h"
 #include "admin/target/backlog.h"
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "base/text/json_writer.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -22,7 +22,6 @@
 #include "codec/text.h"
 #include "process/log.h"
 #include "store/attach/destination.h"
-#include "store/config/cloud_url.h"
 #include "store/config/option_table.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
@@ -62,7 +61,7 @@ static const struct command_option restore_options[] = {
 
 static const char *directory_of(const char *name)
 {
-	return cloud_url_directory(name) ? cloud_url_directory(name) : name;
+	return backend_url_directory(name) ? backend_url_directory(name) : name;
 }
 
 /* Connection options and the download limit apply to both buckets. */
@@ -90,7 +89,7 @@ static void check_arguments(struct argp_state *state)
 	if (restore->needs_cloud && !url)
 		argp_error(state, "%s does not apply to a restore without --cloud URL",
 			   restore->needs_cloud->name);
-	if (url && store_is_memory(url))
+	if (backend_is_volatile(url))
 		argp_error(state, "data uploaded to mem: is lost when the restore ends");
 	/* A file:// URL stands for its directory, which may also hold a backup. */
 	if (directory_of(source) == source && access(source, F_OK) < 0)
@@ -115,8 +114,7 @@ static int check_apart(const struct restore *restore, struct reterr *err)
 	if (copy && destination_is_inside(restore->slots[1], copy))
 		return reterr_set(err, -EINVAL,
 				  "the store would lie inside the copy: choose another place");
-	if (copy && url && !bucket_url_scheme(url) &&
-	    destination_is_inside(directory_of(url), copy))
+	if (copy && backend_is_directory(url) && destination_is_inside(directory_of(url), copy))
 		return reterr_set(err, -EINVAL,
 				  "the bucket would lie inside the copy: choose another place");
 	return 0;
@@ -276,7 +274,7 @@ static int open_from(struct restore *restore, struct reterr *err)
 	if (r < 0)
 		return r;
 	const char *url = restore->source.cloud;
-	restore->settings.user = file_owner_in(url ? cloud_url_directory(url) : dir, "roots");
+	restore->settings.user = file_owner_in(url ? backend_url_directory(url) : dir, "roots");
 	return url ? open_bucket(restore, err) : open_backup(restore, dir, err);
 }
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "cloud/cloud.h"
 #include "cloud/s3/resolved.h"
 #include "cmd/common/flags.h"
@@ -90,7 +90,7 @@ static void warn_of_storage(const struct settings *settings)
 	static const enum property_id ids[] = {PROPERTY_SSE, PROPERTY_SSE_KMS_KEY,
 					       PROPERTY_STORAGE_CLASS};
 
-	if (!bucket_url_scheme(settings->cloud) || settings_is_s3(settings))
+	if (!backend_uses_s3_client(settings->cloud) || settings_is_s3(settings))
 		return;
 	for (size_t i = 0; i < ARRAY_SIZE(ids); i++)
 		if (*effective_value(settings, &settings->saved.values, ids[i]))
@@ -103,7 +103,7 @@ void settings_warn_of_expiry(const struct settings *settings)
 {
 	struct reterr warning = {0};
 
-	if (!bucket_url_scheme(settings->cloud))
+	if (!backend_uses_s3_client(settings->cloud))
 		return;
 	const struct s3_options route = settings_route(settings);
 	const struct s3_lifetime lifetime = s3_resolve_lifetime(&route);
@@ -115,14 +115,14 @@ void settings_warn_of_expiry(const struct settings *settings)
 static int is_public(void *url, struct reterr *err)
 {
 	(void)err;
-	return block_store_dir_is_public(cloud_url_directory(url));
+	return block_store_dir_is_public(backend_url_directory(url));
 }
 
 /* The child's timeout keeps an unreachable NAS from blocking the mount. */
 static void warn_if_public(const struct settings *settings)
 {
 	enum { TIMEOUT_S = 3 };
-	const char *directory = settings->cloud ? cloud_url_directory(settings->cloud) : NULL;
+	const char *directory = settings->cloud ? backend_url_directory(settings->cloud) : NULL;
 
 	if (directory && !settings->format.encrypted &&
 	    child_call(is_public, settings->cloud, TIMEOUT_S, NULL) > 0)

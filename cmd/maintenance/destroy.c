@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/model/backend.h"
 #include "base/model/errors.h"
 #include "base/text/utc.h"
 #include "cloud/backend/dir_remove.h"
@@ -19,7 +20,6 @@
 #include "codec/text.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
 #include "store/remote/cloud.h"
@@ -53,7 +53,7 @@ static void check_arguments(struct argp_state *state)
 /* NULL unless the bucket is a directory. */
 static const char *directory_of(const struct request *request)
 {
-	return cloud_url_directory(request->settings.cloud);
+	return backend_url_directory(request->settings.cloud);
 }
 
 /* ---- Looking --------------------------------------------------------------------------------- */

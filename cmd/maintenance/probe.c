@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/model/backend.h"
 #include "base/text/json_writer.h"
 #include "base/text/text_size.h"
 #include "cloud/backend/dir_remove.h"
@@ -20,7 +21,6 @@
 #include "process/interrupt.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 
@@ -62,7 +62,7 @@ static int name_scratch(struct request *request, struct reterr *err)
 static int open_stores(struct request *request, struct reterr *err)
 {
 	struct cloud_options options = store_cloud_backend_options(&request->settings);
-	const char *directory = cloud_url_directory(request->settings.cloud);
+	const char *directory = backend_url_directory(request->settings.cloud);
 
 	if (directory) {
 		request->made_directory = mkdir(directory, 0700) == 0;
@@ -88,7 +88,7 @@ static int open_stores(struct request *request, struct reterr *err)
 
 static void close_stores(struct request *request)
 {
-	const char *scratch = request->options.scratch ? cloud_url_directory(request->scratch_url)
+	const char *scratch = request->options.scratch ? backend_url_directory(request->scratch_url)
 						       : NULL;
 	struct reterr err = {0};
 
@@ -98,7 +98,7 @@ static void close_stores(struct request *request)
 	    (block_dir_seal(scratch, &err) < 0 || block_dir_remove(scratch, false, &err) < 0))
 		log_warning("cannot remove '%s': %s", scratch, err.text);
 	if (request->made_directory)
-		(void)rmdir(cloud_url_directory(request->settings.cloud));
+		(void)rmdir(backend_url_directory(request->settings.cloud));
 	free(request->scratch_url);
 }
 

@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "cmd/common/args.h"
 #include "cmd/common/layout_args.h"
 #include "cmd/common/settings_args.h"

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/model/backend.h"
 #include "base/os/home.h"
-#include "base/text/bucket_url.h"
 #include "base/text/text_size.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
@@ -322,10 +322,10 @@ int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 
 int mount_check_apart(const struct mount *mount, const char *store, struct reterr *err)
 {
-	const char *given = mount->slots[1], *cloud = mount->options.settings.cloud;
+	const char *given = mount->slots[1];
+	const char *bucket = backend_url_directory(mount->options.settings.cloud);
 
-	if (cloud && strncmp(cloud, "file://", strlen("file://")) == 0 &&
-	    mountinfo_is_below(cloud + strlen("file://"), mount->mountpoint))
+	if (bucket && mountinfo_is_below(bucket, mount->mountpoint))
 		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own bucket",
 				  given);
 	if (mountinfo_is_below(store, mount->mountpoint))

@@ -1,4 +1,5 @@
 /* Adjusts the options of a mount that fstab lists, or that a watcher restarts. */
+#include "base/model/backend.h"
 #include "cmd/mount/mount.h"
 
 #include <errno.h>
@@ -10,7 +11,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/text/bucket_url.h"
 #include "base/text/decimal.h"
 #include "daemon/guard/guard.h"
 #include "daemon/watcher.h"
@@ -154,7 +154,7 @@ int mount_boot_resume(struct mount *mount)
 void mount_boot_warn(const struct mount *mount)
 {
 	const char *cloud = mount->options.settings.cloud;
-	const bool has_bucket = bucket_url_scheme(cloud) != NULL;
+	const bool has_bucket = backend_uses_network(cloud);
 	struct fstab_line line;
 
 	if ((has_bucket || mount->found.role == STORE_MEMBER) &&

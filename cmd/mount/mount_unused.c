@@ -1,10 +1,10 @@
 /* What each option needs in order to have an effect. */
+#include "base/model/backend.h"
 #include "cmd/mount/mount.h"
 
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/text/bucket_url.h"
 #include "process/log.h"
 #include "store/config/options.h"
 #include "store/locate/locate.h"
@@ -56,7 +56,7 @@ static void warn_of_bucket(const struct options *options)
 		warn_of_need(options, NEEDS_BUCKET, "without a bucket");
 	if (!cloud && !getenv("PROTOFS_STOP_TIMEOUT"))
 		warn(options, NAMES("stop_timeout"), "without a bucket");
-	if (!bucket_url_scheme(cloud))
+	if (!backend_uses_s3_client(cloud))
 		warn_of_need(options, NEEDS_S3, "without an S3 bucket");
 	else if (!settings_is_s3(&options->settings))
 		warn(options, NAMES("region", "profile", "sts_endpoint", "virtual_host"),

@@ -18,6 +18,7 @@
 
 #include "base/hash.h"
 #include "base/io.h"
+#include "base/model/backend.h"
 
 enum { TEMPLATE_MAX = 256 << 10, LABEL_SIZE = 64 };
 
@@ -123,7 +124,8 @@ static int write_pod(struct json_writer *w, const struct volume_pod *pod, const 
 {
 	yajl_val claim = json_get(json_get(volume, "spec"), "claimRef");
 	yajl_val metadata = json_get(pod->template, "metadata");
-	const bool azure = *pod->service_account && strncmp(pod->url, "az:", 3) == 0;
+	const struct backend *backend = backend_of_url(pod->url);
+	const bool azure = *pod->service_account && backend && backend->needs_pod_label;
 	char label[LABEL_SIZE];
 	const struct member labels[] = {
 		{NAME_LABEL, name},

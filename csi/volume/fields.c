@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "csi/kube/objects.h"
 #include "csi/volume/volume.h"
 

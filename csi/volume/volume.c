@@ -7,7 +7,7 @@
 
 #include "base/compare.h"
 #include "base/lock.h"
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "process/mountinfo.h"
 
 static struct mutex lock = MUTEX_INITIALIZER("csi.locked_volumes");
@@ -36,7 +36,8 @@ static bool is_below(const char *path, const char *root)
 /* Why URL is refused, or NULL. The reason does not quote it, since it may hold a password. */
 static const char *url_fault(const struct csi_config *config, const char *url)
 {
-	const char *bucket = bucket_url_rest(url), *path = text_after(url, "file://");
+	const char *bucket = backend_uses_network(url) ? backend_url_rest(url) : NULL;
+	const char *path = backend_url_directory(url);
 
 	if (!bucket && (!path || *path != '/'))
 		return "must be " BUCKET_URL_FORMS " or file:///DIR";

@@ -9,6 +9,8 @@
  *   wal/<uuid>/<position>+<from>-<to>  a delta: bytes [from, to) after position, 10 digits each
  *   index/<uuid>/<end>                 where atoms begin, up to that offset, 20 digits
  *   roots/<n>                          a manifest: its number, 20 digits
+ *   keys/<n>                           an encrypted bucket's key object
+ *   keylog/<n>                         a record that authenticates a key object
  *   owner                              the store that uploads here
  *   probes/<n>                         a short-lived test of the server
  * Other keys never reach a path or URL, and are omitted from listings: stored names are untrusted.
@@ -90,7 +92,7 @@ enum block_request {
 };
 
 struct block_store_status {
-	const char *place; /* "s3", "gs", "az", "directory", "memory": static */
+	const char *place; /* static; that of a row in base/model/backend_table.c */
 	/*
 	 * Whether the backend has conditional puts. Otherwise PUT checks and then writes, and two
 	 * racing puts can both succeed.

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "base/text/utc.h"
 #include "cloud/attach/checked.h"
 #include "cloud/backend/probe.h"
@@ -20,7 +20,6 @@
 #include "store/adapters/journal.h"
 #include "store/adapters/segments.h"
 #include "store/attach/bucket_keys.h"
-#include "store/config/cloud_url.h"
 #include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/follow/dormant.h"
@@ -35,9 +34,9 @@ static bool looks_unmounted(const char *url)
 {
 	char path[PATH_MAX];
 
-	if (!cloud_url_directory(url))
+	if (!backend_url_directory(url))
 		return false;
-	(void)snprintf(path, sizeof(path), "%s/roots", cloud_url_directory(url));
+	(void)snprintf(path, sizeof(path), "%s/roots", backend_url_directory(url));
 	return access(path, F_OK) < 0 && errno == ENOENT;
 }
 
@@ -58,7 +57,7 @@ static int survey(const struct settings *settings, const struct attach_store *st
 	options.retry.deadline_ms = patient ? 0 : RETRY_DEADLINE_MS;
 	options.await = store->role == ATTACH_CLONE || store->role == ATTACH_WRITER;
 	int r = cloud_open(settings->cloud, &options, &ret->detail, &remote);
-	if (r == -ENOENT && strncmp(settings->cloud, "file:", strlen("file:")) == 0) {
+	if (r == -ENOENT && backend_is_directory(settings->cloud)) {
 		ret->content = ATTACH_NOTHING;
 		return 0;
 	}
@@ -327,7 +326,7 @@ static int warn(void *arg, struct reterr *err)
 			"'%s' already holds another store, so this one cannot upload there. To use "
 			"that store here, run `protofs clone %s STORE`; otherwise choose an empty prefix",
 			url, url);
-	else if (decision.found != CASE_EMPTIED || bucket_url_scheme(url))
+	else if (decision.found != CASE_EMPTIED || backend_uses_network(url))
 		log_warning("'%s': %s", url, err->text); /* an emptied directory is filled again */
 	return 0;
 }
@@ -337,7 +336,7 @@ static unsigned timeout_s(const struct settings *settings)
 {
 	const struct s3_options route = settings_route(settings);
 
-	return bucket_url_scheme(settings->cloud) && s3_resolve_lifetime(&route).login[0]
+	return backend_uses_s3_client(settings->cloud) && s3_resolve_lifetime(&route).login[0]
 		       ? LOGIN_TIMEOUT_S
 		       : TIMEOUT_S;
 }

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/io.h"
+#include "base/model/backend.h"
 #include "base/model/lineage.h"
 #include "cluster/admin/membership.h"
 #include "engine/engine.h"
@@ -31,7 +32,7 @@ int store_create_check(const struct store_recipe *recipe, struct reterr *err)
 {
 	const struct settings *settings = recipe->settings;
 
-	if (settings->cloud && store_is_memory(settings->cloud))
+	if (backend_is_volatile(settings->cloud))
 		return reterr_set(
 			err, -EINVAL,
 			"data uploaded to mem: is lost at unmount; only a mem: store can use it, as a mount option");

@@ -12,10 +12,8 @@
 #include "base/buf.h"
 #include "base/compare.h"
 #include "base/hex.h"
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "process/log.h"
-
-static const char file_scheme[] = "file:";
 
 static bool begins(const char *text, const char *with)
 {
@@ -27,7 +25,7 @@ bool cloud_url_has_password(const char *url)
 	const char *authority = strstr(url, "://");
 	const char *at = authority ? strchr(authority, '@') : NULL;
 	const char *path = authority ? strchr(authority + 3, '/') : NULL;
-	const bool has_sas = authority && !begins(url, file_scheme) &&
+	const bool has_sas = authority && !backend_is_directory(url) &&
 			     strstr(strchrnul(url, '?'), "sig=");
 	return has_sas || (at && (!path || at < path));
 }
@@ -57,7 +55,7 @@ void cloud_url_warn_of_escapes(const char *url)
 
 	while (*at && !is_escape(at))
 		at++;
-	if (*at && bucket_url_scheme(url))
+	if (*at && backend_uses_network(url))
 		log_warning("option cloud: a bucket takes the '%.3s' in '%s' literally", at, url);
 }
 
@@ -96,9 +94,9 @@ static const char *path_of(const char *rest)
 	return *rest == '/' ? rest : NULL;
 }
 
-static int read_file(const char *typed, char **ret, struct reterr *err)
+static int read_directory(const char *typed, const char *prefix, char **ret, struct reterr *err)
 {
-	const char *path = path_of(typed + strlen(file_scheme));
+	const char *path = path_of(strchr(typed, ':') + 1);
 
 	if (!path)
 		return reterr_set(
@@ -112,30 +110,30 @@ static int read_file(const char *typed, char **ret, struct reterr *err)
 	if (access(plain, F_OK) < 0)
 		decode(plain);
 	tidy_slashes(plain);
-	int n = asprintf(ret, "file://%s", plain);
+	int n = asprintf(ret, "%s%s", prefix, plain);
 	free(plain);
 	return n < 0 ? reterr_set(err, -ENOMEM, "out of memory") : 0;
 }
 
-static int read_bucket(const char *typed, const char *scheme, char **ret, struct reterr *err)
+static int read_bucket(const char *typed, const char *prefix, char **ret, struct reterr *err)
 {
-	int n = asprintf(ret, "%s%s", scheme, typed + strlen(scheme));
+	int n = asprintf(ret, "%s%s", prefix, typed + strlen(prefix));
 	if (n < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	while ((size_t)n > strlen(scheme) + strlen("://") && (*ret)[n - 1] == '/')
+	while ((size_t)n > strlen(prefix) && (*ret)[n - 1] == '/')
 		(*ret)[--n] = '\0';
 	return 0;
 }
 
 int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 {
-	const struct bucket_scheme *scheme = bucket_url_scheme(typed);
+	const struct backend *backend = backend_of_url(typed);
 
-	if (scheme)
-		return read_bucket(typed, scheme->name, ret, err);
-	if (begins(typed, file_scheme))
-		return read_file(typed, ret, err);
-	if (strcmp(typed, "mem:") != 0)
+	if (backend && backend->opener == BACKEND_DIRECTORY)
+		return read_directory(typed, backend->prefix, ret, err);
+	if (backend && backend->opener != BACKEND_MEMORY)
+		return read_bucket(typed, backend->prefix, ret, err);
+	if (!backend || strcmp(typed, backend->prefix) != 0)
 		return reterr_set(err, -EINVAL,
 				  "option cloud: expected " BUCKET_URL_FORMS
 				  ", file:///DIR or mem:, not '%s'",
@@ -144,14 +142,9 @@ int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
 }
 
-const char *cloud_url_directory(const char *url)
-{
-	return text_after(url, "file://");
-}
-
 int cloud_url_print(const char *url, struct buf *out)
 {
-	bool is_file = begins(url, file_scheme);
+	bool is_file = backend_is_directory(url);
 	int r = 0;
 
 	for (; r == 0 && *url; url++)

@@ -18,9 +18,6 @@ MUST_CHECK int cloud_url_read(const char *typed, char **ret, struct reterr *err)
 /* Appends URL as cloud_url_read() reads it back: a '%' in the name of a directory becomes %25. */
 MUST_CHECK int cloud_url_print(const char *url, struct buf *out);
 
-/* The path in a normalized file:// URL; NULL for another scheme. */
-const char *cloud_url_directory(const char *url);
-
 /* Whether two S3 endpoints differ at most in case and a trailing slash. */
 bool cloud_url_same_endpoint(const char *a, const char *b);
 

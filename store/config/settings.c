@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
+#include "base/model/backend.h"
 #include "cloud/cloud.h"
 #include "cloud/s3/resolved.h"
 #include "process/log.h"
@@ -224,23 +225,25 @@ static const char *variable(const char *name, const char *fallback)
 
 bool settings_is_s3(const struct settings *settings)
 {
-	return bucket_url_scheme(settings->cloud) == bucket_scheme_of(CLOUD_S3);
+	const struct backend *backend = backend_of_url(settings->cloud);
+
+	return backend && backend->has_amazon_options;
 }
 
 const char *settings_endpoint(const struct settings *settings, struct s3_url *room)
 {
 	const struct s3_options s3 = settings_route(settings);
 
-	if (!bucket_url_scheme(settings->cloud))
+	if (!backend_uses_s3_client(settings->cloud))
 		return NULL;
 	return settings->endpoint ? settings->endpoint : s3_environment_endpoint(&s3, room);
 }
 
 struct s3_options settings_route(const struct settings *settings)
 {
-	const struct bucket_scheme *scheme = bucket_url_scheme(settings->cloud);
+	const struct backend *backend = backend_of_url(settings->cloud);
 
-	return (struct s3_options){.service = scheme ? scheme->service : CLOUD_S3,
+	return (struct s3_options){.service = backend ? backend->service : CLOUD_S3,
 				   .endpoint = settings->endpoint,
 				   .sts_endpoint = settings->sts_endpoint,
 				   .region = settings->region,
@@ -259,7 +262,7 @@ static void take_proxy(struct settings *settings)
 	char url[S3_PROXY_URL_SIZE];
 	struct reterr why;
 
-	if (!bucket_url_scheme(settings->cloud) || !s3_find_proxy_to_save(&s3, url))
+	if (!backend_uses_s3_client(settings->cloud) || !s3_find_proxy_to_save(&s3, url))
 		return;
 	if ((bypass && settings_set(settings, "proxy_bypass", bypass, &why) < 0) ||
 	    (!settings->proxy && settings_set(settings, "proxy", url, &why) < 0))
@@ -387,7 +390,7 @@ static dev_t device_of(const char *path)
 
 void settings_default_disk_max(struct settings *settings, const char *store)
 {
-	const char *bucket = cloud_url_directory(settings->cloud);
+	const char *bucket = backend_url_directory(settings->cloud);
 	/* Such a bucket fills up with the store, so eviction gains nothing. */
 	const bool shares_disk = bucket && device_of(bucket) == device_of(store);
 
@@ -426,7 +429,7 @@ int settings_check(const struct settings *settings, struct reterr *err)
 				      .sse_kms_key = property_line(settings, PROPERTY_SSE_KMS_KEY)};
 
 	if (settings_is_s3(settings) &&
-	    s3_check_bucket_kind(bucket_url_rest(settings->cloud), err) < 0)
+	    s3_check_bucket_kind(backend_url_rest(settings->cloud), err) < 0)
 		return -EINVAL;
 	if (settings->cloud)
 		return settings_is_s3(settings) ? s3_options_check_storage(&s3, err) : 0;

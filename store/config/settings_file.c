@@ -13,6 +13,7 @@
 #include "base/buf.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/model/backend.h"
 #include "base/slice.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
@@ -93,8 +94,8 @@ static char *next_line(char *line, int size, void *arg)
 /* An existing path keeps its '#', which earlier releases did not treat as a comment. */
 static bool exists(const char *value)
 {
-	if (cloud_url_directory(value))
-		value = cloud_url_directory(value);
+	if (backend_url_directory(value))
+		value = backend_url_directory(value);
 	return *value == '/' && access(value, F_OK) == 0;
 }
 
@@ -420,7 +421,7 @@ static int check_url(const char *store, settings_uploaded_fn *has_uploaded,
 			SETTINGS_FILE);
 	if (given->cloud && !stored->cloud)
 		cloud_url_warn_of_escapes(given->cloud);
-	if (store && cloud && strcmp(cloud, "mem:") == 0)
+	if (store && backend_is_volatile(cloud))
 		return reterr_set(err, -EINVAL,
 				  "data uploaded to mem: is lost at unmount: only a mem: store can "
 				  "use such a bucket");

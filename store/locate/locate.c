@@ -13,9 +13,9 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/model/backend.h"
 #include "base/model/layout.h"
 #include "base/os/dir_iter.h"
-#include "base/text/bucket_url.h"
 #include "engine/meta/superblock.h"
 #include "process/killed.h"
 #include "process/log.h"
@@ -31,7 +31,8 @@ enum { USUAL_EXIT_MS = 500, SLOW_EXIT_MS = 10000, POLL_MS = 10 };
 
 bool locate_is_url(const char *name)
 {
-	return (strstr(name, "://") || strncasecmp(name, "file:/", strlen("file:/")) == 0) &&
+	return (strstr(name, "://") ||
+		(backend_is_directory(name) && name[strcspn(name, ":") + 1] == '/')) &&
 	       !store_exists(name);
 }
 

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "store/config/cloud_url.h"
+#include "base/model/backend.h"
 #include "store/config/effective.h"
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
@@ -22,7 +22,7 @@ bool store_cloud_is_backup(const char *path)
 /* A directory must not be both a backup and a cloud, or `restore` could not identify it. */
 static int refuse_backup(const char *url, struct reterr *err)
 {
-	const char *directory = cloud_url_directory(url);
+	const char *directory = backend_url_directory(url);
 
 	if (!directory || !store_cloud_is_backup(directory))
 		return 0;

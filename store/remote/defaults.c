@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/model/backend.h"
 #include "cloud/s3/resolved.h"
 #include "store/remote/private.h"
 
@@ -20,7 +21,7 @@ static void put(void *arg, const char *name, const char *value)
 
 static void resolve_s3(const struct settings *settings, struct resolved_defaults *defaults)
 {
-	if (bucket_url_scheme(settings->cloud)) {
+	if (backend_uses_s3_client(settings->cloud)) {
 		const struct s3_options s3 = settings_route(settings);
 		s3_resolve(&s3, put, defaults);
 		return;

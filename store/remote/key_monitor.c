@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/lock.h"
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "base/thread/periodic.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/backend/block_wrapper.h"
@@ -140,7 +140,8 @@ static uint64_t check(void *arg)
 		audit.problem = (struct reterr){0};
 	publish(monitor, ticket, &audit);
 	block_store_status(monitor->wrapper.below, &status);
-	if (!bucket_scheme_exists(status.place))
+	const struct backend *backend = backend_of_place(status.place);
+	if (!backend || !backend->uses_network)
 		return PAUSE_MS;
 	return audit.problem.code ? PAUSE_S3_PROBLEM_MS : PAUSE_S3_MS;
 }

@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "base/model/backend.h"
 #include "base/thread/waiting.h"
-#include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/remote/private.h"
 
@@ -31,7 +31,7 @@ static int connection_for(struct store_cloud *cloud, const struct relay_request 
 			  struct reterr *err, struct block_store **ret)
 {
 	const struct settings *settings = cloud->options.settings;
-	const char *directory = cloud_url_directory(settings->cloud);
+	const char *directory = backend_url_directory(settings->cloud);
 	const bool brief = request->flags & RELAY_BRIEF;
 	struct block_store **connection = &cloud->relay.connections[brief];
 	int r = 0;

@@ -6,7 +6,7 @@
 #ifndef PROTOFS_CLOUD_S3_DIALECTS_DIALECT_H
 #define PROTOFS_CLOUD_S3_DIALECTS_DIALECT_H
 
-#include "base/text/bucket_url.h"
+#include "base/model/backend.h"
 #include "cloud/s3/error.h"
 #include "cloud/s3/providers/login.h"
 #include "cloud/s3/sigv4.h"
