@@ -22,6 +22,7 @@
 #include "admin/backup/backup_dir.h"
 #include "admin/backup/backup_lineage.h"
 #include "admin/backup/backup_segment.h"
+#include "admin/target/call.h"
 #include "admin/target/segments.h"
 #include "base/buf.h"
 #include "base/clock.h"
@@ -606,10 +607,7 @@ static void leave_bookmark(struct backup *backup)
 	struct target *target = backup->target;
 
 	backup->copied.bookmark = backup->origin.bookmark;
-	const int r = target->ops->add_bookmark
-			      ? target->ops->add_bookmark(target, backup->dir.bookmark,
-							  &backup->copied.bookmark)
-			      : 0;
+	const int r = target_bookmark_add(target, backup->dir.bookmark, &backup->copied.bookmark);
 	if (r < 0 && r != -ENODATA)
 		log_warning(
 			"cannot record this backup in '%s': %s. The backup is valid, but backing up "
@@ -625,8 +623,7 @@ static void find_bookmark(struct backup *backup)
 	struct target *target = backup->target;
 	const uint64_t bookmark = backup->dir.bookmark;
 
-	if (bookmark && target->ops->find_bookmark &&
-	    target->ops->find_bookmark(target, bookmark) > 0)
+	if (bookmark && target_bookmark_find(target, bookmark) > 0)
 		backup->origin.bookmark = bookmark;
 }
 

@@ -6,13 +6,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/target/gc.h"
+#include "admin/target/call.h"
 #include "admin/target/input.h"
 #include "admin/target/target.h"
 #include "base/buf.h"
 #include "base/fd.h"
 #include "base/io.h"
-#include "base/model/bookmark.h"
 #include "codec/point_file.h"
 #include "codec/render.h"
 #include "codec/text.h"
@@ -460,17 +459,6 @@ static int direct_publish(struct target *target, uint64_t expected,
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
 
-static int direct_prune(struct target *target, uint64_t keep_from, bool dry_run,
-			uint64_t *ret_dropped, struct reterr *err)
-{
-	struct engine *e = direct_of(target)->engine;
-
-	const int r = engine_root_prune(e, keep_from, dry_run, ret_dropped, err);
-	if (!dry_run)
-		engine_history_sync(e);
-	return r;
-}
-
 static int open_tree(struct direct *direct, struct reterr *err)
 {
 	const struct tree_options options = {.no_flusher = true,
@@ -516,23 +504,22 @@ static int direct_lost(struct target *target, struct buf *ret)
 					ret);
 }
 
-static int direct_collect(struct target *target, const struct collect_options *options,
-			  struct collect_result *ret, struct reterr *err)
+int target_direct_collect(struct target *target, struct collection *run, struct call *call)
 {
 	struct direct *direct = direct_of(target);
 	struct naming naming;
-	struct collection run = {.engine = direct->engine, .naming = &naming, .options = *options};
 
-	int r = open_tree(direct, err);
+	int r = open_tree(direct, call->err);
 	if (r < 0)
 		return r;
-	run.tree = direct->tree;
+	run->tree = direct->tree;
+	run->naming = &naming;
 	direct->tree = NULL;
 	naming_init(&naming);
-	r = target_gc_direct(&run, err);
+	r = call_collect(run, call, call->err);
 	naming_done(&naming);
-	const int closed = tree_close(run.tree, r < 0 ? NULL : err);
-	*ret = run.result;
+	const int closed = tree_close(run->tree, r < 0 ? NULL : call->err);
+	run->naming = NULL;
 	return r < 0 ? r : closed;
 }
 
@@ -589,16 +576,6 @@ static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *e
 	return 0;
 }
 
-static int direct_add_bookmark(struct target *target, uint64_t previous, uint64_t *ret)
-{
-	return bookmark_add(direct_of(target)->directory, previous, ret);
-}
-
-static int direct_find_bookmark(struct target *target, uint64_t bookmark)
-{
-	return bookmark_find(direct_of(target)->directory, bookmark);
-}
-
 static int direct_lineage(struct target *target, struct lineage *ret, struct reterr *err)
 {
 	return store_lineage(direct_of(target)->directory, direct_of(target)->engine, ret, err);
@@ -644,13 +621,10 @@ static const struct target_ops direct_ops = {
 	.root = direct_root,
 	.root_whole = direct_root_whole,
 	.publish = direct_publish,
-	.prune = direct_prune,
-	.collect = direct_collect,
+	.call = target_direct_call,
 	.status = direct_status,
 	.uuid = direct_uuid,
 	.lineage = direct_lineage,
-	.add_bookmark = direct_add_bookmark,
-	.find_bookmark = direct_find_bookmark,
 	.encrypts = direct_encrypts,
 };
 

@@ -1,4 +1,4 @@
-/* Garbage collection of both kinds of target, with a progress bar. */
+/* Garbage collection of a target, with a progress bar. */
 #ifndef PROTOFS_ADMIN_TARGET_GC_H
 #define PROTOFS_ADMIN_TARGET_GC_H
 
@@ -6,9 +6,7 @@
 #include "fs/collect/collect.h"
 
 /* As collect_run(). */
-MUST_CHECK int target_gc_direct(struct collection *run, struct reterr *err);
-/* As target_ops.collect, through .ctl/gc. */
-MUST_CHECK int target_gc_mounted(struct target *target, const struct collect_options *options,
-				 struct collect_result *ret, struct reterr *err);
+MUST_CHECK int target_gc(struct target *target, const struct collect_options *options,
+			 struct collect_result *ret, struct reterr *err);
 
 #endif

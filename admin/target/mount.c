@@ -11,7 +11,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "admin/target/gc.h"
+#include "admin/target/call.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/model/lineage.h"
@@ -283,24 +283,6 @@ static int read_number(struct target *target, const char *name, uint64_t *ret)
 	return text[0] ? decimal_parse_digits(text, ret) : -ENODATA;
 }
 
-static int mounted_add_bookmark(struct target *target, uint64_t previous, uint64_t *ret)
-{
-	char name[64];
-
-	(void)snprintf(name, sizeof(name), "user.protofs.bookmark.after.%" PRIu64, previous);
-	return read_number(target, name, ret);
-}
-
-static int mounted_find_bookmark(struct target *target, uint64_t bookmark)
-{
-	char name[64];
-	uint64_t found = 0;
-
-	(void)snprintf(name, sizeof(name), "user.protofs.bookmark.%" PRIu64, bookmark);
-	const int r = read_number(target, name, &found);
-	return r < 0 ? r : found != 0;
-}
-
 static int mounted_confirm(struct target *target, uint64_t *ret_term)
 {
 	return read_number(target, "user.protofs.confirmed", ret_term);
@@ -355,14 +337,11 @@ static const struct target_ops mounted_ops = {
 	.root = target_mount_root,
 	.root_whole = target_mount_root_whole,
 	.publish = target_mount_publish,
-	.prune = target_mount_prune,
-	.collect = target_gc_mounted,
+	.call = target_mount_call,
 	.note_gaps = mounted_note_gaps,
 	.status = mounted_status,
 	.uuid = mounted_uuid,
 	.lineage = mounted_lineage,
-	.add_bookmark = mounted_add_bookmark,
-	.find_bookmark = mounted_find_bookmark,
 	.confirm = mounted_confirm,
 	.encrypts = mounted_encrypts,
 };

@@ -95,7 +95,5 @@ MUST_CHECK int target_mount_root_whole(struct target *target, struct engine_root
 MUST_CHECK int target_mount_publish(struct target *target, uint64_t expected,
 				    const struct engine_root *wanted, struct engine_root *ret,
 				    struct reterr *err);
-MUST_CHECK int target_mount_prune(struct target *target, uint64_t keep_from, bool dry_run,
-				  uint64_t *ret_dropped, struct reterr *err);
 
 #endif

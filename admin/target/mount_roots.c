@@ -284,22 +284,3 @@ int target_mount_publish(struct target *target, uint64_t expected, const struct 
 		r = try_publish(mounted, expected, wanted, err);
 	return r < 0 ? r : find_published(target, &wanted->pointer, ret, err);
 }
-
-int target_mount_prune(struct target *target, uint64_t keep_from, bool dry_run,
-		       uint64_t *ret_dropped, struct reterr *err)
-{
-	struct mounted *mounted = target_mount_of(target);
-	uint64_t first = 0, last = 0;
-	char seq[32];
-
-	int r = target_mount_roots(target, &first, &last, err);
-	if (r < 0)
-		return r;
-	if (keep_from > last)
-		keep_from = last;
-	*ret_dropped = keep_from > first ? keep_from - first : 0;
-	if (dry_run || *ret_dropped == 0)
-		return 0;
-	r = target_mount_command(target, ".ctl/prune", decimal_format(keep_from, seq));
-	return r < 0 ? target_mount_failed(mounted, r, "cannot drop roots", err) : 0;
-}

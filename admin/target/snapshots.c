@@ -1,22 +1,17 @@
-/* Operates on snapshots: through snap/ and .ctl/ of a mount, or on the tree of an unmounted store. */
+/* Operates on snapshots through calls. Only a rollback needs an unmounted store. */
 #include "admin/target/snapshots.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#include "admin/target/config.h"
+#include "admin/target/call.h"
 #include "admin/target/mount.h"
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/compare.h"
-#include "base/io.h"
-#include "base/os/dir_iter.h"
 #include "base/text/decimal.h"
 #include "base/text/utc.h"
 #include "fs/collect/name_scan.h"
@@ -64,10 +59,8 @@ const char *target_snapshot_name(const char *prefix, char name[static TARGET_SNA
 }
 
 /* Explains the result R of an operation on the snapshot NAME. */
-static int explain(struct target *target, int r, const char *name, struct reterr *err)
+static int explain(int r, const char *name, struct reterr *err)
 {
-	if (r == 0 || err->code != 0)
-		return r;
 	if (r == -ENOENT)
 		return reterr_set(err, r,
 				  "there is no snapshot '%s'; `protofs snapshot list` shows them",
@@ -76,22 +69,10 @@ static int explain(struct target *target, int r, const char *name, struct reterr
 		return reterr_set(err, r, "snapshot '%s' already exists", name);
 	if (r == -EMLINK)
 		return reterr_set(err, r, "a store has at most %d snapshots", TREE_SNAPSHOTS_MAX);
-	return target->ops->mounted ? target_mount_failed(target_mount_of(target), r, name, err)
-				    : reterr_set(err, r, "%s: %s", name, strerror(-r));
+	return r == 0 || err->code != 0 ? r : reterr_set(err, r, "%s: %s", name, strerror(-r));
 }
 
 /* ---- Changes --------------------------------------------------------------------------------- */
-
-/* A MODE of 0 deletes the snapshot. */
-MUST_CHECK static int change_mounted(struct target *target, const char *name, mode_t mode)
-{
-	const int top = target_mount_of(target)->top;
-	char path[sizeof("snap/") + TREE_NAME_MAX];
-
-	(void)snprintf(path, sizeof(path), "snap/%s", name);
-	return (mode ? mkdirat(top, path, mode) : unlinkat(top, path, AT_REMOVEDIR)) < 0 ? -errno
-											 : 0;
-}
 
 MUST_CHECK static int writable_tree(struct target *target, struct tree **ret, struct reterr *err)
 {
@@ -100,68 +81,53 @@ MUST_CHECK static int writable_tree(struct target *target, struct tree **ret, st
 	return r != 0 ? r : engine_check_writable(target_direct_store(target)->engine, err);
 }
 
-MUST_CHECK static int change_direct(struct target *target, const char *name, bool create,
-				    struct reterr *err)
+MUST_CHECK static int create(struct target *target, const char *name, bool undo, struct reterr *err)
 {
-	struct tree_snapshot snapshot;
-	struct tree *tree;
+	struct call_snapshot params = {.undo = undo};
+	struct call call = {CALL_SNAPSHOT_CREATE, .params = &params, .input = name, .err = err};
 
-	int r = writable_tree(target, &tree, err);
-	if (r == 0)
-		r = create ? tree_snapshot_make(tree, name, &snapshot)
-			   : tree_snapshot_remove(tree, name);
-	return r == 0 ? tree_sync(tree, TREE_TOP, NULL, err) : r;
-}
-
-MUST_CHECK static int change(struct target *target, const char *name, bool create,
-			     struct reterr *err)
-{
-	int r = target->ops->mounted ? change_mounted(target, name, create ? 0755 : 0)
-				     : change_direct(target, name, create, err);
-	return explain(target, r, name, err);
+	return explain(target_call(target, &call), name, err);
 }
 
 int target_snapshot_create(struct target *target, const char *name, struct reterr *err)
 {
-	return change(target, name, true, err);
+	return create(target, name, false, err);
 }
 
 int target_snapshot_create_undo(struct target *target, const char *name, struct reterr *err)
 {
-	return explain(target, change_mounted(target, name, S_ISVTX | 0755), name, err);
+	return create(target, name, true, err);
 }
 
 int target_snapshot_delete(struct target *target, const char *name, struct reterr *err)
 {
-	return change(target, name, false, err);
+	struct call call = {CALL_SNAPSHOT_DELETE, .input = name, .err = err};
+
+	return explain(target_call(target, &call), name, err);
 }
 
-static bool config_has(struct target *target, const char *line)
+/* They only choose advice, so a feature that is unknown counts as absent. */
+static struct call_features features_of(struct target *target)
 {
-	CLEANUP(buf_done) struct buf config = {.max = TREE_REPORT_MAX};
+	struct call_features features = {0};
 
-	return target_config_get(target, &config, &(struct reterr){0}) >= 0 &&
-	       memmem(config.data, config.size, line, strlen(line));
+	const int r = target_call(target, &(struct call){CALL_FEATURES, .params = &features});
+	return r < 0 ? (struct call_features){0} : features;
 }
 
 bool target_snapshot_holds_names(struct target *target)
 {
-	return config_has(target, "portable\tyes\t");
+	return features_of(target).portable;
 }
 
 bool target_snapshot_has_undo(struct target *target)
 {
-	return config_has(target, "undo\tyes\t");
+	return features_of(target).undo;
 }
 
 bool target_snapshot_omits_names(struct target *target)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
-
-	if (!target->ops->mounted || !config_has(target, "portable\tno\t"))
-		return false;
-	int r = dir_iter_open(target_mount_of(target)->top, "atoms/in", &it);
-	return dir_iter_next(&it, &r);
+	return features_of(target).has_volatile_names;
 }
 
 struct lost_names {
@@ -253,26 +219,24 @@ int target_snapshot_rollback(struct target *target, const char *name, const char
 			"the disk is too full to save the present state; --discard omits that");
 	if (r == 0)
 		r = roll_back(target, tree, &snapshot, atoms, err);
-	return explain(target, r, name, err);
+	return explain(r, name, err);
 }
 
 /* ---- Queries --------------------------------------------------------------------------------- */
 
-/* Reads the NUL-terminated records of the file PATH of a mount. */
-MUST_CHECK static int ask_daemon(struct target *target, const char *path, struct buf *ret,
-				 struct reterr *err)
+/* Makes a CALL whose output consists of NUL-terminated records. */
+MUST_CHECK static int query(struct target *target, struct call *call)
 {
-	int r = io_read_file(target_mount_of(target)->top, path, ret);
+	const struct buf *records = call->output;
 
-	if (r == -ENOENT)
-		return reterr_set(err, r, "its daemon is an older version: mount the store again");
+	const int r = target_call(target, call);
 	if (r == -ESTALE)
 		return reterr_set(
-			err, r,
+			call->err, r,
 			"a snapshot was deleted, or the member changed its role: try again");
-	if (r == 0 && ret->size > 0 && ret->data[ret->size - 1] != '\0')
-		r = -EPROTO;
-	return r < 0 ? target_mount_failed(target_mount_of(target), r, path, err) : 0;
+	if (r == 0 && records->size > 0 && records->data[records->size - 1] != '\0')
+		return reterr_set(call->err, -EPROTO, "the daemon's answer is malformed");
+	return r;
 }
 
 /* Returns the record at *AT and advances AT, or NULL at the end. */
@@ -290,25 +254,6 @@ static bool take_field(const char **text, uint64_t *ret)
 	return decimal_take(text, ret) == 0 && *(*text)++ == ' ';
 }
 
-/* The sizes take a scan of all metadata. A daemon before 0.5.0 cannot omit them. */
-MUST_CHECK static int read_list(struct target *target, bool with_sizes, struct buf *ret,
-				struct reterr *err)
-{
-	struct tree *tree;
-
-	if (target->ops->mounted) {
-		if (!with_sizes &&
-		    ask_daemon(target, ".ctl/snapshot-names", ret, &(struct reterr){0}) == 0)
-			return 0;
-		buf_clear(ret);
-		return ask_daemon(target, ".ctl/snapshot-list", ret, err);
-	}
-	int r = target_direct_tree(target, &tree, err);
-	if (r != 0)
-		return r;
-	return with_sizes ? tree_snapshot_list(tree, ret) : tree_snapshot_names(tree, ret);
-}
-
 MUST_CHECK static int list(struct target *target, bool with_sizes, target_snapshot_fn *fn,
 			   void *arg, struct reterr *err)
 {
@@ -317,7 +262,9 @@ MUST_CHECK static int list(struct target *target, bool with_sizes, target_snapsh
 	const char *text;
 	uint64_t scheduled;
 
-	int r = read_list(target, with_sizes, &records, err);
+	int r = query(target,
+		      &(struct call){CALL_SNAPSHOT_LIST, .params = &(struct call_list){with_sizes},
+				     .output = &records, .err = err});
 	for (size_t at = 0; r == 0 && (text = next_record(&records, &at));) {
 		if (!take_field(&text, &snapshot.number) || !take_field(&text, &snapshot.time_ns) ||
 		    !take_field(&text, &snapshot.exclusive) || !take_field(&text, &scheduled))
@@ -342,13 +289,13 @@ struct choice {
 	size_t count;
 	bool *found; /* by name */
 	uint64_t first, last, chosen, skipped;
-	char runs[TREE_NAME_MAX + 1]; /* those before the last CHOSEN snapshots */
+	struct buf *runs; /* those before the last CHOSEN snapshots */
+	int result;
 };
 
 static void choose(void *arg, const struct target_snapshot *snapshot)
 {
 	struct choice *choice = arg;
-	const size_t used = strlen(choice->runs);
 	bool named = false;
 
 	for (size_t i = 0; i < choice->count; i++)
@@ -359,8 +306,9 @@ static void choose(void *arg, const struct target_snapshot *snapshot)
 		return;
 	}
 	if (choice->skipped > 0) {
-		(void)snprintf(choice->runs + used, sizeof(choice->runs) - used,
-			       ".%" PRIu64 ".%" PRIu64, choice->chosen, choice->skipped);
+		if (choice->result == 0)
+			choice->result = buf_printf(choice->runs, ".%" PRIu64 ".%" PRIu64,
+						    choice->chosen, choice->skipped);
 		choice->chosen = choice->skipped = 0;
 	}
 	choice->first = choice->first ? choice->first : snapshot->number;
@@ -371,27 +319,28 @@ static void choose(void *arg, const struct target_snapshot *snapshot)
 int target_snapshot_freed(struct target *target, char *const *names, size_t count, uint64_t *ret,
 			  struct reterr *err)
 {
-	static const char prefix[] = ".ctl/snapshot-freed-";
-	struct choice choice = {
-		.names = names, .count = count, .found = calloc(count, sizeof(bool))};
+	CLEANUP(buf_done) struct buf runs = {.max = TREE_REPORT_MAX};
+	CLEANUP(buf_done) struct buf set = {.max = TREE_REPORT_MAX};
 	CLEANUP(buf_done) struct buf answer = {.max = TREE_NAME_MAX};
-	char path[TREE_NAME_MAX];
-	struct tree *tree;
+	struct choice choice = {.names = names,
+				.count = count,
+				.found = calloc(count, sizeof(bool)),
+				.runs = &runs};
 
 	int r = choice.found ? list(target, false, choose, &choice, err) : -ENOMEM;
 	for (size_t i = 0; r == 0 && i < count; i++)
-		r = choice.found[i] ? 0 : explain(target, -ENOENT, names[i], err);
+		r = choice.found[i] ? 0 : explain(-ENOENT, names[i], err);
 	free(choice.found);
-	if (r != 0)
-		return r;
-	if (snprintf(path, sizeof(path), "%s%" PRIu64 "-%" PRIu64 "%s.%" PRIu64, prefix,
-		     choice.first, choice.last, choice.runs, choice.chosen) >= (int)sizeof(path))
-		return reterr_set(err, -E2BIG,
-				  "name at most about 50 groups of consecutive snapshots");
-	if (target->ops->mounted)
-		r = ask_daemon(target, path, &answer, err);
-	else if ((r = target_direct_tree(target, &tree, err)) == 0)
-		r = tree_snapshot_freed(tree, path + strlen(prefix), &answer);
+	if (r == 0)
+		r = choice.result;
+	if (r == 0)
+		r = buf_printf(&set, "%" PRIu64 "-%" PRIu64 "%.*s.%" PRIu64 "%c", choice.first,
+			       choice.last, (int)runs.size,
+			       runs.size ? (const char *)runs.data : "", choice.chosen, '\0');
+	if (r == 0)
+		r = query(target,
+			  &(struct call){CALL_SNAPSHOT_FREED, .input = (const char *)set.data,
+					 .output = &answer, .err = err});
 	return r < 0 ? r : decimal_parse(answer.size ? (const char *)answer.data : "", ret);
 }
 
@@ -413,23 +362,14 @@ static void resolve(void *arg, const struct target_snapshot *snapshot)
 MUST_CHECK static int read_diff(struct target *target, struct pair *pair, struct buf *ret,
 				struct reterr *err)
 {
-	char path[TARGET_MOUNT_NAME_SIZE];
-	struct tree *tree;
-
 	int r = list(target, false, resolve, pair, err);
 	if (r < 0)
 		return r;
 	if (pair->from_number == 0 || (pair->to && pair->to_number == 0))
-		return explain(target, -ENOENT, pair->from_number ? pair->to : pair->from, err);
-	if (!target->ops->mounted) {
-		r = target_direct_tree(target, &tree, err);
-		return r == 0 ? tree_snapshot_diff(tree, pair->from_number, pair->to_number, NULL,
-						   NULL, ret)
-			      : r;
-	}
-	(void)snprintf(path, sizeof(path), ".ctl/snapshot-diff-%" PRIu64 "-%" PRIu64,
-		       pair->from_number, pair->to_number);
-	return ask_daemon(target, path, ret, err);
+		return explain(-ENOENT, pair->from_number ? pair->to : pair->from, err);
+	struct call_diff params = {pair->from_number, pair->to_number};
+	return query(target, &(struct call){CALL_SNAPSHOT_DIFF, .params = &params, .output = ret,
+					    .err = err});
 }
 
 /* By path; the removal of a path precedes its addition. */

@@ -20,8 +20,7 @@
 #include "store/store.h"
 
 struct buf;
-struct collect_options;
-struct collect_result;
+struct call;
 struct lineage;
 struct mountinfo;
 struct point_file;
@@ -124,11 +123,9 @@ struct target_ops {
 	 */
 	int (*publish)(struct target *target, uint64_t expected, const struct engine_root *wanted,
 		       struct engine_root *ret, struct reterr *err);
-	int (*prune)(struct target *target, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
-		     struct reterr *err);
-	/* As collect_run(), with a progress bar. */
-	int (*collect)(struct target *target, const struct collect_options *options,
-		       struct collect_result *ret, struct reterr *err);
+
+	/* For target_call(), which supplies the error. May be NULL. */
+	int (*call)(struct target *target, struct call *call);
 
 	/*
 	 * Asks the daemon to repair the objects of SEGMENT or, without one, to audit its bucket.
@@ -141,9 +138,6 @@ struct target_ops {
 	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
 	/* As store_lineage(). An older daemon leaves RET unchanged. May be NULL. */
 	int (*lineage)(struct target *target, struct lineage *ret, struct reterr *err);
-	/* As bookmark_add() and bookmark_find(). -ENODATA an older daemon. Both may be NULL. */
-	int (*add_bookmark)(struct target *target, uint64_t previous, uint64_t *ret);
-	int (*find_bookmark)(struct target *target, uint64_t bookmark);
 	/* As cluster_confirm(). May be NULL. */
 	int (*confirm)(struct target *target, uint64_t *ret_term);
 	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be NULL. */

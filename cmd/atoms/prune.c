@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "admin/target/call.h"
 #include "admin/target/target.h"
 #include "base/clock.h"
 #include "base/text/decimal.h"
@@ -136,7 +137,7 @@ static int drop(struct target *target, const struct prune *prune, struct reterr 
 			    ? keep_newest(target, prune->keep_count, first, last, &kept, err)
 			    : keep_since(target, prune->keep_age_ms, first, last, &kept, err);
 	if (r == 0)
-		r = target->ops->prune(target, kept.from, !prune->yes, &dropped, err);
+		r = target_prune(target, kept.from, !prune->yes, &dropped, err);
 	if (r < 0)
 		return r;
 	if (prune->json) {

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "admin/target/gc.h"
 #include "admin/target/target.h"
 #include "base/text/text_size.h"
 #include "cmd/common/args.h"
@@ -122,7 +123,7 @@ static int gc_main(int argc, char **argv)
 				       gc.claim, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = target->ops->collect(target, &gc.options, &result, &err);
+	int r = target_gc(target, &gc.options, &result, &err);
 	if (r >= 0)
 		(gc.json ? print_json : print_text)(&gc.options, &result);
 	if (r >= 0 && gc.options.compact && result.deferred_segments > 0 &&

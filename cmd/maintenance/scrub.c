@@ -205,7 +205,8 @@ static void advise(const struct scrub *scrub, const struct target *target)
 	const bool member = locate_store(scrub->path, &store, NULL) == 0 &&
 			    store_describe_at(store, &description, NULL) == 0 &&
 			    description.role == STORE_MEMBER;
-	if (member && target->ops->mounted)
+	const bool mounted = target->ops->mounted;
+	if (member && mounted)
 		fsck_advise_member(store);
 	else if (member)
 		log_error(
@@ -217,7 +218,7 @@ static void advise(const struct scrub *scrub, const struct target *target)
 			"repair the unmounted store with `protofs fsck --deep --repair`, and "
 			"`--from DIR` if you have a backup",
 			target->path);
-	if (!member && target->ops->mounted)
+	if (!member && mounted)
 		log_warning(
 			"before you unmount it, copy out your important files, and run `protofs "
 			"gc` on it: the daemon may still hold metadata that the disk has lost");

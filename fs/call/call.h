@@ -105,7 +105,7 @@ struct call {
 	void *params;
 	const char *input;
 	struct buf *output;
-	struct reterr *err; /* required. Stays unset if the errno says it all */
+	struct reterr *err; /* call_run() needs it, and leaves it unset if the errno says it all */
 
 	/* Optional. Another thread may call PROGRESS and FOUND, but only until the call returns. */
 	void (*progress)(void *arg, const struct call_progress *progress);

@@ -1,0 +1,208 @@
+/* The command's end of fs/call/wire.h. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "admin/target/call.h"
+#include "admin/target/legacy/legacy.h"
+#include "admin/target/mount.h"
+#include "base/clock.h"
+#include "base/fd.h"
+#include "base/text/decimal.h"
+#include "base/thread/periodic.h"
+#include "fs/call/wire.h"
+
+enum { POLL_MS = 50, TRIES_MAX = 5, RETRY_MS = 100 };
+
+struct exchange {
+	int fd;
+	struct call *call;
+	bool has_findings; /* a repeated call would report them twice */
+};
+
+int target_call_unknown(struct reterr *err)
+{
+	return reterr_set(err, -ENOSYS, "its daemon is an older version: mount the store again");
+}
+
+int target_call_refused(struct target *target, int r, struct call *call)
+{
+	if (r == -EROFS)
+		return reterr_set(
+			call->err, r,
+			"the mount is read-only: run the command on the filesystem's owner, which in a cluster is the leader");
+	if (r == -EACCES)
+		return reterr_set(call->err, r,
+				  "%s: run the command as the mount's owner or as root",
+				  strerror(-r));
+	return target_mount_failed(target_mount_of(target), r, call_row(call->id)->name, call->err);
+}
+
+void target_call_deliver(const struct call *call, char *text, size_t size)
+{
+	struct reterr finding;
+
+	text[size - 1] = '\0';
+	while (call->found && text && *text) {
+		(void)reterr_set(&finding, -EBADMSG, "%s", strsep(&text, "\n"));
+		call->found(call->arg, &finding, false);
+	}
+}
+
+MUST_CHECK static int send_frame(int fd, struct call_frame *frame)
+{
+	return ioctl(fd, CALL_FRAME, frame) < 0 ? -errno : 0;
+}
+
+MUST_CHECK static int feed(int fd, const char *input)
+{
+	int r = 0;
+
+	while (r == 0 && input && *input) {
+		struct call_frame frame = {.verb = CALL_FEED};
+		const size_t size = strnlen(input, sizeof(frame.text));
+		memcpy(frame.text, input, size);
+		input += size;
+		r = send_frame(fd, &frame);
+	}
+	return r;
+}
+
+MUST_CHECK static int poll_once(struct exchange *exchange, struct call_frame *ret)
+{
+	const struct call *call = exchange->call;
+
+	*ret = (struct call_frame){.verb = CALL_POLL};
+	const int r = send_frame(exchange->fd, ret);
+	if (r < 0)
+		return r;
+	exchange->has_findings |= ret->text[0] != '\0';
+	target_call_deliver(call, ret->text, sizeof(ret->text));
+	if (call->progress)
+		call->progress(call->arg, &ret->progress);
+	return 0;
+}
+
+static uint64_t keep_polling(void *arg)
+{
+	struct call_frame frame;
+
+	(void)!poll_once(arg, &frame); /* the last poll reports a failure */
+	return POLL_MS;
+}
+
+/* Returns the result of CALL_RUN itself, which may be that of an interruption. */
+MUST_CHECK static int run(struct exchange *exchange)
+{
+	const struct call *call = exchange->call;
+	const struct call_row *row = call_row(call->id);
+	struct call_frame frame = {.verb = CALL_RUN};
+	struct periodic *poller = NULL;
+
+	(void)snprintf(frame.name, sizeof(frame.name), "%s", row->name);
+	if (row->params_size > 0)
+		memcpy(frame.params, call->params, row->params_size);
+	int r = feed(exchange->fd, call->input);
+	if (r == 0 && (call->progress || call->found))
+		r = periodic_start("progress", keep_polling, exchange, POLL_MS, &poller);
+	if (r == 0)
+		r = send_frame(exchange->fd, &frame);
+	periodic_stop(&poller);
+	return r;
+}
+
+MUST_CHECK static int read_output(int fd, struct buf *out, uint8_t *chunk)
+{
+	size_t got = TARGET_MOUNT_CHUNK_SIZE;
+	int r = 0;
+
+	for (uint64_t at = 0; r == 0 && got == TARGET_MOUNT_CHUNK_SIZE; at += got) {
+		r = fd_read_at(fd, chunk, TARGET_MOUNT_CHUNK_SIZE, at, &got);
+		if (r == 0)
+			r = buf_append(out, chunk, got);
+	}
+	return r;
+}
+
+/* The file is stale after a role change. */
+static int mount_error(int r)
+{
+	return r == -ESTALE ? -ECANCELED : r;
+}
+
+/* Sets the call's error only if the daemon has sent one. */
+MUST_CHECK static int converse(struct mounted *mounted, struct exchange *exchange)
+{
+	struct call *call = exchange->call;
+	struct call_frame last;
+
+	const int sent = run(exchange), polled = poll_once(exchange, &last);
+	if (polled < 0 || (sent < 0 && last.result == 0))
+		return mount_error(sent < 0 ? sent : polled);
+	if (last.result == -ECANCELED)
+		return -ECANCELED;
+	if (last.result == -ENOSYS)
+		return target_call_unknown(call->err);
+	const int r = last.result == 0 && call->output
+			      ? read_output(exchange->fd, call->output, mounted->chunk)
+			      : 0;
+	if (r < 0)
+		return mount_error(r);
+	call->ran = last.ran;
+	if (call_row(call->id)->params_size > 0)
+		memcpy(call->params, last.params, call_row(call->id)->params_size);
+	last.error[sizeof(last.error) - 1] = '\0';
+	return last.error[0] ? reterr_set(call->err, (int)last.result, "%s", last.error)
+			     : (int)last.result;
+}
+
+int target_mount_bookmark(struct target *target, struct call *call)
+{
+	struct call_bookmark *params = call->params;
+	char name[64], text[DECIMAL_SIZE];
+
+	(void)snprintf(name, sizeof(name), "user.protofs.bookmark.%s%" PRIu64,
+		       call->id == CALL_BOOKMARK_ADD ? "after." : "", params->bookmark);
+	const int r = target_mount_attribute(target_mount_of(target)->mountpoint, name, text,
+					     sizeof(text));
+	if (r < 0)
+		return r;
+	return text[0] ? decimal_parse_digits(text, &params->result) : -ENODATA;
+}
+
+MUST_CHECK static int call_once(struct target *target, struct exchange *exchange)
+{
+	struct call *call = exchange->call;
+	const int mode = call_row(call->id)->permission >= CALL_IF_WRITABLE ? O_RDWR : O_RDONLY;
+	CLEANUP(fd_close)
+	int fd = openat(target_mount_of(target)->top, ".ctl/call", mode | O_CLOEXEC);
+
+	int r = fd < 0 ? -errno : 0;
+	if (r == -ENOENT)
+		return legacy_call(target, call);
+	if (r == -EACCES && (call->id == CALL_BOOKMARK_ADD || call->id == CALL_BOOKMARK_FIND))
+		return target_mount_bookmark(target, call);
+	exchange->fd = fd;
+	if (r == 0)
+		r = converse(target_mount_of(target), exchange);
+	return r < 0 && !call->ran && !call->err->code ? target_call_refused(target, r, call) : r;
+}
+
+int target_mount_call(struct target *target, struct call *call)
+{
+	const size_t output_size = call->output ? call->output->size : 0;
+	struct exchange exchange = {.call = call};
+
+	for (int tries = 1;; tries++) {
+		const int r = call_once(target, &exchange);
+		if (r != -ECANCELED || call_row(call->id)->interrupt != CALL_REPEATABLE ||
+		    exchange.has_findings || tries == TRIES_MAX)
+			return r;
+		*call->err = (struct reterr){0};
+		if (call->output)
+			call->output->size = output_size;
+		clock_sleep_ms(RETRY_MS);
+	}
+}
