@@ -1,0 +1,189 @@
+"""The table of operations (fs/call/), and the way of a call to a daemon."""
+import contextlib
+import errno
+import fcntl
+import json
+import os
+import re
+import shutil
+import struct
+
+import pytest
+
+from cluster_lib import Cluster
+from lib import (CHECKOUT, MIB, OWN_PID_NAMESPACE, PROTOFS, Store, check_errno, preloading, protofs, publish, put, read_text,
+                 refused, run, wait_for, write)
+
+WAYS = ("unmounted", "mounted", "older daemon")
+
+
+class Scene:
+    """Runs commands on WHERE."""
+
+    def __init__(self, store, where, env):
+        self.store, self.where, self.env = store, where, env
+
+    def run(self, *args, **kwargs):
+        return protofs(*(self.where if arg is ... else arg for arg in args), env=self.env, **kwargs)
+
+    def json(self, *args):
+        return json.loads(self.run(*args, "--json").out)
+
+    def error(self, *args):
+        done = self.run(*args, ok=(1, 2))
+        return done.code, done.err.replace(str(self.where), "WHERE")
+
+    def snapshots(self):
+        return [(entry["name"], entry["exclusive_bytes"]) for entry in self.json("snapshot", "list", ...)]
+
+    def backup(self):
+        """Whether the backup has a bookmark, and what the command warns of."""
+        warnings = self.run("backup", ..., f"{self.store.base}/backup", "-q").err
+        return int(json.loads(read_text(f"{self.store.base}/backup/roots/current"))["bookmark"]) != 0, warnings
+
+
+# For each row of the table, in the order of the test: what a command shows of it. `...` stands for the store or mount.
+ROWS = {
+    "snapshot-create": lambda s: (s.json("snapshot", "create", ..., "three"), s.error("snapshot", "create", ..., "three")),
+    "snapshot-list": Scene.snapshots,
+    "snapshot-diff": lambda s: (s.json("snapshot", "diff", ..., "one"), s.json("snapshot", "diff", ..., "two", "one")),
+    "snapshot-freed": lambda s: s.json("snapshot", "delete", ..., "--dry-run", "one", "three"),
+    "snapshot-delete": lambda s: (s.json("snapshot", "delete", ..., "one"), s.error("snapshot", "delete", ..., "one"), s.snapshots()),
+    "config-set": lambda s: (s.run("config", "set", ..., "snapshot_keep=3d", "snapshot_interval=1d").code,
+                             s.error("config", "set", ..., "portable=no")),
+    "config-get": lambda s: s.run("config", "get", ..., "snapshot_keep").out,
+    "features": lambda s: s.run("snapshot", "create", ..., "four").err,
+    "prune": lambda s: [s.json("prune", ..., "--keep-roots", "1", *yes) for yes in ([], ["--yes"], [])],
+    "gc": lambda s: {key: value for key, value in s.json("gc", ..., "--atoms", "--force").items() if key in ("roots", "reachable_atoms")},
+    "scrub-step": lambda s: s.json("scrub", ...)["problems"],
+    "scrub-bucket": lambda s: s.run("scrub", ..., "--cloud", "-q").code,
+    "scrub-record": lambda s: s.json("status", ...)["scrub_verified_bytes"] > 0,
+    "bookmark-add": Scene.backup,
+    "bookmark-find": Scene.backup,
+}
+
+
+def environment(way):
+    return os.environ | (preloading("no_call_file") if way == "older daemon" else {})
+
+
+def results(way):
+    with Store() as store:
+        os.mkdir(f"{store.base}/bucket")
+        with store.mount(f"cloud=file://{store.base}/bucket", "portable=yes") as mnt:
+            write(mnt / "big", b"x" * MIB)
+            os.mkdir(mnt / "snap/one")
+            os.rename(mnt / "big", mnt / "small")
+            write(mnt / "small", b"small")
+            os.mkdir(mnt / "snap/two")
+            for data in b"first", b"second", b"third":
+                publish(mnt, put(mnt, data))
+        with contextlib.nullcontext(store) if way == "unmounted" else store.mount() as where:
+            scene = Scene(store, where, environment(way))
+            return {name: step(scene) for name, step in ROWS.items()}
+
+
+def test_every_row_answers_alike_mounted_and_unmounted():
+    assert sorted(ROWS) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
+    unmounted, mounted, older = map(results, WAYS)
+    assert mounted == unmounted
+    assert older == unmounted
+    assert mounted["snapshot-list"] == [("one", MIB), ("two", 0), ("three", 0)]
+    assert [pruned["dropped"] for pruned in mounted["prune"]] == [2, 2, 0]
+    assert mounted["scrub-record"] and mounted["bookmark-find"][0]
+
+
+@pytest.mark.short
+def test_a_dry_run_measures_any_set_of_snapshots():
+    with Store() as store:
+        with store.mount() as mnt:
+            for number in range(140):
+                write(mnt / "file", b"%03d" % number)
+                os.mkdir(mnt / f"snap/s{number}")
+            chosen = ["--dry-run", "--json", *(f"s{number}" for number in range(0, 140, 2))]
+            on_mount = protofs("snapshot", "delete", mnt, *chosen).out
+            refused("snapshot", "delete", mnt, *chosen, env=environment("older daemon"), says=["mount the store again"])
+        assert protofs("snapshot", "delete", store, *chosen).out == on_mount
+
+
+@pytest.mark.short
+def test_the_kernel_forgets_a_deleted_snapshot():
+    with Store() as store, store.mount() as mnt:
+        for content in b"first", b"second":
+            write(mnt / "file", content)
+            assert not os.path.exists(mnt / "snap/s")
+            protofs("snapshot", "create", mnt, "s")
+            assert read_text(mnt / "snap/s/file") == content.decode()
+            protofs("snapshot", "delete", mnt, "s")
+        assert not os.path.exists(mnt / "snap/s")
+
+
+def check_only_reads(where, says):
+    assert "kept" in protofs("snapshot", "list", where).out
+    protofs("snapshot", "delete", where, "--dry-run", "kept")
+    protofs("config", "get", where)
+    protofs("scrub", where)
+    for change in ["snapshot", "create", where], ["snapshot", "delete", where, "kept"], ["gc", where], ["config", "set", where, "undo=yes"]:
+        refused(*change, says=[says])
+
+
+@pytest.mark.short
+def test_a_read_only_mount_and_a_replica_only_answer():
+    with Store() as store:
+        os.mkdir(bucket := f"{store.base}/bucket")
+        with store.mount(f"cloud=file://{bucket}") as mnt:
+            write(mnt / "file", b"x")
+            os.mkdir(mnt / "snap/kept")
+            protofs("flush", mnt)
+        with store.mount("ro") as mnt:
+            check_only_reads(mnt, "read-only")
+        with Store(base=store.base, init=False) as clone:
+            protofs("clone", f"file://{bucket}", clone)
+            with clone.mount("follow") as replica:
+                check_only_reads(replica, "read-only")
+
+
+def test_a_follower_only_answers():
+    with Cluster() as cluster:
+        follower = cluster.followers()[0]
+        protofs("snapshot", "create", cluster.leader(), "kept")
+        wait_for(lambda: os.listdir(follower / "snap"), "the snapshot on the follower")
+        check_only_reads(follower, "is the leader")
+
+
+@pytest.mark.root("for a PID namespace, and to become another user")
+def test_other_namespaces_and_users():
+    with Store() as store, store.mount("allow_other", wrapper=OWN_PID_NAMESPACE) as mnt:
+        protofs("snapshot", "create", mnt, "kept")
+        refused("config", "set", mnt, "cloud_keep=nonsense", code=(1, 2), says=["cloud_keep"])
+        os.chmod(store.base, 0o755)
+        program = shutil.copy(PROTOFS, store.base)
+        for command in ["snapshot", "delete", mnt, "kept"], ["snapshot", "list", mnt], ["gc", mnt], ["config", "get", mnt]:
+            assert "Permission denied" in run([program, *command], ok=1, user=65534, group=65534, extra_groups=[]).err
+
+
+FRAME = struct.Struct("=IIq32s24x512s1024s8192s")  # struct call_frame
+FEED, RUN, POLL = range(3)
+
+
+def send(fd, verb, name=b"", params=b"", text=b""):
+    frame = bytearray(FRAME.pack(verb, 0, 0, name, b"", params, text))
+    fcntl.ioctl(fd, 0xc000b77d | FRAME.size << 16, frame)
+    return FRAME.unpack(frame)
+
+
+@pytest.mark.short
+def test_the_daemon_refuses_bad_calls():
+    with Store() as store, store.mount() as mnt:
+        for mode, name, params, text, error in (
+                ("rb", b"snapshot-create", b"", b"s", errno.EBADF),  # the kernel has not checked that the mount is writable
+                ("r+b", b"snapshot-create", b"", b"a/b", errno.EINVAL),
+                ("r+b", b"snapshot-create", bytes(8) + b"a newer argument", b"s", errno.ENOSYS),
+                ("r+b", b"x" * 32, b"", b"", errno.ENOSYS)):
+            with open(mnt / ".ctl/call", mode, 0) as file:
+                send(file, FEED, text=text)
+                with pytest.raises(OSError):
+                    send(file, RUN, name, params)
+                assert send(file, POLL)[2] == -error
+                check_errno(errno.EINVAL, "a second call", send, file, RUN, b"features")
+        assert os.listdir(mnt / "snap") == []
