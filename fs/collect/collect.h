@@ -21,6 +21,7 @@ struct collect_options {
 	bool force;   /* no open transaction is older than the oldest kept root */
 };
 
+/* Part of fs/call/call.h, so it grows only at its end. */
 struct collect_result {
 	uint64_t live_bytes, freed_bytes, copied_bytes; /* of files and snapshots */
 	uint64_t download_bytes;                        /* of a dry run: an upper bound */

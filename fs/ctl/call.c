@@ -14,6 +14,7 @@
 
 #include "base/clock.h"
 #include "fs/core/files/text.h"
+#include "fs/core/reply/reply.h"
 #include "fs/core/request_call.h"
 #include "tree/tree.h"
 
@@ -116,6 +117,7 @@ MUST_CHECK static int run(struct exchange *exchange, int (*may_change)(struct fs
 			    .found = on_found,
 			    .drain = spill,
 			    .arg = exchange};
+	struct reterr cause = {0};
 
 	int r = find_row(frame, &call.id);
 	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITABLE && !exchange->writable)
@@ -127,17 +129,21 @@ MUST_CHECK static int run(struct exchange *exchange, int (*may_change)(struct fs
 	call.input = (const char *)exchange->input.data;
 	if (r == 0)
 		r = request_call(request, &call);
+	if (request->err.code)
+		cause = request->err;
+	else
+		reply_explain(request, r, &cause);
 
 	mutex_lock(&exchange->lock);
 	exchange->state = ENDED;
 	exchange->reply.ran = call.ran;
 	exchange->reply.result = r;
 	memcpy(exchange->reply.params, frame->params, sizeof(frame->params));
-	if (r < 0 && request->err.code)
+	if (r < 0 && cause.code)
 		(void)snprintf(exchange->reply.error, sizeof(exchange->reply.error), "%s",
-			       request->err.text);
+			       cause.text);
 	mutex_unlock(&exchange->lock);
-	return r == -ENOSYS ? -EOPNOTSUPP : r; /* to the kernel, ENOSYS means "no ioctls at all" */
+	return r;
 }
 
 /* With the lock held. Returns 1 if the caller is to run the call. */

@@ -36,6 +36,16 @@ static int error_shown(int error)
 	return error == EBADMSG ? EIO : error;
 }
 
+void reply_explain(struct fs_request *request, int result, struct reterr *ret)
+{
+	const char *advice = advice_for(request->fs, -result);
+
+	if (*advice)
+		(void)reterr_set(ret, result, "%s; %s", strerror(-result), advice);
+	else if (result == -EROFS && engine_check_writable(request->engine, ret) == 0)
+		tree_explain_damage(fs_state(request->fs, FS_MODULE_TREE), ret);
+}
+
 static void error_record(struct fs_request *request, int error)
 {
 	struct reterr *event = &request->err;
@@ -48,8 +58,8 @@ static void error_record(struct fs_request *request, int error)
 	if (event->code != 0)
 		fs_report(request->fs, event);
 	/* The reason was reported once, when the engine or the tree turned read-only. */
-	else if (error == EROFS && engine_check_writable(request->engine, event) == 0)
-		tree_explain_damage(fs_state(request->fs, FS_MODULE_TREE), event);
+	else
+		reply_explain(request, -error, event);
 	if (event->code == 0)
 		return;
 	event->code = -error_shown(error);

@@ -13,6 +13,8 @@ struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *ent
 
 /* RESULT is 0 for success, or -errno. */
 void reply_error(struct fs_request *request, int result);
+/* Sets RET to what the mount knows about a RESULT for which the operation gave no cause, if anything. */
+void reply_explain(struct fs_request *request, int result, struct reterr *ret);
 
 /*
  * Replies for successful operations. False means that the reply was not delivered, and that
