@@ -16,9 +16,18 @@
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 
+/* Not if MOUNT shows only a subdirectory, or its store has been mounted again elsewhere. */
+static bool can_replace(const struct mountinfo *mount)
+{
+	CLEANUP(mountinfo_done) struct mountinfo newest = {0};
+
+	return !store_is_memory(mount->source) && !mount->partial &&
+	       (mountinfo_of(mount->source, &newest) < 0 || newest.device == mount->device);
+}
+
 void target_explain_dead(const struct mountinfo *mount, struct reterr *ret)
 {
-	if (store_is_memory(mount->source))
+	if (!can_replace(mount))
 		(void)reterr_set(ret, -ENOTCONN, "`protofs umount '%s'` removes the mount",
 				 mount->mountpoint);
 	else

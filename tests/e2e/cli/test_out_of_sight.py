@@ -72,6 +72,9 @@ def test_a_dead_mount_is_listed_after_its_store_is_mounted_elsewhere(home):
     crash(store, home / "a")
     protofs("mount", store, home / "b")
     assert {mnt: list(found) for mnt, found in listed(store).items()} == {f"{home}/a": ["dead_mount"], f"{home}/b": []}
+    [command] = re.findall("`protofs ([^`]*)`", reasons(home / "a", ok=1)["dead_mount"])
+    protofs(*shlex.split(command))
+    assert list(listed(store)) == [f"{home}/b"]
 
 
 def test_a_dead_mount_is_listed_without_its_store(home):
