@@ -114,7 +114,7 @@ def test_an_emptied_bucket_is_not_mistaken_for_a_rolled_back_one():
         server.buckets["bucket"].clear()
         done = pool.submit(append, mnt / "file", b"3")
         try:
-            wait_for(lambda: "accept" in upload_text(mnt) or "empty" in upload_text(mnt), "the question about the bucket")
+            wait_for(lambda: "lost its manifests" in upload_text(mnt) or "empty" in upload_text(mnt), "the question about the bucket")
             check("rolled back" not in upload_text(mnt) and not done.done(), upload_text(mnt))
             check(not any("/roots/" in key for key in store.objects()), "a manifest without its predecessor stays")
         finally:
