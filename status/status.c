@@ -199,7 +199,7 @@ MUST_CHECK static int text_usage(const struct status_report *report, struct buf 
 		r = buf_append_text(out, "portable   yes\n");
 	if (r == 0 && report->volatile_names > 0)
 		r = buf_printf(out,
-			       "names      %" PRIu64 " in atoms/in, lost at the unmount; "
+			       "names      %" PRIu64 " in .protofs/atoms/in, lost at the unmount; "
 			       "`protofs config set MNT portable=yes` keeps them\n",
 			       report->volatile_names);
 	if (r == 0 && report->quota.limit > 0)

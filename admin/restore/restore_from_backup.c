@@ -241,7 +241,7 @@ static void warn_of_names(const struct backup_dir *dir)
 	if (dir_iter_next(&it, &r))
 		log_warning(
 			"the original was not portable, so a restore has its atoms, but not the names in "
-			"atoms/in, such as '%s'",
+			".protofs/atoms/in, such as '%s'",
 			it.name);
 }
 

@@ -29,7 +29,8 @@ static int copy_source(struct mounted *mounted, struct source *source, int fd, s
 			return r;
 		r = fd_write(fd, mounted->chunk, n);
 		if (r < 0)
-			return target_mount_failed(mounted, r, "cannot write to atoms/in", err);
+			return target_mount_failed(mounted, r, "cannot write to .protofs/atoms/in",
+						   err);
 		progress_add(n);
 	}
 	if (source->at == 0)
@@ -118,8 +119,8 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 		       target_mount_name(mounted, name), name_suffix(source->format));
 	int fd = openat(mounted->top, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
-		return target_mount_failed(mounted, -errno, "cannot create a file in atoms/in",
-					   err);
+		return target_mount_failed(mounted, -errno,
+					   "cannot create a file in .protofs/atoms/in", err);
 	int r = copy_source(mounted, source, fd, err);
 	if (r == 0)
 		r = append_atom(mounted, fd, err);
@@ -129,7 +130,8 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 		r = check_format(mounted, source, ret, err);
 	/* Keep the close from appending a partial atom. A stale file appends nothing. */
 	if (r < 0 && ftruncate(fd, 0) < 0 && errno != ESTALE)
-		log_warning("cannot discard the partial file in atoms/in: %s", strerror(errno));
+		log_warning("cannot discard the partial file in .protofs/atoms/in: %s",
+			    strerror(errno));
 	(void)unlinkat(mounted->top, path, 0);
 	if (r == 0 && !uuid_equal(&ret->segment, &mounted->put.segment))
 		r = target_mount_sync(target, err);

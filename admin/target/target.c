@@ -200,7 +200,8 @@ int target_atom_find(struct target *target, const struct target_atom *atom,
 	const int r = target->ops->resolve(target, atom->name, ret, err);
 	if (r != -ENOENT && r != -EINVAL)
 		return r;
-	return reterr_set(err, -ENOENT, "no atom is named '%.255s' in atoms/in", atom->name);
+	return reterr_set(err, -ENOENT, "no atom is named '%.255s' in .protofs/atoms/in",
+			  atom->name);
 }
 
 int target_no_atom(uint64_t offset, uint64_t length, struct reterr *err)

@@ -124,7 +124,7 @@ static int cat_main(int argc, char **argv)
 	if (cat.all)
 		return cat_all(&cat);
 	if (target_atom_parse(cat.slots[1], &atom) < 0) {
-		log_error("'%s' is not a pointer, <uuid>/<offset>, or a name in atoms/in",
+		log_error("'%s' is not a pointer, <uuid>/<offset>, or a name in .protofs/atoms/in",
 			  cat.slots[1]);
 		return EXIT_CODE_USAGE;
 	}
@@ -146,7 +146,7 @@ const struct command command_cat = {
 	.summary = "print an atom, or all records",
 	.usage = "WHERE POINTER|NAME\nWHERE --all",
 	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>, or the atom "
-	       "that has NAME in atoms/in. A path in a snapshot as WHERE selects the records of that snapshot.",
+	       "that has NAME in .protofs/atoms/in. A path in a snapshot as WHERE selects the records of that snapshot.",
 	.examples = {"cat /srv/data ada.json",
 		     "cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json",
 		     "cat /srv/data --all"},

@@ -40,7 +40,8 @@ static void take_arguments(struct argp_state *state)
 		return;
 	const char *arg = root->argument = root->words.arguments[0];
 	if (root->action == ACTION_SET && target_atom_parse(arg, &root->atom) < 0)
-		argp_error(state, "'%s' is not a pointer, <uuid>/<offset>, or a name in atoms/in",
+		argp_error(state,
+			   "'%s' is not a pointer, <uuid>/<offset>, or a name in .protofs/atoms/in",
 			   arg);
 	if (root->action != ACTION_SET &&
 	    (decimal_parse_digits(arg, &root->seq) < 0 || root->seq == 0))
@@ -117,7 +118,7 @@ const struct command command_root = {
 	       "Actions:\n"
 	       "  show      print the newest root, or root SEQ\n"
 	       "  log       list the retained roots, newest first\n"
-	       "  set       publish POINTER, or the atom with NAME in atoms/in, as the root\n"
+	       "  set       publish POINTER, or the atom with NAME in .protofs/atoms/in, as the root\n"
 	       "  rollback  publish the pointer of root SEQ again\n\n"
 	       "Publishing makes all earlier writes durable, and prints the new root.",
 	.examples = {"root show /srv/data", "root log /srv/data --count 10",

@@ -51,7 +51,7 @@ static void print_health(yajl_val status)
 			     json_get_uint(cluster, "node"));
 	if (json_get_uint(status, "volatile_names") > 0)
 		(void)puts(
-			"names      those in atoms/in are lost at the unmount, unless portable=yes");
+			"names      those in .protofs/atoms/in are lost at the unmount, unless portable=yes");
 	if (json_get_uint(status, "errors") > 0)
 		(void)printf("errors     %" PRIu64 " (see .protofs/.ctl/errors)\n",
 			     json_get_uint(status, "errors"));

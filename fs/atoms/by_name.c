@@ -96,10 +96,11 @@ static int by_name_move(struct fs_request *request, const char *from, uint64_t d
 {
 	/* After EXDEV, mv would remove TO first, which may be this very record. */
 	if (directory == NODE_ATOMS_IN || directory == NODE_COPY_NAMES)
-		return reterr_set(&request->err, -EPERM,
-				  "atoms/in and atoms/by-name have the same names: rename '%s' "
-				  "within one of them",
-				  from);
+		return reterr_set(
+			&request->err, -EPERM,
+			".protofs/atoms/in and .protofs/atoms/by-name have the same names: rename '%s' "
+			"within one of them",
+			from);
 	if (directory != NODE_BY_NAME)
 		return -EXDEV;
 	in_reuse_remember(request, from);

@@ -30,7 +30,7 @@
  */
 enum { LINKS_MAX = 100000, NAMES_MAX = 1 << 17 };
 static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
-	      "a full atoms/in must not keep others from making nodes");
+	      "a full directory of names must not keep others from making nodes");
 
 /* The readdir offsets of stored names follow those of staged ones. */
 #define STORED_BEGIN ((uint64_t)1 << 56)
@@ -130,10 +130,11 @@ int in_allow(struct fs_request *request, const char *name)
 	if (!in_name_is_durable(request->fs, name))
 		return 0;
 	if (tree_is_damaged(tree_of(request)))
-		return reterr_set(&request->err, -EROFS,
-				  "atoms/in/%s: the name cannot be stored: the metadata is "
-				  "unreadable; see `protofs status`",
-				  name);
+		return reterr_set(
+			&request->err, -EROFS,
+			".protofs/atoms/in/%s: the name cannot be stored: the metadata is "
+			"unreadable; see `protofs status`",
+			name);
 	return request_check_leader(request);
 }
 
@@ -198,15 +199,16 @@ MUST_CHECK static int find_atom(struct fs_request *request, const char *target,
 	if (text_parse_pointer(target, &atom->pointer) == 0)
 		(void)names_target(&atom->pointer, canonical);
 	if (strcmp(target, canonical) != 0)
-		return reterr_set(&request->err, -EINVAL,
-				  "atoms/in: the target of a symlink must be ../UUID/OFFSET");
+		return reterr_set(
+			&request->err, -EINVAL,
+			".protofs/atoms/in: the target of a symlink must be ../UUID/OFFSET");
 	struct engine_segment *segment =
 		engine_segment_find(request->engine, &atom->pointer.segment);
 	int r = segment ? engine_frame_at(request->engine, segment, atom->pointer.offset, &frame)
 			: -ENOENT;
 	if (r == -ENOENT || (r == 0 && frame.format >= ENGINE_FORMAT_OURS_MIN))
-		return reterr_set(&request->err, -ENOENT, "atoms/in: there is no atom at %s",
-				  target);
+		return reterr_set(&request->err, -ENOENT,
+				  ".protofs/atoms/in: there is no atom at %s", target);
 	atom->size = frame.size;
 	return r;
 }
@@ -218,8 +220,9 @@ static int in_symlink(struct fs_request *request, const char *name, const char *
 		.uid = request->uid, .gid = request->gid, .mtime_ns = clock_wall_ns()};
 
 	if (!fs_is_portable(request->fs))
-		return reterr_set(&request->err, -EPERM,
-				  "atoms/in: only a portable filesystem accepts symbolic links");
+		return reterr_set(
+			&request->err, -EPERM,
+			".protofs/atoms/in: only a portable filesystem accepts symbolic links");
 	request_block_unrepeatable(request);
 	int r = find_atom(request, target, &atom);
 	if (r == 0)
@@ -323,7 +326,7 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 	};
 	struct atoms_in *in = calloc(1, sizeof(*in));
 	if (!in)
-		return reterr_set(err, -ENOMEM, "cannot create atoms/in");
+		return reterr_set(err, -ENOMEM, "cannot create .protofs/atoms/in");
 	mutex_init(&in->lock, "fs.atoms_in");
 	mutex_init(&in->drafts_lock, "fs.drafts");
 	int r = aliases_new(fs, NODE_ATOMS_IN, &in->in_aliases);
@@ -333,7 +336,7 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		r = staging_new(fs, &options, &in->staging);
 	if (r < 0) {
 		module_atoms_in_stop(fs, in);
-		return reterr_set(err, r, "cannot create atoms/in");
+		return reterr_set(err, r, "cannot create .protofs/atoms/in");
 	}
 	fs_add_fixed(fs, NODE_BY_NAME, &view_by_name);
 	*ret_state = in;

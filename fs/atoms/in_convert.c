@@ -180,6 +180,6 @@ int in_convert(struct fs_request *request, const char *from, const char *to,
 		return r;
 	const struct reterr why = request->err;
 	return reterr_set(&request->err, r == -EBADMSG ? -EIO : r,
-			  "atoms/in/%s cannot become a %s atom: %s", to, render_format_name(format),
-			  why.code == r ? why.text : strerror(-r));
+			  ".protofs/atoms/in/%s cannot become a %s atom: %s", to,
+			  render_format_name(format), why.code == r ? why.text : strerror(-r));
 }

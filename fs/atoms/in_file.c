@@ -95,8 +95,9 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 	if (r < 0) {
 		why = request->err;
 		return reterr_set(&request->err, r,
-				  "atoms/in/%s: its %" PRIu64 " bytes cannot be appended: %s", name,
-				  size, why.code == r ? why.text : strerror(-r));
+				  ".protofs/atoms/in/%s: its %" PRIu64
+				  " bytes cannot be appended: %s",
+				  name, size, why.code == r ? why.text : strerror(-r));
 	}
 	if (why.code)
 		fs_report(request->fs, &why);
@@ -125,8 +126,9 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 		r = in_link_show(request->fs, file, &atom);
 	if (r < 0) {
 		const struct reterr why = request->err;
-		return reterr_set(&request->err, r, "atoms/in/%s: the name cannot be stored: %s",
-				  name, why.code == r ? why.text : strerror(-r));
+		return reterr_set(&request->err, r,
+				  ".protofs/atoms/in/%s: the name cannot be stored: %s", name,
+				  why.code == r ? why.text : strerror(-r));
 	}
 	in_draft_supersede(request->fs, name, file);
 	if (is_durable && !stays_file)
@@ -144,12 +146,13 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 	if (r < 0 && !staging_file_shown(file))
 		return reterr_set(
 			&request->err, r,
-			"atoms/in/%s is intact, but lacks its last change, since %s: repeat that change",
+			".protofs/atoms/in/%s is intact, but lacks its last change, since %s: repeat that change",
 			name, why.text);
 	if (r < 0)
-		return reterr_set(&request->err, r,
-				  "atoms/in/%s is incomplete, since %s: overwrite or remove it",
-				  name, why.text);
+		return reterr_set(
+			&request->err, r,
+			".protofs/atoms/in/%s is incomplete, since %s: overwrite or remove it",
+			name, why.text);
 	naming_begin(fs_naming(request->fs));
 	r = append_content(request, file, name);
 	if (r == 0) {
@@ -342,7 +345,8 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	struct engine_segment_info info;
 	engine_segment_info(request->engine, segment, &info);
 	if (r == 0 && info.length < end)
-		return reterr_set(&request->err, -EIO, "atoms/in: a failover has lost the atom");
+		return reterr_set(&request->err, -EIO,
+				  ".protofs/atoms/in: a failover has lost the atom");
 	return r;
 }
 

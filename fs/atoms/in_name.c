@@ -52,7 +52,7 @@ int in_name_check(const char *name, uint64_t size, engine_source_fn *read, void 
 	if (r == 0)
 		return 0;
 	(void)in_name_is_temporary(name, final);
-	return reterr_set(why, r, "atoms/in/%s is a %s atom: %s", final,
+	return reterr_set(why, r, ".protofs/atoms/in/%s is a %s atom: %s", final,
 			  render_format_name(fallback), cause.text[0] ? cause.text : strerror(-r));
 }
 
@@ -74,9 +74,10 @@ void in_name_warn(struct fs *fs, const char *name)
 	if (fs_is_portable(fs) || is_transient(name) || !options->log ||
 	    atomic_exchange(&in_of(fs)->has_warned, true))
 		return;
-	(void)snprintf(warning.text, sizeof(warning.text),
-		       "the names in atoms/in last only until the unmount. To keep them, run "
-		       "`protofs config set '%.300s' portable=yes`",
-		       options->mountpoint);
+	(void)snprintf(
+		warning.text, sizeof(warning.text),
+		"the names in .protofs/atoms/in last only until the unmount. To keep them, run "
+		"`protofs config set '%.300s' portable=yes`",
+		options->mountpoint);
 	options->log(options->log_arg, &warning);
 }

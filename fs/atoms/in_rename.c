@@ -59,9 +59,10 @@ MUST_CHECK static int rename_locked(struct fs_request *request, struct rename *r
 	if (rename->flags & RENAME_EXCHANGE && fs_is_portable(request->fs) &&
 	    (staging_presence(dir, rename->from) == STAGING_SHOWN ||
 	     staging_presence(dir, rename->to) == STAGING_SHOWN))
-		return reterr_set(&request->err, -EINVAL,
-				  "atoms/in: only names of atoms can be exchanged; close the "
-				  "files first");
+		return reterr_set(
+			&request->err, -EINVAL,
+			".protofs/atoms/in: only names of atoms can be exchanged; close the "
+			"files first");
 	struct node *node = staging_find(dir, rename->from);
 	if (!node)
 		return rename_stored(request, rename);

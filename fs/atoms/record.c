@@ -152,7 +152,7 @@ int record_report_lost(struct fs_request *request, const struct engine_pointer *
 	char text[TEXT_POINTER_LENGTH];
 
 	return reterr_set(&request->err, -EIO,
-			  "atoms/by-name: the atom %s of a record is missing or corrupt",
+			  ".protofs/atoms/by-name: the atom %s of a record is missing or corrupt",
 			  text_pointer(pointer, text));
 }
 

@@ -150,12 +150,13 @@ static int atom_getattr(struct fs_request *request, const uint64_t *handle, stru
 
 static int refuse_write(struct fs_request *request)
 {
-	return reterr_set(&request->err, -EROFS,
-			  "atoms are immutable: to write to a name in atoms/in again, remove the "
-			  "name first, or write to it in atoms/by-name%s",
-			  fs_is_portable(request->fs)
-				  ? ""
-				  : ". To bring back a copy of a mount, use `protofs restore`");
+	return reterr_set(
+		&request->err, -EROFS,
+		"atoms are immutable: to write to a name in .protofs/atoms/in again, remove the "
+		"name first, or write to it in .protofs/atoms/by-name%s",
+		fs_is_portable(request->fs)
+			? ""
+			: ". To bring back a copy of a mount, use `protofs restore`");
 }
 
 /* A tool that copies a private file into atoms/in sets its mode after the close, and must not fail. */

@@ -63,7 +63,7 @@ static int commit_unlinks(struct collection *run, struct reterr *err)
 		r = tree_sync(run->tree, TREE_NAMES, run->cancelled ? &caller : NULL, NULL);
 	if (r == 0 || r == -ENOSPC) /* a full disk needs the removals more */
 		return 0;
-	return reterr_set(err, r, "cannot commit the names in atoms/in: %s", strerror(-r));
+	return reterr_set(err, r, "cannot commit the names in .protofs/atoms/in: %s", strerror(-r));
 }
 
 /* After a success, MARKS stay complete for the names until naming_thaw(). */
@@ -71,7 +71,8 @@ static int freeze_names(struct marks *marks, struct reterr *err)
 {
 	int r = naming_freeze(marks->run->naming, FREEZE_WAIT_MS);
 	if (r < 0)
-		return reterr_set(err, r, "writes to atoms/in are still in progress; run it again");
+		return reterr_set(
+			err, r, "writes to .protofs/atoms/in are still in progress; run it again");
 	r = marks_update_names(marks, err);
 	if (r < 0)
 		naming_thaw(marks->run->naming);

@@ -415,12 +415,12 @@ static int trace_name(void *arg, const struct scanned_name *name, const struct e
 		return r;
 	if (r == -E2BIG)
 		return too_many(trace->err);
-	return reterr_set(trace->err, r,
-			  "atoms/in/%.150s reaches the atom %s, whose pointers are unknown: %s. "
-			  "If that name is obsolete, remove it",
-			  name ? name_scan_text(run->tree, name, text) : "",
-			  text_pointer(&trace->marks->at, pointer),
-			  cause.code ? cause.text : strerror(-r));
+	return reterr_set(
+		trace->err, r,
+		".protofs/atoms/in/%.150s reaches the atom %s, whose pointers are unknown: %s. "
+		"If that name is obsolete, remove it",
+		name ? name_scan_text(run->tree, name, text) : "",
+		text_pointer(&trace->marks->at, pointer), cause.code ? cause.text : strerror(-r));
 }
 
 /* An earlier version ignores snapshots and may have collected their atoms, so those may be missing. */
@@ -478,7 +478,8 @@ int marks_scan_names(struct marks *marks, struct reterr *err)
 		return r;
 	if (why.code)
 		return reterr_set(err, r, "%s", why.text);
-	return reterr_set(err, r, "cannot read the names in atoms/in: %s; see `protofs status`",
+	return reterr_set(err, r,
+			  "cannot read the names in .protofs/atoms/in: %s; see `protofs status`",
 			  strerror(-r));
 }
 

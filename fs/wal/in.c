@@ -84,7 +84,7 @@ static int allow(struct fs_request *request, const char *name)
 		return reterr_set(
 			&request->err, -EINVAL,
 			".protofs/wal/in/%s: only UUID and UUID.sum in lower case are accepted; use "
-			"atoms/in for other files",
+			".protofs/atoms/in for other files",
 			name);
 	if (wal_name_parse(name, &uuid, &subtype) == 0 &&
 	    engine_segment_find_stored(request->engine, &uuid))

@@ -324,7 +324,7 @@ const struct option_row option_table[] = {
 	{"segment_size", MOUNT(segment_size_max), SIZE(MIB, 64 * GIB), .fallback = "1G",
 	 HELP(ATOMS, "Start a new segment at this size, at most 64G")},
 	{"blob_max", MOUNT(blob_size_max), SIZE(1, UINT64_MAX), .fallback = "2G",
-	 HELP(ATOMS, "Largest atom that atoms/in accepts")},
+	 HELP(ATOMS, "Largest atom that .protofs/atoms/in accepts")},
 	{"read_ahead", MOUNT(read_ahead_size), SIZE(4 * KIB, UINT32_MAX), .fallback = "8M",
 	 HELP(FUSE, "Kernel readahead")},
 	{"max_read", MOUNT(read_size_max), SIZE(4 * KIB, UINT32_MAX), .fallback = "1M",

@@ -496,9 +496,10 @@ static int check_portable(struct properties *p, struct tree *tree, struct proper
 	if (change->stamp == PROPERTY_ABSENT)
 		return 0;
 	if (properties_portable(p))
-		return reterr_set(err, -EINVAL,
-				  "portable cannot be turned off: the names in atoms/in would be "
-				  "lost. Copy your files into a new filesystem instead");
+		return reterr_set(
+			err, -EINVAL,
+			"portable cannot be turned off: the names in .protofs/atoms/in would be "
+			"lost. Copy your files into a new filesystem instead");
 	int r = tree_lookup(tree, TREE_TOP, LAYOUT_DIRECTORY, &attr);
 	if (r == 0)
 		return reterr_set(

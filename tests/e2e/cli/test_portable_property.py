@@ -312,7 +312,7 @@ def test_names_that_are_not_stored_draw_warnings():
         assert advice in protofs("status", mnt).out and stats(mnt)["volatile_names"] == 2
         assert advice in protofs("mount", store, mnt, "--portable", ok=1).err
         run(["cp", "-aT", mnt, f"{store.base}/copy"])
-        assert "but not the names in atoms/in" in protofs("fsck", f"{store.base}/copy").err
+        assert "but not the names in .protofs/atoms/in" in protofs("fsck", f"{store.base}/copy").err
         said = protofs("umount", mnt, "--lazy").err
         assert "dropped the names in atoms/in (2)" in said and advice in said and "bucket" not in said
         mnt.daemon.wait()
