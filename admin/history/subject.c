@@ -58,7 +58,7 @@ MUST_CHECK static int classify(const struct mountinfo *mount, const char *path,
 	else if (!in_atoms || (!take_component(&path, "in") && !take_component(&path, "by-name")))
 		return reterr_set(
 			err, -EINVAL,
-			"only files and the records in atoms/by-name have a history: name the original, not its copy in a snapshot. For roots, use `protofs root`");
+			"only files and the records in .protofs/atoms/by-name have a history: name the original, not its copy in a snapshot. For roots, use `protofs root`");
 	return snprintf(ret->path, sizeof(ret->path), TREE_RECORDS_PATH "%s%s", *path ? "/" : "",
 			path) < PATH_MAX
 		       ? 0

@@ -280,7 +280,7 @@ static void warn_of_names(const struct mount *mount)
 	    !store_is_memory(mount->store) && mountinfo_of(mount->store, &other) == 0 &&
 	    !locate_is_dead(&other) && !mount->found.portable)
 		log_warning(
-			"an unmount drops the names in atoms/in. To make the mounted filesystem "
+			"an unmount drops the names in .protofs/atoms/in. To make the mounted filesystem "
 			"portable, run `protofs config set '%s' portable=yes`",
 			other.mountpoint);
 }
