@@ -117,7 +117,7 @@ void attach_survey_from(struct block_store *remote, const struct attach_store *s
 			const struct manifest *newest, const struct hash *hash,
 			struct attach_bucket *ret);
 
-/* Buckets that cannot show whose they are. The first two give -ENOMEDIUM. */
+/* Buckets that cannot show whose they are. The first two give -ERR_BUCKET_EMPTY. */
 enum attach_refusal {
 	REFUSE_EMPTY = 1,        /* as cloud_check_remote() */
 	REFUSE_UNIDENTIFIED = 2, /* it has manifests, but no valid one */
@@ -147,15 +147,15 @@ bool attach_is_stranger(const struct attach_store *store, const struct attach_bu
 
 /*
  * Returns 0 if the verdict is CREATE, CLONE, FOLLOW or CLAIM. Otherwise ERR says why not, and what to
- * do: -ENOENT no filesystem; -ENOMEDIUM emptied; -EBADMSG rolled back; -EROFS another's; -EUSERS the
- * verdict is WAIT; -EIDRM being destroyed; or the error that made the bucket unreadable.
+ * do: -ENOENT no filesystem; -ERR_BUCKET_EMPTY emptied; -EBADMSG rolled back; -EROFS another's; -ERR_BUCKET_HELD the
+ * verdict is WAIT; -ERR_DESTROYED being destroyed; or the error that made the bucket unreadable.
  */
 int attach_explain(const struct attach_store *store, const struct attach_bucket *bucket,
 		   struct attach_decision decision, struct reterr *err);
 
 /* Tells a CLONE that its bucket's directory is empty or missing. Returns -EIO: that may be an outage. */
 int attach_explain_unmounted(const struct attach_store *clone, struct reterr *err);
-/* Returns -ENOMEDIUM, for a bucket whose manifests are all corrupt. */
+/* Returns -ERR_BUCKET_EMPTY, for a bucket whose manifests are all corrupt. */
 int attach_explain_unidentified(struct reterr *err);
 /* Returns -EROFS, for the end of a bucket that attach_is_stranger() has rejected. */
 int attach_explain_stranger(const struct manifest *newest, struct reterr *err);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/model/backend.h"
+#include "base/model/errors.h"
 #include "base/text/utc.h"
 #include "cloud/attach/checked.h"
 #include "cloud/backend/probe.h"
@@ -292,7 +293,7 @@ static void warn_of_bucket(const struct settings *settings, const char *what, co
 /* The first upload of a new store makes the owner of those objects read-only. */
 static void warn_of_remains(const struct settings *settings)
 {
-	if (store_attach_new(settings, ATTACH_WRITE, true, NULL) == -ENOMEDIUM)
+	if (store_attach_new(settings, ATTACH_WRITE, true, NULL) == -ERR_BUCKET_EMPTY)
 		log_warning(
 			"'%s' holds objects of a filesystem, but no manifest (roots/). Once this store uploads "
 			"there, the owner of that filesystem cannot repair it. Unless it is obsolete, choose an empty prefix",

@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/model/backend.h"
+#include "base/model/errors.h"
 #include "base/model/layout.h"
 #include "base/os/dir_iter.h"
 #include "engine/meta/superblock.h"
@@ -214,7 +215,7 @@ static int refuse_snapshot(int r, struct location *at, struct reterr *err)
 	if (r < 0 || !*at->snapshot)
 		return r;
 	r = reterr_set(
-		err, -EMEDIUMTYPE,
+		err, -ERR_IN_SNAPSHOT,
 		"it lies in the snapshot '%.100s', but this command acts only on the present: for that, name '%.200s'",
 		at->snapshot, at->mount.partial ? at->store : at->mount.mountpoint);
 	location_done(at);
