@@ -23,11 +23,25 @@ static const struct {
 	const char *pattern; /* for the whole path if it has a slash, and else for the name */
 	enum kind kind;
 } patterns[] = {
-	{"*.git/*.lock", KIND_SESSION}, {"*.git/index", KIND_CACHE},  {"*.git/*_HEAD", KIND_CACHE},
-	{"*.git/logs/*", KIND_CACHE},   {".*.sw[p-x]", KIND_SESSION}, {".#*", KIND_SESSION},
-	{".~lock.*#", KIND_SESSION},    {"4913", KIND_TEMPORARY},     {"*~", KIND_TEMPORARY},
-	{"sed??????", KIND_DRAFT},      {"XX??????", KIND_DRAFT},     {".*[.-]??????", KIND_DRAFT},
-	{"tmp*", KIND_DRAFT},           {"*.tmp*", KIND_DRAFT},       {"*_tmp_*", KIND_DRAFT},
+	/* git */
+	{"*.git/*.lock", KIND_SESSION},
+	{"*.git/index", KIND_CACHE},
+	{"*.git/*_HEAD", KIND_CACHE},
+	{"*.git/logs/*", KIND_CACHE},
+	/* vim, Emacs and LibreOffice */
+	{".*.sw[p-x]", KIND_SESSION},
+	{".*.swpx", KIND_SESSION},
+	{".#*", KIND_SESSION},
+	{".~lock.*#", KIND_SESSION},
+	{"4913", KIND_TEMPORARY},
+	{"*~", KIND_TEMPORARY},
+	/* sed, Perl, rsync, GLib and many others */
+	{"sed[!.][!.][!.][!.][!.][!.]", KIND_TEMPORARY},
+	{"XX??????", KIND_DRAFT},
+	{".*[.-]??????", KIND_DRAFT},
+	{"tmp*", KIND_DRAFT},
+	{"*.tmp*", KIND_DRAFT},
+	{"*_tmp_*", KIND_DRAFT},
 };
 
 static enum kind kind_of(const struct revert *revert, const char *path)
