@@ -180,13 +180,14 @@ MUST_CHECK static int call_once(struct target *target, struct exchange *exchange
 	int fd = openat(target_mount_of(target)->top, ".ctl/call", mode | O_CLOEXEC);
 
 	int r = fd < 0 ? -errno : 0;
-	if (r == -ENOENT)
-		return legacy_call(target, call);
 	if (r == -EACCES && (call->id == CALL_BOOKMARK_ADD || call->id == CALL_BOOKMARK_FIND))
 		return target_mount_bookmark(target, call);
 	exchange->fd = fd;
 	if (r == 0)
 		r = converse(target_mount_of(target), exchange);
+	/* The daemon is older, or a sandbox passes no ioctls on. */
+	if (!call->ran && (r == -ENOENT || r == -ENOTTY))
+		return legacy_call(target, call);
 	return r < 0 && !call->ran && !call->err->code ? target_call_refused(target, r, call) : r;
 }
 

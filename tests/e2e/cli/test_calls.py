@@ -93,7 +93,6 @@ def test_every_row_answers_alike_mounted_and_unmounted():
     assert mounted["scrub-record"] and mounted["bookmark-find"][0]
 
 
-@pytest.mark.short
 def test_a_dry_run_measures_any_set_of_snapshots():
     with Store() as store:
         with store.mount() as mnt:
