@@ -20,7 +20,7 @@
  *     reach a sealed part or a successor with the same name.
  *
  * Functions that need the segment's lock do no I/O. The others run without it, under the latch
- * APPENDING (open_part_open, open_part_reserve), COMMITTING (wal_commit_build), or on a slice (open_part_zero_write).
+ * APPENDING (open_part_open, open_part_reserve), COMMITTING (open_part_commit_build), or on a slice (open_part_zero_write).
  */
 #ifndef PROTOFS_ENGINE_PART_OPEN_PART_H
 #define PROTOFS_ENGINE_PART_OPEN_PART_H
@@ -224,7 +224,7 @@ bool open_part_ahead_busy(const struct open_part *open_part);
 /* Segment locked: fixes what the commit covers: [durable, accepted), which must not be empty. */
 void open_part_commit_prepare(struct open_part *open_part);
 /* Fills JOB with the writes of the prepared commit. */
-void wal_commit_build(struct open_part *open_part, struct disk_job *job);
+void open_part_commit_build(struct open_part *open_part, struct disk_job *job);
 /* After JOB succeeded, before open_part_commit_done: checksums the newly durable bytes. */
 void open_part_commit_checksum(struct open_part *open_part);
 /* Segment locked: the commit's bytes are durable. */

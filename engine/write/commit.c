@@ -26,7 +26,7 @@ static void commit_begin(struct engine_segment *segment, struct disk_job *job)
 	open_part_commit_prepare(segment->open_part);
 	struct open_part *open_part = segment->open_part;
 	segment_unlock(segment);
-	wal_commit_build(open_part, job);
+	open_part_commit_build(open_part, job);
 }
 
 static void commit_succeeded(struct engine_segment *segment, struct open_part *open_part)

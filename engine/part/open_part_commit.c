@@ -179,7 +179,7 @@ static void add_tables(const struct open_part *open_part, const struct iovec *sl
 				  slots_start(open_part)};
 }
 
-void wal_commit_build(struct open_part *open_part, struct disk_job *job)
+void open_part_commit_build(struct open_part *open_part, struct disk_job *job)
 {
 	uint32_t slot = open_part->entries;
 	struct part_entry entry = {
