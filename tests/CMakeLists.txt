@@ -205,14 +205,14 @@ function(protofs_script label name labels needs)
 endfunction()
 
 if(TARGET protofs)
-	protofs_program(failfs e2e/lib/failfs.c)	# a disk that fails on demand
+	protofs_program(failfs e2e/programs/failfs.c)	# a disk that fails on demand
 	target_link_libraries(failfs PRIVATE PkgConfig::FUSE3)
 	set_target_properties(failfs PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
-	protofs_program(s3_probe e2e/lib/s3_probe.c)	# a block store in the hands of a script
+	protofs_program(s3_probe e2e/programs/s3_probe.c)	# a block store in the hands of a script
 	target_link_libraries(s3_probe PRIVATE protofs_cloud)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
 	foreach(library IN ITEMS late_reply no_call_file other_fuse pause_commit pause_killed slow_read unreadable)	# preloaded into protofs
-		add_library(${library} MODULE e2e/lib/${library}.c)
+		add_library(${library} MODULE e2e/programs/${library}.c)
 		target_link_libraries(${library} PRIVATE protofs_warnings)
 		target_compile_definitions(${library} PRIVATE _GNU_SOURCE)
 		set_target_properties(${library} PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
@@ -221,10 +221,10 @@ if(TARGET protofs)
 	target_link_libraries(late_reply PRIVATE PkgConfig::FUSE3)
 	target_link_libraries(pause_killed PRIVATE PkgConfig::FUSE3)
 	if(PROTOFS_SANITIZE MATCHES "address")
-		target_sources(protofs PRIVATE e2e/lib/leak_suppressions.c)
+		target_sources(protofs PRIVATE e2e/programs/leak_suppressions.c)
 	endif()
 	if(CMAKE_BUILD_TYPE STREQUAL "Debug")
-		target_sources(protofs PRIVATE e2e/lib/cheap_keys.c)
+		target_sources(protofs PRIVATE e2e/programs/cheap_keys.c)
 		target_link_options(protofs PRIVATE -Wl,--wrap=key_object_wrap)
 	endif()
 	file(GLOB scripts CONFIGURE_DEPENDS e2e/*/test_*.py)
@@ -265,7 +265,7 @@ foreach(program IN ITEMS disks power sim)
 endforeach()
 
 # A library to preload: chosen system calls fail. It stands in for the C library's 64-bit names itself.
-add_library(failcalls MODULE e2e/lib/failcalls.c)
+add_library(failcalls MODULE e2e/programs/failcalls.c)
 target_link_libraries(failcalls PRIVATE protofs_warnings ${CMAKE_DL_LIBS})
 target_compile_definitions(failcalls PRIVATE _GNU_SOURCE)
 set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default

@@ -16,7 +16,7 @@ os.environ.setdefault("PROTOFS", str(BUILD / "bin/protofs"))
 os.environ.setdefault("FAILFS", str(BUILD / "tests/e2e/failfs"))
 os.environ.setdefault("S3_PROBE", str(BUILD / "tests/e2e/s3_probe"))
 sys.pycache_prefix, sys.dont_write_bytecode = str(BUILD / "pycache"), False
-os.environ["PROTOFS_TEST_CHEAP_KEYS"] = "1"  # see e2e/lib/cheap_keys.c
+os.environ["PROTOFS_TEST_CHEAP_KEYS"] = "1"  # see e2e/programs/cheap_keys.c
 atexit.register(gc.freeze)  # the final garbage collections would take a tenth of a second for each suite
 
 import deferred  # noqa: E402

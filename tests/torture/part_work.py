@@ -3,7 +3,7 @@
 git, SQLite, PostgreSQL and random operations work on one mount at once, while the power of the disk below is cut
 and the daemon is killed. Whatever was acknowledged to them must be there, and their own checks must pass.
 
-The store is on ext4, on a disk that loses any of the sectors that no flush has covered (tests/e2e/lib/failfs.c).
+The store is on ext4, on a disk that loses any of the sectors that no flush has covered (tests/e2e/programs/failfs.c).
 """
 import contextlib
 import os

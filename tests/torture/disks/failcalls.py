@@ -1,4 +1,4 @@
-"""Controls tests/e2e/lib/failcalls.c, which fails a program's system calls on the files below one directory."""
+"""Controls tests/e2e/programs/failcalls.c, which fails a program's system calls on the files below one directory."""
 import contextlib
 import errno
 import mmap
