@@ -1,11 +1,14 @@
 #!/usr/bin/python3
 """Fails if an include or a linker symbol points from one source folder to a higher one,
-or if the files of a folder in ACYCLIC use each other in a cycle.
+if the files of a folder in ACYCLIC use each other in a cycle, if a cycle of calls has grown,
+or if a folder has too many sources.
 
 usage: folders.py BUILD
 """
+import collections
 import functools
 import graphlib
+import os
 import re
 import subprocess
 import sys
@@ -22,7 +25,8 @@ LAYERS = """
     net
     cloud/cloud.h cloud/backend cloud/s3 cloud/s3/providers cloud/s3/dialects
     cloud/s3/(settings|client|block_store|read|list|delete|inspect).[ch]
-    cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read cloud/usage cloud/(upload(/plan|/exec)?|verify) cloud
+    cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read
+    cloud/usage cloud/(upload(/plan|/exec)?|verify) cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
     tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree(/snapshot)? tree/check
@@ -36,6 +40,22 @@ LAYERS = """
     csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/supervisor csi/node csi
 """.split()
 ACYCLIC = {"cluster", "cluster/format", "cluster/runtime", "cluster/services", "cluster/peers"}
+# How many files may call each other in one cycle, by the folder that contains all of it. Elsewhere none may. Only lower these.
+CYCLES = {
+    "admin/backup": 3, "admin/history": 3, "admin/target": 11,
+    "cloud": 14, "cloud/backend": 2, "cloud/manifest": 2, "cloud/read": 8, "cloud/s3": 4, "cloud/s3/dialects": 4,
+    "cloud/s3/providers": 4, "cloud/upload": 9,
+    "cluster/consensus": 10,
+    "cmd/backup": 2, "cmd/mount": 3,
+    "daemon": 2,
+    "engine": 36, "engine/fsck": 2, "engine/part": 3,
+    "fs": 5, "fs/atoms": 8, "fs/copy": 6, "fs/ctl": 5, "fs/posix": 2, "fs/space": 4, "fs/staging": 2,
+    "store/remote": 5,
+    "tree": 11, "tree/gc": 10, "tree/lsm": 3,
+}
+# Folders of one layer that must not call each other.
+FORBIDDEN = {"engine/segment": ("engine/write/", "engine/recovery/", "engine/history/")}
+SOURCES_MAX = 40  # in one folder
 MODULES = {layer.split("/")[0] for layer in LAYERS}
 
 
@@ -79,12 +99,43 @@ def check_cycles(uses):
         sys.exit("\n".join(f"cycle: {user} uses {used}: {edges[user, used]}" for user, used in zip(cycle, cycle[1:])))
 
 
+def cycles(calls):
+    """The strongly connected components with more than one file."""
+    callees = collections.defaultdict(set)
+    for user, used, _ in calls:
+        callees[user].add(used)
+    reach = {}
+    for start in list(callees):
+        seen, pending = set(), {start}
+        while pending:
+            seen |= pending
+            pending = set().union(*(callees[file] for file in pending)) - seen
+        reach[start] = seen
+    components = {frozenset(file for file in seen if start in reach.get(file, ())) for start, seen in reach.items()}
+    return [component for component in components if len(component) > 1]
+
+
+def grown_cycles(calls):
+    for cycle in cycles(calls):
+        limit = CYCLES.get(os.path.commonpath(cycle), 0)
+        if len(cycle) > limit:
+            yield f"{len(cycle)} files call each other in a cycle, but CYCLES allows {limit}: {' '.join(sorted(cycle))}"
+
+
+def crowded_folders(files):
+    for folder, count in collections.Counter(Path(file).parent for file in files).items():
+        if count > SOURCES_MAX:
+            yield f"{folder} has {count} sources, more than {SOURCES_MAX}: split it"
+
+
 def main(build):
     files = {str(path.relative_to(TOP)) for module in MODULES for path in (TOP / module).rglob("*.[ch]")}
-    uses = [*includes(files), *symbols(files, build)]
-    upward = sorted(f"{user} uses {used}, which lies above it: {what}" for user, used, what in uses if rank(user) < rank(used))
-    if upward:
-        sys.exit("\n".join(upward))
+    calls = symbols(files, build)
+    uses = [*includes(files), *calls]
+    upward = [f"{user} uses {used}, which lies above it: {what}" for user, used, what in uses
+              if rank(user) < rank(used) or used.startswith(FORBIDDEN.get(os.path.dirname(user), ()))]
+    if problems := sorted([*upward, *grown_cycles(calls), *crowded_folders(files)]):
+        sys.exit("\n".join(problems))
     check_cycles(uses)
     print(f"{len(uses)} includes and symbols, none upward")
 
