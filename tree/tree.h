@@ -371,7 +371,8 @@ MUST_CHECK int tree_quota(struct tree *tree, struct tree_quota *ret);
 MUST_CHECK int tree_check_quota(struct tree *tree, uint64_t size);
 /*
  * For a long job that undoes itself on an error: -ENOSPC unless the disk has SIZE bytes, and a
- * margin for other writers. May collect garbage, and reserves nothing.
+ * margin for other writers. May collect garbage, and reserves nothing. Undo snapshots count towards
+ * the margin, but none is deleted: the job may be reading one.
  */
 MUST_CHECK int tree_check_margin(struct tree *tree, uint64_t size);
 

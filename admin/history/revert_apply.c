@@ -21,6 +21,7 @@
 #include "admin/branch/copy_tree.h"
 #include "admin/branch/mount_path.h"
 #include "admin/history/revert_internal.h"
+#include "admin/history/revert_space.h"
 #include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
@@ -168,7 +169,9 @@ MUST_CHECK static int lock_stage(struct job *job)
 	job->stage.parent = openat(at.directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (job->stage.parent < 0)
 		return -errno;
-	const int r = stage_lock(&job->stage, stage_key(job, key), job->revert->err);
+	int r = revert_space_check(job->revert, job->stage.parent);
+	if (r == 0)
+		r = stage_lock(&job->stage, stage_key(job, key), job->revert->err);
 	if (r < 0)
 		fd_close(&job->stage.fd);
 	return r;
@@ -198,16 +201,21 @@ MUST_CHECK static int make_stage(struct job *job)
 	if (r == 0)
 		r = lock_stage(job);
 	/* Without copies, it would only hold the note. Deleting must work on a full disk too. */
-	if (!*job->files.name && !*job->records.name && job->stage.parent >= 0 &&
-	    (r == -ENOSPC || r == -EDQUOT || r == -EACCES))
-		return 0;
+	if (!*job->files.name && !*job->records.name && job->stage.parent >= 0) {
+		if (r == -ENOSPC && !job->revert->options.discard)
+			return reterr_set(
+				job->revert->err, r,
+				"cannot save the present state (--discard omits that): the store's disk is full");
+		if (r == -ENOSPC || r == -EDQUOT || r == -EACCES)
+			return 0;
+	}
 	if (r == 0)
 		r = stage_reset(&job->stage);
 	if (r == 0 && *job->files.name)
 		r = revert_copy(job->revert, &job->stage, &job->files, job->stop);
 	if (r == 0 && *job->records.name)
 		r = revert_copy(job->revert, &job->stage, &job->records, job->stop);
-	return r;
+	return revert_space_explain(job->revert, r);
 }
 
 /* ---- Step 2 ---------------------------------------------------------------------------------- */

@@ -13,6 +13,7 @@
 #include "admin/export/export.h"
 #include "admin/export/selection.h"
 #include "admin/history/revert_internal.h"
+#include "admin/history/revert_space.h"
 #include "admin/target/mount.h"
 #include "base/array.h"
 #include "base/fd.h"
@@ -202,7 +203,9 @@ int revert_copy_out(struct revert *revert, const atomic_int *stop)
 	(void)revert_show(revert, first, dest);
 	struct stage stage = {
 		.parent = open(dirname(directory), O_RDONLY | O_DIRECTORY | O_CLOEXEC), .fd = -1};
-	int r = stage.parent < 0 ? -errno : stage_lock(&stage, basename(dest), revert->err);
+	int r = stage.parent < 0 ? -errno : revert_space_check(revert, stage.parent);
+	if (r == 0)
+		r = stage_lock(&stage, basename(dest), revert->err);
 	if (r == 0) {
 		r = copy_and_publish(revert, &stage, stop);
 		revert_remove_stage(&stage);

@@ -154,13 +154,20 @@ static bool undo_yield(struct collector *gc, uint64_t size, unsigned count)
 	return dropped > 0;
 }
 
-bool undo_yield_room(struct collector *gc)
+/* About what the undo snapshots would give up for a writer. With other snapshots, an upper bound. */
+static uint64_t undo_held(struct collector *gc)
 {
 	struct tree_snapshot oldest;
 	struct tree_usage usage;
 
-	if (!snapshot_next_undo(gc->index, 0, &oldest) || usage_get(gc, &usage) < 0 ||
-	    usage.only_snapshots < FULL_SIZE || !undo_yield(gc, 0, 1))
+	return snapshot_next_undo(gc->index, 0, &oldest) && usage_get(gc, &usage) == 0
+		       ? usage.only_snapshots
+		       : 0;
+}
+
+bool undo_yield_room(struct collector *gc)
+{
+	if (undo_held(gc) < FULL_SIZE || !undo_yield(gc, 0, 1))
 		return false;
 	mutex_lock(&gc->lock);
 	const int r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE});
@@ -175,7 +182,10 @@ static bool is_granted(struct collector *gc, enum space_use use, uint64_t size)
 	       0;
 }
 
-MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t size)
+enum undo_policy { UNDO_STAYS, UNDO_YIELDS };
+
+MUST_CHECK static int admit_as(struct collector *gc, enum space_use use, uint64_t size,
+			       enum undo_policy undo)
 {
 	uint64_t total;
 
@@ -198,13 +208,19 @@ MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t s
 		atomic_store(&gc->writer_collects, true);
 		int r = make_space(gc, use, max_u64(size, 1));
 		/* Each round costs a collection, so later ones delete more. */
-		for (unsigned count = 1; r == -ENOSPC && undo_yield(gc, size, count); count++)
+		for (unsigned count = 1;
+		     r == -ENOSPC && undo == UNDO_YIELDS && undo_yield(gc, size, count); count++)
 			r = make_space(gc, use, max_u64(size, 1));
 		atomic_store(&gc->writer_collects, false);
 		mutex_unlock(&gc->lock);
 		return r;
 	}
 	return 0;
+}
+
+MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t size)
+{
+	return admit_as(gc, use, size, UNDO_YIELDS);
 }
 
 /* Stalls a caller that creates items faster than checkpoints write them. */
@@ -236,11 +252,17 @@ int free_space_check_margin(struct collector *gc, uint64_t size)
 
 	/* Such a disk is nearly full by design, and eviction makes room as the job proceeds. */
 	if (engine_evicts(gc->engine))
-		return admit(gc, USE_GROWTH, FULL_SIZE);
+		return admit_as(gc, USE_GROWTH, FULL_SIZE, UNDO_STAYS);
 	(void)engine_disk_available(gc->engine, &total);
 	if (size > total)
 		return -ENOSPC;
-	return admit(gc, USE_GROWTH, size + min_u64(total / MARGIN_SHARE, MARGIN_MAX));
+	const uint64_t margin = min_u64(total / MARGIN_SHARE, MARGIN_MAX);
+	const int r = admit_as(gc, USE_GROWTH, size + margin, UNDO_STAYS);
+	const uint64_t held = r == -ENOSPC ? undo_held(gc) : 0;
+	if (held == 0)
+		return r;
+	return admit_as(gc, USE_GROWTH, size + max_u64(size_minus(margin, held), FULL_SIZE),
+			UNDO_STAYS);
 }
 
 MUST_CHECK static int admit_write(struct collector *gc, uint64_t inode, const struct range *range)

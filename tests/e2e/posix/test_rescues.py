@@ -161,3 +161,32 @@ def test_a_deleted_file_that_was_open_during_a_snapshot_can_be_purged():
             protofs("gc", mnt, "--all")
             run(["grep", "-rF", "the-secret-text", store], ok=1)
         store.fsck()
+
+
+@pytest.mark.root("for a small disk")
+@pytest.mark.parametrize("left_mib", [0, 20, 24, 28, 32])
+def test_a_revert_on_a_full_disk_never_costs_its_source(left_mib):
+    with temporary_dir() as disk, small_filesystem(disk, 200 * MIB), Store("--recommended", at=f"{disk}/store") as store:
+        with store.mount() as mnt:
+            write(mnt / "work", b"work")
+            os.unlink(mnt / "work")
+            protofs("config", "set", mnt, "undo=no")  # only a writer deletes them now
+            write(mnt / "later", b"", sync=True)
+            before = set(snapshots(mnt))
+            free = os.statvfs(disk)
+            run(["fallocate", "-l", str(free.f_bavail * free.f_frsize - left_mib * MIB), f"{disk}/other"])
+            done = protofs("revert", mnt / "work", ok=(0, 1))
+            assert before <= set(snapshots(mnt))
+            if not os.path.exists(mnt / "work"):
+                assert "nothing was changed" in done.err
+                os.unlink(f"{disk}/other")
+                protofs("revert", mnt / "work")
+            assert read(mnt / "work") == b"work"
+
+
+def test_a_revert_that_exceeds_the_quota_says_what_to_do():
+    with Store("--recommended", "--quota=20M") as store, store.mount() as mnt:
+        write(mnt / "file", random_bytes(12 * MIB))
+        protofs("snapshot", "create", mnt, "before")
+        write(mnt / "file", random_bytes(12 * MIB))
+        assert "quota=SIZE" in protofs("revert", mnt / "file", "--snapshot=before", ok=1).err

@@ -1,0 +1,30 @@
+/* Checks that a revert fits, and explains it if not; see revert_space.h. */
+#include "admin/history/revert_space.h"
+
+#include <errno.h>
+
+#include "admin/branch/demand.h"
+
+int revert_space_check(const struct revert *revert, int directory)
+{
+	struct demand demand = {.directory = directory, .names = revert->changes.count};
+
+	/* Any other failure recurs at the first write, which reports it better. */
+	return revert->past.source == MOMENT_SNAPSHOT && demand_check(&demand) == -ENOSPC ? -ENOSPC
+											  : 0;
+}
+
+int revert_space_explain(const struct revert *revert, int r)
+{
+	if (r == -EDQUOT && !revert->options.to)
+		return reterr_set(
+			revert->err, r,
+			"the quota has no room for the files that return, beside those that they replace: "
+			"raise it with `protofs config set MNT quota=SIZE`, or use --to with a path on another filesystem");
+	if (r == -ENOSPC && !revert->options.to)
+		return reterr_set(
+			revert->err, r,
+			"the store's disk is full, so nothing was changed. Free some of it, or use --to with a path on another disk. "
+			"Do that soon, since undo snapshots give way to other writes");
+	return r;
+}
