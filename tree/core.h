@@ -7,12 +7,16 @@
 #include "base/lock.h"
 #include "tree/gc/collector.h"
 
+enum { AGING_HOURS = 24 };
+
 /* See aging.h. */
 struct aging {
 	atomic_bool runs;
 	struct mutex lock; /* protects the rest; a leaf */
 	int64_t ns;
 	uint64_t at_ms; /* when it had that value, by the monotonic clock */
+	uint64_t start_ms;
+	int64_t hourly_ns[AGING_HOURS + 1]; /* a ring: its last value before each hour since then */
 };
 
 struct tree {

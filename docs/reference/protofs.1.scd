@@ -249,7 +249,8 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *undo*=yes|no, *undo_keep*=_AGE_
 	Take a snapshot _undo-TIME_ every five minutes in which something has changed, and at an unmount. These are thinned
 	likewise, up to the age *undo_keep* (default 7d). Also take one before a file or record is deleted, truncated or replaced, if it
-	was written at least a second earlier. That one stays for at most a day, and until 640 newer ones exist. All are uploaded. They
+	was written at least a second earlier. That one stays until a mount has run for a day or 640 newer ones exist, and at most
+	for *undo_keep*. All are uploaded. They
 	never make a write fail: when space is short, they are deleted, and those before deletions may be suspended. *status* shows both.
 
 *scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no

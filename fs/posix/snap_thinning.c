@@ -100,16 +100,15 @@ static void correct_times(struct list *list)
 }
 
 static bool keeps(const struct list *series, size_t at, const struct snap_policy *policy,
-		  int64_t now_ms)
+		  int64_t now_ms, int64_t day_ago_ns)
 {
 	const struct tree_snapshot *snapshot = &series->snapshots[at];
 
 	if (snap_series_of(snapshot) == SERIES_REQUESTED)
 		return !is_older(snapshot, now_ms, policy->keep_ms);
 	if (snap_series_of(snapshot) == SERIES_RESCUE)
-		return series->count - at <= RESCUES_KEPT &&
-		       !is_older(snapshot, now_ms,
-				 policy->keep_ms < DAY_MS ? policy->keep_ms : DAY_MS);
+		return series->count - at <= RESCUES_KEPT && snapshot->stamp_ns > day_ago_ns &&
+		       !is_older(snapshot, now_ms, policy->keep_ms);
 	return snap_thinning_keeps(series->snapshots, series->count, at, now_ms,
 				   policy->interval_ms, policy->keep_ms);
 }
@@ -129,6 +128,7 @@ int snap_thin(struct tree *tree, const struct snap_policy *policy, snap_remove_f
 {
 	const enum snap_series last = policy->undo ? SERIES_REQUESTED : SERIES_SCHEDULE;
 	const int64_t now_ms = tree_aging_now_ns(tree) / MS_NS;
+	const int64_t day_ago_ns = tree_aging_day_ago_ns(tree);
 	struct list all = {0}, series = {0};
 	struct tree_snapshot stored;
 
@@ -140,7 +140,7 @@ int snap_thin(struct tree *tree, const struct snap_policy *policy, snap_remove_f
 	     one++) {
 		r = select_series(&all, one, &series);
 		for (size_t i = 0; r == 0 && i < series.count; i++) {
-			if (!keeps(&series, i, policy, now_ms) &&
+			if (!keeps(&series, i, policy, now_ms, day_ago_ns) &&
 			    tree_snapshot_find(tree, series.snapshots[i].name, &stored) == 0 &&
 			    stored.number == series.snapshots[i].number)
 				r = remove(arg, &stored);

@@ -9,7 +9,7 @@ enum snap_series {
 	SERIES_USER,      /* never deleted */
 	SERIES_SCHEDULE,  /* of snapshot_interval; see snap_thinning_keeps() */
 	SERIES_UNDO,      /* of every five minutes; likewise */
-	SERIES_RESCUE,    /* the newest RESCUES_KEPT stay for a day, or for a shorter KEEP_MS */
+	SERIES_RESCUE,    /* the newest RESCUES_KEPT stay for a running day, at most KEEP_MS */
 	SERIES_REQUESTED, /* other undo snapshots, such as that of a revert; all stay for KEEP_MS */
 };
 

@@ -5,6 +5,8 @@
 
 #define MS_NS INT64_C(1000000)
 
+enum { HOUR_MS = 3600000 };
+
 /* Moves the clock towards WALL_NS, by LEAST_NS to MOST_NS. A stored stamp can have any value. */
 static int64_t advance(int64_t from_ns, int64_t wall_ns, int64_t least_ns, int64_t most_ns)
 {
@@ -13,6 +15,19 @@ static int64_t advance(int64_t from_ns, int64_t wall_ns, int64_t least_ns, int64
 	if (wall_ns < from_ns + least_ns)
 		return from_ns + least_ns;
 	return wall_ns < from_ns + most_ns ? wall_ns : from_ns + most_ns;
+}
+
+static uint64_t hour_of(const struct aging *aging, uint64_t ms)
+{
+	return (ms - aging->start_ms) / HOUR_MS;
+}
+
+/* Records the current value for each hour that has begun since. */
+static void note_hours(struct aging *aging, uint64_t now_ms)
+{
+	for (uint64_t hour = hour_of(aging, aging->at_ms) + 1; hour <= hour_of(aging, now_ms);
+	     hour++)
+		aging->hourly_ns[hour % ARRAY_SIZE(aging->hourly_ns)] = aging->ns;
 }
 
 int64_t tree_aging_now_ns(struct tree *tree)
@@ -29,7 +44,10 @@ int64_t tree_aging_now_ns(struct tree *tree)
 	const uint64_t now_ms = tree_now_ms(tree);
 	if (resumes && !atomic_exchange(&aging->runs, true)) {
 		aging->ns = advance(newest.stamp_ns, wall_ns, 0, AGING_CREDIT_MS * MS_NS);
+		aging->start_ms = now_ms;
+		aging->hourly_ns[0] = aging->ns;
 	} else {
+		note_hours(aging, now_ms);
 		const int64_t elapsed_ns = (int64_t)(now_ms - aging->at_ms) * MS_NS;
 		aging->ns =
 			advance(aging->ns, wall_ns, elapsed_ns / 2, elapsed_ns * AGING_PACE_MAX);
@@ -38,4 +56,17 @@ int64_t tree_aging_now_ns(struct tree *tree)
 	const int64_t now_ns = aging->ns;
 	mutex_unlock(&aging->lock);
 	return now_ns;
+}
+
+int64_t tree_aging_day_ago_ns(struct tree *tree)
+{
+	struct aging *aging = &tree->aging;
+	int64_t ns = INT64_MIN;
+
+	mutex_lock(&aging->lock);
+	const uint64_t hour = hour_of(aging, aging->at_ms);
+	if (hour >= AGING_HOURS)
+		ns = aging->hourly_ns[(hour - AGING_HOURS) % ARRAY_SIZE(aging->hourly_ns)];
+	mutex_unlock(&aging->lock);
+	return ns;
 }

@@ -15,5 +15,10 @@ enum { AGING_PACE_MAX = 24, AGING_CREDIT_MS = 86400000 };
 
 /* Advances the clock, and returns it. Call it often: a long pause permits a long jump. */
 int64_t tree_aging_now_ns(struct tree *tree);
+/*
+ * Its reading when this mount had run for 24 to 25 hours less, or INT64_MIN. Unlike the clock itself,
+ * that span includes no absence and no suspension of the machine, and no date can shorten it.
+ */
+int64_t tree_aging_day_ago_ns(struct tree *tree);
 
 #endif

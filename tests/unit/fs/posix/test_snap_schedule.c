@@ -239,6 +239,26 @@ START_TEST(a_wrong_date_or_an_absence_deletes_nothing)
 }
 END_TEST
 
+START_TEST(a_rescue_outlasts_weekends_and_wrong_dates)
+{
+	run_for(2 * DAY_MS);
+	rescue();
+	shift_date(3 * DAY_MS); /* the machine was suspended */
+	run_for(2 * HOUR_MS);
+	ck_assert_uint_eq(thin(), 1);
+	for (size_t mounts = 1; mounts <= 3; mounts++) {
+		remount_after(365 * DAY_MS);
+		take("before-revert-");
+		ck_assert_uint_eq(thin(), 1 + mounts);
+	}
+	world.policy.keep_ms = 100 * DAY_MS;
+	run_for(DAY_MS - 1);
+	ck_assert_uint_eq(thin(), 4);
+	run_for(1);
+	ck_assert_uint_eq(thin(), 3);
+}
+END_TEST
+
 START_TEST(short_daily_mounts_age_snapshots_by_the_calendar)
 {
 	for (size_t day = 0; day < 20; day++) {
@@ -341,6 +361,7 @@ int main(void)
 	tcase_add_loop_test(clocks, no_clock_ages_a_snapshot_faster_than_the_limit, 0,
 			    THOROUGH ? 100 : 10);
 	tcase_add_test(clocks, a_wrong_date_or_an_absence_deletes_nothing);
+	tcase_add_test(clocks, a_rescue_outlasts_weekends_and_wrong_dates);
 	tcase_add_test(clocks, short_daily_mounts_age_snapshots_by_the_calendar);
 	tcase_add_test(clocks, a_first_mount_in_1970_keeps_their_number_bounded);
 	tcase_add_test(clocks, no_series_displaces_another);
