@@ -8,7 +8,7 @@
 #include "base/text/utc.h"
 #include "status/metric.h"
 
-enum { NUMBERS = 4 };
+enum { NUMBERS = 5 };
 
 static uint64_t resume_seconds(const struct tree_undo_status *status)
 {
@@ -21,6 +21,9 @@ static void numbers_of(const struct tree_undo_status *status, struct metric ret[
 		{"rescues_suspended_seconds", GAUGE,
 		 "Time until snapshots are taken before deletions again, or 0.",
 		 resume_seconds(status)},
+		{"rescues_refused_seconds", GAUGE,
+		 "When a program that had used up its allowance last destroyed work under a second old, or 0.",
+		 (uint64_t)status->refused_ns / 1000000000},
 		{"undo_deleted", COUNTER, "Undo snapshots that were deleted to free space.",
 		 status->dropped},
 		{"undo_deleted_seconds", GAUGE, "When that last happened, or 0.",

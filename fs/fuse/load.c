@@ -15,7 +15,7 @@
 #include "base/lock.h"
 #include "fs/fuse/process.h"
 
-enum { WATCH_MS = 60000, WATCHERS = 4, THREADS = 256, PROGRAMS = 128, NAME_SIZE = 16 };
+enum { WATCH_MS = 60000, WATCHERS = 4, THREADS = 256, PROGRAMS = 128 };
 enum { OPCODE_TMPFILE = 51, OPCODE_STATX, OPCODES = 64 }; /* older headers lack these */
 
 /* The rest, such as RELEASE and FORGET, follow from these. */
@@ -39,7 +39,7 @@ static const struct {
 };
 
 struct program {
-	char name[NAME_SIZE];
+	char name[LOAD_NAME_SIZE];
 	pid_t thread, process;
 	uint64_t requests;
 };
@@ -88,7 +88,7 @@ static struct program identify(pid_t thread)
 	(void)snprintf(path, sizeof(path), "/proc/%d/comm", program.process);
 	if (io_read_file(AT_FDCWD, path, &text) < 0 || text.size < 2)
 		return program;
-	(void)snprintf(program.name, NAME_SIZE, "%.*s", (int)text.size - 1,
+	(void)snprintf(program.name, LOAD_NAME_SIZE, "%.*s", (int)text.size - 1,
 		       (const char *)text.data);
 	for (char *c = program.name; *c; c++)
 		if (*c <= ' ' || *c > '~' || strchr("[,", *c))
@@ -96,17 +96,34 @@ static struct program identify(pid_t thread)
 	return program;
 }
 
-static void note_program(struct load *load, pid_t thread)
+/* Requires the lock, and may release it meanwhile. */
+static const struct program *program_of(struct load *load, pid_t thread)
 {
-	struct program *cached = &load->threads[(unsigned)thread % THREADS], *slot = load->programs;
+	struct program *cached = &load->threads[(unsigned)thread % THREADS];
 
-	mutex_lock(&load->lock);
 	if (cached->thread != thread || !*cached->name) {
 		mutex_unlock(&load->lock);
 		const struct program found = identify(thread);
 		mutex_lock(&load->lock);
 		*cached = found;
 	}
+	return cached;
+}
+
+const char *load_program_name(struct load *load, pid_t thread, char ret[static LOAD_NAME_SIZE])
+{
+	mutex_lock(&load->lock);
+	memcpy(ret, program_of(load, thread)->name, LOAD_NAME_SIZE);
+	mutex_unlock(&load->lock);
+	return ret;
+}
+
+static void note_program(struct load *load, pid_t thread)
+{
+	struct program *slot = load->programs;
+
+	mutex_lock(&load->lock);
+	const struct program *cached = program_of(load, thread);
 	/* A new name replaces the least active one. */
 	for (size_t i = 1; i < PROGRAMS && strcmp(slot->name, cached->name) != 0; i++)
 		if (load->programs[i].requests < slot->requests ||

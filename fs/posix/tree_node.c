@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/thread/waiting.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
@@ -103,16 +104,22 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	ret->attr.st_gid = request->fs->gid;
 }
 
-MUST_CHECK static int rescue(struct tree *tree, const struct tree_attr *victim,
+MUST_CHECK static int rescue(struct fs_request *request, const struct tree_attr *victim,
 			     enum tree_threat threat)
 {
-	return tree_rescue(tree, victim, threat) && waiting_is_abandoned() ? -EINTR : 0;
+	struct tree *tree = tree_of(request);
+	char program[LOAD_NAME_SIZE];
+
+	if (!tree_rescue_is_enabled(tree))
+		return 0;
+	(void)load_program_name(request->fs->meter.load, request->pid, program);
+	return tree_rescue(tree, victim, threat, program) && waiting_is_abandoned() ? -EINTR : 0;
 }
 
 int tree_node_rescue(struct fs_request *request, uint64_t directory, const struct tree_attr *victim,
 		     enum tree_threat threat)
 {
-	return directory == TREE_SPACE ? 0 : rescue(tree_of(request), victim, threat);
+	return directory == TREE_SPACE ? 0 : rescue(request, victim, threat);
 }
 
 /* The change itself reports a victim that cannot be read. */
@@ -135,7 +142,7 @@ int tree_node_rescue_size(struct fs_request *request, uint64_t size)
 	if (node_is_auxiliary(request->id) || !tree_rescue_is_enabled(tree) ||
 	    tree_attr(tree, inode_of(request->id), &victim) < 0 || size >= victim.size)
 		return 0;
-	return rescue(tree, &victim, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
+	return rescue(request, &victim, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
 }
 
 int tree_node_changed(const struct fs_request *request, int r)

@@ -4,10 +4,13 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 
+#include "base/hash.h"
 #include "base/thread/waiting.h"
 #include "tree/core.h"
+#include "tree/snapshot/allowance.h"
 #include "tree/snapshot/undo.h"
 
 enum {
@@ -21,10 +24,10 @@ struct rescues {
 	atomic_bool enabled;
 	struct mutex taking; /* a caller waits here for the rescue that is in progress */
 
-	struct mutex lock;  /* protects the rest; a leaf. Times are monotonic. */
-	uint64_t due_ms;    /* before then, the last rescue has all that is a second old */
-	unsigned allowance; /* what is left of it until REFILL_MS */
-	uint64_t refill_ms;
+	struct mutex lock; /* protects the rest; a leaf. Times are monotonic. */
+	uint64_t due_ms;   /* before then, the last rescue has all that is a second old */
+	struct allowance allowance;
+	int64_t refused_ns; /* when it last permitted no rescue, by the wall clock */
 	uint64_t squeezed_until_ms, suspended_until_ms;
 	bool was_squeezed; /* at the last trim, which in a large tree is minutes ago */
 	int error;         /* of the last attempt */
@@ -33,7 +36,21 @@ struct rescues {
 	} emptied[EMPTIED_MAX]; /* by inode number; a collision only causes a rescue */
 };
 
-enum verdict { NOT_DUE, DUE, ALLOWED };
+/* One call of tree_rescue(). */
+struct destruction {
+	const struct tree_attr *victim;
+	enum tree_threat threat;
+	uint64_t program;
+};
+
+enum verdict {
+	NOT_DUE,
+	DUE,
+	/* The victim has a change of the last second, and */
+	ALLOWED, /* the allowance saves it */
+	REFUSED, /* the allowance is used up */
+	SAVED,   /* the newest snapshot has it */
+};
 
 int rescues_new(struct rescues **ret)
 {
@@ -68,11 +85,12 @@ bool tree_rescue_is_enabled(struct tree *tree)
 
 /* ---- Deciding -------------------------------------------------------------------------------- */
 
-static bool is_within(const struct tree *tree, int64_t time_ns, int64_t span_ms)
+/* Whether the age of TIME_NS is at least FROM_MS, and less than TO_MS. */
+static bool is_within(const struct tree *tree, int64_t time_ns, int64_t from_ms, int64_t to_ms)
 {
 	const int64_t now_ns = tree_wall_ns(tree);
 
-	return time_ns <= now_ns && time_ns > now_ns - span_ms * 1000000;
+	return time_ns <= now_ns - from_ms * 1000000 && time_ns > now_ns - to_ms * 1000000;
 }
 
 /* Whether the newest snapshot is an undo snapshot that has VICTIM as it is now. */
@@ -90,37 +108,59 @@ static bool is_saved(struct tree *tree, const struct tree_attr *victim)
 	return saved;
 }
 
+static bool is_last_second(const struct tree *tree, int64_t change_ns)
+{
+	/* The time of a change can be slightly ahead of the clock. */
+	return is_within(tree, change_ns, -TICK_MS, RESCUE_MS + TICK_MS);
+}
+
 /* Whether THREAT would destroy a change of the last second. */
-static bool loses_fresh_work(struct tree *tree, const struct tree_attr *victim,
+static bool loses_fresh_work(const struct tree *tree, const struct tree_attr *victim,
 			     enum tree_threat threat)
 {
 	if (threat == TREE_MOVE || S_ISDIR(victim->mode) ||
 	    (threat == TREE_REMOVE && victim->links > 1))
 		return false;
-	/* A ctime can be slightly ahead of the clock. */
-	return is_within(tree, victim->ctime_ns - TICK_MS * 1000000, RESCUE_MS + 2 * TICK_MS) &&
-	       !is_saved(tree, victim);
+	return is_last_second(tree, victim->ctime_ns);
 }
 
-static enum verdict judge(struct tree *tree, const struct tree_attr *victim,
-			  enum tree_threat threat)
+/* Requires rescues.lock. */
+static struct allowance_claim claim_of(const struct rescues *rescues,
+				       const struct destruction *what, uint64_t now_ms)
+{
+	return (struct allowance_claim){what->program, now_ms, now_ms >= rescues->due_ms};
+}
+
+static enum verdict judge(struct tree *tree, const struct destruction *what)
 {
 	struct rescues *rescues = tree->rescues;
+	const struct tree_attr *victim = what->victim;
 	const size_t slot = victim->inode % EMPTIED_MAX;
 	const uint64_t now_ms = tree_now_ms(tree);
+	const bool is_fresh = loses_fresh_work(tree, victim, what->threat);
 
 	mutex_lock(&rescues->lock);
 	const bool suspended = now_ms < rescues->suspended_until_ms;
 	const bool covered = now_ms < rescues->due_ms ||
 			     (rescues->emptied[slot].inode == victim->inode &&
 			      now_ms < rescues->emptied[slot].young_until_ms);
-	const bool allowed = rescues->allowance > 0 || now_ms >= rescues->refill_ms;
+	const struct allowance_claim claim = claim_of(rescues, what, now_ms);
+	const bool allowed = is_fresh && allowance_permits(&rescues->allowance, &claim);
 	mutex_unlock(&rescues->lock);
 	if (suspended)
 		return NOT_DUE;
-	if (!covered && !is_within(tree, victim->birth_ns, RESCUE_MS))
+	if (!covered && !is_within(tree, victim->birth_ns, 0, RESCUE_MS))
 		return DUE;
-	return allowed && loses_fresh_work(tree, victim, threat) ? ALLOWED : NOT_DUE;
+	if (!is_fresh)
+		return NOT_DUE;
+	if (!allowed)
+		return REFUSED;
+	return is_saved(tree, victim) ? SAVED : ALLOWED;
+}
+
+static bool needs_rescue(enum verdict verdict)
+{
+	return verdict == DUE || verdict == ALLOWED;
 }
 
 /* ---- Taking ---------------------------------------------------------------------------------- */
@@ -142,7 +182,7 @@ MUST_CHECK static int log_rescue(struct tree *tree)
 }
 
 /* Requires rescues.taking. A failed attempt counts too, so that it slows no more calls. */
-static void take(struct tree *tree, enum verdict verdict)
+static void take(struct tree *tree, const struct destruction *what, enum verdict verdict)
 {
 	struct rescues *rescues = tree->rescues;
 
@@ -151,13 +191,25 @@ static void take(struct tree *tree, enum verdict verdict)
 	if (r == 0)
 		r = log_rescue(tree);
 	mutex_lock(&rescues->lock);
-	if (verdict == ALLOWED && now_ms >= rescues->refill_ms) {
-		rescues->allowance = RESCUE_ALLOWANCE;
-		rescues->refill_ms = now_ms + RESCUE_ALLOWANCE_MS;
-	}
-	rescues->allowance -= verdict == ALLOWED;
+	const struct allowance_claim claim = claim_of(rescues, what, now_ms);
+	if (verdict == ALLOWED)
+		allowance_record(&rescues->allowance, &claim, true);
 	rescues->due_ms = now_ms + RESCUE_MS;
 	rescues->error = r;
+	mutex_unlock(&rescues->lock);
+}
+
+static void note_unrescued(struct tree *tree, const struct destruction *what, enum verdict verdict)
+{
+	struct rescues *rescues = tree->rescues;
+	const uint64_t now_ms = tree_now_ms(tree);
+	const int64_t wall_ns = tree_wall_ns(tree);
+
+	mutex_lock(&rescues->lock);
+	const struct allowance_claim claim = claim_of(rescues, what, now_ms);
+	allowance_record(&rescues->allowance, &claim, false);
+	if (verdict == REFUSED)
+		rescues->refused_ns = wall_ns;
 	mutex_unlock(&rescues->lock);
 }
 
@@ -179,20 +231,24 @@ static bool is_occupied(struct tree *tree, const struct tree_attr *victim, enum 
 	       directory_is_empty(tree->index, victim->inode) == 0;
 }
 
-bool tree_rescue(struct tree *tree, const struct tree_attr *victim, enum tree_threat threat)
+bool tree_rescue(struct tree *tree, const struct tree_attr *victim, enum tree_threat threat,
+		 const char *program)
 {
 	if (!tree_rescue_is_enabled(tree) || victim->links == 0)
 		return false;
-	const bool waits = judge(tree, victim, threat) != NOT_DUE &&
-			   !is_occupied(tree, victim, threat);
+	const struct destruction what = {victim, threat, hash64_of(program, strlen(program))};
+	enum verdict verdict = judge(tree, &what);
+	const bool waits = needs_rescue(verdict) && !is_occupied(tree, victim, threat);
 	if (waits) {
 		waiting_begin();
 		mutex_lock(&tree->rescues->taking);
-		const enum verdict verdict = judge(tree, victim, threat);
-		if (verdict != NOT_DUE)
-			take(tree, verdict);
+		verdict = judge(tree, &what);
+		if (needs_rescue(verdict))
+			take(tree, &what, verdict);
 		mutex_unlock(&tree->rescues->taking);
 	}
+	if (verdict == REFUSED || verdict == SAVED)
+		note_unrescued(tree, &what, verdict);
 	if (threat == TREE_EMPTY && !(waits && waiting_is_abandoned()))
 		note_emptied(tree, victim->inode);
 	return waits;
@@ -225,6 +281,7 @@ void rescues_describe(struct tree *tree, struct tree_undo_status *ret)
 	mutex_lock(&rescues->lock);
 	ret->resume_in_ms = size_minus(rescues->suspended_until_ms, now_ms);
 	ret->error = rescues->error;
+	ret->refused_ns = rescues->refused_ns;
 	mutex_unlock(&rescues->lock);
 	ret->rescues = ret->resume_in_ms ? TREE_RESCUES_SUSPENDED
 		       : ret->error      ? TREE_RESCUES_FAILING

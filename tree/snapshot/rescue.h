@@ -9,20 +9,20 @@
  * Whether an older snapshot has the victim does not matter. Otherwise `rm -r` would delete the old
  * files first, and be saved half-way.
  *
- * An allowance also saves what was written within the second, so that `echo >f; rm f` can be undone.
+ * An allowance (allowance.h) also saves what is less than a second old, as in `echo >f; rm f`.
  *
  *  1. A write that returned a second before tree_rescue() is called is in a snapshot when that
  *     returns, unless the state is other than TREE_RESCUES_ON.
  *  2. That snapshot precedes the loss in the log. A crash or failover that keeps the loss keeps it.
  *  3. A rescue fails no call, and waits neither for free space nor for a commit.
- *  4. There is at most one a second, plus RESCUE_ALLOWANCE in each RESCUE_ALLOWANCE_MS.
+ *  4. There is at most one a second, plus ALLOWANCE_TOTAL in each ALLOWANCE_PERIOD_MS.
  */
 #ifndef PROTOFS_TREE_SNAPSHOT_RESCUE_H
 #define PROTOFS_TREE_SNAPSHOT_RESCUE_H
 
 #include "tree/tree.h"
 
-enum { RESCUE_MS = 1000, RESCUE_ALLOWANCE = 16, RESCUE_ALLOWANCE_MS = 300000 };
+enum { RESCUE_MS = 1000 };
 
 /* What is about to happen to a victim. */
 enum tree_threat {
@@ -41,7 +41,11 @@ enum tree_rescues {
 
 void tree_rescue_enable(struct tree *tree, bool enabled);
 bool tree_rescue_is_enabled(struct tree *tree);
-/* No lock of the tree held: takes a snapshot if one is due. Returns whether it may have waited. */
-bool tree_rescue(struct tree *tree, const struct tree_attr *victim, enum tree_threat threat);
+/*
+ * No lock of the tree held: takes a snapshot if one is due. PROGRAM names the caller, for its allowance.
+ * Returns whether it may have waited.
+ */
+bool tree_rescue(struct tree *tree, const struct tree_attr *victim, enum tree_threat threat,
+		 const char *program);
 
 #endif

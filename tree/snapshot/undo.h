@@ -22,7 +22,8 @@ struct tree_undo_status {
 	enum tree_rescues rescues;
 	uint64_t resume_in_ms; /* if they are suspended */
 	int error;             /* if they are failing */
-	uint64_t dropped;      /* undo snapshots that have been deleted for space since the open */
+	int64_t refused_ns; /* when the allowance last permitted no rescue; 0: never since the open */
+	uint64_t dropped;   /* undo snapshots that have been deleted for space since the open */
 	/* When that last happened, and the time of the newest one. 0: never. */
 	int64_t dropped_ns, dropped_until_ns;
 };

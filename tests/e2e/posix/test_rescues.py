@@ -65,6 +65,15 @@ def test_work_that_is_a_second_old_needs_no_allowance():
             assert b'"work"' in versions(mnt, name), name
 
 
+def test_one_program_cannot_use_up_the_allowance_of_another():
+    with Store("--recommended") as store, store.mount() as mnt:
+        use_temporary_files(mnt, 10 * ALLOWANCE)
+        assert stats(mnt / ".protofs")["rescues_refused_seconds"] > 0
+        write(mnt / "file", b"work")
+        run(["rm", mnt / "file"])
+        assert versions(mnt, "file") == {b"work"}
+
+
 def test_they_follow_the_property():
     with Store("--recommended", "--undo=no") as store, store.mount() as mnt:
         for undo, state in ("no", "off"), ("yes", "on"), ("no", "off"):

@@ -276,7 +276,7 @@ static void threaten(struct model *model, int node, enum tree_threat threat)
 	CHECK(model, tree_attr(model->tree, victim->inode, &attr) == 0);
 	attr.birth_ns = (int64_t)(model->clock.wall_ns - (now_ms - victim->born_ms) * 1000000);
 	attr.ctime_ns = 0; /* the allowance would hide a rescue that is missing */
-	(void)tree_rescue(model->tree, &attr, threat);
+	(void)tree_rescue(model->tree, &attr, threat, "rm");
 	if (tree_snapshots_newest(model->tree, &newest, 1) == 1 && newest.number > seq) {
 		CHECK(model, newest.rescue && now_ms - victim->born_ms >= RESCUE_MS);
 		note_rescue(model, &newest);

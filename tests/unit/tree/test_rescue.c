@@ -11,6 +11,7 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
+#include "tree/snapshot/allowance.h"
 #include "tree/snapshot/undo.h"
 
 enum { MIB = 1 << 20, DISK_SIZE = 128 * MIB };
@@ -19,6 +20,7 @@ static struct disk *disk;
 static struct engine *engine;
 static struct tree *tree;
 static struct fake_clock fake;
+static char program[16];
 
 static void start_tree(void)
 {
@@ -75,7 +77,7 @@ static void remove_at_age(const char *name, int64_t age_ms)
 	OK(tree_lookup(tree, TREE_TOP, name, &attr));
 	attr.birth_ns = attr.ctime_ns;
 	fake_clock_set_wall_ns(&fake, (uint64_t)(attr.ctime_ns + age_ms * 1000000));
-	(void)tree_rescue(tree, &attr, TREE_REMOVE);
+	(void)tree_rescue(tree, &attr, TREE_REMOVE, program);
 	OK(tree_unlink(tree, TREE_TOP, name));
 }
 
@@ -108,9 +110,42 @@ START_TEST(young_files_have_an_allowance)
 	for (size_t periods = 1; periods <= 2; periods++) {
 		for (int i = 0; i < 100; i++)
 			use_temporary_file(10, RESCUE_MS - 1);
-		ck_assert_uint_eq(tree_undo_count_rescues(tree), periods * RESCUE_ALLOWANCE);
-		fake_clock_advance_ms(&fake, RESCUE_ALLOWANCE_MS);
+		ck_assert_uint_eq(tree_undo_count_rescues(tree), periods * ALLOWANCE_OF_PROGRAM);
+		fake_clock_advance_ms(&fake, ALLOWANCE_PERIOD_MS);
 	}
+}
+END_TEST
+
+/* Returns the number of rescues that the program NUMBER causes with COUNT temporary files. */
+static size_t run_program(int number, int count)
+{
+	const size_t before = tree_undo_count_rescues(tree);
+
+	(void)snprintf(program, sizeof(program), "%d", number);
+	for (int i = 0; i < count; i++)
+		use_temporary_file(10 + (size_t)i % 2 + 2 * (size_t)number, 0);
+	return tree_undo_count_rescues(tree) - before;
+}
+
+START_TEST(each_program_has_its_own_allowance_and_one_rescue_after_a_pause)
+{
+	ck_assert_uint_eq(run_program(0, ALLOWANCE_OF_PROGRAM), ALLOWANCE_OF_PROGRAM);
+	ck_assert_int_eq(status().refused_ns, 0);
+	ck_assert_uint_eq(run_program(0, 10), 0);
+	ck_assert_int_gt(status().refused_ns, 0);
+	ck_assert_uint_eq(run_program(1, 100), ALLOWANCE_OF_PROGRAM);
+	fake_clock_advance_ms(&fake, ALLOWANCE_PAUSE_MS);
+	ck_assert_uint_eq(run_program(0, 10), 1);
+}
+END_TEST
+
+START_TEST(all_programs_share_a_total)
+{
+	for (int number = 0; number < 2 * ALLOWANCE_PROGRAMS_MAX; number++)
+		(void)run_program(number, ALLOWANCE_OF_PROGRAM);
+	ck_assert_uint_eq(tree_undo_count_rescues(tree), 1 + ALLOWANCE_TOTAL);
+	fake_clock_advance_ms(&fake, RESCUE_MS);
+	ck_assert_uint_eq(run_program(0, 10), 1);
 }
 END_TEST
 
@@ -132,12 +167,12 @@ START_TEST(a_journal_that_is_truncated_stays_young)
 		.inode = create("journal", 10), .mode = S_IFREG, .links = 1};
 
 	for (int i = 0; i < 100; i++) {
-		(void)tree_rescue(tree, &journal, TREE_EMPTY);
+		(void)tree_rescue(tree, &journal, TREE_EMPTY, program);
 		fake_clock_advance_ms(&fake, RESCUE_MS - 1);
 	}
 	ck_assert_uint_eq(tree_undo_count_rescues(tree), 1);
 	fake_clock_advance_ms(&fake, 1);
-	(void)tree_rescue(tree, &journal, TREE_EMPTY);
+	(void)tree_rescue(tree, &journal, TREE_EMPTY, program);
 	ck_assert_uint_eq(tree_undo_count_rescues(tree), 2);
 }
 END_TEST
@@ -271,6 +306,8 @@ int main(void)
 	tcase_set_timeout(tests, 240);
 	tcase_add_checked_fixture(tests, set_up, tear_down);
 	tcase_add_test(tests, young_files_have_an_allowance);
+	tcase_add_test(tests, each_program_has_its_own_allowance_and_one_rescue_after_a_pause);
+	tcase_add_test(tests, all_programs_share_a_total);
 	tcase_add_loop_test(tests, one_rescue_serves_a_whole_deletion, 0, 2);
 	tcase_add_test(tests, a_journal_that_is_truncated_stays_young);
 	tcase_add_loop_test(tests, they_are_suspended_if_they_keep_exceeding_their_share, 0, 2);

@@ -176,7 +176,7 @@ static void rescue(void)
 	const struct tree_attr old = {.inode = 2, .mode = S_IFREG, .links = 1};
 
 	run_for(RESCUE_MS);
-	ck_assert(tree_rescue(world.tree, &old, TREE_REMOVE));
+	ck_assert(tree_rescue(world.tree, &old, TREE_REMOVE, "rm"));
 }
 
 /* The snapshot of a revert goes only by age, so its deletion shows how fast it has aged. */
