@@ -141,6 +141,8 @@ int tree_node_write(struct fs_request *request, uint64_t handle, int flags, cons
 	int r = flags & O_DIRECT ? drop_setid(request, request->id) : 0;
 	if (r == 0 && (flags & O_APPEND) && request->fs->had_role[FS_ROLE_FOLLOWER])
 		r = end_of(request, &offset);
+	if (r == 0 && offset == 0 && !request->writeback)
+		r = tree_node_rescue_start(request);
 	if (r < 0)
 		return r;
 	if (tree_write_waits(tree, size, offset))

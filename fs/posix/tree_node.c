@@ -145,6 +145,19 @@ int tree_node_rescue_size(struct fs_request *request, uint64_t size)
 	return rescue(request, &victim, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
 }
 
+int tree_node_rescue_start(struct fs_request *request)
+{
+	struct tree *tree = tree_of(request);
+	struct tree_attr victim;
+
+	if (node_is_auxiliary(request->id) || !tree_rescue_is_enabled(tree) ||
+	    tree_attr(tree, inode_of(request->id), &victim) < 0 ||
+	    !tree_rescue_is_rewrite(tree, &victim))
+		return 0;
+	request_block_unrepeatable(request);
+	return rescue(request, &victim, TREE_REWRITE);
+}
+
 int tree_node_changed(const struct fs_request *request, int r)
 {
 	for (size_t i = 0; r == 0 && i < FS_MODULES; i++)

@@ -42,6 +42,8 @@ MUST_CHECK int tree_node_rescue(struct fs_request *request, uint64_t directory,
 MUST_CHECK int tree_node_rescue_name(struct fs_request *request, uint64_t directory,
 				     const char *name, enum tree_threat threat);
 MUST_CHECK int tree_node_rescue_size(struct fs_request *request, uint64_t size);
+/* Likewise before a write at offset 0. */
+MUST_CHECK int tree_node_rescue_start(struct fs_request *request);
 /* If R is 0, calls the `changed` hook of each module. Returns R. */
 int tree_node_changed(const struct fs_request *request, int r);
 /*

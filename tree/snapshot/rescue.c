@@ -31,8 +31,9 @@ struct rescues {
 	uint64_t squeezed_until_ms, suspended_until_ms;
 	bool was_squeezed; /* at the last trim, which in a large tree is minutes ago */
 	int error;         /* of the last attempt */
-	struct {
+	struct emptied {
 		uint64_t inode, young_until_ms;
+		bool by_rewrite;
 	} emptied[EMPTIED_MAX]; /* by inode number; a collision only causes a rescue */
 };
 
@@ -114,11 +115,17 @@ static bool is_last_second(const struct tree *tree, int64_t change_ns)
 	return is_within(tree, change_ns, -TICK_MS, RESCUE_MS + TICK_MS);
 }
 
+bool tree_rescue_is_rewrite(const struct tree *tree, const struct tree_attr *victim)
+{
+	return victim->size > 0 && victim->size <= RESCUE_REWRITE_SIZE_MAX &&
+	       !is_last_second(tree, victim->mtime_ns);
+}
+
 /* Whether THREAT would destroy a change of the last second. */
 static bool loses_fresh_work(const struct tree *tree, const struct tree_attr *victim,
 			     enum tree_threat threat)
 {
-	if (threat == TREE_MOVE || S_ISDIR(victim->mode) ||
+	if (threat == TREE_MOVE || threat == TREE_REWRITE || S_ISDIR(victim->mode) ||
 	    (threat == TREE_REMOVE && victim->links > 1))
 		return false;
 	return is_last_second(tree, victim->ctime_ns);
@@ -135,19 +142,20 @@ static enum verdict judge(struct tree *tree, const struct destruction *what)
 {
 	struct rescues *rescues = tree->rescues;
 	const struct tree_attr *victim = what->victim;
-	const size_t slot = victim->inode % EMPTIED_MAX;
+	const struct emptied *emptied = &rescues->emptied[victim->inode % EMPTIED_MAX];
 	const uint64_t now_ms = tree_now_ms(tree);
 	const bool is_fresh = loses_fresh_work(tree, victim, what->threat);
 
 	mutex_lock(&rescues->lock);
 	const bool suspended = now_ms < rescues->suspended_until_ms;
-	const bool covered = now_ms < rescues->due_ms ||
-			     (rescues->emptied[slot].inode == victim->inode &&
-			      now_ms < rescues->emptied[slot].young_until_ms);
+	const bool is_emptied = emptied->inode == victim->inode && now_ms < emptied->young_until_ms;
+	const bool covered = now_ms < rescues->due_ms || is_emptied;
+	/* A rescue before this truncation would hold a mixture of both versions. */
+	const bool ends_rewrite = is_emptied && emptied->by_rewrite && what->threat == TREE_SHORTEN;
 	const struct allowance_claim claim = claim_of(rescues, what, now_ms);
 	const bool allowed = is_fresh && allowance_permits(&rescues->allowance, &claim);
 	mutex_unlock(&rescues->lock);
-	if (suspended)
+	if (suspended || ends_rewrite)
 		return NOT_DUE;
 	if (!covered && !is_within(tree, victim->birth_ns, 0, RESCUE_MS))
 		return DUE;
@@ -213,14 +221,14 @@ static void note_unrescued(struct tree *tree, const struct destruction *what, en
 	mutex_unlock(&rescues->lock);
 }
 
-static void note_emptied(struct tree *tree, uint64_t inode)
+static void note_emptied(struct tree *tree, uint64_t inode, bool by_rewrite)
 {
 	struct rescues *rescues = tree->rescues;
 	const uint64_t now_ms = tree_now_ms(tree);
 
 	mutex_lock(&rescues->lock);
-	rescues->emptied[inode % EMPTIED_MAX].inode = inode;
-	rescues->emptied[inode % EMPTIED_MAX].young_until_ms = now_ms + RESCUE_MS;
+	rescues->emptied[inode % EMPTIED_MAX] =
+		(struct emptied){inode, now_ms + RESCUE_MS, by_rewrite};
 	mutex_unlock(&rescues->lock);
 }
 
@@ -249,8 +257,8 @@ bool tree_rescue(struct tree *tree, const struct tree_attr *victim, enum tree_th
 	}
 	if (verdict == REFUSED || verdict == SAVED)
 		note_unrescued(tree, &what, verdict);
-	if (threat == TREE_EMPTY && !(waits && waiting_is_abandoned()))
-		note_emptied(tree, victim->inode);
+	if ((threat == TREE_EMPTY || threat == TREE_REWRITE) && !(waits && waiting_is_abandoned()))
+		note_emptied(tree, victim->inode, threat == TREE_REWRITE);
 	return waits;
 }
 

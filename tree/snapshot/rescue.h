@@ -22,7 +22,7 @@
 
 #include "tree/tree.h"
 
-enum { RESCUE_MS = 1000 };
+enum { RESCUE_MS = 1000, RESCUE_REWRITE_SIZE_MAX = 8 << 20 };
 
 /* What is about to happen to a victim. */
 enum tree_threat {
@@ -30,6 +30,7 @@ enum tree_threat {
 	TREE_REMOVE,  /* its name is removed or replaced */
 	TREE_SHORTEN, /* truncation to a size above 0 */
 	TREE_EMPTY,
+	TREE_REWRITE, /* a write at offset 0 for which tree_rescue_is_rewrite() holds */
 };
 
 enum tree_rescues {
@@ -41,6 +42,11 @@ enum tree_rescues {
 
 void tree_rescue_enable(struct tree *tree, bool enabled);
 bool tree_rescue_is_enabled(struct tree *tree);
+/*
+ * Whether a write at offset 0 is taken to replace VICTIM, as in open("r+"), write(), truncate(). The
+ * limits exclude a busy database, and a recycled WAL segment of PostgreSQL.
+ */
+bool tree_rescue_is_rewrite(const struct tree *tree, const struct tree_attr *victim);
 /*
  * No lock of the tree held: takes a snapshot if one is due. PROGRAM names the caller, for its allowance.
  * Returns whether it may have waited.

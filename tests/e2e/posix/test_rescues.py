@@ -74,6 +74,23 @@ def test_one_program_cannot_use_up_the_allowance_of_another():
         assert versions(mnt, "file") == {b"work"}
 
 
+def test_a_file_that_is_rewritten_and_then_truncated_returns_whole():
+    with Store("--recommended") as store, store.mount() as mnt:
+        write(mnt / "file", b"the old contents")
+        write(mnt / "large", bytes(8 * MIB) + b"old")
+        let_time_pass(1.1, "for the work to be a second old")
+        write(mnt / "large", b"new", os.O_WRONLY)
+        assert not [name for name in snapshots(mnt) if len(name.partition(".")[2]) == 6]
+        began = time.monotonic()
+        with open(mnt / "file", "r+b") as file:
+            file.write(b"new")
+            file.truncate()
+        assert b"the old contents" in versions(mnt, "file")
+        if time.monotonic() - began < 1:  # a slow writer leaves partial versions too
+            protofs("revert", mnt / "file")
+            assert read(mnt / "file") == b"the old contents"
+
+
 def test_they_follow_the_property():
     with Store("--recommended", "--undo=no") as store, store.mount() as mnt:
         for undo, state in ("no", "off"), ("yes", "on"), ("no", "off"):
