@@ -267,6 +267,15 @@ def values(transaction: Any) -> object:
 _SURROGATE_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")  # JSON would join the two into one character
 
 
+def _without_literals(value: Any) -> Any:
+    """A copy of a list or dict, in which the strings that were read are plain ones."""
+    if isinstance(value, dict):
+        return {_without_literals(key): _without_literals(member) for key, member in value.items()}
+    if isinstance(value, list):
+        return list(map(_without_literals, value))
+    return value.string if isinstance(value, Literal) else value
+
+
 def _is_json(value: object) -> bool:
     if isinstance(value, str):
         return value.isascii() or not _SURROGATE_PAIR.search(value)
@@ -280,7 +289,7 @@ def _is_json(value: object) -> bool:
 def _is_storable(value: object) -> bool:
     if isinstance(value, dict) and "className" in value:  # it would be read as a reference
         return False
-    return isinstance(value, (date, timedelta)) or _is_json(value)
+    return isinstance(value, (date, timedelta)) or _is_json(_without_literals(value))
 
 
 def _is_constructed(atom: Any, name: str, function: object) -> bool:
@@ -317,6 +326,8 @@ def _encode_exactly(original: Method, atom: Any, data: dict[str, Any]) -> Any:
             encoded[name] = {"className": "datetime.date", "iso": value.isoformat()}
         elif isinstance(value, datetime):
             encoded[name].update(datetimes.extras(value))
+        elif isinstance(value, (list, dict)):
+            encoded[name] = _without_literals(value)
         elif value is None and not _is_from_protobase(type(atom)):
             encoded[name] = None
     return encoded
@@ -380,7 +391,7 @@ def _plain(key: Any) -> Any:
         return key.string
     if isinstance(key, (str, int, float)) and type(key) not in (str, int, float, bool):  # such as an enumeration
         return str.__str__(key) if isinstance(key, str) else json.loads(json.dumps(key))
-    return copy.deepcopy(key) if isinstance(key, (list, dict)) else key  # a later change would break the order
+    return _without_literals(key)  # a copy, since a later change would break the order
 
 
 def _find(table: Any, key: Any) -> tuple[int, Any]:
@@ -715,7 +726,7 @@ def _refuse_freed(original: Method, transaction: Any) -> None:
 @Workaround
 def changes_in_place(transaction: Any) -> object:
     """A stored object is never saved again, so a change to a list or dict in it is lost. So is an assignment, if the
-    application has derived its class from Atom."""
+    application has derived its class from Atom, or assigns through vars()."""
     stored = _read_back(DBObject(transaction=transaction, tags=[]))
     stored.tags.append(1)
     transaction.set_root_object("a", stored)
@@ -726,24 +737,55 @@ _WATCHED_STORAGES: weakref.WeakSet[Any] = weakref.WeakSet()  # the commits of ot
 
 
 def _fingerprint(value: Any) -> object:
-    return value.atom_pointer if isinstance(value, Atom) else hash(repr(value))
+    if isinstance(value, Atom):
+        return value.atom_pointer
+    return value if callable(value) else hash(repr(value))
+
+
+def _is_record(atom: Any) -> bool:
+    """Whether the application chooses the attributes of ATOM."""
+    return isinstance(atom, DBObject) or not _is_from_protobase(type(atom))
+
+
+def _fingerprints(atom: Any) -> dict[str, object]:
+    """Of the attributes that the application can change."""
+    is_record = _is_record(atom)
+    return {name: _fingerprint(value) for name, value in fields(atom).items() if is_record or isinstance(value, (list, dict))}
 
 
 def _watch(atom: Any) -> None:
-    """Records the attributes of a stored object that can change unnoticed."""
-    is_guarded = _is_from_protobase(type(atom)) or isinstance(atom, DBObject)
-    vars(atom)["_watched"] = watched = {name: _fingerprint(value) for name, value in fields(atom).items()
-                                        if isinstance(value, (list, dict)) or not is_guarded}
-    if watched:
+    vars(atom)["_watched"] = watched = _fingerprints(atom)
+    if watched or _is_record(atom):
         _WATCHED_STORAGES.add(atom.transaction.storage)
+
+
+def _changed_names(atom: Any) -> list[str]:
+    watched = vars(atom).get("_watched")
+    if watched is None or not atom.atom_pointer:
+        return []
+    present = _fingerprints(atom)
+    return [name for name in {**watched, **present} if name not in watched or name not in present or watched[name] != present[name]]
+
+
+@changes_in_place.wraps("read_object", ObjectTransaction)
+def _watch_unloaded(original: Method, transaction: Any, class_name: str, atom_pointer: Any) -> Any:
+    atom = original(transaction, class_name, atom_pointer)
+    if "_watched" not in vars(atom) and _is_record(atom) and _is_from_protobase(atom._load):
+        _watch(atom)
+    return atom
 
 
 @changes_in_place.wraps("_load", Atom)
 def _watch_loaded(original: Method, atom: Any) -> None:
-    was_loaded = atom._loaded
+    """Loading would overwrite an earlier change, and hide it from the commit."""
+    if atom._loaded:
+        original(atom)
+        return
+    changed = {name: vars(atom)[name] for name in _changed_names(atom) if name in vars(atom)}
     original(atom)
-    if not was_loaded and atom.atom_pointer and atom.transaction:
+    if atom.atom_pointer and atom.transaction:
         _watch(atom)
+        vars(atom).update(changed)
 
 
 @changes_in_place.wraps("_push_to_storage", Atom)
@@ -759,10 +801,9 @@ def _refuse_changed(original: Method, transaction: Any) -> None:
         if transaction.state == "Running" and transaction.storage in _WATCHED_STORAGES:
             kept = [item for name, item in _items_read(transaction).items() if not transaction.new_roots.has(name)]
             for atom in reachable(_values_written(transaction) + kept):
-                for name, fingerprint in vars(atom).get("_watched", {}).items():
-                    if atom.atom_pointer and _fingerprint(vars(atom).get(name)) != fingerprint:
-                        raise _error(ProtoValidationException, f"cannot commit: the {name} of a stored {type(atom).__name__} was changed "
-                                     "in place; store the new value with set_at() or set_root_object()")
+                if names := _changed_names(atom):
+                    raise _error(ProtoValidationException, f"cannot commit: the {names[0]} of a stored {type(atom).__name__} was changed "
+                                 "in place; store the new value with set_at() or set_root_object()")
         original(transaction)
 
 

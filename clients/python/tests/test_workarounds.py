@@ -220,6 +220,24 @@ class WorkaroundsTest(unittest.TestCase):
                     value = {"tags": [1]}
                 self.assertEqual(repr(find(self.database.new_transaction().get_root_object("value"))), repr(value))
 
+    def test_a_change_through_vars_fails_the_commit(self):
+        changes = [lambda held: vars(held).update(n=2), lambda held: vars(held).update(added=None),
+                   lambda held: (vars(held).update(n=2), held.other), lambda held: (held.n, vars(held).update(n=True)),
+                   lambda held: (held.n, vars(held).pop("n"))]
+        self.read_back(DBObject(self.transaction, n=1, other=1, child=DBObject(n=1, other=1)))
+        for (number, change), is_child in itertools.product(enumerate(changes), (False, True)):
+            with self.subTest(number=number, is_child=is_child):
+                transaction = self.database.new_transaction()
+                stored = transaction.get_root_object("value")
+                change(stored.child if is_child else stored)
+                self.assertRaisesRegex(ProtoValidationException, "changed in place", transaction.commit)
+
+    def test_a_string_that_was_read_can_be_stored_in_a_list_or_dict(self):
+        name = self.read_back(DBObject(self.transaction, name="ada")).name
+        self.assertEqual(repr(self.read_back(DBObject(self.transaction, a=[name, {name: [name]}])).a), "['ada', {'ada': ['ada']}]")
+        self.assertEqual(self.read_back(self.transaction.new_dictionary().set_at([name], 1)).get_at(["ada"]), 1)
+        self.assertTrue(self.read_back(self.transaction.new_hash_set().add([name])).has(["ada"]))
+
     def test_a_changed_value_can_be_stored_again(self):
         self.read_back(self.transaction.new_dictionary().set_at("a", DBObject(tags=["a"])).set_at("b", {"n": 1}))
         transaction = self.database.new_transaction()
