@@ -33,10 +33,8 @@ static int link_name(struct fs_request *request, const char *name, const struct 
 {
 	in_lock(request->fs);
 	const int r = names_put(request, name, atom);
-	if (r == 0) {
-		staging_follow_rename(in_of(request->fs)->staging, "", name, false);
-		in_draft_follow(request->fs, name, "", false);
-	}
+	if (r == 0)
+		in_draft_detach(request->fs, "", name);
 	in_unlock(request->fs);
 	return r;
 }

@@ -82,6 +82,14 @@ void in_draft_follow(const struct fs *fs, const char *from, const char *to, bool
 	mutex_unlock(&in->drafts_lock);
 }
 
+void in_draft_detach(const struct fs *fs, const char *from, const char *to)
+{
+	staging_follow_rename(in_of(fs)->staging, from, to, false);
+	in_draft_follow(fs, to, "", false);
+	if (from[0] != '\0')
+		in_draft_follow(fs, from, to, false);
+}
+
 void in_draft_supersede(const struct fs *fs, const char *name, const struct staging_file *winner)
 {
 	struct atoms_in *in = in_of(fs);

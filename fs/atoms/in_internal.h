@@ -143,6 +143,11 @@ MUST_CHECK int in_draft_name(const struct fs *fs, struct staging_file *file,
 			     char ret[static STAGING_NAME_SIZE]);
 /* Repeats a rename, or an unlink if TO is empty. With in_lock. */
 void in_draft_follow(const struct fs *fs, const char *from, const char *to, bool exchange);
+/*
+ * Call with in_lock when the stored name TO has got the link of FROM, or a new one if FROM is empty.
+ * The open files of TO lose their name, so that their close does not bring the old contents back.
+ */
+void in_draft_detach(const struct fs *fs, const char *from, const char *to);
 /* NAME has got the contents of WINNER, which may be NULL. With in_lock. */
 void in_draft_supersede(const struct fs *fs, const char *name, const struct staging_file *winner);
 /* Call after staging_file_release(). */

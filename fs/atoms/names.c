@@ -218,9 +218,12 @@ int names_symlink(struct fs_request *request, const char *name,
 	if (r < 0)
 		return r;
 	naming_begin(fs_naming(request->fs));
+	in_lock(request->fs);
 	r = change_link(request, name, &atom);
+	if (r == 0)
+		in_draft_detach(request->fs, "", name);
+	in_unlock(request->fs);
 	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
-	names_changed(request->fs);
 	return r < 0 ? r : names_lookup(request, name, ret);
 }
 
@@ -291,6 +294,16 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	moving_end(request, &source);
 	change_end(request, &old, r == 0);
 	change_end(request, &new, r == 0);
+	return r;
+}
+
+int names_move(struct fs_request *request, const char *from, const char *to, unsigned flags)
+{
+	in_lock(request->fs);
+	const int r = names_rename(request, from, to, flags);
+	if (r == 0)
+		in_draft_detach(request->fs, from, to);
+	in_unlock(request->fs);
 	return r;
 }
 

@@ -50,7 +50,7 @@ MUST_CHECK int names_put(struct fs_request *request, const char *name,
 /* The same, but a path walk that has found the old link can still read it (unlinked.h). */
 MUST_CHECK int names_replace(struct fs_request *request, const char *name,
 			     const struct named_atom *atom);
-/* For a restore: as names_put(), but the atom may arrive later. */
+/* For a restore: as names_put(), but the atom may arrive later, and open files lose NAME. */
 MUST_CHECK int names_symlink(struct fs_request *request, const char *name,
 			     const struct engine_pointer *pointer, struct entry *ret);
 /* For a restore: creates an empty placeholder file. -EEXIST. */
@@ -59,6 +59,9 @@ MUST_CHECK int names_reserve(struct fs_request *request, const char *name, mode_
 MUST_CHECK int names_unlink(struct fs_request *request, const char *name);
 MUST_CHECK int names_rename(struct fs_request *request, const char *from, const char *to,
 			    unsigned flags);
+/* For a restore: as names_rename() without an exchange, and open files follow. */
+MUST_CHECK int names_move(struct fs_request *request, const char *from, const char *to,
+			  unsigned flags);
 /* Makes all names and their atoms durable. */
 MUST_CHECK int names_commit(struct fs_request *request);
 

@@ -262,7 +262,7 @@ static int links_rename(struct fs_request *request, const char *from, const char
 	if (r == 0)
 		r = begin_replace(request, &target, flags & RENAME_NOREPLACE);
 	if (r == 0)
-		r = names_rename(request, from, to, target.link.id ? 0 : flags);
+		r = names_move(request, from, to, target.link.id ? 0 : flags);
 	return r < 0 ? r : end_replace(request, to, &pointer, target.link.id ? -1 : 0);
 }
 

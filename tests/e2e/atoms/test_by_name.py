@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster_lib import Cluster
-from lib import (MIB, Store, append, check_errno, close_dead, errors_text, need, new_uuid, protofs, random_bytes, read, run, shell,
-                 wait_for, wait_released, write)
+from lib import (MIB, PROTOFS, Store, append, check_errno, close_dead, errors_text, need, new_uuid, protofs, random_bytes, read, run,
+                 shell, wait_for, wait_released, write)
 
 pytestmark = pytest.mark.each_namespace
 
@@ -240,6 +240,44 @@ def test_an_open_appender_does_not_undo_a_replacement(mnt, exists):
         assert read(log) == b"new c "
         appender.write(b"d")
     assert records(mnt)["log"] == b"new c d"
+
+
+REPLACEMENTS = {
+    "put": """echo '{"id":"log"}' | "$PROTOFS" put --lines --key id "$MNT" """,
+    "revert": '"$PROTOFS" revert log.json --snapshot before',
+    "rename": "cp want.json new.json; mv new.json log.json",
+    "rename in atoms/in": "cd ../in; cat want.json >new.json; mv new.json log.json",
+    "ln": 'cd ../in; ln -sf "$(readlink want.json)" log.json',
+    "rm and ln": 'cd ../in; rm log.json; ln -s "$(readlink want.json)" log.json',
+    "restore": 'cd "$MNT/.protofs/data/atoms/in"; ln -sf "$(readlink want.json)" log.json',
+    "restore as tar does": 'cd "$MNT/.protofs/data/atoms/in"; python3 -c "import os; os.unlink(\'log.json\'); '
+                           'os.symlink(os.readlink(\'want.json\'), \'log.json\')"',
+}
+
+
+@pytest.mark.parametrize("state", ["new", "existing", "unsynced"])
+def test_an_appender_loses_its_name_to_a_new_link(state):
+    """As after a rename over an ordinary file, it keeps writing to a file without a name."""
+    want = b'{"id":"log"}'
+    with Store("--recommended") as store, store.mount() as mnt:
+        log = mnt / ".protofs/atoms/by-name/log.json"
+        for name in "log.json", "want.json":
+            write(mnt / f".protofs/atoms/by-name/{name}", want)
+        protofs("snapshot", "create", mnt, "before")
+        for how, script in REPLACEMENTS.items():
+            if state == "new":
+                os.unlink(log)
+            elif how == "revert":
+                write(log, b"{}")
+            with open(log, "ab", buffering=0) as appender:
+                appender.write(b" ")
+                if state != "unsynced":
+                    os.fsync(appender.fileno())
+                shell(f"set -e; PROTOFS='{PROTOFS}' MNT='{mnt}'; {script}", cwd=os.path.dirname(log))
+                appender.write(b"late")
+            wait_released(mnt)
+            assert read(log).rstrip() == want, how
+            write(log, want)
 
 
 def test_a_failed_write_leaves_the_old_record(portable):
