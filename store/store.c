@@ -453,6 +453,13 @@ int store_plan(enum store_purpose purpose, enum store_role role, struct engine_o
 	return changes && obstacles[role] ? reterr_set(err, -EROFS, "%s", obstacles[role]) : 0;
 }
 
+/* A command that waits for the upload reports a fence as its own error. */
+static void log_unless_fenced(void *arg, const struct reterr *event)
+{
+	if (event->code != -EROFS)
+		log_event(arg, event);
+}
+
 static int open_for(struct store *store, enum store_purpose purpose, struct reterr *err)
 {
 	struct engine_options options;
@@ -469,6 +476,7 @@ static int open_for(struct store *store, enum store_purpose purpose, struct rete
 	r = store_lock(store, !options.read_only, err);
 	if (r != 0 || purpose == STORE_FOR_LOCK)
 		return r;
+	const bool awaits_upload = purpose == STORE_FOR_UPLOAD;
 	r = store_load_settings(store, err);
 	if (r == 0 && purpose == STORE_FOR_WRITE &&
 	    effective_durability(store->settings, &store->settings->saved.values, false) ==
@@ -476,6 +484,8 @@ static int open_for(struct store *store, enum store_purpose purpose, struct rete
 		purpose = STORE_FOR_UPLOAD;
 	if (r == 0)
 		r = store_plan(purpose, store->opened.role, &options, &use, err);
+	if (awaits_upload)
+		options.report = log_unless_fenced;
 	return r != 0 ? r : store_open_with_cloud(store, use, &options, err);
 }
 

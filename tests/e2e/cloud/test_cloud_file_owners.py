@@ -272,3 +272,17 @@ def test_a_clone_of_the_disk_gives_way_to_the_store():
 
 def test_a_snapshot_of_the_disk_gives_way_to_the_store():
     check_clone_gives_way(snapshot_of_btrfs)
+
+
+@pytest.mark.parametrize("mounted", [True, False], ids=["mounted", "unmounted"])
+def test_a_flush_of_nothing_new_reports_a_take_over_once(mounted):
+    with clouded() as store, store.mount() as mnt:
+        fill(mnt)
+        flush(mnt)
+        if not mounted:
+            mnt.umount()
+        with cloned(store) as other, other.mount("take_over") as there:
+            flush(there)
+            for _ in range(2):  # the second finds the fence in the journal
+                said = protofs("flush", mnt if mounted else store, ok=1).err
+                check_eq(said.count("another owner writes to this bucket"), 1, said)
