@@ -141,14 +141,14 @@ static void greet(const struct serve *serve, struct engine *engine)
 			    serve->store, mnt, mnt);
 }
 
-/* Called twice: for the terminal, and for an operator who later searches the log. */
+/* Called twice: for the terminal, and for an operator who later searches the log. -q keeps it. */
 static void log_hidden(const struct serve *serve)
 {
 	if (serve->hides)
-		log_warning("'%s' is not empty, and this mount hides its contents: %s. They were "
-			    "probably written while the store was not mounted. Run `protofs "
-			    "umount`, move them away, and mount again",
-			    serve->mountpoint, serve->hidden);
+		log_error("'%s' is not empty, and this mount hides its contents: %s. They were "
+			  "probably written while the store was not mounted. Run `protofs "
+			  "umount`, move them away, and mount again",
+			  serve->mountpoint, serve->hidden);
 }
 
 /* Switches from the terminal to the log. */

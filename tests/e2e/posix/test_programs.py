@@ -116,7 +116,7 @@ def test_a_mount_says_what_it_hides():
         protofs("umount", mnt)
         for name in ("d", "b", "a\n", "c"):
             write(f"{mnt}/{name}", b"written while nothing was mounted")
-        said = protofs("mount", store, mnt, "--log", log).err
+        said = protofs("mount", store, mnt, "--log", log, "-q").err
         for text in (said, read_text(log)):
             check_in("hides its contents: 4 files ('a?', 'b', 'c', ...)", text, "the warning")
         protofs("umount", mnt)
