@@ -92,7 +92,8 @@ static void print_text(const struct collect_options *options, const struct colle
 			"snapshots %s of atoms stay until the snapshots that hold them are deleted\n",
 			text_size(result->snapshot_bytes, a));
 	if (result->names > 0)
-		(void)printf("names     %" PRIu64 " in atoms/in, whose atoms count as reachable\n",
+		(void)printf("names     %" PRIu64
+			     " in .protofs/atoms/in, whose atoms count as reachable\n",
 			     result->names);
 	if (result->dangling_names > 0)
 		(void)printf(
@@ -143,7 +144,7 @@ const struct command command_gc = {
 	.doc = "Free the space of deleted and overwritten files now.\v"
 	       "--atoms follows UUID/OFFSET and {transaction_id, offset} in JSON, MessagePack and "
 	       "text, from every root that `protofs prune` has kept and, in a portable filesystem, "
-	       "from every name in atoms/in. Do not use it if pointers are also stored in other "
+	       "from every name in .protofs/atoms/in. Do not use it if pointers are also stored in other "
 	       "formats, in files or in other systems: their atoms would be lost. After --compact, every live pointer is still valid, but versions up to 0.6.0 refuse the filesystem.",
 	.examples = {"gc /srv/data", "gc /srv/data --atoms --compact --dry-run"},
 	.options = gc_options,
