@@ -69,7 +69,7 @@ static pid_t daemon_of(const char *store)
 	return kill(lock_owner.pid, 0) == 0 || errno == EPERM ? lock_owner.pid : 0;
 }
 
-/* Explains why the daemon PID still holds the store. True if another mount is the cause. */
+/* Explains why the daemon PID (0: invisible) still holds the store. True if another mount is the cause. */
 static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr *ret)
 {
 	struct mountinfo other;
@@ -99,13 +99,28 @@ static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr
 	return user > 0;
 }
 
-static void warn_waiting(const struct mountinfo *mount, pid_t pid)
+static void warn_waiting(const struct mountinfo *mount)
 {
 	struct reterr why;
-	bool held_up = explain_held(mount, pid, &why);
+	bool held_up = explain_held(mount, lock_owner_holder(mount->source), &why);
 
 	log_warning("unmounted; waiting until the daemon has closed '%s'%s%s", mount->source,
 		    held_up ? ": " : "", held_up ? why.text : "");
+}
+
+static int report_held(const struct mountinfo *mount, uint64_t waited_ms)
+{
+	const pid_t holder = lock_owner_holder(mount->source);
+	char who[48] = "a process in another PID namespace";
+	struct reterr why;
+
+	if (holder > 0)
+		(void)snprintf(who, sizeof(who), "process %d", (int)holder);
+	(void)explain_held(mount, holder, &why);
+	log_error("'%s' is unmounted, but its store is not closed after %" PRIu64
+		  " s: %s holds its lock; %s",
+		  mount->source, waited_ms / 1000, who, why.text);
+	return EXIT_CODE_FAILED;
 }
 
 static int report_closed(const struct umount *umount, const char *store,
@@ -180,7 +195,6 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 	uint64_t start_ms = clock_now_ms();
 	uint64_t pause_ms = POLL_MIN_MS;
 	struct lock_owner lock_owner;
-	struct reterr why;
 	bool warned = false;
 
 	for (;;) {
@@ -189,15 +203,10 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 			return EXIT_CODE_DONE;
 		if (!lock_owner.held || (daemon && lock_owner.pid != daemon))
 			break; /* closed, or already locked by another process */
-		if (waited_ms >= umount->wait_ms) {
-			(void)explain_held(mount, lock_owner.pid, &why);
-			log_error("'%s' is unmounted, but its store is not closed after %" PRIu64
-				  " s: process %d holds its lock; %s",
-				  store, waited_ms / 1000, (int)lock_owner.pid, why.text);
-			return EXIT_CODE_FAILED;
-		}
+		if (waited_ms >= umount->wait_ms)
+			return report_held(mount, waited_ms);
 		if (waited_ms >= WAIT_SILENT_MS && !warned) {
-			warn_waiting(mount, lock_owner.pid);
+			warn_waiting(mount);
 			warned = true;
 		}
 		clock_sleep_ms(pause_ms);

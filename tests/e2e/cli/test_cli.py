@@ -12,9 +12,10 @@ import msgpack
 import pytest
 
 from backup_lib import forget_checksums
-from lib import (JSON, MIB, MSGPACK, PATIENCE, PROTOFS, STRACE, Pointer, Store, append, check, check_eq, check_errno, check_in,
-                 close_dead, daemon_pid, exe_of, flip, frame, has_ended, is_mounted, let_time_pass, need, new_uuid, protofs,
-                 publish, put, random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
+from lib import (JSON, MIB, MSGPACK, OWN_PID_NAMESPACE, PATIENCE, PROTOFS, STRACE, Pointer, Store, append, check, check_eq,
+                 check_errno, check_in, close_dead, daemon_pid, exe_of, flip, frame, has_ended, is_mounted, let_time_pass, need,
+                 new_uuid, protofs, publish, put, random_bytes, read, read_text, refused, run, shell, temporary_dir, wait_for,
+                 write)
 
 VERBS = ("create", "init", "mount", "umount", "put", "cat", "ls", "root", "status", "stats", "fsck", "scrub", "backup", "restore",
          "destroy", "probe", "clone", "history", "key", "cluster", "run", "nfs", "prune", "gc", "bench", "flush", "warm", "cache",
@@ -887,6 +888,17 @@ def test_umount_names_who_else_has_the_mount():
             finally:
                 other.kill()
         check_eq(protofs("cat", store, str(pointer)).out, "x", "what was put")
+
+
+@pytest.mark.root("for a PID namespace and a bind mount")
+def test_umount_names_a_daemon_by_its_pid_in_the_callers_namespace():
+    with Store() as store, store.mount(wrapper=OWN_PID_NAMESPACE) as mnt:
+        second = f"{store.base}/second"
+        os.mkdir(second)
+        run(["mount", "--bind", mnt, second])
+        done = refused("umount", second, "-w", "100ms", says=["not closed"])
+        holder = done.err.partition(": process ")[2].split()[0]
+        check_eq(exe_of(int(holder)), os.path.realpath(PROTOFS), "the process that umount names")
 
 
 # ---- The rest ------------------------------------------------------------------------------------
