@@ -7,8 +7,11 @@
 #include "admin/history/timeline.h"
 #include "admin/target/mount.h"
 #include "admin/target/snapshots.h"
+#include "base/clock.h"
 #include "codec/time_spec.h"
 #include "process/views.h"
+
+enum { REFUSAL_RECENT_S = 600 };
 
 static bool has_records(const struct subject *subject)
 {
@@ -27,6 +30,7 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 	if (views_read_stats(target_mount_of(subject->target)->top, &status) < 0)
 		return;
 	const uint64_t deleted_s = json_get_uint(status, "undo_deleted_seconds");
+	const uint64_t refused_s = json_get_uint(status, "rescues_refused_seconds");
 	const char *rescues = json_get_text(status, "rescues");
 	if (deleted_s > 0)
 		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
@@ -36,6 +40,11 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
 			       "; snapshots before deletions are %s, as `protofs status` explains",
 			       rescues);
+	else if (refused_s > 0 && refused_s + REFUSAL_RECENT_S > clock_wall_ns() / 1000000000)
+		(void)snprintf(
+			ret, TIMELINE_ADVICE_SIZE,
+			"; a program has recently destroyed so many versions under a second old that not all were saved, last at %s",
+			time_spec_format(refused_s * 1000000000, 0, time));
 }
 
 /* Returns NULL unless the user may have meant other files. */

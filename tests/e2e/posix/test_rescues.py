@@ -69,6 +69,7 @@ def test_one_program_cannot_use_up_the_allowance_of_another():
     with Store("--recommended") as store, store.mount() as mnt:
         use_temporary_files(mnt, 10 * ALLOWANCE)
         assert stats(mnt / ".protofs")["rescues_refused_seconds"] > 0
+        assert "under a second old" in protofs("revert", mnt / "never", ok=1).err
         write(mnt / "file", b"work")
         run(["rm", mnt / "file"])
         assert versions(mnt, "file") == {b"work"}
