@@ -60,13 +60,15 @@ static error_t parse_umount(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
-/* The pid of the store's daemon; 0 if it is unknown or has exited. */
+/* The pid of the store's daemon, as its lock file has it; 0 if it is unknown or has exited. */
 static pid_t daemon_of(const char *store)
 {
 	struct lock_owner lock_owner;
 	if (lock_owner_find(store, &lock_owner) < 0 || !lock_owner.held || lock_owner.pid <= 0)
 		return 0;
-	return kill(lock_owner.pid, 0) == 0 || errno == EPERM ? lock_owner.pid : 0;
+	const bool lives = kill(lock_owner.pid, 0) == 0 || errno == EPERM ||
+			   lock_owner_holder(store) > 0;
+	return lives ? lock_owner.pid : 0;
 }
 
 /* Explains why the daemon PID (0: invisible) still holds the store. True if another mount is the cause. */
