@@ -417,7 +417,7 @@ It fails if some of the data cannot be evicted yet, or if more than half stays b
 At a terminal, prints the health, the upload backlog, what takes the space, the bucket and its traffic, how far back one can go, and the
 daemon's version. The line _local_ is what *du* finds in the store; its overhead is the reserve for a full disk, preallocation and checksums.
 A pipe, or *--all*, also gets the lines of _.protofs/.ctl/status_: roots, commits, members and what is not yet durable. With *--check*, the exit
-status is 1 unless the health is *ok*.
+status is 1 unless the health is *ok*. If the daemon does not answer within 20 s, the command fails.
 
 Without _WHERE_, it lists your filesystems with their backlogs: those that you have mounted, those in the state directory, and those
 from *create*. A further line gives the reasons of a health that is not *ok*. *--json* then prints an object per line, with _store_, _mountpoint_ and _status_.
