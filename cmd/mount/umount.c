@@ -131,7 +131,8 @@ static int report_closed(const struct umount *umount, const char *store,
 	const char *cause = daemon->backlog.cause, *label = *cause ? ". The cause: " : "";
 
 	if (daemon->dropped_names > 0)
-		log_warning("the unmount has dropped the names in atoms/in (%" PRIu64 "), because "
+		log_warning("the unmount has dropped the names in .protofs/atoms/in (%" PRIu64
+			    "), because "
 			    "the filesystem is not portable. Their atoms remain. To keep future "
 			    "names, run `protofs config set '%s' portable=yes`",
 			    daemon->dropped_names, store);
@@ -239,7 +240,7 @@ static void warn_of_names(const char *mountpoint)
 
 	if (count == 0)
 		return;
-	log_warning("in %d seconds, the unmount drops the names in atoms/in (%" PRIu64
+	log_warning("in %d seconds, the unmount drops the names in .protofs/atoms/in (%" PRIu64
 		    "). To keep them, "
 		    "press Ctrl-C, and run `protofs config set '%s' portable=yes`",
 		    NAMES_GRACE_MS / 1000, count, mountpoint);

@@ -297,7 +297,7 @@ def test_umount_at_a_terminal_warns_before_it_drops_names():
         # The open file keeps the mount, however late the signal comes.
         with open(master) as screen, open(mnt / "file", "w"), subprocess.Popen([PROTOFS, "umount", mnt], stderr=terminal) as umount:
             os.close(terminal)
-            assert "drops the names in atoms/in (1)" in screen.readline()
+            assert "drops the names in .protofs/atoms/in (1)" in screen.readline()
             umount.terminate()
 
 
@@ -314,7 +314,7 @@ def test_names_that_are_not_stored_draw_warnings():
         run(["cp", "-aT", mnt, f"{store.base}/copy"])
         assert "but not the names in .protofs/atoms/in" in protofs("fsck", f"{store.base}/copy").err
         said = protofs("umount", mnt, "--lazy").err
-        assert "dropped the names in atoms/in (2)" in said and advice in said and "bucket" not in said
+        assert "dropped the names in .protofs/atoms/in (2)" in said and advice in said and "bucket" not in said
         mnt.daemon.wait()
         mnt.ended()
 

@@ -12,6 +12,8 @@ from lib import CHECKOUT, PROTOFS, Store, protofs
 TOP = Path(CHECKOUT)
 VIEWS = r"(?:\.ctl|space|wal|roots|snap)"
 ONLY_AFTER_INIT = re.compile(rf"(?:MNT2?|MOUNTPOINT|mnt|/srv/data)/{VIEWS}\b|(?<![\w./])\.ctl/\w")
+# Lists of damage quote a record as 'atoms/in/NAME' in every layout. Commands accept that as its name.
+NOT_WITH_FILES = re.compile(r"(?<![\w./'])atoms/(?:in|by-name)\b")
 
 
 def messages(path):
@@ -24,6 +26,7 @@ def messages(path):
 def test_no_message_or_guide_expects_a_view_at_the_top():
     modules = [path.parent for path in TOP.glob("*/CMakeLists.txt") if path.parent.name not in ("tests", "bench")]
     texts = [text for module in modules for path in module.rglob("*.[ch]") for text in messages(path)]
+    assert [text for text in texts if NOT_WITH_FILES.search(text)] == []
     for page in [TOP / "README.md", *TOP.glob("docs/guide/*.md"), *TOP.glob("docs/operations/*.md"), *TOP.glob("packaging/prometheus/*")]:
         texts += page.read_text(encoding="utf-8").splitlines()
     assert [text for text in texts if ONLY_AFTER_INIT.search(text)] == []
