@@ -26,8 +26,8 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/hash.h"
-#include "base/model/segment_ranges.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "engine/engine.h"
 

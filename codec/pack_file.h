@@ -19,7 +19,7 @@
 #ifndef PROTOFS_CODEC_PACK_FILE_H
 #define PROTOFS_CODEC_PACK_FILE_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "engine/engine.h"
 
 enum {

@@ -11,7 +11,7 @@
 #include "base/hash.h"
 #include "base/model/format_feature.h"
 #include "base/model/layout.h"
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "base/text/json_writer.h"
 #include "codec/point_details.h"

@@ -18,7 +18,7 @@
 #ifndef PROTOFS_ENGINE_DAMAGE_H
 #define PROTOFS_ENGINE_DAMAGE_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "engine/engine.h"
 
 /* A flag of engine_read, for copies of a segment: lost bytes read as zeros, as in engine_sums. */

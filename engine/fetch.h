@@ -9,7 +9,7 @@
 #define PROTOFS_ENGINE_FETCH_H
 
 #include "base/hash.h"
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "base/slice.h"
 #include "engine/engine.h"
 

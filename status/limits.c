@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "engine/age.h"
 #include "status/status.h"
 

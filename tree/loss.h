@@ -2,7 +2,7 @@
 #ifndef PROTOFS_TREE_LOSS_H
 #define PROTOFS_TREE_LOSS_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "tree/tree.h"
 
 /*

@@ -2,7 +2,7 @@
 #ifndef PROTOFS_TREE_OWNERS_H
 #define PROTOFS_TREE_OWNERS_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "tree/tree.h"
 
 enum tree_owner_kind {

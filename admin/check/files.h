@@ -6,7 +6,7 @@
 #ifndef PROTOFS_ADMIN_CHECK_FILES_H
 #define PROTOFS_ADMIN_CHECK_FILES_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "store/store.h"
 
 enum fsck_files {

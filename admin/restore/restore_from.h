@@ -15,8 +15,8 @@
 #include "base/attr.h"
 #include "base/model/layout.h"
 #include "base/model/lineage.h"
-#include "base/model/segment_ranges.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 #include "base/uuid.h"
 #include "codec/point_details.h"
 

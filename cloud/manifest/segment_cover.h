@@ -30,7 +30,7 @@ MUST_CHECK int segment_cover_end(struct segment_cover *cover);
 MUST_CHECK int segment_cover_list(struct segment_cover *cover, const struct manifest_segment *said,
 				  unsigned looks);
 
-/* Explains the error R of a function of base/model/segment_ranges.h, and returns it. */
+/* Explains the error R of a function of base/segment_ranges.h, and returns it. */
 int segment_cover_refuse_ranges(int r, struct reterr *err);
 
 #endif

@@ -10,7 +10,7 @@
 #ifndef PROTOFS_ENGINE_META_DAMAGE_FILE_H
 #define PROTOFS_ENGINE_META_DAMAGE_FILE_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "engine/disk.h"
 #include "engine/meta/superblock.h"
 

@@ -27,7 +27,7 @@
 
 #include <stdbool.h>
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/part/checksums.h"

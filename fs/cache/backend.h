@@ -2,7 +2,7 @@
 #ifndef PROTOFS_FS_CACHE_BACKEND_H
 #define PROTOFS_FS_CACHE_BACKEND_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "engine/engine.h"
 
 /* Some chunks of the block at POSITION, a bit for each. */

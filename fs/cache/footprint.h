@@ -3,7 +3,7 @@
 #define PROTOFS_FS_CACHE_FOOTPRINT_H
 
 #include "base/hash_table.h"
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 #include "engine/locate.h"
 #include "tree/tree.h"
 

@@ -17,8 +17,8 @@
 
 #include "base/attr.h"
 #include "base/hash.h"
-#include "base/model/segment_ranges.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 #include "base/uuid.h"
 
 enum { SOURCE_ROOT_PAYLOAD_MAX = 512 };

@@ -11,8 +11,8 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_AUDIT_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_AUDIT_H
 
-#include "base/model/segment_ranges.h"
 #include "base/reterr.h"
+#include "base/segment_ranges.h"
 
 struct block_entry;
 struct block_object;

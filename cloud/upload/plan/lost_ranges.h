@@ -8,7 +8,7 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_LOST_RANGES_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_LOST_RANGES_H
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 
 struct upload_plan;
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 
 enum { SEGMENTS = 3, LENGTH = 40 };
 

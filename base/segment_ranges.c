@@ -1,4 +1,4 @@
-#include "base/model/segment_ranges.h"
+#include "base/segment_ranges.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -2,8 +2,8 @@
  * A set of byte ranges of segments, such as those that are corrupt or lost. A zeroed struct is an
  * empty set. The ranges are sorted by UUID and offset; none is empty, and none touches another.
  */
-#ifndef PROTOFS_BASE_MODEL_SEGMENT_RANGES_H
-#define PROTOFS_BASE_MODEL_SEGMENT_RANGES_H
+#ifndef PROTOFS_BASE_SEGMENT_RANGES_H
+#define PROTOFS_BASE_SEGMENT_RANGES_H
 
 #include <stdbool.h>
 #include <stddef.h>
