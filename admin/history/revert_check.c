@@ -11,10 +11,13 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "admin/history/revert_internal.h"
+#include "base/clock.h"
 #include "base/fd.h"
+#include "fs/core/files/xattr.h"
 #include "process/log.h"
 
 enum { LISTED_MAX = 20 };
@@ -88,6 +91,21 @@ static const char *present_path(const struct revert *revert, const char *path,
 
 enum use { USE_NONE, USE_READ, USE_WRITE, USE_UNKNOWN };
 
+/* The writers of a record have an inode of their own. The daemon learns of a close a moment later. */
+static enum use use_of_record(const struct revert *revert, const char *path)
+{
+	enum { POLLS_MAX = 100, POLL_MS = 10 };
+	char whole[PATH_MAX], value = 0;
+
+	(void)present_path(revert, path, whole);
+	for (int polls = 0; polls < POLLS_MAX; polls++) {
+		if (lgetxattr(whole, XATTR_APPENDED, &value, 1) < 0 || value != '1')
+			return USE_NONE;
+		clock_sleep_ms(POLL_MS);
+	}
+	return USE_WRITE;
+}
+
 static enum use use_of(const struct revert *revert, const char *path)
 {
 	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
@@ -110,9 +128,10 @@ static void check_use(struct check *check, const struct inventory_entry *file, b
 {
 	struct revert *revert = check->revert;
 
-	if (!S_ISREG(file->attr.mode) || inventory_is_record(file->path))
+	if (!S_ISREG(file->attr.mode))
 		return;
-	const enum use use = use_of(revert, file->path);
+	const enum use use = inventory_is_record(file->path) ? use_of_record(revert, file->path)
+							     : use_of(revert, file->path);
 	if (use == USE_UNKNOWN)
 		remark(&check->unknown_users, file->path);
 	if (use != USE_WRITE && !(use == USE_READ && rewrites)) {

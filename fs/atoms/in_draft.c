@@ -131,6 +131,18 @@ struct staging_file *in_draft_any(const struct fs *fs, bool (*match)(const struc
 	return draft ? draft->file : NULL;
 }
 
+bool in_draft_has_appender(const struct fs *fs, uint64_t name_hash)
+{
+	struct atoms_in *in = in_of(fs);
+
+	mutex_lock(&in->drafts_lock);
+	const struct in_draft *draft = LIST_FIRST(&in->drafts);
+	while (draft && !(draft->file->is_log && in_name_hash(draft->name) == name_hash))
+		draft = LIST_NEXT(draft, link);
+	mutex_unlock(&in->drafts_lock);
+	return draft || staging_has_log(in->staging, in_name_hash, name_hash);
+}
+
 /* Ends staging_file_hold(). FILE may be NULL. */
 static void let_go(const struct fs *fs, struct staging_file *file)
 {

@@ -154,6 +154,8 @@ void in_draft_supersede(const struct fs *fs, const char *name, const struct stag
 void in_draft_closed(const struct fs *fs, struct staging_file *file);
 /* As staging_any_file(). */
 struct staging_file *in_draft_any(const struct fs *fs, bool (*match)(const struct staging_file *));
+/* Whether a program has the record with that name open for appending. */
+bool in_draft_has_appender(const struct fs *fs, uint64_t name_hash);
 void in_draft_free_all(struct atoms_in *in); /* the node table frees their files */
 
 /* ---- Unchanged contents (in_reuse.c) -------------------------------------------------------- */

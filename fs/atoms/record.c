@@ -12,6 +12,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mount.h>
 
 #include "base/hash.h"
@@ -229,6 +230,10 @@ static int record_getxattr(struct fs_request *request, const char *name, struct 
 	const uint64_t offset = record_of(request->node)->atom.pointer.offset;
 	struct engine_segment *segment = segment_of(request);
 
+	if (strcmp(name, XATTR_APPENDED) == 0)
+		return buf_printf(
+			ret, "%d",
+			in_draft_has_appender(request->fs, record_of(request->node)->name_hash));
 	return segment ? xattr_atom(request, segment, offset, name, ret) : -ENODATA;
 }
 

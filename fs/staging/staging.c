@@ -259,6 +259,16 @@ struct staging_file *staging_any_file(struct staging *dir,
 	return file;
 }
 
+bool staging_has_log(struct staging *dir, uint64_t (*hash_name)(const char *name), uint64_t hash)
+{
+	mutex_lock(&dir->lock);
+	const struct staging_name *name = dir->first;
+	while (name && !(name->file && name->file->is_log && hash_name(name->text) == hash))
+		name = name->next;
+	mutex_unlock(&dir->lock);
+	return name != NULL;
+}
+
 /* ---- The directory -------------------------------------------------------------------------- */
 
 /* The staging directory that REQUEST refers to. */

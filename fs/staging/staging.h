@@ -218,6 +218,9 @@ MUST_CHECK bool staging_drop_oldest(struct staging *dir, char ret[static STAGING
 struct staging_file *staging_any_file(struct staging *dir,
 				      bool (*match)(const struct staging_file *file));
 
+/* Whether a file whose name has that HASH is open for appending. Visits all names. */
+bool staging_has_log(struct staging *dir, uint64_t (*hash_name)(const char *name), uint64_t hash);
+
 /* Removes NAME if it still leads to NODE. */
 void staging_drop(struct staging *dir, const char *name, const struct node *node);
 

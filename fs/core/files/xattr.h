@@ -13,6 +13,7 @@
  *   user.protofs.store    the top directory: the UUID of the store
  *
  *   user.protofs.files.FROM-TO  segments: which ordinary files have bytes there (not listed)
+ *   user.protofs.appended       records: 1 if a program has the name open for appending, else 0 (not listed)
  *   user.protofs.contents       ordinary files, also in snapshots: see tree/equality.h (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
  *   user.protofs.layout         the top directory: see base/model/layout.h (not listed)
@@ -27,6 +28,8 @@
 #define PROTOFS_FS_CORE_FILES_XATTR_H
 
 #include "fs/core/view.h"
+
+#define XATTR_APPENDED "user.protofs.appended"
 
 struct engine_root;
 

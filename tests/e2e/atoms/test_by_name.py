@@ -244,7 +244,7 @@ def test_an_open_appender_does_not_undo_a_replacement(mnt, exists):
 
 REPLACEMENTS = {
     "put": """echo '{"id":"log"}' | "$PROTOFS" put --lines --key id "$MNT" """,
-    "revert": '"$PROTOFS" revert log.json --snapshot before',
+    "revert": '"$PROTOFS" revert log.json --snapshot before --force',
     "rename": "cp want.json new.json; mv new.json log.json",
     "rename in atoms/in": "cd ../in; cat want.json >new.json; mv new.json log.json",
     "ln": 'cd ../in; ln -sf "$(readlink want.json)" log.json',

@@ -419,6 +419,16 @@ def test_writers_are_named_before_anything_changes(mnt, use):
         writer.stdin.write(b"\n")
 
 
+@pytest.mark.parametrize("mistake", ["echo 2 >", "rm"])
+def test_the_appender_of_a_record_is_named(mnt, mistake):
+    shell(f"echo 1 >{RECORDS}/log; mkdir .protofs/snap/s; {mistake} {RECORDS}/log", cwd=mnt)
+    with open(mnt / f"{RECORDS}/log", "ab", buffering=0) as appender:
+        appender.write(b"more")
+        os.fsync(appender.fileno())
+        refused("revert", mnt / RECORDS, "-s", "s", says=["open for writing"])
+    assert revert(mnt, RECORDS, "-s", "s") == [f"M {RECORDS}/log"]
+
+
 def test_a_writer_that_starts_during_the_copy_is_found(mnt, tmp_path):
     need("strace")
     shell("echo 1 >f; mkdir .protofs/snap/s; echo 2 >f", cwd=mnt)
