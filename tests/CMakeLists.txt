@@ -71,7 +71,7 @@ function(protofs_test name)
 endfunction()
 
 # --- tests/lib ---
-file(GLOB sources CONFIGURE_DEPENDS lib/*.c)
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS lib/*.c)
 if(sources)
 	add_library(protofs_testlib STATIC ${sources})
 	target_include_directories(protofs_testlib PUBLIC "${tests_root}")

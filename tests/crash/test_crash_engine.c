@@ -1,6 +1,6 @@
 /*
  * Cuts the power after each operation of a random workload, and compares the recovered store with what was acknowledged
- * (tests/lib/engine_model.h).
+ * (tests/lib/model/engine_model.h).
  *
  *	test_crash_engine                    seeds from 1 on, for PROTOFS_CRASH_SECONDS (15)
  *	test_crash_engine SEED               one seed, every operation
@@ -13,8 +13,8 @@
 #include <time.h>
 
 #include "base/invariant.h"
-#include "tests/lib/engine_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/engine_model.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { STEPS = 40, CRASHES = 3, SECONDS_DEFAULT = 15 };
 

@@ -14,9 +14,9 @@
 #include <time.h>
 
 #include "base/invariant.h"
-#include "tests/lib/engine_model.h"
+#include "tests/lib/model/engine_model.h"
 #include "tests/lib/seeds.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { STEPS = 40, STRIDE = 3, SECONDS_LONG = 120 };
 

@@ -24,7 +24,7 @@
 #include "store/adapters/segments.h"
 #include "tests/lib/fixed_random.h"
 #include "tests/lib/hostile_store.h"
-#include "tests/lib/remote_model.h"
+#include "tests/lib/model/remote_model.h"
 #include "tests/lib/store_image.h"
 #include "tests/lib/temp_dir.h"
 

@@ -14,7 +14,7 @@
 #include "engine/damage.h"
 #include "engine/engine.h"
 #include "tests/lib/fixed_random.h"
-#include "tests/lib/remote_model.h"
+#include "tests/lib/model/remote_model.h"
 #include "tests/lib/store_image.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

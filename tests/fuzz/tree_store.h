@@ -7,7 +7,7 @@
 
 #include "base/invariant.h"
 #include "engine/engine.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tree/check/check.h"
 #include "tree/lsm/log_header.h"
 

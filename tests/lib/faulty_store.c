@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/lib/sim_alloc.h"
+#include "tests/lib/sim/sim_alloc.h"
 
 enum { LATE_MAX = 64 };
 

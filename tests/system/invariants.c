@@ -1,5 +1,5 @@
 /* Mounts each copy, and compares it with the model. */
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/system/world.h"
 
 /* What a store without files may keep: log headers, a run, and the atoms of the roots. */

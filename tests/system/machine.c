@@ -3,7 +3,7 @@
 
 #include "cluster/cluster.h"
 #include "store/adapters/segments.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/system/world.h"
 
 enum { UPLOAD_INTERVAL_MS = 300, BUCKET_KEEP_MS = 1000, DATA_SEGMENT_BYTES = 256 << 10 };

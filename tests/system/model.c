@@ -6,7 +6,7 @@
 
 #include "base/invariant.h"
 #include "engine/engine.h"
-#include "tests/lib/sim_alloc.h"
+#include "tests/lib/sim/sim_alloc.h"
 #include "tests/system/scheduler.h"
 
 enum { HISTORY_MAX = 4096 };

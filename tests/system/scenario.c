@@ -1,5 +1,5 @@
 /* One run: random faults, then calm. All copies must catch up, and then release deleted data. */
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/system/world.h"
 
 enum { STEPS = 30, STEP_REQUESTS = 120, STEP_MS = 1000, SETTLE_MS = 180000, CALM_BUCKET_MS = 4 };

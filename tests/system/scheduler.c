@@ -12,7 +12,7 @@
 
 #include "base/invariant.h"
 #include "tests/lib/fixed_random.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 
 enum { THREADS_MAX = 256, STACK_SIZE = 1 << 20, START_MS = 1000000 };
 enum thread_state { THREAD_FREE, THREAD_READY, THREAD_WAITING, THREAD_ENDED };

@@ -1,6 +1,6 @@
 /*
  * Restarts a store repeatedly on a failing disk. In each run, up to three kinds of calls fail with EIO or ENOSPC, once
- * or from the Nth call on. Between runs the disk recovers, sometimes after a power failure. tests/lib/engine_model.h
+ * or from the Nth call on. Between runs the disk recovers, sometimes after a power failure. tests/lib/model/engine_model.h
  * has the invariants; tests/crash/test_crash_faults.c tries single faults exhaustively.
  *
  *	disks SEED COUNT SECONDS     COUNT trials from SEED on, or for so many seconds, whichever is longer
@@ -14,9 +14,9 @@
 #include <time.h>
 
 #include "base/invariant.h"
-#include "tests/lib/engine_model.h"
-#include "tests/lib/sim_disk.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/model/engine_model.h"
+#include "tests/lib/sim/sim_disk.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 
 enum { LIVES_MAX = 4, FAULTS_MAX = 3, STEPS_MAX = 60, NTH_MAX = 400 };
 

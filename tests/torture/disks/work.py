@@ -1,7 +1,7 @@
 """
 A recorded workload for a mount whose disk fails. Acknowledged data must survive.
 
-The rules are those of tests/lib/engine_model.h, seen through the mount.
+The rules are those of tests/lib/model/engine_model.h, seen through the mount.
 """
 import contextlib
 import errno

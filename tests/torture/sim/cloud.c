@@ -16,9 +16,9 @@
 #include "cloud/upload/plan/plan.h"
 #include "store/adapters/segments.h"
 #include "store/remote/local_loss.h"
-#include "tests/lib/engine_model_internal.h"
-#include "tests/lib/sim_alloc.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/engine_model_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { INTERVAL_MS = 5000, STEPS_MAX = 120, ROUNDS_MAX = 200, ROUND_STEPS_MAX = 20000 };
 

@@ -12,7 +12,7 @@
 #ifndef PROTOFS_TESTS_TORTURE_SIM_CLOUD_H
 #define PROTOFS_TESTS_TORTURE_SIM_CLOUD_H
 
-#include "tests/lib/engine_model.h"
+#include "tests/lib/model/engine_model.h"
 
 struct sim_cloud;
 

@@ -15,7 +15,7 @@
 #include <time.h>
 
 #include "base/attr.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 #include "tests/torture/sim/sim.h"
 
 enum { RUNS_DEFAULT = 60, STATES_DEFAULT = 64, SAMPLED = 6, CUTS = 48 };

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 #include "tests/torture/sim/cloud.h"
 #include "tests/torture/sim/sim.h"
 

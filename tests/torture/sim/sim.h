@@ -12,8 +12,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "tests/lib/engine_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/engine_model.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { SIM_STEPS_MAX = 40, SIM_PROBLEM_SIZE = 1200 };
 

@@ -10,7 +10,7 @@
 #include "cluster/peers/peers.h"
 #include "cluster/run.h"
 #include "cluster/runtime/wake.h"
-#include "tests/lib/sink_model.h"
+#include "tests/lib/model/sink_model.h"
 #include "tests/lib/temp_dir.h"
 #include "tests/lib/wait.h"
 #include "tests/unit/cluster/memory_net.h"

@@ -11,8 +11,8 @@
 #include "engine/download.h"
 #include "engine/resident.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { SIZE = 100, LENGTH = ENGINE_FRAME_HEADER_SIZE + SIZE };
 

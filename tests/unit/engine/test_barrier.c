@@ -11,7 +11,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
+#include "tests/lib/model/remote_model.h"
 #include "tests/lib/wait.h"
 
 enum { BLOCK = 64 << 10 };

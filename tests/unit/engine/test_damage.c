@@ -7,8 +7,8 @@
 #include "engine/core.h"
 #include "engine/disk/overlay.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 
 /* Each atom is a commit. The damage hits the header of atom VICTIM, and the second chunk. */
 enum { ATOM = 30000, ATOMS = 8, LENGTH = ATOMS * ATOM, VICTIM = 3, CHUNK = ENGINE_PAGE_SIZE };

@@ -19,7 +19,7 @@
 #include "engine/part/format.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 enum { BLOCK = 64 << 10, SIZE = 4096, CRASHES = THOROUGH ? 10 : 1, TIMEOUT_S = 30 };

@@ -10,7 +10,7 @@
 #include "engine/meta/catalogue.h"
 #include "engine/part/sealed.h"
 #include "tests/lib/bad_sector.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { BLOCK = 64 << 10, SIZE = 4096 };
 

@@ -15,8 +15,8 @@
 #include "engine/retention.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/fault_alloc.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
 

@@ -7,8 +7,8 @@
 #include "engine/damage.h"
 #include "engine/follow.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { BATCH = ROOT_BATCH_ROOTS, ROOTS = 2 * BATCH + 9 };
 

@@ -8,7 +8,7 @@
 #include "engine/engine.h"
 #include "engine/meta/superblock.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 static struct disk *disk;
 static struct disk_ops hooked;

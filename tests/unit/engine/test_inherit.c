@@ -20,8 +20,8 @@
 #include "engine/resident.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 enum { BLOCK = 64 << 10, ATOMS = 300, ATOM_MAX = 30000 };

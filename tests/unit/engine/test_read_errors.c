@@ -7,7 +7,7 @@
 #include "engine/part/list.h"
 #include "engine/part/sealed.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 /* The second header lies just before a chunk boundary, and the third after it. */
 enum { ATOMS = 8, PAYLOAD = ENGINE_PAGE_SIZE - 100 };

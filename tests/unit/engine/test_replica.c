@@ -12,7 +12,7 @@
 #include "engine/part/format.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
 

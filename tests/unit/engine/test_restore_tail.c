@@ -12,8 +12,8 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/fault_alloc.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 enum { BLOCK = 64 << 10, PART = 64 * BLOCK, FRAME = 8009, FRAMES = 5, WHOLE = FRAMES * FRAME };

@@ -11,7 +11,7 @@
 #include "engine/engine.h"
 #include "engine/rootlog/state.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/wait.h"
 
 enum {

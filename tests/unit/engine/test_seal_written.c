@@ -5,7 +5,7 @@
 
 #include "engine/core.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 enum { ATOMS = 100, ATOM_SIZE_MAX = 200000 };
 

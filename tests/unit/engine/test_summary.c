@@ -8,8 +8,8 @@
 #include "engine/engine.h"
 #include "engine/tier.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 enum {

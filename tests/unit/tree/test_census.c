@@ -8,7 +8,7 @@
 
 #include "engine/disk.h"
 #include "engine/resident.h"
-#include "tests/lib/remote_model.h"
+#include "tests/lib/model/remote_model.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 #include "tree/gc/references.h"

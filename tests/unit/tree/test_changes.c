@@ -9,8 +9,8 @@
 
 #include "base/le.h"
 #include "tests/lib/fault_alloc.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"

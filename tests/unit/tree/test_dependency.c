@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 
 #include "engine/engine.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/dependency.h"
 

@@ -5,7 +5,7 @@
 
 #include "engine/disk.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
+#include "tests/lib/model/remote_model.h"
 #include "tree/lsm/fetch.h"
 
 enum { SIZE = 512 << 10 }; /* too long for the engine's page cache */

@@ -15,7 +15,7 @@
 #include "base/hash.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"

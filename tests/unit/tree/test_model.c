@@ -17,7 +17,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "tests/lib/fake_clock.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tree/check/check.h"
 #include "tree/core.h"

@@ -8,7 +8,7 @@
 
 #include "engine/engine.h"
 #include "engine/part/class.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/hidden.h"
 #include "tree/owners.h"

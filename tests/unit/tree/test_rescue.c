@@ -7,7 +7,7 @@
 
 #include "engine/engine.h"
 #include "tests/lib/fake_clock.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"

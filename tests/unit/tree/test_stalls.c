@@ -11,7 +11,7 @@
 
 #include "engine/engine.h"
 #include "engine/meta/catalogue_format.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/core.h"

@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 
 #include "engine/engine.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"

@@ -9,7 +9,7 @@
 #include "base/clock.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tests/lib/wait.h"
 #include "tree/core.h"

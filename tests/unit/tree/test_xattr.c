@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "base/le.h"
 #include "engine/engine.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 

@@ -10,7 +10,7 @@
 #include "cloud/cloud.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/faulty_store.h"
-#include "tests/lib/source_model.h"
+#include "tests/lib/model/source_model.h"
 #include "tests/lib/wait.h"
 
 /* ---- A simulated link ---- */

@@ -20,7 +20,7 @@
 #include "cloud/upload/exec/exec.h"
 #include "cloud/upload/plan/plan.h"
 #include "tests/lib/faulty_store.h"
-#include "tests/lib/source_model.h"
+#include "tests/lib/model/source_model.h"
 
 enum { BLOCK = 65536, INTERVAL_MS = 5000, KEEP_MS = 120000, WATCHED_MAX = 16384 };
 

@@ -21,7 +21,7 @@
 #include "cluster/consensus/parts.h"
 #include "cluster/consensus/promise.h"
 #include "cluster/link.h"
-#include "tests/lib/sink_model.h"
+#include "tests/lib/model/sink_model.h"
 
 enum { SIM_MEMBERS_MAX = 5, SIM_CONNECTIONS_MAX = 64, SIM_TERMS_MAX = 1024 };
 

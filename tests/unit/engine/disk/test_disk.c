@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "engine/disk.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 #define KIB ((uint64_t)1 << 10)
 #define MIB ((uint64_t)1 << 20)

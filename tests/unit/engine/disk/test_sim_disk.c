@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "engine/disk.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 #define KIB ((uint64_t)1 << 10)
 

@@ -15,8 +15,8 @@
 #include "engine/part/format.h"
 #include "engine/part/list.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/store_image.h"
 #include "tests/lib/thorough.h"
 

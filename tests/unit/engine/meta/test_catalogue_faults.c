@@ -12,7 +12,7 @@
 #include "engine/meta/catalogue.h"
 #include "engine/meta/superblock.h"
 #include "tests/lib/fault_alloc.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 enum { NUMBERS = 8, SEEDS = THOROUGH ? 6 : 1 };

@@ -11,7 +11,7 @@
 #include "engine/meta/journal_format.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 static const struct uuid store = {{1, 2, 3}};
 static struct disk *disk;

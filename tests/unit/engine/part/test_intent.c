@@ -7,8 +7,8 @@
 #include "engine/core.h"
 #include "tests/lib/bad_sector.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
 

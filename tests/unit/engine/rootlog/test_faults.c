@@ -11,7 +11,7 @@
 #include "engine/rootlog/root_log.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/seeds.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 #define SEEDS (is_long_run() ? 10u : THOROUGH ? 2u : 1u)

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "engine/rootlog/root_log.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 enum { SEEDS = THOROUGH ? 8 : 2, LAST = 12, MORE = 5 };

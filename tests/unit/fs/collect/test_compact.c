@@ -12,8 +12,8 @@
 #include "engine/portable.h"
 #include "fs/collect/atoms.h"
 #include "fs/collect/naming.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/remote_model.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/hidden.h"
 

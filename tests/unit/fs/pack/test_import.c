@@ -5,7 +5,7 @@
 
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 

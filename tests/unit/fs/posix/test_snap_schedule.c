@@ -11,7 +11,7 @@
 #include "fs/posix/snap_handles.h"
 #include "fs/posix/snap_thinning.h"
 #include "tests/lib/fake_clock.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/snapshot/aging.h"

@@ -11,9 +11,9 @@
 #include "fs/space/space.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
+#include "tests/lib/model/remote_model.h"
 #include "tests/lib/old_change.h"
-#include "tests/lib/remote_model.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
 enum { MIB = 1 << 20 };

@@ -14,7 +14,7 @@
 #include "fs/core/core.h"
 #include "fs/space/space.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 static const char from[] = "new_root";
 

@@ -9,7 +9,7 @@
 #include "engine/engine.h"
 #include "store/adapters/segments.h"
 #include "tests/lib/engine_fixture.h"
-#include "tests/lib/sink_model.h"
+#include "tests/lib/model/sink_model.h"
 #include "tests/lib/thorough.h"
 
 enum { SIZE_MAX_BYTES = 64 << 20 };

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 
 #include "tests/lib/fault_alloc.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"

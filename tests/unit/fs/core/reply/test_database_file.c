@@ -10,7 +10,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "fs/core/reply/database_file.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 

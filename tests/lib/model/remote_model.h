@@ -4,8 +4,8 @@
  *
  * Thread-safe, but for copying and the faults while calls run.
  */
-#ifndef PROTOFS_TESTS_LIB_REMOTE_MODEL_H
-#define PROTOFS_TESTS_LIB_REMOTE_MODEL_H
+#ifndef PROTOFS_TESTS_LIB_MODEL_REMOTE_MODEL_H
+#define PROTOFS_TESTS_LIB_MODEL_REMOTE_MODEL_H
 
 #include <protofs/remote.h>
 #include <pthread.h>

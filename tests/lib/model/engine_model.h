@@ -14,8 +14,8 @@
  *
  * Single-threaded, but for the engine's own threads. Repeatable for one seed as far as those let it be.
  */
-#ifndef PROTOFS_TESTS_LIB_ENGINE_MODEL_H
-#define PROTOFS_TESTS_LIB_ENGINE_MODEL_H
+#ifndef PROTOFS_TESTS_LIB_MODEL_ENGINE_MODEL_H
+#define PROTOFS_TESTS_LIB_MODEL_ENGINE_MODEL_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,5 +1,5 @@
 /* An in-memory replica for cluster tests; see sink_model.h. */
-#include "tests/lib/sink_model.h"
+#include "tests/lib/model/sink_model.h"
 
 #include <errno.h>
 #include <inttypes.h>

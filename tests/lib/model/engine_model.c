@@ -1,5 +1,5 @@
 /* The engine model's record of accepted and acknowledged data; see engine_model.h. */
-#include "tests/lib/engine_model.h"
+#include "tests/lib/model/engine_model.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "tests/lib/engine_model_internal.h"
-#include "tests/lib/sim_alloc.h"
+#include "tests/lib/model/engine_model_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
 
 /* A timer that never fires within a test, so that only requested work happens. */
 #define NEVER_MS ((uint64_t)24 * 3600 * 1000)

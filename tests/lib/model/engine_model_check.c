@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "tests/lib/engine_model_internal.h"
-#include "tests/lib/sim_alloc.h"
+#include "tests/lib/model/engine_model_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
 
 /* ---- Segments ---- */
 

@@ -6,9 +6,9 @@
 
 #include "base/invariant.h"
 #include "base/le.h"
-#include "tests/lib/engine_model_internal.h"
-#include "tests/lib/sim_alloc.h"
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/model/engine_model_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
+#include "tests/lib/sim/sim_disk.h"
 
 static uint64_t below(struct engine_model *model, uint64_t bound)
 {

@@ -4,8 +4,8 @@
  *
  * Thread-safe.
  */
-#ifndef PROTOFS_TESTS_LIB_SOURCE_MODEL_H
-#define PROTOFS_TESTS_LIB_SOURCE_MODEL_H
+#ifndef PROTOFS_TESTS_LIB_MODEL_SOURCE_MODEL_H
+#define PROTOFS_TESTS_LIB_MODEL_SOURCE_MODEL_H
 
 #include <protofs/segment_source.h>
 #include <pthread.h>

@@ -1,6 +1,6 @@
 /* The test library's own allocations. They are exempt from fault_alloc.h, and abort if memory runs out. */
-#ifndef PROTOFS_TESTS_LIB_SIM_ALLOC_H
-#define PROTOFS_TESTS_LIB_SIM_ALLOC_H
+#ifndef PROTOFS_TESTS_LIB_SIM_SIM_ALLOC_H
+#define PROTOFS_TESTS_LIB_SIM_SIM_ALLOC_H
 
 #include <stddef.h>
 

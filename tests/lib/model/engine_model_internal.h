@@ -5,13 +5,13 @@
  *   engine_model_run.c    random work
  *   engine_model_check.c  the comparison
  */
-#ifndef PROTOFS_TESTS_LIB_ENGINE_MODEL_INTERNAL_H
-#define PROTOFS_TESTS_LIB_ENGINE_MODEL_INTERNAL_H
+#ifndef PROTOFS_TESTS_LIB_MODEL_ENGINE_MODEL_INTERNAL_H
+#define PROTOFS_TESTS_LIB_MODEL_ENGINE_MODEL_INTERNAL_H
 
 #include "base/buf.h"
 #include "engine/engine.h"
-#include "tests/lib/engine_model.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/model/engine_model.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 
 enum {
 	MODEL_SEGMENTS_MAX = 64,

@@ -1,5 +1,5 @@
 /* An in-memory segment_source for uploader tests; see source_model.h. */
-#include "tests/lib/source_model.h"
+#include "tests/lib/model/source_model.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,11 +1,11 @@
 /* The sparse contents of a simulated file. A part is mostly a hole, so the page table has two levels. */
-#include "tests/lib/sim_image.h"
+#include "tests/lib/sim/sim_image.h"
 
 #include <stdatomic.h>
 #include <string.h>
 
 #include "base/slice.h"
-#include "tests/lib/sim_alloc.h"
+#include "tests/lib/sim/sim_alloc.h"
 
 enum { TABLE_PAGES = 256 };
 

@@ -1,13 +1,13 @@
 /* The simulated disk's methods, operation counting and fault injection; see sim_disk.h. */
-#include "tests/lib/sim_disk.h"
+#include "tests/lib/sim/sim_disk.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "base/invariant.h"
 #include "engine/disk/path.h"
-#include "tests/lib/sim_alloc.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 #include "tests/lib/wait.h"
 
 /* What an inode takes of the disk's space, besides its bytes. */

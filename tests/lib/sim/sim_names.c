@@ -4,8 +4,8 @@
 
 #include "base/invariant.h"
 #include "engine/disk/path.h"
-#include "tests/lib/sim_alloc.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 
 static struct sim_entry *entry_find(const struct sim_names *names, const char *name, size_t length)
 {

@@ -1,6 +1,6 @@
 /* Chooses which unflushed changes survive a simulated power cut: at random, or by enumeration. */
 #include "base/invariant.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 
 unsigned sim_fate_decide(struct sim_fate *fate, unsigned ways)
 {

@@ -1,5 +1,5 @@
 /* An in-memory remote for engine tests; see remote_model.h. */
-#include "tests/lib/remote_model.h"
+#include "tests/lib/model/remote_model.h"
 
 #include <errno.h>
 #include <stdio.h>

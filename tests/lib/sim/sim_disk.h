@@ -17,8 +17,8 @@
  *
  * Deterministic for one seed and one order of calls. Thread-safe.
  */
-#ifndef PROTOFS_TESTS_LIB_SIM_DISK_H
-#define PROTOFS_TESTS_LIB_SIM_DISK_H
+#ifndef PROTOFS_TESTS_LIB_SIM_SIM_DISK_H
+#define PROTOFS_TESTS_LIB_SIM_SIM_DISK_H
 
 #include <stdbool.h>
 #include <stdint.h>

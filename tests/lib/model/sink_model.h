@@ -7,8 +7,8 @@
  *
  * Thread-safe, but for the functions below. Aborts if memory runs out.
  */
-#ifndef PROTOFS_TESTS_LIB_SINK_MODEL_H
-#define PROTOFS_TESTS_LIB_SINK_MODEL_H
+#ifndef PROTOFS_TESTS_LIB_MODEL_SINK_MODEL_H
+#define PROTOFS_TESTS_LIB_MODEL_SINK_MODEL_H
 
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>

@@ -9,8 +9,8 @@
  *
  * One mutex, the disk's, guards everything. Inodes live as long as their disk.
  */
-#ifndef PROTOFS_TESTS_LIB_SIM_DISK_INTERNAL_H
-#define PROTOFS_TESTS_LIB_SIM_DISK_INTERNAL_H
+#ifndef PROTOFS_TESTS_LIB_SIM_SIM_DISK_INTERNAL_H
+#define PROTOFS_TESTS_LIB_SIM_SIM_DISK_INTERNAL_H
 
 #include <pthread.h>
 #include <stdbool.h>
@@ -18,8 +18,8 @@
 #include <stdio.h>
 
 #include "engine/disk.h"
-#include "tests/lib/sim_disk.h"
-#include "tests/lib/sim_image.h"
+#include "tests/lib/sim/sim_disk.h"
+#include "tests/lib/sim/sim_image.h"
 
 /* ---- Chance ---- */
 

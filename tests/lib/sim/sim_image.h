@@ -1,6 +1,6 @@
 /* The sparse bytes of a simulated file. Out of memory ends the test. */
-#ifndef PROTOFS_TESTS_LIB_SIM_IMAGE_H
-#define PROTOFS_TESTS_LIB_SIM_IMAGE_H
+#ifndef PROTOFS_TESTS_LIB_SIM_SIM_IMAGE_H
+#define PROTOFS_TESTS_LIB_SIM_SIM_IMAGE_H
 
 #include <stdbool.h>
 #include <stddef.h>

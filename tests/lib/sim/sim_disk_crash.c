@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "tests/lib/sim_alloc.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 
 /* One power cut's fate. */
 struct crash {

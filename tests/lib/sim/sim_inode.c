@@ -3,8 +3,8 @@
 
 #include "base/invariant.h"
 #include "base/slice.h"
-#include "tests/lib/sim_alloc.h"
-#include "tests/lib/sim_disk_internal.h"
+#include "tests/lib/sim/sim_alloc.h"
+#include "tests/lib/sim/sim_disk_internal.h"
 
 uint64_t sim_random_next(struct sim_random *random)
 {

@@ -1,5 +1,5 @@
 /* Allocations that bypass fault injection. */
-#include "tests/lib/sim_alloc.h"
+#include "tests/lib/sim/sim_alloc.h"
 
 #include <stdlib.h>
 #include <string.h>
