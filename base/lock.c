@@ -1,7 +1,7 @@
 /* The locks of pthreads, with calls to the lock checker in debug builds. */
 #include "base/lock.h"
 
-#include "base/lock_check.h"
+#include "base/thread/lock_check.h"
 
 #ifdef NDEBUG
 #define CHECKED(call) (false ? (call) : (void)0)

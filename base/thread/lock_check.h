@@ -2,8 +2,8 @@
  * The lock checker of debug builds. It tracks the locks that each thread holds, and aborts with
  * their names when a rule of lock_order.c is broken.
  */
-#ifndef PROTOFS_BASE_LOCK_CHECK_H
-#define PROTOFS_BASE_LOCK_CHECK_H
+#ifndef PROTOFS_BASE_THREAD_LOCK_CHECK_H
+#define PROTOFS_BASE_THREAD_LOCK_CHECK_H
 
 #include "base/lock.h"
 #include "base/lock_order.h"

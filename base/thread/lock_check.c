@@ -1,5 +1,5 @@
 /* Each thread's list of held locks, and the checks on it. */
-#include "base/lock_check.h"
+#include "base/thread/lock_check.h"
 
 #include <stdatomic.h>
 #include <stdio.h>
