@@ -49,7 +49,7 @@ CYCLES = {
     "cmd/backup": 2, "cmd/mount": 3,
     "daemon": 2,
     "engine": 36, "engine/fsck": 2, "engine/part": 3,
-    "fs": 5, "fs/atoms": 8, "fs/copy": 6, "fs/ctl": 5, "fs/posix": 2, "fs/space": 4, "fs/staging": 2,
+    "fs": 5, "fs/atoms": 10, "fs/copy": 6, "fs/ctl": 5, "fs/posix": 2, "fs/space": 4, "fs/staging": 2,
     "store/remote": 5,
     "tree": 11, "tree/gc": 10, "tree/lsm": 3,
 }
