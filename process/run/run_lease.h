@@ -44,7 +44,7 @@ bool run_lease_is_valid(const struct run_lease *lease);
 bool run_lease_allows_start(const struct run_lease *lease);
 /* The remaining time, for a supervisor that relays it. */
 uint64_t run_lease_relay_ms(struct run_lease *lease);
-/* The time by which all keepers will have killed their commands, if the lease ends now. */
+/* The time by which all reapers will have killed their commands, if the lease ends now. */
 uint64_t run_lease_killed_by_ms(const struct run_lease *lease);
 
 /* DIRECTORY contains MOUNTPOINT, and NOW_MS is on the daemon's clock. */
