@@ -108,7 +108,7 @@ def test_a_follower_refuses_changes_and_says_who_writes():
         check_errno(errno.EROFS, "a removal", os.unlink, follower / "file")
         check_errno(errno.EROFS, "a small file", write, follower / "space/new", b"x")
         check_in(f"at {leader.address} is the leader", errors_text(follower), "the reason")
-        refused("snapshot", "create", follower, says=["(this member is a follower: node", "is the leader)\n"])
+        refused("snapshot", "create", follower, says=["this member is a follower: node", "is the leader"])
         check_in("follows node", protofs("status", follower).out, "its status")
         check_in(leader.address, protofs("status", follower).out, "its status")
         check_in("protofs_cluster_writes 1", read_text(leader / ".ctl/metrics"), "the leader's metrics")

@@ -134,7 +134,7 @@ def test_a_terminal_gets_a_hint_where_files_go():
             check_eq(done.returncode, 0, "exit code")
             said = os.read(ours, 4096).decode()
             check_in(f"Keep files in '{mnt}'", said, "where files can be written")
-            check_in(f"{mnt}/space", said, "where ProtoBase works")
+            check_in(f"{mnt}/.protofs/space", said, "where ProtoBase works")
             protofs("umount", mnt)
             check_eq(protofs("mount", store, mnt).err, "", "what is said without a terminal")
         finally:
