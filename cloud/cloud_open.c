@@ -27,8 +27,6 @@
 #include "cloud/usage/metering.h"
 
 #define MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
-#define FORMS                                                                                      \
-	"az://account/container/prefix, gs://bucket/prefix, s3://bucket/prefix, file:///directory or mem:"
 
 /* ---- mem: ---- */
 
@@ -164,7 +162,10 @@ static int open_remote(const char *url, const struct cloud_options *options, str
 				  "%.200s: specify the bucket as s3://bucket/prefix, and the "
 				  "server with the option endpoint",
 				  url);
-	return reterr_set(err, -EINVAL, "invalid bucket URL \"%.200s\": expected " FORMS, url);
+	return reterr_set(err, -EINVAL,
+			  "invalid bucket URL \"%.200s\": expected " BUCKET_URL_FORMS
+			  ", file:///DIR or mem:",
+			  url);
 }
 
 static int open_relay(const char *url, const struct cloud_options *options, struct reterr *err,

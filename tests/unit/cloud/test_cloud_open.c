@@ -177,9 +177,9 @@ START_TEST(invalid_urls)
 	static const struct {
 		const char *url, *says;
 	} cases[] = {
-		{"", "s3://bucket/prefix"},
-		{"bucket", "s3://bucket/prefix, file:///directory or mem:"},
-		{"/var/blocks", "file:///directory"},
+		{"", "s3://BUCKET/PREFIX"},
+		{"bucket", "file:///DIR or mem:"},
+		{"/var/blocks", "file:///DIR"},
 		{"S3://bucket", "s3://"},
 		{"s3:bucket", "s3://"},
 		{"s3:/bucket", "s3://"},
@@ -197,7 +197,7 @@ START_TEST(invalid_urls)
 		{"s3://bucket/a#b", "\"#\""},
 		{"s3://bucket/a\nb", "control characters"},
 		{"file://relative", "must be absolute"},
-		{"file:/etc", "file:///directory"},
+		{"file:/etc", "file:///DIR"},
 		{"file://", "must be absolute"},
 		{"mem:x", "unexpected text"},
 		{"mem://", "unexpected text"},
