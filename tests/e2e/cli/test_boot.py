@@ -3,6 +3,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -223,6 +224,15 @@ def test_no_store_is_made_in_place_of_a_late_disk():
 
 
 @pytest.mark.root("for libmount to accept LIBMOUNT_FSTAB")
+def test_the_generator_and_the_chart_know_every_backend_that_uses_the_network():
+    rows = read_text(GENERATOR.parents[1] / "base/model/backend_table.c").split(".prefix = ")[1:]
+    schemes = [re.match(r'"(\w+):', row)[1] for row in rows if ".uses_network = true" in row]
+    pattern = f"({'|'.join(schemes)}):"
+    check_in(f"for scheme in {' '.join(schemes)};", read_text(GENERATOR), "the schemes of fstab")
+    check_in(pattern, read_text(GENERATOR), "the schemes of cloud.conf")
+    check_in(pattern, read_text(GENERATOR.parent / "helm/protofs-csi/values.schema.json"), "the chart's schemes")
+
+
 def test_the_generator_adds_disks_network_and_time():
     systemd = unpacked.systemd_environment()
     if not shutil.which("systemd-escape", path=systemd["PATH"]):
