@@ -61,6 +61,8 @@ ROWS = {
     "bookmark-add": Scene.backup,
     "bookmark-find": Scene.backup,
 }
+# Likewise for the rows that have no translation in admin/target/legacy/, which an older daemon cannot answer.
+NEWER_ROWS = {}
 
 
 def environment(way):
@@ -80,14 +82,15 @@ def results(way):
                 publish(mnt, put(mnt, data))
         with contextlib.nullcontext(store) if way == "unmounted" else store.mount() as where:
             scene = Scene(store, where, environment(way))
-            return {name: step(scene) for name, step in ROWS.items()}
+            rows = ROWS if way == "older daemon" else ROWS | NEWER_ROWS
+            return {name: step(scene) for name, step in rows.items()}
 
 
 def test_every_row_answers_alike_mounted_and_unmounted():
-    assert sorted(ROWS) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
+    assert sorted(ROWS | NEWER_ROWS) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
     unmounted, mounted, older = map(results, WAYS)
     assert mounted == unmounted
-    assert older == unmounted
+    assert older == {name: unmounted[name] for name in ROWS}
     assert mounted["snapshot-list"] == [("one", MIB), ("two", 0), ("three", 0)]
     assert [pruned["dropped"] for pruned in mounted["prune"]] == [2, 2, 0]
     assert mounted["scrub-record"] and mounted["bookmark-find"][0]

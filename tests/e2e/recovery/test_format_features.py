@@ -177,6 +177,8 @@ def test_the_previous_release_meets_the_gates_of(row):
         with store.mount() as mnt:
             write(mnt / "file", DATA, sync=True)
             make(mnt)
+            if row.word:
+                publish(mnt, put(mnt, DATA))  # without an atom, a file copy has no point file
             protofs("flush", mnt)
             check_bucket(row, store, key)
             protofs("backup", mnt, backup := f"{store.base}/backup")
