@@ -2,9 +2,11 @@
 #include "admin/target/scrub.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "admin/target/call.h"
 #include "admin/target/mount.h"
@@ -18,6 +20,15 @@ static const char control[] = ".ctl/scrub";
 static bool is_unavailable(const struct call *call, int r)
 {
 	return !call->ran && (r == -EACCES || r == -ENOSYS);
+}
+
+int target_scrub_check_access(struct target *target, struct reterr *err)
+{
+	if (!target->ops->mounted ||
+	    faccessat(target_mount_of(target)->top, ".ctl/lost", R_OK, AT_EACCESS) == 0 ||
+	    errno != EACCES)
+		return 0;
+	return target_call_refused(target, -EACCES, &(struct call){CALL_SCRUB_STEP, .err = err});
 }
 
 /* Returns the bytes of the pieces of SIZE that cannot be read. The daemon verifies what it reads. */

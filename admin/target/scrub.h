@@ -5,6 +5,8 @@
 #include "admin/target/target.h"
 #include "fs/scrub/ioctl.h"
 
+/* -EACCES the mount is another user's, so its segments and its list of losses cannot be read. */
+MUST_CHECK int target_scrub_check_access(struct target *target, struct reterr *err);
 /* Runs scrub_step() in the daemon, or on the unmounted store. Fails only if the mount does. */
 MUST_CHECK int target_scrub_step(struct target *target, struct scrub_step *step);
 /* As fs_cloud.check. -ENOTTY the daemon is older or another user's, or there is no bucket. */

@@ -257,6 +257,11 @@ static int scrub_main(int argc, char **argv)
 	int code = target_open_for(scrub.path, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
+	const int denied = scrub.quick ? 0 : target_scrub_check_access(target, &err);
+	if (denied < 0) {
+		target_close(target);
+		return command_exit_code("scrub", scrub.path, denied, &err);
+	}
 	/* The bucket comes first, so that evicted data is downloaded only once. */
 	int checked = scrub.cloud ? locate_store(scrub.path, &store, &bucket_err) : -ENOENT;
 	struct cloud_fsck bucket = {.store = store, .deep = !scrub.quick, .json = scrub.json};

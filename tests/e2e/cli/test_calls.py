@@ -162,6 +162,10 @@ def test_other_namespaces_and_users():
         program = shutil.copy(PROTOFS, store.base)
         for command in ["snapshot", "delete", mnt, "kept"], ["snapshot", "list", mnt], ["gc", mnt], ["config", "get", mnt]:
             assert "Permission denied" in run([program, *command], ok=1, user=65534, group=65534, extra_groups=[]).err
+        for options in [], ["--cloud"]:  # what the user may not read is not damaged
+            done = run([program, "scrub", mnt, *options], ok=1, user=65534, group=65534, extra_groups=[])
+            assert not done.out
+            assert re.fullmatch("protofs: cannot scrub .*: Permission denied: run the command as .*\n", done.err)
 
 
 FRAME = struct.Struct("=IIq32s24x512s1024s8192s")  # struct call_frame
