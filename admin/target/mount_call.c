@@ -37,6 +37,10 @@ int target_call_refused(struct target *target, int r, struct call *call)
 		return reterr_set(call->err, r,
 				  "%s: run the command as the mount's owner or as root",
 				  strerror(-r));
+	if (r == -ENOTCONN || r == -ECONNABORTED)
+		return reterr_set(
+			call->err, r,
+			"its daemon has ended, and the outcome is unknown: mount the store again, and check it before you retry");
 	return target_mount_failed(target_mount_of(target), r, call_row(call->id)->name, call->err);
 }
 

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import struct
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -166,6 +167,21 @@ def test_other_namespaces_and_users():
             done = run([program, "scrub", mnt, *options], ok=1, user=65534, group=65534, extra_groups=[])
             assert not done.out
             assert re.fullmatch("protofs: cannot scrub .*: Permission denied: run the command as .*\n", done.err)
+
+
+def test_the_daemon_is_killed_during_a_call():
+    with Store() as store:
+        os.mkdir(bucket := f"{store.base}/bucket")
+        with store.mount(f"cloud=file://{bucket}") as mnt, ThreadPoolExecutor() as pool:
+            protofs("flush", mnt)
+            os.rename(bucket, f"{bucket}.away")
+            write(bucket, b"")  # so that the change waits for its upload
+            call = pool.submit(protofs, "config", "set", mnt, "quota=1G", ok=1)
+            try:
+                wait_for(lambda: "1G" in protofs("config", "get", mnt, "quota").out, "the change")
+            finally:
+                mnt.kill9()
+            assert "its daemon has ended, and the outcome is unknown" in call.result().err
 
 
 FRAME = struct.Struct("=IIq32s24x512s1024s8192s")  # struct call_frame
