@@ -252,6 +252,12 @@ static bool is_batch(unsigned command)
 	return command == BATCH_PUT || command == BATCH_GET;
 }
 
+static bool is_warm(unsigned command)
+{
+	return command == WARM_LIST || command == WARM_LIST_WHOLE || command == WARM_FETCH ||
+	       command == WARM_FETCH_BRIEF || command == WARM_FETCH_WHOLE;
+}
+
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
@@ -288,10 +294,7 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 			serve_scrub(&request, command, in);
 		return;
 	}
-	const bool lists = command == WARM_LIST || command == WARM_LIST_WHOLE;
-	if ((!lists && command != WARM_FETCH && command != WARM_FETCH_BRIEF &&
-	     command != WARM_FETCH_WHOLE) ||
-	    flags & FUSE_IOCTL_DIR || !is_whole) {
+	if (!is_warm(command) || flags & FUSE_IOCTL_DIR || !is_whole) {
 		(void)fuse_reply_err(req, ENOTTY);
 		return;
 	}
@@ -299,7 +302,7 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		return;
 	if (!view->extents)
 		reply_error(&request, -ENOTTY);
-	else if (lists)
+	else if (command == WARM_LIST || command == WARM_LIST_WHOLE)
 		serve_list(&request, view, in, in_size);
 	else
 		serve_fetch(&request, view, in, in_size);

@@ -650,7 +650,7 @@ static const size_t sizes[] = {DISK_BLOCK_SIZE, 0 /* a cell */, PART_PAGE_SIZE,
 
 START_TEST(a_commit_of_each_critical_size_survives)
 {
-	begin_part(_i % PART_KINDS);
+	begin_part((enum part_kind)(_i % PART_KINDS));
 	const size_t size = sizes[_i / PART_KINDS] ? sizes[_i / PART_KINDS]
 						   : (size_t)intent_cell_size(&geometry);
 
