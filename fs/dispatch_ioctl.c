@@ -258,6 +258,22 @@ static bool is_warm(unsigned command)
 	       command == WARM_FETCH_BRIEF || command == WARM_FETCH_WHOLE;
 }
 
+static void serve_warm(fuse_req_t req, fuse_ino_t id, unsigned command, struct fuse_file_info *info,
+		       const void *in)
+{
+	struct fs_request request;
+	const struct view *view;
+
+	if (!dispatch_begin_open(&request, req, id, info, &view))
+		return;
+	if (!view->extents)
+		reply_error(&request, -ENOTTY);
+	else if (command == WARM_LIST || command == WARM_LIST_WHOLE)
+		serve_list(&request, view, in, _IOC_SIZE(command));
+	else
+		serve_fetch(&request, view, in, _IOC_SIZE(command));
+}
+
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
@@ -294,16 +310,8 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 			serve_scrub(&request, command, in);
 		return;
 	}
-	if (!is_warm(command) || flags & FUSE_IOCTL_DIR || !is_whole) {
-		(void)fuse_reply_err(req, ENOTTY);
-		return;
-	}
-	if (!dispatch_begin_open(&request, req, id, info, &view))
-		return;
-	if (!view->extents)
-		reply_error(&request, -ENOTTY);
-	else if (command == WARM_LIST || command == WARM_LIST_WHOLE)
-		serve_list(&request, view, in, in_size);
+	if (is_warm(command) && !(flags & FUSE_IOCTL_DIR) && is_whole)
+		serve_warm(req, id, command, info, in);
 	else
-		serve_fetch(&request, view, in, in_size);
+		(void)fuse_reply_err(req, ENOTTY);
 }
