@@ -8,7 +8,7 @@ import pytest
 
 from lib import CHECKOUT, Store, check_in, protofs, rng, run
 from protobase_lib import Model, python
-from stored_protobase import READ_AND_CHANGE
+from stored.protobase import READ_AND_CHANGE
 
 MODELS = int(os.environ.get("MODELS") or 3)
 

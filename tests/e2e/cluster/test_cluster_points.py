@@ -10,7 +10,7 @@ from cloud_lib import QUICK, flush
 from cluster_lib import Cluster, Member, Network
 from lib import (CHECKOUT, MIB, Store, append, check, check_eq, check_in, frame, new_uuid, protofs, read, run, temporary_dir,
                  wait_for, wait_released, write)
-from stored_cluster import FILES, StoredCluster
+from stored.cluster import FILES, StoredCluster
 
 REMOVED, REUSED = (f"space/0b1e7c52-93d4-4a68-8f20-6c7d5e4f3a1{n}" for n in range(2))
 

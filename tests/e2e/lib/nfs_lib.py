@@ -7,7 +7,7 @@ import signal
 import socket
 import subprocess
 
-import nfs_guest
+from guests import nfs as nfs_guest
 import unpacked
 from lib import PATIENCE, check, die_with_parent, read, run, skip, stats, temporary_dir, wait_for
 from run_lib import Supervisor, signal_all

@@ -7,8 +7,8 @@ import pytest
 from backup_lib import exported, segments_in
 from file_bucket import clouded
 from lib import CHECKOUT, Store, check_eq, flip, protofs, put, random_bytes, read, refused, temporary_dir, write
-from stored_cluster import make_original, unpack
-from stored_roles import FILES, FIRST, SECOND
+from stored.cluster import make_original, unpack
+from stored.roles import FILES, FIRST, SECOND
 
 NEW = {"new": b"written by a later version\n"}
 

@@ -8,8 +8,8 @@ import os
 import pytest
 
 from lib import CHECKOUT, Store, check_eq, is_read_only, protofs, read, temporary_dir, wait_for, write
-from stored_cluster import FILES, StoredCluster, make_original, unpack
-from stored_settings import INDEXED, KINDS, UNSENT, VERSIONS, key_flags
+from stored.cluster import FILES, StoredCluster, make_original, unpack
+from stored.settings import INDEXED, KINDS, UNSENT, VERSIONS, key_flags
 
 STORES = os.path.join(CHECKOUT, "tests/e2e/stores")
 UPLOADED = {"file": VERSIONS[1], "snap/0/file": VERSIONS[0]}

@@ -1,6 +1,6 @@
 """What earlier versions have stored opens whole, can be written to, restored from a backup and cloned from its bucket.
 
-stores/<version of the format>.tar.xz are made by make_store.py with the program of that version.
+stores/<version of the format>.tar.xz are made by lib/stored/store.py with the program of that version.
 """
 import base64
 import contextlib
@@ -16,7 +16,7 @@ import pytest
 
 from lib import (CHECKOUT, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, frame, is_read_only, new_uuid,
                  protofs, put, read, remove_tree, run, small_names, temporary_dir, wait_for, write, xxh3)
-from make_store import LOGGED, is_only_in_intent_log
+from stored.store import LOGGED, is_only_in_intent_log
 
 ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
 ORIGINALS = []  # a directory for each archive

@@ -15,7 +15,7 @@ from s3_lib import S3_PROBE, clean_environment, must
 
 CASES = int(os.environ.get("CASES") or 150)
 DEBIANS_PYTHON = "/usr/bin/python3"  # which has python3-botocore, whatever runs this test
-ORACLE = os.path.join(os.path.dirname(credentials_server.__file__), "botocore_identity.py")
+ORACLE = os.path.join(os.path.dirname(__file__), "botocore_identity.py")
 ARN = "arn:aws:iam::123456789012:role/"
 PRINT_KEYS = """printf '{"Version": 1, "AccessKeyId": "%s", "SecretAccessKey": "s"}'"""
 

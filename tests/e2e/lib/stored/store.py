@@ -1,7 +1,6 @@
-#!/usr/bin/python3
 """Makes stores with the program in PROTOFS and packs them into one archive, for test_earlier_versions.py.
 
-    PROTOFS=<the released program> tests/e2e/lib/make_store.py tests/e2e/stores/<version>.tar.xz
+    PROTOFS=<the released program> PYTHONPATH=tests/e2e/lib python3 -m stored.store tests/e2e/stores/<version>.tar.xz
 
 What was put into a store is noted in expected.json while it is put in, not read back from the store.
 """

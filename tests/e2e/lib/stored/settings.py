@@ -1,7 +1,6 @@
-#!/usr/bin/python3
 """Archives a plain and an encrypted filesystem with non-default settings, for test_earlier_settings.py.
 
-    PROTOFS=<the released program> tests/e2e/lib/stored_settings.py tests/e2e/stores/settings/<version>.tar.xz
+    PROTOFS=<the released program> PYTHONPATH=tests/e2e/lib python3 -m stored.settings tests/e2e/stores/settings/<version>.tar.xz
 
 Each has a crashed store with a backlog, its bucket with two recovery points, a backup and a clone.
 """
@@ -10,7 +9,7 @@ import os
 import sys
 
 from lib import Store, append, frame, protofs, temporary_dir, write
-from stored_cluster import SETTINGS, pack
+from stored.cluster import SETTINGS, pack
 
 KINDS = ("plain", "encrypted")
 VERSIONS = (b"the first version\n" * 5000, b"the second version\n" * 5000)

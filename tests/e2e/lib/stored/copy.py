@@ -1,7 +1,6 @@
-#!/usr/bin/python3
 """Archives a plain copy of a portable mount, for test_copy_back.py.
 
-    PROTOFS=<the released program> tests/e2e/lib/stored_copy.py tests/e2e/stores/copies/<version>.tar.xz
+    PROTOFS=<the released program> PYTHONPATH=tests/e2e/lib python3 -m stored.copy tests/e2e/stores/copies/<version>.tar.xz
 """
 import sys
 

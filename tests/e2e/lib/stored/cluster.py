@@ -1,7 +1,6 @@
-#!/usr/bin/python3
 """Archives a small cluster of a released version with its bucket, and revives it for tests.
 
-    PROTOFS=<the released program> tests/e2e/lib/stored_cluster.py tests/e2e/stores/clusters/<version>.tar.xz
+    PROTOFS=<the released program> PYTHONPATH=tests/e2e/lib python3 -m stored.cluster tests/e2e/stores/clusters/<version>.tar.xz
 """
 import glob
 import itertools

@@ -1,7 +1,6 @@
-#!/usr/bin/python3
 """Archives two filesystems that a released version has moved with `claim`, for test_earlier_roles.py.
 
-    PROTOFS=<the released program> tests/e2e/lib/stored_roles.py tests/e2e/stores/roles/<version>.tar.xz
+    PROTOFS=<the released program> PYTHONPATH=tests/e2e/lib python3 -m stored.roles tests/e2e/stores/roles/<version>.tar.xz
 
 Each has a `bucket`, the store `first` that created and released it, a `backup` and a `clone` of that time, and the
 store `second`. That has claimed it, and has replaced all segments of the tree. In `released`, which is portable, it was
@@ -11,7 +10,7 @@ import os
 import sys
 
 from lib import MIB, Store, protofs, temporary_dir, write
-from stored_cluster import pack
+from stored.cluster import pack
 
 FIRST = {"first": b"written on the first machine\n" * 3000}
 SECOND = FIRST | {"second": b"written on the second machine\n"}

@@ -1,7 +1,7 @@
-#!/usr/bin/python3
 """Archives the space/ that the real ProtoBase writes through a released Python package, for test_protobase_model.py.
 
-    PROTO_DB=DIR tests/e2e/lib/stored_protobase.py <the released clients/python> tests/e2e/stores/protobase/<version>.tar.xz
+    PROTO_DB=DIR PYTHONPATH=tests/e2e/lib python3 -m stored.protobase \
+        <the released clients/python> tests/e2e/stores/protobase/<version>.tar.xz
 """
 import os
 import sys

@@ -1,0 +1,1 @@
+"""What runs under user-mode-linux."""

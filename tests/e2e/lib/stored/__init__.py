@@ -1,0 +1,1 @@
+"""Makes and unpacks the archives in tests/e2e/stores."""
