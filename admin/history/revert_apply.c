@@ -190,8 +190,9 @@ MUST_CHECK static int remove_leftover(struct job *job)
 				  : stage_name(&job->stage, stage_key(job, key));
 	if (r < 0 || !stage_is_abandoned(job->stage.parent, job->stage.name))
 		return r;
-	CLEANUP(revert_place_done) struct revert_place writable = stage_place(job);
-	return stage_remove_abandoned(job->stage.parent, job->stage.name);
+	CLEANUP(revert_place_done) struct revert_place at = stage_place(job);
+	return at.directory < 0 ? at.directory
+				: stage_remove_abandoned(at.directory, job->stage.name);
 }
 
 MUST_CHECK static int make_stage(struct job *job)
@@ -500,8 +501,9 @@ MUST_CHECK static int run(struct job *job)
 	if (r == 0)
 		r = change_files(job);
 	if (job->stage.fd >= 0) {
-		CLEANUP(revert_place_done) struct revert_place writable = stage_place(job);
+		struct revert_place writable = stage_place(job);
 		revert_remove_stage(&job->stage);
+		revert_place_done(&writable);
 	}
 	if (r == 0 && (fsync(job->stage.parent) < 0 || (job->links >= 0 && fsync(job->links) < 0)))
 		r = -errno;
