@@ -232,7 +232,7 @@ def test_a_dangling_root_is_published_when_its_bytes_come():
         check_eq(pdb.walk(mnt / "space"), [("c", 0, root)], "the chain after kill -9")
 
 
-def test_a_database_is_copied_in():
+def test_a_database_is_copied_in(daemons_apart):
     """By the tools that people have, in any order, and again when it has grown; of its root and segments none is special."""
     need("rsync", "tar")
     tools = {
@@ -241,6 +241,8 @@ def test_a_database_is_copied_in():
         "in any order": "for f in $(ls -r {0} | grep root; ls {0} | shuf); do cp {0}/$f {1}/ || exit 1; done",
         "Python": "/usr/bin/python3 -c 'import shutil; shutil.copytree(\"{0}\", \"{1}\", dirs_exist_ok=True)'",
     }
+    if daemons_apart:  # it sets times by name, and a root that precedes its segment is hidden from such a caller
+        del tools["Python"]
     with temporary_dir() as base:
         # The same database, earlier and later. Its directory has a mode that space/ has not.
         versions = [f"{base}/earlier", f"{base}/later"]

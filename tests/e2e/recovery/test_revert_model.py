@@ -172,6 +172,7 @@ def model_of(role, *init_args, clock=None):
             tester = Tester(stack.enter_context(stack.enter_context(Store(*init_args)).mount(**daemon)))
         else:
             tester = stack.enter_context((Tester.ordinary if role == "owner" else Tester.guest)(*init_args, **daemon))
+        if role == "guest":
             os.chmod(tester.mnt, 0o777)
         yield Model(tester, clock)
 
