@@ -45,7 +45,7 @@ struct revert_place revert_place_to_change(int at, const char *path)
 void revert_place_done(struct revert_place *place)
 {
 	if (place->old_mode)
-		(void)fchmodat(place->directory, ".", place->old_mode, 0);
+		(void)!fchmodat(place->directory, ".", place->old_mode, 0);
 	fd_close(&place->directory);
 }
 
