@@ -223,7 +223,6 @@ def test_no_store_is_made_in_place_of_a_late_disk():
         check_eq(os.listdir(disk), [], "the files in place of the disk")
 
 
-@pytest.mark.root("for libmount to accept LIBMOUNT_FSTAB")
 def test_the_generator_and_the_chart_know_every_backend_that_uses_the_network():
     rows = read_text(GENERATOR.parents[1] / "base/model/backend_table.c").split(".prefix = ")[1:]
     schemes = [re.match(r'"(\w+):', row)[1] for row in rows if ".uses_network = true" in row]
@@ -233,6 +232,7 @@ def test_the_generator_and_the_chart_know_every_backend_that_uses_the_network():
     check_in(pattern, read_text(GENERATOR.parent / "helm/protofs-csi/values.schema.json"), "the chart's schemes")
 
 
+@pytest.mark.root("for libmount to accept LIBMOUNT_FSTAB")
 def test_the_generator_adds_disks_network_and_time():
     systemd = unpacked.systemd_environment()
     if not shutil.which("systemd-escape", path=systemd["PATH"]):
