@@ -49,6 +49,7 @@ static int find_confirmed(struct uploader *u, struct upload_step *step, struct r
 		r = reterr_set(err, -ENOENT, "this store has not uploaded that segment");
 	} else {
 		step->full = s->full;
+		step->keeps_deltas = upload_keeps_deltas(s);
 		step->to = upload_covered(s);
 	}
 	mutex_unlock(&u->lock);

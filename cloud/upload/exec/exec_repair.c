@@ -53,7 +53,10 @@ static bool is_here(const struct repair *m, const struct segment_range *range)
 static bool is_needed(const struct repair *m, const struct block_key *key,
 		      struct segment_range *ret)
 {
-	return verify_range(&m->verify.walk, m->step->full, key, ret) && ret->to <= m->step->to &&
+	/* fsck restores the deltas that end a segment as a short last block. */
+	const uint64_t blocks_end = m->step->keeps_deltas ? m->step->to : m->step->full;
+
+	return verify_range(&m->verify.walk, blocks_end, key, ret) && ret->to <= m->step->to &&
 	       ret->to > m->verify.walk.covered;
 }
 
@@ -305,11 +308,14 @@ int upload_scrub(struct upload_io *io, const struct upload_step *step, struct re
 		return upload_explain(err, -ENOMEM);
 	(void)block_key_format(&key, text);
 	m.verify.yields = true;
-	if (is_needed(&m, &key, &block))
+	const bool in_tail = key.position >= step->full, needed = is_needed(&m, &key, &block);
+	if (needed)
 		result.r = examine(&m, text, &block);
+	const bool absent = !needed || result.r == -ENOENT;
 	/* Until the sweep, a short last block may be a wrong guess for deltas. */
-	const bool lacks_last = result.r == -ENOENT && block.to - block.from < io->block_size;
-	if (key.position >= step->full || lacks_last) {
+	const bool lacks_last = !in_tail && needed && absent &&
+				block.to - block.from < io->block_size;
+	if ((in_tail && absent) || lacks_last) {
 		result.r = 0;
 		const int r =
 			block_list_segment(io->store, &key.segment, text, scrub_delta, &m, err);

@@ -278,6 +278,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool blo
 		ret->kind = UPLOAD_REPAIR;
 		ret->to = upload_covered(s);
 		ret->full = s->full;
+		ret->keeps_deltas = upload_keeps_deltas(s);
 		ret->suspect_from = s->suspect_from;
 		ret->suspect_to = s->suspect_to;
 		ret->listed = upload_listed_entry(plan, s);

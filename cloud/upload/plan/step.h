@@ -63,9 +63,10 @@ struct upload_step {
 	uint32_t index;
 	struct uuid segment;
 	uint64_t position, from, to;
-	bool look_first; /* it may exist: HEAD first */
-	bool last;       /* final block: a longer object with this prefix is accepted */
-	uint64_t full;   /* REPAIR: blocks cover the bytes below it */
+	bool look_first;   /* it may exist: HEAD first */
+	bool last;         /* final block: a longer object with this prefix is accepted */
+	uint64_t full;     /* REPAIR: blocks cover the bytes below it */
+	bool keeps_deltas; /* REPAIR: see upload_keeps_deltas() */
 	uint64_t suspect_from, suspect_to; /* REPAIR: as in struct upload_segment */
 	struct manifest_segment listed;    /* if it has a checksum, the store must match it */
 	uint64_t n;                        /* the manifest; of COMPARE the segment's number */

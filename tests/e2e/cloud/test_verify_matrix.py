@@ -170,6 +170,31 @@ def test_objects_without_a_copy_are_kept(site, checker):
         check_eq(status["scrub_bad_blocks"], len(bad), "the findings")
 
 
+@pytest.mark.parametrize("checker", [fsck_repair, scrub_of_mount, background_scrub])
+def test_the_block_that_fsck_made_of_deltas_is_replaced(site, checker):
+    data = random_bytes(MIB // 2)
+
+    def holder():
+        (key,) = (key for key, thing in site.objects.items() if data[MIB // 8:][:32] in thing.data)
+        return key
+
+    with site.store.mount("stop_timeout=2m", "upload_interval=1h") as mnt:
+        write(mnt / ".ctl/seal", b"1")
+        write(mnt / "tail", data, sync=True)
+        settle(mnt)
+        write(mnt / ".ctl/seal", b"1")
+        settle(mnt)
+    check_in("+", holder(), "the key of a delta")
+    del site.objects[holder()]
+    site.run("fsck", site.store, "--cloud", "--repair", ok=0)
+    key, good = holder(), site.objects[holder()]
+    check("+" not in key, f"{key} is no block")
+    with checker(site) as run:
+        site.objects[key] = DAMAGES["flipped"](good, None)
+        check_named(run()[0], [key])
+    check_eq(site.objects[key].data, good.data, "the block")
+
+
 def test_evicted_data_is_missed_although_no_manifest_lists_it(site):
     site.damage("evicted", ["missing"])
     for key in sorted(key for key in site.objects if "/roots/" in key)[1:]:
