@@ -713,7 +713,7 @@ of the same paths, it undoes that. Prints the changes, and the time of the state
 An SQLite database returns with its log or journal. If anything is in the way, such as a file that is open for writing, nothing changes.
 
 If a _PATH_ exists, the present is first saved as the snapshot _before-revert-TIME_. For a user who may not take one, each replaced file is
-kept with that suffix. With *undo=yes*, that snapshot expires and gives way like the other undo snapshots.
+kept with that suffix. With *undo=yes*, that snapshot is taken for deleted paths too, and expires and gives way like the other undo snapshots.
 
 The mountpoint of a portable filesystem includes its records. The root stays as it is.
 

@@ -6,7 +6,7 @@ from typing import Any
 import lib
 from lib import check, check_eq
 
-from ..contents import Lost
+from ..contents import Lost, views_of
 from ..plan import step
 from ..world import SECRET, World
 from .changes import gc, snapshot
@@ -64,6 +64,8 @@ def undelete(world: World, kind: str, source: str) -> None:
     for when, data in ([], versions[1]), (["--at", found[1]["time"]], versions[0]), ([], versions[1]):
         temporary.append(ask(world, "revert", path, *when, *flags)["saved"])
         check_eq(lib.read(f"{owner.mnt}/{path}"), data, f"{path} after a revert")
+    if "undo" in world.contents.settings:  # then the undeletion has taken a snapshot too, which saves no version
+        temporary += [one for one in os.listdir(f"{views_of(owner.mnt)}/snap") if one.startswith("before-revert-") and one not in temporary]
     delete_snapshots(world, *temporary)
     if kind == "file":
         world.contents.files[path] = versions[1]
