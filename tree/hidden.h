@@ -21,6 +21,23 @@ static inline bool tree_is_hidden(uint64_t inode)
 	return inode >= TREE_HIDDEN_MIN && inode <= TREE_SPACE;
 }
 
+/*
+ * Added to the inode number of each directory below TREE_NAMES. The entries of all those directories
+ * are then one range of keys, just before the hidden directories. No other inode is that high.
+ */
+#define TREE_NESTED (TREE_INODE_MAX / 4 * 3)
+
+static inline bool tree_is_nested(uint64_t inode)
+{
+	return inode >= TREE_NESTED && inode < TREE_HIDDEN_MIN;
+}
+
+/* Whether the entries of INODE are records and their directories. */
+static inline bool tree_holds_names(uint64_t inode)
+{
+	return inode == TREE_NAMES || tree_is_nested(inode);
+}
+
 /* A root directory has no entry, and exists even without an inode item. */
 static inline bool tree_is_root(uint64_t inode)
 {

@@ -131,6 +131,17 @@ static const struct format_feature rows[] = {
 		.copy = {.open = "a mark would stop the collection of atoms in 0.7.0, which knows the layout"},
 		.cluster = {.open = layout_released},
 	},
+	/* It would collect the records in directories, and leave gaps in the feed of changes. */
+	{
+		.name = "structured",
+		.option = "a directory or a feed of records",
+		.release = "0.8.0",
+		.store = {.bit = FEATURE_STRUCTURED},
+		.bucket = {.version = 6},
+		.backup = {.word = "structured"},
+		.copy = {.marks_tree = true},
+		.cluster = {.protocol = 7},
+	},
 	/* It thins automatic snapshots by their times, and not by their stamps of the retention clock. */
 	{
 		.name = "retention stamps",

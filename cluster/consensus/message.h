@@ -17,7 +17,7 @@
 #include "base/uuid.h"
 
 /* The supported protocol versions, and the first that has TIMEOUT_NOW. */
-enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 6, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
+enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 7, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
 /* The first that has COMMIT, SPACE and DIVERGED. */
 enum { MESSAGE_VERSION_COMMIT = 3 };
 enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has PART, GET_PART and READ */
@@ -26,7 +26,7 @@ enum {
 }; /* the first whose leaders upload a manifest's carried deltas */
 enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5 };
 enum { MESSAGE_VERSION_INHERITED = 5, MESSAGE_VERSION_PRUNE = 5 };
-/* Version 6 has the messages of 5. It is the gate of a format feature (base/model/format_feature.h). */
+/* Versions 6 and 7 have the messages of 5. They are gates of format features (base/model/format_feature.h). */
 enum { MESSAGE_VERSION_TIMED = 5 }; /* the first that has message.time_ms */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */

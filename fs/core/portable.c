@@ -39,6 +39,18 @@ int fs_store_names(struct fs_request *request)
 	return request->fs->modules[FS_MODULE_ATOMS_IN]->sync(request);
 }
 
+int fs_require_features(struct fs_request *request, uint64_t features)
+{
+	const struct fs_properties *properties = request->fs->options.properties;
+
+	int r = properties ? request_check_leader(request) : -ENOTSUP;
+	if (r == 0)
+		r = engine_check_writable(request->engine, &request->err);
+	return r < 0 ? r
+		     : properties->require(properties->arg, fs_state(request->fs, FS_MODULE_TREE),
+					   features, &request->err);
+}
+
 struct naming *fs_naming(struct fs *fs)
 {
 	return &fs->naming;

@@ -17,6 +17,11 @@ bool fs_is_portable(const struct fs *fs);
 MUST_CHECK int fs_make_portable(struct fs_request *request);
 /* Call after the property may have been set another way: stores the names that are in memory. */
 MUST_CHECK int fs_store_names(struct fs_request *request);
+/*
+ * Closes the gates of the format FEATURES, as fs_properties.require. Call it without locks, in a
+ * request that has blocked. -EROFS; -EPERM a member of the cluster needs an upgrade.
+ */
+MUST_CHECK int fs_require_features(struct fs_request *request, uint64_t features);
 
 /* Lives as long as FS. */
 struct naming *fs_naming(struct fs *fs);

@@ -82,6 +82,12 @@ def make_portable(mnt):
     publish(mnt, put(mnt, DATA))
 
 
+def nest_record(mnt):
+    protofs("config", "set", mnt, "portable=yes")
+    os.mkdir(mnt / "atoms/by-name/directory")
+    write(mnt / "atoms/by-name/directory/record", DATA, sync=True)
+
+
 def take_undo_snapshot(mnt):
     protofs("config", "set", mnt, "undo=yes")
     write(mnt / "changed", DATA, sync=True)
@@ -120,6 +126,7 @@ MAKERS = {
     "compacted": [compact],
     "intent": [commit_often],
     "layout": [lambda mnt: protofs("config", "set", mnt, "layout=files")],
+    "structured": [nest_record],
     "retention stamps": [take_undo_snapshot],
     "rescue snapshots": [take_rescue],
     "dropped undo": [drop_undo_snapshot],
