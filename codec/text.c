@@ -33,13 +33,13 @@ int text_parse_time(const char *text, uint64_t *ret_ns)
 	return 0;
 }
 
-/* Skips through the last "atoms/" of a path, or the "../" of a link. */
+/* Skips through the last "atoms/" of a path, or each "../" of a link. */
 static const char *skip_path(const char *text)
 {
 	static const char atoms[] = "atoms/";
 	const char *found;
 
-	if (strncmp(text, "../", 3) == 0)
+	while (strncmp(text, "../", 3) == 0)
 		text += 3;
 	while ((found = strstr(text, atoms)))
 		text = found + strlen(atoms);

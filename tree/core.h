@@ -91,6 +91,13 @@ MUST_CHECK int directory_is_empty(struct tree_index *index, uint64_t directory);
 /* -EIO: too little of the log was readable to answer for DIRECTORY. */
 MUST_CHECK int tree_check_names(const struct tree *tree, uint64_t directory);
 
+/* nested.c: rules 2 to 4 of nested.h. The caller puts LINK, which has moved into DIRECTORY. */
+MUST_CHECK int nested_put_path(struct transaction *txn, uint64_t number, uint64_t parent,
+			       const char *name);
+MUST_CHECK int nested_move_link(struct transaction *txn, uint64_t number, struct inode *link,
+				uint64_t directory);
+MUST_CHECK int nested_touch_top(struct transaction *txn);
+
 /* xattr.c. A function that is passed INODE updates it, and the caller puts it. */
 #define XATTR_CAPABILITY "security.capability" /* removed together with the set-id bits */
 /* Returns 0 if the attribute exists, and -ENODATA if not. */

@@ -28,7 +28,7 @@ MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struc
 	if (ret->links == 0)
 		return -ENOENT; /* removed, but still open */
 	index_set_modified(txn->log->index, ret);
-	return 0;
+	return tree_is_nested(number) ? nested_touch_top(txn) : 0;
 }
 
 /* ---- Creating -------------------------------------------------------------------------------- */
@@ -97,6 +97,8 @@ MUST_CHECK static int make(struct transaction *txn, const struct tree_new *wante
 	if (r == 0 && wanted->target)
 		r = txn_put(txn, key_of(ITEM_TARGET, number, 0), wanted->target,
 			    strlen(wanted->target));
+	if (r == 0 && tree_is_nested(number))
+		r = nested_put_path(txn, number, wanted->parent, wanted->name);
 	return r;
 }
 
@@ -109,10 +111,13 @@ MUST_CHECK static int make_once(struct tree *tree, const struct tree_new *wanted
 	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	const uint64_t number = txn.created = tree->log->inode_last + 1;
-	r = number < TREE_HIDDEN_MIN ? make(&txn, wanted, number, &inode) : -ENOSPC;
+	const bool nested = S_ISDIR(wanted->mode) && tree_holds_names(wanted->parent);
+	const uint64_t next = tree->log->inode_last + 1;
+	const uint64_t number = txn.created = nested ? TREE_NESTED + next : next;
+	r = next < (nested ? TREE_NESTED_COUNT : TREE_NESTED) ? make(&txn, wanted, number, &inode)
+							      : -ENOSPC;
 	if (r == 0)
-		tree->log->inode_last = number; /* never reused, even if the append fails */
+		tree->log->inode_last = next; /* never reused, even if the append fails */
 	r = txn_end(&txn, r);
 	if (r == 0)
 		attr_of(number, &inode, ret);
@@ -337,7 +342,11 @@ MUST_CHECK static int moved(struct tree *tree, struct transaction *txn, const st
 	files_touch(tree->files, old->entry.inode, &inode);
 	if (S_ISDIR(inode.mode))
 		inode.parent = new_->directory;
-	r = txn_put_inode(txn, old->entry.inode, &inode);
+	if (S_ISLNK(inode.mode) && tree_holds_names(new_->directory) &&
+	    new_->directory != old->directory)
+		r = nested_move_link(txn, old->entry.inode, &inode, new_->directory);
+	if (r == 0)
+		r = txn_put_inode(txn, old->entry.inode, &inode);
 	return r < 0 ? r
 		     : dirent_add(txn, new_->directory, new_->name, old->entry.inode, inode.mode);
 }
@@ -372,6 +381,9 @@ MUST_CHECK static int check_rename(struct transaction *txn, const struct side *f
 		return -EEXIST;
 	if (flags & RENAME_EXCHANGE && !to->there)
 		return -ENOENT;
+	if (tree_is_nested(from->entry.inode) ||
+	    (flags & RENAME_EXCHANGE && tree_is_nested(to->entry.inode)))
+		return -EXDEV;
 	int r = check_loop(txn, to->directory, &from->entry);
 	if (r < 0)
 		return r;

@@ -26,6 +26,7 @@ static inline bool tree_is_hidden(uint64_t inode)
  * are then one range of keys, just before the hidden directories. No other inode is that high.
  */
 #define TREE_NESTED (TREE_INODE_MAX / 4 * 3)
+#define TREE_NESTED_COUNT (TREE_INODE_MAX / 8) /* the numbers to which it is added are lower */
 
 static inline bool tree_is_nested(uint64_t inode)
 {

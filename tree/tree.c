@@ -188,7 +188,7 @@ bool tree_has_own_log(const struct tree *tree)
  */
 void tree_skip_inodes(struct tree *tree)
 {
-	const uint64_t gap = (uint64_t)1 << 24, end = TREE_INODE_MAX / 2;
+	const uint64_t gap = (uint64_t)1 << 24, end = TREE_NESTED_COUNT / 2;
 
 	if (tree->log->inode_last < end)
 		tree->log->inode_last += gap;

@@ -112,6 +112,8 @@ static void list_space(struct export_source *source, struct export_listing *list
 /* A copy that is being restored may have other entries than links to atoms. */
 static struct export_node named_node(struct export_source *source, uint64_t inode)
 {
+	if (tree_is_nested(inode))
+		return (struct export_node){EXPORT_NODE_NAMES, inode};
 	const int r = name_scan_target(source->tree, inode, &(struct engine_pointer){0});
 
 	return (struct export_node){r == -EINVAL ? EXPORT_NODE_TREE : EXPORT_NODE_RECORD, inode};
@@ -295,7 +297,8 @@ static int complete_record_attr(struct export_source *source, struct export_node
 /* What lies outside the tree has no stored attributes. It is private to the caller. */
 int export_node_attr(struct export_source *source, struct export_node node, struct tree_attr *ret)
 {
-	if (node.kind == EXPORT_NODE_TREE)
+	if (node.kind == EXPORT_NODE_TREE ||
+	    (node.kind == EXPORT_NODE_NAMES && node.id != TREE_NAMES))
 		return tree_attr(source->tree, node.id, ret);
 
 	const int64_t time_ns = (int64_t)(source->time_ns ? source->time_ns : clock_wall_ns());

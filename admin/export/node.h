@@ -17,7 +17,7 @@ enum export_node_kind {
 	EXPORT_NODE_SEGMENT, /* ID is its number */
 	EXPORT_NODE_ROOT,    /* space_root, which must follow the segments */
 	EXPORT_NODE_ATOMS,   /* atoms/ */
-	EXPORT_NODE_NAMES,   /* atoms/in/ */
+	EXPORT_NODE_NAMES,   /* atoms/in/, or a directory in it; ID is the inode */
 	EXPORT_NODE_RECORD,  /* ID is the inode of its name */
 };
 

@@ -146,11 +146,10 @@ static void report_missing(struct name_check *check, struct restore_from *from)
 {
 	struct name_cursor cursor = check->first;
 	struct reterr why;
-	struct slice name;
+	char name[NAME_CHECK_TEXT_SIZE];
 
-	while (name_check_next_missing(check, &cursor, &name))
-		log_warning("missing or changed name: 'atoms/in/%.*s'", (int)name.size,
-			    (const char *)name.data);
+	while (name_check_next_missing(check, &cursor, name))
+		log_warning("missing or changed name: 'atoms/in/%s'", name);
 	if (name_check_explain(check, &why) < 0)
 		restore_from_flaw(from, RESTORE_FLAW_LOSS, "%s", why.text);
 }

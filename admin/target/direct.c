@@ -596,11 +596,14 @@ static int direct_resolve(struct target *target, const char *name, struct engine
 	struct tree *tree = NULL;
 	struct tree_attr attr;
 
-	if (!engine_is_portable(direct_of(target)->engine) || strlen(name) > TREE_NAME_MAX)
+	if (!engine_is_portable(direct_of(target)->engine) || strlen(name) >= NESTED_PATH_SIZE)
 		return -ENOENT;
 	int r = target_direct_tree(target, &tree, err);
-	if (r == 0)
-		r = tree_lookup(tree, TREE_NAMES, name, &attr);
+	if (r < 0)
+		return r;
+	r = nested_lookup(tree, name, &attr);
+	if (r == -ENOTDIR || r == -ENAMETOOLONG)
+		return -ENOENT;
 	return r < 0 ? r : name_scan_target(tree, attr.inode, ret);
 }
 

@@ -401,7 +401,7 @@ static int trace_name(void *arg, const struct scanned_name *name, const struct e
 {
 	const struct name_trace *trace = arg;
 	struct collection *run = trace->marks->run;
-	char pointer[TEXT_POINTER_LENGTH], text[TREE_NAME_MAX + 1];
+	char pointer[TEXT_POINTER_LENGTH], text[NESTED_PATH_SIZE];
 	struct reterr cause = {0};
 
 	int r = is_cancelled(run) ? -ECANCELED : scan_named(trace->marks, atom, &cause);

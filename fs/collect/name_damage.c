@@ -107,7 +107,7 @@ static int announce(void *arg, const struct scanned_name *name, const struct eng
 {
 	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
 	const struct search *search = arg;
-	char plain[TREE_NAME_MAX + 1];
+	char plain[NESTED_PATH_SIZE];
 
 	const struct engine_pointer stored = engine_pointer_stored(search->engine, atom);
 	const int r = has_lost_its_table(search, &stored) ? 1 : is_affected(search, &stored);

@@ -8,17 +8,17 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
 #include "base/compare.h"
 #include "codec/text.h"
-#include "tree/hidden.h"
 
-enum { BATCH_MAX = 1 << 18 /* 4 MiB */ };
+enum { BATCH_MAX = 1 << 18 /* 6 MiB */ };
 
 struct batch {
 	struct scanned_name *names;
 	size_t count;
-	uint64_t position;
+	uint64_t directory, position; /* where the next batch begins; 0 after the last */
 };
 
 int name_scan_target(struct tree *tree, uint64_t inode, struct engine_pointer *ret)
@@ -38,10 +38,26 @@ static bool add_entry(void *arg, const char *name, uint64_t inode, uint32_t mode
 	struct batch *batch = arg;
 
 	(void)name;
-	(void)mode;
-	batch->names[batch->count++] = (struct scanned_name){inode, batch->position};
+	if (!S_ISDIR(mode))
+		batch->names[batch->count++] =
+			(struct scanned_name){inode, batch->directory, batch->position};
 	batch->position = position;
 	return batch->count < BATCH_MAX;
+}
+
+static int fill(struct tree *tree, struct batch *batch)
+{
+	int r = 0;
+
+	batch->count = 0;
+	while (r == 0 && batch->directory) {
+		r = nested_list(tree, batch->directory, batch->position, add_entry, batch);
+		if (r < 0 || batch->count == BATCH_MAX)
+			break;
+		batch->position = 0;
+		r = nested_next(tree, batch->directory, &batch->directory);
+	}
+	return r;
 }
 
 static int visit(struct tree *tree, const struct scanned_name *name, name_scan_fn *fn, void *arg)
@@ -56,18 +72,18 @@ static int visit(struct tree *tree, const struct scanned_name *name, name_scan_f
 
 int name_scan(struct tree *tree, name_scan_fn *fn, void *arg)
 {
-	struct batch batch = {.names = malloc(BATCH_MAX * sizeof(*batch.names))};
+	struct batch batch = {.names = malloc(BATCH_MAX * sizeof(*batch.names)),
+			      .directory = TREE_NAMES};
 	int r;
 
 	if (!batch.names)
 		return -ENOMEM;
 	do {
-		batch.count = 0;
-		r = tree_list(tree, TREE_NAMES, batch.position, add_entry, &batch);
+		r = fill(tree, &batch);
 		SORT(batch.names, batch.count, compare_u64);
 		for (size_t i = 0; r == 0 && i < batch.count; i++)
 			r = visit(tree, &batch.names[i], fn, arg);
-	} while (r == 0 && batch.count == BATCH_MAX);
+	} while (r == 0 && batch.directory);
 	free(batch.names);
 	return r;
 }
@@ -89,11 +105,13 @@ static bool take_text(void *arg, const char *name, uint64_t inode, uint32_t mode
 }
 
 const char *name_scan_text(struct tree *tree, const struct scanned_name *name,
-			   char ret[static TREE_NAME_MAX + 1])
+			   char ret[static NESTED_PATH_SIZE])
 {
-	struct search search = {.inode = name->inode, .text = ret};
+	char text[TREE_NAME_MAX + 1] = "";
+	struct search search = {.inode = name->inode, .text = text};
 
-	ret[0] = '\0';
-	(void)!tree_list(tree, TREE_NAMES, name->after, take_text, &search);
+	(void)!tree_list(tree, name->directory, name->after, take_text, &search);
+	if (!*text || nested_path(tree, name->directory, text, ret) < 0)
+		ret[0] = '\0';
 	return ret;
 }

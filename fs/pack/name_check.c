@@ -11,16 +11,17 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "base/text/utf8.h"
-#include "tree/hidden.h"
+
+#define SLASH "\\x2f" /* of a path in the list, whose separator is the slash */
 
 static uint32_t hash32_of(struct slice text)
 {
 	return (uint32_t)hash64_of(text.data, text.size);
 }
 
-uint32_t name_checksum(const char *name, struct slice target)
+uint32_t name_checksum(const char *path, struct slice target)
 {
-	return hash32_of(slice_of_text(name)) ^ hash32_of(target);
+	return hash32_of(slice_of_text(path)) ^ hash32_of(target);
 }
 
 /* ---- The names of a tree -------------------------------------------------------------------- */
@@ -33,6 +34,7 @@ struct links {
 	} * items;
 	size_t count, capacity;
 	struct buf names;
+	char directory[NESTED_PATH_SIZE]; /* the path of the one that is being listed */
 	int error;
 };
 
@@ -48,8 +50,27 @@ static bool note_link(void *arg, const char *name, uint64_t inode, uint32_t mode
 				    (struct link){.inode = inode, .name = links->names.size});
 	if (links->error < 0)
 		return false;
-	links->error = buf_append(&links->names, name, strlen(name) + 1);
+	links->error = buf_append_text(&links->names, links->directory);
+	if (links->error == 0)
+		links->error = buf_append(&links->names, name, strlen(name) + 1);
 	return links->error == 0;
+}
+
+static int find_links(struct tree *tree, struct links *links)
+{
+	int r = 0;
+
+	for (uint64_t directory = TREE_NAMES; r == 0 && directory;) {
+		r = nested_path(tree, directory, "", links->directory);
+		if (r >= 0)
+			r = nested_list(tree, directory, 0, note_link, links);
+		else if (r == -ESTALE) /* it was removed meanwhile */
+			r = 0;
+		if (r == 0)
+			r = links->error < 0 ? links->error
+					     : nested_next(tree, directory, &directory);
+	}
+	return r;
 }
 
 static int by_inode(const void *first, const void *second)
@@ -94,6 +115,20 @@ static int sum_links(struct tree *tree, struct links *links)
 	return 0;
 }
 
+static int list_path(struct buf *list, const char *path)
+{
+	char copy[NESTED_PATH_SIZE], *rest = copy;
+	int r = 0;
+
+	(void)snprintf(copy, sizeof(copy), "%s", path);
+	while (r == 0 && rest) {
+		r = utf8_append_escaped(list, strsep(&rest, "/"));
+		if (r == 0)
+			r = buf_append_text(list, rest ? SLASH : "/");
+	}
+	return r;
+}
+
 static int describe_links(struct links *links, struct point_names *ret)
 {
 	CLEANUP(buf_done) struct buf list = {.max = POINT_FILE_SIZE_MAX};
@@ -105,9 +140,7 @@ static int describe_links(struct links *links, struct point_names *ret)
 	SORT(links->items, links->count, by_checksum);
 	for (size_t i = 0; r == 0 && i < links->count; i++) {
 		ret->checksums[ret->count++] = links->items[i].checksum;
-		r = utf8_append_escaped(&list, name_of(links, &links->items[i]));
-		if (r == 0)
-			r = buf_append_text(&list, "/");
+		r = list_path(&list, name_of(links, &links->items[i]));
 	}
 	if (r < 0)
 		return r;
@@ -119,9 +152,7 @@ int name_check_list(struct tree *tree, struct point_names *ret)
 {
 	struct links links = {.names.max = POINT_FILE_SIZE_MAX};
 
-	int r = tree_list(tree, TREE_NAMES, 0, note_link, &links);
-	if (r == 0)
-		r = links.error;
+	int r = find_links(tree, &links);
 	if (r == 0 && links.count > 0)
 		r = sum_links(tree, &links);
 	if (r == 0 && links.count > 0)
@@ -173,35 +204,47 @@ bool name_check_add(struct name_check *check, uint32_t checksum)
 	return true;
 }
 
-bool name_check_next_missing(const struct name_check *check, struct name_cursor *cursor,
-			     struct slice *ret)
+/* Advances CURSOR to the next missing name, and returns the end of that, or NULL. */
+static const char *find_missing(const struct name_check *check, struct name_cursor *cursor)
 {
-	while (cursor->rest && cursor->index < check->wanted.count) {
-		const char *name = cursor->rest, *end = strchr(name, '/');
+	for (; cursor->rest && cursor->index < check->wanted.count; cursor->index++) {
+		const char *end = strchr(cursor->rest, '/');
+		if (end && !check->found[cursor->index])
+			return end;
 		cursor->rest = end ? end + 1 : NULL;
-		if (end && !check->found[cursor->index++]) {
-			*ret = (struct slice){.data = (const uint8_t *)name,
-					      .size = (size_t)(end - name)};
-			return true;
-		}
 	}
-	return false;
+	return NULL;
+}
+
+bool name_check_next_missing(const struct name_check *check, struct name_cursor *cursor,
+			     char ret[static NAME_CHECK_TEXT_SIZE])
+{
+	const char *end = find_missing(check, cursor);
+	size_t size = 0;
+
+	if (!end)
+		return false;
+	for (const char *at = cursor->rest; at < end && size < NAME_CHECK_TEXT_SIZE - 1; size++) {
+		const char *after = text_after(at, SLASH);
+		ret[size] = *(after ? "/" : at);
+		at = after ? after : at + 1;
+	}
+	ret[size] = '\0';
+	*cursor = (struct name_cursor){cursor->index + 1, end + 1};
+	return true;
 }
 
 int name_check_explain(struct name_check *check, struct reterr *why)
 {
-	struct name_cursor cursor = check->first;
-	char example[NAME_MAX + 16] = "";
-	struct slice name;
+	char example[NAME_MAX + 16] = "", name[NAME_CHECK_TEXT_SIZE];
 
 	if (check->missing == 0)
 		return 0;
-	if (name_check_next_missing(check, &cursor, &name)) {
-		/* An import calls this for each name, so the next search starts here. */
-		check->first = (struct name_cursor){cursor.index - 1, (const char *)name.data};
-		(void)snprintf(example, sizeof(example), ", such as '%.*s'", (int)name.size,
-			       (const char *)name.data);
-	}
+	/* An import calls this for each name, so the next search starts here. */
+	(void)find_missing(check, &check->first);
+	struct name_cursor cursor = check->first;
+	if (name_check_next_missing(check, &cursor, name))
+		(void)snprintf(example, sizeof(example), ", such as '%.*s'", NAME_MAX, name);
 	return reterr_set(why, -ENODATA,
 			  ".protofs/data/atoms/in lacks %" PRIu64 " of its %" PRIu64
 			  " names%s: the tool must copy all symlinks, as symlinks and unchanged",

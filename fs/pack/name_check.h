@@ -6,13 +6,14 @@
 #define PROTOFS_FS_PACK_NAME_CHECK_H
 
 #include "codec/point_file.h"
+#include "tree/nested.h"
 
-struct tree;
-
-/* Of the symlink NAME and its TARGET. */
-uint32_t name_checksum(const char *name, struct slice target);
-/* Fills the zeroed RET with the stored names of TREE. */
+/* Of the symlink PATH, which is relative to atoms/in, and its TARGET. */
+uint32_t name_checksum(const char *path, struct slice target);
+/* Fills the zeroed RET with the paths of the records in TREE. Like other directories, theirs are not listed. */
 MUST_CHECK int name_check_list(struct tree *tree, struct point_names *ret);
+
+enum { NAME_CHECK_TEXT_SIZE = 4 * NESTED_PATH_SIZE };
 
 struct name_cursor {
 	size_t index;
@@ -34,7 +35,7 @@ void name_check_done(struct name_check *check); /* accepts a zeroed one */
 bool name_check_add(struct name_check *check, uint32_t checksum);
 /* CURSOR starts as a copy of FIRST. RET is escaped. Finds nothing if the point only counts. */
 bool name_check_next_missing(const struct name_check *check, struct name_cursor *cursor,
-			     struct slice *ret);
+			     char ret[static NAME_CHECK_TEXT_SIZE]);
 /* Returns 0, or -ENODATA with the number of missing names and one of them. */
 int name_check_explain(struct name_check *check, struct reterr *why);
 

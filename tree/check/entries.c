@@ -4,7 +4,9 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/compare.h"
 #include "tree/check/passes.h"
+#include "tree/nested.h"
 
 struct entry_scan {
 	struct check *check;
@@ -27,6 +29,30 @@ MUST_CHECK static int check_name(const struct entry_scan *scan, const char *name
 	if (r < 0 || found.hash + 1 != position)
 		check_report(scan->check, directory,
 			     "lists an entry '%s' that a lookup does not reach", name);
+	return 0;
+}
+
+/* Garbage collection finds the directories of records by their numbers. */
+MUST_CHECK static int check_nested(const struct entry_scan *scan, uint64_t number, const char *name)
+{
+	char stored[NESTED_PATH_SIZE] = "", wanted[NESTED_PATH_SIZE] = "";
+	struct tree *tree = scan->check->tree;
+
+	if (tree_is_nested(number) != tree_holds_names(scan->directory->number)) {
+		check_report(scan->check, number,
+			     "is a directory with a number of the wrong range");
+		return 0;
+	}
+	if (!tree_is_nested(number))
+		return 0;
+	int r = nested_path(tree, scan->directory->number, name, wanted);
+	if (r >= 0)
+		r = nested_path(tree, number, "", stored);
+	if (r < 0 && r != -ESTALE && r != -ENAMETOOLONG)
+		return r;
+	const char *rest = text_after(stored, wanted);
+	if (!rest || strcmp(rest, "/") != 0)
+		check_report(scan->check, number, "is a directory of records without its path");
 	return 0;
 }
 
@@ -71,6 +97,8 @@ static bool visit_entry(void *arg, const char *name, uint64_t inode, uint32_t mo
 		check_report(check, inode, "differs in type from its entry '%s'", name);
 	if (child->type == S_IFDIR)
 		check->error = add_subdirectory(scan, child);
+	if (check->error == 0 && child->type == S_IFDIR)
+		check->error = check_nested(scan, inode, name);
 	return check->error == 0;
 }
 

@@ -36,7 +36,7 @@ static uint64_t guess_files(const struct run *run, uint64_t *seen)
 		const struct key first = run->blocks[i].first.key;
 		const struct key next = i + 1 < run->block_count ? run->blocks[i + 1].first.key
 								 : run->last;
-		if (next.object <= *seen || tree_is_hidden(next.object))
+		if (next.object <= *seen || next.object >= TREE_NESTED)
 			continue;
 		const uint64_t numbers = size_minus(next.object, max_u64(first.object, *seen));
 		if (numbers <= run->blocks[i].size / INODE_HEADER_SIZE)

@@ -275,8 +275,10 @@ MUST_CHECK static int items_are_backed(struct tree_log *log, struct slice items)
 			struct slice prefix;
 			if (slice_take(&map, INODE_HEADER_SIZE, &prefix) < 0)
 				return -EBADMSG;
-			if (item.key.object > log->inode_last && !tree_is_hidden(item.key.object))
-				log->inode_last = item.key.object;
+			const uint64_t number = item.key.object -
+						(tree_is_nested(item.key.object) ? TREE_NESTED : 0);
+			if (number > log->inode_last && !tree_is_hidden(number))
+				log->inode_last = number;
 		}
 		if (!map_is_backed(log, map))
 			return 0;

@@ -12,6 +12,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/le.h"
 #include "tree/core.h"
@@ -85,7 +86,8 @@ struct scan {
 	struct tree *tree, *past;
 	tree_held_fn *fn;
 	void *arg;
-	struct version_key newer; /* the version before the current one */
+	struct version_key newer;   /* the version before the current one */
+	struct version_key removal; /* the newest tombstone of a directory's inode */
 };
 
 /* Finds the oldest snapshot that sees transaction SEQ. */
@@ -110,21 +112,46 @@ MUST_CHECK static int visit(const struct scan *scan, const struct tree_snapshot 
 	return scan->fn(scan->arg, &(struct tree_held){snapshot, scan->past, name, inode});
 }
 
-static int visit_if_held(void *arg, const struct version *version)
+/* Visits VERSION if it is a name that a snapshot from before transaction END has. */
+static int visit_until(const struct scan *scan, const struct version *version, uint64_t end)
 {
-	struct scan *scan = arg;
-	const struct version_key newer = scan->newer;
 	char name[TREE_NAME_MAX + 1];
 	struct tree_snapshot snapshot;
 	struct dir_entry entry;
 
-	scan->newer = (struct version_key){version->item.key, version->seq};
-	if (newer.key.object != TREE_NAMES || key_compare(newer.key, version->item.key) != 0 ||
-	    !path_entry(&version->item, &entry, name) ||
-	    !snapshot_since(scan->tree->index, version->seq, &snapshot) ||
-	    snapshot.number >= newer.seq)
+	if (!tree_holds_names(version->item.key.object) ||
+	    !path_entry(&version->item, &entry, name) || S_ISDIR(entry.mode) ||
+	    !snapshot_since(scan->tree->index, version->seq, &snapshot) || snapshot.number >= end)
 		return 0;
 	return visit(scan, &snapshot, name, entry.inode);
+}
+
+static int visit_if_replaced(void *arg, const struct version *version)
+{
+	struct scan *scan = arg;
+	const struct version_key newer = scan->newer;
+
+	scan->newer = (struct version_key){version->item.key, version->seq};
+	return key_compare(newer.key, version->item.key) == 0
+		       ? visit_until(scan, version, newer.seq)
+		       : 0;
+}
+
+/* Compaction drops the tombstones of a removed directory's entries. That of its inode stands for them. */
+static int visit_if_in_removed(void *arg, const struct version *version)
+{
+	struct scan *scan = arg;
+	const struct key key = version->item.key;
+	const bool is_newest = key_compare(scan->newer.key, key) != 0;
+
+	if (!tree_is_nested(key.object))
+		return 0;
+	scan->newer = (struct version_key){key, version->seq};
+	if (scan->removal.key.object == key.object)
+		return is_newest ? visit_until(scan, version, scan->removal.seq) : 0;
+	if (key_type(key) == ITEM_INODE && version->item.tombstone)
+		scan->removal = scan->newer;
+	return 0;
 }
 
 int tree_snapshots_held(struct tree *tree, tree_held_fn *fn, void *arg)
@@ -141,9 +168,13 @@ int tree_snapshots_held(struct tree *tree, tree_held_fn *fn, void *arg)
 	for (uint64_t seq = oldest; r == 0 && snapshot_since(tree->index, seq, &snapshot);
 	     seq = snapshot.number + 1)
 		r = visit(&scan, &snapshot, NULL, 0);
+	const struct key from = {.object = TREE_NESTED};
 	if (r == 0)
-		r = index_changes_from(tree->index, key_of(ITEM_NAME, TREE_NAMES, 0), oldest,
-				       visit_if_held, &scan);
+		r = index_changes_from(tree->index, from, oldest, visit_if_replaced, &scan);
+	/* This is a second scan, because a compaction can drop those tombstones during the first. */
+	scan.newer = (struct version_key){0};
+	if (r == 0)
+		r = index_changes_from(tree->index, from, oldest, visit_if_in_removed, &scan);
 	tree_free(scan.past);
 	return r;
 }

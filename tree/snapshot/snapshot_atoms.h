@@ -1,4 +1,4 @@
-/* What snapshots hold of the atoms: the names in TREE_NAMES, and the root of their time. */
+/* What snapshots hold of the atoms: the names below TREE_NAMES, and the root of their time. */
 #ifndef PROTOFS_TREE_SNAPSHOT_SNAPSHOT_ATOMS_H
 #define PROTOFS_TREE_SNAPSHOT_SNAPSHOT_ATOMS_H
 
@@ -27,7 +27,7 @@ MUST_CHECK int tree_rollback_with_names(struct tree *tree, const struct tree_sna
 struct tree_held {
 	const struct tree_snapshot *snapshot; /* the oldest one that holds it */
 	struct tree *state;                   /* of SNAPSHOT */
-	const char *name;                     /* in TREE_NAMES; NULL for the root */
+	const char *name;                     /* without its directory; NULL for the root */
 	uint64_t inode;                       /* of NAME */
 };
 

@@ -19,6 +19,7 @@
 #include "base/thread/waiting.h"
 #include "tree/core.h"
 #include "tree/gc/references.h"
+#include "tree/nested.h"
 
 enum { REFERENCES_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
 /* Segments of atoms have no number. They get one from here on, by a hash of their UUID. */
@@ -64,16 +65,16 @@ static size_t owner_of(const struct survey *survey)
 	return others == 0 ? 1 : REFERENCE_SHARED;
 }
 
-/* The target of a record's link is "../UUID/OFFSET". */
+/* The target of a record's link is "../UUID/OFFSET", with more parents in a directory. */
 static bool parse_record(struct slice target, struct engine_pointer *ret)
 {
+	const struct slice pointer = nested_skip_parents(target);
 	char text[64] = "", *rest = text;
 
-	if (target.size == 0 || target.size >= sizeof(text))
+	if (pointer.size == target.size || pointer.size >= sizeof(text))
 		return false;
-	memcpy(text, target.data, target.size);
-	return strcmp(strsep(&rest, "/"), "..") == 0 && rest &&
-	       uuid_parse(strsep(&rest, "/"), &ret->segment) == 0 && rest &&
+	memcpy(text, pointer.data, pointer.size);
+	return uuid_parse(strsep(&rest, "/"), &ret->segment) == 0 && rest &&
 	       decimal_parse(rest, &ret->offset) == 0;
 }
 
