@@ -63,8 +63,10 @@ int moment_add(const struct subject *subject, struct moment *state, struct inven
 	if (stage_is_name(path + parent + (parent > 0)))
 		return inventory_add(&state->stages, entry, path);
 	if (inventory_is_record(path)) { /* whose other attributes depend on the mount */
-		entry.attr.mode &= S_IFMT;
-		entry.attr.uid = entry.attr.gid = 0;
+		if (!S_ISDIR(entry.attr.mode) || strcmp(path, TREE_RECORDS_PATH) == 0) {
+			entry.attr.mode &= S_IFMT;
+			entry.attr.uid = entry.attr.gid = 0;
+		}
 		entry.attr.links = 1;
 		entry.fingerprint.xattrs = FINGERPRINT_EMPTY.xattrs;
 		if (S_ISDIR(entry.attr.mode))
@@ -325,7 +327,7 @@ static uint64_t contents_of(const struct subject *subject, const struct moment *
 	const char *record = text_after(entry->path, TREE_RECORDS_PATH "/");
 	char link[PATH_MAX], path[PATH_MAX];
 
-	if (record) {
+	if (record && !S_ISDIR(entry->attr.mode)) {
 		(void)snprintf(link, sizeof(link), TREE_LINKS_PATH "/%s", record);
 		return contents_of_link(moment_path(subject, state, link, path));
 	}

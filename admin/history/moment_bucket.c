@@ -81,7 +81,7 @@ MUST_CHECK static int add_node(struct fetching *fetching, struct export_node nod
 	r = listing.error;
 	for (size_t i = 0; r == 0 && i < listing.count; i++) {
 		const struct export_child *child = &listing.children[i];
-		if (child->node.kind != EXPORT_NODE_TREE && child->node.kind != EXPORT_NODE_RECORD)
+		if (child->node.kind != EXPORT_NODE_TREE && node.kind != EXPORT_NODE_NAMES)
 			continue;
 		r = (size_t)snprintf(fetching->path + length, room, "%s%s", length ? "/" : "",
 				     child->name) < room

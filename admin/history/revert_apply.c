@@ -9,7 +9,8 @@
  * 6. Rename the copies into place.
  * 7. Give the modified directories their old attributes, from the bottom up.
  *
- * Unchanged files are not touched.
+ * Unchanged files are not touched. Directories of records cannot be renamed, so records come and go
+ * one by one.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -67,6 +68,13 @@ static struct revert_place staged_place(const struct job *job, const char *path)
 	if (!*copy->name)
 		return (struct revert_place){.directory = -ENOENT};
 	return revert_place_to_change(job->stage.fd, revert_copy_path(copy, path, staged));
+}
+
+static struct revert_place present_place(const struct job *job, const char *path)
+{
+	if (!inventory_is_record(path))
+		return revert_place_to_change(job->top, path);
+	return revert_place_to_change(job->links, path + sizeof(TREE_RECORDS_PATH));
 }
 
 /* ---- Step 1 ---------------------------------------------------------------------------------- */
@@ -287,7 +295,7 @@ static int narrow_directory(const struct job *job, const struct revert_change *c
 {
 	const struct revert *revert = job->revert;
 
-	if (!is_modified_directory(change))
+	if (!is_modified_directory(change) || inventory_is_record(change->path))
 		return 0;
 	moment_read_fingerprint(revert->subject, &revert->present, change->now);
 	if (revert->past.source == MOMENT_SNAPSHOT)
@@ -298,6 +306,12 @@ static int narrow_directory(const struct job *job, const struct revert_change *c
 
 static int restore_directory(const struct job *job, const struct revert_change *change)
 {
+	if (inventory_is_record(change->path) && change->then && revert_is_of_directory(change)) {
+		CLEANUP(revert_place_done)
+		struct revert_place at = present_place(job, change->path);
+		return at.directory < 0 ? at.directory
+					: revert_set_record_directory(&at, &change->then->attr);
+	}
 	if (!is_modified_directory(change))
 		return 0;
 	CLEANUP(revert_place_done) struct revert_place staged = staged_place(job, change->path);
@@ -373,13 +387,6 @@ static int link_in_stage(const struct job *job, const struct revert_change *chan
 
 /* ---- Steps 5 and 6 --------------------------------------------------------------------------- */
 
-static struct revert_place present_place(const struct job *job, const char *path)
-{
-	if (!inventory_is_record(path))
-		return revert_place_to_change(job->top, path);
-	return revert_place_of(job->links, path + sizeof(TREE_RECORDS_PATH));
-}
-
 MUST_CHECK static int set_aside(const struct job *job, const struct revert_place *at)
 {
 	char aside[NAME_MAX + 1];
@@ -418,7 +425,9 @@ static int displace(const struct job *job, const struct revert_change *change)
 {
 	const bool aside = job->revert->saved == REVERT_BESIDE;
 
-	if (change->change != '-' || (aside && change->in_parent))
+	if (change->change != '-' ||
+	    (aside && (inventory_is_record(change->path) ? revert_is_of_directory(change)
+							 : change->in_parent)))
 		return 0;
 	CLEANUP(revert_place_done) struct revert_place at = present_place(job, change->path);
 	if (at.directory < 0)
@@ -432,10 +441,48 @@ static int displace(const struct job *job, const struct revert_change *change)
 		       : 0;
 }
 
+/* Creates the missing directories above the record or directory WHOLE. */
+MUST_CHECK static int make_record_parents(const struct job *job, const char *whole)
+{
+	const char *rest = whole + sizeof(TREE_RECORDS_PATH);
+	char path[PATH_MAX];
+
+	CLEANUP(fd_close) int found = mount_path_descend(job->links, &rest);
+	int r = found < 0 ? found : 0;
+	for (; r == 0 && (rest = strchr(rest, '/')) != NULL; rest++) {
+		share(path, true, whole, (size_t)(rest - whole));
+		CLEANUP(revert_place_done) struct revert_place from = staged_place(job, path);
+		CLEANUP(revert_place_done) struct revert_place to = present_place(job, path);
+		r = to.directory < 0 ? to.directory
+				     : revert_make_record_directory(job->revert, &to, path, &from);
+	}
+	return r;
+}
+
+MUST_CHECK static int publish_record(const struct job *job, const struct revert_change *change)
+{
+	const char *path = change->path;
+
+	int r = change->change == '+' ? make_record_parents(job, path) : 0;
+	if (r < 0)
+		return r;
+	CLEANUP(revert_place_done) struct revert_place to = present_place(job, path);
+	if (to.directory < 0)
+		return to.directory;
+	CLEANUP(revert_place_done) struct revert_place from = staged_place(job, path);
+	if (revert_is_of_directory(change))
+		return revert_make_record_directory(job->revert, &to, path, &from);
+	if (change->change == 'M' && job->revert->saved == REVERT_BESIDE)
+		r = set_aside(job, &to);
+	return r < 0 ? r : revert_put_record(job->revert, &to, change, &from);
+}
+
 static int publish(const struct job *job, const struct revert_change *change)
 {
 	char path[PATH_MAX];
 
+	if (change->then && inventory_is_record(change->path))
+		return publish_record(job, change);
 	if (!change->then || change->in_parent || is_modified_directory(change) ||
 	    revert_keeps_file(change))
 		return 0;
@@ -448,8 +495,6 @@ static int publish(const struct job *job, const struct revert_change *change)
 		r = set_aside(job, &to);
 	if (r < 0)
 		return r;
-	if (inventory_is_record(path))
-		return revert_put_record(job->revert, job->links, change, &from);
 	return from.directory < 0 ? from.directory
 				  : stage_publish(from.directory, from.name, to.directory, to.name,
 						  change->change == '+' ? RENAME_NOREPLACE : 0);

@@ -146,9 +146,16 @@ MUST_CHECK int revert_rewrite(const struct revert *revert, const struct revert_c
 
 /* ---- revert_records.c ------------------------------------------------------------------------ */
 
-/* Makes the change of a record in LINKS, the open atoms/in. STAGED has it if it is from the bucket. */
-MUST_CHECK int revert_put_record(const struct revert *revert, int links,
+/* Makes the change of a record at PLACE, in atoms/in. STAGED has it if it is from the bucket. */
+MUST_CHECK int revert_put_record(const struct revert *revert, const struct revert_place *place,
 				 const struct revert_change *change,
 				 const struct revert_place *staged);
+/* Creates the directory PATH at PLACE unless it exists, and leaves it writable for its owner. */
+MUST_CHECK int revert_make_record_directory(const struct revert *revert,
+					    const struct revert_place *place, const char *path,
+					    const struct revert_place *staged);
+/* Gives the directory at PLACE the owner and mode of THEN. */
+MUST_CHECK int revert_set_record_directory(const struct revert_place *place,
+					   const struct version_attr *then);
 
 #endif

@@ -252,9 +252,13 @@ MUST_CHECK static int find_missing(const struct revert *revert, int top,
 	const char *rest = change->path;
 
 	change->missing_length = strlen(change->path);
-	if (revert->options.to || inventory_is_record(rest) ||
-	    strcmp(subject_find(revert->subject, rest)->path, rest) != 0)
+	if (revert->options.to || strcmp(subject_find(revert->subject, rest)->path, rest) != 0)
 		return 0;
+	/* In the standard layout, a symbolic link leads from LAYOUT_DIRECTORY to the views. */
+	if (inventory_is_record(rest)) {
+		top = target_mount_of(revert->subject->target)->top;
+		rest += sizeof(LAYOUT_DIRECTORY);
+	}
 	CLEANUP(fd_close) int found = mount_path_descend(top, &rest);
 	if (found >= 0 && *rest)
 		change->missing_length = (size_t)(rest - change->path) + strcspn(rest, "/");

@@ -1,4 +1,4 @@
-/* Brings a record back. From a snapshot it gets its old atom, and from the bucket a new one. */
+/* Brings records and their directories back. From a snapshot a record gets its old atom, and from the bucket a new one. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -48,8 +48,8 @@ MUST_CHECK static int store_new_atom(const struct revert_place *staged, int link
 }
 
 /* The temporary name ends as the record's does, because that selects the format. */
-int revert_put_record(const struct revert *revert, int links, const struct revert_change *change,
-		      const struct revert_place *staged)
+int revert_put_record(const struct revert *revert, const struct revert_place *place,
+		      const struct revert_change *change, const struct revert_place *staged)
 {
 	enum { TAIL_MAX = 200 };
 	const struct timespec times[] = {{.tv_nsec = UTIME_OMIT},
@@ -57,18 +57,61 @@ int revert_put_record(const struct revert *revert, int links, const struct rever
 						 ? (struct timespec){.tv_nsec = UTIME_NOW}
 						 : export_timespec(change->then->attr.mtime_ns)};
 	const char *record = change->path + sizeof(TREE_RECORDS_PATH);
-	const size_t length = strlen(record);
+	const size_t length = strlen(place->name);
+	const int links = place->directory;
 	char name[NAME_MAX + 1];
 
 	(void)snprintf(name, sizeof(name), STAGE_PREFIX "%.*s", TAIL_MAX,
-		       record + (length > TAIL_MAX ? length - TAIL_MAX : 0));
+		       place->name + (length > TAIL_MAX ? length - TAIL_MAX : 0));
 	(void)unlinkat(links, name, 0); /* from a killed attempt */
 	int r = revert->past.source == MOMENT_SNAPSHOT ? link_old_atom(revert, links, record, name)
 						       : store_new_atom(staged, links, name);
 	if (r == 0 && (utimensat(links, name, times, AT_SYMLINK_NOFOLLOW) < 0 ||
-		       renameat(links, name, links, record) < 0))
+		       renameat(links, name, links, place->name) < 0))
 		r = -errno;
 	if (r < 0)
 		(void)unlinkat(links, name, 0);
 	return r;
+}
+
+int revert_set_record_directory(const struct revert_place *place, const struct version_attr *then)
+{
+	CLEANUP(fd_close)
+	int fd = openat(place->directory, place->name,
+			O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+	if (fd < 0 || (geteuid() == 0 && fchown(fd, then->uid, then->gid) < 0))
+		return -errno;
+	/* As for files, a group that cannot be restored gets no more access than other users. */
+	const bool has_group = geteuid() == 0 || fchown(fd, (uid_t)-1, then->gid) == 0;
+	const mode_t denied = has_group ? 0 : S_IRWXG & ~((then->mode & S_IRWXO) << 3);
+	return fchmod(fd, then->mode & ALLPERMS & ~denied) < 0 ? -errno : 0;
+}
+
+MUST_CHECK static int stat_past(const struct revert *revert, const char *path,
+				const struct revert_place *staged, struct stat *ret)
+{
+	CLEANUP(fd_close) int top = -1;
+	int at = staged->directory;
+
+	if (revert->past.source == MOMENT_SNAPSHOT)
+		at = top = moment_open_top(revert->subject, &revert->past);
+	else
+		path = staged->name;
+	return at < 0 ? at : fstatat(at, path, ret, AT_SYMLINK_NOFOLLOW) < 0 ? -errno : 0;
+}
+
+int revert_make_record_directory(const struct revert *revert, const struct revert_place *place,
+				 const char *path, const struct revert_place *staged)
+{
+	struct stat st = {0};
+
+	const int r = stat_past(revert, path, staged, &st);
+	if (r < 0)
+		return r;
+	if (mkdirat(place->directory, place->name, S_IRWXU) < 0)
+		return errno == EEXIST ? 0 : -errno;
+	const struct version_attr then = {
+		.mode = st.st_mode | S_IRWXU, .uid = st.st_uid, .gid = st.st_gid};
+	return revert_set_record_directory(place, &then);
 }

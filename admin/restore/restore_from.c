@@ -15,6 +15,7 @@
 #include "fs/pack/record.h"
 #include "process/log.h"
 #include "store/store.h"
+#include "tree/nested.h"
 #include "tree/tree.h"
 
 /* ---- Damage ---------------------------------------------------------------------------------- */
@@ -101,6 +102,20 @@ int restore_from_read_intact(struct restore_from *from, const struct segment_ran
 	return 0;
 }
 
+/* A copy can have directories of records that are newer than its point, or have no point. */
+static int close_gates_of_directories(struct engine *e, struct tree *tree, struct reterr *err)
+{
+	uint64_t first = 0;
+
+	int r = nested_next(tree, TREE_NAMES, &first);
+	if (r == 0 && first)
+		r = engine_require_features(e, FEATURE_STRUCTURED, NULL);
+	if (r == 0 && first)
+		r = feature_mark_add(tree, FEATURE_STRUCTURED);
+	return r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
+		     : 0;
+}
+
 int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
 			  struct reterr *err)
 {
@@ -118,6 +133,8 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 	r = feature_mark_add(tree, marked);
 	r = r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
 		  : from->ops->populate(from, tree, with_data, err);
+	if (r == 0)
+		r = close_gates_of_directories(e, tree, err);
 	const int closed = tree_close(tree, r < 0 ? NULL : err);
 	return r < 0 ? r : closed;
 }
