@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # The packages hold the manual, the unit's directory and every released header, and the library's package shares no
-# file with that of another SONAME.
+# file with that of another SONAME. The Python package has its licence.
 #
 # usage: install.sh CMAKE BUILD_DIR
 set -euo pipefail
+source=$(realpath "$(dirname "$0")/../..")
 top=$(mktemp -d)
 trap 'rm -rf "$top"' EXIT
 for component in protofs engine engine-dev csi; do
@@ -28,5 +29,11 @@ ls -d protofs/var/lib/protofs protofs/usr/share/doc/protofs/{README.md,docs/guid
 soname=$(objdump -p "$(find engine -type f)" | awk '/SONAME/ {print $2}')
 if find engine ! -type d ! -name "$soname" ! -name "$soname.*" | grep .; then
 	echo "these files of the library's package are not named after $soname"
+	exit 1
+fi
+
+# setuptools ships this file, and refuses the table form of the key "license" from February 2027.
+cmp "$source/LICENSE" "$source/clients/python/LICENSE"
+if grep -E '^license *= *\{' "$source/clients/python/pyproject.toml"; then
 	exit 1
 fi
