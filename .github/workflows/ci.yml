@@ -25,13 +25,13 @@ jobs:
       # A change gets its share of each pool of tests. The weekly run takes them whole.
       COMMAND: ${{ github.event_name == 'schedule' && './dev lint && ./dev test --full' || '.ci/run' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the analyzers need to know what has changed
           persist-credentials: false
 
       # ./dev lint takes Helm from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
 

@@ -19,7 +19,7 @@ jobs:
     permissions:
       contents: read
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check the tag, and take its section of the changelog
@@ -31,7 +31,7 @@ jobs:
           grep -Fx $'\t'"VERSION $version" CMakeLists.txt
           awk -v version="$version" '/^## / { ours = $2 == version; next } ours' CHANGELOG.md >notes.md
           test -s notes.md
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: notes
           path: notes.md
@@ -59,7 +59,7 @@ jobs:
       DEBFULLNAME: ${{ vars.DEBFULLNAME }}
       DEBEMAIL: ${{ vars.DEBEMAIL }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Build
@@ -74,7 +74,7 @@ jobs:
           for file in out/packages/*deb; do
             mv "$file" "${file%.*}.debian${{ matrix.debian }}.${file##*.}"
           done
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.debian }}-${{ runner.arch }}
           path: out
@@ -91,7 +91,7 @@ jobs:
     permissions:
       contents: read
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Build
@@ -100,7 +100,7 @@ jobs:
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
           docker run --rm protofs:${{ matrix.architecture }} version
           docker save --output image-${{ matrix.architecture }}.tar protofs:${{ matrix.architecture }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.architecture }}
           path: image-*.tar
@@ -112,7 +112,7 @@ jobs:
     permissions:
       contents: read
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Fill in the images, and package
@@ -124,7 +124,7 @@ jobs:
           sed -i -e "s|^  repository: .*|  repository: $REGISTRY/${GITHUB_REPOSITORY,,}|" \
             -e "s|^  sidecarRepository: .*|  sidecarRepository: $CSI_SIDECARS|" packaging/helm/protofs-csi/values.yaml
           helm package packaging/helm/protofs-csi --destination out/packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: chart
           path: out
@@ -137,7 +137,7 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - name: Push the image
