@@ -1,5 +1,5 @@
 # CPack runs this on the staged files. It adds what Debian's policy asks of every package: compressed man pages, a
-# copyright file and a changelog.
+# copyright file and a changelog. packaging/lintian/ has the exceptions, each with its reason.
 if(NOT CPACK_GENERATOR STREQUAL "DEB")
 	return()
 endif()
@@ -18,6 +18,15 @@ foreach(component IN LISTS CPACK_COMPONENTS_ALL)
 		" -- ${CPACK_PACKAGE_CONTACT}  ${date}\n")
 	file(GLOB_RECURSE pages "${top}/usr/share/man/*")
 	execute_process(COMMAND gzip -9n "${doc}/changelog" ${pages} COMMAND_ERROR_IS_FATAL ANY)
+	set(overrides "${CMAKE_CURRENT_LIST_DIR}/../packaging/lintian/${package}")
+	if(EXISTS "${overrides}")
+		file(COPY "${overrides}" DESTINATION "${top}/usr/share/lintian/overrides")
+	endif()
+	if(EXISTS "${top}/usr/share/man/man8/mount.protofs.8.gz")
+		foreach(helper mount.fuse.protofs umount.fuse.protofs umount.fuse)
+			file(CREATE_LINK mount.protofs.8.gz "${top}/usr/share/man/man8/${helper}.8.gz" SYMBOLIC)
+		endforeach()
+	endif()
 	# The builder's umask must not reach the package.
 	execute_process(COMMAND chmod -R u+w,go=rX "${top}" COMMAND_ERROR_IS_FATAL ANY)
 endforeach()

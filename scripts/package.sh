@@ -18,7 +18,7 @@ complete_debug_package() {
 
 # package_deb OUTPUT_DIR
 package_deb() {
-	local file
+	local file fatal=error
 	need build package lintian
 	build release protofs protofs_engine_shared protofs_engine_static man
 	(cd build/release && cpack -B "$1") >&2
@@ -27,7 +27,9 @@ package_deb() {
 		complete_debug_package "$file"
 	done
 	say "Checking the packages"
-	lintian --allow-root --fail-on error "$1"/*.{deb,ddeb} >&2 || die "lintian rejects the packages"
+	# Each version of lintian has its own warnings. packaging/lintian/ answers those of Debian 12.
+	[[ $(</etc/debian_version) != 12.* ]] || fatal=error,warning
+	lintian --allow-root --fail-on "$fatal" "$1"/*.{deb,ddeb} >&2 || die "lintian rejects the packages"
 	say "To install: sudo apt install $1/protofs_*.deb"
 }
 
