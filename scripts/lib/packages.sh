@@ -18,7 +18,7 @@ declare -A installed_groups=(
 	[network]="iproute2 nftables"
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng gnuplot-nox"
-	[full]="@torture @containers @swift @azurite @haproxy @nfs @systemd @promtool zsh fish chromium abigail-tools"
+	[full]="@torture @containers @swift @azurite @haproxy @nfs @samba @systemd @promtool zsh fish chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev lld llvm"
 	[lint]="clang-format clang-tidy-19 cppcheck git shellcheck flake8 mypy jq python3-yaml python3-cryptography python3-zstandard"
 	[bench]="@postgres @fuse-examples git rsync fio"
@@ -36,6 +36,7 @@ declare -A installed_groups=(
 	[swift]=""
 	[azurite]=""
 	[haproxy]=""
+	[samba]=""
 	[nfs]="@network @loop @haproxy user-mode-linux kmod curl netbase"
 	[systemd]=""
 	[postgres]="tzdata"
@@ -49,6 +50,7 @@ declare -A installed_groups=(
 server_packages() {
 	case $1 in
 	haproxy) echo haproxy ;;
+	samba) echo samba samba-libs samba-common-bin samba-vfs-modules smbclient ;;
 	nfs) echo nfs-ganesha nfs-ganesha-vfs nfs-common keepalived ;;
 	ceph) echo radosgw ceph-mon ceph-osd ceph-base ceph-common ;;
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
@@ -155,7 +157,7 @@ need() {
 		say "Installing ${packages[*]}"
 		apt_install install "${packages[@]}"
 	fi
-	for group in $(expand "$@" | sed -nE 's/^@(ceph|containerd|etcd|swift|postgres|haproxy|nfs|systemd|promtool)$/\1/p' | sort -u); do
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|containerd|etcd|swift|postgres|haproxy|nfs|samba|systemd|promtool)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
 	[[ $(expand "$@") != *@azurite* ]] || need_azurite
