@@ -58,6 +58,8 @@ int remount(const char *mountpoint, const struct options *options, struct reterr
 		return reterr_set(
 			err, -EINVAL,
 			"Linux ignores dirsync in a remount: use sync, or unmount it and mount it again");
+	if (~flags_of(options) & (MS_NOSUID | MS_NODEV) && views_forces_owner(mountpoint))
+		return reterr_set(err, -EINVAL, OPTIONS_FORCED_PRIVILEGES);
 	CLEANUP(fd_close) int top = open(mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	CLEANUP(fd_close) int views = top < 0 ? -errno : views_open(mountpoint, NULL);
 	r = views < 0 ? reterr_set(err, views, "%s", strerror(-views)) : 0;

@@ -306,6 +306,8 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.allow_other = options->allow_other,
 		.atime_flags = options->atime_flags,
 		.private_views = options->private_views,
+		.idmap = options->idmap,
+		.force_owner = options->force_owner,
 		.debug = options->debug,
 		.uid_set = options->uid.set,
 		.gid_set = options->gid.set,

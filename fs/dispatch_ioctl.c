@@ -6,6 +6,7 @@
 #include "engine/engine.h"
 #include "fs/atoms/batch.h"
 #include "fs/cache/retainer.h"
+#include "fs/core/caller.h"
 #include "fs/core/reply/reply.h"
 #include "fs/ctl/call.h"
 #include "fs/ctl/scrub.h"
@@ -180,14 +181,13 @@ static void serve_cache(struct fs_request *request, const void *in)
 
 static void serve_scrub(struct fs_request *request, unsigned command, const void *in)
 {
-	const bool permitted = request->uid == 0 || request->uid == request->fs->uid;
 	union {
 		struct scrub_step step;
 		struct scrub_bucket bucket;
 	} call;
 
 	memcpy(&call, in, _IOC_SIZE(command));
-	const int r = permitted ? ctl_scrub_ioctl(request, command, &call) : -ENOTTY;
+	const int r = caller_is_owner(request) ? ctl_scrub_ioctl(request, command, &call) : -ENOTTY;
 	if (r < 0)
 		reply_error(request, r);
 	else

@@ -168,6 +168,8 @@ struct fs_options {
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
 	bool private_views; /* only the owner may enter the views */
+	bool idmap;         /* allows id-mapped mounts; see core/caller.h. Needs ALLOW_OTHER */
+	bool force_owner;   /* every file shows UID and GID */
 	bool debug;         /* every request on stderr */
 
 	bool uid_set, gid_set; /* if false, the daemon's */

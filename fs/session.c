@@ -222,6 +222,8 @@ int fs_mount(struct fs *fs, struct reterr *err)
 {
 	invariant(!fs->session);
 	int r = version_check(err);
+	if (r == 0 && fs->options.idmap)
+		r = version_check_idmap(err);
 	if (r == 0)
 		r = mountpoint_check(fs->options.mountpoint, err);
 	if (r == 0)
@@ -265,6 +267,7 @@ int fs_run(struct fs *fs, struct reterr *err)
 	const struct connection connection = {
 		.session = fs->session,
 		.changes_role = fs->opens != NULL,
+		.maps_ids = fs->options.idmap,
 		.serves_flocks = fs->options.cluster != NULL,
 		/*
 		 * This saves a request for each use of an atom's name, but a cached symlink keeps its

@@ -48,3 +48,10 @@ int views_read_stats(int views, yajl_val *ret)
 	int r = io_read_file(views, ".ctl/stats.json", &text);
 	return r < 0 ? r : json_parse(&text, ret);
 }
+
+bool views_forces_owner(const char *mountpoint)
+{
+	char value;
+
+	return getxattr(mountpoint, "user.protofs.force_owner", &value, 1) == 1 && value == '1';
+}

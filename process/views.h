@@ -3,6 +3,7 @@
 #define PROTOFS_PROCESS_VIEWS_H
 
 #include <limits.h>
+#include <stdbool.h>
 
 #include "base/attr.h"
 #include "process/json_reader.h"
@@ -13,6 +14,9 @@
  * Sends requests to the daemon.
  */
 MUST_CHECK int views_open(const char *mountpoint, char ret_path[PATH_MAX]);
+
+/* Whether the mount at MOUNTPOINT has the option force_owner. */
+bool views_forces_owner(const char *mountpoint);
 
 /* Parses .ctl/stats.json in that directory. The caller frees RET with json_free(). */
 MUST_CHECK int views_read_stats(int views, yajl_val *ret);

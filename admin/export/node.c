@@ -294,12 +294,23 @@ static int complete_record_attr(struct export_source *source, struct export_node
 										       : 0;
 }
 
+static int stored_attr(const struct export_source *source, uint64_t inode, struct tree_attr *ret)
+{
+	const int r = tree_attr(source->tree, inode, ret);
+
+	if (source->owner.is_forced) {
+		ret->uid = source->owner.uid;
+		ret->gid = source->owner.gid;
+	}
+	return r;
+}
+
 /* What lies outside the tree has no stored attributes. It is private to the caller. */
 int export_node_attr(struct export_source *source, struct export_node node, struct tree_attr *ret)
 {
 	if (node.kind == EXPORT_NODE_TREE ||
 	    (node.kind == EXPORT_NODE_NAMES && node.id != TREE_NAMES))
-		return tree_attr(source->tree, node.id, ret);
+		return stored_attr(source, node.id, ret);
 
 	const int64_t time_ns = (int64_t)(source->time_ns ? source->time_ns : clock_wall_ns());
 	*ret = (struct tree_attr){.mode = S_IFREG | S_IRUSR | S_IWUSR,

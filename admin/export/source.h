@@ -25,6 +25,10 @@ struct export_source {
 	enum layout layout;
 	uint64_t time_ns; /* of the recovery point; 0 if there is none */
 	bool damaged;     /* files may be missing or outdated */
+	struct export_owner {
+		bool is_forced; /* set after the open: all files of the tree get these ids */
+		uint32_t uid, gid;
+	} owner;
 
 	struct store store;        /* either this is open, */
 	struct restore_from *from; /* or this */

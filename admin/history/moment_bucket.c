@@ -7,6 +7,7 @@
 #include "admin/export/selection.h"
 #include "admin/history/moment.h"
 #include "base/compare.h"
+#include "process/views.h"
 #include "tree/hidden.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
@@ -22,8 +23,13 @@ int moment_open_point(const struct subject *subject, int64_t at_ns, struct expor
 {
 	const struct export_origin origin = {
 		.kind = EXPORT_BUCKET, .settings = subject->settings, .at_ns = (uint64_t)at_ns};
+	const char *mountpoint = subject->mount.mountpoint;
+	struct stat top;
 
 	const int r = export_source_open(&origin, source, err);
+	/* The mount hides the stored owners, so they can be neither compared nor restored. */
+	if (views_forces_owner(mountpoint) && stat(mountpoint, &top) == 0)
+		source->owner = (struct export_owner){true, top.st_uid, top.st_gid};
 	return r == 0 && source->damaged
 		       ? reterr_set(
 				 err, -EBADMSG,

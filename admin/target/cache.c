@@ -16,6 +16,7 @@
 #include "base/uuid.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "process/views.h"
 #include "store/locate/locate.h"
 
 enum { PIN_ROUNDS = 3 }; /* files may move into a directory during its download */
@@ -102,11 +103,27 @@ static int session_open(struct session *session, const char *path, size_t resolv
 	return session->top < 0 ? -errno : 0;
 }
 
+/* As ioctl(2). With the option idmap, the daemon recognizes its owner only by a descriptor of .ctl/. */
+static int call_daemon(struct session *session)
+{
+	const struct cache_call sent = session->call;
+
+	const int r = ioctl(session->top, CACHE_CALL, &session->call);
+	if (r < 0 || session->call.result != -EACCES)
+		return r;
+	CLEANUP(fd_close) int views = views_open(session->mount.mountpoint, NULL);
+	CLEANUP(fd_close) int ctl = views < 0 ? -1 : openat(views, ".ctl", O_RDONLY | O_CLOEXEC);
+	if (ctl < 0)
+		return 0;
+	session->call = sent;
+	return ioctl(ctl, CACHE_CALL, &session->call);
+}
+
 static int send_call(struct session *session)
 {
 	struct cache_call *call = &session->call;
 
-	if (ioctl(session->top, CACHE_CALL, call) < 0)
+	if (call_daemon(session) < 0)
 		return errno != ENOTTY
 			       ? -errno
 			       : reterr_set(

@@ -272,12 +272,11 @@ static int mounted_lineage(struct target *target, struct lineage *ret, struct re
 	return r < 0 ? target_mount_failed(mounted, r, name, err) : 0;
 }
 
-static int read_number(struct target *target, const char *name, uint64_t *ret)
+static int read_number(const char *path, const char *name, uint64_t *ret)
 {
 	char text[DECIMAL_SIZE];
 
-	const int r = target_mount_attribute(target_mount_of(target)->mountpoint, name, text,
-					     sizeof(text));
+	const int r = target_mount_attribute(path, name, text, sizeof(text));
 	if (r < 0)
 		return r;
 	return text[0] ? decimal_parse_digits(text, ret) : -ENODATA;
@@ -285,7 +284,14 @@ static int read_number(struct target *target, const char *name, uint64_t *ret)
 
 static int mounted_confirm(struct target *target, uint64_t *ret_term)
 {
-	return read_number(target, "user.protofs.confirmed", ret_term);
+	static const char name[] = "user.protofs.confirmed";
+	const struct mounted *mounted = target_mount_of(target);
+	char ctl[PATH_MAX + sizeof("/.ctl")];
+
+	const int r = read_number(mounted->mountpoint, name, ret_term);
+	/* With the option idmap, the daemon recognizes its owner only there. */
+	(void)snprintf(ctl, sizeof(ctl), "%s/.ctl", mounted->views_path);
+	return r == -ENODATA ? read_number(ctl, name, ret_term) : r;
 }
 
 /* For a daemon that is too old to say: reads its store, if that is visible. */

@@ -50,6 +50,11 @@ static int ask(const char *ctl, const struct relay_request *request, struct rela
 
 	(void)snprintf(path, sizeof(path), "%s/%s", ctl, relay_format_request(request, name));
 	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_CLOEXEC);
+	/* With the option idmap, only this flag tells the daemon that the owner is asking. */
+	if (fd < 0 && errno == EACCES)
+		fd = open(path, O_RDONLY | O_NOATIME | O_CLOEXEC);
+	if (fd < 0 && errno == EPERM)
+		errno = EACCES;
 	const int r = fd < 0 ? daemon_failed(-errno, err)
 			     : read_exactly(fd, header, sizeof(header), 0, err);
 	if (r < 0)

@@ -24,6 +24,7 @@ static const char *const mount_options[] = {
 	"nodiratime",
 	"relatime",
 	"strictatime",
+	"idmap",
 	"bandwidth=",
 	"bucket_keep=",
 	"cache_max=",

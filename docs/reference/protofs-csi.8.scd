@@ -178,7 +178,7 @@ Values are UTF-8 text. A byte-order mark and final line ends are ignored.
 Each item of _mountOptions_ is one of these options of *protofs*(1):
 
 ```
-ro rw noexec nosuid nodev sync dirsync
+ro rw noexec nosuid nodev sync dirsync idmap
 noatime nodiratime relatime strictatime
 bandwidth= bucket_keep= cache_max= cache_size= disk_max= download=
 download_bandwidth=
@@ -186,6 +186,8 @@ flush_interval= free_min= max_read= read_ahead= receivers= scrub_bucket=
 scrub_interval= snapshot_interval= snapshot_keep= spin= undo= undo_keep=
 storage_class= transfers= upload_interval=
 ```
+
+A pod with _hostUsers: false_ needs *idmap*.
 
 *free_min* takes a size, such as 20G. It defaults to 16 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
 pods of the volume have ended. Only *storage_class* and a longer *bucket_keep*, *snapshot_keep* or *undo_keep* stay with the filesystem.

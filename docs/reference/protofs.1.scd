@@ -238,6 +238,13 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *allow_other*
 	Admit other users, subject to file modes. Users other than root need *user_allow_other* in _/etc/fuse.conf_.
 
+*idmap*
+	Allow id-mapped mounts of this mount, as containers in a user namespace use them. Needs *allow_other* and Linux 6.12.
+
+*force_owner*[=_USER_:_GROUP_]
+	Show every file as the mount's owner's, and check permissions accordingly. The stored owners stay. A value also sets *uid* and *gid*.
+	It cannot be combined with *suid* or *dev*.
+
 *private_views*
 	Close atoms, roots, segments, _space/_ and snapshots to other users.
 

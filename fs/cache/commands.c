@@ -7,6 +7,7 @@
 #include "engine/retention.h"
 #include "fs/cache/pin_list.h"
 #include "fs/cache/retainer.h"
+#include "fs/core/caller.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
 #include "status/cloud.h"
@@ -172,9 +173,10 @@ static int check_call(struct job *job)
 	if (job->call->action > CACHE_SELECT || !memchr(job->call->path, 0, CACHE_PATH_SIZE) ||
 	    (job->call->action != CACHE_LIST && !job->call->path[0]))
 		return -EINVAL;
-	if (request->uid != 0 && request->uid != request->fs->uid)
+	const bool through_ctl = request->id == NODE_CTL && request->uid == CALLER_UNKNOWN;
+	if (!through_ctl && !caller_is_owner(request))
 		return reterr_set(&job->err, -EACCES, "only the mount's owner or root may do that");
-	if (request->id != NODE_TOP)
+	if (!through_ctl && request->id != NODE_TOP)
 		return reterr_set(&job->err, -EXDEV,
 				  "it is in a bind mount: use its path in the whole mount");
 	if (!job->retainer)

@@ -1,4 +1,7 @@
-/* The ioctl behind `protofs cache`. The owner of a mount, or root, sends it to the top directory. */
+/*
+ * The ioctl behind `protofs cache`. The owner of a mount, or root, sends it to the top directory.
+ * With the option idmap that gives -EACCES, and they send it to .ctl/.
+ */
 #ifndef PROTOFS_FS_CACHE_IOCTL_H
 #define PROTOFS_FS_CACHE_IOCTL_H
 

@@ -5,6 +5,7 @@
  */
 #include "base/clock.h"
 #include "fs/copy/state.h"
+#include "fs/core/caller.h"
 
 enum { TIMEOUT_MS = 60000 };
 
@@ -19,7 +20,7 @@ static pid_t process_of(const struct fs_request *request)
 void copy_whiteout_add(const struct fs_request *request, uint64_t id)
 {
 	const struct whiteout whiteout = {id, clock_now_ms() + TIMEOUT_MS, process_of(request),
-					  request->uid};
+					  caller_user(request)};
 	struct copy_state *copy = copy_state_of(request);
 
 	mutex_lock(&copy->lock);
@@ -36,7 +37,7 @@ static bool is_hidden(const struct fs_request *request, uint64_t id, const pid_t
 	mutex_lock(&copy->lock);
 	for (size_t i = 0; !found && i < COPY_WHITEOUTS_MAX; i++) {
 		const struct whiteout *whiteout = &copy->whiteouts[i];
-		found = whiteout->id == id && whiteout->uid == request->uid &&
+		found = whiteout->id == id && whiteout->uid == caller_user(request) &&
 			(!process || whiteout->process == *process) &&
 			whiteout->until_ms > clock_now_ms();
 	}

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/core/caller.h"
 #include "fs/core/core.h"
 #include "fs/core/files/text.h"
 #include "fs/ctl/files.h"
@@ -27,8 +28,13 @@ static int bucket_open(struct fs_request *request, int flags, struct opened *ret
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	CLEANUP(buf_done) struct buf reply = {0};
 
-	/* The bucket has the files of all users, and CAP_DAC_READ_SEARCH passes the mode bits. */
-	if (open_changes(flags) || (request->uid != 0 && request->uid != request->fs->uid))
+	/*
+	 * The bucket has the files of all users, and CAP_DAC_READ_SEARCH passes the mode bits. The
+	 * kernel allows O_NOATIME only to the file's owner, and with CAP_FOWNER.
+	 */
+	const bool is_owner = request->uid == CALLER_UNKNOWN ? flags & O_NOATIME
+							     : caller_is_owner(request);
+	if (open_changes(flags) || !is_owner)
 		return -EACCES;
 	request_block(request);
 	int r = cloud->relay(cloud->arg, file->name, &reply);

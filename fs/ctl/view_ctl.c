@@ -30,9 +30,11 @@
 #include "engine/engine.h"
 #include "engine/history.h"
 #include "fs/collect/name_damage.h"
+#include "fs/core/caller.h"
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
 #include "fs/core/files/text.h"
+#include "fs/core/files/xattr.h"
 #include "fs/core/request_call.h"
 #include "fs/core/run_host.h"
 #include "fs/core/view.h"
@@ -159,7 +161,7 @@ static int make_counters(struct fs_request *request, struct buf *out)
 
 static int make_last_error(struct fs_request *request, struct buf *out)
 {
-	return error_ring_take_caller(request->fs->errors, request->pid, request->uid, out);
+	return error_ring_take_caller(request->fs->errors, request->pid, caller_user(request), out);
 }
 
 static int make_errors(struct fs_request *request, struct buf *out)
@@ -556,6 +558,7 @@ static const struct view view_ctl = {
 	.lookup = ctl_lookup,
 	.readdir = ctl_readdir,
 	.create = ctl_create,
+	.getxattr = xattr_top, /* for an owner whom the daemon cannot recognize */
 };
 
 static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)

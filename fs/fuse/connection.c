@@ -6,6 +6,7 @@
 #include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -16,7 +17,13 @@ enum {
 	HEADERS_SIZE_MAX = 4096, /* what precedes the data of a write */
 	/* The kernel asks for security.capability once, not before each write. Since Linux 5.11. */
 	INIT_HANDLE_KILLPRIV_V2 = 1 << 28,
+	INIT_SETXATTR_EXT = 1 << 29, /* SETXATTR says whether an ACL clears the set-gid bit */
+	INIT_EXT = 1 << 30,
+	INIT2_ALLOW_IDMAP = 1 << (40 - 32),
 };
+
+/* The offsets of the field FLAGS2, which the headers of Linux before 5.17 lack. */
+enum { OFFER_FLAGS2_AT = 16, TERMS_FLAGS2_AT = 32 };
 
 /* The id of no request. It is even, because odd ids belong to interrupts. */
 #define UNIQUE_UNUSED (UINT64_MAX - 1)
@@ -59,7 +66,7 @@ CANCELLED_FRAME int connection_receive(const struct connection *connection,
 		return -EAGAIN;
 	if (r < (int)sizeof(struct fuse_in_header))
 		return r < 0 ? r : -EIO;
-	request->size = protocol_translate(request->mem);
+	request->size = protocol_translate(request->mem, connection->maps_ids);
 	return r;
 }
 
@@ -75,6 +82,7 @@ static uint32_t capabilities_wanted(const struct connection *connection)
 	       FUSE_POSIX_ACL | FUSE_MAX_PAGES | INIT_HANDLE_KILLPRIV_V2 |
 	       (connection->changes_role ? FUSE_AUTO_INVAL_DATA : 0U) |
 	       (connection->caches_symlinks ? FUSE_CACHE_SYMLINKS : 0U) |
+	       (connection->maps_ids ? INIT_SETXATTR_EXT : 0U) |
 	       (connection->serves_flocks ? FUSE_FLOCK_LOCKS : 0U);
 }
 
@@ -95,14 +103,19 @@ static struct fuse_init_out terms_for(const struct connection *connection,
 		.time_gran = 1,
 		.max_pages = (uint16_t)(connection->write_size_max / (uint32_t)getpagesize()),
 	};
+	uint32_t wanted2 = connection->maps_ids ? INIT2_ALLOW_IDMAP : 0U;
 
 	/* Drafts of the protocol gave this flag another bit, so only the kernel's headers are trusted. */
 #ifdef FUSE_HAS_SYNCFS
-	if (offer->flags & FUSE_INIT_EXT) {
-		terms.flags |= FUSE_INIT_EXT;
-		terms.flags2 = offer->flags2 & (uint32_t)(FUSE_HAS_SYNCFS >> 32);
-	}
+	wanted2 |= (uint32_t)(FUSE_HAS_SYNCFS >> 32);
 #endif
+	if (wanted2 && offer->flags & INIT_EXT) {
+		uint32_t flags2;
+		memcpy(&flags2, (const char *)offer + OFFER_FLAGS2_AT, sizeof(flags2));
+		flags2 &= wanted2;
+		terms.flags |= INIT_EXT;
+		memcpy((char *)&terms + TERMS_FLAGS2_AT, &flags2, sizeof(flags2));
+	}
 	return terms;
 }
 

@@ -68,6 +68,16 @@ int process_of_thread(pid_t tid, pid_t *ret)
 	return 0;
 }
 
+bool process_is_root(pid_t tid)
+{
+	char text[STATUS_SIZE];
+	const char *line = proc_read(tid, "status", text) == 0 ? strstr(text, "\nUid:") : NULL;
+	const char *end = line ? strchr(line + 1, '\n') : NULL;
+
+	/* The line ends with the filesystem's user id. */
+	return end && strncmp(end - 2, "\t0", 2) == 0;
+}
+
 static uint64_t signal_bit(int number)
 {
 	return (uint64_t)1 << (number - 1);

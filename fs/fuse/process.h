@@ -11,6 +11,9 @@
 /* The thread group of the thread TID. -ESRCH: it is gone, or not visible from here. */
 MUST_CHECK int process_of_thread(pid_t tid, pid_t *ret);
 
+/* Whether the thread TID is visible, and accesses files as root. */
+bool process_is_root(pid_t tid);
+
 enum process_fate {
 	PROCESS_LIVES,
 	PROCESS_CANCELLED, /* it survives, but has to handle a signal that asks it to stop */

@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <linux/fuse.h>
+#include <stddef.h>
 #include <string.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
@@ -11,12 +12,61 @@
 
 /* Older kernel headers lack these. */
 enum { OPCODE_SYNCFS = 50, OPCODE_TMPFILE = 51, OPCODE_STATX = 52, OPEN_NOFLUSH = 1 << 5 };
+enum { WRITE_KILL_SUIDGID = 1 << 2, SETATTR_KILL_SUIDGID = 1 << 11, OPEN_KILL_SUIDGID = 1 << 0 };
+enum { SETXATTR_KILL_SGID = 1 << 0 };
 
-size_t protocol_translate(void *request)
+struct long_open_in {
+	uint32_t flags, open_flags;
+};
+
+struct long_setxattr_in {
+	uint32_t size, flags, setxattr_flags, padding;
+};
+
+/* Moves the two new fields behind the value, where libfuse does not look. */
+static void shorten_setxattr(struct fuse_in_header *header)
+{
+	const size_t plain = offsetof(struct long_setxattr_in, setxattr_flags);
+	char added[2 * sizeof(uint32_t)];
+	char *at = (char *)(header + 1) + plain;
+	const size_t rest = header->len - sizeof(*header) - sizeof(struct long_setxattr_in);
+
+	memcpy(added, at, sizeof(added));
+	memmove(at, at + sizeof(added), rest);
+	memcpy(at + rest, added, sizeof(added));
+}
+
+bool protocol_keeps_setid(const void *request)
+{
+	const struct fuse_in_header *header = request;
+	uint32_t flags;
+
+	if (!header)
+		return false;
+	const void *in = header + 1;
+	switch (header->opcode) {
+	case FUSE_WRITE:
+		return !(((const struct fuse_write_in *)in)->write_flags & WRITE_KILL_SUIDGID);
+	case FUSE_SETATTR:
+		return !(((const struct fuse_setattr_in *)in)->valid & SETATTR_KILL_SUIDGID);
+	case FUSE_OPEN:
+		return !(((const struct long_open_in *)in)->open_flags & OPEN_KILL_SUIDGID);
+	case FUSE_SETXATTR:
+		memcpy(&flags, (const char *)request + header->len - 2 * sizeof(flags),
+		       sizeof(flags));
+		return !(flags & SETXATTR_KILL_SGID);
+	default:
+		return false;
+	}
+}
+
+size_t protocol_translate(void *request, bool long_setxattr)
 {
 	struct fuse_in_header *header = request;
 
-	if (header->opcode == OPCODE_TMPFILE) {
+	if (header->opcode == FUSE_SETXATTR && long_setxattr) {
+		shorten_setxattr(header);
+	} else if (header->opcode == OPCODE_TMPFILE) {
 		header->opcode = FUSE_CREATE;
 	} else if (header->opcode == OPCODE_SYNCFS) {
 		struct fuse_fsync_in *fsync = (void *)(header + 1);

@@ -4,6 +4,7 @@
  *  - O_TMPFILE comes as a CREATE whose name is PROTOCOL_NO_NAME.
  *  - STATX, which carries birth times, arrives as a GETATTR for which protocol_is_statx() is true.
  *  - SYNCFS comes as an FSYNCDIR of the top directory with PROTOCOL_SYNCFS_HANDLE.
+ *  - The extended SETXATTR comes as a plain one.
  *  - An open can spare its file the FLUSH at each close.
  *  - The kernel can be told to drop the unused names of a node.
  */
@@ -22,8 +23,14 @@
 /* No open directory has this handle. */
 #define PROTOCOL_SYNCFS_HANDLE UINT64_MAX
 
-/* Rewrites REQUEST in place, before libfuse sees it. Returns its new size. */
-size_t protocol_translate(void *request);
+/* Rewrites REQUEST in place, before libfuse sees it. Returns its new size. LONG_SETXATTR: SETXATTR_EXT was negotiated. */
+size_t protocol_translate(void *request, bool long_setxattr);
+
+/*
+ * Whether the kernel has found that the caller of REQUEST may keep set-id bits. False for NULL, and
+ * for a request without such a verdict. That of a SETXATTR needs SETXATTR_EXT.
+ */
+bool protocol_keeps_setid(const void *request);
 
 struct protocol_open {
 	uint64_t handle;

@@ -20,11 +20,28 @@ int version_check(struct reterr *err)
 	return 0;
 }
 
+static bool kernel_is_at_least(const char *release, struct utsname *ret)
+{
+	return uname(ret) < 0 || strverscmp(ret->release, release) >= 0;
+}
+
+int version_check_idmap(struct reterr *err)
+{
+	struct utsname kernel;
+
+	if (kernel_is_at_least("6.12", &kernel))
+		return 0;
+	return reterr_set(
+		err, -ENOTSUP,
+		"option idmap needs Linux 6.12, and this is %s: upgrade it, or see force_owner",
+		kernel.release);
+}
+
 int version_check_kernel(struct reterr *err)
 {
 	struct utsname kernel;
 
-	if (uname(&kernel) < 0 || strverscmp(kernel.release, "5.10") >= 0)
+	if (kernel_is_at_least("5.10", &kernel))
 		return 0;
 	return reterr_set(
 		err, -ENOTSUP,

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "fs/core/caller.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
 
@@ -18,7 +19,7 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	uint64_t inode = inode_of(request->id);
 	struct tree_attr attr = {.size = 0};
-	unsigned set = TREE_SET_SIZE | (request->uid != 0 ? TREE_DROP_SETID : 0);
+	unsigned set = TREE_SET_SIZE | (caller_keeps_setid(request) ? 0 : TREE_DROP_SETID);
 
 	/* The reply would fail for the same reason, but only after the truncation. */
 	struct open_id *open;
@@ -106,12 +107,12 @@ MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 {
 	struct tree_attr attr;
 
-	if (request->uid == 0)
+	if (caller_keeps_setid(request))
 		return 0;
 	int r = tree_node_attr_for_group(request, id, &attr);
 	if (r < 0 || !(attr.mode & (S_ISUID | S_ISGID)))
 		return r;
-	if (!request_in_group(request, (gid_t)attr.gid))
+	if (!caller_in_group(request, (gid_t)attr.gid))
 		attr.mode &= ~(uint32_t)S_ISGID;
 	r = tree_set(tree_of(request), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr, &attr);
 	fs_invalidate_attr(request->fs, id);
@@ -147,7 +148,7 @@ int tree_node_write(struct fs_request *request, uint64_t handle, int flags, cons
 		return r;
 	if (tree_write_waits(tree, size, offset))
 		request_block_unrepeatable(request);
-	unsigned how = request->uid == 0 ? TREE_KEEP_SETID : 0;
+	unsigned how = caller_keeps_setid(request) ? TREE_KEEP_SETID : 0;
 	if (request->writeback)
 		how |= TREE_WRITEBACK;
 	return tree_node_changed(request,
@@ -172,7 +173,7 @@ int view_tree_copy(struct fs_request *request, struct tree *source, uint64_t fro
 		return r;
 	request_block_unrepeatable(request);
 	return tree_copy_from(tree_of(request), source, from, offset, inode_of(to), to_offset, size,
-			      request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+			      caller_keeps_setid(request) ? TREE_KEEP_SETID : 0, ret);
 }
 
 int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,

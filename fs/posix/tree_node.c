@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/thread/waiting.h"
+#include "fs/core/caller.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
@@ -200,7 +201,7 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
 	/* Linux clears the set-id bits on chown, and on truncation by an unprivileged caller. */
 	if (setting->valid & (SET_UID | SET_GID) ||
-	    (setting->valid & SET_SIZE && request->uid != 0))
+	    (setting->valid & SET_SIZE && !caller_keeps_setid(request)))
 		set |= TREE_DROP_SETID;
 	if (setting->valid & SET_SIZE) {
 		request_block_unrepeatable(request);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "fs/core/caller.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
@@ -45,9 +46,9 @@ int tree_node_listxattr(struct fs_request *request, struct buf *ret)
 static bool may_keep_setgid(struct fs_request *request)
 {
 	struct tree_attr attr;
-	return request->uid == 0 ||
+	return caller_keeps_setid(request) ||
 	       (tree_node_attr_for_group(request, request->id, &attr) == 0 &&
-		(!(attr.mode & S_ISGID) || request_in_group(request, (gid_t)attr.gid)));
+		(!(attr.mode & S_ISGID) || caller_in_group(request, (gid_t)attr.gid)));
 }
 
 int tree_node_setxattr(struct fs_request *request, const char *name, const void *value, size_t size,

@@ -6,6 +6,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "fs/core/caller.h"
+#include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
 
@@ -102,10 +104,11 @@ int space_file_put(struct fs_request *request, const char *name, const struct tr
 		   space_read_fn *read, void *arg)
 {
 	struct tree *tree = space_tree(space_of(request));
+	const bool is_known = request->uid != CALLER_UNKNOWN;
 	const struct tree_new wanted = {.parent = TREE_SPACE,
 					.mode = S_IFREG | (attr->mode & 0777),
-					.uid = request->uid,
-					.gid = request->gid};
+					.uid = is_known ? request->uid : request->fs->uid,
+					.gid = is_known ? request->gid : request->fs->gid};
 	struct tree_attr made;
 
 	int r = request_check_leader(request);

@@ -1,7 +1,9 @@
 /* Parses -o lists. Each option is ours, is passed on to FUSE, or is ignored. */
 #include "store/config/options.h"
 
+#include <ctype.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -169,6 +171,25 @@ static int set_generic(struct options *options, const char *name, const char *va
 	return r < 0 ? r : 0;
 }
 
+/* force_owner=USER:GROUP stands for force_owner,uid=USER,gid=GROUP. */
+static int set_forced_owner(struct options *options, const char *value, struct reterr *err)
+{
+	const char *colon = strchr(value, ':');
+	char user[OPTION_LINE_MAX];
+
+	/* "0" and "1" are answers too, but here they would be meant as users. */
+	if (!colon && !isdigit((unsigned char)*value) &&
+	    option_set(option_find("force_owner"), options, value, NULL) == 0)
+		return 0;
+	if (!colon || colon == value || !colon[1])
+		return reterr_set(err, -EINVAL,
+				  "option force_owner: expected USER:GROUP, not '%.100s'", value);
+	(void)snprintf(user, sizeof(user), "%.*s", (int)(colon - value), value);
+	options->force_owner = true;
+	const int r = option_set(option_find("uid"), options, user, err);
+	return r < 0 ? r : option_set(option_find("gid"), options, colon + 1, err);
+}
+
 int options_set(struct options *options, const char *name, const char *value, struct reterr *err)
 {
 	const struct option_row *option = option_find(name);
@@ -178,6 +199,8 @@ int options_set(struct options *options, const char *name, const char *value, st
 		return reterr_set(err, r, "too many options: %s", strerror(-r));
 	if (!option)
 		return set_generic(options, name, value, err);
+	if (value && strcmp(canonical, "force_owner") == 0)
+		return set_forced_owner(options, value, err);
 	if (option_has_line(option))
 		return settings_set(&options->settings, name, value, err);
 	options->settings.doubts[option - option_table] = option_doubt(option, value);

@@ -23,6 +23,8 @@ struct options {
 	bool fence_programs;
 	bool allow_other;
 	bool private_views; /* only the owner may enter the views */
+	bool idmap;
+	bool force_owner; /* all files show UID and GID */
 	bool auto_unmount;
 	enum option_answer guard, restart; /* unset: yes for a mountpoint of fstab */
 	bool same_machine;
@@ -60,6 +62,9 @@ struct options {
 	struct buf given;         /* the names of all options, each with its NUL */
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */
 };
+
+#define OPTIONS_FORCED_PRIVILEGES                                                                  \
+	"force_owner cannot be combined with suid or dev, which would trust the owners that it shows"
 
 void options_init(struct options *options);
 void options_done(struct options *options);

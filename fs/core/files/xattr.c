@@ -150,7 +150,7 @@ static bool is_from_owner(const struct fs_request *request)
 {
 	const struct fs_options *options = fs_options(request->fs);
 
-	return request->uid == 0 || request->uid == geteuid() ||
+	return request->id == NODE_CTL || request->uid == 0 || request->uid == geteuid() ||
 	       (options->uid_set && request->uid == options->uid);
 }
 
@@ -180,6 +180,8 @@ int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 
 	if (strcmp(name, PREFIX "encrypted") == 0)
 		return buf_append_text(ret, fs_options(request->fs)->encrypted ? "1" : "0");
+	if (strcmp(name, PREFIX "force_owner") == 0)
+		return buf_append_text(ret, fs_options(request->fs)->force_owner ? "1" : "0");
 	if (properties && strcmp(name, PREFIX "layout") == 0)
 		return buf_append_text(ret, layout_name(properties->layout(properties->arg)));
 	if (strcmp(name, PREFIX "lineage") == 0)

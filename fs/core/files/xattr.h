@@ -16,12 +16,14 @@
  *   user.protofs.appended       records: 1 if a program has the name open for appending, else 0 (not listed)
  *   user.protofs.contents       ordinary files, also in snapshots: see tree/equality.h (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
+ *   user.protofs.force_owner    the top directory: 1 if the mount has that option, else 0 (not listed)
  *   user.protofs.layout         the top directory: see base/model/layout.h (not listed)
  *   user.protofs.lineage        the top directory: see base/model/lineage.h (not listed)
  *   user.protofs.confirmed      the top directory of a member: see cluster_confirm() (not listed)
  *   user.protofs.bookmark.after.N  the top directory: each read adds one; see base/model/bookmark.h (not listed)
  *   user.protofs.bookmark.N     the top directory: 1 if the store has the bookmark N, else 0 (not listed)
  *
+ * .ctl/ answers for the top directory too. The kernel admits only the mount's owner there.
  * Any other name is -ENODATA at once: the kernel asks for security.capability at every write.
  */
 #ifndef PROTOFS_FS_CORE_FILES_XATTR_H

@@ -8,6 +8,7 @@
 #include "base/le.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
+#include "fs/core/caller.h"
 #include "fs/core/errors.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
@@ -63,7 +64,7 @@ static void error_record(struct fs_request *request, int error)
 	if (event->code == 0)
 		return;
 	event->code = -error_shown(error);
-	error_ring_note_caller(request->fs->errors, request->pid, request->uid, event);
+	error_ring_note_caller(request->fs->errors, request->pid, caller_user(request), event);
 }
 
 static void request_done(struct fs_request *request)
@@ -163,6 +164,18 @@ static double timeout_of(const struct fs *fs, double timeout)
 	return fs->options.role != FS_ROLE_STANDALONE && timeout > most ? most : timeout;
 }
 
+/* All attributes that reach the kernel pass here, and it checks permissions against them. */
+static struct stat attr_shown(const struct fs *fs, const struct entry *entry)
+{
+	struct stat attr = entry->attr;
+
+	if (fs->options.force_owner) {
+		attr.st_uid = fs->uid;
+		attr.st_gid = fs->gid;
+	}
+	return attr;
+}
+
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
 {
 	/* An auxiliary file can be renamed to a name that other members replace. */
@@ -172,7 +185,7 @@ struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *ent
 	return (struct fuse_entry_param){
 		.ino = entry->id,
 		.generation = generation_of(fs, entry),
-		.attr = entry->attr,
+		.attr = attr_shown(fs, entry),
 		.attr_timeout = timeout_of(fs, entry->attr_timeout),
 		.entry_timeout = revalidate ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
 	};
@@ -210,13 +223,13 @@ bool reply_entry(struct fs_request *request, const struct entry *entry)
 void reply_attr(struct fs_request *request, const struct entry *entry)
 {
 	const double timeout = timeout_of(request->fs, entry->attr_timeout);
+	const struct stat attr = attr_shown(request->fs, entry);
 
 	if (protocol_is_statx(workers_request())) {
-		const struct protocol_statx reply =
-			protocol_statx_of(&entry->attr, entry->birth, timeout);
+		const struct protocol_statx reply = protocol_statx_of(&attr, entry->birth, timeout);
 		(void)reply_data(request, &reply, sizeof(reply));
 	} else if (request_take_reply(request)) {
-		(void)reply_arrived(request, fuse_reply_attr(request->req, &entry->attr, timeout));
+		(void)reply_arrived(request, fuse_reply_attr(request->req, &attr, timeout));
 	}
 }
 
