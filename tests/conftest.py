@@ -45,6 +45,9 @@ def pytest_generate_tests(metafunc):
     if case.get_closest_marker("each_namespace") and not case.get_closest_marker("sees_callers"):
         apart = pytest.param(True, id="apart", marks=pytest.mark.root("for a PID namespace"))
         metafunc.parametrize("daemons_apart", [pytest.param(False, id="together"), apart], indirect=True)
+    if case.get_closest_marker("also_idmap"):
+        mapped = pytest.param(True, id="idmap", marks=pytest.mark.root("to mount with allow_other"))
+        metafunc.parametrize("daemons_idmap", [pytest.param(False, id="plain"), mapped], indirect=True)
 
 
 def pytest_collection_modifyitems(config, items):
@@ -116,6 +119,12 @@ def daemons_apart(request, monkeypatch):
     """Whether each Daemon gets a PID namespace of its own: see the marker each_namespace."""
     monkeypatch.setattr(lib.Daemon, "apart", getattr(request, "param", False))
     return lib.Daemon.apart
+
+
+@pytest.fixture(autouse=True)
+def daemons_idmap(request, monkeypatch):
+    """Whether each Daemon gets the option idmap: see the marker also_idmap."""
+    monkeypatch.setattr(lib.Daemon, "idmap", getattr(request, "param", bool(os.environ.get("PROTOFS_TEST_IDMAP"))))
 
 
 @pytest.fixture

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -151,6 +152,12 @@ int mount_check_combination(const struct mount *mount, struct reterr *err)
 				  "option reconfigure applies only to a mount by URL");
 	if (options->memory_size && !store_is_memory(given))
 		return reterr_set(err, -EINVAL, "option size applies only to a mem: store");
+	if (options->idmap && !options->allow_other)
+		return reterr_set(err, -EINVAL, "option idmap needs allow_other");
+	if (options->force_owner && options->fuse.size > 0 &&
+	    ~mountinfo_flags_with(MS_NOSUID | MS_NODEV, (const char *)options->fuse.data) &
+		    (MS_NOSUID | MS_NODEV))
+		return reterr_set(err, -EINVAL, OPTIONS_FORCED_PRIVILEGES);
 	if (options->take_over && options->read_only)
 		return reterr_set(err, -EINVAL, "options ro and take_over are mutually exclusive");
 	if (options->take_back && options->read_only)

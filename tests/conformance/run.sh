@@ -13,6 +13,7 @@ if (($$ != 1)); then
 fi
 work=$1 suite=$2 checkout=$3 program=$4 results=$5
 shift 5
+options=allow_other${OPTIONS:+,$OPTIONS}
 packaging=$(dirname -- "$(readlink -f -- "$0")")/../../packaging
 
 # overlay DIR: discards later changes of DIR
@@ -40,7 +41,7 @@ prepare() {
 
 run_pjdfstest() {
 	local tests=("${@:-}")
-	mount -t fuse.protofs -o allow_other "$work/test.store" "$work/test"
+	mount -t fuse.protofs -o "$options" "$work/test.store" "$work/test"
 	(cd "$work/test" && prove --recurse --failures "${tests[@]/#/$checkout/tests/}") | tee "$results/log" || true
 	grep -q '^Result: ' "$results/log"
 	awk 'match($0, /[^\/]+\/[0-9]+\.t /) {
@@ -67,8 +68,8 @@ run_xfstests() {
 	TEXT
 	cat >"$work/config" <<-TEXT
 		export FSTYP=fuse FUSE_SUBTYP=.protofs
-		export TEST_DEV=$work/test.store TEST_DIR=$work/test TEST_FS_MOUNT_OPTS=-oallow_other
-		export SCRATCH_DEV=$work/scratch.store SCRATCH_MNT=$work/scratch MOUNT_OPTIONS=-oallow_other
+		export TEST_DEV=$work/test.store TEST_DIR=$work/test TEST_FS_MOUNT_OPTS=-o$options
+		export SCRATCH_DEV=$work/scratch.store SCRATCH_MNT=$work/scratch MOUNT_OPTIONS=-o$options
 	TEXT
 	(($# > 0)) || set -- -g generic/quick
 	(cd "$checkout" && HOST_OPTIONS=$work/config RESULT_BASE=$results ./check "$@") | tee "$results/log" || true

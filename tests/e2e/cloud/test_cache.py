@@ -331,6 +331,7 @@ def test_unusual_names_are_escaped():
 
 
 @pytest.mark.root("to act as another user")
+@pytest.mark.also_idmap
 def test_other_users_are_refused():
     with clouded() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)

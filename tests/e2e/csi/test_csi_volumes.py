@@ -9,8 +9,9 @@ import pytest
 
 from csi_lib import Driver, capability
 from google_mock import GoogleMock
+from id_mapping import contained
 from kubelet import Cluster, Pod, Volume
-from lib import MIB, protofs, read, read_text, run, wait_for, write
+from lib import MIB, need_idmap, protofs, read, read_text, run, wait_for, write
 from s3_lib import new_bucket, shared
 from token_service import token_service
 
@@ -63,6 +64,18 @@ def data_part(node):
 def ruin_store(node):
     for name in "superblock", "protofs.conf":
         node.files(f"volumes/*/store/{name}")[0].write_bytes(DATA[:8192])
+
+
+def test_a_pod_in_a_user_namespace_uses_a_volume_with_idmap(cluster):
+    need_idmap()
+    node, volume = cluster.node("a"), Volume(cluster)
+    pod = Pod(node, volume, "idmap", group="7").publish()
+    run(contained(pod.dir, "echo a > by-root; chown 5 by-root; sync ."))
+    run(contained(pod.dir, "echo b > by-member", user=7))
+    run(contained(pod.dir, "echo c > by-other", user=8), ok=2)
+    pod.unpublish()
+    plain = Pod(node, volume).publish()
+    assert {path.name: (path.stat().st_uid, path.stat().st_gid) for path in plain.dir.iterdir()} == {"by-root": (5, 7), "by-member": (7, 7)}
 
 
 def test_pods_of_one_node_share_a_volume_until_the_last_ends(cluster):

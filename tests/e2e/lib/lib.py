@@ -261,6 +261,11 @@ def need_root(purpose):
         skip(f"needs root {purpose}")
 
 
+def need_idmap():
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 12):
+        skip("idmap needs Linux 6.12")
+
+
 def sample(items, count, purpose):
     """COUNT of ITEMS, in their order. SEED and PURPOSE alone decide which, so that a case draws the same when it runs alone."""
     places = random.Random(f"{SEED} {purpose}").sample(range(len(items)), min(count, len(items)))
@@ -348,10 +353,14 @@ class Daemon:
     """`protofs mount STORE MNT -f`, whose pid is therefore known."""
 
     apart = False  # in a PID namespace of its own, unless it has another wrapper
+    idmap = False  # adds that option, and allow_other
 
     def __init__(self, store, mnt, options=(), flags=(), env=None, wrapper=(), timeout=PATIENCE, log=None, program=None):
+        options = (*options, "allow_other", "idmap") if self.idmap else options
         if "allow_other" in ",".join(options).split(","):
             need_root("to mount with allow_other")
+        if "idmap" in options:
+            need_idmap()
         if "strace" in wrapper:
             need_root("to mount under strace, which disables the setuid bit of fusermount3")
         wrapper = wrapper or (OWN_PID_NAMESPACE if self.apart else ())

@@ -147,6 +147,7 @@ def test_files_have_birth_times():
 
 
 @pytest.mark.root("to set trusted attributes")
+@pytest.mark.also_idmap
 def test_trusted_attributes_are_listed_to_root_only():
     with Store() as store, store.mount("allow_other") as mnt, open(mnt / "f", "w") as file:
         names = ["trusted.a", "trusted.b", "user.a", "user.b"]

@@ -216,6 +216,7 @@ def test_what_programs_ask_for():
 
 
 @pytest.mark.root("to become another user")
+@pytest.mark.also_idmap
 def test_changing_a_programs_bytes_clears_its_set_id_bits():
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)

@@ -55,7 +55,8 @@ def check_versions(mnt, data, env):
 
 def ask(mnt, method, key):
     """The errno and the body of a reply."""
-    reply = read(mnt / f".ctl/bucket-1,{method},0,60000,0,{key.replace('/', ':')},")
+    with open(os.open(mnt / f".ctl/bucket-1,{method},0,60000,0,{key.replace('/', ':')},", os.O_NOATIME), "rb") as file:
+        reply = file.read()
     return int.from_bytes(reply[:8], "little"), reply[HEADER_SIZE:]
 
 
@@ -144,6 +145,7 @@ def test_the_command_uses_its_own_credentials_if_the_daemon_is_denied():
 
 
 @pytest.mark.root("to act as another user")
+@pytest.mark.also_idmap
 def test_other_users_get_nothing(tmp_path):
     with Store("--cloud", f"file://{tmp_path}/bucket") as store, store.mount("allow_other") as mnt:
         lose_a_file(mnt)
@@ -151,6 +153,14 @@ def test_other_users_get_nothing(tmp_path):
         as_nobody = ["setpriv", "--reuid=nobody", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"]
         run([*as_nobody, "cat", mnt / ".ctl/status"])
         assert "Permission denied" in run([*as_nobody, "cat", mnt / ".ctl/bucket-1,4,0,10,0,roots:,"], ok=1, env={"PATH": os.defpath}).err
+        run([*as_nobody, "dd", "iflag=noatime", f"if={mnt}/.ctl/bucket-1,4,0,10,0,roots:,"], ok=1)
+
+
+@pytest.mark.root("to mount with allow_other")
+def test_the_owner_needs_no_credentials_with_idmap():
+    with served(next(iter(DIALECTS))) as (server, _, mnt):
+        mnt.remount("allow_other", "idmap")
+        check_versions(mnt, lose_a_file(mnt)[0], shell_of(server))
 
 
 def test_long_listings_and_many_requests(tmp_path):
