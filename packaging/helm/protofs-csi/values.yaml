@@ -16,7 +16,7 @@ image:
 #     secret: protofs               # in the driver's namespace
 #     serviceAccount: volumes       # also there. Its cloud identity replaces the Secret's keys; the Secret is then optional.
 #     reclaimPolicy: Delete         # or Retain
-#     mountOptions: [upload_interval=1s]
+#     mountOptions: [upload_interval=1s]   # pods with hostUsers: false need idmap
 #     default: false
 storageClasses: {}
 
