@@ -1,6 +1,6 @@
 /*
- * A user who expects encryption says so, and is refused if the bucket or store lacks it. No command
- * prompts by itself, since a bucket that was replaced with a plain one would then go unnoticed.
+ * A user who expects encryption says so, and is refused if the bucket or store lacks it. Without
+ * that, an encrypted bucket prompts at a terminal, but its replacement by a plain one goes unnoticed.
  */
 #include "cmd/common/key_args.h"
 
@@ -166,7 +166,7 @@ static int unlock(const struct key_args *args, struct settings *settings, struct
 				     : 0;
 	if (found.kind != BUCKET_ENCRYPTED)
 		return adopt_unencrypted(args, found.kind, settings, err);
-	if (!args->encrypt)
+	if (!args->encrypt && !passphrase_can_ask())
 		return reterr_set(err, -ENOKEY,
 				  "the bucket is encrypted: pass its passphrase or recovery key "
 				  "with --ask-passphrase or --key-file FILE");

@@ -37,6 +37,15 @@ static int take(int fd, bool line, struct passphrase *ret)
 	return 0;
 }
 
+bool passphrase_can_ask(void)
+{
+	const pid_t foreground = tcgetpgrp(STDIN_FILENO);
+
+	/* A prompt would stop a job in the background. */
+	return isatty(STDIN_FILENO) && isatty(STDERR_FILENO) &&
+	       (foreground < 0 || foreground == getpgrp());
+}
+
 /* ^C ends the line instead of the process, which would leave the terminal without echo. */
 static int ask(const char *prompt, struct passphrase *ret, struct reterr *err)
 {

@@ -22,4 +22,7 @@ bool passphrase_is_recovery_key(const struct passphrase *passphrase);
 /* Wipes it. */
 void passphrase_done(struct passphrase *passphrase);
 
+/* Whether a user at a terminal would see a prompt, and could answer it. */
+bool passphrase_can_ask(void);
+
 #endif
