@@ -144,7 +144,15 @@ static void greet(const struct serve *serve, struct engine *engine)
 /* Called twice: for the terminal, and for an operator who later searches the log. -q keeps it. */
 static void log_hidden(const struct serve *serve)
 {
-	if (serve->hides)
+	const char *top = serve->mountpoint;
+
+	if (serve->hides && serve->is_created)
+		log_error(
+			"'%s' is not empty, and this mount hides its contents: %s. To move them in, run "
+			"`protofs umount '%s' && mv -T '%s' '%s.old' && mkdir '%s' && protofs mount '%s' '%s' && cp -a '%s.old/.' '%s'`, "
+			"and then delete '%s.old'",
+			top, serve->hidden, top, top, top, top, serve->store, top, top, top, top);
+	else if (serve->hides)
 		log_error("'%s' is not empty, and this mount hides its contents: %s. They were "
 			  "probably written while the store was not mounted. Run `protofs "
 			  "umount`, move them away, and mount again",

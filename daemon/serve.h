@@ -31,6 +31,7 @@ struct serve {
 	atomic_bool hides;               /* HIDDEN is set; other threads may then read it */
 	bool has_set_aside;              /* set_aside_find() before the mount */
 	const struct options *options;
+	bool is_created; /* by this command, so files in the mountpoint are older than the store */
 	const struct secret *secret;          /* with which blank peers can join, or NULL */
 	const struct etcd_settings *registry; /* where they find this member, or NULL */
 	struct expected expected;             /* by `cluster start`, or zero */
