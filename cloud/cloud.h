@@ -296,6 +296,7 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 struct cloud_policy {
 	bool synchronous;     /* fsync waits for the upload: durability=cloud */
 	bool portable;        /* that property: older versions must not take over */
+	bool claims;          /* claim=always: a machine must know before it has the tree */
 	uint64_t features;    /* those of format_features_marked() that the filesystem has */
 	uint64_t interval_ms; /* upload_interval */
 	uint64_t keep_ms;     /* bucket_keep */
@@ -472,9 +473,9 @@ enum uploader_state {
 	UPLOADER_IDLE, /* everything is uploaded */
 	UPLOADER_BUSY,
 	UPLOADER_WAITING, /* the remote is unreachable; retrying */
-	UPLOADER_PAUSED,  /* credentials or bucket refused; retrying slowly */
-	UPLOADER_FENCED,  /* another store owns the remote; permanent */
-	UPLOADER_FAILED,  /* local data or the journal cannot be read */
+	UPLOADER_PAUSED, /* credentials or bucket refused; retrying slowly. Or uploader_suspend() */
+	UPLOADER_FENCED, /* another store owns the remote; permanent */
+	UPLOADER_FAILED, /* local data or the journal cannot be read */
 };
 
 struct uploader_status {

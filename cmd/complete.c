@@ -130,7 +130,11 @@ static void offer_mount_options(struct completion *c)
 static void offer_assignments(struct completion *c)
 {
 	for (const struct option_row *row = option_table; row->name; row++)
-		if (option_is_stored(row))
+		if (row->traits & TRAIT_ALWAYS)
+			offer_assignment(c, &(struct option_row){.name = row->name,
+								 .argument = "always|no",
+								 .help = row->help});
+		else if (option_is_stored(row))
 			offer_assignment(c, row);
 }
 
@@ -145,7 +149,8 @@ static const char *value_of(const struct flags *flags, const char *word)
 		option = flags_find(flags, word + 2);
 	else if (strcspn(word, "=") == 2)
 		option = flags_find_short(flags, word[1]);
-	return option ? option->arg : NULL;
+	return option && (strchr(word, '=') || !(option->flags & OPTION_ARG_OPTIONAL)) ? option->arg
+										       : NULL;
 }
 
 static void offer_names(struct completion *c, const struct argp_option *option)

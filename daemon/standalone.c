@@ -17,6 +17,8 @@
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/downloader.h"
+#include "store/remote/properties.h"
+#include "store/remote/stop.h"
 #include "store/store.h"
 
 struct standalone {
@@ -140,16 +142,29 @@ static int run_role(void *arg)
 
 static enum final_goal goal_of(const struct options *options)
 {
-	if (options->claim)
-		return FINAL_GOAL_RELEASE;
-	return options_count(options, "stop_timeout") ? FINAL_GOAL_OUTLAST : FINAL_GOAL_STOP;
+	return options->claim_given == OPTION_YES || options_count(options, "stop_timeout")
+		       ? FINAL_GOAL_OUTLAST
+		       : FINAL_GOAL_STOP;
+}
+
+/* The property may have changed since the mount began, or have arrived with a take-over. */
+static bool should_release(const struct standalone *self)
+{
+	const enum option_answer given = self->serve->options->claim_given;
+
+	if (given == OPTION_YES)
+		return true;
+	if (given == OPTION_NO || !store_cloud_uploader(self->store.cloud) ||
+	    store_is_memory(self->serve->store))
+		return false;
+	return given == OPTION_ALWAYS || properties_policy(self->store.properties).claims;
 }
 
 /* Uploads, and closes the engine. CODE and the result are as those of serve_engine(). */
 static int finish(struct standalone *self, int code)
 {
 	struct serve *serve = self->serve;
-	const bool releases = serve->options->claim && code >= 0;
+	const bool releases = code >= 0 && should_release(self);
 	struct reterr obstacle = {0};
 	struct backlog backlog;
 
@@ -162,7 +177,8 @@ static int finish(struct standalone *self, int code)
 	if (code < 0 || r < 0)
 		return code < 0 ? code : r;
 	if (releases)
-		final_release(&serve->upload, &obstacle, &backlog);
+		final_release(&serve->upload, &obstacle, serve->options->claim_given == OPTION_YES,
+			      &backlog);
 	if (!store_is_memory(serve->store))
 		lock_owner_closed(serve->store, &backlog, serve->dropped_names);
 	return backlog.unreleased ? EXIT_CODE_FAILED : code;
@@ -183,7 +199,7 @@ int standalone_run(struct serve *serve)
 		return exit_code_of(r);
 	}
 	serve->upload.goal = goal_of(serve->options);
-	if (serve->options->claim) { /* it releases even if it never serves */
+	if (should_release(&self)) { /* it releases even if it never serves */
 		final_upload_arm(&serve->upload, serve->store, &self.store,
 				 serve->options->stop_timeout_ms);
 		final_upload_disarm(&serve->upload, true);

@@ -42,6 +42,8 @@ static const char *state_text(const struct cloud_status *status)
 	if (status->state == CLOUD_WAITING && status->error.answered)
 		return "WAITING: the bucket returns an error; the mount keeps running, and the "
 		       "upload is retried";
+	if (status->error.code == -ERR_UPLOAD_OFF)
+		return "PAUSED: upload=no keeps new data on this disk";
 	if (status->state == CLOUD_PAUSED && status->error.code == -ERR_BUCKET_EMPTY)
 		return "PAUSED: the bucket has no manifests, and may be the wrong one; the mount keeps "
 		       "running";

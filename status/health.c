@@ -1,6 +1,8 @@
 /* Derives a store's health from its status report, and formats it. */
 #include "status/health.h"
 
+#include "base/model/errors.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -53,6 +55,9 @@ static const struct {
 			      "the bucket's key object needs repair: see `protofs key status`"},
 	[HEALTH_CLOUD_INCOMPLETE] = {"cloud_incomplete", HEALTH_DEGRADED,
 				     "the upload is incomplete: run `protofs flush`"},
+	[HEALTH_UPLOAD_PAUSED] =
+		{"upload_paused", HEALTH_DEGRADED,
+		 "upload=no keeps new data on this disk: `protofs config set WHERE upload=yes` resumes the upload"},
 	[HEALTH_CLOUD_UNSET] = {"cloud_unset", HEALTH_DEGRADED,
 				"some data is only in a bucket, and none is configured"},
 	[HEALTH_SETTINGS_MISSING] =
@@ -188,6 +193,8 @@ static void check_cloud(const struct status_report *report, struct health *healt
 		add(health, HEALTH_CLOUD_CREDENTIALS, cloud->remote.renewal_error.text);
 	if (cloud->stale)
 		add(health, HEALTH_STALE, cause);
+	else if (cloud->error.code == -ERR_UPLOAD_OFF)
+		add(health, HEALTH_UPLOAD_PAUSED, "");
 	else if (stalled && strcmp(cloud->durability, "cloud") == 0)
 		add(health, HEALTH_CLOUD_BLOCKS_FSYNC, cause);
 	else if (stalled || error)

@@ -28,8 +28,8 @@ enum {
 };
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
-		  unreleased_line[] = "unreleased\n", stopping_word[] = "stopping ",
-		  names_word[] = "names ", cause_word[] = "cause ";
+		  unreleased_line[] = "unreleased\n", kept_line[] = "kept\n",
+		  stopping_word[] = "stopping ", names_word[] = "names ", cause_word[] = "cause ";
 
 static int open_lock(const char *path, int flags)
 {
@@ -108,6 +108,7 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	copy_line(after(text, cause_word), ret->backlog.cause, sizeof(ret->backlog.cause));
 	ret->backlog.fenced = after(text, fenced_line) != NULL;
 	ret->backlog.unreleased = after(text, unreleased_line) != NULL;
+	ret->backlog.keeps_claim = after(text, kept_line) != NULL;
 	const char *names = after(text, names_word);
 	if (names)
 		(void)!decimal_take_digits(&names, &ret->dropped_names);
@@ -223,10 +224,14 @@ void lock_owner_closed(const char *path, const struct backlog *backlog, uint64_t
 {
 	char text[LOCK_SIZE];
 
-	(void)snprintf(text, sizeof(text), "%s%s%s%s%s", closed_line, backlog->size,
-		       *backlog->size || backlog->unreleased || dropped_names ? "\n" : "",
+	(void)snprintf(text, sizeof(text), "%s%s%s%s%s%s", closed_line, backlog->size,
+		       *backlog->size || backlog->unreleased || backlog->keeps_claim ||
+				       backlog->fenced || dropped_names
+			       ? "\n"
+			       : "",
 		       backlog->fenced ? fenced_line : "",
-		       backlog->unreleased ? unreleased_line : "");
+		       backlog->unreleased ? unreleased_line : "",
+		       backlog->keeps_claim ? kept_line : "");
 	size_t used = strlen(text);
 	if (dropped_names > 0)
 		used += (size_t)snprintf(text + used, sizeof(text) - used, "%s%" PRIu64 "\n",

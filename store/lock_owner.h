@@ -1,7 +1,7 @@
 /*
  * A store's file `lock`, from which `protofs umount` learns how the daemon ended. Line 1 is the pid
  * of the last owner. A clean close appends the line "closed", and for an upload backlog its size,
- * then "fenced", "unreleased", "names COUNT" or "cause TEXT". During the upload before that, the
+ * then "fenced", "unreleased", "kept", "names COUNT" or "cause TEXT". During the upload before that, the
  * last line is "stopping BYTES BANDWIDTH DURABLE SECONDS CAUSE".
  */
 #ifndef PROTOFS_STORE_LOCK_OWNER_H
@@ -20,6 +20,7 @@ struct backlog {
 	char size[TEXT_SIZE_LENGTH]; /* as text; empty if there is none */
 	bool fenced;                 /* it never will: another store owns the remote */
 	bool unreleased;             /* it has the option claim, and could not release the remote */
+	bool keeps_claim;            /* likewise with claim=always, where that is no failure */
 	char cause[RETERR_TEXT_SIZE]; /* or empty */
 };
 

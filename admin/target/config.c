@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "admin/target/call.h"
+#include "store/config/effective.h"
 #include "store/config/settings.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
@@ -28,6 +29,10 @@ int target_config_set_machine(const char *path, struct settings *changes, struct
 	if (r == 0 && !changes->cloud)
 		r = reterr_set(err, -EINVAL,
 			       "the settings of " SETTINGS_FILE " need a bucket: add cloud=URL");
+	if (r == 0)
+		r = settings_check_pause(
+			changes, effective_durability(changes, &changes->saved.values, false),
+			store.opened.role == STORE_MEMBER, err);
 	if (r == 0)
 		r = store_cloud_check_sizes(changes, store.opened.block_size, err);
 	return r < 0 ? r : settings_edit(path, changes, err);

@@ -8,6 +8,7 @@
 
 #include "admin/target/call.h"
 #include "base/fd.h"
+#include "base/model/errors.h"
 #include "engine/damage.h"
 #include "engine/history.h"
 #include "fs/scrub/record.h"
@@ -47,6 +48,8 @@ static int configured(const struct call_site *site, int r, enum layout before, s
 	if (r < 0)
 		return r;
 	r = target_direct_upload(site->arg, &why);
+	if (r == -ERR_UPLOAD_OFF) /* the change waits with all other data */
+		return 0;
 	return r < 0 ? reterr_set(err, -EIO,
 				  "the change is on this disk, but not in the bucket: %s",
 				  store_why(&why, r))

@@ -15,6 +15,7 @@ enum {
 	ERR_BUCKET_EMPTY = ENOMEDIUM,     /* it lacks the expected objects, or any valid manifest */
 	ERR_DESTROYED = EIDRM,            /* the object is the tombstone of `protofs destroy` */
 	ERR_WRONG_ENCODING = EMEDIUMTYPE, /* compressed where plain is expected, or the reverse */
+	ERR_UPLOAD_OFF = ESHUTDOWN,       /* the setting upload=no forbids writing to it */
 
 	/* Paths that a command is given */
 	ERR_NO_BACKUP = ENOMEDIUM,           /* the directory holds nothing to restore */

@@ -74,6 +74,8 @@ static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
 		json_name_bool(w, "synchronous", true);
 	if (policy->portable)
 		json_name_bool(w, "portable", true);
+	if (policy->claims)
+		json_name_bool(w, "claim_always", true);
 	if (policy->features != 0)
 		json_name_uint(w, "features", policy->features);
 	if (policy->interval_ms > 0)

@@ -51,6 +51,7 @@ enum member {
 	MEMBER_BLOCK_SIZE,
 	MEMBER_SYNCHRONOUS,
 	MEMBER_PORTABLE,
+	MEMBER_CLAIM_ALWAYS,
 	MEMBER_FEATURES,
 	MEMBER_INTERVAL,
 	MEMBER_KEEP,
@@ -128,6 +129,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_BLOCK_SIZE] = {"block_size", AT_TOP, KIND_NUMBER, BLOCK_STORE_SIZE_MAX, true},
 	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_PORTABLE] = {"portable", AT_TOP, KIND_TRUE, 0, false},
+	[MEMBER_CLAIM_ALWAYS] = {"claim_always", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_FEATURES] = {"features", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_KEEP] = {"keep_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
@@ -266,6 +268,8 @@ static int on_boolean(void *arg, int value)
 		p->m->policy.synchronous = true;
 	else if (p->member == MEMBER_PORTABLE)
 		p->m->policy.portable = true;
+	else if (p->member == MEMBER_CLAIM_ALWAYS)
+		p->m->policy.claims = true;
 	return 1;
 }
 

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct reterr;
 struct uploader;
 
 /* As uploader_options.disk_max: the source has the limit, which changes even without writes. */
@@ -44,5 +45,12 @@ struct upload_queue uploader_queue(struct uploader *uploader);
 void uploader_press(struct uploader *uploader);
 /* Replaces these two of uploader_options, also for transfers that are waiting. */
 void uploader_set_limits(struct uploader *uploader, uint64_t bandwidth, uint64_t disk_max);
+/*
+ * While SUSPENDED, the uploader begins no request and behaves as in an outage, but every wait for it
+ * fails at once with -ERR_UPLOAD_OFF. Requests in flight end by themselves. Does not block.
+ */
+void uploader_suspend(struct uploader *uploader, bool suspended);
+/* Explains and returns that error. */
+int uploader_explain_suspended(struct reterr *err);
 
 #endif

@@ -19,6 +19,7 @@
 #include "base/os/memory.h"
 #include "cloud/backend/pace.h"
 #include "cloud/upload/hurry.h"
+#include "cloud/upload/pressure.h"
 
 enum {
 	TRANSFERS_MIN = 8,
@@ -182,6 +183,20 @@ void uploader_set_limits(struct uploader *u, uint64_t bandwidth, uint64_t disk_m
 	mutex_unlock(&u->lock);
 }
 
+void uploader_suspend(struct uploader *u, bool suspended)
+{
+	mutex_lock(&u->lock);
+	if (u->plan.backoff.suspended && !suspended) {
+		u->plan.verified_ms = 0; /* another store may have taken over meanwhile */
+		upload_retry_now(&u->plan.backoff, uploader_now_ms(u));
+	}
+	u->plan.backoff.suspended = suspended;
+	(void)pthread_cond_broadcast(&u->throttle);
+	(void)pthread_cond_broadcast(&u->done);
+	(void)pthread_cond_signal(&u->planner_work);
+	mutex_unlock(&u->lock);
+}
+
 static void *planner(void *arg)
 {
 	struct uploader *u = arg;
@@ -239,6 +254,11 @@ static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
 	return pace_reserve(&u->free_us, 1000 * bandwidth_now_ms(u), size, u->bandwidth);
 }
 
+static bool may_begin(const struct uploader *u)
+{
+	return !u->stopping && !u->plan.backoff.suspended;
+}
+
 /* Sleeps until the reserved time. Temporarily releases the lock. */
 static void wait_bandwidth(struct uploader *u, uint64_t size)
 {
@@ -248,7 +268,7 @@ static void wait_bandwidth(struct uploader *u, uint64_t size)
 		const uint64_t at_ms = take_bandwidth(u, size) / 1000;
 		end_ms = u->free_us / 1000;
 		bandwidth = u->bandwidth;
-		while (!u->stopping && bandwidth == u->bandwidth && bandwidth_now_ms(u) < at_ms)
+		while (may_begin(u) && bandwidth == u->bandwidth && bandwidth_now_ms(u) < at_ms)
 			uploader_wait(u, &u->throttle, at_ms - u->waived_ms);
 	} while (bandwidth != u->bandwidth);
 	if (end_ms > u->owed_until_ms)
@@ -261,7 +281,7 @@ static bool pace(void *arg, uint64_t size)
 
 	mutex_lock(&u->lock);
 	wait_bandwidth(u, size);
-	const bool goes_on = !u->stopping && u->plan.backoff.state != UPLOADER_FENCED &&
+	const bool goes_on = may_begin(u) && u->plan.backoff.state != UPLOADER_FENCED &&
 			     !u->plan.overtaken;
 	mutex_unlock(&u->lock);
 	return goes_on;
@@ -324,7 +344,7 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 	(void)pthread_cond_signal(&u->work);
 	if (step->kind < UPLOAD_DELETE)
 		wait_bandwidth(u, step->to - step->from);
-	if (!u->stopping) {
+	if (may_begin(u)) {
 		exec_transfer(u, io, step, &result);
 		/* Deletions are charged afterwards, and do not queue behind blocks. */
 		(void)take_bandwidth(u, result.deleted * DELETE_SIZE);

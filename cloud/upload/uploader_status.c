@@ -2,8 +2,10 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/model/errors.h"
 #include "cloud/upload/claim.h"
 #include "cloud/upload/hurry.h"
+#include "cloud/upload/pressure.h"
 #include "cloud/upload/uploader.h"
 
 enum { CALLER_LOOK_MS = 1000 };
@@ -32,6 +34,13 @@ static bool round_closed(const struct uploader *u, const struct waiter *w)
 	return w->ticket > 0 && u->plan.round.closed >= w->ticket;
 }
 
+int uploader_explain_suspended(struct reterr *err)
+{
+	return reterr_set(
+		err, -ERR_UPLOAD_OFF,
+		"upload=no pauses the upload on this machine; `protofs config set WHERE upload=yes` resumes it");
+}
+
 /* Returns the wait's result, or -EAGAIN to keep waiting. */
 static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 {
@@ -53,6 +62,8 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 	}
 	if (u->stopping || (w->keeper && u->keeper_stopped))
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
+	if (plan->backoff.suspended)
+		return uploader_explain_suspended(err);
 	if (w->caller && w->caller->gone(w->caller->arg))
 		return reterr_set(err, -EINTR, "the wait for the bucket was interrupted");
 	if (round_ended(u, w) && plan->backoff.damage.broken > 0)
@@ -278,6 +289,8 @@ static int judge_claim(const struct uploader *u, struct reterr *err)
 		return u->fence_reported ? reterr_set(err, -EROFS, "%s", why->text) : 0;
 	if (plan->phase == PHASE_RUN && plan->journal.saving != SAVING_CONFIRM)
 		return 1;
+	if (plan->backoff.suspended)
+		return uploader_explain_suspended(err);
 	if (!upload_in_backoff(&plan->backoff))
 		return 0;
 	/* A directory on a read-only disk fences nothing. */
@@ -489,6 +502,8 @@ static enum uploader_state state_of(const struct uploader *u)
 {
 	const struct upload_plan *plan = &u->plan;
 
+	if (plan->backoff.state != UPLOADER_FENCED && plan->backoff.suspended)
+		return UPLOADER_PAUSED;
 	if (plan->backoff.state == UPLOADER_FENCED || plan->backoff.retry_ms > 0)
 		return plan->backoff.state;
 	if (plan->backoff.damage.broken > 0 || plan->backoff.damage.gaps_left > 0)
@@ -524,9 +539,12 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 		.bytes_removed = plan->removals.bytes + plan->chain.archive.bytes,
 		.retry_ms = plan->backoff.retry_ms > now_ms ? plan->backoff.retry_ms - now_ms : 0,
 		.conditional = plan->conditional,
-		.held_up = plan->backoff.state == UPLOADER_FENCED || plan->backoff.retry_ms > 0,
+		.held_up = plan->backoff.state == UPLOADER_FENCED ||
+			   upload_in_backoff(&plan->backoff),
 	};
-	if (ret->held_up)
+	if (ret->state == UPLOADER_PAUSED && plan->backoff.suspended)
+		(void)uploader_explain_suspended(&ret->error);
+	else if (ret->held_up)
 		ret->error = plan->backoff.error;
 	else if (damage->broken > 0 || damage->gaps_left > 0)
 		ret->error = damage->broken > 0 ? damage->broken_why : damage->gaps_why;

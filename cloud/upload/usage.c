@@ -288,8 +288,8 @@ static bool census_due(const struct uploader *u)
 	const struct upload_plan *plan = &u->plan;
 
 	if (u->census.state != CENSUS_DUE || uploader_now_ms(u) < u->census.after_ms ||
-	    plan->backoff.state == UPLOADER_FENCED || !plan->source.looked ||
-	    u->usage.sweep.state == SWEEP_LISTED)
+	    plan->backoff.suspended || plan->backoff.state == UPLOADER_FENCED ||
+	    !plan->source.looked || u->usage.sweep.state == SWEEP_LISTED)
 		return false;
 	/* The previous owner may write until this session's claim. */
 	return plan->phase == PHASE_RUN ||

@@ -4,6 +4,7 @@
 
 #include "admin/history/moment.h"
 #include "admin/target/snapshots.h"
+#include "base/model/errors.h"
 #include "base/text/text_size.h"
 #include "base/text/utc.h"
 #include "cmd/common/args.h"
@@ -162,6 +163,8 @@ static int run_rollback(struct target *target, const struct snapshot_args *args,
 	}
 	(void)fflush(stdout); /* the upload may be long, or be interrupted */
 	r = target_direct_upload(target, &cause);
+	if (r == -ERR_UPLOAD_OFF) /* the change waits with all other data */
+		return 0;
 	return r < 0 ? reterr_set(
 			       err, r,
 			       "it is durable on this disk, but the bucket lacks it until the next mount: %s",

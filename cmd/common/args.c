@@ -134,7 +134,10 @@ static void print_property(const struct option_row *row, FILE *out)
 	char help[FLAG_HELP_SIZE], *rest = help;
 
 	(void)snprintf(help, sizeof(help), "%s (default: %s)", row->help, row->fallback);
-	int column = fprintf(out, "  %s=%s", row->name, row->argument ? row->argument : "yes");
+	int column = fprintf(out, "  %s=%s", row->name,
+			     row->argument                ? row->argument
+			     : row->traits & TRAIT_ALWAYS ? "always|no"
+							  : "yes");
 	if (column >= INDENT)
 		column = WIDTH;
 	for (const char *word; (word = strsep(&rest, " "));) {

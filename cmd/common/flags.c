@@ -82,6 +82,10 @@ static void add_option(struct flags *flags, const struct command *command,
 				       row->fallback);
 		option.doc = row->fallback ? help : row->help;
 		option.arg = row->argument;
+		if (row->traits & TRAIT_ALWAYS) {
+			option.arg = "always";
+			option.flags |= OPTION_ARG_OPTIONAL;
+		}
 	}
 	option.group = (int)section_of(command, option.name) + 1;
 	if (lists(command->hidden, option.name))

@@ -301,7 +301,7 @@ const struct command command_config = {
 	.doc = "Show or change the settings of a filesystem.\v"
 	       "get lists them. Those of the filesystem "
 	       "apply at once, and are stored with it. Those of this machine, such as endpoint, are "
-	       "saved in cloud.conf, and `protofs init --help-all` describes them; of these, only the two bandwidths and the size of disk_max change on a "
+	       "saved in cloud.conf, and `protofs init --help-all` describes them; of these, only upload, the two bandwidths and the size of disk_max change on a "
 	       "mount. `none` or an empty VALUE restores "
 	       "the default; portable=yes is permanent.",
 	.examples = {"config get /srv/data",

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/target/target.h"
 #include "base/model/backend.h"
 #include "cmd/common/args.h"
 #include "cmd/common/layout_args.h"
@@ -14,6 +15,7 @@
 #include "process/child.h"
 #include "process/log.h"
 #include "store/attach/attach.h"
+#include "store/attach/release.h"
 #include "store/config/cloud_url.h"
 #include "store/locate/locate.h"
 #include "store/locate/state_dir.h"
@@ -112,6 +114,9 @@ static error_t parse_create(int key, char *arg, struct argp_state *state)
 {
 	struct mount *mount = state->input;
 
+	if (key == ARGP_KEY_ARG && strcmp(arg, "always") == 0 &&
+	    mount->options.claim_given == OPTION_YES && access(arg, F_OK) < 0)
+		argp_error(state, "write --claim=always, or ./always for a directory of that name");
 	if (key != ARGP_KEY_END || state->arg_num != 1)
 		return mount_parse(mount, key, arg, state);
 	mount_end_options(mount, state);
@@ -242,6 +247,20 @@ static void warn_of_mount_options(const struct options *options)
 		if (row->scope == SCOPE_MOUNT && row->kind != OPTION_PATH &&
 		    options_count(options, row->name))
 			log_warning("option %s is not saved: give it to each mount", row->name);
+	if (options->claim)
+		log_warning(
+			"option claim is not saved: give it to each mount, or use --claim=always");
+}
+
+/* With claim=always, a store that is not mounted leaves the bucket to the first machine that mounts. */
+static int release_new(const struct mount *mount)
+{
+	struct reterr err = {0};
+
+	if (mount->options.claim_given != OPTION_ALWAYS || !locate_is_url(mount->slots[0]))
+		return EXIT_CODE_DONE;
+	const int r = target_change_owner(mount->store, NULL, release_locked, &err);
+	return command_finish("release", mount->store, r, &err);
 }
 
 static int create_main(int argc, char **argv)
@@ -270,7 +289,7 @@ static int create_main(int argc, char **argv)
 	if (mount.slots[1])
 		return mount_run(&mount);
 	warn_of_mount_options(&mount.options);
-	return EXIT_CODE_DONE;
+	return release_new(&mount);
 }
 
 static const struct command_option create_options[] = {
@@ -293,11 +312,12 @@ const struct command command_create = {
 	       "backup, and `protofs revert` brings back what was deleted, truncated or replaced. The options are those of init and "
 	       "mount, but these are the defaults: --portable --layout records --compression zstd --undo yes. "
 	       "An existing filesystem adopts all but the compression by `protofs config set WHERE portable=yes layout=records undo=yes`.",
-	.examples = {"create /srv/store /srv/data", "create s3://bucket/data /srv/data --encrypt"},
+	.examples = {"create /srv/store /srv/data", "create s3://bucket/data /srv/data --encrypt",
+		     "create s3://bucket/data /srv/data --claim=always"},
 	.options = create_options,
 	.rows = ROWS_ALL,
 	.common =
-		"foreground allow-other cloud store endpoint credentials encrypt disk-max private-views durability",
+		"foreground allow-other cloud store endpoint credentials encrypt disk-max private-views durability claim",
 	.parser = parse_create,
 	.run = create_main,
 };

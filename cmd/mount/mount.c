@@ -29,6 +29,7 @@
 #include "process/store_link.h"
 #include "store/attach/attach.h"
 #include "store/config/cloud_url.h"
+#include "store/config/effective.h"
 #include "store/locate/locate.h"
 
 enum { OPTION_CHECK_OPTIONS = 256 };
@@ -77,6 +78,7 @@ static const char *option_of(int key)
 void mount_end_options(struct mount *mount, struct argp_state *state)
 {
 	mount->keys.recommended = mount->options.recommended;
+	mount->options.claim = mount->options.claim_given == OPTION_YES;
 	if (mount->options.layout)
 		mount->layout = layout_argument(state, mount->options.layout);
 	else if (mount->options.recommended && !mount->has_layout)
@@ -94,6 +96,7 @@ struct store_recipe mount_recipe(struct mount *mount)
 				     .portable = options->portable == OPTION_UNSET
 							 ? options->recommended
 							 : options->portable == OPTION_YES,
+				     .claims = options->claim_given == OPTION_ALWAYS,
 				     .undo = options->recommended};
 }
 
@@ -200,10 +203,16 @@ static int describe(struct mount *mount, struct reterr *err)
 
 static int resolve_settings(struct mount *mount, struct reterr *err)
 {
-	int r = store_resolve_settings(mount->store, &mount->options.settings, err);
-	return r < 0 ? r
-		     : settings_check_member(&mount->options.settings,
-					     mount->found.role == STORE_MEMBER, err);
+	struct settings *settings = &mount->options.settings;
+	const bool is_member = mount->found.role == STORE_MEMBER;
+
+	int r = store_resolve_settings(mount->store, settings, err);
+	if (r == 0)
+		r = settings_check_pause(
+			settings,
+			effective_durability(settings, &settings->saved.values, is_member),
+			is_member, err);
+	return r < 0 ? r : settings_check_member(settings, is_member, err);
 }
 
 /* A new clone or member has not read them yet. */
@@ -261,6 +270,8 @@ static void warn(const struct mount *mount)
 {
 	const struct settings *settings = &mount->options.settings;
 
+	struct reterr paused = {0};
+
 	mount_boot_warn(mount);
 	mount_unused_warn(mount);
 	if (mount->options.recommended && knows_properties(mount) &&
@@ -271,6 +282,9 @@ static void warn(const struct mount *mount)
 			"`protofs config set %s portable=yes layout=records undo=yes`",
 			mount->store);
 	settings_warn(settings, mount->found.role == STORE_MEMBER);
+	if (!mount->options.read_only && !store_role_follows(mount->found.role) &&
+	    settings_check_uploads(settings, &paused) < 0)
+		log_warning("%s", paused.text);
 	if (!settings->cloud && !mount->options.read_only && mount->found.in_cloud)
 		log_warning(
 			"'%s' had a bucket, but none is configured now, so nothing is uploaded; "
@@ -389,6 +403,10 @@ static int check(struct mount *mount, struct reterr *err)
 	if (r == 0)
 		r = check_permanent(mount, err);
 	if (r == 0)
+		r = mount_claim_choose(mount, err);
+	if (r == 0 && locate_is_url(mount->slots[0]))
+		mount_url_choose_replica(mount);
+	if (r == 0)
 		r = mount_boot_resume(mount);
 	if (r == 0)
 		r = key_args_check_store(&mount->keys, mount->store, err);
@@ -463,6 +481,7 @@ int mount_run(struct mount *mount)
 		.mountpoint = mount->mountpoint,
 		.url = shows_url ? mount->slots[0] : NULL,
 		.options = &mount->options,
+		.is_created = mount->is_create,
 		.secret = mount->secret,
 		.registry = mount->registry,
 		.expected = mount->expected,

@@ -77,11 +77,10 @@ void mount_boot_warn(const struct mount *mount);
 /* Sets `store`, which may not exist yet, and the option `cloud`. -EINVAL options conflict. */
 MUST_CHECK int mount_url_locate(struct mount *mount, struct reterr *err);
 
-/*
- * Creates the store if there is none: a new one for an empty cloud, else a clone. A clone is
- * mounted as a read replica unless it takes over. The process must be single-threaded.
- */
+/* Creates the store if there is none: a new one for an empty cloud, else a clone. The process must be single-threaded. */
 MUST_CHECK int mount_url_prepare(struct mount *mount, struct reterr *err);
+/* After mount_claim_choose(): makes a clone that will not become the owner a read replica. */
+void mount_url_choose_replica(struct mount *mount);
 
 /* How MOUNT acquires its bucket. A replacement of its store is cloned with SETTINGS. */
 struct acquire mount_url_acquire(const struct mount *mount, struct settings *settings);
@@ -89,6 +88,15 @@ struct acquire mount_url_acquire(const struct mount *mount, struct settings *set
 MUST_CHECK int mount_url_resolve_store(const char *path, char **ret, struct reterr *err);
 
 /* mount_claim.c: with the option `claim`, waits before the mount until the bucket names this store. */
+
+/*
+ * Once the settings are resolved: sets `options.claim` if claim=always demands a claim. The holder needs none,
+ * and so mounts offline. -EINVAL another option needs a claim.
+ */
+MUST_CHECK int mount_claim_choose(struct mount *mount, struct reterr *err);
+
+/* For a filesystem without claim=always: -EINVAL an option needs `claim`, which was not given. */
+MUST_CHECK int mount_claim_check_absent(const struct options *options, struct reterr *err);
 
 /* Once `store` is set: -EINVAL the claim's options conflict with others, or with the store. */
 MUST_CHECK int mount_claim_check(const struct mount *mount, struct reterr *err);

@@ -18,6 +18,7 @@
 #include "store/attach/attach.h"
 #include "store/locate/locate.h"
 #include "store/lock_owner.h"
+#include "store/set_aside.h"
 #include "store/store.h"
 
 enum {
@@ -27,23 +28,77 @@ enum {
 	EXIT_SIGNALLED = 128, /* as in a shell */
 };
 
+static bool has_other_intent(const struct options *options)
+{
+	return options->read_only || options->follow || options->take_over || options->take_back;
+}
+
+int mount_claim_check_absent(const struct options *options, struct reterr *err)
+{
+	if (options->claim_given >= OPTION_YES ||
+	    (!options->claim_from && !options_count(options, "claim_timeout")))
+		return 0;
+	return reterr_set(err, -EINVAL, "options claim_from and claim_timeout need claim");
+}
+
 int mount_claim_check(const struct mount *mount, struct reterr *err)
 {
 	const struct options *options = &mount->options;
 
-	if (!options->claim && (options->claim_from || options_count(options, "claim_timeout")))
-		return reterr_set(err, -EINVAL, "options claim_from and claim_timeout need claim");
+	/* An existing filesystem may have claim=always. */
+	if ((mount->only_checks || mount->is_create) && mount_claim_check_absent(options, err) < 0)
+		return -EINVAL;
 	if (options->repair && (!options->claim || !locate_is_url(mount->slots[0])))
 		return reterr_set(err, -EINVAL, "option repair needs a URL and claim");
-	if (!options->claim)
+	if (options->claim_given < OPTION_YES)
 		return 0;
-	if (options->read_only || options->follow || options->take_over || options->take_back)
+	if (options->claim && has_other_intent(options))
 		return reterr_set(
 			err, -EINVAL,
 			"option claim cannot be combined with ro, follow, take_over or take_back");
 	if (store_is_memory(mount->slots[0]) || mount->found.role == STORE_MEMBER)
 		return reterr_set(err, -EINVAL,
 				  "option claim applies neither to a mem: store nor to a cluster");
+	return 0;
+}
+
+/* Such stores are mounted to get files out of them, and a claim would replace them. */
+static bool is_leftover(const struct mount *mount)
+{
+	struct reterr aside = {0};
+
+	set_aside_describe(mount->store, &aside);
+	return aside.code || mount->found.fixed ||
+	       (mount->found.moved && !store_role_follows(mount->found.role));
+}
+
+static bool claims_always(struct mount *mount)
+{
+	struct options *options = &mount->options;
+
+	if (!options->settings.cloud || store_is_memory(mount->store) ||
+	    mount->found.role == STORE_MEMBER || has_other_intent(options) || is_leftover(mount))
+		return false;
+	if (options->claim_given != OPTION_UNSET)
+		return options->claim_given == OPTION_ALWAYS;
+	return store_role_follows(mount->found.role)
+		       ? store_attach_claims_always(&options->settings, options->new_store)
+		       : property_set_claims(&options->settings.saved.values);
+}
+
+/*
+ * A release first makes the store a clone, so an owner has not released. If it was deposed and cannot learn
+ * that now, its uploader fences it later, and the store keeps what was written.
+ */
+int mount_claim_choose(struct mount *mount, struct reterr *err)
+{
+	struct options *options = &mount->options;
+
+	if (!claims_always(mount))
+		return mount_claim_check_absent(options, err);
+	options->claim = store_role_follows(mount->found.role) ||
+			 (mount->found.role == STORE_OWNER && !mount->is_create &&
+			  store_attach_is_deposed(mount->store, &options->settings, false));
 	return 0;
 }
 
@@ -167,6 +222,26 @@ static uint64_t time_left_ms(const struct mount *mount)
 	return timeout_ms > waited_ms ? timeout_ms - waited_ms : 0;
 }
 
+/* A deposed owner can neither follow nor take over. The holder's claim_from serves it instead. */
+static void advise_waiter(const struct mount *mount, bool is_held)
+{
+	const bool follows = store_role_follows(mount->found.role);
+	const char *store = mount->options.store;
+	char command[3 * PATH_MAX];
+
+	if (!store_exists(mount->store))
+		return;
+	(void)snprintf(command, sizeof(command), "protofs mount '%s' '%s'%s%s%s", mount->slots[0],
+		       mount->slots[1], store ? " --store '" : "", store ? store : "",
+		       store ? "'" : "");
+	log_warning("to read meanwhile, interrupt this and run `%s %s`", command,
+		    follows ? "--follow" : "--ro");
+	if (follows && is_held)
+		log_warning(
+			"to write without what the holder has not uploaded, run `%s --take-over`",
+			command);
+}
+
 int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *err)
 {
 	uint64_t pause_ms = 0, told_ms = 0;
@@ -191,9 +266,14 @@ int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *
 		seen = why;
 		if (r != told.code || (r == -ERR_BUCKET_HELD && is_news) ||
 		    clock_now_ms() - told_ms >= REMIND_MS) {
+			const bool is_first = r != told.code;
 			(void)reterr_set(&told, r, "%s", store_why(&why, r));
 			told_ms = clock_now_ms();
-			log_warning("waiting to claim '%s': %s", mount->slots[0], told.text);
+			/* Even under -q, a command that may never end must say why. */
+			(is_first ? log_error : log_warning)("waiting to claim '%s': %s",
+							     mount->slots[0], told.text);
+			if (is_first && mount->options.claim_given != OPTION_YES)
+				advise_waiter(mount, r == -ERR_BUCKET_HELD);
 		}
 		pause_ms = backoff_next(pause_ms, PAUSE_FIRST_MS, PAUSE_MAX_MS);
 		clock_sleep_ms(pause_ms < left_ms ? pause_ms : left_ms);

@@ -122,7 +122,11 @@ static int create_owner(struct mount *mount, struct destination *to, struct rete
 	recipe.fill = claim_bucket;
 	cloud_url_warn_of_escapes(options->settings.cloud);
 	int r = store_create_check(&recipe, err);
-	if (r == 0 && options->claim)
+	if (r == 0)
+		r = mount_claim_check_absent(options, err);
+	if (r == 0)
+		r = settings_check_uploads(&options->settings, err);
+	if (r == 0 && options->claim_given >= OPTION_YES)
 		r = store_attach_precheck_server(&options->settings, err);
 	if (r == 0)
 		r = destination_clear(to, err);
@@ -215,7 +219,7 @@ static int create(void *arg, struct reterr *err)
 	if (r == VERDICT_CLONE)
 		return resume_or_clone(mount, &to, err);
 	r = create_owner(mount, &to, err);
-	if (r < 0 && mount->options.claim &&
+	if (r < 0 && mount->options.claim_given >= OPTION_YES &&
 	    store_attach_new(settings, ATTACH_CLAIM, true, NULL) == VERDICT_CLONE)
 		return reterr_set(err, -ERR_BUCKET_HELD,
 				  "another store has created the filesystem first");
@@ -407,11 +411,16 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 		r = child_call(reconfigure, mount, 0, err);
 	if (r == 0 && !store_exists(mount->store))
 		r = create_in_child(mount, err);
-	if (r == 0)
-		r = store_describe_at(mount->store, &mount->found, err);
-	if (r < 0 || options->claim || options->take_over || options->take_back ||
+	return r < 0 ? r : store_describe_at(mount->store, &mount->found, err);
+}
+
+void mount_url_choose_replica(struct mount *mount)
+{
+	struct options *options = &mount->options;
+
+	if (options->claim || options->take_over || options->take_back ||
 	    !store_role_follows(mount->found.role))
-		return r;
+		return;
 	if (!options->follow && !options->read_only)
 		log_warning(
 			"'%s' is released or belongs to another machine, so this mount is a read replica. To "
@@ -419,5 +428,4 @@ int mount_url_prepare(struct mount *mount, struct reterr *err)
 			"makes the other machine read-only",
 			options->settings.cloud);
 	options->follow = true;
-	return 0;
 }

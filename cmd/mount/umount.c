@@ -156,10 +156,24 @@ static int report_closed(const struct umount *umount, const char *store,
 			log_error("once that is fixed, run `protofs release '%s'`", store);
 		return EXIT_CODE_FAILED;
 	}
+	if (daemon->backlog.keeps_claim) {
+		/* Even under -q: the user may be about to leave for another machine. */
+		log_error(
+			"'%s' is unmounted, but keeps its claim, so other machines wait. It can be mounted here at any time. "
+			"Its next unmount or `protofs release '%s'` uploads the rest and releases the bucket%s%s",
+			store, store, label, cause);
+		return umount->flush && *daemon->backlog.size ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	}
+	if (daemon->backlog.fenced && !*daemon->backlog.size) {
+		log_warning("'%s' is unmounted, and no longer holds its bucket%s%s", store, label,
+			    cause);
+		return EXIT_CODE_DONE;
+	}
 	if (daemon->backlog.fenced) {
-		log_warning("'%s' is unmounted. %s of it stays only in this store, which may no "
-			    "longer write to its bucket: mount it again to copy out what you need",
-			    store, daemon->backlog.size);
+		log_error(
+			"'%s' is unmounted. %s of it stays only in this store, which may no "
+			"longer write to its bucket: mount it again with -o ro to copy out what you need",
+			store, daemon->backlog.size);
 		return umount->flush ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 	}
 	if (*daemon->backlog.size && umount->flush) {

@@ -22,8 +22,11 @@ void final_release_upload(struct final_upload *upload, struct reterr *ret_obstac
 	struct reterr why = {0};
 
 	const int published = properties_publish(store->properties, store->engine, &why);
+	upload->releases = true;
 	final_upload_run(upload, NULL, NULL);
-	const int uploaded = release_check_uploaded(store, &why);
+	int uploaded = release_check_uploaded(store, &why);
+	if (uploaded == 0 && upload->state != FINAL_UPLOAD_ABANDONED)
+		uploaded = release_check_server(store, &why);
 	const int r = uploaded < 0 ? uploaded : published;
 	const bool adds = upload->why.code && strcmp(upload->why.text, why.text) != 0;
 	*ret_obstacle = (struct reterr){0};
@@ -38,7 +41,7 @@ static int persist(struct final_upload *upload, struct reterr *err)
 {
 	for (;;) {
 		const int r = release_closed(upload->store, err);
-		if (!store_attach_is_outage(r))
+		if (!store_attach_is_outage(r) || upload->goal != FINAL_GOAL_OUTLAST)
 			return r;
 		upload->failure = *err;
 		if (!final_upload_goes_on(upload, 0))
@@ -47,7 +50,16 @@ static int persist(struct final_upload *upload, struct reterr *err)
 	}
 }
 
-void final_release(struct final_upload *upload, const struct reterr *obstacle,
+/* Such a store cannot know whether its mark has arrived, and so cannot write offline. */
+static bool is_demoted(const struct store *store)
+{
+	struct store_description description;
+
+	return store_describe(store, &description, NULL) < 0 ||
+	       store_role_follows(description.role);
+}
+
+void final_release(struct final_upload *upload, const struct reterr *obstacle, bool required,
 		   struct backlog *backlog)
 {
 	struct reterr why = *obstacle;
@@ -57,9 +69,16 @@ void final_release(struct final_upload *upload, const struct reterr *obstacle,
 		log_info("'%s' has released its bucket", upload->path);
 		return;
 	}
-	backlog->unreleased = true;
+	backlog->unreleased = required || is_demoted(upload->store);
 	backlog->fenced = r == -ERR_BUCKET_HELD;
 	(void)snprintf(backlog->cause, sizeof(backlog->cause), "%s", store_why(&why, r));
+	if (!backlog->unreleased) {
+		backlog->keeps_claim = !backlog->fenced;
+		log_warning("'%s' %s. The cause: %s", upload->path,
+			    backlog->fenced ? "has lost its claim" : "keeps its claim",
+			    backlog->cause);
+		return;
+	}
 	log_error("'%s' has not released its bucket. The cause: %s", upload->path, backlog->cause);
 	if (!backlog->fenced)
 		log_error("once that is fixed, run `protofs release '%s'`", upload->path);

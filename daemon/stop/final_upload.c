@@ -14,6 +14,7 @@
 #include "fs/fs.h"
 #include "process/log.h"
 #include "status/cloud.h"
+#include "store/config/settings.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/stop.h"
@@ -213,6 +214,11 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 	engine_history_sync(store->engine);
 	if (engine_sync_here(store->engine, NULL) == 0 && upload->local == LOCAL_WRITTEN_BACK)
 		upload->local = LOCAL_DURABLE;
+	/* Not in the watchdog: the writeback may still need to read the bucket. */
+	if (settings_check_uploads(store->settings, &upload->failure) < 0) {
+		abandon(upload, upload->failure.text);
+		return;
+	}
 	upload->bandwidth = uploader_bandwidth(uploader);
 	upload->shown_ms = 0;
 	uploader_waive_pause(uploader);
@@ -220,7 +226,7 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 	const uint64_t ticket = is_last ? uploader_finish(uploader)
 					: uploader_hurry(uploader, false);
 	const uint64_t began_ms = clock_now_ms();
-	const bool releases = upload->goal == FINAL_GOAL_RELEASE;
+	const bool releases = upload->releases;
 	const bool has_data = releases || final_upload_backlog(store) > 0;
 	/* A whole cluster seldom stops, so its last leader can afford to wait for the record. */
 	const bool patient = upload->goal == FINAL_GOAL_OUTLAST || (is_stranded && is_last);

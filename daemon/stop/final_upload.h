@@ -23,14 +23,14 @@ struct fs_cluster;
 struct store;
 
 enum final_goal {
-	FINAL_GOAL_MEMBER,  /* upload unless the bucket stalls */
-	FINAL_GOAL_STOP,    /* the same, and record the stop in the bucket */
-	FINAL_GOAL_OUTLAST, /* the same, but wait through an outage: stop_timeout was given */
-	FINAL_GOAL_RELEASE, /* the same, even without a backlog */
+	FINAL_GOAL_MEMBER, /* upload unless the bucket stalls */
+	FINAL_GOAL_STOP,   /* the same, and record the stop in the bucket */
+	FINAL_GOAL_OUTLAST, /* the same, but wait through an outage: stop_timeout or claim was given */
 };
 
 struct final_upload {
 	enum final_goal goal; /* set only while it is not armed */
+	bool releases;        /* so the bucket is needed even without a backlog */
 	enum { FINAL_UPLOAD_UNUSED, FINAL_UPLOAD_RUNNING, FINAL_UPLOAD_ABANDONED } state;
 	const char *path;
 	struct store *store;
@@ -73,12 +73,15 @@ void final_upload_report(const struct final_upload *upload, struct backlog *ret)
 void final_checkpoint(struct fs *fs, const struct final_upload *upload,
 		      const struct fs_cluster *cluster);
 
-/* final_release.c: the stop of a mount with the option `claim`. Both steps are bounded as the final upload is. */
+/* final_release.c: the stop of a mount with `claim`, the option or the property. Both steps are bounded as the final upload is. */
 
 /* Instead of final_upload_run(). RET_OBSTACLE says what forbids a release; its code is 0 otherwise. */
 void final_release_upload(struct final_upload *upload, struct reterr *ret_obstacle);
-/* Once the engine is closed: releases the bucket, or says why not, in the log and in BACKLOG. */
-void final_release(struct final_upload *upload, const struct reterr *obstacle,
+/*
+ * Once the engine is closed: releases the bucket, or says why not, in the log and in BACKLOG. Unless
+ * the release is REQUIRED, as by the option, keeping the claim is no failure.
+ */
+void final_release(struct final_upload *upload, const struct reterr *obstacle, bool required,
 		   struct backlog *backlog);
 
 #endif

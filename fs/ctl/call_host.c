@@ -1,6 +1,7 @@
 /* A mount as the host of the operations in fs/call/call.h. */
 #include "fs/ctl/call.h"
 
+#include "base/model/errors.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
 #include "fs/core/run_host.h"
@@ -44,7 +45,9 @@ static int configured(const struct call_site *site, int r, enum layout before, s
 		r = fs_store_names(site->arg);
 	if (r == 0) /* a higher durability also covers the earlier writes */
 		r = ctl_sync_all(site->arg);
-	return r < 0 || !site->cloud ? r : site->cloud->flush(site->cloud->arg, site->caller, err);
+	if (r == 0 && site->cloud)
+		r = site->cloud->flush(site->cloud->arg, site->caller, err);
+	return r == -ERR_UPLOAD_OFF ? 0 : r; /* the change waits with all other data */
 }
 
 static int record_scrub(const struct call_site *site, const struct call_scrubbed *scrubbed,

@@ -78,7 +78,9 @@ int acquire_decide(const struct acquire *how, struct reterr *err)
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
-	int r = store_begin(how->path, how->settings, STORE_FOR_LOOK, err, &store);
+	int r = settings_check_uploads(how->settings, err);
+	if (r == 0)
+		r = store_begin(how->path, how->settings, STORE_FOR_LOOK, err, &store);
 	if (r != 0)
 		return r;
 	r = store_attach_claim(&store, how->claim_from, &bucket, &decision, err);
@@ -239,6 +241,8 @@ int acquire_open(struct store *store, const struct acquire *how,
 
 	int r = options->read_only ? 0 : acquire_after_repair(store, how, err);
 	if (r == 0 && how->intent != ATTACH_WRITE)
+		r = settings_check_uploads(store->settings, err);
+	if (r == 0 && how->intent != ATTACH_WRITE)
 		r = store_describe(store, &description, err);
 	if (r == 0 && how->intent == ATTACH_TAKE_OVER && store->settings->cloud)
 		r = prepare_take_over(store, how, &description, err);
@@ -292,7 +296,9 @@ int acquire_locked(struct store *store, struct reterr *err)
 {
 	const struct acquire how = {.intent = ATTACH_CLAIM};
 
-	int r = check_claim(store, err);
+	int r = settings_check_uploads(store->settings, err);
+	if (r == 0)
+		r = check_claim(store, err);
 	if (r == 0 && store_role_follows(store->opened.role))
 		r = replica_fence(store, &how, err);
 	if (r == 0)

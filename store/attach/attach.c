@@ -265,7 +265,7 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 	    (store_begin(probe->path, NULL, STORE_FOR_DISK, NULL, &local) < 0 ||
 	     describe(&local, VIEW_WRITER, store, &cloned, NULL) < 0))
 		return -ECANCELED;
-	const bool uploads = !probe->read_only &&
+	const bool uploads = !probe->read_only && settings_uploads(probe->settings) &&
 			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
 	if (survey(probe->settings, store, false, bucket, uploads ? ret_denial : NULL) < 0 &&
 	    probe->purpose != STORE_ATTACH_INIT)
@@ -383,6 +383,26 @@ bool store_attach_is_deposed(const char *path, const struct settings *settings, 
 	struct reterr err = {0};
 
 	return child_call(is_deposed, &probe, take_back ? 0 : timeout_s(settings), &err) > 0;
+}
+
+static int read_claims(void *settings, struct reterr *err)
+{
+	const struct attach_store reader = {.role = ATTACH_CLONE};
+	struct attach_bucket bucket;
+
+	(void)err;
+	store_attach_survey(settings, &reader, &bucket);
+	if (bucket.content != ATTACH_FILESYSTEM)
+		return -ENODATA;
+	return bucket.newest.policy.claims && uuid_is_zero(&bucket.newest.cluster);
+}
+
+bool store_attach_claims_always(struct settings *settings, bool waits)
+{
+	struct reterr err = {0};
+
+	const int r = child_call(read_claims, settings, waits ? 0 : timeout_s(settings), &err);
+	return r < 0 ? property_set_claims(&settings->saved.values) : r > 0;
 }
 
 int store_attach_refuse_deposed(const char *path, struct reterr *err)

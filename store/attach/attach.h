@@ -56,6 +56,11 @@ void store_attach_warn(const char *path, const struct settings *settings,
  * acquire_replace() then decides by the store's contents.
  */
 bool store_attach_is_deposed(const char *path, const struct settings *settings, bool take_back);
+/*
+ * Whether the filesystem of a clone has claim=always. The newest manifest decides, or without an answer the
+ * store's own copy of the properties. Unless it WAITS, it is bounded in the same way.
+ */
+bool store_attach_claims_always(struct settings *settings, bool waits);
 /* For a write without an uploader: -EROFS if that holds, or its journal has a fence. The open reports all else. */
 MUST_CHECK int store_attach_refuse_deposed(const char *path, struct reterr *err);
 

@@ -36,6 +36,8 @@ int store_create_check(const struct store_recipe *recipe, struct reterr *err)
 		return reterr_set(
 			err, -EINVAL,
 			"data uploaded to mem: is lost at unmount; only a mem: store can use it, as a mount option");
+	if (recipe->claims && !settings->cloud)
+		return reterr_set(err, -EINVAL, "claim=always needs a bucket");
 	int r = settings_check(settings, err);
 	/* A clone that recovers a cluster inherits a member's durability before it is one. */
 	if (r == 0 && settings->options.of[PROPERTY_DURABILITY].stamp)
@@ -118,6 +120,8 @@ static int save_properties(const struct store_recipe *recipe, const char *path, 
 		property_change(&of[PROPERTY_LAYOUT], layout_name(recipe->layout), now_ms);
 	if (recipe->undo && !of[PROPERTY_UNDO].stamp)
 		property_change(&of[PROPERTY_UNDO], "yes", now_ms);
+	if (recipe->claims)
+		property_change(&of[PROPERTY_CLAIM], "always", now_ms);
 	return settings_save_properties(path, &settings, err);
 }
 

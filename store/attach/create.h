@@ -28,6 +28,7 @@ struct store_recipe {
 	bool overrides_layout; /* LAYOUT also replaces one that the contents store */
 	bool portable;
 	uint64_t features;                   /* further format features, which a clone inherits */
+	bool claims;                         /* it gets the property claim=always */
 	bool undo;                           /* unless SETTINGS decide that */
 	const struct membership *membership; /* decides block size, node and UUID instead */
 	const struct lineage *lineage;

@@ -191,7 +191,9 @@ int release_locked(struct store *store, struct reterr *err)
 	struct store_description description = {0};
 	struct attach_bucket bucket = {0};
 
-	int r = store_describe(store, &description, err);
+	int r = settings_check_uploads(store->settings, err);
+	if (r == 0)
+		r = store_describe(store, &description, err);
 	if (r == 0)
 		r = holds(store, &bucket, err);
 	if (r == 0 && bucket.newest.mark != MARK_RELEASED)

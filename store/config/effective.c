@@ -60,6 +60,7 @@ struct cloud_policy effective_policy(const struct settings *settings,
 	struct cloud_policy policy = {
 		.synchronous = effective_durability(settings, values, false) == DURABILITY_CLOUD,
 		.portable = property_set_is_portable(values),
+		.claims = property_set_claims(values),
 		.interval_ms = *interval ? property_ms(PROPERTY_UPLOAD_INTERVAL, interval) : 0,
 		.keep_ms = *keep ? property_ms(PROPERTY_BUCKET_KEEP, keep) : 0,
 	};
@@ -82,7 +83,12 @@ int effective_check(const struct settings *settings, const struct property_set *
 		return reterr_set(err, -EINVAL,
 				  "sse=AES256 and sse_kms_key are mutually exclusive: set both at "
 				  "once, one of them to the empty value");
-	return check_durability(settings, changes->of[PROPERTY_DURABILITY].value, is_member, err);
+	if (property_set_claims(changes) && (!settings->cloud || is_member))
+		return reterr_set(err, -EINVAL,
+				  "claim=always needs a bucket, and does not apply to a cluster");
+	const char *level = changes->of[PROPERTY_DURABILITY].value;
+	const int r = settings_check_pause(settings, option_durability_find(level), false, err);
+	return r < 0 ? r : check_durability(settings, level, is_member, err);
 }
 
 /* ---- `protofs config get` -------------------------------------------------------------------- */
@@ -110,11 +116,9 @@ static int describe_local(const struct settings *settings, const struct option_r
 			  const char *fallback, struct buf *out)
 {
 	const struct live_value *live = settings_live(settings, option);
-	const uint64_t number = live ? live->number : 0;
 	char text[OPTION_LINE_MAX + 1];
-	const char *value = !live    ? option_show(option, settings, text)
-			    : number ? value_print(option->unit, number, text)
-				     : "";
+	const char *value = live ? option_show_number(option, live->number, text)
+				 : option_show(option, settings, text);
 
 	if (!*value)
 		return buf_printf(out, "%s\t%s\tdefault\n", option->name, fallback);

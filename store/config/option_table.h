@@ -41,6 +41,7 @@ enum property_id {
 	PROPERTY_LAYOUT,
 	PROPERTY_UNDO,
 	PROPERTY_UNDO_KEEP,
+	PROPERTY_CLAIM,
 	PROPERTY_COUNT,
 };
 
@@ -55,7 +56,7 @@ enum option_trait {
 	TRAIT_UNSHARED = 1 << 5,  /* a joining member does not inherit it */
 	TRAIT_SINCE_0_5 = 1 << 6, /* earlier versions would refuse its line in cloud.conf */
 	TRAIT_REMOUNTS = 1 << 7,  /* a remount can change it */
-	TRAIT_LIVE = 1 << 8, /* a number of this machine that `config set` changes while mounted */
+	TRAIT_LIVE = 1 << 8,      /* of this machine, and `config set` changes it while mounted */
 
 	TRAIT_LITERAL = 1 << 9, /* `none` and `off` are values like any other */
 	TRAIT_MONTHS = 1 << 10, /* so long that "6m" may be meant as months */
@@ -65,6 +66,9 @@ enum option_trait {
 	NEEDS_S3 = 1 << 12,
 	NEEDS_CLUSTER = 1 << 13,
 	NEEDS_WRITER = 1 << 14,
+
+	TRAIT_SPARSE = 1 << 20, /* its default gets no line, which earlier versions would refuse */
+	TRAIT_ALWAYS = 1 << 21, /* an answer that may also be `always`, even after its flag */
 };
 
 /* The headings of the help, in their order. */
@@ -102,7 +106,7 @@ enum option_kind {
 	OPTION_CHOICE, /* one of the words in ARGUMENT */
 };
 
-enum option_answer { OPTION_UNSET, OPTION_NO, OPTION_YES };
+enum option_answer { OPTION_UNSET, OPTION_NO, OPTION_YES, OPTION_ALWAYS };
 
 /* Below the minimum of any such option. */
 enum option_limit { LIMIT_OFF = 1, LIMIT_AUTO };
@@ -177,6 +181,9 @@ uint64_t option_number(const struct option_row *option, const void *record);
 /* Writes the canonical value, with units and without quotes; "" if it is unset. Returns RET. */
 const char *option_show(const struct option_row *option, const void *record,
 			char ret[static OPTION_LINE_MAX + 1]);
+/* Likewise for a result of option_number(). */
+const char *option_show_number(const struct option_row *option, uint64_t number,
+			       char ret[static OPTION_LINE_MAX + 1]);
 
 /* How a valid value may be mistaken. */
 enum option_doubt { DOUBT_NONE, DOUBT_MILLISECONDS, DOUBT_MINUTES, DOUBT_FOREVER };

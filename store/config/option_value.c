@@ -106,8 +106,8 @@ static int read_answer(const struct option_row *option, const char *value, bool 
 		if (strcasecmp(value, answers[i / 2][i % 2]) == 0)
 			return 0;
 	}
-	return reterr_set(err, -EINVAL, "option %s: expected yes or no, not '%.100s'", option->name,
-			  value);
+	return reterr_set(err, -EINVAL, "option %s: expected %syes or no, not '%.100s'",
+			  option->name, option->traits & TRAIT_ALWAYS ? "always, " : "", value);
 }
 
 static const char *const durabilities[] = {
@@ -248,6 +248,10 @@ int option_set(const struct option_row *option, void *record, const char *value,
 		option_unset(option, record);
 		return 0;
 	}
+	if (option->traits & TRAIT_ALWAYS && strcasecmp(value, "always") == 0) {
+		*(enum option_answer *)field = OPTION_ALWAYS;
+		return 0;
+	}
 	int r = option->check ? option->check(option, value, err) : 0;
 	if (r < 0)
 		return r;
@@ -314,7 +318,9 @@ static union value value_of(const struct option_row *option, const void *record)
 
 uint64_t option_number(const struct option_row *option, const void *record)
 {
-	return value_of(option, record).number;
+	const union value value = value_of(option, record);
+
+	return option->kind == OPTION_ANSWER ? value.answer : value.number;
 }
 
 void option_unset(const struct option_row *option, void *record)
@@ -352,7 +358,9 @@ static void show(const struct option_row *option, union value value,
 	if (is_text(option))
 		text = value.text;
 	else if (option->kind == OPTION_ANSWER)
-		text = value.answer == OPTION_YES ? "yes" : "no";
+		text = value.answer == OPTION_ALWAYS ? "always"
+		       : value.answer == OPTION_YES  ? "yes"
+						     : "no";
 	else if (option->kind == OPTION_LIMIT && value.number <= LIMIT_AUTO)
 		text = limits[value.number];
 	else
@@ -367,6 +375,19 @@ const char *option_show(const struct option_row *option, const void *record,
 
 	*ret = '\0';
 	if (value.number)
+		show(option, value, ret);
+	return ret;
+}
+
+const char *option_show_number(const struct option_row *option, uint64_t number,
+			       char ret[static OPTION_LINE_MAX + 1])
+{
+	union value value = {.number = number};
+
+	if (option->kind == OPTION_ANSWER)
+		value.answer = (enum option_answer)number;
+	*ret = '\0';
+	if (number)
 		show(option, value, ret);
 	return ret;
 }

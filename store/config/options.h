@@ -32,7 +32,8 @@ struct options {
 	unsigned long atime_flags; /* MS_RELATIME and what overrides it; 0 if none was given */
 	bool remount;              /* as in mount(8): apply these options to the existing mount */
 	bool follow, take_over, take_back;
-	bool claim;
+	enum option_answer claim_given;
+	bool claim; /* no option: this mount claims before it starts; see mount_claim_choose() */
 	char *claim_from; /* owned; 16 hexadecimal digits, or NULL */
 	uint64_t claim_timeout_ms;
 	bool new_store; /* no option: this command has created or cloned the store */

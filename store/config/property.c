@@ -88,6 +88,11 @@ bool property_set_is_portable(const struct property_set *set)
 	return strcmp(set->of[PROPERTY_PORTABLE].value, "yes") == 0;
 }
 
+bool property_set_claims(const struct property_set *set)
+{
+	return strcmp(set->of[PROPERTY_CLAIM].value, "always") == 0;
+}
+
 enum layout property_set_layout(const struct property_set *set, enum layout initial)
 {
 	enum layout layout;
@@ -116,6 +121,7 @@ int property_set_of_policy(const struct cloud_policy *policy, struct property_se
 	const char *const texts[PROPERTY_COUNT] = {
 		[PROPERTY_DURABILITY] = policy->synchronous ? "cloud" : "",
 		[PROPERTY_PORTABLE] = policy->portable ? "yes" : "",
+		[PROPERTY_CLAIM] = policy->claims ? "always" : "",
 		[PROPERTY_SSE] = policy->storage.sse,
 		[PROPERTY_SSE_KMS_KEY] = policy->storage.kms_key,
 		[PROPERTY_STORAGE_CLASS] = policy->storage.class,

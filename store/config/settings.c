@@ -14,6 +14,7 @@
 #include "base/model/backend.h"
 #include "cloud/cloud.h"
 #include "cloud/s3/resolved.h"
+#include "cloud/upload/pressure.h"
 #include "process/log.h"
 #include "store/config/cloud_url.h"
 
@@ -68,10 +69,18 @@ int settings_assign(struct settings *settings, const char *assignment, struct re
 				  assignment);
 	settings->given[option - option_table] = true;
 	settings->doubts[option - option_table] = option_doubt(option, value);
-	if (option->scope == SCOPE_FILESYSTEM)
-		return property_set_put(&settings->options, option->property, value, err);
-	option_unset(option, settings);
-	return *value ? option_set(option, settings, value, err) : 0;
+	if (option->scope == SCOPE_MACHINE) {
+		option_unset(option, settings);
+		return *value ? option_set(option, settings, value, err) : 0;
+	}
+	const int r = property_set_put(&settings->options, option->property, value, err);
+	if (r == 0 && option->traits & TRAIT_ALWAYS &&
+	    strcmp(settings->options.of[option->property].value, "yes") == 0)
+		return reterr_set(
+			err, -EINVAL,
+			"%s=yes belongs to one mount: for the filesystem, write %s=always",
+			option->name, option->name);
+	return r;
 }
 
 const struct option_row *settings_first_given(const struct settings *settings,
@@ -139,6 +148,32 @@ uint64_t settings_download_bandwidth(const struct settings *settings)
 	return number_now(settings, "download_bandwidth");
 }
 
+bool settings_uploads(const struct settings *settings)
+{
+	return !settings->cloud || number_now(settings, "upload") != OPTION_NO;
+}
+
+int settings_check_uploads(const struct settings *settings, struct reterr *err)
+{
+	return settings_uploads(settings) ? 0 : uploader_explain_suspended(err);
+}
+
+int settings_check_pause(const struct settings *settings, enum option_durability level,
+			 bool is_member, struct reterr *err)
+{
+	if (settings_uploads(settings))
+		return 0;
+	if (is_member)
+		return reterr_set(
+			err, -EINVAL,
+			"upload=no does not apply to a cluster, whose next leader would upload: use bandwidth instead");
+	if (level == DURABILITY_CLOUD)
+		return reterr_set(
+			err, -EINVAL,
+			"upload=no cannot be combined with durability=cloud, since no fsync could succeed: set upload=yes or durability=local first");
+	return 0;
+}
+
 static const char *property_line(const struct settings *settings, enum property_id id)
 {
 	const struct property *line = &settings->lines.of[id];
@@ -153,8 +188,12 @@ static const char *property_line(const struct settings *settings, enum property_
 const char *settings_line(const struct settings *settings, const struct option_row *option,
 			  char ret[static OPTION_LINE_MAX + 1])
 {
-	if (option->scope == SCOPE_MACHINE)
-		return option_show(option, settings, ret);
+	if (option->scope == SCOPE_MACHINE) {
+		if (strcmp(option_show(option, settings, ret), option->fallback) == 0 &&
+		    option->traits & TRAIT_SPARSE)
+			*ret = '\0';
+		return ret;
+	}
 	(void)snprintf(ret, OPTION_LINE_MAX + 1, "%s",
 		       option_has_line(option) ? property_line(settings, option->property) : "");
 	return ret;

@@ -46,7 +46,7 @@ struct settings {
 	char *ca_bundle;   /* the same */
 	enum option_answer instance_role;
 	enum option_answer virtual_host;
-	enum option_answer download;
+	enum option_answer download, upload;
 	uint64_t transfers;
 	uint64_t bandwidth, download_bandwidth; /* bytes a second */
 	uint64_t disk_max;                      /* or enum option_limit */
@@ -95,6 +95,12 @@ const struct live_value *settings_live(const struct settings *settings,
 				       const struct option_row *option);
 uint64_t settings_bandwidth(const struct settings *settings);
 uint64_t settings_download_bandwidth(const struct settings *settings);
+bool settings_uploads(const struct settings *settings);
+/* For a step that must write to the bucket: -ERR_UPLOAD_OFF unless settings_uploads(). */
+MUST_CHECK int settings_check_uploads(const struct settings *settings, struct reterr *err);
+/* -EINVAL the upload is paused, and fsync at that LEVEL or the peers of a member depend on it. */
+MUST_CHECK int settings_check_pause(const struct settings *settings, enum option_durability level,
+				    bool is_member, struct reterr *err);
 
 /* The value that OPTION has in a cloud.conf written from SETTINGS; "" if it has no line. Returns RET. */
 const char *settings_line(const struct settings *settings, const struct option_row *option,

@@ -1,4 +1,4 @@
-/* Divides disk_max between cache and segments, and changes it and the bandwidth of a mount. */
+/* Divides disk_max between cache and segments, and changes it and the other live settings of a mount. */
 #include <errno.h>
 #include <sys/statvfs.h>
 
@@ -12,6 +12,7 @@
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/remote/private.h"
+#include "store/remote/properties.h"
 
 #define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
 #define CACHE_MIN ((uint64_t)64 << 20)        /* the cache keeps this much of a full disk */
@@ -235,6 +236,9 @@ static int save_limits(const struct store_cloud *cloud, const struct settings *c
 		return reterr_set(err, -ENOMEM, "out of memory");
 	if (changes->given[option_find("disk_max") - option_table])
 		r = check_disk_max(cloud, &file, err);
+	if (r == 0)
+		r = settings_check_pause(&file, properties_durability(cloud->options.properties),
+					 cloud->options.member, err);
 	return r < 0 ? r : settings_edit(cloud->store, &file, err);
 }
 
@@ -253,6 +257,7 @@ int store_cloud_change_limits(void *arg, struct settings *changes, struct reterr
 	limiting_set_rate(cloud->remote, settings_download_bandwidth(settings));
 	uploader_set_limits(uploader, settings_bandwidth(settings),
 			    store_cloud_upload_disk_max(cloud));
+	uploader_suspend(uploader, !settings_uploads(settings));
 	if (settings_disk_size(settings))
 		engine_limit_resize(cloud->engine, parts_max(cloud));
 	store_cloud_fit_cache(cloud, 0);

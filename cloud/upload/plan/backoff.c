@@ -9,9 +9,14 @@
 #include "base/model/errors.h"
 #include "base/thread/backoff.h"
 
-bool upload_in_backoff(const struct upload_backoff *backoff)
+static bool has_failed(const struct upload_backoff *backoff)
 {
 	return backoff->retry_ms > 0;
+}
+
+bool upload_in_backoff(const struct upload_backoff *backoff)
+{
+	return has_failed(backoff) || backoff->suspended;
 }
 
 int upload_explain(struct reterr *err, int r)
@@ -41,7 +46,7 @@ void upload_retry_later(struct upload_backoff *backoff, uint64_t now_ms,
 			const struct upload_result *result)
 {
 	/* Requests that started before the backoff do not extend it. */
-	if (upload_in_backoff(backoff) && now_ms < backoff->retry_ms)
+	if (now_ms < backoff->retry_ms || (backoff->suspended && !result->local))
 		return;
 	bool refused = result->r == -EACCES || result->r == -ENOENT || result->r == -EPERM ||
 		       result->r == -ENOSPC || result->r == -ERR_BUCKET_EMPTY;
@@ -73,7 +78,7 @@ void upload_backoff_over(struct upload_backoff *backoff, enum upload_kind kind)
 		backoff->failures = 0;
 		backoff->full = false;
 	}
-	if (!upload_in_backoff(backoff))
+	if (!has_failed(backoff))
 		return;
 	backoff->retry_ms = 0;
 	backoff->state = UPLOADER_IDLE;
@@ -89,7 +94,7 @@ void upload_set_fenced(struct upload_backoff *backoff, const struct upload_resul
 
 void upload_retry_now(struct upload_backoff *backoff, uint64_t now_ms)
 {
-	if (upload_in_backoff(backoff))
+	if (has_failed(backoff))
 		backoff->retry_ms = now_ms > 0 ? now_ms : 1;
 }
 

@@ -3,6 +3,9 @@
  *
  * STATE is IDLE without a failure. In WAITING, PAUSED and FAILED, one step at a time is retried
  * from RETRY_MS on. FENCED is permanent.
+ *
+ * The operator's pause, SUSPENDED, is a backoff without a deadline. It leaves STATE alone, so neither
+ * a request that was in flight nor a retry can end it.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_BACKOFF_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_BACKOFF_H
@@ -35,6 +38,7 @@ struct upload_backoff {
 	unsigned failures;
 	uint64_t retry_ms; /* 0: no retry is scheduled */
 	struct reterr error;
+	bool suspended;       /* see uploader_suspend() */
 	bool local;           /* the journal or memory failed, not the remote */
 	bool full;            /* the remote had no space, and has accepted no write since */
 	bool superseded;      /* FENCED by a later leader of this cluster */

@@ -82,7 +82,8 @@ static bool may_send(const struct upload_plan *plan, uint64_t now_ms)
 {
 	if (!upload_in_backoff(&plan->backoff))
 		return true;
-	return now_ms >= plan->backoff.retry_ms && !plan->serial_out && plan->transfers_out == 0;
+	return !plan->backoff.suspended && now_ms >= plan->backoff.retry_ms && !plan->serial_out &&
+	       plan->transfers_out == 0;
 }
 
 /* ---- Serial steps --------------------------------------------------------------------------- */
@@ -371,8 +372,9 @@ static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload
 
 bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (plan->backoff.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
-	    !verified(plan, now_ms) || (!plan->conditional && !plan->owner_fresh))
+	if (plan->backoff.state == UPLOADER_FENCED || plan->backoff.suspended ||
+	    plan->phase != PHASE_RUN || plan->overtaken || !verified(plan, now_ms) ||
+	    (!plan->conditional && !plan->owner_fresh))
 		return false;
 	/* Deletions go first, or steady writes would starve them. A full remote needs them too. */
 	bool found = (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC) &&

@@ -1,0 +1,238 @@
+"""claim=always and upload=no: the same two commands on every machine, online or not."""
+import contextlib
+import json
+import os
+import pty
+import subprocess
+
+import pytest
+
+from lib import PATIENCE, PROTOFS, SEED, check, check_eq, check_in, detach, is_mounted, protofs, read, read_text, temporary_dir, wait_for, write
+from s3_fault_server import FaultServer
+from s3_lib import clean_environment
+
+URL = "s3://bucket/data"
+
+
+class Machine:
+    def __init__(self, base, name, server):
+        self.store, self.mnt = f"{base}/{name}", f"{base}/{name}-mnt"
+        self.env = clean_environment(**server.environment(), HOME=base, PROTOFS_HOSTNAME=name)
+        self.where = [URL, self.mnt, "--store", self.store]
+        os.mkdir(self.mnt)
+
+    def run(self, *args, **how):
+        return protofs(*args, env=self.env, **how)
+
+    def refuses(self, *args, says, **how):
+        check_in(says, self.run(*args, ok=(1, 2), **how).err, f"the refusal of {args[0]}")
+
+    def create(self, *args):
+        return self.run("create", *self.where, "--upload-interval=1h", *args)
+
+    def mount(self, *args):
+        return self.run("mount", *self.where, *args)
+
+    def umount(self, *args):
+        return self.run("umount", self.mnt, *args)
+
+    def set(self, *settings):
+        self.run("config", "set", self.store, *settings)
+
+    def state(self):
+        return json.loads(self.run("owner", URL, "--json").out)["state"]
+
+    def status(self):
+        return json.loads(self.run("status", "--json", self.mnt, ok=None).out)
+
+    def save(self, name):
+        write(f"{self.mnt}/{name}", name.encode(), sync=True)
+
+    def has(self, *names):
+        for name in names:
+            check_eq(read(f"{self.mnt}/{name}"), name.encode(), "a file")
+
+    def clean_up(self):
+        if is_mounted(self.mnt):
+            self.run("umount", self.mnt, ok=None)
+        if is_mounted(self.mnt):
+            detach(self.mnt)
+
+
+@pytest.fixture
+def site():
+    with temporary_dir() as base, FaultServer(seed=SEED) as server, contextlib.ExitStack() as stack:
+        server.make_bucket("bucket")
+        machines = [Machine(base, name, server) for name in "ab"]
+        for machine in machines:
+            stack.callback(machine.clean_up)
+        yield server, *machines
+
+
+@contextlib.contextmanager
+def offline(server):
+    server.fault("status", status=503, code="ServiceUnavailable", times=None)
+    try:
+        yield
+    finally:
+        server.clear()
+
+
+def changes(server):
+    return [seen for seen in server.log() if seen.kind not in ("GET", "HEAD", "LIST")]
+
+
+@pytest.mark.short
+def test_the_same_commands_move_it_there_and_back(site):
+    _, a, b = site
+    a.create("--claim=always")
+    a.save("one")
+    a.umount()
+    b.mount()
+    b.save("two")
+    b.umount()
+    a.run("mount", a.store, a.mnt)
+    a.has("one", "two")
+    a.run("config", "set", a.mnt, "claim=no")
+    a.umount()
+    check_eq(a.state(), "stopped", "the bucket without the property")
+    check_in("read replica", b.mount().err, "what a store with the old value says")
+
+
+def test_the_holder_works_offline(site):
+    server, a, b = site
+    a.create()
+    a.set("claim=always")
+    with offline(server):
+        a.save("one")
+        check_in("keeps its claim", a.umount("-q").err, "what umount says")
+        a.mount()
+        a.save("two")
+    a.umount()
+    b.mount()
+    b.has("one", "two")
+
+
+def test_a_waiting_mount_names_commands_that_work(site):
+    _, a, b = site
+    a.create("-o", "claim=always")
+    a.save("one")
+    a.run("flush", a.mnt)
+    a.set("upload=no")
+    a.save("unsent")
+    said = b.run("mount", *b.where, "--claim-timeout=2s", ok=4).err
+    check_in("host a holds the bucket", said, "the reason")
+    follow, take_over = (next(part for part in said.split("`") if part.endswith(flag)) for flag in ("--follow", "--take-over"))
+    env = b.env | {"PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}
+    for command in follow, take_over:
+        subprocess.run(command, shell=True, env=env, check=True, timeout=PATIENCE)
+        b.has("one")
+        b.umount()
+    check_eq(b.state(), "released", "the bucket after a take-over and an unmount")
+
+    a.set("upload=yes")
+    wait_for(lambda: a.status()["cloud"]["state"] == "fenced", "the resumed upload fences the store")
+    check_eq(b.state(), "released", "the bucket after that")
+    check_in("stays only in this store", a.umount("-q").err, "what umount says")
+    aside = next(part for part in a.mount("-q").err.split("'") if ".deposed-" in part)
+    a.save("two")
+    b.run("mount", aside, b.mnt)
+    b.has("unsent")
+
+
+def test_create_without_a_mountpoint_releases(site):
+    _, a, b = site
+    a.run("create", URL, "--store", a.store, "--claim=always")
+    b.mount("--claim-timeout=0")
+    b.save("one")
+    b.umount()
+    b.mount("--claim=no")
+    check_eq(b.status()["cloud"]["state"], "following", "a mount that overrides the property")
+
+
+def test_settings_that_cannot_work_are_refused(site):
+    _, a, b = site
+    b.refuses("create", b.store, "--claim=always", says="needs a bucket")
+    b.refuses("create", URL, "--claim", "always", says="--claim=always", cwd=b.mnt)
+    b.refuses("mount", *b.where, "--claim-timeout=0", says="need claim")
+    a.create("--durability=cloud")
+    a.refuses("config", "set", a.mnt, "claim=yes", says="claim=always")
+    a.refuses("config", "set", a.mnt, "upload=no", says="durability=cloud")
+    a.umount()
+    a.refuses("config", "set", a.store, "upload=no", says="durability=cloud")
+    a.refuses("mount", *a.where, "--upload=no", says="durability=cloud")
+    a.set("durability=local")
+    a.set("upload=no")
+    a.refuses("config", "set", a.store, "durability=cloud", says="upload=no")
+
+
+def test_a_pause_sends_nothing(site):
+    server, a, b = site
+    a.create("--claim=always")
+    a.umount()
+    a.mount("--claim=no", "--take-over")
+    a.umount()
+    a.set("upload=no")
+    before = len(changes(server))
+    check_in("upload=no", a.mount().err, "what mount says")
+    a.save("one")
+    a.set("upload_interval=1ms")
+    a.refuses("flush", a.mnt, says="upload=no")
+    a.refuses("umount", "--flush", a.mnt, says="upload=no")
+    wait_for(lambda: a.status()["cloud"]["seconds_behind"] > 1, "the backlog ages")
+    check_eq([reason["reason"] for reason in a.status()["health"]["reasons"]], ["upload_paused"], "the health")
+    check_in("keeps its claim", a.umount().err, "what umount says")
+    a.refuses("flush", a.store, says="upload=no")
+    a.refuses("release", a.store, says="upload=no")
+    b.refuses("mount", *b.where, "--upload=no", says="upload=no")
+    b.refuses("mount", *b.where, "--take-over", says="upload=no")
+    check_eq(changes(server)[before:], [], "the requests that change the bucket")
+
+    a.mount()
+    a.set("upload=yes")
+    check("upload =" not in read_text(f"{a.store}/cloud.conf"), "cloud.conf keeps a line that 0.7.0 refuses")
+    a.umount()
+    b.mount("--upload=yes")
+    b.has("one")
+
+
+def test_a_pause_stops_transfers_that_wait_for_bandwidth(site):
+    _, a, b = site
+    data = os.urandom(1 << 20)
+    a.create("--block-size=64K", "--bandwidth=1K", "--claim=always")
+    write(f"{a.mnt}/large", data, sync=True)
+    wait_for(lambda: a.status()["cloud"]["in_flight"] > 1, "transfers wait")
+    a.set("upload=no")
+    wait_for(lambda: a.status()["cloud"]["in_flight"] == 0, "they end")
+    a.set("upload=yes", "bandwidth=none")
+    a.umount()
+    b.mount()
+    check(read(f"{b.mnt}/large") == data, "the file differs")
+
+
+def test_an_encrypted_bucket_asks_at_a_terminal(site):
+    _, a, b = site
+    write(key := f"{a.store}.key", b"correct horse battery staple\n", mode=0o600)
+    a.create("--claim=always", "--key-file", key)
+    a.save("one")
+    a.umount()
+    b.refuses("mount", *b.where, says="--key-file")
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen([PROTOFS, "mount", *b.where], env=b.env, stdin=terminal, stderr=terminal) as mount:
+        os.close(terminal)
+        shown = b""
+        while b"Passphrase" not in shown:
+            shown += os.read(keyboard, 4096)
+        os.write(keyboard, read(key))
+        check_eq(mount.wait(PATIENCE), 0, "the exit status")
+    os.close(keyboard)
+    b.has("one")
+
+
+def test_create_says_how_to_move_files_in(site):
+    _, a, _ = site
+    a.save("old")
+    command = next(part for part in a.create("-q").err.split("`") if part.startswith("protofs umount"))
+    subprocess.run(command, shell=True, env=a.env | {"PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}, check=True, timeout=PATIENCE)
+    check(is_mounted(a.mnt), "nothing is mounted")
+    a.has("old")
