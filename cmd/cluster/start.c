@@ -426,7 +426,7 @@ static int prepare(struct start *start, struct reterr *err)
 			   (!known && !store_exists(start->mount.slots[0]));
 	const bool survivor = known && uuid_equal(&identity.cluster, &start->recovery.id);
 
-	if (start->mount.options.claim)
+	if (start->mount.options.claim_given >= OPTION_YES)
 		return reterr_set(err, -EINVAL, "option claim does not apply to a cluster");
 	if (start->mount.options.no_create && !store_exists(start->mount.slots[0]))
 		return reterr_set(

@@ -182,6 +182,12 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	A store that was deposed is renamed to _NAME.deposed-TIME_ before it claims again. This needs a server with conditional
 	writes, and excludes *ro*, *follow*, *take_over*, *take_back* and clusters.
 
+*claim*=always|no
+	A property, which *create* and a mount that creates the filesystem store. With *always*, a mount without *ro*, *follow*,
+	*take_over* or *take_back* claims, unless its store holds the bucket already: that one mounts at once, even offline.
+	Every stop of a writable mount releases. If it cannot, it keeps the claim, says so, and exits with 0.
+	On an existing filesystem, either value and the plain *claim* override the property for one mount.
+
 *claim_timeout*=_TIME_
 	How long *claim* may wait (default 365d; 0: it tries once). The exit status is then 4 if the bucket is held, and otherwise 1.
 
@@ -451,7 +457,7 @@ counted only while *stats* runs, for up to a minute of each interval. In JSON, _
 # SETTINGS
 
 *durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *scrub_interval*, *scrub_bucket*,
-*portable*, *layout*, *undo*, *undo_keep*, *sse*, *sse_kms_key* and *storage_class* are
+*portable*, *layout*, *undo*, *undo_keep*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable* and *layout*. So *init* and *clone* also take
@@ -471,7 +477,7 @@ Write long options in full. Only the abbreviations that worked up to 0.4.0 are a
 *set* changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
 uploaded. After _TIME_ (default 5min) it fails, but does not take the change back.
 On an unmounted store, *set* also changes the other settings of *THE BUCKET*, in _cloud.conf_. One command cannot change both kinds.
-On a writable mount, it can change *bandwidth*, *download_bandwidth*, and *disk_max* from one size to another.
+On a writable mount, it can change *upload*, *bandwidth*, *download_bandwidth*, and *disk_max* from one size to another.
 It refuses *none* and *off* if they would shorten a retention.
 
 # SNAPSHOTS
@@ -986,6 +992,10 @@ A store can upload to S3, Google Cloud Storage, Azure Blob Storage or a director
 	By default, the number starts at about 8, and grows while that raises the throughput and memory is available.
 	A number below 8 limits only uploads.
 
+*upload*=yes|no
+	With *no*, this machine writes nothing to the bucket, and keeps new data on its disk. Reads still download. *flush*, *release*,
+	a claim and a take-over fail at once, and a stop keeps its claim. It excludes *durability=cloud* and clusters.
+
 *download_bandwidth*=_RATE_
 	The average rate at which data is fetched from the bucket (unlimited), also by *scrub*, *fsck* and *restore*.
 	Reads go before prefetches and scrubs.
@@ -1065,6 +1075,7 @@ the bucket, not to the local store or a backup, and cannot be changed later. Oth
 
 *--ask-passphrase*
 	Ask on the terminal, twice for a new passphrase. Implies *--encrypt*.
+	At a terminal, an encrypted bucket asks without this option too, but then a bucket that is not encrypted is not refused.
 
 *--compression* zstd|none
 	Compress what is uploaded (default: zstd with *--encrypt*, otherwise none). A clone inherits it.
