@@ -11,11 +11,12 @@ from lib import CHECKOUT, protofs, run
 
 CHART = "packaging/helm/protofs-csi"
 BUCKET = "volumes"
-CLASSES = {
+CLASSES: dict[str, Object] = {
     "protofs-local": {"durability": "local", "secret": "plain"},
     "protofs-cloud": {"durability": "cloud", "secret": "plain"},
     "protofs-encrypted": {"durability": "local", "secret": "encrypted"},
     "protofs-retained": {"durability": "local", "secret": "plain", "reclaimPolicy": "Retain"},
+    "protofs-idmap": {"durability": "local", "secret": "plain", "mountOptions": ["idmap"]},
     "protofs-identity": {"durability": "local", "secret": "keyless", "serviceAccount": "volumes"},
 }
 DAEMON = ("protofs", "mount")
@@ -93,6 +94,7 @@ class Driver:
         return new("PersistentVolume", name, spec={
             "storageClassName": spec["storageClassName"], "accessModes": spec["accessModes"], "capacity": spec["resources"]["requests"],
             "claimRef": {"namespace": namespace.name, "name": claim},
+            "mountOptions": settings.get("mountOptions", []),
             "csi": {"driver": "csi.protofs", "volumeHandle": url or f"s3://{BUCKET}/static/{name}",
                     "volumeAttributes": attributes | ({} if url else {"create": "true"}),
                     "nodePublishSecretRef": {"namespace": self.namespace.name, "name": settings["secret"]}}})

@@ -20,9 +20,9 @@ from driver import Driver
 from trial import Totals, Trial
 
 PARTS = {part.__name__: part for part in (
-    volumes.basics, volumes.provisioning, volumes.idle, access.policy, access.identity, operations.job, operations.rollout,
-    operations.outage, operations.restore, operations.chart, moves.local, moves.drain, moves.restart, moves.replace, moves.takeover,
-    moves.cloud, moves.encrypted, members.statefulset, moves.large, moves.upgrade)}
+    volumes.basics, volumes.provisioning, volumes.idle, volumes.users, access.policy, access.identity, operations.job,
+    operations.rollout, operations.outage, operations.restore, operations.chart, moves.local, moves.drain, moves.restart, moves.replace,
+    moves.takeover, moves.cloud, moves.encrypted, members.statefulset, moves.large, moves.upgrade)}
 PROGRAMS = ("protofs", "protofs-csi")
 
 

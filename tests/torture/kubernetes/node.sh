@@ -32,6 +32,9 @@ mount_kernel_filesystems() {
 		echo "${setting#*=}" >"run/${setting##*/}"
 		bind_read_only "run/${setting##*/}" "proc/sys/${setting%=*}"
 	done
+	# Linux lets a user namespace mount proc only if an uncovered one exists. Nothing uses this one.
+	mkdir -m 700 run/unused run/unused/proc
+	mount -t proc proc run/unused/proc
 	mount -t sysfs sysfs sys
 	mount -o remount,bind,ro sys
 	mount -t tmpfs none sys/fs/cgroup

@@ -66,6 +66,23 @@ def basics(trial: Trial) -> None:
     print("  a pod that ignores its dead mount is replaced")
 
 
+def users(trial: Trial) -> None:
+    """a pod with hostUsers: false"""
+    handlers = trial.cluster.api.get("nodes/n1")["status"].get("runtimeHandlers", [])
+    if not any(handler.get("features", {}).get("userNamespaces") for handler in handlers):
+        trial.skip("a pod in a user namespace", "containerd 2.0 and runc 1.2 in build/servers/containerd")
+        return
+    statefulset = application("mapped", ["protofs-idmap"])
+    statefulset["spec"]["template"]["spec"]["hostUsers"] = False
+    pod, shell = start(trial, statefulset), trial.namespace.shell
+    check(shell(pod.name, "cat /proc/self/uid_map").split()[1] != "0", "the pod has the host's users")
+    shell(pod.name, fill(1))
+    trial.namespace.kubectl("patch", "statefulset/mapped", "--patch", json.dumps({"spec": {"template": {"spec": {"hostUsers": True}}}}))
+    pod = trial.namespace.ready_pod(pod.name, other_than=pod)
+    check_eq(shell(pod.name, "stat -c %u:%g:%s /v0/file"), f"1000:{GROUP}:{MIB}", "the file, in a pod with the host's users")
+    print("  it writes, and the volume stores the pod's own ids")
+
+
 def grow(trial: Trial, pod: Pod) -> None:
     namespace, claim, size = trial.namespace, f"persistentvolumeclaims/v0-{pod.name}", {"storage": f"{4 * SIZE_MIB}Mi"}
     check_in("error", namespace.shell(pod.name, f"! {fill(2 * SIZE_MIB)}"), "a write beyond the size")
