@@ -50,6 +50,11 @@ CLUSTERS_AND_PRUNING = [
     "cluster encrypted quota: recover_cluster, take_over_cluster",
     "short_retention: pause_while_pruning committing, pause_while_pruning claiming",
 ]
+LAPTOPS = [
+    "claim lazy: travel b offline returns, travel c paused seized",
+    "claim cloud created encrypted portable: travel c offline seized, travel b paused returns",
+    "lazy: pause_upload umount, pause_upload crash",
+]
 FULL_DISKS = ["claim small_disk: fill_disk running, move b signal, fill_disk crashing"]
 
 pytestmark = pytest.mark.time_limit(120 * LIVES)
@@ -80,7 +85,7 @@ def draw(seeds, *traits):
 
 
 def test_the_fixed_lives_take_every_step():
-    lives = TAKE_OVERS + CLAIMS + REPAIRS_AND_RESTORES + CLUSTERS_AND_PRUNING + FULL_DISKS
+    lives = TAKE_OVERS + CLAIMS + REPAIRS_AND_RESTORES + CLUSTERS_AND_PRUNING + LAPTOPS + FULL_DISKS
     assert {step.name for life in lives for step in Plan.parse(life).steps} == set(OPERATIONS)
 
 
@@ -111,6 +116,10 @@ def test_claims(life):
 
 def test_repairs_and_restores():
     check_fixed(REPAIRS_AND_RESTORES)
+
+
+def test_laptops():
+    check_fixed(LAPTOPS)
 
 
 def test_clusters_and_pruning():

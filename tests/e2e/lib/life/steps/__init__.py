@@ -1,4 +1,4 @@
 """The steps of a life. Importing a module registers its steps."""
-from . import changes, clusters, copies, damage, fencing, moves, past
+from . import changes, clusters, copies, damage, fencing, moves, past, travel
 
-__all__ = ["changes", "clusters", "copies", "damage", "fencing", "moves", "past"]
+__all__ = ["changes", "clusters", "copies", "damage", "fencing", "moves", "past", "travel"]
