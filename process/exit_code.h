@@ -13,6 +13,7 @@ enum exit_code {
 	EXIT_CODE_DATA_LOST = 3, /* fsck has repaired the store, and data was lost */
 	EXIT_CODE_HELD = 4,      /* another store holds the bucket */
 	EXIT_CODE_DAMAGED = 5,   /* the repair before a mount or release would lose data */
+	EXIT_CODE_CURSOR = 6,    /* the change feed cannot continue from the cursor */
 };
 
 /*

@@ -150,7 +150,7 @@ static int note_dropped(void *arg, const struct item *item)
 		return note_entry(report, item);
 	if (key_type(item->key) == ITEM_SNAPSHOT)
 		return item->tombstone || snapshot_parse(item, &snapshot) ? put(report, item) : 0;
-	if (item->key.object == 0)
+	if (item->key.object == 0 || key_type(item->key) == ITEM_CHANGE)
 		return 0;
 	int r = index_inode(report->tree->index, item->key.object, &old);
 	if (r == 0 && (key_type(item->key) != ITEM_INODE || differs(&old, item)))

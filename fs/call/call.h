@@ -38,6 +38,7 @@ enum call_id {
 	CALL_SCRUB_RECORD,    /* call_scrubbed */
 	CALL_BOOKMARK_ADD,    /* call_bookmark */
 	CALL_BOOKMARK_FIND,   /* call_bookmark */
+	CALL_CHANGES,         /* see changes.h */
 	CALLS,
 };
 

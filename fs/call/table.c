@@ -9,6 +9,7 @@
 #include "base/thread/periodic.h"
 #include "base/thread/waiting.h"
 #include "engine/pace.h"
+#include "fs/call/changes.h"
 #include "fs/call/wire.h"
 #include "fs/scrub/scrubber.h"
 #include "tree/snapshot/undo.h"
@@ -327,6 +328,7 @@ static const struct call_row rows[CALLS] = {
 	[CALL_SCRUB_RECORD] = {"scrub-record", CALL_IF_WRITABLE, CALL_CANCELLABLE, sizeof(struct call_scrubbed), scrub_record},
 	[CALL_BOOKMARK_ADD] = {"bookmark-add", CALL_BY_OWNER, CALL_AWAITED, sizeof(struct call_bookmark), add_bookmark},
 	[CALL_BOOKMARK_FIND] = {"bookmark-find", CALL_BY_ANYONE, CALL_REPEATABLE, sizeof(struct call_bookmark), find_bookmark},
+	[CALL_CHANGES] = {"changes", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_changes), call_changes},
 };
 /* clang-format on */
 

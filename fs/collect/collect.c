@@ -6,6 +6,7 @@
 #include "fs/collect/atoms.h"
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
+#include "tree/feed.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
@@ -18,8 +19,8 @@ static int collect_files(struct collection *run)
 	struct tree_estimate estimate = {0};
 
 	tree_progress(run->tree, &before);
-	int r = 0;
-	if (!dry_run)
+	int r = run->options.all && !dry_run ? tree_feed_purge(run->tree) : 0;
+	if (r == 0 && !dry_run)
 		r = run->options.all ? tree_collect_all(run->tree) : tree_collect(run->tree, true);
 	tree_progress(run->tree, &after);
 	if (r == 0)

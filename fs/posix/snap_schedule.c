@@ -15,6 +15,7 @@
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/posix/snap_thinning.h"
+#include "tree/feed.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
 
@@ -242,6 +243,8 @@ static uint64_t tick(void *arg)
 		trim(schedule);
 	follow(schedule, &schedule->undo);
 	report_losses(schedule);
+	if (!stops) /* the next round retries, and a store that cannot write reports itself */
+		(void)!tree_feed_expire(tree_of(schedule));
 	if (stops)
 		atomic_store(&schedule->stop_wanted, false);
 	return POLL_MS;

@@ -21,6 +21,7 @@
 #include "store/adapters/barrier_chain.h"
 #include "store/config/effective.h"
 #include "store/remote/defaults.h"
+#include "tree/feed.h"
 #include "tree/layout.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
@@ -337,6 +338,43 @@ static void adopt_features(struct properties *p, struct tree *tree)
 		log_warning("%s", why.text);
 }
 
+/* The mark comes last, so a tree that has it has passed the other gates. */
+static int require_locked(struct properties *p, struct tree *tree, uint64_t features,
+			  struct reterr *err)
+{
+	const bool is_new = features & ~engine_features(p->opened);
+
+	int r = is_new && p->majority ? cluster_barrier_check_features(p->majority, features, err)
+				      : 0;
+	if (r == 0)
+		r = take_features(p, features, err);
+	if (r < 0)
+		return r;
+	apply(p);
+	r = feature_mark_add(tree, features);
+	return r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
+		     : 0;
+}
+
+/* Starts or ends the change feed, as VALUES demand. */
+static int apply_feed(struct properties *p, struct tree *tree, const struct property_set *values,
+		      struct reterr *err)
+{
+	const uint64_t keep_ms = property_ms(
+		PROPERTY_CHANGES_KEEP, effective_value(p->settings, values, PROPERTY_CHANGES_KEEP));
+
+	if (keep_ms && !property_set_is_portable(values))
+		return reterr_set(
+			err, -EINVAL,
+			"changes_keep needs portable=yes, without which records have no stored names");
+	/* An older version would change records without adding to the feed. */
+	int r = keep_ms ? require_locked(p, tree, FEATURE_STRUCTURED, err) : 0;
+	if (r < 0)
+		return r;
+	r = tree_feed_keep(tree, keep_ms);
+	return r < 0 ? reterr_set(err, r, "changes_keep cannot be applied: %s", strerror(-r)) : 0;
+}
+
 /* A copy that cannot be written, as on a full disk, is written by a later call. */
 static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *err)
 {
@@ -367,6 +405,9 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 		log_info("%s", why.text);
 	if (writes && !property_set_equal(&values, &stored))
 		r = write_tree(tree, &values, may_defer(tree, &values, &stored));
+	if (writes && !tree_is_damaged(tree) && apply_feed(p, tree, &values, &why) < 0 &&
+	    why.code != -EROFS)
+		log_warning("%s", why.text);
 	mutex_unlock(&p->changing);
 	if (r < 0 && r != -EROFS)
 		log_warning("changed settings apply only on this machine until its next mount: %s",
@@ -552,6 +593,9 @@ static int change_locked(struct properties *p, struct tree *tree,
 	int r = effective_check(p->settings, &values, changes, p->is_member, err);
 	if (r == 0)
 		r = save_superblock(p, &values, err);
+	if (r == 0 &&
+	    (changes->of[PROPERTY_CHANGES_KEEP].stamp || property_set_is_portable(changes)))
+		r = apply_feed(p, tree, &values, err);
 	if (r < 0)
 		return r;
 	r = write_tree(tree, &values, false);
@@ -593,24 +637,6 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 			log_info("%s is set to %s", property_name(id),
 				 *changes.of[id].value ? changes.of[id].value : "its default");
 	return r;
-}
-
-/* The mark comes last, so a tree that has it has passed the other gates. */
-static int require_locked(struct properties *p, struct tree *tree, uint64_t features,
-			  struct reterr *err)
-{
-	const bool is_new = features & ~engine_features(p->opened);
-
-	int r = is_new && p->majority ? cluster_barrier_check_features(p->majority, features, err)
-				      : 0;
-	if (r == 0)
-		r = take_features(p, features, err);
-	if (r < 0)
-		return r;
-	apply(p);
-	r = feature_mark_add(tree, features);
-	return r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
-		     : 0;
 }
 
 static int require(void *arg, struct tree *tree, uint64_t features, struct reterr *err)

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "engine/follow.h"
 #include "tree/log/log.h"
 #include "tree/log/replay.h"
@@ -75,6 +76,21 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	log->is_held_back = fresh->is_held_back;
 	rwlock_unlock(&log->apply_lock);
 	log_mark_resident(log);
+	feed_wake(&log->feed);
+}
+
+/* Whether FRESH may lack a change of a record that LOG shows. */
+static bool has_lost_changes(struct tree_log *log, struct tree_log *fresh)
+{
+	struct feed_head head;
+	struct item_copy item;
+
+	if (feed_head_get(log->index, &head) < 0)
+		return true;
+	const struct tree_cursor shown = head.newest;
+	if (index_get(fresh->index, feed_key(shown.number), &item) == 0)
+		return hash64_of(item.value.data, item.value.size) != shown.checksum;
+	return feed_head_get(fresh->index, &head) < 0 || head.newest.checksum != shown.checksum;
 }
 
 /*
@@ -105,6 +121,10 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 			r = chain_replay(fresh, &chain, from, err);
 		bool whole = r == 0 && fresh->seq >= complete_from(&chain);
 		if (whole && (diverged || fresh->seq >= log->seq)) {
+			atomic_fetch_add(&log->feed.epoch,
+					 diverged && has_lost_changes(log, fresh));
+			atomic_fetch_add(&log->feed.epoch,
+					 diverged && has_lost_changes(log, fresh));
 			log_swap(log, fresh);
 			atomic_store(&log->whole, true);
 			r = 1;
@@ -123,6 +143,7 @@ MUST_CHECK static int reset_to_empty(struct tree_log *log)
 	int r = log_new(log->engine, log->options, &blank);
 	if (r == 0) {
 		atomic_store(&log->whole, false);
+		atomic_fetch_add(&log->feed.epoch, 1);
 		log_swap(log, blank);
 	}
 	log_free(blank);

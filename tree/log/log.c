@@ -28,6 +28,7 @@ int log_new(struct engine *e, const struct tree_options *options, struct tree_lo
 	mutex_init(&log->data_lock, "tree.log.data");
 	mutex_init(&log->follow_lock, "tree.log.follow");
 	candidates_init(&log->candidates);
+	feed_init(&log->feed);
 	/* A steady stream of readers must not starve a follower's replay. */
 	rwlock_init_prefer_writers(&log->apply_lock, "tree.log.apply");
 	int r = index_new(e, options, &log->index);
@@ -44,6 +45,7 @@ void log_free(struct tree_log *log)
 		return;
 	index_free(log->index);
 	candidates_done(&log->candidates);
+	feed_done(&log->feed);
 	buf_done(&log->adopted);
 	engine_point_release(log->shown);
 	mutex_done(&log->lock);

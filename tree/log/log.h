@@ -8,6 +8,7 @@
 #include "base/lock.h"
 #include "tree/index/index.h"
 #include "tree/log/candidates.h"
+#include "tree/log/feed.h"
 
 /* How much of the log was readable when the tree was opened. */
 enum tree_state {
@@ -37,6 +38,7 @@ struct tree_log {
 	struct mutex census_lock; /* protects CENSUS; a leaf */
 	struct census_record census;
 	struct candidates candidates;
+	struct feed feed;
 
 	struct mutex follow_lock;   /* serializes log_follow() */
 	struct rwlock apply_lock;   /* shared by a follower's file reads; exclusive for replay */

@@ -240,11 +240,13 @@ int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t se
 	struct slice rest = buf_slice(items);
 	struct item item;
 	size_t count = 0;
+	bool changes_feed = false;
 
 	while (rest.size > 0) {
 		if (item_take(&rest, &item) < 0)
 			return -EBADMSG;
 		count++;
+		changes_feed |= key_type(item.key) == ITEM_CHANGE;
 		if (item.tombstone)
 			continue;
 		uint8_t *value = items->data + (item.value.data - items->data);
@@ -256,7 +258,10 @@ int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t se
 					 item.value.size - INODE_HEADER_SIZE, seq,
 					 pointer_make(segment, offset));
 	}
-	return index_insert(log->index, buf_slice(items), count, seq);
+	const int r = index_insert(log->index, buf_slice(items), count, seq);
+	if (changes_feed)
+		feed_wake(&log->feed);
+	return r;
 }
 
 static int defer_adopted(const struct transaction *txn)
@@ -313,6 +318,8 @@ static void note_segments(struct transaction *txn)
 
 int txn_finish(struct transaction *txn, int r)
 {
+	if (r == 0)
+		r = feed_note(txn);
 	if (r == 0 && txn->count > 0)
 		r = log_and_apply(txn);
 	if (r == 0)

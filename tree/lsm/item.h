@@ -16,6 +16,7 @@
  *                                         undo, 0xc1 for a rescue) and an optional s64 stamp (aging.h)
  *   ORPHAN     0, inode                   empty; the file was unlinked while open
  *   PROMISE    0, inode                   u64 sequence number; {u64 first page, u64 end} for each range of fallocate
+ *   CHANGE     TREE_NAMES, number         the change feed (log/feed.c)
  *
  * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}.
  * The length 0xffff marks a tombstone.
@@ -40,6 +41,7 @@ enum item_type {
 	ITEM_SNAPSHOT = 6,
 	ITEM_ORPHAN = 7,
 	ITEM_PROMISE = 8,
+	ITEM_CHANGE = 9,
 };
 
 enum {

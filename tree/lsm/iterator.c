@@ -191,7 +191,9 @@ bool filter_keeps(struct filter *filter, const struct version *version, bool *re
 								 version->seq)};
 	if (range.end <= range.first)
 		return false;
-	filter->served = range.end;
+	/* No snapshot keeps a change that the feed has deleted, nor thus the name in it. */
+	const bool is_change = key_type(item->key) == ITEM_CHANGE && key_rest(item->key) != 0;
+	filter->served = is_change ? filter->read_point_count : range.end;
 	count_viewers(filter, range);
 	if (filter->viewers == 0)
 		return false;

@@ -226,7 +226,7 @@ static int compare_version(void *arg, const struct version *version)
 		return comparison->changed;
 	}
 	/* Object 0 has the snapshots, and the attributes of TREE_SPACE have their roots and the settings. */
-	if (comparison->changed || item->key.object == 0 ||
+	if (comparison->changed || item->key.object == 0 || key_type(item->key) == ITEM_CHANGE ||
 	    (item->key.object == TREE_SPACE && key_type(item->key) != ITEM_NAME))
 		return comparison->changed;
 	comparison->changed = true;
