@@ -266,6 +266,10 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	for *undo_keep*. All are uploaded. They
 	never make a write fail: when space is short, they are deleted, and those before deletions may be suspended. *status* shows both.
 
+*changes_keep*=_AGE_|off
+	Keep the changes of records this long, for *cat --all --follow* (default off). It needs *portable*, and versions before 0.8.0
+	then refuse the filesystem. *off* deletes the changes.
+
 *scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no
 	Verify and repair the local disk in the background this often (default 30d); in a cluster, on every member. With
 	*scrub_bucket*, the owner also downloads and verifies its bucket (default no).
@@ -457,13 +461,13 @@ counted only while *stats* runs, for up to a minute of each interval. In JSON, _
 # SETTINGS
 
 *durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *scrub_interval*, *scrub_bucket*,
-*portable*, *layout*, *undo*, *undo_keep*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
+*portable*, *layout*, *undo*, *undo_keep*, *changes_keep*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable* and *layout*. So *init* and *clone* also take
 *--quota*, *--undo*, *--undo-keep*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket* and *--run-handover*. Other mount options override them for
 that mount. Of those, a longer retention is also stored, as are *portable* and the first *sse*, *sse_kms_key* or *storage_class*.
-Only *config set* shortens a stored *bucket_keep*, *snapshot_keep* or *undo_keep*: a shorter option or line is ignored, with a warning.
+Only *config set* shortens a stored *bucket_keep*, *changes_keep*, *snapshot_keep* or *undo_keep*: a shorter option or line is ignored, with a warning.
 
 *none* and *off* restore the default of any setting, unless they are among its values or could be a name, as for *profile* and *log*.
 
@@ -1235,7 +1239,8 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 # EXIT STATUS
 
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
-and data was lost; 4 if another store holds the bucket; 5 if *release --repair* or *mount -o repair* cannot repair the store without loss.
+and data was lost; 4 if another store holds the bucket; 5 if *release --repair* or *mount -o repair* cannot repair the store without loss;
+6 if the change feed cannot continue from a cursor.
 
 # EXAMPLES
 

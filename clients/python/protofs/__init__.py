@@ -14,7 +14,8 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 from .cloud import CloudObject, objects
-from .errors import ProtofsError
+from .errors import CursorError, ProtofsError
+from .feed import Change, changes
 from .mount import Mount
 
 if TYPE_CHECKING:
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from .storage import Storage
 
 __version__ = "0.7.0"
-__all__ = ["BlockProvider", "CloudObject", "Mount", "ProtofsError", "Storage", "objects"]
+__all__ = ["BlockProvider", "Change", "CloudObject", "CursorError", "Mount", "ProtofsError", "Storage", "changes", "objects"]
 
 
 _NEED_PROTO_DB = {"BlockProvider": ".provider", "Storage": ".storage"}

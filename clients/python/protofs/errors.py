@@ -1,4 +1,4 @@
-"""The one exception of this package."""
+"""The exceptions of this package."""
 
 from __future__ import annotations
 
@@ -19,3 +19,7 @@ class ProtofsError(OSError):
     def __str__(self) -> str:
         text = f"{self.strerror}: {os.strerror(self.errno or 0)}"
         return f"{text}: {self.reason}" if self.reason else text
+
+
+class CursorError(ProtofsError):
+    """The change feed cannot continue from a cursor. Discard what was read, and start again without one."""
