@@ -63,7 +63,10 @@ ROWS = {
     "bookmark-find": Scene.backup,
 }
 # Likewise for the rows that have no translation in admin/target/legacy/, which an older daemon cannot answer.
-NEWER_ROWS = {}
+NEWER_ROWS = {
+    "changes": lambda s: (s.error("cat", ..., "--all", "--after=now"), s.run("config", "set", ..., "changes_keep=1d").code,
+                          list(json.loads(s.run("cat", ..., "--all", "--after=now").out))),
+}
 
 
 def environment(way):
