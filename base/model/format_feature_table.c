@@ -172,6 +172,16 @@ static const struct format_feature rows[] = {
 		.copy = {.open = ignored},
 		.cluster = {.open = ignored},
 	},
+	/* It neither claims nor releases by itself, and may forget the property. */
+	{
+		.name = "claim always",
+		.release = "0.8.0",
+		.store = {.open = ignored},
+		.bucket = {.open = ignored},
+		.backup = {.open = ignored},
+		.copy = {.open = ignored},
+		.cluster = {.open = ignored},
+	},
 	/* It does not read cloud.complete: that a store which was set aside had uploaded everything. */
 	{
 		.name = "complete upload",

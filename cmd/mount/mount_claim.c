@@ -62,6 +62,31 @@ int mount_claim_check(const struct mount *mount, struct reterr *err)
 	return 0;
 }
 
+/* -EAGAIN its last daemon has not ended yet, or runs in another container. */
+static int check_unused(const struct mount *mount, struct reterr *err)
+{
+	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	struct lock_owner user;
+
+	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
+		return 0;
+	if (locate_serving(mount->store, mount->mountpoint, &there) == 0)
+		return reterr_set(err, -EBUSY, "it is already mounted at '%.300s'",
+				  there.mountpoint);
+	const pid_t holder = lock_owner_holder(mount->store);
+	if (holder == 0)
+		return reterr_set(err, -EAGAIN, "another process still uses the store");
+	return reterr_set(err, -EAGAIN, "process %d still uses the store", (int)holder);
+}
+
+/* A daemon that is stopping may yet release, which changes the store's role. */
+static int await_unused(struct mount *mount, struct reterr *err)
+{
+	const int r = check_unused(mount, err);
+
+	return r < 0 ? r : store_describe_at(mount->store, &mount->found, err);
+}
+
 /* Such stores are mounted to get files out of them, and a claim would replace them. */
 static bool is_leftover(const struct mount *mount)
 {
@@ -96,6 +121,9 @@ int mount_claim_choose(struct mount *mount, struct reterr *err)
 
 	if (!claims_always(mount))
 		return mount_claim_check_absent(options, err);
+	const int r = mount_claim_await(mount, await_unused, err);
+	if (r < 0)
+		return r;
 	options->claim = store_role_follows(mount->found.role) ||
 			 (mount->found.role == STORE_OWNER && !mount->is_create &&
 			  store_attach_is_deposed(mount->store, &options->settings, false));
@@ -103,23 +131,6 @@ int mount_claim_choose(struct mount *mount, struct reterr *err)
 }
 
 /* ---- One attempt ---- */
-
-/* -EAGAIN its last daemon has not ended yet, or runs in another container. */
-static int check_unused(const struct mount *mount, struct reterr *err)
-{
-	CLEANUP(mountinfo_done) struct mountinfo there = {0};
-	struct lock_owner user;
-
-	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
-		return 0;
-	if (locate_serving(mount->store, mount->mountpoint, &there) == 0)
-		return reterr_set(err, -EBUSY, "it is already mounted at '%.300s'",
-				  there.mountpoint);
-	const pid_t holder = lock_owner_holder(mount->store);
-	if (holder == 0)
-		return reterr_set(err, -EAGAIN, "another process still uses the store");
-	return reterr_set(err, -EAGAIN, "process %d still uses the store", (int)holder);
-}
 
 static int decide(void *how, struct reterr *err)
 {
@@ -229,7 +240,7 @@ static void advise_waiter(const struct mount *mount, bool is_held)
 	const char *store = mount->options.store;
 	char command[3 * PATH_MAX];
 
-	if (!store_exists(mount->store))
+	if (!store_exists(mount->store) || check_unused(mount, NULL) < 0)
 		return;
 	(void)snprintf(command, sizeof(command), "protofs mount '%s' '%s'%s%s%s", mount->slots[0],
 		       mount->slots[1], store ? " --store '" : "", store ? store : "",

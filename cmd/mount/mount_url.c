@@ -264,12 +264,17 @@ static int check_same_cloud(const struct mount *mount, const struct settings *sa
 }
 
 /* A cluster's member and a mounted store are never renamed, the user's own directory only on request. */
-static bool is_replaceable(const struct mount *mount)
+static bool is_replaceable(const struct mount *mount, const struct settings *saved)
 {
 	struct mountinfo there;
+	struct lock_owner user;
 
 	if (mount->options.claim || (mount->options.store && !mount->options.take_back) ||
 	    mount->found.role != STORE_OWNER)
+		return false;
+	/* The release by its own daemon could look like a take-over. */
+	if (property_set_claims(&saved->saved.values) &&
+	    lock_owner_find(mount->store, &user) == 0 && user.held)
 		return false;
 	if (locate_serving(mount->store, mount->mountpoint, &there) < 0)
 		return true;
@@ -366,7 +371,7 @@ static int check_store(struct mount *mount, struct reterr *err)
 			"the local store has the key, so the passphrase is neither read nor checked");
 	if (r == 0 && settings_override(&saved, &mount->options.settings) < 0)
 		r = reterr_set(err, -ENOMEM, "out of memory");
-	if (r == 0 && is_replaceable(mount) &&
+	if (r == 0 && is_replaceable(mount, &saved) &&
 	    store_attach_is_deposed(mount->store, &saved, mount->options.take_back))
 		r = handle_deposed(mount, &saved, err);
 	settings_done(&saved);

@@ -241,9 +241,11 @@ int acquire_open(struct store *store, const struct acquire *how,
 
 	int r = options->read_only ? 0 : acquire_after_repair(store, how, err);
 	if (r == 0 && how->intent != ATTACH_WRITE)
-		r = settings_check_uploads(store->settings, err);
-	if (r == 0 && how->intent != ATTACH_WRITE)
 		r = store_describe(store, &description, err);
+	/* An owner may have take_over in its fstab, where it has no effect. */
+	if (r == 0 && (how->intent == ATTACH_CLAIM || how->take_back || description.moved ||
+		       store_role_follows(description.role)))
+		r = settings_check_uploads(store->settings, err);
 	if (r == 0 && how->intent == ATTACH_TAKE_OVER && store->settings->cloud)
 		r = prepare_take_over(store, how, &description, err);
 	/* The uploader may continue only the claim that the store has put, and so deposes nobody. */

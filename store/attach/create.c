@@ -13,6 +13,7 @@
 #include "cluster/admin/membership.h"
 #include "engine/engine.h"
 #include "engine/meta/superblock.h"
+#include "store/config/effective.h"
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
@@ -39,6 +40,10 @@ int store_create_check(const struct store_recipe *recipe, struct reterr *err)
 	if (recipe->claims && !settings->cloud)
 		return reterr_set(err, -EINVAL, "claim=always needs a bucket");
 	int r = settings_check(settings, err);
+	if (r == 0)
+		r = settings_check_pause(
+			settings, effective_durability(settings, &settings->saved.values, false),
+			recipe->membership != NULL, err);
 	/* A clone that recovers a cluster inherits a member's durability before it is one. */
 	if (r == 0 && settings->options.of[PROPERTY_DURABILITY].stamp)
 		r = settings_check_member(settings, recipe->membership != NULL, err);

@@ -4,6 +4,7 @@ import json
 import os
 import pty
 import subprocess
+import threading
 
 import pytest
 
@@ -140,6 +141,19 @@ def test_a_waiting_mount_names_commands_that_work(site):
     b.has("unsent")
 
 
+def test_a_mount_waits_for_the_release_of_its_own_store(site):
+    server, a, _ = site
+    a.create("--claim=always")
+    a.save("one")
+    server.fault("hold", until=(gate := threading.Event()), method="PUT", key="*roots/*")
+    a.umount("--wait=0")
+    with subprocess.Popen([PROTOFS, "mount", *a.where], env=a.env, stderr=subprocess.PIPE, text=True) as mount:
+        said = mount.stderr.readline()
+        gate.set()
+        check_eq(mount.wait(PATIENCE), 0, f"the exit status after {said}")
+    a.save("two")
+
+
 def test_create_without_a_mountpoint_releases(site):
     _, a, b = site
     a.run("create", URL, "--store", a.store, "--claim=always")
@@ -155,6 +169,7 @@ def test_settings_that_cannot_work_are_refused(site):
     b.refuses("create", b.store, "--claim=always", says="needs a bucket")
     b.refuses("create", URL, "--claim", "always", says="--claim=always", cwd=b.mnt)
     b.refuses("mount", *b.where, "--claim-timeout=0", says="need claim")
+    b.refuses("init", b.store, "--cloud", URL, "--upload=no", "--durability=cloud", says="upload=no")
     a.create("--durability=cloud")
     a.refuses("config", "set", a.mnt, "claim=yes", says="claim=always")
     a.refuses("config", "set", a.mnt, "upload=no", says="durability=cloud")
@@ -188,7 +203,7 @@ def test_a_pause_sends_nothing(site):
     b.refuses("mount", *b.where, "--take-over", says="upload=no")
     check_eq(changes(server)[before:], [], "the requests that change the bucket")
 
-    a.mount()
+    a.mount("--take-over")  # has no effect on an owner
     a.set("upload=yes")
     check("upload =" not in read_text(f"{a.store}/cloud.conf"), "cloud.conf keeps a line that 0.7.0 refuses")
     a.umount()

@@ -130,6 +130,7 @@ MAKERS = {
     "retention stamps": [take_undo_snapshot],
     "rescue snapshots": [take_rescue],
     "dropped undo": [drop_undo_snapshot],
+    "claim always": [lambda mnt: protofs("config", "set", mnt, "claim=always")],
     "complete upload": [lambda mnt: write(mnt.store / "cloud.complete", b"")],
 }
 
