@@ -140,13 +140,6 @@ static int run_role(void *arg)
 	return code;
 }
 
-static enum final_goal goal_of(const struct options *options)
-{
-	return options->claim_given == OPTION_YES || options_count(options, "stop_timeout")
-		       ? FINAL_GOAL_OUTLAST
-		       : FINAL_GOAL_STOP;
-}
-
 /* The property may have changed since the mount began, or have arrived with a take-over. */
 static bool should_release(const struct standalone *self)
 {
@@ -160,6 +153,17 @@ static bool should_release(const struct standalone *self)
 	return given == OPTION_ALWAYS || properties_policy(self->store.properties).claims;
 }
 
+/* With claim=always, being offline is normal, so stop_timeout is only a limit. */
+static enum final_goal goal_of(const struct standalone *self)
+{
+	const struct options *options = self->serve->options;
+
+	if (options->claim_given == OPTION_YES)
+		return FINAL_GOAL_OUTLAST;
+	return options_count(options, "stop_timeout") && !should_release(self) ? FINAL_GOAL_OUTLAST
+									       : FINAL_GOAL_STOP;
+}
+
 /* Uploads, and closes the engine. CODE and the result are as those of serve_engine(). */
 static int finish(struct standalone *self, int code)
 {
@@ -168,6 +172,8 @@ static int finish(struct standalone *self, int code)
 	struct reterr obstacle = {0};
 	struct backlog backlog;
 
+	if (code >= 0)
+		serve->upload.goal = goal_of(self);
 	if (releases)
 		final_release_upload(&serve->upload, &obstacle);
 	else if (serve->upload.state == FINAL_UPLOAD_RUNNING)
@@ -198,7 +204,7 @@ int standalone_run(struct serve *serve)
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return exit_code_of(r);
 	}
-	serve->upload.goal = goal_of(serve->options);
+	serve->upload.goal = goal_of(&self);
 	if (should_release(&self)) { /* it releases even if it never serves */
 		final_upload_arm(&serve->upload, serve->store, &self.store,
 				 serve->options->stop_timeout_ms);

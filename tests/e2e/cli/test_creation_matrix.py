@@ -17,7 +17,8 @@ VALUES = {"durability": "cloud", "upload_interval": "2s", "bucket_keep": "3d", "
           "undo": "yes", "undo_keep": "9d",
           "cache_max": "70M", "free_min": "2M", "download": "no", "proxy_bypass": "127.0.0.1", "profile": "team", "server_id": "seven"}
 # The format is the bucket's, and the feed needs portable. The last two would send requests to other servers.
-NOT_GIVEN = {"cloud", "encryption", "compression", "key_path", "portable", "changes_keep", "layout", "virtual_host", "instance_role"}
+NOT_GIVEN = {"claim", "upload",  # test_laptop.py: not every command can use them
+             "cloud", "encryption", "compression", "key_path", "portable", "changes_keep", "layout", "virtual_host", "instance_role"}
 UNMOUNTABLE = {"--disk-max=16M --cache-max=8M": "disk_max", "--sse=AES256 --sse-kms-key=key": "sse_kms_key", "--key-path=key": "key_path",
                "--durability=quorum": "needs peers"}
 

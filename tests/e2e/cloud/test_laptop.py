@@ -102,7 +102,7 @@ def test_the_same_commands_move_it_there_and_back(site):
 
 def test_the_holder_works_offline(site):
     server, a, b = site
-    a.create()
+    a.create("--stop-timeout=1h")
     a.set("claim=always")
     with offline(server):
         a.save("one")
@@ -199,6 +199,7 @@ def test_a_pause_sends_nothing(site):
     check_in("keeps its claim", a.umount().err, "what umount says")
     a.refuses("flush", a.store, says="upload=no")
     a.refuses("release", a.store, says="upload=no")
+    check_in("upload=no", a.run("fsck", "--cloud", "--repair", a.store, ok=None).err, "what a repair says")
     b.refuses("mount", *b.where, "--upload=no", says="upload=no")
     b.refuses("mount", *b.where, "--take-over", says="upload=no")
     check_eq(changes(server)[before:], [], "the requests that change the bucket")

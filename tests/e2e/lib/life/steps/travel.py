@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from lib import check_eq, check_in, wait_for
 
-from ..machines import FAILED, HELD, Machine
+from ..machines import FAILED, HELD, Machine, Role
 from ..plan import step
 from ..world import MACHINES, World
 
@@ -21,8 +21,13 @@ def mount_plainly(world: World, machine: Machine, *flags: str) -> None:
     world.adopt(machine)
 
 
+def first_flags(machine: Machine) -> list[str]:
+    """A store that was deposed earlier has never seen the property."""
+    return ["--claim=always"] * (machine.role is Role.DEPOSED)
+
+
 def check_waits(world: World, machine: Machine) -> None:
-    world.start(machine, "--claim-timeout=0", by_url=True)
+    world.start(machine, "--claim-timeout=0", *first_flags(machine), by_url=True)
     machine.wait_refused(HELD)
     check_in(world.owner.host, machine.said(), f"what {machine.name} says")
 
@@ -97,7 +102,7 @@ def travel(world: World, name: str, cause: str, end: str) -> None:
     with local_durability(world):
         world.configure("claim", "always")
         world.stop_owner()
-        mount_plainly(world, world.other(name))
+        mount_plainly(world, world.other(name), *first_flags(world.other(name)))
         world.work()
         backlog, other = work_cut_off(world, cause), world.other(world.random.choice(MACHINES.split()))
         if end == "seized":
@@ -108,7 +113,7 @@ def travel(world: World, name: str, cause: str, end: str) -> None:
         else:
             mount_plainly(world, world.owner)
             world.stop_owner("umount")
-            mount_plainly(world, other)
+            mount_plainly(world, other, *first_flags(other))
         world.contents.check_mount(world.owner.mnt)
         world.configure("claim", "no")
     world.owner.stop()
