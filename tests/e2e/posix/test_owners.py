@@ -12,7 +12,7 @@ from cloud_lib import flush
 from cluster_lib import Cluster
 from file_bucket import clouded
 from id_mapping import contained
-from lib import PROTOFS, Store, acl, check_errno, protofs, read, refused, run, write
+from lib import PROTOFS, Store, acl, check_errno, protofs, read, refused, run, shell, write
 
 IDMAP = "allow_other", "idmap"
 NOBODY = {"user": 65534, "group": 65534, "extra_groups": [], "cwd": "/"}
@@ -48,8 +48,9 @@ def test_a_container_stores_its_own_ids():
 def test_with_idmap_only_root_keeps_set_id_bits(script):
     with Store() as store, store.mount(*IDMAP) as mnt:
         write(mnt / "f", bytes(4096))
-        for command, user, left in [(["sh", "-c", script], 0, 0o6777), (["sh", "-c", script], 65534, 0o777), (contained(mnt, script), 0, 0o777)]:
-            os.chmod(store.base, 0o755)
+        os.chmod(store.base, 0o755)
+        plain = ["sh", "-c", script]
+        for command, user, left in (plain, 0, 0o6777), (plain, 65534, 0o777), (contained(mnt, script), 0, 0o777):
             os.chmod(mnt / "f", 0o6777)
             run(command, cwd=mnt, user=user, group=user, extra_groups=[])
             assert mode_of(mnt / "f") == left
@@ -132,7 +133,7 @@ def test_one_owner_is_shown_and_none_is_changed():
     paths = "d", "d/f", "d/l", "atoms/by-name/a.json", "snap/s/d/f", "snap/s/.protofs/atoms/by-name/a.json"
     with Store("--portable") as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
-        run(["sh", "-ec", "umask 77; mkdir d; echo a > d/f; ln -s f d/l; echo 1 > atoms/by-name/a.json; chown -hR 1:2 d; mkdir snap/s"], cwd=mnt)
+        shell("umask 77; mkdir d; echo a > d/f; ln -s f d/l; echo 1 > atoms/by-name/a.json; chown -hR 1:2 d; mkdir snap/s", cwd=mnt)
         stored = [owner_of(mnt / path) for path in paths]
         mnt.remount("allow_other", "force_owner=65534:65534")
         assert set(run(["find", mnt / "d", mnt / "snap", mnt / "atoms/by-name", "-printf", "%U:%G\n"]).out.split()) == {"65534:65534"}
