@@ -35,6 +35,7 @@ static const struct {
 	[SECTION_ETCD] =
 		{"etcd:",
 		 "etcd members etcd-cacert etcd-cert etcd-key etcd-user etcd-password-file"},
+	[SECTION_USERS] = {"User ids:", NULL},
 	[SECTION_UNATTENDED] = {"Unattended mounts:", "check-options"},
 	[SECTION_LOGGING] = {"Logging and monitoring:", NULL},
 	[SECTION_ATOMS] = {"Atoms and roots:", NULL},
