@@ -8,7 +8,8 @@ import threading
 
 import pytest
 
-from lib import PATIENCE, PROTOFS, SEED, check, check_eq, check_in, detach, is_mounted, protofs, read, read_text, temporary_dir, wait_for, write
+from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_in, detach, is_mounted, protofs, read, read_text, temporary_dir,
+                 wait_for, write)
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
@@ -27,6 +28,10 @@ class Machine:
 
     def refuses(self, *args, says, **how):
         check_in(says, self.run(*args, ok=(1, 2), **how).err, f"the refusal of {args[0]}")
+
+    def follow_advice(self, command):
+        path = f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"
+        subprocess.run(command, shell=True, env=self.env | {"PATH": path}, check=True, timeout=PATIENCE)
 
     def create(self, *args):
         return self.run("create", *self.where, "--upload-interval=1h", *args)
@@ -124,9 +129,8 @@ def test_a_waiting_mount_names_commands_that_work(site):
     said = b.run("mount", *b.where, "--claim-timeout=2s", ok=4).err
     check_in("host a holds the bucket", said, "the reason")
     follow, take_over = (next(part for part in said.split("`") if part.endswith(flag)) for flag in ("--follow", "--take-over"))
-    env = b.env | {"PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}
     for command in follow, take_over:
-        subprocess.run(command, shell=True, env=env, check=True, timeout=PATIENCE)
+        b.follow_advice(command)
         b.has("one")
         b.umount()
     check_eq(b.state(), "released", "the bucket after a take-over and an unmount")
@@ -249,6 +253,6 @@ def test_create_says_how_to_move_files_in(site):
     _, a, _ = site
     a.save("old")
     command = next(part for part in a.create("-q").err.split("`") if part.startswith("protofs umount"))
-    subprocess.run(command, shell=True, env=a.env | {"PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}, check=True, timeout=PATIENCE)
+    a.follow_advice(command)
     check(is_mounted(a.mnt), "nothing is mounted")
     a.has("old")

@@ -19,8 +19,13 @@ static struct settings *const settings = &mount.options.settings;
 static struct reterr err;
 
 /* A valid value in its canonical form. */
-static const char *sample(const struct option_row *row, char text[static TEXT_SIZE])
+static const char *sample(enum place place, const struct option_row *row,
+			  char text[static TEXT_SIZE])
 {
+	if (row->traits & TRAIT_ALWAYS && place != LONG_OPTION)
+		return "always";
+	if (row->traits & TRAIT_SPARSE) /* its default leaves no line */
+		return "no";
 	if (!row->argument)
 		return "yes";
 	if (strcmp(row->name, "claim_from") == 0)
@@ -130,7 +135,7 @@ START_TEST(a_setting_works_or_the_error_says_where_it_belongs)
 	char text[TEXT_SIZE];
 
 	for (const struct option_row *row = option_table; row->name; row++) {
-		const char *value = sample(row, text);
+		const char *value = sample(place, row, text);
 
 		ck_assert_ptr_eq(option_find(row->name), row);
 		ck_assert_msg(row->fallback || !option_is_stored(row), "%s has no default",
