@@ -71,6 +71,7 @@ void cluster_detach(struct cluster *cluster)
 	atomic_store(&cluster->serves, false);
 	forward_close(cluster);
 	core_attach(&cluster->core, NULL, false);
+	atomic_store(&cluster->read_until_ms, 0);
 	waiters_wake_finished(cluster);
 	cluster_release_points(cluster);
 	while (cluster->users > 0 && clock_now_ms() < until_ms)

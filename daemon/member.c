@@ -17,6 +17,7 @@
 #include "cluster/admin/membership.h"
 #include "cluster/admin/peer_registry.h"
 #include "cluster/cluster.h"
+#include "cluster/sharing.h"
 #include "daemon/cluster/leader_cloud.h"
 #include "daemon/cluster/placement.h"
 #include "daemon/state/lifecycle.h"
@@ -242,6 +243,21 @@ static void await_root(void *arg)
 		cluster_await_root(self->cluster);
 }
 
+static bool has_lease(void *arg)
+{
+	return cluster_has_read_lease(((struct self *)arg)->cluster);
+}
+
+static int await_lease(void *arg, const struct remote_caller *caller, uint64_t wait_ms)
+{
+	return cluster_await_read_lease(((struct self *)arg)->cluster, caller, wait_ms);
+}
+
+static uint64_t arrivals(void *arg)
+{
+	return cluster_arrivals(((struct self *)arg)->cluster);
+}
+
 static void stop_waiting(void *arg)
 {
 	const struct self *self = arg;
@@ -351,6 +367,9 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .yield = yield,
 					 .visible_root = visible_root,
 					 .await_root = await_root,
+					 .has_lease = has_lease,
+					 .await_lease = await_lease,
+					 .arrivals = arrivals,
 					 .stop = stop_waiting,
 					 .arg = self};
 	struct store_tier tier;
@@ -360,6 +379,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 			    self->store.cloud ? store_cloud_fs(self->store.cloud) : NULL);
 	store_tier_init(&tier, self->store.engine, self->store.cloud);
 	self->cloud.alone = is_sole_voter(self); /* before replication can promote a learner */
+	properties_attach_cluster(self->store.properties, self->cluster,
+				  serve->options->fence_programs);
 	cluster_attach(self->cluster, role, &tier.segments.source,
 		       role == CLUSTER_FOLLOWER ? &tier.segments.sink : NULL);
 	int code = role == CLUSTER_LEADER ? begin_leading(self, err) : 0;

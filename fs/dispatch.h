@@ -54,7 +54,7 @@ MUST_CHECK int dispatch_sync(struct fs_request *request);
 
 /*
  * Ends a change of node ID, other than a write, whose result is R. With the mount option dirsync or
- * sync, it commits the change. Returns the result to reply with.
+ * sync, or with writers=any, it commits the change. Returns the result to reply with.
  */
 MUST_CHECK int dispatch_commit(struct fs_request *request, uint64_t id, int r);
 /* Commits a successful change of the tree, whatever the mount options. */

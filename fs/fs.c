@@ -231,6 +231,8 @@ static int parts_new(struct fs *fs)
 		r = interrupt_watch_new(&watch, &fs->watch);
 	if (r == 0)
 		r = mount_flags_new(fs->options.fuse_options, &fs->mount_flags);
+	if (r == 0 && fs->options.cluster)
+		mount_flags_imply_dirsync(fs->mount_flags, fs_is_shared, fs);
 	if (r == 0)
 		r = readdir_cache_new(session_drop_listing, fs, &fs->readdir_cache);
 	if (r == 0 && fs->options.cluster)

@@ -15,6 +15,7 @@
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/portable.h"
+#include "fs/fresh.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/fusermount.h"
@@ -79,11 +80,14 @@ static int mount_options(const struct fs *fs, struct buf *out)
 static struct fuse_session *session_with(struct fs *fs, const char *options)
 {
 	struct fuse_args args = FUSE_ARGS_INIT(0, NULL);
+	struct fuse_lowlevel_ops ops = dispatch_ops;
 	struct fuse_session *session = NULL;
 
+	if (fs && fs->options.cluster)
+		fresh_operations(&ops);
 	if (fuse_opt_add_arg(&args, "protofs") == 0 && fuse_opt_add_arg(&args, "-o") == 0 &&
 	    fuse_opt_add_arg(&args, options) == 0)
-		session = fuse_session_new(&args, &dispatch_ops, sizeof(dispatch_ops), fs);
+		session = fuse_session_new(&args, &ops, sizeof(ops), fs);
 	fuse_opt_free_args(&args);
 	return session;
 }

@@ -30,6 +30,7 @@
 #define FEATURE_INTENT ((uint64_t)512)
 #define FEATURE_LAYOUT ((uint64_t)4096)
 #define FEATURE_STRUCTURED ((uint64_t)8192)
+#define FEATURE_WRITERS ((uint64_t)32768)
 
 /* Each path has either its gate or OPEN, the reason why it has none. */
 struct format_feature {

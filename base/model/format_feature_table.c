@@ -192,6 +192,17 @@ static const struct format_feature rows[] = {
 		.copy = {.open = local},
 		.cluster = {.open = local},
 	},
+	/* As the leader, it would grant no read leases, and the other members could not read. */
+	{
+		.name = "shared",
+		.option = "writers=any",
+		.release = "0.8.0",
+		.store = {.bit = FEATURE_WRITERS},
+		.bucket = {.open = ignored},
+		.backup = {.open = ignored},
+		.copy = {.open = ignored},
+		.cluster = {.protocol = 7},
+	},
 };
 
 const struct format_feature *format_feature_at(size_t index)

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/compare.h"
 #include "base/invariant.h"
 #include "cluster/consensus/promise.h"
 
@@ -98,8 +99,11 @@ uint64_t core_oldest_version(const struct core *core)
 	return oldest;
 }
 
+/* A removed member may not know of that yet, and reads until its lease ends. */
 static void free_slot(struct core *core, struct peer *peer)
 {
+	core->reads.start_ms = max_u64(core->reads.start_ms, peer->lease.until_ms);
+	peer->lease.until_ms = 0;
 	core_reset_peer(core, peer);
 	peer->phase = PEER_DISCONNECTED;
 	peer->node = 0;
@@ -142,6 +146,7 @@ void core_reset_peer(struct core *core, struct peer *peer)
 	peer->batch_until_ms = peer->throttle_until_ms = 0;
 	peer->held = peer->unflushed = peer->inflight_bytes = 0;
 	peer->root_pruned = 0;
+	peer->lease = (struct peer_lease){.until_ms = peer->lease.until_ms};
 	peer->root_sent = peer->root_acked = peer->commit_root = peer->commit_ms = 0;
 	peer->roots_queued = peer->roots_unknown = peer->probe_again = false;
 	peer->sync_barrier = peer->sync_config = peer->config_acked = peer->config_term = 0;

@@ -101,6 +101,16 @@ struct inflight {
 	uint64_t barrier;
 };
 
+/* A follower's read lease, as its leader keeps it; see read_lease.h. */
+struct peer_lease {
+	uint64_t until_ms; /* changes wait for it until then */
+	/* The rest lasts as long as the progress of replication. */
+	bool enlisted;
+	uint64_t first_barrier;              /* no grant is sent before it is acknowledged */
+	uint64_t grant_from_ms, grant_to_ms; /* on its clock; 0: there is no grant to send */
+	uint64_t probe_barrier, probe_ms;    /* an earlier barrier, and when it was outstanding */
+};
+
 struct peer {
 	uint32_t node; /* 0: this slot is free */
 	enum peer_phase phase;
@@ -114,6 +124,8 @@ struct peer {
 	uint64_t promised_ms;      /* the end of its last promise (promise.h) */
 	bool inventoried;          /* its inventory has arrived at least once in this term */
 	uint64_t probe_ms;         /* no probe before this time: the peer is reopening its store */
+
+	struct peer_lease lease;
 
 	uint64_t config_term;        /* term of the last leader that it was in sync with */
 	uint64_t config_number;      /* as of its inventory */
@@ -200,6 +212,13 @@ struct promises {
 	uint64_t paired_ms;     /* until then, its commands rely on its lease in etcd */
 };
 
+/* See read_lease.h. */
+struct reads {
+	bool enabled;      /* the caller sets it */
+	uint64_t until_ms; /* the end of this member's lease */
+	uint64_t start_ms; /* as the leader, it acknowledges no change before this time */
+};
+
 struct core {
 	uint32_t node;
 	struct member_state state; /* as persisted */
@@ -220,6 +239,7 @@ struct core {
 	bool removed;    /* a peer reported that this member was removed */
 	uint32_t target; /* of a leadership transfer: a peer, this candidate, or 0 */
 	struct promises promises;
+	struct reads reads;
 
 	enum core_resignation resigned; /* for the caller to report and to clear */
 	uint32_t gone_back;          /* likewise: a peer that has less than it acknowledged, or 0 */
@@ -418,6 +438,11 @@ bool core_uses_etcd(const struct core *core);
 /* ---- Shared by the files of the core --------------------------------------------------------- */
 
 struct peer *core_peer(struct core *core, uint32_t node);
+/* Rule R3 of read_lease.h. */
+static inline bool core_grant_is_due(const struct peer *peer)
+{
+	return peer->lease.grant_to_ms != 0 && peer->acked >= peer->lease.first_barrier;
+}
 /*
  * The lowest protocol version among the members, also those that are down. A member that a leader
  * has never reached does not count: once anything is committed, it cannot win the next election.

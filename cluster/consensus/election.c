@@ -4,9 +4,11 @@
  */
 #include <errno.h>
 
+#include "base/compare.h"
 #include "cluster/consensus/coordination.h"
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/promise.h"
+#include "cluster/consensus/read_lease.h"
 
 /* xorshift64*. Randomized timeouts prevent repeated split votes. */
 static uint64_t random_below(struct core *core, uint64_t limit)
@@ -38,6 +40,7 @@ static void enter(struct core *core, enum core_phase phase)
 		core_reset_peer(core, peer);
 		peer->probe_ms = peer->follows_until_ms = peer->promised_ms = 0;
 		peer->inventoried = false;
+		peer->lease.until_ms = 0;
 		peer->last_config_term = peer->last_config_number = peer->last_acked.length = 0;
 		if (peer->phase != PEER_DISCONNECTED)
 			peer->phase = PEER_NEW;
@@ -106,6 +109,14 @@ static void begin_term(struct core *core)
 	enter(core, CORE_CANDIDATE);
 }
 
+/* Rule R5 of read_lease.h. A transfer ends the old leader's own lease, but not those that it has granted. */
+static void outlast_read_leases(struct core *core)
+{
+	core->reads.start_ms = core->promises.start_ms;
+	if (core->promises.transfer_term == core->state.term)
+		core->reads.start_ms = max_u64(core->reads.start_ms, core->now_ms + READ_LEASE_MS);
+}
+
 static void next_phase(struct core *core)
 {
 	if (core->phase == CORE_PRE_CANDIDATE && is_elected(core))
@@ -113,6 +124,7 @@ static void next_phase(struct core *core)
 	if (core->phase == CORE_CANDIDATE && is_elected(core)) {
 		core->leader = core->node;
 		promise_begin_term(core);
+		outlast_read_leases(core);
 		core->target = 0;
 		enter(core, CORE_CATCH_UP);
 		core_note_progress(core);
@@ -274,6 +286,15 @@ static bool first_request(struct core *core, struct peer *peer, struct core_step
 	return true;
 }
 
+static void send_grant(struct peer *peer, struct core_step *ret)
+{
+	ret->action = CORE_SEND;
+	ret->message = (struct message){.type = MESSAGE_LEASE,
+					.from = peer->lease.grant_from_ms,
+					.to = peer->lease.grant_to_ms};
+	peer->lease.grant_to_ms = 0;
+}
+
 static void ping(struct core *core, struct peer *peer, struct core_step *ret)
 {
 	uint64_t due = peer->sent_ms + CORE_PING_MS;
@@ -307,6 +328,8 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 			core_next_catch_up(core, peer, ret);
 		else if (core->phase == CORE_LEADER && core->target == node)
 			send_timeout_now(core, ret);
+		else if (core_grant_is_due(peer))
+			send_grant(peer, ret);
 		else if (core->phase == CORE_LEADER && !core_next_commit(core, peer, ret))
 			core_next_replication(core, peer, ret);
 	}
@@ -423,6 +446,8 @@ int core_handle_reply(struct core *core, uint32_t node, const struct message *me
 	case MESSAGE_SPACE:
 		core_peer_follows(core, peer);
 		peer->space = message->number;
+		return 0;
+	case MESSAGE_ASK_LEASE: /* the handler passes it to read_lease.c */
 		return 0;
 	case MESSAGE_REFUSED:
 		if (message->term > core->term_seen)

@@ -6,6 +6,7 @@
 #include "cluster/consensus/lost.h"
 #include "cluster/consensus/parts.h"
 #include "cluster/consensus/promise.h"
+#include "cluster/consensus/read_lease.h"
 
 #define TAIL_MAX ((size_t)CORE_CHUNK_MAX)
 
@@ -37,6 +38,7 @@ static int note_full(struct handler *handler, int r)
 		lock(handler);
 		handler->core->full = true;
 		handler->core->synced = false;
+		handler->core->reads.until_ms = 0; /* by rule 11, it may lose its state */
 		unlock(handler);
 	}
 	return r;
@@ -156,6 +158,8 @@ int handler_reply(struct handler *handler, struct segment_source *source, struct
 		return store_fetched(handler, source, sink, message, now_ms, err);
 	lock(handler);
 	int r = core_handle_reply(handler->core, handler->peer, message, now_ms);
+	if (r == 0 && message->type == MESSAGE_ASK_LEASE)
+		read_lease_take_request(handler->core, handler->peer, message);
 	unlock(handler);
 	return r;
 }
@@ -259,6 +263,7 @@ static int handle_in_sync(struct handler *handler, struct segment_sink *sink,
 static int handle_commit(struct handler *handler, const struct message *message, struct reterr *err)
 {
 	struct commit_record record;
+	struct message request;
 
 	int r = commit_record_read(message->tail, &record);
 	if (r < 0)
@@ -269,8 +274,21 @@ static int handle_commit(struct handler *handler, const struct message *message,
 	const struct message space = {.type = MESSAGE_SPACE,
 				      .number = handler->core->space,
 				      .time_ms = promise_give(handler->core, handler->connection)};
+	const bool asks = handler->version >= MESSAGE_VERSION_LEASES &&
+			  read_lease_request(handler->core, &request);
 	unlock(handler);
-	return message->flags & MESSAGE_HEARTBEAT ? send_head(handler, &space, err) : 0;
+	if (!(message->flags & MESSAGE_HEARTBEAT))
+		return 0;
+	r = send_head(handler, &space, err); /* first, since its promise lengthens the lease */
+	return r == 0 && asks ? send_head(handler, &request, err) : r;
+}
+
+static int handle_lease(struct handler *handler, const struct message *message)
+{
+	lock(handler);
+	const int r = read_lease_take_grant(handler->core, message);
+	unlock(handler);
+	return r;
 }
 
 static int take(struct handler *handler, struct segment_source *source, struct segment_sink *sink,
@@ -326,6 +344,8 @@ int handler_request(struct handler *handler, struct segment_source *source,
 		return send_head(handler, &answer, err);
 	if (message->type == MESSAGE_COMMIT)
 		return handle_commit(handler, message, err);
+	if (message->type == MESSAGE_LEASE)
+		return handle_lease(handler, message);
 	if (diverged && message->type != MESSAGE_GET && message->type != MESSAGE_GET_ROOTS)
 		return refuse(handler, err); /* an older leader does not know of it */
 	if (!sink)

@@ -60,6 +60,8 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_LOST] = SEGMENT | TAIL,
 	[MESSAGE_INHERITED] = NUMBER | TAIL,
 	[MESSAGE_PRUNE] = RANGE,
+	[MESSAGE_ASK_LEASE] = NUMBER,
+	[MESSAGE_LEASE] = RANGE,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

@@ -27,7 +27,8 @@ enum {
 enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5 };
 enum { MESSAGE_VERSION_INHERITED = 5, MESSAGE_VERSION_PRUNE = 5 };
 /* Versions 6 and 7 have the messages of 5. They are gates of format features (base/model/format_feature.h). */
-enum { MESSAGE_VERSION_TIMED = 5 }; /* the first that has message.time_ms */
+enum { MESSAGE_VERSION_TIMED = 5 };  /* the first that has message.time_ms */
+enum { MESSAGE_VERSION_LEASES = 7 }; /* the first that has ASK_LEASE and LEASE */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -59,6 +60,8 @@ enum message_type {
 	MESSAGE_LOST,
 	MESSAGE_INHERITED,
 	MESSAGE_PRUNE,
+	MESSAGE_ASK_LEASE,
+	MESSAGE_LEASE,
 	MESSAGE_TYPES
 };
 

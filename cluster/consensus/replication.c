@@ -124,7 +124,8 @@ static void expedite(struct core *core, struct peer *peer, uint32_t number)
 	struct segment_progress *at = &segment->at[peer - core->peers];
 	const struct work work = {.kind = WORK_BYTES, .segment = number};
 
-	if (peer->phase != PEER_REPLICATING || at->match >= segment->wanted || !peer->in_sync)
+	if (peer->phase != PEER_REPLICATING || at->match >= segment->wanted ||
+	    !(peer->in_sync || peer->lease.enlisted))
 		return;
 	if (at->sent >= segment->wanted) {
 		peer->flush_urgent = peer->barrier_due;
@@ -501,7 +502,7 @@ bool core_has_work(struct core *core, uint32_t node)
 		return false;
 	return (peer->work.count > 0 || peer->flush_urgent || core->target == node ||
 		core_commit_is_due(core, peer) || core_round_is_due(peer) ||
-		(peer->urgent.count > 0 && !is_batching(peer)));
+		core_grant_is_due(peer) || (peer->urgent.count > 0 && !is_batching(peer)));
 }
 
 /* ---- Acknowledgements ------------------------------------------------------------------------ */

@@ -364,6 +364,7 @@ void core_attach(struct core *core, struct segment_source *source, bool writable
 	/* Without the old table, a removal could go unnoticed. */
 	core->point_due |= core->phase == CORE_LEADER && core->writable;
 	core->root_committed = 0;
+	core->reads.until_ms = 0;
 	core->source = source;
 	core->writable = writable;
 	core->changed = true;

@@ -136,7 +136,7 @@ static uint64_t run_keepalive(void *server)
 static bool needs_store(uint8_t type)
 {
 	return type != MESSAGE_VOTE && type != MESSAGE_PING && type != MESSAGE_TIMEOUT_NOW &&
-	       type != MESSAGE_COMMIT && type != MESSAGE_DIVERGED;
+	       type != MESSAGE_COMMIT && type != MESSAGE_DIVERGED && type != MESSAGE_LEASE;
 }
 
 static bool is_copy(uint8_t type)
@@ -184,6 +184,8 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 		mutex_unlock(&cluster->sink_lock);
 		atomic_store(&a->began_ms, 0);
 	}
+	if (is_copy(message->type) || message->type == MESSAGE_IN_SYNC)
+		atomic_fetch_add(&cluster->arrivals, 1);
 	if (r == 0 && barrier != 0)
 		r = set_barrier(a, barrier);
 	if (r == 0 && message->type == MESSAGE_COMMIT)
@@ -197,8 +199,10 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 		if (cluster->options.replicated)
 			cluster->options.replicated(cluster->options.arg);
 	}
+	if (message->type == MESSAGE_LEAD) /* a full disk may have ended the lease early */
+		atomic_store(&cluster->read_until_ms, 0);
 	if (message->type == MESSAGE_VOTE || message->type == MESSAGE_LEAD ||
-	    message->type == MESSAGE_TIMEOUT_NOW) {
+	    message->type == MESSAGE_TIMEOUT_NOW || message->type == MESSAGE_LEASE) {
 		mutex_lock(&cluster->lock);
 		cluster_wake_threads(cluster);
 		mutex_unlock(&cluster->lock);

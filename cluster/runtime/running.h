@@ -170,7 +170,7 @@ struct cluster {
 	uint32_t promoted;       /* requested transfer target, or 0 */
 	unsigned users;          /* of the store */
 	pthread_cond_t idle;     /* USERS has dropped to 0 */
-	pthread_cond_t progress; /* the configuration or the leader may have changed */
+	pthread_cond_t progress; /* a peer has replied, or the leader or a lease has changed */
 	struct waiter *waiters;
 	struct spent_point *spent;
 	struct peer_server *servers;
@@ -187,7 +187,9 @@ struct cluster {
 	struct pooled_link pool[POOL_SIZE], lock_connection;
 	struct read_pool read_pools[MEMBERS_MAX];
 	pthread_cond_t pool_free, read_pool_free;
-	pthread_cond_t replicated; /* replicated data has arrived */
+	pthread_cond_t replicated;       /* replicated data has arrived */
+	_Atomic(uint64_t) read_until_ms; /* a copy of core.reads.until_ms, or 0; needs no lock */
+	_Atomic(uint64_t) arrivals;      /* see cluster_arrivals(); needs no lock */
 	bool barrier_stopped;
 	bool removed; /* as a peer has reported, since this member last heard a leader */
 	bool closing;

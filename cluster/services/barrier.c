@@ -4,6 +4,8 @@
 
 #include <errno.h>
 
+#include "base/compare.h"
+#include "cluster/consensus/read_lease.h"
 #include "cluster/runtime/waiters.h"
 #include "cluster/runtime/wake.h"
 
@@ -56,16 +58,52 @@ static int deposed(const struct cluster *cluster, struct reterr *err)
 			  leader->node, leader->address);
 }
 
-/* The result of a finished wait: 0 if the data is committed. */
-static int outcome(struct cluster *cluster, struct waiter *waiter, struct reterr *err)
+/* 0 if the leadership in which WAITER began goes on. */
+static int check_role(struct cluster *cluster, const struct waiter *waiter, struct reterr *err)
 {
 	if (cluster->barrier_stopped || !cluster->attached)
 		return reterr_set(err, -ECANCELED, "the store is being closed");
 	if (!cluster_accepts_writes(cluster) || cluster->core.state.term != waiter->term)
 		return deposed(cluster, err);
-	return waiter_is_committed(cluster, waiter)
-		       ? 0
-		       : reterr_set(err, -EINTR, "the caller was interrupted");
+	return 0;
+}
+
+static int interrupted(struct reterr *err)
+{
+	return reterr_set(err, -EINTR, "the caller was interrupted");
+}
+
+/* Waits until the holders of read leases have the committed data too. Releases LOCK while it sleeps. */
+static int await_readers(struct cluster *cluster, const struct waiter *waiter, struct reterr *err)
+{
+	const struct remote_caller *caller = waiter->caller;
+	struct read_lease_wait wait = {.lengths = waiter->lengths,
+				       .count = waiter->point ? 0 : waiter->count,
+				       .point = waiter->point};
+	uint64_t due_ms;
+	int r = 0;
+
+	while (r == 0 && (due_ms = read_lease_await(&cluster->core, &wait)) != 0) {
+		if (caller && caller->gone(caller->arg))
+			return interrupted(err);
+		cluster_wake_clients(cluster);
+		wait_until(&cluster->progress, &cluster->lock,
+			   min_u64(due_ms, clock_now_ms() + ASK_CALLER_MS));
+		core_set_time(&cluster->core, clock_now_ms());
+		r = check_role(cluster, waiter, err);
+	}
+	return r;
+}
+
+/* The result of a finished wait: 0 if the data is committed. Leases do not cover roots. */
+static int outcome(struct cluster *cluster, struct waiter *waiter, struct reterr *err)
+{
+	const int r = check_role(cluster, waiter, err);
+	if (r < 0)
+		return r;
+	if (!waiter_is_committed(cluster, waiter))
+		return interrupted(err);
+	return waiter->root ? 0 : await_readers(cluster, waiter, err);
 }
 
 static void leave(struct cluster *cluster, struct waiter *waiter)
@@ -214,6 +252,7 @@ static void stop(struct remote_keeper *keeper)
 
 	mutex_lock(&cluster->lock);
 	cluster->barrier_stopped = true;
+	(void)pthread_cond_broadcast(&cluster->progress);
 	waiters_wake_finished(cluster);
 	mutex_unlock(&cluster->lock);
 }

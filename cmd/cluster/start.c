@@ -25,6 +25,7 @@
 #include "process/log.h"
 #include "store/attach/attach.h"
 #include "store/attach/create.h"
+#include "store/config/effective.h"
 #include "store/store.h"
 
 enum { OPTION_PEERS = 256, OPTION_RECOVER };
@@ -83,7 +84,9 @@ static void check_arguments(struct start *start, struct argp_state *state)
 		argp_error(state, "store, ro and remount are options of `protofs mount`");
 	if (options->node)
 		argp_error(state, "option node does not apply: the cluster numbers its members");
-	if (settings_check_member(&options->settings, true, &err) < 0)
+	if (settings_check_member(&options->settings, true, &err) < 0 ||
+	    effective_check_writers(&options->settings, &options->settings.saved.values,
+				    options->fence_programs, &err) < 0)
 		argp_error(state, "%s", err.text);
 }
 

@@ -212,6 +212,9 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 			settings,
 			effective_durability(settings, &settings->saved.values, is_member),
 			is_member, err);
+	if (r == 0 && is_member)
+		r = effective_check_writers(settings, &settings->saved.values,
+					    mount->options.fence_programs, err);
 	return r < 0 ? r : settings_check_member(settings, is_member, err);
 }
 

@@ -333,6 +333,11 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Whether a leader hands over if *protofs run* is missing or failing there (default yes). For maintenance, set it to no
 	with *protofs config set*.
 
+*writers*=leader|any
+	With any, every member sees a change as soon as it returns, and a member without a leader waits to read (default leader).
+	Followers are still read-only. The option is stored if the filesystem has no value yet; change it with *protofs config set*.
+	It excludes *durability*=local and *fence_programs*.
+
 *fence_programs*
 	When this member stops leading, all open files and working directories below the top become stale. A process whose
 	working directory is stale, or in a dead mount, can change no file by any path, so a server that outlived a failover
@@ -460,13 +465,13 @@ counted only while *stats* runs, for up to a minute of each interval. In JSON, _
 
 # SETTINGS
 
-*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *quota*, *scrub_interval*, *scrub_bucket*,
+*durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *writers*, *quota*, *scrub_interval*, *scrub_bucket*,
 *portable*, *layout*, *undo*, *undo_keep*, *changes_keep*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable* and *layout*. So *init* and *clone* also take
-*--quota*, *--undo*, *--undo-keep*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket* and *--run-handover*. Other mount options override them for
-that mount. Of those, a longer retention is also stored, as are *portable* and the first *sse*, *sse_kms_key* or *storage_class*.
+*--quota*, *--undo*, *--undo-keep*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket*, *--writers* and *--run-handover*. Other mount options override them for
+that mount. Of those, a longer retention is also stored, as are *portable* and the first *writers*, *sse*, *sse_kms_key* or *storage_class*.
 Only *config set* shortens a stored *bucket_keep*, *changes_keep*, *snapshot_keep* or *undo_keep*: a shorter option or line is ignored, with a warning.
 
 *none* and *off* restore the default of any setting, unless they are among its values or could be a name, as for *profile* and *log*.

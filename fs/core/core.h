@@ -47,6 +47,7 @@ struct fs {
 
 	struct periodic *follower; /* NULL unless fs_follows() */
 	struct follow_grace grace;
+	_Atomic(uint64_t) replayed; /* fs_cluster.arrivals before a request's replay (fresh.c) */
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */
@@ -97,6 +98,9 @@ extern const struct module *const fs_modules[FS_MODULES];
 
 /* Whether the engine is read-only in this role, but may be writable in a later one. */
 bool fs_only_reads(const struct fs *fs);
+
+/* Whether this is a cluster member with writers=any. That can change at any time. */
+bool fs_is_shared(const struct fs *fs);
 
 /* Until the reply, a long wait of this thread (base/thread/waiting.h) blocks REQUEST. */
 void request_observe_waits(struct fs_request *request);

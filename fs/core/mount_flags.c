@@ -12,8 +12,10 @@
 
 struct mount_flags {
 	int mounts; /* /proc/self/mountinfo: it polls as exceptional when a mount has changed */
-	unsigned long unlisted; /* see mount_flags_add() */
-	struct mutex lock;      /* a leaf; protects the fields below */
+	unsigned long unlisted;                       /* see mount_flags_add() */
+	bool (*implies_dirsync)(const struct fs *fs); /* may be NULL */
+	const struct fs *fs;
+	struct mutex lock; /* a leaf; protects the fields below */
 	bool current;
 	unsigned long value;
 };
@@ -49,6 +51,13 @@ void mount_flags_add(struct mount_flags *flags, const char *mountpoint, unsigned
 		flags->unlisted = added;
 }
 
+void mount_flags_imply_dirsync(struct mount_flags *flags, bool (*implies)(const struct fs *fs),
+			       const struct fs *fs)
+{
+	flags->implies_dirsync = implies;
+	flags->fs = fs;
+}
+
 static void reread(struct mount_flags *flags, dev_t device)
 {
 	mutex_assert_held(&flags->lock);
@@ -68,5 +77,6 @@ unsigned long mount_flags_get(struct mount_flags *flags, dev_t device)
 		reread(flags, device);
 	const unsigned long value = flags->value;
 	mutex_unlock(&flags->lock);
-	return value | flags->unlisted;
+	const bool dirsync = flags->implies_dirsync && flags->implies_dirsync(flags->fs);
+	return value | flags->unlisted | (dirsync ? MS_DIRSYNC : 0);
 }

@@ -5,11 +5,13 @@
 #ifndef PROTOFS_FS_CORE_MOUNT_FLAGS_H
 #define PROTOFS_FS_CORE_MOUNT_FLAGS_H
 
+#include <stdbool.h>
 #include <sys/mount.h>
 #include <sys/types.h>
 
 #include "base/attr.h"
 
+struct fs;
 struct mount_flags;
 
 /* OPTIONS are those that FUSE mounts with, or NULL. */
@@ -21,6 +23,10 @@ void mount_flags_free(struct mount_flags *flags); /* accepts NULL */
  * into the mount table. For other users they are in effect without appearing there.
  */
 void mount_flags_add(struct mount_flags *flags, const char *mountpoint, unsigned long added);
+
+/* While IMPLIES(FS) is true, the flags include MS_DIRSYNC. Call it before requests are served. */
+void mount_flags_imply_dirsync(struct mount_flags *flags, bool (*implies)(const struct fs *fs),
+			       const struct fs *fs);
 
 /*
  * Returns the MS_* flags of the mount of DEVICE. While the table does not show it, as after a lazy

@@ -20,6 +20,9 @@ bool effective_is_option(const struct settings *settings, const struct property_
 const char *effective_value(const struct settings *settings, const struct property_set *values,
 			    enum property_id id)
 {
+	/* The members must agree on it, so an option counts only once the leader has stored it. */
+	if (id == PROPERTY_WRITERS)
+		return values->of[id].value;
 	return (effective_is_option(settings, values, id) ? &settings->options : values)
 		->of[id]
 		.value;
@@ -47,6 +50,9 @@ enum option_durability effective_durability(const struct settings *settings,
 {
 	const char *level = effective_value(settings, values, PROPERTY_DURABILITY);
 
+	/* Only a setting that another member has changed can meet `local` here. */
+	if (is_member && property_set_is_shared(values) && strcmp(level, "local") == 0)
+		return DURABILITY_QUORUM;
 	if (*level && check_durability(settings, level, is_member, NULL) == 0)
 		return option_durability_find(level);
 	return is_member ? DURABILITY_QUORUM : DURABILITY_LOCAL;
@@ -72,6 +78,27 @@ struct cloud_policy effective_policy(const struct settings *settings,
 	(void)snprintf(to->class, sizeof(to->class), "%.*s", (int)sizeof(to->class) - 1,
 		       effective_value(settings, values, PROPERTY_STORAGE_CLASS));
 	return policy;
+}
+
+int effective_check_writers(const struct settings *settings, const struct property_set *values,
+			    bool fence_programs, struct reterr *err)
+{
+	const bool is_shared = values->of[PROPERTY_WRITERS].stamp
+				       ? property_set_is_shared(values)
+				       : property_set_is_shared(&settings->options);
+
+	if (!is_shared)
+		return 0;
+	if (strcmp(effective_value(settings, values, PROPERTY_DURABILITY), "local") == 0)
+		return reterr_set(
+			err, -EINVAL,
+			"writers=any and durability=local are mutually exclusive, since "
+			"each change must reach the other members: use durability=quorum");
+	if (fence_programs)
+		return reterr_set(err, -EINVAL,
+				  "writers=any and fence_programs are mutually exclusive: mount "
+				  "without that option, or keep writers=leader");
+	return 0;
 }
 
 int effective_check(const struct settings *settings, const struct property_set *values,

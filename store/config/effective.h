@@ -39,4 +39,9 @@ MUST_CHECK int effective_describe(const struct settings *settings,
 				  const struct property_set *values, bool is_member,
 				  const struct resolved_defaults *defaults, struct buf *out);
 
+/* -EINVAL VALUES, or the option that will set them, have writers=any, and a member cannot use it. */
+MUST_CHECK int effective_check_writers(const struct settings *settings,
+				       const struct property_set *values, bool fence_programs,
+				       struct reterr *err);
+
 #endif

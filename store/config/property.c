@@ -93,6 +93,11 @@ bool property_set_claims(const struct property_set *set)
 	return strcmp(set->of[PROPERTY_CLAIM].value, "always") == 0;
 }
 
+bool property_set_is_shared(const struct property_set *set)
+{
+	return strcmp(set->of[PROPERTY_WRITERS].value, "any") == 0;
+}
+
 enum layout property_set_layout(const struct property_set *set, enum layout initial)
 {
 	enum layout layout;

@@ -50,6 +50,8 @@ void property_set_fill(struct property_set *set, const struct property_set *from
 bool property_set_is_portable(const struct property_set *set);
 /* Whether SET has claim=always. */
 bool property_set_claims(const struct property_set *set);
+/* Whether it has writers=any. */
+bool property_set_is_shared(const struct property_set *set);
 /* INITIAL applies unless SET has a layout. */
 enum layout property_set_layout(const struct property_set *set, enum layout initial);
 bool property_set_equal(const struct property_set *a, const struct property_set *b);

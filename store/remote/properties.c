@@ -12,6 +12,7 @@
 #include "base/lock.h"
 #include "cloud/cloud.h"
 #include "cluster/cluster.h"
+#include "cluster/sharing.h"
 #include "engine/changes.h"
 #include "engine/engine.h"
 #include "engine/portable.h"
@@ -37,6 +38,7 @@ struct properties {
 	_Atomic(enum option_durability) durability;
 	_Atomic uint64_t features; /* those that mark the tree */
 	atomic_bool portable;
+	atomic_bool shared; /* writers=any is in force */
 	_Atomic(enum layout) layout;
 	enum layout initial_layout; /* that of the UUID */
 	struct engine *opened;      /* for its superblock */
@@ -44,11 +46,13 @@ struct properties {
 	properties_limits_fn *change_limits; /* NULL without a bucket */
 	void *limits_arg;
 
-	struct mutex changing;       /* serializes changes, and guards the next seven */
+	struct mutex changing;       /* serializes changes, and guards the fields up to BOTH */
 	struct property_file file;   /* as last saved */
 	struct property_set in_tree; /* as last read */
 	bool has_changed; /* by `config set`, which a concurrent read of the tree may have missed */
 	struct engine *engine;
+	struct cluster *cluster;
+	bool fence_programs;
 	struct remote_keeper *majority;
 	struct uploader *uploader;
 	struct barrier_chain both;
@@ -100,6 +104,16 @@ static struct remote_keeper *barrier_for(struct properties *p, enum option_durab
 	return level == DURABILITY_LOCAL ? NULL : p->majority;
 }
 
+static void apply_writers(struct properties *p)
+{
+	const bool shared = p->cluster && property_set_is_shared(&p->values);
+
+	if (shared == atomic_load(&p->shared))
+		return;
+	cluster_use_read_leases(p->cluster, shared);
+	atomic_store(&p->shared, shared);
+}
+
 static void apply(struct properties *p)
 {
 	const enum option_durability level =
@@ -113,6 +127,7 @@ static void apply(struct properties *p)
 		engine_set_keeper(p->engine, barrier_for(p, level));
 	atomic_store(&p->durability, level);
 	atomic_store(&p->portable, policy.portable);
+	apply_writers(p);
 	atomic_store(&p->layout, property_set_layout(&p->values, p->initial_layout));
 }
 
@@ -132,6 +147,16 @@ static void apply_quota(const struct properties *p, struct tree *tree)
 	if (p->values.of[PROPERTY_UNDO].stamp || p->settings->options.of[PROPERTY_UNDO].stamp)
 		tree_undo_enable(tree);
 	tree_rescue_enable(tree, has_undo(p, &p->values));
+}
+
+void properties_attach_cluster(struct properties *p, struct cluster *cluster, bool fence_programs)
+{
+	mutex_lock(&p->changing);
+	p->cluster = cluster;
+	p->fence_programs = fence_programs;
+	cluster_use_read_leases(cluster, false); /* an earlier role may have used them */
+	apply_writers(p);
+	mutex_unlock(&p->changing);
 }
 
 void properties_attach_majority(struct properties *p, struct engine *engine,
@@ -199,6 +224,7 @@ static int save_superblock(struct properties *p, const struct property_set *valu
 
 	return take_features(p,
 			     (moved ? FEATURE_LAYOUT : 0) |
+				     (property_set_is_shared(values) ? FEATURE_WRITERS : 0) |
 				     (property_set_is_portable(values) ? FEATURE_PORTABLE : 0),
 			     err);
 }
@@ -303,6 +329,31 @@ static void keep_retentions(struct property_set *values, const struct property_s
 	}
 }
 
+/* Whether VALUES may replace STORED, as far as writers=any is concerned. */
+static int check_writers(struct properties *p, const struct property_set *values,
+			 const struct property_set *stored, struct reterr *err)
+{
+	if (!property_set_is_shared(values))
+		return 0;
+	const int r = effective_check_writers(p->settings, values, p->fence_programs, err);
+	if (r < 0 || !p->majority || property_set_is_shared(stored))
+		return r;
+	return cluster_barrier_check_features(p->majority, FEATURE_WRITERS, err);
+}
+
+/* Undoes the option writers=any if it is refused. The cluster needs this leader all the same. */
+static void keep_writers(struct properties *p, struct property_set *values,
+			 const struct property_set *stored)
+{
+	struct reterr why;
+
+	if (!p->majority || property_set_is_shared(stored) ||
+	    check_writers(p, values, stored, &why) == 0)
+		return;
+	log_warning("%s", why.text);
+	values->of[PROPERTY_WRITERS] = stored->of[PROPERTY_WRITERS];
+}
+
 /* Whether VALUES have a change that STORED lack. */
 static bool has_change(const struct property_set *values, const struct property_set *stored)
 {
@@ -315,11 +366,13 @@ static bool has_change(const struct property_set *values, const struct property_
 
 /*
  * The first transaction would end a restore through wal/in/. But followers and replicas must learn
- * of `portable` at once.
+ * of `portable` and `writers` at once.
  */
-static bool may_defer(struct tree *tree, const struct property_set *values,
-		      const struct property_set *stored)
+static bool may_defer(const struct properties *p, struct tree *tree,
+		      const struct property_set *values, const struct property_set *stored)
 {
+	if (p->cluster && property_set_is_shared(values) && !property_set_is_shared(stored))
+		return false;
 	if (property_set_is_portable(values) && !property_set_is_portable(stored))
 		return false;
 	return !tree_has_own_log(tree) || !has_change(values, stored);
@@ -391,8 +444,10 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	p->in_tree = stored;
 	if (!p->has_changed)
 		keep_retentions(&values, &stored, p->store != NULL);
-	if (writes)
+	if (writes) {
 		keep_options(p->settings, &values);
+		keep_writers(p, &values, &stored);
+	}
 	const bool is_news = !atomic_load(&p->known) || !property_set_equal(&values, &p->values);
 	if ((is_news || writes) && save_superblock(p, &values, &why) < 0)
 		log_warning("%s", why.text);
@@ -404,7 +459,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	if ((is_news || writes) && save_file(p, &why) < 0)
 		log_info("%s", why.text);
 	if (writes && !property_set_equal(&values, &stored))
-		r = write_tree(tree, &values, may_defer(tree, &values, &stored));
+		r = write_tree(tree, &values, may_defer(p, tree, &values, &stored));
 	if (writes && !tree_is_damaged(tree) && apply_feed(p, tree, &values, &why) < 0 &&
 	    why.code != -EROFS)
 		log_warning("%s", why.text);
@@ -591,6 +646,9 @@ static int change_locked(struct properties *p, struct tree *tree,
 					now_ms > given_ms ? now_ms : given_ms);
 	}
 	int r = effective_check(p->settings, &values, changes, p->is_member, err);
+	if (r == 0 &&
+	    (changes->of[PROPERTY_WRITERS].stamp || changes->of[PROPERTY_DURABILITY].stamp))
+		r = check_writers(p, &values, &p->values, err);
 	if (r == 0)
 		r = save_superblock(p, &values, err);
 	if (r == 0 &&
@@ -691,6 +749,13 @@ static bool is_portable(void *arg)
 	return properties_portable(arg);
 }
 
+static bool is_shared(void *arg)
+{
+	struct properties *p = arg;
+
+	return atomic_load(&p->shared);
+}
+
 static enum layout current_layout(void *arg)
 {
 	struct properties *p = arg;
@@ -723,6 +788,7 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 				       .require = require,
 				       .schedule = schedule,
 				       .is_portable = is_portable,
+				       .is_shared = is_shared,
 				       .layout = current_layout,
 				       .arg = p};
 	p->settings = settings;

@@ -17,6 +17,7 @@
 
 #include "store/config/settings.h"
 
+struct cluster;
 struct engine;
 struct engine_options;
 struct fs_properties;
@@ -45,6 +46,12 @@ MUST_CHECK int properties_publish(struct properties *properties, struct engine *
 /* -EIO the values are not known, so nothing is uploaded. */
 MUST_CHECK int properties_check_known(struct properties *properties, struct reterr *err);
 
+/*
+ * From now on, CLUSTER uses read leases if the property `writers` demands them. FENCE_PROGRAMS is that
+ * option of the mount.
+ */
+void properties_attach_cluster(struct properties *properties, struct cluster *cluster,
+			       bool fence_programs);
 /* From now on, fsync on ENGINE waits for what the durability demands. MAJORITY is borrowed. */
 void properties_attach_majority(struct properties *properties, struct engine *engine,
 				struct remote_keeper *majority);

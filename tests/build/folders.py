@@ -27,7 +27,7 @@ LAYERS = """
     cloud/s3/(settings|client|block_store|read|list|delete|inspect).[ch]
     cloud/encoding cloud/keys cloud/manifest cloud/attach cloud/destroy cloud/probe cloud/read
     cloud/usage cloud/(upload(/plan|/exec)?|verify) cloud
-    cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers).h
+    cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers|sharing).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
     tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree(/snapshot)? tree/check
     codec status process process/run

@@ -77,6 +77,11 @@ int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
 	return open_table_use(fs, handle, err);
 }
 
+bool open_table_is_writer(const struct fs *fs, uint64_t handle)
+{
+	return fs->opens && open_changes(file_of(handle)->flags);
+}
+
 bool open_table_reads_zeros(const struct fs *fs, uint64_t handle)
 {
 	return fs->opens && file_of(handle)->is_wal_index;

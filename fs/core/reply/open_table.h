@@ -37,6 +37,9 @@ MUST_CHECK int open_table_change(const struct fs *fs, uint64_t *handle, struct r
  */
 bool open_table_remove(struct fs *fs, uint64_t *handle);
 
+/* Whether the kernel's HANDLE was opened for a change. False without a table. */
+bool open_table_is_writer(const struct fs *fs, uint64_t handle);
+
 /*
  * Whether HANDLE is a revoked WAL index of SQLite. That file is mapped, so a failed read would
  * raise SIGBUS. Zeros make SQLite consult its other files, which return an error.

@@ -86,6 +86,14 @@ static bool request_take_reply(struct fs_request *request)
 	return !request->reply_lost;
 }
 
+bool reply_pass_on(struct fs_request *request)
+{
+	const bool is_pending = request_take_reply(request);
+
+	request_done(request);
+	return is_pending;
+}
+
 /*
  * Returns whether the reply, sent with result R, was delivered. ENOENT means that the kernel
  * abandoned the request.
@@ -159,7 +167,8 @@ static uint64_t generation_of(const struct fs *fs, const struct entry *entry)
  */
 static double timeout_of(const struct fs *fs, double timeout)
 {
-	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_CACHE_MS / 1000.0;
+	const double most = fs_only_reads(fs) || fs_is_shared(fs) ? FS_BRIEFLY
+								  : FS_MEMBER_CACHE_MS / 1000.0;
 
 	return fs->options.role != FS_ROLE_STANDALONE && timeout > most ? most : timeout;
 }
@@ -176,18 +185,27 @@ static struct stat attr_shown(const struct fs *fs, const struct entry *entry)
 	return attr;
 }
 
+/* Whether each path walk must ask for the name of ENTRY again. */
+static bool must_revalidate(const struct fs *fs, const struct entry *entry)
+{
+	if (!fs->options.cluster)
+		return false;
+	/* An auxiliary file can be renamed to a name that other members replace. */
+	if (node_is_auxiliary(entry->id) && !S_ISLNK(entry->attr.st_mode))
+		return true;
+	/* Only the names of the views cannot change. An id of 0 is a name that does not exist. */
+	return (entry->id == 0 || entry->id >= NODE_FIXED_MAX) && fs_is_shared(fs);
+}
+
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
 {
-	/* An auxiliary file can be renamed to a name that other members replace. */
-	const bool revalidate = fs->options.cluster && node_is_auxiliary(entry->id) &&
-				!S_ISLNK(entry->attr.st_mode);
-
 	return (struct fuse_entry_param){
 		.ino = entry->id,
 		.generation = generation_of(fs, entry),
 		.attr = attr_shown(fs, entry),
 		.attr_timeout = timeout_of(fs, entry->attr_timeout),
-		.entry_timeout = revalidate ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
+		.entry_timeout = must_revalidate(fs, entry) ? FS_NEVER
+							    : timeout_of(fs, entry->entry_timeout),
 	};
 }
 
@@ -245,7 +263,8 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 		.direct_io = opened->direct_io,
 		.keep_cache = opened->keep_cache && keeps,
 		.cache_readdir = opened->cache_readdir && keeps,
-		.flushless = opened->flushless,
+		.flushless = opened->flushless &&
+			     !(open_changes(flags) && fs_is_shared(request->fs)),
 	};
 	int r = open_table_add(request->fs, id, flags, &ret->handle);
 	if (r < 0) {

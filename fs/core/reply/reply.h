@@ -33,4 +33,7 @@ void reply_statfs(struct fs_request *request, const struct statvfs *statfs);
 /* Replies with VALUE, or with its size alone if SIZE is 0. Replies ERANGE if SIZE is too small. */
 void reply_xattr(struct fs_request *request, const struct buf *value, size_t size);
 
+/* Ends REQUEST without a reply, so that dispatch_begin() can take it again. False: it was interrupted. */
+MUST_CHECK bool reply_pass_on(struct fs_request *request);
+
 #endif

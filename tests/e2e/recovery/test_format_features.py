@@ -132,6 +132,7 @@ MAKERS = {
     "dropped undo": [drop_undo_snapshot],
     "claim always": [lambda mnt: protofs("config", "set", mnt, "claim=always")],
     "complete upload": [lambda mnt: write(mnt.store / "cloud.complete", b"")],
+    "shared": [lambda mnt: protofs("config", "set", mnt, "writers=any")],
 }
 
 

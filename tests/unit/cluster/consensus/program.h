@@ -4,6 +4,7 @@
 
 #include <check.h>
 
+#include "cluster/consensus/read_lease.h"
 #include "tests/unit/cluster/consensus/sim.h"
 
 enum { ROUNDS_TO_SETTLE = 6000, PROMISES_MAX = 256, WRITE_MAX = 40, LARGE_MAX = 12 << 20 };
@@ -19,12 +20,18 @@ struct promise {
 	bool kept;
 	unsigned member; /* where it waits, and in which term */
 	uint64_t term;
+	/* With read leases. */
+	unsigned replacements; /* that were made before it */
+	struct remote_length awaited;
+	struct read_lease_wait wait;
+	enum { READERS_AWAITED, READERS_HAVE_IT, READERS_GIVEN_UP } readers;
 };
 
 /* The data that replaces a deleted segment. */
 struct replacement {
 	uint64_t old;              /* a generation */
 	struct source_segment new; /* empty if the client has discarded the data */
+	uint64_t term;
 };
 
 /* A membership change that an operator waits for. */
@@ -50,6 +57,7 @@ struct program {
 	struct source_root shown; /* the newest root that any reader has seen */
 	uint64_t shown_term;      /* the highest term at that time */
 	uint64_t segments_made, kept, writers, changes;
+	uint64_t answered, reads; /* changes that readers have; reads on followers */
 };
 
 /* ---- What must be there ---------------------------------------------------------------------- */
@@ -176,6 +184,7 @@ static void promise(struct program *p, const struct sim_member *m, const struct 
 	if (p->promise_count == PROMISES_MAX)
 		return;
 	p->promises[p->promise_count] = *promise;
+	p->promises[p->promise_count].replacements = p->replacement_count;
 	p->promises[p->promise_count].member = (unsigned)(m - p->sim.members);
 	p->promises[p->promise_count++].term = m->core.state.term;
 }
@@ -248,7 +257,7 @@ static void replace(struct program *p, struct sim_member *m)
 	put(p, m, &new, 1 + sim_random(&p->sim, WRITE_MAX));
 	invariant(m->store.sink.ops->commit(&m->store.sink, NULL) == 0);
 	p->replacements[p->replacement_count++] =
-		(struct replacement){.old = old.created_ns, .new = new};
+		(struct replacement){.old = old.created_ns, .new = new, .term = m->core.state.term};
 	sim_trace(&p->sim, "%u: segment %u replaces %u", m->node, sim_name(&new.uuid),
 		  sim_name(&old.uuid));
 	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL) == 0);
@@ -420,12 +429,73 @@ static void see_promises(struct program *p)
 	}
 }
 
+/* ---- Read leases ----------------------------------------------------------------------------- */
+
+/* The second wait of the durability barrier. */
+static void await_readers(struct program *p, struct promise *promise)
+{
+	struct sim_member *m = &p->sim.members[promise->member];
+
+	if (!promise->kept || promise->root.seq != 0 || promise->readers != READERS_AWAITED ||
+	    !sim_runs(m))
+		return;
+	if (m->core.phase != CORE_LEADER || m->core.state.term != promise->term ||
+	    m->open != SIM_WRITES) {
+		promise->readers = READERS_GIVEN_UP;
+		return;
+	}
+	if (promise->awaited.length == 0 && !promise->removal) {
+		promise->awaited = (struct remote_length){promise->segment, promise->length};
+		promise->wait.count = 1;
+	}
+	if (promise->wait.point < promise->removal)
+		promise->wait.point = promise->removal;
+	promise->wait.lengths = &promise->awaited; /* promises move */
+	if (read_lease_await(&m->core, &promise->wait) == 0) {
+		promise->readers = READERS_HAVE_IT;
+		p->answered++;
+	}
+}
+
+/* A change may refer to what has replaced a segment, unless a failover has undone that. */
+static bool can_replay(struct program *p, struct sim_member *m, const struct promise *promise)
+{
+	if (promise->replacements > 0 && m->core.state.term == promise->term) {
+		const struct replacement *last = &p->replacements[promise->replacements - 1];
+		if (last->term == promise->term &&
+		    !is_there(p, m, &last->new.uuid, last->new.created_ns, last->new.length))
+			return false;
+	}
+	return is_there(p, m, &promise->segment, promise->generation, promise->length);
+}
+
+/* A paused member is checked too, since it may resume at any time. */
+static void check_fresh(struct program *p, struct sim_member *m)
+{
+	if (!m->up || m->open == SIM_CLOSED || read_lease_end(&m->core) <= p->sim.now_ms)
+		return;
+	p->reads += m->open == SIM_READS;
+	for (unsigned i = 0; i < p->promise_count; i++)
+		if (p->promises[i].readers == READERS_HAVE_IT && !can_replay(p, m, &p->promises[i]))
+			sim_fail(&p->sim, "a read misses an acknowledged change");
+}
+
+static void see_readers(struct program *p)
+{
+	for (unsigned i = 0; i < p->promise_count; i++)
+		await_readers(p, &p->promises[i]);
+	for (unsigned i = 0; i < p->sim.count; i++)
+		check_fresh(p, &p->sim.members[i]);
+}
+
 /* ---- A seed ---------------------------------------------------------------------------------- */
 
 static void round_of(struct program *p)
 {
 	sim_round(&p->sim);
 	see_promises(p);
+	if (p->sim.shared)
+		see_readers(p);
 	see_change(p);
 	if (sim_random(&p->sim, 4) == 0 && !p->rolled_back)
 		check_whole(p, &p->sim.members[sim_random(&p->sim, p->sim.count)]);

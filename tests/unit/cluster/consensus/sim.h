@@ -75,8 +75,10 @@ struct sim {
 	unsigned count;
 	bool calm; /* nothing fails any more */
 	bool traces;
-	bool evicts;      /* every member does */
-	uint64_t version; /* of the protocol */
+	bool evicts;                    /* every member does */
+	bool shared;                    /* every member uses read leases */
+	uint64_t version;               /* of the protocol */
+	const struct sim_member *stuck; /* its flushes as a follower do not return */
 	uint64_t sent[MESSAGE_TYPES];
 	uint64_t bytes_per_ms; /* of every link; 0: no limit */
 	struct sim_member members[SIM_MEMBERS_MAX];
@@ -434,7 +436,7 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 		if (r < 0)
 			return;
 	}
-	if (c->barrier != 0 && !sim_happens(sim, 3)) {
+	if (c->barrier != 0 && m != sim->stuck && !sim_happens(sim, 3)) {
 		barrier = c->barrier;
 		c->barrier = 0;
 		if (sim_sink(m) && handler_flush(&handler, sim_sink(m), barrier, NULL) < 0)
@@ -528,6 +530,7 @@ static void sim_member_round(struct sim_member *m)
 	/* Transfer at any time to any peer: safety must not depend on the choice of the target. */
 	if (m->core.phase == CORE_LEADER && sim_happens(sim, 200))
 		core_transfer(&m->core, sim->members[sim_random(sim, sim->count)].node);
+	m->core.reads.enabled = sim->shared;
 	core_tick(&m->core, sim->now_ms, &due);
 	sim_watch_disk(m);
 	if (core_has_caught_up(&m->core) &&

@@ -162,6 +162,7 @@ static void run_episode(void)
 	}
 }
 
+/* The second time with read leases, under which no read may be stale either. */
 START_TEST(nothing_acknowledged_is_lost)
 {
 	static const unsigned shapes[][2] = {{2, 2}, {3, 2}, {2, 2}, {3, 3}, {2, 1}, {5, 5}};
@@ -171,6 +172,7 @@ START_TEST(nothing_acknowledged_is_lost)
 	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++) {
 		const unsigned *shape = shapes[seed % ARRAY_SIZE(shapes)];
 		world_init(&world, seed, shape[0], shape[1]);
+		sim->shared = _i == 1;
 		for (unsigned i = 0; i < EPISODES; i++)
 			run_episode();
 		finish();
@@ -511,7 +513,7 @@ END_TEST
 int main(void)
 {
 	TCase *random = tcase_create("random"), *directed = tcase_create("directed");
-	tcase_add_test(random, nothing_acknowledged_is_lost);
+	tcase_add_loop_test(random, nothing_acknowledged_is_lost, 0, 2);
 	tcase_add_loop_test(directed, commits_go_on_after_any_one_failure, 0, FAILURES);
 	tcase_add_loop_test(directed, commands_go_on_without_the_partner_or_without_etcd, 0, 2);
 	tcase_add_test(directed, a_full_partner_is_dropped);

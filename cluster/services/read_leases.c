@@ -1,0 +1,67 @@
+/* Makes a reader wait for the member's read lease (consensus/read_lease.h); see sharing.h. */
+#include "cluster/sharing.h"
+
+#include <errno.h>
+
+#include "cluster/consensus/read_lease.h"
+#include "cluster/runtime/running.h"
+#include "cluster/runtime/wake.h"
+
+enum { POLL_MS = 100 }; /* for an interrupted caller, and for the end of the role */
+
+void cluster_use_read_leases(struct cluster *cluster, bool enabled)
+{
+	mutex_lock(&cluster->lock);
+	cluster->core.reads.enabled = enabled;
+	(void)pthread_cond_broadcast(&cluster->progress);
+	mutex_unlock(&cluster->lock);
+}
+
+/* Under LOCK. */
+static bool may_read(struct cluster *cluster)
+{
+	struct core *core = &cluster->core;
+
+	core_set_time(core, clock_now_ms());
+	if (!core->reads.enabled)
+		return true;
+	const uint64_t until_ms = read_lease_end(core);
+	atomic_store(&cluster->read_until_ms, until_ms);
+	return core->now_ms < until_ms;
+}
+
+bool cluster_has_read_lease(struct cluster *cluster)
+{
+	if (clock_now_ms() < atomic_load(&cluster->read_until_ms))
+		return true;
+	mutex_lock(&cluster->lock);
+	const bool has = may_read(cluster);
+	mutex_unlock(&cluster->lock);
+	return has;
+}
+
+int cluster_await_read_lease(struct cluster *cluster, const struct remote_caller *caller,
+			     uint64_t wait_ms)
+{
+	const uint64_t until_ms = clock_now_ms() + wait_ms;
+	int r = 0;
+
+	mutex_lock(&cluster->lock);
+	while (r == 0 && !may_read(cluster)) {
+		if (cluster->barrier_stopped || !cluster->attached)
+			r = -ECANCELED;
+		else if (caller->gone(caller->arg))
+			r = -EINTR;
+		else if (clock_now_ms() >= until_ms)
+			r = -ETIMEDOUT;
+		else
+			wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
+	}
+	mutex_unlock(&cluster->lock);
+	return r;
+}
+
+uint64_t cluster_arrivals(struct cluster *cluster)
+{
+	return atomic_load(&cluster->arrivals);
+}

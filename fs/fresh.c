@@ -1,0 +1,179 @@
+/* Brings the tree up to date before a request reads it; see fresh.h. */
+#include "fs/fresh.h"
+
+#include <errno.h>
+
+#include "fs/core/reply/reply.h"
+#include "fs/dispatch.h"
+#include "fs/posix/view_top.h"
+#include "fs/posix/view_tree.h"
+#include "tree/tree.h"
+
+enum { REPORT_AFTER_MS = 5000 }; /* longer than a failover */
+
+static int await_lease(struct fs_request *request)
+{
+	const struct fs_cluster *cluster = request->fs->options.cluster;
+	const struct remote_caller caller = request_caller(request);
+	struct reterr event;
+	int r;
+
+	request_block(request);
+	while ((r = cluster->await_lease(cluster->arg, &caller, REPORT_AFTER_MS)) == -ETIMEDOUT) {
+		(void)reterr_set(
+			&event, -EAGAIN,
+			"reads wait, since writers=any allows no stale ones, and this "
+			"member has no leader or is behind it: see `protofs cluster status`");
+		fs_report(request->fs, &event);
+	}
+	return r;
+}
+
+/* Concurrent requests may store an older count, which only repeats a replay that finds nothing. */
+static int replay(struct fs_request *request)
+{
+	struct fs *fs = request->fs;
+	const uint64_t arrivals = fs->options.cluster->arrivals(fs->options.cluster->arg);
+
+	/* Without metadata, the view itself fails the request. */
+	if (!fs_follows(fs) || arrivals == atomic_load(&fs->replayed) ||
+	    view_tree_check_readable(fs, NULL) < 0)
+		return 0;
+	request_block(request);
+	const int r = tree_follow(fs_state(fs, FS_MODULE_TREE), &request->err);
+	if (r < 0 && r != -EAGAIN)
+		return r;
+	atomic_store(&fs->replayed, arrivals);
+	return 0;
+}
+
+static bool has_lease(const struct fs *fs)
+{
+	return fs->options.cluster->has_lease(fs->options.cluster->arg);
+}
+
+/* ---- Which requests wait --------------------------------------------------------------------- */
+
+/* The path to .ctl and to the snapshots must answer without a lease. */
+enum need { NEED_NOTHING, NEED_REPLAY, NEED_LEASE };
+
+/* Each path walk checks the permissions of the top directory. */
+static enum need need_of_node(uint64_t id)
+{
+	if (id == NODE_TOP)
+		return NEED_REPLAY;
+	return node_kind(id) == NODE_TREE ? NEED_LEASE : NEED_NOTHING;
+}
+
+static enum need need_of_names(uint64_t id)
+{
+	if (id == NODE_TOP || id == NODE_ATOMS_IN || id == NODE_BY_NAME)
+		return NEED_LEASE;
+	return id == NODE_SNAPS ? NEED_REPLAY : need_of_node(id);
+}
+
+static int refresh(struct fs_request *request, enum need need)
+{
+	const bool is_leased = has_lease(request->fs);
+
+	if (need == NEED_REPLAY) {
+		/* The follower thread reports a replay that fails. */
+		if (is_leased && replay(request) < 0)
+			request->err.code = 0;
+		return 0;
+	}
+	const int r = is_leased ? 0 : await_lease(request);
+	return r < 0 ? r : replay(request);
+}
+
+/* NAME is that of a lookup, or NULL. Returns false if the request has been answered. */
+static bool admit(fuse_req_t req, fuse_ino_t id, const char *name, enum need need)
+{
+	struct fs_request request;
+	const struct view *view;
+
+	if (need == NEED_NOTHING || !fs_is_shared(fuse_req_userdata(req)))
+		return true;
+	if (!dispatch_begin(&request, req, id, &view))
+		return false;
+	const bool is_view = id == NODE_TOP && name && top_find(&request, name) != 0;
+	const int r = is_view ? 0 : refresh(&request, need);
+	if (r == 0)
+		return reply_pass_on(&request);
+	reply_error(&request, r);
+	return false;
+}
+
+/* ---- The operations -------------------------------------------------------------------------- */
+
+static void fresh_lookup(fuse_req_t req, fuse_ino_t id, const char *name)
+{
+	if (admit(req, id, name, need_of_names(id)))
+		dispatch_ops.lookup(req, id, name);
+}
+
+static void fresh_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
+			  struct fuse_file_info *info)
+{
+	if (admit(req, id, NULL, need_of_names(id)))
+		dispatch_ops.readdir(req, id, size, offset, info);
+}
+
+static void fresh_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
+			      struct fuse_file_info *info)
+{
+	if (admit(req, id, NULL, need_of_names(id)))
+		dispatch_ops.readdirplus(req, id, size, offset, info);
+}
+
+static void fresh_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
+{
+	if (admit(req, id, NULL, need_of_node(id)))
+		dispatch_ops.getattr(req, id, info);
+}
+
+static void fresh_readlink(fuse_req_t req, fuse_ino_t id)
+{
+	if (admit(req, id, NULL, need_of_node(id)))
+		dispatch_ops.readlink(req, id);
+}
+
+static void fresh_getxattr(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
+{
+	if (admit(req, id, NULL, need_of_node(id)))
+		dispatch_ops.getxattr(req, id, name, size);
+}
+
+static void fresh_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
+{
+	if (admit(req, id, NULL, need_of_node(id)))
+		dispatch_ops.listxattr(req, id, size);
+}
+
+static void fresh_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
+		       struct fuse_file_info *info)
+{
+	if (admit(req, id, NULL, need_of_node(id)))
+		dispatch_ops.read(req, id, size, offset, info);
+}
+
+static void fresh_lseek(fuse_req_t req, fuse_ino_t id, off_t offset, int whence,
+			struct fuse_file_info *info)
+{
+	if (admit(req, id, NULL, need_of_node(id)))
+		dispatch_ops.lseek(req, id, offset, whence, info);
+}
+
+void fresh_operations(struct fuse_lowlevel_ops *ret)
+{
+	*ret = dispatch_ops;
+	ret->lookup = fresh_lookup;
+	ret->readdir = fresh_readdir;
+	ret->readdirplus = fresh_readdirplus;
+	ret->getattr = fresh_getattr;
+	ret->readlink = fresh_readlink;
+	ret->getxattr = fresh_getxattr;
+	ret->listxattr = fresh_listxattr;
+	ret->read = fresh_read;
+	ret->lseek = fresh_lseek;
+}

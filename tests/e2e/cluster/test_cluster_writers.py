@@ -1,0 +1,245 @@
+"""The setting writers=any: no member shows a file as it was before a change that has returned."""
+import contextlib
+import os
+import signal
+import stat
+import subprocess
+import threading
+import time
+
+import pytest
+
+from cluster_lib import FAST_ELECTIONS, Cluster
+from lib import (MIB, PATIENCE, PROTOFS, at_best, check, check_eq, check_in, let_time_pass, pause, protofs, random_bytes, read,
+                 read_text, refused, wait_blocked, wait_error, wait_for, write)
+
+COORDINATORS = pytest.mark.parametrize("etcd", [False, True], ids=["embedded", "etcd"])
+PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
+
+
+def writers_of(member):
+    return protofs("config", "get", member, "writers").out.split()[-2]
+
+
+def wait_shared(cluster):
+    wait_for(lambda: all(writers_of(member) == "any" for member in cluster.alive()), "every member has the setting")
+
+
+@contextlib.contextmanager
+def shared(*options, count=3, **how):
+    with Cluster(count, *options, **how) as cluster:
+        protofs("config", "set", cluster.leader(), "writers=any")
+        wait_shared(cluster)
+        yield cluster
+
+
+@contextlib.contextmanager
+def frozen(member):
+    pause(member.mount.pid)
+    try:
+        yield
+    finally:
+        os.kill(member.mount.pid, signal.SIGCONT)
+
+
+def check_each_change(leader, readers, n):
+    """Each check follows its change at once, and the kernel has just seen the state before it."""
+    def everywhere(look, want, what):
+        for reader in readers:
+            check_eq(look(reader), want, f"{what} on {reader.name}, in round {n}")
+
+    name, data = f"d/{n}", b"%d " % n * (1 + n * 53 % 3000)
+    everywhere(lambda at: os.path.exists(at / name), False, "a name before its creation")
+    write(leader / name, data)
+    everywhere(lambda at: read(at / name), data, "a new file")
+    write(leader / name, data[::-1], os.O_WRONLY)
+    everywhere(lambda at: read(at / name), data[::-1], "an overwritten file")
+    write(leader / name, b"more", os.O_WRONLY | os.O_APPEND)
+    everywhere(lambda at: os.stat(at / name).st_size, len(data) + 4, "the size")
+    os.chmod(leader / name, 0o600)
+    everywhere(lambda at: stat.S_IMODE(os.stat(at / name).st_mode), 0o600, "the mode")
+    os.setxattr(leader / name, "user.round", b"%d" % n)
+    everywhere(lambda at: os.getxattr(at / name, "user.round"), b"%d" % n, "an attribute")
+    os.truncate(leader / name, 1)
+    os.rename(leader / name, leader / "current")
+    everywhere(lambda at: read(at / "current"), data[-1:], "a replaced file")
+    everywhere(lambda at: os.path.exists(at / name), False, "a name that was renamed")
+    os.symlink(name, leader / "d/link")
+    everywhere(lambda at: os.listdir(at / "d"), ["link"], "the listing")
+    everywhere(lambda at: os.readlink(at / "d/link"), name, "a symlink")
+    os.unlink(leader / "d/link")
+    everywhere(lambda at: os.path.lexists(at / "d/link"), False, "a removed name")
+
+
+@COORDINATORS
+def test_followers_are_never_stale(etcd):
+    with shared(etcd=etcd, patient=True) as cluster:
+        leader, followers = cluster.leader(), cluster.followers()
+        os.mkdir(leader / "d")
+        for n in range(30):
+            check_each_change(leader, followers, n)
+        with open(leader / "log", "wb", buffering=0) as log, open(followers[0] / "log", "rb", buffering=0) as tail:
+            for n in range(5):
+                log.write(b"line\n")
+                os.fsync(log.fileno())
+                let_time_pass(0.04, "the kernel's timeout for the attributes of an open file")
+                check_eq(tail.read(), b"line\n", "what an open file shows after an fsync")
+
+
+def test_nor_during_garbage_collection():
+    with shared(patient=True) as cluster:
+        leader, followers = cluster.leader(), cluster.followers()
+        os.mkdir(leader / "d")
+
+        def collect():
+            for _ in range(6):
+                write(leader / "garbage", random_bytes(2 * MIB))
+                results.append(protofs("gc", leader, "--all", ok=None).code)
+        results, n = [], 0
+        collector = threading.Thread(target=collect, daemon=True)
+        collector.start()
+        while collector.is_alive():
+            check_each_change(leader, followers, n := n + 1)
+        check_eq(results, [0] * 6, "the exit codes of gc")
+
+
+def test_nor_are_records():
+    with shared(patient=True) as cluster:
+        leader, followers = cluster.leader(), cluster.followers()
+        protofs("config", "set", leader, "portable=yes")
+        for follower in followers:
+            wait_for(lambda: os.path.isdir(follower / ".protofs/atoms/by-name"), "the directory of records")
+        for n in range(20):
+            write(leader / ".protofs/atoms/by-name/counter", b"%d" % n)
+            for follower in followers:
+                check_eq(read(follower / ".protofs/atoms/by-name/counter"), b"%d" % n, "the record")
+
+
+def test_a_frozen_follower_pauses_the_changes_once():
+    with shared(patient=True) as cluster:
+        leader, (sleeper, other) = cluster.leader(), cluster.followers()
+
+        def pause_of_a_change():
+            write(leader / "file", b"old")
+            check_eq(read(sleeper / "file"), b"old", "the file")
+            with frozen(sleeper):
+                began = time.monotonic()
+                for n in range(10):
+                    write(leader / "file", b"%d" % n)
+                    check_eq(read(other / "file"), b"%d" % n, "the file on the other follower")
+                took = time.monotonic() - began
+            check_eq(read(sleeper / "file"), b"9", "the file on the follower that has resumed")
+            return took
+        at_best(2.5, "ten changes beside a frozen follower", pause_of_a_change)
+
+
+@COORDINATORS
+def test_a_member_without_a_lease_waits(etcd):
+    with shared(etcd=etcd, network=True, patient=True) as cluster:
+        leader, (alone, _) = cluster.leader(), cluster.followers()
+        write(leader / "file", b"old")
+        protofs("snapshot", "create", leader, "before")
+        write(leader / "other", b"")
+        check_eq(read(alone / "file"), b"old", "the file")
+        cluster.network.isolated.add(alone)
+        write(leader / "file", b"new")
+        reader, killed = (subprocess.Popen(["cat", alone / "file"], stdout=subprocess.PIPE) for _ in range(2))
+        with reader, killed:
+            try:
+                wait_for(lambda: reader.poll() is not None or "reads wait" in read_text(alone / ".ctl/errors"), "the report")
+                check_eq(reader.poll(), None, "the exit code of a reader without a lease")
+                check_eq(alone.role(), "follower", "what .ctl shows")
+                check_eq(read(alone / ".protofs/snap/before/file"), b"old", "the file in a snapshot")
+                killed.kill()
+                killed.wait(PATIENCE)
+            finally:
+                cluster.network.isolated.clear()
+            check_eq(reader.communicate(timeout=PATIENCE)[0], b"new", "what the reader gets in the end")
+
+
+@COORDINATORS
+def test_reads_outlast_a_dead_leader(etcd):
+    with shared(FAST_ELECTIONS, etcd=etcd) as cluster:
+        cluster.wait_failover_ready()
+        old = cluster.leader()
+        os.mkdir(old / "d")
+        write(old / "file", b"acknowledged")
+        old.kill9()
+        while not any(member.role() == "writer" for member in cluster.alive()):
+            for member in cluster.alive():
+                check_eq(read(member / "file"), b"acknowledged", "the file during the failover")
+        check_each_change(cluster.leader(), cluster.followers(), 1)
+        old.start()
+        check_eq(read(old / "current"), b" ", "a new file, as soon as the old leader is mounted again")
+
+
+def test_a_leader_that_was_frozen_shows_the_changes_of_its_successor():
+    with shared(FAST_ELECTIONS) as cluster:
+        old, others = cluster.leader(), cluster.followers()
+        write(old / "file", b"old")
+        check_eq(read(old / "file"), b"old", "the file")
+        with frozen(old):
+            new = wait_for(lambda: next((member for member in others if member.role() == "writer"), None), "a successor")
+            write(new / "file", b"new")
+        check_eq(read(old / "file"), b"new", "the file on the former leader")
+
+
+def test_a_member_that_waits_can_stop_and_the_setting_can_be_undone():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        write(leader / "file", b"data")
+        with frozen(leader):
+            let_time_pass(1.5, "the longest lease")
+            with subprocess.Popen(["cat", follower / "file"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as reader:
+                wait_blocked(follower.mount, reader.pid)
+                follower.mount.terminate()
+                check_eq(reader.communicate(timeout=PATIENCE)[0], b"", "what the reader gets")
+        follower.start()
+        protofs("config", "set", cluster.leader(), "writers=leader")
+        wait_for(lambda: writers_of(follower) == "leader", "the follower has the setting")
+        with frozen(leader):
+            let_time_pass(1.5, "the longest lease")
+            check_eq(read(follower / "file"), b"data", "the file without a leader")
+
+
+def test_the_option_is_stored_for_all_members():
+    with Cluster(1, "writers=any", patient=True) as cluster:
+        cluster.options = ()
+        follower = cluster.add_follower()
+        wait_shared(cluster)
+        os.mkdir(cluster.leader() / "d")
+        check_each_change(cluster.leader(), [follower], 1)
+
+
+def test_what_excludes_the_setting():
+    with Cluster(1, "fence_programs") as cluster:
+        member = cluster.leader()
+        refused("config", "set", member, "writers=any", code=2, says=["fence_programs"])
+        member.mount.umount()
+        member.mount = member.store.mount()
+        member.start()
+        refused("config", "set", cluster.leader(), "writers=any", "durability=local", code=2, says=["durability=local"])
+        refused("config", "set", member, "writers=all", code=2, says=["any"])
+        protofs("config", "set", member, "writers=any")
+        refused("config", "set", member, "durability=local", code=2, says=["writers=any"])
+        member.mount.umount()
+        for option in "fence_programs", "durability=local":
+            refused("mount", member.store, member.mount.path, "-o", option, says=[option])
+            refused("cluster", "start", f"{cluster.base}/new", member.mount.path, "--writers", "any", "-o", option,
+                    "--peers", member.address, "--secret-file", "/dev/null", code=2, says=[option])
+
+
+if PREVIOUS:
+    def test_a_cluster_of_the_previous_release_upgrades_and_switches():
+        with Cluster(3, program=PREVIOUS) as cluster:
+            os.mkdir(cluster.leader() / "d")
+            for member in cluster.members:
+                if member is not cluster.members[0]:
+                    refused("config", "set", cluster.elect(cluster.members[0]), "writers=any", says=["needs version 0.8.0"])
+                member.mount.umount()
+                member.program = PROTOFS
+                member.start()
+                cluster.wait_in_sync()
+            protofs("config", "set", cluster.leader(), "writers=any")
+            wait_shared(cluster)
+            check_each_change(cluster.leader(), cluster.followers(), 1)
