@@ -183,5 +183,6 @@ void cluster_close(struct cluster *cluster)
 	mutex_done(&cluster->machines_file_lock);
 	mutex_done(&cluster->lock);
 	core_done(&cluster->core);
+	buf_done(&cluster->holds.inodes);
 	free(cluster);
 }

@@ -19,4 +19,21 @@ MUST_CHECK int cluster_await_read_lease(struct cluster *cluster, const struct re
 /* Counts the messages that have changed a follower's store. Each counts before it is acknowledged. */
 uint64_t cluster_arrivals(struct cluster *cluster);
 
+/* ---- Removed files that are still open ------------------------------------------------------- */
+
+/* Leader: begins a round of reports, and returns its number. No other term has that number. */
+uint64_t cluster_ask_for_holds(struct cluster *cluster);
+/*
+ * Follower: reports its COUNT open INODES for ROUND, or nothing if that is 0. RET_ROUND is the
+ * leader's newest round, or 0. Fails as cluster_forward(), or -EFBIG beyond REQUEST_DATA_MAX.
+ */
+MUST_CHECK int cluster_report_holds(struct cluster *cluster, uint64_t round, const uint64_t *inodes,
+				    size_t count, const struct remote_caller *caller,
+				    uint64_t *ret_round);
+/*
+ * Leader: ends the round, and removes the reported inodes from the *COUNT INODES. -EAGAIN: a member
+ * has not reported, and has had a read lease in the last 10 s; -EROFS: this member no longer leads.
+ */
+MUST_CHECK int cluster_omit_held(struct cluster *cluster, uint64_t *inodes, size_t *count);
+
 #endif

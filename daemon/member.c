@@ -258,6 +258,23 @@ static uint64_t arrivals(void *arg)
 	return cluster_arrivals(((struct self *)arg)->cluster);
 }
 
+static uint64_t ask_for_holds(void *arg)
+{
+	return cluster_ask_for_holds(((struct self *)arg)->cluster);
+}
+
+static int report_holds(void *arg, uint64_t round, const uint64_t *inodes, size_t count,
+			const struct remote_caller *caller, uint64_t *ret_round)
+{
+	return cluster_report_holds(((struct self *)arg)->cluster, round, inodes, count, caller,
+				    ret_round);
+}
+
+static int omit_held(void *arg, uint64_t *inodes, size_t *count)
+{
+	return cluster_omit_held(((struct self *)arg)->cluster, inodes, count);
+}
+
 static void stop_waiting(void *arg)
 {
 	const struct self *self = arg;
@@ -370,6 +387,9 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .has_lease = has_lease,
 					 .await_lease = await_lease,
 					 .arrivals = arrivals,
+					 .ask_for_holds = ask_for_holds,
+					 .report_holds = report_holds,
+					 .omit_held = omit_held,
 					 .stop = stop_waiting,
 					 .arg = self};
 	struct store_tier tier;

@@ -22,6 +22,7 @@
 #include "fs/follow.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/orphans.h"
 #include "fs/posix/view_snap.h"
 #include "tree/tree.h"
 
@@ -128,6 +129,8 @@ static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
 	}
 	if (r == 0 && fs_follows(fs))
 		r = follow_start(fs);
+	if (r == 0 && fs->options.cluster)
+		r = orphans_start(fs, &fs->orphans);
 	return r;
 }
 
@@ -135,6 +138,7 @@ int fs_finish(struct fs *fs, struct reterr *err)
 {
 	int result = 0;
 
+	orphans_stop(&fs->orphans);
 	(void)periodic_join(fs->follower);
 	/* Continue after a failure: every module must flush its data and stop its threads. */
 	for (size_t i = 0; i < FS_MODULES; i++) {

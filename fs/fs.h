@@ -102,6 +102,11 @@ struct fs_cluster {
 	bool (*has_lease)(void *arg);
 	int (*await_lease)(void *arg, const struct remote_caller *caller, uint64_t wait_ms);
 	uint64_t (*arrivals)(void *arg);
+	/* As cluster_ask_for_holds, cluster_report_holds and cluster_omit_held. */
+	uint64_t (*ask_for_holds)(void *arg);
+	int (*report_holds)(void *arg, uint64_t round, const uint64_t *inodes, size_t count,
+			    const struct remote_caller *caller, uint64_t *ret_round);
+	int (*omit_held)(void *arg, uint64_t *inodes, size_t *count);
 	/* Cancels current and future waits for a quorum or for the leader. */
 	void (*stop)(void *arg);
 	void *arg;

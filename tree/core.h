@@ -29,6 +29,7 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
+	atomic_bool keeps_orphans;   /* see orphans.h */
 	atomic_uint layout;          /* 1 + enum layout, or 0 until it is set */
 	struct rwlock snapshot_gate; /* see snapshot.c */
 	struct rescues *rescues;
@@ -49,7 +50,8 @@ static inline int64_t tree_wall_ns(const struct tree *tree)
 MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
 void tree_free(struct tree *tree);        /* accepts NULL */
 void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may have used */
-/* Deletes the unlinked files that were still open when the last mount ended. */
+
+/* orphans.c. Deletes the unlinked files that were still open when the last mount ended. */
 MUST_CHECK int tree_remove_orphans(struct tree *tree);
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */

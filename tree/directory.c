@@ -151,7 +151,7 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 
 /* ---- Removing ------------------------------------------------------------------------------- */
 
-/* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it is open. */
+/* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it may be open. */
 MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
 {
 	struct inode inode;
@@ -160,7 +160,8 @@ MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint
 		return r;
 	inode.links = S_ISDIR(inode.mode) ? 0 : inode.links - 1;
 	files_touch(tree->files, number, &inode);
-	if (inode.links == 0 && !file_is_held(tree->files, number))
+	if (inode.links == 0 && !atomic_load(&tree->keeps_orphans) &&
+	    !file_is_held(tree->files, number))
 		return txn_delete(txn, key_of(ITEM_INODE, number, 0));
 	r = txn_put_inode(txn, number, &inode);
 	if (r == 0 && inode.links == 0)

@@ -7,6 +7,7 @@
 #include "base/thread/waiting.h"
 #include "engine/pace.h"
 #include "tree/core.h"
+#include "tree/orphans.h"
 
 /* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
 enum { MEMORY_MAX = 64 << 20 };
@@ -32,28 +33,6 @@ int tree_hold(struct tree *tree, uint64_t inode)
 	return r;
 }
 
-/* Deletes an unlinked inode after its last close. */
-static int remove_orphan(struct tree *tree, uint64_t number)
-{
-	struct transaction txn;
-	struct inode inode;
-
-	int r = index_inode(tree->index, number, &inode);
-	if (r < 0 || inode.links > 0)
-		return r == -ESTALE ? 0 : r;
-	r = txn_begin(tree->log, &txn);
-	if (r < 0)
-		return r;
-	r = txn_inode(&txn, number, &inode);
-	/* It may have been opened or linked in the meantime. */
-	if (r < 0 || inode.links > 0 || file_is_held(tree->files, number))
-		return txn_end(&txn, 0);
-	r = txn_delete(&txn, key_of(ITEM_INODE, number, 0));
-	if (r == 0)
-		r = txn_delete(&txn, key_of(ITEM_ORPHAN, 0, number));
-	return txn_end(&txn, r);
-}
-
 void tree_release(struct tree *tree, uint64_t inode)
 {
 	struct file *file = file_find(tree->files, inode);
@@ -61,8 +40,8 @@ void tree_release(struct tree *tree, uint64_t inode)
 	invariant(file != NULL);
 	const bool last = file_unhold(tree->files, file);
 	/* After a failure, the next mount deletes the orphan. */
-	if (last)
-		(void)!remove_orphan(tree, inode);
+	if (last && !atomic_load(&tree->keeps_orphans))
+		(void)!tree_free_orphan(tree, inode);
 	/*
 	 * The truncation is in the log, so the next commit would make an empty file durable. Like
 	 * ext4's auto_da_alloc, log the new contents at close. After a failure the file stays dirty,

@@ -32,6 +32,7 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 	mutex_init(&tree->aging.lock, "tree.aging");
 	tree->engine = e;
 	tree->options = *options;
+	atomic_init(&tree->keeps_orphans, options->keeps_orphans);
 	if (!options->clock)
 		tree->options.clock = clock_system();
 	int r = log_new(e, &tree->options, &tree->log);
@@ -50,41 +51,6 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 	tree->index = tree->log->index;
 	*ret = tree;
 	return 0;
-}
-
-struct orphans {
-	uint64_t inodes[256];
-	size_t count;
-};
-
-static bool note_orphan(void *arg, const struct item *item)
-{
-	struct orphans *orphans = arg;
-	orphans->inodes[orphans->count++] = key_rest(item->key);
-	return orphans->count < ARRAY_SIZE(orphans->inodes);
-}
-
-int tree_remove_orphans(struct tree *tree)
-{
-	struct transaction txn;
-
-	for (;;) {
-		struct orphans orphans = {.count = 0};
-		int r = index_each(tree->index, key_of(ITEM_ORPHAN, 0, 0), note_orphan, &orphans);
-		if (r < 0 || orphans.count == 0)
-			return r;
-		r = txn_begin(tree->log, &txn);
-		if (r < 0)
-			return r;
-		for (size_t i = 0; r == 0 && i < orphans.count; i++) {
-			r = txn_delete(&txn, key_of(ITEM_INODE, orphans.inodes[i], 0));
-			if (r == 0)
-				r = txn_delete(&txn, key_of(ITEM_ORPHAN, 0, orphans.inodes[i]));
-		}
-		r = txn_end(&txn, r);
-		if (r < 0)
-			return r;
-	}
 }
 
 /* Classifies a tree whose replay failed with R. */
@@ -141,7 +107,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		log_note_ended(tree->log, 1);
 	owners_report_lost(tree);
 	(void)gc_count_live(tree->gc);
-	r = tree_has_own_log(tree) ? tree_remove_orphans(tree) : 0;
+	r = tree_has_own_log(tree) && !tree->options.keeps_orphans ? tree_remove_orphans(tree) : 0;
 	if (r == -EROFS) { /* the uploader has fenced the store since the check above */
 		tree->log->read_only = true;
 		return 0;

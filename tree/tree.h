@@ -64,6 +64,7 @@ struct tree_options {
 	bool follows;
 	/* The store is a cluster member, so the tail of a segment may be lost in a failover. */
 	bool member;
+	bool keeps_orphans; /* other members may have them open: see tree_keep_orphans() */
 	/* There is no remote or peer, so tree_close() writes a checkpoint without being asked. */
 	bool only_copy;
 	bool is_snapshot; /* set by tree_snapshot_open(): the tree needs no index of its own */

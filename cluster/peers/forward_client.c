@@ -7,11 +7,13 @@
 
 #include <errno.h>
 
+#include "base/le.h"
 #include "base/model/errors.h"
 #include "base/thread/waiting.h"
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/wake.h"
 #include "cluster/services/services.h"
+#include "cluster/sharing.h"
 
 enum {
 	POLL_MS = 100,          /* for an interrupted caller, a failover or an unmount */
@@ -235,6 +237,27 @@ int cluster_forward(struct cluster *cluster, const struct request *request,
 	if (r == 0 && answer.result.text[0] != '\0')
 		return reterr_set(err, answer.result.code, "%s", answer.result.text);
 	return r < 0 ? r : answer.result.code;
+}
+
+int cluster_report_holds(struct cluster *cluster, uint64_t round, const uint64_t *inodes,
+			 size_t count, const struct remote_caller *caller, uint64_t *ret_round)
+{
+	CLEANUP(buf_done) struct buf data = {.max = REQUEST_DATA_MAX};
+	uint8_t bytes[sizeof(*inodes)];
+	uint64_t newest = 0;
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		store_le64(bytes, inodes[i]);
+		r = buf_append(&data, bytes, sizeof(bytes));
+	}
+	const struct request request = {
+		.kind = REQUEST_HOLDS, .base_seq = round, .data = buf_slice(&data)};
+	if (r == 0)
+		r = cluster_forward(cluster, &request, caller, &newest, NULL);
+	if (r == 0)
+		*ret_round = newest;
+	return r;
 }
 
 /* Under LOCK. Succeeds without a leader: readers must not block, and publishing is a CAS. */

@@ -65,18 +65,21 @@ static uint64_t send_newest_root(struct cluster *cluster, uint32_t node)
 static int serve_one(struct cluster *cluster, struct link *link, struct locker *locker,
 		     const struct request *request)
 {
+	const bool locks = request->kind == REQUEST_LOCK || request->kind == REQUEST_TRY_LOCK;
 	struct answer answer = {.newest = 0};
 
 	mutex_lock(&cluster->lock);
 	int r = check_forwarder(cluster, link->peer, &answer.result);
 	if (request->kind == REQUEST_UNLOCK)
 		root_lock_release(cluster, locker);
-	else if (r == 0 && request->kind >= REQUEST_LOCK)
+	else if (r == 0 && request->kind == REQUEST_HOLDS)
+		r = holds_take(cluster, link->peer, request, &answer.published);
+	else if (r == 0 && locks)
 		r = root_lock_take(cluster, locker,
 				   request->kind == REQUEST_LOCK ? LOCK_TURN_MS : 0);
 	else if (r == 0)
 		r = serve_with_store(cluster, request, &answer);
-	if (request->kind == REQUEST_PUBLISH || (r == 0 && request->kind >= REQUEST_LOCK))
+	if (request->kind == REQUEST_PUBLISH || (r == 0 && locks))
 		answer.newest = send_newest_root(cluster, link->peer);
 	mutex_unlock(&cluster->lock);
 	if (r == 0 || answer.result.code == 0)

@@ -119,6 +119,15 @@ struct roster {
 	struct offer offers[MEMBERS_MAX];
 };
 
+/* The reports of the leader's newest round; see sharing.h. */
+struct holds {
+	uint64_t round;    /* the term in its high half; 0: there was none */
+	uint64_t first_ms; /* when the first round of that term began */
+	uint32_t reporters[MEMBERS_MAX];
+	unsigned reporter_count;
+	struct buf inodes; /* little-endian u64 */
+};
+
 /* A thread that runs until CLOSING. */
 struct service_thread {
 	pthread_t id;
@@ -177,6 +186,7 @@ struct cluster {
 	unsigned server_count;
 	uint64_t connections;
 	struct roster roster;
+	struct holds holds;
 	struct machine_table machines;
 	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */

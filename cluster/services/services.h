@@ -60,6 +60,12 @@ MUST_CHECK int fence_load(struct cluster *cluster, struct reterr *err);
 /* As cluster_set_fenced(), but under LOCK. */
 void fence_set(struct cluster *cluster, const char *reason);
 
+/* holds.c: the removed files that followers have open. */
+
+/* Under LOCK: serves a REQUEST_HOLDS of NODE. -EBADMSG; -ENOMEM. */
+MUST_CHECK int holds_take(struct cluster *cluster, uint32_t node, const struct request *request,
+			  uint64_t *ret_round);
+
 /* root_lock.c: the cluster-wide root lock, which is a queue on the leader. */
 
 /* Under LOCK, which is released while waiting. -EAGAIN after WAIT_MS. */

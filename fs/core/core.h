@@ -28,6 +28,7 @@ enum { FS_REFUSED_MOVES = 1024 };
 struct workers;
 struct error_ring;
 struct flock_table;
+struct orphans;
 struct periodic;
 struct interrupt_watch;
 
@@ -46,6 +47,7 @@ struct fs {
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
 	struct periodic *follower; /* NULL unless fs_follows() */
+	struct orphans *orphans;   /* NULL outside of clusters */
 	struct follow_grace grace;
 	_Atomic(uint64_t) replayed; /* fs_cluster.arrivals before a request's replay (fresh.c) */
 

@@ -88,6 +88,7 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 					     .gid = fs->gid,
 					     .follows = fs_follows(fs),
 					     .member = fs->options.cluster || fs_follows(fs),
+					     .keeps_orphans = fs_is_shared(fs),
 					     .only_copy = !fs->options.cluster &&
 							  !fs->options.cloud,
 					     .term = term_of(fs->options.cluster),

@@ -22,6 +22,7 @@ enum request_kind {
 	REQUEST_LOCK,
 	REQUEST_TRY_LOCK,
 	REQUEST_UNLOCK,
+	REQUEST_HOLDS, /* DATA lists open orphans as u64, for the round BASE_SEQ (cluster/sharing.h) */
 	REQUEST_KINDS,
 };
 

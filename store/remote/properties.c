@@ -24,6 +24,7 @@
 #include "store/remote/defaults.h"
 #include "tree/feed.h"
 #include "tree/layout.h"
+#include "tree/orphans.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
@@ -453,6 +454,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 		log_warning("%s", why.text);
 	adopt_features(p, tree);
 	take_values(p, &values);
+	tree_keep_orphans(tree, atomic_load(&p->shared));
 	tree_set_layout(tree, atomic_load(&p->layout));
 	if (writes || p->is_member)
 		apply_quota(p, tree);
@@ -661,6 +663,7 @@ static int change_locked(struct properties *p, struct tree *tree,
 		return reterr_set(err, r, "the settings cannot be stored: %s", strerror(-r));
 	p->has_changed = true;
 	take_values(p, &values);
+	tree_keep_orphans(tree, atomic_load(&p->shared));
 	tree_set_layout(tree, atomic_load(&p->layout));
 	apply_quota(p, tree);
 	return save_file(p, err);

@@ -137,6 +137,7 @@ void file_put(struct file_table *files, struct file *file);
 bool file_hold(struct file_table *files, struct file *file);
 bool file_unhold(struct file_table *files, struct file *file);     /* true for the last handle */
 bool file_is_held(struct file_table *files, uint64_t inode);       /* once per transaction */
+bool file_is_open(struct file_table *files, uint64_t inode);       /* the same outside of one */
 void file_note_dirty(struct file_table *files, struct file *file); /* queues it for writeback */
 size_t files_dirty(struct file_table *files);                      /* length of that queue */
 size_t files_size(const struct file_table *files);

@@ -179,11 +179,25 @@ bool file_unhold(struct file_table *files, struct file *file)
 	return last;
 }
 
+static bool has_holders(struct file_table *files, uint64_t inode)
+{
+	const struct file *file = find(files, inode);
+
+	return file && file->holders > 0;
+}
+
+bool file_is_open(struct file_table *files, uint64_t inode)
+{
+	mutex_lock(&files->lock);
+	const bool held = has_holders(files, inode);
+	mutex_unlock(&files->lock);
+	return held;
+}
+
 bool file_is_held(struct file_table *files, uint64_t inode)
 {
 	mutex_lock(&files->lock);
-	const struct file *file = find(files, inode);
-	bool held = file && file->holders > 0;
+	const bool held = has_holders(files, inode);
 	if (!held)
 		files->unheld = inode;
 	mutex_unlock(&files->lock);

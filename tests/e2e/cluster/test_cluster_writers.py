@@ -10,8 +10,8 @@ import time
 import pytest
 
 from cluster_lib import FAST_ELECTIONS, Cluster
-from lib import (MIB, PATIENCE, PROTOFS, at_best, check, check_eq, check_in, let_time_pass, pause, protofs, random_bytes, read,
-                 read_text, refused, wait_blocked, wait_error, wait_for, write)
+from lib import (MIB, PATIENCE, PROTOFS, at_best, check_eq, close_dead, let_time_pass, pause, protofs, random_bytes, read,
+                 read_text, refused, wait_blocked, wait_for, write)
 
 COORDINATORS = pytest.mark.parametrize("etcd", [False, True], ids=["embedded", "etcd"])
 PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
@@ -202,6 +202,74 @@ def test_a_member_that_waits_can_stop_and_the_setting_can_be_undone():
             check_eq(read(follower / "file"), b"data", "the file without a leader")
 
 
+def inodes_in_use(member):
+    usage = os.statvfs(member)
+    return usage.f_files - usage.f_ffree
+
+
+def wait_for_a_round(leader):
+    """Until the leader has deleted a file that was removed after all others, and that no member has open."""
+    write(leader / "marker", b"")
+    with_marker = inodes_in_use(leader)
+    os.unlink(leader / "marker")
+    wait_for(lambda: inodes_in_use(leader) < with_marker, "a removed file is deleted")
+
+
+def test_a_removed_file_stays_open_on_a_follower():
+    with shared(patient=True) as cluster:
+        leader, (holder, successor) = cluster.leader(), cluster.followers()
+        data = random_bytes(MIB)
+        write(leader / "file", data)
+        before = inodes_in_use(leader)
+        with open(holder / "file", "rb", buffering=0) as file:
+            def check_readable(when):
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+                check_eq(os.pread(file.fileno(), MIB, 0), data, f"the removed file {when}")
+            os.unlink(leader / "file")
+            wait_for_a_round(leader)
+            protofs("gc", leader, "--all")
+            check_readable("after a collection")
+            check_eq(os.fstat(file.fileno()).st_nlink, 0, "its links")
+            leader = cluster.elect(successor)
+            wait_for_a_round(leader)
+            check_readable("under the next leader")
+        wait_for(lambda: inodes_in_use(leader) == before - 1, "the file is deleted after its close")
+        write(leader / "last", b"")
+        os.unlink(leader / "last")
+        protofs("config", "set", leader, "writers=leader")
+        wait_for(lambda: inodes_in_use(leader) == before - 1, "a removed file is deleted without the setting")
+        leader.mount.umount()
+        leader.store.fsck()
+
+
+def test_a_name_that_is_replaced_can_always_be_read():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        write(leader / "file", b"0" * 100)
+
+        def replace():
+            for n in range(200):
+                write(leader / "new", b"%d" % (n % 10) * 100)
+                os.rename(leader / "new", leader / "file")
+        replacer = threading.Thread(target=replace, daemon=True)
+        replacer.start()
+        while replacer.is_alive():
+            data = read(follower / "file")
+            check_eq(data, data[:1] * 100 or b"one version", "the file")
+
+
+def test_a_dead_follower_keeps_no_removed_file():
+    with shared(patient=True) as cluster:
+        leader, (holder, _) = cluster.leader(), cluster.followers()
+        write(leader / "file", b"data")
+        before = inodes_in_use(leader)
+        fd = os.open(holder / "file", os.O_RDONLY)
+        os.unlink(leader / "file")
+        holder.kill9()
+        close_dead(fd)
+        wait_for(lambda: inodes_in_use(leader) == before - 1, "the file is deleted")
+
+
 def test_the_option_is_stored_for_all_members():
     with Cluster(1, "writers=any", patient=True) as cluster:
         cluster.options = ()
@@ -224,7 +292,7 @@ def test_what_excludes_the_setting():
         refused("config", "set", member, "durability=local", code=2, says=["writers=any"])
         member.mount.umount()
         for option in "fence_programs", "durability=local":
-            refused("mount", member.store, member.mount.path, "-o", option, says=[option])
+            refused("mount", member.store, member.mount.path, "-o", option, code=2, says=[option])
             refused("cluster", "start", f"{cluster.base}/new", member.mount.path, "--writers", "any", "-o", option,
                     "--peers", member.address, "--secret-file", "/dev/null", code=2, says=[option])
 
