@@ -25,6 +25,7 @@
 #include "daemon/state/space_watch.h"
 #include "daemon/stop/member_stop.h"
 #include "engine/identity.h"
+#include "fs/sharing.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "status/members.h"
@@ -243,6 +244,11 @@ static void await_root(void *arg)
 		cluster_await_root(self->cluster);
 }
 
+static bool is_shared(void *arg)
+{
+	return properties_is_shared(((struct self *)arg)->store.properties);
+}
+
 static bool has_lease(void *arg)
 {
 	return cluster_has_read_lease(((struct self *)arg)->cluster);
@@ -373,25 +379,28 @@ static bool skips_role(const struct self *self)
 static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
 {
 	struct serve *serve = self->serve;
-	const struct fs_cluster shown = {.status = show_status,
-					 .safe_length = safe_length,
-					 .ask = ask,
-					 .lock = lock,
-					 .unlock = unlock,
-					 .commit_point = commit_point,
-					 .check_compaction = check_compaction,
-					 .confirm = confirm,
-					 .yield = yield,
-					 .visible_root = visible_root,
-					 .await_root = await_root,
-					 .has_lease = has_lease,
-					 .await_lease = await_lease,
-					 .arrivals = arrivals,
-					 .ask_for_holds = ask_for_holds,
-					 .report_holds = report_holds,
-					 .omit_held = omit_held,
-					 .stop = stop_waiting,
-					 .arg = self};
+	const struct fs_sharing shown = {
+		.cluster = {.status = show_status,
+			    .safe_length = safe_length,
+			    .ask = ask,
+			    .lock = lock,
+			    .unlock = unlock,
+			    .commit_point = commit_point,
+			    .check_compaction = check_compaction,
+			    .confirm = confirm,
+			    .yield = yield,
+			    .visible_root = visible_root,
+			    .await_root = await_root,
+			    .stop = stop_waiting,
+			    .arg = self},
+		.is_shared = is_shared,
+		.has_lease = has_lease,
+		.await_lease = await_lease,
+		.arrivals = arrivals,
+		.ask_for_holds = ask_for_holds,
+		.report_holds = report_holds,
+		.omit_held = omit_held,
+	};
 	struct store_tier tier;
 	struct store_requests requests;
 
@@ -416,7 +425,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (serves && role == CLUSTER_LEADER)
 		cluster_serve(self->cluster, &requests.server);
 	atomic_store(&self->root_floor, 0);
-	serve->cluster = &shown;
+	serve->cluster = &shown.cluster;
 	serve->placement = &self->placement;
 	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
 	if (serves && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))

@@ -7,6 +7,7 @@
 #include "fs/dispatch.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
+#include "fs/sharing.h"
 #include "tree/tree.h"
 
 enum { REPORT_AFTER_MS = 5000 }; /* longer than a failover */
@@ -19,7 +20,8 @@ static int await_lease(struct fs_request *request)
 	int r;
 
 	request_block(request);
-	while ((r = cluster->await_lease(cluster->arg, &caller, REPORT_AFTER_MS)) == -ETIMEDOUT) {
+	while ((r = fs_sharing_of(cluster)->await_lease(cluster->arg, &caller, REPORT_AFTER_MS)) ==
+	       -ETIMEDOUT) {
 		(void)reterr_set(
 			&event, -EAGAIN,
 			"reads wait, since writers=any allows no stale ones, and this "
@@ -33,7 +35,8 @@ static int await_lease(struct fs_request *request)
 static int replay(struct fs_request *request)
 {
 	struct fs *fs = request->fs;
-	const uint64_t arrivals = fs->options.cluster->arrivals(fs->options.cluster->arg);
+	const uint64_t arrivals =
+		fs_sharing_of(fs->options.cluster)->arrivals(fs->options.cluster->arg);
 
 	/* Without metadata, the view itself fails the request. */
 	if (!fs_follows(fs) || arrivals == atomic_load(&fs->replayed) ||
@@ -49,7 +52,7 @@ static int replay(struct fs_request *request)
 
 static bool has_lease(const struct fs *fs)
 {
-	return fs->options.cluster->has_lease(fs->options.cluster->arg);
+	return fs_sharing_of(fs->options.cluster)->has_lease(fs->options.cluster->arg);
 }
 
 /* ---- Which requests wait --------------------------------------------------------------------- */

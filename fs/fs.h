@@ -98,15 +98,6 @@ struct fs_cluster {
 	/* As cluster_visible_root and cluster_await_root; with durability=local all are visible. */
 	uint64_t (*visible_root)(void *arg);
 	void (*await_root)(void *arg);
-	/* As cluster_has_read_lease, cluster_await_read_lease and cluster_arrivals. */
-	bool (*has_lease)(void *arg);
-	int (*await_lease)(void *arg, const struct remote_caller *caller, uint64_t wait_ms);
-	uint64_t (*arrivals)(void *arg);
-	/* As cluster_ask_for_holds, cluster_report_holds and cluster_omit_held. */
-	uint64_t (*ask_for_holds)(void *arg);
-	int (*report_holds)(void *arg, uint64_t round, const uint64_t *inodes, size_t count,
-			    const struct remote_caller *caller, uint64_t *ret_round);
-	int (*omit_held)(void *arg, uint64_t *inodes, size_t *count);
 	/* Cancels current and future waits for a quorum or for the leader. */
 	void (*stop)(void *arg);
 	void *arg;
@@ -124,7 +115,7 @@ struct fs_schedule {
 	int64_t undo_keep_ms;
 };
 
-/* The settings that are stored in the tree. Thread-safe; SCHEDULE and those after it do not block. */
+/* The settings that are stored in the tree. Thread-safe; all but the last three may block. */
 struct fs_properties {
 	/* Applies those of TREE. If WRITES, also stores those that it lacks. -EIO it is unreachable. */
 	int (*reconcile)(void *arg, struct tree *tree, bool writes, struct reterr *err);
@@ -139,7 +130,6 @@ struct fs_properties {
 	int (*require)(void *arg, struct tree *tree, uint64_t features, struct reterr *err);
 	struct fs_schedule (*schedule)(void *arg);
 	bool (*is_portable)(void *arg);
-	bool (*is_shared)(void *arg); /* this is a cluster member, with writers=any */
 	enum layout (*layout)(void *arg);
 	void *arg;
 };

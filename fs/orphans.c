@@ -16,6 +16,7 @@
 #include "base/thread/periodic.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
+#include "fs/sharing.h"
 #include "tree/orphans.h"
 
 enum {
@@ -77,7 +78,7 @@ static uint64_t follow(void *arg)
 	const struct remote_caller caller = {.gone = is_stopping, .arg = self};
 	uint64_t round = self->round == self->reported ? 0 : self->round;
 
-	if (!fs_is_shared(self->fs) || !cluster->has_lease(cluster->arg))
+	if (!fs_is_shared(self->fs) || !fs_sharing_of(cluster)->has_lease(cluster->arg))
 		return GAP_MS;
 	self->count = 0;
 	if (round != 0) {
@@ -89,8 +90,8 @@ static uint64_t follow(void *arg)
 			return GAP_MS;
 	}
 	/* After a failure, the next run repeats the report. */
-	if (cluster->report_holds(cluster->arg, round, self->inodes, self->count, &caller,
-				  &self->round) == 0 &&
+	if (fs_sharing_of(cluster)->report_holds(cluster->arg, round, self->inodes, self->count,
+						 &caller, &self->round) == 0 &&
 	    round != 0)
 		self->reported = round;
 	return GAP_MS;
@@ -117,7 +118,7 @@ static int begin_round(struct orphans *self)
 		return r;
 	r = tree_sync(tree_in(self), TREE_TOP, &caller, NULL);
 	if (r == 0)
-		self->round = cluster->ask_for_holds(cluster->arg);
+		self->round = fs_sharing_of(cluster)->ask_for_holds(cluster->arg);
 	return r;
 }
 
@@ -125,7 +126,7 @@ static int end_round(struct orphans *self)
 {
 	const struct fs_cluster *cluster = self->fs->options.cluster;
 
-	const int r = cluster->omit_held(cluster->arg, self->inodes, &self->count);
+	const int r = fs_sharing_of(cluster)->omit_held(cluster->arg, self->inodes, &self->count);
 	if (r == -EAGAIN)
 		return 0;
 	self->round = 0;

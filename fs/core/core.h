@@ -49,7 +49,7 @@ struct fs {
 	struct periodic *follower; /* NULL unless fs_follows() */
 	struct orphans *orphans;   /* NULL outside of clusters */
 	struct follow_grace grace;
-	_Atomic(uint64_t) replayed; /* fs_cluster.arrivals before a request's replay (fresh.c) */
+	_Atomic(uint64_t) replayed; /* fs_sharing.arrivals before a request's replay (fresh.c) */
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */

@@ -1,9 +1,10 @@
 /* Whether a mount has the setting writers=any. */
 #include "fs/core/core.h"
+#include "fs/sharing.h"
 
 bool fs_is_shared(const struct fs *fs)
 {
-	const struct fs_properties *properties = fs->options.properties;
+	const struct fs_cluster *cluster = fs->options.cluster;
 
-	return fs->options.cluster && properties && properties->is_shared(properties->arg);
+	return cluster && fs_sharing_of(cluster)->is_shared(cluster->arg);
 }

@@ -752,10 +752,8 @@ static bool is_portable(void *arg)
 	return properties_portable(arg);
 }
 
-static bool is_shared(void *arg)
+bool properties_is_shared(struct properties *p)
 {
-	struct properties *p = arg;
-
 	return atomic_load(&p->shared);
 }
 
@@ -791,7 +789,6 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 				       .require = require,
 				       .schedule = schedule,
 				       .is_portable = is_portable,
-				       .is_shared = is_shared,
 				       .layout = current_layout,
 				       .arg = p};
 	p->settings = settings;

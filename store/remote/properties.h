@@ -65,6 +65,7 @@ void properties_attach_limits(struct properties *properties, properties_limits_f
 			      void *arg);
 
 enum option_durability properties_durability(struct properties *properties);
+bool properties_is_shared(struct properties *properties); /* on a member, with writers=any */
 bool properties_run_handover(struct properties *properties);
 struct cloud_policy properties_policy(struct properties *properties);
 /* The layout that TREE stores; INITIAL if it has none, or cannot be read. */

@@ -31,7 +31,7 @@ LAYERS = """
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
     tree/(tree|hidden).h tree/lsm tree/index tree/log tree/files tree/gc tree(/snapshot)? tree/check
     codec status process process/run
-    fs/pack fs/collect fs/fs.h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/core/cluster fs/core/files fs/core/reply
+    fs/pack fs/collect fs/(fs|sharing).h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/core/cluster fs/core/files fs/core/reply
     fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs
     store/config store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon

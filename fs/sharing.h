@@ -1,0 +1,27 @@
+/* What a mount needs of its cluster for the setting writers=any. */
+#ifndef PROTOFS_FS_SHARING_H
+#define PROTOFS_FS_SHARING_H
+
+#include "fs/fs.h"
+
+/* Extends fs_options.cluster, which always points to the first field of one. All take cluster.arg. */
+struct fs_sharing {
+	struct fs_cluster cluster;
+	bool (*is_shared)(void *arg); /* writers=any is in force; does not block */
+	/* As cluster_has_read_lease, cluster_await_read_lease and cluster_arrivals. */
+	bool (*has_lease)(void *arg);
+	int (*await_lease)(void *arg, const struct remote_caller *caller, uint64_t wait_ms);
+	uint64_t (*arrivals)(void *arg);
+	/* As cluster_ask_for_holds, cluster_report_holds and cluster_omit_held. */
+	uint64_t (*ask_for_holds)(void *arg);
+	int (*report_holds)(void *arg, uint64_t round, const uint64_t *inodes, size_t count,
+			    const struct remote_caller *caller, uint64_t *ret_round);
+	int (*omit_held)(void *arg, uint64_t *inodes, size_t *count);
+};
+
+static inline const struct fs_sharing *fs_sharing_of(const struct fs_cluster *cluster)
+{
+	return (const struct fs_sharing *)cluster;
+}
+
+#endif
