@@ -20,6 +20,7 @@
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/dispatch.h"
 #include "fs/follow.h"
+#include "fs/fresh.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/orphans.h"
@@ -259,6 +260,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	mappings_init(&fs->mappings);
 	run_host_init(fs, options->mountpoint);
 	fs->modules = fs_modules;
+	fs->wrap_ops = options->cluster ? fresh_operations : NULL;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
 

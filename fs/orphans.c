@@ -17,7 +17,7 @@
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
 #include "fs/sharing.h"
-#include "tree/orphans.h"
+#include "tree/tree.h"
 
 enum {
 	GAP_MS = 1000,

@@ -15,7 +15,6 @@
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/portable.h"
-#include "fs/fresh.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/fusermount.h"
@@ -83,8 +82,8 @@ static struct fuse_session *session_with(struct fs *fs, const char *options)
 	struct fuse_lowlevel_ops ops = dispatch_ops;
 	struct fuse_session *session = NULL;
 
-	if (fs && fs->options.cluster)
-		fresh_operations(&ops);
+	if (fs && fs->wrap_ops)
+		fs->wrap_ops(&ops);
 	if (fuse_opt_add_arg(&args, "protofs") == 0 && fuse_opt_add_arg(&args, "-o") == 0 &&
 	    fuse_opt_add_arg(&args, options) == 0)
 		session = fuse_session_new(&args, &ops, sizeof(ops), fs);

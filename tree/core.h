@@ -29,7 +29,7 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
-	atomic_bool keeps_orphans;   /* see orphans.h */
+	atomic_bool keeps_orphans;   /* see tree_keep_orphans() */
 	atomic_uint layout;          /* 1 + enum layout, or 0 until it is set */
 	struct rwlock snapshot_gate; /* see snapshot.c */
 	struct rescues *rescues;

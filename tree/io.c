@@ -7,7 +7,6 @@
 #include "base/thread/waiting.h"
 #include "engine/pace.h"
 #include "tree/core.h"
-#include "tree/orphans.h"
 
 /* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
 enum { MEMORY_MAX = 64 << 20 };

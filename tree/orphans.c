@@ -1,6 +1,4 @@
-/* Lists and deletes orphans; see orphans.h. directory.c makes them. */
-#include "tree/orphans.h"
-
+/* Lists and deletes orphans. directory.c makes them. */
 #include <errno.h>
 
 #include "tree/core.h"

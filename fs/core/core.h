@@ -64,7 +64,8 @@ struct fs {
 	int drain_error; /* result of mappings_drain() */
 
 	/* ---- Per mount */
-	const struct module *const *modules; /* FS_MODULES of them */
+	const struct module *const *modules;             /* FS_MODULES of them */
+	void (*wrap_ops)(struct fuse_lowlevel_ops *ops); /* adapts dispatch_ops; may be NULL */
 	uint64_t started_ns;
 	uint64_t errors_before; /* errors that engines had counted before their role began */
 	uid_t uid;              /* of all files */

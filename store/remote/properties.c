@@ -24,7 +24,6 @@
 #include "store/remote/defaults.h"
 #include "tree/feed.h"
 #include "tree/layout.h"
-#include "tree/orphans.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 

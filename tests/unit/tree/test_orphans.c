@@ -6,7 +6,7 @@
 
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
-#include "tree/orphans.h"
+#include "tree/tree.h"
 
 static struct disk *disk;
 static struct engine *engine;
