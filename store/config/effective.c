@@ -20,9 +20,6 @@ bool effective_is_option(const struct settings *settings, const struct property_
 const char *effective_value(const struct settings *settings, const struct property_set *values,
 			    enum property_id id)
 {
-	/* The members must agree on it, so an option counts only once the leader has stored it. */
-	if (id == PROPERTY_WRITERS)
-		return values->of[id].value;
 	return (effective_is_option(settings, values, id) ? &settings->options : values)
 		->of[id]
 		.value;
@@ -123,7 +120,9 @@ int effective_check(const struct settings *settings, const struct property_set *
 static int describe_property(const struct settings *settings, const struct property_set *values,
 			     bool is_member, enum property_id id, struct buf *out)
 {
-	const char *wanted = effective_value(settings, values, id);
+	/* The members must agree on writers, so its option counts only once the leader has stored it. */
+	const char *wanted = id == PROPERTY_WRITERS ? values->of[id].value
+						    : effective_value(settings, values, id);
 	const char *value = *wanted ? wanted : property_default(id), *source = "filesystem";
 
 	if (id == PROPERTY_DURABILITY)

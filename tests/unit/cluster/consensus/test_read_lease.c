@@ -133,6 +133,20 @@ START_TEST(a_follower_with_a_hung_disk_drops_out_until_it_catches_up)
 }
 END_TEST
 
+START_TEST(a_first_lease_waits_for_the_flush)
+{
+	struct sim_member *leader = begin((uint64_t)_i, 3), *slow = after(leader);
+
+	slow->paused_until_ms = UINT64_MAX;
+	(void)change(leader, slow);
+	core_peer(&leader->core, slow->node)->lease = (struct peer_lease){0}; /* no lag is known */
+	slow->paused_until_ms = 0;
+	run_for(READ_LEASE_MS / 2);
+	ck_assert(core_peer(&leader->core, slow->node)->lease.enlisted && !has_lease(slow));
+	sim_done(&p.sim);
+}
+END_TEST
+
 START_TEST(leases_outlast_constant_collection)
 {
 	struct sim_member *leader = begin((uint64_t)_i, 3);
@@ -222,6 +236,7 @@ int main(void)
 	tcase_add_test(tcase, no_read_is_stale);
 	tcase_add_loop_test(tcase, a_frozen_follower_pauses_the_changes_once, 0, 5);
 	tcase_add_loop_test(tcase, a_follower_with_a_hung_disk_drops_out_until_it_catches_up, 0, 5);
+	tcase_add_loop_test(tcase, a_first_lease_waits_for_the_flush, 0, 5);
 	tcase_add_loop_test(tcase, leases_outlast_constant_collection, 0, 5);
 	tcase_add_loop_test(tcase, a_minority_stops_reading_before_the_majority_writes, 0, 10);
 	tcase_add_loop_test(tcase, a_successor_outlasts_the_leases_of_a_transfer, 0, 5);
