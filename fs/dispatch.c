@@ -15,6 +15,7 @@
 #include "engine/resident.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/xattr.h"
+#include "fs/core/node/name_key.h"
 #include "fs/core/portable.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
@@ -36,7 +37,7 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	request->fs = fs;
 	request->engine = fs->engine;
 	request->id = id;
-	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(fs->nodes, id) : NULL;
+	request->node = node_get_top(fs->nodes, id);
 	request->uid = caller->uid;
 	request->gid = caller->gid;
 	request->pid = caller->pid;
@@ -145,7 +146,7 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 	struct fs *fs = request->fs;
 	const bool in_tree = node_kind(id) == NODE_TREE;
 	const bool has_names = id == NODE_TOP || id == NODE_SPACE || id == NODE_COPY_NAMES ||
-			       id == NODE_COPY_SPACE ||
+			       id == NODE_COPY_SPACE || node_kind(id) == NODE_NESTED ||
 			       ((id == NODE_ATOMS_IN || id == NODE_BY_NAME) && fs_is_portable(fs));
 
 	/* The other views commit their changes themselves, or keep nothing. */
@@ -169,9 +170,11 @@ void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name)
 {
 	/* atoms/in shows the same names. Before the reply, this could deadlock with a rename. */
-	if (parent == NODE_COPY_NAMES) {
+	if (node_top(parent) == NODE_COPY_NAMES) {
 		workers_block();
-		fs_invalidate_entry(request->fs, NODE_ATOMS_IN, name);
+		fs_invalidate_entry(request->fs,
+				    node_of_names(NODE_ATOMS_IN, node_names_directory(parent)),
+				    name);
 	}
 	if (!request->reply_lost && !request->uncommitted)
 		return;

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "engine/barrier.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/core/node/name_key.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/core/reply/listing.h"
 #include "fs/core/reply/open_table.h"
@@ -17,7 +18,13 @@
 #include "fs/posix/view_snap.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
-#include "tree/tree.h"
+#include "tree/hidden.h"
+
+/* What the view of PARENT gets for NAME. */
+static const char *key_in(uint64_t parent, const char *name, char ret[static NAME_KEY_SIZE])
+{
+	return name_key(node_names_directory(parent), name, ret);
+}
 
 /* The parent of a directory that a view synthesizes, or 0 if no listing shows that directory. */
 static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
@@ -56,8 +63,21 @@ static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 	}
 }
 
+/* A copy of the mount may still list a directory of records that has been removed. */
+MUST_CHECK static int nested_parent_of(const struct fs_request *request, uint64_t *ret)
+{
+	uint64_t parent = TREE_NAMES;
+
+	const int r = tree_parent(fs_state(request->fs, FS_MODULE_TREE),
+				  node_names_directory(request->id), &parent);
+	*ret = node_of_names(node_top(request->id), parent);
+	return r == -ESTALE || r == -ENOENT ? 0 : r;
+}
+
 MUST_CHECK static int parent_of(struct fs_request *request, uint64_t *ret)
 {
+	if (node_kind(request->id) == NODE_NESTED)
+		return nested_parent_of(request, ret);
 	if (node_kind(request->id) == NODE_TREE)
 		return view_tree_parent(request, ret);
 	if (node_kind(request->id) == NODE_SNAP)
@@ -86,7 +106,8 @@ static int lookup_by_handle(struct fs_request *request, const char *name, struct
 static int lookup_by_name(struct fs_request *request, const struct view *view, const char *name,
 			  struct entry *ret)
 {
-	const int r = view->lookup(request, name, ret);
+	char key[NAME_KEY_SIZE];
+	const int r = view->lookup(request, key_in(request->id, name, key), ret);
 
 	if (r != -ENOENT && (r < 0 || ret->id != 0))
 		return r;
@@ -269,13 +290,14 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 
 	struct entry entry = {0};
 	struct opened opened = {0};
+	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->create != NULL, "new files");
 	bool unnamed = strcmp(name, PROTOCOL_NO_NAME) == 0;
 	if (r == 0 && unnamed && !view->unnamed)
 		r = -EOPNOTSUPP;
 	if (r == 0)
-		r = view->create(&request, unnamed ? NULL : name, masked(&request, view, mode),
-				 info->flags, &entry, &opened);
+		r = view->create(&request, unnamed ? NULL : key_in(parent, name, key),
+				 masked(&request, view, mode), info->flags, &entry, &opened);
 	if (r < 0) {
 		reply_error(&request, r);
 		return;
@@ -314,11 +336,42 @@ void dispatch_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 		return;
 
 	struct entry entry = {0};
+	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->mknod && (S_ISREG(mode) || view->special_files),
 			     "pipes, sockets or devices");
 	if (r == 0)
-		r = view->mknod(&request, name, masked(&request, view, mode), rdev, &entry);
+		r = view->mknod(&request, key_in(parent, name, key), masked(&request, view, mode),
+				rdev, &entry);
 	reply_made(&request, r, parent, name, &entry);
+}
+
+/*
+ * The symlinks of views are relative, and would dangle in another directory. A name in atoms/in is
+ * also what keeps its atom. After EXDEV, mv would copy the link and remove the original.
+ */
+static int refuse_moved_link(struct fs_request *request, const char *name)
+{
+	return reterr_set(
+		&request->err, -EPERM,
+		"'%s' is a link to an atom or has such links, which would dangle in another "
+		"directory: copy its contents with cp -rL, and then remove it",
+		name);
+}
+
+/* Python's shutil.move() copies the link or its directory after any error. This key recognizes that attempt. */
+static uint64_t move_key(const struct fs_request *request, uint64_t parent, const char *name)
+{
+	const uint64_t parts[] = {(uint64_t)request->pid, parent, hash64_of(name, strlen(name))};
+
+	return hash64_of(parts, sizeof(parts));
+}
+
+static bool follows_refused_move(const struct fs_request *request, const char *name)
+{
+	uint64_t key = move_key(request, request->id, name);
+
+	return atomic_compare_exchange_strong(&request->fs->refused_moves[key % FS_REFUSED_MOVES],
+					      &key, 0);
 }
 
 void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
@@ -329,13 +382,17 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 		return;
 
 	struct entry entry = {0};
+	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->mkdir != NULL, "directories");
 	if (r == -EPERM)
 		reterr_set(&request.err, r,
-			   "directories can be created only among the ordinary files, not in "
-			   "the views of .protofs");
+			   "directories can be created only among the ordinary files and the "
+			   "records, not in the other views of .protofs");
+	if (r == 0 && follows_refused_move(&request, name))
+		r = refuse_moved_link(&request, name);
 	if (r == 0)
-		r = view->mkdir(&request, name, masked(&request, view, mode), &entry);
+		r = view->mkdir(&request, key_in(parent, name, key), masked(&request, view, mode),
+				&entry);
 	reply_made(&request, r, parent, name, &entry);
 }
 
@@ -365,9 +422,11 @@ MUST_CHECK static int unlink_name(struct fs_request *request, const struct view 
 {
 	const uint64_t parent = request->id;
 	const bool must_commit = must_commit_unlink(request, name);
+	char key[NAME_KEY_SIZE];
 
 	/* If the caller was killed during that read, NAME may be another file's by now. */
-	int r = request_interrupted(request) ? -EINTR : view->unlink(request, name);
+	int r = request_interrupted(request) ? -EINTR
+					     : view->unlink(request, key_in(parent, name, key));
 	return r == 0 && must_commit ? dispatch_commit_always(request, parent)
 				     : dispatch_commit(request, parent, r);
 }
@@ -393,40 +452,12 @@ void dispatch_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
+	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->rmdir != NULL, "removing directories");
 	if (r == 0)
-		r = view->rmdir(&request, name);
+		r = view->rmdir(&request, key_in(parent, name, key));
 	reply_error(&request, dispatch_commit(&request, parent, r));
 	dispatch_refresh_name(&request, parent, name);
-}
-
-/*
- * The symlinks of views are relative, and would dangle in another directory. A name in atoms/in is
- * also what keeps its atom. After EXDEV, mv would copy the link and remove the original.
- */
-static int refuse_moved_link(struct fs_request *request, const char *name)
-{
-	return reterr_set(
-		&request->err, -EPERM,
-		"'%s' is a link to an atom, and would dangle in another directory: copy its "
-		"contents with cp, and then remove it",
-		name);
-}
-
-/* Python's shutil.move() copies the link after any error. This key recognizes that attempt. */
-static uint64_t move_key(const struct fs_request *request, uint64_t parent, const char *name)
-{
-	const uint64_t parts[] = {(uint64_t)request->pid, parent, hash64_of(name, strlen(name))};
-
-	return hash64_of(parts, sizeof(parts));
-}
-
-static bool follows_refused_move(const struct fs_request *request, const char *name)
-{
-	uint64_t key = move_key(request, request->id, name);
-
-	return atomic_compare_exchange_strong(&request->fs->refused_moves[key % FS_REFUSED_MOVES],
-					      &key, 0);
 }
 
 /* The error for a rename out of a VIEW that cannot move its files. */
@@ -437,10 +468,10 @@ static int refuse_move(struct fs_request *request, const struct view *view, cons
 	struct entry entry = {0};
 
 	const int r = view->lookup(request, from, &entry);
-	if (r < 0 || !S_ISLNK(entry.attr.st_mode))
+	if (r < 0 || (!S_ISLNK(entry.attr.st_mode) && node_kind(entry.id) != NODE_NESTED))
 		return r < 0 ? r : -EXDEV;
 	atomic_store(&request->fs->refused_moves[key % FS_REFUSED_MOVES], key);
-	return refuse_moved_link(request, from);
+	return refuse_moved_link(request, name_key_leaf(from));
 }
 
 void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
@@ -451,11 +482,12 @@ void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, con
 		return;
 
 	struct entry entry = {0};
+	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->symlink != NULL, "symbolic links");
 	if (r == 0 && follows_refused_move(&request, name))
 		r = refuse_moved_link(&request, name);
 	if (r == 0)
-		r = view->symlink(&request, name, target, &entry);
+		r = view->symlink(&request, key_in(parent, name, key), target, &entry);
 	reply_made(&request, r, parent, name, &entry);
 }
 
@@ -467,12 +499,15 @@ void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, f
 	if (!dispatch_begin(&request, req, from_parent, &view))
 		return;
 
+	char keys[2][NAME_KEY_SIZE];
+	const char *old = key_in(from_parent, from, keys[0]), *new = key_in(to_parent, to, keys[1]);
 	int r = change_begin(&request, view, view->rename || view->move, "renaming");
 	if (r == 0 && view->move)
-		r = view->move(&request, from, to_parent, to, flags);
+		r = view->move(&request, old, to_parent, new, flags);
 	else if (r == 0)
-		r = from_parent == to_parent ? view->rename(&request, from, to, flags)
-					     : refuse_move(&request, view, from, to_parent, to);
+		r = node_top(from_parent) == node_top(to_parent)
+			    ? view->rename(&request, old, new, flags)
+			    : refuse_move(&request, view, old, to_parent, to);
 	reply_error(&request, dispatch_commit(&request, from_parent, r));
 	dispatch_refresh_name(&request, from_parent, from);
 	dispatch_refresh_name(&request, to_parent, to);

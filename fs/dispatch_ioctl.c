@@ -194,16 +194,16 @@ static void serve_scrub(struct fs_request *request, unsigned command, const void
 		reply_ioctl(request, &call, _IOC_SIZE(command));
 }
 
-static void serve_batch(fuse_req_t req, unsigned command, struct fuse_file_info *info,
-			const void *in)
+static void serve_batch(fuse_req_t req, fuse_ino_t id, unsigned command,
+			struct fuse_file_info *info, const void *in)
 {
 	const bool changes = command == BATCH_PUT;
 	struct fs_request request;
 	const struct view *view;
 	struct batch_call call;
 
-	if (!(changes ? dispatch_begin_change : dispatch_begin_open)(&request, req, NODE_BY_NAME,
-								     info, &view))
+	if (!(changes ? dispatch_begin_change : dispatch_begin_open)(&request, req, id, info,
+								     &view))
 		return;
 	memcpy(&call, in, sizeof(call));
 	int r = changes ? dispatch_may_change(&request, view) : 0;
@@ -296,8 +296,8 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 			serve_check(&request, in);
 		return;
 	}
-	if (is_batch(command) && id == NODE_BY_NAME && is_whole) {
-		serve_batch(req, command, info, in);
+	if (is_batch(command) && batch_serves(id) && is_whole) {
+		serve_batch(req, id, command, info, in);
 		return;
 	}
 	if (command == CACHE_CALL && is_whole) {

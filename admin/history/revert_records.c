@@ -91,12 +91,12 @@ int revert_set_record_directory(const struct revert_place *place, const struct v
 MUST_CHECK static int stat_past(const struct revert *revert, const char *path,
 				const struct revert_place *staged, struct stat *ret)
 {
-	CLEANUP(fd_close) int top = -1;
-	int at = staged->directory;
+	const bool is_staged = revert->past.source != MOMENT_SNAPSHOT;
+	CLEANUP(fd_close)
+	int top = is_staged ? -1 : moment_open_top(revert->subject, &revert->past);
+	const int at = is_staged ? staged->directory : top;
 
-	if (revert->past.source == MOMENT_SNAPSHOT)
-		at = top = moment_open_top(revert->subject, &revert->past);
-	else
+	if (is_staged)
 		path = staged->name;
 	return at < 0 ? at : fstatat(at, path, ret, AT_SYMLINK_NOFOLLOW) < 0 ? -errno : 0;
 }

@@ -2,7 +2,6 @@
 #include "fs/atoms/aliases.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/queue.h>
@@ -10,6 +9,7 @@
 #include "base/cond.h"
 #include "base/lock.h"
 #include "base/thread/periodic.h"
+#include "fs/core/node/name_key.h"
 
 enum { ALIASES_MAX = 1 << 16, WAIT_MS = 1000 };
 
@@ -17,7 +17,7 @@ struct alias {
 	TAILQ_ENTRY(alias) link;
 	uint64_t serial;
 	bool stale; /* the change has ended, and the thread owns this entry */
-	char name[NAME_MAX + 1];
+	char name[NAME_KEY_SIZE];
 };
 
 struct aliases {
@@ -51,6 +51,12 @@ static void dequeue(struct aliases *aliases, struct alias *alias)
 	free(alias);
 }
 
+static void invalidate(const struct aliases *aliases, const char *key)
+{
+	fs_invalidate_entry(aliases->fs, node_of_names(aliases->directory, name_key_directory(key)),
+			    name_key_leaf(key));
+}
+
 static uint64_t invalidate_next(void *arg)
 {
 	struct aliases *aliases = arg;
@@ -60,7 +66,7 @@ static uint64_t invalidate_next(void *arg)
 	mutex_unlock(&aliases->lock);
 	if (!alias)
 		return PERIODIC_IDLE;
-	fs_invalidate_entry(aliases->fs, aliases->directory, alias->name);
+	invalidate(aliases, alias->name);
 	dequeue(aliases, alias);
 	return 0;
 }
@@ -105,7 +111,7 @@ int aliases_begin(struct aliases *aliases, const char *name, struct alias **ret)
 
 	if (!alias)
 		return -ENOMEM;
-	(void)memccpy(alias->name, name, '\0', NAME_MAX);
+	(void)memccpy(alias->name, name, '\0', sizeof(alias->name) - 1);
 	mutex_lock(&aliases->lock);
 	int r = aliases->count < ALIASES_MAX ? 0 : -ENOMEM;
 	if (r == 0 && !aliases->thread)
@@ -162,7 +168,7 @@ void aliases_flush(struct aliases *aliases)
 			break;
 		copy = *alias;
 		mutex_unlock(&aliases->lock);
-		fs_invalidate_entry(aliases->fs, aliases->directory, copy.name);
+		invalidate(aliases, copy.name);
 		mutex_lock(&aliases->lock);
 	}
 	mutex_unlock(&aliases->lock);

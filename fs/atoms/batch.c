@@ -10,6 +10,7 @@
 #include "engine/compact.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
+#include "fs/atoms/views.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/node/inode_number.h"
@@ -18,7 +19,7 @@
 
 bool batch_name_is_valid(const char *name)
 {
-	return strlen(name) < STAGING_NAME_SIZE && !strchr(name, '/') &&
+	return strlen(name) <= TREE_NAME_MAX && !strchr(name, '/') &&
 	       in_name_format(name) == ENGINE_FORMAT_JSON &&
 	       strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) != 0;
 }
@@ -39,10 +40,13 @@ static int link_name(struct fs_request *request, const char *name, const struct 
 	return r;
 }
 
-static int put_item(struct fs_request *request, const char *name, struct batch_call *call,
+static int put_item(struct fs_request *request, const char *leaf, struct batch_call *call,
 		    struct batch_item *item)
 {
-	if (!batch_name_is_valid(name) || (uint32_t)item->payload_at + item->size > call->used)
+	char key[NAME_KEY_SIZE];
+	const char *name = name_key(node_names_directory(request->id), leaf, key);
+
+	if (!batch_name_is_valid(leaf) || (uint32_t)item->payload_at + item->size > call->used)
 		return -EINVAL;
 	struct slice payload = {call->data + item->payload_at, item->size};
 	const struct in_content content = {ENGINE_FORMAT_JSON, item->size, format_slice_source,
@@ -71,13 +75,19 @@ static int put_item(struct fs_request *request, const char *name, struct batch_c
 static int resolve(struct fs_request *request, const char *name, struct batch_item *item)
 {
 	const uint64_t inode = item->inode_number - inode_number_of(node_of_tree(0));
+	char key[NAME_KEY_SIZE];
 	struct tree_attr link;
 
+	if (strchr(name, '/')) /* as a key, it would bypass the mode of a directory */
+		return -EINVAL;
+	if (snapshot_shows_records(request->id))
+		return snapshot_resolve(request, name, &item->pointer);
 	if (is_owner(request) && inode < TREE_INODE_MAX &&
 	    tree_attr(tree_of(request), inode, &link) == 0 && link.links > 0 &&
 	    name_scan_target(tree_of(request), inode, &item->pointer) == 0)
 		return 0;
-	return in_resolve(request, name, &item->pointer);
+	return in_resolve(request, name_key(node_names_directory(request->id), name, key),
+			  &item->pointer);
 }
 
 /* Returns 1 if the item has to wait for the next call. */
@@ -124,7 +134,16 @@ static int check_put(struct fs_request *request)
 				  "only root and the owner of the mount can store records in bulk");
 	if (!fs_is_portable(request->fs))
 		return reterr_set(&request->err, -EPERM, BATCH_NOT_PORTABLE);
-	return fs_mount_flags(request->fs) & MS_RDONLY ? -EROFS : in_allow(request, "*.json");
+	char key[NAME_KEY_SIZE];
+	return fs_mount_flags(request->fs) & MS_RDONLY
+		       ? -EROFS
+		       : in_allow(request,
+				  name_key(node_names_directory(request->id), "*.json", key));
+}
+
+bool batch_serves(uint64_t id)
+{
+	return node_top(id) == NODE_BY_NAME || snapshot_shows_records(id);
 }
 
 int batch_serve(struct fs_request *request, unsigned command, struct batch_call *call)

@@ -1,5 +1,6 @@
 /*
- * The ioctls behind `protofs put --lines` and `protofs cat --all`, on the directory atoms/by-name.
+ * The ioctls behind `protofs put --lines` and `protofs cat --all`, on atoms/by-name or a directory
+ * in it. The names are those of that directory. BATCH_GET also works in a snapshot.
  * Each handles the first records of a call, and returns how many in COUNT. It fails only if the very
  * first one fails, so the caller learns of an error when it continues.
  */
@@ -42,6 +43,7 @@ struct batch_call {
 
 /* Whether BATCH_PUT accepts NAME. */
 bool batch_name_is_valid(const char *name);
+bool batch_serves(uint64_t id); /* whether that node takes the ioctls */
 MUST_CHECK int batch_serve(struct fs_request *request, unsigned command, struct batch_call *call);
 
 #endif

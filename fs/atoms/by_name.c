@@ -85,6 +85,12 @@ static int by_name_mknod(struct fs_request *request, const char *name, mode_t mo
 	return by_name_create(request, name, mode, 0, ret, NULL);
 }
 
+static int by_name_mkdir(struct fs_request *request, const char *name, mode_t mode,
+			 struct entry *ret)
+{
+	return view_in.mkdir(as_in(request), name, mode, ret);
+}
+
 static int by_name_unlink(struct fs_request *request, const char *name)
 {
 	in_reuse_remember(request, name);
@@ -95,20 +101,39 @@ static int by_name_move(struct fs_request *request, const char *from, uint64_t d
 			const char *to, unsigned flags)
 {
 	/* After EXDEV, mv would remove TO first, which may be this very record. */
-	if (directory == NODE_ATOMS_IN || directory == NODE_COPY_NAMES)
+	if (node_top(directory) == NODE_ATOMS_IN || node_top(directory) == NODE_COPY_NAMES)
 		return reterr_set(
 			&request->err, -EPERM,
 			".protofs/atoms/in and .protofs/atoms/by-name have the same names: rename '%s' "
 			"within one of them",
-			from);
-	if (directory != NODE_BY_NAME)
+			name_key_leaf(from));
+	if (node_top(directory) != NODE_BY_NAME)
 		return -EXDEV;
 	in_reuse_remember(request, from);
 	return in_await_aliases(request, in_rename(as_in(request), from, to, flags));
 }
 
+static const struct view view_directory = {
+	.name = "a directory in atoms/by-name",
+	.getattr = names_directory_getattr,
+	.setattr = names_directory_setattr,
+	.lookup = by_name_lookup,
+	.readdir = by_name_readdir,
+	.fsyncdir = by_name_fsyncdir,
+	.create = by_name_create,
+	.mknod = by_name_mknod,
+	.mkdir = by_name_mkdir,
+	.unlink = by_name_unlink,
+	.rmdir = names_rmdir,
+	.move = by_name_move,
+	.any_member = true,
+};
+
 const struct view view_by_name = {
 	.name = "atoms/by-name",
+	.nested = &view_directory,
+	.mkdir = by_name_mkdir,
+	.rmdir = names_rmdir,
 	.getattr = by_name_getattr,
 	.setattr = by_name_setattr,
 	.lookup = by_name_lookup,

@@ -16,7 +16,6 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "codec/text.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/portable.h"
@@ -54,7 +53,7 @@ int in_find(struct fs_request *request, const char *name, struct entry *ret)
 	request->node = node_get(fs_nodes(request->fs), NODE_ATOMS_IN);
 	int r = staging_lookup(request, name, ret);
 	request->node = own;
-	if (r != -ENOENT || strlen(name) >= STAGING_NAME_SIZE)
+	if (r != -ENOENT || strlen(name_key_leaf(name)) > TREE_NAME_MAX)
 		return r;
 	const bool is_open = staging_presence(in_of(request->fs)->staging, name) != STAGING_ABSENT;
 	r = names_lookup(request, name, ret);
@@ -127,6 +126,10 @@ static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offs
 /* Shells ignore errors of close(2), so a name that cannot be stored is refused at the open. */
 int in_allow(struct fs_request *request, const char *name)
 {
+	const uint64_t directory = name_key_directory(name);
+	char path[NESTED_PATH_SIZE];
+	struct tree_attr attr;
+
 	if (!in_name_is_durable(request->fs, name))
 		return 0;
 	if (tree_is_damaged(tree_of(request)))
@@ -134,8 +137,12 @@ int in_allow(struct fs_request *request, const char *name)
 			&request->err, -EROFS,
 			".protofs/atoms/in/%s: the name cannot be stored: the metadata is "
 			"unreadable; see `protofs status`",
-			name);
-	return request_check_leader(request);
+			in_name_path(request->fs, name, path));
+	const int r = request_check_leader(request);
+	/* The kernel does not know if the directory was removed through another top. */
+	return r < 0 || directory == TREE_NAMES
+		       ? r
+		       : tree_attr(tree_for_metadata(request), directory, &attr);
 }
 
 /* For the same reason, the write reports the quota. */
@@ -193,12 +200,9 @@ static int in_unlink(struct fs_request *request, const char *name)
 MUST_CHECK static int find_atom(struct fs_request *request, const char *target,
 				struct named_atom *atom)
 {
-	char canonical[NAMES_TARGET_SIZE] = "";
 	struct engine_frame frame = {0};
 
-	if (text_parse_pointer(target, &atom->pointer) == 0)
-		(void)names_target(&atom->pointer, canonical);
-	if (strcmp(target, canonical) != 0)
+	if (!names_parse_target(target, &atom->pointer))
 		return reterr_set(
 			&request->err, -EINVAL,
 			".protofs/atoms/in: the target of a symlink must be ../UUID/OFFSET");
@@ -228,6 +232,12 @@ static int in_symlink(struct fs_request *request, const char *name, const char *
 	if (r == 0)
 		r = names_put(request, name, &atom);
 	return r < 0 ? r : in_lookup(request, name, ret);
+}
+
+static int in_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
+{
+	aliases_enable(in_of(request->fs)->in_aliases);
+	return in_await_aliases(request, names_mkdir(request, name, mode, false, ret));
 }
 
 static int store_link(void *arg, const char *name, struct node *node)
@@ -270,8 +280,28 @@ static int in_fsyncdir(struct fs_request *request)
 	return r < 0 ? r : change_commit(request, NULL, 0);
 }
 
+static const struct view view_directory = {
+	.name = "a directory in atoms/in",
+	.getattr = names_directory_getattr,
+	.setattr = names_directory_setattr,
+	.lookup = in_lookup,
+	.readdir = in_readdir,
+	.fsyncdir = in_fsyncdir,
+	.create = in_create,
+	.mknod = in_mknod,
+	.mkdir = in_mkdir,
+	.unlink = in_unlink,
+	.rmdir = names_rmdir,
+	.symlink = in_symlink,
+	.rename = in_rename,
+	.any_member = true,
+};
+
 const struct view view_in = {
 	.name = "atoms/in",
+	.nested = &view_directory,
+	.mkdir = in_mkdir,
+	.rmdir = names_rmdir,
 	.getattr = in_getattr,
 	.setattr = staging_setattr,
 	.lookup = in_lookup,
@@ -302,6 +332,7 @@ static void module_atoms_in_stop(struct fs *fs, void *state)
 	(void)fs;
 	aliases_free(in->in_aliases);
 	aliases_free(in->copy_aliases);
+	aliases_free(in->by_name_aliases);
 	in_draft_free_all(in);
 	staging_free(in->staging);
 	mutex_done(&in->drafts_lock);
@@ -332,6 +363,8 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 	int r = aliases_new(fs, NODE_ATOMS_IN, &in->in_aliases);
 	if (r == 0)
 		r = aliases_new(fs, NODE_COPY_NAMES, &in->copy_aliases);
+	if (r == 0)
+		r = aliases_new(fs, NODE_BY_NAME, &in->by_name_aliases);
 	if (r == 0)
 		r = staging_new(fs, &options, &in->staging);
 	if (r < 0) {

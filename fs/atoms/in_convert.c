@@ -120,7 +120,8 @@ MUST_CHECK static int choose_atom(struct payload *payload, const char *from, con
 	if (!selects_format(from, to))
 		content.format = present;
 	if (content.format != present &&
-	    in_name_check(to, content.size, payload_source, payload, present, &why) < 0) {
+	    in_name_check(request->fs, to, content.size, payload_source, payload, present, &why) <
+		    0) {
 		if (payload->error < 0)
 			return payload->error;
 		fs_report(request->fs, &why);
@@ -170,6 +171,7 @@ int in_convert(struct fs_request *request, const char *from, const char *to,
 	       struct staging_file *file, bool reuse)
 {
 	const uint8_t format = in_name_format(to);
+	char path[NESTED_PATH_SIZE];
 
 	if (!reuse && !selects_format(from, to))
 		return 0;
@@ -180,6 +182,7 @@ int in_convert(struct fs_request *request, const char *from, const char *to,
 		return r;
 	const struct reterr why = request->err;
 	return reterr_set(&request->err, r == -EBADMSG ? -EIO : r,
-			  ".protofs/atoms/in/%s cannot become a %s atom: %s", to,
-			  render_format_name(format), why.code == r ? why.text : strerror(-r));
+			  ".protofs/atoms/in/%s cannot become a %s atom: %s",
+			  in_name_path(request->fs, to, path), render_format_name(format),
+			  why.code == r ? why.text : strerror(-r));
 }

@@ -82,11 +82,13 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 				     const char *name)
 {
 	const uint64_t size = file->content.size;
+	char path[NESTED_PATH_SIZE];
 	struct reterr why = {0};
 	uint8_t format = size > 0 ? in_name_format(name) : ENGINE_FORMAT_RAW;
 
 	if (format != ENGINE_FORMAT_RAW &&
-	    in_name_check(name, size, blob_source, &file->content, ENGINE_FORMAT_RAW, &why) < 0)
+	    in_name_check(request->fs, name, size, blob_source, &file->content, ENGINE_FORMAT_RAW,
+			  &why) < 0)
 		format = ENGINE_FORMAT_RAW;
 	const struct in_content content = {format, size, blob_source, &file->content};
 	if (file->regular && in_reuse(request, name, &content, &file->pointer))
@@ -97,7 +99,8 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 		return reterr_set(&request->err, r,
 				  ".protofs/atoms/in/%s: its %" PRIu64
 				  " bytes cannot be appended: %s",
-				  name, size, why.code == r ? why.text : strerror(-r));
+				  in_name_path(request->fs, name, path), size,
+				  why.code == r ? why.text : strerror(-r));
 	}
 	if (why.code)
 		fs_report(request->fs, &why);
@@ -107,7 +110,7 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 /* Links the present name of FILE to its new atom. The caller holds both locks. */
 MUST_CHECK static int link_name(struct fs_request *request, struct staging_file *file)
 {
-	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE];
+	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE], path[NESTED_PATH_SIZE];
 	const struct named_atom atom = atom_of(file);
 
 	/* The RELEASE of an empty file can arrive after the next writer's close. */
@@ -127,7 +130,8 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 	if (r < 0) {
 		const struct reterr why = request->err;
 		return reterr_set(&request->err, r,
-				  ".protofs/atoms/in/%s: the name cannot be stored: %s", name,
+				  ".protofs/atoms/in/%s: the name cannot be stored: %s",
+				  in_name_path(request->fs, name, path),
 				  why.code == r ? why.text : strerror(-r));
 	}
 	in_draft_supersede(request->fs, name, file);
@@ -140,6 +144,7 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file *file,
 				const char *name)
 {
+	char path[NESTED_PATH_SIZE];
 	struct reterr why = {0};
 
 	int r = staging_file_check_whole(file, &why);
@@ -147,12 +152,12 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 		return reterr_set(
 			&request->err, r,
 			".protofs/atoms/in/%s is intact, but lacks its last change, since %s: repeat that change",
-			name, why.text);
+			in_name_path(request->fs, name, path), why.text);
 	if (r < 0)
 		return reterr_set(
 			&request->err, r,
 			".protofs/atoms/in/%s is incomplete, since %s: overwrite or remove it",
-			name, why.text);
+			in_name_path(request->fs, name, path), why.text);
 	naming_begin(fs_naming(request->fs));
 	r = append_content(request, file, name);
 	if (r == 0) {

@@ -1,4 +1,4 @@
-/* Shared by the files that implement atoms/in and atoms/by-name. */
+/* Shared by the files that implement atoms/in and atoms/by-name. Each NAME is a key (name_key.h). */
 #ifndef PROTOFS_FS_ATOMS_IN_INTERNAL_H
 #define PROTOFS_FS_ATOMS_IN_INTERNAL_H
 
@@ -20,7 +20,7 @@ struct atoms_in {
 	 */
 	struct mutex lock;
 	atomic_bool has_warned; /* of names that are not stored */
-	struct aliases *in_aliases, *copy_aliases;
+	struct aliases *in_aliases, *copy_aliases, *by_name_aliases;
 
 	_Atomic(struct node *) recent[RECORDS_RECENT]; /* each holds a reference */
 	atomic_size_t lookups;
@@ -76,14 +76,17 @@ int in_await_aliases(struct fs_request *request, int r);
 uint64_t in_name_hash(const char *name);
 /* Whether NAME is a temporary name of rsync. RET is the final name in either case. */
 bool in_name_is_temporary(const char *name, char ret[static STAGING_NAME_SIZE]);
+/* For messages: the path of NAME below atoms/in. */
+const char *in_name_path(const struct fs *fs, const char *name, char ret[static NESTED_PATH_SIZE]);
 /* The format that the suffix of the final name selects. */
 uint8_t in_name_format(const char *name);
 /*
  * Validates a payload in that format, which must not be raw. Errors as format_check(). WHY then
  * says that NAME is an atom of the format FALLBACK.
  */
-MUST_CHECK int in_name_check(const char *name, uint64_t size, engine_source_fn *read, void *arg,
-			     uint8_t fallback, struct reterr *why);
+MUST_CHECK int in_name_check(const struct fs *fs, const char *name, uint64_t size,
+			     engine_source_fn *read, void *arg, uint8_t fallback,
+			     struct reterr *why);
 /* Whether a link of this name belongs in the tree rather than in memory. */
 bool in_name_is_durable(const struct fs *fs, const char *name);
 

@@ -32,7 +32,7 @@ static int link_getattr(struct fs_request *request, const uint64_t *handle, stru
 	struct link *link = link_of(request->node);
 	char target[NAMES_TARGET_SIZE];
 	(void)handle;
-	attr_symlink(request->fs, &ret->attr, request->id, names_target(&link->pointer, target),
+	attr_symlink(request->fs, &ret->attr, request->id, names_target(&link->pointer, 0, target),
 		     atomic_load(&link->mtime_ns));
 	ret->attr.st_mode = S_IFLNK | link->mode;
 	ret->attr.st_uid = atomic_load(&link->uid);
@@ -60,7 +60,7 @@ static int link_setattr(struct fs_request *request, const uint64_t *handle,
 static int link_readlink(struct fs_request *request, struct buf *ret)
 {
 	char target[NAMES_TARGET_SIZE];
-	(void)names_target(&link_of(request->node)->pointer, target);
+	(void)names_target(&link_of(request->node)->pointer, 0, target);
 	return buf_append_text(ret, target);
 }
 

@@ -19,16 +19,18 @@ uint64_t in_name_hash(const char *name)
 bool in_name_is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
 {
 	enum { SUFFIX = 7 }; /* a dot and six characters */
-	size_t length = strlen(name);
+	const char *leaf = name_key_leaf(name);
+	const size_t length = strlen(leaf);
 
 	(void)snprintf(ret, STAGING_NAME_SIZE, "%s", name);
-	if (name[0] != '.' || length < 2 + SUFFIX || name[length - SUFFIX] != '.')
+	if (leaf[0] != '.' || length < 2 + SUFFIX || leaf[length - SUFFIX] != '.')
 		return false;
 	for (size_t i = length - SUFFIX + 1; i < length; i++) {
-		if (!isalnum((unsigned char)name[i]))
+		if (!isalnum((unsigned char)leaf[i]))
 			return false;
 	}
-	(void)snprintf(ret, STAGING_NAME_SIZE, "%.*s", (int)(length - SUFFIX - 1), name + 1);
+	(void)snprintf(ret, STAGING_NAME_SIZE, "%.*s%.*s", (int)(leaf - name), name,
+		       (int)(length - SUFFIX - 1), leaf + 1);
 	return true;
 }
 
@@ -42,20 +44,31 @@ uint8_t in_name_format(const char *name)
 	return text_ends_with_nocase(final, ".msgpack") ? ENGINE_FORMAT_MSGPACK : ENGINE_FORMAT_RAW;
 }
 
-int in_name_check(const char *name, uint64_t size, engine_source_fn *read, void *arg,
-		  uint8_t fallback, struct reterr *why)
+const char *in_name_path(const struct fs *fs, const char *name, char ret[static NESTED_PATH_SIZE])
+{
+	const char *leaf = name_key_leaf(name);
+
+	return nested_path(fs_state(fs, FS_MODULE_TREE), name_key_directory(name), leaf, ret) < 0
+		       ? leaf
+		       : ret;
+}
+
+int in_name_check(const struct fs *fs, const char *name, uint64_t size, engine_source_fn *read,
+		  void *arg, uint8_t fallback, struct reterr *why)
 {
 	struct reterr cause = {0};
-	char final[STAGING_NAME_SIZE];
+	char final[STAGING_NAME_SIZE], path[NESTED_PATH_SIZE];
 
 	const int r = format_check(in_name_format(name), size, read, arg, &cause);
 	if (r == 0)
 		return 0;
 	(void)in_name_is_temporary(name, final);
-	return reterr_set(why, r, ".protofs/atoms/in/%s is a %s atom: %s", final,
-			  render_format_name(fallback), cause.text[0] ? cause.text : strerror(-r));
+	return reterr_set(why, r, ".protofs/atoms/in/%s is a %s atom: %s",
+			  in_name_path(fs, final, path), render_format_name(fallback),
+			  cause.text[0] ? cause.text : strerror(-r));
 }
 
+/* No key in a directory begins so. */
 static bool is_transient(const char *name)
 {
 	return strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) == 0;

@@ -113,7 +113,7 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 	struct staging_file *file = hold_file(request->fs, from);
 	struct rename rename = {.from = from, .to = to, .flags = flags, .file = file};
 
-	const bool by_name = request->id == NODE_BY_NAME;
+	const bool by_name = node_top(request->id) == NODE_BY_NAME;
 	int r = in_convert(request, from, to, file, by_name && !(flags & RENAME_EXCHANGE));
 	/*
 	 * The kernel would move the replaced link to the new name, and cannot invalidate it during a

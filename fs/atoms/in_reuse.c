@@ -2,6 +2,7 @@
  * A record that is written with unchanged contents keeps its atom. tar and vim take the old name away
  * before they write, so the last names that were removed count too.
  */
+#include <stdio.h>
 #include <string.h>
 
 #include "fs/atoms/in_internal.h"
@@ -73,11 +74,15 @@ static bool has_content(struct fs_request *request, const char *name,
 bool in_reuse(struct fs_request *request, const char *name, const struct in_content *content,
 	      struct engine_pointer *ret)
 {
-	char dotted[1 + STAGING_NAME_SIZE] = ".";
+	char final[STAGING_NAME_SIZE], dotted[1 + STAGING_NAME_SIZE];
 
+	if (has_content(request, name, content, ret))
+		return true;
+	if (!in_name_is_temporary(name, final))
+		return false;
 	/* rsync has the same temporary names for "a" and ".a". */
-	return has_content(request, name, content, ret) ||
-	       (in_name_is_temporary(name, dotted + 1) &&
-		(has_content(request, dotted + 1, content, ret) ||
-		 has_content(request, dotted, content, ret)));
+	const char *leaf = name_key_leaf(final);
+	(void)snprintf(dotted, sizeof(dotted), "%.*s.%s", (int)(leaf - final), final, leaf);
+	return has_content(request, final, content, ret) ||
+	       has_content(request, dotted, content, ret);
 }

@@ -4,8 +4,11 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/clock.h"
+#include "base/model/format_feature.h"
+#include "codec/text.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
@@ -13,22 +16,42 @@
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 #include "tree/dependency.h"
-#include "tree/hidden.h"
 
-size_t names_target(const struct engine_pointer *pointer, char ret[static NAMES_TARGET_SIZE])
+size_t names_target(const struct engine_pointer *pointer, unsigned depth,
+		    char ret[static NAMES_TARGET_SIZE])
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
+	size_t size = 0;
 
-	return (size_t)snprintf(ret, NAMES_TARGET_SIZE, "../%s/%" PRIu64,
-				uuid_format(&pointer->segment, uuid), pointer->offset);
+	for (unsigned i = 0; i < depth && i < NESTED_DEPTH_MAX; i++)
+		size = (size_t)(stpcpy(ret + size, "../") - ret);
+	return size + (size_t)snprintf(ret + size, NAMES_TARGET_SIZE - size, "../%s/%" PRIu64,
+				       uuid_format(&pointer->segment, uuid), pointer->offset);
 }
 
-/* Redirects REQUEST to TREE_NAMES, and returns the id to pass to leave(). */
-static uint64_t enter(struct fs_request *request)
+bool names_parse_target(const char *target, struct engine_pointer *ret)
+{
+	const unsigned slashes = nested_depth(slice_of_text(target));
+	char canonical[NAMES_TARGET_SIZE];
+
+	if (slashes < 2 || text_parse_pointer(target, ret) < 0)
+		return false;
+	(void)names_target(ret, slashes - 2, canonical);
+	return strcmp(target, canonical) == 0;
+}
+
+/* The id by which view_tree knows DIRECTORY. */
+static uint64_t id_in_tree(uint64_t directory)
+{
+	return node_of_tree(directory) | NODE_AUXILIARY;
+}
+
+/* Redirects REQUEST to DIRECTORY, and returns the id to pass to leave(). */
+static uint64_t enter(struct fs_request *request, uint64_t directory)
 {
 	const uint64_t id = request->id;
 
-	request->id = node_of_tree(TREE_NAMES) | NODE_AUXILIARY;
+	request->id = id_in_tree(directory);
 	return id;
 }
 
@@ -41,12 +64,40 @@ static int leave(struct fs_request *request, uint64_t id, int r)
 
 /* ---- Reading -------------------------------------------------------------------------------- */
 
+/* The top of REQUEST. That of a file shows the names as atoms/in does. */
+static uint64_t top_of(const struct fs_request *request)
+{
+	const uint64_t top = node_top(request->id);
+
+	return top == NODE_BY_NAME || top == NODE_COPY_NAMES ? top : NODE_ATOMS_IN;
+}
+
+static int directory_entry(struct fs_request *request, uint64_t inode, struct entry *ret)
+{
+	struct tree_attr attr;
+
+	const int r = tree_attr(tree_for_metadata(request), inode, &attr);
+	if (r < 0)
+		return r;
+	view_tree_entry(&attr, node_of_names(top_of(request), inode), ret);
+	ret->attr_timeout = FS_BRIEFLY; /* the other tops change it unknown to the kernel */
+	return 0;
+}
+
+int names_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	return directory_entry(request, node_names_directory(request->id), ret);
+}
+
 int names_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	if (!fs_is_portable(request->fs))
 		return -ENOENT;
-	const uint64_t id = enter(request);
-	int r = leave(request, id, view_tree.lookup(request, name, ret));
+	const uint64_t id = enter(request, name_key_directory(name));
+	int r = leave(request, id, view_tree.lookup(request, name_key_leaf(name), ret));
+	if (r == 0 && tree_is_nested(node_tree_inode(ret->id)))
+		return directory_entry(request, node_tree_inode(ret->id), ret);
 	return r == 0 && ret->id == 0 ? -ENOENT : r;
 }
 
@@ -69,8 +120,9 @@ int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 {
 	if (!fs_is_portable(request->fs))
 		return 0;
-	const uint64_t id = enter(request);
-	return leave(request, id, view_tree_list_filtered(request, base, offset, filter, listing));
+	const uint64_t id = enter(request, node_names_directory(request->id));
+	return leave(request, id,
+		     view_tree_list_filtered(request, base, offset, filter, node_top(id), listing));
 }
 
 uint64_t names_modified_ns(struct fs_request *request)
@@ -109,7 +161,8 @@ MUST_CHECK static int change_begin(struct fs_request *request, const char *name,
 	*ret = (struct change){0};
 	const int r = aliases_begin(in->copy_aliases, name, &ret->copy);
 	/* For a restore, see dispatch_refresh_name(). */
-	if (r < 0 || request->id == NODE_ATOMS_IN || request->id == NODE_COPY_NAMES)
+	if (r < 0 || node_top(request->id) == NODE_ATOMS_IN ||
+	    node_top(request->id) == NODE_COPY_NAMES)
 		return r;
 	return aliases_begin(in->in_aliases, name, &ret->in);
 }
@@ -120,16 +173,17 @@ static void change_end(struct fs_request *request, const struct change *change, 
 
 	aliases_end(in->in_aliases, change->in, stale);
 	aliases_end(in->copy_aliases, change->copy, stale);
-	if (stale && request->id != NODE_COPY_NAMES)
+	if (stale && node_top(request->id) != NODE_COPY_NAMES)
 		aliases_await(in->copy_aliases);
 }
 
 /* Returns 1 if it has replaced a file. */
-static int make_link(struct tree *tree, const char *name, const struct named_atom *atom)
+static int make_link(struct tree *tree, uint64_t directory, const char *name,
+		     const struct named_atom *atom)
 {
-	char target[NAMES_TARGET_SIZE];
+	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
 	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
-	struct tree_new wanted = {.parent = TREE_NAMES,
+	struct tree_new wanted = {.parent = directory,
 				  .name = name,
 				  .mode = S_IFLNK | 0777,
 				  .uid = atom->uid,
@@ -138,7 +192,10 @@ static int make_link(struct tree *tree, const char *name, const struct named_ato
 				  .mtime_ns = &mtime_ns};
 	struct tree_attr made;
 
-	(void)names_target(&atom->pointer, target);
+	const int depth = nested_path(tree, directory, "", path);
+	if (depth < 0)
+		return depth;
+	(void)names_target(&atom->pointer, (unsigned)depth, target);
 	int r = tree_make(tree, &wanted, &made);
 	if (r != -EEXIST)
 		return r;
@@ -148,15 +205,18 @@ static int make_link(struct tree *tree, const char *name, const struct named_ato
 		r = tree_hold(tree, made.inode);
 	if (r < 0)
 		return r;
-	r = tree_link_over(tree, made.inode, TREE_NAMES, name);
+	r = tree_link_over(tree, made.inode, directory, name);
 	tree_release(tree, made.inode);
 	return r < 0 ? r : 1;
 }
 
-int names_make_link(struct tree *tree, const char *name, const struct named_atom *atom)
+int names_make_link(struct tree *tree, const char *path, const struct named_atom *atom)
 {
-	const int r = make_link(tree, name, atom);
+	uint64_t directory = 0;
 
+	int r = nested_descend(tree, &path, &directory);
+	if (r == 0)
+		r = make_link(tree, directory, path, atom);
 	return r < 0 ? r : 0;
 }
 
@@ -165,10 +225,12 @@ static int change_link(struct fs_request *request, const char *name, const struc
 	struct change change;
 
 	/* Nobody repeats a close(2), so the record is stored even if its writer was killed. */
-	(void)!tree_node_rescue_name(request, TREE_NAMES, name, TREE_REMOVE);
+	(void)!tree_node_rescue_name(request, name_key_directory(name), name_key_leaf(name),
+				     TREE_REMOVE);
 	int r = change_begin(request, name, &change);
 	if (r == 0)
-		r = make_link(tree_of(request), name, atom);
+		r = make_link(tree_of(request), name_key_directory(name), name_key_leaf(name),
+			      atom);
 	change_end(request, &change, r > 0);
 	return r < 0 ? r : 0;
 }
@@ -230,9 +292,10 @@ int names_symlink(struct fs_request *request, const char *name,
 int names_reserve(struct fs_request *request, const char *name, mode_t mode, int flags,
 		  struct entry *ret, struct opened *ret_opened)
 {
-	const uint64_t id = enter(request);
-	return leave_changed(request, id,
-			     view_tree.create(request, name, mode, flags, ret, ret_opened));
+	const uint64_t id = enter(request, name_key_directory(name));
+	return leave_changed(
+		request, id,
+		view_tree.create(request, name_key_leaf(name), mode, flags, ret, ret_opened));
 }
 
 int names_unlink(struct fs_request *request, const char *name)
@@ -243,8 +306,8 @@ int names_unlink(struct fs_request *request, const char *name)
 	struct change change;
 	r = change_begin(request, name, &change);
 	if (r == 0) {
-		const uint64_t id = enter(request);
-		r = leave_changed(request, id, view_tree.unlink(request, name));
+		const uint64_t id = enter(request, name_key_directory(name));
+		r = leave_changed(request, id, view_tree.unlink(request, name_key_leaf(name)));
 	}
 	change_end(request, &change, r == 0);
 	return r;
@@ -270,6 +333,15 @@ static void moving_end(struct fs_request *request, const struct moving *moving)
 	naming_end(fs_naming(request->fs), moving->is_atom ? &moving->pointer : NULL);
 }
 
+/* A link that has moved to another depth has a new target, and the kernel caches the old one. */
+static void refresh_target(struct fs_request *request, const char *name)
+{
+	struct entry link = {0};
+
+	if (names_lookup(request, name, &link) == 0)
+		fs_invalidate_data(request->fs, link.id);
+}
+
 int names_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	const bool exchange = flags & RENAME_EXCHANGE;
@@ -285,9 +357,16 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	if (r == 0)
 		r = change_begin(request, to, &new);
 	if (r == 0) {
-		const uint64_t id = enter(request);
+		const uint64_t id = enter(request, name_key_directory(from));
 		r = leave_changed(request, id,
-				  view_tree.move(request, from, request->id, to, flags));
+				  view_tree.move(request, name_key_leaf(from),
+						 id_in_tree(name_key_directory(to)),
+						 name_key_leaf(to), flags));
+	}
+	if (r == 0 && name_key_directory(from) != name_key_directory(to)) {
+		refresh_target(request, to);
+		if (exchange)
+			refresh_target(request, from);
 	}
 	if (exchange)
 		moving_end(request, &target);
@@ -305,6 +384,112 @@ int names_move(struct fs_request *request, const char *from, const char *to, uns
 		in_draft_detach(request->fs, from, to);
 	in_unlock(request->fs);
 	return r;
+}
+
+/* ---- Directories ---------------------------------------------------------------------------- */
+
+/* With in_lock. */
+static int make_directory(struct fs_request *request, const char *name, mode_t mode,
+			  struct tree_attr *ret)
+{
+	const struct tree_new wanted = {.parent = name_key_directory(name),
+					.name = name_key_leaf(name),
+					.mode = S_IFDIR | (mode & 07777),
+					.uid = request->uid,
+					.gid = request->gid};
+	struct change change;
+
+	if (staging_presence(in_of(request->fs)->staging, name) == STAGING_SHOWN)
+		return -EEXIST;
+	int r = change_begin(request, name, &change);
+	if (r == 0)
+		r = tree_make(tree_of(request), &wanted, ret);
+	change_end(request, &change, r == 0);
+	return r;
+}
+
+int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool replaces,
+		struct entry *ret)
+{
+	struct tree_attr made = {0};
+
+	if (!fs_is_portable(request->fs))
+		return reterr_set(&request->err, -EPERM,
+				  "only a portable filesystem has directories of records: set "
+				  "portable=yes with `protofs config set`");
+	request_block_unrepeatable(request);
+	int r = fs_require_features(request, FEATURE_STRUCTURED);
+	if (r < 0)
+		return r;
+	in_lock(request->fs);
+	r = replaces ? names_unlink(request, name) : 0;
+	if (r == 0 && replaces)
+		in_draft_detach(request->fs, "", name);
+	if (r == 0)
+		r = make_directory(request, name, mode, &made);
+	in_unlock(request->fs);
+	return r < 0 ? r : directory_entry(request, made.inode, ret);
+}
+
+/* With in_lock. */
+static int remove_directory(struct fs_request *request, const char *name)
+{
+	const uint64_t parent = name_key_directory(name);
+	struct tree *tree = tree_of(request);
+	struct tree_attr attr;
+	struct change change;
+
+	int r = tree_lookup(tree, parent, name_key_leaf(name), &attr);
+	if (r == 0 && staging_has_names_in(in_of(request->fs)->staging, attr.inode))
+		r = -ENOTEMPTY;
+	if (r == 0)
+		r = tree_node_rescue(request, parent, &attr, TREE_REMOVE);
+	if (r != 0)
+		return r;
+	r = change_begin(request, name, &change);
+	if (r == 0)
+		r = tree_rmdir(tree, parent, name_key_leaf(name));
+	change_end(request, &change, r == 0);
+	return r;
+}
+
+int names_rmdir(struct fs_request *request, const char *name)
+{
+	struct aliases *by_name = in_of(request->fs)->by_name_aliases;
+	struct alias *alias = NULL;
+
+	int r = request_check_leader(request);
+	if (r < 0)
+		return r;
+	request_block_unrepeatable(request);
+	/* Of the names in atoms/by-name, the kernel caches only the directories. */
+	aliases_enable(by_name);
+	if (node_top(request->id) != NODE_BY_NAME)
+		r = aliases_begin(by_name, name, &alias);
+	if (r < 0)
+		return r;
+	in_lock(request->fs);
+	r = remove_directory(request, name);
+	in_unlock(request->fs);
+	aliases_end(by_name, alias, r == 0);
+	if (alias)
+		aliases_await(by_name);
+	return in_await_aliases(request, r);
+}
+
+int names_directory_setattr(struct fs_request *request, const uint64_t *handle,
+			    const struct setting *setting, struct entry *ret)
+{
+	const uint64_t directory = node_names_directory(request->id);
+
+	int r = request_check_leader(request);
+	if (r < 0)
+		return r;
+	const uint64_t id = enter(request, directory);
+	r = leave(request, id, view_tree.setattr(request, NULL, setting, ret));
+	fs_invalidate_attr(request->fs, node_of_names(NODE_ATOMS_IN, directory));
+	fs_invalidate_attr(request->fs, node_of_names(NODE_BY_NAME, directory));
+	return r < 0 ? r : names_directory_getattr(request, handle, ret);
 }
 
 int names_commit(struct fs_request *request)

@@ -2,6 +2,8 @@
  * The stored names of a portable filesystem: symlinks to ../<uuid>/<offset> in a hidden directory of
  * the tree. Each depends on its atom (tree/dependency.h), and keeps it from `gc --atoms`.
  *
+ * They can lie in directories (tree/nested.h). Each NAME here is a key (fs/core/node/name_key.h).
+ *
  * A filesystem that is not portable has none. The functions that change names may block, and return
  * -EROFS on a follower.
  */
@@ -10,6 +12,7 @@
 
 #include "engine/engine.h"
 #include "fs/posix/view_tree.h"
+#include "tree/nested.h"
 
 /* What a name holds. */
 struct named_atom {
@@ -21,20 +24,23 @@ struct named_atom {
 	uint64_t mtime_ns;
 };
 
-enum { NAMES_TARGET_SIZE = 3 + UUID_TEXT_LENGTH + 1 + 20 + 1 };
+enum { NAMES_TARGET_SIZE = 3 * (1 + NESTED_DEPTH_MAX) + UUID_TEXT_LENGTH + 1 + 20 + 1 };
 
-/* Formats the target of a symlink to POINTER, and returns its length. */
-size_t names_target(const struct engine_pointer *pointer, char ret[static NAMES_TARGET_SIZE]);
+/* Formats the target of a symlink to POINTER, below DEPTH directories. Returns its length. */
+size_t names_target(const struct engine_pointer *pointer, unsigned depth,
+		    char ret[static NAMES_TARGET_SIZE]);
+/* Whether TARGET is such a text, for any depth. */
+bool names_parse_target(const char *target, struct engine_pointer *ret);
 
-/* Creates or replaces NAME in a tree that is not mounted. The atom must be durable. */
-MUST_CHECK int names_make_link(struct tree *tree, const char *name, const struct named_atom *atom);
+/* Creates or replaces PATH in a tree that is not mounted. The atom must be durable, and the directory exist. */
+MUST_CHECK int names_make_link(struct tree *tree, const char *path, const struct named_atom *atom);
 
 /* -ENOENT. */
 MUST_CHECK int names_lookup(struct fs_request *request, const char *name, struct entry *ret);
 /* -ENOENT; -EINVAL if NAME is not a symlink to an atom. */
 MUST_CHECK int names_resolve(struct fs_request *request, const char *name,
 			     struct engine_pointer *ret);
-/* As view_tree_list_filtered(). */
+/* As view_tree_list_filtered(), for the request's directory. FILTER gets keys. */
 MUST_CHECK int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 			  view_tree_filter_fn *filter, struct listing *listing);
 /* When a name last changed, or 0 if that is unknown. */
@@ -62,6 +68,14 @@ MUST_CHECK int names_rename(struct fs_request *request, const char *from, const 
 /* For a restore: as names_rename() without an exchange, and open files follow. */
 MUST_CHECK int names_move(struct fs_request *request, const char *from, const char *to,
 			  unsigned flags);
+/* If REPLACES, it takes the place of a record. -EPERM: the filesystem cannot have directories. */
+MUST_CHECK int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool replaces,
+			   struct entry *ret);
+/* As the operations of struct view, for a directory of records. */
+int names_rmdir(struct fs_request *request, const char *name);
+int names_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);
+int names_directory_setattr(struct fs_request *request, const uint64_t *handle,
+			    const struct setting *setting, struct entry *ret);
 /* Makes all names and their atoms durable. */
 MUST_CHECK int names_commit(struct fs_request *request);
 

@@ -5,7 +5,8 @@
  *   atoms/<uuid>                unlisted; leads those links to the present atoms
  *   roots/current, current.d    its root, which may have been pruned from roots/
  *
- * The directories have the present permissions of their originals.
+ * These directories have the present permissions of their originals. A directory of records is an
+ * ordinary one of the snapshot below atoms/in, and has a second node id below by-name (node.h).
  */
 #include "fs/atoms/views.h"
 
@@ -16,6 +17,7 @@
 #include "codec/text.h"
 #include "engine/compact.h"
 #include "engine/engine.h"
+#include "fs/atoms/names.h"
 #include "fs/core/files/text.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_snap.h"
@@ -37,9 +39,27 @@ static const struct {
 	[ROOT_VALUES] = {"current.d", ROOTS, 0},
 };
 
+static bool is_nested(uint64_t id)
+{
+	return node_snap_inode(id) < NODE_SNAP_PLACES;
+}
+
 static uint64_t place_of(const struct fs_request *request)
 {
-	return node_snap_inode(request->id) - NODE_SNAP_PLACES;
+	return is_nested(request->id) ? RECORDS : node_snap_inode(request->id) - NODE_SNAP_PLACES;
+}
+
+/* The id by which view_snapshot knows the directory of names ID. */
+static uint64_t id_in_snapshot(uint64_t id)
+{
+	return is_nested(id) ? id + NODE_NESTED_COUNT
+			     : node_of_snap(node_snap_slot(id), TREE_NAMES);
+}
+
+bool snapshot_shows_records(uint64_t id)
+{
+	return node_kind(id) == NODE_SNAP_ATOMS &&
+	       (is_nested(id) || node_snap_inode(id) == NODE_SNAP_PLACES + RECORDS);
 }
 
 static int entry_of(struct fs_request *request, uint64_t place, struct entry *ret)
@@ -75,6 +95,11 @@ static int place_getattr(struct fs_request *request, const uint64_t *handle, str
 	const uint64_t place = place_of(request);
 
 	(void)handle;
+	if (is_nested(request->id)) {
+		const int r = fs_entry_of(request, id_in_snapshot(request->id), ret);
+		ret->id = request->id;
+		return r;
+	}
 	if (place < ROOT)
 		return view_snap_entry(
 			request, S_IFDIR | view_access_mode(request, places[place].original, 0755),
@@ -88,8 +113,24 @@ static int place_getattr(struct fs_request *request, const uint64_t *handle, str
 /* Redirects REQUEST to the snapshot's names. The caller restores its id. */
 static const struct view *enter_names(struct fs_request *request)
 {
-	request->id = node_of_snap(node_snap_slot(request->id), TREE_NAMES);
+	request->id = id_in_snapshot(request->id);
 	return &view_snapshot;
+}
+
+int snapshot_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
+{
+	CLEANUP(buf_done) struct buf target = {.max = NAMES_TARGET_SIZE};
+	const uint64_t id = request->id;
+	struct entry link = {0};
+
+	int r = enter_names(request)->lookup(request, name, &link);
+	request->id = link.id;
+	if (r == 0)
+		r = S_ISLNK(link.attr.st_mode) ? view_snapshot.readlink(request, &target) : -EINVAL;
+	request->id = id;
+	if (r == 0)
+		r = buf_append(&target, "", 1);
+	return r < 0 ? r : text_parse_pointer((const char *)target.data, ret);
 }
 
 static int place_lookup(struct fs_request *request, const char *name, struct entry *ret)
@@ -100,7 +141,12 @@ static int place_lookup(struct fs_request *request, const char *name, struct ent
 	if (place == LINKS || place == RECORDS) {
 		const int r = enter_names(request)->lookup(request, name, ret);
 		request->id = id;
-		return r == 0 && place == RECORDS ? record_show(request, name, ret) : r;
+		if (r < 0 || place == LINKS)
+			return r;
+		if (!S_ISDIR(ret->attr.st_mode))
+			return record_show(request, name, ret);
+		ret->id -= NODE_NESTED_COUNT;
+		return 0;
 	}
 	for (uint64_t i = ATOMS; i < SEGMENTS; i++)
 		if (places[i].parent == place && strcmp(places[i].name, name) == 0)

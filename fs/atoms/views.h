@@ -2,6 +2,7 @@
 #ifndef PROTOFS_FS_ATOMS_VIEWS_H
 #define PROTOFS_FS_ATOMS_VIEWS_H
 
+#include "engine/engine.h"
 #include "fs/core/view.h"
 
 struct engine_frame;
@@ -32,5 +33,10 @@ MUST_CHECK int record_show(struct fs_request *request, const char *name, struct 
 /* snapshot.c serves snap/NAME/.protofs/: the records and the root of a snapshot. */
 
 extern const struct view view_snapshot_atoms; /* of the kind NODE_SNAP_ATOMS */
+/* Whether ID is atoms/by-name of a snapshot, or a directory in it. */
+bool snapshot_shows_records(uint64_t id);
+/* The atom of NAME in such a directory. Errors as names_resolve(). */
+MUST_CHECK int snapshot_resolve(struct fs_request *request, const char *name,
+				struct engine_pointer *ret);
 
 #endif

@@ -7,8 +7,10 @@
 #include <errno.h>
 
 #include "codec/text.h"
+#include "fs/atoms/names.h"
 #include "fs/copy/state.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/core/node/name_key.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
 #include "tree/hidden.h"
@@ -46,6 +48,34 @@ static void fill(const struct fs_request *request, const struct capture *capture
 
 /* ---- Their directories ---------------------------------------------------------------------- */
 
+int captured_directory(struct fs_request *request, uint64_t inode, struct entry *ret)
+{
+	const struct copy_state *copy = copy_state_of(request);
+	const uint64_t lease = leases_own(copy->leases, request, LEASE_WALK_NONE);
+	CLEANUP(capture_put)
+	struct capture *capture = lease ? captures_find(copy->captures, lease, TREE_NAMES) : NULL;
+	struct tree_attr attr;
+
+	int r = capture ? begin_read(request, capture) : -ESTALE;
+	if (r == 0)
+		r = tree_attr(capture->tree, inode, &attr);
+	if (r == -ESTALE)
+		r = tree_attr(tree_for_metadata(request), inode, &attr);
+	if (r < 0)
+		return r;
+	view_tree_entry(&attr, node_of_names(NODE_COPY_NAMES, inode), ret);
+	ret->attr_timeout = FS_NEVER;
+	ret->entry_timeout = lease ? FS_BRIEFLY
+				   : FS_NEVER; /* a copy walks this path for each name */
+	return 0;
+}
+
+/* The inode of the request's directory, which is or lies in the captured DIRECTORY. */
+static uint64_t inode_in(const struct fs_request *request, uint64_t directory)
+{
+	return directory == TREE_NAMES ? node_names_directory(request->id) : directory;
+}
+
 int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directory,
 		    const char *name, struct entry *ret)
 {
@@ -55,9 +85,12 @@ int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directo
 
 	int r = begin_read(request, capture);
 	if (r == 0)
-		r = tree_lookup(capture->tree, directory, name, &attr);
+		r = tree_lookup(capture->tree, inode_in(request, directory), name_key_leaf(name),
+				&attr);
 	if (r != 0)
 		return r;
+	if (tree_is_nested(attr.inode))
+		return captured_directory(request, attr.inode, ret);
 	fill(request, capture, &attr, ret);
 	copy_share_name(request, capture, name, attr.inode, ret);
 	return 0;
@@ -74,11 +107,17 @@ struct filling {
 static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
 {
 	const struct filling *filling = arg;
-	struct entry entry = {
-		.attr = {.st_ino = inode_number_of(node_of_tree(inode)), .st_mode = mode}};
+	const uint64_t id = tree_is_nested(inode) ? node_of_names(NODE_COPY_NAMES, inode)
+						  : node_of_tree(inode);
+	struct entry entry = {.attr = {.st_ino = inode_number_of(id), .st_mode = mode}};
+	char key[NAME_KEY_SIZE];
 
+	if (tree_is_nested(inode))
+		return listing_add(filling->listing, name, &entry, position);
 	if (listing_wants_attr(filling->listing))
-		copy_share_name(filling->request, filling->capture, name, inode, &entry);
+		copy_share_name(filling->request, filling->capture,
+				name_key(node_names_directory(filling->request->id), name, key),
+				inode, &entry);
 	return mode != filling->type || listing_add(filling->listing, name, &entry, position);
 }
 
@@ -91,7 +130,9 @@ int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory
 				  directory == TREE_NAMES ? S_IFLNK : S_IFREG};
 
 	int r = begin_read(request, capture);
-	return r < 0 ? r : tree_list(capture->tree, directory, offset, list_name, &filling);
+	return r < 0 ? r
+		     : tree_list(capture->tree, inode_in(request, directory), offset, list_name,
+				 &filling);
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
@@ -127,7 +168,7 @@ bool captured_lacks_atom(struct fs_request *request, uint64_t lease,
 MUST_CHECK static int check_atom(struct fs_request *request, uint64_t lease, const struct buf *link)
 {
 	struct engine_pointer pointer;
-	char target[128] = "";
+	char target[NAMES_TARGET_SIZE] = "";
 
 	(void)buf_read(link, target, sizeof(target) - 1, 0);
 	if (text_parse_pointer(target, &pointer) < 0 ||

@@ -6,8 +6,10 @@
 #include <sys/queue.h>
 
 #include "base/lock.h"
+#include "fs/core/node/name_key.h"
 #include "fs/core/node/node.h"
 #include "tree/capture.h"
+#include "tree/hidden.h"
 
 enum { CAPTURES_MAX = 256, CAPTURES_SIZE_MAX = 128 << 20 };
 
@@ -174,7 +176,7 @@ struct capture *captures_of_node(struct captures *captures, uint64_t id)
 	return capture;
 }
 
-bool captures_agree(struct captures *captures, uint64_t directory, const char *name, uint64_t inode)
+bool captures_agree(struct captures *captures, const char *key, uint64_t inode)
 {
 	struct row *rows[CAPTURES_MAX];
 	size_t count = 0;
@@ -182,7 +184,7 @@ bool captures_agree(struct captures *captures, uint64_t directory, const char *n
 
 	mutex_lock(&captures->lock);
 	for (struct row *row = TAILQ_FIRST(&captures->rows); row; row = TAILQ_NEXT(row, link)) {
-		if (row->capture.directory != directory)
+		if (row->capture.directory != TREE_NAMES)
 			continue;
 		atomic_fetch_add(&row->users, 1);
 		rows[count++] = row;
@@ -190,7 +192,8 @@ bool captures_agree(struct captures *captures, uint64_t directory, const char *n
 	mutex_unlock(&captures->lock);
 	for (size_t i = 0; i < count; i++) {
 		struct tree_attr attr;
-		const int r = tree_lookup(rows[i]->capture.tree, directory, name, &attr);
+		const int r = tree_lookup(rows[i]->capture.tree, name_key_directory(key),
+					  name_key_leaf(key), &attr);
 		agree &= r == -ENOENT || (r == 0 && attr.inode == inode);
 		row_put(rows[i]);
 	}

@@ -30,8 +30,7 @@ void captures_end(struct captures *captures, uint64_t lease);
 struct capture *captures_find(struct captures *captures, uint64_t lease, uint64_t directory);
 struct capture *captures_of_node(struct captures *captures, uint64_t id);
 void capture_put(struct capture **capture); /* for CLEANUP; *CAPTURE may be NULL */
-/* Whether NAME is INODE, or absent, in each capture of DIRECTORY. May block. */
-bool captures_agree(struct captures *captures, uint64_t directory, const char *name,
-		    uint64_t inode);
+/* Whether the record KEY is INODE, or absent, in each capture of TREE_NAMES. May block. */
+bool captures_agree(struct captures *captures, const char *key, uint64_t inode);
 
 #endif

@@ -5,6 +5,8 @@
  * All processes share the kernel's cache, but each lease shows the names of its own time. So only a
  * name on which they all agree with the present is cached, until it changes (atoms/aliases.h).
  *
+ * Their directories appear here too, and are in the same capture. Names are keys (name_key.h).
+ *
  * A link here can be replaced, but not removed (whiteouts.c). tar and unzip first create a regular
  * file as a placeholder, and make the symlinks at their end. They may never get there, so the
  * placeholder for an existing link is stored under another name, and shadows the link only here.
@@ -16,12 +18,13 @@
 #include <stdio.h>
 
 #include "base/hash.h"
-#include "codec/text.h"
 #include "fs/atoms/aliases.h"
 #include "fs/atoms/in.h"
 #include "fs/collect/name_scan.h"
 #include "fs/copy/state.h"
+#include "fs/core/node/name_key.h"
 #include "fs/pack/name_check.h"
+#include "fs/posix/tree_node.h"
 #include "tree/hidden.h"
 
 enum { CACHED_DAYS = 8 }; /* outlasts the pause between two backups */
@@ -50,8 +53,8 @@ static int links_getattr(struct fs_request *request, const uint64_t *handle, str
 
 /* What the tree has for a name. An id is 0 if the file does not exist. */
 struct slot {
-	struct entry link, placeholder;
-	char placeholder_name[TREE_NAME_MAX + 1];
+	struct entry link, placeholder, directory;
+	char placeholder_name[NAME_KEY_SIZE];
 };
 
 MUST_CHECK static int find_slot(struct fs_request *request, const char *name, struct slot *ret)
@@ -70,7 +73,7 @@ MUST_CHECK static int find_slot(struct fs_request *request, const char *name, st
 		r = names_lookup(request, ret->placeholder_name, &entry);
 	}
 	if (r == 0)
-		ret->placeholder = entry;
+		*(S_ISDIR(entry.attr.st_mode) ? &ret->directory : &ret->placeholder) = entry;
 	return r == -ENOENT ? 0 : r;
 }
 
@@ -87,7 +90,7 @@ void copy_share_name(struct fs_request *request, const struct capture *capture, 
 	if (find_slot(request, name, &slot) < 0 || slot.placeholder.id ||
 	    node_tree_inode(slot.link.id) != inode || tree_attr(capture->tree, inode, &then) < 0 ||
 	    attr_ns_of(&slot.link.attr.st_ctim) != (uint64_t)then.ctime_ns ||
-	    !captures_agree(copy_state_of(request)->captures, TREE_NAMES, name, inode) ||
+	    !captures_agree(copy_state_of(request)->captures, name, inode) ||
 	    name_scan_target(capture->tree, inode, &atom) < 0 ||
 	    captured_lacks_atom(request, capture->lease, &atom))
 		return;
@@ -106,6 +109,8 @@ static int links_lookup(struct fs_request *request, const char *name, struct ent
 	const int r = find_slot(request, name, &slot);
 	if (r < 0)
 		return r;
+	if (slot.directory.id)
+		return captured_directory(request, node_tree_inode(slot.directory.id), ret);
 	if (!slot.placeholder.id && (!slot.link.id || copy_whiteout_hides(request, slot.link.id)))
 		return -ENOENT;
 	*ret = slot.placeholder.id ? slot.placeholder : slot.link;
@@ -131,7 +136,7 @@ static int refuse(struct fs_request *request, const char *name)
 	return reterr_set(&request->err, -EPERM,
 			  ".protofs/data/atoms/in takes only symlinks to atoms, and '%s' is none: "
 			  "make the tool preserve symlinks (cp -a, rsync -a, rclone -l, zip -y)",
-			  name);
+			  name_key_leaf(name));
 }
 
 MUST_CHECK static int begin_change(struct fs_request *request, const char *name, struct slot *ret)
@@ -145,6 +150,8 @@ MUST_CHECK static int begin_change(struct fs_request *request, const char *name,
 MUST_CHECK static int begin_replace(struct fs_request *request, const struct slot *slot,
 				    bool exclusive)
 {
+	if (slot->directory.id)
+		return exclusive ? -EEXIST : -EISDIR;
 	if (exclusive && (slot->placeholder.id ||
 			  (slot->link.id && !copy_whiteout_hides(request, slot->link.id))))
 		return -EEXIST;
@@ -157,10 +164,14 @@ MUST_CHECK static int begin_replace(struct fs_request *request, const struct slo
 MUST_CHECK static int end_replace(struct fs_request *request, const char *name,
 				  const struct engine_pointer *atom, int added)
 {
-	char target[NAMES_TARGET_SIZE];
+	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
 
-	(void)names_target(atom, target);
-	const struct import_name link = {*atom, name_checksum(name, slice_of_text(target)), added};
+	const int depth =
+		nested_path(tree_of(request), name_key_directory(name), name_key_leaf(name), path);
+	if (depth < 0)
+		return depth;
+	(void)names_target(atom, (unsigned)depth, target);
+	const struct import_name link = {*atom, name_checksum(path, slice_of_text(target)), added};
 	return copy_import_name(request, &link);
 }
 
@@ -191,15 +202,11 @@ static int check_target(struct fs_request *request, const struct engine_pointer 
 static int links_symlink(struct fs_request *request, const char *name, const char *target,
 			 struct entry *ret)
 {
-	char canonical[NAMES_TARGET_SIZE];
 	struct engine_pointer pointer;
 	struct slot slot = {0};
 
-	if (text_parse_pointer(target, &pointer) < 0)
-		return refuse(request, name);
-	(void)names_target(&pointer, canonical);
-	int r = strcmp(target, canonical) == 0 ? begin_change(request, name, &slot)
-					       : refuse(request, name);
+	int r = names_parse_target(target, &pointer) ? begin_change(request, name, &slot)
+						     : refuse(request, name);
 	if (r == 0)
 		r = check_target(request, &pointer);
 	if (r == 0)
@@ -236,8 +243,8 @@ static int links_unlink(struct fs_request *request, const char *name)
 	struct slot slot = {0};
 
 	const int r = begin_change(request, name, &slot);
-	if (r < 0)
-		return r;
+	if (r < 0 || slot.directory.id)
+		return r < 0 ? r : -EISDIR;
 	if (slot.link.id)
 		copy_whiteout_add(request, slot.link.id);
 	if (slot.placeholder.id)
@@ -255,6 +262,8 @@ static int links_rename(struct fs_request *request, const char *from, const char
 						    : begin_change(request, from, &source);
 	if (r == 0 && source.placeholder.id)
 		r = refuse(request, from);
+	if (r == 0 && source.directory.id)
+		r = -EXDEV;
 	if (r == 0)
 		r = names_resolve(request, from, &pointer);
 	if (r == 0)
@@ -266,15 +275,61 @@ static int links_rename(struct fs_request *request, const char *from, const char
 	return r < 0 ? r : end_replace(request, to, &pointer, target.link.id ? -1 : 0);
 }
 
+/* As a link does, a directory replaces a record that the caller has unlinked. */
+static int links_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
+{
+	struct slot slot = {0};
+
+	int r = begin_change(request, name, &slot);
+	if (r == 0)
+		r = begin_replace(request, &slot, true);
+	if (r == 0)
+		r = names_mkdir(request, name, mode, slot.link.id != 0, ret);
+	return r < 0 ? r : captured_directory(request, node_tree_inode(ret->id), ret);
+}
+
+static int directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	return captured_directory(request, node_names_directory(request->id), ret);
+}
+
+static int directory_setattr(struct fs_request *request, const uint64_t *handle,
+			     const struct setting *setting, struct entry *ret)
+{
+	int r = copy_begin_change(request);
+
+	if (r == 0)
+		r = names_directory_setattr(request, handle, setting, ret);
+	return r < 0 ? r : directory_getattr(request, handle, ret);
+}
+
+static const struct view view_directory = {
+	.name = "a directory in .protofs/data/atoms/in",
+	.within = NODE_COPY,
+	.getattr = directory_getattr,
+	.setattr = directory_setattr,
+	.lookup = links_lookup,
+	.opendir = copy_directory_open,
+	.readdir = links_readdir,
+	.symlink = links_symlink,
+	.create = links_create,
+	.mkdir = links_mkdir,
+	.unlink = links_unlink,
+	.rename = links_rename,
+};
+
 const struct view view_copy_names = {
 	.name = ".protofs/data/atoms/in",
 	.within = NODE_COPY,
+	.nested = &view_directory,
 	.getattr = links_getattr,
 	.lookup = links_lookup,
 	.opendir = copy_directory_open,
 	.readdir = links_readdir,
 	.symlink = links_symlink,
 	.create = links_create,
+	.mkdir = links_mkdir,
 	.unlink = links_unlink,
 	.rename = links_rename,
 };

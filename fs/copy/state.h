@@ -76,11 +76,16 @@ int copy_directory_open(struct fs_request *request, struct opened *ret);
 /* ---- names.c, space.c and captured.c -------------------------------------------------------- */
 
 extern const struct view view_copy_names, view_copy_space, view_copy_captured;
-/* LOOKUP and READDIR in the capture of DIRECTORY for LEASE. -ESTALE it has ended. */
+/*
+ * LOOKUP and READDIR in the capture of DIRECTORY for LEASE. -ESTALE it has ended.
+ * Below TREE_NAMES, they serve the request's directory, and NAME is a key.
+ */
 int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directory,
 		    const char *name, struct entry *ret);
 int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory, uint64_t offset,
 		  struct listing *listing);
+/* Describes the directory of records INODE as the caller's capture has it, or else the present. */
+MUST_CHECK int captured_directory(struct fs_request *request, uint64_t inode, struct entry *ret);
 /* NAME is INODE in CAPTURE. If the kernel may cache it, sets ENTRY to the present link. */
 void copy_share_name(struct fs_request *request, const struct capture *capture, const char *name,
 		     uint64_t inode, struct entry *entry);

@@ -14,6 +14,7 @@
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
 #include "fs/core/mount_flags.h"
+#include "fs/core/node/name_key.h"
 #include "fs/fuse/process.h"
 #include "fs/fuse/worker_pool.h"
 #include "status/members.h"
@@ -223,6 +224,8 @@ const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *nod
 	enum node_kind kind = node_kind(id);
 	if (kind == NODE_ALLOCATED)
 		return node ? node->view : NULL;
+	if (kind == NODE_NESTED)
+		return node ? node->view->nested : NULL;
 	if (kind == NODE_SEGMENT)
 		return fs->subtypes[node_offset(id) < NODE_SUBTYPE_VALUES ? node_offset(id)
 									  : NODE_SUBTYPE_VALUES];
@@ -245,7 +248,7 @@ int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)
 	struct node *const own_node = request->node;
 
 	request->id = id;
-	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(request->fs->nodes, id) : NULL;
+	request->node = node_get_top(request->fs->nodes, id);
 	const struct view *view = fs_view_of(request->fs, id, request->node);
 	int r = -ENOENT;
 	*ret = (struct entry){.id = id, .entry_timeout = FS_FOREVER};

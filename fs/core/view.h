@@ -43,9 +43,10 @@ struct tree_extents;
 struct fs_request {
 	struct fs *fs;
 	struct engine *engine;
-	uint64_t id;       /* the target node */
-	struct node *node; /* referenced, if the target is an allocated node; otherwise NULL */
-	uid_t uid;         /* the caller's */
+	uint64_t id; /* the target node */
+	struct node *
+		node; /* referenced, if the target or its top (name_key.h) is an allocated node; otherwise NULL */
+	uid_t uid; /* the caller's */
 	gid_t gid;
 	pid_t pid; /* a thread's id: see request_process() */
 	mode_t umask;
@@ -179,6 +180,8 @@ struct view {
 	const char *name; /* for messages */
 	/* The directory, such as NODE_WAL, whose mode can keep other users from these nodes. 0: none */
 	enum node_fixed within;
+	/* Serves the directories of records below this one. Both views get keys for names (name_key.h). */
+	const struct view *nested;
 
 	/* Every view must have it. HANDLE is that of the open file, or NULL. */
 	int (*getattr)(struct fs_request *request, const uint64_t *handle, struct entry *ret);
@@ -215,7 +218,7 @@ struct view {
 		       struct entry *ret);
 	/* Creates a hard link to node ID. NULL: not supported. */
 	int (*link)(struct fs_request *request, uint64_t id, const char *name, struct entry *ret);
-	/* Within one directory; between two the core answers EXDEV. FLAGS are renameat2(2)'s. */
+	/* Within one directory and its `nested` ones; otherwise the core answers EXDEV. FLAGS are renameat2(2)'s. */
 	int (*rename)(struct fs_request *request, const char *from, const char *to, unsigned flags);
 	/*
 	 * Replaces `rename` in views that can rename across directories. TO is a name in DIRECTORY.

@@ -6,12 +6,14 @@
 
 #include "base/clock.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/core/node/name_key.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/fuse/protocol.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
+#include "tree/hidden.h"
 
 /* Whether NAME is reserved for a view, and so cannot be created, removed or replaced. */
 static bool is_reserved(struct fs_request *request, uint64_t directory, const char *name)
@@ -116,20 +118,25 @@ static bool note_entry(void *arg, const char *name, uint64_t inode, uint32_t mod
 }
 
 static bool list_batch(struct fs_request *request, const struct batch *batch, uint64_t base,
-		       view_tree_filter_fn *filter, struct listing *listing)
+		       view_tree_filter_fn *filter, uint64_t top, struct listing *listing)
 {
 	for (size_t i = 0; i < batch->count; i++) {
 		const struct listed *listed = &batch->entries[i];
-		const enum view_tree_verdict verdict = filter ? filter(request->fs, listed->name)
-							      : VIEW_TREE_LIST;
+		char key[NAME_KEY_SIZE];
+		const enum view_tree_verdict verdict =
+			filter ? filter(request->fs,
+					name_key(inode_of(request->id), listed->name, key))
+			       : VIEW_TREE_LIST;
 		if (verdict == VIEW_TREE_OMIT)
 			continue;
 		struct tree_attr attr;
+		const bool is_nested = tree_is_nested(listed->inode);
+		const uint64_t id = is_nested ? node_of_names(top, listed->inode)
+					      : tree_node_id(request, listed->inode);
 		struct entry entry = {
-			.attr = {.st_ino = inode_number_of(tree_node_id(request, listed->inode)),
-				 .st_mode = listed->mode}};
+			.attr = {.st_ino = inode_number_of(id), .st_mode = listed->mode}};
 		/* If the inode cannot be read, list the name without a node id. Its lookup then reports the error. */
-		if (listing_wants_attr(listing) &&
+		if (listing_wants_attr(listing) && !is_nested &&
 		    tree_attr(tree_of(request), listed->inode, &attr) == 0)
 			tree_node_entry(request, &attr, &entry);
 		if (verdict == VIEW_TREE_LIST_UNCACHED)
@@ -143,11 +150,11 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
 		   struct listing *listing)
 {
-	return view_tree_list_filtered(request, base, offset, NULL, listing);
+	return view_tree_list_filtered(request, base, offset, NULL, 0, listing);
 }
 
 int view_tree_list_filtered(struct fs_request *request, uint64_t base, uint64_t offset,
-			    view_tree_filter_fn *filter, struct listing *listing)
+			    view_tree_filter_fn *filter, uint64_t top, struct listing *listing)
 {
 	uint64_t after = offset > base ? offset - base : 0;
 	struct batch batch;
@@ -161,7 +168,7 @@ int view_tree_list_filtered(struct fs_request *request, uint64_t base, uint64_t 
 		if (batch.count == 0)
 			break;
 		after = batch.entries[batch.count - 1].position;
-		full = !list_batch(request, &batch, base, filter, listing);
+		full = !list_batch(request, &batch, base, filter, top, listing);
 	}
 	return r;
 }

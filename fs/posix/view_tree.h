@@ -68,10 +68,14 @@ MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);
 /* READDIR for a view whose own names occupy the offsets up to BASE. */
 MUST_CHECK int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
 			      struct listing *listing);
-/* The same with an optional FILTER, which judges each name before its inode is read. */
+/*
+ * The same with an optional FILTER, which judges each name before its inode is read.
+ * Among the records, FILTER gets keys, and directories are listed as TOP shows them (name_key.h).
+ */
 enum view_tree_verdict { VIEW_TREE_LIST, VIEW_TREE_LIST_UNCACHED, VIEW_TREE_OMIT };
 typedef enum view_tree_verdict view_tree_filter_fn(struct fs *fs, const char *name);
 MUST_CHECK int view_tree_list_filtered(struct fs_request *request, uint64_t base, uint64_t offset,
-				       view_tree_filter_fn *filter, struct listing *listing);
+				       view_tree_filter_fn *filter, uint64_t top,
+				       struct listing *listing);
 
 #endif

@@ -1,6 +1,7 @@
 /* The names of a staging directory: a hash table for lookup, and a list in readdir order. */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -269,6 +270,16 @@ bool staging_has_log(struct staging *dir, uint64_t (*hash_name)(const char *name
 	return name != NULL;
 }
 
+bool staging_has_names_in(struct staging *dir, uint64_t directory)
+{
+	mutex_lock(&dir->lock);
+	const struct staging_name *name = dir->first;
+	while (name && (name->hidden || name_key_directory(name->text) != directory))
+		name = name->next;
+	mutex_unlock(&dir->lock);
+	return name != NULL;
+}
+
 /* ---- The directory -------------------------------------------------------------------------- */
 
 /* The staging directory that REQUEST refers to. */
@@ -365,6 +376,7 @@ bool staging_list(struct fs_request *request, uint64_t offset, struct listing *l
 {
 	struct staging *dir = dir_of(request);
 	enum { BATCH = 64 }; /* so that a long list is not walked once for each name */
+	const uint64_t directory = node_names_directory(request->id);
 	struct listed listed[BATCH];
 	bool fits = true;
 	size_t n = BATCH;
@@ -373,8 +385,9 @@ bool staging_list(struct fs_request *request, uint64_t offset, struct listing *l
 		n = names_after(dir, offset, listed, BATCH);
 		for (size_t i = 0; i < n; i++) {
 			struct entry entry = {0};
-			if (fits && entry_of(request, listed[i].node, &entry) == 0)
-				fits = listing_add(listing, listed[i].text, &entry,
+			if (fits && name_key_directory(listed[i].text) == directory &&
+			    entry_of(request, listed[i].node, &entry) == 0)
+				fits = listing_add(listing, name_key_leaf(listed[i].text), &entry,
 						   listed[i].position);
 			offset = listed[i].position;
 			node_unref(fs_nodes(request->fs), listed[i].node, 1);
@@ -448,7 +461,7 @@ int staging_create(struct fs_request *request, const char *text, mode_t mode, in
 	struct staging_file *file;
 	struct node *there = NULL;
 
-	if (strlen(text) >= STAGING_NAME_SIZE)
+	if (strlen(name_key_leaf(text)) > NAME_MAX)
 		return -ENAMETOOLONG;
 	/* Fail early, since shells ignore errors of close(2). */
 	int r = change_check(request);
@@ -558,7 +571,7 @@ int staging_rename(struct fs_request *request, const char *from, const char *to,
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
 		return -EINVAL;
-	if (strlen(to) >= STAGING_NAME_SIZE)
+	if (strlen(name_key_leaf(to)) > NAME_MAX)
 		return -ENAMETOOLONG;
 	int r = dir->options.allow ? dir->options.allow(request, to) : 0;
 	if (r < 0)

@@ -18,6 +18,7 @@
 
 #include "base/lock.h"
 #include "engine/engine.h"
+#include "fs/core/node/name_key.h"
 #include "fs/core/view.h"
 #include "fs/staging/blob.h"
 
@@ -130,7 +131,7 @@ int staging_setattr(struct fs_request *request, const uint64_t *handle,
 int staging_lookup(struct fs_request *request, const char *name, struct entry *ret);
 int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		    struct listing *listing);
-/* Lists the names after OFFSET, and returns whether all of them fit. */
+/* Lists the names of the request's directory after OFFSET, and returns whether all of them fit. */
 bool staging_list(struct fs_request *request, uint64_t offset, struct listing *listing);
 int staging_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		   struct entry *ret, struct opened *ret_opened);
@@ -182,7 +183,7 @@ void staging_file_release(struct staging_file *file, int flags);
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-enum { STAGING_NAME_SIZE = 256 };
+enum { STAGING_NAME_SIZE = NAME_KEY_SIZE }; /* in atoms/in, a name is a key */
 
 /* The file's name; -ENOENT it has none. */
 MUST_CHECK int staging_file_name(struct staging_file *file, char name[static STAGING_NAME_SIZE]);
@@ -220,6 +221,9 @@ struct staging_file *staging_any_file(struct staging *dir,
 
 /* Whether a file whose name has that HASH is open for appending. Visits all names. */
 bool staging_has_log(struct staging *dir, uint64_t (*hash_name)(const char *name), uint64_t hash);
+
+/* Whether a name is shown in DIRECTORY, the inode of a directory of records. Visits all names. */
+bool staging_has_names_in(struct staging *dir, uint64_t directory);
 
 /* Removes NAME if it still leads to NODE. */
 void staging_drop(struct staging *dir, const char *name, const struct node *node);

@@ -15,8 +15,10 @@
  *    5  root: (seq << 1 | by-time) in the lower 61 bits
  *    6  file in a snapshot: slot << 45 | inode
  *       With the inodes from NODE_SNAP_PLACES on, NODE_SNAP_ATOMS: a node in its .protofs/
+ *       That kind also has the directories of its by-name, as their inode - NODE_NESTED_COUNT
  *    7  file of the tree: NODE_AUXILIARY | NODE_INCOMING | incarnation << 45 | inode
  *       With only the second flag, NODE_CAPTURED: a file in a capture, as slot << 45 | inode
+ *       With no flag and the inode of a directory of records, NODE_NESTED: top << 45 | inode (name_key.h)
  *
  * The engine reuses no segment number within a mount, even across roles, so an id keeps its
  * meaning.
@@ -46,7 +48,8 @@ enum node_kind {
 	NODE_PIECE = 8,       /* shares its three bits with NODE_ALLOCATED */
 	NODE_CAPTURED = 9,    /* shares them with NODE_TREE */
 	NODE_SNAP_ATOMS = 10, /* shares them with NODE_SNAP */
-	NODE_KINDS = 11,
+	NODE_NESTED = 11,     /* shares them with NODE_TREE */
+	NODE_KINDS = 12,
 };
 
 /* The files that one segment appears as. */
@@ -138,10 +141,20 @@ static inline uint64_t node_offset(uint64_t id)
 /* Begins 2^32 inode numbers that lie below the hidden directories, and far above all files. */
 #define NODE_SNAP_PLACES (NODE_INCARNATION_ONE - ((uint64_t)2 << 32))
 
+/* The inode numbers of the directories of records. As many before them are unused. */
+#define NODE_NESTED_MIN (NODE_INCARNATION_ONE / 4 * 3)
+#define NODE_NESTED_COUNT (NODE_INCARNATION_ONE / 8)
+
 static inline enum node_kind node_kind(uint64_t id)
 {
 	const enum node_kind kind = (enum node_kind)(id >> NODE_KIND_SHIFT);
+	const uint64_t nested = id % NODE_INCARNATION_ONE - NODE_NESTED_MIN;
 
+	if (kind == NODE_TREE && !(id & (NODE_AUXILIARY | NODE_INCOMING)) &&
+	    nested < NODE_NESTED_COUNT)
+		return NODE_NESTED;
+	if (kind == NODE_SNAP && nested + NODE_NESTED_COUNT < NODE_NESTED_COUNT)
+		return NODE_SNAP_ATOMS;
 	if (kind == NODE_TREE && (id & (NODE_AUXILIARY | NODE_INCOMING)) == NODE_INCOMING)
 		return NODE_CAPTURED;
 	if (kind == NODE_SNAP && id % NODE_INCARNATION_ONE >> 32 == NODE_SNAP_PLACES >> 32)

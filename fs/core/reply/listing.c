@@ -53,7 +53,9 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 	if (plain.attr.st_ino == 0)
 		plain.attr.st_ino = inode_number_of(entry->id);
 	if (listing->as_files)
-		plain = (struct entry){.attr = {.st_ino = plain.attr.st_ino, .st_mode = S_IFREG}};
+		plain = (struct entry){
+			.attr = {.st_ino = plain.attr.st_ino,
+				 .st_mode = S_ISDIR(plain.attr.st_mode) ? S_IFDIR : S_IFREG}};
 	if (!listing_put(listing, name, &plain, next + LISTING_DOTS)) {
 		if (node)
 			node_unref(listing->fs->nodes, node, 1);
