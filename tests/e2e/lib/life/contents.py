@@ -55,6 +55,11 @@ def views_of(mnt: str) -> str:
         return f"{mnt}/.protofs"  # the caller meets the error too
 
 
+def pointer_of(mnt: str, name: str) -> Pointer:
+    """A link has one more parent for each directory in NAME."""
+    return Pointer.parse(os.readlink(f"{mnt}/atoms/in/{name}").removeprefix("../" * (1 + name.count("/"))))
+
+
 def roots_of(mnt: str) -> dict[int, bytes]:
     roots = f"{views_of(mnt)}/roots"
     return {number: read(f"{roots}/{number}") for number in sorted(map(int, filter(str.isdigit, os.listdir(roots))))}
@@ -65,7 +70,7 @@ class Contents:
     files: Files = field(default_factory=dict)
     snapshots: dict[str, Files] = field(default_factory=dict)
     atoms: dict[Pointer, bytes] = field(default_factory=dict)  # JSON records; each may point to an earlier one
-    names: dict[str, Pointer] = field(default_factory=dict)  # only those that a portable filesystem stores
+    names: dict[str, Pointer] = field(default_factory=dict)  # by path; only those that a portable filesystem stores
     roots: dict[int, bytes] = field(default_factory=dict)  # the files of roots/, with pointer and time
     settings: dict[str, str] = field(default_factory=dict)
 
@@ -93,7 +98,7 @@ class Contents:
             check_files(f"{views_of(mnt)}/snap/{name}", files)
         check_bytes(f"{mnt}/atoms", {str(pointer): record for pointer, record in self.atoms.items()})
         if self.settings["portable"] == "yes":
-            found = {name: Pointer.parse(os.readlink(f"{mnt}/atoms/in/{name}")[3:]) for name in os.listdir(f"{mnt}/atoms/in")}
+            found = {name: pointer_of(mnt, name) for name in paths_below(f"{mnt}/atoms/by-name")}
             check_eq(found, self.names, f"the names of {mnt}")
             check_bytes(f"{mnt}/atoms/by-name", {name: self.atoms[pointer] for name, pointer in self.names.items()})
         self._check_newest_root(views_of(mnt))

@@ -19,7 +19,7 @@ from typing import Any
 from lib import (JSON, MIB, PATIENCE, Failure, Pointer, append, check, check_eq, check_errno, check_in, frame, publish, read, run,
                  wait_for, write)
 
-from .contents import Contents, check_bytes, read_or_none, roots_of
+from .contents import Contents, check_bytes, pointer_of, read_or_none, roots_of
 from .machines import Machine, Pair, Role, Site
 
 MACHINES = "a b c"
@@ -272,13 +272,25 @@ class World:
 
     def store_record(self) -> Pointer:
         """It may replace an earlier record of the same name."""
-        record, name, folder = self.new_record(), f"{SECRET}{self.random.randrange(4)}.json", f"{self.owner.mnt}/atoms/in"
+        record, number, folder = self.new_record(), self.random.randrange(4), f"{self.owner.mnt}/atoms/in"
+        depth = max(number - 1, 0) if self.contents.settings["portable"] == "yes" else 0
+        name = f"{SECRET}/" * depth + f"{SECRET}{number}.json"
+        os.makedirs(os.path.dirname(f"{folder}/{name}"), exist_ok=True)
         write(f"{folder}/new.json", record)
         os.rename(f"{folder}/new.json", f"{folder}/{name}")
         return self.expect_record(name, record)
 
+    def delete_record(self, name: str) -> None:
+        """Also removes the directories that it leaves empty."""
+        top = f"{self.owner.mnt}/atoms/in"
+        self.site.record(self.owner.name, "rm", f"{top}/{name}")
+        os.unlink(f"{top}/{name}")
+        del self.contents.names[name]
+        while (name := os.path.dirname(name)) and not os.listdir(f"{top}/{name}"):
+            os.rmdir(f"{top}/{name}")
+
     def expect_record(self, name: str, record: bytes) -> Pointer:
-        pointer: Pointer = Pointer.parse(os.readlink(f"{self.owner.mnt}/atoms/in/{name}")[3:])
+        pointer: Pointer = pointer_of(self.owner.mnt, name)
         self.site.note(f"{self.owner.name} stores atoms/in/{name} as {pointer}")
         self.contents.atoms[pointer] = record
         if self.contents.settings["portable"] == "yes":

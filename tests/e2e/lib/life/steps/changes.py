@@ -122,8 +122,7 @@ def gc(world: World, kind: str) -> None:
         world.open_segment = None
     if kind in ("atoms", "compact"):
         for name in list(contents.names)[:1]:
-            os.unlink(f"{mnt}/atoms/in/{name}")
-            del contents.names[name]
+            world.delete_record(name)
         world.owner.run("prune", mnt, "--keep-roots=2", "--yes")
         contents.roots = dict(list(contents.roots.items())[-2:])
         contents.forget_unreachable_atoms()
