@@ -60,25 +60,27 @@ static const struct {
 	const char *no_contact; /* keeps the CLI from contacting what the user has not asked for */
 	const char *no_log;     /* keeps the token out of its log files */
 	int (*parse)(struct slice text, struct s3_credentials *ret);
+	const char *otherwise; /* the CLI leaves the trace of a login even if there was none */
 } clis[] = {
 	[S3_CLI_AWS] = {"aws configure export-credentials --format process",
-			"AWS_EC2_METADATA_DISABLED=true", NULL, parse_keys},
+			"AWS_EC2_METADATA_DISABLED=true", NULL, parse_keys, ""},
 	[S3_CLI_AZURE] =
 		{"az account get-access-token --resource https://storage.azure.com/ --output json",
 		 "AZURE_CORE_COLLECT_TELEMETRY=false", "AZURE_LOGGING_ENABLE_LOG_FILE=false",
-		 s3_token_parse},
+		 s3_token_parse, "; for a managed identity, use -o instance_role"},
 	/* Unlike `auth print-access-token`, this tells the expiry of a cached token. */
 	[S3_CLI_GOOGLE] = {"gcloud config config-helper --min-expiry=20m --format=json",
 			   "CLOUDSDK_CORE_CHECK_GCE_METADATA=false",
-			   "CLOUDSDK_CORE_DISABLE_FILE_LOGGING=true", s3_token_parse},
+			   "CLOUDSDK_CORE_DISABLE_FILE_LOGGING=true", s3_token_parse,
+			   "; on GCE and GKE, use -o instance_role"},
 };
 
 /*
  * With cli_history, aws records the replies that hold the keys, and no variable turns that off. So its
  * history goes to a private directory that lasts for one run, or else to a file that cannot be created.
  */
-static int run_aws(const struct s3_fetch *fetch, const struct s3_program *program,
-		   struct reterr *err, struct buf *ret)
+static int run_aws(const struct s3_fetch *fetch, struct s3_program *program, struct reterr *err,
+		   struct buf *ret)
 {
 	const char *temporary = s3_variable("TMPDIR");
 	char directory[S3_PATH_SIZE], history[S3_PATH_SIZE + 64];
@@ -90,10 +92,18 @@ static int run_aws(const struct s3_fetch *fetch, const struct s3_program *progra
 	(void)snprintf(history, sizeof(history), "AWS_CLI_HISTORY_FILE=%s/history.db",
 		       made ? directory : "/proc");
 	diverted.variables[1] = history;
+	diverted.variables[2] = "AWS_CLI_AUTO_PROMPT=off"; /* a prompt would need a terminal */
 	const int r = s3_program_run(fetch, &diverted, err, ret);
+	program->exit_status = diverted.exit_status;
 	if (made)
 		io_remove_tree(directory);
 	return r;
+}
+
+/* The exit statuses of versions 1 and 2 of aws for a command that they do not know. */
+static bool aws_lacks_command(const struct s3_program *program)
+{
+	return program->exit_status == 2 || program->exit_status == 252;
 }
 
 int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *login,
@@ -114,11 +124,16 @@ int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *logi
 	if (r == -ENOENT)
 		return reterr_set(err, r, "%s: add its directory to PATH, or use other credentials",
 				  why.text);
+	if (cli == S3_CLI_AWS && aws_lacks_command(&program))
+		return reterr_set(
+			err, r,
+			"%s: a login needs version 2.9 or later of the AWS CLI. Check `aws --version`, or use other credentials",
+			why.text);
 	if (r == 0 && (r = clis[cli].parse(buf_slice(&output), ret)) < 0)
 		(void)reterr_set(&why, r, "the CLI printed no usable credentials");
 	if (r == 0)
 		return 0;
-	return reterr_set(err, r, "%s: run `%s`. If that does not help, try `%s%s%s` by hand",
-			  why.text, login, program.command, program.last_word ? " " : "",
-			  program.last_word ? profile : "");
+	return reterr_set(err, r, "%s: run `%s`%s. If that does not help, try `%s%s%s` by hand",
+			  why.text, login, clis[cli].otherwise, program.command,
+			  program.last_word ? " " : "", program.last_word ? profile : "");
 }

@@ -182,6 +182,7 @@ int s3_program_run(const struct s3_fetch *fetch, struct s3_program *program, str
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", program->name,
 				  r == -EFBIG ? "it prints more than 64 KiB" : strerror(-r));
+	program->exit_status = WIFEXITED(status) ? WEXITSTATUS(status) : 0;
 	if (status != 0)
 		return reterr_set(err, -ECHILD, "%s ended with %s %d", program->name,
 				  WIFEXITED(status) ? "status" : "signal",

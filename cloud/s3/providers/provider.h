@@ -82,15 +82,16 @@ MUST_CHECK int s3_command_split(char *command, char *ret[static S3_WORDS_MAX + 1
 MUST_CHECK int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err,
 				struct s3_credentials *ret);
 
-enum { S3_PROGRAM_VARIABLES_MAX = 2 };
+enum { S3_PROGRAM_VARIABLES_MAX = 3 };
 
 struct s3_program {
 	const char *kind; /* precedes its name in messages */
 	const char *command;
 	char *last_word;                                 /* follows COMMAND's words, or NULL */
 	const char *variables[S3_PROGRAM_VARIABLES_MAX]; /* NAME=VALUE for its environment, or NULL */
-	bool is_cli;    /* it cannot be waiting for the user, so it fails sooner, with -ETIME */
-	char name[256]; /* set by the run: KIND and the first word */
+	bool is_cli;     /* it cannot be waiting for the user, so it fails sooner, with -ETIME */
+	char name[256];  /* set by the run: KIND and the first word */
+	int exit_status; /* set by the run, if the program has exited */
 };
 
 /* Collects the output in RET, which is zeroed, and then secret. -ECHILD it has failed; -ENOENT. */
