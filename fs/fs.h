@@ -56,6 +56,8 @@ struct fs_cloud {
 	 * interrupted; -EROFS: the upload has stopped for good; -ECANCELED after STOP.
 	 */
 	int (*flush)(void *arg, const struct remote_caller *caller, struct reterr *err);
+	/* Ends the backoffs after a failure, whose cause the user may have removed. May be NULL. */
+	void (*end_backoff)(void *arg);
 	/* Repairs the objects of SEGMENT or, if it is NULL, starts an audit. -ENOENT: never uploaded; -EROFS. */
 	int (*note_gaps)(void *arg, const struct uuid *segment, struct reterr *err);
 	/* As uploader_scrub(). Without an uploader, it skips the segment. */

@@ -15,7 +15,10 @@
 #include "process/progress.h"
 #include "process/views.h"
 
-enum { POLL_MS = 100 };
+enum {
+	POLL_MS = 100,
+	RETRY_MS = 1000, /* for the daemon to begin the retry that a flush causes */
+};
 
 struct flush {
 	const char *mountpoint;
@@ -26,7 +29,8 @@ struct flush {
 	int result;       /* what it returned; valid once `done` */
 	bool warned;      /* of a stalled upload */
 	bool started;     /* progress is shown */
-	uint64_t total;   /* the largest backlog seen, in bytes */
+	uint64_t start_ms;
+	uint64_t total; /* the largest backlog seen, in bytes */
 };
 
 /* Flushes twice: the second pass covers writes and garbage collection during a long first one. */
@@ -54,6 +58,13 @@ static yajl_val read_stats(int top)
 	return top < 0 || views_read_stats(top, &stats) < 0 ? NULL : stats;
 }
 
+static bool awaits_retry(yajl_val cloud)
+{
+	yajl_val seconds = json_get(cloud, "retry_seconds");
+
+	return YAJL_IS_DOUBLE(seconds) && YAJL_GET_DOUBLE(seconds) > 0;
+}
+
 static void show(struct flush *flush)
 {
 	CLEANUP(json_free) yajl_val stats = read_stats(flush->top);
@@ -72,7 +83,10 @@ static void show(struct flush *flush)
 	}
 	bool held_up = strcmp(state, "waiting") == 0 || strcmp(state, "paused") == 0 ||
 		       strcmp(state, "failed") == 0;
-	if (held_up && *why && !flush->warned) {
+	/* Until that retry has failed, the error may be out of date. */
+	const bool current = clock_now_ms() - flush->start_ms >= RETRY_MS &&
+			     (strcmp(state, "paused") != 0 || awaits_retry(cloud));
+	if (held_up && current && *why && !flush->warned) {
 		log_warning("'%s': the upload is stalled: %s; waiting (if you interrupt this, the "
 			    "next mount uploads the rest)",
 			    flush->mountpoint, why);
@@ -119,7 +133,7 @@ static int flush_opened(struct flush *flush)
 
 int flush_mount(const char *mountpoint, enum flush_mode mode)
 {
-	struct flush flush = {.mountpoint = mountpoint, .mode = mode};
+	struct flush flush = {.mountpoint = mountpoint, .mode = mode, .start_ms = clock_now_ms()};
 	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
 	CLEANUP(fd_close) int fd = top < 0 ? -1 : openat(top, ".ctl/flush", O_WRONLY | O_CLOEXEC);
 	int r = top < 0 ? top : fd < 0 ? -errno : 0;

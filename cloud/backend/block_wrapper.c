@@ -194,6 +194,11 @@ static void wrapper_status(struct block_store *base, struct block_store_status *
 		wrapper->ops->status(wrapper, ret);
 }
 
+static void wrapper_end_backoff(struct block_store *base)
+{
+	block_store_end_backoff(wrapper_of(base)->below);
+}
+
 static void wrapper_stop(struct block_store *base)
 {
 	struct block_wrapper *wrapper = wrapper_of(base);
@@ -226,6 +231,7 @@ static const struct block_store_ops wrapper_ops = {
 	.check_write = wrapper_check_write,
 	.has_foreign = wrapper_has_foreign,
 	.inspect = wrapper_inspect,
+	.end_backoff = wrapper_end_backoff,
 	.status = wrapper_status,
 	.stop = wrapper_stop,
 	.free = wrapper_free,

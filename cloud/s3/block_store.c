@@ -409,6 +409,11 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 		s3_lifetime_explain(&lifetime, now_s, &ret->renewal_error);
 }
 
+static void s3_end_backoff(struct block_store *base)
+{
+	s3_client_end_backoff(&s3_store_of(base)->client);
+}
+
 static void s3_stop(struct block_store *base)
 {
 	struct s3_client *client = &s3_store_of(base)->client;
@@ -439,6 +444,7 @@ static const struct block_store_ops s3_ops = {
 	.check_write = s3_check_write,
 	.has_foreign = s3_store_has_foreign,
 	.inspect = s3_store_inspect,
+	.end_backoff = s3_end_backoff,
 	.status = s3_status,
 	.stop = s3_stop,
 	.free = s3_free,

@@ -70,6 +70,15 @@ void s3_client_done(struct s3_client *client)
 	mutex_done(&client->lock);
 }
 
+void s3_client_end_backoff(struct s3_client *client)
+{
+	if (client->renewer)
+		s3_renewer_end_backoff(client->renewer);
+	mutex_lock(&client->lock);
+	client->reload_ms = 0;
+	mutex_unlock(&client->lock);
+}
+
 static int64_t wall_s(const struct s3_client *client)
 {
 	return (int64_t)(client->clock->wall_ns(client->clock) / 1000000000);

@@ -66,10 +66,13 @@ struct s3_call {
 MUST_CHECK int s3_client_init(struct s3_client *client, struct s3_settings *settings,
 			      struct http_transport *transport, const struct clock *clock);
 void s3_client_done(struct s3_client *client);
+/* As the block store's method. */
+void s3_client_end_backoff(struct s3_client *client);
 
 /*
- * Returns 0 for a 2xx reply whose body was consumed; otherwise the error of s3_error_render(), the
- * transport or TAKE. HEADERS and ERROR describe the last reply; status 0 means none.
+ * Returns 0 for a 2xx reply that is no error document, and whose body was consumed; otherwise the
+ * error of s3_error_render(), the transport or TAKE. HEADERS and ERROR describe the last reply;
+ * status 0 means none.
  */
 MUST_CHECK int s3_client_call(struct s3_client *client, const struct s3_call *call,
 			      struct s3_headers *ret_headers, struct s3_error *ret_error,

@@ -272,6 +272,8 @@ static int do_flush(struct fs_request *request, const char *text)
 	}
 	if (!cloud || (strcmp(text, "1") != 0 && strcmp(text, "last") != 0))
 		return -EINVAL;
+	if (cloud->end_backoff) /* first, since with durability=cloud the sync waits for the upload */
+		cloud->end_backoff(cloud->arg);
 	if (strcmp(text, "last") == 0)
 		view_tree_await_collection(request);
 	int r = ctl_sync_all(request);

@@ -233,6 +233,9 @@ struct block_store_ops {
 	 */
 	int (*inspect)(struct block_store *store, enum block_question question, int64_t *ret,
 		       struct reterr *err);
+
+	/* Optional. The next call looks for new credentials without a backoff. Non-blocking. */
+	void (*end_backoff)(struct block_store *store);
 };
 
 /* Implementations put this first in their own struct. */
@@ -332,6 +335,12 @@ MUST_CHECK static inline int block_store_inspect(struct block_store *store,
 static inline void block_store_status(struct block_store *store, struct block_store_status *ret)
 {
 	store->ops->status(store, ret);
+}
+
+static inline void block_store_end_backoff(struct block_store *store)
+{
+	if (store->ops->end_backoff)
+		store->ops->end_backoff(store);
 }
 
 static inline void block_store_stop(struct block_store *store)

@@ -7,6 +7,7 @@
 #include "base/thread/waiting.h"
 #include "cloud/backend/limiting.h"
 #include "cloud/keys/key_audit.h"
+#include "cloud/upload/hurry.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/usage/metering.h"
 #include "engine/engine.h"
@@ -209,6 +210,19 @@ static int fs_flush(void *arg, const struct remote_caller *caller, struct reterr
 	return flush(arg, UINT64_MAX, caller, err);
 }
 
+static void fs_end_backoff(void *arg)
+{
+	struct store_cloud *cloud = arg;
+	struct uploader_status status;
+
+	if (!cloud->uploader)
+		return;
+	block_store_end_backoff(cloud->remote);
+	uploader_status(cloud->uploader, &status);
+	if (status.retry_ms > 0)
+		(void)uploader_hurry(cloud->uploader, true);
+}
+
 static int fs_note_gaps(void *arg, const struct uuid *segment, struct reterr *err)
 {
 	struct store_cloud *cloud = arg;
@@ -339,6 +353,7 @@ void store_cloud_init_fs(struct store_cloud *cloud)
 		.knows = fs_knows,
 		.sum = fs_checksum,
 		.flush = fs_flush,
+		.end_backoff = fs_end_backoff,
 		.note_gaps = fs_note_gaps,
 		.scrub = fs_scrub,
 		.check = fs_check,

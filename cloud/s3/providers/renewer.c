@@ -243,6 +243,13 @@ bool s3_renewer_replace(struct s3_renewer *renewer, const struct s3_credentials 
 	return replaced;
 }
 
+void s3_renewer_end_backoff(struct s3_renewer *renewer)
+{
+	mutex_lock(&renewer->lock);
+	renewer->backoff_ms = renewer->retry_ms = renewer->replace_ms = 0;
+	mutex_unlock(&renewer->lock);
+}
+
 void s3_renewer_error(struct s3_renewer *renewer, struct reterr *ret)
 {
 	mutex_lock(&renewer->lock);

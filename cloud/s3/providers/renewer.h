@@ -38,6 +38,9 @@ MUST_CHECK int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err,
  */
 bool s3_renewer_replace(struct s3_renewer *renewer, const struct s3_credentials *used);
 
+/* Lets the next request renew at once, as the user may have logged in. Does not block. */
+void s3_renewer_end_backoff(struct s3_renewer *renewer);
+
 /* The failure of the latest attempt; code 0 if it succeeded. Does not block. */
 void s3_renewer_error(struct s3_renewer *renewer, struct reterr *ret);
 /* The current value of the end_s in the chain's lifetime. Does not block. */
