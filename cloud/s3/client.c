@@ -40,7 +40,8 @@ struct attempt {
 	struct s3_headers headers;
 	uint64_t received; /* bytes of the body */
 	int taken;         /* what TAKE returned last */
-	struct buf error;  /* body of an error reply */
+	struct buf error;  /* body of an error reply, or of one that may turn out to be an error */
+	bool released;     /* TAKE has got the bytes that were held in ERROR */
 };
 
 int s3_client_init(struct s3_client *client, struct s3_settings *settings,
@@ -97,6 +98,42 @@ static void on_line(void *arg, const char *line, size_t size)
 	s3_headers_line(&attempt->headers, line, size);
 }
 
+/* S3 may send status 200 before it knows the outcome. Only an object's content is never an error. */
+static bool may_hold_error(const struct attempt *attempt)
+{
+	const struct s3_call *call = attempt->call;
+
+	return attempt->headers.status == 200 && !attempt->released &&
+	       (!call->take || !call->object[0]);
+}
+
+/* Passes the held bytes to TAKE, and returns its result. */
+static int release(struct attempt *attempt)
+{
+	const struct s3_call *call = attempt->call;
+
+	attempt->released = true;
+	if (call->take && attempt->error.size > 0)
+		attempt->taken = call->take(call->arg, &attempt->headers, attempt->error.data,
+					    attempt->error.size);
+	return attempt->taken;
+}
+
+/* Returns 1 if a complete reply with status 200 is an error document, else 0 or -errno. */
+static int find_late_error(struct attempt *attempt, struct reterr *err)
+{
+	struct s3_xml_error error;
+
+	if (!may_hold_error(attempt) || attempt->error.size == 0)
+		return 0;
+	int r = s3_xml_error_parse(attempt->error.data, attempt->error.size, &error);
+	if (r == 0)
+		return 1;
+	if (r != -ENOMEM)
+		r = release(attempt);
+	return r < 0 ? reterr_set(err, r, "cannot process the reply") : 0;
+}
+
 static int on_body(void *arg, const void *data, size_t size)
 {
 	struct attempt *attempt = arg;
@@ -105,6 +142,12 @@ static int on_body(void *arg, const void *data, size_t size)
 
 	if (is_data && call->take) {
 		attempt->received += size;
+		if (may_hold_error(attempt)) {
+			if (size <= attempt->error.max - attempt->error.size)
+				return buf_append(&attempt->error, data, size);
+			if (release(attempt) != 0)
+				return attempt->taken;
+		}
 		attempt->taken = call->take(call->arg, &attempt->headers, data, size);
 		return attempt->taken;
 	}
@@ -296,6 +339,7 @@ static int check_length(const struct attempt *attempt, struct reterr *err)
 	return reterr_set(err, -EIO, "the reply has no length, so it may be truncated");
 }
 
+/* Returns 0 on success, 1 for an error reply, or -errno. */
 static int perform(struct attempt *attempt, struct reterr *err)
 {
 	struct s3_client *client = attempt->client;
@@ -324,8 +368,9 @@ static int perform(struct attempt *attempt, struct reterr *err)
 		return r;
 	if (attempt->headers.status == 0)
 		return reterr_set(err, -EIO, "the server's reply is not HTTP");
-	if (!is_success(attempt->headers.status))
-		return 0;
+	r = is_success(attempt->headers.status) ? find_late_error(attempt, err) : 1;
+	if (r != 0)
+		return r;
 	(void)atomic_fetch_add(&client->bytes_sent, call->body_size);
 	return check_length(attempt, err);
 }
@@ -365,7 +410,7 @@ static bool correct_region(const struct attempt *attempt, const struct s3_error 
 	return true;
 }
 
-static bool credentials_refused(const struct s3_error *error)
+static bool credentials_refused(const struct s3_call *call, const struct s3_error *error)
 {
 	static const char *const codes[] = {
 		"ExpiredToken",         "InvalidAccessKeyId",    "InvalidToken",
@@ -375,8 +420,10 @@ static bool credentials_refused(const struct s3_error *error)
 		if (s3_error_is(error, codes[i]))
 			return true;
 	}
+	/* A 403 to a HEAD may mean a missing key. read.c asks again, for a reply with a code. */
+	const bool is_head = strcmp(call->method, "HEAD") == 0;
 	return error->status == 401 ||
-	       (error->code[0] == '\0' && (error->status == 400 || error->status == 403));
+	       (!error->code[0] && (error->status == 400 || (error->status == 403 && !is_head)));
 }
 
 /* Whether a reload of the credentials is due. If so, the caller must do it. */
@@ -395,7 +442,7 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 {
 	struct s3_client *client = attempt->client;
 	struct s3_credentials *fresh = NULL;
-	if (!credentials_refused(error))
+	if (!credentials_refused(attempt->call, error))
 		return false;
 	if (client->renewer)
 		return s3_renewer_replace(client->renewer, attempt->credentials);
@@ -482,7 +529,7 @@ static int try_once(struct attempt *attempt, struct s3_error *error, struct rete
 		r = perform(attempt, &details);
 	if (r < 0)
 		return name_failure(call, r, &details, err);
-	if (is_success(attempt->headers.status)) {
+	if (r == 0) {
 		bucket_seen(attempt->client);
 		return 0;
 	}

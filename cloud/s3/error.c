@@ -50,6 +50,7 @@ static const struct s3_meaning by_code[] = {
 	{"ServiceUnavailable", 0, -EAGAIN, ADVICE_BUSY},
 	{"InternalError", 0, -EAGAIN, ADVICE_BUSY},
 	{"RequestLimitExceeded", 0, -EAGAIN, ADVICE_BUSY},
+	{"RequestRateLimitExceeded", 0, -EAGAIN, ADVICE_BUSY}, /* Wasabi, with status 403 */
 	{"BandwidthLimitExceeded", 0, -EAGAIN, ADVICE_BUSY},
 	{"TooManyRequests", 0, -EAGAIN, ADVICE_BUSY},
 	{"EntityTooLarge", 0, -EFBIG, ""},
@@ -70,6 +71,7 @@ static const struct s3_meaning by_status[] = {
 	{NULL, 407, -EACCES, HTTP_PROXY_ADVICE},
 	{NULL, 408, -EAGAIN, ADVICE_BUSY},
 	{NULL, 409, -EAGAIN, ADVICE_BUSY},
+	{NULL, 410, -EAGAIN, ADVICE_BUSY}, /* Wasabi's ConnectionClosed */
 	{NULL, 412, -EEXIST, ""},
 	{NULL, 413, -EFBIG, ""},
 	{NULL, 425, -EAGAIN, ADVICE_BUSY},

@@ -153,12 +153,18 @@ int s3_store_get(struct block_store *base, const char *key, void *data, size_t s
 	return 0;
 }
 
+/* Whether the server has ignored the range. Some send a part with status 200. */
+static bool is_whole(const struct s3_headers *headers)
+{
+	return headers->status == 200 && !headers->has_range;
+}
+
 /* Extracts the requested range from a reply that may start earlier. */
 static int take_part(void *arg, const struct s3_headers *headers, const void *data, size_t size)
 {
 	struct body *body = arg;
 	const uint8_t *bytes = data;
-	bool whole = headers->status == 200; /* the server does not know ranges */
+	const bool whole = is_whole(headers);
 	if (!whole && (!headers->has_range || headers->range_first != body->offset ||
 		       headers->range_last - headers->range_first >= body->size_max)) {
 		body->refused = "the server returned a different range than requested";
@@ -186,7 +192,7 @@ static int take_part(void *arg, const struct s3_headers *headers, const void *da
 /* A short read is valid only at the end of the object. */
 static const char *check_part(const struct s3_headers *headers, const struct body *body)
 {
-	if (headers->status == 200)
+	if (is_whole(headers))
 		return NULL;
 	if (!headers->has_range)
 		return "the reply has no valid Content-Range";
@@ -275,15 +281,26 @@ static int confirm_absence(struct s3_store *store, const char *key, struct reter
 	return r;
 }
 
-/* Status 400 has many causes, such as an expired token. Only the reply to a GET names them. */
-static int explain_bad_request(struct s3_store *store, const char *key, int r, struct reterr *err)
+/*
+ * Status 400 has many causes, such as an expired token or a wrong region. Only the reply to a GET
+ * names them. If the client could correct the cause, the HEAD is repeated.
+ */
+static int request_head(struct s3_request *request, struct s3_store *store, struct reterr *err)
 {
 	struct reterr why = {0};
 	uint8_t byte;
 	size_t got;
 
-	const int cause = s3_store_get_range(&store->base, key, &byte, 1, 0, &got, &why);
-	if (cause == 0 || cause == -ENOENT || !why.answered)
+	const int r = request_object(request, store, err);
+	if (r == 0 || request->error.status != 400)
+		return r;
+	const int cause =
+		s3_store_get_range(&store->base, request->call.what, &byte, 1, 0, &got, &why);
+	if (cause == 0 || cause == -ENOENT) {
+		s3_forget(err);
+		return request_object(request, store, err);
+	}
+	if (!why.answered)
 		return r;
 	if (err)
 		*err = why;
@@ -335,11 +352,9 @@ int s3_store_head(struct block_store *base, const char *key, struct block_head *
 	int r = s3_request_init(&request, store, BLOCK_REQUEST_HEAD, "HEAD", key, err);
 	if (r < 0)
 		return r;
-	r = request_object(&request, store, err);
+	r = request_head(&request, store, err);
 	if (r == -ENOENT && !request.headers.error_code[0])
 		return confirm_absence(store, key, err);
-	if (r < 0 && request.error.status == 400)
-		return explain_bad_request(store, key, r, err);
 	if (r == 0)
 		r = s3_request_check(&request, err);
 	if (r < 0)
