@@ -48,7 +48,7 @@ struct http_curl {
 	char *ca_bundle, *client_cert, *client_key;
 	struct ca_index *ca_index; /* NULL: libcurl loads the CAs */
 	struct http_proxy proxy;
-	long connect_timeout_ms, stall_timeout_s, timeout_ms;
+	long connect_timeout_ms, stall_timeout_s, slow_timeout_s, timeout_ms;
 	_Atomic enum expect_policy expect_policy;
 	_Atomic uint64_t moved_ms;
 	struct http_pool pool;
@@ -266,6 +266,8 @@ static int connection_setup(const struct http_curl *curl, struct http_connection
 	set_text(&setup, CURLOPT_USERAGENT, "protofs/" PROTOFS_VERSION);
 	set_data(&setup, CURLOPT_HTTPHEADER, headers);
 	set_connection(&setup, curl);
+	if (exchange->request->may_be_slow && curl->slow_timeout_s > 0)
+		set_long(&setup, CURLOPT_LOW_SPEED_TIME, curl->slow_timeout_s);
 	if (setup.code == CURLE_OK && curl->ca_index && is_https(exchange->request->url))
 		setup.code = ca_index_attach(curl->ca_index, connection->easy);
 	set_method(&setup, exchange);
@@ -531,6 +533,7 @@ int http_curl_new(const struct http_curl_options *options, struct reterr *err,
 		curl->proxy = *options->proxy;
 	curl->connect_timeout_ms = (long)options->connect_timeout_ms;
 	curl->stall_timeout_s = (long)((options->stall_timeout_ms + 999) / 1000);
+	curl->slow_timeout_s = (long)((options->slow_timeout_ms + 999) / 1000);
 	curl->timeout_ms = (long)options->timeout_ms;
 	http_pool_init(&curl->pool, options->connections_max);
 	/* A client's own chain may need any of the CAs. A server's bundle must not vouch for a proxy. */

@@ -30,6 +30,7 @@ struct http_request {
 	size_t header_count;
 	const void *body; /* of a PUT or POST, borrowed; not copied */
 	size_t body_size;
+	bool may_be_slow; /* the server may work for minutes before it replies */
 };
 
 /* Receives the reply, in the thread that called perform. */
@@ -76,7 +77,8 @@ struct http_curl_options {
 	const struct http_proxy *proxy; /* copied; NULL: none, whatever the environment says */
 	uint64_t connect_timeout_ms;
 	uint64_t stall_timeout_ms;
-	uint64_t timeout_ms; /* of a whole request; 0: none */
+	uint64_t slow_timeout_ms; /* replaces it for a request that may be slow; 0: it does not */
+	uint64_t timeout_ms;      /* of a whole request; 0: none */
 	unsigned connections_max;
 };
 

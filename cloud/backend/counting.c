@@ -116,7 +116,8 @@ static void counting_status(struct block_wrapper *wrapper, struct block_store_st
 				   ? 0
 				   : max_u64(status->moved_ms, atomic_load(&counting->moved_ms));
 	mutex_lock(&counting->lock);
-	status->last_error = counting->last_error;
+	if (counting->last_error.code)
+		status->last_error = counting->last_error;
 	status->failing_since_ms = counting->failing_since_ms;
 	mutex_unlock(&counting->lock);
 }

@@ -25,6 +25,7 @@ enum {
 	CONNECTIONS_MAX = 3 * CLOUD_TRANSFERS_MAX, /* uploads, downloads, and all the rest */
 	CONNECT_TIMEOUT_MS = 10000,
 	STALL_TIMEOUT_MS = 30000,
+	LISTING_TIMEOUT_MS = 5 * 60 * 1000,
 	CRC_SIZE_MIN = 64 << 10,
 	CRC_TEST_BYTES = 64 << 20, /* uploaded before a test of CRCs is worth its request */
 };
@@ -319,8 +320,8 @@ static bool is_manifest(const char *key)
 	return block_key_parse(key, &parsed) == 0 && parsed.kind == BLOCK_KEY_ROOT;
 }
 
-static int s3_put(struct block_store *base, const char *key, const void *data, size_t size,
-		  uint64_t first_frame, struct reterr *err)
+static int put_new(struct block_store *base, const char *key, const void *data, size_t size,
+		   uint64_t first_frame, struct reterr *err)
 {
 	struct s3_store *store = s3_store_of(base);
 	const enum s3_condition condition = atomic_load(&store->condition);
@@ -346,6 +347,24 @@ static int s3_put(struct block_store *base, const char *key, const void *data, s
 	/* It succeeded without the condition, so the server does not support that. */
 	if (r == 0 || r == -EEXIST)
 		advance_condition(store, CONDITION_LACKING);
+	return r;
+}
+
+/*
+ * A server that lacks conditional writes may lack sorted listings too, and an upload would not
+ * notice before its next audit. So a listing follows the first manifest, and ever fewer later ones.
+ */
+static int s3_put(struct block_store *base, const char *key, const void *data, size_t size,
+		  uint64_t first_frame, struct reterr *err)
+{
+	struct s3_store *store = s3_store_of(base);
+
+	const int r = put_new(base, key, data, size, first_frame, err);
+	if (r < 0 || atomic_load(&store->condition) != CONDITION_LACKING || !is_manifest(key))
+		return r;
+	const uint64_t count = atomic_fetch_add(&store->weak_manifests, 1) + 1;
+	if ((count & (count - 1)) == 0)
+		s3_store_check_order(store);
 	return r;
 }
 
@@ -398,6 +417,11 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 	};
 	for (unsigned i = 0; i < BLOCK_REQUESTS; i++)
 		ret->requests[i] = atomic_load(&client->requests[i]);
+	if (atomic_load(&store->unsorted))
+		(void)reterr_set(
+			&ret->last_error, -EIO,
+			"the server lists keys out of order, so the upload may be impossible to clone or restore: " S3_UNSORTED_ADVICE
+			". Run `protofs probe`");
 	struct s3_lifetime lifetime = client->settings.chain.lifetime;
 	if (client->renewer) {
 		s3_renewer_error(client->renewer, &ret->renewal_error);
@@ -495,6 +519,7 @@ int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 								  : CONNECT_TIMEOUT_MS,
 		.stall_timeout_ms = options->stall_timeout_ms ? options->stall_timeout_ms
 							      : STALL_TIMEOUT_MS,
+		.slow_timeout_ms = options->stall_timeout_ms ? 0 : LISTING_TIMEOUT_MS,
 		.connections_max = CONNECTIONS_MAX,
 	};
 	r = http_curl_new(&curl, err, &transport);

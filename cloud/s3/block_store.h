@@ -11,6 +11,7 @@
 #include "cloud/s3/client.h"
 
 #define S3_WRITE_PROBE "write-probe"
+#define S3_UNSORTED_ADVICE "protofs needs a bucket with sorted listings"
 
 /* What is known of If-None-Match on the server. The state only moves down this list. */
 enum s3_condition {
@@ -33,9 +34,12 @@ struct s3_store {
 	void *storage_arg;
 	unsigned page_max;
 	_Atomic enum s3_condition condition;
+	_Atomic uint64_t weak_manifests; /* put without a condition */
 	_Atomic enum s3_crc_support crc;
 	_Atomic uint64_t crc_bytes; /* of the puts that a CRC would speed up */
 	atomic_bool one_by_one;     /* the server lacks DeleteObjects */
+	atomic_bool unsorted;       /* a listing has been out of order */
+	atomic_bool slow_listing;   /* the last page of a listing took long, or timed out */
 	atomic_bool versions;       /* the bucket has versioning enabled */
 	atomic_bool soft_deletes;   /* as replies have shown, like the next */
 	atomic_uint billed_days;
@@ -86,6 +90,8 @@ MUST_CHECK int s3_store_head(struct block_store *base, const char *key, struct b
 MUST_CHECK int s3_store_list(struct block_store *base, const char *prefix, const char *after,
 			     block_store_entry_fn *fn, void *arg, struct reterr *err);
 MUST_CHECK int s3_store_has_foreign(struct block_store *base, struct reterr *err);
+/* Reads the first page of a listing, which sets UNSORTED if it is. Best effort. */
+void s3_store_check_order(struct s3_store *store);
 MUST_CHECK int s3_store_inspect(struct block_store *base, enum block_question question,
 				int64_t *ret, struct reterr *err);
 /* Returns 1 if the server refuses a PUT with a wrong checksum, else 0. Leaves no object. */

@@ -303,6 +303,7 @@ static int make_message(struct attempt *attempt, struct message *message)
 	message->http.url = text_of(&message->url);
 	message->http.body = call->body;
 	message->http.body_size = call->body_size;
+	message->http.may_be_slow = call->may_be_slow;
 	return r;
 }
 

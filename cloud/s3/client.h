@@ -53,6 +53,7 @@ struct s3_call {
 	const void *body;
 	size_t body_size;
 	bool has_checksum; /* HEADERS include the MD5 or CRC of BODY */
+	bool may_be_slow;  /* as in struct http_request */
 	/*
 	 * Takes the body of a reply with status 200 or 206; HEADERS are whole by then. As the body
 	 * of struct http_sink. NULL: the body is of no interest. BEGIN comes before each attempt.

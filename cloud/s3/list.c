@@ -5,6 +5,10 @@
  * Callers get byte order. The server may list a block and its deltas in any order: with versioning,
  * SeaweedFS lists KEY after KEY+FROM-TO. Any other disorder is an error, because neither start-after
  * nor a listing that ends early could be trusted on such a server.
+ *
+ * A versioned bucket may skip delete markers for minutes before it replies. A listing from the start
+ * of a prefix waits for that. One from a given key is usually quick, and an upload waits for it, so
+ * it gets that time only after a slow page: its connection may be dead.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -19,6 +23,7 @@
 enum {
 	PAGES_MAX = 1 << 20, /* a billion names */
 	HELD_MAX = 1 << 16,  /* deltas that wait for their block on a later page */
+	SLOW_PAGE_MS = 20000,
 };
 
 struct entry {
@@ -37,6 +42,7 @@ struct listing {
 	struct s3_xml_list *xml;
 	struct s3_xml_page page;
 	bool unordered;
+	bool optional;      /* it is not worth a long wait */
 	bool foreign;       /* a name was not a key */
 	struct buf entries; /* struct entry, sorted: received, and not yet delivered */
 	char delivered[BLOCK_KEY_MAX + 1]; /* the last key that the caller has; at first AFTER */
@@ -147,6 +153,12 @@ static int take_page(void *arg, const struct s3_headers *headers, const void *da
 	return s3_xml_list_feed(listing->xml, data, size);
 }
 
+static bool may_be_slow(const struct listing *listing)
+{
+	return !listing->optional &&
+	       (!listing->start_after[0] || atomic_load(&listing->store->slow_listing));
+}
+
 static int request_page(struct listing *listing, struct reterr *err)
 {
 	const struct s3_dialect *dialect = s3_store_dialect(listing->store);
@@ -170,12 +182,22 @@ static int request_page(struct listing *listing, struct reterr *err)
 		.what = listing->what,
 		.query = query,
 		.query_count = count,
+		.may_be_slow = may_be_slow(listing),
 		.take = take_page,
 		.arg = listing,
 	};
 	struct s3_headers headers;
 	struct s3_error error;
+	const struct clock *clock = listing->store->client.clock;
+	const uint64_t start_ms = clock->now_ms(clock);
 	int r = s3_client_call(&listing->store->client, &call, &headers, &error, err);
+	const bool slow = clock->now_ms(clock) - start_ms >= SLOW_PAGE_MS;
+	atomic_store(&listing->store->slow_listing, slow);
+	if (r == -EAGAIN && slow && err && !err->answered)
+		return reterr_set(
+			err, r,
+			"%s; if the bucket has versioning, add a lifecycle rule that removes expired delete markers",
+			err->text);
 	/* A listing names no object, so "not found" must not read as a missing one. */
 	if (r == -ENOENT)
 		return reterr_set(err, -EACCES,
@@ -200,11 +222,10 @@ static int read_page(struct listing *listing, struct reterr *err)
 		r = s3_xml_list_end(listing->xml, &listing->page);
 	s3_xml_list_free(listing->xml);
 	listing->xml = NULL;
-	if (listing->unordered)
-		return refuse(
-			listing, -EIO,
-			"the keys are out of order: protofs needs a bucket with sorted listings",
-			err);
+	if (listing->unordered) {
+		atomic_store(&listing->store->unsorted, true);
+		return refuse(listing, -EIO, "the keys are out of order: " S3_UNSORTED_ADVICE, err);
+	}
 	if (r == -EBADMSG)
 		return refuse(listing, -EIO, "invalid S3 listing: check the endpoint", err);
 	return r;
@@ -290,4 +311,14 @@ int s3_store_has_foreign(struct block_store *base, struct reterr *err)
 	const bool foreign = listing->foreign;
 	listing_free(listing);
 	return r < 0 ? r : foreign;
+}
+
+void s3_store_check_order(struct s3_store *store)
+{
+	struct listing *listing = listing_new(store, "", "");
+	if (!listing)
+		return;
+	listing->optional = true;
+	(void)read_page(listing, NULL);
+	listing_free(listing);
 }

@@ -116,7 +116,8 @@ struct block_store_status {
 	 * since the last success.
 	 */
 	uint64_t moved_ms, failing_since_ms;
-	struct reterr last_error; /* of the last failure; code 0: none, or nothing failed since */
+	/* Of the last failure, unless a call has succeeded since; or else a defect of the server. */
+	struct reterr last_error;
 	struct reterr renewal_error; /* why credentials cannot be renewed; code 0: they can */
 	struct reterr key_error;     /* what is wrong with the key objects; code 0: nothing */
 	uint64_t credentials_end_s;  /* Unix time of an expiry that no renewal defers; 0: unknown */

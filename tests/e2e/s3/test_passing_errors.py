@@ -8,7 +8,7 @@ from dialects import DIALECTS, bucket_troubles, mock_bucket, mounted
 from lib import protofs, read, rng, wait_for, write
 from probe_lib import probe_report
 from s3_fault_server import Refused
-from s3_lib import Probe, block, clean_environment, must
+from s3_lib import Probe, block, check_get, clean_environment, must
 
 REQUESTS = os.environ.get("REQUESTS", "1")
 
@@ -85,3 +85,66 @@ def test_a_missing_object_ends_an_outage():
         server.fault("status", status=503, code="SlowDown")
         must(probe.get(block(0)), -errno.ENOENT)
         assert not probe.status()["last_error"]
+
+
+@pytest.mark.parametrize("status, code", [(403, "RequestRateLimitExceeded"), (410, "ConnectionClosed")])
+def test_the_passing_errors_of_wasabi(status, code):
+    with mock_bucket("s3") as server, Probe(server.url, env=server.environment()) as probe:
+        must(probe.put(block(0), b"data"))
+        for method, request in ("GET", probe.get), ("HEAD", probe.head):
+            fault = server.fault("status", method=method, status=status, code=code)
+            must(request(block(0)))
+            assert fault.hits == 1
+
+
+def test_an_error_with_status_200_is_an_error():
+    document = Refused(200, "SlowDown").answer.body
+    with mock_bucket("s3") as server, Probe(server.url, env=server.environment()) as probe:
+        faults = [server.fault("status", method=method, status=200, body=document) for method in ("PUT", "LIST")]
+        must(probe.put(block(0), document))
+        assert len(must(probe.list())["keys"]) == 1 and [fault.hits for fault in faults] == [1, 1]
+        check_get(probe, block(0), document)  # as an object's content, it is none
+
+
+def test_an_error_with_status_200_does_not_end_batches():
+    with mock_bucket("s3") as server:
+        fault = server.fault("status", method="DELETE", key="", status=200, body=Refused(200, "SlowDown").answer.body)
+        probe_report(server.url, server.environment())
+        assert fault.hits == 1 and server.count("DELETE", key="") > 1
+
+
+def test_a_region_that_only_the_body_names():
+    body = Refused(400, "AuthorizationHeaderMalformed", more="<Region>garage</Region>").answer.body
+    with mock_bucket("s3") as server, Probe(server.url, env=server.environment()) as probe:
+        must(probe.put(block(0), b"data"))
+        server.region = "garage"
+        server.fault("status", status=400, body=body, times=2)
+        must(probe.head(block(0)))
+
+
+def test_a_part_with_status_200():
+    with mock_bucket("s3") as server, Probe(server.url, env=server.environment()) as probe:
+        server.fault("status", method="GET", status=200, body=b"45", headers={"content-range": "bytes 4-5/10", "etag": '"x"'})
+        assert must(probe.range(block(0), 4, 2))["data"] == b"45"
+
+
+def test_a_listing_may_take_longer_than_other_requests():
+    with mock_bucket("s3") as server, Probe(server.url, env=server.environment()) as probe:
+        server.fault("hang", method="LIST", seconds=33, answer=True)
+        must(probe.list())
+        assert server.count("LIST") == 1
+
+
+def test_a_server_with_unsorted_listings_is_not_healthy(tmp_path):
+    """As rclone's, it ignores conditions, and lists the objects in the order of their creation."""
+    mnt = tmp_path / "mnt"
+    with mock_bucket("s3") as server:
+        server.env |= server.environment()
+        server.overwrites = True
+        server.entries = lambda objects, prefix, after: iter(
+            [(key, len(made.data), made.etag) for key, made in objects.items() if key.startswith(prefix) and key > after])
+        with mounted(server, mnt):
+            for name in "ab":
+                write(mnt / name, b"data")
+                protofs("flush", mnt)
+            assert "out of order" in bucket_troubles(mnt)
