@@ -54,7 +54,7 @@ static const struct check checks[] = {
 	 probe_check_transfer, probe_check_objects, MOUNTS, 0},
 	{"lifecycle", "no rule expires or archives the objects",
 	 probe_check_lifecycle, NULL, MOUNTS, MOUNTS & ~EVICTION},
-	{"versioning", "deleted objects are not kept as versions",
+	{"versioning", "no versions or delete markers accumulate",
 	 probe_check_versioning, NULL, 0, 0},
 	{"soft_delete", "deleted objects are not kept for recovery",
 	 probe_check_soft_delete, probe_check_delete, 0, 0},
@@ -113,7 +113,8 @@ int probe_run(const struct probe_options *options, struct probe_report *ret, str
 	struct probe probe = {.options = options, .store = options->scratch, .report = ret};
 	struct reterr why = {0};
 
-	*ret = (struct probe_report){0};
+	*ret = (struct probe_report){
+		.protection = {PROBE_UNKNOWN, "the probe cannot tell whether versions are kept"}};
 	int r = probe_init(&probe, err);
 	for (size_t i = 0; i < PROBE_CHECKS; i++) {
 		ret->findings[i] = (struct probe_finding){.name = checks[i].name,

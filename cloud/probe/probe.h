@@ -36,9 +36,16 @@ struct probe_verdict {
 	const char *cause;        /* the name of the deciding check; NULL if OK */
 };
 
+/* Whether a thief of the probe's credentials would leave the history recoverable. */
+struct probe_protection {
+	enum probe_result result; /* OK, UNKNOWN or FAILED */
+	const char *reason;       /* static */
+};
+
 struct probe_report {
 	struct probe_finding findings[PROBE_CHECKS];
 	struct probe_verdict verdicts[PROBE_USES];
+	struct probe_protection protection;
 	bool has_skew;
 	int64_t skew_s; /* the server's clock minus ours */
 	/* 0: not measured. */

@@ -85,16 +85,48 @@ int probe_check_lifecycle(struct probe *probe, struct reterr *err)
 	return (int)result;
 }
 
+static struct probe_protection judge_protection(struct block_store *store, bool versioning)
+{
+	struct reterr why = {0};
+	int64_t erases = 0;
+
+	if (!versioning)
+		return (struct probe_protection){PROBE_FAILED,
+						 "the bucket keeps no versions of deleted objects"};
+	if (ask(store, BLOCK_ASK_ERASURE, &erases, &why) != PROBE_OK)
+		return (struct probe_protection){
+			PROBE_UNKNOWN,
+			"the bucket keeps versions, but these credentials might delete them"};
+	if (erases)
+		return (struct probe_protection){
+			PROBE_FAILED,
+			"these credentials may delete versions: deny them s3:DeleteObjectVersion"};
+	return (struct probe_protection){
+		PROBE_OK, "the bucket keeps versions, and these credentials cannot delete them"};
+}
+
 int probe_check_versioning(struct probe *probe, struct reterr *err)
 {
-	int64_t enabled = 0;
+	int64_t enabled = 0, rules = 0;
 
 	const enum probe_result result = ask(probe->store, BLOCK_ASK_VERSIONING, &enabled, err);
-	if (enabled)
+	if (result != PROBE_UNKNOWN)
+		probe->report->protection = judge_protection(probe->store, enabled != 0);
+	if (!enabled)
+		return (int)result;
+	if (ask(probe->options->bucket, BLOCK_ASK_LIFECYCLE, &rules, err) != PROBE_OK)
 		return probe_explain(
 			err, PROBE_WARNING,
-			"deleted objects, also those of this probe, are billed until a lifecycle rule expires noncurrent versions");
-	return (int)result;
+			"check that lifecycle rules remove noncurrent versions, which are billed, and expired delete markers, which slow listings");
+	if (!(rules & BLOCK_RULE_EXPIRES_VERSIONS))
+		return probe_explain(
+			err, PROBE_WARNING,
+			"deleted objects, also those of this probe, stay recoverable and billed: add a lifecycle rule that removes noncurrent versions and expired delete markers");
+	if (!(rules & BLOCK_RULE_EXPIRES_MARKERS))
+		return probe_explain(
+			err, PROBE_WARNING,
+			"delete markers will slow listings: add ExpiredObjectDeleteMarker to the lifecycle rule");
+	return PROBE_OK;
 }
 
 int probe_check_soft_delete(struct probe *probe, struct reterr *err)

@@ -86,11 +86,37 @@ static int ask_versioning(struct s3_store *store, int64_t *ret, struct reterr *e
 	return r;
 }
 
+/* The server checks the permission first, so it suffices to delete a version that does not exist. */
+static int ask_erasure(struct s3_store *store, int64_t *ret, struct reterr *err)
+{
+	static const struct sigv4_pair query = {"versionId", "null"};
+	struct s3_request request;
+	char key[BLOCK_KEY_MAX + 1];
+
+	if (store->client.settings.service == CLOUD_GOOGLE ||
+	    store->client.settings.service == CLOUD_AZURE)
+		return reterr_set(err, -EOPNOTSUPP, "only S3 has a permission to delete versions");
+	int r = s3_request_init(&request, store, BLOCK_REQUEST_DELETE, "DELETE",
+				block_key_of_manifest(0, key), err);
+	if (r < 0)
+		return r;
+	request.call.query = &query;
+	request.call.query_count = 1;
+	r = s3_request_do(&request, store, err);
+	const bool denied = s3_error_is(&request.error, "AccessDenied");
+	if (r < 0 && r != -ENOENT && !denied)
+		return r;
+	s3_forget(err);
+	*ret = !denied;
+	return 0;
+}
+
 /* ---- Lifecycle rules, as S3 and Google write them. An unknown condition counts as met ---- */
 
 struct rule {
 	unsigned actions; /* BLOCK_RULE_* */
 	bool has_prefix, prefix_matches, exempt;
+	bool partial; /* its prefix omits some of the objects */
 };
 
 struct lifecycle {
@@ -131,6 +157,10 @@ static unsigned action_of(const char *parent, const char *name, const char *text
 	if ((is(parent, "Expiration") && (is(name, "Days") || is(name, "Date"))) ||
 	    (is(parent, "Action") && is(name, "Delete")))
 		return BLOCK_RULE_EXPIRES;
+	if (is(parent, "NoncurrentVersionExpiration"))
+		return BLOCK_RULE_EXPIRES_VERSIONS;
+	if (is(name, "ExpiredObjectDeleteMarker") && is(text, "true"))
+		return BLOCK_RULE_EXPIRES_MARKERS;
 	return is(parent, "Transition") && is(name, "StorageClass") && s3_is_archive_class(text)
 		       ? BLOCK_RULE_ARCHIVES
 		       : 0;
@@ -142,12 +172,15 @@ static void lifecycle_element(void *arg, const char *parent, const char *name, c
 	struct rule *rule = &lifecycle->rule;
 
 	if (is(name, "Rule")) {
+		if (rule->partial)
+			rule->actions &= BLOCK_RULE_EXPIRES | BLOCK_RULE_ARCHIVES;
 		if (!rule->exempt && (!rule->has_prefix || rule->prefix_matches))
 			lifecycle->actions |= rule->actions;
 		*rule = (struct rule){0};
 	} else if (is(name, "Prefix")) {
 		rule->has_prefix = true;
 		rule->prefix_matches |= prefix_matches(lifecycle->prefix, text);
+		rule->partial |= strlen(text) > strlen(lifecycle->prefix);
 	} else {
 		rule->exempt |= exempts(parent, name, text);
 		rule->actions |= action_of(parent, name, text);
@@ -246,6 +279,8 @@ int s3_store_inspect(struct block_store *base, enum block_question question, int
 	case BLOCK_ASK_BILLED_DAYS:
 		*ret = billed_days(store);
 		return 0;
+	case BLOCK_ASK_ERASURE:
+		return ask_erasure(store, ret, err);
 	case BLOCK_ASK_CLOCK:
 		return ask_clock(store, ret, err);
 	}

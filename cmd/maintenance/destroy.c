@@ -196,7 +196,7 @@ static int delete_filesystem(struct request *request, struct reterr *err)
 	block_store_status(request->stored, &status);
 	if (status.versions)
 		log_warning(
-			"the bucket keeps the deleted objects as noncurrent versions: they are readable and billed until a lifecycle rule expires them");
+			"the bucket keeps the deleted objects as noncurrent versions: they are readable and billed until a lifecycle rule expires them. The rule should also remove expired delete markers");
 	return 0;
 }
 

@@ -134,6 +134,8 @@ static void print_text(const struct probe_report *report)
 		if (finding->detail[0])
 			(void)printf("    %s\n", finding->detail);
 	}
+	(void)printf("\nProtected against stolen credentials? %s\n    %s\n",
+		     answers[report->protection.result], report->protection.reason);
 	if (report->has_skew || report->put_us)
 		(void)putchar('\n');
 	if (report->has_skew)
@@ -186,6 +188,7 @@ static void print_json(const struct probe_report *report, struct block_store *bu
 	json_measurement(&w, "read_latency_us", report->get_us);
 	json_measurement(&w, "upload_bytes_per_s", report->upload_rate);
 	json_measurement(&w, "download_bytes_per_s", report->download_rate);
+	json_name_string(&w, "protected", answers[report->protection.result]);
 	json_name_bool(&w, "cleaned_up", report->leftover.code == 0);
 	json_key(&w, "verdicts");
 	json_open(&w, JSON_MAP);

@@ -140,14 +140,20 @@ typedef int block_store_entry_fn(void *arg, const struct block_entry *entry);
 enum block_question {
 	BLOCK_ASK_CHECKSUMS,  /* 1 if it refuses a put with a wrong checksum, else 0 */
 	BLOCK_ASK_VERSIONING, /* 1 if it keeps deleted objects, else 0 */
-	BLOCK_ASK_LIFECYCLE,  /* BLOCK_RULE_* of the rules that apply to current objects */
+	BLOCK_ASK_LIFECYCLE,  /* BLOCK_RULE_* of the rules that apply to its objects */
 	BLOCK_ASK_CLOCK,      /* its clock minus ours, in seconds */
 	/* These two rely on the replies to an earlier DELETE and HEAD of a block. */
 	BLOCK_ASK_SOFT_DELETE, /* 1 if deleted objects stay recoverable for a time, else 0 */
 	BLOCK_ASK_BILLED_DAYS, /* the minimum storage duration; 0: none is known */
+	BLOCK_ASK_ERASURE,     /* 1 if these credentials may delete an object's versions, else 0 */
 };
 
-enum { BLOCK_RULE_EXPIRES = 1, BLOCK_RULE_ARCHIVES = 2 };
+enum {
+	BLOCK_RULE_EXPIRES = 1,  /* current objects */
+	BLOCK_RULE_ARCHIVES = 2, /* likewise */
+	BLOCK_RULE_EXPIRES_VERSIONS = 4,
+	BLOCK_RULE_EXPIRES_MARKERS = 8,
+};
 
 struct block_store_ops {
 	const char *name; /* "memory", "directory", ...: shown by status */

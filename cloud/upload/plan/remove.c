@@ -311,9 +311,11 @@ static void note_versions(struct upload_plan *plan, const struct upload_result *
 	if (!result->versions || plan->removals.told)
 		return;
 	plan->removals.told = true;
-	upload_notify(&plan->backoff, -EOPNOTSUPP,
-		      "the bucket keeps old versions of deleted objects: it shrinks only if a "
-		      "lifecycle rule removes noncurrent versions");
+	upload_notify(
+		&plan->backoff, -EOPNOTSUPP,
+		"the bucket keeps old versions of deleted objects: it shrinks only if a "
+		"lifecycle rule removes noncurrent versions. The rule must also remove expired "
+		"delete markers, or listings grow slow");
 }
 
 /* Later states need no manifest before the traced one's newest run, except for its other runs. */

@@ -172,6 +172,32 @@ def test_a_misbehaviour_is_caught(server, name):
     assert not [word for word in ("my-", "127.0.0.1", server.access_key, server.secret_key) if word in json.dumps(report)]
 
 
+VERSIONS = "<NoncurrentVersionExpiration><NoncurrentDays>9</NoncurrentDays></NoncurrentVersionExpiration>"
+MARKERS = "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>"
+
+
+def test_a_versioned_bucket_needs_both_rules(server):
+    server.versioning = "<Status>Enabled</Status>"
+    server.retains = True  # which skips the slow checks
+    for rule, says in ((MARKERS, "removes noncurrent versions"), (VERSIONS, "add ExpiredObjectDeleteMarker"),
+                       (f"<Prefix>my-data/wal/</Prefix>{VERSIONS}{MARKERS}", "versioning warning"),
+                       (f"<Prefix>my-data/</Prefix>{VERSIONS}{MARKERS}", "versioning ok")):
+        server.rules = f"<Rule>{rule}</Rule>"
+        assert says in " ".join(refused("probe", URL, env=env_of(server)).out.split()), rule
+
+
+@pytest.mark.parametrize("versioning, erasure, protected", [
+    ("Suspended", Refused(403, "AccessDenied").answer, "no"),
+    ("Enabled", Refused(403, "AccessDenied").answer, "yes"),
+    ("Enabled", Answer(204), "no"),
+    ("Enabled", Answer(501), "unknown"),
+])
+def test_the_probe_says_whether_a_bucket_is_protected(server, versioning, erasure, protected):
+    server.versioning = f"<Status>{versioning}</Status>"
+    answering(lambda request: "versionId" in request.params, erasure)(server)
+    assert probe_report(URL, server.environment())["protected"] == protected
+
+
 def test_only_rules_for_the_current_objects_of_this_prefix_count(server):
     expire = "<Expiration><Days>30</Days></Expiration>"
     harmless = "".join(f"<Rule>{rule}</Rule>" for rule in (
