@@ -201,7 +201,9 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 		return bucket->detail.code;
 	case CASE_VACANT:
 	case CASE_UNUSED:
-		return reterr_set(err, -ENOENT, "no store was ever uploaded there: check the URL");
+		return reterr_set(
+			err, -ENOENT,
+			"no store was ever uploaded there: check the URL. If its objects were deleted from a versioned bucket, see \"Surviving stolen credentials\" in the manual");
 	case CASE_REMAINS:
 		return reterr_set(
 			err, -ERR_BUCKET_EMPTY,

@@ -16,6 +16,7 @@ from cloud_lib import BLOCK, PREFIX, QUICK, S3Store, check_uploaded, cloud_of, f
 from lib import (CHECKOUT, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, file_names, flip,
                  frame, need, new_uuid, pause, protofs, put, random_bytes, read, read_text, refused, remove_tree, shell, stats,
                  temporary_dir, wait_for, write)
+from guide_policy import grant_as_in_the_guide
 from s3_lib import rgw
 
 
@@ -104,17 +105,6 @@ def test_files_snapshots_atoms_and_roots_follow():
 def test_everything_follows_on_rgw():
     with S3Store(rgw()) as store:
         everything_follows(store)
-
-
-def grant_as_in_the_guide(store, user, without=()):
-    """Returns the environment of a new user, and the statements of the manual's IAM policy for it."""
-    text, = re.findall(r"```json\n(.*?)```", read_text(f"{CHECKOUT}/docs/guide/providers.md"), re.S)
-    statements = json.loads(text.replace("my-bucket", store.bucket).replace("data/", f"{PREFIX}/"))["Statement"]
-    for statement in statements:
-        statement["Principal"] = {"AWS": [f"arn:aws:iam:::user/{user}"]}
-        statement["Action"] = [action for action in statement["Action"] if action not in without]
-    store.server.add_user(user, f"{user}-access", f"{user}-secret")
-    return store.env | {"AWS_ACCESS_KEY_ID": f"{user}-access", "AWS_SECRET_ACCESS_KEY": f"{user}-secret"}, statements
 
 
 def test_the_iam_policy_of_the_guide_suffices_on_ceph():

@@ -11,8 +11,8 @@ import time
 import pytest
 
 from dialects import DIALECTS, TOKEN, bucket_troubles, mock_bucket, mounted
-from lib import PROTOFS, protofs, read_text, refused, wait_for
-from s3_lib import Probe, clean_environment, must
+from lib import PROTOFS, protofs, read_text, refused, wait_for, write
+from s3_lib import Probe, block, clean_environment, must
 
 # The program, the file that its login leaves, the advice, and what the stand-in records.
 CLIS = {
@@ -106,6 +106,56 @@ def test_a_login_is_renewed_and_its_end_is_explained(cli):
         spoil()
         with cli.client() as probe:
             must(probe.list(), -errno.EACCES, says)
+
+
+@pytest.mark.parametrize("cli, program, says", [
+    ("s3", "exit 2", "version 2.9"),
+    ("s3", "exit 252", "version 2.9"),
+    ("az", "exit 1", "instance_role"),
+    ("gs", "exit 1", "instance_role"),
+], indirect=["cli"])
+def test_a_failure_of_the_cli_gets_the_right_advice(cli, program, says):
+    cli.log_in()
+    private(cli.home / "bin" / CLIS[cli.dialect][0], f"#!/bin/sh\n{program}\n", 0o700)
+    refused("owner", cli.server.url, env=clean_environment(**cli.server.env), says=[says])
+
+
+@pytest.mark.parametrize("cli", ["s3"], indirect=True)
+def test_aws_opens_no_prompt(cli):
+    cli.log_in()
+    private(cli.home / "bin/aws", '#!/bin/sh\n[ "$AWS_CLI_AUTO_PROMPT" = off ] && /bin/cat "$HOME/answer"\n', 0o700)
+    protofs("owner", cli.server.url, env=clean_environment(**cli.server.env, AWS_CLI_AUTO_PROMPT="on"))
+
+
+@pytest.mark.parametrize("cli", ["s3"], indirect=True)
+def test_a_403_for_a_missing_key_renews_nothing(cli):
+    cli.log_in()
+    cli.server.fault("status", method="HEAD", status=403, code="AccessDenied", times=None)
+    with cli.client() as probe:
+        must(probe.head(block(0)), -errno.ENOENT)
+    assert len(cli.calls()) == 1
+
+
+@pytest.mark.parametrize("cli", ["s3"], indirect=True)
+def test_a_flush_uses_a_new_login_at_once(cli):
+    def retry_seconds():
+        return json.loads(protofs("status", mnt, "--json").out)["cloud"]["retry_seconds"]
+
+    mnt = cli.home / "mnt"
+    cli.log_in(life_s=3)
+    (cli.home / "bin/fusermount3").symlink_to(shutil.which("fusermount3"))
+    with mounted(cli.server, mnt):
+        (cli.home / "answer").unlink()
+        cli.server.fault("status", status=403, code="InvalidToken", times=None)
+        write(mnt / "file", b"data")
+        with subprocess.Popen([PROTOFS, "flush", mnt], stderr=subprocess.PIPE, text=True) as first:
+            assert "the upload is stalled" in first.stderr.readline()
+            first.kill()
+        cli.log_in()
+        cli.server.clear()
+        pause_end = time.monotonic() + retry_seconds()
+        assert "stalled" not in protofs("flush", mnt).err
+        assert time.monotonic() < pause_end - 1
 
 
 def test_the_cli_is_the_last_choice(cli):
