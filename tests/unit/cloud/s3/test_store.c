@@ -231,7 +231,10 @@ END_TEST
 START_TEST(a_server_that_ignores_the_condition)
 {
 	OPEN({.head = "HTTP/1.1 200 OK\n" ETAG_HELLO}, {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO},
-	     {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO});
+	     {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO},
+	     /* Such a server's listings are checked too. */
+	     {.head = "HTTP/1.1 200 OK\nTransfer-Encoding: chunked\n",
+	      .body = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"});
 	struct block_store_status status;
 	/* Blocks are too dear to try it with. */
 	ck_assert_int_eq(put(KEY, "hello"), 0);
@@ -241,6 +244,7 @@ START_TEST(a_server_that_ignores_the_condition)
 	ck_header(2, "If-None-Match: *\n");
 	block_store_status(store, &status);
 	ck_assert(!status.conditional);
+	ck_assert_int_eq(status.last_error.code, 0);
 	done();
 }
 END_TEST
