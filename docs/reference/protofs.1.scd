@@ -410,6 +410,7 @@ store holds the bucket. If it is interrupted, repeat it. The option has no effec
 Waits until everything written to the mount is in the bucket. That includes what the bucket has lost, as found by the audit that
 each mount runs at its start and daily. It does not wait for the audit of a bucket with more than 8,192 objects.
 If the store is not mounted, the command uploads its backlog itself. During an outage it waits until it is interrupted.
+A stalled upload is retried at once, so a new login takes effect.
 
 ## warm
 
@@ -782,6 +783,7 @@ The mountpoint of a portable filesystem includes its records. The root stays as 
 Tests what protofs assumes of the bucket at _URL_, and measures its latency and throughput. It ends with verdicts for a single owner,
 *--claim*, eviction and *destroy*: *yes*, *no* or *unknown*. It writes under a prefix of its own below _URL_, and deletes its objects, also after
 an interruption. The exit code is 1 if a verdict is *no*, if objects may remain, or if the probe cannot finish. Takes the options of *THE BUCKET*.
+It also says whether the bucket's versions would survive a theft of these credentials, which does not change the exit code.
 
 *--size* _SIZE_
 	Upload and download at most this much to measure the throughput. The default is 75M, and the maximum 1G. 0 omits the measurement.
