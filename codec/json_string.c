@@ -61,9 +61,8 @@ static uint32_t take_escape(struct slice string, size_t *at)
 	return 0x10000 + ((high & 0x3ff) << 10 | (low & 0x3ff));
 }
 
-int json_string_decode(yajl_handle yajl, struct slice text, struct buf *out)
+int json_string_unescape(struct slice string, struct buf *out)
 {
-	const struct slice string = string_before(text, yajl_get_bytes_consumed(yajl));
 	int r = 0;
 
 	buf_clear(out);
@@ -76,4 +75,9 @@ int json_string_decode(yajl_handle yajl, struct slice text, struct buf *out)
 			r = append_code_point(out, take_escape(string, &at));
 	}
 	return r;
+}
+
+int json_string_decode(yajl_handle yajl, struct slice text, struct buf *out)
+{
+	return json_string_unescape(string_before(text, yajl_get_bytes_consumed(yajl)), out);
 }

@@ -21,6 +21,20 @@ const char *render_format_name(uint8_t format)
 	}
 }
 
+int render_parse_format(const char *name, uint8_t *ret)
+{
+	static const uint8_t formats[] = {ENGINE_FORMAT_RAW, ENGINE_FORMAT_JSON,
+					  ENGINE_FORMAT_MSGPACK};
+
+	for (size_t i = 0; i < ARRAY_SIZE(formats); i++) {
+		if (strcasecmp(name, render_format_name(formats[i])) == 0) {
+			*ret = formats[i];
+			return 0;
+		}
+	}
+	return -EINVAL;
+}
+
 const char *render_state_name(enum engine_segment_state state)
 {
 	switch (state) {

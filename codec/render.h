@@ -46,6 +46,8 @@ MUST_CHECK int render_line(uint8_t format, struct slice payload, struct buf *out
 
 /* "raw", "json", "msgpack", "small-file", "unknown": the value of user.protofs.format. */
 const char *render_format_name(uint8_t format);
+/* The reverse, for the first three. Ignores case. -EINVAL. */
+MUST_CHECK int render_parse_format(const char *name, uint8_t *ret);
 /* As the attribute user.protofs.state and `protofs ls` say it. */
 const char *render_state_name(enum engine_segment_state state);
 
