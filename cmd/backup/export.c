@@ -1,4 +1,4 @@
-/* protofs export: finds out what kind of source the operator has named, and copies files out of it. */
+/* protofs export: copies files out of a store, a bucket or a backup. */
 #include "admin/export/export.h"
 
 #include <errno.h>
@@ -8,29 +8,19 @@
 #include <unistd.h>
 
 #include "admin/export/selection.h"
-#include "admin/target/backlog.h"
 #include "base/model/backend.h"
-#include "base/text/utc.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
-#include "cmd/common/key_args.h"
+#include "cmd/common/origin_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "process/inherited.h"
 #include "process/log.h"
 #include "store/attach/destination.h"
-#include "store/locate/locate.h"
-#include "store/locate/relay.h"
-#include "store/remote/cloud.h"
 
 struct request {
-	const char *name;   /* of the source */
-	struct location at; /* unless NAME is a URL */
-	struct settings settings;
-	struct key_args keys;
-	struct export_origin origin;
+	struct origin_args from;
 	struct export_options options;
-	enum backlog_state backlog;
 	bool json, overwrite, skip_existing;
 };
 
@@ -46,7 +36,7 @@ static void take_arguments(struct argp_state *state, struct request *request)
 {
 	struct export_options *options = &request->options;
 
-	request->name = options->source = state->argv[state->next];
+	request->from.name = options->source = state->argv[state->next];
 	options->paths = state->argv + state->next + 1;
 	options->path_count = (size_t)(state->argc - state->next - 1);
 	for (size_t i = 0; i < options->path_count; i++)
@@ -92,79 +82,10 @@ static error_t parse_export(int key, char *arg, struct argp_state *state)
 
 /* ---- The source ------------------------------------------------------------------------------ */
 
-/* A backlog does not change an earlier state. */
-static bool wants_newest(const struct request *request)
-{
-	return !request->origin.at_ns && !request->origin.snapshot;
-}
-
-static int choose_bucket(struct request *request, struct reterr *err)
-{
-	request->origin.kind = EXPORT_BUCKET;
-	if (wants_newest(request))
-		request->backlog = backlog_warn(request->settings.cloud);
-	return key_args_unlock(&request->keys, &request->settings, err);
-}
-
-/* The daemon holds the store's lock, and collects the segments that an export would read. */
-static int refuse_mounted(const struct request *request, struct reterr *err)
-{
-	const struct mountinfo *mount = &request->at.mount;
-
-	if (!mount->mountpoint || locate_is_dead(mount))
-		return 0;
-	return reterr_set(
-		err, -EBUSY, "it is mounted: use `cp -a` or tar on '%s%s%s', or unmount it%s",
-		mount->mountpoint, request->origin.snapshot ? "/" LAYOUT_DIRECTORY "/snap/" : "",
-		request->origin.snapshot ? request->origin.snapshot : "",
-		request->settings.cloud ? ". With --at, its bucket is read instead" : "");
-}
-
-/* The past of a store lies in its bucket, for which the store has the settings and the key. */
-static int choose_store(struct request *request, struct reterr *err)
-{
-	int r = store_resolve_settings(request->origin.path, &request->settings, err);
-	if (r < 0)
-		return r;
-	request->origin.kind = request->origin.at_ns ? EXPORT_BUCKET : EXPORT_STORE;
-	if (request->origin.at_ns && !request->settings.cloud)
-		return reterr_set(
-			err, -EINVAL,
-			"--at needs a bucket, and this store has none: use a snapshot or a backup");
-	if (request->keys.encrypt)
-		return reterr_set(
-			err, -EINVAL,
-			"a store needs no passphrase; if it has lost its key, name its bucket's URL");
-	if (!request->origin.at_ns)
-		return refuse_mounted(request, err);
-	locate_relay(request->name, &request->settings);
-	return 0;
-}
-
-static int choose_source(struct request *request, struct reterr *err)
-{
-	request->origin.settings = &request->settings;
-	if (locate_is_url(request->name)) {
-		const int r =
-			locate_bucket(request->name, LOCATE_WITH_KEY, &request->settings, err);
-		return r < 0 ? r : choose_bucket(request, err);
-	}
-	int r = locate(request->name, &request->at, err);
-	if (r < 0)
-		return r;
-	const bool is_store = location_is_filesystem(&request->at);
-	request->origin.path = is_store ? request->at.store : request->at.path;
-	if (is_store)
-		return choose_store(request, err);
-	request->origin.kind = EXPORT_BACKUP;
-	r = restore_find_bucket(request->origin.path, &request->settings, err);
-	return r < 0 || !request->settings.cloud ? r : choose_bucket(request, err);
-}
-
 /* A PATH that the source lacks may begin with the mountpoint, as the shell completes it. */
 static void strip_mountpoint(const struct request *request, struct export_source *source)
 {
-	const char *mountpoint = request->at.mount.mountpoint;
+	const char *mountpoint = request->from.at.mount.mountpoint;
 
 	for (size_t i = 0; mountpoint && i < request->options.path_count; i++) {
 		char **path = &request->options.paths[i];
@@ -178,12 +99,12 @@ static void strip_mountpoint(const struct request *request, struct export_source
 
 static int check_apart(const struct request *request, struct reterr *err)
 {
-	const char *output = output_of(request), *url = request->settings.cloud;
+	const char *output = output_of(request), *url = request->from.settings.cloud;
 	const char *bucket = url ? backend_url_directory(url) : NULL;
 
-	if (output &&
-	    ((request->origin.path && destination_is_inside(output, request->origin.path)) ||
-	     (bucket && destination_is_inside(output, bucket))))
+	if (output && ((request->from.origin.path &&
+			destination_is_inside(output, request->from.origin.path)) ||
+		       (bucket && destination_is_inside(output, bucket))))
 		return reterr_set(err, -EINVAL, "'%s' lies inside the source: choose another place",
 				  output);
 	return 0;
@@ -194,7 +115,7 @@ static int check_apart(const struct request *request, struct reterr *err)
 static bool is_complete(const struct request *request, const struct export_source *source,
 			const struct export_result *result)
 {
-	return result->failed == 0 && !source->damaged && request->backlog != BACKLOG_STRANDED;
+	return result->failed == 0 && !source->damaged && request->from.backlog != BACKLOG_STRANDED;
 }
 
 static void print_summary(const struct request *request, const struct export_source *source,
@@ -218,20 +139,8 @@ static void print_summary(const struct request *request, const struct export_sou
 	if (result->skipped)
 		(void)printf(", %" PRIu64 " skipped", result->skipped);
 	(void)putchar('\n');
-	if (request->origin.at_ns)
+	if (request->from.origin.at_ns)
 		at_print(source->time_ns);
-}
-
-/* Without the owner's store, only the time tells the user whether changes are missing. */
-static void warn_of_lag(const struct request *request, const struct export_source *source)
-{
-	char time[UTC_TEXT_SIZE];
-
-	if (source->from && source->from->may_lag && wants_newest(request) &&
-	    request->backlog == BACKLOG_UNKNOWN)
-		log_warning(
-			"this is the state of %s. If the bucket's owner has changes that it has not uploaded, export its store to get them",
-			source->time_ns ? utc_format(source->time_ns, time) : "the last upload");
 }
 
 /* Returns the exit code, or -errno. */
@@ -240,13 +149,13 @@ static int run(struct request *request, struct reterr *err)
 	CLEANUP(export_source_close) struct export_source source = {0};
 	struct export_result result;
 
-	int r = choose_source(request, err);
+	int r = origin_args_choose(&request->from, err);
 	if (r == 0 && request->options.path_count == 0)
-		locate_warn_if_part(request->name);
+		locate_warn_if_part(request->from.name);
 	if (r == 0)
 		r = check_apart(request, err);
 	if (r == 0)
-		r = export_source_open(&request->origin, &source, err);
+		r = export_source_open(&request->from.origin, &source, err);
 	if (r == 0)
 		strip_mountpoint(request, &source);
 	if (r == 0)
@@ -255,7 +164,7 @@ static int run(struct request *request, struct reterr *err)
 		return r;
 	if (output_of(request))
 		print_summary(request, &source, &result);
-	warn_of_lag(request, &source);
+	origin_args_warn_of_lag(&request->from, &source);
 	if (result.failed)
 		log_error("the export is incomplete: %" PRIu64 " %s failed", result.failed,
 			  result.failed == 1 ? "path" : "paths");
@@ -264,10 +173,10 @@ static int run(struct request *request, struct reterr *err)
 			"the source is damaged, so the export may lack files or their last changes");
 	if (result.unreadable || source.damaged)
 		log_error("%s may recover more",
-			  request->origin.kind == EXPORT_STORE
+			  request->from.origin.kind == EXPORT_STORE
 				  ? "`protofs fsck --deep --repair`"
 				  : "another copy, or `protofs restore --allow-data-loss`,");
-	if (request->backlog == BACKLOG_STRANDED)
+	if (request->from.backlog == BACKLOG_STRANDED)
 		log_error("the export is incomplete: it lacks what this machine has not uploaded");
 	return is_complete(request, &source, &result) ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 }
@@ -281,9 +190,8 @@ static int export_main(int argc, char **argv)
 	inherited_limits();
 	const int r = run(&request, &err);
 	if (r < 0)
-		log_error("cannot export from '%s': %s", request.name, store_why(&err, r));
-	settings_done(&request.settings);
-	location_done(&request.at);
+		log_error("cannot export from '%s': %s", request.from.name, store_why(&err, r));
+	origin_args_done(&request.from);
 	return r < 0 ? EXIT_CODE_FAILED : r;
 }
 
@@ -292,9 +200,9 @@ static const struct command_option export_options[] = {
 	 FIELD(request, options.directory)},
 	{"tar", 0, "FILE", 0, "Write a tar archive to FILE (-: standard output)",
 	 FIELD(request, options.archive)},
-	AT_OPTION(request, origin.at_ns),
+	AT_OPTION(request, from.origin.at_ns),
 	{"snapshot", 0, "NAME", 0, "Export the files of this snapshot",
-	 FIELD(request, origin.snapshot)},
+	 FIELD(request, from.origin.snapshot)},
 	{"skip-existing", 0, NULL, 0, "Keep files that DIR already has, without an error",
 	 FIELD(request, skip_existing)},
 	{"overwrite", 0, NULL, 0, "Replace files that DIR already has, or FILE",
@@ -319,8 +227,8 @@ const struct command command_export = {
 	.options = export_options,
 	.rows = ROWS_CONNECTION,
 	.common = "to tar at snapshot skip-existing overwrite key-file json",
-	.keys = FIELD(request, keys),
-	.settings = FIELD(request, settings),
+	.keys = FIELD(request, from.keys),
+	.settings = FIELD(request, from.settings),
 	.parser = parse_export,
 	.run = export_main,
 };
