@@ -153,9 +153,11 @@ int target_mount_resolve(struct target *target, const char *name, struct engine_
 	struct mounted *mounted = target_mount_of(target);
 	char path[TARGET_MOUNT_ATOMS_PATH_SIZE];
 
-	if (strlen(name) > NAME_MAX)
+	if (strlen(name) >= NESTED_PATH_SIZE)
 		return -ENOENT;
 	const int r = read_link(mounted, target_mount_atoms_path(mounted, "in", name, path), ret);
+	if (r == -ENOTDIR || r == -ENAMETOOLONG)
+		return -ENOENT;
 	return r == 0 || r == -ENOENT || r == -EINVAL ? r
 						      : target_mount_failed(mounted, r, path, err);
 }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "admin/target/call.h"
 #include "admin/target/mount.h"
@@ -87,6 +88,21 @@ MUST_CHECK static int create(struct target *target, const char *name, bool undo,
 	struct call call = {CALL_SNAPSHOT_CREATE, .params = &params, .input = name, .err = err};
 
 	return explain(target_call(target, &call), name, err);
+}
+
+int target_snapshot_select(struct target *target, const char *name, struct reterr *err)
+{
+	struct mounted *mounted = target_mount_of(target);
+	char path[sizeof("snap/") + NAME_MAX];
+
+	if (!target_snapshot_name_is_valid(name))
+		return explain(-ENOENT, name, err);
+	(void)snprintf(path, sizeof(path), "snap/%s", name);
+	if (faccessat(mounted->top, path, F_OK, 0) < 0)
+		return errno == ENOENT ? explain(-ENOENT, name, err)
+				       : target_mount_failed(mounted, -errno, path, err);
+	(void)snprintf(mounted->snapshot, sizeof(mounted->snapshot), "%s", name);
+	return 0;
 }
 
 int target_snapshot_create(struct target *target, const char *name, struct reterr *err)

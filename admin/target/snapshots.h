@@ -20,6 +20,8 @@ bool target_snapshot_name_is_valid(const char *name);
 
 /* As target_open_for() with TARGET_READ. If PATH lies in a snapshot, RESOLVE and records.h read that one. */
 MUST_CHECK int target_snapshot_open_for(const char *path, struct target **ret);
+/* Makes RESOLVE and records.h read the snapshot NAME of the mounted TARGET. -ENOENT. */
+MUST_CHECK int target_snapshot_select(struct target *target, const char *name, struct reterr *err);
 
 MUST_CHECK int target_snapshot_create(struct target *target, const char *name, struct reterr *err);
 MUST_CHECK int target_snapshot_delete(struct target *target, const char *name, struct reterr *err);

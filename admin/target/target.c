@@ -8,6 +8,8 @@
 
 #include "base/model/errors.h"
 #include "codec/text.h"
+#include "fs/atoms/batch.h"
+#include "fs/atoms/names.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "store/attach/acquire.h"
@@ -167,11 +169,16 @@ int target_end(struct target *target, int r, const char *verb, const struct rete
 	return code == EXIT_CODE_DONE && r < 0 ? EXIT_CODE_FAILED : code;
 }
 
+static bool begins_with_uuid(const char *text)
+{
+	return strspn(text, "0123456789abcdefABCDEF-") == UUID_TEXT_LENGTH;
+}
+
 int target_atom_parse(const char *text, struct target_atom *ret)
 {
 	static const char *const directories[] = {"atoms/in/", "atoms/by-name/"};
 	const char *name = text;
-	char link[TEXT_POINTER_LENGTH + 16] = "";
+	char link[NAMES_TARGET_SIZE] = "";
 
 	for (size_t i = 0; i < ARRAY_SIZE(directories); i++)
 		if (strncmp(text, directories[i], strlen(directories[i])) == 0)
@@ -184,10 +191,17 @@ int target_atom_parse(const char *text, struct target_atom *ret)
 		return 0;
 	}
 	/* The path may lie in a backup or another mount, where the name has another atom. */
-	if (readlink(text, link, sizeof(link) - 1) < 0 &&
-	    getxattr(text, "user.protofs.pointer", link, sizeof(link) - 1) < 0)
+	const bool has_prefix = name != text;
+	if (!has_prefix &&
+	    (readlink(text, link, sizeof(link) - 1) >= 0 ||
+	     getxattr(text, "user.protofs.pointer", link, sizeof(link) - 1) >= 0) &&
+	    text_parse_pointer(link, &ret->pointer) == 0)
+		return 0;
+	/* A mistyped pointer is no path of a record. */
+	if (batch_path_problem(name) || (!has_prefix && begins_with_uuid(name)))
 		return -EINVAL;
-	return text_parse_pointer(link, &ret->pointer);
+	ret->name = name;
+	return 0;
 }
 
 int target_atom_find(struct target *target, const struct target_atom *atom,

@@ -1,23 +1,27 @@
 /* protofs cat: prints an atom, or all named records. */
 #include <errno.h>
-#include <stdio.h>
 #include <unistd.h>
 
-#include "admin/target/records.h"
 #include "admin/target/snapshots.h"
-#include "base/compare.h"
-#include "base/text/json_writer.h"
+#include "base/fd.h"
+#include "cmd/atoms/record_line.h"
 #include "cmd/common/args.h"
+#include "cmd/common/at_args.h"
+#include "cmd/common/origin_args.h"
 #include "cmd/subcommand.h"
-#include "codec/render.h"
 #include "codec/text.h"
+#include "fs/atoms/batch.h"
+#include "process/inherited.h"
 #include "process/log.h"
-#include "store/store.h"
 
 struct cat {
 	const char *slots[2]; /* WHERE POINTER|NAME */
-	bool json, frame, all, names;
+	bool json, frame, all, names, exact;
+	struct origin_args from;
 	enum target_form form;
+	struct target_atom atom; /* without --all */
+	struct record_printer printer;
+	struct reterr err;
 };
 
 static const struct command_option cat_options[] = {
@@ -27,6 +31,12 @@ static const struct command_option cat_options[] = {
 	{"all", 0, NULL, 0, "Print all named records as JSON Lines", FIELD(cat, all)},
 	{"names", 0, NULL, 0, "With --all: print objects with name, pointer and value",
 	 FIELD(cat, names)},
+	{"exact", 0, NULL, 0, "As --names, but keep every byte, for `put --lines --names`",
+	 FIELD(cat, exact)},
+	{"snapshot", 0, "NAME", 0, "Read the records of this snapshot",
+	 FIELD(cat, from.origin.snapshot)},
+	AT_OPTION(cat, from.origin.at_ns),
+	KEY_SECRET_OPTIONS,
 	{0},
 };
 
@@ -37,6 +47,11 @@ static error_t parse_cat(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, cat->slots, cat->all ? 1 : 2);
 }
 
+static bool wants_past(const struct cat *cat)
+{
+	return cat->from.origin.snapshot || cat->from.origin.at_ns;
+}
+
 static void check_arguments(struct argp_state *state)
 {
 	struct cat *cat = state->input;
@@ -45,100 +60,159 @@ static void check_arguments(struct argp_state *state)
 		argp_error(state, "--json and --frame are mutually exclusive");
 	if (cat->all && cat->frame)
 		argp_error(state, "--all and --frame are mutually exclusive");
-	if (cat->names && !cat->all)
-		argp_error(state, "--names needs --all");
+	if ((cat->names || cat->exact) && !cat->all)
+		argp_error(state, "%s needs --all", cat->names ? "--names" : "--exact");
+	if (cat->frame && wants_past(cat))
+		argp_error(state, "--frame cannot be combined with --snapshot or --at");
+	cat->from.name = cat->slots[0];
 	cat->form = cat->json ? TARGET_JSON : cat->frame ? TARGET_FRAME : TARGET_PAYLOAD;
+	cat->printer.style = cat->exact ? RECORD_EXACT : cat->names ? RECORD_NAMED : RECORD_VALUE;
 }
 
-struct printer {
-	bool names;
-	struct buf line;
-	uint64_t printed, skipped;
-	struct reterr err;
-};
+/* ---- Records -------------------------------------------------------------------------------- */
 
-static int print_record(void *arg, const struct target_record *record)
+static int print_line(void *arg, const struct records_item *item)
 {
-	struct printer *printer = arg;
-	struct buf *line = &printer->line;
-	char text[TEXT_POINTER_LENGTH];
-	struct reterr why = {0};
+	struct cat *cat = arg;
 
-	buf_clear(line);
-	const int r = record->problem ? reterr_set(&why, -EIO, "%s", record->problem)
-				      : render_line(record->format, record->payload, line, &why);
-	if (r < 0) {
-		log_error("cannot print the record '%s': %s", record->name, store_why(&why, r));
-		printer->skipped++;
-		return 0;
-	}
-	if (record->format == ENGINE_FORMAT_RAW && text_ends_with_nocase(record->name, ".json"))
-		log_warning(
-			"the record '%s' was not stored as valid JSON, so it is printed as base64: correct it and save it again",
-			record->name);
-	if (printer->names) {
-		struct json_writer w = json_line_begin(stdout);
-		json_name_string(&w, "name", record->name);
-		json_name_string(&w, "pointer", text_pointer(&record->pointer, text));
-		json_key(&w, "value");
-		json_verbatim(&w, (struct slice){line->data, line->size - 1}, false);
-		json_line_end(&w);
-	} else {
-		(void)fwrite(line->data, 1, line->size, stdout);
-	}
-	printer->printed++;
-	return ferror(stdout) ? reterr_set(&printer->err, -EIO, "cannot write the output: %s",
-					   strerror(errno))
-			      : 0;
+	return record_print(&cat->printer, item, NULL, &cat->err);
 }
 
-static int cat_all(const struct cat *cat)
+static int print_contents(void *arg, const struct records_item *item)
 {
-	struct printer printer = {.names = cat->names, .line.max = RENDER_TEXT_MAX};
-	struct records *records = NULL;
+	CLEANUP(buf_done) struct buf text = {.max = RENDER_TEXT_MAX};
+	struct cat *cat = arg;
+
+	if (item->problem)
+		return reterr_set(&cat->err, -EIO, "%s", item->problem);
+	int r = cat->json ? render_atom(item->format, item->payload, &text, &cat->err) : 0;
+	const struct slice output = cat->json ? buf_slice(&text) : item->payload;
+	if (r == 0)
+		r = fd_write(STDOUT_FILENO, output.data, output.size);
+	return r;
+}
+
+static int print_records(struct cat *cat, struct records *records)
+{
+	if (!cat->all)
+		return records_get(records, cat->atom.name, print_contents, cat);
+	const int r = records_each(records, print_line, cat);
+	if (r == 0 && cat->printer.printed + cat->printer.skipped == 0)
+		log_warning("'%s' has no named records", cat->from.name);
+	return r;
+}
+
+/* Logs the error R, and returns the exit code. */
+static int finish(const struct cat *cat, int r)
+{
+	if (r < 0 && cat->all)
+		log_error("cannot print the records of '%s': %s", cat->from.name,
+			  store_why(&cat->err, r));
+	else if (r < 0)
+		log_error("cannot print atom %s of '%s': %s", cat->slots[1], cat->from.name,
+			  store_why(&cat->err, r));
+	return r < 0 || cat->printer.skipped > 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+}
+
+/* ---- The sources ---------------------------------------------------------------------------- */
+
+static int print_from_target(struct cat *cat, struct target *target)
+{
+	CLEANUP(records_close) struct records *records = NULL;
+	const char *snapshot = cat->from.origin.snapshot;
+	struct engine_pointer pointer;
+
+	int r = snapshot ? target_snapshot_select(target, snapshot, &cat->err) : 0;
+	if (r < 0)
+		return r;
+	if (cat->all) {
+		r = records_open(target, &cat->err, &records);
+		return r < 0 ? r : print_records(cat, records);
+	}
+	r = target_atom_find(target, &cat->atom, &pointer, &cat->err);
+	return r < 0 ? r : target->ops->cat(target, &pointer, cat->form, STDOUT_FILENO, &cat->err);
+}
+
+static int print_from_origin(struct cat *cat)
+{
+	CLEANUP(export_source_close) struct export_source source = {0};
+	CLEANUP(records_close) struct records *records = NULL;
+
+	inherited_limits();
+	int r = origin_args_choose(&cat->from, &cat->err);
+	if (r == 0)
+		r = export_source_open(&cat->from.origin, &source, &cat->err);
+	if (r == 0)
+		r = records_open_tree(source.engine, source.tree, &cat->err, &records);
+	if (r == 0)
+		r = print_records(cat, records);
+	if (r < 0)
+		return r;
+	export_source_conclude(&source);
+	origin_args_warn_of_lag(&cat->from, &source);
+	if (source.damaged)
+		return reterr_set(
+			&cat->err, -EIO,
+			"the source is damaged, so the output may lack records or their last changes");
+	if (cat->from.backlog == BACKLOG_STRANDED)
+		return reterr_set(&cat->err, -EIO,
+				  "the output lacks what this machine has not uploaded");
+	return 0;
+}
+
+/* A target is the present of a store, or any state in its mount. All else is read as by `export`. */
+static bool needs_origin(const struct cat *cat)
+{
+	CLEANUP(location_done) struct location at = {0};
+
+	if (cat->from.origin.at_ns)
+		return true;
+	if (!cat->all && (!cat->atom.name || cat->frame))
+		return false;
+	const int r = locate_any_state(cat->from.name, &at, NULL);
+	if (r < 0)
+		return r == -ENOENT && locate_is_url(cat->from.name);
+	return !location_is_filesystem(&at) ||
+	       (cat->from.origin.snapshot && (!at.mount.mountpoint || locate_is_dead(&at.mount)));
+}
+
+static int run(struct cat *cat)
+{
 	struct target *target;
 
-	int code = target_snapshot_open_for(cat->slots[0], &target);
-	if (code != EXIT_CODE_DONE)
-		return code;
-	int r = records_open(target, &printer.err, &records);
-	if (r == 0)
-		r = records_each(records, print_record, &printer);
-	records_close(&records);
-	buf_done(&printer.line);
-	if (r == 0 && printer.printed + printer.skipped == 0)
-		log_warning("'%s' has no named records", target->path);
-	code = target_end(target, r, "print the records of", &printer.err);
-	return printer.skipped > 0 ? EXIT_CODE_FAILED : code;
+	if (!cat->all && target_atom_parse(cat->slots[1], &cat->atom) < 0) {
+		log_error("'%s' is not a pointer, <uuid>/<offset>, or a name in .protofs/atoms/in",
+			  cat->slots[1]);
+		return EXIT_CODE_USAGE;
+	}
+	if (!cat->all && wants_past(cat) && !cat->atom.name) {
+		/* A local file has led to its present atom. */
+		if (text_parse_pointer(cat->slots[1], &cat->atom.pointer) == 0 ||
+		    batch_path_problem(cat->slots[1])) {
+			log_error("--snapshot and --at need --all, or a path below atoms/by-name");
+			return EXIT_CODE_USAGE;
+		}
+		cat->atom.name = cat->slots[1];
+	}
+	if (needs_origin(cat))
+		return finish(cat, print_from_origin(cat));
+	const int opened = target_snapshot_open_for(cat->from.name, &target);
+	if (opened != EXIT_CODE_DONE)
+		return opened;
+	const int code = finish(cat, print_from_target(cat, target));
+	const int closed = target_close(target);
+	return code == EXIT_CODE_DONE && cat->all ? closed : code;
 }
 
 static int cat_main(int argc, char **argv)
 {
-	struct engine_pointer pointer;
-	struct reterr err = {0};
 	struct cat cat = {0};
-	struct target_atom atom;
-	struct target *target;
 
 	args_parse(&command_cat, argc, argv, &cat);
-	if (cat.all)
-		return cat_all(&cat);
-	if (target_atom_parse(cat.slots[1], &atom) < 0) {
-		log_error("'%s' is not a pointer, <uuid>/<offset>, or a name in .protofs/atoms/in",
-			  cat.slots[1]);
-		return EXIT_CODE_USAGE;
-	}
-	int code = target_snapshot_open_for(cat.slots[0], &target);
-	if (code != EXIT_CODE_DONE)
-		return code;
-	int r = target_atom_find(target, &atom, &pointer, &err);
-	if (r == 0)
-		r = target->ops->cat(target, &pointer, cat.form, STDOUT_FILENO, &err);
-	if (r < 0)
-		log_error("cannot print atom %s of '%s': %s", cat.slots[1], target->path,
-			  store_why(&err, r));
-	target_close(target);
-	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	const int code = run(&cat);
+	record_printer_done(&cat.printer);
+	origin_args_done(&cat.from);
+	return code;
 }
 
 const struct command command_cat = {
@@ -146,11 +220,16 @@ const struct command command_cat = {
 	.summary = "print an atom, or all records",
 	.usage = "WHERE POINTER|NAME\nWHERE --all",
 	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>, or the atom "
-	       "that has NAME in .protofs/atoms/in. A path in a snapshot as WHERE selects the records of that snapshot.",
+	       "that has NAME in .protofs/atoms/in. A path in a snapshot as WHERE selects the records of that snapshot.\v"
+	       "For records, WHERE can also be a backup or a bucket's URL. With --at, a store or a mountpoint stands for its bucket.",
 	.examples = {"cat /srv/data ada.json",
 		     "cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json",
-		     "cat /srv/data --all"},
+		     "cat /srv/data --all", "cat /backup/data --all --exact --snapshot monday"},
 	.options = cat_options,
+	.rows = ROWS_CONNECTION,
+	.common = "json frame all names exact snapshot at key-file",
+	.keys = FIELD(cat, from.keys),
+	.settings = FIELD(cat, from.settings),
 	.parser = parse_cat,
 	.check = check_arguments,
 	.run = cat_main,

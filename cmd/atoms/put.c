@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "admin/target/input.h"
 #include "admin/target/target.h"
@@ -12,11 +11,13 @@
 #include "cmd/subcommand.h"
 #include "codec/render.h"
 #include "codec/text.h"
+#include "fs/atoms/batch.h"
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/store.h"
 
 enum { BATCH_MAX = 1024 }; /* atoms per commit */
+enum { KEY_INTO = 256 };
 
 struct put {
 	const char *target;
@@ -24,7 +25,7 @@ struct put {
 	char **files; /* all other arguments */
 	int file_count;
 	bool claim, lines, has_format;
-	const char *key;
+	struct put_lines_options of_lines;
 };
 
 static const struct command_option put_options[] = {
@@ -33,23 +34,52 @@ static const struct command_option put_options[] = {
 	{"lines", 0, NULL, 0, "Read JSON Lines, and store each line as a named record",
 	 FIELD(put, lines)},
 	{"key", 0, "FIELD", 0, "With --lines: name each record after the value of this field",
-	 FIELD(put, key)},
+	 FIELD(put, of_lines.key)},
+	{"names", 0, NULL, 0,
+	 "With --lines: apply the output of `cat --all --exact`, deletions too",
+	 FIELD(put, of_lines.names)},
+	{"into", KEY_INTO, "DIR", 0, "With --lines: store below atoms/by-name/DIR, and create that",
+	 0},
+	{"save-cursor", 0, "FILE", 0,
+	 "With --names: keep the last durable cursor of the feed in FILE",
+	 FIELD(put, of_lines.cursor_file)},
 	CLAIM_OPTION(put),
 	{0},
 };
 
-static int parse_format(const char *name, uint8_t *ret)
+static const char *parse_directory(struct argp_state *state, char *path)
 {
-	static const uint8_t formats[] = {ENGINE_FORMAT_RAW, ENGINE_FORMAT_JSON,
-					  ENGINE_FORMAT_MSGPACK};
+	static const char top[] = "atoms/by-name/";
 
-	for (size_t i = 0; i < ARRAY_SIZE(formats); i++) {
-		if (strcasecmp(name, render_format_name(formats[i])) == 0) {
-			*ret = formats[i];
-			return 0;
-		}
-	}
-	return -EINVAL;
+	for (size_t size = strlen(path); size > 1 && path[size - 1] == '/'; size--)
+		path[size - 1] = '\0';
+	if (strncmp(path, top, strlen(top)) == 0)
+		path += strlen(top);
+	while (strncmp(path, "./", 2) == 0)
+		path += 2;
+	if (strcmp(path, ".") == 0 || strcmp(path, "atoms/by-name") == 0)
+		return NULL;
+	if (batch_path_problem(path))
+		argp_error(state, "--into cannot be '%s': %s", path, batch_path_problem(path));
+	return path;
+}
+
+static void check_lines(struct argp_state *state, const struct put *put)
+{
+	const struct put_lines_options *options = &put->of_lines;
+	const char *given = options->key     ? "--key"
+			    : options->names ? "--names"
+			    : options->into  ? "--into"
+					     : NULL;
+
+	if (given && !put->lines)
+		argp_error(state, "%s needs --lines", given);
+	if (options->key && options->names)
+		argp_error(state, "--key and --names are mutually exclusive");
+	if (options->cursor_file && !options->names)
+		argp_error(state, "--save-cursor needs --lines --names");
+	if (put->lines && put->has_format && put->format != ENGINE_FORMAT_JSON)
+		argp_error(state, "--lines reads only JSON");
 }
 
 static error_t parse_put(int key, char *arg, struct argp_state *state)
@@ -58,8 +88,11 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'f':
 		put->has_format = true;
-		if (parse_format(arg, &put->format) < 0)
+		if (render_parse_format(arg, &put->format) < 0)
 			argp_error(state, "--format must be raw, json or msgpack, not '%s'", arg);
+		return 0;
+	case KEY_INTO:
+		put->of_lines.into = parse_directory(state, arg);
 		return 0;
 	case ARGP_KEY_ARGS:
 		put->target = state->argv[state->next];
@@ -70,10 +103,7 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 		if (!put->target || (put->file_count == 0 && !put->lines))
 			argp_error(state, "an argument is missing: %s",
 				   put->target ? "FILE" : "WHERE");
-		if (put->key && !put->lines)
-			argp_error(state, "--key needs --lines");
-		if (put->lines && put->has_format && put->format != ENGINE_FORMAT_JSON)
-			argp_error(state, "--lines reads only JSON");
+		check_lines(state, put);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -140,10 +170,10 @@ static int put_all(struct target *target, const struct put *put)
 
 static int put_all_lines(struct target *target, const struct put *put)
 {
-	bool done = put->file_count > 0 || put_lines(target, "-", put->key);
+	bool done = put->file_count > 0 || put_lines(target, "-", &put->of_lines);
 
 	for (int i = 0; done && i < put->file_count; i++)
-		done = put_lines(target, put->files[i], put->key);
+		done = put_lines(target, put->files[i], &put->of_lines);
 	return done ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
 }
 
@@ -170,7 +200,8 @@ const struct command command_put = {
 	       "its pointer, <uuid>/<offset>, one per line, once it is durable.\v"
 	       "It stops at the first FILE or line that fails. Without a FILE, --lines reads standard input.",
 	.examples = {"put /srv/data photo.jpg", "put /srv/data --format json ada.json",
-		     "put /srv/data --lines --key id orders.jsonl"},
+		     "put /srv/data --lines --key id orders.jsonl",
+		     "put /srv/data --lines --names --into old saved.jsonl"},
 	.options = put_options,
 	.parser = parse_put,
 	.run = put_main,

@@ -4,7 +4,15 @@
 
 #include "admin/target/target.h"
 
-/* KEY is the field that names a record, or NULL. Logs a failure, and returns whether there was none. */
-bool put_lines(struct target *target, const char *file, const char *key);
+/* Each text may be NULL. */
+struct put_lines_options {
+	const char *key;         /* the field that names a record */
+	const char *into;        /* the directory of the records */
+	bool names;              /* the lines are those of record_line.h */
+	const char *cursor_file; /* gets the last cursor whose lines are durable */
+};
+
+/* Logs a failure, and returns whether there was none. */
+bool put_lines(struct target *target, const char *file, const struct put_lines_options *options);
 
 #endif

@@ -2,6 +2,7 @@
 #include "fs/atoms/batch.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
 
@@ -17,11 +18,41 @@
 #include "fs/core/portable.h"
 #include "fs/posix/tree_node.h"
 
-bool batch_name_is_valid(const char *name)
+const char *batch_name_problem(const char *name)
 {
-	return strlen(name) <= TREE_NAME_MAX && !strchr(name, '/') &&
-	       in_name_format(name) == ENGINE_FORMAT_JSON &&
-	       strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) != 0;
+	if (!*name)
+		return "a name cannot be empty";
+	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
+		return "a name cannot be . or ..";
+	if (strchr(name, '/'))
+		return "a name cannot contain a slash";
+	if (strlen(name) > TREE_NAME_MAX)
+		return "a name has at most 255 bytes";
+	if (strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) == 0)
+		return "names that begin with " ATOMS_IN_TRANSIENT " are reserved";
+	return NULL;
+}
+
+const char *batch_path_problem(const char *path)
+{
+	char name[TREE_NAME_MAX + 2];
+
+	if (strlen(path) >= NESTED_PATH_SIZE)
+		return "the path is too long";
+	if (*path == '/')
+		return "the path must be relative to atoms/by-name";
+	for (const char *end;; path = end + 1) {
+		end = strchrnul(path, '/');
+		(void)snprintf(name, sizeof(name), "%.*s", (int)(end - path), path);
+		const char *problem = batch_name_problem(name);
+		if (problem || !*end)
+			return problem;
+	}
+}
+
+uint8_t batch_name_format(const char *name)
+{
+	return in_name_format(name);
 }
 
 static bool is_owner(const struct fs_request *request)
@@ -40,35 +71,64 @@ static int link_name(struct fs_request *request, const char *name, const struct 
 	return r;
 }
 
-static int put_item(struct fs_request *request, const char *leaf, struct batch_call *call,
-		    struct batch_item *item)
+static int put_payload(struct fs_request *request, const char *name, struct slice payload,
+		       struct batch_item *item, struct named_atom *atom)
 {
-	char key[NAME_KEY_SIZE];
-	const char *name = name_key(node_names_directory(request->id), leaf, key);
-
-	if (!batch_name_is_valid(leaf) || (uint32_t)item->payload_at + item->size > call->used)
-		return -EINVAL;
-	struct slice payload = {call->data + item->payload_at, item->size};
-	const struct in_content content = {ENGINE_FORMAT_JSON, item->size, format_slice_source,
+	const struct in_content content = {item->format, payload.size, format_slice_source,
 					   &payload};
-	struct named_atom atom = {.size = item->size,
-				  .uid = request->uid,
-				  .gid = request->gid,
-				  .mtime_ns = clock_wall_ns()};
 
-	if (format_check(content.format, content.size, content.read, content.arg, NULL) < 0)
+	if (item->format != ENGINE_FORMAT_RAW &&
+	    ((item->format != ENGINE_FORMAT_JSON && item->format != ENGINE_FORMAT_MSGPACK) ||
+	     format_check(content.format, content.size, content.read, content.arg, NULL) < 0))
 		return -EINVAL;
 	if (in_resolve(request, name, &item->pointer) == 0 &&
 	    staging_presence(in_of(request->fs)->staging, name) != STAGING_SHOWN &&
 	    in_atom_equals(request->engine, &item->pointer, &content))
 		return 0;
+	atom->size = payload.size;
 	naming_begin(fs_naming(request->fs));
-	int r = in_append(request, &content, &atom.pointer);
+	int r = in_append(request, &content, &atom->pointer);
 	if (r == 0)
-		r = link_name(request, name, &atom);
+		r = link_name(request, name, atom);
 	naming_end(fs_naming(request->fs), NULL);
-	item->pointer = atom.pointer;
+	item->pointer = atom->pointer;
 	return r;
+}
+
+static int put_pointer(struct fs_request *request, const char *name, const struct batch_item *item,
+		       struct named_atom *atom)
+{
+	struct engine_frame frame = {0};
+
+	struct engine_segment *segment =
+		engine_segment_find_atoms(request->engine, &item->pointer.segment);
+	const int r =
+		segment ? engine_frame_at(request->engine, segment, item->pointer.offset, &frame)
+			: -ENOENT;
+	atom->pointer = item->pointer;
+	atom->size = frame.size;
+	return r < 0 ? r : link_name(request, name, atom);
+}
+
+static int put_item(struct fs_request *request, const char *leaf, struct batch_call *call,
+		    struct batch_item *item)
+{
+	struct named_atom atom = {
+		.uid = request->uid, .gid = request->gid, .mtime_ns = clock_wall_ns()};
+	char key[NAME_KEY_SIZE];
+
+	if (batch_name_problem(leaf) || (uint32_t)item->payload_at + item->size > call->used)
+		return -EINVAL;
+	const char *name = name_key(node_names_directory(request->id), leaf, key);
+	if (item->state == BATCH_POINTER)
+		return put_pointer(request, name, item, &atom);
+	if (item->state != BATCH_WHOLE) {
+		if (in_name_format(leaf) != ENGINE_FORMAT_JSON)
+			return -EINVAL;
+		item->format = ENGINE_FORMAT_JSON;
+	}
+	return put_payload(request, name, (struct slice){call->data + item->payload_at, item->size},
+			   item, &atom);
 }
 
 /* The links of a sorted listing are adjacent in the metadata, whereas their names are scattered. */

@@ -33,7 +33,11 @@ struct batch_call {
 	uint8_t data[BATCH_DATA_SIZE];
 };
 
-/* Stores JSON payloads under their names, and sets the pointers. For root and the mount's owner. */
+/*
+ * Stores records, and sets the pointers. For root and the mount's owner. The state of an item says
+ * what it holds: BATCH_WHOLE a payload and its format, BATCH_POINTER an existing atom, and 0 a JSON
+ * payload for a name in .json, as up to version 0.7.0.
+ */
 #define BATCH_PUT _IOWR(0xb7, 0x74, struct batch_call)
 /* Fills in the items, given their names. */
 #define BATCH_GET _IOWR(0xb7, 0x75, struct batch_call)
@@ -41,8 +45,12 @@ struct batch_call {
 #define BATCH_NOT_PORTABLE                                                                         \
 	"only a portable filesystem keeps the names of records: set portable=yes with `protofs config set`"
 
-/* Whether BATCH_PUT accepts NAME. */
-bool batch_name_is_valid(const char *name);
+/* Why BATCH_PUT refuses NAME, or NULL if it does not. */
+const char *batch_name_problem(const char *name);
+/* The same for each name in PATH, which is relative to atoms/by-name. */
+const char *batch_path_problem(const char *path);
+/* The format that a file of this NAME would get. */
+uint8_t batch_name_format(const char *name);
 bool batch_serves(uint64_t id); /* whether that node takes the ioctls */
 MUST_CHECK int batch_serve(struct fs_request *request, unsigned command, struct batch_call *call);
 
