@@ -169,9 +169,12 @@ int target_end(struct target *target, int r, const char *verb, const struct rete
 	return code == EXIT_CODE_DONE && r < 0 ? EXIT_CODE_FAILED : code;
 }
 
-static bool begins_with_uuid(const char *text)
+/* WORD/NUMBER is taken for a mistyped pointer, and not for the path of a record. */
+static bool resembles_pointer(const char *text)
 {
-	return strspn(text, "0123456789abcdefABCDEF-") == UUID_TEXT_LENGTH;
+	const char *offset = strchr(text, '/');
+
+	return offset && offset[1 + strspn(offset + 1, "0123456789")] == '\0';
 }
 
 int target_atom_parse(const char *text, struct target_atom *ret)
@@ -197,8 +200,7 @@ int target_atom_parse(const char *text, struct target_atom *ret)
 	     getxattr(text, "user.protofs.pointer", link, sizeof(link) - 1) >= 0) &&
 	    text_parse_pointer(link, &ret->pointer) == 0)
 		return 0;
-	/* A mistyped pointer is no path of a record. */
-	if (batch_path_problem(name) || (!has_prefix && begins_with_uuid(name)))
+	if (batch_path_problem(name) || (!has_prefix && resembles_pointer(name)))
 		return -EINVAL;
 	ret->name = name;
 	return 0;
