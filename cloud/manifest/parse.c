@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <openssl/evp.h>
 #include <yajl/yajl_parse.h>
 
 #include "base/array.h"
@@ -13,6 +12,7 @@
 #include "base/model/format_feature.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/manifest/manifest.h"
+#include "net/base64.h"
 
 /* The parser's position. Unknown members are skipped by counting depth. */
 enum where {
@@ -545,7 +545,7 @@ static int on_bytes(struct parse *p, const unsigned char *text, size_t size)
 {
 	if (size == 0 || size % 4 != 0)
 		return bad_member(p, "is malformed");
-	const size_t padded = size / 4 * 3;
+	const size_t padded = base64_room(size);
 	p->decoded = padded - (text[size - 1] == '=') - (text[size - 2] == '=');
 	p->carried += p->decoded;
 	if (p->carried > MANIFEST_CARRIED_SIZE_MAX)
@@ -553,7 +553,7 @@ static int on_bytes(struct parse *p, const unsigned char *text, size_t size)
 	last_delta(p)->bytes = malloc(padded);
 	if (!last_delta(p)->bytes)
 		return no_memory(p);
-	return EVP_DecodeBlock(last_delta(p)->bytes, text, (int)size) == (int)padded
+	return base64_decode((struct slice){text, size}, last_delta(p)->bytes, padded) >= 0
 		       ? 1
 		       : bad_member(p, "is malformed");
 }

@@ -14,6 +14,7 @@
 
 #include "base/text/decimal.h"
 #include "base/text/json_writer.h"
+#include "net/base64.h"
 
 enum {
 	FULL_KEY_SIZE = ETCD_PREFIX_SIZE + ETCD_KEY_SIZE,
@@ -184,10 +185,7 @@ static int take_bytes(yajl_val map, const char *name, char *ret, size_t size)
 	ret[0] = '\0';
 	if (length == 0)
 		return 0;
-	if (length % 4 != 0 || length / 4 * 3 > sizeof(bytes))
-		return -EBADMSG;
-	int count = EVP_DecodeBlock(bytes, (const unsigned char *)text, (int)length);
-	count -= (text[length - 1] == '=') + (text[length - 2] == '=');
+	const int count = base64_decode(slice_of_text(text), bytes, sizeof(bytes));
 	if (count < 0 || (size_t)count >= size || memchr(bytes, '\0', (size_t)count))
 		return -EBADMSG;
 	memcpy(ret, bytes, (size_t)count);

@@ -4,7 +4,6 @@
 #include <ctype.h>
 #include <errno.h>
 #include <limits.h>
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <yajl/yajl_parse.h>
 
@@ -15,6 +14,7 @@
 #include "codec/json_string.h"
 #include "codec/text.h"
 #include "fs/atoms/batch.h"
+#include "net/base64.h"
 #include "process/log.h"
 
 /* ---- Printing ------------------------------------------------------------------------------- */
@@ -249,24 +249,21 @@ static int take_string(const struct members *m, enum member member, struct buf *
 static int take_base64(const struct members *m, enum member member, struct buf *out,
 		       struct reterr *err)
 {
-	static const char digits[] =
-		"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 	CLEANUP(buf_done) struct buf encoded = {.max = RECORD_LINE_MAX};
 
 	int r = take_string(m, member, &encoded, err);
 	if (r < 0)
 		return r;
-	const size_t count = strspn((const char *)encoded.data, digits);
-	const size_t padding = strspn((const char *)encoded.data + count, "=");
-	if (count + padding != encoded.size || padding > 2 || encoded.size % 4 != 0)
-		return reterr_set(err, -EBADMSG, "its '%s' is not base64", member_names[member]);
 	buf_clear(out);
-	r = buf_append_zeros(out, encoded.size / 4 * 3 + 1);
+	r = buf_append_zeros(out, base64_room(encoded.size) + 1);
+	if (r == 0)
+		r = base64_decode(buf_slice(&encoded), out->data, out->size);
+	if (r == -EFBIG || r == -EBADMSG)
+		return reterr_set(err, r, "its '%s' is %s", member_names[member],
+				  r == -EFBIG ? "too long" : "not base64");
 	if (r < 0)
-		return r == -EFBIG
-			       ? reterr_set(err, r, "its '%s' is too long", member_names[member])
-			       : r;
-	out->size = (size_t)EVP_DecodeBlock(out->data, encoded.data, (int)encoded.size) - padding;
+		return r;
+	out->size = (size_t)r;
 	out->data[out->size] = '\0';
 	return 0;
 }
