@@ -119,7 +119,7 @@ static int refuse_existing(const struct branch *branch)
 MUST_CHECK static int lock_staging(struct branch *branch)
 {
 	const int r = stage_lock(&branch->stage, branch->name, branch->err);
-	return r < 0 && r != -EBUSY ? failed(branch, r, "the destination's parent") : r;
+	return r < 0 && !branch->err->code ? failed(branch, r, "the destination's parent") : r;
 }
 
 MUST_CHECK static int delete_snapshot(const struct branch *branch, struct reterr *err)

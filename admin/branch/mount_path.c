@@ -58,6 +58,17 @@ int mount_path_resolve(const char *path, char ret[static PATH_MAX], struct mount
 	return 0;
 }
 
+bool mount_path_is_in_view(const struct mountinfo *mount, const char *path)
+{
+	char first[PATH_MAX];
+	struct stat st;
+
+	path += strspn(path, "/");
+	(void)snprintf(first, sizeof(first), "%s/%.*s", mount->mountpoint, (int)strcspn(path, "/"),
+		       path);
+	return lstat(first, &st) == 0 && inode_number_is_view(st.st_ino);
+}
+
 int mount_path_descend(int at, const char **path)
 {
 	CLEANUP(fd_close) int directory = fcntl(at, F_DUPFD_CLOEXEC, 0);

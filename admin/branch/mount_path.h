@@ -14,6 +14,9 @@
 MUST_CHECK int mount_path_resolve(const char *path, char ret[static PATH_MAX],
 				  struct mountinfo *mount, struct reterr *err);
 
+/* Whether PATH, which is relative to the top of MOUNT and has no links, is or lies in a view. */
+bool mount_path_is_in_view(const struct mountinfo *mount, const char *path);
+
 /*
  * Returns an O_PATH descriptor of the last directory that exists on *PATH below AT, or -errno. Advances
  * *PATH to the rest. Follows no link, since that could leave a snapshot.

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "admin/branch/copy_tree.h"
+#include "admin/branch/mount_path.h"
 #include "base/fd.h"
 #include "base/hash.h"
 
@@ -37,10 +38,25 @@ int stage_name(struct stage *stage, const char *dest)
 	return 0;
 }
 
+static bool is_in_view(int directory)
+{
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	char link[sizeof("/proc/self/fd/") + 11], path[PATH_MAX];
+
+	(void)snprintf(link, sizeof(link), "/proc/self/fd/%d", directory);
+	return mount_path_resolve(link, path, &mount, NULL) == 0 &&
+	       mount_path_is_in_view(&mount, path + strlen(mount.mountpoint));
+}
+
 int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
 {
 	struct stat st;
 
+	/* A directory of records cannot be renamed into place, and the first one changes the format. */
+	if (is_in_view(stage->parent))
+		return reterr_set(
+			err, -EXDEV,
+			"the destination cannot lie among the records, or elsewhere in .protofs: name another one, and copy it from there with `cp -r`");
 	int r = stage_name(stage, dest);
 	if (r < 0)
 		return r;

@@ -25,7 +25,7 @@ bool stage_is_name(const char *name);
 
 /* Names the directory for DEST, a name in PARENT. */
 MUST_CHECK int stage_name(struct stage *stage, const char *dest);
-/* Also creates and locks it. Sets ERR only for -EBUSY. */
+/* Also creates and locks it. Sets ERR only for -EBUSY, and for -EXDEV: PARENT lies in a view. */
 MUST_CHECK int stage_lock(struct stage *stage, const char *dest, struct reterr *err);
 /* Leaves it empty, and with nothing for the copy to inherit. */
 MUST_CHECK int stage_reset(const struct stage *stage);

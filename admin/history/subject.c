@@ -16,8 +16,6 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "cloud/backend/memo.h"
-#include "fs/core/node/inode_number.h"
-#include "fs/core/node/node.h"
 #include "store/config/settings.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
@@ -41,13 +39,8 @@ static bool take_component(const char **path, const char *name)
 MUST_CHECK static int classify(const struct mountinfo *mount, const char *path,
 			       struct resolved *ret, struct reterr *err)
 {
-	char first[PATH_MAX];
-	struct stat st;
-
-	(void)snprintf(first, sizeof(first), "%s/%.*s", mount->mountpoint, (int)strcspn(path, "/"),
-		       path);
 	ret->unsaid = "";
-	if (lstat(first, &st) < 0 || !inode_number_is_view(st.st_ino)) {
+	if (!mount_path_is_in_view(mount, path)) {
 		(void)snprintf(ret->path, sizeof(ret->path), "%s", path);
 		return 0;
 	}
