@@ -22,6 +22,7 @@
 #include "fs/atoms/in.h"
 #include "fs/collect/name_scan.h"
 #include "fs/copy/state.h"
+#include "fs/core/caller.h"
 #include "fs/core/node/name_key.h"
 #include "fs/pack/name_check.h"
 #include "fs/posix/tree_node.h"
@@ -139,9 +140,22 @@ static int refuse(struct fs_request *request, const char *name)
 			  name_key_leaf(name));
 }
 
+/*
+ * Only root and the mount's owner may restore. The kernel enforces that in the top, but a directory
+ * of records shows its own owner and mode. With idmap, the requests that create a file have a caller.
+ */
+MUST_CHECK static int begin_restore(struct fs_request *request)
+{
+	if (node_kind(request->id) == NODE_NESTED && request->uid != CALLER_UNKNOWN &&
+	    !caller_is_owner(request))
+		return reterr_set(&request->err, -EACCES,
+				  "only root and the owner of the mount can change .protofs/data");
+	return copy_begin_change(request);
+}
+
 MUST_CHECK static int begin_change(struct fs_request *request, const char *name, struct slot *ret)
 {
-	const int r = copy_begin_change(request);
+	const int r = begin_restore(request);
 
 	return r < 0 ? r : find_slot(request, name, ret);
 }
@@ -297,7 +311,7 @@ static int directory_getattr(struct fs_request *request, const uint64_t *handle,
 static int directory_setattr(struct fs_request *request, const uint64_t *handle,
 			     const struct setting *setting, struct entry *ret)
 {
-	int r = copy_begin_change(request);
+	int r = begin_restore(request);
 
 	if (r == 0)
 		r = names_directory_setattr(request, handle, setting, ret);
