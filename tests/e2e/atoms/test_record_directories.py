@@ -9,9 +9,10 @@ import struct
 import pytest
 
 from cluster_lib import Cluster
-from lib import Store, check_errno, errors_text, protofs, read, run, shell, wait_for, write
+from lib import PROTOFS, Store, check_errno, errors_text, new_uuid, protofs, read, refused, run, shell, wait_for, write
 
 RECORDS, LINKS, COPIED = ".protofs/atoms/by-name", ".protofs/atoms/in", ".protofs/data/atoms/in"
+PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
 STRUCTURED = 8192  # the incompat bit
 TREE = {"top.json": b"0", "a": None, "a/1.json": b"1", "a/b": None, "a/b/1.json": b"2", "a/b/x\\x2f": b"3", "empty": None}
 
@@ -44,6 +45,10 @@ def pointer(mnt, path):
 
 def mode_of(path):
     return os.stat(path).st_mode & 0o7777
+
+
+def is_structured(store):
+    return int.from_bytes(read(store / "superblock")[32:40], "little") & STRUCTURED
 
 
 def collect(where):
@@ -186,6 +191,38 @@ def test_a_snapshot_keeps_a_removed_directory(mnt):
     assert records(mnt) == TREE and mode_of(mnt / f"{RECORDS}/a/b") == 0o750
 
 
+def test_undo_brings_back_a_removed_directory(mnt):
+    protofs("config", "set", mnt, "undo=yes")
+    shutil.rmtree(mnt / f"{RECORDS}/a")
+    collect(mnt)
+    assert f"- {mnt}/{RECORDS}/a/b/1.json" in protofs("history", mnt / f"{RECORDS}/a").out
+    protofs("revert", mnt / f"{RECORDS}/a")
+    assert records(mnt) == TREE and mode_of(mnt / f"{RECORDS}/a/b") == 0o750
+
+
+def test_a_purge_leaves_no_path(mnt):
+    def traces():
+        return run(["grep", "-rlF", "SECRET", mnt.store], ok=(0, 1)).out
+
+    protofs("config", "set", mnt, "changes_keep=1d")
+    fill(mnt / RECORDS, {"SECRET": None, "SECRET/below": None, "SECRET/below/record": b"x"})
+    protofs("gc", mnt, "--all")
+    assert traces()
+    shutil.rmtree(mnt / f"{RECORDS}/SECRET")
+    collect(mnt)
+    wait_for(lambda: not traces(), "the removal of the old segments")
+    assert records(mnt) == TREE
+
+
+def test_no_command_stages_its_copy_among_the_records():
+    with Store("--portable") as store, store.mount() as mnt:
+        fill(mnt, {"files": None, "files/file": b"x"})
+        protofs("snapshot", "create", mnt, "s")
+        refused("branch", mnt / "files", mnt / "atoms/by-name/copy", says=["among the records"])
+        refused("revert", mnt / "files/file", "--snapshot", "s", "--to", mnt / "atoms/by-name/copy", says=["among the records"])
+        assert not is_structured(store)
+
+
 def test_only_a_rollback_with_atoms_reverts_directories(mnt):
     protofs("snapshot", "create", mnt, "s")
     shutil.rmtree(mnt / f"{RECORDS}/a/b")
@@ -251,7 +288,7 @@ def test_a_restore_closes_the_gates_for_directories_that_the_point_predates(tmp_
     os.mkdir(copy / f"{COPIED}/later")
     os.symlink("../" + os.readlink(copy / f"{COPIED}/record"), copy / f"{COPIED}/later/record")
     protofs("restore", copy, tmp_path / "store")
-    assert int.from_bytes(read(tmp_path / "store/superblock")[32:40], "little") & STRUCTURED
+    assert is_structured(tmp_path / "store")
 
 
 def test_a_running_copy_keeps_a_directory_that_is_removed(mnt):
@@ -264,6 +301,20 @@ def test_a_running_copy_keeps_a_directory_that_is_removed(mnt):
 def test_deleting_in_the_copy_view_deletes_nothing(mnt):
     run(["rm", "-rf", mnt / COPIED], ok=None)
     assert records(mnt) == TREE
+
+
+@pytest.mark.root("to act as another user")
+def test_a_directory_has_its_mode_in_each_view_and_only_the_owner_restores():
+    with Store("--portable", "--layout", "records") as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        run(["sh", "-c", "mkdir -m 700 own && echo x > own/record"], cwd=mnt / RECORDS, user=65534)
+        protofs("snapshot", "create", mnt, "s")
+        for view in RECORDS, LINKS, COPIED, f".protofs/snap/s/{RECORDS}", f".protofs/snap/s/{LINKS}":
+            assert run(["cat", mnt / f"{view}/own/record"], user=65534).out == "x\n"
+            assert "Permission denied" in run(["cat", mnt / f"{view}/own/record"], user=1, ok=1).err
+        for command in ["ln", "-s", f"../../{new_uuid()}/0", "link"], ["mkdir", "new"], ["mv", "record", "moved"], ["chmod", "777", "."]:
+            assert "Permission denied" in run(command, cwd=mnt / f"{COPIED}/own", user=65534, ok=1).err
+        assert records(mnt) == {"own": None, "own/record": b"x\n"}
 
 
 def test_a_backup_is_exported_and_restored(mnt, tmp_path):
@@ -288,3 +339,48 @@ def test_a_follower_shows_directories():
             check_errno(errno.EROFS, "a change on a follower", change, follower / f"{RECORDS}/{path}")
         shutil.rmtree(leader / f"{RECORDS}/a/b")
         wait_for(lambda: not os.path.exists(follower / f"{RECORDS}/a/b"), "the removal on a follower")
+
+
+def test_a_replica_follows_directories_and_closes_its_gates(tmp_path):
+    url = f"file://{tmp_path}/bucket"
+    with Store("--portable", "--cloud", url) as store, store.mount("upload_interval=100ms") as mnt, Store(init=False) as cache:
+        write(mnt / f"{RECORDS}/top.json", b"0")
+        protofs("flush", mnt)
+        os.mkdir(replica := tmp_path / "replica")
+        protofs("mount", url, replica, "--follow", "--store", cache)
+        try:
+            assert records(replica) == {"top.json": b"0"}
+            fill(mnt / RECORDS)
+            protofs("flush", mnt)
+            wait_for(lambda: contents(replica / RECORDS) == TREE, "the records on the replica")
+            os.rename(mnt / f"{RECORDS}/a/b/1.json", mnt / f"{RECORDS}/empty/1.json")
+            shutil.rmtree(mnt / f"{RECORDS}/a")
+            protofs("flush", mnt)
+            wait_for(lambda: not os.path.exists(replica / f"{RECORDS}/a"), "the removal on the replica")
+            assert contents(replica / RECORDS) == {"top.json": b"0", "empty": None, "empty/1.json": b"2"}
+        finally:
+            protofs("umount", replica)
+        assert is_structured(cache)
+
+
+if PREVIOUS:
+    def test_a_cluster_has_directories_only_without_the_previous_release():
+        with Cluster(3, program=PREVIOUS) as cluster:
+            def restart(member, program):
+                member.mount.umount()
+                member.program = program
+                member.start()
+                cluster.wait_in_sync()
+
+            protofs("config", "set", cluster.leader(), "portable=yes")
+            first, second, last = cluster.members
+            restart(first, PROTOFS)
+            restart(second, PROTOFS)
+            check_errno(errno.EPERM, "mkdir", os.mkdir, cluster.elect(first) / f"{RECORDS}/a")
+            assert "needs version 0.8.0" in errors_text(first)
+            restart(last, PROTOFS)
+            fill(first / RECORDS)
+            run(["sync", first / RECORDS])
+            wait_for(lambda: contents(last / RECORDS) == TREE, "the records on a follower")
+            last.mount.umount()
+            assert "use a newer protofs" in run([PREVIOUS, "gc", last.store, "--atoms", "--force"], ok=1).err
