@@ -199,7 +199,7 @@ def test_refusals_leave_nothing():
         shell(f"for i in $(seq 17); do mkdir {'d' * 250} && cd {'d' * 250}; done", cwd=mnt / "a")
         for *args, says in (("a", "empty", "exists"), ("a", "atoms", "exists"), ("missing", "b", "No such file"),
                             ("a/twin", "b", "Not a directory"), ("a", "missing/b", "parent"), ("a", "../b", "same mount"),
-                            ("..", "b", "not in a protofs mount"), ("a", "snap/b", "snapshots"), ("a", "wal/b", "parent"),
+                            ("..", "b", "not in a protofs mount"), ("a", "snap/b", "snapshots"), ("a", "wal/b", "in .protofs"),
                             ("a", "b" * 256, "too long"), ("a", "b", "too long"), ("a", "b", "-s", "none", "no snapshot 'none'")):
             refused("branch", *args, says=[says], cwd=mnt)
         refused("branch", "", "b", code=2, cwd=mnt)
