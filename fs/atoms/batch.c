@@ -13,6 +13,7 @@
 #include "fs/atoms/in_internal.h"
 #include "fs/atoms/views.h"
 #include "fs/collect/name_scan.h"
+#include "fs/core/caller.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/portable.h"
@@ -53,11 +54,6 @@ const char *batch_path_problem(const char *path)
 uint8_t batch_name_format(const char *name)
 {
 	return in_name_format(name);
-}
-
-static bool is_owner(const struct fs_request *request)
-{
-	return request->uid == 0 || request->uid == request->fs->uid;
 }
 
 /* As a rename over NAME: a program that has it open keeps writing to an unlinked file. */
@@ -142,7 +138,7 @@ static int resolve(struct fs_request *request, const char *name, struct batch_it
 		return -EINVAL;
 	if (snapshot_shows_records(request->id))
 		return snapshot_resolve(request, name, &item->pointer);
-	if (is_owner(request) && inode < TREE_INODE_MAX &&
+	if (caller_is_owner(request) && inode < TREE_INODE_MAX &&
 	    tree_attr(tree_of(request), inode, &link) == 0 && link.links > 0 &&
 	    name_scan_target(tree_of(request), inode, &item->pointer) == 0)
 		return 0;
@@ -174,7 +170,7 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 	item->format = frame.format;
 	if (frame.size > BATCH_DATA_SIZE - call->used)
 		return item != call->items;
-	if (!is_owner(request) && segment_file_mode(request, &info, S_IROTH) == 0)
+	if (!caller_is_owner(request) && segment_file_mode(request, &info, S_IROTH) == 0)
 		return 0;
 	const struct named_atom atom = {.pointer = item->pointer, .size = frame.size};
 	item->payload_at = (uint16_t)call->used;
@@ -189,7 +185,7 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 static int check_put(struct fs_request *request)
 {
 	/* The kernel checks neither the directory's mode nor its sticky bit. */
-	if (!is_owner(request))
+	if (!caller_is_owner(request))
 		return reterr_set(&request->err, -EACCES,
 				  "only root and the owner of the mount can store records in bulk");
 	if (!fs_is_portable(request->fs))
@@ -213,6 +209,10 @@ int batch_serve(struct fs_request *request, unsigned command, struct batch_call 
 	if (count > BATCH_ITEMS_MAX || given > BATCH_DATA_SIZE)
 		return -EINVAL;
 	request_block_unrepeatable(request);
+	if (caller_identify(request) < 0 && command == BATCH_PUT)
+		return reterr_set(
+			&request->err, -EACCES,
+			"with the option idmap, only a program in the daemon's PID namespace can store records in bulk: run it there, or write the records as files");
 	int r = command == BATCH_PUT ? check_put(request) : 0;
 	for (call->count = 0; r == 0 && call->count < count; call->count += r == 0) {
 		struct batch_item *item = &call->items[call->count];

@@ -11,6 +11,13 @@ uid_t caller_user(const struct fs_request *request)
 	return request->fs->options.idmap ? CALLER_UNKNOWN : request->uid;
 }
 
+int caller_identify(struct fs_request *request)
+{
+	return request->uid == CALLER_UNKNOWN
+		       ? process_ids(request->pid, &request->uid, &request->gid)
+		       : 0;
+}
+
 bool caller_is_owner(const struct fs_request *request)
 {
 	return request->uid == 0 || request->uid == request->fs->uid;
@@ -33,5 +40,8 @@ bool caller_in_group(const struct fs_request *request, gid_t gid)
 /* Otherwise root's copies would silently lack these attributes. */
 bool caller_lists_trusted(const struct fs_request *request)
 {
-	return request->uid == CALLER_UNKNOWN ? process_is_root(request->pid) : request->uid == 0;
+	uid_t uid = request->uid;
+	gid_t gid;
+
+	return (uid != CALLER_UNKNOWN || process_ids(request->pid, &uid, &gid) == 0) && uid == 0;
 }

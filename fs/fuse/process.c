@@ -68,14 +68,33 @@ int process_of_thread(pid_t tid, pid_t *ret)
 	return 0;
 }
 
-bool process_is_root(pid_t tid)
+/* Parses the filesystem id, which is the fourth number after KEY. */
+static bool status_id(const char *text, const char *key, uint32_t *ret)
+{
+	const char *line = strstr(text, key);
+	const char *at = line ? line + strlen(key) : "";
+
+	for (unsigned i = 0; i < 4; i++) {
+		char *end;
+		*ret = (uint32_t)strtoul(at, &end, 10);
+		if (end == at || *end == '\0')
+			return false;
+		at = end;
+	}
+	return true;
+}
+
+int process_ids(pid_t tid, uid_t *ret_uid, gid_t *ret_gid)
 {
 	char text[STATUS_SIZE];
-	const char *line = proc_read(tid, "status", text) == 0 ? strstr(text, "\nUid:") : NULL;
-	const char *end = line ? strchr(line + 1, '\n') : NULL;
+	uint32_t uid, gid;
 
-	/* The line ends with the filesystem's user id. */
-	return end && strncmp(end - 2, "\t0", 2) == 0;
+	if (proc_read(tid, "status", text) < 0 || !status_id(text, "\nUid:", &uid) ||
+	    !status_id(text, "\nGid:", &gid))
+		return -ESRCH;
+	*ret_uid = uid;
+	*ret_gid = gid;
+	return 0;
 }
 
 static uint64_t signal_bit(int number)

@@ -11,8 +11,8 @@
 /* The thread group of the thread TID. -ESRCH: it is gone, or not visible from here. */
 MUST_CHECK int process_of_thread(pid_t tid, pid_t *ret);
 
-/* Whether the thread TID is visible, and accesses files as root. */
-bool process_is_root(pid_t tid);
+/* The ids with which the thread TID accesses files. -ESRCH as above. */
+MUST_CHECK int process_ids(pid_t tid, uid_t *ret_uid, gid_t *ret_gid);
 
 enum process_fate {
 	PROCESS_LIVES,

@@ -12,7 +12,7 @@ from cloud_lib import flush
 from cluster_lib import Cluster
 from file_bucket import clouded
 from id_mapping import contained
-from lib import PROTOFS, Store, acl, check_errno, protofs, read, refused, run, shell, write
+from lib import OWN_PID_NAMESPACE, PROTOFS, Store, acl, check_errno, protofs, read, refused, run, shell, write
 
 IDMAP = "allow_other", "idmap"
 NOBODY = {"user": 65534, "group": 65534, "extra_groups": [], "cwd": "/"}
@@ -88,6 +88,29 @@ def test_with_idmap_the_commands_serve_the_owner_and_nobody_else():
         program = shutil.copy(PROTOFS, store.base)
         for command in ["cache", "unpin", mnt / "file"], ["put", mnt, "--lines"], ["cat", mnt, "--all"], ["scrub", mnt]:
             assert run([program, *command], input=lines, ok=1, **NOBODY).out == ""
+
+
+@needs_root
+def test_with_idmap_only_the_owner_stores_records_in_bulk():
+    with Store("--portable") as store, store.mount(*IDMAP, "uid=5", "gid=6") as mnt:
+        os.chmod(store.base, 0o755)
+        put = [shutil.copy(PROTOFS, store.base), "put", mnt, "--lines", "--key=id"]
+        run(put, input='{"id": 1}\n', **NOBODY | {"user": 5, "group": 7})
+        assert owner_of(mnt / "atoms/by-name/1.json") == (5, 7)
+        for directory in mnt, mnt / "atoms", mnt / "atoms/by-name":
+            os.chmod(directory, 0o755)
+        assert run(["ls", mnt / "atoms/by-name"], **NOBODY).out == "1.json\n"
+        assert "Permission denied" in run(put, input='{"id": 2}\n', ok=1, **NOBODY).err
+        assert os.listdir(mnt / "atoms/by-name") == ["1.json"]
+
+
+@needs_root
+def test_with_idmap_a_caller_in_another_pid_namespace_is_unknown():
+    with Store("--portable") as store, store.mount(*IDMAP, wrapper=OWN_PID_NAMESPACE) as mnt:
+        assert "PID namespace" in protofs("put", mnt, "--lines", "--key=id", input='{"id": 1}\n', ok=1).err
+        for text in b'{"id":1}', b'{"id":2}':
+            write(mnt / "atoms/by-name/a.json", text)
+            assert protofs("cat", mnt, "--all").out.encode().strip() == text
 
 
 @needs_root
