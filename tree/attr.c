@@ -162,6 +162,7 @@ static int set(struct tree *tree, struct file *file, void *arg)
 		r = xattr_drop(&txn, file->inode, &inode, XATTR_CAPABILITY);
 	if (r == 0)
 		r = txn_put_inode(&txn, file->inode, &inode);
+	txn.completes = true;
 	r = txn_end(&txn, r);
 	/* Writeback of an earlier write must not overwrite the new mtime. */
 	if (r == 0 && flags & TREE_SET_MTIME)

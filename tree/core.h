@@ -19,6 +19,14 @@ struct aging {
 	int64_t hourly_ns[AGING_HOURS + 1]; /* a ring: its last value before each hour since then */
 };
 
+/* The members that have sent updates to this leader; see update/registration.h. */
+struct senders {
+	struct mutex sticky_lock; /* serializes the updates of names in sticky directories */
+	struct mutex lock;        /* protects the list; a leaf */
+	pthread_cond_t finished;
+	struct sender *first;
+};
+
 struct tree {
 	struct engine *engine;
 	struct tree_options options;
@@ -34,6 +42,14 @@ struct tree {
 	struct rwlock snapshot_gate; /* see snapshot.c */
 	struct rescues *rescues;
 	struct aging aging;
+	struct senders senders;
+};
+
+/* Further flags of tree_write() and tree_set(), for updates. */
+enum {
+	WRITE_LOGGED = 1 << 16,  /* in one transaction, before the call returns */
+	WRITE_AT_END = 1 << 17,  /* the offset is only an estimate of the end */
+	SET_COMPLETES = 1 << 16, /* even a mere truncation ends with a transaction that does */
 };
 
 static inline uint64_t tree_now_ms(const struct tree *tree)

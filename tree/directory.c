@@ -118,6 +118,7 @@ MUST_CHECK static int make_once(struct tree *tree, const struct tree_new *wanted
 							      : -ENOSPC;
 	if (r == 0)
 		tree->log->inode_last = next; /* never reused, even if the append fails */
+	txn.completes = true;
 	r = txn_end(&txn, r);
 	if (r == 0)
 		attr_of(number, &inode, ret);
@@ -203,6 +204,7 @@ static int remove_once(struct tree *tree, uint64_t directory, const char *name, 
 		parent.links -= S_ISDIR(mode) ? 1 : 0;
 		r = txn_put_inode(&txn, directory, &parent);
 	}
+	txn.completes = true;
 	return txn_end(&txn, r);
 }
 
@@ -277,6 +279,7 @@ MUST_CHECK static int link_once(struct tree *tree, uint64_t number, uint64_t dir
 		r = txn_put_inode(&txn, directory, &parent);
 	if (r == 0)
 		r = txn_put_inode(&txn, number, &inode);
+	txn.completes = true;
 	return txn_end(&txn, r);
 }
 
@@ -454,6 +457,7 @@ MUST_CHECK static int rename_once(struct tree *tree, uint64_t from_parent, const
 	/* Renaming one hard link of a file onto another does nothing. */
 	if (r == 0 && !(to.there && to.entry.inode == from.entry.inode))
 		r = do_rename(tree, &txn, &from, &to, flags);
+	txn.completes = true;
 	return txn_end(&txn, r);
 }
 

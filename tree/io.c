@@ -168,6 +168,21 @@ MUST_CHECK static int write_within_quota(struct tree *tree, struct file *file,
 	return r;
 }
 
+/* Requires file.lock, which makes the offset, the data and the receipt one step. */
+MUST_CHECK static int write_logged(struct tree *tree, struct file *file, const struct inode *inode,
+				   struct range range, const uint8_t *data, unsigned flags)
+{
+	if (flags & WRITE_AT_END)
+		range.offset = inode->size;
+	int r = range.size > FILE_SIZE_MAX - range.offset ? -EFBIG
+							  : writeback_file(tree->files, file);
+	/* Each such write needs an mtime of its own, or other kernels would keep stale pages. */
+	atomic_store(&file->ctime_unseen, false);
+	if (r == 0)
+		r = write_within_quota(tree, file, inode, &range, data, flags);
+	return r < 0 ? r : writeback_update(tree->files, file);
+}
+
 /* Adds to RET_BULK the bytes that count as bulk work. */
 MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const void *data,
 				     size_t size, uint64_t offset, unsigned flags,
@@ -189,7 +204,9 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 		r = waiting_is_abandoned() ? -EINTR : file_inode(tree->files, file, &inode);
 		if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
 			r = -EFBIG;
-		if (r == 0 && size > 0)
+		if (r == 0 && size > 0 && flags & WRITE_LOGGED)
+			r = write_logged(tree, file, &inode, range, data, flags);
+		else if (r == 0 && size > 0)
 			r = write_within_quota(tree, file, &inode, &range, data, flags);
 		*ret_bulk += writeback_count_bulk(file, staged);
 		rwlock_unlock(&file->lock);

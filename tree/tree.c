@@ -5,6 +5,7 @@
 
 #include "tree/core.h"
 #include "tree/dependency.h"
+#include "tree/update/registration.h"
 
 /* ---- Opening -------------------------------------------------------------------------------- */
 
@@ -18,6 +19,7 @@ void tree_free(struct tree *tree)
 	files_free(tree->files);
 	log_free(tree->log);
 	mutex_done(&tree->aging.lock);
+	senders_done(&tree->senders);
 	rwlock_done(&tree->snapshot_gate);
 	free(tree);
 }
@@ -30,6 +32,7 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 		return -ENOMEM;
 	rwlock_init(&tree->snapshot_gate, "tree.snapshot_gate");
 	mutex_init(&tree->aging.lock, "tree.aging");
+	senders_init(&tree->senders);
 	tree->engine = e;
 	tree->options = *options;
 	atomic_init(&tree->keeps_orphans, options->keeps_orphans);

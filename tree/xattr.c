@@ -240,6 +240,7 @@ MUST_CHECK static int set_once(struct tree *tree, uint64_t number, const char *n
 		files_touch(tree->files, number, &inode);
 		r = txn_put_inode(&txn, number, &inode);
 	}
+	txn.completes = true;
 	r = quota_end_txn(tree->gc, &txn, size_minus(inode_allocated(inode.stored), allocated), r);
 	struct file *file = file_find(tree->files, number);
 	if (file)
@@ -288,6 +289,7 @@ MUST_CHECK static int remove_once(struct tree *tree, uint64_t number, const char
 		files_touch(tree->files, number, &inode);
 		r = txn_put_inode(&txn, number, &inode);
 	}
+	txn.completes = true;
 	return txn_end(&txn, r);
 }
 

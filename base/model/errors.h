@@ -26,6 +26,8 @@ enum {
 	ERR_NOT_LEADER = EREMCHG,       /* the request had no effect; repeat it on the leader */
 	ERR_BLANK_PEER = ENOMEDIUM,     /* the peer is still waiting to join */
 	ERR_TOO_MANY_COMMANDS = EUSERS, /* of `protofs run` on one mount */
+	ERR_UNREGISTERED =
+		EKEYREVOKED, /* the mount's registration has ended (tree/update/update.h) */
 
 	/* The tree's index */
 	ERR_RUN_REPLACED = EREMCHG, /* a newer run set has the same items */

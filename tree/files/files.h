@@ -67,6 +67,7 @@ struct file {
 
 	struct rwlock lock; /* protects the rest; held during local I/O */
 	bool written;       /* SIZE and the times are valid, and not logged yet */
+	bool is_updated;    /* its dirty pages are those of one update (tree/update/update.h) */
 	uint64_t size;
 	int64_t mtime_ns;
 	atomic_int_least64_t ctime_ns; /* files_touch() reads it without the lock */
@@ -190,6 +191,8 @@ void writeback_behind(struct file_table *files, struct file *file, uint64_t chun
 uint64_t writeback_count_bulk(struct file *file, size_t staged_before);
 /* Logs the pages, size and times of a file. */
 MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
+/* The same for the only write since the last writeback, with its receipt. A failure undoes it. */
+MUST_CHECK int writeback_update(struct file_table *files, struct file *file);
 MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
 /*
  * Writes back the oldest dirty file, and requeues it on failure. Returns 1 if there is none. With

@@ -353,6 +353,7 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file, size
 		if (txn.added > 0 || !is_same_inode(&logged, &mapping.inode))
 			r = txn_put_inode(&txn, file->inode, &mapping.inode);
 	}
+	txn.completes = file->is_updated && !mapping.full;
 	r = txn_end(&txn, r);
 	if (r < 0)
 		return r;
@@ -361,6 +362,12 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file, size
 	file_drop_mapped(files, file, mapping.end);
 	file_set_written(files, file, mapping.full);
 	return 0;
+}
+
+static void discard_writes(struct file_table *files, struct file *file)
+{
+	file_drop_pages(files, file, 0, NULL, NULL);
+	file_set_written(files, file, false);
 }
 
 int writeback_file(struct file_table *files, struct file *file)
@@ -376,10 +383,18 @@ int writeback_file(struct file_table *files, struct file *file)
 		r = map_some(files, file, SIZE_MAX);
 	if (r != -ESTALE)
 		return r;
-	/* The file has been deleted. */
-	file_drop_pages(files, file, 0, NULL, NULL);
-	file_set_written(files, file, false);
+	discard_writes(files, file); /* the file has been deleted */
 	return 0;
+}
+
+int writeback_update(struct file_table *files, struct file *file)
+{
+	file->is_updated = true;
+	const int r = writeback_file(files, file);
+	file->is_updated = false;
+	if (r < 0)
+		discard_writes(files, file);
+	return r;
 }
 
 int writeback_inode(struct file_table *files, uint64_t inode)

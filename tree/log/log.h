@@ -100,8 +100,9 @@ struct transaction {
 	uint64_t seq;
 	uint64_t pointer; /* once it is logged: what makes the pointers of txn_embed() absolute */
 	int files_added;
-	bool releases; /* it leads to free space, so it may use the engine's reserve */
-	bool adopts;   /* deferred in log.adopted until the next ordinary transaction */
+	bool releases;  /* it leads to free space, so it may use the engine's reserve */
+	bool adopts;    /* deferred in log.adopted until the next ordinary transaction */
+	bool completes; /* it is the last of its operation, and so gets any receipt (receipt.h) */
 };
 
 /* Takes log.lock. -EROFS: the tree is read-only. */

@@ -6,6 +6,7 @@
 #include "base/invariant.h"
 #include "base/thread/waiting.h"
 #include "tree/log/log.h"
+#include "tree/log/receipt.h"
 
 /* ---- Building ------------------------------------------------------------------------------- */
 
@@ -316,12 +317,26 @@ static void note_segments(struct transaction *txn)
 	}
 }
 
+MUST_CHECK static int put_receipt(struct transaction *txn)
+{
+	uint8_t value[RECEIPT_SIZE];
+	struct key key;
+
+	if (!receipt_encode(txn->created, &key, value))
+		return 0;
+	return txn_put(txn, key, value, sizeof(value));
+}
+
 int txn_finish(struct transaction *txn, int r)
 {
 	if (r == 0)
 		r = feed_note(txn);
+	if (r == 0 && txn->completes)
+		r = put_receipt(txn);
 	if (r == 0 && txn->count > 0)
 		r = log_and_apply(txn);
+	if (r == 0 && txn->completes)
+		receipt_note_logged();
 	if (r == 0)
 		note_segments(txn);
 	buf_done(&txn->items);

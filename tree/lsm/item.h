@@ -17,6 +17,8 @@
  *   ORPHAN     0, inode                   empty; the file was unlinked while open
  *   PROMISE    0, inode                   u64 sequence number; {u64 first page, u64 end} for each range of fallocate
  *   CHANGE     TREE_NAMES, number         the change feed (log/feed.c)
+ *   REGISTRATION  0, node                 u64 the member's last registration (update.h); u8 1 unless that has ended
+ *   RECEIPT    0, node << 8 | slot        u64 registration, sequence number, result
  *
  * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}.
  * The length 0xffff marks a tombstone.
@@ -42,6 +44,8 @@ enum item_type {
 	ITEM_ORPHAN = 7,
 	ITEM_PROMISE = 8,
 	ITEM_CHANGE = 9,
+	ITEM_REGISTRATION = 10,
+	ITEM_RECEIPT = 11,
 };
 
 enum {
