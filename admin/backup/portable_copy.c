@@ -12,6 +12,7 @@
 #include "base/model/errors.h"
 #include "base/os/dir_iter.h"
 #include "codec/point_file.h"
+#include "tree/nested.h"
 
 static const char *const views[] = {"space", "wal", "atoms", "roots", ".ctl", "snap"};
 
@@ -32,12 +33,6 @@ static bool belongs_in_data(const char *name)
 static bool belongs_in_wal(const char *name)
 {
 	return uuid_take(&name, &(struct uuid){{0}}) == 0 && strcmp(name, ".sum") == 0;
-}
-
-static bool is_any(const char *name)
-{
-	(void)name;
-	return true;
 }
 
 /* Whether DIRECTORY exists, and has a name that MATCHES: 1, 0 or -errno. */
@@ -147,12 +142,30 @@ static bool is_segment(const char *name)
 	return uuid_parse(name, &(struct uuid){{0}}) == 0;
 }
 
+/* Whether DIRECTORY has anything but directories of records, which need no atom: 1, 0 or -errno. */
+static int has_record(int at, const char *directory, unsigned depth)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	struct stat st;
+
+	int r = dir_iter_open(at, directory, &it);
+	while (dir_iter_next(&it, &r)) {
+		if (depth == NESTED_DEPTH_MAX ||
+		    fstatat(it.fd, it.name, &st, AT_SYMLINK_NOFOLLOW) < 0 || !S_ISDIR(st.st_mode))
+			return 1;
+		r = has_record(it.fd, it.name, depth + 1);
+		if (r != 0)
+			return r;
+	}
+	return r == -ENOENT || r == -ENOTDIR || r == -ELOOP ? 0 : r;
+}
+
 int portable_copy_has_atoms(const struct portable_copy *copy)
 {
 	int r = has_name(copy->fd, PORTABLE_DATA "/.log", is_segment);
 	if (r == 0)
 		r = has_name(copy->fd, PORTABLE_DATA "/atoms", is_segment);
-	return r != 0 ? r : has_name(copy->fd, PORTABLE_DATA "/atoms/in", is_any);
+	return r != 0 ? r : has_record(copy->fd, PORTABLE_DATA "/atoms/in", 0);
 }
 
 static bool has_trace(int top, const char *directory, char path[static PATH_MAX])

@@ -291,6 +291,18 @@ def test_a_restore_closes_the_gates_for_directories_that_the_point_predates(tmp_
     assert is_structured(tmp_path / "store")
 
 
+def test_a_copy_needs_no_point_until_a_directory_has_a_record(tmp_path):
+    with Store("--portable", "--layout", "records") as store, store.mount() as mnt:
+        fill(mnt / RECORDS, empty := {"a": None, "a/b": None})
+        run(["cp", "-a", mnt, copy := tmp_path / "copy"])
+    with Store(init=False) as store:
+        protofs("restore", copy, store)
+        with store.mount() as back:
+            assert records(back) == empty and is_structured(store)
+    os.symlink(f"../../../{new_uuid()}/0", copy / f"{COPIED}/a/b/record")
+    refused("restore", copy, tmp_path / "store", says=[".point-* is missing"])
+
+
 def test_a_running_copy_keeps_a_directory_that_is_removed(mnt):
     with os.scandir(mnt / ".protofs/data") as listing:
         next(listing)
