@@ -1,9 +1,11 @@
 """Directories in atoms/by-name: their use, and each way in which their records could be lost."""
+import contextlib
 import errno
 import fcntl
 import mailbox
 import os
 import shutil
+import sqlite3
 import struct
 
 import pytest
@@ -94,8 +96,9 @@ def test_a_moved_record_keeps_its_pointer(mnt, view):
         assert pointer(mnt, to) == before and path not in records(mnt) and records(mnt)[to] == b"0"
         path = to
     check_errno(errno.EXDEV, "rename of a directory", os.rename, mnt / f"{view}/a", mnt / f"{view}/c")
-    before = records(mnt)
+    before, inner = records(mnt), pointer(mnt, "a/b/x\\x2f")
     run(["mv", "a", "empty/c"], cwd=mnt / view)
+    assert (pointer(mnt, "empty/c/b/x\\x2f") == inner) == (view == LINKS)
     assert records(mnt) == {"empty/c" + path[1:] if path[0] == "a" else path: data for path, data in before.items()}
 
 
@@ -174,6 +177,16 @@ def test_maildir_and_rsync(mnt, tmp_path):
     unchanged = pointer(mnt, "a/1.json")
     shell(f"rsync -aI --delete --delay-updates {tmp_path}/ {RECORDS}/", cwd=mnt)
     assert records(mnt) == contents(tmp_path) and pointer(mnt, "a/1.json") == unchanged
+
+
+def test_what_the_guide_says_does_not_work(mnt):
+    with open(path := mnt / f"{RECORDS}/a/1.json", "rb", buffering=0) as tail:
+        fcntl.flock(tail, fcntl.LOCK_EX)
+        write(path, b"2", os.O_WRONLY | os.O_APPEND)
+        assert tail.read() == b"1" and read(path) == b"12"
+        run(["flock", "--nonblock", path, "true"])
+    with contextlib.closing(sqlite3.connect(mnt / f"{RECORDS}/a/db")) as database, pytest.raises(sqlite3.OperationalError):
+        database.executescript("create table t (x); insert into t values (1); insert into t values (2)")
 
 
 def test_a_snapshot_keeps_a_removed_directory(mnt):
