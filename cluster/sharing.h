@@ -18,6 +18,8 @@ MUST_CHECK int cluster_await_read_lease(struct cluster *cluster, const struct re
 					uint64_t wait_ms);
 /* Counts the messages that have changed a follower's store. Each counts before it is acknowledged. */
 uint64_t cluster_arrivals(struct cluster *cluster);
+/* Leader: whether NODE was removed, or has been silent for 10 s. Others may then take its locks. */
+bool cluster_is_silent(struct cluster *cluster, uint32_t node);
 
 /* ---- Removed files that are still open ------------------------------------------------------- */
 

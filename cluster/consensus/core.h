@@ -217,6 +217,7 @@ struct reads {
 	bool enabled;      /* the caller sets it */
 	uint64_t until_ms; /* the end of this member's lease */
 	uint64_t start_ms; /* as the leader, it acknowledges no change before this time */
+	uint64_t elected_ms;
 };
 
 struct core {

@@ -112,6 +112,7 @@ static void begin_term(struct core *core)
 /* Rule R5 of read_lease.h. A transfer ends the old leader's own lease, but not those that it has granted. */
 static void outlast_read_leases(struct core *core)
 {
+	core->reads.elected_ms = core->now_ms;
 	core->reads.start_ms = core->promises.start_ms;
 	if (core->promises.transfer_term == core->state.term)
 		core->reads.start_ms = max_u64(core->reads.start_ms, core->now_ms + READ_LEASE_MS);

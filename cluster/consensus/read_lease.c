@@ -166,3 +166,16 @@ uint64_t read_lease_await(struct core *core, struct read_lease_wait *wait)
 	}
 	return due_ms == UINT64_MAX ? 0 : due_ms;
 }
+
+/* A new leader counts from the last message of its predecessor, which may have heard NODE until then. */
+bool read_lease_is_silent(struct core *core, uint32_t node)
+{
+	const struct peer *peer = core_peer(core, node);
+
+	if (node == core->node || core->phase != CORE_LEADER)
+		return false;
+	if (!peer)
+		return true;
+	return core->now_ms >= max_u64(peer->followed_ms, core->heard_ms) + SILENCE_MS &&
+	       core->now_ms >= core->reads.elected_ms + RECONNECT_MS;
+}

@@ -24,6 +24,8 @@
 enum {
 	READ_LEASE_MS = 1500,    /* the longest lease, and the pause when a follower dies */
 	READ_LEASE_LAG_MS = 750, /* a follower that delays a change this long is not renewed */
+	SILENCE_MS = 10000,  /* after which a member's file locks and removed files are given up */
+	RECONNECT_MS = 3000, /* but its locks no earlier than this after an election */
 };
 
 /* R1. Until when this member may serve files. A time that has passed: it has no lease. */
@@ -50,5 +52,8 @@ struct read_lease_wait {
  * Otherwise call again after each reply of a follower, and by the returned time.
  */
 uint64_t read_lease_await(struct core *core, struct read_lease_wait *wait);
+
+/* On the leader: whether NODE is no member, or has been silent for so long that it loses its locks. */
+bool read_lease_is_silent(struct core *core, uint32_t node);
 
 #endif

@@ -6,10 +6,9 @@
 
 #include "base/compare.h"
 #include "base/le.h"
+#include "cluster/consensus/read_lease.h"
 #include "cluster/runtime/running.h"
 #include "cluster/services/services.h"
-
-enum { SILENCE_MS = 10000 };
 
 uint64_t cluster_ask_for_holds(struct cluster *cluster)
 {

@@ -61,6 +61,15 @@ int cluster_await_read_lease(struct cluster *cluster, const struct remote_caller
 	return r;
 }
 
+bool cluster_is_silent(struct cluster *cluster, uint32_t node)
+{
+	mutex_lock(&cluster->lock);
+	core_set_time(&cluster->core, clock_now_ms());
+	const bool is_silent = read_lease_is_silent(&cluster->core, node);
+	mutex_unlock(&cluster->lock);
+	return is_silent;
+}
+
 uint64_t cluster_arrivals(struct cluster *cluster)
 {
 	return atomic_load(&cluster->arrivals);

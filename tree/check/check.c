@@ -12,6 +12,7 @@
  *   orphans       An inode has no entry if and only if it is on the orphan list, which holds the
  *                 files that were unlinked while open.
  *   link counts   A file has one link per entry. A directory has two, plus one per subdirectory.
+ *   locks         The locks on a file decode, and none of them conflict.
  *
  * Every transaction preserves these invariants, so they also hold after a crash, in a clone and on
  * a follower. Items of a deleted inode are garbage that awaits compaction, and are not examined.
@@ -26,6 +27,7 @@ static const struct {
 } passes[] = {
 	{"inodes", check_inodes}, {"extents", check_extents}, {"entries", check_entries},
 	{"loops", check_loops},   {"orphans", check_orphans}, {"link counts", check_link_counts},
+	{"locks", check_locks},
 };
 
 static void run_passes(struct check *check)

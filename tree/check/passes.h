@@ -45,5 +45,6 @@ MUST_CHECK int check_entries(struct check *check);
 MUST_CHECK int check_loops(struct check *check);
 MUST_CHECK int check_orphans(struct check *check);
 MUST_CHECK int check_link_counts(struct check *check);
+MUST_CHECK int check_locks(struct check *check);
 
 #endif

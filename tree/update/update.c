@@ -8,11 +8,12 @@
 #include "base/thread/waiting.h"
 #include "tree/log/receipt.h"
 #include "tree/snapshot/rescue.h"
+#include "tree/update/locks.h"
 #include "tree/update/registration.h"
 
 bool update_is_idempotent(enum update_kind kind)
 {
-	return kind == UPDATE_NOTHING;
+	return kind == UPDATE_NOTHING || kind == UPDATE_LOCKS;
 }
 
 uint64_t tree_position(struct tree *tree)
@@ -177,6 +178,7 @@ MUST_CHECK static int apply(struct tree *tree, const struct update *update, stru
 				     (int)update->flags);
 	case UPDATE_REMOVEXATTR:
 		return tree_removexattr(tree, inode, name);
+	case UPDATE_LOCKS:
 	case UPDATE_REGISTER:
 	case UPDATE_KINDS:
 		break;
@@ -285,7 +287,10 @@ MUST_CHECK static int run_once(struct tree *tree, const struct update_sender *se
 	r = registration_admit(tree, update->registration);
 	if (r == 0)
 		r = admit(sender, update, err);
-	return r < 0 ? r : run(tree, update, ret);
+	if (r < 0)
+		return r;
+	return update->kind == UPDATE_LOCKS ? tree_locks_update(tree, sender, update)
+					    : run(tree, update, ret);
 }
 
 MUST_CHECK static int run_in_slot(struct tree *tree, const struct update_sender *sender,

@@ -43,6 +43,7 @@ enum update_kind {
 	UPDATE_COPY,     /* SIZE bytes at OTHER_OFFSET of OTHER in SNAPSHOT, written likewise */
 	UPDATE_SETXATTR, /* NAME of INODE to DATA; FLAGS as for tree_setxattr() */
 	UPDATE_REMOVEXATTR,
+	UPDATE_LOCKS, /* DATA is a lock_set for INODE; FLAGS as in locks.h */
 	UPDATE_KINDS,
 };
 
@@ -84,6 +85,8 @@ struct update_sender {
 	uint32_t node;
 	/* Optional: may refuse an update that has not run yet. Called without locks. */
 	int (*admit)(void *arg, const struct update *update, struct reterr *err);
+	/* Optional: whether the locks of that member may be taken away. Called without locks. */
+	bool (*is_silent)(void *arg, uint32_t node);
 	void *arg;
 };
 

@@ -100,6 +100,41 @@ START_TEST(no_read_is_stale)
 }
 END_TEST
 
+/* The frozen member is a follower for even seeds, and the leader for odd ones. */
+START_TEST(a_member_is_silent_after_ten_seconds)
+{
+	struct sim_member *leader = begin((uint64_t)_i, 3),
+			  *frozen = _i % 2 ? leader : after(leader);
+	const uint64_t began_ms = p.sim.now_ms;
+
+	frozen->paused_until_ms = UINT64_MAX;
+	if (frozen == leader)
+		leader = await_successor(frozen);
+	run_for(began_ms + SILENCE_MS - CORE_ELECTION_MS - p.sim.now_ms);
+	ck_assert(!read_lease_is_silent(&leader->core, frozen->node));
+	run_for(CORE_ELECTION_MS + SLACK_MS);
+	for (uint32_t node = 1; node <= 4; node++)
+		ck_assert(read_lease_is_silent(&leader->core, node) ==
+			  (node == frozen->node || node == 4));
+	sim_done(&p.sim);
+}
+END_TEST
+
+START_TEST(after_an_outage_a_member_has_time_to_reconnect)
+{
+	struct sim_member *late = begin((uint64_t)_i, 3);
+
+	for (unsigned i = 0; i < 2; i++)
+		cut_off(&p.sim.members[i], p.sim.now_ms + 2 * (uint64_t)SILENCE_MS);
+	cut_off(late, UINT64_MAX);
+	struct sim_member *leader = await_successor(late);
+	ck_assert(!read_lease_is_silent(&leader->core, late->node));
+	run_for(RECONNECT_MS);
+	ck_assert(read_lease_is_silent(&leader->core, late->node));
+	sim_done(&p.sim);
+}
+END_TEST
+
 START_TEST(a_frozen_follower_pauses_the_changes_once)
 {
 	struct sim_member *leader = begin((uint64_t)_i, 3), *frozen = after(leader);
@@ -235,6 +270,8 @@ int main(void)
 	tcase_set_timeout(tcase, 600);
 	tcase_add_test(tcase, no_read_is_stale);
 	tcase_add_loop_test(tcase, a_frozen_follower_pauses_the_changes_once, 0, 5);
+	tcase_add_loop_test(tcase, a_member_is_silent_after_ten_seconds, 0, 6);
+	tcase_add_loop_test(tcase, after_an_outage_a_member_has_time_to_reconnect, 0, 3);
 	tcase_add_loop_test(tcase, a_follower_with_a_hung_disk_drops_out_until_it_catches_up, 0, 5);
 	tcase_add_loop_test(tcase, a_first_lease_waits_for_the_flush, 0, 5);
 	tcase_add_loop_test(tcase, leases_outlast_constant_collection, 0, 5);

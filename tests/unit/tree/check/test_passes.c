@@ -10,6 +10,7 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
+#include "tree/update/lock_set.h"
 
 enum { NO_INODE = 999 };
 
@@ -226,6 +227,22 @@ static void high_directory_count(void)
 	EDIT(outer, links++);
 }
 
+static void malformed_locks(void)
+{
+	OK(txn_put(&change, key_of(ITEM_LOCKS, 0, file), "short", 5));
+}
+
+static void conflicting_locks(void)
+{
+	struct file_lock locks[] = {
+		{.owner = 1, .last = 5, .mode = LOCK_MODE_SHARED},
+		{.owner = 2, .first = 5, .last = 9, .mode = LOCK_MODE_EXCLUSIVE}};
+	CLEANUP(buf_done) struct buf bytes = {.max = ITEM_VALUE_MAX};
+
+	OK(lock_set_encode(&(struct lock_set){.locks = locks, .count = 2}, &bytes));
+	OK(txn_put(&change, key_of(ITEM_LOCKS, 0, file), bytes.data, bytes.size));
+}
+
 static const struct {
 	void (*forge)(void);
 	const char *pass, *text;
@@ -251,6 +268,8 @@ static const struct {
 	{stale_orphan, "orphans", "does not exist"},
 	{low_file_count, "link counts", "count 1, expected 2"},
 	{high_directory_count, "link counts", "count 4, expected 3"},
+	{malformed_locks, "locks", "has malformed locks"},
+	{conflicting_locks, "locks", "has conflicting locks"},
 };
 
 static void commit(void (*forge)(void))

@@ -1,0 +1,37 @@
+/*
+ * The file locks of a cluster with writers=any (docs/internals/writers.md). One item per file has
+ * the locks of all mounts. Their owner is the mount's registration (update.h), since each mount
+ * settles the conflicts among its own processes.
+ *
+ *  1. No two locks in an item conflict.
+ *  2. A lock is void once its registration has ended. No function below shows a void lock.
+ *  3. A mount replaces all its locks on a file at once, so repeating that does no harm.
+ *  4. The items belong to object 0. They are no change of the files, and no rollback restores them.
+ */
+#ifndef PROTOFS_TREE_UPDATE_LOCKS_H
+#define PROTOFS_TREE_UPDATE_LOCKS_H
+
+#include "tree/update/lock_set.h"
+#include "tree/update/update.h"
+
+enum { TREE_LOCKS_MAX = 128 }; /* on one file */
+
+/* The FLAGS of UPDATE_LOCKS. */
+enum { TREE_LOCKS_TEST = 1 }; /* only looks for a conflict */
+
+/*
+ * Implements UPDATE_LOCKS. If a lock of a silent member is in the way, first ends that member's
+ * registration. A release succeeds on a full disk. -EAGAIN: a conflict; -ENOLCK: too many locks.
+ */
+MUST_CHECK int tree_locks_update(struct tree *tree, const struct update_sender *sender,
+				 const struct update *update);
+
+/* Fills the empty RET. Also on a follower. */
+MUST_CHECK int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret);
+/* Calls FN for each lock, by rising inode, until it returns false. */
+typedef bool tree_lock_fn(void *arg, uint64_t inode, const struct file_lock *lock);
+MUST_CHECK int tree_locks_each(struct tree *tree, tree_lock_fn *fn, void *arg);
+/* Deletes the void locks. */
+MUST_CHECK int tree_locks_sweep(struct tree *tree);
+
+#endif
