@@ -256,5 +256,6 @@ bool tree_feed_await(struct tree *tree, uint64_t version, uint64_t wait_ms)
 
 uint64_t tree_feed_epoch(struct tree *tree)
 {
+	atomic_store(&tree->log->feed.is_read, true);
 	return atomic_load(&tree->log->feed.epoch);
 }

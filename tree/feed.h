@@ -59,7 +59,7 @@ MUST_CHECK int tree_feed_commit(struct tree *tree, const struct remote_caller *c
 uint64_t tree_feed_version(struct tree *tree);
 /* Waits up to WAIT_MS for a version after VERSION. False on timeout. */
 bool tree_feed_await(struct tree *tree, uint64_t version, uint64_t wait_ms);
-/* Changes if TREE takes back a transaction that it has shown, and differs from tree to tree. */
+/* Changes if TREE takes back a change that it has shown, and differs from tree to tree. */
 uint64_t tree_feed_epoch(struct tree *tree);
 
 #endif

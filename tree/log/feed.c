@@ -103,6 +103,38 @@ int feed_parse(const struct item *item, struct tree_change *ret, uint64_t *ret_p
 	return 0;
 }
 
+/* ---- Noticing an undone history -------------------------------------------------------------- */
+
+static bool take_previous(void *arg, const struct item *item)
+{
+	struct tree_change change;
+
+	(void)!feed_parse(item, &change, arg); /* a failure leaves a checksum that differs */
+	return false;
+}
+
+/* Whether STATE is the newest one of INDEX, or the one before a change that INDEX has. */
+static bool continues(struct tree_index *index, struct tree_cursor state)
+{
+	struct feed_head head;
+
+	if (feed_head_get(index, &head) < 0)
+		return false;
+	uint64_t checksum = head.newest.checksum;
+	return index_each(index, feed_key(state.number + 1), take_previous, &checksum) == 0 &&
+	       checksum == state.checksum;
+}
+
+void feed_before_swap(struct feed *feed, struct tree_index *shown, struct tree_index *fresh)
+{
+	struct feed_head head;
+
+	/* On a replica, these lookups can be downloads. */
+	if (atomic_load(&feed->is_read) &&
+	    (feed_head_get(shown, &head) < 0 || !continues(fresh, head.newest)))
+		atomic_fetch_add(&feed->epoch, 1);
+}
+
 /* ---- Noting a transaction -------------------------------------------------------------------- */
 
 /* An entry of a directory of records. */

@@ -11,6 +11,7 @@ struct transaction;
 struct feed {
 	atomic_ullong keep_ms;
 	atomic_ullong epoch;   /* see tree_feed_epoch() */
+	atomic_bool is_read;   /* a reader has asked for EPOCH */
 	uint64_t expire_at_ms; /* only tree_feed_expire() uses it */
 
 	struct mutex lock; /* protects VERSION; a leaf */
@@ -21,6 +22,8 @@ struct feed {
 void feed_init(struct feed *feed);
 void feed_done(struct feed *feed);
 void feed_wake(struct feed *feed);
+/* FRESH is about to replace SHOWN. Advances the epoch, unless FRESH continues its history. */
+void feed_before_swap(struct feed *feed, struct tree_index *shown, struct tree_index *fresh);
 
 /* A change's number is that of its transaction, followed by this many bits. */
 enum { FEED_INDEX_BITS = 3 };

@@ -14,7 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/hash.h"
 #include "engine/follow.h"
 #include "tree/log/log.h"
 #include "tree/log/replay.h"
@@ -63,6 +62,7 @@ static uint64_t complete_from(const struct chain *chain)
 
 void log_swap(struct tree_log *log, struct tree_log *fresh)
 {
+	feed_before_swap(&log->feed, log->index, fresh->index);
 	rwlock_wrlock(&log->apply_lock);
 	index_swap(log->index, fresh->index);
 	log->uuid = fresh->uuid;
@@ -77,20 +77,6 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	rwlock_unlock(&log->apply_lock);
 	log_mark_resident(log);
 	feed_wake(&log->feed);
-}
-
-/* Whether FRESH may lack a change of a record that LOG shows. */
-static bool has_lost_changes(struct tree_log *log, struct tree_log *fresh)
-{
-	struct feed_head head;
-	struct item_copy item;
-
-	if (feed_head_get(log->index, &head) < 0)
-		return true;
-	const struct tree_cursor shown = head.newest;
-	if (index_get(fresh->index, feed_key(shown.number), &item) == 0)
-		return hash64_of(item.value.data, item.value.size) != shown.checksum;
-	return feed_head_get(fresh->index, &head) < 0 || head.newest.checksum != shown.checksum;
 }
 
 /*
@@ -121,10 +107,6 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 			r = chain_replay(fresh, &chain, from, err);
 		bool whole = r == 0 && fresh->seq >= complete_from(&chain);
 		if (whole && (diverged || fresh->seq >= log->seq)) {
-			atomic_fetch_add(&log->feed.epoch,
-					 diverged && has_lost_changes(log, fresh));
-			atomic_fetch_add(&log->feed.epoch,
-					 diverged && has_lost_changes(log, fresh));
 			log_swap(log, fresh);
 			atomic_store(&log->whole, true);
 			r = 1;
@@ -143,7 +125,6 @@ MUST_CHECK static int reset_to_empty(struct tree_log *log)
 	int r = log_new(log->engine, log->options, &blank);
 	if (r == 0) {
 		atomic_store(&log->whole, false);
-		atomic_fetch_add(&log->feed.epoch, 1);
 		log_swap(log, blank);
 	}
 	log_free(blank);
