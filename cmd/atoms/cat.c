@@ -1,9 +1,10 @@
-/* protofs cat: prints an atom, or all named records. */
+/* protofs cat: prints an atom, all named records, or their changes. */
 #include <errno.h>
 #include <unistd.h>
 
 #include "admin/target/snapshots.h"
 #include "base/fd.h"
+#include "cmd/atoms/cat_feed.h"
 #include "cmd/atoms/record_line.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -16,7 +17,8 @@
 
 struct cat {
 	const char *slots[2]; /* WHERE POINTER|NAME */
-	bool json, frame, all, names, exact;
+	bool json, frame, all, names, exact, follow;
+	const char *after;
 	struct origin_args from;
 	enum target_form form;
 	struct target_atom atom; /* without --all */
@@ -33,6 +35,10 @@ static const struct command_option cat_options[] = {
 	 FIELD(cat, names)},
 	{"exact", 0, NULL, 0, "As --names, but keep every byte, for `put --lines --names`",
 	 FIELD(cat, exact)},
+	{"follow", 'f', NULL, 0, "As --names, and then print each change; needs changes_keep",
+	 FIELD(cat, follow)},
+	{"after", 0, "CURSOR", 0, "Print the changes after this cursor, `start` or `now`",
+	 FIELD(cat, after)},
 	{"snapshot", 0, "NAME", 0, "Read the records of this snapshot",
 	 FIELD(cat, from.origin.snapshot)},
 	AT_OPTION(cat, from.origin.at_ns),
@@ -52,6 +58,11 @@ static bool wants_past(const struct cat *cat)
 	return cat->from.origin.snapshot || cat->from.origin.at_ns;
 }
 
+static bool wants_feed(const struct cat *cat)
+{
+	return cat->follow || cat->after;
+}
+
 static void check_arguments(struct argp_state *state)
 {
 	struct cat *cat = state->input;
@@ -64,6 +75,12 @@ static void check_arguments(struct argp_state *state)
 		argp_error(state, "%s needs --all", cat->names ? "--names" : "--exact");
 	if (cat->frame && wants_past(cat))
 		argp_error(state, "--frame cannot be combined with --snapshot or --at");
+	if (wants_feed(cat) && !cat->all)
+		argp_error(state, "%s needs --all", cat->follow ? "--follow" : "--after");
+	if (wants_feed(cat) && wants_past(cat))
+		argp_error(state,
+			   "--follow and --after cannot be combined with --snapshot or --at");
+	cat->names |= wants_feed(cat);
 	cat->from.name = cat->slots[0];
 	cat->form = cat->json ? TARGET_JSON : cat->frame ? TARGET_FRAME : TARGET_PAYLOAD;
 	cat->printer.style = cat->exact ? RECORD_EXACT : cat->names ? RECORD_NAMED : RECORD_VALUE;
@@ -194,6 +211,8 @@ static int run(struct cat *cat)
 		}
 		cat->atom.name = cat->slots[1];
 	}
+	if (wants_feed(cat))
+		return cat_feed(cat->from.name, cat->after, cat->follow, cat->printer.style);
 	if (needs_origin(cat))
 		return finish(cat, print_from_origin(cat));
 	const int opened = target_snapshot_open_for(cat->from.name, &target);
@@ -224,10 +243,11 @@ const struct command command_cat = {
 	       "For records, WHERE can also be a backup or a bucket's URL. With --at, a store or a mountpoint stands for its bucket.",
 	.examples = {"cat /srv/data ada.json",
 		     "cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json",
-		     "cat /srv/data --all", "cat /backup/data --all --exact --snapshot monday"},
+		     "cat /srv/data --all --follow",
+		     "cat /backup/data --all --exact --snapshot monday"},
 	.options = cat_options,
 	.rows = ROWS_CONNECTION,
-	.common = "json frame all names exact snapshot at key-file",
+	.common = "json frame all names exact follow after snapshot at key-file",
 	.keys = FIELD(cat, from.keys),
 	.settings = FIELD(cat, from.settings),
 	.parser = parse_cat,

@@ -507,7 +507,7 @@ A released store needs *--claim*; see *release*.
 
 # ATOMS AND ROOTS
 
-## put [-f|--format raw|json|msgpack] [--lines [--key FIELD]] [--claim]
+## put [-f|--format raw|json|msgpack] [--lines [--key FIELD | --names] [--into DIR]] [--claim]
 
 Stores each _FILE_ ('-' is standard input) as an atom, and prints its pointer once it is durable. Stops at the first failure.
 JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order mark.
@@ -520,17 +520,44 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 	Name each record _VALUE_.json, after the string or number in this top-level field. It replaces a record of that name, unless
 	the two are equal. Without this option, every line gets a new name.
 
-## cat [-j|--json | -F|--frame] [--all [--names]]
+*--names*
+	Read the lines of *cat --all --exact*, and restore their names, bytes and formats. Deletions from a change feed are applied too.
+
+*--into* _DIR_
+	Store the records below _atoms/by-name/DIR_, and create the directories that are missing.
+
+*--save-cursor* _FILE_
+	With *--names*: after each commit, replace _FILE_ by the last cursor of the input whose lines are durable.
+
+## cat [-j|--json | -F|--frame] [--all [--names | --exact] [-f|--follow] [--after CURSOR]] [--snapshot NAME] [--at TIME]
 
 Prints an atom: its payload, indented JSON (base64 for raw data), or the stored frame with its header.
-Give its pointer, or its _NAME_ in _atoms/in_. An unmounted store has names only if it is portable.
-If _WHERE_ is a path in a snapshot, the names are those of that snapshot.
+Give its pointer, or its _NAME_, which is a path below _atoms/in_. An unmounted store has names only if it is portable.
+If _WHERE_ is a path in a snapshot, the names are those of that snapshot. For a _NAME_ or *--all*, _WHERE_ can also be a backup or
+a bucket's URL, which is read as by *export*, and takes its options for keys and connections.
 
 *--all*
 	Print all named records as JSON Lines. A record that cannot be printed is reported, and makes the exit status 1.
 
 *--names*
 	Print each record as an object with *name*, *pointer* and *value*.
+
+*--exact*
+	As *--names*, but keep every byte and the format, and print directories too. *put --lines --names* reads these lines.
+
+*-f*, *--follow*
+	As *--names*, then print a *cursor*, and then each change with its own, in the order of the commits. A removed name has *deleted*.
+	It needs a mount, which may be a follower or a replica, and *changes_keep*. Only root and the mount's owner can read the changes.
+
+*--after* _CURSOR_|start|now
+	Print the changes after _CURSOR_; *start* begins with all records, and *now* with the present cursor. Without *--follow*, end at the
+	present; the last line has the next cursor. If changes are missing or were undone, the exit status is 6: start again.
+
+*--snapshot* _NAME_
+	Read the records of this snapshot.
+
+*--at* _TIME_
+	Read the newest state of a backup or bucket that is not after _TIME_. A store or a mountpoint stands for its bucket.
 
 ## ls [segments|atoms|roots|cloud]
 

@@ -1,0 +1,311 @@
+/*
+ * A printed cursor promises that the lines up to it describe exactly the state of that cursor.
+ *
+ * The first pass lists records that may be changing. It is therefore followed by the changes of its own
+ * duration, without their cursors, and only then by the first cursor.
+ */
+#include "cmd/atoms/cat_feed.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "admin/target/call.h"
+#include "admin/target/mount.h"
+#include "admin/target/snapshots.h"
+#include "base/clock.h"
+#include "base/text/json_writer.h"
+#include "fs/call/changes.h"
+#include "process/exit_code.h"
+#include "process/log.h"
+
+enum {
+	WAIT_MS = 2000,         /* of one call */
+	ROLE_CHANGE_MS = 60000, /* how long interrupted calls are repeated */
+	RETRY_MS = 100,
+	CURSOR_TEXT_SIZE = 40,
+	CHECKSUM_DIGITS = 16,
+};
+
+struct reader {
+	struct target *target;
+	struct record_printer printer;
+	struct tree_cursor at;
+	uint64_t printed; /* the number of the last cursor in the output */
+	bool is_exact;    /* the output describes the state AT */
+	bool told_freed, told_behind;
+	struct buf output; /* of the last call */
+	struct reterr err;
+};
+
+/* ---- Cursors --------------------------------------------------------------------------------- */
+
+static const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT_SIZE])
+{
+	(void)snprintf(ret, CURSOR_TEXT_SIZE, "%" PRIu64 "-%0*" PRIx64, cursor.number,
+		       CHECKSUM_DIGITS, cursor.checksum);
+	return ret;
+}
+
+MUST_CHECK static int cursor_parse(const char *text, struct tree_cursor *ret)
+{
+	char *end, canonical[CURSOR_TEXT_SIZE];
+	struct tree_cursor cursor = {.number = strtoull(text, &end, 10)};
+
+	if (*end == '-')
+		cursor.checksum = strtoull(end + 1, NULL, 16);
+	if (cursor.number == 0 || strcmp(cursor_format(cursor, canonical), text) != 0)
+		return -EINVAL;
+	*ret = cursor;
+	return 0;
+}
+
+/* ---- Printing -------------------------------------------------------------------------------- */
+
+/* Makes the output end with the present cursor, and passes it on. */
+MUST_CHECK static int flush_output(struct reader *reader)
+{
+	char text[CURSOR_TEXT_SIZE];
+
+	if (reader->is_exact && reader->printed != reader->at.number) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_string(&w, "cursor", cursor_format(reader->at, text));
+		json_line_end(&w);
+		reader->printed = reader->at.number;
+	}
+	return fflush(stdout) == 0 ? 0
+				   : reterr_set(&reader->err, -EIO, "cannot write the output: %s",
+						strerror(errno));
+}
+
+static int print_listed(void *arg, const struct records_item *item)
+{
+	struct reader *reader = arg;
+
+	return record_print(&reader->printer, item, NULL, &reader->err);
+}
+
+MUST_CHECK static int print_change(struct reader *reader, const struct call_change *change,
+				   const char *path, struct slice payload)
+{
+	const enum change_kind kind = change->kind;
+	const struct records_item item = {
+		.name = path,
+		.directory = kind == CHANGE_DIRECTORY || kind == CHANGE_DIRECTORY_DELETION,
+		.deleted = kind == CHANGE_DELETION || kind == CHANGE_DIRECTORY_DELETION,
+		.payload = payload,
+		.pointer = change->pointer,
+		.format = change->format,
+		.problem = kind == CHANGE_LOST        ? RECORDS_LOST
+			   : kind == CHANGE_TOO_LARGE ? RECORDS_TOO_LARGE
+						      : NULL};
+	const uint64_t lines = reader->printer.printed;
+	char text[CURSOR_TEXT_SIZE];
+
+	reader->at = change->cursor;
+	if (kind == CHANGE_FREED) {
+		if (!reader->told_freed)
+			log_warning(
+				"`gc --atoms` has freed a replaced version of '%s'. Such versions are left out; their later changes follow",
+				path);
+		reader->told_freed = true;
+		return 0;
+	}
+	const int r = record_print(&reader->printer, &item,
+				   reader->is_exact ? cursor_format(reader->at, text) : NULL,
+				   &reader->err);
+	if (reader->is_exact && reader->printer.printed > lines)
+		reader->printed = reader->at.number;
+	return r;
+}
+
+MUST_CHECK static int print_changes(struct reader *reader)
+{
+	struct slice rest = buf_slice(&reader->output), header, path, payload;
+	struct call_change change;
+	int r = 0;
+
+	while (r == 0 && rest.size > 0) {
+		r = slice_take(&rest, sizeof(change), &header);
+		if (r == 0) {
+			memcpy(&change, header.data, sizeof(change));
+			r = slice_take(&rest, (size_t)change.path_size + 1, &path);
+		}
+		if (r < 0 || slice_take(&rest, change.payload_size, &payload) < 0 ||
+		    path.data[change.path_size] != '\0' || change.kind >= CHANGE_KINDS)
+			return reterr_set(&reader->err, -EPROTO,
+					  "its daemon is another version: mount the store again");
+		r = print_change(reader, &change, (const char *)path.data, payload);
+	}
+	return r;
+}
+
+/* ---- Reading --------------------------------------------------------------------------------- */
+
+MUST_CHECK static int ask(struct reader *reader, struct call_changes *params)
+{
+	const uint64_t deadline_ms = clock_now_ms() + ROLE_CHANGE_MS;
+
+	for (;; clock_sleep_ms(RETRY_MS)) {
+		reader->err = (struct reterr){0};
+		buf_clear(&reader->output);
+		const int r =
+			target_call(reader->target,
+				    &(struct call){CALL_CHANGES, .params = params,
+						   .output = &reader->output, .err = &reader->err});
+		if ((r != -ECANCELED && r != -ESTALE && r != -EROFS) ||
+		    clock_now_ms() >= deadline_ms)
+			return r;
+	}
+}
+
+/* Prints the changes up to the number LAST; if that is 0, up to the present. */
+MUST_CHECK static int catch_up(struct reader *reader, uint64_t last)
+{
+	int r;
+
+	do {
+		struct call_changes params = {.after = reader->at, .last = last};
+		r = ask(reader, &params);
+		if (r == 0)
+			r = print_changes(reader);
+		last = last ? last : params.newest.number;
+	} while (r == 0 && reader->at.number < last && reader->output.size > 0);
+	return r == 0 && reader->at.number != last ? -EIDRM : r;
+}
+
+MUST_CHECK static int begin(struct reader *reader, bool lists)
+{
+	struct call_changes before = {0}, after = {0};
+	struct records *records = NULL;
+
+	int r = ask(reader, &before);
+	reader->at = before.newest;
+	if (r < 0 || !lists)
+		return r;
+	r = records_open(reader->target, &reader->err, &records);
+	if (r == 0)
+		r = records_each(records, print_listed, reader);
+	records_close(&records);
+	if (r == 0)
+		r = ask(reader, &after);
+	if (r == 0)
+		r = catch_up(reader, after.newest.number);
+	/* The list may have shown a change that a failover has undone since. */
+	return r == 0 && (after.epoch != before.epoch ||
+			  reader->at.checksum != after.newest.checksum)
+		       ? -EIDRM
+		       : r;
+}
+
+/* As tail(1), ends without waiting for the next change if the pipe has lost its reader. */
+static bool output_is_closed(void)
+{
+	struct pollfd output = {.fd = STDOUT_FILENO};
+
+	return poll(&output, 1, 0) > 0 && output.revents & (POLLERR | POLLHUP);
+}
+
+/* HAS_SEEN: this mount has had the state of the cursor, and so cannot merely be behind it. */
+MUST_CHECK static int follow_changes(struct reader *reader, bool has_seen)
+{
+	int r = flush_output(reader);
+
+	while (r == 0 && !output_is_closed()) {
+		struct call_changes params = {.after = reader->at, .wait_ms = WAIT_MS};
+		r = ask(reader, &params);
+		if (r == -EAGAIN && !has_seen) {
+			if (!reader->told_behind)
+				log_warning(
+					"'%s' has not received the changes up to the cursor; waiting for them",
+					reader->target->path);
+			reader->told_behind = true;
+			r = 0;
+			continue;
+		}
+		has_seen = true;
+		if (r == 0)
+			r = print_changes(reader);
+		if (r == 0)
+			r = flush_output(reader);
+	}
+	return r == -EAGAIN ? -EIDRM : r;
+}
+
+/* ---- The command ----------------------------------------------------------------------------- */
+
+/* Words the error R, and returns whether it refuses the cursor. */
+static bool explain(struct reader *reader, int r)
+{
+	static const char advice[] = "Discard what you have read, and start again without --after";
+	struct reterr *err = &reader->err;
+	const bool has_cursor = reader->at.number != 0;
+
+	if (r == -ETIME)
+		(void)reterr_set(
+			err, r,
+			"changes after the cursor have expired, or `gc --all` has deleted them. %s",
+			advice);
+	else if (r == -EIDRM)
+		(void)reterr_set(
+			err, r,
+			"the cursor is from another filesystem, or from a history that a crash, failover or rollback has undone. %s",
+			advice);
+	else if (r == -ENODATA)
+		(void)reterr_set(
+			err, r,
+			"it keeps no changes: set changes_keep with `protofs config set`, for example to 7d%s",
+			has_cursor ? ", and start again without --after" : "");
+	else if (r == -EAGAIN)
+		(void)reterr_set(
+			err, r,
+			"it has not received the changes up to the cursor: try again later, or add --follow to wait");
+	return r == -ETIME || r == -EIDRM || (r == -ENODATA && has_cursor);
+}
+
+MUST_CHECK static int read_feed(struct reader *reader, bool lists, bool follow)
+{
+	const bool resumes = reader->at.number != 0, is_mounted = reader->target->ops->mounted;
+
+	if (is_mounted && *target_mount_of(reader->target)->snapshot)
+		return reterr_set(&reader->err, -EINVAL,
+				  "a snapshot never changes: leave out --follow and --after");
+	if (follow && !is_mounted)
+		return reterr_set(&reader->err, -EINVAL,
+				  "--follow needs a mount: mount the store, or use --after alone");
+	int r = resumes ? 0 : begin(reader, lists);
+	reader->is_exact = r == 0;
+	if (r == 0 && follow) {
+		reader->printed = resumes ? reader->at.number : 0;
+		return follow_changes(reader, !resumes);
+	}
+	if (r == 0 && resumes)
+		r = catch_up(reader, 0);
+	return r < 0 ? r : flush_output(reader);
+}
+
+int cat_feed(const char *path, const char *after, bool follow, enum record_style style)
+{
+	struct reader reader = {.printer.style = style, .output.max = 2 * RENDER_PAYLOAD_MAX};
+	const bool lists = !after || strcmp(after, "start") == 0;
+
+	if (!lists && strcmp(after, "now") != 0 && cursor_parse(after, &reader.at) < 0) {
+		log_error(
+			"'%s' is not a cursor: pass the last \"cursor\" that this command printed, `start` or `now`",
+			after);
+		return EXIT_CODE_USAGE;
+	}
+	int code = target_snapshot_open_for(path, &reader.target);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	const int r = read_feed(&reader, lists, follow);
+	const bool is_refused = explain(&reader, r);
+	record_printer_done(&reader.printer);
+	buf_done(&reader.output);
+	code = target_end(reader.target, r, "print the changes of", &reader.err);
+	return is_refused ? EXIT_CODE_CURSOR : reader.printer.skipped > 0 ? EXIT_CODE_FAILED : code;
+}

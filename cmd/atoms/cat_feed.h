@@ -1,0 +1,10 @@
+/* protofs cat --all with --follow or --after: prints the change feed of the records. */
+#ifndef PROTOFS_CMD_ATOMS_CAT_FEED_H
+#define PROTOFS_CMD_ATOMS_CAT_FEED_H
+
+#include "cmd/atoms/record_line.h"
+
+/* AFTER is a cursor, "start", "now" or NULL. Returns an exit code. */
+int cat_feed(const char *path, const char *after, bool follow, enum record_style style);
+
+#endif
