@@ -5,6 +5,7 @@ The parts of e2e.life, a model test of a filesystem's whole life. docs/internals
     runner.py     runs each plan in its own process, and reports failures
     world.py      one filesystem with its machines, bucket and backup; the checks after each step
     contents.py   what the filesystem must hold
+    mirror.py     a reader of the change feed
     advice.py     an operator who does what the program's messages say
     table.py      what must happen when a store meets a bucket
     steps/        the operations and faults

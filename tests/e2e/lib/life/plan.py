@@ -29,6 +29,7 @@ TRAITS = {
     "s3": 0.15,              # on a mock server; otherwise the bucket is a directory
     "ceph": 0,               # with s3: on a real server
     "azurite": 0,            # with s3: on Azure's emulator
+    "feed": 0.7,             # with portable: changes_keep, and readers that mirror the records
 }
 NOT_IN_A_CLUSTER = {"claim", "small_blocks", "evicting", "small_disk"}
 
@@ -98,6 +99,8 @@ class Plan:
             traits |= {"small_blocks"}
         if "created" in traits:
             traits |= {"portable"}
+        if "portable" not in traits:
+            traits -= {"feed"}
         if "cluster" in traits:
             traits -= NOT_IN_A_CLUSTER
         possible = sorted(name for name, operation in OPERATIONS.items() if satisfies(traits, operation.needs))
@@ -121,7 +124,7 @@ class Plan:
         if "small_blocks" not in self.traits:
             possible.discard("evicting")
         if "portable" not in self.traits:
-            possible.discard("created")
+            possible -= {"created", "feed"}
         return sorted(self.traits - possible) + [str(one) for one in self.steps if not one.fits(self.traits)]
 
     def simplifications(self) -> Iterator["Plan"]:

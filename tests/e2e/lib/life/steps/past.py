@@ -42,6 +42,22 @@ def revert_to_snapshot(world: World) -> None:
     contents.files = dict(past)
 
 
+@step(2, needs="feed -cluster")
+def roll_back_records(world: World) -> None:
+    """A reader has seen the record that the rollback takes back."""
+    owner, names = world.owner, dict(world.contents.names)
+    name = owner.run("snapshot", "create", owner.mnt).out.strip()
+    pointer = world.store_record()
+    world.mirror.check(owner)
+    world.stop_owner()
+    owner.run("snapshot", "rollback", owner.store, name, "--atoms", "--discard", *["--claim"] * ("claim" in world.traits))
+    world.contents.names = names
+    del world.contents.atoms[pointer]
+    world.mount_owner()
+    delete_snapshots(world, name)
+    world.store_record()
+
+
 @step(3, {"file": "", "record": "portable"}, {"snapshot": "", "bucket": "-short_retention"})
 def undelete(world: World, kind: str, source: str) -> None:
     """Two versions outlast their deletion and a collection. The second revert is undone."""
