@@ -1,6 +1,7 @@
 """The change feed of records: changes_keep, and `cat --all` with --follow and --after."""
 import contextlib
 import ctypes
+import io
 import json
 import os
 import re
@@ -256,6 +257,30 @@ def test_a_replica_has_the_cursors_of_its_owner():
                 assert follower.take(1) == ["b.json=2"]
                 assert after(replica, start) == after(mnt, start)
                 refused("cat", replica, "--all", "--after", "999999999-0000000000000000", says=["has not received"])
+
+
+def test_a_rollback_during_the_first_pass_on_a_replica_is_noticed():
+    """The feed is then as before the pass, but the pass may have shown what was undone."""
+    with Store(*FEED) as store, Store(init=False) as clone, contextlib.ExitStack() as stack:
+        os.mkdir(bucket := f"{store.base}/bucket")
+        options = f"cloud=file://{bucket}", "upload_interval=100ms"
+        with store.mount(*options) as mnt:
+            protofs("put", mnt, "--lines", input="1\n" * 3000)  # more than a pipe holds
+            protofs("snapshot", "create", mnt, "before")
+            protofs("flush", mnt)
+            protofs("clone", f"file://{bucket}", clone)
+            replica = stack.enter_context(clone.mount("follow"))
+            reader = stack.enter_context(Follower(replica))
+            reader.line()
+            save(mnt, "undone.json", 1)
+            protofs("flush", mnt)
+            wait_for(lambda: os.path.exists(path(replica, "undone.json")), "the replica has the record")
+        protofs("snapshot", "rollback", store, "before", "--atoms")
+        with store.mount(*options) as mnt:
+            protofs("flush", mnt)
+            wait_for(lambda: now(replica) == now(mnt), "the replica has the rollback")
+        assert not any(b'"cursor"' in line for line in iter(io.BufferedReader(reader.stdout).readline, b""))
+        assert reader.wait(PATIENCE) == REFUSED
 
 
 def test_readers_on_all_members_continue_across_a_failover():

@@ -55,6 +55,11 @@ LAPTOPS = [
     "claim cloud created encrypted portable: travel c offline seized, travel b paused returns",
     "lazy: pause_upload umount, pause_upload crash",
 ]
+FEEDS = [
+    "claim feed portable: roll_back_records, move b release, kill_during gc mount, gc compact, restore backup, roll_back_records",
+    "feed lazy portable: follow b, replace_record shell, seize c running, gc all, roll_back_bucket move crashed",
+    "cluster feed portable: replace_record lines, promote, recover_cluster, take_over_cluster",
+]
 FULL_DISKS = ["claim small_disk: fill_disk running, move b signal, fill_disk crashing"]
 
 pytestmark = pytest.mark.time_limit(120 * LIVES)
@@ -85,7 +90,7 @@ def draw(seeds, *traits):
 
 
 def test_the_fixed_lives_take_every_step():
-    lives = TAKE_OVERS + CLAIMS + REPAIRS_AND_RESTORES + CLUSTERS_AND_PRUNING + LAPTOPS + FULL_DISKS
+    lives = TAKE_OVERS + CLAIMS + REPAIRS_AND_RESTORES + CLUSTERS_AND_PRUNING + LAPTOPS + FEEDS + FULL_DISKS
     assert {step.name for life in lives for step in Plan.parse(life).steps} == set(OPERATIONS)
 
 
@@ -120,6 +125,10 @@ def test_repairs_and_restores():
 
 def test_laptops():
     check_fixed(LAPTOPS)
+
+
+def test_feeds():
+    check_fixed(FEEDS)
 
 
 def test_clusters_and_pruning():

@@ -28,7 +28,7 @@ class Mirror:
         done = machine.run("cat", machine.mnt, "--all", "--exact", "--after", self.cursor, ok=(0, FAILED, REFUSED))
         is_behind = "has not received" in done.err  # a replica cannot judge a cursor of a longer history
         if self.cursor != "start" and (done.code == REFUSED or is_behind):
-            check(self.may_be_undone or is_behind or "gc --all" in done.err, f"a valid cursor is refused: {done.err}")
+            check(self.may_be_undone or "gc --all" in done.err, f"a valid cursor is refused: {done.err}")
             self.cursor, self.names = "start", {}
             self.read(machine)
             return

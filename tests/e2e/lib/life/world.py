@@ -5,8 +5,10 @@ One filesystem with its machines, its bucket and its backup. After each step:
 2. `flush` succeeds, and health is ok.
 3. The same backup command succeeds, with the same directory, on whichever machine is the owner.
 4. Each running replica or follower shows the same contents, and refuses writes.
+5. On all of these, a reader of the change feed arrives at the same records, or its cursor is refused.
 """
 import contextlib
+import copy
 import errno
 import itertools
 import json
@@ -21,6 +23,7 @@ from lib import (JSON, MIB, PATIENCE, Failure, Pointer, append, check, check_eq,
 
 from .contents import Contents, check_bytes, pointer_of, read_or_none, roots_of
 from .machines import Machine, Pair, Role, Site
+from .mirror import Mirror
 
 MACHINES = "a b c"
 SIZES = (30, 5000, 150_000)  # the largest is not embedded in the log
@@ -69,6 +72,7 @@ class World:
         self.cluster = Pair(site) if "cluster" in traits else None
         self.owner = self.machines["b" if "small_blocks" in traits else "a"]
         self.contents = Contents()
+        self.mirror = Mirror()
         self.in_doubt: dict[str, bytes] = {}  # files that the next owner may have, wholly or in part
         self.open_segment: str | None = None  # in space/; it stays open until another store owns the filesystem
         self.backup = f"{site.base}/backup"
@@ -119,6 +123,7 @@ class World:
                 "bucket_keep": "1s" if "short_retention" in self.traits else "2d",
                 "portable": "yes" if "portable" in self.traits else "no",
                 **({"layout": "records", "undo": "yes", "compression": "zstd"} if "created" in self.traits else {}),
+                **({"changes_keep": "7d"} if "feed" in self.traits else {}),
                 **({"quota": "64M"} if "quota" in self.traits else {}),
                 **({"compression": "zstd"} if "small_blocks" in self.traits else {})}
 
@@ -211,6 +216,7 @@ class World:
                 found = self.contents.files[path] = read(f"{machine.mnt}/{path}")
                 check(data.startswith(found), f"{path} has bytes that were never written")
         self.check_kept(machine)
+        self.mirror.may_be_undone = True
         self.owner, self.in_doubt, machine.role, machine.can_follow = machine, {}, Role.OWNER, True
 
     def check_kept(self, machine: Machine) -> None:
@@ -357,9 +363,15 @@ class World:
                 check_in(f"'{path}'".encode(), read(f"{owner.views}/.ctl/lost"), ".ctl/lost")
         if "quota" in self.traits:
             eventually(self.check_usage)
+        behind = copy.deepcopy(self.mirror)
+        if "feed" in self.traits:
+            self.mirror.check(owner)
+            self.mirror.may_be_undone = False
         self.back_up()
         self.flush()
         eventually(lambda: check(not owner.complaints(), f"the health of {owner.name}: {owner.status()['health']}"))
         for machine in self.site.machines:
             if machine is not owner and machine.is_running():
                 self.check_follows(machine)
+                if "feed" in self.traits:
+                    eventually(lambda: copy.deepcopy(behind).check(machine))
