@@ -257,6 +257,21 @@ static int commit(struct importer *im)
 	return save_cursor(im);
 }
 
+/*
+ * A mirror repeats the changes after its saved cursor. Such a change can meet a directory that has
+ * replaced its record since, or the reverse. Later lines of the feed then make the change obsolete.
+ */
+static bool skips_conflict(struct importer *im, const struct records_item *item, int r)
+{
+	if (!im->options.cursor_file || (r != -EISDIR && r != -ENOTDIR))
+		return false;
+	log_warning(
+		"skipping '%s', since its path has a directory in place of a record, or the reverse. That is harmless if only this feed writes here",
+		item->name);
+	im->err = (struct reterr){0};
+	return true;
+}
+
 static int store_queued(struct importer *im)
 {
 	const size_t count = im->queued;
@@ -271,6 +286,10 @@ static int store_queued(struct importer *im)
 		int r = buf_reserve(&im->pointers, (count + 1) * sizeof(text));
 		if (r == 0)
 			r = records_put(im->records, im->queue + done, count - done);
+		if (skips_conflict(im, im->queue + done, r)) {
+			done++;
+			continue;
+		}
 		if (r < 0) {
 			im->line = im->lines[done];
 			im->has_gap = true;
