@@ -33,7 +33,8 @@ def save(mnt, name, value):
 
 
 def brief(line):
-    return line["name"] + "/" * line.get("directory", False) + ("-" if line.get("deleted") else f"={line['value']}" * ("value" in line))
+    contents = f"={line['value']}" if "value" in line else ""
+    return line["name"] + "/" * line.get("directory", False) + ("-" if line.get("deleted") else contents)
 
 
 def after(where, cursor):
@@ -100,9 +101,9 @@ def test_directories_are_changes_too(mnt):
     os.rename(path(mnt, "a/b/c.json"), path(mnt, "c.json"))
     os.rmdir(path(mnt, "a/b"))
     found, last = after(mnt, cursor)
-    assert found == ["a/", "a/b/", "a/b/c.json=1", "c.json=1", "a/b/c.json-", "a/b/-"]
+    assert found == ["a/", "a/b/", "a/b/c.json=1", "a/b/c.json-", "c.json=1", "a/b/-"]
     plain = [json.loads(line) for line in protofs("cat", mnt, "--all", "--after", cursor).out.splitlines()]
-    assert [line.get("name") for line in plain] == ["a/b/c.json", "c.json", "a/b/c.json", None] and plain[-1] == {"cursor": last}
+    assert [line.get("name") for line in plain] == ["a/b/c.json", "a/b/c.json", "c.json", None] and plain[-1] == {"cursor": last}
 
 
 def test_a_cursor_outlasts_kills_compactions_and_backups():
@@ -148,7 +149,8 @@ def test_a_rollback_refuses_just_the_cursors_that_it_undoes():
 
 def test_a_number_that_recurs_in_another_history_is_refused():
     with Store(*FEED) as store:
-        now(store)
+        refused("cat", store, "--all", "--after=now", says=["mount the store once"])
+        protofs("put", store, "--lines", input="0\n")
         shutil.copytree(store, twin := f"{store.base}/twin")
         for where, name in (store, "a"), (twin, "b"):
             protofs("put", where, "--lines", "--key", "id", input=f'{{"id":"{name}"}}\n')
@@ -198,9 +200,10 @@ def test_no_deleted_name_stays_in_the_store_or_in_later_snapshots(command):
 
 def test_a_freed_version_is_left_out_with_a_warning():
     with Store(*FEED) as store:
-        cursor = now(store)
+        cursor = None
         for value in 1, 2:
             with store.mount() as mnt:
+                cursor = cursor or now(mnt)
                 save(mnt, "a.json", value)
         protofs("gc", store, "--atoms", "--compact", "--force")
         assert after(store, cursor)[0] == ["a.json=2"]
@@ -316,18 +319,27 @@ def test_the_python_package_yields_the_exact_bytes(mnt):
         next(changes(mnt, "wrong", program=PROTOFS))
 
 
+def test_a_skipped_record_is_reported(mnt, capsys):
+    cursor = now(mnt)
+    write(path(mnt, "huge"), bytes(16 * MIB + 1))
+    save(mnt, "next.json", 1)
+    assert "next.json" in refused("cat", mnt, "--all", "--after", cursor, says=["'huge'"]).out
+    with contextlib.closing(changes(mnt, cursor, program=PROTOFS)) as feed:
+        assert next(feed).name == "next.json" and "'huge'" in capsys.readouterr().err
+
+
 @contextlib.contextmanager
-def example(word, mnt, mirror="", wait=False):
+def example(word, mnt, mirror="", follow=True):
     """Runs the block of the guide that has WORD, and yields the file with its output."""
     blocks = re.findall(r"```(\w+)\n(.*?)```", read_text(f"{CHECKOUT}/docs/guide/changes.md"), re.S)
     (language, text), = [block for block in blocks if word in block[1]]
-    text = text.replace("/srv/data", str(mnt)).replace("/srv/mirror", str(mirror))
+    text = text.replace("/srv/data", str(mnt)).replace("/srv/mirror", str(mirror)).replace(" --follow", " --follow" * follow)
     env = os.environ | {"PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}", "PYTHONPATH": f"{CHECKOUT}/clients/python"}
     command = [sys.executable, "-Buc", text] if language == "python" else ["bash", "-eo", "pipefail", "-c", text]
     with open(output := f"{mnt.store.base}/output", "wb") as out, \
             subprocess.Popen(command, env=env, stdout=out, cwd=mnt.store.base, start_new_session=True) as process:
         try:
-            assert not wait or process.wait(PATIENCE) == 0
+            assert follow or process.wait(PATIENCE) == 0
             yield output
         finally:
             with contextlib.suppress(ProcessLookupError):
@@ -351,10 +363,8 @@ def test_the_guide_feeds_jq_and_python(mnt):
         wait_for(lambda: b"second.json {'total': 200}" in read(output), "the program prints a record")
 
 
-@pytest.mark.parametrize("word", ["--follow --exact", "cursor.new"])
-def test_the_guide_mirrors_into_a_second_filesystem(mnt, word):
-    need("jq")
-
+@pytest.mark.parametrize("follow", [True, False], ids=["follow", "timer"])
+def test_the_guide_mirrors_into_a_second_filesystem(mnt, follow):
     def is_mirrored():
         return run(["diff", "-r", path(mnt), path(mirror)], ok=None).code == 0
 
@@ -369,14 +379,33 @@ def test_the_guide_mirrors_into_a_second_filesystem(mnt, word):
         save(mnt, "a", "a file where a directory was")
         os.mkdir(path(mnt, "new"))
 
+    cursor = f"{mnt.store.base}/cursor"
     with Store("--portable") as other, other.mount() as mirror:
-        if "follow" in word:
-            with example(word, mnt, mirror):
-                for change in first, second:
-                    change()
-                    wait_for(is_mirrored, "the mirror has the changes")
-            return
         for change in first, second, lambda: None:
             change()
-            with example(word, mnt, mirror, wait=True):
-                assert is_mirrored()
+            with example("--save-cursor", mnt, mirror, follow):
+                if follow:
+                    save(mnt, "live.json", time.time())
+                wait_for(is_mirrored, "the mirror has the changes")
+                wait_for(lambda: os.path.exists(cursor) and read_text(cursor).strip() == now(mnt), "the cursor is saved")
+            wait_for(lambda: not users_of(mirror), "put has ended")
+
+
+def test_a_mirror_can_repeat_changes_that_it_has_applied(mnt):
+    """As after a crash just before the cursor was saved."""
+    cursor = now(mnt)
+    save(mnt, "sibling", 0)
+    save(mnt, "a", 1)
+    os.unlink(path(mnt, "a"))
+    os.makedirs(path(mnt, "a/b"))
+    save(mnt, "a/b/c.json", 2)
+    os.mkdir(path(mnt, "d"))
+    save(mnt, "d/e.json", 3)
+    shutil.rmtree(path(mnt, "d"))
+    save(mnt, "d", 4)
+    lines = protofs("cat", mnt, "--all", "--exact", "--after", cursor).out
+    with Store("--portable") as other, other.mount() as mirror:
+        for _ in range(2):
+            protofs("put", mirror, "--lines", "--names", "--save-cursor", f"{other.base}/cursor", input=lines)
+            run(["diff", "-r", path(mnt), path(mirror)])
+        refused("put", mirror, "--lines", "--names", input=lines, says=["is a directory"])
