@@ -275,6 +275,20 @@ static int apply_setting(struct fs_request *request, const struct view *view,
 	return r < 0 ? r : view_access_ignore(request, view->within, setting, ret->attr.st_mode);
 }
 
+/* With force_owner, a chown to the ids that are shown stores nothing, and any other is refused. */
+static int apply_with_forced_owner(struct fs_request *request, const struct view *view,
+				   const uint64_t *handle, struct setting setting,
+				   struct entry *ret)
+{
+	if ((setting.valid & SET_UID && setting.attr.st_uid != request->fs->uid) ||
+	    (setting.valid & SET_GID && setting.attr.st_gid != request->fs->gid))
+		return reterr_set(&request->err, -EPERM,
+				  "owners cannot be changed with the option force_owner");
+	setting.valid &= ~(unsigned)(SET_UID | SET_GID);
+	return setting.valid ? apply_setting(request, view, handle, &setting, ret)
+			     : view->getattr(request, handle, ret);
+}
+
 static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int flags,
 			     struct fuse_file_info *info)
 {
@@ -285,7 +299,10 @@ static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, i
 
 	struct setting setting = setting_of(request.fs, attr, flags);
 	struct entry entry = {.id = id};
-	int r = apply_setting(&request, view, info ? &info->fh : NULL, &setting, &entry);
+	const uint64_t *handle = info ? &info->fh : NULL;
+	int r = request.fs->options.force_owner && setting.valid & (SET_UID | SET_GID)
+			? apply_with_forced_owner(&request, view, handle, setting, &entry)
+			: apply_setting(&request, view, handle, &setting, &entry);
 	r = dispatch_commit(&request, id, r);
 	if (r < 0)
 		reply_error(&request, r);
