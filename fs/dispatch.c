@@ -13,6 +13,7 @@
 #include "engine/budget.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
+#include "fs/core/caller.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/xattr.h"
 #include "fs/core/node/name_key.h"
@@ -152,7 +153,7 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 	/* The other views commit their changes themselves, or keep nothing. */
 	if (r < 0 || !(in_tree || has_names) || fs_only_reads(fs) || fs->options.read_only ||
 	    !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)) ||
-	    bulk_has(&fs->bulk, request->pid, request->uid))
+	    bulk_has(&fs->bulk, request->pid, caller_user(request)))
 		return r;
 	return dispatch_commit_always(request, id);
 }
@@ -455,7 +456,7 @@ static void dispatch_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 
 	CLEANUP(buf_done) struct buf names = {.max = XATTR_VALUE_MAX};
 	int r = view->listxattr ? view->listxattr(&request, &names) : 0;
-	if (r == 0 && request.uid != 0)
+	if (r == 0 && !caller_lists_trusted(&request))
 		hide_trusted(&names);
 	if (r < 0)
 		reply_error(&request, r);

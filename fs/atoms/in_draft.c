@@ -21,6 +21,7 @@
 
 #include "base/clock.h"
 #include "fs/atoms/in_internal.h"
+#include "fs/core/caller.h"
 #include "fs/core/core.h"
 
 enum {
@@ -221,7 +222,7 @@ static struct in_redirect *redirect_of(const struct fs_request *request, uint64_
 {
 	struct in_redirect *at = LIST_FIRST(&in_of(request->fs)->redirects);
 
-	while (at && (at->thread != request->pid || at->uid != request->uid ||
+	while (at && (at->thread != request->pid || at->uid != caller_user(request) ||
 		      at->name_hash != name_hash || at->until_ms < clock_now_ms()))
 		at = LIST_NEXT(at, link);
 	return at;
@@ -247,7 +248,7 @@ int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags)
 	if (!redirect)
 		return -ENOMEM;
 	*redirect = (struct in_redirect){.thread = request->pid,
-					 .uid = request->uid,
+					 .uid = caller_user(request),
 					 .name_hash = name_hash,
 					 .until_ms = now_ms + REDIRECT_MS,
 					 .flags = flags};
