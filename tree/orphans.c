@@ -66,7 +66,7 @@ int tree_remove_orphans(struct tree *tree)
 {
 	struct transaction txn;
 	uint64_t inodes[256];
-	size_t count;
+	size_t count = 0;
 
 	for (;;) {
 		int r = tree_list_orphans(tree, ORPHANS_CLOSED, ARRAY_SIZE(inodes), inodes, &count);
