@@ -117,4 +117,16 @@ MUST_CHECK int engine_holders_remove(struct engine_segment *segment, uint32_t la
 uint64_t engine_garbage(const struct engine *e);
 void engine_garbage_set(struct engine *e, uint64_t size, bool save);
 
+/* Whether engine_frame_size_at() finds ATOM without the remote. */
+bool engine_atom_is_local(struct engine *e, const struct engine_pointer *atom);
+
+/* The bytes of the atoms that have lost a name, and that no collection has freed or found dead since. */
+uint64_t engine_unnamed(const struct engine *e);
+/* Counts ATOM, unless only the remote knows its size. */
+void engine_unnamed_add(struct engine *e, const struct engine_pointer *atom);
+/* For the one collector. SIZE is at most an earlier result of engine_unnamed(). */
+void engine_unnamed_subtract(struct engine *e, uint64_t size);
+/* Saves the count if it has changed, as engine_close() does. One caller at a time. */
+void engine_unnamed_save(struct engine *e);
+
 #endif

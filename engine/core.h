@@ -251,6 +251,8 @@ struct engine {
 	struct engine_counters counters;
 	atomic_uint_least64_t segments_changed_ns; /* last creation or removal */
 	atomic_uint_least64_t garbage;             /* see engine_garbage() */
+	atomic_uint_least64_t unnamed;             /* see engine_unnamed() */
+	uint64_t unnamed_saved;                    /* only engine_unnamed_save() uses it */
 	atomic_bool read_other_copy;               /* a corrupt range was read from a peer */
 };
 

@@ -524,6 +524,7 @@ int engine_close(struct engine *e, struct reterr *err)
 		if (r == 0)
 			r = journal_mark(e->journal, err);
 		root_log_copy_newest(e->root_log);
+		engine_unnamed_save(e);
 		if (r == 0)
 			clear_intent_feature(e);
 	}

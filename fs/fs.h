@@ -115,6 +115,7 @@ struct fs_schedule {
 	bool scrub_bucket;
 	bool undo; /* undo snapshots are taken, whatever INTERVAL_MS is */
 	int64_t undo_keep_ms;
+	bool collect_atoms;
 };
 
 /* The settings that are stored in the tree. Thread-safe; all but the last three may block. */

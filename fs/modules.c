@@ -8,5 +8,5 @@ const struct module *const fs_modules[FS_MODULES] = {
 	[FS_MODULE_ATOMS] = &module_atoms,   [FS_MODULE_ATOMS_IN] = &module_atoms_in,
 	[FS_MODULE_VALUES] = &module_values, [FS_MODULE_ROOTS] = &module_roots,
 	[FS_MODULE_COPY] = &module_copy,     [FS_MODULE_CACHE] = &module_cache,
-	[FS_MODULE_CTL] = &module_ctl,
+	[FS_MODULE_CTL] = &module_ctl,       [FS_MODULE_AUTO_GC] = &module_auto_gc,
 };

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "base/text/json_writer.h"
 #include "base/text/text_size.h"
 #include "base/text/utc.h"
@@ -48,6 +49,8 @@ void status_count_files(struct status_report *report, const struct engine *e, st
 	report->atom_bytes = report->has_usage ? tree_other_segments_size(tree) : 0;
 	report->dead_atom_bytes = engine_garbage(e) < report->atom_bytes ? engine_garbage(e)
 									 : report->atom_bytes;
+	report->unnamed_atom_bytes =
+		min_u64(engine_unnamed(e), report->atom_bytes - report->dead_atom_bytes);
 	if (!report->has_usage || tree_quota(tree, &report->quota) < 0)
 		report->quota = (struct tree_quota){0};
 }
@@ -292,7 +295,7 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-enum { USAGE_NUMBERS = 10 };
+enum { USAGE_NUMBERS = 11 };
 
 /* Returns how many of the numbers, from the first on, are known. */
 static size_t usage_of(const struct status_report *report, struct metric ret[static USAGE_NUMBERS])
@@ -310,6 +313,9 @@ static size_t usage_of(const struct status_report *report, struct metric ret[sta
 		{"atom_bytes", GAUGE, "Segments that hold atoms.", report->atom_bytes},
 		{"dead_atom_bytes", GAUGE, "Unreachable atoms that the last collection left.",
 		 report->dead_atom_bytes},
+		{"unnamed_atom_bytes", GAUGE,
+		 "Atoms of replaced or removed records, as an estimate.",
+		 report->unnamed_atom_bytes},
 		{"quota_bytes", GAUGE, "The quota, or 0 if none applies.", report->quota.limit},
 		{"quota_used_bytes", GAUGE, "Bytes counted against the quota.", report->quota.used},
 	};
@@ -354,6 +360,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_name_string(&w, "version", report->version);
 	json_name_uint(&w, "oldest_snapshot_seconds", report->oldest_snapshot_ns / 1000000000);
 	json_name_bool(&w, "portable", report->portable);
+	json_name_string(&w, "records_directory", report->records_directory);
 	json_name_uint(&w, "volatile_names", report->volatile_names);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);

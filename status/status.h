@@ -74,14 +74,17 @@ struct status_report {
 	bool has_cloud, has_members; /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;
-	uint64_t volatile_names; /* in atoms/in, which end with the mount */
-	uint64_t pinned_bytes;   /* of removed segments that a copy in progress still reads */
-	bool has_usage;          /* whether the next two fields are valid */
+	const char *
+		records_directory; /* relative to the mountpoint; NULL unless mounted and portable */
+	uint64_t volatile_names;   /* in atoms/in, which end with the mount */
+	uint64_t pinned_bytes;     /* of removed segments that a copy in progress still reads */
+	bool has_usage;            /* whether the next two fields are valid */
 	struct tree_usage usage;
 	uint64_t atom_bytes;
-	uint64_t dead_atom_bytes; /* of those, by the last `protofs gc --atoms` */
-	struct tree_quota quota;  /* zero if there is none, or if the usage is unknown */
-	struct activity activity; /* zero unless the store is mounted */
+	uint64_t dead_atom_bytes;    /* of those, by the last `protofs gc --atoms` */
+	uint64_t unnamed_atom_bytes; /* of the others, those of replaced or removed records */
+	struct tree_quota quota;     /* zero if there is none, or if the usage is unknown */
+	struct activity activity;    /* zero unless the store is mounted */
 };
 
 /* Adds TREE's usage to REPORT, unless its metadata is damaged or remote. May read the disk. */

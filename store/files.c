@@ -131,6 +131,7 @@ static const struct store_file files[] = {
 	{"cloud.complete", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.audit", STORE_FILE_DISPOSABLE, .check = check_audit},
 	{"garbage", STORE_FILE_DISPOSABLE, .check = NULL},
+	{"unnamed", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"bookmarks", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.traffic", STORE_FILE_DISPOSABLE, .check = NULL},
 	{"cloud.sweep", STORE_FILE_DISPOSABLE, .check = NULL},

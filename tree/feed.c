@@ -224,6 +224,35 @@ int tree_feed_read(struct tree *tree, struct tree_cursor from, tree_change_fn *f
 	return is_behind ? -EAGAIN : read_changes(tree, &reading, ret_newest);
 }
 
+struct scan {
+	tree_change_fn *fn;
+	void *arg;
+	int result;
+};
+
+static bool scan_change(void *arg, const struct item *item)
+{
+	struct scan *scan = arg;
+	struct tree_change change;
+	uint64_t previous;
+
+	scan->result = feed_parse(item, &change, &previous);
+	if (scan->result == 0)
+		scan->result = scan->fn(scan->arg, &change);
+	return scan->result == 0;
+}
+
+int tree_feed_scan(struct tree *tree, uint64_t after, uint64_t last, tree_change_fn *fn, void *arg)
+{
+	struct scan scan = {.fn = fn, .arg = arg};
+
+	if (after >= last)
+		return 0;
+	const int r =
+		index_range(tree->index, feed_key(after + 1), feed_key(last), scan_change, &scan);
+	return r < 0 ? r : MIN(scan.result, 0);
+}
+
 int tree_feed_commit(struct tree *tree, const struct remote_caller *caller, struct reterr *err)
 {
 	return tree->log->read_only ? 0 : log_commit(tree->log, false, caller, err);

@@ -51,6 +51,9 @@ MUST_CHECK int tree_feed_cursor(struct tree *tree, struct tree_cursor *ret);
 typedef int tree_change_fn(void *arg, const struct tree_change *change);
 MUST_CHECK int tree_feed_read(struct tree *tree, struct tree_cursor from, tree_change_fn *fn,
 			      void *arg, struct tree_cursor *ret_newest);
+/* As tree_feed_read(), for all kept changes whose numbers are above AFTER, and at most LAST. */
+MUST_CHECK int tree_feed_scan(struct tree *tree, uint64_t after, uint64_t last, tree_change_fn *fn,
+			      void *arg);
 /* Makes the changes so far as durable as fsync would. Does nothing in a tree that only reads. */
 MUST_CHECK int tree_feed_commit(struct tree *tree, const struct remote_caller *caller,
 				struct reterr *err);

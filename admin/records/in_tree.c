@@ -127,7 +127,7 @@ static int put(struct records *records, const struct records_dir *dir, struct re
 		.length = atom.pointer.offset + ENGINE_FRAME_HEADER_SIZE + iov.iov_len};
 	r = tree_depend_on(records->tree, &end, NULL, records->err);
 	if (r == 0)
-		r = names_make_link(records->tree, items->name, &atom);
+		r = names_make_link(records->engine, records->tree, items->name, &atom);
 	items->pointer = atom.pointer;
 	return r < 0 ? r : 1;
 }

@@ -38,6 +38,7 @@ static const struct {
 	[SECTION_USERS] = {"User ids:", NULL},
 	[SECTION_UNATTENDED] = {"Unattended mounts:", "check-options"},
 	[SECTION_LOGGING] = {"Logging and monitoring:", NULL},
+	[SECTION_RECORDS] = {"Records:", NULL},
 	[SECTION_ATOMS] = {"Atoms and roots:", NULL},
 	[SECTION_FUSE] = {"FUSE tuning:", NULL},
 	[SECTION_OTHER] = {"Other options:", NULL},

@@ -139,6 +139,9 @@ void settings_warn_of_idle_retentions(const struct property_set *given, bool has
 			    has_undo ? "; undo_keep sets how long undo snapshots stay" : "");
 	if (*given->of[PROPERTY_UNDO_KEEP].value && !has_undo)
 		log_warning("undo_keep has no effect without undo=yes");
+	if (strcmp(given->of[PROPERTY_COLLECT_ATOMS].value, "yes") == 0 && !has_undo)
+		log_warning(
+			"collect_atoms has no effect without undo=yes, whose snapshots keep a replaced record for its readers");
 }
 
 void settings_warn(const struct settings *settings, bool is_member)

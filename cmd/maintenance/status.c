@@ -227,10 +227,19 @@ static bool is_frozen(const char *target)
 	return child_call(ask_daemon, (void *)&target, ANSWER_S, NULL) == -ETIME;
 }
 
+static void print_summary(const struct status *status, yajl_val summary)
+{
+	CLEANUP(location_done) struct location location = {0};
+	const bool has_directory = locate(status->target, &location, NULL) == 0 &&
+				   !store_is_memory(location.store);
+
+	status_summary_print(summary, has_directory ? location.store : NULL,
+			     location.mount.mountpoint, !status->all);
+}
+
 static int print_one(const struct status *status)
 {
 	CLEANUP(report_done) struct report report = {0};
-	char *store = NULL;
 
 	if (is_frozen(status->target)) {
 		log_error("cannot print the state of '%s': its daemon has not answered for %d s. "
@@ -246,10 +255,7 @@ static int print_one(const struct status *status)
 	clear_screen(status);
 	print_lines(&report.text);
 	if (report.summary && !status->json)
-		status_summary_print(report.summary,
-				     locate_store(status->target, &store, NULL) < 0 ? NULL : store,
-				     !status->all);
-	free(store);
+		print_summary(status, report.summary);
 	print_lines(&report.damage);
 	(void)fflush(stdout);
 	if (report.listed < 0)

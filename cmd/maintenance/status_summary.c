@@ -129,6 +129,23 @@ static void print_space(yajl_val status, const char *store)
 			     SIZE(total - min_u64(total, local + cache)));
 }
 
+static void print_records(yajl_val status, const char *mountpoint)
+{
+	const uint64_t unnamed = json_get_uint(status, "unnamed_atom_bytes");
+
+	if (!json_is_true(status, "portable"))
+		return;
+	if (mountpoint && knows(status, "records_directory"))
+		(void)printf("records    in %s/%s", mountpoint,
+			     json_get_text(status, "records_directory"));
+	else
+		(void)printf("records    in .protofs/atoms/by-name of a mount");
+	if (unnamed > 0)
+		(void)printf("; up to %s in replaced records (see `protofs gc --atoms --compact`)",
+			     SIZE(unnamed));
+	(void)putchar('\n');
+}
+
 static void print_limits(yajl_val status)
 {
 	if (json_get_uint(status, "disk_total_bytes") > 0)
@@ -189,7 +206,7 @@ static void print_reach(yajl_val status)
 	(void)putchar('\n');
 }
 
-void status_summary_print(yajl_val status, const char *store, bool alone)
+void status_summary_print(yajl_val status, const char *store, const char *mountpoint, bool alone)
 {
 	yajl_val cloud = json_get(status, "cloud");
 
@@ -201,6 +218,7 @@ void status_summary_print(yajl_val status, const char *store, bool alone)
 		(void)putchar('\n');
 	}
 	print_space(status, store);
+	print_records(status, mountpoint);
 	if (alone)
 		print_limits(status);
 	if (alone && knows(status, "cloud"))

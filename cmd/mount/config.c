@@ -180,8 +180,8 @@ static void warn_of_idle_retentions(struct target *target, const struct property
 	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
 	struct table table = {.count = 0};
 
-	if ((!changes->of[PROPERTY_SNAPSHOT_KEEP].stamp &&
-	     !changes->of[PROPERTY_UNDO_KEEP].stamp) ||
+	if ((!changes->of[PROPERTY_SNAPSHOT_KEEP].stamp && !changes->of[PROPERTY_UNDO_KEEP].stamp &&
+	     !changes->of[PROPERTY_COLLECT_ATOMS].stamp) ||
 	    read_table(target, &text, &table, &(struct reterr){0}) < 0)
 		return;
 	const struct row *interval = find(&table, property_name(PROPERTY_SNAPSHOT_INTERVAL));

@@ -270,6 +270,11 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Keep the changes of records this long, for *cat --all --follow* (default off). It needs *portable*, and versions before 0.8.0
 	then refuse the filesystem. *off* deletes the changes.
 
+*collect_atoms*=yes|no
+	Run *gc --atoms --compact* in the mount, at most hourly, once replaced records and dead atoms exceed 64 MiB and a quarter of all
+	atoms (default no). *status* shows both. It needs *portable* and *undo*=yes, and keeps what snapshots, roots and the change feed
+	need. An atom whose pointer is stored only elsewhere is deleted.
+
 *scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no
 	Verify and repair the local disk in the background this often (default 30d); in a cluster, on every member. With
 	*scrub_bucket*, the owner also downloads and verifies its bucket (default no).
@@ -448,6 +453,9 @@ from *create*. A further line gives the reasons of a health that is not *ok*. *-
 *--watch* repeats the output every second, or _N_ times.
 *-v* also lists every file that is known to be damaged, in the present and in each snapshot; in JSON, as _damage_.
 
+The line _records_ has the directory of a portable filesystem's records, and estimates the space of replaced ones. In JSON they are
+_records_directory_, relative to the mountpoint, and _unnamed_atom_bytes_.
+
 The line _bucket_ has the bytes that are live in the bucket, the history that only *bucket_keep* retains, and the upload of the last
 24 hours. All are bytes as stored, after compression and encryption, and only the mount that uploads knows
 them. In JSON they are _live_bytes_, _history_bytes_ and _daily_upload_bytes_ of _cloud_, and null while unknown.
@@ -467,11 +475,11 @@ counted only while *stats* runs, for up to a minute of each interval. In JSON, _
 # SETTINGS
 
 *durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *writers*, *quota*, *scrub_interval*, *scrub_bucket*,
-*portable*, *layout*, *undo*, *undo_keep*, *changes_keep*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
+*portable*, *layout*, *undo*, *undo_keep*, *changes_keep*, *collect_atoms*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
 The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable* and *layout*. So *init* and *clone* also take
-*--quota*, *--undo*, *--undo-keep*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket*, *--writers* and *--run-handover*. Other mount options override them for
+*--quota*, *--undo*, *--undo-keep*, *--changes-keep*, *--collect-atoms*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket*, *--writers* and *--run-handover*. Other mount options override them for
 that mount. Of those, a longer retention is also stored, as are *portable* and the first *writers*, *sse*, *sse_kms_key* or *storage_class*.
 Only *config set* shortens a stored *bucket_keep*, *changes_keep*, *snapshot_keep* or *undo_keep*: a shorter option or line is ignored, with a warning.
 

@@ -39,7 +39,7 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 		return r;
 	r = names_lookup(request, rename->from, &shadowed);
 	if (r == 0)
-		r = names_unlink(request, rename->from);
+		r = names_unlink_moved(request, rename->from, stores ? &rename->atom.pointer : NULL);
 	if (r == 0 || r == -ENOENT)
 		r = staging_rename(request, rename->from, rename->to, rename->flags);
 	if (r < 0 || !links)

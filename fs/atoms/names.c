@@ -8,7 +8,9 @@
 
 #include "base/clock.h"
 #include "base/model/format_feature.h"
+#include "codec/atom_pointers.h"
 #include "codec/text.h"
+#include "engine/compact.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
@@ -177,9 +179,33 @@ static void change_end(struct fs_request *request, const struct change *change, 
 		aliases_await(in->copy_aliases);
 }
 
+/* The atom that a change takes a name from, for engine_unnamed(). */
+struct former {
+	struct engine_pointer pointer;
+	bool is_atom;
+};
+
+static struct former former_find(struct tree *tree, uint64_t directory, const char *name)
+{
+	struct former former = {0};
+	struct tree_attr link;
+
+	former.is_atom = tree_lookup(tree, directory, name, &link) == 0 &&
+			 name_scan_target(tree, link.inode, &former.pointer) == 0;
+	return former;
+}
+
+/* Call after the change. KEPT is an atom that it has named, or NULL. */
+static void former_count(struct engine *engine, const struct former *former,
+			 const struct engine_pointer *kept)
+{
+	if (engine && former->is_atom && !(kept && pointer_equal(&former->pointer, kept)))
+		engine_unnamed_add(engine, &former->pointer);
+}
+
 /* Returns 1 if it has replaced a file. */
-static int make_link(struct tree *tree, uint64_t directory, const char *name,
-		     const struct named_atom *atom)
+static int make_link(struct engine *engine, struct tree *tree, uint64_t directory,
+		     const char *name, const struct named_atom *atom)
 {
 	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
 	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
@@ -199,6 +225,7 @@ static int make_link(struct tree *tree, uint64_t directory, const char *name,
 	int r = tree_make(tree, &wanted, &made);
 	if (r != -EEXIST)
 		return r;
+	const struct former former = former_find(tree, directory, name);
 	wanted.name = NULL;
 	r = tree_make(tree, &wanted, &made);
 	if (r == 0)
@@ -207,16 +234,18 @@ static int make_link(struct tree *tree, uint64_t directory, const char *name,
 		return r;
 	r = tree_link_over(tree, made.inode, directory, name);
 	tree_release(tree, made.inode);
+	if (r == 0)
+		former_count(engine, &former, &atom->pointer);
 	return r < 0 ? r : 1;
 }
 
-int names_make_link(struct tree *tree, const char *path, const struct named_atom *atom)
+int names_make_link(struct engine *engine, struct tree *tree, const char *path, const struct named_atom *atom)
 {
 	uint64_t directory = 0;
 
 	int r = nested_descend(tree, &path, &directory);
 	if (r == 0)
-		r = make_link(tree, directory, path, atom);
+		r = make_link(engine, tree, directory, path, atom);
 	return r < 0 ? r : 0;
 }
 
@@ -229,7 +258,7 @@ static int change_link(struct fs_request *request, const char *name, const struc
 				     TREE_REMOVE);
 	int r = change_begin(request, name, &change);
 	if (r == 0)
-		r = make_link(tree_of(request), name_key_directory(name), name_key_leaf(name),
+		r = make_link(request->engine, tree_of(request), name_key_directory(name), name_key_leaf(name),
 			      atom);
 	change_end(request, &change, r > 0);
 	return r < 0 ? r : 0;
@@ -300,15 +329,25 @@ int names_reserve(struct fs_request *request, const char *name, mode_t mode, int
 
 int names_unlink(struct fs_request *request, const char *name)
 {
+	return names_unlink_moved(request, name, NULL);
+}
+
+int names_unlink_moved(struct fs_request *request, const char *name,
+		       const struct engine_pointer *moved)
+{
 	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
+	const struct former former =
+		former_find(tree_of(request), name_key_directory(name), name_key_leaf(name));
 	struct change change;
 	r = change_begin(request, name, &change);
 	if (r == 0) {
 		const uint64_t id = enter(request, name_key_directory(name));
 		r = leave_changed(request, id, view_tree.unlink(request, name_key_leaf(name)));
 	}
+	if (r == 0)
+		former_count(request->engine, &former, moved);
 	change_end(request, &change, r == 0);
 	return r;
 }
@@ -347,6 +386,8 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	const bool exchange = flags & RENAME_EXCHANGE;
 	struct moving source, target = {0};
 	struct change old = {0}, new = {0};
+	const struct former former =
+		former_find(tree_of(request), name_key_directory(to), name_key_leaf(to));
 
 	int r = moving_begin(request, from, &source);
 	const int second = exchange ? moving_begin(request, to, &target) : 0;
@@ -363,6 +404,8 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 						 id_in_tree(name_key_directory(to)),
 						 name_key_leaf(to), flags));
 	}
+	if (r == 0 && !exchange)
+		former_count(request->engine, &former, source.is_atom ? &source.pointer : NULL);
 	if (r == 0 && name_key_directory(from) != name_key_directory(to)) {
 		refresh_target(request, to);
 		if (exchange)

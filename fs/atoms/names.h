@@ -32,8 +32,11 @@ size_t names_target(const struct engine_pointer *pointer, unsigned depth,
 /* Whether TARGET is such a text, for any depth. */
 bool names_parse_target(const char *target, struct engine_pointer *ret);
 
-/* Creates or replaces PATH in a tree that is not mounted. The atom must be durable, and the directory exist. */
-MUST_CHECK int names_make_link(struct tree *tree, const char *path, const struct named_atom *atom);
+/*
+ * Creates or replaces PATH in a tree that is not mounted. The atom must be durable, and the directory
+ * exist. ENGINE counts a replaced atom, and may be NULL.
+ */
+MUST_CHECK int names_make_link(struct engine *engine, struct tree *tree, const char *path, const struct named_atom *atom);
 
 /* -ENOENT. */
 MUST_CHECK int names_lookup(struct fs_request *request, const char *name, struct entry *ret);
@@ -63,6 +66,9 @@ MUST_CHECK int names_symlink(struct fs_request *request, const char *name,
 MUST_CHECK int names_reserve(struct fs_request *request, const char *name, mode_t mode, int flags,
 			     struct entry *ret, struct opened *ret_opened);
 MUST_CHECK int names_unlink(struct fs_request *request, const char *name);
+/* The same, after the atom MOVED has got another name. It may be NULL. */
+MUST_CHECK int names_unlink_moved(struct fs_request *request, const char *name,
+				  const struct engine_pointer *moved);
 MUST_CHECK int names_rename(struct fs_request *request, const char *from, const char *to,
 			    unsigned flags);
 /* For a restore: as names_rename() without an exchange, and open files follow. */

@@ -464,6 +464,16 @@ static int free_victim(struct sweep *sweep, struct victim *victim)
 	return 0;
 }
 
+/* UNNAMED is the count from before the scan. What only snapshots and the feed hold stays counted. */
+static void update_counts(const struct sweep *sweep, uint64_t unnamed)
+{
+	const struct collection *run = sweep->run;
+	const uint64_t held = run->result.snapshot_bytes + sweep->marks.feed_bytes;
+
+	engine_garbage_set(run->engine, run->result.garbage_bytes, true);
+	engine_unnamed_subtract(run->engine, unnamed > held ? unnamed - held : 0);
+}
+
 int collect_atoms(struct collection *run, struct reterr *err)
 {
 	struct sweep sweep = {
@@ -481,6 +491,7 @@ int collect_atoms(struct collection *run, struct reterr *err)
 	r = watch_names(run, err);
 	if (r < 0)
 		return r;
+	const uint64_t unnamed = engine_unnamed(run->engine);
 	if (run->options.compact && !run->options.dry_run) {
 		engine_roll(run->engine,
 			    ENGINE_CLASS_LOG); /* a growing segment cannot be compacted */
@@ -503,7 +514,7 @@ int collect_atoms(struct collection *run, struct reterr *err)
 	if (r == 0 && !run->options.dry_run)
 		engine_roll(run->engine, ENGINE_CLASS_LOG);
 	if (r == 0 && !run->options.dry_run)
-		engine_garbage_set(run->engine, run->result.garbage_bytes, true);
+		update_counts(&sweep, unnamed);
 	naming_unwatch(run->naming);
 	free(sweep.victims);
 	marks_done(&sweep.marks);

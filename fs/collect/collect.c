@@ -59,12 +59,14 @@ int collect_run(struct collection *run, struct reterr *err)
 		return reterr_set(
 			err, -EBUSY,
 			"a backup is only partly restored, so its root and names may be missing: see `protofs status`");
-	if (r == 0 && run->options.atoms && !run->options.dry_run)
+	if (r == 0 && run->options.atoms && !run->options.dry_run && !run->options.automatic)
 		r = tree_undo_release_atoms(run->tree);
 	if (r == 0 && run->options.atoms)
 		r = collect_atoms(run, err);
 	if (r < 0)
 		return err->code ? r : reterr_set(err, r, "%s", strerror(-r));
+	if (run->options.automatic)
+		return 0;
 	atomic_store(&run->phase, COLLECT_FILES);
 	r = collect_files(run);
 	if (r == -EROFS && run->member)

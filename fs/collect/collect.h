@@ -19,6 +19,8 @@ struct collect_options {
 	bool all;     /* rewrite every segment that has a dead byte */
 	bool dry_run; /* change nothing, and estimate the result */
 	bool force;   /* no open transaction is older than the oldest kept root */
+	/* With ATOMS, for the property collect_atoms: keep all snapshots, the feed's atoms and the files. */
+	bool automatic;
 };
 
 /* Part of fs/call/call.h, so it grows only at its end. */

@@ -20,6 +20,7 @@
 #include "engine/portable.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
+#include "tree/feed.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
 enum { MARKS_MAX = 1 << 25 /* about 2 GiB of memory */ };
@@ -396,7 +397,7 @@ struct name_trace {
 	struct reterr *err;
 };
 
-/* NAME is NULL if ATOM was named during the run. */
+/* NAME is NULL if ATOM was named during the run, or is in the feed. */
 static int trace_name(void *arg, const struct scanned_name *name, const struct engine_pointer *atom)
 {
 	const struct name_trace *trace = arg;
@@ -450,6 +451,48 @@ static int trace_held(void *arg, const struct tree_held *held)
 			  cause.code ? cause.text : strerror(-r));
 }
 
+enum { VERSIONS_MAX = 256 };
+
+/* The feed is read in batches, since a trace may wait for the bucket. */
+struct versions {
+	uint64_t after; /* the number of the last change that was read */
+	size_t count;
+	struct engine_pointer atoms[VERSIONS_MAX];
+};
+
+static int note_version(void *arg, const struct tree_change *change)
+{
+	struct versions *versions = arg;
+	char text[TEXT_POINTER_LENGTH];
+
+	versions->after = change->cursor.number;
+	if (change->target.size == 0 || change->target.size >= sizeof(text))
+		return 0;
+	memcpy(text, change->target.data, change->target.size);
+	text[change->target.size] = '\0';
+	versions->count += text_parse_pointer(text, &versions->atoms[versions->count]) == 0;
+	return versions->count == VERSIONS_MAX;
+}
+
+/* The atoms of later changes pass the write barrier. */
+static int trace_feed(struct name_trace *trace)
+{
+	struct tree *tree = trace->marks->run->tree;
+	struct versions versions = {0};
+	struct tree_cursor last;
+
+	int r = tree_feed_cursor(tree, &last);
+	if (r < 0)
+		return r == -ENODATA ? 0 : r;
+	do {
+		versions.count = 0;
+		r = tree_feed_scan(tree, versions.after, last.number, note_version, &versions);
+		for (size_t i = 0; r == 0 && i < versions.count; i++)
+			r = trace_name(trace, NULL, &versions.atoms[i]);
+	} while (r == 0 && versions.count == VERSIONS_MAX);
+	return r;
+}
+
 static uint64_t live_bytes(const struct marks *marks)
 {
 	uint64_t size = 0;
@@ -474,6 +517,9 @@ int marks_scan_names(struct marks *marks, struct reterr *err)
 	if (r == 0)
 		r = tree_snapshots_held(run->tree, trace_held, &trace);
 	run->result.snapshot_bytes = live_bytes(marks) - present;
+	if (r == 0 && run->options.automatic)
+		r = trace_feed(&trace);
+	marks->feed_bytes = live_bytes(marks) - present - run->result.snapshot_bytes;
 	if (r == 0 || r == -ECANCELED)
 		return r;
 	if (why.code)

@@ -379,6 +379,7 @@ enum fs_module {
 	FS_MODULE_COPY,
 	FS_MODULE_CACHE,
 	FS_MODULE_CTL,
+	FS_MODULE_AUTO_GC,
 	FS_MODULES,
 };
 
@@ -412,7 +413,7 @@ struct module {
 /* fs/modules.c lists them. */
 extern const struct module module_top, module_tree, module_snap, module_space, module_wal,
 	module_wal_in, module_atoms, module_atoms_in, module_values, module_roots, module_copy,
-	module_cache, module_ctl;
+	module_cache, module_ctl, module_auto_gc;
 
 void *fs_state(const struct fs *fs, enum fs_module module);
 

@@ -60,7 +60,8 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection 
 		return reterr_set(&request->err, -EBUSY, "another collection is running");
 
 	/* Pages that find no space stay dirty, and need the collection all the more. */
-	(void)!view_tree_flush(request->fs);
+	if (!run->options.automatic)
+		(void)!view_tree_flush(request->fs);
 	if (cluster && run->options.compact && !run->options.dry_run)
 		r = cluster->check_compaction(cluster->arg, &err);
 	if (r == 0)

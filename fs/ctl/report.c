@@ -12,6 +12,7 @@
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
 #include "fs/core/view.h"
+#include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "process/run/run_table.h"
 #include "tree/tree.h"
@@ -54,6 +55,11 @@ static void add_limits(struct engine *engine, struct tree *tree, struct status_r
 	report->damaged_ranges = corrupt > lost ? corrupt : lost;
 }
 
+static const char *records_directory(const struct fs *fs)
+{
+	return top_layout(fs) == LAYOUT_FILES ? ".protofs/atoms/by-name" : "atoms/by-name";
+}
+
 void ctl_report(struct fs *fs, struct status_report *ret)
 {
 	const struct fs_options *options = fs_options(fs);
@@ -66,6 +72,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.version = PROTOFS_VERSION,
 		.role = role_of(options),
 		.portable = fs_is_portable(fs),
+		.records_directory = fs_is_portable(fs) ? records_directory(fs) : NULL,
 		.volatile_names = fs_volatile_names(fs),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.disk_max_auto = engine_limit_is_auto(engine),

@@ -740,6 +740,9 @@ static struct fs_schedule schedule(void *arg)
 		.keep_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_KEEP),
 		.undo = has_undo(p, &values),
 		.undo_keep_ms = (int64_t)duration_ms(p, &values, PROPERTY_UNDO_KEEP),
+		.collect_atoms =
+			strcmp(effective_value(p->settings, &values, PROPERTY_COLLECT_ATOMS),
+			       "yes") == 0,
 		.scrub_interval_ms = duration_ms(p, &values, PROPERTY_SCRUB_INTERVAL),
 		.scrub_bucket = strcmp(effective_value(p->settings, &values, PROPERTY_SCRUB_BUCKET),
 				       "yes") == 0,
