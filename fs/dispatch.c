@@ -13,6 +13,7 @@
 #include "engine/budget.h"
 #include "engine/engine.h"
 #include "engine/resident.h"
+#include "fs/atoms/views.h"
 #include "fs/core/caller.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/files/xattr.h"
@@ -50,6 +51,8 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	request->reply_lost = request->uncommitted = false;
 	request_observe_waits(request);
 
+	if (!request->node && node_kind(id) == NODE_ALLOCATED)
+		request->node = record_revive(request);
 	*ret = fs_view_of(fs, id, request->node);
 	if (*ret)
 		return true;

@@ -176,7 +176,8 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 	if (!dispatch_begin_open(&request, req, id, info, &view))
 		return;
 
-	const bool caching = (view == &view_tree || id == NODE_ATOMS_IN) &&
+	const bool caching = (view == &view_tree || node_top(id) == NODE_ATOMS_IN ||
+			      node_top(id) == NODE_BY_NAME) &&
 			     info->fh == VIEW_TREE_CACHING;
 	struct readdir_cache_read read = {.id = id, .offset = (uint64_t)offset, .plus = plus};
 	if (caching)

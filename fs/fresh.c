@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "fs/core/node/name_key.h"
 #include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/posix/view_top.h"
@@ -65,6 +66,8 @@ static enum need need_of_node(uint64_t id)
 {
 	if (id == NODE_TOP)
 		return NEED_REPLAY;
+	if (node_kind(id) == NODE_NESTED)
+		return node_top(id) == NODE_COPY_NAMES ? NEED_NOTHING : NEED_LEASE;
 	return node_kind(id) == NODE_TREE ? NEED_LEASE : NEED_NOTHING;
 }
 

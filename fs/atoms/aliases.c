@@ -11,7 +11,7 @@
 #include "base/thread/periodic.h"
 #include "fs/core/node/name_key.h"
 
-enum { ALIASES_MAX = 1 << 16, WAIT_MS = 1000 };
+enum { ALIASES_MAX = 1 << 16, WAIT_MS = 1000, CROSSED_WAIT_MS = 5 };
 
 struct alias {
 	TAILQ_ENTRY(alias) link;
@@ -25,7 +25,8 @@ struct aliases {
 	enum node_fixed directory;
 	struct periodic *thread;
 	atomic_bool enabled;
-	struct mutex lock; /* protects the fields below */
+	atomic_uint holders; /* requests that wait for another queue, and may block this one */
+	struct mutex lock;   /* protects the fields below */
 	pthread_cond_t removed;
 	TAILQ_HEAD(alias_queue, alias) queue;
 	size_t count;
@@ -105,6 +106,11 @@ void aliases_enable(struct aliases *aliases)
 	aliases->enabled = true;
 }
 
+bool aliases_are_enabled(const struct aliases *aliases)
+{
+	return aliases->enabled;
+}
+
 int aliases_begin(struct aliases *aliases, const char *name, struct alias **ret)
 {
 	struct alias *alias = calloc(1, sizeof(*alias));
@@ -143,9 +149,9 @@ void aliases_end(struct aliases *aliases, struct alias *alias, bool stale)
 	mutex_unlock(&aliases->lock);
 }
 
-void aliases_await(struct aliases *aliases)
+static void await(struct aliases *aliases, uint64_t wait_ms)
 {
-	const struct timespec until = cond_deadline(WAIT_MS);
+	const struct timespec until = cond_deadline(wait_ms);
 
 	mutex_lock(&aliases->lock);
 	const uint64_t last = aliases->serial;
@@ -153,6 +159,18 @@ void aliases_await(struct aliases *aliases)
 	       cond_timedwait(&aliases->removed, &aliases->lock, &until) == 0)
 		;
 	mutex_unlock(&aliases->lock);
+}
+
+void aliases_await(struct aliases *aliases)
+{
+	await(aliases, WAIT_MS);
+}
+
+void aliases_await_holding(struct aliases *aliases, struct aliases *held)
+{
+	held->holders++;
+	await(aliases, aliases->holders > 0 ? CROSSED_WAIT_MS : WAIT_MS);
+	held->holders--;
 }
 
 void aliases_flush(struct aliases *aliases)

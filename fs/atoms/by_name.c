@@ -38,8 +38,10 @@ static int by_name_setattr(struct fs_request *request, const uint64_t *handle,
 
 static int by_name_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
+	aliases_enable(in_of(request->fs)->by_name_aliases);
+	if (in_draft_lacks_name(request))
+		record_recall(request, name);
 	int r = in_draft_lookup(request, name, ret);
-
 	if (r != 0)
 		return r < 0 ? r : 0;
 	/* A writer may replace the link between the two steps. */
@@ -55,8 +57,18 @@ static int by_name_lookup(struct fs_request *request, const char *name, struct e
 static int by_name_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			   struct listing *listing)
 {
-	listing_show_links_as_files(listing);
+	listing_show_links_as_files(listing, in_may_cache(request) ? record_list : NULL, request);
 	return view_in.readdir(as_in(request), handle, offset, listing);
+}
+
+static int by_name_opendir(struct fs_request *request, struct opened *ret)
+{
+	return view_in.opendir(request, ret);
+}
+
+static void by_name_releasedir(struct fs_request *request, uint64_t handle)
+{
+	view_in.releasedir(request, handle);
 }
 
 static int by_name_fsyncdir(struct fs_request *request)
@@ -88,13 +100,14 @@ static int by_name_mknod(struct fs_request *request, const char *name, mode_t mo
 static int by_name_mkdir(struct fs_request *request, const char *name, mode_t mode,
 			 struct entry *ret)
 {
+	aliases_enable(in_of(request->fs)->by_name_aliases);
 	return view_in.mkdir(as_in(request), name, mode, ret);
 }
 
 static int by_name_unlink(struct fs_request *request, const char *name)
 {
 	in_reuse_remember(request, name);
-	return in_await_aliases(request, view_in.unlink(as_in(request), name));
+	return view_in.unlink(as_in(request), name);
 }
 
 static int by_name_move(struct fs_request *request, const char *from, uint64_t directory,
@@ -110,7 +123,7 @@ static int by_name_move(struct fs_request *request, const char *from, uint64_t d
 	if (node_top(directory) != NODE_BY_NAME)
 		return -EXDEV;
 	in_reuse_remember(request, from);
-	return in_await_aliases(request, in_rename(as_in(request), from, to, flags));
+	return in_rename(as_in(request), from, to, flags);
 }
 
 static const struct view view_directory = {
@@ -118,7 +131,10 @@ static const struct view view_directory = {
 	.getattr = names_directory_getattr,
 	.setattr = names_directory_setattr,
 	.lookup = by_name_lookup,
+	.opendir = by_name_opendir,
 	.readdir = by_name_readdir,
+	.releasedir = by_name_releasedir,
+	.resume = view_always_resumes,
 	.fsyncdir = by_name_fsyncdir,
 	.create = by_name_create,
 	.mknod = by_name_mknod,
@@ -137,7 +153,10 @@ const struct view view_by_name = {
 	.getattr = by_name_getattr,
 	.setattr = by_name_setattr,
 	.lookup = by_name_lookup,
+	.opendir = by_name_opendir,
 	.readdir = by_name_readdir,
+	.releasedir = by_name_releasedir,
+	.resume = view_always_resumes,
 	.fsyncdir = by_name_fsyncdir,
 	.create = by_name_create,
 	.mknod = by_name_mknod,

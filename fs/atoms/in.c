@@ -36,6 +36,16 @@ static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
 
 /* ---- Reading -------------------------------------------------------------------------------- */
 
+/* Those of the top in which the directory of REQUEST lies. */
+static struct aliases *aliases_of_top(const struct fs_request *request)
+{
+	const struct atoms_in *in = in_of(request->fs);
+
+	if (node_top(request->id) == NODE_COPY_NAMES)
+		return in->copy_aliases;
+	return node_top(request->id) == NODE_BY_NAME ? in->by_name_aliases : in->in_aliases;
+}
+
 static int in_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	const uint64_t stored_ns = names_modified_ns(request);
@@ -91,12 +101,17 @@ static enum view_tree_verdict filter_stored(struct fs *fs, const char *name)
 	return presence == STAGING_SHOWN ? VIEW_TREE_OMIT : VIEW_TREE_LIST;
 }
 
+bool in_may_cache(const struct fs_request *request)
+{
+	return request->fs->options.role == FS_ROLE_STANDALONE && fs_is_portable(request->fs) &&
+	       !tree_node_may_be_replaced(request);
+}
+
 static int in_opendir(struct fs_request *request, struct opened *ret)
 {
 	struct fs *fs = request->fs;
 
-	if (fs->options.role != FS_ROLE_STANDALONE || !fs_is_portable(fs) ||
-	    tree_node_may_be_replaced(request))
+	if (!in_may_cache(request))
 		return 0;
 	ret->keep_cache = true;
 	ret->cache_readdir = readdir_cache_acquire(fs->readdir_cache, request->id, clock_now_ms());
@@ -115,7 +130,7 @@ static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offs
 {
 	(void)handle;
 	if (listing_wants_attr(listing))
-		aliases_enable(in_of(request->fs)->in_aliases);
+		aliases_enable(aliases_of_top(request));
 	if (offset < STORED_BEGIN && !staging_list(request, offset, listing))
 		return 0;
 	return names_list(request, STORED_BEGIN, offset, filter_stored, listing);
@@ -158,6 +173,19 @@ int in_await_aliases(struct fs_request *request, int r)
 {
 	view_tree_settle(request->fs); /* the kernel may never have known a link that was removed */
 	aliases_await(in_of(request->fs)->in_aliases);
+	aliases_await(in_of(request->fs)->by_name_aliases);
+	return r;
+}
+
+int in_await_other_tops(struct fs_request *request, int r)
+{
+	const struct atoms_in *in = in_of(request->fs);
+	const bool is_by_name = node_top(request->id) == NODE_BY_NAME;
+
+	if (is_by_name)
+		view_tree_settle(request->fs);
+	aliases_await_holding(is_by_name ? in->in_aliases : in->by_name_aliases,
+			      aliases_of_top(request));
 	return r;
 }
 
@@ -165,7 +193,7 @@ static int in_create(struct fs_request *request, const char *name, mode_t mode, 
 		     struct entry *ret, struct opened *ret_opened)
 {
 	int r = staging_create(request, name, mode, flags, ret, ret_opened);
-	names_changed(request->fs);
+	names_changed(request->fs, name);
 	return r;
 }
 
@@ -173,7 +201,7 @@ static int in_mknod(struct fs_request *request, const char *name, mode_t mode, d
 		    struct entry *ret)
 {
 	int r = staging_mknod(request, name, mode, device, ret);
-	names_changed(request->fs);
+	names_changed(request->fs, name);
 	return r;
 }
 
@@ -193,7 +221,8 @@ static int in_unlink(struct fs_request *request, const char *name)
 	if (r == 0)
 		in_draft_follow(request->fs, name, "", false);
 	in_unlock(request->fs);
-	return r;
+	names_changed(request->fs, name);
+	return in_await_other_tops(request, r);
 }
 
 /* Sets the pointer and the size in ATOM. */
@@ -230,14 +259,14 @@ static int in_symlink(struct fs_request *request, const char *name, const char *
 	request_block_unrepeatable(request);
 	int r = find_atom(request, target, &atom);
 	if (r == 0)
-		r = names_put(request, name, &atom);
+		r = in_await_other_tops(request, names_put(request, name, &atom));
 	return r < 0 ? r : in_lookup(request, name, ret);
 }
 
 static int in_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
 	aliases_enable(in_of(request->fs)->in_aliases);
-	return in_await_aliases(request, names_mkdir(request, name, mode, false, ret));
+	return names_mkdir(request, name, mode, false, ret);
 }
 
 static int store_link(void *arg, const char *name, struct node *node)
@@ -285,7 +314,10 @@ static const struct view view_directory = {
 	.getattr = names_directory_getattr,
 	.setattr = names_directory_setattr,
 	.lookup = in_lookup,
+	.opendir = in_opendir,
 	.readdir = in_readdir,
+	.releasedir = in_releasedir,
+	.resume = view_always_resumes,
 	.fsyncdir = in_fsyncdir,
 	.create = in_create,
 	.mknod = in_mknod,
@@ -382,7 +414,18 @@ static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err
 	return in_file_finish_all(fs, err);
 }
 
+/* A record shows the owner and the times of its link. */
+static void module_atoms_in_changed(const struct fs_request *request)
+{
+	const uint64_t record = node_of_record(node_tree_inode(request->id));
+
+	if (node_is_auxiliary(request->id) && record &&
+	    aliases_are_enabled(in_of(request->fs)->by_name_aliases))
+		fs_invalidate_attr(request->fs, record);
+}
+
 const struct module module_atoms_in = {.start = module_atoms_in_start,
 				       .finish = module_atoms_in_finish,
 				       .stop = module_atoms_in_stop,
+				       .changed = module_atoms_in_changed,
 				       .sync = store_links};

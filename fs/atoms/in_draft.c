@@ -40,6 +40,7 @@ struct in_redirect {
 	pid_t thread; /* 0 for all that are outside the daemon's PID namespace */
 	uid_t uid;
 	uint64_t name_hash, until_ms;
+	uint64_t record; /* the node that was opened, while NAME_HASH is 0 */
 	int flags;
 	struct staging_file *file; /* held open from the first lookup on */
 };
@@ -89,6 +90,8 @@ void in_draft_detach(const struct fs *fs, const char *from, const char *to)
 	in_draft_follow(fs, to, "", false);
 	if (from[0] != '\0')
 		in_draft_follow(fs, from, to, false);
+	names_changed(fs, from);
+	names_changed(fs, to);
 }
 
 void in_draft_supersede(const struct fs *fs, const char *name, const struct staging_file *winner)
@@ -130,6 +133,18 @@ struct staging_file *in_draft_any(const struct fs *fs, bool (*match)(const struc
 	while (draft && !match(draft->file))
 		draft = LIST_NEXT(draft, link);
 	return draft ? draft->file : NULL;
+}
+
+bool in_draft_exists(const struct fs *fs, const char *name)
+{
+	struct atoms_in *in = in_of(fs);
+
+	mutex_lock(&in->drafts_lock);
+	const struct in_draft *draft = LIST_FIRST(&in->drafts);
+	while (draft && strcmp(draft->name, name) != 0)
+		draft = LIST_NEXT(draft, link);
+	mutex_unlock(&in->drafts_lock);
+	return draft != NULL;
 }
 
 bool in_draft_has_appender(const struct fs *fs, uint64_t name_hash)
@@ -239,7 +254,8 @@ static void end_redirect(const struct fs *fs, struct in_redirect *redirect)
 	free(redirect);
 }
 
-int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags)
+int in_draft_redirect_record(struct fs_request *request, const atomic_uint_least64_t *name_hash,
+			     int flags)
 {
 	struct atoms_in *in = in_of(request->fs);
 	struct in_redirect *redirect = malloc(sizeof(*redirect));
@@ -249,10 +265,12 @@ int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags)
 		return -ENOMEM;
 	*redirect = (struct in_redirect){.thread = request->pid,
 					 .uid = caller_user(request),
-					 .name_hash = name_hash,
+					 .record = request->id,
 					 .until_ms = now_ms + REDIRECT_MS,
 					 .flags = flags};
 	mutex_lock(&in->drafts_lock);
+	redirect->name_hash =
+		*name_hash; /* under the lock, or in_draft_learn_name() could be missed */
 	/* Each takes the place of one that was never used. */
 	struct in_redirect *old = LIST_FIRST(&in->redirects);
 	while (old && old->until_ms >= now_ms && (old->thread == 0 || old->thread != request->pid))
@@ -260,6 +278,34 @@ int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags)
 	LIST_INSERT_HEAD(&in->redirects, redirect, link);
 	end_redirect(request->fs, old);
 	return -ESTALE;
+}
+
+int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags)
+{
+	const atomic_uint_least64_t known = name_hash;
+
+	return in_draft_redirect_record(request, &known, flags);
+}
+
+bool in_draft_lacks_name(const struct fs_request *request)
+{
+	struct atoms_in *in = in_of(request->fs);
+
+	mutex_lock(&in->drafts_lock);
+	const bool lacks = redirect_of(request, 0) != NULL;
+	mutex_unlock(&in->drafts_lock);
+	return lacks;
+}
+
+void in_draft_learn_name(const struct fs *fs, uint64_t record, uint64_t name_hash)
+{
+	struct atoms_in *in = in_of(fs);
+
+	mutex_lock(&in->drafts_lock);
+	for (struct in_redirect *at = LIST_FIRST(&in->redirects); at; at = LIST_NEXT(at, link))
+		if (at->name_hash == 0 && at->record == record)
+			at->name_hash = name_hash;
+	mutex_unlock(&in->drafts_lock);
 }
 
 int in_draft_take(struct fs_request *request, struct staging_file *file, int flags)

@@ -137,6 +137,7 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 	in_draft_supersede(request->fs, name, file);
 	if (is_durable && !stays_file)
 		staging_hide(file->dir, name);
+	names_changed(request->fs, name);
 	return 0;
 }
 
@@ -415,7 +416,7 @@ static void drop_oldest(struct fs_request *request)
 	char name[STAGING_NAME_SIZE];
 	while (staging_drop_oldest(in_of(request->fs)->staging, name)) {
 		request_block(request);
-		names_changed(request->fs);
+		names_changed(request->fs, name);
 		fs_invalidate_entry(request->fs, NODE_ATOMS_IN, name);
 	}
 }
@@ -438,8 +439,11 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	    file->rejected != file->changes)
 		r = settle(request, file);
 	staging_file_release(file, flags);
-	r = end_settle(request, file, r);
+	mutex_unlock(&file->content_lock);
+	/* A lookup that waits for the end of the draft holds up the invalidation. */
 	in_draft_closed(request->fs, file);
+	if (file->is_draft)
+		r = in_await_aliases(request, r);
 	/* RELEASE cannot return an error. */
 	if (r < 0 && request->err.code < 0)
 		fs_report(request->fs, &request->err);

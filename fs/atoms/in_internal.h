@@ -10,7 +10,7 @@
 #include "fs/atoms/names.h"
 #include "fs/staging/staging.h"
 
-enum { RECORDS_RECENT = 8192, IN_REMOVED_MAX = 256 };
+enum { RECORDS_RECENT = 8192, IN_REMOVED_MAX = 256, IN_REPEATED_MAX = 256 };
 
 struct atoms_in {
 	struct staging *staging;
@@ -24,6 +24,8 @@ struct atoms_in {
 
 	_Atomic(struct node *) recent[RECORDS_RECENT]; /* each holds a reference */
 	atomic_size_t lookups;
+	/* Hashes of the names whose rename the kernel is repeating (in_rename.c). */
+	atomic_uint_least64_t repeated[IN_REPEATED_MAX];
 
 	struct mutex drafts_lock; /* protects the fields below; nests inside LOCK */
 	LIST_HEAD(in_drafts, in_draft) drafts;
@@ -55,7 +57,7 @@ static inline void in_lock(const struct fs *fs)
 static inline void in_unlock(const struct fs *fs)
 {
 	mutex_unlock(&in_of(fs)->lock);
-	names_changed(fs);
+	names_changed(fs, "");
 }
 
 /* ---- The directories (in.c, by_name.c) ------------------------------------------------------ */
@@ -68,8 +70,12 @@ MUST_CHECK int in_find(struct fs_request *request, const char *name, struct entr
 MUST_CHECK int in_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret);
 /* Whether NAME can be written. */
 MUST_CHECK int in_allow(struct fs_request *request, const char *name);
-/* Call without locks after a change through atoms/by-name, so that atoms/in shows it. Returns R. */
+/* Call without locks after a change, so that atoms/in and atoms/by-name show it. Returns R. */
 int in_await_aliases(struct fs_request *request, int r);
+/* The same for an operation on a directory, which the kernel has locked. */
+int in_await_other_tops(struct fs_request *request, int r);
+/* Whether the kernel may cache listings and records, because only its own requests change them. */
+bool in_may_cache(const struct fs_request *request);
 
 /* ---- What a name implies (in_name.c) -------------------------------------------------------- */
 
@@ -129,11 +135,25 @@ MUST_CHECK int record_read_atom(struct fs_request *request, const struct named_a
 /* Applies the owner and times of SETTING to the node LINK. */
 MUST_CHECK int record_set_link(struct fs_request *request, uint64_t link,
 			       const struct setting *setting);
+/* The listing_convert_fn of atoms/by-name. ARG is the request. */
+bool record_list(void *arg, const char *leaf, struct entry *entry);
+/*
+ * Gives the record of the stored NAME a node that knows NAME. Call before that link is replaced, since
+ * an open may be on its way, and after it has moved.
+ */
+void record_recall(struct fs_request *request, const char *name);
 
 /* ---- Drafts (in_draft.c) -------------------------------------------------------------------- */
 
 /* Returns the error that makes the kernel repeat an open with FLAGS on a staged file. */
 MUST_CHECK int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags);
+/* The same for the node of REQUEST, a record. *NAME_HASH is 0 until in_draft_learn_name(). */
+MUST_CHECK int in_draft_redirect_record(struct fs_request *request,
+					const atomic_uint_least64_t *name_hash, int flags);
+/* Whether a redirect of the caller's still lacks its name. */
+bool in_draft_lacks_name(const struct fs_request *request);
+void in_draft_learn_name(const struct fs *fs, uint64_t record, uint64_t name_hash);
+bool in_draft_exists(const struct fs *fs, const char *name);
 /* Returns 1 with that file, 0 if the caller is not redirected, or -errno. */
 MUST_CHECK int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret);
 /* Call before an open of the draft FILE that changes it. Fails as in_draft_redirect() if it is another writer's. */
@@ -183,5 +203,7 @@ MUST_CHECK int in_convert(struct fs_request *request, const char *from, const ch
 			  struct staging_file *file, bool reuse);
 
 int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags);
+/* Whether atoms/by-name must not cache NAME, because it is being renamed. */
+bool in_rename_is_repeated(const struct fs *fs, const char *name);
 
 #endif

@@ -39,9 +39,12 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 		return r;
 	r = names_lookup(request, rename->from, &shadowed);
 	if (r == 0)
-		r = names_unlink_moved(request, rename->from, stores ? &rename->atom.pointer : NULL);
+		r = names_unlink_moved(request, rename->from,
+				       stores ? &rename->atom.pointer : NULL);
 	if (r == 0 || r == -ENOENT)
 		r = staging_rename(request, rename->from, rename->to, rename->flags);
+	if (r == 0 && !stores)
+		r = names_shadow(request, rename->to);
 	if (r < 0 || !links)
 		return r;
 	if (stores)
@@ -102,6 +105,36 @@ MUST_CHECK static int convert_target(struct fs_request *request, const char *fro
 	return r;
 }
 
+static atomic_uint_least64_t *repeated_slot(const struct fs *fs, uint64_t name_hash)
+{
+	return &in_of(fs)->repeated[name_hash % IN_REPEATED_MAX];
+}
+
+bool in_rename_is_repeated(const struct fs *fs, const char *name)
+{
+	const uint64_t name_hash = in_name_hash(name);
+
+	return *repeated_slot(fs, name_hash) == name_hash;
+}
+
+/*
+ * NAME has got another link if IS_CONVERTED. The kernel would move the replaced one to the new name,
+ * and cannot invalidate it during a rename. After ESTALE, it looks both names up again and repeats
+ * the request, but only once. atoms/by-name can convert again then, and so does not cache that lookup.
+ */
+static bool must_repeat(struct fs_request *request, const char *name, bool is_converted)
+{
+	if (node_top(request->id) != NODE_BY_NAME)
+		return is_converted;
+	uint64_t name_hash = in_name_hash(name);
+	atomic_uint_least64_t *slot = repeated_slot(request->fs, name_hash);
+	if (atomic_compare_exchange_strong(slot, &name_hash, 0) || !is_converted ||
+	    !in_may_cache(request))
+		return false;
+	*slot = in_name_hash(name);
+	return true;
+}
+
 int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
@@ -115,11 +148,9 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 
 	const bool by_name = node_top(request->id) == NODE_BY_NAME;
 	int r = in_convert(request, from, to, file, by_name && !(flags & RENAME_EXCHANGE));
-	/*
-	 * The kernel would move the replaced link to the new name, and cannot invalidate it during a
-	 * rename. After ESTALE, it looks both names up again and repeats the request.
-	 */
-	if (!by_name && (r > 0 || target > 0))
+	const bool repeats_from = must_repeat(request, from, r > 0);
+	const bool repeats_to = flags & RENAME_EXCHANGE && must_repeat(request, to, target > 0);
+	if (repeats_from || repeats_to)
 		r = -ESTALE;
 	if (r >= 0) {
 		in_lock(request->fs);
@@ -129,5 +160,7 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 		in_unlock(request->fs);
 	}
 	release_file(request->fs, file);
-	return r;
+	names_changed(request->fs, from);
+	names_changed(request->fs, to);
+	return in_await_other_tops(request, r);
 }

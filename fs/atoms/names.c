@@ -134,15 +134,12 @@ uint64_t names_modified_ns(struct fs_request *request)
 
 /* ---- Changing ------------------------------------------------------------------------------- */
 
-void names_changed(const struct fs *fs)
+void names_changed(const struct fs *fs, const char *name)
 {
-	readdir_cache_changed(fs->readdir_cache, NODE_ATOMS_IN);
-}
+	const uint64_t directory = name_key_directory(name);
 
-static int leave_changed(struct fs_request *request, uint64_t id, int r)
-{
-	names_changed(request->fs);
-	return leave(request, id, r);
+	readdir_cache_changed(fs->readdir_cache, node_of_names(NODE_ATOMS_IN, directory));
+	readdir_cache_changed(fs->readdir_cache, node_of_names(NODE_BY_NAME, directory));
 }
 
 struct aliases *names_copy_aliases(const struct fs *fs)
@@ -152,19 +149,27 @@ struct aliases *names_copy_aliases(const struct fs *fs)
 
 /* A change of one name, for the other directories that show it. */
 struct change {
-	struct alias *in, *copy;
+	const char *name;
+	struct alias *in, *by_name, *copy;
 };
 
+/* Whether the request has named the change to the kernel. A close or a batch has not. */
+enum notice { UNANNOUNCED, ANNOUNCED };
+
 /* Call change_end() also after an error. */
-MUST_CHECK static int change_begin(struct fs_request *request, const char *name, struct change *ret)
+MUST_CHECK static int change_begin(struct fs_request *request, const char *name, enum notice notice,
+				   struct change *ret)
 {
 	const struct atoms_in *in = in_of(request->fs);
+	const uint64_t top = node_top(request->id);
 
-	*ret = (struct change){0};
-	const int r = aliases_begin(in->copy_aliases, name, &ret->copy);
+	*ret = (struct change){.name = name};
+	record_recall(request, name);
+	int r = aliases_begin(in->copy_aliases, name, &ret->copy);
+	if (r == 0 && (top != NODE_BY_NAME || notice == UNANNOUNCED))
+		r = aliases_begin(in->by_name_aliases, name, &ret->by_name);
 	/* For a restore, see dispatch_refresh_name(). */
-	if (r < 0 || node_top(request->id) == NODE_ATOMS_IN ||
-	    node_top(request->id) == NODE_COPY_NAMES)
+	if (r < 0 || top == NODE_ATOMS_IN || top == NODE_COPY_NAMES)
 		return r;
 	return aliases_begin(in->in_aliases, name, &ret->in);
 }
@@ -173,10 +178,25 @@ static void change_end(struct fs_request *request, const struct change *change, 
 {
 	const struct atoms_in *in = in_of(request->fs);
 
+	if (change->name)
+		names_changed(request->fs, change->name);
 	aliases_end(in->in_aliases, change->in, stale);
+	aliases_end(in->by_name_aliases, change->by_name, stale);
 	aliases_end(in->copy_aliases, change->copy, stale);
 	if (stale && node_top(request->id) != NODE_COPY_NAMES)
 		aliases_await(in->copy_aliases);
+}
+
+int names_shadow(struct fs_request *request, const char *name)
+{
+	struct entry link = {0};
+	struct change change;
+
+	if (names_lookup(request, name, &link) == -ENOENT)
+		return 0;
+	const int r = change_begin(request, name, ANNOUNCED, &change);
+	change_end(request, &change, r == 0);
+	return r;
 }
 
 /* The atom that a change takes a name from, for engine_unnamed(). */
@@ -204,8 +224,8 @@ static void former_count(struct engine *engine, const struct former *former,
 }
 
 /* Returns 1 if it has replaced a file. */
-static int make_link(struct engine *engine, struct tree *tree, uint64_t directory,
-		     const char *name, const struct named_atom *atom)
+static int make_link(struct engine *engine, struct tree *tree, uint64_t directory, const char *name,
+		     const struct named_atom *atom)
 {
 	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
 	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
@@ -239,7 +259,8 @@ static int make_link(struct engine *engine, struct tree *tree, uint64_t director
 	return r < 0 ? r : 1;
 }
 
-int names_make_link(struct engine *engine, struct tree *tree, const char *path, const struct named_atom *atom)
+int names_make_link(struct engine *engine, struct tree *tree, const char *path,
+		    const struct named_atom *atom)
 {
 	uint64_t directory = 0;
 
@@ -256,10 +277,10 @@ static int change_link(struct fs_request *request, const char *name, const struc
 	/* Nobody repeats a close(2), so the record is stored even if its writer was killed. */
 	(void)!tree_node_rescue_name(request, name_key_directory(name), name_key_leaf(name),
 				     TREE_REMOVE);
-	int r = change_begin(request, name, &change);
+	int r = change_begin(request, name, UNANNOUNCED, &change);
 	if (r == 0)
-		r = make_link(request->engine, tree_of(request), name_key_directory(name), name_key_leaf(name),
-			      atom);
+		r = make_link(request->engine, tree_of(request), name_key_directory(name),
+			      name_key_leaf(name), atom);
 	change_end(request, &change, r > 0);
 	return r < 0 ? r : 0;
 }
@@ -280,7 +301,6 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 	if (r == 0)
 		r = change_link(request, name, atom);
 	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : NULL);
-	names_changed(request->fs);
 	return r;
 }
 
@@ -315,6 +335,7 @@ int names_symlink(struct fs_request *request, const char *name,
 		in_draft_detach(request->fs, "", name);
 	in_unlock(request->fs);
 	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
+	r = in_await_other_tops(request, r);
 	return r < 0 ? r : names_lookup(request, name, ret);
 }
 
@@ -322,9 +343,12 @@ int names_reserve(struct fs_request *request, const char *name, mode_t mode, int
 		  struct entry *ret, struct opened *ret_opened)
 {
 	const uint64_t id = enter(request, name_key_directory(name));
-	return leave_changed(
-		request, id,
-		view_tree.create(request, name_key_leaf(name), mode, flags, ret, ret_opened));
+	const int r =
+		leave(request, id,
+		      view_tree.create(request, name_key_leaf(name), mode, flags, ret, ret_opened));
+
+	names_changed(request->fs, name);
+	return r;
 }
 
 int names_unlink(struct fs_request *request, const char *name)
@@ -341,10 +365,10 @@ int names_unlink_moved(struct fs_request *request, const char *name,
 	const struct former former =
 		former_find(tree_of(request), name_key_directory(name), name_key_leaf(name));
 	struct change change;
-	r = change_begin(request, name, &change);
+	r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0) {
 		const uint64_t id = enter(request, name_key_directory(name));
-		r = leave_changed(request, id, view_tree.unlink(request, name_key_leaf(name)));
+		r = leave(request, id, view_tree.unlink(request, name_key_leaf(name)));
 	}
 	if (r == 0)
 		former_count(request->engine, &former, moved);
@@ -394,15 +418,15 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	if (r == 0)
 		r = second < 0 ? second : request_check_leader(request);
 	if (r == 0)
-		r = change_begin(request, from, &old);
+		r = change_begin(request, from, ANNOUNCED, &old);
 	if (r == 0)
-		r = change_begin(request, to, &new);
+		r = change_begin(request, to, ANNOUNCED, &new);
 	if (r == 0) {
 		const uint64_t id = enter(request, name_key_directory(from));
-		r = leave_changed(request, id,
-				  view_tree.move(request, name_key_leaf(from),
-						 id_in_tree(name_key_directory(to)),
-						 name_key_leaf(to), flags));
+		r = leave(request, id,
+			  view_tree.move(request, name_key_leaf(from),
+					 id_in_tree(name_key_directory(to)), name_key_leaf(to),
+					 flags));
 	}
 	if (r == 0 && !exchange)
 		former_count(request->engine, &former, source.is_atom ? &source.pointer : NULL);
@@ -411,6 +435,10 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 		if (exchange)
 			refresh_target(request, from);
 	}
+	if (r == 0)
+		record_recall(request, to);
+	if (r == 0 && exchange)
+		record_recall(request, from);
 	if (exchange)
 		moving_end(request, &target);
 	moving_end(request, &source);
@@ -426,7 +454,7 @@ int names_move(struct fs_request *request, const char *from, const char *to, uns
 	if (r == 0)
 		in_draft_detach(request->fs, from, to);
 	in_unlock(request->fs);
-	return r;
+	return in_await_other_tops(request, r);
 }
 
 /* ---- Directories ---------------------------------------------------------------------------- */
@@ -444,7 +472,7 @@ static int make_directory(struct fs_request *request, const char *name, mode_t m
 
 	if (staging_presence(in_of(request->fs)->staging, name) == STAGING_SHOWN)
 		return -EEXIST;
-	int r = change_begin(request, name, &change);
+	int r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0)
 		r = tree_make(tree_of(request), &wanted, ret);
 	change_end(request, &change, r == 0);
@@ -471,6 +499,7 @@ int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool 
 	if (r == 0)
 		r = make_directory(request, name, mode, &made);
 	in_unlock(request->fs);
+	r = in_await_other_tops(request, r);
 	return r < 0 ? r : directory_entry(request, made.inode, ret);
 }
 
@@ -489,7 +518,7 @@ static int remove_directory(struct fs_request *request, const char *name)
 		r = tree_node_rescue(request, parent, &attr, TREE_REMOVE);
 	if (r != 0)
 		return r;
-	r = change_begin(request, name, &change);
+	r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0)
 		r = tree_rmdir(tree, parent, name_key_leaf(name));
 	change_end(request, &change, r == 0);
@@ -498,26 +527,14 @@ static int remove_directory(struct fs_request *request, const char *name)
 
 int names_rmdir(struct fs_request *request, const char *name)
 {
-	struct aliases *by_name = in_of(request->fs)->by_name_aliases;
-	struct alias *alias = NULL;
-
 	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
-	/* Of the names in atoms/by-name, the kernel caches only the directories. */
-	aliases_enable(by_name);
-	if (node_top(request->id) != NODE_BY_NAME)
-		r = aliases_begin(by_name, name, &alias);
-	if (r < 0)
-		return r;
 	in_lock(request->fs);
 	r = remove_directory(request, name);
 	in_unlock(request->fs);
-	aliases_end(by_name, alias, r == 0);
-	if (alias)
-		aliases_await(by_name);
-	return in_await_aliases(request, r);
+	return in_await_other_tops(request, r);
 }
 
 int names_directory_setattr(struct fs_request *request, const uint64_t *handle,

@@ -36,7 +36,8 @@ bool names_parse_target(const char *target, struct engine_pointer *ret);
  * Creates or replaces PATH in a tree that is not mounted. The atom must be durable, and the directory
  * exist. ENGINE counts a replaced atom, and may be NULL.
  */
-MUST_CHECK int names_make_link(struct engine *engine, struct tree *tree, const char *path, const struct named_atom *atom);
+MUST_CHECK int names_make_link(struct engine *engine, struct tree *tree, const char *path,
+			       const struct named_atom *atom);
 
 /* -ENOENT. */
 MUST_CHECK int names_lookup(struct fs_request *request, const char *name, struct entry *ret);
@@ -51,8 +52,10 @@ uint64_t names_modified_ns(struct fs_request *request);
 
 /* Those of .protofs/data/atoms/in. */
 struct aliases *names_copy_aliases(const struct fs *fs);
-/* Drops the cached listing of atoms/in. The functions below call it themselves. */
-void names_changed(const struct fs *fs);
+/* Drops the cached listings of the directory of NAME. The functions below call it themselves. */
+void names_changed(const struct fs *fs, const char *name);
+/* Call when a staged file has come to hide NAME, which the other tops may have cached. -ENOMEM. */
+MUST_CHECK int names_shadow(struct fs_request *request, const char *name);
 /* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
 MUST_CHECK int names_put(struct fs_request *request, const char *name,
 			 const struct named_atom *atom);

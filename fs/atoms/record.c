@@ -2,8 +2,10 @@
  * A record is a node that shows one link as a regular file. Its atom never changes, so a reader keeps
  * its contents and its size. Writers get another node (in_draft.c).
  *
- * The kernel looks a name up at each use, so a node need only last while it is open or among the
- * RECORDS_RECENT last lookups. Its id follows from the link's, and so keeps the page cache beyond that.
+ * A node lasts only while it is open or among the RECORDS_RECENT last lookups. Its id follows from the
+ * link's, so the kernel can cache a stored record beyond that, and its next request revives the node.
+ * A revived node does not know its name, which the redirect of a writer needs. It learns it from the
+ * writer's second lookup, or from a change that replaces the link first.
  *
  * A staged file has a record too, which redirects every open. The file itself vanishes at its close,
  * and an open that had just found it would use up its one retry.
@@ -21,16 +23,19 @@
 #include "engine/compact.h"
 #include "engine/locate.h"
 #include "fs/atoms/in_internal.h"
+#include "fs/collect/name_scan.h"
 #include "fs/core/core.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
+#include "fs/posix/tree_node.h"
 
 enum content { CONTENT_ATOM, CONTENT_STAGED, CONTENT_LOST };
 
 struct record {
 	struct node node;
-	atomic_uint_least64_t name_hash; /* of the last lookup; the other fields are immutable */
-	struct entry link;               /* as it was found, for the time after its removal */
+	atomic_uint_least64_t
+		name_hash; /* of the last lookup, or 0; the other fields are immutable */
+	struct entry link; /* as it was found, for the time after its removal */
 	enum content content;
 	struct named_atom atom;
 	bool read_only;
@@ -143,7 +148,7 @@ static int record_setattr(struct fs_request *request, const uint64_t *handle,
 	if (record->read_only)
 		return -EROFS;
 	if (setting->valid & SET_SIZE)
-		return in_draft_redirect(request, record->name_hash, O_WRONLY);
+		return in_draft_redirect_record(request, &record->name_hash, O_WRONLY);
 	const int r = record_set_link(request, record->link.id, setting);
 	return r < 0 ? r : record_getattr(request, handle, ret);
 }
@@ -162,8 +167,9 @@ static int record_open(struct fs_request *request, int flags, struct opened *ret
 	const struct record *record = record_of(request->node);
 
 	if (open_changes(flags) || record->content == CONTENT_STAGED)
-		return record->read_only ? -EROFS
-					 : in_draft_redirect(request, record->name_hash, flags);
+		return record->read_only
+			       ? -EROFS
+			       : in_draft_redirect_record(request, &record->name_hash, flags);
 	in_draft_arrived(request, NULL, false);
 	if (record->content == CONTENT_LOST)
 		return record_report_lost(request, &record->atom.pointer);
@@ -230,6 +236,8 @@ static int record_getxattr(struct fs_request *request, const char *name, struct 
 	const uint64_t offset = record_of(request->node)->atom.pointer.offset;
 	struct engine_segment *segment = segment_of(request);
 
+	if (strcmp(name, "security.selinux") == 0) /* ls then stops asking */
+		return -ENOTSUP;
 	if (strcmp(name, XATTR_APPENDED) == 0)
 		return buf_printf(
 			ret, "%d",
@@ -278,9 +286,7 @@ static uint64_t id_for(uint64_t link)
 {
 	if (node_kind(link) == NODE_ALLOCATED)
 		return NODE_CHOSEN_MIN + link;
-	if (node_kind(link) == NODE_TREE && node_tree_inode(link) < NODE_CHOSEN_MIN)
-		return 2 * NODE_CHOSEN_MIN + node_tree_inode(link);
-	return 0;
+	return node_kind(link) == NODE_TREE ? node_of_record(node_tree_inode(link)) : 0;
 }
 
 /* Returns a node like WANTED, with a reference. */
@@ -312,13 +318,40 @@ static int get_node(struct fs_request *request, struct record *wanted, struct no
 	return r;
 }
 
+/* Takes over the reference to NODE. */
+static void keep_recent(struct fs *fs, struct node *node)
+{
+	struct atoms_in *in = in_of(fs);
+
+	node = atomic_exchange(&in->recent[in->lookups++ % RECORDS_RECENT], node);
+	if (node)
+		node_unref(fs->nodes, node, 1);
+}
+
+static void set_name(struct fs *fs, struct node *node, const char *name)
+{
+	const uint64_t name_hash = in_name_hash(name);
+
+	record_of(node)->name_hash = name_hash;
+	/* An earlier node of this id may have left a redirect too. */
+	in_draft_learn_name(fs, node->id, name_hash);
+}
+
+/* A name with a writer is looked up at each use, since that may have to wait for its close. */
+static bool may_cache(struct fs_request *request, const char *name, const struct record *record)
+{
+	return record->content == CONTENT_ATOM && record->link.entry_timeout > FS_NEVER &&
+	       node_kind(record->link.id) == NODE_TREE &&
+	       record->node.id == id_for(record->link.id) && in_may_cache(request) &&
+	       !in_draft_exists(request->fs, name) && !in_rename_is_repeated(request->fs, name);
+}
+
 int record_show(struct fs_request *request, const char *name, struct entry *entry)
 {
 	const bool is_link = S_ISLNK(entry->attr.st_mode);
 	struct record wanted = {.node.ephemeral = true,
 				.link = *entry,
 				.content = is_link ? CONTENT_ATOM : CONTENT_STAGED};
-	struct atoms_in *in = in_of(request->fs);
 	struct node *node = NULL;
 
 	if (!is_link && node_kind(entry->id) != NODE_ALLOCATED)
@@ -328,10 +361,72 @@ int record_show(struct fs_request *request, const char *name, struct entry *entr
 		r = get_node(request, &wanted, &node);
 	if (r != 0)
 		return r;
-	record_of(node)->name_hash = in_name_hash(name);
+	set_name(request->fs, node, name);
 	convert(request->fs, record_of(node), entry);
-	node = atomic_exchange(&in->recent[in->lookups++ % RECORDS_RECENT], node);
-	if (node)
-		node_unref(request->fs->nodes, node, 1);
+	wanted.node.id = node->id;
+	if (may_cache(request, name, &wanted))
+		entry->entry_timeout = wanted.link.entry_timeout;
+	keep_recent(request->fs, node);
 	return 0;
+}
+
+/* ---- The kernel's cache --------------------------------------------------------------------- */
+
+/* Describes the record of the stored LINK, without its size. False if that is no link to an atom. */
+static bool describe(struct fs_request *request, const struct entry *link, struct record *ret)
+{
+	*ret = (struct record){.node = {.id = id_for(link->id), .ephemeral = true}, .link = *link};
+	return node_kind(link->id) == NODE_TREE && S_ISLNK(link->attr.st_mode) && ret->node.id &&
+	       name_scan_target(tree_of(request), inode_of(link->id), &ret->atom.pointer) == 0;
+}
+
+/* It makes no node, and leaves to a lookup what would wait for the bucket. */
+bool record_list(void *arg, const char *leaf, struct entry *entry)
+{
+	struct fs_request *request = arg;
+	char key[NAME_KEY_SIZE];
+	struct record record;
+
+	if (!describe(request, entry, &record) ||
+	    !may_cache(request, name_key(inode_of(request->id), leaf, key), &record) ||
+	    !engine_atom_is_local(request->engine, &record.atom.pointer) ||
+	    record_measure(request, &record.atom) != 1)
+		return false;
+	convert(request->fs, &record, entry);
+	entry->entry_timeout = record.link.entry_timeout;
+	return true;
+}
+
+struct node *record_revive(struct fs_request *request)
+{
+	const uint64_t inode = request->id % NODE_CHOSEN_MIN;
+	struct node *node = NULL;
+	struct record wanted;
+	struct entry link;
+
+	if (request->id != node_of_record(inode) || !in_may_cache(request) ||
+	    fs_entry_of(request, node_of_tree(inode) | NODE_AUXILIARY, &link) < 0 ||
+	    !describe(request, &link, &wanted) || get_node(request, &wanted, &node) != 0)
+		return NULL;
+	/* NODE has another id if the atom is lost, or if another request was faster. */
+	struct node *revived = node_get(request->fs->nodes, request->id);
+	keep_recent(request->fs, node);
+	return revived;
+}
+
+void record_recall(struct fs_request *request, const char *name)
+{
+	struct entry link = {0};
+	struct record wanted;
+
+	if (!aliases_are_enabled(in_of(request->fs)->by_name_aliases) || !in_may_cache(request) ||
+	    names_lookup(request, name, &link) < 0 || !describe(request, &link, &wanted))
+		return;
+	struct node *node = node_get(request->fs->nodes, wanted.node.id);
+	/* A change must not wait for the bucket. */
+	if (!node && (!engine_atom_is_local(request->engine, &wanted.atom.pointer) ||
+		      get_node(request, &wanted, &node) != 0))
+		return;
+	set_name(request->fs, node, name);
+	keep_recent(request->fs, node);
 }

@@ -166,7 +166,7 @@ static int place_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	struct entry entry;
 
 	if (place == RECORDS)
-		listing_show_links_as_files(listing);
+		listing_show_links_as_files(listing, NULL, NULL);
 	if (place == LINKS || place == RECORDS) {
 		const int r = enter_names(request)->readdir(request, handle, offset, listing);
 		request->id = id;

@@ -171,8 +171,12 @@ MUST_CHECK bool listing_add(struct listing *listing, const char *name, const str
 /* The entry for a name of TYPE whose lookup fails, so that it hides no other name. */
 struct entry listing_unreadable(mode_t type);
 bool listing_wants_attr(const struct listing *listing);
-/* From now on, names are listed as regular files without a node id, so the kernel looks each one up. */
-void listing_show_links_as_files(struct listing *listing);
+/*
+ * From now on, links are listed as regular files. CONVERT may replace the ENTRY of one by that of its file.
+ * If it returns false, or is NULL, the name has no node id, so the kernel looks it up.
+ */
+typedef bool listing_convert_fn(void *arg, const char *name, struct entry *entry);
+void listing_show_links_as_files(struct listing *listing, listing_convert_fn *convert, void *arg);
 
 /* ---- The view ------------------------------------------------------------------------------- */
 

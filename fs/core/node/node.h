@@ -239,6 +239,13 @@ MUST_CHECK int node_add(struct node_table *table, struct node *node, const struc
 #define NODE_CHOSEN_MIN ((uint64_t)1 << (NODE_OFFSET_BITS - 2))
 MUST_CHECK int node_add_as(struct node_table *table, uint64_t id, struct node *node,
 			   const struct view *view, void (*free_node)(struct node *node));
+
+/* The chosen id of the record that shows the stored link INODE, or 0 if it has none. */
+static inline uint64_t node_of_record(uint64_t inode)
+{
+	return inode < NODE_CHOSEN_MIN ? 2 * NODE_CHOSEN_MIN + inode : 0;
+}
+
 /* Adds a node with a fixed id, before requests are served. Such nodes are found without a lock. */
 void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *node,
 		    const struct view *view);

@@ -39,23 +39,31 @@ uint64_t listing_begin(struct listing *listing, uint64_t self, uint64_t parent, 
 	return offset - LISTING_DOTS;
 }
 
+static void show_as_file(const struct listing *listing, const char *name, struct entry *entry)
+{
+	if (listing_wants_attr(listing) && listing->convert(listing->convert_arg, name, entry))
+		return;
+	*entry = (struct entry){
+		.attr = {.st_ino = entry->attr.st_ino,
+			 .st_mode = S_ISDIR(entry->attr.st_mode) ? S_IFDIR : S_IFREG}};
+}
+
 bool listing_add(struct listing *listing, const char *name, const struct entry *entry,
 		 uint64_t next)
 {
-	struct node *node = NULL;
-	if (listing_wants_attr(listing) && node_kind(entry->id) == NODE_ALLOCATED &&
-	    entry->id >= NODE_FIXED_MAX) {
-		if (listing->node_count == LISTING_NODES_MAX)
-			return false;
-		node = node_get_for_kernel(listing->fs->nodes, entry->id);
-	}
 	struct entry plain = *entry;
+	struct node *node = NULL;
+
 	if (plain.attr.st_ino == 0)
 		plain.attr.st_ino = inode_number_of(entry->id);
 	if (listing->as_files)
-		plain = (struct entry){
-			.attr = {.st_ino = plain.attr.st_ino,
-				 .st_mode = S_ISDIR(plain.attr.st_mode) ? S_IFDIR : S_IFREG}};
+		show_as_file(listing, name, &plain);
+	if (listing_wants_attr(listing) && node_kind(plain.id) == NODE_ALLOCATED &&
+	    plain.id >= NODE_FIXED_MAX) {
+		if (listing->node_count == LISTING_NODES_MAX)
+			return false;
+		node = node_get_for_kernel(listing->fs->nodes, plain.id);
+	}
 	if (!listing_put(listing, name, &plain, next + LISTING_DOTS)) {
 		if (node)
 			node_unref(listing->fs->nodes, node, 1);
@@ -74,12 +82,14 @@ struct entry listing_unreadable(mode_t type)
 
 bool listing_wants_attr(const struct listing *listing)
 {
-	return listing->plus && !listing->as_files;
+	return listing->plus && (!listing->as_files || listing->convert);
 }
 
-void listing_show_links_as_files(struct listing *listing)
+void listing_show_links_as_files(struct listing *listing, listing_convert_fn *convert, void *arg)
 {
 	listing->as_files = true;
+	listing->convert = convert;
+	listing->convert_arg = arg;
 }
 
 void listing_undo(struct listing *listing)

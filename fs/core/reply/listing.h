@@ -17,7 +17,9 @@ struct listing {
 	size_t size; /* capacity of DATA */
 	size_t used;
 	bool plus;
-	bool as_files;                         /* listing_show_links_as_files() */
+	bool as_files; /* listing_show_links_as_files() */
+	listing_convert_fn *convert;
+	void *convert_arg;
 	struct node *nodes[LISTING_NODES_MAX]; /* referenced for the kernel */
 	size_t node_count;
 };

@@ -40,14 +40,14 @@ def last_run(mnt):
 
 
 def wait_run(mnt):
-    wait_for(lambda: b"removed_bytes" in last_run(mnt), "a collection")
+    wait_for(lambda: json.loads(last_run(mnt) or "{}").get("names"), "the end of a collection")
 
 
 @pytest.fixture
 def later():
     """The environment of a daemon for which the grace period is over."""
     for library in glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1"):
-        return {"LD_PRELOAD": library, "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+        return {"LD_PRELOAD": library, "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
     pytest.skip("not installed: faketime")
 
 
