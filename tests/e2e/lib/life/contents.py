@@ -57,7 +57,8 @@ def views_of(mnt: str) -> str:
 
 def pointer_of(mnt: str, name: str) -> Pointer:
     """A link has one more parent for each directory in NAME."""
-    return Pointer.parse(os.readlink(f"{mnt}/atoms/in/{name}").removeprefix("../" * (1 + name.count("/"))))
+    pointer: Pointer = Pointer.parse(os.readlink(f"{mnt}/atoms/in/{name}").removeprefix("../" * (1 + name.count("/"))))
+    return pointer
 
 
 def roots_of(mnt: str) -> dict[int, bytes]:
