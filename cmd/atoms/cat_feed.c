@@ -19,6 +19,7 @@
 #include "admin/target/snapshots.h"
 #include "base/clock.h"
 #include "base/text/json_writer.h"
+#include "fs/atoms/in.h"
 #include "fs/call/changes.h"
 #include "process/exit_code.h"
 #include "process/log.h"
@@ -27,6 +28,7 @@ enum {
 	WAIT_MS = 2000,         /* of one call */
 	ROLE_CHANGE_MS = 60000, /* how long interrupted calls are repeated */
 	RETRY_MS = 100,
+	COPY_POLL_MS = 500,
 	CURSOR_TEXT_SIZE = 40,
 	CHECKSUM_DIGITS = 16,
 };
@@ -37,7 +39,7 @@ struct reader {
 	struct tree_cursor at;
 	uint64_t printed; /* the number of the last cursor in the output */
 	bool is_exact;    /* the output describes the state AT */
-	bool told_freed, told_behind;
+	bool told_freed, told_behind, told_copying;
 	struct buf output; /* of the last call */
 	struct reterr err;
 };
@@ -82,11 +84,19 @@ MUST_CHECK static int flush_output(struct reader *reader)
 						strerror(errno));
 }
 
+/* Such as the name under which `revert` prepares a record. */
+static bool is_reserved(const char *path)
+{
+	return strncmp(path, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) == 0 ||
+	       strstr(path, "/" ATOMS_IN_TRANSIENT);
+}
+
 static int print_listed(void *arg, const struct records_item *item)
 {
 	struct reader *reader = arg;
 
-	return record_print(&reader->printer, item, NULL, &reader->err);
+	return is_reserved(item->name) ? 0
+				       : record_print(&reader->printer, item, NULL, &reader->err);
 }
 
 MUST_CHECK static int print_change(struct reader *reader, const struct call_change *change,
@@ -107,6 +117,8 @@ MUST_CHECK static int print_change(struct reader *reader, const struct call_chan
 	char text[CURSOR_TEXT_SIZE];
 
 	reader->at = change->cursor;
+	if (is_reserved(path))
+		return 0;
 	if (kind == CHANGE_FREED) {
 		if (!reader->told_freed)
 			log_warning(
@@ -210,6 +222,16 @@ static bool output_is_closed(void)
 	return poll(&output, 1, 0) > 0 && output.revents & (POLLERR | POLLHUP);
 }
 
+static void await_copy(struct reader *reader)
+{
+	if (!reader->told_copying)
+		log_warning(
+			"a copy into '%s' has not brought the contents of the next record; waiting for them",
+			reader->target->path);
+	reader->told_copying = true;
+	clock_sleep_ms(COPY_POLL_MS);
+}
+
 /* HAS_SEEN: this mount has had the state of the cursor, and so cannot merely be behind it. */
 MUST_CHECK static int follow_changes(struct reader *reader, bool has_seen)
 {
@@ -228,6 +250,10 @@ MUST_CHECK static int follow_changes(struct reader *reader, bool has_seen)
 			continue;
 		}
 		has_seen = true;
+		if (r == -EINPROGRESS) {
+			await_copy(reader);
+			r = 0;
+		}
 		if (r == 0)
 			r = print_changes(reader);
 		if (r == 0)
@@ -266,6 +292,14 @@ static bool explain(struct reader *reader, int r)
 		(void)reterr_set(
 			err, r,
 			"it has not received the changes up to the cursor: try again later, or add --follow to wait");
+	else if (r == -EINPROGRESS)
+		(void)reterr_set(
+			err, r,
+			"a copy into it has not brought the contents of the next record: see `protofs status`, and resume when the copy is complete");
+	else if (r == -ENOTCONN || r == -ECONNABORTED)
+		(void)reterr_set(
+			err, r,
+			"its daemon has ended: mount the store again, and pass the last cursor to --after");
 	return r == -ETIME || r == -EIDRM || (r == -ENODATA && has_cursor);
 }
 

@@ -11,12 +11,13 @@
 #include "codec/render.h"
 #include "codec/text.h"
 #include "engine/compact.h"
+#include "fs/pack/import.h"
 
 enum {
 	OUTPUT_SIZE = 1 << 20,
 	WAIT_MAX_MS = 10000,
 	CANCEL_POLL_MS = 250,
-	ARRIVAL_MS = 2000, /* how long a follower waits for an atom whose name it has */
+	ARRIVAL_MS = 2000, /* how long a call waits for atoms whose names are here */
 	ARRIVAL_POLL_MS = 10,
 };
 
@@ -50,7 +51,7 @@ MUST_CHECK static int read_atom(struct batch *batch, struct call_change *change)
 	return r;
 }
 
-/* Returns the kind of CHANGE, which has stored the link INODE. */
+/* Returns the kind of CHANGE, which has stored the link INODE. -EINPROGRESS: see changes.h. */
 MUST_CHECK static int read_version(struct batch *batch, uint64_t inode, struct call_change *change)
 {
 	struct tree_attr link;
@@ -60,6 +61,9 @@ MUST_CHECK static int read_version(struct batch *batch, uint64_t inode, struct c
 		r = tree_attr(batch->tree, inode, &link);
 		if (r < 0 || link.links == 0)
 			return r == 0 || r == -ESTALE ? CHANGE_FREED : r;
+		r = import_check_complete(batch->tree, &(struct reterr){0});
+		if (r < 0)
+			return r;
 		if (batch->arrival_ms == 0)
 			return CHANGE_LOST;
 		batch->arrival_ms -= ARRIVAL_POLL_MS;
@@ -96,6 +100,8 @@ static int add_change(void *arg, const struct tree_change *change)
 	if (batch->last && change->cursor.number > batch->last)
 		return 1;
 	int r = describe(batch, change, &header);
+	if (r == -EINPROGRESS)
+		return batch->output->size > 0 ? 1 : r;
 	if (r < 0) {
 		/* The cause of a failed read must not pass for a verdict on the cursor. */
 		return reterr_set(batch->err, -EIO, "the record '%.*s' cannot be read: %s",
@@ -148,13 +154,12 @@ int call_changes(const struct call_site *site, struct call *call)
 			      .last = params->last,
 			      .output = call->output,
 			      .payload.max = RENDER_PAYLOAD_MAX,
-			      .err = call->err};
+			      .err = call->err,
+			      .arrival_ms = ARRIVAL_MS};
 
 	int r = site->host->tree(site, &batch.tree, call->err);
 	if (r < 0)
 		return r;
-	if (engine_check_writable(site->engine, NULL) < 0)
-		batch.arrival_ms = ARRIVAL_MS;
 	r = params->after.number ? await_changes(&batch, params)
 				 : tree_feed_cursor(batch.tree, &params->newest);
 	buf_done(&batch.payload);

@@ -106,6 +106,30 @@ def test_directories_are_changes_too(mnt):
     assert [line.get("name") for line in plain] == ["a/b/c.json", "a/b/c.json", "c.json", None] and plain[-1] == {"cursor": last}
 
 
+def test_a_revert_shows_only_the_restored_records(mnt):
+    os.mkdir(path(mnt, "d"))
+    for name in "a.json", "d/b.json":
+        save(mnt, name, 1)
+    protofs("snapshot", "create", mnt, "one")
+    save(mnt, "a.json", 2)
+    os.unlink(path(mnt, "d/b.json"))
+    cursor = now(mnt)
+    protofs("revert", path(mnt, "a.json"), path(mnt, "d/b.json"), "--snapshot", "one")
+    assert after(mnt, cursor)[0] == ["a.json=1", "d/b.json=1"]
+
+
+def test_it_waits_for_a_copy_that_brings_the_name_first(mnt):
+    with Store("--portable") as other, other.mount() as source:
+        save(source, "a.json", 1)
+        run(["cp", "-r", f"{source}/.protofs/data", copy := f"{mnt.store.base}/copy"])
+    with Follower(mnt) as follower:
+        cursor = follower.line()["cursor"]
+        run(["cp", "-r", f"{copy}/atoms", f"{mnt}/.protofs/data"])
+        refused("cat", mnt, "--all", "--after", cursor, says=["a copy into it"])
+        run(["cp", "-r", *(f"{copy}/{name}" for name in os.listdir(copy) if name != "atoms"), f"{mnt}/.protofs/data"])
+        assert follower.take(1) == ["a.json=1"]
+
+
 def test_a_cursor_outlasts_kills_compactions_and_backups():
     with Store(*FEED) as store:
         with store.mount() as mnt:
@@ -117,7 +141,10 @@ def test_a_cursor_outlasts_kills_compactions_and_backups():
             save(mnt, "unsynced.json", 1)
             expected, last = after(mnt, cursor)
             assert [text.partition(".")[0] for text in expected] == [*map(str, range(3000)), "large", "unsynced"]
-            mnt.kill9()
+            with Follower(mnt, "--after=now") as follower:
+                follower.line()
+                mnt.kill9()
+                assert follower.wait(PATIENCE) == 1 and b"last cursor" in follower.stderr.read()
         with store.mount() as mnt:
             assert after(mnt, cursor) == (expected, last)
         protofs("snapshot", "rollback", store, "one")  # only of the files
