@@ -181,16 +181,16 @@ static int put_unnamed(struct records *records, struct records_item *item)
 						 records->err);
 }
 
-static int put(struct records *records, const struct records_dir *dir, struct records_item *items,
-	       size_t count, size_t name_at)
+static int put(struct records *records, struct records_item *items, size_t count)
 {
 	struct batch_call *call = &records->call;
-	const char *name = items->name + name_at;
+	const int top = records->top.iter.fd;
+	const char *name = items->name;
 
 	call->count = call->used = 0;
 	for (size_t i = 0; i < count; i++) {
 		struct batch_item *sent =
-			add_item(call, items[i].name + name_at, items[i].payload, BATCH_DATA_SIZE);
+			add_item(call, items[i].name, items[i].payload, BATCH_DATA_SIZE);
 		if (!sent)
 			break;
 		sent->state = BATCH_WHOLE;
@@ -206,12 +206,12 @@ static int put(struct records *records, const struct records_dir *dir, struct re
 		call->items->pointer = items->pointer;
 	}
 	/* Even an empty call checks that this user may store records here. */
-	if (ioctl(dir->iter.fd, BATCH_PUT, call) < 0)
+	if (ioctl(top, BATCH_PUT, call) < 0)
 		return errno == EINVAL ? reterr_set(records->err, -EINVAL, OLD_DAEMON)
 				       : name_failed(records, -errno);
 	for (size_t i = 0; i < call->count; i++)
 		items[i].pointer = call->items[i].pointer;
-	return needs_file ? put_file(records, dir->iter.fd, name, items) : (int)call->count;
+	return needs_file ? put_file(records, top, name, items) : (int)call->count;
 }
 
 static int make_directory(struct records *records, const struct records_dir *dir, const char *name)

@@ -103,23 +103,25 @@ static bool is_unchanged(struct records *records, uint64_t inode, struct records
 	return true;
 }
 
-static int put(struct records *records, const struct records_dir *dir, struct records_item *items,
-	       size_t count, size_t name_at)
+static int put(struct records *records, struct records_item *items, size_t count)
 {
 	const struct iovec iov = {(void *)(uintptr_t)items->payload.data, items->payload.size};
 	struct named_atom atom = {.uid = geteuid(), .gid = getegid(), .mtime_ns = clock_wall_ns()};
-	const char *name = items->name + name_at;
+	const char *name = items->name;
+	uint64_t directory = 0;
 	struct tree_attr old;
 
 	(void)count;
-	if (tree_lookup(records->tree, dir->inode, name, &old) == 0) {
+	int r = nested_descend(records->tree, &name, &directory);
+	if (r < 0)
+		return r;
+	if (tree_lookup(records->tree, directory, name, &old) == 0) {
 		if (S_ISDIR(old.mode))
 			return -EISDIR;
 		if (is_unchanged(records, old.inode, items))
 			return 1;
 	}
-	int r = engine_append(records->engine, ENGINE_CLASS_LOG, items->format, &iov, 1,
-			      &atom.pointer);
+	r = engine_append(records->engine, ENGINE_CLASS_LOG, items->format, &iov, 1, &atom.pointer);
 	if (r < 0)
 		return r;
 	const struct engine_position end = {

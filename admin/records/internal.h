@@ -43,9 +43,8 @@ struct records_ops {
 	int (*get)(struct records *records, const struct records_dir *dir, const char *names,
 		   const struct records_entry *entries, size_t count, records_fn *fn, void *arg);
 
-	/* Stores the first of COUNT records, whose names begin at NAME_AT. Returns how many. */
-	int (*put)(struct records *records, const struct records_dir *dir,
-		   struct records_item *items, size_t count, size_t name_at);
+	/* Stores the first of COUNT records. Returns how many. -ENOENT, -ENOTDIR no such directory. */
+	int (*put)(struct records *records, struct records_item *items, size_t count);
 	/* As mkdir(2), and as unlink(2) or rmdir(2). */
 	int (*mkdir)(struct records *records, const struct records_dir *dir, const char *name);
 	int (*remove)(struct records *records, const struct records_dir *dir, const char *name,

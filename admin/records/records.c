@@ -148,16 +148,9 @@ static int remove_item(struct records *records, const struct records_item *item)
 	return r == -ENOENT || r == -ENOTDIR || r == -EISDIR || r == -ENOTEMPTY ? 0 : r;
 }
 
-static bool is_sibling(const struct records_item *item, const char *path, size_t name_at)
-{
-	return !item->directory && !item->deleted && parent_length(item->name) == name_at &&
-	       memcmp(item->name, path, name_at) == 0;
-}
-
 int records_put(struct records *records, struct records_item *items, size_t count)
 {
-	const size_t name_at = parent_length(items->name);
-	size_t siblings = 1;
+	size_t run = 1;
 
 	if (items->deleted || items->directory) {
 		const int r = items->deleted ? remove_item(records, items)
@@ -165,12 +158,15 @@ int records_put(struct records *records, struct records_item *items, size_t coun
 								strlen(items->name), true);
 		return r < 0 ? r : 1;
 	}
-	while (siblings < count && siblings < BATCH_ITEMS_MAX &&
-	       is_sibling(&items[siblings], items->name, name_at))
-		siblings++;
-	int r = change_directory(records, items->name, name_at, true);
-	if (r == 0)
-		r = records->ops->put(records, current(records), items, siblings, name_at);
+	while (run < count && run < BATCH_ITEMS_MAX && !items[run].directory && !items[run].deleted)
+		run++;
+	int r = records->ops->put(records, items, run);
+	if (r == -ENOENT || r == -ENOTDIR) {
+		leave(records);
+		r = change_directory(records, items->name, parent_length(items->name), true);
+		if (r == 0)
+			r = records->ops->put(records, items, run);
+	}
 	if (r == -EISDIR)
 		return reterr_set(
 			records->err, r,

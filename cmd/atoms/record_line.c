@@ -294,10 +294,9 @@ static int take_name(const struct members *m, struct record_line *line, struct r
 static int take_format(const struct members *m, struct records_item *item, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf name = {.max = NAME_MAX};
-	const char *slash = strrchr(item->name, '/');
 
 	if (!m->found[FORMAT].data) {
-		item->format = batch_name_format(slash ? slash + 1 : item->name);
+		item->format = batch_name_format(item->name);
 		/* `cat --all --names` has converted any other record, which loses its bytes. */
 		if (item->format != ENGINE_FORMAT_JSON && m->found[VALUE].data)
 			return reterr_set(

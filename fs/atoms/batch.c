@@ -51,9 +51,11 @@ const char *batch_path_problem(const char *path)
 	}
 }
 
-uint8_t batch_name_format(const char *name)
+uint8_t batch_name_format(const char *path)
 {
-	return in_name_format(name);
+	const char *slash = strrchr(path, '/');
+
+	return in_name_format(slash ? slash + 1 : path);
 }
 
 /* As a rename over NAME: a program that has it open keeps writing to an unlinked file. */
@@ -106,16 +108,21 @@ static int put_pointer(struct fs_request *request, const char *name, const struc
 	return r < 0 ? r : link_name(request, name, atom);
 }
 
-static int put_item(struct fs_request *request, const char *leaf, struct batch_call *call,
+static int put_item(struct fs_request *request, const char *path, struct batch_call *call,
 		    struct batch_item *item)
 {
 	struct named_atom atom = {
 		.uid = request->uid, .gid = request->gid, .mtime_ns = clock_wall_ns()};
+	const char *leaf = path;
 	char key[NAME_KEY_SIZE];
+	uint64_t directory = 0;
 
-	if (batch_name_problem(leaf) || (uint32_t)item->payload_at + item->size > call->used)
+	if (batch_path_problem(path) || (uint32_t)item->payload_at + item->size > call->used)
 		return -EINVAL;
-	const char *name = name_key(node_names_directory(request->id), leaf, key);
+	const int r = nested_descend(tree_for_metadata(request), &leaf, &directory);
+	if (r < 0)
+		return r;
+	const char *name = name_key(directory, leaf, key);
 	if (item->state == BATCH_POINTER)
 		return put_pointer(request, name, item, &atom);
 	if (item->state != BATCH_WHOLE) {
@@ -190,11 +197,9 @@ static int check_put(struct fs_request *request)
 				  "only root and the owner of the mount can store records in bulk");
 	if (!fs_is_portable(request->fs))
 		return reterr_set(&request->err, -EPERM, BATCH_NOT_PORTABLE);
-	char key[NAME_KEY_SIZE];
-	return fs_mount_flags(request->fs) & MS_RDONLY
-		       ? -EROFS
-		       : in_allow(request,
-				  name_key(node_names_directory(request->id), "*.json", key));
+	if (request->id != NODE_BY_NAME)
+		return -EINVAL;
+	return fs_mount_flags(request->fs) & MS_RDONLY ? -EROFS : in_allow(request, "*.json");
 }
 
 bool batch_serves(uint64_t id)

@@ -1,6 +1,6 @@
 /*
- * The ioctls behind `protofs put --lines` and `protofs cat --all`, on atoms/by-name or a directory
- * in it. The names are those of that directory. BATCH_GET also works in a snapshot.
+ * The ioctls behind `protofs put --lines` and `protofs cat --all`, on atoms/by-name. BATCH_PUT
+ * takes paths. BATCH_GET takes the names of one directory, which may lie below, or in a snapshot.
  * Each handles the first records of a call, and returns how many in COUNT. It fails only if the very
  * first one fails, so the caller learns of an error when it continues.
  */
@@ -49,8 +49,8 @@ struct batch_call {
 const char *batch_name_problem(const char *name);
 /* The same for each name in PATH, which is relative to atoms/by-name. */
 const char *batch_path_problem(const char *path);
-/* The format that a file of this NAME would get. */
-uint8_t batch_name_format(const char *name);
+/* The format that a file at PATH would get. */
+uint8_t batch_name_format(const char *path);
 bool batch_serves(uint64_t id); /* whether that node takes the ioctls */
 MUST_CHECK int batch_serve(struct fs_request *request, unsigned command, struct batch_call *call);
 

@@ -107,7 +107,7 @@ def test_the_saved_cursor_never_passes_a_line_that_failed(where, tmp_path):
     assert read_text(cursor) == "2\n"
     refused(*put, input=text_of({"name": "b.json", "value": 1, "cursor": "3"}, {"name": "c.json", "cursor": "4"}), says=["line 2"])
     assert read_text(cursor) == "3\n"
-    refused(*put, input=text_of({"name": "d", "base64": "", "cursor": "5"}, {"cursor": "6"}), says=["line 1"])
+    refused(*put, input=text_of({"name": "d/" * 70 + "x", "base64": "", "cursor": "5"}, {"cursor": "6"}), says=["line 1"])
     assert read_text(cursor) == "3\n"
     with subprocess.Popen([PROTOFS, *put], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True, bufsize=1) as running:
         running.stdin.write(text_of({"name": "e.json", "value": 1, "cursor": "7"}))
