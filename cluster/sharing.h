@@ -2,6 +2,8 @@
 #ifndef PROTOFS_CLUSTER_SHARING_H
 #define PROTOFS_CLUSTER_SHARING_H
 
+#include <protofs/request.h>
+
 #include "cluster/cluster.h"
 
 /* ---- Read leases ----------------------------------------------------------------------------- */
@@ -37,5 +39,16 @@ MUST_CHECK int cluster_report_holds(struct cluster *cluster, uint64_t round, con
  * has not reported, and has had a read lease in the last 10 s; -EROFS: this member no longer leads.
  */
 MUST_CHECK int cluster_omit_held(struct cluster *cluster, uint64_t *inodes, size_t *count);
+
+/* ---- Updates --------------------------------------------------------------------------------- */
+
+/* Leader: passes updates to SERVE. With NULL, it stops that, and waits for those in progress. */
+void cluster_serve_updates(struct cluster *cluster, update_serve_fn *serve, void *arg);
+/*
+ * Sends the encoded update BYTES once to the leader, which may be this member. After any error its
+ * outcome is unknown, and no reply to this attempt is ever delivered.
+ */
+MUST_CHECK int cluster_send_update(struct cluster *cluster, struct slice bytes,
+				   const struct remote_caller *caller, struct update_reply *ret);
 
 #endif

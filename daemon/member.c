@@ -281,6 +281,23 @@ static int omit_held(void *arg, uint64_t *inodes, size_t *count)
 	return cluster_omit_held(((struct self *)arg)->cluster, inodes, count);
 }
 
+static void serve_updates(void *arg, update_serve_fn *serve, void *server)
+{
+	cluster_serve_updates(((struct self *)arg)->cluster, serve, server);
+}
+
+static int send_update(void *arg, struct slice bytes, const struct remote_caller *caller,
+		       struct update_reply *ret)
+{
+	return cluster_send_update(((struct self *)arg)->cluster, bytes, caller, ret);
+}
+
+static bool is_stopping(void *arg)
+{
+	(void)arg;
+	return lifecycle_state() != LIFECYCLE_DRAINING && lifecycle_state() != LIFECYCLE_CLOSED;
+}
+
 static void stop_waiting(void *arg)
 {
 	const struct self *self = arg;
@@ -400,6 +417,9 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		.ask_for_holds = ask_for_holds,
 		.report_holds = report_holds,
 		.omit_held = omit_held,
+		.serve_updates = serve_updates,
+		.send_update = send_update,
+		.is_stopping = is_stopping,
 	};
 	struct store_tier tier;
 	struct store_requests requests;

@@ -49,6 +49,7 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	atomic_init(&request->wait.state, INTERRUPT_NONE);
 	atomic_init(&request->wait.signalled, false);
 	request->reply_lost = request->uncommitted = false;
+	request->progress = (struct request_progress){0};
 	request_observe_waits(request);
 
 	if (!request->node && node_kind(id) == NODE_ALLOCATED)
@@ -136,6 +137,8 @@ int dispatch_commit_always(struct fs_request *request, uint64_t id)
 {
 	const uint64_t inode = node_kind(id) == NODE_TREE ? node_tree_inode(id) : TREE_TOP;
 
+	if (fs_sends_updates(request->fs, id))
+		return 0; /* the leader has committed it */
 	request_block_unrepeatable(request);
 	const struct remote_caller caller = request_caller(request);
 	const uint64_t start_us = clock_now_us();

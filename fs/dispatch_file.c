@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/atoms/in_internal.h"
+#include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
@@ -137,12 +138,14 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	const struct view *view;
 	const struct fs *fs = fuse_req_userdata(req);
 	/* With writers=any, a close that succeeds has shown the data to every member. */
-	const bool commits = fs_is_shared(fs) && open_table_is_writer(fs, info->fh);
+	const bool commits = (fs->client || fs_is_shared(fs)) && open_table_is_writer(fs, info->fh);
 
 	if (!(commits && node_kind(id) == NODE_TREE ? dispatch_begin_change : dispatch_begin_open)(
 		    &request, req, id, info, &view))
 		return;
-	const int r = view->flush ? view->flush(&request, info->fh) : 0;
+	int r = view->flush ? view->flush(&request, info->fh) : 0;
+	if (r == 0 && commits && fs_sends_updates(fs, id))
+		r = buffers_flush(&request, node_tree_inode(id));
 	/* The close of a record has stored its name in atoms/in. */
 	const uint64_t changed = view == &view_in_file ? NODE_ATOMS_IN : id;
 	reply_error(&request, commits ? dispatch_commit(&request, changed, r) : r);

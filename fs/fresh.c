@@ -1,60 +1,11 @@
 /* Brings the tree up to date before a request reads it; see fresh.h. */
 #include "fs/fresh.h"
 
-#include <errno.h>
-
+#include "fs/core/cluster/refresh.h"
 #include "fs/core/node/name_key.h"
 #include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
 #include "fs/posix/view_top.h"
-#include "fs/posix/view_tree.h"
-#include "fs/sharing.h"
-#include "tree/tree.h"
-
-enum { REPORT_AFTER_MS = 5000 }; /* longer than a failover */
-
-static int await_lease(struct fs_request *request)
-{
-	const struct fs_cluster *cluster = request->fs->options.cluster;
-	const struct remote_caller caller = request_caller(request);
-	struct reterr event;
-	int r;
-
-	request_block(request);
-	while ((r = fs_sharing_of(cluster)->await_lease(cluster->arg, &caller, REPORT_AFTER_MS)) ==
-	       -ETIMEDOUT) {
-		(void)reterr_set(
-			&event, -EAGAIN,
-			"reads wait, since writers=any allows no stale ones, and this "
-			"member has no leader or is behind it: see `protofs cluster status`");
-		fs_report(request->fs, &event);
-	}
-	return r;
-}
-
-/* Concurrent requests may store an older count, which only repeats a replay that finds nothing. */
-static int replay(struct fs_request *request)
-{
-	struct fs *fs = request->fs;
-	const uint64_t arrivals =
-		fs_sharing_of(fs->options.cluster)->arrivals(fs->options.cluster->arg);
-
-	/* Without metadata, the view itself fails the request. */
-	if (!fs_follows(fs) || arrivals == atomic_load(&fs->replayed) ||
-	    view_tree_check_readable(fs, NULL) < 0)
-		return 0;
-	request_block(request);
-	const int r = tree_follow(fs_state(fs, FS_MODULE_TREE), &request->err);
-	if (r < 0 && r != -EAGAIN)
-		return r;
-	atomic_store(&fs->replayed, arrivals);
-	return 0;
-}
-
-static bool has_lease(const struct fs *fs)
-{
-	return fs_sharing_of(fs->options.cluster)->has_lease(fs->options.cluster->arg);
-}
 
 /* ---- Which requests wait --------------------------------------------------------------------- */
 
@@ -80,16 +31,12 @@ static enum need need_of_names(uint64_t id)
 
 static int refresh(struct fs_request *request, enum need need)
 {
-	const bool is_leased = has_lease(request->fs);
-
-	if (need == NEED_REPLAY) {
-		/* The follower thread reports a replay that fails. */
-		if (is_leased && replay(request) < 0)
-			request->err.code = 0;
-		return 0;
-	}
-	const int r = is_leased ? 0 : await_lease(request);
-	return r < 0 ? r : replay(request);
+	if (need == NEED_LEASE)
+		return refresh_tree(request);
+	/* The follower thread reports a replay that fails. */
+	if (refresh_has_lease(request->fs) && refresh_replay(request) < 0)
+		request->err.code = 0;
+	return 0;
 }
 
 /* NAME is that of a lookup, or NULL. Returns false if the request has been answered. */

@@ -25,6 +25,7 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/orphans.h"
 #include "fs/posix/view_snap.h"
+#include "fs/writers.h"
 #include "tree/tree.h"
 
 /* Unless the user has set the number of receivers. Under pgbench, four gain no more than two. */
@@ -66,6 +67,7 @@ static void stop_waiting(void *arg)
 	struct fs *fs = arg;
 
 	programs_trip(&fs->programs);
+	writers_stop(fs);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, true);
 	if (fs->options.ending)
@@ -115,7 +117,7 @@ static void ready(void *arg)
 
 /* ---- One role -------------------------------------------------------------------------------- */
 
-static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
+static int role_begin(struct fs *fs, struct engine *e, bool is_first, struct reterr *err)
 {
 	struct engine_stats stats;
 
@@ -132,13 +134,14 @@ static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
 		r = follow_start(fs);
 	if (r == 0 && fs->options.cluster)
 		r = orphans_start(fs, &fs->orphans);
-	return r;
+	return r < 0 ? r : writers_begin_role(fs, is_first);
 }
 
 int fs_finish(struct fs *fs, struct reterr *err)
 {
 	int result = 0;
 
+	writers_end_role(fs);
 	orphans_stop(&fs->orphans);
 	(void)periodic_join(fs->follower);
 	/* Continue after a failure: every module must flush its data and stop its threads. */
@@ -192,12 +195,13 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	programs_next_role(&fs->programs, options->role != FS_ROLE_FOLLOWER);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);
-	int r = role_begin(fs, e, err);
+	const bool updates_resume = writers_resume(fs);
+	int r = role_begin(fs, e, false, err);
 	if (r < 0) {
 		fs_suspend(fs);
 		return r;
 	}
-	open_table_resume(fs, wrote);
+	open_table_resume(fs, wrote, updates_resume);
 	workers_resume(fs->workers);
 	return 0;
 }
@@ -216,7 +220,8 @@ static int parts_new(struct fs *fs)
 					  .tick = tick,
 					  .tick_ms = INTERRUPT_POLL_MS,
 					  .delays_stop = delays_stop,
-					  .drain = mappings_drain,
+					  .drain = writers_drain,
+					  .repeated = writers_repeated,
 					  .ending = stop_waiting,
 					  .stuck = session_abort,
 					  .arg = fs};
@@ -268,7 +273,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	if (r == 0)
 		r = parts_new(fs);
 	if (r == 0)
-		r = role_begin(fs, e, err);
+		r = role_begin(fs, e, true, err);
 	if (r < 0) {
 		fs_free(fs);
 		return r;
@@ -291,6 +296,7 @@ void fs_free(struct fs *fs)
 		return;
 	session_end(fs);
 	role_end(fs, false);
+	writers_free(fs);
 	node_table_free(fs->nodes);
 	handle_list_free(fs->texts);
 	workers_free(fs->workers);

@@ -2,6 +2,8 @@
 #ifndef PROTOFS_FS_SHARING_H
 #define PROTOFS_FS_SHARING_H
 
+#include <protofs/request.h>
+
 #include "fs/fs.h"
 
 /* Extends fs_options.cluster, which always points to the first field of one. All take cluster.arg. */
@@ -17,6 +19,11 @@ struct fs_sharing {
 	int (*report_holds)(void *arg, uint64_t round, const uint64_t *inodes, size_t count,
 			    const struct remote_caller *caller, uint64_t *ret_round);
 	int (*omit_held)(void *arg, uint64_t *inodes, size_t *count);
+	/* As cluster_serve_updates and cluster_send_update. */
+	void (*serve_updates)(void *arg, update_serve_fn *serve, void *server);
+	int (*send_update)(void *arg, struct slice bytes, const struct remote_caller *caller,
+			   struct update_reply *ret);
+	bool (*is_stopping)(void *arg); /* asked as a role ends: no other will follow */
 };
 
 static inline const struct fs_sharing *fs_sharing_of(const struct fs_cluster *cluster)

@@ -54,7 +54,9 @@ int request_read(uint8_t type, struct slice payload, struct request *ret)
 	struct slice fixed;
 
 	if (type != FRAME_REQUEST || slice_take(&payload, REQUEST_FIXED, &fixed) < 0 ||
-	    load_le64(fixed.data) >= REQUEST_KINDS || payload.size > REQUEST_DATA_MAX)
+	    load_le64(fixed.data) >= REQUEST_KINDS ||
+	    payload.size > (load_le64(fixed.data) == REQUEST_UPDATE ? REQUEST_UPDATE_MAX
+								    : REQUEST_DATA_MAX))
 		return -EBADMSG;
 	ret->kind = (enum request_kind)load_le64(fixed.data);
 	load_position(fixed.data + 8, &ret->at);

@@ -12,6 +12,7 @@ enum { FRAME_REQUEST = 96, FRAME_ANSWER, FRAME_FETCH, FRAME_FETCHED };
 
 enum { PEER_READ_MAX = 1 << 20 };
 
+/* For REQUEST_UPDATE, NEWEST and PUBLISHED are the position and the result of the reply. */
 struct answer {
 	struct reterr result; /* code 0 on success */
 	uint64_t newest;      /* number of the leader's newest root */

@@ -193,12 +193,14 @@ static int exchange(const struct forwarding *a, struct pooled_link *connection,
 	mutex_lock(&a->cluster->lock);
 	if (r == 0 && ret->result.code == -ERR_NOT_LEADER)
 		return -ERR_NOT_LEADER;
-	return r < 0 ? r : wait_for_copy(a, request, ret);
+	/* The mount itself waits for the replay of an update. */
+	return r < 0 || request->kind == REQUEST_UPDATE ? r : wait_for_copy(a, request, ret);
 }
 
 static int ask_once(struct forwarding *a, const struct request *request, uint64_t until_ms,
 		    struct answer *ret)
 {
+	struct request addressed = *request;
 	struct pooled_link *connection;
 
 	int r = find_leader(a, until_ms);
@@ -206,7 +208,9 @@ static int ask_once(struct forwarding *a, const struct request *request, uint64_
 		r = take_connection(a, &connection);
 	if (r != 0)
 		return r;
-	r = exchange(a, connection, request, ret);
+	if (request->kind == REQUEST_UPDATE)
+		addressed.base_seq = a->term;
+	r = exchange(a, connection, &addressed, ret);
 	connection->taken = false;
 	(void)pthread_cond_signal(&a->cluster->pool_free);
 	return r;
@@ -237,6 +241,26 @@ int cluster_forward(struct cluster *cluster, const struct request *request,
 	if (r == 0 && answer.result.text[0] != '\0')
 		return reterr_set(err, answer.result.code, "%s", answer.result.text);
 	return r < 0 ? r : answer.result.code;
+}
+
+int cluster_send_update(struct cluster *cluster, struct slice bytes,
+			const struct remote_caller *caller, struct update_reply *ret)
+{
+	const struct request request = {.kind = REQUEST_UPDATE, .data = bytes};
+	struct forwarding a = {.cluster = cluster, .caller = caller};
+	struct answer answer = {.newest = 0};
+	int r;
+
+	mutex_lock(&cluster->lock);
+	if (cluster->attached_role == CLUSTER_LEADER) {
+		r = updates_serve(cluster, cluster->identity.node, cluster->core.state.term, bytes,
+				  ret);
+	} else {
+		r = ask_once(&a, &request, clock_now_ms() + POLL_MS, &answer);
+		*ret = (struct update_reply){answer.result, answer.published, answer.newest};
+	}
+	mutex_unlock(&cluster->lock);
+	return r;
 }
 
 int cluster_report_holds(struct cluster *cluster, uint64_t round, const uint64_t *inodes,

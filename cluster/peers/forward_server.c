@@ -62,6 +62,19 @@ static uint64_t send_newest_root(struct cluster *cluster, uint32_t node)
 	return seq;
 }
 
+static int serve_update(struct cluster *cluster, uint32_t node, const struct request *request,
+			struct answer *ret)
+{
+	struct update_reply reply;
+
+	const int r = updates_serve(cluster, node, request->base_seq, request->data, &reply);
+	if (r < 0)
+		return r;
+	*ret = (struct answer){
+		.result = reply.error, .newest = reply.position, .published = reply.result};
+	return reply.error.code;
+}
+
 static int serve_one(struct cluster *cluster, struct link *link, struct locker *locker,
 		     const struct request *request)
 {
@@ -74,6 +87,8 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 		root_lock_release(cluster, locker);
 	else if (r == 0 && request->kind == REQUEST_HOLDS)
 		r = holds_take(cluster, link->peer, request, &answer.published);
+	else if (r == 0 && request->kind == REQUEST_UPDATE)
+		r = serve_update(cluster, link->peer, request, &answer);
 	else if (r == 0 && locks)
 		r = root_lock_take(cluster, locker,
 				   request->kind == REQUEST_LOCK ? LOCK_TURN_MS : 0);

@@ -160,6 +160,13 @@ struct recorder {
 	bool dirty; /* SAVED is not flushed */
 };
 
+/* See cluster_serve_updates(). */
+struct updates {
+	_Atomic(update_serve_fn *) serve; /* also read without LOCK */
+	void *arg;
+	unsigned running;
+};
+
 struct cluster {
 	struct remote_keeper keeper;
 	struct peer_reader repair_reader, cache_reader;
@@ -178,7 +185,7 @@ struct cluster {
 	enum cluster_role attached_role;
 	uint32_t promoted;       /* requested transfer target, or 0 */
 	unsigned users;          /* of the store */
-	pthread_cond_t idle;     /* USERS has dropped to 0 */
+	pthread_cond_t idle;     /* USERS or updates.running has dropped to 0 */
 	pthread_cond_t progress; /* a peer has replied, or the leader or a lease has changed */
 	struct waiter *waiters;
 	struct spent_point *spent;
@@ -187,6 +194,7 @@ struct cluster {
 	uint64_t connections;
 	struct roster roster;
 	struct holds holds;
+	struct updates updates;
 	struct machine_table machines;
 	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */

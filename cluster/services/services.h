@@ -73,4 +73,10 @@ MUST_CHECK int root_lock_take(struct cluster *cluster, struct locker *locker, ui
 /* Under LOCK. No effect if LOCKER does not have it. */
 void root_lock_release(struct cluster *cluster, const struct locker *locker);
 
+/* updates.c */
+
+/* Under LOCK, which it releases: runs an update of NODE for the leader of TERM. -ERR_NOT_LEADER. */
+MUST_CHECK int updates_serve(struct cluster *cluster, uint32_t node, uint64_t term,
+			     struct slice bytes, struct update_reply *ret);
+
 #endif

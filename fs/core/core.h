@@ -26,6 +26,8 @@ enum { FS_SCRATCH_SIZE = 1 << 20 };
 enum { FS_REFUSED_MOVES = 1024 };
 
 struct workers;
+struct buffers;
+struct client;
 struct error_ring;
 struct flock_table;
 struct orphans;
@@ -48,8 +50,10 @@ struct fs {
 
 	struct periodic *follower; /* NULL unless fs_follows() */
 	struct orphans *orphans;   /* NULL outside of clusters */
+	struct periodic *sender;   /* of BUFFERS */
+	bool serves_updates;       /* see update_server.h */
 	struct follow_grace grace;
-	_Atomic(uint64_t) replayed; /* fs_sharing.arrivals before a request's replay (fresh.c) */
+	_Atomic(uint64_t) replayed; /* fs_sharing.arrivals before a request's replay (refresh.c) */
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */
@@ -81,6 +85,8 @@ struct fs {
 	struct readdir_cache *readdir_cache;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
+	struct client *client;      /* NULL unless the mount began with writers=any */
+	struct buffers *buffers;    /* likewise */
 	struct meter meter;
 	struct syncers syncers;
 	struct change_times change_times;
@@ -104,6 +110,13 @@ bool fs_only_reads(const struct fs *fs);
 
 /* Whether this is a cluster member with writers=any. That can change at any time. */
 bool fs_is_shared(const struct fs *fs);
+
+/* Whether the changes of node ID are updates (cluster/client.h). It is then an ordinary file or directory. */
+static inline bool fs_sends_updates(const struct fs *fs, uint64_t id)
+{
+	return fs->client && (id == NODE_TOP || (node_kind(id) == NODE_TREE &&
+						 !(id & (NODE_AUXILIARY | NODE_INCOMING))));
+}
 
 /* Until the reply, a long wait of this thread (base/thread/waiting.h) blocks REQUEST. */
 void request_observe_waits(struct fs_request *request);

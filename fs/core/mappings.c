@@ -94,7 +94,7 @@ MUST_CHECK static int invalidate(struct fs *fs, uint64_t id, uint64_t offset, ui
 	return r;
 }
 
-MUST_CHECK static int invalidate_tracked(struct fs *fs)
+MUST_CHECK static int invalidate_tracked(struct fs *fs, bool spares_shared)
 {
 	struct mappings *mappings = &fs->mappings;
 	int result = 0;
@@ -109,6 +109,8 @@ MUST_CHECK static int invalidate_tracked(struct fs *fs)
 		return count ? -ENOMEM : 0;
 
 	for (size_t i = 0; i < count; i++) {
+		if (spares_shared && fs_sends_updates(fs, ids[i]))
+			continue;
 		const int r = invalidate(fs, ids[i], 0, 0);
 		result = r < 0 ? r : result;
 	}
@@ -120,7 +122,7 @@ int mappings_write_back(struct fs *fs)
 {
 	if (!workers_notify(fs->workers))
 		return -ECANCELED;
-	int r = invalidate_tracked(fs);
+	int r = invalidate_tracked(fs, false);
 	workers_notified(fs->workers);
 	return r;
 }
@@ -134,8 +136,7 @@ int mappings_write_back_range(struct fs *fs, uint64_t id, uint64_t offset, uint6
 	return r;
 }
 
-void mappings_drain(void *arg)
+void mappings_drain(struct fs *fs, bool spares_shared)
 {
-	struct fs *fs = arg;
-	fs->drain_error = invalidate_tracked(fs);
+	fs->drain_error = invalidate_tracked(fs, spares_shared);
 }

@@ -41,7 +41,10 @@ void mappings_write_failed(struct mappings *mappings, int error);
 MUST_CHECK int mappings_write_back(struct fs *fs);
 /* The same for the pages of node ID from OFFSET to END, or to the end of the file if END is 0. */
 MUST_CHECK int mappings_write_back_range(struct fs *fs, uint64_t id, uint64_t offset, uint64_t end);
-/* As mappings_write_back() at the end of a role, as workers_options.drain. Stores its result in fs.drain_error. */
-void mappings_drain(void *arg);
+/*
+ * As mappings_write_back() at the end of a role. Stores its result in fs.drain_error. SPARES_SHARED: the
+ * files for which fs_sends_updates() holds keep their pages.
+ */
+void mappings_drain(struct fs *fs, bool spares_shared);
 
 #endif

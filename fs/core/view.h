@@ -39,6 +39,14 @@ struct tree_extents;
 
 /* ---- Requests ------------------------------------------------------------------------------- */
 
+/* What the updates of a request have come to; see cluster/client.h. */
+struct request_progress {
+	bool is_resumable; /* it may be served again in the next role */
+	bool has_finished; /* an update of KIND, with RESULT */
+	unsigned kind;
+	uint64_t result;
+};
+
 /* A request in progress. Valid until the operation returns. */
 struct fs_request {
 	struct fs *fs;
@@ -63,6 +71,7 @@ struct fs_request {
 	struct interrupt_wait wait;
 	bool reply_lost;  /* the caller got EINTR, so the kernel does not know the result */
 	bool uncommitted; /* the change took effect, but the caller got the error of its commit */
+	struct request_progress progress;
 };
 
 /*

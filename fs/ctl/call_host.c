@@ -2,6 +2,7 @@
 #include "fs/ctl/call.h"
 
 #include "base/model/errors.h"
+#include "fs/core/cluster/buffers.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
 #include "fs/core/run_host.h"
@@ -70,7 +71,9 @@ static bool is_cancelled(const struct call_site *site)
 
 static int write_back(const struct call_site *site)
 {
-	return mappings_write_back(fs_of(site));
+	const int r = buffers_send(fs_of(site), 0);
+
+	return r < 0 ? r : mappings_write_back(fs_of(site));
 }
 
 static void snapshot_changed(const struct call_site *site, const char *name)

@@ -139,6 +139,16 @@ size_t protocol_repeatable(const void *request)
 	}
 }
 
+size_t protocol_size(const void *request)
+{
+	return ((const struct fuse_in_header *)request)->len;
+}
+
+uint64_t protocol_unique(const void *request)
+{
+	return ((const struct fuse_in_header *)request)->unique;
+}
+
 bool protocol_is_statx(const void *request)
 {
 	const struct fuse_in_header *header = request;

@@ -8,6 +8,7 @@
 #include "base/invariant.h"
 #include "base/thread/waiting.h"
 #include "fs/fuse/load.h"
+#include "fs/fuse/protocol.h"
 #include "fs/fuse/standby.h"
 
 enum {
@@ -235,6 +236,8 @@ static bool worker_repeat(struct worker *worker)
 	worker->large_size = 0;
 	worker->served = request->bytes;
 	fuse_session_process_buf(workers->connection.session, &buf);
+	if (workers->options.repeated)
+		workers->options.repeated(workers->options.arg, protocol_unique(request->bytes));
 	free(request);
 	return true;
 }

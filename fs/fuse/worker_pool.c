@@ -102,11 +102,11 @@ static bool await_notifications(struct workers *workers, unsigned seconds)
 	return done;
 }
 
-bool workers_can_postpone(void)
+bool workers_can_postpone(bool resumable)
 {
 	const struct worker *worker = worker_current();
 
-	if (!worker || !worker->served || protocol_repeatable(worker->served) == 0)
+	if (!worker || !worker->served || (!resumable && protocol_repeatable(worker->served) == 0))
 		return false;
 	mutex_lock(&worker->workers->lock);
 	const bool quiescing = worker->workers->quiescing;
@@ -122,7 +122,7 @@ int workers_postpone(void)
 {
 	const struct worker *worker = worker_current();
 	struct workers *workers = worker->workers;
-	const size_t size = protocol_repeatable(worker->served);
+	const size_t size = protocol_size(worker->served);
 	struct postponed *request = malloc(sizeof(*request) + size);
 
 	if (!request)

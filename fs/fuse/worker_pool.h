@@ -18,6 +18,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #include "base/attr.h"
 
@@ -52,6 +53,8 @@ struct workers_options {
 	void (*ending)(void *arg);
 	/* Called after that if a notification is stuck in the kernel. Must abort the connection. */
 	void (*stuck)(void *arg);
+	/* Called after a postponed request has been served again. May be NULL. */
+	void (*repeated)(void *arg, uint64_t unique);
 	void *arg;
 };
 
@@ -72,8 +75,8 @@ bool workers_are_stopping(const struct workers *workers);
 
 /* Prepares another workers_run(), which first serves the postponed requests. */
 void workers_resume(struct workers *workers);
-/* Whether the run is ending and the current request is idempotent. May block for a second. */
-bool workers_can_postpone(void);
+/* Whether the run is ending and the current request is idempotent or RESUMABLE. May block for a second. */
+bool workers_can_postpone(bool resumable);
 /* Queues the current request for the next run. It must get no reply now. -ENOMEM. */
 MUST_CHECK int workers_postpone(void);
 

@@ -11,6 +11,7 @@
 #include "fs/fuse/protocol.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/tree_node.h"
+#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "tree/hidden.h"
@@ -53,6 +54,8 @@ int tree_node_lookup(struct fs_request *request, const char *name, struct entry 
 							       : FS_FOREVER};
 		return 0;
 	}
+	if (r == 0)
+		r = tree_node_settle_attr(request, &attr);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;
@@ -137,7 +140,8 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 			.attr = {.st_ino = inode_number_of(id), .st_mode = listed->mode}};
 		/* If the inode cannot be read, list the name without a node id. Its lookup then reports the error. */
 		if (listing_wants_attr(listing) && !is_nested &&
-		    tree_attr(tree_of(request), listed->inode, &attr) == 0)
+		    tree_attr(tree_of(request), listed->inode, &attr) == 0 &&
+		    tree_node_settle_attr(request, &attr) == 0)
 			tree_node_entry(request, &attr, &entry);
 		if (verdict == VIEW_TREE_LIST_UNCACHED)
 			entry.entry_timeout = FS_NEVER;
@@ -195,8 +199,9 @@ static void listing_changed(const struct fs_request *request, uint64_t directory
 	readdir_cache_changed(request->fs->readdir_cache, directory);
 }
 
+/* FLAGS are those of open(2), or O_EXCL for another call. */
 MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t mode, dev_t device,
-			   const char *target, struct entry *ret)
+			   const char *target, int flags, struct entry *ret)
 {
 	struct tree_attr attr;
 	struct tree_new wanted = {
@@ -214,7 +219,10 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 		return -EEXIST;
 	if (tree_make_waits(tree_of(request)))
 		workers_block();
-	int r = tree_node_changed(request, tree_make(tree_of(request), &wanted, &attr));
+	int r = tree_node_changed(request,
+				  tree_node_is_shared(request)
+					  ? tree_shared_make(request, &wanted, flags, &attr)
+					  : tree_make(tree_of(request), &wanted, &attr));
 	listing_changed(request, request->id);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
@@ -224,29 +232,31 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 int tree_node_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		     struct entry *ret, struct opened *ret_opened)
 {
-	int r = make(request, name, S_IFREG | (mode & 07777), 0, NULL, ret);
+	int r = make(request, name, S_IFREG | (mode & 07777), 0, NULL, flags, ret);
 	if (r < 0)
 		return r;
 	ret_opened->keep_cache = true;
 	ret_opened->flushless = true;
+	if (tree_node_is_shared(request))
+		tree_shared_open(flags, ret_opened);
 	return tree_node_hold(request, ret->id, flags);
 }
 
 int tree_node_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 		    struct entry *ret)
 {
-	return make(request, name, mode, device, NULL, ret);
+	return make(request, name, mode, device, NULL, O_EXCL, ret);
 }
 
 int tree_node_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
-	return make(request, name, S_IFDIR | (mode & 07777), 0, NULL, ret);
+	return make(request, name, S_IFDIR | (mode & 07777), 0, NULL, O_EXCL, ret);
 }
 
 int tree_node_symlink(struct fs_request *request, const char *name, const char *target,
 		      struct entry *ret)
 {
-	return make(request, name, S_IFLNK | 0777, 0, target, ret);
+	return make(request, name, S_IFLNK | 0777, 0, target, O_EXCL, ret);
 }
 
 int tree_node_link(struct fs_request *request, uint64_t id, const char *name, struct entry *ret)
@@ -257,7 +267,9 @@ int tree_node_link(struct fs_request *request, uint64_t id, const char *name, st
 		return -EEXIST;
 	if (node_kind(id) != NODE_TREE || node_is_auxiliary(id))
 		return -EXDEV;
-	int r = tree_link(tree_of(request), inode_of(id), inode_of(request->id), name, &attr);
+	int r = tree_node_is_shared(request) ? tree_shared_link(request, inode_of(id), name, &attr)
+					     : tree_link(tree_of(request), inode_of(id),
+							 inode_of(request->id), name, &attr);
 	listing_changed(request, request->id);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
@@ -324,7 +336,10 @@ int tree_node_unlink(struct fs_request *request, const char *name)
 	const int r = prepare_removal(request, request->id, name, false, &kept);
 	if (r < 0)
 		return r;
-	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
+	return removed(request, kept,
+		       tree_node_is_shared(request)
+			       ? tree_shared_remove(request, UPDATE_UNLINK, name)
+			       : tree_unlink(tree_of(request), inode_of(request->id), name));
 }
 
 int tree_node_rmdir(struct fs_request *request, const char *name)
@@ -335,7 +350,10 @@ int tree_node_rmdir(struct fs_request *request, const char *name)
 	const int r = prepare_removal(request, request->id, name, false, &kept);
 	if (r < 0)
 		return r;
-	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
+	return removed(request, kept,
+		       tree_node_is_shared(request)
+			       ? tree_shared_remove(request, UPDATE_RMDIR, name)
+			       : tree_rmdir(tree_of(request), inode_of(request->id), name));
 }
 
 /* Sets RET to the node id of NAME in DIRECTORY if that is a directory, and otherwise to 0. */
@@ -361,7 +379,8 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 
 	uint64_t moved[2] = {0}; /* directories whose ".." changes */
 	int r = 0;
-	if (directory != request->id) {
+	/* A cluster caches no listing. A rename that is served again may find its name gone. */
+	if (directory != request->id && !tree_node_is_shared(request)) {
 		r = find_subdirectory(request, request->id, from, &moved[0]);
 		if (r == 0 && flags & RENAME_EXCHANGE)
 			r = find_subdirectory(request, directory, to, &moved[1]);
@@ -375,8 +394,10 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 			    : prepare_removal(request, directory, to, true, &kept);
 	if (r < 0)
 		return r;
-	r = tree_rename(tree_of(request), inode_of(request->id), from, inode_of(directory), to,
-			flags);
+	r = tree_node_is_shared(request)
+		    ? tree_shared_rename(request, from, inode_of(directory), to, flags)
+		    : tree_rename(tree_of(request), inode_of(request->id), from,
+				  inode_of(directory), to, flags);
 	listing_changed(request, directory);
 	for (size_t i = 0; i < ARRAY_SIZE(moved); i++)
 		if (moved[i])

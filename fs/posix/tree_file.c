@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "fs/core/caller.h"
+#include "fs/core/cluster/buffers.h"
 #include "fs/posix/tree_node.h"
+#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
 
 /* Whether the kernel's page cache is still valid. */
@@ -34,7 +36,7 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 		r = tree_node_rescue_size(request, 0);
 		if (r == 0)
 			r = tree_node_changed(request,
-					      tree_set(tree_of(request), inode, set, &attr, &attr));
+					      tree_node_set(request, request->id, set, &attr));
 		if (r < 0) {
 			mappings_untrack(&request->fs->mappings, request->id, flags);
 			tree_release(tree_of(request), inode);
@@ -45,6 +47,8 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 		tree_node_settle_holes(request);
 	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
+	if (tree_node_is_shared(request))
+		tree_shared_open(flags, ret);
 	return r;
 }
 
@@ -89,7 +93,9 @@ int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void 
 	size_t count = 0;
 	(void)handle;
 	tree_node_note_access(request, flags, false);
-	int r = tree_read(tree_of(request), inode_of(request->id), data, size, offset, &count);
+	int r = buffers_drain(request, inode_of(request->id));
+	if (r == 0)
+		r = tree_read(tree_of(request), inode_of(request->id), data, size, offset, &count);
 	*ret = (struct slice){.data = data, .size = count};
 	if (r == -EBADMSG || r == -EIO)
 		report_unreadable(request, r, offset);
@@ -114,7 +120,7 @@ MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 		return r;
 	if (!caller_in_group(request, (gid_t)attr.gid))
 		attr.mode &= ~(uint32_t)S_ISGID;
-	r = tree_set(tree_of(request), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr, &attr);
+	r = tree_node_set(request, id, TREE_SET_MODE | TREE_DROP_SETID, &attr);
 	fs_invalidate_attr(request->fs, id);
 	return r;
 }
@@ -134,11 +140,27 @@ static int end_of(struct fs_request *request, uint64_t *ret)
 	return r;
 }
 
+static unsigned write_flags_of(const struct fs_request *request)
+{
+	return (caller_keeps_setid(request) ? TREE_KEEP_SETID : 0U) |
+	       (request->writeback ? TREE_WRITEBACK : 0U);
+}
+
+/* Such a file may have direct_io, with which the kernel leaves the set-id bits alone. */
+static int write_shared(struct fs_request *request, int flags, struct slice data, uint64_t offset)
+{
+	const int r = request->writeback ? 0 : drop_setid(request, request->id);
+
+	return r < 0 ? r : tree_shared_write(request, flags, data, offset, write_flags_of(request));
+}
+
 int tree_node_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		    size_t size, uint64_t offset)
 {
 	struct tree *tree = tree_of(request);
 	(void)handle;
+	if (tree_node_is_shared(request))
+		return write_shared(request, flags, (struct slice){data, size}, offset);
 	int r = flags & O_DIRECT ? drop_setid(request, request->id) : 0;
 	if (r == 0 && (flags & O_APPEND) && request->fs->had_role[FS_ROLE_FOLLOWER])
 		r = end_of(request, &offset);
@@ -148,11 +170,8 @@ int tree_node_write(struct fs_request *request, uint64_t handle, int flags, cons
 		return r;
 	if (tree_write_waits(tree, size, offset))
 		request_block_unrepeatable(request);
-	unsigned how = caller_keeps_setid(request) ? TREE_KEEP_SETID : 0;
-	if (request->writeback)
-		how |= TREE_WRITEBACK;
-	return tree_node_changed(request,
-				 tree_write(tree, inode_of(request->id), data, size, offset, how));
+	return tree_node_changed(request, tree_write(tree, inode_of(request->id), data, size,
+						     offset, write_flags_of(request)));
 }
 
 int tree_node_allocate(struct fs_request *request, int mode, uint64_t offset, uint64_t size)
@@ -161,6 +180,8 @@ int tree_node_allocate(struct fs_request *request, int mode, uint64_t offset, ui
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
+	if (tree_node_is_shared(request))
+		return tree_shared_allocate(request, mode, offset, size);
 	return tree_node_changed(request, tree_allocate(tree_of(request), inode_of(request->id),
 							mode, offset, size));
 }
@@ -172,8 +193,14 @@ int view_tree_copy(struct fs_request *request, struct tree *source, uint64_t fro
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
-	return tree_copy_from(tree_of(request), source, from, offset, inode_of(to), to_offset, size,
-			      caller_keeps_setid(request) ? TREE_KEEP_SETID : 0, ret);
+	const unsigned how = caller_keeps_setid(request) ? TREE_KEEP_SETID : 0;
+	if (fs_sends_updates(request->fs, to))
+		return tree_shared_copy(request, source, from, offset, to, to_offset, size, how,
+					ret);
+	r = buffers_drain(request, from);
+	return r < 0 ? r
+		     : tree_copy_from(tree_of(request), source, from, offset, inode_of(to),
+				      to_offset, size, how, ret);
 }
 
 int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "fs/core/cluster/buffers.h"
 #include "fs/posix/tree_node.h"
 
 /* Bounds on the work of an open. */
@@ -13,12 +14,14 @@ enum { OPEN_HOLES_MAX = 1024, OPEN_STORED_MAX = 1 << 30 };
 
 MUST_CHECK static int seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
 {
-	return tree_seek(tree_of(request), inode_of(request->id), offset, whence, ret);
+	const int r = buffers_drain(request, inode_of(request->id));
+
+	return r < 0 ? r : tree_seek(tree_of(request), inode_of(request->id), offset, whence, ret);
 }
 
 static bool may_be_mapped(struct fs_request *request)
 {
-	return !fs_only_reads(request->fs) &&
+	return (!fs_only_reads(request->fs) || tree_node_is_shared(request)) &&
 	       mappings_is_tracked(&request->fs->mappings, request->id);
 }
 

@@ -8,9 +8,11 @@
 #include "base/hash.h"
 #include "base/thread/waiting.h"
 #include "fs/core/caller.h"
+#include "fs/core/cluster/buffers.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "tree/placement.h"
@@ -111,7 +113,8 @@ MUST_CHECK static int rescue(struct fs_request *request, const struct tree_attr 
 	struct tree *tree = tree_of(request);
 	char program[LOAD_NAME_SIZE];
 
-	if (!tree_rescue_is_enabled(tree))
+	/* The leader rescues the victim of an update. */
+	if (!tree_rescue_is_enabled(tree) || tree_node_is_shared(request))
 		return 0;
 	(void)load_program_name(request->fs->meter.load, request->pid, program);
 	return tree_rescue(tree, victim, threat, program) && waiting_is_abandoned() ? -EINTR : 0;
@@ -167,11 +170,29 @@ int tree_node_changed(const struct fs_request *request, int r)
 	return r;
 }
 
+int tree_node_set(struct fs_request *request, uint64_t id, unsigned set, struct tree_attr *attr)
+{
+	return fs_sends_updates(request->fs, id)
+		       ? tree_shared_set(request, id, set, attr, attr)
+		       : tree_set(tree_of(request), inode_of(id), set, attr, attr);
+}
+
+/* The buffer may have been answered just after ATTR was read, so it is always read again. */
+int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr)
+{
+	if (!request->fs->buffers || !S_ISREG(attr->mode))
+		return 0;
+	const int r = buffers_drain(request, attr->inode);
+	return r < 0 ? r : tree_attr(tree_of(request), attr->inode, attr);
+}
+
 int tree_node_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct tree_attr attr;
 	(void)handle;
-	int r = tree_attr(tree_for_metadata(request), inode_of(request->id), &attr);
+	int r = buffers_drain(request, inode_of(request->id));
+	if (r == 0)
+		r = tree_attr(tree_for_metadata(request), inode_of(request->id), &attr);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;
@@ -214,8 +235,7 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 	int r = setting->valid & SET_SIZE ? tree_node_rescue_size(request, attr.size) : 0;
 	if (r < 0)
 		return r;
-	r = tree_node_changed(request,
-			      tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
+	r = tree_node_changed(request, tree_node_set(request, request->id, set, &attr));
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;

@@ -24,6 +24,12 @@ static inline uint64_t inode_of(uint64_t id)
 	return id == NODE_TOP ? (uint64_t)TREE_TOP : node_tree_inode(id);
 }
 
+/* Whether the changes of the request's node go through tree_shared.h. */
+static inline bool tree_node_is_shared(const struct fs_request *request)
+{
+	return fs_sends_updates(request->fs, request->id);
+}
+
 /* The node id of INODE. It inherits NODE_AUXILIARY from the node of REQUEST. */
 uint64_t tree_node_id(const struct fs_request *request, uint64_t inode);
 /*
@@ -44,6 +50,11 @@ MUST_CHECK int tree_node_rescue_name(struct fs_request *request, uint64_t direct
 MUST_CHECK int tree_node_rescue_size(struct fs_request *request, uint64_t size);
 /* Likewise before a write at offset 0. */
 MUST_CHECK int tree_node_rescue_start(struct fs_request *request);
+/* tree_set() for node ID, or its update. */
+MUST_CHECK int tree_node_set(struct fs_request *request, uint64_t id, unsigned set,
+			     struct tree_attr *attr);
+/* Reads ATTR again if this mount has buffered writes to its file, after sending those. */
+MUST_CHECK int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr);
 /* If R is 0, calls the `changed` hook of each module. Returns R. */
 int tree_node_changed(const struct fs_request *request, int r);
 /*

@@ -9,12 +9,16 @@
  *
  * Most kernels do not pass syncfs(2) on. Without the third rule, an installer that relies on it would
  * commit names without contents when it syncs its directory.
+ *
+ * With writers=any, every update is committed before its reply. So a sync only sends the buffers.
  */
 #include <errno.h>
 
 #include "base/clock.h"
 #include "base/thread/waiting.h"
 #include "engine/engine.h"
+#include "fs/core/cluster/buffers.h"
+#include "fs/core/cluster/client.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
@@ -39,6 +43,8 @@ int tree_node_fsync(struct fs_request *request, uint64_t handle)
 	const struct remote_caller caller = request_caller(request);
 
 	(void)handle;
+	if (tree_node_is_shared(request))
+		return buffers_flush(request, inode_of(request->id));
 	int r = begin_sync(request);
 	return r < 0 ? r
 		     : tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
@@ -51,12 +57,28 @@ static bool is_by_sqlite(struct fs_request *request, uint64_t last_synced)
 	       database_is_journal(tree_of(request), inode_of(last_synced));
 }
 
+/* A follower has nothing else to sync. */
+static int sync_shared_top(struct fs_request *request)
+{
+	if (request->datasync || syncers_include(&request->fs->syncers, request->pid))
+		return 0;
+	request_block_unrepeatable(request);
+	int r = buffers_drain_all(request);
+	if (r == 0)
+		r = mappings_write_back(request->fs);
+	return r == -ECANCELED ? client_postpone(request) : r;
+}
+
 int tree_node_fsyncdir(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);
 	const bool is_top = request->id == NODE_TOP;
 	int flushed = 0;
 
+	if (tree_node_is_shared(request) && !is_top)
+		return 0;
+	if (tree_node_is_shared(request) && fs_follows(request->fs))
+		return sync_shared_top(request);
 	int r = begin_sync(request);
 	if (r < 0)
 		return r;
@@ -77,8 +99,10 @@ int tree_node_fsyncdir(struct fs_request *request)
 
 int view_tree_syncfs(struct fs_request *request)
 {
-	if (request->fs->options.read_only || fs_only_reads(request->fs))
-		return 0;
+	const int drained = buffers_drain_all(request);
+
+	if (drained < 0 || request->fs->options.read_only || fs_only_reads(request->fs))
+		return drained;
 	request_block(request);
 	/* The kernel has written back the mapped pages. */
 	const int written = tree_flush(tree_of(request));

@@ -6,6 +6,7 @@
 #include "fs/core/caller.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/tree_node.h"
+#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
 #include "tree/equality.h"
 
@@ -60,6 +61,9 @@ int tree_node_setxattr(struct fs_request *request, const char *name, const void 
 		return -ENOTSUP;
 	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(request))
 		flags |= TREE_XATTR_DROP_SETGID;
+	if (tree_node_is_shared(request))
+		return tree_shared_xattr(request, UPDATE_SETXATTR, name,
+					 (struct slice){value, size}, flags);
 	return tree_node_changed(request, tree_setxattr(tree_of(request), inode_of(request->id),
 							name, value, size, flags));
 }
@@ -70,8 +74,11 @@ int tree_node_removexattr(struct fs_request *request, const char *name)
 		return 0; /* rsync -X removes every listed attribute that its source lacks */
 	if (!xattr_is_supported(name))
 		return -ENOTSUP;
-	int r = tree_node_changed(request,
-				  tree_removexattr(tree_of(request), inode_of(request->id), name));
+	int r = tree_node_changed(
+		request,
+		tree_node_is_shared(request)
+			? tree_shared_xattr(request, UPDATE_REMOVEXATTR, name, (struct slice){0}, 0)
+			: tree_removexattr(tree_of(request), inode_of(request->id), name));
 	/* A missing ACL is equivalent to the mode. */
 	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;
 }

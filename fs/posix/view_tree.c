@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
+#include "fs/core/cluster/buffers.h"
 #include "fs/core/portable.h"
 #include "fs/posix/tree_node.h"
 #include "status/members.h"
@@ -145,7 +146,9 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 int view_tree_flush(struct fs *fs)
 {
 	int mapped = mappings_write_back(fs);
-	int r = tree_flush(fs_state(fs, FS_MODULE_TREE));
+	int r = buffers_send(fs, 0);
+	if (r == 0)
+		r = tree_flush(fs_state(fs, FS_MODULE_TREE));
 	return r < 0 ? r : mapped;
 }
 

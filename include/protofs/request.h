@@ -9,9 +9,10 @@
 
 #include <protofs/remote.h>
 
+#include "base/reterr.h"
 #include "base/slice.h"
 
-enum { REQUEST_DATA_MAX = 1 << 20 };
+enum { REQUEST_DATA_MAX = 1 << 20, REQUEST_UPDATE_MAX = REQUEST_DATA_MAX + 1024 };
 
 enum request_kind {
 	/* Appends DATA at AT, creating the segment if needed. Empty DATA only tests writability. */
@@ -23,6 +24,7 @@ enum request_kind {
 	REQUEST_TRY_LOCK,
 	REQUEST_UNLOCK,
 	REQUEST_HOLDS, /* DATA lists open orphans as u64, for the round BASE_SEQ (cluster/sharing.h) */
+	REQUEST_UPDATE, /* DATA is an encoded update, for the leader of the term BASE_SEQ */
 	REQUEST_KINDS,
 };
 
@@ -44,5 +46,23 @@ struct request_server {
 	int (*serve)(struct request_server *server, const struct request *request,
 		     const struct remote_caller *caller, uint64_t *ret_seq, struct reterr *err);
 };
+
+/* ---- Updates: with writers=any, the changes of files (tree/update/update.h) ------------------ */
+
+struct update_request {
+	uint32_t node; /* the sender */
+	bool is_own;   /* that is the leader itself */
+	struct slice bytes;
+};
+
+struct update_reply {
+	struct reterr error; /* its text may be empty */
+	uint64_t result;
+	uint64_t position; /* the committed transaction on which the reply rests, or 0 */
+};
+
+/* Thread-safe; blocks like fsync. Returns the update's error, or -ERR_NOT_LEADER to have it resent. */
+typedef int update_serve_fn(void *arg, const struct update_request *request,
+			    const struct remote_caller *caller, struct update_reply *ret);
 
 #endif

@@ -40,9 +40,15 @@ void programs_next_role(struct programs *programs, bool leads)
 	programs->role++;
 	programs->earlier += programs->current;
 	programs->current = 0;
+	programs->have_run = false;
 	programs->stop_until_ms = 0;
 	run_table_next_role(&programs->supervisors, leads, clock_now_ms());
 	mutex_unlock(&programs->lock);
+}
+
+bool programs_have_run(const struct programs *programs)
+{
+	return atomic_load(&programs->have_run);
 }
 
 int programs_hear(struct programs *programs, const char *report)
@@ -126,6 +132,7 @@ int programs_add(struct programs *programs, uint64_t *ret)
 		return -EAGAIN;
 	mutex_lock(&programs->lock);
 	programs->current++;
+	programs->have_run = true;
 	run_table_set_programs(&programs->supervisors, programs->current);
 	*ret = programs->role;
 	mutex_unlock(&programs->lock);

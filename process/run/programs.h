@@ -48,6 +48,7 @@ struct programs {
 	struct mutex lock;
 	uint64_t role;           /* counts the roles from 1; under LOCK */
 	unsigned current;        /* programs of this role; under LOCK */
+	atomic_bool have_run;    /* in this role */
 	uint64_t stop_until_ms;  /* 0 before STOP; under LOCK */
 	atomic_uint earlier;     /* programs of earlier roles; written under LOCK */
 	atomic_bool may_inherit; /* an earlier daemon's programs are not known to have ended */
@@ -66,6 +67,8 @@ void programs_next_role(struct programs *programs, bool leads);
 /* Call repeatedly after fs_stop(). Whether the role should go on, for programs that are stopping. */
 bool programs_delay_stop(struct programs *programs);
 
+/* Whether a program has started in this role. */
+bool programs_have_run(const struct programs *programs);
 /* Whether a program of an earlier role or daemon still exists. */
 bool programs_is_fenced(struct programs *programs);
 /* -EROFS if programs_is_fenced(), and ERR says why. */

@@ -175,11 +175,12 @@ static void revoke_open_files(struct fs *fs, int r)
 	fs_report(fs, &event);
 }
 
-void open_table_resume(struct fs *fs, bool wrote)
+void open_table_resume(struct fs *fs, bool wrote, bool updates_resume)
 {
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
-		if (wrote && file->state == OPEN_VALID)
+		if (wrote && file->state == OPEN_VALID &&
+		    !(updates_resume && fs_sends_updates(fs, file->id)))
 			file->state = OPEN_READ_ONLY;
 	}
 	int r = wrote && fs->placeholder ? -EIO : revoke_databases(fs);

@@ -48,9 +48,9 @@ bool open_table_reads_zeros(const struct fs *fs, uint64_t handle);
 
 /*
  * Call after the views have started for a new role, before any request. WROTE: the previous role
- * was leader.
+ * was leader. UPDATES_RESUME: with writers=any, no change of an ordinary file can have been lost.
  */
-void open_table_resume(struct fs *fs, bool wrote);
+void open_table_resume(struct fs *fs, bool wrote, bool updates_resume);
 /* Invalidates the page cache of files from earlier roles. Blocks, as fs_invalidate_data() does. */
 void open_table_invalidate(struct fs *fs);
 

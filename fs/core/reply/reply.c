@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "engine/resident.h"
 #include "fs/core/caller.h"
+#include "fs/core/cluster/client.h"
 #include "fs/core/errors.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
@@ -112,27 +113,33 @@ static bool reply_arrived(struct fs_request *request, int r)
 
 /*
  * Queues a request whose wait was cancelled by a role change, to be served again in the next role.
+ * Returns false if it has been answered instead.
  */
-static void postpone(struct fs_request *request)
+static bool postpone(struct fs_request *request)
 {
 	if (!request_take_reply(request))
-		return;
+		return false;
 	if (workers_postpone() < 0) {
 		(void)reply_arrived(request, fuse_reply_err(request->req, ECANCELED));
-		return;
+		return false;
 	}
 	fuse_reply_none(request->req);
 	request_done(request);
+	return true;
 }
 
 void reply_error(struct fs_request *request, int result)
 {
 	if (result < 0)
 		programs_before_error(&request->fs->programs, -result);
-	if (result == -ECANCELED && request->fs->opens && workers_can_postpone()) {
-		postpone(request);
+	const bool postpones = result == -ECANCELED && request->fs->opens &&
+			       workers_can_postpone(request->progress.is_resumable);
+	if (postpones && postpone(request))
 		return;
-	}
+	if (request->progress.is_resumable)
+		client_forget(request->fs->client, protocol_unique(workers_request()));
+	if (postpones)
+		return;
 	/* An interrupted caller is not worth recording. */
 	if (result < 0 && result != -EINTR)
 		error_record(request, -result);

@@ -1,0 +1,41 @@
+/*
+ * With writers=any, collects the consecutive writes to a file, so that they become one update
+ * (client.h). A buffer is sent when its file is read, synced or closed, when it is full, and within
+ * a second. Buffers last as long as the mount, and keep their bytes until the leader has replied.
+ *
+ * A write that fails after it was buffered is reported to .ctl/errors, and fails the file's next
+ * write, fsync or close. Functions that take a request may block it, and fail with -ECANCELED or
+ * -EINTR as client_update() does.
+ *
+ * Thread-safe. The mutex is a leaf.
+ */
+#ifndef PROTOFS_FS_CORE_CLUSTER_BUFFERS_H
+#define PROTOFS_FS_CORE_CLUSTER_BUFFERS_H
+
+#include "fs/core/view.h"
+#include "tree/update/update.h"
+
+struct buffers;
+
+enum { BUFFERS_BYPASSED = 1 }; /* the caller must send its update itself */
+
+MUST_CHECK int buffers_new(struct buffers **ret);
+void buffers_free(struct buffers *buffers); /* accepts NULL */
+
+/* Copies the UPDATE_WRITE, or returns BUFFERS_BYPASSED once all earlier writes to its file are sent. */
+MUST_CHECK int buffers_write(struct fs_request *request, const struct update *write);
+/* Sends the UPDATE_SET together with the buffer of its file, or returns BUFFERS_BYPASSED. */
+MUST_CHECK int buffers_carry(struct fs_request *request, const struct update *set);
+
+/* Send the earlier writes to INODE, or to all files. Their errors stay for the writers. Any mount. */
+MUST_CHECK int buffers_drain(struct fs_request *request, uint64_t inode);
+MUST_CHECK int buffers_drain_all(struct fs_request *request);
+/* For a writer: as buffers_drain(), and returns such an error once. */
+MUST_CHECK int buffers_flush(struct fs_request *request, uint64_t inode);
+
+/* Outside of a request: sends the buffers that are at least AGE_MS old. -ECANCELED. */
+MUST_CHECK int buffers_send(struct fs *fs, uint64_t age_ms);
+/* After a role whose updates do not resume: drops all buffers, and reports that. */
+void buffers_discard(struct fs *fs);
+
+#endif

@@ -1,0 +1,58 @@
+/*
+ * With writers=any, sends a mount's updates (tree/update/update.h) to the leader, which may be this
+ * member. The client lasts as long as the mount. It exists only if the mount began with the setting.
+ *
+ * Thread-safe. The mutex is a leaf.
+ */
+#ifndef PROTOFS_FS_CORE_CLUSTER_CLIENT_H
+#define PROTOFS_FS_CORE_CLUSTER_CLIENT_H
+
+#include "fs/core/view.h"
+#include "tree/update/update.h"
+
+struct client;
+
+MUST_CHECK int client_new(struct client **ret);
+void client_free(struct client *client); /* accepts NULL */
+
+/*
+ * Runs UPDATE exactly once, and returns when it is durable and this member's tree shows it. That
+ * holds for the state behind an error, too. It registers if necessary, and resends after a failover.
+ * It blocks REQUEST. RET may be NULL. Fails as tree_update(), or:
+ *
+ * -ECANCELED: the role is ending. Return that from the operation, with its other effects undone. The
+ * request is then served again in the next role, where the same call resumes the same update. Of
+ * the updates that the operation has completed, only the last is remembered.
+ * -EINTR: the caller was killed. The update takes effect before the next one of this mount, or never.
+ * -EROFS: the leader's mount lacks the setting.
+ */
+MUST_CHECK int client_update(struct fs_request *request, struct update *update, uint64_t *ret);
+/* The same outside of a request. After -ECANCELED, the update is as after -EINTR. */
+MUST_CHECK int client_update_alone(struct fs *fs, struct update *update, uint64_t *ret,
+				   struct reterr *err);
+/*
+ * As the last, but after -ECANCELED the update may keep a slot. The caller must pass it again in the
+ * next role, or else to client_abandon().
+ */
+MUST_CHECK int client_send(struct fs *fs, struct update *update, struct reterr *err);
+void client_abandon(struct client *client, struct update *update);
+/* For an operation whose other wait has been cancelled. Returns -ECANCELED, as client_update() does. */
+MUST_CHECK int client_postpone(struct fs_request *request);
+
+/* The registration under which the mount has last sent an update, or 0. It may have ended. */
+uint64_t client_registration(struct client *client);
+
+/* ---- Roles ----------------------------------------------------------------------------------- */
+
+/* The role is ending: all waits end with -ECANCELED. RESUMES: updates continue in the next role. */
+void client_stop(struct client *client, bool resumes);
+/* Between two roles. Returns that RESUMES. Without it, the registration is given up. */
+bool client_resume(struct client *client);
+/* Ends a registration that was given up, unless that is done. May wait for a leader. */
+void client_end_given_up(struct fs *fs);
+/* The kernel's request UNIQUE will not be served again. */
+void client_forget(struct client *client, uint64_t unique);
+/* It has been served again, and may have been postponed once more. */
+void client_repeated(struct client *client, uint64_t unique);
+
+#endif

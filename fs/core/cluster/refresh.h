@@ -1,0 +1,16 @@
+/* With writers=any, brings this member's tree up to date (docs/internals/writers.md). */
+#ifndef PROTOFS_FS_CORE_CLUSTER_REFRESH_H
+#define PROTOFS_FS_CORE_CLUSTER_REFRESH_H
+
+#include "fs/core/view.h"
+
+bool refresh_has_lease(const struct fs *fs);
+/* Replays all that has arrived. Both functions block REQUEST if they must. */
+MUST_CHECK int refresh_replay(struct fs_request *request);
+/* Waits for a read lease first. -EINTR; -ECANCELED: the role is ending. */
+MUST_CHECK int refresh_tree(struct fs_request *request);
+/* The same on a follower, until the tree also has the committed transaction POSITION. */
+MUST_CHECK int refresh_until(struct fs *fs, uint64_t position, const struct remote_caller *caller,
+			     struct reterr *err);
+
+#endif

@@ -1,0 +1,84 @@
+/* Runs an update, and commits the log before the reply; see update_server.h. */
+#include "fs/update_server.h"
+
+#include <errno.h>
+
+#include "base/model/errors.h"
+#include "engine/engine.h"
+#include "fs/core/core.h"
+#include "fs/sharing.h"
+#include "tree/update/update.h"
+
+enum { LEASE_WAIT_MS = 1000 };
+
+struct admission {
+	struct fs *fs;
+	bool is_own;
+};
+
+/* A mount without a client keeps writes and locks to itself, so no other mount may write beside it. */
+static int admit(void *arg, const struct update *update, struct reterr *err)
+{
+	const struct admission *admission = arg;
+
+	(void)update;
+	if (!admission->is_own && !fs_is_shared(admission->fs))
+		return reterr_set(err, -EROFS,
+				  "only the leader changes files, with writers=leader");
+	if (!admission->fs->client)
+		return reterr_set(err, -EROFS,
+				  "the leader was mounted before writers=any was set: mount it "
+				  "again, so that the other members can change files");
+	return 0;
+}
+
+/*
+ * An error may commit nothing, so only the lease shows that no other leader has changed its cause.
+ * It rests on the log like any reply, and waits for the same commit.
+ */
+static int serve(void *arg, const struct update_request *request,
+		 const struct remote_caller *caller, struct update_reply *ret)
+{
+	struct fs *fs = arg;
+	const struct fs_cluster *cluster = fs->options.cluster;
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+	struct admission admission = {fs, request->is_own};
+	const struct update_sender sender = {
+		.node = request->node, .admit = admit, .arg = &admission};
+	struct reterr uncommitted = {0};
+	struct update update;
+
+	if (fs_sharing_of(cluster)->await_lease(cluster->arg, caller, LEASE_WAIT_MS) < 0)
+		return -ERR_NOT_LEADER;
+	int r = update_decode(request->bytes, &update);
+	if (r == 0)
+		r = tree_update(tree, &sender, &update, &ret->result, &ret->error);
+	if (r == -EROFS && ret->error.code == 0)
+		(void)!engine_check_writable(fs->engine, &ret->error);
+	const uint64_t position = tree_position(tree);
+	const int committed = tree_sync(tree, TREE_TOP, caller, &uncommitted);
+	if (committed < 0) {
+		ret->error = uncommitted;
+		return committed;
+	}
+	ret->position = position;
+	return r;
+}
+
+void update_server_start(struct fs *fs)
+{
+	const struct fs_cluster *cluster = fs->options.cluster;
+
+	fs->serves_updates = fs->options.role == FS_ROLE_LEADER;
+	if (fs->serves_updates)
+		fs_sharing_of(cluster)->serve_updates(cluster->arg, serve, fs);
+}
+
+void update_server_stop(struct fs *fs)
+{
+	const struct fs_cluster *cluster = fs->options.cluster;
+
+	if (fs->serves_updates)
+		fs_sharing_of(cluster)->serve_updates(cluster->arg, NULL, NULL);
+	fs->serves_updates = false;
+}

@@ -1,0 +1,95 @@
+/* Starts and stops what writers=any adds to a role; see writers.h. */
+#include "fs/writers.h"
+
+#include "base/thread/periodic.h"
+#include "fs/core/cluster/buffers.h"
+#include "fs/core/cluster/client.h"
+#include "fs/sharing.h"
+#include "fs/update_server.h"
+
+enum { SEND_EVERY_MS = 250, BUFFER_AGE_MS = 500 };
+
+static uint64_t send_in_background(void *arg)
+{
+	struct fs *fs = arg;
+
+	(void)!buffers_send(fs, BUFFER_AGE_MS); /* the next role continues */
+	client_end_given_up(fs);
+	return SEND_EVERY_MS;
+}
+
+int writers_begin_role(struct fs *fs, bool is_first)
+{
+	int r = 0;
+
+	if (!fs->options.cluster)
+		return 0;
+	if (is_first && fs_is_shared(fs)) {
+		r = client_new(&fs->client);
+		if (r == 0)
+			r = buffers_new(&fs->buffers);
+	}
+	if (r == 0)
+		update_server_start(fs);
+	if (r == 0 && fs->client)
+		r = periodic_start("buffers", send_in_background, fs, 0, &fs->sender);
+	return r;
+}
+
+/* A command of `protofs run` takes itself for the only writer, so its changes end with its role. */
+static bool resumes(struct fs *fs)
+{
+	const struct fs_cluster *cluster = fs->options.cluster;
+
+	return fs->client && !programs_have_run(&fs->programs) &&
+	       !fs_sharing_of(cluster)->is_stopping(cluster->arg);
+}
+
+/* What resumes is left alone: writing it back could wait for a leader that needs this role to end. */
+void writers_drain(void *arg)
+{
+	struct fs *fs = arg;
+
+	if (!resumes(fs))
+		(void)!buffers_send(fs, 0); /* writers_end_role() reports what is left */
+	mappings_drain(fs, resumes(fs));
+}
+
+void writers_repeated(void *arg, uint64_t unique)
+{
+	const struct fs *fs = arg;
+
+	if (fs->client)
+		client_repeated(fs->client, unique);
+}
+
+void writers_stop(struct fs *fs)
+{
+	if (fs->client)
+		client_stop(fs->client, resumes(fs));
+}
+
+void writers_end_role(struct fs *fs)
+{
+	const bool was_sending = fs->sender != NULL;
+
+	if (was_sending)
+		writers_stop(fs); /* in case the role has served no request */
+	update_server_stop(fs);
+	periodic_stop(&fs->sender);
+	if (was_sending && !resumes(fs))
+		buffers_discard(fs);
+}
+
+bool writers_resume(struct fs *fs)
+{
+	return fs->client && client_resume(fs->client);
+}
+
+void writers_free(struct fs *fs)
+{
+	if (fs->buffers)
+		buffers_discard(fs);
+	buffers_free(fs->buffers);
+	client_free(fs->client);
+}
