@@ -285,9 +285,8 @@ static bool explain(struct reader *reader, int r)
 		(void)reterr_set(
 			err, r,
 			"it keeps no changes: set changes_keep with `protofs config set`, for example to 7d%s",
-			has_cursor                     ? ", and start again without --after"
-			: reader->target->ops->mounted ? ""
-						       : ". If it is set, mount the store once");
+			has_cursor ? ", and start again without --after"
+				   : ". A new store keeps them from its first mount on");
 	else if (r == -EAGAIN)
 		(void)reterr_set(
 			err, r,
