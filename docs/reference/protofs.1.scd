@@ -1167,7 +1167,7 @@ and such a backup can also be copied back into a new mount.
 |  _atoms/<uuid>/<offset>_
 :  an atom; also with _.json_, _.frame_ or _.d_
 |  _atoms/by-name/_
-:  the named records as regular files, which any tool can read and replace; with directories if *portable*; not listed
+:  the named records as regular files, which any tool can read and replace; with directories if *portable*, and then cached by the kernel outside clusters and replicas; not listed
 |  _atoms/in/_
 :  a file written here becomes an atom on close, and its name a link: until unmount, or for good if *portable*
 |  _roots/_

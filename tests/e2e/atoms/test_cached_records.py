@@ -3,6 +3,8 @@ import json
 import os
 import stat
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from itertools import chain, product
 
 import pytest
 
@@ -199,7 +201,11 @@ def test_with_writers_any_no_member_is_stale():
         leader = cluster.leader()
         protofs("config", "set", leader, "portable=yes")
         os.mkdir(leader / f"{RECORDS}/d")
-        for size in range(1, 30):
-            for name in "a", "d/a":
-                write(leader / f"{RECORDS}/{name}", b"x" * size)
-                assert all(os.stat(member / f"{RECORDS}/{name}").st_size == size for member in (leader, *cluster.followers()))
+        with ExitStack() as stack:  # a path walk would refresh a member before it reaches the directory
+            opened = {where: [os.open(member / f"{RECORDS}/{where}", os.O_PATH) for member in (leader, *cluster.followers())]
+                      for where in ("", "d/")}
+            for fd in chain(*opened.values()):
+                stack.callback(os.close, fd)
+            for size, where in product(range(1, 30), opened):
+                write(leader / f"{RECORDS}/{where}a", b"x" * size)
+                assert [os.stat("a", dir_fd=fd).st_size for fd in opened[where]] == [size] * 3
