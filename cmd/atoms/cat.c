@@ -206,7 +206,7 @@ static int run(struct cat *cat)
 		/* A local file has led to its present atom. */
 		if (text_parse_pointer(cat->slots[1], &cat->atom.pointer) == 0 ||
 		    batch_path_problem(cat->slots[1])) {
-			log_error("--snapshot and --at need --all, or a path below atoms/by-name");
+			log_error("--snapshot and --at need --all, or the name of a record");
 			return EXIT_CODE_USAGE;
 		}
 		cat->atom.name = cat->slots[1];

@@ -41,7 +41,7 @@ const char *batch_path_problem(const char *path)
 	if (strlen(path) >= NESTED_PATH_SIZE)
 		return "the path is too long";
 	if (*path == '/')
-		return "the path must be relative to atoms/by-name";
+		return "the path must be relative";
 	for (const char *end;; path = end + 1) {
 		end = strchrnul(path, '/');
 		(void)snprintf(name, sizeof(name), "%.*s", (int)(end - path), path);

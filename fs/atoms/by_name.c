@@ -127,7 +127,7 @@ static int by_name_move(struct fs_request *request, const char *from, uint64_t d
 }
 
 static const struct view view_directory = {
-	.name = "a directory in atoms/by-name",
+	.name = "a directory in .protofs/atoms/by-name",
 	.getattr = names_directory_getattr,
 	.setattr = names_directory_setattr,
 	.lookup = by_name_lookup,

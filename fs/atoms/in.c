@@ -310,7 +310,7 @@ static int in_fsyncdir(struct fs_request *request)
 }
 
 static const struct view view_directory = {
-	.name = "a directory in atoms/in",
+	.name = "a directory in .protofs/atoms/in",
 	.getattr = names_directory_getattr,
 	.setattr = names_directory_setattr,
 	.lookup = in_lookup,
