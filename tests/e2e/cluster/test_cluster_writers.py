@@ -115,6 +115,32 @@ def test_nor_are_records():
                 check_eq(read(follower / ".protofs/atoms/by-name/counter"), b"%d" % n, "the record")
 
 
+def test_nor_are_their_directories():
+    """The readers start in the directory, since a walk from the top would refresh the follower."""
+    with shared(patient=True) as cluster, contextlib.ExitStack() as stack:
+        leader, followers = cluster.leader(), cluster.followers()
+        protofs("config", "set", leader, "portable=yes")
+        os.mkdir(leader / (top := ".protofs/atoms/by-name/d"))
+        opened = [os.open(follower / top, os.O_RDONLY) for follower in followers]
+        for descriptor in opened:
+            stack.callback(os.close, descriptor)
+
+        def everywhere(look, want, what):
+            check_eq([look(f"/proc/self/fd/{descriptor}") for descriptor in opened], [want] * len(opened), what)
+
+        for n in range(20):
+            os.mkdir(leader / f"{top}/e")
+            everywhere(os.listdir, ["e"], "the listing")
+            for data in b"old", b"%d" % n:
+                write(leader / f"{top}/e/record", data)
+                everywhere(lambda at: read(f"{at}/e/record"), data, "the record")
+            os.chmod(leader / f"{top}/e", 0o700)
+            everywhere(lambda at: stat.S_IMODE(os.stat(f"{at}/e").st_mode), 0o700, "the mode")
+            os.unlink(leader / f"{top}/e/record")
+            os.rmdir(leader / f"{top}/e")
+            everywhere(lambda at: os.path.exists(f"{at}/e"), False, "a removed directory")
+
+
 def test_a_frozen_follower_pauses_the_changes_once():
     with shared(patient=True) as cluster:
         leader, (sleeper, other) = cluster.leader(), cluster.followers()
