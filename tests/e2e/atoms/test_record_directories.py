@@ -213,6 +213,24 @@ def test_undo_brings_back_a_removed_directory(mnt):
     assert records(mnt) == TREE and mode_of(mnt / f"{RECORDS}/a/b") == 0o750
 
 
+def test_a_mirror_follows_moves_and_reverts(mnt):
+    protofs("config", "set", mnt, "changes_keep=1d")
+    fill(mnt / RECORDS, {"large": b"x" * 100000})
+    protofs("snapshot", "create", mnt, "s")
+    with Store("--portable", "--layout", "records") as store, store.mount() as mirror:
+        def check_mirror(after):
+            shell(f"{PROTOFS} cat {mnt} --all --exact --after {after} | "
+                  f"{PROTOFS} put {mirror} --lines --names --save-cursor {store.base}/cursor")
+            assert records(mirror) == records(mnt)
+            return read(f"{store.base}/cursor").decode().strip()
+
+        cursor = check_mirror("start")
+        shell("mv a/b/1.json empty && mv a moved && rm large && echo 1 > top.json", cwd=mnt / RECORDS)
+        cursor = check_mirror(cursor)
+        protofs("revert", mnt / RECORDS, "--snapshot", "s")
+        check_mirror(cursor)
+
+
 def test_a_purge_leaves_no_path(mnt):
     def traces():
         return run(["grep", "-rlF", "SECRET", mnt.store], ok=(0, 1)).out
