@@ -54,7 +54,7 @@ static const struct check checks[] = {
 	 probe_check_transfer, probe_check_objects, MOUNTS, 0},
 	{"lifecycle", "no rule expires or archives the objects",
 	 probe_check_lifecycle, NULL, MOUNTS, MOUNTS & ~EVICTION},
-	{"versioning", "no versions or delete markers accumulate",
+	{"versioning", "old versions and delete markers should expire",
 	 probe_check_versioning, NULL, 0, 0},
 	{"soft_delete", "deleted objects are not kept for recovery",
 	 probe_check_soft_delete, probe_check_delete, 0, 0},

@@ -102,7 +102,8 @@ static struct probe_protection judge_protection(struct block_store *store, bool 
 			PROBE_FAILED,
 			"these credentials may delete versions: deny them s3:DeleteObjectVersion"};
 	return (struct probe_protection){
-		PROBE_OK, "the bucket keeps versions, and these credentials cannot delete them"};
+		PROBE_OK,
+		"the bucket keeps versions, and these credentials cannot delete them. Check that they cannot change its settings either"};
 }
 
 int probe_check_versioning(struct probe *probe, struct reterr *err)

@@ -28,7 +28,7 @@ int s3_store_delete(struct block_store *base, const char *key, struct reterr *er
 		return r;
 	r = s3_request_do(&request, store, err);
 	if (r == 0)
-		note_versions(store, request.headers.delete_marker);
+		note_versions(store, request.headers.delete_marker && request.headers.has_version);
 	if (r != -ENOENT)
 		return r;
 	s3_forget(err);

@@ -123,6 +123,8 @@ static void take_vendor(struct s3_headers *headers, const char *name, const char
 		headers->soft_deleted = strcasecmp(value, "false") == 0;
 	else if (strcasecmp(name, "delete-marker") == 0)
 		headers->delete_marker = strcasecmp(value, "true") == 0;
+	else if (strcasecmp(name, "version-id") == 0)
+		headers->has_version = s3_is_version(value);
 	else if (strcasecmp(name, "server-side-encryption") == 0)
 		headers->etag_opaque |= strcasecmp(value, "AES256") != 0;
 	else if (strcasecmp(name, "server-side-encryption-customer-algorithm") == 0 ||

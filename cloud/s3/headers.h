@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #include <protofs/block_store.h>
 
@@ -33,12 +34,13 @@ struct s3_headers {
 	uint64_t retry_at_s;    /* or as a date */
 	bool has_hash;          /* x-amz-meta-xxh3 */
 	struct hash hash;
-	struct chunk_sums chunks;    /* x-amz-meta-chunks */
-	uint64_t first_frame;        /* x-amz-meta-first-frame, or BLOCK_NO_FRAME */
-	char etag[BLOCK_ETAG_SIZE];  /* without quotes */
-	bool etag_opaque;            /* server-side encryption: the ETag is no MD5 */
-	bool archived;               /* x-amz-archive-status */
-	bool delete_marker;          /* what was deleted stays as an old version */
+	struct chunk_sums chunks;   /* x-amz-meta-chunks */
+	uint64_t first_frame;       /* x-amz-meta-first-frame, or BLOCK_NO_FRAME */
+	char etag[BLOCK_ETAG_SIZE]; /* without quotes */
+	bool etag_opaque;           /* server-side encryption: the ETag is no MD5 */
+	bool archived;              /* x-amz-archive-status */
+	bool delete_marker;
+	bool has_version;
 	bool soft_deleted;           /* it stays recoverable, by x-ms-delete-type-permanent */
 	unsigned billed_days;        /* the minimum duration of the storage class */
 	char region[S3_REGION_SIZE]; /* x-amz-bucket-region, if valid */
@@ -63,5 +65,11 @@ bool s3_headers_etag_is_md5(const struct s3_headers *headers);
 
 /* Lower-case letters, digits and dashes, not too long: what may become part of a host name. */
 bool s3_region_valid(const char *region);
+
+/* A bucket whose versioning is suspended names each version "null", and overwrites it. */
+static inline bool s3_is_version(const char *id)
+{
+	return *id && strcmp(id, "null") != 0;
+}
 
 #endif

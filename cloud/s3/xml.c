@@ -10,6 +10,7 @@
 #include "base/hex.h"
 #include "base/invariant.h"
 #include "base/text/decimal.h"
+#include "cloud/s3/headers.h"
 
 enum {
 	DEPTH_MAX = 16,
@@ -341,8 +342,8 @@ static int deleted_element(struct reader *reader, const char *text)
 		return -EBADMSG;
 	if (reader->depth == 1)
 		return 0;
-	if (reader->depth == 3 && is_name(reader, 3, "DeleteMarker"))
-		deleted->ret->versions |= strcmp(text, "true") == 0;
+	if (reader->depth == 3 && is_name(reader, 3, "DeleteMarkerVersionId"))
+		deleted->ret->versions |= s3_is_version(text);
 	if (!is_name(reader, 2, "Error"))
 		return 0;
 	if (reader->depth == 2)

@@ -56,7 +56,7 @@ def test_only_its_own_objects_are_deleted():
         others = {f"{PREFIX}/{name}" for name in FOREIGN} | {f"{PREFIX}2/{manifest(1)}", manifest(1)}
         for key in others | {f"{PREFIX}/{block(n)}" for n in range(1100)}:
             server.put(store.bucket, key, b"foreign")
-        server.fault("header", method="DELETE", set={"x-amz-delete-marker": "true"})
+        server.fault("header", method="DELETE", set={"x-amz-delete-marker": "true", "x-amz-version-id": "7"})
         count, mark = len(store.objects()) - len(others), server.mark()
         done = destroy(store)
         check_in(f"objects   {count},", done.out, "the summary")

@@ -118,6 +118,12 @@ def test_the_history_survives_the_key_of_the_mount(protected, admin, tmp_path):
     assert read(tmp_path / "files/file") == first
 
 
+def test_suspended_versioning_is_no_protection(protected, admin):
+    store = protected[0]
+    configure(admin, store.bucket, "versioning", as_xml({"VersioningConfiguration": {"Status": "Suspended"}}))
+    assert probe_report(store.url, store.env)["protected"] != "yes"
+
+
 def test_an_encrypted_filesystem_survives_destroy(protected, tmp_path):
     (store, rescuer), data, key = protected, random_bytes(300000), tmp_path / "key"
     write(key, b"a long passphrase")

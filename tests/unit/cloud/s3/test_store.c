@@ -650,7 +650,8 @@ START_TEST(deletes_several_at_once)
 	     {.head = head,
 	      .body = DELETED("<Error><Code>InternalError</Code><Message>busy</Message></Error>")},
 	     {.head = head,
-	      .body = DELETED("<Deleted><DeleteMarker>true</DeleteMarker></Deleted>")});
+	      .body = DELETED(
+		      "<Deleted><DeleteMarkerVersionId>7</DeleteMarkerVersionId></Deleted>")});
 	ck_assert_int_eq(delete_several(), 0);
 	ck_assert_str_eq(script.requests[0].method, "POST");
 	ck_assert_ptr_nonnull(strstr(script.requests[0].url, "?delete="));
@@ -672,7 +673,7 @@ START_TEST(deletes_several_one_by_one)
 	     {.head = "HTTP/1.1 204 No Content\n"}, {.head = "HTTP/1.1 204 No Content\n"},
 	     {.head = "HTTP/1.1 204 No Content\n"}, {.head = "HTTP/1.1 204 No Content\n"},
 	     {.head = "HTTP/1.1 204 No Content\n"},
-	     {.head = "HTTP/1.1 204 No Content\nx-amz-delete-marker: true\n"},
+	     {.head = "HTTP/1.1 204 No Content\nx-amz-delete-marker: true\nx-amz-version-id: 7\n"},
 	     {.head = "HTTP/1.1 403 Forbidden\n", .body = ERROR_XML("AccessDenied", "")});
 	ck_assert_int_eq(delete_several(), 0);
 	ck_assert_int_eq(delete_several(), -EACCES);
