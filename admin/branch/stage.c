@@ -15,6 +15,7 @@
 #include "admin/branch/mount_path.h"
 #include "base/fd.h"
 #include "base/hash.h"
+#include "process/views.h"
 
 enum { DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
 
@@ -38,26 +39,37 @@ int stage_name(struct stage *stage, const char *dest)
 	return 0;
 }
 
-static bool is_in_view(int directory)
+static int check_place(int directory, struct reterr *err)
 {
 	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
 	char link[sizeof("/proc/self/fd/") + 11], path[PATH_MAX];
+	struct stat st;
 
 	(void)snprintf(link, sizeof(link), "/proc/self/fd/%d", directory);
-	return mount_path_resolve(link, path, &mount, NULL) == 0 &&
-	       mount_path_is_in_view(&mount, path + strlen(mount.mountpoint));
+	if (mount_path_resolve(link, path, &mount, NULL) < 0)
+		return 0;
+	/* A directory of records cannot be renamed into place, and the first one changes the format. */
+	if (mount_path_is_in_view(&mount, path + strlen(mount.mountpoint)))
+		return reterr_set(
+			err, -EXDEV,
+			"the destination cannot lie among the records, or elsewhere in .protofs: name another one, and copy it from there with `cp -r`");
+	/* The owner could replace what root has staged, for example by a symbolic link. */
+	if (fstat(directory, &st) == 0 && st.st_uid != geteuid() &&
+	    views_forces_owner(mount.mountpoint))
+		return reterr_set(
+			err, -EPERM,
+			"with force_owner, all files belong to user %u: run this as that user, for example with `sudo -u '#%u'`",
+			st.st_uid, st.st_uid);
+	return 0;
 }
 
 int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
 {
 	struct stat st;
 
-	/* A directory of records cannot be renamed into place, and the first one changes the format. */
-	if (is_in_view(stage->parent))
-		return reterr_set(
-			err, -EXDEV,
-			"the destination cannot lie among the records, or elsewhere in .protofs: name another one, and copy it from there with `cp -r`");
-	int r = stage_name(stage, dest);
+	int r = check_place(stage->parent, err);
+	if (r == 0)
+		r = stage_name(stage, dest);
 	if (r < 0)
 		return r;
 	if (mkdirat(stage->parent, stage->name, 0700) < 0 && errno != EEXIST)

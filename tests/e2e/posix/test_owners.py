@@ -172,6 +172,17 @@ def test_one_owner_is_shown_and_none_is_changed():
 
 
 @needs_root
+def test_root_is_told_to_revert_as_the_forced_owner():
+    with Store() as store, store.mount("allow_other,force_owner=1:2") as mnt:
+        write(mnt / "f", b"old")
+        protofs("snapshot", "create", mnt, "s")
+        os.unlink(mnt / "f")
+        before = os.listdir(mnt)
+        refused("revert", mnt / "f", "--snapshot", "s", says=["sudo -u '#1'"])
+        assert os.listdir(mnt) == before
+
+
+@needs_root
 def test_history_and_revert_ignore_the_owners_in_the_bucket():
     with clouded() as store, store.mount() as mnt:
         run(["sh", "-ec", "mkdir -p d/e; echo a > d/kept; echo b > d/e/lost; chown -R 1:2 d"], cwd=mnt)
