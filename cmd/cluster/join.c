@@ -145,12 +145,14 @@ static int found(struct joining *joining, struct store *store, struct reterr *er
 		return reterr_set(
 			err, -EROFS,
 			"it is a clone and read-only. Once no other machine writes to its bucket, "
-			"mount it with --take-over, unmount it, and repeat this");
+			"mount it with --take-over, unmount it, and repeat this. With claim=always, add -o claim=no");
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
 		r = store_load_settings(store, err);
 	if (r == 0)
 		r = settings_check_member(store->settings, true, err);
+	if (r == 0)
+		r = settings_check_pause(store->settings, DURABILITY_QUORUM, true, err);
 	if (r == 0)
 		r = membership_found(&opened->uuid, opened->node, opened->block_size,
 				     &joining->membership, err);

@@ -70,7 +70,11 @@ static int check_unused(const struct mount *mount, struct reterr *err)
 
 	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
 		return 0;
-	if (locate_serving(mount->store, mount->mountpoint, &there) == 0)
+	char *wanted = NULL; /* MOUNT may not know its mountpoint yet */
+	(void)!mountinfo_resolve(mount->slots[1], &wanted);
+	const int r = locate_serving(mount->store, wanted ? wanted : "", &there);
+	free(wanted);
+	if (r == 0)
 		return reterr_set(err, -EBUSY, "it is already mounted at '%.300s'",
 				  there.mountpoint);
 	const pid_t holder = lock_owner_holder(mount->store);

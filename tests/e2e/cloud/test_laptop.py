@@ -88,6 +88,26 @@ def changes(server):
     return [seen for seen in server.log() if seen.kind not in ("GET", "HEAD", "LIST")]
 
 
+def test_a_mounted_store_is_refused(site):
+    _, a, b = site
+    a.create("--claim=always")
+    a.refuses("mount", a.store, b.mnt, says="already mounted")
+
+
+def test_the_advice_of_cluster_create_works(site):
+    _, a, _ = site
+    a.create("--claim=always")
+    a.umount()
+    create = "cluster", "create", a.store, "--listen", "127.0.0.1:7420"
+    a.refuses(*create, says="-o claim=no")
+    a.mount("--take-over", "-o", "claim=no")
+    a.umount()
+    a.set("upload=no")
+    a.refuses(*create, says="upload=no")
+    a.set("upload=yes")
+    a.run(*create)
+
+
 @pytest.mark.short
 def test_the_same_commands_move_it_there_and_back(site):
     _, a, b = site
