@@ -96,12 +96,27 @@ static int refuse_read_only(struct fs_request *request, const struct view *view)
 				    : "");
 }
 
+/* With writers=any, it may change the ordinary files. VIEW is that of a copy's destination. */
+static int may_follower_write(struct fs_request *request, const struct view *view)
+{
+	struct fs *fs = request->fs;
+
+	if (view != &view_tree || node_is_auxiliary(request->id) || !fs_is_shared(fs))
+		return request_check_leader(request);
+	if (!fs->client)
+		return reterr_set(
+			&request->err, -EROFS,
+			"this follower was mounted before it had the setting writers=any: "
+			"mount it again, so that it can change files");
+	return programs_check_fence(&fs->programs, &request->err);
+}
+
 int dispatch_may_write(struct fs_request *request, const struct view *view)
 {
 	if (view->stores_nothing && view->stores_nothing(request))
 		return 0;
 	if (request->fs->options.role == FS_ROLE_FOLLOWER)
-		return view->any_member ? 0 : request_check_leader(request);
+		return view->any_member ? 0 : may_follower_write(request, view);
 	if (request->fs->options.read_only)
 		return reterr_set(&request->err, -EROFS,
 				  "the store is mounted read-only (option ro)");

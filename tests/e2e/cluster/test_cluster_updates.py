@@ -4,9 +4,13 @@ import errno
 import mmap
 import os
 import stat
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
-from cluster_lib import Cluster, picture
-from lib import MIB, check, check_eq, protofs, random_bytes, read, read_text, wait_for, write
+from cluster_lib import FAST_ELECTIONS, Cluster, picture
+from lib import MIB, PATIENCE, check, check_eq, protofs, random_bytes, read, read_text, wait_blocked, wait_for, write
+from writers_lib import COORDINATORS, check_each_change, frozen, shared
 
 
 def cluster_of(*options, count=3, **how):
@@ -67,13 +71,196 @@ def check_same(cluster):
         check_eq(other, first, "the files on another member")
 
 
-def test_each_change_of_the_leader_is_an_update():
+class Numbering:
+    """A thread on each of MEMBERS appends numbered lines to one open file, and makes names that a repetition would refuse."""
+
+    def __init__(self, members):
+        self.counts = [0] * len(members)
+        self.errors = []
+        self.ends = False
+        self.threads = [threading.Thread(target=self._run, args=pair, daemon=True) for pair in enumerate(members)]
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.ends = True
+        for thread in self.threads:
+            thread.join(PATIENCE)
+            check(not thread.is_alive(), "a writer ends")
+        check_eq(self.errors, [], "the errors of the writers")
+
+    @staticmethod
+    def line(who, n):
+        return b"%d %d " % (who, n) + b"x" * (n * 997 % 6000) + b"\n"
+
+    def _run(self, who, member):
+        try:
+            with open(member / "log", "ab", buffering=0) as log, open(member / f"own-{who}", "wb", buffering=0) as own:
+                while not self.ends:
+                    n, name = self.counts[who], member / f"name-{who}"
+                    log.write(self.line(who, n))
+                    own.write(b"%d\n" % n)
+                    os.utime(own.fileno())
+                    own.write(b"-")
+                    os.mkdir(name)
+                    os.close(os.open(f"{name}/file", os.O_CREAT | os.O_EXCL | os.O_WRONLY))
+                    os.rename(f"{name}/file", f"{name}-moved")
+                    os.unlink(f"{name}-moved")
+                    os.rmdir(name)
+                    self.counts[who] += 1
+        except OSError as error:
+            self.errors.append(f"{member.name}: {error!r} at line {error.__traceback__.tb_lineno}")
+
+    def wait(self):
+        """Until each writer has gone on."""
+        before = list(self.counts)
+        wait_for(lambda: self.errors or all(now > was + 2 for now, was in zip(self.counts, before)), "the writers go on")
+        check_eq(self.errors, [], "the errors of the writers")
+
+    def check(self, member):
+        lines = read(member / "log").splitlines(keepends=True)
+        check_eq(len(lines), sum(self.counts), "the number of lines")
+        for who, count in enumerate(self.counts):
+            own = [line for line in lines if line.startswith(b"%d " % who)]
+            check(own == [self.line(who, n) for n in range(count)], f"each line of writer {who} is there once, whole and in order")
+            check_eq(read(member / f"own-{who}"), b"".join(b"%d\n-" % n for n in range(count)), "the buffered writes")
+
+
+def in_parallel(function, members):
+    with ThreadPoolExecutor(len(members)) as pool:
+        return list(pool.map(function, members))
+
+
+def test_every_member_makes_each_change():
     with cluster_of(patient=True) as cluster:
         leader = cluster.leader()
-        make_each_change(leader / "top")
+        in_parallel(lambda member: make_each_change(member / member.name), cluster.members)
         check_same(cluster)
         leader.mount.umount()
         leader.store.fsck()
+
+
+def test_no_change_on_a_follower_is_stale_elsewhere():
+    with cluster_of(patient=True) as cluster:
+        os.mkdir(cluster.leader() / "d")
+        for n in range(9):
+            check_each_change(cluster.members[n % 3], cluster.members, n)
+
+
+def test_members_race_for_names():
+    with cluster_of(patient=True) as cluster:
+        def race(member):
+            won = [n for n in range(40) if not error_of(lambda: os.close(os.open(member / f"lock-{n}", os.O_CREAT | os.O_EXCL)))]
+            for n in range(40):
+                write(member / f"log-{n}", b"x", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+                write(member / "replaced", member.name.encode())
+                error_of(os.unlink, member / "replaced")
+            return won
+        check_eq(sorted(sum(in_parallel(race, cluster.members), [])), list(range(40)), "the exclusive creations that have succeeded")
+        check_eq({read(cluster.leader() / f"log-{n}") for n in range(40)}, {b"xxx"}, "the files that all have created")
+
+
+@COORDINATORS
+def test_each_change_runs_once_through_transfers(etcd):
+    with cluster_of(etcd=etcd) as cluster:
+        with Numbering(cluster.members) as writers:
+            for n in range(int(os.environ.get("FAILOVERS", 4))):
+                writers.wait()
+                successor = cluster.followers()[n % 2]
+                wait_for(lambda: protofs("cluster", "promote", successor, ok=None).code == 0, "the transfer")
+            writers.wait()
+        writers.check(cluster.leader())
+        check_same(cluster)
+
+
+def test_a_reply_that_dies_with_the_leader():
+    """The leader has committed each change, but its reply never arrives."""
+    with cluster_of(FAST_ELECTIONS, network=True) as cluster:
+        old, (sender, witness) = cluster.leader(), cluster.followers()
+        write(sender / "log", b"first ")
+        write(sender / "old", b"")
+        os.mkdir(sender / "d")
+        calls = [lambda: os.write(log, b"second"), lambda: os.rename(sender / "old", sender / "new"),
+                 lambda: os.mkdir(sender / "d/made")]
+        log = os.open(sender / "log", os.O_WRONLY | os.O_APPEND)
+        with ThreadPoolExecutor(len(calls)) as pool:
+            cluster.network.blocked.add((old, sender))
+            try:
+                pending = [pool.submit(call) for call in calls]
+                wait_for(lambda: read(witness / "log") != b"first ", "the append has taken effect")
+                old.kill9()
+            finally:
+                cluster.network.blocked.clear()
+            for call in pending:
+                call.result(PATIENCE)
+        os.close(log)
+        check_eq((read(witness / "log"), os.listdir(witness / "d")), (b"first second", ["made"]), "the results")
+
+
+def test_each_change_runs_once_when_leaders_die_or_are_cut_off():
+    with cluster_of(FAST_ELECTIONS, network=True) as cluster:
+        with Numbering(cluster.members) as everywhere:
+            everywhere.wait()
+            old, others = cluster.leader(), cluster.followers()
+            cluster.network.isolated.add(old)
+            try:
+                wait_for(lambda: any(member.role() == "writer" for member in others), "a successor")
+            finally:
+                cluster.network.isolated.clear()
+            everywhere.wait()
+        everywhere.check(old)
+        os.unlink(old / "log")
+        cluster.wait_in_sync()
+        old = cluster.leader()
+        with Numbering(cluster.followers()) as survivors:
+            survivors.wait()
+            old.kill9()
+            survivors.wait()
+        old.start()
+        survivors.check(old)
+
+
+def test_a_killed_caller_leaves_no_change_behind_a_later_one():
+    with cluster_of(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        files = [os.open(follower / f"file-{n}", os.O_CREAT | os.O_WRONLY | os.O_APPEND) for n in range(10)]
+        with frozen(leader):
+            for file in files:  # more than there are slots
+                with subprocess.Popen(["sh", "-c", "echo killed"], stdout=file) as writer:
+                    wait_blocked(follower.mount, writer.pid)
+                    writer.kill()
+        for n, file in enumerate(files):
+            os.write(file, b"last")
+            os.close(file)
+        for n in range(len(files)):
+            check(read(leader / f"file-{n}") in (b"last", b"killed\nlast"), f"file {n} ends with the later write")
+
+
+def test_a_mount_keeps_the_mode_with_which_it_began():
+    def refusal(member):
+        check_eq(error_of(os.mkdir, member / "refused"), "EROFS", "a change on the follower")
+        return read_text(member / ".ctl/errors")
+
+    def remount(member):
+        member.mount.umount()
+        member.start()
+        cluster.wait_in_sync()
+
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        check("mounted before it had the setting" in refusal(follower), "the advice to remount the follower")
+        remount(follower)
+        check("the leader was mounted before" in refusal(follower), "the advice to remount the leader")
+        remount(leader)
+        leader, (follower,) = cluster.leader(), cluster.followers()
+        write(follower / "file", b"follower")
+        protofs("config", "set", leader, "writers=leader")
+        refusal(follower)
+        write(leader / "file", b" and leader", os.O_WRONLY | os.O_APPEND)
+        check_eq(read(leader / "file"), b"follower and leader", "the file")
 
 
 def test_a_buffered_write_arrives_by_itself_and_before_a_stop():

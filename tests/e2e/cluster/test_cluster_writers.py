@@ -1,74 +1,15 @@
 """The setting writers=any: no member shows a file as it was before a change that has returned."""
-import contextlib
 import os
-import signal
-import stat
 import subprocess
 import threading
 import time
 
-import pytest
-
 from cluster_lib import FAST_ELECTIONS, Cluster
-from lib import (MIB, PATIENCE, PROTOFS, at_best, check_eq, close_dead, let_time_pass, pause, protofs, random_bytes, read,
+from lib import (MIB, PATIENCE, PROTOFS, at_best, check_eq, close_dead, let_time_pass, protofs, random_bytes, read,
                  read_text, refused, wait_blocked, wait_for, write)
+from writers_lib import COORDINATORS, check_each_change, frozen, shared, wait_shared, writers_of
 
-COORDINATORS = pytest.mark.parametrize("etcd", [False, True], ids=["embedded", "etcd"])
 PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
-
-
-def writers_of(member):
-    return protofs("config", "get", member, "writers").out.split()[-2]
-
-
-def wait_shared(cluster):
-    wait_for(lambda: all(writers_of(member) == "any" for member in cluster.alive()), "every member has the setting")
-
-
-@contextlib.contextmanager
-def shared(*options, count=3, **how):
-    with Cluster(count, *options, **how) as cluster:
-        protofs("config", "set", cluster.leader(), "writers=any")
-        wait_shared(cluster)
-        yield cluster
-
-
-@contextlib.contextmanager
-def frozen(member):
-    pause(member.mount.pid)
-    try:
-        yield
-    finally:
-        os.kill(member.mount.pid, signal.SIGCONT)
-
-
-def check_each_change(leader, readers, n):
-    """Each check follows its change at once, and the kernel has just seen the state before it."""
-    def everywhere(look, want, what):
-        for reader in readers:
-            check_eq(look(reader), want, f"{what} on {reader.name}, in round {n}")
-
-    name, data = f"d/{n}", b"%d " % n * (1 + n * 53 % 3000)
-    everywhere(lambda at: os.path.exists(at / name), False, "a name before its creation")
-    write(leader / name, data)
-    everywhere(lambda at: read(at / name), data, "a new file")
-    write(leader / name, data[::-1], os.O_WRONLY)
-    everywhere(lambda at: read(at / name), data[::-1], "an overwritten file")
-    write(leader / name, b"more", os.O_WRONLY | os.O_APPEND)
-    everywhere(lambda at: os.stat(at / name).st_size, len(data) + 4, "the size")
-    os.chmod(leader / name, 0o600)
-    everywhere(lambda at: stat.S_IMODE(os.stat(at / name).st_mode), 0o600, "the mode")
-    os.setxattr(leader / name, "user.round", b"%d" % n)
-    everywhere(lambda at: os.getxattr(at / name, "user.round"), b"%d" % n, "an attribute")
-    os.truncate(leader / name, 1)
-    os.rename(leader / name, leader / "current")
-    everywhere(lambda at: read(at / "current"), data[-1:], "a replaced file")
-    everywhere(lambda at: os.path.exists(at / name), False, "a name that was renamed")
-    os.symlink(name, leader / "d/link")
-    everywhere(lambda at: os.listdir(at / "d"), ["link"], "the listing")
-    everywhere(lambda at: os.readlink(at / "d/link"), name, "a symlink")
-    os.unlink(leader / "d/link")
-    everywhere(lambda at: os.path.lexists(at / "d/link"), False, "a removed name")
 
 
 @COORDINATORS
