@@ -19,9 +19,12 @@ const struct secret *cluster_secret(const struct cluster *cluster)
 	return cluster->options.secret;
 }
 
-struct slice cluster_settings(const struct cluster *cluster)
+struct slice cluster_settings(struct cluster *cluster)
 {
-	return cluster->options.settings;
+	mutex_lock(&cluster->lock);
+	const bool is_shared = cluster->core.reads.enabled;
+	mutex_unlock(&cluster->lock);
+	return is_shared ? cluster->options.shared_settings : cluster->options.settings;
 }
 
 static int save_state(void *arg, const struct member_state *state)

@@ -39,7 +39,8 @@ struct cluster_options {
 	uint64_t election_ms; /* election timeout; 0: 1.5 s */
 	bool evicts;          /* it has a disk_max, so it does not copy what the cloud has */
 	struct slice key_id;  /* of an encrypted bucket, or empty; a peer with another is refused */
-	struct slice settings; /* passed to joining members; opaque and borrowed */
+	struct slice settings;        /* passed to joining members; opaque and borrowed */
+	struct slice shared_settings; /* the same for while read leases are in use */
 	/* Lets blank peers join (admin/secret.h); borrowed. NULL: only join tokens do. */
 	const struct secret *secret;
 	/* Asks to reopen the store for cluster_role(). Any thread, no lock held; must not block. */
@@ -70,8 +71,8 @@ MUST_CHECK int cluster_open(const struct cluster_options *options, struct reterr
 void cluster_close(struct cluster *cluster);
 
 enum cluster_role cluster_role(struct cluster *cluster);
-/* Returns cluster_options.settings. */
-struct slice cluster_settings(const struct cluster *cluster);
+/* Returns cluster_options.settings, or shared_settings. */
+struct slice cluster_settings(struct cluster *cluster);
 /* Returns cluster_options.secret. */
 const struct secret *cluster_secret(const struct cluster *cluster);
 

@@ -249,6 +249,11 @@ static bool is_shared(void *arg)
 	return properties_is_shared(((struct self *)arg)->store.properties);
 }
 
+static bool expects_sharing(void *arg)
+{
+	return properties_expect_sharing(((struct self *)arg)->store.properties);
+}
+
 static bool has_lease(void *arg)
 {
 	return cluster_has_read_lease(((struct self *)arg)->cluster);
@@ -411,6 +416,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 			    .stop = stop_waiting,
 			    .arg = self},
 		.is_shared = is_shared,
+		.expects_sharing = expects_sharing,
 		.has_lease = has_lease,
 		.await_lease = await_lease,
 		.arrivals = arrivals,
@@ -627,10 +633,13 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 	return r;
 }
 
-/* Serializes the cloud settings and the key that joining members inherit. */
-static int print_settings(const struct settings *settings, struct buf *ret, struct reterr *err)
+/* Serializes the cloud settings and the key that joining members inherit, and further LINES. */
+static int print_settings(const struct settings *settings, const char *lines, struct buf *ret,
+			  struct reterr *err)
 {
 	int r = settings->cloud ? settings_print_shared(settings, ret) : 0;
+	if (r == 0)
+		r = buf_append(ret, lines, strlen(lines));
 	return r < 0 ? r : bucket_format_share(&settings->format, ret, err);
 }
 
@@ -671,7 +680,8 @@ static void warn_of_options(const struct self *self)
 		log_warning("%s", why.text);
 }
 
-static int open_cluster(struct self *self, struct buf *settings, struct reterr *err)
+static int open_cluster(struct self *self, struct buf *settings, struct buf *shared_settings,
+			struct reterr *err)
 {
 	const struct serve *serve = self->serve;
 	const struct bucket_format *format = &serve->options->settings.format;
@@ -683,7 +693,11 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 	if (r == 0) /* before it can vote */
 		r = membership_check_store(&self->identity, &description.uuid, err);
 	if (r == 0)
-		r = print_settings(&serve->options->settings, settings, err);
+		r = print_settings(&serve->options->settings, "", settings, err);
+	if (r ==
+	    0) /* a new member must know its mode before it mounts, and so before it has the tree */
+		r = print_settings(&serve->options->settings, "writers=any\n", shared_settings,
+				   err);
 	const struct cluster_options options = {
 		.store = serve->store,
 		.cloud = serve->options->settings.cloud,
@@ -693,6 +707,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.election_ms = serve->options->election_ms,
 		.evicts = settings_disk_size(&serve->options->settings) > 0,
 		.settings = buf_slice(settings),
+		.shared_settings = buf_slice(shared_settings),
 		.secret = serve->secret,
 		.role_changed = notify_reopen,
 		.replicated = notify_replicated,
@@ -722,6 +737,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 int member_run(struct serve *serve)
 {
 	CLEANUP(buf_done) struct buf settings = {.max = SETTINGS_SIZE_MAX};
+	CLEANUP(buf_done) struct buf shared_settings = {.max = SETTINGS_SIZE_MAX};
 	struct self self = {.serve = serve,
 			    .stop = {.identity = &self.identity,
 				     .upload = &serve->upload,
@@ -734,7 +750,7 @@ int member_run(struct serve *serve)
 	int r = serve_open(serve, take_store, &self.store, &err);
 	if (r == 0) {
 		notify_queue_reports();
-		r = open_cluster(&self, &settings, &err);
+		r = open_cluster(&self, &settings, &shared_settings, &err);
 		if (r < 0)
 			store_abandon(&self.store);
 	}

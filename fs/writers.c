@@ -20,11 +20,12 @@ static uint64_t send_in_background(void *arg)
 
 int writers_begin_role(struct fs *fs, bool is_first)
 {
+	const struct fs_cluster *cluster = fs->options.cluster;
 	int r = 0;
 
-	if (!fs->options.cluster)
+	if (!cluster)
 		return 0;
-	if (is_first && fs_is_shared(fs)) {
+	if (is_first && fs_sharing_of(cluster)->expects_sharing(cluster->arg)) {
 		r = client_new(&fs->client);
 		if (r == 0)
 			r = buffers_new(&fs->buffers);

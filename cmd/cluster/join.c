@@ -279,6 +279,10 @@ int cluster_make_store(const struct membership *membership, struct destination *
 	if (r == 0)
 		r = settings_parse(text, &settings, err);
 	settings.format = format;
+	/* It is saved like an option, also without a bucket. Being undated, it yields to the tree. */
+	settings.options.of[PROPERTY_WRITERS] = settings.lines.of[PROPERTY_WRITERS];
+	settings.lines.of[PROPERTY_WRITERS] = settings.saved.values.of[PROPERTY_WRITERS] =
+		settings.saved.lines.of[PROPERTY_WRITERS] = (struct property){0};
 	settings_yield(&settings);
 	return r < 0 ? r : store_create(&recipe, to, err);
 }

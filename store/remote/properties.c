@@ -759,6 +759,14 @@ bool properties_is_shared(struct properties *p)
 	return atomic_load(&p->shared);
 }
 
+bool properties_expect_sharing(struct properties *p)
+{
+	const struct property_set values = values_now(p);
+
+	return property_set_is_shared(values.of[PROPERTY_WRITERS].stamp ? &values
+									: &p->settings->options);
+}
+
 static enum layout current_layout(void *arg)
 {
 	struct properties *p = arg;

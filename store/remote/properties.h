@@ -66,6 +66,8 @@ void properties_attach_limits(struct properties *properties, properties_limits_f
 
 enum option_durability properties_durability(struct properties *properties);
 bool properties_is_shared(struct properties *properties); /* on a member, with writers=any */
+/* The same, except that the mount's option counts while no value is known. */
+bool properties_expect_sharing(struct properties *p);
 bool properties_run_handover(struct properties *properties);
 struct cloud_policy properties_policy(struct properties *properties);
 /* The layout that TREE stores; INITIAL if it has none, or cannot be read. */

@@ -150,7 +150,7 @@ static int exchange(struct sending *self, const struct update *update, uint64_t 
 	const struct remote_caller caller = {.gone = is_unwanted, .arg = self};
 	CLEANUP(buf_done) struct buf bytes = {.max = UPDATE_SIZE_MAX};
 	uint64_t report_ms = clock_now_ms() + REPORT_AFTER_MS;
-	struct update_reply reply;
+	struct update_reply reply = {0};
 
 	int r = update_encode(update, &bytes);
 	while (r == 0 && fs_sharing_of(cluster)->send_update(cluster->arg, buf_slice(&bytes),

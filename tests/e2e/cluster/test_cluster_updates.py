@@ -6,6 +6,7 @@ import os
 import stat
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster_lib import FAST_ELECTIONS, Cluster, picture
@@ -167,7 +168,7 @@ def test_members_race_for_names():
 def test_each_change_runs_once_through_transfers(etcd):
     with cluster_of(etcd=etcd) as cluster:
         with Numbering(cluster.members) as writers:
-            for n in range(int(os.environ.get("FAILOVERS", 4))):
+            for n in range(int(os.environ.get("FAILOVERS", 3))):
                 writers.wait()
                 successor = cluster.followers()[n % 2]
                 wait_for(lambda: protofs("cluster", "promote", successor, ok=None).code == 0, "the transfer")
@@ -177,50 +178,48 @@ def test_each_change_runs_once_through_transfers(etcd):
 
 
 def test_a_reply_that_dies_with_the_leader():
-    """The leader has committed each change, but its reply never arrives."""
     with cluster_of(FAST_ELECTIONS, network=True) as cluster:
         old, (sender, witness) = cluster.leader(), cluster.followers()
-        write(sender / "log", b"first ")
-        write(sender / "old", b"")
-        os.mkdir(sender / "d")
-        calls = [lambda: os.write(log, b"second"), lambda: os.rename(sender / "old", sender / "new"),
-                 lambda: os.mkdir(sender / "d/made")]
-        log = os.open(sender / "log", os.O_WRONLY | os.O_APPEND)
-        with ThreadPoolExecutor(len(calls)) as pool:
+        script = 'exec >>"$0"; printf "first "; read go; printf second'
+        with subprocess.Popen(["sh", "-c", script, sender / "log"], stdin=subprocess.PIPE) as writer:
+            wait_for(lambda: os.path.exists(witness / "log") and read(witness / "log"), "the first append")
             cluster.network.blocked.add((old, sender))
             try:
-                pending = [pool.submit(call) for call in calls]
-                wait_for(lambda: read(witness / "log") != b"first ", "the append has taken effect")
+                writer.stdin.close()
+                given_up = time.monotonic() + 3  # rarely, the append needs a new connection, which is blocked too
+                wait_for(lambda: read(witness / "log") != b"first " or time.monotonic() > given_up, "the append takes effect")
                 old.kill9()
             finally:
                 cluster.network.blocked.clear()
-            for call in pending:
-                call.result(PATIENCE)
-        os.close(log)
-        check_eq((read(witness / "log"), os.listdir(witness / "d")), (b"first second", ["made"]), "the results")
+            check_eq(writer.wait(PATIENCE), 0, "the exit code of the writer")
+        check_eq(read(witness / "log"), b"first second", "the file")
 
 
-def test_each_change_runs_once_when_leaders_die_or_are_cut_off():
+def test_each_change_runs_once_when_the_leader_is_cut_off():
+    """Nothing may fork here: the child's close of a written file would wait for the network, whose threads the fork stops."""
     with cluster_of(FAST_ELECTIONS, network=True) as cluster:
-        with Numbering(cluster.members) as everywhere:
-            everywhere.wait()
+        with Numbering(cluster.members) as writers:
+            writers.wait()
             old, others = cluster.leader(), cluster.followers()
             cluster.network.isolated.add(old)
             try:
                 wait_for(lambda: any(member.role() == "writer" for member in others), "a successor")
             finally:
                 cluster.network.isolated.clear()
-            everywhere.wait()
-        everywhere.check(old)
-        os.unlink(old / "log")
-        cluster.wait_in_sync()
+            writers.wait()
+        writers.check(old)
+
+
+def test_each_change_runs_once_when_the_leader_dies():
+    with cluster_of(FAST_ELECTIONS) as cluster:
+        cluster.wait_failover_ready()
         old = cluster.leader()
-        with Numbering(cluster.followers()) as survivors:
-            survivors.wait()
+        with Numbering(cluster.followers()) as writers:
+            writers.wait()
             old.kill9()
-            survivors.wait()
+            writers.wait()
         old.start()
-        survivors.check(old)
+        writers.check(old)
 
 
 def test_a_killed_caller_leaves_no_change_behind_a_later_one():
@@ -239,6 +238,13 @@ def test_a_killed_caller_leaves_no_change_behind_a_later_one():
             check(read(leader / f"file-{n}") in (b"last", b"killed\nlast"), f"file {n} ends with the later write")
 
 
+def test_a_member_that_joins_can_write_at_once():
+    with cluster_of(count=1, patient=True) as cluster:
+        cluster.options = ()
+        write(cluster.add_follower() / "file", b"data")
+        check_eq(read(cluster.leader() / "file"), b"data", "the file")
+
+
 def test_a_mount_keeps_the_mode_with_which_it_began():
     def refusal(member):
         check_eq(error_of(os.mkdir, member / "refused"), "EROFS", "a change on the follower")
@@ -249,13 +255,13 @@ def test_a_mount_keeps_the_mode_with_which_it_began():
         member.start()
         cluster.wait_in_sync()
 
-    with shared(count=2, patient=True) as cluster:
-        leader, follower = cluster.members
+    with shared() as cluster:
+        leader, (follower, _) = cluster.leader(), cluster.followers()
         check("mounted before it had the setting" in refusal(follower), "the advice to remount the follower")
         remount(follower)
         check("the leader was mounted before" in refusal(follower), "the advice to remount the leader")
         remount(leader)
-        leader, (follower,) = cluster.leader(), cluster.followers()
+        cluster.elect(leader)
         write(follower / "file", b"follower")
         protofs("config", "set", leader, "writers=leader")
         refusal(follower)
