@@ -26,6 +26,7 @@ static const struct lock_rule rules[] = {
 	{"fs.snap_handles", .hold = LOCK_MAY_REQUEST},
 	{"fs.scrubber.saving", .hold = LOCK_MAY_FLUSH},
 	{"fs.leases", .hold = LOCK_MAY_FLUSH},
+	{"fs.client", .hold = LOCK_HOT},
 	{"fs.captures", .hold = LOCK_HOT},
 	{"fs.drafts", .hold = LOCK_HOT},
 	{"fs.staging", .hold = LOCK_HOT},

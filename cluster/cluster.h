@@ -145,6 +145,8 @@ struct cluster_member_status {
 	bool in_sync;      /* it has caught up, and lacks at most the newest point */
 	uint64_t behind;   /* replication lag in bytes, as the leader sees it */
 	uint64_t heard_ms; /* since its last reply; UINT64_MAX: never */
+	/* With writers=any: the last time that it held up a change, if within a minute; or 0. */
+	uint32_t delay_ms;
 };
 
 enum { CLUSTER_PROGRAM_SIZE = 32 };

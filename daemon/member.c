@@ -94,6 +94,7 @@ static void show_member(const struct cluster_member_status *from, struct member_
 		.in_sync = from->in_sync,
 		.behind = from->behind,
 		.heard_ms = from->heard_ms,
+		.delay_ms = from->delay_ms,
 	};
 	_Static_assert(sizeof(ret->address) >= sizeof(from->member.address), "an address");
 	(void)snprintf(ret->address, sizeof(ret->address), "%s", from->member.address);
@@ -117,6 +118,7 @@ static void show_leader_view(const struct self *self, struct members_status *ret
 			member->in_sync = view.members[j].in_sync;
 			member->behind = view.members[j].behind;
 			member->heard_ms = view.members[j].heard_ms;
+			member->delay_ms = view.members[j].delay_ms;
 		}
 }
 
@@ -267,6 +269,11 @@ static int await_lease(void *arg, const struct remote_caller *caller, uint64_t w
 static uint64_t arrivals(void *arg)
 {
 	return cluster_arrivals(((struct self *)arg)->cluster);
+}
+
+static bool is_silent(void *arg, uint32_t node)
+{
+	return cluster_is_silent(((struct self *)arg)->cluster, node);
 }
 
 static uint64_t ask_for_holds(void *arg)
@@ -420,6 +427,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		.has_lease = has_lease,
 		.await_lease = await_lease,
 		.arrivals = arrivals,
+		.is_silent = is_silent,
 		.ask_for_holds = ask_for_holds,
 		.report_holds = report_holds,
 		.omit_held = omit_held,

@@ -89,7 +89,6 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info);
 void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *info);
 void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info);
-void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, int op);
 void dispatch_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, off_t size,
 			struct fuse_file_info *info);
 void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file_info *info,
@@ -97,6 +96,12 @@ void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file
 		   int flags);
 void dispatch_lseek(fuse_req_t req, fuse_ino_t id, off_t offset, int whence,
 		    struct fuse_file_info *info);
+
+/* dispatch_lock.c */
+void dispatch_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, struct flock *lock);
+void dispatch_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, struct flock *lock,
+		    int waits);
+void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, int op);
 
 /* dispatch_ioctl.c */
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,

@@ -12,6 +12,7 @@
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/core/reply/reply.h"
+#include "fs/database_guard.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_gitignore.h"
@@ -297,6 +298,8 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	if (r == 0 && unnamed && !view->unnamed)
 		r = -EOPNOTSUPP;
 	if (r == 0)
+		r = database_guard_create(&request, name, info->flags);
+	if (r == 0)
 		r = view->create(&request, unnamed ? NULL : key_in(parent, name, key),
 				 masked(&request, view, mode), info->flags, &entry, &opened);
 	if (r < 0) {
@@ -441,6 +444,8 @@ void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 	int r = change_begin(&request, view, view->unlink != NULL, "removing");
 	if (r == 0)
+		r = database_guard_remove(&request, name);
+	if (r == 0)
 		r = unlink_name(&request, view, name);
 	reply_error(&request, r);
 	dispatch_refresh_name(&request, parent, name);
@@ -503,6 +508,10 @@ void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, f
 	char keys[2][NAME_KEY_SIZE];
 	const char *old = key_in(from_parent, from, keys[0]), *new = key_in(to_parent, to, keys[1]);
 	int r = change_begin(&request, view, view->rename || view->move, "renaming");
+	if (r == 0)
+		r = database_guard_remove(&request, from);
+	if (r == 0)
+		r = database_guard_remove(&request, to);
 	if (r == 0 && view->move)
 		r = view->move(&request, old, to_parent, new, flags);
 	else if (r == 0)

@@ -6,6 +6,7 @@
 #include "fs/atoms/in_internal.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/flock.h"
+#include "fs/core/cluster/locks.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
@@ -146,6 +147,8 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	int r = view->flush ? view->flush(&request, info->fh) : 0;
 	if (r == 0 && commits && fs_sends_updates(fs, id))
 		r = buffers_flush(&request, node_tree_inode(id));
+	if (r != -ECANCELED && fs->locks && locks_close(&request, info->lock_owner) < 0)
+		r = r < 0 ? r : -ECANCELED;
 	/* The close of a record has stored its name in atoms/in. */
 	const uint64_t changed = view == &view_in_file ? NODE_ATOMS_IN : id;
 	reply_error(&request, commits ? dispatch_commit(&request, changed, r) : r);
@@ -179,18 +182,8 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	if (is_known && view->release)
 		view->release(&request, info->fh, info->flags);
 	reply_error(&request, 0);
-}
-
-void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, int op)
-{
-	struct fs_request request;
-	const struct view *view;
-	if (!dispatch_begin(&request, req, id, &view))
-		return;
-	int r = flock_apply(&request, info->lock_owner, op);
-	reply_error(&request, r);
-	if (r == 0 && request.reply_lost)
-		flock_release(request.fs, id, info->lock_owner);
+	if (fs->locks)
+		locks_settle(fs, id);
 }
 
 void dispatch_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, off_t size,

@@ -12,6 +12,7 @@
 #include "base/buf.h"
 #include "base/invariant.h"
 #include "base/os/memory.h"
+#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/portable.h"
@@ -272,6 +273,7 @@ int fs_run(struct fs *fs, struct reterr *err)
 		.changes_role = fs->opens != NULL,
 		.maps_ids = fs->options.idmap,
 		.serves_flocks = fs->options.cluster != NULL,
+		.serves_ranges = fs->locks != NULL,
 		/*
 		 * This saves a request for each use of an atom's name, but a cached symlink keeps its
 		 * access time. After a change of role, the number of a root can have another target.
@@ -323,6 +325,9 @@ void session_end(struct fs *fs)
 	if (!fs->session)
 		return;
 	programs_trip(&fs->programs);
+	/* The kernel holds such a thread for a postponed request, which nothing will serve now. */
+	while (fs->locks && !locks_await_drops(fs))
+		session_abort(fs);
 	if (fs->aborted && device_there(fs) == fs->device)
 		hide_abort(fs);
 	if (fs->mounted && !is_replaced(fs))

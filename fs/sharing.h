@@ -15,6 +15,7 @@ struct fs_sharing {
 	bool (*has_lease)(void *arg);
 	int (*await_lease)(void *arg, const struct remote_caller *caller, uint64_t wait_ms);
 	uint64_t (*arrivals)(void *arg);
+	bool (*is_silent)(void *arg, uint32_t node); /* as cluster_is_silent */
 	/* As cluster_ask_for_holds, cluster_report_holds and cluster_omit_held. */
 	uint64_t (*ask_for_holds)(void *arg);
 	int (*report_holds)(void *arg, uint64_t round, const uint64_t *inodes, size_t count,

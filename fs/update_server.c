@@ -2,12 +2,13 @@
 #include "fs/update_server.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "base/model/errors.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/sharing.h"
-#include "tree/update/update.h"
+#include "tree/update/locks.h"
 
 enum { LEASE_WAIT_MS = 1000 };
 
@@ -32,6 +33,16 @@ static int admit(void *arg, const struct update *update, struct reterr *err)
 	return 0;
 }
 
+/* With writers=leader again, a follower can no longer release its locks. */
+static bool is_silent(void *arg, uint32_t node)
+{
+	const struct admission *admission = arg;
+	const struct fs_cluster *cluster = admission->fs->options.cluster;
+
+	return !fs_is_shared(admission->fs) ||
+	       fs_sharing_of(cluster)->is_silent(cluster->arg, node);
+}
+
 /*
  * An error may commit nothing, so only the lease shows that no other leader has changed its cause.
  * It rests on the log like any reply, and waits for the same commit.
@@ -44,7 +55,7 @@ static int serve(void *arg, const struct update_request *request,
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 	struct admission admission = {fs, request->is_own};
 	const struct update_sender sender = {
-		.node = request->node, .admit = admit, .arg = &admission};
+		.node = request->node, .admit = admit, .is_silent = is_silent, .arg = &admission};
 	struct reterr uncommitted = {0};
 	struct update update;
 
@@ -65,11 +76,29 @@ static int serve(void *arg, const struct update_request *request,
 	return r;
 }
 
+/* The programs of a leader without a client pass over the locks in the tree, so those are lost. */
+static void end_registrations(struct fs *fs)
+{
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+	struct reterr event;
+
+	int r = tree_end_registrations(tree);
+	if (r == 0)
+		r = tree_locks_sweep(tree);
+	if (r == 0 || r == -EROFS || tree_is_damaged(tree))
+		return;
+	(void)reterr_set(&event, r, "the file locks of other members cannot be ended: %s",
+			 strerror(-r));
+	fs_report(fs, &event);
+}
+
 void update_server_start(struct fs *fs)
 {
 	const struct fs_cluster *cluster = fs->options.cluster;
 
 	fs->serves_updates = fs->options.role == FS_ROLE_LEADER;
+	if (fs->serves_updates && !fs->client)
+		end_registrations(fs);
 	if (fs->serves_updates)
 		fs_sharing_of(cluster)->serve_updates(cluster->arg, serve, fs);
 }

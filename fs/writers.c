@@ -4,6 +4,8 @@
 #include "base/thread/periodic.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/client.h"
+#include "fs/core/cluster/lock_table.h"
+#include "fs/lock_keeper.h"
 #include "fs/sharing.h"
 #include "fs/update_server.h"
 
@@ -15,6 +17,7 @@ static uint64_t send_in_background(void *arg)
 
 	(void)!buffers_send(fs, BUFFER_AGE_MS); /* the next role continues */
 	client_end_given_up(fs);
+	lock_keeper_run(fs);
 	return SEND_EVERY_MS;
 }
 
@@ -29,6 +32,8 @@ int writers_begin_role(struct fs *fs, bool is_first)
 		r = client_new(&fs->client);
 		if (r == 0)
 			r = buffers_new(&fs->buffers);
+		if (r == 0)
+			r = lock_table_new(&fs->locks);
 	}
 	if (r == 0)
 		update_server_start(fs);
@@ -68,6 +73,7 @@ void writers_stop(struct fs *fs)
 {
 	if (fs->client)
 		client_stop(fs->client, resumes(fs));
+	lock_table_stop(fs->locks, true);
 }
 
 void writers_end_role(struct fs *fs)
@@ -84,6 +90,7 @@ void writers_end_role(struct fs *fs)
 
 bool writers_resume(struct fs *fs)
 {
+	lock_table_stop(fs->locks, false);
 	return fs->client && client_resume(fs->client);
 }
 
@@ -91,6 +98,7 @@ void writers_free(struct fs *fs)
 {
 	if (fs->buffers)
 		buffers_discard(fs);
+	lock_table_free(fs->locks);
 	buffers_free(fs->buffers);
 	client_free(fs->client);
 }

@@ -30,6 +30,8 @@ static const struct {
 			      "fsync waits for a majority: see `protofs cluster status`"},
 	[HEALTH_OLD_PROGRAM] = {"old_program", HEALTH_FAILED,
 				"an earlier command of `protofs run` is still running: kill it"},
+	[HEALTH_LOCKS_LOST] = {"locks_lost", HEALTH_FAILED,
+			       "processes rely on file locks that have ended: restart them"},
 	[HEALTH_STORE_MISSING] =
 		{"store_missing", HEALTH_FAILED,
 		 "the store was deleted or moved during this mount: move it back, or copy the files out before you unmount"},
@@ -226,6 +228,8 @@ static void check_cluster(const struct status_report *report, struct health *hea
 		add(health, HEALTH_LEARNER, "");
 	else if (cluster->lagging && cluster->leader != 0 && cluster->leader != cluster->node)
 		add(health, HEALTH_BEHIND, "");
+	if (report->lost_locks.code)
+		add(health, HEALTH_LOCKS_LOST, report->lost_locks.text);
 	if (cluster->fenced[0])
 		add(health, HEALTH_READ_ONLY, cluster->fenced);
 	if (cluster->mismatch.code)

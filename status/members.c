@@ -91,6 +91,9 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 			       member->node, member->address);
 		if (r == 0)
 			r = text_state(status, member, out);
+		if (r == 0 && member->delay_ms != 0)
+			r = buf_printf(out, ", has DELAYED changes by %" PRIu32 " ms",
+				       member->delay_ms);
 		if (r == 0 && !member->votes)
 			r = buf_append_text(out, ", does not vote yet");
 		if (r == 0 && member->node == status->node)
@@ -121,6 +124,8 @@ static int json_member(const struct members_status *status, const struct member_
 	json_name_bool(w, "level", member->in_sync);
 	json_name_uint(w, "bytes_behind", member->behind);
 	json_name_bool(w, "known", status->is_leader || member->relayed); /* the last three */
+	if (member->delay_ms != 0)
+		json_name_uint(w, "delay_ms", member->delay_ms);
 	return json_close(w, JSON_MAP);
 }
 

@@ -23,6 +23,7 @@ struct member_status {
 	bool in_sync;      /* it has caught up, and counts towards the quorum of an fsync */
 	uint64_t behind;   /* replication lag in bytes */
 	uint64_t heard_ms; /* age of its last message; UINT64_MAX: none yet */
+	uint32_t delay_ms; /* by which it held up a change in the last minute, or 0 */
 };
 
 struct members_status {

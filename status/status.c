@@ -240,6 +240,8 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	if (r == 0 && report->has_members)
 		r = members_status_as_text(&report->members, out);
 	if (r == 0)
+		r = locks_as_text(&report->locks, out);
+	if (r == 0)
 		r = export_as_text(&report->export, out);
 	if (r == 0)
 		r = scrub_as_text(&report->scrub, out);
@@ -376,6 +378,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	}
 	health_as_json(&health, &w);
 	export_as_json(&report->export, &w);
+	locks_as_json(&report->locks, &w);
 	int r = cloud_status_as_json(report->has_cloud ? &report->cloud : NULL, &w);
 	if (r == 0)
 		r = members_status_as_json(report->has_members ? &report->members : NULL, &w);

@@ -11,6 +11,7 @@
 #include "status/activity.h"
 #include "status/cloud.h"
 #include "status/export.h"
+#include "status/locks.h"
 #include "status/members.h"
 #include "status/scrub.h"
 #include "status/undo.h"
@@ -63,6 +64,7 @@ struct status_report {
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */
 	struct reterr run_missing;     /* likewise, one whose supervisor only other members have */
+	struct reterr lost_locks;      /* the processes that hold void locks; code 0: none */
 	struct reterr dead_mount;      /* how to replace a mount without a daemon; code 0: none */
 	struct reterr set_aside;       /* how to see a predecessor's unsent changes; code 0: none */
 	struct reterr is_set_aside;    /* the same, if this store is such a predecessor */
@@ -74,6 +76,7 @@ struct status_report {
 	bool has_cloud, has_members; /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;
+	struct locks_status locks;
 	const char *
 		records_directory; /* relative to the mountpoint; NULL unless mounted and portable */
 	uint64_t volatile_names;   /* in atoms/in, which end with the mount */

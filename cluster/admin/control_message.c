@@ -9,7 +9,8 @@
  *            bytes certificate, the configuration (consensus/config.c), optional bytes settings
  *   status   u8 role, u8 majority, u32 leader, u64 term, the configuration with term 0;
  *            per member u8 connected, u8 in_sync, u64 behind, u64 heard_ms;
- *            then u32 protocol and text program, which older versions omit; then text fenced, if any
+ *            then u32 protocol and text program, which older versions omit; then text fenced, if any;
+ *            then per member u32 delay_ms, if one is not 0
  */
 #include "cluster/admin/control_message.h"
 
@@ -204,6 +205,7 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 {
 	struct cluster_config config = {.number = status->config_number, .count = status->count};
 	uint8_t fixed[STATUS_FIXED], extra[STATUS_MEMBER];
+	bool has_delays = false;
 
 	fixed[0] = status->role == CLUSTER_LEADER;
 	fixed[1] = status->majority;
@@ -212,6 +214,7 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 	for (unsigned i = 0; i < status->count; i++) {
 		config.members[i] = status->members[i].member;
 		config.node_last = config.members[i].node;
+		has_delays |= status->members[i].delay_ms != 0;
 	}
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
@@ -226,7 +229,13 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 	}
 	if (r == 0)
 		r = add_version(out, &status->version);
-	return r < 0 || !status->fenced[0] ? r : add_text(out, status->fenced);
+	if (r == 0 && (status->fenced[0] || has_delays))
+		r = add_text(out, status->fenced);
+	for (unsigned i = 0; r == 0 && has_delays && i < status->count; i++) {
+		store_le32(extra, status->members[i].delay_ms);
+		r = buf_append(out, extra, sizeof(uint32_t));
+	}
+	return r;
 }
 
 int control_read_status(struct slice payload, struct cluster_status *ret)
@@ -257,7 +266,10 @@ int control_read_status(struct slice payload, struct cluster_status *ret)
 	}
 	if (payload.size > 0 && take_version(&payload, &status.version) < 0)
 		return -EBADMSG;
-	(void)take_text(&payload, status.fenced, sizeof(status.fenced)); /* optional */
+	int r = take_text(&payload, status.fenced,
+			  sizeof(status.fenced)); /* the rest is optional */
+	for (unsigned i = 0; r == 0 && i < status.count; i++)
+		r = slice_take_le32(&payload, &status.members[i].delay_ms);
 	*ret = status;
 	return 0;
 }

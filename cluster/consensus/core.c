@@ -126,6 +126,7 @@ void core_assign_slots(struct core *core)
 		core->peers[slot].node = node;
 		core->peers[slot].heard_ms = UINT64_MAX;
 		core->peers[slot].followed_ms = core->peers[slot].promised_ms = 0;
+		core->peers[slot].delay_ms = 0;
 		core->peers[slot].follows_until_ms = core->peers[slot].last_config_term = 0;
 		core->peers[slot].last_config_number = core->peers[slot].last_acked.length = 0;
 		core->peers[slot].full = false;

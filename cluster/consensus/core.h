@@ -126,6 +126,8 @@ struct peer {
 	uint64_t probe_ms;         /* no probe before this time: the peer is reopening its store */
 
 	struct peer_lease lease;
+	/* How long its lease last held up a change beyond READ_LEASE_DELAY_MS, and when. For the status. */
+	uint64_t delay_ms, delayed_at_ms;
 
 	uint64_t config_term;        /* term of the last leader that it was in sync with */
 	uint64_t config_number;      /* as of its inventory */

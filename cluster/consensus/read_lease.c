@@ -145,12 +145,26 @@ static bool has_change(struct core *core, const struct peer *peer,
 	return true;
 }
 
+/* Blames the followers for which WAIT was still waiting at its previous call. */
+static void note_delays(struct core *core, struct read_lease_wait *wait)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		if (wait->awaited & 1U << i &&
+		    core->now_ms >= wait->began_ms + READ_LEASE_DELAY_MS) {
+			core->peers[i].delay_ms = core->now_ms - wait->began_ms;
+			core->peers[i].delayed_at_ms = core->now_ms;
+		}
+	}
+	wait->awaited = 0;
+}
+
 uint64_t read_lease_await(struct core *core, struct read_lease_wait *wait)
 {
 	uint64_t due_ms = UINT64_MAX;
 
 	if (core->reads.enabled && core->now_ms < core->reads.start_ms)
 		return core->reads.start_ms;
+	note_delays(core, wait);
 	if (!has_holder(core))
 		return 0;
 	follow_removals(core, wait);
@@ -158,6 +172,7 @@ uint64_t read_lease_await(struct core *core, struct read_lease_wait *wait)
 	for (struct peer *peer = core->peers; peer < core->peers + MEMBERS_MAX; peer++) {
 		if (!holds_lease(core, peer) || has_change(core, peer, wait))
 			continue;
+		wait->awaited |= 1U << (peer - core->peers);
 		if (core->now_ms >= lags_ms)
 			peer->lease.enlisted = false;
 		else

@@ -22,8 +22,9 @@
 #include "cluster/consensus/core.h"
 
 enum {
-	READ_LEASE_MS = 1500,    /* the longest lease, and the pause when a follower dies */
-	READ_LEASE_LAG_MS = 750, /* a follower that delays a change this long is not renewed */
+	READ_LEASE_MS = 1500,      /* the longest lease, and the pause when a follower dies */
+	READ_LEASE_LAG_MS = 750,   /* a follower that delays a change this long is not renewed */
+	READ_LEASE_DELAY_MS = 100, /* and from this delay on, the status names it */
 	SILENCE_MS = 10000,  /* after which a member's file locks and removed files are given up */
 	RECONNECT_MS = 3000, /* but its locks no earlier than this after an election */
 };
@@ -45,6 +46,7 @@ struct read_lease_wait {
 	size_t count;
 	uint32_t point; /* a recovery point that the change needs, or 0 */
 	uint64_t began_ms;
+	unsigned awaited; /* a bit for each slot of core.peers */
 };
 
 /*

@@ -13,6 +13,7 @@
 enum {
 	COMMIT_MS = 30000, /* for a majority to take a change */
 	ANSWER_MS = 5000,  /* for the members that would be left after a removal to reply */
+	DELAY_SHOWN_MS = 60000,
 };
 
 /* ---- Status ---------------------------------------------------------------------------------- */
@@ -52,6 +53,8 @@ static void describe_member(struct cluster *cluster, uint64_t time_ms,
 		       config_number_point(peer->config_acked) + 1 >= core_point(core);
 	ret->behind = core_behind(core, peer);
 	ret->heard_ms = since(peer->heard_ms, time_ms);
+	if (time_ms < peer->delayed_at_ms + DELAY_SHOWN_MS)
+		ret->delay_ms = (uint32_t)peer->delay_ms;
 }
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret)

@@ -25,6 +25,7 @@ struct status_args {
 	struct survey survey;
 	bool answers[MEMBERS_MAX]; /* replied to the version query; indexed like the survey */
 	struct cluster_version versions[MEMBERS_MAX];
+	struct locks_status locks;
 };
 
 static const struct command_option status_options[] = {
@@ -51,6 +52,8 @@ static int write_member(struct json_writer *w, const struct status_args *subcomm
 		json_name_uint(w, "behind", member->behind);
 		if (member->heard_ms != UINT64_MAX)
 			json_name_uint(w, "heard_ms", member->heard_ms);
+		if (member->delay_ms != 0)
+			json_name_uint(w, "delay_ms", member->delay_ms);
 	}
 	if (version->protocol != 0) {
 		json_name_string(w, "version", version->program);
@@ -78,6 +81,7 @@ static int write_json(struct json_writer *w, const struct status_args *subcomman
 	for (unsigned i = 0; r == 0 && i < status->count; i++)
 		r = write_member(w, subcommand, i);
 	r = json_close(w, JSON_ARRAY);
+	locks_as_json(&subcommand->locks, w);
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }
 
@@ -171,6 +175,29 @@ static void print_members(const struct status_args *subcommand)
 			(void)printf("%*sbut does not answer now", spaces, "");
 		(void)putchar('\n');
 	}
+}
+
+static int print_locks(const struct status_args *subcommand, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = JSON_SIZE_MAX};
+
+	const int r = locks_as_text(&subcommand->locks, &text);
+	if (r < 0)
+		return reterr_set(err, r, "out of memory");
+	if (text.size > 0)
+		(void)printf("\n%.*s", (int)text.size, (const char *)text.data);
+	return 0;
+}
+
+static void print_delays(const struct cluster_status *status)
+{
+	for (unsigned i = 0; i < status->count; i++)
+		if (status->members[i].delay_ms != 0)
+			(void)printf("\nMember %" PRIu32
+				     " has delayed the changes of all members by "
+				     "%" PRIu32 " ms in the last minute: check its disk, its load "
+				     "and its network.\n",
+				     status->members[i].member.node, status->members[i].delay_ms);
 }
 
 /* The leader cannot distinguish a dead machine from a partition or a full disk. */
@@ -318,10 +345,14 @@ static int status_main(int argc, char **argv)
 	for (unsigned i = 0; r == 0 && i < subcommand.survey.status.count; i++)
 		subcommand.answers[i] = survey_version(&subcommand.identity, &subcommand.survey, i,
 						       &subcommand.versions[i]);
+	if (r == 0 && subcommand.survey.mounted)
+		survey_locks(subcommand.where, &subcommand.locks);
 	if (r == 0 && subcommand.json) {
 		r = print_json(&subcommand, &err);
 	} else if (r == 0) {
 		print_members(&subcommand);
+		r = print_locks(&subcommand, &err);
+		print_delays(&subcommand.survey.status);
 		if (state_read(subcommand.identity.directory, &state, NULL) == 0)
 			subcommand.etcd = state.config.etcd;
 		if (log_shows(LOG_LEVEL_WARNING))
@@ -335,7 +366,7 @@ const struct command command_cluster_status = {
 	.summary = "show the leader and each member's lag",
 	.usage = "WHERE",
 	.doc = "Show the cluster's leader, each member's replication lag and version, and how "
-	       "to fix any problems.",
+	       "to fix any problems. With writers=any, also show who holds which file lock, and who delays the others.",
 	.examples = {"cluster status /srv/data"},
 	.options = status_options,
 	.arguments = FIELD(status_args, where),

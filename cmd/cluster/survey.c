@@ -2,11 +2,15 @@
 #include "cmd/cluster/survey.h"
 
 #include <errno.h>
+#include <stdio.h>
 
 #include "base/buf.h"
+#include "base/fd.h"
 #include "base/model/errors.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/transport/address.h"
+#include "process/views.h"
+#include "store/locate/locate.h"
 
 enum { PROBE_MS = 2000 };
 
@@ -109,4 +113,42 @@ unsigned survey_voters(const struct survey *survey, enum reach reach)
 	for (unsigned i = 0; i < survey->status.count; i++)
 		count += survey->status.members[i].member.votes && survey->reach[i] == reach;
 	return count;
+}
+
+/* The inverse of locks_as_json(). */
+static void parse_lock(yajl_val held, struct shown_lock *ret)
+{
+	const uint64_t start = json_get_uint(held, "start"), length = json_get_uint(held, "length");
+
+	*ret = (struct shown_lock){.node = (uint32_t)json_get_uint(held, "node"),
+				   .inode = json_get_uint(held, "inode"),
+				   .lock = {.first = start,
+					    .last = length == 0 ? LOCK_END : start + length - 1,
+					    .pid = (uint32_t)json_get_uint(held, "pid"),
+					    .mode = json_is_true(held, "exclusive")
+							    ? LOCK_MODE_EXCLUSIVE
+							    : LOCK_MODE_SHARED}};
+	for (enum lock_kind kind = 0; kind < LOCK_KINDS; kind++)
+		if (json_has_text(held, "kind", lock_kind_names[kind]))
+			ret->lock.kind = kind;
+	(void)snprintf(ret->path, sizeof(ret->path), "%s", json_get_text(held, "path"));
+}
+
+void survey_locks(const char *where, struct locks_status *ret)
+{
+	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(json_free) yajl_val stats = NULL;
+
+	*ret = (struct locks_status){.is_known = false};
+	if (locate_mounted(where, &at, NULL) < 0)
+		return;
+	CLEANUP(fd_close) int views = views_open(at.mount.mountpoint, NULL);
+	if (views < 0 || views_read_stats(views, &stats) < 0)
+		return;
+	yajl_val locks = json_get(stats, "locks"), held;
+	ret->is_known = locks != NULL;
+	ret->total = json_get_uint(locks, "total");
+	while (ret->count < LOCKS_SHOWN_MAX &&
+	       (held = json_at(json_get(locks, "held"), ret->count)))
+		parse_lock(held, &ret->shown[ret->count++]);
 }

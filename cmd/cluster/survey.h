@@ -7,6 +7,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/cluster.h"
+#include "status/locks.h"
 
 enum reach {
 	REACH_NONE,
@@ -28,6 +29,8 @@ MUST_CHECK int survey_make(const struct identity *identity, struct survey *ret, 
 /* Queries the version of the member at index AT. False if it does not reply. */
 bool survey_version(const struct identity *identity, const struct survey *survey, unsigned at,
 		    struct cluster_version *ret);
+/* Reads the locks from the mount of WHERE. They stay unknown if that is not visible, or has none to show. */
+void survey_locks(const char *where, struct locks_status *ret);
 /* The number of voters with the given REACH. */
 unsigned survey_voters(const struct survey *survey, enum reach reach);
 

@@ -919,6 +919,7 @@ Waits until a mounted member has caught up and votes. If _WHERE_ is missing or e
 ## cluster status
 
 Shows the leader, each member's lag and version, and what to do about problems.
+With *writers=any*, it also shows who holds which file lock, and who delays the others.
 
 ## cluster promote [--force]
 

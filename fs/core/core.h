@@ -30,6 +30,7 @@ struct buffers;
 struct client;
 struct error_ring;
 struct flock_table;
+struct lock_table;
 struct orphans;
 struct periodic;
 struct interrupt_watch;
@@ -84,6 +85,7 @@ struct fs {
 	struct bulk bulk;
 	struct readdir_cache *readdir_cache;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
+	struct lock_table *locks;   /* NULL unless the mount began with writers=any */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
 	struct client *client;      /* NULL unless the mount began with writers=any */
 	struct buffers *buffers;    /* likewise */

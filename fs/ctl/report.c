@@ -9,6 +9,7 @@
 #include "engine/resident.h"
 #include "fs/cache/retainer.h"
 #include "fs/copy/copy.h"
+#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
 #include "fs/core/view.h"
@@ -109,4 +110,6 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		options->cluster->status(options->cluster->arg, &ret->members);
 		ret->members.fences = options->fence_programs;
 	}
+	if (fs->locks && !tree_may_wait_for_cloud(tree))
+		(void)!locks_check_lost(fs, &ret->lost_locks);
 }

@@ -129,16 +129,26 @@ bool fs_is_ready(struct fs *fs)
 	       !(report.role == STATUS_FOLLOWER && report.members.lagging);
 }
 
+/* The metrics need no search for the paths of locked files. */
+static struct status_report report_with_locks(struct fs *fs)
+{
+	struct status_report report = full_report(fs);
+
+	if (fs->locks && report.has_usage)
+		locks_status_load(fs_state(fs, FS_MODULE_TREE), &report.locks);
+	return report;
+}
+
 static int make_status(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = full_report(request->fs);
+	const struct status_report report = report_with_locks(request->fs);
 
 	return status_as_text(&report, out);
 }
 
 static int make_stats(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = full_report(request->fs);
+	const struct status_report report = report_with_locks(request->fs);
 
 	return status_as_json(&report, out);
 }

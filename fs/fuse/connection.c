@@ -83,7 +83,8 @@ static uint32_t capabilities_wanted(const struct connection *connection)
 	       (connection->changes_role ? FUSE_AUTO_INVAL_DATA : 0U) |
 	       (connection->caches_symlinks ? FUSE_CACHE_SYMLINKS : 0U) |
 	       (connection->maps_ids ? INIT_SETXATTR_EXT : 0U) |
-	       (connection->serves_flocks ? FUSE_FLOCK_LOCKS : 0U);
+	       (connection->serves_flocks ? FUSE_FLOCK_LOCKS : 0U) |
+	       (connection->serves_ranges ? FUSE_POSIX_LOCKS : 0U);
 }
 
 /* Before Linux 5.17, OFFER ends after its field FLAGS. */

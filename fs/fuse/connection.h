@@ -24,6 +24,7 @@ struct connection {
 	 */
 	bool changes_role;
 	bool serves_flocks;   /* otherwise the kernel keeps them, which is faster */
+	bool serves_ranges;   /* likewise for the locks of fcntl(2) */
 	bool caches_symlinks; /* the kernel reads the target of a node only once */
 	bool maps_ids;        /* allows id-mapped mounts, and most requests then name no user */
 	uint64_t read_ahead_size;

@@ -181,3 +181,12 @@ bool interrupt_take_reply(struct interrupt_wait *wait)
 	}
 	return ours;
 }
+
+bool interrupt_disarm(struct interrupt_wait *wait)
+{
+	if (!interrupt_take_reply(wait))
+		return false;
+	atomic_store(&wait->signalled, false);
+	atomic_store(&wait->state, INTERRUPT_NONE);
+	return true;
+}

@@ -96,6 +96,9 @@ void interrupt_arm(struct interrupt_wait *wait, struct interrupt_watch *watch, s
  */
 MUST_CHECK bool interrupt_take_reply(struct interrupt_wait *wait);
 
+/* As interrupt_take_reply(), but the request goes on. Until it is armed again, no signal answers it. */
+MUST_CHECK bool interrupt_disarm(struct interrupt_wait *wait);
+
 static inline bool interrupt_armed(const struct interrupt_wait *wait)
 {
 	return atomic_load(&wait->state) != INTERRUPT_NONE;

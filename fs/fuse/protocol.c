@@ -131,6 +131,7 @@ size_t protocol_repeatable(const void *request)
 	case FUSE_READDIRPLUS:
 	case FUSE_GETXATTR:
 	case FUSE_LISTXATTR:
+	case FUSE_GETLK:
 	case FUSE_SETLK:
 	case FUSE_SETLKW:
 		return header->len;

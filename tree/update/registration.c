@@ -177,6 +177,33 @@ int registration_end(struct tree *tree, struct transaction *txn, uint64_t regist
 	return store(txn, (struct registration){.id = registration});
 }
 
+struct ending {
+	struct tree *tree;
+	int result;
+};
+
+static bool end_if_live(void *arg, const struct item *item)
+{
+	struct ending *ending = arg;
+	struct registration last;
+	struct transaction txn;
+
+	int r = load(ending->tree, (uint32_t)key_rest(item->key), &last);
+	if (r == 0 && last.is_live && (r = txn_begin(ending->tree->log, &txn)) == 0)
+		r = txn_end(&txn, registration_end(ending->tree, &txn, last.id));
+	ending->result = r;
+	return r == 0;
+}
+
+int tree_end_registrations(struct tree *tree)
+{
+	struct ending ending = {.tree = tree};
+
+	const int r =
+		index_each(tree->index, key_of(ITEM_REGISTRATION, 0, 0), end_if_live, &ending);
+	return r < 0 ? r : ending.result;
+}
+
 int registration_renew(struct tree *tree, uint32_t node, uint64_t *ret)
 {
 	struct registration last;

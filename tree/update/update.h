@@ -115,5 +115,7 @@ static inline uint32_t registration_node(uint64_t registration)
 
 /* Also on a follower. -ERR_UNREGISTERED: it has ended. */
 MUST_CHECK int tree_check_registration(struct tree *tree, uint64_t registration);
+/* For a leader that changes files without updates, and so ignores all locks. */
+MUST_CHECK int tree_end_registrations(struct tree *tree);
 
 #endif

@@ -18,6 +18,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/model/errors.h"
+#include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
@@ -194,7 +195,9 @@ static int ensure_registration(struct sending *self)
 		r = await_change(self, POLL_MS);
 	if (r < 0 || client->standing == REGISTERED)
 		return r;
-	r = request_registration(self, &registration);
+	r = lock_table_retire(self->fs->locks, client->registration, self->err);
+	if (r == 0)
+		r = request_registration(self, &registration);
 	if (r == 0) {
 		client->registration = registration;
 		client->standing = REGISTERED;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/reply/database_file.h"
 
@@ -94,6 +95,8 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 	struct open_file *file = file_of(*handle);
 	const bool is_known = file->state != OPEN_STALE;
 
+	if (fs->locks)
+		locks_forget_handle(fs, file->id, *handle);
 	*handle = file->handle;
 	revoked_close(&fs->revoked, file->open_id);
 	handle_list_drop(fs->opens, &file->link);

@@ -32,8 +32,8 @@ MUST_CHECK int open_table_use(const struct fs *fs, uint64_t *handle, struct rete
 /* The same for a change or an fsync. */
 MUST_CHECK int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err);
 /*
- * Removes a closed file. Returns false if it was stale, in which case its view has nothing to
- * release.
+ * Removes a closed file, and its locks. Returns false if it was stale, in which case its view has
+ * nothing to release.
  */
 bool open_table_remove(struct fs *fs, uint64_t *handle);
 

@@ -10,6 +10,7 @@
 #include "engine/resident.h"
 #include "fs/core/caller.h"
 #include "fs/core/cluster/client.h"
+#include "fs/core/cluster/locks.h"
 #include "fs/core/errors.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
@@ -258,6 +259,26 @@ void reply_attr(struct fs_request *request, const struct entry *entry)
 	}
 }
 
+/*
+ * With writers=any, the kernel must report each close, which releases POSIX locks. It does not report
+ * mmap(2), so a file that could be mapped for writing gets the mapping token, or else direct_io.
+ */
+static int prepare_for_locks(struct fs_request *request, uint64_t id, int flags,
+			     struct protocol_open *file)
+{
+	file->flushless = false;
+	if ((flags & O_ACCMODE) != O_RDWR || file->direct_io)
+		return 0;
+	const int r = locks_take_token(request, id, file->handle);
+	if (r == -ECANCELED) {
+		(void)open_table_remove(request->fs, &file->handle);
+		return r;
+	}
+	file->direct_io = r < 0;
+	request->err.code = 0;
+	return 0;
+}
+
 /* Returns false if the request has ended without an open file. */
 static bool open_finish(struct fs_request *request, uint64_t id, const struct opened *opened,
 			int flags, struct protocol_open *ret)
@@ -274,6 +295,8 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 			     !(open_changes(flags) && fs_is_shared(request->fs)),
 	};
 	int r = open_table_add(request->fs, id, flags, &ret->handle);
+	if (r == 0 && request->fs->locks)
+		r = prepare_for_locks(request, id, flags, ret);
 	if (r < 0) {
 		reply_error(request, r);
 		return false;
@@ -327,6 +350,12 @@ void reply_offset(struct fs_request *request, uint64_t offset)
 {
 	if (request_take_reply(request))
 		(void)reply_arrived(request, fuse_reply_lseek(request->req, (off_t)offset));
+}
+
+void reply_lock(struct fs_request *request, const struct flock *lock)
+{
+	if (request_take_reply(request))
+		(void)reply_arrived(request, fuse_reply_lock(request->req, lock));
 }
 
 void reply_ioctl(struct fs_request *request, const void *data, size_t size)

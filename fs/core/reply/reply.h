@@ -28,6 +28,7 @@ bool reply_create(struct fs_request *request, const struct entry *entry,
 bool reply_data(struct fs_request *request, const void *data, size_t size);
 void reply_written(struct fs_request *request, size_t size);
 void reply_offset(struct fs_request *request, uint64_t offset); /* of lseek */
+void reply_lock(struct fs_request *request, const struct flock *lock);
 void reply_ioctl(struct fs_request *request, const void *data, size_t size);
 void reply_statfs(struct fs_request *request, const struct statvfs *statfs);
 /* Replies with VALUE, or with its size alone if SIZE is 0. Replies ERANGE if SIZE is too small. */

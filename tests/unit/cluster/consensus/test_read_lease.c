@@ -143,6 +143,8 @@ START_TEST(a_frozen_follower_pauses_the_changes_once)
 	frozen->paused_until_ms = UINT64_MAX;
 	ck_assert_uint_le(change(leader, NULL), READ_LEASE_MS + SLACK_MS);
 	ck_assert_uint_lt(change(leader, NULL), SLACK_MS);
+	ck_assert_uint_ge(core_peer(&leader->core, frozen->node)->delay_ms, READ_LEASE_DELAY_MS);
+	ck_assert_uint_eq(core_peer(&leader->core, after(frozen)->node)->delay_ms, 0);
 	frozen->paused_until_ms = 0;
 	run_for(READ_LEASE_MS);
 	ck_assert(has_lease(frozen));

@@ -1,0 +1,82 @@
+/* Recognizes databases by the names of their files; see database_guard.h. */
+#include "fs/database_guard.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <string.h>
+
+#include "fs/core/cluster/locks.h"
+#include "fs/core/core.h"
+#include "tree/tree.h"
+
+/* ---- Shared memory --------------------------------------------------------------------------- */
+
+/* FUSE does not report mmap(2). But these programs lock one byte of the file just before. */
+static const struct {
+	uint64_t byte;
+	const char *suffix, *program, *advice;
+} mappers[] = {
+	{128, "-shm", "SQLite's WAL mode", ", or use PRAGMA journal_mode=DELETE"},
+	{0, "lock.mdb", "LMDB", ""},
+	{0, "-lock", "LMDB", ""},
+};
+
+static bool ends_with(const struct buf *path, const char *suffix)
+{
+	const size_t size = strlen(suffix);
+
+	return path->size >= size && memcmp(path->data + path->size - size, suffix, size) == 0;
+}
+
+void database_guard_note_lock(struct fs_request *request, const struct file_lock *lock)
+{
+	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
+	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+	struct reterr event;
+
+	for (size_t i = 0; lock->mode != LOCK_MODE_NONE && i < ARRAY_SIZE(mappers); i++) {
+		if (lock->first != mappers[i].byte || lock->last != mappers[i].byte)
+			continue;
+		const uint32_t holder = locks_token_holder(request);
+		if (holder == 0 ||
+		    (path.size == 0 && tree_path(tree, node_tree_inode(request->id), &path) < 0))
+			return;
+		if (!ends_with(&path, mappers[i].suffix))
+			continue;
+		(void)reterr_set(&event, -ENODEV,
+				 "%s works on one member at a time, and member %" PRIu32
+				 " has '%.*s' open: close the database there%s",
+				 mappers[i].program, holder, (int)path.size,
+				 (const char *)path.data, mappers[i].advice);
+		fs_report(request->fs, &event);
+	}
+}
+
+/* ---- PostgreSQL ------------------------------------------------------------------------------ */
+
+static bool is_pid_file(const struct fs_request *request, const char *name)
+{
+	return request->fs->locks && strcmp(name, "postmaster.pid") == 0 &&
+	       fs_is_shared(request->fs);
+}
+
+/* Tools that copy the file open it only for writing. */
+int database_guard_create(struct fs_request *request, const char *name, int flags)
+{
+	if (!is_pid_file(request, name) || (flags & (O_ACCMODE | O_EXCL)) != (O_RDWR | O_EXCL) ||
+	    programs_have_run(&request->fs->programs))
+		return 0;
+	return reterr_set(&request->err, -EPERM,
+			  "with writers=any, PostgreSQL would not notice a server on another "
+			  "member: start it, and initdb, through `protofs run`");
+}
+
+int database_guard_remove(struct fs_request *request, const char *name)
+{
+	if (!is_pid_file(request, name) || request->fs->options.role != FS_ROLE_FOLLOWER)
+		return 0;
+	return reterr_set(&request->err, -EPERM,
+			  "PostgreSQL may be running on the leader, so only that member can "
+			  "remove postmaster.pid. Start it through `protofs run`");
+}

@@ -1,0 +1,19 @@
+/*
+ * With writers=any, refuses what would corrupt a database, and reports why. SQLite's WAL mode and
+ * LMDB need the mapping token (core/cluster/locks.h). PostgreSQL takes no lock, and trusts a pid file.
+ */
+#ifndef PROTOFS_FS_DATABASE_GUARD_H
+#define PROTOFS_FS_DATABASE_GUARD_H
+
+#include "fs/core/view.h"
+#include "tree/update/lock_set.h"
+
+/* The caller has got LOCK. If it is about to map the file without the token, reports that. */
+void database_guard_note_lock(struct fs_request *request, const struct file_lock *lock);
+
+/* -EPERM: creating NAME with the open FLAGS would start a PostgreSQL that nothing fences. */
+MUST_CHECK int database_guard_create(struct fs_request *request, const char *name, int flags);
+/* -EPERM: NAME may be the pid file of a PostgreSQL on the leader, so it must stay. */
+MUST_CHECK int database_guard_remove(struct fs_request *request, const char *name);
+
+#endif

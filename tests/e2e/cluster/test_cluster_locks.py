@@ -1,0 +1,454 @@
+"""With writers=any, file locks exclude all members, and what cannot be shared is refused."""
+import contextlib
+import ctypes
+import errno
+import fcntl
+import json
+import mmap
+import os
+import random
+import shutil
+import signal
+import sqlite3
+import struct
+import subprocess
+import sys
+import threading
+import time
+
+import pytest
+
+import unpacked
+from cluster_lib import FAST_ELECTIONS, Cluster
+from lib import (PATIENCE, at_best, check, check_eq, check_errno, check_in, close_dead, errors_text, need_root, protofs,
+                 read, run, temporary_dir, wait_blocked, wait_for, write)
+from run_lib import Supervisor, prepare_for_postgres, reasons
+from writers_lib import COORDINATORS, frozen, wait_shared
+
+LIBC = ctypes.CDLL(None)
+FLOCK = struct.Struct("hhqqi4x")
+DEBIANS_PYTHON = "/usr/bin/python3"  # which has python3-lmdb, whatever runs this test
+
+
+def shared(*options, count=3, **how):
+    return Cluster(count, "writers=any", *options, **how)
+
+
+@contextlib.contextmanager
+def opened(path, flags=os.O_RDONLY):
+    fd = os.open(path, flags)
+    try:
+        yield fd
+    finally:
+        close_dead(fd)
+
+
+def attempt(function, *args):
+    try:
+        function(*args)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def set_range(fd, kind, start=0, length=0, command=fcntl.F_OFD_SETLK):
+    return attempt(fcntl.fcntl, fd, command, FLOCK.pack(kind, os.SEEK_SET, start, length, 0))
+
+
+def obstacle(fd, kind=fcntl.F_WRLCK, start=0, length=0, command=fcntl.F_OFD_GETLK):
+    """The type, start, length and process of a lock that is in the way, or None."""
+    kind, _, *rest = FLOCK.unpack(fcntl.fcntl(fd, command, FLOCK.pack(kind, os.SEEK_SET, start, length, 0)))
+    return None if kind == fcntl.F_UNLCK else (kind, *rest)
+
+
+def is_free(path, how=fcntl.LOCK_EX):
+    with opened(path) as fd:
+        if not attempt(fcntl.flock, fd, how | fcntl.LOCK_NB):
+            return False
+        fcntl.flock(fd, fcntl.LOCK_UN)
+        return True
+
+
+@contextlib.contextmanager
+def python(code, *args, interpreter=sys.executable):
+    with subprocess.Popen([interpreter, "-uc", code, *args], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+# ---- Semantics --------------------------------------------------------------------------------------
+
+def test_random_locks_behave_as_on_a_local_disk():
+    with shared(patient=True) as cluster, temporary_dir() as local, contextlib.ExitStack() as stack:
+        write(cluster.leader() / "file", b"")
+        write(f"{local}/file", b"")
+        pairs = [[stack.enter_context(opened(path, os.O_RDWR)) for path in (member / "file", f"{local}/file")]
+                 for member in cluster.members * 2]
+        rng = random.Random(int(os.environ.get("SEED", 1)))
+        for step in range(400):
+            lock = rng.choice([fcntl.F_UNLCK, fcntl.F_UNLCK, fcntl.F_RDLCK, fcntl.F_WRLCK]), rng.randrange(8), rng.randrange(5)
+            check_eq(*(set_range(fd, *lock) for fd in rng.choice(pairs)), f"step {step}: whether {lock} is granted")
+            probe = rng.choice([fcntl.F_RDLCK, fcntl.F_WRLCK]), rng.randrange(12), 1
+            found = [obstacle(fd, *probe) for fd in rng.choice(pairs)]
+            check_eq(*(held and held[0] for held in found), f"step {step}: what is in the way of {probe}")
+
+
+def test_what_releases_a_lock():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        write(leader / "file", b"")
+        with opened(leader / "file", os.O_RDWR) as here, opened(follower / "file") as there:
+            check(set_range(there, fcntl.F_RDLCK, 3, 4, fcntl.F_SETLK), "a POSIX lock")
+            check_eq(obstacle(here, command=fcntl.F_GETLK), (fcntl.F_RDLCK, 3, 4, 0), "the lock of another member")
+            read(follower / "file")
+            check_eq(obstacle(here), None, "a POSIX lock after any close of its file")
+
+            with opened(follower / "file") as second:
+                check(set_range(second, fcntl.F_RDLCK), "an OFD lock")
+                fcntl.flock(second, fcntl.LOCK_SH)
+                os.close(os.dup(second))
+                check_eq((is_free(leader / "file"), is_free(leader / "file", fcntl.LOCK_SH)), (False, True), "a shared flock")
+                check(obstacle(here), "an OFD lock outlasts the close of a duplicate")
+            wait_for(lambda: not obstacle(here) and is_free(leader / "file"), "the last close releases both")
+
+            with python("import fcntl, sys; fcntl.lockf(f := open(sys.argv[1]), fcntl.LOCK_SH); print(); input()",
+                        follower / "file") as holder:
+                holder.stdout.readline()
+                check_eq(obstacle(there, command=fcntl.F_GETLK), (fcntl.F_RDLCK, 0, 0, holder.pid), "the lock on its own member")
+                check(not set_range(here, fcntl.F_WRLCK), "the lock of a process")
+            check(set_range(here, fcntl.F_WRLCK), "the lock of a process that was killed is free")
+            check(is_free(follower / "file"), "flock is independent of fcntl")
+
+            for byte in range(1, 2 * 126, 2):
+                set_range(here, fcntl.F_UNLCK, byte, 1)
+            check_errno(errno.ENOLCK, "too many ranges", lambda: [set_range(there, fcntl.F_RDLCK, byte, 1) for byte in (1, 3, 5)])
+            check_in("128 locked ranges", errors_text(follower), "the cause")
+
+        protofs("snapshot", "create", leader, "one")
+        with opened(leader / ".protofs/snap/one/file") as first, opened(leader / ".protofs/snap/one/file") as second:
+            check(set_range(first, fcntl.F_RDLCK) and obstacle(second), "the locks of a view work within a member")
+
+
+def test_a_waiter_gets_the_lock_or_a_signal():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        write(leader / "file", b"")
+        for member in leader, follower:
+            with opened(leader / "file", os.O_RDWR) as holder, opened(member / "file") as reader:
+                fcntl.flock(holder, fcntl.LOCK_EX)
+                check_eq(run(["flock", "-w", "0.2", member / "file", "true"], ok=None, timeout=PATIENCE).code, 1, "a timeout")
+                fcntl.flock(holder, fcntl.LOCK_SH)
+                fcntl.flock(reader, fcntl.LOCK_SH)
+                upgrades = [threading.Thread(target=lambda fd=fd: (fcntl.flock(fd, fcntl.LOCK_EX), fcntl.flock(fd, fcntl.LOCK_UN)),
+                                             daemon=True) for fd in (holder, reader)]
+                for thread in upgrades:
+                    thread.start()
+                wait_for(lambda: not any(thread.is_alive() for thread in upgrades), "two upgrades do not deadlock")
+
+        # A signal at any moment leaves the lock either granted or free.
+        previous = signal.signal(signal.SIGALRM, lambda *_: None)
+        try:
+            with opened(follower / "file") as fd, opened(leader / "file") as observer:
+                for step in range(60):
+                    signal.setitimer(signal.ITIMER_REAL, 0.00005 * (1 + step))
+                    granted = LIBC.fcntl(fd, fcntl.F_OFD_SETLKW, FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)) == 0
+                    signal.setitimer(signal.ITIMER_REAL, 0)
+                    with opened(follower / "file") as neighbour:
+                        check_eq(bool(obstacle(neighbour)), granted, "whether the lock is held")
+                    set_range(fd, fcntl.F_UNLCK)
+                wait_for(lambda: not obstacle(observer), "no lock is left")
+        finally:
+            signal.signal(signal.SIGALRM, previous)
+
+
+def test_a_lock_drops_the_cached_pages():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        write(leader / "file", b"0")
+        with opened(leader / "file", os.O_WRONLY) as writer, opened(follower / "file") as reader, \
+                mmap.mmap(reader, 1, prot=mmap.PROT_READ) as mapping:
+            for n in range(10):
+                set_range(writer, fcntl.F_WRLCK)
+                os.pwrite(writer, b"%d" % n, 0)
+                set_range(writer, fcntl.F_UNLCK)
+                check(set_range(reader, fcntl.F_RDLCK), "the lock after an unlock")
+                check_eq((mapping[:], os.pread(reader, 1, 0)), (b"%d" % n,) * 2, "the data under a lock")
+                set_range(reader, fcntl.F_UNLCK)
+
+
+# ---- Failures ---------------------------------------------------------------------------------------
+
+@COORDINATORS
+def test_locks_and_waiters_survive_failovers(etcd):
+    with shared(FAST_ELECTIONS, etcd=etcd) as cluster:
+        cluster.wait_failover_ready()
+        first, (holder, other) = cluster.leader(), cluster.followers()
+        write(first / "file", b"")
+        with opened(holder / "file") as fd:
+            fcntl.flock(fd, fcntl.LOCK_EX)
+            with subprocess.Popen(["flock", other / "file", "true"]) as waiter:
+                try:
+                    wait_blocked(other.mount, waiter.pid)
+                    for member in holder, first:
+                        cluster.elect(member)
+                        check(not is_free(first / "file"), f"the lock holds once {member.name} leads")
+                    cluster.wait_in_sync()
+                    first.kill9()
+                    check(not is_free(other / "file"), "the lock holds after the leader's death")
+                    check_eq(waiter.poll(), None, "the exit code of the waiter")
+                    fcntl.flock(fd, fcntl.LOCK_UN)
+                    check_eq(waiter.wait(PATIENCE), 0, "the exit code of the waiter after the unlock")
+                finally:
+                    waiter.kill()
+
+
+def test_a_restart_frees_the_locks_of_its_member():
+    with shared(patient=True) as cluster:
+        leader, (holder, _) = cluster.leader(), cluster.followers()
+        write(leader / "file", b"")
+        with opened(holder / "file") as fd:
+            fcntl.flock(fd, fcntl.LOCK_EX)
+            holder.kill9()
+        holder.start()
+        wait_for(lambda: is_free(leader / "file"), "the lock is free")
+
+
+def test_the_lock_of_a_dead_leader_is_free_within_12_seconds():
+    with shared() as cluster:
+        write(cluster.leader() / "file", b"")
+
+        def time_to_the_lock():
+            for member in cluster.members:
+                if not member.alive():
+                    member.start()
+            cluster.wait_in_sync()
+            holder, other = cluster.leader(), cluster.followers()[0]
+            with opened(holder / "file") as held, opened(other / "file") as wanted:
+                fcntl.flock(held, fcntl.LOCK_EX)
+                began = time.monotonic()
+                holder.kill9()
+                fcntl.flock(wanted, fcntl.LOCK_EX)
+                took = time.monotonic() - began
+            check(took > 8, f"the lock was taken after only {took:.1f} s")
+            return took
+        at_best(12, "taking the lock of a dead leader", time_to_the_lock, tries=5)
+
+
+def test_a_member_that_has_lost_a_lock_changes_nothing():
+    with shared(patient=True) as cluster:
+        leader, (sleeper, _) = cluster.leader(), cluster.followers()
+        write(leader / "lock", b"")
+        write(leader / "data", b"old")
+        with opened(sleeper / "lock", os.O_WRONLY) as held, opened(sleeper / "data", os.O_WRONLY) as data, \
+                opened(leader / "lock", os.O_WRONLY) as wanted:
+            check(set_range(held, fcntl.F_WRLCK, command=fcntl.F_SETLK), "the lock")
+            os.write(data, b"own")  # it stays in a buffer
+            with frozen(sleeper):
+                wait_for(lambda: not obstacle(wanted), "the lock of a silent member is free")
+                write(leader / "data", b"new")
+            check_errno(errno.EIO, "a change", os.mkdir, sleeper / "d")
+            check_errno(errno.EIO, "another lock", is_free, sleeper / "data")
+            check_in(f"Restart process {os.getpid()}", errors_text(sleeper), "the cause")
+            check_in("locks_lost", reasons(sleeper), "the health")
+        os.mkdir(sleeper / "d")
+        check(is_free(sleeper / "data"), "locks work again")
+        check_eq(read(sleeper / "data"), b"new", "the file that the lock protects")
+
+
+def test_a_leader_without_the_setting_ends_all_locks():
+    with Cluster(2, patient=True) as cluster:
+        plain, holder = cluster.members
+        write(plain / "file", b"")
+        protofs("config", "set", plain, "writers=any")
+        wait_shared(cluster)
+        holder.mount.umount()
+        holder.start()
+        with opened(holder / "file") as fd:
+            check(is_free(holder / "file"), "a lock works within its member meanwhile")
+            cluster.elect(holder)
+            fcntl.flock(fd, fcntl.LOCK_EX)
+            cluster.elect(plain)
+            cluster.elect(holder)
+            check_errno(errno.EIO, "a change", os.mkdir, holder / "d")
+            fcntl.flock(fd, fcntl.LOCK_UN)
+            os.mkdir(holder / "d")
+
+
+# ---- Mappings and databases -------------------------------------------------------------------------
+
+def test_one_member_at_a_time_maps_a_file_for_writing():
+    def maps(member):
+        with opened(member / "file", os.O_RDWR) as fd:
+            try:
+                mmap.mmap(fd, 1).close()
+            except OSError as error:
+                check_eq(error.errno, errno.ENODEV, "the error of mmap")
+                return False
+            return True
+
+    with shared(count=2, patient=True) as cluster:
+        first, second = cluster.members
+        write(first / "file", b"ab")
+        with opened(first / "file", os.O_RDWR) as fd:
+            mapping = mmap.mmap(fd, 2)
+        with mapping:
+            check(maps(first), "another open file of the same member can be mapped")
+            cluster.elect(second)
+            check(not maps(second), "a mapping keeps the token, also across a failover")
+            with opened(second / "file", os.O_RDWR) as fd:
+                os.pwrite(fd, b"B", 1)
+            check_eq(read(second / "file"), b"aB", "the file after a write without the token")
+        wait_for(lambda: maps(second), "the token moves")
+
+
+TRANSFERS = """
+import random, sqlite3, sys
+db = sqlite3.connect(sys.argv[1], timeout=600, isolation_level=None)
+for _ in range(int(sys.argv[2])):
+    db.execute("begin immediate")
+    for change in 1, -1:
+        db.execute("update accounts set balance = balance + ? where id = ?", (change, random.randrange(20)))
+    db.execute("update commits set n = n + 1")
+    db.execute("commit")
+    assert db.execute("select sum(balance) from accounts").fetchone() == (0,)
+"""
+
+
+def make_bank(path, journal_mode="delete"):
+    with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as db:
+        db.executescript(f"""pragma journal_mode = {journal_mode}; begin;
+                             create table commits as select 0 as n;
+                             create table accounts as with recursive ids(id) as (select 0 union select id + 1 from ids limit 20)
+                                 select id, 0 as balance, zeroblob(1500) from ids;
+                             commit""")
+
+
+def check_bank(path, commits):
+    with contextlib.closing(sqlite3.connect(path, timeout=PATIENCE)) as db:
+        check_eq([db.execute(query).fetchone()[0] for query in
+                  ("pragma integrity_check", "select n from commits", "select sum(balance) from accounts")],
+                 ["ok", commits, 0], f"the database at {path}")
+
+
+def test_sqlite_commits_on_all_members_at_once():
+    with shared(patient=True) as cluster, contextlib.ExitStack() as stack:
+        make_bank(cluster.leader() / "db")
+        writers = [stack.enter_context(python(TRANSFERS, member / "db", "10")) for member in cluster.members * 2]
+        cluster.elect(cluster.followers()[0])
+        check_eq([writer.wait(PATIENCE) for writer in writers], [0] * 6, "the exit codes")
+        for member in cluster.members:
+            check_bank(member / "db", 6 * 10)
+        leader = cluster.leader()
+        leader.mount.umount()
+        leader.store.fsck()
+
+
+def test_wal_mode_works_on_one_member_at_a_time():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        make_bank(leader / "db", "wal")
+        for done, (user, other) in enumerate([(follower, leader), (leader, follower)]):
+            with contextlib.closing(sqlite3.connect(user / "db")) as db, contextlib.ExitStack() as stack:
+                db.execute("select * from commits").fetchall()
+                writers = [stack.enter_context(python(TRANSFERS, user / "db", "10")) for _ in range(2)]
+                check_eq([writer.wait(PATIENCE) for writer in writers], [0, 0], "the exit codes")
+                with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+                    check_bank(other / "db", 0)
+                check_in("WAL mode works on one member at a time", errors_text(other), "the cause")
+            check_bank(other / "db", 20 * (done + 1))
+
+
+COUNTER = """
+import lmdb, sys
+try:
+    with lmdb.open(sys.argv[1]) as database:
+        with database.begin(write=True) as transaction:
+            transaction.put(b"n", n := transaction.get(b"n", b"") + b"x")
+        print(len(n))
+        sys.stdin.read()
+except lmdb.Error as error:
+    print(error)
+"""
+
+
+def test_so_does_lmdb():
+    if run([DEBIANS_PYTHON, "-c", "import lmdb"], ok=None).code != 0:
+        pytest.skip("not installed: python3-lmdb")
+
+    def count(member):
+        return run([DEBIANS_PYTHON, "-c", COUNTER, member / "lmdb"], input="").out.strip()
+
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        with python(COUNTER, follower / "lmdb", interpreter=DEBIANS_PYTHON) as user:
+            check_eq(user.stdout.readline(), "1\n", "the counter")
+            check_eq(count(follower), "2", "the counter in a second process")
+            check_in("No such device", count(leader), "the error on another member")
+            check_in("LMDB works on one member at a time", errors_text(leader), "the cause")
+        check_eq(wait_for(lambda: (said := count(leader)).isdigit() and said, "the token moves"), "3", "the counter")
+
+
+def test_postgresql_starts_only_under_protofs_run():
+    need_root("to run PostgreSQL as another user")
+    if not unpacked.postgres_bin():
+        pytest.skip("not installed: PostgreSQL")
+
+    def command(program, where, *args):
+        return ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "--pdeathsig=KILL",
+                f"{unpacked.postgres_bin()}/{program}", "-D", f"{where}/pg", *args]
+
+    def server(member):
+        return command("postgres", member.mount.path, "-k", f"@{member}", "-h", "", "--shared_buffers=1MB",
+                       "--dynamic_shared_memory_type=sysv")
+
+    with shared("allow_other", count=2, patient=True) as cluster, temporary_dir() as local:
+        prepare_for_postgres(cluster)
+        leader, follower = cluster.members
+        shutil.chown(local, "nobody")
+        run(command("initdb", local, "--no-sync", "--wal-segsize=1"), cwd="/")
+        shutil.rmtree(f"{local}/pg/base")  # the server starts without its databases
+        run(["cp", "-a", f"{local}/pg", leader.mount.path])
+        for member in leader, follower:
+            said = run(server(member), cwd="/", ok=1, timeout=PATIENCE).err
+            check_in('"postmaster.pid": Operation not permitted', said, "what PostgreSQL says")
+            check_in("through `protofs run`", errors_text(member), "the cause")
+        with Supervisor(leader.mount.path, "--", *server(leader)) as supervisor:
+            supervisor.wait_says("ready to accept connections")
+            pid_file = follower / "pg/postmaster.pid"
+            check_errno(errno.EPERM, "removing the pid file on another member", os.unlink, pid_file)
+            check_errno(errno.EPERM, "renaming it", os.rename, pid_file, follower / "pg/old")
+            check_errno(errno.EPERM, "replacing it", os.rename, follower / "pg/PG_VERSION", pid_file)
+            supervisor.terminate()
+
+
+# ---- Status -----------------------------------------------------------------------------------------
+
+def test_the_status_names_the_holders_and_who_delays_the_others():
+    with shared(patient=True) as cluster:
+        leader, (holder, sleeper) = cluster.leader(), cluster.followers()
+        node, name = holder.state()["node"], os.fsdecode(b"odd\n\xff")
+        os.mkdir(leader / "d")
+        write(leader / "d/file", b"")
+        write(leader / name, b"")
+        with opened(holder / "d/file") as fd, opened(leader / name, os.O_RDWR):
+            fcntl.flock(fd, fcntl.LOCK_EX)
+            set_range(fd, fcntl.F_RDLCK, 5, 3, fcntl.F_SETLK)
+            for command in ["status"], ["cluster", "status"]:
+                text = protofs(*command, leader).out
+                check_in(f"locks      member {node}, process {os.getpid()}: exclusive flock on 'd/file'\n", text, "the status")
+                check_in("shared lock on bytes 5-7 of 'd/file'\n", text, "the status")
+                check_in("mapping token of 'odd\\x0a\\xff'\n", text, "the status")
+                locks = json.loads(protofs(*command, leader, "--json").out)["locks"]
+                check_eq((locks["total"], locks["held"][1]),
+                         (3, {"node": node, "pid": os.getpid(), "kind": "fcntl", "exclusive": False, "start": 5, "length": 3,
+                              "inode": locks["held"][0]["inode"], "path": "d/file"}), "the JSON")
+
+        def is_blamed():
+            write(sleeper / "file", b"")  # it has a lease
+            with frozen(sleeper):
+                os.unlink(leader / "file")
+            return f"Member {sleeper.state()['node']} has delayed the changes" in protofs("cluster", "status", holder).out
+        wait_for(is_blamed, "cluster status names the member that was frozen")
+        check_in("has DELAYED changes by", protofs("status", leader).out, "the status")
