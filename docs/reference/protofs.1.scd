@@ -339,8 +339,9 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	with *protofs config set*.
 
 *writers*=leader|any
-	With any, every member sees a change as soon as it returns, and a member without a leader waits to read (default leader).
-	Followers are still read-only. The option is stored if the filesystem has no value yet; change it with *protofs config set*.
+	With any, every member can write files, and sees a change as soon as it returns (default leader). Locks exclude all members, and a
+	member without a leader waits, even to read. The option is stored if the filesystem has no value yet. To change it, run
+	*protofs config set*, and mount each member again.
 	It excludes *durability*=local and *fence_programs*.
 
 *fence_programs*

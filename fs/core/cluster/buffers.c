@@ -22,6 +22,7 @@
 #include "base/cond.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/core.h"
+#include "fs/core/node/inode_number.h"
 #include "fs/fuse/worker_pool.h"
 
 enum {
@@ -116,7 +117,8 @@ static void report_loss(struct fs *fs, const struct buffer *buffer, int r, const
 	struct reterr event;
 
 	(void)reterr_set(&event, r, "%zu bytes that were written to inode %" PRIu64 " are lost: %s",
-			 buffer->data.size, buffer->update.inode, cause);
+			 buffer->data.size, inode_number_of(node_of_tree(buffer->update.inode)),
+			 cause);
 	fs_report(fs, &event);
 }
 

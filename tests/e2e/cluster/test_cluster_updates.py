@@ -296,7 +296,8 @@ def test_a_buffered_write_that_fails_is_reported_once():
         check_eq([error_of(os.fsync, file), error_of(os.fsync, file)], ["EDQUOT", None], "two fsyncs")
         os.write(file, random_bytes(400 << 10))
         check_eq(error_of(os.close, file), "EDQUOT", "the close")
-        check("409600 bytes that were written" in read_text(member / ".ctl/errors"), "the report")
+        inode = os.stat(member / "file").st_ino
+        check(f"409600 bytes that were written to inode {inode} " in read_text(member / ".ctl/errors"), "the report")
 
 
 def test_the_leader_rescues_what_an_update_destroys():
