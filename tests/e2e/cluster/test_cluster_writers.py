@@ -1,5 +1,7 @@
 """The setting writers=any: no member shows a file as it was before a change that has returned."""
+import contextlib
 import os
+import stat
 import subprocess
 import threading
 import time
