@@ -8,6 +8,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -41,6 +42,7 @@ int daemon_fork(struct daemon *ret)
 	inherited_files();
 	if (pipe2(fds, O_CLOEXEC) < 0)
 		return -errno;
+	ret->parent = getpid();
 	pid_t child = fork();
 	if (child < 0) {
 		int r = -errno;
@@ -57,6 +59,14 @@ int daemon_fork(struct daemon *ret)
 	return 0;
 }
 
+/* Unlike SIGTERM, SIGHUP after a ^C is no second signal, which would cancel a release. */
+void daemon_follow_parent(const struct daemon *daemon)
+{
+	(void)prctl(PR_SET_PDEATHSIG, SIGHUP);
+	if (getppid() != daemon->parent)
+		(void)kill(getpid(), SIGHUP);
+}
+
 /* False if the parent has exited. */
 static bool send_code(struct daemon *daemon, int code)
 {
@@ -71,6 +81,7 @@ static bool send_code(struct daemon *daemon, int code)
 
 void daemon_ready(struct daemon *daemon)
 {
+	(void)prctl(PR_SET_PDEATHSIG, 0);
 	/* Not earlier: autofs blocks all process groups but that of the automounter. */
 	(void)setsid();
 	int null = open("/dev/null", O_RDWR | O_CLOEXEC);

@@ -2,10 +2,13 @@
 #ifndef PROTOFS_DAEMON_DAEMON_H
 #define PROTOFS_DAEMON_DAEMON_H
 
+#include <sys/types.h>
+
 #include "base/attr.h"
 
 struct daemon {
 	int pipe_fd; /* to the command that waits; -1 without one */
+	pid_t parent;
 };
 
 /*
@@ -15,6 +18,9 @@ struct daemon {
  * -errno if it cannot fork.
  */
 MUST_CHECK int daemon_fork(struct daemon *ret);
+
+/* Until daemon_ready(), the daemon gets SIGHUP if the parent ends. Main thread only. */
+void daemon_follow_parent(const struct daemon *daemon);
 
 /*
  * Lets the parent exit with 0, and detaches from the terminal and the working directory. If the

@@ -433,6 +433,8 @@ int serve_begin(const struct serve *serve)
 		return EXIT_CODE_FAILED;
 	}
 	notify_block_signals();
+	if (serve->daemon)
+		daemon_follow_parent(serve->daemon);
 	/*
 	 * Pin the threshold. glibc would raise it when the first large buffer is freed, and then
 	 * keep such buffers in every thread's arena: 170 MB after writing 1 GiB.

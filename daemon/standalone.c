@@ -4,7 +4,11 @@
  */
 #include "daemon/serve.h"
 
+#include <errno.h>
+#include <unistd.h>
+
 #include "base/clock.h"
+#include "base/thread/periodic.h"
 #include "daemon/state/notify.h"
 #include "daemon/state/space_watch.h"
 #include "daemon/stop/final_upload.h"
@@ -20,6 +24,8 @@
 #include "store/remote/properties.h"
 #include "store/remote/stop.h"
 #include "store/store.h"
+
+enum { SIGNAL_POLL_MS = 10 };
 
 struct standalone {
 	struct serve *serve;
@@ -81,6 +87,34 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 	return r < 0 || !store->cloud ? r : downloader_start(store->cloud, err);
 }
 
+static uint64_t exit_if_stopped(void *arg)
+{
+	const struct store *store = arg;
+
+	if (notify_sleep(0))
+		return SIGNAL_POLL_MS;
+	log_error(
+		"cannot mount '%s': the take-over was interrupted. `protofs owner` shows which machine holds the bucket",
+		store->path);
+	_exit(EXIT_CODE_FAILED);
+}
+
+/*
+ * A take-over can wait for the bucket in many requests, and must not depose the owner after its user
+ * has given up. Each of its steps survives a crash, so a stop signal ends the process at once.
+ */
+static int open_to_take_over(const struct serve *serve, struct store *store, struct reterr *err)
+{
+	struct periodic *watchdog = NULL;
+	const uint64_t first_ms = exit_if_stopped(store);
+
+	if (periodic_start("take-over", exit_if_stopped, store, first_ms, &watchdog) < 0)
+		return reterr_set(err, -EAGAIN, "cannot start a thread");
+	const int r = open_engine(serve, store, err);
+	periodic_stop(&watchdog);
+	return r;
+}
+
 static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)
 {
 	const uint64_t memory_size = serve->options->memory_size;
@@ -94,7 +128,8 @@ static int open_once(const struct serve *serve, struct store *ret, struct reterr
 	if (r < 0)
 		return r;
 	serve_renumber(serve, ret);
-	r = open_engine(serve, ret, err);
+	r = serve_engine_options(serve).take_over ? open_to_take_over(serve, ret, err)
+						  : open_engine(serve, ret, err);
 	if (r < 0)
 		store_abandon(ret);
 	return r;

@@ -49,7 +49,7 @@ static int make_store(void *arg, struct reterr *err)
 		r = store_create(&recipe, &to, err);
 	destination_close(&to);
 	if (r == 0 && !mount->slots[1]) /* a mount warns itself */
-		store_attach_warn(mount->slots[0], settings, STORE_ATTACH_INIT, false);
+		(void)store_attach_warn(mount->slots[0], settings, STORE_ATTACH_INIT, false);
 	if (r == 0 && mount->keys.encrypt)
 		key_args_advise(mount->slots[0]);
 	return r;

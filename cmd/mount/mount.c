@@ -385,6 +385,14 @@ static int prepare_url(struct mount *mount, struct reterr *err)
 				    : mount_url_prepare(mount, err);
 }
 
+/* An owner may have take_over in its fstab, where it has no effect. */
+static bool takes_over(const struct mount *mount)
+{
+	return mount->options.take_back ||
+	       (mount->options.take_over &&
+		(store_role_follows(mount->found.role) || mount->found.moved));
+}
+
 /* -EALREADY there is nothing to do. */
 static int check(struct mount *mount, struct reterr *err)
 {
@@ -429,10 +437,13 @@ static void probe(const struct mount *mount)
 	const bool shared = options->take_over || options->take_back ||
 			    mount->found.role == STORE_MEMBER;
 
-	if (!options->follow && !options->claim) /* a replica uploads nothing, and a claim fails */
-		store_attach_warn(mount->store, &options->settings,
-				  shared ? STORE_ATTACH_SHARED : STORE_ATTACH_MOUNT,
-				  options->read_only);
+	if (options->follow || options->claim) /* a replica uploads nothing, and a claim fails */
+		return;
+	if (store_attach_warn(mount->store, &options->settings,
+			      shared ? STORE_ATTACH_SHARED : STORE_ATTACH_MOUNT,
+			      options->read_only) &&
+	    takes_over(mount))
+		log_warning("the take-over waits for the bucket; interrupt this to cancel it");
 }
 
 static int run_remount(struct mount *mount)

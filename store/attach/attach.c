@@ -300,6 +300,7 @@ static void warn_of_remains(const struct settings *settings)
 			settings->cloud);
 }
 
+/* Returns 1 during an outage. */
 static int warn(void *arg, struct reterr *err)
 {
 	const struct probe *probe = arg;
@@ -318,11 +319,13 @@ static int warn(void *arg, struct reterr *err)
 		store_attach_warn_of_foreign(probe->settings);
 	if (r == 0 || r == -ECANCELED)
 		return 0;
-	if (decision.found == CASE_UNREADABLE)
+	if (decision.found == CASE_UNREADABLE) {
 		warn_of_bucket(probe->settings, "cannot access the bucket", store_why(err, r));
-	else if (probe->purpose == STORE_ATTACH_SHARED)
+		return store_attach_is_outage(r);
+	}
+	if (probe->purpose == STORE_ATTACH_SHARED)
 		return 0;
-	else if (store.role == ATTACH_NEW_STORE)
+	if (store.role == ATTACH_NEW_STORE)
 		log_warning(
 			"'%s' already holds another store, so this one cannot upload there. To use "
 			"that store here, run `protofs clone %s STORE`; otherwise choose an empty prefix",
@@ -342,7 +345,7 @@ static unsigned timeout_s(const struct settings *settings)
 		       : TIMEOUT_S;
 }
 
-void store_attach_warn(const char *path, const struct settings *settings,
+bool store_attach_warn(const char *path, const struct settings *settings,
 		       enum store_attach_purpose purpose, bool read_only)
 {
 	struct probe probe = {
@@ -350,13 +353,14 @@ void store_attach_warn(const char *path, const struct settings *settings,
 	struct reterr err = {0};
 
 	if (!settings->cloud || settings->format.unusable.code)
-		return;
+		return false;
 	int r = child_call(warn, &probe, timeout_s(settings), &err);
 	if (r == -ETIME)
 		log_warning("the bucket '%s' did not answer within %u s: see `protofs status`",
 			    settings->cloud, timeout_s(settings));
 	else if (r < 0)
 		log_warning("cannot check the bucket '%s': %s", settings->cloud, err.text);
+	return r > 0 || r == -ETIME;
 }
 
 static int is_deposed(void *arg, struct reterr *err)

@@ -43,9 +43,9 @@ enum store_attach_purpose {
 /*
  * Logs a warning, while the user still sees stderr, if the unopened store at PATH cannot upload. Writes
  * nothing, and gives up after three seconds. The process must be single-threaded. A READ_ONLY mount
- * needs no permission to write.
+ * needs no permission to write. Returns whether the bucket is unreachable.
  */
-void store_attach_warn(const char *path, const struct settings *settings,
+bool store_attach_warn(const char *path, const struct settings *settings,
 		       enum store_attach_purpose purpose, bool read_only);
 
 /*

@@ -3,13 +3,14 @@ import contextlib
 import json
 import os
 import pty
+import signal
 import subprocess
 import threading
 
 import pytest
 
-from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_in, detach, is_mounted, protofs, read, read_text, temporary_dir,
-                 wait_for, write)
+from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_in, children_of, detach, has_ended, is_mounted, protofs, read,
+                 read_text, temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
@@ -176,6 +177,32 @@ def test_a_mount_waits_for_the_release_of_its_own_store(site):
         gate.set()
         check_eq(mount.wait(PATIENCE), 0, f"the exit status after {said}")
     a.save("two")
+
+
+@pytest.mark.parametrize("option, number", [("--take-over", signal.SIGINT), ("--take-over", signal.SIGKILL),
+                                            ("--take-back", signal.SIGKILL), ("-fotake_over", signal.SIGTERM)])
+def test_an_interrupted_take_over_deposes_nobody(site, option, number):
+    server, a, b = site
+    a.create("--claim=no" if option == "--take-back" else "--claim=always")
+    a.umount()
+    b.mount("--take-over")
+    server.fault("status", status=503, code="ServiceUnavailable", times=None)
+    with subprocess.Popen([PROTOFS, "mount", a.store, a.mnt, option], env=a.env, stderr=subprocess.PIPE, text=True) as mount:
+        try:
+            (daemon,) = wait_for(lambda: [pid for pid in (mount.pid, *children_of(mount.pid))
+                                          if read_text(f"{a.store}/lock").startswith(f"{pid}\n")], "the daemon has the store")
+            mount.send_signal(number)
+            wait_for(lambda: has_ended(daemon), "the daemon ends during the outage")
+        finally:
+            server.clear()
+        said = mount.stderr.read()
+    check_in("the take-over was interrupted", said, "what the daemon says")
+    if option.startswith("--"):
+        check_in("interrupt this to cancel", said, "what the command says")
+    b.save("one")
+    b.run("flush", b.mnt)
+    a.mount(option.replace("-fo", "-o"))
+    a.has("one")
 
 
 def test_create_without_a_mountpoint_releases(site):
