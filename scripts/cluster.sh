@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# ./dev cluster [--s3 | --end] [DIR]: runs a demo cluster of three members on this machine.
+# ./dev cluster [--s3 | --any | --end] [DIR]: runs a demo cluster of three members on this machine.
 
 cluster_members=(1 2 3)
 
@@ -58,13 +58,14 @@ end_cluster() {
 
 # Mounts the members concurrently, because electing a leader takes a majority.
 mount_members() {
-	local program=$1 dir=$2 n waiting=() cloud=()
+	local program=$1 dir=$2 n waiting=() cloud=() writers=()
+	[[ ! -e $dir/any ]] || writers=(-o writers=any)
 	[[ ! -d $dir/s3 ]] || cloud=(--cloud s3://demo/cluster --upload-interval 1s --endpoint "$(s3_value "$dir" AWS_ENDPOINT_URL)"
 		--region "$(s3_value "$dir" AWS_REGION)" --credentials "$dir/s3/credentials" --profile default)
 	for n in "${cluster_members[@]}"; do
 		if [[ -d $dir/$n && -z $(mounted_at "$dir/$n") ]]; then
 			mkdir -p -- "$dir/$n.mnt" 2>/dev/null || true
-			"$program" mount "$dir/$n" "$dir/$n.mnt" "${cloud[@]}" &
+			"$program" mount "$dir/$n" "$dir/$n.mnt" "${cloud[@]}" "${writers[@]}" &
 			waiting+=("$!")
 		fi
 	done
@@ -86,7 +87,7 @@ leader_of() {
 
 # what_to_try PROGRAM DIR LEADER: every indented line must work in a shell exactly as printed
 what_to_try() {
-	local p d leader=$3 other upload=''
+	local p d leader=$3 other upload='' everywhere=''
 	p=$(typed "$1")
 	d=$(typed "$2")
 	[[ ! -d $2/s3 ]] || upload="
@@ -95,6 +96,14 @@ The leader uploads to the S3 server at $(s3_value "$2" AWS_ENDPOINT_URL), whose 
   echo 1 > $d/$leader.mnt/.ctl/flush
   cat $d/$leader.mnt/.ctl/upload"
 	other=$((leader % 3 + 1))
+	[[ ! -e $2/any ]] || everywhere="
+
+With writers=any, every member writes. Append on all three at once, and count the lines:
+  for n in 1 2 3; do (for i in \$(seq 100); do echo \$n \$i >> $d/\$n.mnt/log; done) & done; wait
+  wc -l < $d/$other.mnt/log
+
+Take a lock on one member, and see it from another:
+  flock $d/$other.mnt/log $p status $d/$leader.mnt | grep ^locks"
 	cat <<-TEXT
 
 		Three members replicate one store. They are mounted at $2/1.mnt, 2.mnt and 3.mnt.
@@ -102,7 +111,7 @@ The leader uploads to the S3 server at $(s3_value "$2" AWS_ENDPOINT_URL), whose 
 
 		Write on one member, and read on another:
 		  echo hi > $d/$leader.mnt/hello.txt && sync $d/$leader.mnt/hello.txt
-		  cat $d/$other.mnt/hello.txt
+		  cat $d/$other.mnt/hello.txt$everywhere
 
 		See which member leads, and whether the followers are in sync:
 		  $p status $d/$leader.mnt$upload
@@ -124,7 +133,7 @@ The leader uploads to the S3 server at $(s3_value "$2" AWS_ENDPOINT_URL), whose 
 
 main() {
 	local dir program=$root/build/dev/bin/protofs n token option='' emptied=no
-	if [[ ${1-} == --end || ${1-} == --s3 ]]; then
+	if [[ ${1-} == --end || ${1-} == --s3 || ${1-} == --any ]]; then
 		option=$1
 		shift
 	fi
@@ -136,9 +145,12 @@ main() {
 	need_fuse
 	[[ $option != --s3 || ! -d $dir/1 || -d $dir/s3 ]] ||
 		die "the cluster in $dir was made without S3. Name a new directory: ./dev cluster --s3 DIR"
+	[[ $option != --any || ! -d $dir/1 || -e $dir/any ]] ||
+		die "the cluster in $dir was made with one writer. Name a new directory: ./dev cluster --any DIR"
 	build dev protofs
 	mkdir -p -- "$dir"
 	[[ $option != --s3 ]] || mkdir -p -- "$dir/s3"
+	[[ $option != --any ]] || : >"$dir/any"
 	if [[ -d $dir/s3 ]] && ! s3_runs "$dir"; then
 		[[ ! -d $dir/1 ]] || emptied=yes
 		end_cluster "$program" "$dir" # members that are still mounted know the port of the last server

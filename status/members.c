@@ -143,6 +143,7 @@ int members_status_as_json(const struct members_status *status, struct json_writ
 	json_name_uint(w, "list", status->config_number);
 	json_name_string(w, "coordinator", status->etcd ? "etcd" : "embedded");
 	json_name_bool(w, "fence_programs", status->fences);
+	json_name_uint(w, "updates", status->updates);
 	json_key(w, "members");
 	json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; i < status->count; i++)
@@ -205,6 +206,9 @@ int members_status_as_metrics(const struct members_status *status, struct buf *o
 		{"majority", GAUGE, "1 if the leader is connected to a majority.",
 		 status->majority},
 		{"members", GAUGE, "Number of members.", status->count},
+		{"updates", COUNTER,
+		 "Requests that this mount has sent to the leader, with writers=any.",
+		 status->updates},
 	};
 	int r = metrics_as_text(metric_prefix, metrics, ARRAY_SIZE(metrics), out);
 	return r < 0 || !status->is_leader ? r : metrics_members(status, out);

@@ -37,6 +37,7 @@ struct members_status {
 	bool removed;                       /* the other members have removed this one */
 	bool lagging;                       /* this member is not in sync with a leader now */
 	bool fences;                        /* this member is mounted with fence_programs */
+	uint64_t updates;                   /* that this mount has sent, with writers=any */
 	bool etcd;                          /* it is the coordinator */
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	char fenced[RETERR_TEXT_SIZE];      /* why the cluster has lost its bucket, or empty */

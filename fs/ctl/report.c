@@ -9,6 +9,7 @@
 #include "engine/resident.h"
 #include "fs/cache/retainer.h"
 #include "fs/copy/copy.h"
+#include "fs/core/cluster/client.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
@@ -109,6 +110,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 	if (options->cluster) {
 		options->cluster->status(options->cluster->arg, &ret->members);
 		ret->members.fences = options->fence_programs;
+		ret->members.updates = fs->client ? client_count_updates(fs->client) : 0;
 	}
 	if (fs->locks && !tree_may_wait_for_cloud(tree))
 		(void)!locks_check_lost(fs, &ret->lost_locks);

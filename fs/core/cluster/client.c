@@ -63,6 +63,7 @@ struct client {
 	uint64_t role; /* counts them */
 	atomic_bool is_stopped;
 	bool resumes;
+	_Atomic(uint64_t) updates;
 };
 
 /* One call of the client. */
@@ -153,6 +154,7 @@ static int exchange(struct sending *self, const struct update *update, uint64_t 
 	uint64_t report_ms = clock_now_ms() + REPORT_AFTER_MS;
 	struct update_reply reply = {0};
 
+	self->client->updates++;
 	int r = update_encode(update, &bytes);
 	while (r == 0 && fs_sharing_of(cluster)->send_update(cluster->arg, buf_slice(&bytes),
 							     &caller, &reply) < 0)
@@ -449,6 +451,11 @@ uint64_t client_registration(struct client *client)
 	const uint64_t registration = client->registration;
 	mutex_unlock(&client->lock);
 	return registration;
+}
+
+uint64_t client_count_updates(const struct client *client)
+{
+	return atomic_load(&client->updates);
 }
 
 void client_stop(struct client *client, bool resumes)

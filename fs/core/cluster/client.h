@@ -41,6 +41,8 @@ MUST_CHECK int client_postpone(struct fs_request *request);
 
 /* The registration under which the mount has last sent an update, or 0. It may have ended. */
 uint64_t client_registration(struct client *client);
+/* Since the mount began. One that is resent in the same role counts once. Takes no lock. */
+uint64_t client_count_updates(const struct client *client);
 
 /* ---- Roles ----------------------------------------------------------------------------------- */
 

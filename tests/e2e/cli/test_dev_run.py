@@ -86,6 +86,13 @@ def test_a_cluster_can_be_tried_as_printed():
         check_in("made without S3", dev("cluster", "--s3", ok=1).err, "why it gets no S3 server afterwards")
 
 
+def test_so_can_one_in_which_every_member_writes():
+    with checkout() as (home, clone, dev, _):
+        printed = try_cluster(home, clone, dev("cluster", "--any").out)
+        check_in("300\n", printed, "the number of lines")
+        check_in("exclusive flock on 'log'", printed, "the status")
+
+
 def test_a_cluster_with_s3_uploads_also_when_its_server_is_new():
     s3_lib.need_server("rgw")
     with checkout() as (home, clone, dev, _):

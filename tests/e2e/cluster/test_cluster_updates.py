@@ -10,7 +10,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster_lib import FAST_ELECTIONS, Cluster, picture
-from lib import MIB, PATIENCE, check, check_eq, protofs, random_bytes, read, read_text, wait_blocked, wait_for, write
+from lib import (MIB, PATIENCE, check, check_eq, let_time_pass, protofs, random_bytes, read, read_text, run, temporary_dir,
+                 wait_blocked, wait_for, write)
+from run_lib import Supervisor
 from writers_lib import COORDINATORS, check_each_change, frozen, shared
 
 
@@ -24,6 +26,10 @@ def error_of(call, *arguments):
     except OSError as error:
         return errno.errorcode[error.errno]
     return None
+
+
+def updates_of(member):
+    return member.state()["updates"]
 
 
 def make_each_change(top):
@@ -220,6 +226,91 @@ def test_each_change_runs_once_when_the_leader_dies():
             writers.wait()
         old.start()
         writers.check(old)
+
+
+def test_no_reply_precedes_its_commit():
+    with cluster_of("quota=1M", count=2, patient=True) as cluster, ThreadPoolExecutor(2) as pool:
+        leader, follower = cluster.members
+        with open(leader / "first", "ab", buffering=0) as first, open(leader / "second", "ab", buffering=0) as second:
+            with frozen(follower):
+                before = updates_of(leader)
+                fits = pool.submit(error_of, first.write, bytes([1]) * (600 << 10))
+                wait_for(lambda: updates_of(leader) > before, "the first append is sent")
+                let_time_pass(0.1, "for it to use the quota")
+                exceeds = pool.submit(error_of, second.write, bytes([1]) * (600 << 10))
+                let_time_pass(0.5, "in which no reply may come")
+                check_eq((fits.done(), exceeds.done()), (False, False), "whether the appends have returned without a majority")
+            check_eq({fits.result(PATIENCE), exceeds.result(PATIENCE)}, {None, "EDQUOT"}, "their results")
+
+
+def test_what_a_workload_sends():
+    def cost(work):
+        before = updates_of(follower)
+        work()
+        return updates_of(follower) - before
+
+    def untar():
+        run(["tar", "xf", archive, "-C", follower / "d", "--no-same-owner"])
+
+    def commit():
+        with open(follower / "d/0", "ab", buffering=0) as log:
+            for _ in range(20):
+                log.write(b"line\n")
+                os.fsync(log.fileno())
+
+    with cluster_of(count=2, patient=True) as cluster, temporary_dir() as source:
+        leader, follower = cluster.members
+        for n in range(20):
+            write(f"{source}/{n}", random_bytes(30000))
+        archive = f"{source}/all.tar"
+        run(["tar", "cf", archive, "-C", source, *map(str, range(20))])
+        os.mkdir(follower / "d")
+        check(40 <= cost(untar) < 50, "a small file takes two updates, unless its write has waited for half a second")
+        check_eq(cost(lambda: [read(follower / f"d/{n}") for n in range(20)]), 0, "the updates of reads")
+        check_eq(cost(commit), 20, "those of appends with fsync")
+        with open(follower / "draft", "wb", buffering=0) as draft:
+            draft.write(b"unsynced")
+            os.rename(follower / "draft", follower / "published")
+            check_eq(read(leader / "published"), b"unsynced", "a file that was renamed while it is open")
+
+
+def test_dirty_mapped_pages_and_git_outlast_a_transfer():
+    def git(member, *arguments):
+        return run(["git", "-C", member / "repository", "-c", "user.name=a", "-c", "user.email=a@b", *arguments]).out
+
+    with cluster_of() as cluster:
+        old, (new, other) = cluster.leader(), cluster.followers()
+        os.mkdir(other / "repository")
+        git(other, "init", "-q")
+        write(old / "mapped", bytes(4096))
+        with open(old / "mapped", "r+b") as file, mmap.mmap(file.fileno(), 4096) as mapping:
+            mapping[:6] = b"before"
+            cluster.elect(new)
+            mapping[6:11] = b"after"
+            mapping.flush()
+            check_eq(read(other / "mapped")[:11], b"beforeafter", "the file")
+        in_parallel(lambda member: git(member, "hash-object", "-w", member / "mapped"), cluster.members)
+        for member in cluster.members:
+            write(member / f"repository/{member.name}", member.name.encode())
+            git(member, "add", member.name)
+            git(member, "commit", "-qm", member.name)
+        git(new, "fsck", "--strict")
+        check_eq(git(old, "rev-list", "--count", "HEAD"), "3\n", "the commits")
+
+
+def test_open_files_end_with_a_leadership_that_has_run_a_command():
+    with cluster_of() as cluster:
+        old, (new, _) = cluster.leader(), cluster.followers()
+        with Supervisor(old.mount.path, "--", "sh", "-c", "echo started; exec sleep 1000") as supervisor:
+            supervisor.wait_says("started")
+            file = os.open(old / "file", os.O_CREAT | os.O_WRONLY)
+            os.write(file, b"before")
+            cluster.elect(new)
+            check_eq(error_of(os.write, file, b" after"), "ESTALE", "a write to the open file")
+            error_of(os.close, file)
+            supervisor.terminate()
+        wait_for(lambda: not error_of(write, old / "file", b" again", os.O_WRONLY | os.O_APPEND), "the former leader writes")
+        check_eq(read(new / "file"), b"before again", "the file")
 
 
 def test_a_killed_caller_leaves_no_change_behind_a_later_one():

@@ -10,6 +10,8 @@
 #include "cluster/peers/peers.h"
 #include "cluster/run.h"
 #include "cluster/runtime/wake.h"
+#include "cluster/services/services.h"
+#include "cluster/sharing.h"
 #include "tests/lib/model/sink_model.h"
 #include "tests/lib/temp_dir.h"
 #include "tests/lib/wait.h"
@@ -654,6 +656,91 @@ START_TEST(a_wait_ends_when_the_store_is_closed)
 }
 END_TEST
 
+/* ---- Updates --------------------------------------------------------------------------------- */
+
+/* A leader's mount, whose result is the first byte of the update. It holds back the reply to "slow". */
+struct mount {
+	struct request_server other; /* never called */
+	atomic_bool has_slow, may_reply;
+};
+
+static int serve_update(void *arg, const struct update_request *request,
+			const struct remote_caller *caller, struct update_reply *ret)
+{
+	struct mount *mount = arg;
+
+	(void)caller;
+	if (slice_is_text(request->bytes, "slow")) {
+		atomic_store(&mount->has_slow, true);
+		while (!atomic_load(&mount->may_reply))
+			poll_pause();
+	}
+	ret->result = request->bytes.data[0];
+	return 0;
+}
+
+static struct node *serve_updates(struct world *world, struct mount *mount)
+{
+	struct node *leader = leader_besides(world, NULL);
+
+	make_patient(leader);
+	cluster_serve(leader->cluster, &mount->other);
+	cluster_serve_updates(leader->cluster, serve_update, mount);
+	return leader;
+}
+
+START_TEST(a_leader_refuses_the_updates_of_another_term)
+{
+	struct world *world = begin(1, 1);
+	struct mount mount = {0};
+	struct cluster *cluster = serve_updates(world, &mount)->cluster;
+	struct update_reply reply;
+
+	mutex_lock(&cluster->lock);
+	const uint64_t term = cluster->core.state.term;
+	const int earlier = updates_serve(cluster, 2, term - 1, slice_of_text("late"), &reply);
+	const int present = updates_serve(cluster, 2, term, slice_of_text("now"), &reply);
+	mutex_unlock(&cluster->lock);
+	ck_assert_int_eq(earlier, -ERR_NOT_LEADER);
+	ck_assert_int_eq(present, 0);
+	end(world);
+}
+END_TEST
+
+/* The sender polls it while it waits. The held reply follows once the next update has been sent. */
+static bool lets_reply(void *arg)
+{
+	struct mount *mount = arg;
+	static _Thread_local unsigned calls;
+
+	if (++calls > 4)
+		atomic_store(&mount->may_reply, true);
+	return false;
+}
+
+START_TEST(the_reply_to_an_earlier_attempt_is_never_delivered)
+{
+	struct world *world = begin(2, 1);
+	struct mount mount = {0};
+	struct node *leader = serve_updates(world, &mount);
+	struct cluster *follower = world->nodes[2].cluster;
+	const struct remote_caller impatient = {.gone = is_gone, .arg = &mount.has_slow};
+	const struct remote_caller patient = {.gone = lets_reply, .arg = &mount};
+	struct update_reply reply;
+
+	make_patient(&world->nodes[2]);
+	atomic_store(&candidate, ANYBODY); /* so that the follower can call */
+	while (cluster_send_update(follower, slice_of_text("slow"), &impatient, &reply) != -EINTR)
+		poll_pause();
+	while (cluster_send_update(follower, slice_of_text("next"), &patient, &reply) != 0)
+		poll_pause();
+	ck_assert_uint_eq(reply.result, 'n');
+	atomic_store(&mount.may_reply, true);
+	cluster_serve_updates(leader->cluster, NULL, NULL);
+	end(world);
+}
+END_TEST
+
 /* A peer that has just failed may hold the only intact copy. */
 START_TEST(a_repair_read_skips_no_peer)
 {
@@ -735,6 +822,8 @@ int main(void)
 	tcase_add_test(tcase, a_cluster_grows_and_shrinks);
 	tcase_add_test(tcase, waits_end_when_they_cannot_succeed);
 	tcase_add_test(tcase, a_wait_ends_when_the_store_is_closed);
+	tcase_add_test(tcase, a_leader_refuses_the_updates_of_another_term);
+	tcase_add_test(tcase, the_reply_to_an_earlier_attempt_is_never_delivered);
 	tcase_add_test(tcase, a_repair_read_skips_no_peer);
 	tcase_add_test(tcase, saving_the_machine_table_blocks_no_other_thread);
 	Suite *suite = suite_create("cluster/cluster");
