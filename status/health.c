@@ -59,7 +59,7 @@ static const struct {
 				     "the upload is incomplete: run `protofs flush`"},
 	[HEALTH_UPLOAD_PAUSED] =
 		{"upload_paused", HEALTH_DEGRADED,
-		 "upload=no keeps new data on this disk: `protofs config set WHERE upload=yes` resumes the upload"},
+		 "upload=no keeps new data on this disk: `protofs config set MNT upload=yes` resumes the upload"},
 	[HEALTH_CLOUD_UNSET] = {"cloud_unset", HEALTH_DEGRADED,
 				"some data is only in a bucket, and none is configured"},
 	[HEALTH_SETTINGS_MISSING] =

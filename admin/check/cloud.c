@@ -325,7 +325,7 @@ int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 
 	int r = load_settings(store, err);
 	if (r == 0 && fsck->repair)
-		r = settings_check_uploads(store->settings, err);
+		r = settings_check_uploads(store->settings, store->path, err);
 	if (r == 0)
 		r = store_open_with_cloud(store, STORE_CLOUD_LOOK, &options, err);
 	if (r == 0)

@@ -34,11 +34,16 @@ static bool round_closed(const struct uploader *u, const struct waiter *w)
 	return w->ticket > 0 && u->plan.round.closed >= w->ticket;
 }
 
-int uploader_explain_suspended(struct reterr *err)
+int uploader_explain_suspended(const char *store, struct reterr *err)
 {
+	if (!store)
+		return reterr_set(
+			err, -ERR_UPLOAD_OFF,
+			"upload=no pauses the upload on this machine; leave that option out");
 	return reterr_set(
 		err, -ERR_UPLOAD_OFF,
-		"upload=no pauses the upload on this machine; `protofs config set WHERE upload=yes` resumes it");
+		"upload=no pauses the upload on this machine; `protofs config set '%s' upload=yes` resumes it",
+		store);
 }
 
 /* Returns the wait's result, or -EAGAIN to keep waiting. */
@@ -63,7 +68,7 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 	if (u->stopping || (w->keeper && u->keeper_stopped))
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
 	if (plan->backoff.suspended)
-		return uploader_explain_suspended(err);
+		return uploader_explain_suspended(u->io.directory, err);
 	if (w->caller && w->caller->gone(w->caller->arg))
 		return reterr_set(err, -EINTR, "the wait for the bucket was interrupted");
 	if (round_ended(u, w) && plan->backoff.damage.broken > 0)
@@ -290,7 +295,7 @@ static int judge_claim(const struct uploader *u, struct reterr *err)
 	if (plan->phase == PHASE_RUN && plan->journal.saving != SAVING_CONFIRM)
 		return 1;
 	if (plan->backoff.suspended)
-		return uploader_explain_suspended(err);
+		return uploader_explain_suspended(u->io.directory, err);
 	if (!upload_in_backoff(&plan->backoff))
 		return 0;
 	/* A directory on a read-only disk fences nothing. */
@@ -543,7 +548,7 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 			   upload_in_backoff(&plan->backoff),
 	};
 	if (ret->state == UPLOADER_PAUSED && plan->backoff.suspended)
-		(void)uploader_explain_suspended(&ret->error);
+		(void)uploader_explain_suspended(u->io.directory, &ret->error);
 	else if (ret->held_up)
 		ret->error = plan->backoff.error;
 	else if (damage->broken > 0 || damage->gaps_left > 0)

@@ -286,7 +286,7 @@ static void warn(const struct mount *mount)
 			mount->store);
 	settings_warn(settings, mount->found.role == STORE_MEMBER);
 	if (!mount->options.read_only && !store_role_follows(mount->found.role) &&
-	    settings_check_uploads(settings, &paused) < 0)
+	    settings_check_uploads(settings, mount->store, &paused) < 0)
 		log_warning("%s", paused.text);
 	if (!settings->cloud && !mount->options.read_only && mount->found.in_cloud)
 		log_warning(
@@ -393,6 +393,23 @@ static bool takes_over(const struct mount *mount)
 		(store_role_follows(mount->found.role) || mount->found.moved));
 }
 
+/* A claim or a take-over writes to the bucket. */
+static int check_pause(const struct mount *mount, struct reterr *err)
+{
+	const struct options *options = &mount->options;
+	const char *store = options_count(options, "upload") ? NULL : mount->store;
+	struct reterr why = {0};
+
+	if (!options->claim && !takes_over(mount))
+		return 0;
+	const int r = settings_check_uploads(&options->settings, store, &why);
+	if (r == 0)
+		return 0;
+	return reterr_set(err, r,
+			  "it must first claim the bucket, but %s. To read only, mount with %s",
+			  why.text, store_role_follows(mount->found.role) ? "--follow" : "--ro");
+}
+
 /* -EALREADY there is nothing to do. */
 static int check(struct mount *mount, struct reterr *err)
 {
@@ -415,6 +432,8 @@ static int check(struct mount *mount, struct reterr *err)
 		r = check_permanent(mount, err);
 	if (r == 0)
 		r = mount_claim_choose(mount, err);
+	if (r == 0)
+		r = check_pause(mount, err);
 	if (r == 0 && locate_is_url(mount->slots[0]))
 		mount_url_choose_replica(mount);
 	if (r == 0)

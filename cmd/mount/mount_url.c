@@ -125,7 +125,7 @@ static int create_owner(struct mount *mount, struct destination *to, struct rete
 	if (r == 0)
 		r = mount_claim_check_absent(options, err);
 	if (r == 0)
-		r = settings_check_uploads(&options->settings, err);
+		r = settings_check_uploads(&options->settings, NULL, err);
 	if (r == 0 && options->claim_given >= OPTION_YES)
 		r = store_attach_precheck_server(&options->settings, err);
 	if (r == 0)
@@ -157,6 +157,8 @@ static int resume_or_clone(struct mount *mount, struct destination *to, struct r
 	destination_close(to);
 	if (mount->is_create)
 		return -EALREADY;
+	/* If the clone saved a pause, no later mount could claim either. */
+	option_unset(option_find("upload"), &mount->options.settings);
 	return clone_store(mount->store, (uint32_t)mount->options.node, &mount->options.settings,
 			   &mount->keys, err);
 }

@@ -159,7 +159,8 @@ static int report_closed(const struct umount *umount, const char *store,
 	if (daemon->backlog.keeps_claim) {
 		/* Even under -q: the user may be about to leave for another machine. */
 		log_error(
-			"'%s' is unmounted, but keeps its claim, so other machines wait. It can be mounted here at any time. "
+			"'%s' is unmounted, but has not released the bucket. Unless another machine has taken over, "
+			"it keeps its claim: other machines wait, and it can be mounted here offline. "
 			"Its next unmount or `protofs release '%s'` uploads the rest and releases the bucket%s%s",
 			store, store, label, cause);
 		return umount->flush && *daemon->backlog.size ? EXIT_CODE_FAILED : EXIT_CODE_DONE;

@@ -75,7 +75,9 @@ void final_release(struct final_upload *upload, const struct reterr *obstacle, b
 	if (!backlog->unreleased) {
 		backlog->keeps_claim = !backlog->fenced;
 		log_warning("'%s' %s. The cause: %s", upload->path,
-			    backlog->fenced ? "has lost its claim" : "keeps its claim",
+			    backlog->fenced
+				    ? "has lost its claim"
+				    : "keeps its claim unless another machine has taken over",
 			    backlog->cause);
 		return;
 	}

@@ -215,7 +215,7 @@ void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg
 	if (engine_sync_here(store->engine, NULL) == 0 && upload->local == LOCAL_WRITTEN_BACK)
 		upload->local = LOCAL_DURABLE;
 	/* Not in the watchdog: the writeback may still need to read the bucket. */
-	if (settings_check_uploads(store->settings, &upload->failure) < 0) {
+	if (settings_check_uploads(store->settings, store->path, &upload->failure) < 0) {
 		abandon(upload, upload->failure.text);
 		return;
 	}

@@ -78,7 +78,7 @@ int acquire_decide(const struct acquire *how, struct reterr *err)
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
-	int r = settings_check_uploads(how->settings, err);
+	int r = settings_check_uploads(how->settings, how->path, err);
 	if (r == 0)
 		r = store_begin(how->path, how->settings, STORE_FOR_LOOK, err, &store);
 	if (r != 0)
@@ -245,7 +245,7 @@ int acquire_open(struct store *store, const struct acquire *how,
 	/* An owner may have take_over in its fstab, where it has no effect. */
 	if (r == 0 && (how->intent == ATTACH_CLAIM || how->take_back || description.moved ||
 		       store_role_follows(description.role)))
-		r = settings_check_uploads(store->settings, err);
+		r = settings_check_uploads(store->settings, store->path, err);
 	if (r == 0 && how->intent == ATTACH_TAKE_OVER && store->settings->cloud)
 		r = prepare_take_over(store, how, &description, err);
 	/* The uploader may continue only the claim that the store has put, and so deposes nobody. */
@@ -298,7 +298,7 @@ int acquire_locked(struct store *store, struct reterr *err)
 {
 	const struct acquire how = {.intent = ATTACH_CLAIM};
 
-	int r = settings_check_uploads(store->settings, err);
+	int r = settings_check_uploads(store->settings, store->path, err);
 	if (r == 0)
 		r = check_claim(store, err);
 	if (r == 0 && store_role_follows(store->opened.role))

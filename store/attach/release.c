@@ -191,7 +191,7 @@ int release_locked(struct store *store, struct reterr *err)
 	struct store_description description = {0};
 	struct attach_bucket bucket = {0};
 
-	int r = settings_check_uploads(store->settings, err);
+	int r = settings_check_uploads(store->settings, store->path, err);
 	if (r == 0)
 		r = store_describe(store, &description, err);
 	if (r == 0)

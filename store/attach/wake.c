@@ -152,7 +152,7 @@ int acquire_for_repair(struct store *store, enum acquire_scope scope, struct ret
 	r = store_attach_journal(store, &wake.owner, err);
 	if (r < 0 || wake.owner.position.n == 0)
 		return r;
-	r = settings_check_uploads(store->settings, err);
+	r = settings_check_uploads(store->settings, store->path, err);
 	if (r == 0)
 		r = store_cloud_open_remote(store->settings, STORE_CLOUD_AWAIT, err, &wake.remote);
 	if (r < 0)

@@ -153,9 +153,9 @@ bool settings_uploads(const struct settings *settings)
 	return !settings->cloud || number_now(settings, "upload") != OPTION_NO;
 }
 
-int settings_check_uploads(const struct settings *settings, struct reterr *err)
+int settings_check_uploads(const struct settings *settings, const char *store, struct reterr *err)
 {
-	return settings_uploads(settings) ? 0 : uploader_explain_suspended(err);
+	return settings_uploads(settings) ? 0 : uploader_explain_suspended(store, err);
 }
 
 int settings_check_pause(const struct settings *settings, enum option_durability level,

@@ -96,8 +96,12 @@ const struct live_value *settings_live(const struct settings *settings,
 uint64_t settings_bandwidth(const struct settings *settings);
 uint64_t settings_download_bandwidth(const struct settings *settings);
 bool settings_uploads(const struct settings *settings);
-/* For a step that must write to the bucket: -ERR_UPLOAD_OFF unless settings_uploads(). */
-MUST_CHECK int settings_check_uploads(const struct settings *settings, struct reterr *err);
+/*
+ * For a step that must write to the bucket: -ERR_UPLOAD_OFF unless settings_uploads(). The advice names
+ * STORE, which is NULL if the pause is an option.
+ */
+MUST_CHECK int settings_check_uploads(const struct settings *settings, const char *store,
+				      struct reterr *err);
 /* -EINVAL the upload is paused, and fsync at that LEVEL or the peers of a member depend on it. */
 MUST_CHECK int settings_check_pause(const struct settings *settings, enum option_durability level,
 				    bool is_member, struct reterr *err);

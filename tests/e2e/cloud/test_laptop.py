@@ -252,7 +252,7 @@ def test_a_pause_sends_nothing(site):
     a.refuses("release", a.store, says="upload=no")
     check_in("upload=no", a.run("fsck", "--cloud", "--repair", a.store, ok=None).err, "what a repair says")
     b.refuses("mount", *b.where, "--upload=no", says="upload=no")
-    b.refuses("mount", *b.where, "--take-over", says="upload=no")
+    b.refuses("mount", *b.where, "--take-over", "--upload=no", says="upload=no")
     check_eq(changes(server)[before:], [], "the requests that change the bucket")
 
     a.mount("--take-over")  # has no effect on an owner
@@ -261,6 +261,29 @@ def test_a_pause_sends_nothing(site):
     a.umount()
     b.mount("--upload=yes")
     b.has("one")
+
+
+def test_a_paused_machine_is_told_how_to_claim(site):
+    _, a, b = site
+    a.create("--claim=always")
+    a.save("one")
+    a.umount()
+    b.refuses("mount", *b.where, "--upload=no", says="leave that option out")
+    b.mount()
+    b.set("upload=no")
+    check_in("Unless another machine has taken over", b.umount().err, "what umount says")
+    a.set("upload=no")
+    for options in (), ("--take-over",):
+        said = a.run("mount", *a.where, *options, ok=1).err
+        check_in("--follow", said, "the refusal")
+    a.mount("--follow")
+    a.has("one")
+    a.umount()
+    a.follow_advice(said.split("`")[1])
+    b.follow_advice(b.run("release", b.store, ok=1).err.split("`")[1])
+    b.run("release", b.store)
+    a.mount()
+    a.save("two")
 
 
 def test_a_pause_stops_transfers_that_wait_for_bandwidth(site):
