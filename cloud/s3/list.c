@@ -196,7 +196,8 @@ static int request_page(struct listing *listing, struct reterr *err)
 	if (r == -EAGAIN && slow && err && !err->answered)
 		return reterr_set(
 			err, r,
-			"%s; if the bucket has versioning, add a lifecycle rule that removes expired delete markers",
+			"%s: the bucket does not answer, so check the network. If only its listings are slow, and it has "
+			"versioning, add a lifecycle rule that removes expired delete markers",
 			err->text);
 	/* A listing names no object, so "not found" must not read as a missing one. */
 	if (r == -ENOENT)

@@ -10,6 +10,7 @@
 #include "base/model/backend.h"
 #include "base/model/errors.h"
 #include "base/text/utc.h"
+#include "base/thread/periodic.h"
 #include "cloud/attach/checked.h"
 #include "cloud/backend/probe.h"
 #include "cloud/cloud.h"
@@ -77,10 +78,32 @@ static int survey(const struct settings *settings, const struct attach_store *st
 	return 0;
 }
 
+/* A provider's CLI takes seconds to start. */
+static unsigned timeout_s(const struct settings *settings)
+{
+	const struct s3_options route = settings_route(settings);
+
+	return backend_uses_s3_client(settings->cloud) && s3_resolve_lifetime(&route).login[0]
+		       ? LOGIN_TIMEOUT_S
+		       : TIMEOUT_S;
+}
+
+static uint64_t warn_of_silence(void *url)
+{
+	log_warning("the bucket '%s' is slow or does not answer: still waiting", (const char *)url);
+	return PERIODIC_IDLE;
+}
+
+/* A request on a dead link fails only after half a minute. A caller with a timeout gives up before the warning. */
 void store_attach_survey(const struct settings *settings, const struct attach_store *store,
 			 struct attach_bucket *ret)
 {
+	struct periodic *timer = NULL;
+
+	(void)!periodic_start("survey", warn_of_silence, settings->cloud,
+			      (timeout_s(settings) + 1) * UINT64_C(1000), &timer);
 	(void)survey(settings, store, false, ret, NULL);
+	periodic_stop(&timer);
 }
 
 int store_attach_reach(const struct settings *settings, struct reterr *err)
@@ -101,7 +124,7 @@ int store_attach_new(const struct settings *settings, enum attach_intent intent,
 	const struct attach_store none = {.role = ATTACH_NO_STORE, .encrypts = encrypts};
 	struct attach_bucket bucket;
 
-	(void)survey(settings, &none, false, &bucket, NULL);
+	store_attach_survey(settings, &none, &bucket);
 	const struct attach_decision decision = attach_decide(&none, &bucket, intent);
 	const int r = attach_explain(&none, &bucket, decision, err);
 	return r < 0 ? r : (int)decision.verdict;
@@ -333,16 +356,6 @@ static int warn(void *arg, struct reterr *err)
 	else if (decision.found != CASE_EMPTIED || backend_uses_network(url))
 		log_warning("'%s': %s", url, err->text); /* an emptied directory is filled again */
 	return 0;
-}
-
-/* A provider's CLI takes seconds to start. */
-static unsigned timeout_s(const struct settings *settings)
-{
-	const struct s3_options route = settings_route(settings);
-
-	return backend_uses_s3_client(settings->cloud) && s3_resolve_lifetime(&route).login[0]
-		       ? LOGIN_TIMEOUT_S
-		       : TIMEOUT_S;
 }
 
 bool store_attach_warn(const char *path, const struct settings *settings,

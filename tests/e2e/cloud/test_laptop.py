@@ -326,3 +326,15 @@ def test_create_says_how_to_move_files_in(site):
     a.follow_advice(command)
     check(is_mounted(a.mnt), "nothing is mounted")
     a.has("old")
+
+
+def test_a_mount_says_soon_that_the_bucket_is_silent(site):
+    server, a, _ = site
+    a.create("--claim=always")
+    a.umount()
+    server.fault("hold", until=(gate := threading.Event()), times=None)
+    with subprocess.Popen([PROTOFS, "mount", *a.where], env=a.env, stderr=subprocess.PIPE, text=True) as mount:
+        said = mount.stderr.readline()
+        gate.set()
+        check_eq(mount.wait(PATIENCE), 0, "the exit status once the bucket answers")
+    check_in("does not answer: still waiting", said, "the first message")

@@ -980,6 +980,21 @@ START_TEST(a_listing)
 }
 END_TEST
 
+static void pass_a_long_time(void)
+{
+	fake_clock_advance_ms(&fake, 3600000);
+}
+
+START_TEST(a_listing_without_an_answer)
+{
+	OPEN({.result = -EAGAIN, .meanwhile = pass_a_long_time});
+	ck_assert_int_eq(list("", "", &(struct names){0}), -EAGAIN);
+	ck_text("the bucket does not answer");
+	ck_text("delete markers");
+	done();
+}
+END_TEST
+
 START_TEST(a_listing_of_a_part)
 {
 	OPEN({.head = LIST_HEAD,
@@ -1150,6 +1165,7 @@ int main(void)
 	tcase_add_test(tcase, transport_errors);
 	tcase_add_test(tcase, a_listing);
 	tcase_add_test(tcase, a_listing_of_a_part);
+	tcase_add_test(tcase, a_listing_without_an_answer);
 	tcase_add_test(tcase, a_prefix_with_a_space);
 	tcase_add_test(tcase, listings_that_are_refused);
 	tcase_add_test(tcase, a_listing_that_loops);
