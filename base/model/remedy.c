@@ -68,6 +68,9 @@ static const struct {
 	 "This store has stopped uploading and is read-only. For a replica, mount a new clone with "
 	 "follow. To write here again: `protofs mount URL MNT -o take_back`, with --store DIR if "
 	 "you named the store"},
+	{REMEDY_TAKE_BACK, REMEDY_CLAIMANT,
+	 "This store has stopped uploading and is read-only. To write here again, unmount it and "
+	 "mount the filesystem anew. That waits for the other machine, and sets unsent changes aside"},
 	{REMEDY_TAKE_BACK, REMEDY_MEMBER,
 	 "This cluster has stopped uploading and is read-only. If the other owner is no longer in "
 	 "use, mount the leader once with take_back, or move all stores away and follow the advice "

@@ -30,7 +30,14 @@ enum remedy {
 	REMEDIES,
 };
 
-enum remedy_role { REMEDY_OWNER, REMEDY_RELEASED, REMEDY_CLONE, REMEDY_MEMBER, REMEDY_ROLES };
+enum remedy_role {
+	REMEDY_OWNER,
+	REMEDY_CLAIMANT, /* an owner with claim=always */
+	REMEDY_RELEASED,
+	REMEDY_CLONE,
+	REMEDY_MEMBER,
+	REMEDY_ROLES,
+};
 
 const char *remedy_text(enum remedy remedy, enum remedy_role role);
 

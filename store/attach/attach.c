@@ -9,6 +9,7 @@
 
 #include "base/model/backend.h"
 #include "base/model/errors.h"
+#include "base/model/remedy.h"
 #include "base/text/utc.h"
 #include "base/thread/periodic.h"
 #include "cloud/attach/checked.h"
@@ -348,6 +349,8 @@ static int warn(void *arg, struct reterr *err)
 	}
 	if (probe->purpose == STORE_ATTACH_SHARED)
 		return 0;
+	if (err->remedy == REMEDY_TAKE_BACK && property_set_claims(&probe->settings->saved.values))
+		remedy_adapt(err, REMEDY_CLAIMANT);
 	if (store.role == ATTACH_NEW_STORE)
 		log_warning(
 			"'%s' already holds another store, so this one cannot upload there. To use "

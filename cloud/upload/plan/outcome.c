@@ -3,6 +3,7 @@
 
 #include "base/invariant.h"
 #include "base/model/errors.h"
+#include "base/model/remedy.h"
 #include "cloud/upload/plan/plan.h"
 
 /* ---- Serial steps --------------------------------------------------------------------------- */
@@ -245,6 +246,13 @@ static void try_later(struct upload_plan *plan, uint64_t now_ms, const struct up
 	upload_retry_later(&plan->backoff, now_ms, result);
 }
 
+static void note_fence(struct upload_plan *plan, const struct upload_result *result)
+{
+	upload_set_fenced(&plan->backoff, result);
+	if (plan->policy.claims && !upload_is_member(plan))
+		remedy_adapt(&plan->backoff.error, REMEDY_CLAIMANT);
+}
+
 /* Handles a failed step that is no longer in flight. S is a transfer's segment, or NULL. */
 static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 			     const struct upload_step *step, struct upload_segment *s,
@@ -260,7 +268,7 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 		plan->overtaken = true;
 		try_later(plan, now_ms, &again);
 	} else if (result->fenced)
-		upload_set_fenced(&plan->backoff, result);
+		note_fence(plan, result);
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
 		upload_deltas_refused(plan, now_ms, result);
 	else if (step->kind == UPLOAD_REPAIR && s->here && result->local && result->r != -ENOMEM &&

@@ -159,10 +159,12 @@ def test_a_waiting_mount_names_commands_that_work(site):
     a.set("upload=yes")
     wait_for(lambda: a.status()["cloud"]["state"] == "fenced", "the resumed upload fences the store")
     check_eq(b.state(), "released", "the bucket after that")
+    status = a.run("status", a.mnt, ok=None).out
+    check("take_back" not in status and "mount the filesystem anew" in status, f"the advice in {status}")
     check_in("stays only in this store", a.umount("-q").err, "what umount says")
     aside = next(part for part in a.mount("-q").err.split("'") if ".deposed-" in part)
     a.save("two")
-    b.run("mount", aside, b.mnt)
+    check("take_back" not in b.run("mount", aside, b.mnt).err, "the old store advises take_back")
     b.has("unsent")
 
 
