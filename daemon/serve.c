@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/io.h"
 #include "base/model/layout.h"
+#include "base/text/text_size.h"
 #include "base/thread/backoff.h"
 #include "base/thread/periodic.h"
 #include "daemon/cluster/placement.h"
@@ -24,6 +25,7 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "status/cloud.h"
 #include "status/status.h"
 #include "store/config/options.h"
 #include "store/config/settings_copy.h"
@@ -141,6 +143,23 @@ static void greet(const struct serve *serve, struct engine *engine)
 			    serve->store, mnt, mnt);
 }
 
+/* An interactive user may be about to go offline. */
+static void warn_of_download(const struct serve *serve, const struct store *store)
+{
+	char size[TEXT_SIZE_LENGTH];
+	struct cloud_status status;
+
+	if (!store->cloud || !isatty(STDERR_FILENO))
+		return;
+	const struct fs_cloud *cloud = store_cloud_fs(store->cloud);
+	cloud->status(cloud->arg, &status);
+	if (status.download != CLOUD_DOWNLOAD_IDLE)
+		log_warning(
+			"%s is still only in the bucket, and cannot be read offline. `protofs status '%s'` "
+			"shows the download, and `protofs cache pin PATH` waits for PATH",
+			text_size(status.download_pending, size), serve->mountpoint);
+}
+
 /* Called twice: for the terminal, and for an operator who later searches the log. -q keeps it. */
 static void log_hidden(const struct serve *serve)
 {
@@ -160,13 +179,14 @@ static void log_hidden(const struct serve *serve)
 }
 
 /* Switches from the terminal to the log. */
-static int open_log(const struct serve *serve, struct engine *engine, struct reterr *err)
+static int open_log(const struct serve *serve, const struct store *store, struct reterr *err)
 {
 	const char *path = serve->options->log_path;
 	int r = path ? log_open_file(path) : 0;
 	if (r < 0)
 		return reterr_set(err, r, "cannot write the log '%.300s': %s", path, strerror(-r));
-	greet(serve, engine);
+	greet(serve, store->engine);
+	warn_of_download(serve, store);
 	if (path || (serve->daemon && !log_stderr_is_journal()))
 		log_hidden(serve);
 	if (path)
@@ -177,9 +197,9 @@ static int open_log(const struct serve *serve, struct engine *engine, struct ret
 }
 
 /* Lets the mount command return. A restarted daemon has used the log from the beginning. */
-static int leave_terminal(struct serve *serve, struct engine *engine, struct reterr *err)
+static int leave_terminal(struct serve *serve, const struct store *store, struct reterr *err)
 {
-	const int r = watcher_is_restart() ? 0 : open_log(serve, engine, err);
+	const int r = watcher_is_restart() ? 0 : open_log(serve, store, err);
 	if (r < 0)
 		return r;
 	log_hidden(serve);
@@ -248,7 +268,7 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 		r = mountpoint_mount(serve, &err);
 	if (r == 0) {
 		log_state(serve, engine);
-		r = first ? leave_terminal(serve, engine, &err) : 0;
+		r = first ? leave_terminal(serve, store, &err) : 0;
 	}
 	if (r < 0) {
 		log_error("cannot mount '%s' at '%s': %s", serve->store, serve->mountpoint,

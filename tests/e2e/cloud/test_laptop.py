@@ -34,6 +34,19 @@ class Machine:
         path = f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"
         subprocess.run(command, shell=True, env=self.env | {"PATH": path}, check=True, timeout=PATIENCE)
 
+    def at_terminal(self, *args):
+        """Returns what the command shows."""
+        keyboard, terminal = pty.openpty()
+        with subprocess.Popen([PROTOFS, *args], env=self.env, stderr=terminal) as command:
+            os.close(terminal)
+            shown = b""
+            with contextlib.suppress(OSError):  # EIO: the terminal is closed
+                while more := os.read(keyboard, 4096):
+                    shown += more
+        os.close(keyboard)
+        check_eq(command.returncode, 0, f"the exit status after {shown}")
+        return shown.decode()
+
     def create(self, *args):
         return self.run("create", *self.where, "--upload-interval=1h", *args)
 
@@ -340,3 +353,18 @@ def test_a_mount_says_soon_that_the_bucket_is_silent(site):
         gate.set()
         check_eq(mount.wait(PATIENCE), 0, "the exit status once the bucket answers")
     check_in("does not answer: still waiting", said, "the first message")
+
+
+def test_a_mount_at_a_terminal_names_the_download(site):
+    server, a, b = site
+    data = os.urandom(8 << 20)
+    a.create("--claim=always", "--block-size=64K")
+    write(f"{a.mnt}/large", data)
+    a.umount()
+    check("only in the bucket" not in a.at_terminal("mount", *a.where), "the store that has everything warns")
+    a.umount()
+    check_in("only in the bucket", b.at_terminal("mount", *b.where, "--download-bandwidth=1M"), "what mount says")
+    b.set("download_bandwidth=none")
+    b.run("cache", "pin", b.mnt)
+    with offline(server):
+        check(read(f"{b.mnt}/large") == data, "the file differs")
