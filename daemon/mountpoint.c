@@ -3,7 +3,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/fd.h"
 #include "daemon/guard/guard.h"
@@ -59,6 +61,19 @@ static int link_store(const struct serve *serve, struct reterr *err)
 		     : 0;
 }
 
+static void find_reserved(struct serve *serve, int directory)
+{
+	const char *name;
+	struct stat st;
+
+	for (unsigned i = 0; (name = layout_reserved(serve->layout, i)); i++) {
+		const size_t used = strlen(serve->reserved);
+		if (fstatat(directory, name, &st, AT_SYMLINK_NOFOLLOW) == 0)
+			(void)snprintf(serve->reserved + used, sizeof(serve->reserved) - used,
+				       "%s'%s'", used > 0 ? ", " : "", name);
+	}
+}
+
 /* The directory is listed after the mount, when no file can be added by its path any more. */
 static int mount_vacant(struct serve *serve, struct reterr *err)
 {
@@ -67,6 +82,8 @@ static int mount_vacant(struct serve *serve, struct reterr *err)
 	int r = fs_mount(serve->fs, err);
 	if (r == 0 && serve->url)
 		r = link_store(serve, err);
+	if (serve->is_created)
+		find_reserved(serve, beneath);
 	serve->hides = *hidden_describe(beneath, ".", serve->hidden) != '\0';
 	return r;
 }

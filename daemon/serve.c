@@ -160,17 +160,27 @@ static void warn_of_download(const struct serve *serve, const struct store *stor
 			text_size(status.download_pending, size), serve->mountpoint);
 }
 
+static void advise_moving_in(const struct serve *serve)
+{
+	const char *top = serve->mountpoint;
+	char between[2 * HIDDEN_TEXT_LENGTH] = " && ";
+
+	if (*serve->reserved)
+		(void)snprintf(between, sizeof(between),
+			       "`, rename what has a reserved name there (%s), and run `",
+			       serve->reserved);
+	log_error(
+		"'%s' is not empty, and this mount hides its contents: %s. To move them in, run "
+		"`protofs umount '%s'%smv -T '%s' '%s.old' && mkdir '%s' && protofs mount '%s' '%s' && cp -a '%s.old/.' '%s'`. "
+		"Keep '%s.old' unless that succeeds",
+		top, serve->hidden, top, between, top, top, top, serve->store, top, top, top, top);
+}
+
 /* Called twice: for the terminal, and for an operator who later searches the log. -q keeps it. */
 static void log_hidden(const struct serve *serve)
 {
-	const char *top = serve->mountpoint;
-
 	if (serve->hides && serve->is_created)
-		log_error(
-			"'%s' is not empty, and this mount hides its contents: %s. To move them in, run "
-			"`protofs umount '%s' && mv -T '%s' '%s.old' && mkdir '%s' && protofs mount '%s' '%s' && cp -a '%s.old/.' '%s'`, "
-			"and then delete '%s.old'",
-			top, serve->hidden, top, top, top, top, serve->store, top, top, top, top);
+		advise_moving_in(serve);
 	else if (serve->hides)
 		log_error("'%s' is not empty, and this mount hides its contents: %s. They were "
 			  "probably written while the store was not mounted. Run `protofs "

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/model/layout.h"
 #include "base/reterr.h"
 #include "cluster/admin/expected.h"
 #include "daemon/guard/guard.h"
@@ -24,14 +25,16 @@ struct store;
 struct timeline;
 
 struct serve {
-	const char *store;               /* absolute, or "mem:" */
-	const char *mountpoint;          /* absolute */
-	const char *url;                 /* the source in the mount table; NULL: the store */
-	char hidden[HIDDEN_TEXT_LENGTH]; /* files that the mount hides */
-	atomic_bool hides;               /* HIDDEN is set; other threads may then read it */
-	bool has_set_aside;              /* set_aside_find() before the mount */
+	const char *store;                 /* absolute, or "mem:" */
+	const char *mountpoint;            /* absolute */
+	const char *url;                   /* the source in the mount table; NULL: the store */
+	char hidden[HIDDEN_TEXT_LENGTH];   /* files that the mount hides */
+	atomic_bool hides;                 /* HIDDEN is set; other threads may then read it */
+	char reserved[HIDDEN_TEXT_LENGTH]; /* those whose names the layout reserves, or "" */
+	bool has_set_aside;                /* set_aside_find() before the mount */
 	const struct options *options;
 	bool is_created; /* by this command, so files in the mountpoint are older than the store */
+	enum layout layout;                   /* if IS_CREATED */
 	const struct secret *secret;          /* with which blank peers can join, or NULL */
 	const struct etcd_settings *registry; /* where they find this member, or NULL */
 	struct expected expected;             /* by `cluster start`, or zero */

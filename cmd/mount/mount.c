@@ -515,6 +515,7 @@ int mount_run(struct mount *mount)
 		.url = shows_url ? mount->slots[0] : NULL,
 		.options = &mount->options,
 		.is_created = mount->is_create,
+		.layout = mount->layout,
 		.secret = mount->secret,
 		.registry = mount->registry,
 		.expected = mount->expected,

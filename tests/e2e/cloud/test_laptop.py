@@ -368,3 +368,16 @@ def test_a_mount_at_a_terminal_names_the_download(site):
     b.run("cache", "pin", b.mnt)
     with offline(server):
         check(read(f"{b.mnt}/large") == data, "the file differs")
+
+
+def test_create_warns_of_reserved_names(site):
+    _, a, _ = site
+    os.mkdir(f"{a.mnt}/atoms")
+    write(f"{a.mnt}/atoms/carbon", b"renamed/carbon")
+    _, unmount, between, move, end = a.create("-q").err.split("`")
+    check_in("reserved name there ('atoms')", between, "the advice")
+    check_in("unless that succeeds", end, "the advice")
+    a.follow_advice(unmount)
+    os.rename(f"{a.mnt}/atoms", f"{a.mnt}/renamed")
+    a.follow_advice(move)
+    a.has("renamed/carbon")
