@@ -184,7 +184,7 @@ bool lock_owner_await_upload(const char *path, uint64_t wait_ms)
 				    left.left_s, left.cause);
 			explained = true;
 		}
-		if (left.bytes < total)
+		if (left.bytes > 0 && left.bytes < total) /* a daemon that gives up reports 0 too */
 			progress_at(total - left.bytes);
 		waited = true;
 		clock_sleep_ms(POLL_MS);

@@ -148,6 +148,8 @@ def test_the_holder_works_offline(site):
         check_in("keeps its claim", a.umount("-q").err, "what umount says")
         a.mount()
         a.save("two")
+        check("100 %" not in a.at_terminal("umount", a.mnt), "the progress bar is full")
+        a.mount()
     a.umount()
     b.mount()
     b.has("one", "two")
