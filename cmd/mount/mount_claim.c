@@ -253,7 +253,8 @@ static void advise_waiter(const struct mount *mount, bool is_held)
 		    follows ? "--follow" : "--ro");
 	if (follows && is_held)
 		log_warning(
-			"to write without what the holder has not uploaded, run `%s --take-over`",
+			"to write without what the holder has not uploaded, run `%s --take-over`. That deposes any "
+			"holder, while claim_from deposes only this one, and so suits scripts",
 			command);
 }
 

@@ -164,6 +164,7 @@ def test_a_waiting_mount_names_commands_that_work(site):
     a.save("unsent")
     said = b.run("mount", *b.where, "--claim-timeout=2s", ok=4).err
     check_in("host a holds the bucket", said, "the reason")
+    check_in("claim_from deposes only this one", said, "the advice")
     follow, take_over = (next(part for part in said.split("`") if part.endswith(flag)) for flag in ("--follow", "--take-over"))
     for command in follow, take_over:
         b.follow_advice(command)
