@@ -4,7 +4,9 @@
 #include <errno.h>
 #include <malloc.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -160,6 +162,24 @@ static void warn_of_download(const struct serve *serve, const struct store *stor
 			text_size(status.download_pending, size), serve->mountpoint);
 }
 
+/* User ids often differ between machines. With allow_other, the files may be meant for another user. */
+static void warn_of_owner(const struct serve *serve)
+{
+	const struct options *options = serve->options;
+	const mode_t needed = options->read_only || options->follow ? S_IROTH | S_IXOTH : S_IRWXO;
+	struct stat top;
+
+	if (geteuid() == 0 || options->force_owner || options->allow_other ||
+	    fs_top_owner(serve->fs, &top) < 0 || top.st_uid == geteuid())
+		return;
+	const bool in_group = top.st_gid == getegid() || group_member(top.st_gid);
+	if (needed & ~(in_group ? top.st_mode >> 3 : top.st_mode))
+		log_warning(
+			"'%s' belongs to user %u, and denies you access. To use all its files as "
+			"your own, unmount it, and mount it with -o force_owner",
+			serve->mountpoint, (unsigned)top.st_uid);
+}
+
 static void advise_moving_in(const struct serve *serve)
 {
 	const char *top = serve->mountpoint;
@@ -197,6 +217,7 @@ static int open_log(const struct serve *serve, const struct store *store, struct
 		return reterr_set(err, r, "cannot write the log '%.300s': %s", path, strerror(-r));
 	greet(serve, store->engine);
 	warn_of_download(serve, store);
+	warn_of_owner(serve);
 	if (path || (serve->daemon && !log_stderr_is_journal()))
 		log_hidden(serve);
 	if (path)

@@ -261,6 +261,10 @@ MUST_CHECK int fs_ctl_text(struct fs *fs, const char *name, struct buf *out);
 struct health;
 void fs_health(struct fs *fs, struct health *ret);
 
+/* The stored owner, group and mode of the top directory. */
+struct stat;
+MUST_CHECK int fs_top_owner(struct fs *fs, struct stat *ret);
+
 /* How many names in atoms/in end with this role, since the filesystem is not portable. Likewise. */
 uint64_t fs_volatile_names(struct fs *fs);
 

@@ -54,6 +54,16 @@ enum layout top_layout(const struct fs *fs)
 	return properties ? properties->layout(properties->arg) : top_of(fs)->layout;
 }
 
+int fs_top_owner(struct fs *fs, struct stat *ret)
+{
+	struct tree_attr attr;
+
+	const int r = tree_attr(fs_state(fs, FS_MODULE_TREE), TREE_TOP, &attr);
+	if (r == 0)
+		*ret = (struct stat){.st_uid = attr.uid, .st_gid = attr.gid, .st_mode = attr.mode};
+	return r;
+}
+
 uint64_t top_views_parent(const struct fs *fs)
 {
 	return top_layout(fs) == LAYOUT_STANDARD ? NODE_TOP : NODE_VIEWS;

@@ -384,3 +384,15 @@ def test_create_warns_of_reserved_names(site):
     os.rename(f"{a.mnt}/atoms", f"{a.mnt}/renamed")
     a.follow_advice(move)
     a.has("renamed/carbon")
+
+
+def test_a_mount_of_another_users_files_names_force_owner(site):
+    _, a, b = site
+    a.create("--claim=always", "-o", f"uid={os.getuid() + 1}")
+    a.umount()
+    said = b.mount().err
+    check_eq("-o force_owner" in said, not os.access(b.mnt, os.W_OK), f"whether it advises in '{said}'")
+    check_eq(os.stat(b.mnt).st_uid, os.getuid() + 1, "the owner")
+    b.umount()
+    check("force_owner" not in b.mount("-o", "force_owner").err, "it still advises")
+    b.save("one")
