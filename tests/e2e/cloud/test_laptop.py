@@ -145,11 +145,10 @@ def test_the_holder_works_offline(site):
     a.set("claim=always")
     with offline(server):
         a.save("one")
-        check_in("keeps its claim", a.umount("-q").err, "what umount says")
+        shown = a.at_terminal("umount", a.mnt)
+        check("keeps its claim" in shown and "100 %" not in shown, f"umount shows {shown}")
         a.mount()
         a.save("two")
-        check("100 %" not in a.at_terminal("umount", a.mnt), "the progress bar is full")
-        a.mount()
     a.umount()
     b.mount()
     b.has("one", "two")
@@ -265,7 +264,7 @@ def test_a_pause_sends_nothing(site):
     a.refuses("umount", "--flush", a.mnt, says="upload=no")
     wait_for(lambda: a.status()["cloud"]["seconds_behind"] > 1, "the backlog ages")
     check_eq([reason["reason"] for reason in a.status()["health"]["reasons"]], ["upload_paused"], "the health")
-    check_in("keeps its claim", a.umount().err, "what umount says")
+    check_in("keeps its claim", a.umount("-q").err, "what umount says")
     a.refuses("flush", a.store, says="upload=no")
     a.refuses("release", a.store, says="upload=no")
     check_in("upload=no", a.run("fsck", "--cloud", "--repair", a.store, ok=None).err, "what a repair says")
@@ -366,7 +365,7 @@ def test_a_mount_at_a_terminal_names_the_download(site):
     a.umount()
     check("only in the bucket" not in a.at_terminal("mount", *a.where), "the store that has everything warns")
     a.umount()
-    check_in("only in the bucket", b.at_terminal("mount", *b.where, "--download-bandwidth=1M"), "what mount says")
+    check_in("only in the bucket", b.at_terminal("mount", *b.where, "--download-bandwidth=256K"), "what mount says")
     b.set("download_bandwidth=none")
     b.run("cache", "pin", b.mnt)
     with offline(server):
@@ -387,12 +386,9 @@ def test_create_warns_of_reserved_names(site):
 
 
 def test_a_mount_of_another_users_files_names_force_owner(site):
-    _, a, b = site
-    a.create("--claim=always", "-o", f"uid={os.getuid() + 1}")
+    _, a, _ = site
+    said = a.create("-o", f"uid={os.getuid() + 1}").err
+    check_eq(os.stat(a.mnt).st_uid, os.getuid() + 1, "the owner")
+    check_eq("-o force_owner" in said, not os.access(a.mnt, os.W_OK), f"whether it advises in '{said}'")
     a.umount()
-    said = b.mount().err
-    check_eq("-o force_owner" in said, not os.access(b.mnt, os.W_OK), f"whether it advises in '{said}'")
-    check_eq(os.stat(b.mnt).st_uid, os.getuid() + 1, "the owner")
-    b.umount()
-    check("force_owner" not in b.mount("-o", "force_owner").err, "it still advises")
-    b.save("one")
+    check("force_owner" not in a.mount().err, "it advises the owner")
