@@ -146,7 +146,7 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 		return;
 	int r = view->flush ? view->flush(&request, info->fh) : 0;
 	if (r == 0 && commits && fs_sends_updates(fs, id))
-		r = buffers_flush(&request, node_tree_inode(id));
+		r = buffers_close(&request, info->fh);
 	if (r != -ECANCELED && fs->locks && locks_close(&request, info->lock_owner) < 0)
 		r = r < 0 ? r : -ECANCELED;
 	/* The close of a record has stored its name in atoms/in. */

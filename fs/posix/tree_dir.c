@@ -237,9 +237,8 @@ int tree_node_create(struct fs_request *request, const char *name, mode_t mode, 
 		return r;
 	ret_opened->keep_cache = true;
 	ret_opened->flushless = true;
-	if (tree_node_is_shared(request))
-		tree_shared_open(flags, ret_opened);
-	return tree_node_hold(request, ret->id, flags);
+	r = tree_node_hold(request, ret->id, flags);
+	return r < 0 ? r : tree_node_open_shared(request, ret->id, flags, ret_opened);
 }
 
 int tree_node_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,

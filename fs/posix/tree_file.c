@@ -47,14 +47,25 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 		tree_node_settle_holes(request);
 	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
-	if (tree_node_is_shared(request))
-		tree_shared_open(flags, ret);
+	return r < 0 ? r : tree_node_open_shared(request, request->id, flags, ret);
+}
+
+int tree_node_open_shared(struct fs_request *request, uint64_t id, int flags, struct opened *opened)
+{
+	const int r = tree_node_is_shared(request) ? tree_shared_open(request, id, flags, opened)
+						   : 0;
+
+	if (r < 0) {
+		mappings_untrack(&request->fs->mappings, id, flags);
+		tree_release(tree_of(request), inode_of(id));
+	}
 	return r;
 }
 
 void tree_node_release(struct fs_request *request, uint64_t handle, int flags)
 {
-	(void)handle;
+	if (tree_node_is_shared(request))
+		buffers_remove_writer(request->fs->buffers, handle);
 	mappings_untrack(&request->fs->mappings, request->id, flags);
 	/* Usually a READ has already recorded the access. */
 	if ((flags & O_ACCMODE) == O_RDONLY)
@@ -147,20 +158,22 @@ static unsigned write_flags_of(const struct fs_request *request)
 }
 
 /* Such a file may have direct_io, with which the kernel leaves the set-id bits alone. */
-static int write_shared(struct fs_request *request, int flags, struct slice data, uint64_t offset)
+static int write_shared(struct fs_request *request, uint64_t handle, int flags, struct slice data,
+			uint64_t offset)
 {
 	const int r = request->writeback ? 0 : drop_setid(request, request->id);
 
-	return r < 0 ? r : tree_shared_write(request, flags, data, offset, write_flags_of(request));
+	return r < 0 ? r
+		     : tree_shared_write(request, handle, flags, data, offset,
+					 write_flags_of(request));
 }
 
 int tree_node_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		    size_t size, uint64_t offset)
 {
 	struct tree *tree = tree_of(request);
-	(void)handle;
 	if (tree_node_is_shared(request))
-		return write_shared(request, flags, (struct slice){data, size}, offset);
+		return write_shared(request, handle, flags, (struct slice){data, size}, offset);
 	int r = flags & O_DIRECT ? drop_setid(request, request->id) : 0;
 	if (r == 0 && (flags & O_APPEND) && request->fs->had_role[FS_ROLE_FOLLOWER])
 		r = end_of(request, &offset);

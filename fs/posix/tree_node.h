@@ -101,6 +101,9 @@ int tree_node_readlink(struct fs_request *request, struct buf *ret);
 
 /* tree_file.c */
 int tree_node_open(struct fs_request *request, int flags, struct opened *ret);
+/* The end of an open or a creation that holds the file ID. A failure releases it. */
+MUST_CHECK int tree_node_open_shared(struct fs_request *request, uint64_t id, int flags,
+				     struct opened *opened);
 void tree_node_release(struct fs_request *request, uint64_t handle, int flags);
 bool tree_node_resume(struct fs_request *request, int flags);
 int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,

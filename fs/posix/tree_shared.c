@@ -152,16 +152,19 @@ int tree_shared_set(struct fs_request *request, uint64_t id, unsigned set,
 }
 
 /* The page cache would split an append into pages, and keep those at the wrong offset. */
-void tree_shared_open(int flags, struct opened *opened)
+int tree_shared_open(struct fs_request *request, uint64_t id, int flags, struct opened *opened)
 {
 	opened->keep_cache = false;
 	opened->direct_io = open_changes(flags) &&
 			    (flags & O_APPEND || (flags & O_ACCMODE) == O_WRONLY);
 	opened->flushless = !open_changes(flags);
+	return open_changes(flags)
+		       ? buffers_add_writer(request->fs->buffers, inode_of(id), &opened->handle)
+		       : 0;
 }
 
-int tree_shared_write(struct fs_request *request, int flags, struct slice data, uint64_t offset,
-		      unsigned how)
+int tree_shared_write(struct fs_request *request, uint64_t handle, int flags, struct slice data,
+		      uint64_t offset, unsigned how)
 {
 	const bool appends = flags & O_APPEND && !request->writeback;
 	char program[LOAD_NAME_SIZE];
@@ -178,8 +181,8 @@ int tree_shared_write(struct fs_request *request, int flags, struct slice data, 
 		return update_file(request, &update, NULL);
 	const bool is_urgent = appends || flags & O_DIRECT ||
 			       fs_writes_synchronously(request->fs, flags);
-	const int r = is_urgent ? buffers_flush(request, update.inode)
-				: buffers_write(request, &update);
+	const int r = is_urgent ? buffers_flush(request, handle)
+				: buffers_write(request, handle, &update);
 	if (r < 0 || (!is_urgent && r != BUFFERS_BYPASSED))
 		return r;
 	return client_update(request, &update, NULL);

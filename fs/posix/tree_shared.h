@@ -23,8 +23,8 @@ MUST_CHECK int tree_shared_rename(struct fs_request *request, const char *from, 
 MUST_CHECK int tree_shared_set(struct fs_request *request, uint64_t id, unsigned set,
 			       const struct tree_attr *wanted, struct tree_attr *ret);
 /* FLAGS are those of the open file, and HOW is enum tree_write. */
-MUST_CHECK int tree_shared_write(struct fs_request *request, int flags, struct slice data,
-				 uint64_t offset, unsigned how);
+MUST_CHECK int tree_shared_write(struct fs_request *request, uint64_t handle, int flags,
+				 struct slice data, uint64_t offset, unsigned how);
 MUST_CHECK int tree_shared_allocate(struct fs_request *request, int mode, uint64_t offset,
 				    uint64_t size);
 MUST_CHECK int tree_shared_copy(struct fs_request *request, struct tree *source, uint64_t from,
@@ -34,7 +34,8 @@ MUST_CHECK int tree_shared_copy(struct fs_request *request, struct tree *source,
 MUST_CHECK int tree_shared_xattr(struct fs_request *request, enum update_kind kind,
 				 const char *name, struct slice value, int flags);
 
-/* Chooses how the kernel caches a file that is opened with FLAGS. */
-void tree_shared_open(int flags, struct opened *opened);
+/* Chooses how the kernel caches the file ID, opened with FLAGS. A writer gets a handle (buffers.h). */
+MUST_CHECK int tree_shared_open(struct fs_request *request, uint64_t id, int flags,
+				struct opened *opened);
 
 #endif

@@ -42,9 +42,8 @@ int tree_node_fsync(struct fs_request *request, uint64_t handle)
 {
 	const struct remote_caller caller = request_caller(request);
 
-	(void)handle;
 	if (tree_node_is_shared(request))
-		return buffers_flush(request, inode_of(request->id));
+		return buffers_flush(request, handle);
 	int r = begin_sync(request);
 	return r < 0 ? r
 		     : tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);

@@ -2,7 +2,7 @@
  * The write buffers of a mount; see buffers.h. A file has at most one.
  *
  *             a write                            the reply
- *     FREE ------------> FILLING ---> SENDING ---------------> FREE, or FAILED until a writer is told
+ *     FREE ------------> FILLING ---> SENDING ---------------> FREE
  *                                      ^   |
  *                                      |   v  the role ends
  *                                     PENDING
@@ -20,6 +20,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/hash_table.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/core.h"
 #include "fs/core/node/inode_number.h"
@@ -34,7 +35,7 @@ enum {
 /* A write beyond it is sent at once, so that its own call gets EFBIG. */
 #define OFFSET_MAX ((uint64_t)1 << 61)
 
-enum buffer_state { BUFFER_FREE, BUFFER_FILLING, BUFFER_SENDING, BUFFER_PENDING, BUFFER_FAILED };
+enum buffer_state { BUFFER_FREE, BUFFER_FILLING, BUFFER_SENDING, BUFFER_PENDING };
 
 struct buffer {
 	enum buffer_state state;
@@ -47,11 +48,18 @@ struct buffer {
 	uint64_t carrier; /* a postponed request whose UPDATE_SET went with it, or 0 */
 };
 
+struct writer {
+	struct hash_link link;
+	uint64_t inode;
+	int error; /* of a buffer that was lost since its last write or fsync */
+};
+
 struct buffers {
 	struct mutex lock; /* protects all fields */
 	pthread_cond_t sent;
 	atomic_uint used; /* buffers that are not FREE; also read without the lock */
 	uint64_t serial_last;
+	struct hash_table writers; /* by inode */
 	struct buffer of[BUFFERS_MAX];
 };
 
@@ -73,6 +81,7 @@ void buffers_free(struct buffers *buffers)
 		return;
 	for (size_t i = 0; i < BUFFERS_MAX; i++)
 		buf_done(&buffers->of[i].data);
+	hash_table_free_all(&buffers->writers, offsetof(struct writer, link));
 	pthread_cond_destroy(&buffers->sent);
 	mutex_done(&buffers->lock);
 	free(buffers);
@@ -83,11 +92,50 @@ static bool are_unused(const struct fs *fs)
 	return !fs->buffers || atomic_load(&fs->buffers->used) == 0;
 }
 
+/* ---- Writers --------------------------------------------------------------------------------- */
+
+static struct writer *writer_of(uint64_t handle)
+{
+	return (struct writer *)(uintptr_t)handle;
+}
+
+int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret)
+{
+	struct writer *writer = malloc(sizeof(*writer));
+
+	if (!writer)
+		return -ENOMEM;
+	*writer = (struct writer){.inode = inode};
+	mutex_lock(&buffers->lock);
+	hash_table_insert(&buffers->writers, &writer->link, &writer->inode, sizeof(inode));
+	mutex_unlock(&buffers->lock);
+	*ret = (uintptr_t)writer;
+	return 0;
+}
+
+void buffers_remove_writer(struct buffers *buffers, uint64_t writer)
+{
+	if (writer == 0)
+		return;
+	mutex_lock(&buffers->lock);
+	hash_table_remove(&buffers->writers, &writer_of(writer)->link);
+	mutex_unlock(&buffers->lock);
+	free(writer_of(writer));
+}
+
+static void fail_writers(struct buffers *buffers, uint64_t inode, int error)
+{
+	mutex_assert_held(&buffers->lock);
+	for (struct hash_link *link = hash_table_find(&buffers->writers, &inode, sizeof(inode));
+	     link; link = hash_table_find_next(link))
+		HASH_ENTRY(link, struct writer, link)->error = error;
+}
+
 /* ---- Under the lock -------------------------------------------------------------------------- */
 
 static bool has_data(const struct buffer *buffer)
 {
-	return buffer->state != BUFFER_FREE && buffer->state != BUFFER_FAILED;
+	return buffer->state != BUFFER_FREE;
 }
 
 static void set_state(struct buffers *buffers, struct buffer *buffer, enum buffer_state state)
@@ -142,10 +190,9 @@ static int send_buffer(struct fs *fs, struct fs_request *request, struct buffer 
 		report_loss(fs, buffer, r, why.code ? why.text : strerror(-r));
 	mutex_lock(&buffers->lock);
 	buffer->error = r;
-	set_state(buffers, buffer,
-		  r == -ECANCELED ? BUFFER_PENDING
-		  : r < 0         ? BUFFER_FAILED
-				  : BUFFER_FREE);
+	if (r < 0 && r != -ECANCELED)
+		fail_writers(buffers, buffer->update.inode, r);
+	set_state(buffers, buffer, r == -ECANCELED ? BUFFER_PENDING : BUFFER_FREE);
 	return r == -ECANCELED ? r : 0;
 }
 
@@ -192,16 +239,23 @@ static int drain_older(struct fs *fs, struct fs_request *request, uint64_t age_m
 	return r;
 }
 
-static int flush(struct fs_request *request, uint64_t inode)
+/* Returns the error of WRITER, which may be NULL. */
+static int flush(struct fs_request *request, const struct writer *writer)
 {
-	struct buffers *buffers = request->fs->buffers;
-	struct buffer *buffer = find(buffers, inode);
+	struct buffer *buffer = find(request->fs->buffers, node_tree_inode(request->id));
 
 	const int r = drain(request->fs, request, buffer);
-	if (r < 0 || !buffer || buffer->state != BUFFER_FAILED || buffer->update.inode != inode)
-		return r;
-	set_state(buffers, buffer, BUFFER_FREE);
-	return buffer->error;
+	return r < 0 || !writer ? r : writer->error;
+}
+
+/* The same, and WRITER has then been told. */
+static int flush_and_tell(struct fs_request *request, struct writer *writer)
+{
+	const int r = flush(request, writer);
+
+	if (writer && r == writer->error)
+		writer->error = 0;
+	return r;
 }
 
 static bool extends(const struct buffer *buffer, const struct update *write)
@@ -268,16 +322,16 @@ static int unlock_with(struct fs_request *request, int r)
 	return r == -ECANCELED ? client_postpone(request) : r;
 }
 
-int buffers_write(struct fs_request *request, const struct update *write)
+int buffers_write(struct fs_request *request, uint64_t writer, const struct update *write)
 {
 	struct buffers *buffers = request->fs->buffers;
 
 	mutex_lock(&buffers->lock);
 	struct buffer *buffer = find(buffers, write->inode);
-	if (buffer && extends(buffer, write) &&
+	if (buffer && writer_of(writer)->error == 0 && extends(buffer, write) &&
 	    buf_append(&buffer->data, write->data.data, write->data.size) == 0)
 		return unlock_with(request, 0);
-	const int r = flush(request, write->inode);
+	const int r = flush_and_tell(request, writer_of(writer));
 	return unlock_with(request, r < 0 ? r : begin(buffers, write));
 }
 
@@ -313,12 +367,16 @@ int buffers_drain_all(struct fs_request *request)
 	return unlock_with(request, drain_older(request->fs, request, 0));
 }
 
-int buffers_flush(struct fs_request *request, uint64_t inode)
+int buffers_flush(struct fs_request *request, uint64_t writer)
 {
-	if (are_unused(request->fs))
-		return 0;
 	mutex_lock(&request->fs->buffers->lock);
-	return unlock_with(request, flush(request, inode));
+	return unlock_with(request, flush_and_tell(request, writer_of(writer)));
+}
+
+int buffers_close(struct fs_request *request, uint64_t writer)
+{
+	mutex_lock(&request->fs->buffers->lock);
+	return unlock_with(request, flush(request, writer_of(writer)));
 }
 
 int buffers_send(struct fs *fs, uint64_t age_ms)

@@ -3,8 +3,9 @@
  * (client.h). A buffer is sent when its file is read, synced or closed, when it is full, and within
  * a second. Buffers last as long as the mount, and keep their bytes until the leader has replied.
  *
- * A write that fails after it was buffered is reported to .ctl/errors, and fails the file's next
- * write, fsync or close. Functions that take a request may block it, and fail with -ECANCELED or
+ * A write that fails after it was buffered is reported to .ctl/errors, and to each *writer*: an open
+ * file of its inode. It fails their closes, and their next write or fsync. A close leaves the error
+ * in place, since a child that exits closes its parent's files. Functions that take a request may block it, and fail with -ECANCELED or
  * -EINTR as client_update() does.
  *
  * Thread-safe. The mutex is a leaf.
@@ -22,16 +23,22 @@ enum { BUFFERS_BYPASSED = 1 }; /* the caller must send its update itself */
 MUST_CHECK int buffers_new(struct buffers **ret);
 void buffers_free(struct buffers *buffers); /* accepts NULL */
 
+/* Adds a writer of INODE, whose handle is RET. -ENOMEM. */
+MUST_CHECK int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret);
+void buffers_remove_writer(struct buffers *buffers, uint64_t writer); /* accepts 0 */
+
 /* Copies the UPDATE_WRITE, or returns BUFFERS_BYPASSED once all earlier writes to its file are sent. */
-MUST_CHECK int buffers_write(struct fs_request *request, const struct update *write);
+MUST_CHECK int buffers_write(struct fs_request *request, uint64_t writer,
+			     const struct update *write);
 /* Sends the UPDATE_SET together with the buffer of its file, or returns BUFFERS_BYPASSED. */
 MUST_CHECK int buffers_carry(struct fs_request *request, const struct update *set);
 
 /* Send the earlier writes to INODE, or to all files. Their errors stay for the writers. Any mount. */
 MUST_CHECK int buffers_drain(struct fs_request *request, uint64_t inode);
 MUST_CHECK int buffers_drain_all(struct fs_request *request);
-/* For a writer: as buffers_drain(), and returns such an error once. */
-MUST_CHECK int buffers_flush(struct fs_request *request, uint64_t inode);
+/* As buffers_drain() for the request's file, and returns the error of WRITER, which may be 0. */
+MUST_CHECK int buffers_flush(struct fs_request *request, uint64_t writer);
+MUST_CHECK int buffers_close(struct fs_request *request, uint64_t writer);
 
 /* Outside of a request: sends the buffers that are at least AGE_MS old. -ECANCELED. */
 MUST_CHECK int buffers_send(struct fs *fs, uint64_t age_ms);

@@ -255,6 +255,16 @@ static bool is_unsettled(const struct client *client)
 	return false;
 }
 
+/* A request leaves one free. Once postponed, it keeps its own, and may then have to send a buffer. */
+static bool has_slot_for(const struct sending *self)
+{
+	unsigned count = 0;
+
+	for (uint32_t slot = 0; slot < UPDATE_SLOTS; slot++)
+		count += self->client->slots[slot].state == SLOT_FREE;
+	return count > (self->request ? 1U : 0U);
+}
+
 /* Gives UPDATE its slot and numbers. It takes two, in case it carries a write. */
 static int begin(struct sending *self, struct update *update)
 {
@@ -268,7 +278,7 @@ static int begin(struct sending *self, struct update *update)
 			r = fence(self, abandoned);
 		else if (client->standing != REGISTERED)
 			r = ensure_registration(self);
-		else if (update->slot == UPDATE_SLOTS || is_unsettled(client))
+		else if (!has_slot_for(self) || is_unsettled(client))
 			r = await_change(self, POLL_MS);
 		else
 			break;

@@ -391,6 +391,42 @@ def test_a_buffered_write_that_fails_is_reported_once():
         check(f"409600 bytes that were written to inode {inode} " in read_text(member / ".ctl/errors"), "the report")
 
 
+def test_no_other_caller_takes_that_error_from_its_writer():
+    with cluster_of("quota=1M", count=1) as cluster:
+        member = cluster.leader()
+        file, second = (os.open(member / "file", os.O_CREAT | os.O_WRONLY) for _ in range(2))
+        write(member / "other", random_bytes(900 << 10))
+        os.write(file, random_bytes(400 << 10))
+        check_eq(error_of(os.close, os.dup(file)), "EDQUOT", "the close of a duplicate, as in a child")
+        write(member / "file", b"a later writer", os.O_WRONLY)
+        check_eq([error_of(os.fsync, fd) for fd in (second, file, file)], ["EDQUOT", "EDQUOT", None], "the fsyncs")
+        os.close(file)
+        os.close(second)
+
+
+def test_postponed_changes_leave_a_slot_for_the_buffers_that_they_send():
+    with cluster_of(network=True) as cluster:
+        leader, others = cluster.leader(), cluster.followers()
+        paths = [leader / f"d{n}/file" for n in range(8)]
+        for path in paths:
+            os.mkdir(os.path.dirname(path))
+            write(path, b"")
+        removers = [threading.Thread(target=os.unlink, args=[path], daemon=True) for path in paths]
+        file = os.open(leader / "log", os.O_CREAT | os.O_WRONLY)
+        cluster.network.isolated.add(leader)
+        try:
+            for remover in removers:
+                remover.start()
+            let_time_pass(0.3, "for the removals to take their slots, within the leader's lease")
+            os.write(file, b"buffered")
+            wait_for(lambda: any(member.role() == "writer" for member in others), "a successor")
+        finally:
+            cluster.network.isolated.clear()
+        wait_for(lambda: not any(remover.is_alive() for remover in removers), "the removals end")
+        os.close(file)
+        check_eq((read(others[0] / "log"), any(map(os.path.exists, paths))), (b"buffered", False), "the files")
+
+
 def test_the_leader_rescues_what_an_update_destroys():
     with cluster_of("undo=yes", count=1) as cluster:
         member = cluster.leader()
