@@ -82,7 +82,7 @@ static int mount_vacant(struct serve *serve, struct reterr *err)
 	int r = fs_mount(serve->fs, err);
 	if (r == 0 && serve->url)
 		r = link_store(serve, err);
-	if (serve->is_created)
+	if (serve->is_created && beneath >= 0)
 		find_reserved(serve, beneath);
 	serve->hides = *hidden_describe(beneath, ".", serve->hidden) != '\0';
 	return r;
