@@ -329,8 +329,8 @@ START_TEST(a_registration_does_not_end_during_its_update)
 	int registered = 0;
 	uint64_t result;
 
-	OK(tree_update(tree, &(struct update_sender){NODE, try_to_register, &registered}, &update,
-		       &result, NULL));
+	OK(tree_update(tree, &(struct update_sender){NODE, try_to_register, .arg = &registered},
+		       &update, &result, NULL));
 	ck_assert_int_eq(registered, -EBUSY);
 }
 END_TEST

@@ -55,7 +55,7 @@ void cluster_get_config(struct cluster *cluster, struct cluster_config *ret)
 	(void)pthread_mutex_unlock(&lock);
 }
 
-struct slice cluster_settings(const struct cluster *cluster)
+struct slice cluster_settings(struct cluster *cluster)
 {
 	(void)cluster;
 	return (struct slice){.size = 0};
