@@ -91,6 +91,10 @@ static void print_text(const struct collect_options *options, const struct colle
 		(void)printf(
 			"snapshots %s of atoms stay until the snapshots that hold them are deleted\n",
 			text_size(result->snapshot_bytes, a));
+	if (result->feed_bytes > 0)
+		(void)printf(
+			"feed      %s of atoms stay until their changes are older than changes_keep\n",
+			text_size(result->feed_bytes, a));
 	if (result->names > 0)
 		(void)printf("names     %" PRIu64
 			     " in .protofs/atoms/in, whose atoms count as reachable\n",

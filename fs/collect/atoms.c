@@ -468,7 +468,7 @@ static int free_victim(struct sweep *sweep, struct victim *victim)
 static void update_counts(const struct sweep *sweep, uint64_t unnamed)
 {
 	const struct collection *run = sweep->run;
-	const uint64_t held = run->result.snapshot_bytes + sweep->marks.feed_bytes;
+	const uint64_t held = run->result.snapshot_bytes + run->result.feed_bytes;
 
 	engine_garbage_set(run->engine, run->result.garbage_bytes, true);
 	engine_unnamed_subtract(run->engine, unnamed > held ? unnamed - held : 0);

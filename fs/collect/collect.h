@@ -19,7 +19,7 @@ struct collect_options {
 	bool all;     /* rewrite every segment that has a dead byte */
 	bool dry_run; /* change nothing, and estimate the result */
 	bool force;   /* no open transaction is older than the oldest kept root */
-	/* With ATOMS, for the property collect_atoms: keep all snapshots, the feed's atoms and the files. */
+	/* With ATOMS, for the property collect_atoms: keep all snapshots and the files. */
 	bool automatic;
 };
 
@@ -39,6 +39,7 @@ struct collect_result {
 	uint64_t compactable_bytes;                   /* that the option COMPACT would free */
 	uint64_t garbage_bytes;  /* of the dead atoms that stay, for any reason */
 	uint64_t snapshot_bytes; /* of the atoms that only snapshots reach */
+	uint64_t feed_bytes;     /* of those that only the change feed reaches */
 };
 
 enum collect_phase { COLLECT_MARKING, COLLECT_REMOVING, COLLECT_FILES, COLLECT_PHASES };

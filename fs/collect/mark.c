@@ -517,9 +517,10 @@ int marks_scan_names(struct marks *marks, struct reterr *err)
 	if (r == 0)
 		r = tree_snapshots_held(run->tree, trace_held, &trace);
 	run->result.snapshot_bytes = live_bytes(marks) - present;
-	if (r == 0 && run->options.automatic)
+	if (r == 0 &&
+	    !run->options.all) /* which deletes the feed's changes, unless the run is dry */
 		r = trace_feed(&trace);
-	marks->feed_bytes = live_bytes(marks) - present - run->result.snapshot_bytes;
+	run->result.feed_bytes = live_bytes(marks) - present - run->result.snapshot_bytes;
 	if (r == 0 || r == -ECANCELED)
 		return r;
 	if (why.code)

@@ -18,14 +18,13 @@ struct marks {
 	struct mark *unread; /* a stack of the marked atoms whose pointers are still unknown */
 	struct buf mentions; /* untraced pointers in the strings and raw atoms that roots reach */
 	struct engine_pointer at; /* the atom being examined, for error messages */
-	uint64_t feed_bytes;      /* of the atoms that only the change feed reaches */
 };
 
 /* The next three count in RUN's result. After an error, the set is incomplete and must not be used. */
 
 /* Traces the roots published since the last call. */
 MUST_CHECK int marks_update_roots(struct marks *marks, struct reterr *err);
-/* Traces the stored names, what snapshots hold, and the feed if the run is automatic. Call it once, after naming_watch(). */
+/* Traces the stored names, what snapshots hold, and the feed. Call it once, after naming_watch(). */
 MUST_CHECK int marks_scan_names(struct marks *marks, struct reterr *err);
 /* Traces the atoms that have been named since then, or since the last call. */
 MUST_CHECK int marks_update_names(struct marks *marks, struct reterr *err);
