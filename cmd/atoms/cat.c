@@ -4,8 +4,10 @@
 
 #include "admin/target/snapshots.h"
 #include "base/fd.h"
+#include "base/text/utc.h"
 #include "cmd/atoms/cat_feed.h"
 #include "cmd/atoms/record_line.h"
+#include "cmd/atoms/record_path.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/origin_args.h"
@@ -81,6 +83,9 @@ static void check_arguments(struct argp_state *state)
 		argp_error(state,
 			   "--follow and --after cannot be combined with --snapshot or --at");
 	cat->names |= wants_feed(cat);
+	record_path_check_where(state, cat->slots[0],
+				cat->all ? "select the lines of --names whose name begins with "
+					 : "begin the name with ");
 	cat->from.name = cat->slots[0];
 	cat->form = cat->json ? TARGET_JSON : cat->frame ? TARGET_FRAME : TARGET_PAYLOAD;
 	cat->printer.style = cat->exact ? RECORD_EXACT : cat->names ? RECORD_NAMED : RECORD_VALUE;
@@ -154,6 +159,7 @@ static int print_from_origin(struct cat *cat)
 {
 	CLEANUP(export_source_close) struct export_source source = {0};
 	CLEANUP(records_close) struct records *records = NULL;
+	char time[UTC_TEXT_SIZE];
 
 	inherited_limits();
 	int r = origin_args_choose(&cat->from, &cat->err);
@@ -166,6 +172,8 @@ static int print_from_origin(struct cat *cat)
 	if (r < 0)
 		return r;
 	export_source_conclude(&source);
+	if (cat->from.origin.at_ns && source.time_ns)
+		log_warning("this is the state of %s", utc_format(source.time_ns, time));
 	origin_args_warn_of_lag(&cat->from, &source);
 	if (source.damaged)
 		return reterr_set(
@@ -202,14 +210,14 @@ static int run(struct cat *cat)
 			  cat->slots[1]);
 		return EXIT_CODE_USAGE;
 	}
-	if (!cat->all && wants_past(cat) && !cat->atom.name) {
-		/* A local file has led to its present atom. */
+	/* A local file leads to its present atom, so only its path counts. */
+	if (!cat->all && wants_past(cat)) {
+		cat->atom.name = record_path_below(cat->slots[1]);
 		if (text_parse_pointer(cat->slots[1], &cat->atom.pointer) == 0 ||
-		    batch_path_problem(cat->slots[1])) {
+		    batch_path_problem(cat->atom.name)) {
 			log_error("--snapshot and --at need --all, or the name of a record");
 			return EXIT_CODE_USAGE;
 		}
-		cat->atom.name = cat->slots[1];
 	}
 	if (wants_feed(cat))
 		return cat_feed(cat->from.name, cat->after, cat->follow, cat->printer.style);

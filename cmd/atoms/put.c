@@ -7,6 +7,7 @@
 #include "admin/target/input.h"
 #include "admin/target/target.h"
 #include "cmd/atoms/put_lines.h"
+#include "cmd/atoms/record_path.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "codec/render.h"
@@ -47,17 +48,14 @@ static const struct command_option put_options[] = {
 	{0},
 };
 
-static const char *parse_directory(struct argp_state *state, char *path)
+static const char *parse_directory(struct argp_state *state, char *given)
 {
-	static const char top[] = "atoms/by-name/";
-
-	for (size_t size = strlen(path); size > 1 && path[size - 1] == '/'; size--)
-		path[size - 1] = '\0';
-	if (strncmp(path, top, strlen(top)) == 0)
-		path += strlen(top);
+	for (size_t size = strlen(given); size > 1 && given[size - 1] == '/'; size--)
+		given[size - 1] = '\0';
+	const char *path = record_path_below(given);
 	while (strncmp(path, "./", 2) == 0)
 		path += 2;
-	if (strcmp(path, ".") == 0 || strcmp(path, "atoms/by-name") == 0)
+	if (strcmp(path, ".") == 0 || (!*path && *given))
 		return NULL;
 	if (batch_path_problem(path))
 		argp_error(state, "--into cannot be '%s': %s", path, batch_path_problem(path));
@@ -80,6 +78,8 @@ static void check_lines(struct argp_state *state, const struct put *put)
 		argp_error(state, "--save-cursor needs --lines --names");
 	if (put->lines && put->has_format && put->format != ENGINE_FORMAT_JSON)
 		argp_error(state, "--lines reads only JSON");
+	if (put->lines)
+		record_path_check_where(state, put->target, "add --into ");
 }
 
 static error_t parse_put(int key, char *arg, struct argp_state *state)
