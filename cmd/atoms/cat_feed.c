@@ -7,10 +7,8 @@
 #include "cmd/atoms/cat_feed.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -19,6 +17,7 @@
 #include "admin/target/snapshots.h"
 #include "base/clock.h"
 #include "base/text/json_writer.h"
+#include "cmd/atoms/cursor.h"
 #include "fs/atoms/in.h"
 #include "fs/call/changes.h"
 #include "process/exit_code.h"
@@ -29,42 +28,19 @@ enum {
 	ROLE_CHANGE_MS = 60000, /* how long interrupted calls are repeated */
 	RETRY_MS = 100,
 	COPY_POLL_MS = 500,
-	CURSOR_TEXT_SIZE = 40,
-	CHECKSUM_DIGITS = 16,
 };
 
 struct reader {
 	struct target *target;
 	struct record_printer printer;
 	struct tree_cursor at;
-	uint64_t printed; /* the number of the last cursor in the output */
-	bool is_exact;    /* the output describes the state AT */
+	struct tree_cursor ahead; /* a later state that the history must have too; see cursor.h */
+	uint64_t printed;         /* the number of the last cursor in the output */
+	bool is_exact;            /* the output describes the state AT */
 	bool told_freed, told_behind, told_copying;
 	struct buf output; /* of the last call */
 	struct reterr err;
 };
-
-/* ---- Cursors --------------------------------------------------------------------------------- */
-
-static const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT_SIZE])
-{
-	(void)snprintf(ret, CURSOR_TEXT_SIZE, "%" PRIu64 "-%0*" PRIx64, cursor.number,
-		       CHECKSUM_DIGITS, cursor.checksum);
-	return ret;
-}
-
-MUST_CHECK static int cursor_parse(const char *text, struct tree_cursor *ret)
-{
-	char *end, canonical[CURSOR_TEXT_SIZE];
-	struct tree_cursor cursor = {.number = strtoull(text, &end, 10)};
-
-	if (*end == '-')
-		cursor.checksum = strtoull(end + 1, NULL, 16);
-	if (cursor.number == 0 || strcmp(cursor_format(cursor, canonical), text) != 0)
-		return -EINVAL;
-	*ret = cursor;
-	return 0;
-}
 
 /* ---- Printing -------------------------------------------------------------------------------- */
 
@@ -122,7 +98,7 @@ MUST_CHECK static int print_change(struct reader *reader, const struct call_chan
 	if (kind == CHANGE_FREED) {
 		if (!reader->told_freed)
 			log_warning(
-				"`gc --atoms` has freed a replaced version of '%s'. Such versions are left out; their later changes follow",
+				"a replaced version of '%s' is missing. Such versions are left out; their later changes follow",
 				path);
 		reader->told_freed = true;
 		return 0;
@@ -232,6 +208,25 @@ static void await_copy(struct reader *reader)
 	clock_sleep_ms(COPY_POLL_MS);
 }
 
+static void warn_behind(struct reader *reader)
+{
+	if (!reader->told_behind)
+		log_warning("'%s' has not received the changes up to the cursor; waiting for them",
+			    reader->target->path);
+	reader->told_behind = true;
+}
+
+MUST_CHECK static int check_ahead(struct reader *reader, bool follow)
+{
+	for (;; clock_sleep_ms(COPY_POLL_MS)) {
+		struct call_changes params = {.after = reader->ahead, .last = reader->ahead.number};
+		const int r = ask(reader, &params);
+		if (r != -EAGAIN || !follow || output_is_closed())
+			return r;
+		warn_behind(reader);
+	}
+}
+
 /* HAS_SEEN: this mount has had the state of the cursor, and so cannot merely be behind it. */
 MUST_CHECK static int follow_changes(struct reader *reader, bool has_seen)
 {
@@ -241,11 +236,7 @@ MUST_CHECK static int follow_changes(struct reader *reader, bool has_seen)
 		struct call_changes params = {.after = reader->at, .wait_ms = WAIT_MS};
 		r = ask(reader, &params);
 		if (r == -EAGAIN && !has_seen) {
-			if (!reader->told_behind)
-				log_warning(
-					"'%s' has not received the changes up to the cursor; waiting for them",
-					reader->target->path);
-			reader->told_behind = true;
+			warn_behind(reader);
 			r = 0;
 			continue;
 		}
@@ -286,7 +277,7 @@ static bool explain(struct reader *reader, int r)
 			err, r,
 			"it keeps no changes: set changes_keep with `protofs config set`, for example to 7d%s",
 			has_cursor ? ", and start again without --after"
-				   : ". A new store keeps them from its first mount on");
+				   : ". If `init` has set it, mount the store once");
 	else if (r == -EAGAIN)
 		(void)reterr_set(
 			err, r,
@@ -312,7 +303,9 @@ MUST_CHECK static int read_feed(struct reader *reader, bool lists, bool follow)
 	if (follow && !is_mounted)
 		return reterr_set(&reader->err, -EINVAL,
 				  "--follow needs a mount: mount the store, or use --after alone");
-	int r = resumes ? 0 : begin(reader, lists);
+	int r = !resumes               ? begin(reader, lists)
+		: reader->ahead.number ? check_ahead(reader, follow)
+				       : 0;
 	reader->is_exact = r == 0;
 	if (r == 0 && follow) {
 		reader->printed = resumes ? reader->at.number : 0;
@@ -325,15 +318,25 @@ MUST_CHECK static int read_feed(struct reader *reader, bool lists, bool follow)
 
 int cat_feed(const char *path, const char *after, bool follow, enum record_style style)
 {
-	struct reader reader = {.printer.style = style, .output.max = 2 * RENDER_PAYLOAD_MAX};
+	struct reader reader = {.printer = {.style = style, .prints_errors = true},
+				.output.max = 2 * RENDER_PAYLOAD_MAX};
 	const bool lists = !after || strcmp(after, "start") == 0;
+	const bool resumes = !lists && strcmp(after, "now") != 0;
+	struct cursor_range range = {0};
 
-	if (!lists && strcmp(after, "now") != 0 && cursor_parse(after, &reader.at) < 0) {
+	if (resumes && cursor_range_parse(after, &range) < 0) {
 		log_error(
 			"'%s' is not a cursor: pass the last \"cursor\" that this command printed, `start` or `now`",
 			after);
 		return EXIT_CODE_USAGE;
 	}
+	if (resumes && range.saved.number == 0) {
+		log_error(
+			"the mirror's first pass did not finish: empty the mirror, delete the file of its cursor, and start again");
+		return EXIT_CODE_CURSOR;
+	}
+	reader.at = range.saved;
+	reader.ahead = range.ahead;
 	int code = target_snapshot_open_for(path, &reader.target);
 	if (code != EXIT_CODE_DONE)
 		return code;

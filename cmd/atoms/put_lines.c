@@ -6,9 +6,7 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
-#include <libgen.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
@@ -18,8 +16,6 @@
 #include "admin/target/input.h"
 #include "base/buf.h"
 #include "base/clock.h"
-#include "base/fd.h"
-#include "base/io.h"
 #include "base/text/utf8.h"
 #include "cmd/atoms/record_line.h"
 #include "codec/format_check.h"
@@ -56,9 +52,9 @@ struct importer {
 	bool has_gap;  /* a queued line could not be stored */
 	bool in_doubt; /* a commit has failed */
 
-	/* The last cursor that has passed each step. */
-	char queued_cursor[RECORD_CURSOR_SIZE], stored_cursor[RECORD_CURSOR_SIZE],
-		saved_cursor[RECORD_CURSOR_SIZE];
+	struct cursor_file cursor_file;
+	struct tree_cursor queued_cursor, stored_cursor; /* the last that has passed each step */
+	bool starts_over; /* a queued change does not follow the saved cursor */
 };
 
 /* ---- The name of a record ------------------------------------------------------------------- */
@@ -205,37 +201,34 @@ static int take_named(struct importer *im, struct slice line)
 	if (item->payload.size > 0)
 		item->payload.data = memcpy((void *)(uintptr_t)line.data, item->payload.data,
 					    item->payload.size);
-	if (parsed->cursor[0])
-		memcpy(im->queued_cursor, parsed->cursor, sizeof(im->queued_cursor));
+	if (parsed->cursor.number || item->name)
+		im->queued_cursor = parsed->cursor;
+	im->starts_over |= item->name &&
+			   parsed->cursor.number <= im->cursor_file.range.saved.number;
 	return item->name != NULL;
 }
 
 /* ---- The steps ------------------------------------------------------------------------------ */
 
-static int replace_file(const char *path, const char *text, size_t size)
-{
-	char directory[PATH_MAX];
-	const char *slash = strrchr(path, '/');
-
-	(void)snprintf(directory, sizeof(directory), "%s", path);
-	CLEANUP(fd_close) int at = open(dirname(directory), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return at < 0 ? -errno : io_replace_file(at, slash ? slash + 1 : path, text, size, 0600);
-}
-
 /* The lines up to the stored cursor are durable. */
 static int save_cursor(struct importer *im)
 {
-	const char *file = im->options.cursor_file;
-	char text[RECORD_CURSOR_SIZE + 1];
+	return im->options.cursor_file && im->stored_cursor.number
+		       ? cursor_file_save(&im->cursor_file, im->stored_cursor, &im->err)
+		       : 0;
+}
 
-	if (!file || strcmp(im->stored_cursor, im->saved_cursor) == 0)
-		return 0;
-	memcpy(im->saved_cursor, im->stored_cursor, sizeof(im->saved_cursor));
-	const int size = snprintf(text, sizeof(text), "%s\n", im->saved_cursor);
-	const int r = replace_file(file, text, (size_t)size);
-	return r < 0 ? reterr_set(&im->err, r, "cannot save the cursor in '%s': %s", file,
-				  strerror(-r))
-		     : 0;
+static int announce_queued(struct importer *im)
+{
+	const bool continues = !im->starts_over;
+
+	im->starts_over = false;
+	if (!continues)
+		im->stored_cursor = (struct tree_cursor){0};
+	return im->options.cursor_file && im->queued > 0
+		       ? cursor_file_announce(&im->cursor_file, im->queued_cursor, continues,
+					      &im->err)
+		       : 0;
 }
 
 static int commit(struct importer *im)
@@ -281,9 +274,11 @@ static int store_queued(struct importer *im)
 		im->first_uncommitted_line = im->lines[0];
 		im->commit_ms = clock_now_ms() + COMMIT_MS;
 	}
+	const int announced = announce_queued(im);
 	im->queued = 0;
 	for (size_t done = 0; done < count;) {
-		int r = buf_reserve(&im->pointers, (count + 1) * sizeof(text));
+		int r = announced < 0 ? announced
+				      : buf_reserve(&im->pointers, (count + 1) * sizeof(text));
 		if (r == 0)
 			r = records_put(im->records, im->queue + done, count - done);
 		if (skips_conflict(im, im->queue + done, r)) {
@@ -301,7 +296,7 @@ static int store_queued(struct importer *im)
 						  text_pointer(&im->queue[done].pointer, text));
 	}
 	if (!im->has_gap)
-		memcpy(im->stored_cursor, im->queued_cursor, sizeof(im->stored_cursor));
+		im->stored_cursor = im->queued_cursor;
 	return im->stored - im->committed < COMMIT_RECORDS ? 0 : commit(im);
 }
 
@@ -438,6 +433,8 @@ bool put_lines(struct target *target, const char *file, const struct put_lines_o
 	im->started_ns = clock_wall_ns();
 	im->pointers.max = 8 << 20;
 	int r = source_open(file, ENGINE_FORMAT_RAW, &source, &im->err);
+	if (r == 0 && options->cursor_file)
+		r = cursor_file_open(options->cursor_file, &im->cursor_file, &im->err);
 	if (r == 0)
 		r = records_open(target, &im->err, &im->records);
 	if (r == 0) {

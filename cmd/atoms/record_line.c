@@ -48,9 +48,9 @@ static int render_value(struct record_printer *printer, const struct records_ite
 	return 0;
 }
 
-static void print_name(struct json_writer *w, const char *name, enum record_style style)
+static void print_name(struct json_writer *w, const char *name)
 {
-	if (style == RECORD_EXACT && !utf8_valid(slice_of_text(name), NULL)) {
+	if (!utf8_valid(slice_of_text(name), NULL)) {
 		json_key(w, "name_base64");
 		json_base64(w, slice_of_text(name), false);
 	} else {
@@ -75,16 +75,18 @@ static void print_contents(struct json_writer *w, const struct record_printer *p
 }
 
 static void print_object(const struct record_printer *printer, const struct records_item *item,
-			 const char *cursor)
+			 const char *cursor, const char *error)
 {
 	struct json_writer w = json_line_begin(stdout);
 
-	print_name(&w, item->name, printer->style);
+	if (error)
+		json_name_string(&w, "error", error);
+	print_name(&w, item->name);
 	if (item->directory)
 		json_name_bool(&w, "directory", true);
 	if (item->deleted)
 		json_name_bool(&w, "deleted", true);
-	if (!item->directory && !item->deleted)
+	if (!error && !item->directory && !item->deleted)
 		print_contents(&w, printer, item);
 	if (cursor)
 		json_name_string(&w, "cursor", cursor);
@@ -106,6 +108,8 @@ int record_print(struct record_printer *printer, const struct records_item *item
 	if (r < 0) {
 		log_error("cannot print the record '%s': %s", item->name, store_why(&why, r));
 		printer->skipped++;
+		if (printer->prints_errors)
+			print_object(printer, item, cursor, store_why(&why, r));
 		return 0;
 	}
 	if (has_contents && printer->style != RECORD_EXACT && item->format == ENGINE_FORMAT_RAW &&
@@ -116,7 +120,7 @@ int record_print(struct record_printer *printer, const struct records_item *item
 	if (printer->style == RECORD_VALUE)
 		(void)fwrite(printer->value.data, 1, printer->value.size, stdout);
 	else
-		print_object(printer, item, cursor);
+		print_object(printer, item, cursor, NULL);
 	printer->printed++;
 	return ferror(stdout)
 		       ? reterr_set(err, -EIO, "cannot write the output: %s", strerror(errno))
@@ -130,10 +134,11 @@ void record_printer_done(struct record_printer *printer)
 
 /* ---- Parsing: the text of each member is found first, and then decoded ----------------------- */
 
-enum member { NAME, NAME_BASE64, DIRECTORY, DELETED, FORMAT, VALUE, BASE64, CURSOR, OTHER };
+enum member { NAME, NAME_BASE64, DIRECTORY, DELETED, FORMAT, VALUE, BASE64, CURSOR, ERROR, OTHER };
 
 static const char *const member_names[OTHER] = {
-	"name", "name_base64", "directory", "deleted", "format", "value", "base64", "cursor",
+	"name",  "name_base64", "directory", "deleted", "format",
+	"value", "base64",      "cursor",    "error",
 };
 
 struct members {
@@ -316,6 +321,11 @@ static int take_contents(const struct members *m, struct record_line *line, stru
 	const struct slice value = m->found[VALUE];
 	struct records_item *item = &line->item;
 
+	if (m->found[ERROR].data)
+		return reterr_set(
+			err, -EIO,
+			"the source could not read '%.300s'. Resume once it can, or do without such records: filter the lines with `grep --line-buffered -v '^{\"error\"'`",
+			item->name);
 	if (!value.data == !m->found[BASE64].data)
 		return reterr_set(err, -EBADMSG, "it needs either 'value' or 'base64'");
 	int r = take_format(m, item, err);
@@ -341,11 +351,11 @@ static int take_contents(const struct members *m, struct record_line *line, stru
 
 static int take_cursor(const struct members *m, struct record_line *line, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf cursor = {.max = sizeof(line->cursor)};
+	CLEANUP(buf_done) struct buf cursor = {.max = CURSOR_TEXT_SIZE};
 
 	const int r = take_string(m, CURSOR, &cursor, err);
-	if (r == 0)
-		memcpy(line->cursor, cursor.data, cursor.size + 1);
+	if (r == 0 && cursor_parse((const char *)cursor.data, &line->cursor) < 0)
+		return reterr_set(err, -EBADMSG, "its 'cursor' is not one of a feed");
 	return r;
 }
 
@@ -355,7 +365,7 @@ int record_line_parse(struct slice text, struct record_line *line, struct reterr
 	struct records_item *item = &line->item;
 
 	*item = (struct records_item){0};
-	line->cursor[0] = '\0';
+	line->cursor = (struct tree_cursor){0};
 	line->name.max = 2 * PATH_MAX;
 	line->payload.max = RECORD_LINE_MAX;
 	int r = find_members(&m, err);

@@ -8,6 +8,7 @@
  *   format       raw, json or msgpack; without it, the name's suffix decides
  *   value        JSON text, which with a newline is the payload; or else
  *   base64       the payload
+ *   error        in the feed, the first member if the contents could not be read
  *   cursor       the line's position in the change feed
  */
 #ifndef PROTOFS_CMD_ATOMS_RECORD_LINE_H
@@ -15,6 +16,7 @@
 
 #include "admin/records/records.h"
 #include "base/buf.h"
+#include "cmd/atoms/cursor.h"
 #include "codec/render.h"
 
 enum record_style {
@@ -25,6 +27,7 @@ enum record_style {
 
 struct record_printer {
 	enum record_style style;
+	bool prints_errors; /* otherwise a reader's cursor would pass a record unnoticed */
 	uint64_t printed, skipped;
 	struct buf value;
 };
@@ -39,11 +42,10 @@ void record_printer_done(struct record_printer *printer);
 
 /* The longest line that RECORD_EXACT prints. */
 #define RECORD_LINE_MAX (RENDER_PAYLOAD_MAX / 2 * 3)
-enum { RECORD_CURSOR_SIZE = 128 };
 
 struct record_line {
 	struct records_item item; /* it borrows the buffers. Its name is NULL if the line has none */
-	char cursor[RECORD_CURSOR_SIZE];
+	struct tree_cursor cursor; /* its number is 0 if the line has none */
 	struct buf name, payload;
 };
 

@@ -536,7 +536,7 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 	Store the records below _atoms/by-name/DIR_, and create the directories that are missing.
 
 *--save-cursor* _FILE_
-	With *--names*: after each commit, replace _FILE_ by the last cursor of the input whose lines are durable. Since a feed is
+	With *--names*: keep in _FILE_ the position that the input's feed has durably reached, for *cat --after*. Since a feed is
 	then repeated from there, a conflict between a record and a directory gives only a warning.
 
 ## cat [-j|--json | -F|--frame] [--all [--names | --exact] [-f|--follow] [--after CURSOR]] [--snapshot NAME] [--at TIME]

@@ -31,6 +31,7 @@ class Change:
     pointer: str | None = None  # this and the rest are None except for a version of a record
     format: str | None = None  # "json", "msgpack" or "raw"
     data: bytes | None = None
+    error: str | None = None  # why the record could not be read. Resume from the previous cursor to try again
 
     @property
     def value(self) -> Any:
@@ -45,7 +46,7 @@ def changes(where: str | os.PathLike[str], after: str | None = None, *, follow: 
     """Yields the changes of the records of WHERE after the cursor AFTER. Without one, it first yields all records.
 
     Unless FOLLOW, it ends at the present. It raises CursorError if the cursor has expired, or its history was undone.
-    A record that is skipped, as a corrupt one is, gives a warning of the logger "protofs", or an error at the end.
+    A record that cannot be read gives a Change with an ERROR, and an exception at the end.
     It runs ``protofs cat WHERE --all --exact``, which ends when the generator is closed.
     """
     path = os.path.abspath(where)
@@ -103,4 +104,4 @@ def _parse(line: bytes) -> Change:
         data = base64.b64decode(found["base64"])
     name = os.fsdecode(base64.b64decode(found["name_base64"])) if "name_base64" in found else found.get("name")
     return Change(name, found.get("cursor"), found.get("deleted", False), found.get("directory", False), found.get("pointer"),
-                  found.get("format"), data)
+                  found.get("format"), data, found.get("error"))

@@ -225,16 +225,15 @@ def test_no_deleted_name_stays_in_the_store_or_in_later_snapshots(command):
         store.fsck()
 
 
-def test_a_freed_version_is_left_out_with_a_warning():
+def test_garbage_collection_keeps_the_versions_in_the_feed():
     with Store(*FEED) as store:
         cursor = None
         for value in 1, 2:
             with store.mount() as mnt:
                 cursor = cursor or now(mnt)
                 save(mnt, "a.json", value)
-        protofs("gc", store, "--atoms", "--compact", "--force")
-        assert after(store, cursor)[0] == ["a.json=2"]
-        assert "freed" in protofs("cat", store, "--all", "--after", cursor).err
+        assert "changes_keep" in protofs("gc", store, "--atoms", "--compact", "--force").out
+        assert after(store, cursor)[0] == ["a.json=1", "a.json=2"]
 
 
 def test_misuse_is_explained(mnt):
@@ -346,12 +345,20 @@ def test_the_python_package_yields_the_exact_bytes(mnt):
         next(changes(mnt, "wrong", program=PROTOFS))
 
 
-def test_a_skipped_record_is_reported(mnt, capsys):
+def test_a_skipped_record_is_reported(mnt, capsys, tmp_path):
     cursor = now(mnt)
     write(path(mnt, "huge"), bytes(16 * MIB + 1))
     save(mnt, "next.json", 1)
-    assert "next.json" in refused("cat", mnt, "--all", "--after", cursor, says=["'huge'"]).out
+    lines = refused("cat", mnt, "--all", "--after", cursor, says=["'huge'"]).out
+    with Store("--portable") as mirror:
+        (tmp_path / "cursor").write_text(cursor)
+        put = "put", mirror, "--lines", "--names", "--save-cursor", tmp_path / "cursor"
+        refused(*put, input=lines, says=["could not read 'huge'"])
+        assert read_text(tmp_path / "cursor") == cursor
+        protofs(*put, input=run(["grep", "-v", '^{"error"'], input=lines).out)
+        assert protofs("cat", mirror, "--all").out == "1\n"
     with contextlib.closing(changes(mnt, cursor, program=PROTOFS)) as feed:
+        assert "16 MiB" in next(feed).error
         assert next(feed).name == "next.json" and "'huge'" in capsys.readouterr().err
 
 
@@ -406,8 +413,8 @@ def test_the_guide_mirrors_into_a_second_filesystem(mnt, follow):
         save(mnt, "a", "a file where a directory was")
         os.mkdir(path(mnt, "new"))
 
-    cursor = f"{mnt.store.base}/cursor"
     with Store("--portable") as other, other.mount() as mirror:
+        cursor = f"{mirror}/cursor"
         for change in first, second, lambda: None:
             change()
             with example("--save-cursor", mnt, mirror, follow):
@@ -416,6 +423,31 @@ def test_the_guide_mirrors_into_a_second_filesystem(mnt, follow):
                 wait_for(is_mirrored, "the mirror has the changes")
                 wait_for(lambda: os.path.exists(cursor) and read_text(cursor).strip() == now(mnt), "the cursor is saved")
             wait_for(lambda: not users_of(mirror), "put has ended")
+
+
+def test_an_interrupted_mirror_resumes_only_if_nothing_is_missing(mnt, tmp_path):
+    def interrupt_first_pass():
+        """A directory that is too deep stops `put` within a batch."""
+        lines = protofs("cat", mnt, "--all", "--exact", "--after", "start").out.splitlines()
+        failing = json.loads(lines[-1]) | {"name": "d/" * 70 + "x", "base64": ""}
+        failing.pop("value", None)
+        refused(*put, input="\n".join([*(line for line in lines if '"name"' in line), json.dumps(failing)]))
+        return read_text(tmp_path / "cursor").strip()
+
+    with Store("--portable") as mirror:
+        put = "put", mirror, "--lines", "--names", "--save-cursor", tmp_path / "cursor"
+        save(mnt, "kept.json", 1)
+        check_refused(mnt, interrupt_first_pass(), "first pass")
+        protofs(*put, input=protofs("cat", mnt, "--all", "--exact", "--after", "start").out)
+        saved = read_text(tmp_path / "cursor").strip()
+        protofs("snapshot", "create", mnt, "good")
+        save(mnt, "undone.json", 2)
+        both = f"{saved}..{now(mnt)}"
+        assert after(mnt, both)[0] == ["undone.json=2"]
+        mnt.umount()
+        protofs("snapshot", "rollback", mnt.store, "good", "--atoms")
+        assert after(mnt.store, saved)[0] == []
+        check_refused(mnt.store, both, "undone")
 
 
 def test_a_mirror_can_repeat_changes_that_it_has_applied(mnt):

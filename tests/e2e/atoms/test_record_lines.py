@@ -64,6 +64,7 @@ def test_a_round_trip_keeps_names_bytes_and_formats(mounted):
         for name, data in (b"small", b"1\n"), (b"large", b"[" + b"1," * MIB + b"1]"):  # a rename keeps the format
             write(top + b"/x.json", data)
             os.rename(top + b"/x.json", top + b"/" + name)
+        assert '"name_base64"' in protofs("cat", source, "--all", "--names").out
         text = protofs("cat", source, "--all", "--exact").out
         with second.mount() if mounted else nullcontext(second) as target:
             pointers = protofs("put", target, "--lines", "--names", input=text).out.split()
@@ -91,6 +92,19 @@ def test_into_fills_a_directory(where):
         protofs("put", where, "--lines", "--into", directory, input="1\n", ok=2)
 
 
+def test_a_directory_of_records_does_not_stand_for_the_filesystem():
+    with Store("--portable") as store, store.mount() as mnt:
+        orders = f"{mnt}/atoms/by-name/orders"
+        protofs("put", mnt, "--lines", "--key=id", "--into", orders, input='{"id":1}\n')
+        protofs("snapshot", "create", mnt, "s")
+        refused("put", orders, "--lines", input="1\n", code=2, says=["--into orders"])
+        refused("put", ".", "--lines", input="1\n", cwd=orders, code=2, says=["--into orders"])
+        refused("cat", orders, "--all", code=2, says=["directory of records"])
+        refused("cat", orders, "1.json", code=2, says=["directory of records"])
+        assert set(exact(f"{mnt}/atoms/by-name")) == {"orders", "orders/1.json"}
+        assert protofs("cat", mnt, f"{orders}/1.json", "--snapshot=s").out == '{"id":1}\n'
+
+
 def test_deletions_are_applied_and_can_be_repeated(where):
     changes = text_of({"name": "d/a.json", "value": 1}, {"name": "d/a.json", "deleted": True},
                       {"name": "d", "directory": True, "deleted": True}, {"name": "e/b.json", "value": 2},
@@ -101,17 +115,20 @@ def test_deletions_are_applied_and_can_be_repeated(where):
 
 
 def test_the_saved_cursor_never_passes_a_line_that_failed(where, tmp_path):
+    def at(number):
+        return f"{number}-{0:016}"
+
     cursor = tmp_path / "cursor"
     put = ("put", where, "--lines", "--names", "--save-cursor", cursor)
-    protofs(*put, input=text_of({"name": "d/a.json", "value": 1, "cursor": "1"}, {"cursor": "2"}))
-    assert read_text(cursor) == "2\n"
-    refused(*put, input=text_of({"name": "b.json", "value": 1, "cursor": "3"}, {"name": "c.json", "cursor": "4"}), says=["line 2"])
-    assert read_text(cursor) == "3\n"
-    refused(*put, input=text_of({"name": "d/" * 70 + "x", "base64": "", "cursor": "5"}, {"cursor": "6"}), says=["line 1"])
-    assert read_text(cursor) == "3\n"
+    protofs(*put, input=text_of({"name": "d/a.json", "value": 1, "cursor": at(1)}, {"cursor": at(2)}))
+    assert read_text(cursor) == at(2) + "\n"
+    refused(*put, input=text_of({"name": "b.json", "value": 1, "cursor": at(3)}, {"name": "c.json", "cursor": at(4)}), says=["line 2"])
+    assert read_text(cursor) == at(3) + "\n"
+    refused(*put, input=text_of({"name": "d/" * 70 + "x", "base64": "", "cursor": at(5)}, {"cursor": at(6)}), says=["line 1"])
+    assert read_text(cursor) == f"{at(3)}..{at(6)}\n"
     with subprocess.Popen([PROTOFS, *put], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True, bufsize=1) as running:
-        running.stdin.write(text_of({"name": "e.json", "value": 1, "cursor": "7"}))
-        wait_for(lambda: read_text(cursor) == "7\n", "the cursor of an open pipe")
+        running.stdin.write(text_of({"name": "e.json", "value": 1, "cursor": at(7)}))
+        wait_for(lambda: read_text(cursor) == at(7) + "\n", "the cursor of an open pipe")
     assert running.returncode == 0
 
 

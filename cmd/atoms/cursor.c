@@ -1,0 +1,122 @@
+/* See cursor.h. */
+#include "cmd/atoms/cursor.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/fd.h"
+#include "base/io.h"
+
+#define INCOMPLETE "incomplete"
+enum { CHECKSUM_DIGITS = 16, RANGE_TEXT_SIZE = 2 * CURSOR_TEXT_SIZE + 4 };
+
+const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT_SIZE])
+{
+	(void)snprintf(ret, CURSOR_TEXT_SIZE, "%" PRIu64 "-%0*" PRIx64, cursor.number,
+		       CHECKSUM_DIGITS, cursor.checksum);
+	return ret;
+}
+
+int cursor_parse(const char *text, struct tree_cursor *ret)
+{
+	char *end, canonical[CURSOR_TEXT_SIZE];
+	struct tree_cursor cursor = {.number = strtoull(text, &end, 10)};
+
+	if (*end == '-')
+		cursor.checksum = strtoull(end + 1, NULL, 16);
+	if (cursor.number == 0 || strcmp(cursor_format(cursor, canonical), text) != 0)
+		return -EINVAL;
+	*ret = cursor;
+	return 0;
+}
+
+int cursor_range_parse(const char *text, struct cursor_range *ret)
+{
+	const char *dots = strstr(text, "..");
+	char first[CURSOR_TEXT_SIZE];
+
+	*ret = (struct cursor_range){0};
+	if (!dots)
+		return strcmp(text, INCOMPLETE) == 0 ? 0 : cursor_parse(text, &ret->saved);
+	(void)snprintf(first, sizeof(first), "%.*s", (int)(dots - text), text);
+	const int r = cursor_parse(first, &ret->saved);
+	return r < 0 ? r : cursor_parse(dots + 2, &ret->ahead);
+}
+
+/* ---- The file -------------------------------------------------------------------------------- */
+
+int cursor_file_open(const char *path, struct cursor_file *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = RANGE_TEXT_SIZE};
+
+	*ret = (struct cursor_file){.path = path};
+	int r = io_read_file(AT_FDCWD, path, &text);
+	if (r == -ENOENT)
+		return 0;
+	if (r == 0)
+		r = buf_append(&text, "", 1);
+	if (r < 0 && r != -EFBIG)
+		return reterr_set(err, r, "cannot read '%s': %s", path, strerror(-r));
+	char *line = r == 0 ? (char *)text.data : NULL;
+	if (line)
+		line[strcspn(line, "\r\n")] = '\0';
+	if (line && (!*line || strcmp(line, "start") == 0 || strcmp(line, "now") == 0))
+		return 0;
+	ret->is_written = true;
+	return line && cursor_range_parse(line, &ret->range) == 0
+		       ? 0
+		       : reterr_set(err, -EINVAL, "'%s' holds no cursor: name another file", path);
+}
+
+static int replace_file(const char *path, const char *text)
+{
+	const char *slash = strrchr(path, '/');
+	char directory[PATH_MAX];
+
+	(void)snprintf(directory, sizeof(directory), "%s", path);
+	CLEANUP(fd_close) int at = open(dirname(directory), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return at < 0 ? -errno
+		      : io_replace_file(at, slash ? slash + 1 : path, text, strlen(text), 0600);
+}
+
+static int write_range(struct cursor_file *file, struct cursor_range range, struct reterr *err)
+{
+	char text[RANGE_TEXT_SIZE], saved[CURSOR_TEXT_SIZE], ahead[CURSOR_TEXT_SIZE];
+
+	if (range.ahead.number <= range.saved.number)
+		range.ahead = (struct tree_cursor){0};
+	if (file->is_written && memcmp(&range, &file->range, sizeof(range)) == 0)
+		return 0;
+	const bool has_both = range.saved.number && range.ahead.number;
+	(void)snprintf(text, sizeof(text), "%s%s%s\n",
+		       range.saved.number ? cursor_format(range.saved, saved) : INCOMPLETE,
+		       has_both ? ".." : "", has_both ? cursor_format(range.ahead, ahead) : "");
+	const int r = replace_file(file->path, text);
+	if (r < 0)
+		return reterr_set(err, r, "cannot save the cursor in '%s': %s", file->path,
+				  strerror(-r));
+	file->range = range;
+	file->is_written = true;
+	return 0;
+}
+
+int cursor_file_announce(struct cursor_file *file, struct tree_cursor last, bool continues,
+			 struct reterr *err)
+{
+	struct cursor_range range = continues ? file->range : (struct cursor_range){0};
+
+	if (last.number > range.ahead.number)
+		range.ahead = last;
+	return write_range(file, range, err);
+}
+
+int cursor_file_save(struct cursor_file *file, struct tree_cursor cursor, struct reterr *err)
+{
+	return write_range(file, (struct cursor_range){cursor, file->range.ahead}, err);
+}
