@@ -270,8 +270,8 @@ def test_what_a_workload_sends():
         check_eq(cost(commit), 20, "those of appends with fsync")
         with open(follower / "draft", "wb", buffering=0) as draft:
             draft.write(b"unsynced")
-            os.rename(follower / "draft", follower / "published")
-            check_eq(read(leader / "published"), b"unsynced", "a file that was renamed while it is open")
+            os.rename(follower / "d/1", follower / "done")
+            check_eq(read(leader / "draft"), b"unsynced", "an open file, after the rename of another")
 
 
 def test_dirty_mapped_pages_and_git_outlast_a_transfer():
