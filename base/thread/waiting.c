@@ -9,6 +9,7 @@ enum { PATIENCE_MS = 20 };
 /* Per thread, because a wait lies many layers below the request that causes it. */
 static _Thread_local const struct waiting_observer *current;
 static _Thread_local void *current_arg;
+static _Thread_local bool is_shielded;
 
 void waiting_observe(const struct waiting_observer *observer, void *arg)
 {
@@ -30,7 +31,13 @@ void waiting_for_disk(void)
 
 bool waiting_is_abandoned(void)
 {
-	return current && current->is_abandoned && current->is_abandoned(current_arg);
+	return !is_shielded && current && current->is_abandoned &&
+	       current->is_abandoned(current_arg);
+}
+
+void waiting_shield(bool shields)
+{
+	is_shielded = shields;
 }
 
 void waiting_lock(struct mutex *lock)

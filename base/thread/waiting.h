@@ -25,6 +25,8 @@ void waiting_begin(void);
 void waiting_for_disk(void);
 /* Whether the caller of the thread's operation has left. The operation should then change nothing. */
 bool waiting_is_abandoned(void);
+/* While SHIELDS, that is false: the thread works for others besides its caller. Does not nest. */
+void waiting_shield(bool shields);
 
 /* These take a lock, and call waiting_begin() if it is not free soon. */
 void waiting_lock(struct mutex *lock);

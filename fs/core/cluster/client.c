@@ -18,6 +18,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/model/errors.h"
+#include "base/thread/waiting.h"
 #include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
@@ -156,11 +157,14 @@ static int exchange(struct sending *self, const struct update *update, uint64_t 
 
 	self->client->updates++;
 	int r = update_encode(update, &bytes);
+	/* On the leader this thread runs the update, which may hold the writes of other callers. */
+	waiting_shield(true);
 	while (r == 0 && fs_sharing_of(cluster)->send_update(cluster->arg, buf_slice(&bytes),
 							     &caller, &reply) < 0)
 		r = pause_after_loss(self, &report_ms);
 	if (r == 0 && reply.position != 0)
 		r = refresh_until(self->fs, reply.position, &caller, self->err);
+	waiting_shield(false);
 	if (r < 0)
 		return is_unanswered(r) && check_wanted(self) < 0 ? check_wanted(self) : r;
 	*ret = reply.result;
@@ -396,8 +400,6 @@ int client_update(struct fs_request *request, struct update *update, uint64_t *r
 	uint64_t result = 0;
 
 	request_block_unrepeatable(request);
-	/* On the leader, this thread runs the update, which no kill must end half-way. */
-	workers_observe_waits();
 	mutex_lock(&client->lock);
 	const int r = unpark(client, update, &result) ? 0 : run(&self, update, &result);
 	if (r == 0 && !update_is_idempotent(update->kind))
@@ -407,7 +409,6 @@ int client_update(struct fs_request *request, struct update *update, uint64_t *r
 		park(client, request, update);
 	abandon(client, update);
 	mutex_unlock(&client->lock);
-	request_observe_waits(request);
 	if (r == 0 && ret)
 		*ret = result;
 	return r;

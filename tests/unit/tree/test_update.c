@@ -7,6 +7,7 @@
 #include <sys/xattr.h>
 
 #include "base/model/errors.h"
+#include "base/thread/waiting.h"
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/update/update.h"
@@ -289,6 +290,31 @@ START_TEST(a_write_that_cannot_be_logged_leaves_nothing)
 }
 END_TEST
 
+static void ignore_wait(void *arg)
+{
+	(void)arg;
+}
+
+static bool has_left(void *arg)
+{
+	(void)arg;
+	return true;
+}
+
+START_TEST(a_shielded_thread_writes_although_its_caller_has_left)
+{
+	static const struct waiting_observer killed = {.begin = ignore_wait,
+						       .is_abandoned = has_left};
+
+	waiting_observe(&killed, NULL);
+	waiting_shield(true);
+	OK(send_new(NODE, appending("theirs")));
+	waiting_shield(false);
+	ck_assert_int_eq(send_new(NODE, appending("own")), -EINTR);
+	waiting_observe(NULL, NULL);
+}
+END_TEST
+
 /* ---- Registrations --------------------------------------------------------------------------- */
 
 START_TEST(an_ended_registration_keeps_only_its_receipts)
@@ -449,7 +475,6 @@ int main(void)
 {
 	TCase *tcase = tcase_create("update");
 	tcase_add_checked_fixture(tcase, set_up, tear_down);
-	tcase_set_timeout(tcase, 60);
 	tcase_add_loop_test(tcase, each_kind_runs_once_under_two_leaders, 0, ARRAY_SIZE(kinds));
 	tcase_add_test(tcase, a_failed_update_never_takes_effect);
 	tcase_add_test(tcase, a_late_update_does_not_pass_a_later_one);
@@ -457,6 +482,7 @@ int main(void)
 	tcase_add_test(tcase, a_copy_can_come_from_a_snapshot);
 	tcase_add_test(tcase, slots_are_independent);
 	tcase_add_test(tcase, a_write_that_cannot_be_logged_leaves_nothing);
+	tcase_add_test(tcase, a_shielded_thread_writes_although_its_caller_has_left);
 	tcase_add_test(tcase, an_ended_registration_keeps_only_its_receipts);
 	tcase_add_test(tcase, a_registration_does_not_end_during_its_update);
 	tcase_add_test(tcase, registrations_and_receipts_are_no_change_of_the_files);
