@@ -179,13 +179,9 @@ static int send_buffer(struct fs *fs, struct fs_request *request, struct buffer 
 	set_state(buffers, buffer, BUFFER_SENDING);
 	buffer->update.data = buf_slice(&buffer->data);
 	mutex_unlock(&buffers->lock);
-	if (request) {
-		request_block_unrepeatable(request);
-		workers_observe_waits();
-	}
-	const int r = client_send(fs, &buffer->update, &why);
 	if (request)
-		request_observe_waits(request);
+		request_block_unrepeatable(request);
+	const int r = client_send(fs, &buffer->update, &why);
 	if (r < 0 && r != -ECANCELED)
 		report_loss(fs, buffer, r, why.code ? why.text : strerror(-r));
 	mutex_lock(&buffers->lock);
