@@ -30,6 +30,8 @@ struct records_listing {
 /* Returns whether there is room for more. */
 bool records_listing_add(struct records_listing *listing, const char *name, uint64_t inode,
 			 bool directory);
+size_t records_listing_size(const struct records_listing *listing);
+void records_listing_done(struct records_listing *listing);
 
 /* Names are those within DIR. Without a cause in ERR, records.c explains an error by its code. */
 struct records_ops {

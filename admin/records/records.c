@@ -182,28 +182,6 @@ int records_sync(struct records *records)
 
 /* ---- Reading: a directory is listed in the order of hashes, so its names are sorted by inode - */
 
-static size_t listed_size(const struct records_listing *listing)
-{
-	return listing->entries.size + listing->names.size;
-}
-
-bool records_listing_add(struct records_listing *listing, const char *name, uint64_t inode,
-			 bool directory)
-{
-	const struct records_entry entry = {inode, (uint32_t)listing->names.size, directory};
-
-	listing->error = buf_append(&listing->names, name, strlen(name) + 1);
-	if (listing->error == 0)
-		listing->error = buf_append(&listing->entries, &entry, sizeof(entry));
-	return listing->error == 0 && listed_size(listing) < listing->room;
-}
-
-static void listing_done(struct records_listing *listing)
-{
-	buf_done(&listing->entries);
-	buf_done(&listing->names);
-}
-
 struct walk {
 	struct records *records;
 	size_t length; /* of the directory's path, in RECORDS */
@@ -268,7 +246,7 @@ static int visit_listed(struct walk *walk, const struct records_dir *dir,
 		r = run > 0 ? walk->records->ops->get(walk->records, dir, names, entries + done,
 						      run, visit_item, walk)
 			    : visit_directory(walk, dir, names + entries[done].name_at,
-					      listed_size(listing));
+					      records_listing_size(listing));
 	}
 	return r < 0 ? r : 0;
 }
@@ -276,7 +254,7 @@ static int visit_listed(struct walk *walk, const struct records_dir *dir,
 /* PATH_MAX bounds the recursion. */
 static int walk_directory(struct walk *walk, struct records_dir *dir)
 {
-	CLEANUP(listing_done)
+	CLEANUP(records_listing_done)
 	struct records_listing listing = {
 		.entries.max = LISTED_SIZE_MAX, .names.max = LISTED_SIZE_MAX, .room = walk->room};
 	int r;
@@ -287,7 +265,7 @@ static int walk_directory(struct walk *walk, struct records_dir *dir)
 		r = walk->records->ops->list(walk->records, dir, &listing);
 		if (r == 0)
 			r = listing.error < 0 ? listing.error : visit_listed(walk, dir, &listing);
-	} while (r == 0 && listed_size(&listing) >= listing.room);
+	} while (r == 0 && records_listing_size(&listing) >= listing.room);
 	return r;
 }
 

@@ -254,4 +254,14 @@ MUST_CHECK int log_follow(struct tree_log *log, struct reterr *err);
 /* Takes over the replayed state of FRESH, which can then only be freed. */
 void log_swap(struct tree_log *log, struct tree_log *fresh);
 
+/* The segment of POINTER, or NULL. Most extents of a map lie in that of the PREVIOUS one. */
+static inline struct tree_segment *log_segment_of(struct tree_log *log, uint64_t pointer,
+				       struct tree_segment *previous)
+{
+	const uint32_t number = pointer_segment(pointer);
+
+	return previous && previous->number == number ? previous
+						      : segment_by_number(log->index, number);
+}
+
 #endif
