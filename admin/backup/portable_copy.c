@@ -12,7 +12,7 @@
 #include "base/model/errors.h"
 #include "base/os/dir_iter.h"
 #include "codec/point_file.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 static const char *const views[] = {"space", "wal", "atoms", "roots", ".ctl", "snap"};
 

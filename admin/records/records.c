@@ -9,7 +9,7 @@
 #include "base/compare.h"
 #include "codec/render.h"
 #include "engine/portable.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 /* Of the names that are sorted at once: on all levels together, and at least on each. */
 enum { LISTED_SIZE_MAX = 64 << 20, LISTED_SIZE_MIN = 16 << 10 };

@@ -15,7 +15,7 @@
 #include "fs/pack/record.h"
 #include "process/log.h"
 #include "store/store.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 #include "tree/tree.h"
 
 /* ---- Damage ---------------------------------------------------------------------------------- */

@@ -6,7 +6,7 @@
 
 #include "admin/target/target.h"
 #include "base/buf.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 enum { TARGET_MOUNT_CHUNK_SIZE = 1 << 20, TARGET_MOUNT_NAME_SIZE = 64 };
 

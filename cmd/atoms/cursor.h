@@ -11,7 +11,7 @@
 #ifndef PROTOFS_CMD_ATOMS_CURSOR_H
 #define PROTOFS_CMD_ATOMS_CURSOR_H
 
-#include "tree/feed.h"
+#include "tree/records/feed.h"
 
 enum { CURSOR_TEXT_SIZE = 40 };
 

@@ -25,7 +25,7 @@
 #include "fs/atoms/batch.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 enum { QUEUED_MAX = 256, READ_SIZE = 256 << 10, COMMIT_RECORDS = 50000, COMMIT_MS = 1000 };
 enum { SHOWN_MAX = 80 }; /* bytes of a refused name */

@@ -2,7 +2,7 @@
  * The stored names of a portable filesystem: symlinks to ../<uuid>/<offset> in a hidden directory of
  * the tree. Each depends on its atom (tree/dependency.h), and keeps it from `gc --atoms`.
  *
- * They can lie in directories (tree/nested.h). Each NAME here is a key (fs/core/node/name_key.h).
+ * They can lie in directories (tree/records/nested.h). Each NAME here is a key (fs/core/node/name_key.h).
  *
  * A filesystem that is not portable has none. The functions that change names may block, and return
  * -EROFS on a follower.
@@ -12,7 +12,7 @@
 
 #include "engine/engine.h"
 #include "fs/posix/view_tree.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 /* What a name holds. */
 struct named_atom {

@@ -3,7 +3,7 @@
 #define PROTOFS_FS_CALL_CHANGES_H
 
 #include "fs/call/call.h"
-#include "tree/feed.h"
+#include "tree/records/feed.h"
 
 /*
  * The call returns about a megabyte of changes at most, and only such as are durable on a writer.

@@ -6,7 +6,7 @@
 #include "fs/collect/atoms.h"
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
-#include "tree/feed.h"
+#include "tree/records/feed.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 

@@ -20,7 +20,7 @@
 #include "engine/portable.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
-#include "tree/feed.h"
+#include "tree/records/feed.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
 enum { MARKS_MAX = 1 << 25 /* about 2 GiB of memory */ };

@@ -3,7 +3,7 @@
 #define PROTOFS_FS_COLLECT_NAME_SCAN_H
 
 #include "engine/engine.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 struct scanned_name {
 	uint64_t inode, directory;

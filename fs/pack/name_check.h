@@ -6,7 +6,7 @@
 #define PROTOFS_FS_PACK_NAME_CHECK_H
 
 #include "codec/point_file.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 /* Of the symlink PATH, which is relative to atoms/in, and its TARGET. */
 uint32_t name_checksum(const char *path, struct slice target);

@@ -15,7 +15,7 @@
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/posix/snap_thinning.h"
-#include "tree/feed.h"
+#include "tree/records/feed.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
 

@@ -22,8 +22,8 @@
 #include "store/adapters/barrier_chain.h"
 #include "store/config/effective.h"
 #include "store/remote/defaults.h"
-#include "tree/feed.h"
 #include "tree/layout.h"
+#include "tree/records/feed.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 

@@ -6,7 +6,7 @@
 
 #include "base/compare.h"
 #include "tree/check/passes.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 struct entry_scan {
 	struct check *check;

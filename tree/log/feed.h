@@ -1,10 +1,10 @@
-/* The items of the change feed, and its state in memory. tree/feed.h has the operations. */
+/* The items of the change feed, and its state in memory. tree/records/feed.h has the operations. */
 #ifndef PROTOFS_TREE_LOG_FEED_H
 #define PROTOFS_TREE_LOG_FEED_H
 
 #include "base/lock.h"
-#include "tree/feed.h"
 #include "tree/index/index.h"
+#include "tree/records/feed.h"
 
 struct transaction;
 

@@ -256,7 +256,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh);
 
 /* The segment of POINTER, or NULL. Most extents of a map lie in that of the PREVIOUS one. */
 static inline struct tree_segment *log_segment_of(struct tree_log *log, uint64_t pointer,
-				       struct tree_segment *previous)
+						  struct tree_segment *previous)
 {
 	const uint32_t number = pointer_segment(pointer);
 

@@ -19,7 +19,7 @@
 #include "base/thread/waiting.h"
 #include "tree/core.h"
 #include "tree/gc/references.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 enum { REFERENCES_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
 /* Segments of atoms have no number. They get one from here on, by a hash of their UUID. */

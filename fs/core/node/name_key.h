@@ -1,5 +1,5 @@
 /*
- * The directories of records (tree/nested.h) appear below three *tops*: atoms/in, atoms/by-name and
+ * The directories of records (tree/records/nested.h) appear below three *tops*: atoms/in, atoms/by-name and
  * .protofs/data/atoms/in. A directory has a node id of kind NODE_NESTED for each of them.
  *
  * One string, its *key*, identifies a name in any of those directories. In a top, it is the name.

@@ -148,7 +148,7 @@ def test_the_everyday_tasks_end_with_the_directory_that_moved_in(bucket):
 @pytest.mark.short
 def test_five_commands_make_a_cluster():
     """Each machine is a directory, and its name stands for a port of this one."""
-    commands = re.findall(r"^([ab])\$ (.*)$", read_text(CLUSTER), re.M)
+    commands = re.findall(r"^([ab])\$ (.*)$", read_text(CLUSTER).split("## Writing on every member")[0], re.M)
     check_eq(len(commands), 5, "commands for a cluster")
     meant = {"protofs": shlex.quote(PROTOFS)} | {f"{machine}:7420": f"127.0.0.1:{free_port()}" for machine in "ab"}
     pasted = ""

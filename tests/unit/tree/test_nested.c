@@ -9,7 +9,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
 enum { LINKS = 2000 }; /* more than a scan reads at once */

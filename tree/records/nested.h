@@ -10,8 +10,8 @@
  * Older versions would collect their records, so FEATURE_STRUCTURED must precede the first one.
  * A PATH is relative to TREE_NAMES. A DIRECTORY is TREE_NAMES, or one below it.
  */
-#ifndef PROTOFS_TREE_NESTED_H
-#define PROTOFS_TREE_NESTED_H
+#ifndef PROTOFS_TREE_RECORDS_NESTED_H
+#define PROTOFS_TREE_RECORDS_NESTED_H
 
 #include "tree/hidden.h"
 

@@ -1,5 +1,5 @@
 /* Starts, reads and trims the change feed; see feed.h. */
-#include "tree/feed.h"
+#include "tree/records/feed.h"
 
 #include <errno.h>
 #include <sys/param.h>

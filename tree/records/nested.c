@@ -1,5 +1,5 @@
 /* The paths of the directories of records, and what keeps their rules; see nested.h. */
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 #include <errno.h>
 #include <string.h>

@@ -4,8 +4,8 @@
  * The feed is part of the tree, so it is replicated, backed up, lost in a crash and rolled back
  * together with the names. Its format is in log/feed.c.
  */
-#ifndef PROTOFS_TREE_FEED_H
-#define PROTOFS_TREE_FEED_H
+#ifndef PROTOFS_TREE_RECORDS_FEED_H
+#define PROTOFS_TREE_RECORDS_FEED_H
 
 #include "base/slice.h"
 #include "tree/tree.h"

@@ -1,5 +1,5 @@
 /* Finds and lists the directories of records; see nested.h. */
-#include "tree/nested.h"
+#include "tree/records/nested.h"
 
 #include <errno.h>
 #include <stdio.h>
