@@ -4,6 +4,7 @@ import ctypes
 import errno
 import fcntl
 import json
+import mailbox
 import mmap
 import os
 import random
@@ -15,12 +16,13 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import unpacked
 from cluster_lib import FAST_ELECTIONS, Cluster
-from lib import (PATIENCE, at_best, check, check_eq, check_errno, check_in, close_dead, errors_text, need_root, protofs,
+from lib import (PATIENCE, at_best, check, check_eq, check_errno, check_in, close_dead, errors_text, need, need_root, protofs,
                  read, run, temporary_dir, wait_blocked, wait_for, write)
 from run_lib import Supervisor, prepare_for_postgres, reasons
 from writers_lib import COORDINATORS, frozen, wait_shared
@@ -215,16 +217,26 @@ def test_a_restart_frees_the_locks_of_its_member():
         wait_for(lambda: is_free(leader / "file"), "the lock is free")
 
 
-def test_the_lock_of_a_dead_leader_is_free_within_12_seconds():
-    with shared() as cluster:
+def test_a_dead_leader_pauses_changes_for_5_seconds_and_keeps_its_lock_for_12():
+    with shared(FAST_ELECTIONS) as cluster:  # which is the default outside of the tests
         write(cluster.leader() / "file", b"")
 
-        def time_to_the_lock():
+        def leader_and_follower():
             for member in cluster.members:
                 if not member.alive():
                     member.start()
             cluster.wait_in_sync()
-            holder, other = cluster.leader(), cluster.followers()[0]
+            return cluster.leader(), cluster.followers()[0]
+
+        def pause_of_a_change():
+            leader, other = leader_and_follower()
+            began = time.monotonic()
+            leader.kill9()
+            os.utime(other / "file")
+            return time.monotonic() - began
+
+        def time_to_the_lock():
+            holder, other = leader_and_follower()
             with opened(holder / "file") as held, opened(other / "file") as wanted:
                 fcntl.flock(held, fcntl.LOCK_EX)
                 began = time.monotonic()
@@ -233,6 +245,7 @@ def test_the_lock_of_a_dead_leader_is_free_within_12_seconds():
                 took = time.monotonic() - began
             check(took > 8, f"the lock was taken after only {took:.1f} s")
             return took
+        at_best(5, "a change after the leader's death", pause_of_a_change)
         at_best(12, "taking the lock of a dead leader", time_to_the_lock, tries=5)
 
 
@@ -352,12 +365,56 @@ def test_wal_mode_works_on_one_member_at_a_time():
         for done, (user, other) in enumerate([(follower, leader), (leader, follower)]):
             with contextlib.closing(sqlite3.connect(user / "db")) as db, contextlib.ExitStack() as stack:
                 db.execute("select * from commits").fetchall()
-                writers = [stack.enter_context(python(TRANSFERS, user / "db", "10")) for _ in range(2)]
+                writers = [stack.enter_context(python(TRANSFERS, user / "db", "4")) for _ in range(2)]
+                if user is follower:
+                    cluster.elect(follower)
                 check_eq([writer.wait(PATIENCE) for writer in writers], [0, 0], "the exit codes")
                 with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
                     check_bank(other / "db", 0)
                 check_in("WAL mode works on one member at a time", errors_text(other), "the cause")
-            check_bank(other / "db", 20 * (done + 1))
+            check_bank(other / "db", 8 * (done + 1))
+
+
+def test_git_maildir_and_a_spool_work_on_all_members_at_once():
+    def git(*args, ok=0):
+        return run(["git", "-c", "user.name=n", "-c", "user.email=n@example.org", "-c", "safe.directory=*", *args], ok=ok)
+
+    def push(member):
+        work = f"{local}/{member.name}"
+        git("clone", "-q", member / "git", work)
+        write(f"{work}/{member.name}", b"")
+        git("-C", work, "add", ".")
+        git("-C", work, "commit", "-qm", member.name)
+        while git("-C", work, "push", "-q", "origin", "HEAD:main", ok=None).code != 0:
+            git("-C", work, "pull", "-q", "--rebase", "origin", "main")
+
+    def deliver(member):
+        for n in range(10):
+            mailbox.Maildir(member / "mail").add(f"{member.name}, {n}\n".encode())
+
+    def consume(member):
+        """As a spool's workers do, it claims a file by renaming it."""
+        taken = []
+        for name in os.listdir(member / "mail/new"):
+            with contextlib.suppress(FileNotFoundError):
+                os.rename(member / f"mail/new/{name}", claimed := member / f"mail/cur/{name}:{member.name}")
+                taken.append(read(claimed))
+        return taken
+
+    need("git")
+    with shared(patient=True) as cluster, temporary_dir() as local, ThreadPoolExecutor(3) as pool:
+        leader = cluster.leader()
+        git("init", "-q", "--template=", "-b", "main", f"{local}/first")
+        git("-C", f"{local}/first", "commit", "-qm", "first", "--allow-empty")
+        git("clone", "-q", "--bare", "--template=", f"{local}/first", leader / "git")
+        list(pool.map(push, cluster.members))
+        git("-C", leader / "git", "fsck", "--strict")
+        check_eq(git("-C", leader / "git", "ls-tree", "--name-only", "main").out.splitlines(),
+                 [member.name for member in cluster.members], "the files of all pushes")
+        mailbox.Maildir(leader / "mail")
+        list(pool.map(deliver, cluster.members))
+        check_eq(sorted(sum(pool.map(consume, cluster.members), [])),
+                 sorted(f"{member.name}, {n}\n".encode() for member in cluster.members for n in range(10)), "each message, once")
 
 
 COUNTER = """
