@@ -367,7 +367,7 @@ static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name
 	reply_error(&request, dispatch_commit(&request, id, r));
 }
 
-/* Omitted: access, poll and bmap. After one ENOSYS the kernel uses its defaults. */
+/* Omitted: access, poll and bmap. After one ENOSYS the kernel uses its defaults. fresh.c adds locks. */
 const struct fuse_lowlevel_ops dispatch_ops = {
 	.init = session_init,
 	.lookup = dispatch_lookup,
@@ -400,9 +400,6 @@ const struct fuse_lowlevel_ops dispatch_ops = {
 	.flush = dispatch_flush,
 	.fsync = dispatch_fsync,
 	.release = dispatch_release,
-	.getlk = dispatch_getlk,
-	.setlk = dispatch_setlk,
-	.flock = dispatch_flock,
 	.fallocate = dispatch_fallocate,
 	.lseek = dispatch_lseek,
 	.ioctl = dispatch_ioctl,

@@ -7,7 +7,10 @@
 
 #include "fs/core/core.h"
 
-/* dispatch_ops for a cluster member: a read first waits for a read lease, and for the replay. */
+/*
+ * dispatch_ops for a cluster member: a read first waits for a read lease, and for the replay. Only
+ * a member serves file locks.
+ */
 void fresh_operations(struct fuse_lowlevel_ops *ret);
 
 #endif
