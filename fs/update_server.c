@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/model/errors.h"
+#include "base/model/format_feature.h"
 #include "engine/engine.h"
+#include "engine/portable.h"
 #include "fs/core/core.h"
 #include "fs/sharing.h"
 #include "tree/update/locks.h"
@@ -97,7 +99,7 @@ void update_server_start(struct fs *fs)
 	const struct fs_cluster *cluster = fs->options.cluster;
 
 	fs->serves_updates = fs->options.role == FS_ROLE_LEADER;
-	if (fs->serves_updates && !fs->client)
+	if (fs->serves_updates && !fs->client && engine_features(fs->engine) & FEATURE_WRITERS)
 		end_registrations(fs);
 	if (fs->serves_updates)
 		fs_sharing_of(cluster)->serve_updates(cluster->arg, serve, fs);
