@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "engine/barrier.h"
+#include "fs/core/cluster/moves.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/name_key.h"
 #include "fs/core/reply/database_file.h"
@@ -111,7 +112,7 @@ static int lookup_by_name(struct fs_request *request, const struct view *view, c
 	const int r = view->lookup(request, key_in(request->id, name, key), ret);
 
 	if (r != -ENOENT && (r < 0 || ret->id != 0))
-		return r;
+		return r < 0 ? r : moves_look_up(request, name, ret);
 	const int found = gitignore_lookup(request, name, ret);
 	return found == 0 ? r : found < 0 ? found : 0;
 }
@@ -442,6 +443,7 @@ void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
+	moves_forget(&request, name);
 	int r = change_begin(&request, view, view->unlink != NULL, "removing");
 	if (r == 0)
 		r = database_guard_remove(&request, name);
@@ -507,6 +509,7 @@ void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, f
 
 	char keys[2][NAME_KEY_SIZE];
 	const char *old = key_in(from_parent, from, keys[0]), *new = key_in(to_parent, to, keys[1]);
+	moves_forget(&request, from);
 	int r = change_begin(&request, view, view->rename || view->move, "renaming");
 	if (r == 0)
 		r = database_guard_remove(&request, from);

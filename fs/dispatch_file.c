@@ -7,6 +7,7 @@
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/cluster/locks.h"
+#include "fs/core/cluster/moves.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
 #include "fs/dispatch.h"
@@ -20,8 +21,8 @@ void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 		return;
 
 	struct opened opened = {0};
-	int r = 0;
-	if (open_changes(info->flags))
+	int r = moves_open(&request);
+	if (r == 0 && open_changes(info->flags))
 		r = dispatch_may_change(&request, view);
 	if (r == 0 && view->open)
 		r = view->open(&request, info->flags, &opened);

@@ -5,6 +5,7 @@
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/lock_table.h"
+#include "fs/core/cluster/moves.h"
 #include "fs/lock_keeper.h"
 #include "fs/sharing.h"
 #include "fs/update_server.h"
@@ -34,6 +35,8 @@ int writers_begin_role(struct fs *fs, bool is_first)
 			r = buffers_new(&fs->buffers);
 		if (r == 0)
 			r = lock_table_new(&fs->locks);
+		if (r == 0)
+			r = moves_new(&fs->moves);
 	}
 	if (r == 0)
 		update_server_start(fs);
@@ -98,6 +101,7 @@ void writers_free(struct fs *fs)
 {
 	if (fs->buffers)
 		buffers_discard(fs);
+	moves_free(fs->moves);
 	lock_table_free(fs->locks);
 	buffers_free(fs->buffers);
 	client_free(fs->client);

@@ -28,6 +28,7 @@ enum { FS_REFUSED_MOVES = 1024 };
 struct workers;
 struct buffers;
 struct client;
+struct moves;
 struct error_ring;
 struct flock_table;
 struct lock_table;
@@ -89,6 +90,7 @@ struct fs {
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
 	struct client *client;      /* NULL unless the mount began with writers=any */
 	struct buffers *buffers;    /* likewise */
+	struct moves *moves;        /* likewise */
 	struct meter meter;
 	struct syncers syncers;
 	struct change_times change_times;

@@ -29,8 +29,9 @@ uint64_t inode_number_of(uint64_t id)
 		return id < NODE_FIXED_MAX ? id : bit(TREE_BITS) + id;
 	case NODE_TREE:
 	case NODE_NESTED:
-		return NODE_FIXED_MAX + spread((id & NODE_INCARNATION_MASK) / NODE_INCARNATION_ONE,
-					       node_tree_inode(id), TREE_BITS);
+		return NODE_FIXED_MAX +
+		       spread((id & NODE_INCARNATION_MASK & ~NODE_ALIAS) / NODE_INCARNATION_ONE,
+			      node_tree_inode(id), TREE_BITS);
 	case NODE_CAPTURED: /* so that incremental backups recognize the file */
 		return NODE_FIXED_MAX + node_tree_inode(id);
 	case NODE_ROOT:

@@ -137,6 +137,8 @@ static inline uint64_t node_offset(uint64_t id)
 /* The incarnation distinguishes the ids of one file (revoked.h). */
 #define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
 #define NODE_INCARNATION_MASK (NODE_INCOMING - NODE_INCARNATION_ONE)
+/* Its highest bit does not change the inode number (fs/core/cluster/moves.h). */
+#define NODE_ALIAS (NODE_INCOMING >> 1)
 
 /* Begins 2^32 inode numbers that lie below the hidden directories, and far above all files. */
 #define NODE_SNAP_PLACES (NODE_INCARNATION_ONE - ((uint64_t)2 << 32))
