@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # ./dev conformance DIR [ARGUMENT...]: builds and runs a checkout of pjdfstest or xfstests, and compares the result with
 # the known failures. The arguments select tests. PROTOFS names a program to test in place of the debug build.
-# OPTIONS adds mount options, such as idmap.
+# OPTIONS adds mount options, such as idmap. FOLLOWER=1 tests a follower of a cluster with writers=any.
 
 build_pjdfstest() {
 	[[ -f Makefile ]] || { autoreconf -if && ./configure; } || return

@@ -27,9 +27,9 @@ declare -A installed_groups=(
 	[rpm]="@package rpm debian-archive-keyring" # only for ./dev package, so not in "all"
 	[lintian]="lintian" # only for ./dev package, so not in "all"
 	[guest]="@package mmdebstrap qemu-system-x86 e2fsprogs iproute2" # only for ./dev torture boot and archive, so not in "all"
-	[pjdfstest]="@build @loop autoconf automake perl openssl" # this and the next: only for ./dev conformance
+	[pjdfstest]="@build @loop autoconf automake perl openssl iproute2" # this and the next: only for ./dev conformance
 	[xfstests]="@pjdfstest libtool-bin xfsprogs xfslibs-dev libacl1-dev libattr1-dev libaio-dev uuid-dev acl attr bc gawk
-		libcap2-bin psmisc iproute2"
+		libcap2-bin psmisc"
 	[kubernetes]="@python @network @ceph @etcd @postgres @haproxy @containerd netbase python3-psycopg2 python3-yaml" # not in "all"
 	[containerd]=""
 	[ceph]="openssl"

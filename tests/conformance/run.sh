@@ -2,6 +2,7 @@
 # run.sh (pjdfstest | xfstests) CHECKOUT PROTOFS RESULTS [ARGUMENT...]
 #
 # Runs a built checkout on fresh stores. RESULTS/verdicts gets a line "TEST passed|failed|skipped" for each test.
+# With FOLLOWER=1, each store is a follower in a cluster of three with writers=any.
 # The mounts, processes, accounts and mount helpers live in private namespaces, and end with this script.
 set -euo pipefail
 
@@ -35,9 +36,30 @@ prepare() {
 	ln -sf "$work/sbin/umount.protofs" /usr/sbin/umount.fuse.protofs
 	install "$packaging/umount.fuse" /usr/sbin
 	PATH=$work/bin:$PATH
-	protofs init --layout files "$work/test.store" >/dev/null
-	protofs init --layout files "$work/scratch.store" >/dev/null
+	ip link set lo up
+	if [[ ${FOLLOWER-} ]]; then
+		make_follower test 7420
+		make_follower scratch 7430
+	else
+		protofs init --layout files "$work/test.store" >/dev/null
+		protofs init --layout files "$work/scratch.store" >/dev/null
+	fi
 }
+
+# make_follower NAME PORT: NAME.store joins two running members with writers=any. They keep their majority while it is unmounted.
+make_follower() {
+	local first=$work/$1.1 second=$work/$1.2 third=$work/$1
+	mkdir "$first" "$second"
+	protofs init --layout files "$first.store"
+	protofs cluster create "$first.store" --listen "127.0.0.1:$2"
+	protofs mount "$first.store" "$first" -o "$options,writers=any"
+	protofs cluster join "$second.store" "$(protofs cluster invite -q "$first")" --listen "127.0.0.1:$(($2 + 1))"
+	protofs mount "$second.store" "$second" -o "$options"
+	protofs cluster join "$third.store" "$(protofs cluster invite -q "$first")" --listen "127.0.0.1:$(($2 + 2))"
+	protofs mount "$third.store" "$third" -o "$options"
+	protofs cluster wait "$third"
+	protofs umount "$third"
+} >/dev/null
 
 run_pjdfstest() {
 	local tests=("${@:-}")
@@ -54,7 +76,6 @@ run_pjdfstest() {
 
 run_xfstests() {
 	local user
-	ip link set lo up
 	overlay /etc
 	for user in fsgqa fsgqa2 123456-fsgqa; do
 		id "$user" &>/dev/null || useradd --no-log-init --user-group --create-home --base-dir "$work" --shell /bin/bash "$user"
@@ -88,9 +109,15 @@ check_stores() {
 		! mountpoint -q "$work/$name" || umount "$work/$name"
 		protofs fsck "$work/$name.store"
 	done
+	[[ ${FOLLOWER-} ]] || return 0
+	for name in {test,scratch}.{1,2}; do
+		protofs umount "$work/$name"
+		protofs fsck "$work/$name.store"
+	done
 }
 
 umask 022
 prepare
+[[ ! ${FOLLOWER-} ]] || options+=,election_timeout=1m # so that another member always wins
 "run_$suite" "$@"
 check_stores
