@@ -50,6 +50,10 @@ CLUSTERS_AND_PRUNING = [
     "cluster encrypted quota: recover_cluster, take_over_cluster",
     "short_retention: pause_while_pruning committing, pause_while_pruning claiming",
 ]
+SHARED = [
+    "cluster shared: write, snapshot, promote, gc compact, misdirect_cluster unreachable, force_both_members",
+    "cluster cloud encrypted feed portable quota shared: exceed_quota, recover_cluster, write, take_over_cluster",
+]
 LAPTOPS = [
     "claim lazy: travel b offline returns, travel c paused seized",
     "claim cloud created encrypted portable: travel c offline seized, travel b paused returns",
@@ -90,7 +94,7 @@ def draw(seeds, *traits):
 
 
 def test_the_fixed_lives_take_every_step():
-    lives = TAKE_OVERS + CLAIMS + REPAIRS_AND_RESTORES + CLUSTERS_AND_PRUNING + LAPTOPS + FEEDS + FULL_DISKS
+    lives = TAKE_OVERS + CLAIMS + REPAIRS_AND_RESTORES + CLUSTERS_AND_PRUNING + SHARED + LAPTOPS + FEEDS + FULL_DISKS
     assert {step.name for life in lives for step in Plan.parse(life).steps} == set(OPERATIONS)
 
 
@@ -133,6 +137,10 @@ def test_feeds():
 
 def test_clusters_and_pruning():
     check_fixed(CLUSTERS_AND_PRUNING)
+
+
+def test_writers_on_both_members():
+    check_fixed(SHARED)
 
 
 @pytest.mark.root("for a small tmpfs")

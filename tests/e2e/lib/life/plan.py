@@ -30,6 +30,7 @@ TRAITS = {
     "ceph": 0,               # with s3: on a real server
     "azurite": 0,            # with s3: on Azure's emulator
     "feed": 0.7,             # with portable: changes_keep, and readers that mirror the records
+    "shared": 0.5,           # with cluster: writers=any, and the follower changes the files too
 }
 NOT_IN_A_CLUSTER = {"claim", "small_blocks", "evicting", "small_disk"}
 
@@ -103,6 +104,8 @@ class Plan:
             traits -= {"feed"}
         if "cluster" in traits:
             traits -= NOT_IN_A_CLUSTER
+        else:
+            traits -= {"shared"}
         possible = sorted(name for name, operation in OPERATIONS.items() if satisfies(traits, operation.needs))
         names = rng.choices(possible, [OPERATIONS[name].weight for name in possible], k=LENGTH)
         return cls(traits, tuple(Step(name, tuple(map(rng.choice, OPERATIONS[name].choices(traits))), rng.randrange(100))
@@ -120,7 +123,7 @@ class Plan:
         return f"{' '.join(sorted(self.traits))}: {', '.join(map(str, self.steps))}"
 
     def misfits(self) -> list[str]:
-        possible = set(TRAITS) - (NOT_IN_A_CLUSTER if "cluster" in self.traits else set())
+        possible = set(TRAITS) - (NOT_IN_A_CLUSTER if "cluster" in self.traits else {"shared"})
         if "small_blocks" not in self.traits:
             possible.discard("evicting")
         if "portable" not in self.traits:

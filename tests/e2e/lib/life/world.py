@@ -4,7 +4,7 @@ One filesystem with its machines, its bucket and its backup. After each step:
 1. The owner has exactly the model's files, snapshots, atoms, names, roots and settings.
 2. `flush` succeeds, and health is ok.
 3. The same backup command succeeds, with the same directory, on whichever machine is the owner.
-4. Each running replica or follower shows the same contents, and refuses writes.
+4. Each running replica or follower shows the same contents, and refuses writes. With writers=any, a follower is never stale.
 5. On all of these, a reader of the change feed arrives at the same records, or its cursor is refused.
 """
 import contextlib
@@ -124,6 +124,7 @@ class World:
                 "portable": "yes" if "portable" in self.traits else "no",
                 **({"layout": "records", "undo": "yes", "compression": "zstd"} if "created" in self.traits else {}),
                 **({"changes_keep": "7d"} if "feed" in self.traits else {}),
+                **({"writers": "any"} if "shared" in self.traits else {}),
                 **({"quota": "64M"} if "quota" in self.traits else {}),
                 **({"compression": "zstd"} if "small_blocks" in self.traits else {})}
 
@@ -263,17 +264,25 @@ class World:
     def syncs_to_bucket(self) -> bool:
         return self.contents.settings["durability"] == "cloud"
 
+    def writer(self) -> Machine:
+        """With writers=any, either member."""
+        if "shared" in self.traits and self.cluster and self.owner is self.cluster.leader and self.cluster.other.is_running():
+            return self.random.choice(self.cluster.members)
+        return self.owner
+
     def write_file(self, size: int = 0, sync: bool = True) -> str:
         path, data = self.random.choice(("", "folder/")) + self.new_name(SECRET), self.new_bytes(size or self.random.choice(SIZES))
-        self.site.note(f"{self.owner.name} writes {len(data)} bytes to {path}{'' if sync else ', without fsync'}")
-        os.makedirs(os.path.dirname(f"{self.owner.mnt}/{path}"), exist_ok=True)
-        write(f"{self.owner.mnt}/{path}", data, sync=sync)
+        writer = self.writer()
+        self.site.note(f"{writer.name} writes {len(data)} bytes to {path}{'' if sync else ', without fsync'}")
+        os.makedirs(os.path.dirname(f"{writer.mnt}/{path}"), exist_ok=True)
+        write(f"{writer.mnt}/{path}", data, sync=sync)
         self.contents.files[path] = data
         return path
 
     def delete_file(self, path: str) -> None:
-        self.site.record(self.owner.name, "rm", path)
-        os.unlink(f"{self.owner.mnt}/{path}")
+        writer = self.writer()
+        self.site.record(writer.name, "rm", path)
+        os.unlink(f"{writer.mnt}/{path}")
         del self.contents.files[path]
 
     def store_record(self) -> Pointer:
@@ -344,9 +353,13 @@ class World:
         check(0 <= beyond <= slack, f"the quota counts {beyond} bytes beyond the files")
 
     def check_follows(self, machine: Machine) -> None:
+        writes = "shared" in self.traits and self.cluster and machine in self.cluster.members
+        if writes:
+            check_bytes(machine.mnt, self.contents.readable())
         eventually(lambda: self.contents.check_mount(machine.mnt))
         eventually(lambda: check_eq(machine.complaints(), set(), f"the health of {machine.name}"))
-        check_refuses_writes(machine)
+        if not writes:
+            check_refuses_writes(machine)
 
     def check_no_plaintext(self) -> None:
         for key in self.bucket.keys() if "encrypted" in self.traits else ():

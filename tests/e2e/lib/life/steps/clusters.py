@@ -1,7 +1,7 @@
 """Steps of a cluster. Each ends with both members in sync."""
 import re
 
-from lib import wait_for
+from lib import check, wait_for
 
 from ..machines import FAILED, Machine, Pair
 from ..plan import step
@@ -40,10 +40,15 @@ def recover_cluster(world: World) -> None:
     world.work()
 
 
-def force(member: Machine, succeeds: bool) -> None:
+def force(world: World, member: Machine, succeeds: bool) -> None:
     wait_for(lambda: "no_leader" in member.complaints(), f"{member.name} misses its leader")
     member.run("cluster", "promote", member.mnt, "--force", ok=0 if succeeds else FAILED)
-    if not succeeds:
+    if not succeeds and "shared" in world.traits:
+        write = PendingWrite(world, member)
+        wait_for(lambda: "reads wait" in member.said(), f"{member.name} waits for a leader")
+        member.crash()
+        check(not write.is_acknowledged(), f"{member.name} has no leader, but acknowledges a write")
+    elif not succeeds:
         check_refuses_writes(member)
         member.crash()
 
@@ -54,7 +59,7 @@ def force_both_members(world: World) -> None:
     cluster = pair(world)
     stale, survivor = cluster.leader, cluster.other
     stale.crash()
-    force(survivor, True)
+    force(world, survivor, True)
     wait_for(lambda: survivor.complaints() <= {"cluster_mismatch"}, f"{survivor.name} leads")  # --peers still names two members
     world.adopt(survivor)
     world.contents.check_mount(survivor.mnt)
@@ -64,7 +69,7 @@ def force_both_members(world: World) -> None:
     with world.site.no_commit():
         cluster.spawn(stale)
         stale.wait_mounted()
-        force(stale, False)
+        force(world, stale, False)
     recover_cluster(world)
 
 
@@ -81,7 +86,7 @@ def take_over_cluster(world: World) -> None:
     with world.site.no_commit(may_prune="short_retention" in world.traits):
         check_no_owner(world, PendingWrite(world, cluster.leader), FENCE)
         check_no_owner(world, PendingWrite(world, cluster.mount()), FENCE)
-        force(cluster.other, False)
+        force(world, cluster.other, False)
     recover_cluster(world)
 
 
