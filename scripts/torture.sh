@@ -65,7 +65,19 @@ torture_kubernetes() {
 	PROTOFS=$root/build/release/bin/protofs exec "$dir/sandbox.sh" "$root/build/kubernetes" "${args[@]}"
 }
 
+# ./dev torture writers [OPTION...]: 50 failovers with each coordinator.
+torture_writers() {
+	local part=(python3 -B tests/torture/part_writers.py --failovers 50 --seed "$RANDOM" "$@")
+	[[ ! " $* " =~ \ (-h|--help)\  ]] || exec "${part[@]}"
+	need build torture
+	need_fuse
+	build dev protofs
+	export PROTOFS=$root/build/dev/bin/protofs
+	exec "${part[@]}"
+}
+
 main() {
+	[[ ${1-} != writers ]] || torture_writers "${@:2}"
 	[[ ${1-} != kubernetes ]] || torture_kubernetes "${@:2}"
 	[[ ${1-} != archive ]] || torture_archive "${@:2}"
 	[[ ${1-} != boot ]] || torture_boot "${@:2}"
