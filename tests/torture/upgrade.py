@@ -6,6 +6,8 @@ The other version makes three members. While the clients of part_cluster.py writ
 the manual says, and then the other one again. While the versions differ, the leader is also killed, so that they
 elect each other and copy from each other. Then all that happens once more, and the leader is the first to change.
 That time, each member is killed before its upgrade, so that this version recovers what the other one was writing.
+
+At last all members get this version, switch to writers=any, and share files through a failover.
 """
 
 import functools
@@ -14,7 +16,9 @@ import os
 
 import part
 import part_cluster
+import part_writers
 from part_cluster import cluster_lib, lib
+from workloads.writers import Clients
 
 OURS = lib.PROTOFS
 OTHER = os.path.abspath(os.environ["PROTOFS_OTHER"])
@@ -68,7 +72,29 @@ def steps(report, cluster):
                 yield functools.partial(install, report, cluster, program, leader_first)
                 if len({member.program for member in cluster.members}) > 1:
                     yield functools.partial(kill_leader, report, cluster)
+    for _ in cluster.members:
+        yield functools.partial(install, report, cluster, OURS, False)
     yield lambda: None  # the clients write once more
+
+
+def switch(report: part.Report, cluster: cluster_lib.Cluster) -> None:
+    """As the manual says: one setting, and then each member is mounted again."""
+    before = cluster_lib.picture(cluster.leader())
+    lib.protofs("config", "set", cluster.leader(), "writers=any")
+    for member in cluster.members:
+        member.mount.terminate()
+        member.start()
+        lib.protofs("cluster", "wait", member)
+        cluster.wait_in_sync(votes_only=True)
+    for member in cluster.members:
+        lib.check_eq(cluster_lib.picture(member), before, f"the files on {member.name} after the switch")
+    with Clients({part_writers.name_of(member): member / "shared" for member in cluster.members}, report.seed) as clients:
+        part_writers.wait_changes(clients, cluster.members)
+        _, errors = part_writers.suffer(report, cluster, clients, part_writers.FAULTS["kill the leader"])
+        clients.stop(lib.PATIENCE)
+    lib.check_eq((dict(errors), list(clients.violations())), ({}, []), "the errors and violations with writers=any")
+    report.injected("switch to writers=any")
+    report.tried("calls with writers=any", sum(map(len, clients.calls.values())))
 
 
 def main(report):
@@ -77,6 +103,7 @@ def main(report):
         lib.run([OTHER, "init", f"{top}/first", "--cloud", f"file://{top}/bucket"])
         with cluster_lib.Cluster(3, "upload_interval=200ms", first_at=f"{top}/first", program=OTHER) as cluster:
             part_cluster.work(report, cluster, steps(report, cluster))
+            switch(report, cluster)
             part_cluster.check_cloud(cluster, f"file://{top}/bucket")
 
 
