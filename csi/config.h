@@ -5,12 +5,16 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+enum { CSI_NAME_MAX = 63 };
+
 struct csi_config {
 	const char *name;    /* of the driver */
 	const char *program; /* protofs: a path, or a name to find in PATH */
 	const char *host;    /* the node's name, or the controller's; manifests record it */
 	const char *socket;
-	const char *state_dir; /* exists */
+	const char *state_dir; /* exists; NULL with SHARED */
+	const char *
+		shared; /* the mountpoint of a cluster's member, whose directories are the volumes */
 	const char *file_root; /* NULL: file:// is refused */
 	bool pod_identity;     /* volumes without credentials may use the identity of this pod */
 	const char *service_account;

@@ -20,17 +20,22 @@ static int get_plugin_info(void *arg, struct grpc_call *call, const void *reques
 /* These describe the whole driver, so the node gives the same answer as the controller. */
 static int get_plugin_capabilities(void *arg, struct grpc_call *call, const void *request)
 {
+	const struct csi_config *config = arg;
 	Csi__GetCapabilitiesResponse response = CSI__GET_CAPABILITIES_RESPONSE__INIT;
-	Csi__CapabilityType controller = CSI__CAPABILITY_TYPE__INIT, online = controller;
-	Csi__Capability service = CSI__CAPABILITY__INIT, expansion = service;
-	Csi__Capability *list[] = {&service, &expansion};
+	Csi__CapabilityType controller = CSI__CAPABILITY_TYPE__INIT, second = controller;
+	Csi__Capability service = CSI__CAPABILITY__INIT, other = service;
+	Csi__Capability *list[] = {&service, &other};
 
-	(void)arg;
 	(void)request;
 	controller.type = CSI__PLUGIN_SERVICE__CONTROLLER_SERVICE;
 	service.rpc = &controller;
-	online.type = CSI__VOLUME_EXPANSION__ONLINE;
-	expansion.volume_expansion = &online;
+	if (config->shared) {
+		second.type = CSI__PLUGIN_SERVICE__VOLUME_ACCESSIBILITY_CONSTRAINTS;
+		other.rpc = &second;
+	} else {
+		second.type = CSI__VOLUME_EXPANSION__ONLINE;
+		other.volume_expansion = &second;
+	}
 	response.capabilities = list;
 	response.n_capabilities = ARRAY_SIZE(list);
 	return grpc_reply(call, &response.base);

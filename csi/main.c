@@ -16,16 +16,19 @@
 #include "csi/identity.h"
 #include "csi/kube/volume_pod.h"
 #include "csi/node/node.h"
+#include "csi/shared/shared.h"
+#include "csi/shared/uses.h"
 #include "csi/signals.h"
 #include "process/exit_code.h"
 #include "process/inherited.h"
 #include "process/log.h"
 
-enum { DRIVER_NAME_MAX = 63, DAY_S = 86400 };
+enum { DAY_S = 86400 };
 
 enum {
 	KEY_SOCKET = 256,
 	KEY_STATE_DIR,
+	KEY_SHARED,
 	KEY_NAME,
 	KEY_FILE_ROOT,
 	KEY_POD_IDENTITY,
@@ -45,7 +48,10 @@ static const struct argp_option options[] = {
 	{"socket", KEY_SOCKET, "PATH", 0, "Listen on this Unix socket", 0},
 	{"state-dir", KEY_STATE_DIR, "DIR", 0,
 	 "A node's stores, or the controller's temporary files", 0},
-	{"name", KEY_NAME, "NAME", 0, "The driver's name (default csi.protofs)", 0},
+	{"shared", KEY_SHARED, "MNT", 0,
+	 "Provide ReadWriteMany volumes, in the cluster that is mounted at MNT", 0},
+	{"name", KEY_NAME, "NAME", 0,
+	 "The driver's name (default csi.protofs, or shared.csi.protofs)", 0},
 	{"file-root", KEY_FILE_ROOT, "DIR", 0, "Allow file:// volumes below DIR", 0},
 	{"pod-identity", KEY_POD_IDENTITY, NULL, 0,
 	 "Let volumes without credentials use this pod's identity", 0},
@@ -93,14 +99,14 @@ static const char *parse_path(struct argp_state *state, char *path)
 static const char *parse_name(struct argp_state *state, const char *name)
 {
 	const size_t length = strlen(name);
-	bool valid = length > 0 && length <= DRIVER_NAME_MAX;
+	bool valid = length > 0 && length <= CSI_NAME_MAX;
 
 	for (size_t i = 0; valid && i < length; i++)
 		valid = isalnum((unsigned char)name[i]) ||
 			(i > 0 && i < length - 1 && strchr(".-", name[i]));
 	if (!valid)
 		argp_error(state, "--name must be a domain name of at most %d characters",
-			   DRIVER_NAME_MAX);
+			   CSI_NAME_MAX);
 	return name;
 }
 
@@ -167,14 +173,21 @@ static void check_volume_options(struct argp_state *state, const struct driver *
 static void check_complete(struct argp_state *state, const struct driver *driver)
 {
 	const struct csi_config *config = &driver->config;
+	const bool serves = driver->role == ROLE_CONTROLLER || driver->role == ROLE_NODE;
 
 	if (driver->role == ROLE_NONE)
 		argp_error(state, "specify controller or node");
 	if (driver->role == ROLE_CHECK_UNUSED && !driver->space)
 		argp_error(state, "check-unused requires the driver's namespace");
-	if ((driver->role == ROLE_CONTROLLER || driver->role == ROLE_NODE) &&
-	    (!config->socket || !config->state_dir))
+	if (serves && !config->shared && (!config->socket || !config->state_dir))
 		argp_error(state, "--socket and --state-dir are required");
+	if (config->shared && (!serves || !config->socket))
+		argp_error(state, "--shared requires controller or node, and --socket");
+	if (config->shared &&
+	    (config->state_dir || config->file_root || config->pod_identity || config->volume_pod))
+		argp_error(
+			state,
+			"--shared excludes --state-dir, --file-root, --pod-identity and --volume-pod");
 	if (driver->role == ROLE_NODE && (!config->host || !*config->host || !config->run_dir))
 		argp_error(state, "a node requires --node and --run-dir");
 	if (driver->role == ROLE_CONTROLLER && (config->host || config->run_dir))
@@ -192,6 +205,9 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		return 0;
 	case KEY_STATE_DIR:
 		config->state_dir = parse_path(state, arg);
+		return 0;
+	case KEY_SHARED:
+		config->shared = parse_path(state, arg);
 		return 0;
 	case KEY_NAME:
 		config->name = parse_name(state, arg);
@@ -255,6 +271,8 @@ static const struct argp parser = {
 	.parser = parse_option,
 	.args_doc = "controller --socket PATH --state-dir DIR\n"
 		    "node --socket PATH --state-dir DIR --node NAME --run-dir DIR\n"
+		    "controller --socket PATH --shared MNT\n"
+		    "node --socket PATH --shared MNT --node NAME --run-dir DIR\n"
 		    "volume --state-dir DIR --run-dir DIR --key KEY\n"
 		    "check-unused NAMESPACE",
 	.doc = "Provide protofs filesystems as Kubernetes volumes.\v"
@@ -324,6 +342,34 @@ static int run_node(struct csi_config *config, int stop_fd, struct reterr *err)
 	return r;
 }
 
+static int run_shared_controller(struct csi_config *config, int stop_fd, struct reterr *err)
+{
+	const struct grpc_service services[] = {
+		{identity_methods, config},
+		{shared_controller_methods, config},
+		{0},
+	};
+
+	return grpc_serve(config->socket, services, stop_fd, err);
+}
+
+static int run_shared_node(struct csi_config *config, int stop_fd, struct reterr *err)
+{
+	const struct grpc_service services[] = {
+		{identity_methods, config},
+		{registration_methods, config},
+		{shared_node_methods, config},
+		{0},
+	};
+	struct uses_watch watch = {.config = config};
+
+	int r = uses_watch_start(&watch, err);
+	if (r == 0)
+		r = grpc_serve(config->socket, services, stop_fd, err);
+	uses_watch_stop(&watch);
+	return r;
+}
+
 static int check_unused(const struct driver *driver, struct reterr *err)
 {
 	struct kube *kube = NULL;
@@ -361,14 +407,13 @@ static int run(struct driver *driver, struct reterr *err)
 	if (driver->role == ROLE_VOLUME)
 		return node_supervise(config, driver->key, driver->detach, stop_fd, err);
 	if (driver->role == ROLE_NODE)
-		return run_node(config, stop_fd, err);
-	return run_controller(config, stop_fd, err);
+		return (config->shared ? run_shared_node : run_node)(config, stop_fd, err);
+	return (config->shared ? run_shared_controller : run_controller)(config, stop_fd, err);
 }
 
 int main(int argc, char **argv)
 {
 	struct driver driver = {
-		.config.name = "csi.protofs",
 		.config.program = find_protofs(),
 		.config.self = find_self(),
 		.config.is_init = getpid() == 1,
@@ -382,6 +427,8 @@ int main(int argc, char **argv)
 	argp_err_exit_status = EXIT_CODE_USAGE;
 	if (argp_parse(&parser, argc, argv, 0, NULL, &driver) != 0)
 		return EXIT_CODE_USAGE;
+	if (!driver.config.name)
+		driver.config.name = driver.config.shared ? "shared.csi.protofs" : "csi.protofs";
 	if (run(&driver, &err) < 0) {
 		log_error("%s", err.text);
 		return EXIT_CODE_FAILED;

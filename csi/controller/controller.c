@@ -187,8 +187,6 @@ static int validate_capabilities(void *arg, struct grpc_call *call, const void *
 	const struct controller *controller = arg;
 	CLEANUP(job_done) struct job job = {.config = controller->config, .call = call};
 	const Csi__ValidateVolumeCapabilitiesRequest *request = message;
-	Csi__ValidateVolumeCapabilitiesResponse response;
-	Csi__Confirmed confirmed = CSI__CONFIRMED__INIT;
 
 	if (request->n_volume_capabilities == 0)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "the volume's capability is missing");
@@ -200,19 +198,8 @@ static int validate_capabilities(void *arg, struct grpc_call *call, const void *
 	if (!exists(&job))
 		return grpc_fail(call, GRPC_NOT_FOUND, "there is no filesystem at %s",
 				 job.volume.url);
-
-	csi__validate_volume_capabilities_response__init(&response);
-	confirmed.volume_capabilities = request->volume_capabilities;
-	confirmed.n_volume_capabilities = request->n_volume_capabilities;
-	r = check_capabilities(&job, confirmed.volume_capabilities,
-			       confirmed.n_volume_capabilities);
-	if (r < 0 && r != -GRPC_INVALID_ARGUMENT)
-		return r;
-	if (r == 0)
-		response.confirmed = &confirmed;
-	else
-		response.message = grpc_text(grpc_error(call));
-	return grpc_reply(call, &response.base);
+	r = check_capabilities(&job, request->volume_capabilities, request->n_volume_capabilities);
+	return fields_reply_validation(call, request, r);
 }
 
 /* Only the holder can change the quota, so this passes the size on to NodeExpandVolume. */

@@ -13,9 +13,8 @@
 
 #include "base/fd.h"
 #include "base/os/dir_iter.h"
-#include "process/mountinfo.h"
 
-enum { FD_PATH_SIZE = 32, FILE_BITS = 0660, DIRECTORY_BITS = S_ISGID | 0770 };
+enum { FD_PATH_SIZE = 32, FILE_BITS = 0660 };
 
 static int fail(struct reterr *err, const char *verb, const char *path)
 {
@@ -26,6 +25,13 @@ static const char *path_of(int dir, char path[static FD_PATH_SIZE])
 {
 	(void)snprintf(path, FD_PATH_SIZE, "/proc/self/fd/%d/.", dir);
 	return path;
+}
+
+int bind_make_directory(int parent, const char *name)
+{
+	if (mkdirat(parent, name, 0755) < 0)
+		return errno == EEXIST ? 0 : -errno;
+	return fchmodat(parent, name, 0755, 0) < 0 ? -errno : 0;
 }
 
 int bind_open(const char *mountpoint, const char *subdir, struct reterr *err)
@@ -40,10 +46,10 @@ int bind_open(const char *mountpoint, const char *subdir, struct reterr *err)
 	for (const char *name; (name = strsep(&rest, "/"));) {
 		CLEANUP(fd_close) int parent = fd_take(&dir);
 
-		/* The mode must not depend on the umask. */
-		if (mkdirat(parent, name, 0755) == 0 ? fchmodat(parent, name, 0755, 0) < 0
-						     : errno != EEXIST)
-			return fail(err, "create the subdir", subdir);
+		const int r = bind_make_directory(parent, name);
+		if (r < 0)
+			return reterr_set(err, r, "cannot create the subdir '%.300s': %s", subdir,
+					  strerror(-r));
 		dir = openat(parent, name, flags);
 		if (dir < 0 && errno == ENOTDIR)
 			return reterr_set(
@@ -67,7 +73,7 @@ struct regroup {
 
 static int regroup_file(const char *path, mode_t mode, gid_t group)
 {
-	const mode_t bits = S_ISDIR(mode) ? DIRECTORY_BITS : FILE_BITS;
+	const mode_t bits = S_ISDIR(mode) ? BIND_GROUP_BITS : FILE_BITS;
 
 	if (lchown(path, (uid_t)-1, group) < 0)
 		return -errno;
@@ -93,7 +99,7 @@ int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg,
 
 	if (stat(path_of(dir, path), &top) < 0)
 		return fail(err, "examine", path);
-	if (top.st_gid == group && (top.st_mode & DIRECTORY_BITS) == DIRECTORY_BITS)
+	if (top.st_gid == group && (top.st_mode & BIND_GROUP_BITS) == BIND_GROUP_BITS)
 		return 0;
 	dir_walk(path, regroup_entry, &walk);
 	/* The top changes last, so that an interrupted walk is repeated. */
@@ -130,14 +136,19 @@ static int find_mount(const char *path, struct mountinfo *ret)
 	return r;
 }
 
-int bind_exists(const char *path, struct reterr *err)
+int bind_find(const char *path, struct mountinfo *ret, struct reterr *err)
 {
-	const int r = find_mount(path, NULL);
+	const int r = find_mount(path, ret);
 
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "cannot look up the mount at '%.300s': %s", path,
 				  strerror(-r));
 	return r == 0;
+}
+
+int bind_exists(const char *path, struct reterr *err)
+{
+	return bind_find(path, NULL, err);
 }
 
 int bind_detach(const char *path, struct reterr *err)
@@ -148,6 +159,11 @@ int bind_detach(const char *path, struct reterr *err)
 		if (umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) < 0)
 			return fail(err, "unmount", path);
 	return r;
+}
+
+int bind_remove_target(const char *target, struct reterr *err)
+{
+	return rmdir(target) < 0 && errno != ENOENT ? fail(err, "remove", target) : 0;
 }
 
 static int restrict_mount(const char *path, bool read_only, struct reterr *err)

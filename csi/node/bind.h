@@ -3,11 +3,18 @@
 #define PROTOFS_CSI_NODE_BIND_H
 
 #include <stdbool.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 
 #include "base/reterr.h"
+#include "process/mountinfo.h"
 
 #define BIND_NO_GROUP ((gid_t)-1)
+/* What an fsGroup adds to the mode of a directory */
+enum { BIND_GROUP_BITS = S_ISGID | 0770 };
+
+/* Creates NAME in PARENT, with mode 0755 whatever the umask, unless it exists. -errno. */
+MUST_CHECK int bind_make_directory(int parent, const char *name);
 
 /*
  * Opens SUBDIR, and creates it if necessary. Follows no symbolic link. Returns an O_PATH
@@ -31,7 +38,11 @@ MUST_CHECK int bind_attach(int dir, const char *scratch, const char *target, boo
 
 /* 1 if a volume is mounted at PATH, dead or alive; else 0. Asks no daemon. */
 MUST_CHECK int bind_exists(const char *path, struct reterr *err);
+/* The same. With 1, it sets RET. */
+MUST_CHECK int bind_find(const char *path, struct mountinfo *ret, struct reterr *err);
 /* Detaches all volumes from PATH. */
 MUST_CHECK int bind_detach(const char *path, struct reterr *err);
+/* Removes the directory that bind_attach() has created, if it exists. */
+MUST_CHECK int bind_remove_target(const char *target, struct reterr *err);
 
 #endif

@@ -4,11 +4,9 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/text/utf8.h"
 #include "base/thread/periodic.h"
 #include "csi/node/attachment.h"
 #include "csi/node/bind.h"
@@ -157,9 +155,7 @@ static int unpublish(struct attachment *a, const struct grpc_call *call, const c
 		r = attachment_remove_use(a, use, err);
 	else if (r == 0 && (use || !*a->record.first.target))
 		r = release_wait(a, call, UNPUBLISH_WAIT_MS, err);
-	if (r == 0 && rmdir(target) < 0 && errno != ENOENT)
-		r = reterr_set(err, -errno, "cannot remove '%.300s': %s", target, strerror(errno));
-	return r;
+	return r == 0 ? bind_remove_target(target, err) : r;
 }
 
 static int unpublish_volume(void *arg, struct grpc_call *call, const void *message)
@@ -182,62 +178,24 @@ static int unpublish_volume(void *arg, struct grpc_call *call, const void *messa
 	return r < 0 ? grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text) : 0;
 }
 
-static Csi__VolumeUsage usage_of(Csi__VolumeUsage__Unit unit, uint64_t factor, uint64_t total,
-				 uint64_t unused, uint64_t available)
-{
-	Csi__VolumeUsage usage = CSI__VOLUME_USAGE__INIT;
-
-	usage.unit = unit;
-	usage.total = (int64_t)(total * factor);
-	usage.used = (int64_t)((total - unused) * factor);
-	usage.available = (int64_t)(available * factor);
-	return usage;
-}
-
-static Csi__VolumeCondition condition_of(const struct csi_config *config,
-					 struct attachment_report *report)
-{
-	const uint64_t late_ms = config->check_interval_ms + config->hang_timeout_ms / 4;
-	Csi__VolumeCondition condition;
-	struct reterr *trouble = &report->trouble;
-	const struct slice text = {.data = (uint8_t *)trouble->text, .size = strlen(trouble->text)};
-	size_t valid;
-
-	if (!utf8_valid(text, &valid))
-		trouble->text[valid] = '\0';
-	if (!trouble->code && clock_now_ms() - report->time_ms > late_ms)
-		(void)reterr_set(trouble, -ETIMEDOUT, "the daemon does not respond");
-	csi__volume_condition__init(&condition);
-	condition.abnormal = trouble->code != 0;
-	condition.message = grpc_text(trouble->code ? trouble->text : "ok");
-	return condition;
-}
-
 /* Answers from the watcher's last probe. */
 static int get_volume_stats(void *arg, struct grpc_call *call, const void *message)
 {
 	const Csi__NodeGetVolumeStatsRequest *request = message;
-	Csi__NodeGetVolumeStatsResponse response = CSI__NODE_GET_VOLUME_STATS_RESPONSE__INIT;
 	struct node *node = arg;
+	const uint64_t late_ms =
+		node->config->check_interval_ms + node->config->hang_timeout_ms / 4;
 	struct attachment_report report = {0};
-	const struct statvfs *fs = &report.usage;
+	struct reterr *trouble = &report.trouble;
 	struct volume volume;
 
 	const int r = find_published(node, call, request->volume_id, request->volume_path, &volume,
 				     &report);
 	if (r < 0)
 		return r;
-	Csi__VolumeCondition condition = condition_of(node->config, &report);
-	Csi__VolumeUsage bytes = usage_of(CSI__VOLUME_USAGE__UNIT__BYTES, fs->f_frsize,
-					  fs->f_blocks, fs->f_bfree, fs->f_bavail);
-	Csi__VolumeUsage inodes = usage_of(CSI__VOLUME_USAGE__UNIT__INODES, 1, fs->f_files,
-					   fs->f_ffree, fs->f_favail);
-	Csi__VolumeUsage *usage[] = {&bytes, &inodes};
-
-	response.volume_condition = &condition;
-	response.usage = usage;
-	response.n_usage = fs->f_frsize ? ARRAY_SIZE(usage) : 0;
-	return grpc_reply(call, &response.base);
+	if (!trouble->code && clock_now_ms() - report.time_ms > late_ms)
+		(void)reterr_set(trouble, -ETIMEDOUT, "the daemon does not respond");
+	return fields_reply_stats(call, &report.usage, trouble->code ? trouble->text : NULL);
 }
 
 /* Sets an equal quota again, since an earlier call may have ended before its upload. */

@@ -80,6 +80,17 @@ void order_find_volume_name(const char *target, char name[static KUBE_NAME_SIZE]
 		*name = '\0';
 }
 
+/* What the pod adds to its volume's capability. */
+static int parse_use(struct grpc_call *call, struct order *order)
+{
+	const Csi__NodePublishVolumeRequest *request = order->request;
+
+	order->access.read_only = order->access.read_only || request->readonly;
+	const int r = parse_group(call, request->volume_capability->mount->volume_mount_group,
+				  &order->group);
+	return r < 0 ? r : parse_pod(call, request, &order->pod);
+}
+
 int order_parse(struct grpc_call *call, const Csi__NodePublishVolumeRequest *request,
 		struct order *ret)
 {
@@ -94,15 +105,29 @@ int order_parse(struct grpc_call *call, const Csi__NodePublishVolumeRequest *req
 	if (r == 0)
 		r = check_subdir(call, order.attributes.subdir);
 	if (r == 0)
-		r = parse_group(call, request->volume_capability->mount->volume_mount_group,
-				&order.group);
-	if (r == 0)
-		r = parse_pod(call, request, &order.pod);
+		r = parse_use(call, &order);
 	if (r != 0)
 		return r;
-	order.access.read_only = order.access.read_only || request->readonly;
 	order.lossless = strcmp(order.attributes.durability, "cloud") == 0;
 	order_find_volume_name(request->target_path, order.volume_name);
 	*ret = order;
 	return 0;
+}
+
+int order_parse_shared(struct grpc_call *call, const Csi__NodePublishVolumeRequest *request,
+		       struct order *ret)
+{
+	struct order order = {.request = request};
+
+	int r = order_check_target(call, request->target_path);
+	if (r == 0)
+		r = fields_shared_capability(call, request->volume_capability, &order.access);
+	if (r == 0)
+		r = fields_shared_attributes(call, request->volume_context,
+					     request->n_volume_context, &order.attributes);
+	if (r == 0)
+		r = parse_use(call, &order);
+	if (r == 0)
+		*ret = order;
+	return r;
 }

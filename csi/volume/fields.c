@@ -7,6 +7,7 @@
 
 #include "base/invariant.h"
 #include "base/model/backend.h"
+#include "base/text/utf8.h"
 #include "csi/kube/objects.h"
 #include "csi/volume/volume.h"
 
@@ -97,6 +98,16 @@ static int check_account(struct grpc_call *call, const char *name)
 		"serviceAccount must be the name of a service account in the driver's namespace");
 }
 
+static int parse_create(struct grpc_call *call, Csi__Entry *const *entries, size_t count, bool *ret)
+{
+	const char *create = fields_find(entries, count, "create");
+
+	if (create && strcmp(create, "true") != 0 && strcmp(create, "false") != 0)
+		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "create must be true or false");
+	*ret = create && strcmp(create, "true") == 0;
+	return 0;
+}
+
 int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 		      struct parameters *ret)
 {
@@ -139,8 +150,8 @@ int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t
 	const char *unknown = unknown_key(entries, count, known);
 	const char *durability = fields_find(entries, count, "durability");
 	const char *subdir = fields_find(entries, count, "subdir");
-	const char *create = fields_find(entries, count, "create");
 	const char *account = fields_find(entries, count, "serviceAccount");
+	bool create = false;
 
 	if (unknown)
 		return grpc_fail(
@@ -151,17 +162,43 @@ int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
 			"subdir must be a relative path without an empty, . or .. component");
-	if (create && strcmp(create, "true") != 0 && strcmp(create, "false") != 0)
-		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "create must be true or false");
-	int r = check_durability(call, durability);
+	int r = parse_create(call, entries, count, &create);
+	if (r == 0)
+		r = check_durability(call, durability);
 	if (r == 0)
 		r = check_account(call, account);
 	if (r == 0)
 		*ret = (struct attributes){.durability = durability,
 					   .subdir = subdir ? subdir : "data",
 					   .service_account = account,
-					   .create = create && strcmp(create, "true") == 0};
+					   .create = create};
 	return r;
+}
+
+int fields_shared_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count)
+{
+	static const char *const known[] = {NULL};
+	const char *unknown = unknown_key(entries, count, known);
+
+	if (!unknown)
+		return 0;
+	return grpc_fail(call, GRPC_INVALID_ARGUMENT,
+			 "unknown parameter '%.100s'; the class of shared volumes has none",
+			 unknown);
+}
+
+int fields_shared_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
+			     struct attributes *ret)
+{
+	static const char *const known[] = {"create", NULL};
+	const char *unknown = unknown_key(entries, count, known);
+
+	if (unknown)
+		return grpc_fail(
+			call, GRPC_INVALID_ARGUMENT,
+			"unknown volumeAttribute '%.100s'; a shared volume has only create",
+			unknown);
+	return parse_create(call, entries, count, &ret->create);
 }
 
 /* Without a comma or backslash, VALUE cannot add an option or swallow the next one. */
@@ -203,8 +240,14 @@ static bool is_single_node(Csi__Mode mode)
 	       mode == CSI__MODE__SINGLE_NODE_MULTI_WRITER;
 }
 
-int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capability,
-		      struct access *ret)
+static bool is_multi_node(Csi__Mode mode)
+{
+	return mode == CSI__MODE__MULTI_NODE_READER_ONLY ||
+	       mode == CSI__MODE__MULTI_NODE_SINGLE_WRITER ||
+	       mode == CSI__MODE__MULTI_NODE_MULTI_WRITER;
+}
+
+static int check_mount(struct grpc_call *call, const Csi__VolumeCapability *capability)
 {
 	static const char *const types[] = {"", "protofs", "fuse.protofs", NULL};
 
@@ -214,20 +257,54 @@ int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capab
 	const Csi__Mode mode = capability->access_mode->mode;
 	if (!mount || capability->block)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "volumeMode must be Filesystem");
-	if (!is_single_node(mode))
-		return grpc_fail(call, GRPC_INVALID_ARGUMENT,
-				 "the access mode must be ReadWriteOncePod or ReadWriteOnce");
+	if (!is_single_node(mode) && !is_multi_node(mode))
+		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "the access mode is unknown");
 	if (!is_listed(types, mount->fs_type, strlen(mount->fs_type)))
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "fsType must be protofs, or unset");
+	return 0;
+}
+
+int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capability,
+		      struct access *ret)
+{
+	int r = check_mount(call, capability);
+	if (r < 0)
+		return r;
+	const Csi__MountVolume *mount = capability->mount;
+	const Csi__Mode mode = capability->access_mode->mode;
+	if (is_multi_node(mode))
+		return grpc_fail(
+			call, GRPC_INVALID_ARGUMENT,
+			"the access mode must be ReadWriteOncePod or ReadWriteOnce; ReadWriteMany needs the class of shared volumes");
 
 	struct access access = {.read_only = mode == CSI__MODE__SINGLE_NODE_READER_ONLY,
 				.shared = mode == CSI__MODE__SINGLE_NODE_MULTI_WRITER};
 	for (size_t i = 0; i < mount->n_mount_flags; i++) {
-		int r = add_option(call, mount->mount_flags[i], &access);
+		r = add_option(call, mount->mount_flags[i], &access);
 		if (r < 0)
 			return r;
 	}
 	*ret = access;
+	return 0;
+}
+
+int fields_shared_capability(struct grpc_call *call, const Csi__VolumeCapability *capability,
+			     struct access *ret)
+{
+	const int r = check_mount(call, capability);
+	if (r < 0)
+		return r;
+	const Csi__MountVolume *mount = capability->mount;
+	const Csi__Mode mode = capability->access_mode->mode;
+
+	for (size_t i = 0; i < mount->n_mount_flags; i++)
+		if (strcmp(mount->mount_flags[i], "ro") != 0)
+			return grpc_fail(
+				call, GRPC_INVALID_ARGUMENT,
+				"a shared volume has no mount option but ro; give others to the members, in the chart's shared.mountOptions");
+	*ret = (struct access){.read_only = mount->n_mount_flags > 0 ||
+					    mode == CSI__MODE__SINGLE_NODE_READER_ONLY ||
+					    mode == CSI__MODE__MULTI_NODE_READER_ONLY};
 	return 0;
 }
 
@@ -263,5 +340,59 @@ int fields_reply_rpcs(struct grpc_call *call, const int *rpcs)
 		list[response.n_capabilities++] = &capabilities[i];
 	}
 	response.capabilities = list;
+	return grpc_reply(call, &response.base);
+}
+
+int fields_reply_validation(struct grpc_call *call,
+			    const Csi__ValidateVolumeCapabilitiesRequest *request, int result)
+{
+	Csi__ValidateVolumeCapabilitiesResponse response;
+	Csi__Confirmed confirmed = CSI__CONFIRMED__INIT;
+
+	if (result < 0 && result != -GRPC_INVALID_ARGUMENT)
+		return result;
+	csi__validate_volume_capabilities_response__init(&response);
+	confirmed.volume_capabilities = request->volume_capabilities;
+	confirmed.n_volume_capabilities = request->n_volume_capabilities;
+	if (result == 0)
+		response.confirmed = &confirmed;
+	else
+		response.message = grpc_text(grpc_error(call));
+	return grpc_reply(call, &response.base);
+}
+
+static Csi__VolumeUsage usage_of(Csi__VolumeUsage__Unit unit, uint64_t factor, uint64_t total,
+				 uint64_t unused, uint64_t available)
+{
+	Csi__VolumeUsage usage = CSI__VOLUME_USAGE__INIT;
+
+	usage.unit = unit;
+	usage.total = (int64_t)(total * factor);
+	usage.used = (int64_t)((total - unused) * factor);
+	usage.available = (int64_t)(available * factor);
+	return usage;
+}
+
+int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs, const char *trouble)
+{
+	Csi__NodeGetVolumeStatsResponse response = CSI__NODE_GET_VOLUME_STATS_RESPONSE__INIT;
+	Csi__VolumeUsage bytes = usage_of(CSI__VOLUME_USAGE__UNIT__BYTES, fs->f_frsize,
+					  fs->f_blocks, fs->f_bfree, fs->f_bavail);
+	Csi__VolumeUsage inodes = usage_of(CSI__VOLUME_USAGE__UNIT__INODES, 1, fs->f_files,
+					   fs->f_ffree, fs->f_favail);
+	Csi__VolumeUsage *usage[] = {&bytes, &inodes};
+	Csi__VolumeCondition condition;
+	char text[RETERR_TEXT_SIZE];
+	size_t valid;
+
+	(void)snprintf(text, sizeof(text), "%s", trouble ? trouble : "ok");
+	if (!utf8_valid(slice_of_text(text), &valid))
+		text[valid] = '\0';
+	csi__volume_condition__init(&condition);
+	condition.abnormal = trouble != NULL;
+	condition.message = text;
+	response.volume_condition = &condition;
+	response.usage = usage;
+	response.n_usage = fs->f_frsize ? ARRAY_SIZE(usage) : 0;
 	return grpc_reply(call, &response.base);
 }

@@ -131,6 +131,15 @@ int volume_lock(struct grpc_call *call, struct volume *volume)
 	return grpc_fail(call, GRPC_ABORTED, "another operation on %s is in progress", volume->url);
 }
 
+int volume_lock_name(struct grpc_call *call, const char *name, struct volume *ret)
+{
+	const struct hash hash = hash_of(name, strlen(name));
+
+	(void)snprintf(ret->url, sizeof(ret->url), "%s", name);
+	(void)hash_format(&hash, ret->key);
+	return volume_lock(call, ret);
+}
+
 void volume_unlock(struct volume *volume)
 {
 	mutex_lock(&lock);

@@ -25,6 +25,8 @@ MUST_CHECK int volume_from_name(struct grpc_call *call, const struct csi_config 
 MUST_CHECK bool volume_trylock(struct volume *volume);
 /* The same, with ABORTED. */
 MUST_CHECK int volume_lock(struct grpc_call *call, struct volume *volume);
+/* Locks any NAME instead of a URL, such as a shared volume's or a target. ABORTED. */
+MUST_CHECK int volume_lock_name(struct grpc_call *call, const char *name, struct volume *ret);
 /* For CLEANUP: accepts a volume that is not locked. */
 void volume_unlock(struct volume *volume);
 

@@ -38,7 +38,7 @@ LAYERS = """
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
     admin/target(/legacy)? admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
-    csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/supervisor csi/node csi
+    csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/supervisor csi/node csi/shared csi
 """.split()
 ACYCLIC = {"cluster", "cluster/format", "cluster/runtime", "cluster/services", "cluster/peers"}
 # How many files may call each other in one cycle, by the folder that contains all of it. Elsewhere none may. Only lower these.

@@ -13,6 +13,7 @@ CHART = ROOT / "packaging/helm/protofs-csi"
 IMAGES = {"image": {"repository": "localhost:5000/protofs"}, "controller": {"sidecarRepository": "localhost"}}
 KEYLESS = {"url": "s3://bucket/volumes", "durability": "local"}
 CLASS = KEYLESS | {"secret": "bucket"}
+SHARED = {"nodes": ["a", "b", "c"], "secret": "members"}
 
 
 def helm(*command, **values):
@@ -37,7 +38,7 @@ def readable_secrets(items):
 
 
 def check_lint():
-    result = helm("lint", "--strict", storageClasses={"protofs": CLASS})
+    result = helm("lint", "--strict", storageClasses={"protofs": CLASS}, shared=SHARED)
     assert result.returncode == 0, result.stdout + result.stderr
 
 
@@ -59,6 +60,11 @@ def check_refusals():
         ("serviceAccount", {"storageClasses": {"a": KEYLESS | {"serviceAccount": "protofs-csi-controller"}}}),
         ("metrics.enabled", {"metrics": {"enabled": False, "podMonitor": True}}),
         ("--set-file", {"metrics": {"rules": "protofs.rules.yml"}}),
+        ("shared.secret", {"shared": {"nodes": ["a"]}}),
+        ("nodes", {"shared": SHARED | {"nodes": list("abcdefgh")}}),
+        ("nodes", {"shared": SHARED | {"nodes": ["a", "a"]}}),
+        ("nodes", {"shared": SHARED | {"nodes": ["a,b"]}}),
+        ("shared.storageClass", {"shared": SHARED, "storageClasses": {"protofs-shared": CLASS}}),
     ]:
         result = helm("template", **values)
         assert result.returncode != 0 and cause in result.stderr, (values, result.stderr)
@@ -100,9 +106,28 @@ def check_volume_pod():
     assert "--keep-released=0" in str(render(node={"keepReleasedSeconds": 0}))
 
 
+def check_shared():
+    """Shared volumes change no other object. Only the members get their secret, and only as a file."""
+    nodes = ["007", "a.b", "a-b", "n" * 70 + "1", "n" * 70 + "2"]
+    before, after = render(), render(shared=SHARED | {"nodes": nodes})
+    assert "shared" not in str(before) and all(item in after for item in before) and render(shared=None) == before
+    assert readable_secrets(after) == []
+    members = [item["spec"] for item in after if "members" in json.dumps(item)]
+    pods = [member["template"]["spec"] for member in members]
+    addresses = [f"{pod['hostname']}.{pod['subdomain']}:7420" for pod in pods]
+    assert len(set(addresses)) == len(nodes) and all(member["updateStrategy"] == {"type": "OnDelete"} for member in members)
+    for node, pod, address in zip(nodes, pods, addresses):
+        assert re.fullmatch(r"[a-z0-9][a-z0-9-]{0,62}", pod["hostname"]) and f"['{node}']" in str(pod["affinity"])
+        assert {"--writers=any", f"--address={address}", f"--peers={','.join(addresses)}"} <= set(pod["containers"][0]["args"])
+        assert "members" not in str(pod["containers"]) and pod["automountServiceAccountToken"] is False
+        assert [volume["secret"]["defaultMode"] for volume in pod["volumes"] if "secret" in volume] == [0o400]
+    assert "http" not in str(render(shared=SHARED, metrics={"enabled": False}))
+    assert "Deployment" not in str(render(shared=SHARED, controller={"enabled": False}))
+
+
 def check_quota():
     """On GKE, a critical pod needs a quota for its priority class."""
-    items = render()
+    items = render(shared=SHARED)
     [scope] = only(items, "ResourceQuota")["spec"]["scopeSelector"]["matchExpressions"]
     assert set(re.findall(r"priorityClassName\W+([\w-]+)", str(items))) == set(scope["values"])
 
@@ -120,5 +145,5 @@ def check_monitoring():
 
 if __name__ == "__main__":
     for check in (check_lint, check_version, check_refusals, check_secrets, check_text_stays_text, check_service_account,
-                  check_volume_pod, check_quota, check_monitoring):
+                  check_volume_pod, check_shared, check_quota, check_monitoring):
         check()

@@ -62,8 +62,19 @@ volumePods:
   # Further service accounts that volumes may name, for StorageClasses and PersistentVolumes that you write yourself.
   serviceAccounts: []
 
+# ReadWriteMany volumes. They are directories of one cluster, which has a member on each of these nodes, and no bucket.
+shared:
+  nodes: [] # up to seven names, as in `kubectl get nodes`. A majority of them must be up
+  secret: "" # in the driver's namespace. Its key `secret` has 32 random characters or more, with which the members prove themselves
+  storageClass: protofs-shared
+  reclaimPolicy: Delete # or Retain
+  stateDir: /var/lib/protofs-shared # holds all data of these volumes on each node: use a fast disk of its own
+  mountOptions: [] # of the members
+  resources: # of a member. Exceeding a memory limit ends its node's mounts
+    requests: {cpu: 100m, memory: 256Mi}
+
 metrics:
-  enabled: true # each volume's pod serves /metrics and its health checks on port 9100, without authentication
+  enabled: true # each volume's pod and each member serves /metrics and its health checks on port 9100, without authentication
   # For the Prometheus Operator:
   podMonitor: false
   rules: "" # becomes a PrometheusRule: --set-file metrics.rules=packaging/prometheus/protofs.rules.yml

@@ -51,7 +51,7 @@ def state_of(url, **secrets):
 def test_the_life_of_a_volume(driver):
     top, mnt = f"file://{driver.base}/volumes", f"{driver.base}/mnt"
     url, request = f"{top}/a", creation(f"{top}/", durability="cloud")
-    created = {"volume": {"volume_id": url, "capacity_bytes": SIZE, "volume_context": {"durability": "cloud"}}}
+    created = {"volume": {"volume_id": url, "capacity_bytes": SIZE, "volume_context": {"durability": "cloud"}, "accessible_topology": []}}
     assert driver.call("CreateVolume", **request) == created
     assert state_of(url) == "released"
     assert driver.call("CreateVolume", **creation(top, SIZE - 1, "cloud")) == created

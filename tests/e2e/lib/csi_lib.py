@@ -42,7 +42,8 @@ MESSAGES = {
     "Mount": "fs_type mount_flags:*string volume_mount_group",
     "Capability": "block:Empty mount:Mount access_mode:Mode",
     "Range": "required_bytes:int64 limit_bytes:int64",
-    "Volume": "capacity_bytes:int64 volume_id volume_context:*Entry content_source:Source",
+    "Volume": "capacity_bytes:int64 volume_id volume_context:*Entry content_source:Source accessible_topology:*Topology",
+    "Topology": "segments:*Entry",
     "Source": "snapshot:Empty volume:SourceVolume",
     "SourceVolume": "volume_id",
     "Confirmed": "volume_context:*Entry volume_capabilities:*Capability",
@@ -69,7 +70,7 @@ MESSAGES = {
     "NodeExpandVolumeRequest": "volume_id volume_path capacity_range:Range",
     "NodeExpandVolumeResponse": "capacity_bytes:int64",
     "NodeGetCapabilitiesResponse": "capabilities:*Rpc",
-    "NodeGetInfoResponse": "node_id",
+    "NodeGetInfoResponse": "node_id - accessible_topology:Topology",
 }
 
 
@@ -130,12 +131,13 @@ def capability(*mount_flags, mode=6, **mount):
 
 
 class Driver:
-    """Its state is in BASE/NAME, and file:// volumes may lie anywhere below BASE. It can be started again."""
+    """Its state is in BASE/NAME, and file:// volumes may lie anywhere below BASE, unless it has a SHARED mount. It can be started again."""
 
-    def __init__(self, base, role, *options, name=None, env=None, program=(PROTOFS_CSI,)):
+    def __init__(self, base, role, *options, name=None, env=None, program=(PROTOFS_CSI,), shared=None):
         self.base, self.state = str(base), f"{base}/{name or role}"
         self.socket, self.log_path = f"{self.state}.sock", Path(f"{self.state}.log")
-        self.command = [*program, role, "-v", "--socket", self.socket, "--state-dir", self.state, "--file-root", self.base, *options]
+        volumes = ("--shared", str(shared)) if shared else ("--state-dir", self.state, "--file-root", self.base)
+        self.command = [*program, role, "-v", "--socket", self.socket, *volumes, *options]
         self.env = {key: value for key, value in clean_environment().items() if not key.startswith("KUBERNETES_")} | (env or {})
         self.process = self.channel = None
 

@@ -66,7 +66,7 @@ class Driver:
         until(lambda: all(map(self._serves, self.cluster.nodes)), "the driver on every node")
 
     def pods(self, role: str) -> list[Pod]:
-        """ROLE is node, controller or volume."""
+        """ROLE is node, controller, volume, member or shared-node."""
         return self.namespace.pods(f"app.kubernetes.io/name=protofs-csi-{role}")
 
     def pod_on(self, node: str) -> Pod:

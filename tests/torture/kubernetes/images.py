@@ -13,7 +13,7 @@ from unpacked import SERVERS
 REGISTRY, TAG = "localhost", "test"
 OLD_TAG, NEXT_TAG = "old", "next"  # of protofs: an earlier version, and another name for this one
 SIDECARS = ("csi-provisioner", "csi-resizer")
-TOOLS = """bash cat chmod date dd df dirname du find fusermount3 grep head id install locale ls mkdir mount mv rm setpriv sh
+TOOLS = """bash cat chmod date dd df dirname du find flock fusermount3 grep head id install locale ls mkdir mount mv rm setpriv sh
            sha256sum sleep stat sync tail touch umount""".split()
 POSTGRES = "bin/postgres bin/initdb bin/pg_isready bin/psql lib/plpgsql.so lib/dict_snowball.so lib/amcheck.so".split()
 CONFIGS: dict[str, dict[str, object]] = {

@@ -13,6 +13,7 @@ import images
 import members
 import moves
 import operations
+import sharing
 import volumes
 from api import Namespace
 from cluster import Cluster
@@ -22,7 +23,7 @@ from trial import Totals, Trial
 PARTS = {part.__name__: part for part in (
     volumes.basics, volumes.provisioning, volumes.idle, volumes.users, access.policy, access.identity, operations.job,
     operations.rollout, operations.outage, operations.restore, operations.chart, moves.local, moves.drain, moves.restart, moves.replace,
-    moves.takeover, moves.cloud, moves.encrypted, members.statefulset, moves.large, moves.upgrade)}
+    moves.takeover, moves.cloud, moves.encrypted, members.statefulset, sharing.shared, moves.large, moves.upgrade)}
 PROGRAMS = ("protofs", "protofs-csi")
 
 

@@ -17,6 +17,16 @@ image: {{ print $repository ":" (.Values.image.tag | default .Chart.AppVersion) 
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
+{{- define "protofs.sidecars" -}}
+{{ required "Set controller.sidecarRepository to the registry and path of the images csi-provisioner and csi-resizer" .Values.controller.sidecarRepository | trimSuffix "/" }}
+{{- end }}
+
+{{- define "protofs.provisioner" -}}
+image: {{ print (include "protofs.sidecars" .) "/csi-provisioner:" .Values.controller.provisionerTag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+args: [--csi-address=/csi/csi.sock, --timeout=5m, --worker-threads=4, --snapshot-orphan-sweep-interval=0, --extra-create-metadata]
+{{- end }}
+
 {{/* What all pods have in common. */}}
 {{- define "protofs.pod" -}}
 enableServiceLinks: false
@@ -41,7 +51,7 @@ tolerations: {{ toJson .tolerations }}
 {{- range .Values.storageClasses }}
 {{- $names = append $names .serviceAccount }}
 {{- end }}
-{{- if or (has "protofs-csi-node" $names) (has "protofs-csi-controller" $names) }}
+{{- if or (has "protofs-csi-node" $names) (has "protofs-csi-controller" $names) (has "protofs-csi-shared" $names) }}
 {{- fail "A volume cannot use a serviceAccount of the driver itself. Create one for the volumes" }}
 {{- end }}
 {{- compact $names | uniq | join " " }}
@@ -73,7 +83,7 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* A service account, bound to the ClusterRole of the same name. Arguments: the context, and "node" or "controller". */}}
+{{/* A service account, bound to the ClusterRole of the same name. Arguments: the context, and "node", "controller" or "shared". */}}
 {{- define "protofs.account" -}}
 {{- $top := first . -}}
 apiVersion: v1

@@ -1,5 +1,4 @@
-{{- if .Values.controller.enabled }}
-{{- $sidecars := required "Set controller.sidecarRepository to the registry and path of the images csi-provisioner and csi-resizer" .Values.controller.sidecarRepository | trimSuffix "/" -}}
+{{- if .Values.controller.enabled -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -38,14 +37,12 @@ spec:
             - {name: socket, mountPath: /csi}
             - {name: tmp, mountPath: /tmp}
         - name: provisioner
-          image: {{ print $sidecars "/csi-provisioner:" .Values.controller.provisionerTag | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [--csi-address=/csi/csi.sock, --timeout=5m, --worker-threads=4, --snapshot-orphan-sweep-interval=0, --extra-create-metadata]
+          {{- include "protofs.provisioner" . | nindent 10 }}
           {{- include "protofs.unprivileged" . | nindent 10 }}
           volumeMounts:
             - {name: socket, mountPath: /csi}
         - name: resizer
-          image: {{ print $sidecars "/csi-resizer:" .Values.controller.resizerTag | quote }}
+          image: {{ print (include "protofs.sidecars" .) "/csi-resizer:" .Values.controller.resizerTag | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           # Volumes grow while in use, so the resizer need not watch pods.
           args: [--csi-address=/csi/csi.sock, --handle-volume-inuse-error=false]
