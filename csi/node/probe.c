@@ -10,12 +10,12 @@
 
 static int decode(yajl_val stats, struct probe *probe)
 {
-	yajl_val cloud = json_get(stats, "cloud");
+	yajl_val cloud = json_get(stats, "cloud"), cluster = json_get(stats, "cluster");
 	yajl_val reasons = json_get(json_get(stats, "health"), "reasons");
 	yajl_val worst = json_at(reasons, 0);
 	const char *cause = json_get_text(worst, "cause");
 
-	if (!YAJL_IS_OBJECT(cloud) || !reasons)
+	if (!reasons || (!YAJL_IS_OBJECT(cloud) && !YAJL_IS_OBJECT(cluster)))
 		return -EBADMSG;
 	probe->quota = json_get_uint(stats, "quota_bytes");
 	probe->lossless = json_has_text(cloud, "durability", "cloud");

@@ -9,6 +9,8 @@ protofs-csi - provide protofs filesystems as Kubernetes volumes
 ```
 protofs-csi controller --socket PATH --state-dir DIR
 protofs-csi node --socket PATH --state-dir DIR --node NAME --run-dir DIR
+protofs-csi controller --socket PATH --shared MNT
+protofs-csi node --socket PATH --shared MNT --node NAME --run-dir DIR
 protofs-csi volume --state-dir DIR --run-dir DIR --key KEY
 protofs-csi check-unused NAMESPACE
 ```
@@ -19,6 +21,7 @@ protofs-csi check-unused NAMESPACE
 bucket, and its ID (_volumeHandle_) is its URL. It serves one pod with ReadWriteOncePod, and up to 128 pods of one node
 with ReadWriteOnce. Its size is
 its quota: at least 1 MiB, and it can grow while in use. Block volumes and VolumeSnapshots are not supported.
+With *--shared*, the program is a second driver, for ReadWriteMany: see *SHARED VOLUMES*.
 
 *controller*
 	Creates, copies and deletes volumes for the sidecars csi-provisioner and csi-resizer. It needs no privileges. Run only one.
@@ -48,8 +51,12 @@ Paths must be absolute.
 	A node keeps its stores here, so it must be on a disk and outlive the pod. The controller keeps a Secret and
 	a store here during each call, so it should be a tmpfs. A copy needs about 512 MiB of it.
 
+*--shared* _MNT_
+	Provide shared volumes, in the cluster whose member is mounted at _MNT_ on this node. Excludes *--state-dir*, *--file-root*,
+	*--pod-identity* and *--volume-pod*.
+
 *--name* _NAME_
-	The driver's name. Default: csi.protofs.
+	The driver's name. Default: csi.protofs, or shared.csi.protofs with *--shared*.
 
 *--file-root* _DIR_
 	Allow file:// volumes below _DIR_, which the controller and all nodes must share.
@@ -191,6 +198,18 @@ A pod with _hostUsers: false_ needs *idmap*.
 
 *free_min* takes a size, such as 20G. It defaults to 16 % of the node's disk, because the kubelet evicts pods below 15 %. A changed or removed option takes effect once all
 pods of the volume have ended. Only *storage_class* and a longer *bucket_keep*, *snapshot_keep* or *undo_keep* stay with the filesystem.
+
+# SHARED VOLUMES
+
+A shared volume is the directory _MNT/volumes/ID_ of a cluster with *writers*=any. The chart runs the members, on up to seven nodes.
+The ID has lower-case letters, digits, dashes and dots. The volume serves any number of pods, with any access mode, on the nodes
+that have the topology _NAME_/member=true. It has no quota, parameter or Secret, and no mount option but *ro*.
+
+*controller* creates and deletes the directories, and needs root's access to files. *node* bind-mounts them, and notes each pod in
+*--run-dir*. At each *--check-interval*, it deletes the pods whose mount has ended with the member.
+
+*create*
+	The only attribute of a static volume. If "true", the node creates a missing directory.
 
 # ENVIRONMENT
 
