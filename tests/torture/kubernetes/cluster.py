@@ -69,6 +69,7 @@ class Gateway(Rgw):
 class Node:
     def __init__(self, api: Api, sandbox: Path, number: int) -> None:
         self.name, self.address, self.subnet = f"n{number}", f"10.79.0.1{number}", f"10.80.{number}.0/24"
+        self.disk = sandbox / "state" / self.name
         self._api, self._sandbox, self._number = api, sandbox, number
         self._process: subprocess.Popen[bytes] | None = None
 

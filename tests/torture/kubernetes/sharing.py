@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import time
 from collections.abc import Iterator
 
@@ -13,7 +14,7 @@ from trial import Trial
 from volumes import GROUP, application
 
 DRIVER, CLASS, PODS = "shared.csi.protofs", "protofs-shared", 6
-MEMBER = ("protofs", "cluster", "start")
+MEMBER, MOUNT = ("protofs", "cluster", "start"), "/run/protofs-shared/mount"
 # A pod ends at its first error, and its last act is a write: that must work during a drain.
 WRITER = """
 set -e
@@ -38,8 +39,8 @@ def writers() -> Object:
     pod = spec["template"]["spec"]
     pod["containers"][0]["command"] = ["bash", "-c", WRITER]
     pod["volumes"] = [{"name": "v0", "persistentVolumeClaim": {"claimName": "v0"}}]
-    pod["topologySpreadConstraints"] = [{"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
-                                         "nodeTaintsPolicy": "Honor", "labelSelector": spec["selector"]}]
+    pod["topologySpreadConstraints"] = [{"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
+                                         "labelSelector": spec["selector"]}]
     return new("Deployment", "writers", "apps/v1", spec={"replicas": PODS, "selector": spec["selector"], "template": spec["template"]})
 
 
@@ -62,12 +63,20 @@ class Sharing:
         """Of a complete cluster. The members are asked too, because the status of a dead node's pod is stale."""
         def find() -> Pod | None:
             ready = [pod for pod in self.trial.driver.pods("member") if pod.ready and answers(pod, "readyz")]
-            return next((pod for pod in ready if self.leads(pod)), None) if len(ready) == len(self.trial.cluster.nodes) else None
+            if len(ready) < len(self.trial.cluster.nodes):
+                return None
+            return next((pod for pod in ready if self.view(pod)["role"] == "writer"), None)
         return until(find, "a ready member on each node, and a leader")
 
-    def leads(self, member: Pod) -> bool:
-        text = self.trial.driver.namespace.shell(member.name, "cat /run/protofs-shared/mount/.protofs/.ctl/stats.json")
-        return bool(json.loads(text)["cluster"]["role"] == "leader")
+    def await_members(self) -> None:
+        cluster = self.trial.cluster
+        self.leader()
+        until(lambda: len(cluster.api.items(f"nodes?labelSelector={DRIVER}/member")) == len(cluster.nodes), "the label of each node")
+
+    def view(self, member: Pod) -> Object:
+        """What MEMBER says of itself and the cluster."""
+        text = self.trial.driver.namespace.shell(member.name, f"cat {MOUNT}/.protofs/.ctl/stats.json")
+        return dict(json.loads(text)["cluster"])
 
     def pods(self, without: tuple[Pod, ...] = ()) -> list[Pod]:
         """Awaits all writers, and the end of those in WITHOUT."""
@@ -118,11 +127,17 @@ class Sharing:
         """Returns all nodes to service, and gives each of them writers."""
         self.trial.cluster.restore()
         self.leader()
-        old = tuple(self.pods())
+        check_eq(self.restart(), set(self.trial.cluster.nodes), "the writers' nodes")
+
+    def restart(self) -> set[str]:
+        """Returns the nodes of the new writers."""
         self.namespace.kubectl("scale", "deployment/writers", "--replicas=0")
         until(lambda: not self.namespace.pods(), "the end of the writers")
         self.namespace.kubectl("scale", "deployment/writers", f"--replicas={PODS}")
-        check_eq({pod.node for pod in self.pods(without=old)}, set(self.trial.cluster.nodes), "the writers' nodes")
+        return {pod.node for pod in self.pods()}
+
+    def set_nodes(self, nodes: list[str]) -> None:
+        self.trial.driver.upgrade("--set-json", "shared=" + json.dumps({"nodes": nodes, "secret": "members"}))
 
 
 def faults(sharing: Sharing) -> None:
@@ -146,31 +161,51 @@ def faults(sharing: Sharing) -> None:
         nodes[member.node].declare_out_of_service()
 
     sharing.spread()
+
+
+def replace_node(sharing: Sharing) -> None:
+    """Follows the reference. The node returns with an empty disk, in place of a new one."""
+    trial, leader = sharing.trial, sharing.leader()
+    node = max(trial.cluster.nodes.keys() - {leader.node})
+    number, = (member["node"] for member in sharing.view(leader)["members"] if member["address"].startswith(f"{node}."))
+    with sharing.fault(node, "a follower's node leaves the cluster"):
+        kubectl(*DRAIN, node)
+        sharing.set_nodes(sorted(trial.cluster.nodes.keys() - {node}))
+        until(lambda: node not in {pod.node for pod in trial.driver.pods("member") + trial.driver.pods("shared-node")}, "the member's end")
+        kubectl("label", "node", node, f"{DRIVER}/member-")
+        trial.driver.namespace.shell(leader.name, f"protofs cluster remove {MOUNT} {number}")
+    trial.cluster.restore()
+    check(node not in sharing.restart(), "a writer runs on a node without a member")
+
+    shutil.rmtree(trial.cluster.nodes[node].disk / "var/lib/protofs-shared")
+    sharing.set_nodes(list(trial.cluster.nodes))
+    sharing.await_members()
+    sharing.spread()
     sharing.await_writes(sharing.pods())
     trial.totals.commits += len(sharing.check_log(sharing.pods()))
-    print("  the dead node returns, and shows every line")
+    print("  no pod is scheduled there until it has a new member, which shows every line")
 
 
 def shared(trial: Trial) -> None:
     """a ReadWriteMany volume for six pods on three nodes: nothing may be lost"""
     namespace, driver, api, sharing = trial.namespace, trial.driver, trial.cluster.api, Sharing(trial)
     driver.namespace.apply(new("Secret", "members", stringData={"secret": "0123456789abcdef" * 4}))
-    driver.upgrade("--set-json", "shared=" + json.dumps({"nodes": list(trial.cluster.nodes), "secret": "members"}))
-    sharing.leader()
-    until(lambda: len(api.items(f"nodes?labelSelector={DRIVER}/member")) == len(trial.cluster.nodes), "the label of the members' nodes")
+    sharing.set_nodes(list(trial.cluster.nodes))
+    sharing.await_members()
     namespace.apply(*claim(trial), writers())
     check_eq(namespace.shell(sharing.pods()[0].name, "stat -c %g /v0; [[ ! -e /v0/.protofs ]]"), str(GROUP), "the volume's group")
     faults(sharing)
+    replace_node(sharing)
 
     volume, _ = driver.volume_of(namespace, "v0")
     check(f"{DRIVER}/member" in str(api.get(f"persistentvolumes/{volume}")["spec"]["nodeAffinity"]), "the volume is bound to no nodes")
     namespace.kubectl("delete", "deployments,persistentvolumeclaims", "--all")
     if driver.dynamic:
         until(lambda: not api.get(f"persistentvolumes/{volume}"), "the deletion of the volume")
-        check_eq(driver.namespace.shell(sharing.leader().name, "ls -A /run/protofs-shared/mount/volumes"), "", "the remaining volumes")
+        check_eq(driver.namespace.shell(sharing.leader().name, f"ls -A {MOUNT}/volumes"), "", "the remaining volumes")
         check_eq(driver.denials(), [], "requests that the chart does not allow")
         print("  Delete removes its directory")
     else:
         trial.skip("the creation and deletion of a shared volume", "--sidecars")
-    driver.upgrade("--set-json", "shared.nodes=[]")
+    sharing.set_nodes([])
     until(lambda: not driver.pods("member") and not driver.pods("shared-node"), "the end of the members")
