@@ -14,6 +14,7 @@
 #include "csi/config.h"
 #include "csi/controller/controller.h"
 #include "csi/identity.h"
+#include "csi/kube/claims.h"
 #include "csi/kube/volume_pod.h"
 #include "csi/node/node.h"
 #include "csi/shared/shared.h"
@@ -22,6 +23,8 @@
 #include "process/exit_code.h"
 #include "process/inherited.h"
 #include "process/log.h"
+
+#define SHARED_NAME "shared.csi.protofs"
 
 enum { DAY_S = 86400 };
 
@@ -381,6 +384,8 @@ static int check_unused(const struct driver *driver, struct reterr *err)
 		return reterr_set(err, -EINVAL,
 				  "KUBERNETES_SERVICE_HOST is not set. Run this in a pod");
 	r = volume_pod_check_none(kube, driver->space, err);
+	if (r == 0)
+		r = kube_driver_check_unused(kube, SHARED_NAME, err);
 	kube_close(kube);
 	return r;
 }
@@ -428,7 +433,7 @@ int main(int argc, char **argv)
 	if (argp_parse(&parser, argc, argv, 0, NULL, &driver) != 0)
 		return EXIT_CODE_USAGE;
 	if (!driver.config.name)
-		driver.config.name = driver.config.shared ? "shared.csi.protofs" : "csi.protofs";
+		driver.config.name = driver.config.shared ? SHARED_NAME : "csi.protofs";
 	if (run(&driver, &err) < 0) {
 		log_error("%s", err.text);
 		return EXIT_CODE_FAILED;

@@ -108,3 +108,43 @@ int kube_volume_find_pod(const struct kube *kube, const char *name, const char *
 		(void)snprintf(selector, sizeof(selector), "spec.nodeName=%s", node);
 	return kube_search(kube, &list, match_user, &search, err);
 }
+
+struct driver_search {
+	const struct kube *kube;
+	const char *driver;
+	struct reterr *err;
+	int result;
+};
+
+static bool is_scheduled(const void *arg, const char *node)
+{
+	(void)arg;
+	return *node;
+}
+
+static bool match_used_volume(void *arg, yajl_val item)
+{
+	struct driver_search *search = arg;
+	const char *name = json_get_text(json_get(item, "metadata"), "name");
+	struct kube_pod pod = {0};
+
+	if (!json_has_text(json_get(json_get(item, "spec"), "csi"), "driver", search->driver))
+		return false;
+	search->result =
+		kube_volume_find_pod(search->kube, name, "", is_scheduled, NULL, &pod, search->err);
+	if (search->result > 0)
+		search->result = reterr_set(
+			search->err, -EBUSY,
+			"the pod %.63s/%.100s still uses the volume %.100s. Stop all applications that have volumes",
+			pod.space, pod.name, name);
+	return search->result < 0;
+}
+
+int kube_driver_check_unused(const struct kube *kube, const char *driver, struct reterr *err)
+{
+	const struct kube_request list = {.path = "persistentvolumes"};
+	struct driver_search search = {.kube = kube, .driver = driver, .err = err};
+
+	const int r = kube_search(kube, &list, match_used_volume, &search, err);
+	return r < 0 ? r : search.result;
+}

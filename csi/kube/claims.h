@@ -23,4 +23,8 @@ MUST_CHECK int kube_volume_find_pod(const struct kube *kube, const char *name, c
 				    kube_name_fn *accepts, const void *arg, struct kube_pod *ret,
 				    struct reterr *err);
 
+/* -EBUSY if an unfinished pod on a node has a claim on a volume of DRIVER. */
+MUST_CHECK int kube_driver_check_unused(const struct kube *kube, const char *driver,
+					struct reterr *err);
+
 #endif

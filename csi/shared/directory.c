@@ -148,7 +148,9 @@ static int flatten(const struct grpc_call *call, int top, const char *name)
 	CLEANUP(fd_close) int dir = openat(top, name, OPEN_FLAGS);
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	int r = dir < 0 ? -errno : dir_iter_open(dir, ".", &it);
+	if (dir < 0)
+		return -errno;
+	int r = dir_iter_open(dir, ".", &it);
 	while (dir_iter_next(&it, &r)) {
 		r = grpc_cancelled(call) ? -ECANCELED : remove_name(dir, it.name);
 		if (r == -ENOTEMPTY)
@@ -163,7 +165,9 @@ static int thin_out(const struct grpc_call *call, int volumes, const char *id)
 	CLEANUP(fd_close) int top = openat(volumes, id, OPEN_FLAGS);
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
-	int r = top < 0 ? -errno : dir_iter_open(top, ".", &it);
+	if (top < 0)
+		return -errno;
+	int r = dir_iter_open(top, ".", &it);
 	while (dir_iter_next(&it, &r)) {
 		r = grpc_cancelled(call) ? -ECANCELED : remove_name(top, it.name);
 		if (r == -ENOTEMPTY)

@@ -39,7 +39,7 @@ static int create_volume(void *arg, struct grpc_call *call, const void *message)
 	const Csi__CreateVolumeRequest *request = message;
 	Csi__CreateVolumeResponse response = CSI__CREATE_VOLUME_RESPONSE__INIT;
 	CLEANUP(volume_unlock) struct volume lock = {0};
-	struct topology topology;
+	struct topology topology = {0};
 	Csi__Topology *nodes = topology_init(&topology, config);
 	Csi__Volume volume;
 

@@ -159,7 +159,7 @@ static int get_info(void *arg, struct grpc_call *call, const void *message)
 {
 	const struct csi_config *config = arg;
 	Csi__NodeGetInfoResponse response;
-	struct topology topology;
+	struct topology topology = {0};
 
 	(void)message;
 	csi__node_get_info_response__init(&response);

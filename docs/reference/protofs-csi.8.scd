@@ -34,7 +34,7 @@ With *--shared*, the program is a second driver, for ReadWriteMany: see *SHARED 
 	that release. It outlives the driver, and the next driver adopts it. In a pod it ignores SIGTERM, so a drain waits for the upload.
 
 *check-unused*
-	Fails if a volume still has a pod in _NAMESPACE_. The chart runs it before *helm uninstall*.
+	Fails if a volume still has a pod in _NAMESPACE_, or a pod names a claim of shared.csi.protofs. The chart runs it before *helm uninstall*.
 
 The services run the *protofs* in their own directory, or else the one in *PATH*. They log to standard error. SIGTERM and SIGINT stop the
 controller and the node. The volumes stay mounted, unless their supervisors would end too: during the kubelet's graceful

@@ -134,6 +134,21 @@ def test_identity(rig):
     assert rig.controller.call("GetPluginCapabilities")["capabilities"] == [{"service": {"type": 1}}, {"service": {"type": 2}}]
 
 
+def test_uninstalling_needs_the_pods_to_end():
+    with Cluster() as cluster:
+        def check(ok):
+            return run([PROTOFS_CSI, "check-unused", "protofs", "--service-account", cluster.api.account],
+                       env=os.environ | cluster.api.environment, ok=ok).err
+        for name, driver in ("other", "another.driver"), ("idle", "shared.csi.protofs"), ("used", "shared.csi.protofs"):
+            cluster.api.add(f"persistentvolumes/{name}", csi={"driver": driver}, claimRef={"namespace": "apps", "name": name})
+        pods = [cluster.api.add(f"namespaces/apps/pods/{name}", nodeName="a", volumes=[{"persistentVolumeClaim": {"claimName": name}}])
+                for name in ("other", "used")]
+        cluster.api.faults["namespaces/protofs/pods"] = 200, {"items": []}
+        assert "apps/used" in check(1)
+        pods[1]["status"]["phase"] = "Succeeded"
+        check(0)
+
+
 def test_only_the_pods_of_a_dead_member_are_replaced(rig):
     volume, node = rig.volume(), rig.nodes[-1]
     survivor, victim = pod_on(rig.nodes[0], volume).publish(), pod_on(node, volume).publish()

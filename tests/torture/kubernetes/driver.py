@@ -58,6 +58,10 @@ class Driver:
         self.helm("uninstall", "protofs", "--wait")
         until(lambda: not any(node.processes("protofs-csi") for node in self.cluster.nodes.values()), "the end of the driver")
 
+    def cancel_uninstall(self) -> None:
+        _, status, _ = run(["helm", "status", "protofs", f"--namespace={self.namespace.name}", "--output=json"])
+        self.helm("rollback", "protofs", json.loads(status)["version"])
+
     def _serves(self, node: str) -> bool:
         registration = self.cluster.api.get(f"/apis/storage.k8s.io/v1/csinodes/{node}")
         return bool(registration and registration["spec"]["drivers"] and self.cluster.nodes[node].processes(*NODE_SERVICE))

@@ -199,8 +199,7 @@ def chart(trial: Trial) -> None:
 
     pod = start(trial, application("user", ["protofs-local"]))
     check_in(f"{namespace.name}/v0-{pod.name}", driver.helm("uninstall", "protofs", ok=1), "the refusal")
-    _, status, _ = run(["helm", "status", "protofs", f"--namespace={driver.namespace.name}", "--output=json"])
-    driver.helm("rollback", "protofs", json.loads(status)["version"])
+    driver.cancel_uninstall()
     driver.upgrade("--wait")
     namespace.shell(pod.name, "echo kept >/v0/file")
     print("  helm uninstall is refused while a volume is mounted, and helm rollback cancels it")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from api import Object, Pod, kubectl, new, until
 from cluster import DRAIN
-from lib import check, check_eq
+from lib import check, check_eq, check_in
 from members import answers
 from trial import Trial
 from volumes import GROUP, application
@@ -196,6 +196,10 @@ def shared(trial: Trial) -> None:
     check_eq(namespace.shell(sharing.pods()[0].name, "stat -c %g /v0; [[ ! -e /v0/.protofs ]]"), str(GROUP), "the volume's group")
     faults(sharing)
     replace_node(sharing)
+
+    check_in(f"{namespace.name}/writers-", driver.helm("uninstall", "protofs", ok=1), "the refusal")
+    driver.cancel_uninstall()
+    print("  helm uninstall is refused")
 
     volume, _ = driver.volume_of(namespace, "v0")
     check(f"{DRIVER}/member" in str(api.get(f"persistentvolumes/{volume}")["spec"]["nodeAffinity"]), "the volume is bound to no nodes")

@@ -9,6 +9,8 @@ rules:
   # To decide on a take-over: the holder's taints and pod, and the volume's annotation.
   - {apiGroups: [""], resources: [nodes, pods], verbs: [list]}
   - {apiGroups: [""], resources: [pods, persistentvolumes], verbs: [get]}
+  # To refuse `helm uninstall` while a shared volume is in use.
+  - {apiGroups: [""], resources: [persistentvolumes], verbs: [list]}
   # Its UID tells this cluster from others that use the bucket.
   - {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
   # To replace a pod whose mount has died, and say why.
