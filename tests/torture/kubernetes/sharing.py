@@ -27,9 +27,9 @@ until [[ $stop ]]; do
         echo "$line" >>/v0/log
     } 9>>/v0/log
     echo "$line"
-    sleep 0.2
+    sleep 0.2 # sleeps: leaves the lock to the others
 done
-sleep 3
+sleep 3 # sleeps: a member that the drain had evicted would end meanwhile
 touch "/v0/ended-$HOSTNAME"
 """
 
