@@ -22,6 +22,7 @@ static const struct lock_rule rules[] = {
 	{"fs.atoms_in", .hold = LOCK_MAY_REPLICATE},
 	{"fs.space.importing", .hold = LOCK_MAY_REPLICATE},
 	{"fs.atoms", .hold = LOCK_MAY_REPLICATE},
+	{"fs.names", .hold = LOCK_MAY_REPLICATE},
 	{"fs.retainer", .hold = LOCK_MAY_REQUEST},
 	{"fs.snap_handles", .hold = LOCK_MAY_REQUEST},
 	{"fs.scrubber.saving", .hold = LOCK_MAY_FLUSH},

@@ -82,19 +82,15 @@ static int refuse_read_only(struct fs_request *request, const struct view *view)
 				    : "");
 }
 
-/* With writers=any, it may change the ordinary files. VIEW is that of a copy's destination. */
+/* With writers=any, it may change what updates can. VIEW is that of a copy's destination. */
 static int may_follower_write(struct fs_request *request, const struct view *view)
 {
-	struct fs *fs = request->fs;
+	const uint64_t id = request->id;
+	const bool is_sent = view == &view_tree
+				     ? !node_is_auxiliary(id) || fs_sends_updates(request->fs, id)
+				     : view->sends_updates;
 
-	if (view != &view_tree || node_is_auxiliary(request->id) || !fs_is_shared(fs))
-		return request_check_leader(request);
-	if (!fs->client)
-		return reterr_set(
-			&request->err, -EROFS,
-			"this follower was mounted before it had the setting writers=any: "
-			"mount it again, so that it can change files");
-	return programs_check_fence(&fs->programs, &request->err);
+	return is_sent ? request_check_sender(request) : request_check_leader(request);
 }
 
 int dispatch_may_write(struct fs_request *request, const struct view *view)
@@ -138,7 +134,7 @@ int dispatch_commit_always(struct fs_request *request, uint64_t id)
 {
 	const uint64_t inode = node_kind(id) == NODE_TREE ? node_tree_inode(id) : TREE_TOP;
 
-	if (fs_sends_updates(request->fs, id))
+	if (fs_sends_updates(request->fs, id) || fs_sends_entries(request->fs, id))
 		return 0; /* the leader has committed it */
 	request_block_unrepeatable(request);
 	const struct remote_caller caller = request_caller(request);

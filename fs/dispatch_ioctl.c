@@ -217,9 +217,10 @@ static void serve_batch(fuse_req_t req, fuse_ino_t id, unsigned command,
 		reply_ioctl(&request, &call, sizeof(call));
 }
 
-static int may_change_store(struct fs_request *request)
+static int may_change_store(struct fs_request *request, enum call_permission permission)
 {
-	static const struct view store = {.name = "the store"};
+	const struct view store = {.name = "the store",
+				   .sends_updates = permission == CALL_IF_WRITER};
 
 	return dispatch_may_change(request, &store);
 }

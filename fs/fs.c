@@ -18,6 +18,7 @@
 #include "fs/core/mount_flags.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/readdir_cache.h"
+#include "fs/ctl/call.h"
 #include "fs/dispatch.h"
 #include "fs/follow.h"
 #include "fs/fresh.h"
@@ -233,6 +234,8 @@ static int parts_new(struct fs *fs)
 	if (r == 0)
 		r = handle_list_new(text_free, &fs->texts);
 	if (r == 0)
+		r = handle_list_new(ctl_call_free, &fs->calls);
+	if (r == 0)
 		r = load_new(&fs->meter.load);
 	workers.load = fs->meter.load;
 	if (r == 0)
@@ -258,6 +261,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	if (!fs)
 		return -ENOMEM;
 	mutex_init(&fs->atoms_lock, "fs.atoms");
+	mutex_init(&fs->names_lock, "fs.names");
 	mutex_init(&fs->change_times.lock, "fs.change_times");
 	unlinked_init(&fs->unlinked);
 	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
@@ -299,6 +303,7 @@ void fs_free(struct fs *fs)
 	writers_free(fs);
 	node_table_free(fs->nodes);
 	handle_list_free(fs->texts);
+	handle_list_free(fs->calls);
 	workers_free(fs->workers);
 	load_free(fs->meter.load);
 	interrupt_watch_free(fs->watch);
@@ -310,6 +315,7 @@ void fs_free(struct fs *fs)
 	handle_list_free(fs->opens);
 	revoked_done(&fs->revoked);
 	mutex_done(&fs->atoms_lock);
+	mutex_done(&fs->names_lock);
 	mutex_done(&fs->change_times.lock);
 	unlinked_done(&fs->unlinked);
 	naming_done(&fs->naming);

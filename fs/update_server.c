@@ -8,6 +8,7 @@
 #include "base/model/format_feature.h"
 #include "engine/engine.h"
 #include "engine/portable.h"
+#include "fs/atoms/name_update.h"
 #include "fs/core/core.h"
 #include "fs/sharing.h"
 #include "tree/update/locks.h"
@@ -17,6 +18,7 @@ enum { LEASE_WAIT_MS = 1000 };
 struct admission {
 	struct fs *fs;
 	bool is_own;
+	const struct remote_caller *caller;
 };
 
 /* A mount without a client keeps writes and locks to itself, so no other mount may write beside it. */
@@ -45,6 +47,14 @@ static bool is_silent(void *arg, uint32_t node)
 	       fs_sharing_of(cluster)->is_silent(cluster->arg, node);
 }
 
+static int apply(void *arg, const struct update *update, struct receipt *receipt,
+		 struct reterr *err)
+{
+	const struct admission *admission = arg;
+
+	return name_update_apply(admission->fs, update, admission->caller, receipt, err);
+}
+
 /*
  * An error may commit nothing, so only the lease shows that no other leader has changed its cause.
  * It rests on the log like any reply, and waits for the same commit.
@@ -55,9 +65,12 @@ static int serve(void *arg, const struct update_request *request,
 	struct fs *fs = arg;
 	const struct fs_cluster *cluster = fs->options.cluster;
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
-	struct admission admission = {fs, request->is_own};
-	const struct update_sender sender = {
-		.node = request->node, .admit = admit, .is_silent = is_silent, .arg = &admission};
+	struct admission admission = {fs, request->is_own, caller};
+	const struct update_sender sender = {.node = request->node,
+					     .admit = admit,
+					     .is_silent = is_silent,
+					     .apply = apply,
+					     .arg = &admission};
 	struct reterr uncommitted = {0};
 	struct update update;
 

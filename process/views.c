@@ -49,9 +49,19 @@ int views_read_stats(int views, yajl_val *ret)
 	return r < 0 ? r : json_parse(&text, ret);
 }
 
-bool views_forces_owner(const char *mountpoint)
+static bool has_flag(const char *mountpoint, const char *attribute)
 {
 	char value;
 
-	return getxattr(mountpoint, "user.protofs.force_owner", &value, 1) == 1 && value == '1';
+	return getxattr(mountpoint, attribute, &value, 1) == 1 && value == '1';
+}
+
+bool views_forces_owner(const char *mountpoint)
+{
+	return has_flag(mountpoint, "user.protofs.force_owner");
+}
+
+bool views_shares_locks(const char *mountpoint)
+{
+	return has_flag(mountpoint, "user.protofs.shared_locks");
 }

@@ -17,6 +17,8 @@ MUST_CHECK int views_open(const char *mountpoint, char ret_path[PATH_MAX]);
 
 /* Whether the mount at MOUNTPOINT has the option force_owner. */
 bool views_forces_owner(const char *mountpoint);
+/* Whether its locks on regular files exclude the other members of a cluster. */
+bool views_shares_locks(const char *mountpoint);
 
 /* Parses .ctl/stats.json in that directory. The caller frees RET with json_free(). */
 MUST_CHECK int views_read_stats(int views, yajl_val *ret);

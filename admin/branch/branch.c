@@ -269,7 +269,7 @@ int branch_run(const struct branch_options *options, struct copy_tree_result *re
 	}
 	if (r == 0 && fdatasync(branch.stage.parent) < 0)
 		r = failed(&branch, -errno, "the branch is complete, but may not be durable");
-	fd_close(&branch.stage.fd);
+	stage_close(&branch.stage);
 	fd_close(&branch.stage.parent);
 	target_close(branch.target);
 	mountinfo_done(&branch.mount);

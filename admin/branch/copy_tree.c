@@ -366,10 +366,24 @@ static int remove_path(void *arg, const struct dir_iter *entry)
 	return r == 0 && rmdir(path) < 0 ? -errno : r;
 }
 
-int copy_tree_clear(int to)
-{
+struct clearing {
 	char path[PATH_MAX];
+	const char *kept;
+};
 
-	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", to);
-	return each_child(path, remove_path, path);
+static int remove_unless_kept(void *arg, const struct dir_iter *entry)
+{
+	struct clearing *clearing = arg;
+
+	return clearing->kept && strcmp(entry->name, clearing->kept) == 0
+		       ? 0
+		       : remove_path(clearing->path, entry);
+}
+
+int copy_tree_clear(int to, const char *kept)
+{
+	struct clearing clearing = {.kept = kept};
+
+	(void)snprintf(clearing.path, sizeof(clearing.path), "/proc/self/fd/%d", to);
+	return each_child(clearing.path, remove_unless_kept, &clearing);
 }

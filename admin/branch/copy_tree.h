@@ -47,6 +47,6 @@ MUST_CHECK int copy_tree(int from, int to, const char *name,
 MUST_CHECK int copy_tree_data(int from, int to, off_t size, const atomic_int *stop);
 
 /* Empties the directory TO of whole or partial copies, including their read-only directories. */
-MUST_CHECK int copy_tree_clear(int to);
+MUST_CHECK int copy_tree_clear(int to, const char *kept); /* KEPT is a name in it, or NULL */
 
 #endif

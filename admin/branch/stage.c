@@ -19,6 +19,9 @@
 
 enum { DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
 
+/* The kernel keeps a directory's lock to itself, so with writers=any a file in it is locked too. */
+#define LOCK_FILE "lock"
+
 bool stage_is_name(const char *name)
 {
 	const size_t prefix = strlen(STAGE_PREFIX);
@@ -39,14 +42,58 @@ int stage_name(struct stage *stage, const char *dest)
 	return 0;
 }
 
+MUST_CHECK static int find_mount(int directory, char path[static PATH_MAX], struct mountinfo *ret)
+{
+	char link[sizeof("/proc/self/fd/") + 11];
+
+	(void)snprintf(link, sizeof(link), "/proc/self/fd/%d", directory);
+	return mount_path_resolve(link, path, ret, NULL);
+}
+
+static bool shares_locks(int directory)
+{
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	char path[PATH_MAX];
+
+	return find_mount(directory, path, &mount) == 0 && views_shares_locks(mount.mountpoint);
+}
+
+/* FLAGS may have O_CREAT. -ENOENT: there is no lock file, or its holder has just removed it. */
+MUST_CHECK static int lock_among_members(struct stage *stage, int flags)
+{
+	struct stat locked, named;
+
+	if (!shares_locks(stage->fd))
+		return 0;
+	stage->lock = openat(stage->fd, LOCK_FILE, flags | O_RDONLY | O_NOFOLLOW | O_CLOEXEC, 0600);
+	if (stage->lock < 0 || flock(stage->lock, LOCK_EX | LOCK_NB) < 0 ||
+	    fstat(stage->lock, &locked) < 0 ||
+	    fstatat(stage->fd, LOCK_FILE, &named, AT_SYMLINK_NOFOLLOW) < 0)
+		return errno == ESTALE ? -ENOENT : -errno;
+	return locked.st_ino == named.st_ino ? 0 : -ENOENT;
+}
+
+void stage_close(struct stage *stage)
+{
+	if (stage->fd >= 0 && stage->lock >= 0) {
+		(void)flock(stage->lock, LOCK_UN); /* the release after a close is asynchronous */
+		fd_close(&stage->lock);
+	}
+	fd_close(&stage->fd);
+}
+
+static bool is_private(const struct stat *st)
+{
+	return st->st_uid == geteuid() && !(st->st_mode & 077);
+}
+
 static int check_place(int directory, struct reterr *err)
 {
 	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
-	char link[sizeof("/proc/self/fd/") + 11], path[PATH_MAX];
+	char path[PATH_MAX];
 	struct stat st;
 
-	(void)snprintf(link, sizeof(link), "/proc/self/fd/%d", directory);
-	if (mount_path_resolve(link, path, &mount, NULL) < 0)
+	if (find_mount(directory, path, &mount) < 0)
 		return 0;
 	/* A directory of records cannot be renamed into place, and the first one changes the format. */
 	if (mount_path_is_in_view(&mount, path + strlen(mount.mountpoint)))
@@ -74,20 +121,28 @@ int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
 		return r;
 	if (mkdirat(stage->parent, stage->name, 0700) < 0 && errno != EEXIST)
 		return -errno;
+	stage->lock = -1;
 	stage->fd = openat(stage->parent, stage->name, DIRECTORY_FLAGS);
 	r = stage->fd < 0 || flock(stage->fd, LOCK_EX | LOCK_NB) < 0 || fstat(stage->fd, &st) < 0
 		    ? -errno
 		    : 0;
+	if (r == 0 && is_private(&st))
+		r = lock_among_members(stage, O_CREAT);
 	/* The previous holder of the lock removes the directory. */
 	if (r == -EWOULDBLOCK || r == -ENOENT || (r == 0 && st.st_nlink == 0))
 		return reterr_set(err, -EBUSY,
 				  "another branch or revert to this destination is in progress");
-	if (r == -EACCES || (r == 0 && (st.st_uid != geteuid() || (st.st_mode & 077))))
+	if (r == -EACCES || (r == 0 && !is_private(&st)))
 		return reterr_set(
 			err, -EBUSY,
 			"'%s' beside the destination is not private to this user: remove it, unless another user's branch is in progress",
 			stage->name);
 	return r;
+}
+
+MUST_CHECK static int clear(const struct stage *stage)
+{
+	return copy_tree_clear(stage->fd, stage->lock < 0 ? NULL : LOCK_FILE);
 }
 
 int stage_reset(const struct stage *stage)
@@ -96,42 +151,49 @@ int stage_reset(const struct stage *stage)
 	    (fremovexattr(stage->fd, "system.posix_acl_default") < 0 && errno != ENODATA &&
 	     errno != ENOTSUP))
 		return -errno;
-	return copy_tree_clear(stage->fd);
+	return clear(stage);
 }
 
 int stage_remove(const struct stage *stage)
 {
-	const int r = copy_tree_clear(stage->fd);
+	const int r = clear(stage);
 
-	return r == 0 && unlinkat(stage->parent, stage->name, AT_REMOVEDIR) < 0 ? -errno : r;
+	if (r < 0 || (stage->lock >= 0 && unlinkat(stage->fd, LOCK_FILE, 0) < 0))
+		return r < 0 ? r : -errno;
+	if (unlinkat(stage->parent, stage->name, AT_REMOVEDIR) == 0)
+		return 0;
+	/* Without the lock file, another member may take the directory over. */
+	return stage->lock >= 0 && (errno == ENOTEMPTY || errno == ENOENT) ? 0 : -errno;
 }
 
-/* Returns a descriptor that holds its lock, or -EBUSY. */
-MUST_CHECK static int open_abandoned(int at, const char *name)
+/* Locks NAME below AT. FLAGS are for its lock file. */
+static bool open_abandoned(int at, const char *name, int flags, struct stage *ret)
 {
-	CLEANUP(fd_close) int fd = openat(at, name, DIRECTORY_FLAGS);
 	struct stat st;
 
-	return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, &st) == 0 &&
-			       st.st_uid == geteuid() && !(st.st_mode & 077)
-		       ? fd_take(&fd)
-		       : -EBUSY;
+	*ret = (struct stage){.parent = at, .fd = openat(at, name, DIRECTORY_FLAGS), .lock = -1};
+	if (ret->fd < 0 || flock(ret->fd, LOCK_EX | LOCK_NB) < 0 || fstat(ret->fd, &st) < 0 ||
+	    !is_private(&st))
+		return false;
+	const int r = lock_among_members(ret, flags);
+	return r == 0 || (r == -ENOENT && !(flags & O_CREAT));
 }
 
 bool stage_is_abandoned(int at, const char *name)
 {
-	CLEANUP(fd_close) int fd = open_abandoned(at, name);
+	CLEANUP(stage_close) struct stage stage = {.fd = -1};
 
-	return fd >= 0;
+	return open_abandoned(at, name, 0, &stage);
 }
 
 int stage_remove_abandoned(int parent, const char *name)
 {
-	CLEANUP(fd_close) int fd = open_abandoned(parent, name);
-	struct stage stage = {.parent = parent, .fd = fd};
+	CLEANUP(stage_close) struct stage stage = {.fd = -1};
 
+	if (!open_abandoned(parent, name, O_CREAT, &stage))
+		return -EBUSY;
 	(void)snprintf(stage.name, sizeof(stage.name), "%s", name);
-	return fd < 0 ? fd : stage_remove(&stage);
+	return stage_remove(&stage);
 }
 
 int stage_publish(int from, const char *name, int to, const char *dest, unsigned flags)

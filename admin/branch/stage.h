@@ -15,9 +15,10 @@
 
 enum { STAGE_HASH_DIGITS = 16 };
 
-/* The caller sets PARENT, makes FD -1, and closes both. */
+/* The caller sets PARENT, and closes it. It makes FD -1, and calls stage_close(). */
 struct stage {
 	int parent, fd;
+	int lock; /* while FD is open: the lock file that excludes other members, or -1 */
 	char name[sizeof(STAGE_PREFIX) + STAGE_HASH_DIGITS];
 };
 
@@ -27,7 +28,8 @@ bool stage_is_name(const char *name);
 MUST_CHECK int stage_name(struct stage *stage, const char *dest);
 /* Also creates and locks it. Sets ERR only for -EBUSY, and for -EXDEV: PARENT lies in a view. */
 MUST_CHECK int stage_lock(struct stage *stage, const char *dest, struct reterr *err);
-/* Leaves it empty, and with nothing for the copy to inherit. */
+void stage_close(struct stage *stage);
+/* Leaves only the lock file in it, and with nothing for the copy to inherit. */
 MUST_CHECK int stage_reset(const struct stage *stage);
 MUST_CHECK int stage_remove(const struct stage *stage);
 /* Whether NAME below AT is a staging directory that this user may remove, and that no command is using. */

@@ -181,7 +181,7 @@ MUST_CHECK static int lock_stage(struct job *job)
 	if (r == 0)
 		r = stage_lock(&job->stage, stage_key(job, key), job->revert->err);
 	if (r < 0)
-		fd_close(&job->stage.fd);
+		stage_close(&job->stage);
 	return r;
 }
 
@@ -568,7 +568,7 @@ int revert_apply(struct revert *revert, const atomic_int *stop)
 	if (revert->options.to)
 		return revert->changes.count > 0 ? revert_copy_out(revert, stop) : 0;
 	const int r = run(&job);
-	fd_close(&job.stage.fd);
+	stage_close(&job.stage);
 	fd_close(&job.stage.parent);
 	fd_close(&job.links);
 	fd_close(&job.top);

@@ -212,7 +212,7 @@ int revert_copy_out(struct revert *revert, const atomic_int *stop)
 	}
 	if (r == 0 && fsync(stage.parent) < 0)
 		r = -errno;
-	fd_close(&stage.fd);
+	stage_close(&stage);
 	fd_close(&stage.parent);
 	return r == -ESTALE ? r : revert_failed(revert, r, first);
 }

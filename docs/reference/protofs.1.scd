@@ -1225,6 +1225,8 @@ Segments, atoms and roots have read-only extended attributes:
 :  on the top directory, unlisted: 1 if the store encrypts its bucket, otherwise 0
 |  _user.protofs.force_owner_
 :  on the top directory, unlisted: 1 if the mount has that option, otherwise 0
+|  _user.protofs.shared_locks_
+:  on the top directory, unlisted: 1 if the mount began with *writers=any*, otherwise 0
 
 In a clone or after a take-over, listing _atoms/<uuid>/_ downloads the atoms that the bucket's index lacks. Add *fuse.protofs* to PRUNEFS in
 _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* and its own *fsid=*.

@@ -11,9 +11,12 @@
 #include "engine/compact.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
+#include "fs/atoms/name_update.h"
 #include "fs/atoms/views.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/caller.h"
+#include "fs/core/cluster/client.h"
+#include "fs/core/cluster/refresh.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/portable.h"
@@ -58,6 +61,21 @@ uint8_t batch_name_format(const char *path)
 	return in_name_format(slash ? slash + 1 : path);
 }
 
+/* With writers=any, the names of a call become one update. An entry's mark is its item's index plus 1. */
+struct pending {
+	struct name_entry entries[BATCH_ITEMS_MAX];
+	size_t count;
+};
+
+static bool is_pending(const struct pending *pending, const char *name)
+{
+	for (size_t i = 0; i < pending->count; i++)
+		if (pending->entries[i].directory == name_key_directory(name) &&
+		    strcmp(pending->entries[i].name, name_key_leaf(name)) == 0)
+			return true;
+	return false;
+}
+
 /* As a rename over NAME: a program that has it open keeps writing to an unlinked file. */
 static int link_name(struct fs_request *request, const char *name, const struct named_atom *atom)
 {
@@ -69,8 +87,9 @@ static int link_name(struct fs_request *request, const char *name, const struct 
 	return r;
 }
 
-static int put_payload(struct fs_request *request, const char *name, struct slice payload,
-		       struct batch_item *item, struct named_atom *atom)
+/* Appends the payload of ITEM, and returns 1, unless NAME has those contents. */
+static int append_payload(struct fs_request *request, const char *name, struct slice payload,
+			  const struct pending *pending, struct batch_item *item)
 {
 	const struct in_content content = {item->format, payload.size, format_slice_source,
 					   &payload};
@@ -79,59 +98,137 @@ static int put_payload(struct fs_request *request, const char *name, struct slic
 	    ((item->format != ENGINE_FORMAT_JSON && item->format != ENGINE_FORMAT_MSGPACK) ||
 	     format_check(content.format, content.size, content.read, content.arg, NULL) < 0))
 		return -EINVAL;
-	if (in_resolve(request, name, &item->pointer) == 0 &&
+	if (!is_pending(pending, name) && in_resolve(request, name, &item->pointer) == 0 &&
 	    staging_presence(in_of(request->fs)->staging, name) != STAGING_SHOWN &&
 	    in_atom_equals(request->engine, &item->pointer, &content))
 		return 0;
-	atom->size = payload.size;
-	naming_begin(fs_naming(request->fs));
-	int r = in_append(request, &content, &atom->pointer);
-	if (r == 0)
-		r = link_name(request, name, atom);
-	naming_end(fs_naming(request->fs), NULL);
-	item->pointer = atom->pointer;
-	return r;
+	const int r = in_append(request, &content, &item->pointer);
+	return r < 0 ? r : 1;
 }
 
-static int put_pointer(struct fs_request *request, const char *name, const struct batch_item *item,
-		       struct named_atom *atom)
+/* Returns 1 if ITEM has an atom of RET_SIZE bytes that needs NAME. */
+static int find_atom(struct fs_request *request, const char *name, struct batch_call *call,
+		     const struct pending *pending, struct batch_item *item, uint64_t *ret_size)
 {
 	struct engine_frame frame = {0};
 
-	struct engine_segment *segment =
-		engine_segment_find_atoms(request->engine, &item->pointer.segment);
-	const int r =
-		segment ? engine_frame_at(request->engine, segment, item->pointer.offset, &frame)
-			: -ENOENT;
-	atom->pointer = item->pointer;
-	atom->size = frame.size;
-	return r < 0 ? r : link_name(request, name, atom);
-}
-
-static int put_item(struct fs_request *request, const char *path, struct batch_call *call,
-		    struct batch_item *item)
-{
-	struct named_atom atom = {
-		.uid = request->uid, .gid = request->gid, .mtime_ns = clock_wall_ns()};
-	const char *leaf = path;
-	char key[NAME_KEY_SIZE];
-	uint64_t directory = 0;
-
-	if (batch_path_problem(path) || (uint32_t)item->payload_at + item->size > call->used)
-		return -EINVAL;
-	const int r = nested_descend(tree_for_metadata(request), &leaf, &directory);
-	if (r < 0)
-		return r;
-	const char *name = name_key(directory, leaf, key);
-	if (item->state == BATCH_POINTER)
-		return put_pointer(request, name, item, &atom);
+	if (item->state == BATCH_POINTER) {
+		struct engine_segment *segment =
+			engine_segment_find_atoms(request->engine, &item->pointer.segment);
+		const int r = segment ? engine_frame_at(request->engine, segment,
+							item->pointer.offset, &frame)
+				      : -ENOENT;
+		*ret_size = frame.size;
+		return r < 0 ? r : 1;
+	}
 	if (item->state != BATCH_WHOLE) {
-		if (in_name_format(leaf) != ENGINE_FORMAT_JSON)
+		if (in_name_format(name) != ENGINE_FORMAT_JSON)
 			return -EINVAL;
 		item->format = ENGINE_FORMAT_JSON;
 	}
-	return put_payload(request, name, (struct slice){call->data + item->payload_at, item->size},
-			   item, &atom);
+	*ret_size = item->size;
+	return append_payload(request, name,
+			      (struct slice){call->data + item->payload_at, item->size}, pending,
+			      item);
+}
+
+/* Sets the directory and the name in RET. */
+static int locate_item(struct fs_request *request, const struct batch_call *call,
+		       const struct batch_item *item, struct name_entry *ret)
+{
+	ret->name = (const char *)call->data + item->name_at;
+	if (batch_path_problem(ret->name) || (uint32_t)item->payload_at + item->size > call->used)
+		return -EINVAL;
+	return nested_descend(tree_for_metadata(request), &ret->name, &ret->directory);
+}
+
+static int put_item(struct fs_request *request, struct batch_call *call, struct pending *pending,
+		    struct batch_item *item)
+{
+	struct name_entry entry = {
+		.atom = {.uid = request->uid, .gid = request->gid, .mtime_ns = clock_wall_ns()},
+		.mark = (uint64_t)(item - call->items) + 1};
+	char key[NAME_KEY_SIZE];
+
+	int r = locate_item(request, call, item, &entry);
+	if (r < 0)
+		return r;
+	const char *name = name_key(entry.directory, entry.name, key);
+	naming_begin(fs_naming(request->fs));
+	r = find_atom(request, name, call, pending, item, &entry.atom.size);
+	entry.atom.pointer = item->pointer;
+	if (r > 0 && names_are_sent(request))
+		pending->entries[pending->count++] = entry;
+	else if (r > 0)
+		r = link_name(request, name, &entry.atom);
+	naming_end(fs_naming(request->fs), NULL);
+	return r < 0 ? r : 0;
+}
+
+/* Lowers the count of CALL to the items that are stored. */
+static int send_pending(struct fs_request *request, const struct pending *pending,
+			struct batch_call *call)
+{
+	char key[NAME_KEY_SIZE];
+	uint64_t mark = 0;
+
+	in_lock(request->fs);
+	const int r = name_update_send(request, pending->entries, pending->count, &mark);
+	for (size_t i = 0; i < pending->count; i++) {
+		const struct name_entry *entry = &pending->entries[i];
+		if (entry->mark > mark) {
+			call->count = r < 0 ? 0 : (uint32_t)entry->mark - 1;
+			break;
+		}
+		in_draft_detach(request->fs, "", name_key(entry->directory, entry->name, key));
+	}
+	in_unlock(request->fs);
+	return r;
+}
+
+/*
+ * Learns how far the update of an earlier role has come. Its pointers are lost, so an item gets that
+ * of its name's present atom.
+ */
+static int resume_put(struct fs_request *request, struct batch_call *call)
+{
+	struct name_entry entry = {0};
+	char key[NAME_KEY_SIZE];
+	uint64_t mark = 0;
+
+	const int r = name_update_send(request, NULL, 0, &mark);
+	for (call->count = 0; call->count < mark; call->count++) {
+		struct batch_item *item = &call->items[call->count];
+		if (locate_item(request, call, item, &entry) == 0)
+			(void)!names_resolve(request, name_key(entry.directory, entry.name, key),
+					     &item->pointer);
+	}
+	return r;
+}
+
+/* An error after the first item only lowers the count. */
+static int put_items(struct fs_request *request, struct batch_call *call, uint32_t count)
+{
+	struct pending pending = {.count = 0};
+	int r = 0;
+
+	for (call->count = 0; r == 0 && call->count < count; call->count += r == 0)
+		r = put_item(request, call, &pending, &call->items[call->count]);
+	if (r == -ECANCELED && names_are_sent(request))
+		return r;
+	const int sent = pending.count > 0 ? send_pending(request, &pending, call) : 0;
+	return sent < 0 ? sent : call->count > 0 ? 0 : r;
+}
+
+static int put_all(struct fs_request *request, struct batch_call *call, uint32_t count)
+{
+	int r = client_resumes(request, UPDATE_NAME_ATOMS) ? resume_put(request, call) : 0;
+	if (r < 0 || call->count > 0)
+		return r;
+	r = put_items(request, call, count);
+	for (unsigned tries = 1; in_may_append_again(request, r, tries); tries++)
+		r = put_items(request, call, count);
+	return r;
 }
 
 /* The links of a sorted listing are adjacent in the metadata, whereas their names are scattered. */
@@ -189,6 +286,30 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 	return r == -EBADMSG ? 0 : r;
 }
 
+static int get_all(struct fs_request *request, struct batch_call *call, uint32_t count)
+{
+	int r = 0;
+
+	for (; r == 0 && call->count < count; call->count += r == 0) {
+		struct batch_item *item = &call->items[call->count];
+		r = get_item(request, (const char *)call->data + item->name_at, call, item);
+	}
+	return call->count > 0 ? 0 : r;
+}
+
+/* The items before the first whose name is outside of the data. */
+static uint32_t count_named(const struct batch_call *call)
+{
+	uint32_t count = 0;
+
+	for (; count < call->count; count++) {
+		const uint32_t at = call->items[count].name_at;
+		if (at >= call->used || !memchr(call->data + at, '\0', call->used - at))
+			break;
+	}
+	return count;
+}
+
 static int check_put(struct fs_request *request)
 {
 	/* The kernel checks neither the directory's mode nor its sticky bit. */
@@ -209,9 +330,9 @@ bool batch_serves(uint64_t id)
 
 int batch_serve(struct fs_request *request, unsigned command, struct batch_call *call)
 {
-	const uint32_t count = call->count, given = call->used;
+	const uint32_t count = call->count;
 
-	if (count > BATCH_ITEMS_MAX || given > BATCH_DATA_SIZE)
+	if (count > BATCH_ITEMS_MAX || call->used > BATCH_DATA_SIZE)
 		return -EINVAL;
 	request_block_unrepeatable(request);
 	if (caller_identify(request) < 0 && command == BATCH_PUT)
@@ -219,14 +340,15 @@ int batch_serve(struct fs_request *request, unsigned command, struct batch_call 
 			&request->err, -EACCES,
 			"with the option idmap, only a program in the daemon's PID namespace can store records in bulk: run it there, or write the records as files");
 	int r = command == BATCH_PUT ? check_put(request) : 0;
-	for (call->count = 0; r == 0 && call->count < count; call->count += r == 0) {
-		struct batch_item *item = &call->items[call->count];
-		if (item->name_at >= given ||
-		    !memchr(call->data + item->name_at, '\0', given - item->name_at))
-			r = -EINVAL;
-		else
-			r = (command == BATCH_PUT ? put_item : get_item)(
-				request, (const char *)call->data + item->name_at, call, item);
-	}
-	return in_await_aliases(request, call->count > 0 ? 0 : r);
+	if (r == 0 && fs_is_shared(request->fs) && !snapshot_shows_records(request->id))
+		r = refresh_tree(request);
+	if (r == -ECANCELED && request->fs->client)
+		return client_postpone(request);
+	const uint32_t named = count_named(call);
+	call->count = 0;
+	if (r == 0 && named == 0 && count > 0)
+		r = -EINVAL;
+	if (r == 0)
+		r = (command == BATCH_PUT ? put_all : get_all)(request, call, named);
+	return in_await_aliases(request, r);
 }

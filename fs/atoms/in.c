@@ -17,7 +17,9 @@
 
 #include "base/clock.h"
 #include "fs/atoms/in_internal.h"
+#include "fs/atoms/name_update.h"
 #include "fs/core/cluster/change.h"
+#include "fs/core/cluster/client.h"
 #include "fs/core/portable.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
@@ -30,6 +32,8 @@
 enum { LINKS_MAX = 100000, NAMES_MAX = 1 << 17 };
 static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
 	      "a full directory of names must not keep others from making nodes");
+
+enum { PARKED_MAX = 64 << 20 }; /* of large staged files, at a role change */
 
 /* The readdir offsets of stored names follow those of staged ones. */
 #define STORED_BEGIN ((uint64_t)1 << 56)
@@ -153,7 +157,7 @@ int in_allow(struct fs_request *request, const char *name)
 			".protofs/atoms/in/%s: the name cannot be stored: the metadata is "
 			"unreadable; see `protofs status`",
 			in_name_path(request->fs, name, path));
-	const int r = request_check_leader(request);
+	const int r = names_check_writer(request);
 	/* The kernel does not know if the directory was removed through another top. */
 	return r < 0 || directory == TREE_NAMES
 		       ? r
@@ -212,10 +216,10 @@ static int in_unlink(struct fs_request *request, const char *name)
 	request_block_unrepeatable(request);
 	in_lock(request->fs);
 	int r = names_lookup(request, name, &entry);
-	if (r == 0)
+	if (r == 0 || client_resumes(request, UPDATE_UNLINK))
 		r = names_unlink(request, name);
 	/* A follower may have a link from before the filesystem became portable. */
-	if ((r == 0 || r == -ENOENT || fs_follows(request->fs)) &&
+	if ((r == 0 || r == -ENOENT || (r == -EROFS && fs_follows(request->fs))) &&
 	    staging_unlink(request, name) == 0)
 		r = 0;
 	if (r == 0)
@@ -259,7 +263,8 @@ static int in_symlink(struct fs_request *request, const char *name, const char *
 	request_block_unrepeatable(request);
 	int r = find_atom(request, target, &atom);
 	if (r == 0)
-		r = in_await_other_tops(request, names_put(request, name, &atom));
+		r = in_await_other_tops(request,
+					names_put_if(request, name, &atom, NAME_UPDATE_ABSENT));
 	return r < 0 ? r : in_lookup(request, name, ret);
 }
 
@@ -299,8 +304,11 @@ static int in_fsyncdir(struct fs_request *request)
 	const struct fs *fs = request->fs;
 	const bool follows = fs->options.role == FS_ROLE_FOLLOWER;
 
+	/* Only the links in memory can have atoms that are not durable. */
+	if (fs->client && fs_is_portable(fs) && staging_count_done(in_of(fs)->staging) == 0)
+		return 0;
 	/* The names that this member accepted as the leader may be lost. */
-	if (follows && fs->had_role[FS_ROLE_LEADER] && fs_is_portable(fs))
+	if (follows && !fs->client && fs->had_role[FS_ROLE_LEADER] && fs_is_portable(fs))
 		return request_check_leader(request);
 	if (fs->options.read_only && !follows)
 		return 0;
@@ -357,19 +365,70 @@ uint64_t fs_volatile_names(struct fs *fs)
 
 /* ---- The module ----------------------------------------------------------------------------- */
 
+static void drop_aliases(struct atoms_in *in)
+{
+	aliases_free(in->in_aliases);
+	aliases_free(in->copy_aliases);
+	aliases_free(in->by_name_aliases);
+	in->in_aliases = in->copy_aliases = in->by_name_aliases = NULL;
+}
+
+static void drop_staged(struct fs *fs, struct atoms_in *in)
+{
+	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));)
+		node->is_kept = false;
+	in_draft_free_all(in);
+	LIST_INIT(&in->drafts);
+	LIST_INIT(&in->redirects);
+	staging_free(in->staging);
+	in->staging = NULL;
+}
+
 static void module_atoms_in_stop(struct fs *fs, void *state)
 {
 	struct atoms_in *in = state;
 
-	(void)fs;
-	aliases_free(in->in_aliases);
-	aliases_free(in->copy_aliases);
-	aliases_free(in->by_name_aliases);
-	in_draft_free_all(in);
-	staging_free(in->staging);
+	drop_aliases(in);
+	drop_staged(fs, in);
 	mutex_done(&in->drafts_lock);
 	mutex_done(&in->lock);
 	free(in);
+}
+
+/* Their scratch files end with the engine, so those wait in memory. */
+static bool keep_staged(struct fs *fs)
+{
+	uint64_t budget = PARKED_MAX;
+	struct named_atom unused;
+
+	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));) {
+		const bool is_file = node->view == &view_in_file;
+		if (is_file && blob_park(&staging_file_of(node)->content, &budget) < 0)
+			return false;
+		node->is_kept = is_file || in_link_describe(node, &unused);
+	}
+	return true;
+}
+
+/* With writers=any, the staged files outlast a role, as open ordinary files do. */
+static void module_atoms_in_suspend(struct fs *fs, void *state)
+{
+	struct atoms_in *in = state;
+
+	drop_aliases(in);
+	for (size_t i = 0; i < RECORDS_RECENT; i++)
+		in->recent[i] = NULL; /* the table frees them */
+	memset(in->removed, 0, sizeof(in->removed));
+	if (!client_will_resume(fs->client) || !keep_staged(fs))
+		drop_staged(fs, in);
+}
+
+static void resume_staged(struct fs *fs, struct atoms_in *in)
+{
+	staging_resume(in->staging);
+	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));)
+		if (node->view == &view_in_file)
+			staging_file_of(node)->content.engine = fs_engine(fs);
 }
 
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)
@@ -387,31 +446,36 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		.allow = in_allow,
 		.admit = admit,
 	};
-	struct atoms_in *in = calloc(1, sizeof(*in));
+	struct atoms_in *in = *ret_state ? *ret_state : calloc(1, sizeof(*in));
 	if (!in)
 		return reterr_set(err, -ENOMEM, "cannot create .protofs/atoms/in");
-	mutex_init(&in->lock, "fs.atoms_in");
-	mutex_init(&in->drafts_lock, "fs.drafts");
+	if (!*ret_state) {
+		mutex_init(&in->lock, "fs.atoms_in");
+		mutex_init(&in->drafts_lock, "fs.drafts");
+	}
+	*ret_state = in;
 	int r = aliases_new(fs, NODE_ATOMS_IN, &in->in_aliases);
 	if (r == 0)
 		r = aliases_new(fs, NODE_COPY_NAMES, &in->copy_aliases);
 	if (r == 0)
 		r = aliases_new(fs, NODE_BY_NAME, &in->by_name_aliases);
-	if (r == 0)
+	if (r == 0 && in->staging)
+		resume_staged(fs, in);
+	else if (r == 0)
 		r = staging_new(fs, &options, &in->staging);
-	if (r < 0) {
-		module_atoms_in_stop(fs, in);
+	if (r < 0)
 		return reterr_set(err, r, "cannot create .protofs/atoms/in");
-	}
 	fs_add_fixed(fs, NODE_BY_NAME, &view_by_name);
-	*ret_state = in;
 	return 0;
 }
 
 static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
 {
-	(void)state;
-	return in_file_finish_all(fs, err);
+	const struct atoms_in *in = state;
+
+	return !in->staging || !fs_engine(fs) || client_will_resume(fs->client)
+		       ? 0
+		       : in_file_finish_all(fs, err);
 }
 
 /* A record shows the owner and the times of its link. */
@@ -427,5 +491,6 @@ static void module_atoms_in_changed(const struct fs_request *request)
 const struct module module_atoms_in = {.start = module_atoms_in_start,
 				       .finish = module_atoms_in_finish,
 				       .stop = module_atoms_in_stop,
+				       .suspend = module_atoms_in_suspend,
 				       .changed = module_atoms_in_changed,
 				       .sync = store_links};

@@ -12,9 +12,11 @@
 #include "codec/atom_pointers.h"
 #include "codec/render.h"
 #include "fs/atoms/in_internal.h"
+#include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/portable.h"
+#include "fs/posix/tree_node.h"
 
 /* The payload of an atom. */
 struct payload {
@@ -64,6 +66,22 @@ static int describe(struct fs_request *request, const char *name, struct staging
 	return r < 0 ? r : HOLDER_TREE;
 }
 
+/* If another member replaces NAME meanwhile, its atom stays, and moves unconverted. */
+MUST_CHECK static int replace_stored(struct fs_request *request, const char *name,
+				     const struct engine_pointer *original,
+				     const struct named_atom *atom)
+{
+	struct engine_pointer present;
+	struct entry link = {0};
+
+	int r = names_lookup(request, name, &link);
+	if (r == 0)
+		r = name_scan_target(tree_of(request), inode_of(link.id), &present);
+	if (r == 0 && pointer_equal(&present, original))
+		r = names_put_if(request, name, atom, inode_of(link.id));
+	return r == -EEXIST ? 0 : r;
+}
+
 /* Links NAME to COPY if it still shows ORIGINAL. Returns as in_convert(). With in_lock. */
 MUST_CHECK static int relink(struct fs_request *request, const char *name,
 			     struct staging_file *file, const struct engine_pointer *original,
@@ -76,7 +94,7 @@ MUST_CHECK static int relink(struct fs_request *request, const char *name,
 		return holder < 0 ? holder : 0;
 	atom.pointer = *copy;
 	atom.size = size;
-	int r = holder == HOLDER_TREE   ? names_put(request, name, &atom)
+	int r = holder == HOLDER_TREE   ? replace_stored(request, name, original, &atom)
 		: holder == HOLDER_LINK ? in_link_replace(request->fs, name, &atom)
 					: 0;
 	if (r < 0)
@@ -131,7 +149,7 @@ MUST_CHECK static int choose_atom(struct payload *payload, const char *from, con
 	if (!reused && content.format == present)
 		return 0;
 	if (in_name_is_durable(request->fs, from) || in_name_is_durable(request->fs, to))
-		r = request_check_leader(request);
+		r = names_check_writer(request);
 	if (r == 0 && !reused)
 		r = in_append(request, &content, ret);
 	return r < 0 ? r : 1;
@@ -158,7 +176,8 @@ MUST_CHECK static int convert(struct fs_request *request, const char *from, cons
 	r = choose_atom(&payload, from, to, reuse, &copy);
 	if (r <= 0 || pointer_equal(&copy, &atom.pointer))
 		return r < 0 ? r : 0;
-	r = commit_like(request, &payload, &copy);
+	if (!(names_are_sent(request) && in_name_is_durable(request->fs, from)))
+		r = commit_like(request, &payload, &copy);
 	if (r < 0)
 		return r;
 	in_lock(request->fs);

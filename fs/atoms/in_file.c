@@ -77,9 +77,19 @@ int in_append(struct fs_request *request, const struct in_content *content,
 					  content->arg, ret);
 }
 
+bool in_may_append_again(struct fs_request *request, int r, unsigned tries)
+{
+	enum { TRIES_MAX = 5 };
+
+	if (r != -ENOENT || !names_are_sent(request) || tries == TRIES_MAX)
+		return false;
+	request->err.code = 0;
+	return true;
+}
+
 /* The caller holds content_lock. */
 MUST_CHECK static int append_content(struct fs_request *request, struct staging_file *file,
-				     const char *name)
+				     const char *name, bool reuses)
 {
 	const uint64_t size = file->content.size;
 	char path[NESTED_PATH_SIZE];
@@ -91,7 +101,7 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 			  &why) < 0)
 		format = ENGINE_FORMAT_RAW;
 	const struct in_content content = {format, size, blob_source, &file->content};
-	if (file->regular && in_reuse(request, name, &content, &file->pointer))
+	if (reuses && in_reuse(request, name, &content, &file->pointer))
 		return 0;
 	int r = in_append(request, &content, &file->pointer);
 	if (r < 0) {
@@ -141,6 +151,20 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 	return 0;
 }
 
+MUST_CHECK static int append_and_link(struct fs_request *request, struct staging_file *file,
+				      const char *name, bool reuses)
+{
+	naming_begin(fs_naming(request->fs));
+	int r = append_content(request, file, name, reuses);
+	if (r == 0) {
+		in_lock(request->fs);
+		r = link_name(request, file);
+		in_unlock(request->fs);
+	}
+	naming_end(fs_naming(request->fs), NULL);
+	return r;
+}
+
 /* Appends the content as an atom, and links the name to it. The caller holds content_lock. */
 MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file *file,
 				const char *name)
@@ -159,14 +183,9 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 			&request->err, r,
 			".protofs/atoms/in/%s is incomplete, since %s: overwrite or remove it",
 			in_name_path(request->fs, name, path), why.text);
-	naming_begin(fs_naming(request->fs));
-	r = append_content(request, file, name);
-	if (r == 0) {
-		in_lock(request->fs);
-		r = link_name(request, file);
-		in_unlock(request->fs);
-	}
-	naming_end(fs_naming(request->fs), NULL);
+	r = append_and_link(request, file, name, file->regular);
+	for (unsigned tries = 1; in_may_append_again(request, r, tries); tries++)
+		r = append_and_link(request, file, name, false);
 	if (r < 0)
 		return r;
 	in_name_warn(request->fs, name);
@@ -189,6 +208,8 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 		return 0;
 	}
 	int r = make_atom(request, file, name);
+	if (r == -ECANCELED && request->progress.is_resumable)
+		return r;
 	if (r < 0)
 		file->rejected = file->changes;
 	if (r < 0 && file->is_draft)
@@ -336,8 +357,12 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	bool has_pointer = file->has_pointer;
 	struct engine_pointer pointer = file->pointer;
 	uint64_t end = pointer.offset + ENGINE_FRAME_HEADER_SIZE + atomic_load(&file->size);
+	char name[STAGING_NAME_SIZE];
+	const bool is_durable = names_are_sent(request) &&
+				in_draft_name(request->fs, file, name) == 0 &&
+				in_name_is_durable(request->fs, name);
 	r = end_settle(request, file, r);
-	if (r < 0 || !has_pointer)
+	if (r < 0 || !has_pointer || is_durable)
 		return r;
 
 	struct engine_segment *segment = engine_segment_find(request->engine, &pointer.segment);
@@ -460,6 +485,7 @@ const struct view view_in_file = {
 	.flush = file_flush,
 	.fsync = file_fsync,
 	.release = file_release,
+	.resume = view_always_resumes, /* if its node is kept (in.c) */
 	.any_member = true,
 };
 

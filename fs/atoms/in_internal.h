@@ -118,6 +118,8 @@ bool in_file_describe(struct staging_file *file, struct named_atom *ret);
 /* As change_append_atom(). If the append can publish a root, commits the auxiliary files first. */
 MUST_CHECK int in_append(struct fs_request *request, const struct in_content *content,
 			 struct engine_pointer *ret);
+/* With writers=any, a failover or a collection can take an atom before it has its name. R may mean that. */
+bool in_may_append_again(struct fs_request *request, int r, unsigned tries);
 /* Gives FILE the rules of atoms/by-name: it may be empty, and unchanged contents keep their atom. */
 void in_file_make_regular(struct staging_file *file);
 /* Appends files whose inherited descriptor was closed successfully, but whose RELEASE never came. */

@@ -7,6 +7,8 @@
 #include <stdio.h>
 
 #include "fs/atoms/in_internal.h"
+#include "fs/atoms/name_update.h"
+#include "fs/core/cluster/client.h"
 #include "fs/core/portable.h"
 
 struct rename {
@@ -33,8 +35,10 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 	const bool links = rename->has_atom &&
 			   !(rename->file && in_name_is_temporary(rename->to, final));
 	const bool stores = rename->has_atom && in_name_is_durable(request->fs, rename->to);
+	const uint64_t expected = rename->flags & RENAME_NOREPLACE ? NAME_UPDATE_ABSENT
+								   : NAME_UPDATE_ANY;
 
-	int r = stores ? names_put(request, rename->to, &rename->atom) : 0;
+	int r = stores ? names_put_if(request, rename->to, &rename->atom, expected) : 0;
 	if (r < 0)
 		return r;
 	r = names_lookup(request, rename->from, &shadowed);
@@ -140,6 +144,10 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
 		return -EINVAL;
 	request_block_unrepeatable(request);
+	if (client_resumes(request, UPDATE_RENAME))
+		return names_rename(request, from, to, flags);
+	if (client_resumes(request, UPDATE_UNLINK)) /* the last step of rename_staged() */
+		return names_unlink(request, from);
 	const int target = flags & RENAME_EXCHANGE ? convert_target(request, from, to) : 0;
 	if (target < 0)
 		return target;

@@ -2,45 +2,19 @@
 #include "fs/atoms/names.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/clock.h"
 #include "base/model/format_feature.h"
-#include "codec/atom_pointers.h"
-#include "codec/text.h"
-#include "engine/compact.h"
 #include "fs/atoms/in_internal.h"
+#include "fs/atoms/name_update.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/portable.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
+#include "fs/posix/tree_shared.h"
 #include "tree/dependency.h"
-
-size_t names_target(const struct engine_pointer *pointer, unsigned depth,
-		    char ret[static NAMES_TARGET_SIZE])
-{
-	char uuid[UUID_TEXT_LENGTH + 1];
-	size_t size = 0;
-
-	for (unsigned i = 0; i < depth && i < NESTED_DEPTH_MAX; i++)
-		size = (size_t)(stpcpy(ret + size, "../") - ret);
-	return size + (size_t)snprintf(ret + size, NAMES_TARGET_SIZE - size, "../%s/%" PRIu64,
-				       uuid_format(&pointer->segment, uuid), pointer->offset);
-}
-
-bool names_parse_target(const char *target, struct engine_pointer *ret)
-{
-	const unsigned slashes = nested_depth(slice_of_text(target));
-	char canonical[NAMES_TARGET_SIZE];
-
-	if (slashes < 2 || text_parse_pointer(target, ret) < 0)
-		return false;
-	(void)names_target(ret, slashes - 2, canonical);
-	return strcmp(target, canonical) == 0;
-}
 
 /* The id by which view_tree knows DIRECTORY. */
 static uint64_t id_in_tree(uint64_t directory)
@@ -134,6 +108,17 @@ uint64_t names_modified_ns(struct fs_request *request)
 
 /* ---- Changing ------------------------------------------------------------------------------- */
 
+/* What is stored outside of a request, as a role ends, can no longer be sent. */
+bool names_are_sent(const struct fs_request *request)
+{
+	return request->fs->client && request->req;
+}
+
+int names_check_writer(struct fs_request *request)
+{
+	return request->req ? request_check_sender(request) : request_check_leader(request);
+}
+
 void names_changed(const struct fs *fs, const char *name)
 {
 	const uint64_t directory = name_key_directory(name);
@@ -199,77 +184,6 @@ int names_shadow(struct fs_request *request, const char *name)
 	return r;
 }
 
-/* The atom that a change takes a name from, for engine_unnamed(). */
-struct former {
-	struct engine_pointer pointer;
-	bool is_atom;
-};
-
-static struct former former_find(struct tree *tree, uint64_t directory, const char *name)
-{
-	struct former former = {0};
-	struct tree_attr link;
-
-	former.is_atom = tree_lookup(tree, directory, name, &link) == 0 &&
-			 name_scan_target(tree, link.inode, &former.pointer) == 0;
-	return former;
-}
-
-/* Call after the change. KEPT is an atom that it has named, or NULL. */
-static void former_count(struct engine *engine, const struct former *former,
-			 const struct engine_pointer *kept)
-{
-	if (engine && former->is_atom && !(kept && pointer_equal(&former->pointer, kept)))
-		engine_unnamed_add(engine, &former->pointer);
-}
-
-/* Returns 1 if it has replaced a file. */
-static int make_link(struct engine *engine, struct tree *tree, uint64_t directory, const char *name,
-		     const struct named_atom *atom)
-{
-	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
-	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
-	struct tree_new wanted = {.parent = directory,
-				  .name = name,
-				  .mode = S_IFLNK | 0777,
-				  .uid = atom->uid,
-				  .gid = atom->gid,
-				  .target = target,
-				  .mtime_ns = &mtime_ns};
-	struct tree_attr made;
-
-	const int depth = nested_path(tree, directory, "", path);
-	if (depth < 0)
-		return depth;
-	(void)names_target(&atom->pointer, (unsigned)depth, target);
-	int r = tree_make(tree, &wanted, &made);
-	if (r != -EEXIST)
-		return r;
-	const struct former former = former_find(tree, directory, name);
-	wanted.name = NULL;
-	r = tree_make(tree, &wanted, &made);
-	if (r == 0)
-		r = tree_hold(tree, made.inode);
-	if (r < 0)
-		return r;
-	r = tree_link_over(tree, made.inode, directory, name);
-	tree_release(tree, made.inode);
-	if (r == 0)
-		former_count(engine, &former, &atom->pointer);
-	return r < 0 ? r : 1;
-}
-
-int names_make_link(struct engine *engine, struct tree *tree, const char *path,
-		    const struct named_atom *atom)
-{
-	uint64_t directory = 0;
-
-	int r = nested_descend(tree, &path, &directory);
-	if (r == 0)
-		r = make_link(engine, tree, directory, path, atom);
-	return r < 0 ? r : 0;
-}
-
 static int change_link(struct fs_request *request, const char *name, const struct named_atom *atom)
 {
 	struct change change;
@@ -279,20 +193,43 @@ static int change_link(struct fs_request *request, const char *name, const struc
 				     TREE_REMOVE);
 	int r = change_begin(request, name, UNANNOUNCED, &change);
 	if (r == 0)
-		r = make_link(request->engine, tree_of(request), name_key_directory(name),
-			      name_key_leaf(name), atom);
+		r = links_make(request->engine, tree_of(request), name_key_directory(name),
+			       name_key_leaf(name), atom, NULL);
 	change_end(request, &change, r > 0);
 	return r < 0 ? r : 0;
 }
 
+static int send_link(struct fs_request *request, const char *name, const struct named_atom *atom,
+		     uint64_t expected)
+{
+	const struct name_entry entry = {.directory = name_key_directory(name),
+					 .name = name_key_leaf(name),
+					 .atom = *atom,
+					 .expected = expected,
+					 .mark = 1};
+	struct change change;
+
+	int r = change_begin(request, name, UNANNOUNCED, &change);
+	if (r == 0)
+		r = name_update_send(request, &entry, 1, NULL);
+	change_end(request, &change, r == 0);
+	return r;
+}
+
 int names_put(struct fs_request *request, const char *name, const struct named_atom *atom)
+{
+	return names_put_if(request, name, atom, NAME_UPDATE_ANY);
+}
+
+int names_put_if(struct fs_request *request, const char *name, const struct named_atom *atom,
+		 uint64_t expected)
 {
 	const struct remote_caller caller = request_caller(request);
 	struct tree *tree = tree_of(request);
 
-	int r = request_check_leader(request);
-	if (r < 0)
-		return r;
+	int r = names_check_writer(request);
+	if (r < 0 || names_are_sent(request))
+		return r < 0 ? r : send_link(request, name, atom, expected);
 	naming_begin(fs_naming(request->fs));
 	const struct engine_position end = {
 		.segment = engine_segment_find(request->engine, &atom->pointer.segment),
@@ -359,19 +296,19 @@ int names_unlink(struct fs_request *request, const char *name)
 int names_unlink_moved(struct fs_request *request, const char *name,
 		       const struct engine_pointer *moved)
 {
-	int r = request_check_leader(request);
+	int r = names_check_writer(request);
 	if (r < 0)
 		return r;
 	const struct former former =
-		former_find(tree_of(request), name_key_directory(name), name_key_leaf(name));
+		links_find_former(tree_of(request), name_key_directory(name), name_key_leaf(name));
 	struct change change;
 	r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0) {
 		const uint64_t id = enter(request, name_key_directory(name));
 		r = leave(request, id, view_tree.unlink(request, name_key_leaf(name)));
 	}
-	if (r == 0)
-		former_count(request->engine, &former, moved);
+	if (r == 0 && !names_are_sent(request))
+		links_count_former(request->engine, &former, moved);
 	change_end(request, &change, r == 0);
 	return r;
 }
@@ -388,7 +325,8 @@ MUST_CHECK static int moving_begin(struct fs_request *request, const char *name,
 	naming_begin(fs_naming(request->fs));
 	int r = names_resolve(request, name, &ret->pointer);
 	ret->is_atom = r == 0;
-	return r == -EINVAL ? 0 : r;
+	/* The leader looks for itself. A rename that is served again may find its name gone. */
+	return r == -EINVAL || names_are_sent(request) ? 0 : r;
 }
 
 static void moving_end(struct fs_request *request, const struct moving *moving)
@@ -411,12 +349,12 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	struct moving source, target = {0};
 	struct change old = {0}, new = {0};
 	const struct former former =
-		former_find(tree_of(request), name_key_directory(to), name_key_leaf(to));
+		links_find_former(tree_of(request), name_key_directory(to), name_key_leaf(to));
 
 	int r = moving_begin(request, from, &source);
 	const int second = exchange ? moving_begin(request, to, &target) : 0;
 	if (r == 0)
-		r = second < 0 ? second : request_check_leader(request);
+		r = second < 0 ? second : names_check_writer(request);
 	if (r == 0)
 		r = change_begin(request, from, ANNOUNCED, &old);
 	if (r == 0)
@@ -428,8 +366,9 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 					 id_in_tree(name_key_directory(to)), name_key_leaf(to),
 					 flags));
 	}
-	if (r == 0 && !exchange)
-		former_count(request->engine, &former, source.is_atom ? &source.pointer : NULL);
+	if (r == 0 && !exchange && !names_are_sent(request))
+		links_count_former(request->engine, &former,
+				   source.is_atom ? &source.pointer : NULL);
 	if (r == 0 && name_key_directory(from) != name_key_directory(to)) {
 		refresh_target(request, to);
 		if (exchange)
@@ -474,7 +413,8 @@ static int make_directory(struct fs_request *request, const char *name, mode_t m
 		return -EEXIST;
 	int r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0)
-		r = tree_make(tree_of(request), &wanted, ret);
+		r = names_are_sent(request) ? tree_shared_make(request, &wanted, O_EXCL, ret)
+					    : tree_make(tree_of(request), &wanted, ret);
 	change_end(request, &change, r == 0);
 	return r;
 }
@@ -489,7 +429,8 @@ int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool 
 				  "only a portable filesystem has directories of records: set "
 				  "portable=yes with `protofs config set`");
 	request_block_unrepeatable(request);
-	int r = fs_require_features(request, FEATURE_STRUCTURED);
+	int r = names_are_sent(request) ? names_check_writer(request)
+					: fs_require_features(request, FEATURE_STRUCTURED);
 	if (r < 0)
 		return r;
 	in_lock(request->fs);
@@ -501,6 +442,19 @@ int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool 
 	in_unlock(request->fs);
 	r = in_await_other_tops(request, r);
 	return r < 0 ? r : directory_entry(request, made.inode, ret);
+}
+
+/* With in_lock. A file that another member has staged in it will fail to close. */
+static int send_rmdir(struct fs_request *request, const char *name)
+{
+	const uint64_t parent = name_key_directory(name);
+	struct tree_attr attr;
+
+	if (tree_lookup(tree_of(request), parent, name_key_leaf(name), &attr) == 0 &&
+	    staging_has_names_in(in_of(request->fs)->staging, attr.inode))
+		return -ENOTEMPTY;
+	const uint64_t id = enter(request, parent);
+	return leave(request, id, view_tree.rmdir(request, name_key_leaf(name)));
 }
 
 /* With in_lock. */
@@ -527,12 +481,12 @@ static int remove_directory(struct fs_request *request, const char *name)
 
 int names_rmdir(struct fs_request *request, const char *name)
 {
-	int r = request_check_leader(request);
+	int r = names_check_writer(request);
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
 	in_lock(request->fs);
-	r = remove_directory(request, name);
+	r = (names_are_sent(request) ? send_rmdir : remove_directory)(request, name);
 	in_unlock(request->fs);
 	return in_await_other_tops(request, r);
 }
@@ -542,7 +496,7 @@ int names_directory_setattr(struct fs_request *request, const uint64_t *handle,
 {
 	const uint64_t directory = node_names_directory(request->id);
 
-	int r = request_check_leader(request);
+	int r = names_check_writer(request);
 	if (r < 0)
 		return r;
 	const uint64_t id = enter(request, directory);

@@ -4,40 +4,14 @@
  *
  * They can lie in directories (tree/records/nested.h). Each NAME here is a key (fs/core/node/name_key.h).
  *
- * A filesystem that is not portable has none. The functions that change names may block, and return
- * -EROFS on a follower.
+ * A filesystem that is not portable has none. The functions that change names may block. With
+ * writers=any they send updates, and can fail as client_update(). Otherwise they return -EROFS on a follower.
  */
 #ifndef PROTOFS_FS_ATOMS_NAMES_H
 #define PROTOFS_FS_ATOMS_NAMES_H
 
-#include "engine/engine.h"
+#include "fs/atoms/links.h"
 #include "fs/posix/view_tree.h"
-#include "tree/records/nested.h"
-
-/* What a name holds. */
-struct named_atom {
-	struct engine_pointer pointer;
-	uint64_t size; /* of the payload */
-	mode_t mode;   /* only names in memory keep it */
-	uid_t uid;
-	gid_t gid;
-	uint64_t mtime_ns;
-};
-
-enum { NAMES_TARGET_SIZE = 3 * (1 + NESTED_DEPTH_MAX) + UUID_TEXT_LENGTH + 1 + 20 + 1 };
-
-/* Formats the target of a symlink to POINTER, below DEPTH directories. Returns its length. */
-size_t names_target(const struct engine_pointer *pointer, unsigned depth,
-		    char ret[static NAMES_TARGET_SIZE]);
-/* Whether TARGET is such a text, for any depth. */
-bool names_parse_target(const char *target, struct engine_pointer *ret);
-
-/*
- * Creates or replaces PATH in a tree that is not mounted. The atom must be durable, and the directory
- * exist. ENGINE counts a replaced atom, and may be NULL.
- */
-MUST_CHECK int names_make_link(struct engine *engine, struct tree *tree, const char *path,
-			       const struct named_atom *atom);
 
 /* -ENOENT. */
 MUST_CHECK int names_lookup(struct fs_request *request, const char *name, struct entry *ret);
@@ -50,6 +24,10 @@ MUST_CHECK int names_list(struct fs_request *request, uint64_t base, uint64_t of
 /* When a name last changed, or 0 if that is unknown. */
 uint64_t names_modified_ns(struct fs_request *request);
 
+/* Whether the changes of REQUEST are updates. Each is then durable, with its atom, when it returns. */
+bool names_are_sent(const struct fs_request *request);
+/* -EROFS: this member cannot change names. */
+MUST_CHECK int names_check_writer(struct fs_request *request);
 /* Those of .protofs/data/atoms/in. */
 struct aliases *names_copy_aliases(const struct fs *fs);
 /* Drops the cached listings of the directory of NAME. The functions below call it themselves. */
@@ -59,7 +37,10 @@ MUST_CHECK int names_shadow(struct fs_request *request, const char *name);
 /* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
 MUST_CHECK int names_put(struct fs_request *request, const char *name,
 			 const struct named_atom *atom);
-/* The same, but a path walk that has found the old link can still read it (unlinked.h). */
+/* The same, but -EEXIST if another member has left NAME other than EXPECTED (name_update.h). */
+MUST_CHECK int names_put_if(struct fs_request *request, const char *name,
+			    const struct named_atom *atom, uint64_t expected);
+/* As names_put(), but a path walk that has found the old link can still read it (unlinked.h). */
 MUST_CHECK int names_replace(struct fs_request *request, const char *name,
 			     const struct named_atom *atom);
 /* For a restore: as names_put(), but the atom may arrive later, and open files lose NAME. */

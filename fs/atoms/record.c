@@ -99,13 +99,14 @@ int record_set_link(struct fs_request *request, uint64_t link, const struct sett
 	struct entry entry = {.id = link};
 	struct target_node own;
 
-	int r = node_kind(link) == NODE_TREE ? request_check_leader(request) : 0;
+	int r = node_kind(link) == NODE_TREE ? names_check_writer(request) : 0;
 	if (r < 0 || kept.valid == 0)
 		return r;
 	const struct view *view = enter(request, link, &own);
 	r = leave(request, &own, view ? view->setattr(request, NULL, &kept, &entry) : -ESTALE);
 	fs_invalidate_attr(request->fs, link);
-	if (r < 0 || !(fs_mount_flags(request->fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
+	if (r < 0 || names_are_sent(request) ||
+	    !(fs_mount_flags(request->fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
 		return r;
 	request_block_unrepeatable(request);
 	return names_commit(request);

@@ -143,6 +143,9 @@ struct call_host {
 	int (*write_back)(
 		const struct call_site *site); /* what programs have changed through mmap */
 	void (*snapshot_changed)(const struct call_site *site, const char *name);
+	/* With writers=any: has the leader create or delete a snapshot. Otherwise returns 1. */
+	int (*send_snapshot)(const struct call_site *site, enum call_id id, const char *name,
+			     bool undo);
 	uint64_t (*volatile_names)(const struct call_site *site);
 };
 
@@ -163,6 +166,7 @@ enum call_permission {
 	CALL_BY_ANYONE,   /* through a thin caller, since only the owner can enter .ctl/ */
 	CALL_BY_OWNER,    /* or root; in every role, also on a read-only mount */
 	CALL_IF_WRITABLE, /* the mount is not read-only; it may be a follower */
+	CALL_IF_WRITER,   /* the store accepts changes, or writers=any sends them to the leader */
 	CALL_IF_LEADER,   /* the store accepts changes */
 };
 

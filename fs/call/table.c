@@ -30,8 +30,14 @@ static void report(struct call *call, struct call_progress progress)
 
 /* ---- Snapshots ------------------------------------------------------------------------------- */
 
+static bool has_undo(const struct call_site *site)
+{
+	return site->properties && site->properties->schedule(site->properties->arg).undo;
+}
+
+/* Returns 1 with the tree, or else the result of the leader. */
 MUST_CHECK static int begin_snapshot_change(const struct call_site *site, struct call *call,
-					    struct tree **ret)
+					    bool undo, struct tree **ret)
 {
 	const char *name = call->input;
 
@@ -39,8 +45,14 @@ MUST_CHECK static int begin_snapshot_change(const struct call_site *site, struct
 		return -EINVAL;
 	if (strlen(name) > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
-	const int r = tree_of(site, call, ret);
-	return r < 0 ? r : engine_check_writable(site->engine, call->err);
+	int r = site->host->send_snapshot ? site->host->send_snapshot(site, call->id, name, undo)
+					  : 1;
+	if (r <= 0)
+		return r;
+	r = tree_of(site, call, ret);
+	if (r == 0)
+		r = engine_check_writable(site->engine, call->err);
+	return r < 0 ? r : 1;
 }
 
 MUST_CHECK static int end_snapshot_change(const struct call_site *site, struct call *call,
@@ -51,20 +63,16 @@ MUST_CHECK static int end_snapshot_change(const struct call_site *site, struct c
 	return tree_sync(tree, TREE_TOP, site->caller, call->err);
 }
 
-static bool has_undo(const struct call_site *site)
-{
-	return site->properties && site->properties->schedule(site->properties->arg).undo;
-}
-
 static int snapshot_create(const struct call_site *site, struct call *call)
 {
 	const struct call_snapshot *params = call->params;
 	struct tree_snapshot snapshot;
 	struct tree *tree = NULL;
 
-	int r = begin_snapshot_change(site, call, &tree);
-	if (r == 0 && site->host->write_back)
-		r = site->host->write_back(site);
+	int r = begin_snapshot_change(site, call, params->undo && has_undo(site), &tree);
+	if (r <= 0)
+		return r;
+	r = site->host->write_back ? site->host->write_back(site) : 0;
 	if (r == 0)
 		r = params->undo && has_undo(site)
 			    ? tree_undo_make(tree, call->input, &snapshot)
@@ -76,9 +84,10 @@ static int snapshot_delete(const struct call_site *site, struct call *call)
 {
 	struct tree *tree = NULL;
 
-	int r = begin_snapshot_change(site, call, &tree);
-	if (r == 0)
-		r = tree_snapshot_remove(tree, call->input);
+	int r = begin_snapshot_change(site, call, false, &tree);
+	if (r <= 0)
+		return r;
+	r = tree_snapshot_remove(tree, call->input);
 	return r < 0 ? r : end_snapshot_change(site, call, tree);
 }
 
@@ -313,8 +322,8 @@ static int find_bookmark(const struct call_site *site, struct call *call)
 
 /* clang-format off */
 static const struct call_row rows[CALLS] = {
-	[CALL_SNAPSHOT_CREATE] = {"snapshot-create", CALL_IF_LEADER, CALL_AWAITED, sizeof(struct call_snapshot), snapshot_create},
-	[CALL_SNAPSHOT_DELETE] = {"snapshot-delete", CALL_IF_LEADER, CALL_AWAITED, 0, snapshot_delete},
+	[CALL_SNAPSHOT_CREATE] = {"snapshot-create", CALL_IF_WRITER, CALL_AWAITED, sizeof(struct call_snapshot), snapshot_create},
+	[CALL_SNAPSHOT_DELETE] = {"snapshot-delete", CALL_IF_WRITER, CALL_AWAITED, 0, snapshot_delete},
 	[CALL_SNAPSHOT_LIST] = {"snapshot-list", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_list), snapshot_list},
 	[CALL_SNAPSHOT_FREED] = {"snapshot-freed", CALL_BY_OWNER, CALL_REPEATABLE, 0, snapshot_freed},
 	[CALL_SNAPSHOT_DIFF] = {"snapshot-diff", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_diff), snapshot_diff},

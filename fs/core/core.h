@@ -61,6 +61,7 @@ struct fs {
 	atomic_bool has_forwarded; /* data has been forwarded in this role */
 	struct mutex atoms_lock;
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
+	uint64_t atoms_began_ms;        /* when that segment did; likewise */
 
 	struct tree *placeholder;     /* the role began with this empty tree (reload.c), or NULL */
 	atomic_bool lacks_properties; /* they were unreachable; reload.c retries */
@@ -97,6 +98,8 @@ struct fs {
 	struct revoked revoked;
 	struct programs programs;
 	struct naming naming;
+	struct mutex names_lock;   /* serializes the updates of stored names (name_update.c) */
+	struct handle_list *calls; /* the open files of .ctl/call */
 	atomic_uint_least64_t refused_moves[FS_REFUSED_MOVES]; /* see dispatch_dir.c */
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
@@ -115,12 +118,15 @@ bool fs_only_reads(const struct fs *fs);
 /* Whether this is a cluster member with writers=any. That can change at any time. */
 bool fs_is_shared(const struct fs *fs);
 
-/* Whether the changes of node ID are updates (cluster/client.h). It is then an ordinary file or directory. */
-static inline bool fs_sends_updates(const struct fs *fs, uint64_t id)
-{
-	return fs->client && (id == NODE_TOP || (node_kind(id) == NODE_TREE &&
-						 !(id & (NODE_AUXILIARY | NODE_INCOMING))));
-}
+/*
+ * Whether the changes of node ID are updates (cluster/client.h). It is then an ordinary file or
+ * directory, or a stored name or a directory of those.
+ */
+bool fs_sends_updates(const struct fs *fs, uint64_t id);
+/* Likewise for a directory of another view, whose changes are those of records or snapshots. */
+bool fs_sends_entries(const struct fs *fs, uint64_t id);
+/* As request_check_leader(), for a change that a follower can send as an update. */
+MUST_CHECK int request_check_sender(struct fs_request *request);
 
 /* Until the reply, a long wait of this thread (base/thread/waiting.h) blocks REQUEST. */
 void request_observe_waits(struct fs_request *request);

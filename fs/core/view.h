@@ -306,6 +306,8 @@ struct view {
 	 * request_check_leader().
 	 */
 	bool any_member;
+	/* They do so with writers=any, as updates. */
+	bool sends_updates;
 	/* Whether writes to this node leave the store unchanged, and so are allowed in every role. */
 	bool (*stores_nothing)(const struct fs_request *request);
 };

@@ -3,7 +3,7 @@
  *
  *    FEEDING --CALL_RUN--> RUNNING --the function returns--> ENDED
  *
- * While it is RUNNING, only its worker touches the input and the output. Afterwards neither changes.
+ * A role change can return it to FEEDING (client.h). While it is RUNNING, only its worker touches the input and the output. Afterwards neither changes.
  */
 #include "fs/ctl/call.h"
 
@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fs/core/core.h"
 #include "fs/core/files/text.h"
 #include "fs/core/reply/reply.h"
 #include "fs/core/request_call.h"
@@ -107,7 +108,7 @@ MUST_CHECK static int find_row(const struct call_frame *frame, enum call_id *ret
 	return 0;
 }
 
-MUST_CHECK static int run(struct exchange *exchange, int (*may_change)(struct fs_request *request),
+MUST_CHECK static int run(struct exchange *exchange, ctl_call_check_fn *may_change,
 			  struct call_frame *frame)
 {
 	struct fs_request *request = exchange->request;
@@ -122,8 +123,8 @@ MUST_CHECK static int run(struct exchange *exchange, int (*may_change)(struct fs
 	int r = find_row(frame, &call.id);
 	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITABLE && !exchange->writable)
 		r = -EBADF;
-	if (r == 0 && call_row(call.id)->permission == CALL_IF_LEADER)
-		r = may_change(request);
+	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITER)
+		r = may_change(request, call_row(call.id)->permission);
 	if (r == 0)
 		r = buf_append(&exchange->input, "", 1);
 	call.input = (const char *)exchange->input.data;
@@ -135,7 +136,10 @@ MUST_CHECK static int run(struct exchange *exchange, int (*may_change)(struct fs
 		reply_explain(request, r, &cause);
 
 	mutex_lock(&exchange->lock);
-	exchange->state = ENDED;
+	/* A postponed request runs the call again, with the same input. */
+	const bool resumes = r == -ECANCELED && request->progress.is_resumable;
+	exchange->state = resumes ? FEEDING : ENDED;
+	exchange->input.size -= resumes;
 	exchange->reply.ran = call.ran;
 	exchange->reply.result = r;
 	memcpy(exchange->reply.params, frame->params, sizeof(frame->params));
@@ -164,8 +168,8 @@ MUST_CHECK static int accept_frame(struct exchange *exchange, struct call_frame 
 	return 1;
 }
 
-int ctl_call_serve(struct fs_request *request, uint64_t handle,
-		   int (*may_change)(struct fs_request *request), struct call_frame *frame)
+int ctl_call_serve(struct fs_request *request, uint64_t handle, ctl_call_check_fn *may_change,
+		   struct call_frame *frame)
 {
 	struct exchange *exchange = exchange_from(handle);
 
@@ -203,7 +207,7 @@ static int call_open(struct fs_request *request, int flags, struct opened *ret)
 	exchange->output = (struct long_text){
 		.directory = fs_options(request->fs)->store, .fd = -1, .tail.max = TREE_REPORT_MAX};
 	mutex_init(&exchange->lock, "fs.ctl.call");
-	handle_list_add(ctl_calls_of(request->fs), &exchange->link);
+	handle_list_add(request->fs->calls, &exchange->link);
 	*ret = (struct opened){.handle = (uintptr_t)exchange, .direct_io = true, .flushless = true};
 	return 0;
 }
@@ -227,7 +231,13 @@ static int call_read(struct fs_request *request, uint64_t handle, int flags, voi
 static void call_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)flags;
-	handle_list_drop(ctl_calls_of(request->fs), &exchange_from(handle)->link);
+	handle_list_drop(request->fs->calls, &exchange_from(handle)->link);
+}
+
+static bool call_resume(struct fs_request *request, int flags)
+{
+	(void)flags;
+	return request->fs->client != NULL;
 }
 
 /* The open is allowed in every role. The row decides later. */
@@ -243,5 +253,6 @@ const struct view view_ctl_call = {
 	.open = call_open,
 	.read = call_read,
 	.release = call_release,
+	.resume = call_resume,
 	.stores_nothing = call_stores_nothing,
 };

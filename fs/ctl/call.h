@@ -18,7 +18,8 @@ void ctl_call_queue(const struct fs_request *request, const struct reterr *findi
 		    struct mutex *lock, char *text, size_t size);
 
 /* The open calls of this role, and their destructor. */
-struct handle_list *ctl_calls_of(const struct fs *fs);
+typedef int ctl_call_check_fn(struct fs_request *request, enum call_permission permission);
+
 void ctl_call_free(struct handle_link *link);
 
 /* Unlisted, since no program can use it as a file. */
@@ -26,7 +27,6 @@ extern const struct view view_ctl_call;
 
 /* Serves FRAME, which becomes the reply. MAY_CHANGE decides on CALL_IF_LEADER. */
 MUST_CHECK int ctl_call_serve(struct fs_request *request, uint64_t handle,
-			      int (*may_change)(struct fs_request *request),
-			      struct call_frame *frame);
+			      ctl_call_check_fn *may_change, struct call_frame *frame);
 
 #endif

@@ -1,8 +1,12 @@
 /* A mount as the host of the operations in fs/call/call.h. */
 #include "fs/ctl/call.h"
 
+#include <errno.h>
+
 #include "base/model/errors.h"
 #include "fs/core/cluster/buffers.h"
+#include "fs/core/cluster/client.h"
+#include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
 #include "fs/core/portable.h"
 #include "fs/core/run_host.h"
@@ -19,8 +23,15 @@ static struct fs *fs_of(const struct call_site *site)
 
 static int tree(const struct call_site *site, struct tree **ret, struct reterr *err)
 {
+	struct fs *fs = fs_of(site);
+	struct fs_request *request = site->arg;
+
 	(void)err;
-	*ret = fs_state(fs_of(site), FS_MODULE_TREE);
+	/* As in snap/, a call answers without a lease. The follower thread reports a failed replay. */
+	if (request->req && fs_is_shared(fs) && refresh_has_lease(fs) &&
+	    refresh_replay(request) < 0)
+		request->err.code = 0;
+	*ret = fs_state(fs, FS_MODULE_TREE);
 	return 0;
 }
 
@@ -87,6 +98,25 @@ static void snapshot_changed(const struct call_site *site, const char *name)
 	fs_invalidate_attr(request->fs, NODE_SNAPS);
 }
 
+static int send_snapshot(const struct call_site *site, enum call_id id, const char *name, bool undo)
+{
+	struct fs_request *request = site->arg;
+	const bool creates = id == CALL_SNAPSHOT_CREATE;
+	struct update update = {.kind = creates ? UPDATE_SNAPSHOT : UPDATE_DELETE_SNAPSHOT,
+				.name = name,
+				.flags = undo};
+
+	if (!request->fs->client)
+		return 1;
+	int r = creates ? write_back(site) : 0;
+	if (r < 0)
+		return r == -ECANCELED ? client_postpone(request) : r;
+	r = client_update(request, &update, NULL);
+	if (r == 0)
+		snapshot_changed(site, name);
+	return r;
+}
+
 static uint64_t volatile_names(const struct call_site *site)
 {
 	return fs_volatile_names(fs_of(site));
@@ -101,5 +131,6 @@ const struct call_host ctl_call_host = {
 	.is_cancelled = is_cancelled,
 	.write_back = write_back,
 	.snapshot_changed = snapshot_changed,
+	.send_snapshot = send_snapshot,
 	.volatile_names = volatile_names,
 };

@@ -57,7 +57,6 @@ struct ctl {
 	struct ctl_checks checks;
 	struct ctl_bucket bucket;
 	struct scrubber *scrubber;
-	struct handle_list *calls;
 };
 
 static struct ctl *ctl_of(const struct fs *fs)
@@ -78,11 +77,6 @@ struct ctl_gc *ctl_gc_of(const struct fs *fs)
 struct scrubber *ctl_scrubber_of(const struct fs *fs)
 {
 	return ctl_of(fs)->scrubber;
-}
-
-struct handle_list *ctl_calls_of(const struct fs *fs)
-{
-	return ctl_of(fs)->calls;
 }
 
 /* ---- Texts ---------------------------------------------------------------------------------- */
@@ -579,11 +573,8 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	struct ctl *ctl = calloc(1, sizeof(*ctl));
 	if (!ctl)
 		return reterr_set(err, -ENOMEM, "out of memory for .protofs/.ctl/");
-	int r = handle_list_new(ctl_call_free, &ctl->calls);
-	if (r == 0)
-		r = ctl_scrub_start(fs, &ctl->scrubber);
+	const int r = ctl_scrub_start(fs, &ctl->scrubber);
 	if (r < 0) {
-		handle_list_free(ctl->calls);
 		free(ctl);
 		return reterr_set(err, r, "cannot start the scrub: %s", strerror(-r));
 	}
@@ -615,7 +606,6 @@ static void module_ctl_stop(struct fs *fs, void *state)
 	struct ctl *ctl = state;
 	(void)fs;
 	scrubber_free(ctl->scrubber);
-	handle_list_free(ctl->calls);
 	mutex_done(&ctl->checks.lock);
 	mutex_done(&ctl->gc.lock);
 	mutex_done(&ctl->lock);

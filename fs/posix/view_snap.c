@@ -458,6 +458,7 @@ static const struct view view_snaps = {
 	.readdir = snaps_readdir,
 	.mkdir = snaps_mkdir,
 	.rmdir = snaps_rmdir,
+	.sends_updates = true,
 };
 
 /* ---- The module ----------------------------------------------------------------------------- */

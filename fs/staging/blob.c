@@ -22,8 +22,15 @@ static bool memory_take(struct blob *blob)
 	return blob->memory != NULL;
 }
 
+static const uint8_t *bytes_of(const struct blob *blob)
+{
+	return blob->parked ? blob->parked : blob->memory;
+}
+
 static void memory_give(struct blob *blob)
 {
+	free(blob->parked);
+	blob->parked = NULL;
 	if (!blob->memory)
 		return;
 	free(blob->memory);
@@ -33,7 +40,7 @@ static void memory_give(struct blob *blob)
 
 bool blob_reserve_memory(struct blob *blob, uint64_t end)
 {
-	if (blob->stage || end > BLOB_MEMORY_MAX)
+	if (blob->stage || blob->parked || end > BLOB_MEMORY_MAX)
 		return false;
 	return blob->memory || memory_take(blob);
 }
@@ -48,7 +55,7 @@ int blob_to_stage(struct blob *blob, struct engine_stage **ret)
 			return r;
 		/* Without memory the blob is empty. */
 		if (blob->size > 0)
-			r = engine_stage_write(stage, blob->memory, (size_t)blob->size, 0);
+			r = engine_stage_write(stage, bytes_of(blob), (size_t)blob->size, 0);
 		if (r < 0) {
 			engine_stage_free(stage);
 			return r;
@@ -94,7 +101,7 @@ int blob_read(struct blob *blob, void *data, size_t size, uint64_t offset, size_
 		size = (size_t)(blob->size - offset);
 	if (blob->stage)
 		return engine_stage_read(blob->stage, data, size, offset, ret);
-	memcpy(data, blob->memory + offset, size);
+	memcpy(data, bytes_of(blob) + offset, size);
 	*ret = size;
 	return 0;
 }
@@ -128,6 +135,27 @@ int blob_truncate(struct blob *blob, uint64_t size)
 			return r;
 	}
 	blob->size = size;
+	return 0;
+}
+
+int blob_park(struct blob *blob, uint64_t *budget)
+{
+	const uint64_t size = blob->size;
+
+	if (!blob->stage)
+		return 0;
+	if (size > *budget)
+		return -EFBIG;
+	uint8_t *bytes = malloc((size_t)size + 1);
+	const int r = bytes ? blob_source(blob, bytes, (size_t)size, 0) : -ENOMEM;
+	if (r < 0) {
+		free(bytes);
+		return r;
+	}
+	blob_done(blob);
+	blob->parked = bytes;
+	blob->size = size;
+	*budget -= size;
 	return 0;
 }
 

@@ -28,6 +28,7 @@ struct blob {
 	uint64_t size;
 	uint8_t *memory; /* BLOB_MEMORY_MAX bytes; NULL if empty or spilled */
 	struct engine_stage *stage;
+	uint8_t *parked; /* SIZE bytes in place of STAGE, from blob_park() until the next change */
 };
 
 /* Whether bytes up to END fit in memory, which is allocated if necessary. Otherwise they spill. */
@@ -42,6 +43,9 @@ MUST_CHECK int blob_truncate(struct blob *blob, uint64_t size);
 
 /* Spills the content to a stage, which the blob still owns. */
 MUST_CHECK int blob_to_stage(struct blob *blob, struct engine_stage **ret);
+
+/* Moves a stage into memory, so that ENGINE can be replaced. -EFBIG: it exceeds *BUDGET, which it lowers. */
+MUST_CHECK int blob_park(struct blob *blob, uint64_t *budget);
 
 /* Empties the blob, and frees its memory and stage. */
 void blob_done(struct blob *blob);

@@ -78,9 +78,14 @@ int staging_new(struct fs *fs, const struct staging_options *options, struct sta
 	dir->mode = options->mode;
 	dir->mtime_ns = fs_started_ns(fs);
 	mutex_init(&dir->lock, "fs.staging");
-	node_add_fixed(fs_nodes(fs), options->id, &dir->node, options->directory);
+	staging_resume(dir);
 	*ret = dir;
 	return 0;
+}
+
+void staging_resume(struct staging *dir)
+{
+	node_add_fixed(fs_nodes(dir->fs), dir->options.id, &dir->node, dir->options.directory);
 }
 
 void staging_free(struct staging *dir)

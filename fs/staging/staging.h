@@ -119,6 +119,8 @@ struct staging_options {
 /* Creates the directory and adds it to the mount. -ENOMEM. */
 MUST_CHECK int staging_new(struct fs *fs, const struct staging_options *options,
 			   struct staging **ret);
+/* Adds it to the mount again, in a later role. */
+void staging_resume(struct staging *dir);
 /* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts NULL. */
 void staging_free(struct staging *dir);
 

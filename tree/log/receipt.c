@@ -28,7 +28,7 @@ bool receipt_encode(uint64_t created, struct key *ret_key, uint8_t ret[static RE
 {
 	if (!pending)
 		return false;
-	if (created)
+	if (pending->result == 0)
 		pending->result = created;
 	*ret_key = key_of_slot(registration_node(pending->registration), pending->slot);
 	store_le64(ret, pending->registration);

@@ -16,7 +16,7 @@ enum { RECEIPT_SIZE = 3 * sizeof(uint64_t) };
 struct receipt {
 	uint64_t registration, sequence;
 	uint32_t slot;
-	uint64_t result; /* an inode that the transaction creates replaces it */
+	uint64_t result; /* if 0, an inode that the transaction creates replaces it */
 	bool is_logged;
 };
 

@@ -126,6 +126,7 @@ MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, enum sna
 	ret->stamp_ns = ret->scheduled ? tree_aging_now_ns(tree) : ret->time_ns;
 	memcpy(ret->name, name, strlen(name) + 1);
 	const size_t size = snapshot_store(ret, value);
+	txn.completes = origin != FOR_RESCUE;
 	return txn_end(&txn, txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value, size));
 }
 
@@ -183,6 +184,7 @@ MUST_CHECK static int remove_named(struct tree *tree, const char *name, bool onl
 	if (!snapshot_by_name(tree->index, name, &snapshot) ||
 	    (only_scheduled && !snapshot.scheduled))
 		return txn_end(&txn, -ENOENT);
+	txn.completes = !only_scheduled; /* any write may delete those, to make room */
 	txn.freed = gc_snapshot_garbage(tree->gc, snapshot.number);
 	return txn_end(&txn, txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, snapshot.number)));
 }

@@ -8,6 +8,7 @@
 #include "base/thread/waiting.h"
 #include "tree/log/receipt.h"
 #include "tree/snapshot/rescue.h"
+#include "tree/snapshot/undo.h"
 #include "tree/update/locks.h"
 #include "tree/update/registration.h"
 
@@ -146,6 +147,7 @@ MUST_CHECK static int apply(struct tree *tree, const struct update *update, stru
 {
 	const char *name = text_of(update->name);
 	const uint64_t inode = update->inode;
+	struct tree_snapshot snapshot;
 	struct tree_attr attr;
 
 	receipt_begin(update_is_idempotent(update->kind) ? NULL : receipt);
@@ -178,6 +180,11 @@ MUST_CHECK static int apply(struct tree *tree, const struct update *update, stru
 				     (int)update->flags);
 	case UPDATE_REMOVEXATTR:
 		return tree_removexattr(tree, inode, name);
+	case UPDATE_SNAPSHOT:
+		return (update->flags ? tree_undo_make : tree_snapshot_make)(tree, name, &snapshot);
+	case UPDATE_DELETE_SNAPSHOT:
+		return tree_snapshot_remove(tree, name);
+	case UPDATE_NAME_ATOMS:
 	case UPDATE_LOCKS:
 	case UPDATE_REGISTER:
 	case UPDATE_KINDS:
@@ -209,8 +216,7 @@ MUST_CHECK static int check_sticky(struct tree *tree, uint64_t directory, const 
 	return victim.uid == uid ? 0 : -EPERM;
 }
 
-MUST_CHECK static int apply_checked(struct tree *tree, const struct update *update,
-				    struct receipt *receipt)
+int tree_update_apply(struct tree *tree, const struct update *update, struct receipt *receipt)
 {
 	const enum update_kind kind = update->kind;
 	const bool renames = kind == UPDATE_RENAME;
@@ -247,7 +253,8 @@ MUST_CHECK static int log_receipt(struct tree *tree, struct receipt *receipt)
 	return r;
 }
 
-MUST_CHECK static int run(struct tree *tree, const struct update *update, uint64_t *ret)
+MUST_CHECK static int run(struct tree *tree, const struct update_sender *sender,
+			  const struct update *update, uint64_t *ret, struct reterr *err)
 {
 	struct receipt receipt = {.registration = update->registration,
 				  .sequence = update->sequence,
@@ -255,7 +262,8 @@ MUST_CHECK static int run(struct tree *tree, const struct update *update, uint64
 
 	if (tree_rescue_is_enabled(tree))
 		rescue(tree, update);
-	int r = apply_checked(tree, update, &receipt);
+	int r = sender->apply ? sender->apply(sender->arg, update, &receipt, err)
+			      : tree_update_apply(tree, update, &receipt);
 	receipt_end();
 	if (r == 0 && !receipt.is_logged && !update_is_idempotent(update->kind))
 		r = log_receipt(tree, &receipt);
@@ -290,7 +298,7 @@ MUST_CHECK static int run_once(struct tree *tree, const struct update_sender *se
 	if (r < 0)
 		return r;
 	return update->kind == UPDATE_LOCKS ? tree_locks_update(tree, sender, update)
-					    : run(tree, update, ret);
+					    : run(tree, sender, update, ret, err);
 }
 
 MUST_CHECK static int run_in_slot(struct tree *tree, const struct update_sender *sender,

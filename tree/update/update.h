@@ -43,7 +43,10 @@ enum update_kind {
 	UPDATE_COPY,     /* SIZE bytes at OTHER_OFFSET of OTHER in SNAPSHOT, written likewise */
 	UPDATE_SETXATTR, /* NAME of INODE to DATA; FLAGS as for tree_setxattr() */
 	UPDATE_REMOVEXATTR,
-	UPDATE_LOCKS, /* DATA is a lock_set for INODE; FLAGS as in locks.h */
+	UPDATE_LOCKS,           /* DATA is a lock_set for INODE; FLAGS as in locks.h */
+	UPDATE_NAME_ATOMS,      /* as in fs/atoms/name_update.h. Only the sender's APPLY runs it */
+	UPDATE_SNAPSHOT,        /* takes NAME; FLAGS is 1 for an undo snapshot */
+	UPDATE_DELETE_SNAPSHOT, /* NAME */
 	UPDATE_KINDS,
 };
 
@@ -80,6 +83,8 @@ MUST_CHECK int update_encode(const struct update *update, struct buf *out);
 /* RET points into BYTES. -EBADMSG. */
 MUST_CHECK int update_decode(struct slice bytes, struct update *ret);
 
+struct receipt;
+
 /* Where an update comes from. */
 struct update_sender {
 	uint32_t node;
@@ -87,8 +92,15 @@ struct update_sender {
 	int (*admit)(void *arg, const struct update *update, struct reterr *err);
 	/* Optional: whether the locks of that member may be taken away. Called without locks. */
 	bool (*is_silent)(void *arg, uint32_t node);
+	/* Optional: takes the place of tree_update_apply(), which it may call. */
+	int (*apply)(void *arg, const struct update *update, struct receipt *receipt,
+		     struct reterr *err);
 	void *arg;
 };
+
+/* The operation of UPDATE, which logs RECEIPT (tree/log/receipt.h) with its last transaction. */
+MUST_CHECK int tree_update_apply(struct tree *tree, const struct update *update,
+				 struct receipt *receipt);
 
 /*
  * On the leader: runs UPDATE, or finds its earlier outcome. RET is the new registration or inode,

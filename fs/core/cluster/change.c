@@ -6,12 +6,19 @@
 
 #include <protofs/request.h>
 
+#include "base/clock.h"
 #include "base/le.h"
+#include "engine/part/class.h"
+#include "fs/core/cluster/client.h"
 #include "fs/core/cluster/flock.h"
+#include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
 
 /* At this size, a follower starts a new segment for its atoms. */
 #define ATOMS_SEGMENT_SIZE ((uint64_t)1 << 30)
+/* With writers=any also at this age, since a collection spares a segment that is still growing. */
+enum { ATOMS_SEGMENT_AGE_MS = 3600 * 1000 };
+enum { APPEND_TRIES_MAX = 8, APPEND_PAUSE_MS = 100 };
 
 static bool follows(const struct fs_request *request)
 {
@@ -107,13 +114,20 @@ int change_commit(struct fs_request *request, struct engine_segment *segment, ui
 static int choose_segment(struct fs_request *request, struct remote_length *end)
 {
 	const struct request forwarded = {.kind = REQUEST_APPEND, .at = *end};
+	struct fs *fs = request->fs;
+	const bool is_old = fs->client &&
+			    clock_now_ms() - fs->atoms_began_ms > ATOMS_SEGMENT_AGE_MS;
 
-	if (end->length > 0 && end->length < ATOMS_SEGMENT_SIZE &&
+	if (end->length > 0 && end->length < ATOMS_SEGMENT_SIZE && !is_old &&
 	    forward(request, &forwarded, NULL) == 0)
 		return 0;
 	request->err.code = 0;
 	end->length = 0;
-	return uuid_random(&end->segment);
+	fs->atoms_began_ms = clock_now_ms();
+	const int r = uuid_random(&end->segment);
+	if (fs->client) /* a collection then treats its records as the leader's */
+		class_mark_log(&end->segment);
+	return r;
 }
 
 static int send_atom(struct fs_request *request, struct remote_length *end, uint8_t format,
@@ -156,13 +170,11 @@ static int append_here(struct engine *engine, uint8_t format, uint64_t size, eng
 	return r < 0 ? r : engine_append(engine, ENGINE_CLASS_LOG, format, &iov, 1, ret);
 }
 
-int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
-		       engine_source_fn *read, void *arg, struct engine_pointer *ret)
+static int forward_atom(struct fs_request *request, uint8_t format, uint64_t size,
+			engine_source_fn *read, void *arg, struct engine_pointer *ret)
 {
 	struct remote_length *end = &request->fs->atoms_end;
 
-	if (!follows(request))
-		return append_here(request->engine, format, size, read, arg, ret);
 	mutex_lock(&request->fs->atoms_lock);
 	int r = choose_segment(request, end);
 	const struct engine_pointer pointer = {end->segment, end->length};
@@ -174,6 +186,28 @@ int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size
 		end->length = 0; /* nothing may follow a partial atom */
 	mutex_unlock(&request->fs->atoms_lock);
 	return r;
+}
+
+/* With writers=any, an atom outlasts a failover. What an attempt has left behind is garbage. */
+int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
+		       engine_source_fn *read, void *arg, struct engine_pointer *ret)
+{
+	const bool retries = request->fs->client && request->req && fs_is_shared(request->fs);
+
+	if (!follows(request))
+		return append_here(request->engine, format, size, read, arg, ret);
+	for (unsigned tries = 1;; tries++) {
+		int r = retries ? refresh_lease(request) : 0;
+		if (r == 0)
+			r = forward_atom(request, format, size, read, arg, ret);
+		if (r == 0 || !retries || r == -EINTR || r == -ENOSPC || r == -EDQUOT ||
+		    tries == APPEND_TRIES_MAX)
+			return r;
+		if (r == -ECANCELED)
+			return client_postpone(request);
+		request->err.code = 0;
+		clock_sleep_ms(APPEND_PAUSE_MS);
+	}
 }
 
 /* ---- Roots ----------------------------------------------------------------------------------- */

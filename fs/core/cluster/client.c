@@ -456,6 +456,22 @@ int client_postpone(struct fs_request *request)
 	return -ECANCELED;
 }
 
+bool client_resumes(const struct fs_request *request, enum update_kind kind)
+{
+	struct client *client = request->fs->client;
+
+	if (!client || !request->req)
+		return false;
+	mutex_lock(&client->lock);
+	const struct parked *parked =
+		client->parked ? *find_parked(client, protocol_unique(workers_request())) : NULL;
+	const bool resumes = parked &&
+			     ((parked->progress.has_finished && parked->progress.kind == kind) ||
+			      (parked->pending.sequence != 0 && parked->pending.kind == kind));
+	mutex_unlock(&client->lock);
+	return resumes;
+}
+
 uint64_t client_registration(struct client *client)
 {
 	mutex_lock(&client->lock);
@@ -476,6 +492,16 @@ void client_stop(struct client *client, bool resumes)
 	atomic_store(&client->is_stopped, true);
 	(void)pthread_cond_broadcast(&client->changed);
 	mutex_unlock(&client->lock);
+}
+
+bool client_will_resume(struct client *client)
+{
+	if (!client)
+		return false;
+	mutex_lock(&client->lock);
+	const bool resumes = client->resumes;
+	mutex_unlock(&client->lock);
+	return resumes;
 }
 
 bool client_resume(struct client *client)

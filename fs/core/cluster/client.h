@@ -38,6 +38,8 @@ MUST_CHECK int client_send(struct fs *fs, struct update *update, struct reterr *
 void client_abandon(struct client *client, struct update *update);
 /* For an operation whose other wait has been cancelled. Returns -ECANCELED, as client_update() does. */
 MUST_CHECK int client_postpone(struct fs_request *request);
+/* Whether an earlier role has sent an update of KIND for REQUEST, so the tree may already show it. */
+bool client_resumes(const struct fs_request *request, enum update_kind kind);
 
 /* The registration under which the mount has last sent an update, or 0. It may have ended. */
 uint64_t client_registration(struct client *client);
@@ -48,6 +50,8 @@ uint64_t client_count_updates(const struct client *client);
 
 /* The role is ending: all waits end with -ECANCELED. RESUMES: updates continue in the next role. */
 void client_stop(struct client *client, bool resumes);
+/* From then until client_resume(): that RESUMES. CLIENT may be NULL. */
+bool client_will_resume(struct client *client);
 /* Between two roles. Returns that RESUMES. Without it, the registration is given up. */
 bool client_resume(struct client *client);
 /* Ends a registration that was given up, unless that is done. May wait for a leader. */

@@ -75,6 +75,13 @@ int refresh_tree(struct fs_request *request)
 	return r < 0 ? r : refresh_replay(request);
 }
 
+int refresh_lease(struct fs_request *request)
+{
+	const struct remote_caller caller = request_caller(request);
+
+	return refresh_has_lease(request->fs) ? 0 : await_lease(request->fs, &caller);
+}
+
 /* The first round suffices unless clocks have misbehaved, or the setting has been switched off. */
 int refresh_until(struct fs *fs, uint64_t position, const struct remote_caller *caller,
 		  struct reterr *err)

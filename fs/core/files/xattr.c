@@ -13,6 +13,7 @@
 #include "engine/compact.h"
 #include "engine/engine.h"
 #include "engine/locate.h"
+#include "fs/core/core.h"
 #include "fs/core/request_call.h"
 #include "tree/owners.h"
 
@@ -180,6 +181,8 @@ int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 
 	if (strcmp(name, PREFIX "encrypted") == 0)
 		return buf_append_text(ret, fs_options(request->fs)->encrypted ? "1" : "0");
+	if (strcmp(name, PREFIX "shared_locks") == 0)
+		return buf_append_text(ret, request->fs->locks ? "1" : "0");
 	if (strcmp(name, PREFIX "force_owner") == 0)
 		return buf_append_text(ret, fs_options(request->fs)->force_owner ? "1" : "0");
 	if (properties && strcmp(name, PREFIX "layout") == 0)

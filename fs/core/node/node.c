@@ -50,24 +50,38 @@ int node_table_new(struct node_table **ret)
 	return 0;
 }
 
-void node_table_clear(struct node_table *table)
+struct node *node_table_next(struct node_table *table, struct node *after)
 {
-	memset(table->fixed, 0, sizeof(table->fixed));
-	for (struct hash_link *at = hash_table_next(&table->by_id, NULL), *next; at; at = next) {
-		next = hash_table_next(&table->by_id, at);
-		struct node *node = HASH_ENTRY(at, struct node, link);
-		hash_table_remove(&table->by_id, at);
+	struct hash_link *at = hash_table_next(&table->by_id, after ? &after->link : NULL);
+
+	return at ? HASH_ENTRY(at, struct node, link) : NULL;
+}
+
+static void free_nodes(struct node_table *table, bool spares_kept)
+{
+	for (struct node *node = node_table_next(table, NULL), *next; node; node = next) {
+		next = node_table_next(table, node);
+		if (spares_kept && node->is_kept)
+			continue;
+		hash_table_remove(&table->by_id, &node->link);
 		if (node->free)
 			node->free(node);
 	}
-	hash_table_done(&table->by_id);
+	if (!node_table_next(table, NULL))
+		hash_table_done(&table->by_id);
+}
+
+void node_table_clear(struct node_table *table)
+{
+	memset(table->fixed, 0, sizeof(table->fixed));
+	free_nodes(table, true);
 }
 
 void node_table_free(struct node_table *table)
 {
 	if (!table)
 		return;
-	node_table_clear(table);
+	free_nodes(table, false);
 	mutex_done(&table->lock);
 	free(table);
 }
@@ -98,6 +112,7 @@ int node_add_as(struct node_table *table, uint64_t id, struct node *node, const 
 		const bool is_free = id != 0 && !hash_table_find(&table->by_id, &id, sizeof(id));
 		node->id = is_free ? id : table->next_id++;
 		node->view = view;
+		node->is_kept = false;
 		node->free = free_node;
 		atomic_init(&node->refs, 1);
 		hash_table_insert(&table->by_id, &node->link, &node->id, sizeof(node->id));

@@ -220,6 +220,7 @@ struct node {
 	const struct view *view;
 	atomic_uint_least64_t refs;
 	bool ephemeral; /* the kernel holds no reference, so its id may become stale; immutable */
+	bool is_kept;   /* by node_table_clear(); changes only between roles */
 	void (*free)(struct node *node); /* after the last reference; no lock held */
 	struct hash_link link;           /* the table's lock */
 };
@@ -228,8 +229,10 @@ struct node_table;
 MUST_CHECK int node_table_new(struct node_table **ret);
 /* Accepts NULL. Every node that is left is freed, whatever its references. */
 void node_table_free(struct node_table *table);
-/* Frees all nodes, while no request is being served. Their ids are not reused. */
+/* Frees the nodes that are not kept, while no request is being served. Their ids are not reused. */
 void node_table_clear(struct node_table *table);
+/* At such a time, returns the allocated node after AFTER, which may be NULL, or NULL after the last. */
+struct node *node_table_next(struct node_table *table, struct node *after);
 
 /*
  * Adds NODE with one reference, the caller's, and an id that is new in this mount. -ENOSPC the

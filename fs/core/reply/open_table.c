@@ -103,13 +103,28 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 	return is_known;
 }
 
-/* Allocated nodes, except the fixed ones, were freed with the previous role. */
+/* Allocated nodes, except the fixed and the kept ones, were freed with the previous role. */
+static struct node *lasting_node(struct fs *fs, uint64_t id)
+{
+	struct node *node = node_kind(id) == NODE_ALLOCATED ? node_get(fs->nodes, id) : NULL;
+
+	if (node)
+		node_unref(fs->nodes, node, 1); /* no request can drop the other references */
+	return node;
+}
+
+static bool keeps_writing(struct fs *fs, uint64_t id)
+{
+	const struct node *node = lasting_node(fs, id);
+
+	return fs_sends_updates(fs, id) || fs_sends_entries(fs, id) || (node && node->is_kept);
+}
+
 static bool resumes(struct fs *fs, const struct open_file *file)
 {
 	struct fs_request request = {.fs = fs, .engine = fs->engine, .id = file->id};
 
-	if (file->id < NODE_FIXED_MAX)
-		request.node = node_get(fs->nodes, file->id);
+	request.node = lasting_node(fs, file->id);
 	atomic_init(&request.wait.state,
 		    INTERRUPT_ANSWERED); /* there is no request that could wait */
 	const struct view *view = fs_view_of(fs, file->id, request.node);
@@ -183,7 +198,7 @@ void open_table_resume(struct fs *fs, bool wrote, bool updates_resume)
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
 		if (wrote && file->state == OPEN_VALID &&
-		    !(updates_resume && fs_sends_updates(fs, file->id)))
+		    !(updates_resume && keeps_writing(fs, file->id)))
 			file->state = OPEN_READ_ONLY;
 	}
 	int r = wrote && fs->placeholder ? -EIO : revoke_databases(fs);
