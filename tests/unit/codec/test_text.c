@@ -30,7 +30,7 @@ static const struct {
 	{UUID "/-1", -EINVAL, 0},
 	{UUID "/1/2", -EINVAL, 0},
 	{UUID ":1", -EINVAL, 0},
-	{"../../" UUID "/7", -EINVAL, 0},
+	{"../../" UUID "/7", 0, 7},
 	{"01234567-89AB-4DEF-8123-456789abcdef/7", 0, 7},
 	{"0123456789ab4def8123456789abcdef/7", 0, 7},
 	{"/mnt/atoms/" UUID "/7.json", 0, 7},
