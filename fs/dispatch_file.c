@@ -174,14 +174,20 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	struct fs_request request;
 	const struct view *view;
 	struct fs *fs = fuse_req_userdata(req);
-	const bool is_known = open_table_remove(fs, &info->fh);
+	uint64_t handle = info->fh;
 
 	if (info->flock_release && fs->flocks)
 		flock_release(fs, id, info->lock_owner);
-	if (!dispatch_begin(&request, req, id, &view))
+	const bool has_begun = dispatch_begin(&request, req, id, &view);
+	if (has_begun && view->release && open_table_use(fs, &handle, NULL) == 0)
+		view->release(&request, handle, info->flags);
+	if (has_begun && request.progress.is_resumable) {
+		reply_error(&request, -ECANCELED);
 		return;
-	if (is_known && view->release)
-		view->release(&request, info->fh, info->flags);
+	}
+	(void)open_table_remove(fs, &info->fh);
+	if (!has_begun)
+		return;
 	reply_error(&request, 0);
 	if (fs->locks)
 		locks_settle(fs, id);

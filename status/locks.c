@@ -6,9 +6,11 @@
 
 #include "base/text/json_writer.h"
 #include "base/text/utf8.h"
+#include "tree/hidden.h"
+#include "tree/records/nested.h"
 #include "tree/update/locks.h"
 
-const char *const lock_kind_names[LOCK_KINDS] = {"fcntl", "flock", "mapping"};
+const char *const lock_kind_names[LOCK_KINDS] = {"fcntl", "flock", "mapping", "name"};
 
 /* ---- Listing --------------------------------------------------------------------------------- */
 
@@ -22,7 +24,7 @@ static bool add_lock(void *arg, uint64_t inode, const struct file_lock *lock)
 	const struct listing *listing = arg;
 	struct locks_status *status = listing->status;
 
-	if ((lock->kind == LOCK_KIND_MAPPING) != listing->wants_tokens)
+	if (lock_is_token(lock->kind) != listing->wants_tokens)
 		return true;
 	status->total++;
 	if (status->count < LOCKS_SHOWN_MAX)
@@ -31,13 +33,23 @@ static bool add_lock(void *arg, uint64_t inode, const struct file_lock *lock)
 	return true;
 }
 
+MUST_CHECK static int append_path(struct tree *tree, uint64_t inode, struct buf *out)
+{
+	char nested[NESTED_PATH_SIZE];
+
+	if (!tree_holds_names(inode))
+		return tree_path(tree, inode, out);
+	const int r = nested_path(tree, inode, "", nested);
+	return r < 0 ? r : buf_printf(out, ".protofs/atoms/by-name/%s", nested);
+}
+
 /* A name may contain a newline, a terminal's escape, or bytes that JSON does not allow. */
 static void find_path(struct tree *tree, struct shown_lock *shown)
 {
 	CLEANUP(buf_done)
 	struct buf path = {.max = LOCK_PATH_SIZE}, text = {.max = LOCK_PATH_SIZE - 1};
 
-	if (!tree_may_wait_for_cloud(tree) && tree_path(tree, shown->inode, &path) == 0 &&
+	if (!tree_may_wait_for_cloud(tree) && append_path(tree, shown->inode, &path) == 0 &&
 	    buf_append(&path, "", 1) == 0 &&
 	    utf8_append_escaped(&text, (const char *)path.data) == 0 && text.size > 0)
 		memcpy(shown->path, text.data, text.size);
@@ -62,6 +74,8 @@ MUST_CHECK static int text_extent(const struct file_lock *lock, struct buf *out)
 
 	if (lock->kind == LOCK_KIND_MAPPING)
 		return buf_append_text(out, "mapping token of");
+	if (lock->kind == LOCK_KIND_NAME)
+		return buf_append_text(out, "a new record in");
 	if (lock->kind == LOCK_KIND_FLOCK)
 		return buf_printf(out, "%s flock on", mode);
 	if (lock->last != LOCK_END)

@@ -20,6 +20,7 @@
 #include "fs/atoms/name_update.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/cluster/client.h"
+#include "fs/core/cluster/locks.h"
 #include "fs/core/portable.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
@@ -196,7 +197,22 @@ int in_await_other_tops(struct fs_request *request, int r)
 static int in_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		     struct entry *ret, struct opened *ret_opened)
 {
-	int r = staging_create(request, name, mode, flags, ret, ret_opened);
+	struct staging_claim claim = {0};
+
+	int r = flags & O_EXCL ? in_claim(request, name, &claim) : 0;
+	if (r == 0)
+		r = staging_create(request, name, mode, flags, ret, ret_opened);
+	struct node *node = r == 0 && claim.ticket ? node_get(fs_nodes(request->fs), ret->id)
+						   : NULL;
+	if (node) {
+		struct staging_file *file = staging_file_of(node);
+		mutex_lock(&file->content_lock);
+		file->claim = claim;
+		mutex_unlock(&file->content_lock);
+		node_unref(fs_nodes(request->fs), node, 1);
+	} else {
+		in_unclaim(request->fs, claim);
+	}
 	names_changed(request->fs, name);
 	return r;
 }
@@ -375,8 +391,12 @@ static void drop_aliases(struct atoms_in *in)
 
 static void drop_staged(struct fs *fs, struct atoms_in *in)
 {
-	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));)
+	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));) {
 		node->is_kept = false;
+		if (node->view == &view_in_file && staging_file_of(node)->claim.ticket != 0)
+			locks_forget_handle(fs, staging_file_of(node)->claim.directory,
+					    staging_file_of(node)->claim.ticket);
+	}
 	in_draft_free_all(in);
 	LIST_INIT(&in->drafts);
 	LIST_INIT(&in->redirects);

@@ -100,7 +100,7 @@ MUST_CHECK static int relink(struct fs_request *request, const char *name,
 	if (r < 0)
 		return r;
 	if (file && file->has_pointer && pointer_equal(&file->pointer, original))
-		file->pointer = *copy;
+		file->pointer = file->base.pointer = *copy;
 	return holder == HOLDER_TREE && !file;
 }
 

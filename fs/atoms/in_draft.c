@@ -218,6 +218,7 @@ static int begin_draft(struct fs_request *request, const char *name, struct stag
 	file->is_draft = file->unloaded = file->has_pointer = true;
 	file->origin = (struct staging_origin){atom.pointer, atom.size, link.attr.st_ino,
 					       in_name_hash(name), !found};
+	file->base = (struct staging_base){true, atom.pointer, atom.size};
 	file->pointer = atom.pointer;
 	file->size = atom.size;
 	file->uid = atom.mode == ATTR_FILE_MODE ? link.attr.st_uid : request->fs->uid;

@@ -131,10 +131,10 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 	const bool is_durable = in_name_is_durable(request->fs, name);
 	int r = 0;
 	if (file->is_draft)
-		r = is_durable ? names_replace(request, name, &atom)
+		r = is_durable ? names_replace(request, name, &atom, file->expected)
 			       : in_link_replace(request->fs, name, &atom);
 	else if (is_durable)
-		r = names_put(request, name, &atom);
+		r = names_put_if(request, name, &atom, file->expected);
 	else if (!stays_file)
 		r = in_link_show(request->fs, file, &atom);
 	if (r < 0) {
@@ -154,8 +154,11 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 MUST_CHECK static int append_and_link(struct fs_request *request, struct staging_file *file,
 				      const char *name, bool reuses)
 {
+	int r = in_reconcile(request, file);
+	if (r < 0)
+		return r;
 	naming_begin(fs_naming(request->fs));
-	int r = append_content(request, file, name, reuses);
+	r = append_content(request, file, name, reuses);
 	if (r == 0) {
 		in_lock(request->fs);
 		r = link_name(request, file);
@@ -163,6 +166,17 @@ MUST_CHECK static int append_and_link(struct fs_request *request, struct staging
 	}
 	naming_end(fs_naming(request->fs), NULL);
 	return r;
+}
+
+/* Whether another member has changed the name between in_reconcile() and the update. */
+static bool has_lost_race(struct fs_request *request, int r, unsigned *races)
+{
+	enum { RACES_MAX = 1000 };
+
+	if (r != -EEXIST || !names_are_sent(request) || ++*races == RACES_MAX)
+		return false;
+	request->err.code = 0;
+	return true;
 }
 
 /* Appends the content as an atom, and links the name to it. The caller holds content_lock. */
@@ -183,11 +197,14 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 			&request->err, r,
 			".protofs/atoms/in/%s is incomplete, since %s: overwrite or remove it",
 			in_name_path(request->fs, name, path), why.text);
-	r = append_and_link(request, file, name, file->regular);
-	for (unsigned tries = 1; in_may_append_again(request, r, tries); tries++)
-		r = append_and_link(request, file, name, false);
+	unsigned tries = 1, races = 0;
+	do
+		r = append_and_link(request, file, name, file->regular && tries == 1);
+	while (has_lost_race(request, r, &races) || in_may_append_again(request, r, tries++));
 	if (r < 0)
 		return r;
+	file->base = (struct staging_base){true, file->pointer, file->content.size};
+	file->is_overwritten = false;
 	in_name_warn(request->fs, name);
 	file->has_pointer = true;
 	file->settled = file->changes;
@@ -217,10 +234,23 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 	return r;
 }
 
+/* Releases content_lock, and the claim of a name that is stored or no longer open. */
+static void unlock_settled(struct fs *fs, struct staging_file *file)
+{
+	struct staging_claim claim = {0};
+
+	if (file->claim.ticket != 0 && (file->base.exists || !staging_file_is_open(file))) {
+		claim = file->claim;
+		file->claim.ticket = 0;
+	}
+	mutex_unlock(&file->content_lock);
+	in_unclaim(fs, claim);
+}
+
 /* Releases content_lock after settle(), and returns R. */
 static int end_settle(struct fs_request *request, struct staging_file *file, int r)
 {
-	mutex_unlock(&file->content_lock);
+	unlock_settled(request->fs, file);
 	return file->is_draft ? in_await_aliases(request, r) : r;
 }
 
@@ -463,8 +493,12 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	    (staging_file_writers(file) == 1 || file->inherited > file->settled || has_emptied) &&
 	    file->rejected != file->changes)
 		r = settle(request, file);
+	if (r == -ECANCELED && request->progress.is_resumable) {
+		mutex_unlock(&file->content_lock);
+		return;
+	}
 	staging_file_release(file, flags);
-	mutex_unlock(&file->content_lock);
+	unlock_settled(request->fs, file);
 	/* A lookup that waits for the end of the draft holds up the invalidation. */
 	in_draft_closed(request->fs, file);
 	if (file->is_draft)

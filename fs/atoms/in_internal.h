@@ -24,6 +24,7 @@ struct atoms_in {
 
 	_Atomic(struct node *) recent[RECORDS_RECENT]; /* each holds a reference */
 	atomic_size_t lookups;
+	atomic_uint_least64_t claims; /* the last ticket of in_claim() */
 	/* Hashes of the names whose rename the kernel is repeating (in_rename.c). */
 	atomic_uint_least64_t repeated[IN_REPEATED_MAX];
 
@@ -182,6 +183,18 @@ struct staging_file *in_draft_any(const struct fs *fs, bool (*match)(const struc
 /* Whether a program has the record with that name open for appending. */
 bool in_draft_has_appender(const struct fs *fs, uint64_t name_hash);
 void in_draft_free_all(struct atoms_in *in); /* the node table frees their files */
+
+/* ---- Writers on other members (in_shared.c) ------------------------------------------------- */
+
+/* For an open with O_EXCL. RET stays zeroed if NAME needs no claim. -EEXIST, or as locks_set(). */
+MUST_CHECK int in_claim(struct fs_request *request, const char *name, struct staging_claim *ret);
+/* May block. */
+void in_unclaim(struct fs *fs, struct staging_claim claim);
+/*
+ * Call with content_lock before FILE is stored. Takes in the changes of other members, and sets
+ * its EXPECTED. -ESTALE: they conflict with those of FILE.
+ */
+MUST_CHECK int in_reconcile(struct fs_request *request, struct staging_file *file);
 
 /* ---- Unchanged contents (in_reuse.c) -------------------------------------------------------- */
 

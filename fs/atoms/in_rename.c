@@ -49,6 +49,8 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 		r = staging_rename(request, rename->from, rename->to, rename->flags);
 	if (r == 0 && !stores)
 		r = names_shadow(request, rename->to);
+	if (r == 0 && !stores && rename->file)
+		rename->file->is_overwritten = true; /* it does not extend the record of TO */
 	if (r < 0 || !links)
 		return r;
 	if (stores)

@@ -77,7 +77,8 @@ int names_lookup(struct fs_request *request, const char *name, struct entry *ret
 	return r == 0 && ret->id == 0 ? -ENOENT : r;
 }
 
-int names_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
+int names_resolve_link(struct fs_request *request, const char *name, uint64_t *ret_link,
+		       struct engine_pointer *ret)
 {
 	struct entry entry = {0};
 
@@ -86,9 +87,18 @@ int names_resolve(struct fs_request *request, const char *name, struct engine_po
 		int r = names_lookup(request, name, &entry);
 		if (r == 0)
 			r = name_scan_target(tree_of(request), inode_of(entry.id), ret);
+		if (r == 0)
+			*ret_link = inode_of(entry.id);
 		if (r != -EINVAL || entry.id == tried)
 			return r;
 	}
+}
+
+int names_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
+{
+	uint64_t link;
+
+	return names_resolve_link(request, name, &link, ret);
 }
 
 int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
@@ -241,14 +251,15 @@ int names_put_if(struct fs_request *request, const char *name, const struct name
 	return r;
 }
 
-int names_replace(struct fs_request *request, const char *name, const struct named_atom *atom)
+int names_replace(struct fs_request *request, const char *name, const struct named_atom *atom,
+		  uint64_t expected)
 {
 	struct unlinked *unlinked = &request->fs->unlinked;
 	struct entry old = {0};
 
 	const bool kept = names_lookup(request, name, &old) == 0 &&
 			  unlinked_keep(unlinked, tree_of(request), old.id) == 0;
-	const int r = names_put(request, name, atom);
+	const int r = names_put_if(request, name, atom, expected);
 	if (r < 0 && kept)
 		unlinked_drop(unlinked, tree_of(request), old.id);
 	return r;

@@ -18,6 +18,9 @@ MUST_CHECK int names_lookup(struct fs_request *request, const char *name, struct
 /* -ENOENT; -EINVAL if NAME is not a symlink to an atom. */
 MUST_CHECK int names_resolve(struct fs_request *request, const char *name,
 			     struct engine_pointer *ret);
+/* The same, and sets RET_LINK to the inode of that symlink. */
+MUST_CHECK int names_resolve_link(struct fs_request *request, const char *name, uint64_t *ret_link,
+				  struct engine_pointer *ret);
 /* As view_tree_list_filtered(), for the request's directory. FILTER gets keys. */
 MUST_CHECK int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 			  view_tree_filter_fn *filter, struct listing *listing);
@@ -40,9 +43,9 @@ MUST_CHECK int names_put(struct fs_request *request, const char *name,
 /* The same, but -EEXIST if another member has left NAME other than EXPECTED (name_update.h). */
 MUST_CHECK int names_put_if(struct fs_request *request, const char *name,
 			    const struct named_atom *atom, uint64_t expected);
-/* As names_put(), but a path walk that has found the old link can still read it (unlinked.h). */
+/* As names_put_if(), but a path walk that has found the old link can still read it (unlinked.h). */
 MUST_CHECK int names_replace(struct fs_request *request, const char *name,
-			     const struct named_atom *atom);
+			     const struct named_atom *atom, uint64_t expected);
 /* For a restore: as names_put(), but the atom may arrive later, and open files lose NAME. */
 MUST_CHECK int names_symlink(struct fs_request *request, const char *name,
 			     const struct engine_pointer *pointer, struct entry *ret);

@@ -256,7 +256,8 @@ struct view {
 	int (*fsync)(struct fs_request *request, uint64_t handle); /* NULL: commits everything */
 	/*
 	 * May be NULL. The uid, gid and pid of REQUEST are 0. Must not commit, because RELEASE is
-	 * asynchronous.
+	 * asynchronous. If an update makes REQUEST resumable, the view must leave the file open, and
+	 * is called again in the next role.
 	 */
 	void (*release)(struct fs_request *request, uint64_t handle, int flags);
 	/*

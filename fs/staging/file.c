@@ -260,6 +260,8 @@ MUST_CHECK static int resize(struct fs_request *request, struct staging_file *fi
 	int r = blob_truncate(&file->content, size);
 	if (r == 0) {
 		file->unloaded = false;
+		file->is_overwritten = true;
+		file->was_emptied |= size == 0;
 		file->changes++;
 		if (size <= file->gap.start)
 			file->gap = (struct staging_gap){0};
@@ -371,6 +373,7 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	if (r == 0)
 		r = blob_write(&file->content, data, size, offset);
 	file->changes++;
+	file->is_overwritten |= !(flags & O_APPEND);
 	update_gap(&file->gap, offset, offset + size, r);
 	atomic_store(&file->size, file->content.size);
 	mutex_unlock(&file->content_lock);

@@ -52,6 +52,18 @@ struct staging_origin {
 	bool is_lost;
 };
 
+/* With writers=any: the stored record that a file extends or modifies (fs/atoms/in_shared.c). */
+struct staging_base {
+	bool exists;
+	struct engine_pointer pointer;
+	uint64_t size;
+};
+
+/* Likewise: the lock on the name of a new record. Zeroed: there is none. */
+struct staging_claim {
+	uint64_t directory, ticket;
+};
+
 struct staging_file {
 	struct node node; /* first */
 	struct staging *dir;
@@ -82,7 +94,12 @@ struct staging_file {
 	bool has_pointer;
 	struct engine_pointer pointer;
 	uint64_t rejected; /* the value of CHANGES when the content was refused */
-	bool entered;      /* wal/in: the content became a segment */
+	struct staging_base base;
+	struct staging_claim claim;
+	uint64_t expected;   /* atoms/in: the link that the content is about to replace */
+	bool is_overwritten; /* since BASE was set, it has had a change other than an append */
+	bool was_emptied;
+	bool entered; /* wal/in: the content became a segment */
 
 	/* The directory's lock protects the remaining fields. */
 	struct staging_name *name;

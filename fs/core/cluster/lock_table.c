@@ -55,7 +55,9 @@ void lock_table_stop(struct lock_table *table, bool stopped)
 /* Auxiliary files change only on the leader, so their locks stay local too. */
 uint64_t lock_table_inode(uint64_t id)
 {
-	return node_kind(id) == NODE_TREE && !node_is_auxiliary(id) ? node_tree_inode(id) : 0;
+	const bool is_file = node_kind(id) == NODE_TREE && !node_is_auxiliary(id);
+
+	return is_file || node_kind(id) == NODE_NESTED ? node_tree_inode(id) : 0;
 }
 
 /* An inode can have several node ids (core/node/revoked.h). */

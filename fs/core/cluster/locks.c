@@ -91,7 +91,7 @@ static int summarize(const struct lock_set *locks, struct buf *out)
 	if (r < 0 || summary.count > TREE_LOCKS_MAX)
 		return r < 0 ? r : -ENOLCK;
 	for (size_t i = 0; i < summary.count; i++) {
-		if (summary.locks[i].kind == LOCK_KIND_MAPPING)
+		if (lock_is_token(summary.locks[i].kind))
 			summary.locks[i].mode = LOCK_MODE_EXCLUSIVE;
 	}
 	return lock_set_encode(&summary, out);
@@ -278,7 +278,7 @@ static int prepare(struct fs_request *request, struct locked_file *file,
 		   const struct file_lock *wanted, const struct lock_set *next)
 {
 	const bool is_release = wanted->mode == LOCK_MODE_NONE;
-	const bool is_new = !is_release && wanted->kind != LOCK_KIND_MAPPING &&
+	const bool is_new = !is_release && !lock_is_token(wanted->kind) &&
 			    !lock_set_covers(&file->locks, wanted);
 	uint64_t registration = 0;
 
@@ -466,21 +466,40 @@ int locks_test(struct fs_request *request, const struct file_lock *wanted, struc
 	return r < 0 ? r : 0;
 }
 
-int locks_take_token(struct fs_request *request, uint64_t id, uint64_t handle)
+static int take(struct fs_request *request, uint64_t id, struct file_lock token)
 {
-	struct file_lock token = {.owner = handle,
-				  .last = LOCK_END,
-				  .handle = handle,
-				  .kind = LOCK_KIND_MAPPING,
-				  .mode = LOCK_MODE_SHARED};
 	pid_t process;
 
-	if (lock_table_inode(id) == 0)
-		return 0;
+	token.owner = token.handle;
+	token.mode = LOCK_MODE_SHARED;
 	if (request_process(request, &process) == 0)
 		token.pid = (uint32_t)process;
 	const int r = set_on(request, id, &token, false);
 	return r == -ECANCELED ? client_postpone(request) : r;
+}
+
+int locks_take_token(struct fs_request *request, uint64_t id, uint64_t handle)
+{
+	const struct file_lock token = {
+		.last = LOCK_END, .handle = handle, .kind = LOCK_KIND_MAPPING};
+
+	return lock_table_inode(id) == 0 ? 0 : take(request, id, token);
+}
+
+int locks_claim_name(struct fs_request *request, uint64_t id, uint64_t name_hash, uint64_t handle)
+{
+	const struct file_lock token = {.first = name_hash & LOCK_END,
+					.last = name_hash & LOCK_END,
+					.handle = handle,
+					.kind = LOCK_KIND_NAME};
+
+	const int r = take(request, id, token);
+	if (r != -ENOLCK)
+		return r;
+	return reterr_set(&request->err, r,
+			  "with writers=any, %d new records of one directory can be open with "
+			  "O_EXCL at a time",
+			  TREE_LOCKS_MAX);
 }
 
 uint32_t locks_token_holder(struct fs_request *request)

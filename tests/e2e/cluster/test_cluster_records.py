@@ -105,6 +105,74 @@ def test_only_one_member_moves_a_record_or_makes_a_link(pair):
             check_eq(sorted(linked, key=str), ["EEXIST", None], "two links")
 
 
+def test_only_one_member_creates_a_record_exclusively(pair):
+    exclusively = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    os.mkdir(pair[0] / f"{RECORDS}/once")
+    for top, (first, second) in (RECORDS, pair), (f"{RECORDS}/once", reversed(pair)):
+        name = f"{top}/exclusive"
+        file = os.open(first / name, exclusively)
+        check_eq(error_of(os.open, second / name, exclusively), "EEXIST", "while the first is open")
+        check(f"a new record in '{top}/'" in protofs("status", second, ok=None).out, "status shows the claim")
+        write(second / f"{name}-other", b"other", exclusively)
+        os.write(file, b"first")
+        os.close(file)
+        check_eq(error_of(os.open, second / name, exclusively), "EEXIST", "after its close")
+        os.unlink(second / name)
+        write(second / name, b"second", exclusively)
+
+        file = os.open(first / f"{name}-abandoned", exclusively)
+        os.unlink(first / f"{name}-abandoned")
+        os.close(file)
+        wait_for(lambda: status_of(second)["locks"]["total"] == 0, "no claim is left")
+    with ThreadPoolExecutor() as pool:
+        for n in range(10):
+            name = f"{RECORDS}/once/race-{n}"
+            errors = list(pool.map(lambda at: error_of(write, at / name, at.name.encode(), exclusively), pair))
+            check_eq(sorted(errors, key=str), ["EEXIST", None], "two creations")
+            check_eq(read(pair[0] / name), pair[errors.index(None)].name.encode(), "the winner's record")
+
+
+def test_appends_of_two_members_all_arrive(pair):
+    def append_lines(member):
+        for n in range(30):
+            write(member / name, f"{member.name} {n}\n".encode(), appending)
+
+    name, appending = f"{RECORDS}/log", os.O_WRONLY | os.O_CREAT | os.O_APPEND
+    files = [os.open(member / name, appending) for member in pair]
+    for line in b"a", b"b", b"c", b"d":
+        os.write(files[0], line)
+        os.fsync(files[0])
+        files.reverse()
+    check_eq(read(pair[0] / name), b"abcd", "the appends of two open files")
+    os.rename(pair[1] / name, pair[1] / f"{name}.1")
+    os.write(files[0], b"e")
+    for file in files:
+        os.close(file)
+    check_eq([read(pair[1] / f"{name}.1"), read(pair[1] / name)], [b"abcd", b"e"], "a log that another member has rotated")
+
+    os.unlink(pair[0] / name)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(append_lines, pair))
+    check_eq(sorted(read(pair[0] / name).decode().splitlines()), sorted(f"{at.name} {n}" for at in pair for n in range(30)), "the lines")
+
+
+def test_a_change_in_place_never_undoes_that_of_another_member(pair):
+    name = f"{RECORDS}/edited"
+    write(pair[0] / name, b"....")
+    files = [os.open(member / name, os.O_RDWR) for member in pair]
+    os.pwrite(files[0], b"a", 0)
+    os.pwrite(files[1], b"b", 1)
+    check_eq([error_of(os.close, file) for file in files], [None, "ESTALE"], "the closes")
+    check_eq(read(pair[1] / name), b"a...", "the record")
+    check(b"another writer has changed it" in read(pair[1] / ".protofs/.ctl/errors"), "the cause is reported")
+
+    files = [os.open(member / name, os.O_WRONLY | os.O_TRUNC) for member in pair]
+    for file, data in zip(files, [b"first", b"last"]):
+        os.write(file, data)
+        os.close(file)
+    check_eq(read(pair[0] / name), b"last", "of two replacements")
+
+
 def test_the_feed_and_the_count_of_replaced_records_see_a_follower(pair):
     leader, follower = pair
     put_lines(follower, "feed", [{"id": "a", "n": 0}])
@@ -141,10 +209,10 @@ def test_revert_and_branch_on_a_follower(pair):
     leader, follower = pair
     os.mkdir(follower / "project")
     write(follower / "project/file", b"precious")
-    os.unlink(follower / "project/file")
+    subprocess.run(["rm", follower / "project/file"], check=True)  # other cases have used up this program's rescues
     protofs("revert", follower / "project/file")
     write(follower / f"{RECORDS}/kept", b"precious")
-    write(follower / f"{RECORDS}/kept", b"overwritten")
+    subprocess.run(["dd", f"of={follower / RECORDS}/kept", "status=none"], input=b"overwritten", check=True)
     protofs("revert", follower / f"{RECORDS}/kept")
     protofs("branch", follower / "project", follower / "copy")
     for name in "project/file", "copy/file", f"{RECORDS}/kept":
@@ -224,8 +292,9 @@ class Working:
             name = f"{member.name}-{self.rounds[member]}"
             top = member / f"{LINKS}/{name}"
             os.mkdir(top)
-            write(member / f"{RECORDS}/{name}/file", b'{"id": "old"}')
+            write(member / f"{RECORDS}/{name}/file", b'{"id": "old"}', os.O_WRONLY | os.O_CREAT | os.O_EXCL)
             write(member / f"{RECORDS}/{name}/file", b'{"id": "new"}')
+            write(member / f"{RECORDS}/log", f"{name}\n".encode(), os.O_WRONLY | os.O_CREAT | os.O_APPEND)
             put_lines(member, name, [{"id": n} for n in range(20)])
             os.rename(f"{top}/0.json", f"{top}/moved.json")
             os.symlink(os.readlink(f"{top}/1.json"), f"{top}/link")
@@ -249,6 +318,9 @@ class Working:
             for n in range(rounds):
                 top = member / f"{RECORDS}/{writer.name}-{n}"
                 check_eq({name: json.loads(read(f"{top}/{name}"))["id"] for name in os.listdir(top)}, want, top)
+        lines = [f"{writer.name}-{n}" for writer, rounds in self.rounds.items() for n in range(rounds)]
+        log = read(member / f"{RECORDS}/log").decode().splitlines()
+        check_eq([line for line in lines if log.count(line) != 1], [], "the lost and doubled appends")
         check_eq(os.listdir(member / SNAPS), [], "the snapshots")
 
 
@@ -282,11 +354,14 @@ def test_a_close_outlasts_the_leader():
             writer.stdin.flush()
             path = member / f"{RECORDS}/{member.name}"
             wait_for(lambda: os.path.exists(path) and os.path.getsize(path) == len(data), "the record is staged")
+        empty = [os.open(member / f"{RECORDS}/empty-{member.name}", os.O_WRONLY | os.O_CREAT) for member in members]
         pause(old.mount.pid)
-        for writer in writers:
+        for writer, file in zip(writers, empty):
+            os.close(file)  # is stored at the RELEASE
             writer.stdin.close()
         old.kill9()
         codes = [writer.wait(PATIENCE) for writer in writers]
         check_eq(codes, [0, 0], "the exit codes")
         for member in members:
             check_eq(read(cluster.leader() / f"{RECORDS}/{member.name}"), data, "the record")
+            wait_for(lambda: all(os.path.exists(at / f"{RECORDS}/empty-{member.name}") for at in members), "the empty record")
