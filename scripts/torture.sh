@@ -65,7 +65,7 @@ torture_kubernetes() {
 	PROTOFS=$root/build/release/bin/protofs exec "$dir/sandbox.sh" "$root/build/kubernetes" "${args[@]}"
 }
 
-# ./dev torture writers [OPTION...]: 50 failovers with each coordinator.
+# ./dev torture writers [OPTION...]: 50 failovers with each coordinator, on this kernel and under user-mode-linux.
 torture_writers() {
 	local part=(python3 -B tests/torture/part_writers.py --failovers 50 --seed "$RANDOM" "$@")
 	[[ ! " $* " =~ \ (-h|--help)\  ]] || exec "${part[@]}"
@@ -73,7 +73,8 @@ torture_writers() {
 	need_fuse
 	build dev protofs
 	export PROTOFS=$root/build/dev/bin/protofs
-	exec "${part[@]}"
+	"${part[@]}" || exit
+	exec "${part[@]}" --guest
 }
 
 main() {

@@ -81,6 +81,14 @@ class Report:
         self._data["notes"].append(text)
         print(text, flush=True)
 
+    def include(self, data: dict) -> None:
+        """Adds the report of another process, which has printed its failures and notes itself."""
+        for kind in ("tried", "injected"):
+            for what, count in data[kind].items():
+                self._add(kind, what, count)
+        for kind in ("lost", "failures", "notes"):
+            self._data[kind] += data[kind]
+
     def data(self):
         return self._data | {"seconds": round(time.monotonic() - self._start, 1)}
 

@@ -8,9 +8,11 @@ fault, every member must change every file again. A call may fail only as the ma
 """
 
 import contextlib
+import json
 import os
 import re
 import signal
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -22,11 +24,13 @@ from part_failover import Machines, fill_disk, hand_over, stop_etcd
 
 import cluster_lib
 import lib
+import nfs_lib
 from lan import Lan
 from lib import PATIENCE, let_time_pass, wait_for
 from workloads.writers import PAUSE_S, Clients, Error
 
 LOCK_TIMEOUT_S = 10  # a member that is silent for so long can lose its locks
+GUEST_PAUSE_S = 0.5  # the guest has one processor, and slow system calls
 Injection = Callable[[Any, Any], contextlib.AbstractContextManager[None]]
 
 
@@ -67,7 +71,7 @@ def pause(cluster: Any, victim: Any) -> Iterator[None]:
 
 
 def dropping(sent: bool, received: bool) -> Injection:
-    """Packets go to a hardware address that nobody has, which needs no packet filter. If both ways are cut, so is that to etcd."""
+    """Packets go to a hardware address that nobody has, since the guest's kernel has no nftables for IPv4. Both ways: etcd's too."""
     @contextlib.contextmanager
     def fault(cluster: Any, victim: Any) -> Iterator[None]:
         addresses = {member: address for member, (_, address) in cluster.network.hosts.items()}
@@ -197,12 +201,30 @@ def run_with(report: part.Report, coordinator: str, share: float) -> None:
         cluster_lib.wait_same(cluster.members)
 
 
+def run_in_guest(report: part.Report) -> None:
+    """Runs this part under user-mode-linux, and takes over its report."""
+    with lib.temporary_dir() as top:
+        arguments = [*(word for word in sys.argv[1:] if word != "--guest"), f"--seed={report.seed}", f"--pause={GUEST_PAUSE_S}"]
+        lib.write(f"{top}/arguments", "".join(f"{word}\n" for word in [sys.executable, "-B", __file__, *arguments]).encode())
+        guest = ["quiet", f"PROTOFS={lib.PROTOFS}", f"TEST_PATIENCE={PATIENCE:.0f}", f"GUEST_OUT={top}", f"init={lib.HERE}/guests/part.sh"]
+        with nfs_lib.user_mode_linux("1500M", guest, f"{top}/console") as kernel, open(f"{top}/console", errors="replace") as console:
+            def has_ended() -> bool:
+                ended = os.path.exists(f"{top}/ended") or kernel.poll() is not None
+                print(console.read(), end="", flush=True)
+                return ended
+            wait_for(has_ended, "the guest", float("inf"))
+            report.include(json.loads(lib.read(f"{top}/report.json")))
+
+
 def main(report: part.Report) -> None:
     if os.geteuid() != 0:
         raise part.Skip("it needs root")
     lib.rng.seed(report.seed)
     coordinators = [report.args.coordinator] if report.args.coordinator else list(SHORT)
     try:
+        if report.args.guest:
+            run_in_guest(report)
+            return
         for number, coordinator in enumerate(coordinators):
             run_with(report, coordinator, 1 / (len(coordinators) - number))
     except lib.Skip as reason:
@@ -215,6 +237,7 @@ def add_arguments(parser: Any) -> None:
     parser.add_argument("--only", default="", metavar="REGEX", help="with --failovers or --seconds: the faults whose name matches")
     parser.add_argument("--pause", type=float, default=PAUSE_S, metavar="SECONDS", help="between a client's calls, at most")
     parser.add_argument("--strict", action="store_true", help="also fail if one member sees a running change, and then another does not")
+    parser.add_argument("--guest", action="store_true", help="run under user-mode-linux, which is Linux 6.1 on Debian 12")
 
 
 if __name__ == "__main__":
