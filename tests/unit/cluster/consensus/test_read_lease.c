@@ -214,6 +214,23 @@ START_TEST(a_minority_stops_reading_before_the_majority_writes)
 }
 END_TEST
 
+/* A member that restarts has forgotten its leader, and votes while that leader's lease still runs. */
+START_TEST(a_successor_outlasts_the_leases_of_its_predecessor)
+{
+	struct sim_member *old = begin((uint64_t)_i, 3), *voter = after(old), *next = after(voter);
+
+	old->blocked_until_ms[next - p.sim.members] = UINT64_MAX;
+	next->blocked_until_ms[old - p.sim.members] = UINT64_MAX;
+	run_for(2 * (uint64_t)CORE_ELECTION_MS);
+	cut_off(old, UINT64_MAX);
+	sim_stop(voter);
+	sim_start(voter);
+	(void)change(await_successor(old), NULL);
+	ck_assert(!has_lease(old));
+	sim_done(&p.sim);
+}
+END_TEST
+
 /* The successor leads at once, while a follower that has missed the transfer still has its lease. */
 START_TEST(a_successor_outlasts_the_leases_of_a_transfer)
 {
@@ -270,7 +287,6 @@ int main(void)
 {
 	TCase *tcase = tcase_create("leases");
 	tcase_set_timeout(tcase, 600);
-	tcase_add_test(tcase, no_read_is_stale);
 	tcase_add_loop_test(tcase, a_frozen_follower_pauses_the_changes_once, 0, 5);
 	tcase_add_loop_test(tcase, a_member_is_silent_after_ten_seconds, 0, 6);
 	tcase_add_loop_test(tcase, after_an_outage_a_member_has_time_to_reconnect, 0, 3);
@@ -278,10 +294,12 @@ int main(void)
 	tcase_add_loop_test(tcase, a_first_lease_waits_for_the_flush, 0, 5);
 	tcase_add_loop_test(tcase, leases_outlast_constant_collection, 0, 5);
 	tcase_add_loop_test(tcase, a_minority_stops_reading_before_the_majority_writes, 0, 10);
+	tcase_add_loop_test(tcase, a_successor_outlasts_the_leases_of_its_predecessor, 0, 10);
 	tcase_add_loop_test(tcase, a_successor_outlasts_the_leases_of_a_transfer, 0, 5);
 	tcase_add_loop_test(tcase, a_removed_member_is_not_stale, 0, 5);
 	tcase_add_test(tcase, without_the_setting_nobody_asks_for_a_lease);
 	tcase_add_test(tcase, a_grant_that_was_never_requested_is_refused);
+	tcase_add_test(tcase, no_read_is_stale);
 	Suite *suite = suite_create("cluster/read_lease");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
