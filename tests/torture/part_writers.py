@@ -30,7 +30,7 @@ from lib import PATIENCE, let_time_pass, wait_for
 from workloads.writers import PAUSE_S, Clients, Error
 
 LOCK_TIMEOUT_S = 10  # a member that is silent for so long can lose its locks
-GUEST_PAUSE_S = 0.5  # the guest has one processor, and slow system calls
+GUEST_PAUSE_S = 1.0  # the guest has one processor, and slow system calls
 Injection = Callable[[Any, Any], contextlib.AbstractContextManager[None]]
 
 
@@ -203,6 +203,9 @@ def run_with(report: part.Report, coordinator: str, share: float) -> None:
 
 def run_in_guest(report: part.Report) -> None:
     """Runs this part under user-mode-linux, and takes over its report."""
+    # Each system call of the guest switches between two processes of the host, which is several times faster on one processor.
+    processors = sorted(os.sched_getaffinity(0))
+    os.sched_setaffinity(0, [processors[report.seed % len(processors)]])
     with lib.temporary_dir() as top:
         arguments = [*(word for word in sys.argv[1:] if word != "--guest"), f"--seed={report.seed}", f"--pause={GUEST_PAUSE_S}"]
         lib.write(f"{top}/arguments", "".join(f"{word}\n" for word in [sys.executable, "-B", __file__, *arguments]).encode())

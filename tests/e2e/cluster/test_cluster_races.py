@@ -7,7 +7,7 @@ import pytest
 
 from cluster_lib import Cluster
 from lib import check_eq, read, write
-from linearizability import UNKNOWN, Call, allow_early_reads, first_violation
+from linearizability import UNKNOWN, Call, allow_early_reads, allow_undone_reads, first_violation
 
 KINDS = pytest.mark.parametrize("make", [lambda path: write(path, b"job"), os.mkdir], ids=["file", "directory"])
 
@@ -88,3 +88,13 @@ HISTORIES = {  # whether it is linearizable, and whether it is with early reads
 def test_the_checker_judges(name):
     calls, *verdicts = HISTORIES[name]
     assert [not first_violation(register, 0, one) for one in (calls, allow_early_reads(calls))] == verdicts
+
+
+def test_the_checker_excuses_only_the_read_of_an_undone_change():
+    def holds(*calls):
+        return not first_violation(register, 0, allow_undone_reads(calls, lambda change, read: change.argument == read.result))
+    assert holds(writes(1, 0, 3, UNKNOWN), reads(1, 1, 2), reads(0, 4, 5))
+    assert holds(reads(1, 0, 2), writes(1, 1, 3, UNKNOWN), reads(0, 4, 5))
+    assert not holds(writes(1, 0, 3), reads(1, 1, 2), reads(0, 4, 5))
+    assert not holds(writes(1, 0, 3, UNKNOWN), reads(1, 4, 5), reads(0, 6, 7))
+    assert not holds(writes(1, 0, 1), writes(2, 0, 9, UNKNOWN), reads(0, 2, 3))

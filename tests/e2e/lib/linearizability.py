@@ -84,6 +84,19 @@ def allow_early_reads(calls: Iterable[Call]) -> list[Call]:
     return relaxed
 
 
+def allow_undone_reads(calls: Iterable[Call], may_show: Callable[[Call, Call], bool]) -> list[Call]:
+    """Omits each read that overlaps a call which has not succeeded, if MAY_SHOW(call, read). A failover may have undone that change."""
+    calls, undone = sorted(calls, key=lambda call: call.start), set()
+    running: list[Call] = []
+    for call in calls:
+        running = [other for other in running if other.end >= call.start]
+        for other in running:
+            undone |= {read for change, read in ((call, other), (other, call))
+                       if read.only_reads and (change.only_reads or change.result == UNKNOWN) and may_show(change, read)}
+        running.append(call)
+    return [call for call in calls if call not in undone]
+
+
 def explain(calls: Iterable[Call], violation: Call, count: int = 12) -> str:
     """The last COUNT calls that can have caused VIOLATION."""
     before = sorted((call for call in calls if call.start <= violation.end), key=lambda call: call.end)[-count:]

@@ -19,10 +19,11 @@ import time
 from collections.abc import Hashable, Iterator
 from typing import Any
 
-from linearizability import UNKNOWN, Call, allow_early_reads, explain, first_violation
+from linearizability import UNKNOWN, Call, allow_early_reads, allow_undone_reads, explain, first_violation
 
 WIDTH = 100  # of a value or a line; some lines cross the end of a page
 PAUSE_S = 0.04  # between calls, at most
+READS = "read", "look", "count"
 
 
 def encode(value: object) -> bytes:
@@ -64,6 +65,15 @@ class Shared(contextlib.ExitStack):
     @staticmethod
     def model(state: Any, action: str, argument: Any) -> tuple[Hashable, Any]:
         raise NotImplementedError
+
+    @classmethod
+    def may_show(cls, change: Call, read: Call) -> bool:
+        """Whether READ has the result that it would have right after CHANGE, had that succeeded."""
+        return change.action not in READS and cls.model(cls.after(change), read.action, read.argument)[1] == read.result
+
+    @classmethod
+    def after(cls, change: Call) -> Hashable:
+        return cls.model(cls.initial, change.action, change.argument)[0]
 
     def argument(self, action: str, unique: str) -> Any:
         return unique if action == self.actions[0] else None
@@ -153,6 +163,10 @@ class Token(Shared):
             return state, state == argument
         return (argument[1], True) if state == argument[0] else (state, False)
 
+    @classmethod
+    def after(cls, change: Call) -> Hashable:
+        return str(change.argument[1])
+
     def argument(self, action: str, unique: str) -> Any:
         return random.sample(self.places, 2) if action == "move" else random.choice(self.places)
 
@@ -174,6 +188,10 @@ class Log(Shared):
     @staticmethod
     def model(state: int, action: str, argument: Any) -> tuple[int, int]:
         return state + (action == "append"), state
+
+    @classmethod
+    def may_show(cls, change: Call, read: Call) -> bool:
+        return change.action == "append"
 
     @classmethod
     def complete(cls, top: str, calls: list[Call]) -> list[Call]:
@@ -283,7 +301,7 @@ class Clients(contextlib.ExitStack):
         self.tops, self.seed, self.pause = tops, seed, pause
         self.calls: dict[str, list[Call]] = {name: [] for name in OBJECTS}
         self.errors: list[Error] = []
-        self.last_change: dict[tuple[str, str], float] = {}  # when each client began its last acknowledged change of each object
+        self.last_change: dict[tuple[str, str], float] = {}  # when each client began its last answered change of each object
         self.processes: list[subprocess.Popen[bytes]] = []
         self.readers: list[threading.Thread] = []
 
@@ -307,9 +325,9 @@ class Clients(contextlib.ExitStack):
             if "error" in fields:
                 self.errors.append(Error(client, f"{name} {fields['action'] or ''}".strip(), fields["error"], fields["end"]))
                 continue
-            only_reads = fields["action"] in ("read", "look", "count") or fields["result"] is False
+            only_reads = fields["action"] in READS or fields["result"] is False
             self.calls[name].append(call := Call(client, **fields, only_reads=only_reads))
-            if not only_reads and call.result != UNKNOWN:
+            if call.action not in READS and call.result != UNKNOWN:
                 self.last_change[client, name] = call.start
 
     def idle_since(self, when: float, clients: list[str], with_locks: bool = True) -> list[tuple[str, str]]:
@@ -329,9 +347,10 @@ class Clients(contextlib.ExitStack):
             reader.join()
 
     def violations(self, strict: bool = False) -> Iterator[str]:
-        """Call it after stop(). Unless STRICT, a member may see a change that has not returned before the others do."""
+        """Call it after stop(). Unless STRICT, a member may see a change that has not returned: first, or even if it then fails."""
         for name, kind in OBJECTS.items():
-            calls = kind.complete(next(iter(self.tops.values())), self.calls[name])
+            calls = self.calls[name] if strict else allow_undone_reads(self.calls[name], kind.may_show)
+            calls = kind.complete(next(iter(self.tops.values())), calls)
             calls = calls if strict else allow_early_reads(calls)
             if violation := first_violation(kind.model, kind.initial, calls):
                 yield f"the history of '{name}' is not linearizable:\n{explain(calls, violation)}"
