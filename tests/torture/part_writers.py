@@ -207,7 +207,7 @@ def run_in_guest(report: part.Report) -> None:
     processors = sorted(os.sched_getaffinity(0))
     os.sched_setaffinity(0, [processors[report.seed % len(processors)]])
     with lib.temporary_dir() as top:
-        arguments = [*(word for word in sys.argv[1:] if word != "--guest"), f"--seed={report.seed}", f"--pause={GUEST_PAUSE_S}"]
+        arguments = [f"--seed={report.seed}", f"--pause={GUEST_PAUSE_S}", *(word for word in sys.argv[1:] if word != "--guest")]
         lib.write(f"{top}/arguments", "".join(f"{word}\n" for word in [sys.executable, "-B", __file__, *arguments]).encode())
         guest = ["quiet", f"PROTOFS={lib.PROTOFS}", f"TEST_PATIENCE={PATIENCE:.0f}", f"GUEST_OUT={top}", f"init={lib.HERE}/guests/part.sh"]
         with nfs_lib.user_mode_linux("1500M", guest, f"{top}/console") as kernel, open(f"{top}/console", errors="replace") as console:
