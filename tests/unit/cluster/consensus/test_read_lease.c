@@ -184,6 +184,41 @@ START_TEST(a_first_lease_waits_for_the_flush)
 }
 END_TEST
 
+/* No change waits while the lease ends, so the follower is never seen to lag. */
+START_TEST(a_lease_that_has_ended_is_not_renewed)
+{
+	struct sim_member *leader = begin((uint64_t)_i, 3), *slow = after(leader);
+
+	slow->paused_until_ms = UINT64_MAX;
+	run_for(READ_LEASE_MS + SLACK_MS);
+	ck_assert_uint_lt(change(leader, slow), SLACK_MS);
+	slow->paused_until_ms = 0;
+	run_for(READ_LEASE_MS / 2);
+	ck_assert(!has_lease(slow));
+	sim_done(&p.sim);
+}
+END_TEST
+
+/* The leader sends a frozen follower only part of a large write. */
+START_TEST(a_follower_that_was_not_sent_everything_is_not_enlisted)
+{
+	struct sim_member *leader = begin(1, 3), *slow = after(leader);
+	struct peer *peer = core_peer(&leader->core, slow->node);
+	struct source_segment segment = begin_segment(&p, leader);
+
+	slow->paused_until_ms = UINT64_MAX;
+	put(&p, leader, &segment, LARGE_MAX);
+	p.lengths[leader - p.sim.members] = (struct remote_length){segment.uuid, segment.length};
+	sync_all(&p, leader);
+	run_for(READ_LEASE_MS + SLACK_MS);
+	ck_assert(p.answered == 1 && peer->phase == PEER_REPLICATING);
+	peer->lease = (struct peer_lease){0}; /* no lag is known */
+	read_lease_take_request(&leader->core, slow->node, &(struct message){0});
+	ck_assert(!peer->lease.enlisted);
+	sim_done(&p.sim);
+}
+END_TEST
+
 START_TEST(leases_outlast_constant_collection)
 {
 	struct sim_member *leader = begin((uint64_t)_i, 3);
@@ -285,13 +320,16 @@ END_TEST
 
 int main(void)
 {
-	TCase *tcase = tcase_create("leases");
+	TCase *tcase = tcase_create("scenarios"), *seeded = tcase_create("random");
+	tcase_set_timeout(seeded, 600);
 	tcase_set_timeout(tcase, 600);
 	tcase_add_loop_test(tcase, a_frozen_follower_pauses_the_changes_once, 0, 5);
 	tcase_add_loop_test(tcase, a_member_is_silent_after_ten_seconds, 0, 6);
 	tcase_add_loop_test(tcase, after_an_outage_a_member_has_time_to_reconnect, 0, 3);
 	tcase_add_loop_test(tcase, a_follower_with_a_hung_disk_drops_out_until_it_catches_up, 0, 5);
 	tcase_add_loop_test(tcase, a_first_lease_waits_for_the_flush, 0, 5);
+	tcase_add_loop_test(tcase, a_lease_that_has_ended_is_not_renewed, 0, 5);
+	tcase_add_test(tcase, a_follower_that_was_not_sent_everything_is_not_enlisted);
 	tcase_add_loop_test(tcase, leases_outlast_constant_collection, 0, 5);
 	tcase_add_loop_test(tcase, a_minority_stops_reading_before_the_majority_writes, 0, 10);
 	tcase_add_loop_test(tcase, a_successor_outlasts_the_leases_of_its_predecessor, 0, 10);
@@ -299,9 +337,10 @@ int main(void)
 	tcase_add_loop_test(tcase, a_removed_member_is_not_stale, 0, 5);
 	tcase_add_test(tcase, without_the_setting_nobody_asks_for_a_lease);
 	tcase_add_test(tcase, a_grant_that_was_never_requested_is_refused);
-	tcase_add_test(tcase, no_read_is_stale);
+	tcase_add_test(seeded, no_read_is_stale);
 	Suite *suite = suite_create("cluster/read_lease");
 	suite_add_tcase(suite, tcase);
+	suite_add_tcase(suite, seeded);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
 	int failed = srunner_ntests_failed(runner);
