@@ -176,7 +176,7 @@ def test_a_rollback_refuses_just_the_cursors_that_it_undoes():
 
 def test_a_number_that_recurs_in_another_history_is_refused():
     with Store(*FEED) as store:
-        refused("cat", store, "--all", "--after=now", says=["first mount"])
+        refused("cat", store, "--all", "--after=now", says=["mount the store once"])
         protofs("put", store, "--lines", input="0\n")
         shutil.copytree(store, twin := f"{store.base}/twin")
         for where, name in (store, "a"), (twin, "b"):

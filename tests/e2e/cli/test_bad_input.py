@@ -314,7 +314,8 @@ def test_errors_say_why():
         for want, why, refused_calls in [
                 (errno.EFBIG, "1 MiB", [lambda: write(mnt / "space/space_root.2.tmp", bytes(2 * MIB)),
                                         lambda: os.truncate(mnt / "space/space_root.2.tmp", 2 * MIB)]),
-                (errno.EPERM, "directories", [lambda: os.mkdir(mnt / "space/d"), lambda: os.mkdir(mnt / "atoms/in/d")]),
+                (errno.EPERM, "directories", [lambda: os.mkdir(mnt / "space/d"), lambda: os.mkdir(mnt / "wal/in/d")]),
+                (errno.EPERM, "only a portable", [lambda: os.mkdir(mnt / "atoms/in/d")] * 2),
                 (errno.EROFS, "remove the name", [overwrite, overwrite]),
                 (errno.EPERM, "noprotect", [lambda s=s: os.unlink(mnt / f"space/{s}") for s in segments])]:
             before = errors_text(mnt).splitlines()
