@@ -3,7 +3,8 @@
  *
  * A program that has a file open for writing would go on writing to the replaced one. A lease finds
  * such programs in any namespace, also those that have only a mapping. Only the owner of a file and
- * root may take one, so other users can merely test for locks.
+ * root may take one, so other users can merely test for locks. On other members of a cluster, only locks
+ * and mapping tokens show a program.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -89,7 +90,7 @@ static const char *present_path(const struct revert *revert, const char *path,
 
 /* ---- Files in use ---------------------------------------------------------------------------- */
 
-enum use { USE_NONE, USE_READ, USE_WRITE, USE_UNKNOWN };
+enum use { USE_NONE, USE_READ, USE_WRITE, USE_ELSEWHERE, USE_UNKNOWN };
 
 /* The writers of a record have an inode of their own. The daemon learns of a close a moment later. */
 static enum use use_of_record(const struct revert *revert, const char *path)
@@ -109,13 +110,15 @@ static enum use use_of_record(const struct revert *revert, const char *path)
 static enum use use_of(const struct revert *revert, const char *path)
 {
 	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-	char whole[PATH_MAX];
+	char whole[PATH_MAX], member[16];
 
 	CLEANUP(fd_close)
 	int fd = open(present_path(revert, path, whole),
 		      O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 	if (fd < 0) /* EWOULDBLOCK: another program holds a write lease */
 		return errno == ENOENT ? USE_NONE : errno == EWOULDBLOCK ? USE_WRITE : USE_UNKNOWN;
+	if (fgetxattr(fd, XATTR_USED_BY, member, sizeof(member)) > 0 && member[0] != '0')
+		return USE_ELSEWHERE;
 	if (fcntl(fd, F_SETLEASE, F_WRLCK) == 0)
 		return USE_NONE;
 	if (errno == EAGAIN)
@@ -126,6 +129,13 @@ static enum use use_of(const struct revert *revert, const char *path)
 
 static void check_use(struct check *check, const struct inventory_entry *file, bool rewrites)
 {
+	static const char *const reasons[] = {
+		[USE_READ] =
+			"has other links, so it must be rewritten in place, but it is open: stop its program, or use --exclude or --force",
+		[USE_WRITE] = "is open for writing: stop its program, or use --exclude or --force",
+		[USE_ELSEWHERE] =
+			"is in use on another member, which `protofs status` names: stop its program, or use --exclude or --force",
+	};
 	struct revert *revert = check->revert;
 
 	if (!S_ISREG(file->attr.mode))
@@ -134,17 +144,13 @@ static void check_use(struct check *check, const struct inventory_entry *file, b
 							     : use_of(revert, file->path);
 	if (use == USE_UNKNOWN)
 		remark(&check->unknown_users, file->path);
-	if (use != USE_WRITE && !(use == USE_READ && rewrites)) {
+	if (use == USE_NONE || use == USE_UNKNOWN || (use == USE_READ && !rewrites)) {
 		if (use == USE_UNKNOWN && rewrites)
 			revert_split_links(&revert->changes, file);
 		return;
 	}
 	if (!revert->options.force) {
-		obstruct(
-			check, -ETXTBSY, file->path,
-			use == USE_WRITE
-				? "is open for writing: stop its program, or use --exclude or --force"
-				: "has other links, so it must be rewritten in place, but it is open: stop its program, or use --exclude or --force");
+		obstruct(check, -ETXTBSY, file->path, reasons[use]);
 		return;
 	}
 	remark(&check->forced, file->path);

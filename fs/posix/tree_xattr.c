@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/core/caller.h"
+#include "fs/core/cluster/locks.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
@@ -27,6 +28,11 @@ int tree_node_getxattr(struct fs_request *request, const char *name, struct buf 
 	int r = request->id == NODE_TOP ? xattr_top(request, name, ret) : -ENODATA;
 	if (r != -ENODATA)
 		return r;
+	if (request->fs->locks && fs_is_shared(request->fs) && strcmp(name, XATTR_USED_BY) == 0) {
+		uint32_t member = 0;
+		r = locks_find_user(request, &member);
+		return r < 0 ? r : buf_printf(ret, "%" PRIu32, member);
+	}
 	if (!xattr_is_supported(name))
 		return -ENOTSUP;
 	r = view_tree_getxattr(request, tree_of(request), inode_of(request->id), name, ret);

@@ -514,6 +514,27 @@ uint32_t locks_token_holder(struct fs_request *request)
 		       : 0;
 }
 
+int locks_find_user(struct fs_request *request, uint32_t *ret)
+{
+	static const struct file_lock probes[] = {
+		{.last = LOCK_END, .kind = LOCK_KIND_MAPPING, .mode = LOCK_MODE_EXCLUSIVE},
+		{.last = LOCK_END, .kind = LOCK_KIND_FLOCK, .mode = LOCK_MODE_SHARED},
+		{.last = LOCK_END, .kind = LOCK_KIND_RANGE, .mode = LOCK_MODE_SHARED},
+	};
+	const uint64_t inode = lock_table_inode(request->id);
+	struct file_lock held = {0};
+	int r = 0;
+
+	for (size_t i = 0; inode != 0 && r == 0 && i < ARRAY_SIZE(probes); i++) {
+		r = find_foreign(request->fs, inode, &probes[i], &held);
+		if (r == 1)
+			r = confirm_conflict(request, inode, &probes[i]);
+	}
+	if (r >= 0)
+		*ret = r == 1 ? registration_node(held.owner) : 0;
+	return r < 0 ? r : 0;
+}
+
 /* ---- Closing --------------------------------------------------------------------------------- */
 
 /* Applies DROP to the locks of node ID. Returns whether that file is stale. */

@@ -37,6 +37,8 @@ MUST_CHECK int locks_close(struct fs_request *request, uint64_t owner);
 MUST_CHECK int locks_take_token(struct fs_request *request, uint64_t id, uint64_t handle);
 /* The other member that has the token of the request's node, as far as this one knows, or 0. */
 uint32_t locks_token_holder(struct fs_request *request);
+/* Likewise, but confirmed by the leader, and also for an exclusive lock. Fails as client_update(). */
+MUST_CHECK int locks_find_user(struct fs_request *request, uint32_t *ret);
 /* Takes the token for a new record in the directory ID. HANDLE is any unique number. -EAGAIN as above. */
 MUST_CHECK int locks_claim_name(struct fs_request *request, uint64_t id, uint64_t name_hash,
 				uint64_t handle);

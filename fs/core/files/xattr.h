@@ -14,7 +14,8 @@
  *
  *   user.protofs.files.FROM-TO  segments: which ordinary files have bytes there (not listed)
  *   user.protofs.appended       records: 1 if a program has the name open for appending, else 0 (not listed)
- *   user.protofs.shared_locks   likewise: 1 if locks on regular files exclude all members
+ *   user.protofs.used_by        ordinary files, with writers=any: see locks_find_user() (not listed)
+ *   user.protofs.shared_locks   the top directory: 1 if locks on regular files exclude all members
  *   user.protofs.contents       ordinary files, also in snapshots: see tree/equality.h (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
  *   user.protofs.force_owner    the top directory: 1 if the mount has that option, else 0 (not listed)
@@ -33,6 +34,7 @@
 #include "fs/core/view.h"
 
 #define XATTR_APPENDED "user.protofs.appended"
+#define XATTR_USED_BY "user.protofs.used_by"
 
 struct engine_root;
 

@@ -1,5 +1,6 @@
 """With writers=any, records, snapshots, `branch` and `revert` work on every member."""
 import errno
+import fcntl
 import json
 import os
 import signal
@@ -218,6 +219,24 @@ def test_revert_and_branch_on_a_follower(pair):
     for name in "project/file", "copy/file", f"{RECORDS}/kept":
         check_eq(read(leader / name), b"precious", name)
     check_eq([name for name in os.listdir(leader) + os.listdir(leader / SNAPS) if "branch" in name], [], "the temporaries")
+
+
+@pytest.mark.parametrize("flags", [os.O_RDWR, os.O_WRONLY | os.O_APPEND], ids=["database", "locked log"])
+def test_revert_spares_a_file_that_another_member_uses(pair, flags):
+    leader, follower = pair
+    name = f"used-{flags}"
+    write(leader / name, b"old")
+    protofs("snapshot", "create", leader, name)
+    file = os.open(leader / name, flags)
+    os.write(file, b"new")
+    os.fsync(file)
+    if flags != os.O_RDWR:
+        fcntl.flock(file, fcntl.LOCK_EX)
+    refusal = protofs("revert", follower / name, "--snapshot", name, ok=None)
+    os.close(file)
+    check("in use on another member" in refusal.err and refusal.code != 0, f"the revert is refused: {refusal.err}")
+    wait_for(lambda: protofs("revert", follower / name, "--snapshot", name, ok=None).code == 0, "the revert after the close")
+    check_eq(read(leader / name), b"old", "the file")
 
 
 def test_a_branch_excludes_one_on_another_member(pair):
