@@ -157,8 +157,16 @@ struct cluster_version {
 	uint32_t protocol; /* highest supported version */
 };
 
+/* The values pass between members. */
+enum cluster_writers {
+	CLUSTER_WRITERS_LEADER,
+	CLUSTER_WRITERS_ANY,
+	CLUSTER_WRITERS_PENDING, /* the setting is any, but the mount began before that */
+};
+
 struct cluster_status {
 	struct cluster_version version; /* of the reporting member */
+	enum cluster_writers writers;   /* likewise */
 	enum cluster_role role;
 	uint64_t term;
 	uint32_t leader;  /* member id, or 0 */

@@ -15,7 +15,7 @@
 void cluster_use_read_leases(struct cluster *cluster, bool enabled);
 /* Whether the store has every acknowledged change. Also true if leases are not in use. */
 bool cluster_has_read_lease(struct cluster *cluster);
-/* Waits for that. -ETIMEDOUT; -EINTR: CALLER is gone; -ECANCELED: the barrier was stopped. */
+/* Waits for that. -ETIMEDOUT; -EINTR: CALLER is gone; -ECANCELED: the barrier was stopped; -EIO: this member was removed. */
 MUST_CHECK int cluster_await_read_lease(struct cluster *cluster, const struct remote_caller *caller,
 					uint64_t wait_ms);
 /* Counts the messages that have changed a follower's store. Each counts before it is acknowledged. */
@@ -44,6 +44,8 @@ MUST_CHECK int cluster_omit_held(struct cluster *cluster, uint64_t *inodes, size
 
 /* Leader: passes updates to SERVE. With NULL, it stops that, and waits for those in progress. */
 void cluster_serve_updates(struct cluster *cluster, update_serve_fn *serve, void *arg);
+/* This member's mount sends updates from now on. Only cluster_status() shows that. */
+void cluster_note_sender(struct cluster *cluster);
 /*
  * Sends the encoded update BYTES once to the leader, which may be this member. After any error its
  * outcome is unknown, and no reply to this attempt is ever delivered.

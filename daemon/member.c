@@ -138,6 +138,8 @@ static void show_status(void *arg, struct members_status *ret)
 		.majority = status.majority,
 		.joining = status.joining,
 		.removed = status.removed,
+		.sends_updates = status.writers == CLUSTER_WRITERS_ANY,
+		.needs_remount = status.writers == CLUSTER_WRITERS_PENDING,
 		.config_number = config_number_membership(status.config_number),
 		.etcd = status.etcd,
 		.count = status.count,
@@ -251,9 +253,14 @@ static bool is_shared(void *arg)
 	return properties_is_shared(((struct self *)arg)->store.properties);
 }
 
-static bool expects_sharing(void *arg)
+static bool begin_sharing(void *arg)
 {
-	return properties_expect_sharing(((struct self *)arg)->store.properties);
+	const struct self *self = arg;
+	const bool shares = properties_expect_sharing(self->store.properties);
+
+	if (shares)
+		cluster_note_sender(self->cluster);
+	return shares;
 }
 
 static bool has_lease(void *arg)
@@ -423,7 +430,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 			    .stop = stop_waiting,
 			    .arg = self},
 		.is_shared = is_shared,
-		.expects_sharing = expects_sharing,
+		.begin_sharing = begin_sharing,
 		.has_lease = has_lease,
 		.await_lease = await_lease,
 		.arrivals = arrivals,

@@ -90,6 +90,8 @@ static int may_follower_write(struct fs_request *request, const struct view *vie
 				     ? !node_is_auxiliary(id) || fs_sends_updates(request->fs, id)
 				     : view->sends_updates;
 
+	if (view->read_only && !is_sent && fs_is_shared(request->fs))
+		return refuse_read_only(request, view);
 	return is_sent ? request_check_sender(request) : request_check_leader(request);
 }
 

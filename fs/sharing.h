@@ -9,8 +9,9 @@
 /* Extends fs_options.cluster, which always points to the first field of one. All take cluster.arg. */
 struct fs_sharing {
 	struct fs_cluster cluster;
-	bool (*is_shared)(void *arg);       /* writers=any is in force; does not block */
-	bool (*expects_sharing)(void *arg); /* or a leader is about to store this mount's option */
+	bool (*is_shared)(void *arg); /* writers=any is in force; does not block */
+	/* Asked once, as the mount begins: whether it sends updates, which the cluster then reports. */
+	bool (*begin_sharing)(void *arg);
 	/* As cluster_has_read_lease, cluster_await_read_lease and cluster_arrivals. */
 	bool (*has_lease)(void *arg);
 	int (*await_lease)(void *arg, const struct remote_caller *caller, uint64_t wait_ms);

@@ -29,7 +29,7 @@ int writers_begin_role(struct fs *fs, bool is_first)
 
 	if (!cluster)
 		return 0;
-	if (is_first && fs_sharing_of(cluster)->expects_sharing(cluster->arg)) {
+	if (is_first && fs_sharing_of(cluster)->begin_sharing(cluster->arg)) {
 		r = client_new(&fs->client);
 		if (r == 0)
 			r = buffers_new(&fs->buffers);

@@ -221,7 +221,8 @@ static void check_cluster(const struct status_report *report, struct health *hea
 	const struct members_status *cluster = &report->members;
 
 	if (cluster->leader == 0)
-		add(health, HEALTH_NO_LEADER, "");
+		add(health, HEALTH_NO_LEADER,
+		    cluster->removed ? "this member was removed from the cluster" : "");
 	else if ((cluster->leader == cluster->node) == (report->role == STATUS_FOLLOWER))
 		add(health, HEALTH_ROLE_CHANGE, "");
 	if (members_is_learner(cluster))

@@ -30,15 +30,17 @@ struct members_status {
 	bool is_leader;
 	uint32_t node; /* this member's id */
 	uint64_t term;
-	uint32_t leader;                    /* member id; 0: there is no leader */
-	bool majority;                      /* on the leader: a majority is connected */
-	uint64_t config_number;             /* version of the membership configuration */
-	bool joining;                       /* this member was never in sync */
-	bool removed;                       /* the other members have removed this one */
-	bool lagging;                       /* this member is not in sync with a leader now */
-	bool fences;                        /* this member is mounted with fence_programs */
-	uint64_t updates;                   /* that this mount has sent, with writers=any */
-	bool etcd;                          /* it is the coordinator */
+	uint32_t leader;        /* member id; 0: there is no leader */
+	bool majority;          /* on the leader: a majority is connected */
+	uint64_t config_number; /* version of the membership configuration */
+	bool joining;           /* this member was never in sync */
+	bool removed;           /* the other members have removed this one */
+	bool lagging;           /* this member is not in sync with a leader now */
+	bool fences;            /* this member is mounted with fence_programs */
+	bool sends_updates;     /* it has writers=any, and so can change files as a follower */
+	bool needs_remount;     /* it was mounted before it had that setting */
+	uint64_t updates;       /* that this mount has sent, with writers=any */
+	bool etcd;              /* it is the coordinator */
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	char fenced[RETERR_TEXT_SIZE];      /* why the cluster has lost its bucket, or empty */
 	struct reterr mismatch;             /* with the options of `cluster start`, or code 0 */

@@ -27,7 +27,14 @@ static struct engine_stats effective_stats(const struct status_report *report)
 		stats.read_only = true;
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
 			       "it is a read replica, which follows its bucket");
-	} else if (report->role == STATUS_FOLLOWER && !stats.read_only) {
+	} else if (report->role == STATUS_FOLLOWER && report->members.needs_remount &&
+		   !stats.read_only) {
+		stats.read_only = true;
+		(void)snprintf(
+			stats.read_only_reason, sizeof(stats.read_only_reason),
+			"it was mounted before it had the setting writers=any: mount it again");
+	} else if (report->role == STATUS_FOLLOWER && !report->members.sends_updates &&
+		   !stats.read_only) {
 		stats.read_only = true;
 		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
 			       "ordinary files can be changed only on the cluster's leader%s",

@@ -146,7 +146,7 @@ int flush_mount(const char *mountpoint, enum flush_mode mode)
 		log_error(
 			"cannot flush '%s': %s", mountpoint,
 			r == -EROFS
-				? "the mount is read-only and uploads nothing. For a replica, run this on the bucket's owner; in a cluster, "
+				? "this mount uploads nothing. For a replica, run this on the bucket's owner; in a cluster, "
 				  "run this on the leader"
 				: strerror(-r));
 		return EXIT_CODE_FAILED;

@@ -205,7 +205,7 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 {
 	struct cluster_config config = {.number = status->config_number, .count = status->count};
 	uint8_t fixed[STATUS_FIXED], extra[STATUS_MEMBER];
-	bool has_delays = false;
+	bool is_extended = status->writers != CLUSTER_WRITERS_LEADER;
 
 	fixed[0] = status->role == CLUSTER_LEADER;
 	fixed[1] = status->majority;
@@ -214,7 +214,7 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 	for (unsigned i = 0; i < status->count; i++) {
 		config.members[i] = status->members[i].member;
 		config.node_last = config.members[i].node;
-		has_delays |= status->members[i].delay_ms != 0;
+		is_extended |= status->members[i].delay_ms != 0;
 	}
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
@@ -229,13 +229,14 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 	}
 	if (r == 0)
 		r = add_version(out, &status->version);
-	if (r == 0 && (status->fenced[0] || has_delays))
+	if (r == 0 && (status->fenced[0] || is_extended))
 		r = add_text(out, status->fenced);
-	for (unsigned i = 0; r == 0 && has_delays && i < status->count; i++) {
+	for (unsigned i = 0; r == 0 && is_extended && i < status->count; i++) {
 		store_le32(extra, status->members[i].delay_ms);
 		r = buf_append(out, extra, sizeof(uint32_t));
 	}
-	return r;
+	extra[0] = (uint8_t)status->writers;
+	return r == 0 && is_extended ? buf_append(out, extra, 1) : r;
 }
 
 int control_read_status(struct slice payload, struct cluster_status *ret)
@@ -270,6 +271,8 @@ int control_read_status(struct slice payload, struct cluster_status *ret)
 			  sizeof(status.fenced)); /* the rest is optional */
 	for (unsigned i = 0; r == 0 && i < status.count; i++)
 		r = slice_take_le32(&payload, &status.members[i].delay_ms);
+	if (r == 0 && payload.size > 0 && payload.data[0] <= CLUSTER_WRITERS_PENDING)
+		status.writers = (enum cluster_writers)payload.data[0];
 	*ret = status;
 	return 0;
 }

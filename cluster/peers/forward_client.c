@@ -255,6 +255,10 @@ int cluster_send_update(struct cluster *cluster, struct slice bytes,
 	if (cluster->attached_role == CLUSTER_LEADER) {
 		r = updates_serve(cluster, cluster->identity.node, cluster->core.state.term, bytes,
 				  ret);
+	} else if (cluster->removed) {
+		*ret = (struct update_reply){0};
+		(void)reterr_set(&ret->error, -EIO, "this member was removed from its cluster");
+		r = 0;
 	} else {
 		r = ask_once(&a, &request, clock_now_ms() + POLL_MS, &answer);
 		*ret = (struct update_reply){answer.result, answer.published, answer.newest};

@@ -165,6 +165,7 @@ struct updates {
 	_Atomic(update_serve_fn *) serve; /* also read without LOCK */
 	void *arg;
 	unsigned running;
+	bool are_sent; /* by this member's mount */
 };
 
 struct cluster {

@@ -70,6 +70,9 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	ret->catching_up = core->phase == CORE_CATCH_UP;
 	ret->joining = config->term == 0;
 	ret->removed = cluster->removed;
+	if (core->reads.enabled)
+		ret->writers = cluster->updates.are_sent ? CLUSTER_WRITERS_ANY
+							 : CLUSTER_WRITERS_PENDING;
 	ret->term = core->state.term;
 	if (core->phase == CORE_LEADER || time_ms < core->heard_ms + core->election_ms)
 		ret->leader = core->leader;

@@ -50,6 +50,8 @@ int cluster_await_read_lease(struct cluster *cluster, const struct remote_caller
 	while (r == 0 && !may_read(cluster)) {
 		if (cluster->barrier_stopped || !cluster->attached)
 			r = -ECANCELED;
+		else if (cluster->removed)
+			r = -EIO;
 		else if (caller->gone(caller->arg))
 			r = -EINTR;
 		else if (clock_now_ms() >= until_ms)

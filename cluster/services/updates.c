@@ -20,6 +20,13 @@ void cluster_serve_updates(struct cluster *cluster, update_serve_fn *serve, void
 	mutex_unlock(&cluster->lock);
 }
 
+void cluster_note_sender(struct cluster *cluster)
+{
+	mutex_lock(&cluster->lock);
+	cluster->updates.are_sent = true;
+	mutex_unlock(&cluster->lock);
+}
+
 static bool is_over(void *arg)
 {
 	return !atomic_load(&((struct updates *)arg)->serve);

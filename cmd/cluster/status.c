@@ -25,6 +25,7 @@ struct status_args {
 	struct survey survey;
 	bool answers[MEMBERS_MAX]; /* replied to the version query; indexed like the survey */
 	struct cluster_version versions[MEMBERS_MAX];
+	enum cluster_writers writers[MEMBERS_MAX];
 	struct locks_status locks;
 };
 
@@ -59,6 +60,9 @@ static int write_member(struct json_writer *w, const struct status_args *subcomm
 		json_name_string(w, "version", version->program);
 		json_name_uint(w, "protocol", version->protocol);
 	}
+	if (subcommand->writers[at] != CLUSTER_WRITERS_LEADER)
+		json_name_bool(w, "needs_remount",
+			       subcommand->writers[at] == CLUSTER_WRITERS_PENDING);
 	return json_close(w, JSON_MAP);
 }
 
@@ -111,7 +115,8 @@ static void describe(const struct status_args *subcommand, unsigned at,
 	else if (subcommand->survey.reach[at] == REACH_BLANK)
 		(void)snprintf(state, STATE_SIZE, "is blank, and waits to join");
 	else if (member->member.node == subcommand->survey.status.leader)
-		(void)snprintf(state, STATE_SIZE, "writes");
+		(void)snprintf(state, STATE_SIZE,
+			       subcommand->writers[at] == CLUSTER_WRITERS_ANY ? "leads" : "writes");
 	else if (!subcommand->survey.complete && subcommand->survey.status.leader != 0)
 		(void)snprintf(state, STATE_SIZE, "not known: the writer does not answer");
 	else if (!subcommand->survey.complete)
@@ -173,6 +178,8 @@ static void print_members(const struct status_args *subcommand)
 			print_version(&subcommand->versions[i], spaces);
 		else if (is_silent(subcommand, i))
 			(void)printf("%*sbut does not answer now", spaces, "");
+		if (subcommand->writers[i] == CLUSTER_WRITERS_ANY)
+			(void)printf(", writers=any");
 		(void)putchar('\n');
 	}
 }
@@ -327,6 +334,16 @@ static void advise(const struct status_args *subcommand)
 		else if (subcommand->survey.complete && !status->members[i].connected &&
 			 reach != REACH_FOREIGN)
 			advise_absent(subcommand, status->members[i].member.node);
+		if (subcommand->writers[i] == CLUSTER_WRITERS_PENDING)
+			(void)printf(
+				"\nMember %" PRIu32
+				" was mounted before it had the setting writers=any, so its locks "
+				"exclude no other member. Unmount and mount it.\n",
+				status->members[i].member.node);
+		else if (subcommand->writers[i] == CLUSTER_WRITERS_ANY && !status->majority &&
+			 status->members[i].member.node == subcommand->identity.node)
+			(void)printf(
+				"\nWith writers=any, reads wait for a leader too. Snapshots and `protofs backup` still work.\n");
 	}
 	if (status->majority)
 		advise_too_few(subcommand, voters);
@@ -343,8 +360,9 @@ static int status_main(int argc, char **argv)
 	if (r == 0)
 		r = survey_make(&subcommand.identity, &subcommand.survey, &err);
 	for (unsigned i = 0; r == 0 && i < subcommand.survey.status.count; i++)
-		subcommand.answers[i] = survey_version(&subcommand.identity, &subcommand.survey, i,
-						       &subcommand.versions[i]);
+		subcommand.answers[i] = survey_member(&subcommand.identity, &subcommand.survey, i,
+						      &subcommand.versions[i],
+						      &subcommand.writers[i]);
 	if (r == 0 && subcommand.survey.mounted)
 		survey_locks(subcommand.where, &subcommand.locks);
 	if (r == 0 && subcommand.json) {

@@ -91,8 +91,8 @@ int survey_make(const struct identity *identity, struct survey *ret, struct rete
 	return 0;
 }
 
-bool survey_version(const struct identity *identity, const struct survey *survey, unsigned at,
-		    struct cluster_version *ret)
+bool survey_member(const struct identity *identity, const struct survey *survey, unsigned at,
+		   struct cluster_version *ret_version, enum cluster_writers *ret_writers)
 {
 	const struct member *member = &survey->status.members[at].member;
 	CLEANUP(buf_done) struct buf answer = {0};
@@ -102,7 +102,8 @@ bool survey_version(const struct identity *identity, const struct survey *survey
 	    control_call(identity, member->address, member->node, &request, &answer, NULL) < 0 ||
 	    control_read_status(buf_slice(&answer), &status) < 0)
 		return false;
-	*ret = status.version;
+	*ret_version = status.version;
+	*ret_writers = status.writers;
 	return true;
 }
 

@@ -26,9 +26,9 @@ struct survey {
 
 /* Authenticates as IDENTITY. Fails as control_call_any(); -EACCES: the member was removed. */
 MUST_CHECK int survey_make(const struct identity *identity, struct survey *ret, struct reterr *err);
-/* Queries the version of the member at index AT. False if it does not reply. */
-bool survey_version(const struct identity *identity, const struct survey *survey, unsigned at,
-		    struct cluster_version *ret);
+/* Queries the member at index AT. False if it does not reply. */
+bool survey_member(const struct identity *identity, const struct survey *survey, unsigned at,
+		   struct cluster_version *ret_version, enum cluster_writers *ret_writers);
 /* Reads the locks from the mount of WHERE. They stay unknown if that is not visible, or has none to show. */
 void survey_locks(const char *where, struct locks_status *ret);
 /* The number of voters with the given REACH. */

@@ -242,6 +242,9 @@ static int run_set(struct config *config, struct reterr *err)
 		return option_refuse(local->name, err);
 	if (r == 0)
 		warn_of_defaults(&config->changes.options);
+	if (r == 0 && strcmp(config->changes.options.of[PROPERTY_WRITERS].value, "any") == 0)
+		log_info("a member can write once it and the leader are mounted with this setting. "
+			 "`protofs cluster status` names those to mount again");
 	return r;
 }
 

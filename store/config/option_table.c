@@ -157,7 +157,7 @@ const struct option_row option_table[] = {
 	 HELP(FAILOVER, "Hand over if `protofs run` is missing or failing on the leader")},
 	{"writers", FILESYSTEM(PROPERTY_WRITERS), CHOICE("leader|any"), .fallback = "leader",
 	 .traits = TRAIT_STICKY | NEEDS_CLUSTER,
-	 HELP(FAILOVER, "With any, every member sees a change as soon as it returns; followers are still read-only")},
+	 HELP(FAILOVER, "With any, every member of a cluster can write")},
 	{"quota", FILESYSTEM(PROPERTY_QUOTA), SIZE(MIB, UINT64_MAX), .fallback = "none",
 	 HELP(SPACE, "Limit on the data of files and atoms")},
 	{"scrub_interval", FILESYSTEM(PROPERTY_SCRUB_INTERVAL),

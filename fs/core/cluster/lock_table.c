@@ -145,7 +145,7 @@ static int check_lost(struct lock_table *table, uint64_t valid, struct reterr *e
 					 i > 0 ? ", " : "", holders.pids[i]);
 	return reterr_set(err, -EIO,
 			  "this member has lost its file locks, and refuses changes until their "
-			  "files are closed. Restart %s %s",
+			  "files are closed. Restart %s %s, or those that have inherited the files",
 			  holders.count > 1 ? "the processes" : "process", pids);
 }
 

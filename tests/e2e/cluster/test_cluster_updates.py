@@ -349,15 +349,30 @@ def test_a_mount_keeps_the_mode_with_which_it_began():
     with shared() as cluster:
         leader, (follower, _) = cluster.leader(), cluster.followers()
         check("mounted before it had the setting" in refusal(follower), "the advice to remount the follower")
+        check("mount it again" in protofs("status", follower, ok=None).out, "the status of that follower")
         remount(follower)
+        check_eq(protofs("cluster", "status", follower).out.count("Unmount and mount it"), 2, "the members that are left")
         check("the leader was mounted before" in refusal(follower), "the advice to remount the leader")
         remount(leader)
         cluster.elect(leader)
         write(follower / "file", b"follower")
+        check("READ-ONLY" not in protofs("status", follower, ok=None).out, "the status of a follower that can write")
         protofs("config", "set", leader, "writers=leader")
         refusal(follower)
         write(leader / "file", b" and leader", os.O_WRONLY | os.O_APPEND)
         check_eq(read(leader / "file"), b"follower and leader", "the file")
+
+
+def test_a_removed_member_fails_instead_of_waiting():
+    with cluster_of(FAST_ELECTIONS) as cluster:
+        removed = cluster.followers()[0]
+        node = wait_for(removed.state, "the member's state")["node"]
+        file = os.open(removed / "file", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+        wait_for(lambda: protofs("cluster", "remove", cluster.leader(), node, ok=None).code == 0 or
+                 "was removed" in read_text(removed / ".ctl/errors"), "the member is removed")
+        wait_for(lambda: error_of(os.stat, removed / "file") == "EIO", "its reads fail")
+        check_eq(error_of(os.write, file, b"late"), "EIO", "a write")
+        error_of(os.close, file)
 
 
 def test_a_buffered_write_arrives_by_itself_and_before_a_stop():
