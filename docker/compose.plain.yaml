@@ -1,5 +1,6 @@
 # compose.yaml without etcd and S3: three members that elect their leader themselves, and PostgreSQL on that leader.
 #
+#   sudo mkdir -p /run/protofs-compose/{a,b,c}
 #   docker compose -f docker/compose.plain.yaml up --build --detach
 #
 # docs/guide/containers.md explains both files.

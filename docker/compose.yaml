@@ -1,5 +1,6 @@
 # Three members of a cluster, etcd, an S3 server, and PostgreSQL on the member that leads:
 #
+#   sudo mkdir -p /run/protofs-compose/{a,b,c}
 #   docker compose -f docker/compose.yaml up --build --detach
 #   docker compose -f docker/compose.yaml exec app-b sh -c 'until pg_isready -q; do sleep 1; done'
 #   docker compose -f docker/compose.yaml exec app-b psql -c 'select 1'

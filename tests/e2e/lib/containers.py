@@ -73,6 +73,8 @@ class Project(contextlib.ExitStack):
             self.base = self.enter_context(temporary_dir())
             self.env = {**os.environ, "MOUNTS": f"{self.base}/mounts"}
             self.prepare()
+            if self.file:
+                self.make_host_directories()
         except BaseException:
             self.close()
             raise
@@ -83,6 +85,13 @@ class Project(contextlib.ExitStack):
             for name in self.services:
                 value.add_note(f"-- {name}:\n{self.logs(name)[-2500:]}")
         return super().__exit__(kind, value, trace)
+
+    def make_host_directories(self) -> None:
+        """Runs the guide's command, which the file must repeat."""
+        command = re.search(r"sudo (mkdir \S+ \S+)", read_text(f"{CHECKOUT}/docs/guide/containers.md"))
+        check(command, "the guide does not create the host's directories")
+        check_in(command[0], read_text(self.file), "the commands at the top of the compose file")
+        run(["bash", "-c", command[1].replace("/run/protofs-compose", '"$MOUNTS"')], env=self.env)
 
     def read_file(self, compose):
         import yaml
@@ -207,7 +216,9 @@ class Container:
         yield ["cp", "-a", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", *devices, "dev"]
         for volume in volumes_of(self.service):
             source = os.path.join(self.project.base, "volumes", volume.source)
-            yield ["mkdir", "-p", source, f".{volume.target}"]
+            if not os.path.isabs(volume.source):  # not every engine creates a directory of the host
+                yield ["mkdir", "-p", source]
+            yield ["mkdir", "-p", f".{volume.target}"]
             yield ["mount", "--rbind", source, f".{volume.target}"]
             yield ["mount", f"--make-{volume.mode if volume.mode in ('rshared', 'rslave') else 'rprivate'}", f".{volume.target}"]
             if volume.mode == "ro":
