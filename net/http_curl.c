@@ -35,10 +35,11 @@ enum {
 
 /*
  * When to send Expect: 100-continue. Without it, the error reply of a server that refuses early and
- * closes the connection is lost.
+ * closes the connection can be lost, and only the retry gets it.
  */
 enum expect_policy {
 	EXPECT_LARGE,  /* before large bodies */
+	EXPECT_SKIP,   /* a large body has arrived, and none has failed since */
 	EXPECT_ALWAYS, /* the last body was cut off */
 	EXPECT_NEVER,  /* the server does not support it */
 };
@@ -374,15 +375,20 @@ static bool refuses_question(const struct exchange *exchange)
 static void learn(struct http_curl *curl, const struct exchange *exchange, CURLcode code)
 {
 	const bool arrived = exchange->status >= 200 && exchange->status < 300;
-	if (exchange->request->body_size == 0 || atomic_load(&curl->expect_policy) == EXPECT_NEVER)
+	const enum expect_policy policy = atomic_load(&curl->expect_policy);
+	const bool large = exchange->request->body_size >= ASK_FIRST_SIZE;
+
+	if (exchange->request->body_size == 0 || policy == EXPECT_NEVER)
 		return;
 	if (refuses_question(exchange) || (arrived && exchange->asks && !exchange->got_continue))
 		atomic_store(&curl->expect_policy,
 			     EXPECT_NEVER); /* curl would wait a second for each */
-	else if (arrived)
-		atomic_store(&curl->expect_policy, EXPECT_LARGE);
+	else if (arrived && large)
+		atomic_store(&curl->expect_policy, EXPECT_SKIP);
 	else if (code != CURLE_OK && exchange->sent > 0 && exchange->status < 200)
 		atomic_store(&curl->expect_policy, EXPECT_ALWAYS);
+	else if (arrived ? policy == EXPECT_ALWAYS : large && policy == EXPECT_SKIP)
+		atomic_store(&curl->expect_policy, EXPECT_LARGE);
 }
 
 static int check_reply(const struct exchange *exchange, const struct http_connection *connection,

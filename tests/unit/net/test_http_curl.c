@@ -325,7 +325,7 @@ START_TEST(uploads)
 		ck_assert_int_eq(ask_with("PUT", data, size, &reply), 0);
 		ck_assert(was_sent(&hash));
 		ck_assert(was_asked("Content-Length: 5242880\r\n"));
-		ck_assert(was_asked("\r\nExpect: 100-continue\r\n"));
+		ck_assert_int_eq(was_asked("\r\nExpect: 100-continue\r\n"), i == 0);
 		reply_done(&reply);
 		while (atomic_load(&closed) == 0)
 			poll_pause();
@@ -375,6 +375,26 @@ START_TEST(small_bodies_use_expect_after_an_aborted_upload)
 	ck_assert(was_asked("\r\nExpect: 100-continue\r\n"));
 	ck_assert_int_eq(put(1000), 4);
 	ck_assert(!was_asked("Expect:"));
+	finish();
+}
+END_TEST
+
+START_TEST(large_bodies_use_expect_until_one_arrives_and_after_a_failure)
+{
+	START({OK("1\r\n\r\n1"), KEEP},
+	      {"HTTP/1.1 412 Precondition Failed\r\nContent-Length: 1\r\n\r\n2", KEEP},
+	      {OK("1\r\n\r\n3"), KEEP},
+	      {"HTTP/1.1 403 Forbidden\r\nContent-Length: 1\r\n\r\n4", KEEP},
+	      {OK("1\r\n\r\n5"), KEEP}, {OK("1\r\n\r\n6"), KEEP});
+	ck_assert_int_eq(put(1 << 20), 1);
+	ck_assert(was_asked("Expect:"));
+	ck_assert_int_eq(put(1000), 2);
+	ck_assert_int_eq(put(1 << 20), 3);
+	ck_assert(!was_asked("Expect:"));
+	ck_assert_int_eq(put(1 << 20), 4);
+	ck_assert_int_eq(put(1000), 5);
+	ck_assert_int_eq(put(1 << 20), 6);
+	ck_assert(was_asked("Expect:"));
 	finish();
 }
 END_TEST
@@ -687,6 +707,7 @@ int main(void)
 	tcase_add_test(tcase, uploads);
 	tcase_add_test(tcase, a_refusal_before_the_body_is_received);
 	tcase_add_test(tcase, small_bodies_use_expect_after_an_aborted_upload);
+	tcase_add_test(tcase, large_bodies_use_expect_until_one_arrives_and_after_a_failure);
 	tcase_add_test(tcase, a_server_that_ignores_expect);
 	tcase_add_test(tcase, a_server_that_rejects_expect);
 	tcase_add_test(tcase, a_proxy_that_refuses);
