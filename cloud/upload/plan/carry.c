@@ -32,7 +32,7 @@ static bool rest_fits(const struct upload_plan *plan)
 		const struct upload_segment *s = active_at(plan, i);
 		if (!s->pending)
 			continue;
-		const uint64_t size = upload_delta_size(&plan->table, s);
+		const uint64_t size = upload_delta_size(&plan->table, s, false);
 		if (size == 0 || s->target < s->goal || s->lost || s->gone != GONE_NOT)
 			return false;
 		total += size;
@@ -71,7 +71,7 @@ bool upload_carry_begin(struct upload_plan *plan, uint64_t now_ms)
 		return false;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		struct upload_segment *s = active_at(plan, i);
-		if (s->pending && upload_intend(&plan->table, s))
+		if (s->pending && upload_intend(&plan->table, s, false))
 			s->intent_carried = s->intent_sent = true;
 	}
 	plan->round.carried = true;

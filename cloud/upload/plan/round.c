@@ -553,12 +553,15 @@ void upload_round_forget(struct upload_round *round, struct upload_source *sourc
 int upload_intents_prepare(struct upload_plan *plan, struct buf *record)
 {
 	struct upload_table *table = &plan->table;
+	/* Overtaking saves a waiting commit a round trip. Others wait, since the block may fill. */
+	const bool hurries = plan->carry.enabled && plan->round.wanted > plan->round.ended;
 	size_t count = 0;
 	int r = upload_record_begin(record);
 	plan->round.intents = false;
 	for (size_t i = 0; i < table->active_count && r == 0; i++) {
 		struct upload_segment *s = &table->segments[table->active[i]];
-		if (!upload_intend(table, s) && (s->intent_to == 0 || s->intent_saved))
+		const bool ahead = hurries && s->pending && s->target >= s->goal;
+		if (!upload_intend(table, s, ahead) && (s->intent_to == 0 || s->intent_saved))
 			continue;
 		r = upload_record_note(record, s);
 		if (++count == UPLOAD_INTENTS_MAX) {

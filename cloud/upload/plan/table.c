@@ -361,6 +361,8 @@ void upload_block_done(const struct upload_table *table, struct upload_segment *
 				s->tail_to = 0;
 		}
 	}
+	if (s->intent_to > 0 && s->intent_arrived)
+		upload_delta_done(table, s);
 }
 
 /* Where the next delta of the block at POSITION begins. */
@@ -370,7 +372,8 @@ static uint64_t delta_from(const struct upload_segment *s, uint64_t position)
 	return goes_on && s->tail_count < UPLOAD_DELTAS_MAX ? s->tail_to : position;
 }
 
-uint64_t upload_delta_size(const struct upload_table *table, const struct upload_segment *s)
+uint64_t upload_delta_size(const struct upload_table *table, const struct upload_segment *s,
+			   bool ahead)
 {
 	uint64_t position = s->target - s->target % table->block_size;
 	if (!s->here || s->intent_to > 0 || s->broken || upload_ends_short(s) ||
@@ -378,21 +381,33 @@ uint64_t upload_delta_size(const struct upload_table *table, const struct upload
 		return 0;
 	uint64_t from = delta_from(s, position);
 	/* A block that has filled meanwhile is uploaded whole. */
-	if (s->full < position || from >= s->target || position + table->block_size <= s->durable)
+	if ((s->full < position && !ahead) || from >= s->target ||
+	    position + table->block_size <= s->durable)
 		return 0;
 	return s->target - from;
 }
 
-bool upload_intend(const struct upload_table *table, struct upload_segment *s)
+bool upload_intend(const struct upload_table *table, struct upload_segment *s, bool ahead)
 {
-	const uint64_t size = upload_delta_size(table, s);
+	const uint64_t size = upload_delta_size(table, s, ahead);
 	if (size == 0)
 		return false;
 	s->intent_from = s->target - size;
 	s->intent_to = s->target;
 	s->intent_saved = false;
 	s->intent_tried = false;
+	s->intent_arrived = false;
 	return true;
+}
+
+/* Whether all blocks before POSITION are confirmed or in flight. */
+static bool is_sent_up_to(const struct upload_table *table, const struct upload_segment *s,
+			  uint64_t position)
+{
+	if (position <= s->full)
+		return true;
+	const uint64_t count = (position - s->full) / table->block_size;
+	return count < UPLOAD_WINDOW && (~s->sent_mask & ((UINT64_C(1) << count) - 1)) == 0;
 }
 
 bool upload_next_delta(const struct upload_table *table, struct upload_segment *s)
@@ -400,6 +415,9 @@ bool upload_next_delta(const struct upload_table *table, struct upload_segment *
 	if (!s->here || s->intent_to == 0 || s->intent_sent || !s->intent_saved)
 		return false;
 	uint64_t position = s->intent_from - s->intent_from % table->block_size;
+	/* It overtakes blocks only once. If it may exist, it is not dropped before TRASH can find it. */
+	if (position > s->full && s->intent_tried)
+		return false;
 	if (position + table->block_size <= s->durable || upload_ends_short(s) ||
 	    s->intent_to <= upload_covered(s)) {
 		if (s->intent_tried)
@@ -407,7 +425,7 @@ bool upload_next_delta(const struct upload_table *table, struct upload_segment *
 		s->intent_to = 0;
 		return false;
 	}
-	return position <= s->full && s->intent_to <= s->durable;
+	return is_sent_up_to(table, s, position) && s->intent_to <= s->durable;
 }
 
 uint64_t upload_superseded_end(const struct upload_segment *s)
@@ -426,6 +444,11 @@ void upload_delta_done(const struct upload_table *table, struct upload_segment *
 {
 	const uint64_t position = s->intent_from - s->intent_from % table->block_size;
 	const bool first = s->intent_from == position;
+
+	s->intent_sent = s->intent_carried = false;
+	s->intent_arrived = position > s->full;
+	if (s->intent_arrived)
+		return;
 	if (first && s->tail_to > 0 && s->tail_at == position) {
 		s->joined_to = s->intent_to;
 		discard(s, position);
@@ -434,7 +457,6 @@ void upload_delta_done(const struct upload_table *table, struct upload_segment *
 	s->tail_at = position;
 	s->tail_to = s->intent_to;
 	s->intent_to = 0;
-	s->intent_sent = s->intent_carried = false;
 	/* The block was confirmed before this delta. */
 	if (s->tail_at < s->full) {
 		discard(s, s->tail_at);

@@ -6,7 +6,8 @@
  *   1. Confirmed objects cover [0, upload_covered()) without a gap.
  *   2. FULL is a multiple of the block size, or the length of an ended segment.
  *   3. Deltas belong to the block at TAIL_AT, and all earlier blocks are confirmed. Each starts
- *      where the last one ended; after UPLOAD_DELTAS_MAX, one delta replaces them all.
+ *      where the last one ended; after UPLOAD_DELTAS_MAX, one delta replaces them all. A delta that
+ *      has overtaken earlier blocks remains an intent until those are confirmed.
  *   4. No block is sent more than UPLOAD_AHEAD blocks past SAVED, which bounds what the remote
  *      can hold without a journal record.
  *   5. LISTED never exceeds upload_covered(), and never shrinks.
@@ -78,6 +79,7 @@ struct upload_segment {
 	bool intent_saved;               /* it is journaled */
 	bool intent_sent;                /* it is in flight */
 	bool intent_tried;               /* it was attempted, and may exist */
+	bool intent_arrived;             /* it is there, but an earlier block is not */
 	bool intent_carried;             /* it is sent by the draft's step (carry.h) */
 	uint64_t saved;                  /* FULL as the journal has it */
 	uint64_t saved_next;             /* SAVED after the pending record */
@@ -222,10 +224,14 @@ void upload_block_done(const struct upload_table *table, struct upload_segment *
 uint64_t upload_superseded_end(const struct upload_segment *segment);
 bool upload_may_delete(const struct upload_segment *segment);
 
-/* The size of the delta that its target needs; 0: none is needed or possible, or one is in progress. */
-uint64_t upload_delta_size(const struct upload_table *table, const struct upload_segment *segment);
+/*
+ * The size of the delta that its target needs; 0: none is needed or possible, or one is in progress.
+ * With AHEAD, it is possible before the earlier blocks are confirmed, and is sent beside the last ones.
+ */
+uint64_t upload_delta_size(const struct upload_table *table, const struct upload_segment *segment,
+			   bool ahead);
 /* Sets the intent of that delta; false: there is none. */
-bool upload_intend(const struct upload_table *table, struct upload_segment *segment);
+bool upload_intend(const struct upload_table *table, struct upload_segment *segment, bool ahead);
 /* The intended delta may be put now. Drops an intent that a block has superseded. */
 bool upload_next_delta(const struct upload_table *table, struct upload_segment *segment);
 void upload_delta_done(const struct upload_table *table, struct upload_segment *segment);

@@ -241,6 +241,79 @@ START_TEST(test_journal_lost)
 }
 END_TEST
 
+/* ---- Concurrent transfers ---- */
+
+struct flights {
+	struct upload_step steps[4];
+	size_t count;
+	unsigned overtaken; /* deltas that arrived before an earlier block */
+};
+
+/* Begins a transfer, ends any one, or runs a serial step. */
+static void step_in_any_order(struct story *s, struct writer *w, struct flights *flights)
+{
+	const uint64_t choice = next_random(&s->random) % 8;
+	struct upload_result result;
+	struct upload_step step;
+
+	if (choice < 3) {
+		if (flights->count < ARRAY_SIZE(flights->steps))
+			flights->count += upload_plan_transfer(w->plan, now_ms,
+							       &flights->steps[flights->count]);
+		return;
+	}
+	if (choice == 3 && flights->count > 0) {
+		struct upload_step *any = &flights->steps[next_random(&s->random) % flights->count];
+		step = *any;
+		*any = flights->steps[--flights->count];
+	} else if (!upload_plan_serial(w->plan, now_ms, &step)) {
+		return;
+	}
+	upload_exec(&w->io, w->plan, &step, &result);
+	ck_assert_int_eq(result.r, 0);
+	upload_plan_done_step(w->plan, now_ms, &step, &result);
+	flights->overtaken += step.kind == UPLOAD_DELTA &&
+			      step.position > w->plan->table.segments[step.index].full;
+	for (size_t i = 0; step.kind == UPLOAD_MANIFEST && i < w->plan->table.count; i++) {
+		const struct upload_segment *segment = &w->plan->table.segments[i];
+		check_bytes(&s->remote->base, &s->source, &segment->uuid, segment->listed);
+	}
+}
+
+/* The last delta of a commit is sent beside its blocks, but no manifest lists it before them. */
+START_TEST(test_a_delta_overtakes_blocks)
+{
+	struct flights flights = {0};
+
+	synchronous = true;
+	for (uint64_t seed = 1; seed <= 120; seed++) {
+		struct story s;
+		struct writer *w = calloc(1, sizeof(*w));
+		uint64_t ticket = 0;
+		story_begin(&s, seed);
+		writer_start(w, &s.source, s.net, s.store, ++s.session, false);
+		for (uint64_t i = 0; i < 3 * seed; i++) {
+			/* Most commits wait for the previous one. */
+			if (w->plan->round.closed >= ticket || next_random(&s.random) % 64 == 0) {
+				chapter(&s);
+				ticket = upload_plan_want(w->plan, now_ms);
+			}
+			step_in_any_order(&s, w, &flights);
+		}
+		/* Requests may arrive although their writer has died. */
+		for (struct upload_result result; flights.count > 0; flights.count--)
+			if (next_random(&s.random) % 2)
+				upload_exec(&w->io, w->plan, &flights.steps[flights.count - 1],
+					    &result);
+		writer_kill(w);
+		free(w);
+		live_on(&s, false);
+		story_end(&s);
+	}
+	ck_assert_uint_gt(flights.overtaken, 10);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uploader crashes");
@@ -250,6 +323,7 @@ int main(void)
 	tcase_add_loop_test(tcase, test_journal, 0, 2);
 	tcase_add_loop_test(tcase, test_requests, 0, 2);
 	tcase_add_loop_test(tcase, test_journal_lost, 0, 2);
+	tcase_add_test(tcase, test_a_delta_overtakes_blocks);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
