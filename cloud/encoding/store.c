@@ -15,9 +15,11 @@
 #include "base/lock.h"
 #include "base/model/errors.h"
 #include "cloud/backend/block_list.h"
+#include "cloud/backend/block_wave.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/encoding/cipher.h"
 #include "cloud/encoding/object.h"
+#include "cloud/encoding/range_guess.h"
 #include "net/crypto_error.h"
 
 enum {
@@ -49,6 +51,7 @@ struct codec_store {
 	struct workspace idle[IDLE_MAX];
 	size_t idle_count;
 	struct cached_header headers[HEADERS_MAX]; /* direct-mapped by the key's hash */
+	struct range_guesser guesser;
 };
 
 static int cannot_code(int r, const char *key, struct reterr *err)
@@ -325,46 +328,117 @@ static int get(struct codec_store *store, struct workspace *work, const struct b
 	return 0;
 }
 
-static int read_chunks(struct codec_store *store, struct workspace *work,
-		       const struct block_call *call, const struct object_header *header,
-		       struct reterr *err)
-{
-	const uint64_t left = call->offset < header->size ? header->size - call->offset : 0;
-	const size_t size = left < call->size ? (size_t)left : call->size;
-	size_t from, to, got = 0;
+/* A read of a range of the plaintext. */
+struct range_read {
+	struct codec_store *store;
+	struct workspace *work;
+	const struct block_call *call;
+	struct object_header header;
+	struct range_guess guess;
+	size_t from, got; /* the stored bytes that are in the workspace's buffer */
+};
 
-	if (size > 0) {
-		object_locate(header, call->offset, size, &from, &to);
+/* The size of the range within the object. Unless that is 0, also locates its stored bytes. */
+static size_t locate(const struct range_read *read, size_t *ret_from, size_t *ret_to)
+{
+	const struct block_call *call = read->call;
+	const uint64_t left = call->offset < read->header.size ? read->header.size - call->offset
+							       : 0;
+	const size_t size = left < call->size ? (size_t)left : call->size;
+
+	if (size > 0)
+		object_locate(&read->header, call->offset, size, ret_from, ret_to);
+	return size;
+}
+
+/* The buffer must be reserved. */
+static int fetch_stored(struct range_read *read, size_t from, size_t to, struct reterr *err)
+{
+	size_t got = 0;
+	const int r = block_store_get_range(read->store->wrapper.below, read->call->key,
+					    read->work->buffer, to - from, from, &got, err);
+	read->from = from;
+	read->got = r == 0 ? got : 0;
+	return r;
+}
+
+/* Only the header's request uses the coder, and only that of the guess, which may fail, the buffer. */
+static int fetch_either(void *arg, size_t index, struct reterr *err)
+{
+	struct range_read *read = arg;
+
+	if (index == 0)
+		return fetch_header(read->store, read->work, read->call->key, err, &read->header);
+	(void)fetch_stored(read, read->guess.from, read->guess.to, err);
+	return 0;
+}
+
+/* Fetches the header and, in the same round trip, the bytes where the chunks probably are. */
+static int fetch_header_and_guess(struct range_read *read, struct reterr *err)
+{
+	struct codec_store *store = read->store;
+	const struct range_guess *guess = &read->guess;
+	size_t from, to;
+
+	mutex_lock(&store->lock);
+	const bool guessed = range_guess_make(&store->guesser, read->call->offset, read->call->size,
+					      &read->guess);
+	mutex_unlock(&store->lock);
+	const bool sends = guessed && guess->trusted &&
+			   block_wave_width(store->wrapper.below) > 1 &&
+			   workspace_reserve(read->work, guess->to - guess->from);
+	const int r = block_wave(sends ? 2 : 1, fetch_either, read, err);
+	if (r == 0 && guessed && locate(read, &from, &to) > 0) {
+		mutex_lock(&store->lock);
+		range_guess_learn(&store->guesser, &read->header,
+				  from >= guess->from && to <= guess->to);
+		mutex_unlock(&store->lock);
+	}
+	return r;
+}
+
+static int read_chunks(struct range_read *read, struct reterr *err)
+{
+	const struct block_call *call = read->call;
+	struct workspace *work = read->work;
+	size_t from, to;
+	int r = 0;
+
+	const size_t size = locate(read, &from, &to);
+	if (size > 0 && (from < read->from || to > read->from + read->got)) {
 		if (!workspace_reserve(work, to - from))
 			return cannot_code(-ENOMEM, call->key, err);
-		int r = block_store_get_range(store->wrapper.below, call->key, work->buffer,
-					      to - from, from, &got, err);
-		if (r == 0 && got < to - from)
+		r = fetch_stored(read, from, to, err);
+		if (r == 0 && read->got < to - from)
 			r = reterr_set(err, -EBADMSG, "%s is corrupt: it is truncated", call->key);
-		if (r == 0)
-			r = object_decode_range(work->coder, call->key, header, work->buffer,
-						call->offset, size, call->target, err);
-		if (r < 0)
-			return r;
 	}
-	*call->ret_size = size;
-	return 0;
+	if (size > 0 && r == 0)
+		r = object_decode_range(work->coder, call->key, &read->header,
+					work->buffer + (from - read->from), call->offset, size,
+					call->target, err);
+	if (r == 0)
+		*call->ret_size = size;
+	return r;
 }
 
 static int get_range(struct codec_store *store, struct workspace *work,
 		     const struct block_call *call, struct reterr *err)
 {
-	struct object_header header;
 	int r = -EBADMSG;
 
 	for (unsigned i = 0; i < ATTEMPTS && r == -EBADMSG; i++) {
+		struct range_read read = {.store = store, .work = work, .call = call};
+		if (i > 0)
+			r = fetch_header(store, work, call->key, err, &read.header);
 		/* An empty answer fetches no chunk that would expose a stale header. */
-		const bool known = i == 0 && recall(store, call->key, &header) && call->size > 0 &&
-				   call->offset < header.size;
-		r = known ? 0 : fetch_header(store, work, call->key, err, &header);
+		else if (recall(store, call->key, &read.header) && call->size > 0 &&
+			 call->offset < read.header.size)
+			r = 0;
+		else
+			r = fetch_header_and_guess(&read, err);
 		if (r < 0)
 			return r;
-		r = read_chunks(store, work, call, &header, err);
+		r = read_chunks(&read, err);
 	}
 	return r;
 }

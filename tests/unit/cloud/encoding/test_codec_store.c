@@ -1,13 +1,16 @@
 /* The wrapper that compresses and encrypts, seen from above and from the remote below it. */
 #include <check.h>
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/model/errors.h"
+#include "cloud/backend/block_wrapper.h"
 #include "cloud/encoding/object.h"
 #include "cloud/manifest/chain.h"
 #include "tests/lib/faulty_store.h"
+#include "tests/lib/wait.h"
 
 #define SEGMENT "wal/00000000-0000-4000-8000-000000000001/"
 #define BLOCK SEGMENT "00000000000000000000"
@@ -17,7 +20,7 @@
 #define MANIFEST "roots/00000000000000000001"
 #define PLAIN_MANIFEST "{\"version\":1,\"n\":1}"
 
-enum { SIZE = 5 << 20, CHUNK = OBJECT_CHUNK_SIZE };
+enum { SIZE = 5 << 20, SMALL_BLOCK = 1 << 20, CHUNK = OBJECT_CHUNK_SIZE };
 enum mode { COMPRESSED, ENCRYPTED, BOTH, MODES, OTHER_KEY = MODES };
 
 static const struct codec_options modes[] = {
@@ -233,6 +236,84 @@ START_TEST(test_cost_of_a_range)
 }
 END_TEST
 
+/* ---- The first range of an object in a bucket ---- */
+
+static atomic_uint ranges; /* requested since the read began */
+static bool header_waits;  /* until the request for the chunks has been sent */
+
+static int bucket_around(struct block_wrapper *wrapper, struct block_call *call, struct reterr *why)
+{
+	(void)atomic_fetch_add(&ranges, 1);
+	while (header_waits && call->offset == 0 && atomic_load(&ranges) < 2)
+		poll_pause();
+	return block_wrapper_pass(wrapper, call, why);
+}
+
+static void bucket_status(struct block_wrapper *wrapper, struct block_store_status *s)
+{
+	(void)wrapper;
+	s->place = "s3";
+}
+
+static void connect_to_bucket(int mode)
+{
+	static const struct block_wrapper_ops ops = {.around = bucket_around,
+						     .status = bucket_status};
+
+	block_store_free(store);
+	ck_assert_int_eq(faulty_store_new(remote, &(struct faulty_options){0}, &store), 0);
+	ck_assert_int_eq(block_store_counting_new(store, &store), 0);
+	struct block_wrapper *bucket = block_wrapper_new(sizeof(*bucket), &ops, store);
+	ck_assert_ptr_nonnull(bucket);
+	ck_assert_int_eq(block_store_codec_new(&bucket->base, &modes[mode], &store), 0);
+}
+
+/* Uploads a new block, in which ZEROS of 64 bytes are zero, and reads a range. Returns its GETs. */
+static unsigned first_read(size_t zeros, size_t offset, bool at_once)
+{
+	static uint64_t number, x = 1;
+	char key[BLOCK_KEY_MAX + 1];
+	size_t count = 0;
+
+	for (size_t i = 0; i < SMALL_BLOCK; i++) {
+		x = x * 6364136223846793005U + 1442695040888963407U;
+		plain[i] = i % 64 < zeros ? 0 : (uint8_t)(x >> 56);
+	}
+	(void)block_key_of_block(&(struct uuid){{1}}, SMALL_BLOCK * number++, key);
+	header_waits = false;
+	put(key, SMALL_BLOCK);
+	header_waits = at_once;
+	atomic_store(&ranges, 0);
+	ck_assert_int_eq(block_store_get_range(store, key, got, CHUNK, offset, &count, &err), 0);
+	ck_assert_uint_eq(count, SMALL_BLOCK - offset < CHUNK ? SMALL_BLOCK - offset : CHUNK);
+	ck_assert(memcmp(got, plain + offset, count) == 0);
+	return atomic_load(&ranges);
+}
+
+START_TEST(test_a_first_range_takes_one_round_trip)
+{
+	connect_to_bucket(_i);
+	ck_assert_uint_eq(first_read(0, 5 * CHUNK, true), 2);
+	ck_assert_uint_le(status().bytes_received, CHUNK + 2 * OBJECT_START_SIZE + CIPHER_TAG_SIZE);
+	ck_assert_uint_eq(first_read(0, SMALL_BLOCK - 1, true), 2);
+	/* Data that compresses differently costs one wrong guess. */
+	ck_assert_uint_eq(first_read(32, 5 * CHUNK, true), modes[_i].compress ? 3 : 2);
+	ck_assert_uint_eq(first_read(32, 6 * CHUNK + 1, true), 2);
+	ck_assert_uint_eq(first_read(33, 3 * CHUNK, true), 2);
+	ck_assert_uint_eq(first_read(32, 0, true), 2);
+}
+END_TEST
+
+START_TEST(test_wrong_guesses_stop)
+{
+	connect_to_bucket(COMPRESSED);
+	for (size_t i = 0; i < 6; i++)
+		ck_assert_uint_eq(first_read(i % 2 ? 0 : 48, 6 * CHUNK, false), i < 2 ? 3 : 2);
+	for (size_t i = 0; i < 4; i++)
+		ck_assert_uint_eq(first_read(0, 6 * CHUNK, i == 3), 2);
+}
+END_TEST
+
 static int note_size(void *arg, const char *key, uint64_t size)
 {
 	uint64_t **next = arg;
@@ -336,6 +417,8 @@ int main(void)
 	tcase_add_loop_test(tcase, test_every_byte_is_verified, 0, MODES);
 	tcase_add_loop_test(tcase, test_chunks_cannot_be_mixed, 0, MODES);
 	tcase_add_loop_test(tcase, test_cost_of_a_range, 0, MODES);
+	tcase_add_loop_test(tcase, test_a_first_range_takes_one_round_trip, 0, MODES);
+	tcase_add_test(tcase, test_wrong_guesses_stop);
 	tcase_add_loop_test(tcase, test_listing, 0, MODES);
 	tcase_add_loop_test(tcase, test_another_format_changes_nothing, 0,
 			    (int)ARRAY_SIZE(mismatches));
