@@ -26,9 +26,9 @@ Row = dict[str, Any]  # as in the JSON
 LAST_ROWS = {"tree": "tree-read", "fio": "fio-randwrite", "bucket": "bucket-sqlite-reused", "distant": "distant-scan", "soak": "soak-",
              "database-commits": "database-overwrite-p99", "database-pgbench": "database-request-getxattr",
              "pgbench": "pgbench-load", "pgbench-bucket": "pgbench-zstd", "amplification": "amplification-written",
-             "gp3-files": "gp3-read", "gp3-beside": "gp3-beside-gc", "gp3-aging": "gp3-table-gc",
-             "iops": "iops-sqlite-writes", "user": "user-model-read"}
-GP3_GROUPS = ("gp3-files", "gp3-aging", "gp3-beside")
+             "gp3-files": "gp3-read", "gp3-remote": "gp3-clone", "gp3-beside": "gp3-beside-gc", "gp3-aging": "gp3-table-gc",
+             "iops": "iops-sqlite-writes", "user": "user-model-read", "writers": "writers-write"}
+GP3_GROUPS = ("gp3-files", "gp3-remote", "gp3-aging", "gp3-beside")
 MODELS = {"gp3": model_disk.GP3, "iops": model_disk.LOW_IOPS}  # by passage
 CHART_GROUPS = ("tree", "pgbench", "gp3-files")
 CHART_PANELS = {"Speed of protofs on a fast local disk, relative to the default ext4 below it":
@@ -247,12 +247,21 @@ def user_passage(run: Run) -> str:
     return rows_table(["per second", "to root's mount", "to ext4"], run.select("user"), cells)
 
 
+def writers_passage(run: Run) -> str:
+    def cells(row: Row) -> list[str]:
+        unit = " MiB" if row["operation"] == "MiB" else ""
+        return [*(number(row["rates"][side]) + unit for side in ("mount", "leader", "single-writer")), ratio_to("single-writer", row)]
+
+    return rows_table(["follower, per second", "leader", "`writers=leader`", "follower, to that"], run.select("writers"), cells)
+
+
 PASSAGES: dict[str, tuple[Callable[[Run], str], tuple[str, ...]]] = {  # and the groups that each needs
     "files": (files_passage, ("tree", "fio", "bucket")),
     "database": (database_passage, ("database-commits", "database-pgbench")),
     "gp3": (gp3_passage, GP3_GROUPS),
     "iops": (iops_passage, ("iops",)),
     "user": (user_passage, ("user",)),
+    "writers": (writers_passage, ("writers",)),
     "sustained": (sustained_passage, ("pgbench", "pgbench-bucket", "amplification")),
     "soak": (soak_passage, ("soak",)),
     "distant": (distant_passage, ("distant",))}

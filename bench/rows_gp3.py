@@ -1,4 +1,4 @@
-"""Files on the modelled cloud disks, and what bulk work there costs a database."""
+"""Files on the modelled cloud disks, also with a bucket or a cluster, and what bulk work there costs a database."""
 
 import contextlib
 import dataclasses
@@ -16,11 +16,12 @@ from pathlib import Path
 import model_disk
 import mounts
 import report
+import rows_cluster
 import sides
 import turns
 import workloads
 from rows import MIB, Bench
-from sides import OURS, Row, Side
+from sides import BELOW, OURS, Row, Side
 from turns import Timing
 
 
@@ -75,6 +76,76 @@ def low_iops(b: Bench) -> Iterator[report.Result]:
         yield from rate_and_writes(disk, found, append, None)
         sqlite = Row("iops-sqlite", "SQLite commits, reused WAL", "commits", workloads.sqlite_reused(seconds, stack), 0.9)
         yield from rate_and_writes(disk, found, sqlite, 1.2)
+
+
+# ---- Large files with a bucket or a cluster ---------------------------------------------------------
+
+def copy_in(disk: model_disk.Disk, side: Side, size_mib: int) -> Timing:
+    """Until the bucket, if there is one, has the file."""
+    def work() -> int:
+        workloads.write_file(side.path / "large", piece, size_mib)
+        if side.control:
+            side.flush()
+        return size_mib
+
+    piece = workloads.buffer(MIB)
+    with disk.limited():
+        return workloads.timed(work)
+
+
+def write_below(disk: model_disk.Disk, size_mib: int, b: Bench) -> Timing:
+    with sides.new_directory(b.dir) as side:
+        return copy_in(disk, side, size_mib)
+
+
+def write_with_bucket(disk: model_disk.Disk, size_mib: int, b: Bench) -> Timing:
+    with mounts.scratch(b.bucket_dir) as elsewhere, sides.new_store(b, bucket=f"file://{elsewhere}/bucket") as side:
+        return copy_in(disk, side, size_mib)
+
+
+def write_on_leader(disk: model_disk.Disk, size_mib: int, b: Bench) -> Timing:
+    with rows_cluster.cluster(b, 3, flags=["--recommended"], followers_dir=b.bucket_dir) as (leader, *_):
+        return copy_in(disk, Side(leader.point), size_mib)
+
+
+def read_below(disk: model_disk.Disk, size_mib: int, b: Bench) -> Timing:
+    with sides.new_directory(b.dir) as side:
+        workloads.write_file(side.path / "large", workloads.buffer(MIB), size_mib)
+        side.forget(side.path / "large")
+        with disk.limited():
+            return workloads.read_file(side.path / "large", size_mib)
+
+
+def read_from_bucket(disk: model_disk.Disk, size_mib: int, b: Bench) -> Timing:
+    with mounts.scratch(b.bucket_dir) as elsewhere, mounts.scratch(b.dir) as top:
+        url = f"file://{elsewhere}/bucket"
+        with sides.new_store(b, bucket=url) as side:
+            workloads.write_file(side.path / "large", workloads.buffer(MIB), size_mib)
+            side.flush()
+        mounts.run(b.protofs, "clone", url, top / "store")
+        disk.trim()
+        with b.mount(top / "store", top / "mnt"):
+            (top / "mnt").stat()  # returns when the daemon serves
+            with disk.limited():
+                return workloads.read_file(top / "mnt/work/large", size_mib)
+
+
+def remote(b: Bench) -> Iterator[report.Result]:
+    """Each turn has a new filesystem. The bucket and the followers are in --bucket-dir, so only one store uses the disk."""
+    def turn(work: Callable[[model_disk.Disk, int, Bench], Timing], one: Bench, _: int) -> Timing:
+        disk.trim()
+        return work(disk, size_mib, one)
+
+    size_mib, plan = b.pick(256, 512, 1024, tiny=1), turns.plan(b, rounds_max=turns.plan(b).rounds_min)
+    with model_disk.mounted(b) as disk:
+        for row, what, ours, below, goal in (
+                ("gp3-bucket", "writes of 1 MiB, until a bucket has them", write_with_bucket, write_below, 0.9),
+                ("gp3-leader", "writes of 1 MiB, on a cluster's leader", write_on_leader, write_below, 0.9),
+                ("gp3-clone", "reads of 1 MiB from a bucket, on a new clone", read_from_bucket, read_below, 2.5)):
+            by_side = {name: partial(turn, ours, one) for name, one in sides.programs(disk.bench).items()}
+            outcome = turns.take(plan, by_side | {BELOW: partial(turn, below, disk.bench)}, OURS)
+            result = report.comparison(row, what, outcome.rates, outcome.errors, OURS, BELOW, goal)
+            yield dataclasses.replace(result, operation="MiB")
 
 
 # ---- SQLite beside bulk work ------------------------------------------------------------------------
@@ -193,4 +264,4 @@ def beside(b: Bench) -> Iterator[report.Result]:
             yield beside_row(disk, bulk)
 
 
-GROUPS = {"gp3-files": files, "gp3-beside": beside, "iops": low_iops}
+GROUPS = {"gp3-files": files, "gp3-remote": remote, "gp3-beside": beside, "iops": low_iops}

@@ -41,6 +41,7 @@ import rows_postgres
 import rows_scale
 import rows_tree
 import rows_user
+import rows_writers
 import sides
 import timeline
 import turns
@@ -50,7 +51,7 @@ from rows import GIB
 GROUPS: dict[str, Callable[[rows.Bench], Iterable[report.Result]]] = {
     name: group
     for module in (rows, rows_tree, rows_names, rows_database, rows_postgres, rows_bucket, rows_bulk, rows_cold, rows_cloud,
-                   rows_cluster, rows_nfs, rows_scale, rows_gp3, rows_aging, rows_user)
+                   rows_cluster, rows_nfs, rows_scale, rows_gp3, rows_aging, rows_user, rows_writers)
     for name, group in module.GROUPS.items()}
 BESIDE_GROUPS = ["tree", "fio", "pgbench", *rows_database.GROUPS]  # those in which the passthrough and --beside take part
 SETS = {"local": [*rows.GROUPS, *BESIDE_GROUPS, "amplification", "beside"],
@@ -61,7 +62,8 @@ BESIDE_PROTOFS_GROUPS = [*BESIDE_GROUPS, "distant", "bulk", "cold", *SETS["gp3"]
 # The bytes that a group needs in the scratch directory. The other groups check for themselves.
 SPACE = (dict.fromkeys(["tree", "fio", "amplification", "bucket", "distant", "bulk", "cold"], rows_tree.space)
          | dict.fromkeys(rows_postgres.GROUPS, rows_postgres.space) | dict.fromkeys(rows_database.GROUPS, rows_database.space)
-         | {"nfs": rows_nfs.space, "user": rows_user.space} | dict.fromkeys([*SETS["gp3"], "iops"], lambda _: GIB))
+         | {"nfs": rows_nfs.space, "user": rows_user.space, "writers": rows_writers.space}
+         | dict.fromkeys([*SETS["gp3"], "iops"], lambda _: GIB))
 
 
 def named_path(text: str) -> tuple[str, Path]:
@@ -217,6 +219,10 @@ def describe_sides(bench: rows.Bench, groups: list[str]) -> dict[str, dict[str, 
         found[sides.WITH_CLOUD] = f"protofs with durability=cloud and a bucket {away}", host.CLOUD_FSYNC
     if "user" in groups:
         found[sides.USER] = "protofs, mounted and read by the user nobody", host.PROTOFS_FSYNC
+    if "writers" in groups:
+        found["writers-*"] = f"in these rows, {sides.OURS} is a follower of three members with writers=any", "a majority has the data"
+        found[sides.LEADER] = "the leader of that cluster", "the same"
+        found[sides.SINGLE_WRITER] = "the leader of three members with writers=leader", "the same"
     for prefix, model, modelled in (("gp3", model_disk.GP3, SETS["gp3"]), ("iops", model_disk.LOW_IOPS, ["iops"]),
                                     ("user-model", model_disk.HIGH_THROUGHPUT, ["user"])):
         if set(modelled) & set(groups):

@@ -21,7 +21,8 @@ from turns import Timing
 OURS, BELOW, PASSTHROUGH = "mount", "ext4", "passthrough"
 WITH_BUCKET, WITH_CLOUD, BARE = "bucket", "cloud", "bare"
 RCLONE, USER = "rclone-s3", "user"
-RESERVED = (OURS, BELOW, PASSTHROUGH, WITH_BUCKET, WITH_CLOUD, BARE, RCLONE, USER)
+LEADER, SINGLE_WRITER = "leader", "single-writer"
+RESERVED = (OURS, BELOW, PASSTHROUGH, WITH_BUCKET, WITH_CLOUD, BARE, RCLONE, USER, LEADER, SINGLE_WRITER)
 
 IDLE_LOAD = 0.02        # of one core
 IDLE_WINDOWS_MAX = 100

@@ -298,6 +298,22 @@ def test_a_users_mount_and_device_writes_are_measured_on_modelled_disks():
     check(min(found["rows"][-1]["rates"].values()) >= 1, f"a commit without a write: {found['rows'][-1]}")
 
 
+@pytest.mark.root("for loop devices")
+def test_the_modelled_disk_is_measured_with_a_bucket_and_a_cluster():
+    need("losetup", "mkfs.ext4")
+    with temporary_dir() as base:
+        _, found = bench(base, "gp3-remote", env=os.environ | {"PROTOFS_BENCH_DIR": os.environ["PROTOFS_BUILD"]})
+    check_rows(found, ["gp3-bucket", "gp3-leader", "gp3-clone"], ["mount", "ext4"])
+
+
+def test_a_follower_that_writes_is_compared_with_a_single_writer():
+    need("git")
+    with temporary_dir() as base:
+        _, found = bench(base, "writers")
+    check_rows(found, [f"writers-{name}" for name in ("append", "create", "sqlite", "untar", "grep", "list", "write")],
+               ["mount", "single-writer"], ["leader"])
+
+
 def test_files_are_measured_with_the_defaults_of_create_if_the_program_has_it():
     with temporary_dir() as base:
         write(f"{base}/old", f'#!/bin/sh\ncase $1 in --help) exit;; create) exit 2; esac\nexec {PROTOFS} "$@"\n'.encode(), mode=0o755)
@@ -380,8 +396,10 @@ def test_a_passage_is_published_whole_or_not_at_all():
                  result(f"{base}/loss", ["tree-append-8", "tree-write", "fio-randwrite"], 0.5, settled=False, verdict="MISS"),
                  result(f"{base}/bytes", ["pgbench-zstd", "amplification-written"], 3, unit="KiB", at_most=True),
                  result(f"{base}/distant", ["distant-read", "distant-scan"], 2, unit="PUTs", at_most=True),
-                 result(f"{base}/gp3", ["gp3-read", "gp3-table-gc", "gp3-beside-gc"], 0.75, journal=False,
-                        groups=["gp3-files", "gp3-aging", "gp3-beside"]),
+                 result(f"{base}/gp3", ["gp3-read", "gp3-clone", "gp3-table-gc", "gp3-beside-gc"], 0.75, journal=False,
+                        groups=["gp3-files", "gp3-remote", "gp3-aging", "gp3-beside"]),
+                 result(f"{base}/writers", ["writers-write"], 0.25, groups=["writers"], operation="MiB",
+                        rates={"mount": 50, "leader": 100, "single-writer": 200}),
                  result(f"{base}/iops", ["iops-sqlite"], 0.9, journal=False, groups=["iops"]),
                  result(f"{base}/writes", ["iops-sqlite-writes"], 1.1, rates={"mount": 1.1, "ext4": 1}),
                  result(f"{base}/user", ["user-model-read"], 2, groups=["user"], rates={"user": 400, "mount": 200, "ext4": 800},
@@ -409,6 +427,7 @@ def test_a_passage_is_published_whole_or_not_at_all():
                      "| <pgbench-zstd> | 3.00 KiB | | | | |\n", "| <distant-read> | 50 ms | 2.00 PUTs |\n",
                      "| <gp3-read> | 1,230 | **0.75** |\n", "| <gp3-beside-gc> | 0.75 |\n", "ext4 on a model of",
                      "| <iops-sqlite> | 1,230 | **0.90** | 1.10 | 1.00 |\n", "| <user-model-read> | 400 MiB | 2.00 | **0.50** |\n",
+                     "| <writers-write> | 50.0 MiB | 100 MiB | 200 MiB | **0.25** |\n",
                      "| scale 5, 10 min |", "| rate | 300 /s | 200 /s | 100 /s | **no** | 500 /s |"):
             check_in(line, read_text(f"{base}/{PAGE}"), "the page")
         for label in ">2.00<", "on a model of", ">0.75<":
