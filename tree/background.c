@@ -1,5 +1,6 @@
 /* Background threads: for writeback, for checkpoints and garbage collection, and for downloads. */
 #include <errno.h>
+#include <malloc.h>
 #include <protofs/remote.h>
 #include <stdlib.h>
 #include <time.h>
@@ -26,6 +27,7 @@ struct flusher {
 	/* State of the writeback thread: */
 	bool failed;  /* the last round failed, and reported it */
 	uint64_t seq; /* log.seq at the end of the last round */
+	uint64_t trimmed_seq, trim_next_ms;
 	/* State of the download thread: */
 	_Atomic enum run_download download;
 	bool download_failed;
@@ -166,12 +168,28 @@ static void report_once(struct flusher *flusher, int r, bool *reported, const ch
 	*reported = r < 0;
 }
 
+/*
+ * A burst of dirty pages comes from the malloc arena of whichever worker serves it, and stays resident
+ * there when it is freed. Without this, the daemon grows until every arena has seen the largest burst.
+ */
+static void trim_heap(struct flusher *flusher)
+{
+	enum { TRIM_PAUSE_MS = 5000 }; /* a steady writer faults its pages in again */
+
+	if (flusher->seq == flusher->trimmed_seq || clock_now_ms() < flusher->trim_next_ms)
+		return;
+	(void)malloc_trim(0);
+	flusher->trimmed_seq = flusher->seq;
+	flusher->trim_next_ms = clock_now_ms() + TRIM_PAUSE_MS;
+}
+
 static void flush_round(struct flusher *flusher)
 {
 	int r = writeback_all(flusher->tree->files, true);
 	report_once(flusher, r, &flusher->failed, "writeback failed",
 		    "The dirty pages stay in memory, and writeback is retried");
 	write_atimes(flusher);
+	trim_heap(flusher);
 }
 
 void flusher_request_compaction(struct flusher *flusher)
@@ -474,7 +492,7 @@ int flusher_start(struct tree *tree, struct flusher **ret)
 	if (!flusher)
 		return -ENOMEM;
 	flusher->tree = tree;
-	flusher->seq = tree->log->seq;
+	flusher->seq = flusher->trimmed_seq = tree->log->seq;
 	if (may_localize(tree))
 		(void)localize_is_due(tree->gc);
 	if (may_localize(tree) && localize_lacks_runs(tree->gc))

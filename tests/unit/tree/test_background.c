@@ -1,6 +1,7 @@
-/* Work that the collector's thread starts without a write. A case that fails runs into its timeout. */
+/* Work that the background threads start by themselves. A case that fails runs into its timeout. */
 #include <check.h>
 #include <errno.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -75,6 +76,26 @@ START_TEST(a_full_disk_recovers_after_a_deletion)
 }
 END_TEST
 
+static atomic_uint trims;
+
+/* Replaces that of the C library, whose effect depends on the layout of its heaps. */
+int malloc_trim(size_t pad)
+{
+	(void)pad;
+	(void)atomic_fetch_add(&trims, 1);
+	return 0;
+}
+
+START_TEST(freed_pages_return_to_the_kernel)
+{
+	const unsigned before = atomic_load(&trims);
+
+	ck_assert_int_eq(tree_write(tree, make("file"), "dirty", 5, 0, 0), 0);
+	while (atomic_load(&trims) == before)
+		poll_pause();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -83,6 +104,7 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, listings_get_rid_of_tombstones);
 	tcase_add_test(tcase, a_full_disk_recovers_after_a_deletion);
+	tcase_add_test(tcase, freed_pages_return_to_the_kernel);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
