@@ -94,6 +94,26 @@ def test_a_manifest_whose_deltas_never_arrive_is_complete():
             check_eq(read(copy / "file"), b"12" + b"3" * 8192 + b"4", "the file after the take-over")
 
 
+def test_a_delta_that_overtakes_its_block_counts_only_with_it() -> None:
+    block, data = 256 << 10, random_bytes(400 << 10)
+    with owned("--block-size", str(block)) as (server, store, mnt), ThreadPoolExecutor(1) as pool:
+        server.fault("hang", seconds=3600, method="PUT", key=f"{SEGMENTS}/{0:020}", times=None)
+        done = pool.submit(write, mnt / "large", data, sync=True)
+        try:
+            wait_for(lambda: any(f"/{block:020}+" in key for key in store.objects()), "the delta after the first block")
+        finally:
+            mnt.kill9()
+        check(done.exception() is not None, "the commit succeeded without its block")
+        server.clear()
+        protofs("fsck", store.url, env=store.env)
+        with store.clone() as clone, clone.mount() as copy:
+            check(not os.path.exists(copy / "large") or read(copy / "large") == b"", "a clone has bytes of the file")
+        mnt.start()
+        flush(mnt)
+        with store.clone() as clone, clone.mount() as copy:
+            check_eq(read(copy / "large"), data, "the file after the owner's restart")
+
+
 def test_a_deposed_owner_is_fenced():
     for pruned in False, True:
         with owned() as (server, store, mnt):
