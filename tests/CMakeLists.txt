@@ -120,6 +120,7 @@ foreach(module IN LISTS modules)
 		protofs_test(unit.${name} LABELS ${labels} NEEDS ${target} COMMAND $<TARGET_FILE:${target}>)
 	endforeach()
 endforeach()
+target_link_options(unit_tree_test_update PRIVATE -Wl,--wrap=log_append)
 target_compile_definitions(unit_cloud_encoding_test_vectors PRIVATE
 	BUCKET_FORMAT_PAGE="${CMAKE_SOURCE_DIR}/docs/internals/bucket-format.md")
 target_compile_definitions(unit_cloud_attach_test_decide PRIVATE

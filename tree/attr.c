@@ -124,26 +124,36 @@ int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step, vo
 struct change {
 	unsigned flags;
 	const struct tree_attr *wanted;
+	/* A step that is repeated after a fetch must not cut what was written meanwhile. */
+	enum { NOT_RESIZED, SHRUNK, GROWN } resized;
 };
+
+MUST_CHECK static int resize(struct tree *tree, struct file *file, struct change *change)
+{
+	const uint64_t size = change->wanted->size;
+	struct inode inode;
+
+	if (change->resized == NOT_RESIZED) {
+		int r = file_inode(tree->files, file, &inode);
+		if (r == 0)
+			r = file_truncate(tree->files, file, size);
+		if (r != 0)
+			return r;
+		change->resized = size <= inode.size ? SHRUNK : GROWN;
+	}
+	const struct range beyond = {size, FILE_SIZE_MAX - size};
+	return change->resized == SHRUNK ? promise_release(tree->gc, file->inode, &beyond) : 0;
+}
 
 static int set(struct tree *tree, struct file *file, void *arg)
 {
-	const struct change *change = arg;
+	struct change *change = arg;
 	const struct tree_attr *wanted = change->wanted;
 	const unsigned flags = change->flags;
 	struct transaction txn;
 	struct inode inode;
-	int r = 0;
 
-	if (flags & TREE_SET_SIZE) {
-		r = file_inode(tree->files, file, &inode);
-		if (r == 0)
-			r = file_truncate(tree->files, file, wanted->size);
-		if (r == 0 && wanted->size <= inode.size) {
-			const struct range beyond = {wanted->size, FILE_SIZE_MAX - wanted->size};
-			r = promise_release(tree->gc, file->inode, &beyond);
-		}
-	}
+	int r = flags & TREE_SET_SIZE ? resize(tree, file, change) : 0;
 	if (r != 0 || !(flags & ~(unsigned)TREE_SET_SIZE))
 		return r;
 	r = txn_begin(tree->log, &txn);
@@ -205,7 +215,7 @@ int tree_set(struct tree *tree, uint64_t number, unsigned flags, const struct tr
 	int r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	r = change_in_steps(tree, file, set, &(struct change){flags, wanted});
+	r = change_in_steps(tree, file, set, &(struct change){flags, wanted, NOT_RESIZED});
 	if (r == 0 && flags & TREE_SET_SIZE)
 		r = drop_capabilities(tree, file);
 	file_put(tree->files, file);

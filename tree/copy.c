@@ -4,6 +4,7 @@
 
 #include "base/thread/waiting.h"
 #include "tree/core.h"
+#include "tree/log/receipt.h"
 
 enum {
 	CHUNKS_AT_ONCE = 512,  /* extent maps per transaction */
@@ -18,6 +19,7 @@ struct copy {
 	struct tree *source;    /* of FROM: TREE, or one of its snapshots */
 	struct file *from, *to; /* may be the same */
 	uint64_t from_offset, to_offset, size;
+	bool is_update;
 };
 
 /* The source file, if it needs a lock of its own. A file in a snapshot never changes. */
@@ -158,6 +160,7 @@ MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint6
 	uint64_t size = next * PAGE_SIZE_;
 	if (size > copy->to_offset + copy->size)
 		size = copy->to_offset + copy->size;
+	txn.progress = size - copy->to_offset;
 	if (size > inode.size)
 		inode.size = size;
 	if (r == 0) {
@@ -200,7 +203,8 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	while (r == 0 && first < end)
 		r = share_some(copy, &first, end);
 	*ret = min_u64(size, first * PAGE_SIZE_ - copy->to_offset);
-	return r == -EDQUOT && *ret > 0 ? 0 : r;
+	/* An update ends short, since a second attempt would undo the writes of other members. */
+	return (r == -EDQUOT || (r == FETCH_NEEDED && copy->is_update)) && *ret > 0 ? 0 : r;
 }
 
 /* Takes the locks for share(). RET_INODE is the destination's. */
@@ -230,6 +234,7 @@ MUST_CHECK static int copy_bytes(const struct copy *copy, unsigned flags, uint64
 	int r = tree_read(copy->source, copy->from->inode, bytes, size, copy->from_offset, &size);
 	if (r == 0)
 		r = check_source(copy);
+	receipt_set_result(size);
 	if (r == 0 && size > 0)
 		r = tree_write(copy->tree, copy->to->inode, bytes, size, copy->to_offset, flags);
 	free(bytes);
@@ -245,7 +250,8 @@ int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64
 			    .source = source,
 			    .from_offset = from_offset,
 			    .to_offset = to_offset,
-			    .size = size};
+			    .size = size,
+			    .is_update = flags & WRITE_LOGGED};
 	struct inode inode;
 
 	if (size > FILE_SIZE_MAX || to_offset > FILE_SIZE_MAX - size)

@@ -144,6 +144,9 @@ void atimes_forget(struct tree *tree, uint64_t inode);
 /* attr.c */
 /* Call it without locks between the steps of a change that writes many items. */
 void pace_long_change(struct tree *tree);
+/* As tree_allocate(), but continues after an interim receipt with PROGRESS, unless that is 0. */
+MUST_CHECK int allocate_from(struct tree *tree, uint64_t number, int mode, uint64_t offset,
+			     uint64_t size, uint64_t progress);
 /* Calls STEP under file.lock, in a loop of fetches, and again while it returns 1. */
 typedef int file_step_fn(struct tree *tree, struct file *file, void *arg);
 MUST_CHECK int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step, void *arg);

@@ -271,7 +271,8 @@ static int allocate_step(struct tree *tree, struct file *file, void *arg)
 	return file_allocate(tree->files, file, allocation->mode, &allocation->rest);
 }
 
-int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size)
+int allocate_from(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size,
+		  uint64_t progress)
 {
 	const struct range range = {.offset = offset, .size = size};
 	struct file *file;
@@ -280,20 +281,30 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 		return -EOPNOTSUPP;
 	if (size == 0 || size > FILE_SIZE_MAX || offset > FILE_SIZE_MAX - size)
 		return size == 0 ? -EINVAL : -EFBIG;
-	int r = mode & FALLOC_FL_PUNCH_HOLE
-			? promise_release(tree->gc, number, &range)
-			: free_space_promise(tree->gc, number, &range, QUOTA_ENFORCE);
+	const uint64_t from = min_u64(max_u64(offset, progress), offset + size);
+	const struct range rest = {.offset = from, .size = offset + size - from};
+	int r = 0;
+	if (progress == 0)
+		r = mode & FALLOC_FL_PUNCH_HOLE
+			    ? promise_release(tree->gc, number, &range)
+			    : free_space_promise(tree->gc, number, &range, QUOTA_ENFORCE);
 	if (r == 0)
 		r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	r = change_in_steps(tree, file, allocate_step, &(struct allocation){mode, range});
+	if (rest.size > 0)
+		r = change_in_steps(tree, file, allocate_step, &(struct allocation){mode, rest});
 	if (r == 0)
 		r = drop_privileges(tree, file, 0);
 	if (r == 0 && mode & FALLOC_FL_ZERO_RANGE) /* for the holes that it has made */
 		r = free_space_promise(tree->gc, number, &range, QUOTA_FORCE);
 	file_put(tree->files, file);
 	return r;
+}
+
+int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size)
+{
+	return allocate_from(tree, number, mode, offset, size, 0);
 }
 
 /* ---- SEEK_DATA and SEEK_HOLE ----------------------------------------------------------------- */

@@ -262,7 +262,7 @@ MUST_CHECK int files_read(struct file_table *files, uint64_t inode, void *data, 
 /* The range must lie within the file. */
 MUST_CHECK int file_read(struct file_table *files, const struct file *file, uint8_t *data,
 			 size_t size, uint64_t offset);
-/* Writes all of RANGE or nothing; zeros if DATA is NULL. INODE comes from file_inode(). */
+/* Writes all of RANGE or nothing. INODE comes from file_inode(). */
 MUST_CHECK int file_write(struct file_table *files, struct file *file, const struct inode *inode,
 			  const struct range *range, const uint8_t *data);
 /* Call it for each write. True if the write continues a run of zeros that reserves space. */
@@ -271,7 +271,10 @@ bool file_note_zeros(struct file *file, const struct inode *inode, const struct 
 /* Records the size and the times after a write, and queues the file for writeback. */
 void file_note_written(struct file_table *files, struct file *file, const struct inode *inode,
 		       uint64_t size);
-/* Both return 1 after a step of a long change. Call them again; the second advances RANGE. */
+/*
+ * Both return 1 after a step of a long change. Call them again; the second advances RANGE. A change
+ * of up to 256 MiB is one transaction, apart from the writeback of earlier writes.
+ */
 MUST_CHECK int file_truncate(struct file_table *files, struct file *file, uint64_t size);
 MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mode,
 			     struct range *range);

@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "tree/files/files.h"
+#include "tree/log/receipt.h"
 
 enum { STEP_CHUNKS = 32 << 10 }; /* extent maps that one call deletes */
 
@@ -81,7 +83,7 @@ MUST_CHECK static int pages_make(struct file_table *files, struct file *file, ui
 	return r;
 }
 
-/* Copies DATA, or zeros if it is NULL, into the prepared pages of RANGE, which become NEW. */
+/* Copies DATA into the prepared pages of RANGE, which become NEW. */
 static void pages_fill(struct file_table *files, struct file *file, const struct range *range,
 		       const uint8_t *data)
 {
@@ -91,10 +93,7 @@ static void pages_fill(struct file_table *files, struct file *file, const struct
 		if (piece > PAGE_SIZE_ - inside)
 			piece = PAGE_SIZE_ - inside;
 		uint8_t *bytes = file_page_fill(files, file, at / PAGE_SIZE_);
-		if (data)
-			memcpy(bytes + inside, data + done, (size_t)piece);
-		else
-			memset(bytes + inside, 0, (size_t)piece);
+		memcpy(bytes + inside, data + done, (size_t)piece);
 		done += piece;
 	}
 }
@@ -156,8 +155,7 @@ static struct range long_part(const struct range *range)
 int file_write(struct file_table *files, struct file *file, const struct inode *inode,
 	       const struct range *range, const uint8_t *data)
 {
-	const struct range middle = data ? long_part(range)
-					 : (struct range){.offset = range_end(range)};
+	const struct range middle = long_part(range);
 	const struct range head = {.offset = range->offset, .size = middle.offset - range->offset};
 	const struct range tail = {.offset = range_end(&middle),
 				   .size = range_end(range) - range_end(&middle)};
@@ -229,63 +227,85 @@ static bool note_chunk(void *arg, const struct item *item)
 	return chunks->truncates || chunks->seen < MAPS_AT_ONCE;
 }
 
-/* Fills CHUNKS from [FIRST, END), where FIRST is not 0, and deletes their extent maps. */
-MUST_CHECK static int delete_maps(struct file_table *files, const struct file *file, uint64_t first,
-				  uint64_t end, struct chunks *chunks)
+/* Fills CHUNKS from [FIRST, END), where FIRST is not 0. */
+MUST_CHECK static int find_maps(struct file_table *files, const struct file *file, uint64_t first,
+				uint64_t end, struct chunks *chunks)
 {
+	chunks->seen = 0;
+	if (first >= end)
+		return 0;
+	const int r = index_range(files->index, key_of(ITEM_MAP, file->inode, first),
+				  key_of(ITEM_MAP, file->inode, end - 1), note_chunk, chunks);
+	return r < 0 ? r : chunks->result;
+}
+
+/* The caller then puts INODE. */
+MUST_CHECK static int delete_maps(struct transaction *txn, const struct file *file,
+				  const struct chunks *chunks, struct inode *inode)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < chunks->seen && i < MAPS_AT_ONCE; i++) {
+		inode->stored -= chunks->ring[i].stored;
+		r = txn_delete(txn, key_of(ITEM_MAP, file->inode, chunks->ring[i].number));
+	}
+	return r;
+}
+
+/* An early transaction of a long truncation: the file now ends before CHUNKS. */
+MUST_CHECK static int cut_chunks(struct file_table *files, const struct file *file,
+				 const struct chunks *chunks)
+{
+	const size_t lowest = chunks->seen > MAPS_AT_ONCE ? chunks->seen % MAPS_AT_ONCE : 0;
 	struct transaction txn;
 	struct inode inode;
 
-	chunks->seen = 0;
-	int r = index_range(files->index, key_of(ITEM_MAP, file->inode, first),
-			    key_of(ITEM_MAP, file->inode, end - 1), note_chunk, chunks);
-	if (r < 0 || chunks->result < 0 || chunks->seen == 0)
-		return r < 0 ? r : chunks->result;
-	r = txn_begin(files->log, &txn);
+	int r = txn_begin(files->log, &txn);
 	if (r < 0)
 		return r;
 	r = txn_inode(&txn, file->inode, &inode);
-	for (size_t i = 0; r == 0 && i < chunks->seen && i < MAPS_AT_ONCE; i++) {
-		const struct mapped *chunk = &chunks->ring[i];
-		inode.stored -= chunk->stored;
-		r = txn_delete(&txn, key_of(ITEM_MAP, file->inode, chunk->number));
-		if (chunks->truncates && chunk->number * CHUNK_SIZE < inode.size)
-			inode.size = chunk->number * CHUNK_SIZE;
-	}
 	if (r == 0)
+		r = delete_maps(&txn, file, chunks, &inode);
+	if (r == 0) {
+		inode.size = min_u64(inode.size, chunks->ring[lowest].number * CHUNK_SIZE);
 		r = txn_put_inode(&txn, file->inode, &inode);
+	}
 	return txn_end(&txn, r);
 }
 
 /*
  * Deletes the extent maps between SIZE and OLD_SIZE, from the end, so that a crash leaves a prefix of
- * the file. Scans only run forward, so it takes windows, which widen in holes. 1: more remain.
+ * the file. Scans only run forward, so it takes windows, which widen in holes. The last maps are left
+ * in CHUNKS, for the transaction that sets the size. 1: more remain.
  */
 MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file, uint64_t size,
-			       uint64_t old_size)
+			       uint64_t old_size, struct chunks *chunks)
 {
 	const uint64_t first = size ? (size + CHUNK_SIZE - 1) / CHUNK_SIZE : 1;
 	uint64_t end = (old_size + CHUNK_SIZE - 1) / CHUNK_SIZE, width = MAPS_AT_ONCE;
-	struct chunks chunks = {.truncates = true};
 
-	for (unsigned done = 0; first < end && done<STEP_TRANSACTIONS; done += chunks.seen> 0) {
-		const uint64_t from = end - first > width ? end - width : first;
-		int r = delete_maps(files, file, from, end, &chunks);
+	for (unsigned done = 0; done<STEP_TRANSACTIONS; done += chunks->seen> 0) {
+		const uint64_t from = end > first + width ? end - width : first;
+		int r = find_maps(files, file, from, end, chunks);
+		if (r < 0 || (from == first && chunks->seen <= MAPS_AT_ONCE))
+			return r;
+		r = chunks->seen > 0 ? cut_chunks(files, file, chunks) : 0;
 		if (r < 0)
 			return r;
 		end = from;
-		if (chunks.seen > MAPS_AT_ONCE) {
-			end = chunks.ring[chunks.seen % MAPS_AT_ONCE].number;
+		if (chunks->seen > MAPS_AT_ONCE) {
+			end = chunks->ring[chunks->seen % MAPS_AT_ONCE].number;
 			width = MAPS_AT_ONCE;
-		} else if (chunks.seen < MAPS_AT_ONCE / 2) {
+		} else if (chunks->seen < MAPS_AT_ONCE / 2) {
 			width *= 2;
 		}
 	}
-	return first < end;
+	return 1;
 }
 
-/* The last transaction of a truncation: trims the final chunk, and sets the size. */
-MUST_CHECK static int set_end(struct file_table *files, const struct file *file, uint64_t size)
+/* The last transaction of a truncation: deletes CHUNKS, trims the final chunk, and sets the size. */
+MUST_CHECK static int set_end(struct file_table *files, const struct file *file, uint64_t size,
+			      const struct chunks *chunks)
 {
 	uint64_t chunk = size / CHUNK_SIZE;
 	struct transaction txn;
@@ -296,10 +316,12 @@ MUST_CHECK static int set_end(struct file_table *files, const struct file *file,
 	if (r < 0)
 		return r;
 	r = txn_inode(&txn, file->inode, &inode);
-	const bool shrinks = r == 0 && size < inode.size;
-	if (shrinks)
+	if (r == 0)
+		r = delete_maps(&txn, file, chunks, &inode);
+	const bool trims = r == 0 && size < inode.size && (chunk == 0 || size % CHUNK_SIZE != 0);
+	if (trims)
 		r = index_extent_map(files->index, file->inode, chunk, &map);
-	if (shrinks && r == 0) {
+	if (trims && r == 0) {
 		const uint64_t stored = map_stored(&map);
 		map_cut(&map, size % CHUNK_SIZE);
 		r = txn_put_map(&txn, file->inode, &inode, chunk, stored, &map);
@@ -309,6 +331,7 @@ MUST_CHECK static int set_end(struct file_table *files, const struct file *file,
 		index_set_modified(files->index, &inode);
 		r = txn_put_inode(&txn, file->inode, &inode);
 	}
+	txn.progress = RECEIPT_PROGRESS_ALL;
 	return txn_end(&txn, r);
 }
 
@@ -329,6 +352,7 @@ static void cut_pages(struct file_table *files, struct file *file, uint64_t size
 
 int file_truncate(struct file_table *files, struct file *file, uint64_t size)
 {
+	struct chunks chunks = {.truncates = true};
 	struct inode inode, logged;
 
 	if (size > FILE_SIZE_MAX)
@@ -350,117 +374,158 @@ int file_truncate(struct file_table *files, struct file *file, uint64_t size)
 	}
 	r = writeback_file(files, file);
 	if (r == 0 && size < inode.size)
-		r = cut_maps(files, file, size,
-			     inode.size > logged.size ? inode.size : logged.size);
-	return r != 0 ? r : set_end(files, file, size);
+		r = cut_maps(files, file, size, max_u64(inode.size, logged.size), &chunks);
+	return r != 0 ? r : set_end(files, file, size, &chunks);
 }
 
 /* ---- Holes ---------------------------------------------------------------------------------- */
 
-/* Unmaps the part of the pages [FIRST, END) that lies in one chunk. RET is where to continue. */
-MUST_CHECK static int clear_pages(struct file_table *files, const struct file *file, uint64_t first,
-				  uint64_t end, uint64_t *ret)
+/* A range within a file that is being zeroed. */
+struct zeroing {
+	uint64_t offset, end; /* of the rest */
+	uint64_t size;        /* of the file afterwards */
+	struct range whole;   /* the pages that become a hole */
+	struct edge {
+		uint64_t number;
+		size_t used; /* 0: there is no such page */
+		uint8_t bytes[PAGE_SIZE_];
+	} edges[2]; /* the new contents of the pages that it covers in part */
+};
+
+/* Page NUMBER has a byte of the range. */
+MUST_CHECK static int load_edge(struct file_table *files, const struct file *file,
+				const struct inode *inode, const struct zeroing *zeroing,
+				uint64_t number, struct edge *ret)
 {
-	uint64_t chunk = first / CHUNK_PAGES;
-	unsigned from = (unsigned)(first % CHUNK_PAGES);
-	unsigned count = end - first < CHUNK_PAGES - from ? (unsigned)(end - first)
-							  : CHUNK_PAGES - from;
+	const uint64_t begin = number * PAGE_SIZE_, from = max_u64(begin, zeroing->offset);
+
+	if (number >= zeroing->whole.offset && number < range_end(&zeroing->whole))
+		return 0;
+	const int r = page_load(files, file, number, inode->size, ret->bytes);
+	if (r < 0)
+		return r;
+	memset(ret->bytes + (from - begin), 0,
+	       (size_t)(min_u64(begin + PAGE_SIZE_, zeroing->end) - from));
+	ret->number = number;
+	ret->used = page_used(number, inode->size);
+	return 0;
+}
+
+/* An edge that is a hole stays one. */
+MUST_CHECK static int replace_edge(struct transaction *txn, const struct edge *edge, uint64_t chunk,
+				   struct extent_map *map)
+{
+	struct extent one = {.missing = (uint16_t)(PAGE_SIZE_ - edge->used),
+			     .first = (uint8_t)(edge->number % CHUNK_PAGES),
+			     .pages = 1};
+
+	if (edge->used == 0 || edge->number / CHUNK_PAGES != chunk || !map_find(map, one.first))
+		return 0;
+	const int r = txn_embed(txn, edge->bytes, edge->used, &one.pointer);
+	if (r == 0)
+		map_set(map, &one);
+	return r;
+}
+
+/* For the first and the last chunk of the range. The caller then puts INODE. */
+MUST_CHECK static int zero_chunk(struct transaction *txn, const struct file *file,
+				 const struct zeroing *zeroing, uint64_t chunk, struct inode *inode)
+{
+	const uint64_t first = max_u64(zeroing->whole.offset, chunk * CHUNK_PAGES),
+		       end = min_u64(range_end(&zeroing->whole), (chunk + 1) * CHUNK_PAGES);
+	struct extent_map map;
+
+	int r = index_extent_map(txn->log->index, file->inode, chunk, &map);
+	if (r < 0)
+		return r;
+	const uint64_t stored = map_stored(&map);
+	if (first < end)
+		map_clear(&map, (unsigned)(first % CHUNK_PAGES), (unsigned)(end - first));
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(zeroing->edges); i++)
+		r = replace_edge(txn, &zeroing->edges[i], chunk, &map);
+	return r < 0 ? r : txn_put_map(txn, file->inode, inode, chunk, stored, &map);
+}
+
+/* Zeroes as much as fits in one transaction, and advances the offset. 1: more remains. */
+MUST_CHECK static int zero_some(struct file_table *files, const struct file *file,
+				struct zeroing *zeroing)
+{
+	const uint64_t first = zeroing->offset / CHUNK_SIZE, last = (zeroing->end - 1) / CHUNK_SIZE;
+	struct chunks between = {.truncates = false};
 	struct transaction txn;
 	struct inode inode;
-	struct extent_map map = {.count = 0};
 
-	*ret = first + count;
-	int r = txn_begin(files->log, &txn);
+	int r = find_maps(files, file, first + 1, last, &between);
+	if (r == 0)
+		r = txn_begin(files->log, &txn);
 	if (r < 0)
 		return r;
+	const bool ends = between.seen < MAPS_AT_ONCE;
 	r = txn_inode(&txn, file->inode, &inode);
 	if (r == 0)
-		r = index_extent_map(files->index, file->inode, chunk, &map);
-	if (r < 0 || map.count == 0)
-		return txn_end(&txn, r);
-	const uint64_t stored = map_stored(&map);
-	map_clear(&map, from, count);
-	r = txn_put_map(&txn, file->inode, &inode, chunk, stored, &map);
+		r = zero_chunk(&txn, file, zeroing, first, &inode);
 	if (r == 0)
+		r = delete_maps(&txn, file, &between, &inode);
+	if (r == 0 && ends && last > first)
+		r = zero_chunk(&txn, file, zeroing, last, &inode);
+	if (r == 0) {
+		inode.size = ends ? zeroing->size : inode.size;
+		index_set_modified(files->index, &inode);
 		r = txn_put_inode(&txn, file->inode, &inode);
-	return txn_end(&txn, r);
-}
-
-/* Unmaps the pages [*FIRST, END), and advances *FIRST. Returns 1 if more remain. */
-MUST_CHECK static int unmap_pages(struct file_table *files, const struct file *file,
-				  uint64_t *first, uint64_t end)
-{
-	const uint64_t chunks_end = end / CHUNK_PAGES;
-	struct chunks chunks = {.truncates = false};
-	int r = 0;
-
-	for (unsigned done = 0; r == 0 && *first < end && done < STEP_TRANSACTIONS; done++) {
-		const uint64_t chunk = *first / CHUNK_PAGES;
-		if (chunk == 0 || *first % CHUNK_PAGES != 0 || chunk == chunks_end) {
-			r = clear_pages(files, file, *first, end, first);
-			continue;
-		}
-		r = delete_maps(files, file, chunk, chunks_end, &chunks);
-		const uint64_t next = chunks.seen < MAPS_AT_ONCE
-					      ? chunks_end
-					      : chunks.ring[MAPS_AT_ONCE - 1].number + 1;
-		*first = next * CHUNK_PAGES;
 	}
-	return r < 0 ? r : *first < end;
-}
-
-/* Zeroes RANGE, which lies within the file. Whole pages become a hole. 1: continue at RET_OFFSET. */
-MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
-				 const struct inode *inode, const struct range *range,
-				 uint64_t *ret_offset)
-{
-	uint64_t first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_,
-		 end = range_end(range) / PAGE_SIZE_;
-	/* A partial page at the end of the file counts as whole. */
-	if (range_end(range) == inode->size)
-		end = (range_end(range) + PAGE_SIZE_ - 1) / PAGE_SIZE_;
-	if (first >= end)
-		return file_write(files, file, inode, range, NULL);
-
-	struct range head = {.offset = range->offset, .size = first * PAGE_SIZE_ - range->offset};
-	struct range tail = {.offset = end * PAGE_SIZE_,
-			     .size = range_end(range) > end * PAGE_SIZE_
-					     ? range_end(range) - end * PAGE_SIZE_
-					     : 0};
-	struct range whole = {.offset = first, .size = end - first};
-	int r = head.size ? file_write(files, file, inode, &head, NULL) : 0;
-	if (r == 0 && tail.size)
-		r = file_write(files, file, inode, &tail, NULL);
+	const uint64_t next = ends ? zeroing->end
+				   : (between.ring[MAPS_AT_ONCE - 1].number + 1) * CHUNK_SIZE;
+	txn.progress = ends ? RECEIPT_PROGRESS_ALL : next;
+	r = txn_end(&txn, r);
 	if (r < 0)
 		return r;
-	file_drop_pages(files, file, first, is_in, &whole);
-	file_note_written(files, file, inode, inode->size);
-	r = writeback_file(files, file);
+	zeroing->offset = next;
+	return !ends;
+}
+
+/* Zeroes RANGE, which begins within the file, and advances it. The file then has SIZE. */
+MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
+				 const struct inode *inode, struct range *range, uint64_t size)
+{
+	const uint64_t end = min_u64(range_end(range), inode->size);
+	const uint64_t head = range->offset / PAGE_SIZE_, tail = (end - 1) / PAGE_SIZE_;
+	const uint64_t whole_first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+	/* A partial page at the end of the file counts as whole. */
+	const uint64_t whole_end = end == inode->size ? tail + 1 : end / PAGE_SIZE_;
+	struct zeroing zeroing = {.offset = range->offset,
+				  .end = end,
+				  .size = size,
+				  .whole = {whole_first, size_minus(whole_end, whole_first)}};
+
+	int r = maps_load(files, file, &(struct range){range->offset, end - range->offset});
 	if (r == 0)
-		r = unmap_pages(files, file, &first, end);
-	*ret_offset = first * PAGE_SIZE_;
+		r = load_edge(files, file, inode, &zeroing, head, &zeroing.edges[0]);
+	if (r == 0 && tail > head)
+		r = load_edge(files, file, inode, &zeroing, tail, &zeroing.edges[1]);
+	if (r < 0)
+		return r;
+	file_drop_pages(files, file, whole_first, is_in, &zeroing.whole);
+	r = writeback_file(files, file);
+	if (r < 0)
+		return r;
+	unsigned done = 0;
+	do
+		r = zero_some(files, file, &zeroing);
+	while (r == 1 && ++done < STEP_TRANSACTIONS);
+	*range = (struct range){zeroing.offset, range_end(range) - zeroing.offset};
 	return r;
 }
 
 int file_allocate(struct file_table *files, struct file *file, int mode, struct range *range)
 {
-	uint64_t next = range->offset;
-	struct range inside = *range;
 	struct inode inode;
 
-	int r = file_inode(files, file, &inode);
+	const int r = file_inode(files, file, &inode);
 	if (r < 0)
 		return r;
-	if (mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE) && range->offset < inode.size) {
-		if (range_end(range) > inode.size)
-			inside.size = inode.size - range->offset;
-		r = maps_load(files, file, &inside);
-		if (r == 0)
-			r = zero_range(files, file, &inode, &inside, &next);
-		if (r == 1)
-			*range = (struct range){.offset = next, .size = range_end(range) - next};
-	}
-	if (r == 0 && !(mode & FALLOC_FL_KEEP_SIZE) && range_end(range) > inode.size)
-		r = file_truncate(files, file, range_end(range));
-	return r;
+	const uint64_t size = mode & FALLOC_FL_KEEP_SIZE ? inode.size
+							 : max_u64(inode.size, range_end(range));
+	if (mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE) && range->offset < inode.size)
+		return zero_range(files, file, &inode, range, size);
+	return size > inode.size ? file_truncate(files, file, size) : 0;
 }

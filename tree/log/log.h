@@ -97,6 +97,7 @@ struct transaction {
 	uint64_t freed;             /* bytes that it unmaps */
 	uint64_t allocated;         /* what it adds to log.allocated, modulo 2^64 */
 	uint64_t created;           /* an inode that has no earlier version to look up, or 0 */
+	uint64_t progress;          /* if not 0, it gets an interim receipt (receipt.h) */
 	uint64_t seq;
 	uint64_t pointer; /* once it is logged: what makes the pointers of txn_embed() absolute */
 	int files_added;

@@ -24,24 +24,34 @@ void receipt_end(void)
 	pending = NULL;
 }
 
-bool receipt_encode(uint64_t created, struct key *ret_key, uint8_t ret[static RECEIPT_SIZE])
+void receipt_set_result(uint64_t result)
 {
-	if (!pending)
+	if (pending)
+		pending->result = result;
+}
+
+bool receipt_encode(const struct transaction *txn, struct key *ret_key,
+		    uint8_t ret[static RECEIPT_SIZE])
+{
+	if (!pending || (!txn->completes && txn->progress == 0))
 		return false;
 	if (pending->result == 0)
-		pending->result = created;
+		pending->result = txn->created;
 	*ret_key = key_of_slot(registration_node(pending->registration), pending->slot);
 	store_le64(ret, pending->registration);
 	store_le64(ret + 8, pending->sequence);
-	store_le64(ret + 16, pending->result);
+	store_le64(ret + 16, txn->completes ? pending->result : txn->progress);
 	return true;
 }
 
-void receipt_note_logged(void)
+void receipt_note_logged(const struct transaction *txn)
 {
-	if (pending)
+	if (pending && txn->progress != 0)
+		pending->progress = txn->progress;
+	if (pending && txn->completes) {
 		pending->is_logged = true;
-	pending = NULL;
+		pending = NULL;
+	}
 }
 
 int receipt_get(struct tree_index *index, uint32_t node, uint32_t slot, struct receipt *ret)

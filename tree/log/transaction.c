@@ -186,7 +186,7 @@ MUST_CHECK static int put_receipt(struct transaction *txn)
 	uint8_t value[RECEIPT_SIZE];
 	struct key key;
 
-	if (!receipt_encode(txn->created, &key, value))
+	if (!receipt_encode(txn, &key, value))
 		return 0;
 	return txn_put(txn, key, value, sizeof(value));
 }
@@ -195,14 +195,14 @@ int txn_finish(struct transaction *txn, int r)
 {
 	if (r == 0)
 		r = feed_note(txn);
-	if (r == 0 && txn->completes)
+	if (r == 0)
 		r = put_receipt(txn);
 	if (r == 0 && txn->count > 0)
 		r = log_and_apply(txn);
-	if (r == 0 && txn->completes)
-		receipt_note_logged();
-	if (r == 0)
+	if (r == 0) {
+		receipt_note_logged(txn);
 		note_segments(txn);
+	}
 	buf_done(&txn->items);
 	buf_done(&txn->data);
 	return r;

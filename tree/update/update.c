@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
+#include "base/model/errors.h"
 #include "base/thread/waiting.h"
 #include "tree/log/receipt.h"
 #include "tree/snapshot/rescue.h"
@@ -90,11 +91,33 @@ MUST_CHECK static int make(struct tree *tree, const struct update *update)
 	return tree_make(tree, &wanted, &attr);
 }
 
-/* Set-id bits go first, or a failover could keep both them and the write. */
-MUST_CHECK static int write_data(struct tree *tree, const struct update *update,
-				 struct receipt *receipt)
+MUST_CHECK static int copy(struct tree *tree, const struct update *update, struct receipt *receipt)
+{
+	struct tree_snapshot snapshot;
+	struct tree *past = NULL;
+	uint64_t copied;
+
+	if (update->snapshot && !snapshot_by_number(tree->index, update->snapshot, &snapshot))
+		return -ESTALE;
+	int r = update->snapshot ? tree_snapshot_open(tree, &snapshot, &past) : 0;
+	if (r == 0)
+		r = tree_copy_from(tree, past ? past : tree, update->other, update->other_offset,
+				   update->inode, update->offset, update->size,
+				   (update->write_flags & TREE_KEEP_SETID) | WRITE_LOGGED, &copied);
+	(void)!tree_close(past, NULL); /* read-only */
+	if (receipt->progress > 0) {   /* a copy may be short, so each interim receipt is final */
+		receipt->result = receipt->progress;
+		receipt->is_logged = true;
+	}
+	return r;
+}
+
+/* Set-id bits go first, or a failover could keep both them and the new contents. */
+MUST_CHECK static int change_contents(struct tree *tree, const struct update *update,
+				      struct receipt *receipt)
 {
 	const unsigned flags = update->write_flags & (TREE_KEEP_SETID | TREE_WRITEBACK);
+	const bool allocates = update->kind == UPDATE_ALLOCATE;
 	const bool appends = update->kind == UPDATE_APPEND;
 	struct tree_attr attr;
 	struct file *file;
@@ -104,9 +127,14 @@ MUST_CHECK static int write_data(struct tree *tree, const struct update *update,
 		r = file_get(tree->files, update->inode, &file);
 	if (r < 0)
 		return r;
-	r = drop_privileges(tree, file, flags & TREE_KEEP_SETID ? 0 : attr.mode);
+	r = drop_privileges(tree, file, allocates || flags & TREE_KEEP_SETID ? 0 : attr.mode);
 	receipt_begin(receipt);
-	if (r == 0)
+	if (r == 0 && allocates)
+		r = allocate_from(tree, update->inode, (int)update->flags, update->offset,
+				  update->size, receipt->progress);
+	else if (r == 0 && update->kind == UPDATE_COPY)
+		r = copy(tree, update, receipt);
+	else if (r == 0)
 		r = tree_write(tree, update->inode, update->data.data, update->data.size,
 			       appends ? attr.size : update->offset,
 			       flags | WRITE_LOGGED | (appends ? WRITE_AT_END : 0));
@@ -114,32 +142,14 @@ MUST_CHECK static int write_data(struct tree *tree, const struct update *update,
 	return r;
 }
 
-MUST_CHECK static int copy(struct tree *tree, const struct update *update, uint64_t *ret)
+MUST_CHECK static int set(struct tree *tree, const struct update *update,
+			  const struct receipt *receipt)
 {
-	struct tree_snapshot snapshot;
-	struct tree *past = NULL;
+	const unsigned done = receipt->progress > 0 ? TREE_SET_SIZE : 0;
+	struct tree_attr attr;
 
-	if (update->snapshot && !snapshot_by_number(tree->index, update->snapshot, &snapshot))
-		return -ESTALE;
-	int r = update->snapshot ? tree_snapshot_open(tree, &snapshot, &past) : 0;
-	if (r == 0)
-		r = tree_copy_from(tree, past ? past : tree, update->other, update->other_offset,
-				   update->inode, update->offset, update->size,
-				   update->write_flags & TREE_KEEP_SETID, ret);
-	(void)!tree_close(past, NULL); /* read-only */
-	return r;
-}
-
-/* Both leave dirty pages, which must precede the receipt in the log. */
-MUST_CHECK static int allocate_or_copy(struct tree *tree, const struct update *update,
-				       uint64_t *ret_copied)
-{
-	const int r = update->kind == UPDATE_COPY
-			      ? copy(tree, update, ret_copied)
-			      : tree_allocate(tree, update->inode, (int)update->flags,
-					      update->offset, update->size);
-
-	return r < 0 ? r : writeback_inode(tree->files, update->inode);
+	return tree_set(tree, update->inode, (update->flags & ~done) | SET_COMPLETES, &update->attr,
+			&attr);
 }
 
 /* The caller ends RECEIPT. */
@@ -166,15 +176,13 @@ MUST_CHECK static int apply(struct tree *tree, const struct update *update, stru
 		return tree_rename(tree, inode, name, update->other, text_of(update->other_name),
 				   update->flags);
 	case UPDATE_SET:
-		return tree_set(tree, inode, update->flags | SET_COMPLETES, &update->attr, &attr);
+		return set(tree, update, receipt);
 	case UPDATE_WRITE:
 	case UPDATE_APPEND:
-		receipt_end();
-		return write_data(tree, update, receipt);
 	case UPDATE_ALLOCATE:
 	case UPDATE_COPY:
 		receipt_end();
-		return allocate_or_copy(tree, update, &receipt->result);
+		return change_contents(tree, update, receipt);
 	case UPDATE_SETXATTR:
 		return tree_setxattr(tree, inode, name, update->data.data, update->data.size,
 				     (int)update->flags);
@@ -253,14 +261,17 @@ MUST_CHECK static int log_receipt(struct tree *tree, struct receipt *receipt)
 	return r;
 }
 
+/* PROGRESS is that of an earlier leader's interim receipt, or 0. */
 MUST_CHECK static int run(struct tree *tree, const struct update_sender *sender,
-			  const struct update *update, uint64_t *ret, struct reterr *err)
+			  const struct update *update, uint64_t progress, uint64_t *ret,
+			  struct reterr *err)
 {
 	struct receipt receipt = {.registration = update->registration,
 				  .sequence = update->sequence,
-				  .slot = update->slot};
+				  .slot = update->slot,
+				  .progress = progress};
 
-	if (tree_rescue_is_enabled(tree))
+	if (progress == 0 && tree_rescue_is_enabled(tree))
 		rescue(tree, update);
 	int r = sender->apply ? sender->apply(sender->arg, update, &receipt, err)
 			      : tree_update_apply(tree, update, &receipt);
@@ -288,17 +299,24 @@ MUST_CHECK static int run_once(struct tree *tree, const struct update_sender *se
 	if (r < 0 && r != -ENOENT)
 		return r;
 	const int order = update_compare(update, last.registration, last.sequence);
-	if (order <= 0) {
+	/* These two have no result of their own, so one marks an interim receipt. */
+	const bool has_steps = update->kind == UPDATE_SET || update->kind == UPDATE_ALLOCATE;
+	const uint64_t progress = order == 0 && has_steps ? last.result : 0;
+	if (order <= 0 && progress == 0) {
 		*ret = last.result;
 		return order < 0 ? -EALREADY : 0;
 	}
 	r = registration_admit(tree, update->registration);
+	if (r == -ERR_UNREGISTERED && progress > 0) /* or the mount would send all of it again */
+		return reterr_set(err, -EIO,
+				  "a truncation or fallocate was done only in part, since this "
+				  "member was silent for too long after a failover");
 	if (r == 0)
 		r = admit(sender, update, err);
 	if (r < 0)
 		return r;
 	return update->kind == UPDATE_LOCKS ? tree_locks_update(tree, sender, update)
-					    : run(tree, sender, update, ret, err);
+					    : run(tree, sender, update, progress, ret, err);
 }
 
 MUST_CHECK static int run_in_slot(struct tree *tree, const struct update_sender *sender,

@@ -7,7 +7,7 @@
  * that has succeeded, and that update's result.
  *
  *  1. An update and its receipt are one transaction. A truncation, fallocate or copy can take
- *     several, of which the last has the receipt. Repeating the earlier ones does no harm.
+ *     several, whose interim receipts say how far it has come. The next leader continues from there.
  *  2. A failure has no receipt, so the open tree remembers the last outcome of each slot. The
  *     caller must refuse an update that was addressed to another leadership.
  *  3. No update of a registration is logged after the end of that registration.

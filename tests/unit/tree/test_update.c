@@ -1,6 +1,7 @@
 /* Updates take effect exactly once. A tree that is opened again stands for the next leader. */
 #include <check.h>
 #include <errno.h>
+#include <linux/falloc.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -10,6 +11,7 @@
 #include "base/thread/waiting.h"
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
+#include "tree/core.h"
 #include "tree/update/update.h"
 
 enum { NODE = 3, OTHER_NODE = 4 };
@@ -29,15 +31,19 @@ static void open_leader(void)
 		&(struct tree_options){.no_flusher = true, .member = true, .keeps_orphans = true});
 }
 
-/* The successor has what was committed, and nothing of its predecessor's memory. */
-static void fail_over(void)
+static void lead_with(struct disk *next)
 {
-	OK(tree_sync(tree, TREE_TOP, NULL, NULL));
-	struct disk *next = sim_disk_crash(disk, 1);
 	close_tree_and_engine(tree, engine);
 	disk_free(disk);
 	disk = next;
 	open_leader();
+}
+
+/* The successor has what was committed, and nothing of its predecessor's memory. */
+static void fail_over(void)
+{
+	OK(tree_sync(tree, TREE_TOP, NULL, NULL));
+	lead_with(sim_disk_crash(disk, 1));
 }
 
 /* Passes through the encoding, as between members. */
@@ -156,7 +162,7 @@ static const struct {
 	 true,
 	 sizeof(large) + 8},
 	{{UPDATE_ALLOCATE, .inode = FILE_INODE, .size = 9000}, false, 9000},
-	{{UPDATE_COPY, .inode = FILE_INODE, .offset = 8, .other = FILE_INODE, .size = 5}, false, 13},
+	{{UPDATE_COPY, .inode = FILE_INODE, .offset = 8, .other = FILE_INODE, .size = 5}, true, 13},
 	{{UPDATE_SETXATTR, .inode = FILE_INODE, .name = "user.new", .flags = XATTR_CREATE}, true, 8},
 	{{UPDATE_REMOVEXATTR, .inode = FILE_INODE, .name = "user.old"}, true, 8},
 };
@@ -312,6 +318,149 @@ START_TEST(a_shielded_thread_writes_although_its_caller_has_left)
 	waiting_shield(false);
 	ck_assert_int_eq(send_new(NODE, appending("own")), -EINTR);
 	waiting_observe(NULL, NULL);
+}
+END_TEST
+
+/* ---- A failover between the transactions of one update --------------------------------------- */
+
+#define CHUNKS(count) ((uint64_t)CHUNK_SIZE * (count))
+
+enum {
+	PUNCH = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+	ZERO = FALLOC_FL_ZERO_RANGE,
+	FEW = 5,
+	MANY = 1100, /* more chunks than one transaction changes */
+	PROBE = 100, /* the only byte of a chunk that is written */
+	PREFIXES_MAX = 8,
+};
+
+/* Each spares the first chunk, and changes the probe of every other one to RESULT. */
+static const struct {
+	struct update update;
+	unsigned chunks;
+	char result;
+} long_kinds[] = {
+	{{UPDATE_SET, .flags = TREE_SET_SIZE | TREE_DROP_SETID, .attr.size = CHUNKS(1)}, FEW, 0},
+	{{UPDATE_SET, .flags = TREE_SET_SIZE, .attr.size = CHUNKS(1)}, MANY, 0},
+	{{UPDATE_ALLOCATE, .flags = PUNCH, .offset = CHUNKS(1) + 1, .size = CHUNKS(3) + PROBE},
+	 FEW,
+	 0},
+	{{UPDATE_ALLOCATE, .flags = ZERO, .offset = CHUNKS(1), .size = CHUNKS(FEW)}, FEW, 0},
+	{{UPDATE_ALLOCATE, .flags = PUNCH, .offset = CHUNKS(1) + 1, .size = CHUNKS(MANY)}, MANY, 0},
+	{{UPDATE_COPY, .offset = CHUNKS(1), .size = CHUNKS(FEW - 1)}, FEW, 's'},
+	{{UPDATE_COPY, .offset = CHUNKS(1), .size = CHUNKS(MANY - 1)}, MANY, 's'},
+	{{UPDATE_COPY, .offset = CHUNKS(1) + 1, .other_offset = 1, .size = 999}, 2, 's'},
+};
+
+/* What a successor may have: the disk after each transaction. */
+static struct {
+	bool are_taken;
+	struct disk *disks[PREFIXES_MAX];
+	size_t count;
+} prefixes;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+int __real_log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret);
+int __wrap_log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret);
+
+int __wrap_log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
+{
+	const int r = __real_log_append(log, txn, ret);
+
+	if (prefixes.are_taken) {
+		ck_assert_uint_lt(prefixes.count, PREFIXES_MAX);
+		OK(log_commit_locked(log));
+		prefixes.disks[prefixes.count++] = sim_disk_crash(disk, 1);
+	}
+	return r;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+static char probe(unsigned chunk)
+{
+	char byte = 0;
+	size_t size;
+
+	OK(tree_read(tree, file, &byte, 1, CHUNKS(chunk) + PROBE, &size));
+	return byte;
+}
+
+/* All chunks share one page, which keeps the disk small. */
+static void write_probes(uint64_t inode, unsigned chunks, char byte)
+{
+	uint64_t copied;
+
+	OK(tree_set(tree, inode, TREE_SET_SIZE, &(struct tree_attr){.size = CHUNKS(chunks)},
+		    &(struct tree_attr){0}));
+	OK(tree_write(tree, inode, &byte, 1, PROBE, 0));
+	for (unsigned chunk = 1; chunk < chunks; chunk++)
+		OK(tree_copy(tree, inode, 0, inode, CHUNKS(chunk), PAGE_SIZE_, 0, &copied));
+}
+
+/* Another member overwrites what UPDATE has changed so far, and then the sender repeats it. */
+static void check_continuation(const struct update *update, unsigned chunks, char result)
+{
+	const bool is_copy = update->kind == UPDATE_COPY;
+	/* A long truncation takes effect only when it reaches its size. */
+	const bool has_effect = update->kind != UPDATE_SET || attr_of_file().size == CHUNKS(1);
+	unsigned changed = 0;
+	uint64_t copied;
+
+	for (unsigned chunk = 1; chunk < chunks; chunk++)
+		changed += probe(chunk) == result;
+	ck_assert(changed == 0 || changed == chunks - 1 || chunks == MANY);
+	const unsigned overwritten = has_effect ? changed : 0;
+	if (overwritten > 0)
+		OK(send_new(OTHER_NODE, (struct update){UPDATE_WRITE, .inode = file,
+							.offset = CHUNKS(overwritten) + PROBE,
+							.data = slice_of_text("w")}));
+	OK(deliver(NODE, update, &copied));
+	ck_assert_int_eq(copied > 0, is_copy);
+	for (unsigned chunk = 0; chunk < chunks; chunk++) {
+		const bool is_spared = chunk == 0 || (is_copy && CHUNKS(chunk - 1) >= copied);
+		ck_assert_int_eq(probe(chunk), is_spared              ? 'o'
+					       : chunk == overwritten ? 'w'
+								      : result);
+	}
+}
+
+START_TEST(the_next_leader_repeats_no_part_of_an_update)
+{
+	OK(send_new(NODE, making(TREE_TOP, "source", S_IFREG, 0)));
+	struct update update = numbered(NODE, long_kinds[_i].update);
+
+	update.inode = file;
+	update.other = inode_of("source");
+	write_probes(file, long_kinds[_i].chunks, 'o');
+	write_probes(update.other, long_kinds[_i].chunks, 's');
+	prefixes.count = 0;
+	prefixes.are_taken = true;
+	OK(deliver(NODE, &update, NULL));
+	prefixes.are_taken = false;
+	ck_assert_uint_gt(prefixes.count, 0);
+	for (size_t i = 0; i < prefixes.count; i++) {
+		lead_with(prefixes.disks[i]);
+		check_continuation(&update, long_kinds[_i].chunks, long_kinds[_i].result);
+	}
+}
+END_TEST
+
+/* Its mount would otherwise send it again under a new registration. */
+START_TEST(an_update_that_an_ended_registration_has_begun_fails)
+{
+	const struct update update =
+		numbered(NODE, (struct update){UPDATE_SET, .inode = file, .flags = TREE_SET_SIZE});
+
+	prefixes.count = 0;
+	prefixes.are_taken = true;
+	OK(deliver(NODE, &update, NULL));
+	prefixes.are_taken = false;
+	ck_assert_uint_eq(prefixes.count, 2);
+	for (size_t i = 0; i < prefixes.count; i++) {
+		lead_with(prefixes.disks[i]);
+		register_node(NODE);
+		ck_assert_int_eq(deliver(NODE, &update, NULL), i == 0 ? -EIO : 0);
+	}
 }
 END_TEST
 
@@ -483,6 +632,9 @@ int main(void)
 	tcase_add_test(tcase, slots_are_independent);
 	tcase_add_test(tcase, a_write_that_cannot_be_logged_leaves_nothing);
 	tcase_add_test(tcase, a_shielded_thread_writes_although_its_caller_has_left);
+	tcase_add_loop_test(tcase, the_next_leader_repeats_no_part_of_an_update, 0,
+			    ARRAY_SIZE(long_kinds));
+	tcase_add_test(tcase, an_update_that_an_ended_registration_has_begun_fails);
 	tcase_add_test(tcase, an_ended_registration_keeps_only_its_receipts);
 	tcase_add_test(tcase, a_registration_does_not_end_during_its_update);
 	tcase_add_test(tcase, registrations_and_receipts_are_no_change_of_the_files);
