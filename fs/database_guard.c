@@ -6,14 +6,17 @@
 #include <limits.h>
 #include <string.h>
 
+#include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
+#include "fs/core/reply/open_table.h"
+#include "fs/fuse/worker_pool.h"
 #include "tree/tree.h"
 
 /* ---- Shared memory --------------------------------------------------------------------------- */
 
 /* FUSE does not report mmap(2). But these programs lock one byte of the file just before. */
-static const struct {
+static const struct mapper {
 	uint64_t byte;
 	const char *suffix, *program, *advice;
 } mappers[] = {
@@ -29,28 +32,58 @@ static bool ends_with(const struct buf *path, const char *suffix)
 	return path->size >= size && memcmp(path->data + path->size - size, suffix, size) == 0;
 }
 
+/* Whether LOCK announces that its caller maps the file. PATH is empty, or the file's. */
+static bool announces(struct fs_request *request, const struct mapper *mapper,
+		      const struct file_lock *lock, struct buf *path)
+{
+	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+
+	if (lock->mode == LOCK_MODE_NONE || lock->first != mapper->byte ||
+	    lock->last != mapper->byte)
+		return false;
+	return (path->size > 0 || tree_path(tree, node_tree_inode(request->id), path) == 0) &&
+	       ends_with(path, mapper->suffix);
+}
+
+static int refuse(const struct mapper *mapper, uint32_t holder, const struct buf *path,
+		  struct reterr *err)
+{
+	return reterr_set(err, -ENODEV,
+			  "%s works on one member at a time, and member %" PRIu32
+			  " has '%.*s' open: close the database there%s",
+			  mapper->program, holder, (int)path->size, (const char *)path->data,
+			  mapper->advice);
+}
+
 void database_guard_note_lock(struct fs_request *request, const struct file_lock *lock)
 {
 	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
-	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
 	struct reterr event;
 
-	for (size_t i = 0; lock->mode != LOCK_MODE_NONE && i < ARRAY_SIZE(mappers); i++) {
-		if (lock->first != mappers[i].byte || lock->last != mappers[i].byte)
+	for (size_t i = 0; i < ARRAY_SIZE(mappers); i++) {
+		const uint32_t holder = lock->first == mappers[i].byte ? locks_token_holder(request)
+								       : 0;
+		if (holder == 0 || !announces(request, &mappers[i], lock, &path))
 			continue;
-		const uint32_t holder = locks_token_holder(request);
-		if (holder == 0 ||
-		    (path.size == 0 && tree_path(tree, node_tree_inode(request->id), &path) < 0))
-			return;
-		if (!ends_with(&path, mappers[i].suffix))
-			continue;
-		(void)reterr_set(&event, -ENODEV,
-				 "%s works on one member at a time, and member %" PRIu32
-				 " has '%.*s' open: close the database there%s",
-				 mappers[i].program, holder, (int)path.size,
-				 (const char *)path.data, mappers[i].advice);
+		(void)refuse(&mappers[i], holder, &path, &event);
 		fs_report(request->fs, &event);
 	}
+}
+
+/* LMDB needs no such check, since it maps its lock file only with O_RDWR. */
+int database_guard_admit_reader(struct fs_request *request, const struct file_lock *lock)
+{
+	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
+	const struct mapper *sqlite = &mappers[0];
+
+	if (lock->first != sqlite->byte || lock_table_inode(request->id) == 0 ||
+	    open_table_is_writer(request->fs, lock->handle))
+		return 0;
+	workers_block(); /* the lock itself decides which signals interrupt it */
+	if (!announces(request, sqlite, lock, &path))
+		return 0;
+	const int r = locks_take_token(request, request->id, lock->handle);
+	return r == -EAGAIN ? refuse(sqlite, locks_token_holder(request), &path, &request->err) : r;
 }
 
 /* ---- PostgreSQL ------------------------------------------------------------------------------ */

@@ -10,6 +10,12 @@
 
 /* The caller has got LOCK. If it is about to map the file without the token, reports that. */
 void database_guard_note_lock(struct fs_request *request, const struct file_lock *lock);
+/*
+ * The caller is about to test or take LOCK. A reader of SQLite's WAL index needs the token too, but its
+ * open with O_RDONLY has not asked for it. -ENODEV: another member has it. Fails as locks_set().
+ */
+MUST_CHECK int database_guard_admit_reader(struct fs_request *request,
+					   const struct file_lock *lock);
 
 /* -EPERM: creating NAME with the open FLAGS would start a PostgreSQL that nothing fences. */
 MUST_CHECK int database_guard_create(struct fs_request *request, const char *name, int flags);

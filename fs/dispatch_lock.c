@@ -51,7 +51,9 @@ void dispatch_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, 
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
-	const int r = locks_test(&request, &wanted, &held);
+	int r = database_guard_admit_reader(&request, &wanted);
+	if (r == 0)
+		r = locks_test(&request, &wanted, &held);
 	if (r < 0) {
 		reply_error(&request, r);
 		return;
@@ -69,7 +71,9 @@ void dispatch_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, 
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
-	const int r = locks_set(&request, &wanted, waits && wanted.mode != LOCK_MODE_NONE);
+	int r = database_guard_admit_reader(&request, &wanted);
+	if (r == 0)
+		r = locks_set(&request, &wanted, waits && wanted.mode != LOCK_MODE_NONE);
 	if (r == 0)
 		database_guard_note_lock(&request, &wanted);
 	reply_error(&request, r);

@@ -375,6 +375,27 @@ def test_wal_mode_works_on_one_member_at_a_time():
             check_bank(other / "db", 8 * (done + 1))
 
 
+def test_a_reader_of_a_wal_database_is_refused_like_a_writer():
+    def connect(member, parameters=""):
+        return contextlib.closing(sqlite3.connect(f"file:{member / 'db'}?{parameters}", uri=True, isolation_level=None))
+
+    def count(db):
+        return db.execute("select n from commits").fetchall()[0][0]
+
+    reader = "import sqlite3, sys; print(sqlite3.connect(sys.argv[1], uri=True).execute('select n from commits').fetchone()[0])"
+    read_only = "mode=ro&readonly_shm=1"
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        make_bank(leader / "db", "wal")
+        with connect(leader) as writer:
+            writer.execute("update commits set n = 1")
+            with connect(follower, read_only) as db, pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+                count(db)
+            check_in("WAL mode works on one member at a time", errors_text(follower), "the cause")
+            check(read(follower / "db-shm"), "a copy of the file can be made")
+            check_eq(run([sys.executable, "-c", reader, f"file:{leader / 'db'}?{read_only}"]).out, "1\n", "a reader beside the writer")
+
+
 def test_git_maildir_and_a_spool_work_on_all_members_at_once():
     def git(*args, ok=0):
         return run(["git", "-c", "user.name=n", "-c", "user.email=n@example.org", "-c", "safe.directory=*", *args], ok=ok)
