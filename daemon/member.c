@@ -311,6 +311,11 @@ static int send_update(void *arg, struct slice bytes, const struct remote_caller
 	return cluster_send_update(((struct self *)arg)->cluster, bytes, caller, ret);
 }
 
+static bool syncs_to_bucket(void *arg)
+{
+	return properties_durability(((struct self *)arg)->store.properties) == DURABILITY_CLOUD;
+}
+
 static bool is_stopping(void *arg)
 {
 	(void)arg;
@@ -440,6 +445,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		.omit_held = omit_held,
 		.serve_updates = serve_updates,
 		.send_update = send_update,
+		.majority = cluster_barrier(self->cluster),
+		.syncs_to_bucket = syncs_to_bucket,
 		.is_stopping = is_stopping,
 	};
 	struct store_tier tier;

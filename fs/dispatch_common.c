@@ -7,7 +7,9 @@
 #include "engine/engine.h"
 #include "fs/atoms/views.h"
 #include "fs/core/caller.h"
+#include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/change.h"
+#include "fs/core/mount_flags.h"
 #include "fs/core/node/name_key.h"
 #include "fs/core/portable.h"
 #include "fs/core/reply/open_table.h"
@@ -86,13 +88,22 @@ static int refuse_read_only(struct fs_request *request, const struct view *view)
 static int may_follower_write(struct fs_request *request, const struct view *view)
 {
 	const uint64_t id = request->id;
-	const bool is_sent = view == &view_tree
-				     ? !node_is_auxiliary(id) || fs_sends_updates(request->fs, id)
-				     : view->sends_updates;
+	const bool sends = view == &view_tree
+				   ? !node_is_auxiliary(id) || fs_sends_updates(request->fs, id)
+				   : view->sends_updates;
 
-	if (view->read_only && !is_sent && fs_is_shared(request->fs))
+	if (view->read_only && !sends && fs_is_shared(request->fs))
 		return refuse_read_only(request, view);
-	return is_sent ? request_check_sender(request) : request_check_leader(request);
+	return sends ? request_check_sender(request) : request_check_leader(request);
+}
+
+/* Whether a change of node ID waits on this member alone for its sync, also with writers=any. */
+static bool is_own_change(const struct fs *fs, uint64_t id)
+{
+	if (node_kind(id) == NODE_TREE)
+		return !fs_sends_updates(fs, id) && node_is_auxiliary(id);
+	return id == NODE_SPACE || node_kind(id) == NODE_SEGMENT ||
+	       (id == NODE_ATOMS_IN && !fs_is_portable(fs));
 }
 
 int dispatch_may_write(struct fs_request *request, const struct view *view)
@@ -107,6 +118,8 @@ int dispatch_may_write(struct fs_request *request, const struct view *view)
 	if (view->read_only)
 		return refuse_read_only(request, view);
 	view_tree_settle(request->fs);
+	if (request->fs->client && is_own_change(request->fs, request->id))
+		atomic_store(&request->fs->has_own_changes, true);
 	return programs_check_fence(&request->fs->programs, &request->err);
 }
 
@@ -132,12 +145,20 @@ int dispatch_sync(struct fs_request *request)
 	return change_commit(request, NULL, 0);
 }
 
+static bool is_sent(const struct fs *fs, uint64_t id)
+{
+	return fs_sends_updates(fs, id) || fs_sends_entries(fs, id);
+}
+
 int dispatch_commit_always(struct fs_request *request, uint64_t id)
 {
 	const uint64_t inode = node_kind(id) == NODE_TREE ? node_tree_inode(id) : TREE_TOP;
 
-	if (fs_sends_updates(request->fs, id) || fs_sends_entries(request->fs, id))
-		return 0; /* the leader has committed it */
+	if (is_sent(request->fs, id)) { /* a majority has it */
+		const int r = bucket_sync_wait(request);
+		request->uncommitted = r < 0 && r != -ECANCELED;
+		return r;
+	}
 	request_block_unrepeatable(request);
 	const struct remote_caller caller = request_caller(request);
 	const uint64_t start_us = clock_now_us();
@@ -145,6 +166,16 @@ int dispatch_commit_always(struct fs_request *request, uint64_t id)
 	meter_fsync(request, start_us);
 	request->uncommitted = r < 0;
 	return r;
+}
+
+static bool commits_each_change(const struct fs *fs, uint64_t id)
+{
+	const unsigned long wanted = MS_DIRSYNC | MS_SYNCHRONOUS;
+
+	if (is_sent(fs, id))
+		return bucket_sync_is_needed(fs) &&
+		       mount_flags_given(fs->mount_flags, fs->device) & wanted;
+	return !fs_only_reads(fs) && !fs->options.read_only && fs_mount_flags(fs) & wanted;
 }
 
 int dispatch_commit(struct fs_request *request, uint64_t id, int r)
@@ -156,8 +187,7 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 			       ((id == NODE_ATOMS_IN || id == NODE_BY_NAME) && fs_is_portable(fs));
 
 	/* The other views commit their changes themselves, or keep nothing. */
-	if (r < 0 || !(in_tree || has_names) || fs_only_reads(fs) || fs->options.read_only ||
-	    !(fs_mount_flags(fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)) ||
+	if (r < 0 || !(in_tree || has_names) || !commits_each_change(fs, id) ||
 	    bulk_has(&fs->bulk, request->pid, caller_user(request)))
 		return r;
 	return dispatch_commit_always(request, id);

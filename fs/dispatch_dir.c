@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "engine/barrier.h"
+#include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/moves.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/name_key.h"
@@ -257,6 +258,9 @@ void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_
 	int r = is_syncfs        ? view_tree_syncfs(&request)
 		: view->fsyncdir ? view->fsyncdir(&request)
 				 : dispatch_sync(&request);
+	/* On the leader, syncfs(2) has waited with a limit. */
+	if (r == 0 && (!is_syncfs || fs_follows(request.fs)))
+		r = bucket_sync_wait(&request);
 	meter_fsync(&request, start_us);
 	reply_error(&request, r);
 }
@@ -418,7 +422,7 @@ static bool must_commit_unlink(const struct fs_request *request, const char *nam
 		directory = node_tree_inode(request->id);
 	else
 		return false;
-	return engine_has_barrier(request->engine) &&
+	return (engine_has_barrier(request->engine) || bucket_sync_is_needed(request->fs)) &&
 	       database_commits_by_unlink(fs_state(request->fs, FS_MODULE_TREE), directory, name);
 }
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/atoms/in_internal.h"
+#include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/cluster/locks.h"
@@ -125,7 +126,8 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 				: dispatch_refusal(&request, view, "writing");
 	if (r >= 0)
 		meter_written(&request, size);
-	if (r < 0 && info->writepage)
+	const bool is_postponed = r == -ECANCELED && request.progress.is_resumable;
+	if (r < 0 && info->writepage && !is_postponed)
 		mappings_write_failed(&request.fs->mappings, r);
 	if (r < 0)
 		reply_error(&request, r);
@@ -164,6 +166,8 @@ void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_fil
 		return;
 	const uint64_t start_us = clock_now_us();
 	int r = view->fsync ? view->fsync(&request, info->fh) : dispatch_sync(&request);
+	if (r == 0 && (node_kind(id) == NODE_TREE || view == &view_in_file))
+		r = bucket_sync_wait(&request);
 	meter_fsync(&request, start_us);
 	syncers_add(&request.fs->syncers, request.pid, id);
 	reply_error(&request, r);

@@ -183,6 +183,7 @@ void fs_suspend(struct fs *fs)
 	memset(fs->kinds, 0, sizeof(fs->kinds));
 	memset(fs->subtypes, 0, sizeof(fs->subtypes));
 	atomic_store(&fs->has_forwarded, false);
+	atomic_store(&fs->has_own_changes, false);
 	fs->atoms_end = (struct remote_length){.length = 0};
 }
 

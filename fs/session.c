@@ -12,9 +12,9 @@
 #include "base/buf.h"
 #include "base/invariant.h"
 #include "base/os/memory.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
+#include "fs/core/notifier.h"
 #include "fs/core/portable.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
@@ -325,8 +325,8 @@ void session_end(struct fs *fs)
 	if (!fs->session)
 		return;
 	programs_trip(&fs->programs);
-	/* The kernel holds such a thread for a postponed request, which nothing will serve now. */
-	while (fs->locks && !locks_await_drops(fs))
+	/* The kernel holds an invalidation for a postponed request, which nothing will serve now. */
+	while (!notifier_await_idle(fs->notifier))
 		session_abort(fs);
 	if (fs->aborted && device_there(fs) == fs->device)
 		hide_abort(fs);

@@ -26,7 +26,9 @@ struct fs_sharing {
 	void (*serve_updates)(void *arg, update_serve_fn *serve, void *server);
 	int (*send_update)(void *arg, struct slice bytes, const struct remote_caller *caller,
 			   struct update_reply *ret);
-	bool (*is_stopping)(void *arg); /* asked as a role ends: no other will follow */
+	struct remote_keeper *majority;     /* as cluster_barrier */
+	bool (*syncs_to_bucket)(void *arg); /* durability=cloud is in force; does not block */
+	bool (*is_stopping)(void *arg);     /* asked as a role ends: no other will follow */
 };
 
 static inline const struct fs_sharing *fs_sharing_of(const struct fs_cluster *cluster)

@@ -82,7 +82,10 @@ static int serve(void *arg, const struct update_request *request,
 	if (r == -EROFS && ret->error.code == 0)
 		(void)!engine_check_writable(fs->engine, &ret->error);
 	const uint64_t position = tree_position(tree);
-	const int committed = tree_sync(tree, TREE_TOP, caller, &uncommitted);
+	int committed =
+		tree_replicate(tree, fs_sharing_of(cluster)->majority, caller, &uncommitted);
+	if (committed == 0 && r == 0 && update.kind == UPDATE_SYNC)
+		committed = engine_sync_for(fs->engine, caller, &uncommitted);
 	if (committed < 0) {
 		ret->error = uncommitted;
 		return committed;

@@ -2,10 +2,13 @@
 #include "fs/writers.h"
 
 #include "base/thread/periodic.h"
+#include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/client.h"
+#include "fs/core/cluster/incomplete.h"
 #include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/moves.h"
+#include "fs/core/notifier.h"
 #include "fs/lock_keeper.h"
 #include "fs/sharing.h"
 #include "fs/update_server.h"
@@ -17,6 +20,7 @@ static uint64_t send_in_background(void *arg)
 	struct fs *fs = arg;
 
 	(void)!buffers_send(fs, BUFFER_AGE_MS); /* the next role continues */
+	incomplete_prune(fs);
 	client_end_given_up(fs);
 	lock_keeper_run(fs);
 	return SEND_EVERY_MS;
@@ -37,6 +41,12 @@ int writers_begin_role(struct fs *fs, bool is_first)
 			r = lock_table_new(&fs->locks);
 		if (r == 0)
 			r = moves_new(&fs->moves);
+		if (r == 0)
+			r = notifier_new(&fs->notifier);
+		if (r == 0)
+			r = incomplete_new(&fs->incomplete);
+		if (r == 0)
+			r = bucket_sync_new(&fs->bucket_sync);
 	}
 	if (r == 0)
 		update_server_start(fs);
@@ -62,6 +72,11 @@ void writers_drain(void *arg)
 	if (!resumes(fs))
 		(void)!buffers_send(fs, 0); /* writers_end_role() reports what is left */
 	mappings_drain(fs, resumes(fs));
+	if (resumes(fs))
+		return;
+	/* No later role serves the requests that an invalidation waits for. */
+	notifier_stop(fs->notifier, true);
+	(void)notifier_await_idle(fs->notifier);
 }
 
 void writers_repeated(void *arg, uint64_t unique)
@@ -77,6 +92,7 @@ void writers_stop(struct fs *fs)
 	if (fs->client)
 		client_stop(fs->client, resumes(fs));
 	lock_table_stop(fs->locks, true);
+	notifier_stop(fs->notifier, true); /* after the client, which can then postpone */
 }
 
 void writers_end_role(struct fs *fs)
@@ -94,6 +110,7 @@ void writers_end_role(struct fs *fs)
 bool writers_resume(struct fs *fs)
 {
 	lock_table_stop(fs->locks, false);
+	notifier_stop(fs->notifier, false);
 	return fs->client && client_resume(fs->client);
 }
 
@@ -101,6 +118,9 @@ void writers_free(struct fs *fs)
 {
 	if (fs->buffers)
 		buffers_discard(fs);
+	bucket_sync_free(fs->bucket_sync);
+	incomplete_free(fs->incomplete);
+	notifier_free(fs->notifier);
 	moves_free(fs->moves);
 	lock_table_free(fs->locks);
 	buffers_free(fs->buffers);

@@ -141,11 +141,11 @@ void engine_caller_left(struct engine *e)
 		keeper->ops->caller_left(keeper);
 }
 
-int engine_commit_for(struct engine *e, const struct engine_position *positions, size_t count,
-		      const struct remote_caller *caller, struct reterr *err)
+int engine_commit_at(struct engine *e, struct remote_keeper *keeper,
+		     const struct engine_position *positions, size_t count,
+		     const struct remote_caller *caller, struct reterr *err)
 {
 	CLEANUP(lengths_done) struct lengths lengths = {0};
-	struct remote_keeper *keeper = atomic_load(&e->keeper);
 	int r = 0;
 
 	for (size_t i = 0; keeper && i < count && r == 0; i++) {
@@ -158,6 +158,12 @@ int engine_commit_for(struct engine *e, const struct engine_position *positions,
 	if (r == 0)
 		r = commit_positions(e, positions, count, err);
 	return r < 0 || !keeper ? r : wait_for(keeper, &lengths, caller, err);
+}
+
+int engine_commit_for(struct engine *e, const struct engine_position *positions, size_t count,
+		      const struct remote_caller *caller, struct reterr *err)
+{
+	return engine_commit_at(e, atomic_load(&e->keeper), positions, count, caller, err);
 }
 
 int engine_commit(struct engine *e, const struct engine_position *positions, size_t count,

@@ -26,9 +26,12 @@ enum { FS_SCRATCH_SIZE = 1 << 20 };
 enum { FS_REFUSED_MOVES = 1024 };
 
 struct workers;
+struct bucket_sync;
 struct buffers;
 struct client;
+struct incomplete;
 struct moves;
+struct notifier;
 struct error_ring;
 struct flock_table;
 struct lock_table;
@@ -50,10 +53,11 @@ struct fs {
 	const struct call_host *call_host;
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
-	struct periodic *follower; /* NULL unless fs_follows() */
-	struct orphans *orphans;   /* NULL outside of clusters */
-	struct periodic *sender;   /* of BUFFERS */
-	bool serves_updates;       /* see update_server.h */
+	struct periodic *follower;   /* NULL unless fs_follows() */
+	struct orphans *orphans;     /* NULL outside of clusters */
+	struct periodic *sender;     /* of BUFFERS */
+	bool serves_updates;         /* see update_server.h */
+	atomic_bool has_own_changes; /* it has accepted some that are no updates */
 	struct follow_grace grace;
 	_Atomic(uint64_t) replayed; /* fs_sharing.arrivals before a request's replay (refresh.c) */
 
@@ -86,12 +90,15 @@ struct fs {
 	struct mount_flags *mount_flags;
 	struct bulk bulk;
 	struct readdir_cache *readdir_cache;
-	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
-	struct lock_table *locks;   /* NULL unless the mount began with writers=any */
-	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
-	struct client *client;      /* NULL unless the mount began with writers=any */
-	struct buffers *buffers;    /* likewise */
-	struct moves *moves;        /* likewise */
+	struct flock_table *flocks;      /* NULL outside of clusters: the kernel keeps the locks */
+	struct lock_table *locks;        /* NULL unless the mount began with writers=any */
+	struct handle_list *opens;       /* the open-file table; NULL if the role cannot change */
+	struct client *client;           /* NULL unless the mount began with writers=any */
+	struct buffers *buffers;         /* likewise */
+	struct moves *moves;             /* likewise */
+	struct notifier *notifier;       /* likewise */
+	struct incomplete *incomplete;   /* likewise */
+	struct bucket_sync *bucket_sync; /* likewise */
 	struct meter meter;
 	struct syncers syncers;
 	struct change_times change_times;

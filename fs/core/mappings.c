@@ -8,7 +8,7 @@
 
 #include "base/array.h"
 #include "fs/core/core.h"
-#include "fs/fuse/worker_pool.h"
+#include "fs/core/notifier.h"
 
 void mappings_init(struct mappings *mappings)
 {
@@ -76,25 +76,31 @@ void mappings_write_failed(struct mappings *mappings, int error)
 	mutex_unlock(&mappings->lock);
 }
 
-/* A SIZE of 0 extends to the end of the file. */
-MUST_CHECK static int invalidate(struct fs *fs, uint64_t id, uint64_t offset, uint64_t size)
+enum occasion { FOR_CALLER, FOR_DRAIN, FOR_DRAIN_BUT_SHARED };
+
+MUST_CHECK static int invalidate(struct fs *fs, const struct invalidation *pages,
+				 enum occasion occasion)
 {
 	struct mappings *mappings = &fs->mappings;
+	int r = 0;
 
 	mutex_lock(&mappings->lock);
 	const uint64_t failures = mappings->failures;
 	mutex_unlock(&mappings->lock);
 
-	/* This fails only if the kernel has evicted the inode, which then has no pages. */
-	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, (off_t)offset, (off_t)size);
+	if (occasion == FOR_CALLER)
+		r = notifier_send(fs, pages, NULL);
+	else
+		notifier_send_directly(fs, pages);
 
 	mutex_lock(&mappings->lock);
-	int r = mappings->failures == failures ? 0 : mappings->error;
+	if (r == 0 && mappings->failures != failures)
+		r = mappings->error;
 	mutex_unlock(&mappings->lock);
 	return r;
 }
 
-MUST_CHECK static int invalidate_tracked(struct fs *fs, bool spares_shared)
+MUST_CHECK static int invalidate_tracked(struct fs *fs, enum occasion occasion)
 {
 	struct mappings *mappings = &fs->mappings;
 	int result = 0;
@@ -109,9 +115,9 @@ MUST_CHECK static int invalidate_tracked(struct fs *fs, bool spares_shared)
 		return count ? -ENOMEM : 0;
 
 	for (size_t i = 0; i < count; i++) {
-		if (spares_shared && fs_sends_updates(fs, ids[i]))
+		if (occasion == FOR_DRAIN_BUT_SHARED && fs_sends_updates(fs, ids[i]))
 			continue;
-		const int r = invalidate(fs, ids[i], 0, 0);
+		const int r = invalidate(fs, &(struct invalidation){.id = ids[i]}, occasion);
 		result = r < 0 ? r : result;
 	}
 	free(ids);
@@ -120,23 +126,18 @@ MUST_CHECK static int invalidate_tracked(struct fs *fs, bool spares_shared)
 
 int mappings_write_back(struct fs *fs)
 {
-	if (!workers_notify(fs->workers))
-		return -ECANCELED;
-	int r = invalidate_tracked(fs, false);
-	workers_notified(fs->workers);
-	return r;
+	return invalidate_tracked(fs, FOR_CALLER);
 }
 
 int mappings_write_back_range(struct fs *fs, uint64_t id, uint64_t offset, uint64_t end)
 {
-	if (!workers_notify(fs->workers))
-		return -ECANCELED;
-	int r = invalidate(fs, id, offset, end ? end - offset : 0);
-	workers_notified(fs->workers);
-	return r;
+	const struct invalidation pages = {
+		.id = id, .offset = offset, .size = end ? end - offset : 0};
+
+	return invalidate(fs, &pages, FOR_CALLER);
 }
 
 void mappings_drain(struct fs *fs, bool spares_shared)
 {
-	fs->drain_error = invalidate_tracked(fs, spares_shared);
+	fs->drain_error = invalidate_tracked(fs, spares_shared ? FOR_DRAIN_BUT_SHARED : FOR_DRAIN);
 }

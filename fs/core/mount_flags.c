@@ -68,7 +68,7 @@ static void reread(struct mount_flags *flags, dev_t device)
 	flags->current = r == 0 || r == -ENOENT;
 }
 
-unsigned long mount_flags_get(struct mount_flags *flags, dev_t device)
+unsigned long mount_flags_given(struct mount_flags *flags, dev_t device)
 {
 	struct pollfd changed = {.fd = flags->mounts, .events = POLLPRI};
 
@@ -77,6 +77,12 @@ unsigned long mount_flags_get(struct mount_flags *flags, dev_t device)
 		reread(flags, device);
 	const unsigned long value = flags->value;
 	mutex_unlock(&flags->lock);
+	return value | flags->unlisted;
+}
+
+unsigned long mount_flags_get(struct mount_flags *flags, dev_t device)
+{
 	const bool dirsync = flags->implies_dirsync && flags->implies_dirsync(flags->fs);
-	return value | flags->unlisted | (dirsync ? MS_DIRSYNC : 0);
+
+	return mount_flags_given(flags, device) | (dirsync ? MS_DIRSYNC : 0);
 }

@@ -33,5 +33,7 @@ void mount_flags_imply_dirsync(struct mount_flags *flags, bool (*implies)(const 
  * unmount, these are the last known flags and MS_NOATIME. Any thread.
  */
 unsigned long mount_flags_get(struct mount_flags *flags, dev_t device);
+/* The same without an implied MS_DIRSYNC. */
+unsigned long mount_flags_given(struct mount_flags *flags, dev_t device);
 
 #endif

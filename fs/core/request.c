@@ -1,6 +1,5 @@
 /*
- * The services that view.h offers to operations: blocking, caller identity, dispatch tables, cache
- * invalidation.
+ * The services that view.h offers to operations: blocking, caller identity, dispatch tables.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -259,31 +258,6 @@ int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)
 	request->id = own_id;
 	request->node = own_node;
 	return r;
-}
-
-void fs_invalidate_entry(struct fs *fs, uint64_t parent, const char *name)
-{
-	if (!workers_notify(fs->workers))
-		return;
-	/* ENOENT means that the name was not cached. Other errors occur only at unmount. */
-	(void)fuse_lowlevel_notify_inval_entry(fs->session, parent, name, strlen(name));
-	workers_notified(fs->workers);
-}
-
-void fs_invalidate_attr(struct fs *fs, uint64_t id)
-{
-	if (!workers_notify(fs->workers))
-		return;
-	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, -1, 0);
-	workers_notified(fs->workers);
-}
-
-void fs_invalidate_data(struct fs *fs, uint64_t id)
-{
-	if (!workers_notify(fs->workers))
-		return;
-	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, 0, 0);
-	workers_notified(fs->workers);
 }
 
 void fs_report(struct fs *fs, const struct reterr *event)

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/model/errors.h"
+#include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/refresh.h"
@@ -114,7 +115,7 @@ static int send_snapshot(const struct call_site *site, enum call_id id, const ch
 	r = client_update(request, &update, NULL);
 	if (r == 0)
 		snapshot_changed(site, name);
-	return r;
+	return r < 0 ? r : bucket_sync_wait(request);
 }
 
 static uint64_t volatile_names(const struct call_site *site)

@@ -2,11 +2,14 @@
 #include "fs/posix/tree_shared.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "fs/core/caller.h"
+#include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/client.h"
+#include "fs/core/cluster/incomplete.h"
 #include "fs/fuse/load.h"
 #include "fs/posix/tree_node.h"
 
@@ -80,6 +83,22 @@ int tree_shared_make(struct fs_request *request, const struct tree_new *wanted, 
 			       &(struct tree_attr){.size = 0}, ret);
 }
 
+/* An update that an earlier role has sent may have taken effect, so only its reply can fail it. */
+static bool may_be_incomplete(const struct fs_request *request, enum update_kind kind)
+{
+	return incomplete_count(request->fs->incomplete) > 0 && !client_resumes(request, kind);
+}
+
+/* The update itself reports a name that cannot be found. */
+static int check_complete(struct fs_request *request, uint64_t directory, const char *name)
+{
+	struct tree_attr attr;
+
+	return tree_lookup(tree_of(request), directory, name, &attr) < 0
+		       ? 0
+		       : incomplete_check(request, attr.inode);
+}
+
 /* A new name may publish any file that was written before it. */
 int tree_shared_link(struct fs_request *request, uint64_t inode, const char *name,
 		     struct tree_attr *ret)
@@ -88,6 +107,8 @@ int tree_shared_link(struct fs_request *request, uint64_t inode, const char *nam
 		.kind = UPDATE_LINK, .inode = inode_of(request->id), .name = name, .other = inode};
 
 	int r = buffers_drain_all(request);
+	if (r == 0 && may_be_incomplete(request, UPDATE_LINK))
+		r = incomplete_check(request, inode);
 	if (r == 0)
 		r = client_update(request, &update, NULL);
 	return r < 0 ? r : tree_attr(tree_of(request), inode, ret);
@@ -120,7 +141,12 @@ int tree_shared_rename(struct fs_request *request, const char *from, uint64_t di
 				.uid = uid_for_sticky_bit(request),
 				.program = program_of(request, program)};
 
-	const int r = buffers_drain_all(request);
+	int r = buffers_drain_all(request);
+	if (r == 0 && may_be_incomplete(request, UPDATE_RENAME)) {
+		r = check_complete(request, update.inode, from);
+		if (r == 0 && flags & RENAME_EXCHANGE)
+			r = check_complete(request, directory, to);
+	}
 	return r < 0 ? r : client_update(request, &update, NULL);
 }
 
@@ -148,6 +174,8 @@ int tree_shared_set(struct fs_request *request, uint64_t id, unsigned set,
 	int r = buffers_carry(request, &update);
 	if (r == BUFFERS_BYPASSED)
 		r = update_file(request, &update, NULL);
+	if (r == 0 && set & TREE_SET_SIZE)
+		(void)incomplete_remove(request->fs->incomplete, update.inode, update.attr.size);
 	return r < 0 ? r : tree_attr(tree_of(request), inode_of(id), ret);
 }
 
@@ -179,13 +207,14 @@ int tree_shared_write(struct fs_request *request, uint64_t handle, int flags, st
 
 	if (request->writeback)
 		return update_file(request, &update, NULL);
-	const bool is_urgent = appends || flags & O_DIRECT ||
-			       fs_writes_synchronously(request->fs, flags);
-	const int r = is_urgent ? buffers_flush(request, handle)
-				: buffers_write(request, handle, &update);
+	const bool syncs = fs_writes_synchronously(request->fs, flags);
+	const bool is_urgent = appends || flags & O_DIRECT || syncs;
+	int r = is_urgent ? buffers_flush(request, handle)
+			  : buffers_write(request, handle, &update);
 	if (r < 0 || (!is_urgent && r != BUFFERS_BYPASSED))
 		return r;
-	return client_update(request, &update, NULL);
+	r = client_update(request, &update, NULL);
+	return r == 0 && syncs ? bucket_sync_wait(request) : r;
 }
 
 int tree_shared_allocate(struct fs_request *request, int mode, uint64_t offset, uint64_t size)

@@ -10,7 +10,8 @@
  * Most kernels do not pass syncfs(2) on. Without the third rule, an installer that relies on it would
  * commit names without contents when it syncs its directory.
  *
- * With writers=any, every update is committed before its reply. So a sync only sends the buffers.
+ * With writers=any, every update is committed before its reply. So a sync only sends the buffers, and
+ * its handler then waits for the bucket (bucket_sync.h).
  */
 #include <errno.h>
 
@@ -19,6 +20,7 @@
 #include "engine/engine.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/client.h"
+#include "fs/core/cluster/incomplete.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
@@ -38,12 +40,22 @@ MUST_CHECK static int begin_sync(struct fs_request *request)
 	return 0;
 }
 
+static int fsync_shared(struct fs_request *request, uint64_t handle)
+{
+	const int r = buffers_flush(request, handle);
+
+	if (r == -ECANCELED || r == -EINTR)
+		return r;
+	const int lost = incomplete_remove(request->fs->incomplete, inode_of(request->id), 0);
+	return r < 0 ? r : lost;
+}
+
 int tree_node_fsync(struct fs_request *request, uint64_t handle)
 {
 	const struct remote_caller caller = request_caller(request);
 
 	if (tree_node_is_shared(request))
-		return buffers_flush(request, handle);
+		return fsync_shared(request, handle);
 	int r = begin_sync(request);
 	return r < 0 ? r
 		     : tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
@@ -68,16 +80,19 @@ static int sync_shared_top(struct fs_request *request)
 	return r == -ECANCELED ? client_postpone(request) : r;
 }
 
-int tree_node_fsyncdir(struct fs_request *request)
+/* A failover loses no update. It can lose the leader's other changes, so their sync must fail. */
+static int outlast_failover(struct fs_request *request, int r)
+{
+	return atomic_load(&request->fs->has_own_changes) ? r
+							  : client_postpone_if_deposed(request, r);
+}
+
+static int sync_directory(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);
 	const bool is_top = request->id == NODE_TOP;
 	int flushed = 0;
 
-	if (tree_node_is_shared(request) && !is_top)
-		return 0;
-	if (tree_node_is_shared(request) && fs_follows(request->fs))
-		return sync_shared_top(request);
 	int r = begin_sync(request);
 	if (r < 0)
 		return r;
@@ -96,12 +111,18 @@ int tree_node_fsyncdir(struct fs_request *request)
 	return r < 0 ? r : flushed;
 }
 
-int view_tree_syncfs(struct fs_request *request)
+int tree_node_fsyncdir(struct fs_request *request)
 {
-	const int drained = buffers_drain_all(request);
+	if (!tree_node_is_shared(request))
+		return sync_directory(request);
+	if (request->id != NODE_TOP)
+		return 0;
+	return fs_follows(request->fs) ? sync_shared_top(request)
+				       : outlast_failover(request, sync_directory(request));
+}
 
-	if (drained < 0 || request->fs->options.read_only || fs_only_reads(request->fs))
-		return drained;
+static int sync_filesystem(struct fs_request *request)
+{
 	request_block(request);
 	/* The kernel has written back the mapped pages. */
 	const int written = tree_flush(tree_of(request));
@@ -118,4 +139,13 @@ int view_tree_syncfs(struct fs_request *request)
 		"syncfs: the data is on this disk, but the bucket or the majority has not "
 		"confirmed it within %d s. `sync MOUNTPOINT` waits without a limit",
 		SYNCFS_WAIT_MAX_S);
+}
+
+int view_tree_syncfs(struct fs_request *request)
+{
+	const int drained = buffers_drain_all(request);
+
+	if (drained < 0 || request->fs->options.read_only || fs_only_reads(request->fs))
+		return drained;
+	return outlast_failover(request, sync_filesystem(request));
 }

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/thread/waiting.h"
+#include "engine/barrier.h"
 #include "engine/prepare.h"
 #include "tree/log/log.h"
 
@@ -304,13 +305,16 @@ void log_note_ended(struct tree_log *log, uint32_t number)
 {
 	if (log->unconfirmed_first == 0 || number < log->unconfirmed_first)
 		log->unconfirmed_first = number;
+	if (log->unreplicated_first == 0 || number < log->unreplicated_first)
+		log->unreplicated_first = number;
 	log->ended_count++;
 }
 
-/* Under log.lock: lists the ended segments that may be durable only locally. Returns the count. */
-static size_t ended_positions(struct tree_log *log, size_t max, struct engine_position *ret)
+/* Under log.lock: lists the ended segments from the number FIRST on. Returns the count. */
+static size_t ended_positions(struct tree_log *log, uint32_t first, size_t max,
+			      struct engine_position *ret)
 {
-	uint32_t number = log->unconfirmed_first - 1;
+	uint32_t number = first - 1;
 	size_t count = 0;
 
 	mutex_assert_held(&log->lock);
@@ -324,35 +328,52 @@ static size_t ended_positions(struct tree_log *log, size_t max, struct engine_po
 	return count;
 }
 
-int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
-	       struct reterr *err)
+/* MAJORITY is NULL for the configured barrier. */
+MUST_CHECK static int commit(struct tree_log *log, bool all_data, struct remote_keeper *majority,
+			     const struct remote_caller *caller, struct reterr *err)
 {
+	uint32_t *first = majority ? &log->unreplicated_first : &log->unconfirmed_first;
 	struct engine_position few[OPEN_SEGMENTS_MAX];
 
 	waiting_lock(&log->lock);
 	const uint64_t ended_count = log->ended_count;
-	const size_t ended =
-		log->unconfirmed_first ? segments_after(log->index, log->unconfirmed_first - 1) : 0;
+	const size_t ended = *first ? segments_after(log->index, *first - 1) : 0;
 	struct engine_position *positions =
 		ended ? calloc(ended + OPEN_SEGMENTS_MAX, sizeof(*positions)) : few;
 	size_t count = 0;
 	if (positions) {
 		count = open_positions(log, all_data ? UINT64_MAX : log->data_referenced,
 				       positions);
-		count += ended_positions(log, ended, positions + count);
+		count += ended_positions(log, *first, ended, positions + count);
 	}
 	mutex_unlock(&log->lock);
 	if (!positions)
 		return -ENOMEM;
-	int r = count ? engine_commit_for(log->engine, positions, count, caller, err) : 0;
+	int r = 0;
+	if (count > 0)
+		r = majority
+			    ? engine_commit_at(log->engine, majority, positions, count, caller, err)
+			    : engine_commit_for(log->engine, positions, count, caller, err);
 	if (positions == few)
 		return r;
 	free(positions);
 	waiting_lock(&log->lock);
 	if (r == 0 && log->ended_count == ended_count)
-		log->unconfirmed_first = 0;
+		*first = 0;
 	mutex_unlock(&log->lock);
 	return r;
+}
+
+int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
+	       struct reterr *err)
+{
+	return commit(log, all_data, NULL, caller, err);
+}
+
+int log_replicate(struct tree_log *log, struct remote_keeper *majority,
+		  const struct remote_caller *caller, struct reterr *err)
+{
+	return commit(log, false, majority, caller, err);
 }
 
 uint64_t log_last_seq(struct tree_log *log)

@@ -58,8 +58,9 @@ struct tree_log {
 	uint64_t previous_end;        /* its valid length */
 	/* Ended segments from this number on may be durable only locally. 0: there are none. */
 	uint32_t unconfirmed_first;
-	uint64_t ended_count;       /* calls of log_note_ended() */
-	struct replay_point replay; /* zero until the first log segment exists */
+	uint32_t unreplicated_first; /* the same for log_replicate() */
+	uint64_t ended_count;        /* calls of log_note_ended() */
+	struct replay_point replay;  /* zero until the first log segment exists */
 	struct buf adopted; /* unlogged transactions of tree_adopt(): {u32 size, items} each */
 	uint64_t adopted_count;
 	uint64_t data_referenced;     /* transactions point into DATA up to this offset */
@@ -86,6 +87,8 @@ enum {
 	TXN_HEADER_SIZE = 16,
 	TXN_BODY_MAX = TXN_SIZE_MAX - TXN_HEADER_SIZE - TOTALS_SIZE, /* its data and items */
 };
+
+struct remote_keeper;
 
 struct transaction {
 	struct tree_log *log;
@@ -152,6 +155,9 @@ void log_account(struct tree_log *log, uint64_t size, const uint8_t *header);
  */
 MUST_CHECK int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
 			  struct reterr *err);
+/* The same without staged pages, at the barrier MAJORITY instead of the configured one. */
+MUST_CHECK int log_replicate(struct tree_log *log, struct remote_keeper *majority,
+			     const struct remote_caller *caller, struct reterr *err);
 /* No lock held: makes the log and the data to which it points durable on the local disk. */
 MUST_CHECK int log_flush(struct tree_log *log);
 /* No lock held: rotates a log whose segment is nearly full, before a transaction has to. */

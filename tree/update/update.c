@@ -15,7 +15,13 @@
 
 bool update_is_idempotent(enum update_kind kind)
 {
-	return kind == UPDATE_NOTHING || kind == UPDATE_LOCKS;
+	return kind == UPDATE_NOTHING || kind == UPDATE_LOCKS || kind == UPDATE_SYNC;
+}
+
+int tree_replicate(struct tree *tree, struct remote_keeper *majority,
+		   const struct remote_caller *caller, struct reterr *err)
+{
+	return log_replicate(tree->log, majority, caller, err);
 }
 
 uint64_t tree_position(struct tree *tree)
@@ -163,6 +169,7 @@ MUST_CHECK static int apply(struct tree *tree, const struct update *update, stru
 	receipt_begin(update_is_idempotent(update->kind) ? NULL : receipt);
 	switch (update->kind) {
 	case UPDATE_NOTHING:
+	case UPDATE_SYNC:
 		return 0;
 	case UPDATE_MAKE:
 		return make(tree, update);

@@ -47,6 +47,7 @@ enum update_kind {
 	UPDATE_NAME_ATOMS,      /* as in fs/atoms/name_update.h. Only the sender's APPLY runs it */
 	UPDATE_SNAPSHOT,        /* takes NAME; FLAGS is 1 for an undo snapshot */
 	UPDATE_DELETE_SNAPSHOT, /* NAME */
+	UPDATE_SYNC, /* changes nothing. The leader replies once the bucket has all earlier updates */
 	UPDATE_KINDS,
 };
 
@@ -84,6 +85,7 @@ MUST_CHECK int update_encode(const struct update *update, struct buf *out);
 MUST_CHECK int update_decode(struct slice bytes, struct update *ret);
 
 struct receipt;
+struct remote_keeper;
 
 /* Where an update comes from. */
 struct update_sender {
@@ -104,13 +106,17 @@ MUST_CHECK int tree_update_apply(struct tree *tree, const struct update *update,
 
 /*
  * On the leader: runs UPDATE, or finds its earlier outcome. RET is the new registration or inode,
- * or the bytes copied. The outcome, even an error, may be told only after a tree_sync().
+ * or the bytes copied. The outcome, even an error, may be told only after a tree_replicate().
  *
  * Fails as the operation does, or with -ERR_UNREGISTERED. -EALREADY: the slot has had a later
  * update. UPDATE_REGISTER fails with -EBUSY while the old registration has one running.
  */
 MUST_CHECK int tree_update(struct tree *tree, const struct update_sender *sender,
 			   const struct update *update, uint64_t *ret, struct reterr *err);
+
+/* Commits the log, but waits only at the barrier MAJORITY, whatever the option durability says. */
+MUST_CHECK int tree_replicate(struct tree *tree, struct remote_keeper *majority,
+			      const struct remote_caller *caller, struct reterr *err);
 
 /* The sequence number of the last transaction, also on a follower. */
 uint64_t tree_position(struct tree *tree);

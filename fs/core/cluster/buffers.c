@@ -22,6 +22,7 @@
 #include "base/cond.h"
 #include "base/hash_table.h"
 #include "fs/core/cluster/client.h"
+#include "fs/core/cluster/incomplete.h"
 #include "fs/core/core.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/worker_pool.h"
@@ -160,7 +161,7 @@ static struct buffer *find(struct buffers *buffers, uint64_t inode)
 	return NULL;
 }
 
-static void report_loss(struct fs *fs, const struct buffer *buffer, int r, const char *cause)
+static void note_loss(struct fs *fs, const struct buffer *buffer, int r, const char *cause)
 {
 	struct reterr event;
 
@@ -168,6 +169,7 @@ static void report_loss(struct fs *fs, const struct buffer *buffer, int r, const
 			 buffer->data.size, inode_number_of(node_of_tree(buffer->update.inode)),
 			 cause);
 	fs_report(fs, &event);
+	incomplete_add(fs->incomplete, buffer->update.inode, buffer->update.offset, r);
 }
 
 /* Releases the lock meanwhile. REQUEST may be NULL. Fails only with -ECANCELED. */
@@ -183,7 +185,7 @@ static int send_buffer(struct fs *fs, struct fs_request *request, struct buffer 
 		request_block_unrepeatable(request);
 	const int r = client_send(fs, &buffer->update, &why);
 	if (r < 0 && r != -ECANCELED)
-		report_loss(fs, buffer, r, why.code ? why.text : strerror(-r));
+		note_loss(fs, buffer, r, why.code ? why.text : strerror(-r));
 	mutex_lock(&buffers->lock);
 	buffer->error = r;
 	if (r < 0 && r != -ECANCELED)
@@ -273,10 +275,14 @@ static struct buffer *find_free(struct buffers *buffers)
 	return found;
 }
 
-static int begin(struct buffers *buffers, const struct update *write)
+static int begin(struct fs *fs, const struct update *write)
 {
+	struct buffers *buffers = fs->buffers;
 	struct buffer *buffer = find_free(buffers);
 
+	/* Each buffer in use may yet be lost. */
+	if (incomplete_count(fs->incomplete) + buffers->used >= INCOMPLETE_MAX)
+		return BUFFERS_BYPASSED;
 	if (!buffer || write->data.size > WRITE_SIZE_MAX || write->offset > OFFSET_MAX ||
 	    find(buffers, write->inode))
 		return BUFFERS_BYPASSED;
@@ -328,7 +334,7 @@ int buffers_write(struct fs_request *request, uint64_t writer, const struct upda
 	    buf_append(&buffer->data, write->data.data, write->data.size) == 0)
 		return unlock_with(request, 0);
 	const int r = flush_and_tell(request, writer_of(writer));
-	return unlock_with(request, r < 0 ? r : begin(buffers, write));
+	return unlock_with(request, r < 0 ? r : begin(request->fs, write));
 }
 
 int buffers_carry(struct fs_request *request, const struct update *set)
@@ -392,8 +398,8 @@ void buffers_discard(struct fs *fs)
 
 	for (struct buffer *buffer = buffers->of; buffer < buffers->of + BUFFERS_MAX; buffer++) {
 		if (has_data(buffer))
-			report_loss(fs, buffer, -ESTALE,
-				    "no fsync had acknowledged them, and no leader has in time");
+			note_loss(fs, buffer, -ESTALE,
+				  "no fsync had acknowledged them, and no leader has in time");
 		client_abandon(fs->client, &buffer->update);
 		mutex_lock(&buffers->lock);
 		set_state(buffers, buffer, BUFFER_FREE);

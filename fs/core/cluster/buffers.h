@@ -5,8 +5,10 @@
  *
  * A write that fails after it was buffered is reported to .ctl/errors, and to each *writer*: an open
  * file of its inode. It fails their closes, and their next write or fsync. A close leaves the error
- * in place, since a child that exits closes its parent's files. Functions that take a request may block it, and fail with -ECANCELED or
- * -EINTR as client_update() does.
+ * in place, since a child that exits closes its parent's files. The file is also marked as
+ * incomplete (incomplete.h).
+ *
+ * Functions that take a request may block it, and fail with -ECANCELED or -EINTR as client_update() does.
  *
  * Thread-safe. The mutex is a leaf.
  */

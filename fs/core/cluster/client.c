@@ -456,6 +456,18 @@ int client_postpone(struct fs_request *request)
 	return -ECANCELED;
 }
 
+/* An update waits until either a leader answers or the role ends. */
+int client_postpone_if_deposed(struct fs_request *request, int r)
+{
+	const struct reterr cause = request->err;
+
+	if (!request->fs->client || (r != -EROFS && r != -ECANCELED))
+		return r;
+	const int probed = client_update(request, &(struct update){.kind = UPDATE_NOTHING}, NULL);
+	request->err = cause;
+	return probed == -ECANCELED ? probed : r;
+}
+
 bool client_resumes(const struct fs_request *request, enum update_kind kind)
 {
 	struct client *client = request->fs->client;

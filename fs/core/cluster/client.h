@@ -38,6 +38,8 @@ MUST_CHECK int client_send(struct fs *fs, struct update *update, struct reterr *
 void client_abandon(struct client *client, struct update *update);
 /* For an operation whose other wait has been cancelled. Returns -ECANCELED, as client_update() does. */
 MUST_CHECK int client_postpone(struct fs_request *request);
+/* For one that has failed with R. Returns R, unless the cause is the end of this member's leadership. */
+MUST_CHECK int client_postpone_if_deposed(struct fs_request *request, int r);
 /* Whether an earlier role has sent an update of KIND for REQUEST, so the tree may already show it. */
 bool client_resumes(const struct fs_request *request, enum update_kind kind);
 

@@ -19,7 +19,6 @@ struct locked_file {
 	bool is_stale;         /* the tree may have other locks of this mount than LOCKS */
 	bool is_undrained;     /* writes under a released lock may still be in buffers */
 	bool is_busy;          /* a thread is publishing. Only a close changes LOCKS meanwhile */
-	unsigned drops;        /* threads that are dropping its pages */
 	unsigned users;
 };
 
@@ -27,7 +26,7 @@ struct lock_table {
 	struct mutex lock; /* protects the rest, and all files */
 	pthread_cond_t changed;
 	struct hash_table files;
-	unsigned waiters, drops;
+	unsigned waiters;
 	uint64_t retired; /* the last registration that the mount has replaced */
 	bool stopped;     /* the role is ending */
 

@@ -16,6 +16,7 @@
 #include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
+#include "fs/core/notifier.h"
 #include "fs/fuse/worker_pool.h"
 #include "tree/update/locks.h"
 
@@ -23,7 +24,6 @@ enum {
 	POLL_MS = 50,      /* how often a waiter checks for an interrupt */
 	WATCH_MAX_MS = 16, /* and at least how often it reads the replica */
 	ASK_MS = 250,      /* and asks the leader, which then may find the holder silent */
-	DROP_WAIT_MS = 2000,
 	SUMMARY_SIZE_MAX = TREE_LOCKS_MAX * LOCK_ENCODED_SIZE,
 };
 
@@ -169,76 +169,6 @@ static int settle(struct fs *fs, struct fs_request *request, struct locked_file 
 	return r;
 }
 
-/* ---- Dropping pages -------------------------------------------------------------------------- */
-
-struct drop {
-	struct fs *fs;
-	struct locked_file *file;
-	uint64_t id;
-};
-
-static void end_drop(struct lock_table *table, struct locked_file *file)
-{
-	table->drops--;
-	file->drops--;
-	lock_table_put(table, file);
-}
-
-static void *run_drop(void *arg)
-{
-	const struct drop drop = *(struct drop *)arg;
-	struct lock_table *table = drop.fs->locks;
-
-	free(arg);
-	/* ENOENT means that the kernel has evicted the inode. Other errors occur only at unmount. */
-	(void)fuse_lowlevel_notify_inval_inode(drop.fs->session, drop.id, 0, 0);
-	mutex_lock(&table->lock);
-	end_drop(table, drop.file);
-	mutex_unlock(&table->lock);
-	return NULL;
-}
-
-/*
- * With the mutex. The kernel waits for the reads and writes of the file's pages, which a role change
- * may postpone. So a thread does this that, unlike a worker, can outlast the role.
- */
-static int drop_pages(struct fs_request *request, struct locked_file *file)
-{
-	struct lock_table *table = request->fs->locks;
-	struct drop *drop = malloc(sizeof(*drop));
-	pthread_t thread;
-
-	if (!drop)
-		return -ENOMEM;
-	*drop = (struct drop){.fs = request->fs, .file = file, .id = request->id};
-	if (pthread_create(&thread, NULL, run_drop, drop) != 0) {
-		free(drop);
-		return -ENOMEM;
-	}
-	(void)pthread_detach(thread);
-	table->drops++;
-	file->drops++;
-	file->users++;
-	int r = 0;
-	while (r == 0 && file->drops > 0)
-		r = await_change(table, request, POLL_MS);
-	return r;
-}
-
-bool locks_await_drops(struct fs *fs)
-{
-	const struct timespec until = cond_deadline(DROP_WAIT_MS);
-	struct lock_table *table = fs->locks;
-	int r = 0;
-
-	mutex_lock(&table->lock);
-	while (r == 0 && table->drops > 0)
-		r = cond_timedwait(&table->changed, &table->lock, &until);
-	const bool have_ended = table->drops == 0;
-	mutex_unlock(&table->lock);
-	return have_ended;
-}
-
 /* ---- Granting, with the mutex ---------------------------------------------------------------- */
 
 /* Rule 1. NEXT is what FILE will have. Under a leader without the setting, locks are only local. */
@@ -260,6 +190,16 @@ static int cover(struct fs_request *request, struct locked_file *file, const str
 		return r;
 	request->err.code = 0;
 	return 0;
+}
+
+/* Rule 2. */
+static int drop_pages(struct fs_request *request)
+{
+	mutex_unlock(&request->fs->locks->lock);
+	const int r =
+		notifier_send(request->fs, &(struct invalidation){.id = request->id}, request);
+	mutex_lock(&request->fs->locks->lock);
+	return r;
 }
 
 /* Rule 3. */
@@ -289,7 +229,7 @@ static int prepare(struct fs_request *request, struct locked_file *file,
 		file->is_stale = file->is_undrained = true;
 		request->err.code = 0;
 	}
-	r = file->inode && is_new ? drop_pages(request, file) : 0;
+	r = file->inode && is_new ? drop_pages(request) : 0;
 	if (r == 0)
 		r = keep_caller(request);
 	if (r == 0 && !is_release && registration != 0 &&

@@ -52,7 +52,5 @@ MUST_CHECK int locks_settle_all(struct fs *fs, struct reterr *err);
 
 /* -EIO: processes hold locks that are void, and ERR names them. Does not wait for the leader. */
 MUST_CHECK int locks_check_lost(struct fs *fs, struct reterr *err);
-/* Before the session ends. False: a thread that drops pages is stuck in the kernel. */
-bool locks_await_drops(struct fs *fs);
 
 #endif

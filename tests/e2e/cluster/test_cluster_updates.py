@@ -9,9 +9,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
+from cloud_lib import faulty
 from cluster_lib import FAST_ELECTIONS, Cluster, picture
 from lib import (MIB, PATIENCE, check, check_eq, let_time_pass, protofs, random_bytes, read, read_text, run, temporary_dir,
                  wait_blocked, wait_for, write)
+from round_trips import SLOW, held
 from run_lib import Supervisor
 from writers_lib import COORDINATORS, check_each_change, frozen, shared
 
@@ -417,6 +421,96 @@ def test_no_other_caller_takes_that_error_from_its_writer():
         check_eq([error_of(os.fsync, fd) for fd in (second, file, file)], ["EDQUOT", "EDQUOT", None], "the fsyncs")
         os.close(file)
         os.close(second)
+
+
+def test_a_file_that_lacks_a_write_is_not_published():
+    def lose_write(name):
+        file = os.open(member / name, os.O_CREAT | os.O_WRONLY)
+        os.write(file, random_bytes(400 << 10))
+        return file
+
+    with cluster_of("quota=1M", count=1) as cluster:
+        member = cluster.leader()
+        good = random_bytes(900 << 10)
+        write(member / "good", good)
+        os.mkdir(member / "d")
+        file = lose_write("d/open")
+        check_eq(error_of(os.rename, member / "d/open", member / "good"), "EDQUOT", "a rename before the close")
+        error_of(os.close, file)
+        for call, source in (os.rename, "d/open"), (os.link, "d/open"), (os.rename, "d"):
+            check_eq(error_of(call, member / source, member / "new"), "EDQUOT", f"{call.__name__} of {source} after an ignored close")
+        check(read(member / "good") == good, "the old file has its name")
+        check("lacks a write that has failed" in read_text(member / ".ctl/errors"), "the cause")
+        os.rename(member / "good", member / "unrelated")
+        write(member / "d/open", b"written anew")
+        os.rename(member / "d", member / "rewritten")
+        error_of(os.close, lose_write("synced"))
+        check_eq([run(["sync", member / "synced"], ok=None).code for _ in range(2)], [1, 0], "two syncs by another process")
+        os.rename(member / "synced", member / "accepted")
+
+
+@pytest.mark.parametrize("is_mapped", [False, True], ids=["plain", "mapped"])
+def test_a_failover_only_pauses_a_sync_and_a_snapshot(is_mapped):
+    with cluster_of(FAST_ELECTIONS, network=True) as cluster, ThreadPoolExecutor(4) as pool, contextlib.ExitStack() as stack:
+        old, others = cluster.leader(), cluster.followers()
+        write(old / "file", bytes(4096))
+        top, snapshots = (os.open(old / name, os.O_RDONLY) for name in ("", ".protofs/snap"))
+        log = stack.enter_context(open(old / "log", "ab", buffering=0))
+        if is_mapped:
+            file = stack.enter_context(open(old / "file", "r+b"))
+            stack.enter_context(mmap.mmap(file.fileno(), 4096))[:5] = b"dirty"
+        before = updates_of(old)
+        cluster.network.isolated.add(old)
+        try:
+            calls = [pool.submit(error_of, log.write, b"once")]
+            wait_for(lambda: updates_of(old) > before, "the append is sent")
+            calls += [pool.submit(error_of, os.fsync, top), pool.submit(error_of, lambda: os.mkdir("now", dir_fd=snapshots))]
+            wait_for(lambda: old.role() != "writer" and any(member.role() == "writer" for member in others), "a successor")
+        finally:
+            cluster.network.isolated.clear()
+        results = [call.result(PATIENCE) for call in calls]
+        os.close(top)
+        os.close(snapshots)
+        check_eq(results, [None] * 3, "the append, the sync and the snapshot")
+        check_eq(read(others[0] / "log"), b"once", "the appended file")
+        check_eq(read(others[0] / ".protofs/snap/now/file")[:5], b"dirty" if is_mapped else bytes(5), "the file in the snapshot")
+
+
+def test_only_a_sync_waits_for_the_bucket():
+    def change(member):
+        os.mkdir(member / member.name)
+        write(member / f"{member.name}/draft", member.name.encode())
+        os.rename(member / f"{member.name}/draft", member / f"{member.name}/file")
+
+    def sync(path):
+        file = os.open(path, os.O_RDONLY)
+        try:
+            os.fsync(file)
+        finally:
+            os.close(file)
+
+    def syncs_of(member):
+        own = member / member.name
+        return [lambda: sync(own), lambda: write(f"{own}/synchronous", b"x", os.O_CREAT | os.O_WRONLY | os.O_SYNC),
+                lambda: os.mkdir(member / f".protofs/snap/{member.name}")] + [lambda: sync(f"{own}/file")] * 9  # more than slots
+
+    with faulty("--durability", "cloud") as (server, store), ThreadPoolExecutor(24) as pool, \
+            cluster_of(SLOW, count=2, patient=True, first_at=store.dir, env=store.env) as cluster:
+        with held(server, lambda: in_parallel(change, cluster.members), method="PUT") as changes:
+            changes.result(PATIENCE)
+            syncs = [pool.submit(call) for member in cluster.members for call in syncs_of(member)]
+            let_time_pass(0.5, "in which no sync may return")
+            in_parallel(lambda member: write(member / "later", b"later"), cluster.members)
+            check_eq([n for n, call in enumerate(syncs) if call.done()], [], "the syncs that have returned without the bucket")
+        for call in syncs:
+            call.result(PATIENCE)
+        follower = cluster.members[1]
+        write(follower / "last", b"last", sync=True)
+        for member in cluster.members:
+            member.kill9()
+        with store.clone() as clone, clone.mount() as copy:
+            check_eq([read(copy / name) for name in ("last", f"{follower.name}/file")], [b"last", follower.name.encode()],
+                     "the files in the bucket")
 
 
 def test_postponed_changes_leave_a_slot_for_the_buffers_that_they_send():

@@ -1,0 +1,186 @@
+/* Invalidates the kernel's caches, with writers=any in threads of its own; see notifier.h. */
+#include "fs/core/notifier.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/cond.h"
+#include "fs/core/core.h"
+#include "fs/fuse/worker_pool.h"
+
+enum {
+	POLL_MS = 50, /* for an interrupted caller */
+	IDLE_WAIT_MS = 2000,
+	THREADS_MAX = WORKERS_THREADS_MAX,
+};
+
+struct notifier {
+	struct mutex lock; /* protects the rest, and the states of all jobs */
+	pthread_cond_t changed;
+	unsigned threads;
+	bool is_stopped;
+};
+
+/* Its thread frees an ABANDONED job, and its caller one that is DONE. */
+struct job {
+	struct fs *fs;
+	enum { JOB_RUNNING, JOB_DONE, JOB_ABANDONED } state;
+	struct invalidation what;
+	char name[];
+};
+
+int notifier_new(struct notifier **ret)
+{
+	struct notifier *notifier = calloc(1, sizeof(*notifier));
+
+	if (!notifier)
+		return -ENOMEM;
+	mutex_init(&notifier->lock, "fs.notifier");
+	cond_init_monotonic(&notifier->changed);
+	*ret = notifier;
+	return 0;
+}
+
+void notifier_free(struct notifier *notifier)
+{
+	if (!notifier)
+		return;
+	pthread_cond_destroy(&notifier->changed);
+	mutex_done(&notifier->lock);
+	free(notifier);
+}
+
+/* ENOENT means that the kernel has nothing cached. Other errors occur only at unmount. */
+void notifier_send_directly(struct fs *fs, const struct invalidation *what)
+{
+	if (what->name)
+		(void)fuse_lowlevel_notify_inval_entry(fs->session, what->id, what->name,
+						       strlen(what->name));
+	else
+		(void)fuse_lowlevel_notify_inval_inode(fs->session, what->id, (off_t)what->offset,
+						       (off_t)what->size);
+}
+
+static void *run_job(void *arg)
+{
+	struct job *job = arg;
+	struct notifier *notifier = job->fs->notifier;
+
+	notifier_send_directly(job->fs, &job->what);
+	mutex_lock(&notifier->lock);
+	if (job->state == JOB_ABANDONED)
+		free(job);
+	else
+		job->state = JOB_DONE;
+	notifier->threads--;
+	(void)pthread_cond_broadcast(&notifier->changed);
+	mutex_unlock(&notifier->lock);
+	return NULL;
+}
+
+/* Lock held. NULL: there is no memory or thread for it. */
+static struct job *start_job(struct fs *fs, const struct invalidation *what)
+{
+	const size_t name_size = what->name ? strlen(what->name) + 1 : 0;
+	struct job *job = fs->notifier->threads < THREADS_MAX ? malloc(sizeof(*job) + name_size)
+							      : NULL;
+	pthread_t thread;
+
+	if (!job)
+		return NULL;
+	*job = (struct job){.fs = fs, .state = JOB_RUNNING, .what = *what};
+	if (what->name)
+		job->what.name = memcpy(job->name, what->name, name_size);
+	if (pthread_create(&thread, NULL, run_job, job) != 0) {
+		free(job);
+		return NULL;
+	}
+	(void)pthread_detach(thread);
+	fs->notifier->threads++;
+	return job;
+}
+
+/* Lock held. */
+static int await_job(struct notifier *notifier, struct job *job, const struct fs_request *request)
+{
+	while (job->state == JOB_RUNNING) {
+		const struct timespec until = cond_deadline(POLL_MS);
+		if (notifier->is_stopped || (request && request_interrupted(request))) {
+			job->state = JOB_ABANDONED;
+			return notifier->is_stopped ? -ECANCELED : -EINTR;
+		}
+		(void)cond_timedwait(&notifier->changed, &notifier->lock, &until);
+	}
+	free(job);
+	return 0;
+}
+
+/* The end of the role waits for it. */
+static int send_here(struct fs *fs, const struct invalidation *what)
+{
+	if (!workers_notify(fs->workers))
+		return -ECANCELED;
+	notifier_send_directly(fs, what);
+	workers_notified(fs->workers);
+	return 0;
+}
+
+int notifier_send(struct fs *fs, const struct invalidation *what, const struct fs_request *request)
+{
+	struct notifier *notifier = fs->notifier;
+
+	if (!notifier)
+		return send_here(fs, what);
+	mutex_lock(&notifier->lock);
+	const bool is_stopped = notifier->is_stopped;
+	struct job *job = is_stopped ? NULL : start_job(fs, what);
+	const bool has_started = job != NULL;
+	const int r = has_started ? await_job(notifier, job, request) : -ECANCELED;
+	mutex_unlock(&notifier->lock);
+	return has_started || is_stopped ? r : send_here(fs, what);
+}
+
+void fs_invalidate_entry(struct fs *fs, uint64_t parent, const char *name)
+{
+	(void)!notifier_send(fs, &(struct invalidation){.id = parent, .name = name}, NULL);
+}
+
+void fs_invalidate_data(struct fs *fs, uint64_t id)
+{
+	(void)!notifier_send(fs, &(struct invalidation){.id = id}, NULL);
+}
+
+void fs_invalidate_attr(struct fs *fs, uint64_t id)
+{
+	if (!workers_notify(fs->workers))
+		return;
+	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, -1, 0);
+	workers_notified(fs->workers);
+}
+
+void notifier_stop(struct notifier *notifier, bool stopped)
+{
+	if (!notifier)
+		return;
+	mutex_lock(&notifier->lock);
+	notifier->is_stopped = stopped;
+	(void)pthread_cond_broadcast(&notifier->changed);
+	mutex_unlock(&notifier->lock);
+}
+
+bool notifier_await_idle(struct notifier *notifier)
+{
+	const struct timespec until = cond_deadline(IDLE_WAIT_MS);
+	int r = 0;
+
+	if (!notifier)
+		return true;
+	mutex_lock(&notifier->lock);
+	while (r == 0 && notifier->threads > 0)
+		r = cond_timedwait(&notifier->changed, &notifier->lock, &until);
+	const bool is_idle = notifier->threads == 0;
+	mutex_unlock(&notifier->lock);
+	return is_idle;
+}

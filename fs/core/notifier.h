@@ -1,0 +1,39 @@
+/*
+ * Sends the invalidations that can block: the kernel waits for the requests that have locked those
+ * pages or that directory. With writers=any, a role change postpones such requests, and must not wait
+ * for the invalidation. So a thread sends it that, unlike a worker, can outlast the role.
+ *
+ * Thread-safe. The mutex is a leaf.
+ */
+#ifndef PROTOFS_FS_CORE_NOTIFIER_H
+#define PROTOFS_FS_CORE_NOTIFIER_H
+
+#include "fs/core/view.h"
+
+struct notifier;
+
+/* NAME in the directory ID, or if that is NULL, the pages of the file. SIZE 0 extends to its end. */
+struct invalidation {
+	uint64_t id;
+	const char *name;
+	uint64_t offset, size;
+};
+
+MUST_CHECK int notifier_new(struct notifier **ret);
+void notifier_free(struct notifier *notifier); /* accepts NULL */
+
+/*
+ * Returns once the kernel has done it. Any mount. REQUEST is blocked, or NULL. After -ECANCELED (the
+ * role is ending) or -EINTR (of REQUEST), the kernel may still do it.
+ */
+MUST_CHECK int notifier_send(struct fs *fs, const struct invalidation *what,
+			     const struct fs_request *request);
+/* The same in the calling thread, for the drain at the end of a role. */
+void notifier_send_directly(struct fs *fs, const struct invalidation *what);
+
+/* While it is STOPPED, all waits end with -ECANCELED. These two accept NULL. */
+void notifier_stop(struct notifier *notifier, bool stopped);
+/* False: after two seconds, a thread is still stuck in the kernel. */
+bool notifier_await_idle(struct notifier *notifier);
+
+#endif
